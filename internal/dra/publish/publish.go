@@ -69,14 +69,17 @@ func (p *Publisher) String() string { return "publisher of devices" }
 // before the first one nothing is handed on.
 func (p *Publisher) Set(c Config) {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.config = &c
-	p.mu.Unlock()
 	p.wake.Raise()
 }
 
-func (p *Publisher) current() *Config {
+// take gives the configuration and clears its signal in one step, so that one change is one look: a
+// second one would repeat a refused attempt at once, and double the pause after it.
+func (p *Publisher) take() *Config {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.wake.Clear()
 	return p.config
 }
 
@@ -90,14 +93,10 @@ func (p *Publisher) Run(ctx context.Context) error {
 	var l last
 	pause := firstPause
 	for {
-		// The channels first: what changes while it is read is not missed.
+		// The channel first: what changes while it is read is not missed.
 		changed := p.opts.Store.Changed()
-		select {
-		case <-p.wake:
-		default:
-		}
 		var retry <-chan time.Time
-		if c := p.current(); c != nil {
+		if c := p.take(); c != nil {
 			if p.look(ctx, *c, &l) {
 				pause = firstPause
 			} else {

@@ -180,8 +180,8 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 		fail(errors.New("again"))
 		store.OnDevices(device.Dummy)(dummies(1))
 		r.expect(t, "refused", one)
-		store.OnDevices(device.Dummy)(dummies(2))
 		fail(nil)
+		store.OnDevices(device.Dummy)(dummies(2))
 		r.expect(t, "nobody knows what is in force after a refusal", map[string][]int{"n1/a": {2}})
 		last := r.outcomes[len(r.outcomes)-1]
 		if last.Err != nil || !last.Published || last.Devices["a"] != 2 {
