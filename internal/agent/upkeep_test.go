@@ -81,7 +81,10 @@ func TestHotPlug(t *testing.T) {
 		t.Helper()
 		r.server.Apply(r.pod("p", networks))
 		r.await("network-status follows "+networks, func() bool { return slices.Equal(r.status("p"), status) })
-		if got := r.calls(); !slices.Equal(got, calls) {
+		// The status drops a network before its delegate is called.
+		var got []string
+		r.await("delegates are called for "+networks, func() bool { got = append(got, r.calls()...); return len(got) >= len(calls) })
+		if !slices.Equal(got, calls) {
 			t.Errorf("%q: delegates were called %v, want %v", networks, got, calls)
 		}
 	}
