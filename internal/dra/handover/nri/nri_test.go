@@ -143,6 +143,19 @@ func newRig(t *testing.T, edit ...func(*nri.Config)) *rig {
 	return r
 }
 
+// blockedIn waits until Attach blocks for a sandbox.
+func (r *rig) blockedIn(id string) {
+	r.t.Helper()
+	select {
+	case got := <-r.hands.inside:
+		if got != id {
+			r.t.Fatalf("Attach blocks for %s, want %s", got, id)
+		}
+	case <-time.After(20 * time.Second):
+		r.t.Fatalf("Attach is not called for %s", id)
+	}
+}
+
 // runtime is a runtime of NRI's own, with these sandboxes; stop ends it.
 func (r *rig) runtime(pods ...*api.PodSandbox) (rt *adaptation.Adaptation, stop func()) {
 	r.t.Helper()
@@ -388,6 +401,7 @@ func TestSynchronizeMeetsTheEnd(t *testing.T) {
 	r.hands.errs["freed"], r.hands.errs["ended"], r.hands.errs["ends"], r.hands.errs["old"] = freed(), gone, gone, gone
 	ends, first := make(chan struct{}), make(chan struct{})
 	r.hands.blocks["ends"], r.hands.blocks["first"] = ends, first
+	r.hands.inside = make(chan string, len(r.hands.blocks))
 	endsNow, firstNow := sync.OnceFunc(func() { close(ends) }), sync.OnceFunc(func() { close(first) })
 	t.Cleanup(endsNow)
 	t.Cleanup(firstNow)
@@ -397,6 +411,7 @@ func TestSynchronizeMeetsTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.until("detach ended", "attach p1 freed /run/netns/a yields")
+	r.blockedIn("ends")
 	if err := rt.StopPodSandbox(t.Context(), &api.StopPodSandboxRequest{Pod: pod("ends", "/run/netns/b")}); err != nil {
 		t.Fatal(err)
 	}
@@ -404,6 +419,7 @@ func TestSynchronizeMeetsTheEnd(t *testing.T) {
 	// What its Attach did after the hook is undone.
 	seen := []string{"detach ended", "attach p1 freed /run/netns/a yields", "detach ends", "attach p1 ends /run/netns/b yields", "detach ends"}
 	r.until(seen...)
+	r.blockedIn("first")
 	stop()
 	rt.Stop()
 	r.waitConnected(false)
@@ -538,7 +554,7 @@ func TestEndDuringHook(t *testing.T) {
 	go func() {
 		answer <- rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})
 	}()
-	<-r.hands.inside
+	r.blockedIn("s1")
 	ended := make(chan struct{})
 	go func() { defer close(ended); r.stop() }()
 	select {
