@@ -123,7 +123,15 @@ func (r *rig) names() []string {
 	return all
 }
 
-func (r *rig) notified() []string {
+// notified waits for as many notices as are wanted, which come after the cache has changed, and
+// compares those since the last time, sorted.
+func (r *rig) notified(want ...string) {
+	r.t.Helper()
+	r.until("notices of "+strings.Join(want, ", "), func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return len(r.told) >= len(want)
+	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var all []string
@@ -132,7 +140,9 @@ func (r *rig) notified() []string {
 	}
 	r.told = nil
 	slices.Sort(all)
-	return all
+	if d := cmp.Diff(want, all); d != "" {
+		r.t.Errorf("notices (-want +got):\n%s", d)
+	}
 }
 
 // pod is a pod of node n1; more is YAML of its metadata.
@@ -275,9 +285,7 @@ func TestChangesAreFollowed(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("a", "") + "---\n" + pod("b", ", annotations: {k: v}"))
 	r := start(t, s, nil).ready()
-	if d := cmp.Diff([]string{"a u-a", "b u-b"}, r.notified()); d != "" {
-		t.Error(d)
-	}
+	r.notified("a u-a", "b u-b")
 	s.Apply(pod("c", ""))
 	s.Annotate("default", "a", networksKey, "x")
 	s.Annotate("default", "b", "nobody's", "x") // nothing that is kept
@@ -290,14 +298,10 @@ func TestChangesAreFollowed(t *testing.T) {
 	if p, _ := r.Pod("default", "a"); p.Annotations[networksKey] != "x" {
 		t.Errorf("pod %+v", p)
 	}
-	if d := cmp.Diff([]string{"a u-a", "b u-b", "c u-c"}, r.notified()); d != "" {
-		t.Error(d)
-	}
+	r.notified("a u-a", "b u-b", "c u-c")
 	s.Apply(strings.Replace(pod("a", ""), "u-a", "u-2", 1))
 	r.until("another UID", func() bool { p, _ := r.Pod("default", "a"); return p.UID == "u-2" })
-	if d := cmp.Diff([]string{"a u-2", "a u-a"}, r.notified()); d != "" {
-		t.Error(d)
-	}
+	r.notified("a u-2", "a u-a")
 }
 
 // TestBackAgain has every way in which a watch ends, and changes that are missed meanwhile.
