@@ -42,6 +42,9 @@ type Config struct {
 const (
 	slow  = 30 * time.Second
 	check = 10 * time.Second
+	// settle is how long after a registration the slices are published once more. A kubelet that starts
+	// deletes them just before; a helper that hears of that late would wait for half a minute.
+	settle = 2 * time.Second
 )
 
 // Status is how the registration stands.
@@ -180,6 +183,7 @@ func (r *Registration) hold(ctx context.Context, helper *kubeletplugin.Helper, n
 	defer late.Stop()
 	look := time.NewTicker(r.cfg.Check)
 	defer look.Stop()
+	var settled <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -193,6 +197,9 @@ func (r *Registration) hold(ctx context.Context, helper *kubeletplugin.Helper, n
 			r.log.Info("kubelet knows the driver", "attempts", attempt)
 			r.cfg.Report(Status{Registered: true, Attempts: attempt})
 			// The helper's first answer comes when the API server is there.
+			publishing.Go(func() { r.publishBy(ctx, helper) })
+			settled = time.After(settle)
+		case <-settled:
 			publishing.Go(func() { r.publishBy(ctx, helper) })
 		case <-late.C:
 			return false, fmt.Errorf("kubelet did not ask within %s", r.cfg.Timeout)

@@ -21,6 +21,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
@@ -165,10 +166,31 @@ func (r *rig) until(what string, want func(kubelet.Status) bool) kubelet.Status 
 
 func registered(s kubelet.Status) bool { return s.Registered }
 
-// slices waits until the API has the slices of these pools.
+// deletionsLag has watches of slices tell of each deletion so much later.
+func (r *rig) deletionsLag(lag time.Duration) {
+	r.client.PrependWatchReactor("resourceslices", func(a clienttesting.Action) (bool, watch.Interface, error) {
+		source, err := r.client.Tracker().Watch(a.GetResource(), "")
+		if err != nil {
+			return true, nil, err
+		}
+		context.AfterFunc(r.t.Context(), source.Stop)
+		late := watch.NewRaceFreeFake()
+		go func() {
+			for e := range source.ResultChan() {
+				if e.Type == watch.Deleted {
+					<-time.After(lag)
+				}
+				late.Action(e.Type, e.Object)
+			}
+		}()
+		return true, late, nil
+	})
+}
+
+// slices waits until the API has the slices of these pools, and not until the helper looks by itself.
 func (r *rig) slices(pools ...string) {
 	r.t.Helper()
-	late := time.Now().Add(30 * time.Second)
+	late := time.Now().Add(resourceslice.DefaultSyncDelay - 5*time.Second)
 	for {
 		list, err := r.client.ResourceV1().ResourceSlices().List(r.t.Context(), metav1.ListOptions{})
 		if err != nil {
@@ -225,9 +247,11 @@ func TestRegistered(t *testing.T) {
 	r.slices("n1/a", "n1/b")
 }
 
-// T-58: a kubelet that starts again deletes the slices and registers the driver once more.
+// T-58: a kubelet that starts again deletes the slices and registers the driver once more, which
+// may hear of the deletion only after that.
 func TestKubeletRestart(t *testing.T) {
 	r := start(t, nil)
+	r.deletionsLag(200 * time.Millisecond)
 	if err := r.r.Publish(t.Context(), pools("n1/a")); err != nil {
 		t.Fatal(err)
 	}
