@@ -20,17 +20,7 @@ import (
 // the delegates of the first one must not be sent into it.
 func TestNamespaceWithAFormerInode(t *testing.T) {
 	kerneltest.Need(t)
-	r := newRig(t)
-	r.netns = kerneltest.NetnsThatGoes(t)
-	inode := namespace(t, r.netns)
-	r.pod(networks, "neta")
-	r.ok("ADD")
-	r.calls()
-	if err := kernel.RemoveNetns(r.netns); err != nil {
-		t.Fatal(err)
-	}
-	again(t, r.netns, inode)
-
+	r := displaced(t, kerneltest.NetnsThatGoes(t))
 	r.obeys(r.order(apply.Undo), apply.Done)
 	for _, e := range r.started() {
 		if e.Netns != "" {
@@ -41,10 +31,25 @@ func TestNamespaceWithAFormerInode(t *testing.T) {
 	r.wantClean()
 }
 
-// again makes namespaces at path until one has that inode.
-func again(t *testing.T, path string, inode uint64) {
+// displaced gives a pod whose namespace is gone, while a new one has its path and its inode. Inodes are
+// the whole machine's, and any process may take the one that was freed: so every namespace gets a pod,
+// until the inode of any of them comes again.
+func displaced(t *testing.T, path string) *rig {
 	t.Helper()
+	pods := map[uint64]*rig{}
 	for range 1000 {
+		inode := namespace(t, path)
+		if r := pods[inode]; r != nil {
+			return r
+		}
+		r := newRig(t)
+		r.netns, pods[inode] = path, r
+		r.pod(networks, "neta")
+		r.ok("ADD")
+		r.calls()
+		if err := kernel.RemoveNetns(path); err != nil {
+			t.Fatal(err)
+		}
 		n, err := kernel.CreateNetns(path)
 		if err != nil {
 			t.Fatal(err)
@@ -52,14 +57,9 @@ func again(t *testing.T, path string, inode uint64) {
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if namespace(t, path) == inode {
-			return
-		}
-		if err := kernel.RemoveNetns(path); err != nil {
-			t.Fatal(err)
-		}
 	}
-	t.Fatalf("no new namespace got the inode %d again", inode)
+	t.Fatal("no new namespace got the inode of a former one")
+	return nil
 }
 
 // namespace is the inode of one, on a kernel that also numbers it.
