@@ -90,6 +90,11 @@ func TestLargeRequests(t *testing.T) {
 // for a while, and the server's end not at all.
 func TestPromisedRequest(t *testing.T) {
 	promise := func(r *rig) {
+		// One byte is missing until the request is seen to queue, so that its time cannot run out unseen.
+		if !r.room.TryAcquire(1) {
+			t.Fatal("there is no room to begin with")
+		}
+		defer r.room.Release(1)
 		c := r.conn()
 		if _, err := c.Write(binary.BigEndian.AppendUint32(nil, testRoom)); err != nil {
 			t.Fatal(err)

@@ -245,7 +245,7 @@ func (s *Server) end(stop func()) error {
 		_ = ses.conn.SetWriteDeadline(past()) // a peer that does not read
 	}
 	s.mu.Unlock()
-	if !within(s.drain, done) {
+	if !within(drainTime, done) {
 		return fmt.Errorf("end %s: a request does not end", s)
 	}
 	return nil

@@ -381,12 +381,13 @@ func TestManyConnections(t *testing.T) {
 	var mu sync.Mutex
 	under, most := 0, 0
 	full := make(chan struct{})
+	filled := sync.OnceFunc(func() { close(full) }) // the limit may be reached again
 	r := start(t, socketPath(t), func(ctx context.Context, req wire.Request) wire.Response {
 		mu.Lock()
 		under++
 		most = max(most, under)
 		if under == maxConnections {
-			close(full)
+			filled()
 		}
 		mu.Unlock()
 		<-full
@@ -397,7 +398,18 @@ func TestManyConnections(t *testing.T) {
 	}, nil)
 	var wg sync.WaitGroup
 	for i := range all {
-		wg.Go(func() { r.asks(fmt.Sprint(i)) })
+		// No wire.Client: each waits in a thread, and hundreds of those starve a server of the same process.
+		id := fmt.Sprint(i)
+		req, c := request(id), r.conn()
+		_ = c.SetDeadline(time.Now().Add(long))
+		wg.Go(func() {
+			defer c.Close()
+			var res wire.Response
+			err := errors.Join(wire.Write(c, wire.Request{Version: 1, Verb: wire.VerbPlan, Plan: &req}), wire.Read(c, &res))
+			if err != nil || res.Plan == nil || res.Plan.PodName != id {
+				t.Errorf("answer to %s: %+v, %v", id, res, err)
+			}
+		})
 	}
 	wg.Wait()
 	if most != maxConnections {

@@ -115,7 +115,8 @@ func TestFolderTakenAway(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(t.Context()) }()
 	<-s.Ready()
-	if err := os.RemoveAll(filepath.Dir(path)); err != nil {
+	// In one step: in a folder that is being emptied the server makes its socket anew.
+	if err := os.Rename(filepath.Dir(path), filepath.Dir(path)+".away"); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-done; !errors.Is(err, os.ErrNotExist) {
