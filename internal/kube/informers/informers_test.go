@@ -465,7 +465,7 @@ func TestSilentStream(t *testing.T) {
 	s.Inject(kubetest.Fault{Verb: "watch", Silent: true})
 	r := startWith(t, s, nil, func(c *Cluster) {
 		for _, f := range c.follow {
-			f.patience = 20 * time.Millisecond
+			f.patience = time.Second // in which the second watch has to be answered
 		}
 	})
 	r.ready()
