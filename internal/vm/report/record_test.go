@@ -158,11 +158,16 @@ status:
 				all := r.VMIs()
 				return len(all) == 1 && all[0].Agent == "silent"
 			})
+			// An agent is silent from the first question on, before its failure is known.
+			until(t, "the record says that "+c.why, func() bool {
+				text, err := r.Record(t.Context(), "ns", machineName(0))
+				if err != nil {
+					t.Fatal(err)
+				}
+				return strings.Contains(string(text), c.why)
+			})
 			if replayed := recorded(t, r); len(replayed) != 3 || replayed[0].IP != "10.7.7.7" {
 				t.Errorf("replayed %+v", replayed)
-			}
-			if text, err := r.Record(t.Context(), "ns", machineName(0)); err != nil || !strings.Contains(string(text), c.why) {
-				t.Errorf("%v %s lacks %q", err, text, c.why)
 			}
 		})
 	}
