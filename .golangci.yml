@@ -91,7 +91,7 @@ linters:
         - pattern: ^os\.Exit$
           msg: only main ends the process
         - pattern: ^runtime\.LockOSThread$
-          msg: threads are locked in internal/host/kernel and internal/host/outside alone
+          msg: threads are locked in internal/host/kernel and internal/host/nsexec alone
         - pattern: ^fmt\.Print(f|ln)?$
           msg: write to the io.Writer that you were given
         - pattern: ^log\.(Print|Fatal|Panic|Default|Set)
@@ -103,7 +103,7 @@ linters:
         core:
           list-mode: lax
           files:
-            - "**/internal/cni/fault/*.go"
+            - "**/internal/cni/cnierr/*.go"
             - "**/internal/cni/netconf/*.go"
             - "**/internal/cni/selection/*.go"
             - "**/internal/cni/plan/*.go"
@@ -178,7 +178,7 @@ linters:
             - "**/internal/cni/**/*.go"
             - "**/internal/host/**/*.go"
             - "!**/internal/cni/devices/podresources/*.go" # asks the kubelet by gRPC: linked by the agent alone
-            - "!**/internal/cni/cluster/*.go" # speaks to the API server: linked by weft-planner-kube and the agent
+            - "!**/internal/cni/planner/apiserver/*.go" # speaks to the API server: linked by weft-planner-kube and the agent
             - "!$test"
           deny:
             - pkg: net/http
@@ -186,9 +186,9 @@ linters:
             - pkg: k8s.io
               desc: the hands know no cluster
             - pkg: github.com/containernetworking/cni/libcni
-              desc: pulls net/http; internal/cni/chain runs plugins
+              desc: pulls net/http; internal/cni/plugin/delegate runs plugins
             - pkg: github.com/containernetworking/cni/pkg/invoke
-              desc: pulls net/http; internal/cni/chain runs plugins
+              desc: pulls net/http; internal/cni/plugin/delegate runs plugins
             - pkg: github.com/spf13
               desc: the hands have no command line
         statedb:

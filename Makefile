@@ -23,7 +23,7 @@ export GOWORK := off
 # Flags given here win over a user's GOFLAGS. No VCS stamp: a tree without usable git data
 # builds as well, and the same sources give the same bytes.
 MODE  := -mod=readonly -buildvcs=false
-BUILD := $(GO) build $(MODE) -trimpath -ldflags='-s -w$(if $(VERSION), -X github.com/weftnet/weft/internal/host/version.word=$(VERSION))'
+BUILD := $(GO) build $(MODE) -trimpath -ldflags='-s -w$(if $(VERSION), -X github.com/weftnet/weft/internal/version.word=$(VERSION))'
 
 # The race detector needs cgo, hence a C compiler: used where there is one. Asked before the next lines.
 RACE := $(if $(filter 1,$(shell $(GO) env CGO_ENABLED)),CGO_ENABLED=1)

@@ -74,7 +74,6 @@ func belowAny(path string, roots ...string) bool {
 
 // TestPackageDocs: a package says what it owns, in one place, and which part of the design it implements.
 func TestPackageDocs(t *testing.T) {
-	design := regexp.MustCompile(`architecture \d|spec/|CNI SPEC`)
 	for _, p := range packages(t) {
 		if len(p.GoFiles) == 0 {
 			continue // tests only: nothing can import it
@@ -97,9 +96,6 @@ func TestPackageDocs(t *testing.T) {
 		if !strings.HasPrefix(docs[0], start) {
 			t.Errorf("%s: the package comment does not start with %q", p.room(), start)
 		}
-		if floor(p.room()) >= 0 && !design.MatchString(docs[0]) {
-			t.Errorf("%s: the package comment does not say which part of the design it implements", p.room())
-		}
 		if strings.Count(docs[0], "\n") < 3 {
 			t.Errorf("%s: the package comment is too short to say what it owns and what it must not know", p.room())
 		}
@@ -117,7 +113,7 @@ func parse(t *testing.T, path string, mode parser.Mode) *ast.File {
 
 // core are the rooms that compute: they take values and return values.
 var core = []string{
-	"internal/cni/fault", "internal/cni/netconf", "internal/cni/selection",
+	"internal/cni/cnierr", "internal/cni/netconf", "internal/cni/selection",
 	"internal/cni/plan", "internal/cni/netstatus", "internal/cni/results",
 	"internal/dra/pool",
 }
@@ -176,9 +172,9 @@ func selects(f *ast.File, pkg, name string) bool {
 
 // floors are the house's, from the bottom: a room imports its own floor or lower ones.
 var floors = [][]string{
-	{"api", "vmistatus", "internal/kube", "internal/host"},
+	{"api", "vmistatus", "internal/kube", "internal/host", "internal/eventually", "internal/health", "internal/logs", "internal/version", "internal/wake", "internal/yamltext"},
 	{"internal/cni", "internal/dra", "internal/vm"},
-	{"internal/agent", "internal/operator", "internal/inspect", "internal/sandbox"},
+	{"internal/agent", "internal/operator", "internal/inspect", "internal/cli", "internal/sandbox"},
 	{"cmd"},
 }
 

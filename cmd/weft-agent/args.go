@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/install"
+	"github.com/weftnet/weft/internal/cni/node/install"
 )
 
 const usage = `weft-agent is the brain of a node: it plans the networks of pods for weft-cni, writes

@@ -22,9 +22,9 @@ import (
 
 	"github.com/weftnet/weft/internal/agent"
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/install"
-	"github.com/weftnet/weft/internal/host/logs"
-	"github.com/weftnet/weft/internal/host/version"
+	"github.com/weftnet/weft/internal/cni/node/install"
+	"github.com/weftnet/weft/internal/logs"
+	"github.com/weftnet/weft/internal/version"
 )
 
 func main() {

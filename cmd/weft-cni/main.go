@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command weft-cni is Weft's CNI plugin. The container runtime runs it as root in
-// the host's namespaces; internal/cni/attach has its verbs (CNI SPEC, architecture 4.1
+// the host's namespaces; internal/cni/plugin has its verbs (CNI SPEC, architecture 4.1
 // to 4.3). With the argument apply it does what the agent orders in the background (4.4). It also answers to the
 // names multus and multus-shim, so that an existing configuration keeps working.
 package main
@@ -12,15 +12,15 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/weftnet/weft/internal/cni/attach"
+	"github.com/weftnet/weft/internal/cni/plugin"
 	"github.com/weftnet/weft/internal/host/brief"
 	_ "github.com/weftnet/weft/internal/host/brief/start" // before the other packages
-	"github.com/weftnet/weft/internal/host/version"
+	"github.com/weftnet/weft/internal/version"
 )
 
 func main() {
 	brief.Process()
-	os.Exit(attach.Main(attach.Process{
+	os.Exit(plugin.Main(plugin.Process{
 		Args:    os.Args[1:],
 		Version: version.String,
 		Getenv:  os.Getenv,

@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/klog/v2"
 
-	"github.com/weftnet/weft/internal/host/logs"
-	"github.com/weftnet/weft/internal/host/version"
+	"github.com/weftnet/weft/internal/logs"
 	"github.com/weftnet/weft/internal/operator"
+	"github.com/weftnet/weft/internal/version"
 )
 
 func main() {

@@ -11,13 +11,13 @@ import (
 	"context"
 	"os"
 
-	"github.com/weftnet/weft/internal/cni/cluster"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/apiserver"
 	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/cni/planner/stdio"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 const usage = `weft-planner-kube makes the plans of weft-cni out of an API server, where no agent runs.
@@ -47,7 +47,7 @@ Flags:
 `
 
 func main() {
-	s := &sources{byFile: map[string]*cluster.Source{}}
+	s := &sources{byFile: map[string]*apiserver.Source{}}
 	p := stdio.Program{Name: "weft-planner-kube", Usage: usage}
 	code := p.Run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, s.answer)
 	s.close()
@@ -56,21 +56,21 @@ func main() {
 
 // sources are the API servers of this process. The requests of one process are those of
 // one ADD: they share one source, so that each object is read once.
-type sources struct{ byFile map[string]*cluster.Source }
+type sources struct{ byFile map[string]*apiserver.Source }
 
-func (s *sources) answer(ctx context.Context, req wire.Request) wire.Response {
+func (s *sources) answer(ctx context.Context, req protocol.Request) protocol.Response {
 	open := func(conf *netconf.Conf) (planner.Source, error) { return s.open(ctx, conf) }
 	return planner.Handle(ctx, req, open, report.Answer)
 }
 
 func (s *sources) open(ctx context.Context, conf *netconf.Conf) (planner.Source, error) {
 	if conf.Kubeconfig == "" {
-		return nil, fault.New(fault.Config, "configuration "+conf.Name, "kubeconfig", "is missing, and weft-planner-kube has no other source of pods")
+		return nil, cnierr.New(cnierr.Config, "configuration "+conf.Name, "kubeconfig", "is missing, and weft-planner-kube has no other source of pods")
 	}
 	if src, ok := s.byFile[conf.Kubeconfig]; ok {
 		return src, nil
 	}
-	src, err := cluster.Open(ctx, conf.Kubeconfig, conf.KubeletDir)
+	src, err := apiserver.Open(ctx, conf.Kubeconfig, conf.KubeletDir)
 	if err != nil {
 		return nil, err
 	}

@@ -18,9 +18,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -51,7 +51,7 @@ func pod(name, networks string) string {
 type call struct {
 	t      *testing.T
 	server *kubetest.Server
-	client *wire.Client
+	client *protocol.Client
 	conf   []byte
 	stderr bytes.Buffer
 }
@@ -75,7 +75,7 @@ func start(t *testing.T, s *kubetest.Server, kubeconfig string, more map[string]
 	if c.conf, err = json.Marshal(conf); err != nil {
 		t.Fatal(err)
 	}
-	if c.client, err = wire.Spawn(t.Context(), path, &c.stderr); err != nil {
+	if c.client, err = protocol.Spawn(t.Context(), path, &c.stderr); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.end)
@@ -102,7 +102,7 @@ const short = 4 * time.Second
 func (c *call) plan(pod string, timeout time.Duration) (*plan.Plan, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 	defer cancel()
-	return c.client.Plan(ctx, wire.PlanRequest{Conf: c.conf, Sandbox: sandbox(pod)}, func(n plan.Need) plan.File {
+	return c.client.Plan(ctx, protocol.PlanRequest{Conf: c.conf, Sandbox: sandbox(pod)}, func(n plan.Need) plan.File {
 		c.t.Errorf("asked for %s", n)
 		return plan.File{}
 	})
@@ -116,8 +116,8 @@ func sandbox(pod string) plan.Sandbox {
 }
 
 // report reports the results of a plan: each attachment made its interface.
-func (c *call) report(p *plan.Plan, timeout time.Duration, failed *wire.Error) error {
-	req := wire.ReportRequest{
+func (c *call) report(p *plan.Plan, timeout time.Duration, failed *protocol.Error) error {
+	req := protocol.ReportRequest{
 		Conf: c.conf, Sandbox: sandbox(p.PodName),
 		PodNamespace: p.PodNamespace, PodName: p.PodName, PodUID: p.PodUID, Error: failed,
 	}
@@ -125,7 +125,7 @@ func (c *call) report(p *plan.Plan, timeout time.Duration, failed *wire.Error) e
 		if failed != nil {
 			break
 		}
-		req.Attachments = append(req.Attachments, wire.ReportAttachment{
+		req.Attachments = append(req.Attachments, protocol.ReportAttachment{
 			Network: a.Network, IfName: a.IfName, Default: a.Default, CNIVersion: "1.0.0",
 			Result: fmt.Appendf(nil, `{"cniVersion":"1.0.0","interfaces":[{"name":%q,"mac":"02:00:00:00:00:0%d","sandbox":"/n"}],"ips":[{"address":"10.%d.0.2/24","interface":0}]}`,
 				a.IfName, i, i),
@@ -158,9 +158,9 @@ func status(t *testing.T, s *kubetest.Server, pod string) []string {
 	return lines
 }
 
-func wantFault(t *testing.T, err error, code fault.Code, text string) {
+func wantFault(t *testing.T, err error, code cnierr.Code, text string) {
 	t.Helper()
-	f, ok := errors.AsType[*fault.Fault](err)
+	f, ok := errors.AsType[*cnierr.Fault](err)
 	if !ok || f.Code != code || !strings.Contains(f.Error(), text) {
 		t.Errorf("error %v; want code %d with %s", err, code, text)
 	}
@@ -208,7 +208,7 @@ func TestPlanFaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault   kubetest.Fault
 		timeout time.Duration
-		code    fault.Code // 0 = a plan
+		code    cnierr.Code // 0 = a plan
 		text    string
 	}{
 		"unauthorized": {kubetest.Fault{Status: 401}, long, 7, "pod default/web: get pod default/web at URL: answer 401 Unauthorized: told to answer so"},
@@ -260,7 +260,7 @@ func TestKubeconfigFaults(t *testing.T) {
 	gone.Stop()
 	for name, c := range map[string]struct {
 		edit func(cluster, user map[string]any)
-		code fault.Code
+		code cnierr.Code
 		text string
 	}{
 		"exec": {func(_, user map[string]any) { user["exec"] = map[string]any{"command": "x"} }, 7, `: user "u": "exec" is not supported`},
@@ -288,7 +288,7 @@ func TestWhosePod(t *testing.T) {
 	another := strings.Replace(pod("web", "neta"), "u1", "u2", 1)
 	for name, c := range map[string]struct {
 		first, then string
-		code        fault.Code
+		code        cnierr.Code
 		gets        int
 	}{
 		"another pod":     {another, another, 11, 2},

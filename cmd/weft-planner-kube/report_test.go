@@ -10,9 +10,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -23,7 +23,7 @@ func TestStatus(t *testing.T) {
 		fault   kubetest.Fault // of the patch
 		change  func(*kubetest.Server)
 		timeout time.Duration
-		code    fault.Code
+		code    cnierr.Code
 		text    string
 		status  []string
 		patches int // 0 = more than one
@@ -126,7 +126,7 @@ func TestEvents(t *testing.T) {
 	const annotation = "pod default/web: annotation k8s.v1.cni.cncf.io/networks"
 	for name, c := range map[string]struct {
 		networks string
-		failed   *wire.Error
+		failed   *protocol.Error
 		want     []kubetest.Event
 	}{
 		"all is well": {"neta", nil, nil},
@@ -135,7 +135,7 @@ func TestEvents(t *testing.T) {
 		"isolation": {"other/netb", nil, event("InvalidNetworks", annotation+
 			`[0]: names a network of namespace "other", and pods of "default" may use only those of their own and of the global namespaces (default)`)},
 		"a failed delegate": {
-			"neta", &wire.Error{Code: 11, Msg: "network default/neta:\nno addresses left", Details: strings.Repeat("x", 4000)},
+			"neta", &protocol.Error{Code: 11, Msg: "network default/neta:\nno addresses left", Details: strings.Repeat("x", 4000)},
 			event("FailedAddInterface", "network default/neta: no addresses left; "+strings.Repeat("x", 1024-3-len("network default/neta: no addresses left; "))+"…"),
 		},
 	} {

@@ -15,10 +15,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/stdio"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // The test binary is weft-planner when it is started under that name.
@@ -44,13 +44,13 @@ func binary(tb testing.TB) string {
 }
 
 // request asks for pod default/name, planned from the manifests given as one file.
-func request(tb testing.TB, name, manifests string) wire.PlanRequest {
+func request(tb testing.TB, name, manifests string) protocol.PlanRequest {
 	tb.Helper()
 	dir := tb.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "m.yaml"), []byte(manifests), 0o600); err != nil {
 		tb.Fatal(err)
 	}
-	return wire.PlanRequest{Conf: conf(tb, map[string]any{"manifests": dir}), Sandbox: sandbox(name)}
+	return protocol.PlanRequest{Conf: conf(tb, map[string]any{"manifests": dir}), Sandbox: sandbox(name)}
 }
 
 func conf(tb testing.TB, more map[string]any) []byte {
@@ -83,10 +83,10 @@ func nadYAML(name, config string) string {
 }
 
 // ask asks a real weft-planner, and checks that it says nothing on stderr.
-func ask(tb testing.TB, req wire.PlanRequest, read func(plan.Need) plan.File) (*plan.Plan, error) {
+func ask(tb testing.TB, req protocol.PlanRequest, read func(plan.Need) plan.File) (*plan.Plan, error) {
 	tb.Helper()
 	var stderr bytes.Buffer
-	c, err := wire.Spawn(tb.Context(), binary(tb), &stderr)
+	c, err := protocol.Spawn(tb.Context(), binary(tb), &stderr)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -157,37 +157,37 @@ func TestTwoHundredNetworksAndAHugeOne(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for name, c := range map[string]struct {
-		req  wire.PlanRequest
-		code fault.Code
+		req  protocol.PlanRequest
+		code cnierr.Code
 		text string // a part of the error
 	}{
 		"pod absent": {
-			request(t, "gone", podYAML("web", "")), fault.TryLater, "pod default/gone: is not known yet: no manifest holds it",
+			request(t, "gone", podYAML("web", "")), cnierr.TryLater, "pod default/gone: is not known yet: no manifest holds it",
 		},
 		"kubeconfig": {
-			wire.PlanRequest{Conf: conf(t, map[string]any{"kubeconfig": "/etc/k"}), Sandbox: sandbox("web")},
-			fault.Config, "configuration m: kubeconfig: is read by weft-planner-kube, not by weft-planner",
+			protocol.PlanRequest{Conf: conf(t, map[string]any{"kubeconfig": "/etc/k"}), Sandbox: sandbox("web")},
+			cnierr.Config, "configuration m: kubeconfig: is read by weft-planner-kube, not by weft-planner",
 		},
 		"no source": {
-			wire.PlanRequest{Conf: conf(t, nil), Sandbox: sandbox("web")}, fault.Config, "configuration m: manifests: is missing",
+			protocol.PlanRequest{Conf: conf(t, nil), Sandbox: sandbox("web")}, cnierr.Config, "configuration m: manifests: is missing",
 		},
 		"no directory": {
-			wire.PlanRequest{Conf: conf(t, map[string]any{"manifests": "/none/of"}), Sandbox: sandbox("web")},
-			fault.Config, "manifests directory /none/of: cannot be opened: no such file or directory",
+			protocol.PlanRequest{Conf: conf(t, map[string]any{"manifests": "/none/of"}), Sandbox: sandbox("web")},
+			cnierr.Config, "manifests directory /none/of: cannot be opened: no such file or directory",
 		},
 		"a NAD that a broken manifest holds": {
 			request(t, "web", podYAML("web", "neta")+"---\nkind: NetworkAttachmentDefinition\nmetadata: {name: neta}\n"),
-			fault.Config, `m.yaml:8: apiVersion: of a NetworkAttachmentDefinition is k8s.cni.cncf.io/v1, not ""; the object is skipped`,
+			cnierr.Config, `m.yaml:8: apiVersion: of a NetworkAttachmentDefinition is k8s.cni.cncf.io/v1, not ""; the object is skipped`,
 		},
 		"a device that nobody gave": {
 			request(t, "web", podYAML("web", "neta")+"---\napiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\n"+
 				"metadata: {name: neta, annotations: {k8s.v1.cni.cncf.io/resourceName: ex.com/vf}}\nspec: {config: '{\"type\":\"pb\"}'}\n"),
-			fault.Config, "ex.com/vf",
+			cnierr.Config, "ex.com/vf",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := ask(t, c.req, noFile(t))
-			f, ok := errors.AsType[*fault.Fault](err)
+			f, ok := errors.AsType[*cnierr.Fault](err)
 			if !ok || p != nil || f.Code != c.code || !strings.Contains(f.Error(), c.text) {
 				t.Errorf("plan %v, error %v; want code %d, %s", p, err, c.code, c.text)
 			}
@@ -233,7 +233,7 @@ func TestOneSnapshot(t *testing.T) {
 	}
 	answer := newAnswerer()
 	for range 2 {
-		if res := answer(t.Context(), wire.Request{Verb: wire.VerbPlan, Plan: &req}); res.Plan == nil || res.Plan.PodName != "web" {
+		if res := answer(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}); res.Plan == nil || res.Plan.PodName != "web" {
 			t.Fatalf("answer %+v", res.Error)
 		}
 		if err := os.RemoveAll(parsed.Manifests); err != nil {
@@ -243,8 +243,8 @@ func TestOneSnapshot(t *testing.T) {
 }
 
 func TestReportIsRefused(t *testing.T) {
-	res := newAnswerer()(t.Context(), wire.Request{Verb: wire.VerbReport, Report: &wire.ReportRequest{}})
-	want := wire.Error{Code: 100, Msg: `planner: answers no verb "report": there is nowhere to write to`}
+	res := newAnswerer()(t.Context(), protocol.Request{Verb: protocol.VerbReport, Report: &protocol.ReportRequest{}})
+	want := protocol.Error{Code: 100, Msg: `planner: answers no verb "report": there is nowhere to write to`}
 	if res.Error == nil || *res.Error != want {
 		t.Errorf("answer %+v, want %+v", res.Error, want)
 	}
@@ -255,7 +255,7 @@ func BenchmarkPlanner(b *testing.B) {
 	req := request(b, "web", podYAML("web", "neta")+nadYAML("neta", `{"cniVersion":"1.0.0","type":"pb"}`))
 	path := binary(b)
 	for b.Loop() {
-		c, err := wire.Spawn(b.Context(), path, io.Discard)
+		c, err := protocol.Spawn(b.Context(), path, io.Discard)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -6,19 +6,19 @@ package main
 import (
 	"context"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
-	"github.com/weftnet/weft/internal/cni/manifests"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/host/brief"
 )
 
 // newAnswerer answers requests. The requests of one process are the rounds of
 // one ADD: a directory is read once, so that they all see the same objects.
-func newAnswerer() func(context.Context, wire.Request) wire.Response {
+func newAnswerer() func(context.Context, protocol.Request) protocol.Response {
 	sources := map[string]planner.Source{}
 	open := func(conf *netconf.Conf) (planner.Source, error) {
 		if src, ok := sources[conf.Manifests]; ok {
@@ -30,7 +30,7 @@ func newAnswerer() func(context.Context, wire.Request) wire.Response {
 		}
 		return src, err
 	}
-	return func(ctx context.Context, req wire.Request) wire.Response {
+	return func(ctx context.Context, req protocol.Request) protocol.Response {
 		// Files are not waited for: a look at the clock does, where a timer would start the runtime's poller.
 		return planner.Handle(brief.WithTimeout(ctx, planner.Within(&req)), req, open, nil)
 	}
@@ -51,9 +51,9 @@ func openSource(conf *netconf.Conf) (planner.Source, error) {
 		}
 		return src, nil
 	case conf.Kubeconfig != "":
-		return nil, fault.New(fault.Config, object, "kubeconfig", "is read by weft-planner-kube, not by weft-planner")
+		return nil, cnierr.New(cnierr.Config, object, "kubeconfig", "is read by weft-planner-kube, not by weft-planner")
 	}
-	return nil, fault.New(fault.Config, object, "manifests", "is missing, and weft-planner has no other source of pods")
+	return nil, cnierr.New(cnierr.Config, object, "manifests", "is missing, and weft-planner has no other source of pods")
 }
 
 // manifestSource is a directory of manifests as a source, with the devices of a kubelet
@@ -80,4 +80,4 @@ func (s manifestSource) Devices(_ context.Context, pod *plan.Pod) (map[string][]
 	return devices.Checkpoint(s.kubeletDir, pod.RuntimeUID())
 }
 
-func (s manifestSource) Warnings() []fault.Warning { return s.set.Warnings }
+func (s manifestSource) Warnings() []cnierr.Warning { return s.set.Warnings }

@@ -16,9 +16,9 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/host/version"
 	"github.com/weftnet/weft/internal/inspect"
 	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/version"
 )
 
 func newDoctor(getenv func(string) string) *cobra.Command {

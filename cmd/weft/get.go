@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/host/yamltext"
 	"github.com/weftnet/weft/internal/inspect"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // getOptions are the flags of all get commands.

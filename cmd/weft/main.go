@@ -21,9 +21,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/weftnet/weft/internal/host/version"
 	"github.com/weftnet/weft/internal/inspect"
 	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/version"
 )
 
 func main() {

@@ -24,10 +24,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/kubetest"
-	"github.com/weftnet/weft/internal/vm/machine"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 )
 
 var update = flag.Bool("update", false, "write what the commands print into the scripts")
@@ -102,7 +102,7 @@ type view struct {
 	// Plans are those of pods, by namespace/name; a pod with a Fault has none.
 	Plans map[string]struct {
 		plan.Output
-		Fault *fault.Fault
+		Fault *cnierr.Fault
 	}
 	// Lately is what top shows; none: an agent that keeps nothing.
 	Lately *debug.Top
@@ -114,11 +114,11 @@ type view struct {
 
 // machines are virtual ones, and their bundles by namespace/name.
 type machines struct {
-	All     []machine.Machine
+	All     []snapshot.Machine
 	Bundles map[string]json.RawMessage
 }
 
-func (m machines) VMIs() []machine.Machine { return m.All }
+func (m machines) VMIs() []snapshot.Machine { return m.All }
 func (m machines) Record(_ context.Context, namespace, name string) (json.RawMessage, error) {
 	if b, ok := m.Bundles[namespace+"/"+name]; ok {
 		return b, nil

@@ -13,18 +13,18 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/agent/health"
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/readiness"
 	"github.com/weftnet/weft/internal/agent/recent"
-	"github.com/weftnet/weft/internal/cni/confpub"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
-	"github.com/weftnet/weft/internal/cni/informed"
-	"github.com/weftnet/weft/internal/cni/observe"
+	"github.com/weftnet/weft/internal/cni/node/applier"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/cni/node/podstatus"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/planner/listen"
-	"github.com/weftnet/weft/internal/cni/reconcile"
-	"github.com/weftnet/weft/internal/cni/upkeep"
+	"github.com/weftnet/weft/internal/cni/planner/cached"
+	"github.com/weftnet/weft/internal/cni/planner/server"
+	"github.com/weftnet/weft/internal/health"
 	"github.com/weftnet/weft/internal/kube/informers"
 )
 
@@ -37,13 +37,13 @@ type Agent struct {
 
 	ready      *readiness.Machine
 	cluster    *informers.Cluster
-	observer   *observe.Observer
+	observer   *recordwatch.Observer
 	kubelet    *podresources.Source
-	source     *informed.Source
-	reconciler *reconcile.Reconciler
-	keeper     *upkeep.Keeper
-	planner    *listen.Server
-	publisher  *confpub.Publisher
+	source     *cached.Source
+	reconciler *podstatus.Reconciler
+	keeper     *applier.Keeper
+	planner    *server.Server
+	publisher  *conflist.Publisher
 	metrics    *metrics.Metrics
 	health     *health.Server // nil = none is wanted
 	debug      *debug.Server
@@ -71,18 +71,18 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 		NodeName: cfg.NodeName, Kubeconfig: cfg.Kubeconfig, UserAgent: "weft-agent/" + version, Outline: outline,
 	}, part("informers"))
 	made(err)
-	a.observer, err = observe.New(cfg.StateDir, part("observe"))
+	a.observer, err = recordwatch.New(cfg.StateDir, part("observe"))
 	made(err)
-	a.publisher, err = confpub.New(a.publishing(), part("confpub"))
+	a.publisher, err = conflist.New(a.publishing(), part("confpub"))
 	made(err)
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)
 	}
 	a.kubelet = podresources.New(podresources.Config{KubeletDir: cfg.CNI.KubeletDir, Observe: a.askedKubelet, Log: part("devices")})
-	a.source = informed.New(a.cluster, informed.Options{Kubelet: a.kubeletDevices, Own: a.own})
-	a.reconciler = reconcile.New(a.reconciling(), a.observer, pods{a.cluster}, part("reconcile"))
-	a.keeper = upkeep.New(a.keeping(), part("upkeep"))
-	a.planner, err = listen.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
+	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.own})
+	a.reconciler = podstatus.New(a.reconciling(), a.observer, pods{a.cluster}, part("reconcile"))
+	a.keeper = applier.New(a.keeping(), part("upkeep"))
+	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
 	made(err)
 	a.metrics = metrics.New(version, a.numbers())
 	if cfg.MetricsAddress != "" {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
-	"github.com/weftnet/weft/internal/cni/informed"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner/cached"
 )
 
 // kubeletDevices implements informed.Options.Kubelet.
@@ -30,8 +30,8 @@ func (a *Agent) askedKubelet(method podresources.Method, outcome podresources.Ou
 }
 
 // explaining is the planner's source for people: it tells where a pod's devices come from.
-func (a *Agent) explaining(tell func(plan.Decision)) *informed.Source {
-	return informed.New(a.cluster, informed.Options{Own: a.own, Kubelet: func(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
+func (a *Agent) explaining(tell func(plan.Decision)) *cached.Source {
+	return cached.New(a.cluster, cached.Options{Own: a.own, Kubelet: func(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
 		answer, err := a.kubelet.Devices(ctx, asHeld(pod))
 		if err != nil {
 			return nil, err

@@ -19,7 +19,7 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
@@ -149,7 +149,7 @@ func prepareClaim(t *testing.T, kubelet *kubelettest.Kubelet) {
 func handOver(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetest.Server) {
 	t.Helper()
 	<-a.cluster.Synced()
-	src, err := a.plannerSource(t.Context(), wire.Request{Verb: wire.VerbPlan})
+	src, err := a.plannerSource(t.Context(), protocol.Request{Verb: protocol.VerbPlan})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ spec: {nodeName: n1}
 	if d := cmp.Diff(want, drawn); d != "" || name != driverName {
 		t.Errorf("devices of %s for networks (-want +got):\n%s", name, d)
 	}
-	req := wire.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid", Netns: podNetns}, PodNamespace: "default", PodName: "web", PodUID: "u1", IfNames: []string{"eth0"}}
+	req := protocol.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid", Netns: podNetns}, PodNamespace: "default", PodName: "web", PodUID: "u1", IfNames: []string{"eth0"}}
 	if err := s.Handover(t.Context(), req); err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ spec: {nodeName: n1}
 // one gets the device.
 func passOn(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetest.Server) {
 	t.Helper()
-	src, err := a.plannerSource(t.Context(), wire.Request{Verb: wire.VerbPlan})
+	src, err := a.plannerSource(t.Context(), protocol.Request{Verb: protocol.VerbPlan})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func passOn(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetes
 		names, err := s.Prepared("u2")
 		return err == nil && cmp.Equal(names, []string{"net9"})
 	})
-	req := wire.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid2", Netns: podNetns + "2"}, PodNamespace: "default", PodName: "second", PodUID: "u2", IfNames: []string{"eth0"}}
+	req := protocol.HandoverRequest{Sandbox: plan.Sandbox{ContainerID: "cid2", Netns: podNetns + "2"}, PodNamespace: "default", PodName: "second", PodUID: "u2", IfNames: []string{"eth0"}}
 	if err := s.Handover(t.Context(), req); err != nil {
 		t.Fatal(err)
 	}

@@ -16,16 +16,16 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
-	"github.com/weftnet/weft/internal/cni/informed"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/planner/cached"
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
-	"github.com/weftnet/weft/internal/host/wake"
 	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 func (d *networkDriver) made() *rooms {
@@ -48,13 +48,13 @@ func (d *networkDriver) unknown() bool {
 
 // source is the planner's: pods and networks of the caches, and the devices that pods claimed.
 type source struct {
-	*informed.Source
+	*cached.Source
 	d     *networkDriver
 	alone func(podUID string) error // says that another pod has a claim of it
 }
 
 // sourceOf is the planner's source for one request, whose time ctx has.
-func sourceOf(ctx context.Context, s *informed.Source, d *networkDriver) source {
+func sourceOf(ctx context.Context, s *cached.Source, d *networkDriver) source {
 	return source{Source: s, d: d, alone: func(podUID string) error { return d.alone(ctx, handover.Sandbox{PodUID: podUID}) }}
 }
 
@@ -73,17 +73,17 @@ func (s source) Prepared(podUID string) ([]string, error) {
 }
 
 // Handover implements planner.Handing.
-func (s source) Handover(ctx context.Context, req wire.HandoverRequest) error {
+func (s source) Handover(ctx context.Context, req protocol.HandoverRequest) error {
 	pod := fmt.Sprintf("pod %s/%s", req.PodNamespace, req.PodName)
 	r := s.d.made()
 	if r == nil {
-		return fault.New(fault.TryLater, pod, "", "claimed devices: %v", errNotRecovered)
+		return cnierr.New(cnierr.TryLater, pod, "", "claimed devices: %v", errNotRecovered)
 	}
 	_, err := hands{s.d, r}.Attach(ctx, handover.Sandbox{
 		PodUID: req.PodUID, ID: req.Sandbox.ContainerID, Namespace: req.Sandbox.Netns, Reserved: req.IfNames,
 	})
 	if err != nil {
-		return &fault.Fault{Code: fault.TryLater, Object: pod, Text: "claimed devices: " + err.Error(), Err: err}
+		return &cnierr.Fault{Code: cnierr.TryLater, Object: pod, Text: "claimed devices: " + err.Error(), Err: err}
 	}
 	return nil
 }

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/metrics"
-	"github.com/weftnet/weft/internal/cni/observe"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/sriov"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // inUse says what has a VF that sysfs does not show.
@@ -79,8 +79,8 @@ func (d *networkDriver) devices() (all []metrics.Devices) {
 // attachments are the records of weft-cni; *observe.Observer has them.
 type attachments interface {
 	Notify(f func(podUID string))
-	ByPod(uid string) []*observe.Sandbox
-	Refresh(ctx context.Context, key journal.Key) (*observe.Sandbox, error)
+	ByPod(uid string) []*recordwatch.Sandbox
+	Refresh(ctx context.Context, key journal.Key) (*recordwatch.Sandbox, error)
 }
 
 // detacher brings devices home; *handover.Handover is one.

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/observe"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -24,19 +24,19 @@ type fakeRecords struct {
 	notify func(string)
 
 	mu  sync.Mutex
-	all []*observe.Sandbox
-	now []*observe.Sandbox // what Refresh sees; nil: all
+	all []*recordwatch.Sandbox
+	now []*recordwatch.Sandbox // what Refresh sees; nil: all
 }
 
 func (f *fakeRecords) Notify(g func(string)) { f.notify = g }
 
-func (f *fakeRecords) ByPod(string) []*observe.Sandbox {
+func (f *fakeRecords) ByPod(string) []*recordwatch.Sandbox {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.all
 }
 
-func (f *fakeRecords) Refresh(_ context.Context, key journal.Key) (*observe.Sandbox, error) {
+func (f *fakeRecords) Refresh(_ context.Context, key journal.Key) (*recordwatch.Sandbox, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	all := f.all
@@ -51,15 +51,15 @@ func (f *fakeRecords) Refresh(_ context.Context, key journal.Key) (*observe.Sand
 	return nil, nil
 }
 
-func (f *fakeRecords) set(all ...*observe.Sandbox) {
+func (f *fakeRecords) set(all ...*recordwatch.Sandbox) {
 	f.mu.Lock()
 	f.all = all
 	f.mu.Unlock()
 	f.notify("u1")
 }
 
-func sandboxRecord(id string, undoing bool) *observe.Sandbox {
-	return &observe.Sandbox{Undoing: undoing, Sandbox: &record.Sandbox{
+func sandboxRecord(id string, undoing bool) *recordwatch.Sandbox {
+	return &recordwatch.Sandbox{Undoing: undoing, Sandbox: &record.Sandbox{
 		Key: journal.Key(id + "-eth0"), Body: record.Body{Sandbox: plan.Sandbox{ContainerID: id}},
 	}}
 }
@@ -110,7 +110,7 @@ func TestEnds(t *testing.T) {
 		records.set(sandboxRecord("b", false))
 		expect("a is gone", "a")
 		records.mu.Lock()
-		records.now = []*observe.Sandbox{sandboxRecord("b", false)}
+		records.now = []*recordwatch.Sandbox{sandboxRecord("b", false)}
 		records.mu.Unlock()
 		records.set()
 		expect("b was added again meanwhile", "a")

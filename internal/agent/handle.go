@@ -7,10 +7,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // syncWait is how long a request of an ADD waits for the caches after a start: a pod that
@@ -19,12 +19,12 @@ import (
 const syncWait = 10 * time.Second
 
 // handle answers one request of weft-cni.
-func (a *Agent) handle(ctx context.Context, req wire.Request) wire.Response {
+func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Response {
 	begun := time.Now()
 	a.awaitCaches(ctx)
 	res := planner.Handle(ctx, req,
 		func(*netconf.Conf) (planner.Source, error) { return a.plannerSource(ctx, req) },
-		func(ctx context.Context, r wire.ReportRequest, _ planner.Open) wire.Response {
+		func(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
 			return a.reconciler.Report(ctx, r)
 		})
 	var code uint
@@ -41,13 +41,13 @@ func (a *Agent) handle(ctx context.Context, req wire.Request) wire.Response {
 
 // plannerSource is where pods and networks come from, and claimed devices where the network driver
 // is on. No pod is planned while it is not known whether it has some.
-func (a *Agent) plannerSource(ctx context.Context, req wire.Request) (planner.Source, error) {
+func (a *Agent) plannerSource(ctx context.Context, req protocol.Request) (planner.Source, error) {
 	if a.driver == nil {
 		return a.source, nil
 	}
-	if req.Verb == wire.VerbPlan || req.Verb == wire.VerbApply {
+	if req.Verb == protocol.VerbPlan || req.Verb == protocol.VerbApply {
 		if err := a.driver.awaitRecovery(ctx); err != nil {
-			return nil, fault.New(fault.TryLater, "network driver", "", "%v", err)
+			return nil, cnierr.New(cnierr.TryLater, "network driver", "", "%v", err)
 		}
 	}
 	return sourceOf(ctx, a.source, a.driver), nil

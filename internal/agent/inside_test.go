@@ -16,8 +16,8 @@ import (
 
 	"github.com/weftnet/weft/internal/agent"
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/host/logs"
-	"github.com/weftnet/weft/internal/host/logs/logstest"
+	"github.com/weftnet/weft/internal/logs"
+	"github.com/weftnet/weft/internal/logs/logstest"
 )
 
 // TestInside: the agent in this process, so that the race detector sees it, asked from all

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 const mib = 1 << 20
@@ -195,12 +195,12 @@ func (r *rig) showsTypes(networks int) {
 
 // planOf asks for a pod's plan as weft-cni does.
 func (r *rig) planOf(ctx context.Context, conf []byte, pod string) (*plan.Plan, error) {
-	c, err := wire.Dial(ctx, filepath.Join(r.dir, "run", "agent.sock"))
+	c, err := protocol.Dial(ctx, filepath.Join(r.dir, "run", "agent.sock"))
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	return c.Plan(ctx, wire.PlanRequest{Conf: conf, Sandbox: plan.Sandbox{
+	return c.Plan(ctx, protocol.PlanRequest{Conf: conf, Sandbox: plan.Sandbox{
 		ContainerID: "cid-" + pod, IfName: "eth0", Netns: r.netns,
 		Args: "K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=uid-" + pod,
 	}}, func(plan.Need) plan.File { return plan.File{} })

@@ -22,7 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/readiness"
 	"github.com/weftnet/weft/internal/agent/recent"
-	"github.com/weftnet/weft/internal/cni/observe"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/driver"
@@ -68,7 +68,7 @@ type networkDriver struct {
 	cfg     config.Config
 	version string
 	cluster *informers.Cluster
-	records *observe.Observer
+	records *recordwatch.Observer
 	ready   *readiness.Machine
 	numbers *metrics.Driver
 	recent  *recent.Recent

@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/reconcile"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -43,9 +43,9 @@ func (p pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 	case err == nil:
 		return nil
 	case errors.Is(err, informers.ErrNotFound), errors.Is(err, informers.ErrReplaced):
-		return fmt.Errorf("%w: %w", reconcile.ErrGone, err)
+		return fmt.Errorf("%w: %w", podstatus.ErrGone, err)
 	case rest.Code(err) == http.StatusForbidden:
-		return fmt.Errorf("%w: %w", reconcile.ErrForbidden, err)
+		return fmt.Errorf("%w: %w", podstatus.ErrForbidden, err)
 	}
 	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil && e.Status.RetryAfter > 0 {
 		return &later{err, e.Status.RetryAfter}

@@ -13,10 +13,10 @@ import (
 	"path/filepath"
 
 	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/report"
-	"github.com/weftnet/weft/internal/cni/reconcile"
-	"github.com/weftnet/weft/internal/host/replace"
+	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
 const (
@@ -55,14 +55,14 @@ type memoryEntry struct {
 }
 
 // remembering is where the reconciler puts down what it remembers.
-func (a *Agent) remembering(log *slog.Logger) *reconcile.Memory {
+func (a *Agent) remembering(log *slog.Logger) *podstatus.Memory {
 	m := &memory{socketDir: a.cfg.SocketDir, stateDir: filepath.Clean(a.cfg.StateDir), log: log}
-	return &reconcile.Memory{Load: m.load, Save: m.save, After: []<-chan struct{}{a.observer.Synced(), a.cluster.Synced()}}
+	return &podstatus.Memory{Load: m.load, Save: m.save, After: []<-chan struct{}{a.observer.Synced(), a.cluster.Synced()}}
 }
 
 // load reads what an earlier agent of this boot left.
-func (m *memory) load() []reconcile.Remembered {
-	if _, err := replace.Leftovers(m.path()); err != nil {
+func (m *memory) load() []podstatus.Remembered {
+	if _, err := atomicfile.Leftovers(m.path()); err != nil {
 		m.log.Warn("temporary files of an earlier process are not removed", "error", err)
 	}
 	b, err := m.read()
@@ -80,11 +80,11 @@ func (m *memory) load() []reconcile.Remembered {
 	if _, err := os.Stat(filepath.Join(m.stateDir, "attachments")); err != nil || file.StateDir != m.stateDir {
 		return nil
 	}
-	var all []reconcile.Remembered
+	var all []podstatus.Remembered
 	for _, p := range file.Pods {
-		one := reconcile.Remembered{Pod: planner.PodRef{Namespace: p.Namespace, Name: p.Name, UID: p.UID}}
+		one := podstatus.Remembered{Pod: planner.PodRef{Namespace: p.Namespace, Name: p.Name, UID: p.UID}}
 		for _, e := range p.Entries {
-			one.Had = append(one.Had, reconcile.Had{Name: report.Name{Network: e.Network, Interface: e.Interface}, Container: e.Container})
+			one.Had = append(one.Had, podstatus.Had{Name: report.Name{Network: e.Network, Interface: e.Interface}, Container: e.Container})
 		}
 		if p.UID != "" {
 			all = append(all, one)
@@ -105,7 +105,7 @@ func (m *memory) read() ([]byte, error) {
 }
 
 // save writes it down for the next agent, if it is not what is there.
-func (m *memory) save(all []reconcile.Remembered) {
+func (m *memory) save(all []podstatus.Remembered) {
 	file := memoryFile{StateDir: m.stateDir, Pods: make([]memoryPod, 0, len(all))}
 	for _, one := range all {
 		p := memoryPod{Namespace: one.Pod.Namespace, Name: one.Pod.Name, UID: one.Pod.UID}
@@ -119,7 +119,7 @@ func (m *memory) save(all []reconcile.Remembered) {
 		return
 	}
 	if err == nil {
-		err = replace.File(m.path(), socketMode, bytes.NewReader(b))
+		err = atomicfile.File(m.path(), socketMode, bytes.NewReader(b))
 	}
 	switch {
 	case err == nil:

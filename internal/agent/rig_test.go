@@ -20,8 +20,8 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
-	"github.com/weftnet/weft/internal/host/logs/logstest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/logs/logstest"
 	"github.com/weftnet/weft/test/binaries"
 )
 

@@ -6,21 +6,21 @@ package agent
 import (
 	"path/filepath"
 
-	"github.com/weftnet/weft/internal/cni/orphans"
+	"github.com/weftnet/weft/internal/cni/node/applier"
+	"github.com/weftnet/weft/internal/cni/node/orphans"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/upkeep"
 )
 
 // keeping says with what the node's attachments are kept right between the runtime's calls.
-func (a *Agent) keeping() upkeep.Options {
-	return upkeep.Options{
-		Hands:      upkeep.Plugin{Binary: filepath.Join(a.cfg.CNI.BinDir, "weft-cni"), Conf: a.confPath()},
+func (a *Agent) keeping() applier.Options {
+	return applier.Options{
+		Hands:      applier.Plugin{Binary: filepath.Join(a.cfg.CNI.BinDir, "weft-cni"), Conf: a.confPath()},
 		Records:    a.observer,
 		Knows:      a.knows,
 		Asked:      a.asked,
 		Tell:       pods{a.cluster}.Tell,
-		ResultsDir: upkeep.DefaultResultsDir,
+		ResultsDir: applier.DefaultResultsDir,
 	}
 }
 

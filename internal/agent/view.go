@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
-	"github.com/weftnet/weft/internal/cni/observe"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/results"
@@ -113,7 +113,7 @@ func (v view) Pods() []debug.Pod {
 }
 
 // status is how the annotation of a sandbox's pod stands to its records.
-func (v view) status(s *observe.Sandbox) debug.NetworkStatus {
+func (v view) status(s *recordwatch.Sandbox) debug.NetworkStatus {
 	if s.PodUID == "" {
 		return debug.NetworkStatus{State: debug.StatusNone}
 	}
@@ -134,7 +134,7 @@ func (v view) status(s *observe.Sandbox) debug.NetworkStatus {
 	return n
 }
 
-func sandbox(s *observe.Sandbox) debug.Sandbox {
+func sandbox(s *recordwatch.Sandbox) debug.Sandbox {
 	d := debug.Sandbox{
 		ContainerID: s.Body.Sandbox.ContainerID, Interface: s.Body.Sandbox.IfName, Netns: s.Body.Sandbox.Netns,
 		Created: s.Begun, Finished: s.Finished, Dead: s.Dead, Deletes: s.Deletes,
@@ -156,7 +156,7 @@ func sandbox(s *observe.Sandbox) debug.Sandbox {
 	return d
 }
 
-func phase(s observe.Step) debug.Phase {
+func phase(s recordwatch.Step) debug.Phase {
 	switch s.Op {
 	case journal.Attempting, journal.Started, journal.Displacing:
 		return debug.PhaseAttempting
@@ -228,5 +228,5 @@ func (v view) Explain(ctx context.Context, namespace, name string) (plan.Output,
 var errNotPublished = errors.New("is not published yet")
 
 func (v view) noConf(err error) error {
-	return fault.New(fault.TryLater, "configuration "+v.confPath(), "", "%w", err)
+	return cnierr.New(cnierr.TryLater, "configuration "+v.confPath(), "", "%w", err)
 }

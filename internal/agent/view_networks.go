@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cni/confpub"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/informers"
 )
@@ -106,7 +106,7 @@ const maxProblem = 512
 // outline implements informers.Config.Outline.
 func outline(config string) string {
 	o := outlineOf(config)
-	o.Problem = fault.Bound(o.Problem, maxProblem)
+	o.Problem = cnierr.Bound(o.Problem, maxProblem)
 	b, err := json.Marshal(o)
 	if err != nil {
 		return "" // texts alone: cannot fail
@@ -126,8 +126,8 @@ func (v view) conf() (*netconf.Conf, error) {
 	if err != nil {
 		return nil, v.noConf(err)
 	}
-	plugin.Set("name", netconf.String(confpub.Name))
-	plugin.Set("cniVersion", netconf.String(confpub.Version))
+	plugin.Set("name", netconf.String(conflist.Name))
+	plugin.Set("cniVersion", netconf.String(conflist.Version))
 	conf, _, err := netconf.Parse(plugin.Bytes())
 	return conf, err
 }

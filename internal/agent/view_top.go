@@ -12,10 +12,10 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/agent/recent"
-	"github.com/weftnet/weft/internal/cni/observe"
-	"github.com/weftnet/weft/internal/cni/wire"
-	"github.com/weftnet/weft/internal/host/lanes"
-	"github.com/weftnet/weft/internal/host/logs"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/host/slots"
+	"github.com/weftnet/weft/internal/logs"
 )
 
 // listening gives a logger whose warnings are shown as faults, too.
@@ -24,7 +24,7 @@ func listening(log *slog.Logger, to *recent.Recent) *slog.Logger {
 }
 
 // timed notes what a record tells of.
-func (a *Agent) timed(t observe.Timing) {
+func (a *Agent) timed(t recordwatch.Timing) {
 	a.metrics.Call(t.Verb, t.Plugin, t.Duration, t.Failed)
 	name := t.Verb
 	if t.Plugin == "" {
@@ -37,7 +37,7 @@ func (a *Agent) timed(t observe.Timing) {
 
 // answered notes an answer to the hands: what the pod's owner has to know is a fault, and so is
 // an ADD that the hands report as failed.
-func (a *Agent) answered(req *wire.Request, failed *wire.Error, took time.Duration) {
+func (a *Agent) answered(req *protocol.Request, failed *protocol.Error, took time.Duration) {
 	a.recent.Call("planner "+req.Verb, took, failed != nil)
 	part := req.Verb
 	if failed == nil && req.Report != nil && req.Report.Error != nil {
@@ -49,7 +49,7 @@ func (a *Agent) answered(req *wire.Request, failed *wire.Error, took time.Durati
 }
 
 // podOf is the pod that a request is about, as far as it says so.
-func podOf(req *wire.Request) string {
+func podOf(req *protocol.Request) string {
 	var namespace, name string
 	asked := cmp.Or(req.Plan, req.Apply)
 	switch {
@@ -118,7 +118,7 @@ func (v view) lanes() debug.Lanes {
 	if conf, err := v.conf(); err == nil { // without one nothing is attached
 		dir, limit = conf.StateDir, conf.DelegateLimit
 	}
-	u, err := lanes.Look(dir, limit)
+	u, err := slots.Look(dir, limit)
 	l := debug.Lanes{Limit: u.Limit, Kept: u.Kept, InUse: u.InUse, Waiting: u.Waiting, WaitingUrgent: u.WaitingUrgent}
 	if err != nil {
 		l.Fault = err.Error()
@@ -128,7 +128,7 @@ func (v view) lanes() debug.Lanes {
 
 // moving counts attachments by phase, and lists them but for those that are undone: first those
 // that are under way, the longest so first, then the others, the newest first.
-func moving(sandboxes []*observe.Sandbox) ([]debug.Count, []debug.Moving) {
+func moving(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debug.Moving) {
 	phases := map[debug.Phase]uint64{}
 	var all []debug.Moving
 	for _, s := range sandboxes {

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/readiness"
-	"github.com/weftnet/weft/internal/cni/confpub"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/reconcile"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/cni/node/podstatus"
 )
 
 // behindEvery is how often it is asked why what is to come at the start has not come yet.
@@ -92,8 +92,8 @@ func (a *Agent) published() {
 
 // reconciling are the reconciler's options. Where the device-info files are was read by
 // config, which asked netconf about it.
-func (a *Agent) reconciling() reconcile.Options {
-	o := reconcile.Options{StatusTimeout: a.cfg.CNI.StatusTimeout, DeviceInfoDir: netconf.Defaults().DeviceInfoDir}
+func (a *Agent) reconciling() podstatus.Options {
+	o := podstatus.Options{StatusTimeout: a.cfg.CNI.StatusTimeout, DeviceInfoDir: netconf.Defaults().DeviceInfoDir}
 	if raw, ok := a.cfg.CNI.Conf["deviceInfoDir"]; ok {
 		_ = json.Unmarshal(raw, &o.DeviceInfoDir)
 	}
@@ -102,9 +102,9 @@ func (a *Agent) reconciling() reconcile.Options {
 }
 
 // publishing are the publisher's options.
-func (a *Agent) publishing() confpub.Options {
+func (a *Agent) publishing() conflist.Options {
 	c := a.cfg.CNI
-	return confpub.Options{
+	return conflist.Options{
 		ConfDir: c.ConfDir, ConfName: c.ConfName, PrimaryConf: c.PrimaryConf, Extra: c.Conf,
 		AgentSocket: a.cfg.AgentSocket(), StateDir: a.cfg.StateDir, BinDir: c.BinDir,
 	}

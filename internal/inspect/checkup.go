@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Results of a Check.
@@ -106,5 +106,5 @@ func (c *Checkup) notSeen(format string, args ...any) {
 
 // oneLine keeps a text in its cell, whatever a plugin or a user wrote in it.
 func oneLine(s string) string {
-	return fault.Bound(strings.Join(strings.Fields(s), " "), fault.MaxText)
+	return cnierr.Bound(strings.Join(strings.Fields(s), " "), cnierr.MaxText)
 }

@@ -14,10 +14,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/scratch"
+	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -167,11 +167,11 @@ func (d *doctor) checkConf() {
 			continue
 		}
 		_, warnings, err := netconf.Parse(c.own.Bytes())
-		for _, f := range fault.All(err) {
+		for _, f := range cnierr.All(err) {
 			d.add(ResultFault, "conf", c.name+": "+f.Error(), "mend it; one that the agent wrote is written anew when the agent restarts")
 		}
 		for _, w := range warnings {
-			d.add(ResultWarn, "conf", fmt.Sprintf("%s: %s", c.name, (&fault.Fault{Object: w.Object, Field: w.Field, Text: w.Text}).Error()), "")
+			d.add(ResultWarn, "conf", fmt.Sprintf("%s: %s", c.name, (&cnierr.Fault{Object: w.Object, Field: w.Field, Text: w.Text}).Error()), "")
 		}
 		if err == nil && len(warnings) == 0 {
 			d.ok("conf", "%s is right", c.name)
@@ -326,7 +326,7 @@ func (d *doctor) checkMultus() {
 	if own == nil {
 		own = netconf.Defaults()
 	}
-	left, err := scratch.List(d.root.path(own.CNIDir))
+	left, err := multuscache.List(d.root.path(own.CNIDir))
 	switch {
 	case err != nil:
 		d.notSeen("what Multus remembers in %s: %v", own.CNIDir, cause(err))

@@ -12,12 +12,12 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cni/chain"
-	"github.com/weftnet/weft/internal/cni/fault"
-	"github.com/weftnet/weft/internal/cni/manifests"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 )
 
 // Explanation is what explain shows.
@@ -216,13 +216,13 @@ func (p *PodPlan) findPlugins(path string) {
 			if plugin == unseen || plugin == "" {
 				continue
 			}
-			_, err := chain.Find(plugin, path)
+			_, err := delegate.Find(plugin, path)
 			switch {
 			case err == nil:
 			case j >= len(a.Plugins) && !slices.ContainsFunc(a.Plugins, netconf.RunsIPAM):
 				p.Warnings = append(p.Warnings, Finding{Severity: SeverityWarning, Object: "network " + a.Network, Field: "ipam.type", Text: err.Error()})
 			default:
-				p.Faults = append(p.Faults, Finding{Severity: SeverityFault, Object: "network " + a.Network, Text: err.Error(), Code: uint(fault.Config)})
+				p.Faults = append(p.Faults, Finding{Severity: SeverityFault, Object: "network " + a.Network, Text: err.Error(), Code: uint(cnierr.Config)})
 			}
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"io"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
-	"github.com/weftnet/weft/internal/cni/manifests"
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
 // Source is a place in a file.
@@ -48,7 +48,7 @@ type Finding struct {
 
 // Write prints a finding as compilers do, so that editors find the place.
 func (f Finding) Write(w io.Writer) error {
-	text := (&fault.Fault{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
+	text := (&cnierr.Fault{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
 	if f.Source != nil {
 		text = f.Source.String() + ": " + f.Severity + ": " + text
 	} else {
@@ -61,7 +61,7 @@ func (f Finding) Write(w io.Writer) error {
 // faults gives every fault in err with its place.
 func (w *World) faults(err error) []Finding {
 	var all []Finding
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		at := -1
 		if syntax, ok := errors.AsType[*json.SyntaxError](f.Err); ok {
 			at = int(syntax.Offset) - 1
@@ -74,7 +74,7 @@ func (w *World) faults(err error) []Finding {
 	return all
 }
 
-func (w *World) warning(v fault.Warning) Finding {
+func (w *World) warning(v cnierr.Warning) Finding {
 	return Finding{Severity: SeverityWarning, Source: w.source(v.Object, v.Field, v.Text, -1), Object: v.Object, Field: v.Field, Text: v.Text}
 }
 

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/chain"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 )
 
 // hostRoot is where a host's files are mounted; "" = this machine's own.
@@ -59,15 +59,15 @@ func (r hostRoot) here() bool { return r == "" }
 // does, and gives its place.
 func (r hostRoot) program(name, dirs string) (string, error) {
 	if r.here() || netconf.PluginType(name) != nil {
-		return chain.Find(name, dirs)
+		return delegate.Find(name, dirs)
 	}
 	for _, dir := range filepath.SplitList(dirs) {
 		at := r.path(filepath.Join(dir, name))
-		if found, err := chain.Find(filepath.Base(at), filepath.Dir(at)); err == nil {
+		if found, err := delegate.Find(filepath.Base(at), filepath.Dir(at)); err == nil {
 			return found, nil
 		}
 	}
-	return "", fmt.Errorf("find plugin %s: no such executable file in %s below %s", fault.Quote(name), fault.Quote(dirs), string(r))
+	return "", fmt.Errorf("find plugin %s: no such executable file in %s below %s", cnierr.Quote(name), cnierr.Quote(dirs), string(r))
 }
 
 // anyDir says whether one of the directories, separated by colons, is on this machine.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/weftnet/weft/internal/cni/manifests"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
 // offset finds the byte of text, an annotation or a configuration, where the value of a

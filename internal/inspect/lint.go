@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/manifests"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 

@@ -9,7 +9,7 @@ import (
 	"fmt"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -67,7 +67,7 @@ func (w *World) nad(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 		return known, nil
 	case err != nil:
 		w.live.err = errors.Join(w.live.err, err)
-		return known, fault.New(fault.TryLater, nadObject(ref), "", "%w", err)
+		return known, cnierr.New(cnierr.TryLater, nadObject(ref), "", "%w", err)
 	}
 	w.Set.Add("answer.json", o.Raw)
 	w.problems = nil

@@ -16,9 +16,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/confpub"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
 )
 
 // Migrate looks at a node that is to change over from Multus, or has, and says what stands
@@ -57,7 +57,7 @@ type migration struct {
 
 // addAt is add for what stands in a field of an object.
 func (c *Checkup) addAt(result, check, object, field, text, do string) {
-	said := (&fault.Fault{Object: object, Field: field, Text: text}).Error()
+	said := (&cnierr.Fault{Object: object, Field: field, Text: text}).Error()
 	c.Checks = append(c.Checks, Check{Check: check, Result: result, Object: object, Field: field, Text: oneLine(said), Do: do})
 }
 
@@ -216,7 +216,7 @@ func (m *migration) checkValues(check string) {
 	if conf != nil {
 		m.cniDir = cmp.Or(m.cniDir, conf.CNIDir)
 	}
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		if !strings.HasPrefix(f.Field, "delegates") {
 			m.addAt(ResultFault, check, cmp.Or(m.from[f.Field], "file "+m.file), f.Field, f.Text, "mend it before Weft is to have it")
 		}
@@ -319,21 +319,21 @@ func (m *migration) checkSELinux() {
 // checkDefaultNetwork compares what Multus attaches as eth0 with what Weft would.
 func (m *migration) checkDefaultNetwork() {
 	const check = "default network"
-	var files []confpub.File
+	var files []conflist.File
 	for _, c := range m.files {
 		path := filepath.Join(m.ConfDir, c.name)
 		b, err := m.readFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		files = append(files, confpub.File{Path: path, Data: b, Err: err})
+		files = append(files, conflist.File{Path: path, Data: b, Err: err})
 	}
-	choice := confpub.Find(files, "")
+	choice := conflist.Find(files, "")
 	for _, err := range choice.Skipped {
 		m.add(ResultWarn, check, first(err), "mend or remove it: Weft passes it over")
 	}
 	switch {
-	case errors.Is(choice.Fault, confpub.ErrNone):
+	case errors.Is(choice.Fault, conflist.ErrNone):
 		m.addAt(ResultFault, check, "directory "+m.ConfDir, "", "has no configuration but those of Multus and Weft, and the pod network's own is needed",
 			"put it back: Multus' rename-conf-file gives it another name")
 		return
@@ -407,7 +407,7 @@ func (m *migration) compareDelegates(check, name string) (other string, well boo
 			"make NetworkAttachmentDefinitions of the others, and name them in cni.defaultNetworks of the agent")
 	}
 	if err == nil && text(o, "name") != name {
-		return "that of delegates[0], " + fault.Quote(text(o, "name")), true
+		return "that of delegates[0], " + cnierr.Quote(text(o, "name")), true
 	}
 	return "", true
 }

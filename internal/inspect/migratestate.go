@@ -18,7 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/scratch"
+	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -33,14 +33,14 @@ func (m *migration) checkScratch() {
 		m.cniDir = cmp.Or(m.CNIDir, m.own.CNIDir)
 	}
 	dir := m.root.path(m.cniDir)
-	ids, err := scratch.List(dir)
+	ids, err := multuscache.List(dir)
 	if err != nil {
 		m.notSeen("what Multus remembers in %s: %v", m.cniDir, cause(err))
 		return
 	}
 	bad := 0
 	for _, id := range ids {
-		if found, err := scratch.Load(dir, id, "eth0"); err != nil {
+		if found, err := multuscache.Load(dir, id, "eth0"); err != nil {
 			bad++
 			m.addAt(ResultWarn, check, "file "+filepath.Join(m.cniDir, id), "", fmt.Sprintf("is broken: %v; its pod's DEL undoes %s", err, count(len(found), "attachment")),
 				"delete its pod while Multus is there, or look for addresses that stay behind")
@@ -76,7 +76,7 @@ func (m *migration) checkSandboxes() {
 	}
 	dir := m.root.path(m.cniDir)
 	known := map[string]bool{}
-	ids, _ := scratch.List(dir) // checkScratch tells its error
+	ids, _ := multuscache.List(dir) // checkScratch tells its error
 	for _, id := range ids {
 		known[id] = true
 	}
@@ -96,7 +96,7 @@ func (m *migration) checkSandboxes() {
 		if known[s.ContainerID] {
 			continue
 		}
-		found, err := scratch.Load(dir, s.ContainerID, s.IfName)
+		found, err := multuscache.Load(dir, s.ContainerID, s.IfName)
 		if err == nil && len(found) > 0 {
 			m.info(check, "pod %s (%s) has no file in %s; %s are known from its results", s.pod(), s.ContainerID, m.cniDir, count(len(found), "attachment"))
 			continue

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
-	"github.com/weftnet/weft/internal/cni/manifests"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
 // node plays the node for the plan of one pod: what the files hold is answered from them,
@@ -67,7 +67,7 @@ func (n *node) Devices(context.Context, *plan.Pod) (map[string][]string, error) 
 }
 
 // Warnings has none: problems of the files are told once, not with every pod.
-func (n *node) Warnings() []fault.Warning { return nil }
+func (n *node) Warnings() []cnierr.Warning { return nil }
 
 // read answers a need for a file.
 func (n *node) read(need plan.Need) plan.File {

@@ -13,7 +13,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/assign"
-	"github.com/weftnet/weft/internal/operator/own"
+	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
 // nodeConfig says which cluster configuration the node has of the network driver, why, and what is
@@ -85,7 +85,7 @@ func labelsOf(o rest.Object) map[string]string {
 
 // ownerOf is the cluster configuration that a node's configuration was made by, "" when none was.
 func ownerOf(o rest.Object) string {
-	return own.Owner(&metav1.ObjectMeta{Labels: labelsOf(o), Annotations: o.Meta.Annotations})
+	return ownership.Owner(&metav1.ObjectMeta{Labels: labelsOf(o), Annotations: o.Meta.Annotations})
 }
 
 // decision tells one, and each configuration that selects the node.

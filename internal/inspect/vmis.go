@@ -19,14 +19,14 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/vm/machine"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
 
 // VMIList is what get vmis shows.
 type VMIList struct {
-	VMIs []machine.Machine `json:"vmis"`
+	VMIs []snapshot.Machine `json:"vmis"`
 	// Now is when it was so, for the age of other times.
 	Now    time.Time `json:"now"`
 	Unseen []string  `json:"unseen"`
@@ -52,23 +52,23 @@ func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, er
 	if err != nil {
 		return nil, err
 	}
-	list := &VMIList{VMIs: []machine.Machine{}, Now: time.Now(), Unseen: []string{
+	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{
 		"domains, guest agents and what the status should be: the agent of each machine's node knows (weft get vmis there)",
 	}}
 	for _, o := range objects {
 		if name != "" && o.Meta.Name != name {
 			continue
 		}
-		m := machine.Machine{
+		m := snapshot.Machine{
 			Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, State: "unknown", Agent: "unknown",
-			Interfaces: []machine.Interface{}, Warnings: []vmistatus.Warning{}, Differs: []string{},
+			Interfaces: []snapshot.Interface{}, Warnings: []vmistatus.Warning{}, Differs: []string{},
 		}
 		var vmi v1.VirtualMachineInstance
 		if err := json.Unmarshal(o.Raw, &vmi); err != nil {
 			m.Fault = fmt.Sprintf("the object cannot be read: %v", err)
 		}
 		for _, i := range vmi.Status.Interfaces {
-			m.Interfaces = append(m.Interfaces, machine.Interface{Interface: i, Values: []vmistatus.Value{}, Rejected: []vmistatus.Value{}})
+			m.Interfaces = append(m.Interfaces, snapshot.Interface{Interface: i, Values: []vmistatus.Value{}, Rejected: []vmistatus.Value{}})
 		}
 		list.VMIs = append(list.VMIs, m)
 	}
@@ -88,7 +88,7 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	list := &VMIList{VMIs: []machine.Machine{}, Now: time.Now(), Unseen: []string{}}
+	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{}}
 	for _, d := range domains {
 		var s source.Snapshot
 		err := l.ask(ctx, func(ctx context.Context, c *source.Conn) (err error) {
@@ -99,7 +99,7 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 			return nil, err
 		}
 		s.Err = err
-		m, _ := machine.Compute(machine.Machine{Name: d.Name, UID: fmt.Sprintf("%x-%x-%x-%x-%x", d.UUID[:4], d.UUID[4:6], d.UUID[6:8], d.UUID[8:10], d.UUID[10:])},
+		m, _ := snapshot.Compute(snapshot.Machine{Name: d.Name, UID: fmt.Sprintf("%x-%x-%x-%x-%x", d.UUID[:4], d.UUID[4:6], d.UUID[6:8], d.UUID[8:10], d.UUID[10:])},
 			vmistatus.Input{}, s)
 		m.Differs = []string{} // there is no status
 		list.VMIs = append(list.VMIs, m)
@@ -169,7 +169,7 @@ func (l *VMIList) Table(wide bool) func(io.Writer) error {
 	}
 }
 
-func (l *VMIList) rows(m *machine.Machine, wide bool) [][]string {
+func (l *VMIList) rows(m *snapshot.Machine, wide bool) [][]string {
 	begin := []string{cmp.Or(m.Namespace, "-"), m.Name, m.State, m.Agent}
 	all := make([][]string, 0, max(1, len(m.Interfaces)))
 	for i := range m.Interfaces {
@@ -197,7 +197,7 @@ func (l *VMIList) rows(m *machine.Machine, wide bool) [][]string {
 
 func dash(s string) string { return cmp.Or(s, "-") }
 
-func (p *page) remarks(m *machine.Machine) {
+func (p *page) remarks(m *snapshot.Machine) {
 	name := strings.TrimPrefix(m.Namespace+"/"+m.Name, "/")
 	if m.Fault != "" {
 		p.line("%s: libvirt: %s", name, oneLine(m.Fault))
@@ -212,8 +212,8 @@ func (p *page) remarks(m *machine.Machine) {
 
 // VMIExplanation is what explain vmi shows.
 type VMIExplanation struct {
-	VMI machine.Machine `json:"vmi"`
-	Now time.Time       `json:"now"`
+	VMI snapshot.Machine `json:"vmi"`
+	Now time.Time        `json:"now"`
 	// OK says that nothing of it needs a person.
 	OK     bool     `json:"ok"`
 	Unseen []string `json:"unseen"`

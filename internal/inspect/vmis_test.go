@@ -19,22 +19,22 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
-	"github.com/weftnet/weft/internal/vm/machine"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
 
-type oneMachine struct{ m machine.Machine }
+type oneMachine struct{ m snapshot.Machine }
 
 func (o oneMachine) VMIs(context.Context, string, string) (*debug.VMIsAnswer, error) {
-	return &debug.VMIsAnswer{VMIs: []machine.Machine{o.m}, LeftOut: 2}, nil
+	return &debug.VMIsAnswer{VMIs: []snapshot.Machine{o.m}, LeftOut: 2}, nil
 }
 
 // What is wrong with a machine is told below the wide table and by explain, and makes it not OK.
 func TestVMIRemarks(t *testing.T) {
-	m := machine.Machine{
+	m := snapshot.Machine{
 		Namespace: "ns", Name: "web", State: "running", Agent: "silent",
-		Interfaces: []machine.Interface{{
+		Interfaces: []snapshot.Interface{{
 			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}, InterfaceName: "eth0"},
 			Values:    []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "guest-agent", Rule: "guest-alone"}},
 		}},

@@ -12,11 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
-	"github.com/weftnet/weft/internal/cni/manifests"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
 // Bounds of what is read.
@@ -309,7 +309,7 @@ func (w *World) configure() {
 func (w *World) configureFrom(c confFile) {
 	conf, warnings, err := netconf.Parse(c.data)
 	object := "configuration"
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		object = f.Object
 	}
 	if conf != nil {

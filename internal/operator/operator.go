@@ -32,7 +32,7 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"github.com/weftnet/weft/api/v2alpha1"
-	"github.com/weftnet/weft/internal/agent/health"
+	"github.com/weftnet/weft/internal/health"
 	"github.com/weftnet/weft/internal/operator/controller"
 	"github.com/weftnet/weft/internal/operator/metrics"
 	"github.com/weftnet/weft/internal/operator/webhook"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/manifests"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
 // clusterBridge is the bridge of the generated pod network.

@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/weftnet/weft/internal/host/replace"
+	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
 // binary is one program and its size in bytes, stripped.
@@ -44,7 +44,7 @@ func build(ctx context.Context, dir string) (*programs, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := replace.File(target, 0o755, bytes.NewReader(content)); err != nil {
+		if err := atomicfile.File(target, 0o755, bytes.NewReader(content)); err != nil {
 			return nil, err
 		}
 		p.sizes = append(p.sizes, binary{name: name, size: int64(len(content))})

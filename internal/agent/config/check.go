@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // maxSocketPath is what the kernel takes as the path of a unix socket, without the suffix
@@ -29,7 +29,7 @@ func checkNodeName(c *Config) error {
 	case name == "":
 		return errors.New("is not given: neither by the file, nor by --node-name, nor by NODE_NAME, and the host has no name")
 	case len(name) > 253:
-		return fmt.Errorf("%s is longer than 253 characters", fault.Quote(name))
+		return fmt.Errorf("%s is longer than 253 characters", cnierr.Quote(name))
 	}
 	for label := range strings.SplitSeq(name, ".") {
 		ok := label != "" && label[0] != '-' && label[len(label)-1] != '-'
@@ -37,7 +37,7 @@ func checkNodeName(c *Config) error {
 			ok = ok && (r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z')
 		}
 		if !ok {
-			return fmt.Errorf("%s is no name of a node: small letters, digits, '-' and '.'", fault.Quote(name))
+			return fmt.Errorf("%s is no name of a node: small letters, digits, '-' and '.'", cnierr.Quote(name))
 		}
 	}
 	return nil
@@ -48,7 +48,7 @@ func checkSocketDir(c *Config) error {
 		return err
 	}
 	if path := c.DebugSocket(); len(path) > maxSocketPath {
-		return fmt.Errorf("%s is too long: a socket's path has at most %d bytes", fault.Quote(c.SocketDir), maxSocketPath)
+		return fmt.Errorf("%s is too long: a socket's path has at most %d bytes", cnierr.Quote(c.SocketDir), maxSocketPath)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func checkMetricsAddress(c *Config) error {
 		if e, ok := errors.AsType[*net.AddrError](err); ok {
 			err = errors.New(e.Err)
 		}
-		return fmt.Errorf("%s is no address with a port such as 127.0.0.1:9479: %w", fault.Quote(c.MetricsAddress), err)
+		return fmt.Errorf("%s is no address with a port such as 127.0.0.1:9479: %w", cnierr.Quote(c.MetricsAddress), err)
 	}
 	return nil
 }
@@ -84,9 +84,9 @@ func checkConfName(c *Config) error {
 	name := c.CNI.ConfName
 	switch {
 	case name != filepath.Base(name) || strings.HasPrefix(name, "."):
-		return fmt.Errorf("%s is no plain file name", fault.Quote(name))
+		return fmt.Errorf("%s is no plain file name", cnierr.Quote(name))
 	case filepath.Ext(name) != ".conflist":
-		return fmt.Errorf("%s does not end in .conflist, which tells runtimes that it is a list", fault.Quote(name))
+		return fmt.Errorf("%s does not end in .conflist, which tells runtimes that it is a list", cnierr.Quote(name))
 	}
 	return nil
 }

@@ -13,9 +13,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weftnet/weft/internal/cni/confpub"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
 )
 
 // ConfKeys are the keys of a CNI configuration that may stand in the section cni, besides
@@ -41,12 +41,12 @@ func confKey(name string) bool {
 
 // refused says why the publisher takes no such key, "" when it does.
 func refused(name string) string {
-	o := confpub.Options{
+	o := conflist.Options{
 		ConfDir: "/", ConfName: "x.conflist", AgentSocket: "/x",
 		Extra: map[string]json.RawMessage{name: json.RawMessage("null")},
 	}
 	for _, err := range each(o.Validate()) {
-		if f, ok := errors.AsType[*fault.Fault](err); ok && f.Field == name {
+		if f, ok := errors.AsType[*cnierr.Fault](err); ok && f.Field == name {
 			return f.Text
 		}
 	}
@@ -70,9 +70,9 @@ func (c *Config) checkConf() []error {
 	_, warnings, err := netconf.Parse(b)
 	var faults []error
 	for _, e := range each(err) {
-		f, ok := errors.AsType[*fault.Fault](e)
+		f, ok := errors.AsType[*cnierr.Fault](e)
 		if !ok {
-			f = &fault.Fault{Text: e.Error()}
+			f = &cnierr.Fault{Text: e.Error()}
 		}
 		faults = append(faults, c.confFault(f.Field, f.Text))
 	}
@@ -119,7 +119,7 @@ func toJSON(n *yaml.Node, depth int) (any, error) {
 				return nil, fmt.Errorf("has a key that is %s, a string is needed", kind(key))
 			}
 			if _, twice := out[key.Value]; twice {
-				return nil, fmt.Errorf("has the key %s twice", fault.Quote(key.Value))
+				return nil, fmt.Errorf("has the key %s twice", cnierr.Quote(key.Value))
 			}
 			v, err := toJSON(n.Content[i+1], depth+1)
 			if err != nil {

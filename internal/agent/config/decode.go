@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // decoder takes one file apart.
@@ -55,7 +55,7 @@ func (d *decoder) document(data []byte) {
 	case errors.Is(err, io.EOF):
 		return // an empty file, or one with comments alone: the defaults
 	case err != nil:
-		d.fail(0, "", "is no YAML: %s", fault.Bound(strings.TrimPrefix(err.Error(), "yaml: "), 256))
+		d.fail(0, "", "is no YAML: %s", cnierr.Bound(strings.TrimPrefix(err.Error(), "yaml: "), 256))
 		return
 	}
 	if err := dec.Decode(&second); !errors.Is(err, io.EOF) {
@@ -161,7 +161,7 @@ func (d *decoder) hint(path string) string {
 }
 
 // shown is a key that somebody else wrote, as a fault may print it.
-func shown(path string) string { return fault.Bound(path, 128) }
+func shown(path string) string { return cnierr.Bound(path, 128) }
 
 func null(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
@@ -178,13 +178,13 @@ func kind(n *yaml.Node) string {
 	}
 	switch n.ShortTag() {
 	case "!!str":
-		return "the text " + fault.Quote(n.Value)
+		return "the text " + cnierr.Quote(n.Value)
 	case "!!int", "!!float":
-		return "the number " + fault.Bound(n.Value, 64)
+		return "the number " + cnierr.Bound(n.Value, 64)
 	case "!!bool":
-		return "the truth value " + fault.Bound(n.Value, 64)
+		return "the truth value " + cnierr.Bound(n.Value, 64)
 	case "!!null":
 		return "empty"
 	}
-	return "a value of type " + fault.Bound(n.ShortTag(), 64)
+	return "a value of type " + cnierr.Bound(n.ShortTag(), 64)
 }

@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Key describes one key for people.
@@ -146,7 +146,7 @@ func setLevel(at func(*Config) *slog.Level) func(*Config, *yaml.Node) error {
 		}
 		level, ok := levels[s]
 		if !ok {
-			return fmt.Errorf("%s is none of debug, info, warn and error", fault.Quote(s))
+			return fmt.Errorf("%s is none of debug, info, warn and error", cnierr.Quote(s))
 		}
 		*at(c) = level
 		return nil
@@ -161,7 +161,7 @@ func setDuration(at func(*Config) *time.Duration) func(*Config, *yaml.Node) erro
 		}
 		d, err := time.ParseDuration(s)
 		if err != nil {
-			return fmt.Errorf("%s is no duration such as \"2s\"", fault.Quote(s))
+			return fmt.Errorf("%s is no duration such as \"2s\"", cnierr.Quote(s))
 		}
 		*at(c) = d
 		return nil
@@ -171,7 +171,7 @@ func setDuration(at func(*Config) *time.Duration) func(*Config, *yaml.Node) erro
 func oneOf(at func(*Config) *string, values ...string) func(*Config) error {
 	return func(c *Config) error {
 		if s := *at(c); !slices.Contains(values, s) {
-			return fmt.Errorf("%s is none of %s", fault.Quote(s), strings.Join(values, ", "))
+			return fmt.Errorf("%s is none of %s", cnierr.Quote(s), strings.Join(values, ", "))
 		}
 		return nil
 	}
@@ -186,9 +186,9 @@ func absolute(at func(*Config) *string, optional bool) func(*Config) error {
 		case s == "":
 			return errors.New("is empty, an absolute path is needed")
 		case !strings.HasPrefix(s, "/"):
-			return fmt.Errorf("%s is not absolute", fault.Quote(s))
+			return fmt.Errorf("%s is not absolute", cnierr.Quote(s))
 		case strings.ContainsRune(s, 0):
-			return fmt.Errorf("%s is no path", fault.Quote(s))
+			return fmt.Errorf("%s is no path", cnierr.Quote(s))
 		}
 		return nil
 	}

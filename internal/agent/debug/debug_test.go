@@ -27,7 +27,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -163,7 +163,7 @@ func TestExplain(t *testing.T) {
 			RuntimeConfig: map[string]json.RawMessage{"ips": json.RawMessage(`["10.0.0.2/24"]`)},
 		}}},
 		Decisions: []plan.Decision{{Attachment: -1, Subject: plan.SubjectDevice, Value: "v", Reason: "r", Object: "o", Field: "f"}},
-		Warnings:  []fault.Warning{{Object: "o", Text: "w"}},
+		Warnings:  []cnierr.Warning{{Object: "o", Text: "w"}},
 	}
 	wantWhole := Plan{
 		Decisions: []Decision{{Attachment: -1, Subject: "device", Value: "v", Reason: "r", Object: "o", Field: "f"}},
@@ -174,7 +174,7 @@ func TestExplain(t *testing.T) {
 		Faults: []Fault{}, Warnings: whole.Warnings,
 	}
 	none := func(faults ...Fault) Plan {
-		return Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: faults, Warnings: []fault.Warning{}}
+		return Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: faults, Warnings: []cnierr.Warning{}}
 	}
 	for name, test := range map[string]struct {
 		out  plan.Output
@@ -183,7 +183,7 @@ func TestExplain(t *testing.T) {
 	}{
 		"a plan": {out: whole, want: wantWhole},
 		"faults": {
-			err:  errors.Join(fault.New(fault.Config, "pod a/b", "annotation x", "is wrong"), fault.New(fault.TryLater, "pod a/b", "", "is late")),
+			err:  errors.Join(cnierr.New(cnierr.Config, "pod a/b", "annotation x", "is wrong"), cnierr.New(cnierr.TryLater, "pod a/b", "", "is late")),
 			want: none(Fault{Code: 7, Object: "pod a/b", Field: "annotation x", Text: "is wrong"}, Fault{Code: 11, Object: "pod a/b", Text: "is late"}),
 		},
 		"another error": {err: io.ErrUnexpectedEOF, want: none(Fault{Code: 100, Text: "unexpected EOF"})},

@@ -6,7 +6,7 @@ package debug
 import (
 	"encoding/json"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
@@ -14,9 +14,9 @@ import (
 type Plan struct {
 	Decisions []Decision `json:"decisions"`
 	// Attachments is empty when the pod has no plan; Faults say why.
-	Attachments []Planned       `json:"attachments"`
-	Faults      []Fault         `json:"faults"`
-	Warnings    []fault.Warning `json:"warnings"`
+	Attachments []Planned        `json:"attachments"`
+	Faults      []Fault          `json:"faults"`
+	Warnings    []cnierr.Warning `json:"warnings"`
 }
 
 // Decision is plan.Decision.
@@ -52,21 +52,21 @@ type Fault struct {
 
 // newPlan takes what planner.Explain gives.
 func newPlan(out plan.Output, err error) Plan {
-	p := Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: []Fault{}, Warnings: append([]fault.Warning{}, out.Warnings...)}
+	p := Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: []Fault{}, Warnings: append([]cnierr.Warning{}, out.Warnings...)}
 	for _, d := range out.Decisions {
 		p.Decisions = append(p.Decisions, Decision{
 			Attachment: d.Attachment, Subject: string(d.Subject), Value: d.Value, Reason: d.Reason, Object: d.Object, Field: d.Field,
 		})
 	}
-	for _, f := range fault.All(err) {
-		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: fault.Bound(f.Text, fault.MaxText)})
+	for _, f := range cnierr.All(err) {
+		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: cnierr.Bound(f.Text, cnierr.MaxText)})
 	}
 	if err != nil && len(p.Faults) == 0 { // an error that names no code is a fault of Weft
-		p.Faults = append(p.Faults, Fault{Code: uint(fault.Internal), Text: fault.Bound(err.Error(), fault.MaxText)})
+		p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: cnierr.Bound(err.Error(), cnierr.MaxText)})
 	}
 	if out.Plan == nil {
 		if len(p.Faults) == 0 {
-			p.Faults = append(p.Faults, Fault{Code: uint(fault.Internal), Text: "there is neither a plan nor a reason"})
+			p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: "there is neither a plan nor a reason"})
 		}
 		return p
 	}

@@ -9,14 +9,14 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/weftnet/weft/internal/vm/machine"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 )
 
 // VMIView is what the agent shows of virtual machines. Its methods are called from several
 // goroutines.
 type VMIView interface {
 	// VMIs gives those of the node, by namespace and name.
-	VMIs() []machine.Machine
+	VMIs() []snapshot.Machine
 	// Record reads one anew, for a replay bundle: its JSON. The error says when it is
 	// not on the node.
 	Record(ctx context.Context, namespace, name string) (json.RawMessage, error)
@@ -25,8 +25,8 @@ type VMIView interface {
 // VMIsAnswer answers /v1/vmis. LeftOut counts as in PodsAnswer.
 type VMIsAnswer struct {
 	Head
-	VMIs    []machine.Machine `json:"vmis"`
-	LeftOut int               `json:"leftOut"`
+	VMIs    []snapshot.Machine `json:"vmis"`
+	LeftOut int                `json:"leftOut"`
 }
 
 // RecordAnswer answers /v1/vmis/record.
@@ -47,7 +47,7 @@ func (s *Server) vmis(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
-	a := VMIsAnswer{Head: s.head(s.view.Node().Name), VMIs: []machine.Machine{}}
+	a := VMIsAnswer{Head: s.head(s.view.Node().Name), VMIs: []snapshot.Machine{}}
 	room := s.limit - margin
 	for _, m := range s.machines.VMIs() {
 		if namespace != "" && m.Namespace != namespace || name != "" && m.Name != name {

@@ -11,14 +11,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weftnet/weft/internal/vm/machine"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/vmistatus"
 )
 
 // machines are what an agent reports of virtual machines.
-type machines []machine.Machine
+type machines []snapshot.Machine
 
-func (m machines) VMIs() []machine.Machine { return m }
+func (m machines) VMIs() []snapshot.Machine { return m }
 
 func (m machines) Record(_ context.Context, namespace, name string) (json.RawMessage, error) {
 	for _, one := range m {
@@ -29,10 +29,10 @@ func (m machines) Record(_ context.Context, namespace, name string) (json.RawMes
 	return nil, errors.New("it is not on this node")
 }
 
-func aMachine(namespace, name string) machine.Machine {
-	return machine.Machine{
+func aMachine(namespace, name string) snapshot.Machine {
+	return snapshot.Machine{
 		Namespace: namespace, Name: name, State: "running", Agent: "connected", Read: now,
-		Interfaces: []machine.Interface{{
+		Interfaces: []snapshot.Interface{{
 			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}},
 			Values:    []vmistatus.Value{{Field: "ipAddresses", Value: "10.0.0.5", Source: "pod-cache", Rule: "pod-alone"}},
 			Rejected:  []vmistatus.Value{},
@@ -48,13 +48,13 @@ func TestVMIs(t *testing.T) {
 	head := Head{Version: 1, Node: "n1", Now: now}
 	for _, c := range []struct {
 		namespace, name string
-		want            []machine.Machine
+		want            []snapshot.Machine
 	}{
 		{"", "", all},
 		{"default", "", all[:2]},
-		{"", "web", []machine.Machine{all[0], all[2]}},
+		{"", "web", []snapshot.Machine{all[0], all[2]}},
 		{"other", "web", all[2:]},
-		{"other", "db", []machine.Machine{}},
+		{"other", "db", []snapshot.Machine{}},
 	} {
 		got, err := client.VMIs(t.Context(), c.namespace, c.name)
 		check(t, fmt.Sprintf("machines %q of namespace %q", c.name, c.namespace), got, err, &VMIsAnswer{Head: head, VMIs: c.want})

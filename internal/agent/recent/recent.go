@@ -23,7 +23,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Window is how far back calls are looked at.
@@ -149,7 +149,7 @@ func (c *calls) sum(name string, now time.Time) Calls {
 
 // Fault notes that something went wrong. The text is cut to one line.
 func (r *Recent) Fault(part, pod, text string) {
-	text = fault.Bound(strings.Join(strings.Fields(text), " "), maxText)
+	text = cnierr.Bound(strings.Join(strings.Fields(text), " "), maxText)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()

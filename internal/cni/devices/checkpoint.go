@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 )
 
@@ -83,7 +83,7 @@ func ReadCheckpoint(kubeletDir string) (*Held, error) {
 }
 
 func (h *Held) fault(err error) error {
-	return fault.New(fault.TryLater, h.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
+	return cnierr.New(cnierr.TryLater, h.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
 }
 
 func parseCheckpoint(b []byte) ([]heldEntry, error) {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 )
 
 // kubelet makes a kubelet directory with that checkpoint.
@@ -106,7 +106,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			if got != nil {
 				t.Errorf("devices %v beside an error", got)
 			}
-			wantFault(t, err, fault.TryLater, "file "+dir+"/device-plugins/kubelet_internal_checkpoint", c.words)
+			wantFault(t, err, cnierr.TryLater, "file "+dir+"/device-plugins/kubelet_internal_checkpoint", c.words)
 		})
 	}
 	t.Run("symbolic link", func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := devices.Checkpoint(dir, "uid-1")
-		wantFault(t, err, fault.TryLater, "is a symbolic link")
+		wantFault(t, err, cnierr.TryLater, "is a symbolic link")
 	})
 	t.Run("directory", func(t *testing.T) {
 		dir := t.TempDir()
@@ -127,7 +127,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := devices.Checkpoint(dir, "uid-1")
-		wantFault(t, err, fault.TryLater, "is no regular file")
+		wantFault(t, err, cnierr.TryLater, "is no regular file")
 	})
 }
 
@@ -165,9 +165,9 @@ func TestMerge(t *testing.T) {
 }
 
 // wantFault says that err is one fault of that code whose text holds all words.
-func wantFault(t testing.TB, err error, code fault.Code, words ...string) {
+func wantFault(t testing.TB, err error, code cnierr.Code, words ...string) {
 	t.Helper()
-	all := fault.All(err)
+	all := cnierr.All(err)
 	if len(all) != 1 {
 		t.Fatalf("want one fault with %q, got %d: %v", words, len(all), err)
 	}
@@ -207,7 +207,7 @@ func FuzzCheckpoint(f *testing.F) {
 			wantTidy(t, found)
 			return
 		}
-		if all := fault.All(err); len(all) != 1 || all[0].Code != fault.TryLater || strings.ContainsAny(all[0].Error(), "\r\n") {
+		if all := cnierr.All(err); len(all) != 1 || all[0].Code != cnierr.TryLater || strings.ContainsAny(all[0].Error(), "\r\n") {
 			t.Errorf("malformed fault: %v", err)
 		}
 	})

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Attributes under which a DRA driver publishes that a device is a network's: what CNI
@@ -127,8 +127,8 @@ func Claims(pod *Pod) ([]string, error) {
 		}
 		switch name, known := made[c.Name]; {
 		case !known:
-			return nil, fault.New(fault.TryLater, podObject(pod), fmt.Sprintf("spec.resourceClaims[%d]", i),
-				"the claim %s is not made yet", fault.Quote(c.Name))
+			return nil, cnierr.New(cnierr.TryLater, podObject(pod), fmt.Sprintf("spec.resourceClaims[%d]", i),
+				"the claim %s is not made yet", cnierr.Quote(c.Name))
 		case name != nil:
 			names = append(names, *name)
 		}
@@ -197,7 +197,7 @@ func FromClaims(pod *Pod, claims []Claim, published []Slice) (map[string][]strin
 			return c.Metadata.Name == name && c.Metadata.Namespace == pod.Metadata.Namespace
 		})
 		if i < 0 || claims[i].Status.Allocation == nil {
-			return nil, fault.New(fault.TryLater, claimObject(pod, name), "status.allocation", "has no devices yet")
+			return nil, cnierr.New(cnierr.TryLater, claimObject(pod, name), "status.allocation", "has no devices yet")
 		}
 		extended, err := extendedBy(pod, &claims[i])
 		if err != nil {
@@ -229,8 +229,8 @@ func extendedBy(pod *Pod, c *Claim) (map[string]string, error) {
 	by := map[string]string{}
 	for i, m := range e.RequestMappings {
 		if !slices.ContainsFunc(results(c), func(r Result) bool { return r.Request == m.RequestName }) {
-			return nil, fault.New(fault.TryLater, podObject(pod), fmt.Sprintf("status.extendedResourceClaimStatus.requestMappings[%d]", i),
-				"names the request %s, for which the claim %s has no device", fault.Quote(m.RequestName), fault.Quote(c.Metadata.Name))
+			return nil, cnierr.New(cnierr.TryLater, podObject(pod), fmt.Sprintf("status.extendedResourceClaimStatus.requestMappings[%d]", i),
+				"names the request %s, for which the claim %s has no device", cnierr.Quote(m.RequestName), cnierr.Quote(c.Metadata.Name))
 		}
 		by[m.RequestName] = m.ResourceName
 	}
@@ -244,11 +244,11 @@ func checkExtended(r Result, want, resource, id string) error {
 	case resource == "" && id == "":
 		return nil
 	case resource != want:
-		return fault.New(fault.Config, deviceObject(r), ResourceNameAttribute,
-			"is %s, but the pod's extended resource is %s", fault.Quote(resource), fault.Quote(want))
+		return cnierr.New(cnierr.Config, deviceObject(r), ResourceNameAttribute,
+			"is %s, but the pod's extended resource is %s", cnierr.Quote(resource), cnierr.Quote(want))
 	case id == "":
-		return fault.New(fault.Config, deviceObject(r), DeviceIDAttribute,
-			"is missing, and the pod's extended resource %s needs it", fault.Quote(want))
+		return cnierr.New(cnierr.Config, deviceObject(r), DeviceIDAttribute,
+			"is missing, and the pod's extended resource %s needs it", cnierr.Quote(want))
 	}
 	return nil
 }
@@ -295,12 +295,12 @@ func (all pools) network(r Result) (resource, id string, err error) {
 		return "", "", nil
 	}
 	if p.slices < p.SliceCount {
-		return "", "", fault.New(fault.TryLater, deviceObject(r), "",
+		return "", "", cnierr.New(cnierr.TryLater, deviceObject(r), "",
 			"the driver has published %d of %d ResourceSlices of its pool", p.slices, p.SliceCount)
 	}
 	attributes, ok := p.devices[r.Device]
 	if !ok {
-		return "", "", fault.New(fault.TryLater, deviceObject(r), "", "is allocated, but no ResourceSlice of its pool's generation %d has it", p.Generation)
+		return "", "", cnierr.New(cnierr.TryLater, deviceObject(r), "", "is allocated, but no ResourceSlice of its pool's generation %d has it", p.Generation)
 	}
 	if resource, err = text(r, attributes, ResourceNameAttribute); err != nil {
 		return "", "", err
@@ -315,7 +315,7 @@ func text(r Result, attributes map[string]Attribute, name string) (string, error
 	case !ok:
 		return "", nil
 	case a.String == nil:
-		return "", fault.New(fault.Config, deviceObject(r), name, "is no string")
+		return "", cnierr.New(cnierr.Config, deviceObject(r), name, "is no string")
 	}
 	return *a.String, nil
 }

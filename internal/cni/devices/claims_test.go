@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 )
 
 // objects are those of one pod, as an API server has them.
@@ -145,37 +145,37 @@ func TestFromClaimsFaults(t *testing.T) {
 	ext := []string{claim("ext", result("c0-r0", "nic", "vf-1"))}
 	for name, c := range map[string]struct {
 		text  string
-		code  fault.Code
+		code  cnierr.Code
 		words []string
 	}{
 		"no status of a template's claim": {
 			all(`{`+meta+`,"spec":{"resourceClaims":[{"name":"nic","resourceClaimTemplateName":"t"}]}}`, nil, nil),
-			fault.TryLater,
+			cnierr.TryLater,
 			[]string{"pod default/pod-a", "spec.resourceClaims[0]", `"nic" is not made yet`},
 		},
-		"claim missing":      {all(podOne, nil, nil), fault.TryLater, []string{"ResourceClaim default/pod-a-nic-x", "has no devices yet"}},
-		"claim of elsewhere": {all(podOne, []string{`{"metadata":{"namespace":"other","name":"pod-a-nic-x"},"status":{"allocation":{}}}`}, nil), fault.TryLater, []string{"has no devices yet"}},
-		"not allocated":      {all(podOne, []string{`{"metadata":{"namespace":"default","name":"pod-a-nic-x"}}`}, nil), fault.TryLater, []string{"status.allocation", "has no devices yet"}},
+		"claim missing":      {all(podOne, nil, nil), cnierr.TryLater, []string{"ResourceClaim default/pod-a-nic-x", "has no devices yet"}},
+		"claim of elsewhere": {all(podOne, []string{`{"metadata":{"namespace":"other","name":"pod-a-nic-x"},"status":{"allocation":{}}}`}, nil), cnierr.TryLater, []string{"has no devices yet"}},
+		"not allocated":      {all(podOne, []string{`{"metadata":{"namespace":"default","name":"pod-a-nic-x"}}`}, nil), cnierr.TryLater, []string{"status.allocation", "has no devices yet"}},
 		"incomplete pool": {
 			all(podOne, nic, []string{
 				slice("nic", `{"name":"n1","generation":1,"resourceSliceCount":1}`, vf("vf-1", "ex.com/vf", "x")),
 				slice("nic", `{"name":"n1","generation":2,"resourceSliceCount":2}`, vf("vf-1", "ex.com/vf", "x")),
 			}),
-			fault.TryLater,
+			cnierr.TryLater,
 			[]string{"device nic/n1/vf-1", "1 of 2 ResourceSlices"},
 		},
-		"device gone":     {all(podOne, nic, []string{slice("nic", onePool, vf("vf-0", "ex.com/vf", "x"))}), fault.TryLater, []string{"device nic/n1/vf-1", "generation 1"}},
-		"not a string":    {all(podOne, nic, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/deviceID":{"int":7}}}`)}), fault.Config, []string{"device nic/n1/vf-1", "k8s.cni.cncf.io/deviceID", "is no string"}},
-		"extended (B34)":  {all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, vf("vf-1", "ex.com/other", "x"))}), fault.Config, []string{"resourceName", `is "ex.com/other"`, `"ex.com/vf"`}},
-		"extended, no ID": {all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/resourceName":{"string":"ex.com/vf"}}}`)}), fault.Config, []string{"deviceID", "is missing"}},
+		"device gone":     {all(podOne, nic, []string{slice("nic", onePool, vf("vf-0", "ex.com/vf", "x"))}), cnierr.TryLater, []string{"device nic/n1/vf-1", "generation 1"}},
+		"not a string":    {all(podOne, nic, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/deviceID":{"int":7}}}`)}), cnierr.Config, []string{"device nic/n1/vf-1", "k8s.cni.cncf.io/deviceID", "is no string"}},
+		"extended (B34)":  {all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, vf("vf-1", "ex.com/other", "x"))}), cnierr.Config, []string{"resourceName", `is "ex.com/other"`, `"ex.com/vf"`}},
+		"extended, no ID": {all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/resourceName":{"string":"ex.com/vf"}}}`)}), cnierr.Config, []string{"deviceID", "is missing"}},
 		"extended, no name": {
 			all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/deviceID":{"string":"x"}}}`)}),
-			fault.Config,
+			cnierr.Config,
 			[]string{"resourceName", `is ""`},
 		},
 		"extended, no such request": {
 			all(extendedPod("ex.com/vf", "c0-r1"), ext, nil),
-			fault.TryLater,
+			cnierr.TryLater,
 			[]string{"requestMappings[0]", `"c0-r1"`, `"ext" has no device`},
 		},
 	} {
@@ -233,8 +233,8 @@ func FuzzFromClaims(f *testing.F) {
 			wantTidy(t, found)
 			return
 		}
-		for _, fa := range fault.All(err) {
-			if fa.Code != fault.TryLater && fa.Code != fault.Config || strings.ContainsAny(fa.Error(), "\r\n") {
+		for _, fa := range cnierr.All(err) {
+			if fa.Code != cnierr.TryLater && fa.Code != cnierr.Config || strings.ContainsAny(fa.Error(), "\r\n") {
 				t.Errorf("malformed fault: code %d, %v", fa.Code, err)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -56,7 +56,7 @@ func CopyInfo(conf *netconf.Conf, a plan.Attachment) error {
 // is neither. Errors: those of CheckInfo, but 102 for what a CNI plugin wrote.
 func ReadInfo(conf *netconf.Conf, a plan.Attachment) (json.RawMessage, error) {
 	if name, ok := infoFile(conf, a); ok {
-		info, err := readInfo(conf, "cni", name, fault.Result)
+		info, err := readInfo(conf, "cni", name, cnierr.Result)
 		if err != nil || info != nil {
 			return info, err
 		}
@@ -101,12 +101,12 @@ func pluginInfo(conf *netconf.Conf, a plan.Attachment) (json.RawMessage, error) 
 		return nil, nil
 	}
 	name := strings.ReplaceAll(a.ResourceName+"-"+a.DeviceID, "/", "-") + "-device.json"
-	return readInfo(conf, "dp", name, fault.Config)
+	return readInfo(conf, "dp", name, cnierr.Config)
 }
 
 // readInfo reads and checks a device-info file; nil: there is none. invalid is the code
 // for one that is broken.
-func readInfo(conf *netconf.Conf, sub, name string, invalid fault.Code) (json.RawMessage, error) {
+func readInfo(conf *netconf.Conf, sub, name string, invalid cnierr.Code) (json.RawMessage, error) {
 	root, err := openSub(conf, sub)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -120,12 +120,12 @@ func readInfo(conf *netconf.Conf, sub, name string, invalid fault.Code) (json.Ra
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case errors.Is(err, errLink), errors.Is(err, hostfiles.ErrNotRegular), errors.Is(err, hostfiles.ErrTooLarge):
-		return nil, fault.New(invalid, infoObject(conf, sub, name), "", "%w", err)
+		return nil, cnierr.New(invalid, infoObject(conf, sub, name), "", "%w", err)
 	case err != nil:
 		return nil, infoFault(conf, sub, name, err)
 	}
 	if field, text := checkInfo(info); text != "" {
-		return nil, fault.New(invalid, infoObject(conf, sub, name), field, "%s", text)
+		return nil, cnierr.New(invalid, infoObject(conf, sub, name), field, "%s", text)
 	}
 	return info, nil
 }
@@ -239,5 +239,5 @@ func infoFault(conf *netconf.Conf, sub, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fault.New(fault.State, infoObject(conf, sub, name), "", "%w", hostfiles.Cause(err))
+	return cnierr.New(cnierr.State, infoObject(conf, sub, name), "", "%w", hostfiles.Cause(err))
 }

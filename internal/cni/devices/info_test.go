@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -165,15 +165,15 @@ func TestBrokenInfo(t *testing.T) {
 			dir := t.TempDir()
 			conf, a := attachment(dir)
 			write(t, dpFile(dir), c.text)
-			wantFault(t, devices.CheckInfo(conf, a), fault.Config, "device-info file "+dpFile(dir), c.words)
-			wantFault(t, devices.CopyInfo(conf, a), fault.Config, c.words)
+			wantFault(t, devices.CheckInfo(conf, a), cnierr.Config, "device-info file "+dpFile(dir), c.words)
+			wantFault(t, devices.CopyInfo(conf, a), cnierr.Config, c.words)
 			if names := list(t, dir); !slices.Equal(names, []string{"dp"}) {
 				t.Errorf("files %q", names)
 			}
 			// The same from a CNI plugin is that plugin's fault.
 			write(t, filepath.Join(dir, "cni", "f"), c.text)
 			_, err := devices.ReadInfo(conf, a)
-			wantFault(t, err, fault.Result, "device-info file "+dir+"/cni/f", strings.TrimPrefix(c.words, "device.json"))
+			wantFault(t, err, cnierr.Result, "device-info file "+dir+"/cni/f", strings.TrimPrefix(c.words, "device.json"))
 		})
 	}
 	dir := t.TempDir()
@@ -201,7 +201,7 @@ func TestInfoStaysInside(t *testing.T) {
 		dir := t.TempDir()
 		conf, a := attachment(dir)
 		link(t, secret, dpFile(dir))
-		wantFault(t, devices.CopyInfo(conf, a), fault.Config, "is a symbolic link")
+		wantFault(t, devices.CopyInfo(conf, a), cnierr.Config, "is a symbolic link")
 	})
 	t.Run("file to be replaced", func(t *testing.T) {
 		dir := t.TempDir()
@@ -217,7 +217,7 @@ func TestInfoStaysInside(t *testing.T) {
 		link(t, secret, filepath.Join(dir, "cni", "g"))
 		a.RuntimeConfig[devices.InfoCapability] = netconf.String(dir + "/cni/g")
 		_, err := devices.ReadInfo(conf, a)
-		wantFault(t, err, fault.Result, "is a symbolic link")
+		wantFault(t, err, cnierr.Result, "is a symbolic link")
 		if err := devices.RemoveInfo(conf, a); err != nil {
 			t.Fatal(err)
 		}
@@ -227,8 +227,8 @@ func TestInfoStaysInside(t *testing.T) {
 		conf, a := attachment(dir)
 		write(t, filepath.Join(other, "f"), pciInfo)
 		link(t, other, filepath.Join(dir, "cni"))
-		wantFault(t, devices.CopyInfo(conf, a), fault.State, "is a symbolic link")
-		wantFault(t, devices.RemoveInfo(conf, a), fault.State, "is a symbolic link")
+		wantFault(t, devices.CopyInfo(conf, a), cnierr.State, "is a symbolic link")
+		wantFault(t, devices.RemoveInfo(conf, a), cnierr.State, "is a symbolic link")
 		if names := list(t, other); !slices.Equal(names, []string{"f"}) {
 			t.Errorf("files %q", names)
 		}
@@ -266,6 +266,6 @@ func TestInfoUnwritable(t *testing.T) {
 	write(t, dir, "")
 	conf, a := attachment(dir)
 	a.ResourceName = ""
-	wantFault(t, devices.CopyInfo(conf, a), fault.State, "device-info file "+dir+"/cni/f", "not a directory")
-	wantFault(t, devices.RemoveInfo(conf, a), fault.State, "not a directory")
+	wantFault(t, devices.CopyInfo(conf, a), cnierr.State, "device-info file "+dir+"/cni/f", "not a directory")
+	wantFault(t, devices.RemoveInfo(conf, a), cnierr.State, "not a directory")
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -59,7 +59,7 @@ func TestPlanFromCheckpoint(t *testing.T) {
 				t.Errorf("devices (-want +got), %v:\n%s", err, diff)
 			}
 			_, err = given(t, "vf,vf,vf", found)
-			wantFault(t, err, fault.Config, "networks[2]", `needs a device of "ex.com/vf", and the pod has 2 for 3 networks`)
+			wantFault(t, err, cnierr.Config, "networks[2]", `needs a device of "ex.com/vf", and the pod has 2 for 3 networks`)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestPlanFromClaims(t *testing.T) {
 		t.Errorf("%v, %v", got, err)
 	}
 	_, err = given(t, "vf,vf", claimed)
-	wantFault(t, err, fault.Config, "networks[1]", "has 1 for 2 networks")
+	wantFault(t, err, cnierr.Config, "networks[1]", "has 1 for 2 networks")
 
 	checkpointed := map[string][]string{"ex.com/vf": {"0000:03:02.1", "0000:03:02.0"}}
 	got, err = given(t, "vf,vf", devices.Merge(checkpointed, claimed))
@@ -86,7 +86,7 @@ func TestPlanFromClaims(t *testing.T) {
 		t.Errorf("%v, %v", got, err)
 	}
 	_, err = given(t, "vf,vf,vf", devices.Merge(checkpointed, claimed))
-	wantFault(t, err, fault.Config, "has 2 for 3 networks")
+	wantFault(t, err, cnierr.Config, "has 2 for 3 networks")
 }
 
 // A pod without any device that wants one is told so before anything runs.
@@ -96,5 +96,5 @@ func TestPlanWithoutDevices(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = given(t, "vf", devices.Merge(found))
-	wantFault(t, err, fault.Config, "pod default/pod-a", "has 0 for 1 networks")
+	wantFault(t, err, cnierr.Config, "pod default/pod-a", "has 0 for 1 networks")
 }

@@ -25,7 +25,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/host/brief"
@@ -51,7 +51,7 @@ func Read(conf *netconf.Conf, need plan.Need, clusterFile string) plan.File {
 		}
 		r.chain(clusterFile, rest)
 	default:
-		r.warn("need "+fault.Quote(string(need)), "", "a planner asks for what this version cannot read")
+		r.warn("need "+cnierr.Quote(string(need)), "", "a planner asks for what this version cannot read")
 	}
 	return r.file
 }
@@ -62,7 +62,7 @@ type reader struct {
 }
 
 func (r *reader) warn(object, field, format string, args ...any) {
-	r.file.Warnings = append(r.file.Warnings, fault.Warning{Object: object, Field: field, Text: fmt.Sprintf(format, args...)})
+	r.file.Warnings = append(r.file.Warnings, cnierr.Warning{Object: object, Field: field, Text: fmt.Sprintf(format, args...)})
 }
 
 // inDir looks for the conf of that name in dir, or takes the first usable one
@@ -138,7 +138,7 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 // cluster network's file. The chain is an addition to that network: a broken
 // file is left out, and the others are used.
 func (r *reader) chain(clusterFile, name string) {
-	object := "auxiliary chain " + fault.Quote(name)
+	object := "auxiliary chain " + cnierr.Quote(name)
 	if clusterFile == "" {
 		r.warn(object, "", "the cluster network is no file, so there is no directory beside it")
 		return
@@ -203,8 +203,8 @@ func (r *reader) use(root *os.Root, path string, data []byte, network netconf.Ne
 }
 
 func (r *reader) skip(path string, err error) {
-	w := fault.Warning{Object: "file " + path, Text: err.Error() + "; it is skipped"}
-	if fs := fault.All(err); len(fs) > 0 {
+	w := cnierr.Warning{Object: "file " + path, Text: err.Error() + "; it is skipped"}
+	if fs := cnierr.All(err); len(fs) > 0 {
 		w.Field, w.Text = fs[0].Field, fs[0].Text+"; it is skipped"
 	}
 	r.file.Warnings = append(r.file.Warnings, w)

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // warning is what a setter returns for a value that it could do without.
@@ -19,7 +19,7 @@ func (w warning) Error() string { return string(w) }
 // Parse reads Weft's own configuration. Its faults are *fault.Fault of code 7, all of
 // them joined, each with the key; warnings come with a usable Conf and with faults
 // alike. b must not change afterwards.
-func Parse(b []byte) (*Conf, []fault.Warning, error) {
+func Parse(b []byte) (*Conf, []cnierr.Warning, error) {
 	p := parser{Parser: &Parser{}, object: "configuration"}
 	o := p.whole(b, "")
 	if o == nil {
@@ -27,7 +27,7 @@ func Parse(b []byte) (*Conf, []fault.Warning, error) {
 	}
 	if raw, ok := o.Get("name"); ok {
 		if name, err := Decode[string](raw, "a string"); err == nil && name != "" {
-			p.object += " " + fault.Bound(name, maxName)
+			p.object += " " + cnierr.Bound(name, maxName)
 		}
 	}
 	r := reader{parser: p, conf: Defaults()}
@@ -44,11 +44,11 @@ func Parse(b []byte) (*Conf, []fault.Warning, error) {
 type reader struct {
 	parser
 	conf     *Conf
-	warnings []fault.Warning
+	warnings []cnierr.Warning
 }
 
 func (r *reader) warn(key, format string, args ...any) {
-	r.warnings = append(r.warnings, fault.Warning{Object: r.object, Field: key, Text: fmt.Sprintf(format, args...)})
+	r.warnings = append(r.warnings, cnierr.Warning{Object: r.object, Field: key, Text: fmt.Sprintf(format, args...)})
 }
 
 // read decodes every key that is written, once, in the order of the table.
@@ -128,7 +128,7 @@ func (r *reader) check() {
 func Within(field string, faults ...error) []error {
 	moved := make([]error, 0, len(faults))
 	for _, err := range faults {
-		for _, f := range fault.All(err) {
+		for _, f := range cnierr.All(err) {
 			inner := *f
 			inner.Field = join(field, f.Field)
 			moved = append(moved, &inner)

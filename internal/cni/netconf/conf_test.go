@@ -14,7 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
@@ -97,8 +97,8 @@ func TestWrongTypes(t *testing.T) {
 			}
 			_, _, err := netconf.Parse([]byte(`{"` + k.Name + `":` + wrong + `}`))
 			named := false
-			for _, f := range fault.All(err) {
-				named = named || strings.HasPrefix(f.Field, k.Name) && f.Code == fault.Config
+			for _, f := range cnierr.All(err) {
+				named = named || strings.HasPrefix(f.Field, k.Name) && f.Code == cnierr.Config
 			}
 			if !named {
 				t.Errorf("%s: %s gives %v", k.Name, wrong, err)
@@ -140,8 +140,8 @@ func TestConfFaults(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			conf, _, err := netconf.Parse([]byte(c.conf))
-			all := fault.All(err)
-			if conf != nil || len(all) != 1 || all[0].Code != fault.Config {
+			all := cnierr.All(err)
+			if conf != nil || len(all) != 1 || all[0].Code != cnierr.Config {
 				t.Fatalf("configuration %v, faults %v", conf, err)
 			}
 			for _, word := range c.want {
@@ -251,8 +251,8 @@ func TestNetworkFaults(t *testing.T) {
 		`{"plugins":[{"type":"a"}],"disableCheck":"maybe"}`:  "disableCheck: is a string, true or false",
 	} {
 		_, err := netconf.ParseNetwork([]byte(text), "file x")
-		all := fault.All(err)
-		if len(all) != 1 || all[0].Code != fault.Config || !strings.Contains(all[0].Error(), want) {
+		all := cnierr.All(err)
+		if len(all) != 1 || all[0].Code != cnierr.Config || !strings.Contains(all[0].Error(), want) {
 			t.Errorf("%s\n got %v\nwant %s", text, err, want)
 		}
 	}
@@ -318,11 +318,11 @@ func FuzzNetwork(f *testing.F) {
 
 func checkFaults(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && len(fault.All(err)) == 0 {
+	if err != nil && len(cnierr.All(err)) == 0 {
 		t.Errorf("an error without a fault: %v", err)
 	}
-	for _, f := range fault.All(err) {
-		if f.Code != fault.Config || f.Object == "" || strings.Contains(strings.ToLower(f.Error()), "not found") || strings.Contains(f.Error(), "\n") {
+	for _, f := range cnierr.All(err) {
+		if f.Code != cnierr.Config || f.Object == "" || strings.Contains(strings.ToLower(f.Error()), "not found") || strings.Contains(f.Error(), "\n") {
 			t.Errorf("malformed fault %+v", f)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // notBooleans says what is wrong with raw, which is no object of booleans: its first entry that is
@@ -21,7 +21,7 @@ func notBooleans(raw json.RawMessage) error {
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			var v bool
 			if json.Unmarshal(all[name], &v) != nil {
-				return fmt.Errorf("%s is %s, true or false is needed", fault.Quote(name), describe(all[name]))
+				return fmt.Errorf("%s is %s, true or false is needed", cnierr.Quote(name), describe(all[name]))
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Key describes one key of Weft's configuration for people.
@@ -182,9 +182,9 @@ func path(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 		case err != nil || s == "":
 			return err
 		case !strings.HasPrefix(s, "/"):
-			return fmt.Errorf("%s is not absolute", fault.Quote(s))
+			return fmt.Errorf("%s is not absolute", cnierr.Quote(s))
 		case strings.ContainsRune(s, 0):
-			return fmt.Errorf("%s is no path", fault.Quote(s))
+			return fmt.Errorf("%s is no path", cnierr.Quote(s))
 		}
 		*at(c) = s
 		return nil
@@ -199,7 +199,7 @@ func name(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 			return err
 		}
 		if err := NetworkName(s); err != nil {
-			return fmt.Errorf("%s %w", fault.Quote(s), err)
+			return fmt.Errorf("%s %w", cnierr.Quote(s), err)
 		}
 		*at(c) = s
 		return nil
@@ -278,7 +278,7 @@ func setVersion(c *Conf, raw json.RawMessage) error {
 		return err
 	}
 	if !KnownVersion(v) {
-		return fmt.Errorf("%s is none of %s", fault.Quote(v), strings.Join(Versions(), ", "))
+		return fmt.Errorf("%s is none of %s", cnierr.Quote(v), strings.Join(Versions(), ", "))
 	}
 	c.CNIVersion = v
 	return nil
@@ -294,7 +294,7 @@ func setLogLevel(c *Conf, raw json.RawMessage) error {
 		c.Log.Level = level
 		return nil
 	}
-	return warning(fmt.Sprintf("%s is none of panic, error, verbose and debug; %s is used", fault.Quote(s), defaultLogLevel))
+	return warning(fmt.Sprintf("%s is none of panic, error, verbose and debug; %s is used", cnierr.Quote(s), defaultLogLevel))
 }
 
 func setLogOptions(c *Conf, raw json.RawMessage) error {
@@ -318,7 +318,7 @@ func setLogOptions(c *Conf, raw json.RawMessage) error {
 		case "compress":
 			c.Log.Compress, err = Decode[bool](value, "true or false")
 		default:
-			unknown = append(unknown, fault.Quote(key))
+			unknown = append(unknown, cnierr.Quote(key))
 		}
 		if err != nil {
 			return fmt.Errorf("%s %w", key, err)
@@ -353,7 +353,7 @@ func setTimeout(c *Conf, raw json.RawMessage) error {
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil || d <= 0 {
-		return fmt.Errorf("%s is no positive Go duration such as \"90s\"", fault.Quote(s))
+		return fmt.Errorf("%s is no positive Go duration such as \"90s\"", cnierr.Quote(s))
 	}
 	c.Timeout = d
 	return nil

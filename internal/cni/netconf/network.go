@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // MaxBytes bounds one configuration (architecture 4.1).
@@ -111,7 +111,7 @@ func (p *parser) fault(field, format string, args ...any) {
 	case len(p.faults) == MaxFaults:
 		field, format, args = "", "has more faults than are told", nil
 	}
-	p.faults = append(p.faults, fault.New(fault.Config, p.object, field, format, args...))
+	p.faults = append(p.faults, cnierr.New(cnierr.Config, p.object, field, format, args...))
 }
 
 // whole reads the bytes of one whole configuration.
@@ -136,7 +136,7 @@ func (p *parser) network(b []byte) Network {
 	n.Name = p.text(o, "name")
 	if n.Name != "" {
 		if err := NetworkName(n.Name); err != nil {
-			p.fault("name", "%s %w", fault.Quote(n.Name), err)
+			p.fault("name", "%s %w", cnierr.Quote(n.Name), err)
 		}
 	}
 	n.CNIVersion = p.version(o)
@@ -183,7 +183,7 @@ func (p *parser) plugins(raw json.RawMessage) []Plugin {
 		p.fault("plugins", "is empty, a list needs a plugin")
 	case at.i > MaxPlugins:
 		// The one that says it all, so that it is not left out after others.
-		p.faults = []error{fault.New(fault.Config, p.object, "plugins", "holds %d plugins, at most %d are allowed", at.i, MaxPlugins)}
+		p.faults = []error{cnierr.New(cnierr.Config, p.object, "plugins", "holds %d plugins, at most %d are allowed", at.i, MaxPlugins)}
 	}
 	return all
 }
@@ -211,9 +211,9 @@ func (p *parser) plugin(o *Object, at element) Plugin {
 	} else if name, err := p.word(raw); err != nil || IsNull(raw) {
 		p.fault(at.key("type"), "is %s, a string is needed", Kind(raw))
 	} else if err := PluginType(name); err != nil {
-		p.fault(at.key("type"), "%s %w", fault.Quote(name), err)
+		p.fault(at.key("type"), "%s %w", cnierr.Quote(name), err)
 	} else if name == "weft-cni" || name == "multus" || name == "multus-shim" {
-		p.fault(at.key("type"), "%s would call Weft again, without end", fault.Quote(name))
+		p.fault(at.key("type"), "%s would call Weft again, without end", cnierr.Quote(name))
 	} else {
 		plugin.Type = name
 	}
@@ -244,7 +244,7 @@ func (p *parser) ipam(o *Object, at element) string {
 		return ""
 	}
 	if err := PluginType(name); err != nil {
-		p.fault(at.key("ipam.type"), "%s %w", fault.Quote(name), err)
+		p.fault(at.key("ipam.type"), "%s %w", cnierr.Quote(name), err)
 	}
 	return name
 }
@@ -328,7 +328,7 @@ func (p *parser) flag(o *Object, key string) bool {
 func (p *parser) version(o *Object) string {
 	v := p.text(o, "cniVersion")
 	if v != "" && !KnownVersion(v) {
-		p.fault("cniVersion", "%s is none of %s", fault.Quote(v), strings.Join(Versions(), ", "))
+		p.fault("cniVersion", "%s is none of %s", cnierr.Quote(v), strings.Join(Versions(), ", "))
 	}
 	raw, ok := o.Get("cniVersions")
 	if !ok || IsNull(raw) {

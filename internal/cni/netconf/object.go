@@ -14,7 +14,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Object is a JSON object that is edited without loss: keys keep their order and
@@ -320,10 +320,10 @@ func Known(values []json.RawMessage, o *Object, names []string, warn func(key, t
 		if at < 0 {
 			spelled := string(m.name)
 			if at = slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, spelled) }); at < 0 {
-				warn(fault.Bound(spelled, maxName), "is a key that Weft does not know; it has no effect")
+				warn(cnierr.Bound(spelled, maxName), "is a key that Weft does not know; it has no effect")
 				continue
 			}
-			warn(fault.Bound(spelled, maxName), "is read as "+names[at])
+			warn(cnierr.Bound(spelled, maxName), "is read as "+names[at])
 		}
 		if values[at] != nil {
 			warn(names[at], "is written twice; the last one counts")

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // Salvage reads what can be read of a configuration that Parse refuses: a key with a fault counts
@@ -22,7 +22,7 @@ func Salvage(b []byte) *Conf {
 	r := reader{parser: p, conf: Defaults()}
 	r.conf.Raw = b
 	r.read(o)
-	if slices.ContainsFunc(fault.All(errors.Join(r.faults...)), func(f *fault.Fault) bool { return f.Field == "stateDir" }) {
+	if slices.ContainsFunc(cnierr.All(errors.Join(r.faults...)), func(f *cnierr.Fault) bool { return f.Field == "stateDir" }) {
 		return nil
 	}
 	return r.conf

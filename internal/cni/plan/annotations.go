@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
@@ -29,7 +29,7 @@ func (p *planner) readAnnotations() {
 		}
 		if p.def.Interface != "" {
 			p.fault(place(DefaultNetworkAnnotation, 0), "asks for the interface name %s; the default network's is the runtime's, %s",
-				fault.Quote(p.def.Interface), fault.Quote(p.in.Sandbox.IfName))
+				cnierr.Quote(p.def.Interface), cnierr.Quote(p.in.Sandbox.IfName))
 		}
 		p.isolate(DefaultNetworkAnnotation, p.def)
 	}
@@ -51,7 +51,7 @@ func (p *planner) elements(annotation string) []selection.Element {
 		w.Object, w.Field = p.object, "annotation "+annotation+w.Field
 		p.warnings = append(p.warnings, w)
 	}
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		f.Object, f.Field = p.object, "annotation "+annotation+f.Field
 		p.faults = append(p.faults, f)
 	}
@@ -81,6 +81,6 @@ func (p *planner) isolate(annotation string, e *selection.Element) {
 	}
 	p.fault(place(annotation, e.Index),
 		"names a network of namespace %s, and pods of %s may use only those of their own and of the global namespaces (%s)",
-		fault.Quote(e.Namespace), fault.Quote(own), strings.Join(p.conf.GlobalNamespaces, ", "))
+		cnierr.Quote(e.Namespace), cnierr.Quote(own), strings.Join(p.conf.GlobalNamespaces, ", "))
 	e.Broken = !p.in.Explain // not looked up: whether it exists is nothing for this pod
 }

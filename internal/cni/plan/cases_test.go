@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
@@ -40,7 +40,7 @@ func TestCases(t *testing.T) {
 		"confDir/fromfile": {Found: true, Path: "/c/20-f.conf", Data: []byte(`{"cniVersion":"1.0.0","name":"fromfile","type":"pf"}`)},
 		"confDir/bare": {
 			Found: true, Path: "/c/10-a.conflist", Data: []byte(`{"cniVersion":"1.0.0","name":"bare","plugins":[{"type":"pb"}]}`),
-			Warnings: []fault.Warning{{Object: "file /c/01-broken.conf", Text: "is skipped"}},
+			Warnings: []cnierr.Warning{{Object: "file /c/01-broken.conf", Text: "is skipped"}},
 		},
 	}
 	json1 := func(members string) string { return `[{"name":"neta",` + members + "}]" }
@@ -120,7 +120,7 @@ func TestCases(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p, err := c.w.make(t)
 			if c.fault != nil {
-				wantFault(t, err, fault.Config, c.fault...)
+				wantFault(t, err, cnierr.Config, c.fault...)
 				return
 			}
 			if err != nil {
@@ -146,7 +146,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 	w := world{networks: `[{"name":"neta","mac":"x","ips":"1.2.3.4"},{"name":"NETA"},null]`, def: "a,b"}
 	_, err := w.make(t)
 	var fields []string
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		fields = append(fields, f.Field)
 	}
 	want := []string{defnet, networks + "[0].ips", networks + "[0].mac", networks + "[1].name", networks + "[2]"}
@@ -184,10 +184,10 @@ func TestEveryPieceIsAskedForAtOnce(t *testing.T) {
 func TestTooManyNetworks(t *testing.T) {
 	w := world{networks: strings.Repeat("neta,", plan.MaxNetworks+1)}
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, networks, "257", "256")
+	wantFault(t, err, cnierr.Config, networks, "257", "256")
 	w = world{networks: strings.Repeat("neta,", plan.MaxNetworks), conf: `"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"},{"cniVersion":"1.0.0","name":"more","type":"pa"}]`} // one too many
 	_, err = w.make(t)
-	wantFault(t, err, fault.Config, "257", "256")
+	wantFault(t, err, cnierr.Config, "257", "256")
 	w = world{networks: strings.Repeat("neta,", plan.MaxNetworks)} // besides the pod network
 	if p := mustPlan(t, w); len(p.Attachments) != plan.MaxNetworks+1 {
 		t.Errorf("%d attachments", len(p.Attachments))
@@ -202,11 +202,11 @@ func TestLargeNAD(t *testing.T) {
 	}
 	w.nads["default/neta"] = `{"type":"pb","pad":"` + pad + pad + `"}`
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, "NetworkAttachmentDefinition default/neta", "spec.config", "2097152")
+	wantFault(t, err, cnierr.Config, "NetworkAttachmentDefinition default/neta", "spec.config", "2097152")
 	w.nads["default/neta"] = `{"type":"pb","pad":"` + pad + `"}`
 	w.networks = strings.Repeat("neta,", 50)
 	_, err = w.make(t)
-	wantFault(t, err, fault.Config, "pod default/pod-a: "+networks+": ", "together, at most 4194304 are allowed")
+	wantFault(t, err, cnierr.Config, "pod default/pod-a: "+networks+": ", "together, at most 4194304 are allowed")
 	w.networks = "neta,neta,neta"
 	if p := mustPlan(t, w); p.ConfBytes() < 3<<20 || p.ConfBytes() > plan.MaxConfs {
 		t.Errorf("%d bytes", p.ConfBytes())

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
@@ -143,31 +143,31 @@ func TestArgsFitIntoTheEnvironment(t *testing.T) {
 	}
 	w.networks = `[{"name":"neta"},{"name":"neta","mac":"02:00:00:00:00:07"}]`
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, "networks[1]", "131084 bytes", "131062")
+	wantFault(t, err, cnierr.Config, "networks[1]", "131084 bytes", "131062")
 	w.args += "x"
 	_, err = w.make(t)
-	wantFault(t, err, fault.Environment, "CNI_ARGS", "131063 bytes")
+	wantFault(t, err, cnierr.Environment, "CNI_ARGS", "131063 bytes")
 	w = world{networks: `[{"name":"neta","ips":["10.0.0.1"` + strings.Repeat(`,"10.0.0.1"`, 20000) + "]}]"}
 	_, err = w.make(t)
-	wantFault(t, err, fault.Config, "networks[0].ips", "131062")
+	wantFault(t, err, cnierr.Config, "networks[0].ips", "131062")
 }
 
 func TestDelegateWithoutName(t *testing.T) {
 	in := (&world{conf: `"delegates":[{"type":"pa"}]`, noPod: true}).input(t)
 	in.Conf.Name = ""
 	_, err := plan.Make(in)
-	wantFault(t, err, fault.Config, "configuration: delegates[0].name: is missing")
+	wantFault(t, err, cnierr.Config, "configuration: delegates[0].name: is missing")
 }
 
 func TestEnvironment(t *testing.T) {
 	w := world{args: "K8S_POD_NAME"}
 	_, err := w.make(t)
-	wantFault(t, err, fault.Environment, "CNI_ARGS", `"K8S_POD_NAME"`)
+	wantFault(t, err, cnierr.Environment, "CNI_ARGS", `"K8S_POD_NAME"`)
 	in := (&world{}).input(t)
 	in.Sandbox.ContainerID, in.Sandbox.IfName = "../x", "a/b"
 	_, err = plan.Make(in)
-	all := fault.All(err)
-	if len(all) != 2 || all[0].Field != "CNI_CONTAINERID" || all[1].Field != "CNI_IFNAME" || all[0].Code != fault.Environment {
+	all := cnierr.All(err)
+	if len(all) != 2 || all[0].Field != "CNI_CONTAINERID" || all[1].Field != "CNI_IFNAME" || all[0].Code != cnierr.Environment {
 		t.Errorf("faults %v", err)
 	}
 }
@@ -196,7 +196,7 @@ func TestDevices(t *testing.T) {
 
 	w.networks = "vf,vf,vf"
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, networks+"[2]", `"ex.com/vf"`, "has 2 for 3")
+	wantFault(t, err, cnierr.Config, networks+"[2]", `"ex.com/vf"`, "has 2 for 3")
 
 	w.networks, w.def = "vf", "boot" // the default network draws from the same devices, first
 	p = mustPlan(t, w)
@@ -229,7 +229,7 @@ func TestAskedDevice(t *testing.T) {
 	}
 	w.networks = `[{"name":"dev","deviceID":"x"},{"name":"dev","deviceID":"x"}]`
 	_, err = w.make(t)
-	wantFault(t, err, fault.Config, networks+"[1]", `"x"`, networks+"[0]")
+	wantFault(t, err, cnierr.Config, networks+"[1]", `"x"`, networks+"[0]")
 }
 
 func TestDeviceInfoFile(t *testing.T) {
@@ -240,14 +240,14 @@ func TestDeviceInfoFile(t *testing.T) {
 		`{"CNIDeviceInfoFile":"/var/run/k8s.cni.cncf.io/devinfo/cni/default-usr-cid1_u0"}`)
 	w.networks, w.conf = long, `"deviceInfoDir":"/d",`+delegatesPA
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, networks+"[0]", "255")
+	wantFault(t, err, cnierr.Config, networks+"[0]", "255")
 }
 
 // B41.
 func TestPodUID(t *testing.T) {
 	w := world{uid: "uid-2"}
 	_, err := w.make(t)
-	wantFault(t, err, fault.TryLater, "pod default/pod-a", `"uid-2"`, `"uid-1"`)
+	wantFault(t, err, cnierr.TryLater, "pod default/pod-a", `"uid-2"`, `"uid-1"`)
 	w.notes = map[string]string{"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": "uid-1"}
 	p := mustPlan(t, w)
 	if p.PodUID != "uid-2" || !strings.Contains(p.Attachments[0].Args, "K8S_POD_UID=uid-1") {
@@ -260,7 +260,7 @@ func TestPodUID(t *testing.T) {
 	} {
 		w.notes = notes
 		_, err = w.make(t)
-		wantFault(t, err, fault.TryLater, "metadata.uid")
+		wantFault(t, err, cnierr.TryLater, "metadata.uid")
 	}
 }
 
@@ -276,7 +276,7 @@ func TestGateways(t *testing.T) {
 	}
 	w = world{conf: `"strict":true,` + delegatesPA, networks: `[{"name":"neta","default-route":[]},{"name":"neta","default-route":["10.2.0.1"]}]`}
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, networks+"[1].default-route", networks+"[0]")
+	wantFault(t, err, cnierr.Config, networks+"[1].default-route", networks+"[0]")
 }
 
 func TestClusterNetwork(t *testing.T) {
@@ -321,7 +321,7 @@ func TestClusterNetwork(t *testing.T) {
 			c.w.conf = `"clusterNetwork":"` + c.value + `"`
 			p, err := c.w.make(t)
 			if c.fault != nil {
-				wantFault(t, err, fault.Config, c.fault...)
+				wantFault(t, err, cnierr.Config, c.fault...)
 				return
 			}
 			if err != nil {
@@ -364,7 +364,7 @@ func TestAuxiliaryChain(t *testing.T) {
 	w.conf = `"clusterNetwork":"cn","auxiliaryCNIChainName":"aux"`
 	w.nads = map[string]string{"kube-system/cn": `{"type":"pn"}`}
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, "configuration m", "auxiliaryCNIChainName", "names no file")
+	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "names no file")
 }
 
 // A published conf has the pod network as a delegate that was taken from a file: it is the
@@ -382,7 +382,7 @@ func TestDelegateOfPrimaryConfIsTheClusterNetwork(t *testing.T) {
 	}
 	w.conf = delegatesPA + `,"auxiliaryCNIChainName":"aux"`
 	_, err := w.make(t)
-	wantFault(t, err, fault.Config, "configuration m", "auxiliaryCNIChainName", "names no file")
+	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "names no file")
 	w.conf = delegatesPA + `,"defaultNetworks":["third"]`
 	if got := show(mustPlan(t, w)); len(got) != 2 {
 		t.Errorf("defaultNetworks hold beside plain delegates: %q", got)

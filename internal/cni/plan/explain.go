@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
@@ -300,7 +300,7 @@ func (p *planner) explainArgs(s *slot) {
 	for _, a := range []struct{ name, value, key string }{{"MAC", s.request.MAC, ".mac"}, {"IP", ips, ".ips"}} {
 		if a.value != "" {
 			p.decide(s.from, Decision{
-				Subject: SubjectArgs, Value: a.name + "=" + fault.Bound(a.value, 256), Object: p.object, Field: s.from + a.key,
+				Subject: SubjectArgs, Value: a.name + "=" + cnierr.Bound(a.value, 256), Object: p.object, Field: s.from + a.key,
 				Reason: "plugins without the capability may read it there",
 			})
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
@@ -99,7 +99,7 @@ func TestExplainTellsEveryFault(t *testing.T) {
 		t.Error("a plan beside faults")
 	}
 	var got []string
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		got = append(got, f.Object+" | "+f.Field)
 	}
 	const networks = "pod default/pod-a | annotation k8s.v1.cni.cncf.io/networks"
@@ -114,7 +114,7 @@ func TestExplainTellsEveryFault(t *testing.T) {
 	}
 	_, err = w.make(t)
 	got = nil
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		got = append(got, f.Object+" | "+f.Field)
 	}
 	want = slices.Delete(slices.Clone(want[:len(want)-1]), 6, 7)

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
@@ -159,7 +159,7 @@ func (p *planner) edit(s *slot) {
 	for i := range s.Conf.Plugins {
 		plugin := &s.Conf.Plugins[i]
 		if err := e.conf.Reset(plugin.Conf); err != nil { // it was one when it was read
-			p.faults = append(p.faults, fault.New(fault.Internal, p.object, s.from, "edit plugin %d: %w", i, err))
+			p.faults = append(p.faults, cnierr.New(cnierr.Internal, p.object, s.from, "edit plugin %d: %w", i, err))
 			return
 		}
 		own, _ := e.conf.Get("args")

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
@@ -67,7 +67,7 @@ type planner struct {
 	slots    []slot
 	made     []Attachment // the slots' own, in one piece as the plan has them
 	out      Output
-	warnings []fault.Warning
+	warnings []cnierr.Warning
 	faults   []error
 
 	decisions []decision // with Explain
@@ -90,20 +90,20 @@ type slot struct {
 }
 
 func (p *planner) fault(field, format string, args ...any) {
-	p.faults = append(p.faults, fault.New(fault.Config, p.object, field, format, args...))
+	p.faults = append(p.faults, cnierr.New(cnierr.Config, p.object, field, format, args...))
 }
 
 // onlyConfig says that whoever wrote something has to mend all of the faults, so that more of
 // that kind change nothing about the code.
 func (p *planner) onlyConfig() bool {
 	return !slices.ContainsFunc(p.faults, func(err error) bool {
-		f, ok := errors.AsType[*fault.Fault](err)
-		return !ok || f.Code != fault.Config
+		f, ok := errors.AsType[*cnierr.Fault](err)
+		return !ok || f.Code != cnierr.Config
 	})
 }
 
 func (p *planner) confFault(field, format string, args ...any) {
-	p.faults = append(p.faults, fault.New(fault.Config, p.confObject(), field, format, args...))
+	p.faults = append(p.faults, cnierr.New(cnierr.Config, p.confObject(), field, format, args...))
 }
 
 func (p *planner) confObject() string { return strings.TrimSpace("configuration " + p.conf.Name) }
@@ -118,7 +118,7 @@ func (p *planner) slotFault(s *slot, field, format string, args ...any) {
 }
 
 func (p *planner) warn(field, format string, args ...any) {
-	p.warnings = append(p.warnings, fault.Warning{Object: p.object, Field: field, Text: fmt.Sprintf(format, args...)})
+	p.warnings = append(p.warnings, cnierr.Warning{Object: p.object, Field: field, Text: fmt.Sprintf(format, args...)})
 }
 
 func (p *planner) missing() bool {
@@ -138,7 +138,7 @@ func (p *planner) plan() *Plan {
 	}
 	if more := len(plan.Warnings) - maxWarnings; more > 0 {
 		plan.Warnings = append(plan.Warnings[:maxWarnings:maxWarnings],
-			fault.Warning{Object: p.object, Text: fmt.Sprintf("%d more warnings are left out", more)})
+			cnierr.Warning{Object: p.object, Text: fmt.Sprintf("%d more warnings are left out", more)})
 	}
 	return plan
 }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
@@ -151,13 +151,13 @@ func (p *planner) delegate(i int) *resolved {
 func (p *planner) lookUp(field, value string) *resolved {
 	if strings.Contains(value, "/") {
 		if value[0] != '/' {
-			p.confFault(field, "%s is a path that is not absolute", fault.Quote(value))
+			p.confFault(field, "%s is a path that is not absolute", cnierr.Quote(value))
 			return &resolved{}
 		}
-		return p.fromFile(field, Need("path/"+value), fmt.Sprintf("names a path with no usable configuration, %s", fault.Quote(value)))
+		return p.fromFile(field, Need("path/"+value), fmt.Sprintf("names a path with no usable configuration, %s", cnierr.Quote(value)))
 	}
 	absent := fmt.Sprintf("names %s, which is neither a NetworkAttachmentDefinition in namespace %s nor a configuration in %s",
-		fault.Quote(value), fault.Quote(p.conf.MultusNamespace), fault.Quote(p.conf.ConfDir))
+		cnierr.Quote(value), cnierr.Quote(p.conf.MultusNamespace), cnierr.Quote(p.conf.ConfDir))
 	at := NADRef{Namespace: p.conf.MultusNamespace, Name: value}
 	if (p.in.Pod != nil || p.in.LookUp) && selection.ObjectName(value) == nil {
 		nad, known := p.in.NADs[at]
@@ -223,7 +223,7 @@ func (p *planner) nad(from string, at NADRef) *resolved {
 }
 
 func (p *planner) noNAD(from string, at NADRef) {
-	text := fmt.Sprintf("names the NetworkAttachmentDefinition %s, which does not exist", fault.Quote(at.Namespace+"/"+at.Name))
+	text := fmt.Sprintf("names the NetworkAttachmentDefinition %s, which does not exist", cnierr.Quote(at.Namespace+"/"+at.Name))
 	if strings.HasPrefix(from, "annotation ") {
 		p.fault(from, "%s", text)
 	} else {
@@ -246,8 +246,8 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 		return
 	}
 	if !file.Found {
-		p.faults = append(p.faults, fault.New(fault.Config, object, "spec.config", "is empty, and no configuration in %s has that name%s",
-			fault.Quote(p.conf.ConfDir), told(file)))
+		p.faults = append(p.faults, cnierr.New(cnierr.Config, object, "spec.config", "is empty, and no configuration in %s has that name%s",
+			cnierr.Quote(p.conf.ConfDir), told(file)))
 		return
 	}
 	object = "file " + file.Path
@@ -266,7 +266,7 @@ func (p *planner) complete(r *resolved, name, object, prefix string) {
 		n.Name = name
 	}
 	if n.Name == "" {
-		p.faults = append(p.faults, fault.New(fault.Config, object, prefix+"name", "is missing, a network needs a name"))
+		p.faults = append(p.faults, cnierr.New(cnierr.Config, object, prefix+"name", "is missing, a network needs a name"))
 	}
 	if n.CNIVersion == "" {
 		n.CNIVersion = p.conf.CNIVersion
@@ -292,7 +292,7 @@ func (p *planner) file(need Need) (File, bool) {
 
 // absorb takes over the faults of a configuration, under the field that holds it.
 func (p *planner) absorb(field string, err error) bool {
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		inner := *f
 		inner.Field = strings.TrimSpace(field + " " + f.Field)
 		p.faults = append(p.faults, &inner)

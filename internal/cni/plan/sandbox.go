@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
@@ -40,10 +40,10 @@ type pair struct{ name, value string }
 func (p *planner) checkSandbox() {
 	s := p.in.Sandbox
 	if err := netconf.NetworkName(s.ContainerID); err != nil { // CNI has one rule for both
-		p.environment("CNI_CONTAINERID", "%s %w", fault.Quote(s.ContainerID), err)
+		p.environment("CNI_CONTAINERID", "%s %w", cnierr.Quote(s.ContainerID), err)
 	}
 	if err := selection.InterfaceName(s.IfName); err != nil {
-		p.environment("CNI_IFNAME", "%s %w", fault.Quote(s.IfName), err)
+		p.environment("CNI_IFNAME", "%s %w", cnierr.Quote(s.IfName), err)
 	}
 	for item := range strings.SplitSeq(s.Args, ";") {
 		if item == "" { // also after a semicolon at the end
@@ -51,7 +51,7 @@ func (p *planner) checkSandbox() {
 		}
 		name, value, ok := strings.Cut(item, "=")
 		if !ok || name == "" {
-			p.environment("CNI_ARGS", "%s is no name=value", fault.Quote(item))
+			p.environment("CNI_ARGS", "%s is no name=value", cnierr.Quote(item))
 			continue
 		}
 		if i := slices.IndexFunc(p.args, func(a pair) bool { return a.name == name }); i >= 0 {
@@ -66,7 +66,7 @@ func (p *planner) checkSandbox() {
 }
 
 func (p *planner) environment(field, format string, args ...any) {
-	p.faults = append(p.faults, fault.New(fault.Environment, "environment", field, format, args...))
+	p.faults = append(p.faults, cnierr.New(cnierr.Environment, "environment", field, format, args...))
 }
 
 func (p *planner) arg(name string) (string, bool) {
@@ -82,17 +82,17 @@ func (p *planner) arg(name string) (string, bool) {
 // the runtime's: then the answer of whoever read it is older or newer than the sandbox.
 func (p *planner) checkPod(pod *Pod) {
 	if err := selection.Namespace(pod.Namespace); err != nil {
-		p.fault("metadata.namespace", "%s %w", fault.Quote(pod.Namespace), err)
+		p.fault("metadata.namespace", "%s %w", cnierr.Quote(pod.Namespace), err)
 	}
 	if err := selection.ObjectName(pod.Name); err != nil {
-		p.fault("metadata.name", "%s %w", fault.Quote(pod.Name), err)
+		p.fault("metadata.name", "%s %w", cnierr.Quote(pod.Name), err)
 	}
 	want, _ := p.arg(argUID)
 	if pod.Is(want) {
 		return
 	}
-	p.faults = append(p.faults, fault.New(fault.TryLater, p.object, "metadata.uid",
-		"is %s, the sandbox belongs to %s", fault.Quote(pod.UID), fault.Quote(want)))
+	p.faults = append(p.faults, cnierr.New(cnierr.TryLater, p.object, "metadata.uid",
+		"is %s, the sandbox belongs to %s", cnierr.Quote(pod.UID), cnierr.Quote(want)))
 }
 
 // Is says whether the pod may be the one that a runtime knows under uid; "" on either

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
 // name gives every slot its interface name: the runtime's, the one asked for, or net
@@ -24,7 +24,7 @@ func (p *planner) name() {
 	p.held(taken)
 	take := func(s *slot, how string) {
 		if other, clash := taken[s.IfName]; clash {
-			p.slotFault(s, "", "the interface name %s%s is also that of %s", fault.Quote(s.IfName), how, other)
+			p.slotFault(s, "", "the interface name %s%s is also that of %s", cnierr.Quote(s.IfName), how, other)
 			return
 		}
 		taken[s.IfName] = s.from
@@ -130,20 +130,20 @@ func (p *planner) assignDevices() {
 			p.explainAskedDevice(s)
 		case next[s.resource] == len(pool):
 			p.slotFault(s, "", "needs a device of %s, and the pod has %d for %d networks",
-				fault.Quote(s.resource), len(pool), wanted[s.resource])
+				cnierr.Quote(s.resource), len(pool), wanted[s.resource])
 		default:
 			s.DeviceID, s.ResourceName, s.drawn = pool[next[s.resource]], s.resource, true
 			next[s.resource]++
 			p.explainDrawnDevice(s, next[s.resource], len(pool))
 			if asked != "" && asked != s.DeviceID {
-				p.warn(s.from+".deviceID", "is ignored: the device %s was given to the pod for it", fault.Quote(s.DeviceID))
+				p.warn(s.from+".deviceID", "is ignored: the device %s was given to the pod for it", cnierr.Quote(s.DeviceID))
 			}
 		}
 		if s.DeviceID == "" {
 			continue
 		}
 		if other, twice := given[s.DeviceID]; twice {
-			p.slotFault(s, "", "has the device %s, which %s has as well", fault.Quote(s.DeviceID), other)
+			p.slotFault(s, "", "has the device %s, which %s has as well", cnierr.Quote(s.DeviceID), other)
 		}
 		given[s.DeviceID] = s.from
 	}
@@ -172,7 +172,7 @@ func TooLarge(in Input, size int) error {
 			}
 		}
 	}
-	return fault.New(fault.Config, object, field, "asks for networks whose configurations are of %d bytes together, at most %d are allowed", size, MaxConfs)
+	return cnierr.New(cnierr.Config, object, field, "asks for networks whose configurations are of %d bytes together, at most %d are allowed", size, MaxConfs)
 }
 
 // automatic is the name of the slot at a position that asks for none: net and the position;

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"net/netip"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
@@ -102,8 +102,8 @@ type File struct {
 	Data  []byte `json:"data,omitempty"`
 	// Chained are the plugin objects of <dir>/<conf name>/*.conf, sorted by file name
 	// (for chain/: of the directory itself).
-	Chained  [][]byte        `json:"chained,omitempty"`
-	Warnings []fault.Warning `json:"warnings,omitempty"`
+	Chained  [][]byte         `json:"chained,omitempty"`
+	Warnings []cnierr.Warning `json:"warnings,omitempty"`
 }
 
 // Output is a finished plan, or what is missing to make it (then Plan is nil). Beside an
@@ -116,18 +116,18 @@ type Output struct {
 	// With Input.Explain: the pod's decisions and then each attachment's, and the warnings
 	// that there were also without a plan.
 	Decisions []Decision
-	Warnings  []fault.Warning
+	Warnings  []cnierr.Warning
 }
 
 // Plan is every attachment of one sandbox, in the order in which they are made.
 // Its JSON form is part of the planner protocol and of the records on disk:
 // fields are added, never renamed or removed.
 type Plan struct {
-	PodNamespace string          `json:"podNamespace,omitempty"`
-	PodName      string          `json:"podName,omitempty"`
-	PodUID       string          `json:"podUID,omitempty"`
-	Attachments  []Attachment    `json:"attachments"`
-	Warnings     []fault.Warning `json:"warnings,omitempty"`
+	PodNamespace string           `json:"podNamespace,omitempty"`
+	PodName      string           `json:"podName,omitempty"`
+	PodUID       string           `json:"podUID,omitempty"`
+	Attachments  []Attachment     `json:"attachments"`
+	Warnings     []cnierr.Warning `json:"warnings,omitempty"`
 }
 
 // ConfBytes is how large its configurations are together, as MaxConfs counts them.

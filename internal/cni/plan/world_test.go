@@ -13,7 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -148,17 +148,17 @@ func (w *world) make(t testing.TB) (*plan.Plan, error) {
 // checkFaults holds every error to what all of them promise.
 func checkFaults(t testing.TB, err error) {
 	t.Helper()
-	all := fault.All(err)
+	all := cnierr.All(err)
 	if len(all) == 0 {
 		t.Errorf("error without a fault: %v", err)
 	}
 	for _, f := range all {
 		text := f.Error()
-		if f.Code == 0 || f.Object == "" || f.Text == "" || strings.ContainsAny(text, "\n\r") || len(text) > fault.MaxText ||
+		if f.Code == 0 || f.Object == "" || f.Text == "" || strings.ContainsAny(text, "\n\r") || len(text) > cnierr.MaxText ||
 			strings.Contains(strings.ToLower(text), "not found") {
 			t.Errorf("malformed fault: code %d, object %q, %q", f.Code, f.Object, text)
 		}
-		if f.Code == fault.Internal {
+		if f.Code == cnierr.Internal {
 			t.Errorf("a fault of Weft itself: %q", text)
 		}
 	}
@@ -183,9 +183,9 @@ func mustPlan(t *testing.T, w world) *plan.Plan {
 }
 
 // wantFault says that there is exactly one fault, of that code, and that its text holds all words.
-func wantFault(t *testing.T, err error, code fault.Code, words ...string) {
+func wantFault(t *testing.T, err error, code cnierr.Code, words ...string) {
 	t.Helper()
-	all := fault.All(err)
+	all := cnierr.All(err)
 	if len(all) != 1 {
 		t.Fatalf("want one fault with %q, got %d: %v", words, len(all), err)
 	}
@@ -211,7 +211,7 @@ func sameJSON(t *testing.T, what string, got []byte, want string) {
 	}
 }
 
-func texts(warnings []fault.Warning) string {
+func texts(warnings []cnierr.Warning) string {
 	var b strings.Builder
 	for _, w := range warnings {
 		b.WriteString(w.Object + ": " + w.Field + ": " + w.Text + "\n")

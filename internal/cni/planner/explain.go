@@ -7,7 +7,7 @@ import (
 	"context"
 	"maps"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
@@ -33,11 +33,11 @@ func Explain(ctx context.Context, in plan.Input, src Source, file func(plan.Need
 		case err != nil || out.Plan != nil:
 			return out, err
 		default:
-			return plan.Output{}, fault.New(fault.Internal, "plan", "", "is neither made nor lacks anything")
+			return plan.Output{}, cnierr.New(cnierr.Internal, "plan", "", "is neither made nor lacks anything")
 		}
 		for _, need := range out.NeedFiles {
 			if _, asked := a.in.Files[need]; asked {
-				return plan.Output{}, fault.New(fault.Internal, "plan", "", "asks for %s again", need)
+				return plan.Output{}, cnierr.New(cnierr.Internal, "plan", "", "asks for %s again", need)
 			}
 			a.in.Files[need] = file(need)
 		}

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // reporter is a source that remembers what it is told.
@@ -23,7 +23,7 @@ type reporter struct {
 func newReporter(src source) reporter { return reporter{src, new([]Event)} }
 
 func (r reporter) Annotate(context.Context, PodRef, string, func(string) string) error {
-	return fault.New(fault.Internal, "test", "", "a plan annotates nothing")
+	return cnierr.New(cnierr.Internal, "test", "", "a plan annotates nothing")
 }
 
 func (r reporter) Tell(_ PodRef, e Event) { *r.told = append(*r.told, e) }
@@ -33,18 +33,18 @@ func (r reporter) open(*netconf.Conf) (Source, error) { return r, nil }
 // TestHandleReports: a report has nearly all of the hands' time, and no taker in a
 // planner that writes nothing.
 func TestHandleReports(t *testing.T) {
-	req := wire.Request{Verb: wire.VerbReport, TimeoutMS: 10_000, Report: &wire.ReportRequest{PodName: "web"}}
+	req := protocol.Request{Verb: protocol.VerbReport, TimeoutMS: 10_000, Report: &protocol.ReportRequest{PodName: "web"}}
 	var left time.Duration
-	res := Handle(t.Context(), req, nil, func(ctx context.Context, r wire.ReportRequest, _ Open) wire.Response {
+	res := Handle(t.Context(), req, nil, func(ctx context.Context, r protocol.ReportRequest, _ Open) protocol.Response {
 		d, _ := ctx.Deadline()
 		left = time.Until(d)
-		return wire.Response{Done: r.PodName == "web"}
+		return protocol.Response{Done: r.PodName == "web"}
 	})
 	if !res.Done || left < 5*time.Second || left > 9500*time.Millisecond {
 		t.Errorf("answer %+v with %v left", res, left)
 	}
 	res = Handle(t.Context(), req, nil, nil)
-	want := wire.Error{Code: 100, Msg: `planner: answers no verb "report": there is nowhere to write to`}
+	want := protocol.Error{Code: 100, Msg: `planner: answers no verb "report": there is nowhere to write to`}
 	if res.Done || res.Error == nil || *res.Error != want {
 		t.Errorf("answer %+v", res.Error)
 	}
@@ -63,11 +63,11 @@ func TestAnswerTells(t *testing.T) {
 		"odd":           {source{pods: networks("u1", `[{"name":"neta","x":1}]`), nads: neta}, "QuestionableNetworks"},
 		"another pod":   {source{pods: networks("u2", "neta"), nads: neta}, ""},
 		"no pod":        {source{}, ""},
-		"a source away": {source{pods: networks("u1", "neta"), nadErr: fault.New(fault.TryLater, "x", "", "y")}, ""},
+		"a source away": {source{pods: networks("u1", "neta"), nadErr: cnierr.New(cnierr.TryLater, "x", "", "y")}, ""},
 	} {
 		r := newReporter(c.src)
 		req := request(webArgs)
-		res := Handle(t.Context(), wire.Request{Verb: wire.VerbPlan, Plan: &req}, r.open, nil)
+		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil)
 		if res.Report != (res.Plan != nil) {
 			t.Errorf("%s: wants a report: %v", name, res.Report)
 		}
@@ -81,7 +81,7 @@ func TestAnswerTells(t *testing.T) {
 	}
 	r := newReporter(source{})
 	req := request("FOO=bar") // no pod of Kubernetes: nobody to report to
-	if res := Handle(t.Context(), wire.Request{Verb: wire.VerbPlan, Plan: &req}, r.open, nil); res.Plan == nil || res.Report {
+	if res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil); res.Plan == nil || res.Report {
 		t.Errorf("answer %+v", res)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // handing is a source whose pods have claimed devices.
@@ -20,7 +20,7 @@ type handing struct {
 	source
 	names map[string][]string // by pod UID
 	err   error
-	asked *[]wire.HandoverRequest
+	asked *[]protocol.HandoverRequest
 }
 
 func (h handing) Prepared(podUID string) ([]string, error) {
@@ -30,7 +30,7 @@ func (h handing) Prepared(podUID string) ([]string, error) {
 	return h.names[podUID], nil
 }
 
-func (h handing) Handover(_ context.Context, req wire.HandoverRequest) error {
+func (h handing) Handover(_ context.Context, req protocol.HandoverRequest) error {
 	*h.asked = append(*h.asked, req)
 	return h.err
 }
@@ -52,7 +52,7 @@ func TestAnswerReserves(t *testing.T) {
 	} {
 		req := request(webArgs)
 		h := handing{source: source{pods: networks("u1", "neta@net1"), nads: neta}, names: map[string][]string{"u1": c.names}}
-		res := Handle(t.Context(), wire.Request{Verb: wire.VerbPlan, Plan: &req}, h.open, nil)
+		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 		switch {
 		case c.text != "":
 			if res.Error == nil || res.Error.Code != 7 || !strings.Contains(res.Error.Msg, c.text) {
@@ -68,20 +68,20 @@ func TestAnswerReserves(t *testing.T) {
 func TestAnswerNotKnownYet(t *testing.T) {
 	req := request(webArgs)
 	h := handing{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
-	res := Handle(t.Context(), wire.Request{Verb: wire.VerbPlan, Plan: &req}, h.open, nil)
+	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 	if res.Error == nil || res.Error.Code != 11 || !strings.Contains(res.Error.Msg, "not read yet") || res.Plan != nil {
 		t.Errorf("answer %+v, error %+v", res, res.Error)
 	}
 }
 
 func TestHandleHandover(t *testing.T) {
-	body := wire.HandoverRequest{Conf: request(webArgs).Conf, PodUID: "u1"}
-	req := wire.Request{Verb: wire.VerbHandover, Handover: &body}
-	h := handing{asked: new([]wire.HandoverRequest)}
+	body := protocol.HandoverRequest{Conf: request(webArgs).Conf, PodUID: "u1"}
+	req := protocol.Request{Verb: protocol.VerbHandover, Handover: &body}
+	h := handing{asked: new([]protocol.HandoverRequest)}
 	if res := Handle(t.Context(), req, h.open, nil); !res.Done || len(*h.asked) != 1 || (*h.asked)[0].PodUID != "u1" {
 		t.Errorf("answer %+v, asked %+v", res, *h.asked)
 	}
-	h.err = fault.New(fault.Config, "device d", "", "podIfName is taken")
+	h.err = cnierr.New(cnierr.Config, "device d", "", "podIfName is taken")
 	if res := Handle(t.Context(), req, h.open, nil); res.Done || res.Error == nil || res.Error.Code != 7 {
 		t.Errorf("answer %+v", res)
 	}

@@ -19,10 +19,10 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // Source is where pods and NADs come from. Errors are *fault.Fault: code 11 for
@@ -34,23 +34,23 @@ type Source interface {
 	// Devices maps each resource to the pod's device IDs, sorted; never nil.
 	Devices(ctx context.Context, pod *plan.Pod) (map[string][]string, error)
 	// Warnings are about the source itself, such as a manifest that is broken.
-	Warnings() []fault.Warning
+	Warnings() []cnierr.Warning
 }
 
 // Answer answers one request; open gives the source that its conf names.
-func Answer(ctx context.Context, req wire.PlanRequest, open func(*netconf.Conf) (Source, error)) wire.Response {
+func Answer(ctx context.Context, req protocol.PlanRequest, open func(*netconf.Conf) (Source, error)) protocol.Response {
 	return answerTo(ctx, req, open, false)
 }
 
 // answerTo is Answer, and with live it takes no copy of the pod.
-func answerTo(ctx context.Context, req wire.PlanRequest, open Open, live bool) (res wire.Response) {
+func answerTo(ctx context.Context, req protocol.PlanRequest, open Open, live bool) (res protocol.Response) {
 	conf, _, err := netconf.Parse(req.Conf) // the hands tell the conf's warnings themselves
 	if err != nil {
-		return wire.Response{Error: wire.NewError(err)}
+		return protocol.Response{Error: protocol.NewError(err)}
 	}
 	src, err := open(conf)
 	if err != nil {
-		return wire.Response{Error: wire.NewError(err)}
+		return protocol.Response{Error: protocol.NewError(err)}
 	}
 	a := &answer{src: src, live: live, in: plan.Input{
 		Conf: conf, Sandbox: req.Sandbox, Attached: req.Attached, LookUp: true, NADs: map[plan.NADRef]plan.NAD{}, Files: map[plan.Need]plan.File{},
@@ -69,16 +69,16 @@ func answerTo(ctx context.Context, req wire.PlanRequest, open Open, live bool) (
 	}
 	switch {
 	case err != nil:
-		answer := wire.NewError(err, a.hints()...)
+		answer := protocol.NewError(err, a.hints()...)
 		a.tellFault(answer)
-		return wire.Response{Error: answer}
+		return protocol.Response{Error: answer}
 	case p != nil:
 		a.tellWarnings(p.Warnings)
 		p.Warnings = append(p.Warnings, src.Warnings()...)
 		_, reports := src.(Reporter)
-		return wire.Response{Plan: p, Report: reports && p.PodName != "", Handover: len(a.in.Reserved) > 0, Written: a.free}
+		return protocol.Response{Plan: p, Report: reports && p.PodName != "", Handover: len(a.in.Reserved) > 0, Written: a.free}
 	}
-	return wire.Response{Need: need}
+	return protocol.Response{Need: need}
 }
 
 // Refresher is a Source that may have an older copy of a pod.
@@ -106,8 +106,8 @@ func (a *answer) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 	}
 	if h, ok := a.src.(Handing); ok && a.in.Pod != nil {
 		if a.in.Reserved, err = h.Prepared(a.in.Pod.UID); err != nil {
-			return nil, nil, &fault.Fault{
-				Code: fault.TryLater, Object: "pod " + a.in.Pod.Namespace + "/" + a.in.Pod.Name,
+			return nil, nil, &cnierr.Fault{
+				Code: cnierr.TryLater, Object: "pod " + a.in.Pod.Namespace + "/" + a.in.Pod.Name,
 				Text: "its claimed devices: " + err.Error(), Err: err,
 			}
 		}
@@ -124,7 +124,7 @@ func (a *answer) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 		case err != nil || out.Plan != nil:
 			return out.Plan, nil, err
 		default:
-			return nil, nil, fault.New(fault.Internal, "plan", "", "is neither made nor lacks anything")
+			return nil, nil, cnierr.New(cnierr.Internal, "plan", "", "is neither made nor lacks anything")
 		}
 	}
 }
@@ -132,11 +132,11 @@ func (a *answer) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 // together gives the faults that were seen before something could not be had, and that one
 // too where somebody has to mend it: time mends none of the others.
 func together(seen, missed error) error {
-	f, ok := errors.AsType[*fault.Fault](missed)
+	f, ok := errors.AsType[*cnierr.Fault](missed)
 	switch {
 	case seen == nil:
 		return missed
-	case ok && f.Code == fault.Config:
+	case ok && f.Code == cnierr.Config:
 		return errors.Join(seen, missed)
 	}
 	return seen
@@ -150,9 +150,9 @@ func (a *answer) pod(ctx context.Context) (*plan.Pod, error) {
 	case namespace == "" && name == "":
 		return nil, nil
 	case namespace == "":
-		return nil, fault.New(fault.Environment, "CNI_ARGS", "K8S_POD_NAMESPACE", "is missing beside K8S_POD_NAME")
+		return nil, cnierr.New(cnierr.Environment, "CNI_ARGS", "K8S_POD_NAMESPACE", "is missing beside K8S_POD_NAME")
 	case name == "":
-		return nil, fault.New(fault.Environment, "CNI_ARGS", "K8S_POD_NAME", "is missing beside K8S_POD_NAMESPACE")
+		return nil, cnierr.New(cnierr.Environment, "CNI_ARGS", "K8S_POD_NAME", "is missing beside K8S_POD_NAMESPACE")
 	}
 	r, refreshes := a.src.(Refresher)
 	pod, err := (*plan.Pod)(nil), error(nil)
@@ -179,7 +179,7 @@ func (a *answer) resolve(ctx context.Context, out plan.Output) error {
 	}
 	for _, ref := range out.NeedNADs {
 		if _, have := a.in.NADs[ref]; have {
-			return fault.New(fault.Internal, "plan", "", "asks for NetworkAttachmentDefinition %s/%s again", ref.Namespace, ref.Name)
+			return cnierr.New(cnierr.Internal, "plan", "", "asks for NetworkAttachmentDefinition %s/%s again", ref.Namespace, ref.Name)
 		}
 		nad, err := a.src.NAD(ctx, ref)
 		if err != nil {
@@ -197,7 +197,7 @@ func (a *answer) resolve(ctx context.Context, out plan.Output) error {
 		return nil
 	}
 	if a.in.Devices != nil {
-		return fault.New(fault.Internal, "plan", "", "asks for the pod's devices again")
+		return cnierr.New(cnierr.Internal, "plan", "", "asks for the pod's devices again")
 	}
 	devices, err := a.src.Devices(ctx, a.in.Pod)
 	if err != nil {
@@ -209,9 +209,9 @@ func (a *answer) resolve(ctx context.Context, out plan.Output) error {
 
 // tellFault tells the pod's owner why there is no plan. Not what time may mend: that may
 // be about another pod of the name, or the API server, which would not take the event.
-func (a *answer) tellFault(e *wire.Error) {
+func (a *answer) tellFault(e *protocol.Error) {
 	r, ok := a.src.(Reporter)
-	if !ok || a.in.Pod == nil || e.Code == uint(fault.TryLater) {
+	if !ok || a.in.Pod == nil || e.Code == uint(cnierr.TryLater) {
 		return
 	}
 	reason := ReasonInvalid
@@ -222,7 +222,7 @@ func (a *answer) tellFault(e *wire.Error) {
 }
 
 // tellWarnings tells the pod's owner what is odd about what the pod asks for.
-func (a *answer) tellWarnings(all []fault.Warning) {
+func (a *answer) tellWarnings(all []cnierr.Warning) {
 	r, ok := a.src.(Reporter)
 	if !ok || a.in.Pod == nil {
 		return
@@ -230,11 +230,11 @@ func (a *answer) tellWarnings(all []fault.Warning) {
 	var texts []string
 	for _, w := range all {
 		if w.Object == a.ref().String() {
-			texts = append(texts, (&fault.Fault{Field: w.Field, Text: w.Text}).Error())
+			texts = append(texts, (&cnierr.Fault{Field: w.Field, Text: w.Text}).Error())
 		}
 	}
 	if len(texts) > 0 {
-		r.Tell(a.ref(), Event{ReasonQuestioned, fault.Bound(strings.Join(texts, "; "), maxMessage)})
+		r.Tell(a.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), maxMessage)})
 	}
 }
 
@@ -248,7 +248,7 @@ func (a *answer) hints() []string {
 	}
 	var hints []string
 	for _, w := range a.src.Warnings() {
-		hints = append(hints, (&fault.Fault{Object: w.Object, Field: w.Field, Text: w.Text}).Error())
+		hints = append(hints, (&cnierr.Fault{Object: w.Object, Field: w.Field, Text: w.Text}).Error())
 	}
 	return hints
 }

@@ -10,10 +10,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // source is a Source of plain values; what it lacks in pods it does not know.
@@ -22,14 +22,14 @@ type source struct {
 	nads     map[plan.NADRef]plan.NAD
 	nadErr   error
 	devices  map[string][]string
-	warnings []fault.Warning
+	warnings []cnierr.Warning
 }
 
 func (s source) Pod(_ context.Context, namespace, name string) (*plan.Pod, error) {
 	if p, ok := s.pods[namespace+"/"+name]; ok {
 		return new(*p), nil
 	}
-	return nil, fault.New(fault.TryLater, "pod "+namespace+"/"+name, "", "is not known yet")
+	return nil, cnierr.New(cnierr.TryLater, "pod "+namespace+"/"+name, "", "is not known yet")
 }
 
 func (s source) NAD(_ context.Context, ref plan.NADRef) (plan.NAD, error) {
@@ -40,12 +40,12 @@ func (s source) Devices(context.Context, *plan.Pod) (map[string][]string, error)
 	return s.devices, nil
 }
 
-func (s source) Warnings() []fault.Warning { return s.warnings }
+func (s source) Warnings() []cnierr.Warning { return s.warnings }
 
 const testConf = `{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`
 
-func request(args string) wire.PlanRequest {
-	return wire.PlanRequest{
+func request(args string) protocol.PlanRequest {
+	return protocol.PlanRequest{
 		Conf:    []byte(testConf),
 		Sandbox: plan.Sandbox{ContainerID: "cid1", IfName: "eth0", Netns: "/run/netns/x", Args: args},
 	}
@@ -63,14 +63,14 @@ func TestAnswer(t *testing.T) {
 	neta := map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "neta"}: {
 		Found: true, Config: `{"cniVersion":"1.0.0","type":"pb"}`, ResourceName: "ex.com/vf",
 	}}
-	broken := []fault.Warning{{Object: "file f.yaml:3", Field: "metadata.name", Text: "is missing; the object is skipped"}}
-	later := fault.New(fault.TryLater, "API server", "", "gives no answer")
+	broken := []cnierr.Warning{{Object: "file f.yaml:3", Field: "metadata.name", Text: "is missing; the object is skipped"}}
+	later := cnierr.New(cnierr.TryLater, "API server", "", "gives no answer")
 	for name, c := range map[string]struct {
 		src  source
-		req  wire.PlanRequest
+		req  protocol.PlanRequest
 		want []string // IfName=Network=DeviceID of each attachment
 		uid  string
-		err  *wire.Error
+		err  *protocol.Error
 	}{
 		"no pod of Kubernetes": {req: request("FOO=bar"), want: []string{"eth0=defnet="}},
 		"a NAD and a device": {
@@ -82,32 +82,32 @@ func TestAnswer(t *testing.T) {
 		},
 		"no device": {
 			src: source{pods: networks("u1", "neta"), nads: neta, devices: map[string][]string{}, warnings: broken}, req: request(webArgs),
-			err: &wire.Error{Code: 7, Msg: "MSG"},
+			err: &protocol.Error{Code: 7, Msg: "MSG"},
 		},
 		"a NAD that is not there": {
 			src: source{pods: networks("u1", "netz"), warnings: broken}, req: request(webArgs),
-			err: &wire.Error{Code: 7, Msg: "MSG", Details: "file f.yaml:3: metadata.name: is missing; the object is skipped"},
+			err: &protocol.Error{Code: 7, Msg: "MSG", Details: "file f.yaml:3: metadata.name: is missing; the object is skipped"},
 		},
 		"a pod that is not known": {
 			src: source{warnings: broken}, req: request(webArgs),
-			err: &wire.Error{Code: 11, Msg: "pod default/web: is not known yet", Details: "file f.yaml:3: metadata.name: is missing; the object is skipped"},
+			err: &protocol.Error{Code: 11, Msg: "pod default/web: is not known yet", Details: "file f.yaml:3: metadata.name: is missing; the object is skipped"},
 		},
 		"another pod of the name": {
-			src: source{pods: networks("u2", "")}, req: request(webArgs), err: &wire.Error{Code: 11, Msg: "MSG"},
+			src: source{pods: networks("u2", "")}, req: request(webArgs), err: &protocol.Error{Code: 11, Msg: "MSG"},
 		},
 		"a source that is away": {
 			src: source{pods: networks("u1", "neta"), nadErr: later}, req: request(webArgs),
-			err: &wire.Error{Code: 11, Msg: "API server: gives no answer"},
+			err: &protocol.Error{Code: 11, Msg: "API server: gives no answer"},
 		},
 		"half of a name": {
 			req: request("K8S_POD_NAME=web"),
-			err: &wire.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAMESPACE: is missing beside K8S_POD_NAME"},
+			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAMESPACE: is missing beside K8S_POD_NAME"},
 		},
 		"the other half": {
 			req: request("K8S_POD_NAMESPACE=default"),
-			err: &wire.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAME: is missing beside K8S_POD_NAMESPACE"},
+			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAME: is missing beside K8S_POD_NAMESPACE"},
 		},
-		"a conf that is none": {req: wire.PlanRequest{Conf: []byte("{")}, err: &wire.Error{Code: 7, Msg: "MSG"}},
+		"a conf that is none": {req: protocol.PlanRequest{Conf: []byte("{")}, err: &protocol.Error{Code: 7, Msg: "MSG"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res := Answer(t.Context(), c.req, func(*netconf.Conf) (Source, error) { return c.src, nil })
@@ -118,7 +118,7 @@ func TestAnswer(t *testing.T) {
 				if c.err.Msg == "MSG" && res.Error.Msg != "" { // netconf and plan word it, and test it
 					c.err.Msg = res.Error.Msg
 				}
-				if d := cmp.Diff(wire.Response{Error: c.err}, res); d != "" {
+				if d := cmp.Diff(protocol.Response{Error: c.err}, res); d != "" {
 					t.Error(d)
 				}
 				return
@@ -164,7 +164,7 @@ func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = Explain(t.Context(), in, src, func(n plan.Need) plan.File { return plan.File{Need: n} })
-		faults := fault.All(err)
+		faults := cnierr.All(err)
 		if res.Error == nil || len(faults) == 0 {
 			t.Fatalf("%s: answer %+v, explained %v", asked, res, err)
 		}
@@ -174,7 +174,7 @@ func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
 		if strings.Contains(asked, "nope") && !strings.Contains(res.Error.Msg+res.Error.Details, "nope") {
 			t.Errorf("%s: the answer says nothing of nope: %+v", asked, res.Error)
 		}
-		src.nadErr = fault.New(fault.TryLater, "API server", "", "gives no answer")
+		src.nadErr = cnierr.New(cnierr.TryLater, "API server", "", "gives no answer")
 		res = Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })
 		if known := strings.Contains(asked, "x0") || strings.Contains(asked, "mac"); known && res.Error.Code != 7 {
 			t.Errorf("%s, source away: %+v", asked, res.Error)
@@ -187,7 +187,7 @@ func TestAnswerAsksForFiles(t *testing.T) {
 	open := func(*netconf.Conf) (Source, error) { return src, nil }
 	req := request(webArgs)
 	res := Answer(t.Context(), req, open)
-	if d := cmp.Diff(wire.Response{Need: []plan.Need{"confDir/neta"}}, res); d != "" {
+	if d := cmp.Diff(protocol.Response{Need: []plan.Need{"confDir/neta"}}, res); d != "" {
 		t.Fatal(d)
 	}
 	req.Files = []plan.File{{Need: "confDir/neta", Found: true, Path: "/c/1.conf", Data: []byte(`{"cniVersion":"0.4.0","name":"neta","type":"pz"}`)}}
@@ -199,9 +199,9 @@ func TestAnswerAsksForFiles(t *testing.T) {
 
 func TestAnswerWithoutSource(t *testing.T) {
 	res := Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) {
-		return nil, fault.New(fault.Config, "configuration m", "manifests", "is missing")
+		return nil, cnierr.New(cnierr.Config, "configuration m", "manifests", "is missing")
 	})
-	if d := cmp.Diff(wire.Response{Error: &wire.Error{Code: 7, Msg: "configuration m: manifests: is missing"}}, res); d != "" {
+	if d := cmp.Diff(protocol.Response{Error: &protocol.Error{Code: 7, Msg: "configuration m: manifests: is missing"}}, res); d != "" {
 		t.Error(d)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // PodRef names one pod, and not a later one of the same name.
@@ -47,10 +47,10 @@ type Reporter interface {
 }
 
 // Message is a CNI error as the text of an event.
-func Message(e *wire.Error) string {
+func Message(e *protocol.Error) string {
 	text := e.Msg
 	if !strings.Contains(text, e.Details) { // a plugin's are in its text already
 		text += "; " + e.Details
 	}
-	return fault.Bound(text, maxMessage)
+	return cnierr.Bound(text, maxMessage)
 }

@@ -6,7 +6,7 @@ package planner
 import (
 	"context"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
@@ -76,8 +76,8 @@ func (a *answer) hold(ctx context.Context, size int) error {
 		if a.in.Pod != nil {
 			object = a.ref().String()
 		}
-		return &fault.Fault{
-			Code: fault.TryLater, Object: object,
+		return &cnierr.Fault{
+			Code: cnierr.TryLater, Object: object,
 			Text: "there was no room in time for the configurations of its networks, beside those of other pods that are being planned", Err: err,
 		}
 	}

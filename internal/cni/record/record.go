@@ -12,7 +12,7 @@
 // without waiting for the disk.
 //
 // It must not know files, locks or processes (internal/host/journal does), nor how
-// an attachment is made (internal/cni/chain) or undone (internal/cni/attach).
+// an attachment is made (internal/cni/plugin/delegate) or undone (internal/cni/plugin).
 //
 // Implements: architecture 4.3; spec/cni.md rules 4 and 5.
 package record
@@ -80,7 +80,7 @@ const MaxFormer = 256
 type Displaced struct {
 	// Result is the attachment's own, where the phase is the first to tell it.
 	Result json.RawMessage `json:"result,omitempty"`
-	// Defaults are the routes, and what results said of them, as internal/cni/attach writes them.
+	// Defaults are the routes, and what results said of them, as internal/cni/plugin writes them.
 	// None: they are back, or others have inherited them.
 	Defaults json.RawMessage `json:"defaults,omitempty"`
 }

@@ -24,7 +24,7 @@ import (
 	types100 "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/containernetworking/cni/pkg/types/create"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
@@ -126,7 +126,7 @@ func versionOf(o *netconf.Object, confVersion string) (string, error) {
 		o.Set("cniVersion", quoted(version))
 	}
 	if !Known(version) {
-		return "", fmt.Errorf("result cniVersion %s is none of %v", fault.Quote(version), Versions())
+		return "", fmt.Errorf("result cniVersion %s is none of %v", cnierr.Quote(version), Versions())
 	}
 	return version, nil
 }
@@ -205,7 +205,7 @@ func (r *Result) Encode(version string) ([]byte, error) {
 		return r.raw, nil
 	}
 	if !Known(version) {
-		return nil, fmt.Errorf("encode result: cniVersion %s is none of %v", fault.Quote(version), Versions())
+		return nil, fmt.Errorf("encode result: cniVersion %s is none of %v", cnierr.Quote(version), Versions())
 	}
 	var out types.Result = &types020.Result{CNIVersion: version, DNS: r.Current.DNS}
 	if !old(version) || len(r.Current.IPs) > 0 {

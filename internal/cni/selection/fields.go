@@ -10,7 +10,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
@@ -75,7 +75,7 @@ func (p *parser) splitName(e *Element) {
 		return
 	}
 	if e.Namespace != "" && e.Namespace != ns {
-		p.fault(".name", "%s has another namespace than the key namespace, %s", fault.Quote(e.Name), fault.Quote(e.Namespace))
+		p.fault(".name", "%s has another namespace than the key namespace, %s", cnierr.Quote(e.Name), cnierr.Quote(e.Namespace))
 	}
 	e.Namespace, e.Name, e.SplitName = ns, name, true
 }
@@ -112,9 +112,9 @@ func setIPs(e *Element, raw json.RawMessage) error {
 		}
 		switch {
 		case err != nil || strings.Contains(s, "%"):
-			return fmt.Errorf("[%d] %s is no IP address, with or without a prefix length", i, fault.Quote(s))
+			return fmt.Errorf("[%d] %s is no IP address, with or without a prefix length", i, cnierr.Quote(s))
 		case addr.IsUnspecified() || addr.IsMulticast():
-			return fmt.Errorf("[%d] %s cannot be the address of an interface", i, fault.Quote(s))
+			return fmt.Errorf("[%d] %s cannot be the address of an interface", i, cnierr.Quote(s))
 		}
 	}
 	e.IPs = list
@@ -129,11 +129,11 @@ func setMAC(e *Element, raw json.RawMessage) error {
 	mac, err := hardwareAddress(s, 6)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s %w", fault.Quote(s), err)
+		return fmt.Errorf("%s %w", cnierr.Quote(s), err)
 	case mac[0]&1 == 1:
-		return fmt.Errorf("%s is a group address, no interface can have it", fault.Quote(s))
+		return fmt.Errorf("%s is a group address, no interface can have it", cnierr.Quote(s))
 	case mac == [maxAddress]byte{}:
-		return fmt.Errorf("%s is no address that an interface can have", fault.Quote(s))
+		return fmt.Errorf("%s is no address that an interface can have", cnierr.Quote(s))
 	}
 	e.MAC = s
 	return nil
@@ -145,7 +145,7 @@ func setGUID(e *Element, raw json.RawMessage) error {
 		return err
 	}
 	if _, err := hardwareAddress(s, 8); err != nil {
-		return fmt.Errorf("%s %w", fault.Quote(s), err)
+		return fmt.Errorf("%s %w", cnierr.Quote(s), err)
 	}
 	e.InfinibandGUID = s
 	return nil
@@ -160,7 +160,7 @@ func (p *parser) setCNIArgs(e *Element, raw json.RawMessage) error {
 	times := map[string]int{}
 	for _, key := range p.inner.Keys() {
 		if times[key]++; times[key] == 2 {
-			p.warn(".cni-args."+fault.Bound(key, maxShown), "is written twice; the last one counts")
+			p.warn(".cni-args."+cnierr.Bound(key, maxShown), "is written twice; the last one counts")
 		}
 	}
 	return nil
@@ -178,10 +178,10 @@ func setDefaultRoute(e *Element, raw json.RawMessage) error {
 	for i, s := range list {
 		addr, err := netip.ParseAddr(s)
 		if err != nil || addr.Zone() != "" {
-			return fmt.Errorf("[%d] %s is no IP address", i, fault.Quote(s))
+			return fmt.Errorf("[%d] %s is no IP address", i, cnierr.Quote(s))
 		}
 		if addr = addr.Unmap(); addr.IsUnspecified() || addr.IsMulticast() || addr.IsLoopback() {
-			return fmt.Errorf("[%d] %s cannot be a gateway", i, fault.Quote(s))
+			return fmt.Errorf("[%d] %s cannot be a gateway", i, cnierr.Quote(s))
 		}
 		gateways = append(gateways, addr)
 	}
@@ -214,7 +214,7 @@ func (p *parser) portMapping(field string, o *netconf.Object) PortMapping {
 		if s = strings.ToLower(s); err != nil {
 			p.fault(field+".protocol", "%w", err)
 		} else if s != "tcp" && s != "udp" && s != "sctp" && s != "" {
-			p.fault(field+".protocol", "%s is none of tcp, udp and sctp", fault.Quote(s))
+			p.fault(field+".protocol", "%s is none of tcp, udp and sctp", cnierr.Quote(s))
 		} else if s != "" {
 			m.Protocol = s
 		}
@@ -224,7 +224,7 @@ func (p *parser) portMapping(field string, o *netconf.Object) PortMapping {
 		if err != nil {
 			p.fault(field+".hostIP", "%w", err)
 		} else if addr, err := netip.ParseAddr(s); s != "" && (err != nil || addr.Zone() != "") {
-			p.fault(field+".hostIP", "%s is no IP address", fault.Quote(s))
+			p.fault(field+".hostIP", "%s is no IP address", cnierr.Quote(s))
 		}
 		m.HostIP = s
 	}

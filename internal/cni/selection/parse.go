@@ -10,14 +10,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
 // Parse reads the value of an annotation. A blank one has no elements. Faults
 // (*fault.Fault, code 7, joined) and warnings have no Object, and as Field the place
 // in the annotation: "[2].mac"; the caller knows what the annotation stands on.
-func Parse(annotation string) ([]Element, []fault.Warning, error) {
+func Parse(annotation string) ([]Element, []cnierr.Warning, error) {
 	elements, warnings, err := Lenient(annotation)
 	if err != nil {
 		elements = nil
@@ -28,7 +28,7 @@ func Parse(annotation string) ([]Element, []fault.Warning, error) {
 // Lenient is Parse for who wants to say all that is wrong, also with what an element
 // leads to: it gives the elements beside faults as well, each in its place, without the
 // values that are at fault. They must not be acted on.
-func Lenient(annotation string) ([]Element, []fault.Warning, error) {
+func Lenient(annotation string) ([]Element, []cnierr.Warning, error) {
 	p := parser{index: -1}
 	text := strings.TrimSpace(annotation)
 	switch {
@@ -43,7 +43,7 @@ func Lenient(annotation string) ([]Element, []fault.Warning, error) {
 
 type parser struct {
 	elements []Element
-	warnings []fault.Warning
+	warnings []cnierr.Warning
 	faults   []error
 	index    int // of the element in work, -1 = none is
 
@@ -56,11 +56,11 @@ type parser struct {
 
 // fault is one of a field of the element in work, ".mac", or with "" of all of it.
 func (p *parser) fault(field, format string, args ...any) {
-	p.faults = append(p.faults, fault.New(fault.Config, "", p.place()+field, format, args...))
+	p.faults = append(p.faults, cnierr.New(cnierr.Config, "", p.place()+field, format, args...))
 }
 
 func (p *parser) warn(field, format string, args ...any) {
-	p.warnings = append(p.warnings, fault.Warning{Field: p.place() + field, Text: fmt.Sprintf(format, args...)})
+	p.warnings = append(p.warnings, cnierr.Warning{Field: p.place() + field, Text: fmt.Sprintf(format, args...)})
 }
 
 func (p *parser) place() string {
@@ -104,13 +104,13 @@ func (p *parser) item(item string) {
 	}
 	network, iface, _ := strings.Cut(item, "@")
 	if strings.Contains(iface, "@") {
-		p.broken("%s holds more than one '@'", fault.Quote(item))
+		p.broken("%s holds more than one '@'", cnierr.Quote(item))
 		return
 	}
 	e := Element{Index: p.index, Name: strings.TrimSpace(network), Interface: strings.TrimSpace(iface)}
 	if ns, name, ok := strings.Cut(network, "/"); ok {
 		if strings.Contains(name, "/") {
-			p.broken("%s holds more than one '/'", fault.Quote(item))
+			p.broken("%s holds more than one '/'", cnierr.Quote(item))
 			return
 		}
 		e.Namespace, e.Name = strings.TrimSpace(ns), strings.TrimSpace(name)
@@ -131,16 +131,16 @@ func (p *parser) checkNames(e *Element, namespace, name, iface string) {
 	if e.Namespace != "" {
 		if err := Namespace(e.Namespace); err != nil {
 			e.Broken = true
-			p.fault(namespace, "namespace %s %w", fault.Quote(e.Namespace), err)
+			p.fault(namespace, "namespace %s %w", cnierr.Quote(e.Namespace), err)
 		}
 	}
 	if err := ObjectName(e.Name); err != nil {
 		e.Broken = true
-		p.fault(name, "name %s %w", fault.Quote(e.Name), err)
+		p.fault(name, "name %s %w", cnierr.Quote(e.Name), err)
 	}
 	if e.Interface != "" {
 		if err := InterfaceName(e.Interface); err != nil {
-			p.fault(iface, "interface name %s %w", fault.Quote(e.Interface), err)
+			p.fault(iface, "interface name %s %w", cnierr.Quote(e.Interface), err)
 			e.Interface = ""
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
@@ -154,14 +154,14 @@ func TestFaults(t *testing.T) {
 		in(`"ipam-claim-reference":1`):        "[1].ipam-claim-reference: is 1",
 	} {
 		elements, _, err := selection.Parse(text)
-		all := fault.All(err)
+		all := cnierr.All(err)
 		if want == "" {
 			if len(all) != 2 {
 				t.Errorf("%s: %v, want two faults", text, err)
 			}
 			continue
 		}
-		if len(all) != 1 || elements != nil || all[0].Code != fault.Config || !strings.Contains(all[0].Error(), want) {
+		if len(all) != 1 || elements != nil || all[0].Code != cnierr.Config || !strings.Contains(all[0].Error(), want) {
 			t.Errorf("%s\n got %v\nwant %s", text, err, want)
 		}
 	}
@@ -170,7 +170,7 @@ func TestFaults(t *testing.T) {
 func TestAllFaults(t *testing.T) {
 	_, _, err := selection.Parse(`[{"name":"A","mac":"x","default-route":["y"],"portMappings":[{"hostPort":0},{}]},null,{"name":"ok"}]`)
 	var got []string
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		got = append(got, f.Field)
 	}
 	want := []string{
@@ -249,11 +249,11 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		elements, _, err := selection.Parse(s)
 		if err != nil {
-			if elements != nil || len(fault.All(err)) == 0 {
+			if elements != nil || len(cnierr.All(err)) == 0 {
 				t.Fatalf("elements %v, error %v", elements, err)
 			}
-			for _, f := range fault.All(err) {
-				if f.Code != fault.Config || f.Text == "" || strings.ContainsAny(f.Error(), "\n\r\x00") {
+			for _, f := range cnierr.All(err) {
+				if f.Code != cnierr.Config || f.Text == "" || strings.ContainsAny(f.Error(), "\n\r\x00") {
 					t.Errorf("malformed fault %+v", f)
 				}
 			}

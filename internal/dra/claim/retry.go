@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Pauses of what is tried again, and how much of it may run at once.

@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/kubelet"
 	"github.com/weftnet/weft/internal/dra/publish"
 	"github.com/weftnet/weft/internal/dra/state"
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Kind is a device manager, and how it takes its part of a configuration. Managers exist, and

@@ -18,7 +18,7 @@ import (
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // slicesOf reads the slices that the API server has of a driver's devices on this node.

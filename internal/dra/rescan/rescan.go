@@ -16,7 +16,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Pauses between attempts to follow the kernel.

@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Machine is what is needed of kernel.Machine.

@@ -16,8 +16,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/weftnet/weft/internal/host/wake"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (

@@ -20,9 +20,9 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"go.uber.org/goleak"
 
-	"github.com/weftnet/weft/internal/host/logs/logstest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/logs/logstest"
 )
 
 func TestMain(m *testing.M) {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/assign"
-	"github.com/weftnet/weft/internal/operator/own"
+	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
 func nodeObject(name string, labels map[string]string) *metav1.PartialObjectMetadata {
@@ -127,9 +127,9 @@ func TestTrim(t *testing.T) {
 	if d := cmp.Diff(any(want), got); err != nil || d != "" {
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
-	config := &nodeConfig{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{own.Adopted: "{}"}, ManagedFields: in.ManagedFields}}
+	config := &nodeConfig{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{ownership.Adopted: "{}"}, ManagedFields: in.ManagedFields}}
 	kept, err := trim(config)
-	if err != nil || kept.(*nodeConfig).ManagedFields != nil || kept.(*nodeConfig).Annotations[own.Adopted] != "{}" {
+	if err != nil || kept.(*nodeConfig).ManagedFields != nil || kept.(*nodeConfig).Annotations[ownership.Adopted] != "{}" {
 		t.Errorf("%v, %v", kept, err)
 	}
 }

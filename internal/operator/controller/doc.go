@@ -3,7 +3,7 @@
 
 // Package controller keeps the nodes' configurations of the network driver as the cluster
 // configurations say: it follows nodes and both kinds of configurations, asks internal/operator/assign
-// who governs which node and internal/operator/own what is to be done about it, does that, and
+// who governs which node and internal/operator/ownership what is to be done about it, does that, and
 // writes what became of each cluster configuration into its status.
 //
 // It needs: list and watch on nodes, and on ciliumnodes (cilium.io); list, watch, create, patch,

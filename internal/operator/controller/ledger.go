@@ -16,7 +16,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/assign"
-	"github.com/weftnet/weft/internal/operator/own"
+	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
 type (
@@ -212,7 +212,7 @@ func (l *ledger) calm() time.Duration {
 func (l *ledger) nodeConfigs() toolscache.ResourceEventHandler {
 	return handler(l, func(o *nodeConfig) {
 		l.have[o.Name] = o
-		l.table.SetOwner(o.Name, own.Owner(o))
+		l.table.SetOwner(o.Name, ownership.Owner(o))
 	}, func(name string) {
 		delete(l.have, name)
 		l.table.SetOwner(name, "")

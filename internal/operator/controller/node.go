@@ -20,7 +20,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/assign"
-	"github.com/weftnet/weft/internal/operator/own"
+	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
 // node does what is to be done about a node's configuration.
@@ -30,13 +30,13 @@ func (w *leader) node(ctx context.Context, name string) error {
 	if governor != nil {
 		spec = governor.Spec.Spec
 	}
-	step, err := own.Plan(decision, spec, existing)
+	step, err := ownership.Plan(decision, spec, existing)
 	if err != nil { // no trying mends it
 		w.cfg.Log.WarnContext(ctx, "leave a node's configuration as it is", "node", name, "error", err)
 		w.event(existing, corev1.EventTypeWarning, "AdoptedSpecInvalid", "Restore", err.Error())
 		return nil
 	}
-	if step.Do == own.Delete || step.Do == own.Restore {
+	if step.Do == ownership.Delete || step.Do == ownership.Restore {
 		wait, err := w.wait(ctx, decision)
 		if err != nil {
 			return err
@@ -47,13 +47,13 @@ func (w *leader) node(ctx context.Context, name string) error {
 		}
 	}
 	switch step.Do {
-	case own.Nothing:
+	case ownership.Nothing:
 		return nil
-	case own.Apply:
+	case ownership.Apply:
 		err = w.apply(ctx, step, existing)
-	case own.Restore:
+	case ownership.Restore:
 		err = w.restore(ctx, step.Want, existing)
-	case own.Delete:
+	case ownership.Delete:
 		at := client.Preconditions{UID: &existing.UID, ResourceVersion: &existing.ResourceVersion}
 		err = w.wrote("delete", client.IgnoreNotFound(w.client.Delete(ctx, existing.DeepCopy(), at)))
 	}
@@ -97,11 +97,11 @@ func (w *leader) wrote(verb string, err error) error {
 }
 
 // apply makes the object, or has an existing one say what it should and keep all else.
-func (w *leader) apply(ctx context.Context, step own.Step, existing *nodeConfig) error {
+func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeConfig) error {
 	want := step.Want
 	if existing == nil {
 		// No apply: that would take over what somebody wrote by hand a moment ago.
-		return w.wrote("create", w.client.Create(ctx, want.DeepCopy(), client.FieldOwner(own.Manager)))
+		return w.wrote("create", w.client.Create(ctx, want.DeepCopy(), client.FieldOwner(ownership.Manager)))
 	}
 	at := want.DeepCopy()
 	at.UID, at.ResourceVersion = existing.UID, existing.ResourceVersion
@@ -114,7 +114,7 @@ func (w *leader) apply(ctx context.Context, step own.Step, existing *nodeConfig)
 		if err != nil {
 			return fmt.Errorf("keep the spec that was written by hand: %w", err)
 		}
-		at.Annotations[own.Adopted] = string(kept)
+		at.Annotations[ownership.Adopted] = string(kept)
 	}
 	body, err := json.Marshal(at)
 	if err != nil {
@@ -122,13 +122,13 @@ func (w *leader) apply(ctx context.Context, step own.Step, existing *nodeConfig)
 	}
 	got := rawConfig()
 	got.SetName(want.Name)
-	err = w.wrote("apply", w.client.Patch(ctx, got, client.RawPatch(types.ApplyPatchType, body), client.FieldOwner(own.Manager), client.ForceOwnership))
+	err = w.wrote("apply", w.client.Patch(ctx, got, client.RawPatch(types.ApplyPatchType, body), client.FieldOwner(ownership.Manager), client.ForceOwnership))
 	if err == nil {
 		err = w.clear(ctx, got, &want.Spec)
 	}
 	if err == nil && step.Adopts {
 		w.event(existing, corev1.EventTypeNormal, "Adopted", "Adopt",
-			want.Annotations[own.Cluster]+" governs this node now; the spec that was written by hand is kept in the annotation "+own.Adopted)
+			want.Annotations[ownership.Cluster]+" governs this node now; the spec that was written by hand is kept in the annotation "+ownership.Adopted)
 	}
 	return err //nolint:wrapcheck // the caller names the object
 }
@@ -136,18 +136,18 @@ func (w *leader) apply(ctx context.Context, step own.Step, existing *nodeConfig)
 // clear takes away what others said in fields that the operator governs, which an apply leaves. What
 // else they said, in fields that only newer versions know, stays.
 func (w *leader) clear(ctx context.Context, got *unstructured.Unstructured, want *v2alpha1.CiliumNetworkDriverNodeConfigSpec) error {
-	is, err := own.Typed(specOf(got))
-	if err != nil || own.Same(is, want) {
+	is, err := ownership.Typed(specOf(got))
+	if err != nil || ownership.Same(is, want) {
 		return err //nolint:wrapcheck // the caller names the object
 	}
-	raw, err := own.Raw(want)
+	raw, err := ownership.Raw(want)
 	if err != nil {
 		return err //nolint:wrapcheck // the caller names the object
 	}
-	if got.Object["spec"], err = own.Over(specOf(got), raw); err != nil {
+	if got.Object["spec"], err = ownership.Over(specOf(got), raw); err != nil {
 		return err //nolint:wrapcheck // the caller names the object
 	}
-	return w.wrote("update", w.client.Update(ctx, got, client.FieldOwner(own.Manager)))
+	return w.wrote("update", w.client.Update(ctx, got, client.FieldOwner(ownership.Manager)))
 }
 
 func rawConfig() *unstructured.Unstructured {
@@ -156,8 +156,8 @@ func rawConfig() *unstructured.Unstructured {
 	return o
 }
 
-func specOf(o *unstructured.Unstructured) own.Spec {
-	spec, _ := o.Object["spec"].(own.Spec)
+func specOf(o *unstructured.Unstructured) ownership.Spec {
+	spec, _ := o.Object["spec"].(ownership.Spec)
 	return spec
 }
 
@@ -184,16 +184,16 @@ func (w *leader) restore(ctx context.Context, want, existing *nodeConfig) error 
 	if err != nil {
 		return err
 	}
-	kept, err := own.Kept(existing.Annotations[own.Adopted])
+	kept, err := ownership.Kept(existing.Annotations[ownership.Adopted])
 	if err != nil {
 		return err //nolint:wrapcheck // names itself
 	}
-	if back.Object["spec"], err = own.Over(specOf(back), kept); err != nil {
+	if back.Object["spec"], err = ownership.Over(specOf(back), kept); err != nil {
 		return err //nolint:wrapcheck // the caller names the object
 	}
 	back.SetLabels(want.Labels)
 	back.SetAnnotations(want.Annotations)
-	err = w.wrote("update", w.client.Update(ctx, back, client.FieldOwner(own.Manager)))
+	err = w.wrote("update", w.client.Update(ctx, back, client.FieldOwner(ownership.Manager)))
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil // its deletion is told soon

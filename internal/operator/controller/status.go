@@ -17,7 +17,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/assign"
-	"github.com/weftnet/weft/internal/operator/own"
+	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
 const (
@@ -40,7 +40,7 @@ func (w *leader) config(ctx context.Context, name string) error {
 	}
 	say := config.DeepCopy()
 	say.Status = want
-	err := client.IgnoreNotFound(w.wrote("status", w.client.Status().Update(ctx, say, client.FieldOwner(own.Manager))))
+	err := client.IgnoreNotFound(w.wrote("status", w.client.Status().Update(ctx, say, client.FieldOwner(ownership.Manager))))
 	if err != nil {
 		return fmt.Errorf("status of %s %s: %w", v2alpha1.ClusterConfigKind, name, err)
 	}

@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/selection"
@@ -132,9 +132,9 @@ func network(now, before object) (Verdict, error) {
 }
 
 // verdict puts faults and warnings in words; prefix leads to their fields.
-func verdict(err error, warnings []fault.Warning, prefix string) Verdict {
+func verdict(err error, warnings []cnierr.Warning, prefix string) Verdict {
 	var v Verdict
-	for _, f := range fault.All(err) {
+	for _, f := range cnierr.All(err) {
 		v.Faults = append(v.Faults, line(prefix+f.Field, f.Text))
 	}
 	if err != nil && len(v.Faults) == 0 {

@@ -33,7 +33,7 @@ import (
 	v1 "kubevirt.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/weftnet/weft/internal/host/yamltext"
+	"github.com/weftnet/weft/internal/yamltext"
 	"github.com/weftnet/weft/vmistatus"
 )
 

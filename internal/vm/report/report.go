@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	v1 "kubevirt.io/api/core/v1"
 
-	"github.com/weftnet/weft/internal/vm/machine"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
 )
 
@@ -244,7 +244,7 @@ func uris() []string { return []string{"qemu:///session", "qemu:///system"} }
 func domainOf(vmi *v1.VirtualMachineInstance) string { return vmi.Namespace + "_" + vmi.Name }
 
 // VMIs are the node's machines, by namespace and name.
-func (r *Reporter) VMIs() []machine.Machine {
+func (r *Reporter) VMIs() []snapshot.Machine {
 	r.mu.Lock()
 	store := r.store
 	r.mu.Unlock()
@@ -253,7 +253,7 @@ func (r *Reporter) VMIs() []machine.Machine {
 	}
 	keys := store.ListKeys()
 	slices.Sort(keys)
-	all := make([]machine.Machine, 0, len(keys))
+	all := make([]snapshot.Machine, 0, len(keys))
 	for _, key := range keys {
 		if vmi := r.get(key); vmi != nil {
 			all = append(all, r.shown(key, vmi))
@@ -262,8 +262,8 @@ func (r *Reporter) VMIs() []machine.Machine {
 	return all
 }
 
-func (r *Reporter) shown(key string, vmi *v1.VirtualMachineInstance) machine.Machine {
-	id := machine.Machine{Namespace: vmi.Namespace, Name: vmi.Name, UID: string(vmi.UID)}
+func (r *Reporter) shown(key string, vmi *v1.VirtualMachineInstance) snapshot.Machine {
+	id := snapshot.Machine{Namespace: vmi.Namespace, Name: vmi.Name, UID: string(vmi.UID)}
 	r.mu.Lock()
 	var s source.Snapshot
 	if w := r.machines[key]; w != nil {
@@ -274,7 +274,7 @@ func (r *Reporter) shown(key string, vmi *v1.VirtualMachineInstance) machine.Mac
 	if ok {
 		id.Pod = pod.Name
 	}
-	m, _ := machine.Compute(id, r.input(vmi, pod), s)
+	m, _ := snapshot.Compute(id, r.input(vmi, pod), s)
 	switch {
 	case s.Domain == nil && s.Err == nil && !ok:
 		m.Fault = "no pod of the machine runs on this node, as far as the API server said"

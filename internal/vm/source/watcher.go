@@ -12,7 +12,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Times say how often and how long. Those that are 0 are the usual ones.

@@ -36,7 +36,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
-	"github.com/weftnet/weft/internal/host/logs/logstest"
+	"github.com/weftnet/weft/internal/logs/logstest"
 	"github.com/weftnet/weft/test/lab"
 )
 

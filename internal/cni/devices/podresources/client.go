@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 	podresourcesv1 "k8s.io/kubelet/pkg/apis/podresources/v1"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 )
 
 const (
@@ -144,7 +144,7 @@ func (c *client) get(ctx context.Context, want podName) (map[string][]string, er
 	}
 	got := res.GetPodResources()
 	if got.GetNamespace() != want.namespace || got.GetName() != want.name {
-		return nil, fmt.Errorf("get: the answer is about pod %s", fault.Quote(got.GetNamespace()+"/"+got.GetName()))
+		return nil, fmt.Errorf("get: the answer is about pod %s", cnierr.Quote(got.GetNamespace()+"/"+got.GetName()))
 	}
 	return given(got)
 }

@@ -35,8 +35,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 )
 
 // Method is how a pod's devices were asked for.
@@ -163,7 +163,7 @@ func (s *Source) unanswered(pod Pod, err, heldErr error) error {
 	if heldErr != nil {
 		other = heldErr.Error()
 	}
-	return fault.New(fault.TryLater, "pod "+pod.Namespace+"/"+pod.Name, "",
+	return cnierr.New(cnierr.TryLater, "pod "+pod.Namespace+"/"+pod.Name, "",
 		"what devices it has, the kubelet does not say (asked at %s: %w; %s): see whether the kubelet runs, and what it logs", s.client.socket, err, other)
 }
 

@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	podresourcesv1 "k8s.io/kubelet/pkg/apis/podresources/v1"
 
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/cni/fault"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -346,8 +346,8 @@ func TestNoAnswer(t *testing.T) {
 
 func wantFault(t testing.TB, err error, words ...string) {
 	t.Helper()
-	all := fault.All(err)
-	if len(all) != 1 || all[0].Code != fault.TryLater {
+	all := cnierr.All(err)
+	if len(all) != 1 || all[0].Code != cnierr.TryLater {
 		t.Fatalf("want one fault of code 11: %v", err)
 	}
 	for _, w := range words {

@@ -16,11 +16,11 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // networks is the annotation that a pod asks with.
@@ -54,7 +54,7 @@ func Listen(t testing.TB, socket string) *Agent {
 			}
 			wg.Go(func() {
 				defer conn.Close() //nolint:errcheck // the peer has its answer, or is gone
-				_ = wire.Serve(conn, conn, func(req wire.Request) wire.Response {
+				_ = protocol.Serve(conn, conn, func(req protocol.Request) protocol.Response {
 					return planner.Handle(context.WithoutCancel(t.Context()), req, func(*netconf.Conf) (planner.Source, error) { return a, nil }, nil)
 				})
 			})
@@ -98,4 +98,4 @@ func (a *Agent) Devices(context.Context, *plan.Pod) (map[string][]string, error)
 }
 
 // Warnings implements planner.Source.
-func (a *Agent) Warnings() []fault.Warning { return nil }
+func (a *Agent) Warnings() []cnierr.Warning { return nil }

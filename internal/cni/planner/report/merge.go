@@ -8,11 +8,11 @@ import (
 	"encoding/json"
 	"reflect"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/cni/wire"
 )
 
 // Status is the network-status of one ADD: entries of its own, and how to tell them from
@@ -29,11 +29,11 @@ type Name struct{ Network, Interface string }
 
 // NamesOf names the entries that attachments have, and those that they had if their results
 // cannot be read.
-func NamesOf(made []wire.ReportAttachment) []Name {
+func NamesOf(made []protocol.ReportAttachment) []Name {
 	var names []Name
 	for _, a := range made {
 		names = append(names, Name{a.Network, a.IfName})
-		own, err := entries([]wire.ReportAttachment{a})
+		own, err := entries([]protocol.ReportAttachment{a})
 		if err != nil {
 			continue
 		}
@@ -47,7 +47,7 @@ func NamesOf(made []wire.ReportAttachment) []Name {
 // StatusOf makes the status of the attachments that were made, in plan order. Of former ones,
 // which were detached, there are no entries, and old ones are not taken for other writers'.
 // The error is a *fault.Fault that names the network whose result cannot be read.
-func StatusOf(made []wire.ReportAttachment, former ...wire.ReportAttachment) (*Status, error) {
+func StatusOf(made []protocol.ReportAttachment, former ...protocol.ReportAttachment) (*Status, error) {
 	own, err := entries(made)
 	if err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (s *Status) Without(gone []Name) *Status {
 	return &next
 }
 
-func statusOf(made []wire.ReportAttachment, own []netstatus.Entry) *Status {
+func statusOf(made []protocol.ReportAttachment, own []netstatus.Entry) *Status {
 	s := &Status{own: own, networks: map[string]bool{}, interfaces: map[string]bool{}}
 	for _, a := range made {
 		s.networks[a.Network], s.interfaces[a.IfName] = true, true
@@ -173,7 +173,7 @@ func decoded(b []byte) (v any) {
 }
 
 // entries makes the network-status of the attachments that were made.
-func entries(made []wire.ReportAttachment) ([]netstatus.Entry, error) {
+func entries(made []protocol.ReportAttachment) ([]netstatus.Entry, error) {
 	var p plan.Plan
 	rs := make([]*results.Result, len(made))
 	infos := make([]json.RawMessage, len(made))
@@ -185,7 +185,7 @@ func entries(made []wire.ReportAttachment) ([]netstatus.Entry, error) {
 		}
 		var err error
 		if rs[i], err = results.Parse(a.Result, a.CNIVersion); err != nil {
-			return nil, &fault.Fault{Code: fault.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
+			return nil, &cnierr.Fault{Code: cnierr.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
 		}
 	}
 	return netstatus.Build(p, rs, infos), nil

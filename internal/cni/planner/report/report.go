@@ -3,7 +3,7 @@
 
 // Package report writes down where users look how an ADD went: network-status when it
 // succeeded, an event on the pod when it did not. What network-status is to say (Status)
-// is the same for who writes it once, here, and who keeps it right (internal/cni/reconcile).
+// is the same for who writes it once, here, and who keeps it right (internal/cni/node/podstatus).
 //
 // Invariants: network-status keeps what other writers put there; it is made of the
 // results alone; one that says what it should is left as it is written. It is apart from planner because reading results links every CNI
@@ -17,23 +17,23 @@ package report
 import (
 	"context"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // Answer answers a report: it writes network-status when the ADD succeeded, and tells
 // the failure by an event when it did not.
-func Answer(ctx context.Context, req wire.ReportRequest, open func(*netconf.Conf) (planner.Source, error)) wire.Response {
+func Answer(ctx context.Context, req protocol.ReportRequest, open func(*netconf.Conf) (planner.Source, error)) protocol.Response {
 	if err := report(ctx, req, open); err != nil {
-		return wire.Response{Error: wire.NewError(err)}
+		return protocol.Response{Error: protocol.NewError(err)}
 	}
-	return wire.Response{Done: true}
+	return protocol.Response{Done: true}
 }
 
-func report(ctx context.Context, req wire.ReportRequest, open func(*netconf.Conf) (planner.Source, error)) error {
+func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.Conf) (planner.Source, error)) error {
 	conf, _, err := netconf.Parse(req.Conf)
 	if err != nil {
 		return err
@@ -46,9 +46,9 @@ func report(ctx context.Context, req wire.ReportRequest, open func(*netconf.Conf
 	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
 	switch {
 	case !ok:
-		return fault.New(fault.Internal, "configuration "+conf.Name, "", "names a source that takes no reports")
+		return cnierr.New(cnierr.Internal, "configuration "+conf.Name, "", "names a source that takes no reports")
 	case pod.Name == "" || pod.Namespace == "":
-		return fault.New(fault.Internal, "report", "", "names no pod")
+		return cnierr.New(cnierr.Internal, "report", "", "names no pod")
 	case req.Error != nil:
 		r.Tell(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
 		return nil

@@ -11,12 +11,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/internal/cni/fault"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // reporter is a source that remembers what it is told.
@@ -34,7 +34,7 @@ func newReporter() reporter {
 
 func (r reporter) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(string) string) error {
 	if pod != (planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}) || annotation != plan.StatusAnnotation {
-		return fault.New(fault.Internal, "test", "", "annotates %s of %+v", annotation, pod)
+		return cnierr.New(cnierr.Internal, "test", "", "annotates %s of %+v", annotation, pod)
 	}
 	if d, ok := ctx.Deadline(); ok {
 		*r.deadline = time.Until(d)
@@ -47,7 +47,7 @@ func (r reporter) Tell(_ planner.PodRef, e planner.Event) { *r.told = append(*r.
 
 func (r reporter) open(*netconf.Conf) (planner.Source, error) { return r, nil }
 
-var made = []wire.ReportAttachment{
+var made = []protocol.ReportAttachment{
 	{Network: "defnet", IfName: "eth0", Default: true, CNIVersion: "1.0.0", Result: []byte(
 		`{"cniVersion":"1.0.0","interfaces":[{"name":"eth0","sandbox":"/n"}],"ips":[{"address":"10.1.0.2/24","interface":0}]}`)},
 	{Network: "default/neta", IfName: "net1", CNIVersion: "1.0.0", DeviceInfo: json.RawMessage(`{"type":"pci","n":9007199254740993}`)},
@@ -71,15 +71,15 @@ const ownStatus = `[
     }
 ]`
 
-func report1(errorOf *wire.Error, attachments ...wire.ReportAttachment) wire.Request {
-	return wire.Request{Verb: wire.VerbReport, TimeoutMS: 10_000, Report: &wire.ReportRequest{
+func report1(errorOf *protocol.Error, attachments ...protocol.ReportAttachment) protocol.Request {
+	return protocol.Request{Verb: protocol.VerbReport, TimeoutMS: 10_000, Report: &protocol.ReportRequest{
 		Conf: []byte(`{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`), PodNamespace: "default", PodName: "web", PodUID: "u1", Attachments: attachments, Error: errorOf,
 	}}
 }
 
 func TestReport(t *testing.T) {
 	r := newReporter()
-	if d := cmp.Diff(wire.Response{Done: true}, planner.Handle(t.Context(), report1(nil, made...), r.open, Answer)); d != "" {
+	if d := cmp.Diff(protocol.Response{Done: true}, planner.Handle(t.Context(), report1(nil, made...), r.open, Answer)); d != "" {
 		t.Fatal(d)
 	}
 	if d := cmp.Diff(ownStatus, *r.annotation); d != "" {
@@ -88,7 +88,7 @@ func TestReport(t *testing.T) {
 	if *r.deadline < 5*time.Second || *r.deadline > 9500*time.Millisecond || len(*r.told) != 0 {
 		t.Errorf("had %v, told %+v", *r.deadline, *r.told)
 	}
-	if res := planner.Handle(t.Context(), report1(&wire.Error{Code: 7, Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
+	if res := planner.Handle(t.Context(), report1(&protocol.Error{Code: 7, Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
 		t.Errorf("answer %+v", res.Error)
 	}
 	if d := cmp.Diff([]planner.Event{{Reason: "FailedAddInterface", Message: "a b; c"}}, *r.told); d != "" {
@@ -104,18 +104,18 @@ func TestReportRefusals(t *testing.T) {
 	noConf := report1(nil)
 	noConf.Report.Conf = nil
 	later := newReporter()
-	later.err = fault.New(fault.TryLater, "pod default/web", "", "is gone")
+	later.err = cnierr.New(cnierr.TryLater, "pod default/web", "", "is gone")
 	for name, c := range map[string]struct {
-		req  wire.Request
+		req  protocol.Request
 		src  planner.Source
-		code fault.Code
+		code cnierr.Code
 		msg  string // "" = whatever it says
 	}{
-		"a result of another world": {report1(nil, broken), newReporter(), fault.Result, ""},
-		"no pod":                    {nobody, newReporter(), fault.Internal, "report: names no pod"},
-		"no conf":                   {noConf, newReporter(), fault.Config, ""},
-		"a source of plans only":    {report1(nil), plansOnly{}, fault.Internal, "configuration m: names a source that takes no reports"},
-		"a write that fails":        {report1(nil, made...), later, fault.TryLater, "pod default/web: is gone"},
+		"a result of another world": {report1(nil, broken), newReporter(), cnierr.Result, ""},
+		"no pod":                    {nobody, newReporter(), cnierr.Internal, "report: names no pod"},
+		"no conf":                   {noConf, newReporter(), cnierr.Config, ""},
+		"a source of plans only":    {report1(nil), plansOnly{}, cnierr.Internal, "configuration m: names a source that takes no reports"},
+		"a write that fails":        {report1(nil, made...), later, cnierr.TryLater, "pod default/web: is gone"},
 	} {
 		res := planner.Handle(t.Context(), c.req, func(*netconf.Conf) (planner.Source, error) { return c.src, nil }, Answer)
 		if res.Done || res.Error == nil || res.Error.Code != uint(c.code) || c.msg != "" && res.Error.Msg != c.msg {
@@ -130,7 +130,7 @@ type plansOnly struct{ planner.Source }
 // TestMergeStatus: what stays of the annotation that is there.
 func TestMergeStatus(t *testing.T) {
 	own := []netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}, {Name: "default/neta", Interface: "extra0"}}
-	attachments := []wire.ReportAttachment{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1"}}
+	attachments := []protocol.ReportAttachment{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1"}}
 	alone := netstatus.Encode(own)
 	kept := func(raw ...string) string {
 		all := []json.RawMessage{}
@@ -173,7 +173,7 @@ func TestMergeStatus(t *testing.T) {
 
 // TestStatusIn: what makes a difference, and what does not.
 func TestStatusIn(t *testing.T) {
-	status := statusOf([]wire.ReportAttachment{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1"}},
+	status := statusOf([]protocol.ReportAttachment{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1"}},
 		[]netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}, {Name: "default/neta", DeviceInfo: json.RawMessage(`{"n":9007199254740993}`)}})
 	const eth0, net1, hot = `{"name":"defnet","interface":"eth0","default":true}`, `{"name":"default/neta","device-info":{"n":9007199254740993}}`, `{"name":"x/hot"}`
 	for annotation, want := range map[string]bool{
@@ -206,7 +206,7 @@ func TestStatusIn(t *testing.T) {
 // TestStatusOfEarlierSandboxes: their entries go, by both names; with no sandbox nothing else is
 // touched.
 func TestStatusOfEarlierSandboxes(t *testing.T) {
-	attached := []wire.ReportAttachment{
+	attached := []protocol.ReportAttachment{
 		{Network: "default/netb", IfName: "net2", CNIVersion: "1.0.0", Result: []byte(`{"cniVersion":"1.0.0","interfaces":[{"name":"in0","sandbox":"/n"},{"name":"in1","sandbox":"/n"}]}`)},
 		{Network: "default/netc", IfName: "net3", CNIVersion: "1.0.0", Result: []byte("nonsense")},
 	}
@@ -215,7 +215,7 @@ func TestStatusOfEarlierSandboxes(t *testing.T) {
 	if d := cmp.Diff(want, gone); d != "" {
 		t.Fatal(d)
 	}
-	own, err := StatusOf([]wire.ReportAttachment{{Network: "default/neta", IfName: "net1"}})
+	own, err := StatusOf([]protocol.ReportAttachment{{Network: "default/neta", IfName: "net1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -245,7 +245,7 @@ func TestStatusOfEarlierSandboxes(t *testing.T) {
 // FuzzMerge: whatever stands in the annotation, a merge says what it should, keeps what is
 // another's, and is at rest.
 func FuzzMerge(f *testing.F) {
-	status := statusOf([]wire.ReportAttachment{{Network: "defnet", IfName: "eth0"}}, []netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}})
+	status := statusOf([]protocol.ReportAttachment{{Network: "defnet", IfName: "eth0"}}, []netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}})
 	for _, old := range []string{"", "[]", "[{", `[{"name":"x"},7,{"name":"defnet"},{"interface":"eth0","name":"y"}]`} {
 		f.Add(old)
 	}

@@ -18,7 +18,7 @@ import (
 	"io"
 	"runtime/debug"
 
-	"github.com/weftnet/weft/internal/cni/wire"
+	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
 // Program is what a planner says of itself.
@@ -29,7 +29,7 @@ type Program struct {
 
 // Run returns the exit code: 0 served until the end of stdin, 1 could not, 2 wrong usage.
 func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer,
-	answer func(context.Context, wire.Request) wire.Response,
+	answer func(context.Context, protocol.Request) protocol.Response,
 ) int {
 	flags := flag.NewFlagSet(p.Name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
@@ -46,10 +46,10 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 		fmt.Fprintf(stderr, "%s: %v; see %s --help\n", p.Name, err, p.Name)
 		return 2
 	case *version:
-		fmt.Fprintf(stdout, "%s %s, planner protocol %s\n", p.Name, buildVersion(), wire.KnownVersions())
+		fmt.Fprintf(stdout, "%s %s, planner protocol %s\n", p.Name, buildVersion(), protocol.KnownVersions())
 		return 0
 	}
-	err = wire.Serve(stdin, stdout, func(req wire.Request) wire.Response { return answer(ctx, req) })
+	err = protocol.Serve(stdin, stdout, func(req protocol.Request) protocol.Response { return answer(ctx, req) })
 	if err != nil {
 		fmt.Fprintf(stderr, "%s: %v\n", p.Name, err)
 		return 1

@@ -22,7 +22,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
-	"github.com/weftnet/weft/internal/host/wake"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // hands move devices; *handover.Handover is them.
