@@ -104,7 +104,7 @@ $(LINTER): build/lint/go.mod build/lint/go.sum
 	@touch $@
 
 .PHONY: bench
-bench: ## measure everything that has a limit, write docs/performance.md and the figures of README.md
+bench: ## measure everything that has a limit, write docs/development/performance.md and the figures of README.md
 	$(RUN) ./test/bench $(BENCHFLAGS); status=$$?; $(RUN) ./build/generate && exit $$status
 
 .PHONY: lab

@@ -29,10 +29,10 @@ func driverCases() (all []string) {
 	return all
 }
 
-// TestDriverCases: docs/conformance-dra.md has each case and then each invariant once, in order, and
+// TestDriverCases: docs/development/conformance-dra.md has each case and then each invariant once, in order, and
 // every test that it names exists.
 func TestDriverCases(t *testing.T) {
-	page, err := os.ReadFile("docs/conformance-dra.md")
+	page, err := os.ReadFile("docs/development/conformance-dra.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -98,7 +98,7 @@ func TestReadmeHasEveryPage(t *testing.T) {
 	}
 }
 
-// TestMakeTargets: a target that a page has people make is one of the Makefile's, and docs/testing.md has
+// TestMakeTargets: a target that a page has people make is one of the Makefile's, and docs/development/testing.md has
 // a row of each that tests.
 func TestMakeTargets(t *testing.T) {
 	makefile, err := os.ReadFile("Makefile")
@@ -126,8 +126,8 @@ func TestMakeTargets(t *testing.T) {
 	}
 	for _, target := range targets {
 		if tests := regexp.MustCompile(`^(test|e2e|vm-test|lint|fuzz|bench)`); tests.MatchString(target) &&
-			!strings.Contains(pages["docs/testing.md"], "\n| `make "+target+"` | ") {
-			t.Errorf("docs/testing.md does not say what make %s needs", target)
+			!strings.Contains(pages["docs/development/testing.md"], "\n| `make "+target+"` | ") {
+			t.Errorf("docs/development/testing.md does not say what make %s needs", target)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// migrateCommands are the programs that docs/migrate-from-multus.md has people run.
+// migrateCommands are the programs that docs/migrate/multus.md has people run.
 func migrateCommands() []string {
 	return []string{"kubectl", "helm", "ctr", "ls", "cp", "mv", "weft", "/mnt/weft", "/mnt/weft-agent"}
 }
@@ -19,7 +19,7 @@ func migrateCommands() []string {
 // TestMigrateFromMultus: what the page has people type are programs and flags that there are, and what
 // it quotes is what the sources say, word for word.
 func TestMigrateFromMultus(t *testing.T) {
-	page, err := os.ReadFile("docs/migrate-from-multus.md")
+	page, err := os.ReadFile("docs/migrate/multus.md")
 	if err != nil {
 		t.Fatal(err)
 	}

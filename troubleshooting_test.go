@@ -68,12 +68,12 @@ func constantText(e ast.Expr) (string, bool) {
 // TestTroubleshooting: each part of the page begins with a command, and what it quotes is what the
 // sources say, word for word.
 func TestTroubleshooting(t *testing.T) {
-	page, err := os.ReadFile("docs/troubleshooting.md")
+	page, err := os.ReadFile("docs/operations/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	sources := said(t)
-	cli, err := os.ReadFile("docs/cli.md")
+	cli, err := os.ReadFile("docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestTroubleshooting(t *testing.T) {
 		for _, c := range command.FindAllStringSubmatch(body, -1) {
 			what := strings.TrimPrefix(c[1], "get ")
 			if !strings.Contains(string(cli), what) {
-				t.Errorf("%s: docs/cli.md has no %q", heading, c[1])
+				t.Errorf("%s: docs/reference/cli.md has no %q", heading, c[1])
 			}
 		}
 		if i == 0 {

@@ -91,7 +91,7 @@ func valuesSchema(t *testing.T) schema {
 func TestChartValues(t *testing.T) {
 	s := valuesSchema(t)
 	agent := s.Properties["agent"]
-	agent.Properties["config"] = schema{} // told in docs/configuration.md
+	agent.Properties["config"] = schema{} // told in docs/reference/configuration.md
 	want := slices.DeleteFunc(leaves(t, "", s), func(name string) bool { return name == "global" })
 
 	var defaults map[string]any

@@ -29,7 +29,7 @@ data:
     #  level: info
     #  format: json
 
-    # Any key of docs/configuration.md for the published CNI configuration may stand in this
+    # Any key of docs/reference/configuration.md for the published CNI configuration may stand in this
     # section as well, such as namespaceIsolation or readinessindicatorfile.
     #cni:
     #  enabled: true
@@ -47,7 +47,7 @@ data:
     #  kubeletDir: /var/lib/kubelet
     #  nriSocket: /var/run/nri/nri.sock
     #  sysfs: /sys
-    # With deploy/vmi, which brings what this needs; see docs/vm-status.md.
+    # With deploy/vmi, which brings what this needs; see docs/guides/kubevirt.md.
     #vmi:
     #  mode: disabled
     #  policy: family-merge

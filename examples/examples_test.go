@@ -370,7 +370,7 @@ func TestOnlyTheTypeChanges(t *testing.T) {
 }
 
 // TestExamplesAreShown: each example has a test here, says what it shows, and stands in
-// docs/annotations.md, whose pieces of examples are those of the files.
+// docs/guides/pod-networks.md, whose pieces of examples are those of the files.
 func TestExamplesAreShown(t *testing.T) {
 	tested := []string{"demo"} // internal/sandbox tests it
 	for _, e := range examples() {
@@ -389,7 +389,7 @@ func TestExamplesAreShown(t *testing.T) {
 	if !slices.Equal(dirs, tested) {
 		t.Errorf("directories %q, tests of %q", dirs, tested)
 	}
-	doc := read(t, "../docs/annotations.md")
+	doc := read(t, "../docs/guides/pod-networks.md")
 	shown := map[string]bool{}
 	for _, m := range regexp.MustCompile("(?s)<!-- examples/([^ ]*) -->\n\n?(.*?)\n\n").FindAllStringSubmatch(doc, -1) {
 		text := read(t, m[1])
@@ -399,23 +399,23 @@ func TestExamplesAreShown(t *testing.T) {
 			piece = append(piece, strings.TrimPrefix(line, "    "))
 		}
 		if !strings.Contains(text, strings.Join(piece, "\n")) {
-			t.Errorf("docs/annotations.md shows what examples/%s does not hold:\n%s", m[1], strings.Join(piece, "\n"))
+			t.Errorf("docs/guides/pod-networks.md shows what examples/%s does not hold:\n%s", m[1], strings.Join(piece, "\n"))
 		}
 	}
 	for _, dir := range dirs {
 		if !shown[dir] {
-			t.Errorf("docs/annotations.md does not show examples/%s", dir)
+			t.Errorf("docs/guides/pod-networks.md does not show examples/%s", dir)
 		}
 	}
 }
 
-// TestAnnotationsDocument: what docs/annotations.md says of single values is what the parser does.
+// TestAnnotationsDocument: what docs/guides/pod-networks.md says of single values is what the parser does.
 func TestAnnotationsDocument(t *testing.T) {
-	doc := read(t, "../docs/annotations.md")
+	doc := read(t, "../docs/guides/pod-networks.md")
 	piece := func(pattern string) string {
 		m := regexp.MustCompile(pattern).FindStringSubmatch(doc)
 		if m == nil {
-			t.Fatalf("docs/annotations.md has nothing of the form %s", pattern)
+			t.Fatalf("docs/guides/pod-networks.md has nothing of the form %s", pattern)
 		}
 		return m[1]
 	}

@@ -19,5 +19,5 @@
 // What the guest says is not trusted: see [Policy]. It must not know files, sockets, clusters or
 // the time; package podcache reads the files, and who calls ages what is old ([AgentSilent]).
 //
-// Implements: architecture 3, 4.7; docs/vm-status.md (sources, policies, what happens when a source fails).
+// Implements: architecture 3, 4.7; docs/guides/kubevirt.md (sources, policies, what happens when a source fails).
 package vmistatus

@@ -11,7 +11,7 @@
 //
 // It must not know who reads these types: no client, no kernel, no clock.
 //
-// Implements: architecture 4.5; docs/network-driver.md (configuration, parameters of a claim).
+// Implements: architecture 4.5; docs/guides/dra.md (configuration, parameters of a claim).
 //
 // +groupName=cilium.io
 // +kubebuilder:object:generate=true

@@ -16,7 +16,7 @@ import (
 
 // The page tells every field, and its example is right.
 func TestPage(t *testing.T) {
-	b, err := os.ReadFile("../../docs/network-driver.md")
+	b, err := os.ReadFile("../../docs/guides/dra.md")
 	if err != nil {
 		t.Fatal(err)
 	}

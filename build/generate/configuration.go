@@ -54,7 +54,7 @@ Besides these the section ` + "`cni`" + ` takes keys of the CNI configuration ab
 agent publishes: %s.
 `
 
-// configuration is docs/configuration.md.
+// configuration is docs/reference/configuration.md.
 func configuration() []byte {
 	var b strings.Builder
 	b.WriteString(configurationIntro)

@@ -14,13 +14,13 @@ import (
 
 const (
 	readmeFile      = "README.md"
-	performanceFile = "docs/performance.md"
+	performanceFile = "docs/development/performance.md"
 	figuresBegin    = "<!-- Figures: written by make generate from " + performanceFile + ". -->\n"
 	figuresEnd      = "<!-- End of figures. -->\n"
 )
 
 // headlines are the figures that README.md shows: what it calls each, and the row and cell of
-// docs/performance.md that it stands in.
+// docs/development/performance.md that it stands in.
 func headlines() []struct {
 	what, row string
 	cell      int

@@ -4,9 +4,9 @@
 // Command generate writes the files that are made from the sources:
 //
 //	cmd/<name>/deps.txt      every package that the binary links
-//	docs/configuration.md    the keys of the CNI configuration and of the agent
-//	docs/vm-status.md        its tables of precedence, rules and warnings
-//	README.md                its figures, which are those of docs/performance.md
+//	docs/reference/configuration.md    the keys of the CNI configuration and of the agent
+//	docs/guides/kubevirt.md        its tables of precedence, rules and warnings
+//	README.md                its figures, which are those of docs/development/performance.md
 //	deploy/crd-cilium*.yaml  the definitions of the network driver's resources
 //	api/v2alpha1/zz_…        how their types are copied
 //	deploy/helm/weft/files   the manifests of deploy/ as the chart's templates read them, and in
@@ -81,7 +81,7 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	files["docs/configuration.md"] = configuration()
+	files["docs/reference/configuration.md"] = configuration()
 	if files[vmStatusFile], err = vmStatus(); err != nil {
 		return nil, err
 	}

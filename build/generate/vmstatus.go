@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	vmStatusFile = "docs/vm-status.md"
+	vmStatusFile = "docs/guides/kubevirt.md"
 	tablesBegin  = "<!-- Tables: written by make generate from vmistatus: edit them there. -->\n"
 	tablesEnd    = "<!-- End of tables. -->\n"
 )
 
-// vmStatus is docs/vm-status.md with its tables made anew; the text around them is a person's.
+// vmStatus is docs/guides/kubevirt.md with its tables made anew; the text around them is a person's.
 func vmStatus() ([]byte, error) {
 	text, err := os.ReadFile(vmStatusFile)
 	if err != nil {

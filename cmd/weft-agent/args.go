@@ -32,7 +32,7 @@ Examples:
   weft-agent uninstall --config /etc/weft/agent.yaml --force
 
 Flags:
-  --config FILE            YAML, see docs/configuration.md; without it every key has its default
+  --config FILE            YAML, see docs/reference/configuration.md; without it every key has its default
   --node-name NAME         comes before nodeName of the file; else NODE_NAME, else the hostname
   --kubeconfig FILE        comes before kubeconfig of the file; else the pod's service account
   --enable-network-driver  comes before networkDriver.enabled of the file

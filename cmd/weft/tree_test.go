@@ -15,7 +15,7 @@ import (
 // TestEveryCommandIsTold: each command has examples in its help, and a row of the page; those that lists
 // have one row for several ("networks\\|pods").
 func TestEveryCommandIsTold(t *testing.T) {
-	page, err := os.ReadFile("../../docs/cli.md")
+	page, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestEveryCommandIsTold(t *testing.T) {
 			walk(sub)
 		}
 		if path, _ := strings.CutPrefix(cmd.CommandPath(), "weft "); !cmd.HasSubCommands() && !has(told, path) {
-			t.Errorf("docs/cli.md has no row of %s", cmd.CommandPath())
+			t.Errorf("docs/reference/cli.md has no row of %s", cmd.CommandPath())
 		}
 	}
 	walk(newRoot())
@@ -75,22 +75,22 @@ func has(rows, path string) bool {
 	return false
 }
 
-// TestReplayIsShown: docs/vm-status.md begins with what the example's replay prints.
+// TestReplayIsShown: docs/guides/kubevirt.md begins with what the example's replay prints.
 func TestReplayIsShown(t *testing.T) {
-	page, err := os.ReadFile("../../docs/vm-status.md")
+	page, err := os.ReadFile("../../docs/guides/kubevirt.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, rest, begins := strings.Cut(string(page), "<!-- replay -->\n")
 	shown, _, ends := strings.Cut(rest, "<!-- /replay -->\n")
 	if !begins || !ends || strings.Count(shown, "\n") < 5 {
-		t.Fatal("docs/vm-status.md does not show a replay")
+		t.Fatal("docs/guides/kubevirt.md does not show a replay")
 	}
 	var out, errs bytes.Buffer
 	if code := run(t.Context(), []string{"vmi", "replay", "-f", "../../examples/virtual-machine.yaml", "--explain"}, &out, &errs); code != 0 || errs.Len() > 0 {
 		t.Fatalf("exit code %d: %s", code, errs.String())
 	}
 	if !strings.HasPrefix(out.String(), strings.ReplaceAll("\n"+shown, "\n    ", "\n")[1:]) {
-		t.Errorf("docs/vm-status.md shows\n%s\nand printed is\n%s", shown, out.String())
+		t.Errorf("docs/guides/kubevirt.md shows\n%s\nand printed is\n%s", shown, out.String())
 	}
 }

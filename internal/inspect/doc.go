@@ -13,5 +13,5 @@
 // It writes nothing but what it is asked to show, and reads neither the environment nor
 // the flags.
 //
-// Implements: architecture 4.6; spec/cni.md rules 1-3 (shown before anything runs).
+// Implements: architecture 4.6; docs/development/cni-rules.md rules 1-3 (shown before anything runs).
 package inspect

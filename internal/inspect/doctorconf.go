@@ -314,7 +314,7 @@ func (d *doctor) checkMultus() {
 	const check = "multus"
 	for _, c := range d.files {
 		if c.multus() && !c.alias {
-			d.add(ResultWarn, check, fmt.Sprintf("%s of %s is Multus'", c.name, d.ConfDir), "delete Multus' DaemonSet, then the file: docs/migrate-from-multus.md")
+			d.add(ResultWarn, check, fmt.Sprintf("%s of %s is Multus'", c.name, d.ConfDir), "delete Multus' DaemonSet, then the file: docs/migrate/multus.md")
 		}
 	}
 	for _, path := range []string{filepath.Join(d.ConfDir, "multus.d"), "/run/multus/multus.sock"} {

@@ -260,7 +260,7 @@ func (m *migration) checkBinaries() {
 			m.ok(check, "%s is Weft's", at)
 		case crio:
 			m.addAt(ResultWarn, check, "file "+at, "", "is Multus', and CRI-O deletes a pod by the configuration that attached it, so by this program",
-				"once Multus' DaemonSet is gone from the node, put weft-cni in its place: docs/migrate-from-multus.md")
+				"once Multus' DaemonSet is gone from the node, put weft-cni in its place: docs/migrate/multus.md")
 		default:
 			m.info(check, "%s is Multus'; nothing calls it when its configuration is gone", at)
 		}
@@ -289,7 +289,7 @@ func (m *migration) checkWriters() {
 		m.ok(check, "no daemon of Multus is seen")
 	case m.weftKeys() != nil:
 		m.addAt(ResultWarn, check, "Multus' DaemonSet", "", running+", and Weft's configuration is published: until one is gone, a restart of Multus' pod may make it call Weft",
-			"take Multus off this node now: docs/migrate-from-multus.md")
+			"take Multus off this node now: docs/migrate/multus.md")
 	default:
 		m.info(check, "%s: it is to be gone from the node once Weft's configuration is there", running)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestPagesShowTheDemo: docs/sandbox.md has what the demo prints, line by line, and README.md some of
+// TestPagesShowTheDemo: docs/guides/sandbox.md has what the demo prints, line by line, and README.md some of
 // these lines in the same order. MACs that the kernel chooses and times are any.
 func TestPagesShowTheDemo(t *testing.T) {
 	needNamespaces(t, false)
@@ -20,7 +20,7 @@ func TestPagesShowTheDemo(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, stdout)
 	}
 	printed := lasting(stdout)
-	equal(t, shown(t, "../../docs/sandbox.md"), printed)
+	equal(t, shown(t, "../../docs/guides/sandbox.md"), printed)
 	rest := printed
 	for _, line := range shown(t, "../../README.md") {
 		at := slices.Index(rest, line)

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command bench measures weft-cni against the least that the same work can cost, and
-// writes docs/performance.md with the raw samples beside it.
+// writes docs/development/performance.md with the raw samples beside it.
 //
 // Subject: ADD, then DEL, of a pod with its default network and one more
 // (a NetworkAttachmentDefinition), planned by weft-planner from a directory of
@@ -27,7 +27,7 @@
 // All seven are measured alternately in one run, so that the machine's noise hits all;
 // a ratio is that of the medians.
 //
-// It owns the figures in docs/performance.md. It is no test: what it measures depends
+// It owns the figures in docs/development/performance.md. It is no test: what it measures depends
 // on the machine, so nothing but a person runs it ("make bench").
 package main
 
@@ -59,7 +59,7 @@ func main() {
 	flag.IntVar(&o.runs, "runs", 300, "measured `runs` of each floor and subject")
 	flag.IntVar(&o.warmup, "warmup", 20, "`runs` before them that are thrown away")
 	flag.StringVar(&o.state, "state", ".cache", "`folder` for the state directory, on a real disk")
-	flag.StringVar(&o.docs, "docs", "docs", "`folder` that performance.md is written to; empty: only print")
+	flag.StringVar(&o.docs, "docs", "docs/development", "`folder` that performance.md is written to; empty: only print")
 	flag.BoolVar(&o.micro, "micro", true, "run the packages' benchmarks as well")
 	flag.BoolVar(&o.check, "check", true, "exit 1 when a target is missed")
 	flag.Parse()

@@ -222,12 +222,12 @@ func (r *report) reached() bool {
 	return !slices.ContainsFunc(r.targets(), func(t target) bool { return !t.reached })
 }
 
-// markdown is docs/performance.md.
+// markdown is docs/development/performance.md.
 func (r *report) markdown() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("# Performance\n")
-	line("Written by `make bench` (`test/bench`); the raw samples are in [performance/samples.csv](performance/samples.csv).\n")
+	line("Written by `make bench` (`test/bench`); the raw samples are in [performance/samples.csv](../performance/samples.csv).\n")
 	line("| promise | limit | measured | |\n|---|---|---|---|")
 	for _, t := range r.targets() {
 		mark := "reached"

@@ -18,7 +18,7 @@ import (
 	. "github.com/weftnet/weft/test/conformance"
 )
 
-// kase is one case of spec/cni.md section 3, or a variant of one: what is over the rig's
+// kase is one case of docs/development/cni-rules.md section 3, or a variant of one: what is over the rig's
 // fixture, the calls of a runtime, and what has to come of each.
 type kase struct {
 	number  string

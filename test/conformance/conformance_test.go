@@ -24,12 +24,12 @@ import (
 // TestMain gives the suite namespaces of its own.
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
-var update = flag.Bool("update", false, "write docs/conformance.md") //nolint:gochecknoglobals // a flag
+var update = flag.Bool("update", false, "write docs/development/conformance.md") //nolint:gochecknoglobals // a flag
 
-const page = "../../docs/conformance.md"
+const page = "../../docs/development/conformance.md"
 
 // TestConformance runs every case in every mode in which it makes sense, and compares
-// what came out, in full, with docs/conformance.md.
+// what came out, in full, with docs/development/conformance.md.
 func TestConformance(t *testing.T) {
 	kerneltest.Need(t) // of the route cases; without them the page would not be whole
 	loopback(t)
@@ -66,7 +66,7 @@ func TestConformance(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(strings.Split(string(old), "\n"), strings.Split(text, "\n")); diff != "" {
-		t.Errorf("docs/conformance.md is stale: run make generate (-page +this run):\n%s", diff)
+		t.Errorf("docs/development/conformance.md is stale: run make generate (-page +this run):\n%s", diff)
 	}
 }
 

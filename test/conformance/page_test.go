@@ -42,7 +42,7 @@ The fixture is, unless a case says otherwise:
 sources of pods, a directory of manifests and an API server (by kubeconfig), come to the same but for what is told to the API
 server, one outcome stands here. Compared is Multus v4.3 at its revision 95a0932; "–" is where it was not looked at.
 
-Cases have the numbers of [the rules](spec/cni.md#3-cases), those of the last table the numbers of the sections there.
+Cases have the numbers of [the rules](cni-rules.md#3-cases), those of the last table the numbers of the sections there.
 
 `
 

@@ -6,14 +6,14 @@
 // or a small API server (internal/kube/kubetest).
 //
 // It owns the rig, which other black-box tests may use; its own tests are the cases of
-// spec/cni.md section 3 by their numbers, from which docs/conformance.md is made, and
+// docs/development/cni-rules.md section 3 by their numbers, from which docs/development/conformance.md is made, and
 // what hostile users, files and disks do.
 //
 // Invariants: nothing is asked of Weft but through its binaries, and nothing is looked at
 // but what they print, call, request and leave; what is recorded of a call names no
 // place of the machine that it ran on.
 //
-// It must not know how Weft is built. Implements: spec/cni.md section 3; architecture 5.
+// It must not know how Weft is built. Implements: docs/development/cni-rules.md section 3; architecture 5.
 package conformance
 
 import (
@@ -52,7 +52,7 @@ const (
 	ResourceAnnotation = "k8s.v1.cni.cncf.io/resourceName"
 )
 
-// Rig is the fixture of spec/cni.md section 3: default network defnet (plugin pa), NADs
+// Rig is the fixture of docs/development/cni-rules.md section 3: default network defnet (plugin pa), NADs
 // default/neta (pb) and other/netb (pc), pod default/pod-a with UID uid-1, container
 // cid1, interface eth0.
 //

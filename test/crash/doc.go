@@ -20,5 +20,5 @@
 //
 // It must not know how the hands are built: it sees processes, files and links.
 //
-// Implements: architecture 1 (law 2), 4.3 and 5; spec/cni.md rules 4 and 5.
+// Implements: architecture 1 (law 2), 4.3 and 5; docs/development/cni-rules.md rules 4 and 5.
 package crash

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// metric is a row of docs/metrics.md.
+// metric is a row of docs/reference/metrics.md.
 type metric struct {
 	kind   string
 	labels []string
@@ -28,7 +28,7 @@ func metrics(t *testing.T) map[string]metric {
 	t.Helper()
 	row := regexp.MustCompile("(?m)^\\| `(weft_[a-z_]+)(?:[{]([a-z,]+)[}])?` \\| (histogram|counter|gauge) \\|")
 	all := map[string]metric{}
-	for _, m := range row.FindAllStringSubmatch(text(t, "../../docs/metrics.md"), -1) {
+	for _, m := range row.FindAllStringSubmatch(text(t, "../../docs/reference/metrics.md"), -1) {
 		name, kind, has := m[1], m[3], []string{"instance"}
 		if m[2] != "" {
 			has = append(has, strings.Split(m[2], ",")...)
@@ -42,7 +42,7 @@ func metrics(t *testing.T) map[string]metric {
 		all[name+"_sum"] = metric{"counter", has}
 	}
 	if len(all) < 20 {
-		t.Fatalf("found %d metrics in docs/metrics.md", len(all))
+		t.Fatalf("found %d metrics in docs/reference/metrics.md", len(all))
 	}
 	return all
 }
@@ -60,7 +60,7 @@ func checkExpr(t *testing.T, where, text string, known map[string]metric, seen m
 		case *parser.VectorSelector:
 			m, is := known[node.Name]
 			if !is {
-				t.Errorf("%s: docs/metrics.md has no %s", where, node.Name)
+				t.Errorf("%s: docs/reference/metrics.md has no %s", where, node.Name)
 				return nil
 			}
 			seen[node.Name] = true
@@ -116,7 +116,7 @@ func TestAlerts(t *testing.T) {
 	for _, err := range faults {
 		t.Error(err)
 	}
-	anchors := headings(text(t, "../../docs/troubleshooting.md"))
+	anchors := headings(text(t, "../../docs/operations/troubleshooting.md"))
 	names := map[string]bool{}
 	for _, group := range groups.Groups {
 		for _, rule := range group.Rules {
@@ -129,7 +129,7 @@ func TestAlerts(t *testing.T) {
 				t.Errorf("%s: labels %v, annotations %v", rule.Alert, rule.Labels, rule.Annotations)
 			}
 			page, anchor, _ := strings.Cut(rule.Annotations["runbook_url"], "#")
-			if !strings.HasSuffix(page, "/docs/troubleshooting.md") || !slices.Contains(anchors, anchor) {
+			if !strings.HasSuffix(page, "/docs/operations/troubleshooting.md") || !slices.Contains(anchors, anchor) {
 				t.Errorf("%s: no heading for %s", rule.Alert, rule.Annotations["runbook_url"])
 			}
 		}

@@ -12,7 +12,7 @@
 // never waits for a writer. It must not know what the addresses are used for, nor keep what it
 // read: vmistatus.NetStat does.
 //
-// Implements: architecture 3, 4.7; docs/vm-status.md (the source pod-cache).
+// Implements: architecture 3, 4.7; docs/guides/kubevirt.md (the source pod-cache).
 package podcache
 
 import (

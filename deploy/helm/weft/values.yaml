@@ -42,7 +42,7 @@ admissionPolicy:
   enabled: true
 
 agent:
-  # More of agent.yaml, as docs/configuration.md has it: log.level, cni.namespaceIsolation, ...
+  # More of agent.yaml, as docs/reference/configuration.md has it: log.level, cni.namespaceIsolation, ...
   # What this chart sets by other values is refused here.
   config: {}
   # Request and limit of memory in MiB; 0 is 128, with the network driver 192, with upkeep 256; GOMEMLIMIT

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package metrics owns the agent's numbers for monitoring: their names, units and labels,
-// in a registry of its own. docs/metrics.md describes them for people.
+// in a registry of its own. docs/reference/metrics.md describes them for people.
 //
 // Invariants: names and labels are stable; a label's values are bounded, whatever pods and
 // plugins a node sees; numbers that another part keeps are read when somebody asks for

@@ -128,9 +128,9 @@ func TestLabelsAreBounded(t *testing.T) {
 	}
 }
 
-// TestDocumented: docs/metrics.md has every metric, and none that is not.
+// TestDocumented: docs/reference/metrics.md has every metric, and none that is not.
 func TestDocumented(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "metrics.md"))
+	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "metrics.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,13 +152,13 @@ func TestDocumented(t *testing.T) {
 		if strings.HasPrefix(f.GetName(), "weft_") {
 			there[f.GetName()] = true
 			if !strings.Contains(string(b), "`"+f.GetName()) {
-				t.Errorf("%s is not in docs/metrics.md", f.GetName())
+				t.Errorf("%s is not in docs/reference/metrics.md", f.GetName())
 			}
 		}
 	}
 	for _, name := range regexp.MustCompile("`(weft_[a-z_]+)").FindAllStringSubmatch(string(b), -1) {
 		if !there[name[1]] && !strings.HasPrefix(name[1], "weft_operator_") { // which has a test of its own
-			t.Errorf("docs/metrics.md has %s, which there is not", name[1])
+			t.Errorf("docs/reference/metrics.md has %s, which there is not", name[1])
 		}
 	}
 }

@@ -24,7 +24,7 @@
 // the one it was given. A lost API server is none of its business unless somebody sets a
 // condition for it; the agent does not, since pods go on without it.
 //
-// Implements: architecture 4.1 (STATUS), 4.4; spec/cni.md rule 11.
+// Implements: architecture 4.1 (STATUS), 4.4; docs/development/cni-rules.md rule 11.
 package readiness
 
 import (

@@ -11,7 +11,7 @@
 // It imports the standard library only, and knows nothing of CNI's wire form:
 // the one function that maps a Fault to a CNI error is at the edge, in attach.
 //
-// Implements: spec/cni.md rule 2; architecture 4.1 (error codes).
+// Implements: docs/development/cni-rules.md rule 2; architecture 4.1 (error codes).
 package cnierr
 
 import (

@@ -19,7 +19,7 @@
 // Kubernetes: the objects' types here have the fields that are read. Who gets which
 // device is decided by plan.
 //
-// Implements: spec/cni.md rule 10 (but for pod-resources), section 1.15; NPWG device-info spec 1.1.
+// Implements: docs/development/cni-rules.md rule 10 (but for pod-resources), section 1.15; NPWG device-info spec 1.1.
 package devices
 
 import (

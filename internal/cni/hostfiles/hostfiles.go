@@ -14,7 +14,7 @@
 //
 // It decides nothing about networks: what it found is judged by plan.
 //
-// Implements: spec/cni.md 1.8, rule 2; plan.Need.
+// Implements: docs/development/cni-rules.md 1.8, rule 2; plan.Need.
 package hostfiles
 
 import (

@@ -13,6 +13,6 @@
 //
 // It must not know files, Kubernetes or how a plugin is run.
 //
-// Implements: spec/cni.md rules 1 and 2, sections 1.2 and 1.8; architecture 4.1;
+// Implements: docs/development/cni-rules.md rules 1 and 2, sections 1.2 and 1.8; architecture 4.1;
 // CNI SPEC 1.1 section 1.
 package netconf

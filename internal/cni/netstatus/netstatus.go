@@ -11,7 +11,7 @@
 // interfaces, and there the name is the one that the plugin was told to make.
 //
 // It knows neither the API nor the annotation's other writers. It is pure. Implements
-// spec/cni.md rule 9 and 1.14, and section 5 of the NPWG multi-network specification.
+// docs/development/cni-rules.md rule 9 and 1.14, and section 5 of the NPWG multi-network specification.
 package netstatus
 
 import (

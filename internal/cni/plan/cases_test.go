@@ -18,7 +18,7 @@ const (
 	defnet   = "annotation v1.multus-cni.io/default-network"
 )
 
-// TestCases runs the planning cases of spec/cni.md section 3 by their numbers.
+// TestCases runs the planning cases of docs/development/cni-rules.md section 3 by their numbers.
 func TestCases(t *testing.T) {
 	cluster := `"clusterNetwork":"cn","defaultNetworks":["fromfile","third"]`
 	kube := map[string]string{

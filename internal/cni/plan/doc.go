@@ -14,6 +14,6 @@
 // It must not know the kernel, files, clocks, Kubernetes clients or how a plugin
 // is run.
 //
-// Implements: spec/cni.md rules 1-3, 7, 9 and 10 as far as planning goes, sections
+// Implements: docs/development/cni-rules.md rules 1-3, 7, 9 and 10 as far as planning goes, sections
 // 1.2 and 1.5 to 1.9; NPWG multi-net-spec v1.3.
 package plan

@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Annotations and names that users write (spec/cni.md 1.5).
+// Annotations and names that users write (docs/development/cni-rules.md 1.5).
 const (
 	NetworksAnnotation       = "k8s.v1.cni.cncf.io/networks"
 	DefaultNetworkAnnotation = "v1.multus-cni.io/default-network"

@@ -18,7 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// world is what Make's callers know; zero fields are those of the fixture of spec/cni.md section 3.
+// world is what Make's callers know; zero fields are those of the fixture of docs/development/cni-rules.md section 3.
 type world struct {
 	conf      string // members of the configuration beside cniVersion, name and type
 	ns        string

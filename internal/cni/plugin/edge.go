@@ -29,7 +29,7 @@
 // does not use cni/pkg/skel: that checks the namespace only after ADD has run, and
 // answers an error without undoing.
 //
-// Implements: CNI SPEC 1.1 (0.1.0 to 1.1.0); spec/cni.md rules 2, 4-8; architecture 4.1-4.3.
+// Implements: CNI SPEC 1.1 (0.1.0 to 1.1.0); docs/development/cni-rules.md rules 2, 4-8; architecture 4.1-4.3.
 package plugin
 
 import (

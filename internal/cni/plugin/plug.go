@@ -25,7 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
-// plug brings a running pod to what its annotation asks for (spec/cni.md rule 12). What did
+// plug brings a running pod to what its annotation asks for (docs/development/cni-rules.md rule 12). What did
 // not change is not touched; without a plan nothing is.
 func (h *hands) plug(ctx context.Context, rec *journal.Record, s *record.Sandbox) (apply.Answer, error) {
 	sb := s.Body.Sandbox

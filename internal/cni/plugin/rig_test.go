@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// rig is the fixture of spec/cni.md section 3: the real weft-cni and weft-planner,
+// rig is the fixture of docs/development/cni-rules.md section 3: the real weft-cni and weft-planner,
 // recording delegates pa, pb and pc, and a directory of manifests.
 type rig struct {
 	t         *testing.T

@@ -14,7 +14,7 @@
 // It must not know files, locks or processes (internal/host/journal does), nor how
 // an attachment is made (internal/cni/plugin/delegate) or undone (internal/cni/plugin).
 //
-// Implements: architecture 4.3; spec/cni.md rules 4 and 5.
+// Implements: architecture 4.3; docs/development/cni-rules.md rules 4 and 5.
 package record
 
 import (

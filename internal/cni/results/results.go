@@ -9,7 +9,7 @@
 // in its own version with the bytes that the plugin wrote; no input panics.
 //
 // It knows nothing of processes, plugins and records. It is pure: values in, values
-// out. Implements CNI SPEC 1.1 section 5 (result types) and spec/cni.md rules 2 and 8.
+// out. Implements CNI SPEC 1.1 section 5 (result types) and docs/development/cni-rules.md rules 2 and 8.
 package results
 
 import (

@@ -20,7 +20,7 @@ type key struct {
 	set  func(e *Element, raw json.RawMessage) error
 }
 
-// table has the keys of spec/cni.md 1.7. interfaceRequest comes after interface, because it
+// table has the keys of docs/development/cni-rules.md 1.7. interfaceRequest comes after interface, because it
 // counts only where that is absent.
 func (p *parser) table() []key {
 	return []key{

@@ -10,7 +10,7 @@
 //
 // It must not know pods, NADs or what an element leads to.
 //
-// Implements: spec/cni.md rules 2 and 3, sections 1.6 and 1.7; NPWG
+// Implements: docs/development/cni-rules.md rules 2 and 3, sections 1.6 and 1.7; NPWG
 // multi-net-spec v1.3 section 4.1.
 package selection
 

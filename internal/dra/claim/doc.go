@@ -39,10 +39,10 @@
 // status says that they are prepared and that have no record, as another driver leaves them. Claims
 // that are gone, with their pods, are freed.
 //
-// Invariants: I1, I2, I3, I5 and I8 of docs/conformance-dra.md; every fault names the claim, the request or
+// Invariants: I1, I2, I3, I5 and I8 of docs/development/conformance-dra.md; every fault names the claim, the request or
 // device, the field and its value; a claim that is prepared keeps its configuration.
 //
 // It must not know any kind of device, nor how a link is moved.
 //
-// Implements: architecture 4.5; docs/network-driver.md (parameters of a claim).
+// Implements: architecture 4.5; docs/guides/dra.md (parameters of a claim).
 package claim

@@ -11,5 +11,5 @@
 //
 // It must not know any kind of device: a new manager is one new room and one line in the agent.
 //
-// Implements: architecture 4.5; docs/network-driver.md.
+// Implements: architecture 4.5; docs/guides/dra.md.
 package device

@@ -15,5 +15,5 @@
 //
 // It must not know what a device is, how claims are prepared, nor how objects are watched.
 //
-// Implements: architecture 4.5; invariant I10 of docs/conformance-dra.md.
+// Implements: architecture 4.5; invariant I10 of docs/development/conformance-dra.md.
 package driver

@@ -15,5 +15,5 @@
 //
 // It must not know claims, pods, sandboxes or the API server.
 //
-// Implements: architecture 4.5; invariants I6 and I8 of docs/conformance-dra.md.
+// Implements: architecture 4.5; invariants I6 and I8 of docs/development/conformance-dra.md.
 package dummy

@@ -23,5 +23,5 @@
 // It must not know annotations, claims' parameters beyond the name in the pod, nor what a device is.
 //
 // Implements: architecture 4.2 (handover) and 4.5; cases T-40 to T-49 and invariants I4
-// and I6 to I8 of docs/conformance-dra.md.
+// and I6 to I8 of docs/development/conformance-dra.md.
 package handover

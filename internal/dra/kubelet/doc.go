@@ -14,5 +14,5 @@
 //
 // It must not know what a device is, nor how claims are prepared.
 //
-// Implements: architecture 4.5; case T-58 of docs/conformance-dra.md.
+// Implements: architecture 4.5; case T-58 of docs/development/conformance-dra.md.
 package kubelet

@@ -17,7 +17,7 @@
 // It takes values and returns values, and never looks into a device: what a device's properties
 // are is its own to say.
 //
-// Implements: architecture 4.5; docs/network-driver.md (filters).
+// Implements: architecture 4.5; docs/guides/dra.md (filters).
 package pool
 
 import (

@@ -18,5 +18,5 @@
 // server.
 //
 // Implements: architecture 4.5; docs/differences.md (pools and slices); invariant I9 of
-// docs/conformance-dra.md.
+// docs/development/conformance-dra.md.
 package publish

@@ -13,5 +13,5 @@
 //
 // It must not know what a device is, nor how it is prepared or moved.
 //
-// Implements: architecture 4.3; invariants I3 and I8 of docs/conformance-dra.md.
+// Implements: architecture 4.3; invariants I3 and I8 of docs/development/conformance-dra.md.
 package record

@@ -17,5 +17,5 @@
 //
 // It must not know what a device is, why it was prepared, nor how any of it is published.
 //
-// Implements: architecture 4.5; docs/cli.md (statedb).
+// Implements: architecture 4.5; docs/reference/cli.md (statedb).
 package state

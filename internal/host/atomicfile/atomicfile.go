@@ -15,7 +15,7 @@
 //
 // It knows nothing of what the bytes mean.
 //
-// Implements: spec/cni.md rule 11; architecture 4.4 (publishing and installing).
+// Implements: docs/development/cni-rules.md rule 11; architecture 4.4 (publishing and installing).
 package atomicfile
 
 import (

@@ -11,7 +11,7 @@
 // thread, which then takes part in every system call that waits. It knows nothing else of
 // Weft.
 //
-// Implements: architecture 2 (what weft-cni may cost), docs/performance.md.
+// Implements: architecture 2 (what weft-cni may cost), docs/development/performance.md.
 package brief
 
 import (

@@ -36,5 +36,5 @@
 //	between unlink and anything else      nothing
 //	while a record is quarantined         the record in both places; the next holder repeats it
 //
-// Implements: architecture 1 (law 2) and 4.3; spec/cni.md rules 2 and 5.
+// Implements: architecture 1 (law 2) and 4.3; docs/development/cni-rules.md rules 2 and 5.
 package journal

@@ -15,5 +15,5 @@
 //
 // It knows nothing of CNI, of pods or of records.
 //
-// Implements: spec/cni.md rule 8 and section 1.13 (default routes); architecture 4.5.
+// Implements: docs/development/cni-rules.md rule 8 and section 1.13 (default routes); architecture 4.5.
 package kernel

@@ -18,7 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// pod is the namespace of spec/cni.md's route cases: eth0 with both defaults, net1 with none.
+// pod is the namespace of docs/development/cni-rules.md's route cases: eth0 with both defaults, net1 with none.
 func pod(t *testing.T) *kernel.Netns {
 	t.Helper()
 	n, wire := kerneltest.Netns(t), kerneltest.Netns(t)

@@ -13,5 +13,5 @@
 //
 // It knows nothing of CNI, plugins and planners.
 //
-// Implements: spec/cni.md rules 2 and 5; architecture 4.3.
+// Implements: docs/development/cni-rules.md rules 2 and 5; architecture 4.3.
 package proc

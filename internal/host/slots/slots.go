@@ -14,7 +14,7 @@
 //
 // It knows nothing of records, CNI or what runs in a slot.
 //
-// Implements: architecture 4.1 (delegateLimit) and 4.3; spec/cni.md case B67.
+// Implements: architecture 4.1 (delegateLimit) and 4.3; docs/development/cni-rules.md case B67.
 package slots
 
 import (

@@ -17,5 +17,5 @@
 // It does not judge a configuration: that is api/v2alpha1, and what a condition says is the
 // driver's to know.
 //
-// Implements: architecture 4.4 and 4.5; docs/network-driver.md (configuration).
+// Implements: architecture 4.4 and 4.5; docs/guides/dra.md (configuration).
 package nodeconfig

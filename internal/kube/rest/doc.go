@@ -13,5 +13,5 @@
 //
 // It decides nothing about what an answer means for a pod, and caches nothing.
 //
-// Implements: architecture 2 (the kubeconfig of weft-planner); spec/cni.md 1.17.
+// Implements: architecture 2 (the kubeconfig of weft-planner); docs/development/cni-rules.md 1.17.
 package rest

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package metrics owns the operator's numbers for monitoring: their names, units and labels, in a
-// registry of its own. docs/metrics.md describes them for people.
+// registry of its own. docs/reference/metrics.md describes them for people.
 //
 // Invariants: names and labels are stable; the only label whose values people choose is the name of
 // a cluster configuration; numbers that another part keeps are read when somebody asks for them.

@@ -63,9 +63,9 @@ func scrape(t *testing.T, m *Metrics) []string {
 	return strings.Split(r.Body.String(), "\n")
 }
 
-// TestDocumented: docs/metrics.md has every metric of the operator, and none that is not.
+// TestDocumented: docs/reference/metrics.md has every metric of the operator, and none that is not.
 func TestDocumented(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "metrics.md"))
+	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "metrics.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,13 +78,13 @@ func TestDocumented(t *testing.T) {
 		if strings.HasPrefix(f.GetName(), "weft_") {
 			there[f.GetName()] = true
 			if !strings.Contains(string(b), "`"+f.GetName()) {
-				t.Errorf("%s is not in docs/metrics.md", f.GetName())
+				t.Errorf("%s is not in docs/reference/metrics.md", f.GetName())
 			}
 		}
 	}
 	for _, name := range regexp.MustCompile("`(weft_operator_[a-z_]+)").FindAllStringSubmatch(string(b), -1) {
 		if !there[name[1]] {
-			t.Errorf("docs/metrics.md has %s, which there is not", name[1])
+			t.Errorf("docs/reference/metrics.md has %s, which there is not", name[1])
 		}
 	}
 }

@@ -12,5 +12,5 @@
 // It must not know clients or clocks, nor how a configuration comes to govern a node.
 //
 // Implements: architecture 3 (pure part of operator); docs/operator.md (cluster configurations); cases
-// T-60 to T-64 of docs/conformance-dra.md.
+// T-60 to T-64 of docs/development/conformance-dra.md.
 package ownership

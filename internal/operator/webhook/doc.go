@@ -16,5 +16,5 @@
 //
 // It must not know what other objects a new one meets: a pod may name a network that comes later.
 //
-// Implements: architecture 2 (weft-operator); spec/cni.md rules 1 to 3; docs/operator.md (admission).
+// Implements: architecture 2 (weft-operator); docs/development/cni-rules.md rules 1 to 3; docs/operator.md (admission).
 package webhook

@@ -19,5 +19,5 @@
 //
 // It must not know how libvirt is asked or how the merge decides.
 //
-// Implements: architecture 3 (internal/vm/report), 4.4 (vmi); docs/vm-status.md (on a node).
+// Implements: architecture 3 (internal/vm/report), 4.4 (vmi); docs/guides/kubevirt.md (on a node).
 package report

@@ -20,5 +20,5 @@
 //
 // It must not know Kubernetes' API, the merge or who reads the result.
 //
-// Implements: architecture 3 (internal/vm/source); docs/vm-status.md (on a node).
+// Implements: architecture 3 (internal/vm/source); docs/guides/kubevirt.md (on a node).
 package source

@@ -36,7 +36,7 @@ func seedObjects(t *testing.T) (nodeConfig, rest string) {
 
 // The page of the network driver walks through the very objects that are tested here.
 func TestDRAPage(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/network-driver.md")
+	page, err := os.ReadFile("../../../docs/guides/dra.md")
 	if err != nil {
 		t.Fatal(err)
 	}

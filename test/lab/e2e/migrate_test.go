@@ -89,7 +89,7 @@ GC) cat > /var/lib/cni/told ;;
 esac
 `
 
-// A node changes from Multus to Weft as docs/migrate-from-multus.md says, and back, while pods run:
+// A node changes from Multus to Weft as docs/migrate/multus.md says, and back, while pods run:
 // those that Multus attached go on, keep their addresses through GC, and are deleted without a
 // trace, by Weft and by Multus; new ones are Weft's; it does not go before these have.
 func TestChangeOver(t *testing.T) { changesOver(t, false) }

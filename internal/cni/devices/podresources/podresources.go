@@ -22,7 +22,7 @@
 //
 // It must not know API clients, NADs or plans, and decides on codes of answers, never on texts.
 //
-// Implements: spec/cni.md rule 10, section 1.15 and B33; KEP 606 and 2403 (pod-resources v1).
+// Implements: docs/development/cni-rules.md rule 10, section 1.15 and B33; KEP 606 and 2403 (pod-resources v1).
 package podresources
 
 import (

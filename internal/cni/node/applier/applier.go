@@ -17,7 +17,7 @@
 //
 // It must not know the API or an informer (Knows), nor how an order is carried out.
 //
-// Implements: architecture 4.4 (hot-plug and orphans); spec/cni.md rule 12.
+// Implements: architecture 4.4 (hot-plug and orphans); docs/development/cni-rules.md rule 12.
 package applier
 
 import (

@@ -252,7 +252,7 @@ func TestFailuresAreToldAndTriedAgain(t *testing.T) {
 	})
 }
 
-// A changed MAC or address is told once, and nothing is done about it (spec/cni.md rule 12).
+// A changed MAC or address is told once, and nothing is done about it (docs/development/cni-rules.md rule 12).
 func TestWhatCannotChangeIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta")

@@ -28,5 +28,5 @@
 //
 // It must not know pods, networks of pods, Kubernetes or how a plugin is run.
 //
-// Implements: spec/cni.md rule 11, cases B64, B65 and B68; architecture 4.1, 4.4.
+// Implements: docs/development/cni-rules.md rule 11, cases B64, B65 and B68; architecture 4.1, 4.4.
 package conflist

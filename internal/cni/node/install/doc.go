@@ -36,5 +36,5 @@
 //
 // It must not know Kubernetes, nor how a record is undone (internal/cni/plugin does).
 //
-// Implements: spec/cni.md rule 11; architecture 4.3, 4.4.
+// Implements: docs/development/cni-rules.md rule 11; architecture 4.3, 4.4.
 package install

@@ -31,7 +31,7 @@
 //
 // It must not know what the API or an informer is (Pods), nor files (internal/cni/node/recordwatch).
 //
-// Implements: architecture 1 (law 3), 4.2 (verb report) and 4.4; spec/cni.md rules 4 and 9.
+// Implements: architecture 1 (law 3), 4.2 (verb report) and 4.4; docs/development/cni-rules.md rules 4 and 9.
 package podstatus
 
 import (

@@ -17,7 +17,7 @@
 //
 // It does not know what annotations mean: that is plan, and planner.
 //
-// Implements: architecture 2 (weft-planner), 4.4 (network-status); spec/cni.md rule 4,
+// Implements: architecture 2 (weft-planner), 4.4 (network-status); docs/development/cni-rules.md rule 4,
 // 1.10, 1.17, B39–B41.
 package apiserver
 

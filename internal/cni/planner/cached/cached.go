@@ -14,7 +14,7 @@
 //
 // It does not know what annotations mean, nor how the cluster is followed or the kubelet asked.
 //
-// Implements: architecture 4.2 (verb plan), 4.4 (the agent's caches); spec/cni.md rule 10,
+// Implements: architecture 4.2 (verb plan), 4.4 (the agent's caches); docs/development/cni-rules.md rule 10,
 // B39-B41.
 package cached
 

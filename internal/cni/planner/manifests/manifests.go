@@ -18,7 +18,7 @@
 //
 // It does not judge what annotations and configurations say: that is plan.
 //
-// Implements: architecture 4.1 (manifests), spec/cni.md 1.5.
+// Implements: architecture 4.1 (manifests), docs/development/cni-rules.md 1.5.
 package manifests
 
 import (

@@ -11,7 +11,7 @@
 //
 // It does not know how an annotation gets to an API server: that is the source's.
 //
-// Implements: architecture 4.2 (verb report), 4.4 (network-status); spec/cni.md 1.14.
+// Implements: architecture 4.2 (verb report), 4.4 (network-status); docs/development/cni-rules.md 1.14.
 package report
 
 import (

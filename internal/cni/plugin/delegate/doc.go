@@ -24,5 +24,5 @@
 // with a plugin running, EndGroup ends what is left.
 //
 // The package knows nothing of plans, records and lanes. It implements CNI SPEC 1.1
-// section 4 and spec/cni.md rules 2, 4, 5, 6 and 7.
+// section 4 and docs/development/cni-rules.md rules 2, 4, 5, 6 and 7.
 package delegate

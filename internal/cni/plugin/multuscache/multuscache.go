@@ -12,7 +12,7 @@
 //
 // It knows nothing of Weft's own records, and runs nothing.
 //
-// Implements: spec/cni.md 1.16 and 1.9 (interface names), architecture 4.3 (take-over on
+// Implements: docs/development/cni-rules.md 1.16 and 1.9 (interface names), architecture 4.3 (take-over on
 // DEL). The result file's form is libcni's cniCacheV1.
 package multuscache
 

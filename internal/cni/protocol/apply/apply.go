@@ -13,7 +13,7 @@
 //
 // It compares records with plans (Difference) and must not know files, processes or the kernel.
 //
-// Implements: architecture 4.4 (hot-plug and orphans use the same hands); spec/cni.md rule 12.
+// Implements: architecture 4.4 (hot-plug and orphans use the same hands); docs/development/cni-rules.md rule 12.
 package apply
 
 import (

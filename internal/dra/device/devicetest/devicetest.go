@@ -7,7 +7,7 @@
 // It owns no rule of a kind of device: those are tested with the managers. Its filter matching is
 // that of a device with all properties.
 //
-// Implements: architecture 4.5 (the vocabulary's fake); docs/network-driver.md (filters).
+// Implements: architecture 4.5 (the vocabulary's fake); docs/guides/dra.md (filters).
 package devicetest
 
 import (

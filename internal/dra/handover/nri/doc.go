@@ -13,5 +13,5 @@
 //
 // It must not know what a device is, nor how links move.
 //
-// Implements: architecture 4.5; cases T-40 to T-43 and T-49 to T-52 of docs/conformance-dra.md.
+// Implements: architecture 4.5; cases T-40 to T-43 and T-49 to T-52 of docs/development/conformance-dra.md.
 package nri

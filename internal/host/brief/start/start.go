@@ -14,7 +14,7 @@
 // It knows nothing of Weft, and must not be imported by a package that a test or a
 // long-lived program links.
 //
-// Implements: architecture 2 (what weft-cni may cost), docs/performance.md.
+// Implements: architecture 2 (what weft-cni may cost), docs/development/performance.md.
 package start
 
 import (

@@ -9,7 +9,7 @@
 // Invariant: nothing of it touches the network that the test binary was started in.
 // It must not know what is tested.
 //
-// Implements: architecture 5, the level "netns"; docs/testing.md (the table of kernel rules,
+// Implements: architecture 5, the level "netns"; docs/development/testing.md (the table of kernel rules,
 // which the Machine obeys).
 package kerneltest
 
