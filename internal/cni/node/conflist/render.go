@@ -22,7 +22,7 @@ import (
 const (
 	Name    = "weft"
 	Type    = "weft-cni"
-	Version = "1.1.0"
+	Version = "1.0.0"
 )
 
 // podAnnotations is the capability by which the runtime hands over the pod's annotations.
@@ -142,6 +142,7 @@ func Render(o Options, primary []byte) ([]byte, error) {
 	inner := object(plugin, "      ")
 	out := object([]member{
 		{"cniVersion", netconf.String(Version)},
+		{"cniVersions", json.RawMessage(`["1.0.0", "1.1.0"]`)},
 		{"name", netconf.String(Name)},
 		{"plugins", slices.Concat([]byte("[\n    "), inner, []byte("\n  ]"))},
 	}, "  ")
@@ -205,7 +206,7 @@ func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
 	}
 	raw, _ := outer.Get("plugins")
 	plugins := objects(raw)
-	if word(outer, "name") != Name || word(outer, "cniVersion") != Version || len(plugins) != 1 || word(plugins[0], "type") != Type {
+	if word(outer, "name") != Name || len(plugins) != 1 || word(plugins[0], "type") != Type {
 		return p, nil, cnierr.New(cnierr.Config, object, "", "is not of this Weft's making")
 	}
 	o := plugins[0]

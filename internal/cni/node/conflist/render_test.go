@@ -40,7 +40,8 @@ func TestRender(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := `{
-  "cniVersion": "1.1.0",
+  "cniVersion": "1.0.0",
+  "cniVersions": ["1.0.0", "1.1.0"],
   "name": "weft",
   "plugins": [
     {
