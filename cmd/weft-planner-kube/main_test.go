@@ -211,25 +211,25 @@ func TestPlanFaults(t *testing.T) {
 		code    cnierr.Code // 0 = a plan
 		text    string
 	}{
-		"unauthorized": {kubetest.Fault{Status: 401}, long, 7, "pod default/web: get pod default/web at URL: answer 401 Unauthorized: told to answer so"},
-		"forbidden":    {kubetest.Fault{Status: 403, Resource: "pods"}, long, 7, "pod default/web: get pod default/web at URL: answer 403 Forbidden: told to answer so"},
+		"unauthorized": {kubetest.Fault{Status: 401}, long, 7, "pod default/web: get pod default/web at URL: server returned 401 Unauthorized: injected failure"},
+		"forbidden":    {kubetest.Fault{Status: 403, Resource: "pods"}, long, 7, "pod default/web: get pod default/web at URL: server returned 403 Forbidden: injected failure"},
 		"forbidden NAD": {
 			kubetest.Fault{Status: 403, Resource: "network-attachment-definitions"},
 			long, 7,
-			"NetworkAttachmentDefinition default/neta: get NetworkAttachmentDefinition default/neta at URL: answer 403 Forbidden",
+			"NetworkAttachmentDefinition default/neta: get NetworkAttachmentDefinition default/neta at URL: server returned 403 Forbidden",
 		},
-		"no pod":           {kubetest.Fault{Status: 404, Resource: "pods"}, long, 11, "pod default/web: get pod default/web at URL: answer 404 Not-Found"},
-		"no definition":    {kubetest.Fault{Status: 404, Plain: true, Resource: "network-attachment-definitions"}, long, 7, "answer 404 Not-Found: 404 page"},
-		"conflict":         {kubetest.Fault{Status: 409}, long, 11, "answer 409 Conflict"},
+		"no pod":           {kubetest.Fault{Status: 404, Resource: "pods"}, long, 11, "pod default/web: get pod default/web at URL: server returned 404 Not-Found"},
+		"no definition":    {kubetest.Fault{Status: 404, Plain: true, Resource: "network-attachment-definitions"}, long, 7, "server returned 404 Not-Found: 404 page"},
+		"conflict":         {kubetest.Fault{Status: 409}, long, 11, "server returned 409 Conflict"},
 		"too many once":    {kubetest.Fault{Status: 429, Times: 1}, long, 0, ""},
-		"too many":         {kubetest.Fault{Status: 429}, short, 11, "no other answer in time than 429 Too Many Requests"},
-		"away":             {kubetest.Fault{Status: 503}, short, 11, "no other answer in time than 503 Service Unavailable"},
+		"too many":         {kubetest.Fault{Status: 429}, short, 11, "timed out; last response: 429 Too Many Requests"},
+		"away":             {kubetest.Fault{Status: 503}, short, 11, "timed out; last response: 503 Service Unavailable"},
 		"away for NADs":    {kubetest.Fault{Status: 503, Resource: "network-attachment-definitions"}, short, 11, "NetworkAttachmentDefinition default/neta: "},
 		"away once":        {kubetest.Fault{Status: 503, Times: 1}, long, 0, ""},
-		"hang":             {kubetest.Fault{Hang: true}, short, 11, "pod default/web: get pod default/web at URL: no answer in time"},
+		"hang":             {kubetest.Fault{Hang: true}, short, 11, "pod default/web: get pod default/web at URL: timed out"},
 		"a slow network":   {kubetest.Fault{Delay: 700 * time.Millisecond}, long, 0, ""}, // Multus issue 1461
-		"redirect":         {kubetest.Fault{Redirect: "http://elsewhere.example"}, long, 7, `redirect is not followed: 307 to "http://elsewhere.example"`},
-		"garbage":          {kubetest.Fault{Body: "<html>"}, long, 11, "answer is not of the Kubernetes API"},
+		"redirect":         {kubetest.Fault{Redirect: "http://elsewhere.example"}, long, 7, `refusing to follow a redirect: 307 to "http://elsewhere.example"`},
+		"garbage":          {kubetest.Fault{Body: "<html>"}, long, 11, "unexpected response; check that the address is a Kubernetes API server"},
 		"hung up on once":  {kubetest.Fault{Drop: true, Times: 1}, long, 0, ""},
 		"half a body once": {kubetest.Fault{Truncate: true, Times: 1}, long, 0, ""},
 	} {

@@ -35,6 +35,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/kube/claims"
+	"github.com/weftnet/weft/internal/kube/events"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/nodeconfig"
 )
@@ -87,7 +88,7 @@ type networkDriver struct {
 // rooms are what is made of the files and the API.
 type rooms struct {
 	claims   *claim.Claims
-	events   *claims.Events
+	events   *events.Recorder
 	handover *handover.Handover
 	driver   *driver.Driver
 	follower *nodeconfig.Follower
@@ -154,7 +155,7 @@ func (d *networkDriver) run(ctx context.Context, r *rooms) {
 	d.mu.Unlock()
 	var parts sync.WaitGroup
 	for _, part := range []component{
-		r.driver, r.follower, r.claims, r.events, r.handover, r.nri,
+		r.driver, r.follower, r.claims, r.handover, r.nri,
 		task{"ends of sandboxes", func(ctx context.Context) error { return d.ends.run(ctx, r.handover, d.log) }},
 	} {
 		parts.Go(func() {
@@ -187,7 +188,7 @@ func (d *networkDriver) make() (r *rooms, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("make API client: %w", err)
 	}
-	r = &rooms{events: claims.NewEvents(api, d.cfg.NodeName, d.log)}
+	r = &rooms{events: d.cluster.Events()}
 	var open []io.Closer
 	defer func() {
 		if err != nil {

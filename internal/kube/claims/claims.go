@@ -18,31 +18,33 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/weftnet/weft/internal/wake"
 )
 
-// Pauses between two tries of a write, and how many claims are read at once.
+// Retry backoff for status writes, and limits for reads.
 const (
-	firstPause = 50 * time.Millisecond
-	lastPause  = 2 * time.Second
-	atOnce     = 8
-	page       = 500
+	minBackoff         = 50 * time.Millisecond
+	maxBackoff         = 2 * time.Second
+	maxConcurrentReads = 8
+	pageSize           = 500
 )
 
-// tryTime is what one request has, so that one that is never answered leaves time for another.
-const tryTime = 5 * time.Second
+// requestTimeout bounds one request, so that a hung request leaves time for a retry.
+const requestTimeout = 5 * time.Second
 
-// Client asks one cluster for one node.
+// Client accesses the ResourceClaims of one node.
 type Client struct {
 	api  kubernetes.Interface
 	node string
 }
 
-// New makes a client. Nothing is sent yet.
+// New returns a Client for node.
 func New(api kubernetes.Interface, node string) *Client { return &Client{api: api, node: node} }
 
-// Claim reads one claim; apierrors.IsNotFound tells that there is none.
+// Claim gets a claim. The error satisfies apierrors.IsNotFound if it does not exist.
 func (c *Client) Claim(ctx context.Context, name types.NamespacedName) (*resourceapi.ResourceClaim, error) {
-	ctx, cancel := context.WithTimeout(ctx, tryTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	claim, err := c.api.ResourceV1().ResourceClaims(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	if err != nil {
@@ -51,13 +53,13 @@ func (c *Client) Claim(ctx context.Context, name types.NamespacedName) (*resourc
 	return claim, nil
 }
 
-// WriteStatus has change applied to the claim's status by one write, first to claim as it is, and
-// then to fresh copies for as long as others are quicker or the server is away. Nothing is written
-// when change says that it changed nothing.
+// WriteStatus applies change to a copy of claim and updates its status. After a conflict or a
+// transient error it rereads the claim and retries until ctx ends. Nothing is written if change
+// returns false.
 func (c *Client) WriteStatus(ctx context.Context, claim *resourceapi.ResourceClaim, change func(*resourceapi.ResourceClaim) bool) error {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	last := error(nil)
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
 		err := c.write(ctx, claim.DeepCopy(), change)
 		if err == nil {
 			return nil
@@ -68,19 +70,19 @@ func (c *Client) WriteStatus(ctx context.Context, claim *resourceapi.ResourceCla
 			}
 			return fmt.Errorf("write the status of claim %s: %w", name, last)
 		}
-		if !passes(err) {
+		if !transient(err) {
 			return fmt.Errorf("write the status of claim %s: %w", name, err)
 		}
 		last = err
-		if !apierrors.IsConflict(err) || pause > firstPause {
-			rest(ctx, pause)
+		if !apierrors.IsConflict(err) || pause > minBackoff {
+			wake.Pause(ctx, pause)
 		}
-		// The write may have been done although no answer came.
+		// The write may have succeeded even if its response was lost.
 		fresh, err := c.Claim(ctx, name)
 		switch {
 		case err == nil:
 			claim = fresh
-		case !passes(err):
+		case !transient(err):
 			return err
 		}
 	}
@@ -90,37 +92,28 @@ func (c *Client) write(ctx context.Context, claim *resourceapi.ResourceClaim, ch
 	if !change(claim) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, tryTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := c.api.ResourceV1().ResourceClaims(claim.Namespace).UpdateStatus(ctx, claim, metav1.UpdateOptions{})
 	return err
 }
 
-// passes says that the same request may succeed later: another writer was quicker, the server has
-// no time, or did not answer.
-func passes(err error) bool {
-	var status apierrors.APIStatus // no error by itself, which errors.AsType would ask for
+// transient reports whether a retry may succeed.
+func transient(err error) bool {
+	var status apierrors.APIStatus // not an error type, so errors.AsType cannot be used
 	if !errors.As(err, &status) {
-		return true // no answer
+		return true // no response
 	}
 	const serverError = 500
 	return apierrors.IsConflict(err) || apierrors.IsTooManyRequests(err) || status.Status().Code >= serverError
 }
 
-func rest(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
-// OfNode reads the claims of the node's pods, and says which pods there are. The error may join what
-// could not be read of single claims: the others are there, and so are the pods, which are nil when
-// they could not be listed.
+// OfNode returns the node's pods and their claims. If some claims cannot be read, it returns the
+// others together with an error. The pod map is nil only if listing pods failed.
 func (c *Client) OfNode(ctx context.Context) ([]*resourceapi.ResourceClaim, map[types.UID]*corev1.Pod, error) {
 	pods := map[types.UID]*corev1.Pod{}
 	wanted := map[types.NamespacedName]bool{}
-	options := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", c.node).String(), Limit: page}
+	options := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", c.node).String(), Limit: pageSize}
 	for {
 		list, err := c.api.CoreV1().Pods(metav1.NamespaceAll).List(ctx, options)
 		if err != nil {
@@ -141,7 +134,7 @@ func (c *Client) OfNode(ctx context.Context) ([]*resourceapi.ResourceClaim, map[
 	return claims, pods, err
 }
 
-// claimsOf are the names of a pod's claims: those that it names, and those that were made for it.
+// claimsOf returns the names of a pod's claims, including those generated from templates.
 func claimsOf(pod *corev1.Pod) (names []string) {
 	for _, ref := range pod.Spec.ResourceClaims {
 		if ref.ResourceClaimName != nil {
@@ -159,13 +152,13 @@ func claimsOf(pod *corev1.Pod) (names []string) {
 	return names
 }
 
-// read gets claims side by side. One that is gone is none.
+// read gets claims concurrently and skips those that no longer exist.
 func (c *Client) read(ctx context.Context, names map[types.NamespacedName]bool) ([]*resourceapi.ResourceClaim, error) {
 	var mu sync.Mutex
 	var claims []*resourceapi.ResourceClaim
-	var faults []error
+	var errs []error
 	var all sync.WaitGroup
-	slots := make(chan struct{}, atOnce)
+	slots := make(chan struct{}, maxConcurrentReads)
 	for name := range names {
 		slots <- struct{}{}
 		all.Go(func() {
@@ -177,23 +170,23 @@ func (c *Client) read(ctx context.Context, names map[types.NamespacedName]bool) 
 			case err == nil:
 				claims = append(claims, claim)
 			case !apierrors.IsNotFound(err):
-				faults = append(faults, err)
+				errs = append(errs, err)
 			}
 		})
 	}
 	all.Wait()
-	return claims, errors.Join(faults...)
+	return claims, errors.Join(errs...)
 }
 
-// Elsewhere gives the devices of the node that claims have under a pool that does not name the node,
-// as another driver's pools do not, and that pool. All claims are looked at, a page at a time; still
-// looks again, at those alone that have such a device.
+// Elsewhere finds devices of this node that are allocated from a pool without the node's name as
+// prefix, as Cilium's driver names them. It lists all claims and returns a map from device to pool.
+// The function still repeats the check for only the claims that matched.
 func (c *Client) Elsewhere(ctx context.Context, driver string) (
 	found map[string]string, still func(context.Context) (map[string]string, error), err error,
 ) {
 	found = map[string]string{}
 	holders := map[types.NamespacedName]bool{}
-	options := metav1.ListOptions{Limit: page}
+	options := metav1.ListOptions{Limit: pageSize}
 	for {
 		list, err := c.api.ResourceV1().ResourceClaims(metav1.NamespaceAll).List(ctx, options)
 		if err != nil {
@@ -222,7 +215,7 @@ func (c *Client) Elsewhere(ctx context.Context, driver string) (
 	}, nil
 }
 
-// elsewhere adds the devices of a claim, and says whether it has any.
+// elsewhere adds the matching devices of claim to found and reports whether there were any.
 func (c *Client) elsewhere(claim *resourceapi.ResourceClaim, driver string, found map[string]string) (has bool) {
 	a := claim.Status.Allocation
 	if a == nil || !onNode(a.NodeSelector, c.node) {
@@ -236,8 +229,7 @@ func (c *Client) elsewhere(claim *resourceapi.ResourceClaim, driver string, foun
 	return has
 }
 
-// onNode says whether an allocation is for a node. The scheduler names the node of devices that
-// belong to one.
+// onNode reports whether an allocation's selector names node, as it does for node-local devices.
 func onNode(selector *corev1.NodeSelector, node string) bool {
 	if selector == nil {
 		return false

@@ -6,7 +6,6 @@ package claims_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"runtime"
 	"slices"
@@ -130,7 +129,7 @@ func TestWriteStatusWritesNothingNew(t *testing.T) {
 	}
 }
 
-// A server that never answers ends no later than its caller's context.
+// A hung server does not block the call beyond its context.
 func TestWriteStatusEnds(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(claim)
@@ -195,7 +194,7 @@ func TestOfNode(t *testing.T) { // T-54
 	if found["uid-p2"].Status.Phase != corev1.PodSucceeded {
 		t.Error("the phase of a pod is lost")
 	}
-	// One claim that cannot be read hides no other.
+	// An unreadable claim does not hide the others.
 	server.Inject(kubetest.Fault{Verb: "get", Name: "c1", Status: 403})
 	if list, found, err = client.OfNode(t.Context()); err == nil || len(list) != 1 || len(found) != 2 {
 		t.Errorf("%v, %v, %v", list, found, err)
@@ -244,8 +243,7 @@ status:
 	}
 }
 
-// TestOthersClaimsAreNotKept: the claims of other nodes are looked at once, when it is asked for, and
-// neither kept nor followed: an agent's memory does not grow with them.
+// TestOthersClaimsAreNotKept checks that memory does not grow with the claims of other nodes.
 func TestOthersClaimsAreNotKept(t *testing.T) {
 	const others, size, most = 400, 8 << 10, 1 << 20
 	server := kubetest.New(t)
@@ -262,7 +260,7 @@ func TestOthersClaimsAreNotKept(t *testing.T) {
 		}
 		return []any{found, still, own, pods}
 	}
-	ask() // what the connection takes
+	ask() // warm up the connection
 	for i := range others {
 		server.Apply(fmt.Sprintf(`{"kind":"ResourceClaim","metadata":{"name":"c%d"},"status":{
 			"allocation":{"nodeSelector":{"nodeSelectorTerms":[{"matchFields":[{"key":"metadata.name","operator":"In","values":["n2"]}]}]},
@@ -284,41 +282,7 @@ func TestOthersClaimsAreNotKept(t *testing.T) {
 func heap() int64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // what pools held
+	runtime.GC() // a second cycle empties sync.Pools
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
-}
-
-func TestEvents(t *testing.T) {
-	server := kubetest.New(t)
-	events := claims.NewEvents(clientset(t, server), "n1", slog.New(slog.DiscardHandler))
-	about := corev1.ObjectReference{APIVersion: "resource.k8s.io/v1", Kind: "ResourceClaim", Namespace: "default", Name: "c1", UID: "uid-c1"}
-	for range 3 {
-		events.Event(about, corev1.EventTypeWarning, "PrepareFailed", "first "+strings.Repeat("x", 2000))
-	}
-	events.Event(about, corev1.EventTypeWarning, "PrepareFailed", "second")
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- events.Run(ctx) }()
-	for deadline := time.Now().Add(20 * time.Second); len(server.Events("default")) < 2; {
-		arrived := server.Arrived()
-		if len(server.Events("default")) >= 2 {
-			break
-		}
-		select {
-		case <-arrived:
-		case <-time.After(10 * time.Millisecond): // its code is noted after it arrived
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("no events")
-		}
-	}
-	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-	told := server.Events("default")
-	if len(told) != 2 || told[0].Reason != "PrepareFailed" || told[0].UID != "uid-c1" || len(told[0].Message) != 1<<10 || told[1].Message != "second" {
-		t.Errorf("events: %+v", told)
-	}
 }

@@ -106,7 +106,7 @@ func (e *Events) Run(ctx context.Context) error {
 
 // send tries once. What was not taken may be told again at the next occasion.
 func (e *Events) send(ctx context.Context, ev *corev1.Event) {
-	ctx, cancel := context.WithTimeout(ctx, tryTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := e.api.CoreV1().Events(ev.Namespace).Create(ctx, ev, metav1.CreateOptions{})
 	if err == nil || apierrors.IsAlreadyExists(err) { // told already

@@ -21,36 +21,36 @@ import (
 )
 
 const (
-	// Waiting after a lost race with another writer doubles from firstRace to lastRace.
-	firstRace = 50 * time.Millisecond
-	lastRace  = 2 * time.Second
-	// maxRefused is how often the server may refuse a patch of a pod that nobody changed
-	// meanwhile: then it is the patch, not another writer.
+	// Backoff after a conflict with another writer.
+	minConflictBackoff = 50 * time.Millisecond
+	maxConflictBackoff = 2 * time.Second
+	// maxRefused limits retries while the annotation stays unchanged. Beyond it, the patch itself is
+	// the problem.
 	maxRefused = 3
 )
 
-// ErrReplaced says that another pod has that name by now.
-var ErrReplaced = errors.New("another pod has that name by now") //nolint:gochecknoglobals // a sentinel
+// ErrReplaced means that the pod was deleted and recreated under the same name.
+var ErrReplaced = errors.New("the pod was replaced by another with the same name") //nolint:gochecknoglobals // a sentinel
 
-// Annotate sets an annotation of the pod, one of KeptAnnotations, to what value makes of
-// its present one ("" = absent), and of no newer one: value is called again when another
-// writer was quicker. Nothing is sent when value returns what is there. It begins with the
-// cache, so that without another writer it is one request, a JSON patch of pods/status,
-// which lets metadata be changed and needs no permission to change pods. It goes on
-// until ctx ends; other faults than a lost race are the caller's to try again.
+// Annotate sets one of KeptAnnotations to value(old), where old is "" if it is absent. After a
+// conflict it calls value again, until ctx ends. The caller retries other errors.
+//
+// The first attempt uses the cached pod, so the usual cost is one request, or none if the value is
+// unchanged. The request is a JSON patch of pods/status, which can change metadata without permission
+// to change the pod's spec.
 func (c *Cluster) Annotate(ctx context.Context, ref Ref, annotation string, value func(old string) string) error {
 	if !slices.Contains(KeptAnnotations(), annotation) {
-		return fmt.Errorf("%s: annotation %s is none of those that are kept", ref, annotation)
+		return fmt.Errorf("%s: annotation %s is not cached", ref, annotation)
 	}
 	p, ok := c.Pod(ref.Namespace, ref.Name)
 	if !ok || p.UID != ref.UID {
 		var err error
-		if p, err = c.same(ctx, ref); err != nil {
+		if p, err = c.getByRef(ctx, ref); err != nil {
 			return err
 		}
 	}
-	unchanged := 0 // refusals of one and the same old value
-	for wait := firstRace; ; wait = min(2*wait, lastRace) {
+	unchanged := 0 // consecutive rejections with the same old value
+	for wait := minConflictBackoff; ; wait = min(2*wait, maxConflictBackoff) {
 		refused, err := c.patch(ctx, p, annotation, value)
 		if err != nil || refused == nil {
 			return err
@@ -58,7 +58,7 @@ func (c *Cluster) Annotate(ctx context.Context, ref Ref, annotation string, valu
 		if !pause(ctx, wait) {
 			return refused
 		}
-		next, err := c.same(ctx, ref)
+		next, err := c.getByRef(ctx, ref)
 		if err != nil {
 			return err
 		}
@@ -72,22 +72,21 @@ func (c *Cluster) Annotate(ctx context.Context, ref Ref, annotation string, valu
 	}
 }
 
-// same reads the pod, and no other of its name.
-func (c *Cluster) same(ctx context.Context, ref Ref) (*Pod, error) {
+// getByRef gets the pod from the API server and verifies its UID.
+func (c *Cluster) getByRef(ctx context.Context, ref Ref) (*Pod, error) {
 	p, err := c.LivePod(ctx, ref.Namespace, ref.Name)
 	if err == nil && p.UID != ref.UID {
-		return nil, fmt.Errorf("%s of UID %s: %w", ref, ref.UID, ErrReplaced)
+		return nil, fmt.Errorf("%s with UID %s: %w", ref, ref.UID, ErrReplaced)
 	}
 	return p, err
 }
 
-// pause waits; false = ctx has ended.
+// pause sleeps with jitter. It returns false if ctx ended.
 func pause(ctx context.Context, wait time.Duration) bool {
 	return wake.Pause(ctx, wait+rand.N(wait/4))
 }
 
-// patch sets the annotation of p, if it is to be another. refused says that p is no longer
-// what the server has.
+// patch makes one attempt. A non-nil refused means that p is probably out of date.
 func (c *Cluster) patch(ctx context.Context, p *Pod, annotation string, value func(string) string) (refused, err error) {
 	old := p.Annotations[annotation]
 	want := value(old)
@@ -108,7 +107,7 @@ func (c *Cluster) patch(ctx context.Context, p *Pod, annotation string, value fu
 	case code == http.StatusConflict || code == http.StatusUnprocessableEntity:
 		return err, nil
 	case code == http.StatusForbidden:
-		return nil, fmt.Errorf("the permission patch on pods/status is missing: %w", err)
+		return nil, fmt.Errorf("the agent lacks the RBAC permission patch on pods/status: %w", err)
 	case err != nil:
 		return nil, err
 	}
@@ -126,7 +125,7 @@ func equal(a, b *Pod, annotation string) bool {
 	return valueA == valueB && inA == inB
 }
 
-// statusPatch sets the annotation on this pod and from this value, or does nothing.
+// statusPatch builds a patch that applies only if the UID and the old value still match.
 func statusPatch(p *Pod, annotation, value string) []rest.Op {
 	patch := []rest.Op{{Op: "test", Path: "/metadata/uid", Value: p.UID}}
 	path := rest.Pointer("metadata", "annotations", annotation)
@@ -137,7 +136,7 @@ func statusPatch(p *Pod, annotation, value string) []rest.Op {
 	case p.annotated:
 		return append(patch, rest.Op{Op: "test", Path: path}, rest.Op{Op: "add", Path: path, Value: value})
 	}
-	// There is nothing to add to: a pod without annotations.
+	// The pod has no annotations, so the patch must create the map.
 	all := rest.Pointer("metadata", "annotations")
 	return append(patch, rest.Op{Op: "test", Path: all}, rest.Op{Op: "add", Path: all, Value: map[string]string{annotation: value}})
 }

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
-// TestBudget: NADs that are each small enough are kept as far as there is room for all together, in
-// whatever way they come; of the others there are size and outline, and room that becomes free is
-// used again.
+// TestBudget checks the total cache limit for lists and watches. NADs beyond it keep only size and
+// outline, and freed space is reused.
 func TestBudget(t *testing.T) {
 	const each, most = 10 << 10, 10
 	nad := func(i, size int) string {
@@ -50,7 +50,7 @@ func TestBudget(t *testing.T) {
 			c := r.Cluster
 			check := func(whole, outlined int) {
 				t.Helper()
-				r.until("budget", func() bool {
+				eventually.True(r.t, "budget", func() bool {
 					w, o, bytes := sum(c)
 					c.nads.mu.RLock()
 					defer c.nads.mu.RUnlock()
@@ -58,7 +58,7 @@ func TestBudget(t *testing.T) {
 				})
 			}
 			check(most, 20)
-			for i := range most + 20 { // what shrinks makes room
+			for i := range most + 20 { // smaller NADs free space
 				s.Apply(nad(i, 1))
 			}
 			check(most+20, 0)

@@ -20,26 +20,26 @@ const (
 	typeProtobuf = "application/vnd.kubernetes.protobuf"
 )
 
-// connection reads how to reach the API server.
+// connection builds the client configuration.
 func connection(cfg Config, contact *contact) (*clientrest.Config, error) {
-	var faults []error
+	var errs []error
 	if cfg.NodeName == "" {
-		faults = append(faults, errors.New("nodeName: is missing"))
+		errs = append(errs, errors.New("nodeName is not set"))
 	}
 	conn, err := load(cfg.Kubeconfig)
 	if err != nil {
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	conn.UserAgent = cfg.UserAgent
 	if conn.UserAgent == "" {
 		conn.UserAgent = "weft-agent"
 	}
-	conn.QPS = -1 // the server has its own fairness; a limit here would only delay pods
+	conn.QPS = -1 // rely on API Priority and Fairness; a client-side limit would only delay pods
 	if file := conn.BearerTokenFile; file != "" {
-		// As client-go does it, but that an answer of 401 has the file read at once.
+		// Unlike client-go's default, this rereads the token file immediately after a 401.
 		conn.BearerToken, conn.BearerTokenFile = "", ""
 		conn.Wrap(transport.ResettableTokenSourceWrapTransport(transport.NewCachedFileTokenSource(file)))
 	}
@@ -51,7 +51,7 @@ func load(kubeconfig string) (*clientrest.Config, error) {
 	if kubeconfig == "" {
 		conn, err := clientrest.InClusterConfig()
 		if err != nil {
-			return nil, fmt.Errorf("kubeconfig: is missing, and the service account of a pod is not to be had: %w", err)
+			return nil, fmt.Errorf("no kubeconfig set; load in-cluster configuration: %w", err)
 		}
 		return conn, nil
 	}
@@ -63,7 +63,7 @@ func load(kubeconfig string) (*clientrest.Config, error) {
 	return conn, nil
 }
 
-// connect makes the clients; they share their connections.
+// connect creates the REST clients, which share one connection pool.
 func (c *Cluster) connect(conn *clientrest.Config) error {
 	var err error
 	if c.http, err = clientrest.HTTPClientFor(conn); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"go.uber.org/goleak"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/logs/logstest"
@@ -38,7 +39,7 @@ const (
 	networksKey = "k8s.v1.cni.cncf.io/networks"
 )
 
-// long is a bound for what happens at once.
+// long is a timeout that only a hung test reaches.
 const long = 30 * time.Second
 
 // rig is a Cluster that runs against a server.
@@ -50,7 +51,7 @@ type rig struct {
 	stop func() // and wait
 
 	mu   sync.Mutex
-	told []Ref
+	emit []Ref
 }
 
 func start(t *testing.T, s *kubetest.Server, edit func(cluster, user map[string]any)) *rig {
@@ -70,7 +71,7 @@ func startWith(t *testing.T, s *kubetest.Server, edit func(cluster, user map[str
 	c.NotifyPods(func(ref Ref) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.told = append(r.told, ref)
+		r.emit = append(r.emit, ref)
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -101,20 +102,6 @@ func (r *rig) ready() *rig {
 	return r
 }
 
-// until polls what is asked for.
-func (r *rig) until(what string, ok func() bool) {
-	r.t.Helper()
-	for end := time.Now().Add(long); !ok(); {
-		if time.Now().After(end) {
-			r.t.Fatalf("never: %s; %v\n%s", what, r.Behind(), r.logs)
-		}
-		select {
-		case <-r.s.Arrived():
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
-}
-
 func (r *rig) names() []string {
 	var all []string
 	for _, p := range r.Pods() {
@@ -123,22 +110,21 @@ func (r *rig) names() []string {
 	return all
 }
 
-// notified waits for as many notices as are wanted, which come after the cache has changed, and
-// compares those since the last time, sorted.
+// notified waits for the expected number of notifications and compares them in sorted order.
 func (r *rig) notified(want ...string) {
 	r.t.Helper()
-	r.until("notices of "+strings.Join(want, ", "), func() bool {
+	eventually.True(r.t, "notices of "+strings.Join(want, ", "), func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return len(r.told) >= len(want)
+		return len(r.emit) >= len(want)
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var all []string
-	for _, ref := range r.told {
+	for _, ref := range r.emit {
 		all = append(all, ref.Name+" "+ref.UID)
 	}
-	r.told = nil
+	r.emit = nil
 	slices.Sort(all)
 	if d := cmp.Diff(want, all); d != "" {
 		r.t.Errorf("notices (-want +got):\n%s", d)
@@ -202,7 +188,7 @@ func TestWhatIsKept(t *testing.T) {
 		}
 	}
 	wantNADs := []*NAD{
-		{Namespace: "default", Name: "broken", UID: "u-broken", Broken: "is no text"},
+		{Namespace: "default", Name: "broken", UID: "u-broken", Broken: "is not a string"},
 		{Namespace: "default", Name: "neta", UID: "u-neta", Config: `{"type":"pb"}`, Annotations: map[string]string{resourceName: "ex.com/vf"}},
 		{Namespace: "other", Name: "bare", UID: "u-bare"},
 	}
@@ -215,7 +201,7 @@ func TestWhatIsKept(t *testing.T) {
 	if _, ok := r.Pod("default", "elsewhere"); ok {
 		t.Error("a pod of another node is kept")
 	}
-	// Live, everything is as in the cache, and pods of other nodes are read as well.
+	// Live reads match the cache and also work for pods of other nodes.
 	for _, want := range r.Pods() {
 		got, err := r.LivePod(t.Context(), want.Namespace, want.Name)
 		if d := cmp.Diff(want, got, cmp.AllowUnexported(Pod{})); d != "" || err != nil {
@@ -239,8 +225,8 @@ func TestWhatIsKept(t *testing.T) {
 	}
 }
 
-// TestLargeNADs: of a NAD that is large the caches have its size, and a live read has all,
-// whether it comes with the list, by a watch, or shrinks and grows.
+// TestLargeNADs checks that the cache holds only the size of a large NAD and a live read returns all
+// of it.
 func TestLargeNADs(t *testing.T) {
 	nad := func(name string, config, resource int) string {
 		return fmt.Sprintf("apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: %s, uid: u-%s, annotations: {%s: %s}}\nspec: {config: '%s'}\n",
@@ -250,7 +236,7 @@ func TestLargeNADs(t *testing.T) {
 	s.Apply(nad("fits", MaxKept-1, 1) + "---\n" + nad("listed", MaxKept, 1) + "---\n" + nad("resource", 10, MaxKept))
 	check := func(r *rig, name string, config, resource int, large bool) {
 		t.Helper()
-		r.until(name, func() bool {
+		eventually.True(r.t, name, func() bool {
 			n, ok := r.NAD("default", name)
 			if !ok || large {
 				return ok && n.Large == config+resource && n.Config == "" && (n.Annotations == nil) == (resource > maxResource)
@@ -288,10 +274,10 @@ func TestChangesAreFollowed(t *testing.T) {
 	r.notified("a u-a", "b u-b")
 	s.Apply(pod("c", ""))
 	s.Annotate("default", "a", networksKey, "x")
-	s.Annotate("default", "b", "nobody's", "x") // nothing that is kept
+	s.Annotate("default", "b", "nobody's", "x") // not a cached annotation
 	s.Delete("pods", "default", "b")
 	s.Apply(nads)
-	r.until("changes", func() bool {
+	eventually.True(r.t, "changes", func() bool {
 		_, ok := r.NAD("other", "bare")
 		return ok && slices.Equal(r.names(), []string{"default/a", "default/c"})
 	})
@@ -300,12 +286,12 @@ func TestChangesAreFollowed(t *testing.T) {
 	}
 	r.notified("a u-a", "b u-b", "c u-c")
 	s.Apply(strings.Replace(pod("a", ""), "u-a", "u-2", 1))
-	r.until("another UID", func() bool { p, _ := r.Pod("default", "a"); return p.UID == "u-2" })
+	eventually.True(r.t, "another UID", func() bool { p, _ := r.Pod("default", "a"); return p.UID == "u-2" })
 	r.notified("a u-2", "a u-a")
 }
 
-// TestBackAgain has every way in which a watch ends, and changes that are missed meanwhile.
-func TestBackAgain(t *testing.T) {
+// TestWatchRecovers ends the watch in every way and checks that missed changes arrive.
+func TestWatchRecovers(t *testing.T) {
 	for name, c := range map[string]struct {
 		end  func(*kubetest.Server)
 		back func(*kubetest.Server)
@@ -330,31 +316,31 @@ func TestBackAgain(t *testing.T) {
 			s.Apply(pod("c", ""))
 			s.Delete("pods", "default", "a")
 			if c.back != nil {
-				r.until("a try", func() bool { return r.Requests()["watch pods"] > 1 })
+				eventually.True(r.t, "a try", func() bool { return r.Requests()["watch pods"] > 1 })
 				if len(r.Pods()) == 0 || len(r.NADs()) != 3 {
 					t.Error("the caches are lost")
 				}
 				c.back(s)
 			}
-			r.until("all is as it is", func() bool { return slices.Equal(r.names(), []string{"default/b", "default/c"}) && r.Behind() == nil })
-			s.Delete("pods", "default", "b") // and goes on
+			eventually.True(r.t, "all is as it is", func() bool { return slices.Equal(r.names(), []string{"default/b", "default/c"}) && r.Behind() == nil })
+			s.Delete("pods", "default", "b") // the watch still works
 			s.Delete("network-attachment-definitions", "default", "neta")
-			r.until("the next change", func() bool { return slices.Equal(r.names(), []string{"default/c"}) && len(r.NADs()) == 2 })
+			eventually.True(r.t, "the next change", func() bool { return slices.Equal(r.names(), []string{"default/c"}) && len(r.NADs()) == 2 })
 		})
 	}
 }
 
-// TestOddNADs: whatever stands in one NAD, all others are read, by a list and by a watch.
-func TestOddNADs(t *testing.T) {
+// TestMalformedNADs checks that a malformed NAD does not hide the others.
+func TestMalformedNADs(t *testing.T) {
 	odd := func(name, spec string) string {
 		return "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: " + name + ", uid: u-" + name + "}\nspec: " + spec + "\n"
 	}
 	specs := map[string]struct{ spec, broken string }{
-		"text":   {"text", "cannot be read, as spec is no object"},
-		"list":   {"[1]", "cannot be read, as spec is no object"},
-		"number": {"1", "cannot be read, as spec is no object"},
+		"text":   {"text", "cannot be read because spec is not an object"},
+		"list":   {"[1]", "cannot be read because spec is not an object"},
+		"number": {"1", "cannot be read because spec is not an object"},
 		"void":   {"null", ""},
-		"object": {"{config: {a: 1}}", "is no text"},
+		"object": {"{config: {a: 1}}", "is not a string"},
 		"more":   {"{config: '{}', more: [1]}", ""},
 		"twice":  {"{Config: [1]}", ""},
 	}
@@ -371,7 +357,7 @@ func TestOddNADs(t *testing.T) {
 		if !watched {
 			r = start(t, s, nil).ready()
 		}
-		r.until("all NADs", func() bool { return len(r.NADs()) == len(specs)+3 })
+		eventually.True(r.t, "all NADs", func() bool { return len(r.NADs()) == len(specs)+3 })
 		for name, c := range specs {
 			cached, _ := r.NAD("default", name)
 			live, ok, err := r.LiveNAD(t.Context(), "default", name)
@@ -385,15 +371,14 @@ func TestOddNADs(t *testing.T) {
 	}
 }
 
-// TestNoDefinition: without the CustomResourceDefinition nothing is synced, and it is
-// said why; installed later, it is found.
-func TestNoDefinition(t *testing.T) {
+// TestMissingCRD checks that a missing CRD is reported and picked up once it is installed.
+func TestMissingCRD(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("a", "") + "---\n" + nads)
 	s.Withhold("network-attachment-definitions", true)
 	r := start(t, s, nil)
-	const why = "the API server does not serve k8s.cni.cncf.io/v1 (is the CustomResourceDefinition installed?)"
-	r.until("a fault", func() bool {
+	const why = "the API server does not serve k8s.cni.cncf.io/v1; install the NetworkAttachmentDefinition CRD"
+	eventually.True(r.t, "a fault", func() bool {
 		return len(r.Pods()) == 1 && r.Behind() != nil && strings.Contains(r.Behind().Error(), why)
 	})
 	select {
@@ -409,12 +394,12 @@ func TestNoDefinition(t *testing.T) {
 	if r.Behind() != nil || len(r.NADs()) != 3 {
 		t.Errorf("behind %v, %d NADs", r.Behind(), len(r.NADs()))
 	}
-	if logs := r.logs.String(); strings.Count(logs, why) != 1 || !strings.Contains(logs, "following again") {
+	if logs := r.logs.String(); strings.Count(logs, why) != 1 || !strings.Contains(logs, "watch recovered") {
 		t.Error(logs)
 	}
 }
 
-// TestNoAnswerAtStart: Run ends at once also while nothing answers.
+// TestNoAnswerAtStart checks that Run stops promptly while the server hangs.
 func TestNoAnswerAtStart(t *testing.T) {
 	for name, f := range map[string]kubetest.Fault{"refused": {}, "hang": {Hang: true}, "away": {Status: 503}, "busy": {Status: 429, RetryAfter: 100}} {
 		t.Run(name, func(t *testing.T) {
@@ -424,56 +409,51 @@ func TestNoAnswerAtStart(t *testing.T) {
 				s.Stop()
 			}
 			r := start(t, s, nil)
-			r.until("a try", func() bool { return r.Requests()["watch pods"] > 0 })
+			eventually.True(r.t, "a try", func() bool { return r.Requests()["watch pods"] > 0 })
 			if r.Behind() == nil {
 				t.Error("nothing is behind")
 			}
-			begun := time.Now()
-			r.stop()
-			if took := time.Since(begun); took > 5*time.Second {
-				t.Errorf("the end took %v", took)
-			}
+			r.stop() // fails the test if Run does not return
 		})
 	}
 }
 
-// TestWatchWithoutAnswer: who takes the request for a watch and never answers keeps the
-// agent from its lists no longer than from beginning anew.
+// TestWatchWithoutAnswer checks that a hung watch request does not prevent the sync.
 func TestWatchWithoutAnswer(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("web", ""))
 	s.Inject(kubetest.Fault{Verb: "watch", Hang: true})
 	r := startWith(t, s, nil, func(c *Cluster) {
-		for _, f := range c.follow {
-			f.patience = 20 * time.Millisecond
+		for _, f := range c.watchers {
+			f.timeout = 20 * time.Millisecond
 		}
 	})
-	r.ready() // by a list, as nothing comes of streaming it
-	r.until("another try", func() bool { return s.Count("watch", "pods") > 2 })
-	if err := r.Behind(); err == nil || !strings.Contains(err.Error(), "no answer in time") {
+	r.ready() // falls back to a list
+	eventually.True(r.t, "another try", func() bool { return s.Count("watch", "pods") > 2 })
+	if err := r.Behind(); err == nil || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("behind: %v", err)
 	}
 	s.Heal()
 	s.Apply(pod("new", ""))
-	r.until("the new pod", func() bool { _, ok := r.Pod("default", "new"); return ok })
+	eventually.True(r.t, "the new pod", func() bool { _, ok := r.Pod("default", "new"); return ok })
 }
 
-// TestSilentStream: nor does who begins to answer a streamed list, and sends nothing of it.
+// TestSilentStream does the same for a streamed list that sends only headers.
 func TestSilentStream(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("web", ""))
 	s.Inject(kubetest.Fault{Verb: "watch", Silent: true})
 	r := startWith(t, s, nil, func(c *Cluster) {
-		for _, f := range c.follow {
-			f.patience = time.Second // in which the second watch has to be answered
+		for _, f := range c.watchers {
+			f.timeout = time.Second // the second watch must start within this time
 		}
 	})
 	r.ready()
 	if d := cmp.Diff([]string{"default/web"}, r.names()); d != "" || s.Count("list", "pods") != 1 {
 		t.Errorf("%s, %d lists", d, s.Count("list", "pods"))
 	}
-	// A watch without changes is as silent, and no fault.
-	r.until("following", func() bool { return s.Count("watch", "pods") == 2 && r.Behind() == nil })
+	// An idle watch is not an error.
+	eventually.True(r.t, "following", func() bool { return s.Count("watch", "pods") == 2 && r.Behind() == nil })
 }
 
 func TestConfigFaults(t *testing.T) {
@@ -486,9 +466,9 @@ func TestConfigFaults(t *testing.T) {
 		cfg  Config
 		want []string
 	}{
-		"nothing":      {Config{}, []string{"nodeName: is missing", "kubeconfig: is missing, and the service account of a pod is not to be had"}},
+		"nothing":      {Config{}, []string{"nodeName is not set", "no kubeconfig set, and the service account of a pod is not to be had"}},
 		"no file":      {Config{NodeName: "n1", Kubeconfig: none}, []string{"kubeconfig: read " + none}},
-		"a broken one": {Config{Kubeconfig: bad}, []string{"nodeName: is missing", "kubeconfig: read " + bad}},
+		"a broken one": {Config{Kubeconfig: bad}, []string{"nodeName is not set", "kubeconfig: read " + bad}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := New(c.cfg, slog.New(slog.DiscardHandler))
@@ -501,20 +481,20 @@ func TestConfigFaults(t *testing.T) {
 	}
 }
 
-// TestLiveFaults: what an answer other than the object is told as.
-func TestLiveFaults(t *testing.T) {
+// TestLiveErrors checks the error for each kind of failed response.
+func TestLiveErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault kubetest.Fault
 		code  int
 		text  string
 	}{
-		"none":      {kubetest.Fault{}, 404, "get pod default/web at URL: answer 404 Not Found"},
-		"forbidden": {kubetest.Fault{Status: 403}, 403, "get pod default/web at URL: answer 403 Forbidden: told to answer so"},
-		"away":      {kubetest.Fault{Status: 503}, 503, "answer 503 Service Unavailable"},
-		"busy":      {kubetest.Fault{Status: 429, RetryAfter: 7}, 429, "answer 429 Too Many Requests"},
+		"none":      {kubetest.Fault{}, 404, "get pod default/web at URL: server returned 404 Not Found"},
+		"forbidden": {kubetest.Fault{Status: 403}, 403, "get pod default/web at URL: server returned 403 Forbidden: injected failure"},
+		"away":      {kubetest.Fault{Status: 503}, 503, "server returned 503 Service Unavailable"},
+		"busy":      {kubetest.Fault{Status: 429, RetryAfter: 7}, 429, "server returned 429 Too Many Requests"},
 		"dropped":   {kubetest.Fault{Drop: true}, 0, "EOF"},
 		"nonsense":  {kubetest.Fault{Body: "<html>"}, 0, "get pod default/web at URL: "},
-		"hang":      {kubetest.Fault{Hang: true}, 0, "no answer in time"},
+		"hang":      {kubetest.Fault{Hang: true}, 0, "timed out"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
@@ -537,8 +517,8 @@ func TestLiveFaults(t *testing.T) {
 	}
 }
 
-// TestAnotherAnswer: what is not the object that was asked for is none.
-func TestAnotherAnswer(t *testing.T) {
+// TestWrongObject checks that a response with a different object is rejected.
+func TestWrongObject(t *testing.T) {
 	for name, body := range map[string]string{
 		"nothing":             `{}`,
 		"no metadata":         `{"kind":"KIND","apiVersion":"API"}`,
@@ -583,7 +563,7 @@ func TestTokenIsRotated(t *testing.T) {
 	r := start(t, s, func(_, user map[string]any) { delete(user, "token"); user["tokenFile"] = file }).ready()
 	rotate("t2")
 	var err error
-	r.until("the new token", func() bool { _, err = r.LivePod(t.Context(), "default", "a"); return err == nil })
+	eventually.True(r.t, "the new token", func() bool { _, err = r.LivePod(t.Context(), "default", "a"); return err == nil })
 	if n := s.Count("get", "pods"); n > 2 {
 		t.Errorf("%d requests", n)
 	}

@@ -32,11 +32,11 @@ const (
 	maxMessage  = 1 << 10
 )
 
-// ErrNotFound says that there is no such object.
+// ErrNotFound means that the object does not exist.
 var ErrNotFound = errors.New("object does not exist") //nolint:gochecknoglobals // a sentinel
 
-// LivePod reads a pod from the API server, with one request of at most liveTimeout. The
-// error is ErrNotFound when there is none, and rest.ErrGarbage when something else came.
+// LivePod gets a pod from the API server with one request. The error wraps ErrNotFound if the pod does
+// not exist, and rest.ErrGarbage if the response is not that pod.
 func (c *Cluster) LivePod(ctx context.Context, namespace, name string) (*Pod, error) {
 	p := &corev1.Pod{}
 	if err := c.get(ctx, c.core, "pods", "pod", key{namespace, name}, p); err != nil {
@@ -50,7 +50,7 @@ func (c *Cluster) LivePod(ctx context.Context, namespace, name string) (*Pod, er
 	return row, nil
 }
 
-// LiveNAD reads a NetworkAttachmentDefinition as LivePod does; false when there is none.
+// LiveNAD gets a NAD from the API server and reports whether it exists.
 func (c *Cluster) LiveNAD(ctx context.Context, namespace, name string) (*NAD, bool, error) {
 	n := &nadObject{}
 	err := c.get(ctx, c.nad, nadResource, "NetworkAttachmentDefinition", key{namespace, name}, n)
@@ -76,19 +76,18 @@ func (c *Cluster) get(ctx context.Context, client *clientrest.RESTClient, resour
 	case runtime.IsNotRegisteredError(err):
 		err = fmt.Errorf("%w: %w", rest.ErrGarbage, err)
 	case err == nil && (into.GetNamespace() != k.namespace || into.GetName() != k.name || into.GetUID() == ""):
-		// Another kind of object is decoded into nothing.
-		err = fmt.Errorf("%w: it is %.64q of UID %.64q", rest.ErrGarbage, into.GetNamespace()+"/"+into.GetName(), into.GetUID())
+		// An object of another kind decodes as empty.
+		err = fmt.Errorf("%w: got %.64q with UID %.64q", rest.ErrGarbage, into.GetNamespace()+"/"+into.GetName(), into.GetUID())
 	}
 	return c.failed("get", what, err)
 }
 
-// object is one whose metadata can be read.
 type object interface {
 	runtime.Object
 	metav1.Object
 }
 
-// ResourceClaim is the JSON of a ResourceClaim, read as LivePod does.
+// ResourceClaim gets a claim as JSON.
 func (c *Cluster) ResourceClaim(ctx context.Context, namespace, name string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
 	defer cancel()
@@ -96,8 +95,7 @@ func (c *Cluster) ResourceClaim(ctx context.Context, namespace, name string) ([]
 	return b, c.failed("get", "ResourceClaim "+namespace+"/"+name, err)
 }
 
-// ResourceSlices are the JSON of the slices of a driver on a node; "" stands for every
-// driver, or every node.
+// ResourceSlices lists the slices of a driver on a node as JSON. "" matches any driver or node.
 func (c *Cluster) ResourceSlices(ctx context.Context, driver, node string) ([]json.RawMessage, error) {
 	object := "ResourceSlices of node " + node
 	var selectors []string
@@ -123,7 +121,7 @@ func (c *Cluster) ResourceSlices(ctx context.Context, driver, node string) ([]js
 	return nil, c.failed("list", object, rest.ErrTooLarge)
 }
 
-// slices is one page of a list, and where the next one is.
+// slices returns one page and its continue token.
 func (c *Cluster) slices(ctx context.Context, selector, more string) ([]json.RawMessage, string, error) {
 	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
 	defer cancel()
@@ -148,7 +146,7 @@ func (c *Cluster) slices(ctx context.Context, selector, more string) ([]json.Raw
 	return page.Items, page.Metadata.Continue, nil
 }
 
-// raw is an answer's bytes. Unlike Raw, Error reads what a refusal says.
+// raw returns the response body. It calls Error first because Raw does not decode a Status.
 func raw(answer clientrest.Result) ([]byte, error) {
 	if err := answer.Error(); err != nil {
 		return nil, err
@@ -156,14 +154,14 @@ func raw(answer clientrest.Result) ([]byte, error) {
 	return answer.Raw()
 }
 
-// failed is err as a *rest.Error that names the request; nil for nil.
+// failed wraps a non-nil err in a *rest.Error.
 func (c *Cluster) failed(verb, object string, err error) error {
 	if err == nil {
 		return nil
 	}
 	e := &rest.Error{Verb: verb, Object: object, Server: c.server, Err: err}
 	if inner, ok := errors.AsType[*url.Error](err); ok {
-		e.Err = inner.Err // the rest repeats the URL
+		e.Err = inner.Err // the wrapper only repeats the URL
 	}
 	e.Late = errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 	answer, ok := errors.AsType[*apierrors.StatusError](err)
@@ -176,28 +174,27 @@ func (c *Cluster) failed(verb, object string, err error) error {
 		e.Status.RetryAfter = time.Duration(s.Details.RetryAfterSeconds) * time.Second
 	}
 	if !served(err) {
-		e.Status.Reason = "" // so rest.NotFound tells the two apart
+		e.Status.Reason = "" // lets rest.NotFound distinguish a missing CRD from a missing object
 	} else if apierrors.IsNotFound(err) {
 		e.Err = ErrNotFound
 	}
 	return e
 }
 
-// served is false for the 404 of a server that does not know the resource, which is no
-// Status object.
+// served returns false for a 404 without a Status body, which means an unknown resource.
 func served(err error) bool {
 	return !apierrors.IsNotFound(err) || !apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse)
 }
 
-// Lasting says that no waiting mends the error of a request: somebody has to change
-// something, such as a permission. The agent's own token is renewed, and no such case.
+// Lasting reports whether err needs an administrator, as a missing permission does. A 401 does not,
+// because the agent's token is renewed automatically.
 func Lasting(err error) bool {
 	if errors.Is(err, rest.ErrName) || errors.Is(err, rest.ErrTooLarge) || rest.Untrusted(err) {
 		return true
 	}
 	switch rest.Code(err) {
 	case http.StatusNotFound:
-		return !rest.NotFound(err) // the resource's definition is not installed
+		return !rest.NotFound(err) // the CRD is not installed
 	case http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotAcceptable,
 		http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
 		return true

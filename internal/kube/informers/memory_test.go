@@ -20,8 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
-// followEnv makes the test's program one that follows the cluster of a kubeconfig, and ends with
-// its stdin.
+// followEnv makes the test binary watch the cluster of a kubeconfig until stdin closes.
 const followEnv = "INFORMERS_TEST_FOLLOW"
 
 func followUntilEOF(kubeconfig string) {
@@ -59,8 +58,8 @@ func fill(s *kubetest.Server, pods, nads int) {
 	s.Apply(b.String())
 }
 
-// withoutRace is a program whose main is this package's TestMain: this one, or where the race
-// detector multiplies its memory, the same built without it.
+// withoutRace returns this test binary, rebuilt without the race detector if necessary, because the
+// detector multiplies memory use.
 func withoutRace(t *testing.T) string {
 	t.Helper()
 	if !raceDetector {
@@ -79,9 +78,8 @@ func withoutRace(t *testing.T) string {
 	return program
 }
 
-// TestMemory holds what following costs, with what else such a process needs, well below
-// what the agent may cost as a whole: 25 MiB with 100 pods and 100 NADs, 45 MiB with 250
-// and 1,000 (RssAnon).
+// TestMemory keeps the caches well below the agent's RssAnon budget: 25 MiB with 100 pods and 100
+// NADs, and 45 MiB with 250 pods and 1,000 NADs.
 func TestMemory(t *testing.T) {
 	self := withoutRace(t)
 	for _, c := range []struct {

@@ -15,23 +15,23 @@ import (
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 )
 
-// Pod is what is kept of a pod. It is not to be changed.
+// Pod is the cached part of a pod. Callers must not modify it.
 type Pod struct {
 	Namespace, Name, UID string
 	ResourceVersion      string
-	// Annotations are those of KeptAnnotations that the pod has.
+	// Annotations holds only KeptAnnotations.
 	Annotations map[string]string
 	HostNetwork bool
 	Terminal    bool // Succeeded or Failed
 	Deleting    bool
-	// Claims is the JSON of a core/v1 Pod with no more than what its ResourceClaims depend
-	// on (name, node, claims and their statuses); nil when it has none.
+	// Claims is the pod as JSON, reduced to its name, node, resource claims and their statuses. It is
+	// nil for a pod without claims.
 	Claims []byte
 
 	annotated bool // metadata.annotations is not empty
 }
 
-// Ref names the pod.
+// Ref identifies the pod.
 func (p *Pod) Ref() Ref { return Ref{p.Namespace, p.Name, p.UID} }
 
 func (p *Pod) id() (Ref, string) { return p.Ref(), p.ResourceVersion }
@@ -41,33 +41,31 @@ func (p Pod) unversioned() Pod {
 	return p
 }
 
-// NAD is what is kept of a NetworkAttachmentDefinition. It is not to be changed.
+// NAD is the cached part of a NetworkAttachmentDefinition. Callers must not modify it.
 type NAD struct {
 	Namespace, Name, UID string
 	ResourceVersion      string
 	Config               string            // spec.config, "" when absent
-	Broken               string            // why spec.config cannot be read, "" when it can
-	Annotations          map[string]string // the resourceName, when there is one
+	Broken               string            // why spec.config is unreadable, or ""
+	Annotations          map[string]string // only resourceName
 	Deleting             bool
-	// Large is how many bytes Config and Annotations have, where those are more than MaxKept, or were
-	// more than MaxAllKept with those of others. A row of the caches has no Config then, nor
-	// Annotations that are large themselves; LiveNAD has both.
+	// Large is the size in bytes of Config and Annotations if they exceed the cache limits. The cached
+	// NAD then omits Config and oversized Annotations; use LiveNAD to read them.
 	Large int
-	// Outline is what Config.Outline says of Config, where Large is set.
+	// Outline summarizes Config if Large is set.
 	Outline string
 }
 
-// How many bytes of a NAD are kept, and of all together: every node keeps those of the whole
-// cluster, and nobody need use one.
+// Cache limits in bytes, per NAD and in total. Every node caches all NADs, including unused ones.
 const (
 	MaxKept    = 64 << 10
 	MaxAllKept = 16 << 20
 )
 
 const (
-	// maxOutline bounds NAD.Outline, in bytes; a longer one is left out.
+	// maxOutline is the longest NAD.Outline that is stored, in bytes.
 	maxOutline = 1 << 10
-	// maxResource is more than the name of any resource has.
+	// maxResource exceeds the length of any valid resource name.
 	maxResource = 512
 )
 
@@ -82,8 +80,8 @@ func (n NAD) unversioned() NAD {
 
 const resourceName = "k8s.v1.cni.cncf.io/resourceName"
 
-// KeptAnnotations are the annotations of pods that are kept: those that users of networks
-// write, network-status, and what tells a static pod's mirror.
+// KeptAnnotations returns the pod annotations that are cached: network requests, network-status and
+// the markers of a mirror pod.
 func KeptAnnotations() []string {
 	return []string{
 		"k8s.v1.cni.cncf.io/networks",
@@ -94,7 +92,7 @@ func KeptAnnotations() []string {
 	}
 }
 
-// pick is the part of all that has the keys; nil when there is none.
+// pick returns the entries with the given keys, or nil.
 func pick(all map[string]string, keys ...string) map[string]string {
 	var picked map[string]string
 	for _, k := range keys {
@@ -108,11 +106,11 @@ func pick(all map[string]string, keys ...string) map[string]string {
 	return picked
 }
 
-// trimPod makes a row of a *corev1.Pod.
+// trimPod converts a *corev1.Pod.
 func trimPod(o any) (*Pod, error) {
 	p, ok := o.(*corev1.Pod)
 	if !ok {
-		return nil, fmt.Errorf("trim pod: it is a %T", o)
+		return nil, fmt.Errorf("trim pod: unexpected type %T", o)
 	}
 	return &Pod{
 		Namespace: unique.Make(p.Namespace).Value(), Name: p.Name, UID: string(p.UID), ResourceVersion: p.ResourceVersion,
@@ -139,11 +137,11 @@ func claims(p *corev1.Pod) []byte {
 	return b
 }
 
-// trimNAD makes a row of a *nadObject.
+// trimNAD converts a *nadObject.
 func trimNAD(o any) (*NAD, error) {
 	n, ok := o.(*nadObject)
 	if !ok {
-		return nil, fmt.Errorf("trim NetworkAttachmentDefinition: it is a %T", o)
+		return nil, fmt.Errorf("trim NetworkAttachmentDefinition: unexpected type %T", o)
 	}
 	row := &NAD{
 		Namespace: unique.Make(n.Namespace).Value(), Name: n.Name, UID: string(n.UID), ResourceVersion: n.ResourceVersion,
@@ -156,10 +154,10 @@ func trimNAD(o any) (*NAD, error) {
 	return row, nil
 }
 
-// trimmer says what the caches keep of NADs.
+// trimmer applies the cache limits to NADs.
 type trimmer struct{ outline func(config string) string }
 
-// trim is trimNAD for the caches.
+// trim is trimNAD with the per-NAD limit.
 func (t trimmer) trim(o any) (*NAD, error) {
 	row, err := trimNAD(o)
 	if err == nil && row.Large > 0 {
@@ -168,7 +166,7 @@ func (t trimmer) trim(o any) (*NAD, error) {
 	return row, err
 }
 
-// shrink is a row without what LiveNAD reads anew.
+// shrink drops the fields that LiveNAD can read on demand.
 func (t trimmer) shrink(row *NAD) *NAD {
 	resource := len(row.Annotations[resourceName])
 	if row.Config == "" && resource <= maxResource {
@@ -189,17 +187,16 @@ func (t trimmer) shrink(row *NAD) *NAD {
 
 func (t trimmer) budget() budget[NAD] { return budget[NAD]{MaxAllKept, (*NAD).size, t.shrink} }
 
-// The API versions that are spoken.
+// API versions in use.
 //
-//nolint:gochecknoglobals // constants, but for their type
+//nolint:gochecknoglobals // constant structs
 var (
 	coreV1     = schema.GroupVersion{Version: "v1"}
 	nadV1      = schema.GroupVersion{Group: "k8s.cni.cncf.io", Version: "v1"}
 	resourceV1 = schema.GroupVersion{Group: "resource.k8s.io", Version: "v1"}
 )
 
-// newScheme knows the few types that are read; the whole of client-go's scheme would be
-// megabytes of memory.
+// newScheme registers only the types in use. client-go's full scheme costs megabytes.
 func newScheme() *runtime.Scheme {
 	s := runtime.NewScheme()
 	s.AddKnownTypes(coreV1, &corev1.Pod{}, &corev1.PodList{})
@@ -211,18 +208,18 @@ func newScheme() *runtime.Scheme {
 	return s
 }
 
-// nadObject is what is read of a NetworkAttachmentDefinition.
+// nadObject is the decoded part of a NetworkAttachmentDefinition.
 type nadObject struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              nadSpec `json:"spec"`
 }
 
-// nadSpec is spec. One NAD whose spec is no object, or whose config is no text, must not keep all
-// others from being read: definitions may be without a schema.
+// nadSpec tolerates a malformed spec, which a CRD without a schema admits. One such NAD must not fail
+// the whole list.
 type nadSpec struct{ Config configText }
 
-// UnmarshalJSON never fails. It reads as client-go does: Config is not config.
+// UnmarshalJSON never fails. Like client-go, it matches keys case-sensitively.
 func (s *nadSpec) UnmarshalJSON(b []byte) error {
 	*s = nadSpec{}
 	var members struct {
@@ -231,7 +228,7 @@ func (s *nadSpec) UnmarshalJSON(b []byte) error {
 	if utiljson.Unmarshal(b, &members) == nil {
 		s.Config = members.Config
 	} else {
-		s.Config.broken = "cannot be read, as spec is no object"
+		s.Config.broken = "cannot be read because spec is not an object"
 	}
 	return nil
 }
@@ -243,7 +240,7 @@ type configText struct{ text, broken string }
 func (c *configText) UnmarshalJSON(b []byte) error {
 	*c = configText{}
 	if err := json.Unmarshal(b, &c.text); err != nil {
-		c.broken = "is no text"
+		c.broken = "is not a string"
 	}
 	return nil
 }

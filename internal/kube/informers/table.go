@@ -16,46 +16,45 @@ import (
 
 type key struct{ namespace, name string }
 
-// table is a cache of one resource, in rows that are never changed. It implements
-// cache.TransformingStore for the one Reflector that fills it.
+// table caches one resource as immutable rows. It implements cache.TransformingStore.
 type table[T any] struct {
 	trim func(any) (*T, error)
-	id   func(*T) (Ref, string) // whose row, in which resource version
-	// unversioned is a row without its resource version.
+	id   func(*T) (Ref, string) // identity and resourceVersion
+	// unversioned clears the resourceVersion.
 	unversioned func(T) T
-	complete    chan struct{} // closed with the first complete list
+	complete    chan struct{} // closed after the first full list
 	notify      []func(Ref)
 	budget      budget[T]
 
 	mu     sync.RWMutex
 	rows   map[key]*T
-	size   int // of all rows, as the budget weighs them
+	size   int // total for the budget
 	filled bool
 }
 
-// budget bounds what rows hold that can be read anew. The zero value bounds nothing.
+// budget limits the total size of data that can be reread. The zero value has no limit.
 type budget[T any] struct {
-	most   int // of all rows together
-	weigh  func(*T) int
-	shrink func(*T) *T // the same without that
+	most   int
+	sizeOf func(*T) int
+	shrink func(*T) *T // drops that data
 }
 
-// fit is a row as it is kept beside others of that size, and the size of all then.
+// fit shrinks r if adding it to size would exceed the limit. It returns r and the new total.
 func (b budget[T]) fit(r *T, size int) (*T, int) {
-	if b.weigh == nil {
+	if b.sizeOf == nil {
 		return r, 0
 	}
-	if size+b.weigh(r) > b.most {
+	if size+b.sizeOf(r) > b.most {
 		r = b.shrink(r)
 	}
-	return r, size + b.weigh(r)
+	return r, size + b.sizeOf(r)
 }
 
 func (b budget[T]) of(r *T) int {
-	if b.weigh == nil || r == nil {
+	if b.sizeOf == nil || r == nil {
 		return 0
 	}
-	return b.weigh(r)
+	return b.sizeOf(r)
 }
 
 func newTable[T any](trim func(any) (*T, error), id func(*T) (Ref, string), unversioned func(T) T) *table[T] {
@@ -75,12 +74,12 @@ func (t *table[T]) row(k key) (*T, bool) {
 	return r, ok
 }
 
-// find gives a row that is meant.
-func (t *table[T]) find(meant func(*T) bool) (*T, bool) {
+// find returns any matching row.
+func (t *table[T]) find(match func(*T) bool) (*T, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, r := range t.rows {
-		if meant(r) {
+		if match(r) {
 			return r, true
 		}
 	}
@@ -102,8 +101,8 @@ func (t *table[T]) all() []*T {
 	return rows
 }
 
-// put keeps a row, unless what is there is as new or newer, and tells when anything but
-// the resource version is another.
+// put stores r unless the cached row is at least as new. If known is set, it only updates an existing
+// row with the same UID.
 func (t *table[T]) put(r *T, known bool) {
 	ref, version := t.id(r)
 	k := key{ref.Namespace, ref.Name}
@@ -126,22 +125,21 @@ func (t *table[T]) put(r *T, known bool) {
 	t.changed(old, r)
 }
 
-// refresh puts a row that came by other ways than the watch: it never brings back what
-// the watch saw go.
+// refresh stores a row that did not come from the watch. It never restores a deleted object.
 func (t *table[T]) refresh(r *T) { t.put(r, true) }
 
-// newer compares resource versions; what cannot be compared counts as newer.
+// newer compares resourceVersions. An unparsable version counts as newer.
 func newer(version, than string) bool {
 	c, err := resourceversion.CompareResourceVersion(version, than)
 	return err != nil || c > 0
 }
 
-// changed tells of a change from old to r, either of which may be nil.
+// changed notifies subscribers. Either old or r may be nil.
 func (t *table[T]) changed(old, r *T) {
 	if len(t.notify) == 0 {
 		return
 	}
-	told := func(row *T) {
+	emit := func(row *T) {
 		ref, _ := t.id(row)
 		for _, f := range t.notify {
 			f(ref)
@@ -149,34 +147,34 @@ func (t *table[T]) changed(old, r *T) {
 	}
 	switch {
 	case r == nil:
-		told(old)
+		emit(old)
 	case old == nil:
-		told(r)
+		emit(r)
 	default:
 		oldRef, _ := t.id(old)
 		ref, _ := t.id(r)
 		if oldRef.UID != ref.UID {
-			told(old)
+			emit(old)
 		}
 		if !t.same(old, r) {
-			told(r)
+			emit(r)
 		}
 	}
 }
 
-// same compares rows but for their resource versions, in which most changes end.
+// same ignores the resourceVersion, because most updates touch no cached field.
 func (t *table[T]) same(a, b *T) bool {
 	return reflect.DeepEqual(t.unversioned(*a), t.unversioned(*b))
 }
 
-// trimmed is a row on its way through the Reflector's own store, which wants metadata.
+// trimmed wraps a row for the Reflector's temporary store, which needs metadata.
 type trimmed[T any] struct {
 	metav1.ObjectMeta
 	row *T
 }
 
-// Transformer implements cache.TransformingStore: while a list is streamed, too, only rows
-// are kept. It is asked for anew for each list.
+// Transformer implements cache.TransformingStore, so that objects are trimmed while a list is
+// streamed. The Reflector calls it once per list.
 func (t *table[T]) Transformer() cache.TransformFunc {
 	size := 0
 	return func(o any) (any, error) {
@@ -232,7 +230,7 @@ func (t *table[T]) Delete(o any) error {
 	return nil
 }
 
-// Replace implements cache.ReflectorStore: a complete list.
+// Replace implements cache.ReflectorStore.
 func (t *table[T]) Replace(list []any, _ string) error {
 	rows, size := make(map[key]*T, len(list)), 0
 	for _, o := range list {

@@ -13,18 +13,18 @@ import (
 	"time"
 )
 
-// contact knows what was asked, and when the server was heard of.
+// contact counts requests and records the time of the last response.
 type contact struct {
-	heard atomic.Int64 // UnixNano, 0 = never
+	lastSeen atomic.Int64 // UnixNano, 0 = never
 
 	mu       sync.Mutex
 	requests map[string]uint64
 }
 
-func (c *contact) hear() { c.heard.Store(time.Now().UnixNano()) }
+func (c *contact) touch() { c.lastSeen.Store(time.Now().UnixNano()) }
 
 func (c *contact) last() time.Time {
-	if at := c.heard.Load(); at != 0 {
+	if at := c.lastSeen.Load(); at != 0 {
 		return time.Unix(0, at)
 	}
 	return time.Time{}
@@ -42,7 +42,7 @@ func (c *contact) count(what string) {
 	c.requests[what]++
 }
 
-// counter is a RoundTripper that tells contact.
+// counter is a RoundTripper that updates contact.
 type counter struct {
 	next    http.RoundTripper
 	contact *contact
@@ -55,9 +55,9 @@ func (c *counter) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if res.StatusCode < http.StatusInternalServerError { // those may come from what stands before the server
-		c.contact.hear()
-		res.Body = &heardBody{res.Body, c.contact}
+	if res.StatusCode < http.StatusInternalServerError { // a 5xx may come from a load balancer
+		c.contact.touch()
+		res.Body = &trackedBody{res.Body, c.contact}
 	}
 	return res, nil
 }
@@ -65,24 +65,24 @@ func (c *counter) RoundTrip(r *http.Request) (*http.Response, error) {
 // WrappedRoundTripper lets client-go find what it wraps, to close idle connections.
 func (c *counter) WrappedRoundTripper() http.RoundTripper { return c.next }
 
-// heardBody is an answer's body: what arrives is a sign of life.
-type heardBody struct {
+// trackedBody updates the last contact whenever data arrives.
+type trackedBody struct {
 	io.ReadCloser
 	contact *contact
 }
 
-func (b *heardBody) Read(p []byte) (int, error) {
+func (b *trackedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if n > 0 {
-		b.contact.hear()
+		b.contact.touch()
 	}
 	return n, err
 }
 
-// describe is "verb resource" of a request: "watch pods", "patch pods/status".
+// describe returns a request's verb and resource, such as "patch pods/status".
 func describe(r *http.Request) string {
 	segments := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
-	for i, s := range segments { // a server may be below a path of its own
+	for i, s := range segments { // the server URL may have a path prefix
 		if s == "api" && len(segments) > i+2 {
 			segments = segments[i+2:]
 			break

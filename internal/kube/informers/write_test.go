@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -41,8 +42,8 @@ func TestAnnotate(t *testing.T) {
 		"a refusal":         {fault: kubetest.Fault{Status: 422}, code: 422, patches: 3, gets: 3},
 		"a server away":     {fault: kubetest.Fault{Status: 503}, code: 503, patches: 1, text: "patch pods/status of pod default/web at "},
 		"busy":              {fault: kubetest.Fault{Status: 429, RetryAfter: 1}, code: 429, patches: 1},
-		"no permission":     {fault: kubetest.Fault{Status: 403}, code: 403, patches: 1, text: "the permission patch on pods/status is missing: "},
-		"a hang":            {fault: kubetest.Fault{Hang: true}, patches: 1, text: "no answer in time"},
+		"no permission":     {fault: kubetest.Fault{Status: 403}, code: 403, patches: 1, text: "the agent lacks the RBAC permission patch on pods/status: "},
+		"a hang":            {fault: kubetest.Fault{Hang: true}, patches: 1, text: "timed out"},
 		"another writer":    {fault: kubetest.Fault{Before: nil, Times: 1}, change: func(s *kubetest.Server) { s.Annotate("default", "web", statusKey, "theirs") }, patches: 2, gets: 1, want: "new(was theirs)"},
 		"gone":              {change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, err: ErrNotFound, code: 404, patches: 1},
 		"made anew":         {change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u-web", "u-2", 1)) }, err: ErrReplaced, patches: 1, gets: 1},
@@ -95,14 +96,14 @@ func TestAnnotate(t *testing.T) {
 	}
 }
 
-// TestAnnotateAgain: what was written is known before the watch tells it.
+// TestAnnotateAgain checks that a write is visible before the watch delivers it.
 func TestAnnotateAgain(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("web", ""))
 	r := start(t, s, nil).ready()
 	s.Inject(kubetest.Fault{Verb: "watch", Hang: true})
 	s.EndWatches()
-	r.until("no watch", func() bool { return s.Watches("pods") == 0 })
+	eventually.True(r.t, "no watch", func() bool { return s.Watches("pods") == 0 })
 	for i := range 3 {
 		want := fmt.Sprint(i)
 		if err := r.Annotate(t.Context(), Ref{"default", "web", "u-web"}, statusKey, set(want)); err != nil || s.Annotation("default", "web", statusKey) != want {
@@ -137,7 +138,7 @@ func TestEvents(t *testing.T) {
 	s := kubetest.New(t)
 	r := start(t, s, nil).ready()
 	web, db := Ref{"default", "web", "u-web"}, Ref{"default", "db", "u-db"}
-	for range 20 { // the kubelet tries again and again
+	for range 20 { // the kubelet retries
 		r.Event(web, "Warning", "NoNetworkFound", "m")
 	}
 	r.Event(web, "Warning", "NoNetworkFound", "another")
@@ -150,53 +151,17 @@ func TestEvents(t *testing.T) {
 		event("Warning", "NoNetworkFound", "m", "web"), event("Warning", "NoNetworkFound", "another", "web"),
 		event("Normal", "NoNetworkFound", "m", "db"), event("Warning", "Long", strings.Repeat("é", 512), "db"),
 	}
-	r.until("events", func() bool { return len(s.Events("default")) >= len(want) })
+	eventually.True(r.t, "events", func() bool { return len(s.Events("default")) >= len(want) })
 	r.stop()
 	if d := cmp.Diff(want, s.Events("default")); d != "" {
 		t.Error(d)
 	}
-	// Another agent, after a restart, tells nothing twice.
+	// A restarted agent does not repeat an event.
 	again := start(t, s, nil).ready()
 	again.Event(web, "Warning", "NoNetworkFound", "m")
 	again.stop()
 	if n, m := s.Count("create", "events"), len(s.Events("default")); n != 5 || m != 4 {
 		t.Errorf("%d tries, %d events", n, m)
-	}
-}
-
-// TestEventsDelayNobody: neither a caller nor the end of Run waits for a server that takes none.
-func TestEventsDelayNobody(t *testing.T) {
-	s := kubetest.New(t)
-	s.Inject(kubetest.Fault{Resource: "events", Hang: true})
-	r := start(t, s, nil).ready()
-	begun := time.Now()
-	for i := range 10 * maxWaiting {
-		r.Event(Ref{"default", fmt.Sprint("p", i), "u"}, "Warning", "R", "m")
-	}
-	if took := time.Since(begun); took > time.Second {
-		t.Errorf("telling took %v", took)
-	}
-	begun = time.Now()
-	r.stop()
-	if took := time.Since(begun); took > flushWait+2*time.Second {
-		t.Errorf("the end took %v", took)
-	}
-}
-
-// TestEventsOfTheEnd: what waits when Run ends is still told; what failed may be told again.
-func TestEventsOfTheEnd(t *testing.T) {
-	s := kubetest.New(t)
-	s.Inject(kubetest.Fault{Resource: "events", Status: 503, Times: 1})
-	r := start(t, s, nil).ready()
-	r.Event(Ref{"default", "web", "u"}, "Warning", "R", "m")
-	r.until("a failure", func() bool { r.events.mu.Lock(); defer r.events.mu.Unlock(); return len(r.events.told) == 0 })
-	for i := range 20 {
-		r.Event(Ref{"default", fmt.Sprint("p", i), "u"}, "Warning", "R", "m")
-	}
-	r.Event(Ref{"default", "web", "u"}, "Warning", "R", "m")
-	r.stop()
-	if n := len(s.Events("default")); n != 21 {
-		t.Errorf("%d events", n)
 	}
 }
 

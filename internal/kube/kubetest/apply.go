@@ -9,9 +9,9 @@ import (
 	"reflect"
 )
 
-// apply is a server-side apply of the status of an object that is there: conditions are merged by
-// their types, everything else is replaced. Who owns what is not kept. A status that stays as it
-// is makes no new version. The lock is held.
+// apply implements server-side apply for the status of an existing object, without field ownership.
+// Conditions merge by type and other fields are replaced. An unchanged status keeps its
+// resourceVersion. The caller holds the lock.
 func (s *Server) apply(req Request, o map[string]any) (int, any) {
 	applied, err := decode([]byte(req.Body))
 	if err != nil {

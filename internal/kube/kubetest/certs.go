@@ -18,9 +18,9 @@ import (
 	"time"
 )
 
-// certs are a CA, the server's configuration and a client's certificate.
+// certs holds a CA, a server configuration and a client certificate.
 type certs struct {
-	ca                    []byte // PEM, as the two below
+	ca                    []byte // PEM, like clientCert and clientKey
 	clientCert, clientKey []byte
 	server                *tls.Config
 }

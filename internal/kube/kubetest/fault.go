@@ -13,11 +13,12 @@ import (
 	"time"
 )
 
-// Fault is one way to misbehave. The zero value answers as usual.
+// Fault describes an injected failure. The zero value changes nothing.
 type Fault struct {
-	// Which requests; "" = any.
+	// The requests to match; "" matches any.
 	Verb, Resource, Name string
-	// Times is how often, 0 = until cleared. Skip lets that many through first.
+	// The fault skips the first Skip matches and then applies Times times, or until Heal if Times is
+	// 0.
 	Times, Skip int
 
 	Delay      time.Duration // before anything else
@@ -27,11 +28,11 @@ type Fault struct {
 	Redirect   string        // answer 307 to this URL
 	Body       string        // answer 200 with this text
 	Truncate   bool          // answer 200 with a body that ends before its length
-	Hang       bool          // answer nothing until the client is gone
-	Silent     bool          // begin to answer 200, and nothing more until the client is gone
+	Hang       bool          // send nothing until the client disconnects
+	Silent     bool          // send 200 headers, then nothing until the client disconnects
 	Drop       bool          // close the connection without an answer
-	DropAfter  bool          // do what is asked, then close the connection without an answer
-	// Before is run first, such as another writer's change.
+	DropAfter  bool          // handle the request, then close the connection without a response
+	// Before runs first, for example to simulate a concurrent writer.
 	Before func()
 }
 
@@ -47,14 +48,14 @@ func (s *Server) Inject(f Fault) {
 	s.faults = append(s.faults, &activeFault{Fault: f})
 }
 
-// Heal takes all faults away.
+// Heal removes all faults.
 func (s *Server) Heal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults = nil
 }
 
-// fault is the fault of one request, the zero Fault when there is none.
+// fault returns the matching fault, or the zero Fault.
 func (s *Server) fault(r Request) Fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +71,7 @@ func (s *Server) fault(r Request) Fault {
 	return Fault{}
 }
 
-// misbehave answers as the fault says; false = the request is still to be answered.
+// misbehave applies f and reports whether it consumed the request.
 func (s *Server) misbehave(f Fault, w http.ResponseWriter, r *http.Request) bool {
 	if f.Before != nil {
 		f.Before()
@@ -96,7 +97,7 @@ func (s *Server) misbehave(f Fault, w http.ResponseWriter, r *http.Request) bool
 		w.Header().Set("Content-Length", "100000")
 		_, _ = io.WriteString(w, `{"kind":"Pod","metadata":{`)
 	case f.Body != "":
-		if strings.HasPrefix(f.Body, "{") { // clients go by it, and not by what they see
+		if strings.HasPrefix(f.Body, "{") { // clients choose the decoder by Content-Type
 			w.Header().Set("Content-Type", "application/json")
 		}
 		_, _ = io.WriteString(w, f.Body)
@@ -114,11 +115,11 @@ func (f Fault) writeStatus(w http.ResponseWriter) {
 		http.Error(w, fmt.Sprintf("%d page", f.Status), f.Status)
 		return
 	}
-	_, o := statusObject(f.Status, "told to answer so")
+	_, o := statusObject(f.Status, "injected failure")
 	write(w, f.Status, o)
 }
 
-// hang waits for the client to go, for the end, or for until.
+// hang blocks until the client disconnects, the server stops or until fires.
 func (s *Server) hang(r *http.Request, until <-chan time.Time) {
 	select {
 	case <-until:
@@ -127,5 +128,5 @@ func (s *Server) hang(r *http.Request, until <-chan time.Time) {
 	}
 }
 
-// quiet drops what net/http says about connections that tests break on purpose.
+// quiet discards net/http's logs about connections that tests break on purpose.
 func quiet() *log.Logger { return log.New(io.Discard, "", 0) }

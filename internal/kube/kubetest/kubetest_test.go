@@ -75,7 +75,7 @@ func TestPatch(t *testing.T) {
 	}
 }
 
-// TestFaultsAreCounted: a fault concerns the requests that it names, as often as it says.
+// TestFaultsAreCounted checks a Fault's matching, Skip and Times.
 func TestFaultsAreCounted(t *testing.T) {
 	s := kubetest.New(t, kubetest.WithToken("t"))
 	s.Apply(pod)

@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Apply creates or replaces the objects of a YAML text (several documents). A missing
-// namespace is "default", a missing UID is made.
+// Apply creates or replaces the objects in multi-document YAML. The namespace defaults to "default",
+// and a missing UID is generated.
 func (s *Server) Apply(text string) {
 	s.tb.Helper()
 	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
@@ -37,7 +37,7 @@ func (s *Server) Apply(text string) {
 
 func (s *Server) put(o map[string]any) {
 	s.tb.Helper()
-	b, err := json.Marshal(o) // numbers become those of JSON
+	b, err := json.Marshal(o) // normalizes numbers
 	if err != nil {
 		s.tb.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func plural(kind string) string {
 	}
 }
 
-// Object is a copy of an object, nil when there is none; resource is its plural.
+// Object returns a copy of an object, or nil. resource is the plural name.
 func (s *Server) Object(resource, namespace, name string) map[string]any {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +109,7 @@ func (s *Server) Object(resource, namespace, name string) map[string]any {
 	return clone(o)
 }
 
-// Annotation is the value of a pod's annotation, "" when there is none.
+// Annotation returns a pod's annotation, or "".
 func (s *Server) Annotation(namespace, pod, name string) string {
 	meta, _ := s.Object("pods", namespace, pod)["metadata"].(map[string]any)
 	annotations, _ := meta["annotations"].(map[string]any)
@@ -143,7 +143,7 @@ func (s *Server) Delete(resource, namespace, name string) {
 	s.drop(key{resource, namespace, name})
 }
 
-// Event is an event that a client told.
+// Event is an event that a client created.
 type Event struct {
 	Type, Reason, Message, Pod, UID, Component string
 }

@@ -20,9 +20,8 @@ type op struct {
 	Value *json.RawMessage `json:"value"`
 }
 
-// patch applies a JSON patch (test, add, replace, remove on members of objects) to o.
-// Where a path has no parent it fails, and a test for null passes on an absent
-// member: both as the API server's library does.
+// patch applies a JSON patch (test, add, replace and remove on object members) to o. As in the API
+// server, a missing parent is an error and a test for null passes on an absent member.
 func patch(o map[string]any, body []byte) error {
 	var ops []op
 	if err := json.Unmarshal(body, &ops); err != nil {
@@ -39,7 +38,7 @@ func patch(o map[string]any, body []byte) error {
 func (p op) apply(o map[string]any) error {
 	names := strings.Split(p.Path, "/")
 	if len(names) < 2 || names[0] != "" {
-		return errors.New("path is no pointer to a member")
+		return errors.New("path does not point to a member")
 	}
 	names = names[1:]
 	for i, n := range names {
@@ -71,7 +70,7 @@ func (p op) apply(o map[string]any) error {
 		o[last] = value
 	case "replace", "remove":
 		if !exists {
-			return errors.New("there is none")
+			return errors.New("member does not exist")
 		}
 		if p.Op == "remove" {
 			delete(o, last)

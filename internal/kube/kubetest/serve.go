@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// route takes a request's path apart: /api/v1/… or /apis/<group>/<version>/….
+// route parses /api/v1/… and /apis/<group>/<version>/… paths.
 func route(r *http.Request) (Request, bool) {
 	segments := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	switch {
@@ -107,7 +107,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	write(w, code, answer)
 }
 
-// handle answers one well-behaved request: code and object.
+// handle returns the status code and body for a request without a fault.
 func (s *Server) handle(req Request, r *http.Request) (int, any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -204,7 +204,7 @@ func (s *Server) patch(req Request, o map[string]any) (int, any) {
 	return s.replace(req, o, changed)
 }
 
-// update replaces an object by what the request holds.
+// update replaces an object with the request body.
 func (s *Server) update(req Request, o map[string]any) (int, any) {
 	changed, err := decode([]byte(req.Body))
 	if err != nil {
@@ -213,7 +213,7 @@ func (s *Server) update(req Request, o map[string]any) (int, any) {
 	return s.replace(req, o, changed)
 }
 
-// replace stores an object in place of o, as far as the request may change it.
+// replace stores the parts of changed that the request may modify.
 func (s *Server) replace(req Request, o, changed map[string]any) (int, any) {
 	old, _ := o["metadata"].(map[string]any)
 	meta, _ := changed["metadata"].(map[string]any)
@@ -223,7 +223,7 @@ func (s *Server) replace(req Request, o, changed map[string]any) (int, any) {
 	case meta["resourceVersion"] != old["resourceVersion"]:
 		return statusObject(http.StatusConflict, "the object has been modified")
 	}
-	switch req.Subresource { // each side changes its own part, and both the metadata
+	switch req.Subresource { // both the main resource and status can change metadata
 	case "status":
 		changed["spec"] = o["spec"]
 	case "":
@@ -239,7 +239,7 @@ func (s *Server) replace(req Request, o, changed map[string]any) (int, any) {
 	return http.StatusOK, s.objects[s.store(req.Resource, changed)]
 }
 
-// statusObject is a failure as the API server words it.
+// statusObject builds a failure in the API server's format.
 func statusObject(code int, message string) (int, any) {
 	reasons := map[int]string{
 		400: "BadRequest", 401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 405: "MethodNotAllowed",

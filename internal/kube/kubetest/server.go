@@ -1,21 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kubetest is a small API server for tests: a real one on loopback, that holds
-// what it is given as YAML and can be told to misbehave in every way that a client has
-// to stand.
+// Package kubetest is an in-memory Kubernetes API server on loopback, with fault injection.
 //
-// It serves get, list, watch, create, update, JSON patch and delete of any namespaced resource, and of the
-// network driver's without one, whose status can be applied; with
-// UIDs, resource versions, field selectors, the status subresource (which changes metadata
-// and status, and nothing else), bearer tokens, TLS with a CA of its own and client
-// certificates. Watches begin at a version, or with all that is there (sendInitialEvents);
-// Compact makes versions too old. It speaks JSON alone, and counts requests.
-//
-// Invariants: an object is changed whole or not at all; a switch (Fault) concerns the
-// requests that it names and no others. It is for tests alone, and holds no rule of Weft.
-//
-// Implements: the peer of internal/kube/rest (architecture 3: an adapter's owner ships its fake).
+// It serves get, list, watch, create, update, JSON patch and delete for any namespaced resource and
+// for the network driver's cluster-scoped ones. It supports UIDs, resourceVersions, field selectors,
+// the status subresource, streamed lists, compaction, bearer tokens, TLS and client certificates. It
+// speaks only JSON and records every request. Updates are atomic.
 package kubetest
 
 import (
@@ -42,21 +33,21 @@ type Server struct {
 	mu       sync.Mutex
 	objects  map[key]map[string]any
 	version  int
-	tokens   []string // accepted; nil = no token is asked for
+	tokens   []string // accepted tokens; nil disables authentication
 	requests []Request
 	faults   []*activeFault
 	hangs    chan struct{} // closed when the server ends
 	changed  chan struct{} // closed at the next request
 
 	history   []change        // by version
-	forgotten int             // the version up to which history is gone
-	moved     chan struct{}   // closed when watches have something to look at
-	epoch     int             // another one ends all watches
+	forgotten int             // history is compacted up to this version
+	moved     chan struct{}   // closed to wake the watches
+	epoch     int             // incremented to end all watches
 	watches   map[string]int  // open ones, by resource
 	withheld  map[string]bool // resources that are not served
 }
 
-// key is where an object is.
+// key identifies an object.
 type key struct{ resource, namespace, name string }
 
 // Option changes how a Server starts.
@@ -111,14 +102,14 @@ func (s *Server) start() {
 // URL is where the server listens.
 func (s *Server) URL() string { return s.http.URL }
 
-// Stop takes the server away: connections are refused from now on.
+// Stop makes the server refuse connections.
 func (s *Server) Stop() {
 	_ = s.http.Listener.Close()
 	s.EndWatches()
 	s.http.CloseClientConnections()
 }
 
-// Start brings a server back that was stopped, at the same address and with all that it held.
+// Start restarts a stopped server with the same address and objects.
 func (s *Server) Start() {
 	s.tb.Helper()
 	address := s.http.Listener.Addr().String()
@@ -126,20 +117,20 @@ func (s *Server) Start() {
 	if err != nil {
 		s.tb.Fatal(err)
 	}
-	s.http.Close()                                                                                   // what is left of the one before
+	s.http.Close()
 	s.http = &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(s.serve)}} //nolint:gosec // a test's
 	s.start()
 }
 
-// SetTokens sets the bearer tokens that are accepted; none = no token is asked for.
+// SetTokens sets the accepted bearer tokens. Without arguments it disables authentication.
 func (s *Server) SetTokens(tokens ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tokens = tokens
 }
 
-// Kubeconfig writes a kubeconfig for this server, with everything that it asks for, and
-// returns its path. edit (may be nil) changes the current cluster and user first.
+// Kubeconfig writes a working kubeconfig and returns its path. If edit is not nil, it can modify the
+// cluster and user first.
 func (s *Server) Kubeconfig(edit func(cluster, user map[string]any)) string {
 	s.tb.Helper()
 	cluster, user := map[string]any{"server": s.URL()}, map[string]any{}
@@ -180,7 +171,7 @@ type Request struct {
 	Namespace   string
 	Name        string
 	Subresource string // status
-	Code        int    // of the answer; 0 while there is none, or when a Fault gave it
+	Code        int    // response code; 0 if pending or injected by a Fault
 	Body        string
 	Time        time.Time
 }

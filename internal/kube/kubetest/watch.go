@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// change is one change of one object; before is nil for a new one, after for one that is gone.
+// change is a history entry. before is nil for a create, and after is nil for a delete.
 type change struct {
 	version       int
 	key           key
@@ -25,14 +25,13 @@ func (s *Server) record(c change) {
 	s.wake()
 }
 
-// wake has all watches look again. The lock is held.
+// wake wakes all watches. The lock is held.
 func (s *Server) wake() {
 	close(s.moved)
 	s.moved = make(chan struct{})
 }
 
-// Compact forgets all changes so far, and ends the watches: who asks for a watch from
-// an older version is told 410 Gone, as by a server that has forgotten.
+// Compact drops the history and ends all watches. A watch from an older version gets 410 Gone.
 func (s *Server) Compact() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,7 +41,7 @@ func (s *Server) Compact() {
 	s.wake()
 }
 
-// EndWatches ends all watches, as a server does that goes away; nothing is forgotten.
+// EndWatches ends all watches and keeps the history.
 func (s *Server) EndWatches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,15 +62,14 @@ func (s *Server) Watches(resource string) int {
 	return n
 }
 
-// Withhold says whether a resource is not served at all: 404 without a Status object, as
-// of a CustomResourceDefinition that is not installed.
+// Withhold simulates a missing CRD: the resource returns 404 without a Status body.
 func (s *Server) Withhold(resource string, withheld bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.withheld[resource] = withheld
 }
 
-// watcher is one watch under way.
+// watcher is an open watch.
 type watcher struct {
 	s     *Server
 	req   Request
@@ -119,7 +117,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, req Request) {
 	watcher.follow(r)
 }
 
-// begin sends what there is, and the bookmark that says so.
+// begin sends the initial objects and the bookmark that ends them.
 func (w *watcher) begin(present []map[string]any) bool {
 	for _, o := range present {
 		if !w.send("ADDED", o) {
@@ -161,8 +159,8 @@ func (w *watcher) follow(r *http.Request) {
 	}
 }
 
-// event is what a change means to the watcher, "" for nothing: an object that begins
-// to match the selector is new to it, one that ends to is gone.
+// event returns the watch event for c, or "". An object that starts or stops matching the selector is
+// ADDED or DELETED.
 func (w *watcher) event(c change) (string, map[string]any) {
 	if c.key.resource != w.req.Resource || w.req.Namespace != "" && w.req.Namespace != c.key.namespace {
 		return "", nil

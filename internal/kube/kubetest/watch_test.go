@@ -79,10 +79,10 @@ func TestWatch(t *testing.T) {
 	const path = "/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3Dn1"
 	streamed, later := open(t, s, path+"&sendInitialEvents=true"), open(t, s, path+"&resourceVersion=2")
 	streamed.want("ADDED a", "ADDED b", "BOOKMARK end")
-	s.Apply(onNode("c", "n2")) // nobody's
+	s.Apply(onNode("c", "n2")) // does not match
 	s.Apply(onNode("c", "n1")) // begins to match
 	s.Annotate("default", "a", "k", "v")
-	s.Apply(onNode("b", "n2")) // ends to match
+	s.Apply(onNode("b", "n2")) // stops matching
 	s.Delete("pods", "default", "a")
 	s.Apply("kind: NetworkAttachmentDefinition\nmetadata: {name: n}\n")
 	for _, w := range []*stream{streamed, later} {

@@ -5,7 +5,7 @@ package nodeconfig
 
 import "time"
 
-// Hurry has a Follower wait little.
-func (f *Follower) Hurry(answer time.Duration) {
+// ShortenWaits shortens a Follower's intervals.
+func (f *Follower) ShortenWaits(answer time.Duration) {
 	f.waits = waits{first: 5 * time.Millisecond, last: 20 * time.Millisecond, absent: 10 * time.Millisecond, answer: answer, steady: time.Minute}
 }

@@ -26,19 +26,19 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// Config says whose configuration is followed, and who is told of it.
+// Config configures a Follower.
 type Config struct {
-	Node string             // its name, which the CiliumNode and the Node have
+	Node string             // node name, which is also the object's name
 	Conn *clientrest.Config // how to reach the API server
-	// Changed is told the configuration, which is not to be changed, as soon as it is known and
-	// after each change of its spec; nil: there is none. It must be quick.
+	// Changed receives the initial configuration and every spec change, or nil if there is no
+	// configuration. It must not block or modify the object.
 	Changed func(*v2alpha1.CiliumNetworkDriverNodeConfig)
-	// Manager owns the conditions as a field manager; "" = weft-agent.
+	// Manager is the field manager for conditions. The default is weft-agent.
 	Manager string
 	Log     *slog.Logger
 }
 
-// Follower follows the configuration of one node.
+// Follower watches the configuration of one node.
 type Follower struct {
 	cfg    Config
 	http   *http.Client
@@ -46,36 +46,35 @@ type Follower struct {
 	events flowcontrol.RateLimiter
 	waits  waits
 
-	mu      sync.Mutex
-	known   bool // Changed was called
-	current *v2alpha1.CiliumNetworkDriverNodeConfig
-	fault   error // of the last try to follow
-	said    time.Time
-	absent  int  // how often in a row the resource was not served
-	narrow  bool // the definition cannot hold conditions
+	mu           sync.Mutex
+	known        bool // Changed was called
+	current      *v2alpha1.CiliumNetworkDriverNodeConfig
+	lastErr      error // result of the last attempt
+	warnedAt     time.Time
+	absent       int  // consecutive 404s for the resource
+	noConditions bool // the installed CRD has no conditions field
 
-	writing sync.Mutex // one status at a time
-	told    []metav1.Condition
-	toldOf  string // UID
+	writing     sync.Mutex // one status at a time
+	reported    []metav1.Condition
+	reportedUID string // UID
 }
 
-// An event is told at most this often, and then dropped: a device that comes and goes all the time
-// must not keep the API server busy.
+// Events beyond this rate are dropped, so that a flapping device cannot load the API server.
 const (
 	eventsPerSecond = 0.2
 	eventBurst      = 10
 )
 
-// New makes a Follower; nothing is sent yet. The error joins every fault of cfg.
+// New returns a Follower without contacting the server.
 func New(cfg Config) (*Follower, error) {
-	var faults []error
+	var errs []error
 	if cfg.Node == "" {
-		faults = append(faults, errors.New("node: is missing"))
+		errs = append(errs, errors.New("node: is missing"))
 	}
 	if cfg.Conn == nil {
-		faults = append(faults, errors.New("conn: is missing"))
+		errs = append(errs, errors.New("conn: is missing"))
 	}
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	if cfg.Changed == nil {
@@ -84,10 +83,10 @@ func New(cfg Config) (*Follower, error) {
 	if cfg.Manager == "" {
 		cfg.Manager = "weft-agent"
 	}
-	f := &Follower{cfg: cfg, events: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventBurst), waits: usualWaits()}
+	f := &Follower{cfg: cfg, events: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventBurst), waits: defaultWaits()}
 	scheme := runtime.NewScheme()
 	if err := v2alpha1.AddToScheme(scheme); err != nil {
-		return nil, fmt.Errorf("make API client: %w", err)
+		return nil, fmt.Errorf("create API client: %w", err)
 	}
 	metav1.AddToGroupVersion(scheme, coreV1())
 	conn := clientrest.CopyConfig(cfg.Conn)
@@ -95,13 +94,13 @@ func New(cfg Config) (*Follower, error) {
 	conn.APIPath, conn.GroupVersion = "/apis", &gv
 	conn.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	conn.AcceptContentTypes, conn.ContentType = typeJSON, typeJSON
-	conn.QPS = -1 // few requests, each of which somebody waits for
+	conn.QPS = -1 // requests are rare and latency matters
 	var err error
 	if f.http, err = clientrest.HTTPClientFor(conn); err == nil {
 		f.client, err = clientrest.RESTClientForConfigAndClient(conn, f.http)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make API client: %w", err)
+		return nil, fmt.Errorf("create API client: %w", err)
 	}
 	return f, nil
 }
@@ -115,53 +114,52 @@ func (f *Follower) String() string { return "configuration of node " + f.cfg.Nod
 // object names the configuration in messages.
 func (f *Follower) object() string { return v2alpha1.NodeConfigKind + " " + f.cfg.Node }
 
-// Current is the configuration, nil when there is none, and whether that is known at all. It is
-// not to be changed.
+// Current returns the configuration, or nil if there is none, and whether it has been read yet.
+// Callers must not modify it.
 func (f *Follower) Current() (*v2alpha1.CiliumNetworkDriverNodeConfig, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current, f.known
 }
 
-// Behind says why the configuration is not known, or not being followed at the moment; nil when
-// all is well, also without any.
+// Behind returns why the watch is not in sync, or nil. A missing configuration is not an error.
 func (f *Follower) Behind() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case f.fault != nil:
-		return f.fault
+	case f.lastErr != nil:
+		return f.lastErr
 	case !f.known:
-		return fmt.Errorf("%s is not asked for yet", f.object())
+		return fmt.Errorf("%s has not been read yet", f.object())
 	}
 	return nil
 }
 
-// Run follows the configuration until ctx ends. It is called once.
+// Run watches the configuration until ctx ends. Call it once.
 func (f *Follower) Run(ctx context.Context) error {
 	defer utilnet.CloseIdleConnectionsFor(f.http.Transport)
-	f.run(klog.NewContext(ctx, logr.FromSlogHandler(f.cfg.Log.Handler()))) // client-go's own words
+	f.run(klog.NewContext(ctx, logr.FromSlogHandler(f.cfg.Log.Handler()))) // for client-go's logs
 	return nil
 }
 
-// set takes a configuration, and tells of it when it is news. It is called by Run alone.
+// set stores c and calls Changed if it differs. Only Run calls it.
 func (f *Follower) set(c *v2alpha1.CiliumNetworkDriverNodeConfig) {
 	f.mu.Lock()
-	news := !f.known || different(f.current, c)
+	changed := !f.known || different(f.current, c)
 	f.known, f.current = true, c
 	f.mu.Unlock()
-	if !news {
+	if !changed {
 		return
 	}
 	if c == nil {
-		f.cfg.Log.Info("node has no configuration of the network driver", "node", f.cfg.Node)
+		f.cfg.Log.Info("this node has no network driver configuration", "node", f.cfg.Node)
 	} else {
-		f.cfg.Log.Info("configuration of the network driver", "node", f.cfg.Node, "generation", c.Generation)
+		f.cfg.Log.Info("received network driver configuration", "node", f.cfg.Node, "generation", c.Generation)
 	}
 	f.cfg.Changed(c)
 }
 
-// different is about what a driver goes by: its own status is none of it.
+// different ignores the status, which the driver writes itself.
 func different(a, b *v2alpha1.CiliumNetworkDriverNodeConfig) bool {
 	if a == nil || b == nil {
 		return a != b

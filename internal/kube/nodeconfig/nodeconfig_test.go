@@ -18,6 +18,7 @@ import (
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/nodeconfig"
 )
@@ -26,7 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const resource = v2alpha1.NodeConfigResource
 
-// config is a configuration of a node with so many dummies.
+// config returns a node configuration with the given number of dummy devices.
 func config(node string, generation, count int) string {
 	return fmt.Sprintf(`
 apiVersion: cilium.io/v2alpha1
@@ -36,11 +37,11 @@ spec: {deviceManagerConfigs: {dummy: {enabled: true, count: %d}}, future: {a: 1}
 `, node, node, generation, count)
 }
 
-// follower is one that runs, and what it has told and said.
+// follower is a running Follower with its notifications and log.
 type follower struct {
 	*nodeconfig.Follower
-	t    *testing.T
-	news chan string
+	t       *testing.T
+	changed chan string
 
 	mu  sync.Mutex
 	log bytes.Buffer
@@ -64,25 +65,25 @@ func start(t *testing.T, server *kubetest.Server) *follower {
 	return startWith(t, server, 5*time.Second)
 }
 
-// startWith is start with so much patience for an answer.
+// startWith is start with a response timeout.
 func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *follower {
 	t.Helper()
-	f := &follower{t: t, news: make(chan string, 100)}
+	f := &follower{t: t, changed: make(chan string, 100)}
 	var err error
 	f.Follower, err = nodeconfig.New(nodeconfig.Config{
 		Node: "n1", Conn: &clientrest.Config{Host: server.URL()}, Log: slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelInfo})),
 		Changed: func(c *v2alpha1.CiliumNetworkDriverNodeConfig) {
 			if c == nil {
-				f.news <- "none"
+				f.changed <- "none"
 				return
 			}
-			f.news <- fmt.Sprintf("%s of generation %d has %d", c.Name, c.Generation, c.Spec.DeviceManagerConfigs.Dummy.Count)
+			f.changed <- fmt.Sprintf("%s of generation %d has %d", c.Name, c.Generation, c.Spec.DeviceManagerConfigs.Dummy.Count)
 		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Hurry(answer)
+	f.ShortenWaits(answer)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -95,11 +96,11 @@ func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *fol
 	return f
 }
 
-// next waits for news.
+// next waits for a notification.
 func (f *follower) next(want string) {
 	f.t.Helper()
 	select {
-	case got := <-f.news:
+	case got := <-f.changed:
 		if got != want {
 			f.t.Fatalf("told %q, want %q", got, want)
 		}
@@ -108,26 +109,13 @@ func (f *follower) next(want string) {
 	}
 }
 
-// quiet says that there were no news that nobody has taken.
+// quiet asserts that no notification is pending.
 func (f *follower) quiet() {
 	f.t.Helper()
 	select {
-	case got := <-f.news:
+	case got := <-f.changed:
 		f.t.Fatalf("told %q, want nothing", got)
 	default:
-	}
-}
-
-// until polls something that the server sees.
-func until(t *testing.T, server *kubetest.Server, what string, ok func() bool) {
-	t.Helper()
-	end := time.After(20 * time.Second)
-	for tick := time.NewTicker(2 * time.Millisecond); !ok(); {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("%s: not within 20 s; requests: %+v", what, server.Requests())
-		}
 	}
 }
 
@@ -136,7 +124,7 @@ func TestFollow(t *testing.T) {
 	server.Apply(config("n2", 1, 9))
 	f := start(t, server)
 	f.next("none")
-	until(t, server, "a watch", func() bool { return server.Watches(resource) == 1 })
+	eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
 	server.Apply(config("n1", 1, 3))
 	f.next("n1 of generation 1 has 3")
 	server.Apply(config("n2", 2, 8))
@@ -150,7 +138,7 @@ func TestFollow(t *testing.T) {
 	server.EndWatches()
 	server.Apply(config("n1", 1, 1))
 	f.next("n1 of generation 1 has 1")
-	server.Compact() // versions are too old: all is listed again
+	server.Compact() // forces a new list
 	server.Apply(config("n1", 2, 2))
 	f.next("n1 of generation 2 has 2")
 	f.quiet()
@@ -159,7 +147,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// What is not of this node is passed over, also when a server does not select.
+// Other nodes' objects are ignored even if the server ignores the selector.
 func TestOtherNodes(t *testing.T) {
 	server := kubetest.New(t)
 	server.Inject(kubetest.Fault{Verb: "list", Resource: resource, Times: 1, Body: `{"apiVersion":"cilium.io/v2alpha1","kind":"CiliumNetworkDriverNodeConfigList",
@@ -168,28 +156,27 @@ func TestOtherNodes(t *testing.T) {
 	f.next("n1 of generation 4 has 7")
 }
 
-// A resource that is not served is waited for, quietly, and comes by itself; that it is gone means
-// that there is no configuration.
+// A missing CRD means no configuration. It causes no warning and is picked up once installed.
 func TestDefinitionComesAndGoes(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(config("n1", 1, 3))
 	server.Withhold(resource, true)
 	f := start(t, server)
 	f.next("none")
-	until(t, server, "looks for it", func() bool { return server.Count("list", resource) > 5 })
-	if f.Behind() != nil || f.said("waiting for the definition") != 1 || f.said("WARN") != 0 {
+	eventually.True(t, "looks for it", func() bool { return server.Count("list", resource) > 5 })
+	if f.Behind() != nil || f.said("waiting for the network driver's CRD") != 1 || f.said("WARN") != 0 {
 		t.Errorf("behind: %v; log:\n%s", f.Behind(), f.log.String())
 	}
 	server.Withhold(resource, false)
 	f.next("n1 of generation 1 has 3")
-	until(t, server, "a watch", func() bool { return server.Watches(resource) == 1 })
+	eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
 	server.Withhold(resource, true)
 	server.EndWatches()
 	f.next("none")
 	f.quiet()
 }
 
-// One answer that the resource is not served, as of a server that is starting, takes nothing away.
+// A single 404, as from a starting server, keeps the configuration.
 func TestOneNotServedIsNotBelieved(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(config("n1", 1, 3))
@@ -198,11 +185,11 @@ func TestOneNotServedIsNotBelieved(t *testing.T) {
 	server.Inject(kubetest.Fault{Verb: "watch", Resource: resource, Times: 1, Status: 404, Plain: true})
 	lists := server.Count("list", resource)
 	server.EndWatches()
-	until(t, server, "another list", func() bool { return server.Count("list", resource) > lists && server.Watches(resource) == 1 })
+	eventually.True(t, "another list", func() bool { return server.Count("list", resource) > lists && server.Watches(resource) == 1 })
 	f.quiet()
 }
 
-// While the API server is away, refuses or answers nothing, what was known counts.
+// The last known configuration survives an outage.
 func TestServerAway(t *testing.T) {
 	for name, fault := range map[string]kubetest.Fault{
 		"refuses":           {Resource: resource, Status: 403},
@@ -219,16 +206,16 @@ func TestServerAway(t *testing.T) {
 			server.Apply(config("n1", 1, 3))
 			f := startWith(t, server, 200*time.Millisecond)
 			f.next("n1 of generation 1 has 3")
-			until(t, server, "a watch", func() bool { return server.Watches(resource) == 1 })
+			eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
 			server.Inject(fault)
-			server.Compact() // has it list again
+			server.Compact() // forces a new list
 			n := server.Count("", resource)
-			until(t, server, "more tries", func() bool { return server.Count("", resource) > n+3 })
+			eventually.True(t, "more tries", func() bool { return server.Count("", resource) > n+3 })
 			f.quiet()
 			server.Heal()
 			server.Apply(config("n1", 2, 5))
 			f.next("n1 of generation 2 has 5")
-			until(t, server, "it to be well", func() bool { return f.Behind() == nil })
+			eventually.True(t, "it to be well", func() bool { return f.Behind() == nil })
 			if n := f.said("WARN"); n == 0 || n > 6 {
 				t.Errorf("%d warnings:\n%s", n, f.log.String())
 			}
@@ -240,7 +227,7 @@ func TestServerAway(t *testing.T) {
 		f := start(t, server)
 		f.next("n1 of generation 1 has 3")
 		server.Stop()
-		until(t, server, "a fault", func() bool { return f.Behind() != nil })
+		eventually.True(t, "a fault", func() bool { return f.Behind() != nil })
 		server.Apply(config("n1", 2, 5))
 		f.quiet()
 		server.Start()

@@ -19,44 +19,43 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// statusTimeout bounds one writing of a status, with all requests that it takes.
+// statusTimeout bounds one SetStatus call.
 const statusTimeout = 15 * time.Second
 
-// patched is what an apply of a status is.
-type patched struct {
+// statusPatch is the body of a server-side apply.
+type statusPatch struct {
 	APIVersion string                                       `json:"apiVersion"`
 	Kind       string                                       `json:"kind"`
-	Metadata   patchedMeta                                  `json:"metadata"`
+	Metadata   patchMeta                                    `json:"metadata"`
 	Status     v2alpha1.CiliumNetworkDriverNodeConfigStatus `json:"status"`
 }
 
-// patchedMeta has the UID, so that an object of the same name that came later is left alone.
-type patchedMeta struct {
+// patchMeta includes the UID, so that a recreated object is not modified.
+type patchMeta struct {
 	Name string    `json:"name"`
 	UID  types.UID `json:"uid"`
 }
 
-// SetStatus has the configuration that of is a version of say these conditions, whose times are
-// set here, and tells events: a Warning for each condition that is news and False, and a Normal
-// one when it is True again. Nothing is sent when it says so already, nor when the configuration
-// is gone. Where the definition cannot hold conditions, events are all there is. The error is one
-// that may be gone at the next try; nothing was told then.
+// SetStatus writes conditions to the given configuration and sets their transition times. It emits a
+// Warning event when a condition becomes False or changes while False, and a Normal event when it
+// recovers. It sends nothing if the conditions are unchanged or the object is gone. After an error no
+// event was emitted, and the caller should retry.
 func (f *Follower) SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) error {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	f.writing.Lock()
 	defer f.writing.Unlock()
 	f.mu.Lock()
-	now, narrow := f.current, f.narrow
+	now, noConditions := f.current, f.noConditions
 	f.mu.Unlock()
 	if now == nil || now.UID != of.UID {
 		return nil
 	}
-	if f.toldOf != string(of.UID) { // what an earlier process wrote, it has told
-		f.told, f.toldOf = now.Status.Conditions, string(of.UID)
+	if f.reportedUID != string(of.UID) { // a previous process emitted the events for stored conditions
+		f.reported, f.reportedUID = now.Status.Conditions, string(of.UID)
 	}
-	conditions = timed(conditions, f.told)
-	if !narrow && !holds(now.Status.Conditions, conditions) {
+	conditions = withTransitionTimes(conditions, f.reported)
+	if !noConditions && !containsAll(now.Status.Conditions, conditions) {
 		gone, err := f.write(ctx, of, conditions)
 		if err != nil {
 			return fmt.Errorf("write status of %s: %w", f.object(), err)
@@ -65,13 +64,13 @@ func (f *Follower) SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriv
 			return nil
 		}
 	}
-	f.tell(ctx, of, conditions)
-	f.told = conditions
+	f.emitEvents(ctx, of, conditions)
+	f.reported = conditions
 	return nil
 }
 
-// timed gives conditions the time of their last change of status: that of before, or now.
-func timed(conditions, before []metav1.Condition) []metav1.Condition {
+// withTransitionTimes keeps the previous time of each condition whose status is unchanged.
+func withTransitionTimes(conditions, before []metav1.Condition) []metav1.Condition {
 	all := make([]metav1.Condition, len(conditions))
 	for i, c := range conditions {
 		c.LastTransitionTime = metav1.Now().Rfc3339Copy()
@@ -83,8 +82,8 @@ func timed(conditions, before []metav1.Condition) []metav1.Condition {
 	return all
 }
 
-// holds says whether have has all of want, times aside.
-func holds(have, want []metav1.Condition) bool {
+// containsAll compares conditions without their times.
+func containsAll(have, want []metav1.Condition) bool {
 	for _, c := range want {
 		old := meta.FindStatusCondition(have, c.Type)
 		if old == nil {
@@ -98,47 +97,47 @@ func holds(have, want []metav1.Condition) bool {
 	return true
 }
 
-// write applies conditions; gone: there is no such object any more. A definition that cannot hold
-// them is noted.
+// write applies conditions and reports whether the object is gone. It also detects a CRD without a
+// conditions field.
 func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) (gone bool, err error) {
-	p := patched{
-		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Metadata: patchedMeta{of.Name, of.UID},
+	p := statusPatch{
+		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Metadata: patchMeta{of.Name, of.UID},
 		Status: v2alpha1.CiliumNetworkDriverNodeConfigStatus{Conditions: conditions},
 	}
 	got, err := f.patch(ctx, types.ApplyPatchType, p, map[string]string{"fieldManager": f.cfg.Manager, "force": "true"})
 	switch code := codeOf(err); {
-	case err == nil && holds(got.Status.Conditions, conditions):
+	case err == nil && containsAll(got.Status.Conditions, conditions):
 		return false, nil
 	case err == nil: // pruned
-	case code == http.StatusConflict: // of the UID: force leaves no other
+	case code == http.StatusConflict: // with force, only the UID can conflict
 		return true, nil
-	case code == http.StatusNotFound: // the object, or its status
+	case code == http.StatusNotFound: // either the object or the status subresource is missing
 		now := &v2alpha1.CiliumNetworkDriverNodeConfig{}
-		lookErr := f.client.Get().Resource(v2alpha1.NodeConfigResource).Name(of.Name).MaxRetries(0).Do(ctx).Into(now)
-		if apierrors.IsNotFound(lookErr) || lookErr == nil && now.UID != of.UID {
+		probeErr := f.client.Get().Resource(v2alpha1.NodeConfigResource).Name(of.Name).MaxRetries(0).Do(ctx).Into(now)
+		if apierrors.IsNotFound(probeErr) || probeErr == nil && now.UID != of.UID {
 			return true, nil
 		}
-		if lookErr != nil {
-			return false, lookErr
+		if probeErr != nil {
+			return false, probeErr
 		}
 	case code == http.StatusInternalServerError:
-		// So an apply of fields is answered that the definition does not have. Whether it is
-		// that, a merge says, which drops them: it is not carried out.
-		dropped, lookErr := f.patch(ctx, types.MergePatchType, p, map[string]string{"dryRun": metav1.DryRunAll})
-		if lookErr != nil || holds(dropped.Status.Conditions, conditions) {
+		// An apply of fields unknown to the CRD returns 500. A dry-run merge patch confirms that
+		// cause, because it prunes such fields.
+		dropped, probeErr := f.patch(ctx, types.MergePatchType, p, map[string]string{"dryRun": metav1.DryRunAll})
+		if probeErr != nil || containsAll(dropped.Status.Conditions, conditions) {
 			return false, err
 		}
 	default:
 		return false, err
 	}
 	f.mu.Lock()
-	f.narrow = true
+	f.noConditions = true
 	f.mu.Unlock()
-	f.cfg.Log.InfoContext(ctx, "definition of the configuration holds no conditions: they are told as events", "resource", v2alpha1.NodeConfigResource+"."+v2alpha1.Group)
+	f.cfg.Log.InfoContext(ctx, "the installed CRD has no status.conditions; reporting conditions as events only", "resource", v2alpha1.NodeConfigResource+"."+v2alpha1.Group)
 	return false, nil
 }
 
-func (f *Follower) patch(ctx context.Context, kind types.PatchType, p patched, params map[string]string) (*v2alpha1.CiliumNetworkDriverNodeConfig, error) {
+func (f *Follower) patch(ctx context.Context, kind types.PatchType, p statusPatch, params map[string]string) (*v2alpha1.CiliumNetworkDriverNodeConfig, error) {
 	body, err := json.Marshal(p)
 	if err != nil {
 		return nil, fmt.Errorf("encode status: %w", err)
@@ -151,7 +150,7 @@ func (f *Follower) patch(ctx context.Context, kind types.PatchType, p patched, p
 	return got, req.Do(ctx).Into(got)
 }
 
-// codeOf is the HTTP code of an answer, 0 when there was none.
+// codeOf returns the HTTP status code in err, or 0.
 func codeOf(err error) int32 {
 	if status, ok := errors.AsType[*apierrors.StatusError](err); ok {
 		return status.Status().Code

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -26,7 +27,7 @@ func following(t *testing.T, server *kubetest.Server) (*follower, *v2alpha1.Cili
 	f := start(t, server)
 	f.next("n1 of generation 1 has 3")
 	c, _ := f.Current()
-	until(t, server, "a watch", func() bool { return server.Watches(resource) == 1 })
+	eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
 	return f, c
 }
 
@@ -57,7 +58,7 @@ func set(t *testing.T, server *kubetest.Server, f *follower, c *v2alpha1.CiliumN
 	if err := f.SetStatus(t.Context(), c, want); err != nil {
 		t.Fatal(err)
 	}
-	until(t, server, "the status to arrive", func() bool {
+	eventually.True(t, "the status to arrive", func() bool {
 		now, _ := f.Current()
 		return cmp.Equal(now.Status.Conditions, conditions(t, server))
 	})
@@ -89,10 +90,10 @@ func TestSetStatus(t *testing.T) {
 			t.Errorf("patch of %s: %s", r.Subresource, r.Body)
 		}
 	}
-	f.quiet() // an own status is no news
+	f.quiet() // a status write causes no notification
 }
 
-// The time is that of the last change of the status, also across processes; what others say stays.
+// Transition times survive a restart, and other writers' conditions are kept.
 func TestSetStatusKeeps(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(config("n1", 1, 3) + `
@@ -116,7 +117,7 @@ status:
 	}
 }
 
-// What is not known yet is a condition, and no event: every start begins so.
+// An Unknown condition emits no event, because every start has one.
 func TestUnknownIsNoEvent(t *testing.T) {
 	server := kubetest.New(t)
 	f, c := following(t, server)
@@ -133,7 +134,7 @@ func TestUnknownIsNoEvent(t *testing.T) {
 	}
 }
 
-// A status is never written to another object, and one that is gone has none.
+// A status is not written to a deleted or recreated object.
 func TestSetStatusOfAnother(t *testing.T) {
 	server := kubetest.New(t)
 	f, c := following(t, server)
@@ -161,11 +162,10 @@ func TestSetStatusOfAnother(t *testing.T) {
 	}
 }
 
-// Decision 12: where the definition cannot hold conditions, they are told as events, and are not
-// tried again and again.
+// If the CRD has no conditions, they become events and the write is not retried.
 func TestSetStatusOfOldDefinition(t *testing.T) {
 	bare := `{"apiVersion":"cilium.io/v2alpha1","kind":"CiliumNetworkDriverNodeConfig","metadata":{"name":"n1","uid":"uid-n1","generation":1},"spec":{}}`
-	for name, faults := range map[string][]kubetest.Fault{
+	for name, errs := range map[string][]kubetest.Fault{
 		"has no status":         {{Verb: "patch", Resource: resource, Times: 1, Status: 404}},
 		"has another status":    {{Verb: "patch", Resource: resource, Times: 1, Status: 500}, {Verb: "patch", Resource: resource, Times: 1, Body: bare}},
 		"drops what it has not": {{Verb: "patch", Resource: resource, Times: 1, Body: bare}},
@@ -173,7 +173,7 @@ func TestSetStatusOfOldDefinition(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := kubetest.New(t)
 			f, c := following(t, server)
-			for _, fault := range faults {
+			for _, fault := range errs {
 				server.Inject(fault)
 			}
 			for _, message := range []string{"a", "a", "b"} {
@@ -181,7 +181,7 @@ func TestSetStatusOfOldDefinition(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if n := server.Count("patch", resource); n != len(faults) {
+			if n := server.Count("patch", resource); n != len(errs) {
 				t.Errorf("%d patches", n)
 			}
 			if d := cmp.Diff([]string{"Warning Invalid n1: a", "Warning Invalid n1: b"}, reasons(server)); d != "" {
@@ -194,14 +194,14 @@ func TestSetStatusOfOldDefinition(t *testing.T) {
 	}
 }
 
-// What may be mended by another try is an error, and is told when that has succeeded.
+// A transient failure returns an error, and the event follows the successful retry.
 func TestSetStatusFails(t *testing.T) {
 	for name, fault := range map[string]kubetest.Fault{
 		"breaks":    {Verb: "patch", Resource: resource, Status: 500},
 		"is busy":   {Verb: "patch", Resource: resource, Status: 503},
 		"forbids":   {Verb: "patch", Resource: resource, Status: 403},
 		"is gone":   {Verb: "patch", Resource: resource, Drop: true},
-		"half gone": {Verb: "patch", Resource: resource, Status: 404}, // its cause cannot be looked at
+		"half gone": {Verb: "patch", Resource: resource, Status: 404}, // the follow-up read fails too
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := kubetest.New(t)
@@ -227,7 +227,7 @@ func TestSetStatusFails(t *testing.T) {
 	}
 }
 
-// Many changes are not many events.
+// Events are rate limited.
 func TestEventsAreBounded(t *testing.T) {
 	server := kubetest.New(t)
 	f, c := following(t, server)

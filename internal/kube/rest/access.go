@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Access is one thing that an account may be allowed to do, in all namespaces.
+// Access is a cluster-wide RBAC permission.
 type Access struct {
 	Verb        string
 	Group       string // "" = core
@@ -27,8 +27,8 @@ func (a Access) String() string {
 	return a.Verb + " " + what
 }
 
-// Allowed asks whether an account may do it: the client's own, or with user and its groups
-// another one, to ask which needs a right itself. Nothing is changed.
+// Allowed reports whether the client has permission a. If user is set, it checks that user instead,
+// which requires permission to create SubjectAccessReviews.
 func (c *Client) Allowed(ctx context.Context, a Access, user string, groups ...string) (bool, error) {
 	kind, spec := "SelfSubjectAccessReview", map[string]any{"resourceAttributes": map[string]any{
 		"verb": a.Verb, "group": a.Group, "resource": a.Resource, "subresource": a.Subresource,

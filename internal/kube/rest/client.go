@@ -13,7 +13,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,9 +21,9 @@ import (
 const (
 	maxBody    = 32 << 20
 	maxMessage = 1 << 10 // of a Status, in bytes
-	// Waiting between two tries doubles from firstWait to lastWait, with jitter.
-	firstWait = 50 * time.Millisecond
-	lastWait  = 2 * time.Second
+	// Retry backoff, before jitter.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 2 * time.Second
 )
 
 // Client talks to one API server. It may be used by several goroutines.
@@ -50,7 +49,7 @@ func New(cfg *Config) *Client {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// call is one request with its tries.
+// call describes a request.
 type call struct {
 	verb, object string // for messages
 	method       string
@@ -58,10 +57,10 @@ type call struct {
 	query        url.Values
 	contentType  string
 	body         []byte
-	once         bool // an answer of "later" is an answer
+	once         bool // do not retry transient errors
 }
 
-// do sends the request until it is answered, for out (a pointer; nil discards the body).
+// do sends r with retries and decodes the response into out, unless out is nil.
 func (c *Client) do(ctx context.Context, r call, out any) error {
 	u, err := c.url(r)
 	if err != nil {
@@ -69,7 +68,7 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 	}
 	var last *Error
 	renewed := false
-	for wait := firstWait; ; wait = min(2*wait, lastWait) {
+	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
 		err := c.try(ctx, u, r, out)
 		if err == nil {
 			return nil
@@ -82,12 +81,12 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 			return last
 		}
 		last = err
-		pause, again := c.again(r, err, wait, &renewed)
+		pause, again := c.retryAfter(r, err, wait, &renewed)
 		if !again {
 			return err
 		}
 		if d, ok := ctx.Deadline(); ok && time.Until(d) < pause {
-			err.Late = true // waiting would only hide the answer
+			err.Late = true // no time for a retry, so return the real error
 			return err
 		}
 		select {
@@ -97,8 +96,8 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 	}
 }
 
-// again says whether, and after which pause, r may be sent again.
-func (c *Client) again(r call, err *Error, wait time.Duration, renewed *bool) (time.Duration, bool) {
+// retryAfter returns the delay before a retry and whether to retry.
+func (c *Client) retryAfter(r call, err *Error, wait time.Duration, renewed *bool) (time.Duration, bool) {
 	pause := wait + rand.N(wait/4)
 	if err.Status != nil {
 		pause = max(pause, err.Status.RetryAfter)
@@ -110,7 +109,7 @@ func (c *Client) again(r call, err *Error, wait time.Duration, renewed *bool) (t
 	return pause, !r.once && transient(err)
 }
 
-// transient says that the same request may succeed a little later.
+// transient reports whether a retry may succeed.
 func transient(e *Error) bool {
 	if e.Status != nil {
 		return e.Status.Code == http.StatusTooManyRequests || e.Status.Code >= 500 && e.Status.Code != http.StatusNotImplemented
@@ -144,7 +143,7 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 	res, err := c.http.Do(req)
 	if err != nil {
 		if inner, ok := errors.AsType[*url.Error](err); ok {
-			err = inner.Err // the rest repeats the URL
+			err = inner.Err // the wrapper only repeats the URL
 		}
 		return c.failed(r, nil, err)
 	}
@@ -156,7 +155,7 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 	case res.StatusCode >= 400:
 		return c.failed(r, status(res, body), nil)
 	case err != nil:
-		return c.failed(r, nil, fmt.Errorf("read answer: %w", err))
+		return c.failed(r, nil, fmt.Errorf("read response: %w", err))
 	case len(body) > maxBody:
 		return c.failed(r, nil, ErrTooLarge)
 	case out == nil:
@@ -172,7 +171,7 @@ func (c *Client) failed(r call, s *Status, err error) *Error {
 	return &Error{Verb: r.verb, Object: r.object, Server: c.cfg.Server.Scheme + "://" + c.cfg.Server.Host, Status: s, Err: err}
 }
 
-// token is the bearer token of this moment, "" when there is none.
+// token returns the current bearer token, or "".
 func (c *Client) token() (string, error) {
 	if c.cfg.TokenFile == "" {
 		return string(c.cfg.Token), nil
@@ -189,12 +188,12 @@ func (c *Client) token() (string, error) {
 		return "", fmt.Errorf("%w: token file %s is empty", ErrCredentials, c.cfg.TokenFile)
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r < '!' || r > '~' }) {
-		return "", fmt.Errorf("%w: token file %s holds no token", ErrCredentials, c.cfg.TokenFile)
+		return "", fmt.Errorf("%w: token file %s does not contain a valid token", ErrCredentials, c.cfg.TokenFile)
 	}
 	return token, nil
 }
 
-// url puts the request's path below the server's.
+// url appends the request path to the server URL.
 func (c *Client) url(r call) (string, error) {
 	for _, s := range r.path {
 		if s == "" || s == "." || s == ".." || strings.ContainsAny(s, "/%") {
@@ -207,7 +206,7 @@ func (c *Client) url(r call) (string, error) {
 	return u.String(), nil
 }
 
-// status reads an answer of 4xx or 5xx.
+// status parses a 4xx or 5xx response.
 func status(res *http.Response, body []byte) *Status {
 	s := &Status{Code: res.StatusCode}
 	var parsed struct {
@@ -228,13 +227,4 @@ func status(res *http.Response, body []byte) *Status {
 		s.RetryAfter = time.Duration(seconds) * time.Second
 	}
 	return s
-}
-
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }

@@ -78,7 +78,7 @@ func TestObjects(t *testing.T) {
 		t.Errorf("pods %+v, %v", some, err)
 	}
 	_, err = c.Pod(ctx, "default", "gone")
-	if !rest.NotFound(err) || err.Error() != "get pod default/gone at "+s.URL()+`: answer 404 Not Found: pods "gone" not found` {
+	if !rest.NotFound(err) || err.Error() != "get pod default/gone at "+s.URL()+`: server returned 404 Not Found: pods "gone" not found` {
 		t.Errorf("error %v", err)
 	}
 	for _, name := range []string{"", ".", "..", "a/b", "a%2fb"} {
@@ -123,7 +123,7 @@ func TestPatchAndEvent(t *testing.T) {
 	}
 }
 
-// TestFaults has each way in which a server can misbehave, and what comes of it.
+// TestFaults checks the error and the number of attempts for each server failure.
 func TestFaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault    kubetest.Fault
@@ -131,24 +131,24 @@ func TestFaults(t *testing.T) {
 		err      string        // after "get pod default/web at URL: "; "" = success
 		requests int           // exactly; 0 = more than one
 	}{
-		"forbidden":                {kubetest.Fault{Status: 403}, 0, "answer 403 Forbidden: told to answer so", 1},
-		"unauthorized":             {kubetest.Fault{Status: 401}, 0, "answer 401 Unauthorized: told to answer so", 1},
-		"conflict":                 {kubetest.Fault{Status: 409}, 0, "answer 409 Conflict: told to answer so", 1},
-		"a page that is not there": {kubetest.Fault{Status: 404, Plain: true}, 0, "answer 404 Not Found: 404 page", 1},
+		"forbidden":                {kubetest.Fault{Status: 403}, 0, "server returned 403 Forbidden: injected failure", 1},
+		"unauthorized":             {kubetest.Fault{Status: 401}, 0, "server returned 401 Unauthorized: injected failure", 1},
+		"conflict":                 {kubetest.Fault{Status: 409}, 0, "server returned 409 Conflict: injected failure", 1},
+		"a page that is not there": {kubetest.Fault{Status: 404, Plain: true}, 0, "server returned 404 Not Found: 404 page", 1},
 		"too many":                 {kubetest.Fault{Status: 429, Times: 2}, 0, "", 3},
 		"too many, come back":      {kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, 0, "", 2},
-		"too many for long":        {kubetest.Fault{Status: 429, RetryAfter: 60}, time.Second, "no other answer in time than 429 Too Many Requests: told to answer so", 1},
+		"too many for long":        {kubetest.Fault{Status: 429, RetryAfter: 60}, time.Second, "timed out; last response: 429 Too Many Requests: injected failure", 1},
 		"away for a moment":        {kubetest.Fault{Status: 503, Times: 3}, 0, "", 4},
-		"away for good":            {kubetest.Fault{Status: 503}, 400 * time.Millisecond, "no other answer in time than 503 Service Unavailable: told to answer so", 0},
+		"away for good":            {kubetest.Fault{Status: 503}, 400 * time.Millisecond, "timed out; last response: 503 Service Unavailable: injected failure", 0},
 		"broken":                   {kubetest.Fault{Status: 500, Times: 1}, 0, "", 2},
-		"hang":                     {kubetest.Fault{Hang: true}, 200 * time.Millisecond, "no answer in time", 1},
+		"hang":                     {kubetest.Fault{Hang: true}, 200 * time.Millisecond, "timed out", 1},
 		"slow":                     {kubetest.Fault{Delay: 300 * time.Millisecond}, 0, "", 1},
 		"hangs up once":            {kubetest.Fault{Drop: true, Times: 1}, 0, "", 0},
-		"redirect":                 {kubetest.Fault{Redirect: "https://elsewhere.example/x"}, 0, `redirect is not followed: 307 to "https://elsewhere.example/x"`, 1},
+		"redirect":                 {kubetest.Fault{Redirect: "https://elsewhere.example/x"}, 0, `refusing to follow a redirect: 307 to "https://elsewhere.example/x"`, 1},
 		"half a body once":         {kubetest.Fault{Truncate: true, Times: 1}, 0, "", 2},
-		"garbage":                  {kubetest.Fault{Body: "<html>"}, 0, "answer is not of the Kubernetes API: invalid character '<' looking for beginning of value", 1},
-		"another object":           {kubetest.Fault{Body: `{"kind":"Pod","metadata":{"name":"db","namespace":"default"}}`}, 0, `answer is not of the Kubernetes API: it is "Pod" "default/db"`, 1},
-		"no metadata":              {kubetest.Fault{Body: `{"kind":"Pod"}`}, 0, "answer is not of the Kubernetes API: object has no metadata", 1},
+		"garbage":                  {kubetest.Fault{Body: "<html>"}, 0, "unexpected response; check that the address is a Kubernetes API server: invalid character '<' looking for beginning of value", 1},
+		"another object":           {kubetest.Fault{Body: `{"kind":"Pod","metadata":{"name":"db","namespace":"default"}}`}, 0, `unexpected response; check that the address is a Kubernetes API server: got "Pod" "default/db"`, 1},
+		"no metadata":              {kubetest.Fault{Body: `{"kind":"Pod"}`}, 0, "unexpected response; check that the address is a Kubernetes API server: object has no metadata", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
@@ -184,7 +184,7 @@ func TestRefusedConnection(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	_, err := c.Pod(ctx, "default", "web")
-	if err == nil || !strings.HasPrefix(err.Error(), "get pod default/web at "+s.URL()+": no answer in time: dial tcp") ||
+	if err == nil || !strings.HasPrefix(err.Error(), "get pod default/web at "+s.URL()+": timed out: dial tcp") ||
 		!strings.HasSuffix(err.Error(), "connect: connection refused") {
 		t.Errorf("error %v", err)
 	}
@@ -227,7 +227,7 @@ func TestTokens(t *testing.T) {
 	if _, err := inFile.Pod(t.Context(), "default", "web"); rest.Code(err) != 401 || s.Count("", "") != 2 {
 		t.Errorf("%d requests, %v", s.Count("", ""), err)
 	}
-	for text, want := range map[string]string{"": "is empty", "a b": "holds no token", "a\x00": "holds no token"} {
+	for text, want := range map[string]string{"": "is empty", "a b": "does not contain a valid token", "a\x00": "does not contain a valid token"} {
 		write(text)
 		if _, err := inFile.Pod(t.Context(), "default", "web"); !errors.Is(err, rest.ErrCredentials) || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("token %q gives %v", text, err)
@@ -266,10 +266,9 @@ func TestTLS(t *testing.T) {
 		"a server without TLS":  func(cluster, _ map[string]any) { cluster["server"] = "https" + strings.TrimPrefix(plain.URL(), "http") },
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		start := time.Now()
 		_, err := client(t, s, edit).Pod(ctx, "default", "web")
-		if !rest.Untrusted(err) || time.Since(start) > 30*time.Second {
-			t.Errorf("%s gives %v after %v", name, err, time.Since(start))
+		if !rest.Untrusted(err) || strings.Contains(err.Error(), "timed out") { // not retried
+			t.Errorf("%s gives %v", name, err)
 		}
 		cancel()
 	}

@@ -1,17 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rest is a small client of the Kubernetes API, for programs that start for one
-// pod and end with it: a handful of requests, on the standard library alone.
+// Package rest is a minimal Kubernetes API client without client-go, for processes that start once per
+// pod. It caches nothing.
 //
-// Invariants: what a kubeconfig asks for and this client cannot do is refused by its
-// name, never passed over; a request ends with its context, however the server behaves;
-// a server that says "later" (429, 5xx, a broken connection) is asked again, spaced, and
-// not before the time that it names; no answer beyond maxBody is read; a redirect is
-// never followed, since the credentials are meant for one server; every error names
-// the request, the object and the server's answer, and holds no credential.
-//
-// It decides nothing about what an answer means for a pod, and caches nothing.
-//
-// Implements: architecture 2 (the kubeconfig of weft-planner); docs/development/cni-rules.md 1.17.
+// Unsupported kubeconfig keys are rejected by name. Requests end with their context. 429, 5xx and
+// broken connections are retried with backoff, honoring Retry-After. Responses are limited in size.
+// Redirects are not followed, because the credentials are for one server. Errors name the request,
+// object and response, and never contain credentials.
 package rest

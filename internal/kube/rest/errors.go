@@ -13,36 +13,36 @@ import (
 	"time"
 )
 
-// Errors that are no answer of an API server.
+// Errors that the client detects itself.
 var (
-	// ErrRedirect: the server sends the client elsewhere, and it does not go.
-	ErrRedirect = errors.New("redirect is not followed")
-	// ErrGarbage: the answer is no JSON object of the kind that was asked for.
-	ErrGarbage = errors.New("answer is not of the Kubernetes API")
-	// ErrTooLarge: the answer is beyond the bound of a body.
-	ErrTooLarge = errors.New("answer is larger than 32 MiB")
-	// ErrName: a name that cannot stand in a path; nothing was sent.
-	ErrName = errors.New("name is not usable in a request")
-	// ErrCredentials: the token file cannot be read; nothing was sent.
+	// ErrRedirect means that the server sent a redirect.
+	ErrRedirect = errors.New("refusing to follow a redirect")
+	// ErrGarbage means that the response is not the requested object.
+	ErrGarbage = errors.New("unexpected response; check that the address is a Kubernetes API server")
+	// ErrTooLarge means that the response exceeds the size limit.
+	ErrTooLarge = errors.New("response is larger than 32 MiB")
+	// ErrName means that a name is not a valid path segment. No request was sent.
+	ErrName = errors.New("invalid object name")
+	// ErrCredentials means that the token file is unusable. No request was sent.
 	ErrCredentials = errors.New("credentials cannot be read")
 )
 
-// Error is a request that did not succeed.
+// Error is a failed request.
 type Error struct {
 	Verb   string // get, list, patch, create
 	Object string // "pod default/web"
 	Server string // scheme and host
-	// Status is the server's answer, nil when there was none, or none of an API server.
+	// Status is the server's error response, if any.
 	Status *Status
-	// Late says that the context ended; Err and Status are those of the last try, if there was one.
+	// Late means that the context ended. Err and Status describe the last attempt.
 	Late bool
 	Err  error
 }
 
-// Status is an answer other than success.
+// Status is an error response.
 type Status struct {
 	Code       int    // HTTP
-	Reason     string // "NotFound"; "" when the body was no Status object of Kubernetes
+	Reason     string // such as "NotFound"; "" if the body was not a Kubernetes Status
 	Message    string // bounded
 	RetryAfter time.Duration
 }
@@ -59,23 +59,23 @@ func (e *Error) Error() string {
 	text := fmt.Sprintf("%s %s at %s: ", e.Verb, e.Object, e.Server)
 	switch {
 	case e.Late && e.Status != nil:
-		text += "no other answer in time than " + e.Status.String()
+		text += "timed out; last response: " + e.Status.String()
 	case e.Late && e.Err != nil && !errors.Is(e.Err, context.DeadlineExceeded) && !errors.Is(e.Err, context.Canceled):
-		text += fmt.Sprintf("no answer in time: %v", e.Err)
+		text += fmt.Sprintf("timed out: %v", e.Err)
 	case e.Late:
-		text += "no answer in time"
+		text += "timed out"
 	case e.Status != nil:
-		text += "answer " + e.Status.String()
+		text += "server returned " + e.Status.String()
 	default:
 		text += e.Err.Error()
 	}
 	return text
 }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Code is the HTTP status code of err's answer, 0 when there was none.
+// Code returns the HTTP status code in err, or 0.
 func Code(err error) int {
 	if e, ok := errors.AsType[*Error](err); ok && e.Status != nil {
 		return e.Status.Code
@@ -83,22 +83,20 @@ func Code(err error) int {
 	return 0
 }
 
-// NotFound says that the server knows the resource, and has no such object: a plain
-// 404, as from a server that does not serve the resource, is none.
+// NotFound reports whether the object does not exist. It is false for the plain 404 of a missing CRD.
 func NotFound(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Status != nil && e.Status.Code == http.StatusNotFound && e.Status.Reason == "NotFound"
 }
 
-// Untrusted says that the two sides do not accept each other's certificates, which no
-// waiting mends.
+// Untrusted reports whether err is a TLS failure that a retry cannot fix.
 func Untrusted(err error) bool {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return true
 	}
-	if errors.Is(err, http.ErrSchemeMismatch) { // the server speaks no TLS
+	if errors.Is(err, http.ErrSchemeMismatch) { // the server does not use TLS
 		return true
 	}
 	alert, ok := errors.AsType[*net.OpError](err)
-	return ok && alert.Op == "remote error" // so crypto/tls hands on the other side's refusal
+	return ok && alert.Op == "remote error" // crypto/tls reports the peer's alerts this way
 }

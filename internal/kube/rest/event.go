@@ -11,21 +11,21 @@ import (
 	"time"
 )
 
-// Event is something that happened to a pod (core/v1).
+// Event is a core/v1 event about a pod.
 type Event struct {
-	Namespace string // the pod's
-	Name      string // the event's; one that exists already is told already
+	Namespace string
+	Name      string // creating an existing name returns 409, which deduplicates events
 	PodName   string
 	PodUID    string
 	Type      string // Normal, Warning
-	Reason    string // one word, for machines
-	Message   string // for people; the server takes 1 KiB
+	Reason    string
+	Message   string // at most 1 KiB
 	Component string
 	Host      string // node
 	Time      time.Time
 }
 
-// CreateEvent tells an event, with one try.
+// CreateEvent creates an event without retries.
 func (c *Client) CreateEvent(ctx context.Context, e Event) error {
 	r := call{
 		verb: "create", object: "event of pod " + e.Namespace + "/" + e.PodName, method: http.MethodPost,

@@ -10,10 +10,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -23,7 +25,7 @@ import (
 // maxKubeconfig bounds a kubeconfig and each file that it names, in bytes.
 const maxKubeconfig = 1 << 20
 
-// Config is how to reach one API server, and as whom.
+// Config holds the address and credentials for an API server.
 type Config struct {
 	Server    *url.URL
 	TLS       *tls.Config // nil for http
@@ -31,7 +33,7 @@ type Config struct {
 	TokenFile string      // read for every request; has precedence over Token
 }
 
-// Secret is a text that is never printed.
+// Secret is a string that is never printed.
 type Secret string
 
 // String hides the secret from every format verb that prints strings.
@@ -40,10 +42,9 @@ func (s Secret) String() string { return "(secret)" }
 // GoString hides it from %#v.
 func (s Secret) GoString() string { return s.String() }
 
-// Load reads the current context of a kubeconfig: a server, its CA, and as credentials
-// a token, a token file or a client certificate. Any other key that changes who is
-// asked, or as whom, is refused by its name. Files that it names are relative to
-// it. The error joins everything that is wrong.
+// Load reads the current context of a kubeconfig. It supports a server, a CA, and a token, token file
+// or client certificate. Other keys that affect the connection or identity are errors. Paths are
+// relative to the file. The error joins all problems.
 func Load(path string) (*Config, error) {
 	data, err := readFile(path)
 	if err != nil {
@@ -52,7 +53,7 @@ func Load(path string) (*Config, error) {
 	return Parse(data, filepath.Dir(path))
 }
 
-// Parse is Load for the bytes of a kubeconfig of directory dir.
+// Parse is like Load for a kubeconfig in memory, with paths relative to dir.
 func Parse(data []byte, dir string) (*Config, error) {
 	var file kubeconfig
 	if err := yaml.Unmarshal(data, &file); err != nil {
@@ -61,18 +62,18 @@ func Parse(data []byte, dir string) (*Config, error) {
 	l := &loader{dir: dir}
 	cluster, user := l.current(file)
 	cfg := &Config{}
-	if len(l.faults) == 0 {
+	if len(l.errs) == 0 {
 		l.cluster(cfg, cluster)
 		l.user(cfg, user)
 	}
-	if err := errors.Join(l.faults...); err != nil {
+	if err := errors.Join(l.errs...); err != nil {
 		return nil, err
 	}
 	return cfg, nil
 }
 
-// ServiceAccount is how a pod reaches the API server of its cluster: dir is where its service account is
-// mounted, host and port are what the kubelet put into its environment.
+// ServiceAccount returns the in-cluster configuration. dir is the service account mount, and host and
+// port come from the pod's environment.
 func ServiceAccount(dir, host, port string) (*Config, error) {
 	server := url.URL{Scheme: "https", Host: net.JoinHostPort(host, port)}
 	return Parse(fmt.Appendf(nil, `{"current-context": "pod", "contexts": [{"name": "pod", "context": {"cluster": "pod", "user": "pod"}}],
@@ -80,8 +81,7 @@ func ServiceAccount(dir, host, port string) (*Config, error) {
 		"users": [{"name": "pod", "user": {"tokenFile": "token"}}]}`, server.String()), dir)
 }
 
-// kubeconfig has the parts of the file that lead to the current context. Those of
-// other contexts are not looked at.
+// kubeconfig holds the fields needed to resolve the current context.
 type kubeconfig struct {
 	Current  string `yaml:"current-context"`
 	Contexts []struct {
@@ -101,17 +101,17 @@ type kubeconfig struct {
 	} `yaml:"users"`
 }
 
-// loader gathers what is wrong with one kubeconfig.
+// loader collects the errors in a kubeconfig.
 type loader struct {
-	dir    string
-	faults []error
+	dir  string
+	errs []error
 }
 
-func (l *loader) fault(format string, args ...any) {
-	l.faults = append(l.faults, fmt.Errorf(format, args...))
+func (l *loader) errorf(format string, args ...any) {
+	l.errs = append(l.errs, fmt.Errorf(format, args...))
 }
 
-// section is the object of one cluster or user.
+// section is one cluster or user entry.
 type section struct {
 	*loader
 	name string // `cluster "x"`
@@ -121,7 +121,7 @@ type section struct {
 // current finds the cluster and the user of the current context.
 func (l *loader) current(file kubeconfig) (cluster, user section) {
 	if file.Current == "" {
-		l.fault("current-context is missing")
+		l.errorf("current-context is missing")
 		return
 	}
 	for _, c := range file.Contexts {
@@ -130,7 +130,7 @@ func (l *loader) current(file kubeconfig) (cluster, user section) {
 		}
 		cluster = section{loader: l, name: fmt.Sprintf("cluster %.64q", c.Context.Cluster)}
 		user = section{loader: l, name: fmt.Sprintf("user %.64q", c.Context.User)}
-		clusterFound, userFound := false, c.Context.User == "" // a server may ask for no credentials
+		clusterFound, userFound := false, c.Context.User == "" // anonymous access needs no user
 		for _, e := range file.Clusters {
 			if e.Name == c.Context.Cluster && !clusterFound {
 				cluster.keys, clusterFound = e.Cluster, true
@@ -142,18 +142,18 @@ func (l *loader) current(file kubeconfig) (cluster, user section) {
 			}
 		}
 		if !clusterFound {
-			l.fault("current-context %.64q names %s, which the file lacks", file.Current, cluster.name)
+			l.errorf("current-context %.64q names %s, which is not defined", file.Current, cluster.name)
 		}
 		if !userFound {
-			l.fault("current-context %.64q names %s, which the file lacks", file.Current, user.name)
+			l.errorf("current-context %.64q names %s, which is not defined", file.Current, user.name)
 		}
 		return
 	}
-	l.fault("current-context is %.64q, and the file has no such context", file.Current)
+	l.errorf("current-context is %.64q, and the file has no such context", file.Current)
 	return
 }
 
-// take removes a key and gives its text; an empty value is as none.
+// take removes a key and returns its value, or "".
 func (s section) take(key string) string {
 	node, ok := s.keys[key]
 	if !ok {
@@ -162,7 +162,7 @@ func (s section) take(key string) string {
 	delete(s.keys, key)
 	var text string
 	if err := node.Decode(&text); err != nil || node.Kind != yaml.ScalarNode {
-		s.fault("%s: %s is not text", s.name, key)
+		s.errorf("%s: %s is not a string", s.name, key)
 	}
 	return text
 }
@@ -174,14 +174,14 @@ func (s section) bytes(key string) []byte {
 	case data != "":
 		b, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(data), ""))
 		if err != nil {
-			s.fault("%s: %s-data is not base64: %w", s.name, key, err)
+			s.errorf("%s: %s-data is not base64: %w", s.name, key, err)
 			return nil
 		}
 		return b
 	case path != "":
 		b, err := readFile(s.path(path))
 		if err != nil {
-			s.fault("%s: %s: %w", s.name, key, err)
+			s.errorf("%s: %s: %w", s.name, key, err)
 			return nil
 		}
 		return b
@@ -196,16 +196,16 @@ func (l *loader) path(p string) string {
 	return filepath.Join(l.dir, p)
 }
 
-// rest refuses what was not taken, but for keys that change nothing.
-func (s section) rest(harmless ...string) {
+// rejectRemaining reports every unconsumed key that has a value, except the harmless ones.
+func (s section) rejectRemaining(harmless ...string) {
 	for _, key := range harmless {
 		delete(s.keys, key)
 	}
-	for _, key := range sortedKeys(s.keys) {
+	for _, key := range slices.Sorted(maps.Keys(s.keys)) {
 		if n := s.keys[key]; n.Kind == yaml.ScalarNode && (n.Value == "" || n.Tag == "!!null" || n.Value == "false") {
 			continue
 		}
-		s.fault("%s: %.64q is not supported (supported are a token, a token file, a client certificate and a CA)", s.name, key)
+		s.errorf("%s: %.64q is not supported; use a token, a token file or a client certificate", s.name, key)
 	}
 }
 
@@ -214,31 +214,31 @@ func (l *loader) cluster(cfg *Config, s section) {
 	u, err := url.Parse(server)
 	switch {
 	case server == "":
-		s.fault("%s: server is missing", s.name)
+		s.errorf("%s: server is missing", s.name)
 		return
 	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
-		s.fault("%s: server %.100q is no URL such as https://10.0.0.1:6443", s.name, server)
+		s.errorf("%s: server %.100q is not a URL such as https://10.0.0.1:6443", s.name, server)
 		return
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
-		s.fault("%s: server has more than scheme, host and path", s.name)
+		s.errorf("%s: server must contain only a scheme, host and path", s.name)
 		return
 	}
 	cfg.Server = u
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: s.take("tls-server-name")}
-	tlsConfig.InsecureSkipVerify = s.take("insecure-skip-tls-verify") == "true" // asked for by whoever wrote the file
+	tlsConfig.InsecureSkipVerify = s.take("insecure-skip-tls-verify") == "true"
 	if ca := s.bytes("certificate-authority"); ca != nil {
 		tlsConfig.RootCAs = x509.NewCertPool()
 		if !tlsConfig.RootCAs.AppendCertsFromPEM(ca) {
-			s.fault("%s: certificate-authority holds no PEM certificate", s.name)
+			s.errorf("%s: certificate-authority contains no PEM certificate", s.name)
 		}
 		if tlsConfig.InsecureSkipVerify {
-			s.fault("%s: insecure-skip-tls-verify contradicts certificate-authority", s.name)
+			s.errorf("%s: insecure-skip-tls-verify contradicts certificate-authority", s.name)
 		}
 	}
 	if u.Scheme == "https" {
 		cfg.TLS = tlsConfig
 	}
-	s.rest("disable-compression", "extensions")
+	s.rejectRemaining("disable-compression", "extensions")
 }
 
 func (l *loader) user(cfg *Config, s section) {
@@ -249,20 +249,20 @@ func (l *loader) user(cfg *Config, s section) {
 	cert, key := s.bytes("client-certificate"), s.bytes("client-key")
 	switch {
 	case (cert == nil) != (key == nil):
-		if len(l.faults) == 0 {
-			s.fault("%s: client-certificate and client-key go together", s.name)
+		if len(l.errs) == 0 {
+			s.errorf("%s: client-certificate and client-key must be set together", s.name)
 		}
 	case cert != nil && cfg.TLS != nil:
 		pair, err := tls.X509KeyPair(cert, key)
 		if err != nil {
-			s.fault("%s: client-certificate: %w", s.name, err)
+			s.errorf("%s: client-certificate: %w", s.name, err)
 		}
 		cfg.TLS.Certificates = []tls.Certificate{pair}
 	}
-	s.rest("extensions")
+	s.rejectRemaining("extensions")
 }
 
-// readFile reads a file of bounded size. It waits for no FIFO.
+// readFile reads a regular file up to the size limit. It does not block on a FIFO.
 func readFile(path string) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -272,14 +272,14 @@ func readFile(path string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("read %s: is no regular file", path)
+		return nil, fmt.Errorf("read %s: not a regular file", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxKubeconfig+1))
 	if err != nil {
 		return nil, err
 	}
 	if len(b) > maxKubeconfig {
-		return nil, fmt.Errorf("read %s: is larger than %d bytes", path, maxKubeconfig)
+		return nil, fmt.Errorf("read %s: larger than %d bytes", path, maxKubeconfig)
 	}
 	return b, nil
 }

@@ -43,8 +43,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestParseOthersAreNotLookedAt: what stands in other contexts is nobody's business.
-func TestParseOthersAreNotLookedAt(t *testing.T) {
+// TestParseIgnoresOtherContexts checks that only the current context is validated.
+func TestParseIgnoresOtherContexts(t *testing.T) {
 	text := strings.Replace(file(server, "token: x"), "users: [", "users: [{name: admin, user: {exec: {command: aws}}}, ", 1)
 	text = strings.Replace(text, "clusters: [", "clusters: [{name: far, cluster: {proxy-url: 'http://p'}}, ", 1)
 	cfg, err := rest.Parse([]byte(text), "/")
@@ -54,7 +54,7 @@ func TestParseOthersAreNotLookedAt(t *testing.T) {
 }
 
 func TestParseRefuses(t *testing.T) {
-	unsupported := " is not supported (supported are a token, a token file, a client certificate and a CA)"
+	unsupported := " is not supported; use a token, a token file or a client certificate"
 	for name, c := range map[string]struct{ text, want string }{
 		"exec":             {file(server, "exec: {command: aws}"), `user "u": "exec"` + unsupported},
 		"auth-provider":    {file(server, "auth-provider: {name: gcp}"), `user "u": "auth-provider"` + unsupported},
@@ -63,20 +63,20 @@ func TestParseRefuses(t *testing.T) {
 		"proxy":            {file(server+", proxy-url: 'http://p'", ""), `cluster "k": "proxy-url"` + unsupported},
 		"unknown":          {file(server+", colour: red", ""), `cluster "k": "colour"` + unsupported},
 		"no server":        {file("", ""), `cluster "k": server is missing`},
-		"server":           {file("server: 10.0.0.1", ""), `cluster "k": server "10.0.0.1" is no URL such as https://10.0.0.1:6443`},
-		"scheme":           {file("server: 'ftp://x'", ""), `cluster "k": server "ftp://x" is no URL such as https://10.0.0.1:6443`},
-		"password in it":   {file("server: 'https://a:b@x'", ""), `cluster "k": server has more than scheme, host and path`},
-		"half a pair":      {file(server, "client-key-data: eA=="), `user "u": client-certificate and client-key go together`},
+		"server":           {file("server: 10.0.0.1", ""), `cluster "k": server "10.0.0.1" is not a URL such as https://10.0.0.1:6443`},
+		"scheme":           {file("server: 'ftp://x'", ""), `cluster "k": server "ftp://x" is not a URL such as https://10.0.0.1:6443`},
+		"password in it":   {file("server: 'https://a:b@x'", ""), `cluster "k": server must contain only a scheme, host and path`},
+		"half a pair":      {file(server, "client-key-data: eA=="), `user "u": client-certificate and client-key must be set together`},
 		"certificate":      {file(server, "client-certificate-data: eA==, client-key-data: eA=="), `user "u": client-certificate: tls: failed to find any PEM data in certificate input`},
 		"base64":           {file(server+", certificate-authority-data: '!'", ""), `cluster "k": certificate-authority-data is not base64: illegal base64 data at input byte 0`},
-		"CA":               {file(server+", certificate-authority-data: eA==", ""), `cluster "k": certificate-authority holds no PEM certificate`},
+		"CA":               {file(server+", certificate-authority-data: eA==", ""), `cluster "k": certificate-authority contains no PEM certificate`},
 		"CA file":          {file(server+", certificate-authority: none.pem", ""), `cluster "k": certificate-authority: open /d/none.pem: no such file or directory`},
-		"a list for text":  {file(server, "token: [a]"), `user "u": token is not text`},
+		"a list for text":  {file(server, "token: [a]"), `user "u": token is not a string`},
 		"no context":       {strings.Replace(file(server, ""), "current-context: c\n", "", 1), "current-context is missing"},
 		"unknown context":  {strings.Replace(file(server, ""), "current-context: c\n", "current-context: z\n", 1), `current-context is "z", and the file has no such context`},
-		"unknown user":     {strings.Replace(file(server, ""), "user: u}", "user: w}", 1), `current-context "c" names user "w", which the file lacks`},
-		"unknown cluster":  {strings.Replace(file(server, ""), "cluster: k,", "cluster: w,", 1), `current-context "c" names cluster "w", which the file lacks`},
-		"insecure and CA":  {file(server+", insecure-skip-tls-verify: true, certificate-authority-data: eA==", ""), "cluster \"k\": certificate-authority holds no PEM certificate\ncluster \"k\": insecure-skip-tls-verify contradicts certificate-authority"},
+		"unknown user":     {strings.Replace(file(server, ""), "user: u}", "user: w}", 1), `current-context "c" names user "w", which is not defined`},
+		"unknown cluster":  {strings.Replace(file(server, ""), "cluster: k,", "cluster: w,", 1), `current-context "c" names cluster "w", which is not defined`},
+		"insecure and CA":  {file(server+", insecure-skip-tls-verify: true, certificate-authority-data: eA==", ""), "cluster \"k\": certificate-authority contains no PEM certificate\ncluster \"k\": insecure-skip-tls-verify contradicts certificate-authority"},
 		"no YAML":          {"{", "decode kubeconfig: yaml: line 1: did not find expected node content"},
 		"something other":  {"a: b", "current-context is missing"},
 		"nothing":          {"", "current-context is missing"},
@@ -122,7 +122,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// TestServiceAccount: what a pod has leads to the server, with the token that is there at the moment.
+// TestServiceAccount checks the in-cluster configuration, including token rotation.
 func TestServiceAccount(t *testing.T) {
 	s := kubetest.New(t, kubetest.WithTLS())
 	s.SetTokens("t1")

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// Object is a Kubernetes object: the metadata that is read, and all of its bytes.
+// Object is a Kubernetes object with decoded metadata.
 type Object struct {
 	Kind string
 	Meta Meta
@@ -29,7 +29,7 @@ type Meta struct {
 	Annotations       map[string]string `json:"annotations"`
 }
 
-// UnmarshalJSON keeps the bytes beside what is read of them.
+// UnmarshalJSON decodes the metadata and keeps the raw bytes.
 func (o *Object) UnmarshalJSON(b []byte) error {
 	var head struct {
 		Kind     string `json:"kind"`
@@ -45,7 +45,7 @@ func (o *Object) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Resource is a kind of objects that can be listed.
+// Resource identifies an API resource.
 type Resource struct {
 	Kind  string // for messages: "pod"
 	group []string
@@ -87,12 +87,12 @@ func NodeConfigs() Resource {
 	return Resource{"CiliumNetworkDriverNodeConfig", []string{"apis", "cilium.io", "v2alpha1"}, "ciliumnetworkdrivernodeconfigs"}
 }
 
-// ClusterConfigs are what nodes' configurations are made from; they have no namespace.
+// ClusterConfigs are the network driver's cluster configurations; they have no namespace.
 func ClusterConfigs() Resource {
 	return Resource{"CiliumNetworkDriverClusterConfig", []string{"apis", "cilium.io", "v2alpha1"}, "ciliumnetworkdriverclusterconfigs"}
 }
 
-// CiliumNodes are the nodes where Cilium is; they have no namespace.
+// CiliumNodes are Cilium's node objects; they have no namespace.
 func CiliumNodes() Resource {
 	return Resource{"CiliumNode", []string{"apis", "cilium.io", "v2"}, "ciliumnodes"}
 }
@@ -135,15 +135,14 @@ func (c *Client) get(ctx context.Context, res Resource, namespace, name string) 
 	if err := c.do(ctx, r, &o); err != nil {
 		return nil, err
 	}
-	// A server that is none may well answer every path with some JSON.
+	// A server other than Kubernetes may return JSON for any path.
 	if o.Meta.Name != name || o.Meta.Namespace != namespace || o.Kind != "" && !strings.EqualFold(o.Kind, res.Kind) {
-		return nil, c.failed(r, nil, fmt.Errorf("%w: it is %.64q %.64q", ErrGarbage, o.Kind, o.Meta.Namespace+"/"+o.Meta.Name))
+		return nil, c.failed(r, nil, fmt.Errorf("%w: got %.64q %.64q", ErrGarbage, o.Kind, o.Meta.Namespace+"/"+o.Meta.Name))
 	}
 	return &o, nil
 }
 
-// ResourceSlices lists the slices of a driver on a node; "" stands for every driver, or
-// every node.
+// ResourceSlices lists the slices of a driver on a node. "" matches any driver or node.
 func (c *Client) ResourceSlices(ctx context.Context, driver, node string) ([]Object, error) {
 	var selectors []string
 	if driver != "" {
@@ -159,7 +158,7 @@ func (c *Client) ResourceSlices(ctx context.Context, driver, node string) ([]Obj
 	return c.list(ctx, ResourceSlices(), "", query)
 }
 
-// List lists the objects of a namespace, or with "" of all.
+// List lists the objects in a namespace, or in all namespaces for "".
 func (c *Client) List(ctx context.Context, res Resource, namespace string) ([]Object, error) {
 	return c.list(ctx, res, namespace, url.Values{})
 }
@@ -169,7 +168,7 @@ func (c *Client) Select(ctx context.Context, res Resource, namespace, selector s
 	return c.list(ctx, res, namespace, url.Values{"fieldSelector": {selector}})
 }
 
-// Bounds of a list: objects in one answer, and answers.
+// Limits for a paginated list.
 const (
 	pageSize = "500"
 	maxPages = 1000
@@ -192,7 +191,7 @@ func (c *Client) list(ctx context.Context, res Resource, namespace string, query
 			return nil, err
 		}
 		if !strings.HasSuffix(page.Kind, "List") {
-			return nil, c.failed(r, nil, fmt.Errorf("%w: it is %.64q", ErrGarbage, page.Kind))
+			return nil, c.failed(r, nil, fmt.Errorf("%w: got %.64q", ErrGarbage, page.Kind))
 		}
 		all = append(all, page.Items...)
 		if page.Metadata.Continue == "" {
@@ -220,9 +219,8 @@ func Pointer(names ...string) string {
 	return b.String()
 }
 
-// PatchPod changes a pod, or with a subresource ("status") what that one may change; all
-// operations or none. It may have been applied although an error is returned, when
-// that says that no answer came.
+// PatchPod atomically patches a pod or its subresource. After a timeout or connection error, the patch
+// may still have been applied.
 func (c *Client) PatchPod(ctx context.Context, namespace, name, subresource string, patch []Op) (*Object, error) {
 	body, err := json.Marshal(patch)
 	r := call{

@@ -324,14 +324,14 @@ func TestFaults(t *testing.T) {
 		want  cnierr.Code
 		text  string
 	}{
-		"forbidden":        {kubetest.Fault{Status: 403}, 7, "answer 403 Forbidden"},
-		"away":             {kubetest.Fault{Status: 503}, 11, "answer 503 Service Unavailable"},
-		"busy":             {kubetest.Fault{Status: 429}, 11, "answer 429 Too Many Requests"},
-		"unauthorized":     {kubetest.Fault{Status: 401}, 11, "answer 401 Unauthorized"},
-		"no definition":    {kubetest.Fault{Status: 404, Plain: true}, 7, "answer 404 Not-Found"},
+		"forbidden":        {kubetest.Fault{Status: 403}, 7, "server returned 403 Forbidden"},
+		"away":             {kubetest.Fault{Status: 503}, 11, "server returned 503 Service Unavailable"},
+		"busy":             {kubetest.Fault{Status: 429}, 11, "server returned 429 Too Many Requests"},
+		"unauthorized":     {kubetest.Fault{Status: 401}, 11, "server returned 401 Unauthorized"},
+		"no definition":    {kubetest.Fault{Status: 404, Plain: true}, 7, "server returned 404 Not-Found"},
 		"nonsense":         {kubetest.Fault{Body: "<html>"}, 11, "get NetworkAttachmentDefinition default/neta at "},
 		"connection drops": {kubetest.Fault{Drop: true}, 11, "EOF"},
-		"another object":   {kubetest.Fault{Body: "{}"}, 11, "answer is not of the Kubernetes API"},
+		"another object":   {kubetest.Fault{Body: "{}"}, 11, "unexpected response; check that the address is a Kubernetes API server"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
@@ -362,7 +362,7 @@ func TestReport(t *testing.T) {
 		t.Errorf("%v, %q", err, s.Annotation("default", "web", plan.StatusAnnotation))
 	}
 	web.UID = "u2"
-	if err := r.Annotate(t.Context(), web, plan.StatusAnnotation, set); code(err) != cnierr.TryLater || !strings.Contains(err.Error(), "another pod has that name") {
+	if err := r.Annotate(t.Context(), web, plan.StatusAnnotation, set); code(err) != cnierr.TryLater || !strings.Contains(err.Error(), "the pod was replaced") {
 		t.Errorf("another UID: %v", err)
 	}
 	web.Name = "none"
@@ -371,7 +371,7 @@ func TestReport(t *testing.T) {
 	}
 	s.Inject(kubetest.Fault{Verb: "patch", Status: 403})
 	if err := r.Annotate(t.Context(), planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}, plan.StatusAnnotation, func(string) string { return "[1]" }); code(err) != cnierr.Config ||
-		!strings.Contains(err.Error(), "the permission patch on pods/status is missing") {
+		!strings.Contains(err.Error(), "lacks the RBAC permission patch on pods/status") {
 		t.Errorf("forbidden: %v", err)
 	}
 	r.Tell(planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}, planner.Event{Reason: "R", Message: "m"})

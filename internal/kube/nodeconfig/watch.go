@@ -19,17 +19,16 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// waits are pauses and bounds; tests have shorter ones.
+// waits holds intervals and timeouts. Tests shorten them.
 type waits struct {
-	// Between two tries to follow: doubling from first to last, with jitter up to twice of it,
-	// since every node of a cluster does so at once.
+	// Backoff between attempts. It is jittered because all nodes reconnect together.
 	first, last time.Duration
-	absent      time.Duration // between two looks for a resource that is not served
-	answer      time.Duration // for a list, and for the beginning of a watch
-	steady      time.Duration // how long a watch holds for waits to begin anew
+	absent      time.Duration // polling interval while the CRD is missing
+	answer      time.Duration // timeout for a list and for the start of a watch
+	steady      time.Duration // a watch that lasts this long resets the backoff
 }
 
-func usualWaits() waits {
+func defaultWaits() waits {
 	return waits{
 		first: 250 * time.Millisecond, last: 10 * time.Second, absent: 10 * time.Second,
 		answer: 15 * time.Second, steady: time.Minute,
@@ -37,36 +36,36 @@ func usualWaits() waits {
 }
 
 const (
-	// sayEvery is how often one and the same fault of following is logged as a warning.
-	sayEvery = 5 * time.Minute
-	// minWatch and maxWatch bound a watch; the server ends it in between, and the next one begins.
+	// warnEvery is how often a repeated error is logged as a warning.
+	warnEvery = 5 * time.Minute
+	// Range of the server-side watch timeout.
 	minWatch, maxWatch = 5 * time.Minute, 10 * time.Minute
-	// believe is how often in a row a resource must not be served for there to be no
-	// configuration: what stands before a starting API server may say so as well.
-	believe = 2
+	// absentThreshold is the number of consecutive 404s after which the CRD counts as missing. A load
+	// balancer in front of a starting API server can return a single one.
+	absentThreshold = 2
 )
 
-// errEnded: a watch has ended without a fault, too soon for the next one to begin at once.
-var errEnded = errors.New("watch ended at once") //nolint:gochecknoglobals // a sentinel
+// errEnded makes a watch that closes immediately back off like a failure.
+var errEnded = errors.New("the API server closed the watch immediately") //nolint:gochecknoglobals // a sentinel
 
 func (f *Follower) run(ctx context.Context) {
 	for wait := f.waits.first; ctx.Err() == nil; wait = min(2*wait, f.waits.last) {
-		begun := time.Now()
-		err := f.follow(ctx)
+		started := time.Now()
+		err := f.listAndWatch(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		pause := wait + rand.N(wait)
 		switch {
 		case apierrors.IsResourceExpired(err) || apierrors.IsGone(err):
-			// All is listed again.
+			// List again.
 		case apierrors.IsNotFound(err):
 			pause = f.waits.absent + rand.N(f.waits.absent/2)
 			f.notServed(ctx)
 		default:
-			f.note(ctx, err)
+			f.recordResult(ctx, err)
 		}
-		if time.Since(begun) > f.waits.steady {
+		if time.Since(started) > f.waits.steady {
 			wait = f.waits.first
 		}
 		select {
@@ -76,20 +75,20 @@ func (f *Follower) run(ctx context.Context) {
 	}
 }
 
-// follow lists, and watches from there until something is wrong.
-func (f *Follower) follow(ctx context.Context) error {
+// listAndWatch runs until an error occurs.
+func (f *Follower) listAndWatch(ctx context.Context) error {
 	version, err := f.list(ctx)
 	for err == nil && ctx.Err() == nil {
-		begun := time.Now()
+		started := time.Now()
 		version, err = f.watch(ctx, version)
-		if err == nil && time.Since(begun) < f.waits.first {
+		if err == nil && time.Since(started) < f.waits.first {
 			err = errEnded
 		}
 	}
 	return err
 }
 
-// options ask for the one object, which need not be there.
+// options selects the node's object by name, which also works before it exists.
 func (f *Follower) options() metav1.ListOptions {
 	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", f.cfg.Node).String()}
 }
@@ -110,13 +109,13 @@ func (f *Follower) list(ctx context.Context) (string, error) {
 		}
 	}
 	f.mu.Lock()
-	f.absent, f.narrow = 0, false // a definition may be another one now
+	f.absent, f.noConditions = 0, false // the CRD may have been replaced
 	f.mu.Unlock()
 	f.set(found)
 	return got.ResourceVersion, nil
 }
 
-// watch takes changes from a version on, and gives that of the last one.
+// watch applies changes after version and returns the last version seen.
 func (f *Follower) watch(ctx context.Context, version string) (string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -124,20 +123,20 @@ func (f *Follower) watch(ctx context.Context, version string) (string, error) {
 	opts := f.options()
 	opts.Watch, opts.AllowWatchBookmarks, opts.ResourceVersion = true, true, version
 	opts.TimeoutSeconds = new(int64(timeout / time.Second))
-	// Whoever takes the request and never answers must not be waited for.
+	// Give up on a server that accepts the request but never responds.
 	late := time.AfterFunc(f.waits.answer, cancel)
 	w, err := f.client.Get().Resource(v2alpha1.NodeConfigResource).SpecificallyVersionedParams(&opts, metav1.ParameterCodec, coreV1()).
 		MaxRetries(0).Watch(ctx)
 	if !late.Stop() && err == nil {
 		w.Stop()
-		err = fmt.Errorf("no answer has begun after %s: %w", f.waits.answer, context.DeadlineExceeded)
+		err = fmt.Errorf("the watch did not start within %s: %w", f.waits.answer, context.DeadlineExceeded)
 	}
 	if err != nil {
 		return version, fmt.Errorf("watch %s: %w", f.object(), err)
 	}
 	defer w.Stop()
-	f.note(ctx, nil)                            // not before: who may list and not watch follows nothing
-	end := time.After(timeout + f.waits.answer) // the server's own bound, with time to keep it
+	f.recordResult(ctx, nil)                    // only now: a successful list does not prove the watch permission
+	end := time.After(timeout + f.waits.answer) // in case the server misses its own timeout
 	for {
 		select {
 		case <-ctx.Done():
@@ -148,21 +147,21 @@ func (f *Follower) watch(ctx context.Context, version string) (string, error) {
 			if !ok {
 				return version, nil
 			}
-			if version, err = f.take(e, version); err != nil {
+			if version, err = f.handleEvent(e, version); err != nil {
 				return version, err
 			}
 		}
 	}
 }
 
-// take takes one event in.
-func (f *Follower) take(e watch.Event, version string) (string, error) {
+// handleEvent applies one watch event.
+func (f *Follower) handleEvent(e watch.Event, version string) (string, error) {
 	if e.Type == watch.Error {
 		return version, fmt.Errorf("watch %s: %w", f.object(), apierrors.FromObject(e.Object))
 	}
 	c, ok := e.Object.(*v2alpha1.CiliumNetworkDriverNodeConfig)
 	if !ok {
-		return version, fmt.Errorf("watch %s: the API server sends a %T", f.object(), e.Object)
+		return version, fmt.Errorf("watch %s: unexpected object type %T", f.object(), e.Object)
 	}
 	switch {
 	case e.Type == watch.Bookmark || c.Name != f.cfg.Node:
@@ -174,37 +173,37 @@ func (f *Follower) take(e watch.Event, version string) (string, error) {
 	return c.ResourceVersion, nil
 }
 
-// notServed is told that the API server does not know the resource.
+// notServed handles a 404 for the resource itself.
 func (f *Follower) notServed(ctx context.Context) {
 	f.mu.Lock()
 	f.absent++
 	times := f.absent
-	f.fault = nil
+	f.lastErr = nil
 	f.mu.Unlock()
 	if times == 1 {
-		f.cfg.Log.InfoContext(ctx, "waiting for the definition of the network driver's configuration", "resource", v2alpha1.NodeConfigResource+"."+v2alpha1.Group)
+		f.cfg.Log.InfoContext(ctx, "waiting for the network driver's CRD to be installed", "resource", v2alpha1.NodeConfigResource+"."+v2alpha1.Group)
 	}
-	if times >= believe {
+	if times >= absentThreshold {
 		f.set(nil)
 	}
 }
 
-// note keeps what became of a try, and says it when it is news.
-func (f *Follower) note(ctx context.Context, err error) {
+// recordResult stores the result of an attempt and logs changes.
+func (f *Follower) recordResult(ctx context.Context, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before := f.fault
-	f.fault = err
+	before := f.lastErr
+	f.lastErr = err
 	switch {
 	case err == nil && before != nil:
-		f.cfg.Log.InfoContext(ctx, "following again", "what", f.object())
+		f.cfg.Log.InfoContext(ctx, "watch recovered", "what", f.object())
 	case err != nil:
 		level := slog.LevelWarn
-		if before != nil && before.Error() == err.Error() && time.Since(f.said) < sayEvery {
+		if before != nil && before.Error() == err.Error() && time.Since(f.warnedAt) < warnEvery {
 			level = slog.LevelDebug
 		} else {
-			f.said = time.Now()
+			f.warnedAt = time.Now()
 		}
-		f.cfg.Log.Log(ctx, level, "cannot follow, and tries again", "what", f.object(), "error", err)
+		f.cfg.Log.Log(ctx, level, "cannot list or watch; retrying", "what", f.object(), "error", err)
 	}
 }
