@@ -5,7 +5,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,15 +14,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/doctor"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/inspect"
-	"github.com/weftnet/weft/internal/sandbox"
 	"github.com/weftnet/weft/internal/version"
 )
 
 func newDoctor(getenv func(string) string) *cobra.Command {
 	s := &sources{getenv: getenv}
-	var o inspect.DoctorOptions
+	var o doctor.Options
 	var output, nic string
 	var migrate bool
 	cmd := &cobra.Command{
@@ -66,11 +65,11 @@ Exit codes: 0 no fault (there may be warnings), 1 a fault was found, 2 wrong usa
 			if nic != "" {
 				return doctorNIC(cmd, o, nic, output)
 			}
-			look := inspect.Doctor
+			look := doctor.Doctor
 			if migrate {
-				look = inspect.Migrate
+				look = doctor.Migrate
 			}
-			return doctor(cmd, s, o, output, look)
+			return runDoctor(cmd, s, o, output, look)
 		},
 	}
 	s.flags(cmd)
@@ -83,7 +82,7 @@ Exit codes: 0 no fault (there may be warnings), 1 a fault was found, 2 wrong usa
 }
 
 // doctorFlags say where things are.
-func doctorFlags(cmd *cobra.Command, o *inspect.DoctorOptions) {
+func doctorFlags(cmd *cobra.Command, o *doctor.Options) {
 	flags := cmd.Flags()
 	flags.StringVar(&o.Root, "root", "", "where the root directory of the host is mounted (default: this machine's own)")
 	flags.StringVar(&o.ConfDir, "conf-dir", "", "directory of the runtime's CNI configurations")
@@ -98,9 +97,9 @@ func doctorFlags(cmd *cobra.Command, o *inspect.DoctorOptions) {
 
 // doctorNIC describes a card of this machine: links and what a card says of its virtual functions are
 // not among a host's files.
-func doctorNIC(cmd *cobra.Command, o inspect.DoctorOptions, nic, output string) error {
+func doctorNIC(cmd *cobra.Command, o doctor.Options, nic, output string) error {
 	if o.Root != "" {
-		return &sandbox.UsageError{Err: errors.New("a card is that of the machine that this runs on: leave out --root")}
+		return cli.Usagef("a card is that of the machine that this runs on: leave out --root")
 	}
 	const sysfs = "/sys"
 	machine, err := kernel.Open(sysfs)
@@ -108,16 +107,16 @@ func doctorNIC(cmd *cobra.Command, o inspect.DoctorOptions, nic, output string) 
 		return err
 	}
 	defer machine.Close()
-	report, err := inspect.LookAtNIC(machine, sysfs, nic)
+	report, err := doctor.LookAtNIC(machine, sysfs, nic)
 	if err != nil {
 		return err
 	}
 	return write(cmd.OutOrStdout(), output, report, report.WriteTable, false)
 }
 
-func checkDoctor(s *sources, o *inspect.DoctorOptions, output string) error {
+func checkDoctor(s *sources, o *doctor.Options, output string) error {
 	usage := func(format string, args ...any) error {
-		return &sandbox.UsageError{Err: fmt.Errorf(format, args...)}
+		return cli.Usagef(format, args...)
 	}
 	if err := outputs(output); err != nil {
 		return err
@@ -141,12 +140,12 @@ func checkDoctor(s *sources, o *inspect.DoctorOptions, output string) error {
 	return checkAccount(s, o.ServiceAccount)
 }
 
-func checkMigrate(migrate bool, nic string, o inspect.DoctorOptions) error {
+func checkMigrate(migrate bool, nic string, o doctor.Options) error {
 	switch {
 	case migrate && nic != "":
-		return &sandbox.UsageError{Err: errors.New("--migrate looks at a node and --nic at a card: which one?")}
+		return cli.Usagef("--migrate looks at a node and --nic at a card: which one?")
 	case !migrate && o.CNIDir+o.DaemonConf+o.NodeName != "":
-		return &sandbox.UsageError{Err: errors.New("--cni-dir, --daemon-config and --node are for --migrate")}
+		return cli.Usagef("--cni-dir, --daemon-config and --node are for --migrate")
 	}
 	return nil
 }
@@ -156,15 +155,15 @@ func checkAccount(s *sources, account string) error {
 		return nil
 	}
 	if !regexp.MustCompile(`^[a-z0-9.-]+/[a-z0-9.-]+$`).MatchString(account) {
-		return &sandbox.UsageError{Err: fmt.Errorf("service account %q is not of the form NAMESPACE/NAME", account)}
+		return cli.Usagef("service account %q is not of the form NAMESPACE/NAME", account)
 	}
 	if s.kubeconfig == "" && s.getenv("KUBECONFIG") == "" {
-		return &sandbox.UsageError{Err: errors.New("which server has that service account? Name a kubeconfig with --kubeconfig")}
+		return cli.Usagef("which server has that service account? Name a kubeconfig with --kubeconfig")
 	}
 	return nil
 }
 
-func doctor(cmd *cobra.Command, s *sources, o inspect.DoctorOptions, output string, look func(context.Context, inspect.DoctorOptions) *inspect.Checkup) error {
+func runDoctor(cmd *cobra.Command, s *sources, o doctor.Options, output string, look func(context.Context, doctor.Options) *doctor.Checkup) error {
 	ctx, cancel, err := s.context(cmd)
 	if err != nil {
 		return err

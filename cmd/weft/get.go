@@ -6,16 +6,15 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/inspect"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/sandbox"
 	"github.com/weftnet/weft/internal/yamltext"
 )
 
@@ -99,9 +98,9 @@ func (o *getOptions) list(what, short, example string, ask func(context.Context,
 func (o *getOptions) check() error {
 	switch {
 	case o.output != "table" && o.output != "json" && o.output != "yaml":
-		return &sandbox.UsageError{Err: fmt.Errorf("unknown output %q: table, json or yaml", o.output)}
+		return cli.Usagef("unknown output %q: table, json or yaml", o.output)
 	case o.namespace == "" && !o.all:
-		return &sandbox.UsageError{Err: errors.New("namespace is empty: name one with -n, or -A for all")}
+		return cli.Usagef("namespace is empty: name one with -n, or -A for all")
 	}
 	return nil
 }
@@ -121,7 +120,7 @@ Exit codes: 0 the agent answered, 1 it did not, 2 wrong usage.`,
 				return err
 			}
 			if o.kubeconfig != "" {
-				return &sandbox.UsageError{Err: errors.New("get node asks the agent, not an API server; for that: weft explain node NAME")}
+				return cli.Usagef("get node asks the agent, not an API server; for that: weft explain node NAME")
 			}
 			ctx, cancel, err := o.context(cmd)
 			if err != nil {
@@ -130,7 +129,7 @@ Exit codes: 0 the agent answered, 1 it did not, 2 wrong usage.`,
 			defer cancel()
 			client := debug.NewClient(cmp.Or(o.socket, defaultSocket))
 			defer client.Close()
-			state, err := inspect.AgentNode(ctx, client)
+			state, err := get.AgentNode(ctx, client)
 			if err != nil {
 				return err
 			}
@@ -140,7 +139,7 @@ Exit codes: 0 the agent answered, 1 it did not, 2 wrong usage.`,
 }
 
 func (o *getOptions) agentNetworks(ctx context.Context, cmd *cobra.Command, agent *debug.Client, namespace string) error {
-	l, err := inspect.AgentNetworks(ctx, agent, namespace)
+	l, err := get.AgentNetworks(ctx, agent, namespace)
 	if err != nil {
 		return err
 	}
@@ -149,7 +148,7 @@ func (o *getOptions) agentNetworks(ctx context.Context, cmd *cobra.Command, agen
 }
 
 func (o *getOptions) agentPods(ctx context.Context, cmd *cobra.Command, agent *debug.Client, namespace string) error {
-	l, err := inspect.AgentPods(ctx, agent, namespace)
+	l, err := get.AgentPods(ctx, agent, namespace)
 	if err != nil {
 		return err
 	}
@@ -158,7 +157,7 @@ func (o *getOptions) agentPods(ctx context.Context, cmd *cobra.Command, agent *d
 }
 
 func (o *getOptions) networks(ctx context.Context, cmd *cobra.Command, client *rest.Client, namespace string) error {
-	l, err := inspect.Networks(ctx, client, namespace)
+	l, err := get.Networks(ctx, client, namespace)
 	if err != nil {
 		return err
 	}
@@ -167,7 +166,7 @@ func (o *getOptions) networks(ctx context.Context, cmd *cobra.Command, client *r
 }
 
 func (o *getOptions) pods(ctx context.Context, cmd *cobra.Command, client *rest.Client, namespace string) error {
-	l, err := inspect.Pods(ctx, client, namespace)
+	l, err := get.Pods(ctx, client, namespace)
 	if err != nil {
 		return err
 	}
@@ -179,7 +178,7 @@ func (o *getOptions) pods(ctx context.Context, cmd *cobra.Command, client *rest.
 }
 
 func (o *getOptions) agentDevices(ctx context.Context, cmd *cobra.Command, agent *debug.Client, _ string) error {
-	l, err := inspect.AgentDevices(ctx, agent)
+	l, err := get.AgentDevices(ctx, agent)
 	if err != nil {
 		return err
 	}
@@ -188,7 +187,7 @@ func (o *getOptions) agentDevices(ctx context.Context, cmd *cobra.Command, agent
 }
 
 func (o *getOptions) agentClaims(ctx context.Context, cmd *cobra.Command, agent *debug.Client, namespace string) error {
-	l, err := inspect.AgentClaims(ctx, agent, namespace)
+	l, err := get.AgentClaims(ctx, agent, namespace)
 	if err != nil {
 		return err
 	}
@@ -198,7 +197,7 @@ func (o *getOptions) agentClaims(ctx context.Context, cmd *cobra.Command, agent 
 
 // devices have no namespace.
 func (o *getOptions) devices(ctx context.Context, cmd *cobra.Command, client *rest.Client, _ string) error {
-	l, err := inspect.Devices(ctx, client)
+	l, err := get.Devices(ctx, client)
 	if err != nil {
 		return err
 	}
@@ -207,7 +206,7 @@ func (o *getOptions) devices(ctx context.Context, cmd *cobra.Command, client *re
 }
 
 func (o *getOptions) claims(ctx context.Context, cmd *cobra.Command, client *rest.Client, namespace string) error {
-	l, err := inspect.Claims(ctx, client, namespace)
+	l, err := get.Claims(ctx, client, namespace)
 	if err != nil {
 		return err
 	}
@@ -227,7 +226,7 @@ func (o *getOptions) configs() *cobra.Command {
 				return err
 			}
 			if o.socket != "" {
-				return &sandbox.UsageError{Err: errors.New("get configs asks an API server, not an agent: leave --socket out")}
+				return cli.Usagef("get configs asks an API server, not an agent: leave --socket out")
 			}
 			ctx, cancel, err := o.context(cmd)
 			if err != nil {
@@ -239,7 +238,7 @@ func (o *getOptions) configs() *cobra.Command {
 				return err
 			}
 			defer client.Close()
-			l, err := inspect.Configs(ctx, client)
+			l, err := get.Configs(ctx, client)
 			if err != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -13,8 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/inspect"
-	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/doctor"
 )
 
 // explainOptions are the flags of explain.
@@ -108,7 +108,7 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 	defer cancel()
 	if o.conf == "" {
 		done, err := o.instead(cmd, func(agent *debug.Client) error {
-			e, err := inspect.ExplainByAgent(ctx, agent, namespace, name, o.binDir)
+			e, err := analyze.ExplainByAgent(ctx, agent, namespace, name, o.binDir)
 			if err != nil {
 				return err
 			}
@@ -118,16 +118,16 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 			return err
 		}
 	} else if o.socket != "" {
-		return &sandbox.UsageError{Err: errors.New("the agent plans with its own configuration: leave out --conf or --socket")}
+		return cli.Usagef("the agent plans with its own configuration: leave out --conf or --socket")
 	}
 	client, err := o.client()
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	w, err := inspect.Live(client, o.conf)
+	w, err := analyze.Live(client, o.conf)
 	if err != nil {
-		return &sandbox.UsageError{Err: err}
+		return &cli.UsageError{Err: err}
 	}
 	if err := w.Fetch(ctx, namespace, name); err != nil {
 		return err
@@ -154,16 +154,16 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 		}
 	}
 	if state == nil && !o.hasClient() {
-		return &sandbox.UsageError{Err: errors.New("who is asked? Name a kubeconfig with --kubeconfig, or on the node the agent's socket with --socket")}
+		return cli.Usagef("who is asked? Name a kubeconfig with --kubeconfig, or on the node the agent's socket with --socket")
 	}
-	c := inspect.ExplainNode(ctx, name, state, nil)
+	c := doctor.ExplainNode(ctx, name, state, nil)
 	if o.hasClient() {
 		client, err := o.client()
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		c = inspect.ExplainNode(ctx, name, state, client)
+		c = doctor.ExplainNode(ctx, name, state, client)
 	}
 	nobody := len(c.Checks) == 0
 	return write(cmd.OutOrStdout(), o.output, c, c.WriteTable, nobody || c.Faulty())
@@ -171,7 +171,7 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 
 func outputs(output string) error {
 	if output != "table" && output != "json" {
-		return &sandbox.UsageError{Err: fmt.Errorf("unknown output %q: table or json", output)}
+		return cli.Usagef("unknown output %q: table or json", output)
 	}
 	return nil
 }
@@ -222,29 +222,29 @@ func podArgument(args []string) (string, error) {
 	case len(args) == 2 && args[0] == "pod" && strings.Contains(args[1], "/"):
 		return args[1], nil
 	case len(args) == 1 && strings.Contains(args[0], "/"):
-		return "", &sandbox.UsageError{Err: fmt.Errorf("what is %s? Say it before the name: pod %[1]s, or vmi %[1]s", args[0])}
+		return "", cli.Usagef("what is %s? Say it before the name: pod %[1]s, or vmi %[1]s", args[0])
 	}
-	return "", &sandbox.UsageError{Err: fmt.Errorf("unknown arguments %q: one pod is named as pod NAMESPACE/NAME, files with -f, and without those a node as node NAME, a virtual machine as vmi NAMESPACE/NAME", args)}
+	return "", cli.Usagef("unknown arguments %q: one pod is named as pod NAMESPACE/NAME, files with -f, and without those a node as node NAME, a virtual machine as vmi NAMESPACE/NAME", args)
 }
 
-func load(cmd *cobra.Command, files []string, conf, output string) (*inspect.World, error) {
+func load(cmd *cobra.Command, files []string, conf, output string) (*analyze.World, error) {
 	if len(files) == 0 {
-		return nil, &sandbox.UsageError{Err: errors.New("which files? Name files or directories with -f")}
+		return nil, cli.Usagef("which files? Name files or directories with -f")
 	}
 	if err := outputs(output); err != nil {
 		return nil, err
 	}
-	w, err := inspect.Load(files, conf, cmd.InOrStdin())
+	w, err := analyze.Load(files, conf, cmd.InOrStdin())
 	if err != nil {
-		return nil, &sandbox.UsageError{Err: err}
+		return nil, &cli.UsageError{Err: err}
 	}
 	return w, nil
 }
 
 // unread is err, or, whatever else was found, that some of the files could not be read.
-func unread(w *inspect.World, err error) error {
+func unread(w *analyze.World, err error) error {
 	if files := w.Unread(); files != nil {
-		return &sandbox.UsageError{Err: files}
+		return &cli.UsageError{Err: files}
 	}
 	return err
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/weftnet/weft/internal/inspect"
-	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/version"
 )
 
@@ -47,17 +47,17 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	started := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
 	cmd, err := root.ExecuteContextC(ctx)
-	_, usage := errors.AsType[*sandbox.UsageError](err)
+	_, usage := errors.AsType[*cli.UsageError](err)
 	switch {
 	case err == nil:
 		return 0
 	case errors.Is(err, errFound):
 		return 1
 	case usage || !started: // cobra's own errors come before a command starts
-		fmt.Fprintf(stderr, "weft: %s\nSee %s --help.\n", inspect.Printable(err.Error()), cmd.CommandPath())
+		fmt.Fprintf(stderr, "weft: %s\nSee %s --help.\n", output.Printable(err.Error()), cmd.CommandPath())
 		return 2
 	}
-	fmt.Fprintf(stderr, "weft: %s\n", inspect.Printable(err.Error()))
+	fmt.Fprintf(stderr, "weft: %s\n", output.Printable(err.Error()))
 	return 1
 }
 

@@ -5,7 +5,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/sandbox"
 )
 
@@ -60,13 +60,13 @@ Exit codes: 0 every pod got what it asked for, 1 a fault was found, 2 wrong usag
 		Args: noArgs(": the directory is named with -f"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opts.Dir == "" {
-				return &sandbox.UsageError{Err: errors.New("which pods? Name a directory of YAML with -f")}
+				return cli.Usagef("which pods? Name a directory of YAML with -f")
 			}
 			if output != "table" && output != "json" {
-				return &sandbox.UsageError{Err: fmt.Errorf("unknown output %q: table or json", output)}
+				return cli.Usagef("unknown output %q: table or json", output)
 			}
 			if opts.Timeout <= 0 {
-				return &sandbox.UsageError{Err: fmt.Errorf("timeout %s is not above 0", opts.Timeout)}
+				return cli.Usagef("timeout %s is not above 0", opts.Timeout)
 			}
 			self, err := os.Executable()
 			if err != nil {
@@ -133,7 +133,7 @@ func newSandboxInside() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if os.Getpid() != 1 {
-				return &sandbox.UsageError{Err: fmt.Errorf("inside is started by weft sandbox run only")}
+				return cli.Usagef("inside is started by weft sandbox run only")
 			}
 			if code := sandbox.Inside(cmd.Context(), cmd.ErrOrStderr()); code != 0 {
 				return errFound // was told through the answer

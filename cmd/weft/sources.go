@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/sandbox"
 )
 
 // sources are the flags that say who is asked: the node's agent, or an API server.
@@ -37,7 +37,7 @@ func (s *sources) flags(cmd *cobra.Command) {
 
 func (s *sources) context(cmd *cobra.Command) (context.Context, context.CancelFunc, error) {
 	if s.timeout <= 0 {
-		return nil, nil, &sandbox.UsageError{Err: fmt.Errorf("timeout %s is not above 0", s.timeout)}
+		return nil, nil, cli.Usagef("timeout %s is not above 0", s.timeout)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), s.timeout)
 	return ctx, cancel, nil
@@ -60,7 +60,7 @@ func (s *sources) agent() *debug.Client {
 func (s *sources) instead(cmd *cobra.Command, ask func(*debug.Client) error) (done bool, err error) {
 	switch {
 	case s.socket != "" && s.kubeconfig != "":
-		return true, &sandbox.UsageError{Err: errors.New("--socket names an agent and --kubeconfig an API server: which one?")}
+		return true, cli.Usagef("--socket names an agent and --kubeconfig an API server: which one?")
 	case s.kubeconfig != "":
 		return false, nil
 	}
@@ -93,7 +93,7 @@ func (s *sources) kubeconfigPath() (string, error) {
 	if path == "" {
 		path = s.getenv("KUBECONFIG")
 		if files := filepath.SplitList(path); len(files) > 1 {
-			return "", &sandbox.UsageError{Err: fmt.Errorf("$KUBECONFIG names %d files; name one with --kubeconfig", len(files))}
+			return "", cli.Usagef("$KUBECONFIG names %d files; name one with --kubeconfig", len(files))
 		}
 	}
 	if home := s.getenv("HOME"); path == "" && home != "" {
@@ -114,16 +114,16 @@ func (s *sources) client() (*rest.Client, error) {
 	if path == "" && s.inPod() {
 		cfg, err := rest.ServiceAccount(account, s.getenv("KUBERNETES_SERVICE_HOST"), s.getenv("KUBERNETES_SERVICE_PORT"))
 		if err != nil {
-			return nil, &sandbox.UsageError{Err: fmt.Errorf("read the pod's service account: %w; name a kubeconfig with --kubeconfig", err)}
+			return nil, cli.Usagef("read the pod's service account: %w; name a kubeconfig with --kubeconfig", err)
 		}
 		return rest.New(cfg), nil
 	}
 	if path == "" {
-		return nil, &sandbox.UsageError{Err: errors.New("which server? Name a kubeconfig with --kubeconfig")}
+		return nil, cli.Usagef("which server? Name a kubeconfig with --kubeconfig")
 	}
 	cfg, err := rest.Load(path)
 	if err != nil {
-		return nil, &sandbox.UsageError{Err: fmt.Errorf("read kubeconfig %s: %w; name another with --kubeconfig", path, err)}
+		return nil, cli.Usagef("read kubeconfig %s: %w; name another with --kubeconfig", path, err)
 	}
 	return rest.New(cfg), nil
 }

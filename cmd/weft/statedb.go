@@ -5,13 +5,12 @@ package main
 
 import (
 	"cmp"
-	"errors"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/inspect"
-	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/get"
 )
 
 func newStateDB(getenv func(string) string) *cobra.Command {
@@ -33,7 +32,7 @@ Exit codes: 0 printed, 1 the agent did not answer or its network driver is off, 
 		Args: noArgs("; it prints all tables"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if s.kubeconfig != "" {
-				return &sandbox.UsageError{Err: errors.New("the tables are the agent's, an API server does not have them: run it on the node")}
+				return cli.Usagef("the tables are the agent's, an API server does not have them: run it on the node")
 			}
 			ctx, cancel, err := s.context(cmd)
 			if err != nil {
@@ -42,7 +41,7 @@ Exit codes: 0 printed, 1 the agent did not answer or its network driver is off, 
 			defer cancel()
 			client := debug.NewClient(cmp.Or(s.socket, defaultSocket))
 			defer client.Close()
-			return inspect.StateDB(ctx, client, cmd.OutOrStdout())
+			return get.StateDB(ctx, client, cmd.OutOrStdout())
 		},
 	}
 	s.flags(cmd)

@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/inspect"
-	"github.com/weftnet/weft/internal/inspect/screen"
-	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/top"
+	"github.com/weftnet/weft/internal/cli/top/screen"
 )
 
 // topOptions are the flags of top.
@@ -70,9 +70,9 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	case outputs(o.output) != nil:
 		return outputs(o.output)
 	case o.output != "table" && !o.once:
-		return &sandbox.UsageError{Err: fmt.Errorf("-o %s is for --once", o.output)}
+		return cli.Usagef("-o %s is for --once", o.output)
 	case o.interval < minInterval:
-		return &sandbox.UsageError{Err: fmt.Errorf("--interval %s is less than %s", o.interval, minInterval)}
+		return cli.Usagef("--interval %s is less than %s", o.interval, minInterval)
 	}
 	if o.socket == "" {
 		if _, err := os.Stat(filepath.Dir(defaultSocket)); errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +84,7 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	if o.once {
 		ctx, cancel := context.WithTimeout(cmd.Context(), topTimeout)
 		defer cancel()
-		state, err := inspect.AgentTop(ctx, client)
+		state, err := top.AgentTop(ctx, client)
 		if err != nil {
 			return err
 		}
@@ -92,11 +92,11 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	out, ok := cmd.OutOrStdout().(*os.File)
 	if !ok {
-		return &sandbox.UsageError{Err: errors.New("top draws on a terminal: use --once")}
+		return cli.Usagef("top draws on a terminal: use --once")
 	}
-	err := screen.Run(cmd.Context(), os.Stdin, out, o.interval, inspect.Topper(client, topTimeout, o.getenv("NO_COLOR") == ""))
+	err := screen.Run(cmd.Context(), os.Stdin, out, o.interval, top.Topper(client, topTimeout, o.getenv("NO_COLOR") == ""))
 	if errors.Is(err, screen.ErrNoTerminal) {
-		return &sandbox.UsageError{Err: fmt.Errorf("%w: use --once", err)}
+		return cli.Usagef("%w: use --once", err)
 	}
 	return err
 }

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
-	"github.com/weftnet/weft/internal/sandbox"
 	"github.com/weftnet/weft/internal/vm/bundle"
 )
 
@@ -141,23 +141,23 @@ func readBundle(cmd *cobra.Command, file string) (*bundle.Bundle, error) {
 	in := cmd.InOrStdin()
 	switch file {
 	case "":
-		return nil, &sandbox.UsageError{Err: errors.New("no bundle: name one with -f")}
+		return nil, cli.Usagef("no bundle: name one with -f")
 	case "-":
 		file = "standard input"
 	default:
 		f, err := openRegular(file)
 		if errors.Is(err, hostfiles.ErrNotRegular) {
-			return nil, &sandbox.UsageError{Err: fmt.Errorf("read bundle: %w; what comes through a pipe is read with -f -", err)}
+			return nil, cli.Usagef("read bundle: %w; what comes through a pipe is read with -f -", err)
 		}
 		if err != nil {
-			return nil, &sandbox.UsageError{Err: fmt.Errorf("read bundle: %w", err)}
+			return nil, cli.Usagef("read bundle: %w", err)
 		}
 		defer f.Close()
 		in = f
 	}
 	text, err := io.ReadAll(io.LimitReader(in, bundle.MaxSize+1))
 	if err != nil {
-		return nil, &sandbox.UsageError{Err: fmt.Errorf("read bundle %s: %w", file, err)}
+		return nil, cli.Usagef("read bundle %s: %w", file, err)
 	}
 	b, err := bundle.Parse(text)
 	if err != nil {

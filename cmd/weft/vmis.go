@@ -5,7 +5,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -13,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/inspect"
-	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/vm/bundle"
 	"github.com/weftnet/weft/internal/vm/source"
 )
@@ -48,7 +47,7 @@ an agent nor a kubeconfig.`,
 			return err
 		}
 		if libvirt != "" && (o.socket != "" || o.kubeconfig != "") {
-			return &sandbox.UsageError{Err: errors.New("--libvirt asks neither an agent nor an API server: which one?")}
+			return cli.Usagef("--libvirt asks neither an agent nor an API server: which one?")
 		}
 		list, err := o.findVMIs(cmd, libvirt)
 		if err != nil {
@@ -60,7 +59,7 @@ an agent nor a kubeconfig.`,
 	return cmd
 }
 
-func (o *getOptions) findVMIs(cmd *cobra.Command, libvirt string) (*inspect.VMIList, error) {
+func (o *getOptions) findVMIs(cmd *cobra.Command, libvirt string) (*get.VMIList, error) {
 	if libvirt != "" {
 		return o.libvirtVMIs(cmd, libvirt)
 	}
@@ -71,35 +70,35 @@ func (o *getOptions) findVMIs(cmd *cobra.Command, libvirt string) (*inspect.VMIL
 	return o.vmiList(cmd, namespace, "", cmd.Flags().Changed("namespace"))
 }
 
-func (o *getOptions) libvirtVMIs(cmd *cobra.Command, uri string) (*inspect.VMIList, error) {
+func (o *getOptions) libvirtVMIs(cmd *cobra.Command, uri string) (*get.VMIList, error) {
 	const perMachine = 10 * time.Second
 	local, err := source.ParseLocal(uri, o.getenv("XDG_RUNTIME_DIR"))
 	if err != nil {
-		return nil, &sandbox.UsageError{Err: err}
+		return nil, &cli.UsageError{Err: err}
 	}
 	ctx, cancel, err := o.context(cmd)
 	if err != nil {
 		return nil, err
 	}
 	defer cancel()
-	return inspect.LibvirtVMIs(ctx, local.Dial, local.Name, perMachine)
+	return get.LibvirtVMIs(ctx, local.Dial, local.Name, perMachine)
 }
 
 // vmiList asks the agent, else the API server. An agent is asked for all namespaces unless one was
 // named.
-func (s *sources) vmiList(cmd *cobra.Command, namespace, name string, named bool) (*inspect.VMIList, error) {
+func (s *sources) vmiList(cmd *cobra.Command, namespace, name string, named bool) (*get.VMIList, error) {
 	ctx, cancel, err := s.context(cmd)
 	if err != nil {
 		return nil, err
 	}
 	defer cancel()
-	var list *inspect.VMIList
+	var list *get.VMIList
 	done, err := s.instead(cmd, func(agent *debug.Client) (err error) {
 		asked := namespace
 		if !named {
 			asked = ""
 		}
-		list, err = inspect.AgentVMIs(ctx, agent, asked, name)
+		list, err = get.AgentVMIs(ctx, agent, asked, name)
 		return err
 	})
 	if done || err != nil {
@@ -110,14 +109,14 @@ func (s *sources) vmiList(cmd *cobra.Command, namespace, name string, named bool
 		return nil, err
 	}
 	defer client.Close()
-	return inspect.VMIs(ctx, client, namespace, name)
+	return get.VMIs(ctx, client, namespace, name)
 }
 
 // vmiArgument reads NAMESPACE/NAME.
 func vmiArgument(arg string) (namespace, name string, err error) {
 	namespace, name, ok := strings.Cut(arg, "/")
 	if !ok || namespace == "" || name == "" || strings.Contains(name, "/") {
-		return "", "", &sandbox.UsageError{Err: fmt.Errorf("%q is no NAMESPACE/NAME of a virtual machine", arg)}
+		return "", "", cli.Usagef("%q is no NAMESPACE/NAME of a virtual machine", arg)
 	}
 	return namespace, name, nil
 }
@@ -149,11 +148,11 @@ func (o *explainOptions) vmi(cmd *cobra.Command, arg string) error {
 func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundle.Bundle, error) {
 	switch {
 	case len(args) == 0 && file == "":
-		return nil, &sandbox.UsageError{Err: errors.New("which machine? Name one of this node as NAMESPACE/NAME, or a bundle with -f")}
+		return nil, cli.Usagef("which machine? Name one of this node as NAMESPACE/NAME, or a bundle with -f")
 	case len(args) == 0:
 		return readBundle(cmd, file)
 	case file != "":
-		return nil, &sandbox.UsageError{Err: errors.New("a virtual machine and a bundle are named: which one?")}
+		return nil, cli.Usagef("a virtual machine and a bundle are named: which one?")
 	}
 	namespace, name, err := vmiArgument(args[0])
 	if err != nil {

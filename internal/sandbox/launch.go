@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/cli"
 )
 
 // Options says what to run.
@@ -46,14 +48,6 @@ func (e *ErrForbidden) Error() string { return fmt.Sprintf("%v\n%s", e.Err, e.Hi
 // Unwrap gives the cause.
 func (e *ErrForbidden) Unwrap() error { return e.Err }
 
-// UsageError tells that what was asked for makes no sense.
-type UsageError struct{ Err error }
-
-func (e *UsageError) Error() string { return e.Err.Error() }
-
-// Unwrap gives the cause.
-func (e *UsageError) Unwrap() error { return e.Err }
-
 // stopTime is how long the process inside may take to end after it was told to.
 const stopTime = takeDownTime + 15*time.Second
 
@@ -62,13 +56,13 @@ const stopTime = takeDownTime + 15*time.Second
 func Run(ctx context.Context, opts Options) (*Report, error) {
 	dir, err := realDir(opts.Dir)
 	if err != nil {
-		return nil, &UsageError{err}
+		return nil, &cli.UsageError{Err: err}
 	}
 	o := order{Dir: dir, Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout}
 	for _, d := range opts.BinDirs {
 		bin, err := realDir(d)
 		if err != nil {
-			return nil, &UsageError{fmt.Errorf("%w (the CNI plugins are looked for there; see --bin-dir)", err)}
+			return nil, &cli.UsageError{Err: fmt.Errorf("%w (the CNI plugins are looked for there; see --bin-dir)", err)}
 		}
 		o.BinDirs = append(o.BinDirs, bin)
 	}
@@ -77,7 +71,7 @@ func Run(ctx context.Context, opts Options) (*Report, error) {
 			_, err := os.Stat(filepath.Join(dir, needed))
 			return err == nil
 		}) {
-			return nil, &UsageError{fmt.Errorf("find plugin: no %s in %s (see --bin-dir)", needed, strings.Join(o.BinDirs, ":"))}
+			return nil, &cli.UsageError{Err: fmt.Errorf("find plugin: no %s in %s (see --bin-dir)", needed, strings.Join(o.BinDirs, ":"))}
 		}
 	}
 	var place *place

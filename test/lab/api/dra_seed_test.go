@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/weftnet/weft/internal/inspect"
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/test/lab"
 )
 
@@ -170,7 +170,7 @@ func wantSeedTables(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, 
 		t.Fatal(err)
 	}
 	var tables bytes.Buffer
-	if err := inspect.StateDB(t.Context(), n.debug(), &tables); err != nil {
+	if err := get.StateDB(t.Context(), n.debug(), &tables); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "jq", string(program))

@@ -1,0 +1,79 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package analyze
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// LintCluster lints NADs and pods read from an API server. It takes the namespace
+// rules from settings, a Multus or Weft configuration, and looks in confDir for the
+// configuration of NADs that have no spec.config.
+func LintCluster(ctx context.Context, settings *netconf.Object, confDir string, nads, pods []rest.Object) *Report {
+	w := clusterWorld(settings, confDir)
+	for _, nad := range nads {
+		w.Set.Add("networks.json", withKind(nad.Raw, "k8s.cni.cncf.io/v1", "NetworkAttachmentDefinition"))
+	}
+	for _, pod := range pods {
+		w.Set.Add("pods.json", withKind(pod.Raw, "v1", "Pod"))
+	}
+	w.problems = nil // the API server has accepted these objects
+	w.index()
+	w.configure()
+	w.findings = nil // the caller checks the configuration
+	return w.Lint(ctx)
+}
+
+// MetaPlugin returns the Weft or Multus entry of a CNI configuration as the
+// runtime would pass it to the plugin, or nil if there is none.
+func MetaPlugin(o *netconf.Object) (*netconf.Object, error) {
+	if isOwn(o) {
+		return o, nil
+	}
+	if own, ok := ownInList(confFile{}, o); ok {
+		return netconf.ParseObject(own.data)
+	}
+	return nil, nil
+}
+
+// clusterWorld has what Multus' configuration says of pods' networks, with any default network, and the
+// node's files for networks without a configuration of their own.
+func clusterWorld(settings *netconf.Object, dir string) *World {
+	w := newWorld()
+	conf, err := netconf.ParseObject([]byte(standIn))
+	if err != nil { // it is a constant
+		return w
+	}
+	for _, key := range []string{"namespaceIsolation", "globalNamespaces", "systemNamespaces", "multusNamespace"} {
+		if raw, ok := settings.Get(key); ok {
+			conf.Set(key, raw)
+		}
+	}
+	conf.Set("confDir", netconf.String(dir))
+	conf.Set("agentSocket", netconf.String(netconf.DefaultAgentSocket))
+	w.add("multus.conf", conf.Bytes(), true)
+	files, err := filesOf(dir, ".conf", ".conflist", ".json")
+	if err != nil {
+		return w // the networks that need them say so
+	}
+	for _, path := range files[:min(len(files), maxFiles)] {
+		_ = w.read(path, true) // of one that cannot be read the networks that need it say so
+	}
+	return w
+}
+
+// withKind adds what an object in a list does not say of itself.
+func withKind(raw json.RawMessage, version, kind string) []byte {
+	o, err := netconf.ParseObject(raw)
+	if err != nil {
+		return raw
+	}
+	o.Set("apiVersion", netconf.String(version))
+	o.Set("kind", netconf.String(kind))
+	return o.Bytes()
+}

@@ -1,0 +1,80 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package analyze
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/output"
+)
+
+func writeFindings(p *output.Page, indent string, findings []Finding) {
+	for _, f := range findings {
+		if p.Err == nil {
+			_, p.Err = io.WriteString(p.W, indent)
+		}
+		if p.Err == nil {
+			p.Err = f.Write(p.W)
+		}
+	}
+}
+
+// WriteTable prints the report, a line a finding.
+func (r *Report) WriteTable(w io.Writer) error {
+	p := output.Page{W: w}
+	writeFindings(&p, "", r.Faults)
+	writeFindings(&p, "", r.Warnings)
+	return p.Err
+}
+
+// Summary is the report in one line.
+func (r *Report) Summary() string {
+	return fmt.Sprintf("%s, %s in %s: %s, %s, %s", output.Count(len(r.Faults), "fault"), output.Count(len(r.Warnings), "warning"), output.Count(r.Checked.Files, "file"),
+		output.Count(r.Checked.Pods, "pod"), output.Count(r.Checked.Networks, "network"), output.Count(r.Checked.Configurations, "configuration"))
+}
+
+// WriteTable prints the explanation: pod by pod, attachment by attachment.
+func (e *Explanation) WriteTable(w io.Writer) error {
+	p := output.Page{W: w}
+	writeFindings(&p, "", e.Problems)
+	for _, pod := range e.Pods {
+		p.Line("%s", strings.TrimRight(fmt.Sprintf("pod %s/%s  %s", pod.Namespace, pod.Name, pod.Source), " "))
+		p.Table(pod.rows)
+		writeDecisions(&p, "  ", pod.Decisions)
+		for i, a := range pod.Attachments {
+			plugins := "none"
+			if len(a.Plugins) > 0 {
+				plugins = strings.Join(a.Plugins, ", ")
+			}
+			p.Line("  %d  %s  %s  (%s)", i, a.Interface, a.Network, plugins)
+			writeDecisions(&p, "     ", a.Decisions)
+		}
+		writeFindings(&p, "  ", pod.Warnings)
+		writeFindings(&p, "  ", pod.Faults)
+		if pod.OK {
+			p.Line("  fails: nothing that can be seen here")
+		} else {
+			first := pod.Faults[0]
+			p.Line("  fails: before any plugin runs, with code %d, first for the %s", first.Code, strings.TrimSpace(first.Object+" "+first.Field))
+		}
+		p.Line("")
+	}
+	if len(e.Unseen) > 0 {
+		p.Line("Not seen from here:")
+	}
+	for _, text := range e.Unseen {
+		p.Line("  %s", text)
+	}
+	return p.Err
+}
+
+func writeDecisions(p *output.Page, indent string, all []Decision) {
+	rows := make([][]string, len(all))
+	for i, d := range all {
+		rows[i] = []string{indent + d.Subject, d.Value, d.Reason, d.Source.String()}
+	}
+	p.Table(rows)
+}

@@ -1,0 +1,136 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// What the doctor asks for is what the manifests give.
+func TestRightsAreThoseOfTheManifests(t *testing.T) {
+	b, err := os.ReadFile("../../../deploy/rbac.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want []string
+	for d := yaml.NewDecoder(bytes.NewReader(b)); ; {
+		var role struct {
+			Kind  string
+			Rules []struct {
+				Groups    []string `yaml:"apiGroups"`
+				Resources []string
+				Verbs     []string
+			}
+		}
+		if d.Decode(&role) != nil {
+			break
+		}
+		for _, rule := range role.Rules {
+			for _, resource := range rule.Resources {
+				for _, verb := range rule.Verbs {
+					want = append(want, strings.TrimSuffix(verb+" "+resource+"."+rule.Groups[0], "."))
+				}
+			}
+		}
+	}
+	var got []string
+	for _, a := range agentRights() {
+		got = append(got, a.String())
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
+		t.Errorf("the doctor asks for\n%q, the manifests give\n%q", got, want)
+	}
+}
+
+func TestPropagation(t *testing.T) {
+	const info = `21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
+22 21 0:20 / /run rw,nosuid - tmpfs tmpfs rw
+23 22 0:20 /netns /run/netns rw,nosuid shared:7 master:2 - tmpfs tmpfs rw
+24 21 0:21 / /with\040space rw - tmpfs tmpfs rw shared:9
+25 21 0:22 / /run/netns2 rw - tmpfs tmpfs rw
+short line
+`
+	for path, want := range map[string]struct {
+		point  string
+		shared bool
+	}{
+		"/run/netns": {"/run/netns", true}, "/run/netns/x": {"/run/netns", true}, "/run/weft": {"/run", false},
+		"/var": {"/", true}, "/with space/a": {"/with space", false}, "/run/netns3": {"/run", false},
+	} {
+		if point, shared := propagation(info, path); point != want.point || shared != want.shared {
+			t.Errorf("%s: %s %t, want %s %t", path, point, shared, want.point, want.shared)
+		}
+	}
+	if point, shared := propagation("", "/a"); point != "" || shared {
+		t.Errorf("nothing: %q %t", point, shared)
+	}
+}
+
+func TestHostRoot(t *testing.T) {
+	dir := t.TempDir()
+	link := func(target, name string) {
+		if err := errors.Join(os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o755), os.Symlink(target, filepath.Join(dir, name))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	link("/run", "var/run")
+	link("../../../..", "up/out")
+	link("loop", "loop")
+	link("a/../b", "etc/c")
+	for path, want := range map[string]string{
+		"/var/run/x": "/run/x", "/up/out/etc/passwd": "/etc/passwd", "/../..": "/", "/etc/c": "/etc/b", "/none/x/": "/none/x", "": "/",
+	} {
+		if got := hostRoot(dir).path(path); got != filepath.Join(dir, want) {
+			t.Errorf("%s leads to %s, want %s", path, got, filepath.Join(dir, want))
+		}
+	}
+	if got := hostRoot(dir).path("/loop/x"); !strings.HasPrefix(got, dir) {
+		t.Errorf("a loop leads to %s", got)
+	}
+	if got := hostRoot("").path("/a"); got != "/a" {
+		t.Errorf("this machine's /a is %s", got)
+	}
+}
+
+func FuzzHostRoot(f *testing.F) {
+	f.Add("../../../x", "/a/../b")
+	f.Add("/", "/l/l/l")
+	f.Fuzz(func(t *testing.T, target, path string) {
+		dir := t.TempDir()
+		if os.Symlink(target, filepath.Join(dir, "l")) != nil {
+			return
+		}
+		if got := hostRoot(dir).path("/l/" + path); got != dir && !strings.HasPrefix(got, dir+"/") {
+			t.Errorf("%q with a link to %q leads to %q", path, target, got)
+		}
+	})
+}
+
+func FuzzPropagation(f *testing.F) {
+	f.Add("21 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n", "/run/netns")
+	f.Fuzz(func(t *testing.T, info, path string) {
+		if point, shared := propagation(info, path); shared && point == "" {
+			t.Errorf("no mount is shared: %q", info)
+		}
+	})
+}
+
+func TestCheckTextIsOneLine(t *testing.T) {
+	c := newCheckup()
+	c.ok("c", "first\nsecond\tthird\x1b[31m")
+	var b strings.Builder
+	if err := c.WriteTable(&b); err != nil || !strings.Contains(b.String(), "first second third") || strings.Contains(b.String(), "\x1b") {
+		t.Errorf("WriteTable = %q, %v", b.String(), err)
+	}
+}

@@ -1,0 +1,176 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package get
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/output"
+)
+
+// agent is a node's agent; *debug.Client is one.
+type Agent interface {
+	Node(ctx context.Context) (*debug.NodeAnswer, error)
+	Pods(ctx context.Context, namespace, name string) (*debug.PodsAnswer, error)
+	Networks(ctx context.Context, namespace string) (*debug.NetworksAnswer, error)
+	Explain(ctx context.Context, namespace, name string) (*debug.PlanAnswer, error)
+}
+
+// NodeState is what get node shows: the agent's answer.
+type NodeState struct {
+	debug.NodeAnswer
+}
+
+// NodePods is what get pods shows on a node.
+type NodePods struct {
+	debug.PodsAnswer
+	Unseen []string `json:"unseen"`
+}
+
+// NodeNetworks is what get networks shows on a node.
+type NodeNetworks struct {
+	debug.NetworksAnswer
+	Unseen []string `json:"unseen"`
+}
+
+// AgentNode asks an agent for its state.
+func AgentNode(ctx context.Context, a Agent) (*NodeState, error) {
+	answer, err := a.Node(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &NodeState{*answer}, nil
+}
+
+// AgentPods asks an agent for the pods of a namespace, "" = all.
+func AgentPods(ctx context.Context, a Agent, namespace string) (*NodePods, error) {
+	answer, err := a.Pods(ctx, namespace, "")
+	if err != nil {
+		return nil, err
+	}
+	return &NodePods{*answer, Truncated(answer.LeftOut, "pod")}, nil
+}
+
+// AgentNetworks asks an agent for the networks of a namespace, "" = all.
+func AgentNetworks(ctx context.Context, a Agent, namespace string) (*NodeNetworks, error) {
+	answer, err := a.Networks(ctx, namespace)
+	if err != nil {
+		return nil, err
+	}
+	return &NodeNetworks{*answer, Truncated(answer.LeftOut, "network")}, nil
+}
+
+func Truncated(n int, what string) []string {
+	if n == 0 {
+		return []string{}
+	}
+	return []string{fmt.Sprintf("%s for which the agent's answer had no room (name a namespace with -n)", output.Count(n, what))}
+}
+
+// WriteTable prints the state.
+func (s *NodeState) WriteTable(w io.Writer) error {
+	n, p := &s.State, output.Page{W: w}
+	ready := "ready"
+	if !n.Ready {
+		ready = "not ready"
+	}
+	p.Line("node %s  %s", n.Name, ready)
+	rows := [][]string{}
+	for _, c := range n.Conditions {
+		rows = append(rows, []string{"  " + c.Name, output.YesNo(c.OK), output.Age(s.Now, c.Since), output.OneLine(c.Why)})
+	}
+	p.Table(rows)
+	published := "published"
+	if !n.Conf.Published {
+		published = "not published"
+	}
+	rows = [][]string{
+		{"conf", strings.TrimSuffix(n.Conf.Path+", "+published+": "+output.OneLine(n.Conf.Fault), ": ")},
+		{"primary", cmp.Or(n.Conf.Primary, "none")},
+		{"cache", "complete: " + output.YesNo(n.Cache.Synced) + ", API server heard of: " + output.Ago(s.Now, n.Cache.LastContact)},
+		{"counts", fmt.Sprintf("%s, %s, %s (%d half-done, %d dead, %d quarantined, %d newer), %s to be written",
+			output.Count(n.Counts.Pods, "pod"), output.Count(n.Counts.Networks, "network"), output.Count(n.Counts.Records, "record"),
+			n.Counts.HalfDone, n.Counts.Dead, n.Counts.Quarantined, n.Counts.Newer, output.Count(n.Counts.PendingStatus, "status"))},
+		{"versions", "agent " + cmp.Or(n.Versions.Agent, "unknown") + ", weft-cni " + cmp.Or(n.Versions.Plugin, "unknown")},
+		{"started", output.Ago(s.Now, n.Started)},
+	}
+	p.Table(rows)
+	return p.Err
+}
+
+// WriteTable prints the pods, a line an attachment.
+func (l *NodePods) WriteTable(w io.Writer) error {
+	rows := [][]string{{"NAMESPACE", "NAME", "INTERFACE", "NETWORK", "MAC", "ADDRESSES", "PHASE", "SINCE", "STATUS", "PROBLEM"}}
+	for i := range l.Pods {
+		pod := &l.Pods[i]
+		status := cmp.Or(string(pod.NetworkStatus.State), "-")
+		if len(pod.Sandboxes) == 0 {
+			rows = append(rows, []string{pod.Namespace, pod.Name, "-", "-", "-", "-", "-", "-", status, podProblem(pod, nil, "no sandbox")})
+		}
+		for j := range pod.Sandboxes {
+			for _, cells := range AttachmentRows(l.Now, pod, &pod.Sandboxes[j]) {
+				rows = append(rows, slices.Concat([]string{pod.Namespace, pod.Name}, cells[:6], []string{status}, cells[6:]))
+			}
+		}
+	}
+	return output.Table(w, rows)
+}
+
+// AttachmentRows are the attachments of a sandbox: interface, network, MAC, addresses,
+// phase, since, problem.
+func AttachmentRows(now time.Time, pod *debug.Pod, s *debug.Sandbox) [][]string {
+	if len(s.Attachments) == 0 {
+		return [][]string{{s.Interface, "-", "-", "-", "-", output.Age(now, s.Created), podProblem(pod, s, "")}}
+	}
+	var rows [][]string
+	for _, a := range s.Attachments {
+		rows = append(rows, []string{
+			cmp.Or(a.Interface, "-"), cmp.Or(a.Network, "-"), cmp.Or(a.MAC, "-"), cmp.Or(strings.Join(a.Addresses, ","), "-"),
+			string(a.Phase), output.Age(now, a.Since), podProblem(pod, s, a.Fault),
+		})
+	}
+	return rows
+}
+
+// podProblem is what is wrong with an attachment, its sandbox and its pod, "" for nothing.
+func podProblem(pod *debug.Pod, s *debug.Sandbox, fault string) string {
+	var all []string
+	add := func(is bool, text string) {
+		if is && text != "" {
+			all = append(all, text)
+		}
+	}
+	add(true, fault)
+	if s != nil {
+		add(true, s.Fault)
+		add(s.Dead, "the sandbox is gone")
+		add(s.Deletes > 0, "DEL was tried "+output.Count(s.Deletes, "time"))
+	}
+	add(!pod.Known, "the API server has no such pod")
+	add(pod.NetworkStatus.Fault != "", "status: "+pod.NetworkStatus.Fault)
+	return output.OneLine(strings.Join(all, "; "))
+}
+
+// WriteTable prints the networks.
+func (l *NodeNetworks) WriteTable(w io.Writer) error {
+	rows := [][]string{{"NAMESPACE", "NAME", "TYPES", "RESOURCE", "PODS", "PROBLEM"}}
+	for _, n := range l.Networks {
+		problem := n.Problem
+		if n.Gone {
+			problem = strings.TrimSuffix("the API server has no such network; "+problem, "; ")
+		}
+		rows = append(rows, []string{
+			n.Namespace, n.Name, cmp.Or(strings.Join(n.Types, ","), "-"), cmp.Or(n.Resource, "-"), strconv.Itoa(n.Pods), output.OneLine(problem),
+		})
+	}
+	return output.Table(w, rows)
+}

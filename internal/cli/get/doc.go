@@ -1,0 +1,6 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package get lists networks, pods, devices, claims and VMs, using either the
+// API server or a node's agent. Lists in JSON output are never null.
+package get
