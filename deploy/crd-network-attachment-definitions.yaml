@@ -1,11 +1,9 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# The definition of NetworkAttachmentDefinition, for clusters that do not have it. It admits every
-# object that the definitions of other projects admit, and drops no field that they keep:
-# spec and spec.config may be absent (the network is then a file of the node that has its name),
-# and status is there for those who write it. A network is checked by "weft lint" and by the plan
-# of each pod, not here: what is in spec.config belongs to the plugin.
+# The NetworkAttachmentDefinition CRD. It can replace the one from another project, because it accepts
+# the same objects and keeps the same fields. spec.config is not validated here: use "weft lint" or the
+# operator's webhook.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -25,18 +23,18 @@ spec:
       storage: true
       schema:
         openAPIV3Schema:
-          description: A network that pods can be attached to, besides the one that every pod has. A pod names it in the annotation k8s.v1.cni.cncf.io/networks.
+          description: A secondary network. Pods request it by name in the annotation k8s.v1.cni.cncf.io/networks.
           type: object
           properties:
             spec:
-              description: How a pod is attached.
+              description: Specifies how pods are attached to the network.
               type: object
               properties:
                 config:
-                  description: A CNI configuration or configuration list, as JSON text. When it is absent or empty, the node's file whose "name" is this object's name is used.
+                  description: A CNI configuration or configuration list, as a JSON string. If empty, Weft uses the configuration file on the node whose "name" equals the name of this object.
                   type: string
             status:
-              description: Not read and not written by Weft; kept for controllers that note something here.
+              description: Reserved for other controllers. Weft does not read or write it.
               type: object
               properties:
                 state:

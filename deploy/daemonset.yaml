@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# One agent a node. docs/agent.md says why each privilege and each directory is here.
+# The node agent. docs/operations/security.md explains each privilege and host mount.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -15,7 +15,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: weft
       app.kubernetes.io/component: agent
-  # Two agents of one node would take each other's sockets: the old one ends first.
+  # maxSurge must be 0, because two agents on one node would compete for the same sockets.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -31,7 +31,7 @@ spec:
     spec:
       serviceAccountName: weft-agent
       priorityClassName: system-node-critical
-      # The agent is needed before any pod network is there.
+      # The agent must run before the pod network is available.
       hostNetwork: true
       dnsPolicy: Default
       enableServiceLinks: false
@@ -39,19 +39,18 @@ spec:
         kubernetes.io/os: linux
       tolerations:
         - operator: Exists
-      # The requests that are under way end within seconds; see "Upgrade" in docs/agent.md.
+      # A stopping agent needs up to 5 seconds to finish the requests in flight.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile:
           type: RuntimeDefault
-        # Without effect where SELinux is off; the type that every container gets may not touch
-        # the node's directories.
+        # The default SELinux type cannot access host directories. Ignored on nodes without SELinux.
         seLinuxOptions:
           type: spc_t
       initContainers:
-        # Puts weft-cni beside the other plugins, by rename, and ends.
+        # Copies weft-cni into the node's plugin directory.
         - name: install
           image: localhost/weft/weft:dev
           imagePullPolicy: IfNotPresent
@@ -70,7 +69,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              # Some installers give /opt/cni/bin and /etc/cni/net.d to another user than root.
+              # On some distributions root does not own the CNI directories.
               add: [DAC_OVERRIDE]
           volumeMounts:
             - {name: config, mountPath: /etc/weft, readOnly: true}
@@ -85,11 +84,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            # Below the limit, so that garbage is collected before the kernel counts.
+            # Keep this below the memory limit, so that Go collects garbage before an OOM kill.
             - name: GOMEMLIMIT
               value: 100MiB
-          # No CPU limit: a throttled agent is a pod that waits. Memory is asked for in full, so
-          # that the node never has less.
+          # There is no CPU limit, because throttling the agent delays pod startup.
           resources:
             requests: {cpu: 25m, memory: 128Mi}
             limits: {memory: 128Mi}
@@ -110,7 +108,7 @@ spec:
             capabilities:
               drop: [ALL]
               add: [DAC_OVERRIDE]
-          # Paths are those of the node: they stand in the published configuration as well.
+          # Mount paths must equal the host paths, because the agent writes them into the conflist.
           volumeMounts:
             - {name: config, mountPath: /etc/weft, readOnly: true}
             - {name: cni-conf, mountPath: /etc/cni/net.d}
@@ -124,7 +122,7 @@ spec:
           configMap: {name: weft-agent}
         - name: cni-conf
           hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}
-        # Not made: a runtime that looks elsewhere would never find the plugin.
+        # Must exist. If it does not, the runtime uses another directory and would not find weft-cni.
         - name: cni-bin
           hostPath: {path: /opt/cni/bin, type: Directory}
         - name: state

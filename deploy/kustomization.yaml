@@ -10,7 +10,7 @@ resources:
   - policy.yaml # Kubernetes 1.32 and later
   - config.yaml
   - daemonset.yaml
-# Where the cluster's nodes find the image: newName and newTag, or digest.
+# Set newName and newTag (or digest) to an image that your nodes can pull.
 images:
   - name: localhost/weft/weft
     newTag: dev

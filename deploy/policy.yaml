@@ -1,10 +1,10 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# RBAC lets an agent patch pods/status, whatever pod and whatever in it. This holds it to the one
-# annotation that it writes, and to pods of its own node: a token that was taken from one node is
-# of no use against others. For Kubernetes 1.32 and later, where a token names its node; leave this
-# file out of kustomization.yaml on older ones.
+# RBAC lets the agent patch the status of any pod. This policy restricts it to the network-status
+# annotation of pods on its own node, so a stolen token cannot change pods on other nodes. It needs
+# Kubernetes 1.32, where tokens carry the node name. On older versions, remove this file from
+# kustomization.yaml.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -1,12 +1,12 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the network driver needs beside ../kustomization.yaml, and nobody else. In a file of your own:
+# Enables the DRA network driver. Use it in your own kustomization:
 #
 #     resources: [./deploy]
 #     components: [./deploy/network-driver]
 #
-# The definitions of its configuration come first, once, and are kept where the cluster has them:
+# Create the driver's CRDs first, unless the cluster already has them:
 #
 #     kubectl create -f deploy/crd-ciliumnetworkdrivernodeconfigs.yaml
 #     kubectl create -f deploy/crd-ciliumnetworkdriverclusterconfigs.yaml
@@ -16,13 +16,13 @@ resources:
   - rbac.yaml
 patches:
   - path: daemonset.yaml
-  # Added, not replaced: another component may have added its own. Links are moved, renamed and made by
-  # NET_ADMIN; pods' namespaces are entered by SYS_ADMIN.
+  # NET_ADMIN creates, moves and renames links. SYS_ADMIN enters pods' network namespaces. A JSON patch
+  # keeps the capabilities that other components add.
   - target: {kind: DaemonSet, name: weft-agent}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: NET_ADMIN}
       - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: SYS_ADMIN}
-  # The memory of ../upkeep is the larger one, whichever component comes first.
+  # Keeps the larger memory limit of ../upkeep if that component was applied first.
   - target: {kind: DaemonSet, name: weft-agent, labelSelector: weft-upkeep=true}
     patch: |-
       - {op: replace, path: /spec/template/spec/containers/0/resources/requests/memory, value: 256Mi}

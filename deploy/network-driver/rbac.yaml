@@ -1,8 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the agent may do besides when it has the network driver: docs/agent.md says for each line what
-# it is for.
+# Additional permissions for the network driver. docs/operations/security.md explains each rule.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -11,32 +10,32 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: agent
 rules:
-  # The claims of the node's pods when the agent starts; each other one is read by its name.
+  # Lists claims once at startup, and afterwards reads them by name.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
     verbs: [get, list]
-  # What was prepared, in status.devices.
+  # Reports prepared devices in status.devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims/status]
     verbs: [patch, update]
-  # Since Kubernetes 1.36: only in claims of the node that the agent's token names, and only entries
-  # of this driver. A configuration with another driverName needs that name here.
+  # Since Kubernetes 1.36, limits those writes to this driver's entries in claims on the agent's node.
+  # If you change driverName, change it here too.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims/driver]
     resourceNames: [networkdriver.cilium.io]
     verbs: ["associated-node:patch", "associated-node:update"]
-  # The node's devices.
+  # Publishes the node's devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceslices]
     verbs: [create, delete, get, list, patch, update, watch]
-  # The node owns its slices, by its UID.
+  # Reads the node's UID for the owner reference of its ResourceSlices.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdrivernodeconfigs]
     verbs: [get, list, watch]
-  # What became of the configuration.
+  # Reports the Accepted and Ready conditions.
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdrivernodeconfigs/status]
     verbs: [patch]

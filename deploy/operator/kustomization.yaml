@@ -1,19 +1,18 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# kubectl apply -k deploy/operator, or beside ../kustomization.yaml in a file of your own:
+# Run "kubectl apply -k deploy/operator", or use it in your own kustomization:
 #
 #     resources: [./deploy, ./deploy/operator]
 #
-# The definitions of the network driver's configurations come first, once, and are kept where the
-# cluster has them: see ../network-driver/kustomization.yaml.
+# Create the network driver's CRDs first; see ../network-driver/kustomization.yaml.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - rbac.yaml
   - webhook.yaml
   - deployment.yaml
-# Where the cluster's nodes find the image: newName and newTag, or digest.
+# Set newName and newTag (or digest) to an image that your nodes can pull.
 images:
   - name: localhost/weft/weft
     newTag: dev

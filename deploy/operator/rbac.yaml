@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the operator may do, and nothing besides: docs/operator.md says for each line what it is for.
+# The operator's permissions. docs/operations/security.md explains each rule.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -19,7 +19,7 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: operator
 rules:
-  # Names and labels of the nodes.
+  # Matches node labels against selectors.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list, watch]
@@ -35,11 +35,11 @@ rules:
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkdrivernodeconfigs]
     verbs: [create, delete, list, patch, update, watch]
-  # What became of a configuration, said on it.
+  # Reports conflicts and errors on configurations.
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # The authority of the webhook's certificate, in this one object.
+  # Sets the webhook's caBundle.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations]
     resourceNames: [weft-operator]
@@ -70,7 +70,7 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: operator
 rules:
-  # Which replica leads. What is created has no name yet that a rule could hold it to.
+  # Leader election. RBAC cannot restrict "create" by name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
@@ -78,7 +78,7 @@ rules:
     resources: [leases]
     resourceNames: [weft-operator]
     verbs: [get, update]
-  # The webhook's certificate.
+  # Stores the webhook's certificate.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
@@ -86,7 +86,7 @@ rules:
     resources: [secrets]
     resourceNames: [weft-operator-certificate]
     verbs: [get, update]
-  # That a replica leads is told on the lease.
+  # Reports leader changes on the lease.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]

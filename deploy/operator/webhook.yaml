@@ -1,9 +1,8 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the API server asks the operator about before it is written. failurePolicy Ignore: while no
-# replica answers, everything is let in, and said by the agents where it is used. The operator fills in
-# caBundle.
+# Validates NetworkAttachmentDefinitions and driver configurations. While the operator is unavailable,
+# all writes are admitted and the agents report invalid objects. The operator sets caBundle.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
@@ -38,7 +37,7 @@ webhooks:
         resources: [ciliumnetworkdrivernodeconfigs, ciliumnetworkdriverclusterconfigs]
         operations: [CREATE, UPDATE]
         scope: Cluster
-    # The operator's own are of a specification that was judged when it was written.
+    # The operator only copies specs that have already been validated.
     matchConditions:
       - name: not-the-operator
         expression: "request.userInfo.username != 'system:serviceaccount:kube-system:weft-operator'"

@@ -1,15 +1,15 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Over ../daemonset.yaml: process 1 of the node is seen, whose namespaces the plugins have to run in. They
-# run one at a time, and their memory counts as the agent's.
+# Patch for ../daemonset.yaml. hostPID lets the agent run CNI plugins in the namespaces of the host's
+# PID 1. They run one at a time and count towards the agent's memory limit.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: weft-agent
   namespace: kube-system
   labels:
-    weft-upkeep: "true" # for components that come later, and need less memory
+    weft-upkeep: "true" # stops later components from lowering the memory limit
 spec:
   template:
     spec:

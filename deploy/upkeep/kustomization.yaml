@@ -1,9 +1,8 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the agent needs beside ../kustomization.yaml to do for pods that run, or are gone, what the
-# runtime does for those that start and end: hot-plug, and clean-up of orphans. docs/agent.md says what
-# waits without it. In a file of your own:
+# Grants the privileges for hot-plug, and for cleanup of attachments that never received a CNI DEL. Use
+# it in your own kustomization:
 #
 #     resources: [./deploy]
 #     components: [./deploy/upkeep]           # and others, in any order
@@ -11,8 +10,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - path: daemonset.yaml
-  # Added, not replaced: another component may have added its own. SYS_ADMIN, SYS_CHROOT and PTRACE enter
-  # the host's namespaces; the rest is what plugins do there.
+  # SYS_ADMIN, SYS_CHROOT and SYS_PTRACE enter the host's namespaces. CNI plugins need the other two. A
+  # JSON patch keeps the capabilities that other components add.
   - target: {kind: DaemonSet, name: weft-agent}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: NET_ADMIN}

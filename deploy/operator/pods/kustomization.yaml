@@ -1,8 +1,8 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# The network annotations of pods are judged as well: a pod whose annotation cannot be read is refused
-# instead of waiting for ever. Beside ../kustomization.yaml, in a file of your own:
+# Makes the webhook reject pods with malformed network annotations, which would otherwise stay in
+# ContainerCreating. Use it in your own kustomization:
 #
 #     resources: [./deploy/operator]
 #     components: [./deploy/operator/pods]

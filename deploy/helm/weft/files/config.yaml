@@ -1,9 +1,9 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Every key has the default that stands here: take the # away from what you change, and from the
-# section that it is in. A wrong key or value is named in the log of the agent, which then does not
-# start. A change takes effect with: kubectl -n kube-system rollout restart daemonset/weft-agent
+# The values shown are the defaults. To change one, uncomment it and its section, then run "kubectl -n
+# kube-system rollout restart daemonset/weft-agent". If a key or value is invalid, the agent logs it and
+# does not start.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -14,23 +14,21 @@ metadata:
     app.kubernetes.io/component: agent
 data:
   agent.yaml: |
-    # nodeName comes from the DaemonSet, and the API server's address and token from the pod's
-    # service account (kubeconfig names a file instead).
-    # A directory that is named here has to be mounted at the same path in daemonset.yaml.
+    # The DaemonSet provides nodeName, and the service account provides the API credentials. Every
+    # directory set here must be mounted at the same path in daemonset.yaml.
 
     #stateDir: /var/lib/weft
     #socketDir: /run/weft
 
-    # The probes of daemonset.yaml ask this port. On loopback nobody outside the node sees it;
-    # ":9479" shows metrics to the node's network.
+    # The probes in daemonset.yaml use this port. Set ":9479" to allow scraping from outside the node.
     #metricsAddress: 127.0.0.1:9479
     #pprof: false
     #log:
     #  level: info
     #  format: json
 
-    # Any key of docs/reference/configuration.md for the published CNI configuration may stand in this
-    # section as well, such as namespaceIsolation or readinessindicatorfile.
+    # This section also accepts CNI configuration keys such as namespaceIsolation; see
+    # docs/reference/configuration.md.
     #cni:
     #  enabled: true
     #  confDir: /etc/cni/net.d
@@ -41,13 +39,13 @@ data:
     #  kubeletDir: /var/lib/kubelet
     #  criSocket: ""
 
-    # On with deploy/network-driver, which brings the flag and what the driver needs; see docs/agent.md.
+    # The component deploy/network-driver enables the driver and grants its privileges.
     #networkDriver:
     #  enabled: false
     #  kubeletDir: /var/lib/kubelet
     #  nriSocket: /var/run/nri/nri.sock
     #  sysfs: /sys
-    # With deploy/vmi, which brings what this needs; see docs/guides/kubevirt.md.
+    # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:
     #  mode: disabled
     #  policy: family-merge

@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the agent may do, and nothing besides: docs/agent.md says for each line what it is for.
+# The agent's permissions. docs/operations/security.md explains each rule.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -19,22 +19,22 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: agent
 rules:
-  # The pods of the agent's own node (a field selector; RBAC knows no such limit).
+  # The agent selects only the pods on its node, but RBAC cannot express that.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # The annotation network-status. The spec of a pod cannot be changed through it.
+  # Writes the network-status annotation. This subresource cannot change a pod's spec.
   - apiGroups: [""]
     resources: [pods/status]
     verbs: [patch]
-  # What is wrong with a pod's networks, said on the pod.
+  # Reports added interfaces and network errors on pods.
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
-  # Devices of networks that draw them from claims: read when such a pod is planned, never watched.
+  # Looks up a starting pod's DRA devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
     verbs: [get]

@@ -1,8 +1,8 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# A rule file of Prometheus, and the spec of a PrometheusRule. docs/reference/metrics.md says what the numbers are;
-# each alert links to what to do in docs/operations/troubleshooting.md.
+# A Prometheus rule file, also usable as the spec of a PrometheusRule. docs/reference/metrics.md
+# describes the metrics.
 groups:
   - name: weft-agent
     rules:
@@ -11,70 +11,70 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Pods with networks cannot start on {{ $labels.instance }}, or will not soon.
-          description: /readyz and "weft get node" name the reason.
+          summary: The Weft agent on {{ $labels.instance }} is not ready.
+          description: Pods with secondary networks may fail to start. Run "weft get node" in the agent's pod for the reason.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#the-agent-is-not-ready
       - alert: WeftConfigurationNotPublished
         expr: weft_conf_published == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Pods get the pod network alone on {{ $labels.instance }}.
-          description: Weft's CNI configuration is not in place.
+          summary: Weft's conflist is missing on {{ $labels.instance }}.
+          description: New pods start without their secondary networks. Check the agent's log.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#the-agent-is-not-ready
       - alert: WeftConfigurationFought
         expr: increase(weft_conf_restored_total[30m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: Another program writes into the CNI directory of {{ $labels.instance }}.
-          description: Weft's configuration was put back {{ $value | humanize }} times within half an hour.
+          summary: Another program keeps changing Weft's conflist on {{ $labels.instance }}.
+          description: The agent restored it {{ $value | humanize }} times in 30 minutes. With Cilium, set cni.exclusive=false.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-get-the-pod-network-alone
       - alert: WeftStatusLate
         expr: weft_reconcile_lag_seconds > 60
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: network-status of a pod on {{ $labels.instance }} has been missing or old for {{ $value | humanizeDuration }}.
-          description: The agent's log names the pod and what the API server answered.
+          summary: The network-status of a pod on {{ $labels.instance }} has been missing or stale for {{ $value | humanizeDuration }}.
+          description: The agent's log names the pod and the API error.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#network-status-is-missing-or-old
       - alert: WeftStatusForbidden
         expr: increase(weft_status_writes_total{outcome="forbidden"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The agent of {{ $labels.instance }} may not write network-status.
-          description: The right or the admission policy is missing or is another version's.
+          summary: The agent on {{ $labels.instance }} is not permitted to write network-status.
+          description: Apply the ClusterRole and admission policy that match the agent's version.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#network-status-is-missing-or-old
       - alert: WeftRecordsUnreadable
         expr: weft_records{state="corrupt"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} records on {{ $labels.instance }} cannot be read.'
-          description: '"weft doctor" on the node names them.'
+          summary: '{{ $value }} attachment records on {{ $labels.instance }} are corrupt.'
+          description: Run "weft doctor" in the agent's pod to list them.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-record-cannot-be-read
       - alert: WeftOrphansStay
         expr: sum by (instance) (increase(weft_orphans_total{outcome=~"failed|unsure"}[1h])) > 0
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: What pods that are gone had on {{ $labels.instance }} is not given back.
-          description: The agent's log has the plugin's answer.
+          summary: Attachments of deleted pods on {{ $labels.instance }} cannot be cleaned up.
+          description: Their addresses stay allocated. The agent's log has the reason.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#something-is-left-behind
       - alert: WeftApiServerSilent
         expr: weft_cache_age_seconds > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The agent of {{ $labels.instance }} has not heard of the API server for {{ $value | humanizeDuration }}.
-          description: Pods start from what the agent knows; new networks are not known there.
+          summary: The agent on {{ $labels.instance }} has had no contact with the API server for {{ $value | humanizeDuration }}.
+          description: The agent cannot see new networks or write network-status. Check the node's connection to the API server.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#the-agent-is-not-ready
       - alert: WeftPodsFail
         expr: sum by (instance) (rate(weft_planner_requests_total{verb="plan",code="7"}[10m])) > 0
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: A pod on {{ $labels.instance }} asks for networks that it cannot get.
-          description: Someone has to change something; an event on the pod says what.
+          summary: A pod on {{ $labels.instance }} requests a missing or invalid network.
+          description: Retrying will not help. The pod's events name the annotation or network to fix.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
       - alert: WeftLanesFull
         expr: >-
@@ -83,8 +83,8 @@ groups:
         for: 10m
         labels: {severity: info}
         annotations:
-          summary: A fifth of the calls on {{ $labels.instance }} wait longer than half a second for a lane.
-          description: delegateLimit is too low, or a plugin hangs.
+          summary: More than 20% of CNI calls on {{ $labels.instance }} wait over 0.5 s for other calls to finish.
+          description: Look for a hanging CNI plugin, or raise delegateLimit.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-start-slowly
   - name: weft-network-driver
     rules:
@@ -100,16 +100,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The kubelet of {{ $labels.instance }} does not know the network driver, which has devices.
-          description: Pods with claims do not start there.
+          summary: The network driver on {{ $labels.instance }} is not registered with the kubelet.
+          description: Pods with claims cannot start on this node. Check networkDriver.kubeletDir.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-with-a-claim-does-not-start
       - alert: WeftDriverWithoutRuntime
         expr: weft_driver_runtime_connected == 0
         for: 10m
         labels: {severity: info}
         annotations:
-          summary: The container runtime of {{ $labels.instance }} has no NRI connection with the network driver.
-          description: Pods get their devices from weft-cni alone.
+          summary: The network driver on {{ $labels.instance }} has no NRI connection to the container runtime.
+          description: Only weft-cni can move devices into pods. Enable NRI in the runtime.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-with-a-claim-does-not-start
   - name: weft-operator
     rules:
@@ -118,7 +118,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No replica of weft-operator leads.
+          summary: weft-operator has no leader.
           description: Changed cluster configurations do not reach the nodes.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-cluster-configuration-does-not-reach-its-nodes
       - alert: WeftConfigurationConflict
@@ -134,6 +134,6 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The webhook's certificate ends within a week, and was not replaced.
-          description: The leader's log says why. Delete the Secret weft-operator-certificate to have a new one made.
+          summary: The webhook's certificate expires within a week and has not been renewed.
+          description: Check the leader's log. Delete the Secret weft-operator-certificate to force a renewal.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-cluster-configuration-does-not-reach-its-nodes

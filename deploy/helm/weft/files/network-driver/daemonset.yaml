@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Over ../daemonset.yaml. docs/agent.md says why each privilege and each directory is here.
+# Patch for ../daemonset.yaml. docs/operations/security.md explains each privilege and host mount.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -20,18 +20,18 @@ spec:
             requests: {memory: 192Mi}
             limits: {memory: 192Mi}
           volumeMounts:
-            # Records of what was prepared and handed over are the agent's own.
+            # The driver writes its own records of prepared devices.
             - {name: state, mountPath: /var/lib/weft, readOnly: false}
             - {name: kubelet-plugins, mountPath: /var/lib/kubelet/plugins}
             - {name: kubelet-registry, mountPath: /var/lib/kubelet/plugins_registry}
             - {name: nri, mountPath: /var/run/nri}
-            # Namespaces that come later have to be seen; some runtimes call the folder by its other name.
+            # Propagation makes new pods' namespaces visible. Runtimes use either path.
             - {name: namespaces, mountPath: /var/run/netns, readOnly: true, mountPropagation: HostToContainer}
             - {name: namespaces, mountPath: /run/netns, readOnly: true, mountPropagation: HostToContainer}
             - {name: sysfs, mountPath: /sys}
             - {name: vfio, mountPath: /dev/vfio, readOnly: true}
       volumes:
-        # Not made: a kubelet that looks elsewhere would never find the driver.
+        # Must exist. If they do not, the kubelet uses another directory and would not find the driver.
         - name: kubelet-plugins
           hostPath: {path: /var/lib/kubelet/plugins, type: Directory}
         - name: kubelet-registry

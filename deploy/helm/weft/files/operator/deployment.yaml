@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Two replicas, one of which leads. docs/operator.md says what each flag does.
+# The operator runs two replicas with leader election. "weft-operator --help" lists its flags.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -42,7 +42,7 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: weft
                     app.kubernetes.io/component: operator
-      # What has begun is finished, and the lead is given away.
+      # Leaves time to finish pending writes and release the lease.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

@@ -16,7 +16,7 @@
         resources: [pods]
         operations: [CREATE, UPDATE]
         scope: Namespaced
-    # Nobody is asked about a pod that asks for nothing.
+    # Pods without network annotations skip the webhook.
     matchConditions:
       - name: asks-for-networks
         expression: >-
