@@ -208,7 +208,7 @@ func TestNetworkDefinition(t *testing.T) {
 	if d := cmp.Diff(map[string]any{
 		"kind": "NetworkAttachmentDefinition", "listKind": "NetworkAttachmentDefinitionList",
 		"plural": "network-attachment-definitions", "singular": "network-attachment-definition",
-		"shortNames": []any{"net-attach-def"},
+		"shortNames": []any{"net-attach-def", "nad"},
 	}, spec["names"]); d != "" {
 		t.Errorf("names (-want +got):\n%s", d)
 	}

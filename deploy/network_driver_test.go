@@ -157,8 +157,10 @@ func TestDriverPrivileges(t *testing.T) {
 	if d := cmp.Diff(append(slices.Clone(before.Command), "--enable-network-driver"), c.Command); d != "" {
 		t.Errorf("command (-want +got):\n%s", d)
 	}
-	if c.SecurityContext != nil { // it would take away what another component has added
-		t.Errorf("security context %+v", c.SecurityContext)
+	// A list of capabilities here would replace those that other components add.
+	unconfined := &corev1.SecurityContext{AppArmorProfile: &corev1.AppArmorProfile{Type: corev1.AppArmorProfileTypeUnconfined}}
+	if d := cmp.Diff(unconfined, c.SecurityContext); d != "" {
+		t.Errorf("security context (-want +got):\n%s", d)
 	}
 	want := []string{"NET_ADMIN", "SYS_ADMIN"}
 	if d := cmp.Diff(want, addedCapabilities(t, "network-driver/kustomization.yaml")); d != "" {

@@ -16,7 +16,7 @@ spec:
     listKind: NetworkAttachmentDefinitionList
     plural: network-attachment-definitions
     singular: network-attachment-definition
-    shortNames: [net-attach-def]
+    shortNames: [net-attach-def, nad]
   versions:
     - name: v1
       served: true

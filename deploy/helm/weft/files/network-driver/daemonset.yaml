@@ -12,6 +12,9 @@ spec:
     spec:
       containers:
         - name: agent
+          securityContext:
+            # The default profile denies writes to /sys, which create VFs.
+            appArmorProfile: {type: Unconfined}
           command: [/weft-agent, --config, /etc/weft/agent.yaml, --enable-network-driver]
           env:
             - name: GOMEMLIMIT

@@ -16,6 +16,9 @@ spec:
       hostPID: true
       containers:
         - name: agent
+          securityContext:
+            # The default profile denies access to the host's namespaces and to sysctls.
+            appArmorProfile: {type: Unconfined}
           resources:
             requests: {memory: 256Mi}
             limits: {memory: 256Mi}

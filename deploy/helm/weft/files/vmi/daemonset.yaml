@@ -13,6 +13,9 @@ spec:
       hostPID: true
       containers:
         - name: agent
+          securityContext:
+            # The default profile denies access to processes that run under another profile.
+            appArmorProfile: {type: Unconfined}
           volumeMounts:
             - {name: kubevirt, mountPath: /var/run/kubevirt-private, readOnly: true, mountPropagation: HostToContainer}
       volumes:
