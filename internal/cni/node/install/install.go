@@ -19,26 +19,26 @@ import (
 	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
-// Plugin is the name of the plugin's file.
+// Plugin is the file name of Weft's CNI plugin.
 const Plugin = "weft-cni"
 
-// Options say where things are on the node. Empty ones are the defaults.
+// Options locates Weft's files on the node. Empty fields take the defaults shown.
 type Options struct {
 	ConfDir  string // /etc/cni/net.d
 	ConfName string // 00-weft.conflist
 	BinDir   string // /opt/cni/bin
 	StateDir string // /var/lib/weft
-	// Source is the weft-cni to install; "" = the one beside the running executable.
+	// Source is the weft-cni binary to install. It defaults to the one next to the running executable.
 	Source string
-	// AgentSocket is where an agent would answer; "" = where the published conf says.
+	// AgentSocket is the agent's planner socket. It defaults to the one in the published conflist.
 	AgentSocket string
-	// Force has Uninstall undo the records that are left.
+	// Force makes Uninstall detach the pods that are still attached.
 	Force bool
 }
 
-func (o Options) filled() (Options, error) {
+func (o Options) withDefaults() (Options, error) {
 	def := netconf.Defaults()
-	var faults []error
+	var errs []error
 	for _, p := range []struct {
 		key, def string
 		value    *string
@@ -51,44 +51,42 @@ func (o Options) filled() (Options, error) {
 			*p.value = p.def
 		}
 		if !filepath.IsAbs(*p.value) {
-			faults = append(faults, fmt.Errorf("%s: %q is not absolute", p.key, *p.value))
+			errs = append(errs, fmt.Errorf("%s: %q is not absolute", p.key, *p.value))
 		}
 	}
 	if o.ConfName == "" {
 		o.ConfName = "00-weft.conflist"
 	}
 	if o.ConfName != path.Base(o.ConfName) {
-		faults = append(faults, fmt.Errorf("confName: %q is no file name", o.ConfName))
+		errs = append(errs, fmt.Errorf("confName: %q must be a file name without a directory", o.ConfName))
 	}
-	return o, errors.Join(faults...)
+	return o, errors.Join(errs...)
 }
 
-// plugin is the installed weft-cni.
 func (o Options) plugin() string { return filepath.Join(o.BinDir, Plugin) }
 
-// source is the weft-cni to install.
 func (o Options) source() (string, error) {
 	if o.Source != "" {
 		return o.Source, nil
 	}
 	self, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("find %s beside the running executable: %w", Plugin, err)
+		return "", fmt.Errorf("find %s next to the running executable: %w", Plugin, err)
 	}
 	return filepath.Join(filepath.Dir(self), Plugin), nil
 }
 
-// Install puts weft-cni into binDir, unless it is there already, and clears what an
-// earlier Install that was killed left.
+// Install copies weft-cni into BinDir unless an identical file is there. It also removes the temporary
+// files of an interrupted Install.
 func Install(ctx context.Context, o Options) (changed bool, err error) {
-	if o, err = o.filled(); err != nil {
+	if o, err = o.withDefaults(); err != nil {
 		return false, err
 	}
 	source, err := o.source()
 	if err != nil {
 		return false, err
 	}
-	content, err := read(source)
+	content, err := readRegular(source)
 	if err != nil {
 		return false, fmt.Errorf("read the plugin to install: %w", err)
 	}
@@ -96,28 +94,28 @@ func Install(ctx context.Context, o Options) (changed bool, err error) {
 		return false, fmt.Errorf("read the plugin to install: %s is empty", source)
 	}
 	if info, err := os.Stat(o.BinDir); err != nil {
-		return false, fmt.Errorf("binDir: %w; the host's plugin directory must be there, and be mounted here under the same name", err)
+		return false, fmt.Errorf("binDir: %w; set it to the runtime's CNI plugin directory and mount that at the same path", err)
 	} else if !info.IsDir() {
-		return false, fmt.Errorf("binDir: %s is no directory", o.BinDir)
+		return false, fmt.Errorf("binDir: %s is not a directory", o.BinDir)
 	}
 	if _, err := atomicfile.Leftovers(o.plugin()); err != nil {
-		return false, hint(err)
+		return false, binDirError(err)
 	}
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
 	if info, err := os.Lstat(o.plugin()); err == nil && info.Mode() == pluginMode {
-		if there, err := read(o.plugin()); err == nil && bytes.Equal(there, content) {
+		if current, err := readRegular(o.plugin()); err == nil && bytes.Equal(current, content) {
 			return false, nil
 		}
 	}
-	return true, hint(atomicfile.File(o.plugin(), pluginMode, bytes.NewReader(content)))
+	return true, binDirError(atomicfile.File(o.plugin(), pluginMode, bytes.NewReader(content)))
 }
 
 const pluginMode fs.FileMode = 0o755
 
-// read reads a regular file.
-func read(path string) ([]byte, error) {
+// readRegular reads a regular file. It does not block on a FIFO.
+func readRegular(path string) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -126,22 +124,22 @@ func read(path string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is no regular file", path)
+		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 	return io.ReadAll(f)
 }
 
-// hint says what to do about the usual reasons.
-func hint(err error) error {
+// binDirError adds a remedy to common errors from writing to BinDir.
+func binDirError(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("binDir: %w; it must be mounted for writing, or binDir be one that the runtime looks in and that can be written", err)
+		return fmt.Errorf("binDir: %w; the runtime's plugin directory must be mounted for writing", err)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("binDir: %w; only root may write there", err)
+		return fmt.Errorf("binDir: %w; run as root", err)
 	case errors.Is(err, syscall.ENOSPC):
-		return fmt.Errorf("binDir: %w; the old plugin is still in its place", err)
+		return fmt.Errorf("binDir: %w; free some disk space (the installed plugins are unchanged)", err)
 	}
 	return fmt.Errorf("binDir: %w", err)
 }

@@ -26,11 +26,11 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// newHost is a directory with an image and an empty node.
+// newHost creates the directories of an empty node and a plugin to install.
 func newHost(t *testing.T) install.Options {
 	t.Helper()
 	dir := t.TempDir()
-	o := places(dir)
+	o := optionsIn(dir)
 	for _, d := range []string{o.ConfDir, o.BinDir, filepath.Dir(o.Source)} {
 		must(t, os.MkdirAll(d, 0o755))
 	}
@@ -76,7 +76,7 @@ func TestInstall(t *testing.T) {
 	want(true)
 }
 
-// The plugin that runs stays as it is for who runs it.
+// Replacing the binary does not disturb a running plugin.
 func TestInstallWhileItRuns(t *testing.T) {
 	o := newHost(t)
 	sleep, err := exec.LookPath("sleep")
@@ -95,36 +95,36 @@ func TestInstallWhileItRuns(t *testing.T) {
 		t.Errorf("changed %v, %v", changed, err)
 	}
 	if err := cmd.Process.Signal(syscall.Signal(0)); err != nil {
-		t.Errorf("what ran: %v", err)
+		t.Errorf("the running plugin died: %v", err)
 	}
 }
 
-// victim is a node that a test spoils.
-type victim struct {
+// fixture is the node that a test case breaks.
+type fixture struct {
 	*testing.T
 	*install.Options
 }
 
 func TestInstallFails(t *testing.T) {
 	tests := map[string]struct {
-		hurt func(victim)
-		want string
+		breakNode func(fixture)
+		want      string
 	}{
-		"binDir is missing":     {func(o victim) { must(o.T, os.Remove(o.BinDir)) }, "must be there"},
-		"binDir is a file":      {func(o victim) { o.BinDir = o.Source }, "is no directory"},
-		"binDir is not a path":  {func(o victim) { o.BinDir = "bin" }, "binDir"},
-		"source is missing":     {func(o victim) { must(o.T, os.Remove(o.Source)) }, "read the plugin to install"},
-		"source is empty":       {func(o victim) { must(o.T, os.Truncate(o.Source, 0)) }, "is empty"},
-		"source is a directory": {func(o victim) { o.Source = o.BinDir }, "no regular file"},
-		"no source beside us":   {func(o victim) { o.Source = "" }, "weft-cni"},
-		"plugin is a directory": {func(o victim) { must(o.T, os.Mkdir(o.BinDir+"/weft-cni", 0o755)) }, "binDir: "},
-		"read-only": {func(o victim) {
+		"binDir is missing":     {func(o fixture) { must(o.T, os.Remove(o.BinDir)) }, "mount that at the same path"},
+		"binDir is a file":      {func(o fixture) { o.BinDir = o.Source }, "is not a directory"},
+		"binDir is not a path":  {func(o fixture) { o.BinDir = "bin" }, "binDir"},
+		"source is missing":     {func(o fixture) { must(o.T, os.Remove(o.Source)) }, "read the plugin to install"},
+		"source is empty":       {func(o fixture) { must(o.T, os.Truncate(o.Source, 0)) }, "is empty"},
+		"source is a directory": {func(o fixture) { o.Source = o.BinDir }, "not a regular file"},
+		"no source beside us":   {func(o fixture) { o.Source = "" }, "weft-cni"},
+		"plugin is a directory": {func(o fixture) { must(o.T, os.Mkdir(o.BinDir+"/weft-cni", 0o755)) }, "binDir: "},
+		"read-only": {func(o fixture) {
 			kerneltest.Need(o.T)
 			must(o.T, syscall.Mount(o.BinDir, o.BinDir, "", syscall.MS_BIND, ""))
 			o.Cleanup(func() { _ = syscall.Unmount(o.BinDir, syscall.MNT_DETACH) })
 			must(o.T, syscall.Mount("", o.BinDir, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 		}, "must be mounted for writing"},
-		"full": {func(o victim) {
+		"full": {func(o fixture) {
 			kerneltest.Need(o.T)
 			must(o.T, syscall.Mount("tmpfs", o.BinDir, "tmpfs", 0, "size=16k"))
 			o.Cleanup(func() { _ = syscall.Unmount(o.BinDir, syscall.MNT_DETACH) })
@@ -134,7 +134,7 @@ func TestInstallFails(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			o := newHost(t)
-			test.hurt(victim{t, &o})
+			test.breakNode(fixture{t, &o})
 			_, err := install.Install(t.Context(), o)
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("%v, want %q", err, test.want)
@@ -146,7 +146,7 @@ func TestInstallFails(t *testing.T) {
 	}
 }
 
-// traced runs a helper that is killed at a call.
+// traced runs the helper process under ptrace.
 func traced(t *testing.T, verb, dir string, c ptrace.Command) ptrace.Outcome {
 	t.Helper()
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
@@ -169,8 +169,7 @@ func needTrace(t *testing.T) {
 	}
 }
 
-// An Install that is killed before any of its calls leaves the old plugin or the new one,
-// and nothing that the next does not clear.
+// Killed at any system call, Install leaves the old or the new plugin, and the next run cleans up.
 func TestInstallKilledAnywhere(t *testing.T) {
 	needTrace(t)
 	kills := 0
@@ -201,6 +200,6 @@ func TestInstallKilledAnywhere(t *testing.T) {
 func gone(t *testing.T, path string) {
 	t.Helper()
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("%s is there: %v", path, err)
+		t.Errorf("%s still exists: %v", path, err)
 	}
 }

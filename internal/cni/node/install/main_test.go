@@ -14,8 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// helperEnv makes this test a process that installs, or uninstalls, and ends: the verb
-// and the options' directory.
+// helperEnv, set to "VERB DIR", makes the test binary install or uninstall in DIR and exit.
 const helperEnv = "INSTALL_TEST_HELPER"
 
 func TestMain(m *testing.M) {
@@ -30,7 +29,7 @@ func TestMain(m *testing.M) {
 }
 
 func helper(verb, dir string) error {
-	o := places(dir)
+	o := optionsIn(dir)
 	if verb == "install" {
 		_, err := install.Install(context.Background(), o)
 		return err
@@ -39,8 +38,8 @@ func helper(verb, dir string) error {
 	return install.Uninstall(context.Background(), o, os.Stdout)
 }
 
-// places are a node's below a directory.
-func places(dir string) install.Options {
+// optionsIn places all of a node's paths under dir.
+func optionsIn(dir string) install.Options {
 	return install.Options{
 		ConfDir: dir + "/net.d", BinDir: dir + "/bin", StateDir: dir + "/state", Source: dir + "/image/weft-cni",
 		AgentSocket: dir + "/agent.sock",

@@ -13,17 +13,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// Left is a record that is left.
-type Left struct {
+// Attached is a sandbox that still has an attachment record.
+type Attached struct {
 	Key     journal.Key
-	Sandbox plan.Sandbox // as far as the record can be read
-	Err     error        // why it cannot be read
+	Sandbox plan.Sandbox // zero if Err is set
+	Err     error        // why the record cannot be read
 }
 
-// String names the pod, and the record.
-func (l Left) String() string {
+// String returns the pod's name, if known, and the record's key.
+func (l Attached) String() string {
 	args := l.Sandbox.ArgPairs()
 	switch {
 	case l.Err != nil:
@@ -34,26 +35,26 @@ func (l Left) String() string {
 	return fmt.Sprintf("%s/%s (%s)", args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], l.Key)
 }
 
-// LeftError says that records are left, so that Weft stays on the node.
-type LeftError struct {
-	Records []Left
-	Devices []journal.Key // prepared devices, which only their pods' end gives back
+// InUseError reports the pods and claims that prevent Weft's removal.
+type InUseError struct {
+	Records []Attached
+	Devices []journal.Key // prepared claims
 }
 
-// mostNamed bounds the records that an error names.
-const mostNamed = 20
+// maxListed limits how many sandboxes an error lists.
+const maxListed = 20
 
-func (e *LeftError) Error() string {
+func (e *InUseError) Error() string {
 	var b strings.Builder
 	if n := len(e.Records); n > 0 {
 		fmt.Fprintf(&b, "%d %s still attached by Weft:", n, plural(n, "sandbox is", "sandboxes are"))
-		for _, l := range e.Records[:min(n, mostNamed)] {
+		for _, l := range e.Records[:min(n, maxListed)] {
 			b.WriteString("\n  " + l.String())
 		}
-		if n > mostNamed {
-			fmt.Fprintf(&b, "\n  and %d more", n-mostNamed)
+		if n > maxListed {
+			fmt.Fprintf(&b, "\n  and %d more", n-maxListed)
 		}
-		b.WriteString("\ndelete or move these pods first; or have them undone (--force), which takes their interfaces away, the pod network's included")
+		b.WriteString("\ndelete these pods first, or use --force, which removes all their interfaces, including the primary one")
 	}
 	if n := len(e.Devices); n > 0 {
 		if b.Len() > 0 {
@@ -71,10 +72,10 @@ func plural(n int, one, many string) string {
 	return many
 }
 
-// left lists the records of attachments that are left. An empty one that nobody holds, as
-// a kill leaves it, is removed.
-func (o Options) left() ([]Left, error) {
-	dir := filepath.Join(o.StateDir, "attachments")
+// attached lists the attachment records. It removes empty, unlocked records, which a killed plugin
+// leaves behind.
+func (o Options) attached() ([]Attached, error) {
+	dir := filepath.Join(o.StateDir, statedir.Attachments)
 	keys, err := journal.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -91,19 +92,19 @@ func (o Options) left() ([]Left, error) {
 	}
 	defer store.Close()
 	boot := journal.BootID()
-	var all []Left
+	var all []Attached
 	for _, key := range keys {
-		l := Left{Key: key}
+		l := Attached{Key: key}
 		st, err := store.Read(key)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err != nil:
 			l.Err = err
-		case len(st.Intents) == 0 && st.Empty && dropped(store, key):
+		case len(st.Intents) == 0 && st.Empty && removeIfEmpty(store, key):
 			continue
 		case len(st.Intents) == 0:
-			l.Err = errors.New("a call on it is under way")
+			l.Err = errors.New("a CNI call for this sandbox is in progress")
 		default:
 			s, err := record.Decode(st, boot)
 			if err != nil {
@@ -117,8 +118,8 @@ func (o Options) left() ([]Left, error) {
 	return all, nil
 }
 
-// dropped removes an empty record that nobody holds.
-func dropped(store *journal.Store, key journal.Key) bool {
+// removeIfEmpty removes a record that is empty and unlocked, and reports whether it is gone.
+func removeIfEmpty(store *journal.Store, key journal.Key) bool {
 	rec, err := store.TryAcquire(key)
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
@@ -129,7 +130,7 @@ func dropped(store *journal.Store, key journal.Key) bool {
 
 // devices lists the claims whose devices are prepared.
 func (o Options) devices() ([]journal.Key, error) {
-	keys, err := journal.List(filepath.Join(o.StateDir, "devices"))
+	keys, err := journal.List(filepath.Join(o.StateDir, statedir.Devices))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("stateDir: %w", err)
 	}

@@ -22,39 +22,39 @@ import (
 )
 
 const (
-	// atOnce bounds the DELs that run side by side; lanes bound the plugins.
-	atOnce = 4
-	// delTimeout is beyond weft-cni's own deadline of DEL.
+	// maxParallelDels limits concurrent DEL calls.
+	maxParallelDels = 4
+	// delTimeout exceeds weft-cni's own deadline for DEL.
 	delTimeout = 60 * time.Second
-	// searchPath is where plugins find programs of the host such as iptables.
+	// searchPath lets plugins find host binaries such as iptables.
 	searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 )
 
-// undoAll undoes every record that is left. What could not be undone is told, and is left.
+// undoAll runs DEL for every record if Force is set. Records whose DEL fails are kept.
 func (u *uninstall) undoAll(ctx context.Context) error {
-	var faults error
+	var errs error
 	for range passes {
-		records, err := u.left()
+		records, err := u.attached()
 		if err != nil || len(records) == 0 {
 			return err
 		}
 		if !u.Force {
-			return nil // they came since the first look; the second one tells
+			return nil // the caller's second check reports these new records
 		}
 		binary, err := u.binary()
 		if err != nil {
 			return err
 		}
-		u.say("undoing %d %s", len(records), plural(len(records), "sandbox", "sandboxes"))
-		faults = u.undoEach(ctx, binary, records)
+		u.logf("detaching %d %s", len(records), plural(len(records), "sandbox", "sandboxes"))
+		errs = u.undoEach(ctx, binary, records)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
-	return faults
+	return errs
 }
 
-// binary is the weft-cni that undoes: the node's, else the one that would be installed.
+// binary returns the installed weft-cni or, if that is missing, the one that Install would copy.
 func (u *uninstall) binary() (string, error) {
 	source, err := u.source()
 	for _, path := range []string{u.plugin(), source} {
@@ -65,17 +65,17 @@ func (u *uninstall) binary() (string, error) {
 			return path, nil
 		}
 	}
-	return "", errors.Join(fmt.Errorf("undo records: neither %s nor %s is there: install it first: %w", u.plugin(), source, fs.ErrNotExist), err)
+	return "", errors.Join(fmt.Errorf("cannot detach pods without %s or %s; run weft-agent install first: %w", u.plugin(), source, fs.ErrNotExist), err)
 }
 
-func (u *uninstall) undoEach(ctx context.Context, binary string, records []Left) error {
+func (u *uninstall) undoEach(ctx context.Context, binary string, records []Attached) error {
 	var (
-		mu     sync.Mutex
-		faults []error
-		done   int
-		group  errgroup.Group
+		mu    sync.Mutex
+		errs  []error
+		done  int
+		group errgroup.Group
 	)
-	group.SetLimit(atOnce)
+	group.SetLimit(maxParallelDels)
 	for _, l := range records {
 		group.Go(func() error {
 			err := u.undo(ctx, binary, l)
@@ -83,25 +83,25 @@ func (u *uninstall) undoEach(ctx context.Context, binary string, records []Left)
 			defer mu.Unlock()
 			done++
 			if err != nil {
-				faults = append(faults, fmt.Errorf("undo %s: %w", l, err))
-				u.say("%d/%d %s: %v", done, len(records), l, err)
+				errs = append(errs, fmt.Errorf("detach %s: %w", l, err))
+				u.logf("%d/%d %s: %v", done, len(records), l, err)
 			} else {
-				u.say("%d/%d %s is undone", done, len(records), l)
+				u.logf("%d/%d %s detached", done, len(records), l)
 			}
 			return nil
 		})
 	}
-	_ = group.Wait() // every fault is in faults
-	return errors.Join(faults...)
+	_ = group.Wait() // errors are collected in errs
+	return errors.Join(errs...)
 }
 
 // undo runs the DEL of one record.
-func (u *uninstall) undo(ctx context.Context, binary string, l Left) error {
+func (u *uninstall) undo(ctx context.Context, binary string, l Attached) error {
 	ctx, cancel := context.WithTimeout(ctx, delTimeout)
 	defer cancel()
 	sb := l.Sandbox
 	if sb.ContainerID == "" {
-		// A record that cannot be read has its key: <container ID>-<interface>.
+		// The record is unreadable, but its key is <container ID>-<interface>.
 		i := strings.LastIndexByte(string(l.Key), '-')
 		if i < 0 {
 			return l.Err
@@ -130,8 +130,8 @@ func (u *uninstall) undo(ctx context.Context, binary string, l Left) error {
 	return fmt.Errorf("%w: %.500s", err, stderr.String())
 }
 
-// delConf is what DEL is given: the published conf as the runtime hands it over, else what
-// a record is undone with. DEL is not to answer success for what it had to leave.
+// delConf returns the configuration for DEL: the published one, or a minimal one if that is
+// unreadable. It sets retryDeleteOnError so that a failed DEL is never reported as success.
 func (u *uninstall) delConf() []byte {
 	o := u.pluginConf()
 	if o == nil {

@@ -20,17 +20,17 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// passes bounds how often the records are gone through: an ADD that began before the conf
-// was moved aside may finish while the first are undone.
+// passes is how often undoAll lists the records. An ADD that started before the conflist was hidden
+// may add a record during the first pass.
 const passes = 3
 
-// Uninstall takes Weft off the node, telling progress what it does. What is not there is
-// fine. While records are left and Force is not set, the error is a *LeftError and nothing
-// was touched, nor is anything when the published conf names other places than the options.
+// Uninstall removes Weft from the node and logs each step to progress. Missing files are not an error.
+// If pods are attached and Force is not set, it changes nothing and returns an *InUseError.
 func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
-	o, err := o.filled()
+	o, err := o.withDefaults()
 	if err != nil {
 		return err
 	}
@@ -38,60 +38,61 @@ func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
 	if err := u.readConfs(); err != nil {
 		return err
 	}
-	if err := u.elsewhere(); err != nil {
+	if err := u.checkPaths(); err != nil {
 		return err
 	}
-	if err := u.agentAway(ctx); err != nil {
+	if err := u.checkNoAgent(ctx); err != nil {
 		return err
 	}
-	if err := u.mayGo(o.Force); err != nil {
+	if err := u.checkUnused(o.Force); err != nil {
 		return err
 	}
-	if err := u.park(); err != nil {
+	if err := u.hideConfs(); err != nil {
 		return err
 	}
 	err = u.undoAll(ctx)
 	if err == nil {
-		err = u.mayGo(false)
+		err = u.checkUnused(false)
 	}
 	if err == nil {
-		err = u.agentAway(ctx) // one may have been between two starts
+		err = u.checkNoAgent(ctx) // a restarting agent may have come back
 	}
 	if err != nil {
-		return errors.Join(err, u.unpark())
+		return errors.Join(err, u.restoreConfs())
 	}
 	return u.remove()
 }
 
-// uninstall is one run.
+// uninstall holds the state of one removal.
 type uninstall struct {
 	Options
 	out io.Writer
-	// confs are the published confs: the one of confName, and those that were published under
-	// other names before that was changed.
+	// confs holds the conflist named ConfName and any that the agent published under earlier names.
 	confs   []published
-	foreign bool // what stands in the published conf's place is not Weft's
+	foreign bool // the file named ConfName belongs to another program
 }
 
-// published is a conf of Weft's, in its place or moved aside by an earlier run.
+// published is one of Weft's conflists, either active or hidden by an earlier run.
 type published struct {
 	name string
 	data []byte
 }
 
-func (u *uninstall) say(format string, args ...any) { fmt.Fprintf(u.out, format+"\n", args...) }
+func (u *uninstall) logf(format string, args ...any) { fmt.Fprintf(u.out, format+"\n", args...) }
 
 func (u *uninstall) confPath(name string) string { return filepath.Join(u.ConfDir, name) }
 
-// parked is where a conf is while records are undone: no runtime reads a name that ends so.
-func (u *uninstall) parked(name string) string { return filepath.Join(u.ConfDir, "."+name+aside) }
+// hiddenPath returns the path of a conflist during removal. Runtimes ignore its extension.
+func (u *uninstall) hiddenPath(name string) string {
+	return filepath.Join(u.ConfDir, "."+name+hiddenSuffix)
+}
 
-const aside = ".uninstall"
+const hiddenSuffix = ".uninstall"
 
-// readConfs reads the published confs, or what an earlier run moved aside.
+// readConfs loads u.confs.
 func (u *uninstall) readConfs() error {
-	for _, path := range []string{u.confPath(u.ConfName), u.parked(u.ConfName)} {
-		b, err := read(path)
+	for _, path := range []string{u.confPath(u.ConfName), u.hiddenPath(u.ConfName)} {
+		b, err := readRegular(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -100,7 +101,7 @@ func (u *uninstall) readConfs() error {
 		}
 		if c := conflist.Find([]conflist.File{{Path: path, Data: b}}, ""); c.Primary != nil {
 			u.foreign = true
-			u.say("%s is not of Weft's making and stays", path)
+			u.logf("keeping %s: Weft did not write it", path)
 			break
 		}
 		u.confs = append(u.confs, published{u.ConfName, b})
@@ -109,8 +110,8 @@ func (u *uninstall) readConfs() error {
 	return u.readFormer()
 }
 
-// readFormer reads what was published under other names. A runtime takes the first conf of its
-// directory, which would be one that names a plugin that is gone.
+// readFormer loads conflists published under other names. If one stayed, the runtime would use it and
+// fail to find weft-cni.
 func (u *uninstall) readFormer() error {
 	entries, err := os.ReadDir(u.ConfDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -118,7 +119,7 @@ func (u *uninstall) readFormer() error {
 	}
 	known := map[string]bool{u.ConfName: true}
 	for _, e := range entries {
-		name, ok := strings.CutSuffix(e.Name(), aside)
+		name, ok := strings.CutSuffix(e.Name(), hiddenSuffix)
 		if ok {
 			name, ok = strings.CutPrefix(name, ".")
 		} else {
@@ -127,11 +128,11 @@ func (u *uninstall) readFormer() error {
 		if !ok || known[name] || filepath.Ext(name) != ".conflist" || !e.Type().IsRegular() {
 			continue
 		}
-		b, err := read(u.confPath(e.Name()))
+		b, err := readRegular(u.confPath(e.Name()))
 		if err != nil {
 			return fmt.Errorf("confDir: %w", err)
 		}
-		// One that somebody wrote by hand does not say where its pod network was found.
+		// Hand-written conflists have no primaryConf.
 		if p, err := conflist.Read(b); err == nil && p.PrimaryConf != "" {
 			known[name] = true
 			u.confs = append(u.confs, published{name, b})
@@ -140,8 +141,7 @@ func (u *uninstall) readFormer() error {
 	return nil
 }
 
-// pluginConf is the published conf as the runtime would hand it to weft-cni, nil when there is none
-// that can be read.
+// pluginConf returns the weft-cni entry of the first readable conflist, or nil.
 func (u *uninstall) pluginConf() *netconf.Object {
 	for _, c := range u.confs {
 		if o := c.plugin(); o != nil {
@@ -163,22 +163,22 @@ func (p published) plugin() *netconf.Object {
 	return o
 }
 
-// elsewhere refuses places that are not those of the published conf: the records that are left and
-// the agent that lives would be passed over.
-func (u *uninstall) elsewhere() error {
-	var faults []error
+// checkPaths fails if the options and the conflist disagree about a path. Removal would otherwise miss
+// attached pods or a running agent.
+func (u *uninstall) checkPaths() error {
+	var errs []error
 	for _, c := range u.confs {
 		if conf := c.plugin(); conf != nil {
-			faults = append(faults, u.elsewhereIn(c.name, conf)...)
+			errs = append(errs, u.pathMismatches(c.name, conf)...)
 		}
 	}
-	if len(faults) == 0 {
+	if len(errs) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the published conf says otherwise where things are, name the agent's configuration by --config: %w", errors.Join(faults...))
+	return fmt.Errorf("the published conflist uses other paths; pass the agent's configuration with --config: %w", errors.Join(errs...))
 }
 
-func (u *uninstall) elsewhereIn(name string, conf *netconf.Object) (faults []error) {
+func (u *uninstall) pathMismatches(name string, conf *netconf.Object) (errs []error) {
 	where := ""
 	if name != u.ConfName {
 		where = name + ": "
@@ -188,23 +188,23 @@ func (u *uninstall) elsewhereIn(name string, conf *netconf.Object) (faults []err
 		{"agentSocket", u.AgentSocket, netconf.DefaultAgentSocket},
 		{"binDir", u.BinDir, netconf.Defaults().BinDir},
 	} {
-		there := p.def
+		current := p.def
 		if raw, ok := conf.Get(p.key); ok {
 			s, err := netconf.Decode[string](raw, "a string")
 			if err != nil {
-				s = string(raw) // no place that can be asked for
+				s = string(raw) // never equals a path
 			}
-			there = cmp.Or(s, p.def)
+			current = cmp.Or(s, p.def)
 		}
-		if p.asked != "" && filepath.Clean(p.asked) != filepath.Clean(there) {
-			faults = append(faults, fmt.Errorf("%s%s is %q, not %q", where, p.key, there, p.asked))
+		if p.asked != "" && filepath.Clean(p.asked) != filepath.Clean(current) {
+			errs = append(errs, fmt.Errorf("%s%s is %q, not %q", where, p.key, current, p.asked))
 		}
 	}
-	return faults
+	return errs
 }
 
-// agentAway refuses while an agent answers: it would publish the conf again.
-func (u *uninstall) agentAway(ctx context.Context) error {
+// checkNoAgent fails if an agent is running.
+func (u *uninstall) checkNoAgent(ctx context.Context) error {
 	socket := cmp.Or(u.AgentSocket, netconf.DefaultAgentSocket)
 	if o := u.pluginConf(); o != nil && u.AgentSocket == "" {
 		raw, _ := o.Get("agentSocket")
@@ -215,15 +215,15 @@ func (u *uninstall) agentAway(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "unix", socket)
 	if err != nil {
-		return nil //nolint:nilerr // nobody answers, which is what is needed
+		return nil //nolint:nilerr // no agent is listening
 	}
 	_ = conn.Close()
-	return fmt.Errorf("an agent answers on %s and would publish the conf again: delete its DaemonSet first", socket)
+	return fmt.Errorf("an agent is listening on %s and would publish the conflist again; delete its DaemonSet first", socket)
 }
 
-// mayGo refuses while something is left; records are no reason when they are to be undone.
-func (u *uninstall) mayGo(undo bool) error {
-	records, err := u.left()
+// checkUnused fails if a claim is prepared or, unless undo is set, a pod is attached.
+func (u *uninstall) checkUnused(undo bool) error {
+	records, err := u.attached()
 	if err != nil {
 		return err
 	}
@@ -235,22 +235,22 @@ func (u *uninstall) mayGo(undo bool) error {
 		records = nil
 	}
 	if len(records)+len(devices) > 0 {
-		return &LeftError{Records: records, Devices: devices}
+		return &InUseError{Records: records, Devices: devices}
 	}
 	return nil
 }
 
-// park moves the confs aside.
-func (u *uninstall) park() error {
+// hideConfs renames the conflists so that the runtime stops using them.
+func (u *uninstall) hideConfs() error {
 	for _, c := range u.confs {
-		err := os.Rename(u.confPath(c.name), u.parked(c.name))
+		err := os.Rename(u.confPath(c.name), u.hiddenPath(c.name))
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // an earlier run did
+			continue // already hidden
 		}
 		if err != nil {
-			return errors.Join(fmt.Errorf("confDir: %w", err), u.unpark())
+			return errors.Join(fmt.Errorf("confDir: %w", err), u.restoreConfs())
 		}
-		u.say("took %s away: the runtime attaches new pods by the pod network's own conf", u.confPath(c.name))
+		u.logf("withdrew %s; new pods get only the primary network", u.confPath(c.name))
 	}
 	if len(u.confs) == 0 {
 		return nil
@@ -258,58 +258,57 @@ func (u *uninstall) park() error {
 	return atomicfile.SyncDir(u.ConfDir)
 }
 
-// unpark puts the confs back, the one that a runtime takes first.
-func (u *uninstall) unpark() error {
-	var faults []error
+// restoreConfs reverses hideConfs.
+func (u *uninstall) restoreConfs() error {
+	var errs []error
 	for _, c := range u.confs {
-		err := os.Rename(u.parked(c.name), u.confPath(c.name))
+		err := os.Rename(u.hiddenPath(c.name), u.confPath(c.name))
 		switch {
 		case err == nil:
-			u.say("put %s back", u.confPath(c.name))
-		case !errors.Is(err, fs.ErrNotExist): // else it was not taken away
-			faults = append(faults, fmt.Errorf("put the conf back: %w", err))
+			u.logf("restored %s", u.confPath(c.name))
+		case !errors.Is(err, fs.ErrNotExist): // a missing file was never hidden
+			errs = append(errs, fmt.Errorf("restore the conflist: %w", err))
 		}
 	}
 	if len(u.confs) > 0 {
-		faults = append(faults, atomicfile.SyncDir(u.ConfDir))
+		errs = append(errs, atomicfile.SyncDir(u.ConfDir))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// remove takes away what is left when no record is.
+// remove deletes the hidden conflists, the plugin and the state directory.
 func (u *uninstall) remove() error {
-	var faults []error
-	own := []string{u.parked(u.ConfName)}
+	var errs []error
+	own := []string{u.hiddenPath(u.ConfName)}
 	for _, c := range u.confs {
 		if c.name != u.ConfName {
-			own = append(own, u.parked(c.name))
+			own = append(own, u.hiddenPath(c.name))
 		}
 	}
 	for _, path := range append(own, u.plugin()) {
 		if _, err := atomicfile.Leftovers(path); err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 		switch err := os.Remove(path); {
 		case err == nil:
-			u.say("removed %s", path)
+			u.logf("removed %s", path)
 		case !errors.Is(err, fs.ErrNotExist):
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 	}
 	for _, c := range u.confs {
 		_, err := atomicfile.Leftovers(u.confPath(c.name))
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
 	if !u.foreign {
 		_, err := atomicfile.Leftovers(u.confPath(u.ConfName))
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
-	faults = append(faults, u.removeState())
-	return errors.Join(faults...)
+	errs = append(errs, u.removeState())
+	return errors.Join(errs...)
 }
 
-// removeState removes what Weft keeps in the state directory, and the directory when
-// nothing else is in it.
+// removeState deletes Weft's entries in the state directory, and the directory if it is then empty.
 func (u *uninstall) removeState() error {
 	root, err := os.OpenRoot(u.StateDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -319,24 +318,24 @@ func (u *uninstall) removeState() error {
 		return fmt.Errorf("stateDir: %w", err)
 	}
 	defer root.Close()
-	var faults []error
-	// What an earlier boot or call needs of these is nothing when there are no records.
-	for _, name := range []string{"lanes", "sweep", "boot", "gc.gate", "gc.turnstile"} {
-		faults = append(faults, root.RemoveAll(name))
+	var errs []error
+	// Locks and markers have no use once the records are gone.
+	for _, name := range []string{statedir.Slots, statedir.Sweep, "boot", "gc.gate", "gc.turnstile"} {
+		errs = append(errs, root.RemoveAll(name))
 	}
-	for _, name := range []string{"attachments", "devices", "quarantine"} {
+	for _, name := range []string{statedir.Attachments, statedir.Devices, statedir.Handovers, statedir.PFs, statedir.Quarantine} {
 		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			u.say("left %s, which is not empty", filepath.Join(u.StateDir, name))
+			u.logf("keeping %s: it is not empty", filepath.Join(u.StateDir, name))
 		}
 	}
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("stateDir: %w", err)
 	}
 	switch err := os.Remove(u.StateDir); {
 	case err == nil:
-		u.say("removed %s", u.StateDir)
+		u.logf("removed %s", u.StateDir)
 	case !errors.Is(err, fs.ErrNotExist):
-		u.say("left %s: %v", u.StateDir, err)
+		u.logf("keeping %s: %v", u.StateDir, err)
 	}
 	return nil
 }

@@ -29,8 +29,7 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// host is a node with Weft on it: the real weft-cni, a recording pod network "pa", the
-// published conf.
+// host is a node with the real weft-cni, a published conflist and the recording primary plugin "pa".
 type host struct {
 	*testing.T
 	install.Options
@@ -52,7 +51,7 @@ func installed(t *testing.T) *host {
 	return h
 }
 
-// primary writes the pod network's conf, with more keys, and publishes Weft's.
+// primary writes the primary conflist with extra plugin keys and publishes Weft's.
 func (h *host) primary(more map[string]any) {
 	h.Helper()
 	plugin := map[string]any{"type": "pa", "log": h.log}
@@ -93,7 +92,7 @@ func (h *host) add(pod string) {
 	}
 }
 
-// calls lists the pod network's calls, those that ended, in the order of their names.
+// calls returns the completed delegate calls, sorted.
 func (h *host) calls() []string {
 	h.Helper()
 	b, err := os.ReadFile(h.log)
@@ -123,7 +122,7 @@ func (h *host) uninstall(force bool) error {
 	return install.Uninstall(h.Context(), o, &h.out)
 }
 
-// clean checks that nothing of Weft is on the node, and that the pod network is.
+// clean asserts that only the primary network's files remain.
 func (h *host) clean() {
 	h.Helper()
 	gone(h.T, h.StateDir)
@@ -140,7 +139,7 @@ func (h *host) clean() {
 	}
 }
 
-// untouched checks that all is as it was.
+// untouched asserts that the conflist is unchanged and the plugin is installed.
 func (h *host) untouched(before []byte) {
 	h.Helper()
 	b, err := os.ReadFile(h.published())
@@ -163,7 +162,7 @@ func TestUninstall(t *testing.T) {
 	h.clean()
 }
 
-// While pods are attached it is refused, with their number and names, and nothing changes.
+// Uninstall lists the attached pods and changes nothing.
 func TestUninstallRefuses(t *testing.T) {
 	h := installed(t)
 	before, err := os.ReadFile(h.published())
@@ -172,8 +171,8 @@ func TestUninstallRefuses(t *testing.T) {
 		h.add(fmt.Sprintf("pod-%02d", i))
 	}
 	err = h.uninstall(false)
-	left, ok := errors.AsType[*install.LeftError](err)
-	if !ok || len(left.Records) != 25 {
+	attached, ok := errors.AsType[*install.InUseError](err)
+	if !ok || len(attached.Records) != 25 {
 		t.Fatalf("%v", err)
 	}
 	for _, want := range []string{"25 sandboxes are", "default/pod-00 (c-pod-00-eth0)", "and 5 more"} {
@@ -188,9 +187,9 @@ func TestUninstallRefuses(t *testing.T) {
 	}
 }
 
-// With force each record is undone by DEL, no plugin is told GC, and the progress is told.
+// Force runs DEL, never GC, for each record and reports progress.
 func TestUninstallForce(t *testing.T) {
-	for name, hurt := range map[string]func(h *host){
+	for name, breakNode := range map[string]func(h *host){
 		"as it is":            func(*host) {},
 		"the conf is gone":    func(h *host) { must(h.T, os.Remove(h.published())) },
 		"the conf is broken":  func(h *host) { must(h.T, os.Truncate(h.published(), 30)) },
@@ -203,7 +202,7 @@ func TestUninstallForce(t *testing.T) {
 			h := installed(t)
 			h.add("pod-a")
 			h.add("pod-b")
-			hurt(h)
+			breakNode(h)
 			if err := h.uninstall(true); err != nil {
 				t.Fatalf("%v\n%s", err, &h.out)
 			}
@@ -219,7 +218,7 @@ func TestUninstallForce(t *testing.T) {
 	}
 }
 
-// What cannot be undone keeps Weft on the node, its conf included.
+// A failed DEL leaves Weft installed and restores its conflist.
 func TestUninstallForceFails(t *testing.T) {
 	h := installed(t)
 	h.primary(map[string]any{"fail": map[string]any{"DEL": map[string]any{"code": 102, "msg": "address is stuck"}}})
@@ -236,15 +235,14 @@ func TestUninstallForceFails(t *testing.T) {
 	}
 }
 
-// A record of a corrupt file is undone by its name and the conf, and kept as evidence; one of
-// a newer version is nobody's to undo.
+// A corrupt record is detached using its key and the conflist, and then quarantined.
 func TestUninstallForceUnreadable(t *testing.T) {
 	h := installed(t)
 	h.add("pod-a")
 	record := h.StateDir + "/attachments/c-pod-a-eth0.jsonl"
 	must(t, os.WriteFile(record, []byte("garbage\n"), 0o600))
 	err := h.uninstall(false)
-	if _, ok := errors.AsType[*install.LeftError](err); !ok {
+	if _, ok := errors.AsType[*install.InUseError](err); !ok {
 		t.Fatal(err)
 	}
 	if err := h.uninstall(true); err != nil {
@@ -259,7 +257,7 @@ func TestUninstallForceUnreadable(t *testing.T) {
 	}
 }
 
-// Prepared devices are refused, with force as well.
+// Prepared claims block removal even with Force.
 func TestUninstallDevices(t *testing.T) {
 	h := installed(t)
 	before, err := os.ReadFile(h.published())
@@ -274,15 +272,15 @@ func TestUninstallDevices(t *testing.T) {
 	h.untouched(before)
 }
 
-// An agent that runs would publish the conf again.
-func TestUninstallBesideAnAgent(t *testing.T) {
+// A running agent blocks removal.
+func TestUninstallWithRunningAgent(t *testing.T) {
 	h := installed(t)
 	before, err := os.ReadFile(h.published())
 	must(t, err)
 	l, err := net.Listen("unix", h.AgentSocket)
 	must(t, err)
 	h.AgentSocket = "" // it is in the conf
-	if err := h.uninstall(true); err == nil || !strings.Contains(err.Error(), "an agent answers") {
+	if err := h.uninstall(true); err == nil || !strings.Contains(err.Error(), "an agent is listening") {
 		t.Errorf("%v", err)
 	}
 	h.untouched(before)
@@ -291,9 +289,8 @@ func TestUninstallBesideAnAgent(t *testing.T) {
 	h.clean()
 }
 
-// A configuration that names other places than the published conf would pass over the pods that are
-// attached and the agent that lives, and say that all is done.
-func TestUninstallElsewhere(t *testing.T) {
+// With the wrong paths, Uninstall would miss attached pods and report success.
+func TestUninstallWithWrongPaths(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(h *host)
 		want   []string
@@ -339,9 +336,9 @@ func TestUninstallElsewhere(t *testing.T) {
 			if name == "the conf has none" {
 				return
 			}
-			// The same by another spelling is no other place.
+			// Paths are compared after cleaning.
 			h.StateDir, h.AgentSocket = h.StateDir+"/", h.dir+"/./agent.sock"
-			if _, ok := errors.AsType[*install.LeftError](h.uninstall(false)); !ok {
+			if _, ok := errors.AsType[*install.InUseError](h.uninstall(false)); !ok {
 				t.Error("not refused for the pod")
 			}
 			if err := h.uninstall(true); err != nil {
@@ -352,9 +349,8 @@ func TestUninstallElsewhere(t *testing.T) {
 	}
 }
 
-// What was published under another name before confName was changed goes as well, also when an
-// uninstall was killed; it would be what the runtime takes, without a plugin. A conf that
-// somebody wrote for Weft by hand stays.
+// Conflists published under an earlier confName are removed, even after an interrupted run.
+// Hand-written ones are kept.
 func TestUninstallAfterAnotherName(t *testing.T) {
 	for name, killed := range map[string]bool{"at once": false, "after a kill": true} {
 		t.Run(name, func(t *testing.T) {
@@ -367,7 +363,7 @@ func TestUninstallAfterAnotherName(t *testing.T) {
 			byHand := h.ConfDir + "/90-mine.conflist"
 			must(t, os.WriteFile(byHand, []byte(`{"cniVersion":"1.1.0","name":"weft","plugins":[{"type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"a","type":"pa"}]}]}`), 0o600))
 			before := tree(t, h.dir)
-			if _, ok := errors.AsType[*install.LeftError](h.uninstall(false)); !ok {
+			if _, ok := errors.AsType[*install.InUseError](h.uninstall(false)); !ok {
 				t.Error("not refused for the pod")
 			}
 			h.StateDir += "-2"
@@ -393,7 +389,7 @@ func TestUninstallAfterAnotherName(t *testing.T) {
 	}
 }
 
-// What cannot be undone has both confs back.
+// A failed DEL restores both conflists.
 func TestUninstallForceFailsAfterAnotherName(t *testing.T) {
 	h := installed(t)
 	h.primary(map[string]any{"fail": map[string]any{"DEL": map[string]any{"code": 102, "msg": "address is stuck"}}})
@@ -428,7 +424,7 @@ func tree(t *testing.T, dir string) map[string]int64 {
 	return all
 }
 
-// What is not of Weft's making stays.
+// Files of other programs are kept.
 func TestUninstallForeign(t *testing.T) {
 	h := installed(t)
 	must(t, os.MkdirAll(h.StateDir+"/other", 0o700))
@@ -442,16 +438,15 @@ func TestUninstallForeign(t *testing.T) {
 		t.Error(err)
 	}
 	gone(t, h.BinDir+"/weft-cni")
-	if !strings.Contains(h.out.String(), "stays") || !strings.Contains(h.out.String(), "left "+h.StateDir) {
+	if !strings.Contains(h.out.String(), "Weft did not write it") || !strings.Contains(h.out.String(), "keeping "+h.StateDir) {
 		t.Errorf("progress:\n%s", &h.out)
 	}
 }
 
-// An uninstall that is killed before any of its calls is finished by the next.
+// Killed at any system call, Uninstall can be completed by a second run.
 func TestUninstallKilledAnywhere(t *testing.T) {
 	needTrace(t)
-	// What comes before its first call on the node's files is the same for every kill, and a
-	// kill before a read or a close is one before the next call as well.
+	// Skip redundant kill points: process startup, and calls that change nothing.
 	var first int
 	names := []string{""}
 	dry := installed(t)
@@ -473,7 +468,7 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 		if killed {
 			kills++
 		}
-		// At every point the runtime has a conf: Weft's, whole and with its plugin, or the other.
+		// Whenever Weft's conflist is active, it must be complete and its plugin installed.
 		if b, err := os.ReadFile(h.published()); err == nil {
 			if _, err := conflist.Read(b); err != nil {
 				t.Errorf("killed at %d: %v", step, err)
@@ -494,7 +489,7 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 	t.Logf("killed at %d calls", kills)
 }
 
-// onWrite does something at the first progress.
+// onWrite is a writer that calls a function on each write.
 type onWrite func()
 
 func (f onWrite) Write(b []byte) (int, error) {
@@ -502,9 +497,8 @@ func (f onWrite) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// An agent that was between two starts comes while pods are undone, and publishes the conf again: weft-cni
-// stays, or no pod would start any more.
-func TestUninstallAgentComes(t *testing.T) {
+// If an agent restarts during removal and publishes the conflist again, weft-cni must stay.
+func TestUninstallWhileAgentRestarts(t *testing.T) {
 	h := installed(t)
 	before, err := os.ReadFile(h.published())
 	must(t, err)
@@ -517,7 +511,7 @@ func TestUninstallAgentComes(t *testing.T) {
 		t.Cleanup(func() { _ = l.Close() })
 		must(t, os.WriteFile(h.published(), before, 0o600))
 	})))
-	if err == nil || !strings.Contains(err.Error(), "an agent answers") {
+	if err == nil || !strings.Contains(err.Error(), "an agent is listening") {
 		t.Errorf("%v", err)
 	}
 	h.untouched(before)
