@@ -15,47 +15,45 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 )
 
-// MaxCheckpoint is the largest checkpoint that is read, in bytes. Each container's
-// share is a few kilobytes (its device plugin's answer), and a node has some hundred.
+// MaxCheckpoint is the size limit for the checkpoint file. A node has a few hundred containers with a
+// few kilobytes each.
 const MaxCheckpoint = 32 << 20
 
 const checkpointFile = "kubelet_internal_checkpoint"
 
-// Held is what the kubelet's device manager gave to the pods of the node, by their UIDs. A
-// nil *Held, of a node without the file, holds nothing.
-type Held struct {
+// Allocations is the content of the kubelet's device checkpoint. A nil *Allocations is valid and
+// empty.
+type Allocations struct {
 	object  string
-	entries []heldEntry
+	entries []checkpointEntry
 }
 
-// heldEntry is the part of an entry that is read. The file's checksum is over the kubelet's
-// own in-memory form and cannot be computed here.
-// Source: kubernetes pkg/kubelet/cm/devicemanager/checkpoint.
-type heldEntry struct {
+// checkpointEntry mirrors part of PodDevicesEntry in Kubernetes'
+// pkg/kubelet/cm/devicemanager/checkpoint. The file's checksum covers the kubelet's in-memory types
+// and cannot be verified here.
+type checkpointEntry struct {
 	PodUID       string
 	ResourceName string
 	// DeviceIDs maps NUMA nodes to IDs; before Kubernetes 1.20 it was the list of IDs.
-	DeviceIDs heldIDs
+	DeviceIDs entryIDs
 }
 
-// heldIDs are what an entry has, or why that cannot be read: what is broken about a pod is no fault
-// of another one.
-type heldIDs struct {
+// entryIDs stores a decoding error instead of returning it, so that one pod's corrupt entry does not
+// affect other pods.
+type entryIDs struct {
 	all []string
 	err error
 }
 
-// UnmarshalJSON reads either shape, once for all who ask.
-func (i *heldIDs) UnmarshalJSON(raw []byte) error {
+// UnmarshalJSON implements json.Unmarshaler.
+func (i *entryIDs) UnmarshalJSON(raw []byte) error {
 	i.all, i.err = deviceIDs(raw)
 	return nil
 }
 
-// Checkpoint reads which devices the kubelet's device manager gave to the pod of that
-// UID (for a static pod that is the kubelet's UID, as in K8S_POD_UID, not the mirror
-// pod's): resource name to IDs. No file, or no such pod: an empty map. A file that
-// cannot be read is a *fault.Fault of code 11, because the kubelet writes it anew with
-// every container that it starts.
+// Checkpoint returns the device IDs that the kubelet allocated to a pod, by resource name. For a
+// static pod, podUID is the kubelet's UID, not the mirror pod's. A missing file means no devices.
+// Other failures have code 11, because the kubelet rewrites the file often.
 func Checkpoint(kubeletDir, podUID string) (map[string][]string, error) {
 	held, err := ReadCheckpoint(kubeletDir)
 	if err != nil {
@@ -64,11 +62,10 @@ func Checkpoint(kubeletDir, podUID string) (map[string][]string, error) {
 	return held.Of(podUID)
 }
 
-// ReadCheckpoint reads what all pods of the node were given. No file: nil. Errors are those
-// of Checkpoint.
-func ReadCheckpoint(kubeletDir string) (*Held, error) {
+// ReadCheckpoint reads the allocations of all pods. It returns nil if the file does not exist.
+func ReadCheckpoint(kubeletDir string) (*Allocations, error) {
 	dir := filepath.Join(kubeletDir, "device-plugins")
-	held := &Held{object: "file " + filepath.Join(dir, checkpointFile)}
+	held := &Allocations{object: "file " + filepath.Join(dir, checkpointFile)}
 	b, err := readBelow(dir, checkpointFile, MaxCheckpoint)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -77,30 +74,30 @@ func ReadCheckpoint(kubeletDir string) (*Held, error) {
 		held.entries, err = parseCheckpoint(b)
 	}
 	if err != nil {
-		return nil, held.fault(err)
+		return nil, held.readError(err)
 	}
 	return held, nil
 }
 
-func (h *Held) fault(err error) error {
+func (h *Allocations) readError(err error) error {
 	return cnierr.New(cnierr.TryLater, h.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
 }
 
-func parseCheckpoint(b []byte) ([]heldEntry, error) {
+func parseCheckpoint(b []byte) ([]checkpointEntry, error) {
 	var c struct {
-		Data *struct{ PodDeviceEntries []heldEntry }
+		Data *struct{ PodDeviceEntries []checkpointEntry }
 	}
 	if err := json.Unmarshal(b, &c); err != nil {
 		return nil, err
 	}
 	if c.Data == nil {
-		return nil, errors.New("it has no Data: this is no checkpoint of the device manager")
+		return nil, errors.New("not a device manager checkpoint: it has no Data field")
 	}
 	return c.Data.PodDeviceEntries, nil
 }
 
-// Of are the devices of the pod of that UID, as Checkpoint gives them.
-func (h *Held) Of(podUID string) (map[string][]string, error) {
+// Of returns the pod's device IDs by resource name.
+func (h *Allocations) Of(podUID string) (map[string][]string, error) {
 	found := map[string][]string{}
 	if h == nil || podUID == "" {
 		return found, nil
@@ -110,19 +107,19 @@ func (h *Held) Of(podUID string) (map[string][]string, error) {
 			continue
 		}
 		if err := e.DeviceIDs.err; err != nil {
-			return nil, h.fault(fmt.Errorf("Data.PodDeviceEntries[%d].DeviceIDs: %w", i, err))
+			return nil, h.readError(fmt.Errorf("Data.PodDeviceEntries[%d].DeviceIDs: %w", i, err))
 		}
 		if e.ResourceName == "" {
-			return nil, h.fault(fmt.Errorf("Data.PodDeviceEntries[%d].ResourceName is empty", i))
+			return nil, h.readError(fmt.Errorf("Data.PodDeviceEntries[%d].ResourceName is empty", i))
 		}
 		found[e.ResourceName] = append(found[e.ResourceName], e.DeviceIDs.all...)
 	}
 	return Merge(found), nil
 }
 
-// ByAnother says whether a device is another pod's, and not that of this UID. What is broken
-// about other pods is theirs: it says nothing.
-func (h *Held) ByAnother(podUID, resource, id string) bool {
+// HeldByOther reports whether the device is allocated to another pod and not to podUID. Corrupt
+// entries are ignored.
+func (h *Allocations) HeldByOther(podUID, resource, id string) bool {
 	another := false
 	if h == nil {
 		return false
@@ -139,7 +136,7 @@ func (h *Held) ByAnother(podUID, resource, id string) bool {
 	return another
 }
 
-// deviceIDs reads either shape; the NUMA node makes no difference here.
+// deviceIDs decodes either format of DeviceIDs and discards the NUMA nodes.
 func deviceIDs(raw json.RawMessage) ([]string, error) {
 	var ids []string
 	var err error

@@ -131,9 +131,9 @@ func TestBrokenCheckpoint(t *testing.T) {
 	})
 }
 
-// TestByAnother: a device is compared with all of the node's, so the file's IDs are read once and for
+// TestHeldByOther: a device is compared with all of the node's, so the file's IDs are read once and for
 // all; what cannot be read of another pod says nothing.
-func TestByAnother(t *testing.T) {
+func TestHeldByOther(t *testing.T) {
 	held, err := devices.ReadCheckpoint(kubelet(t, entries(
 		entry("uid-2", "r", `{"0":["a","b"]}`), entry("uid-3", "r", `["c",""]`), entry("uid-1", "r", `["b"]`), entry("uid-2", "other", `["d"]`),
 	)))
@@ -141,11 +141,11 @@ func TestByAnother(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id, want := range map[string]bool{"a": true, "b": false, "c": false, "d": false} {
-		if got := held.ByAnother("uid-1", "r", id); got != want {
+		if got := held.HeldByOther("uid-1", "r", id); got != want {
 			t.Errorf("device %s is another's: %t", id, got)
 		}
 	}
-	if n := testing.AllocsPerRun(10, func() { held.ByAnother("uid-1", "r", "a") }); n != 0 {
+	if n := testing.AllocsPerRun(10, func() { held.HeldByOther("uid-1", "r", "a") }); n != 0 {
 		t.Errorf("a comparison takes %v allocations: something is read again", n)
 	}
 }

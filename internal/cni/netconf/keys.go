@@ -5,7 +5,6 @@ package netconf
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -13,14 +12,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// Key describes one key of Weft's configuration for people.
+// Key documents one key of Weft's CNI configuration.
 type Key struct {
 	Name    string
-	Default string // "" = none; what is written in words stands in parentheses
+	Default string // empty if there is none; a description is in parentheses
 	Meaning string
 }
 
-// Keys lists every key that Weft knows, in the order of the documentation.
+// Keys lists all keys in documentation order.
 func Keys() []Key {
 	fields := fields()
 	keys := make([]Key, len(fields))
@@ -30,7 +29,7 @@ func Keys() []Key {
 	return keys
 }
 
-// Defaults of keys, where a caller has to name them.
+// Default values.
 const (
 	DefaultAgentSocket = "/run/weft/agent.sock"
 	DefaultStateDir    = "/var/lib/weft"
@@ -45,13 +44,13 @@ const (
 	defaultLogLevel        = "panic"
 )
 
-// field is a key and how its value gets into a Conf. A null value never arrives here.
+// field pairs a key with its setter. Setters are never called with null.
 type field struct {
 	Key
 	set func(*Conf, json.RawMessage) error
 }
 
-// fields is the table from which Parse works: what is not here is unknown.
+// fields lists every key that Parse accepts without a warning.
 func fields() []field {
 	return append(append(cniFields(), multusFields()...), weftFields()...)
 }
@@ -60,80 +59,80 @@ func cniFields() []field {
 	return []field{
 		{Key{"cniVersion", "0.1.0", "CNI version of the configuration and of the result"}, setVersion},
 		{Key{"name", "", "name of the network"}, name(func(c *Conf) *string { return &c.Name })},
-		{Key{"type", "", "file name of the plugin: weft-cni, or multus or multus-shim in configurations from before"}, text(func(c *Conf) *string { return &c.Type })},
+		{Key{"type", "", "plugin binary: weft-cni, or its aliases multus and multus-shim"}, text(func(c *Conf) *string { return &c.Type })},
 		{
-			Key{"capabilities", "", "runtime arguments to ask the runtime for; they are handed to the default network"},
+			Key{"capabilities", "", "capability arguments to request from the runtime and pass to the primary network"},
 			setCapabilities,
 		},
 		{
-			Key{"runtimeConfig", "", "written by the runtime: values of the capabilities"},
+			Key{"runtimeConfig", "", "set by the runtime: capability arguments"},
 			decode("an object", func(c *Conf) *map[string]json.RawMessage { return &c.RuntimeConfig }),
 		},
-		{Key{"prevResult", "", "written by the runtime: the result of ADD, for CHECK and DEL"}, setPrevResult},
+		{Key{"prevResult", "", "set by the runtime: the ADD result, for CHECK and DEL"}, setPrevResult},
 		{
-			Key{"cni.dev/valid-attachments", "", "written by the runtime: the attachments that GC keeps"},
+			Key{"cni.dev/valid-attachments", "", "set by the runtime: the attachments that GC must keep"},
 			setAttachments,
 		},
 		{Key{"cni.dev/attachments", "", "older name of cni.dev/valid-attachments"}, setOldAttachments},
-		{Key{"args", "", "accepted, without effect"}, ignore("an object")},
-		{Key{"ipam", "", "accepted, without effect"}, ignore("an object")},
-		{Key{"dns", "", "accepted, without effect"}, ignore("an object")},
+		{Key{"args", "", "ignored"}, ignore("an object")},
+		{Key{"ipam", "", "ignored"}, ignore("an object")},
+		{Key{"dns", "", "ignored"}, ignore("an object")},
 	}
 }
 
 func multusFields() []field {
 	return []field{
-		{Key{"confDir", defaultConfDir, "directory of the configurations of NetworkAttachmentDefinitions without spec.config"}, path(func(c *Conf) *string { return &c.ConfDir })},
-		{Key{"binDir", defaultBinDir, "directory that is searched for plugins before CNI_PATH"}, path(func(c *Conf) *string { return &c.BinDir })},
-		{Key{"cniDir", DefaultCNIDir, "where Multus kept its records; attachments found there are honoured by DEL"}, path(func(c *Conf) *string { return &c.CNIDir })},
-		{Key{"kubeconfig", "", "kubeconfig file for work without an agent"}, path(func(c *Conf) *string { return &c.Kubeconfig })},
+		{Key{"confDir", defaultConfDir, "directory with the configurations of NetworkAttachmentDefinitions that have no spec.config"}, path(func(c *Conf) *string { return &c.ConfDir })},
+		{Key{"binDir", defaultBinDir, "directory searched for plugins before CNI_PATH"}, path(func(c *Conf) *string { return &c.BinDir })},
+		{Key{"cniDir", DefaultCNIDir, "Multus' cache directory; DEL and GC clean up the attachments recorded there"}, path(func(c *Conf) *string { return &c.CNIDir })},
+		{Key{"kubeconfig", "", "kubeconfig file, used when no agent runs"}, path(func(c *Conf) *string { return &c.Kubeconfig })},
 		{
-			Key{"clusterNetwork", "", "the default network: a NetworkAttachmentDefinition in multusNamespace, else the name of a configuration in confDir; with a slash, an absolute path of a file or a directory"},
+			Key{"clusterNetwork", "", "the primary network: an absolute path to a file or directory, or a name that is looked up as a NetworkAttachmentDefinition in multusNamespace and then in confDir"},
 			text(func(c *Conf) *string { return &c.ClusterNetwork }),
 		},
-		{Key{"delegates", "", "configurations to attach, the first as the default network; ignored when clusterNetwork is set"}, nil},
+		{Key{"delegates", "", "inline network configurations, of which the first is the primary network; ignored when clusterNetwork is set"}, nil},
 		{
-			Key{"defaultNetworks", "", "networks that every pod outside systemNamespaces gets besides, looked up as clusterNetwork is; only with clusterNetwork"},
+			Key{"defaultNetworks", "", "networks added to every pod outside systemNamespaces, looked up like clusterNetwork; requires clusterNetwork or the agent"},
 			texts(func(c *Conf) *[]string { return &c.DefaultNetworks }),
 		},
-		{Key{"namespaceIsolation", "false", "pods may name networks of their own and of globalNamespaces only"}, flag(func(c *Conf) *bool { return &c.NamespaceIsolation })},
-		{Key{"globalNamespaces", "default", "comma-separated namespaces whose networks every pod may name; setting it removes the default"}, setGlobalNamespaces},
+		{Key{"namespaceIsolation", "false", "restrict pods to networks in their own namespace and in globalNamespaces"}, flag(func(c *Conf) *bool { return &c.NamespaceIsolation })},
+		{Key{"globalNamespaces", "default", "comma-separated namespaces exempt from namespaceIsolation; a value replaces the default"}, setGlobalNamespaces},
 		{Key{"systemNamespaces", "[\"kube-system\"]", "namespaces whose pods get no defaultNetworks"}, texts(func(c *Conf) *[]string { return &c.SystemNamespaces })},
 		{
-			Key{"multusNamespace", defaultMultusNamespace, "namespace of clusterNetwork, defaultNetworks and of default-network annotations that name none"},
+			Key{"multusNamespace", defaultMultusNamespace, "namespace for clusterNetwork, defaultNetworks and default-network annotations without a namespace"},
 			text(func(c *Conf) *string { return &c.MultusNamespace }),
 		},
-		{Key{"readinessindicatorfile", "", "file whose absence means that the default network is not ready"}, path(func(c *Conf) *string { return &c.ReadinessIndicatorFile })},
-		{Key{"retryDeleteOnError", "false", "DEL is an error until everything is deleted"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
+		{Key{"readinessindicatorfile", "", "ADD waits and STATUS fails until this file exists"}, path(func(c *Conf) *string { return &c.ReadinessIndicatorFile })},
+		{Key{"retryDeleteOnError", "false", "keep failing DEL until every attachment is deleted"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
 		{
-			Key{"auxiliaryCNIChainName", "", "name of a directory beside the cluster network's file, whose plugins are run as a chain of their own after all networks"},
+			Key{"auxiliaryCNIChainName", "", "directory next to the primary network's file; its plugins run as an extra chain after all networks"},
 			name(func(c *Conf) *string { return &c.AuxiliaryCNIChainName }),
 		},
-		{Key{"logFile", "", "file for warnings and errors"}, path(func(c *Conf) *string { return &c.Log.File })},
+		{Key{"logFile", "", "log file"}, path(func(c *Conf) *string { return &c.Log.File })},
 		{Key{"logLevel", defaultLogLevel, "panic, error, verbose or debug"}, setLogLevel},
-		{Key{"logToStderr", "true", "write the log to stderr as well"}, flag(func(c *Conf) *bool { return &c.Log.ToStderr })},
-		{Key{"logOptions", "{\"maxAge\":5,\"maxSize\":100,\"maxBackups\":5,\"compress\":true}", "rotation of logFile: days, megabytes, files, compression"}, setLogOptions},
+		{Key{"logToStderr", "true", "also log to stderr"}, flag(func(c *Conf) *bool { return &c.Log.ToStderr })},
+		{Key{"logOptions", "logFile rotation: maxAge in days, maxSize in megabytes, maxBackups in files", "rotation of logFile: days, megabytes, files, compression"}, setLogOptions},
 	}
 }
 
 func weftFields() []field {
 	return []field{
-		{Key{"agentSocket", DefaultAgentSocket, "socket of the node's agent; when written, the agent is needed"}, setAgentSocket},
-		{Key{"manifests", "", "directory of YAML (NetworkAttachmentDefinitions, Pods), for work without an API server"}, path(func(c *Conf) *string { return &c.Manifests })},
-		{Key{"stateDir", DefaultStateDir, "records and lanes"}, path(func(c *Conf) *string { return &c.StateDir })},
-		{Key{"timeout", "90s", "deadline of ADD, as a Go duration"}, setTimeout},
+		{Key{"agentSocket", DefaultAgentSocket, "the agent's socket; when set explicitly, pods with secondary networks require the agent"}, setAgentSocket},
+		{Key{"manifests", "", "directory of Pod and NetworkAttachmentDefinition manifests, used instead of an API server"}, path(func(c *Conf) *string { return &c.Manifests })},
+		{Key{"stateDir", DefaultStateDir, "directory for the journal and lock files"}, path(func(c *Conf) *string { return &c.StateDir })},
+		{Key{"timeout", "90s", "ADD timeout, as a Go duration"}, setTimeout},
 		{Key{"delegateLimit", "(2 × CPUs, at least 4)", "plugins that may run at once on the node; a quarter of them, at least one, is kept for DEL"}, setDelegateLimit},
-		{Key{"strict", "false", "follow the NPWG specification where common practice is looser"}, flag(func(c *Conf) *bool { return &c.Strict })},
-		{Key{"kubeletDir", defaultKubeletDir, "where the kubelet's device checkpoint is"}, setKubeletDir},
-		{Key{"deviceInfoDir", defaultDeviceInfoDir, "device-info files"}, path(func(c *Conf) *string { return &c.DeviceInfoDir })},
+		{Key{"strict", "false", "reject requests that violate the NPWG specification, and fail CHECK, instead of warning"}, flag(func(c *Conf) *bool { return &c.Strict })},
+		{Key{"kubeletDir", defaultKubeletDir, "the kubelet's root directory"}, setKubeletDir},
+		{Key{"deviceInfoDir", defaultDeviceInfoDir, "directory for device-info files"}, path(func(c *Conf) *string { return &c.DeviceInfoDir })},
 		{
-			Key{"primaryConf", "", "written by the agent: the file that the delegates were taken from, which makes them the cluster network (defaultNetworks, auxiliaryCNIChainName); STATUS is 50 while it is missing or broken, no other verb reads it"},
+			Key{"primaryConf", "", "set by the agent: the file that delegates was copied from; STATUS fails with code 50 while it is missing or invalid"},
 			path(func(c *Conf) *string { return &c.PrimaryConf }),
 		},
 	}
 }
 
-// Defaults is a Conf with every default in it, for work that has no configuration.
+// Defaults returns a Conf with all default values.
 func Defaults() *Conf {
 	return &Conf{
 		CNIVersion: "0.1.0",
@@ -147,7 +146,7 @@ func Defaults() *Conf {
 	}
 }
 
-// decode makes a setter for any type; want names it for the message.
+// decode returns a setter for any type. want describes the type in errors.
 func decode[T any](want string, at func(*Conf) *T) func(*Conf, json.RawMessage) error {
 	return func(c *Conf, raw json.RawMessage) error {
 		v, err := Decode[T](raw, want)
@@ -162,7 +161,7 @@ func flag(at func(*Conf) *bool) func(*Conf, json.RawMessage) error {
 	return decode("true or false", at)
 }
 
-// text sets a string; "" leaves the default, as with Multus.
+// text returns a string setter. As in Multus, "" keeps the default.
 func text(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 	return func(c *Conf, raw json.RawMessage) error {
 		s, err := Decode[string](raw, "a string")
@@ -173,8 +172,8 @@ func text(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 	}
 }
 
-// path is text for a file: absolute, because nobody knows the directory that a
-// runtime starts plugins in.
+// path is like text but requires an absolute path, because a plugin's working directory is
+// unspecified.
 func path(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 	return func(c *Conf, raw json.RawMessage) error {
 		s, err := Decode[string](raw, "a string")
@@ -184,14 +183,14 @@ func path(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 		case !strings.HasPrefix(s, "/"):
 			return fmt.Errorf("%s is not absolute", cnierr.Quote(s))
 		case strings.ContainsRune(s, 0):
-			return fmt.Errorf("%s is no path", cnierr.Quote(s))
+			return fmt.Errorf("%s contains a NUL byte", cnierr.Quote(s))
 		}
 		*at(c) = s
 		return nil
 	}
 }
 
-// name is text for the name of a network.
+// name is like text but requires a valid network name.
 func name(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 	return func(c *Conf, raw json.RawMessage) error {
 		s, err := Decode[string](raw, "a string")
@@ -206,7 +205,7 @@ func name(at func(*Conf) *string) func(*Conf, json.RawMessage) error {
 	}
 }
 
-// texts sets a list of strings.
+// texts returns a setter for a list of strings.
 func texts(at func(*Conf) *[]string) func(*Conf, json.RawMessage) error {
 	return func(c *Conf, raw json.RawMessage) error {
 		list, err := Strings(raw)
@@ -217,23 +216,20 @@ func texts(at func(*Conf) *[]string) func(*Conf, json.RawMessage) error {
 	}
 }
 
-// Strings reads an array of strings, none of them null. raw stands inside JSON that was parsed before.
+// Strings decodes an array of strings and rejects null elements.
 func Strings(raw json.RawMessage) ([]string, error) {
-	if len(raw) == 0 || raw[0] != '[' {
-		return nil, unlike(raw, "an array")
+	elements, err := Elements(raw)
+	if err != nil {
+		return nil, err
 	}
-	list := []string{}
-	for i, more := firstItem(raw, 0, ']'); more; {
-		end := skipValue(raw, i, 0)
-		s, err := Decode[string](raw[i:end], "a string")
-		if err == nil && IsNull(raw[i:end]) {
-			err = errors.New("is null, a string is needed")
+	list := make([]string, len(elements))
+	for i, e := range elements {
+		if list[i], err = Decode[string](e, "a string"); IsNull(e) {
+			err = typeError(e, "a string")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("[%d] %w", len(list), err)
+			return nil, fmt.Errorf("[%d] %w", i, err)
 		}
-		list = append(list, s)
-		i, more = nextItem(raw, end, ']')
 	}
 	return list, nil
 }
@@ -294,7 +290,7 @@ func setLogLevel(c *Conf, raw json.RawMessage) error {
 		c.Log.Level = level
 		return nil
 	}
-	return warning(fmt.Sprintf("%s is none of panic, error, verbose and debug; %s is used", cnierr.Quote(s), defaultLogLevel))
+	return warning(fmt.Sprintf("%s is not one of panic, error, verbose, debug; using %s", cnierr.Quote(s), defaultLogLevel))
 }
 
 func setLogOptions(c *Conf, raw json.RawMessage) error {
@@ -310,11 +306,11 @@ func setLogOptions(c *Conf, raw json.RawMessage) error {
 		}
 		switch strings.ToLower(key) {
 		case "maxage":
-			err = natural(value, &c.Log.MaxAge)
+			err = nonNegative(value, &c.Log.MaxAge)
 		case "maxsize":
-			err = natural(value, &c.Log.MaxSize)
+			err = nonNegative(value, &c.Log.MaxSize)
 		case "maxbackups":
-			err = natural(value, &c.Log.MaxBackups)
+			err = nonNegative(value, &c.Log.MaxBackups)
 		case "compress":
 			c.Log.Compress, err = Decode[bool](value, "true or false")
 		default:
@@ -325,7 +321,7 @@ func setLogOptions(c *Conf, raw json.RawMessage) error {
 		}
 	}
 	if unknown != nil {
-		return warning("has keys that Weft does not know: " + strings.Join(unknown, ", "))
+		return warning("ignoring unknown keys: " + strings.Join(unknown, ", "))
 	}
 	return nil
 }
@@ -353,19 +349,19 @@ func setTimeout(c *Conf, raw json.RawMessage) error {
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil || d <= 0 {
-		return fmt.Errorf("%s is no positive Go duration such as \"90s\"", cnierr.Quote(s))
+		return fmt.Errorf("%s is not a positive duration such as \"90s\"", cnierr.Quote(s))
 	}
 	c.Timeout = d
 	return nil
 }
 
-func setDelegateLimit(c *Conf, raw json.RawMessage) error { return natural(raw, &c.DelegateLimit) }
+func setDelegateLimit(c *Conf, raw json.RawMessage) error { return nonNegative(raw, &c.DelegateLimit) }
 
-// natural reads a whole number that is not negative.
-func natural(raw json.RawMessage, to *int) error {
+// nonNegative decodes an integer that is zero or greater.
+func nonNegative(raw json.RawMessage, to *int) error {
 	n, err := Decode[int](raw, "a whole number")
 	if err == nil && n < 0 {
-		err = fmt.Errorf("is %d, it cannot be negative", n)
+		err = fmt.Errorf("must not be negative, got %d", n)
 	}
 	if err == nil {
 		*to = n

@@ -159,7 +159,7 @@ func (p *parser) network(b []byte) Network {
 
 func (p *parser) plugins(raw json.RawMessage) []Plugin {
 	if raw[0] != '[' {
-		p.fault("plugins", "%w", unlike(raw, "an array"))
+		p.fault("plugins", "%w", typeError(raw, "an array"))
 		return nil
 	}
 	all := make([]Plugin, 0, 2)

@@ -46,7 +46,7 @@ func ParseObject(b []byte) (*Object, error) {
 func (o *Object) Reset(b []byte) error {
 	if end := o.read(b, skipSpace(b, 0)); end < 0 || skipSpace(b, end) < len(b) {
 		o.Clear()
-		return unlike(b, "an object")
+		return typeError(b, "an object")
 	}
 	return nil
 }
@@ -97,13 +97,13 @@ func readKey(b []byte, i int) (name []byte, end int) {
 // CheckObject says what a value inside JSON that was parsed before is instead of an object.
 func CheckObject(raw json.RawMessage) error {
 	if len(raw) == 0 || raw[0] != '{' {
-		return unlike(raw, "an object")
+		return typeError(raw, "an object")
 	}
 	return nil
 }
 
-// unlike says what b is instead of a value that is needed.
-func unlike(b []byte, want string) error {
+// typeError says what b is instead of a value that is needed.
+func typeError(b []byte, want string) error {
 	if err := CheckJSON(b); err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func CheckJSON(b []byte) error {
 func Elements(b []byte) ([]json.RawMessage, error) {
 	i := skipSpace(b, 0)
 	if i == len(b) || b[i] != '[' {
-		return nil, unlike(b, "an array")
+		return nil, typeError(b, "an array")
 	}
 	var all []json.RawMessage
 	i, more := firstItem(b, i, ']')

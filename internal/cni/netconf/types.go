@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// Conf is Weft's own CNI configuration, as the runtime gives it on stdin
-// (architecture 4.1). Defaults are filled in; Raw is what was given.
+// Conf is Weft's own CNI configuration with defaults applied. Keys describes the fields.
 type Conf struct {
 	CNIVersion string
 	Name       string
@@ -30,34 +29,34 @@ type Conf struct {
 	RetryDeleteOnError     bool
 	AuxiliaryCNIChainName  string
 	Capabilities           map[string]bool
-	RuntimeConfig          map[string]json.RawMessage // what the kubelet asks for; values byte for byte
+	RuntimeConfig          map[string]json.RawMessage // the runtime's capability arguments, unmodified
 	Log                    Log
 
-	AgentSocket    string // default filled in
-	AgentSocketSet bool   // written in the conf
+	AgentSocket    string
+	AgentSocketSet bool // agentSocket was set explicitly
 	Manifests      string
 	StateDir       string
 	Timeout        time.Duration
-	DelegateLimit  int // 0: the default, which depends on the machine's CPUs
+	DelegateLimit  int // 0 selects the default policy
 	Strict         bool
-	KubeletDir     string // default filled in
-	KubeletDirSet  bool   // written in the conf
+	KubeletDir     string
+	KubeletDirSet  bool // kubeletDir was set explicitly
 	DeviceInfoDir  string
-	PrimaryConf    string // where the delegates come from, as STATUS has to know
+	PrimaryConf    string
 
 	PrevResult       json.RawMessage   // CHECK, DEL
 	ValidAttachments []ValidAttachment // GC: cni.dev/valid-attachments
-	Raw              []byte
+	Raw              []byte            // the input of Parse
 }
 
-// NamesCluster says whether the conf has a cluster network rather than a list of delegates:
-// clusterNetwork, or delegates that the agent took from primaryConf.
+// NamesCluster reports whether the primary network comes from clusterNetwork or primaryConf.
+// defaultNetworks and auxiliaryCNIChainName apply only then.
 func (c *Conf) NamesCluster() bool { return c.ClusterNetwork != "" || c.PrimaryConf != "" }
 
-// Log says where warnings and errors go besides stderr.
+// Log holds the logging options.
 type Log struct {
 	File       string
-	Level      string // debug, verbose, error, panic, as users of Multus write them
+	Level      string // Multus' levels: debug, verbose, error or panic
 	ToStderr   bool
 	MaxAge     int
 	MaxSize    int
@@ -71,30 +70,30 @@ type ValidAttachment struct {
 	IfName      string `json:"ifname"`
 }
 
-// Network is one CNI configuration as a list of plugins, whichever of the two
-// forms (conf, conflist) it was written in.
+// Network is a CNI network configuration. A single-plugin configuration is represented as a list of
+// one.
 type Network struct {
 	Name         string   `json:"name"`
 	CNIVersion   string   `json:"cniVersion"`
 	DisableCheck bool     `json:"disableCheck,omitempty"`
 	DisableGC    bool     `json:"disableGC,omitempty"`
 	Plugins      []Plugin `json:"plugins"`
-	// LoadOnlyInlinedPlugins switches sub-directory loading off.
+	// LoadOnlyInlinedPlugins disables loading plugins from the network's subdirectory.
 	LoadOnlyInlinedPlugins bool `json:"loadOnlyInlinedPlugins,omitempty"`
 }
 
-// Plugin is one plugin of a Network. Conf holds the object's bytes as they were
-// written (in JSON: base64), but for keys that were set on purpose through Object.
+// Plugin is one plugin of a Network. Conf holds its JSON exactly as the user wrote it, except for keys
+// that planning sets.
 type Plugin struct {
 	Type string `json:"type"`
-	// IPAM is ipam.type: the plugin that this one runs for addresses, "" when it names none.
+	// IPAM is the value of ipam.type, if any.
 	IPAM         string          `json:"ipam,omitempty"`
 	Capabilities map[string]bool `json:"capabilities,omitempty"`
 	Conf         []byte          `json:"conf"`
 }
 
-// RunsIPAM tells the types of plugins that are known to run the program of their ipam.type.
-// Another plugin may mean something of its own by it.
+// RunsIPAM reports whether the plugin is known to execute the binary named by ipam.type. Other plugins
+// may interpret that key differently.
 func RunsIPAM(plugin string) bool {
 	switch plugin {
 	case "bridge", "macvlan", "ipvlan", "ptp", "vlan", "host-device", "dummy", "tap", "sriov":

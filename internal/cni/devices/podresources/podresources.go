@@ -1,28 +1,20 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package podresources asks the kubelet, over its pod-resources socket, which devices of
-// device plugins it gave to a pod, and holds the answer against the kubelet's checkpoint.
-// It is the agent's: the one-shot planners read the checkpoint alone (devices.Checkpoint).
+// Package podresources finds a pod's device plugin devices by combining the kubelet's pod-resources
+// API with its checkpoint file. Only the agent uses it; the one-shot planners read just the
+// checkpoint.
 //
-// The kubelet is asked by Get. Where that is not served it is asked by List, one at a time,
-// whose answer all that were waiting for it share; that Get is not served is remembered for
-// the socket that said so, since a kubelet makes a new one when it starts. A kubelet that is
-// asked too often (ResourceExhausted) is asked again with growing pauses, within a bound. When
-// there is no socket, or no answer, the checkpoint's word stands alone.
+// The client calls Get and falls back to List, which concurrent requests share. It retries with
+// backoff when the kubelet rate-limits it. If the socket is missing or fails, the checkpoint alone is
+// used. The two sources are merged because the API omits finished init containers.
 //
-// Invariants: a pod is never given what another one had under its name. The socket's answers
-// are by name, without a UID, so: an answer that is younger than the request is about the pod
-// that has the name now, which is the one that the request is for or its successor; an older one,
-// of List, counts only when the checkpoint, which is by UID, has each of its devices for this
-// pod; and what the checkpoint has for another UID is dropped from any answer. An older answer
-// that lacks the pod says nothing. The result is what both sources say together (the
-// socket leaves out containers that have ended their part, such as init containers); it is
-// sorted and has each ID once. Nothing is asked, and no connection is open, between two requests.
+// The API identifies pods by name, the checkpoint by UID. Two rules keep a pod from receiving the
+// devices of an earlier pod with the same name:
 //
-// It must not know API clients, NADs or plans, and decides on codes of answers, never on texts.
-//
-// Implements: docs/development/cni-rules.md rule 10, section 1.15 and B33; KEP 606 and 2403 (pod-resources v1).
+//   - A List response older than the request is used only if it lists devices for the pod and the
+//     checkpoint confirms all of them.
+//   - Devices that the checkpoint assigns to another UID are dropped from every response.
 package podresources
 
 import (
@@ -39,43 +31,43 @@ import (
 	"github.com/weftnet/weft/internal/cni/devices"
 )
 
-// Method is how a pod's devices were asked for.
+// Method is a way to query a pod's devices.
 type Method string
 
-// The methods: two calls of the socket, and the file.
+// The methods, also used as metric labels.
 const (
 	Get        Method = "get"
 	List       Method = "list"
 	Checkpoint Method = "checkpoint"
 )
 
-// Outcome is what came of one attempt.
+// Outcome is the result of one query.
 type Outcome string
 
-// The outcomes.
+// The outcomes, also used as metric labels.
 const (
 	Done      Outcome = "done"
 	Absent    Outcome = "absent"    // there is no checkpoint
-	Refused   Outcome = "refused"   // the call is not served, or the kubelet does not know the pod
-	Exhausted Outcome = "exhausted" // asked too often; it is asked again
+	Refused   Outcome = "refused"   // the method is disabled or the pod is unknown
+	Exhausted Outcome = "exhausted" // rate-limited; the call is retried
 	Failed    Outcome = "failed"
 )
 
-// Config says where the kubelet is, and who is told.
+// Config configures a Source.
 type Config struct {
 	KubeletDir string
-	// Observe is told of every attempt; nil: nobody is.
+	// Observe, if set, is called after every query.
 	Observe func(method Method, outcome Outcome, took time.Duration)
 	Log     *slog.Logger
 }
 
-// Source answers for one node. Its methods may be called by several goroutines.
+// Source queries one kubelet. It is safe for concurrent use.
 type Source struct {
 	cfg    Config
 	client *client
 }
 
-// New makes a Source. It touches nothing.
+// New returns a Source without connecting to the kubelet.
 func New(cfg Config) *Source {
 	if cfg.Observe == nil {
 		cfg.Observe = func(Method, Outcome, time.Duration) {}
@@ -83,21 +75,21 @@ func New(cfg Config) *Source {
 	return &Source{cfg: cfg, client: newClient(Socket(cfg.KubeletDir), cfg.Observe)}
 }
 
-// Socket is where a kubelet answers.
+// Socket returns the path of the pod-resources socket.
 func Socket(kubeletDir string) string {
 	return filepath.Join(kubeletDir, "pod-resources", "kubelet.sock")
 }
 
-// Pod is whose devices are asked for. UID is the kubelet's, as in K8S_POD_UID.
+// Pod identifies a pod. UID is the kubelet's, as in K8S_POD_UID.
 type Pod struct{ Namespace, Name, UID string }
 
-// Answer is what a pod was given.
+// Answer lists a pod's devices.
 type Answer struct {
 	Devices map[string][]string // resource to IDs, sorted; never nil
-	From    []Method            // whose word it is
+	From    []Method            // the sources used
 }
 
-// Origin names the sources for people.
+// Origin describes the sources for display.
 func (a Answer) Origin() string {
 	words := map[Method]string{
 		Get: "the kubelet's pod-resources socket (Get)", List: "the kubelet's pod-resources socket (List)", Checkpoint: "the kubelet's checkpoint",
@@ -107,13 +99,13 @@ func (a Answer) Origin() string {
 		all = append(all, words[m])
 	}
 	if len(all) == 0 {
-		return "neither a pod-resources socket nor a checkpoint of the kubelet is there"
+		return "the kubelet's pod-resources socket and checkpoint are both missing"
 	}
 	return strings.Join(all, " and ")
 }
 
-// Devices are those that the kubelet gave to a pod; a pod that it gave none has none. The error
-// is a *fault.Fault of code 11: both sources are there and neither can be read, or the one that is.
+// Devices returns the devices allocated to a pod. It fails with code 11 if at least one source exists
+// and none can be read.
 func (s *Source) Devices(ctx context.Context, pod Pod) (Answer, error) {
 	held, own, heldErr := s.checkpoint(pod.UID)
 	found, method, err := s.client.pod(ctx, pod, func(old map[string][]string) bool { return heldErr == nil && covers(own, old) })
@@ -124,18 +116,18 @@ func (s *Source) Devices(ctx context.Context, pod Pod) (Answer, error) {
 		}
 		return Answer{Devices: devices.Merge(own), From: checkpointed(held)}, nil
 	case err != nil && (heldErr != nil || held == nil):
-		return Answer{}, s.unanswered(pod, err, heldErr)
+		return Answer{}, s.unavailableError(pod, err, heldErr)
 	case err != nil:
-		s.cfg.Log.Warn("the kubelet does not say what devices a pod has: its checkpoint does", "pod", pod.Namespace+"/"+pod.Name, "error", err)
+		s.cfg.Log.Warn("kubelet pod-resources query failed; using the device checkpoint", "pod", pod.Namespace+"/"+pod.Name, "error", err)
 		return Answer{Devices: devices.Merge(own), From: checkpointed(held)}, nil
 	case heldErr != nil:
-		s.cfg.Log.Warn("the kubelet's checkpoint cannot be read: its word for a pod's devices is not compared", "pod", pod.Namespace+"/"+pod.Name, "error", heldErr)
+		s.cfg.Log.Warn("cannot read the kubelet's device checkpoint; devices of init containers may be missing", "pod", pod.Namespace+"/"+pod.Name, "error", heldErr)
 	}
 	return Answer{Devices: devices.Merge(without(found, held, pod.UID), own), From: append([]Method{method}, checkpointed(held)...)}, nil
 }
 
-// checkpoint reads the file, and what of it is the pod's.
-func (s *Source) checkpoint(podUID string) (held *devices.Held, own map[string][]string, err error) {
+// checkpoint returns the allocations of all pods and those of podUID.
+func (s *Source) checkpoint(podUID string) (held *devices.Allocations, own map[string][]string, err error) {
 	begun, outcome := time.Now(), Done
 	if held, err = devices.ReadCheckpoint(s.cfg.KubeletDir); err == nil {
 		own, err = held.Of(podUID)
@@ -150,24 +142,24 @@ func (s *Source) checkpoint(podUID string) (held *devices.Held, own map[string][
 	return held, own, err
 }
 
-func checkpointed(held *devices.Held) []Method {
+func checkpointed(held *devices.Allocations) []Method {
 	if held == nil {
 		return nil
 	}
 	return []Method{Checkpoint}
 }
 
-// unanswered is the fault of a pod of which nothing is known.
-func (s *Source) unanswered(pod Pod, err, heldErr error) error {
+// unavailableError reports that neither source could be read.
+func (s *Source) unavailableError(pod Pod, err, heldErr error) error {
 	other := "there is no checkpoint in " + filepath.Join(s.cfg.KubeletDir, "device-plugins")
 	if heldErr != nil {
 		other = heldErr.Error()
 	}
 	return cnierr.New(cnierr.TryLater, "pod "+pod.Namespace+"/"+pod.Name, "",
-		"what devices it has, the kubelet does not say (asked at %s: %w; %s): see whether the kubelet runs, and what it logs", s.client.socket, err, other)
+		"cannot get the pod's devices from the kubelet (socket %s: %w; %s); check the kubelet's status and logs", s.client.socket, err, other)
 }
 
-// covers says whether every device of found, of which there is one at least, is among own.
+// covers reports whether found is a non-empty subset of own.
 func covers(own, found map[string][]string) bool {
 	some := false
 	for resource, ids := range found {
@@ -181,12 +173,12 @@ func covers(own, found map[string][]string) bool {
 	return some
 }
 
-// without leaves out what the checkpoint has for another pod.
-func without(found map[string][]string, held *devices.Held, podUID string) map[string][]string {
+// without returns found minus the devices that the checkpoint assigns to other pods.
+func without(found map[string][]string, held *devices.Allocations, podUID string) map[string][]string {
 	left := map[string][]string{}
 	for resource, ids := range found {
 		for _, id := range ids {
-			if !held.ByAnother(podUID, resource, id) {
+			if !held.HeldByOther(podUID, resource, id) {
 				left[resource] = append(left[resource], id)
 			}
 		}

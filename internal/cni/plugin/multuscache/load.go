@@ -8,37 +8,34 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
 	"slices"
 	"strings"
-	"syscall"
 
+	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/selection"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
 const (
 	resultsDir = "results"
 	cacheKind  = "cniCacheV1"
-	// maxBytes bounds one file: 256 networks of 2 MiB are more than Multus ever holds.
+	// maxBytes limits the size of one cache file.
 	maxBytes = 64 << 20
 )
 
-// Attachment is one attachment that Multus made, or began to make.
+// Attachment is an attachment that Multus created or started to create.
 type Attachment struct {
 	plan.Attachment
-	// Result is the chain's answer to ADD, as JSON; nil when it is not known. It is the
-	// prevResult of a DEL.
+	// Result is the ADD result, passed to DEL as prevResult. It is nil if unknown.
 	Result []byte
 }
 
-// cached is a file of results/.
-type cached struct {
+// resultFile is the content of a file in results/.
+type resultFile struct {
 	Kind        string                     `json:"kind"`
 	ContainerID string                     `json:"containerId"`
 	Config      []byte                     `json:"config"` // in JSON: base64
@@ -48,16 +45,13 @@ type cached struct {
 	Result      json.RawMessage            `json:"result"`
 }
 
-// Load gives the attachments of a container, in the order in which they were made. ifName is
-// the interface of its pod network, which the scratch file does not hold. No file, and no
-// cniDir, is no attachment. Without a scratch file they are what the result files say:
-// Multus forgets a scratch file also when a DEL failed, libcni what it undid alone.
+// Load returns a container's attachments in creation order. ifName is the primary interface, which the
+// scratch file does not record. Missing files are not an error.
 //
-// A result file gives an attachment's Result, RuntimeConfig and Args. Without a good one,
-// RuntimeConfig is what the scratch file remembers, and Args is "": that of the call.
+// Result files supply Result, RuntimeConfig and Args. Without one, RuntimeConfig comes from the
+// scratch file and Args is empty, so the caller's CNI_ARGS apply.
 //
-// The error names what could not be used; the attachments that come with it are good. Those that
-// a scratch file does not tell, since it is torn, empty or damaged, are what the result files say.
+// The returned attachments are usable even when the error lists corrupt entries.
 func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 	root, err := open(cniDir, containerID)
 	if root == nil {
@@ -80,7 +74,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 			errs = append(errs, err)
 			continue
 		}
-		if c, ok := readCached(root, resultName(&a, containerID)); ok {
+		if c, ok := readResultFile(root, resultName(&a, containerID)); ok {
 			a.apply(&c)
 		}
 		found = append(found, a)
@@ -92,7 +86,8 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 	return merge(found, rest), errors.Join(append(errs, err)...)
 }
 
-// merge adds the attachments of rest whose interfaces found does not have, the pod network first.
+// merge adds the attachments in rest whose interface is not in found, keeping the primary network
+// first.
 func merge(found, rest []Attachment) []Attachment {
 	for _, a := range rest {
 		switch {
@@ -106,7 +101,7 @@ func merge(found, rest []Attachment) []Attachment {
 	return found
 }
 
-// List gives the container IDs that have a scratch file, sorted. No cniDir is none.
+// List returns the sorted IDs of the containers that have a scratch file.
 func List(cniDir string) ([]string, error) {
 	entries, err := os.ReadDir(cniDir)
 	if errors.Is(err, fs.ErrNotExist) || cniDir == "" {
@@ -124,8 +119,8 @@ func List(cniDir string) ([]string, error) {
 	return ids, nil
 }
 
-// Forget removes the files of a container whose scratch file Load learnt nothing from: it is torn
-// or empty, and Multus would keep it for good. One that cannot be read now may be read later.
+// Forget removes the files of a container for which Load returned nothing because the scratch file is
+// corrupt or empty. It keeps them after a read error, which may be temporary.
 func Forget(cniDir, containerID string) error {
 	root, err := open(cniDir, containerID)
 	if root == nil {
@@ -141,8 +136,8 @@ func Forget(cniDir, containerID string) error {
 	return Remove(cniDir, containerID)
 }
 
-// Remove takes away what Multus remembers of a container: its result files first, so that a
-// crash leaves the scratch file, and everything is undone once more.
+// Remove deletes a container's cache files. The scratch file goes last, so that the cleanup is
+// repeated after a crash.
 func Remove(cniDir, containerID string) error {
 	root, err := open(cniDir, containerID)
 	if root == nil {
@@ -159,7 +154,7 @@ func Remove(cniDir, containerID string) error {
 	return errors.Join(errs...)
 }
 
-// open gives cniDir as a root that no name or link leaves; nil when there is none.
+// open returns nil if cniDir is unset or does not exist.
 func open(cniDir, containerID string) (*os.Root, error) {
 	if err := checkID(containerID); err != nil {
 		return nil, fmt.Errorf("read scratch file: container ID %w", err)
@@ -177,46 +172,33 @@ func open(cniDir, containerID string) (*os.Root, error) {
 	return root, nil
 }
 
-// checkID says whether a name is a container ID. CNI's rule for them is that for networks.
+// checkID validates a container ID. CNI uses the same rule as for network names.
 func checkID(id string) error { return netconf.NetworkName(id) }
 
 func read(root *os.Root, name string) ([]byte, error) {
-	f, err := brief.OpenIn(root, name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO does not hold it up
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close() //nolint:errcheck // opened for reading
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() || info.Size() > maxBytes {
-		return nil, fmt.Errorf("%s is no regular file of at most %d bytes", name, maxBytes)
-	}
-	return io.ReadAll(io.LimitReader(f, maxBytes))
+	return hostfiles.ReadRegular(root, name, maxBytes)
 }
 
 func resultName(a *Attachment, containerID string) string {
 	return path.Join(resultsDir, a.Conf.Name+"-"+containerID+"-"+a.IfName)
 }
 
-// readCached reads one result file. libcni tears it when it is killed while writing, so
-// that a bad one is as good as none.
-func readCached(root *os.Root, name string) (cached, bool) {
+// readResultFile treats a corrupt file as missing: libcni does not write it atomically.
+func readResultFile(root *os.Root, name string) (resultFile, bool) {
 	data, err := read(root, name)
 	if err != nil {
-		return cached{}, false
+		return resultFile{}, false
 	}
-	return decodeCached(data)
+	return decodeResultFile(data)
 }
 
-func decodeCached(data []byte) (cached, bool) {
-	var c cached
+func decodeResultFile(data []byte) (resultFile, bool) {
+	var c resultFile
 	if err := json.Unmarshal(data, &c); err != nil {
-		return cached{}, false
+		return resultFile{}, false
 	}
 	if c.Kind == "" && len(c.Result) == 0 && isObject(data) {
-		return cached{Result: data}, true // before libcni 0.8 the file was the result itself
+		return resultFile{Result: data}, true // before libcni 0.8 the file was the result itself
 	}
 	return c, c.Kind == cacheKind
 }
@@ -226,9 +208,9 @@ func isObject(raw []byte) bool {
 	return json.Unmarshal(raw, &fields) == nil && fields != nil
 }
 
-// apply takes over what a result file knows better. One from before libcni 0.8 knows the
-// result only.
-func (a *Attachment) apply(c *cached) {
+// apply copies the result and the ADD's arguments from c. Files written before libcni 0.8 contain only
+// the result.
+func (a *Attachment) apply(c *resultFile) {
 	if isObject(c.Result) {
 		a.Result = c.Result
 	}
@@ -243,10 +225,10 @@ func (a *Attachment) apply(c *cached) {
 	a.Args = strings.Join(pairs, ";")
 }
 
-// resultNames lists the result files of a container. Their names do not say where the
-// network's name ends; container IDs are unique enough to be looked for inside.
+// resultNames lists a container's result files. Network names may contain "-", so it searches the file
+// name for the container ID and confirms the match in the content.
 func resultNames(root *os.Root, containerID string) ([]string, error) {
-	dir, err := brief.OpenIn(root, resultsDir, os.O_RDONLY, 0)
+	dir, err := root.Open(resultsDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -264,7 +246,7 @@ func resultNames(root *os.Root, containerID string) ([]string, error) {
 			continue
 		}
 		name = path.Join(resultsDir, name)
-		if c, ok := readCached(root, name); ok && c.Kind != "" && c.ContainerID != containerID {
+		if c, ok := readResultFile(root, name); ok && c.Kind != "" && c.ContainerID != containerID {
 			continue
 		}
 		names = append(names, name)
@@ -273,14 +255,14 @@ func resultNames(root *os.Root, containerID string) ([]string, error) {
 	return names, nil
 }
 
-// fromResults rebuilds what a torn scratch file held: the pod network first, the others by
-// interface name, shorter names first, so that net10 follows net9.
+// fromResults builds attachments from the result files alone. The primary network comes first, then
+// the others by name length and name, so that net10 follows net9.
 func fromResults(root *os.Root, containerID, ifName string) ([]Attachment, error) {
 	names, err := resultNames(root, containerID)
 	errs := []error{err}
 	var found []Attachment
 	for _, name := range names {
-		c, ok := readCached(root, name)
+		c, ok := readResultFile(root, name)
 		if !ok || c.Kind == "" || selection.InterfaceName(c.IfName) != nil {
 			continue
 		}

@@ -1,23 +1,18 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package multuscache reads what Multus left on a node about the attachments that it made, so
-// that DEL and GC can take them over: <cniDir>/<containerID>, a JSON array with a conf an
-// attachment, and libcni's <cniDir>/results/<conf name>-<containerID>-<ifName>, which has
-// what each was called with and answered.
+// Package multuscache reads the cache files that Multus leaves on a node, so that DEL and GC can clean
+// up pods that Multus attached. There are two kinds:
 //
-// Invariants: any bytes in these files give attachments or an error, never a panic; nothing
-// outside cniDir is read or removed, whatever a file holds or links to; one broken entry, or
-// a torn result, does not hide the others. Weft never writes these files.
+//   - The scratch file <cniDir>/<containerID> is a JSON array with one element per attachment.
+//   - libcni's result files <cniDir>/results/<network>-<containerID>-<ifName> hold the configuration,
+//     arguments and result of one ADD, in the cniCacheV1 format.
 //
-// It knows nothing of Weft's own records, and runs nothing.
-//
-// Implements: docs/development/cni-rules.md 1.16 and 1.9 (interface names), architecture 4.3 (take-over on
-// DEL). The result file's form is libcni's cniCacheV1.
+// A corrupt element or result file does not hide the others. Nothing outside cniDir is read or
+// removed, even through a symbolic link. Weft never writes these files.
 package multuscache
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -32,11 +27,11 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Entry is one element of a scratch file: one attachment, in the order of making.
+// Entry is one attachment in a scratch file.
 type Entry struct {
-	Index        int    // place in the file, from 0, which is the pod network
+	Index        int    // position in the file; 0 is the primary network
 	Name         string // as in network-status: namespace/name of the NAD, or the conf's name
-	IfName       string // interface name that was asked for, "" for none
+	IfName       string // requested interface name, if any
 	MAC          string
 	GUID         string // InfiniBand
 	IPs          []string
@@ -46,8 +41,8 @@ type Entry struct {
 	Conf         []byte // conf or conflist, byte for byte
 }
 
-// element is an Entry as Multus writes it. Its Conf and ConfList are parsed forms of
-// Bytes that lost what Multus does not know.
+// element is the JSON form of an Entry. Multus also writes Conf and ConfList, which are ignored
+// because they lack plugin-specific keys.
 type element struct {
 	Name         string       `json:"Name"`
 	IfName       string       `json:"ifnameRequest"`
@@ -60,8 +55,7 @@ type element struct {
 	Bytes        []byte       `json:"Bytes"` // in JSON: base64
 }
 
-// Parse reads a scratch file. "[]" and "null" hold nothing. Elements that cannot be used
-// are named in the error; the entries that come with it are the others.
+// Parse decodes a scratch file. It returns the valid entries even when the error lists invalid ones.
 func Parse(data []byte) ([]Entry, error) {
 	var raws []json.RawMessage
 	if err := json.Unmarshal(data, &raws); err != nil {
@@ -73,7 +67,7 @@ func Parse(data []byte) ([]Entry, error) {
 		var e element
 		err := json.Unmarshal(raw, &e)
 		if err == nil && len(e.Bytes) == 0 {
-			err = errors.New("it holds no conf")
+			err = errors.New("configuration is missing")
 		}
 		if err == nil && e.IfName != "" {
 			err = selection.InterfaceName(e.IfName)
@@ -82,7 +76,7 @@ func Parse(data []byte) ([]Entry, error) {
 			errs = append(errs, fmt.Errorf("read scratch file: element %d: %w", i, err))
 			continue
 		}
-		e.Gateways = slices.DeleteFunc(e.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" is read as none
+		e.Gateways = slices.DeleteFunc(e.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
 		entries = append(entries, Entry{
 			Index: i, Name: e.Name, IfName: e.IfName, MAC: e.MAC, GUID: e.GUID, IPs: e.IPs,
 			Gateways: e.Gateways, DeviceID: e.DeviceID, ResourceName: e.ResourceName, Conf: e.Bytes,
@@ -91,8 +85,7 @@ func Parse(data []byte) ([]Entry, error) {
 	return entries, errors.Join(errs...)
 }
 
-// ifName is the interface of an attachment: the one asked for, else the pod network's, else
-// one that counts all attachments.
+// ifName returns the interface name that Multus chose for the entry.
 func (e *Entry) ifName(podNetwork string) string {
 	switch {
 	case e.IfName != "":
@@ -103,14 +96,14 @@ func (e *Entry) ifName(podNetwork string) string {
 	return "net" + strconv.Itoa(e.Index)
 }
 
-// attachment makes a plan's attachment of an entry alone, without what it was called with.
+// attachment converts the entry without consulting its result file.
 func (e *Entry) attachment(podNetwork string) (Attachment, error) {
 	object := fmt.Sprintf("scratch file element %d", e.Index)
 	network, err := netconf.ParseNetwork(e.Conf, object)
 	if err != nil {
 		return Attachment{}, err
 	}
-	// A conf without a name has that of its NAD; the other way round too.
+	// The configuration's name and the NAD's name default to each other.
 	if name := path.Base(e.Name); network.Name == "" && netconf.NetworkName(name) == nil {
 		network.Name = name
 	}
@@ -121,32 +114,23 @@ func (e *Entry) attachment(podNetwork string) (Attachment, error) {
 	}}, nil
 }
 
-// runtimeConfig has the capability arguments that an entry remembers; port mappings and
-// bandwidth are not among them.
+// runtimeConfig rebuilds the capability arguments. Multus does not store port mappings and bandwidth
+// in the scratch file.
 func (e *Entry) runtimeConfig() map[string]json.RawMessage {
 	args := map[string]json.RawMessage{}
 	text := func(capability, value string) {
 		if value != "" {
-			args[capability] = encode(value)
+			args[capability] = netconf.String(value)
 		}
 	}
 	text("mac", e.MAC)
 	text("infinibandGUID", e.GUID)
 	text("deviceID", e.DeviceID)
 	if len(e.IPs) > 0 {
-		args["ips"] = encode(e.IPs)
+		args["ips"] = netconf.StringList(e.IPs)
 	}
 	if len(args) == 0 {
 		return nil
 	}
 	return args
-}
-
-// encode is for strings and lists of them, which always have a JSON form.
-func encode[T string | []string](v T) json.RawMessage {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(v)
-	return bytes.TrimSpace(b.Bytes())
 }

@@ -45,7 +45,7 @@ func write(t *testing.T, files map[string]string) string {
 
 func base(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// wrote is an element as Multus writes it: the conf in three forms, then the requests.
+// wrote returns a scratch file element in Multus' format.
 func wrote(name, conf, more string) string {
 	return `{"Conf":{"type":"pa"},"ConfList":{},"Name":"` + name + `",` + more +
 		`"IsFilterV4Gateway":false,"IsFilterV6Gateway":false,"Bytes":"` + base(conf) + `"}`
@@ -188,15 +188,15 @@ func TestLoadWithoutGoodResults(t *testing.T) {
 	}
 }
 
-// A scratch file that is lost is what the result files say, as a torn one is.
+// Result files replace a missing or truncated scratch file.
 func TestLoadFromResultsAlone(t *testing.T) {
-	cached := func(ifName, conf string) string {
+	resultFile := func(ifName, conf string) string {
 		return `{"kind":"cniCacheV1","containerId":"` + id + `","config":"` + base(conf) + `","ifName":"` + ifName + `"}`
 	}
 	results := map[string]string{
-		"results/neta-" + id + "-net1":     cached("net1", confB),
-		"results/defnet-" + id + "-eth0":   cached("eth0", confA),
-		"results/defnet-" + id + "ff-eth0": cached("eth0", confA), // another container
+		"results/neta-" + id + "-net1":     resultFile("net1", confB),
+		"results/defnet-" + id + "-eth0":   resultFile("eth0", confA),
+		"results/defnet-" + id + "ff-eth0": resultFile("eth0", confA), // another container
 		"results/broken-" + id + "-net2":   `{"kind":`,
 	}
 	want := []Attachment{
@@ -276,7 +276,6 @@ func TestTornScratchFileFallsBackToResults(t *testing.T) {
 	must(t, Remove(dir, id))
 }
 
-// What an element does not tell, libcni's files do: nobody else would undo it.
 func TestDamagedScratchFileIsCompletedFromResults(t *testing.T) {
 	cache := func(conf, ifName string) string {
 		return `{"kind":"cniCacheV1","containerId":"` + id + `","config":"` + base(conf) + `","ifName":"` + ifName + `"}`
@@ -309,14 +308,14 @@ func TestForget(t *testing.T) {
 	must(t, Forget(dir, id))
 	must(t, Forget(filepath.Join(dir, "none"), id))
 	if Forget(dir, "unreadable") == nil {
-		t.Error("what cannot be read was forgotten")
+		t.Error("Forget accepted an unreadable scratch file")
 	}
 	left, err := filepath.Glob(dir + "/*")
 	must(t, err)
 	results, err := filepath.Glob(dir + "/results/*")
 	must(t, err)
 	if len(left) != 3 || len(results) != 0 { // other, unreadable, results
-		t.Errorf("left are %v, %v", left, results)
+		t.Errorf("remaining files: %v, %v", left, results)
 	}
 }
 
@@ -368,7 +367,7 @@ func FuzzParse(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if c, ok := decodeCached(cache); ok {
+			if c, ok := decodeResultFile(cache); ok {
 				a.apply(&c)
 			}
 			got = append(got, a)
