@@ -12,6 +12,7 @@ import (
 	"os"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/apiserver"
@@ -70,7 +71,7 @@ func (s *sources) open(ctx context.Context, conf *netconf.Conf) (planner.Source,
 	if src, ok := s.byFile[conf.Kubeconfig]; ok {
 		return src, nil
 	}
-	src, err := apiserver.Open(ctx, conf.Kubeconfig, conf.KubeletDir)
+	src, err := apiserver.Open(ctx, conf.Kubeconfig, devices.CheckpointDir(conf.KubeletDir, conf.DevicePluginDir))
 	if err != nil {
 		return nil, err
 	}

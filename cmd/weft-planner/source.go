@@ -46,8 +46,8 @@ func openSource(conf *netconf.Conf) (planner.Source, error) {
 			return nil, err
 		}
 		src := manifestSource{set: set}
-		if conf.KubeletDirSet { // manifests are also for machines without a kubelet, or with another one's pods
-			src.kubeletDir = conf.KubeletDir
+		if conf.KubeletDirSet || conf.DevicePluginDir != "" { // manifests are also for machines without a kubelet, or with another one's pods
+			src.checkpointDir = devices.CheckpointDir(conf.KubeletDir, conf.DevicePluginDir)
 		}
 		return src, nil
 	case conf.Kubeconfig != "":
@@ -59,8 +59,8 @@ func openSource(conf *netconf.Conf) (planner.Source, error) {
 // manifestSource is a directory of manifests as a source, with the devices of a kubelet
 // where the configuration names one.
 type manifestSource struct {
-	set        *manifests.Set
-	kubeletDir string
+	set           *manifests.Set
+	checkpointDir string
 }
 
 func (s manifestSource) Pod(_ context.Context, namespace, name string) (*plan.Pod, error) {
@@ -74,10 +74,10 @@ func (s manifestSource) NAD(_ context.Context, ref plan.NADRef) (plan.NAD, error
 // Devices are those of the kubelet's checkpoint. Without one there are none, so that a
 // NAD that draws from a resource is refused with "too few".
 func (s manifestSource) Devices(_ context.Context, pod *plan.Pod) (map[string][]string, error) {
-	if s.kubeletDir == "" || pod == nil {
+	if s.checkpointDir == "" || pod == nil {
 		return map[string][]string{}, nil
 	}
-	return devices.Checkpoint(s.kubeletDir, pod.RuntimeUID())
+	return devices.Checkpoint(s.checkpointDir, pod.RuntimeUID())
 }
 
 func (s manifestSource) Warnings() []cnierr.Warning { return s.set.Warnings }

@@ -4,6 +4,7 @@
 package devices
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -51,11 +52,17 @@ func (i *entryIDs) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
+// CheckpointDir returns the directory for Checkpoint. devicePluginDir, if set, overrides the
+// default: the kubelet uses /var/lib/kubelet/device-plugins even when it has another root.
+func CheckpointDir(kubeletDir, devicePluginDir string) string {
+	return cmp.Or(devicePluginDir, filepath.Join(kubeletDir, "device-plugins"))
+}
+
 // Checkpoint returns the device IDs that the kubelet allocated to a pod, by resource name. For a
 // static pod, podUID is the kubelet's UID, not the mirror pod's. A missing file means no devices.
 // Other failures have code 11, because the kubelet rewrites the file often.
-func Checkpoint(kubeletDir, podUID string) (map[string][]string, error) {
-	held, err := ReadCheckpoint(kubeletDir)
+func Checkpoint(dir, podUID string) (map[string][]string, error) {
+	held, err := ReadCheckpoint(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -63,8 +70,7 @@ func Checkpoint(kubeletDir, podUID string) (map[string][]string, error) {
 }
 
 // ReadCheckpoint reads the allocations of all pods. It returns nil if the file does not exist.
-func ReadCheckpoint(kubeletDir string) (*Allocations, error) {
-	dir := filepath.Join(kubeletDir, "device-plugins")
+func ReadCheckpoint(dir string) (*Allocations, error) {
 	held := &Allocations{object: "file " + filepath.Join(dir, checkpointFile)}
 	b, err := readBelow(dir, checkpointFile, MaxCheckpoint)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -39,14 +39,14 @@ func TestDefaults(t *testing.T) {
 }
 
 // everyKey sets all keys of the table to something that is not their default.
-const everyKey = `{"cniVersion":"1.1.0","name":"m","type":"multus","capabilities":{"portMappings":true,"x":false},
+const everyKey = `{"cniVersion":"1.1.0","cniVersions":["1.0.0","1.1.0"],"name":"m","type":"multus","capabilities":{"portMappings":true,"x":false},
 	"runtimeConfig":{"portMappings":[{"hostPort":1.0}]},"prevResult":{"cniVersion":"1.1.0"},
 	"cni.dev/valid-attachments":[{"containerID":"c","ifname":"eth0"}],"cni.dev/attachments":[],"args":{},"ipam":{},"dns":{},
 	"confDir":"/c","binDir":"/b","cniDir":"/d","kubeconfig":"/k","clusterNetwork":"cn","delegates":[7],"defaultNetworks":["a","b"],
 	"namespaceIsolation":true,"globalNamespaces":"x, y,","systemNamespaces":[],"multusNamespace":"mns","readinessindicatorfile":"/r",
 	"retryDeleteOnError":true,"auxiliaryCNIChainName":"aux","logFile":"/l","logLevel":"DEBUG","logToStderr":false,
 	"logOptions":{"maxAge":1,"maxSize":2,"maxBackups":3,"compress":false},"agentSocket":"/a","manifests":"/m","stateDir":"/s",
-	"timeout":"1m30.5s","delegateLimit":3,"strict":true,"kubeletDir":"/kl","deviceInfoDir":"/di","primaryConf":"/p"}`
+	"timeout":"1m30.5s","delegateLimit":3,"strict":true,"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
 
 func TestEveryKey(t *testing.T) {
 	got, warnings, err := netconf.Parse([]byte(everyKey))
@@ -61,7 +61,7 @@ func TestEveryKey(t *testing.T) {
 		RuntimeConfig: map[string]json.RawMessage{"portMappings": json.RawMessage(`[{"hostPort":1.0}]`)},
 		Log:           netconf.Log{File: "/l", Level: "debug", MaxAge: 1, MaxSize: 2, MaxBackups: 3},
 		AgentSocket:   "/a", AgentSocketSet: true, Manifests: "/m", StateDir: "/s", Timeout: 90*time.Second + 500*time.Millisecond,
-		DelegateLimit: 3, Strict: true, KubeletDir: "/kl", KubeletDirSet: true, DeviceInfoDir: "/di", PrimaryConf: "/p",
+		DelegateLimit: 3, Strict: true, KubeletDir: "/kl", KubeletDirSet: true, DevicePluginDir: "/dp", DeviceInfoDir: "/di", PrimaryConf: "/p",
 		PrevResult:       json.RawMessage(`{"cniVersion":"1.1.0"}`),
 		ValidAttachments: []netconf.ValidAttachment{{ContainerID: "c", IfName: "eth0"}},
 		Raw:              []byte(everyKey),

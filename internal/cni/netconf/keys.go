@@ -58,6 +58,7 @@ func fields() []field {
 func cniFields() []field {
 	return []field{
 		{Key{"cniVersion", "0.1.0", "CNI version of the configuration and of the result"}, setVersion},
+		{Key{"cniVersions", "", "CNI versions offered to the runtime, which picks one and passes it as cniVersion"}, checkVersions},
 		{Key{"name", "", "name of the network"}, name(func(c *Conf) *string { return &c.Name })},
 		{Key{"type", "", "plugin binary: weft-cni, or its aliases multus and multus-shim"}, text(func(c *Conf) *string { return &c.Type })},
 		{
@@ -103,7 +104,7 @@ func multusFields() []field {
 			text(func(c *Conf) *string { return &c.MultusNamespace }),
 		},
 		{Key{"readinessindicatorfile", "", "ADD waits and STATUS fails until this file exists"}, path(func(c *Conf) *string { return &c.ReadinessIndicatorFile })},
-		{Key{"retryDeleteOnError", "false", "keep failing DEL until every attachment is deleted"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
+		{Key{"retryDeleteOnError", "false", "keep failing DEL until every attachment is deleted, and never abandon a failing cleanup"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
 		{
 			Key{"auxiliaryCNIChainName", "", "directory next to the primary network's file; its plugins run as an extra chain after all networks"},
 			name(func(c *Conf) *string { return &c.AuxiliaryCNIChainName }),
@@ -121,9 +122,10 @@ func weftFields() []field {
 		{Key{"manifests", "", "directory of Pod and NetworkAttachmentDefinition manifests, used instead of an API server"}, path(func(c *Conf) *string { return &c.Manifests })},
 		{Key{"stateDir", DefaultStateDir, "directory for the journal and lock files"}, path(func(c *Conf) *string { return &c.StateDir })},
 		{Key{"timeout", "90s", "ADD timeout, as a Go duration"}, setTimeout},
-		{Key{"delegateLimit", "(2 × CPUs, at least 4)", "plugins that may run at once on the node; a quarter of them, at least one, is kept for DEL"}, setDelegateLimit},
-		{Key{"strict", "false", "reject requests that violate the NPWG specification, and fail CHECK, instead of warning"}, flag(func(c *Conf) *bool { return &c.Strict })},
+		{Key{"delegateLimit", "(soft limit: 64, or 2 × CPUs if more)", "CNI calls that may run plugins at once on the node. By default a call proceeds anyway after waiting 1 s; an explicit value is a hard limit. A quarter of the slots, at least one, is reserved for DEL"}, setDelegateLimit},
+		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification, a resourceName without devices, and CHECK of a secondary network or an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
 		{Key{"kubeletDir", defaultKubeletDir, "the kubelet's root directory"}, setKubeletDir},
+		{Key{"devicePluginDir", "(device-plugins in kubeletDir)", "directory with the kubelet's device checkpoint"}, path(func(c *Conf) *string { return &c.DevicePluginDir })},
 		{Key{"deviceInfoDir", defaultDeviceInfoDir, "directory for device-info files"}, path(func(c *Conf) *string { return &c.DeviceInfoDir })},
 		{
 			Key{"primaryConf", "", "set by the agent: the file that delegates was copied from; STATUS fails with code 50 while it is missing or invalid"},
@@ -278,6 +280,11 @@ func setVersion(c *Conf, raw json.RawMessage) error {
 	}
 	c.CNIVersion = v
 	return nil
+}
+
+func checkVersions(_ *Conf, raw json.RawMessage) error {
+	_, err := Strings(raw)
+	return err
 }
 
 func setLogLevel(c *Conf, raw json.RawMessage) error {

@@ -32,17 +32,18 @@ type Conf struct {
 	RuntimeConfig          map[string]json.RawMessage // the runtime's capability arguments, unmodified
 	Log                    Log
 
-	AgentSocket    string
-	AgentSocketSet bool // agentSocket was set explicitly
-	Manifests      string
-	StateDir       string
-	Timeout        time.Duration
-	DelegateLimit  int // 0 selects the default policy
-	Strict         bool
-	KubeletDir     string
-	KubeletDirSet  bool // kubeletDir was set explicitly
-	DeviceInfoDir  string
-	PrimaryConf    string
+	AgentSocket     string
+	AgentSocketSet  bool // agentSocket was set explicitly
+	Manifests       string
+	StateDir        string
+	Timeout         time.Duration
+	DelegateLimit   int // 0 selects the default policy
+	Strict          bool
+	KubeletDir      string
+	KubeletDirSet   bool   // kubeletDir was set explicitly
+	DevicePluginDir string // empty unless set explicitly
+	DeviceInfoDir   string
+	PrimaryConf     string
 
 	PrevResult       json.RawMessage   // CHECK, DEL
 	ValidAttachments []ValidAttachment // GC: cni.dev/valid-attachments

@@ -56,6 +56,8 @@ const (
 // Config configures a Source.
 type Config struct {
 	KubeletDir string
+	// DevicePluginDir holds the checkpoint. It defaults to <KubeletDir>/device-plugins.
+	DevicePluginDir string
 	// Observe, if set, is called after every query.
 	Observe func(method Method, outcome Outcome, took time.Duration)
 	Log     *slog.Logger
@@ -72,6 +74,7 @@ func New(cfg Config) *Source {
 	if cfg.Observe == nil {
 		cfg.Observe = func(Method, Outcome, time.Duration) {}
 	}
+	cfg.DevicePluginDir = devices.CheckpointDir(cfg.KubeletDir, cfg.DevicePluginDir)
 	return &Source{cfg: cfg, client: newClient(Socket(cfg.KubeletDir), cfg.Observe)}
 }
 
@@ -129,7 +132,7 @@ func (s *Source) Devices(ctx context.Context, pod Pod) (Answer, error) {
 // checkpoint returns the allocations of all pods and those of podUID.
 func (s *Source) checkpoint(podUID string) (held *devices.Allocations, own map[string][]string, err error) {
 	begun, outcome := time.Now(), Done
-	if held, err = devices.ReadCheckpoint(s.cfg.KubeletDir); err == nil {
+	if held, err = devices.ReadCheckpoint(s.cfg.DevicePluginDir); err == nil {
 		own, err = held.Of(podUID)
 	}
 	switch {
@@ -151,7 +154,7 @@ func checkpointed(held *devices.Allocations) []Method {
 
 // unavailableError reports that neither source could be read.
 func (s *Source) unavailableError(pod Pod, err, heldErr error) error {
-	other := "there is no checkpoint in " + filepath.Join(s.cfg.KubeletDir, "device-plugins")
+	other := "there is no checkpoint in " + s.cfg.DevicePluginDir
 	if heldErr != nil {
 		other = heldErr.Error()
 	}

@@ -34,9 +34,9 @@ import (
 
 // Source is one API server, as one ADD sees it.
 type Source struct {
-	cfg        *rest.Config
-	client     *rest.Client
-	kubeletDir string
+	cfg           *rest.Config
+	client        *rest.Client
+	checkpointDir string
 
 	mu   sync.Mutex
 	pods map[plan.NADRef]*rest.Object // by namespace and name, as last read
@@ -47,15 +47,15 @@ type Source struct {
 	alive  context.Context // events outlive the request that they are of
 }
 
-// Open reads a kubeconfig; nothing is asked yet. kubeletDir is where the kubelet's
+// Open reads a kubeconfig; nothing is asked yet. checkpointDir is where the kubelet's
 // device checkpoint is. The error is a *fault.Fault of code 7.
-func Open(ctx context.Context, kubeconfig, kubeletDir string) (*Source, error) {
+func Open(ctx context.Context, kubeconfig, checkpointDir string) (*Source, error) {
 	cfg, err := rest.Load(kubeconfig)
 	if err != nil {
 		return nil, &cnierr.Fault{Code: cnierr.Config, Object: "kubeconfig " + kubeconfig, Text: oneLine(err), Err: err}
 	}
 	s := &Source{
-		cfg: cfg, client: rest.New(cfg), kubeletDir: kubeletDir,
+		cfg: cfg, client: rest.New(cfg), checkpointDir: checkpointDir,
 		pods: map[plan.NADRef]*rest.Object{}, nads: map[plan.NADRef]plan.NAD{},
 	}
 	s.alive, s.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -139,7 +139,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 
 // Devices are those of the kubelet's checkpoint and of the pod's claims.
 func (s *Source) Devices(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
-	fromKubelet, err := devices.Checkpoint(s.kubeletDir, pod.RuntimeUID())
+	fromKubelet, err := devices.Checkpoint(s.checkpointDir, pod.RuntimeUID())
 	if err != nil {
 		return nil, err
 	}

@@ -195,7 +195,7 @@ func (s *Source) fromKubelet(ctx context.Context, pod *plan.Pod) (map[string][]s
 	if s.opts.Kubelet != nil {
 		return s.opts.Kubelet(ctx, pod)
 	}
-	return devices.Checkpoint(s.opts.KubeletDir, pod.RuntimeUID())
+	return devices.Checkpoint(devices.CheckpointDir(s.opts.KubeletDir, ""), pod.RuntimeUID())
 }
 
 // Warnings has none: an API server holds no half objects.

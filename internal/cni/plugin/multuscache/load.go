@@ -59,8 +59,8 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 	}
 	defer root.Close() //nolint:errcheck // opened for reading
 	data, err := read(root, containerID)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fromResults(root, containerID, ifName)
+	if errors.Is(err, fs.ErrNotExist) { // Multus removes it even when its DEL fails
+		return addResults(nil, root, containerID, ifName)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read scratch file: %w", err)
@@ -74,31 +74,27 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 			errs = append(errs, err)
 			continue
 		}
-		if c, ok := readResultFile(root, resultName(&a, containerID)); ok {
+		c, ok := readResultFile(root, resultName(&a, containerID))
+		if ok {
 			a.apply(&c)
 		}
+		a.restorePlugins(e.Plugins, c.Config)
 		found = append(found, a)
 	}
-	if err := errors.Join(errs...); err == nil && len(found) > 0 {
-		return found, nil
-	}
-	rest, err := fromResults(root, containerID, ifName)
-	return merge(found, rest), errors.Join(append(errs, err)...)
+	// Some attachments have only a result file: those hot-plugged through thick Multus' socket,
+	// and those whose scratch entry is corrupt.
+	found, err = addResults(found, root, containerID, ifName)
+	return found, errors.Join(append(errs, err)...)
 }
 
-// merge adds the attachments in rest whose interface is not in found, keeping the primary network
-// first.
-func merge(found, rest []Attachment) []Attachment {
-	for _, a := range rest {
-		switch {
-		case slices.ContainsFunc(found, func(b Attachment) bool { return b.IfName == a.IfName }):
-		case a.Default:
-			found = slices.Insert(found, 0, a)
-		default:
-			found = append(found, a)
-		}
+// restorePlugins replaces plugin configurations that Multus may have stripped (see Entry.Plugins).
+// The result file's config is the second choice, because it omits plugins from a subdirectory.
+func (a *Attachment) restorePlugins(confs [][]byte, resultConfig []byte) {
+	if plugins, err := netconf.ParseChained(confs, ""); err == nil && len(plugins) > 0 {
+		a.Conf.Plugins = plugins
+	} else if network, err := netconf.ParseNetwork(resultConfig, ""); err == nil {
+		copy(a.Conf.Plugins, network.Plugins)
 	}
-	return found
 }
 
 // List returns the sorted IDs of the containers that have a scratch file.
@@ -255,15 +251,16 @@ func resultNames(root *os.Root, containerID string) ([]string, error) {
 	return names, nil
 }
 
-// fromResults builds attachments from the result files alone. The primary network comes first, then
-// the others by name length and name, so that net10 follows net9.
-func fromResults(root *os.Root, containerID, ifName string) ([]Attachment, error) {
+// addResults adds the attachments that have a result file and are missing from known. The primary
+// network goes first, the others last, ordered so that net10 follows net9.
+func addResults(known []Attachment, root *os.Root, containerID, ifName string) ([]Attachment, error) {
 	names, err := resultNames(root, containerID)
 	errs := []error{err}
 	var found []Attachment
 	for _, name := range names {
 		c, ok := readResultFile(root, name)
-		if !ok || c.Kind == "" || selection.InterfaceName(c.IfName) != nil {
+		if !ok || c.Kind == "" || selection.InterfaceName(c.IfName) != nil ||
+			slices.ContainsFunc(slices.Concat(known, found), func(a Attachment) bool { return a.IfName == c.IfName }) {
 			continue
 		}
 		network, err := netconf.ParseNetwork(c.Config, "result file "+name)
@@ -275,16 +272,14 @@ func fromResults(root *os.Root, containerID, ifName string) ([]Attachment, error
 			Network: network.Name, IfName: c.IfName, Default: c.IfName == ifName, Conf: network,
 		}}
 		a.apply(&c)
-		found = append(found, a)
+		if a.Default {
+			known = slices.Insert(known, 0, a)
+		} else {
+			found = append(found, a)
+		}
 	}
 	slices.SortStableFunc(found, func(a, b Attachment) int {
-		switch {
-		case a.Default != b.Default && a.Default:
-			return -1
-		case a.Default != b.Default:
-			return 1
-		}
 		return cmp.Or(cmp.Compare(len(a.IfName), len(b.IfName)), strings.Compare(a.IfName, b.IfName))
 	})
-	return found, errors.Join(errs...)
+	return append(known, found...), errors.Join(errs...)
 }

@@ -39,6 +39,9 @@ type Entry struct {
 	DeviceID     string
 	ResourceName string
 	Conf         []byte // conf or conflist, byte for byte
+	// Plugins, if set, overrides the plugins in Conf. For a conflist named by path, Multus 4.2.1
+	// to 4.3.0 strips all plugin-specific keys from Conf and keeps them only here.
+	Plugins [][]byte
 }
 
 // element is the JSON form of an Entry. Multus also writes Conf and ConfList, which are ignored
@@ -53,6 +56,18 @@ type element struct {
 	DeviceID     string       `json:"deviceID"`
 	ResourceName string       `json:"resourceName"`
 	Bytes        []byte       `json:"Bytes"` // in JSON: base64
+	List         struct {
+		Plugins []struct{ Bytes []byte }
+	} `json:"CNINetworkConfigList"`
+}
+
+// pluginConfs returns the plugin configurations in CNINetworkConfigList.
+func (e *element) pluginConfs() [][]byte {
+	var confs [][]byte
+	for _, p := range e.List.Plugins {
+		confs = append(confs, p.Bytes)
+	}
+	return confs
 }
 
 // Parse decodes a scratch file. It returns the valid entries even when the error lists invalid ones.
@@ -79,7 +94,7 @@ func Parse(data []byte) ([]Entry, error) {
 		e.Gateways = slices.DeleteFunc(e.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
 		entries = append(entries, Entry{
 			Index: i, Name: e.Name, IfName: e.IfName, MAC: e.MAC, GUID: e.GUID, IPs: e.IPs,
-			Gateways: e.Gateways, DeviceID: e.DeviceID, ResourceName: e.ResourceName, Conf: e.Bytes,
+			Gateways: e.Gateways, DeviceID: e.DeviceID, ResourceName: e.ResourceName, Conf: e.Bytes, Plugins: e.pluginConfs(),
 		})
 	}
 	return entries, errors.Join(errs...)

@@ -276,7 +276,7 @@ func TestTornScratchFileFallsBackToResults(t *testing.T) {
 	must(t, Remove(dir, id))
 }
 
-func TestDamagedScratchFileIsCompletedFromResults(t *testing.T) {
+func TestScratchFileIsCompletedFromResults(t *testing.T) {
 	cache := func(conf, ifName string) string {
 		return `{"kind":"cniCacheV1","containerId":"` + id + `","config":"` + base(conf) + `","ifName":"` + ifName + `"}`
 	}
@@ -289,7 +289,7 @@ func TestDamagedScratchFileIsCompletedFromResults(t *testing.T) {
 		"null":                           {eth0, net1},
 		"{}":                             {eth0, net1},
 		`[null,{"Bytes":5}]`:             {eth0, net1},
-		list(wrote("defnet", confA, "")): {eth0},
+		list(wrote("defnet", confA, "")): {eth0, net1}, // net1 was hot-plugged
 		`[7,` + wrote("default/neta", confB, "") + `]`: {eth0, named},
 		`[` + wrote("defnet", confA, "") + `,{}]`:      {eth0, net1},
 	} {
@@ -298,6 +298,27 @@ func TestDamagedScratchFileIsCompletedFromResults(t *testing.T) {
 		})
 		got, _ := Load(dir, id, "eth0")
 		wantAttachments(t, got, want)
+	}
+}
+
+func TestStrippedConflistIsRestored(t *testing.T) {
+	const stripped = `{"cniVersion":"1.0.0","name":"pods","plugins":[{"type":"bridge"},{"type":"tuning"}]}`
+	const bridge, tuning = `{"type":"bridge","bridge":"br0"}`, `{"type":"tuning","mtu":1400}` // tuning is from a subdirectory
+	result := `{"kind":"cniCacheV1","containerId":"` + id + `","ifName":"eth0","config":"` + base(`{"name":"pods","plugins":[`+bridge+`]}`) + `"}`
+	for name, tt := range map[string]struct{ plugins, wantTuning string }{
+		"from the scratch file": {`[{"Bytes":"` + base(bridge) + `"},{"Bytes":"` + base(tuning) + `"}]`, tuning},
+		"from the result file":  {`null`, `{"type":"tuning"}`},
+		"corrupt plugin list":   {`[{"Bytes":null}]`, `{"type":"tuning"}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, err := Load(write(t, map[string]string{
+				id:                             list(wrote("pods", stripped, `"CNINetworkConfigList":{"Plugins":`+tt.plugins+`},`)),
+				"results/pods-" + id + "-eth0": result,
+			}), id, "eth0")
+			must(t, err)
+			conf := network("pods", netconf.Plugin{Type: "bridge", Conf: []byte(bridge)}, netconf.Plugin{Type: "tuning", Conf: []byte(tt.wantTuning)})
+			wantAttachments(t, got, []Attachment{{Attachment: plan.Attachment{Network: "pods", IfName: "eth0", Default: true, Conf: conf}}})
+		})
 	}
 }
 
