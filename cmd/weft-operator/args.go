@@ -13,9 +13,9 @@ import (
 	"github.com/weftnet/weft/internal/operator"
 )
 
-const usage = `weft-operator writes each node's configuration of the network driver from the cluster
-configurations that select it, and, as an admission webhook, refuses networks and configurations
-that would not work. Any number of replicas may run; one of them leads.
+const usage = `weft-operator creates each node's network driver configuration from the cluster configurations
+that select it. It can also run an admission webhook that rejects invalid NADs and
+configurations. Replicas elect one leader.
 
   weft-operator [flags]           run until SIGTERM
 
@@ -25,42 +25,40 @@ Examples:
   weft-operator --kubeconfig ~/.kube/config --enable-network-driver --metrics-address 127.0.0.1:9480
 
 Flags:
-  --enable-network-driver  cluster configurations make node configurations; without it none is
-                           looked at (also: --enable-cilium-network-driver)
-  --kubeconfig FILE        instead of the pod's service account
-  --namespace NAME         of the lease, the webhook's Secret and its Service
+  --enable-network-driver  create node configurations from cluster configurations
+                           (alias: --enable-cilium-network-driver)
+  --kubeconfig FILE        use this kubeconfig instead of the pod's service account
+  --namespace NAME         namespace of the Lease and of the webhook's Secret and Service
                            (POD_NAMESPACE, else kube-system)
-  --metrics-address ADDR   of /metrics, /healthz and /readyz; "" = none (:9479)
-  --pprof                  serve /debug/pprof there as well
-  --api-rate N             requests to the API server a second, with bursts of twice as many (100)
-  --leader-election=BOOL   false: this is the only replica (true)
-  --lease TIME             a leader that was not heard of for so long is none (15s)
-  --look TIME              how often it is asked whether nodes are CiliumNodes (30s)
+  --metrics-address ADDR   serve /metrics, /healthz and /readyz here; "" disables them (:9479)
+  --pprof                  also serve /debug/pprof
+  --api-rate N             API requests per second; the burst is twice that (100)
+  --leader-election=BOOL   set to false only with a single replica (true)
+  --lease TIME             leader election lease duration (15s)
+  --look TIME              interval between checks for CiliumNode objects (30s)
 
-  --webhook                judge NetworkAttachmentDefinitions, node and cluster configurations
-  --webhook-pods           judge the network annotations of pods as well
-  --webhook-address ADDR   (:9443)
-  --webhook-service NAME   of the Service that leads to it (weft-operator)
-  --webhook-secret NAME    of the Secret that holds its certificate (weft-operator-certificate)
+  --webhook                validate NADs, node configurations and cluster configurations
+  --webhook-pods           also validate the network annotations of pods
+  --webhook-address ADDR   listen address (:9443)
+  --webhook-service NAME   Service in front of the webhook (weft-operator)
+  --webhook-secret NAME    Secret that stores the certificate (weft-operator-certificate)
   --webhook-configuration NAME
-                           of the ValidatingWebhookConfiguration that is told the authority
+                           ValidatingWebhookConfiguration that receives the CA bundle
                            (weft-operator)
-  --certificate-life TIME  how long a certificate is valid; a new one is made after two thirds of
-                           that (2160h)
+  --certificate-life TIME  certificate lifetime; renewal starts after two thirds of it (2160h)
 
   --log-level LEVEL        debug, info, warn or error (info)
   --log-format FORMAT      json or text (json)
   --help                   show this text
   --version                show the version
 
-Exit codes: 0 fine, 1 something failed (such as a lead that was lost), 2 wrong usage; then every
-fault was told and nothing was touched.
+Exit codes: 0 success, 1 failure (such as losing the lease), 2 invalid usage.
 `
 
-// errHelp: the usage was asked for.
+// errHelp means that --help was given.
 var errHelp = errors.New("help")
 
-// options are what the command line says.
+// options holds the parsed flags.
 type options struct {
 	config  operator.Config
 	level   slog.Level
@@ -68,7 +66,7 @@ type options struct {
 	version bool
 }
 
-// flagsOf are the flags, which write into o.
+// flagsOf binds the flags to o.
 func flagsOf(o *options) *flag.FlagSet {
 	c := &o.config
 	flags := flag.NewFlagSet("weft-operator", flag.ContinueOnError)

@@ -1,11 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command weft-operator keeps the nodes' configurations of the network driver as the cluster
-// configurations say, and judges what is about to be written that Weft reads (architecture 2, 4.5).
+// Command weft-operator creates the network driver's node configs from cluster configs, and serves the
+// admission webhook.
 //
-// It owns flags, the environment and exit codes: 0 fine, 1 something failed, 2 wrong usage, of which
-// every fault was told and for which nothing was touched.
+// Exit codes: 0 success, 1 failure, 2 invalid usage.
 package main
 
 import (
@@ -28,13 +27,13 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGINT, unix.SIGTERM)
 	defer stop()
-	// The first signal ends the work in order; a second one ends the process.
+	// The first signal starts a graceful shutdown. A second one kills the process.
 	context.AfterFunc(ctx, stop)
 	h := host{namespace: os.Getenv("POD_NAMESPACE"), stdout: os.Stdout, stderr: os.Stderr}
 	os.Exit(h.run(ctx, os.Args[1:])) //nolint:gocritic // stop only matters while running
 }
 
-// host is what the command takes from its surroundings.
+// host holds the process environment, so that tests can replace it.
 type host struct {
 	namespace      string // POD_NAMESPACE
 	stdout, stderr io.Writer

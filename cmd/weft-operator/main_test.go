@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestRun: what ends before anything is started: output and exit codes.
+// TestRun checks output and exit codes for invocations that exit before starting.
 func TestRun(t *testing.T) {
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
 	text := "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: 'http://127.0.0.1:1'}}]}"
@@ -22,7 +22,7 @@ func TestRun(t *testing.T) {
 	for name, c := range map[string]struct {
 		args           []string
 		code           int
-		stdout, stderr string // the whole, or a part that starts with "…"
+		stdout, stderr string // exact, or a substring if it starts with "…"
 	}{
 		"help":         {[]string{"--help"}, 0, usage, ""},
 		"version":      {[]string{"--version"}, 0, "…weft-operator ", ""},
@@ -33,7 +33,7 @@ func TestRun(t *testing.T) {
 			[]string{"--api-rate=0", "--webhook", "--webhook-address=x", "--webhook-secret=A", "--lease=1s", "--certificate-life=1s"},
 			2, "",
 			"weft-operator: webhook-address: address x: missing port in address\nweft-operator: certificate-life: 1s is less than 3s\n" +
-				"weft-operator: webhook-secret: \"A\" is no name of a Kubernetes object\nweft-operator: api-rate: 0 is not from 1 to 10000\nweft-operator: lease: 1s is less than 2s\n",
+				"weft-operator: webhook-secret: \"A\" is not a valid Kubernetes object name\nweft-operator: api-rate: 0 is not between 1 and 10000\nweft-operator: lease: 1s is less than 2s\n",
 		},
 		"pods alone":    {[]string{"--webhook-pods"}, 2, "", "weft-operator: webhook-pods: needs --webhook\n"},
 		"no kubeconfig": {[]string{"--kubeconfig=" + kubeconfig + "x"}, 2, "", "…kubeconfig: "},
@@ -54,7 +54,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestUsage: every flag stands in the help, with its default.
+// TestUsage checks that the help lists every flag with its default.
 func TestUsage(t *testing.T) {
 	o, err := parse(nil, "here")
 	if err != nil || o.config.Namespace != "here" {

@@ -14,32 +14,31 @@ import (
 
 type httpClient = http.Client
 
-// Config is what the command line says.
+// Config holds the operator's settings.
 type Config struct {
-	Kubeconfig     string // path; "" = the service account of the pod that this runs in
+	Kubeconfig     string // path; "" uses the pod's service account
 	Namespace      string // of the lease, and of the webhook's Secret and Service
 	NetworkDriver  bool
-	MetricsAddress string // of metrics and health; "" = none
+	MetricsAddress string // serves metrics and health; "" disables them
 	PProf          bool
-	APIRate        int // requests a second, with bursts of twice as many
+	APIRate        int // requests per second; the burst is twice that
 	LeaderElection bool
-	Lease          time.Duration // a leader that was not heard of for so long is none
-	Look           time.Duration // whether nodes are CiliumNodes is asked this often
+	Lease          time.Duration // leader election lease duration
+	Look           time.Duration // interval between checks for CiliumNodes
 	Webhook        Webhook
 }
 
-// Webhook is what the admission webhook works with.
+// Webhook configures the admission webhook.
 type Webhook struct {
 	Enabled bool
-	Pods    bool   // judge pods' annotations as well
+	Pods    bool   // also validate pod annotations
 	Address string // HOST:PORT
-	// Service, Secret and Configuration are names: of the Service in front of it, of the Secret that
-	// holds its certificate, and of the ValidatingWebhookConfiguration.
+	// Names of the Service, the certificate's Secret and the ValidatingWebhookConfiguration.
 	Service, Secret, Configuration string
 	CertificateLife                time.Duration
 }
 
-// Defaults are those of a Config.
+// Defaults returns the default settings.
 func Defaults() Config {
 	return Config{
 		Namespace: "kube-system", MetricsAddress: ":9479", APIRate: 100, LeaderElection: true, Lease: 15 * time.Second, Look: 30 * time.Second,
@@ -58,38 +57,38 @@ const (
 	maxRate  = 10000
 )
 
-// validate finds every fault at once.
+// validate returns all errors, joined.
 func (c Config) validate() error {
-	var faults []error
-	fault := func(field, text string, args ...any) {
-		faults = append(faults, fmt.Errorf(field+": "+text, args...))
+	var errs []error
+	invalid := func(field, text string, args ...any) {
+		errs = append(errs, fmt.Errorf(field+": "+text, args...))
 	}
 	names := map[string]string{"namespace": c.Namespace}
 	if c.Webhook.Enabled {
 		names["webhook-service"], names["webhook-secret"] = c.Webhook.Service, c.Webhook.Secret
 		names["webhook-configuration"] = c.Webhook.Configuration
 		if _, _, err := port(c.Webhook.Address); err != nil {
-			fault("webhook-address", "%w", err)
+			invalid("webhook-address", "%w", err)
 		}
 		if c.Webhook.CertificateLife < minLife {
-			fault("certificate-life", "%s is less than %s", c.Webhook.CertificateLife, minLife)
+			invalid("certificate-life", "%s is less than %s", c.Webhook.CertificateLife, minLife)
 		}
 	} else if c.Webhook.Pods {
-		fault("webhook-pods", "needs --webhook")
+		invalid("webhook-pods", "needs --webhook")
 	}
 	for _, field := range []string{"namespace", "webhook-service", "webhook-secret", "webhook-configuration"} {
 		if name, ok := names[field]; ok && len(validation.IsDNS1123Subdomain(name)) > 0 {
-			fault(field, "%q is no name of a Kubernetes object", name)
+			invalid(field, "%q is not a valid Kubernetes object name", name)
 		}
 	}
 	if c.APIRate < 1 || c.APIRate > maxRate {
-		fault("api-rate", "%d is not from 1 to %d", c.APIRate, maxRate)
+		invalid("api-rate", "%d is not between 1 and %d", c.APIRate, maxRate)
 	}
 	if c.Lease < minLease {
-		fault("lease", "%s is less than %s", c.Lease, minLease)
+		invalid("lease", "%s is less than %s", c.Lease, minLease)
 	}
 	if c.Look < minLook {
-		fault("look", "%s is less than %s", c.Look, minLook)
+		invalid("look", "%s is less than %s", c.Look, minLook)
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }

@@ -1,14 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package operator is the wiring of weft-operator: the manager with its election of a leader, the
-// controller of the network driver's configurations, the admission webhook, and what is served over
-// HTTP. There is no logic in it.
+// Package operator wires up weft-operator: leader election, the config controller, the admission
+// webhook and the metrics server.
 //
-// Invariants: what is not asked for is not started, and asks for no right; a process that has lost
-// its lead ends, and one that is told to end gives the lead away after its last request.
-//
-// Implements: architecture 2 (weft-operator), 4.5; docs/operator.md.
+// A disabled component is not started and needs no RBAC permissions. The process exits when it loses
+// the lease. On shutdown it releases the lease after its last request.
 package operator
 
 import (
@@ -38,7 +35,7 @@ import (
 	"github.com/weftnet/weft/internal/operator/webhook"
 )
 
-// leaseName is that of the leader's lease.
+// leaseName names the leader election Lease.
 const leaseName = "weft-operator"
 
 // Operator is one replica.
@@ -50,7 +47,7 @@ type Operator struct {
 	ready   []func() error
 }
 
-// New makes an operator; nothing is sent yet. The error joins every fault of cfg.
+// New validates cfg and returns an Operator without contacting the server.
 func New(cfg Config, version string, log *slog.Logger) (*Operator, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -68,7 +65,7 @@ func connect(kubeconfig string) (*rest.Config, error) {
 	if kubeconfig == "" {
 		conn, err := rest.InClusterConfig()
 		if err != nil {
-			return nil, fmt.Errorf("kubeconfig: is not given, and there is no service account: %w", err)
+			return nil, fmt.Errorf("no kubeconfig set; load in-cluster configuration: %w", err)
 		}
 		return conn, nil
 	}
@@ -79,7 +76,7 @@ func connect(kubeconfig string) (*rest.Config, error) {
 	return conn, nil
 }
 
-// Run works until ctx ends.
+// Run runs the operator until ctx ends.
 func (o *Operator) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(context.Context) error { <-ctx.Done(); return nil }
@@ -90,17 +87,17 @@ func (o *Operator) Run(ctx context.Context) error {
 		}
 		run = m.Start
 	} else {
-		o.log.InfoContext(ctx, "nothing is asked for: neither the network driver's configurations nor the admission webhook")
+		o.log.InfoContext(ctx, "nothing to do; pass --enable-network-driver or --webhook")
 	}
 	if o.cfg.MetricsAddress != "" {
 		server := health.New(health.Options{Address: o.cfg.MetricsAddress, Metrics: o.metrics.Handler(), Ready: o.isReady, PProf: o.cfg.PProf}, o.log.With("part", "health"))
 		g.Go(func() error { return server.Run(ctx) })
 	}
 	g.Go(func() error { return run(ctx) })
-	return g.Wait() //nolint:wrapcheck // names itself
+	return g.Wait()
 }
 
-// isReady says whether everything that was started works, and if not, why.
+// isReady reports readiness and the reasons against it.
 func (o *Operator) isReady() (bool, []string) {
 	var reasons []string
 	for _, check := range o.ready {
@@ -111,24 +108,24 @@ func (o *Operator) isReady() (bool, []string) {
 	return len(reasons) == 0, reasons
 }
 
-// manager has all that is asked for, and starts nothing.
+// manager builds a manager with the enabled components.
 func (o *Operator) manager() (manager.Manager, error) {
 	log := logr.FromSlogHandler(o.log.With("part", "manager").Handler())
 	ctrl.SetLogger(log) //nolint:forbidigo // the library has one for all of a process
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientgo.AddToScheme(scheme), v2alpha1.AddToScheme(scheme)); err != nil {
-		return nil, fmt.Errorf("make scheme: %w", err)
+		return nil, fmt.Errorf("create scheme: %w", err)
 	}
 	options := manager.Options{
 		Scheme: scheme, Logger: log, MapperProvider: noMapper,
 		Metrics:        metricsserver.Options{BindAddress: "0"}, // o.metrics is served instead
 		LeaderElection: o.cfg.LeaderElection, LeaderElectionID: leaseName, LeaderElectionNamespace: o.cfg.Namespace,
-		LeaderElectionReleaseOnCancel: true, GracefulShutdownTimeout: new(stopTime),
+		LeaderElectionReleaseOnCancel: true, GracefulShutdownTimeout: new(shutdownTimeout),
 		LeaseDuration: new(o.cfg.Lease), RenewDeadline: new(o.cfg.Lease * 2 / 3), RetryPeriod: new(o.cfg.Lease * 2 / 15),
 	}
 	m, err := manager.New(o.conn, options)
 	if err != nil {
-		return nil, fmt.Errorf("make manager: %w", err)
+		return nil, fmt.Errorf("create manager: %w", err)
 	}
 	parts, err := o.parts(m)
 	if err != nil {
@@ -136,13 +133,13 @@ func (o *Operator) manager() (manager.Manager, error) {
 	}
 	for _, p := range parts {
 		if err := m.Add(p); err != nil {
-			return nil, fmt.Errorf("make manager: %w", err)
+			return nil, fmt.Errorf("create manager: %w", err)
 		}
 	}
 	return m, nil
 }
 
-// parts are what the manager runs.
+// parts returns the enabled components.
 func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 	parts := []manager.Runnable{manager.RunnableFunc(o.leads)}
 	if o.cfg.NetworkDriver {
@@ -150,7 +147,7 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 			Conn: o.conn, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), Look: o.cfg.Look,
 		})
 		if err != nil {
-			return nil, err //nolint:wrapcheck // names itself
+			return nil, err
 		}
 		parts = append(parts, c)
 		o.ready = append(o.ready, c.Behind)
@@ -161,12 +158,12 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 			return nil, err
 		}
 		log := o.log.With("part", "webhook")
-		k, err := webhook.NewKeeper(webhook.KeeperConfig{
+		k, err := webhook.NewRotator(webhook.RotatorConfig{
 			Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Service: w.Service, Secret: w.Secret,
 			Configuration: w.Configuration, Life: w.CertificateLife, Metrics: o.metrics, Log: log,
 		})
 		if err != nil {
-			return nil, err //nolint:wrapcheck // names itself
+			return nil, err
 		}
 		parts = append(parts, k, webhook.Server(host, n, w.Pods, k, o.metrics, log))
 		o.ready = append(o.ready, k.Behind)
@@ -174,30 +171,30 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 	return parts, nil
 }
 
-// stopTime is what is left for what is under way when the process is to end.
-const stopTime = 20 * time.Second
+// shutdownTimeout is the grace period for running work.
+const shutdownTimeout = 20 * time.Second
 
-// leads is run by the leader.
+// leads sets the leader metric once this replica is elected.
 func (o *Operator) leads(ctx context.Context) error {
-	o.metrics.Leads()
+	o.metrics.SetLeader()
 	<-ctx.Done()
 	return nil
 }
 
-// noMapper: the parts know the resources that they ask for.
+// noMapper disables discovery. The components have static mappers.
 func noMapper(*rest.Config, *httpClient) (meta.RESTMapper, error) {
 	return meta.NewDefaultRESTMapper(nil), nil
 }
 
-// port takes HOST:PORT apart.
+// port parses HOST:PORT.
 func port(address string) (host string, n int, err error) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
-		return "", 0, err //nolint:wrapcheck // names the address
+		return "", 0, err
 	}
 	n, err = strconv.Atoi(text)
 	if err != nil || n < 1 || n > 65535 {
-		return "", 0, fmt.Errorf("%q is no port from 1 to 65535", text)
+		return "", 0, fmt.Errorf("%q is not a port between 1 and 65535", text)
 	}
 	return host, n, nil
 }

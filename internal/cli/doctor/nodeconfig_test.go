@@ -53,7 +53,7 @@ func TestExplainNodeConfig(t *testing.T) {
 		"nothing": {selected{"nodes": {n1}}, nil},
 		"a conflict": {selected{"nodes": {n1}, "cluster": {role, all}, "node": {byAll}}, []string{
 			"ok cluster configuration: all governs the node: it is the first of 2 configurations that select it",
-			"warn cluster configuration: role selects the node and is in conflict: all goes first and governs nodes that this configuration selects too: n1",
+			"warn cluster configuration: role selects the node and is in conflict: all has priority and selects the same nodes: n1",
 			"ok node configuration: was made by all",
 		}},
 		"nobody works": {selected{"nodes": {n1}, "cluster": {role}, "node": {byAll}}, []string{

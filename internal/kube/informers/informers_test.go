@@ -466,7 +466,7 @@ func TestConfigFaults(t *testing.T) {
 		cfg  Config
 		want []string
 	}{
-		"nothing":      {Config{}, []string{"nodeName is not set", "no kubeconfig set, and the service account of a pod is not to be had"}},
+		"nothing":      {Config{}, []string{"nodeName is not set", "no kubeconfig set; load in-cluster configuration"}},
 		"no file":      {Config{NodeName: "n1", Kubeconfig: none}, []string{"kubeconfig: read " + none}},
 		"a broken one": {Config{Kubeconfig: bad}, []string{"nodeName is not set", "kubeconfig: read " + bad}},
 	} {

@@ -187,7 +187,7 @@ func TestSetStatusOfOldDefinition(t *testing.T) {
 			if d := cmp.Diff([]string{"Warning Invalid n1: a", "Warning Invalid n1: b"}, reasons(server)); d != "" {
 				t.Errorf("events (-want +got):\n%s", d)
 			}
-			if f.said("holds no conditions") != 1 {
+			if f.said("has no status.conditions") != 1 {
 				t.Errorf("log:\n%s", f.log.String())
 			}
 		})

@@ -26,7 +26,7 @@ func role(value string) *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: map[string]string{"role": value}}
 }
 
-// world is what a table is told, by name.
+// world is the input to a table.
 type world struct {
 	nodes   map[string]map[string]string
 	owners  map[string]string
@@ -71,7 +71,7 @@ func TestTable(t *testing.T) {
 				"b": {Name: "b", Created: at(1), Selector: role("x")},
 			}},
 			nodes:   map[string]string{"n1": "governed z", "n2": "governed z"},
-			configs: map[string]string{"z": "governed [n1 n2]", "b": "conflicting [] z goes first and governs nodes that this configuration selects too: n1"},
+			configs: map[string]string{"z": "governed [n1 n2]", "b": "conflicting [] z has priority and selects the same nodes: n1"},
 		},
 		{
 			name: "T-60: of one age, the name does",
@@ -97,7 +97,7 @@ func TestTable(t *testing.T) {
 				"b": {Name: "b", Created: at(1)},
 			}},
 			nodes:   map[string]string{"n1": "governed a", "n2": "frozen b"},
-			configs: map[string]string{"b": "conflicting [] a goes first and governs nodes that this configuration selects too: n1"},
+			configs: map[string]string{"b": "conflicting [] a has priority and selects the same nodes: n1"},
 		},
 		{
 			name: "T-65: a selector that cannot be read keeps its nodes, also from others",
@@ -107,7 +107,7 @@ func TestTable(t *testing.T) {
 				"c": {Name: "c", Created: at(2), Selector: role("y")},
 			}},
 			nodes:   map[string]string{"n1": "frozen a", "n2": "unselected"},
-			configs: map[string]string{"a": `wrong [] spec.nodeSelector: "Foo" is not a valid label selector operator`, "b": "conflicting [] a goes first and governs nodes that this configuration selects too: n1", "c": "governed []"},
+			configs: map[string]string{"a": `wrong [] spec.nodeSelector: "Foo" is not a valid label selector operator`, "b": "conflicting [] a has priority and selects the same nodes: n1", "c": "governed []"},
 		},
 		{
 			name: "an invalid spec changes no node",
@@ -148,7 +148,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// TestResolved: a conflict ends with its cause, and the nodes that change are told.
+// TestResolved checks that removing a conflict's cause reports the affected nodes.
 func TestResolved(t *testing.T) {
 	table := world{
 		nodes: map[string]map[string]string{"n1": {"role": "x"}, "n2": {"role": "y"}},
@@ -172,7 +172,7 @@ func TestResolved(t *testing.T) {
 	}
 }
 
-// naive says the same as a table, by the rules as they are written down, from nothing each time.
+// naive is a reference implementation that recomputes everything.
 func (w world) naive() (nodes, configs map[string]string) {
 	order := slices.SortedFunc(maps.Values(w.configs), func(a, b assign.Config) int {
 		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name))
@@ -216,7 +216,7 @@ func (w world) naive() (nodes, configs map[string]string) {
 			case !selects(c, n):
 			case !free && w.owners[n] == c.Name && nodes[n] == "unselected":
 				nodes[n] = "frozen " + c.Name
-			case free && wrong: // it governs the node, whoever had it before
+			case free && wrong: // it takes the node from any previous owner
 				nodes[n], occupied[n] = "frozen "+c.Name, true
 			case free:
 				nodes[n], occupied[n] = "governed "+c.Name, true
@@ -232,8 +232,8 @@ func (l labelsOf) Has(k string) bool                   { _, ok := l[k]; return o
 func (l labelsOf) Get(k string) string                 { return l[k] }
 func (l labelsOf) Lookup(k string) (v string, ok bool) { v, ok = l[k]; return v, ok }
 
-// TestProperty: whatever is told in whatever order, a table says what the rules say, and every node
-// and configuration whose answer changed is among those that are called changed.
+// TestProperty compares the table with naive after random updates, and checks that Changed misses
+// nothing.
 func TestProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := world{nodes: map[string]map[string]string{}, owners: map[string]string{}, configs: map[string]assign.Config{}}
@@ -325,15 +325,14 @@ func TestMessageIsBounded(t *testing.T) {
 		w.nodes[fmt.Sprintf("n%02d", i)] = map[string]string{"role": map[bool]string{true: "y", false: "x"}[i == 4]}
 	}
 	s, _ := w.table().Config("b")
-	const want = "a goes first and governs nodes that this configuration selects too: " +
+	const want = "a has priority and selects the same nodes: " +
 		"n00, n01, n02, n03, n05, n06, n07, n08, n09, n10 and 2 more"
 	if s.Message != want {
 		t.Errorf("%q", s.Message)
 	}
 }
 
-// TestClockSkew: only the timestamps count, not who was seen first, nor what time it is here. One that
-// comes later and is older, as from a server whose clock is behind, goes first.
+// TestClockSkew checks that priority depends on creation timestamps, not on arrival order.
 func TestClockSkew(t *testing.T) {
 	ahead := time.Now().Add(365 * 24 * time.Hour)
 	table := world{nodes: map[string]map[string]string{"n1": nil}, configs: map[string]assign.Config{

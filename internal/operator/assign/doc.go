@@ -1,21 +1,16 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package assign decides which cluster configuration governs which node, and which of them are in
-// conflict.
+// Package assign decides which cluster config governs each node. It does no I/O.
 //
-// The older configuration goes first, then the one whose name does. A configuration that selects
-// a node which an earlier one governs is conflicting as a whole: it governs none of its nodes, so
-// later ones may have them. Nodes that it governed before are frozen: their node configuration
-// stays as it is until another configuration takes them or it selects them no more.
-// A configuration whose selector cannot be read counts as selecting the nodes that it governed, and
-// one whose spec is invalid governs what it selects; both change nothing on any node.
+// Older configs have priority, and names break ties. A config that selects a node governed by an
+// earlier one is conflicting and governs no node at all, so later configs may take its nodes. The
+// nodes it governed before are frozen: their node config stays unchanged until another config takes
+// them or they are deselected.
 //
-// Invariants: the answers depend on what the table was told last about each object, never on the
-// order in which it was told; a node has at most one governor; a change of one node costs what its
-// configurations cost, not what the cluster costs.
+// A config with an invalid selector counts as selecting the nodes it governed. One with an invalid
+// spec keeps the nodes it selects. Neither changes any node config.
 //
-// It must not know clients, clocks, or what a spec says. A Table is for one goroutine.
-//
-// Implements: architecture 3 (pure part of operator); docs/operator.md (cluster configurations).
+// Results do not depend on the order of updates, and a node update costs time proportional to the
+// number of configs, not nodes. A Table is not safe for concurrent use.
 package assign

@@ -8,51 +8,50 @@ import (
 	"math/bits"
 )
 
-// set is a set of nodes by their places: fifty configurations that select thousands of nodes each are
-// too much for maps.
+// set is a bitset of node indexes. Maps are too large for 50 configs with thousands of nodes each.
 type set []uint64
 
 const word = 64
 
-func (s set) has(place int) bool {
-	return place/word < len(s) && s[place/word]&(1<<(place%word)) != 0
+func (s set) has(index int) bool {
+	return index/word < len(s) && s[index/word]&(1<<(index%word)) != 0
 }
 
-func (s *set) put(place int, yes bool) {
-	for place/word >= len(*s) {
+func (s *set) put(index int, yes bool) {
+	for index/word >= len(*s) {
 		*s = append(*s, 0)
 	}
 	if yes {
-		(*s)[place/word] |= 1 << (place % word)
+		(*s)[index/word] |= 1 << (index % word)
 	} else {
-		(*s)[place/word] &^= 1 << (place % word)
+		(*s)[index/word] &^= 1 << (index % word)
 	}
 }
 
-// places are the nodes by their numbers, of which those of forgotten nodes are given again.
-type places struct {
+// nodeIndex numbers nodes and reuses the indexes of removed ones.
+type nodeIndex struct {
 	nodes []*node
 	free  []int
 }
 
-func (p *places) add(n *node) {
+func (p *nodeIndex) add(n *node) {
 	if last := len(p.free) - 1; last >= 0 {
-		n.place, p.free = p.free[last], p.free[:last]
-		p.nodes[n.place] = n
+		n.index, p.free = p.free[last], p.free[:last]
+		p.nodes[n.index] = n
 		return
 	}
-	n.place = len(p.nodes)
+	n.index = len(p.nodes)
 	p.nodes = append(p.nodes, n)
 }
 
-// remove forgets a node that no set has.
-func (p *places) remove(n *node) {
-	p.nodes[n.place] = nil
-	p.free = append(p.free, n.place)
+// remove frees the index of a node that is in no set.
+func (p *nodeIndex) remove(n *node) {
+	p.nodes[n.index] = nil
+	p.free = append(p.free, n.index)
 }
 
-// of gives the nodes of a set, which may lose each as it is given.
-func (p *places) of(s set) iter.Seq[*node] {
+// of iterates over s. The caller may remove the current node from s.
+func (p *nodeIndex) of(s set) iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		for i, w := range s {
 			for ; w != 0; w &= w - 1 {

@@ -13,29 +13,29 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Config is what matters of a cluster configuration.
+// Config holds the relevant fields of a cluster config.
 type Config struct {
 	Name     string
 	Created  time.Time
 	Selector *metav1.LabelSelector // nil and empty select every node
-	// Invalid says what is wrong with the spec; nil when nothing is.
+	// Invalid is the spec's validation error, or nil.
 	Invalid error
 }
 
-// State is what became of a node or a configuration. The zero value is invalid.
+// State is the state of a node or config. The zero value is invalid.
 type State int
 
 // The states.
 const (
-	// Unselected: of a node that no configuration governs, or holds frozen.
+	// Unselected is a node that no config governs or freezes.
 	Unselected State = iota + 1
-	// Governed: of a node, by a configuration whose spec it gets; of a configuration that may.
+	// Governed is a node that receives a config's spec, or a config that is in effect.
 	Governed
-	// Frozen: of a node whose configuration stays as it is, since its own is conflicting or wrong.
+	// Frozen is a node whose cluster config is conflicting or invalid.
 	Frozen
-	// Conflicting: of a configuration that selects a node which an earlier one governs.
+	// Conflicting is a config that selects a node governed by an earlier one.
 	Conflicting
-	// Wrong: of a configuration whose selector or spec is invalid.
+	// Wrong is a config with an invalid selector or spec. Its name is a metric label.
 	Wrong
 )
 
@@ -55,41 +55,41 @@ func (s State) String() string {
 	return fmt.Sprintf("state %d", int(s))
 }
 
-// Table holds what was said about nodes and configurations.
+// Table holds the current nodes and configs.
 type Table struct {
-	nodes   map[string]*node
-	places  places
-	configs map[string]*config
-	order   []*config // by priority
-	ids     int       // those given so far
-	free    []int     // those that are free again
+	nodes     map[string]*node
+	nodeIndex nodeIndex
+	configs   map[string]*config
+	order     []*config // by priority
+	ids       int       // number of config IDs allocated
+	free      []int     // reusable IDs
 
 	dirtyNodes, dirtyConfigs map[string]struct{}
 }
 
 type node struct {
 	name   string
-	place  int
-	exists bool // as a node: otherwise only its configuration is there
+	index  int
+	exists bool // false if only its node config exists
 	labels labels.Set
-	owner  string    // the configuration that its node configuration was made by
-	in     []*config // those that select it
+	owner  string    // the cluster config that created its node config
+	in     []*config // configs that select it
 	dirty  bool
 }
 
 type config struct {
 	Config
-	selector    labels.Selector // nil: cannot be read
+	selector    labels.Selector // nil if invalid
 	wrong       error
 	selected    set
 	id          int
-	overlap     []int // how many nodes another one, by its id, selects as well
+	overlap     []int // number of nodes shared with each other config, by ID
 	dirty       bool
 	conflicting bool
-	with        *config // the first that it is in conflict with
+	with        *config // the first config it conflicts with
 }
 
-// New gives an empty table.
+// New returns an empty table.
 func New() *Table {
 	return &Table{
 		nodes: map[string]*node{}, configs: map[string]*config{},
@@ -101,13 +101,13 @@ func (t *Table) node(name string) *node {
 	n := t.nodes[name]
 	if n == nil {
 		n = &node{name: name}
-		t.places.add(n)
+		t.nodeIndex.add(n)
 		t.nodes[name] = n
 	}
 	return n
 }
 
-// SetNode says that there is a node with these labels, which the table keeps and does not change.
+// SetNode adds or updates a node. The table keeps the label map without modifying it.
 func (t *Table) SetNode(name string, set map[string]string) {
 	n := t.node(name)
 	n.exists, n.labels = true, set
@@ -115,7 +115,7 @@ func (t *Table) SetNode(name string, set map[string]string) {
 	t.reselect(n)
 }
 
-// DeleteNode says that there is no such node.
+// DeleteNode removes a node.
 func (t *Table) DeleteNode(name string) {
 	if n := t.nodes[name]; n != nil {
 		n.exists, n.labels = false, nil
@@ -125,8 +125,8 @@ func (t *Table) DeleteNode(name string) {
 	}
 }
 
-// SetOwner says which configuration the node configuration of that name was made by; "" when
-// there is none, or it was written by hand.
+// SetOwner records which cluster config created a node config. The owner is "" for a missing or
+// manually created node config.
 func (t *Table) SetOwner(name, owner string) {
 	n := t.node(name)
 	t.touchNode(n)
@@ -137,15 +137,15 @@ func (t *Table) SetOwner(name, owner string) {
 	t.drop(n)
 }
 
-// drop forgets a node of which nothing is known.
+// drop removes an entry that has neither a node nor an owned node config.
 func (t *Table) drop(n *node) {
 	if !n.exists && n.owner == "" {
 		delete(t.nodes, n.name)
-		t.places.remove(n)
+		t.nodeIndex.remove(n)
 	}
 }
 
-// SetConfig says that there is such a configuration.
+// SetConfig adds or updates a config.
 func (t *Table) SetConfig(in Config) {
 	c := t.configs[in.Name]
 	if c == nil {
@@ -163,10 +163,10 @@ func (t *Table) SetConfig(in Config) {
 		t.selects(c, n, c.wants(n))
 	}
 	t.touch(c) // its spec may have changed
-	t.judge()
+	t.updateConflicts()
 }
 
-// newConfig gives a configuration an id, and every other one room to count its overlap with it.
+// newConfig allocates an ID and grows the overlap counters.
 func (t *Table) newConfig() *config {
 	c := &config{}
 	if last := len(t.free) - 1; last >= 0 {
@@ -197,14 +197,14 @@ func earlier(a, b *config) int {
 	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name))
 }
 
-// DeleteConfig says that there is no such configuration.
+// DeleteConfig removes a config.
 func (t *Table) DeleteConfig(name string) {
 	c := t.configs[name]
 	if c == nil {
 		return
 	}
 	t.touch(c)
-	for n := range t.places.of(c.selected) {
+	for n := range t.nodeIndex.of(c.selected) {
 		t.selects(c, n, false)
 	}
 	delete(t.configs, name)
@@ -216,7 +216,7 @@ func (t *Table) DeleteConfig(name string) {
 			t.touchNode(n)
 		}
 	}
-	t.judge()
+	t.updateConflicts()
 }
 
 func (c *config) wants(n *node) bool {
@@ -229,23 +229,23 @@ func (c *config) wants(n *node) bool {
 	return c.selector.Matches(n.labels)
 }
 
-// reselect asks every configuration about a node.
+// reselect matches n against every config.
 func (t *Table) reselect(n *node) {
 	changed := false
 	for _, c := range t.order {
 		changed = t.selects(c, n, c.wants(n)) || changed
 	}
 	if changed {
-		t.judge()
+		t.updateConflicts()
 	}
 }
 
-// selects notes whether a configuration selects a node, and what that overlaps with.
+// selects records whether c selects n and updates the overlap counters.
 func (t *Table) selects(c *config, n *node, yes bool) (changed bool) {
-	if c.selected.has(n.place) == yes {
+	if c.selected.has(n.index) == yes {
 		return false
 	}
-	c.selected.put(n.place, yes)
+	c.selected.put(n.index, yes)
 	step := -1
 	if yes {
 		step = 1
@@ -265,7 +265,7 @@ func (t *Table) selects(c *config, n *node, yes bool) (changed bool) {
 	return true
 }
 
-// touchNode notes that the answer about a node may have changed.
+// touchNode marks n for Changed.
 func (t *Table) touchNode(n *node) {
 	if !n.dirty {
 		n.dirty = true
@@ -273,7 +273,7 @@ func (t *Table) touchNode(n *node) {
 	}
 }
 
-// mark notes that the answer about a configuration may have changed.
+// mark marks c for Changed.
 func (t *Table) mark(c *config) {
 	if !c.dirty {
 		c.dirty = true
@@ -283,13 +283,13 @@ func (t *Table) mark(c *config) {
 
 // touch marks the nodes of a configuration.
 func (t *Table) touch(c *config) {
-	for n := range t.places.of(c.selected) {
+	for n := range t.nodeIndex.of(c.selected) {
 		t.touchNode(n)
 	}
 }
 
-// judge says anew who is in conflict with whom.
-func (t *Table) judge() {
+// updateConflicts recomputes which configs conflict.
+func (t *Table) updateConflicts() {
 	for i, c := range t.order {
 		var with *config
 		for _, o := range t.order[:i] {

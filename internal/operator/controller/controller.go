@@ -23,30 +23,30 @@ import (
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
-// Config says what a controller works with.
+// Config configures a Controller.
 type Config struct {
-	Conn *rest.Config // how to reach the API server, with the rate of requests
-	// Elected is closed once this process is the leader, which it stays until Start's ctx ends.
+	Conn *rest.Config
+	// Elected is closed when this process becomes the leader. Losing the lease cancels Start's
+	// context.
 	Elected <-chan struct{}
 	Events  events.EventRecorder
 	Metrics *metrics.Metrics
 	Log     *slog.Logger
 
-	Workers int           // requests at once; 0 = 8
-	Refresh time.Duration // everything is looked at this often; 0 = 5 minutes
-	Look    time.Duration // which kind nodes are, is asked this often; 0 = 30 seconds
+	Workers int           // default 8
+	Refresh time.Duration // full resync interval; default 5 minutes
+	Look    time.Duration // interval between checks for CiliumNodes; default 30 seconds
 }
 
-// Controller is a runnable of a manager, which runs on every replica: those that do not lead have
-// everything at hand for when they do.
+// Controller is a manager.Runnable. It runs on every replica, so standbys have warm caches.
 type Controller struct {
-	cfg    Config
-	scheme *runtime.Scheme
-	client client.Client
-	behind atomic.Pointer[error]
+	cfg     Config
+	scheme  *runtime.Scheme
+	client  client.Client
+	syncErr atomic.Pointer[error]
 }
 
-// New makes a controller; nothing is sent yet.
+// New returns a Controller without contacting the server.
 func New(cfg Config) (*Controller, error) {
 	if cfg.Workers == 0 {
 		cfg.Workers = 8
@@ -59,73 +59,72 @@ func New(cfg Config) (*Controller, error) {
 	}
 	c := &Controller{cfg: cfg, scheme: runtime.NewScheme()}
 	if err := v2alpha1.AddToScheme(c.scheme); err != nil {
-		return nil, fmt.Errorf("make API client: %w", err)
+		return nil, fmt.Errorf("create API client: %w", err)
 	}
 	var err error
 	if c.client, err = client.New(cfg.Conn, client.Options{Scheme: c.scheme, Mapper: mapper()}); err != nil {
-		return nil, fmt.Errorf("make API client: %w", err)
+		return nil, fmt.Errorf("create API client: %w", err)
 	}
-	c.say(errors.New("which resources the API server has is not known yet"))
+	c.setSyncError(errors.New("waiting for the first response from the API server"))
 	return c, nil
 }
 
-// NeedLeaderElection says no: who waits for its turn follows the cluster as well.
+// NeedLeaderElection returns false, because standbys watch the cluster too.
 func (c *Controller) NeedLeaderElection() bool { return false }
 
-// Behind says why not everything is known; nil when it is.
-func (c *Controller) Behind() error { return *c.behind.Load() }
+// Behind returns why the caches are not synced, or nil.
+func (c *Controller) Behind() error { return *c.syncErr.Load() }
 
-func (c *Controller) say(err error) { c.behind.Store(&err) }
+func (c *Controller) setSyncError(err error) { c.syncErr.Store(&err) }
 
-// Start works until ctx ends.
+// Start runs the controller until ctx ends.
 func (c *Controller) Start(ctx context.Context) error {
 	for ctx.Err() == nil {
-		kind, ok := c.look(ctx)
+		kind, ok := c.waitForKind(ctx)
 		if !ok {
 			break
 		}
-		c.cfg.Log.InfoContext(ctx, "follow nodes", "kind", kind.String())
-		c.ended(ctx, c.follow(ctx, kind))
+		c.cfg.Log.InfoContext(ctx, "watching nodes", "kind", kind.String())
+		c.restarting(ctx, c.runForKind(ctx, kind))
 	}
 	return nil
 }
 
-// ended says why all begins anew, and waits where that is for a fault.
-func (c *Controller) ended(ctx context.Context, why error) {
+// restarting logs the reason for a restart and backs off after an error.
+func (c *Controller) restarting(ctx context.Context, why error) {
 	if ctx.Err() != nil {
 		return
 	}
-	c.say(why)
-	c.cfg.Log.WarnContext(ctx, "begin anew", "reason", why)
-	if !errors.Is(why, errOther) {
-		_ = sleep(ctx, min(c.cfg.Look, 5*time.Second)) // its error is ctx's
+	c.setSyncError(why)
+	c.cfg.Log.WarnContext(ctx, "restarting watches", "reason", why)
+	if !errors.Is(why, errKindChanged) {
+		_ = sleep(ctx, min(c.cfg.Look, 5*time.Second)) // fails only if ctx ended
 	}
 }
 
-// errOther: nodes are of another kind now.
-var errOther = errors.New("nodes are of another kind now") //nolint:gochecknoglobals // a sentinel
+var errKindChanged = errors.New("the cluster switched between Node and CiliumNode objects") //nolint:gochecknoglobals // a sentinel
 
-// follow works as long as nodes are of a kind.
-func (c *Controller) follow(ctx context.Context, kind nodeKind) error {
+// runForKind runs until the node kind changes or an error occurs.
+func (c *Controller) runForKind(ctx context.Context, kind nodeKind) error {
 	g, ctx := errgroup.WithContext(ctx)
 	objects, err := cache.New(c.cfg.Conn, cache.Options{Scheme: c.scheme, Mapper: mapper(), DefaultTransform: trim})
 	if err != nil {
-		return fmt.Errorf("make cache: %w", err)
+		return fmt.Errorf("create cache: %w", err)
 	}
 	g.Go(func() error {
 		if err := objects.Start(ctx); err != nil {
-			return fmt.Errorf("follow objects: %w", err)
+			return fmt.Errorf("start watches: %w", err)
 		}
 		return context.Cause(ctx)
 	})
 	g.Go(func() error { return c.watchKind(ctx, kind) })
 	g.Go(func() error { return c.work(ctx, objects, kind) })
-	return g.Wait() //nolint:wrapcheck // names itself
+	return g.Wait()
 }
 
-// work waits until all is known and this process leads, and then does what is to be done.
+// work waits for the cache sync and the election, then reconciles.
 func (c *Controller) work(ctx context.Context, objects cache.Cache, kind nodeKind) error {
-	l := newLedger(c.cfg.Log)
+	l := newStore(c.cfg.Log)
 	synced := []toolscache.InformerSynced{}
 	for _, f := range []struct {
 		what    client.Object
@@ -137,21 +136,21 @@ func (c *Controller) work(ctx context.Context, objects cache.Cache, kind nodeKin
 	} {
 		informer, err := objects.GetInformer(ctx, f.what, cache.BlockUntilSynced(false))
 		if err != nil {
-			return fmt.Errorf("follow objects: %w", err)
+			return fmt.Errorf("start watches: %w", err)
 		}
-		told, err := informer.AddEventHandler(f.handler)
+		registration, err := informer.AddEventHandler(f.handler)
 		if err != nil {
-			return fmt.Errorf("follow objects: %w", err)
+			return fmt.Errorf("start watches: %w", err)
 		}
-		synced = append(synced, told.HasSynced)
+		synced = append(synced, registration.HasSynced)
 	}
-	c.say(errors.New("not all nodes and configurations are known yet"))
+	c.setSyncError(errors.New("waiting for the initial list of nodes and configurations"))
 	if !toolscache.WaitForCacheSync(ctx.Done(), synced...) {
 		return context.Cause(ctx)
 	}
-	c.say(nil)
-	c.cfg.Metrics.Follow(l)
-	defer c.cfg.Metrics.Follow(nil)
+	c.setSyncError(nil)
+	c.cfg.Metrics.SetSource(l)
+	defer c.cfg.Metrics.SetSource(nil)
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -43,9 +43,9 @@ func drain(q queue) []string {
 	return all
 }
 
-// TestLedger: a change has looked at what it affects and nothing else; a heartbeat nothing.
-func TestLedger(t *testing.T) {
-	l := newLedger(slog.New(slog.DiscardHandler))
+// TestStore checks that a change queues only the affected keys, and a heartbeat none.
+func TestStore(t *testing.T) {
+	l := newStore(slog.New(slog.DiscardHandler))
 	nodes, clusters, configs := l.nodes(), l.clusterConfigs(), l.nodeConfigs()
 	nodes.OnAdd(nodeObject("n1", map[string]string{"role": "x"}), true)
 	nodes.OnAdd(nodeObject("n2", map[string]string{"role": "z"}), true)
@@ -77,7 +77,7 @@ func TestLedger(t *testing.T) {
 	}
 }
 
-// TestStatus: what a cluster configuration's status says, and that saying it again changes nothing.
+// TestStatus checks the status and that computing it is idempotent.
 func TestStatus(t *testing.T) {
 	var names []string
 	for i := range 2 * maxNodes {
@@ -116,7 +116,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// TestTrim: of a node there stay its name and labels.
+// TestTrim checks that a cached node keeps its name and labels.
 func TestTrim(t *testing.T) {
 	in := nodeObject("n1", map[string]string{"a": "b"})
 	in.UID, in.ResourceVersion, in.Annotations = "u", "7", map[string]string{"large": "one"}

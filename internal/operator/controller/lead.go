@@ -14,29 +14,29 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// What fails is tried again after these times.
+// Retry backoff.
 const (
 	firstRetry = 50 * time.Millisecond
 	lastRetry  = 2 * time.Minute
-	// tellAfter: what fails is told to people when it failed so often.
-	tellAfter = 3
+	// warnAfter is the number of retries before a warning and an event.
+	warnAfter = 3
 )
 
-// leader does what is to be done.
+// leader runs the reconcile workers.
 type leader struct {
 	*Controller
-	*ledger
+	*store
 	queue queue
-	kind  nodeKind // what nodes are
+	kind  nodeKind
 }
 
-// lead works until ctx ends, and then until what has begun is finished.
-func (c *Controller) lead(ctx context.Context, l *ledger, kind nodeKind) error {
+// lead reconciles until ctx ends, then waits for running workers.
+func (c *Controller) lead(ctx context.Context, l *store, kind nodeKind) error {
 	q := workqueue.NewTypedRateLimitingQueueWithConfig(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[key](firstRetry, lastRetry),
 		workqueue.TypedRateLimitingQueueConfig[key]{Name: "weft-operator"})
-	c.cfg.Log.InfoContext(ctx, "lead", "workers", c.cfg.Workers)
-	w := &leader{Controller: c, ledger: l, queue: q, kind: kind}
+	c.cfg.Log.InfoContext(ctx, "lead", "became leader", c.cfg.Workers)
+	w := &leader{Controller: c, store: l, queue: q, kind: kind}
 	l.begin(q)
 	var g errgroup.Group
 	g.Go(func() error {
@@ -53,11 +53,11 @@ func (c *Controller) lead(ctx context.Context, l *ledger, kind nodeKind) error {
 			return nil
 		})
 	}
-	_ = g.Wait() // none fails
+	_ = g.Wait() // the goroutines return no errors
 	return context.Cause(ctx)
 }
 
-// next takes one key; false when there will be none.
+// next processes one key. It returns false after shutdown.
 func (w *leader) next(ctx context.Context) bool {
 	k, over := w.queue.Get()
 	if over {
@@ -65,7 +65,7 @@ func (w *leader) next(ctx context.Context) bool {
 	}
 	defer w.queue.Done(k)
 	if ctx.Err() != nil {
-		return true // what waits is the next leader's
+		return true // leave queued keys to the next leader
 	}
 	var err error
 	if k.config {
@@ -85,19 +85,19 @@ func (w *leader) next(ctx context.Context) bool {
 	return true
 }
 
-// failed tells what did not work, and more loudly what still does not.
+// failed logs an error, and warns if it persists.
 func (w *leader) failed(ctx context.Context, k key, err error) {
 	log := w.cfg.Log.With("kind", k.kind(), "name", k.name, "error", err)
 	if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
-		log.DebugContext(ctx, "somebody else was quicker: try again")
+		log.DebugContext(ctx, "write conflict; retrying")
 		return
 	}
-	if w.queue.NumRequeues(k) != tellAfter {
-		log.InfoContext(ctx, "try again")
+	if w.queue.NumRequeues(k) != warnAfter {
+		log.InfoContext(ctx, "reconcile failed; retrying")
 		return
 	}
-	log.WarnContext(ctx, "cannot do what is to be done; it is tried again")
-	if _, governor, _ := w.ledger.node(k.name); !k.config && governor != nil {
+	log.WarnContext(ctx, "reconcile keeps failing; retrying")
+	if _, governor, _ := w.store.node(k.name); !k.config && governor != nil {
 		w.event(governor, corev1.EventTypeWarning, "NodeConfigFailed", "Write", "node "+k.name+": "+err.Error())
 	}
 }
@@ -106,5 +106,5 @@ func (w *leader) failed(ctx context.Context, k key, err error) {
 const maxNote = 1024
 
 func (c *Controller) event(about runtime.Object, typ, reason, action, text string) {
-	c.cfg.Events.Eventf(about, nil, typ, reason, action, "%s", short(text, maxNote))
+	c.cfg.Events.Eventf(about, nil, typ, reason, action, "%s", truncate(text, maxNote))
 }

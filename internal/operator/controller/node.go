@@ -23,16 +23,16 @@ import (
 	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
-// node does what is to be done about a node's configuration.
+// node reconciles one node config.
 func (w *leader) node(ctx context.Context, name string) error {
-	decision, governor, existing := w.ledger.node(name)
+	decision, governor, existing := w.store.node(name)
 	var spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec
 	if governor != nil {
 		spec = governor.Spec.Spec
 	}
 	step, err := ownership.Plan(decision, spec, existing)
-	if err != nil { // no trying mends it
-		w.cfg.Log.WarnContext(ctx, "leave a node's configuration as it is", "node", name, "error", err)
+	if err != nil { // a retry cannot help
+		w.cfg.Log.WarnContext(ctx, "cannot restore the original node config; leaving it unchanged", "node", name, "error", err)
 		w.event(existing, corev1.EventTypeWarning, "AdoptedSpecInvalid", "Restore", err.Error())
 		return nil
 	}
@@ -60,29 +60,29 @@ func (w *leader) node(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("%s of node %s: %w", v2alpha1.NodeConfigKind, name, err)
 	}
-	w.cfg.Log.InfoContext(ctx, "node's configuration", "node", name, "did", step.Do.String(), "why", step.Why)
+	w.cfg.Log.InfoContext(ctx, "reconciled node config", "node", name, "did", step.Do.String(), "why", step.Why)
 	return nil
 }
 
-// looksOfCalm is for how many looks at what nodes are nobody may have come or gone before a node counts
-// as gone that went as a CiliumNode alone: the looks would see by then that nodes are of another kind.
-const looksOfCalm = 3
+// stableChecks is how many check intervals must pass without node changes before a missing CiliumNode
+// counts as a deleted node. By then watchKind has noticed a change of kind.
+const stableChecks = 3
 
-// wait says how long what a node has is left alone although the node went. CiliumNodes go all together
-// when their definition is removed, and come one by one with Cilium: a node that is still there as a
-// core Node is one of another kind soon, perhaps, and has its configuration all the time.
+// wait returns how long to delay releasing the config of a missing CiliumNode. All CiliumNodes vanish
+// when their CRD is removed, and they appear one by one during an install. A node that still has a
+// core Node must keep its config through both.
 func (w *leader) wait(ctx context.Context, d assign.Decision) (time.Duration, error) {
 	if w.kind != ciliumNode || d.Exists {
 		return 0, nil
 	}
-	left := looksOfCalm*w.cfg.Look - w.calm()
+	left := stableChecks*w.cfg.Look - w.stableFor()
 	if left <= 0 {
 		return 0, nil
 	}
 	nodes := &metav1.PartialObjectMetadataList{}
 	nodes.SetGroupVersionKind(coreNode.gvk())
 	if err := w.client.List(ctx, nodes, client.MatchingFields{"metadata.name": d.Node}, client.Limit(1)); err != nil {
-		return 0, fmt.Errorf("look for node %s: %w", d.Node, err)
+		return 0, fmt.Errorf("get node %s: %w", d.Node, err)
 	}
 	if len(nodes.Items) == 0 {
 		return 0, nil
@@ -90,17 +90,17 @@ func (w *leader) wait(ctx context.Context, d assign.Decision) (time.Duration, er
 	return left, nil
 }
 
-// wrote counts a request that changes something.
+// wrote counts a write request.
 func (w *leader) wrote(verb string, err error) error {
 	w.cfg.Metrics.Wrote(verb, err)
 	return err
 }
 
-// apply makes the object, or has an existing one say what it should and keep all else.
+// apply creates or updates a node config and preserves other writers' metadata.
 func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeConfig) error {
 	want := step.Want
 	if existing == nil {
-		// No apply: that would take over what somebody wrote by hand a moment ago.
+		// Create rather than apply, so that a config a user just created is not overwritten.
 		return w.wrote("create", w.client.Create(ctx, want.DeepCopy(), client.FieldOwner(ownership.Manager)))
 	}
 	at := want.DeepCopy()
@@ -112,7 +112,7 @@ func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeC
 		}
 		kept, err := json.Marshal(specOf(stored))
 		if err != nil {
-			return fmt.Errorf("keep the spec that was written by hand: %w", err)
+			return fmt.Errorf("save the original spec: %w", err)
 		}
 		at.Annotations[ownership.Adopted] = string(kept)
 	}
@@ -128,24 +128,24 @@ func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeC
 	}
 	if err == nil && step.Adopts {
 		w.event(existing, corev1.EventTypeNormal, "Adopted", "Adopt",
-			want.Annotations[ownership.Cluster]+" governs this node now; the spec that was written by hand is kept in the annotation "+ownership.Adopted)
+			want.Annotations[ownership.Cluster]+" now governs this node; the original spec is saved in the annotation "+ownership.Adopted)
 	}
-	return err //nolint:wrapcheck // the caller names the object
+	return err
 }
 
-// clear takes away what others said in fields that the operator governs, which an apply leaves. What
-// else they said, in fields that only newer versions know, stays.
+// clear removes values that other field managers set in known spec fields, which an apply leaves in
+// place. Fields from newer API versions are kept.
 func (w *leader) clear(ctx context.Context, got *unstructured.Unstructured, want *v2alpha1.CiliumNetworkDriverNodeConfigSpec) error {
 	is, err := ownership.Typed(specOf(got))
 	if err != nil || ownership.Same(is, want) {
-		return err //nolint:wrapcheck // the caller names the object
+		return err
 	}
 	raw, err := ownership.Raw(want)
 	if err != nil {
-		return err //nolint:wrapcheck // the caller names the object
+		return err
 	}
-	if got.Object["spec"], err = ownership.Over(specOf(got), raw); err != nil {
-		return err //nolint:wrapcheck // the caller names the object
+	if got.Object["spec"], err = ownership.Overlay(specOf(got), raw); err != nil {
+		return err
 	}
 	return w.wrote("update", w.client.Update(ctx, got, client.FieldOwner(ownership.Manager)))
 }
@@ -161,13 +161,13 @@ func specOf(o *unstructured.Unstructured) ownership.Spec {
 	return spec
 }
 
-// stored is a configuration as the server has it, with fields that this version does not know; a
-// conflict when it is no longer the one that was looked at.
+// stored reads a node config including unknown fields. It returns a conflict if the object changed
+// since it was cached.
 func (w *leader) stored(ctx context.Context, existing *nodeConfig) (*unstructured.Unstructured, error) {
 	list := &unstructured.UnstructuredList{}
 	list.SetGroupVersionKind(v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind + "List"))
 	if err := w.client.List(ctx, list, client.MatchingFields{"metadata.name": existing.Name}, client.Limit(1)); err != nil {
-		return nil, fmt.Errorf("read it: %w", err)
+		return nil, fmt.Errorf("read current version: %w", err)
 	}
 	for i := range list.Items {
 		if o := &list.Items[i]; o.GetUID() == existing.UID && o.GetResourceVersion() == existing.ResourceVersion {
@@ -175,30 +175,30 @@ func (w *leader) stored(ctx context.Context, existing *nodeConfig) (*unstructure
 		}
 	}
 	return nil, apierrors.NewConflict(schema.GroupResource{Group: v2alpha1.Group, Resource: v2alpha1.NodeConfigResource}, existing.Name,
-		errors.New("it is another one than a moment ago"))
+		errors.New("the object changed since it was cached"))
 }
 
-// restore puts a spec back that was written by hand, and takes the marks away.
+// restore puts back the adopted spec and removes the operator's label and annotations.
 func (w *leader) restore(ctx context.Context, want, existing *nodeConfig) error {
 	back, err := w.stored(ctx, existing)
 	if err != nil {
 		return err
 	}
-	kept, err := ownership.Kept(existing.Annotations[ownership.Adopted])
+	kept, err := ownership.ParseAdopted(existing.Annotations[ownership.Adopted])
 	if err != nil {
-		return err //nolint:wrapcheck // names itself
+		return err
 	}
-	if back.Object["spec"], err = ownership.Over(specOf(back), kept); err != nil {
-		return err //nolint:wrapcheck // the caller names the object
+	if back.Object["spec"], err = ownership.Overlay(specOf(back), kept); err != nil {
+		return err
 	}
 	back.SetLabels(want.Labels)
 	back.SetAnnotations(want.Annotations)
 	err = w.wrote("update", w.client.Update(ctx, back, client.FieldOwner(ownership.Manager)))
 	switch {
 	case apierrors.IsNotFound(err):
-		return nil // its deletion is told soon
+		return nil // the watch will report the deletion
 	case err == nil:
-		w.event(existing, corev1.EventTypeNormal, "Restored", "Restore", "no cluster configuration governs this node: the spec is the one again that was written by hand")
+		w.event(existing, corev1.EventTypeNormal, "Restored", "Restore", "no cluster configuration governs this node; restored its original spec")
 	}
-	return err //nolint:wrapcheck // the caller names the object
+	return err
 }

@@ -21,16 +21,16 @@ import (
 )
 
 const (
-	maxNodes   = 100     // that a status names
+	maxNodes   = 100     // listed in a status
 	maxMessage = 4 << 10 // of a condition, in bytes
 
 	reasonValid   = "Valid"
 	reasonInvalid = "Invalid"
 )
 
-// config writes what became of a cluster configuration, where it does not say so already.
+// config updates a cluster config's status if it changed.
 func (w *leader) config(ctx context.Context, name string) error {
-	summary, config := w.ledger.config(name)
+	summary, config := w.store.config(name)
 	if config == nil {
 		return nil
 	}
@@ -38,17 +38,17 @@ func (w *leader) config(ctx context.Context, name string) error {
 	if equality.Semantic.DeepEqual(config.Status, want) {
 		return nil
 	}
-	say := config.DeepCopy()
-	say.Status = want
-	err := client.IgnoreNotFound(w.wrote("status", w.client.Status().Update(ctx, say, client.FieldOwner(ownership.Manager))))
+	updated := config.DeepCopy()
+	updated.Status = want
+	err := client.IgnoreNotFound(w.wrote("status", w.client.Status().Update(ctx, updated, client.FieldOwner(ownership.Manager))))
 	if err != nil {
 		return fmt.Errorf("status of %s %s: %w", v2alpha1.ClusterConfigKind, name, err)
 	}
-	w.tell(config, want)
+	w.emitEvents(config, want)
 	return nil
 }
 
-// statusOf is what the status should be.
+// statusOf computes the desired status.
 func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverClusterConfigStatus {
 	status := *c.Status.DeepCopy()
 	status.ObservedGeneration = c.Generation
@@ -59,13 +59,13 @@ func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverCl
 	}
 	if s.Err != nil {
 		accepted.Status, accepted.Reason = metav1.ConditionFalse, reasonInvalid
-		accepted.Message = short(s.Err.Error(), maxMessage)
+		accepted.Message = truncate(s.Err.Error(), maxMessage)
 	}
 	meta.SetStatusCondition(&status.Conditions, accepted)
 	if s.State == assign.Conflicting {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 			Type: v2alpha1.ConditionConflicting, Status: metav1.ConditionTrue, Reason: v2alpha1.ReasonConflict,
-			Message: short(s.Message, maxMessage), ObservedGeneration: c.Generation,
+			Message: truncate(s.Message, maxMessage), ObservedGeneration: c.Generation,
 		})
 	} else {
 		meta.RemoveStatusCondition(&status.Conditions, v2alpha1.ConditionConflicting)
@@ -73,8 +73,8 @@ func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverCl
 	return status
 }
 
-// tell tells events of what the status says anew.
-func (w *leader) tell(before *clusterConfig, now v2alpha1.CiliumNetworkDriverClusterConfigStatus) {
+// emitEvents emits events for changed conditions.
+func (w *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDriverClusterConfigStatus) {
 	is := func(in []metav1.Condition, typ string, status metav1.ConditionStatus) *metav1.Condition {
 		if c := meta.FindStatusCondition(in, typ); c != nil && c.Status == status {
 			return c
@@ -83,7 +83,7 @@ func (w *leader) tell(before *clusterConfig, now v2alpha1.CiliumNetworkDriverClu
 	}
 	old, conflict := is(before.Status.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue), is(now.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue)
 	switch {
-	case conflict != nil && old == nil: // the nodes that it is about change often, and the condition names them
+	case conflict != nil && old == nil: // only once: the node list in the message changes often
 		w.event(before, corev1.EventTypeWarning, "Conflicting", "Assign", conflict.Message)
 	case conflict == nil && old != nil:
 		w.event(before, corev1.EventTypeNormal, "Resolved", "Assign", "no other configuration governs nodes that this one selects")
@@ -97,7 +97,7 @@ func (w *leader) tell(before *clusterConfig, now v2alpha1.CiliumNetworkDriverClu
 	}
 }
 
-// short cuts a text for people.
-func short(text string, most int) string {
-	return strings.ToValidUTF8(text[:min(len(text), most)], "")
+// truncate shortens text and keeps it valid UTF-8.
+func truncate(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }

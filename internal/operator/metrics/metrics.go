@@ -1,15 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package metrics owns the operator's numbers for monitoring: their names, units and labels, in a
-// registry of its own. docs/reference/metrics.md describes them for people.
+// Package metrics defines the operator's Prometheus metrics; see docs/reference/metrics.md.
 //
-// Invariants: names and labels are stable; the only label whose values people choose is the name of
-// a cluster configuration; numbers that another part keeps are read when somebody asks for them.
-//
-// It must not know the parts that it reads from, beyond what they tell of configurations.
-//
-// Implements: architecture 4.5; docs/operator.md.
+// Names and labels are stable. The only user-controlled label value is a cluster config's name.
+// Controller state is read at scrape time.
 package metrics
 
 import (
@@ -24,12 +19,12 @@ import (
 	"github.com/weftnet/weft/internal/operator/assign"
 )
 
-// Summarizer tells what became of all cluster configurations, and how much waits to be looked at.
+// Summarizer provides the state of all cluster configs and the queue length.
 type Summarizer interface {
 	Summaries() (all []assign.Summary, pending int)
 }
 
-// Metrics is the set of one operator. Its methods may be called by several goroutines.
+// Metrics is safe for concurrent use.
 type Metrics struct {
 	registry   *prometheus.Registry
 	reconciles *prometheus.HistogramVec
@@ -44,25 +39,25 @@ type Metrics struct {
 	from Summarizer
 }
 
-// New makes the metrics of an operator of a version.
+// New registers the metrics.
 func New(version string) *Metrics {
 	m := &Metrics{
 		registry: prometheus.NewRegistry(),
 		reconciles: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weft_operator_reconcile_duration_seconds", Help: "From the moment that a change was seen until it was dealt with.",
+			Name: "weft_operator_reconcile_duration_seconds", Help: "Time from observing a change to finishing its reconcile.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120},
 		}, []string{"kind", "outcome"}),
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "weft_operator_writes_total", Help: "Requests that change configurations or their status.",
 		}, []string{"verb", "outcome"}),
 		reviews: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_operator_reviews_total", Help: "Objects that the admission webhook was asked about.",
+			Name: "weft_operator_reviews_total", Help: "Admission requests handled by the webhook.",
 		}, []string{"kind", "outcome"}),
-		leader:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_leader", Help: "1 when this replica leads."}),
-		expiry:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_certificate_expiry_seconds", Help: "Unix time until which the certificate in use is valid."}),
+		leader:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_leader", Help: "1 if this replica is the leader."}),
+		expiry:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_certificate_expiry_seconds", Help: "Expiry time of the webhook certificate, in Unix seconds."}),
 		nodes:   prometheus.NewDesc("weft_operator_nodes", "Nodes that a cluster configuration governs.", []string{"config"}, nil),
-		configs: prometheus.NewDesc("weft_operator_configs", "Cluster configurations by what became of them.", []string{"state"}, nil),
-		pending: prometheus.NewDesc("weft_operator_pending", "Nodes and cluster configurations that wait to be looked at.", nil, nil),
+		configs: prometheus.NewDesc("weft_operator_configs", "Cluster configurations by state.", []string{"state"}, nil),
+		pending: prometheus.NewDesc("weft_operator_pending", "Nodes and cluster configurations waiting to be reconciled.", nil, nil),
 	}
 	info := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "weft_operator_build_info", Help: "Always 1.", ConstLabels: prometheus.Labels{"version": version},
@@ -73,26 +68,26 @@ func New(version string) *Metrics {
 	return m
 }
 
-// Handler answers scrapes.
+// Handler serves the metrics.
 func (m *Metrics) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 }
 
-// Follow has the configurations told by s from now on; nil: nobody knows them.
-func (m *Metrics) Follow(s Summarizer) {
+// SetSource sets the source of the config metrics. nil omits them.
+func (m *Metrics) SetSource(s Summarizer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.from = s
 }
 
-// Describe is that of a collector.
+// Describe implements prometheus.Collector.
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- m.nodes
 	out <- m.configs
 	out <- m.pending
 }
 
-// Collect is that of a collector.
+// Collect implements prometheus.Collector.
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	m.mu.Lock()
 	from := m.from
@@ -119,19 +114,19 @@ func outcome(err error) string {
 	return "done"
 }
 
-// Reconciled notes that a node or config was dealt with.
+// Reconciled records one reconcile of a node or config.
 func (m *Metrics) Reconciled(kind string, took time.Duration, err error) {
 	m.reconciles.WithLabelValues(kind, outcome(err)).Observe(took.Seconds())
 }
 
-// Wrote notes a request: create, apply, update, delete, status.
+// Wrote counts a request: create, apply, update, delete or status.
 func (m *Metrics) Wrote(verb string, err error) { m.writes.WithLabelValues(verb, outcome(err)).Inc() }
 
-// Reviewed notes what the webhook said about an object of a kind: allowed, denied, failed.
-func (m *Metrics) Reviewed(kind, said string) { m.reviews.WithLabelValues(kind, said).Inc() }
+// Reviewed counts an admission result: allowed, denied or failed.
+func (m *Metrics) Reviewed(kind, result string) { m.reviews.WithLabelValues(kind, result).Inc() }
 
-// Leads notes that this replica leads.
-func (m *Metrics) Leads() { m.leader.Set(1) }
+// SetLeader marks this replica as the leader.
+func (m *Metrics) SetLeader() { m.leader.Set(1) }
 
-// Certified notes until when the certificate in use is valid.
-func (m *Metrics) Certified(until time.Time) { m.expiry.Set(float64(until.Unix())) }
+// SetCertificateExpiry records when the serving certificate expires.
+func (m *Metrics) SetCertificateExpiry(until time.Time) { m.expiry.Set(float64(until.Unix())) }

@@ -27,9 +27,9 @@ func full() *Metrics {
 	m.Reconciled("node", time.Second, nil)
 	m.Wrote("apply", errors.New("x"))
 	m.Reviewed("Pod", "allowed")
-	m.Leads()
-	m.Certified(time.Unix(7, 0))
-	m.Follow(summaries{
+	m.SetLeader()
+	m.SetCertificateExpiry(time.Unix(7, 0))
+	m.SetSource(summaries{
 		{Verdict: assign.Verdict{Config: "a", State: assign.Governed}, Nodes: []string{"n1", "n2"}},
 		{Verdict: assign.Verdict{Config: "b", State: assign.Conflicting}},
 	})
@@ -49,13 +49,13 @@ func TestNumbers(t *testing.T) {
 			t.Errorf("%s is not told", line)
 		}
 	}
-	m.Follow(nil) // nobody knows them
+	m.SetSource(nil) // caches not synced
 	if slices.ContainsFunc(scrape(t, m), func(line string) bool { return strings.HasPrefix(line, "weft_operator_nodes") }) {
 		t.Error("nodes are told that nobody knows")
 	}
 }
 
-// scrape gives the lines of an answer.
+// scrape returns the lines of a scrape.
 func scrape(t *testing.T, m *Metrics) []string {
 	t.Helper()
 	r := httptest.NewRecorder()
@@ -63,7 +63,7 @@ func scrape(t *testing.T, m *Metrics) []string {
 	return strings.Split(r.Body.String(), "\n")
 }
 
-// TestDocumented: docs/reference/metrics.md has every metric of the operator, and none that is not.
+// TestDocumented compares the metrics with docs/reference/metrics.md.
 func TestDocumented(t *testing.T) {
 	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "metrics.md"))
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/operator/assign"
 )
 
-// The marks of a node configuration that the operator writes.
+// Label and annotations on managed node configs.
 const (
 	// Manager is the operator's name as a field manager, and the value of ManagedBy.
 	Manager = "weft-operator"
@@ -23,25 +23,24 @@ const (
 	ManagedBy = "app.kubernetes.io/managed-by"
 	// Cluster is the annotation that names the cluster configuration.
 	Cluster = "networkdriver.cilium.io/cluster-config"
-	// Adopted is the annotation that holds the spec of a configuration which was written by hand
-	// before a cluster configuration took the node, as JSON.
+	// Adopted is the annotation that holds a user's original spec as JSON.
 	Adopted = "networkdriver.cilium.io/adopted-spec"
 )
 
-// Owner is the cluster configuration that governs an object; "" when it was written by hand. It goes
-// by the annotation, which is Weft's own: the label is one that other tools set, too.
+// Owner returns the cluster config that manages o, or "". It reads the annotation because other tools
+// also set the ManagedBy label.
 func Owner(o metav1.Object) string { return o.GetAnnotations()[Cluster] }
 
 func labelled(o metav1.Object) bool { return o.GetLabels()[ManagedBy] == Manager }
 
-// Do is what a Step does. The zero value is invalid.
+// Do is the action of a Step. The zero value is invalid.
 type Do int
 
-// What can be done.
+// Actions.
 const (
 	Nothing Do = iota + 1
-	Apply      // write the object, whether it is there or not
-	Restore    // put the hand-written spec back, and take the marks away
+	Apply      // create or update
+	Restore    // put back the adopted spec
 	Delete
 )
 
@@ -59,26 +58,25 @@ func (d Do) String() string {
 	return fmt.Sprintf("step %d", int(d))
 }
 
-// Step is what is to be done about the configuration of one node.
+// Step is the planned action for one node config.
 type Step struct {
 	Do Do
 	// Want is the object that Apply and Restore write: name, labels, annotations and spec.
 	Want *v2alpha1.CiliumNetworkDriverNodeConfig
-	// Adopts says that the object which Apply replaces was written by hand: its spec, with all that
-	// it has, is first kept in the annotation Adopted.
+	// Adopts means that Apply must first save the user's complete spec in the Adopted annotation.
 	Adopts bool
-	// Why tells people.
+	// Why is the reason, for logs.
 	Why string
 }
 
-// Plan says what is to be done about a node's configuration. The spec is that of the cluster
-// configuration that governs it, read only when one does; existing is nil when there is none.
+// Plan returns the step for a node. spec is read only if the node is governed. existing is nil if the
+// node has no config.
 func Plan(d assign.Decision, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec, existing *v2alpha1.CiliumNetworkDriverNodeConfig) (Step, error) {
 	switch d.State {
 	case assign.Governed:
 		return govern(d, spec, existing), nil
 	case assign.Frozen:
-		return Step{Do: Nothing, Why: fmt.Sprintf("%s is conflicting or invalid: what its nodes have stays", d.Config)}, nil
+		return Step{Do: Nothing, Why: fmt.Sprintf("%s is conflicting or invalid, so its nodes keep their current configuration", d.Config)}, nil
 	case assign.Unselected, assign.Conflicting, assign.Wrong:
 	}
 	return release(existing)
@@ -99,7 +97,7 @@ func govern(d assign.Decision, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec,
 	case existing == nil:
 		return Step{Do: Apply, Want: want, Why: why}
 	case Owner(existing) == "" && existing.Annotations[Adopted] == "":
-		why += ", whose configuration was written by hand and is kept in an annotation"
+		why += "; the manually created spec is saved in an annotation"
 		return Step{Do: Apply, Want: want, Adopts: true, Why: why}
 	default:
 		if adopted, ok := existing.Annotations[Adopted]; ok {
@@ -112,7 +110,7 @@ func govern(d assign.Decision, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec,
 	return Step{Do: Apply, Want: want, Why: why}
 }
 
-// Same says whether two specs mean the same, wherever their defaults were filled in.
+// Same compares two specs after applying defaults.
 func Same(a, b *v2alpha1.CiliumNetworkDriverNodeConfigSpec) bool {
 	if equality.Semantic.DeepEqual(a, b) {
 		return true
@@ -123,7 +121,7 @@ func Same(a, b *v2alpha1.CiliumNetworkDriverNodeConfigSpec) bool {
 	return equality.Semantic.DeepEqual(a, b)
 }
 
-// release is for a node that no cluster configuration governs.
+// release plans for a node that no cluster config governs.
 func release(existing *v2alpha1.CiliumNetworkDriverNodeConfig) (Step, error) {
 	if existing == nil || Owner(existing) == "" {
 		return Step{Do: Nothing, Why: "no cluster configuration governs the node"}, nil
@@ -137,12 +135,12 @@ func release(existing *v2alpha1.CiliumNetworkDriverNodeConfig) (Step, error) {
 		ObjectMeta: metav1.ObjectMeta{Name: existing.Name, Labels: maps.Clone(existing.Labels), Annotations: maps.Clone(existing.Annotations)},
 	}
 	if err := json.Unmarshal([]byte(adopted), &want.Spec); err != nil {
-		return Step{}, fmt.Errorf("annotation %s of %s: %w: the configuration stays as it is", Adopted, existing.Name, err)
+		return Step{}, fmt.Errorf("annotation %s of %s: %w; fix or remove the annotation", Adopted, existing.Name, err)
 	}
 	if labelled(existing) {
 		delete(want.Labels, ManagedBy)
 	}
 	delete(want.Annotations, Cluster)
 	delete(want.Annotations, Adopted)
-	return Step{Do: Restore, Want: want, Why: fmt.Sprintf("%s no longer governs the node, whose configuration was written by hand before", Owner(existing))}, nil
+	return Step{Do: Restore, Want: want, Why: fmt.Sprintf("%s no longer governs the node; restoring the manually created spec", Owner(existing))}, nil
 }

@@ -92,7 +92,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestBroken: a spec that was kept and cannot be read any more leaves the object alone.
+// TestBroken checks that a corrupt Adopted annotation leaves the object unchanged.
 func TestBroken(t *testing.T) {
 	existing := config("new", map[string]string{ownership.ManagedBy: ownership.Manager}, map[string]string{ownership.Cluster: "a", ownership.Adopted: "{"})
 	_, err := ownership.Plan(assign.Decision{Node: "n1", State: assign.Unselected}, nil, existing)
@@ -101,10 +101,10 @@ func TestBroken(t *testing.T) {
 	}
 }
 
-// TestOver: another spec takes the place of all that is known; what is not known stays where it is.
+// TestOver checks that known fields are replaced and unknown fields are kept.
 func TestOver(t *testing.T) {
 	parse := func(text string) ownership.Spec {
-		raw, err := ownership.Kept(text)
+		raw, err := ownership.ParseAdopted(text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +123,7 @@ func TestOver(t *testing.T) {
 		{"the other one has it, too", `{"frob":1}`, `{"frob":2,"pools":[{"name":"x","frob":3}]}`, `{"frob":2,"pools":[{"name":"x","frob":3}]}`},
 		{"nothing was there", `{}`, `{"driverName":"a"}`, `{"driverName":"a"}`},
 	} {
-		got, err := ownership.Over(parse(c.stored), parse(c.other))
+		got, err := ownership.Overlay(parse(c.stored), parse(c.other))
 		if err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}

@@ -13,10 +13,10 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// Spec is a spec as it is stored, with the fields that this version does not know.
+// Spec is an unstructured spec, which can hold fields from newer API versions.
 type Spec = map[string]any
 
-// Raw is a spec of this version as it would be stored.
+// Raw converts a typed spec.
 func Raw(spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec) (Spec, error) {
 	raw, err := runtime.DefaultUnstructuredConverter.ToUnstructured(spec)
 	if err != nil {
@@ -25,7 +25,7 @@ func Raw(spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec) (Spec, error) {
 	return raw, nil
 }
 
-// Typed is what this version knows of a stored spec.
+// Typed converts the known fields of raw.
 func Typed(raw Spec) (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, error) {
 	spec := &v2alpha1.CiliumNetworkDriverNodeConfigSpec{}
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(raw, spec); err != nil {
@@ -34,8 +34,8 @@ func Typed(raw Spec) (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, error) {
 	return spec, nil
 }
 
-// Kept reads the spec of an annotation Adopted.
-func Kept(annotation string) (Spec, error) {
+// ParseAdopted parses the Adopted annotation.
+func ParseAdopted(annotation string) (Spec, error) {
 	raw := Spec{}
 	if err := json.Unmarshal([]byte(annotation), &raw); err != nil {
 		return nil, fmt.Errorf("read annotation %s: %w", Adopted, err)
@@ -43,9 +43,9 @@ func Kept(annotation string) (Spec, error) {
 	return raw, nil
 }
 
-// Over is a stored spec with another one in place of all that this version knows of it. Fields that
-// it does not know stay, but for those in lists, which are replaced as a whole.
-func Over(stored, other Spec) (Spec, error) {
+// Overlay replaces the known fields of stored with other. Unknown fields are kept, except inside
+// lists, which are replaced whole.
+func Overlay(stored, other Spec) (Spec, error) {
 	typed, err := Typed(stored)
 	if err != nil {
 		return nil, err
@@ -54,10 +54,10 @@ func Over(stored, other Spec) (Spec, error) {
 	if err != nil {
 		return nil, err
 	}
-	return over(stored, known, other), nil
+	return overlay(stored, known, other), nil
 }
 
-func over(stored, known, other Spec) Spec {
+func overlay(stored, known, other Spec) Spec {
 	out := maps.Clone(other)
 	if out == nil {
 		out = Spec{}
@@ -65,7 +65,7 @@ func over(stored, known, other Spec) Spec {
 	for field, value := range stored {
 		of, isKnown := known[field]
 		_, wanted := other[field]
-		if !isKnown { // or it is empty, and means nothing
+		if !isKnown { // or empty, which is harmless to keep
 			if !wanted {
 				out[field] = value
 			}
@@ -77,7 +77,7 @@ func over(stored, known, other Spec) Spec {
 		}
 		of2, _ := of.(Spec)
 		other2, _ := other[field].(Spec)
-		if merged := over(inner, of2, other2); wanted || len(merged) > 0 {
+		if merged := overlay(inner, of2, other2); wanted || len(merged) > 0 {
 			out[field] = merged
 		}
 	}

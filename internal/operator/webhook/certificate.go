@@ -18,34 +18,34 @@ import (
 	"time"
 )
 
-// pair is a certificate that is its own authority, and its key.
+// pair is a self-signed certificate and its key.
 type pair struct {
 	tls       tls.Certificate
 	cert, key []byte // PEM
 }
 
-// early: a certificate is valid before it is made, for clocks that are behind.
-func early(life time.Duration) time.Duration { return min(life/10, time.Hour) }
+// backdate is the allowance for clock skew.
+func backdate(life time.Duration) time.Duration { return min(life/10, time.Hour) }
 
-// newPair makes a pair for DNS names that is valid for life from now on.
+// newPair creates a certificate for the DNS names, valid for life.
 func newPair(now time.Time, life time.Duration, names []string) (*pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make key: %w", err)
+		return nil, fmt.Errorf("generate key: %w", err)
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make serial number: %w", err)
+		return nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: "weft-operator"}, DNSNames: names,
-		NotBefore: now.Add(-early(life)), NotAfter: now.Add(life),
+		NotBefore: now.Add(-backdate(life)), NotAfter: now.Add(life),
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		BasicConstraintsValid: true, IsCA: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
-		return nil, fmt.Errorf("make certificate: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -56,7 +56,7 @@ func newPair(now time.Time, life time.Duration, names []string) (*pair, error) {
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), names)
 }
 
-// readPair reads a pair for names.
+// readPair parses a pair and verifies that it covers names.
 func readPair(cert, key []byte, names []string) (*pair, error) {
 	p := &pair{cert: cert, key: key}
 	var err error
@@ -71,14 +71,13 @@ func readPair(cert, key []byte, names []string) (*pair, error) {
 	return p, nil
 }
 
-// due says whether a pair is to be replaced: two thirds of its life are over, or it has another
-// life than pairs should have.
+// due reports whether two thirds of the lifetime have passed or the configured lifetime changed.
 func (p *pair) due(now time.Time, life time.Duration) bool {
 	left := p.tls.Leaf.NotAfter.Sub(now)
-	return left < life/3 || left > life+early(life)
+	return left < life/3 || left > life+backdate(life)
 }
 
-// valid says whether clients take it.
+// valid reports whether now is within the validity period.
 func (p *pair) valid(now time.Time) bool {
 	return !now.Before(p.tls.Leaf.NotBefore) && now.Before(p.tls.Leaf.NotAfter)
 }
@@ -86,8 +85,8 @@ func (p *pair) valid(now time.Time) bool {
 // maxRoots bounds a bundle.
 const maxRoots = 8
 
-// bundle are the authorities that clients have to know: those of before that are valid yet, and of
-// those the newest, behind the ones that come first.
+// bundle returns the CA bundle: the certificates in first, then those in before, without expired ones
+// or duplicates.
 func bundle(now time.Time, before []byte, first ...[]byte) []byte {
 	var all [][]byte
 	for _, text := range append(first, before) {
@@ -115,4 +114,4 @@ func contains(all [][]byte, one []byte) bool {
 	return false
 }
 
-var errNone = errors.New("there is no certificate yet") //nolint:gochecknoglobals // a sentinel
+var errNoCertificate = errors.New("there is no certificate yet") //nolint:gochecknoglobals // a sentinel

@@ -19,7 +19,7 @@ func made(t *testing.T, at time.Time, life time.Duration) *pair {
 	return p
 }
 
-// TestPair: a client that has the bundle takes the certificate, during its life and for its name.
+// TestPair checks that a client accepts the certificate only for its names and lifetime.
 func TestPair(t *testing.T) {
 	now := time.Now()
 	p := made(t, now, 90*time.Hour)
@@ -46,7 +46,7 @@ func TestPair(t *testing.T) {
 	}
 }
 
-// TestDue: a new one is made after two thirds of the life, and when its length was changed.
+// TestDue checks renewal after two thirds of the lifetime and after the lifetime changes.
 func TestDue(t *testing.T) {
 	now, life := time.Now(), 90*time.Hour
 	p := made(t, now, life)
@@ -60,7 +60,7 @@ func TestDue(t *testing.T) {
 	}
 }
 
-// TestReadPair: what a Secret may hold.
+// TestReadPair checks valid and invalid Secret contents.
 func TestReadPair(t *testing.T) {
 	p, other := made(t, time.Now(), time.Hour), made(t, time.Now(), time.Hour)
 	for name, c := range map[string]struct{ cert, key []byte }{
@@ -75,7 +75,7 @@ func TestReadPair(t *testing.T) {
 	}
 }
 
-// TestBundle: each authority once, the expired ones and what is none left out.
+// TestBundle checks that duplicates, expired certificates and garbage are dropped.
 func TestBundle(t *testing.T) {
 	now := time.Now()
 	old, current, gone := made(t, now, time.Hour), made(t, now, 2*time.Hour), made(t, now.Add(-3*time.Hour), time.Hour)

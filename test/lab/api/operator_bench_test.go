@@ -16,9 +16,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// BenchmarkOperator: 5,000 nodes and 50 cluster configurations, each of which selects its hundred:
-// how long the first reconcile takes at a rate of requests, what doing nothing costs, how long it
-// takes from one label's change until its node's configuration says so, and memory.
+// BenchmarkOperator measures the first reconcile, idle cost, label-change latency and memory, with
+// 5,000 nodes and 50 cluster configs of 100 nodes each.
 func BenchmarkOperator(b *testing.B) {
 	const nodes, configs, changes = 5000, 50, 200
 	w := newOperatorWorld(b)
@@ -31,7 +30,7 @@ func BenchmarkOperator(b *testing.B) {
 			b.Fatal(err)
 		}
 		began := time.Now()
-		o := drive(b, "--api-rate=500", "--lease=60s") // the lead is not what is measured
+		o := drive(b, "--api-rate=500", "--lease=60s") // keep leader election out of the measurement
 		for o.metric("weft_operator_writes_total", `verb="create"`) < nodes {
 			if time.Since(began) > 10*time.Minute {
 				b.Fatal("too slow")
@@ -69,7 +68,7 @@ func BenchmarkOperator(b *testing.B) {
 	}
 }
 
-// everyNode calls f with several numbers at once.
+// everyNode calls f concurrently for each node number.
 func everyNode(n int, f func(int)) {
 	done := make(chan struct{})
 	const workers = 8
@@ -93,7 +92,7 @@ func pause(b *testing.B, d time.Duration) {
 	<-ctx.Done()
 }
 
-// cpu is how much of a processor's time the process has had.
+// cpu returns the CPU time of the process.
 func (o *operatorProcess) cpu() time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", o.cmd.Process.Pid))
 	if err != nil {
@@ -105,7 +104,7 @@ func (o *operatorProcess) cpu() time.Duration {
 	return time.Duration(user+system) * time.Second / 100
 }
 
-// anonymous is the process' own memory, in KiB.
+// anonymous returns RssAnon in KiB.
 func (o *operatorProcess) anonymous() int {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", o.cmd.Process.Pid))
 	if err != nil {

@@ -26,9 +26,7 @@ func kubectl(t *testing.T, args ...string) string {
 	return out
 }
 
-// TestOperatorNewerDefinition: fields that a newer definition has and this operator does not know stay
-// in a configuration that was written by hand while a cluster configuration governs its node, and all of
-// it is there again when none does any more.
+// TestOperatorNewerDefinition checks that fields of a newer CRD survive adoption and restoration.
 func TestOperatorNewerDefinition(t *testing.T) {
 	w := newOperatorWorld(t)
 	const definition = nodeConfigs + ".cilium.io"
@@ -100,8 +98,8 @@ func specText(t *testing.T, o *unstructured.Unstructured) string {
 	return string(text)
 }
 
-// TestOperatorDefinitionGone: CiliumNodes go, all of them, with their definition; until nodes are core
-// Nodes again nothing of a node that is one is deleted. One that is none loses what it has.
+// TestOperatorDefinitionGone checks that removing the CiliumNode CRD deletes only the configs of nodes
+// without a core Node.
 func TestOperatorDefinitionGone(t *testing.T) {
 	w := newOperatorWorld(t)
 	ciliumNodes(t)
@@ -112,7 +110,7 @@ func TestOperatorDefinitionGone(t *testing.T) {
 		lab.Apply(t, "{apiVersion: cilium.io/v2, kind: CiliumNode, metadata: {name: "+name+", labels: {role: x}}}")
 		want = append(want, name, "c c")
 	}
-	w.node("n20", map[string]string{"role": "x"}) // to which Cilium came not yet
+	w.node("n20", map[string]string{"role": "x"}) // has no CiliumNode yet
 	lab.Apply(t, "{apiVersion: cilium.io/v2, kind: CiliumNode, metadata: {name: alone, labels: {role: x}}}")
 	w.config("c", "{matchLabels: {role: x}}")
 	o := drive(t, "--look=1s")
@@ -141,7 +139,7 @@ func TestOperatorDefinitionGone(t *testing.T) {
 	if n := o.metric("weft_operator_writes_total", `"delete"`) - deleted; n != 1 {
 		t.Errorf("%v were deleted", n)
 	}
-	// Also without the others': a node that goes for good.
+	// A single deleted node loses its config too.
 	w.deleteNode("n03")
 	w.want("n03", "none")
 }

@@ -32,30 +32,17 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/yaml"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 )
 
-// operatorBound is the longest that anything may take on a machine that has much else to do.
+// operatorBound is the timeout for every wait.
 const operatorBound = 60 * time.Second
 
-// inTime waits until f says nothing, and fails with the last that it said.
+// inTime polls f until it returns nil.
 func inTime(t testing.TB, what string, f func() error) {
 	t.Helper()
-	var err error
-	ctx, cancel := context.WithTimeout(t.Context(), operatorBound)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if err = f(); err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
+	eventually.Within(t, operatorBound, what, f)
 }
 
 // world is a cluster with nodes and configurations that end with the test.
@@ -159,7 +146,7 @@ func (w *operatorWorld) delete(r dynamic.ResourceInterface, name string) {
 	}
 }
 
-// state is what a node's configuration says: "by POOL" of the operator, "hand POOL", or "none".
+// state returns "by POOL" for a managed node config, "hand POOL" for a user's, or "none".
 func (w *operatorWorld) state(node string) string {
 	o, err := w.nodes.Get(w.t.Context(), node, metav1.GetOptions{})
 	switch {
@@ -181,7 +168,7 @@ func (w *operatorWorld) state(node string) string {
 	return who + " " + strings.Join(pools, ",")
 }
 
-// want waits until nodes' configurations are so: pairs of a node and a state.
+// want waits for pairs of a node name and its state.
 func (w *operatorWorld) want(pairs ...string) {
 	w.t.Helper()
 	for p := range slices.Chunk(pairs, 2) {
@@ -194,7 +181,7 @@ func (w *operatorWorld) want(pairs ...string) {
 	}
 }
 
-// status is what the status of a cluster configuration says, in one line.
+// status returns a cluster config's status as one line.
 func (w *operatorWorld) status(name string) string {
 	o, err := w.configs.Get(w.t.Context(), name, metav1.GetOptions{})
 	if err != nil {
@@ -241,7 +228,7 @@ type operatorProcess struct {
 	ended   bool
 }
 
-// operatorKubeconfig is that of the operator's own account, with the rights that are shipped.
+// operatorKubeconfig uses the operator's service account with the shipped RBAC rules.
 func operatorKubeconfig(t testing.TB, server string) string {
 	t.Helper()
 	cp := lab.Cluster(t)
@@ -325,7 +312,7 @@ func (o *operatorProcess) end(s syscall.Signal) {
 	}
 }
 
-// get is an answer of its HTTP server.
+// get queries the operator's HTTP server.
 func (o *operatorProcess) get(path string) (string, error) {
 	req, err := http.NewRequestWithContext(o.t.Context(), http.MethodGet, "http://"+o.address+path, nil)
 	if err != nil {
@@ -369,7 +356,7 @@ func (o *operatorProcess) metric(name, labels string) float64 {
 	return sum
 }
 
-// waitSecond waits until the clock shows another second, which is what creationTimestamps count.
+// waitSecond waits for the next second, the resolution of creationTimestamp.
 func waitSecond(t testing.TB) {
 	t.Helper()
 	select {
@@ -379,5 +366,5 @@ func waitSecond(t testing.TB) {
 	}
 }
 
-// context0 is that of cleaning up, when the test's own is over.
+// context0 is for cleanup, when the test's context is canceled.
 func context0() context.Context { return context.Background() } //nolint:usetesting // the test's own is over

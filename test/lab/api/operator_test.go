@@ -22,8 +22,8 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// TestOperatorPriority is T-60: the older configuration goes first, the other one says why it does
-// not, and takes over when the first is gone.
+// TestOperatorPriority (T-60): the older config wins. The newer one reports the conflict and takes
+// over when the older one is deleted.
 func TestOperatorPriority(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
@@ -35,7 +35,7 @@ func TestOperatorPriority(t *testing.T) {
 	w.want("n1", "b-all b-all", "n2", "b-all b-all")
 	w.wantStatus("b-all", "2 [n1 n2]; Accepted True Valid",
 		"a-role", "0 []; Accepted True Valid; cilium.io/ConflictingClusterConfiguration True configurationConflict "+
-			"b-all goes first and governs nodes that this configuration selects too: n1")
+			"b-all has priority and selects the same nodes: n1")
 	w.wantEvent("a-role", "Conflicting")
 	out, err := lab.Cluster(t).Kubectl(t.Context(), "", "get", "ndcc", "--no-headers")
 	if lines := strings.Fields(out); err != nil || len(lines) != 6 || lines[0] != "a-role" || lines[1] != "True" || lines[3] != "b-all" || lines[4] != "2" {
@@ -47,8 +47,7 @@ func TestOperatorPriority(t *testing.T) {
 	w.wantEvent("a-role", "Resolved")
 }
 
-// TestOperatorSameAge: of one second, the name decides, in whatever order they came, whatever the
-// clock of the operator says.
+// TestOperatorSameAge checks that names break ties, regardless of arrival order.
 func TestOperatorSameAge(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", nil)
@@ -65,18 +64,18 @@ func TestOperatorSameAge(t *testing.T) {
 	})
 	w.want("n1", "a a")
 	w.wantStatus("a", "1 [n1]; Accepted True Valid")
-	// One that is made again is the youngest.
+	// A recreated config is the newest.
 	w.delete(w.configs, "a")
 	w.want("n1", "z z")
 	waitSecond(t)
 	w.config("a", "")
 	w.wantStatus("a", "0 []; Accepted True Valid; cilium.io/ConflictingClusterConfiguration True configurationConflict "+
-		"z goes first and governs nodes that this configuration selects too: n1")
+		"z has priority and selects the same nodes: n1")
 	w.want("n1", "z z")
 }
 
-// TestOperatorFrozen is T-61: one that becomes conflicting keeps the nodes that it had, which are
-// neither changed nor deleted until another takes them.
+// TestOperatorFrozen (T-61): the nodes of a conflicting config stay unchanged until another config
+// takes them.
 func TestOperatorFrozen(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
@@ -88,7 +87,7 @@ func TestOperatorFrozen(t *testing.T) {
 	w.want("n1", "first first", "n2", "second second")
 	w.patch(w.configs, "second", `{"spec":{"nodeSelector":{"matchLabels":null,"matchExpressions":[{"key":"role","operator":"Exists"}]},"spec":{"pools":[{"name":"changed"}]}}}`)
 	w.wantStatus("second", "0 []; Accepted True Valid; cilium.io/ConflictingClusterConfiguration True configurationConflict "+
-		"first goes first and governs nodes that this configuration selects too: n1")
+		"first has priority and selects the same nodes: n1")
 	w.want("n1", "first first", "n2", "second second")
 	w.config("third", "{matchLabels: {role: z}}")
 	w.want("n2", "third third")
@@ -98,7 +97,7 @@ func TestOperatorFrozen(t *testing.T) {
 	w.want("n1", "second changed", "n2", "second changed")
 }
 
-// TestOperatorDrift is T-62: what goes, changes or is changed by hand is made right.
+// TestOperatorDrift (T-62): deleted and edited node configs are repaired.
 func TestOperatorDrift(t *testing.T) {
 	w := newOperatorWorld(t)
 	for _, n := range []string{"n1", "n2", "n3"} {
@@ -112,7 +111,7 @@ func TestOperatorDrift(t *testing.T) {
 	w.want("n1", "none", "n2", "none", "n3", "c c")
 	w.wantStatus("c", "1 [n3]; Accepted True Valid")
 
-	// Fields of others go; labels and annotations of others stay.
+	// Other writers' spec fields are removed, but their labels and annotations stay.
 	w.patch(w.nodes, "n3", `{"metadata":{"labels":{"mine":"1"},"annotations":{"mine":"2"}},"spec":{"pools":[{"name":"hand"},{"name":"c"}],"draRegistrationTimeout":7}}`)
 	w.want("n3", "c c")
 	object, err := w.nodes.Get(t.Context(), "n3", metav1.GetOptions{})
@@ -133,7 +132,7 @@ func TestOperatorDrift(t *testing.T) {
 		return err
 	})
 	w.want("n3", "c c")
-	// A mark that is taken away makes it one written by hand, which is adopted again.
+	// Without its annotation the config counts as a user's and is adopted again.
 	w.patch(w.nodes, "n3", `{"metadata":{"labels":{"app.kubernetes.io/managed-by":null}}}`)
 	w.want("n3", "c c")
 	// A status that is written by hand, and a spec that is changed.
@@ -146,7 +145,7 @@ func TestOperatorDrift(t *testing.T) {
 	w.quiet(o)
 }
 
-// TestOperatorByHand is T-63: what was written by hand survives, and comes back.
+// TestOperatorByHand (T-63): a manually created config is saved and restored.
 func TestOperatorByHand(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
@@ -174,8 +173,8 @@ func TestOperatorByHand(t *testing.T) {
 	}
 }
 
-// TestOperatorRestart is T-64: an operator that starts writes nothing where all is right; one that is
-// killed at any point leaves nothing that the next one does not finish.
+// TestOperatorRestart (T-64): a restart causes no needless writes and finishes the work of a killed
+// operator.
 func TestOperatorRestart(t *testing.T) {
 	w := newOperatorWorld(t)
 	const nodes = 120
@@ -237,8 +236,7 @@ func TestOperatorRestart(t *testing.T) {
 	w.quiet(o)
 }
 
-// TestOperatorWrong is T-65: what is wrong with a configuration is said on itself, and changes
-// nothing elsewhere, nor on the nodes that it had.
+// TestOperatorWrong (T-65): an invalid config reports its error and changes no node.
 func TestOperatorWrong(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
@@ -247,7 +245,7 @@ func TestOperatorWrong(t *testing.T) {
 	w.config("wrong", "{matchLabels: {role: x}}")
 	drive(t)
 	w.want("n1", "wrong wrong", "n2", "good good")
-	// The definition takes this selector, whose key is none.
+	// The CRD accepts this selector although its key is invalid.
 	w.patch(w.configs, "wrong", `{"spec":{"nodeSelector":{"matchLabels":null,"matchExpressions":[{"key":"no key!","operator":"Exists"}]}}}`)
 	inTime(t, "it is said", func() error {
 		if s := w.status("wrong"); !strings.Contains(s, "Accepted False Invalid") || !strings.Contains(s, "nodeSelector") {
@@ -262,7 +260,7 @@ func TestOperatorWrong(t *testing.T) {
 	w.want("n2", "good new")
 	w.patch(w.configs, "wrong", `{"spec":{"nodeSelector":{"matchExpressions":null,"matchLabels":{"role":"x"}}}}`)
 	w.wantStatus("wrong", "1 [n1]; Accepted True Valid")
-	// A field that the definition does not have is dropped by the server, and no reason to write.
+	// The server prunes an unknown field, which must not cause a write.
 	w.patch(w.configs, "good", `{"spec":{"spec":{"frob":1,"pools":[{"name":"newer","frob":2}]}}}`)
 	w.want("n2", "good newer")
 }
@@ -282,8 +280,8 @@ func TestOperatorGate(t *testing.T) {
 	w.want("n1", "c c")
 }
 
-// TestOperatorReplicas: one of two leads; the other has everything at hand and takes over, at once
-// when the leader is told to end, after a lease's time when it is killed.
+// TestOperatorReplicas checks failover: immediate after SIGTERM, and after the lease expires after
+// SIGKILL.
 func TestOperatorReplicas(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", nil)
@@ -306,12 +304,12 @@ func TestOperatorReplicas(t *testing.T) {
 	}
 }
 
-// TestOperatorServerAway: the API server ends and comes back; nothing is lost, and nothing deleted.
+// TestOperatorServerAway checks that an API outage loses and deletes nothing.
 func TestOperatorServerAway(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
 	w.config("c", "{matchLabels: {role: x}}")
-	o := drive(t, "--lease=60s") // a lead is not kept without a server, so it is a longer one
+	o := drive(t, "--lease=60s") // the lease must outlast the outage
 	w.want("n1", "c c")
 	before, err := w.nodes.Get(t.Context(), "n1", metav1.GetOptions{})
 	if err != nil {
@@ -338,8 +336,7 @@ func TestOperatorServerAway(t *testing.T) {
 	}
 }
 
-// TestOperatorFlips: labels change all the time; in the end every node has what its labels say, and
-// no node was written that did not change.
+// TestOperatorFlips checks convergence under label churn, without writes to unchanged nodes.
 func TestOperatorFlips(t *testing.T) {
 	const nodes = 40
 	flips := 2000
@@ -409,8 +406,7 @@ spec:
 	}
 }
 
-// TestOperatorCiliumNodes: nodes are CiliumNodes as soon as there are any, and core Nodes again when
-// there are none; in between nothing is taken away.
+// TestOperatorCiliumNodes checks that switching between Nodes and CiliumNodes deletes no config.
 func TestOperatorCiliumNodes(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
@@ -429,13 +425,12 @@ func TestOperatorCiliumNodes(t *testing.T) {
 	w.want("n1", "c c", "c1", "none")
 }
 
-// quiet waits until nothing waits, and looks that the writes end: what is still to be said of the last
-// change (a status waits a little) takes its time on a busy machine; two seconds without a write must come.
+// quiet waits for an empty queue and two seconds without a write.
 func (w *operatorWorld) quiet(o *operatorProcess) {
 	w.t.Helper()
 	inTime(w.t, "it leads, and nothing waits", func() error {
 		if o.metric("weft_operator_leader", "") != 1 {
-			return errors.New("it does not lead") // as long as the lease of one that was killed lasts
+			return errors.New("it does not lead") // until the killed leader's lease expires
 		}
 		if n := o.metric("weft_operator_pending", ""); n != 0 {
 			return fmt.Errorf("%v wait", n)
@@ -443,7 +438,7 @@ func (w *operatorWorld) quiet(o *operatorProcess) {
 		return nil
 	})
 	const quiet, most = 2, 15                                       // seconds
-	writes, still := o.metric("weft_operator_writes_total", ""), -1 // the first one is not whole
+	writes, still := o.metric("weft_operator_writes_total", ""), -1 // the first second is partial
 	for range most {
 		waitSecond(w.t)
 		now := o.metric("weft_operator_writes_total", "")

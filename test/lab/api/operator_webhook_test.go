@@ -25,8 +25,8 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// webhookRig is the shipped webhook, asked by the API server through the Service's address, which
-// the operator listens on itself: there is no proxy.
+// webhookRig runs the shipped webhook. The lab has no kube-proxy, so the operator listens on the
+// Service's address.
 type webhookRig struct {
 	t          *testing.T
 	kube       kubernetes.Interface
@@ -49,7 +49,7 @@ func newWebhookRig(t *testing.T) *webhookRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The API server has port 443 here, and the machine may have much else to do.
+	// The API server uses port 443, and a busy host needs a longer timeout.
 	text := strings.NewReplacer("port: 443", "port: 9443", "timeoutSeconds: 3", "timeoutSeconds: 15").Replace(string(shipped))
 	lab.Apply(t, text)
 	t.Cleanup(func() {
@@ -109,7 +109,7 @@ func network(name, config string) *unstructured.Unstructured {
 
 const badNetwork = `{"cniVersion": "1.0.0", "plugins": [{"mtu": 1500}]}`
 
-// refuses says whether a bad network is refused; it is a dry run, which is judged like any other.
+// refuses reports whether a dry run of an invalid NAD is rejected.
 func (r *webhookRig) refuses() error {
 	_, err := r.networks.Create(r.t.Context(), network("bad", badNetwork), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	if err == nil {
@@ -133,14 +133,15 @@ func (r *webhookRig) certificate() string {
 
 func TestOperatorWebhook(t *testing.T) {
 	r := newWebhookRig(t)
-	// While nobody answers, everything is let in.
+	// The webhook fails open.
 	if _, err := r.networks.Create(t.Context(), network("old", badNetwork), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	r.operate("operator-1", "--webhook-address=:9443")
 	inTime(t, "a bad network is refused", r.refuses)
 
-	// What was bad before can be changed elsewhere, mended and deleted, and not be made worse.
+	// An already invalid object can be relabeled, fixed or deleted, but not changed to another invalid
+	// config.
 	change := func(merge string) error {
 		_, err := r.networks.Patch(t.Context(), "old", types.MergePatchType, []byte(merge), metav1.PatchOptions{})
 		return err
@@ -162,7 +163,7 @@ func TestOperatorWebhook(t *testing.T) {
 	if _, err := r.networks.Create(t.Context(), network("good", `{"cniVersion": "1.0.0", "type": "macvlan"}`), dry); err != nil {
 		t.Error(err)
 	}
-	// The definition cannot say this: a name that is no interface's in two pools.
+	// The CRD schema cannot detect this error.
 	same := `{pools: [{name: a, filter: {ifNames: [x]}}, {name: b, filter: {ifNames: [x]}}]}`
 	for _, c := range []struct{ resource, kind, spec, want string }{
 		{nodeConfigs, nodeConfigKind, same, "spec.pools[1].filter.ifNames[0]"},
@@ -187,8 +188,8 @@ func TestOperatorWebhook(t *testing.T) {
 	}
 }
 
-// TestOperatorCertificate: it is replaced in time without a moment in which a bad object is let in,
-// by whoever leads; when nobody does it expires, and then everything is let in, until somebody does.
+// TestOperatorCertificate checks that rotation never admits an invalid object, and that the webhook
+// fails open while the certificate is expired.
 func TestOperatorCertificate(t *testing.T) {
 	r := newWebhookRig(t)
 	life := "--certificate-life=15s"
@@ -208,7 +209,7 @@ func TestOperatorCertificate(t *testing.T) {
 		})
 	}
 	replaced(3)
-	// Somebody else's bundle, and a Secret that is gone.
+	// A foreign CA bundle and a deleted Secret are repaired.
 	configs := r.kube.AdmissionregistrationV1().ValidatingWebhookConfigurations()
 	if _, err := configs.Patch(t.Context(), "weft-operator", types.JSONPatchType, []byte(`[{"op":"remove","path":"/webhooks/0/clientConfig/caBundle"}]`), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
@@ -229,7 +230,7 @@ func TestOperatorCertificate(t *testing.T) {
 	})
 	inTime(t, "a bad network is refused", r.refuses)
 
-	// Another one, which did not lead, leads.
+	// A standby takes over.
 	r.operate("operator-2", "--webhook-address=:9444", life)
 	lab.EndBeside(t, "operator-1", syscall.SIGKILL)
 	old := r.certificate()
@@ -247,7 +248,7 @@ func TestOperatorCertificate(t *testing.T) {
 	inTime(t, "a bad network is refused", r.refuses)
 }
 
-// bundled says which webhook has no authority.
+// bundled reports a webhook without a CA bundle.
 func bundled(c *admissionv1.ValidatingWebhookConfiguration) error {
 	for _, w := range c.Webhooks {
 		if len(w.ClientConfig.CABundle) == 0 {

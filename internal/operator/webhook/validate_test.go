@@ -43,10 +43,10 @@ const (
 	badPod  = `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c/d'}}}`
 )
 
-func TestJudge(t *testing.T) {
+func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		name, kind, now, before string
-		faults                  []string // the beginning of each
+		faults                  []string // prefixes
 		warnings                int
 	}{
 		{name: "a network", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"cniVersion": "1.0.0", "type": "macvlan", "master": "eth1"}'}}`},
@@ -88,13 +88,13 @@ func TestJudge(t *testing.T) {
 			if c.before != "" {
 				req.Operation = admissionv1.Update
 			}
-			v, err := webhook.Judge(req, true)
+			v, err := webhook.Validate(req, true)
 			if err != nil {
 				t.Fatal(err)
 			}
-			begins := len(v.Faults) == len(c.faults)
-			for i := 0; begins && i < len(v.Faults); i++ {
-				begins = strings.HasPrefix(v.Faults[i], c.faults[i])
+			begins := len(v.Errors) == len(c.faults)
+			for i := 0; begins && i < len(v.Errors); i++ {
+				begins = strings.HasPrefix(v.Errors[i], c.faults[i])
 			}
 			if !begins || len(v.Warnings) != c.warnings {
 				t.Errorf("verdict %+v; want faults %q and %d warnings", v, c.faults, c.warnings)
@@ -103,23 +103,23 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// TestJudgeLeavesAlone: what is not asked for, or is no writing of the object itself.
-func TestJudgeLeavesAlone(t *testing.T) {
+// TestValidateSkips covers disabled kinds, subresources and other operations.
+func TestValidateSkips(t *testing.T) {
 	for name, req := range map[string]*admissionv1.AdmissionRequest{
 		"pods without the flag": {Kind: metav1.GroupVersionKind{Kind: "Pod"}, Operation: admissionv1.Create, Object: raw(t, badPod)},
 		"a deletion":            {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Delete, OldObject: raw(t, badNode)},
 		"a status":              {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Update, SubResource: "status", Object: raw(t, badNode), OldObject: raw(t, badNode)},
 	} {
-		v, err := webhook.Judge(req, false)
+		v, err := webhook.Validate(req, false)
 		if diff := cmp.Diff(webhook.Verdict{}, v); err != nil || diff != "" {
 			t.Errorf("%s: %v %s", name, err, diff)
 		}
 	}
 }
 
-// TestJudgeAnything: any bytes give a verdict or an error, and what was as bad before has no faults. (What
-// reads them is fuzzed where it is; to instrument all that this room is linked with takes minutes.)
-func TestJudgeAnything(t *testing.T) {
+// TestValidateAnyInput checks that any input yields a verdict or an error, and that an unchanged object
+// passes. The parsers are fuzzed in their own packages, because instrumenting this one takes minutes.
+func TestValidateAnyInput(t *testing.T) {
 	seeds := [][]byte{nil, []byte("null"), []byte("[]"), []byte(`{"spec":7}`), []byte("\xff\xfe"), []byte(`{"metadata":{"name":"a"},"spec":{"spec":null}}`)}
 	for _, text := range []string{badNAD, badNode, badPod} {
 		whole, err := yaml.YAMLToJSON([]byte(text))
@@ -135,20 +135,20 @@ func TestJudgeAnything(t *testing.T) {
 				Kind: metav1.GroupVersionKind{Group: group, Kind: kind}, Namespace: "default", Operation: admissionv1.Update,
 				Object: runtime.RawExtension{Raw: now}, OldObject: runtime.RawExtension{Raw: []byte(`{}`)},
 			}
-			v, err := webhook.Judge(req, true)
+			v, err := webhook.Validate(req, true)
 			if err == nil && !json.Valid(now) {
 				t.Errorf("%s %q has the verdict %+v", kind, now, v)
 			}
 			req.OldObject.Raw = now
-			if v, err := webhook.Judge(req, true); err == nil && len(v.Faults) > 0 && json.Valid(now) {
-				t.Errorf("%s %q, unchanged, has faults %q", kind, now, v.Faults)
+			if v, err := webhook.Validate(req, true); err == nil && len(v.Errors) > 0 && json.Valid(now) {
+				t.Errorf("%s %q, unchanged, has faults %q", kind, now, v.Errors)
 			}
 		}
 	}
 }
 
-// A network of nothing but faults, as large as the API takes one, costs the operator little.
-func TestJudgeHostileNetwork(t *testing.T) {
+// A maximum-size NAD full of errors needs little memory.
+func TestValidateHugeInvalidNAD(t *testing.T) {
 	for name, plugins := range map[string]string{
 		"a plugin too many": strings.Repeat("{},", 300_000) + "{}",
 		"faults in each":    strings.Repeat(`{"type":"/","ipam":{"type":"/"}},`, netconf.MaxPlugins-1) + "{}",
@@ -164,15 +164,15 @@ func TestJudgeHostileNetwork(t *testing.T) {
 			}
 			var before, after goruntime.MemStats
 			goruntime.ReadMemStats(&before)
-			v, err := webhook.Judge(request, true)
+			v, err := webhook.Validate(request, true)
 			goruntime.ReadMemStats(&after)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if n := len(v.Faults); n == 0 || n > netconf.MaxFaults+1 {
+			if n := len(v.Errors); n == 0 || n > netconf.MaxFaults+1 {
 				t.Errorf("%d faults", n)
 			}
-			if took, most := after.TotalAlloc-before.TotalAlloc, uint64(8*len(object)+1<<20); took > most {
+			if took, limit := after.TotalAlloc-before.TotalAlloc, uint64(8*len(object)+1<<20); took > limit {
 				t.Errorf("%d KiB were taken for %d", took>>10, len(object)>>10)
 			}
 		})

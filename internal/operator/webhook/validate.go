@@ -23,21 +23,21 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Verdict is what is said about an object.
+// Verdict is the result of a validation.
 type Verdict struct {
-	Faults   []string // none: it is allowed
+	Errors   []string // empty if the object is allowed
 	Warnings []string
 }
 
-// object is what is read of any object.
+// object holds the fields common to all validated kinds.
 type object struct {
 	Metadata metav1.ObjectMeta `json:"metadata"`
 	Spec     json.RawMessage   `json:"spec"`
 }
 
-// Judge says what is wrong with an object that is about to be written. Pods are judged when they
-// are asked for. The error says that the request cannot be read.
-func Judge(req *admissionv1.AdmissionRequest, pods bool) (Verdict, error) {
+// Validate validates the object in req. Pods are validated only if pods is set. An error means that
+// the request is malformed.
+func Validate(req *admissionv1.AdmissionRequest, pods bool) (Verdict, error) {
 	if req.Operation != admissionv1.Create && req.Operation != admissionv1.Update || req.SubResource != "" {
 		return Verdict{}, nil
 	}
@@ -50,7 +50,7 @@ func Judge(req *admissionv1.AdmissionRequest, pods bool) (Verdict, error) {
 			return Verdict{}, fmt.Errorf("oldObject: %w", err)
 		}
 		if now.Metadata.DeletionTimestamp != nil || bytes.Equal(req.Object.Raw, req.OldObject.Raw) {
-			return Verdict{}, nil // it goes, or is what it was
+			return Verdict{}, nil // being deleted, or unchanged
 		}
 	}
 	switch req.Kind.Group + "/" + req.Kind.Kind {
@@ -76,22 +76,22 @@ func Judge(req *admissionv1.AdmissionRequest, pods bool) (Verdict, error) {
 	return Verdict{}, nil
 }
 
-// config judges a configuration of the network driver, unless its spec is the old one.
+// config validates a network driver config if its spec changed.
 func config(now, before object, into any, validate func() error) (Verdict, error) {
 	if same(now.Spec, before.Spec) {
 		return Verdict{}, nil
 	}
 	if err := json.Unmarshal(now.Spec, into); err != nil {
-		return Verdict{Faults: []string{"spec: " + err.Error()}}, nil //nolint:nilerr // it is the verdict
+		return Verdict{Errors: []string{"spec: " + err.Error()}}, nil //nolint:nilerr // it is the verdict
 	}
 	var v Verdict
 	for _, err := range split(validate()) {
-		v.Faults = append(v.Faults, err.Error())
+		v.Errors = append(v.Errors, err.Error())
 	}
 	return v, nil
 }
 
-// same says whether two JSON values mean the same.
+// same compares two JSON values semantically.
 func same(a, b json.RawMessage) bool {
 	if bytes.Equal(a, b) {
 		return true
@@ -100,7 +100,7 @@ func same(a, b json.RawMessage) bool {
 	return json.Unmarshal(a, &one) == nil && json.Unmarshal(b, &other) == nil && reflect.DeepEqual(one, other)
 }
 
-// split takes a joined error apart.
+// split undoes errors.Join.
 func split(err error) []error {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // what errors.Join gives
 		return joined.Unwrap()
@@ -111,34 +111,34 @@ func split(err error) []error {
 	return []error{err}
 }
 
-// network judges a NetworkAttachmentDefinition, unless its configuration is the old one.
+// network validates a NAD if its config changed.
 func network(now, before object) (Verdict, error) {
 	var spec, old struct {
 		Config string `json:"config"`
 	}
 	if len(now.Spec) > 0 {
 		if err := json.Unmarshal(now.Spec, &spec); err != nil {
-			return Verdict{Faults: []string{"spec: " + err.Error()}}, nil //nolint:nilerr // it is the verdict
+			return Verdict{Errors: []string{"spec: " + err.Error()}}, nil //nolint:nilerr // it is the verdict
 		}
 	}
 	if len(before.Spec) > 0 && json.Unmarshal(before.Spec, &old) == nil && old == spec {
 		return Verdict{}, nil
 	}
 	if strings.TrimSpace(spec.Config) == "" {
-		return Verdict{}, nil // the node has the configuration in a file
+		return Verdict{}, nil // the configuration is in a file on the node
 	}
 	_, err := netconf.ParseNetwork([]byte(spec.Config), "spec.config")
 	return verdict(err, nil, "spec.config "), nil
 }
 
-// verdict puts faults and warnings in words; prefix leads to their fields.
+// verdict formats errors and warnings, with prefix before each field.
 func verdict(err error, warnings []cnierr.Warning, prefix string) Verdict {
 	var v Verdict
 	for _, f := range cnierr.All(err) {
-		v.Faults = append(v.Faults, line(prefix+f.Field, f.Text))
+		v.Errors = append(v.Errors, line(prefix+f.Field, f.Text))
 	}
-	if err != nil && len(v.Faults) == 0 {
-		v.Faults = []string{err.Error()}
+	if err != nil && len(v.Errors) == 0 {
+		v.Errors = []string{err.Error()}
 	}
 	for _, w := range warnings {
 		v.Warnings = append(v.Warnings, line(prefix+w.Field, w.Text))
@@ -148,10 +148,10 @@ func verdict(err error, warnings []cnierr.Warning, prefix string) Verdict {
 
 func line(field, text string) string { return strings.TrimSpace(field) + ": " + text }
 
-// conf is what a plan needs besides a pod; what it says shows in no verdict.
+// conf is a placeholder that the planner requires. It never appears in a verdict.
 const conf = `{"cniVersion":"1.1.0","name":"weft","type":"weft-cni","delegates":[{"cniVersion":"1.1.0","name":"pods","type":"none"}]}`
 
-// pod judges the annotations that ask for networks, those that are not the old ones.
+// pod validates the network annotations that changed.
 func pod(req *admissionv1.AdmissionRequest, now, before object) (Verdict, error) {
 	asked := map[string]string{}
 	for _, key := range []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation} {
@@ -165,20 +165,20 @@ func pod(req *admissionv1.AdmissionRequest, now, before object) (Verdict, error)
 	}
 	var spec struct{ HostNetwork bool }
 	if json.Unmarshal(now.Spec, &spec) == nil && spec.HostNetwork {
-		return Verdict{Warnings: []string{"spec.hostNetwork: no CNI plugin is called for the pod, and what its annotations ask for has no effect"}}, nil
+		return Verdict{Warnings: []string{"spec.hostNetwork: network annotations are ignored, because no CNI plugin runs for a hostNetwork pod"}}, nil
 	}
 	c, _, err := netconf.Parse([]byte(conf))
 	if err != nil {
-		return Verdict{}, errors.Join(errors.New("the plan's configuration"), err)
+		return Verdict{}, errors.Join(errors.New("parse placeholder configuration"), err)
 	}
-	// What can be seen without the networks' definitions.
+	// Without NADs, the plan checks only the annotations.
 	_, err = plan.Make(plan.Input{
 		Conf: c, Sandbox: plan.Sandbox{ContainerID: "admission", IfName: "eth0"},
 		Pod: &plan.Pod{Namespace: req.Namespace, Name: "admission", Annotations: asked},
 	})
 	v := verdict(err, nil, "")
 	for _, key := range slices.Sorted(maps.Keys(asked)) {
-		_, warnings, _ := selection.Parse(asked[key]) //nolint:errcheck // the plan has told the faults
+		_, warnings, _ := selection.Parse(asked[key]) //nolint:errcheck // plan.Make reported the errors
 		v.Warnings = append(v.Warnings, verdict(nil, warnings, "annotation "+key).Warnings...)
 	}
 	return v, nil

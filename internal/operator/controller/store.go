@@ -24,7 +24,7 @@ type (
 	clusterConfig = v2alpha1.CiliumNetworkDriverClusterConfig
 )
 
-// key is something to look at: a node, or a cluster configuration.
+// key identifies a node or a cluster config to reconcile.
 type key struct {
 	config bool
 	name   string
@@ -39,9 +39,9 @@ func (k key) kind() string {
 
 type queue = workqueue.TypedRateLimitingInterface[key]
 
-// ledger is what is known, all of it of the same moment: what the table says of an object is about
-// the version that stands beside it. Its objects are the caches', and not to be changed.
-type ledger struct {
+// store keeps the assignment table and the objects it was computed from consistent under one lock. The
+// objects belong to the informers and must not be modified.
+type store struct {
 	log *slog.Logger
 
 	mu      sync.Mutex
@@ -49,21 +49,21 @@ type ledger struct {
 	labels  map[string]map[string]string // of nodes
 	have    map[string]*nodeConfig
 	configs map[string]*clusterConfig
-	queue   queue             // nil: nobody works
-	since   map[key]time.Time // when what is in the queue was put there
-	moved   time.Time         // when a node came or went last
+	queue   queue             // nil until elected
+	since   map[key]time.Time // enqueue times
+	moved   time.Time         // when a node was last added or deleted
 }
 
-func newLedger(log *slog.Logger) *ledger {
-	return &ledger{
+func newStore(log *slog.Logger) *store {
+	return &store{
 		log: log, table: assign.New(), labels: map[string]map[string]string{}, have: map[string]*nodeConfig{},
 		configs: map[string]*clusterConfig{}, since: map[key]time.Time{},
 		moved: time.Now(),
 	}
 }
 
-// begin has everything looked at, and whatever changes from now on.
-func (l *ledger) begin(q queue) {
+// begin queues everything and enables queueing of later changes.
+func (l *store) begin(q queue) {
 	l.mu.Lock()
 	l.table.Changed()
 	l.queue = q
@@ -71,8 +71,8 @@ func (l *ledger) begin(q queue) {
 	l.all()
 }
 
-// all has everything looked at.
-func (l *ledger) all() {
+// all queues everything.
+func (l *store) all() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name := range l.labels {
@@ -86,10 +86,10 @@ func (l *ledger) all() {
 	}
 }
 
-// statusDelay lets one writing of a status tell of many nodes.
+// statusDelay batches many node changes into one status write.
 const statusDelay = 250 * time.Millisecond
 
-func (l *ledger) add(k key) {
+func (l *store) add(k key) {
 	if _, waits := l.since[k]; !waits {
 		l.since[k] = time.Now()
 	}
@@ -100,10 +100,10 @@ func (l *ledger) add(k key) {
 	}
 }
 
-// changed puts into the queue what the table says anew.
-func (l *ledger) changed() {
+// changed queues the keys that the table marked.
+func (l *store) changed() {
 	if l.queue == nil {
-		return // begin looks at everything
+		return // begin will queue everything
 	}
 	nodes, configs := l.table.Changed()
 	for _, name := range nodes {
@@ -114,8 +114,8 @@ func (l *ledger) changed() {
 	}
 }
 
-// took says how long something has been waiting.
-func (l *ledger) took(k key) time.Duration {
+// took returns and resets the time since k was queued.
+func (l *store) took(k key) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at, ok := l.since[k]
@@ -126,24 +126,24 @@ func (l *ledger) took(k key) time.Duration {
 	return time.Since(at)
 }
 
-// node is what is decided about a node, the configuration that governs it, and its own.
-func (l *ledger) node(name string) (assign.Decision, *clusterConfig, *nodeConfig) {
+// node returns a node's decision, its cluster config and its current node config.
+func (l *store) node(name string) (assign.Decision, *clusterConfig, *nodeConfig) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	d := l.table.Node(name)
 	return d, l.configs[d.Config], l.have[name]
 }
 
-// config is what became of a cluster configuration, nil when there is none.
-func (l *ledger) config(name string) (assign.Summary, *clusterConfig) {
+// config returns a cluster config, or nil, with its summary.
+func (l *store) config(name string) (assign.Summary, *clusterConfig) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s, _ := l.table.Config(name)
 	return s, l.configs[name]
 }
 
-// Summaries are those of all cluster configurations, and how much waits to be looked at.
-func (l *ledger) Summaries() (all []assign.Summary, pending int) {
+// Summaries returns the summaries of all cluster configs and the queue length.
+func (l *store) Summaries() (all []assign.Summary, pending int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name := range l.configs {
@@ -157,9 +157,9 @@ func (l *ledger) Summaries() (all []assign.Summary, pending int) {
 	return all, pending
 }
 
-// handler has what was told about objects of a kind written down.
-func handler[T client.Object](l *ledger, set func(T), remove func(name string)) toolscache.ResourceEventHandler {
-	told := func(in any) {
+// handler applies informer events under the store's lock.
+func handler[T client.Object](l *store, set func(T), remove func(name string)) toolscache.ResourceEventHandler {
+	upsert := func(in any) {
 		if o, ok := in.(T); ok {
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -168,8 +168,8 @@ func handler[T client.Object](l *ledger, set func(T), remove func(name string)) 
 		}
 	}
 	return toolscache.ResourceEventHandlerFuncs{
-		AddFunc:    told,
-		UpdateFunc: func(_, in any) { told(in) },
+		AddFunc:    upsert,
+		UpdateFunc: func(_, in any) { upsert(in) },
 		DeleteFunc: func(in any) {
 			if last, ok := in.(toolscache.DeletedFinalStateUnknown); ok {
 				in = last.Obj
@@ -184,7 +184,7 @@ func handler[T client.Object](l *ledger, set func(T), remove func(name string)) 
 	}
 }
 
-func (l *ledger) nodes() toolscache.ResourceEventHandler {
+func (l *store) nodes() toolscache.ResourceEventHandler {
 	return handler(l, func(o *metav1.PartialObjectMetadata) {
 		old, ok := l.labels[o.Name]
 		switch {
@@ -202,14 +202,14 @@ func (l *ledger) nodes() toolscache.ResourceEventHandler {
 	})
 }
 
-// calm is for how long no node has come or gone.
-func (l *ledger) calm() time.Duration {
+// stableFor returns the time since a node was last added or deleted.
+func (l *store) stableFor() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.moved)
 }
 
-func (l *ledger) nodeConfigs() toolscache.ResourceEventHandler {
+func (l *store) nodeConfigs() toolscache.ResourceEventHandler {
 	return handler(l, func(o *nodeConfig) {
 		l.have[o.Name] = o
 		l.table.SetOwner(o.Name, ownership.Owner(o))
@@ -219,13 +219,13 @@ func (l *ledger) nodeConfigs() toolscache.ResourceEventHandler {
 	})
 }
 
-func (l *ledger) clusterConfigs() toolscache.ResourceEventHandler {
+func (l *store) clusterConfigs() toolscache.ResourceEventHandler {
 	return handler(l, func(o *clusterConfig) {
 		old := l.configs[o.Name]
 		l.configs[o.Name] = o
 		if old != nil && old.UID == o.UID && old.Generation == o.Generation {
 			if l.queue != nil {
-				l.add(key{config: true, name: o.Name}) // somebody wrote the status
+				l.add(key{config: true, name: o.Name}) // only the status changed
 			}
 			return
 		}

@@ -10,43 +10,42 @@ import (
 	"strings"
 )
 
-// Decision is what becomes of a node.
+// Decision is the result for one node.
 type Decision struct {
 	Node   string
-	Exists bool // as a node
+	Exists bool // false if only its node config exists
 	State  State
-	// Config governs the node, or holds it frozen.
+	// Config is the cluster config that governs or freezes the node.
 	Config string
-	// Owner is the configuration that its node configuration was made by.
+	// Owner is the cluster config that created the current node config.
 	Owner string
-	// Selecting are all configurations that select it, those that go first in front.
+	// Selecting lists the cluster configs that select the node, in priority order.
 	Selecting []Verdict
 }
 
-// Verdict is what becomes of a configuration.
+// Verdict is the result for one cluster config.
 type Verdict struct {
 	Config string
 	State  State
-	// Err says what is wrong with it; a conflicting one can be wrong as well.
+	// Err is the validation error. A conflicting config can also be invalid.
 	Err error
-	// With is the configuration that a conflicting one is in conflict with first.
+	// With is the first config that this one conflicts with.
 	With string
 }
 
-// Summary is a Verdict with what a configuration's status tells.
+// Summary is a Verdict with the details shown in the status.
 type Summary struct {
 	Verdict
-	// Nodes are those that it governs, sorted.
+	// Nodes are the governed nodes, sorted.
 	Nodes []string
-	// Message says what a conflict is about: the other configuration, and the nodes that both select.
+	// Message describes a conflict: the other config and the nodes that both select.
 	Message string
 }
 
 // maxNamed bounds the nodes that a message names.
 const maxNamed = 10
 
-// Changed gives the nodes and configurations, sorted, about which the answers may have changed
-// since the last call.
+// Changed returns the sorted nodes and configs whose result may have changed since the last call.
 func (t *Table) Changed() (nodes, configs []string) {
 	nodes = slices.Sorted(maps.Keys(t.dirtyNodes))
 	configs = slices.Sorted(maps.Keys(t.dirtyConfigs))
@@ -63,7 +62,7 @@ func (t *Table) Changed() (nodes, configs []string) {
 	return nodes, configs
 }
 
-// Node gives the decision about a node, which need not exist.
+// Node returns the decision for a node, which need not exist.
 func (t *Table) Node(name string) Decision {
 	d := Decision{Node: name, State: Unselected}
 	n := t.nodes[name]
@@ -87,7 +86,7 @@ func (t *Table) Node(name string) Decision {
 	return d
 }
 
-// selecting gives the configurations that select a node, in their order.
+// selecting returns the configs that select n, in priority order.
 func (t *Table) selecting(n *node) []*config {
 	in := slices.Clone(n.in)
 	slices.SortFunc(in, earlier)
@@ -105,7 +104,7 @@ func (c *config) verdict() Verdict {
 	return v
 }
 
-// Config gives the summary of a configuration, and whether there is one of that name.
+// Config returns the summary of a config and whether it exists.
 func (t *Table) Config(name string) (Summary, bool) {
 	c := t.configs[name]
 	if c == nil {
@@ -114,7 +113,7 @@ func (t *Table) Config(name string) (Summary, bool) {
 	s := Summary{Verdict: c.verdict()}
 	switch s.State {
 	case Governed:
-		for n := range t.places.of(c.selected) {
+		for n := range t.nodeIndex.of(c.selected) {
 			s.Nodes = append(s.Nodes, n.name)
 		}
 		slices.Sort(s.Nodes)
@@ -125,12 +124,12 @@ func (t *Table) Config(name string) (Summary, bool) {
 	return s, true
 }
 
-// conflict says what the conflict is about.
+// conflict builds the conflict message.
 func (t *Table) conflict(c *config) string {
-	var first []string // the names that are told, sorted
+	var first []string // the first maxNamed names, sorted
 	both := 0
-	for n := range t.places.of(c.selected) {
-		if !c.with.selected.has(n.place) {
+	for n := range t.nodeIndex.of(c.selected) {
+		if !c.with.selected.has(n.index) {
 			continue
 		}
 		both++
@@ -145,5 +144,5 @@ func (t *Table) conflict(c *config) string {
 	if more := both - maxNamed; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Sprintf("%s goes first and governs nodes that this configuration selects too: %s", c.with.Name, text)
+	return fmt.Sprintf("%s has priority and selects the same nodes: %s", c.with.Name, text)
 }

@@ -24,10 +24,10 @@ import (
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
-// KeeperConfig says where the certificate is, and for whom.
-type KeeperConfig struct {
+// RotatorConfig configures a Rotator.
+type RotatorConfig struct {
 	Conn *rest.Config
-	// Elected is closed once this process is the leader, which it stays until Start's ctx ends.
+	// Elected is closed when this process becomes the leader.
 	Elected                                   <-chan struct{}
 	Namespace, Service, Secret, Configuration string // names
 	Life                                      time.Duration
@@ -35,63 +35,62 @@ type KeeperConfig struct {
 	Log                                       *slog.Logger
 }
 
-// Keeper keeps the certificate: every replica uses what the Secret holds, and the leader replaces
-// it in time.
-type Keeper struct {
-	cfg    KeeperConfig
+// Rotator loads the certificate from its Secret on every replica, and renews it on the leader.
+type Rotator struct {
+	cfg    RotatorConfig
 	client client.Client
-	every  time.Duration // it looks
+	every  time.Duration // polling interval
 	names  []string
 	pair   atomic.Pointer[pair]
 }
 
-// NewKeeper makes a keeper; nothing is sent yet.
-func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
+// NewRotator returns a Rotator without contacting the server.
+func NewRotator(cfg RotatorConfig) (*Rotator, error) {
 	scheme := runtime.NewScheme()
 	mapper := meta.NewDefaultRESTMapper(nil)
 	mapper.Add(corev1.SchemeGroupVersion.WithKind("Secret"), meta.RESTScopeNamespace)
 	mapper.Add(admissionv1.SchemeGroupVersion.WithKind("ValidatingWebhookConfiguration"), meta.RESTScopeRoot)
 	for _, add := range []func(*runtime.Scheme) error{corev1.AddToScheme, admissionv1.AddToScheme} {
 		if err := add(scheme); err != nil {
-			return nil, fmt.Errorf("make API client: %w", err)
+			return nil, fmt.Errorf("create API client: %w", err)
 		}
 	}
 	c, err := client.New(cfg.Conn, client.Options{Scheme: scheme, Mapper: mapper})
 	if err != nil {
-		return nil, fmt.Errorf("make API client: %w", err)
+		return nil, fmt.Errorf("create API client: %w", err)
 	}
 	host := cfg.Service + "." + cfg.Namespace
-	return &Keeper{
+	return &Rotator{
 		cfg: cfg, client: c, names: []string{host + ".svc", host, host + ".svc.cluster.local"},
 		every: min(max(cfg.Life/30, 100*time.Millisecond), time.Minute),
 	}, nil
 }
 
-// NeedLeaderElection says no: every replica needs the certificate.
-func (k *Keeper) NeedLeaderElection() bool { return false }
+// NeedLeaderElection returns false, because every replica needs the certificate.
+func (k *Rotator) NeedLeaderElection() bool { return false }
 
-// Behind says why there is no certificate that clients take; nil when there is.
-func (k *Keeper) Behind() error {
+// Behind returns an error until a valid certificate is loaded.
+func (k *Rotator) Behind() error {
 	if p := k.pair.Load(); p == nil || !p.valid(time.Now()) {
-		return fmt.Errorf("admission webhook: %w", errNone)
+		return fmt.Errorf("admission webhook: %w", errNoCertificate)
 	}
 	return nil
 }
 
-// certificate is asked for by the server at each connection.
-func (k *Keeper) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+// certificate implements tls.Config.GetCertificate.
+func (k *Rotator) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	p := k.pair.Load()
 	if p == nil {
-		return nil, errNone
+		return nil, errNoCertificate
 	}
 	return &p.tls, nil
 }
 
-// Start works until ctx ends.
-func (k *Keeper) Start(ctx context.Context) error {
+// Start polls the Secret until ctx ends.
+func (k *Rotator) Start(ctx context.Context) error {
 	for {
-		if err := k.look(ctx); err != nil && ctx.Err() == nil {
-			k.cfg.Log.WarnContext(ctx, "certificate of the admission webhook; it is tried again", "error", err)
+		if err := k.reconcile(ctx); err != nil && ctx.Err() == nil {
+			k.cfg.Log.WarnContext(ctx, "cannot load or renew the webhook certificate; retrying", "error", err)
 		}
 		if !k.wait(ctx, k.leads()) {
 			return nil
@@ -99,14 +98,14 @@ func (k *Keeper) Start(ctx context.Context) error {
 	}
 }
 
-// soon is when a replica looks again that has no certificate: it is not ready until then.
-const soon = 5 * time.Second
+// unreadyInterval is the polling interval while no certificate is loaded.
+const unreadyInterval = 5 * time.Second
 
-// wait waits for the next look, which the lead brings forward.
-func (k *Keeper) wait(ctx context.Context, leads bool) bool {
+// wait sleeps for one interval or until this replica is elected. It returns false if ctx ends.
+func (k *Rotator) wait(ctx context.Context, leads bool) bool {
 	every := k.every
 	if k.Behind() != nil {
-		every = min(every, soon)
+		every = min(every, unreadyInterval)
 	}
 	t := time.NewTimer(every)
 	defer t.Stop()
@@ -123,7 +122,7 @@ func (k *Keeper) wait(ctx context.Context, leads bool) bool {
 	return true
 }
 
-func (k *Keeper) leads() bool {
+func (k *Rotator) leads() bool {
 	select {
 	case <-k.cfg.Elected:
 		return true
@@ -132,39 +131,39 @@ func (k *Keeper) leads() bool {
 	}
 }
 
-// look takes what the Secret holds, and, as the leader, sees to it that it is right.
-func (k *Keeper) look(ctx context.Context) error {
+// reconcile loads the Secret. The leader also renews it and updates the CA bundle.
+func (k *Rotator) reconcile(ctx context.Context) error {
 	secret := &corev1.Secret{}
 	err := k.client.Get(ctx, client.ObjectKey{Namespace: k.cfg.Namespace, Name: k.cfg.Secret}, secret)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read Secret: %w", err)
 	}
 	now := time.Now()
-	current, fault := readPair(secret.Data[corev1.TLSCertKey], secret.Data[corev1.TLSPrivateKeyKey], k.names)
-	if fault == nil && current.valid(now) {
+	current, parseErr := readPair(secret.Data[corev1.TLSCertKey], secret.Data[corev1.TLSPrivateKeyKey], k.names)
+	if parseErr == nil && current.valid(now) {
 		k.use(current)
 	}
 	switch {
 	case !k.leads():
 		return nil
-	case fault != nil || current.due(now, k.cfg.Life):
-		return k.renew(ctx, secret, fault == nil && current.valid(now))
+	case parseErr != nil || current.due(now, k.cfg.Life):
+		return k.renew(ctx, secret, parseErr == nil && current.valid(now))
 	}
-	return k.announce(ctx, bundle(now, secret.Data[corev1.ServiceAccountRootCAKey], current.cert))
+	return k.publishCA(ctx, bundle(now, secret.Data[corev1.ServiceAccountRootCAKey], current.cert))
 }
 
 // use serves a pair from now on.
-func (k *Keeper) use(p *pair) {
+func (k *Rotator) use(p *pair) {
 	if old := k.pair.Load(); old == nil || !bytes.Equal(old.cert, p.cert) {
-		k.cfg.Log.Info("certificate of the admission webhook", "until", p.tls.Leaf.NotAfter)
+		k.cfg.Log.Info("loaded webhook certificate", "until", p.tls.Leaf.NotAfter)
 	}
 	k.pair.Store(p)
-	k.cfg.Metrics.Certified(p.tls.Leaf.NotAfter)
+	k.cfg.Metrics.SetCertificateExpiry(p.tls.Leaf.NotAfter)
 }
 
-// renew makes a new pair. While the one of before is good, the API server is told first, and then
-// has until the next look to hear of it.
-func (k *Keeper) renew(ctx context.Context, secret *corev1.Secret, good bool) error {
+// renew issues a new certificate. If the old one is still valid, it publishes the new CA first and
+// gives the API server one interval to load it.
+func (k *Rotator) renew(ctx context.Context, secret *corev1.Secret, good bool) error {
 	now := time.Now()
 	p, err := newPair(now, k.cfg.Life, k.names)
 	if err != nil {
@@ -172,7 +171,7 @@ func (k *Keeper) renew(ctx context.Context, secret *corev1.Secret, good bool) er
 	}
 	all := bundle(now, bytes.Join([][]byte{secret.Data[corev1.TLSCertKey], secret.Data[corev1.ServiceAccountRootCAKey]}, nil), p.cert)
 	if good {
-		if err := k.announce(ctx, all); err != nil {
+		if err := k.publishCA(ctx, all); err != nil {
 			return err
 		}
 		if !k.wait(ctx, true) {
@@ -191,18 +190,17 @@ func (k *Keeper) renew(ctx context.Context, secret *corev1.Secret, good bool) er
 		}
 		err = k.client.Create(ctx, secret)
 	} else {
-		err = k.client.Update(ctx, secret) // of the version that was read
+		err = k.client.Update(ctx, secret) // conditional on the resourceVersion
 	}
 	if err != nil {
 		return fmt.Errorf("write Secret: %w", err)
 	}
 	k.use(p)
-	return k.announce(ctx, all)
+	return k.publishCA(ctx, all)
 }
 
-// announce has the API server trust the authorities of a bundle, for each webhook of the
-// configuration, and those alone.
-func (k *Keeper) announce(ctx context.Context, roots []byte) error {
+// publishCA sets the caBundle of every webhook in the configuration.
+func (k *Rotator) publishCA(ctx context.Context, roots []byte) error {
 	c := &admissionv1.ValidatingWebhookConfiguration{}
 	if err := k.client.Get(ctx, client.ObjectKey{Name: k.cfg.Configuration}, c); err != nil {
 		return fmt.Errorf("read ValidatingWebhookConfiguration: %w", err)

@@ -18,7 +18,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// nodeKind is what a node is. The zero value is invalid.
+// nodeKind is the API kind that represents nodes. The zero value is invalid.
 type nodeKind int
 
 const (
@@ -35,14 +35,14 @@ func (k nodeKind) gvk() schema.GroupVersionKind {
 	return schema.GroupVersionKind{Version: "v1", Kind: "Node"}
 }
 
-// object is one of the kind, of which no more than the metadata is asked for.
+// object returns a metadata-only object of this kind.
 func (k nodeKind) object() client.Object {
 	o := &metav1.PartialObjectMetadata{}
 	o.SetGroupVersionKind(k.gvk())
 	return o
 }
 
-// mapper knows the resources that are asked for, all of which stand in no namespace.
+// mapper returns a static mapper for the cluster-scoped resources in use.
 func mapper() meta.RESTMapper {
 	m := meta.NewDefaultRESTMapper(nil)
 	for _, k := range []schema.GroupVersionKind{
@@ -54,29 +54,29 @@ func mapper() meta.RESTMapper {
 	return m
 }
 
-// look waits until the configurations are served, and says what nodes are; false: ctx ended.
-func (c *Controller) look(ctx context.Context) (nodeKind, bool) {
+// waitForKind retries detectKind until it succeeds. It returns false if ctx ends.
+func (c *Controller) waitForKind(ctx context.Context) (nodeKind, bool) {
 	for {
-		kind, err := c.now(ctx)
+		kind, err := c.detectKind(ctx)
 		if err == nil {
 			return kind, true
 		}
-		c.say(err)
-		c.cfg.Log.WarnContext(ctx, "wait for the API server", "error", err)
+		c.setSyncError(err)
+		c.cfg.Log.WarnContext(ctx, "waiting for the API server and the network driver's CRDs", "error", err)
 		if sleep(ctx, min(c.cfg.Look, 5*time.Second)) != nil {
 			return 0, false
 		}
 	}
 }
 
-// now says what nodes are at the moment.
-func (c *Controller) now(ctx context.Context) (nodeKind, error) {
+// detectKind checks that the CRDs are installed and returns the current node kind.
+func (c *Controller) detectKind(ctx context.Context) (nodeKind, error) {
 	for _, list := range []client.ObjectList{&v2alpha1.CiliumNetworkDriverNodeConfigList{}, &v2alpha1.CiliumNetworkDriverClusterConfigList{}} {
 		if err := c.client.List(ctx, list, client.Limit(1)); err != nil {
-			return 0, fmt.Errorf("look for the configurations: %w", err)
+			return 0, fmt.Errorf("list network driver configurations: %w", err)
 		}
 	}
-	// As long as there is none, Cilium is about to come or to go: nodes are what they were before.
+	// A CRD without objects means that Cilium is being installed or removed, so use core Nodes.
 	nodes := &metav1.PartialObjectMetadataList{}
 	nodes.SetGroupVersionKind(ciliumNode.gvk())
 	err := c.client.List(ctx, nodes, client.Limit(1))
@@ -86,29 +86,29 @@ func (c *Controller) now(ctx context.Context) (nodeKind, error) {
 	case err == nil, apierrors.IsNotFound(err), meta.IsNoMatchError(err):
 		return coreNode, nil
 	}
-	return 0, fmt.Errorf("look for nodes of Cilium: %w", err)
+	return 0, fmt.Errorf("list CiliumNodes: %w", err)
 }
 
-// watchKind ends when nodes are of another kind: that is what the server said twice.
+// watchKind returns once two consecutive checks report a different node kind.
 func (c *Controller) watchKind(ctx context.Context, is nodeKind) error {
 	for other := 0; ; {
 		if err := sleep(ctx, c.cfg.Look); err != nil {
 			return err
 		}
-		kind, err := c.now(ctx)
+		kind, err := c.detectKind(ctx)
 		switch {
-		case err != nil: // it says nothing about nodes
+		case err != nil: // inconclusive
 		case kind == is:
 			other = 0
 		default:
 			if other++; other == 2 {
-				return errOther
+				return errKindChanged
 			}
 		}
 	}
 }
 
-// sleep ends with an error when ctx does.
+// sleep returns an error if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -120,7 +120,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// trim keeps what is used of an object.
+// trim drops unused fields before caching.
 func trim(in any) (any, error) {
 	o, ok := in.(client.Object)
 	if !ok {

@@ -9,11 +9,10 @@ import (
 	"time"
 )
 
-// TestWait: a replica without a certificate, such as one that the leader makes it for at this moment, looks again
-// soon; one that has it takes its time, which the API server needs to hear of the next one.
+// TestWait checks that a replica polls quickly without a certificate, and slowly with one.
 func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := &Keeper{every: time.Minute}
+		k := &Rotator{every: time.Minute}
 		waits := func() time.Duration {
 			start := time.Now()
 			if !k.wait(t.Context(), false) {
@@ -21,7 +20,7 @@ func TestWait(t *testing.T) {
 			}
 			return time.Since(start)
 		}
-		if got := waits(); got > soon {
+		if got := waits(); got > unreadyInterval {
 			t.Errorf("without a certificate it looks again after %s", got)
 		}
 		k.pair.Store(made(t, time.Now(), time.Hour))
