@@ -33,3 +33,28 @@ func noArgs(hint string) cobra.PositionalArgs {
 		return nil
 	}
 }
+
+// runTypeSlashName handles kubectl's TYPE/NAME form by running the subcommand for TYPE.
+func runTypeSlashName(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 || !strings.Contains(args[0], "/") {
+		return group(cmd, args)
+	}
+	kind, _, _ := strings.Cut(args[0], "/")
+	var names []string
+	for _, arg := range args {
+		name, ok := strings.CutPrefix(arg, kind+"/")
+		if !ok || name == "" {
+			return cli.Usagef("invalid argument %q: expected %s/NAME; one command handles one type", arg, kind)
+		}
+		names = append(names, name)
+	}
+	for _, sub := range cmd.Commands() {
+		if sub.Name() == kind || sub.HasAlias(kind) {
+			if err := sub.ValidateArgs(names); err != nil {
+				return &cli.UsageError{Err: err}
+			}
+			return sub.RunE(cmd, names)
+		}
+	}
+	return group(cmd, []string{kind})
+}

@@ -8,101 +8,210 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/yamltext"
 )
 
-// getOptions are the flags of all get commands.
+// getOptions holds the flags shared by the get commands.
 type getOptions struct {
 	sources
-	namespace, output string
-	all               bool
+	namespace, output, labels, fields string
+	all, watch, noHeaders             bool
+}
+
+// A resource describes one get subcommand.
+type resource struct {
+	names          []string // plural, singular, other aliases
+	kind           string   // as kubectl prints it for -o name
+	short, example string
+	clusterScoped  bool
+	cluster        func(context.Context, cluster.Finder, get.Request) (output.Result, error)
+	agent          func(context.Context, *debug.Client, get.Request) (output.Result, error) // nil if the agent lacks the data
+}
+
+func networkNames() []string {
+	return []string{"networks", "network", "net", "nad", "nads", "net-attach-def", "network-attachment-definition", "network-attachment-definitions"}
+}
+
+func resources() []resource {
+	return []resource{{
+		names: networkNames(), kind: "networkattachmentdefinition.k8s.cni.cncf.io", cluster: get.ListNetworks, agent: get.AgentNetworks,
+		short:   "List NetworkAttachmentDefinitions with their plugins and pod counts",
+		example: "  weft get networks -A\n  weft get nad lan -n web -o wide",
+	}, {
+		names: []string{"pods", "pod", "po"}, kind: "pod", cluster: get.ListPods, agent: get.AgentPods,
+		short:   "List pods with their requested networks and addresses",
+		example: "  weft get pods -l app=web -w\n  weft get pod/web -o jsonpath='{.pods[0].status[*].ips}'",
+	}, {
+		names: []string{"devices", "device", "dev"}, kind: "device", clusterScoped: true, cluster: get.ListDevices, agent: get.AgentDevices,
+		short:   "List the network driver's devices with their pools and claims",
+		example: "  weft get devices",
+	}, {
+		names: []string{"claims", "claim", "resourceclaims", "resourceclaim"}, kind: "resourceclaim.resource.k8s.io", cluster: get.ListClaims, agent: get.AgentClaims,
+		short:   "List ResourceClaims that have network devices",
+		example: "  weft get claims -A -o yaml",
+	}, {
+		names: []string{"configs", "config", "ndnc"}, kind: "ciliumnetworkdrivernodeconfig.cilium.io", clusterScoped: true, cluster: get.ListConfigs,
+		short:   "List the network driver's node configurations and their status",
+		example: "  weft get configs",
+	}}
 }
 
 func newGet(getenv func(string) string) *cobra.Command {
 	o := &getOptions{sources: sources{getenv: getenv}}
 	cmd := &cobra.Command{
 		Use:   "get",
-		Short: "List networks, or pods and their interfaces, from a node's agent or an API server",
-		Long: `Get lists what the node's agent knows, where its debug socket is there: every attachment as it
-is recorded, and whether the pod's status is written. Elsewhere, and with --kubeconfig, it lists
-what the API server knows, and says what it cannot see from there. Files need no server:
-weft lint and weft explain.
+		Short: "List networks, pods, addresses, nodes, devices, claims or VMs",
+		Long: `Get lists objects from the API server, using your kubeconfig as kubectl does.
 
-Exit codes: 0 listed, 1 who was asked gave no answer, 2 wrong usage, or there is nobody to ask: neither
-an agent nor a kubeconfig.`,
-		Example: "  weft get networks -A\n  weft get pods -n web -o yaml\n  weft get node                  # on a node",
+On a node it queries the local agent instead, and shows all namespaces unless -n is set.
+--kubeconfig, --context, selectors and --watch always use the API server.
+
+Exit codes: 0 success, 1 request failed or object not found, 2 invalid usage or no cluster configured.`,
+		Example: "  weft get networks -A\n  weft get pod/web -o wide",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    group,
+		RunE:    runTypeSlashName,
 	}
 	o.flags(cmd)
+	o.namespaceFlag(cmd, &o.namespace)
 	flags := cmd.PersistentFlags()
-	flags.StringVarP(&o.namespace, "namespace", "n", "default", "namespace to list; of an agent all, unless it is given")
 	flags.BoolVarP(&o.all, "all-namespaces", "A", false, "list all namespaces")
-	flags.StringVarP(&o.output, "output", "o", "table", "table, json or yaml")
-	cmd.AddCommand(o.list("networks", "List NetworkAttachmentDefinitions, their plugins and how many pods use them",
-		"  weft get networks -n web\n  weft get networks -A -o json\n  weft get networks --socket /run/weft/debug.sock", o.agentNetworks, o.networks))
-	cmd.AddCommand(o.list("pods", "List pods: the networks they ask for or have, and whether their status has them all",
-		"  weft get pods -n web\n  weft get pods -A -o yaml\n  weft get pods --kubeconfig ~/.kube/config   # on a node: what the API server knows", o.agentPods, o.pods))
-	cmd.AddCommand(o.list("devices", "List network devices: who has them, and of which pool",
-		"  weft get devices                    # on a node: also what is not offered\n  weft get devices --kubeconfig ~/.kube/config -o json", o.agentDevices, o.devices))
-	cmd.AddCommand(o.list("claims", "List the claims that have network devices, and the devices",
-		"  weft get claims\n  weft get claims -A -o yaml", o.agentClaims, o.claims))
-	cmd.AddCommand(o.configs(), o.node(), o.vmis())
+	flags.StringVarP(&o.output, "output", "o", "table", output.Formats)
+	flags.StringVarP(&o.labels, "selector", "l", "", "label selector, such as app=web")
+	flags.StringVar(&o.fields, "field-selector", "", "field selector, such as spec.nodeName=worker-1")
+	flags.BoolVarP(&o.watch, "watch", "w", false, "after listing, print changes until interrupted")
+	flags.BoolVar(&o.noHeaders, "no-headers", false, "omit the table header")
+	completeFlag(cmd, "output", func(*cobra.Command) []string {
+		return []string{"table", "wide", "name", "json", "yaml", "jsonpath=", "go-template="}
+	})
+	for _, r := range resources() {
+		cmd.AddCommand(o.command(r))
+	}
+	cmd.AddCommand(o.node(), o.vmis())
 	return cmd
 }
 
-func (o *getOptions) list(what, short, example string, ask func(context.Context, *cobra.Command, *debug.Client, string) error,
-	show func(context.Context, *cobra.Command, *rest.Client, string) error,
-) *cobra.Command {
+// command returns the subcommand that lists r.
+func (o *getOptions) command(r resource) *cobra.Command {
+	aliases := r.names[1:]
+	if strings.Contains(r.kind, ".") { // accept the output of -o name
+		aliases = append(aliases, r.kind)
+	}
 	return &cobra.Command{
-		Use: what, Short: short, Example: example, Args: noArgs(""),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
-				return err
-			}
-			ctx, cancel, err := o.context(cmd)
-			if err != nil {
-				return err
-			}
-			defer cancel()
-			namespace := o.namespace
-			if o.all {
-				namespace = ""
-			}
-			done, err := o.instead(cmd, func(agent *debug.Client) error {
-				if !cmd.Flags().Changed("namespace") {
-					return ask(ctx, cmd, agent, "")
-				}
-				return ask(ctx, cmd, agent, namespace)
-			})
-			if done || err != nil {
-				return err
-			}
+		Use: r.names[0] + " [NAME...]", Aliases: aliases, Short: r.short, Example: r.example, Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error { return o.list(cmd, r, args) },
+		ValidArgsFunction: func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			client, err := o.client()
 			if err != nil {
-				return err
+				return completions(nil, prefix)
 			}
 			defer client.Close()
-			return show(ctx, cmd, client, namespace)
+			ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
+			defer cancel()
+			result, _ := r.cluster(ctx, client, get.Request{Namespace: o.clusterNamespace(r)}) // no names on error
+			return completions(result.Names, prefix)
 		},
 	}
 }
 
-func (o *getOptions) check() error {
+// clusterNamespace returns the namespace to list from the API server, or "" for all.
+func (o *getOptions) clusterNamespace(r resource) string {
+	if o.all || r.clusterScoped {
+		return ""
+	}
+	return cmp.Or(o.namespace, o.config().Namespace())
+}
+
+func (o *getOptions) list(cmd *cobra.Command, r resource, names []string) error {
+	printer, err := output.NewPrinter(o.output)
+	if err != nil {
+		return err
+	}
+	printer.NoHeaders = o.noHeaders
+	ctx, cancel, err := o.context(cmd)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	if o.all {
+		o.namespace = ""
+	}
+	l := &listing{cmd: cmd, resource: r, printer: printer, request: get.Request{Namespace: o.namespace, Names: names, Labels: o.labels, Fields: o.fields}}
+	if r.agent != nil && !o.watch && o.labels+o.fields == "" {
+		if done, err := o.instead(cmd, func(agent *debug.Client) error { return l.print(r.agent(ctx, agent, l.request)) }); done {
+			return err
+		}
+	} else if o.socket != "" {
+		return cli.Usagef("this query needs the API server; remove --socket")
+	}
+	client, err := o.client()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	l.request.Namespace = o.clusterNamespace(r)
+	if o.watch {
+		return l.watch(client, o.timeout)
+	}
+	return l.print(r.cluster(ctx, client, l.request))
+}
+
+// A listing is one run of a get subcommand.
+type listing struct {
+	cmd      *cobra.Command
+	resource resource
+	request  get.Request
+	printer  *output.Printer
+}
+
+func (l *listing) print(result output.Result, err error) error {
+	if err != nil {
+		return err
+	}
+	result.Kind = l.resource.kind
+	notSeen(l.cmd.ErrOrStderr(), result.Notes)
+	missing := slices.DeleteFunc(slices.Clone(l.request.Names), func(name string) bool { return slices.Contains(result.Names, name) })
+	if len(missing) == 0 || len(result.Names) > 0 {
+		if err := l.printer.Print(l.cmd.OutOrStdout(), result); err != nil {
+			return err
+		}
+	}
 	switch {
-	case o.output != "table" && o.output != "json" && o.output != "yaml":
-		return cli.Usagef("unknown output %q: table, json or yaml", o.output)
-	case o.namespace == "" && !o.all:
-		return cli.Usagef("namespace is empty: name one with -n, or -A for all")
+	case len(missing) > 0 && l.request.Namespace != "":
+		return fmt.Errorf("%s %s not found in namespace %s", l.resource.names[1], strings.Join(missing, ", "), l.request.Namespace)
+	case len(missing) > 0:
+		return fmt.Errorf("%s %s not found", l.resource.names[1], strings.Join(missing, ", "))
+	case result.Failed:
+		return errFound
 	}
 	return nil
+}
+
+// watch prints changes until the command is interrupted. timeout bounds each list.
+func (l *listing) watch(client *rest.Client, timeout time.Duration) error {
+	var notes sync.Once
+	return cluster.Watch(l.cmd.Context(), client, func(cache *cluster.Cache) error {
+		ctx, cancel := context.WithTimeout(l.cmd.Context(), timeout)
+		defer cancel()
+		result, err := l.resource.cluster(ctx, cache, l.request)
+		if err != nil {
+			return err
+		}
+		notes.Do(func() { notSeen(l.cmd.ErrOrStderr(), result.Notes) })
+		result.Kind = l.resource.kind
+		return l.printer.Print(l.cmd.OutOrStdout(), result)
+	})
 }
 
 // node has no counterpart of the API server.
@@ -138,132 +247,14 @@ Exit codes: 0 the agent answered, 1 it did not, 2 wrong usage.`,
 	}
 }
 
-func (o *getOptions) agentNetworks(ctx context.Context, cmd *cobra.Command, agent *debug.Client, namespace string) error {
-	l, err := get.AgentNetworks(ctx, agent, namespace)
-	if err != nil {
-		return err
+func (o *getOptions) check() error {
+	o.namespace = cmp.Or(o.namespace, o.config().Namespace())
+	if o.output != "table" && o.output != "json" && o.output != "yaml" {
+		return cli.Usagef("unknown output %q: table, json or yaml", o.output)
 	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-func (o *getOptions) agentPods(ctx context.Context, cmd *cobra.Command, agent *debug.Client, namespace string) error {
-	l, err := get.AgentPods(ctx, agent, namespace)
-	if err != nil {
-		return err
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-func (o *getOptions) networks(ctx context.Context, cmd *cobra.Command, client *rest.Client, namespace string) error {
-	l, err := get.Networks(ctx, client, namespace)
-	if err != nil {
-		return err
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-func (o *getOptions) pods(ctx context.Context, cmd *cobra.Command, client *rest.Client, namespace string) error {
-	l, err := get.Pods(ctx, client, namespace)
-	if err != nil {
-		return err
-	}
-	if l.Others > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "weft: pods that ask for no network and have no status, left out: %d\n", l.Others)
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-func (o *getOptions) agentDevices(ctx context.Context, cmd *cobra.Command, agent *debug.Client, _ string) error {
-	l, err := get.AgentDevices(ctx, agent)
-	if err != nil {
-		return err
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-func (o *getOptions) agentClaims(ctx context.Context, cmd *cobra.Command, agent *debug.Client, namespace string) error {
-	l, err := get.AgentClaims(ctx, agent, namespace)
-	if err != nil {
-		return err
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-// devices have no namespace.
-func (o *getOptions) devices(ctx context.Context, cmd *cobra.Command, client *rest.Client, _ string) error {
-	l, err := get.Devices(ctx, client)
-	if err != nil {
-		return err
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-func (o *getOptions) claims(ctx context.Context, cmd *cobra.Command, client *rest.Client, namespace string) error {
-	l, err := get.Claims(ctx, client, namespace)
-	if err != nil {
-		return err
-	}
-	notSeen(cmd.ErrOrStderr(), l.Unseen)
-	return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-}
-
-// configs are the API server's alone.
-func (o *getOptions) configs() *cobra.Command {
-	return &cobra.Command{
-		Use:     "configs",
-		Short:   "List the nodes' configurations of the network driver, and what became of them",
-		Example: "  weft get configs --kubeconfig ~/.kube/config\n  weft get configs -o json",
-		Args:    noArgs(""),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
-				return err
-			}
-			if o.socket != "" {
-				return cli.Usagef("get configs asks an API server, not an agent: leave --socket out")
-			}
-			ctx, cancel, err := o.context(cmd)
-			if err != nil {
-				return err
-			}
-			defer cancel()
-			client, err := o.client()
-			if err != nil {
-				return err
-			}
-			defer client.Close()
-			l, err := get.Configs(ctx, client)
-			if err != nil {
-				return err
-			}
-			notSeen(cmd.ErrOrStderr(), l.Unseen)
-			return o.write(cmd.OutOrStdout(), l, l.WriteTable)
-		},
-	}
-}
-
-func notSeen(w io.Writer, texts []string) {
-	for _, text := range texts {
-		fmt.Fprintf(w, "weft: not seen from here: %s\n", text)
-	}
+	return nil
 }
 
 func (o *getOptions) write(w io.Writer, v any, table func(io.Writer) error) error {
-	if o.output != "yaml" {
-		return write(w, o.output, v, table, false)
-	}
-	b, err := yamltext.Marshal(v)
-	if err == nil {
-		_, err = w.Write(b)
-	}
-	if err != nil {
-		return fmt.Errorf("write output: %w", err)
-	}
-	return nil
+	return write(w, o.output, v, table, false)
 }

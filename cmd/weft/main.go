@@ -31,7 +31,7 @@ func main() {
 	defer stop()
 	// After the first signal everything is taken down; a second one ends at once.
 	context.AfterFunc(ctx, stop)
-	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr)) //nolint:gocritic // stop only matters while running
+	os.Exit(run(ctx, commandArgs(os.Args), os.Stdout, os.Stderr)) //nolint:gocritic // stop only matters while running
 }
 
 // errFound is the error of a command that did what it should and found a fault, which it
@@ -73,7 +73,6 @@ func newRoot() *cobra.Command {
 		RunE:          group,
 	}
 	cmd.SetVersionTemplate("{{.Name}} {{.Version}}\n")
-	cmd.CompletionOptions.HiddenDefaultCmd = true
 	cmd.AddCommand(newSandbox(), newExplain(os.Getenv), newLint(), newGet(os.Getenv), newStateDB(os.Getenv), newTop(os.Getenv), newDoctor(os.Getenv), newVMI())
 	return cmd
 }

@@ -51,22 +51,26 @@ func AgentNode(ctx context.Context, a Agent) (*NodeState, error) {
 	return &NodeState{*answer}, nil
 }
 
-// AgentPods asks an agent for the pods of a namespace, "" = all.
-func AgentPods(ctx context.Context, a Agent, namespace string) (*NodePods, error) {
-	answer, err := a.Pods(ctx, namespace, "")
+// AgentPods lists the pods on the agent's node.
+func AgentPods(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
+	answer, err := a.Pods(ctx, r.Namespace, "")
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	return &NodePods{*answer, Truncated(answer.LeftOut, "pod")}, nil
+	l := &NodePods{*answer, Truncated(answer.LeftOut, "pod")}
+	names := Keep(r, &l.Pods, func(item debug.Pod) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
-// AgentNetworks asks an agent for the networks of a namespace, "" = all.
-func AgentNetworks(ctx context.Context, a Agent, namespace string) (*NodeNetworks, error) {
-	answer, err := a.Networks(ctx, namespace)
+// AgentNetworks lists the NADs cached on the agent's node.
+func AgentNetworks(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
+	answer, err := a.Networks(ctx, r.Namespace)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	return &NodeNetworks{*answer, Truncated(answer.LeftOut, "network")}, nil
+	l := &NodeNetworks{*answer, Truncated(answer.LeftOut, "network")}
+	names := Keep(r, &l.Networks, func(item debug.Network) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
 func Truncated(n int, what string) []string {

@@ -4,9 +4,11 @@
 package get
 
 import (
-	"context"
 	"errors"
+	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -34,23 +36,29 @@ func TestAgentErrors(t *testing.T) {
 	stopped := debug.NewClient(filepath.Join(t.TempDir(), "none"))
 	for _, ask := range []func() error{
 		func() error { _, err := AgentNode(t.Context(), stopped); return err },
-		func() error { _, err := AgentPods(t.Context(), stopped, ""); return err },
-		func() error { _, err := AgentNetworks(t.Context(), stopped, ""); return err },
+		func() error { _, err := AgentPods(t.Context(), stopped, Request{}); return err },
+		func() error { _, err := AgentNetworks(t.Context(), stopped, Request{}); return err },
 	} {
 		if err := ask(); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
 		}
 	}
-	l, err := AgentNetworks(t.Context(), truncatingAgent{}, "")
-	if err != nil || len(l.Unseen) != 1 || !strings.Contains(l.Unseen[0], "2 networks for which the agent's answer had no room") {
-		t.Errorf("left out: %v %v", l, err)
-	}
 }
 
-type truncatingAgent struct{ Agent }
-
-func (truncatingAgent) Networks(context.Context, string) (*debug.NetworksAnswer, error) {
-	var answer debug.NetworksAnswer
-	answer.LeftOut = 2
-	return &answer, nil
+func TestTruncatedResponse(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	listener, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"version": 1, "now": "2026-01-01T00:00:00Z", "leftOut": 2}`)
+	}))
+	agent := debug.NewClient(path)
+	defer agent.Close()
+	r, err := AgentNetworks(t.Context(), agent, Request{})
+	if err != nil || len(r.Notes) != 1 || !strings.HasPrefix(r.Notes[0], "2 networks ") {
+		t.Errorf("notes = %q, error = %v", r.Notes, err)
+	}
 }

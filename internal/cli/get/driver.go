@@ -23,12 +23,6 @@ import (
 	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
-// driverAgent is an agent with the network driver; *debug.Client is one.
-type driverAgent interface {
-	Devices(ctx context.Context) (*debug.DevicesAnswer, error)
-	Claims(ctx context.Context, namespace string) (*debug.ClaimsAnswer, error)
-}
-
 // NodeDevices is what get devices shows on a node.
 type NodeDevices struct {
 	debug.DevicesAnswer
@@ -41,22 +35,26 @@ type NodeClaims struct {
 	Unseen []string `json:"unseen"`
 }
 
-// AgentDevices asks an agent for the network devices of its node.
-func AgentDevices(ctx context.Context, a driverAgent) (*NodeDevices, error) {
+// AgentDevices lists the network devices of the agent's node.
+func AgentDevices(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
 	answer, err := a.Devices(ctx)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	return &NodeDevices{*answer, Truncated(answer.LeftOut, "device")}, nil
+	l := &NodeDevices{*answer, Truncated(answer.LeftOut, "device")}
+	names := Keep(r, &l.Devices, func(item debug.Device) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
-// AgentClaims asks an agent for the prepared claims of a namespace, "" = all.
-func AgentClaims(ctx context.Context, a driverAgent, namespace string) (*NodeClaims, error) {
-	answer, err := a.Claims(ctx, namespace)
+// AgentClaims lists the claims prepared on the agent's node.
+func AgentClaims(ctx context.Context, a *debug.Client, r Request) (output.Result, error) {
+	answer, err := a.Claims(ctx, r.Namespace)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	return &NodeClaims{*answer, Truncated(answer.LeftOut, "claim")}, nil
+	l := &NodeClaims{*answer, Truncated(answer.LeftOut, "claim")}
+	names := Keep(r, &l.Claims, func(item debug.Claim) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
 // WriteTable prints the devices, a line for each use.

@@ -57,6 +57,7 @@ type PodList struct {
 type Pod struct {
 	Namespace string            `json:"namespace"`
 	Name      string            `json:"name"`
+	Node      string            `json:"node,omitempty"`
 	Networks  []Asked           `json:"networks"`
 	Status    []netstatus.Entry `json:"status"` // the network-status annotation
 	// Complete says that the status has all that is asked for; Problem says what it lacks,
@@ -165,14 +166,14 @@ func asks(pod rest.Meta) ([]Asked, error) {
 }
 
 // Pods lists the pods of a namespace ("" = of all) that ask for networks or have a status.
-func Pods(ctx context.Context, api lister, namespace string) (*PodList, error) {
+func Pods(ctx context.Context, api lister, namespace string, always ...string) (*PodList, error) {
 	objects, err := api.List(ctx, rest.Pods(), namespace)
 	if err != nil {
 		return nil, err
 	}
 	list := &PodList{Pods: []Pod{}, Unseen: []string{"defaultNetworks of the nodes' configuration: a status may lack them and be complete here"}}
 	for _, o := range objects {
-		if !slices.ContainsFunc([]string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}, func(a string) bool {
+		if !slices.Contains(always, o.Meta.Name) && !slices.ContainsFunc([]string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}, func(a string) bool {
 			return strings.TrimSpace(o.Meta.Annotations[a]) != ""
 		}) {
 			list.Others++
@@ -197,11 +198,17 @@ func ParsePod(o rest.Object) Pod {
 			p.Problem = cmp.Or(p.Problem, "annotation "+plan.StatusAnnotation+" is no list of entries")
 		}
 	}
-	var body struct{ Spec struct{ HostNetwork bool } }
+	var body struct {
+		Spec struct {
+			HostNetwork bool
+			NodeName    string
+		}
+	}
 	if json.Unmarshal(o.Raw, &body) == nil && body.Spec.HostNetwork {
 		p.Problem = "hostNetwork: " + HostNetworkText
 	}
 	p.Problem = cmp.Or(p.Problem, lacks(p.Networks, p.Status))
+	p.Node = body.Spec.NodeName
 	p.Complete = p.Problem == ""
 	return p
 }
@@ -242,40 +249,53 @@ func lacks(asked []Asked, status []netstatus.Entry) string {
 	return "status lacks " + strings.Join(missing, ", ")
 }
 
-// WriteTable prints the list.
-func (l *NetworkList) WriteTable(w io.Writer) error {
-	rows := [][]string{{"NAMESPACE", "NAME", "TYPES", "RESOURCE", "PODS", "PROBLEM"}}
+// HostNetworkText explains why a hostNetwork pod has no attachments.
+const HostNetworkText = "the pod has the interfaces of its node, and no CNI plugin is called for it"
+
+// WriteTable prints one row per network.
+func (l *NetworkList) WriteTable(w io.Writer) error { return output.Table(w, narrow(l.rows(), 1)) }
+
+func (l *NetworkList) writeWide(w io.Writer) error { return output.Table(w, l.rows()) }
+
+func (l *NetworkList) rows() [][]string {
+	rows := [][]string{{"NAMESPACE", "NAME", "TYPES", "RESOURCE", "PODS", "IPAM", "PROBLEM"}}
 	for _, n := range l.Networks {
-		types := strings.Join(n.Types, ",")
-		if types == "" {
-			types = "-"
-		}
-		rows = append(rows, []string{n.Namespace, n.Name, types, cmp.Or(n.Resource, "-"), strconv.Itoa(n.Pods), n.Problem})
+		rows = append(rows, []string{n.Namespace, n.Name, commas(n.Types), output.Dash(n.Resource), strconv.Itoa(n.Pods), commas(n.IPAM), n.Problem})
 	}
-	return output.Table(w, rows)
+	return rows
 }
 
-// WriteTable prints the list, a line a pod.
-func (l *PodList) WriteTable(w io.Writer) error {
-	rows := [][]string{{"NAMESPACE", "NAME", "ASKS FOR", "STATUS", "COMPLETE", "PROBLEM"}}
+// WriteTable prints one row per pod.
+func (l *PodList) WriteTable(w io.Writer) error { return output.Table(w, narrow(l.rows(), 2)) }
+
+func (l *PodList) writeWide(w io.Writer) error { return output.Table(w, l.rows()) }
+
+func (l *PodList) rows() [][]string {
+	rows := [][]string{{"NAMESPACE", "NAME", "NETWORKS", "STATUS", "COMPLETE", "NODE", "MACS", "PROBLEM"}}
 	for _, pod := range l.Pods {
-		var asked, status []string
+		var requested, status, macs []string
 		for _, a := range pod.Networks {
-			asked = append(asked, strings.TrimSuffix(a.Network+"@"+a.Interface, "@"))
+			requested = append(requested, strings.TrimSuffix(a.Network+"@"+a.Interface, "@"))
 		}
 		for _, e := range pod.Status {
 			status = append(status, strings.TrimSuffix(cmp.Or(e.Interface, e.Name)+"="+strings.Join(e.IPs, "+"), "="))
-		}
-		complete := "no"
-		if pod.Complete {
-			complete = "yes"
+			if e.MAC != "" {
+				macs = append(macs, e.Interface+"="+e.MAC)
+			}
 		}
 		rows = append(rows, []string{
-			pod.Namespace, pod.Name, cmp.Or(strings.Join(asked, ","), "-"), cmp.Or(strings.Join(status, ","), "-"), complete, pod.Problem,
+			pod.Namespace, pod.Name, commas(requested), commas(status), output.YesNo(pod.Complete), output.Dash(pod.Node), commas(macs), pod.Problem,
 		})
 	}
-	return output.Table(w, rows)
+	return rows
 }
 
-// HostNetworkText explains why a hostNetwork pod has no attachments.
-const HostNetworkText = "the pod has the interfaces of its node, and no CNI plugin is called for it"
+// narrow removes the n columns before the last one, which only -o wide shows.
+func narrow(rows [][]string, n int) [][]string {
+	for i, row := range rows {
+		rows[i] = slices.Delete(row, len(row)-1-n, len(row)-1)
+	}
+	return rows
+}
+
+func commas(items []string) string { return output.Dash(strings.Join(items, ",")) }

@@ -154,7 +154,7 @@ func (s *Server) selectedObjects(req Request, q url.Values) []map[string]any {
 		return strings.Compare(a.namespace+"/"+a.name, b.namespace+"/"+b.name)
 	}) {
 		o := s.objects[k]
-		if k.resource == req.Resource && (req.Namespace == "" || k.namespace == req.Namespace) && selected(o, q.Get("fieldSelector")) {
+		if k.resource == req.Resource && (req.Namespace == "" || k.namespace == req.Namespace) && selected(o, q.Get("fieldSelector")) && labelled(o, q.Get("labelSelector")) {
 			all = append(all, o)
 		}
 	}
@@ -257,4 +257,16 @@ func write(w http.ResponseWriter, code int, o any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(o)
+}
+
+// labelled matches a label selector of the form a=b,c=d.
+func labelled(o map[string]any, selector string) bool {
+	meta, _ := o["metadata"].(map[string]any)
+	labels, _ := meta["labels"].(map[string]any)
+	for pair := range strings.SplitSeq(selector, ",") {
+		if key, want, ok := strings.Cut(pair, "="); ok && labels[key] != want {
+			return false
+		}
+	}
+	return true
 }

@@ -30,6 +30,8 @@ const (
 type Client struct {
 	cfg  *Config
 	http *http.Client
+
+	interactive bool // report connection errors without retrying
 }
 
 // New makes a client. Nothing is sent yet.
@@ -105,6 +107,9 @@ func (c *Client) retryAfter(r call, err *Error, wait time.Duration, renewed *boo
 	if Code(err) == http.StatusUnauthorized && c.cfg.TokenFile != "" && !*renewed {
 		*renewed = true // the next try reads the file again
 		return pause, true
+	}
+	if c.interactive && err.Status == nil {
+		return 0, false
 	}
 	return pause, !r.once && transient(err)
 }

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -70,15 +69,6 @@ func Parse(data []byte, dir string) (*Config, error) {
 		return nil, err
 	}
 	return cfg, nil
-}
-
-// ServiceAccount returns the in-cluster configuration. dir is the service account mount, and host and
-// port come from the pod's environment.
-func ServiceAccount(dir, host, port string) (*Config, error) {
-	server := url.URL{Scheme: "https", Host: net.JoinHostPort(host, port)}
-	return Parse(fmt.Appendf(nil, `{"current-context": "pod", "contexts": [{"name": "pod", "context": {"cluster": "pod", "user": "pod"}}],
-		"clusters": [{"name": "pod", "cluster": {"server": %q, "certificate-authority": "ca.crt"}}],
-		"users": [{"name": "pod", "user": {"tokenFile": "token"}}]}`, server.String()), dir)
 }
 
 // kubeconfig holds the fields needed to resolve the current context.

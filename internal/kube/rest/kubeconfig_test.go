@@ -4,9 +4,7 @@
 package rest_test
 
 import (
-	"encoding/base64"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -118,43 +116,6 @@ func TestLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := rest.Load(big); err == nil || !strings.HasSuffix(err.Error(), "larger than 1048576 bytes") {
-		t.Errorf("error %v", err)
-	}
-}
-
-// TestServiceAccount checks the in-cluster configuration, including token rotation.
-func TestServiceAccount(t *testing.T) {
-	s := kubetest.New(t, kubetest.WithTLS())
-	s.SetTokens("t1")
-	dir := t.TempDir()
-	s.Kubeconfig(func(cluster, _ map[string]any) {
-		ca, err := base64.StdEncoding.DecodeString(cluster["certificate-authority-data"].(string))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for name, data := range map[string][]byte{"ca.crt": ca, "token": []byte("t1")} {
-			if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-	})
-	u, err := url.Parse(s.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg, err := rest.ServiceAccount(dir, u.Hostname(), u.Port())
-	if err != nil {
-		t.Fatal(err)
-	}
-	client := rest.New(cfg)
-	defer client.Close()
-	if _, err := client.List(t.Context(), rest.Pods(), ""); err != nil {
-		t.Error(err)
-	}
-	if cfg, err := rest.ServiceAccount(dir, "fd00::1", "443"); err != nil || cfg.Server.String() != "https://[fd00::1]:443" {
-		t.Errorf("config %+v, %v", cfg, err)
-	}
-	if _, err := rest.ServiceAccount(t.TempDir(), "a", "1"); err == nil || !strings.Contains(err.Error(), "ca.crt: no such file") {
 		t.Errorf("error %v", err)
 	}
 }

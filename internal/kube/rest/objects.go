@@ -175,6 +175,11 @@ const (
 )
 
 func (c *Client) list(ctx context.Context, res Resource, namespace string, query url.Values) ([]Object, error) {
+	objects, _, err := c.listPages(ctx, res, namespace, query)
+	return objects, err
+}
+
+func (c *Client) listPages(ctx context.Context, res Resource, namespace string, query url.Values) (objects []Object, version string, err error) {
 	r := call{
 		verb: "list", object: strings.TrimSpace(res.name + " " + namespace), method: http.MethodGet,
 		path: res.path(namespace), query: query,
@@ -184,22 +189,22 @@ func (c *Client) list(ctx context.Context, res Resource, namespace string, query
 	for range maxPages {
 		var page struct {
 			Kind     string
-			Metadata struct{ Continue string }
+			Metadata struct{ Continue, ResourceVersion string }
 			Items    []Object
 		}
 		if err := c.do(ctx, r, &page); err != nil {
-			return nil, err
+			return nil, "", err
 		}
 		if !strings.HasSuffix(page.Kind, "List") {
-			return nil, c.failed(r, nil, fmt.Errorf("%w: got %.64q", ErrGarbage, page.Kind))
+			return nil, "", c.failed(r, nil, fmt.Errorf("%w: got %.64q", ErrGarbage, page.Kind))
 		}
 		all = append(all, page.Items...)
 		if page.Metadata.Continue == "" {
-			return all, nil
+			return all, page.Metadata.ResourceVersion, nil
 		}
 		query.Set("continue", page.Metadata.Continue)
 	}
-	return nil, c.failed(r, nil, ErrTooLarge)
+	return nil, "", c.failed(r, nil, ErrTooLarge)
 }
 
 // Op is one operation of a JSON patch (RFC 6902). A nil Value is null; a test for null

@@ -4,9 +4,7 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -85,18 +83,7 @@ func (o *explainOptions) run(cmd *cobra.Command, args []string) error {
 		namespace, name, _ := strings.Cut(pod, "/")
 		return o.pod(cmd, namespace, name)
 	}
-	w, err := load(cmd, o.files, o.conf, o.output)
-	if err != nil {
-		return err
-	}
-	e, err := w.Explain(cmd.Context(), pod, o.binDir)
-	if err != nil {
-		return err
-	}
-	if len(e.Pods) == 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "weft: the files hold no pod, and nothing that makes pods")
-	}
-	return unread(w, write(cmd.OutOrStdout(), o.output, e, e.WriteTable, e.Faulty()))
+	return o.explainFiles(cmd, pod)
 }
 
 // pod explains a pod of the cluster: by the agent of its node, else from the API server.
@@ -153,11 +140,11 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "weft: %v\n", err)
 		}
 	}
-	if state == nil && !o.hasClient() {
+	if state == nil && !o.config().Available() {
 		return cli.Usagef("who is asked? Name a kubeconfig with --kubeconfig, or on the node the agent's socket with --socket")
 	}
 	c := doctor.ExplainNode(ctx, name, state, nil)
-	if o.hasClient() {
+	if o.config().Available() {
 		client, err := o.client()
 		if err != nil {
 			return err
@@ -167,52 +154,6 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 	}
 	nobody := len(c.Checks) == 0
 	return write(cmd.OutOrStdout(), o.output, c, c.WriteTable, nobody || c.Faulty())
-}
-
-func outputs(output string) error {
-	if output != "table" && output != "json" {
-		return cli.Usagef("unknown output %q: table or json", output)
-	}
-	return nil
-}
-
-func newLint() *cobra.Command {
-	var files []string
-	var conf, output string
-	cmd := &cobra.Command{
-		Use:   "lint -f FILE…",
-		Short: "Find all mistakes in networks, pods and CNI configurations",
-		Long: `Lint checks files or directories: NetworkAttachmentDefinitions and Pods (*.yaml, *.yml,
-*.json), and CNI configurations (*.conf, *.conflist) of Weft or Multus and of other networks.
-Pods are checked together with the networks that they name, so give lint all of them. Of the
-network driver it checks node and cluster configurations, and the parameters in claims, templates
-of claims and device classes. It shows all faults and warnings, each with its file and line.
-A Deployment, or whatever else has a pod template, is checked as a pod called deployment.NAME.
-Directories below a directory are not read.
-
-Exit codes: 0 no fault (there may be warnings), 1 a fault was found, 2 wrong usage.`,
-		Example: `  weft lint -f examples/demo
-  weft lint -f networks.yaml -f pods.yaml --conf 00-multus.conf
-  weft lint -f examples/demo -o json`,
-		Args: noArgs(": files and directories are named with -f"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			w, err := load(cmd, files, conf, output)
-			if err != nil {
-				return err
-			}
-			r := w.Lint(cmd.Context())
-			fmt.Fprintf(cmd.ErrOrStderr(), "weft: %s\n", r.Summary())
-			return unread(w, write(cmd.OutOrStdout(), output, r, r.WriteTable, len(r.Faults) > 0))
-		},
-	}
-	inspectFlags(cmd, &files, &conf, &output)
-	return cmd
-}
-
-func inspectFlags(cmd *cobra.Command, files *[]string, conf, output *string) {
-	cmd.Flags().StringArrayVarP(files, "filename", "f", nil, "file or directory, - for standard input; may be given several times")
-	cmd.Flags().StringVar(conf, "conf", "", "CNI configuration of Weft or Multus to plan with (default: the first among the files)")
-	cmd.Flags().StringVarP(output, "output", "o", "table", "table or json")
 }
 
 func podArgument(args []string) (string, error) {
@@ -225,46 +166,4 @@ func podArgument(args []string) (string, error) {
 		return "", cli.Usagef("what is %s? Say it before the name: pod %[1]s, or vmi %[1]s", args[0])
 	}
 	return "", cli.Usagef("unknown arguments %q: one pod is named as pod NAMESPACE/NAME, files with -f, and without those a node as node NAME, a virtual machine as vmi NAMESPACE/NAME", args)
-}
-
-func load(cmd *cobra.Command, files []string, conf, output string) (*analyze.World, error) {
-	if len(files) == 0 {
-		return nil, cli.Usagef("which files? Name files or directories with -f")
-	}
-	if err := outputs(output); err != nil {
-		return nil, err
-	}
-	w, err := analyze.Load(files, conf, cmd.InOrStdin())
-	if err != nil {
-		return nil, &cli.UsageError{Err: err}
-	}
-	return w, nil
-}
-
-// unread is err, or, whatever else was found, that some of the files could not be read.
-func unread(w *analyze.World, err error) error {
-	if files := w.Unread(); files != nil {
-		return &cli.UsageError{Err: files}
-	}
-	return err
-}
-
-// write shows what was found; faulty makes the exit code 1.
-func write(w io.Writer, output string, v any, table func(io.Writer) error, faulty bool) error {
-	var err error
-	if output == "json" {
-		encoder := json.NewEncoder(w)
-		encoder.SetEscapeHTML(false)
-		encoder.SetIndent("", "  ")
-		err = encoder.Encode(v)
-	} else {
-		err = table(w)
-	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("write output: %w", err)
-	case faulty:
-		return errFound
-	}
-	return nil
 }

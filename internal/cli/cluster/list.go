@@ -1,0 +1,52 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// A Finder lists objects. *rest.Client and *Cache implement it.
+type Finder interface {
+	Find(ctx context.Context, q rest.Query) ([]rest.Object, error)
+}
+
+// List decodes the objects that match q.
+func List[T any](ctx context.Context, api Finder, q rest.Query) ([]T, error) {
+	objects, err := api.Find(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	items := make([]T, len(objects))
+	for i, o := range objects {
+		if err := json.Unmarshal(o.Raw, &items[i]); err != nil {
+			return nil, fmt.Errorf("decode %s %s: %w", q.Resource.Kind, o.Meta.Name, err)
+		}
+	}
+	return items, nil
+}
+
+// NotServed reports whether a list failed because the cluster lacks the resource type.
+func NotServed(err error) bool { return rest.Code(err) == http.StatusNotFound }
+
+// A Selection applies the user's selectors to the resource being listed, but not to
+// related resources, such as the pods that are counted for each network.
+type Selection struct {
+	API   Finder
+	Query rest.Query
+}
+
+// List lists the objects in namespace, or in all namespaces if it is empty.
+func (s Selection) List(ctx context.Context, resource rest.Resource, namespace string) ([]rest.Object, error) {
+	q := rest.Query{Resource: resource, Namespace: namespace}
+	if resource.Kind == s.Query.Resource.Kind {
+		q.Labels, q.Fields = s.Query.Labels, s.Query.Fields
+	}
+	return s.API.Find(ctx, q)
+}

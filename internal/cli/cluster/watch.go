@@ -1,0 +1,112 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// redrawInterval limits how often Watch redraws a busy cluster.
+const redrawInterval = 250 * time.Millisecond
+
+// Watch calls draw once, and again whenever an object that draw has listed changes.
+// It returns nil when ctx is cancelled, or the first error of draw or of a watch.
+func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) error {
+	watching, stop := context.WithCancelCause(ctx)
+	var watches sync.WaitGroup
+	defer watches.Wait()
+	defer stop(nil)
+	c := &Cache{client: client, changed: make(chan struct{}, 1), lists: map[string]map[string]rest.Object{}}
+	c.start = func(q rest.Query, version string) {
+		watches.Go(func() {
+			if err := c.watch(watching, q, version); err != nil {
+				stop(err)
+			}
+		})
+	}
+	limit := time.NewTicker(redrawInterval)
+	defer limit.Stop()
+	for watching.Err() == nil {
+		if err := draw(c); err != nil {
+			stop(err)
+		}
+		select {
+		case <-c.changed:
+			<-limit.C
+		case <-watching.Done():
+		}
+	}
+	if err := context.Cause(watching); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// A Cache lists each query once and then keeps the result current with a watch.
+type Cache struct {
+	client  *rest.Client
+	start   func(q rest.Query, version string)
+	changed chan struct{}
+
+	mu    sync.Mutex
+	lists map[string]map[string]rest.Object // by query, then by namespace/name
+}
+
+// Find returns the objects that match q, sorted by namespace and name.
+func (c *Cache) Find(ctx context.Context, q rest.Query) ([]rest.Object, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	list, ok := c.lists[fmt.Sprint(q)]
+	if !ok {
+		objects, version, err := c.client.Snapshot(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		list = map[string]rest.Object{}
+		for _, o := range objects {
+			list[objectKey(o)] = o
+		}
+		c.lists[fmt.Sprint(q)] = list
+		c.start(q, version)
+	}
+	objects := make([]rest.Object, 0, len(list))
+	for _, key := range slices.Sorted(maps.Keys(list)) {
+		objects = append(objects, list[key])
+	}
+	return objects, nil
+}
+
+// watch applies changes until the stream ends, then makes the next Find list again.
+func (c *Cache) watch(ctx context.Context, q rest.Query, version string) error {
+	key := fmt.Sprint(q)
+	defer c.update(func() { delete(c.lists, key) })
+	return c.client.Watch(ctx, q, version, func(o rest.Object, deleted bool) {
+		c.update(func() {
+			if deleted {
+				delete(c.lists[key], objectKey(o))
+			} else {
+				c.lists[key][objectKey(o)] = o
+			}
+		})
+	})
+}
+
+func (c *Cache) update(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
+}
+
+func objectKey(o rest.Object) string { return o.Meta.Namespace + "/" + o.Meta.Name }
