@@ -20,4 +20,6 @@
 //     records and other programs' files.
 //
 // Force runs CNI plugins, so it must be used in the host's mount and network namespaces.
+//
+// Withdrawal is the alternative for nodes whose pods keep running.
 package install

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
@@ -21,6 +22,9 @@ type Attached struct {
 	Key     journal.Key
 	Sandbox plan.Sandbox // zero if Err is set
 	Err     error        // why the record cannot be read
+
+	record *record.Sandbox
+	begun  time.Time // time of the first intent, which identifies the sandbox to weft-cni apply
 }
 
 // String returns the pod's name, if known, and the record's key.
@@ -110,7 +114,7 @@ func (o Options) attached() ([]Attached, error) {
 			if err != nil {
 				l.Err = err
 			} else {
-				l.Sandbox = s.Body.Sandbox
+				l.Sandbox, l.record, l.begun = s.Body.Sandbox, s, st.Intents[0].Time
 			}
 		}
 		all = append(all, l)

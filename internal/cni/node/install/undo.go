@@ -4,14 +4,12 @@
 package install
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"time"
@@ -19,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/host/nsexec"
 )
 
 const (
@@ -78,7 +77,7 @@ func (u *uninstall) undoEach(ctx context.Context, binary string, records []Attac
 	group.SetLimit(maxParallelDels)
 	for _, l := range records {
 		group.Go(func() error {
-			err := u.undo(ctx, binary, l)
+			err := u.undo(ctx, nsexec.Place{}, binary, l)
 			mu.Lock()
 			defer mu.Unlock()
 			done++
@@ -96,9 +95,7 @@ func (u *uninstall) undoEach(ctx context.Context, binary string, records []Attac
 }
 
 // undo runs the DEL of one record.
-func (u *uninstall) undo(ctx context.Context, binary string, l Attached) error {
-	ctx, cancel := context.WithTimeout(ctx, delTimeout)
-	defer cancel()
+func (u *uninstall) undo(ctx context.Context, place nsexec.Place, binary string, l Attached) error {
 	sb := l.Sandbox
 	if sb.ContainerID == "" {
 		// The record is unreadable, but its key is <container ID>-<interface>.
@@ -108,26 +105,28 @@ func (u *uninstall) undo(ctx context.Context, binary string, l Attached) error {
 		}
 		sb.ContainerID, sb.IfName = string(l.Key[:i]), string(l.Key[i+1:])
 	}
-	cmd := exec.CommandContext(ctx, binary)
-	cmd.Env = []string{
-		"CNI_COMMAND=DEL", "CNI_CONTAINERID=" + sb.ContainerID, "CNI_IFNAME=" + sb.IfName,
-		"CNI_NETNS=" + sb.Netns, "CNI_ARGS=" + sb.Args, "CNI_PATH=" + u.BinDir, "PATH=" + searchPath,
-	}
-	cmd.Stdin = bytes.NewReader(u.delConf())
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
+	_, err := runPlugin(ctx, place, []string{binary}, u.delConf(),
+		"CNI_COMMAND=DEL", "CNI_CONTAINERID="+sb.ContainerID, "CNI_IFNAME="+sb.IfName,
+		"CNI_NETNS="+sb.Netns, "CNI_ARGS="+sb.Args, "CNI_PATH="+u.BinDir)
+	return err
+}
+
+// runPlugin runs weft-cni and returns its output, or the CNI error that it printed.
+func runPlugin(ctx context.Context, place nsexec.Place, argv []string, stdin []byte, env ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, delTimeout)
+	defer cancel()
+	stdout, stderr, err := place.Run(ctx, argv, append(env, "PATH="+searchPath), stdin)
 	if err == nil {
-		return nil
+		return stdout, nil
 	}
 	var answer struct {
 		Code uint   `json:"code"`
 		Msg  string `json:"msg"`
 	}
-	if json.Unmarshal(stdout.Bytes(), &answer) == nil && answer.Msg != "" {
-		return fmt.Errorf("%s (code %d)", answer.Msg, answer.Code)
+	if json.Unmarshal(stdout, &answer) == nil && answer.Msg != "" {
+		return nil, fmt.Errorf("%s (code %d)", answer.Msg, answer.Code)
 	}
-	return fmt.Errorf("%w: %.500s", err, stderr.String())
+	return nil, fmt.Errorf("%w: %.500s", err, stderr)
 }
 
 // delConf returns the configuration for DEL: the published one, or a minimal one if that is

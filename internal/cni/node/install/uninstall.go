@@ -30,18 +30,8 @@ const passes = 3
 // Uninstall removes Weft from the node and logs each step to progress. Missing files are not an error.
 // If pods are attached and Force is not set, it changes nothing and returns an *InUseError.
 func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
-	o, err := o.withDefaults()
+	u, err := newUninstall(ctx, o, progress)
 	if err != nil {
-		return err
-	}
-	u := &uninstall{Options: o, out: progress}
-	if err := u.readConfs(); err != nil {
-		return err
-	}
-	if err := u.checkPaths(); err != nil {
-		return err
-	}
-	if err := u.checkNoAgent(ctx); err != nil {
 		return err
 	}
 	if err := u.checkUnused(o.Force); err != nil {
@@ -60,7 +50,23 @@ func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
 	if err != nil {
 		return errors.Join(err, u.restoreConfs())
 	}
-	return u.remove()
+	return u.remove(u.plugin())
+}
+
+// newUninstall loads the conflists and runs the checks that every removal needs.
+func newUninstall(ctx context.Context, o Options, progress io.Writer) (*uninstall, error) {
+	o, err := o.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	u := &uninstall{Options: o, out: progress}
+	if err := u.readConfs(); err != nil {
+		return nil, err
+	}
+	if err := u.checkPaths(); err != nil {
+		return nil, err
+	}
+	return u, u.checkNoAgent(ctx)
 }
 
 // uninstall holds the state of one removal.
@@ -276,8 +282,8 @@ func (u *uninstall) restoreConfs() error {
 	return errors.Join(errs...)
 }
 
-// remove deletes the hidden conflists, the plugin and the state directory.
-func (u *uninstall) remove() error {
+// remove deletes the hidden conflists, the given binaries and the state directory.
+func (u *uninstall) remove(binaries ...string) error {
 	var errs []error
 	own := []string{u.hiddenPath(u.ConfName)}
 	for _, c := range u.confs {
@@ -285,7 +291,7 @@ func (u *uninstall) remove() error {
 			own = append(own, u.hiddenPath(c.name))
 		}
 	}
-	for _, path := range append(own, u.plugin()) {
+	for _, path := range append(own, binaries...) {
 		if _, err := atomicfile.Leftovers(path); err != nil {
 			errs = append(errs, err)
 		}

@@ -69,8 +69,9 @@ func (h *host) primary(more map[string]any) {
 
 func (h *host) published() string { return h.ConfDir + "/00-weft.conflist" }
 
-// add starts a pod as the runtime does, with the pod's annotations.
-func (h *host) add(pod string) {
+// add starts a pod as the runtime does, with the pod's annotations. Secondary networks are
+// given as CNI configurations.
+func (h *host) add(pod string, secondary ...string) {
 	h.Helper()
 	b, err := os.ReadFile(h.published())
 	must(h.T, err)
@@ -81,6 +82,10 @@ func (h *host) add(pod string) {
 	o.Set("name", netconf.String("weft"))
 	o.Set("cniVersion", netconf.String("1.1.0"))
 	o.Set("runtimeConfig", json.RawMessage(`{"io.kubernetes.cri.pod-annotations":{}}`))
+	for _, conf := range secondary {
+		delegates, _ := o.Get("delegates")
+		o.Set("delegates", json.RawMessage(strings.TrimSuffix(string(delegates), "]")+","+conf+"]"))
+	}
 	cmd := exec.CommandContext(h.Context(), h.BinDir+"/weft-cni")
 	cmd.Env = []string{
 		"CNI_COMMAND=ADD", "CNI_CONTAINERID=c-" + pod, "CNI_IFNAME=eth0", "CNI_NETNS=" + h.netns, "CNI_PATH=" + h.BinDir,

@@ -1,0 +1,199 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package install
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/nsexec"
+	"github.com/weftnet/weft/internal/host/statedir"
+)
+
+// Withdrawal removes Weft from a node whose pods keep running.
+//
+// containerd deletes a pod with the conflist that is current at that time, so it stops calling
+// Weft once the conflist is hidden. Withdrawal therefore runs DEL itself when a pod's network
+// namespace disappears. CRI-O uses the conflist it cached when the pod started, so the
+// weft-cni binary is never removed.
+type Withdrawal struct {
+	Options
+	// Host identifies the host's namespaces (see proc.Namespaces). Records from before a
+	// reboot are released there.
+	Host string
+	// ResultsDir is the runtime's CNI result cache.
+	ResultsDir string
+	// Interval is the time between checks for deleted pods.
+	Interval time.Duration
+
+	pending atomic.Pointer[[]string] // nil until the first check has finished
+}
+
+// Done reports whether the node no longer needs Weft, and otherwise why it does.
+// It may be called concurrently with Run.
+func (w *Withdrawal) Done() (bool, []string) {
+	pending := w.pending.Load()
+	if pending == nil {
+		return false, []string{"the node's pods have not been checked yet"}
+	}
+	return len(*pending) == 0, *pending
+}
+
+// Run hides the conflist and releases deleted pods until ctx is cancelled. If nothing is
+// attached by then, it deletes the hidden conflist and the state. Otherwise a later Run
+// continues the work.
+func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
+	u, err := newUninstall(ctx, w.Options, progress)
+	if err != nil {
+		return err
+	}
+	if err := u.hideConfs(); err != nil {
+		return err
+	}
+	// Keep checking after the last record is gone: an ADD may still be in flight.
+	for {
+		pending, err := w.releaseAll(ctx, u)
+		if err != nil {
+			return err
+		}
+		if ctx.Err() == nil {
+			w.report(u, pending)
+		}
+		select {
+		case <-time.After(w.Interval):
+		case <-ctx.Done():
+			if err := u.checkUnused(false); err != nil {
+				u.logf("stopped while pods still use Weft; their addresses leak if they are deleted and this command never runs again")
+				return nil //nolint:nilerr // being stopped is not a failure
+			}
+			return u.remove()
+		}
+	}
+}
+
+// report publishes the result of a check and logs what changed.
+func (w *Withdrawal) report(u *uninstall, pending []string) {
+	wasDone, before := w.Done()
+	for _, reason := range pending {
+		if !slices.Contains(before, reason) {
+			u.logf("waiting for %s", reason)
+		}
+	}
+	if len(pending) == 0 && !wasDone {
+		u.logf("no pod on this node needs Weft any more")
+	}
+	w.pending.Store(&pending)
+}
+
+// releaseAll releases what it can, and describes each pod and claim that remains.
+func (w *Withdrawal) releaseAll(ctx context.Context, u *uninstall) (pending []string, err error) {
+	records, err := u.attached()
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range records {
+		if err := w.release(ctx, u, a); err != nil {
+			pending = append(pending, fmt.Sprintf("pod %s: %v", a, err))
+		}
+	}
+	claims, err := u.devices()
+	for _, uid := range claims {
+		pending = append(pending, fmt.Sprintf("claim with UID %s: only the agent can release its devices; set uninstall.enabled=false and delete its pod first", uid))
+	}
+	return pending, err
+}
+
+// release disposes of one record. The error says why the record is still needed.
+func (w *Withdrawal) release(ctx context.Context, u *uninstall, a Attached) error {
+	if a.Err != nil {
+		return errors.New("its record cannot be read")
+	}
+	if rebootedSince(a.record) {
+		// "weft-cni apply" would wait for an ADD in this boot, and none will come.
+		host, err := nsexec.Find(w.Host)
+		if err != nil {
+			return err
+		}
+		return u.undo(ctx, host, u.plugin(), a)
+	}
+	answer, err := w.undoIfDeleted(ctx, u, a)
+	if err != nil {
+		return err
+	}
+	switch answer.Outcome {
+	case apply.Done, apply.Gone:
+		u.logf("released the networks of deleted pod %s", a)
+		return nil
+	case apply.Kept:
+		if primaryOnly(a.record) {
+			return u.forget(a.Key)
+		}
+		return errors.New("it still has secondary networks; delete or restart it")
+	case apply.Busy:
+		return errors.New("a CNI call is in progress")
+	default:
+		return fmt.Errorf("cannot tell whether it was deleted: %s", answer.Reason)
+	}
+}
+
+// undoIfDeleted has weft-cni run DEL if the pod's network namespace is gone. The plugin
+// checks that under the record's lock, in the namespaces where the runtime ran ADD.
+func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached) (answer apply.Answer, err error) {
+	host, err := nsexec.Find(a.record.Body.Host)
+	if err != nil {
+		return answer, err
+	}
+	request, err := json.Marshal(apply.Order{
+		Version: apply.Version, Task: apply.Undo, Conf: u.delConf(), Key: a.Key, Begun: a.begun, ResultsDir: w.ResultsDir,
+	})
+	if err != nil {
+		return answer, err
+	}
+	out, err := runPlugin(ctx, host, []string{u.plugin(), "apply"}, request)
+	if err == nil {
+		err = json.Unmarshal(out, &answer)
+	}
+	return answer, err
+}
+
+// rebootedSince reports whether the record is certainly from an earlier boot. The plugin
+// records "unknown" if it cannot read the boot ID.
+func rebootedSince(s *record.Sandbox) bool {
+	boot := journal.BootID()
+	return boot != "" && s.Boot != "unknown" && s.Boot != boot
+}
+
+// primaryOnly reports whether the runtime can delete the sandbox without Weft. That excludes
+// a primary network taken from a NAD, which is named namespace/name.
+func primaryOnly(s *record.Sandbox) bool {
+	return s.Finished && !slices.ContainsFunc(s.Attachments, func(a record.Attachment) bool {
+		return a.Pending() && (!a.Default || strings.Contains(a.Network, "/"))
+	})
+}
+
+// forget deletes a record without running DEL.
+func (u *uninstall) forget(key journal.Key) error {
+	store, err := journal.Open(filepath.Join(u.StateDir, statedir.Attachments), record.Kind)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	rec, err := store.TryAcquire(key)
+	if err != nil {
+		return err
+	}
+	defer rec.Close()
+	return rec.Forget()
+}

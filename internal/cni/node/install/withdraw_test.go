@@ -1,0 +1,107 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package install_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/node/install"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/proc"
+)
+
+// withdrawUntil runs a Withdrawal until its only pending reason contains want or, if want
+// is empty, until it is done.
+func (h *host) withdrawUntil(want string) {
+	h.Helper()
+	self, err := proc.Namespaces("self")
+	must(h.T, err)
+	w := &install.Withdrawal{Options: h.Options, Host: self, Interval: 20 * time.Millisecond}
+	ctx, cancel := context.WithCancel(h.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() {
+		if err := w.Run(ctx, &h.out); err != nil {
+			h.Error(err)
+		}
+	})
+	eventually.NoError(h, "the withdrawal", func() error {
+		done, pending := w.Done()
+		if done == (want == "") && (done || len(pending) == 1 && strings.Contains(pending[0], want)) {
+			return nil
+		}
+		return fmt.Errorf("pending %q, want %q", pending, want)
+	})
+}
+
+func (h *host) secondary(extra string) string {
+	return fmt.Sprintf(`{"cniVersion":"1.0.0","name":"second","type":"pa","log":%q%s}`, h.log, extra)
+}
+
+func (h *host) wantDels(want ...string) {
+	h.Helper()
+	got := slices.DeleteFunc(h.calls(), func(call string) bool { return strings.HasPrefix(call, "ADD") })
+	if !slices.Equal(got, want) {
+		h.Errorf("calls %q, want %q\n%s", got, want, &h.out)
+	}
+}
+
+func TestWithdrawReleasesOnlyDeletedPods(t *testing.T) {
+	h := installed(t)
+	h.add("plain")
+	h.add("multi", h.secondary(""))
+	h.withdrawUntil("default/multi (c-multi-eth0): it still has secondary networks")
+	gone(t, h.published())
+	h.wantDels()
+
+	must(t, os.Remove(h.netns))
+	h.withdrawUntil("")
+	h.wantDels("DEL c-multi eth0", "DEL c-multi net1")
+	must(t, os.Remove(h.BinDir+"/weft-cni")) // kept for CRI-O
+	h.clean()
+}
+
+func TestWithdrawAfterReboot(t *testing.T) {
+	h := installed(t)
+	h.add("multi", h.secondary(""))
+	store, err := journal.Open(h.StateDir+"/attachments", record.Kind)
+	must(t, err)
+	defer store.Close()
+	state, err := store.Read("c-multi-eth0")
+	must(t, err)
+	intent := state.Intents[0]
+	intent.Boot = "an-earlier-boot"
+	must(t, os.Remove(store.Path(intent.Key)))
+	rec, err := store.Acquire(t.Context(), intent.Key)
+	must(t, err)
+	must(t, rec.Begin(intent))
+	must(t, rec.Close())
+
+	h.withdrawUntil("")
+	h.wantDels("DEL c-multi eth0", "DEL c-multi net1")
+}
+
+func TestWithdrawReportsFailedDel(t *testing.T) {
+	h := installed(t)
+	h.add("multi", h.secondary(`,"fail":{"DEL":{"code":102,"msg":"address is stuck"}}`))
+	must(t, os.Remove(h.netns))
+	h.withdrawUntil("address is stuck")
+}
+
+func TestWithdrawReportsPreparedClaims(t *testing.T) {
+	h := installed(t)
+	must(t, os.MkdirAll(h.StateDir+"/devices", 0o700))
+	must(t, os.WriteFile(h.StateDir+"/devices/claim-1.jsonl", []byte("{}\n"), 0o600))
+	h.withdrawUntil("claim-1")
+}
