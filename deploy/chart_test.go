@@ -124,12 +124,12 @@ func TestChartAgentConfig(t *testing.T) {
 		"nodeName", "kubeconfig", // of the pod
 		"stateDir", "socketDir", "networkDriver.nriSocket", "vmi.podCacheDir", "vmi.procDir", // mounted there
 		"cni.confDir", "cni.binDir", "cni.kubeletDir", "networkDriver.kubeletDir", "networkDriver.sysfs", // directories
-		"networkDriver.enabled", "vmi.mode",
+		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir",
 	}
-	page := string(read(t, "../docs/install.md"))
+	page := string(read(t, chart+"/README.md"))
 	for _, name := range own {
 		if !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("docs/install.md does not say why agent.config refuses %s", name)
+			t.Errorf("the chart's README does not say why agent.config refuses %s", name)
 		}
 	}
 	var want []string

@@ -38,6 +38,10 @@ data:
     #  statusTimeout: 2s
     #  kubeletDir: /var/lib/kubelet
     #  criSocket: ""
+    #  devicePluginDir: ""
+    #  networkConfDir: ""
+    #  hotPlug: true
+    #  orphanCleanup: true
 
     # The component deploy/network-driver enables the driver and grants its privileges.
     #networkDriver:

@@ -4,7 +4,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -23,6 +22,9 @@ their network-status and publishes the node's CNI configuration.
   weft-agent check-config [flags]    tell every fault of the configuration
   weft-agent install [flags]         put weft-cni into cni.binDir
   weft-agent uninstall [flags]       take the published configuration and weft-cni away
+  weft-agent withdraw [flags]        remove the conflist, then release the networks of pods as they
+                                     are deleted; /readyz succeeds when no pod needs Weft
+  weft-agent self-test               check the network-status of the "helm test" pod
 
 Examples:
   weft-agent --config /etc/weft/agent.yaml
@@ -38,6 +40,7 @@ Flags:
   --enable-network-driver  comes before networkDriver.enabled of the file
                            (also: --enable-cilium-network-driver)
   --source FILE            install: the weft-cni to put there, instead of the one beside weft-agent
+  --plugins A,B            install: also copy these CNI plugins from the same directory, if missing
   --force                  uninstall: first detach what pods still have; without it they keep it
                            and nothing is taken away
   --help                   show this text
@@ -56,13 +59,14 @@ type options struct {
 	config    string
 	overrides config.Overrides
 	source    string
+	plugins   string
 	force     bool
 	version   bool
 }
 
 func parse(args []string) (options, error) {
 	o := options{command: "run"}
-	commands := []string{"run", "check-config", "install", "uninstall"}
+	commands := []string{"run", "check-config", "install", "uninstall", "withdraw", "self-test"}
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		if args[0] == "help" {
 			return o, errHelp
@@ -82,6 +86,7 @@ func parse(args []string) (options, error) {
 	}
 	flags.StringVar(&o.config, "config", "", "")
 	flags.StringVar(&o.source, "source", "", "")
+	flags.StringVar(&o.plugins, "plugins", "", "")
 	flags.BoolVar(&o.force, "force", false, "")
 	flags.BoolVar(&o.version, "version", false, "")
 	if err := flags.Parse(args); err != nil {
@@ -102,8 +107,8 @@ func parse(args []string) (options, error) {
 			o.overrides.Kubeconfig = kubeconfig
 		case "enable-network-driver", "enable-cilium-network-driver":
 			o.overrides.EnableNetworkDriver = &driver
-		case "source", "force":
-			if of := map[string]string{"source": "install", "force": "uninstall"}[f.Name]; of != o.command {
+		case "source", "plugins", "force":
+			if of := map[string]string{"source": "install", "plugins": "install", "force": "uninstall"}[f.Name]; of != o.command {
 				err = fmt.Errorf("flag --%s belongs to weft-agent %s", f.Name, of)
 			}
 		}
@@ -130,19 +135,6 @@ func (h host) faults(err error) int {
 		fmt.Fprintf(h.stderr, "weft-agent: %s\n", strings.TrimSpace(line))
 	}
 	return 2
-}
-
-func (h host) install(ctx context.Context, cfg config.Config, o options) error {
-	changed, err := install.Install(ctx, places(cfg, o))
-	switch {
-	case err != nil:
-		return err
-	case changed:
-		fmt.Fprintf(h.stderr, "put %s into %s\n", install.Plugin, cfg.CNI.BinDir)
-	default:
-		fmt.Fprintf(h.stderr, "%s in %s is this one already\n", install.Plugin, cfg.CNI.BinDir)
-	}
-	return nil
 }
 
 // places are where the configuration says that things are.

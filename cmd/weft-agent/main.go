@@ -70,6 +70,10 @@ func (h host) run(ctx context.Context, args []string) int {
 		err = h.install(ctx, cfg, o)
 	case "uninstall":
 		err = install.Uninstall(ctx, places(cfg, o), h.stderr)
+	case "withdraw":
+		err = h.withdraw(ctx, cfg, o)
+	case "self-test":
+		err = h.selfTest(ctx)
 	default:
 		log := logs.New(h.stderr, cfg.Log.Level, cfg.Log.Format)
 		klog.SetSlogLogger(log.With("part", "client-go"))

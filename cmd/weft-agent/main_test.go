@@ -35,7 +35,7 @@ func TestRun(t *testing.T) {
 		"help command":    {[]string{"help"}, named, 0, usage, ""},
 		"help of one":     {[]string{"install", "-h"}, named, 0, usage, ""},
 		"version":         {[]string{"--version"}, named, 0, "…weft-agent ", ""},
-		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; there are run, check-config, install, uninstall\nSee weft-agent --help.\n"},
+		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; there are run, check-config, install, uninstall, withdraw, self-test\nSee weft-agent --help.\n"},
 		"unknown flag":    {[]string{"--frob"}, named, 2, "", "weft-agent: flag provided but not defined: -frob\nSee weft-agent --help.\n"},
 		"an argument":     {[]string{"run", "x"}, named, 2, "", "weft-agent: unexpected argument \"x\"\nSee weft-agent --help.\n"},
 		"another's flag":  {[]string{"install", "--force"}, named, 2, "", "weft-agent: flag --force belongs to weft-agent uninstall\nSee weft-agent --help.\n"},
@@ -91,8 +91,8 @@ func TestInstall(t *testing.T) {
 		said  string
 		there bool
 	}{
-		{[]string{"install", "--source", plugin}, "put weft-cni into " + bin, true},
-		{[]string{"install", "--source", plugin}, "is this one already", true},
+		{[]string{"install", "--source", plugin}, "installed weft-cni in " + bin, true},
+		{[]string{"install", "--source", plugin}, "already up to date", true},
 		{[]string{"uninstall"}, "weft-cni", false},
 		{[]string{"uninstall"}, "", false},
 	} {

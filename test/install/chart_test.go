@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestSameObjects: for the same wish the chart and the kustomizations of deploy/ make the same objects.
+// The chart and the kustomizations produce the same objects for the same features.
 func TestSameObjects(t *testing.T) {
 	const (
 		driver  = "component:network-driver"
@@ -23,8 +23,8 @@ func TestSameObjects(t *testing.T) {
 		pods    = "component:operator/pods"
 	)
 	cases := map[string]struct {
-		values  set
-		folders []string
+		values set
+		dirs   []string
 	}{
 		"defaults":       {nil, []string{""}},
 		"network driver": {set{"networkDriver.enabled": true}, []string{"", "operator", driver}},
@@ -32,9 +32,15 @@ func TestSameObjects(t *testing.T) {
 			set{"networkDriver.enabled": true, "operator.enabled": false},
 			[]string{"", driver},
 		},
-		"observed machines":  {set{"vmi.mode": "observe"}, []string{"", vmi}},
-		"published machines": {set{"vmi.mode": "publish"}, []string{"", vmi, publish}},
-		"upkeep":             {set{"upkeep.enabled": true}, []string{"", upkeep}},
+		"observed machines":   {set{"vmi.mode": "observe"}, []string{"", vmi}},
+		"published machines":  {set{"vmi.mode": "publish"}, []string{"", vmi, publish}},
+		"upkeep":              {set{"upkeep.enabled": true}, []string{"", upkeep}},
+		"hot-plug only":       {set{"upkeep.hotPlug": true}, []string{"", upkeep}},
+		"orphan cleanup only": {set{"upkeep.orphanCleanup": true}, []string{"", upkeep}},
+		"removal": {
+			set{"uninstall.enabled": true, "networkDriver.enabled": true, "agent.updateStrategy.type": "OnDelete"},
+			[]string{"", "operator", driver, upkeep, "component:withdraw"},
+		},
 		"everything": {
 			set{"networkDriver.enabled": true, "vmi.mode": "publish", "operator.webhook.pods": true, "upkeep.enabled": true},
 			[]string{"", "operator", driver, vmi, publish, pods, upkeep},
@@ -42,19 +48,19 @@ func TestSameObjects(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			want, got := kustomized(t, c.folders...), rendered(t, ours, c.values)
-			maps.Copy(want, definitions(t))
-			if c.values["vmi.mode"] != nil {
-				// Here the chart does more: by hand vmi.mode is a line of config.yaml.
-				key := "ConfigMap kube-system/weft-agent"
-				config := got[key]["data"].(object)["agent.yaml"].(string)
-				if line := "vmi:\n  mode: " + c.values["vmi.mode"].(string) + "\n"; !strings.HasSuffix(strings.TrimRight(config, "\n")+"\n", line) {
-					t.Errorf("agent.yaml does not end with %q:\n%s", line, config)
-				}
-				delete(want, key)
-				delete(got, key)
-				delete(annotations(got), "checksum/config")
+			want, got := kustomized(t, c.dirs...), rendered(t, defaultCluster, c.values)
+			maps.Copy(want, driverCRDs(t))
+			if mode := c.values["vmi.mode"]; mode != nil && at(t, agentConfig(t, got), "vmi", "mode") != mode {
+				t.Errorf("agent.yaml does not set vmi.mode to %s", mode)
 			}
+			// The chart appends settings to agent.yaml and adds the objects of "helm test".
+			data, plain := got[configKey]["data"].(object), at(t, want[configKey], "data", "agent.yaml").(string)
+			if strings.HasPrefix(data["agent.yaml"].(string), plain) {
+				data["agent.yaml"] = plain
+			}
+			delete(annotations(got), "checksum/config")
+			delete(got, "Pod kube-system/weft-test")
+			delete(got, "NetworkAttachmentDefinition kube-system/weft-test")
 			if d := diff(want, got); d != "" {
 				t.Errorf("objects (-deploy/ +chart):\n%s", d)
 			}
@@ -62,13 +68,12 @@ func TestSameObjects(t *testing.T) {
 	}
 }
 
-// TestComponentsInAnyOrder: the order in which somebody lists the components says nothing.
 func TestComponentsInAnyOrder(t *testing.T) {
 	components := []string{"component:network-driver", "component:vmi", "component:vmi/publish", "component:upkeep", "component:operator/pods"}
 	made := func(order []string) objects {
 		all := kustomized(t, append([]string{"", "operator"}, order...)...)
 		capabilities := at(t, all["DaemonSet kube-system/weft-agent"], "spec", "template", "spec", "containers", "agent", "securityContext", "capabilities").(object)
-		added := map[any]bool{} // twice is once
+		added := map[any]bool{} // duplicates are harmless
 		for _, c := range capabilities["add"].([]any) {
 			added[c] = true
 		}
@@ -83,7 +88,6 @@ func TestComponentsInAnyOrder(t *testing.T) {
 	}
 }
 
-// permutations are all orders of a list.
 func permutations(list []string) [][]string {
 	if len(list) < 2 {
 		return [][]string{list}
@@ -98,7 +102,7 @@ func permutations(list []string) [][]string {
 	return all
 }
 
-// at follows a path of keys and, in lists, of names.
+// at looks up a path of map keys and list item names.
 func at(t *testing.T, v any, path ...string) any {
 	t.Helper()
 	for _, key := range path {
@@ -118,7 +122,18 @@ func at(t *testing.T, v any, path ...string) any {
 	return v
 }
 
-const agentKey = "DaemonSet kube-system/weft-agent"
+const (
+	agentKey  = "DaemonSet kube-system/weft-agent"
+	configKey = "ConfigMap kube-system/weft-agent"
+)
+
+func agentConfig(t *testing.T, all objects) (config object) {
+	t.Helper()
+	if err := yaml.UnmarshalStrict([]byte(at(t, all[configKey], "data", "agent.yaml").(string)), &config); err != nil {
+		t.Fatal(err)
+	}
+	return config
+}
 
 func annotations(all objects) object {
 	return all[agentKey]["spec"].(object)["template"].(object)["metadata"].(object)["annotations"].(object)
@@ -126,24 +141,24 @@ func annotations(all objects) object {
 
 // TestFlag: networkDriver.enabled reaches agent and operator.
 func TestFlag(t *testing.T) {
-	all := rendered(t, ours, set{"networkDriver.enabled": true})
+	all := rendered(t, defaultCluster, set{"networkDriver.enabled": true})
 	for key, container := range map[string]string{agentKey: "agent", "Deployment kube-system/weft-operator": "operator"} {
 		command := at(t, all[key], "spec", "template", "spec", "containers", container, "command").([]any)
 		if !slices.Contains(command, any("--enable-network-driver")) {
 			t.Errorf("%s: command %v", key, command)
 		}
 	}
-	webhook := rendered(t, ours, set{"operator.enabled": true})["Deployment kube-system/weft-operator"]
+	webhook := rendered(t, defaultCluster, set{"operator.enabled": true})["Deployment kube-system/weft-operator"]
 	want := []any{"/weft-operator", "--webhook"}
 	if d := gocmp.Diff(want, at(t, webhook, "spec", "template", "spec", "containers", "operator", "command")); d != "" {
 		t.Errorf("the operator without the driver (-want +got):\n%s", d)
 	}
 }
 
-// TestValues: each value is where it belongs, under the path in the agent's DaemonSet.
+// Each value sets the expected field of the agent's DaemonSet.
 func TestValues(t *testing.T) {
 	pod := []string{"spec", "template", "spec"}
-	agent := append(slices.Clone(pod), "containers", "agent")
+	agent := slices.Clip(append(slices.Clone(pod), "containers", "agent"))
 	cases := []struct {
 		values set
 		path   []string
@@ -173,40 +188,57 @@ func TestValues(t *testing.T) {
 		},
 		{set{"directories.sysfs": "/srv/sys", "networkDriver.enabled": true}, append(slices.Clone(pod), "volumes", "sysfs", "hostPath", "path"), "/srv/sys"},
 		{set{"directories.sysfs": "/srv/sys", "networkDriver.enabled": true}, append(agent, "volumeMounts", "/srv/sys", "name"), "sysfs"},
+		{set{"agent.resources.limits.memory": "1Gi"}, append(agent, "env", "GOMEMLIMIT", "value"), "798MiB"},
+		{set{"agent.resources.limits.memory": "96Mi"}, append(agent, "resources", "requests"), object{"cpu": "25m", "memory": "96Mi"}},
+		{set{"agent.resources.requests.memory": "1G", "agent.resources.limits.cpu": "2"}, append(agent, "resources", "limits"), object{"cpu": "2", "memory": "1G"}},
+		{set{"agent.podLabels.team": "net"}, []string{"spec", "template", "metadata", "labels", "team"}, "net"},
+		{set{"agent.affinity.nodeAffinity.a": "b"}, append(slices.Clone(pod), "affinity", "nodeAffinity", "a"), "b"},
+		{set{"agent.updateStrategy.type": "OnDelete"}, []string{"spec", "updateStrategy"}, object{"type": "OnDelete"}},
+		{set{"agent.updateStrategy.rollingUpdate.maxUnavailable": "10%"}, []string{"spec", "updateStrategy", "rollingUpdate"}, object{"maxUnavailable": "10%", "maxSurge": 0.0}},
+		{set{"upkeep.enabled": true}, append(agent, "securityContext", "appArmorProfile", "type"), "Unconfined"},
+		{set{"vmi.mode": "observe"}, append(agent, "securityContext", "appArmorProfile", "type"), "Unconfined"},
+		{set{"upkeep.enabled": true, "agent.appArmorProfile.type": "Localhost"}, append(agent, "securityContext", "appArmorProfile", "type"), "Localhost"},
+		{set{"platform": "k0s", "directories.kubelet": "/var/lib/kubelet"}, append(agent, "volumeMounts", "pod-resources", "mountPath"), "/var/lib/kubelet/pod-resources"},
+		{
+			set{"referencePlugins.enabled": true, "referencePlugins.names": []any{"macvlan", "static"}},
+			append(slices.Clone(pod), "initContainers", "install", "command"),
+			[]any{"/weft-agent", "install", "--config", "/etc/weft/agent.yaml", "--plugins", "macvlan,static"},
+		},
 	}
 	for _, c := range cases {
-		got := at(t, rendered(t, ours, c.values)[agentKey], c.path...)
+		got := at(t, rendered(t, defaultCluster, c.values)[agentKey], c.path...)
 		if d := gocmp.Diff(c.want, got); d != "" {
 			t.Errorf("%v: %v (-want +got):\n%s", c.values, c.path, d)
 		}
 	}
 }
 
-// TestAgentConfig: what values say stands in agent.yaml, and a change of it starts the agents anew.
+// Values reach agent.yaml, and changing them restarts the agents.
 func TestAgentConfig(t *testing.T) {
-	all := rendered(t, ours, set{
+	all := rendered(t, defaultCluster, set{
 		"agent.config.log.level": "debug", "agent.config.cni.namespaceIsolation": true, "directories.cniConf": "/srv/net.d",
 		"directories.kubelet": "/srv/kubelet", "directories.sysfs": "/srv/sys", "vmi.mode": "observe", "agent.config.vmi.policy": "pod-authoritative",
+		"upkeep.enabled": true, "upkeep.hotPlug": false,
 	})
-	var got object
-	if err := yaml.UnmarshalStrict([]byte(at(t, all["ConfigMap kube-system/weft-agent"], "data", "agent.yaml").(string)), &got); err != nil {
-		t.Fatal(err)
-	}
+	got := agentConfig(t, all)
 	want := object{
-		"log":           object{"level": "debug"},
-		"cni":           object{"namespaceIsolation": true, "confDir": "/srv/net.d", "kubeletDir": "/srv/kubelet"},
+		"log": object{"level": "debug"},
+		"cni": object{
+			"namespaceIsolation": true, "confDir": "/srv/net.d", "kubeletDir": "/srv/kubelet",
+			"devicePluginDir": "/var/lib/kubelet/device-plugins", "hotPlug": false, "orphanCleanup": true,
+		},
 		"networkDriver": object{"kubeletDir": "/srv/kubelet", "sysfs": "/srv/sys"},
 		"vmi":           object{"mode": "observe", "policy": "pod-authoritative"},
 	}
 	if d := gocmp.Diff(want, got); d != "" {
 		t.Errorf("agent.yaml (-want +got):\n%s", d)
 	}
-	if other := rendered(t, ours, set{"agent.config.log.level": "info"}); annotations(all)["checksum/config"] == annotations(other)["checksum/config"] {
+	if other := rendered(t, defaultCluster, set{"agent.config.log.level": "info"}); annotations(all)["checksum/config"] == annotations(other)["checksum/config"] {
 		t.Error("another configuration has the same checksum")
 	}
 }
 
-// TestOtherNamespace: nothing is about kube-system any more, the subjects of policy and webhook included.
+// In another namespace no object refers to kube-system, not even in a CEL expression.
 func TestOtherNamespace(t *testing.T) {
 	all := rendered(t, cluster{"networks", "v1.34.0"}, set{"networkDriver.enabled": true, "vmi.mode": "publish"})
 	for key, v := range all {
@@ -220,24 +252,30 @@ func TestOtherNamespace(t *testing.T) {
 	}
 }
 
-// TestRefused: a value that nobody reads, one of the wrong kind, and a cluster that is too old.
+// Unknown values, invalid values and unsupported Kubernetes versions are rejected.
 func TestRefused(t *testing.T) {
 	cases := []struct {
 		at     cluster
 		values set
 		word   string
 	}{
-		{ours, set{"networkdriver.enabled": true}, "networkdriver"},
-		{ours, set{"networkDriver.enable": true}, "enable"},
-		{ours, set{"networkDriver.enabled": "yes"}, "networkDriver"},
-		{ours, set{"vmi.mode": "on"}, "mode"},
-		{ours, set{"agent.config.nodeName": "a"}, "nodeName"},
-		{ours, set{"agent.config.cni.binDir": "/a"}, "binDir"},
-		{ours, set{"agent.config.networkDriver.enabled": true}, "networkDriver"},
-		{ours, set{"agent.memory": 32}, "memory"},
-		{ours, set{"operator.enabled": "maybe"}, "enabled"},
-		{ours, set{"image.digest": "sha256:abc"}, "digest"},
-		{ours, set{"directories.cniBin": "opt/cni/bin"}, "cniBin"},
+		{defaultCluster, set{"platform": "k4s"}, "platform"},
+		{defaultCluster, set{"referencePlugins.names": []any{"sriov"}}, "names"},
+		{defaultCluster, set{"agent.resources.limits.memory": "128m"}, "memory"},
+		{defaultCluster, set{"agent.updateStrategy.rollingUpdate.maxSurge": 1}, "maxSurge"},
+		{defaultCluster, set{"agent.podLabels": object{"app.kubernetes.io/name": "x"}}, "podLabels"},
+		{defaultCluster, set{"monitoring.podMonitor.enabled": true, "agent.config.metricsAddress": "127.0.0.1:1"}, "loopback"},
+		{defaultCluster, set{"networkdriver.enabled": true}, "networkdriver"},
+		{defaultCluster, set{"networkDriver.enable": true}, "enable"},
+		{defaultCluster, set{"networkDriver.enabled": "yes"}, "networkDriver"},
+		{defaultCluster, set{"vmi.mode": "on"}, "mode"},
+		{defaultCluster, set{"agent.config.nodeName": "a"}, "nodeName"},
+		{defaultCluster, set{"agent.config.cni.binDir": "/a"}, "binDir"},
+		{defaultCluster, set{"agent.config.networkDriver.enabled": true}, "networkDriver"},
+		{defaultCluster, set{"agent.memory": 32}, "memory"},
+		{defaultCluster, set{"operator.enabled": "maybe"}, "enabled"},
+		{defaultCluster, set{"image.digest": "sha256:abc"}, "digest"},
+		{defaultCluster, set{"directories.cniBin": "opt/cni/bin"}, "cniBin"},
 		{cluster{"kube-system", "v1.31.4"}, nil, "admissionPolicy.enabled"},
 		{cluster{"kube-system", "v1.33.4"}, set{"networkDriver.enabled": true}, "networkDriver.enabled"},
 	}
@@ -248,5 +286,47 @@ func TestRefused(t *testing.T) {
 	}
 	if _, err := render(t, cluster{"kube-system", "v1.31.4"}, set{"admissionPolicy.enabled": false}); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestPlatforms(t *testing.T) {
+	const conf, bin, kubelet = "/etc/cni/net.d", "/opt/cni/bin", "/var/lib/kubelet"
+	for platform, want := range map[string]struct{ conf, bin, kubelet string }{
+		"rke2":     {conf, bin, kubelet},
+		"talos":    {conf, bin, kubelet},
+		"kind":     {conf, bin, kubelet},
+		"gke":      {conf, "/home/kubernetes/bin", kubelet},
+		"k0s":      {conf, bin, "/var/lib/k0s/kubelet"},
+		"k3s":      {"/var/lib/rancher/k3s/agent" + conf, "/var/lib/rancher/k3s/data/cni", kubelet},
+		"microk8s": {"/var/snap/microk8s/current/args/cni-network", "/var/snap/microk8s/current" + bin, "/var/snap/microk8s/common" + kubelet},
+	} {
+		all := rendered(t, defaultCluster, set{"platform": platform, "networkDriver.enabled": true})
+		for volume, path := range map[string]string{
+			"cni-conf": want.conf, "cni-bin": want.bin, "device-plugins": kubelet + "/device-plugins",
+			"pod-resources": want.kubelet + "/pod-resources", "kubelet-registry": want.kubelet + "/plugins_registry",
+		} {
+			if got := at(t, all[agentKey], "spec", "template", "spec", "volumes", volume, "hostPath", "path"); got != path {
+				t.Errorf("%s: volume %s is %s, want %s", platform, volume, got, path)
+			}
+		}
+		cni := object{"confDir": conf, "binDir": bin, "kubeletDir": kubelet}
+		maps.Copy(cni, agentConfig(t, all)["cni"].(object))
+		if cni["confDir"] != want.conf || cni["binDir"] != want.bin || cni["kubeletDir"] != want.kubelet {
+			t.Errorf("%s: agent.yaml has %v, want %v", platform, cni, want)
+		}
+	}
+}
+
+// "helm upgrade --reuse-values" from an older chart leaves newer values unset.
+func TestNewerValuesMayBeAbsent(t *testing.T) {
+	absent := set{"operator.enabled": true}
+	want := rendered(t, defaultCluster, absent)
+	for name := range strings.FieldsSeq(`platform referencePlugins uninstall upkeep.hotPlug upkeep.orphanCleanup
+		agent.resources agent.updateStrategy agent.appArmorProfile agent.affinity agent.podLabels
+		operator.resources operator.affinity operator.podLabels monitoring.podMonitor`) {
+		absent[name] = nil
+	}
+	if d := diff(want, rendered(t, defaultCluster, absent)); d != "" {
+		t.Errorf("objects (-defaults +absent):\n%s", d)
 	}
 }

@@ -23,7 +23,7 @@ type metric struct {
 	labels []string
 }
 
-// metrics are the numbers that the page tells of, histograms under the names of their series as well.
+// metrics returns the documented metrics, with histograms expanded into their series.
 func metrics(t *testing.T) map[string]metric {
 	t.Helper()
 	row := regexp.MustCompile("(?m)^\\| `(weft_[a-z_]+)(?:[{]([a-z,]+)[}])?` \\| (histogram|counter|gauge) \\|")
@@ -47,7 +47,8 @@ func metrics(t *testing.T) map[string]metric {
 	return all
 }
 
-// checkExpr parses an expression, and looks up each metric and label that it names; seen notes the metrics.
+// checkExpr verifies that an expression parses and uses only known metrics and labels. It adds the
+// metrics to seen.
 func checkExpr(t *testing.T, where, text string, known map[string]metric, seen map[string]bool) {
 	t.Helper()
 	expr, err := parser.NewParser(parser.Options{}).ParseExpr(text)
@@ -58,8 +59,8 @@ func checkExpr(t *testing.T, where, text string, known map[string]metric, seen m
 	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
 		switch node := node.(type) {
 		case *parser.VectorSelector:
-			m, is := known[node.Name]
-			if !is {
+			m, ok := known[node.Name]
+			if !ok {
 				t.Errorf("%s: docs/reference/metrics.md has no %s", where, node.Name)
 				return nil
 			}
@@ -71,12 +72,12 @@ func checkExpr(t *testing.T, where, text string, known map[string]metric, seen m
 			}
 		case *parser.AggregateExpr:
 			for _, label := range node.Grouping {
-				if !carried(node.Expr, label, known) {
+				if !hasLabel(node.Expr, label, known) {
 					t.Errorf("%s: nothing in %s has the label %s", where, node.Expr, label)
 				}
 			}
 		case *parser.Call:
-			if of, is := ranged(node); is {
+			if of, ok := rangeMetric(node); ok {
 				rated := slices.Contains([]string{"rate", "increase"}, node.Func.Name)
 				if counter := known[of].kind == "counter"; rated != counter {
 					t.Errorf("%s: %s of %s, which is a %s", where, node.Func.Name, of, known[of].kind)
@@ -87,33 +88,32 @@ func checkExpr(t *testing.T, where, text string, known map[string]metric, seen m
 	})
 }
 
-// carried says whether a metric below the expression has the label.
-func carried(expr parser.Expr, label string, known map[string]metric) (is bool) {
+// hasLabel reports whether any metric in the expression has the label.
+func hasLabel(expr parser.Expr, label string, known map[string]metric) (ok bool) {
 	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
 		if v, selects := node.(*parser.VectorSelector); selects {
-			is = is || slices.Contains(known[v.Name].labels, label)
+			ok = ok || slices.Contains(known[v.Name].labels, label)
 		}
 		return nil
 	})
-	return is
+	return ok
 }
 
-// ranged is the metric whose range a function takes.
-func ranged(call *parser.Call) (string, bool) {
+// rangeMetric returns the metric of a call's range argument.
+func rangeMetric(call *parser.Call) (string, bool) {
 	for _, arg := range call.Args {
-		if m, is := arg.(*parser.MatrixSelector); is {
+		if m, ok := arg.(*parser.MatrixSelector); ok {
 			return m.VectorSelector.(*parser.VectorSelector).Name, true
 		}
 	}
 	return "", false
 }
 
-// TestAlerts: Prometheus takes the file, each alert is about metrics that exist, and what to do about it
-// is where it says.
+// The rule file is valid, uses existing metrics and links to existing runbook sections.
 func TestAlerts(t *testing.T) {
 	raw, known, seen := text(t, deploy+"/monitoring/alerts.yaml"), metrics(t), map[string]bool{}
-	groups, faults := rulefmt.Parse([]byte(raw), false, model.UTF8Validation, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
-	for _, err := range faults {
+	groups, errs := rulefmt.Parse([]byte(raw), false, model.UTF8Validation, parser.NewParser(parser.Options{}), slog.New(slog.DiscardHandler))
+	for _, err := range errs {
 		t.Error(err)
 	}
 	anchors := headings(text(t, "../../docs/operations/troubleshooting.md"))
@@ -121,7 +121,7 @@ func TestAlerts(t *testing.T) {
 	for _, group := range groups.Groups {
 		for _, rule := range group.Rules {
 			if names[rule.Alert] || rule.Alert == "" {
-				t.Errorf("%q is there twice, or no alert", rule.Alert)
+				t.Errorf("alert name %q is empty or duplicated", rule.Alert)
 			}
 			names[rule.Alert] = true
 			checkExpr(t, rule.Alert, rule.Expr, known, seen)
@@ -139,18 +139,17 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
-// headings are a page's, as links name them.
+// headings returns the link anchors of a page's sections.
 func headings(page string) (all []string) {
 	for line := range strings.Lines(page) {
-		if heading, is := strings.CutPrefix(line, "## "); is {
+		if heading, ok := strings.CutPrefix(line, "## "); ok {
 			all = append(all, strings.ReplaceAll(strings.ToLower(regexp.MustCompile(`[^A-Za-z0-9 -]`).ReplaceAllString(strings.TrimSpace(heading), "")), " ", "-"))
 		}
 	}
 	return all
 }
 
-// TestDashboard: Grafana's file has expressions that Prometheus takes, about metrics that exist, and shows
-// every metric that there is.
+// The dashboard's queries are valid and cover every documented metric.
 func TestDashboard(t *testing.T) {
 	var board struct {
 		UID, Title string
@@ -166,7 +165,7 @@ func TestDashboard(t *testing.T) {
 		t.Fatal(err)
 	}
 	known, seen, ids := metrics(t), map[string]bool{}, map[int]bool{}
-	// What Grafana puts in before it asks.
+	// Substitute Grafana's variables.
 	grafana := strings.NewReplacer("$__rate_interval", "5m", "$node", ".*")
 	for _, p := range board.Panels {
 		if ids[p.ID] || p.Title == "" || p.GridPos.W == 0 || p.GridPos.X+p.GridPos.W > 24 {
@@ -192,12 +191,12 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// TestMonitoringOfTheChart: what the chart makes of both files is what they say.
-func TestMonitoringOfTheChart(t *testing.T) {
-	if all := rendered(t, ours, nil); all["PrometheusRule kube-system/weft"] != nil || all["ConfigMap kube-system/weft-dashboard"] != nil {
+// The chart embeds the alerts and the dashboard unchanged.
+func TestChartMonitoring(t *testing.T) {
+	if all := rendered(t, defaultCluster, nil); all["PrometheusRule kube-system/weft"] != nil || all["ConfigMap kube-system/weft-dashboard"] != nil {
 		t.Error("monitoring is on by default")
 	}
-	all := rendered(t, ours, set{
+	all := rendered(t, defaultCluster, set{
 		"monitoring.rules.enabled": true, "monitoring.rules.labels": object{"release": "prometheus"}, "monitoring.dashboard.enabled": true,
 	})
 	var want object
@@ -213,6 +212,26 @@ func TestMonitoringOfTheChart(t *testing.T) {
 	}
 	board := at(t, all["ConfigMap kube-system/weft-dashboard"], "data", "weft.json").(string)
 	if strings.TrimSpace(board) != strings.TrimSpace(text(t, deploy+"/monitoring/dashboard.json")) {
-		t.Error("the dashboard is another one")
+		t.Error("the chart's dashboard differs from dashboard.json")
+	}
+}
+
+func TestPodMonitorReachesAgentAndOperator(t *testing.T) {
+	all := rendered(t, defaultCluster, set{"monitoring.podMonitor.enabled": true, "operator.enabled": true})
+	monitor := all["PodMonitor kube-system/weft"]
+	port := at(t, at(t, monitor, "spec", "podMetricsEndpoints").([]any)[0], "port").(string)
+	for key, container := range map[string]string{agentKey: "agent", "Deployment kube-system/weft-operator": "operator"} {
+		pod := at(t, all[key], "spec", "template")
+		if got := at(t, pod, "spec", "containers", container, "ports", port, "containerPort"); got != 9479.0 {
+			t.Errorf("%s: port %s is %v, want 9479", key, port, got)
+		}
+		for label, want := range at(t, monitor, "spec", "selector", "matchLabels").(object) {
+			if at(t, pod, "metadata", "labels", label) != want {
+				t.Errorf("%s lacks the label %s=%s", key, label, want)
+			}
+		}
+	}
+	if got := agentConfig(t, all)["metricsAddress"]; got != ":9479" {
+		t.Errorf("metricsAddress is %v, want :9479", got)
 	}
 }

@@ -29,10 +29,10 @@ const (
 	chartDir = deploy + "/helm/weft"
 )
 
-// object is one of Kubernetes, as YAML has it.
+// object is a decoded Kubernetes object.
 type object = map[string]any
 
-// objects are told apart by kind, namespace and name.
+// objects is keyed by "kind namespace/name".
 type objects map[string]object
 
 func (o objects) add(t *testing.T, v object) {
@@ -43,12 +43,12 @@ func (o objects) add(t *testing.T, v object) {
 	}
 	key := fmt.Sprintf("%v %v/%v", v["kind"], meta["namespace"], meta["name"])
 	if _, twice := o[key]; twice {
-		t.Errorf("%s is there twice", key)
+		t.Errorf("duplicate object %s", key)
 	}
 	o[key] = v
 }
 
-// addAll adds every document of a text.
+// addAll adds every document of a YAML stream.
 func (o objects) addAll(t *testing.T, name string, text []byte) {
 	t.Helper()
 	for doc := range bytes.SplitSeq(append([]byte("\n"), text...), []byte("\n---")) {
@@ -62,7 +62,7 @@ func (o objects) addAll(t *testing.T, name string, text []byte) {
 	}
 }
 
-// set is a value of the chart: the path with dots, as --set takes it.
+// set holds chart values by dotted path, as for --set.
 type set map[string]any
 
 func (s set) values() object {
@@ -80,12 +80,12 @@ func (s set) values() object {
 	return all
 }
 
-// cluster is where the chart is rendered for.
+// cluster is the target namespace and Kubernetes version.
 type cluster struct{ namespace, version string }
 
-var ours = cluster{"kube-system", "v1.34.0"} //nolint:gochecknoglobals // a constant that is a struct
+var defaultCluster = cluster{"kube-system", "v1.34.0"} //nolint:gochecknoglobals // a constant that is a struct
 
-// render gives what "helm install" would write, or the error that it would end with.
+// render returns the objects that "helm template --include-crds" would print.
 func render(t *testing.T, at cluster, s set) (objects, error) {
 	t.Helper()
 	chart, err := loader.LoadDir(chartDir)
@@ -128,16 +128,15 @@ func rendered(t *testing.T, at cluster, s set) objects {
 	return all
 }
 
-// kustomized gives what "kubectl apply -k" would write for folders of deploy/; those that are components
-// are said so in front.
-func kustomized(t *testing.T, folders ...string) objects {
+// kustomized builds directories of deploy/. Components are prefixed with "component:".
+func kustomized(t *testing.T, dirs ...string) objects {
 	t.Helper()
 	var resources, components []string
-	for _, folder := range folders {
-		if name, is := strings.CutPrefix(folder, "component:"); is {
+	for _, path := range dirs {
+		if name, ok := strings.CutPrefix(path, "component:"); ok {
 			components = append(components, filepath.Join(deploy, name))
 		} else {
-			resources = append(resources, filepath.Join(deploy, folder))
+			resources = append(resources, filepath.Join(deploy, path))
 		}
 	}
 	text, err := yaml.Marshal(object{
@@ -147,7 +146,7 @@ func kustomized(t *testing.T, folders ...string) objects {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := own(t)
+	dir := localTempDir(t)
 	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -166,10 +165,10 @@ func kustomized(t *testing.T, folders ...string) objects {
 	return all
 }
 
-// own is a folder for a kustomization, beside this file: kustomize takes relative paths alone.
-func own(t *testing.T) string {
+// localTempDir creates a directory next to this file, because kustomize accepts only relative paths.
+func localTempDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(".", "kustomization-") //nolint:usetesting // elsewhere it takes no relative path
+	dir, err := os.MkdirTemp(".", "kustomization-") //nolint:usetesting // must be inside the repository
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +180,7 @@ func own(t *testing.T) string {
 	return dir
 }
 
-// relative are the paths as a folder below this one has them.
+// relative rewrites paths for use from a subdirectory.
 func relative(t *testing.T, paths []string) []string {
 	t.Helper()
 	all := make([]string, 0, len(paths))
@@ -191,7 +190,7 @@ func relative(t *testing.T, paths []string) []string {
 	return all
 }
 
-// clone has numbers as YAML has them, wherever the value comes from.
+// clone copies an object through YAML, which normalises its number types.
 func clone(t *testing.T, v object) object {
 	t.Helper()
 	text, err := yaml.Marshal(v)
@@ -205,8 +204,7 @@ func clone(t *testing.T, v object) object {
 	return c
 }
 
-// sorted puts lists whose order says nothing into one: those of items with a mountPath or a name.
-// Containers and webhooks are such lists as well.
+// sorted orders lists by mountPath or name, so that diff ignores their order.
 func sorted(v any) any {
 	switch v := v.(type) {
 	case object:
@@ -225,7 +223,7 @@ func sorted(v any) any {
 func keyOf(v any) string {
 	m, _ := v.(object)
 	for _, key := range []string{"mountPath", "name"} {
-		if s, is := m[key].(string); is {
+		if s, ok := m[key].(string); ok {
 			return s
 		}
 	}
@@ -241,9 +239,9 @@ func diff(want, got objects) string {
 	return gocmp.Diff(want, got)
 }
 
-// definitions are the network driver's: the chart always brings them, since Helm takes no definition
-// to a cluster later on; by hand they are a step of their own.
-func definitions(t *testing.T) objects {
+// driverCRDs returns the network driver's CRDs. The chart always includes them, because helm upgrade
+// does not add CRDs. The kustomizations leave them to a separate step.
+func driverCRDs(t *testing.T) objects {
 	t.Helper()
 	all := objects{}
 	for _, name := range []string{"crd-ciliumnetworkdrivernodeconfigs.yaml", "crd-ciliumnetworkdriverclusterconfigs.yaml"} {
@@ -258,14 +256,13 @@ func definitions(t *testing.T) objects {
 
 var errWant = errors.New("want an error")
 
-// refused is the text that rendering ends with.
+// refused returns the rendering error's text.
 func refused(t *testing.T, at cluster, s set) string {
 	t.Helper()
 	_, err := render(t, at, s)
 	return fmt.Sprint(cmp.Or(err, errWant))
 }
 
-// text reads a file of the repository.
 func text(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)

@@ -1,10 +1,12 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What stands here gives the objects of deploy/ in kube-system. README.md has the values as a table;
-# a value that is not here is refused (values.schema.json).
+# README.md lists all values. Unknown values are rejected.
 
-# The image of agent and operator. A digest, sha256:..., wins over the tag.
+# Selects the host directories: generic, k3s, rke2, k0s, microk8s, talos, gke or kind.
+platform: generic
+
+# The image of the agent and the operator. A digest (sha256:...) overrides the tag.
 image:
   repository: localhost/weft/weft
   tag: dev
@@ -12,11 +14,21 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Network devices for claims (DRA): agent and operator get the flag, and the agent the privileges,
-# directories and rights that the driver needs. Kubernetes 1.34 and later.
+# Copies these CNI plugins from the image to nodes that lack them. Existing files are never replaced.
+referencePlugins:
+  enabled: false
+  names: [bandwidth, bridge, dhcp, dummy, firewall, host-device, host-local, ipvlan, loopback, macvlan,
+    portmap, ptp, sbr, static, tap, tuning, vlan, vrf]
+
+# The first step of removal: withdraws Weft's conflist and releases the addresses of pods as they are
+# deleted. See "Remove" in docs/install.md.
+uninstall:
+  enabled: false
+
+# The DRA network driver, with the privileges it needs. Requires Kubernetes 1.34.
 networkDriver:
   enabled: false
-  # The driver's name in the nodes' configurations; from Kubernetes 1.36 on a right is for this name alone.
+  # Must equal driverName in the node configurations, because RBAC is limited to this name.
   driverName: networkdriver.cilium.io
 
 # Interfaces of KubeVirt's machines: disabled, observe (compare and tell) or publish (write the status,
@@ -24,63 +36,81 @@ networkDriver:
 vmi:
   mode: disabled
 
-# Hot-plug, and clean-up of what pods left whose end was never told: the agent then sees the node's
-# processes and enters their namespaces.
+# Both features run CNI plugins in the host's namespaces, which needs hostPID and SYS_ADMIN.
 upkeep:
   enabled: false
+  # Applies annotation changes to running pods. auto follows upkeep.enabled.
+  hotPlug: auto
+  # Cleans up attachments that never received a CNI DEL. auto follows upkeep.enabled.
+  orphanCleanup: auto
 
-# Directories of the node, where they are other ones than usual. The agent's configuration follows.
+# Host directories. An empty value means the platform's directory.
 directories:
-  cniConf: /etc/cni/net.d
-  cniBin: /opt/cni/bin
-  kubelet: /var/lib/kubelet
-  # Read and written by the network driver alone.
+  cniConf: ""
+  cniBin: ""
+  kubelet: ""
+  # Used only by the network driver.
   sysfs: /sys
 
-# Holds the agent to one annotation of the pods of its own node. Kubernetes 1.32 and later.
+# Restricts the agent's pod writes to its own annotations on its own node. Requires Kubernetes 1.32.
 admissionPolicy:
   enabled: true
 
 agent:
-  # More of agent.yaml, as docs/reference/configuration.md has it: log.level, cni.namespaceIsolation, ...
-  # What this chart sets by other values is refused here.
+  # Keys of agent.yaml, such as log.level or cni.namespaceIsolation; see docs/reference/configuration.md.
   config: {}
-  # Request and limit of memory in MiB; 0 is 128, with the network driver 192, with upkeep 256; GOMEMLIMIT
-  # follows what is set here.
+  # Memory request and limit in MiB. 0 means 128, or 192 with the network driver, or 256 with upkeep.
   memory: 0
   cpuRequest: 25m
-  # "" leaves the option out, for nodes whose policy has another type.
+  # Overrides memory and cpuRequest. GOMEMLIMIT follows the memory limit.
+  resources: {}
+  # For example {rollingUpdate: {maxUnavailable: 10%}}. The default is one node at a time.
+  updateStrategy: {}
+  # "" omits seLinuxOptions.
   seLinuxType: spc_t
+  # Defaults to Unconfined with networkDriver, upkeep or vmi, and otherwise to the runtime's profile.
+  appArmorProfile: {}
   priorityClassName: system-node-critical
   nodeSelector: {}
+  affinity: {}
   tolerations:
     - operator: Exists
   podAnnotations: {}
-  # Where the API server is, for clusters without kube-proxy.
+  podLabels: {}
+  # The API server's address, for clusters without kube-proxy.
   apiServer:
     host: ""
     port: 443
 
 operator:
-  # auto: with the network driver. true without it: the webhook alone.
+  # auto follows networkDriver.enabled. Without the driver, the operator runs only the webhook.
   enabled: auto
   replicas: 2
-  # Limit of memory in MiB.
+  # Memory limit in MiB.
   memory: 256
-  # Networks and configurations are judged before they are written; with pods also the annotations of pods.
+  # Overrides memory.
+  resources: {}
+  # Validates NetworkAttachmentDefinitions, driver configurations and, optionally, pod annotations.
   webhook:
     enabled: true
     pods: false
   nodeSelector: {}
-  # Beside the one for control planes' nodes.
+  # Replaces the default, which spreads replicas across nodes.
+  affinity: {}
+  # Added to the toleration for control plane nodes.
   tolerations: []
+  podLabels: {}
 
 monitoring:
-  # A PrometheusRule with the alerts of deploy/monitoring; needs Prometheus Operator's definitions.
+  # Requires Prometheus Operator. Agents then serve unauthenticated metrics on port 9479 of each node.
+  podMonitor:
+    enabled: false
+    labels: {}
+  # A PrometheusRule with Weft's alerts. Requires Prometheus Operator.
   rules:
     enabled: false
     labels: {}
-  # A ConfigMap with the dashboard of deploy/monitoring, for Grafana's sidecar.
+  # A ConfigMap for Grafana's dashboard sidecar.
   dashboard:
     enabled: false
     labels:

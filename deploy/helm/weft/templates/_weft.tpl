@@ -2,19 +2,50 @@
 Copyright The Weft Authors.
 SPDX-License-Identifier: Apache-2.0
 
-What is installed stands in files/, which are copies of deploy/ (make generate). The templates only change
-what a value changes. What is called "change" below changes the object that it is given and prints nothing.
+The manifests are in files/, which "make generate" copies from deploy/. The templates parse them and apply
+the values. Helpers that modify an object do so in place and print nothing.
+
+"helm upgrade --reuse-values" omits the defaults of values that the previous chart did not have, so such
+values are read as (.Values.a).b, which tolerates a missing parent.
 */}}
 
-{{/* A file of files/, for the release's namespace. (list $ "rbac.yaml") */}}
+{{/* The host directories as YAML. "directories" overrides "platform". */}}
+{{- define "weft.directories" -}}
+{{- $platforms := .Files.Get "platforms.yaml" | fromYaml -}}
+{{- merge (deepCopy .Values.directories) (index $platforms (.Values.platform | default "generic")) $platforms.generic | toYaml -}}
+{{- end -}}
+
+{{/* A manifest with the release's namespace and directories. The device plugin API fixes the path of
+device-plugins, so it does not move with the kubelet's root. (list $ "rbac.yaml") */}}
 {{- define "weft.file" -}}
 {{- $root := index . 0 -}}
+{{- $dirs := include "weft.directories" $root | fromYaml -}}
 {{- $text := $root.Files.Get (printf "files/%s" (index . 1)) -}}
 {{- if not $text -}}{{- fail (printf "the chart has no files/%s" (index . 1)) -}}{{- end -}}
 {{- $text | replace "kube-system" $root.Release.Namespace
-  | replace "/etc/cni/net.d" $root.Values.directories.cniConf
-  | replace "/opt/cni/bin" $root.Values.directories.cniBin
-  | replace "/var/lib/kubelet" $root.Values.directories.kubelet -}}
+  | replace "/etc/cni/net.d" $dirs.cniConf
+  | replace "/opt/cni/bin" $dirs.cniBin
+  | replace "/var/lib/kubelet" $dirs.kubelet
+  | replace (printf "%s/device-plugins" $dirs.kubelet) "/var/lib/kubelet/device-plugins" -}}
+{{- end -}}
+
+{{/* Whether an upkeep feature is on: "true" or "". (list $ "hotPlug") */}}
+{{- define "weft.upkeep" -}}
+{{- $upkeep := (index . 0).Values.upkeep -}}
+{{- $value := index $upkeep (index . 1) -}}
+{{- if kindIs "bool" $value | ternary $value $upkeep.enabled -}}true{{- end -}}
+{{- end -}}
+
+{{/* The agent's metricsAddress, or "" for the default. */}}
+{{- define "weft.metricsAddress" -}}
+{{- $address := .Values.agent.config.metricsAddress | default "" -}}
+{{- if (.Values.monitoring.podMonitor).enabled -}}
+  {{- if regexMatch "^(127\\.|localhost:|\\[::1\\])" $address -}}
+    {{- fail (printf "monitoring.podMonitor cannot scrape the loopback address %s; remove agent.config.metricsAddress or set it to :PORT" $address) -}}
+  {{- end -}}
+  {{- $address = $address | default ":9479" -}}
+{{- end -}}
+{{- $address -}}
 {{- end -}}
 
 {{- define "weft.image" -}}
@@ -30,8 +61,8 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* Change a list of a map: each item takes the place of the one whose key has the same value, field by
-field, or comes behind. (dict "into" map "field" "env" "key" "name" "items" list) */}}
+{{/* Merges items into a list. An item updates the element with the same key, or is appended.
+(dict "into" map "field" "env" "key" "name" "items" list) */}}
 {{- define "weft.merge" -}}
 {{- $all := index .into .field | default list -}}
 {{- range $new := .items -}}
@@ -47,10 +78,11 @@ field, or comes behind. (dict "into" map "field" "env" "key" "name" "items" list
 {{- $_ := set .into .field $all -}}
 {{- end -}}
 
-{{/* Change a DaemonSet as a component's patch says. Fields that no patch has so far are refused, since
-they would be lost. (dict "onto" daemonset "patch" daemonset) */}}
+{{/* Applies a component's patch to the DaemonSet. Unsupported pod fields fail instead of being dropped.
+(dict "onto" daemonset "patch" daemonset) */}}
 {{- define "weft.patch" -}}
 {{- $pod := .onto.spec.template.spec -}}
+{{- with .patch.spec.updateStrategy -}}{{- $_ := set $.onto.spec "updateStrategy" . -}}{{- end -}}
 {{- $labels := .onto.metadata.labels -}}
 {{- range $k, $v := .patch.metadata.labels -}}{{- $_ := set $labels $k $v -}}{{- end -}}
 {{- range $field, $value := .patch.spec.template.spec -}}
@@ -65,7 +97,7 @@ they would be lost. (dict "onto" daemonset "patch" daemonset) */}}
   {{- else if kindIs "bool" $value -}}
     {{- $_ := set $pod $field $value -}}
   {{- else -}}
-    {{- fail (printf "a patch has the field %s, which the chart does not know how to merge" $field) -}}
+    {{- fail (printf "cannot merge the pod field %s of a patch; add it to weft.patch" $field) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -86,12 +118,12 @@ they would be lost. (dict "onto" daemonset "patch" daemonset) */}}
   {{- else if or (eq $field "command") (eq $field "name") -}}
     {{- $_ := set $container $field $value -}}
   {{- else -}}
-    {{- fail (printf "a patch has the container's field %s, which the chart does not know how to merge" $field) -}}
+    {{- fail (printf "cannot merge the container field %s of a patch; add it to weft.patchContainer" $field) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
 
-{{/* Change what agent and operator have in common. (list $ podSpec) */}}
+{{/* Sets the image and pull secrets of a pod. (list $ podSpec) */}}
 {{- define "weft.pod" -}}
 {{- $root := index . 0 -}}
 {{- $pod := index . 1 -}}
@@ -102,24 +134,46 @@ they would be lost. (dict "onto" daemonset "patch" daemonset) */}}
 {{- with $root.Values.imagePullSecrets -}}{{- $_ := set $pod "imagePullSecrets" . -}}{{- end -}}
 {{- end -}}
 
-{{/* agent.yaml: the commented file of deploy/ first, then what values say. */}}
+{{/* Applies the values that agent and operator share. GOMEMLIMIT becomes heapPercent of a changed memory
+limit. (dict "template" podTemplate "values" .Values.agent "resources" overrides "heapPercent" 78) */}}
+{{- define "weft.workload" -}}
+{{- $pod := .template.spec -}}
+{{- $container := index $pod.containers 0 -}}
+{{- range $k, $v := .values.podLabels -}}
+  {{- if hasKey $.template.metadata.labels $k -}}{{- fail (printf "podLabels cannot set %s, because the pod selector uses it" $k) -}}{{- end -}}
+  {{- $_ := set $.template.metadata.labels $k $v -}}
+{{- end -}}
+{{- range $k, $v := .values.nodeSelector -}}{{- $_ := set $pod.nodeSelector $k $v -}}{{- end -}}
+{{- with .values.affinity -}}{{- $_ := set $pod "affinity" . -}}{{- end -}}
+{{- $_ := mergeOverwrite $container.resources .resources -}}
+{{- with (.resources.limits).memory -}}
+  {{- $unit := index (dict "M" 1000000 "G" 1000000000 "Mi" 1048576 "Gi" 1073741824) (regexFind "[A-Za-z]+" .) -}}
+  {{- $heap := printf "%dMiB" (divf (mulf (regexFind "[0-9.]+" .) $unit $.heapPercent) 100 1048576 | int) -}}
+  {{- include "weft.merge" (dict "into" $container "field" "env" "key" "name" "items" (list (dict "name" "GOMEMLIMIT" "value" $heap))) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The keys of agent.yaml that follow from the values. */}}
 {{- define "weft.agentConfig" -}}
 {{- $config := deepCopy .Values.agent.config -}}
 {{- $cni := $config.cni | default dict -}}
 {{- $driver := dict -}}
-{{- with .Values.directories -}}
+{{- range list "hotPlug" "orphanCleanup" -}}{{- $_ := set $cni . (eq (include "weft.upkeep" (list $ .)) "true") -}}{{- end -}}
+{{- with include "weft.metricsAddress" . -}}{{- $_ := set $config "metricsAddress" . -}}{{- end -}}
+{{- with include "weft.directories" . | fromYaml -}}
   {{- if ne .cniConf "/etc/cni/net.d" -}}{{- $_ := set $cni "confDir" .cniConf -}}{{- end -}}
   {{- if ne .cniBin "/opt/cni/bin" -}}{{- $_ := set $cni "binDir" .cniBin -}}{{- end -}}
   {{- if ne .kubelet "/var/lib/kubelet" -}}
     {{- $_ := set $cni "kubeletDir" .kubelet -}}
+    {{- $_ := set $cni "devicePluginDir" "/var/lib/kubelet/device-plugins" -}}
     {{- $_ := set $driver "kubeletDir" .kubelet -}}
   {{- end -}}
   {{- if ne .sysfs "/sys" -}}{{- $_ := set $driver "sysfs" .sysfs -}}{{- end -}}
 {{- end -}}
-{{- if $cni -}}{{- $_ := set $config "cni" $cni -}}{{- end -}}
+{{- $_ := set $config "cni" $cni -}}
 {{- if $driver -}}{{- $_ := set $config "networkDriver" $driver -}}{{- end -}}
 {{- if ne .Values.vmi.mode "disabled" -}}
   {{- $_ := set $config "vmi" (set ($config.vmi | default dict) "mode" .Values.vmi.mode) -}}
 {{- end -}}
-{{- if $config -}}{{- toYaml $config -}}{{- end -}}
+{{- toYaml $config -}}
 {{- end -}}

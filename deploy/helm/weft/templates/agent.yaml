@@ -1,10 +1,10 @@
 {{- if and .Values.networkDriver.enabled (semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version) -}}
-  {{- fail (printf "networkDriver.enabled needs Kubernetes 1.34 or later, this is %s" .Capabilities.KubeVersion.Version) -}}
+  {{- fail (printf "networkDriver.enabled needs Kubernetes 1.34 or later, but the cluster runs %s" .Capabilities.KubeVersion.Version) -}}
 {{- end -}}
 {{ include "weft.file" (list . "rbac.yaml") }}
 {{- if .Values.admissionPolicy.enabled }}
 {{- if semverCompare "<1.32.0-0" .Capabilities.KubeVersion.Version -}}
-  {{- fail (printf "admissionPolicy.enabled needs Kubernetes 1.32 or later, this is %s: set it to false" .Capabilities.KubeVersion.Version) -}}
+  {{- fail (printf "admissionPolicy.enabled needs Kubernetes 1.32 or later, but the cluster runs %s: set it to false" .Capabilities.KubeVersion.Version) -}}
 {{- end }}
 ---
 {{ include "weft.file" (list . "policy.yaml") }}
@@ -23,10 +23,8 @@
 {{- end }}
 ---
 {{- $map := include "weft.file" (list . "config.yaml") | fromYaml }}
-{{- $said := include "weft.agentConfig" . }}
-{{- if $said }}
-  {{- $_ := set $map.data "agent.yaml" (printf "%s\n%s\n" (index $map.data "agent.yaml") $said) }}
-{{- end }}
+{{- $config := include "weft.agentConfig" . }}
+{{- $_ := set $map.data "agent.yaml" (printf "%s\n%s\n" (index $map.data "agent.yaml") $config) }}
 {{ toYaml $map }}
 ---
 {{- $agent := include "weft.file" (list . "daemonset.yaml") | fromYaml }}
@@ -48,7 +46,7 @@
   {{- $capabilities := $container.securityContext.capabilities }}
   {{- $_ := set $capabilities "add" (append $capabilities.add "SYS_PTRACE") }}
 {{- end }}
-{{- if .Values.upkeep.enabled }}
+{{- if or (include "weft.upkeep" (list . "hotPlug")) (include "weft.upkeep" (list . "orphanCleanup")) (.Values.uninstall).enabled }}
   {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "upkeep/daemonset.yaml") | fromYaml)) }}
   {{- $capabilities := $container.securityContext.capabilities }}
   {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "NET_RAW" "SYS_ADMIN" "SYS_CHROOT" "SYS_PTRACE")) }}
@@ -56,12 +54,20 @@
 {{- include "weft.pod" (list . $pod) }}
 {{- with .Values.agent }}
   {{- $_ := set $container.resources.requests "cpu" .cpuRequest }}
-  {{- if .memory }}
-    {{- $_ := set $container.resources.requests "memory" (printf "%dMi" (int .memory)) }}
-    {{- $_ := set $container.resources.limits "memory" (printf "%dMi" (int .memory)) }}
-    {{- $limit := printf "%dMiB" (div (mul (int .memory) 78) 100) }}
-    {{- include "weft.merge" (dict "into" $container "field" "env" "key" "name" "items" (list (dict "name" "GOMEMLIMIT" "value" $limit))) }}
+  {{- $resources := deepCopy (.resources | default dict) }}
+  {{- /* The memory request equals the limit unless both are given. */}}
+  {{- with coalesce ($resources.limits).memory ($resources.requests).memory (and .memory (printf "%dMi" (int .memory))) }}
+    {{- $_ := merge $resources (dict "requests" (dict "memory" .) "limits" (dict "memory" .)) }}
   {{- end }}
+  {{- include "weft.workload" (dict "template" $template "values" . "resources" $resources "heapPercent" 78) }}
+  {{- with .updateStrategy }}
+    {{- if not (has (toString ((.rollingUpdate).maxSurge | default 0)) (list "0" "0%")) }}
+      {{- fail "agent.updateStrategy.rollingUpdate.maxSurge must be 0, because two agents cannot run on one node" }}
+    {{- end }}
+    {{- $_ := mergeOverwrite $agent.spec.updateStrategy . }}
+    {{- if eq (toString .type) "OnDelete" }}{{- $_ := unset $agent.spec.updateStrategy "rollingUpdate" }}{{- end }}
+  {{- end }}
+  {{- with .appArmorProfile }}{{- $_ := set $container.securityContext "appArmorProfile" . }}{{- end }}
   {{- if .apiServer.host }}
     {{- $place := list (dict "name" "KUBERNETES_SERVICE_HOST" "value" .apiServer.host) (dict "name" "KUBERNETES_SERVICE_PORT" "value" (.apiServer.port | int | toString)) }}
     {{- include "weft.merge" (dict "into" $container "field" "env" "key" "name" "items" $place) }}
@@ -71,20 +77,28 @@
   {{- else }}
     {{- $_ := unset $pod.securityContext "seLinuxOptions" }}
   {{- end }}
-  {{- if .config.metricsAddress }}
-    {{- $host := regexReplaceAll ":[0-9]+$" .config.metricsAddress "" | trimPrefix "[" | trimSuffix "]" }}
-    {{- $port := regexFind "[0-9]+$" .config.metricsAddress | int }}
+  {{- with include "weft.metricsAddress" $ }}
+    {{- $host := regexReplaceAll ":[0-9]+$" . "" | trimPrefix "[" | trimSuffix "]" }}
+    {{- $port := regexFind "[0-9]+$" . | int }}
+    {{- if ($.Values.monitoring.podMonitor).enabled }}
+      {{- $_ := set $container "ports" (list (dict "name" "metrics" "containerPort" $port "protocol" "TCP")) }}
+    {{- end }}
     {{- range list $container.livenessProbe.httpGet $container.readinessProbe.httpGet }}
       {{- $_ := set . "port" $port }}
       {{- $_ := set . "host" (has $host (list "" "0.0.0.0" "::") | ternary "127.0.0.1" $host) }}
     {{- end }}
   {{- end }}
   {{- $_ := set $pod "priorityClassName" .priorityClassName }}
-  {{- range $k, $v := .nodeSelector }}{{- $_ := set $pod.nodeSelector $k $v }}{{- end }}
   {{- $_ := set $pod "tolerations" .tolerations }}
   {{- range $k, $v := .podAnnotations }}{{- $_ := set $template.metadata.annotations $k $v }}{{- end }}
 {{- end }}
-{{- if $said }}
-  {{- $_ := set $template.metadata.annotations "checksum/config" (sha256sum $said) }}
+{{- $_ := set $template.metadata.annotations "checksum/config" (sha256sum $config) }}
+{{- if (.Values.referencePlugins).enabled }}
+  {{- $install := index $pod.initContainers 0 }}
+  {{- $names := join "," .Values.referencePlugins.names | required "referencePlugins.names is empty; list the plugins, or upgrade with --reset-then-reuse-values" }}
+  {{- $_ := set $install "command" (concat $install.command (list "--plugins" $names)) }}
+{{- end }}
+{{- if (.Values.uninstall).enabled }}
+  {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "withdraw/daemonset.yaml") | fromYaml)) }}
 {{- end }}
 {{ toYaml $agent }}

@@ -24,3 +24,25 @@ data:
   weft.json: |
 {{ include "weft.file" (list . "monitoring/dashboard.json") | indent 4 }}
 {{- end }}
+{{- if (.Values.monitoring.podMonitor).enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: weft
+  namespace: {{ .Release.Namespace }}
+  labels:
+    app.kubernetes.io/name: weft
+    {{- with .Values.monitoring.podMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+  podMetricsEndpoints:
+    - port: metrics
+      relabelings:
+        # The alerts and the dashboard show an agent's "instance" as its node.
+        - sourceLabels: [__meta_kubernetes_pod_container_name, __meta_kubernetes_pod_node_name]
+          regex: agent;(.+)
+          targetLabel: instance
+{{- end }}

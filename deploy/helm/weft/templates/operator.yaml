@@ -17,12 +17,8 @@
         {{- $_ := set $container "command" (append $container.command "--webhook-pods") }}
       {{- end }}
       {{- $_ := set $object.spec "replicas" (int .replicas) }}
-      {{- if ne (int .memory) 256 }}
-        {{- $_ := set $container.resources.limits "memory" (printf "%dMi" (int .memory)) }}
-        {{- $limit := printf "%dMiB" (div (mul (int .memory) 90) 100) }}
-        {{- include "weft.merge" (dict "into" $container "field" "env" "key" "name" "items" (list (dict "name" "GOMEMLIMIT" "value" $limit))) }}
-      {{- end }}
-      {{- range $k, $v := .nodeSelector }}{{- $_ := set $pod.nodeSelector $k $v }}{{- end }}
+      {{- $resources := merge (deepCopy (.resources | default dict)) (dict "limits" (dict "memory" (printf "%dMi" (int .memory)))) }}
+      {{- include "weft.workload" (dict "template" $object.spec.template "values" . "resources" $resources "heapPercent" 90) }}
       {{- $_ := set $pod "tolerations" (concat $pod.tolerations .tolerations) }}
     {{- end }}
   {{- end }}
