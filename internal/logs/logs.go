@@ -1,15 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package logs makes a program's logger: slog, as JSON or text.
+// Package logs creates slog loggers that redact bearer tokens, JWTs and private keys.
 //
-// Invariants: a record is one line and one write; no bearer token, JSON web token or
-// private key leaves the process by it, whoever logged it and in whatever value.
-//
-// It must not know who logs: it looks at the line that is about to be written, because the
-// libraries that the agent stands on put what a server said into errors and those into logs.
-//
-// Implements: architecture 4.4 (log).
+// Redaction works on the formatted line, because libraries copy server responses into errors. Each
+// record is one line and one write.
 package logs
 
 import (
@@ -19,7 +14,7 @@ import (
 	"regexp"
 )
 
-// Redacted stands where a secret was.
+// Redacted replaces a secret.
 const Redacted = "[redacted]"
 
 // New makes a logger that writes to w; format is json or text.
@@ -32,7 +27,7 @@ func New(w io.Writer, level slog.Level, format string) *slog.Logger {
 	return slog.New(slog.NewJSONHandler(w, options))
 }
 
-// byKey takes values away whose key says that they are secret.
+// byKey redacts values with well-known secret keys.
 func byKey(_ []string, a slog.Attr) slog.Attr {
 	switch a.Key {
 	case "token", "password", "secret", "authorization", "Authorization":
@@ -41,7 +36,7 @@ func byKey(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// Redact gives what takes the secrets out of a text that leaves by another way than the log.
+// Redact returns a function that redacts text for outputs other than the log.
 func Redact() func(string) string {
 	r := newRedactor(io.Discard)
 	return func(text string) string {
@@ -60,9 +55,9 @@ type redactor struct {
 
 func newRedactor(w io.Writer) *redactor {
 	return &redactor{w: w, secrets: regexp.MustCompile(
-		`(?i:bearer) +[A-Za-z0-9._~+/=-]+` + // an Authorization header's
-			`|eyJ[A-Za-z0-9_-]{8,}\.[A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]*)?` + // a JSON web token's, of a service account
-			`|-----BEGIN [A-Z ]*PRIVATE KEY-----[^"]*`, // of a kubeconfig; JSON and text quote what has spaces
+		`(?i:bearer) +[A-Za-z0-9._~+/=-]+` + // Authorization header
+			`|eyJ[A-Za-z0-9_-]{8,}\.[A-Za-z0-9_-]+(?:\.[A-Za-z0-9_-]*)?` + // service account JWT
+			`|-----BEGIN [A-Z ]*PRIVATE KEY-----[^"]*`, // kubeconfig key, up to the closing quote
 	)}
 }
 
@@ -77,7 +72,7 @@ func (r *redactor) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// suspect is quicker than the expression, and never wrong when it says no.
+// suspect is a fast prefilter without false negatives.
 func (r *redactor) suspect(line []byte) bool {
 	return bytes.Contains(line, []byte("eyJ")) || bytes.Contains(line, []byte("PRIVATE KEY")) ||
 		bytes.Contains(bytes.ToLower(line), []byte("bearer "))

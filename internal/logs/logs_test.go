@@ -15,7 +15,7 @@ import (
 
 const jwt = "eyJhbGciOiJSUzI1NiIsImtpZCI6IngifQ.eyJpc3MiOiJrdWJlcm5ldGVzIn0.c2lnbmF0dXJlLV8"
 
-// TestNoSecretLeaves: whatever the way in which a secret gets into a record.
+// TestNoSecretLeaves covers each way a secret can get into a record.
 func TestNoSecretLeaves(t *testing.T) {
 	key := "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIA\n-----END EC PRIVATE KEY-----"
 	for _, format := range []string{"json", "text"} {
@@ -41,7 +41,7 @@ func TestNoSecretLeaves(t *testing.T) {
 	}
 }
 
-// TestOthersStay: what only looks a little like a secret is left as it is.
+// TestOthersStay checks that similar text is not redacted.
 func TestOthersStay(t *testing.T) {
 	var b bytes.Buffer
 	log := New(&b, slog.LevelInfo, "text")
@@ -61,7 +61,7 @@ type broken struct{}
 
 func (broken) Write([]byte) (int, error) { return 0, errors.New("gone") }
 
-// TestReaderGone: nobody reads the log; that is told to the handler, and stops nothing.
+// TestReaderGone checks that a write error reaches the handler and stops nothing.
 func TestReaderGone(t *testing.T) {
 	New(broken{}, slog.LevelInfo, "json").Info("said to nobody")
 }

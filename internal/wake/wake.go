@@ -1,14 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wake is how what looks again and again is told to look soon.
+// Package wake provides a coalescing signal that wakes a polling loop.
 //
-// It owns Signal. It must not know what is looked at, nor why.
-//
-// Invariants: raising never blocks; any number of times before somebody looks is one look; what is
-// raised during a look causes another one.
-//
-// Implements: architecture 3 (a leaf that all wings stand on).
+// Signals raised before an iteration cause one iteration. A signal raised during an iteration causes
+// another.
 package wake
 
 import (
@@ -16,21 +12,21 @@ import (
 	"time"
 )
 
-// Signal holds at most one wish to look again.
+// Signal holds at most one pending wakeup.
 type Signal chan struct{}
 
-// New makes a Signal that nobody has raised.
+// New returns a Signal with no pending wakeup.
 func New() Signal { return make(Signal, 1) }
 
-// Raise has whoever waits look again, soon. It never blocks.
+// Raise requests a wakeup. It never blocks.
 func (s Signal) Raise() {
 	select {
 	case s <- struct{}{}:
-	default: // it is about to look anyway
+	default: // one is already pending
 	}
 }
 
-// Clear forgets what was raised, for who looks now.
+// Clear drops a pending wakeup.
 func (s Signal) Clear() {
 	select {
 	case <-s:
@@ -38,8 +34,8 @@ func (s Signal) Clear() {
 	}
 }
 
-// Await waits for the signal, for the time of interval at most, and then for that of quiet, so that
-// changes which come together are answered by one look. It is false when ctx ended.
+// Await waits for a wakeup or for interval, then for quiet, to batch related changes. It returns false
+// if ctx ended.
 func (s Signal) Await(ctx context.Context, interval, quiet time.Duration) bool {
 	if !wait(ctx, s, interval) || !wait(ctx, nil, quiet) {
 		return false
@@ -48,7 +44,7 @@ func (s Signal) Await(ctx context.Context, interval, quiet time.Duration) bool {
 	return true
 }
 
-// Pause waits for a time. It is false when ctx ended.
+// Pause sleeps for d. It returns false if ctx ended.
 func Pause(ctx context.Context, d time.Duration) bool { return wait(ctx, nil, d) }
 
 func wait(ctx context.Context, s Signal, d time.Duration) bool {

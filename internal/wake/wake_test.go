@@ -12,8 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// TestSignal: raising never blocks, and any number of times before somebody looks is one look; one
-// that is raised during a look is another.
+// TestSignal checks that wakeups coalesce and are not lost.
 func TestSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := wake.New()

@@ -1,21 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package atomicfile puts a whole file in the place of another, for readers that must never
-// see half of one: runtimes, the kernel that executes it.
+// Package atomicfile replaces files atomically and durably.
 //
-// It owns the temporary files .<name>.<number>.tmp beside a file: their names begin with
-// a dot and end in none of the endings that a runtime reads.
-//
-// Invariants: the name is at every moment that of the old bytes or of the new ones; when
-// File returns, the new ones are on the disk under their name with the mode that was
-// asked for, whatever the umask; after an error the old ones are as they were. What a
-// kill leaves is a temporary file, which Leftovers removes. Two writers may work on one
-// name at once: the later one wins.
-//
-// It knows nothing of what the bytes mean.
-//
-// Implements: docs/development/cni-rules.md rule 11; architecture 4.4 (publishing and installing).
+// Readers see either the old or the new content, and the last concurrent writer wins. The mode does
+// not depend on the umask. Temporary files are named .<name>.<number>.tmp, which container runtimes
+// ignore. Leftovers removes those that a killed writer left.
 package atomicfile
 
 import (
@@ -28,12 +18,10 @@ import (
 	"strings"
 )
 
-// attempts bounds how often a write is begun anew because another writer's Leftovers took
-// the temporary file.
+// attempts limits retries after another writer's Leftovers removed the temporary file.
 const attempts = 5
 
-// File makes path a file of these bytes and this mode. A symbolic link in its place is
-// replaced, not followed.
+// File writes content to path. It replaces a symlink instead of following it.
 func File(path string, mode fs.FileMode, content io.ReadSeeker) error {
 	for i := 1; ; i++ {
 		err := write(path, mode, content)
@@ -70,7 +58,7 @@ func write(path string, mode fs.FileMode, content io.Reader) (err error) {
 	if err := f.Sync(); err != nil {
 		return err
 	}
-	// Closed before it has its name: a file that is open for writing cannot be executed.
+	// Close before the rename: a file that is open for writing cannot be executed.
 	if err := f.Close(); err != nil {
 		return err
 	}
@@ -80,14 +68,14 @@ func write(path string, mode fs.FileMode, content io.Reader) (err error) {
 	return SyncDir(filepath.Clean(dir))
 }
 
-// Leftovers removes the temporary files of earlier writes of path, and says how many.
+// Leftovers removes the temporary files of path and returns their number.
 func Leftovers(path string) (int, error) {
 	dir, base := filepath.Split(path)
 	entries, err := os.ReadDir(filepath.Clean(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
-	faults := []error{err}
+	errs := []error{err}
 	removed := 0
 	for _, e := range entries {
 		number, ok := strings.CutPrefix(e.Name(), "."+base+".")
@@ -102,13 +90,13 @@ func Leftovers(path string) (int, error) {
 		if err == nil {
 			removed++
 		} else if !errors.Is(err, fs.ErrNotExist) {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 	}
-	return removed, errors.Join(faults...)
+	return removed, errors.Join(errs...)
 }
 
-// SyncDir has the names in a directory on the disk when it returns.
+// SyncDir makes a directory's entries durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -116,7 +104,7 @@ func SyncDir(dir string) error {
 	}
 	defer d.Close()
 	if err := d.Sync(); err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	return nil
 }

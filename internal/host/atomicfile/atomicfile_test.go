@@ -32,7 +32,7 @@ func names(t *testing.T, dir string) []string {
 	return all
 }
 
-// Whatever stood there, the file is the new one, with its mode, and nothing else is left.
+// Any existing file is replaced, and no temporary file remains.
 func TestFile(t *testing.T) {
 	before := map[string]func(path string) error{
 		"nothing": func(string) error { return nil },
@@ -108,8 +108,8 @@ func TestLeftovers(t *testing.T) {
 	}
 }
 
-// Writers of one name, and one that clears up all the time, never let a reader see
-// anything but one writer's bytes, and none fails for another reason than that its file was cleared.
+// With concurrent writers and cleanup, readers see only complete files. A write fails only if cleanup
+// removed its temporary file.
 func TestSideBySide(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "name")
 	content := func(i int) []byte { return bytes.Repeat([]byte{byte('a' + i)}, 10_000) }

@@ -20,8 +20,8 @@ func benchBody(b *testing.B) json.RawMessage {
 	return body
 }
 
-// BenchmarkFloor is the two syncs that no durable record goes without.
-func BenchmarkFloor(b *testing.B) {
+// BenchmarkBaseline measures the two fsyncs that any durable record needs.
+func BenchmarkBaseline(b *testing.B) {
 	dir, err := PrivateDir(filepath.Join(b.TempDir(), "state", "x"))
 	must(b, err)
 	body := benchBody(b)
@@ -80,7 +80,7 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkNoWork is what each call pays to learn that nothing is left to do.
+// BenchmarkNoWork measures the check for pending cleanup that every call makes.
 func BenchmarkNoWork(b *testing.B) {
 	s := newStore(b)
 	w := OpenSweep(filepath.Dir(s.dir))

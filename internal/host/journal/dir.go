@@ -10,14 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// PrivateDir opens a folder of a state directory, and makes it, and the state directory
-// above it, with mode 0700 when they are missing. A folder that is a symbolic link, that
-// another user owns or that others may write to is refused: who can change records can
-// make Weft run anything. A folder that was made is on the disk when PrivateDir returns.
+// PrivateDir opens a subdirectory of the state directory, durably creating both with mode 0700 if
+// needed. It rejects a symlink, another owner and group or world write access, because anyone who can
+// edit records can make Weft run arbitrary binaries.
 func PrivateDir(path string) (*os.File, error) {
 	f, err := openDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -26,20 +23,20 @@ func PrivateDir(path string) (*os.File, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open folder: %w", err)
+		return nil, fmt.Errorf("open directory: %w", err)
 	}
-	// The state directory may be a link that an administrator made; its folders may not.
+	// The state directory itself may be a symlink.
 	if err := checkOwner(os.Stat(filepath.Dir(path))); err != nil {
-		return nil, errors.Join(fmt.Errorf("open folder %s: %w", filepath.Dir(path), err), f.Close())
+		return nil, errors.Join(fmt.Errorf("open directory %s: %w", filepath.Dir(path), err), f.Close())
 	}
 	if err := checkOwner(f.Stat()); err != nil {
-		return nil, errors.Join(fmt.Errorf("open folder %s: %w", path, err), f.Close())
+		return nil, errors.Join(fmt.Errorf("open directory %s: %w", path, err), f.Close())
 	}
 	return f, nil
 }
 
 func openDir(path string) (*os.File, error) {
-	return brief.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+	return os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
 }
 
 func makePrivate(dir string) error {
@@ -69,13 +66,13 @@ func checkOwner(info fs.FileInfo, err error) error {
 	case int(st.Uid) != os.Geteuid():
 		return fmt.Errorf("it belongs to user %d", st.Uid)
 	case info.Mode().Perm()&0o022 != 0:
-		return fmt.Errorf("others may write to it (mode %04o)", info.Mode().Perm())
+		return fmt.Errorf("other users can write to it (mode %04o); run chmod go-w", info.Mode().Perm())
 	}
 	return nil
 }
 
 func syncDir(path string) error {
-	f, err := brief.OpenFile(path, os.O_RDONLY, 0)
+	f, err := os.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}

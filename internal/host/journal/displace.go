@@ -11,24 +11,21 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
-
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// notAFile is the fault of a path that leads to something else than a file, nil for a file
-// or nothing.
+// notAFile returns an error if path exists and is not a regular file.
 func notAFile(key Key, path string) *CorruptError {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode().IsRegular() {
 		return nil //nolint:nilerr // who opens it says what is wrong with it
 	}
-	return &CorruptError{Key: key, Path: path, Reason: kindOf(info) + ", no file"}
+	return &CorruptError{Key: key, Path: path, Reason: kindOf(info) + ", not a regular file"}
 }
 
 func kindOf(info fs.FileInfo) string {
 	switch mode := info.Mode(); {
 	case mode.IsDir():
-		return "it is a folder"
+		return "it is a directory"
 	case mode&fs.ModeSymlink != 0:
 		return "it is a symbolic link"
 	case mode&fs.ModeNamedPipe != 0:
@@ -39,27 +36,26 @@ func kindOf(info fs.FileInfo) string {
 	return "it is a device"
 }
 
-// displace moves what is no file from a record's path to quarantine, as it is. Nobody holds
-// such a thing: no lock is ever taken on one. The folder's lock is between those who find it
-// at the same time, so that none moves what another has put in its place since. nil: it
-// was gone already.
+// displace quarantines a non-regular file at a record's path. Such a file cannot carry the record
+// lock, so the directory lock keeps one process from moving the replacement that another just created.
+// It returns nil if the path was already cleared.
 func (s *Store) displace(key Key, path string) (*CorruptError, error) {
-	folder, err := openDir(s.dir)
+	directory, err := openDir(s.dir)
 	if err != nil {
 		return nil, fmt.Errorf("quarantine record %s: %w", key, err)
 	}
-	defer folder.Close() //nolint:errcheck // opened for its lock
+	defer directory.Close() //nolint:errcheck // opened for its lock
 	for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
-		err = syscall.Flock(int(folder.Fd()), syscall.LOCK_EX) // for the time of a rename
+		err = syscall.Flock(int(directory.Fd()), syscall.LOCK_EX) // held only for a rename
 	}
 	if err != nil {
-		return nil, fmt.Errorf("quarantine record %s: lock folder: %w", key, err)
+		return nil, fmt.Errorf("quarantine record %s: lock directory: %w", key, err)
 	}
 	bad := notAFile(key, path)
 	if bad == nil {
 		return nil, nil
 	}
-	kept, err := s.keep(key, bad.Reason, func(to string) error { return os.Rename(path, to) })
+	kept, err := s.moveToQuarantine(key, bad.Reason, func(to string) error { return os.Rename(path, to) })
 	if err != nil {
 		return nil, errors.Join(bad, err)
 	}
@@ -67,9 +63,9 @@ func (s *Store) displace(key Key, path string) (*CorruptError, error) {
 	return bad, nil
 }
 
-// keep puts a record into quarantine by move, with the reason beside it, and returns where
-// it is.
-func (s *Store) keep(key Key, reason string, move func(to string) error) (string, error) {
+// moveToQuarantine calls move with a new path in the quarantine directory, stores the reason next to
+// it and returns the path.
+func (s *Store) moveToQuarantine(key Key, reason string, move func(to string) error) (string, error) {
 	dir, err := PrivateDir(s.QuarantineDir())
 	if err != nil {
 		return "", fmt.Errorf("quarantine record %s: %w", key, err)
@@ -80,8 +76,8 @@ func (s *Store) keep(key Key, reason string, move func(to string) error) (string
 	if err := move(path); err != nil {
 		return "", fmt.Errorf("quarantine record %s: %w", key, err)
 	}
-	// The record is safe; the note beside it and the pruning are not worth an error.
-	if note, err := brief.OpenFile(path+reasonSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err == nil {
+	// The record is saved. The reason file and pruning are best effort.
+	if note, err := os.OpenFile(path+reasonSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err == nil {
 		_, _ = note.WriteString(reason + "\n")
 		_ = note.Close()
 	}

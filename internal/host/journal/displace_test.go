@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// What is no file is moved out of the way as it is, and told; the key can be used.
+// A non-regular file is quarantined and reported, and the key stays usable.
 func TestNotAFile(t *testing.T) {
 	for kind, put := range map[string]func(path string) error{
 		"a symbolic link": func(path string) error { return os.Symlink("target.jsonl", path) },
 		"a FIFO":          func(path string) error { return syscall.Mkfifo(path, 0o600) },
-		"a folder":        func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
+		"a directory":        func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
 		"a socket": func(path string) error {
 			l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 			if err == nil {
@@ -69,7 +69,7 @@ func TestNotAFile(t *testing.T) {
 	}
 }
 
-// Of many who find it at once all get the key, one after the other, and one file is kept.
+// Concurrent callers all acquire the key in turn, and the file is quarantined once.
 func TestNotAFileForMany(t *testing.T) {
 	s := newStore(t)
 	must(t, os.Mkdir(s.Path("k"), 0o700))

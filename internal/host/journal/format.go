@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"strconv"
-	"sync"
 )
 
 // A line is framePrefix with the CRC-32C of the body in place of the zeros, the body, and
@@ -26,35 +25,15 @@ const (
 
 // checksum is the CRC-32C of a body in hexadecimal.
 func checksum(body []byte) string {
-	// The fast way prepares itself for what takes longer than the whole sum of a usual record, and
-	// most processes that come here read or write one.
-	const fast = 1 << 17
-	table := plainTable()
-	if len(body) >= fast {
-		table = crc32.MakeTable(crc32.Castagnoli)
-	}
-	return fmt.Sprintf("%08x", crc32.Checksum(body, table))
+	return fmt.Sprintf("%08x", crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// plainTable is the table of CRC-32C, of which hash/crc32 does not know that it is that one.
-var plainTable = sync.OnceValue(func() *crc32.Table { //nolint:gochecknoglobals // a table
-	var t crc32.Table
-	for i := range t {
-		sum := uint32(i)
-		for range 8 {
-			sum = sum>>1 ^ crc32.Castagnoli&-(sum&1)
-		}
-		t[i] = sum
-	}
-	return &t
-})
-
-// encodeLine gives the whole line of an Intent or a Phase.
+// encodeLine encodes and frames an Intent or a Phase.
 func encodeLine(v any) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString(framePrefix)
 	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false) // results keep their characters
+	e.SetEscapeHTML(false) // keep results byte for byte
 	if err := e.Encode(v); err != nil {
 		return nil, fmt.Errorf("encode line: %w", err)
 	}
@@ -64,23 +43,22 @@ func encodeLine(v any) ([]byte, error) {
 	return append(line, frameSuffix...), nil
 }
 
-// unframe gives a line's body. The line comes without its newline.
+// unframe verifies a line without its newline and returns the body.
 func unframe(line []byte) (body []byte, reason string) {
 	if len(line) < len(framePrefix)+1 || line[len(line)-1] != '}' ||
 		string(line[:sumStart]) != framePrefix[:sumStart] ||
 		string(line[sumEnd:len(framePrefix)]) != framePrefix[sumEnd:] {
-		return nil, "it is not framed as a line of a record"
+		return nil, "invalid line framing"
 	}
 	body = line[len(framePrefix) : len(line)-1]
 	if string(line[sumStart:sumEnd]) != checksum(body) {
-		return nil, "its checksum differs"
+		return nil, "checksum mismatch"
 	}
 	return body, ""
 }
 
-// parse reads a record's bytes. whole is how many of them are whole lines; what follows
-// is a torn line. The errors are a *CorruptError without a path, and one that is ErrNewer,
-// with the frozen fields in the state.
+// parse decodes a record. whole is the length of its complete lines. The error is a *CorruptError
+// without a path, or ErrNewer, in which case st holds the frozen fields.
 func parse(b []byte, kind string, key Key) (st State, whole int, err error) {
 	st.Empty = len(b) == 0
 	for n := 1; ; n++ {
@@ -99,13 +77,13 @@ func parse(b []byte, kind string, key Key) (st State, whole int, err error) {
 		whole += length + 1
 	}
 	if len(st.Intents) == 0 && len(b) > 0 {
-		// A first line is written whole, or gets its name by rename when it is.
-		return st, whole, &CorruptError{Key: key, Line: 1, Reason: "it is torn"}
+		// The first line is written atomically, so a torn one is corruption.
+		return st, whole, &CorruptError{Key: key, Line: 1, Reason: "the line is truncated"}
 	}
 	return st, whole, nil
 }
 
-// add takes one whole line in.
+// add decodes one complete line.
 func (s *State) add(line []byte, kind string, key Key) (reason string, newer bool) {
 	body, reason := unframe(line)
 	switch {
@@ -116,7 +94,7 @@ func (s *State) add(line []byte, kind string, key Key) (reason string, newer boo
 	case bytes.HasPrefix(body, []byte(phaseStart)) && len(s.Intents) > 0:
 		var p Phase
 		if err := json.Unmarshal(body, &p); err != nil {
-			return "it is no phase: " + err.Error(), false
+			return "invalid phase: " + err.Error(), false
 		}
 		s.Phases = append(s.Phases, p)
 		return "", false
@@ -130,10 +108,10 @@ func (s *State) addIntent(body []byte, kind string, key Key) (reason string, new
 	var in Intent
 	err := json.Unmarshal(body, &in)
 	if err != nil {
-		// A newer version may have given other fields other types; the frozen ones tell.
+		// A newer version may have changed field types, so check the frozen fields.
 		in = Intent{}
 		if frozen := readFrozen(body, &in); frozen != nil || in.Version <= Version {
-			return "it is no intent: " + err.Error(), false
+			return "invalid intent: " + err.Error(), false
 		}
 	}
 	switch {
@@ -152,7 +130,7 @@ func (s *State) addIntent(body []byte, kind string, key Key) (reason string, new
 	return "", false
 }
 
-// readFrozen reads what every version can read of an intent.
+// readFrozen decodes the fields that are the same in every version.
 func readFrozen(body []byte, in *Intent) error {
 	frozen := struct {
 		Version *int    `json:"version"`

@@ -28,7 +28,7 @@ func lineOf(t testing.TB, v any) []byte {
 	return line
 }
 
-// Both ways to the sum of a body, at the length where one takes over, give what hash/crc32 says.
+// The checksum is CRC-32C for small and large bodies.
 func TestChecksum(t *testing.T) {
 	for _, n := range []int{0, 1, 9, 4096, 1<<17 - 1, 1 << 17, 1<<17 + 1} {
 		body := bytes.Repeat([]byte("weft\x00\xff"), n/6+1)[:n]
@@ -121,12 +121,12 @@ func TestParse(t *testing.T) {
 		},
 		{
 			name: "phase of wrong types", data: cat(first, framed(`{"phase":1}`)),
-			want: State{Intents: []Intent{in}}, whole: len(first), line: 2, text: "no phase",
+			want: State{Intents: []Intent{in}}, whole: len(first), line: 2, text: "invalid phase",
 		},
-		{name: "intent of wrong types", data: framed(`{"version":1,"kind":"attachment","key":"k","boot":1}`), line: 1, text: "no intent"},
-		{name: "intent is no JSON", data: framed(`{"version":`), line: 1, text: "no intent"},
+		{name: "intent of wrong types", data: framed(`{"version":1,"kind":"attachment","key":"k","boot":1}`), line: 1, text: "invalid intent"},
+		{name: "intent is no JSON", data: framed(`{"version":`), line: 1, text: "invalid intent"},
 		{name: "version 0", data: framed(`{"version":0,"kind":"attachment","key":"k"}`), line: 1, text: "version is 0"},
-		{name: "version is text", data: framed(`{"version":"2"}`), line: 1, text: "no intent"},
+		{name: "version is text", data: framed(`{"version":"2"}`), line: 1, text: "invalid intent"},
 		{name: "other kind", data: framed(`{"version":1,"kind":"device","key":"k"}`), line: 1, text: "kind"},
 		{name: "other key", data: framed(`{"version":1,"kind":"attachment","key":"z"}`), line: 1, text: "key"},
 		{
@@ -214,7 +214,7 @@ func TestParseNoticesChanges(t *testing.T) {
 	})
 }
 
-// A record that is cut anywhere behind its intent says a prefix of what it said.
+// A record truncated after its intent parses as a prefix of the original.
 func TestParseOfCutRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		data, want := drawRecord(t)

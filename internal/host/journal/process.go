@@ -11,13 +11,11 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// BootID names this boot of the machine, "" when the kernel does not say.
+// BootID returns the kernel's boot ID, or "" if it is unavailable.
 func BootID() string {
-	b, err := brief.ReadFile("/proc/sys/kernel/random/boot_id")
+	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return ""
 	}
@@ -33,8 +31,8 @@ func Self() Process {
 	return Process{PID: os.Getpid(), Start: start}
 }
 
-// Alive says whether that very process is up: a later one with its PID is not, and
-// a zombie, which holds no descriptors, is not either.
+// Alive reports whether p is running. A reused PID does not count, nor does a zombie, which holds no
+// descriptors.
 func Alive(p Process) bool {
 	state, start, err := processStat(p.PID)
 	return err == nil && start == p.Start && state != 'Z' && state != 'X'
@@ -43,7 +41,7 @@ func Alive(p Process) bool {
 // processStat reads two fields of /proc/<pid>/stat. The second field, the command in
 // parentheses, may hold any bytes, so the others are counted from its end.
 func processStat(pid int) (state byte, start uint64, err error) {
-	b, err := brief.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return 0, 0, fmt.Errorf("read process %d: %w", pid, err)
 	}
@@ -62,15 +60,12 @@ func processStat(pid int) (state byte, start uint64, err error) {
 // Holder is a process with a descriptor that carries a lock.
 type Holder struct {
 	Process
-	// Inherited tells a delegate, or a child of one, from Weft itself: Weft's own
-	// descriptors are closed on exec, those that it hands to delegates are not.
+	// Inherited is true for a delegate or its child. Weft's own descriptors are close-on-exec.
 	Inherited bool
 }
 
-// Holders gives the processes through whose descriptors lock's file is locked now.
-// Those that merely wait for it are none. It walks /proc, which takes milliseconds:
-// it is for a lock that does not come free. Processes of other users are not seen
-// without privilege.
+// Holders returns the processes that hold the flock on lock's file, excluding waiters. It scans /proc,
+// so use it only for a stuck lock. Seeing other users' processes needs privileges.
 func Holders(lock *os.File) ([]Holder, error) {
 	want, err := lock.Stat()
 	if err != nil {
@@ -99,12 +94,12 @@ func Holders(lock *os.File) ([]Holder, error) {
 	return out, nil
 }
 
-// holds looks through one process' descriptors. One that went away has none.
+// holds scans the descriptors of one process.
 func holds(proc, name string, want os.FileInfo) (holds, inherited bool) {
 	fds, _ := os.ReadDir(proc + "/fd")
 	inherited = true
 	for _, fd := range fds {
-		// The link's text comes first: it never waits for a file system that hangs.
+		// Check the link text first: unlike stat, it cannot block on a hung file system.
 		link, err := os.Readlink(proc + "/fd/" + fd.Name())
 		if err != nil || !strings.HasPrefix(filepath.Base(link), name) {
 			continue
@@ -113,7 +108,7 @@ func holds(proc, name string, want os.FileInfo) (holds, inherited bool) {
 		if err != nil || !os.SameFile(is, want) {
 			continue
 		}
-		info, err := brief.ReadFile(proc + "/fdinfo/" + fd.Name())
+		info, err := os.ReadFile(proc + "/fdinfo/" + fd.Name())
 		if err != nil || !bytes.Contains(info, []byte("FLOCK")) {
 			continue
 		}

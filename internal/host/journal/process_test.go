@@ -22,9 +22,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// The test binary is also the processes that are killed and that inherit.
+// The test binary doubles as the helper processes.
 const helperEnv = "JOURNAL_TEST_HELPER"
 
 func TestMain(m *testing.M) {
@@ -41,7 +43,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// startHelper runs a helper on a store's folder and gives its first line of output.
+// startHelper starts a helper on a store's directory and returns its first output line.
 func startHelper(t *testing.T, name, dir string) (*exec.Cmd, string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], dir) //nolint:gosec // this test itself
@@ -60,10 +62,10 @@ func startHelper(t *testing.T, name, dir string) (*exec.Cmd, string) {
 func kill(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	must(t, cmd.Process.Kill())
-	_ = cmd.Wait() // it was killed, which Wait tells as an error
+	_ = cmd.Wait() // killed
 }
 
-// helperHold takes the lock of "k", starts a child that inherits it, tells its PID and waits.
+// helperHold locks "k", starts a child that inherits the lock, prints its PID and waits.
 func helperHold(dir string) error {
 	s, err := Open(dir, testKind)
 	if err != nil {
@@ -94,13 +96,13 @@ func helperHold(dir string) error {
 	return child.Wait()
 }
 
-// helperWait is a delegate that does nothing for long.
+// helperWait simulates a hung delegate.
 func helperWait(string) error {
 	time.Sleep(time.Minute) //nolint:forbidigo // what a delegate does that hangs
 	return nil
 }
 
-// helperLoop lives records of one key, over and over, until it is killed.
+// helperLoop writes and removes records until it is killed.
 func helperLoop(dir string) error {
 	s, err := Open(dir, testKind)
 	if err != nil {
@@ -157,7 +159,7 @@ func TestHolderIsKilled(t *testing.T) {
 	}
 	wantHolders(Holder{Process: Process{PID: cmd.Process.Pid}}, Holder{Process: Process{PID: child}, Inherited: true})
 	kill(t, cmd)
-	// Its delegate holds the lock on.
+	// The delegate still holds the lock.
 	if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
 		t.Errorf("got %v", err)
 	}
@@ -171,7 +173,7 @@ func TestHolderIsKilled(t *testing.T) {
 	if st := r.State(); len(st.Intents) != 1 || st.Intents[0].PodUID != "u" || len(st.Phases) != 1 {
 		t.Errorf("the record says %+v", st)
 	}
-	// The reader of the lock's own file sees this process, though it was opened otherwise.
+	// Holders finds this process through a separately opened file.
 	got, err := Holders(r.LockFile())
 	must(t, err)
 	if diff := cmp.Diff([]Holder{{Process: Self()}}, got); diff != "" {
@@ -198,8 +200,7 @@ func TestKilledAnywhere(t *testing.T) {
 	wantFiles(t, s.QuarantineDir())
 }
 
-// The same before chosen calls to the kernel that touch the record: every fourth of those of
-// a process' start and its first round. Each run is slow, the crash suite has them all.
+// Kill the writer before every fourth relevant system call. The crash suite covers all of them.
 func TestKilledAtCalls(t *testing.T) {
 	strace, err := exec.LookPath("strace")
 	if err != nil {
@@ -227,7 +228,7 @@ func TestKilledAtCalls(t *testing.T) {
 	wantFiles(t, s.QuarantineDir())
 }
 
-// wantWholeOrNone sees that the record of "k" can be used, and clears it away.
+// wantWholeOrNone checks that record "k" is usable and removes it.
 func wantWholeOrNone(t *testing.T, s *Store, kill int) {
 	t.Helper()
 	r, err := s.Acquire(t.Context(), "k")
@@ -252,8 +253,7 @@ func wantWholeOrNone(t *testing.T, s *Store, kill int) {
 	wantFiles(t, s.dir)
 }
 
-// A full disk is played by a tiny file system in namespaces of one's own, and by a limit
-// on file sizes where those are forbidden.
+// A full disk is simulated with a tiny file system, or with RLIMIT_FSIZE without namespaces.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], dir) //nolint:gosec // this test itself
@@ -290,8 +290,7 @@ func helperFull(dir string) error {
 	return fill(dir, syscall.EFBIG)
 }
 
-// fill fills the disk with one record and sees that each step that has no room leaves the
-// record as it was.
+// fill fills the disk and checks that each failed step leaves the record unchanged.
 func fill(dir string, full syscall.Errno) error {
 	s, err := Open(filepath.Join(dir, "state", "attachments"), testKind)
 	if err != nil {
@@ -330,7 +329,7 @@ func fill(dir string, full syscall.Errno) error {
 	if err != nil || len(st.Phases) != phases || len(st.Intents) != 1 || len(r.State().Phases) != phases {
 		return fmt.Errorf("reading: %d phases of %d: %w", len(st.Phases), phases, err)
 	}
-	// Small things fit still, or again after something made room; nothing is corrupt.
+	// Small writes succeed once there is space, and nothing is corrupt.
 	small := r.Append(Phase{Phase: Undone})
 	if small != nil && !errors.Is(small, full) {
 		return small
@@ -371,12 +370,7 @@ func TestAlive(t *testing.T) {
 		t.Error("a running child is not alive")
 	}
 	must(t, cmd.Process.Kill())
-	for deadline := time.Now().Add(10 * time.Second); Alive(child); { // not waited for: a zombie
-		if time.Now().After(deadline) {
-			t.Fatal("a zombie is alive")
-		}
-		time.Sleep(time.Millisecond) //nolint:forbidigo // polls a real process
-	}
+	eventually.True(t, "the zombie to count as dead", func() bool { return !Alive(child) })
 	_ = cmd.Wait() // it was killed
 	if Alive(child) {
 		t.Error("a dead process is alive")

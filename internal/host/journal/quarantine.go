@@ -14,39 +14,42 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// What quarantine keeps.
+// Retention limits.
 const (
 	quarantineAge   = 7 * 24 * time.Hour
 	quarantineFiles = 100
 )
 
-// A quarantined record is <time>-<key>.jsonl, and its reason the same with .reason. The
-// time leads, so that names sort by it; it is the time of the move, not of the record.
+// A quarantined record is named <time of the move>-<key>.jsonl, so names sort by age.
 const (
 	quarantineTime = "20060102T150405.000000000Z"
 	reasonSuffix   = ".reason"
 )
 
-// QuarantineDir is where this store's bad records go.
-func (s *Store) QuarantineDir() string { return filepath.Join(filepath.Dir(s.dir), "quarantine") }
+// QuarantineDir returns the directory for corrupt records.
+func (s *Store) QuarantineDir() string {
+	return filepath.Join(filepath.Dir(s.dir), statedir.Quarantine)
+}
 
-// quarantine gives the record a second name, then puts a locked one in its place that says st, perhaps
-// nothing: at no moment it has no name, or its key a free lock.
+// quarantine hard-links the record into quarantine, then replaces it with a locked file holding st.
+// The key is never unlocked, and the old bytes always have a name.
 func (r *Record) quarantine(reason string, st State) (string, error) {
 	if r.gone {
 		return "", fmt.Errorf("quarantine record %s: %w", r.key, errGone)
 	}
 	content, err := encode(st)
 	if err != nil {
-		return "", fmt.Errorf("write record %s anew: %w", r.key, err)
+		return "", fmt.Errorf("rewrite record %s: %w", r.key, err)
 	}
-	return r.store.keep(r.key, reason, func(to string) error {
+	return r.store.moveToQuarantine(r.key, reason, func(to string) error {
 		if err := os.Link(r.path, to); err != nil {
 			return err
 		}
-		// What is lost with the power is of another boot, but its bytes are not.
+		// A power loss may undo the rename, but must not leave a torn replacement.
 		if err := r.replace(content, durable{file: len(content) > 0}); err != nil {
 			return errors.Join(err, os.Remove(to))
 		}
@@ -55,8 +58,8 @@ func (r *Record) quarantine(reason string, st State) (string, error) {
 	})
 }
 
-// anew is what takes the place of a corrupt record.
-func (r *Record) anew(corrupt *CorruptError) State {
+// salvaged returns the state that replaces a corrupt record.
+func (r *Record) salvaged(corrupt *CorruptError) State {
 	if r.store.salvage != nil {
 		if in, phases, known := r.store.salvage(corrupt); known {
 			for i := range phases {
@@ -68,7 +71,7 @@ func (r *Record) anew(corrupt *CorruptError) State {
 	return State{Empty: true}
 }
 
-// encode gives the bytes of a record.
+// encode serializes a record.
 func encode(st State) (content []byte, err error) {
 	for _, in := range st.Intents {
 		line, err := encodeLine(in)
@@ -87,9 +90,8 @@ func encode(st State) (content []byte, err error) {
 	return content, nil
 }
 
-// PruneQuarantine removes what is in quarantine for more than 7 days, and the oldest
-// records beyond 100. It leaves alone what Weft did not put there, and a folder that was
-// where a record should be, while there is something in it.
+// PruneQuarantine removes records older than 7 days and the oldest beyond 100. It keeps foreign files
+// and non-empty directories.
 func (s *Store) PruneQuarantine(now time.Time) error {
 	entries, err := os.ReadDir(s.QuarantineDir())
 	if errors.Is(err, fs.ErrNotExist) {

@@ -47,7 +47,7 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 		if string(why) != corrupt.Reason+"\n" {
 			t.Errorf("%s: reason is %q", name, why)
 		}
-		// The record that came is whole: locked, empty, ready to begin.
+		// The replacement is locked, empty and ready for Begin.
 		if !r.State().Empty {
 			t.Errorf("%s: the record in its place says %+v", name, r.State())
 		}
@@ -62,8 +62,7 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 	wantFiles(t, s.dir)
 }
 
-// What a store salvages takes the place of a corrupt record at once: there is no moment, and no fault, at
-// which both are gone.
+// Salvaging is atomic: either the corrupt record or its replacement always exists.
 func TestSalvaging(t *testing.T) {
 	s := newStore(t)
 	in := testIntent("k")
@@ -115,7 +114,7 @@ func TestSalvaging(t *testing.T) {
 	want.Phases = append(want.Phases, more)
 	wantState(t, s, "k", want)
 
-	// Nothing to be known of it: a placeholder.
+	// Nothing can be salvaged, so the replacement is a placeholder.
 	must(t, os.WriteFile(s.Path("k"), []byte("garbage\n"), 0o600))
 	r, err = s.TryAcquire("k")
 	if _, ok := errors.AsType[*CorruptError](err); !ok || r == nil || !r.State().Empty {
@@ -147,7 +146,7 @@ func TestQuarantineByCaller(t *testing.T) {
 
 func TestPruneQuarantine(t *testing.T) {
 	s := newStore(t)
-	must(t, s.PruneQuarantine(time.Now())) // no folder yet
+	must(t, s.PruneQuarantine(time.Now())) // the directory does not exist yet
 	dir := s.QuarantineDir()
 	must(t, os.Mkdir(dir, 0o700))
 	now := time.Date(2026, 5, 10, 0, 0, 0, 0, time.UTC)

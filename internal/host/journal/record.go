@@ -11,11 +11,9 @@ import (
 	"slices"
 	"syscall"
 	"time"
-
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// Record is one record under its lock. One goroutine at a time may use it.
+// Record is a locked record. It is not safe for concurrent use.
 type Record struct {
 	store *Store
 	key   Key
@@ -23,15 +21,15 @@ type Record struct {
 	lock  *os.File // read-only, carries the flock
 	write *os.File // appends, nil until needed
 	state State
-	size  int64 // of the whole lines
-	dirty bool  // bytes that are no whole line follow them
+	size  int64 // length of the complete lines
+	dirty bool  // a torn line follows them
 	gone  bool  // the path is no longer ours
 }
 
 // Key is the record's key.
 func (r *Record) Key() Key { return r.key }
 
-// State is what the record says, with what was written through it.
+// State returns the record's current contents.
 func (r *Record) State() State {
 	return State{
 		Intents: slices.Clip(r.state.Intents),
@@ -44,19 +42,18 @@ func (r *Record) State() State {
 // Quarantine change it.
 func (r *Record) LockFile() *os.File { return r.lock }
 
-// Begin makes the record a new one with this intent alone: what it said before is gone, so
-// that must have been undone. The intent is on the disk when Begin returns; after an error
-// there is no new record. Version, Kind and Key are set here; Boot, Owner and Time when
-// they are zero.
+// Begin durably replaces the record with this intent. The caller must have undone the previous
+// contents. After an error there is no new record. Begin sets Version, Kind and Key, and fills in
+// Boot, Owner and Time if they are zero.
 func (r *Record) Begin(in Intent) error {
-	return r.begin(in, durable{file: true, folder: true})
+	return r.begin(in, durable{file: true, directory: true})
 }
 
-// Announce is Begin that does not wait for the disk: a kill leaves the intent, a power loss
-// perhaps an empty or torn record. Nothing may be done about the intent before Sync.
+// Announce is Begin without fsync. A power loss may leave an empty or torn record, so the caller must
+// call Sync before any side effect.
 func (r *Record) Announce(in Intent) error { return r.begin(in, durable{}) }
 
-// Sync waits until what was announced is on the disk.
+// Sync makes an announced intent durable.
 func (r *Record) Sync() error {
 	if r.gone || r.write == nil {
 		return fmt.Errorf("sync record %s: %w", r.key, errGone)
@@ -84,8 +81,7 @@ func (r *Record) begin(in Intent, sync durable) error {
 	return nil
 }
 
-// Extend adds a further intent. It is on the disk when Extend returns; after an error it
-// is not in the record.
+// Extend durably appends another intent. After an error the record is unchanged.
 func (r *Record) Extend(in Intent) error {
 	in = r.complete(in)
 	line, err := encodeLine(in)
@@ -99,8 +95,8 @@ func (r *Record) Extend(in Intent) error {
 	return nil
 }
 
-// Append adds a phase by one write that nobody waits for. After an error the phase is not
-// in the record, and further ones may be tried. Time is set when it is zero.
+// Append adds a phase without fsync, filling in Time if it is zero. After an error the record is
+// unchanged and still usable.
 func (r *Record) Append(p Phase) error {
 	if p.Time.IsZero() {
 		p.Time = time.Now().UTC()
@@ -116,23 +112,22 @@ func (r *Record) Append(p Phase) error {
 	return nil
 }
 
-// Forget removes the record. After it only Close is of use. The folder is not synced: a
-// record that a power loss brings back is of another boot, and is undone once more.
+// Forget removes the record; only Close may follow. The directory is not synced: a record that
+// reappears after a power loss is from an earlier boot and is undone again.
 func (r *Record) Forget() error {
 	if err := r.remove(); err != nil {
-		return fmt.Errorf("forget record %s: %w", r.key, err)
+		return fmt.Errorf("remove record %s: %w", r.key, err)
 	}
 	return nil
 }
 
-// Quarantine moves the record, as it is, out of the way, for a reason that is kept beside
-// it. The lock is then that of an empty placeholder: Begin may follow.
+// Quarantine moves the record to quarantine and leaves a locked placeholder, so Begin may follow.
 func (r *Record) Quarantine(reason string) error {
 	_, err := r.quarantine(reason, State{Empty: true})
 	return err
 }
 
-// Close lets the lock go, for whoever inherited it as well. An empty placeholder is removed.
+// Close releases the lock, also for processes that inherited it, and removes an empty placeholder.
 func (r *Record) Close() error {
 	if r.lock == nil {
 		return nil
@@ -148,8 +143,8 @@ func (r *Record) Close() error {
 	return nil
 }
 
-// closeFiles unlocks rather than just closes: a daemon that a delegate left behind on
-// purpose has the descriptor too, and must not hold the record for ever.
+// closeFiles unlocks explicitly, because a daemon started by a delegate may keep the descriptor open
+// forever.
 func (r *Record) closeFiles() error {
 	err := errors.Join(syscall.Flock(int(r.lock.Fd()), syscall.LOCK_UN), r.lock.Close())
 	if r.write != nil {
@@ -173,12 +168,12 @@ func (r *Record) complete(in Intent) Intent {
 	return in
 }
 
-// remove takes the path away while it is still this record's.
+// remove unlinks the path if it still refers to this record.
 func (r *Record) remove() error {
 	if r.gone {
 		return nil
 	}
-	named, err := r.store.names(r.key, r.lock)
+	named, err := r.store.isAtPath(r.key, r.lock)
 	if err == nil && named {
 		err = os.Remove(r.path)
 	}
@@ -189,21 +184,21 @@ func (r *Record) remove() error {
 	return err
 }
 
-var errGone = errors.New("it was forgotten or closed")
+var errGone = errors.New("the record was removed or closed")
 
-// durable says what is on the disk before one goes on.
-type durable struct{ file, folder bool }
+// durable selects what to fsync.
+type durable struct{ file, directory bool }
 
-// page is how many bytes the kernel writes whole, whoever is killed or reads meanwhile.
+// page is the largest write that is atomic with respect to kills and readers.
 const page = 4 << 10
 
-// fill writes a placeholder's first line. After an error it is a placeholder still.
+// fill writes a placeholder's first line. After an error the placeholder is still empty.
 func (r *Record) fill(line []byte, sync durable) error {
 	if r.gone {
 		return errGone
 	}
 	err := r.writeLine(line, sync.file)
-	if err == nil && sync.folder {
+	if err == nil && sync.directory {
 		if err = r.store.open.Sync(); err != nil {
 			r.cut(0)
 		}
@@ -211,17 +206,17 @@ func (r *Record) fill(line []byte, sync durable) error {
 	return err
 }
 
-// replace puts a new file in the record's place. Its lock is taken before it has the name,
-// so that at no moment the name leads to a file whose lock is free.
+// replace renames a new file over the record. It locks the file first, so the path never refers to an
+// unlocked file.
 func (r *Record) replace(content []byte, sync durable) error {
 	if r.gone {
 		return errGone
 	}
 	if len(content) > MaxRecord {
-		return fmt.Errorf("%d bytes are more than %d", len(content), MaxRecord)
+		return fmt.Errorf("size of %d bytes exceeds the limit of %d", len(content), MaxRecord)
 	}
 	temp := r.path + ".tmp"
-	write, err := brief.OpenFile(temp, os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL|syscall.O_NOFOLLOW, 0o600)
+	write, err := os.OpenFile(temp, os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}
@@ -240,7 +235,7 @@ func (r *Record) replace(content []byte, sync durable) error {
 	_ = r.closeFiles()
 	r.lock, r.write, r.gone = lock, write, false
 	r.size, r.dirty = int64(len(content)), false
-	if sync.folder {
+	if sync.directory {
 		if err := r.store.open.Sync(); err != nil {
 			return errors.Join(err, r.remove())
 		}
@@ -248,7 +243,7 @@ func (r *Record) replace(content []byte, sync durable) error {
 	return nil
 }
 
-// prepare fills the temporary file and gives a locked, read-only descriptor of it.
+// prepare writes the temporary file and returns a locked, read-only descriptor for it.
 func prepare(temp string, write *os.File, content []byte, sync bool) (*os.File, error) {
 	if _, err := write.Write(content); err != nil {
 		return nil, err
@@ -258,7 +253,7 @@ func prepare(temp string, write *os.File, content []byte, sync bool) (*os.File, 
 			return nil, err
 		}
 	}
-	lock, err := brief.OpenFile(temp, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
+	lock, err := os.OpenFile(temp, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -268,7 +263,7 @@ func prepare(temp string, write *os.File, content []byte, sync bool) (*os.File, 
 	return lock, nil
 }
 
-// append writes one line at the end of the whole lines, or nothing.
+// append checks the record's state and size, then writes a line.
 func (r *Record) append(line []byte, sync bool) error {
 	switch {
 	case r.gone:
@@ -281,7 +276,7 @@ func (r *Record) append(line []byte, sync bool) error {
 	return r.writeLine(line, sync)
 }
 
-// writeLine writes one line at the end of the whole lines, whatever they are.
+// writeLine appends a line, first truncating any torn one.
 func (r *Record) writeLine(line []byte, sync bool) error {
 	if err := r.openWrite(); err != nil {
 		return err
@@ -297,7 +292,7 @@ func (r *Record) writeLine(line []byte, sync bool) error {
 		err = r.write.Sync()
 	}
 	if err != nil {
-		// What got through must not stay: the next line would continue it.
+		// Remove a partial write, or the next line would be joined to it.
 		r.cut(r.size)
 		return err
 	}
@@ -305,7 +300,7 @@ func (r *Record) writeLine(line []byte, sync bool) error {
 	return nil
 }
 
-// cut takes away what follows so many bytes, or leaves that to the next line.
+// cut truncates the file. If that fails, the next write retries.
 func (r *Record) cut(size int64) {
 	r.size, r.dirty = size, r.write.Truncate(size) != nil
 }
@@ -314,15 +309,15 @@ func (r *Record) openWrite() error {
 	if r.write != nil {
 		return nil
 	}
-	w, err := brief.OpenFile(r.path, os.O_WRONLY|os.O_APPEND|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	w, err := os.OpenFile(r.path, os.O_WRONLY|os.O_APPEND|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
-	if named, err := r.store.names(r.key, w); err != nil || !named {
-		return errors.Join(err, w.Close(), errors.New("another file has its name"))
+	if named, err := r.store.isAtPath(r.key, w); err != nil || !named {
+		return errors.Join(err, w.Close(), errors.New("the file was replaced"))
 	}
-	if named, err := r.store.names(r.key, r.lock); err != nil || !named {
-		return errors.Join(err, w.Close(), errors.New("another file has its name"))
+	if named, err := r.store.isAtPath(r.key, r.lock); err != nil || !named {
+		return errors.Join(err, w.Close(), errors.New("the file was replaced"))
 	}
 	r.write = w
 	return nil

@@ -128,7 +128,7 @@ func TestLifeOfARecord(t *testing.T) {
 	}
 }
 
-// What is announced stands there for whoever comes after a kill, and Sync says when it is durable.
+// An announced intent is visible immediately and durable after Sync.
 func TestAnnounce(t *testing.T) {
 	s := newStore(t)
 	in := testIntent("c-eth0")
@@ -147,7 +147,7 @@ func TestAnnounce(t *testing.T) {
 	}
 }
 
-// A first line that fits a page goes into the placeholder, a larger one and a later first line take its place.
+// A small first intent is written in place. A large or repeated one replaces the file.
 func TestFirstLine(t *testing.T) {
 	s := newStore(t)
 	r := acquire(t, s, "k")
@@ -366,7 +366,7 @@ func TestAcquireGivesUp(t *testing.T) {
 	acquire(t, s, "other")
 }
 
-// Whatever a holder does with the path, those that wait get the lock of what is there then.
+// Waiters lock the current file, even if the holder replaced or removed the path.
 func TestPathChangesUnderWaiters(t *testing.T) {
 	s := newStore(t)
 	in := testIntent("k")
@@ -443,7 +443,7 @@ func TestOneAtATime(t *testing.T) {
 						err = r.Append(Phase{Phase: Attempting})
 					}
 				}
-				held.Store(false) // before Forget, which lets another have the key before it returns
+				held.Store(false) // Forget releases the key before it returns
 				if (i+round)%4 == 2 {
 					err = r.Forget()
 				}

@@ -16,8 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-// The files of testdata/journal/v1 were recorded when version 1 was made, and are never
-// written again: every later version has to read them to these values.
+// testdata/journal/v1 was recorded by version 1. Never regenerate it.
 func TestRecordsOfVersion1(t *testing.T) {
 	const (
 		dir  = "testdata/journal/v1"
@@ -104,8 +103,7 @@ func TestRecordsOfVersion1(t *testing.T) {
 	}
 }
 
-// wantBody looks into the bodies, which are not the journal's: one value that JSON numbers
-// and HTML escapes would spoil, and one of the further intent.
+// wantBody checks that large numbers and HTML characters in the opaque bodies survive.
 func wantBody(t *testing.T, st State, key Key) {
 	t.Helper()
 	var body struct {

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/brief"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -26,31 +26,30 @@ const (
 	tempSuffix   = ".jsonl.tmp"
 )
 
-// How long a waiter sleeps between two tries for a lock; it doubles from first to last.
+// Backoff while polling for a lock.
 const (
 	firstWait = time.Millisecond
 	lastWait  = 50 * time.Millisecond
 )
 
-// Store is one folder of records. Its methods may be called from several goroutines.
+// Store is a directory of records. It is safe for concurrent use.
 type Store struct {
 	dir  string
 	kind string
-	open *os.File // the folder, for its fsync
+	open *os.File // the directory, for fsync
 
 	salvage Salvage
 }
 
-// Salvage says what takes the place of a corrupt record, of what could be read of it: an intent and the
-// phases after it; known is false when there is nothing to be written.
+// Salvage builds a replacement from the readable part of a corrupt record. known is false if nothing
+// can be recovered.
 type Salvage func(*CorruptError) (in Intent, phases []Phase, known bool)
 
-// Salvaging has corrupt records written anew in the step that puts them into quarantine, so that a kill
-// leaves the one or the other. It is called before the store is used.
+// Salvaging sets the function that replaces corrupt records. Replacement is atomic with the
+// quarantine. Call it before using the store.
 func (s *Store) Salvaging(f Salvage) { s.salvage = f }
 
-// Open gives the store of dir, a folder of a state directory, whose records are of the
-// given kind. It makes what is missing, see PrivateDir.
+// Open opens the store for records of one kind, creating dir as PrivateDir does.
 func Open(dir, kind string) (*Store, error) {
 	f, err := PrivateDir(dir)
 	if err != nil {
@@ -59,16 +58,16 @@ func Open(dir, kind string) (*Store, error) {
 	return &Store{dir: dir, kind: kind, open: f}, nil
 }
 
-// Close lets the folder go. Records stay usable, except for Begin.
+// Close closes the directory. Open records stay usable, except for Begin.
 func (s *Store) Close() error { return s.open.Close() }
 
 // Path is the file of a record.
 func (s *Store) Path(key Key) string { return filepath.Join(s.dir, string(key)+recordSuffix) }
 
-// Keys lists the records, placeholders among them, in the order of their names.
+// Keys returns the sorted keys, including placeholders.
 func (s *Store) Keys() ([]Key, error) { return List(s.dir) }
 
-// List is Keys of a folder that is only looked at: it need not be there (fs.ErrNotExist).
+// List is like Keys but does not create dir. A missing dir is fs.ErrNotExist.
 func List(dir string) ([]Key, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -78,7 +77,7 @@ func List(dir string) ([]Key, error) {
 	for _, e := range entries {
 		name, ok := strings.CutSuffix(e.Name(), recordSuffix)
 		if !ok {
-			// A power loss may keep a temporary file alone; who acquires its key clears it.
+			// A power loss can leave only the temporary file. Acquiring its key removes it.
 			name, ok = strings.CutSuffix(e.Name(), tempSuffix)
 		}
 		if key := Key(name); ok && key.Validate() == nil {
@@ -89,8 +88,8 @@ func List(dir string) ([]Key, error) {
 	return slices.Compact(keys), nil
 }
 
-// PodUID reads the frozen field podUID of a record of any kind and version in a folder that
-// is only looked at. A placeholder has none, and is no error.
+// PodUID reads the pod UID of a record of any kind and version, without locking. It returns "" for a
+// placeholder.
 func PodUID(dir string, key Key) (string, error) {
 	s := &Store{dir: dir}
 	f, err := s.openRecord(key, 0)
@@ -106,7 +105,7 @@ func PodUID(dir string, key Key) (string, error) {
 	body, reason := unframe(line)
 	var in Intent
 	if reason == "" && readFrozen(body, &in) != nil {
-		reason = "it is no intent"
+		reason = "invalid intent"
 	}
 	if reason != "" {
 		return "", &CorruptError{Key: key, Line: 1, Reason: reason, Path: f.Name()}
@@ -114,9 +113,8 @@ func PodUID(dir string, key Key) (string, error) {
 	return in.PodUID, nil
 }
 
-// Read gives a record's state without its lock: a moment of it, whose last phase may be
-// on its way. The errors are fs.ErrNotExist, ErrNewer (with the frozen fields in the
-// state) and *CorruptError, which moves nothing.
+// Read returns a snapshot of a record without locking it. It can return fs.ErrNotExist, ErrNewer with
+// the frozen fields, or a *CorruptError. It never quarantines.
 func (s *Store) Read(key Key) (State, error) {
 	f, st, err := s.Peek(key)
 	if f != nil {
@@ -125,8 +123,8 @@ func (s *Store) Read(key Key) (State, error) {
 	return st, err
 }
 
-// Peek is Read that keeps the file open, without lock, for Holders: it is there also with
-// ErrNewer and *CorruptError, if it is a file. The caller closes it.
+// Peek is like Read but also returns the open file, for Holders. The caller closes a non-nil file,
+// even after an error.
 func (s *Store) Peek(key Key) (*os.File, State, error) {
 	f, err := s.openRecord(key, 0)
 	if err != nil {
@@ -134,41 +132,40 @@ func (s *Store) Peek(key Key) (*os.File, State, error) {
 	}
 	st, _, _, err := s.load(f, key)
 	if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
-		// Perhaps a torn line was cut off while it was read. The second look decides.
+		// A writer may have truncated a torn line during the read, so read again.
 		st, _, _, err = s.load(f, key)
 	}
 	return f, st, err
 }
 
-// Acquire gives the record of a key under its lock, and waits for that until ctx ends; the
-// error is ErrBusy then. A record that is not there is made, as an empty placeholder.
+// Acquire locks a record, creating an empty placeholder if needed. It returns ErrBusy if ctx ends
+// first.
 //
-// With a *CorruptError comes a record, unless the bad one cannot be put into quarantine: the one that took
-// its place, which is empty or what Salvaging's function gave. All other errors come without.
+// If it quarantined a corrupt record, it returns both the replacement and a *CorruptError. With any
+// other failure the record is nil.
 func (s *Store) Acquire(ctx context.Context, key Key) (*Record, error) {
 	for pause := firstWait; ; pause = min(2*pause, lastWait) {
 		r, err := s.try(key, os.O_CREATE)
 		if !errors.Is(err, ErrBusy) {
 			return r, err
 		}
-		if end := brief.Sleep(ctx, pause); end != nil {
-			return nil, fmt.Errorf("%w: %w", err, end)
+		if !wake.Pause(ctx, pause) {
+			return nil, fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}
 }
 
-// TryAcquire is Acquire that does not wait, and does not make a record: the error is
-// ErrBusy or fs.ErrNotExist then.
+// TryAcquire neither waits nor creates. It returns ErrBusy or fs.ErrNotExist instead.
 func (s *Store) TryAcquire(key Key) (*Record, error) { return s.try(key, 0) }
 
-// try opens the file, locks it, and makes sure that it is still the one with that name.
-// Nothing stays open when the lock is another's: a waiter is not to look like a holder.
+// try opens and locks the file, then verifies that it still has the path. It closes a busy file, so
+// that a waiter is not mistaken for a holder.
 func (s *Store) try(key Key, create int) (*Record, error) {
 	var displaced *CorruptError
-	// Only a path that is replaced between open and lock, each time, ends this early.
+	// Retry if the path is replaced between open and lock.
 	for range 100 {
 		f, err := s.openRecord(key, create)
-		if bad, ok := errors.AsType[*CorruptError](err); ok { // no file
+		if bad, ok := errors.AsType[*CorruptError](err); ok { // not a regular file
 			if bad, err = s.displace(key, bad.Path); err != nil {
 				return nil, err
 			}
@@ -176,7 +173,7 @@ func (s *Store) try(key Key, create int) (*Record, error) {
 			continue
 		}
 		if errors.Is(err, syscall.EISDIR) || errors.Is(err, syscall.ELOOP) || errors.Is(err, syscall.ENXIO) {
-			continue // it was no file, and somebody else has put that away since
+			continue // another process just quarantined a non-regular file
 		}
 		if err != nil {
 			return nil, err
@@ -184,7 +181,7 @@ func (s *Store) try(key Key, create int) (*Record, error) {
 		if err := flock(f); err != nil {
 			return nil, errors.Join(fmt.Errorf("lock record %s: %w", key, err), f.Close())
 		}
-		named, err := s.names(key, f)
+		named, err := s.isAtPath(key, f)
 		if err == nil && named {
 			r, err := s.take(key, f)
 			if err == nil && displaced != nil && r.state.Empty {
@@ -196,17 +193,17 @@ func (s *Store) try(key Key, create int) (*Record, error) {
 			return nil, fmt.Errorf("lock record %s: %w", key, err)
 		}
 	}
-	return nil, fmt.Errorf("lock record %s: it is replaced over and over: %w", key, ErrBusy)
+	return nil, fmt.Errorf("lock record %s: the file keeps being replaced: %w", key, ErrBusy)
 }
 
-// take makes a Record of a file that is locked and has its name.
+// take loads a Record from a locked file.
 func (s *Store) take(key Key, f *os.File) (*Record, error) {
 	r := &Record{store: s, key: key, path: s.Path(key), lock: f}
 	err := os.Remove(r.path + ".tmp")
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	if errors.Is(err, syscall.ENOTEMPTY) { // a folder with something in it
+	if errors.Is(err, syscall.ENOTEMPTY) { // a non-empty directory
 		_, err = s.displace(key, r.path+".tmp")
 	}
 	var torn bool
@@ -221,7 +218,7 @@ func (s *Store) take(key Key, f *os.File) (*Record, error) {
 	if !is {
 		return nil, errors.Join(err, f.Close())
 	}
-	kept, err := r.quarantine(corrupt.Reason, r.anew(corrupt))
+	kept, err := r.quarantine(corrupt.Reason, r.salvaged(corrupt))
 	if err != nil {
 		return nil, errors.Join(corrupt, err, r.Close())
 	}
@@ -229,13 +226,13 @@ func (s *Store) take(key Key, f *os.File) (*Record, error) {
 	return r, corrupt
 }
 
-// openRecord opens for reading only. A FIFO does not hold it up, a link is not followed:
-// what is no file is a *CorruptError.
+// openRecord opens read-only, without following symlinks or blocking on a FIFO. A non-regular file is
+// a *CorruptError.
 func (s *Store) openRecord(key Key, create int) (*os.File, error) {
 	if err := key.Validate(); err != nil {
 		return nil, err
 	}
-	f, err := brief.OpenFile(s.Path(key), os.O_RDONLY|create|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	f, err := os.OpenFile(s.Path(key), os.O_RDONLY|create|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		if bad := notAFile(key, s.Path(key)); bad != nil {
 			return nil, bad
@@ -243,14 +240,13 @@ func (s *Store) openRecord(key Key, create int) (*os.File, error) {
 		return nil, fmt.Errorf("open record: %w", err)
 	}
 	if info, err := f.Stat(); err == nil && !info.Mode().IsRegular() {
-		_ = f.Close() // nothing was done with it
-		return nil, &CorruptError{Key: key, Path: f.Name(), Reason: kindOf(info) + ", no file"}
+		_ = f.Close()
+		return nil, &CorruptError{Key: key, Path: f.Name(), Reason: kindOf(info) + ", not a regular file"}
 	}
 	return f, nil
 }
 
-// load reads the whole file and gives its state, the length of its whole lines, and
-// whether a torn line follows them.
+// load returns the state, the length of the complete lines and whether a torn line follows.
 func (s *Store) load(f *os.File, key Key) (st State, whole int64, torn bool, err error) {
 	b, err := readAll(f, key)
 	if err != nil {
@@ -279,8 +275,8 @@ func readAll(f *os.File, key Key) ([]byte, error) {
 	return b[:n], nil
 }
 
-// names says whether the key's path leads to f.
-func (s *Store) names(key Key, f *os.File) (bool, error) {
+// isAtPath reports whether the key's path refers to f.
+func (s *Store) isAtPath(key Key, f *os.File) (bool, error) {
 	at, err := os.Lstat(s.Path(key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -295,8 +291,8 @@ func (s *Store) names(key Key, f *os.File) (bool, error) {
 	return os.SameFile(at, is), nil
 }
 
-// flock takes the exclusive lock, or says ErrBusy. It goes with the open file: a process
-// that inherits the descriptor shares it, a second open of the same file does not.
+// flock takes the exclusive lock or returns ErrBusy. An inherited descriptor shares the lock; a second
+// open of the same file does not.
 func flock(f *os.File) error {
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)

@@ -14,42 +14,41 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/brief"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// How long a key rests between two tries: it doubles from first to last.
+// Backoff between cleanup attempts for one key.
 const (
-	firstRest = 10 * time.Second
-	lastRest  = time.Hour
+	minBackoff = 10 * time.Second
+	maxBackoff = time.Hour
 )
 
-// Sweep is the work that a call left for later ones: keys of records that are to be undone.
-// A key is an empty file in <stateDir>/sweep; it is due at its mtime, and its atime is when
-// that was set, so that the difference is the rest to double. No file, no cost: Due without
-// work opens and reads one empty folder.
+// Sweep is an on-disk retry queue of records to undo. Each key is an empty file in <stateDir>/sweep.
+// Its mtime is the due time and its atime is when that was set, so their difference is the current
+// backoff.
 //
-// It is a hint about records, which are the truth: a mark may outlast its record (who finds
-// none says Done), and marks that a power loss took come back by NoteBoot.
+// Marks are only hints. A caller that finds a mark without a record calls Done, and NoteBoot restores
+// marks lost in a power failure.
 type Sweep struct{ stateDir string }
 
-// OpenSweep makes nothing on the disk.
+// OpenSweep does not touch the disk.
 func OpenSweep(stateDir string) *Sweep { return &Sweep{stateDir: stateDir} }
 
-func (w *Sweep) path(key Key) string { return filepath.Join(w.stateDir, "sweep", string(key)) }
+func (w *Sweep) path(key Key) string { return filepath.Join(w.stateDir, statedir.Sweep, string(key)) }
 
-// Mark makes a key due now. One that is marked already keeps its rest.
+// Mark makes a key due now. An already marked key keeps its backoff.
 func (w *Sweep) Mark(key Key) error {
 	if err := key.Validate(); err != nil {
 		return err
 	}
-	f, err := brief.OpenFile(w.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := os.OpenFile(w.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
 		var dir *os.File
 		if dir, err = PrivateDir(filepath.Dir(w.path(key))); err != nil {
 			return fmt.Errorf("mark %s: %w", key, err)
 		}
 		_ = dir.Close()
-		f, err = brief.OpenFile(w.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err = os.OpenFile(w.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -63,11 +62,10 @@ func (w *Sweep) Mark(key Key) error {
 	return nil
 }
 
-// Due gives at most limit keys whose rest is over, those that are due longest first. Call
-// Retry for one before working on it: others look for work at the same time, and a crash in
-// the work must not make it due at once.
+// Due returns up to limit due keys, oldest first. Call Retry before working on one, so that neither a
+// concurrent process nor a crash repeats it immediately.
 func (w *Sweep) Due(now time.Time, limit int) []Key {
-	entries, err := os.ReadDir(filepath.Join(w.stateDir, "sweep"))
+	entries, err := os.ReadDir(filepath.Join(w.stateDir, statedir.Sweep))
 	if err != nil || len(entries) == 0 {
 		return nil
 	}
@@ -81,8 +79,8 @@ func (w *Sweep) Due(now time.Time, limit int) []Key {
 		if err != nil || !info.Mode().IsRegular() || Key(e.Name()).Validate() != nil {
 			continue
 		}
-		// A time far ahead is that of a clock that was wrong.
-		if at := info.ModTime(); !at.After(now) || at.Sub(now) > 2*lastRest {
+		// A time far in the future comes from a wrong clock.
+		if at := info.ModTime(); !at.After(now) || at.Sub(now) > 2*maxBackoff {
 			due = append(due, mark{Key(e.Name()), at})
 		}
 	}
@@ -94,7 +92,7 @@ func (w *Sweep) Due(now time.Time, limit int) []Key {
 	return keys
 }
 
-// Done takes the mark away. None is fine.
+// Done removes a mark, if it exists.
 func (w *Sweep) Done(key Key) error {
 	if err := key.Validate(); err != nil {
 		return err
@@ -105,7 +103,7 @@ func (w *Sweep) Done(key Key) error {
 	return nil
 }
 
-// Retry lets a key rest, twice as long as the last time. None is fine.
+// Retry doubles a marked key's backoff.
 func (w *Sweep) Retry(key Key) error {
 	if err := key.Validate(); err != nil {
 		return err
@@ -117,17 +115,16 @@ func (w *Sweep) Retry(key Key) error {
 	if err != nil {
 		return fmt.Errorf("postpone %s: %w", key, err)
 	}
-	rest := min(max(2*info.ModTime().Sub(accessTime(info)), firstRest), lastRest)
+	backoff := min(max(2*info.ModTime().Sub(accessTime(info)), minBackoff), maxBackoff)
 	now := time.Now()
-	if err := os.Chtimes(w.path(key), now, now.Add(rest)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Chtimes(w.path(key), now, now.Add(backoff)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("postpone %s: %w", key, err)
 	}
 	return nil
 }
 
-// NoteBoot marks every record of another boot, also those that cannot be read, once per
-// boot: <stateDir>/boot says for which boot that was done. Records of a newer version are
-// left alone. It prunes the quarantine on that occasion.
+// NoteBoot marks unreadable records and those from earlier boots, and prunes the quarantine. It skips
+// records of a newer version. It runs once per boot, tracked in <stateDir>/boot.
 func (w *Sweep) NoteBoot(s *Store, boot string) error {
 	path := filepath.Join(w.stateDir, "boot")
 	if readBoot(path) == boot+"\n" {
@@ -135,7 +132,7 @@ func (w *Sweep) NoteBoot(s *Store, boot string) error {
 	}
 	keys, err := s.Keys()
 	if err != nil {
-		return fmt.Errorf("note boot: %w", err)
+		return fmt.Errorf("check for records from an earlier boot: %w", err)
 	}
 	var errs []error
 	for _, key := range keys {
@@ -150,12 +147,12 @@ func (w *Sweep) NoteBoot(s *Store, boot string) error {
 	}
 	errs = append(errs, s.PruneQuarantine(time.Now()))
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("note boot: %w", err)
+		return fmt.Errorf("check for records from an earlier boot: %w", err)
 	}
 	return w.writeBoot(path, boot)
 }
 
-// dropPlaceholder removes a placeholder that nobody holds: its maker was killed.
+// dropPlaceholder removes an unlocked placeholder left by a killed process.
 func (s *Store) dropPlaceholder(key Key) error {
 	r, err := s.TryAcquire(key)
 	switch {
@@ -167,24 +164,22 @@ func (s *Store) dropPlaceholder(key Key) error {
 	return r.Close()
 }
 
-// readBoot gives the beginning of the file, "" when it cannot be read. What is no file of
-// ours is not waited for, and not followed.
+// readBoot returns the stored boot ID, or "". It does not follow symlinks or block.
 func readBoot(path string) string {
-	f, err := brief.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return ""
 	}
 	defer f.Close() //nolint:errcheck // opened for reading
 	var b [64]byte
-	n, _ := io.ReadFull(f, b[:]) // a boot's name is shorter
+	n, _ := io.ReadFull(f, b[:]) // a boot ID is shorter
 	return string(b[:n])
 }
 
-// writeBoot writes in place. A kill in the middle leaves another text than the boot's name,
-// so that the boot is noted again, which does no harm; a temporary file would be left to
-// nobody. Two at once write the same.
+// writeBoot writes in place, because nothing would clean up a temporary file. A partial write only
+// repeats NoteBoot, and concurrent writers write the same bytes.
 func (w *Sweep) writeBoot(path, boot string) error {
-	f, err := brief.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -193,7 +188,7 @@ func (w *Sweep) writeBoot(path, boot string) error {
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("note boot: %w", err)
+		return fmt.Errorf("write boot ID: %w", err)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func TestSweep(t *testing.T) {
 	must(t, w.Done("a"))
 	wantDue(t, w, now(), 9, "c", "b")
 
-	// The rest doubles, and a mark does not shorten it.
+	// The backoff doubles, and Mark does not reset it.
 	for _, rest := range []time.Duration{10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600} {
 		rest *= time.Second
 		must(t, w.Retry("c"))
@@ -78,7 +78,7 @@ func TestNoteBoot(t *testing.T) {
 	must(t, w.NoteBoot(s, "boot-2"))
 	wantFiles(t, filepath.Join(state, "sweep"), "bad", "earlier")
 
-	wantFiles(t, s.dir, "bad.jsonl", "earlier.jsonl", "mine.jsonl") // what a kill left empty is gone
+	wantFiles(t, s.dir, "bad.jsonl", "earlier.jsonl", "mine.jsonl") // the abandoned placeholder is gone
 
 	// Once is enough for a boot.
 	put("late", "boot-1")
@@ -89,7 +89,7 @@ func TestNoteBoot(t *testing.T) {
 	wantFiles(t, state, "attachments", "boot", "sweep")
 }
 
-// What is no file of the boot's name is neither waited for nor followed.
+// A FIFO or symlink in place of the boot file neither blocks nor is followed.
 func TestNoteBootInNoFile(t *testing.T) {
 	s := newStore(t)
 	state := filepath.Dir(s.dir)

@@ -26,20 +26,20 @@ const (
 )
 
 var (
-	// ErrBusy says that another process, or a delegate that outlived one, holds the lock.
+	// ErrBusy means that another process, or a delegate that outlived one, holds the lock.
 	ErrBusy = errors.New("record is in use")
-	// ErrNewer says that a later version of Weft wrote the record. It is left alone.
+	// ErrNewer means that a later version of Weft wrote the record. It is never modified.
 	ErrNewer = errors.New("record was written by a newer version")
 )
 
-// CorruptError says that a record's bytes are not what was written.
+// CorruptError describes a damaged record.
 type CorruptError struct {
 	Key    Key
 	Line   int // 1 is the first; 0 is the file as a whole
 	Reason string
 	// Path is where the bytes are now: in quarantine after Acquire and TryAcquire.
 	Path string
-	// State is what the lines before the bad one say. Their checksums were right.
+	// State holds the valid lines before the damaged one.
 	State State
 }
 
@@ -53,33 +53,33 @@ func (e *CorruptError) Error() string {
 // Key names a record; it is the stem of its file name.
 type Key string
 
-// Validate says why a key cannot be a file name and JSON text at once.
+// Validate checks that the key is usable as a file name and in JSON.
 func (k Key) Validate() error {
 	switch s := string(k); {
 	case s == "":
-		return errors.New("check key: it is empty")
+		return errors.New("invalid record key: it is empty")
 	case len(s) > MaxKey:
-		return fmt.Errorf("check key: %d bytes are more than %d", len(s), MaxKey)
+		return fmt.Errorf("invalid record key: %d bytes are more than %d", len(s), MaxKey)
 	case s[0] == '.':
-		return fmt.Errorf("check key %q: it starts with a dot", s)
+		return fmt.Errorf("invalid record key %q: it starts with a dot", s)
 	case !utf8.ValidString(s):
-		return fmt.Errorf("check key %q: it is not UTF-8", s)
+		return fmt.Errorf("invalid record key %q: it is not UTF-8", s)
 	case strings.ContainsFunc(s, func(r rune) bool {
 		return r == '/' || unicode.IsSpace(r) || unicode.IsControl(r)
 	}):
-		return fmt.Errorf("check key %q: it holds a slash, a blank or a control character", s)
+		return fmt.Errorf("invalid record key %q: it contains a slash, a space or a control character", s)
 	}
 	return nil
 }
 
-// Process is one process on this machine, for as long as it is up.
+// Process identifies a process even if its PID is reused.
 type Process struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // clock ticks since boot: /proc/<pid>/stat field 22
 }
 
-// Intent is what a record's first line says: everything that is needed to undo.
-// Version, Kind, Key and PodUID are frozen: every later version can read them.
+// Intent is a record's first line and holds everything needed to undo. Version, Kind, Key and PodUID
+// are frozen: every version can read them.
 type Intent struct {
 	Version int             `json:"version"`
 	Kind    string          `json:"kind"`
@@ -91,19 +91,18 @@ type Intent struct {
 	Body    json.RawMessage `json:"body,omitempty"`
 }
 
-// Op is what a phase says happened. The zero value is invalid.
+// Op is the kind of a phase. The zero value is invalid.
 type Op string
 
 // The phases of an item. Attempting is written before a delegate is started, so an
 // item without it was never touched (in this boot).
 const (
 	Attempting Op = "attempting"
-	Started    Op = "started" // a delegate runs: Group and Start say which process group
+	Started    Op = "started" // Group and Start identify the delegate's process group
 	Done       Op = "done"
 	Undoing    Op = "undoing"
 	Undone     Op = "undone"
-	// Displacing is written before an item takes the place of what was there: Result says what
-	// that was, to be put back.
+	// Displacing is written before an item replaces existing state. Result holds the state to restore.
 	Displacing Op = "displacing"
 )
 
@@ -117,21 +116,21 @@ type Phase struct {
 	Plugin int             `json:"plugin"`
 	Group  int             `json:"group,omitempty"`  // process group of a started delegate
 	Start  uint64          `json:"start,omitempty"`  // start time of its leader, as in Process
-	Waited int64           `json:"waited,omitempty"` // milliseconds that this call had waited for the right to act
+	Waited int64           `json:"waited,omitempty"` // milliseconds spent waiting for a concurrency slot
 	Result json.RawMessage `json:"result,omitempty"`
 	Error  string          `json:"error,omitempty"`
 	Time   time.Time       `json:"time"`
 }
 
-// State is what a record says.
+// State is the content of a record.
 type State struct {
 	Intents []Intent // the first, then those that extended it
 	Phases  []Phase  // in the order in which they were written
 	Empty   bool     // a placeholder: no bytes at all
 }
 
-// LastStarted gives the last phase that names a process group: the delegate that may
-// still hold the lock of a record whose owner is dead.
+// LastStarted returns the last Started phase. That delegate may still hold the lock of a record whose
+// owner is dead.
 func (s State) LastStarted() (Phase, bool) {
 	for _, p := range slices.Backward(s.Phases) {
 		if p.Phase == Started {

@@ -3,5 +3,5 @@
 
 package nsexec
 
-// FindAt is Find with another process in the place of the first one.
+// FindAt is Find with another PID instead of 1.
 func FindAt(namespaces string, pid int) (Place, error) { return find(namespaces, pid) }

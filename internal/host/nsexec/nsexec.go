@@ -1,19 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package nsexec runs programs in the mount and network namespaces in which others were
-// run before: here, or where the machine's first process is, which a container sees that
-// sees the host's processes.
+// Package nsexec runs a binary in the host's mount and network namespaces. A container with hostPID
+// reaches them through PID 1.
 //
-// It owns the threads that enter those namespaces: each is given up with the program that it
-// started, so that no other code ever runs there.
-//
-// Invariants: a program runs in the namespaces that were asked for, both of them, or not at
-// all.
-//
-// It knows nothing of what it runs.
-//
-// Implements: architecture 4.4 (weft-cni apply in the host's mount namespace).
+// The binary runs in both requested namespaces or not at all. The thread that enters them is
+// discarded, so no other code runs there.
 package nsexec
 
 import (
@@ -32,14 +24,13 @@ import (
 	"github.com/weftnet/weft/internal/host/proc"
 )
 
-// Place is where programs are run. The zero value is here.
+// Place is a pair of namespaces. The zero value is the current process's.
 type Place struct{ pid int }
 
-// ErrNotFound says that neither this process nor the first one is where it is asked for.
-var ErrNotFound = errors.New("the host's namespaces are not seen from here")
+// ErrNotFound means that neither this process nor PID 1 is in the requested namespaces.
+var ErrNotFound = errors.New("cannot reach the host's namespaces; the agent needs hostPID")
 
-// Find gives the place with these namespaces (proc.Namespaces), which is here or where
-// process 1 is.
+// Find locates the namespaces identified by a result of proc.Namespaces.
 func Find(namespaces string) (Place, error) { return find(namespaces, 1) }
 
 func find(namespaces string, pid int) (Place, error) {
@@ -60,7 +51,7 @@ func find(namespaces string, pid int) (Place, error) {
 	return Place{pid}, nil
 }
 
-// Here says whether programs are run in the namespaces of this process.
+// Here reports whether p is the current process's namespaces.
 func (p Place) Here() bool { return p.pid == 0 }
 
 type kind struct {
@@ -68,37 +59,34 @@ type kind struct {
 	flag int
 }
 
-// kinds are the namespaces that are entered. The mount namespace comes last: with it /proc
-// is another one.
+// kinds lists the namespaces to enter. The mount namespace is last because it changes /proc.
 func kinds() []kind { return []kind{{"net", unix.CLONE_NEWNET}, {"mnt", unix.CLONE_NEWNS}} }
 
 func path(pid int, kind string) string { return "/proc/" + strconv.Itoa(pid) + "/ns/" + kind }
 
-// waitDelay is how long a program that was ended is waited for, and children of its that
-// hold its output.
+// waitDelay bounds the wait for a killed process and for children that keep its output open.
 const waitDelay = 5 * time.Second
 
 // maxOutput is how much of either output is kept.
 const maxOutput = 1 << 20
 
-// Run runs a program with exactly this environment and input until it ends, and gives what
-// it wrote. When ctx ends first the program is killed. The error is an *exec.ExitError when
-// the program ran and failed.
+// Run runs argv with exactly env and returns its output. It kills the process if ctx ends. A non-zero
+// exit wraps an *exec.ExitError.
 func (p Place) Run(ctx context.Context, argv, env []string, stdin []byte) (stdout, stderr []byte, err error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Stdin, cmd.WaitDelay = env, bytes.NewReader(stdin), waitDelay
-	var out, complaint bounded
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	var out, errOut bounded
+	cmd.Stdout, cmd.Stderr = &out, &errOut
 	if err := p.start(cmd); err != nil {
 		return nil, nil, fmt.Errorf("run %s: %w", argv[0], err)
 	}
 	if err := cmd.Wait(); err != nil {
-		return out.b.Bytes(), complaint.b.Bytes(), fmt.Errorf("run %s: %w", argv[0], errors.Join(ctx.Err(), err))
+		return out.b.Bytes(), errOut.b.Bytes(), fmt.Errorf("run %s: %w", argv[0], errors.Join(ctx.Err(), err))
 	}
-	return out.b.Bytes(), complaint.b.Bytes(), nil
+	return out.b.Bytes(), errOut.b.Bytes(), nil
 }
 
-// start starts a program from a thread that has entered the place.
+// start starts cmd from a thread inside the namespaces.
 func (p Place) start(cmd *exec.Cmd) error {
 	if p.Here() {
 		return cmd.Start()
@@ -111,9 +99,8 @@ func (p Place) start(cmd *exec.Cmd) error {
 	})
 }
 
-// onThread runs f on a thread that nothing else will use: it is not given back, and ends with its
-// goroutine. It is never the first one, which would not end, and whose namespaces are what /proc says of
-// the process.
+// onThread runs f on a thread that exits afterwards. It avoids the main thread, which cannot exit and
+// whose namespaces /proc reports for the whole process.
 func onThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -132,7 +119,7 @@ func (p Place) enter() error {
 	var files []*os.File
 	defer func() {
 		for _, f := range files {
-			_ = f.Close() // only looked at
+			_ = f.Close()
 		}
 	}()
 	for _, k := range kinds() {
@@ -154,7 +141,7 @@ func (p Place) enter() error {
 	return nil
 }
 
-// bounded keeps the beginning of what is written.
+// bounded keeps the first maxOutput bytes.
 type bounded struct{ b bytes.Buffer }
 
 func (b *bounded) Write(p []byte) (int, error) {

@@ -24,8 +24,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
-// elsewhere starts a process in mount and network namespaces of its own, in which a folder
-// has another file system with a file "there".
+// elsewhere starts a process in new namespaces, with a private mount that holds the file "there".
 func elsewhere(t *testing.T) (pid int, folder string) {
 	t.Helper()
 	kerneltest.Need(t)
@@ -59,7 +58,7 @@ func TestRunElsewhere(t *testing.T) {
 		t.Fatalf("another process' namespaces are taken for these: %v", err)
 	}
 	script := `cat "$1/there"; readlink /proc/self/ns/net; echo "$HOME$ONLY"; cat; echo complaint >&2`
-	out, complaint, err := place.Run(t.Context(), []string{"/bin/sh", "-c", script, "sh", folder}, []string{"ONLY=this", "PATH=/usr/bin:/bin"}, []byte("input"))
+	out, errOut, err := place.Run(t.Context(), []string{"/bin/sh", "-c", script, "sh", folder}, []string{"ONLY=this", "PATH=/usr/bin:/bin"}, []byte("input"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,10 +66,10 @@ func TestRunElsewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := "yes\n" + net + "\nthis\ninput"; string(out) != want || string(complaint) != "complaint\n" {
-		t.Errorf("the program wrote %q and %q, want %q", out, complaint, want)
+	if want := "yes\n" + net + "\nthis\ninput"; string(out) != want || string(errOut) != "complaint\n" {
+		t.Errorf("the program wrote %q and %q, want %q", out, errOut, want)
 	}
-	// Nothing of this process went there.
+	// This process stayed in its own namespaces.
 	if _, err := os.Stat(filepath.Join(folder, "there")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the file is seen here: %v", err)
 	}

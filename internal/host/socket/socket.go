@@ -1,18 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package socket puts a unix socket at a path, and tells who connects to it: what the agent's
-// two servers, of planners' requests and of people's questions, have in common.
+// Package socket creates the agent's Unix sockets and identifies their peers.
 //
-// Invariants: there is no moment with a socket at the path that others may use, or on which
-// nobody listens, and none without one when an earlier server left its own; a file that is no
-// socket is never removed, nor is the socket of a later server; a folder in which others could
-// put another socket at the path is refused.
-//
-// It knows no protocol, and does not decide who may connect. Two servers that start on one
-// path at the same time are kept apart by their callers.
-//
-// Implements: architecture 4.4 (agent.sock, debug.sock).
+// A socket appears at its path atomically, already listening and with its final mode. A stale socket
+// is replaced, but other files and a newer server's socket are never removed. Callers must keep two
+// servers from starting on one path at the same time.
 package socket
 
 import (
@@ -26,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Suffix is that of the name under which a socket is made; its path has to leave room for it.
+// Suffix is appended to the path during creation, so it counts toward the path length limit.
 const Suffix = ".new"
 
 // Socket is a listener at a path.
@@ -36,10 +29,9 @@ type Socket struct {
 	own  fs.FileInfo
 }
 
-// Listen makes the socket under another name, gives it its mode and renames it. What an
-// earlier server left is replaced.
+// Listen creates the socket under a temporary name, sets its mode and renames it to path.
 func Listen(path string, mode fs.FileMode) (*Socket, error) {
-	if err := checkFolder(filepath.Dir(path)); err != nil {
+	if err := checkDir(filepath.Dir(path)); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
 	temp := path + Suffix
@@ -48,9 +40,9 @@ func Listen(path string, mode fs.FileMode) (*Socket, error) {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
-			return nil, fmt.Errorf("look at socket: %w", err)
+			return nil, fmt.Errorf("check socket: %w", err)
 		case info.Mode().Type() != fs.ModeSocket:
-			return nil, fmt.Errorf("listen on %s: %s is there and is no socket", path, p)
+			return nil, fmt.Errorf("listen on %s: %s exists and is not a socket", path, p)
 		}
 	}
 	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -75,18 +67,17 @@ func Listen(path string, mode fs.FileMode) (*Socket, error) {
 	return s, nil
 }
 
-// checkFolder refuses a folder that another user owns or that others may write to: they could
-// take the socket away, and answer in its place.
-func checkFolder(path string) error {
+// checkDir rejects a directory in which another user could replace the socket.
+func checkDir(path string) error {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {
-		return fmt.Errorf("look at folder %s: %w", path, err)
+		return fmt.Errorf("check directory %s: %w", path, err)
 	}
 	switch {
 	case st.Uid != 0 && int(st.Uid) != os.Geteuid():
-		return fmt.Errorf("folder %s belongs to user %d, who could put another socket there", path, st.Uid)
+		return fmt.Errorf("directory %s belongs to user %d, who could replace the socket", path, st.Uid)
 	case st.Mode&0o022 != 0:
-		return fmt.Errorf("others may write to folder %s (mode %04o), and could put another socket there", path, st.Mode&0o7777)
+		return fmt.Errorf("other users can write to directory %s (mode %04o) and could replace the socket", path, st.Mode&0o7777)
 	}
 	return nil
 }
@@ -94,25 +85,25 @@ func checkFolder(path string) error {
 // Close ends listening and removes the file, if it is still this socket's.
 func (s *Socket) Close() error {
 	if s.InPlace() {
-		_ = os.Remove(s.path) // a stale one harms nobody
+		_ = os.Remove(s.path) // a stale socket is harmless
 	}
 	return s.UnixListener.Close()
 }
 
-// InPlace says whether the socket's path still leads to it.
+// InPlace reports whether the path still refers to this socket.
 func (s *Socket) InPlace() bool {
 	info, err := os.Lstat(s.path)
-	// Another file may have been given the number of one that is gone.
+	// Inode numbers can be reused, so compare the mtime too.
 	return err == nil && os.SameFile(info, s.own) && info.ModTime().Equal(s.own.ModTime())
 }
 
-// Gone says whether nothing is at the socket's path any more.
+// Gone reports whether the path no longer exists.
 func (s *Socket) Gone() bool {
 	_, err := os.Lstat(s.path)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// Peer is who connected, at the time it did, as the kernel knows it.
+// Peer returns the peer's credentials at the time it connected.
 func Peer(conn *net.UnixConn) (*unix.Ucred, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {

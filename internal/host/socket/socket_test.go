@@ -20,7 +20,7 @@ func TestFolderOfOthers(t *testing.T) {
 	}{
 		"private":             {0o700, 0, ""},
 		"readable":            {0o755, 0, ""},
-		"of the group":        {0o775, 0, "others may write to folder"},
+		"of the group":        {0o775, 0, "other users can write to directory"},
 		"of all":              {0o777, 0, "(mode 0777)"},
 		"of all, with sticky": {0o777 | os.ModeSticky, 0, "(mode 1777)"},
 		"of another user":     {0o700, 4711, "belongs to user 4711"},

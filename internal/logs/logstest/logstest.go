@@ -1,12 +1,9 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package logstest is what tests keep logs in, and what programs write beside them.
+// Package logstest captures logs and process output in tests.
 //
-// It owns the lock that a log needs which is read while others write it. It knows nothing of
-// what is written.
-//
-// Implements: architecture 4.4 (log), for tests.
+// Unlike bytes.Buffer, its Buffer can be read while other goroutines write to it.
 package logstest
 
 import (
