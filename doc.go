@@ -1,9 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package weft is the root of the module. It owns no code, only the tests that hold
-// for the whole tree: which package may import which, what a binary may link, that
-// every package says what it owns, that generated files are fresh.
+// Package weft holds the tests for the whole repository: import rules, linked dependencies, generated
+// files and documentation.
 //
-// It must never be imported. Implements: architecture 3 (the house).
+// It has no code to import.
 package weft

@@ -1,17 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command fuzz finds every fuzz target of the module and fuzzes each for a short time:
-// "go test -fuzz" takes one target of one package a call, and most of a short one is spent
-// on building and linking. So a package's program is built once for all its targets, and two
-// packages go side by side.
+// Command fuzz runs every fuzz target of the module. It builds each package once, whereas "go test
+// -fuzz" would link it again for each target.
 //
-// A short run counts what it covers of this module alone: whoever counts in every package that is
-// imported, as "go test -fuzz" does and a long run here, compiles a thousand packages for it.
-//
-// Invariants: a target that is declared is run; a crash of any makes the command fail
-// after the others have run. It must not know what is fuzzed. It owns the fuzzing part
-// of the Makefile (architecture 5).
+// A short run instruments only this module, which avoids recompiling a thousand dependencies. A
+// failing target does not stop the others.
 package main
 
 import (
@@ -48,7 +42,7 @@ func main() {
 	}
 }
 
-// target is one fuzz function; dir is its package's folder, relative to the root.
+// target is a fuzz function and its package directory.
 type target struct{ dir, name string }
 
 func run(ctx context.Context, root string, each time.Duration, out io.Writer) error {
@@ -70,18 +64,18 @@ func run(ctx context.Context, root string, each time.Duration, out io.Writer) er
 	}
 	f := fuzzer{root: root, work: work, cache: filepath.Join(cache, "fuzz"), each: each, out: out}
 	var group errgroup.Group
-	group.SetLimit(sideBySide(each))
+	group.SetLimit(parallelism(each))
 	for _, of := range packages(targets) {
 		group.Go(func() error {
 			f.fuzz(ctx, of)
-			return nil // the others run all the same
+			return nil // keep running the other packages
 		})
 	}
 	_ = group.Wait()
-	return errors.Join(f.faults...)
+	return errors.Join(f.errs...)
 }
 
-// packages parts targets by their package.
+// packages groups targets by package.
 func packages(targets []target) [][]target {
 	var all [][]target
 	at := map[string]int{}
@@ -97,11 +91,11 @@ func packages(targets []target) [][]target {
 	return all
 }
 
-// long is how long the targets of a long run are fuzzed at least.
+// long is the duration from which all dependencies are instrumented.
 const long = 10 * time.Second
 
-// sideBySide is how many packages are worked at at once: a long run has all processors to itself.
-func sideBySide(each time.Duration) int {
+// parallelism is the number of packages fuzzed at once. A long run uses all CPUs for one.
+func parallelism(each time.Duration) int {
 	if each >= long {
 		return 1
 	}
@@ -134,7 +128,7 @@ func find(root string) ([]target, error) {
 	return found, nil
 }
 
-// skipDir leaves out what the go command leaves out: hidden folders, testdata, other modules.
+// skipDir skips hidden directories, testdata and other modules, as the go command does.
 func skipDir(root, path, name string) error {
 	if path == root {
 		return nil
@@ -169,14 +163,14 @@ func declared(path string) ([]string, error) {
 	return names, nil
 }
 
-// fuzzer is one run. What go test would keep for a target between runs is kept where it would be.
+// fuzzer is one run. It shares the corpus cache with go test.
 type fuzzer struct {
 	root, work, cache string
 	each              time.Duration
 
-	mu     sync.Mutex // of what follows
-	out    io.Writer
-	faults []error
+	mu   sync.Mutex // guards the fields below
+	out  io.Writer
+	errs []error
 }
 
 // fuzz runs the targets of one package, one after the other.
@@ -184,29 +178,29 @@ func (f *fuzzer) fuzz(ctx context.Context, targets []target) {
 	start := time.Now()
 	program, path, err := f.build(ctx, targets[0].dir)
 	if err != nil {
-		f.tell(fmt.Errorf("build %s: %w", targets[0].dir, err), "")
+		f.report(fmt.Errorf("build %s: %w", targets[0].dir, err), "")
 		return
 	}
-	f.tell(nil, fmt.Sprintf("built %s (%.1fs)\n", targets[0].dir, time.Since(start).Seconds()))
+	f.report(nil, fmt.Sprintf("built %s (%.1fs)\n", targets[0].dir, time.Since(start).Seconds()))
 	for _, t := range targets {
 		start := time.Now()
 		output, err := f.run(ctx, t, program, path)
-		// On a busy machine the testing package may report its own deadline as a failure of the target
-		// (golang.org/issue/75804, mended in Go 1.27). There is no failing input then: look again.
+		// Under load, the testing package can report its own deadline as a failure without a failing
+		// input (golang.org/issue/75804, fixed in Go 1.27). Retry in that case.
 		for try := 0; try < 2 && err != nil && outOfTime(output); try++ {
 			output, err = f.run(ctx, t, program, path)
 		}
 		if err != nil {
 			err = fmt.Errorf("fuzz %s %s: %w\n%s", t.dir, t.name, err, output)
 		}
-		f.tell(err, fmt.Sprintf("fuzz %s %s (%.1fs)\n", t.dir, t.name, time.Since(start).Seconds()))
+		f.report(err, fmt.Sprintf("fuzz %s %s (%.1fs)\n", t.dir, t.name, time.Since(start).Seconds()))
 	}
 }
 
-func (f *fuzzer) tell(fault error, line string) {
+func (f *fuzzer) report(err error, line string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.faults = append(f.faults, fault)
+	f.errs = append(f.errs, err)
 	fmt.Fprint(f.out, line)
 }
 
@@ -215,7 +209,7 @@ func outOfTime(output []byte) bool {
 		!bytes.Contains(output, []byte("Failing input written"))
 }
 
-// build makes the test program of a package, and gives the package's path.
+// build compiles a package's test binary and also returns its import path.
 func (f *fuzzer) build(ctx context.Context, dir string) (program, path string, err error) {
 	names, err := goOutput(ctx, f.root, "list", "-mod=readonly", "-f", "{{.ImportPath}} {{.Module.Path}}", dir)
 	if err != nil {
@@ -224,7 +218,7 @@ func (f *fuzzer) build(ctx context.Context, dir string) (program, path string, e
 	path, module, _ := strings.Cut(names, " ")
 	counting := []string{"-fuzz=."}
 	if f.each < long {
-		counting = []string{"-gcflags=" + module + "/...=-d=libfuzzer"} // what -fuzz has the compiler do
+		counting = []string{"-gcflags=" + module + "/...=-d=libfuzzer"} // the flag that -fuzz passes to the compiler
 	}
 	program = filepath.Join(f.work, strings.ReplaceAll(path, "/", "-")+".test")
 	_, err = goOutput(ctx, f.root, slices.Concat([]string{"test", "-mod=readonly", "-buildvcs=false", "-trimpath", "-vet=off"},
@@ -241,15 +235,15 @@ func (f *fuzzer) run(ctx context.Context, t target, program, path string) ([]byt
 	return cmd.CombinedOutput()
 }
 
-// goOutput runs the go command and gives what it printed; what it complained of is the error's.
+// goOutput runs the go command and returns its stdout.
 func goOutput(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = dir
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	var out, complaint strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	var out, stderr strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("go %s: %w\n%s%s", args[0], err, out.String(), complaint.String())
+		return "", fmt.Errorf("go %s: %w\n%s%s", args[0], err, out.String(), stderr.String())
 	}
 	return strings.TrimSpace(out.String()), nil
 }

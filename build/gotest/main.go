@@ -1,16 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command gotest runs "go test" with the arguments that it is given, prints a line a
-// package, the whole output of every test that fails, and at the end every test that
-// was skipped with its reason. "go test" alone hides a skip, and a suite that skips
-// itself is green without having looked.
+// Command gotest wraps "go test". It prints one line per package, the output of failed tests, and
+// every skipped test with its reason, which "go test" hides.
 //
-// With WEFT_CI=1 a skip is a failure unless its reason names the kernel, as in "this
-// kernel makes no vlan links": that is nobody's to install.
-//
-// It must not know what the tests are about. It owns the test part of the Makefile
-// (architecture 5).
+// With WEFT_CI=1 a skip is a failure, unless its reason names a missing kernel feature.
 package main
 
 import (

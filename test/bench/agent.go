@@ -24,14 +24,12 @@ const (
 	nodeName = "n1"
 	podUID   = "6c5b1f5e-5a34-4d3c-9e0e-0d1f2a3b4c5d"
 
-	// agentTimeout bounds each thing that the agent does at once.
+	// agentTimeout bounds each wait for the agent.
 	agentTimeout = 30 * time.Second
-	// agentGlance is the pause between two looks at what the agent does.
-	agentGlance = 2 * time.Millisecond
+	pollInterval = 2 * time.Millisecond
 )
 
-// agent is a node with weft-agent: an API server of its own, a primary conf, and the
-// conf that the agent published.
+// agent is a running weft-agent with its own API server and CNI directories.
 type agent struct {
 	dir    string
 	bin    string // weft-cni, weft-agent and the delegates
@@ -40,11 +38,11 @@ type agent struct {
 	cmd    *exec.Cmd
 	stderr bytes.Buffer // read only when the process is gone
 	ended  chan struct{}
-	conf   []byte // as a runtime hands the published conf to the plugin
+	conf   []byte // the published configuration, as a runtime passes it
 }
 
-// startAgent starts weft-agent in dir, and waits until it published its conf. fill is
-// what the API server holds from the start.
+// startAgent starts weft-agent in dir and waits until it is ready. fill is the API server's initial
+// content.
 func startAgent(ctx context.Context, dir, bin, fill string) (a *agent, err error) {
 	a = &agent{dir: dir, bin: bin, ended: make(chan struct{})}
 	defer func() {
@@ -74,7 +72,7 @@ func startAgent(ctx context.Context, dir, bin, fill string) (a *agent, err error
 		return a, err
 	}
 	go func() {
-		_ = a.cmd.Wait() // whoever waits in vain tells of it
+		_ = a.cmd.Wait() // await reports the exit code
 		close(a.ended)
 	}()
 	if err := a.await(ctx, "it is ready", func() bool {
@@ -106,7 +104,7 @@ func (a *agent) configure() error {
 	return os.WriteFile(at("agent.yaml"), config, 0o600)
 }
 
-// readConf takes the published conf over as a runtime does, with the pod's annotations.
+// readConf builds the plugin's input from the published conflist, as a runtime does.
 func (a *agent) readConf() error {
 	b, err := os.ReadFile(filepath.Join(a.dir, "net.d", "00-weft.conflist"))
 	if err != nil {
@@ -130,7 +128,7 @@ func (a *agent) readConf() error {
 	return err
 }
 
-// await polls until ok, which must be soon.
+// await polls ok until it is true, the agent exits or agentTimeout passes.
 func (a *agent) await(ctx context.Context, what string, ok func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
@@ -140,7 +138,7 @@ func (a *agent) await(ctx context.Context, what string, ok func() bool) error {
 			return fmt.Errorf("wait until %s: it ended with %d\n%s", what, a.cmd.ProcessState.ExitCode(), a.stderr.Bytes())
 		case <-ctx.Done():
 			return fmt.Errorf("wait until %s: %w", what, ctx.Err())
-		case <-time.After(agentGlance):
+		case <-time.After(pollInterval):
 		}
 	}
 	return nil
@@ -160,8 +158,7 @@ func (a *agent) stop() {
 	}
 }
 
-// fresh replaces the pod by one that has no status yet, and waits until the agent knows:
-// on a node the pod is there before its sandbox, and gone after it.
+// fresh recreates the pod without a status and waits until the agent has cached it.
 func (a *agent) fresh(ctx context.Context) error {
 	known := func(want bool) func() bool {
 		return func() bool {
@@ -186,13 +183,8 @@ func (a *agent) idle(ctx context.Context) error {
 	})
 }
 
-// requests counts those since the last reset but for the watches, which follow the caches.
-func (a *agent) requests() int {
-	return a.api.server.Count("", "") - a.api.server.Count("watch", "")
-}
-
-// agentSubject is the subject planned by weft-agent, from the conf that it published.
-func (b *bench) agentSubject(ctx context.Context, s *sample) (err error) {
+// withAgent measures a pod that weft-agent plans.
+func (b *bench) withAgent(ctx context.Context, s *sample) (err error) {
 	a := b.agent
 	if err := a.fresh(ctx); err != nil {
 		return err
@@ -201,27 +193,27 @@ func (b *bench) agentSubject(ctx context.Context, s *sample) (err error) {
 	if s.agentAdd, err = b.call(ctx, b.weft, "ADD", "eth0", a.conf); err != nil {
 		return err
 	}
-	if a.api.server.Annotation("default", "client", statusNote) == "" {
+	if a.api.server.Annotation("default", "client", statusAnnotation) == "" {
 		return errors.New("run weft-cni ADD: the API server holds no network-status")
 	}
-	s.agentAddWrites, s.agentAddRequests = a.api.server.Count("patch", "pods"), a.requests()
+	s.agentAddWrites, s.agentAddRequests = a.api.server.Count("patch", "pods"), a.api.requests()
 	if s.agentDel, err = b.call(ctx, b.weft, "DEL", "eth0", a.conf); err != nil {
 		return err
 	}
 	if err := a.idle(ctx); err != nil {
 		return err
 	}
-	s.agentDelRequests = a.requests() - s.agentAddRequests
+	s.agentDelRequests = a.api.requests() - s.agentAddRequests
 	return nil
 }
 
-// rssAnon is the agent's anonymous memory in bytes.
-func (a *agent) rssAnon() (int64, error) {
+// memory returns a size from the agent's /proc/PID/status.
+func (a *agent) memory(field string) (int64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", a.cmd.Process.Pid))
 	if err != nil {
 		return 0, err
 	}
-	return statusBytes(string(b), "RssAnon")
+	return statusBytes(string(b), field)
 }
 
 // statusBytes reads a size from /proc/PID/status.

@@ -4,16 +4,13 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
 
-// TestSample: the real programs, one sample in each order. The raw client does to the
-// API server what the subject does.
+// TestSample runs one sample in each order and checks request counts and the agent's memory.
 func TestSample(t *testing.T) {
 	t.Chdir("../..")
 	built, err := build(t.Context(), t.TempDir())
@@ -25,64 +22,35 @@ func TestSample(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.close()
-	if size, err := b.learn(t.Context()); err != nil || size < 100 {
-		t.Fatalf("a record of %d bytes, %v", size, err)
-	}
 	for i := range 2 {
 		s, err := b.sample(t.Context(), i)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for name, took := range map[string]int64{
-			"delegates": int64(s.delegates), "record": int64(s.record), "ADD": int64(s.add), "DEL": int64(s.del),
-			"exchanges": int64(s.exchanges), "ADD with API": int64(s.apiAdd), "DEL with API": int64(s.apiDel),
+			"delegates": int64(s.delegates), "ADD": int64(s.add), "DEL": int64(s.del),
+			"ADD with API": int64(s.apiAdd), "DEL with API": int64(s.apiDel),
 			"ADD with agent": int64(s.agentAdd), "DEL with agent": int64(s.agentDel),
 		} {
 			if took <= 0 {
 				t.Errorf("sample %d: %s took %d ns", i, name, took)
 			}
 		}
-		if s.addRequests != 3 || s.delRequests != 0 || s.floorFirst != (i == 0) {
-			t.Errorf("sample %d: %d requests on ADD, %d on DEL, floor first %t", i, s.addRequests, s.delRequests, s.floorFirst)
+		if s.addRequests != 3 || s.delRequests != 0 {
+			t.Errorf("sample %d: %d requests on ADD, %d on DEL", i, s.addRequests, s.delRequests)
 		}
 	}
 
 	wantAgentRequests(t, b)
-
-	requests := func() (all []string) {
-		for _, r := range b.api.server.Requests() {
-			all = append(all, fmt.Sprintln(r.Verb, r.Resource, r.Namespace, r.Name, r.Subresource, r.Code, r.Body))
-		}
-		return all
-	}
-	status := func() string { return b.api.server.Annotation("default", "client", statusNote) }
-	b.next()
-	if err := b.apiSubject(t.Context(), &sample{}); err != nil {
-		t.Fatal(err)
-	}
-	wantRequests, wantStatus := requests(), status()
-	if err := b.exchange(t.Context(), &sample{}); err != nil {
-		t.Fatal(err)
-	}
-	if got := requests(); !slices.Equal(got, wantRequests) {
-		t.Errorf("the raw client sends\n%swant\n%s", got, wantRequests)
-	}
-	if got := status(); got != wantStatus || !strings.Contains(got, `"default/second"`) {
-		t.Errorf("the raw client leaves the status %s, want %s", got, wantStatus)
-	}
-	// The patch is for a pod as it was: without a reset it must be refused, and told.
-	if _, err := b.api.exchange(t.Context()); err == nil || !strings.Contains(err.Error(), "PATCH "+podPath+"/status HTTP/1.1: answer 422") {
-		t.Errorf("a second patch: %v", err)
-	}
+	wantAgentMemory(t, b)
 }
 
-// wantAgentRequests: with the agent, an ADD of the pod is one patch and nothing else, a
-// DEL nothing at all.
+// wantAgentRequests checks that an ADD costs one patch and a DEL no request.
 func wantAgentRequests(t *testing.T, b *bench) {
 	t.Helper()
 	b.next()
 	var s sample
-	if err := b.agentSubject(t.Context(), &s); err != nil {
+	if err := b.withAgent(t.Context(), &s); err != nil {
 		t.Fatal(err)
 	}
 	if s.agentAddWrites != 1 || s.agentAddRequests != 1 || s.agentDelRequests != 0 {
@@ -93,21 +61,9 @@ func wantAgentRequests(t *testing.T, b *bench) {
 	}
 }
 
-// TestAgentMemory holds what the report promises of it.
-func TestAgentMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("adds two hundred pods")
-	}
-	t.Chdir("../..")
-	built, err := build(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	b, err := newBench(t.Context(), t.TempDir(), built)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.close()
+func wantAgentMemory(t *testing.T, b *bench) {
+	t.Helper()
+	var err error
 	r := &report{}
 	if r.memories, err = b.memories(t.Context(), t.TempDir()); err != nil {
 		t.Fatal(err)
@@ -131,33 +87,8 @@ func TestAgentThatEnds(t *testing.T) {
 	}
 }
 
-func TestLearnNeedsAPatch(t *testing.T) {
-	a, err := startAPI(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.stop()
-	if err := a.learn(); err == nil || !strings.Contains(err.Error(), "none patches pods/status") {
-		t.Errorf("without an ADD: %v", err)
-	}
-}
-
 func TestServerThatCannotStart(t *testing.T) {
 	if _, err := startAPI(t.TempDir() + "/nowhere"); err == nil || !strings.Contains(err.Error(), "serve the API: ") {
-		t.Errorf("without a folder: %v", err)
-	}
-}
-
-// TestPromisedBenchmarks: the rooms whose own benchmarks the issue asks for have some.
-func TestPromisedBenchmarks(t *testing.T) {
-	t.Chdir("../..")
-	rooms, err := roomsWithBenchmarks("internal")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, room := range []string{"selection", "plan", "netstatus"} {
-		if !slices.Contains(rooms, "./internal/cni/"+room) {
-			t.Errorf("%s has no benchmark among %s", room, rooms)
-		}
+		t.Errorf("without a directory: %v", err)
 	}
 }

@@ -82,27 +82,18 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-// good is a report whose every promise is kept, by a hair.
+// good returns a report that just meets every limit.
 func good() *report {
 	r := &report{
 		binaries: []binary{{"weft-cni", maxPluginBytes}, {"weft-planner", 1 << 30}},
-		memories: []agentMemory{{100, 100, 25<<20 - 1, 10<<20 - 1}, {250, 1000, 45<<20 - 1, 10<<20 - 1}},
+		memories: []agentMemory{{100, 100, 25<<20 - 1, 10<<20 - 1, 0}, {250, 1000, 45<<20 - 1, 10<<20 - 1, 0}},
 		peaks:    []peak{{"ADD", maxPeakBytes}, {"DEL", 1 << 30}},
-		micro: []micro{
-			{room: plan100Room, name: plan100Name, nanos: 1e6},
-			{room: mergeRoom, name: mergeName, nanos: 2e4 - 1, allocs: 99},
-			{room: steadyRoom, name: steadyName, nanos: 1, own: map[string]float64{steadyCore: 0.99, steadyBytes: 20<<10 - 1, steadyWrites: 0}},
-		},
-		samples: []sample{
-			{delegates: 8, record: 2, add: 15, del: 6, exchanges: 10, apiAdd: 50, apiDel: 6, plainFloor: 4, plainAdd: 5, plainDel: 2, addRequests: 3, agentAdd: 10, agentDel: 6, agentAddWrites: 1},
-			{delegates: 1, record: 1, add: 50, del: 50, floorFirst: true, exchanges: 1, apiAdd: 90, apiDel: 90, plainFloor: 1, plainAdd: 90, addRequests: 3, agentAdd: 90, agentAddWrites: 1},
-			{delegates: 8, record: 2, add: 10, del: 1, exchanges: 10, apiAdd: 30, apiDel: 1, plainFloor: 4, plainAdd: 3, addRequests: 2, agentAdd: 3, agentAddWrites: 1},
-		},
+		samples:  []sample{{addRequests: 3, agentAddWrites: 1}, {addRequests: 3, agentAddWrites: 1}, {addRequests: 2, agentAddWrites: 1}},
 	}
-	for _, p := range driverPromises() {
+	for _, p := range packageLimits() {
 		m := r.microOf(p)
 		if m == nil {
-			r.micro = append(r.micro, micro{room: p.room, name: p.name, nanos: 1, own: map[string]float64{}})
+			r.micro = append(r.micro, micro{pkg: p.pkg, name: p.name, nanos: 1, own: map[string]float64{}})
 			m = r.microOf(p)
 		}
 		if p.unit == "" {
@@ -114,9 +105,9 @@ func good() *report {
 	return r
 }
 
-func (r *report) microOf(p driverPromise) *micro {
+func (r *report) microOf(p packageLimit) *micro {
 	for i, m := range r.micro {
-		if m.room == p.room && m.name == p.name {
+		if m.pkg == p.pkg && m.name == p.name {
 			return &r.micro[i]
 		}
 	}
@@ -128,11 +119,7 @@ func TestTargets(t *testing.T) {
 		t.Errorf("a report within every limit misses one: %+v", r.targets())
 	}
 	spoils := map[string]func(*report){
-		"ratio":        func(r *report) { r.samples[0].del++ },
-		"API ratio":    func(r *report) { r.samples[0].apiDel++ },
-		"plain":        func(r *report) { r.samples[0].plainDel++ },
 		"ADD asks":     func(r *report) { r.samples[2].addRequests = 4 },
-		"agent":        func(r *report) { r.samples[0].agentDel++ },
 		"agent writes": func(r *report) { r.samples[2].agentAddWrites = 2 },
 		"agent's DEL":  func(r *report) { r.samples[1].agentDelRequests = 1 },
 		"agent memory": func(r *report) { r.memories[1].settled++ },
@@ -141,17 +128,8 @@ func TestTargets(t *testing.T) {
 		"no request":   func(r *report) { r.samples = slices.Clone(r.samples[:1]); r.samples[0].addRequests = 0 },
 		"size":         func(r *report) { r.binaries[0].size++ },
 		"memory":       func(r *report) { r.peaks[0].bytes++ },
-		"plan":         func(r *report) { r.micro[0].nanos++ },
-		"other room":   func(r *report) { r.micro[0].room = "internal/cni/netconf" },
-		"no plan":      func(r *report) { r.micro = r.micro[1:] },
-		"merge":        func(r *report) { r.micro[1].nanos++ },
-		"merge's heap": func(r *report) { r.micro[1].allocs++ },
 	}
-	for _, unit := range []string{steadyCore, steadyBytes, steadyWrites} {
-		spoils["more "+unit] = func(r *report) { r.micro[2].own[unit]++ }
-		spoils["no "+unit] = func(r *report) { delete(r.micro[2].own, unit) }
-	}
-	for _, p := range driverPromises() {
+	for _, p := range packageLimits() {
 		if p.unit == "" {
 			spoils["more: "+p.what] = func(r *report) { r.microOf(p).nanos++ }
 			continue
@@ -169,44 +147,15 @@ func TestTargets(t *testing.T) {
 			}
 		}
 		if missed != 1 || r.reached() {
-			t.Errorf("%s: %d promises missed, want 1", name, missed)
+			t.Errorf("%s: %d limits missed, want 1", name, missed)
 		}
 	}
 	r := good()
 	r.samples, r.micro = nil, nil
-	for i, target := range append(r.targets()[:8], r.driverTargets()...) {
+	for i, target := range append(r.targets()[:4], r.packageTargets()...) {
 		if target.reached {
-			t.Errorf("without a sample promise %d is reached: %+v", i, target)
+			t.Errorf("without a sample, limit %d is reached: %+v", i, target)
 		}
-	}
-}
-
-func TestLeast(t *testing.T) {
-	r := &report{samples: []sample{{delegates: 40, record: 10, plainFloor: 40}}}
-	if agent, manifests, plain := r.least(); agent != 1.4 || manifests != 1.6 || plain != 1.5 {
-		t.Errorf("%v, %v, %v", agent, manifests, plain)
-	}
-}
-
-func TestCSV(t *testing.T) {
-	r := &report{samples: []sample{
-		{floorFirst: true, delegates: 4 * time.Millisecond, record: 1500 * time.Nanosecond, add: time.Second, plainFloor: time.Millisecond, plainAdd: 2 * time.Millisecond, plainDel: 3 * time.Millisecond, agentAdd: 4 * time.Millisecond, agentDel: 5 * time.Millisecond, agentAddWrites: 1, agentAddRequests: 2, agentDelRequests: 3},
-		{
-			delegates: 1, record: 2, add: 3, del: 4 * time.Microsecond, exchanges: 5 * time.Millisecond,
-			apiAdd: 6 * time.Microsecond, apiDel: 7 * time.Millisecond, addRequests: 3, delRequests: 8,
-		},
-	}}
-	got, err := r.csv()
-	if err != nil {
-		t.Fatal(err)
-	}
-	const want = "run,first,floor_delegates_us,floor_record_us,weft_add_us,weft_del_us," +
-		"floor_exchanges_us,weft_api_add_us,weft_api_del_us,weft_agent_add_us,weft_agent_del_us,plain_floor_us,plain_add_us,plain_del_us," +
-		"api_add_requests,api_del_requests,agent_add_writes,agent_add_requests,agent_del_requests\n" +
-		"1,floor,4000,1,1000000,0,0,0,0,4000,5000,1000,2000,3000,0,0,1,2,3\n" +
-		"2,subject,0,0,0,4,5000,6,7000,0,0,0,0,0,3,8,0,0,0\n"
-	if string(got) != want {
-		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 
@@ -251,7 +200,7 @@ func TestMedians(t *testing.T) {
 	}
 }
 
-func TestRoomsWithBenchmarks(t *testing.T) {
+func TestPackagesWithBenchmarks(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for path, text := range map[string]string{
 		"in/a/x_test.go": "package a\n\nfunc BenchmarkOne() {}\n\nfunc BenchmarkTwo() {}\n",
@@ -266,7 +215,7 @@ func TestRoomsWithBenchmarks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := roomsWithBenchmarks("in")
+	got, err := packagesWithBenchmarks("in")
 	if err != nil || !slices.Equal(got, []string{"./in/a"}) {
 		t.Errorf("got %v, %v", got, err)
 	}

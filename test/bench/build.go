@@ -14,21 +14,20 @@ import (
 	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
-// binary is one program and its size in bytes, stripped.
+// binary is a stripped binary's name and size.
 type binary struct {
 	name string
 	size int64
 }
 
-// programs are the freshly built programs that take part.
+// programs lists the binaries under test.
 type programs struct {
-	dir   string // holds them all: the CNI_PATH of every call
+	dir   string // the CNI_PATH of every call
 	sizes []binary
 }
 
-// build makes the programs as "make build" does: static, trimmed, stripped. They are put in their place
-// as an installer does it: a file that the linker wrote is kept by the kernel in smaller pieces, and
-// starts slower, than one that was copied.
+// build compiles the binaries like "make build" and then copies them like the installer. A file
+// written by the linker is more fragmented in the page cache and starts more slowly.
 func build(ctx context.Context, dir string) (*programs, error) {
 	p := &programs{dir: dir}
 	for _, source := range []string{"./cmd/weft-cni", "./cmd/weft-planner", "./cmd/weft-planner-kube", "./cmd/weft-agent", "./test/bench/noop"} {
@@ -49,6 +48,6 @@ func build(ctx context.Context, dir string) (*programs, error) {
 		}
 		p.sizes = append(p.sizes, binary{name: name, size: int64(len(content))})
 	}
-	// The IPAM plugin that the NAD names, as every node has it: its absence is warned of.
+	// The NAD names this IPAM plugin, and a missing one would cause a warning.
 	return p, os.Symlink("noop", filepath.Join(dir, "static"))
 }

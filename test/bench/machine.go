@@ -13,18 +13,17 @@ import (
 	"syscall"
 )
 
-// machine is what the figures depend on.
+// machine describes the host.
 type machine struct {
 	cores      int
 	cpu        string
 	kernel     string
 	fileSystem string
 	golang     string
-	load       string // processes that wanted to run, over the last minute, before measuring began
+	load       string // one-minute load average before the run
 }
 
-// inspect describes the machine and the disk that dir is on, which must be a real
-// one: on a file system in memory a sync costs nothing, and nothing would be compared.
+// inspect describes the host. It rejects an in-memory file system for dir, where fsync is free.
 func inspect(dir string) (machine, error) {
 	m := machine{cores: runtime.NumCPU(), golang: strings.TrimPrefix(runtime.Version(), "go")}
 	var uts syscall.Utsname
@@ -33,7 +32,7 @@ func inspect(dir string) (machine, error) {
 	}
 	var release []byte
 	for _, c := range uts.Release {
-		// What distributors add to the version says nothing here.
+		// Drop the distribution's suffix.
 		if (c < '0' || c > '9') && c != '.' {
 			break
 		}
@@ -56,7 +55,7 @@ func inspect(dir string) (machine, error) {
 	m.fileSystem = fileSystem(string(mounts), dir)
 	switch m.fileSystem {
 	case "tmpfs", "ramfs", "":
-		return m, fmt.Errorf("measure on %q: the state folder must be on a real disk (-state)", m.fileSystem)
+		return m, fmt.Errorf("measure on %q: the state directory must be on a real disk (-state)", m.fileSystem)
 	}
 	return m, nil
 }
@@ -72,8 +71,8 @@ func cpuModel(info []byte) string {
 	return ""
 }
 
-// fileSystem is the type of the file system that dir (absolute, no links) is on,
-// from /proc/self/mountinfo: the longest mount point that holds it, the last of equals.
+// fileSystem returns the file system type of dir, an absolute path without symlinks. The longest
+// matching mount point wins, and the last one among equals.
 func fileSystem(mountinfo, dir string) string {
 	best, kind := -1, ""
 	for line := range strings.Lines(mountinfo) {

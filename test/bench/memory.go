@@ -18,21 +18,21 @@ import (
 const (
 	// burstSize is how many pods are added at once.
 	burstSize = 100
-	// burstWidth is how many of their calls are under way at a time, as many as a
-	// runtime starts on a busy node.
+	// burstWidth is the number of concurrent calls, as on a busy node.
 	burstWidth = 16
 	// settleTime is how long the agent's memory must not have fallen to count as settled.
 	settleTime = 2 * time.Second
 )
 
-// agentMemory is RssAnon of an agent that knows so many pods and networks, in bytes.
+// agentMemory is the agent's memory in bytes for a number of pods and NADs.
 type agentMemory struct {
 	pods, networks int
-	settled        int64
-	burst          int64 // the most while burstSize pods were added, less settled
+	settled        int64 // RssAnon
+	burst          int64 // peak RssAnon above settled during the burst
+	total          int64 // VmRSS after the burst
 }
 
-// loads are the sizes that the memory of an agent is measured at, with their limits.
+// loads returns the cluster sizes to measure and their RssAnon limits.
 func loads() []struct {
 	pods, networks int
 	limit          int64
@@ -64,12 +64,16 @@ func (b *bench) measureMemory(ctx context.Context, dir string, pods, networks in
 	if m.settled, err = a.settle(ctx); err != nil {
 		return m, err
 	}
-	most, err := b.burst(ctx, a)
-	m.burst = max(most-m.settled, 0)
+	peak, err := b.burst(ctx, a)
+	if err != nil {
+		return m, err
+	}
+	m.burst = max(peak-m.settled, 0)
+	m.total, err = a.memory("VmRSS")
 	return m, err
 }
 
-// population is a cluster's: pods of about 6 KiB, networks of about 350 bytes.
+// population returns manifests for pods of about 6 KiB and NADs of about 350 bytes.
 func population(pods, networks int) string {
 	env := strings.Repeat("{name: SOME_VARIABLE_OF_THE_CONTAINER, value: and its value of some length}, ", 60)
 	var b strings.Builder
@@ -87,14 +91,14 @@ func population(pods, networks int) string {
 
 // settle is the agent's memory once it no longer falls.
 func (a *agent) settle(ctx context.Context) (int64, error) {
-	least, err := a.rssAnon()
+	least, err := a.memory("RssAnon")
 	for since := time.Now(); err == nil && time.Since(since) < settleTime; {
 		select {
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		case <-time.After(20 * time.Millisecond):
 		}
-		now, err := a.rssAnon()
+		now, err := a.memory("RssAnon")
 		if err != nil {
 			return 0, err
 		}
@@ -105,7 +109,7 @@ func (a *agent) settle(ctx context.Context) (int64, error) {
 	return least, err
 }
 
-// burst adds pods through weft-cni, and gives the agent's most memory meanwhile.
+// burst adds pods through weft-cni and returns the agent's peak RssAnon.
 func (b *bench) burst(ctx context.Context, a *agent) (int64, error) {
 	var calls sync.WaitGroup
 	errs := make([]error, burstSize)
@@ -124,7 +128,7 @@ func (b *bench) burst(ctx context.Context, a *agent) (int64, error) {
 	}()
 	most := int64(0)
 	for {
-		now, err := a.rssAnon()
+		now, err := a.memory("RssAnon")
 		most = max(most, now)
 		select {
 		case <-over:
@@ -137,7 +141,7 @@ func (b *bench) burst(ctx context.Context, a *agent) (int64, error) {
 // addPod is one ADD of the population's pod number i.
 func (b *bench) addPod(ctx context.Context, a *agent, i int) error {
 	cmd := b.command(ctx, b.weft, "ADD", "eth0", bytes.Replace(a.conf, []byte(`"second"`), fmt.Appendf(nil, `"net-%d"`, i), 1))
-	cmd.Env = append(cmd.Env, // the last of a name counts
+	cmd.Env = append(cmd.Env, // later entries override earlier ones
 		fmt.Sprintf("CNI_CONTAINERID=burst-%d", i),
 		fmt.Sprintf("CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-%d;K8S_POD_UID=uid-%d", i, i))
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -17,33 +17,32 @@ import (
 	"strings"
 )
 
-// microRuns is how often each of the packages' benchmarks is run: one short run says more
-// about what else the machine was doing.
+// microRuns is the number of runs per package benchmark. A single one is too noisy.
 const microRuns = 5
 
 // micro is one of the packages' own benchmarks: a run, or the medians of several.
 type micro struct {
-	room   string // package path within the module
+	pkg    string // package path within the module
 	name   string
 	nanos  float64
 	bytes  int64
 	allocs int64
-	// own are its own figures, by their units.
+	// own holds custom metrics by unit.
 	own map[string]float64
 }
 
 // microBenchmarks runs every benchmark below internal/ and vmistatus/.
 func microBenchmarks(ctx context.Context) ([]micro, error) {
-	var rooms []string
+	var pkgs []string
 	for _, root := range []string{"internal", "vmistatus"} {
-		found, err := roomsWithBenchmarks(root)
+		found, err := packagesWithBenchmarks(root)
 		if err != nil {
 			return nil, err
 		}
-		rooms = append(rooms, found...)
+		pkgs = append(pkgs, found...)
 	}
-	args := []string{"test", "-mod=readonly", "-run", "^$", "-bench", ".", "-benchmem", "-benchtime", "100ms", "-count", strconv.Itoa(microRuns)}
-	cmd := exec.CommandContext(ctx, "go", append(args, rooms...)...)
+	args := []string{"test", "-mod=readonly", "-trimpath", "-vet=off", "-run", "^$", "-bench", ".", "-benchmem", "-benchtime", "100ms", "-count", strconv.Itoa(microRuns)}
+	cmd := exec.CommandContext(ctx, "go", append(args, pkgs...)...)
 	cmd.Env = append(os.Environ(), "GOFLAGS=", "GOWORK=off")
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
@@ -53,31 +52,30 @@ func microBenchmarks(ctx context.Context) ([]micro, error) {
 	return medians(parseMicro(out.String())), nil
 }
 
-// roomsWithBenchmarks are the directories below root that have any, as arguments of
-// go test: linking the test binary of every package would take longer than measuring.
-func roomsWithBenchmarks(root string) ([]string, error) {
-	var rooms []string
+// packagesWithBenchmarks avoids linking the test binaries of packages without benchmarks.
+func packagesWithBenchmarks(root string) ([]string, error) {
+	var pkgs []string
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
 		b, err := os.ReadFile(path)
-		room := "./" + filepath.Dir(path)
-		if bytes.Contains(b, []byte("\nfunc Benchmark")) && !slices.Contains(rooms, room) {
-			rooms = append(rooms, room)
+		pkg := "./" + filepath.Dir(path)
+		if bytes.Contains(b, []byte("\nfunc Benchmark")) && !slices.Contains(pkgs, pkg) {
+			pkgs = append(pkgs, pkg)
 		}
 		return err
 	})
-	return rooms, err
+	return pkgs, err
 }
 
-// medians makes one of the runs of each benchmark, figure by figure.
+// medians reduces the runs of each benchmark to the median of each metric.
 func medians(runs []micro) (all []micro) {
-	type benchmark struct{ room, name string }
+	type benchmark struct{ pkg, name string }
 	of := map[benchmark][]micro{}
 	var order []benchmark
 	for _, m := range runs {
-		b := benchmark{m.room, m.name}
+		b := benchmark{m.pkg, m.name}
 		if of[b] == nil {
 			order = append(order, b)
 		}
@@ -85,7 +83,7 @@ func medians(runs []micro) (all []micro) {
 	}
 	for _, b := range order {
 		m := micro{
-			room: b.room, name: b.name,
+			pkg: b.pkg, name: b.name,
 			nanos:  middle(of[b], func(m micro) float64 { return m.nanos }),
 			bytes:  middle(of[b], func(m micro) int64 { return m.bytes }),
 			allocs: middle(of[b], func(m micro) int64 { return m.allocs }),
@@ -99,7 +97,7 @@ func medians(runs []micro) (all []micro) {
 	return all
 }
 
-// middle is the median of one figure; of an even number the greater of two.
+// middle returns the upper median of one metric.
 func middle[T cmp.Ordered](runs []micro, figure func(micro) T) T {
 	values := make([]T, len(runs))
 	for i, m := range runs {
@@ -112,17 +110,17 @@ func middle[T cmp.Ordered](runs []micro, figure func(micro) T) T {
 // parseMicro reads what go test -bench -benchmem prints.
 func parseMicro(out string) []micro {
 	var all []micro
-	room := ""
+	pkg := ""
 	for line := range strings.Lines(out) {
 		if p, ok := strings.CutPrefix(strings.TrimSpace(line), "pkg: github.com/weftnet/weft/"); ok {
-			room = p
+			pkg = p
 			continue
 		}
 		fields := strings.Fields(line)
 		if len(fields) < 4 || !strings.HasPrefix(fields[0], "Benchmark") {
 			continue
 		}
-		m := micro{room: room, name: benchmarkName(fields[0]), own: map[string]float64{}}
+		m := micro{pkg: pkg, name: benchmarkName(fields[0]), own: map[string]float64{}}
 		for i := 2; i+1 < len(fields); i += 2 {
 			value, err := strconv.ParseFloat(fields[i], 64)
 			if err != nil {

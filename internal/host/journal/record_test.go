@@ -396,7 +396,7 @@ func TestPathChangesUnderWaiters(t *testing.T) {
 					if r.State().Empty != end.empty {
 						t.Errorf("empty: %t", r.State().Empty)
 					}
-					if named, err := s.names("k", r.LockFile()); err != nil || !named {
+					if named, err := s.isAtPath("k", r.LockFile()); err != nil || !named {
 						t.Errorf("the lock is on another file: %v", err)
 					}
 					if err := r.Close(); err != nil {

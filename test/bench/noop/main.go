@@ -1,9 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command noop is the CNI plugin that does nothing, as fast as a Go program can: it
-// reads its configuration and answers ADD with one interface and one address. What a
-// benchmark measures around it is the cost of running plugins, not that of a plugin.
+// Command noop is a CNI plugin that changes nothing. It reads its configuration and answers ADD with a
+// fixed result.
+//
+// Benchmarks use it to measure Weft's own overhead.
 package main
 
 import (
