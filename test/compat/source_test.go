@@ -1,0 +1,151 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package compat_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// sourceSurface lists the exported API, JSON keys, metric names, event reasons and socket routes.
+func sourceSurface(t *testing.T) (items []string) {
+	t.Helper()
+	for _, root := range []string{"api", "vmistatus", "internal", "cmd"} {
+		must(t, filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
+			dir := filepath.Dir(path)
+			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(dir, "test") {
+				return err
+			}
+			text := read(t, path)
+			file, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
+			if err != nil {
+				return err
+			}
+			items = slices.Concat(items,
+				matches("metric ", `"(weft_[a-z0-9_]+)"`, text),
+				matches("route ", `"((?:GET|POST) /[^"]*)"`, text),
+				matches("reason ", `(?i:reason|event|warn)[^"\n]*(?:"Warning", )?"([A-Z][a-z]+[A-Za-z]*)"`, text))
+			ast.FileExports(file)
+			items = append(items, jsonKeys(file)...)
+			if root == "api" || root == "vmistatus" {
+				for _, item := range exported(file) {
+					items = append(items, "api "+dir+" "+strings.TrimSpace(item))
+				}
+			}
+			return nil
+		}))
+	}
+	return items
+}
+
+// jsonKeys returns one item per struct with JSON tags.
+func jsonKeys(file *ast.File) (items []string) {
+	ast.Inspect(file, func(n ast.Node) bool {
+		if s, ok := n.(*ast.StructType); ok {
+			var keys []string
+			for _, field := range s.Fields.List {
+				if key := jsonKey(field); key != "" && key != "-" {
+					keys = append(keys, key)
+				}
+			}
+			if len(keys) > 0 {
+				items = append(items, "json "+strings.Join(keys, " "))
+			}
+		}
+		_, isFunc := n.(*ast.FuncDecl)
+		return !isFunc
+	})
+	return items
+}
+
+func jsonKey(field *ast.Field) string {
+	if field.Tag == nil {
+		return ""
+	}
+	key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(field.Tag.Value, "`")).Get("json"), ",")
+	return key
+}
+
+// exported describes the declarations of a file that ast.FileExports has filtered.
+func exported(file *ast.File) (items []string) {
+	for _, decl := range file.Decls {
+		switch d := decl.(type) {
+		case *ast.FuncDecl:
+			if d.Recv == nil {
+				items = append(items, d.Name.Name+" "+typeString(d.Type))
+			} else if recv := typeString(d.Recv.List[0].Type); ast.IsExported(strings.TrimPrefix(recv, "*")) {
+				items = append(items, recv+"."+d.Name.Name+" "+typeString(d.Type))
+			}
+		case *ast.GenDecl:
+			for i, spec := range d.Specs {
+				switch s := spec.(type) {
+				case *ast.TypeSpec:
+					items = append(items, typeItems(s)...)
+				case *ast.ValueSpec:
+					for j, name := range s.Names {
+						value := ""
+						if d.Tok == token.CONST && s.Values == nil {
+							value = " iota " + strconv.Itoa(i)
+						} else if d.Tok == token.CONST {
+							value = " = " + types.ExprString(s.Values[j])
+						}
+						items = append(items, name.Name+" "+d.Tok.String()+value)
+					}
+				}
+			}
+		}
+	}
+	return items
+}
+
+// typeItems lists a struct field by field, because adding a field is compatible.
+func typeItems(spec *ast.TypeSpec) []string {
+	s, ok := spec.Type.(*ast.StructType)
+	if !ok {
+		return []string{spec.Name.Name + " type " + typeString(spec.Type)}
+	}
+	items := []string{spec.Name.Name + " type struct"}
+	for _, field := range s.Fields.List {
+		if field.Names == nil {
+			items = append(items, spec.Name.Name+" embeds "+typeString(field.Type))
+		}
+		for _, name := range field.Names {
+			items = append(items, spec.Name.Name+"."+name.Name+" "+typeString(field.Type)+" "+jsonKey(field))
+		}
+	}
+	return items
+}
+
+// typeString formats a type without parameter names.
+func typeString(e ast.Expr) string {
+	ast.Inspect(e, func(n ast.Node) bool {
+		if f, ok := n.(*ast.FuncType); ok {
+			f.Params, f.Results = unnamed(f.Params), unnamed(f.Results)
+		}
+		return true
+	})
+	return types.ExprString(e)
+}
+
+func unnamed(fields *ast.FieldList) *ast.FieldList {
+	if fields == nil {
+		return nil
+	}
+	out := &ast.FieldList{}
+	for _, field := range fields.List {
+		for range max(len(field.Names), 1) {
+			out.List = append(out.List, &ast.Field{Type: field.Type})
+		}
+	}
+	return out
+}
