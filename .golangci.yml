@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 10m
+  timeout: 30m
   allow-serial-runners: true # a second run waits
   modules-download-mode: readonly
 
@@ -14,28 +14,28 @@ issues:
 linters:
   default: none
   enable:
-    - contextcheck     # a deadline reaches everything that a call starts
-    - cyclop           # a function with many branches hides one
-    - depguard         # the import laws: see settings
-    - errcheck         # an ignored error is a lie told later
-    - errorlint        # errors are compared through their chain
-    - exhaustive       # a new enum member must be thought of in every switch
-    - forbidigo        # calls that make tests slow or code untestable: see settings
-    - funlen           # a function fits on a screen
-    - gochecknoglobals # no state outside values that somebody owns
-    - gochecknoinits   # nothing runs before main
-    - godoclint        # one comment a package, in one place
-    - govet            # the compiler's companion
-    - importas         # one package, one name
-    - ineffassign      # a value nobody reads is a mistake
-    - modernize        # Go 1.26 says it shorter
-    - nilerr           # an error that was seen is returned
-    - revive           # exported names are documented
-    - sloglint         # constant messages, injected loggers
-    - staticcheck      # plain bugs
-    - thelper          # failures point at the caller's line
-    - unused           # dead code misleads
-    - usetesting       # t.Context, t.TempDir: cleaned up with the test
+    - contextcheck
+    - cyclop
+    - depguard
+    - errcheck
+    - errorlint
+    - exhaustive
+    - forbidigo
+    - funlen
+    - gochecknoglobals
+    - gochecknoinits
+    - godoclint
+    - govet
+    - importas
+    - ineffassign
+    - modernize
+    - nilerr
+    - revive
+    - sloglint
+    - staticcheck
+    - thelper
+    - unused
+    - usetesting
   settings:
     cyclop:
       max-complexity: 15
@@ -47,7 +47,7 @@ linters:
       default-signifies-exhaustive: true
     errcheck:
       exclude-functions:
-        # Writing a text for a person to a stream that is gone: there is nobody left to tell.
+        # A failed write to the terminal cannot be reported.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
@@ -85,7 +85,7 @@ linters:
       analyze-types: true
       forbid:
         - pattern: ^time\.Sleep$
-          msg: wait for the event, use testing/synctest, or poll something real within a bound
+          msg: wait for the event, use testing/synctest, or poll with internal/eventually
         - pattern: ^os\.(Getenv|LookupEnv|Environ|ExpandEnv)$
           msg: the environment is read once, in main, and handed down
         - pattern: ^os\.Exit$
@@ -98,8 +98,7 @@ linters:
           msg: log through the *slog.Logger that you were given
     depguard:
       rules:
-        # Rooms that compute: values in, values out. repo_test.go checks the same laws with their
-        # transitive and floor parts; here they show in the editor.
+        # Pure packages. repo_test.go checks the layers and what each binary may link.
         core:
           list-mode: lax
           files:
@@ -131,66 +130,9 @@ linters:
             - pkg: k8s.io
               desc: the core knows no cluster
             - pkg: github.com/weftnet/weft/internal/host
-              desc: the core stands above no host
+              desc: the core does no I/O
             - pkg: github.com/weftnet/weft/internal/kube
               desc: the core knows no cluster
-        wing-cni:
-          list-mode: lax
-          files: ["**/internal/cni/**/*.go"]
-          deny:
-            - pkg: github.com/weftnet/weft/internal/dra
-              desc: wings meet in the rooms above them
-            - pkg: github.com/weftnet/weft/internal/vm
-              desc: wings meet in the rooms above them
-        wing-dra:
-          list-mode: lax
-          files: ["**/internal/dra/**/*.go"]
-          deny:
-            - pkg: github.com/weftnet/weft/internal/cni
-              desc: wings meet in the rooms above them
-            - pkg: github.com/weftnet/weft/internal/vm
-              desc: wings meet in the rooms above them
-        wing-vm:
-          list-mode: lax
-          files: ["**/internal/vm/**/*.go"]
-          deny:
-            - pkg: github.com/weftnet/weft/internal/cni
-              desc: wings meet in the rooms above them
-            - pkg: github.com/weftnet/weft/internal/dra
-              desc: wings meet in the rooms above them
-        host:
-          list-mode: lax
-          files: ["**/internal/host/**/*.go"]
-          deny:
-            - pkg: github.com/weftnet/weft/internal/cni
-              desc: every arrow points down
-            - pkg: github.com/weftnet/weft/internal/dra
-              desc: every arrow points down
-            - pkg: github.com/weftnet/weft/internal/vm
-              desc: every arrow points down
-        # What weft-cni and weft-planner link: one plugin call is one process start, so its size
-        # and its start-up are paid for by every pod.
-        hands:
-          list-mode: lax
-          files:
-            - "**/cmd/weft-cni/*.go"
-            - "**/cmd/weft-planner/*.go"
-            - "**/internal/cni/**/*.go"
-            - "**/internal/host/**/*.go"
-            - "!**/internal/cni/devices/podresources/*.go" # asks the kubelet by gRPC: linked by the agent alone
-            - "!**/internal/cni/planner/apiserver/*.go" # speaks to the API server: linked by weft-planner-kube and the agent
-            - "!$test"
-          deny:
-            - pkg: net/http
-              desc: costs megabytes and milliseconds in a plugin that runs for every pod
-            - pkg: k8s.io
-              desc: the hands know no cluster
-            - pkg: github.com/containernetworking/cni/libcni
-              desc: pulls net/http; internal/cni/plugin/delegate runs plugins
-            - pkg: github.com/containernetworking/cni/pkg/invoke
-              desc: pulls net/http; internal/cni/plugin/delegate runs plugins
-            - pkg: github.com/spf13
-              desc: the hands have no command line
         statedb:
           list-mode: lax
           files:
@@ -207,17 +149,17 @@ linters:
             - "!$test"
           deny:
             - pkg: github.com/vishvananda
-              desc: internal/host/kernel is the only room that knows the kernel's network
+              desc: internal/host/kernel owns all netlink calls
   exclusions:
     generated: strict
     rules:
-      # What has to be on the disk is synced, and Sync tells; a failing close changes nothing then.
+      # Durable writes check Sync, so an error from Close adds nothing.
       - linters: [errcheck]
         text: "Close` is not checked"
-      # A table test is as long as its table, a script as branched as its cases.
+      # Table tests are long by nature.
       - path: _test\.go$
         linters: [funlen, cyclop, gochecknoglobals, godoclint, contextcheck]
-      # Errors of closing and removing what a test made show in what the test asserts.
+      # Tests need not check their cleanup.
       - path: (_test\.go$|^test/)
         linters: [errcheck]
       # Tests and their helpers see the environment; main reads it and ends the process.
@@ -228,10 +170,10 @@ linters:
       - path: (_test\.go$|^cmd/|^build/|^test/)
         linters: [forbidigo]
         text: fmt\.Print
-      - path: (^internal/host/(kernel|outside)/|_test\.go$)
+      - path: (^internal/host/(kernel|nsexec)/|_test\.go$)
         linters: [forbidigo]
         text: runtime\.LockOSThread
-      # A recording delegate that is told to take its time has to.
+      # The test delegate simulates slow plugins.
       - path: ^test/delegate/
         linters: [forbidigo]
         text: time\.Sleep

@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Everything is built from nothing but Go and make; the only thing fetched is Go modules.
+# Building needs only Go and make, and downloads only Go modules.
 GO        ?= go
 BIN       := bin
 CACHE     := .cache
@@ -11,10 +11,10 @@ DEMO      ?= examples/demo
 PKGS      ?= ./...
 NODES     ?= 1
 LAB       := test/lab
-# What programs say of themselves when a release is built: make images VERSION=v1.2.3.
+# The version that binaries report: make images VERSION=v1.2.3.
 VERSION   ?=
 
-# Another Kubernetes for the laboratory: K8S_VERSION=1.34 (its newest patch) or 1.34.2.
+# The lab's Kubernetes version: K8S_VERSION=1.34 (newest patch) or 1.34.2.
 export K8S_VERSION NODES
 
 # A go.work file above the checkout must not change what is built.
@@ -25,17 +25,14 @@ export GOWORK := off
 MODE  := -mod=readonly -buildvcs=false
 BUILD := $(GO) build $(MODE) -trimpath -ldflags='-s -w$(if $(VERSION), -X github.com/weftnet/weft/internal/version.word=$(VERSION))'
 
-# The race detector needs cgo, hence a C compiler: used where there is one. Asked before the next lines.
-RACE := $(if $(filter 1,$(shell $(GO) env CGO_ENABLED)),CGO_ENABLED=1)
+# make test RACE=1 enables the race detector, which needs a C compiler.
+WITH_RACE := $(filter 1,$(RACE))
 
-# A package that is built with cgo and without, with whole paths and with trimmed ones, is built four
-# times, and all that need it as well: Kubernetes' are hundreds. What is released, what the linter
-# looks at and what runs the tests is built in one way; the tests in another, for the race detector.
+# Every target uses the same cgo and -trimpath settings, so that all share one build cache.
 export CGO_ENABLED := 0
 RUN   := $(GO) run $(MODE) -trimpath
 
-# Vet is one of the linters of make lint, for tests as well; go test would have it look at every package
-# of every module that a test imports.
+# make lint runs vet, so go test need not repeat it.
 TEST  := $(GO) test $(MODE) -trimpath -vet=off
 
 .DEFAULT_GOAL := help
@@ -44,12 +41,20 @@ TEST  := $(GO) test $(MODE) -trimpath -vet=off
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
+# The demo builds only the CNI plugins that its manifests and the sandbox use.
+ALL_PLUGINS  = $(shell awk '/plugins\/plugins\//{print $$1}' build/plugins/go.mod)
+DEMO_PLUGINS = bridge host-local loopback portmap bandwidth $(shell grep -rhow $(addprefix -e ,$(notdir $(ALL_PLUGINS))) $(DEMO))
+
 .PHONY: demo
-demo: build ## build, give the pods of examples/demo their interfaces, show them, take them down
+demo: ## attach the pods in examples/demo, send packets between them and clean up
+	@mkdir -p $(BIN)/cni
+	$(BUILD) -o $(BIN)/ ./cmd/weft ./cmd/weft-cni ./cmd/weft-planner
+	@cd build/plugins && $(BUILD) -o ../../$(BIN)/cni/ $(filter $(addprefix %/,$(DEMO_PLUGINS)),$(ALL_PLUGINS))
+	@cp -f $(BIN)/weft-cni $(BIN)/weft-planner $(BIN)/cni/
 	$(BIN)/weft sandbox run -f $(DEMO)
 
 .PHONY: build
-build: ## build bin/weft, and into bin/cni weft-cni, both planners and the standard CNI plugins
+build: ## build all binaries into bin and the reference CNI plugins into bin/cni
 	@mkdir -p $(BIN)/cni
 	$(BUILD) -o $(BIN)/ ./cmd/...
 	cd build/plugins && $(BUILD) -o ../../$(BIN)/cni/ tool
@@ -77,11 +82,10 @@ images: ## pack bin/weft-images.tar, the image for amd64 and arm64 as an OCI arc
 		$(foreach arch,$(IMAGE_ARCHS),$(addprefix $(BIN)/linux-$(arch)/,$(IMAGE_PROGRAMS))) cilium-dbg=weft
 	$(RUN) ./build/image -check $(BIN)/weft-images.tar
 
-# Building first fetches what the tests build for themselves, in namespaces without a network.
+# Building first downloads the modules that tests later need in namespaces without a network.
 .PHONY: test
-test: build ## run every test, then every fuzz target for FUZZTIME (2s)
-	$(RACE) $(RUN) ./build/gotest $(MODE) -vet=off $(if $(RACE),-race) -timeout 20m $(PKGS)
-	$(RUN) ./build/fuzz -time $(FUZZTIME)
+test: build ## run the tests (RACE=1: with the race detector; PKGS=./internal/...: some packages)
+	$(if $(WITH_RACE),CGO_ENABLED=1) $(RUN) ./build/gotest $(MODE) -trimpath -vet=off $(if $(WITH_RACE),-race) -timeout 20m $(PKGS)
 
 .PHONY: fuzz
 fuzz: ## fuzz every target for FUZZTIME, e.g. make fuzz FUZZTIME=10m
@@ -89,13 +93,14 @@ fuzz: ## fuzz every target for FUZZTIME, e.g. make fuzz FUZZTIME=10m
 
 .PHONY: lint
 lint: export GOFLAGS := -trimpath -buildvcs=false
-lint: $(LINTER) ## check style and the import laws
+lint: $(LINTER) ## run the linters and vet, and check that generated files are current
+	$(RUN) ./build/generate -check
 	$(LINTER) run ./...
 	cd $(LAB) && $(CURDIR)/$(LINTER) run ./...
 	cd test/install && $(CURDIR)/$(LINTER) run ./...
 
 .PHONY: format
-format: $(LINTER) ## rewrite the sources as the linter wants them formatted
+format: $(LINTER) ## format the sources
 	$(LINTER) fmt ./...
 
 $(LINTER): build/lint/go.mod build/lint/go.sum
@@ -104,11 +109,11 @@ $(LINTER): build/lint/go.mod build/lint/go.sum
 	@touch $@
 
 .PHONY: bench
-bench: ## measure everything that has a limit, write docs/development/performance.md and the figures of README.md
+bench: ## run the benchmarks and update the performance page
 	$(RUN) ./test/bench $(BENCHFLAGS); status=$$?; $(RUN) ./build/generate && exit $$status
 
 .PHONY: lab
-lab: ## build what the laboratory runs: Kubernetes, containerd, runc, CNI plugins
+lab: ## build the lab's Kubernetes, containerd, runc and CNI plugins
 	cd $(LAB) && $(RUN) ./cmd/lab build
 
 .PHONY: lab-up
@@ -116,59 +121,59 @@ lab-up: ## start a cluster on this machine (NODES=1); prints KUBECONFIG=…
 	@cd $(LAB) && $(RUN) ./cmd/lab up --nodes $(NODES)
 
 .PHONY: lab-down
-lab-down: ## end the cluster and remove everything of it
+lab-down: ## stop and remove that cluster
 	@cd $(LAB) && $(RUN) ./cmd/lab down
 
-# -v: what runs is seen while it runs, and -count=1: a cluster is no input that go test knows.
+# -count=1 disables the test cache, which cannot see the cluster.
 E2E := -count=1 -v -timeout 60m
 
 .PHONY: e2e-api
-e2e-api: ## run the tests that need a real API server (K8S_VERSION=1.34: of another Kubernetes)
+e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
-# What takes too long for every change is e2e-full's.
+# Scenarios that only e2e-full runs.
 LONG := TestOrphan|TestTwoMachines|TestHelm|TestChangeOverMultus
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
 
 .PHONY: e2e-node
-e2e-node: ## those on a node of this machine
+e2e-node: ## run the scenarios on a node made of namespaces
 	cd $(LAB) && $(TEST) $(E2E) -skip '^(TestMachine|$(LONG))$$' ./e2e/...
 
 .PHONY: e2e-machine
-e2e-machine: ## those on a node that is an emulated machine with an SR-IOV card
+e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestMachine$$' ./e2e/...
 
 .PHONY: e2e-full
-e2e-full: ## all of them, and the faults that take long
+e2e-full: ## run all scenarios, including the slow ones
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -timeout 120m ./e2e/...
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^TestOperatorFlips$$' ./api/...
 
 .PHONY: e2e-vmi
-e2e-vmi: ## run the scenes of virtual machines, on a real libvirt with a real guest and its agent
+e2e-vmi: ## test VM status against real libvirt and a guest
 	cd $(LAB) && $(TEST) $(E2E) ./vmi/...
 
 VM := cd $(LAB) && $(RUN) ./cmd/vm
 
 .PHONY: vm-install
-vm-install: ## install what that machine needs, as root on Debian 12: QEMU of the backports
+vm-install: ## install QEMU for the lab VM (as root on Debian 12)
 	$(VM) install
 
 .PHONY: vm-test
-vm-test: ## run the tests that need real SR-IOV hardware, in an emulated machine that has it
+vm-test: ## run the kernel and SR-IOV tests in the lab VM
 	$(VM) test $(VMFLAGS)
 
 .PHONY: vm-shell
-vm-shell: ## a shell in that machine
+vm-shell: ## open a shell in the lab VM
 	@$(VM) shell
 
 .PHONY: test-install
-test-install: ## render the Helm chart and hold it against deploy/, check alerts and dashboard
+test-install: ## test the Helm chart, alerts and dashboard
 	cd test/install && $(TEST) -count=1 ./...
 
 .PHONY: generate
-generate: ## rewrite what is generated: cmd/*/deps.txt, deploy/crd-cilium*, deploy/helm/weft/{crds,files}, api/*/zz_*, docs/conf*.md
+generate: ## update the generated files
 	$(RUN) ./build/generate
 	$(GO) test $(MODE) ./test/conformance -run '^TestConformance$$' -update
 

@@ -34,7 +34,7 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 	defer os.RemoveAll(tmp) //nolint:errcheck // what is left of it harms nobody
 	gen, out := filepath.Join(tmp, "controller-gen"), filepath.Join(tmp, "out")
 	for _, args := range [][]string{
-		{"go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-o", gen, "sigs.k8s.io/controller-tools/cmd/controller-gen"},
+		{"go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-trimpath", "-o", gen, "sigs.k8s.io/controller-tools/cmd/controller-gen"},
 		{gen, "object", "crd", "paths=./" + apiDir, "output:dir=" + out},
 	} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
