@@ -14,10 +14,10 @@ import (
 	"testing"
 )
 
-// code are the parts of a line of Markdown that are shown as they stand.
+// code matches inline code in Markdown.
 var code = regexp.MustCompile("`[^`]*`")
 
-// TestLinks: what a page links to is there, and so is the heading in it.
+// TestLinks checks that every linked file and heading exists.
 func TestLinks(t *testing.T) {
 	pages := sources(t, ".md")
 	links := 0
@@ -49,9 +49,9 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestCommentsCitePages: a page that a comment sends its reader to is there.
+// TestCommentsCitePages checks that every page named in a comment exists.
 func TestCommentsCitePages(t *testing.T) {
-	cited := regexp.MustCompile(`\b(?:docs/)?((?:spec/)?[a-z-]+\.md)\b`)
+	cited := regexp.MustCompile(`\b(?:docs/)?([a-z][a-z/-]*\.md)\b`)
 	for path, text := range sources(t, ".go") {
 		for line := range strings.Lines(text) {
 			if !strings.HasPrefix(strings.TrimSpace(line), "//") {
@@ -81,25 +81,23 @@ func headings(text string) (all []string) {
 	return all
 }
 
-// TestReadmeHasEveryPage: the table of pages has each page of docs/ once.
-func TestReadmeHasEveryPage(t *testing.T) {
-	readme, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
+// TestPagesAreLinked checks that another page links to each page in docs.
+func TestPagesAreLinked(t *testing.T) {
+	pages := sources(t, ".md")
+	linked := map[string]bool{}
+	for page, text := range pages {
+		for _, m := range regexp.MustCompile(`\]\(([^)#\s]+)`).FindAllStringSubmatch(text, -1) {
+			linked[filepath.Join(filepath.Dir(page), m[1])] = true
+		}
 	}
-	pages, err := filepath.Glob("docs/*.md")
-	if err != nil || len(pages) < 10 {
-		t.Fatalf("pages %q: %v", pages, err)
-	}
-	for _, page := range pages {
-		if n := strings.Count(string(readme), "\n| ["+strings.TrimSuffix(filepath.Base(page), ".md")+"]("+page+") | "); n != 1 {
-			t.Errorf("README.md has %d rows of %s", n, page)
+	for page := range pages {
+		if strings.HasPrefix(page, "docs/") && !linked[page] {
+			t.Errorf("no page links to %s", page)
 		}
 	}
 }
 
-// TestMakeTargets: a target that a page has people make is one of the Makefile's, and docs/development/testing.md has
-// a row of each that tests.
+// TestMakeTargets checks that documented targets exist, and that every test target is documented.
 func TestMakeTargets(t *testing.T) {
 	makefile, err := os.ReadFile("Makefile")
 	if err != nil {

@@ -202,7 +202,7 @@ func TestResources(t *testing.T) {
 	}
 }
 
-// TestPageTellsTheDirectories: docs/agent.md explains every directory of the node that is mounted.
+// TestPageTellsTheDirectories: the security page explains every directory of the node that is mounted.
 func TestPageTellsTheDirectories(t *testing.T) {
 	agent := load(t).agents[0]
 	mounted := map[string]string{}
@@ -214,7 +214,7 @@ func TestPageTellsTheDirectories(t *testing.T) {
 		}
 	}
 	if d := cmp.Diff(mounted, toldDirectories(t, base)); d != "" {
-		t.Errorf("directories (-mounted +docs/agent.md):\n%s", d)
+		t.Errorf("directories (-mounted +the security page):\n%s", d)
 	}
 }
 

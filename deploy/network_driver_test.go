@@ -93,7 +93,7 @@ func TestDriverRights(t *testing.T) {
 		}
 	}
 	if d := cmp.Diff(got, toldRights(t, withDriver)); d != "" {
-		t.Errorf("rights (-granted +docs/agent.md):\n%s", d)
+		t.Errorf("rights (-granted +the security page):\n%s", d)
 	}
 	writable := []string{
 		"resource.k8s.io/resourceslices", "resource.k8s.io/resourceclaims/status", "resource.k8s.io/resourceclaims/driver",
@@ -137,7 +137,7 @@ func TestDriverDirectories(t *testing.T) {
 		}
 	}
 	if d := cmp.Diff(mounted, toldDirectories(t, withDriver)); d != "" {
-		t.Errorf("directories (-mounted +docs/agent.md):\n%s", d)
+		t.Errorf("directories (-mounted +the security page):\n%s", d)
 	}
 	c := config.Defaults()
 	for _, dir := range []string{
@@ -168,7 +168,7 @@ func TestDriverPrivileges(t *testing.T) {
 	}
 	for _, name := range want {
 		if !strings.Contains(page(t, withDriver)+page(t, base), "`"+name+"`") {
-			t.Errorf("docs/agent.md does not say what %s is for", name)
+			t.Errorf("the security page does not say what %s is for", name)
 		}
 	}
 	if limit := c.Resources.Limits.Memory(); limit.Cmp(*c.Resources.Requests.Memory()) != 0 || limit.Cmp(*before.Resources.Limits.Memory()) <= 0 {

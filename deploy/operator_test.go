@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -169,13 +168,9 @@ func TestOperatorRights(t *testing.T) {
 			}
 		}
 	}
-	told := map[string][]string{}
-	row := regexp.MustCompile("(?m)^\\| `([a-z/-]+)`(?: of `([a-z0-9.]+)`)? \\| ((?:`[a-z:-]+`(?:, )?)+) \\| [^|]+ \\|$")
-	for _, m := range row.FindAllStringSubmatch(string(read(t, "../docs/operator.md")), -1) {
-		told[m[2]+"/"+m[1]] = slices.Sorted(strings.SplitSeq(strings.ReplaceAll(m[3], "`", ""), ", "))
-	}
+	told := toldRights(t, operatorPart)
 	if diff := cmp.Diff(got, told); diff != "" {
-		t.Errorf("rights (-granted +docs/operator.md):\n%s", diff)
+		t.Errorf("rights (-granted +the security page):\n%s", diff)
 	}
 }
 

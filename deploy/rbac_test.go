@@ -66,10 +66,10 @@ func TestRoleIsWhatTheCodeNeeds(t *testing.T) {
 	}
 }
 
-// TestPageTellsTheRole: docs/agent.md explains every right.
+// TestPageTellsTheRole: the security page explains every right.
 func TestPageTellsTheRole(t *testing.T) {
 	if d := cmp.Diff(granted(t), toldRights(t, base)); d != "" {
-		t.Errorf("rights (-granted +docs/agent.md):\n%s", d)
+		t.Errorf("rights (-granted +the security page):\n%s", d)
 	}
 }
 
@@ -85,27 +85,24 @@ func toldRights(t *testing.T, p part) map[string][]string {
 	return told
 }
 
-// part is a part of docs/agent.md.
-type part int
+// part is a heading of the security page.
+type part string
 
 const (
-	base       part = iota // of every agent
-	withDriver             // what the network driver needs besides
+	base         part = "Agent"
+	withDriver   part = "With the network driver"
+	operatorPart part = "Operator"
 )
 
-// page is a part of docs/agent.md.
+// page returns one section of the security page.
 func page(t *testing.T, p part) string {
 	t.Helper()
-	text := string(read(t, "../docs/agent.md"))
-	before, rest, found := strings.Cut(text, "\n## With the network driver\n")
-	driver, after, ended := strings.Cut(rest, "\n## ")
-	if !found || !ended {
-		t.Fatal("docs/agent.md has no section on the network driver, or nothing behind it")
+	_, rest, found := strings.Cut(string(read(t, "../docs/operations/security.md")), "\n## "+string(p)+"\n")
+	if !found {
+		t.Fatalf("the security page has no section %q", p)
 	}
-	if p == withDriver {
-		return driver
-	}
-	return before + "\n## " + after
+	section, _, _ := strings.Cut(rest, "\n## ")
+	return section
 }
 
 // TestPolicy: it is about the agent's own account and annotation, and it denies.
@@ -137,7 +134,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// documented reads the sentence "It needs: get, list and watch on pods …, patch on
+// documented reads the sentence "RBAC: get, list and watch on pods …, patch on
 // pods/status." of the package comment of internal/kube/informers.
 func documented(t *testing.T) map[string][]string {
 	t.Helper()
@@ -145,7 +142,7 @@ func documented(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sentence := regexp.MustCompile(`It needs: ([^:]+?)\.(?:\s*\n\n|\s+[A-Z]|$)`)
+	sentence := regexp.MustCompile(`RBAC: ([^:]+?)\.(?:\s*\n\n|\s+[A-Z]|$)`)
 	for _, name := range files {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.PackageClauseOnly|parser.ParseComments)
 		if err != nil {

@@ -4,8 +4,8 @@
 // Package informers caches the node's pods and all NetworkAttachmentDefinitions (NADs) for the agent.
 // It also provides uncached reads and the annotation patch.
 //
-// RBAC: get, list and watch on pods and NADs, patch on pods/status, create on events, and for pods
-// with claims, get on resourceclaims and list on resourceslices.
+// RBAC: get, list and watch on pods and on network-attachment-definitions, patch on pods/status,
+// create on events, get on resourceclaims and list on resourceslices.
 //
 // Cached objects are immutable and trimmed to the fields in use. NADs beyond MaxKept or MaxAllKept
 // keep only their size and a summary. Besides the watch, the response to a request updates the cache
