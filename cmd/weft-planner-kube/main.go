@@ -1,10 +1,9 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command weft-planner-kube makes plans out of an API server where no agent runs.
-// weft-cni starts it for a configuration with a kubeconfig, as it starts weft-planner
-// for one with manifests (architecture 2, 4.2). It is a program of its own because
-// HTTP and TLS cost a process's start more than reading manifests takes.
+// Command weft-planner-kube plans attachments from an API server, without an agent. weft-cni starts it
+// when the configuration has a kubeconfig. It is separate from weft-planner because linking HTTP and
+// TLS slows process startup.
 package main
 
 import (
@@ -21,10 +20,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-const usage = `weft-planner-kube makes the plans of weft-cni out of an API server, where no agent runs.
+const usage = `weft-planner-kube plans pod networks for weft-cni from an API server.
 
-It is started by weft-cni, found through CNI_PATH or binDir, when the CNI configuration
-has a "kubeconfig" and no agent listens. An example of such a configuration:
+weft-cni runs it from binDir or CNI_PATH when the CNI configuration sets
+"kubeconfig" and no agent is listening. For example:
 
   {
     "cniVersion": "1.1.0", "name": "weft", "type": "weft-cni",
@@ -33,14 +32,14 @@ has a "kubeconfig" and no agent listens. An example of such a configuration:
                    "ipam": {"type": "host-local", "subnet": "10.1.0.0/24"}}]
   }
 
-The kubeconfig's current context may have: server, certificate-authority(-data),
+Supported kubeconfig fields: server, certificate-authority(-data),
 tls-server-name, insecure-skip-tls-verify; token, tokenFile,
-client-certificate(-data) with client-key(-data). Anything else is refused by its name.
-Needed permissions: get pods, patch pods/status, create events,
-get network-attachment-definitions.k8s.cni.cncf.io; for networks that draw devices
-from claims, get resourceclaims and list resourceslices of resource.k8s.io.
+client-certificate(-data) with client-key(-data). Other fields are rejected.
+Required RBAC permissions: get pods, patch pods/status, create events,
+get network-attachment-definitions.k8s.cni.cncf.io; for networks that use DRA
+devices, get resourceclaims and list resourceslices of resource.k8s.io.
 
-Requests are read from stdin and answered on stdout, as weft-planner --help shows.
+See weft-planner --help for the protocol on stdin and stdout.
 
 Flags:
   --help     show this text
@@ -55,8 +54,7 @@ func main() {
 	os.Exit(code)
 }
 
-// sources are the API servers of this process. The requests of one process are those of
-// one ADD: they share one source, so that each object is read once.
+// sources caches a Source per kubeconfig, so that the requests of one ADD read each object once.
 type sources struct{ byFile map[string]*apiserver.Source }
 
 func (s *sources) answer(ctx context.Context, req protocol.Request) protocol.Response {
@@ -66,7 +64,7 @@ func (s *sources) answer(ctx context.Context, req protocol.Request) protocol.Res
 
 func (s *sources) open(ctx context.Context, conf *netconf.Conf) (planner.Source, error) {
 	if conf.Kubeconfig == "" {
-		return nil, cnierr.New(cnierr.Config, "configuration "+conf.Name, "kubeconfig", "is missing, and weft-planner-kube has no other source of pods")
+		return nil, cnierr.New(cnierr.Config, "configuration "+conf.Name, "kubeconfig", "is missing; weft-planner-kube requires it")
 	}
 	if src, ok := s.byFile[conf.Kubeconfig]; ok {
 		return src, nil

@@ -34,7 +34,7 @@ func TestStatus(t *testing.T) {
 		"a server away":  {fault: kubetest.Fault{Status: 503, Times: 2}, status: own, patches: 3},
 		"a busy server":  {fault: kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, status: own, patches: 2},
 		"a lost answer":  {fault: kubetest.Fault{DropAfter: true, Times: 1}, status: own},
-		"conflicts only": {fault: kubetest.Fault{Status: 409}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: timed out; last response:: patch pod default/web at "},
+		"conflicts only": {fault: kubetest.Fault{Status: 409}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: timed out retrying the patch; last error: patch pod default/web at "},
 		"a refusal":      {fault: kubetest.Fault{Status: 422}, code: 7, text: "annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 3},
 		"forbidden":      {fault: kubetest.Fault{Status: 403}, code: 7, text: "server returned 403 Forbidden", patches: 1},
 		"a hang":         {fault: kubetest.Fault{Hang: true}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1},
@@ -43,7 +43,7 @@ func TestStatus(t *testing.T) {
 		},
 		"a pod made anew": {
 			change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u1", "u2", 1)) },
-			code:   11, text: `pod default/web: metadata.uid: is "u2" by now, the sandbox belongs to "u1"`, patches: 1,
+			code:   11, text: `pod default/web: metadata.uid: is "u2", but the sandbox belongs to "u1"`, patches: 1,
 		},
 		"another writer": {
 			change: func(s *kubetest.Server) { s.Annotate("default", "web", plan.StatusAnnotation, "["+theirs+"]") },
@@ -131,9 +131,9 @@ func TestEvents(t *testing.T) {
 	}{
 		"all is well": {"neta", nil, nil},
 		"a NAD that is not there": {"nowhere", nil, event("NoNetworkFound",
-			annotation+`[0]: names the NetworkAttachmentDefinition "default/nowhere", which does not exist`)},
+			annotation+`[0]: NetworkAttachmentDefinition "default/nowhere" does not exist`)},
 		"isolation": {"other/netb", nil, event("InvalidNetworks", annotation+
-			`[0]: names a network of namespace "other", and pods of "default" may use only those of their own and of the global namespaces (default)`)},
+			`[0]: namespaceIsolation forbids pods in namespace "default" to use networks in "other"; add that namespace to globalNamespaces (now "default") or use a network in the pod's namespace`)},
 		"a failed delegate": {
 			"neta", &protocol.Error{Code: 11, Msg: "network default/neta:\nno addresses left", Details: strings.Repeat("x", 4000)},
 			event("FailedAddInterface", "network default/neta: no addresses left; "+strings.Repeat("x", 1024-3-len("network default/neta: no addresses left; "))+"…"),

@@ -1,9 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command weft-planner makes plans out of a directory of manifests, where no agent runs. weft-cni starts it, sends
-// planner requests to its stdin and reads the answers from its stdout; it implements the
-// planner's side of architecture 4.2, and ends with its input. Nothing but answers goes to stdout.
+// Command weft-planner plans attachments from a directory of manifests, without an agent or API
+// server. weft-cni starts it and speaks the planner protocol on its stdin and stdout.
 package main
 
 import (
@@ -11,15 +10,13 @@ import (
 	"os"
 
 	"github.com/weftnet/weft/internal/cni/planner/stdio"
-	"github.com/weftnet/weft/internal/host/brief"
-	_ "github.com/weftnet/weft/internal/host/brief/start" // before the other packages
 )
 
-const usage = `weft-planner makes the plans of weft-cni where no agent runs.
+const usage = `weft-planner plans pod networks for weft-cni from a directory of manifests.
 
-It is started by weft-cni, found through CNI_PATH or binDir, when the CNI
-configuration has "manifests": a directory of YAML with Pods and
-NetworkAttachmentDefinitions. An example of such a configuration:
+weft-cni runs it from binDir or CNI_PATH when the CNI configuration sets
+"manifests" to a directory of Pods and NetworkAttachmentDefinitions.
+For example:
 
   {
     "cniVersion": "1.1.0", "name": "weft", "type": "weft-cni",
@@ -28,8 +25,8 @@ NetworkAttachmentDefinitions. An example of such a configuration:
                    "ipam": {"type": "host-local", "subnet": "10.1.0.0/24"}}]
   }
 
-Requests are read from stdin and answered on stdout, each as four bytes of
-length (big-endian) and that many bytes of JSON. An example, asked by hand:
+It reads requests from stdin and writes responses to stdout. Each message is a
+four-byte big-endian length followed by JSON. To send one from a shell:
 
   req='{"version":1,"requestID":"1","verb":"plan","plan":{"conf":"'$(base64 -w0 weft.conf)'",
     "sandbox":{"containerID":"c1","ifName":"eth0","netns":"/run/netns/c1",
@@ -42,7 +39,6 @@ Flags:
 `
 
 func main() {
-	brief.Process()
 	p := stdio.Program{Name: "weft-planner", Usage: usage}
 	os.Exit(p.Run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, newAnswerer()))
 }

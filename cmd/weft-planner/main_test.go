@@ -244,7 +244,7 @@ func TestOneSnapshot(t *testing.T) {
 
 func TestReportIsRefused(t *testing.T) {
 	res := newAnswerer()(t.Context(), protocol.Request{Verb: protocol.VerbReport, Report: &protocol.ReportRequest{}})
-	want := protocol.Error{Code: 100, Msg: `planner: answers no verb "report": there is nowhere to write to`}
+	want := protocol.Error{Code: 100, Msg: `planner: verb "report" is not supported without an API server`}
 	if res.Error == nil || *res.Error != want {
 		t.Errorf("answer %+v, want %+v", res.Error, want)
 	}

@@ -13,11 +13,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/protocol"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// newAnswerer answers requests. The requests of one process are the rounds of
-// one ADD: a directory is read once, so that they all see the same objects.
+// newAnswerer returns the request handler. One process serves one ADD, so it reads the directory once
+// and every round sees the same objects.
 func newAnswerer() func(context.Context, protocol.Request) protocol.Response {
 	sources := map[string]planner.Source{}
 	open := func(conf *netconf.Conf) (planner.Source, error) {
@@ -31,12 +30,11 @@ func newAnswerer() func(context.Context, protocol.Request) protocol.Response {
 		return src, err
 	}
 	return func(ctx context.Context, req protocol.Request) protocol.Response {
-		// Files are not waited for: a look at the clock does, where a timer would start the runtime's poller.
-		return planner.Handle(brief.WithTimeout(ctx, planner.Within(&req)), req, open, nil)
+		return planner.Handle(ctx, req, open, nil)
 	}
 }
 
-// openSource opens the manifests that the conf names.
+// openSource reads the configured manifests directory.
 func openSource(conf *netconf.Conf) (planner.Source, error) {
 	object := "configuration " + conf.Name
 	switch {
@@ -46,18 +44,17 @@ func openSource(conf *netconf.Conf) (planner.Source, error) {
 			return nil, err
 		}
 		src := manifestSource{set: set}
-		if conf.KubeletDirSet || conf.DevicePluginDir != "" { // manifests are also for machines without a kubelet, or with another one's pods
+		if conf.KubeletDirSet || conf.DevicePluginDir != "" { // opt-in: a local kubelet may be unrelated to these pods
 			src.checkpointDir = devices.CheckpointDir(conf.KubeletDir, conf.DevicePluginDir)
 		}
 		return src, nil
 	case conf.Kubeconfig != "":
 		return nil, cnierr.New(cnierr.Config, object, "kubeconfig", "is read by weft-planner-kube, not by weft-planner")
 	}
-	return nil, cnierr.New(cnierr.Config, object, "manifests", "is missing, and weft-planner has no other source of pods")
+	return nil, cnierr.New(cnierr.Config, object, "manifests", "is missing; weft-planner requires it")
 }
 
-// manifestSource is a directory of manifests as a source, with the devices of a kubelet
-// where the configuration names one.
+// manifestSource implements planner.Source.
 type manifestSource struct {
 	set           *manifests.Set
 	checkpointDir string
@@ -71,8 +68,7 @@ func (s manifestSource) NAD(_ context.Context, ref plan.NADRef) (plan.NAD, error
 	return s.set.NAD(ref), nil
 }
 
-// Devices are those of the kubelet's checkpoint. Without one there are none, so that a
-// NAD that draws from a resource is refused with "too few".
+// Devices reads the kubelet's checkpoint, if one is configured.
 func (s manifestSource) Devices(_ context.Context, pod *plan.Pod) (map[string][]string, error) {
 	if s.checkpointDir == "" || pod == nil {
 		return map[string][]string{}, nil

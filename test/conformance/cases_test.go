@@ -64,7 +64,7 @@ func naming() []kase {
 			multus: "looks for a NAD without a name",
 		},
 		{
-			number: "B9", networks: new(`{"name":"neta"}`), steps: []step{told(refused(networks + ": is an object, an array is needed"))},
+			number: "B9", networks: new(`{"name":"neta"}`), steps: []step{told(refused(networks + ": is an object, expected an array"))},
 			multus: "an unmarshal error, and no event",
 		},
 	}
@@ -77,12 +77,12 @@ func naming() []kase {
 	return append(all, []kase{
 		{
 			number: "B11", networks: new(`[{"name":"other/netb"}]`),
-			steps:  []step{{verb: "ADD", calls: []string{ok1, "pc ADD net1"}, warn: "key namespace", event: "QuestionableNetworks"}},
+			steps:  []step{{verb: "ADD", calls: []string{ok1, "pc ADD net1"}, warn: `"namespace" key`, event: "QuestionableNetworks"}},
 			multus: "an invalid resource name",
 		},
 		{
 			number: "B11", variant: "strict", conf: `"strict":true`, networks: new(`[{"name":"other/netb"}]`),
-			steps: []step{told(refused(networks+"[0].name", "key namespace"))}, multus: "an invalid resource name",
+			steps: []step{told(refused(networks+"[0].name", `"namespace" key`))}, multus: "an invalid resource name",
 		},
 		{
 			number: "B12", networks: neta(`"mac":"24:8a:07:03:00:8d:ae:2f"`),

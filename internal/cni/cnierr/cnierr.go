@@ -1,17 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cnierr is how the rooms of internal/cni say what is wrong: a CNI error
-// code, the object, the field in it, and a text for the person who has to mend it.
+// Package cnierr defines the errors and warnings of the CNI packages. An error has a CNI code, the
+// object and field it concerns, and a message.
 //
-// Invariants: a Fault's text is one line, its quotations are bounded and
-// printable whatever bytes a user supplied, and it never says "not found"
-// (containerd reads those words in a DEL error as success).
-//
-// It imports the standard library only, and knows nothing of CNI's wire form:
-// the one function that maps a Fault to a CNI error is at the edge, in attach.
-//
-// Implements: docs/development/cni-rules.md rule 2; architecture 4.1 (error codes).
+// The error text is one printable line of bounded length, whatever the input. It never contains "not
+// found", because containerd treats a DEL error with those words as success.
 package cnierr
 
 import (
@@ -23,66 +17,63 @@ import (
 	"unicode/utf8"
 )
 
-// Code is a CNI error code (CNI SPEC section 5). The zero value is invalid.
+// Code is a CNI error code. The zero value is invalid.
 type Code uint
 
-// The codes that Weft itself answers. Delegates' codes are passed through.
+// Codes that Weft returns. A delegate's own code is passed through unchanged.
 const (
-	// UnknownContainer: CHECK of a sandbox that no finished ADD is recorded of.
+	// UnknownContainer means that CHECK found no completed ADD for the sandbox.
 	UnknownContainer Code = 3
-	// Environment: a CNI_* variable is missing or malformed.
+	// Environment means that a CNI_* variable is missing or malformed.
 	Environment Code = 4
-	// Config: somebody must change something (annotation, NAD, configuration).
+	// Config means that an annotation, NAD or configuration must be corrected.
 	Config Code = 7
-	// TryLater: time may mend it.
+	// TryLater means that a retry may succeed.
 	TryLater Code = 11
-	// Unavailable and Limited are STATUS answers.
+	// Unavailable and Limited are returned by STATUS.
 	Unavailable Code = 50
 	Limited     Code = 51
-	// Codes of Weft's own, described in docs/errors.md.
-	Internal Code = 100 // a fault of Weft itself
+	// Codes from 100 are specific to Weft.
+	Internal Code = 100 // a bug in Weft
 	State    Code = 101 // the state directory cannot be read or written
-	Result   Code = 102 // a delegate's answer is no CNI result
-	Routes   Code = 103 // a default route could not be set, or read back
+	Result   Code = 102 // a delegate returned an invalid result
+	Routes   Code = 103 // a default route could not be set or verified
 	Delegate Code = 104 // a delegate could not be started, was killed, or exited without a CNI error
 )
 
-// Fault is one thing wrong with one object.
+// Fault is an error with a CNI code, attributed to an object.
 type Fault struct {
 	Code Code
-	// Object is what carries the fault: "pod default/web", "NetworkAttachmentDefinition default/neta",
-	// "configuration m", "file /etc/cni/multus/net.d/10-a.conf".
+	// Object names the affected object, such as "pod default/web" or "file /etc/cni/net.d/a.conf".
 	Object string
-	// Field is the path inside the object, "" when the whole object is meant:
-	// "annotation k8s.v1.cni.cncf.io/networks[2].mac", "spec.config plugins[0].type".
+	// Field is an optional path in the object, such as "spec.config plugins[0].type".
 	Field string
-	// Text says what is wrong, quoting what it cites with Quote.
+	// Text describes the problem. Use Quote for user input.
 	Text string
 	// Err is the cause, if there is one.
 	Err error
 }
 
-// Warning is something worth telling that stops nothing.
+// Warning is a problem that does not fail the operation.
 type Warning struct {
 	Object string `json:"object"`
 	Field  string `json:"field,omitempty"`
 	Text   string `json:"text"`
 }
 
-// MaxText bounds the text of one Fault, in bytes (architecture 4.1).
+// MaxText is the maximum length of an error text in bytes.
 const MaxText = 4 << 10
 
-// maxQuoted is how many runes of cited text a message repeats.
+// maxQuoted is the number of runes that Quote keeps.
 const maxQuoted = 64
 
-// New makes a Fault; args are wrapped in format as by fmt.Errorf, so that a %w
-// among them becomes Err. object and field may be "".
+// New formats Text like fmt.Errorf; a %w argument becomes Err. object and field may be empty.
 func New(code Code, object, field, format string, args ...any) *Fault {
 	err := fmt.Errorf(format, args...)
 	return &Fault{Code: code, Object: object, Field: field, Text: err.Error(), Err: errors.Unwrap(err)}
 }
 
-// Error is one printable line of at most MaxText bytes: object, field and text.
+// Error returns "object: field: text" as one printable line of at most MaxText bytes.
 func (f *Fault) Error() string {
 	parts := make([]string, 0, 3)
 	for _, s := range []string{f.Object, f.Field, f.Text} {
@@ -93,10 +84,10 @@ func (f *Fault) Error() string {
 	return Hyphenate(Bound(strings.Join(parts, ": "), MaxText))
 }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// Quote cites s in a message: quoted, printable, at most 64 runes and then "…".
+// Quote is strconv.Quote with s truncated to 64 runes.
 func Quote(s string) string {
 	n := 0
 	for i := range s {
@@ -108,14 +99,13 @@ func Quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// Bound makes s one line of printable UTF-8 of at most max bytes; what was cut
-// off is shown as "…".
+// Bound converts s to one line of printable UTF-8 of at most limit bytes, ending in "…" if truncated.
 func Bound(s string, limit int) string {
 	s = strings.Map(func(r rune) rune {
 		switch {
 		case r == '\n' || r == '\r' || r == '\t':
 			return ' '
-		case !unicode.IsPrint(r): // also what a broken UTF-8 sequence decodes to, were it not printable
+		case !unicode.IsPrint(r):
 			return '\uFFFD'
 		}
 		return r
@@ -134,8 +124,8 @@ func Bound(s string, limit int) string {
 	return s[:cut] + more
 }
 
-// Hyphenate turns "not found", in any case, into "not-found": a runtime takes the former
-// for success on DEL. A delegate's words need it there, a Fault's own are never without.
+// Hyphenate replaces "not found", in any letter case, with "not-found", so that containerd does not
+// mistake a failed DEL for success.
 func Hyphenate(s string) string {
 	const words = "not found"
 	var b []byte
@@ -154,9 +144,9 @@ func Hyphenate(s string) string {
 	return string(b)
 }
 
-// All gives every Fault in err, walking wrapped and joined errors in order.
+// All returns every Fault in the tree of err, in order.
 func All(err error) []*Fault {
-	switch e := err.(type) { //nolint:errorlint // this is the walk that errors.As does not offer
+	switch e := err.(type) { //nolint:errorlint // errors.As stops at the first match
 	case nil:
 		return nil
 	case *Fault:

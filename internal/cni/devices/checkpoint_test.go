@@ -126,7 +126,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := devices.Checkpoint(dir, "uid-1")
-		wantFault(t, err, cnierr.TryLater, "is no regular file")
+		wantFault(t, err, cnierr.TryLater, "is not a regular file")
 	})
 }
 

@@ -10,14 +10,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// Attributes under which a DRA driver publishes that a device is a network's: what CNI
-// plugins call it, and the resource name that a NAD draws it by.
+// ResourceSlice attributes that make a DRA device usable by a NAD: its ID for CNI plugins, and the
+// resourceName that selects it.
 const (
 	DeviceIDAttribute     = "k8s.cni.cncf.io/deviceID"
 	ResourceNameAttribute = "k8s.cni.cncf.io/resourceName"
 )
 
-// Pod is what the devices of a pod's claims depend on, of a core/v1 Pod.
+// Pod holds the claim-related fields of a core/v1 Pod.
 type Pod struct {
 	Metadata Metadata `json:"metadata"`
 	Spec     struct {
@@ -36,33 +36,33 @@ type Metadata struct {
 	Name      string `json:"name"`
 }
 
-// PodClaim is an element of spec.resourceClaims: a claim by its name, or a template for one.
+// PodClaim is an element of spec.resourceClaims.
 type PodClaim struct {
 	Name                      string  `json:"name"`
 	ResourceClaimName         *string `json:"resourceClaimName"`
 	ResourceClaimTemplateName *string `json:"resourceClaimTemplateName"`
 }
 
-// PodClaimStatus says which claim was made from a template; nil: none was needed.
+// PodClaimStatus names the claim generated from a template. The name is nil if no claim was needed.
 type PodClaimStatus struct {
 	Name              string  `json:"name"`
 	ResourceClaimName *string `json:"resourceClaimName"`
 }
 
-// ExtendedClaim is the claim that the scheduler made for the pod's extended resources.
+// ExtendedClaim is the claim that the scheduler created for the pod's extended resources.
 type ExtendedClaim struct {
 	ResourceClaimName string           `json:"resourceClaimName"`
 	RequestMappings   []RequestMapping `json:"requestMappings"`
 }
 
-// RequestMapping says which request of the claim stands for which extended resource.
+// RequestMapping maps a request of the claim to an extended resource.
 type RequestMapping struct {
 	ContainerName string `json:"containerName"`
 	ResourceName  string `json:"resourceName"`
 	RequestName   string `json:"requestName"`
 }
 
-// Claim is what is read of a resource.k8s.io/v1 ResourceClaim.
+// Claim is a subset of a resource.k8s.io/v1 ResourceClaim.
 type Claim struct {
 	Metadata Metadata `json:"metadata"`
 	Status   struct {
@@ -80,11 +80,11 @@ type Result struct {
 	Driver  string `json:"driver"`
 	Pool    string `json:"pool"`
 	Device  string `json:"device"`
-	// AdminAccess: to look after a device that others use; it is not the pod's.
+	// AdminAccess grants monitoring access to a device that other pods may be using.
 	AdminAccess bool `json:"adminAccess"`
 }
 
-// Slice is what is read of a resource.k8s.io/v1 ResourceSlice.
+// Slice is a subset of a resource.k8s.io/v1 ResourceSlice.
 type Slice struct {
 	Metadata Metadata `json:"metadata"`
 	Spec     struct {
@@ -94,7 +94,7 @@ type Slice struct {
 	} `json:"spec"`
 }
 
-// Pool is which pool a slice is of, in which generation, and how many slices that has.
+// Pool identifies a slice's pool and generation.
 type Pool struct {
 	Name       string `json:"name"`
 	Generation int64  `json:"generation"`
@@ -107,13 +107,13 @@ type Device struct {
 	Attributes map[string]Attribute `json:"attributes"`
 }
 
-// Attribute is an attribute's value; String is nil for one of another type.
+// Attribute is an attribute value. String is nil for other types.
 type Attribute struct {
 	String *string `json:"string"`
 }
 
-// Claims names the pod's ResourceClaims, each once. A claim that is still to be made
-// from its template is a fault of code 11.
+// Claims returns the sorted names of the pod's ResourceClaims. It fails with code 11 if one has not
+// been generated from its template yet.
 func Claims(pod *Pod) ([]string, error) {
 	made := map[string]*string{}
 	for _, s := range pod.Status.ResourceClaimStatuses {
@@ -128,7 +128,7 @@ func Claims(pod *Pod) ([]string, error) {
 		switch name, known := made[c.Name]; {
 		case !known:
 			return nil, cnierr.New(cnierr.TryLater, podObject(pod), fmt.Sprintf("spec.resourceClaims[%d]", i),
-				"the claim %s is not made yet", cnierr.Quote(c.Name))
+				"claim %s has not been created from its template yet", cnierr.Quote(c.Name))
 		case name != nil:
 			names = append(names, *name)
 		}
@@ -140,15 +140,14 @@ func Claims(pod *Pod) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// SliceNeed is one list of ResourceSlices to get, by the field selectors spec.nodeName
-// and spec.driver.
+// SliceNeed holds the spec.nodeName and spec.driver field selectors for listing ResourceSlices.
 type SliceNeed struct {
 	Node   string
-	Driver string // "": those of every driver
+	Driver string // empty for all drivers
 }
 
-// Slices says which ResourceSlices FromClaims needs with these claims: none, or one
-// list. Devices that belong to no node are not among them, nor are they networks'.
+// Slices returns the list request, at most one, that FromClaims needs. Devices that are not local to a
+// node are not considered network devices.
 func Slices(pod *Pod, claims []Claim) []SliceNeed {
 	var drivers []string
 	for _, c := range claims {
@@ -163,12 +162,12 @@ func Slices(pod *Pod, claims []Claim) []SliceNeed {
 		return nil
 	case 1:
 		return []SliceNeed{{Node: pod.Spec.NodeName, Driver: drivers[0]}}
-	default: // one request with more in it is faster than several
+	default: // one larger request is faster than several
 		return []SliceNeed{{Node: pod.Spec.NodeName}}
 	}
 }
 
-// results are the devices that a claim gives to its pods.
+// results returns a claim's allocated devices, except those with admin access.
 func results(c *Claim) []Result {
 	if c.Status.Allocation == nil {
 		return nil
@@ -176,15 +175,12 @@ func results(c *Claim) []Result {
 	return slices.DeleteFunc(slices.Clone(c.Status.Allocation.Devices.Results), func(r Result) bool { return r.AdminAccess })
 }
 
-// FromClaims maps resource names to the IDs of the devices that the pod's claims were
-// allocated; claims are those that Claims names, slices those that Slices asks for, in
-// any order. Never nil without an error.
+// FromClaims returns the IDs of the pod's claimed devices by resource name. claims and published are
+// the objects that Claims and Slices ask for, in any order.
 //
-// A device without both attributes is no network's (a GPU) and is left out, as is one
-// of a pool that the slices do not show. A device of an extended resource that names
-// another resource, or only one of the two, is a fault of code 7. What drivers and
-// scheduler have yet to write is one of code 11: a claim without allocation, a pool
-// whose newest generation is not complete or lacks the device.
+// It skips devices that lack one of the two attributes, such as GPUs, and devices of unknown pools. An
+// extended resource whose device has inconsistent attributes yields code 7. An unallocated claim or an
+// incomplete pool yields code 11.
 func FromClaims(pod *Pod, claims []Claim, published []Slice) (map[string][]string, error) {
 	names, err := Claims(pod)
 	if err != nil {
@@ -197,7 +193,7 @@ func FromClaims(pod *Pod, claims []Claim, published []Slice) (map[string][]strin
 			return c.Metadata.Name == name && c.Metadata.Namespace == pod.Metadata.Namespace
 		})
 		if i < 0 || claims[i].Status.Allocation == nil {
-			return nil, cnierr.New(cnierr.TryLater, claimObject(pod, name), "status.allocation", "has no devices yet")
+			return nil, cnierr.New(cnierr.TryLater, claimObject(pod, name), "status.allocation", "the claim is not allocated yet")
 		}
 		extended, err := extendedBy(pod, &claims[i])
 		if err != nil {
@@ -219,8 +215,8 @@ func FromClaims(pod *Pod, claims []Claim, published []Slice) (map[string][]strin
 	return Merge(found), nil
 }
 
-// extendedBy maps the requests of a claim to the extended resources that they stand
-// for; nil for a claim that the pod names itself.
+// extendedBy maps the requests of the pod's extended resource claim to resource names. It returns nil
+// for other claims.
 func extendedBy(pod *Pod, c *Claim) (map[string]string, error) {
 	e := pod.Status.Extended
 	if e == nil || e.ResourceClaimName != c.Metadata.Name {
@@ -230,15 +226,15 @@ func extendedBy(pod *Pod, c *Claim) (map[string]string, error) {
 	for i, m := range e.RequestMappings {
 		if !slices.ContainsFunc(results(c), func(r Result) bool { return r.Request == m.RequestName }) {
 			return nil, cnierr.New(cnierr.TryLater, podObject(pod), fmt.Sprintf("status.extendedResourceClaimStatus.requestMappings[%d]", i),
-				"names the request %s, for which the claim %s has no device", cnierr.Quote(m.RequestName), cnierr.Quote(c.Metadata.Name))
+				"request %s has no device in claim %s", cnierr.Quote(m.RequestName), cnierr.Quote(c.Metadata.Name))
 		}
 		by[m.RequestName] = m.ResourceName
 	}
 	return by, nil
 }
 
-// checkExtended compares what a device of an extended resource says of itself with what
-// the pod asks for; one that says nothing is no network's.
+// checkExtended checks a device's attributes against the requested extended resource. A device with
+// neither attribute is not a network device and passes.
 func checkExtended(r Result, want, resource, id string) error {
 	switch {
 	case resource == "" && id == "":
@@ -256,7 +252,7 @@ func checkExtended(r Result, want, resource, id string) error {
 // poolKey names a pool; pools of several drivers may share a name.
 type poolKey struct{ driver, name string }
 
-// pool is the newest generation of a pool, as far as it is published.
+// pool holds the slices published so far for a pool's newest generation.
 type pool struct {
 	Pool
 
@@ -266,8 +262,8 @@ type pool struct {
 
 type pools map[poolKey]*pool
 
-// newest collects the devices by pool. A driver replaces a pool's slices one by one;
-// those of older generations are on their way out and count for nothing.
+// newest groups devices by pool. Drivers replace slices one at a time, so it ignores older
+// generations.
 func newest(published []Slice) pools {
 	all := pools{}
 	for _, s := range published {
@@ -288,7 +284,7 @@ func newest(published []Slice) pools {
 	return all
 }
 
-// network gives the two attributes of an allocated device, "" for those it has not.
+// network returns the resourceName and deviceID attributes of a device, or "" if unset.
 func (all pools) network(r Result) (resource, id string, err error) {
 	p := all[poolKey{r.Driver, r.Pool}]
 	if p == nil {
@@ -300,7 +296,7 @@ func (all pools) network(r Result) (resource, id string, err error) {
 	}
 	attributes, ok := p.devices[r.Device]
 	if !ok {
-		return "", "", cnierr.New(cnierr.TryLater, deviceObject(r), "", "is allocated, but no ResourceSlice of its pool's generation %d has it", p.Generation)
+		return "", "", cnierr.New(cnierr.TryLater, deviceObject(r), "", "is allocated but missing from the ResourceSlices of pool generation %d", p.Generation)
 	}
 	if resource, err = text(r, attributes, ResourceNameAttribute); err != nil {
 		return "", "", err
@@ -315,7 +311,7 @@ func text(r Result, attributes map[string]Attribute, name string) (string, error
 	case !ok:
 		return "", nil
 	case a.String == nil:
-		return "", cnierr.New(cnierr.Config, deviceObject(r), name, "is no string")
+		return "", cnierr.New(cnierr.Config, deviceObject(r), name, "is not a string")
 	}
 	return *a.String, nil
 }

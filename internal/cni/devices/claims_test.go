@@ -151,11 +151,11 @@ func TestFromClaimsFaults(t *testing.T) {
 		"no status of a template's claim": {
 			all(`{`+meta+`,"spec":{"resourceClaims":[{"name":"nic","resourceClaimTemplateName":"t"}]}}`, nil, nil),
 			cnierr.TryLater,
-			[]string{"pod default/pod-a", "spec.resourceClaims[0]", `"nic" is not made yet`},
+			[]string{"pod default/pod-a", "spec.resourceClaims[0]", `"nic" has not been created`},
 		},
-		"claim missing":      {all(podOne, nil, nil), cnierr.TryLater, []string{"ResourceClaim default/pod-a-nic-x", "has no devices yet"}},
-		"claim of elsewhere": {all(podOne, []string{`{"metadata":{"namespace":"other","name":"pod-a-nic-x"},"status":{"allocation":{}}}`}, nil), cnierr.TryLater, []string{"has no devices yet"}},
-		"not allocated":      {all(podOne, []string{`{"metadata":{"namespace":"default","name":"pod-a-nic-x"}}`}, nil), cnierr.TryLater, []string{"status.allocation", "has no devices yet"}},
+		"claim missing":      {all(podOne, nil, nil), cnierr.TryLater, []string{"ResourceClaim default/pod-a-nic-x", "is not allocated yet"}},
+		"claim of elsewhere": {all(podOne, []string{`{"metadata":{"namespace":"other","name":"pod-a-nic-x"},"status":{"allocation":{}}}`}, nil), cnierr.TryLater, []string{"is not allocated yet"}},
+		"not allocated":      {all(podOne, []string{`{"metadata":{"namespace":"default","name":"pod-a-nic-x"}}`}, nil), cnierr.TryLater, []string{"status.allocation", "is not allocated yet"}},
 		"incomplete pool": {
 			all(podOne, nic, []string{
 				slice("nic", `{"name":"n1","generation":1,"resourceSliceCount":1}`, vf("vf-1", "ex.com/vf", "x")),
@@ -165,7 +165,7 @@ func TestFromClaimsFaults(t *testing.T) {
 			[]string{"device nic/n1/vf-1", "1 of 2 ResourceSlices"},
 		},
 		"device gone":     {all(podOne, nic, []string{slice("nic", onePool, vf("vf-0", "ex.com/vf", "x"))}), cnierr.TryLater, []string{"device nic/n1/vf-1", "generation 1"}},
-		"not a string":    {all(podOne, nic, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/deviceID":{"int":7}}}`)}), cnierr.Config, []string{"device nic/n1/vf-1", "k8s.cni.cncf.io/deviceID", "is no string"}},
+		"not a string":    {all(podOne, nic, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/deviceID":{"int":7}}}`)}), cnierr.Config, []string{"device nic/n1/vf-1", "k8s.cni.cncf.io/deviceID", "is not a string"}},
 		"extended (B34)":  {all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, vf("vf-1", "ex.com/other", "x"))}), cnierr.Config, []string{"resourceName", `is "ex.com/other"`, `"ex.com/vf"`}},
 		"extended, no ID": {all(extendedPod("ex.com/vf", "c0-r0"), ext, []string{slice("nic", onePool, `{"name":"vf-1","attributes":{"k8s.cni.cncf.io/resourceName":{"string":"ex.com/vf"}}}`)}), cnierr.Config, []string{"deviceID", "is missing"}},
 		"extended, no name": {

@@ -17,28 +17,24 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// InfoCapability is the capability by which a plugin is told the path of its
-// attachment's device-info file.
+// InfoCapability is the capability that passes the device-info file's path to a plugin.
 const InfoCapability = "CNIDeviceInfoFile"
 
-// MaxInfo is the largest device-info file, in bytes. It ends up in an annotation.
+// MaxInfo is the size limit for a device-info file, whose content goes into an annotation.
 const MaxInfo = 1 << 20
 
-// CheckInfo says whether the device plugin's file about an attachment's device is fit
-// to be handed on: none, or a valid one. Errors: *fault.Fault, 7 for what it holds, 101
-// for what the file system says.
+// CheckInfo validates the device plugin's file for the attachment's device, if there is one. Invalid
+// content yields code 7 and I/O errors code 101.
 func CheckInfo(conf *netconf.Conf, a plan.Attachment) error {
 	_, err := pluginInfo(conf, a)
 	return err
 }
 
-// CopyInfo makes the device-info file of an attachment whose plugins declare the
-// capability, before they run: a copy of the device plugin's file about the attachment's
-// device, or none when there is none, whatever was there before; the directory is made.
-// For any other attachment it does nothing. Errors: those of CheckInfo.
+// CopyInfo prepares the attachment's device-info file before its plugins run. It copies the device
+// plugin's file or, if there is none, removes any stale copy. It does nothing unless a plugin declares
+// InfoCapability. Errors are as for CheckInfo.
 func CopyInfo(conf *netconf.Conf, a plan.Attachment) error {
 	name, ok := infoFile(conf, a)
 	if !ok {
@@ -48,12 +44,12 @@ func CopyInfo(conf *netconf.Conf, a plan.Attachment) error {
 	if err != nil {
 		return err
 	}
-	return infoFault(conf, "cni", name, writeInfo(conf, name, info))
+	return infoError(conf, "cni", name, writeInfo(conf, name, info))
 }
 
-// ReadInfo gives what is to be reported about the device of an attachment that was made:
-// its device-info file as the plugins left it, else the device plugin's; nil when there
-// is neither. Errors: those of CheckInfo, but 102 for what a CNI plugin wrote.
+// ReadInfo returns the device info for network-status: the attachment's file, else the device
+// plugin's, else nil. Errors are as for CheckInfo, but invalid content from a CNI plugin yields code
+// 102.
 func ReadInfo(conf *netconf.Conf, a plan.Attachment) (json.RawMessage, error) {
 	if name, ok := infoFile(conf, a); ok {
 		info, err := readInfo(conf, "cni", name, cnierr.Result)
@@ -64,9 +60,8 @@ func ReadInfo(conf *netconf.Conf, a plan.Attachment) (json.RawMessage, error) {
 	return pluginInfo(conf, a)
 }
 
-// RemoveInfo removes the device-info file of an attachment that is undone, and what an
-// interrupted CopyInfo left. One that is gone is no error. A path below another
-// deviceInfoDir than the configuration's is left alone.
+// RemoveInfo removes the attachment's device-info file and any temporary file from an interrupted
+// CopyInfo. Missing files are not an error.
 func RemoveInfo(conf *netconf.Conf, a plan.Attachment) error {
 	name, ok := infoFile(conf, a)
 	if !ok {
@@ -77,15 +72,14 @@ func RemoveInfo(conf *netconf.Conf, a plan.Attachment) error {
 		return nil
 	}
 	if err != nil {
-		return infoFault(conf, "cni", name, err)
+		return infoError(conf, "cni", name, err)
 	}
-	defer root.Close() //nolint:errcheck // removing is done
-	return infoFault(conf, "cni", name, errors.Join(remove(root, name), remove(root, unfinished(name))))
+	defer root.Close()
+	return infoError(conf, "cni", name, errors.Join(remove(root, name), remove(root, tempName(name))))
 }
 
-// infoFile is the name in <deviceInfoDir>/cni of an attachment's file. The path is the
-// plan's; one that leads elsewhere (a runtime's own, or that of another time's
-// configuration) is not this package's to touch.
+// infoFile returns the name of the attachment's file in <deviceInfoDir>/cni. It returns false for a
+// path elsewhere, such as one from the runtime or an earlier configuration, which must not be touched.
 func infoFile(conf *netconf.Conf, a plan.Attachment) (string, bool) {
 	var path string
 	if raw, ok := a.RuntimeConfig[InfoCapability]; !ok || json.Unmarshal(raw, &path) != nil {
@@ -95,7 +89,7 @@ func infoFile(conf *netconf.Conf, a plan.Attachment) (string, bool) {
 	return name, ok && name != "" && name != "." && name != ".." && !strings.ContainsAny(name, "/\x00")
 }
 
-// pluginInfo is the device plugin's file about the device that was drawn; nil: none.
+// pluginInfo returns the device plugin's file for the allocated device, or nil.
 func pluginInfo(conf *netconf.Conf, a plan.Attachment) (json.RawMessage, error) {
 	if a.ResourceName == "" || a.DeviceID == "" {
 		return nil, nil
@@ -104,17 +98,17 @@ func pluginInfo(conf *netconf.Conf, a plan.Attachment) (json.RawMessage, error) 
 	return readInfo(conf, "dp", name, cnierr.Config)
 }
 
-// readInfo reads and checks a device-info file; nil: there is none. invalid is the code
-// for one that is broken.
+// readInfo reads and validates a file, and returns nil if it does not exist. invalid is the error code
+// for bad content.
 func readInfo(conf *netconf.Conf, sub, name string, invalid cnierr.Code) (json.RawMessage, error) {
 	root, err := openSub(conf, sub)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, infoFault(conf, sub, name, err)
+		return nil, infoError(conf, sub, name, err)
 	}
-	defer root.Close() //nolint:errcheck // nothing was written
+	defer root.Close()
 	info, err := readRegular(root, name, MaxInfo)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -122,7 +116,7 @@ func readInfo(conf *netconf.Conf, sub, name string, invalid cnierr.Code) (json.R
 	case errors.Is(err, errLink), errors.Is(err, hostfiles.ErrNotRegular), errors.Is(err, hostfiles.ErrTooLarge):
 		return nil, cnierr.New(invalid, infoObject(conf, sub, name), "", "%w", err)
 	case err != nil:
-		return nil, infoFault(conf, sub, name, err)
+		return nil, infoError(conf, sub, name, err)
 	}
 	if field, text := checkInfo(info); text != "" {
 		return nil, cnierr.New(invalid, infoObject(conf, sub, name), field, "%s", text)
@@ -130,8 +124,8 @@ func readInfo(conf *netconf.Conf, sub, name string, invalid cnierr.Code) (json.R
 	return info, nil
 }
 
-// checkInfo says which field of a device-info is wrong and how, "" for none. A type that
-// the specification does not name may have any fields. Source: device-info spec 1.1, 3.1.
+// checkInfo validates b against the device-info specification 1.1 and returns the first problem.
+// Unknown types may have any fields.
 func checkInfo(b []byte) (field, text string) {
 	info, err := netconf.ParseObject(b)
 	if err != nil {
@@ -155,7 +149,7 @@ func checkInfo(b []byte) (field, text string) {
 	case "pci", "vdpa", "vhost-user", "memif":
 		raw, ok := info.Get(kind)
 		if !ok {
-			return kind, "is missing, and the type says that it is there"
+			return kind, "is missing, but required for this type"
 		}
 		if _, err := netconf.ParseObject(raw); err != nil {
 			return kind, err.Error()
@@ -170,7 +164,7 @@ func openSub(conf *netconf.Conf, sub string) (*os.Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer root.Close() //nolint:errcheck // its directory is opened, or is not
+	defer root.Close()
 	if info, err := root.Lstat(sub); err != nil {
 		return nil, err
 	} else if info.Mode()&fs.ModeSymlink != 0 {
@@ -179,7 +173,7 @@ func openSub(conf *netconf.Conf, sub string) (*os.Root, error) {
 	return root.OpenRoot(sub)
 }
 
-// writeInfo puts info in the place of the file, nil: removes it.
+// writeInfo replaces the file atomically, or removes it if info is nil.
 func writeInfo(conf *netconf.Conf, name string, info []byte) error {
 	if err := os.MkdirAll(filepath.Join(conf.DeviceInfoDir, "cni"), 0o755); err != nil {
 		return err
@@ -188,11 +182,11 @@ func writeInfo(conf *netconf.Conf, name string, info []byte) error {
 	if err != nil {
 		return err
 	}
-	defer root.Close() //nolint:errcheck // the file is closed by itself
+	defer root.Close()
 	if info == nil {
 		return remove(root, name)
 	}
-	temp := unfinished(name)
+	temp := tempName(name)
 	if err := remove(root, temp); err != nil {
 		return err
 	}
@@ -206,7 +200,7 @@ func writeInfo(conf *netconf.Conf, name string, info []byte) error {
 }
 
 func writeNew(root *os.Root, name string, b []byte) error {
-	f, err := brief.OpenIn(root, name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		return err
 	}
@@ -214,12 +208,11 @@ func writeNew(root *os.Root, name string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// unfinished is the name under which a file is written before it takes its place. The
-// record's lock keeps two calls from writing one file, so it needs no random part and
-// can be cleaned up. The name itself may be as long as a file name can be: hence a hash.
-func unfinished(name string) string {
+// tempName returns a deterministic temporary name, so that RemoveInfo can clean it up. The record lock
+// prevents concurrent writers. It is a hash because name may already be as long as NAME_MAX.
+func tempName(name string) string {
 	h := fnv.New128a()
-	_, _ = h.Write([]byte(name)) // a hash takes everything
+	_, _ = h.Write([]byte(name)) // cannot fail
 	return fmt.Sprintf(".weft-%x", h.Sum(nil))
 }
 
@@ -234,8 +227,8 @@ func infoObject(conf *netconf.Conf, sub, name string) string {
 	return "device-info file " + filepath.Join(conf.DeviceInfoDir, sub, name)
 }
 
-// infoFault is what the file system said, nil for nil.
-func infoFault(conf *netconf.Conf, sub, name string, err error) error {
+// infoError wraps a file system error. It returns nil for nil.
+func infoError(conf *netconf.Conf, sub, name string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -1,20 +1,14 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hostfiles reads the configuration files of the host that a plan needs:
-// those of confDir, the cluster network's, and the directories of chained plugins
-// beside them.
+// Package hostfiles reads the configuration files that a plan needs: those in confDir, the primary
+// network's file, and the plugin directories next to them.
 //
-// Invariants: only what the configuration names is read, whatever a planner asks
-// for; a symbolic link that leads out of a configured directory is refused; only
-// regular files are opened, so that a FIFO or a device never hangs a call; sizes
-// and numbers are bounded. A file that is broken or refused is a warning that names
-// it, and the files beside it are used; but a chained plugin is never left out of
-// its network, which without it (a firewall, say) would not be what was asked for.
+// It reads only paths that Weft's configuration names, whatever a planner requests. It opens only
+// regular files, limits their size and number, and rejects symbolic links that leave the directory.
 //
-// It decides nothing about networks: what it found is judged by plan.
-//
-// Implements: docs/development/cni-rules.md 1.8, rule 2; plan.Need.
+// An unusable file yields a warning and does not affect its neighbours. A network is never returned
+// without one of its chained plugins, which could be a firewall.
 package hostfiles
 
 import (
@@ -28,15 +22,13 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// maxFiles bounds how many candidates of one directory are looked at.
+// maxFiles limits the files examined in one directory.
 const maxFiles = 1024
 
-// Read answers need. It never fails: what is wrong is in the Warnings, and Found
-// is false when nothing usable was there. clusterFile is the Path of the answer
-// to the cluster network's own need, "" when that is no file.
+// Read answers need. Problems are returned as Warnings, with Found false if nothing usable exists.
+// clusterFile is the path of the primary network's file, if it has one.
 func Read(conf *netconf.Conf, need plan.Need, clusterFile string) plan.File {
 	r := &reader{file: plan.File{Need: need}}
 	kind, rest, _ := strings.Cut(string(need), "/")
@@ -47,16 +39,16 @@ func Read(conf *netconf.Conf, need plan.Need, clusterFile string) plan.File {
 		r.path(conf, rest)
 	case "chain":
 		if conf.ClusterNetwork == "" && conf.PrimaryConf != "" {
-			clusterFile = conf.PrimaryConf // of which the delegate is a copy
+			clusterFile = conf.PrimaryConf
 		}
 		r.chain(clusterFile, rest)
 	default:
-		r.warn("need "+cnierr.Quote(string(need)), "", "a planner asks for what this version cannot read")
+		r.warn("need "+cnierr.Quote(string(need)), "", "this version of weft-cni cannot read the requested kind of file")
 	}
 	return r.file
 }
 
-// reader collects one answer.
+// reader builds one plan.File.
 type reader struct {
 	file plan.File
 }
@@ -65,8 +57,7 @@ func (r *reader) warn(object, field, format string, args ...any) {
 	r.file.Warnings = append(r.file.Warnings, cnierr.Warning{Object: object, Field: field, Text: fmt.Sprintf(format, args...)})
 }
 
-// inDir looks for the conf of that name in dir, or takes the first usable one
-// when name is "".
+// inDir finds the network with the given name in dir, or the first usable one if name is empty.
 func (r *reader) inDir(dir, name string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -84,7 +75,7 @@ func (r *reader) inDir(dir, name string) {
 		network, err := netconf.ParseNetwork(data, "file "+path)
 		switch {
 		case name != "" && (network.Name == name || err != nil && named(data, name)):
-			// The one that was meant. If it is broken, plan says how.
+			// Return it even if invalid, so that plan reports the error.
 			if r.use(root, path, data, network, err) {
 				return
 			}
@@ -98,14 +89,14 @@ func (r *reader) inDir(dir, name string) {
 	}
 }
 
-// path reads what clusterNetwork or defaultNetworks names by a path: a file, or a directory.
+// path reads a file or directory named by clusterNetwork or defaultNetworks.
 func (r *reader) path(conf *netconf.Conf, path string) {
 	if !filepath.IsAbs(path) {
 		path = "/" + path // path/etc/x and path//etc/x are the same need
 	}
 	same := func(s string) bool { return filepath.IsAbs(s) && filepath.Clean(s) == filepath.Clean(path) }
 	if !same(conf.ClusterNetwork) && !slices.ContainsFunc(conf.DefaultNetworks, same) {
-		r.warn("file "+path, "", "a planner asks for it and the configuration names no such absolute path")
+		r.warn("file "+path, "", "not read, because neither clusterNetwork nor defaultNetworks names this absolute path")
 		return
 	}
 	path = filepath.Clean(path)
@@ -118,8 +109,8 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 		r.inDir(path, "")
 		return
 	}
-	// The administrator named this very file: a link is followed wherever it leads.
-	data, err := readRegular(os.Stat, brief.OpenFile, path, plan.MaxConfBytes)
+	// The administrator chose this path, so follow symbolic links anywhere.
+	data, err := readRegular(os.Stat, os.OpenFile, path, plan.MaxConfBytes)
 	if err != nil {
 		r.warn("file "+path, "", "%v", Cause(err))
 		return
@@ -134,17 +125,15 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 	r.use(root, path, data, network, broken)
 }
 
-// chain reads the plugins of the auxiliary chain, in a directory beside the
-// cluster network's file. The chain is an addition to that network: a broken
-// file is left out, and the others are used.
+// chain reads the auxiliary chain. Its plugins are optional additions, so invalid files are skipped.
 func (r *reader) chain(clusterFile, name string) {
 	object := "auxiliary chain " + cnierr.Quote(name)
 	if clusterFile == "" {
-		r.warn(object, "", "the cluster network is no file, so there is no directory beside it")
+		r.warn(object, "", "cannot locate its directory, because the cluster network is not a file")
 		return
 	}
-	if !dirName(name) {
-		r.warn(object, "", "the name cannot be that of a directory")
+	if netconf.NetworkName(name) != nil {
+		r.warn(object, "", "is not a valid directory name")
 		return
 	}
 	dir := filepath.Dir(clusterFile)
@@ -156,7 +145,7 @@ func (r *reader) chain(clusterFile, name string) {
 	defer root.Close()
 	for _, c := range r.chained(root, name) {
 		if c.err != nil {
-			r.warn(object, "", "%v; it is left out", c.err)
+			r.warn(object, "", "%v; it is skipped", c.err)
 			continue
 		}
 		r.file.Chained = append(r.file.Chained, c.data)
@@ -166,7 +155,7 @@ func (r *reader) chain(clusterFile, name string) {
 	}
 }
 
-// usable is use for a conf that nobody named: it must be whole.
+// usable is like use but skips an invalid configuration.
 func (r *reader) usable(root *os.Root, path string, data []byte, network netconf.Network, broken error) bool {
 	if !r.use(root, path, data, network, broken) {
 		return false
@@ -179,14 +168,13 @@ func (r *reader) usable(root *os.Root, path string, data []byte, network netconf
 	return true
 }
 
-// use takes a conf together with its chained plugins. A chained plugin that is
-// broken goes along, for plan to refuse; when one cannot be read at all, the conf
-// is not taken. broken is what netconf said of the conf itself.
+// use selects a configuration and its chained plugins. Invalid plugins are included for plan to
+// reject; an unreadable one makes use return false. broken is the configuration's parse error.
 func (r *reader) use(root *os.Root, path string, data []byte, network netconf.Network, broken error) bool {
-	// Sub-directories belong to lists alone, as libcni has it.
+	// As in libcni, only a .conflist has a plugin subdirectory.
 	list := filepath.Ext(path) == ".conflist" && (broken == nil || errors.Is(broken, netconf.ErrNoPlugins))
 	var chain [][]byte
-	if list && !network.LoadOnlyInlinedPlugins && dirName(network.Name) {
+	if list && !network.LoadOnlyInlinedPlugins && netconf.NetworkName(network.Name) == nil {
 		for _, c := range r.chained(root, network.Name) {
 			switch {
 			case c.data == nil:
@@ -210,15 +198,13 @@ func (r *reader) skip(path string, err error) {
 	r.file.Warnings = append(r.file.Warnings, w)
 }
 
-// chainedFile is one file of a directory of chained plugins; data is nil when it
-// cannot be read, err says what is wrong.
+// chainedFile is one file in a plugin subdirectory. data is nil if it is unreadable.
 type chainedFile struct {
 	data []byte
 	err  error
 }
 
-// chained reads <root>/<dir>/*.conf, sorted by file name. A directory that is not
-// there holds none.
+// chained reads <root>/<dir>/*.conf in name order. A missing directory is empty.
 func (r *reader) chained(root *os.Root, dir string) []chainedFile {
 	info, err := root.Stat(dir)
 	switch {
@@ -251,7 +237,7 @@ func (r *reader) chained(root *os.Root, dir string) []chainedFile {
 // list returns the names in dir that end in one of exts, sorted.
 func (r *reader) list(root *os.Root, dir string, exts ...string) []string {
 	object := "directory " + filepath.Join(root.Name(), dir)
-	d, err := brief.OpenIn(root, dir, os.O_RDONLY, 0)
+	d, err := root.Open(dir)
 	if err != nil {
 		r.warn(object, "", "%v", Cause(err))
 		return nil
@@ -264,13 +250,13 @@ func (r *reader) list(root *os.Root, dir string, exts ...string) []string {
 	names := slices.DeleteFunc(all, func(n string) bool { return !slices.Contains(exts, filepath.Ext(n)) })
 	slices.Sort(names)
 	if len(names) > maxFiles {
-		r.warn(object, "", "only the first %d of %d files are looked at", maxFiles, len(names))
+		r.warn(object, "", "reading only the first %d of %d files", maxFiles, len(names))
 		names = names[:maxFiles]
 	}
 	return names
 }
 
-// named tells whether a conf that is otherwise broken has this name.
+// named reports whether a possibly invalid configuration has the given name.
 func named(data []byte, name string) bool {
 	o, err := netconf.ParseObject(data)
 	if err != nil {
@@ -278,15 +264,4 @@ func named(data []byte, name string) bool {
 	}
 	raw, ok := o.Get("name")
 	return ok && string(raw) == `"`+name+`"`
-}
-
-// dirName tells whether a network's name can be that of a directory: CNI's own rule for names.
-func dirName(name string) bool {
-	for i, c := range []byte(name) {
-		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
-		if !letter && (i == 0 || !strings.ContainsRune("_.-", rune(c))) {
-			return false
-		}
-	}
-	return name != ""
 }

@@ -108,8 +108,8 @@ func TestConfDir(t *testing.T) {
 			files: map[string]string{"1.conf": "fifo", "2.conf": "-> /dev/zero", "3.conf": "dir", "4.conf": "-> gone", "5.conf": conf("neta")},
 			path:  "DIR/5.conf", data: conf("neta"),
 			warnings: []string{
-				"file DIR/1.conf | is no regular file", "file DIR/2.conf | path escapes from parent",
-				"file DIR/3.conf | is no regular file", "file DIR/4.conf | no such file or directory",
+				"file DIR/1.conf | is not a regular file", "file DIR/2.conf | path escapes from parent",
+				"file DIR/3.conf | is not a regular file", "file DIR/4.conf | no such file or directory",
 			},
 		},
 		"too large, and as large as can be": {
@@ -199,7 +199,7 @@ func TestPath(t *testing.T) {
 		},
 		"a FIFO": {
 			files: map[string]string{"1.conf": "fifo"},
-			need:  "path/DIR/1.conf", cluster: "DIR/1.conf", warnings: []string{"file DIR/1.conf | is no regular file"},
+			need:  "path/DIR/1.conf", cluster: "DIR/1.conf", warnings: []string{"file DIR/1.conf | is not a regular file"},
 		},
 		"nothing there": {
 			need: "path/DIR/1.conf", cluster: "DIR/1.conf", warnings: []string{"file DIR/1.conf | no such file or directory"},
@@ -219,12 +219,12 @@ func TestPath(t *testing.T) {
 		"a path that the conf does not name": {
 			files: map[string]string{"1.conf": conf("cn")},
 			need:  "path/DIR/1.conf", cluster: "DIR/2.conf",
-			warnings: []string{"file DIR/1.conf | the configuration names no such absolute path"},
+			warnings: []string{"file DIR/1.conf | names this absolute path"},
 		},
 		"a detour to one that it does not name": {
 			files: map[string]string{"1.conf": conf("cn")},
 			need:  "path/DIR/d/../1.conf", cluster: "DIR/d",
-			warnings: []string{"file DIR/d/../1.conf | the configuration names no such absolute path"},
+			warnings: []string{"file DIR/d/../1.conf | names this absolute path"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -261,11 +261,11 @@ func TestChain(t *testing.T) {
 			[]string{`{"type":"pb"}`, `{"type":"pc"}`},
 			[]string{
 				`auxiliary chain "aux" | chained plugin DIR/aux/15.conf`,
-				`auxiliary chain "aux" | chained plugin DIR/aux/16.conf: is no regular file; it is left out`,
+				`auxiliary chain "aux" | chained plugin DIR/aux/16.conf: is not a regular file; it is skipped`,
 			},
 		},
-		"no cluster file": {"chain/aux", "", "", nil, []string{`auxiliary chain "aux" | no directory beside it`}},
-		"a path as name":  {"chain/../aux", cluster, "", nil, []string{`auxiliary chain "../aux" | cannot be that of a directory`}},
+		"no cluster file": {"chain/aux", "", "", nil, []string{`auxiliary chain "aux" | the cluster network is not a file`}},
+		"a path as name":  {"chain/../aux", cluster, "", nil, []string{`auxiliary chain "../aux" | is not a valid directory name`}},
 		"leads out":       {"chain/out", cluster, "", nil, []string{`auxiliary chain "out" | path escapes from parent`}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -296,7 +296,7 @@ func TestManyFiles(t *testing.T) {
 	files["99999.conf"] = conf("neta")
 	dir := tree(t, files)
 	check(t, Read(&netconf.Conf{ConfDir: dir}, "confDir/neta", ""), dir, "", "", nil,
-		[]string{fmt.Sprintf("directory DIR | only the first %d of %d files are looked at", maxFiles, maxFiles+2)})
+		[]string{fmt.Sprintf("directory DIR | only the first %d of %d files", maxFiles, maxFiles+2)})
 }
 
 func TestReadRegularErrors(t *testing.T) {

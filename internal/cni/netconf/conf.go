@@ -11,19 +11,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// warning is what a setter returns for a value that it could do without.
+// warning is returned by a setter that ignored an invalid value.
 type warning string
 
 func (w warning) Error() string { return string(w) }
 
-// Parse reads Weft's own configuration. Its faults are *fault.Fault of code 7, all of
-// them joined, each with the key; warnings come with a usable Conf and with faults
-// alike. b must not change afterwards.
+// Parse decodes Weft's own configuration. The error joins one code 7 error per invalid key; warnings
+// are returned in either case. The Conf retains b.
 func Parse(b []byte) (*Conf, []cnierr.Warning, error) {
-	p := parser{Parser: &Parser{}, object: "configuration"}
-	o := p.whole(b, "")
+	p := parser{object: "configuration"}
+	o := p.parseObject(b, "")
 	if o == nil {
-		return nil, nil, errors.Join(p.faults...)
+		return nil, nil, errors.Join(p.errs...)
 	}
 	if raw, ok := o.Get("name"); ok {
 		if name, err := Decode[string](raw, "a string"); err == nil && name != "" {
@@ -34,13 +33,13 @@ func Parse(b []byte) (*Conf, []cnierr.Warning, error) {
 	r.conf.Raw = b
 	r.read(o)
 	r.check()
-	if len(r.faults) > 0 {
-		return nil, r.warnings, errors.Join(r.faults...)
+	if len(r.errs) > 0 {
+		return nil, r.warnings, errors.Join(r.errs...)
 	}
 	return r.conf, r.warnings, nil
 }
 
-// reader fills a Conf.
+// reader decodes keys into a Conf.
 type reader struct {
 	parser
 	conf     *Conf
@@ -51,7 +50,7 @@ func (r *reader) warn(key, format string, args ...any) {
 	r.warnings = append(r.warnings, cnierr.Warning{Object: r.object, Field: key, Text: fmt.Sprintf(format, args...)})
 }
 
-// read decodes every key that is written, once, in the order of the table.
+// read applies the keys in table order, regardless of their order in o.
 func (r *reader) read(o *Object) {
 	table := fields()
 	var delegates json.RawMessage
@@ -68,10 +67,10 @@ func (r *reader) read(o *Object) {
 		if w, ok := errors.AsType[warning](err); ok {
 			r.warn(f.Name, "%s", string(w))
 		} else if err != nil {
-			r.fault(f.Name, "%w", err)
+			r.errorf(f.Name, "%w", err)
 		}
 	}
-	if delegates != nil { // last, for it depends on others
+	if delegates != nil { // last, because it depends on other keys
 		r.delegates(delegates)
 	}
 }
@@ -81,9 +80,7 @@ func (r *reader) known(o *Object, table []field) []json.RawMessage {
 	for i, f := range table {
 		names[i] = f.Name
 	}
-	values := make([]json.RawMessage, len(names))
-	Known(values, o, names, func(key, text string) { r.warn(key, "%s", text) })
-	return values
+	return Known(o, names, func(key, text string) { r.warn(key, "%s", text) })
 }
 
 func (r *reader) delegates(raw json.RawMessage) {
@@ -93,41 +90,41 @@ func (r *reader) delegates(raw json.RawMessage) {
 	}
 	elements, err := Elements(raw)
 	if err != nil {
-		r.fault("delegates", "%w", err)
+		r.errorf("delegates", "%w", err)
 		return
 	}
-	before := len(r.faults)
+	before := len(r.errs)
 	for i, e := range elements {
-		p := parser{Parser: &Parser{}, object: r.object}
+		p := parser{object: r.object}
 		n := p.network(e)
-		r.faults = append(r.faults, Within(fmt.Sprintf("delegates[%d]", i), p.faults...)...)
+		r.errs = append(r.errs, prefixFields(fmt.Sprintf("delegates[%d]", i), p.errs...)...)
 		r.conf.Delegates = append(r.conf.Delegates, n)
 	}
-	if len(r.faults) > before {
+	if len(r.errs) > before {
 		r.conf.Delegates = nil
 	}
 }
 
-// check holds what concerns several keys.
+// check validates combinations of keys.
 func (r *reader) check() {
 	c := r.conf
-	if len(r.faults) == 0 && c.ClusterNetwork == "" && len(c.Delegates) == 0 {
-		r.fault("", "names no default network: neither clusterNetwork nor delegates is set")
+	if len(r.errs) == 0 && c.ClusterNetwork == "" && len(c.Delegates) == 0 {
+		r.errorf("", "no default network: set clusterNetwork or delegates")
 	}
 	if !c.NamesCluster() && len(c.DefaultNetworks) > 0 {
 		r.warn("defaultNetworks", "is ignored, because clusterNetwork is not set")
 	}
 	for i, name := range c.DefaultNetworks {
 		if name == "" {
-			r.fault(fmt.Sprintf("defaultNetworks[%d]", i), "is empty")
+			r.errorf(fmt.Sprintf("defaultNetworks[%d]", i), "is empty")
 		}
 	}
 }
 
-// Within puts the faults of a part under the field that holds it.
-func Within(field string, faults ...error) []error {
-	moved := make([]error, 0, len(faults))
-	for _, err := range faults {
+// prefixFields returns copies of the errors with field prepended to their Field.
+func prefixFields(field string, errs ...error) []error {
+	moved := make([]error, 0, len(errs))
+	for _, err := range errs {
 		for _, f := range cnierr.All(err) {
 			inner := *f
 			inner.Field = join(field, f.Field)
@@ -141,7 +138,7 @@ func join(outer, inner string) string {
 	switch {
 	case inner == "":
 		return outer
-	case inner[0] == '[':
+	case outer == "" || inner[0] == '[':
 		return outer + inner
 	}
 	return outer + "." + inner

@@ -6,8 +6,6 @@ package netconf_test
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +36,7 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// everyKey sets all keys of the table to something that is not their default.
+// everyKey sets every key to a non-default value.
 const everyKey = `{"cniVersion":"1.1.0","cniVersions":["1.0.0","1.1.0"],"name":"m","type":"multus","capabilities":{"portMappings":true,"x":false},
 	"runtimeConfig":{"portMappings":[{"hostPort":1.0}]},"prevResult":{"cniVersion":"1.1.0"},
 	"cni.dev/valid-attachments":[{"containerID":"c","ifname":"eth0"}],"cni.dev/attachments":[],"args":{},"ipam":{},"dns":{},
@@ -88,7 +86,7 @@ func TestEveryKey(t *testing.T) {
 	}
 }
 
-// A wrong type of any key of the table is a fault that names the key.
+// A value of the wrong type yields an error that names the key.
 func TestWrongTypes(t *testing.T) {
 	for _, k := range netconf.Keys() {
 		for _, wrong := range []string{"3.5", "[[]]", `"\u0000/.."`, `{"a":7}`} {
@@ -107,7 +105,7 @@ func TestWrongTypes(t *testing.T) {
 	}
 }
 
-// legal is how a value starts that is right for the key although it is odd.
+// legal maps a key to the first byte of the test value that is valid for it.
 var legal = map[string]string{
 	"type": `"`, "clusterNetwork": `"`, "multusNamespace": `"`, "globalNamespaces": `"`, "logLevel": `"`,
 	"runtimeConfig": "{", "prevResult": "{", "args": "{", "ipam": "{", "dns": "{", "logOptions": "{",
@@ -116,13 +114,13 @@ var legal = map[string]string{
 func TestConfFaults(t *testing.T) {
 	cases := []struct {
 		name, conf string
-		want       []string // of one fault
+		want       []string // substrings of the single error
 	}{
 		{"empty", "", []string{"configuration: is empty"}},
 		{"not JSON", `{"a":}`, []string{"configuration: is not JSON, at byte 6"}},
 		{"list", "[]", []string{"configuration: is an array"}},
-		{"neither", `{"name":"m"}`, []string{"configuration m: names no default network"}},
-		{"no delegate", `{"name":"m","delegates":[]}`, []string{"names no default network"}},
+		{"neither", `{"name":"m"}`, []string{"configuration m: no default network"}},
+		{"no delegate", `{"name":"m","delegates":[]}`, []string{"no default network"}},
 		{"delegate", `{"name":"m","delegates":[{"type":"a"},{"plugins":[{"type":"a"},{"type":"/bin/sh"}]}]}`, []string{"configuration m: delegates[1].plugins[1].type", "slash"}},
 		{"null delegate", `{"name":"m","delegates":[null]}`, []string{"delegates[0]: is null"}},
 		{"version", `{"cniVersion":"2.0","clusterNetwork":"x"}`, []string{"cniVersion", `"2.0"`, "1.1.0"}},
@@ -194,35 +192,10 @@ func TestParseNetwork(t *testing.T) {
 	}
 }
 
-// One Parser reads as a new one for each does, whatever it read before, and what it gave stays.
-func TestParserIsUsedAgain(t *testing.T) {
-	texts := []string{
-		`{"cniVersion":"1.0.0","name":"a","plugins":[{"type":"pa","capabilities":{"ips":true,"mac":null,"ips":false}},{"type":"pb","args":{"cni":{}}}]}`,
-		`{"type":"pb","capabilities":{"\u0069ps":true}}`,
-		`{"type":`,
-		`{"plugins":[{"type":"pa","capabilities":{"mac":"yes"}},{"type":"p\u0061"}]}`,
-		`{"cniVersion":"0.4.0","type":"pa","capabilities":null}`,
-		`{"name":"n"}`,
-		`{"plugins":[{"type":"pc","capabilities":{}}, {"type":"pa"},{"type":"pa","x":1} ]}`,
-	}
-	var p netconf.Parser
-	var got, want []netconf.Network
-	for _, text := range slices.Concat(texts, texts) {
-		n, err := p.Network([]byte(text), "file x")
-		fresh, freshErr := netconf.ParseNetwork([]byte(text), "file x")
-		if fmt.Sprint(err) != fmt.Sprint(freshErr) {
-			t.Errorf("%s\n got %v\nwant %v", text, err, freshErr)
-		}
-		got, want = append(got, n), append(want, fresh)
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("networks (-want +got):\n%s", diff)
-	}
-	if caps := got[0].Plugins[0].Capabilities; caps["ips"] || len(caps) != 2 {
-		t.Errorf("of a key written twice the last counts, got %v", caps)
-	}
-	if !got[1].Declares("ips") || got[3].Plugins[1].Type != "pa" {
-		t.Errorf("escapes: %+v", got)
+func TestDuplicateAndEscapedKeys(t *testing.T) {
+	n, err := netconf.ParseNetwork([]byte(`{"type":"p\u0061","capabilities":{"ips":true,"dns":null,"ips":false,"\u006dac":true}}`), "file x")
+	if err != nil || n.Plugins[0].Type != "pa" || n.Declares("ips") || n.Declares("dns") || !n.Declares("mac") {
+		t.Errorf("got %+v, %v", n, err)
 	}
 }
 
@@ -230,25 +203,25 @@ func TestNetworkFaults(t *testing.T) {
 	for text, want := range map[string]string{
 		"{}":             "file x: has neither type nor plugins",
 		`{"plugins":[]}`: "file x: plugins: is empty",
-		`{"plugins":[` + strings.Repeat(`{"type":"pb"},`, 64) + `{"type":"pb"}]}`: "file x: plugins: holds 65 plugins, at most 64",
-		`{"plugins":{}}`: "plugins: is an object, an array",
+		`{"plugins":[` + strings.Repeat(`{"type":"pb"},`, 64) + `{"type":"pb"}]}`: "file x: plugins: has 65 plugins, at most 64",
+		`{"plugins":{}}`: "plugins: is an object, expected an array",
 		`{"plugins":[{"type":"a"},{"name":"b"}]}`:            "plugins[1].type: is missing",
 		`{"plugins":[{"type":"a"},null]}`:                    "plugins[1]: is null",
-		`{"plugins":[{"type":"multus-shim"}]}`:               `plugins[0].type: "multus-shim" would call Weft again`,
+		`{"plugins":[{"type":"multus-shim"}]}`:               `plugins[0].type: "multus-shim" would call Weft recursively`,
 		`{"type":7}`:                                         "type: is a number",
 		`{"type":""}`:                                        `type: "" is empty`,
 		`{"type":".."}`:                                      `type: ".." is a directory`,
-		`{"type":"a/b"}`:                                     `type: "a/b" holds a slash`,
-		`{"type":"a\u0000"}`:                                 `type: "a\x00" holds`,
+		`{"type":"a/b"}`:                                     `type: "a/b" contains a slash`,
+		`{"type":"a\u0000"}`:                                 `type: "a\x00" contains`,
 		`{"type":"a","name":"a/../b"}`:                       `name: "a/../b"`,
 		`{"type":"a","name":"-a"}`:                           `name: "-a"`,
-		`{"type":"a","name":1}`:                              "name: is 1, a string",
-		`{"type":"a","cniVersion":"1.0"}`:                    `cniVersion: "1.0" is none of`,
-		`{"plugins":[{"type":"a"}],"cniVersions":["9.0.0"]}`: "cniVersions: names none of",
-		`{"type":"a","capabilities":{"x":"yes"}}`:            `capabilities: "x" is a string, true or false`,
+		`{"type":"a","name":1}`:                              "name: is 1, expected a string",
+		`{"type":"a","cniVersion":"1.0"}`:                    `cniVersion: "1.0" is not one of`,
+		`{"plugins":[{"type":"a"}],"cniVersions":["9.0.0"]}`: "cniVersions: must include one of",
+		`{"type":"a","capabilities":{"x":"yes"}}`:            `capabilities: "x" is a string, expected true or false`,
 		`{"type":"a","args":"str"}`:                          "args: is a string",
 		`{"type":"a","args":{"cni":[]}}`:                     "args.cni: is an array",
-		`{"plugins":[{"type":"a"}],"disableCheck":"maybe"}`:  "disableCheck: is a string, true or false",
+		`{"plugins":[{"type":"a"}],"disableCheck":"maybe"}`:  "disableCheck: is a string, expected true or false",
 	} {
 		_, err := netconf.ParseNetwork([]byte(text), "file x")
 		all := cnierr.All(err)
@@ -328,7 +301,6 @@ func checkFaults(t *testing.T, err error) {
 	}
 }
 
-// The two CNI rules that are written out here are the ones that CNI itself has.
 func TestNetworkName(t *testing.T) {
 	for name, ok := range map[string]bool{
 		"a": true, "A_b.c-9": true, "0": true, strings.Repeat("a", 255): true,

@@ -13,35 +13,31 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// notBooleans says what is wrong with raw, which is no object of booleans: its first entry that is
-// something else, or all of it.
-func notBooleans(raw json.RawMessage) error {
-	var all map[string]json.RawMessage
-	if json.Unmarshal(raw, &all) == nil {
-		for _, name := range slices.Sorted(maps.Keys(all)) {
-			var v bool
-			if json.Unmarshal(all[name], &v) != nil {
-				return fmt.Errorf("%s is %s, true or false is needed", cnierr.Quote(name), describe(all[name]))
-			}
+// decodeCapabilities decodes an object of booleans. The error names the first invalid entry.
+func decodeCapabilities(raw json.RawMessage) (map[string]bool, error) {
+	entries, err := Decode[map[string]json.RawMessage](raw, "an object of booleans")
+	if err != nil || entries == nil {
+		return nil, err
+	}
+	all := make(map[string]bool, len(entries))
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		if all[name], err = Decode[bool](entries[name], "true or false"); err != nil {
+			return nil, fmt.Errorf("%s %w", cnierr.Quote(name), err)
 		}
 	}
-	return fmt.Errorf("is %s, an object of booleans is needed", describe(raw))
+	return all, nil
 }
 
-func setCapabilities(c *Conf, raw json.RawMessage) error {
-	var all map[string]bool
-	if json.Unmarshal(raw, &all) != nil {
-		return notBooleans(raw)
-	}
-	c.Capabilities = all
-	return nil
+func setCapabilities(c *Conf, raw json.RawMessage) (err error) {
+	c.Capabilities, err = decodeCapabilities(raw)
+	return err
 }
 
-// attachments reads the runtime's list for GC.
+// attachments decodes the list of attachments that GC must keep.
 func attachments(raw json.RawMessage) ([]ValidAttachment, error) {
 	var list []json.RawMessage
 	if json.Unmarshal(raw, &list) != nil {
-		return nil, fmt.Errorf("is %s, an array of objects is needed", describe(raw))
+		return nil, fmt.Errorf("is %s, expected an array of objects", describe(raw))
 	}
 	all := make([]ValidAttachment, len(list))
 	for i, entry := range list {
@@ -49,9 +45,9 @@ func attachments(raw json.RawMessage) ([]ValidAttachment, error) {
 		err := json.Unmarshal(entry, &all[i])
 		switch {
 		case errors.As(err, &wrong) && wrong.Field != "":
-			return nil, fmt.Errorf("[%d].%s is a %s, a string is needed", i, wrong.Field, wrong.Value)
+			return nil, fmt.Errorf("[%d].%s is a %s, expected a string", i, wrong.Field, wrong.Value)
 		case err != nil:
-			return nil, fmt.Errorf("[%d] is %s, an object is needed", i, describe(entry))
+			return nil, fmt.Errorf("[%d] is %s, expected an object", i, describe(entry))
 		}
 	}
 	return all, nil

@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// Of a list or an object the entry is named that is wrong.
+// Errors name the invalid entry of a list or object.
 func TestEntriesAreNamed(t *testing.T) {
 	for text, want := range map[string]string{
-		`"capabilities":{"mac":true,"ips":"yes"}`:                          `capabilities: "ips" is a string, true or false is needed`,
-		`"capabilities":["ips"]`:                                           `capabilities: is an array, an object of booleans is needed`,
-		`"delegates":[{"type":"pb","name":"b","capabilities":{"ips":[]}}]`: `delegates[0].capabilities: "ips" is an array, true or false is needed`,
-		`"cni.dev/valid-attachments":[{"containerID":"a"},{"ifname":5}]`:   `cni.dev/valid-attachments: [1].ifname is a number, a string is needed`,
-		`"cni.dev/valid-attachments":["a"]`:                                `cni.dev/valid-attachments: [0] is a string, an object is needed`,
-		`"cni.dev/attachments":{}`:                                         `cni.dev/attachments: is an object, an array of objects is needed`,
+		`"capabilities":{"mac":true,"ips":"yes"}`:                          `capabilities: "ips" is a string, expected true or false`,
+		`"capabilities":["ips"]`:                                           `capabilities: is an array, expected an object of booleans`,
+		`"delegates":[{"type":"pb","name":"b","capabilities":{"ips":[]}}]`: `delegates[0].capabilities: "ips" is an array, expected true or false`,
+		`"cni.dev/valid-attachments":[{"containerID":"a"},{"ifname":5}]`:   `cni.dev/valid-attachments: [1].ifname is a number, expected a string`,
+		`"cni.dev/valid-attachments":["a"]`:                                `cni.dev/valid-attachments: [0] is a string, expected an object`,
+		`"cni.dev/attachments":{}`:                                         `cni.dev/attachments: is an object, expected an array of objects`,
 	} {
 		_, _, err := Parse([]byte(`{"type":"weft-cni","name":"m",` + text + `}`))
 		if err == nil || !strings.Contains(err.Error(), want) {

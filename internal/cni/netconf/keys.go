@@ -276,7 +276,7 @@ func setVersion(c *Conf, raw json.RawMessage) error {
 		return err
 	}
 	if !KnownVersion(v) {
-		return fmt.Errorf("%s is none of %s", cnierr.Quote(v), strings.Join(Versions(), ", "))
+		return fmt.Errorf("%s is not one of %s", cnierr.Quote(v), strings.Join(Versions(), ", "))
 	}
 	c.CNIVersion = v
 	return nil

@@ -11,10 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// NetworkName says why name is none that CNI allows for a network (letters, digits,
-// '_', '.', '-', not starting with one of the last three). CNI's rule also keeps a
-// name from leaving the directories in which plugins make files of it.
-// Source: containernetworking/cni pkg/utils.
+// NetworkName validates a network name by the CNI specification's rule. The rule also prevents path
+// traversal in plugins that use the name as a file name.
 func NetworkName(name string) error {
 	if name == "" {
 		return errors.New("is empty")
@@ -25,9 +23,9 @@ func NetworkName(name string) error {
 		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9':
 		case i > 0 && (c == '_' || c == '.' || c == '-'):
 		case i == 0:
-			return errors.New("does not start with a letter or a digit")
+			return errors.New("must start with a letter or digit")
 		default:
-			return errors.New("holds other characters than letters, digits, '_', '.' and '-'")
+			return errors.New("may contain only letters, digits, '_', '.' and '-'")
 		}
 	}
 	if len(name) > maxName {
@@ -36,22 +34,22 @@ func NetworkName(name string) error {
 	return nil
 }
 
-// maxName is what every file system takes as a file name.
+// maxName is NAME_MAX, the longest file name.
 const maxName = 255
 
-// PluginType says why name is no bare file name, which a plugin type must be.
+// PluginType checks that name is a file name without a directory.
 func PluginType(name string) error {
 	switch {
 	case name == "":
 		return errors.New("is empty")
 	case name == "." || name == "..":
-		return errors.New("is a directory, the name of a program is needed")
+		return errors.New("is a directory, expected the name of a plugin binary")
 	case strings.ContainsRune(name, '/'):
-		return errors.New("holds a slash, a bare file name is needed")
+		return errors.New("contains a slash, expected a file name without a directory")
 	case len(name) > maxName:
 		return fmt.Errorf("is longer than %d bytes", maxName)
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return errors.New("holds characters that are not printable")
+		return errors.New("contains unprintable characters")
 	}
 	return nil
 }

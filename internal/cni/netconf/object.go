@@ -17,106 +17,57 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// Object is a JSON object that is edited without loss: keys keep their order and
-// every value its bytes, as far as nobody set it. It is not safe for use by
-// several goroutines while one of them edits.
+// Object is a JSON object that preserves key order and the bytes of values across edits. The zero
+// value is an empty object.
 type Object struct {
-	raw     []byte // what was parsed; nil after an edit
+	raw     []byte // the parsed input; nil after an edit
 	members []member
-	keys    []byte // memory of the keys that were set
 }
 
 type member struct {
-	key   []byte // as written, quotes included
-	name  []byte // what that says
+	key   []byte // as written, with quotes and escapes
+	name  string // decoded
 	value json.RawMessage
 }
 
-// ParseObject takes one JSON object. b must not change afterwards. The error
-// says what b is instead.
+// ParseObject parses a JSON object. The Object retains b.
 func ParseObject(b []byte) (*Object, error) {
-	o := &Object{}
-	if err := o.Reset(b); err != nil {
-		return nil, err
+	o := &Object{raw: slices.Clip(bytes.TrimSpace(b))}
+	d := json.NewDecoder(bytes.NewReader(b))
+	if open, _ := d.Token(); open != json.Delim('{') || !json.Valid(b) {
+		return nil, typeError(b, "an object")
+	}
+	for d.More() {
+		start := d.InputOffset()
+		name, err := d.Token()
+		if err != nil {
+			return nil, err
+		}
+		m := member{key: bytes.TrimLeft(b[start:d.InputOffset()], ", \t\r\n")}
+		m.name, _ = name.(string)
+		if err := d.Decode(&m.value); err != nil {
+			return nil, err
+		}
+		o.members = append(o.members, m)
 	}
 	return o, nil
 }
 
-// Reset is ParseObject into an Object that is there: its edits go, its memory is used again.
-func (o *Object) Reset(b []byte) error {
-	if end := o.read(b, skipSpace(b, 0)); end < 0 || skipSpace(b, end) < len(b) {
-		o.Clear()
-		return typeError(b, "an object")
-	}
-	return nil
-}
-
-// Clear makes it the object without keys.
-func (o *Object) Clear() { o.raw, o.members, o.keys = nil, o.members[:0], o.keys[:0] }
-
-// read takes the object that begins at from and gives the index after it, or -1 where there is none.
-func (o *Object) read(b []byte, from int) int {
-	o.Clear()
-	if from == len(b) || b[from] != '{' {
-		return -1
-	}
-	if o.members == nil {
-		o.members = make([]member, 0, min(8, len(b)/16+1))
-	}
-	i, more := firstItem(b, from, '}')
-	for more {
-		name, keyEnd := readKey(b, i)
-		value := skipColon(b, keyEnd)
-		end := skipValue(b, value, 1)
-		if end < 0 {
-			return -1
-		}
-		o.members = append(o.members, member{b[i:keyEnd], name, b[value:end:end]})
-		i, more = nextItem(b, end, '}')
-	}
-	if i > 0 {
-		o.raw = b[from:i:i]
-	}
-	return i
-}
-
-// readKey takes the key that begins at i: what it says, and the index after it.
-func readKey(b []byte, i int) (name []byte, end int) {
-	if i < len(b) && b[i] == '"' { // most keys are plain
-		if quote := skipPlain(b, i+1); quote < len(b) && b[quote] == '"' {
-			return b[i+1 : quote], quote + 1
-		}
-	}
-	if end = skipString(b, i); end < 0 {
-		return nil, -1
-	}
-	decoded, _ := Decode[string](b[i:end], "a string")
-	return []byte(decoded), end
-}
-
-// CheckObject says what a value inside JSON that was parsed before is instead of an object.
-func CheckObject(raw json.RawMessage) error {
-	if len(raw) == 0 || raw[0] != '{' {
-		return typeError(raw, "an object")
-	}
-	return nil
-}
-
-// typeError says what b is instead of a value that is needed.
+// typeError explains why b is not the wanted kind of JSON value.
 func typeError(b []byte, want string) error {
 	if err := CheckJSON(b); err != nil {
 		return err
 	}
-	return fmt.Errorf("is %s, %s is needed", Kind(b), want)
+	return fmt.Errorf("is %s, expected %s", Kind(b), want)
 }
 
-// CheckJSON says whether b is one JSON value, and if not, where it stops being one.
+// CheckJSON returns an error, with the byte offset, if b is not a single JSON value.
 func CheckJSON(b []byte) error {
-	if end := skipValue(b, skipSpace(b, 0), 0); end > 0 && skipSpace(b, end) == len(b) {
+	if json.Valid(b) {
 		return nil
 	}
 	if len(bytes.TrimSpace(b)) == 0 {
-		return errors.New("is empty, JSON is needed")
+		return errors.New("is empty, expected JSON")
 	}
 	var raw json.RawMessage
 	err := json.Unmarshal(b, &raw)
@@ -126,64 +77,44 @@ func CheckJSON(b []byte) error {
 	return fmt.Errorf("is not JSON: %w", err)
 }
 
-// Elements splits a JSON array into its values' bytes. The error says what b is instead.
+// Elements splits a JSON array into its raw values.
 func Elements(b []byte) ([]json.RawMessage, error) {
-	i := skipSpace(b, 0)
-	if i == len(b) || b[i] != '[' {
-		return nil, typeError(b, "an array")
-	}
 	var all []json.RawMessage
-	i, more := firstItem(b, i, ']')
-	for more {
-		end := skipValue(b, i, 1)
-		if end < 0 {
-			return nil, CheckJSON(b)
-		}
-		all = append(all, b[i:end:end])
-		i, more = nextItem(b, end, ']')
-	}
-	if i < 0 || skipSpace(b, i) < len(b) {
-		return nil, CheckJSON(b)
+	if json.Unmarshal(b, &all) != nil || all == nil {
+		return nil, typeError(b, "an array")
 	}
 	return all, nil
 }
 
-// Get gives the value of a key; of a key written twice the last one, as
-// encoding/json has it.
+// Get returns the value of a key. As in encoding/json, the last duplicate wins.
 func (o *Object) Get(key string) (json.RawMessage, bool) {
-	for i := len(o.members) - 1; i >= 0; i-- {
-		if m := &o.members[i]; string(m.name) == key {
+	for _, m := range slices.Backward(o.members) {
+		if m.name == key {
 			return m.value, true
 		}
 	}
 	return nil, false
 }
 
-// Set gives a key a value, which must be valid JSON: in the place where the key
-// stands first, dropping its duplicates, or at the end.
+// Set replaces the first occurrence of key and drops its duplicates, or appends the key. value must be
+// valid JSON.
 func (o *Object) Set(key string, value json.RawMessage) {
-	from := len(o.keys)
-	o.keys = append(o.keys, key...)
-	quote := len(o.keys)
-	o.keys = appendString(o.keys, key)
-	o.set(member{key: o.keys[quote:], name: o.keys[from:quote], value: value})
+	o.set(member{key: String(key), name: key, value: value})
 }
 
-// Merge sets every key of another object, in its order and as it is written there. The
-// other one must stay as it is for as long as this one is in use.
+// Merge sets every key of other in o.
 func (o *Object) Merge(other *Object) {
 	for _, m := range other.members {
 		o.set(m)
 	}
 }
 
-// set takes over a member: its value where the key is there already, else all of it.
 func (o *Object) set(to member) {
 	o.raw = nil
 	for i := range o.members {
-		if m := &o.members[i]; bytes.Equal(m.name, to.name) {
+		if m := &o.members[i]; m.name == to.name {
 			m.value = to.value
-			rest := slices.DeleteFunc(o.members[i+1:], func(m member) bool { return bytes.Equal(m.name, to.name) })
+			rest := slices.DeleteFunc(o.members[i+1:], func(m member) bool { return m.name == to.name })
 			o.members = o.members[:i+1+len(rest)]
 			return
 		}
@@ -194,29 +125,25 @@ func (o *Object) set(to member) {
 // Delete removes a key and its duplicates.
 func (o *Object) Delete(key string) {
 	o.raw = nil
-	o.members = slices.DeleteFunc(o.members, func(m member) bool { return string(m.name) == key })
+	o.members = slices.DeleteFunc(o.members, func(m member) bool { return m.name == key })
 }
 
-// Keys gives the keys in the order in which they are written, duplicates included.
+// Keys returns the keys in order, including duplicates.
 func (o *Object) Keys() []string {
 	keys := make([]string, len(o.members))
 	for i := range o.members {
-		keys[i] = string(o.members[i].name)
+		keys[i] = o.members[i].name
 	}
 	return keys
 }
 
-// Bytes gives the object as JSON: the very bytes that were parsed when nothing
-// was edited, else compact between the members and unchanged inside them.
+// Bytes returns the object as JSON. An unedited object is returned exactly as parsed; an edited one
+// loses only the whitespace between members.
 func (o *Object) Bytes() []byte {
 	if o.raw != nil {
 		return o.raw
 	}
-	size := len("{}")
-	for i := range o.members {
-		size += len(o.members[i].key) + len(o.members[i].value) + len(":,")
-	}
-	b := append(make([]byte, 0, size), '{')
+	b := []byte{'{'}
 	for i := range o.members {
 		if i > 0 {
 			b = append(b, ',')
@@ -248,33 +175,23 @@ func Kind(raw []byte) string {
 	return "a number"
 }
 
-// IsNull says whether a value is null, which everywhere here means the same as an absent key.
+// IsNull reports whether raw is null, which this package treats like an absent key.
 func IsNull(raw json.RawMessage) bool { return string(raw) == "null" }
 
-// Decode reads raw strictly as a T; want names T for the message ("a string").
+// Decode unmarshals raw into a T. want describes T in errors, for example "a string".
 func Decode[T any](raw json.RawMessage, want string) (T, error) {
-	var v T // stays off the heap
-	if s, ok := any(&v).(*string); ok && len(raw) > 0 && raw[0] == '"' && skipPlain(raw, 1) == len(raw)-1 {
-		*s = string(raw[1 : len(raw)-1]) // most values are such strings
-		return v, nil
-	}
-	return decodeAny[T](raw, want)
-}
-
-func decodeAny[T any](raw json.RawMessage, want string) (T, error) {
 	var v T
 	if err := json.Unmarshal(raw, &v); err != nil {
-		return v, fmt.Errorf("is %s, %s is needed", describe(raw), want)
+		return v, fmt.Errorf("is %s, expected %s", describe(raw), want)
 	}
-	// The decoder puts U+FFFD in place of what is no text: another value than was written.
+	// encoding/json silently replaces invalid text with U+FFFD.
 	if s, ok := any(v).(string); ok && strings.ContainsRune(s, utf8.RuneError) && !isText(raw) {
-		return v, errors.New("holds half a surrogate pair, or bytes that are no UTF-8")
+		return v, errors.New("contains an unpaired surrogate or invalid UTF-8")
 	}
 	return v, nil
 }
 
-// isText says whether every character of a JSON string is one: no half of a surrogate pair is
-// written alone, and all bytes are UTF-8.
+// isText reports whether a JSON string is valid UTF-8 without unpaired surrogate escapes.
 func isText(raw []byte) bool {
 	for i := 0; i < len(raw); i++ {
 		if raw[i] != '\\' {
@@ -283,7 +200,7 @@ func isText(raw []byte) bool {
 		r, ok := utf16Escape(raw[i:])
 		switch {
 		case !ok:
-			i++ // \n and the like
+			i++ // a two-character escape
 		case utf16.IsSurrogate(r):
 			low, _ := utf16Escape(raw[i+utf16Len:])
 			if utf16.DecodeRune(r, low) == utf8.RuneError {
@@ -297,10 +214,9 @@ func isText(raw []byte) bool {
 	return utf8.Valid(raw)
 }
 
-// utf16Len is the length of an escape that gives one unit of UTF-16.
 const utf16Len = len(`\u0000`)
 
-// utf16Escape is the unit that such an escape at the beginning of raw gives.
+// utf16Escape decodes the Unicode escape at the start of raw.
 func utf16Escape(raw []byte) (unit rune, ok bool) {
 	if len(raw) < utf16Len || raw[0] != '\\' || raw[1] != 'u' {
 		return 0, false
@@ -309,24 +225,22 @@ func utf16Escape(raw []byte) (unit rune, ok bool) {
 	return rune(n), err == nil
 }
 
-// Known puts into values, for each of names, what stands under that key of o: nil where it is
-// absent or null. It warns of every other key, of duplicates (the last one counts) and of names
-// in other capitals: Multus takes those, so manifests with them live.
-func Known(values []json.RawMessage, o *Object, names []string, warn func(key, text string)) {
-	clear(values)
-	for i := range o.members {
-		m := &o.members[i]
-		at := slices.Index(names, string(m.name))
+// Known returns the value of each of names in o, or nil if it is absent or null. Like Multus, it
+// ignores letter case and uses the last duplicate. It warns about both, and about unknown keys.
+func Known(o *Object, names []string, warn func(key, text string)) []json.RawMessage {
+	values := make([]json.RawMessage, len(names))
+	for _, m := range o.members {
+		at := slices.Index(names, m.name)
 		if at < 0 {
-			spelled := string(m.name)
+			spelled := m.name
 			if at = slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, spelled) }); at < 0 {
-				warn(cnierr.Bound(spelled, maxName), "is a key that Weft does not know; it has no effect")
+				warn(cnierr.Bound(spelled, maxName), "unknown key; Weft ignores it")
 				continue
 			}
 			warn(cnierr.Bound(spelled, maxName), "is read as "+names[at])
 		}
 		if values[at] != nil {
-			warn(names[at], "is written twice; the last one counts")
+			warn(names[at], "duplicate key; the last value is used")
 		}
 		values[at] = m.value
 	}
@@ -335,9 +249,10 @@ func Known(values []json.RawMessage, o *Object, names []string, warn func(key, t
 			values[i] = nil
 		}
 	}
+	return values
 }
 
-// describe is Kind, with the value itself where that is short and says more.
+// describe is like Kind but returns short numbers verbatim.
 func describe(raw json.RawMessage) string {
 	if kind := Kind(raw); kind == "a number" && len(raw) <= 32 {
 		return string(raw)
@@ -345,36 +260,16 @@ func describe(raw json.RawMessage) string {
 	return Kind(raw)
 }
 
-// String writes s as JSON.
-func String(s string) json.RawMessage {
-	return appendString(make([]byte, 0, len(s)+len(`""`)), s)
-}
+// String encodes s as JSON.
+func String(s string) json.RawMessage { return encode(s) }
 
-// StringList writes a list of strings as JSON.
-func StringList(all []string) json.RawMessage {
-	size := len("[]")
-	for _, s := range all {
-		size += len(s) + len(`"",`)
-	}
-	b := append(make([]byte, 0, size), '[')
-	for i, s := range all {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendString(b, s)
-	}
-	return append(b, ']')
-}
+// StringList encodes a list as a JSON array, even if it is nil.
+func StringList(all []string) json.RawMessage { return encode(append([]string{}, all...)) }
 
-func appendString(b []byte, s string) []byte {
-	quote := len(b)
-	b = append(append(append(b, '"'), s...), '"')
-	if skipPlain(b, quote+1) == len(b)-1 {
-		return b
-	}
-	var text bytes.Buffer
-	e := json.NewEncoder(&text)
+func encode[T string | []string](v T) json.RawMessage {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(s) // a string cannot fail
-	return append(b[:quote], bytes.TrimSpace(text.Bytes())...)
+	_ = e.Encode(v) // cannot fail for strings
+	return bytes.TrimSpace(b.Bytes())
 }

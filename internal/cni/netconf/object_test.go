@@ -62,28 +62,7 @@ func TestObjectEdits(t *testing.T) {
 	}
 }
 
-// An Object that is read into again has nothing of before, and took nothing from others.
-func TestResetObject(t *testing.T) {
-	var o netconf.Object
-	if err := o.Reset(json.RawMessage(`{"a":1,"b":[2],"c":3}`)); err != nil {
-		t.Fatal(err)
-	}
-	b, _ := o.Get("b")
-	o.Set("a", json.RawMessage(`"x"`))
-	o.Set("\u00e9\"", json.RawMessage("4"))
-	edited := o.Bytes()
-	if err := o.Reset(json.RawMessage(`[]`)); err == nil || len(o.Keys()) != 0 || string(o.Bytes()) != "{}" {
-		t.Errorf("after an array: error %v, %s", err, o.Bytes())
-	}
-	if err := o.Reset(json.RawMessage(`{ "c":5 , "c":6}`)); err != nil {
-		t.Fatal(err)
-	}
-	if got := string(o.Bytes()); got != `{ "c":5 , "c":6}` || !slices.Equal(o.Keys(), []string{"c", "c"}) {
-		t.Errorf("read again: %s, %q", got, o.Keys())
-	}
-	if string(b) != "[2]" || string(edited) != `{"a":"x","b":[2],"c":3,"é\"":4}` {
-		t.Errorf("what it gave before: %s, %s", b, edited)
-	}
+func TestStringList(t *testing.T) {
 	for _, list := range [][]string{nil, {"a"}, {"", "é<\n", "\"b"}} {
 		var back []string
 		if err := json.Unmarshal(netconf.StringList(list), &back); err != nil || !slices.Equal(back, list) {
@@ -92,7 +71,7 @@ func TestResetObject(t *testing.T) {
 	}
 }
 
-// Keys that are one name are one key, however they are written, and the last value counts.
+// Keys are compared after unescaping, and the last value wins.
 func TestMerge(t *testing.T) {
 	tests := []struct{ into, from, want string }{
 		{`{}`, `{}`, `{}`},
@@ -104,11 +83,12 @@ func TestMerge(t *testing.T) {
 		{`{"a":1}`, `{"\u0061":2,"b\n":3}`, `{"a":2,"b\n":3}`},
 	}
 	for _, test := range tests {
-		var into, from netconf.Object
-		if err := errors.Join(into.Reset(json.RawMessage(test.into)), from.Reset(json.RawMessage(test.from))); err != nil {
+		into, intoErr := netconf.ParseObject([]byte(test.into))
+		from, fromErr := netconf.ParseObject([]byte(test.from))
+		if err := errors.Join(intoErr, fromErr); err != nil {
 			t.Fatal(err)
 		}
-		into.Merge(&from)
+		into.Merge(from)
 		if got := string(into.Bytes()); got != test.want {
 			t.Errorf("%s with %s is %s, want %s", test.into, test.from, got, test.want)
 		}
@@ -116,7 +96,7 @@ func TestMerge(t *testing.T) {
 		if err := json.Unmarshal(into.Bytes(), &plain); err != nil {
 			t.Fatal(err)
 		}
-		for name, want := range plain { // a key that was merged is found by its name
+		for name, want := range plain {
 			if v, _ := into.Get(name); string(v) != string(want) {
 				t.Errorf("%s has %q: %s", test.want, name, v)
 			}
@@ -130,11 +110,11 @@ func TestMerge(t *testing.T) {
 
 func TestNotAnObject(t *testing.T) {
 	for text, want := range map[string]string{
-		"":       "is empty, JSON is needed",
-		"[]":     "is an array, an object is needed",
-		"null":   "is null, an object is needed",
-		"\"x\"":  "is a string, an object is needed",
-		"12":     "is a number, an object is needed",
+		"":       "is empty, expected JSON",
+		"[]":     "is an array, expected an object",
+		"null":   "is null, expected an object",
+		"\"x\"":  "is a string, expected an object",
+		"12":     "is a number, expected an object",
 		"{} {}":  "at byte 4",
 		"{\"a\"": "is not JSON",
 	} {
@@ -144,7 +124,7 @@ func TestNotAnObject(t *testing.T) {
 	}
 }
 
-// value is any JSON value as text, with space where JSON allows it.
+// value generates JSON values with extra whitespace.
 func value(depth int) *rapid.Generator[string] {
 	leaf := rapid.OneOf(
 		rapid.SampledFrom([]string{"null", "true", "1", "-0.10", "1e999", "9007199254740993", `""`, `"\\\""`, `"}],{"`}),
@@ -168,8 +148,7 @@ func value(depth int) *rapid.Generator[string] {
 	}))
 }
 
-// Editing an object changes the key that was set and not one byte of another value,
-// and agrees with encoding/json about everything.
+// Set changes only its own key, and encoding/json reads the same values.
 func TestObjectProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		keys := rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "é", "a\"b", "<", "type"}), 0, 8).Draw(t, "keys")

@@ -10,19 +10,19 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// Salvage reads what can be read of a configuration that Parse refuses: a key with a fault counts
-// as absent. It is for undoing alone, which must not wait until somebody mends the rest. nil when b
-// is no object, and when stateDir has a fault: what is to be undone would be looked for elsewhere.
+// Salvage parses an invalid configuration by treating invalid keys as absent, so that DEL works before
+// the configuration is fixed. It returns nil if b is not an object or stateDir is invalid, because DEL
+// would then look for records in the wrong directory.
 func Salvage(b []byte) *Conf {
-	p := parser{Parser: &Parser{}, object: "configuration"}
-	o := p.whole(b, "")
+	p := parser{object: "configuration"}
+	o := p.parseObject(b, "")
 	if o == nil {
 		return nil
 	}
 	r := reader{parser: p, conf: Defaults()}
 	r.conf.Raw = b
 	r.read(o)
-	if slices.ContainsFunc(cnierr.All(errors.Join(r.faults...)), func(f *cnierr.Fault) bool { return f.Field == "stateDir" }) {
+	if slices.ContainsFunc(cnierr.All(errors.Join(r.errs...)), func(f *cnierr.Fault) bool { return f.Field == "stateDir" }) {
 		return nil
 	}
 	return r.conf

@@ -9,7 +9,7 @@ func TestSalvage(t *testing.T) {
 	c := Salvage([]byte(`{"cniVersion":"9","name":"a/b","stateDir":"/state","binDir":"bin","cniDir":5,"strict":"x",
 		"retryDeleteOnError":true,"delegates":[{"type":"pa","name":"defnet"}]}`))
 	if c == nil {
-		t.Fatal("nothing is read")
+		t.Fatal("Salvage returned nil")
 	}
 	d := Defaults()
 	if c.CNIVersion != d.CNIVersion || c.Name != "" || c.StateDir != "/state" || c.BinDir != d.BinDir || c.CNIDir != d.CNIDir || c.Strict || !c.RetryDeleteOnError {
@@ -19,7 +19,7 @@ func TestSalvage(t *testing.T) {
 		t.Errorf("delegates are %+v", c.Delegates)
 	}
 	if c := Salvage([]byte(`{"delegates":[{"type":"../pa"},{"type":"pb"}]}`)); c == nil || c.Delegates != nil || c.StateDir != DefaultStateDir {
-		t.Errorf("got %+v", c) // the second is not the pod network
+		t.Errorf("got %+v", c) // the second delegate must not become the primary network
 	}
 	for _, text := range []string{"", "[]", "null", "{", `{"stateDir":5}`, `{"stateDir":"state"}`} {
 		if c := Salvage([]byte(text)); c != nil {

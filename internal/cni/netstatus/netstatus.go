@@ -1,17 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package netstatus makes the k8s.v1.cni.cncf.io/network-status annotation from the
-// results of a pod's attachments.
+// Package netstatus builds the k8s.v1.cni.cncf.io/network-status annotation from CNI results,
+// following the NPWG multi-network specification. It performs no I/O.
 //
-// Invariants: every attachment has at least one entry; entries stand in the order of
-// the plan, those of one attachment in the order of its result; exactly one entry of a
-// pod is its default; an entry says nothing that the result does not say, with one
-// exception that the NPWG specification names: results older than 0.3.0 list no
-// interfaces, and there the name is the one that the plugin was told to make.
-//
-// It knows neither the API nor the annotation's other writers. It is pure. Implements
-// docs/development/cni-rules.md rule 9 and 1.14, and section 5 of the NPWG multi-network specification.
+// Every attachment has at least one entry. Entries are in plan order, then in result order, and
+// exactly one is the default. All data comes from the results, except that results older than 0.3.0
+// list no interfaces, so the planned interface name is used.
 package netstatus
 
 import (
@@ -34,18 +29,17 @@ type Entry struct {
 	IPs       []string `json:"ips,omitempty"`       // without prefix length
 	MAC       string   `json:"mac,omitempty"`
 	MTU       int      `json:"mtu,omitempty"` // bytes
-	// Default marks the interface of the pod network.
+	// Default marks the primary network's interface.
 	Default bool       `json:"default,omitempty"`
 	DNS     *types.DNS `json:"dns,omitempty"`
-	// DeviceInfo is the content of the device-info file, as it stands.
+	// DeviceInfo is the unmodified content of the device-info file.
 	DeviceInfo json.RawMessage `json:"device-info,omitempty"`
 	// Gateway lists the gateways of the attachment's default routes.
 	Gateway []string `json:"gateway,omitempty"`
 }
 
-// Build makes the entries of a whole pod. rs and infos go by the plan's attachments; a
-// nil or missing result gives the entry that holds the name alone. A plan without the
-// pod network (a hot-plug) has no default entry.
+// Build returns a pod's entries. rs and infos are indexed like p.Attachments. A missing result yields
+// an entry with only the name. A hot-plug plan without the primary network has no default entry.
 func Build(p plan.Plan, rs []*results.Result, infos []json.RawMessage) []Entry {
 	all := []Entry{}
 	seen := false
@@ -64,10 +58,9 @@ func at[T any](s []T, i int) (v T) {
 	return v
 }
 
-// Entries makes the entries of one attachment: one for each interface that its result
-// places in the sandbox, or a single one when it places none there. Gateways and DNS
-// belong to the attachment and stand on each entry; device info belongs to one
-// device, and stands on the interface that was asked for (else on the first entry).
+// Entries returns one entry per sandbox interface in r, or a single entry if there is none. Gateways
+// and DNS appear on every entry. Device info appears on the planned interface, or else on the first
+// entry.
 func Entries(a plan.Attachment, r *results.Result, deviceInfo json.RawMessage) []Entry {
 	current := &types100.Result{}
 	if r != nil {
@@ -103,8 +96,7 @@ func Entries(a plan.Attachment, r *results.Result, deviceInfo json.RawMessage) [
 
 func listsInterfaces(version string) bool { return version != "0.1.0" && version != "0.2.0" }
 
-// interfaces makes an entry for each interface in the sandbox, or one without
-// interface.
+// interfaces returns one entry per sandbox interface, and at least one entry.
 func interfaces(a plan.Attachment, r *types100.Result) []Entry {
 	var entries []Entry
 	for _, link := range r.Interfaces {
@@ -118,11 +110,11 @@ func interfaces(a plan.Attachment, r *types100.Result) []Entry {
 	return entries
 }
 
-// owners gives for each address of a result the entry that it belongs to; -1 for an
-// address of the host. An address goes to the interface that it names; one that names
-// none, or none that there is, to the last interface in the sandbox. A single
-// interface has them all. Where several are listed and none is in the sandbox, the single
-// entry has the addresses that name none, or all when every one names one.
+// owners maps each address in r to its entry, or to -1 for an address on a host interface.
+//
+// An address without a valid interface index belongs to the last entry. Indexes are ignored if the
+// result lists only one interface, or if it has no sandbox interface and following them would leave
+// the entry without addresses.
 func owners(r *types100.Result, entries int) []int {
 	entryOf := make([]int, len(r.Interfaces)) // interface index to entry
 	next := 0
@@ -147,7 +139,7 @@ func owners(r *types100.Result, entries int) []int {
 	return owners
 }
 
-// defaultEntry is the entry of the first address that has a gateway, else the first.
+// defaultEntry returns the entry of the first address with a gateway, or 0.
 func defaultEntry(r *types100.Result, owners []int) int {
 	for i, ip := range r.IPs {
 		if ip.Gateway != nil && owners[i] >= 0 {
@@ -157,9 +149,8 @@ func defaultEntry(r *types100.Result, owners []int) int {
 	return 0
 }
 
-// gateways lists the gateways of the default routes of the main table. A route that
-// names none goes through the gateway of the first address of its family (CNI SPEC,
-// routes), if there is one.
+// gateways lists the gateways of the main table's default routes. A route without one uses the gateway
+// of the first address of its family, as the CNI specification suggests.
 func gateways(r *types100.Result) []string {
 	var list []string
 	for _, route := range r.Routes {
@@ -180,15 +171,15 @@ func gateways(r *types100.Result) []string {
 	return list
 }
 
-// Encode writes the annotation, indented as people are used to read it.
+// Encode returns the annotation value, indented as Multus does.
 func Encode(entries []Entry) string {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false) // device info is to stay as it is
+	e.SetEscapeHTML(false) // keep device info unchanged
 	e.SetIndent("", "    ")
 	if entries == nil {
 		entries = []Entry{}
 	}
-	_ = e.Encode(entries) // writing strings, numbers and valid JSON to memory cannot fail
+	_ = e.Encode(entries) // cannot fail: DeviceInfo is valid JSON
 	return string(bytes.TrimSpace(b.Bytes()))
 }

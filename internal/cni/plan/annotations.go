@@ -11,8 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// readAnnotations parses what the pod asks for and checks all that needs nobody else:
-// numbers, isolation, and what the default network cannot be asked.
+// readAnnotations parses the pod's annotations and runs the checks that need no lookup.
 func (p *planner) readAnnotations() {
 	if p.in.Pod == nil {
 		return
@@ -20,7 +19,7 @@ func (p *planner) readAnnotations() {
 	def := p.elements(DefaultNetworkAnnotation)
 	switch {
 	case len(def) > 1:
-		p.fault("annotation "+DefaultNetworkAnnotation, "names %d networks, one is needed", len(def))
+		p.errorf("annotation "+DefaultNetworkAnnotation, "lists %d networks, expected one", len(def))
 	case len(def) == 1:
 		p.def = &def[0]
 		if p.def.Namespace == "" {
@@ -28,14 +27,14 @@ func (p *planner) readAnnotations() {
 			p.explainNamespace(DefaultNetworkAnnotation, p.def)
 		}
 		if p.def.Interface != "" {
-			p.fault(place(DefaultNetworkAnnotation, 0), "asks for the interface name %s; the default network's is the runtime's, %s",
+			p.errorf(elementField(DefaultNetworkAnnotation, 0), "cannot use interface name %s: the container runtime names the default network's interface %s",
 				cnierr.Quote(p.def.Interface), cnierr.Quote(p.in.Sandbox.IfName))
 		}
 		p.isolate(DefaultNetworkAnnotation, p.def)
 	}
-	p.asked = p.elements(NetworksAnnotation)
-	for i := range p.asked {
-		e := &p.asked[i]
+	p.requested = p.elements(NetworksAnnotation)
+	for i := range p.requested {
+		e := &p.requested[i]
 		if e.Namespace == "" {
 			e.Namespace = p.in.Pod.Namespace
 			p.explainNamespace(NetworksAnnotation, e)
@@ -44,7 +43,7 @@ func (p *planner) readAnnotations() {
 	}
 }
 
-// elements parses one annotation. An absent, a blank and an empty one are the same.
+// elements parses one annotation. A missing annotation has no elements.
 func (p *planner) elements(annotation string) []selection.Element {
 	elements, warnings, err := selection.Lenient(p.in.Pod.Annotations[annotation])
 	for _, w := range warnings {
@@ -53,23 +52,23 @@ func (p *planner) elements(annotation string) []selection.Element {
 	}
 	for _, f := range cnierr.All(err) {
 		f.Object, f.Field = p.object, "annotation "+annotation+f.Field
-		p.faults = append(p.faults, f)
+		p.errs = append(p.errs, f)
 	}
 	for _, e := range elements {
 		if !e.SplitName {
 			continue
 		}
-		const text = "holds a namespace, which belongs in the key namespace"
+		const text = "contains a namespace; move it to the \"namespace\" key"
 		if p.conf.Strict {
-			p.fault(place(annotation, e.Index)+".name", text)
+			p.errorf(elementField(annotation, e.Index)+".name", text)
 		} else {
-			p.warn(place(annotation, e.Index)+".name", text)
+			p.warn(elementField(annotation, e.Index)+".name", text)
 		}
 	}
 	return elements
 }
 
-// isolate keeps a pod from the networks of other namespaces, where that is wanted.
+// isolate enforces namespaceIsolation.
 func (p *planner) isolate(annotation string, e *selection.Element) {
 	if e.Broken {
 		return
@@ -79,8 +78,8 @@ func (p *planner) isolate(annotation string, e *selection.Element) {
 	if !p.conf.NamespaceIsolation || e.Namespace == own || slices.Contains(p.conf.GlobalNamespaces, e.Namespace) {
 		return
 	}
-	p.fault(place(annotation, e.Index),
-		"names a network of namespace %s, and pods of %s may use only those of their own and of the global namespaces (%s)",
-		cnierr.Quote(e.Namespace), cnierr.Quote(own), strings.Join(p.conf.GlobalNamespaces, ", "))
-	e.Broken = !p.in.Explain // not looked up: whether it exists is nothing for this pod
+	p.errorf(elementField(annotation, e.Index),
+		"namespaceIsolation forbids pods in namespace %s to use networks in %s; add that namespace to globalNamespaces (now %s) or use a network in the pod's namespace",
+		cnierr.Quote(own), cnierr.Quote(e.Namespace), cnierr.Quote(strings.Join(p.conf.GlobalNamespaces, ",")))
+	e.Broken = !p.in.Explain // skip the lookup, so the error does not reveal whether the NAD exists
 }

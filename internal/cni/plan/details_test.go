@@ -21,9 +21,9 @@ func runtimeConfig(a plan.Attachment) string {
 	return string(b)
 }
 
-// B18: cni-args are merged into every plugin, and what the NAD wrote stays.
+// cni-args are merged into every plugin without changing its other keys.
 func TestCNIArgs(t *testing.T) {
-	w := world{
+	w := fixture{
 		nads: map[string]string{"default/list": `{"cniVersion":"1.0.0","plugins":[
 			{"big": 9007199254740993, "type":"pa","args":{"cni":{"a":9,"z":8},"other":1},"float":1.0e2},{"type":"pb"},{"type":"pc","args":null}]}`},
 		networks: `[{"name":"list","cni-args":{"a":1,"b":2}},{"name":"list"}]`,
@@ -47,9 +47,8 @@ func TestCNIArgs(t *testing.T) {
 	}
 }
 
-// B19, and the name: what a NAD leaves out comes from around it.
-func TestInheritedNameAndVersion(t *testing.T) {
-	w := world{
+func TestDefaultNameAndVersion(t *testing.T) {
+	w := fixture{
 		nads: map[string]string{
 			"default/bare":  `{"type":"pb"}`,
 			"default/named": `{"type":"pb","name":"own","cniVersion":"0.3.1"}`,
@@ -74,9 +73,9 @@ func TestInheritedNameAndVersion(t *testing.T) {
 	}
 }
 
-// B24, B27 and rule 7: the kubelet's arguments go to the default network, each request to its own.
+// The runtime's arguments go to the primary network, and each request to its own network.
 func TestCapabilities(t *testing.T) {
-	w := world{
+	w := fixture{
 		conf: `"runtimeConfig":{"portMappings":[{"hostPort":8080,"containerPort":80,"protocol":"tcp"}],"dns":{"servers":["10.0.0.1"]},"mac":"02:00:00:00:00:01"},
 			"delegates":[{"name":"d","type":"pa","capabilities":{"portMappings":true,"mac":true,"bandwidth":false}}]`,
 		nads: map[string]string{
@@ -105,7 +104,6 @@ func TestCapabilities(t *testing.T) {
 
 const podArgs = "IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_INFRA_CONTAINER_ID=cid1;K8S_POD_UID=uid-1"
 
-// B28 and the legacy pairs.
 func TestArgs(t *testing.T) {
 	cases := []struct {
 		name, args, networks, want string
@@ -123,7 +121,7 @@ func TestArgs(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			p := mustPlan(t, world{
+			p := mustPlan(t, fixture{
 				args: c.args, networks: c.networks, noPod: c.noPod,
 				nads: map[string]string{"default/both": `{"cniVersion":"1.0.0","type":"pb","capabilities":{"ips":true}}`},
 			})
@@ -134,10 +132,9 @@ func TestArgs(t *testing.T) {
 	}
 }
 
-// The kernel starts no plugin with a longer variable, not even for a DEL.
 func TestArgsFitIntoTheEnvironment(t *testing.T) {
 	pair := "X=" + strings.Repeat("x", 131062-len(podArgs+";X="))
-	w := world{args: podArgs + ";" + pair, networks: "neta"}
+	w := fixture{args: podArgs + ";" + pair, networks: "neta"}
 	if got := mustPlan(t, w).Attachments[1].Args; len(got) != 131062 {
 		t.Errorf("CNI_ARGS of %d bytes", len(got))
 	}
@@ -147,23 +144,23 @@ func TestArgsFitIntoTheEnvironment(t *testing.T) {
 	w.args += "x"
 	_, err = w.make(t)
 	wantFault(t, err, cnierr.Environment, "CNI_ARGS", "131063 bytes")
-	w = world{networks: `[{"name":"neta","ips":["10.0.0.1"` + strings.Repeat(`,"10.0.0.1"`, 20000) + "]}]"}
+	w = fixture{networks: `[{"name":"neta","ips":["10.0.0.1"` + strings.Repeat(`,"10.0.0.1"`, 20000) + "]}]"}
 	_, err = w.make(t)
 	wantFault(t, err, cnierr.Config, "networks[0].ips", "131062")
 }
 
 func TestDelegateWithoutName(t *testing.T) {
-	in := (&world{conf: `"delegates":[{"type":"pa"}]`, noPod: true}).input(t)
+	in := (&fixture{conf: `"delegates":[{"type":"pa"}]`, noPod: true}).input(t)
 	in.Conf.Name = ""
 	_, err := plan.Make(in)
 	wantFault(t, err, cnierr.Config, "configuration: delegates[0].name: is missing")
 }
 
 func TestEnvironment(t *testing.T) {
-	w := world{args: "K8S_POD_NAME"}
+	w := fixture{args: "K8S_POD_NAME"}
 	_, err := w.make(t)
 	wantFault(t, err, cnierr.Environment, "CNI_ARGS", `"K8S_POD_NAME"`)
-	in := (&world{}).input(t)
+	in := (&fixture{}).input(t)
 	in.Sandbox.ContainerID, in.Sandbox.IfName = "../x", "a/b"
 	_, err = plan.Make(in)
 	all := cnierr.All(err)
@@ -172,9 +169,8 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// B29, B30 and what a device changes in its network.
 func TestDevices(t *testing.T) {
-	w := world{
+	w := fixture{
 		nads: map[string]string{
 			"default/vf":       `{"plugins":[{"type":"sriov","capabilities":{"deviceID":true}},{"type":"tuning"}]}`,
 			"kube-system/boot": `{"type":"sriov"}`,
@@ -198,7 +194,7 @@ func TestDevices(t *testing.T) {
 	_, err := w.make(t)
 	wantFault(t, err, cnierr.Config, networks+"[2]", `"ex.com/vf"`, "has 2 for 3")
 
-	w.networks, w.def = "vf", "boot" // the default network draws from the same devices, first
+	w.networks, w.def = "vf", "boot" // the primary network gets the first device
 	p = mustPlan(t, w)
 	if p.Attachments[0].DeviceID != "0000:03:02.0" || p.Attachments[1].DeviceID != "0000:03:02.1" {
 		t.Errorf("devices %q and %q", p.Attachments[0].DeviceID, p.Attachments[1].DeviceID)
@@ -211,9 +207,9 @@ func TestDevices(t *testing.T) {
 	}
 }
 
-// A device that only the annotation names is a capability argument and nothing else.
+// A deviceID from the annotation is passed only as a capability argument.
 func TestAskedDevice(t *testing.T) {
-	w := world{
+	w := fixture{
 		nads:     map[string]string{"default/dev": `{"type":"pb","capabilities":{"deviceID":true}}`},
 		networks: `[{"name":"dev","deviceID":"0000:01:00.0"}]`,
 	}
@@ -225,7 +221,7 @@ func TestAskedDevice(t *testing.T) {
 	sameJSON(t, "capability", []byte(runtimeConfig(a)), `{"deviceID":"0000:01:00.0"}`)
 	sameJSON(t, "configuration", a.Conf.Plugins[0].Conf, `{"type":"pb","capabilities":{"deviceID":true}}`)
 	if w.rounds != 2 {
-		t.Errorf("%d rounds: devices of the pod are none of its business", w.rounds)
+		t.Errorf("%d rounds, want 2: the pod's devices are not needed", w.rounds)
 	}
 	w.networks = `[{"name":"dev","deviceID":"x"},{"name":"dev","deviceID":"x"}]`
 	_, err = w.make(t)
@@ -235,7 +231,7 @@ func TestAskedDevice(t *testing.T) {
 func TestDeviceInfoFile(t *testing.T) {
 	nad := `{"plugins":[{"type":"pa"},{"type":"userspace","capabilities":{"CNIDeviceInfoFile":true}}]}`
 	long := strings.Repeat("n", 245)
-	w := world{nads: map[string]string{"default/usr": nad, "default/" + long: nad}, networks: "usr@u0"}
+	w := fixture{nads: map[string]string{"default/usr": nad, "default/" + long: nad}, networks: "usr@u0"}
 	sameJSON(t, "path", []byte(runtimeConfig(mustPlan(t, w).Attachments[1])),
 		`{"CNIDeviceInfoFile":"/var/run/k8s.cni.cncf.io/devinfo/cni/default-usr-cid1_u0"}`)
 	w.networks, w.conf = long, `"deviceInfoDir":"/d",`+delegatesPA
@@ -243,15 +239,14 @@ func TestDeviceInfoFile(t *testing.T) {
 	wantFault(t, err, cnierr.Config, networks+"[0]", "255")
 }
 
-// B41.
 func TestPodUID(t *testing.T) {
-	w := world{uid: "uid-2"}
+	w := fixture{uid: "uid-2"}
 	_, err := w.make(t)
 	wantFault(t, err, cnierr.TryLater, "pod default/pod-a", `"uid-2"`, `"uid-1"`)
 	w.notes = map[string]string{"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": "uid-1"}
 	p := mustPlan(t, w)
 	if p.PodUID != "uid-2" || !strings.Contains(p.Attachments[0].Args, "K8S_POD_UID=uid-1") {
-		t.Errorf("UID %q, CNI_ARGS %q: the mirror's is for the API, the static pod's for plugins", p.PodUID, p.Attachments[0].Args)
+		t.Errorf("UID %q, CNI_ARGS %q; want the mirror pod's UID and the static pod's UID", p.PodUID, p.Attachments[0].Args)
 	}
 	for _, notes := range []map[string]string{
 		{"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": "uid-3"},
@@ -265,7 +260,7 @@ func TestPodUID(t *testing.T) {
 }
 
 func TestGateways(t *testing.T) {
-	w := world{networks: `[{"name":"neta","default-route":["10.2.0.1","fe80::1"]},{"name":"neta","default-route":[]},{"name":"neta"}]`}
+	w := fixture{networks: `[{"name":"neta","default-route":["10.2.0.1","fe80::1"]},{"name":"neta","default-route":[]},{"name":"neta"}]`}
 	p := mustPlan(t, w)
 	want := []netip.Addr{netip.MustParseAddr("10.2.0.1"), netip.MustParseAddr("fe80::1")}
 	if got := p.Attachments[1].Gateways; !reflect.DeepEqual(got, want) {
@@ -274,7 +269,7 @@ func TestGateways(t *testing.T) {
 	if len(p.Attachments[0].Gateways)+len(p.Attachments[2].Gateways)+len(p.Attachments[3].Gateways) != 0 {
 		t.Error("a network that asks for no gateway has one")
 	}
-	w = world{conf: `"strict":true,` + delegatesPA, networks: `[{"name":"neta","default-route":[]},{"name":"neta","default-route":["10.2.0.1"]}]`}
+	w = fixture{conf: `"strict":true,` + delegatesPA, networks: `[{"name":"neta","default-route":[]},{"name":"neta","default-route":["10.2.0.1"]}]`}
 	_, err := w.make(t)
 	wantFault(t, err, cnierr.Config, networks+"[1].default-route", networks+"[0]")
 }
@@ -297,24 +292,24 @@ func TestClusterNetwork(t *testing.T) {
 	cases := []struct {
 		name    string
 		value   string
-		w       world
+		w       fixture
 		network string
 		plugins string
 		fault   []string
 	}{
-		{name: "NAD", value: "cn", w: world{nads: map[string]string{"kube-system/cn": `{"type":"pn"}`}}, network: "kube-system/cn", plugins: "pn"},
-		{name: "confDir", value: "cn", w: world{files: map[plan.Need]plan.File{"confDir/cn": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
-		{name: "no Kubernetes", value: "cn", w: world{noPod: true, nads: map[string]string{"kube-system/cn": `{"type":"pn"}`}, files: map[plan.Need]plan.File{"confDir/cn": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
-		{name: "path", value: "/c/x.conflist", w: world{files: map[plan.Need]plan.File{"path//c/x.conflist": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
-		{name: "only inlined", value: "/c", w: world{files: map[plan.Need]plan.File{"path//c": file("/c/x.conflist", `,"loadOnlyInlinedPlugins":true`)}}, network: "cn", plugins: "pa"},
-		{name: "only a sub-directory", value: "/c", w: world{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`), Chained: [][]byte{[]byte(`{"type":"p1"}`)}}}}, network: "cn", plugins: "p1"},
-		{name: "no plugins at all", value: "/c", w: world{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`)}}}, fault: []string{"file /c/x.conflist", "neither type nor plugins"}},
-		{name: "broken sub-directory", value: "/c", w: world{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(strings.Replace(list, "%s", "", 1)), Chained: [][]byte{[]byte(`{bad`)}}}}, fault: []string{"file /c/x.conflist", "chained plugins[0]", "is not JSON"}},
-		{name: "conf has no sub-directory", value: "/c/x.conf", w: world{files: map[plan.Need]plan.File{"path//c/x.conf": {Found: true, Path: "/c/x.conf", Data: []byte(`{"name":"cn","type":"pa"}`), Chained: [][]byte{[]byte(`{"type":"p1"}`)}}}}, network: "cn", plugins: "pa"},
+		{name: "NAD", value: "cn", w: fixture{nads: map[string]string{"kube-system/cn": `{"type":"pn"}`}}, network: "kube-system/cn", plugins: "pn"},
+		{name: "confDir", value: "cn", w: fixture{files: map[plan.Need]plan.File{"confDir/cn": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
+		{name: "no Kubernetes", value: "cn", w: fixture{noPod: true, nads: map[string]string{"kube-system/cn": `{"type":"pn"}`}, files: map[plan.Need]plan.File{"confDir/cn": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
+		{name: "path", value: "/c/x.conflist", w: fixture{files: map[plan.Need]plan.File{"path//c/x.conflist": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
+		{name: "only inlined", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": file("/c/x.conflist", `,"loadOnlyInlinedPlugins":true`)}}, network: "cn", plugins: "pa"},
+		{name: "only a sub-directory", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`), Chained: [][]byte{[]byte(`{"type":"p1"}`)}}}}, network: "cn", plugins: "p1"},
+		{name: "no plugins at all", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`)}}}, fault: []string{"file /c/x.conflist", "neither type nor plugins"}},
+		{name: "broken sub-directory", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(strings.Replace(list, "%s", "", 1)), Chained: [][]byte{[]byte(`{bad`)}}}}, fault: []string{"file /c/x.conflist", "chained plugins[0]", "is not JSON"}},
+		{name: "conf has no sub-directory", value: "/c/x.conf", w: fixture{files: map[plan.Need]plan.File{"path//c/x.conf": {Found: true, Path: "/c/x.conf", Data: []byte(`{"name":"cn","type":"pa"}`), Chained: [][]byte{[]byte(`{"type":"p1"}`)}}}}, network: "cn", plugins: "pa"},
 		{name: "nothing", value: "cn", fault: []string{"configuration m", "clusterNetwork", `"cn"`, `"kube-system"`, "/etc/cni/multus/net.d"}},
 		{name: "no such path", value: "/c", fault: []string{"configuration m", "clusterNetwork", `"/c"`}},
 		{name: "relative path", value: "c/d", fault: []string{"configuration m", "clusterNetwork", "absolute"}},
-		{name: "no name", value: "/c", w: world{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conf", Data: []byte(`{"type":"pa"}`)}}}, fault: []string{"file /c/x.conf", "name", "is missing"}},
+		{name: "no name", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conf", Data: []byte(`{"type":"pa"}`)}}}, fault: []string{"file /c/x.conf", "name", "is missing"}},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -338,7 +333,7 @@ func TestClusterNetwork(t *testing.T) {
 }
 
 func TestAuxiliaryChain(t *testing.T) {
-	w := world{
+	w := fixture{
 		conf:     `"clusterNetwork":"/c/x.conf","auxiliaryCNIChainName":"aux"`,
 		networks: "neta",
 		files: map[plan.Need]plan.File{
@@ -355,7 +350,7 @@ func TestAuxiliaryChain(t *testing.T) {
 		t.Errorf("auxiliary chain %+v", aux)
 	}
 	if p.Attachments[1].Auxiliary || p.Attachments[0].Auxiliary {
-		t.Error("another network passes for the auxiliary chain")
+		t.Error("an ordinary network is marked Auxiliary")
 	}
 	w.files["chain/aux"] = plan.File{}
 	if p := mustPlan(t, w); len(p.Attachments) != 2 {
@@ -364,13 +359,12 @@ func TestAuxiliaryChain(t *testing.T) {
 	w.conf = `"clusterNetwork":"cn","auxiliaryCNIChainName":"aux"`
 	w.nads = map[string]string{"kube-system/cn": `{"type":"pn"}`}
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "names no file")
+	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "refer to a file")
 }
 
-// A published conf has the pod network as a delegate that was taken from a file: it is the
-// cluster network, for the keys that want one.
+// With primaryConf, defaultNetworks and auxiliaryCNIChainName apply as with clusterNetwork.
 func TestDelegateOfPrimaryConfIsTheClusterNetwork(t *testing.T) {
-	w := world{
+	w := fixture{
 		conf:     delegatesPA + `,"primaryConf":"/c/x.conf","defaultNetworks":["third"],"auxiliaryCNIChainName":"aux"`,
 		networks: "neta",
 		nads:     map[string]string{"kube-system/third": `{"type":"pd"}`},
@@ -382,16 +376,16 @@ func TestDelegateOfPrimaryConfIsTheClusterNetwork(t *testing.T) {
 	}
 	w.conf = delegatesPA + `,"auxiliaryCNIChainName":"aux"`
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "names no file")
+	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "refer to a file")
 	w.conf = delegatesPA + `,"defaultNetworks":["third"]`
 	if got := show(mustPlan(t, w)); len(got) != 2 {
-		t.Errorf("defaultNetworks hold beside plain delegates: %q", got)
+		t.Errorf("defaultNetworks applied without clusterNetwork: %q", got)
 	}
 }
 
-// Plain pods need nobody: what lets the hands plan alone.
+// weft-cni relies on this to attach plain pods without the agent.
 func TestPlainPodNeedsNothing(t *testing.T) {
-	w := world{}
+	w := fixture{}
 	if _, err := w.make(t); err != nil || w.rounds != 1 {
 		t.Errorf("%d rounds, error %v", w.rounds, err)
 	}
@@ -402,14 +396,14 @@ func TestWarningsAreBounded(t *testing.T) {
 	for range 5000 {
 		b.WriteString(`"k":1,`)
 	}
-	p := mustPlan(t, world{networks: `[{` + b.String() + `"name":"neta"}]`})
+	p := mustPlan(t, fixture{networks: `[{` + b.String() + `"name":"neta"}]`})
 	if n := len(p.Warnings); n != 65 || !strings.Contains(p.Warnings[64].Text, "4936 more") {
 		t.Errorf("%d warnings, the last %q", n, p.Warnings[n-1].Text)
 	}
 }
 
 func TestPlanRoundTrip(t *testing.T) {
-	p := mustPlan(t, world{networks: `[{"name":"neta","default-route":["10.2.0.1"],"mac":"02:00:00:00:00:07"}]`})
+	p := mustPlan(t, fixture{networks: `[{"name":"neta","default-route":["10.2.0.1"],"mac":"02:00:00:00:00:07"}]`})
 	b, err := json.Marshal(p)
 	if err != nil {
 		t.Fatal(err)
@@ -425,7 +419,7 @@ func TestPlanRoundTrip(t *testing.T) {
 
 // STATUS and GC look the cluster network up as ADD does, without a pod.
 func TestLookUpWithoutPod(t *testing.T) {
-	in := (&world{conf: `"clusterNetwork":"cn"`, noPod: true}).input(t)
+	in := (&fixture{conf: `"clusterNetwork":"cn"`, noPod: true}).input(t)
 	in.LookUp = true
 	out, err := plan.Make(in)
 	want := []plan.NADRef{{Namespace: "kube-system", Name: "cn"}}

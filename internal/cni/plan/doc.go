@@ -1,19 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package plan turns what a pod asks for into a Plan: every attachment of its
-// sandbox, in order, with final name, raw configuration, arguments, device and
-// gateways.
+// Package plan computes the attachments of a pod's sandbox: their order, interface names,
+// configurations, arguments, devices and gateways.
 //
-// Invariants: a Plan is complete and right before the first plugin runs, or there
-// is none, and then every fault is told with its place; the same Input gives the
-// same Plan; nothing is read but the Input. What Make lacks it asks for, as
-// much at once as it can see. Names, isolation, capabilities and devices go by the
-// same rules for every attachment, the default network included.
+// Make is a pure function. When it needs a NAD, a file or the pod's devices, it lists them in its
+// Output, and the caller calls it again with a fuller Input. A Plan is fully validated before any
+// plugin runs. The same rules apply to every attachment, including the primary network.
 //
-// It must not know the kernel, files, clocks, Kubernetes clients or how a plugin
-// is run.
-//
-// Implements: docs/development/cni-rules.md rules 1-3, 7, 9 and 10 as far as planning goes, sections
-// 1.2 and 1.5 to 1.9; NPWG multi-net-spec v1.3.
+// docs/development/cni-rules.md describes the rules.
 package plan

@@ -16,52 +16,48 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Subject is what a Decision is about.
+// Subject is the topic of a Decision.
 type Subject string
 
 // The subjects, in the order in which they are decided.
 const (
-	SubjectNamespace     Subject = "namespace"     // of the NAD, where none is written
-	SubjectIsolation     Subject = "isolation"     // may the pod use that namespace's networks
-	SubjectNetwork       Subject = "network"       // which, and who asks for it
-	SubjectConfiguration Subject = "configuration" // where it was read
+	SubjectNamespace     Subject = "namespace" // the NAD's default namespace
+	SubjectIsolation     Subject = "isolation"
+	SubjectNetwork       Subject = "network"
+	SubjectConfiguration Subject = "configuration" // the source of the configuration
 	SubjectName          Subject = "name"          // of the configuration
 	SubjectVersion       Subject = "cniVersion"    // of the configuration
 	SubjectInterface     Subject = "interface"
 	SubjectDefaultRoute  Subject = "default-route"
 	SubjectDevice        Subject = "device"
-	SubjectRuntimeConfig Subject = "runtimeConfig" // what the kubelet gave
-	SubjectCapability    Subject = "capability"    // what the pod asks of the plugins
-	SubjectArgs          Subject = "CNI_ARGS"      // the legacy way of the same
+	SubjectRuntimeConfig Subject = "runtimeConfig" // the runtime's capability arguments
+	SubjectCapability    Subject = "capability"    // the pod's capability arguments
+	SubjectArgs          Subject = "CNI_ARGS"      // the legacy MAC and IP pairs
 	SubjectCNIArgs       Subject = "cni-args"
 )
 
-// Decision is one thing that Make decided, and why.
+// Decision records one choice of Make, for weft explain.
 type Decision struct {
 	// Attachment is the index in the plan; -1 when it concerns the whole pod.
 	Attachment int
 	Subject    Subject
-	Value      string // what was decided
+	Value      string
 	Reason     string
-	// Object and Field are where the reason is written, in the words of a fault; the
-	// Field is "" when it is the whole object, both are when it is written nowhere.
+	// Object and Field locate the setting that caused the decision, as in errors. Both are optional.
 	Object, Field string
 }
 
-// decision is a Decision whose attachment is still known by what asks for it.
+// decision is a Decision keyed by slot.from, because its slot may not exist yet.
 type decision struct {
 	from string
 	Decision
 }
 
-// The functions below are called wherever something is decided. Without Explain each
-// of them is one comparison.
-
 func (p *planner) decide(from string, d Decision) {
 	p.decisions = append(p.decisions, decision{from, d})
 }
 
-// sorted gives the decisions attachment by attachment, in the order in which they were made.
+// sorted returns the decisions grouped by attachment, the pod's own first.
 func (p *planner) sorted() []Decision {
 	index := make(map[string]int, len(p.slots))
 	for i := range p.slots {
@@ -80,8 +76,8 @@ func (p *planner) sorted() []Decision {
 	return all
 }
 
-// asker is the object that asks for a slot.
-func (p *planner) asker(s *slot) string {
+// requester returns the object that requests s.
+func (p *planner) requester(s *slot) string {
 	if s.request == nil {
 		return p.confObject()
 	}
@@ -92,10 +88,10 @@ func (p *planner) explainNamespace(annotation string, e *selection.Element) {
 	if !p.in.Explain || e.Broken {
 		return
 	}
-	from := place(annotation, e.Index)
-	d := Decision{Subject: SubjectNamespace, Value: e.Namespace, Object: p.object, Field: from, Reason: "none is written, so it is the pod's own"}
+	from := elementField(annotation, e.Index)
+	d := Decision{Subject: SubjectNamespace, Value: e.Namespace, Object: p.object, Field: from, Reason: "defaults to the pod's namespace"}
 	if annotation == DefaultNetworkAnnotation {
-		d.Object, d.Field, d.Reason = p.confObject(), "multusNamespace", "none is written, so it is multusNamespace"
+		d.Object, d.Field, d.Reason = p.confObject(), "multusNamespace", "defaults to multusNamespace"
 	}
 	p.decide(from, d)
 }
@@ -107,15 +103,15 @@ func (p *planner) explainIsolation(annotation string, e *selection.Element) {
 	d := Decision{Subject: SubjectIsolation, Value: "allowed", Object: p.confObject(), Field: "namespaceIsolation"}
 	switch {
 	case !p.conf.NamespaceIsolation:
-		d.Reason = "namespaceIsolation is off, every namespace's networks may be used"
+		d.Reason = "namespaceIsolation is off"
 	case e.Namespace == p.in.Pod.Namespace:
-		d.Reason = "the network is of the pod's own namespace"
+		d.Reason = "the network is in the pod's namespace"
 	case slices.Contains(p.conf.GlobalNamespaces, e.Namespace):
 		d.Reason, d.Field = fmt.Sprintf("namespace %s is one of globalNamespaces", e.Namespace), "globalNamespaces"
 	default:
 		d.Value, d.Reason = "refused", fmt.Sprintf("namespace %s is neither the pod's own nor one of globalNamespaces", e.Namespace)
 	}
-	p.decide(place(annotation, e.Index), d)
+	p.decide(elementField(annotation, e.Index), d)
 }
 
 func (p *planner) explainSystemNamespace() {
@@ -128,30 +124,30 @@ func (p *planner) explainSystemNamespace() {
 	})
 }
 
-// explainNetwork says who asks for a slot, and where its network was read.
+// explainNetwork records why s exists and where its configuration came from.
 func (p *planner) explainNetwork(s *slot, r *resolved) {
 	if !p.in.Explain {
 		return
 	}
-	d := Decision{Subject: SubjectNetwork, Value: s.Network, Object: p.asker(s), Field: s.from}
+	d := Decision{Subject: SubjectNetwork, Value: s.Network, Object: p.requester(s), Field: s.from}
 	if d.Value == "" && s.request != nil {
 		d.Value = s.request.Namespace + "/" + s.request.Name
 	}
 	switch e := s.request; {
 	case e != nil && s.Default:
-		d.Reason = "the pod asks for it in place of the configuration's default network"
+		d.Reason = "the pod's annotation overrides the default network"
 	case e != nil:
-		d.Reason = fmt.Sprintf("the pod asks for it, element %d of its annotation", e.Index)
+		d.Reason = fmt.Sprintf("requested by element %d of the pod's annotation", e.Index)
 	case s.from == "clusterNetwork":
-		d.Reason = "is the default network of every pod"
+		d.Reason = "clusterNetwork is the default network"
 	case s.from == "delegates[0]":
-		d.Reason = "is the default network of every pod: clusterNetwork is not set, and this is the first of delegates"
+		d.Reason = "the first of delegates is the default network"
 	case s.from == "auxiliaryCNIChainName":
-		d.Reason = "has plugins beside the cluster network's file; it comes after all others"
+		d.Reason = "the auxiliary chain runs after all networks"
 	case strings.HasPrefix(s.from, "defaultNetworks"):
-		d.Reason = "every pod outside systemNamespaces gets it"
+		d.Reason = "added to every pod outside systemNamespaces"
 	default:
-		d.Reason = "every pod gets it"
+		d.Reason = "added to every pod"
 	}
 	p.decide(s.from, d)
 	for _, why := range r.why {
@@ -159,8 +155,7 @@ func (p *planner) explainNetwork(s *slot, r *resolved) {
 	}
 }
 
-// explainConf says where a network's configuration was read and what it left out. name
-// is the one that it gets when it has none.
+// explainConf records a network's source, name and version. name is the default name.
 func (p *planner) explainConf(r *resolved, name, object, prefix string) {
 	if !p.in.Explain {
 		return
@@ -170,20 +165,20 @@ func (p *planner) explainConf(r *resolved, name, object, prefix string) {
 		types[i] = plugin.Type
 	}
 	field := strings.TrimRight(prefix, " .")
-	d := Decision{Subject: SubjectConfiguration, Value: strings.Join(types, ", "), Object: object, Field: field, Reason: "stands in " + strings.TrimSpace(object+" "+field)}
+	d := Decision{Subject: SubjectConfiguration, Value: strings.Join(types, ", "), Object: object, Field: field, Reason: "read from " + strings.TrimSpace(object+" "+field)}
 	if r.nad.Name != "" && prefix == "" {
 		d.Reason += fmt.Sprintf(": spec.config of %s is empty, and this is the first configuration in confDir with that name", r.label)
 	}
 	r.why = append(r.why, decision{Decision: d})
-	d = Decision{Subject: SubjectName, Value: r.network.Name, Object: object, Field: prefix + "name", Reason: "is written"}
+	d = Decision{Subject: SubjectName, Value: r.network.Name, Object: object, Field: prefix + "name", Reason: "set in the configuration"}
 	if d.Value == "" {
-		d.Value, d.Field, d.Reason = name, field, "none is written, so it is the NetworkAttachmentDefinition's"
+		d.Value, d.Field, d.Reason = name, field, "defaults to the NetworkAttachmentDefinition's name"
 		if r.nad.Name == "" {
-			d.Reason = "none is written, so it is the configuration's own"
+			d.Reason = "defaults to the name of Weft's configuration"
 		}
 	}
 	r.why = append(r.why, decision{Decision: d})
-	d = Decision{Subject: SubjectVersion, Value: r.network.CNIVersion, Object: object, Field: prefix + "cniVersion", Reason: "is written"}
+	d = Decision{Subject: SubjectVersion, Value: r.network.CNIVersion, Object: object, Field: prefix + "cniVersion", Reason: "set in the configuration"}
 	if d.Value == "" {
 		d = Decision{
 			Subject: SubjectVersion, Value: p.conf.CNIVersion, Object: p.confObject(), Field: "cniVersion",
@@ -213,7 +208,7 @@ func (p *planner) explainGateway(s *slot, field string, gateway netip.Addr, fami
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectDefaultRoute, Value: gateway.String(), Object: p.object, Field: s.from + field,
-		Reason: fmt.Sprintf("is asked for; every other %s default route of the pod goes", family),
+		Reason: fmt.Sprintf("requested in the annotation; replaces the pod's other %s default routes", family),
 	})
 }
 
@@ -223,7 +218,7 @@ func (p *planner) explainAskedDevice(s *slot) {
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectDevice, Value: s.DeviceID, Object: p.object, Field: s.from + ".deviceID",
-		Reason: "is asked for, and the network draws from no resource",
+		Reason: "requested in the annotation",
 	})
 }
 
@@ -233,11 +228,11 @@ func (p *planner) explainDrawnDevice(s *slot, n, of int) {
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectDevice, Value: s.DeviceID, Object: "NetworkAttachmentDefinition " + s.Network, Field: "annotation " + ResourceNameAnnotation,
-		Reason: fmt.Sprintf("is number %d of the pod's %d devices of %s, in the order of their names", n, of, s.resource),
+		Reason: fmt.Sprintf("device %d of the pod's %d devices of %s, sorted by ID", n, of, s.resource),
 	})
 }
 
-// explainKubelet says what becomes of the runtimeConfig that the kubelet gave.
+// explainKubelet records where the runtime's capability arguments go.
 func (p *planner) explainKubelet(s *slot) {
 	if !p.in.Explain {
 		return
@@ -246,11 +241,11 @@ func (p *planner) explainKubelet(s *slot) {
 		d := Decision{Subject: SubjectRuntimeConfig, Value: name, Object: p.confObject(), Field: "runtimeConfig." + name}
 		switch takers := declaring(s, name); {
 		case s.Default && takers != "":
-			d.Reason = "the kubelet's goes to the default network: to " + takers
+			d.Reason = "passed from the runtime to " + takers
 		case s.Default:
 			d.Value, d.Reason = name+" dropped", "no plugin of "+s.Network+" declares the capability"
 		case takers != "":
-			d.Value, d.Reason = name+" not given", "the kubelet's goes to the default network alone"
+			d.Value, d.Reason = name+" not given", "the runtime's value goes to the default network only"
 		default:
 			continue
 		}
@@ -258,7 +253,7 @@ func (p *planner) explainKubelet(s *slot) {
 	}
 }
 
-// declaring names the plugins that take a capability, "" = none does.
+// declaring lists the plugins that declare the capability.
 func declaring(s *slot, capability string) string {
 	var all []string
 	for i, plugin := range s.Conf.Plugins {
@@ -275,7 +270,7 @@ func (p *planner) explainRequest(s *slot, r request) {
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectCapability, Value: r.capability, Object: p.object, Field: s.from + "." + r.key,
-		Reason: "is asked for, and goes to " + declaring(s, r.capability),
+		Reason: "requested in the annotation; passed to " + declaring(s, r.capability),
 	})
 }
 
@@ -285,7 +280,7 @@ func (p *planner) explainUndeclared(s *slot, r request) {
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectCapability, Value: r.capability + " dropped", Object: p.object, Field: s.from + "." + r.key,
-		Reason: fmt.Sprintf("is asked for, and no plugin of %s declares the capability", s.Network),
+		Reason: fmt.Sprintf("requested in the annotation, but no plugin of %s declares the capability", s.Network),
 	})
 }
 
@@ -301,7 +296,7 @@ func (p *planner) explainArgs(s *slot) {
 		if a.value != "" {
 			p.decide(s.from, Decision{
 				Subject: SubjectArgs, Value: a.name + "=" + cnierr.Bound(a.value, 256), Object: p.object, Field: s.from + a.key,
-				Reason: "plugins without the capability may read it there",
+				Reason: "for plugins that read CNI_ARGS instead of the capability",
 			})
 		}
 	}
@@ -313,25 +308,25 @@ func (p *planner) explainDeviceInfo(s *slot) {
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectCapability, Value: capDeviceInfo, Object: p.confObject(), Field: "deviceInfoDir",
-		Reason: "is declared by " + declaring(s, capDeviceInfo) + ": the file is made below deviceInfoDir",
+		Reason: "declared by " + declaring(s, capDeviceInfo) + "; the file is created under deviceInfoDir",
 	})
 }
 
-// explainEdit says what was put into the configuration of every plugin.
+// explainEdit records the keys that edit sets.
 func (p *planner) explainEdit(s *slot) {
 	if !p.in.Explain {
 		return
 	}
-	if s.drawn {
+	if s.allocated {
 		p.decide(s.from, Decision{
 			Subject: SubjectDevice, Value: "deviceID, pciBusID", Object: "NetworkAttachmentDefinition " + s.Network, Field: "annotation " + ResourceNameAnnotation,
-			Reason: "are set in every plugin's configuration, to the device",
+			Reason: "set to the allocated device in every plugin's configuration",
 		})
 	}
 	if s.request != nil && s.request.CNIArgs != nil {
 		p.decide(s.from, Decision{
 			Subject: SubjectCNIArgs, Value: "args.cni", Object: p.object, Field: s.from + ".cni-args",
-			Reason: "the keys are merged into args.cni of every plugin, over those that it has",
+			Reason: "merged into args.cni of every plugin, overriding existing keys",
 		})
 	}
 }

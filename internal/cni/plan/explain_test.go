@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// explain plays a caller who has every NAD and file at hand.
-func (w *world) explain(t *testing.T, refs ...plan.NADRef) (plan.Output, error) {
+// explain calls Make with Explain set and all inputs supplied.
+func (w *fixture) explain(t *testing.T, refs ...plan.NADRef) (plan.Output, error) {
 	t.Helper()
 	in := w.input(t)
 	in.Explain = true
@@ -28,7 +28,7 @@ func (w *world) explain(t *testing.T, refs ...plan.NADRef) (plan.Output, error) 
 }
 
 func TestDecisions(t *testing.T) {
-	w := world{
+	w := fixture{
 		conf: delegatesPA + `,"namespaceIsolation":true,"globalNamespaces":"other","runtimeConfig":{"portMappings":[]}`,
 		networks: `[{"name":"neta","mac":"02:00:00:00:00:01","ips":["10.0.0.5/24"],"default-route":["10.0.0.1"],"cni-args":{"a":1}},
 			{"name":"netb","namespace":"other","interface":"data0"}]`,
@@ -86,17 +86,16 @@ func TestDecisions(t *testing.T) {
 	}
 }
 
-// With Explain all faults are told; without it those of devices and arguments are not, nor is
-// there anything about a network of a namespace that the pod may not use.
-func TestExplainTellsEveryFault(t *testing.T) {
-	w := world{
+// Without Explain, Make skips argument errors and does not inspect isolated NADs.
+func TestExplainReportsEveryError(t *testing.T) {
+	w := fixture{
 		conf:     delegatesPA + `,"namespaceIsolation":true,"strict":true`,
 		networks: `[{"name":"neta","mac":"x","ips":["10.0.0.5"]},{"name":"NO"},null,{"name":"gone","interface":"a/b"},{"name":"neta","interface":"eth0"},{"name":"netb","namespace":"other"}]`,
 		nads:     map[string]string{"other/netb": `{"type":"p/c"}`},
 	}
 	out, err := w.explain(t, plan.NADRef{Namespace: "default", Name: "neta"}, plan.NADRef{Namespace: "other", Name: "netb"}, plan.NADRef{Namespace: "default", Name: "gone"})
 	if out.Plan != nil {
-		t.Error("a plan beside faults")
+		t.Error("got a plan despite errors")
 	}
 	var got []string
 	for _, f := range cnierr.All(err) {
@@ -124,7 +123,7 @@ func TestExplainTellsEveryFault(t *testing.T) {
 }
 
 func TestExplainPodOfSystemNamespace(t *testing.T) {
-	w := world{ns: "kube-system", conf: `"clusterNetwork":"cn","defaultNetworks":["neta"]`, nads: map[string]string{"kube-system/cn": `{"type":"pa"}`}}
+	w := fixture{ns: "kube-system", conf: `"clusterNetwork":"cn","defaultNetworks":["neta"]`, nads: map[string]string{"kube-system/cn": `{"type":"pa"}`}}
 	out, err := w.explain(t, plan.NADRef{Namespace: "kube-system", Name: "cn"})
 	if err != nil || len(out.Decisions) == 0 {
 		t.Fatalf("output %+v, %v", out, err)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -17,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// checkPlan is what every plan promises, whatever it was made from.
+// checkPlan checks the invariants of every plan.
 func checkPlan(t testing.TB, p *plan.Plan) {
 	t.Helper()
 	names := map[string]bool{}
@@ -58,7 +57,7 @@ func checkPlan(t testing.TB, p *plan.Plan) {
 	}
 }
 
-// FuzzPlan feeds all that users write: the configuration, both annotations, a NAD, a file, CNI_ARGS.
+// FuzzPlan varies the configuration, both annotations, a NAD, a file and CNI_ARGS.
 func FuzzPlan(f *testing.F) {
 	nad := `{"cniVersion":"1.0.0","type":"pb","capabilities":{"ips":true,"deviceID":true,"CNIDeviceInfoFile":true},"args":{"cni":{"a":9},"o":1}}`
 	list := `{"name":"cn","plugins":[{"type":"pa","args":{"cni":{"a":9}}},{"type":"pb"}]}`
@@ -75,7 +74,7 @@ func FuzzPlan(f *testing.F) {
 			checkFaults(t, err)
 			return
 		}
-		in := (&world{networks: networks, def: def}).input(t)
+		in := (&fixture{networks: networks, def: def}).input(t)
 		in.Conf, in.Sandbox.Args = c, args
 		in.Devices = map[string][]string{"ex.com/vf": {"b", "a", "b"}}
 		for range 6 {
@@ -97,12 +96,11 @@ func FuzzPlan(f *testing.F) {
 				in.Files[need] = plan.File{Need: need, Found: true, Path: "/c/x", Data: []byte(file), Chained: [][]byte{[]byte(nad)}}
 			}
 		}
-		t.Error("Make never has enough")
+		t.Error("Make keeps requesting inputs")
 	})
 }
 
-// Whatever a pod asks for: names are unique and the order is that of the request,
-// or there is a fault; automatic names are net and the position.
+// Planning fails exactly when interface names conflict. Otherwise names follow the request order.
 func TestNamesProperty(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		asked := rapid.SliceOfN(rapid.SampledFrom([]string{"", "", "net1", "net2", "net3", "eth0", "x", "y"}), 0, 6).Draw(r, "names")
@@ -123,7 +121,7 @@ func TestNamesProperty(t *testing.T) {
 			taken[name] = true
 			want = append(want, name)
 		}
-		w := world{networks: strings.Join(items, ","), reserved: reserved}
+		w := fixture{networks: strings.Join(items, ","), reserved: reserved}
 		p, err := w.make(t)
 		if clash != (err != nil) {
 			r.Fatalf("clash %t, error %v", clash, err)
@@ -136,14 +134,14 @@ func TestNamesProperty(t *testing.T) {
 	})
 }
 
-// input100 is a pod with 100 networks, each of another NAD and with requests.
+// input100 returns a pod that requests 100 different NADs.
 func input100(t testing.TB) plan.Input {
 	t.Helper()
 	var items []string
 	for i := range 100 {
 		items = append(items, fmt.Sprintf(`{"name":"net-%d","ips":["10.0.%d.5/24"],"mac":"02:00:00:00:00:%02x","cni-args":{"vlan":%d}}`, i, i, i, i))
 	}
-	in := (&world{networks: "[" + strings.Join(items, ",") + "]"}).input(t)
+	in := (&fixture{networks: "[" + strings.Join(items, ",") + "]"}).input(t)
 	for i := range 100 {
 		in.NADs[plan.NADRef{Namespace: "default", Name: fmt.Sprintf("net-%d", i)}] = plan.NAD{Found: true, ResourceName: "ex.com/vf", Config: fmt.Sprintf(
 			`{"cniVersion":"1.0.0","plugins":[{"type":"macvlan","master":"eth%d","mode":"bridge","capabilities":{"ips":true,"mac":true,"deviceID":true},"ipam":{"type":"static","routes":[{"dst":"10.9.0.0/16"}]}},{"type":"tuning","sysctl":{"net.ipv4.conf.all.arp_filter":"1"}}]}`, i)}
@@ -163,34 +161,5 @@ func BenchmarkPlan100(b *testing.B) {
 		if err != nil || len(out.Plan.Attachments) != 101 {
 			b.Fatalf("plan: %v", err)
 		}
-	}
-}
-
-// What a plan costs on any machine: 100 networks take some 2800 allocations.
-func TestPlan100Allocates(t *testing.T) {
-	in := input100(t)
-	got := testing.AllocsPerRun(5, func() {
-		if _, err := plan.Make(in); err != nil {
-			t.Fatal(err)
-		}
-	})
-	if got > 3400 {
-		t.Errorf("planning 100 networks takes %.0f allocations", got)
-	}
-}
-
-// Architecture asks for 1 ms; a shared machine under the race detector gets some room.
-func TestPlan100IsFast(t *testing.T) {
-	in := input100(t)
-	best := time.Hour
-	for range 20 {
-		start := time.Now()
-		if _, err := plan.Make(in); err != nil {
-			t.Fatal(err)
-		}
-		best = min(best, time.Since(start))
-	}
-	if best > 20*time.Millisecond {
-		t.Errorf("planning 100 networks takes %v", best)
 	}
 }

@@ -14,10 +14,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Make plans all attachments of one sandbox. It answers a Plan, or what is missing for
-// one, or every fault that can be seen so far (*fault.Fault, joined); faults and what is
-// missing to see the rest of them may come together. It changes nothing in its input, and
-// the Plan shares configuration bytes with it.
+// Make plans the attachments of one sandbox. The Output holds either a Plan or the inputs still
+// needed. The error joins every problem found so far; if inputs are needed as well, supplying them may
+// reveal more. Make does not modify in, but the Plan shares configuration bytes with it.
 func Make(in Input) (Output, error) {
 	p := &planner{in: in, conf: in.Conf, nads: make(map[NADRef]*resolved, len(in.NADs))}
 	p.object = p.confObject()
@@ -25,95 +24,88 @@ func Make(in Input) (Output, error) {
 		p.object = "pod " + in.Pod.Namespace + "/" + in.Pod.Name
 	}
 	stages := [][]func(){
-		{p.checkSandbox, p.readAnnotations},   // what can be seen without asking for anything
-		{p.resolve, p.match, p.name, p.route}, // networks, known or not yet
-		{p.assignDevices, p.bound, p.finish},  // attachments
+		{p.checkSandbox, p.readAnnotations},                           // needs no lookups
+		{p.resolve, p.matchAttached, p.assignNames, p.assignGateways}, // may request NADs, files and devices
+		{p.assignDevices, p.checkSize, p.setArguments},                // needs all of them
 	}
 	for i, stage := range stages {
 		for _, step := range stage {
 			step()
 		}
-		if len(p.faults) > 0 && !in.Explain {
-			p.out.NeedDevices = false // who draws which is not known yet
+		if len(p.errs) > 0 && !in.Explain {
+			p.out.NeedDevices = false // devices cannot be assigned to an invalid list of networks
 			if i > 0 || !p.onlyConfig() {
-				return p.out, errors.Join(p.faults...)
+				return p.out, errors.Join(p.errs...)
 			}
 		}
 		if p.missing() {
-			return p.out, errors.Join(p.faults...)
+			return p.out, errors.Join(p.errs...)
 		}
 	}
 	if in.Explain {
 		p.out.Decisions, p.out.Warnings = p.sorted(), p.warnings
 	}
-	if len(p.faults) > 0 {
-		return p.out, errors.Join(p.faults...)
+	if len(p.errs) > 0 {
+		return p.out, errors.Join(p.errs...)
 	}
 	p.out.Plan = p.plan()
 	return p.out, nil
 }
 
-// planner carries one call of Make from stage to stage.
+// planner holds the state of one call to Make.
 type planner struct {
 	in     Input
 	conf   *netconf.Conf
-	object string // whose mistake it is, where it is the asker's
+	object string // the pod, or the configuration if there is no pod; used in errors
 
-	args     []pair               // CNI_ARGS, each name once
-	podArgs  []pair               // what all attachments get of them, and of the pod
-	def      *selection.Element   // the default-network annotation's
-	asked    []selection.Element  // the networks annotation's
-	nads     map[NADRef]*resolved // each decoded once, however often it is named
-	slots    []slot
-	made     []Attachment // the slots' own, in one piece as the plan has them
-	out      Output
-	warnings []cnierr.Warning
-	faults   []error
+	args      []pair               // the runtime's CNI_ARGS without duplicates
+	podArgs   []pair               // CNI_ARGS common to all attachments
+	def       *selection.Element   // from the default-network annotation
+	requested []selection.Element  // from the networks annotation
+	nads      map[NADRef]*resolved // cache, so that each NAD is decoded once
+	slots     []slot
+	out       Output
+	warnings  []cnierr.Warning
+	errs      []error
 
 	decisions []decision // with Explain
-
-	// memory that is used again
-	parser netconf.Parser
-	editor editor
-	pairs  []pair
 }
 
-// slot is an attachment on its way.
+// slot is an attachment being planned.
 type slot struct {
-	*Attachment
-	from     string             // what asks for it, for messages: "annotation …/networks[2]"
-	request  *selection.Element // nil when the configuration asks for it
-	ok       bool               // the network was read; never false once a plan is made
-	resource string             // resource name to draw a device from, "" = none
-	drawn    bool               // DeviceID was drawn from it
-	attached *Attached          // what the running pod has of it, nil = nothing
+	Attachment
+	from      string             // the field that requests it, such as "annotation …/networks[2]"
+	request   *selection.Element // nil if Weft's configuration requests it
+	ok        bool               // the network was resolved
+	resource  string             // the NAD's resourceName, if any
+	allocated bool               // DeviceID was allocated from resource
+	attached  *Attached          // the running pod's matching attachment, if any
 }
 
-func (p *planner) fault(field, format string, args ...any) {
-	p.faults = append(p.faults, cnierr.New(cnierr.Config, p.object, field, format, args...))
+func (p *planner) errorf(field, format string, args ...any) {
+	p.errs = append(p.errs, cnierr.New(cnierr.Config, p.object, field, format, args...))
 }
 
-// onlyConfig says that whoever wrote something has to mend all of the faults, so that more of
-// that kind change nothing about the code.
+// onlyConfig reports whether all errors have code 7, so that finding more cannot change the code.
 func (p *planner) onlyConfig() bool {
-	return !slices.ContainsFunc(p.faults, func(err error) bool {
+	return !slices.ContainsFunc(p.errs, func(err error) bool {
 		f, ok := errors.AsType[*cnierr.Fault](err)
 		return !ok || f.Code != cnierr.Config
 	})
 }
 
-func (p *planner) confFault(field, format string, args ...any) {
-	p.faults = append(p.faults, cnierr.New(cnierr.Config, p.confObject(), field, format, args...))
+func (p *planner) confErrorf(field, format string, args ...any) {
+	p.errs = append(p.errs, cnierr.New(cnierr.Config, p.confObject(), field, format, args...))
 }
 
 func (p *planner) confObject() string { return strings.TrimSpace("configuration " + p.conf.Name) }
 
-// slotFault is a fault of what asks for a slot: the pod, or the configuration.
-func (p *planner) slotFault(s *slot, field, format string, args ...any) {
+// slotErrorf records an error against the pod or configuration that requests s.
+func (p *planner) slotErrorf(s *slot, field, format string, args ...any) {
 	if s.request == nil {
-		p.confFault(s.from+field, format, args...)
+		p.confErrorf(s.from+field, format, args...)
 	} else {
-		p.fault(s.from+field, format, args...)
+		p.errorf(s.from+field, format, args...)
 	}
 }
 
@@ -125,11 +117,14 @@ func (p *planner) missing() bool {
 	return len(p.out.NeedNADs) > 0 || len(p.out.NeedFiles) > 0 || p.out.NeedDevices
 }
 
-// maxWarnings bounds what an annotation full of unknown keys can make everybody carry.
+// maxWarnings keeps an annotation with many unknown keys from inflating the plan and its record.
 const maxWarnings = 64
 
 func (p *planner) plan() *Plan {
-	plan := &Plan{Attachments: p.made, Warnings: p.warnings}
+	plan := &Plan{Warnings: p.warnings}
+	for _, s := range p.slots {
+		plan.Attachments = append(plan.Attachments, s.Attachment)
+	}
 	if pod := p.in.Pod; pod != nil {
 		plan.PodNamespace, plan.PodName, plan.PodUID = pod.Namespace, pod.Name, pod.UID
 		if plan.PodUID == "" {
@@ -138,7 +133,7 @@ func (p *planner) plan() *Plan {
 	}
 	if more := len(plan.Warnings) - maxWarnings; more > 0 {
 		plan.Warnings = append(plan.Warnings[:maxWarnings:maxWarnings],
-			cnierr.Warning{Object: p.object, Text: fmt.Sprintf("%d more warnings are left out", more)})
+			cnierr.Warning{Object: p.object, Text: fmt.Sprintf("%d more warnings omitted", more)})
 	}
 	return plan
 }

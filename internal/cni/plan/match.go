@@ -3,15 +3,15 @@
 
 package plan
 
-// identity says which attachment of a pod is meant; equal ones are told apart by their order.
+// identity identifies an attachment across annotation changes. Equal identities are matched in order.
 type identity struct {
 	network, asked string
 	selected       bool
 }
 
-// match finds for each slot what a running pod has of it. The networks of the annotation are
-// known by what it says, since this runs before all of them have been read.
-func (p *planner) match() {
+// matchAttached pairs slots with the running pod's attachments. It uses the names in the annotation,
+// because the NADs may not have been read yet.
+func (p *planner) matchAttached() {
 	if len(p.in.Attached) == 0 || len(p.slots) == 0 {
 		return
 	}
@@ -33,9 +33,9 @@ func (p *planner) match() {
 	}
 }
 
-// held are the interfaces that the attachments keep of which the slots know nothing: those of
-// the configuration's own networks, which a change of the pod's leaves alone.
-func (p *planner) held(taken map[string]string) {
+// reserveUnmatched reserves the interface names of attachments that came from Weft's configuration and
+// have no slot. Hot-plug does not detach those.
+func (p *planner) reserveUnmatched(taken map[string]string) {
 	matched := map[*Attached]bool{}
 	for i := range p.slots {
 		matched[p.slots[i].attached] = true

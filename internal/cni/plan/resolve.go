@@ -14,43 +14,36 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// resolved is a network that was looked up, ready but for what an attachment adds.
+// resolved is the result of looking up a network.
 type resolved struct {
 	network  netconf.Network
-	label    string // as network-status shows it
-	nad      NADRef // zero for a network that is no NAD
+	label    string // the name in network-status
+	nad      NADRef // zero if the network is not a NAD
 	resource string
-	file     string // path of the file that it came from, "" otherwise
+	file     string // source file, if any
 	ok       bool
-	shared   bool       // the plugins are somebody's already: the input's, or a slot's
 	why      []decision // with Explain
 }
 
-// resolve makes the list of slots in their order: the default network, the
-// configuration's others, the pod's, the auxiliary chain. What cannot be looked up
-// yet is asked for, all of it at once.
+// resolve creates the slots in attachment order: the primary network, the configuration's other
+// networks, the pod's networks, the auxiliary chain. It requests all missing inputs at once.
 func (p *planner) resolve() {
-	most := len(p.asked) + len(p.conf.Delegates) + len(p.conf.DefaultNetworks) + 2
-	p.slots, p.made = make([]slot, 0, most), make([]Attachment, 0, most)
 	var cluster *resolved
 	if p.conf.ClusterNetwork != "" {
 		cluster = p.lookUp("clusterNetwork", p.conf.ClusterNetwork)
 	}
 	p.resolveDefault(cluster)
 	p.resolveOthers()
-	for i := range p.asked {
-		e := &p.asked[i]
-		from := place(NetworksAnnotation, e.Index)
+	for i := range p.requested {
+		e := &p.requested[i]
+		from := elementField(NetworksAnnotation, e.Index)
 		p.add(from, p.element(from, e), e)
 		s := &p.slots[len(p.slots)-1]
 		s.Selected, s.Asked = true, e.Interface
 	}
 	p.resolveAuxiliary(cluster)
-	for i := range p.slots { // whether or not they moved
-		p.slots[i].Attachment = &p.made[i]
-	}
 	if more := len(p.slots) - 1; more > MaxNetworks {
-		p.fault("", "has %d networks besides the pod network, at most %d are allowed", more, MaxNetworks)
+		p.errorf("", "has %d secondary networks, at most %d are allowed", more, MaxNetworks)
 	}
 	if p.in.Devices == nil {
 		p.out.NeedDevices = slices.ContainsFunc(p.slots, func(s slot) bool { return s.resource != "" })
@@ -60,14 +53,14 @@ func (p *planner) resolve() {
 func (p *planner) resolveDefault(cluster *resolved) {
 	switch {
 	case p.def != nil:
-		from := place(DefaultNetworkAnnotation, 0)
+		from := elementField(DefaultNetworkAnnotation, 0)
 		p.add(from, p.element(from, p.def), p.def)
 	case cluster != nil:
 		p.add("clusterNetwork", cluster, nil)
 	case len(p.conf.Delegates) > 0:
 		p.add("delegates[0]", p.delegate(0), nil)
 	default:
-		p.confFault("", "names no default network: neither clusterNetwork nor delegates is set")
+		p.confErrorf("", "no default network: set clusterNetwork or delegates")
 	}
 }
 
@@ -90,7 +83,7 @@ func (p *planner) resolveOthers() {
 	}
 }
 
-// resolveAuxiliary appends the plugins beside the cluster network's file, if there are any.
+// resolveAuxiliary appends the auxiliary chain if its directory contains plugins.
 func (p *planner) resolveAuxiliary(cluster *resolved) {
 	name := p.conf.AuxiliaryCNIChainName
 	if name == "" {
@@ -98,9 +91,9 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 	}
 	const field = "auxiliaryCNIChainName"
 	switch {
-	case cluster == nil && p.conf.PrimaryConf != "": // the delegate was taken from that file
+	case cluster == nil && p.conf.PrimaryConf != "": // the directory is next to primaryConf
 	case cluster == nil || cluster.ok && cluster.file == "":
-		p.confFault(field, "is the name of a directory beside the cluster network's file, and clusterNetwork names no file")
+		p.confErrorf(field, "requires clusterNetwork to refer to a file, because the chain's directory is next to that file")
 		return
 	case !cluster.ok:
 		return
@@ -110,28 +103,24 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 		return
 	}
 	plugins, err := netconf.ParseChained(file.Chained, "auxiliary chain "+name)
-	p.absorb("", err)
+	p.addErrors("", err)
 	r := &resolved{network: netconf.Network{Name: name, CNIVersion: p.conf.CNIVersion, Plugins: plugins}, label: name, ok: true}
 	p.add(field, r, nil)
 	p.slots[len(p.slots)-1].Auxiliary = true
 }
 
-// add appends a slot, also one that is not resolved: it counts for the numbers.
+// add appends a slot. Unresolved networks get one too, so that automatic names keep their numbers.
 func (p *planner) add(from string, r *resolved, e *selection.Element) {
 	conf := r.network
-	if r.shared { // they may be edited
-		conf.Plugins = slices.Clone(conf.Plugins)
-	}
-	r.shared = true
-	p.made = append(p.made, Attachment{Network: r.label, Conf: conf, Default: len(p.slots) == 0})
+	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per slot
 	p.slots = append(p.slots, slot{
-		Attachment: &p.made[len(p.made)-1],
+		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.slots) == 0},
 		from:       from, request: e, ok: r.ok, resource: r.resource,
 	})
 	p.explainNetwork(&p.slots[len(p.slots)-1], r)
 }
 
-// element looks up what an annotation names.
+// element resolves an annotation element.
 func (p *planner) element(from string, e *selection.Element) *resolved {
 	if e.Broken {
 		return &resolved{}
@@ -140,23 +129,23 @@ func (p *planner) element(from string, e *selection.Element) *resolved {
 }
 
 func (p *planner) delegate(i int) *resolved {
-	r := &resolved{network: p.conf.Delegates[i], ok: true, shared: true}
-	p.complete(r, p.conf.Name, p.confObject(), fmt.Sprintf("delegates[%d].", i))
+	r := &resolved{network: p.conf.Delegates[i], ok: true}
+	p.applyDefaults(r, p.conf.Name, p.confObject(), fmt.Sprintf("delegates[%d].", i))
 	r.label = r.network.Name
 	return r
 }
 
-// lookUp finds a network that the configuration names: a NAD in multusNamespace, else
-// the configuration of that name in confDir; a value with a slash is a path.
+// lookUp resolves clusterNetwork or a defaultNetworks entry. A value with a slash is a path. Any other
+// is a NAD in multusNamespace or, failing that, a network name in confDir.
 func (p *planner) lookUp(field, value string) *resolved {
 	if strings.Contains(value, "/") {
 		if value[0] != '/' {
-			p.confFault(field, "%s is a path that is not absolute", cnierr.Quote(value))
+			p.confErrorf(field, "path %s is not absolute", cnierr.Quote(value))
 			return &resolved{}
 		}
-		return p.fromFile(field, Need("path/"+value), fmt.Sprintf("names a path with no usable configuration, %s", cnierr.Quote(value)))
+		return p.fromFile(field, Need("path/"+value), fmt.Sprintf("no usable configuration at %s", cnierr.Quote(value)))
 	}
-	absent := fmt.Sprintf("names %s, which is neither a NetworkAttachmentDefinition in namespace %s nor a configuration in %s",
+	absent := fmt.Sprintf("%s is neither a NetworkAttachmentDefinition in namespace %s nor a configuration in %s",
 		cnierr.Quote(value), cnierr.Quote(p.conf.MultusNamespace), cnierr.Quote(p.conf.ConfDir))
 	at := NADRef{Namespace: p.conf.MultusNamespace, Name: value}
 	if (p.in.Pod != nil || p.in.LookUp) && selection.ObjectName(value) == nil {
@@ -168,28 +157,28 @@ func (p *planner) lookUp(field, value string) *resolved {
 	return p.fromFile(field, Need("confDir/"+value), absent)
 }
 
-// fromFile reads a network out of a file of the host, with the plugins of its sub-directory.
+// fromFile resolves a network from a host file and its plugin subdirectory.
 func (p *planner) fromFile(field string, need Need, absent string) *resolved {
 	file, ok := p.file(need)
 	if !ok {
 		return &resolved{}
 	}
 	if !file.Found {
-		p.confFault(field, "%s", absent+told(file))
+		p.confErrorf(field, "%s", absent+likelyCause(file))
 		return &resolved{}
 	}
 	object := "file " + file.Path
 	network, err := netconf.ParseFile(file.Data, file.Chained, object)
-	r := &resolved{network: network, file: file.Path, ok: p.absorb("", err)}
+	r := &resolved{network: network, file: file.Path, ok: p.addErrors("", err)}
 	if r.ok {
-		p.complete(r, "", object, "")
+		p.applyDefaults(r, "", object, "")
 	}
 	r.label = r.network.Name
 	return r
 }
 
-// told repeats the first warning of a file that gave nothing: it is the likely cause.
-func told(file File) string {
+// likelyCause formats the first warning of a failed file lookup as a suffix for the error.
+func likelyCause(file File) string {
 	if len(file.Warnings) == 0 {
 		return ""
 	}
@@ -197,10 +186,10 @@ func told(file File) string {
 	return fmt.Sprintf(" (%s: %s)", w.Object, w.Text)
 }
 
-// nad looks a NAD up and decodes it, once in a plan.
+// nad resolves a NAD, decoding it at most once per plan.
 func (p *planner) nad(from string, at NADRef) *resolved {
 	if r, ok := p.nads[at]; ok {
-		if !r.ok && r.nad.Name == "" { // does not exist: say so for each place that names it
+		if !r.ok && r.nad.Name == "" { // report a missing NAD at every reference
 			p.noNAD(from, at)
 		}
 		return r
@@ -223,21 +212,21 @@ func (p *planner) nad(from string, at NADRef) *resolved {
 }
 
 func (p *planner) noNAD(from string, at NADRef) {
-	text := fmt.Sprintf("names the NetworkAttachmentDefinition %s, which does not exist", cnierr.Quote(at.Namespace+"/"+at.Name))
+	text := fmt.Sprintf("NetworkAttachmentDefinition %s does not exist", cnierr.Quote(at.Namespace+"/"+at.Name))
 	if strings.HasPrefix(from, "annotation ") {
-		p.fault(from, "%s", text)
+		p.errorf(from, "%s", text)
 	} else {
-		p.confFault(from, "%s", text)
+		p.confErrorf(from, "%s", text)
 	}
 }
 
 func (p *planner) decodeNAD(r *resolved, nad NAD) {
 	object := "NetworkAttachmentDefinition " + r.label
 	if strings.TrimSpace(nad.Config) != "" {
-		network, err := p.parser.Network([]byte(nad.Config), object)
+		network, err := netconf.ParseNetwork([]byte(nad.Config), object)
 		r.network = network
-		if r.ok = p.absorb("spec.config", err); r.ok {
-			p.complete(r, r.nad.Name, object, "spec.config ")
+		if r.ok = p.addErrors("spec.config", err); r.ok {
+			p.applyDefaults(r, r.nad.Name, object, "spec.config ")
 		}
 		return
 	}
@@ -246,34 +235,34 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 		return
 	}
 	if !file.Found {
-		p.faults = append(p.faults, cnierr.New(cnierr.Config, object, "spec.config", "is empty, and no configuration in %s has that name%s",
-			cnierr.Quote(p.conf.ConfDir), told(file)))
+		p.errs = append(p.errs, cnierr.New(cnierr.Config, object, "spec.config", "is empty, and no configuration in %s has that name%s",
+			cnierr.Quote(p.conf.ConfDir), likelyCause(file)))
 		return
 	}
 	object = "file " + file.Path
-	network, err := p.parser.Network(file.Data, object)
+	network, err := netconf.ParseNetwork(file.Data, object)
 	r.network = network
-	if r.ok = p.absorb("", err); r.ok {
-		p.complete(r, r.nad.Name, object, "")
+	if r.ok = p.addErrors("", err); r.ok {
+		p.applyDefaults(r, r.nad.Name, object, "")
 	}
 }
 
-// complete gives a network what it may leave out. prefix leads to its keys in the object.
-func (p *planner) complete(r *resolved, name, object, prefix string) {
+// applyDefaults fills in a missing name and cniVersion. prefix is the network's path in object.
+func (p *planner) applyDefaults(r *resolved, name, object, prefix string) {
 	n := &r.network
 	p.explainConf(r, name, object, prefix)
 	if n.Name == "" {
 		n.Name = name
 	}
 	if n.Name == "" {
-		p.faults = append(p.faults, cnierr.New(cnierr.Config, object, prefix+"name", "is missing, a network needs a name"))
+		p.errs = append(p.errs, cnierr.New(cnierr.Config, object, prefix+"name", "is missing, expected a network name"))
 	}
 	if n.CNIVersion == "" {
 		n.CNIVersion = p.conf.CNIVersion
 	}
 }
 
-// file gives the answer to a need, or asks for it. Its warnings become the plan's, once.
+// file returns a supplied file and adopts its warnings, or requests it.
 func (p *planner) file(need Need) (File, bool) {
 	file, ok := p.in.Files[need]
 	if !ok {
@@ -290,19 +279,19 @@ func (p *planner) file(need Need) (File, bool) {
 	return file, true
 }
 
-// absorb takes over the faults of a configuration, under the field that holds it.
-func (p *planner) absorb(field string, err error) bool {
+// addErrors records the errors in err under field, and reports whether there were none.
+func (p *planner) addErrors(field string, err error) bool {
 	for _, f := range cnierr.All(err) {
 		inner := *f
 		inner.Field = strings.TrimSpace(field + " " + f.Field)
-		p.faults = append(p.faults, &inner)
+		p.errs = append(p.errs, &inner)
 	}
 	return err == nil
 }
 
 func ref(e *selection.Element) NADRef { return NADRef{Namespace: e.Namespace, Name: e.Name} }
 
-// place names an element of an annotation.
-func place(annotation string, i int) string {
+// elementField returns the field path of an annotation element.
+func elementField(annotation string, i int) string {
 	return "annotation " + annotation + "[" + strconv.Itoa(i) + "]"
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Names in CNI_ARGS that the kubelet's runtimes give.
+// CNI_ARGS keys that Kubernetes runtimes set.
 const (
 	argIgnore    = "IgnoreUnknown"
 	argNamespace = "K8S_POD_NAMESPACE"
@@ -21,8 +21,7 @@ const (
 	argUID       = "K8S_POD_UID"
 )
 
-// ArgPairs reads CNI_ARGS leniently, to find out whose sandbox it is: Make is the one who
-// refuses what is malformed.
+// ArgPairs parses CNI_ARGS and skips malformed pairs. Make reports those.
 func (s Sandbox) ArgPairs() map[string]string {
 	out := map[string]string{}
 	for pair := range strings.SplitSeq(s.Args, ";") {
@@ -33,29 +32,29 @@ func (s Sandbox) ArgPairs() map[string]string {
 	return out
 }
 
-// pair is one pair of CNI_ARGS.
+// pair is one name=value item of CNI_ARGS.
 type pair struct{ name, value string }
 
-// checkSandbox holds the runtime to its side of the contract and to the pod that was read.
+// checkSandbox validates the CNI_* variables and checks that they match the pod.
 func (p *planner) checkSandbox() {
 	s := p.in.Sandbox
-	if err := netconf.NetworkName(s.ContainerID); err != nil { // CNI has one rule for both
-		p.environment("CNI_CONTAINERID", "%s %w", cnierr.Quote(s.ContainerID), err)
+	if err := netconf.NetworkName(s.ContainerID); err != nil { // CNI uses the same rule for container IDs
+		p.envErrorf("CNI_CONTAINERID", "%s %w", cnierr.Quote(s.ContainerID), err)
 	}
 	if err := selection.InterfaceName(s.IfName); err != nil {
-		p.environment("CNI_IFNAME", "%s %w", cnierr.Quote(s.IfName), err)
+		p.envErrorf("CNI_IFNAME", "%s %w", cnierr.Quote(s.IfName), err)
 	}
 	for item := range strings.SplitSeq(s.Args, ";") {
-		if item == "" { // also after a semicolon at the end
+		if item == "" {
 			continue
 		}
 		name, value, ok := strings.Cut(item, "=")
 		if !ok || name == "" {
-			p.environment("CNI_ARGS", "%s is no name=value", cnierr.Quote(item))
+			p.envErrorf("CNI_ARGS", "%s is not a name=value pair", cnierr.Quote(item))
 			continue
 		}
 		if i := slices.IndexFunc(p.args, func(a pair) bool { return a.name == name }); i >= 0 {
-			p.args[i].value = value // the last one is what a plugin would read
+			p.args[i].value = value // plugins also use the last duplicate
 			continue
 		}
 		p.args = append(p.args, pair{name, value})
@@ -65,8 +64,8 @@ func (p *planner) checkSandbox() {
 	}
 }
 
-func (p *planner) environment(field, format string, args ...any) {
-	p.faults = append(p.faults, cnierr.New(cnierr.Environment, "environment", field, format, args...))
+func (p *planner) envErrorf(field, format string, args ...any) {
+	p.errs = append(p.errs, cnierr.New(cnierr.Environment, "environment", field, format, args...))
 }
 
 func (p *planner) arg(name string) (string, bool) {
@@ -78,25 +77,24 @@ func (p *planner) arg(name string) (string, bool) {
 	return "", false
 }
 
-// checkPod refuses a pod whose names could not stand in CNI_ARGS, and one that is not
-// the runtime's: then the answer of whoever read it is older or newer than the sandbox.
+// checkPod rejects names that are unsafe in CNI_ARGS, and a UID that differs from the sandbox's. The
+// latter means that the pod was recreated and one side is stale.
 func (p *planner) checkPod(pod *Pod) {
 	if err := selection.Namespace(pod.Namespace); err != nil {
-		p.fault("metadata.namespace", "%s %w", cnierr.Quote(pod.Namespace), err)
+		p.errorf("metadata.namespace", "%s %w", cnierr.Quote(pod.Namespace), err)
 	}
 	if err := selection.ObjectName(pod.Name); err != nil {
-		p.fault("metadata.name", "%s %w", cnierr.Quote(pod.Name), err)
+		p.errorf("metadata.name", "%s %w", cnierr.Quote(pod.Name), err)
 	}
 	want, _ := p.arg(argUID)
 	if pod.Is(want) {
 		return
 	}
-	p.faults = append(p.faults, cnierr.New(cnierr.TryLater, p.object, "metadata.uid",
-		"is %s, the sandbox belongs to %s", cnierr.Quote(pod.UID), cnierr.Quote(want)))
+	p.errs = append(p.errs, cnierr.New(cnierr.TryLater, p.object, "metadata.uid",
+		"is %s, but the sandbox belongs to %s; the pod was recreated", cnierr.Quote(pod.UID), cnierr.Quote(want)))
 }
 
-// Is says whether the pod may be the one that a runtime knows under uid; "" on either
-// side is not known.
+// Is reports whether uid may refer to the pod. An empty UID on either side matches.
 func (p *Pod) Is(uid string) bool {
 	return uid == "" || p.UID == "" || uid == p.UID || uid == p.RuntimeUID()
 }
@@ -109,8 +107,8 @@ func (p *Pod) RuntimeUID() string {
 	return p.UID
 }
 
-// staticUID is the UID under which a runtime knows a static pod, whose mirror in the API
-// has another one: the hash of its configuration. "" for other pods.
+// staticUID returns the configuration hash that the kubelet uses as a static pod's UID, or "" for
+// other pods. The mirror pod in the API has a different UID.
 func staticUID(pod *Pod) string {
 	source, ok := pod.Annotations["kubernetes.io/config.source"]
 	if !ok || source == "api" {
@@ -119,41 +117,29 @@ func staticUID(pod *Pod) string {
 	return pod.Annotations["kubernetes.io/config.hash"]
 }
 
-// argString is CNI_ARGS for an attachment: the pod's pairs, what else the runtime gave,
-// once, and the legacy pairs of what the attachment of network n asks for. Several
-// addresses go to a plugin that declares the capability that way alone: who reads IP
-// besides (host-local) takes one, and fails on a list.
+// argString returns an attachment's CNI_ARGS: the common pairs plus the legacy MAC and IP pairs. A
+// list of addresses is omitted if the network declares the ips capability, because host-local also
+// reads IP and fails on a list.
 func (p *planner) argString(e *selection.Element, n *netconf.Network) string {
-	pairs := append(p.pairs[:0], p.podArgs...)
+	pairs := slices.Clone(p.podArgs)
 	if e != nil && e.MAC != "" {
 		pairs = setPair(pairs, "MAC", e.MAC)
 	}
 	if e != nil && legacyIPs(e, n) {
 		pairs = setPair(pairs, "IP", strings.Join(e.IPs, ","))
 	}
-	p.pairs = pairs
-	size := 0
-	for _, a := range pairs {
-		size += len(a.name) + len(a.value) + len("=;")
-	}
-	var b strings.Builder
-	b.Grow(size)
+	items := make([]string, len(pairs))
 	for i, a := range pairs {
-		if i > 0 {
-			b.WriteByte(';')
-		}
-		b.WriteString(a.name)
-		b.WriteByte('=')
-		b.WriteString(a.value)
+		items[i] = a.name + "=" + a.value
 	}
-	return b.String()
+	return strings.Join(items, ";")
 }
 
 func legacyIPs(e *selection.Element, n *netconf.Network) bool {
 	return len(e.IPs) == 1 || len(e.IPs) > 1 && !n.Declares("ips")
 }
 
-// commonArgs are the pairs that all attachments get. Without Kubernetes nothing is added.
+// commonArgs returns the runtime's pairs, completed from the pod if there is one.
 func (p *planner) commonArgs() []pair {
 	pod := p.in.Pod
 	if pod == nil {
@@ -168,7 +154,7 @@ func (p *planner) commonArgs() []pair {
 	}
 	for _, a := range p.args {
 		if a.name == argNamespace || a.name == argName || a.value == "" && a.name == argUID {
-			continue // the pod that was read has them, and right
+			continue // keep the values from the pod
 		}
 		pairs = setPair(pairs, a.name, a.value)
 	}

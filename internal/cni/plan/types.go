@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Annotations and names that users write (docs/development/cni-rules.md 1.5).
+// Annotations of pods and NADs.
 const (
 	NetworksAnnotation       = "k8s.v1.cni.cncf.io/networks"
 	DefaultNetworkAnnotation = "v1.multus-cni.io/default-network"
@@ -20,42 +20,42 @@ const (
 	StatusAnnotation         = "k8s.v1.cni.cncf.io/network-status"
 )
 
-// Limits of architecture 4.1; beyond them a plan is refused with code 7.
+// Limits. A plan that exceeds one fails with code 7.
 const (
 	MaxNetworks  = selection.MaxElements
 	MaxConfBytes = 2 << 20
-	// MaxConfs bounds all configurations of a plan together, each counted as often as it is
-	// attached: several plans at once have to fit into an agent's memory.
+	// MaxConfs limits the total size of a plan's configurations, counted per attachment, so that
+	// several plans fit in the agent's memory.
 	MaxConfs = 4 << 20
 )
 
-// Input is everything that a plan is made from. Make reads nothing else.
+// Input holds everything that Make reads.
 type Input struct {
 	Conf    *netconf.Conf
 	Sandbox Sandbox
-	// Pod is nil when there is no Kubernetes (the conf's own delegates and nothing else).
+	// Pod is nil outside Kubernetes. Only the networks in Conf are planned then.
 	Pod *Pod
-	// LookUp says that NADs can be asked for although there is no pod: STATUS, GC and
-	// DEL of the unknown concern the conf's own networks, wherever they are defined.
+	// LookUp allows NAD lookups without a pod. STATUS, GC and DEL without a record use it to resolve
+	// the networks in Conf.
 	LookUp bool
-	// NADs holds every NAD that an earlier Output needed, also those that do not exist.
+	// NADs answers Output.NeedNADs, including NADs that do not exist.
 	NADs map[NADRef]NAD
-	// Files holds every file that an earlier Output needed.
+	// Files answers Output.NeedFiles.
 	Files map[Need]File
-	// Devices maps a resource name to the pod's device IDs, sorted; nil = not asked for yet
-	// (Output.NeedDevices asks).
+	// Devices answers Output.NeedDevices with the pod's device IDs by resource name. It is nil until
+	// then.
 	Devices map[string][]string
-	// Attached are the attachments that a running pod has, for the plan of a change (hot-plug):
-	// what is asked for as before keeps its interface and its device.
+	// Attached lists a running pod's attachments, for hot-plug. Those still requested keep their
+	// interface name and device.
 	Attached []Attached
-	// Reserved are interface names that the pod's DRA devices take.
+	// Reserved lists the interface names of the pod's DRA devices.
 	Reserved []string
-	// Explain asks for Decisions, and for every fault that can be seen, also of devices and
-	// arguments beside those of annotations and networks. The plan is the same.
+	// Explain records Decisions and continues through all stages after an error. It does not change
+	// the Plan.
 	Explain bool
 }
 
-// Sandbox is what the runtime says in CNI_* variables.
+// Sandbox holds the runtime's CNI_* variables.
 type Sandbox struct {
 	ContainerID string `json:"containerID"`
 	IfName      string `json:"ifName"`
@@ -85,13 +85,11 @@ type NAD struct {
 	ResourceName string // the resourceName annotation
 }
 
-// Need names a file of the host that the plan depends on; the hands read it:
+// Need identifies host files that weft-cni must read for the plan:
 //
-//	confDir/<name>   the conf in confDir whose JSON "name" is <name>
-//	path/<path>      that file, or the first usable conf of that directory
-//	chain/<name>     the files of <dir of the cluster network's file>/<name>/
-//
-// The dir of chain/ is that of the file which answered the cluster network's own need.
+//	confDir/<name>   the configuration in confDir whose "name" is <name>
+//	path/<path>      that file, or the first usable configuration in that directory
+//	chain/<name>     the files in directory <name> next to the primary network's file
 type Need string
 
 // File answers a Need.
@@ -100,28 +98,24 @@ type File struct {
 	Found bool   `json:"found"`
 	Path  string `json:"path,omitempty"`
 	Data  []byte `json:"data,omitempty"`
-	// Chained are the plugin objects of <dir>/<conf name>/*.conf, sorted by file name
-	// (for chain/: of the directory itself).
+	// Chained holds the plugins in <dir>/<network name>/*.conf, sorted by file name.
 	Chained  [][]byte         `json:"chained,omitempty"`
 	Warnings []cnierr.Warning `json:"warnings,omitempty"`
 }
 
-// Output is a finished plan, or what is missing to make it (then Plan is nil). Beside an
-// error it holds what is missing to see the other faults, or Decisions and Warnings.
+// Output holds a Plan or, if Plan is nil, the inputs that Make still needs.
 type Output struct {
 	Plan        *Plan
 	NeedNADs    []NADRef
 	NeedFiles   []Need
 	NeedDevices bool
-	// With Input.Explain: the pod's decisions and then each attachment's, and the warnings
-	// that there were also without a plan.
+	// Decisions and Warnings are set with Input.Explain, even if planning fails.
 	Decisions []Decision
 	Warnings  []cnierr.Warning
 }
 
-// Plan is every attachment of one sandbox, in the order in which they are made.
-// Its JSON form is part of the planner protocol and of the records on disk:
-// fields are added, never renamed or removed.
+// Plan lists the attachments of one sandbox in creation order. Its JSON form is part of the planner
+// protocol and the journal: never rename or remove a field.
 type Plan struct {
 	PodNamespace string           `json:"podNamespace,omitempty"`
 	PodName      string           `json:"podName,omitempty"`
@@ -130,7 +124,7 @@ type Plan struct {
 	Warnings     []cnierr.Warning `json:"warnings,omitempty"`
 }
 
-// ConfBytes is how large its configurations are together, as MaxConfs counts them.
+// ConfBytes returns the total size of the configurations, as counted for MaxConfs.
 func (p *Plan) ConfBytes() int {
 	size := 0
 	for i := range p.Attachments {
@@ -147,32 +141,31 @@ func confBytes(a *Attachment) int {
 	return size
 }
 
-// Attachment is one interface that one plugin chain makes.
+// Attachment is one network attached by one plugin chain.
 type Attachment struct {
-	// Network is the name shown in network-status: namespace/name of the NAD, else the conf's name.
+	// Network is the name in network-status: the NAD's namespace/name, or the configuration's name.
 	Network string `json:"network"`
 	IfName  string `json:"ifName"`
-	Default bool   `json:"default,omitempty"` // attachment 0, the pod network
-	// Selected: the networks annotation asks for it, with the interface name Asked, "" = with none.
-	// Network and Asked, and for equal ones their order, say which one it is when that changes.
+	Default bool   `json:"default,omitempty"` // the primary network, always first
+	// Selected is set if the networks annotation requests the attachment, and Asked is the interface
+	// name it requests, if any. With Network they identify the attachment for hot-plug.
 	Selected bool            `json:"selected,omitempty"`
 	Asked    string          `json:"asked,omitempty"`
 	Conf     netconf.Network `json:"conf"`
-	// RuntimeConfig holds the capability arguments of this attachment; a plugin gets
-	// those of them whose capability it declares.
+	// RuntimeConfig holds the capability arguments. Each plugin receives those that it declares.
 	RuntimeConfig map[string]json.RawMessage `json:"runtimeConfig,omitempty"`
 	// Args is CNI_ARGS for this attachment.
 	Args string `json:"args,omitempty"`
-	// Gateways are the default routes asked for, at most one a family.
+	// Gateways are the requested default gateways, at most one per IP family.
 	Gateways []netip.Addr `json:"gateways,omitempty"`
-	// DeviceID is the device given to this attachment, ResourceName what it was drawn from.
+	// DeviceID is the attachment's device. ResourceName is set if it was allocated from a resource.
 	DeviceID     string `json:"deviceID,omitempty"`
 	ResourceName string `json:"resourceName,omitempty"`
-	// Auxiliary marks the auxiliary chain: it starts from an empty result rather than from none.
+	// Auxiliary marks the auxiliary chain, whose first plugin receives an empty prevResult.
 	Auxiliary bool `json:"auxiliary,omitempty"`
 }
 
-// Attached is what a running pod has of an attachment, as its plan said.
+// Attached describes an existing attachment of a running pod.
 type Attached struct {
 	Network      string `json:"network"`
 	IfName       string `json:"ifName"`
@@ -182,7 +175,7 @@ type Attached struct {
 	ResourceName string `json:"resourceName,omitempty"`
 }
 
-// Attached is the part of an attachment that a change of the pod's networks starts from.
+// Attached returns the fields that hot-plug planning needs.
 func (a *Attachment) Attached() Attached {
 	return Attached{a.Network, a.IfName, a.Selected, a.Asked, a.DeviceID, a.ResourceName}
 }

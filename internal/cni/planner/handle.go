@@ -12,13 +12,13 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// Open gives the source that a conf names, the same one for every request of one ADD.
+// Open returns the Source for a configuration. All requests of one ADD must get the same Source.
 type Open = func(*netconf.Conf) (Source, error)
 
-// Within is what a request may take. The hands' deadline is kept: a plan has half of what is
-// left of it, since the delegates are still to run, a report nearly all. An answer that says
-// what is wrong is worth more than none in time.
-func Within(req *protocol.Request) time.Duration {
+// timeout returns the time allowed for a request. Planning gets half of the plugin's remaining time,
+// because the delegates still have to run. Later steps get nearly all of it, leaving enough to deliver
+// an error.
+func timeout(req *protocol.Request) time.Duration {
 	left := time.Duration(req.TimeoutMS) * time.Millisecond
 	if left <= 0 {
 		left = netconf.DefaultTimeout
@@ -30,36 +30,33 @@ func Within(req *protocol.Request) time.Duration {
 	return left / 2
 }
 
-// Handle answers one request of any verb. Reports go to report, which is nil for a
-// planner that has nowhere to write to. It has the time that Within says, and sets no timer
-// where ctx ends earlier anyhow.
+// Handle dispatches one request. report is nil for a planner that cannot write pod status.
 func Handle(ctx context.Context, req protocol.Request, open Open, report func(context.Context, protocol.ReportRequest, Open) protocol.Response) protocol.Response {
-	ctx, cancel := context.WithTimeout(ctx, Within(&req))
+	ctx, cancel := context.WithTimeout(ctx, timeout(&req))
 	defer cancel()
 	switch req.Verb {
 	case protocol.VerbReport:
 		if report == nil {
 			return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "planner", "",
-				"answers no verb %s: there is nowhere to write to", cnierr.Quote(req.Verb)))}
+				"verb %s is not supported without an API server", cnierr.Quote(req.Verb)))}
 		}
 		return report(ctx, *req.Report, open)
 	case protocol.VerbHandover:
 		return handOver(ctx, *req.Handover, open)
 	case protocol.VerbApply:
-		// A first list may come from a server that is behind: networks that the pod got since
-		// would be taken from it.
+		// Bypass the cache. A stale pod would detach networks that were added since.
 		return answerTo(ctx, *req.Apply, open, true)
 	}
 	return Answer(ctx, *req.Plan, open)
 }
 
-// Handing is a Source of a node whose pods may have claimed devices. They are moved into the sandbox
-// after the delegates.
-type Handing interface {
-	// Prepared names the interfaces that they take in the pod; nil when it has none. The error says
-	// why it cannot be told yet: an ADD never succeeds without them.
+// DeviceMover is implemented by a Source that moves DRA devices into the sandbox after the delegates
+// ran.
+type DeviceMover interface {
+	// Prepared returns the interface names of the pod's devices. It fails while they are unknown,
+	// because an ADD must not succeed without them.
 	Prepared(podUID string) ([]string, error)
-	// Handover moves all of them, or none. Errors are *fault.Fault.
+	// Handover moves all of the devices or none.
 	Handover(ctx context.Context, req protocol.HandoverRequest) error
 }
 
@@ -72,10 +69,10 @@ func handOver(ctx context.Context, req protocol.HandoverRequest, open Open) prot
 	if err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
 	}
-	h, ok := src.(Handing)
+	h, ok := src.(DeviceMover)
 	if !ok {
 		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "planner", "",
-			"answers no verb %s: it has no devices", cnierr.Quote(protocol.VerbHandover)))}
+			"verb %s is not supported without the network driver", cnierr.Quote(protocol.VerbHandover)))}
 	}
 	if err := h.Handover(ctx, req); err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}

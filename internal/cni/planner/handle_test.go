@@ -26,7 +26,7 @@ func (r reporter) Annotate(context.Context, PodRef, string, func(string) string)
 	return cnierr.New(cnierr.Internal, "test", "", "a plan annotates nothing")
 }
 
-func (r reporter) Tell(_ PodRef, e Event) { *r.told = append(*r.told, e) }
+func (r reporter) Emit(_ PodRef, e Event) { *r.told = append(*r.told, e) }
 
 func (r reporter) open(*netconf.Conf) (Source, error) { return r, nil }
 
@@ -44,7 +44,7 @@ func TestHandleReports(t *testing.T) {
 		t.Errorf("answer %+v with %v left", res, left)
 	}
 	res = Handle(t.Context(), req, nil, nil)
-	want := protocol.Error{Code: 100, Msg: `planner: answers no verb "report": there is nowhere to write to`}
+	want := protocol.Error{Code: 100, Msg: `planner: verb "report" is not supported without an API server`}
 	if res.Done || res.Error == nil || *res.Error != want {
 		t.Errorf("answer %+v", res.Error)
 	}

@@ -101,11 +101,11 @@ func TestAnswer(t *testing.T) {
 		},
 		"half of a name": {
 			req: request("K8S_POD_NAME=web"),
-			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAMESPACE: is missing beside K8S_POD_NAME"},
+			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAMESPACE: is missing, but K8S_POD_NAME is set"},
 		},
 		"the other half": {
 			req: request("K8S_POD_NAMESPACE=default"),
-			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAME: is missing beside K8S_POD_NAMESPACE"},
+			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAME: is missing, but K8S_POD_NAMESPACE is set"},
 		},
 		"a conf that is none": {req: protocol.PlanRequest{Conf: []byte("{")}, err: &protocol.Error{Code: 7, Msg: "MSG"}},
 	} {

@@ -1,15 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package results reads and writes what CNI plugins answer to ADD, in every version
-// of the format from 0.1.0 to 1.1.0.
+// Package results parses, converts and edits CNI ADD results of versions 0.1.0 to 1.1.0. It performs
+// no I/O.
 //
-// Invariants: a Result that Parse gave can be written in every version (what an old
-// version cannot say is left out, never invented); one that nobody edited is written
-// in its own version with the bytes that the plugin wrote; no input panics.
-//
-// It knows nothing of processes, plugins and records. It is pure: values in, values
-// out. Implements CNI SPEC 1.1 section 5 (result types) and docs/development/cni-rules.md rules 2 and 8.
+// Any parsed result can be encoded in any version; fields that a version lacks are dropped. An
+// unedited result encodes to the plugin's original bytes in its own version.
 package results
 
 import (
@@ -28,12 +24,12 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// Oldest is the version that a result or a configuration has when it names none.
+// Oldest is the version that CNI implies when cniVersion is absent.
 const Oldest = "0.1.0"
 
-// Versions lists the CNI versions whose results are known, oldest first.
+// Versions returns the supported result versions, oldest first.
 func Versions() []string {
-	return []string{Oldest, "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"}
+	return netconf.Versions()
 }
 
 // Known reports whether a version is one of Versions; "" counts as Oldest.
@@ -41,20 +37,19 @@ func Known(version string) bool {
 	return version == "" || slices.Contains(Versions(), version)
 }
 
-// Result is what a plugin answered to ADD.
+// Result is a plugin's ADD result.
 type Result struct {
-	// Current is the result in the newest form. It is to be read only: EditDefaultRoutes
-	// and SetDefaults are what changes it.
+	// Current is the result converted to the newest version. Modify it only through EditDefaultRoutes
+	// and SetDefaults.
 	Current *types100.Result
-	// Version is the version in which the plugin wrote it.
+	// Version is the version that the plugin returned.
 	Version string
 
 	raw []byte // as written, cniVersion included; nil once edited
 }
 
-// Parse reads a result. One that names no version has that of the configuration
-// which its plugin was given. An object without anything in it is a result. The
-// error names the field and quotes nothing of any length.
+// Parse decodes a result. A result without cniVersion has confVersion, the version that the plugin was
+// called with. An empty object is valid. Errors name the invalid field.
 func Parse(b []byte, confVersion string) (*Result, error) {
 	o, err := netconf.ParseObject(slices.Clone(b))
 	if err != nil {
@@ -67,7 +62,7 @@ func Parse(b []byte, confVersion string) (*Result, error) {
 	raw := o.Bytes()
 	old, err := create.Create(version, raw)
 	if err != nil {
-		return nil, fmt.Errorf("result %sdoes not fit version %s: %w", locate(raw, version), version, err)
+		return nil, fmt.Errorf("result %sis invalid for version %s: %w", locate(raw, version), version, err)
 	}
 	if err := check(old); err != nil {
 		return nil, err
@@ -82,12 +77,12 @@ func Parse(b []byte, confVersion string) (*Result, error) {
 	return &Result{Current: current, Version: version, raw: raw}, nil
 }
 
-// locate names the part that keeps a result from being decoded, which the CNI types do not tell; ""
-// when it is none alone. A key that could fail is one that they know.
+// locate finds the field that fails to decode by trying each on its own, because the CNI types do not
+// report it. It returns "" if no single field fails.
 func locate(raw []byte, version string) string {
-	const most = 1000 // entries that are tried one by one
+	const most = 1000 // maximum number of list entries to try
 	var parts map[string]json.RawMessage
-	_ = json.Unmarshal(raw, &parts) // it is an object
+	_ = json.Unmarshal(raw, &parts) // Parse has checked that raw is an object
 	decodes := func(key string, value any) bool {
 		b, err := json.Marshal(map[string]any{"cniVersion": version, key: value})
 		if err == nil {
@@ -111,27 +106,27 @@ func locate(raw []byte, version string) string {
 	return ""
 }
 
-// versionOf gives the version of a result, writing it into o when it is missing.
+// versionOf returns the result's version, and sets it in o if it is missing.
 func versionOf(o *netconf.Object, confVersion string) (string, error) {
 	var version string
 	if raw, ok := o.Get("cniVersion"); ok {
 		if err := json.Unmarshal(raw, &version); err != nil {
-			return "", fmt.Errorf("result cniVersion is %s, a string is needed", netconf.Kind(raw))
+			return "", fmt.Errorf("result cniVersion is %s, expected a string", netconf.Kind(raw))
 		}
 	}
 	if version == "" {
 		if version = confVersion; version == "" {
 			version = Oldest
 		}
-		o.Set("cniVersion", quoted(version))
+		o.Set("cniVersion", netconf.String(version))
 	}
 	if !Known(version) {
-		return "", fmt.Errorf("result cniVersion %s is none of %v", cnierr.Quote(version), Versions())
+		return "", fmt.Errorf("result cniVersion %s is not one of %v", cnierr.Quote(version), Versions())
 	}
 	return version, nil
 }
 
-// check refuses null elements, on which the converters of the CNI types panic.
+// check rejects null elements, which make the CNI converters panic.
 func check(r types.Result) error {
 	switch r := r.(type) {
 	case *types100.Result:
@@ -150,8 +145,8 @@ func check(r types.Result) error {
 	return nil // 0.1.0 and 0.2.0 have no lists of pointers
 }
 
-// checkCurrent refuses null elements and addresses that are missing: they decode,
-// but what is written from them is no result any more.
+// checkCurrent rejects null elements and missing addresses, which decode but would encode to an
+// invalid result.
 func checkCurrent(r *types100.Result) error {
 	for i, link := range r.Interfaces {
 		if link == nil {
@@ -177,11 +172,11 @@ func checkCurrent(r *types100.Result) error {
 	return nil
 }
 
-// Convert writes a result that was read before in a version. One of that version stays as it is, and is
-// not read again.
+// Convert re-encodes a previously validated result. If it already has the version, it is returned
+// unchanged.
 func Convert(b []byte, version string) ([]byte, error) {
 	if o, err := netconf.ParseObject(b); err == nil {
-		if is, _ := o.Get("cniVersion"); version != "" && string(is) == string(quoted(version)) {
+		if is, _ := o.Get("cniVersion"); version != "" && string(is) == string(netconf.String(version)) {
 			return b, nil
 		}
 	}
@@ -192,11 +187,10 @@ func Convert(b []byte, version string) ([]byte, error) {
 	return r.Encode(version)
 }
 
-// Bytes writes the result in the version in which its plugin did, and, as long as nobody
-// edited it, byte for byte as its plugin did.
+// Bytes encodes the result in its original version.
 func (r *Result) Bytes() ([]byte, error) { return r.Encode(r.Version) }
 
-// Encode writes the result in a version; "" is Oldest.
+// Encode encodes the result in the given version; "" means Oldest.
 func (r *Result) Encode(version string) ([]byte, error) {
 	if version == "" {
 		version = Oldest
@@ -205,10 +199,10 @@ func (r *Result) Encode(version string) ([]byte, error) {
 		return r.raw, nil
 	}
 	if !Known(version) {
-		return nil, fmt.Errorf("encode result: cniVersion %s is none of %v", cnierr.Quote(version), Versions())
+		return nil, fmt.Errorf("encode result: cniVersion %s is not one of %v", cnierr.Quote(version), Versions())
 	}
 	var out types.Result = &types020.Result{CNIVersion: version, DNS: r.Current.DNS}
-	if !old(version) || len(r.Current.IPs) > 0 {
+	if !isLegacy(version) || len(r.Current.IPs) > 0 {
 		var err error
 		if out, err = r.Current.GetAsVersion(version); err != nil {
 			return nil, fmt.Errorf("convert result to version %s: %w", version, err)
@@ -221,20 +215,14 @@ func (r *Result) Encode(version string) ([]byte, error) {
 	return b, nil
 }
 
-// old reports whether results of a version have the form of the time before interfaces
-// were listed. The converters refuse to write that form without an address; Encode does
-// not, because an attachment without addresses is one all the same.
-func old(version string) bool { return version == Oldest || version == "0.2.0" }
+// isLegacy reports whether the version predates interface lists. The CNI converters reject such
+// results without an address, but attachments without IPAM are valid, so Encode handles them itself.
+func isLegacy(version string) bool { return version == Oldest || version == "0.2.0" }
 
-// Empty is the valid result without anything in it that an auxiliary chain starts from.
+// Empty returns an empty result, the prevResult of an auxiliary chain.
 func Empty(version string) []byte {
 	if version == "" {
 		version = Oldest
 	}
-	return fmt.Appendf(nil, `{"cniVersion":%s}`, quoted(version))
-}
-
-func quoted(s string) json.RawMessage {
-	b, _ := json.Marshal(s) // a string cannot fail
-	return b
+	return fmt.Appendf(nil, `{"cniVersion":%s}`, netconf.String(version))
 }

@@ -56,7 +56,7 @@ func TestEncode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Encode("2.0.0"); err == nil || err.Error() != `encode result: cniVersion "2.0.0" is none of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]` {
+	if _, err := r.Encode("2.0.0"); err == nil || err.Error() != `encode result: cniVersion "2.0.0" is not one of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]` {
 		t.Errorf("Encode(2.0.0): %v", err)
 	}
 }
@@ -80,11 +80,11 @@ func TestConvert(t *testing.T) {
 
 func TestParseRefuses(t *testing.T) {
 	tests := []struct{ in, confVersion, want string }{
-		{``, "1.0.0", "result is empty, JSON is needed"},
-		{`null`, "1.0.0", "result is null, an object is needed"},
-		{`{"cniVersion":1}`, "1.0.0", "result cniVersion is a number, a string is needed"},
-		{`{"cniVersion":"0.5.0"}`, "1.0.0", `result cniVersion "0.5.0" is none of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`},
-		{`{}`, "3.0", `result cniVersion "3.0" is none of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`},
+		{``, "1.0.0", "result is empty, expected JSON"},
+		{`null`, "1.0.0", "result is null, expected an object"},
+		{`{"cniVersion":1}`, "1.0.0", "result cniVersion is a number, expected a string"},
+		{`{"cniVersion":"0.5.0"}`, "1.0.0", `result cniVersion "0.5.0" is not one of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`},
+		{`{}`, "3.0", `result cniVersion "3.0" is not one of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`},
 		{`{"ips":[null]}`, "1.0.0", "result ips[0] is null"},
 		{`{"ips":[{"address":"10.0.0.1/8"},null]}`, "0.3.1", "result ips[1] is null"},
 		{`{"routes":[null]}`, "0.4.0", "result routes[0] is null"},
@@ -93,9 +93,9 @@ func TestParseRefuses(t *testing.T) {
 		{`{"ip4":{}}`, "0.2.0", "result ips[0].address is missing"},
 		{`{"ips":[{"version":"4"}]}`, "0.3.0", "result ips[0].address is missing"},
 		{`{"routes":[{"gw":"10.0.0.1"}]}`, "1.0.0", "result routes[0].dst is missing"},
-		{`{"ips":[{"address":"10.0.0.1"}]}`, "1.0.0", "result ips[0] does not fit version 1.0.0: invalid CIDR address: 10.0.0.1"},
-		{`{"ips":[{"address":"10.0.0.1/24"},{"address":"x"}]}`, "0.4.0", "result ips[1] does not fit version 0.4.0: invalid CIDR address: x"},
-		{`{"dns":5}`, "1.0.0", "result dns does not fit version 1.0.0: json: cannot unmarshal number into Go struct field Result.dns of type types.DNS"},
+		{`{"ips":[{"address":"10.0.0.1"}]}`, "1.0.0", "result ips[0] is invalid for version 1.0.0: invalid CIDR address: 10.0.0.1"},
+		{`{"ips":[{"address":"10.0.0.1/24"},{"address":"x"}]}`, "0.4.0", "result ips[1] is invalid for version 0.4.0: invalid CIDR address: x"},
+		{`{"dns":5}`, "1.0.0", "result dns is invalid for version 1.0.0: json: cannot unmarshal number into Go struct field Result.dns of type types.DNS"},
 	}
 	for _, test := range tests {
 		if _, err := results.Parse([]byte(test.in), test.confVersion); err == nil || err.Error() != test.want {

@@ -25,11 +25,9 @@ func DefaultRoute(r *types.Route) (v4, ok bool) {
 	return bits == 32, true
 }
 
-// EditDefaultRoutes makes the results of a plan's attachments, in its order, tell the
-// default routes as they are after the plan's gateways were set: for each family that
-// was asked for, the asking attachment has exactly the asked default route and no
-// other attachment has one. Families that nobody asked for stay as the plugins left
-// them, and so do the routes of tables other than main. A nil result is passed over.
+// EditDefaultRoutes updates rs, indexed like p.Attachments, to reflect the plan's gateways. For each
+// requested IP family, only the requesting attachment keeps a default route. Other families, other
+// routing tables and nil results are left alone.
 func EditDefaultRoutes(rs []*Result, p plan.Plan) {
 	for i, a := range p.Attachments {
 		for _, gw := range a.Gateways {
@@ -48,7 +46,7 @@ func EditDefaultRoutes(rs []*Result, p plan.Plan) {
 	}
 }
 
-// Defaults are the default routes of one family that the result tells.
+// Defaults returns the result's default routes for one IP family.
 func (r *Result) Defaults(v4 bool) []*types.Route {
 	had, _ := r.split(v4)
 	return had
@@ -65,8 +63,8 @@ func (r *Result) split(v4 bool) (defaults, others []*types.Route) {
 	return defaults, others
 }
 
-// SetDefaults replaces the default routes of one family. What does not change
-// anything leaves the plugin's own bytes alone.
+// SetDefaults replaces the default routes of one IP family. If nothing changes, the result keeps its
+// original bytes.
 func (r *Result) SetDefaults(v4 bool, want []*types.Route) {
 	had, kept := r.split(v4)
 	if slices.EqualFunc(had, want, func(a, b *types.Route) bool { return a.GW.Equal(b.GW) }) {
@@ -76,7 +74,7 @@ func (r *Result) SetDefaults(v4 bool, want []*types.Route) {
 	r.raw = nil
 }
 
-// Gateway is the gateway of the first address of a family that has one.
+// Gateway returns the first gateway of the IP family among the result's addresses.
 func (r *Result) Gateway(v4 bool) (netip.Addr, bool) {
 	for _, ip := range r.Current.IPs {
 		if gw, ok := netip.AddrFromSlice(ip.Gateway); ok && gw.Unmap().Is4() == v4 {
@@ -86,7 +84,7 @@ func (r *Result) Gateway(v4 bool) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// DefaultVia is a default route through a gateway.
+// DefaultVia returns a default route through gw.
 func DefaultVia(gw netip.Addr) *types.Route {
 	size := gw.BitLen() / 8
 	r := &types.Route{GW: gw.AsSlice()}

@@ -11,7 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// BenchmarkParse reads 100 networks in either form, as long as people write them.
+// BenchmarkParse parses 100 networks in each form.
 func BenchmarkParse(b *testing.B) {
 	var short, long []string
 	for i := range 100 {

@@ -4,6 +4,7 @@
 package selection
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,18 +12,16 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of names: the kernel's IFNAMSIZ without its NUL, and those of Kubernetes.
+// Length limits of the kernel (IFNAMSIZ without the NUL) and of Kubernetes.
 const (
 	maxInterface = 15
 	maxLabel     = 63
 	maxSubdomain = 253
-	maxAddress   = 8 // bytes of the longest hardware address
 )
 
-// InterfaceName says why the kernel would not take name for an interface. The rules
-// are those of dev_valid_name and of names that the kernel keeps for itself: '%' makes
-// a name a pattern, and "all" and "default" are directories beside the interfaces' own
-// in /proc/sys/net. What cannot be shown is refused as well.
+// InterfaceName validates a name like the kernel's dev_valid_name. It also rejects '%', which makes
+// the name a pattern, "all" and "default", which are reserved in /proc/sys/net, and unprintable
+// characters.
 func InterfaceName(name string) error {
 	switch {
 	case name == "":
@@ -30,30 +29,29 @@ func InterfaceName(name string) error {
 	case len(name) > maxInterface:
 		return fmt.Errorf("is longer than %d bytes", maxInterface)
 	case name == "." || name == ".." || name == "all" || name == "default":
-		return errors.New("is a name that the kernel does not allow")
+		return errors.New("is reserved by the kernel")
 	case strings.ContainsAny(name, "/:%"):
-		return errors.New("holds one of '/', ':' and '%'")
-	case strings.ContainsRune(name, utf8.RuneError): // what half a surrogate pair in JSON is read as
-		return errors.New("holds U+FFFD, or bytes that are no UTF-8")
+		return errors.New("must not contain '/', ':' or '%'")
+	case strings.ContainsRune(name, utf8.RuneError): // an unpaired surrogate decodes to U+FFFD
+		return errors.New("contains U+FFFD or invalid UTF-8")
 	case strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) }):
-		return errors.New("holds space or characters that are not printable")
+		return errors.New("contains whitespace or unprintable characters")
 	}
 	return nil
 }
 
-// Namespace says why name is no namespace: a DNS-1123 label.
+// Namespace checks that name is a DNS-1123 label.
 func Namespace(name string) error {
 	if len(name) > maxLabel {
 		return fmt.Errorf("is longer than %d bytes", maxLabel)
 	}
 	if !label(name) {
-		return errors.New("is no namespace: lower-case letters, digits and '-', the first and the last a letter or a digit")
+		return errors.New("is not a valid namespace: use lowercase letters, digits and '-', and start and end with a letter or digit")
 	}
 	return nil
 }
 
-// ObjectName says why name is no name of a NetworkAttachmentDefinition (or of a
-// pod): a DNS-1123 subdomain, as Kubernetes checks it.
+// ObjectName checks that name is a DNS-1123 subdomain, as required for NADs and pods.
 func ObjectName(name string) error {
 	if name == "" {
 		return errors.New("is empty")
@@ -63,7 +61,7 @@ func ObjectName(name string) error {
 	}
 	for part := range strings.SplitSeq(name, ".") {
 		if !label(part) {
-			return errors.New("is no object name: lower-case letters, digits, '-' and '.', the first and the last of each part a letter or a digit")
+			return errors.New("is not a valid object name: use lowercase letters, digits, '-' and '.', and start and end each part with a letter or digit")
 		}
 	}
 	return nil
@@ -79,8 +77,9 @@ func label(s string) bool {
 	return s != ""
 }
 
-// hardwareAddress reads an address of n bytes in one of the three usual forms: 00:11:22:33:44:55, 00-11-22-33-44-55, 0011.2233.4455.
-func hardwareAddress(s string, n int) (address [maxAddress]byte, err error) {
+// hardwareAddress parses an n-byte address in the notations of net.ParseMAC. Pure packages do not
+// import net.
+func hardwareAddress(s string, n int) ([]byte, error) {
 	digits, sep := 2, ":"
 	switch {
 	case strings.Contains(s, "-"):
@@ -88,33 +87,16 @@ func hardwareAddress(s string, n int) (address [maxAddress]byte, err error) {
 	case strings.Contains(s, "."):
 		digits, sep = 4, "."
 	}
-	b := address[:0]
+	var address []byte
 	for part := range strings.SplitSeq(s, sep) {
-		if len(part) != digits {
-			return address, fmt.Errorf("is not %d bytes in hexadecimal, written as 00:11:…", n)
+		b, err := hex.DecodeString(part)
+		if err != nil || len(part) != digits {
+			return nil, fmt.Errorf("is not %d bytes in hexadecimal, written as 00:11:…", n)
 		}
-		for i := 0; i < digits; i += 2 {
-			hi, lo := nibble(part[i]), nibble(part[i+1])
-			if hi < 0 || lo < 0 {
-				return address, fmt.Errorf("is not %d bytes in hexadecimal, written as 00:11:…", n)
-			}
-			b = append(b, byte(hi<<4|lo))
-		}
+		address = append(address, b...)
 	}
-	if len(b) != n {
-		return address, fmt.Errorf("is not %d bytes but %d", n, len(b))
+	if len(address) != n {
+		return nil, fmt.Errorf("is not %d bytes but %d", n, len(address))
 	}
 	return address, nil
-}
-
-func nibble(c byte) int {
-	switch {
-	case c >= '0' && c <= '9':
-		return int(c - '0')
-	case c >= 'a' && c <= 'f':
-		return int(c-'a') + 10
-	case c >= 'A' && c <= 'F':
-		return int(c-'A') + 10
-	}
-	return -1
 }

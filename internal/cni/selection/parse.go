@@ -4,7 +4,6 @@
 package selection
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -14,9 +13,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// Parse reads the value of an annotation. A blank one has no elements. Faults
-// (*fault.Fault, code 7, joined) and warnings have no Object, and as Field the place
-// in the annotation: "[2].mac"; the caller knows what the annotation stands on.
+// Parse parses an annotation value. A blank value has no elements. Errors (code 7) and warnings have a
+// Field such as "[2].mac"; the caller fills in their Object.
 func Parse(annotation string) ([]Element, []cnierr.Warning, error) {
 	elements, warnings, err := Lenient(annotation)
 	if err != nil {
@@ -25,9 +23,8 @@ func Parse(annotation string) ([]Element, []cnierr.Warning, error) {
 	return elements, warnings, err
 }
 
-// Lenient is Parse for who wants to say all that is wrong, also with what an element
-// leads to: it gives the elements beside faults as well, each in its place, without the
-// values that are at fault. They must not be acted on.
+// Lenient is like Parse but returns the elements, without their invalid values, even on error. This
+// lets a caller find further errors. It must not attach them.
 func Lenient(annotation string) ([]Element, []cnierr.Warning, error) {
 	p := parser{index: -1}
 	text := strings.TrimSpace(annotation)
@@ -38,25 +35,19 @@ func Lenient(annotation string) ([]Element, []cnierr.Warning, error) {
 	default:
 		p.list(text)
 	}
-	return p.elements, p.warnings, errors.Join(p.faults...)
+	return p.elements, p.warnings, errors.Join(p.errs...)
 }
 
 type parser struct {
 	elements []Element
 	warnings []cnierr.Warning
-	faults   []error
-	index    int // of the element in work, -1 = none is
-
-	// of the JSON form
-	keys   []key
-	names  []string          // theirs
-	values []json.RawMessage // theirs in the element in work
-	inner  netconf.Object    // in work inside it
+	errs     []error
+	index    int // current element, or -1
 }
 
-// fault is one of a field of the element in work, ".mac", or with "" of all of it.
-func (p *parser) fault(field, format string, args ...any) {
-	p.faults = append(p.faults, cnierr.New(cnierr.Config, "", p.place()+field, format, args...))
+// errorf records an error for a field of the current element, such as ".mac".
+func (p *parser) errorf(field, format string, args ...any) {
+	p.errs = append(p.errs, cnierr.New(cnierr.Config, "", p.place()+field, format, args...))
 }
 
 func (p *parser) warn(field, format string, args ...any) {
@@ -70,7 +61,7 @@ func (p *parser) place() string {
 	return "[" + strconv.Itoa(p.index) + "]"
 }
 
-// list reads the short form. One comma at the end is allowed, since templates write it.
+// list parses the comma-separated form. It allows a trailing comma, which templates often produce.
 func (p *parser) list(text string) {
 	if text == "null" {
 		p.warn("", "null is read as the name of a NetworkAttachmentDefinition")
@@ -88,29 +79,29 @@ func (p *parser) list(text string) {
 	}
 }
 
-// tooMany tells one fault in place of one for each of a million elements.
+// tooMany records a single error for an oversized list, so that its elements need not be parsed.
 func (p *parser) tooMany(n int) bool {
 	if n > MaxElements {
-		p.fault("", "names %d networks, at most %d are allowed", n, MaxElements)
+		p.errorf("", "names %d networks, at most %d are allowed", n, MaxElements)
 	}
 	return n > MaxElements
 }
 
-// item reads [namespace/]name[@interface].
+// item parses [namespace/]name[@interface].
 func (p *parser) item(item string) {
 	if item == "" {
-		p.broken("is empty, a network's name is needed")
+		p.broken("is empty, expected a network name")
 		return
 	}
 	network, iface, _ := strings.Cut(item, "@")
 	if strings.Contains(iface, "@") {
-		p.broken("%s holds more than one '@'", cnierr.Quote(item))
+		p.broken("%s contains more than one '@'", cnierr.Quote(item))
 		return
 	}
 	e := Element{Index: p.index, Name: strings.TrimSpace(network), Interface: strings.TrimSpace(iface)}
 	if ns, name, ok := strings.Cut(network, "/"); ok {
 		if strings.Contains(name, "/") {
-			p.broken("%s holds more than one '/'", cnierr.Quote(item))
+			p.broken("%s contains more than one '/'", cnierr.Quote(item))
 			return
 		}
 		e.Namespace, e.Name = strings.TrimSpace(ns), strings.TrimSpace(name)
@@ -119,56 +110,50 @@ func (p *parser) item(item string) {
 	p.elements = append(p.elements, e)
 }
 
-// broken is a fault of an element that leaves nothing of it but its place.
+// broken records an error and appends a placeholder that keeps later elements at their index.
 func (p *parser) broken(format string, args ...any) {
-	p.fault("", format, args...)
+	p.errorf("", format, args...)
 	p.elements = append(p.elements, Element{Index: p.index, Broken: true})
 }
 
-// checkNames checks the three names of an element, which go by the same rules in both
-// forms. They stand in these fields of it.
+// checkNames validates the names of e. The other arguments are the fields to cite in errors.
 func (p *parser) checkNames(e *Element, namespace, name, iface string) {
 	if e.Namespace != "" {
 		if err := Namespace(e.Namespace); err != nil {
 			e.Broken = true
-			p.fault(namespace, "namespace %s %w", cnierr.Quote(e.Namespace), err)
+			p.errorf(namespace, "namespace %s %w", cnierr.Quote(e.Namespace), err)
 		}
 	}
 	if err := ObjectName(e.Name); err != nil {
 		e.Broken = true
-		p.fault(name, "name %s %w", cnierr.Quote(e.Name), err)
+		p.errorf(name, "name %s %w", cnierr.Quote(e.Name), err)
 	}
 	if e.Interface != "" {
 		if err := InterfaceName(e.Interface); err != nil {
-			p.fault(iface, "interface name %s %w", cnierr.Quote(e.Interface), err)
+			p.errorf(iface, "interface name %s %w", cnierr.Quote(e.Interface), err)
 			e.Interface = ""
 		}
 	}
 }
 
-// array reads the JSON form.
+// array parses the JSON form.
 func (p *parser) array(text string) {
 	elements, err := netconf.Elements([]byte(text))
 	if err != nil {
-		p.fault("", "%w", err)
+		p.errorf("", "%w", err)
 		return
 	}
 	if p.tooMany(len(elements)) {
 		return
 	}
-	p.keys = p.table()
-	p.names, p.values = make([]string, len(p.keys)), make([]json.RawMessage, len(p.keys))
-	for i, k := range p.keys {
-		p.names[i] = k.name
-	}
 	p.elements = make([]Element, 0, len(elements))
-	var o netconf.Object
 	for i, raw := range elements {
 		p.index = i
-		if err := o.Reset(raw); err != nil {
+		o, err := netconf.ParseObject(raw)
+		if err != nil {
 			p.broken("%w", err)
 			continue
 		}
-		p.object(&o)
+		p.object(o)
 	}
 }

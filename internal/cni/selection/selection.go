@@ -1,17 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package selection owns the grammar of the annotations that ask for networks:
-// the comma-separated short form and the JSON form of the NPWG specification.
+// Package selection parses network selection annotations, in the comma-separated form and the JSON
+// form of the NPWG multi-network specification v1.3.
 //
-// Invariants: any text gives elements or faults, all of them and each with the
-// index of its element and the field; names are held to the same rules in both
-// forms; nothing that passes here fails later because of its spelling.
-//
-// It must not know pods, NADs or what an element leads to.
-//
-// Implements: docs/development/cni-rules.md rules 2 and 3, sections 1.6 and 1.7; NPWG
-// multi-net-spec v1.3 section 4.1.
+// It reports all errors at once, each with its element index and field. Both forms validate names by
+// the same rules. The package performs no I/O and does not look up networks.
 package selection
 
 import (
@@ -19,22 +13,21 @@ import (
 	"net/netip"
 )
 
-// MaxElements bounds one annotation (architecture 4.1).
+// MaxElements is the maximum number of networks in one annotation.
 const MaxElements = 256
 
-// Element is one asked-for network. Absent fields are zero.
+// Element is one requested network. Absent fields are zero.
 type Element struct {
-	// Index is the element's place in the annotation, from 0.
+	// Index is the zero-based position in the annotation.
 	Index int
-	// Namespace is "" when the annotation leaves it to the reader.
+	// Namespace is empty if the annotation gives none.
 	Namespace string
 	Name      string
-	// Broken says that the element's names cannot be used; only Lenient gives such ones.
+	// Broken marks an element with an invalid name or namespace. Only Lenient returns these.
 	Broken bool
-	// SplitName says that Namespace came from a "namespace/name" inside the JSON key
-	// name, which the NPWG specification does not allow.
+	// SplitName is set if the JSON "name" was "namespace/name", which the NPWG specification forbids.
 	SplitName bool
-	// Interface is the interface name asked for (also by the legacy interfaceRequest).
+	// Interface is the value of "interface" or the legacy "interfaceRequest".
 	Interface string
 	// IPs are addresses, with or without a prefix length, as written.
 	IPs []string
@@ -45,16 +38,15 @@ type Element struct {
 	PortMappings   []PortMapping
 	Bandwidth      *Bandwidth
 	DeviceID       string
-	// CNIArgs is a JSON object, byte for byte.
+	// CNIArgs is the unmodified JSON object.
 	CNIArgs json.RawMessage
-	// DefaultRoute are gateways; nil when the key is absent, empty but not nil for [].
+	// DefaultRoute lists gateways. It is nil if the key is absent and empty for [].
 	DefaultRoute []netip.Addr
-	// IPAMClaimReference names an IPAMClaim; Weft knows the key and does nothing with it.
+	// IPAMClaimReference names an IPAMClaim. Plugins that support it read it from the pod.
 	IPAMClaimReference string
 }
 
-// PortMapping is one port of the host that leads to one of the pod. Its JSON form is
-// that of the portMappings capability.
+// PortMapping is one entry of the portMappings capability argument.
 type PortMapping struct {
 	HostPort      uint16 `json:"hostPort"`
 	ContainerPort uint16 `json:"containerPort"`
@@ -62,8 +54,7 @@ type PortMapping struct {
 	HostIP        string `json:"hostIP,omitempty"`
 }
 
-// Bandwidth limits an attachment: rates in bits a second, bursts in bits. Its JSON
-// form is that of the bandwidth capability.
+// Bandwidth is the bandwidth capability argument. Rates are in bits per second, bursts in bits.
 type Bandwidth struct {
 	IngressRate  uint64 `json:"ingressRate,omitempty"`
 	IngressBurst uint64 `json:"ingressBurst,omitempty"`

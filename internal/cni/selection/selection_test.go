@@ -77,21 +77,21 @@ func TestJSONForm(t *testing.T) {
 	}
 }
 
-// Each text has one fault, whose field and text are these.
+// Each input yields exactly one error.
 func TestFaults(t *testing.T) {
 	in := func(members string) string { return `[{"name":"a"},{"name":"b",` + members + "}]" }
 	for text, want := range map[string]string{
-		",":                      "[0]: is empty, a network's name",
+		",":                      "[0]: is empty, expected a network name",
 		"a,,b":                   "[1]: is empty",
-		"a/b/c":                  `[0]: "a/b/c" holds more than one '/'`,
-		"a@x@y":                  `[0]: "a@x@y" holds more than one '@'`,
+		"a/b/c":                  `[0]: "a/b/c" contains more than one '/'`,
+		"a@x@y":                  `[0]: "a@x@y" contains more than one '@'`,
 		"ns/":                    `[0]: name "" is empty`,
 		"@x":                     `[0]: name "" is empty`,
-		"a,NetA":                 `[1]: name "NetA" is no object name`,
-		"a.b/c":                  `[0]: namespace "a.b" is no namespace`,
+		"a,NetA":                 `[1]: name "NetA" is not a valid object name`,
+		"a.b/c":                  `[0]: namespace "a.b" is not a valid namespace`,
 		"a-":                     `[0]: name "a-"`,
 		"a..b":                   `[0]: name "a..b"`,
-		"a@x y":                  `[0]: interface name "x y" holds space`,
+		"a@x y":                  `[0]: interface name "x y" contains whitespace`,
 		"a@x:y":                  `[0]: interface name "x:y"`,
 		"a@x/y":                  `[0]: interface name "x/y"`,
 		"a@abcdefghijklmnop":     "[0]: interface name \"abcdefghijklmnop\" is longer than 15",
@@ -102,26 +102,26 @@ func TestFaults(t *testing.T) {
 		strings.Repeat("n", 254):                     "is longer than 253",
 		strings.Repeat("n", 64) + "/a":               "is longer than 63",
 
-		"{}":               "is an object, an array is needed",
-		`"a"`:              "is a string, an array is needed",
+		"{}":               "is an object, expected an array",
+		`"a"`:              "is a string, expected an array",
 		"a[":               "is not JSON",
-		"[null]":           "[0]: is null, an object is needed",
-		`["a"]`:            "[0]: is a string, an object is needed",
+		"[null]":           "[0]: is null, expected an object",
+		`["a"]`:            "[0]: is a string, expected an object",
 		`[{"name":"a"}] x`: "is not JSON",
 		"[{}]":             `[0].name: name "" is empty`,
-		`[{"name":7}]`:     "", // two: of the type, of the empty name
+		`[{"name":7}]`:     "", // two errors: wrong type and empty name
 
 		`[{"name":"A"}]`:                                             `[0].name: name "A"`,
 		`[{"name":"a/b/c"}]`:                                         `[0].name: name "a/b/c"`,
-		`[{"name":"ns/a","namespace":"x"}]`:                          `[0].name: "ns/a" has another namespace than the key namespace, "x"`,
+		`[{"name":"ns/a","namespace":"x"}]`:                          `[0].name: "ns/a" conflicts with namespace "x"`,
 		`[{"name":"a@x"}]`:                                           `[0].name: name "a@x"`,
 		in(`"namespace":"N"`):                                        `[1].namespace: namespace "N"`,
 		in(`"interface":"."`):                                        `[1].interface: interface name "."`,
 		in(`"interface":"a\u0000"`):                                  `[1].interface: interface name "a\x00"`,
-		in(`"ips":"1.2.3.4"`):                                        "[1].ips: is a string, an array is needed",
-		in(`"ips":["1.2.3"]`):                                        `[1].ips: [0] "1.2.3" is no IP address`,
-		in(`"ips":["10.1.1.1","::/64"]`):                             `[1].ips: [1] "::/64" cannot be the address of an interface`,
-		in(`"ips":["ff02::1"]`):                                      `[1].ips: [0] "ff02::1" cannot be the address of an interface`,
+		in(`"ips":"1.2.3.4"`):                                        "[1].ips: is a string, expected an array",
+		in(`"ips":["1.2.3"]`):                                        `[1].ips: [0] "1.2.3" is not an IP address`,
+		in(`"ips":["10.1.1.1","::/64"]`):                             `[1].ips: [1] "::/64" is not a unicast address`,
+		in(`"ips":["ff02::1"]`):                                      `[1].ips: [0] "ff02::1" is not a unicast address`,
 		in(`"ips":["1.2.3.4/33"]`):                                   `[1].ips: [0] "1.2.3.4/33"`,
 		in(`"ips":["fe80::1%eth0"]`):                                 `[1].ips: [0] "fe80::1%eth0"`,
 		in(`"ips":[null]`):                                           "[1].ips: [0] is null",
@@ -129,25 +129,25 @@ func TestFaults(t *testing.T) {
 		in(`"mac":"24:8a:07"`):                                       "[1].mac: \"24:8a:07\" is not 6 bytes but 3",
 		in(`"mac":"248a0703008d"`):                                   "[1].mac: \"248a0703008d\" is not 6 bytes in hexadecimal",
 		in(`"mac":"24:8a:07:03:00:8g"`):                              "[1].mac: \"24:8a:07:03:00:8g\" is not 6 bytes in hexadecimal",
-		in(`"mac":"01:00:5e:00:00:01"`):                              "[1].mac: \"01:00:5e:00:00:01\" is a group address",
-		in(`"mac":"00:00:00:00:00:00"`):                              "[1].mac: \"00:00:00:00:00:00\" is no address",
-		in(`"mac":5`):                                                "[1].mac: is 5, a string is needed",
+		in(`"mac":"01:00:5e:00:00:01"`):                              "[1].mac: \"01:00:5e:00:00:01\" is a multicast address",
+		in(`"mac":"00:00:00:00:00:00"`):                              "[1].mac: \"00:00:00:00:00:00\" is all zeros",
+		in(`"mac":5`):                                                "[1].mac: is 5, expected a string",
 		in(`"infiniband-guid":"24:8a:07:03:00:8d"`):                  "[1].infiniband-guid: \"24:8a:07:03:00:8d\" is not 8 bytes but 6",
-		in(`"portMappings":{}`):                                      "[1].portMappings: is an object, an array",
-		in(`"portMappings":[7]`):                                     "[1].portMappings[0]: is a number, an object",
-		in(`"portMappings":[{"hostPort":99999,"containerPort":80}]`): "[1].portMappings[0].hostPort: is 99999, a port from 1 to 65535",
+		in(`"portMappings":{}`):                                      "[1].portMappings: is an object, expected an array",
+		in(`"portMappings":[7]`):                                     "[1].portMappings[0]: is a number, expected an object",
+		in(`"portMappings":[{"hostPort":99999,"containerPort":80}]`): "[1].portMappings[0].hostPort: is 99999, expected a port from 1 to 65535",
 		in(`"portMappings":[{"hostPort":0,"containerPort":80}]`):     "[1].portMappings[0].hostPort: is 0",
 		in(`"portMappings":[{"hostPort":80}]`):                       "[1].portMappings[0].containerPort: is missing",
 		in(`"portMappings":[{"hostPort":"80","containerPort":1}]`):   "[1].portMappings[0].hostPort: is a string",
-		in(`"portMappings":[{"hostPort":1,"containerPort":1,"protocol":"icmp"}]`): `[1].portMappings[0].protocol: "icmp" is none of`,
-		in(`"portMappings":[{"hostPort":1,"containerPort":1,"hostIP":"x"}]`):      `[1].portMappings[0].hostIP: "x" is no IP`,
-		in(`"bandwidth":[]`):                  "[1].bandwidth: is an array, an object",
+		in(`"portMappings":[{"hostPort":1,"containerPort":1,"protocol":"icmp"}]`): `[1].portMappings[0].protocol: "icmp" is not one of`,
+		in(`"portMappings":[{"hostPort":1,"containerPort":1,"hostIP":"x"}]`):      `[1].portMappings[0].hostIP: "x" is not an IP`,
+		in(`"bandwidth":[]`):                  "[1].bandwidth: is an array, expected an object",
 		in(`"bandwidth":{"ingressRate":-1}`):  "[1].bandwidth.ingressRate: is -1",
 		in(`"bandwidth":{"egressBurst":1.5}`): "[1].bandwidth.egressBurst: is 1.5",
-		in(`"deviceID":[]`):                   "[1].deviceID: is an array, a string",
-		in(`"cni-args":"x"`):                  "[1].cni-args: is a string, an object",
-		in(`"default-route":"10.0.0.1"`):      "[1].default-route: is a string, an array",
-		in(`"default-route":["10.0.0.1/24"]`): `[1].default-route: [0] "10.0.0.1/24" is no IP address`,
+		in(`"deviceID":[]`):                   "[1].deviceID: is an array, expected a string",
+		in(`"cni-args":"x"`):                  "[1].cni-args: is a string, expected an object",
+		in(`"default-route":"10.0.0.1"`):      "[1].default-route: is a string, expected an array",
+		in(`"default-route":["10.0.0.1/24"]`): `[1].default-route: [0] "10.0.0.1/24" is not an IP address`,
 		in(`"default-route":["fe80::1%x"]`):   `[1].default-route: [0] "fe80::1%x"`,
 		in(`"default-route":["0.0.0.0"]`):     `[1].default-route: [0] "0.0.0.0" cannot be a gateway`,
 		in(`"default-route":["ff02::1"]`):     `[1].default-route: [0] "ff02::1" cannot be a gateway`,
@@ -209,7 +209,7 @@ func TestHardwareAddressForms(t *testing.T) {
 	}
 }
 
-// Both forms hold names to the same rules, and say the same elements.
+// Equivalent annotations parse to the same elements in both forms.
 func TestFormsAgree(t *testing.T) {
 	part := rapid.OneOf(rapid.StringMatching("[a-z0-9.A_-]{0,4}"), rapid.SampledFrom([]string{"net", "kube-system", "n1.5", "abcdefghijklmnop"}))
 	rapid.Check(t, func(t *rapid.T) {
@@ -221,7 +221,7 @@ func TestFormsAgree(t *testing.T) {
 		if iface != "" {
 			short += "@" + iface
 		}
-		if short == "" { // nothing in the one form, an element without a name in the other
+		if short == "" { // valid in the short form, a nameless element in JSON
 			return
 		}
 		b, _ := json.Marshal([]map[string]string{{"namespace": ns, "name": name, "interface": iface}})
@@ -278,16 +278,15 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// Text that is none is refused where it would otherwise be read as another text, and so is a name
-// that nobody can have meant.
-func TestTextThatIsNone(t *testing.T) {
+// Invalid Unicode is rejected instead of being replaced with U+FFFD.
+func TestInvalidUnicode(t *testing.T) {
 	for annotation, want := range map[string]string{
-		`[{"name":"a","interface":"x\ud800"}]`:        "[0].interface: holds half a surrogate pair",
-		`[{"name":"a","interface":"\udc00\ud800x"}]`:  "[0].interface: holds half a surrogate pair",
-		`[{"name":"a","interfaceRequest":"\udfffx"}]`: "[0].interfaceRequest: holds half a surrogate pair",
-		"[{\"name\":\"a\",\"interface\":\"x\xff\"}]":  "[0].interface: holds half a surrogate pair, or bytes that are no UTF-8",
-		`[{"name":"a","deviceID":"\ud800"}]`:          "[0].deviceID: holds half",
-		`[{"name":"a","ips":["10.0.0.1\ud800"]}]`:     "[0].ips: [0] holds half",
+		`[{"name":"a","interface":"x\ud800"}]`:        "[0].interface: contains an unpaired surrogate",
+		`[{"name":"a","interface":"\udc00\ud800x"}]`:  "[0].interface: contains an unpaired surrogate",
+		`[{"name":"a","interfaceRequest":"\udfffx"}]`: "[0].interfaceRequest: contains an unpaired surrogate",
+		"[{\"name\":\"a\",\"interface\":\"x\xff\"}]":  "[0].interface: contains an unpaired surrogate or invalid UTF-8",
+		`[{"name":"a","deviceID":"\ud800"}]`:          "[0].deviceID: contains an unpaired surrogate",
+		`[{"name":"a","ips":["10.0.0.1\ud800"]}]`:     "[0].ips: [0] contains an unpaired surrogate",
 		`[{"name":"a","interface":"x\ufffd"}]`:        "[0].interface: interface name",
 		"a@x\xff":                                     "[0]: interface name",
 	} {
@@ -302,10 +301,10 @@ func TestTextThatIsNone(t *testing.T) {
 	}
 }
 
-// Keys of cni-args are told when they are written twice, however they are spelled.
+// Duplicate cni-args keys are detected after unescaping.
 func TestRepeatedCNIArgs(t *testing.T) {
 	_, warnings, err := selection.Parse(`[{"name":"a","cni-args":{"k":1,"x":{"k":1,"k":2},"\u006b":2,"k":3}}]`)
-	if err != nil || len(warnings) != 1 || warnings[0].Field != "[0].cni-args.k" || !strings.Contains(warnings[0].Text, "is written twice") {
+	if err != nil || len(warnings) != 1 || warnings[0].Field != "[0].cni-args.k" || !strings.Contains(warnings[0].Text, "duplicate key") {
 		t.Errorf("%v, %v", warnings, err)
 	}
 }

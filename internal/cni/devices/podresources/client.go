@@ -25,32 +25,31 @@ import (
 )
 
 const (
-	// maxAnswer bounds an answer, in bytes: what the kubelet's own clients allow.
+	// maxAnswer is the response size limit that the kubelet's own clients use.
 	maxAnswer = 16 << 20
-	// patience bounds all that is asked for one request, pauses and waiting for others included.
-	// A kubelet answers 10 calls at once and 100 a second, so that is enough for some hundred
-	// pods at the same time; and a kubelet that hangs costs an ADD of 90 s no more.
-	patience = 5 * time.Second
-	// callTime bounds one call.
+	// lookupTimeout limits one lookup, including retries. The kubelet allows 100 calls per second with
+	// a burst of 10, so this suffices for a few hundred simultaneous pods.
+	lookupTimeout = 5 * time.Second
+	// callTime limits one gRPC call.
 	callTime = 3 * time.Second
-	// The pauses after ResourceExhausted.
+	// Backoff after ResourceExhausted.
 	firstPause, longestPause = 20 * time.Millisecond, 500 * time.Millisecond
-	// kept is how long an answer of List may serve requests that came after it.
-	kept = time.Second
-	// remembered is how long a kubelet that does not serve Get is not asked for it. One that is
-	// replaced is asked at once: it has another socket.
-	remembered = 10 * time.Minute
+	// listTTL is how long later requests may reuse a List response.
+	listTTL = time.Second
+	// noGetTTL is how long Get is skipped after the kubelet rejected it. A restarted kubelet has a new
+	// socket and is tried at once.
+	noGetTTL = 10 * time.Minute
 )
 
-// client asks the kubelet. A connection lives as long as a call: only pods with networks of
-// device plugins are asked for, and no kubelet is mistaken for the one before it.
+// client opens a connection per call. Calls are rare, and this avoids stale connections after a
+// kubelet restart.
 type client struct {
 	socket  string
 	observe func(Method, Outcome, time.Duration)
-	listing chan struct{} // holds one while somebody lists
+	listing chan struct{} // semaphore: one List at a time
 	now     func() time.Time
-	// patience and callTime are the constants; tests on a busy machine have more.
-	patience, callTime time.Duration
+	// Tests override these.
+	lookupTimeout, callTime time.Duration
 
 	mu    sync.Mutex
 	noGet fs.FileInfo // the socket of a kubelet that does not serve Get
@@ -58,7 +57,7 @@ type client struct {
 	last  *listed
 }
 
-// listed is an answer of List.
+// listed is a List response.
 type listed struct {
 	begun, ended time.Time
 	pods         map[podName]map[string][]string
@@ -69,15 +68,14 @@ type podName struct{ namespace, name string }
 
 func newClient(socket string, observe func(Method, Outcome, time.Duration)) *client {
 	return &client{
-		socket: socket, observe: observe, listing: make(chan struct{}, 1), now: time.Now, patience: patience, callTime: callTime,
+		socket: socket, observe: observe, listing: make(chan struct{}, 1), now: time.Now, lookupTimeout: lookupTimeout, callTime: callTime,
 	}
 }
 
-// pod asks for the devices of a pod; none for one that the kubelet does not know. Known says
-// of an answer that is older than this request whether it is about this very pod. No socket:
-// fs.ErrNotExist.
+// pod returns a pod's devices, or none if the kubelet does not know the pod. known confirms that a
+// response older than this request is about the same pod. A missing socket yields fs.ErrNotExist.
 func (c *client) pod(ctx context.Context, pod Pod, known func(map[string][]string) bool) (map[string][]string, Method, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.patience)
+	ctx, cancel := context.WithTimeout(ctx, c.lookupTimeout)
 	defer cancel()
 	begun := c.now()
 	socket, err := os.Stat(c.socket)
@@ -101,8 +99,8 @@ func (c *client) pod(ctx context.Context, pod Pod, known func(map[string][]strin
 	}
 	found, there := all[want]
 	if served && there {
-		// Where Get is switched off (until Kubernetes 1.34 by default), a kubelet says so with the code
-		// that stands for a pod that it does not know as well. This one knows it.
+		// The kubelet returns the same code for a disabled Get (the default before Kubernetes 1.34) as
+		// for an unknown pod. It knows this pod, so Get is disabled.
 		c.forgetGet(socket)
 	}
 	return found, List, nil
@@ -117,14 +115,14 @@ func (c *client) servesGet(socket fs.FileInfo) bool {
 func (c *client) forgetGet(socket fs.FileInfo) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.noGet, c.until = socket, c.now().Add(remembered)
+	c.noGet, c.until = socket, c.now().Add(noGetTTL)
 }
 
-// refused says whether a kubelet answered that it will not, to which List may be the way.
+// refused reports whether the kubelet rejected Get in a way that List may work around.
 func refused(err error) bool {
 	said, ok := status.FromError(err)
 	if !ok {
-		return false // it is none of the kubelet's
+		return false // not a gRPC status
 	}
 	switch said.Code() {
 	case codes.Unimplemented, codes.NotFound, codes.Unknown:
@@ -136,7 +134,7 @@ func refused(err error) bool {
 
 func (c *client) get(ctx context.Context, want podName) (map[string][]string, error) {
 	req := &podresourcesv1.GetPodResourcesRequest{PodNamespace: want.namespace, PodName: want.name}
-	res, err := ask(ctx, c, Get, func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.GetPodResourcesResponse, error) {
+	res, err := callWithRetry(ctx, c, Get, func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.GetPodResourcesResponse, error) {
 		return to.Get(ctx, req)
 	})
 	if err != nil {
@@ -144,19 +142,19 @@ func (c *client) get(ctx context.Context, want podName) (map[string][]string, er
 	}
 	got := res.GetPodResources()
 	if got.GetNamespace() != want.namespace || got.GetName() != want.name {
-		return nil, fmt.Errorf("get: the answer is about pod %s", cnierr.Quote(got.GetNamespace()+"/"+got.GetName()))
+		return nil, fmt.Errorf("get: the kubelet returned the wrong pod, %s", cnierr.Quote(got.GetNamespace()+"/"+got.GetName()))
 	}
-	return given(got)
+	return podDevices(got)
 }
 
-// list gives an answer of List that was asked for after begun, or one that is not much older
-// and known. Of requests that come together the first asks, and one more for all others.
+// list returns a List response requested after begun, or a recent one that known accepts. A burst of
+// requests causes at most two calls.
 func (c *client) list(ctx context.Context, begun time.Time, known func(map[podName]map[string][]string) bool) (map[podName]map[string][]string, error) {
 	usable := func() (*listed, bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		l := c.last
-		return l, l != nil && (!l.begun.Before(begun) || l.err == nil && c.now().Sub(l.ended) < kept && known(l.pods))
+		return l, l != nil && (!l.begun.Before(begun) || l.err == nil && c.now().Sub(l.ended) < listTTL && known(l.pods))
 	}
 	if l, ok := usable(); ok {
 		return l.pods, l.err
@@ -165,13 +163,13 @@ func (c *client) list(ctx context.Context, begun time.Time, known func(map[podNa
 	case c.listing <- struct{}{}:
 		defer func() { <-c.listing }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("list: wait for another one: %w", ctx.Err())
+		return nil, fmt.Errorf("list: wait for a concurrent call: %w", ctx.Err())
 	}
 	if l, ok := usable(); ok {
 		return l.pods, l.err
 	}
 	l := c.listNow(ctx)
-	if ctx.Err() == nil { // a request that was given up says nothing to others
+	if ctx.Err() == nil { // do not share this caller's cancellation
 		c.mu.Lock()
 		c.last = l
 		c.mu.Unlock()
@@ -181,11 +179,11 @@ func (c *client) list(ctx context.Context, begun time.Time, known func(map[podNa
 
 func (c *client) listNow(ctx context.Context) *listed {
 	l := &listed{begun: c.now(), pods: map[podName]map[string][]string{}}
-	res, err := ask(ctx, c, List, func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.ListPodResourcesResponse, error) {
+	res, err := callWithRetry(ctx, c, List, func(ctx context.Context, to podresourcesv1.PodResourcesListerClient) (*podresourcesv1.ListPodResourcesResponse, error) {
 		return to.List(ctx, &podresourcesv1.ListPodResourcesRequest{})
 	})
 	for _, p := range res.GetPodResources() {
-		found, e := given(p)
+		found, e := podDevices(p)
 		if e != nil {
 			err = e
 			break
@@ -197,11 +195,11 @@ func (c *client) listNow(ctx context.Context) *listed {
 	return l
 }
 
-// ask makes one call, again and again as long as the kubelet says that it is asked too often.
-func ask[T any](ctx context.Context, c *client, method Method, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error)) (answer T, err error) {
+// callWithRetry retries while the kubelet returns ResourceExhausted.
+func callWithRetry[T any](ctx context.Context, c *client, method Method, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error)) (answer T, err error) {
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		begun := time.Now()
-		answer, err = connected(ctx, c, call)
+		answer, err = callOnce(ctx, c, call)
 		outcome := outcomeOf(err)
 		c.observe(method, outcome, time.Since(begun))
 		if err == nil {
@@ -211,7 +209,7 @@ func ask[T any](ctx context.Context, c *client, method Method, call func(context
 		if outcome != Exhausted {
 			return answer, err
 		}
-		// Requests that were turned away together shall not come back together.
+		// Jitter keeps rejected requests from retrying together.
 		timer := time.NewTimer(pause/2 + rand.N(pause))
 		select {
 		case <-timer.C:
@@ -234,8 +232,8 @@ func outcomeOf(err error) Outcome {
 	return Failed
 }
 
-// connected makes a call on a connection of its own.
-func connected[T any](ctx context.Context, c *client, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error)) (none T, err error) {
+// callOnce makes one call on a new connection.
+func callOnce[T any](ctx context.Context, c *client, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error)) (none T, err error) {
 	conn, err := grpc.NewClient("passthrough:///kubelet",
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			var d net.Dialer
@@ -246,16 +244,16 @@ func connected[T any](ctx context.Context, c *client, call func(context.Context,
 	if err != nil {
 		return none, err
 	}
-	defer conn.Close() //nolint:errcheck // what was to be said was said
+	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, c.callTime)
 	defer cancel()
 	return call(ctx, podresourcesv1.NewPodResourcesListerClient(conn))
 }
 
-var errNameless = errors.New("an answer has a device without a name, or of no resource")
+var errNameless = errors.New("the kubelet returned a device without an ID or resource name")
 
-// given are the devices of all containers of a pod, whatever NUMA nodes they are on.
-func given(p *podresourcesv1.PodResources) (map[string][]string, error) {
+// podDevices returns the devices of all of a pod's containers.
+func podDevices(p *podresourcesv1.PodResources) (map[string][]string, error) {
 	found := map[string][]string{}
 	for _, container := range p.GetContainers() {
 		for _, d := range container.GetDevices() {

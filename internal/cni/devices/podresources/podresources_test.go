@@ -199,7 +199,7 @@ func (k *kubelet) source() *Source {
 
 // patient is for a machine that is busy with other things.
 func patient(s *Source) *Source {
-	s.client.patience, s.client.callTime = long, long
+	s.client.lookupTimeout, s.client.callTime = long, long
 	return s
 }
 
@@ -247,7 +247,7 @@ func TestGetNotServed(t *testing.T) {
 	k.asked("Get", "List")
 	want(t, s, "web", "u1", found, List)
 	k.asked("List")
-	now := time.Now().Add(remembered + long)
+	now := time.Now().Add(noGetTTL + long)
 	s.client.now = func() time.Time { now = now.Add(time.Millisecond); return now }
 	want(t, s, "web", "u1", found, List)
 	k.asked("Get", "List")
@@ -385,7 +385,7 @@ func TestOneList(t *testing.T) {
 	k := newKubelet(t)
 	k.pod("late", "ex.com/vf late")
 	hold := make(chan struct{})
-	// Not remembered, as no answer of List has the first pod: so every request can be seen coming.
+	// Not noGetTTL, as no answer of List has the first pod: so every request can be seen coming.
 	k.set(func() { k.hold, k.getFails = hold, fmt.Errorf("unknown pod") })
 	s := k.source()
 	var all sync.WaitGroup
@@ -447,7 +447,7 @@ func TestOlderAnswer(t *testing.T) {
 	want(t, s, "two", "u2", given1{"ex.com/vf": {"b"}}, List, Checkpoint)
 	want(t, s, "one", "u1", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
 	k.asked("Get", "List")
-	now = now.Add(kept)
+	now = now.Add(listTTL)
 	want(t, s, "one", "u1", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
 	k.asked("List")
 	// A pod that the answer lacks, or has without devices.

@@ -1,24 +1,15 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package apiserver is an API server as a planner's source, for one ADD: the pod and its
-// NetworkAttachmentDefinitions are read once each, network-status is written with one
-// patch, and the pod's owner is told of faults by events.
+// Package apiserver implements planner.Source with direct API requests, for a single ADD without the
+// agent. It reads the pod and each NAD once and writes network-status with one patch.
 //
-// It needs: get on pods and on network-attachment-definitions (k8s.cni.cncf.io), patch
-// on pods/status, create on events; and for NADs that draw from a resource, when the pod
-// has claims, get on resourceclaims and list on resourceslices (resource.k8s.io).
+// It needs: get on pods and on network-attachment-definitions (k8s.cni.cncf.io), patch on pods/status,
+// create on events; and for NADs with a resourceName, when the pod has claims, get on resourceclaims
+// and list on resourceslices (resource.k8s.io).
 //
-// Invariants: every request ends with the caller's context; the patch tests the pod's UID
-// and the annotation's old value, so that it changes no other pod and no newer value; an
-// event delays nobody by more than eventWait, and its failure is nobody's fault; every
-// error is a *fault.Fault that names the object and the server's answer, of code 7 when
-// somebody must change something (kubeconfig, permissions), else 11.
-//
-// It does not know what annotations mean: that is plan, and planner.
-//
-// Implements: architecture 2 (weft-planner), 4.4 (network-status); docs/development/cni-rules.md rule 4,
-// 1.10, 1.17, B39–B41.
+// Errors name the object and quote the server. They have code 7 if the kubeconfig or RBAC permissions
+// must change, and code 11 otherwise.
 package apiserver
 
 import (
@@ -32,7 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// Source is one API server, as one ADD sees it.
+// Source reads from an API server and caches the objects for one ADD.
 type Source struct {
 	cfg           *rest.Config
 	client        *rest.Client
@@ -44,11 +35,11 @@ type Source struct {
 
 	events sync.WaitGroup
 	stop   context.CancelFunc
-	alive  context.Context // events outlive the request that they are of
+	alive  context.Context // for events, which outlive their request
 }
 
-// Open reads a kubeconfig; nothing is asked yet. checkpointDir is where the kubelet's
-// device checkpoint is. The error is a *fault.Fault of code 7.
+// Open loads a kubeconfig without contacting the server. checkpointDir holds the kubelet's device
+// checkpoint. Errors have code 7.
 func Open(ctx context.Context, kubeconfig, checkpointDir string) (*Source, error) {
 	cfg, err := rest.Load(kubeconfig)
 	if err != nil {
@@ -62,14 +53,14 @@ func Open(ctx context.Context, kubeconfig, checkpointDir string) (*Source, error
 	return s, nil
 }
 
-// Close waits for events that are under way, for eventWait at most.
+// Close waits up to eventWait for pending events.
 func (s *Source) Close() {
 	s.drain()
 	s.stop()
 	s.client.Close()
 }
 
-// Pod reads a pod, or repeats what was read. One that does not exist is a fault of code 11.
+// Pod implements planner.Source.
 func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, error) {
 	s.mu.Lock()
 	o := s.pods[plan.NADRef{Namespace: namespace, Name: name}]
@@ -80,7 +71,7 @@ func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, er
 	return s.Refresh(ctx, namespace, name)
 }
 
-// Refresh reads a pod.
+// Refresh implements planner.Refresher.
 func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod, error) {
 	o, err := s.readPod(ctx, namespace, name)
 	if err != nil {
@@ -92,7 +83,7 @@ func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod
 func (s *Source) readPod(ctx context.Context, namespace, name string) (*rest.Object, error) {
 	o, err := s.client.Pod(ctx, namespace, name)
 	if err != nil {
-		return nil, s.fault("pod "+namespace+"/"+name, "", err)
+		return nil, s.wrap("pod "+namespace+"/"+name, "", err)
 	}
 	s.keep(o)
 	return o, nil
@@ -108,7 +99,7 @@ func planPod(o *rest.Object) *plan.Pod {
 	return &plan.Pod{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Annotations: o.Meta.Annotations}
 }
 
-// NAD reads a NetworkAttachmentDefinition, or repeats what was read.
+// NAD implements planner.Source.
 func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	s.mu.Lock()
 	nad, ok := s.nads[ref]
@@ -121,7 +112,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	switch {
 	case rest.NotFound(err):
 	case err != nil:
-		return plan.NAD{}, s.fault(object, "", err)
+		return plan.NAD{}, s.wrap(object, "", err)
 	default:
 		var spec struct {
 			Spec struct{ Config string }
@@ -137,7 +128,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	return nad, nil
 }
 
-// Devices are those of the kubelet's checkpoint and of the pod's claims.
+// Devices merges the devices in the kubelet's checkpoint with those of the pod's claims.
 func (s *Source) Devices(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
 	fromKubelet, err := devices.Checkpoint(s.checkpointDir, pod.RuntimeUID())
 	if err != nil {
@@ -150,13 +141,13 @@ func (s *Source) Devices(ctx context.Context, pod *plan.Pod) (map[string][]strin
 	return devices.Merge(fromKubelet, fromClaims), nil
 }
 
-// claimed are the devices of the pod's ResourceClaims.
+// claimed returns the devices of the pod's ResourceClaims.
 func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]string, error) {
 	s.mu.Lock()
 	o := s.pods[plan.NADRef{Namespace: ref.Namespace, Name: ref.Name}]
 	s.mu.Unlock()
 	if o == nil {
-		return map[string][]string{}, nil // devices are asked for after the pod, and of it
+		return map[string][]string{}, nil // the planner always reads the pod first
 	}
 	pod := &devices.Pod{}
 	if err := json.Unmarshal(o.Raw, pod); err != nil {
@@ -164,7 +155,7 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 	}
 	names, err := devices.Claims(pod)
 	if err != nil && o.Meta.UID == ref.UID {
-		// The status may be younger than our copy of the pod.
+		// The claim may have been created since the pod was read.
 		if o, err = s.readPod(ctx, ref.Namespace, ref.Name); err != nil {
 			return nil, err
 		}
@@ -180,25 +171,25 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 	for _, name := range names {
 		o, err := s.client.ResourceClaim(ctx, ref.Namespace, name)
 		if claims, err = appendDecoded(claims, o, err); err != nil {
-			return nil, s.fault("ResourceClaim "+ref.Namespace+"/"+name, "", err)
+			return nil, s.wrap("ResourceClaim "+ref.Namespace+"/"+name, "", err)
 		}
 	}
 	var published []devices.Slice
 	for _, need := range devices.Slices(pod, claims) {
 		objects, err := s.client.ResourceSlices(ctx, need.Driver, need.Node)
 		if err != nil {
-			return nil, s.fault("ResourceSlices of node "+need.Node, "", err)
+			return nil, s.wrap("ResourceSlices of node "+need.Node, "", err)
 		}
 		for i := range objects {
 			if published, err = appendDecoded(published, &objects[i], nil); err != nil {
-				return nil, s.fault("ResourceSlice "+objects[i].Meta.Name, "", err)
+				return nil, s.wrap("ResourceSlice "+objects[i].Meta.Name, "", err)
 			}
 		}
 	}
 	return devices.FromClaims(pod, claims, published)
 }
 
-// appendDecoded appends o as a T, unless err says that there is none.
+// appendDecoded decodes o and appends it, or passes err through.
 func appendDecoded[T any](list []T, o *rest.Object, err error) ([]T, error) {
 	if err != nil {
 		return nil, err
@@ -210,5 +201,5 @@ func appendDecoded[T any](list []T, o *rest.Object, err error) ([]T, error) {
 	return append(list, v), nil
 }
 
-// Warnings has none: an API server holds no half objects.
+// Warnings implements planner.Source.
 func (s *Source) Warnings() []cnierr.Warning { return nil }

@@ -16,25 +16,25 @@ import (
 )
 
 const (
-	// eventWait is how long an event may hold up the end of the planner: less than the
-	// hands wait for that end (a second).
+	// eventWait is how long pending events may delay the exit. After a failed ADD, weft-cni kills the
+	// planner after one second.
 	eventWait = 800 * time.Millisecond
-	// eventLife bounds one event, also while the ADD goes on.
-	eventLife = 10 * time.Second
-	// eventEvery is how often the same thing is told again: the kubelet tries again and again.
+	// eventTimeout limits one event request.
+	eventTimeout = 10 * time.Second
+	// eventEvery is the interval in which identical events from the kubelet's retries are merged.
 	eventEvery = 10 * time.Minute
 
-	maxPodName = 200 // of an event's name, in bytes: with the rest it stays within 253
+	maxPodName = 200 // keeps the event name within 253 bytes
 )
 
-// Tell implements planner.Reporter.
-func (s *Source) Tell(pod planner.PodRef, e planner.Event) {
+// Emit implements planner.Reporter.
+func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
 	now := time.Now()
 	s.events.Go(func() {
-		ctx, cancel := context.WithTimeout(s.alive, eventLife)
+		ctx, cancel := context.WithTimeout(s.alive, eventTimeout)
 		defer cancel()
-		// Nobody waits for the outcome, and nobody could mend it: the fault itself is the
-		// runtime's answer. 409 says that it is told already.
+		// Events are best effort; the runtime receives any error directly. A 409 means that the event
+		// already exists.
 		_ = s.client.CreateEvent(ctx, rest.Event{
 			Namespace: pod.Namespace, Name: eventName(pod, e, now), PodName: pod.Name, PodUID: pod.UID,
 			Type: "Warning", Reason: e.Reason, Message: e.Message, Component: "weft", Time: now,
@@ -42,8 +42,8 @@ func (s *Source) Tell(pod planner.PodRef, e planner.Event) {
 	})
 }
 
-// eventName is the same for the same event within eventEvery, so that the API server
-// keeps one of them.
+// eventName returns the same name for identical events within eventEvery, so the API server
+// deduplicates them.
 func eventName(pod planner.PodRef, e planner.Event, at time.Time) string {
 	h := fnv.New64a()
 	for _, part := range []string{pod.UID, e.Reason, e.Message} {
@@ -54,14 +54,9 @@ func eventName(pod planner.PodRef, e planner.Event, at time.Time) string {
 	return strings.TrimRight(name, "-.") + ".weft-" + hex.EncodeToString(h.Sum(nil))
 }
 
-// drain waits for the events under way.
+// drain waits for pending events and cancels them after eventWait.
 func (s *Source) drain() {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.events.Wait()
-	}()
 	timer := time.AfterFunc(eventWait, s.stop)
 	defer timer.Stop()
-	<-done // stop ends what takes longer
+	s.events.Wait()
 }

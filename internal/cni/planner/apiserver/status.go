@@ -5,6 +5,7 @@ package apiserver
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"time"
@@ -16,40 +17,40 @@ import (
 )
 
 const (
-	// Waiting after a lost race with another writer doubles from firstWait to lastWait.
+	// The backoff after a conflict doubles from firstWait to lastWait.
 	firstWait = 50 * time.Millisecond
 	lastWait  = 2 * time.Second
-	// maxRefused is how often the server may refuse a patch of a pod that nobody changed
-	// meanwhile: then it is the patch, not another writer.
+	// maxRefused is the number of 422 responses for an unchanged annotation after which the patch
+	// counts as invalid rather than conflicting.
 	maxRefused = 3
 )
 
-// Annotate implements planner.Reporter: a patch of pods/status, which lets metadata be
-// changed, and needs no permission to change pods. It is repeated, spaced, until ctx ends.
+// Annotate implements planner.Reporter. It patches pods/status, which can change metadata without
+// permission to modify pods, and retries conflicts until ctx ends.
 func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
 	field := "annotation " + annotation
 	s.mu.Lock()
 	o := s.pods[plan.NADRef{Namespace: pod.Namespace, Name: pod.Name}]
 	s.mu.Unlock()
-	unchanged := 0 // refusals of one and the same old value
+	unchanged := 0 // consecutive rejections with the same old value
 	for wait := firstWait; ; wait = min(2*wait, lastWait) {
 		var err error
-		if o, err = s.same(ctx, pod, o); err != nil {
+		if o, err = s.matchingPod(ctx, pod, o); err != nil {
 			return err
 		}
 		refused, err := s.patch(ctx, o, annotation, value)
 		switch {
 		case err != nil:
-			return s.fault(pod.String(), field, err)
+			return s.wrap(pod.String(), field, err)
 		case refused == nil:
 			return nil
 		case !pause(ctx, wait):
-			return s.fault(pod.String(), field, late(refused))
+			return s.wrap(pod.String(), field, timedOut(refused))
 		}
 		next, err := s.readPod(ctx, pod.Namespace, pod.Name)
 		switch {
 		case ctx.Err() != nil:
-			return s.fault(pod.String(), field, late(refused))
+			return s.wrap(pod.String(), field, timedOut(refused))
 		case err != nil:
 			return err
 		}
@@ -57,14 +58,15 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 			unchanged = 0
 		}
 		if unchanged >= maxRefused && rest.Code(refused) == http.StatusUnprocessableEntity {
-			return s.fault(pod.String(), field, refused)
+			return s.wrap(pod.String(), field, refused)
 		}
 		o = next
 	}
 }
 
-// same gives o, or what is read when o is not that pod; a fault when neither is.
-func (s *Source) same(ctx context.Context, pod planner.PodRef, o *rest.Object) (*rest.Object, error) {
+// matchingPod returns o if it has the pod's UID. Otherwise it reads the pod again, and fails if the
+// UID still differs.
+func (s *Source) matchingPod(ctx context.Context, pod planner.PodRef, o *rest.Object) (*rest.Object, error) {
 	if o == nil || o.Meta.UID != pod.UID {
 		var err error
 		if o, err = s.readPod(ctx, pod.Namespace, pod.Name); err != nil {
@@ -72,14 +74,13 @@ func (s *Source) same(ctx context.Context, pod planner.PodRef, o *rest.Object) (
 		}
 	}
 	if pod.UID != "" && o.Meta.UID != pod.UID {
-		return nil, cnierr.New(cnierr.TryLater, pod.String(), "metadata.uid", "is %s by now, the sandbox belongs to %s",
+		return nil, cnierr.New(cnierr.TryLater, pod.String(), "metadata.uid", "is %s, but the sandbox belongs to %s; the pod was recreated",
 			cnierr.Quote(o.Meta.UID), cnierr.Quote(pod.UID))
 	}
 	return o, nil
 }
 
-// patch sets the annotation of o, if it is to be another. refused says that o is no longer
-// what the server has.
+// patch updates the annotation if it differs. refused is set if o may be stale.
 func (s *Source) patch(ctx context.Context, o *rest.Object, annotation string, value func(string) string) (refused, err error) {
 	old, exists := o.Meta.Annotations[annotation]
 	want := value(old)
@@ -97,7 +98,7 @@ func (s *Source) patch(ctx context.Context, o *rest.Object, annotation string, v
 	return nil, err
 }
 
-// pause waits; false = ctx has ended.
+// pause waits with jitter and returns false if ctx ends first.
 func pause(ctx context.Context, wait time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -113,17 +114,13 @@ func equal(a, b *rest.Object, annotation string) bool {
 	return valueA == valueB && inA == inB
 }
 
-// late says that there was no time for a better answer than err. Its code is then that
-// of what time may mend.
-func late(err error) error {
-	return &lateError{err}
+// timedOut quotes the last rejection without wrapping it, so that it is classified as temporary.
+func timedOut(err error) error {
+	return fmt.Errorf("timed out retrying the patch; last error: %s", err.Error())
 }
 
-type lateError struct{ err error }
-
-func (e *lateError) Error() string { return "no other answer in time than: " + e.err.Error() }
-
-// statusPatch sets the annotation on this pod and from this value, or does nothing.
+// statusPatch returns a JSON patch that applies only if the pod's UID and the annotation are
+// unchanged.
 func statusPatch(o *rest.Object, annotation, value string) []rest.Op {
 	patch := []rest.Op{{Op: "test", Path: "/metadata/uid", Value: o.Meta.UID}}
 	path := rest.Pointer("metadata", "annotations", annotation)
@@ -134,7 +131,7 @@ func statusPatch(o *rest.Object, annotation, value string) []rest.Op {
 	case len(o.Meta.Annotations) > 0:
 		return append(patch, rest.Op{Op: "test", Path: path}, rest.Op{Op: "add", Path: path, Value: value})
 	}
-	// There is nothing to add to: a pod without annotations.
+	// The pod has no annotations map yet.
 	all := rest.Pointer("metadata", "annotations")
 	return append(patch, rest.Op{Op: "test", Path: all}, rest.Op{Op: "add", Path: all, Value: map[string]string{annotation: value}})
 }

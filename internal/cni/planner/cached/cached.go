@@ -1,21 +1,14 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cached is the agent's caches as a planner's source: pods of the node and
-// NetworkAttachmentDefinitions come from memory, and what is not there is asked for once.
+// Package cached implements planner.Source on the agent's informer caches.
 //
-// Invariants: in the steady state a plan costs no request, but one for each NAD that is too large
-// for the caches; that something does not exist
-// is said on the API server's word alone, never on the cache's, so that a NAD made a
-// moment ago is found; before the caches are complete there is no plan, but a fault of
-// code 11; every error is a *fault.Fault that names the object, of code 7 when somebody
-// must change something, else 11. A pod made anew under its name is read live: planner
-// asks for it by Refresh; so is a running pod whose networks change.
+// A plan normally needs no API request. The exceptions are NADs too large to cache, recreated pods,
+// hot-plug, and cache misses: only the API server can confirm that an object does not exist, so a NAD
+// created a moment ago is found.
 //
-// It does not know what annotations mean, nor how the cluster is followed or the kubelet asked.
-//
-// Implements: architecture 4.2 (verb plan), 4.4 (the agent's caches); docs/development/cni-rules.md rule 10,
-// B39-B41.
+// Errors have code 7 if they are permanent and code 11 otherwise, including before the caches have
+// synced.
 package cached
 
 import (
@@ -35,7 +28,7 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Cluster is what is asked of the cluster; *informers.Cluster is one.
+// Cluster is the subset of *informers.Cluster that Source uses.
 type Cluster interface {
 	caches
 	live
@@ -61,42 +54,42 @@ type writer interface {
 	Event(pod informers.Ref, typ, reason, message string)
 }
 
-// Options say where the host's files are.
+// Options configures a Source.
 type Options struct {
-	KubeletDir string // of the device checkpoint
-	// Kubelet gives the devices that the kubelet gave to a pod. Nil: the checkpoint tells them.
+	KubeletDir string // used only if Kubelet is nil
+	// Kubelet returns a pod's device plugin devices. If nil, the checkpoint is read.
 	Kubelet func(ctx context.Context, pod *plan.Pod) (map[string][]string, error)
-	// Own gives the devices that the driver of that name, which runs in this very process, prepared
-	// for a pod, by the resource that a network draws them from. They are not looked for in
-	// ResourceSlices. Nil, or no name: there is no such driver.
+	// Own, if set, returns the devices that this agent's DRA driver prepared for a pod, by resource
+	// name, and the driver's name. They are not looked up in ResourceSlices.
 	Own func(podUID string) (drawn map[string][]string, driver string)
-	// Late is how long a pod is waited for that is not in the cache; 0 = 200 ms. The kubelet has heard
-	// of it by a watch of its own, so on a busy node the agent's is late rather than broken, and of
-	// many pods that come at once each would be read.
+	// Late is how long to wait for a pod to appear in the cache; the default is 200 ms. On a busy node
+	// the agent's watch can lag behind the kubelet's, and waiting avoids one request per pod.
 	Late time.Duration
 }
 
-// Source implements planner.Source, planner.Sharing, planner.Refresher and planner.Reporter.
+// Source implements planner.Source, planner.Budget, planner.Refresher and planner.Reporter.
 type Source struct {
 	cluster Cluster
 	opts    Options
-	room    *semaphore.Weighted // bytes of configurations
+	budget  *semaphore.Weighted // bytes of configurations
 }
 
-// room is how many bytes of configurations are planned at once. In memory each is there about
-// four times: as it was read, decoded, edited for an attachment, and in the answer.
-const room = 2 * plan.MaxConfs
+// budget is the total size of the configurations planned at once. Each takes about four times its size
+// in memory: read, decoded, edited and encoded.
+const budget = 2 * plan.MaxConfs
 
-// New makes a Source.
-func New(c Cluster, opts Options) *Source { return &Source{c, opts, semaphore.NewWeighted(room)} }
+// New returns a Source.
+func New(c Cluster, opts Options) *Source { return &Source{c, opts, semaphore.NewWeighted(budget)} }
 
-// Hold implements planner.Sharing. Room is given in the order in which it was asked for.
-func (s *Source) Hold(ctx context.Context, bytes int) error { return s.room.Acquire(ctx, int64(bytes)) }
+// Hold implements planner.Budget. Waiters are served in order.
+func (s *Source) Hold(ctx context.Context, bytes int) error {
+	return s.budget.Acquire(ctx, int64(bytes))
+}
 
-// Free implements planner.Sharing.
-func (s *Source) Free(bytes int) { s.room.Release(int64(bytes)) }
+// Free implements planner.Budget.
+func (s *Source) Free(bytes int) { s.budget.Release(int64(bytes)) }
 
-// Size implements planner.Sharing.
+// Size implements planner.Budget.
 func (s *Source) Size(ref plan.NADRef) int {
 	n, ok := s.cluster.NAD(ref.Namespace, ref.Name)
 	if !ok {
@@ -105,13 +98,12 @@ func (s *Source) Size(ref plan.NADRef) int {
 	return max(len(n.Config), n.Large)
 }
 
-// How long a pod is waited for, see Options.Late, and how often it is looked for.
 const (
 	defaultLate = 200 * time.Millisecond
 	latePoll    = 5 * time.Millisecond
 )
 
-// Pod is a pod of the cache; one that does not come there in a moment is read.
+// Pod returns a cached pod. After a miss it waits for Options.Late and then asks the API server.
 func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, error) {
 	if err := s.ready("pod " + namespace + "/" + name); err != nil {
 		return nil, err
@@ -121,26 +113,26 @@ func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, er
 			return planPod(p), nil
 		}
 		if time.Now().After(end) || !wake.Pause(ctx, latePoll) {
-			return s.Refresh(ctx, namespace, name) // which says so where ctx ended
+			return s.Refresh(ctx, namespace, name) // also reports a cancelled ctx
 		}
 	}
 }
 
-// Refresh reads a pod.
+// Refresh implements planner.Refresher.
 func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod, error) {
 	p, err := s.cluster.LivePod(ctx, namespace, name)
 	if err != nil {
-		return nil, faultOf("pod "+namespace+"/"+name, "", err)
+		return nil, wrap("pod "+namespace+"/"+name, "", err)
 	}
 	return planPod(p), nil
 }
 
 func planPod(p *informers.Pod) *plan.Pod {
-	// planner sets the UID of its copy; the annotations it only reads.
+	// The annotations can be shared because the planner does not modify them.
 	return &plan.Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Annotations: p.Annotations}
 }
 
-// ready is a fault of code 11 until the caches are complete.
+// ready fails with code 11 until the caches have synced.
 func (s *Source) ready(object string) error {
 	select {
 	case <-s.cluster.Synced():
@@ -149,23 +141,22 @@ func (s *Source) ready(object string) error {
 	}
 	err := s.cluster.Behind()
 	if err == nil {
-		err = errors.New("they are being listed")
+		err = errors.New("the initial list is in progress")
 	}
-	return cnierr.New(cnierr.TryLater, object, "", "the agent has not yet seen all pods of this node and all NetworkAttachmentDefinitions: %w", err)
+	return cnierr.New(cnierr.TryLater, object, "", "the agent's pod and NetworkAttachmentDefinition caches have not synced yet: %w", err)
 }
 
-// NAD is a NAD of the cache; for one that is not there, or too large to be kept, the API server
-// is asked.
+// NAD returns a cached NAD, or asks the API server if it is missing or too large to cache.
 func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	object := "NetworkAttachmentDefinition " + ref.Namespace + "/" + ref.Name
-	if err := s.ready(object); err != nil { // STATUS and the conf's own networks have no pod
+	if err := s.ready(object); err != nil { // requests without a pod get here first
 		return plan.NAD{}, err
 	}
 	n, ok := s.cluster.NAD(ref.Namespace, ref.Name)
 	if !ok || n.Large > 0 {
 		var err error
 		if n, ok, err = s.cluster.LiveNAD(ctx, ref.Namespace, ref.Name); err != nil {
-			return plan.NAD{}, faultOf(object, "", err)
+			return plan.NAD{}, wrap(object, "", err)
 		}
 	}
 	switch {
@@ -177,7 +168,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	return plan.NAD{Found: true, Config: n.Config, ResourceName: n.Annotations[plan.ResourceNameAnnotation]}, nil
 }
 
-// Devices are those that the kubelet gave to the pod, and those of its claims.
+// Devices merges the pod's device plugin devices with those of its claims.
 func (s *Source) Devices(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
 	fromKubelet, err := s.fromKubelet(ctx, pod)
 	if err != nil {
@@ -198,7 +189,7 @@ func (s *Source) fromKubelet(ctx context.Context, pod *plan.Pod) (map[string][]s
 	return devices.Checkpoint(devices.CheckpointDir(s.opts.KubeletDir, ""), pod.RuntimeUID())
 }
 
-// Warnings has none: an API server holds no half objects.
+// Warnings implements planner.Source.
 func (s *Source) Warnings() []cnierr.Warning { return nil }
 
 // Annotate implements planner.Reporter.
@@ -210,21 +201,21 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 	case errors.Is(err, informers.ErrReplaced):
 		return &cnierr.Fault{Code: cnierr.TryLater, Object: pod.String(), Field: "metadata.uid", Text: oneLine(err), Err: err}
 	}
-	return faultOf(pod.String(), "annotation "+annotation, err)
+	return wrap(pod.String(), "annotation "+annotation, err)
 }
 
-// Tell implements planner.Reporter.
-func (s *Source) Tell(pod planner.PodRef, e planner.Event) {
+// Emit implements planner.Reporter.
+func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
 	s.cluster.Event(informers.Ref(pod), "Warning", e.Reason, e.Message)
 }
 
-// maxText bounds a fault's text, in bytes.
+// maxText limits the quoted error text, in bytes.
 const maxText = 2 << 10
 
 func oneLine(err error) string { return cnierr.Bound(err.Error(), maxText) }
 
-// faultOf is what an error of a request means for the pod.
-func faultOf(object, field string, err error) error {
+// wrap converts an API error to a CNI error.
+func wrap(object, field string, err error) error {
 	code := cnierr.TryLater
 	if informers.Lasting(err) {
 		code = cnierr.Config

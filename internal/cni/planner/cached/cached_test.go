@@ -30,7 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var (
 	_ planner.Reporter  = (*cached.Source)(nil)
 	_ planner.Refresher = (*cached.Source)(nil)
-	_ planner.Sharing   = (*cached.Source)(nil)
+	_ planner.Budget    = (*cached.Source)(nil)
 )
 
 const long = 30 * time.Second
@@ -208,7 +208,7 @@ func TestBehind(t *testing.T) {
 	s.ResetRequests()
 	r.planned("web", "u2", []string{"default/neta", "default/netb"}, "pods web", "network-attachment-definitions netb")
 	r.planned("old", "u3", nil, "pods old")
-	r.refused("old", "u4", 11, `metadata.uid: is "u3", the sandbox belongs to "u4"`)
+	r.refused("old", "u4", 11, `metadata.uid: is "u3", but the sandbox belongs to "u4"`)
 	r.reads("pods old")
 	r.refused("none", "u5", 11, "pod default/none: get pod default/none at ")
 	r.reads("pods none")
@@ -301,7 +301,7 @@ func TestNotSynced(t *testing.T) {
 		<-s.Arrived()
 	}
 	s.ResetRequests()
-	r.refused("web", "u1", 11, "pod default/web: the agent has not yet seen all pods of this node and all NetworkAttachmentDefinitions: the API server does not serve k8s.cni.cncf.io/v1")
+	r.refused("web", "u1", 11, "pod default/web: the agent's pod and NetworkAttachmentDefinition caches have not synced yet: the API server does not serve k8s.cni.cncf.io/v1")
 	r.reads()
 	if _, err := r.NAD(t.Context(), plan.NADRef{Namespace: "default", Name: "neta"}); code(err) != cnierr.TryLater {
 		t.Errorf("error %v", err)
@@ -374,7 +374,7 @@ func TestReport(t *testing.T) {
 		!strings.Contains(err.Error(), "lacks the RBAC permission patch on pods/status") {
 		t.Errorf("forbidden: %v", err)
 	}
-	r.Tell(planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}, planner.Event{Reason: "R", Message: "m"})
+	r.Emit(planner.PodRef{Namespace: "default", Name: "web", UID: "u1"}, planner.Event{Reason: "R", Message: "m"})
 	r.stop()
 	want := []kubetest.Event{{Type: "Warning", Reason: "R", Message: "m", Pod: "web", UID: "u1", Component: "weft"}}
 	if d := cmp.Diff(want, s.Events("default")); d != "" {

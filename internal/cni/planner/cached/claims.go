@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/kube/informers"
 )
 
-// claimed are the devices of the pod's ResourceClaims. Claims and slices are read live:
-// they are wanted for pods with claims alone, and a cache would hold those of all.
+// claimed returns the devices of the pod's ResourceClaims. Claims and slices are not cached, because
+// few pods need them and a cache would hold the whole cluster's.
 func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]string, error) {
 	pod, names, err := s.claims(ctx, ref)
 	if err != nil || pod == nil {
@@ -26,7 +26,7 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 		object := "ResourceClaim " + ref.Namespace + "/" + name
 		b, err := s.cluster.ResourceClaim(ctx, ref.Namespace, name)
 		if err != nil {
-			return nil, faultOf(object, "", err)
+			return nil, wrap(object, "", err)
 		}
 		if claims, err = appendDecoded(claims, b, object); err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 		object := "ResourceSlices of node " + need.Node
 		list, err := s.cluster.ResourceSlices(ctx, need.Driver, need.Node)
 		if err != nil {
-			return nil, faultOf(object, "", err)
+			return nil, wrap(object, "", err)
 		}
 		for _, b := range list {
 			if published, err = appendDecoded(published, b, object); err != nil {
@@ -54,7 +54,7 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 	return devices.FromClaims(pod, claims, published)
 }
 
-// own are the devices of the driver of this process, and its name.
+// own calls Options.Own if it is set.
 func (s *Source) own(podUID string) (drawn map[string][]string, driver string) {
 	if s.opts.Own == nil {
 		return nil, ""
@@ -62,8 +62,7 @@ func (s *Source) own(podUID string) (drawn map[string][]string, driver string) {
 	return s.opts.Own(podUID)
 }
 
-// claims are the pod, as devices sees it, and its claims' names; a nil pod has none. A
-// copy of the pod that is older than its claims is read anew, once.
+// claims returns the pod and the names of its claims, or a nil pod if it has none.
 func (s *Source) claims(ctx context.Context, ref *plan.Pod) (*devices.Pod, []string, error) {
 	object := "pod " + ref.Namespace + "/" + ref.Name
 	row, cached := s.cluster.Pod(ref.Namespace, ref.Name)
@@ -72,14 +71,14 @@ func (s *Source) claims(ctx context.Context, ref *plan.Pod) (*devices.Pod, []str
 		if !cached {
 			var err error
 			if row, err = s.cluster.LivePod(ctx, ref.Namespace, ref.Name); err != nil {
-				return nil, nil, faultOf(object, "", err)
+				return nil, nil, wrap(object, "", err)
 			}
 		}
 		pod, names, err := claimNames(row, object)
 		if err == nil || !cached {
 			return pod, names, err
 		}
-		cached = false // the status may be younger than our copy of the pod
+		cached = false // retry once: the cached pod may predate its claims
 	}
 }
 
@@ -95,7 +94,7 @@ func claimNames(row *informers.Pod, object string) (*devices.Pod, []string, erro
 	return &pods[0], names, err
 }
 
-// appendDecoded appends b as a T.
+// appendDecoded decodes b and appends it.
 func appendDecoded[T any](list []T, b []byte, object string) ([]T, error) {
 	var v T
 	if err := json.Unmarshal(b, &v); err != nil {

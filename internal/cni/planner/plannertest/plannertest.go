@@ -1,13 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package plannertest is a planner for tests of the hands: it answers on a socket as a node's
-// agent does, and what its one pod asks for can be changed while the pod runs.
-//
-// It owns the socket's listener and the connections, which end with the test. It plans with
-// the planner's own code; it knows no cluster and nothing of how its plans are carried out.
-//
-// Implements: architecture 4.2 (the planner's side of the socket).
+// Package plannertest provides a stand-in agent for tests of weft-cni. It runs the real planner on a
+// Unix socket, with one pod whose annotation a test can change.
 package plannertest
 
 import (
@@ -23,17 +18,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// networks is the annotation that a pod asks with.
-const networks = "k8s.v1.cni.cncf.io/networks"
-
-// Agent plans for the pod default/pod-a with the UID uid-1, whatever pod it is asked for.
+// Agent answers every request with pod default/pod-a, UID uid-1.
 type Agent struct {
 	mu    sync.Mutex
 	asked string
 	nads  map[string]string
 }
 
-// Listen makes an Agent that answers on a socket until the test's end.
+// Listen starts an Agent that serves socket until the test ends.
 func Listen(t testing.TB, socket string) *Agent {
 	t.Helper()
 	a := &Agent{nads: map[string]string{}}
@@ -53,7 +45,7 @@ func Listen(t testing.TB, socket string) *Agent {
 				return
 			}
 			wg.Go(func() {
-				defer conn.Close() //nolint:errcheck // the peer has its answer, or is gone
+				defer conn.Close()
 				_ = protocol.Serve(conn, conn, func(req protocol.Request) protocol.Response {
 					return planner.Handle(context.WithoutCancel(t.Context()), req, func(*netconf.Conf) (planner.Source, error) { return a, nil }, nil)
 				})
@@ -63,14 +55,14 @@ func Listen(t testing.TB, socket string) *Agent {
 	return a
 }
 
-// Ask changes what the pod asks for.
+// Ask sets the pod's networks annotation.
 func (a *Agent) Ask(annotation string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.asked = annotation
 }
 
-// Network makes or changes a NetworkAttachmentDefinition of the pod's namespace.
+// Network creates or updates a NAD.
 func (a *Agent) Network(name, config string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -81,7 +73,7 @@ func (a *Agent) Network(name, config string) {
 func (a *Agent) Pod(context.Context, string, string) (*plan.Pod, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{networks: a.asked}}, nil
+	return &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{plan.NetworksAnnotation: a.asked}}, nil
 }
 
 // NAD implements planner.Source.

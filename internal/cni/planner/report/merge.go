@@ -15,20 +15,20 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 )
 
-// Status is the network-status of one ADD: entries of its own, and how to tell them from
-// those that other writers of the annotation made. It does not change.
+// Status holds Weft's network-status entries for one pod and distinguishes them from those of other
+// writers. It is immutable.
 type Status struct {
 	own                  []netstatus.Entry
 	networks, interfaces map[string]bool
 	gone                 map[Name]bool
-	silent               bool // there is no sandbox: an annotation without such entries is right, whatever else it is
+	silent               bool // the pod has no sandbox; only stale entries need a write
 }
 
-// Name is by what an entry of an earlier sandbox is known again.
+// Name identifies a network-status entry.
 type Name struct{ Network, Interface string }
 
-// NamesOf names the entries that attachments have, and those that they had if their results
-// cannot be read.
+// NamesOf returns the names under which the attachments may appear: the planned ones and those in
+// their results.
 func NamesOf(made []protocol.ReportAttachment) []Name {
 	var names []Name
 	for _, a := range made {
@@ -44,9 +44,8 @@ func NamesOf(made []protocol.ReportAttachment) []Name {
 	return names
 }
 
-// StatusOf makes the status of the attachments that were made, in plan order. Of former ones,
-// which were detached, there are no entries, and old ones are not taken for other writers'.
-// The error is a *fault.Fault that names the network whose result cannot be read.
+// StatusOf builds the status from attachments in plan order. Entries of former attachments, which were
+// detached, are removed by Merge. The error names the network with an invalid result.
 func StatusOf(made []protocol.ReportAttachment, former ...protocol.ReportAttachment) (*Status, error) {
 	own, err := entries(made)
 	if err != nil {
@@ -59,17 +58,15 @@ func StatusOf(made []protocol.ReportAttachment, former ...protocol.ReportAttachm
 	return s, nil
 }
 
-// Withdrawn is the status of a pod that has no sandbox: it has no entries, and what is left
-// of earlier ones goes out.
+// Withdrawn returns the status of a pod without a sandbox. It only removes the entries in gone.
 func Withdrawn(gone []Name) *Status {
 	s := statusOf(nil, nil).Without(gone)
 	s.silent = true
 	return s
 }
 
-// Without is the same of a pod whose earlier sandboxes had these entries, which are not
-// another writer's. Unlike a network or interface that this ADD has, such an entry goes by both its
-// names: either of them may be another writer's by now.
+// Without returns a copy that also removes the entries of earlier sandboxes. These must match by both
+// network and interface, because another writer may have reused either name.
 func (s *Status) Without(gone []Name) *Status {
 	next := *s
 	next.gone = make(map[Name]bool, len(gone))
@@ -87,15 +84,13 @@ func statusOf(made []protocol.ReportAttachment, own []netstatus.Entry) *Status {
 	for _, e := range own {
 		s.interfaces[e.Interface] = true
 	}
-	delete(s.interfaces, "") // an entry without interface is nobody's by that
+	delete(s.interfaces, "") // a missing interface name must not match
 	return s
 }
 
-// Merge makes the network-status annotation: the entries of this ADD, in plan
-// order, and after them those of old that are somebody else's, byte for byte but for
-// spacing. Of this ADD is what bears the name of one of its networks or of one of its
-// interfaces: an earlier sandbox of the same pod had those. An old value that is no
-// list of entries is replaced. One that says all that already is given as it is.
+// Merge returns the new annotation: Weft's entries followed by other writers' entries from old,
+// unchanged except for whitespace. An old entry is Weft's if it names one of its networks or
+// interfaces. A malformed old value is replaced, and an up-to-date one is returned as is.
 func (s *Status) Merge(old string) string {
 	if s.In(old) {
 		return old
@@ -115,13 +110,12 @@ func (s *Status) Merge(old string) string {
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "    ") // as netstatus.Encode
-	_ = enc.Encode(all)       // valid JSON and plain values to memory: cannot fail
+	_ = enc.Encode(all)       // cannot fail: the raw entries are valid JSON
 	return string(bytes.TrimSpace(b.Bytes()))
 }
 
-// In says whether an annotation says what Merge would make of it: all entries of this ADD
-// in their order, none that they replace, and nothing that is no entry. Spacing, the
-// order of keys, and where the entries of others stand do not matter.
+// In reports whether the annotation is up to date. It ignores whitespace, key order and the position
+// of other writers' entries.
 func (s *Status) In(annotation string) bool {
 	replaced, _, whole := s.split(annotation)
 	if s.silent {
@@ -139,8 +133,8 @@ func (s *Status) In(annotation string) bool {
 	return true
 }
 
-// split divides the entries of an annotation into those that this ADD's replace, and those
-// of others. whole: it is a list, and every element is one of them.
+// split separates Weft's entries from other writers'. whole is false if the annotation is not a list
+// of valid entries.
 func (s *Status) split(annotation string) (replaced, others []json.RawMessage, whole bool) {
 	var all []json.RawMessage
 	if json.Unmarshal([]byte(annotation), &all) != nil || all == nil {
@@ -164,15 +158,15 @@ func (s *Status) split(annotation string) (replaced, others []json.RawMessage, w
 	return replaced, others, whole
 }
 
-// decoded is a JSON value for comparison: numbers as they are written.
+// decoded decodes JSON for comparison, without rounding numbers.
 func decoded(b []byte) (v any) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
-	_ = d.Decode(&v) // it was valid when it was taken out of its list
+	_ = d.Decode(&v) // b is known to be valid
 	return v
 }
 
-// entries makes the network-status of the attachments that were made.
+// entries converts attachments to network-status entries.
 func entries(made []protocol.ReportAttachment) ([]netstatus.Entry, error) {
 	var p plan.Plan
 	rs := make([]*results.Result, len(made))

@@ -1,17 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package report writes down where users look how an ADD went: network-status when it
-// succeeded, an event on the pod when it did not. What network-status is to say (Status)
-// is the same for who writes it once, here, and who keeps it right (internal/cni/node/podstatus).
+// Package report publishes the outcome of an ADD as the network-status annotation and events.
+// weft-planner-kube calls Answer; the agent uses Status from node/podstatus.
 //
-// Invariants: network-status keeps what other writers put there; it is made of the
-// results alone; one that says what it should is left as it is written. It is apart from planner because reading results links every CNI
-// version's types, which a planner that takes no reports would pay for at every start.
-//
-// It does not know how an annotation gets to an API server: that is the source's.
-//
-// Implements: architecture 4.2 (verb report), 4.4 (network-status); docs/development/cni-rules.md 1.14.
+// It is separate from planner so that weft-planner does not link the result types of every CNI
+// version.
 package report
 
 import (
@@ -24,8 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// Answer answers a report: it writes network-status when the ADD succeeded, and tells
-// the failure by an event when it did not.
+// Answer writes network-status after a successful ADD, and emits an event after a failed one.
 func Answer(ctx context.Context, req protocol.ReportRequest, open func(*netconf.Conf) (planner.Source, error)) protocol.Response {
 	if err := report(ctx, req, open); err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
@@ -46,11 +39,11 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
 	switch {
 	case !ok:
-		return cnierr.New(cnierr.Internal, "configuration "+conf.Name, "", "names a source that takes no reports")
+		return cnierr.New(cnierr.Internal, "configuration "+conf.Name, "", "cannot report pod status without an API server")
 	case pod.Name == "" || pod.Namespace == "":
-		return cnierr.New(cnierr.Internal, "report", "", "names no pod")
+		return cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing")
 	case req.Error != nil:
-		r.Tell(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
+		r.Emit(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
 		return nil
 	}
 	status, err := StatusOf(req.Attachments)

@@ -43,7 +43,7 @@ func (r reporter) Annotate(ctx context.Context, pod planner.PodRef, annotation s
 	return r.err
 }
 
-func (r reporter) Tell(_ planner.PodRef, e planner.Event) { *r.told = append(*r.told, e) }
+func (r reporter) Emit(_ planner.PodRef, e planner.Event) { *r.told = append(*r.told, e) }
 
 func (r reporter) open(*netconf.Conf) (planner.Source, error) { return r, nil }
 
@@ -112,9 +112,9 @@ func TestReportRefusals(t *testing.T) {
 		msg  string // "" = whatever it says
 	}{
 		"a result of another world": {report1(nil, broken), newReporter(), cnierr.Result, ""},
-		"no pod":                    {nobody, newReporter(), cnierr.Internal, "report: names no pod"},
+		"no pod":                    {nobody, newReporter(), cnierr.Internal, "report: pod name or namespace is missing"},
 		"no conf":                   {noConf, newReporter(), cnierr.Config, ""},
-		"a source of plans only":    {report1(nil), plansOnly{}, cnierr.Internal, "configuration m: names a source that takes no reports"},
+		"a source of plans only":    {report1(nil), plansOnly{}, cnierr.Internal, "configuration m: cannot report pod status without an API server"},
 		"a write that fails":        {report1(nil, made...), later, cnierr.TryLater, "pod default/web: is gone"},
 	} {
 		res := planner.Handle(t.Context(), c.req, func(*netconf.Conf) (planner.Source, error) { return c.src, nil }, Answer)

@@ -13,19 +13,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// reader reads a session's requests, each body only when there is room for all of it: many
-// small ones at once, of the largest one after the other. Room is given in the order in
-// which it was asked for, and taken back when the request was answered or the session ends.
+// reader wraps a session and reads a request's body only after acquiring its size from the server's
+// memory budget. It releases the budget after the response or when the session ends.
 type reader struct {
 	*session
-	ctx context.Context //nolint:containedctx // io.Reader has none; it ends with the session
+	ctx context.Context //nolint:containedctx // Read takes no context
 
 	head [protocol.HeaderSize]byte
-	seen int   // bytes of the header
-	held int64 // bytes of room
+	seen int   // header bytes read
+	held int64 // bytes acquired from the budget
 }
 
-// Read reads of a request.
+// Read implements io.Reader.
 func (r *reader) Read(p []byte) (int, error) {
 	if r.seen == len(r.head) {
 		return r.conn.Read(p)
@@ -33,32 +32,32 @@ func (r *reader) Read(p []byte) (int, error) {
 	n, err := r.conn.Read(p[:min(len(p), len(r.head)-r.seen)])
 	copy(r.head[r.seen:], p[:n])
 	if r.seen += n; r.seen == len(r.head) && err == nil {
-		err = r.room(protocol.BodySize(r.head))
+		err = r.acquire(protocol.BodySize(r.head))
 	}
 	return n, err
 }
 
-// room waits for room for a body of that size, which then has to come. One that is too large
-// is refused by its header, and needs none.
-func (r *reader) room(size int64) error {
+// acquire waits for budget and then sets a deadline for the body. An oversized request needs no
+// budget, because protocol.Serve rejects its header.
+func (r *reader) acquire(size int64) error {
 	if size > protocol.MaxMessage {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, r.s.idle)
 	defer cancel()
-	if err := r.s.room.Acquire(ctx, size); err != nil {
-		return errors.Join(fmt.Errorf("no room for a request of %d bytes: %w", size, err), os.ErrDeadlineExceeded)
+	if err := r.s.budget.Acquire(ctx, size); err != nil {
+		return errors.Join(fmt.Errorf("wait for memory to read a request of %d bytes: %w", size, err), os.ErrDeadlineExceeded)
 	}
 	r.held = size
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
-	if !r.s.ending {
+	if !r.s.draining {
 		_ = r.conn.SetReadDeadline(time.Now().Add(min(r.s.arrive, r.s.idle)))
 	}
 	return nil
 }
 
-// Write writes an answer; the next that is read is a header again.
+// Write sends a response and prepares to read the next header.
 func (r *reader) Write(p []byte) (int, error) {
 	n, err := r.session.Write(p)
 	r.free()
@@ -66,6 +65,6 @@ func (r *reader) Write(p []byte) (int, error) {
 }
 
 func (r *reader) free() {
-	r.s.room.Release(r.held)
+	r.s.budget.Release(r.held)
 	r.held, r.seen = 0, 0
 }

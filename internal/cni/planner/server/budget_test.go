@@ -29,17 +29,17 @@ func largeRequest(id string) protocol.PlanRequest {
 	return req
 }
 
-func littleRoom(s *Server) { s.room, s.arrive = semaphore.NewWeighted(testRoom), long }
+func littleRoom(s *Server) { s.budget, s.arrive = semaphore.NewWeighted(testRoom), long }
 
 // allRoom waits until nobody holds any.
 func (r *rig) allRoom() {
 	r.t.Helper()
-	for end := time.Now().Add(long); !r.room.TryAcquire(testRoom); {
+	for end := time.Now().Add(long); !r.budget.TryAcquire(testRoom); {
 		if time.Now().After(end) {
 			r.t.Fatal("some room was not given back")
 		}
 	}
-	r.room.Release(testRoom)
+	r.budget.Release(testRoom)
 }
 
 // TestLargeRequests: however many large requests come at once, no more of their bytes are held
@@ -91,16 +91,16 @@ func TestLargeRequests(t *testing.T) {
 func TestPromisedRequest(t *testing.T) {
 	promise := func(r *rig) {
 		// One byte is missing until the request is seen to queue, so that its time cannot run out unseen.
-		if !r.room.TryAcquire(1) {
+		if !r.budget.TryAcquire(1) {
 			t.Fatal("there is no room to begin with")
 		}
-		defer r.room.Release(1)
+		defer r.budget.Release(1)
 		c := r.conn()
 		if _, err := c.Write(binary.BigEndian.AppendUint32(nil, testRoom)); err != nil {
 			t.Fatal(err)
 		}
-		for end := time.Now().Add(long); r.room.TryAcquire(1); {
-			r.room.Release(1)
+		for end := time.Now().Add(long); r.budget.TryAcquire(1); {
+			r.budget.Release(1)
 			if time.Now().After(end) {
 				t.Fatal("it takes no room")
 			}

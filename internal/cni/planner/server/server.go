@@ -1,24 +1,15 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package server is the edge of a planner that is a daemon: a unix socket on which the
-// hands ask, several at once.
+// Package server serves the planner protocol on the agent's Unix socket.
 //
-// It owns the socket's file and a lock file beside it, which says that a server lives:
-// whoever holds the lock may replace what a killed one left.
+// It accepts only root and its own user, regardless of the file mode. It limits the number of
+// connections and the memory for requests, and closes idle or stalled connections. A handler panic
+// fails only that request. On shutdown, requests already received get drainTime to finish.
 //
-// Invariants: only root and the server's own user are answered, whatever the file's mode;
-// the socket appears at its path with its mode, and listening, and is put there again when
-// somebody took it away (who cleans up below /run, say), or Run ends with the reason why
-// not; of two servers on one path the second does not start; a file that is no socket is never removed; connections are
-// bounded, and so are the bytes of all requests that are held at once; a connection that says nothing, or
-// takes no answer, is closed; a request that has
-// arrived when the server ends is still answered, within drainTime; a panic of the
-// handler ends one request and nothing else.
-//
-// It knows neither plans nor sources.
-//
-// Implements: architecture 4.2 (the unix socket), 4.4 (agent.sock).
+// A lock file next to the socket keeps a second server from starting and makes it safe to replace a
+// stale socket. A file that is not a socket is never removed. If the socket is deleted, for example by
+// a cleanup of /run, the server recreates it.
 package server
 
 import (
@@ -41,55 +32,52 @@ import (
 )
 
 const (
-	// maxConnections is how many are served at once; others wait in the socket's backlog.
+	// maxConnections limits concurrent connections. Others wait in the backlog.
 	maxConnections = 512
-	// idleTime is how long a connection may say nothing: longer than an ADD takes by
-	// default, since the report comes over the connection that gave the plan.
+	// idleTime exceeds the default ADD timeout, because the report reuses the plan's connection.
 	idleTime = 2 * time.Minute
-	// maxIdle bounds what a request's own timeout may make of idleTime.
+	// maxIdle limits how far a request's timeout extends idleTime.
 	maxIdle = 15 * time.Minute
-	// answerTime is how long a peer may take to read an answer.
+	// answerTime is the write timeout for a response.
 	answerTime = 30 * time.Second
-	// maxHeld is how many bytes of requests are held at once: those of the largest one. What
-	// is made of them in memory is several times as much.
+	// maxHeld is the memory budget for request bodies. Decoding takes several times as much.
 	maxHeld = protocol.MaxMessage
-	// arriveTime is how long a request may take to arrive once there is room for it.
+	// arriveTime is the read timeout for a body once its budget is acquired.
 	arriveTime = 30 * time.Second
-	// drainTime is what requests under way have when the server ends.
+	// drainTime is the grace period for requests on shutdown.
 	drainTime = 5 * time.Second
-	// lookEvery is how often the server looks whether its socket is still at its path:
-	// nobody is told when it is not, and nobody can connect any more.
-	lookEvery = 5 * time.Second
+	// checkInterval is how often the server checks that its socket file still exists.
+	checkInterval = 5 * time.Second
 
-	maxPath = 107 // of a socket's address, in bytes
+	maxPath = 107 // size of sun_path without the NUL
 	suffix  = socket.Suffix
 )
 
-// Handle answers one request. ctx ends with the server, after drainTime.
+// Handle answers one request. ctx is cancelled drainTime after shutdown begins.
 type Handle = func(context.Context, protocol.Request) protocol.Response
 
 // Server serves one socket.
 type Server struct {
-	path   string
-	mode   fs.FileMode
-	handle Handle
-	log    *slog.Logger
-	uid    int // answered besides root
-	ready  chan struct{}
-	drain  time.Duration
-	idle   time.Duration
-	look   time.Duration
-	arrive time.Duration
-	room   *semaphore.Weighted // bytes of requests
+	path          string
+	mode          fs.FileMode
+	handle        Handle
+	log           *slog.Logger
+	uid           int // allowed in addition to root
+	ready         chan struct{}
+	drain         time.Duration
+	idle          time.Duration
+	checkInterval time.Duration
+	arrive        time.Duration
+	budget        *semaphore.Weighted // bytes of requests
 
 	mu       sync.Mutex
-	ending   bool // no further request is read
-	givenUp  bool // nor an answer written
+	draining bool // no more requests are read
+	aborted  bool // no more responses are written
 	sessions map[*session]struct{}
-	under    sync.WaitGroup // sessions
+	wg       sync.WaitGroup // sessions
 }
 
-// New makes a Server for the socket path; nothing is touched yet.
+// New returns a Server. Run creates the socket.
 func New(path string, mode fs.FileMode, handle Handle, log *slog.Logger) (*Server, error) {
 	switch {
 	case !filepath.IsAbs(path):
@@ -99,36 +87,35 @@ func New(path string, mode fs.FileMode, handle Handle, log *slog.Logger) (*Serve
 	}
 	return &Server{
 		path: path, mode: mode, handle: handle, log: log, uid: os.Geteuid(), ready: make(chan struct{}),
-		drain: drainTime, idle: idleTime, look: lookEvery,
-		arrive: arriveTime, room: semaphore.NewWeighted(maxHeld), sessions: map[*session]struct{}{},
+		drain: drainTime, idle: idleTime, checkInterval: checkInterval,
+		arrive: arriveTime, budget: semaphore.NewWeighted(maxHeld), sessions: map[*session]struct{}{},
 	}, nil
 }
 
 // String names the server.
 func (s *Server) String() string { return "planner at " + s.path }
 
-// Ready is closed once the socket is there and listened on.
+// Ready is closed once the server is listening.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Run serves until ctx ends, and then what is under way. It is called once. The socket's
-// directory has to exist.
+// Run serves until ctx ends and then drains. Call it once. The socket's directory must exist.
 func (s *Server) Run(ctx context.Context) error {
 	handling, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	places := make(chan struct{}, maxConnections)
+	slots := make(chan struct{}, maxConnections)
 	announce := sync.OnceFunc(func() { close(s.ready) })
 	for {
-		lost, err := s.serve(ctx, handling, places, announce)
+		lost, err := s.serve(ctx, handling, slots, announce)
 		if err != nil || !lost {
-			return errors.Join(err, s.end(stop))
+			return errors.Join(err, s.shutdown(stop))
 		}
-		s.log.WarnContext(ctx, "socket was taken away, it is put there again", "path", s.path)
+		s.log.WarnContext(ctx, "planner socket was removed; recreating it", "path", s.path)
 	}
 }
 
-// serve accepts connections at one socket, until ctx ends or the socket is lost.
-func (s *Server) serve(ctx, handling context.Context, places chan struct{}, announce func()) (lost bool, err error) {
-	lock, err := s.lock() // anew each time: its file may be gone as well
+// serve listens until ctx ends or the socket file is lost.
+func (s *Server) serve(ctx, handling context.Context, slots chan struct{}, announce func()) (lost bool, err error) {
+	lock, err := s.lock() // the lock file may have been deleted too
 	if err != nil {
 		return false, err
 	}
@@ -140,29 +127,29 @@ func (s *Server) serve(ctx, handling context.Context, places chan struct{}, anno
 	defer l.Close()
 	announce()
 
-	here, leave := context.WithCancel(ctx)
+	innerCtx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
-	defer leave()
-	unhook := context.AfterFunc(here, func() { l.UnixListener.Close() })
+	defer cancel()
+	unhook := context.AfterFunc(innerCtx, func() { l.UnixListener.Close() })
 	defer unhook()
 	watch.Go(func() {
-		ticker := time.NewTicker(s.look)
+		ticker := time.NewTicker(s.checkInterval)
 		defer ticker.Stop()
 		for l.InPlace() {
 			select {
-			case <-here.Done():
+			case <-innerCtx.Done():
 				return
 			case <-ticker.C:
 			}
 		}
-		leave()
+		cancel()
 	})
-	err = s.accept(here, handling, l.UnixListener, places)
+	err = s.accept(innerCtx, handling, l.UnixListener, slots)
 	return err == nil && ctx.Err() == nil, err
 }
 
-// lock takes the lock file, which the kernel gives back when this process dies.
+// lock takes the lock file. The kernel releases it if the process dies.
 func (s *Server) lock() (*os.File, error) {
 	f, err := os.OpenFile(s.path+".lock", os.O_RDWR|os.O_CREATE|syscall.O_CLOEXEC|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -171,7 +158,7 @@ func (s *Server) lock() (*os.File, error) {
 	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		f.Close()
-		return nil, fmt.Errorf("listen on %s: another server does", s.path)
+		return nil, fmt.Errorf("listen on %s: another agent is already using this socket", s.path)
 	case err != nil:
 		f.Close()
 		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
@@ -180,10 +167,10 @@ func (s *Server) lock() (*os.File, error) {
 }
 
 // accept serves connections until the listener is closed because ctx has ended.
-func (s *Server) accept(ctx, handling context.Context, l *net.UnixListener, places chan struct{}) error {
+func (s *Server) accept(ctx, handling context.Context, l *net.UnixListener, slots chan struct{}) error {
 	for {
 		select {
-		case places <- struct{}{}:
+		case slots <- struct{}{}:
 		case <-ctx.Done():
 			return nil
 		}
@@ -193,25 +180,25 @@ func (s *Server) accept(ctx, handling context.Context, l *net.UnixListener, plac
 			if err == nil {
 				conn.Close()
 			}
-			<-places
+			<-slots
 			return nil
 		case err == nil:
-			s.begin(handling, conn, func() { <-places })
+			s.startSession(handling, conn, func() { <-slots })
 			continue
-		case !passing(err):
+		case !isTemporary(err):
 			return fmt.Errorf("accept: %w", err)
 		}
-		s.log.WarnContext(ctx, "cannot accept a connection, and tries again", "error", err)
+		s.log.WarnContext(ctx, "cannot accept a connection; retrying", "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Second):
 		}
-		<-places
+		<-slots
 	}
 }
 
-// passing says that accepting failed for a lack that ends: of descriptors or memory.
-func passing(err error) bool {
+// isTemporary reports whether accept may succeed later.
+func isTemporary(err error) bool {
 	for _, lack := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.ECONNABORTED, syscall.EINTR} {
 		if errors.Is(err, lack) {
 			return true
@@ -220,33 +207,33 @@ func passing(err error) bool {
 	return false
 }
 
-// end has idle connections closed and waits for the others: first for their answers,
-// then, once drain is over, for handlers to see that their context has ended.
-func (s *Server) end(stop func()) error {
+// shutdown closes idle connections and waits for the others. After the grace period it cancels their
+// handlers and waits again.
+func (s *Server) shutdown(stop func()) error {
 	s.mu.Lock()
-	s.ending = true
+	s.draining = true
 	for ses := range s.sessions {
-		ses.hurry()
+		ses.closeIfIdle()
 	}
 	s.mu.Unlock()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.under.Wait()
+		s.wg.Wait()
 	}()
 	if within(s.drain, done) {
 		return nil
 	}
-	s.log.Warn("requests are still under way, and are given up")
+	s.log.Warn("cancelling requests that did not finish before shutdown")
 	stop()
 	s.mu.Lock()
-	s.givenUp = true
+	s.aborted = true
 	for ses := range s.sessions {
-		_ = ses.conn.SetWriteDeadline(past()) // a peer that does not read
+		_ = ses.conn.SetWriteDeadline(past()) // unblocks writes to a stalled peer
 	}
 	s.mu.Unlock()
 	if !within(drainTime, done) {
-		return fmt.Errorf("end %s: a request does not end", s)
+		return fmt.Errorf("stop %s: a request is still running after cancellation", s)
 	}
 	return nil
 }
@@ -262,5 +249,5 @@ func within(d time.Duration, done <-chan struct{}) bool {
 	}
 }
 
-// past is a deadline that is over.
+// past returns an expired deadline.
 func past() time.Time { return time.Unix(1, 0) }

@@ -195,7 +195,7 @@ func TestAnotherUser(t *testing.T) {
 	if got := as(0); got != "cid1 <nil>" {
 		t.Errorf("root: %s", got)
 	}
-	want := "planner at " + r.path + ": answers root and user 0 alone, asked has user 65534"
+	want := "planner at " + r.path + ": permission denied: only root and user 0 may connect, not user 65534"
 	if got := as(65534); got != want {
 		t.Errorf("another user: %s, want %s", got, want)
 	}
@@ -478,7 +478,7 @@ func gone(path string) bool {
 
 // TestPassingFaults: running out of descriptors ends nothing.
 func TestPassingFaults(t *testing.T) {
-	if !passing(&net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EMFILE)}) || passing(net.ErrClosed) {
+	if !isTemporary(&net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EMFILE)}) || isTemporary(net.ErrClosed) {
 		t.Error("passing faults are told wrongly")
 	}
 }

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// What a peer that is refused may still say, so that it reads the refusal before it
-	// sees the connection go.
+	// Limits for draining a rejected peer's request, so that it receives the error rather than a
+	// connection reset.
 	refusedTime  = time.Second
 	refusedBytes = 64 << 10
 )
@@ -29,36 +29,37 @@ const (
 type session struct {
 	s    *Server
 	conn *net.UnixConn
-	busy bool // a request has arrived and is not answered yet; under s.mu
+	busy bool // a request is being handled; guarded by s.mu
 
-	asked time.Duration // how long the peer of the last request waits
-	leave func()        // ends its waiting for room
+	timeout time.Duration // timeout of the last request
+	cancel  func()        // cancels the wait for budget
 }
 
-// Write sends an answer, which wire gives as a whole; then the next request is waited for.
+// Write sends a response and restarts the idle timeout. protocol.Serve writes each response in one
+// call.
 func (ses *session) Write(p []byte) (int, error) {
 	ses.s.mu.Lock()
-	if !ses.s.givenUp {
+	if !ses.s.aborted {
 		_ = ses.conn.SetWriteDeadline(time.Now().Add(answerTime))
 	}
 	ses.s.mu.Unlock()
 	n, err := ses.conn.Write(p)
-	ses.wait()
+	ses.setIdle()
 	return n, err
 }
 
-// begin serves a connection in the background; gone is called at its end.
-func (s *Server) begin(ctx context.Context, conn *net.UnixConn, gone func()) {
-	here, leave := context.WithCancel(ctx)
-	ses := &session{s: s, conn: conn, leave: leave}
+// startSession serves conn in a goroutine and calls gone afterwards.
+func (s *Server) startSession(ctx context.Context, conn *net.UnixConn, gone func()) {
+	innerCtx, cancel := context.WithCancel(ctx)
+	ses := &session{s: s, conn: conn, cancel: cancel}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sessions[ses] = struct{}{}
-	s.under.Go(func() {
+	s.wg.Go(func() {
 		defer gone()
 		defer conn.Close()
-		defer leave()
-		ses.serve(ctx, &reader{session: ses, ctx: here})
+		defer cancel()
+		ses.serve(ctx, &reader{session: ses, ctx: innerCtx})
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.sessions, ses)
@@ -69,70 +70,69 @@ func (ses *session) serve(ctx context.Context, r *reader) {
 	peer, err := socket.Peer(ses.conn)
 	switch {
 	case err != nil:
-		ses.s.log.WarnContext(ctx, "cannot tell who asks", "error", err)
-		ses.refuse("cannot tell who asks")
+		ses.s.log.WarnContext(ctx, "cannot read the client's credentials; rejecting the connection", "error", err)
+		ses.refuse("cannot read the client's credentials")
 		return
 	case peer.Uid != 0 && int(peer.Uid) != ses.s.uid:
-		ses.s.log.WarnContext(ctx, "refuse a user who may not ask", "uid", peer.Uid, "pid", peer.Pid)
-		ses.refuse(fmt.Sprintf("answers root and user %d alone, asked has user %d", ses.s.uid, peer.Uid))
+		ses.s.log.WarnContext(ctx, "rejected a connection from an unauthorized user", "uid", peer.Uid, "pid", peer.Pid)
+		ses.refuse(fmt.Sprintf("permission denied: only root and user %d may connect, not user %d", ses.s.uid, peer.Uid))
 		return
 	}
-	ses.wait()
+	ses.setIdle()
 	defer r.free()
 	err = protocol.Serve(r, r, func(req protocol.Request) protocol.Response { return ses.answer(ctx, req) })
 	switch {
-	case err == nil, errors.Is(err, os.ErrDeadlineExceeded) && ses.s.isEnding():
+	case err == nil, errors.Is(err, os.ErrDeadlineExceeded) && ses.s.isDraining():
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		ses.s.log.DebugContext(ctx, "close a connection that says nothing", "pid", peer.Pid)
-	default: // a plugin that was killed, mostly
-		ses.s.log.DebugContext(ctx, "connection is broken", "pid", peer.Pid, "error", err)
+		ses.s.log.DebugContext(ctx, "closing an idle connection", "pid", peer.Pid)
+	default: // usually a killed plugin
+		ses.s.log.DebugContext(ctx, "connection failed", "pid", peer.Pid, "error", err)
 	}
 }
 
-// answer answers one request, which has arrived as a whole.
+// answer calls the handler and logs a panic.
 func (ses *session) answer(ctx context.Context, req protocol.Request) protocol.Response {
 	s := ses.s
 	s.mu.Lock()
 	ses.busy = true
 	s.mu.Unlock()
-	ses.asked = time.Duration(req.TimeoutMS) * time.Millisecond
+	ses.timeout = time.Duration(req.TimeoutMS) * time.Millisecond
 	defer func() {
 		if p := recover(); p != nil {
 			s.log.ErrorContext(ctx, "request panicked", "verb", req.Verb, "request", req.RequestID, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			panic(p) // wire makes an answer of it
+			panic(p) // protocol.Serve converts it to an error response
 		}
 	}()
 	return s.handle(ctx, req)
 }
 
-// wait bounds the time until the next request is there as a whole; there is none once the
-// server ends.
-func (ses *session) wait() {
+// setIdle sets the deadline for the next request. During shutdown it has already expired.
+func (ses *session) setIdle() {
 	ses.s.mu.Lock()
 	defer ses.s.mu.Unlock()
 	ses.busy = false
-	until := time.Now().Add(max(ses.s.idle, min(ses.asked, maxIdle)))
-	if ses.s.ending {
+	until := time.Now().Add(max(ses.s.idle, min(ses.timeout, maxIdle)))
+	if ses.s.draining {
 		until = past()
 	}
 	_ = ses.conn.SetReadDeadline(until)
 }
 
-// hurry ends a session that waits for a request. The server's lock is held.
-func (ses *session) hurry() {
+// closeIfIdle ends a session that is waiting for a request. The caller holds s.mu.
+func (ses *session) closeIfIdle() {
 	if !ses.busy {
 		_ = ses.conn.SetReadDeadline(past())
-		ses.leave()
+		ses.cancel()
 	}
 }
 
-func (s *Server) isEnding() bool {
+func (s *Server) isDraining() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ending
+	return s.draining
 }
 
-// refuse answers an error whatever is asked.
+// refuse sends an error without reading the request first.
 func (ses *session) refuse(why string) {
 	_ = ses.conn.SetDeadline(time.Now().Add(refusedTime))
 	text := cnierr.New(cnierr.Config, ses.s.String(), "", "%s", why)

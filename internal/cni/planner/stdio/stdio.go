@@ -1,13 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package stdio is the edge of a planner that is a program: flags, stdin, stdout and
-// the exit code.
-//
-// Invariants: nothing but help, version and answers goes to stdout; it ends with its
-// input. It knows neither plans nor sources.
-//
-// Implements: architecture 4.2 (the same JSON on stdio).
+// Package stdio runs a one-shot planner that serves requests from stdin until it is closed. Only
+// responses, help and the version go to stdout.
 package stdio
 
 import (
@@ -21,13 +16,13 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// Program is what a planner says of itself.
+// Program describes a planner binary.
 type Program struct {
 	Name  string
 	Usage string // the text of --help
 }
 
-// Run returns the exit code: 0 served until the end of stdin, 1 could not, 2 wrong usage.
+// Run returns the exit code: 0 at the end of stdin, 1 on failure, 2 for invalid usage.
 func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer,
 	answer func(context.Context, protocol.Request) protocol.Response,
 ) int {

@@ -57,7 +57,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 	if root == nil {
 		return nil, err
 	}
-	defer root.Close() //nolint:errcheck // opened for reading
+	defer root.Close()
 	data, err := read(root, containerID)
 	if errors.Is(err, fs.ErrNotExist) { // Multus removes it even when its DEL fails
 		return addResults(nil, root, containerID, ifName)
@@ -122,7 +122,7 @@ func Forget(cniDir, containerID string) error {
 	if root == nil {
 		return err
 	}
-	defer root.Close() //nolint:errcheck // opened for reading
+	defer root.Close()
 	switch _, err := read(root, containerID); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -139,7 +139,7 @@ func Remove(cniDir, containerID string) error {
 	if root == nil {
 		return err
 	}
-	defer root.Close() //nolint:errcheck // opened for reading
+	defer root.Close()
 	names, err := resultNames(root, containerID)
 	errs := []error{err}
 	for _, name := range append(names, containerID) {
@@ -231,7 +231,7 @@ func resultNames(root *os.Root, containerID string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list result files: %w", err)
 	}
-	defer dir.Close() //nolint:errcheck // opened for reading
+	defer dir.Close()
 	all, err := dir.Readdirnames(-1)
 	if err != nil {
 		return nil, fmt.Errorf("list result files: %w", err)

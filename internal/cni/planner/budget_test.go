@@ -89,7 +89,7 @@ func TestRoom(t *testing.T) {
 			"the same thrice": {asked: "big0,big0,big0", held: 3 << 10, reads: 1},
 			"a few of some":   {asked: "some,some,some", held: 30, reads: 1},
 			"a fault":         {asked: "big0,none", err: "does not exist", reads: 2},
-			"too often":       {asked: "big0,big0,big0,big0", err: "pod default/web: annotation k8s.v1.cni.cncf.io/networks: asks for networks whose configurations are of 4194526 bytes together, at most 4194304 are allowed", reads: 1},
+			"too often":       {asked: "big0,big0,big0,big0", err: "pod default/web: annotation k8s.v1.cni.cncf.io/networks: the network configurations are 4194526 bytes together, at most 4194304 are allowed", reads: 1},
 			"too many":        {asked: "big0,big1,big2,big3,big4,big5", err: "at most 4194304 are allowed", reads: map[bool]int{true: 0, false: 4}[known]},
 		} {
 			t.Run(fmt.Sprint(name, known), func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestNoRoom(t *testing.T) {
 		cancel()
 		open := func(*netconf.Conf) (Source, error) { return s, nil }
 		res := Answer(ctx, request(webArgs), open)
-		if res.Error == nil || res.Error.Code != 11 || !strings.HasPrefix(res.Error.Msg, "pod default/web: there was no room in time") {
+		if res.Error == nil || res.Error.Code != 11 || !strings.HasPrefix(res.Error.Msg, "pod default/web: timed out waiting for memory") {
 			t.Errorf("%s: answer %+v", name, res.Error)
 		}
 		s.pods = networks("u1", "small")

@@ -12,52 +12,50 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// name gives every slot its interface name: the runtime's, the one asked for, or net
-// with the slot's number. A name is taken once over the whole pod; automatic names
-// yield to nobody, because a name that moves when a neighbour changes is worse than a fault.
-func (p *planner) name() {
+// assignNames gives every slot a unique interface name. The default is "net" plus the slot's index. A
+// conflict is an error: picking another name would make it depend on the other networks.
+func (p *planner) assignNames() {
 	taken := make(map[string]string, 1+len(p.in.Reserved)+len(p.slots))
 	taken["lo"] = "the loopback interface"
 	for _, name := range p.in.Reserved {
-		taken[name] = "a device that one of the pod's claims brings"
+		taken[name] = "a device from one of the pod's resource claims"
 	}
-	p.held(taken)
+	p.reserveUnmatched(taken)
 	take := func(s *slot, how string) {
 		if other, clash := taken[s.IfName]; clash {
-			p.slotFault(s, "", "the interface name %s%s is also that of %s", cnierr.Quote(s.IfName), how, other)
+			p.slotErrorf(s, "", "interface name %s%s is already used by %s", cnierr.Quote(s.IfName), how, other)
 			return
 		}
 		taken[s.IfName] = s.from
 	}
-	for i := range p.slots { // those with a name first, so that the others' faults name them
+	for i := range p.slots { // explicit names first, so that conflicts are reported on automatic ones
 		switch s := &p.slots[i]; {
 		case i == 0:
 			s.IfName = p.in.Sandbox.IfName
-			p.explainName(s, "is the runtime's, CNI_IFNAME; the default network always has it")
+			p.explainName(s, "the default network always uses the runtime's CNI_IFNAME")
 			take(s, "")
 		case s.attached != nil:
 			s.IfName = s.attached.IfName
-			p.explainName(s, "is what the running pod has")
-			take(s, " (that it has already)")
+			p.explainName(s, "already attached to the running pod")
+			take(s, " (already attached)")
 		case s.request != nil && s.request.Interface != "":
 			s.IfName = s.request.Interface
-			p.explainName(s, "is asked for")
+			p.explainName(s, "requested in the annotation")
 			take(s, "")
 		}
 	}
 	for i := range p.slots {
 		if s := &p.slots[i]; s.IfName == "" {
 			s.IfName = automatic(i, taken, len(p.in.Attached) > 0)
-			p.explainName(s, "is automatic: none is asked for, so it is net and the position")
+			p.explainName(s, "automatic: net plus the network's position")
 			take(s, " (automatic, from its position)")
 		}
 	}
 }
 
-// route collects the gateways: one of a family over all slots, and under strict one
-// slot that names any at all.
-func (p *planner) route() {
-	var family [2]string // who has it: IPv4, IPv6
+// assignGateways allows one gateway per IP family. Under strict, only one slot may set default-route.
+func (p *planner) assignGateways() {
+	var family [2]string // the field that set the IPv4 and the IPv6 gateway
 	first := ""
 	for i := range p.slots {
 		s := &p.slots[i]
@@ -66,7 +64,7 @@ func (p *planner) route() {
 		}
 		const key = ".default-route"
 		if p.conf.Strict && first != "" {
-			p.slotFault(s, key, "stands also in %s; only one network may have it", first)
+			p.slotErrorf(s, key, "is also set in %s; strict allows it on one network only", first)
 			continue
 		}
 		first = s.from
@@ -77,7 +75,7 @@ func (p *planner) route() {
 			}
 			here := fmt.Sprintf("%s[%d]", key, j)
 			if family[v] != "" {
-				p.slotFault(s, here, "is a second %s gateway, the first is %s; a pod has one default route of a family", name, family[v])
+				p.slotErrorf(s, here, "a pod can have only one %s gateway, and %s already sets it", name, family[v])
 				continue
 			}
 			family[v] = s.from + here
@@ -87,8 +85,7 @@ func (p *planner) route() {
 	}
 }
 
-// pools gives the devices that slots can draw, by resource, and how many slots want one. What the pod's
-// attachments hold is not among them.
+// pools returns, by resource, the pod's unattached devices and the number of slots that need one.
 func (p *planner) pools() (pools map[string][]string, wanted map[string]int) {
 	pools, wanted = map[string][]string{}, map[string]int{}
 	held := map[string]bool{}
@@ -110,8 +107,7 @@ func (p *planner) pools() (pools map[string][]string, wanted map[string]int) {
 	return pools, wanted
 }
 
-// assignDevices gives each slot with a resource name the next of the pod's devices, in
-// the order of the slots, and sees that no device goes to two of them.
+// assignDevices hands out the pod's devices in slot order, each at most once.
 func (p *planner) assignDevices() {
 	pools, wanted := p.pools()
 	given := make(map[string]string, len(p.slots))
@@ -124,44 +120,43 @@ func (p *planner) assignDevices() {
 		}
 		switch pool := pools[s.resource]; {
 		case s.attached != nil:
-			s.DeviceID, s.ResourceName, s.drawn = s.attached.DeviceID, s.attached.ResourceName, s.attached.ResourceName != ""
+			s.DeviceID, s.ResourceName, s.allocated = s.attached.DeviceID, s.attached.ResourceName, s.attached.ResourceName != ""
 		case s.resource == "":
 			s.DeviceID = asked
 			p.explainAskedDevice(s)
 		case next[s.resource] == len(pool):
-			p.slotFault(s, "", "needs a device of %s, and the pod has %d for %d networks",
+			p.slotErrorf(s, "", "not enough devices of %s: the pod has %d for %d networks; request one per network in the pod's resources or claims",
 				cnierr.Quote(s.resource), len(pool), wanted[s.resource])
 		default:
-			s.DeviceID, s.ResourceName, s.drawn = pool[next[s.resource]], s.resource, true
+			s.DeviceID, s.ResourceName, s.allocated = pool[next[s.resource]], s.resource, true
 			next[s.resource]++
 			p.explainDrawnDevice(s, next[s.resource], len(pool))
 			if asked != "" && asked != s.DeviceID {
-				p.warn(s.from+".deviceID", "is ignored: the device %s was given to the pod for it", cnierr.Quote(s.DeviceID))
+				p.warn(s.from+".deviceID", "is ignored, because device %s was allocated for this network", cnierr.Quote(s.DeviceID))
 			}
 		}
 		if s.DeviceID == "" {
 			continue
 		}
 		if other, twice := given[s.DeviceID]; twice {
-			p.slotFault(s, "", "has the device %s, which %s has as well", cnierr.Quote(s.DeviceID), other)
+			p.slotErrorf(s, "", "device %s is already used by %s", cnierr.Quote(s.DeviceID), other)
 		}
 		given[s.DeviceID] = s.from
 	}
 }
 
-// bound keeps all configurations of a plan together below MaxConfs.
-func (p *planner) bound() {
+// checkSize enforces MaxConfs.
+func (p *planner) checkSize() {
 	size := 0
 	for i := range p.slots {
-		size += confBytes(p.slots[i].Attachment)
+		size += confBytes(&p.slots[i].Attachment)
 	}
 	if size > MaxConfs {
-		p.faults = append(p.faults, TooLarge(p.in, size))
+		p.errs = append(p.errs, TooLarge(p.in, size))
 	}
 }
 
-// TooLarge is the fault of networks whose configurations are of so many bytes together, or of
-// more, each counted as often as it is attached. It names who asks for them.
+// TooLarge returns the error for configurations that total size bytes and exceed MaxConfs.
 func TooLarge(in Input, size int) error {
 	object, field := strings.TrimSpace("configuration "+in.Conf.Name), ""
 	if pod := in.Pod; pod != nil {
@@ -172,11 +167,11 @@ func TooLarge(in Input, size int) error {
 			}
 		}
 	}
-	return cnierr.New(cnierr.Config, object, field, "asks for networks whose configurations are of %d bytes together, at most %d are allowed", size, MaxConfs)
+	return cnierr.New(cnierr.Config, object, field, "the network configurations are %d bytes together, at most %d are allowed", size, MaxConfs)
 }
 
-// automatic is the name of the slot at a position that asks for none: net and the position;
-// in a running pod, where that may be taken by what kept its name, the next free one.
+// automatic returns "net<i>". In a running pod an existing attachment may have that name, so it
+// returns the next free one.
 func automatic(i int, taken map[string]string, running bool) string {
 	for {
 		name := "net" + strconv.Itoa(i)

@@ -11,17 +11,17 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// maxText bounds a fault's text, in bytes.
+// maxText limits the quoted error text, in bytes.
 const maxText = 2 << 10
 
 func oneLine(err error) string { return cnierr.Bound(err.Error(), maxText) }
 
-// fault is what an error of the client means for the pod.
-func (s *Source) fault(object, field string, err error) error {
+// wrap converts a client error to a CNI error.
+func (s *Source) wrap(object, field string, err error) error {
 	return &cnierr.Fault{Code: s.code(err), Object: object, Field: field, Text: oneLine(err), Err: err}
 }
 
-// code tells what somebody must change from what time may mend.
+// code classifies an error as permanent (7) or temporary (11).
 func (s *Source) code(err error) cnierr.Code {
 	for _, wrong := range []error{rest.ErrRedirect, rest.ErrName, rest.ErrTooLarge} {
 		if errors.Is(err, wrong) {
@@ -33,12 +33,12 @@ func (s *Source) code(err error) cnierr.Code {
 	}
 	switch rest.Code(err) {
 	case http.StatusUnauthorized:
-		if s.cfg.TokenFile != "" { // whoever writes the file writes a new token
+		if s.cfg.TokenFile != "" { // the token may be rotated
 			return cnierr.TryLater
 		}
 		return cnierr.Config
 	case http.StatusNotFound:
-		if !rest.NotFound(err) { // no API server, or the resource's definition is not installed
+		if !rest.NotFound(err) { // not an API server, or the CRD is missing
 			return cnierr.Config
 		}
 		return cnierr.TryLater

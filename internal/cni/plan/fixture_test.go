@@ -18,28 +18,28 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// world is what Make's callers know; zero fields are those of the fixture of docs/development/cni-rules.md section 3.
-type world struct {
-	conf      string // members of the configuration beside cniVersion, name and type
+// fixture describes the inputs of Make. Zero fields have the defaults of test/conformance.
+type fixture struct {
+	conf      string // JSON members other than cniVersion, name and type
 	ns        string
 	networks  string
 	def       string
-	notes     map[string]string // further annotations
+	notes     map[string]string // other annotations
 	uid       string
 	args      string
-	nads      map[string]string // besides default/neta and other/netb
+	nads      map[string]string // in addition to default/neta and other/netb
 	resources map[string]string // resourceName annotations
 	files     map[plan.Need]plan.File
 	devices   map[string][]string
 	reserved  []string
 	noPod     bool
 
-	rounds int // how often Make was asked
+	rounds int // number of calls to Make
 }
 
 const delegatesPA = `"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]`
 
-func (w *world) input(t testing.TB) plan.Input {
+func (w *fixture) input(t testing.TB) plan.Input {
 	t.Helper()
 	members := w.conf
 	if members == "" {
@@ -79,7 +79,7 @@ func (w *world) input(t testing.TB) plan.Input {
 	return in
 }
 
-func (w *world) lookUp(at plan.NADRef) plan.NAD {
+func (w *fixture) lookUp(at plan.NADRef) plan.NAD {
 	key := at.Namespace + "/" + at.Name
 	config, ok := w.nads[key]
 	if !ok {
@@ -91,8 +91,8 @@ func (w *world) lookUp(at plan.NADRef) plan.NAD {
 	return plan.NAD{Found: ok, Config: config, ResourceName: w.resources[key]}
 }
 
-// make plays the caller: it answers what Make needs until there is a plan or an error.
-func (w *world) make(t testing.TB) (*plan.Plan, error) {
+// make supplies the inputs that Make requests until it returns a plan or an error.
+func (w *fixture) make(t testing.TB) (*plan.Plan, error) {
 	t.Helper()
 	in := w.input(t)
 	for w.rounds = 1; w.rounds <= 5; w.rounds++ {
@@ -102,7 +102,7 @@ func (w *world) make(t testing.TB) (*plan.Plan, error) {
 		}
 		if err != nil && len(out.NeedNADs)+len(out.NeedFiles) == 0 {
 			if out.NeedDevices {
-				t.Error("devices are asked for beside faults")
+				t.Error("Make requested devices despite errors")
 			}
 			checkFaults(t, err)
 			return nil, err
@@ -110,12 +110,12 @@ func (w *world) make(t testing.TB) (*plan.Plan, error) {
 		if out.Plan != nil {
 			again, err := plan.Make(in)
 			if err != nil || !reflect.DeepEqual(out, again) {
-				t.Errorf("the same input gave another output: %v", err)
+				t.Errorf("Make is not deterministic: %v", err)
 			}
 			in.Explain = true
 			explained, err := plan.Make(in)
 			if err != nil || !reflect.DeepEqual(out.Plan, explained.Plan) || len(explained.Decisions) == 0 {
-				t.Errorf("the explained plan is another: %v", err)
+				t.Errorf("Explain changed the plan: %v", err)
 			}
 			return out.Plan, nil
 		}
@@ -141,11 +141,11 @@ func (w *world) make(t testing.TB) (*plan.Plan, error) {
 			maps.Copy(in.Devices, w.devices)
 		}
 	}
-	t.Fatal("Make never has enough")
+	t.Fatal("Make keeps requesting inputs")
 	return nil, nil
 }
 
-// checkFaults holds every error to what all of them promise.
+// checkFaults checks the invariants of every error.
 func checkFaults(t testing.TB, err error) {
 	t.Helper()
 	all := cnierr.All(err)
@@ -159,12 +159,12 @@ func checkFaults(t testing.TB, err error) {
 			t.Errorf("malformed fault: code %d, object %q, %q", f.Code, f.Object, text)
 		}
 		if f.Code == cnierr.Internal {
-			t.Errorf("a fault of Weft itself: %q", text)
+			t.Errorf("internal error: %q", text)
 		}
 	}
 }
 
-// show gives "ifName network" of each attachment.
+// show returns "ifName network" for each attachment.
 func show(p *plan.Plan) []string {
 	var lines []string
 	for _, a := range p.Attachments {
@@ -173,7 +173,7 @@ func show(p *plan.Plan) []string {
 	return lines
 }
 
-func mustPlan(t *testing.T, w world) *plan.Plan {
+func mustPlan(t *testing.T, w fixture) *plan.Plan {
 	t.Helper()
 	p, err := w.make(t)
 	if err != nil {
@@ -182,7 +182,7 @@ func mustPlan(t *testing.T, w world) *plan.Plan {
 	return p
 }
 
-// wantFault says that there is exactly one fault, of that code, and that its text holds all words.
+// wantFault requires err to be a single error with the given code that contains all words.
 func wantFault(t *testing.T, err error, code cnierr.Code, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
@@ -199,7 +199,7 @@ func wantFault(t *testing.T, err error, code cnierr.Code, words ...string) {
 	}
 }
 
-// asJSON compares as JSON values.
+// sameJSON compares JSON values, ignoring whitespace and key order.
 func sameJSON(t *testing.T, what string, got []byte, want string) {
 	t.Helper()
 	var g, w any

@@ -37,7 +37,7 @@ func TestWhatIsThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := second.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "another server does") {
+	if err := second.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "another agent is already using this socket") {
 		t.Errorf("two servers: %v", err)
 	}
 	r.asks("b") // unharmed
@@ -67,7 +67,7 @@ func TestWhatIsThere(t *testing.T) {
 // reach: the socket comes back, or the server ends.
 func TestTakenAway(t *testing.T) {
 	path := socketPath(t)
-	r := start(t, path, echo, func(s *Server) { s.look = 5 * time.Millisecond })
+	r := start(t, path, echo, func(s *Server) { s.checkInterval = 5 * time.Millisecond })
 	before, err := protocol.Dial(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestFolderTakenAway(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.look = 5 * time.Millisecond
+	s.checkInterval = 5 * time.Millisecond
 	done := make(chan error, 1)
 	go func() { done <- s.Run(t.Context()) }()
 	<-s.Ready()

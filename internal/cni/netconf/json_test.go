@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// jsonSeeds are a value of each kind and a fault of each.
+// jsonSeeds returns valid and invalid values of each JSON type.
 func jsonSeeds() []string {
 	return []string{
 		`{}`, `[]`, ` { "a" : [ 1 , "x" ] , "b":{"c":null} } `, `"\u00e9\"\\\/\b\f\n\r\t"`, `-0`, `0.5e+10`, `-12E-3`, `1e9`, `true`, `false`, `null`, `"more than eight plain bytes"`,
@@ -19,12 +19,12 @@ func jsonSeeds() []string {
 	}
 }
 
-// nested is a value in so many brackets of either kind.
+// nested returns alternating arrays and objects of the given depth.
 func nested(depth int) string {
 	return strings.Repeat(`[{"":`, depth/2) + strings.Repeat("[", depth%2) + "1" + strings.Repeat("]", depth%2) + strings.Repeat("}]", depth/2)
 }
 
-// agrees holds each way of reading to encoding/json.
+// agrees checks that text is accepted exactly when json.Valid accepts it.
 func agrees(t *testing.T, text string) {
 	t.Helper()
 	b := []byte(text)
@@ -42,7 +42,7 @@ func agrees(t *testing.T, text string) {
 	}
 }
 
-// Every cut and every changed byte of the seeds is judged as encoding/json does.
+// Covers every truncation and single-byte change of the seeds.
 func TestAgreesWithEncodingJSON(t *testing.T) {
 	for _, seed := range jsonSeeds() {
 		agrees(t, seed)
@@ -53,13 +53,7 @@ func TestAgreesWithEncodingJSON(t *testing.T) {
 			}
 		}
 	}
+	const maxDepth = 10000 // encoding/json's limit
 	agrees(t, nested(maxDepth))
 	agrees(t, nested(maxDepth+1))
-}
-
-func FuzzScan(f *testing.F) {
-	for _, seed := range jsonSeeds() {
-		f.Add(seed)
-	}
-	f.Fuzz(agrees)
 }

@@ -1,0 +1,193 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plan
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/selection"
+)
+
+// Capabilities whose arguments Weft supplies.
+const (
+	capDeviceID   = "deviceID"
+	capDeviceInfo = "CNIDeviceInfoFile"
+)
+
+// setArguments computes each slot's CNI_ARGS, capability arguments and configuration edits.
+func (p *planner) setArguments() {
+	p.podArgs = p.commonArgs()
+	common := p.argString(nil, nil)
+	if len(common) > maxArgs {
+		p.envErrorf("CNI_ARGS", "is %d bytes long, but an environment variable can hold at most %d", len(common), maxArgs)
+	}
+	for i := range p.slots {
+		s := &p.slots[i]
+		if !s.ok {
+			continue
+		}
+		s.Args = common
+		if e := s.request; e != nil && (e.MAC != "" || len(e.IPs) > 0) {
+			s.Args = p.argString(e, &s.Conf)
+			if len(s.Args) > maxArgs && len(common) <= maxArgs {
+				key := ".ips"
+				if len(e.IPs) == 0 {
+					key = ".mac"
+				}
+				p.slotErrorf(s, key, "makes CNI_ARGS %d bytes long, but an environment variable can hold at most %d", len(s.Args), maxArgs)
+			}
+			p.explainArgs(s)
+		}
+		p.runtimeConfig(s)
+		if s.allocated || s.request != nil && s.request.CNIArgs != nil {
+			p.edit(s)
+		}
+	}
+}
+
+// maxArgs is the kernel's MAX_ARG_STRLEN with 4 KiB pages, minus "CNI_ARGS=" and the NUL. With a
+// longer value the plugin could not be started, even for DEL.
+const maxArgs = 128<<10 - len("CNI_ARGS=") - 1
+
+// runtimeConfig collects the arguments for the capabilities that the slot's plugins declare. The
+// runtime's arguments go to the primary network only.
+func (p *planner) runtimeConfig(s *slot) {
+	p.explainKubelet(s)
+	if s.Default {
+		for name, value := range p.conf.RuntimeConfig {
+			if s.Conf.Declares(name) {
+				s.configure(name, value)
+			}
+		}
+	}
+	if s.request != nil {
+		for _, r := range requests(s.request) {
+			switch {
+			case !r.asked:
+			case s.Conf.Declares(r.capability):
+				value, _ := json.Marshal(r.value) // cannot fail for these types
+				s.configure(r.capability, value)
+				p.explainRequest(s, r)
+			default:
+				p.undeclared(s, r)
+			}
+		}
+	}
+	if s.DeviceID != "" && s.Conf.Declares(capDeviceID) {
+		s.configure(capDeviceID, netconf.String(s.DeviceID))
+	}
+	if s.Conf.Declares(capDeviceInfo) && s.RuntimeConfig[capDeviceInfo] == nil {
+		s.configure(capDeviceInfo, netconf.String(p.deviceInfoPath(s)))
+		p.explainDeviceInfo(s)
+	}
+}
+
+func (s *slot) configure(capability string, value json.RawMessage) {
+	if s.RuntimeConfig == nil {
+		s.RuntimeConfig = map[string]json.RawMessage{}
+	}
+	s.RuntimeConfig[capability] = value
+}
+
+// request is an annotation field that maps to a capability.
+type request struct {
+	asked      bool
+	key        string // in the annotation
+	capability string
+	value      any
+}
+
+func requests(e *selection.Element) []request {
+	return []request{
+		{len(e.PortMappings) > 0, "portMappings", "portMappings", e.PortMappings},
+		{e.Bandwidth != nil, "bandwidth", "bandwidth", e.Bandwidth},
+		{len(e.IPs) > 0, "ips", "ips", e.IPs},
+		{e.MAC != "", "mac", "mac", e.MAC},
+		{e.InfinibandGUID != "", "infiniband-guid", "infinibandGUID", e.InfinibandGUID},
+		{e.DeviceID != "", "deviceID", capDeviceID, e.DeviceID},
+	}
+}
+
+// undeclared handles a request whose capability no plugin declares. The NPWG specification makes this
+// an error but Multus does not, so it fails only under strict.
+func (p *planner) undeclared(s *slot, r request) {
+	if r.capability == capDeviceID && s.allocated {
+		return // edit writes the allocated device into every plugin's configuration
+	}
+	p.explainUndeclared(s, r)
+	const text = "no plugin of %s declares the capability %s, so the request may be ignored; add it to the plugin's \"capabilities\""
+	if p.conf.Strict {
+		p.slotErrorf(s, "."+r.key, text, s.Network, r.capability)
+	} else {
+		p.warn(s.from+"."+r.key, text, s.Network, r.capability)
+	}
+}
+
+// maxFileName is NAME_MAX.
+const maxFileName = 255
+
+// deviceInfoPath returns the slot's device-info file. Slots without a device get one too, because some
+// plugins create a device themselves.
+func (p *planner) deviceInfoPath(s *slot) string {
+	file := strings.ReplaceAll(s.Network, "/", "-") + "-" + p.in.Sandbox.ContainerID + "_" + s.IfName
+	if len(file) > maxFileName {
+		p.slotErrorf(s, "", "the device-info file name would be %d bytes long, at most %d are allowed; use a shorter network name", len(file), maxFileName)
+	}
+	return strings.TrimSuffix(p.conf.DeviceInfoDir, "/") + "/cni/" + file
+}
+
+// edit writes the allocated device and the cni-args into every plugin's configuration.
+func (p *planner) edit(s *slot) {
+	for i := range s.Conf.Plugins {
+		plugin := &s.Conf.Plugins[i]
+		conf, err := netconf.ParseObject(plugin.Conf)
+		if err != nil {
+			p.errs = append(p.errs, cnierr.New(cnierr.Internal, p.object, s.from, "edit plugin %d: %w", i, err))
+			return
+		}
+		if s.allocated {
+			conf.Set("deviceID", netconf.String(s.DeviceID))
+			conf.Set("pciBusID", netconf.String(s.DeviceID))
+		}
+		if s.request != nil && s.request.CNIArgs != nil {
+			if err := mergeCNIArgs(conf, s.request.CNIArgs); err != nil {
+				p.slotErrorf(s, ".cni-args", "cannot be merged into plugin %s of %s: %w", plugin.Type, s.Network, err)
+			}
+		}
+		plugin.Conf = conf.Bytes()
+	}
+	p.explainEdit(s)
+}
+
+// mergeCNIArgs sets the keys of cniArgs in conf's args.cni and keeps all other keys.
+func mergeCNIArgs(conf *netconf.Object, cniArgs json.RawMessage) error {
+	args, err := childObject(conf, "args")
+	if err != nil {
+		return fmt.Errorf("args %w", err)
+	}
+	cni, err := childObject(args, "cni")
+	if err != nil {
+		return fmt.Errorf("args.cni %w", err)
+	}
+	requested, err := netconf.ParseObject(cniArgs)
+	if err != nil {
+		return err
+	}
+	cni.Merge(requested)
+	args.Set("cni", cni.Bytes())
+	conf.Set("args", args.Bytes())
+	return nil
+}
+
+// childObject parses the object under key. An absent or null value is an empty object.
+func childObject(o *netconf.Object, key string) (*netconf.Object, error) {
+	if raw, ok := o.Get(key); ok && !netconf.IsNull(raw) {
+		return netconf.ParseObject(raw)
+	}
+	return &netconf.Object{}, nil
+}

@@ -1,0 +1,92 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"context"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+)
+
+// Budget is implemented by a Source that serves concurrent requests and limits the memory that their
+// configurations use.
+type Budget interface {
+	Source
+	// Size returns the size of a NAD's configuration if it is cached, and 0 otherwise.
+	Size(ref plan.NADRef) int
+	// Hold blocks until bytes of the budget are available; Free returns them. The budget must be at
+	// least plan.MaxConfs.
+	Hold(ctx context.Context, bytes int) error
+	Free(bytes int)
+}
+
+// smallPlan is the largest plan that bypasses the budget, so that ordinary pods never wait behind
+// large ones. The connection limit bounds their total size.
+const smallPlan = 16 << 10
+
+// reserveFor reserves budget for NADs before they are fetched, as far as their size is known.
+func (a *request) reserveFor(ctx context.Context, refs []plan.NADRef) error {
+	s, ok := a.src.(Budget)
+	if !ok {
+		return nil
+	}
+	size := a.bytes
+	for _, ref := range refs {
+		size += s.Size(ref)
+	}
+	return a.reserve(ctx, size)
+}
+
+// reserve rejects a size above plan.MaxConfs and otherwise waits for budget. The plan's final size is
+// not known yet, so it takes the maximum: requests that grew their share in steps could deadlock.
+func (a *request) reserve(ctx context.Context, size int) error {
+	if size > plan.MaxConfs {
+		return plan.TooLarge(a.in, size)
+	}
+	if a.held > 0 || size <= smallPlan {
+		return nil
+	}
+	return a.hold(ctx, plan.MaxConfs)
+}
+
+// resize adjusts the reservation to the finished plan. It is held until the response is written.
+func (a *request) resize(ctx context.Context, p *plan.Plan) error {
+	size := min(max(p.ConfBytes(), a.bytes), plan.MaxConfs)
+	switch s, _ := a.src.(Budget); {
+	case a.held > 0:
+		s.Free(a.held - size)
+		a.held = size
+	case size > smallPlan:
+		return a.hold(ctx, size)
+	}
+	return nil
+}
+
+func (a *request) hold(ctx context.Context, size int) error {
+	s, ok := a.src.(Budget)
+	if !ok {
+		return nil
+	}
+	if err := s.Hold(ctx, size); err != nil {
+		object := "planner"
+		if a.in.Pod != nil {
+			object = a.ref().String()
+		}
+		return &cnierr.Fault{
+			Code: cnierr.TryLater, Object: object,
+			Text: "timed out waiting for memory while other pods with large network configurations are planned", Err: err,
+		}
+	}
+	a.held = size
+	return nil
+}
+
+// free releases the reservation.
+func (a *request) free() {
+	if s, ok := a.src.(Budget); ok && a.held > 0 {
+		s.Free(a.held)
+	}
+	a.held = 0
+}
