@@ -62,7 +62,7 @@ spec:
   containers:
     - {name: main, image: registry.k8s.io/pause:3.10}
 ---
-# No SR-IOV card is needed to try the annotations: bridges stand in for sriov-net.
+# Bridges stand in for sriov-net, so no SR-IOV NIC is needed. They ignore deviceID.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -90,5 +90,6 @@ spec:
       "name": "sriov-net-system",
       "type": "bridge",
       "bridge": "br-sriov-sys",
+      "capabilities": {"deviceID": true},
       "ipam": {"type": "host-local", "subnet": "10.56.218.0/24"}
     }

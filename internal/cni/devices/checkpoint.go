@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 
@@ -25,8 +26,9 @@ const checkpointFile = "kubelet_internal_checkpoint"
 // Allocations is the content of the kubelet's device checkpoint. A nil *Allocations is valid and
 // empty.
 type Allocations struct {
-	object  string
-	entries []checkpointEntry
+	object     string
+	entries    []checkpointEntry
+	registered []string // resources of the node's device plugins
 }
 
 // checkpointEntry mirrors part of PodDevicesEntry in Kubernetes'
@@ -77,7 +79,7 @@ func ReadCheckpoint(dir string) (*Allocations, error) {
 		return nil, nil
 	}
 	if err == nil {
-		held.entries, err = parseCheckpoint(b)
+		err = held.parse(b)
 	}
 	if err != nil {
 		return nil, held.readError(err)
@@ -89,24 +91,33 @@ func (h *Allocations) readError(err error) error {
 	return cnierr.New(cnierr.TryLater, h.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
 }
 
-func parseCheckpoint(b []byte) ([]checkpointEntry, error) {
+func (h *Allocations) parse(b []byte) error {
 	var c struct {
-		Data *struct{ PodDeviceEntries []checkpointEntry }
+		Data *struct {
+			PodDeviceEntries  []checkpointEntry
+			RegisteredDevices map[string]json.RawMessage
+		}
 	}
 	if err := json.Unmarshal(b, &c); err != nil {
-		return nil, err
+		return err
 	}
 	if c.Data == nil {
-		return nil, errors.New("not a device manager checkpoint: it has no Data field")
+		return errors.New("not a device manager checkpoint: it has no Data field")
 	}
-	return c.Data.PodDeviceEntries, nil
+	delete(c.Data.RegisteredDevices, "")
+	h.entries, h.registered = c.Data.PodDeviceEntries, slices.Collect(maps.Keys(c.Data.RegisteredDevices))
+	return nil
 }
 
-// Of returns the pod's device IDs by resource name.
+// Of returns the pod's device IDs by resource name. Every registered resource has a key, so that
+// planning can distinguish a device shortage from a resource that has no devices at all.
 func (h *Allocations) Of(podUID string) (map[string][]string, error) {
 	found := map[string][]string{}
 	if h == nil || podUID == "" {
 		return found, nil
+	}
+	for _, resource := range h.registered {
+		found[resource] = nil
 	}
 	for i, e := range h.entries {
 		if e.PodUID != podUID {

@@ -58,8 +58,8 @@ func TestCheckpoint(t *testing.T) {
 			entries(entry("uid-1", "ex.com/vf", `{"0":["b"]}`), entry("uid-1", "ex.com/gpu", `["g"]`), entry("uid-1", "ex.com/vf", `{"0":["a","b"]}`)),
 			map[string][]string{"ex.com/vf": {"a", "b"}, "ex.com/gpu": {"g"}},
 		},
-		"another pod's":         {entries(entry("uid-2", "ex.com/vf", `["a"]`)), map[string][]string{}},
-		"another pod's, broken": {entries(entry("uid-2", "ex.com/vf", `7`), entry("uid-1", "r", `["x"]`)), map[string][]string{"r": {"x"}}},
+		"another pod's":         {entries(entry("uid-2", "ex.com/vf", `["a"]`)), map[string][]string{"ex.com/vf": nil}},
+		"another pod's, broken": {entries(entry("uid-2", "ex.com/vf", `7`), entry("uid-1", "r", `["x"]`)), map[string][]string{"r": {"x"}, "ex.com/vf": nil}},
 		"no entries":            {`{"Data":{"PodDeviceEntries":null,"RegisteredDevices":{}},"Checksum":1}`, map[string][]string{}},
 		"null IDs":              {entries(entry("uid-1", "ex.com/vf", `null`)), map[string][]string{"ex.com/vf": nil}},
 	} {

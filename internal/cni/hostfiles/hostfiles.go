@@ -72,7 +72,7 @@ func (r *reader) inDir(dir, name string) {
 			r.warn("file "+path, "", "%v; it is skipped", Cause(err))
 			continue
 		}
-		network, err := netconf.ParseNetwork(data, "file "+path)
+		network, err := netconf.ParseFile(data, nil, "file "+path)
 		switch {
 		case name != "" && (network.Name == name || err != nil && named(data, name)):
 			// Return it even if invalid, so that plan reports the error.
@@ -115,7 +115,7 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 		r.warn("file "+path, "", "%v", Cause(err))
 		return
 	}
-	network, broken := netconf.ParseNetwork(data, "file "+path)
+	network, broken := netconf.ParseFile(data, nil, "file "+path)
 	root, err := os.OpenRoot(filepath.Dir(path))
 	if err != nil {
 		r.warn("directory "+filepath.Dir(path), "", "%v", Cause(err))

@@ -311,38 +311,22 @@ func TestReadRegularErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer root.Close()
-	own, err := OpenDir(dir)
-	if err != nil {
-		t.Fatal(err)
+	for name, want := range map[string]string{"a": "12345", "in": "in", "again": "in"} {
+		if b, err := ReadRegular(root, name, 5); err != nil || string(b) != want {
+			t.Errorf("%s: %q, %v", name, b, err)
+		}
 	}
-	defer own.Close()
-	for way, read := range map[string]func(string, int64) ([]byte, error){
-		"root": func(name string, limit int64) ([]byte, error) { return ReadRegular(root, name, limit) },
-		"dir":  own.ReadRegular,
+	for name, want := range map[string]error{
+		"a": ErrTooLarge, "f": ErrNotRegular, "fifo": ErrNotRegular, "none": fs.ErrNotExist, "sub": ErrNotRegular, "loop": syscall.ELOOP, ".": ErrNotRegular,
 	} {
-		for name, want := range map[string]string{"a": "12345", "in": "in", "again": "in"} {
-			if b, err := read(name, 5); err != nil || string(b) != want {
-				t.Errorf("%s, %s: %q, %v", way, name, b, err)
-			}
-		}
-		for name, want := range map[string]error{
-			"a": ErrTooLarge, "f": ErrNotRegular, "fifo": ErrNotRegular, "none": fs.ErrNotExist, "sub": ErrNotRegular, "loop": syscall.ELOOP, ".": ErrNotRegular,
-		} {
-			if _, err := read(name, 4); !errors.Is(err, want) {
-				t.Errorf("%s, %s: %v, want %v", way, name, err, want)
-			}
-		}
-		if b, err := read("out", 5); err == nil {
-			t.Errorf("%s: a link leads out of the directory: %q", way, b)
-		}
-		if b, err := read("../"+filepath.Base(dir)+"/a", 5); err == nil {
-			t.Errorf("%s: a name leads out of the directory: %q", way, b)
+		if _, err := ReadRegular(root, name, 4); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
-	if _, err := OpenDir(filepath.Join(dir, "a")); !errors.Is(err, syscall.ENOTDIR) {
-		t.Errorf("a file is opened as a directory: %v", err)
+	if b, err := ReadRegular(root, "out", 5); err == nil {
+		t.Errorf("a link leads out of the directory: %q", b)
 	}
-	if names, err := own.Names(); err != nil || len(names) != 8 {
-		t.Errorf("names %v, %v", names, err)
+	if b, err := ReadRegular(root, "../"+filepath.Base(dir)+"/a", 5); err == nil {
+		t.Errorf("a name leads out of the directory: %q", b)
 	}
 }

@@ -95,7 +95,7 @@ func (r *reader) delegates(raw json.RawMessage) {
 	}
 	before := len(r.errs)
 	for i, e := range elements {
-		p := parser{object: r.object}
+		p := parser{object: r.object, preferList: r.conf.PrimaryConf != ""} // a copy of the runtime's file
 		n := p.network(e)
 		r.errs = append(r.errs, prefixFields(fmt.Sprintf("delegates[%d]", i), p.errs...)...)
 		r.conf.Delegates = append(r.conf.Delegates, n)

@@ -219,8 +219,6 @@ func TestNetworkFaults(t *testing.T) {
 		`{"type":"a","cniVersion":"1.0"}`:                    `cniVersion: "1.0" is not one of`,
 		`{"plugins":[{"type":"a"}],"cniVersions":["9.0.0"]}`: "cniVersions: must include one of",
 		`{"type":"a","capabilities":{"x":"yes"}}`:            `capabilities: "x" is a string, expected true or false`,
-		`{"type":"a","args":"str"}`:                          "args: is a string",
-		`{"type":"a","args":{"cni":[]}}`:                     "args.cni: is an array",
 		`{"plugins":[{"type":"a"}],"disableCheck":"maybe"}`:  "disableCheck: is a string, expected true or false",
 	} {
 		_, err := netconf.ParseNetwork([]byte(text), "file x")
@@ -274,12 +272,12 @@ func FuzzNetwork(f *testing.F) {
 			if strings.ContainsAny(p.Type, "/\x00") || p.Type == "" || p.Type == "." || p.Type == ".." || !json.Valid(p.Conf) || !strings.Contains(string(b), string(p.Conf)) {
 				t.Errorf("accepted plugin %q %s", p.Type, p.Conf)
 			}
-			var keys map[string]json.RawMessage
+			var keys struct{ Capabilities json.RawMessage }
 			var want map[string]bool
 			if err := json.Unmarshal(p.Conf, &keys); err != nil {
 				t.Fatal(err)
 			}
-			if raw, ok := keys["capabilities"]; ok && json.Unmarshal(raw, &want) != nil {
+			if raw := keys.Capabilities; raw != nil && json.Unmarshal(raw, &want) != nil {
 				t.Errorf("accepted capabilities %s", raw)
 			}
 			if diff := cmp.Diff(want, p.Capabilities); diff != "" {

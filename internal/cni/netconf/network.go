@@ -26,6 +26,8 @@ var ErrNoPlugins = errors.New("neither type nor plugins")
 
 // ParseNetwork decodes a single-plugin configuration or a conflist. object names its source in errors,
 // which have code 7. Name and CNIVersion are empty if absent. The Network may retain b.
+//
+// As in Multus, a top-level "type" overrides "plugins".
 func ParseNetwork(b []byte, object string) (Network, error) {
 	p := parser{object: object}
 	n := p.network(b)
@@ -34,8 +36,10 @@ func ParseNetwork(b []byte, object string) (Network, error) {
 
 // ParseFile decodes a configuration file. chained holds the plugins from its subdirectory, which are
 // appended to a conflist unless it sets loadOnlyInlinedPlugins.
+//
+// As in container runtimes, "plugins" overrides a top-level "type".
 func ParseFile(b []byte, chained [][]byte, object string) (Network, error) {
-	p := parser{object: object}
+	p := parser{object: object, preferList: true}
 	n := p.network(b)
 	err := errors.Join(p.errs...)
 	if !p.list || n.LoadOnlyInlinedPlugins || len(chained) == 0 || err != nil && !errors.Is(err, ErrNoPlugins) {
@@ -61,9 +65,10 @@ func ParseChained(chained [][]byte, object string) ([]Plugin, error) {
 
 // parser collects the errors of one configuration.
 type parser struct {
-	object string
-	list   bool // the input was a conflist
-	errs   []error
+	object     string
+	preferList bool // "plugins" overrides "type"
+	list       bool // the input was a conflist
+	errs       []error
 }
 
 // MaxFaults limits the errors reported for one configuration, to bound memory use.
@@ -98,15 +103,21 @@ func (p *parser) network(b []byte) Network {
 	if o == nil {
 		return n
 	}
-	n.Name = p.text(o, "name")
+	name, _ := o.Get("name") // Multus overrides other spellings with the NAD's name
+	n.Name = p.text(name, "name")
 	if n.Name != "" {
 		if err := NetworkName(n.Name); err != nil {
 			p.errorf("name", "%s %w", cnierr.Quote(n.Name), err)
 		}
 	}
-	n.CNIVersion = p.version(o)
 	plugins, list := o.Get("plugins")
-	if _, typed := o.Get("type"); (!list || IsNull(plugins)) && typed {
+	list = list && !IsNull(plugins)
+	pluginType, typed := o.getFold("type")
+	typeWins := !p.preferList && !IsNull(pluginType) && string(pluginType) != `""`
+	single := typed && (!list || typeWins)
+	n.CNIVersion = p.version(o, single)
+	if single {
+		n.PluginsIgnored = list
 		n.Plugins = []Plugin{p.plugin(o, "")}
 		return n
 	}
@@ -114,7 +125,7 @@ func (p *parser) network(b []byte) Network {
 	n.DisableCheck = p.flag(o, "disableCheck")
 	n.DisableGC = p.flag(o, "disableGC")
 	n.LoadOnlyInlinedPlugins = p.flag(o, "loadOnlyInlinedPlugins")
-	if !list || IsNull(plugins) {
+	if !list {
 		p.errorf("", "has %w", ErrNoPlugins)
 		return n
 	}
@@ -149,7 +160,7 @@ func (p *parser) plugins(raw json.RawMessage) []Plugin {
 // plugin decodes the keys needed to run a plugin. at is its path in the configuration.
 func (p *parser) plugin(o *Object, at string) Plugin {
 	plugin := Plugin{Conf: o.Bytes()}
-	raw, ok := o.Get("type")
+	raw, ok := o.getFold("type")
 	if !ok {
 		p.errorf(join(at, "type"), "is missing, expected the name of a plugin binary")
 	} else if name, err := Decode[string](raw, "a string"); err != nil || IsNull(raw) {
@@ -161,7 +172,7 @@ func (p *parser) plugin(o *Object, at string) Plugin {
 	} else {
 		plugin.Type = name
 	}
-	if raw, ok := o.Get("capabilities"); ok {
+	if raw, ok := o.getFold("capabilities"); ok {
 		caps, err := decodeCapabilities(raw)
 		if err != nil {
 			p.errorf(join(at, "capabilities"), "%w", err)
@@ -169,18 +180,17 @@ func (p *parser) plugin(o *Object, at string) Plugin {
 		plugin.Capabilities = caps
 	}
 	plugin.IPAM = p.ipam(o, at)
-	p.args(o, at)
 	return plugin
 }
 
 // ipam returns ipam.type, which names a binary. Everything else in "ipam" is left to the plugin.
 func (p *parser) ipam(o *Object, at string) string {
-	raw, _ := o.Get("ipam")
+	raw, _ := o.getFold("ipam")
 	ipam, err := ParseObject(raw)
 	if err != nil {
 		return ""
 	}
-	raw, _ = ipam.Get("type")
+	raw, _ = ipam.getFold("type")
 	name, err := Decode[string](raw, "a string")
 	if err != nil || name == "" {
 		return ""
@@ -191,27 +201,8 @@ func (p *parser) ipam(o *Object, at string) string {
 	return name
 }
 
-// args checks the two objects that a pod's cni-args are merged into.
-func (p *parser) args(o *Object, at string) {
-	raw, ok := o.Get("args")
-	if !ok || IsNull(raw) {
-		return
-	}
-	args, err := ParseObject(raw)
-	if err != nil {
-		p.errorf(join(at, "args"), "%w", err)
-		return
-	}
-	if raw, ok := args.Get("cni"); ok && !IsNull(raw) {
-		if _, err := ParseObject(raw); err != nil {
-			p.errorf(join(at, "args.cni"), "%w", err)
-		}
-	}
-}
-
-func (p *parser) text(o *Object, key string) string {
-	raw, ok := o.Get(key)
-	if !ok {
+func (p *parser) text(raw json.RawMessage, key string) string {
+	if raw == nil {
 		return ""
 	}
 	s, err := Decode[string](raw, "a string")
@@ -238,14 +229,16 @@ func (p *parser) flag(o *Object, key string) bool {
 	return false
 }
 
-// version returns the newest supported version in cniVersion and cniVersions.
-func (p *parser) version(o *Object) string {
-	v := p.text(o, "cniVersion")
+// version returns the newest supported version in cniVersion and cniVersions. Only conflists
+// negotiate: a single plugin keeps its cniVersion.
+func (p *parser) version(o *Object, single bool) string {
+	raw, _ := o.getFold("cniVersion")
+	v := p.text(raw, "cniVersion")
 	if v != "" && !KnownVersion(v) {
 		p.errorf("cniVersion", "%s is not one of %s", cnierr.Quote(v), strings.Join(Versions(), ", "))
 	}
 	raw, ok := o.Get("cniVersions")
-	if !ok || IsNull(raw) {
+	if !ok || IsNull(raw) || single && v != "" {
 		return v
 	}
 	offered, err := Decode[[]string](raw, "an array of strings")

@@ -96,6 +96,16 @@ func (o *Object) Get(key string) (json.RawMessage, bool) {
 	return nil, false
 }
 
+// getFold is like Get but ignores letter case, as encoding/json does for struct fields.
+func (o *Object) getFold(key string) (json.RawMessage, bool) {
+	for _, m := range slices.Backward(o.members) {
+		if strings.EqualFold(m.name, key) {
+			return m.value, true
+		}
+	}
+	return nil, false
+}
+
 // Set replaces the first occurrence of key and drops its duplicates, or appends the key. value must be
 // valid JSON.
 func (o *Object) Set(key string, value json.RawMessage) {

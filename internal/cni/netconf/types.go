@@ -81,6 +81,8 @@ type Network struct {
 	Plugins      []Plugin `json:"plugins"`
 	// LoadOnlyInlinedPlugins disables loading plugins from the network's subdirectory.
 	LoadOnlyInlinedPlugins bool `json:"loadOnlyInlinedPlugins,omitempty"`
+	// PluginsIgnored is set if a top-level "type" overrode a "plugins" list.
+	PluginsIgnored bool `json:"-"`
 }
 
 // Plugin is one plugin of a Network. Conf holds its JSON exactly as the user wrote it, except for keys

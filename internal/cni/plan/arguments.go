@@ -72,7 +72,7 @@ func (p *planner) runtimeConfig(s *slot) {
 			case s.Conf.Declares(r.capability):
 				value, _ := json.Marshal(r.value) // cannot fail for these types
 				s.configure(r.capability, value)
-				p.explainRequest(s, r)
+				p.explainRequest(s, r, declaring(s, r.capability))
 			default:
 				p.undeclared(s, r)
 			}
@@ -118,6 +118,10 @@ func requests(e *selection.Element) []request {
 func (p *planner) undeclared(s *slot, r request) {
 	if r.capability == capDeviceID && s.allocated {
 		return // edit writes the allocated device into every plugin's configuration
+	}
+	if plugin := appliedWithoutCapability(s, r.capability); plugin != "" && !p.conf.Strict {
+		p.explainRequest(s, r, plugin+", which applies it without the capability")
+		return
 	}
 	p.explainUndeclared(s, r)
 	const text = "no plugin of %s declares the capability %s, so the request may be ignored; add it to the plugin's \"capabilities\""

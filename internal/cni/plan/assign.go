@@ -118,19 +118,23 @@ func (p *planner) assignDevices() {
 		if s.request != nil {
 			asked = s.request.DeviceID
 		}
+		_, provided := p.in.Devices[s.resource]
 		switch pool := pools[s.resource]; {
 		case s.attached != nil:
 			s.DeviceID, s.ResourceName, s.allocated = s.attached.DeviceID, s.attached.ResourceName, s.attached.ResourceName != ""
-		case s.resource == "":
+		case s.resource == "", p.in.Pod == nil: // STATUS and GC need no device
 			s.DeviceID = asked
-			p.explainAskedDevice(s)
+			p.explainRequestedDevice(s)
+		case !provided && (asked != "" || !needsDevice(&s.Conf)):
+			s.DeviceID = asked
+			p.attachWithoutDevice(s)
 		case next[s.resource] == len(pool):
 			p.slotErrorf(s, "", "not enough devices of %s: the pod has %d for %d networks; request one per network in the pod's resources or claims",
 				cnierr.Quote(s.resource), len(pool), wanted[s.resource])
 		default:
 			s.DeviceID, s.ResourceName, s.allocated = pool[next[s.resource]], s.resource, true
 			next[s.resource]++
-			p.explainDrawnDevice(s, next[s.resource], len(pool))
+			p.explainAllocatedDevice(s, next[s.resource], len(pool))
 			if asked != "" && asked != s.DeviceID {
 				p.warn(s.from+".deviceID", "is ignored, because device %s was allocated for this network", cnierr.Quote(s.DeviceID))
 			}
@@ -142,6 +146,21 @@ func (p *planner) assignDevices() {
 			p.slotErrorf(s, "", "device %s is already used by %s", cnierr.Quote(s.DeviceID), other)
 		}
 		given[s.DeviceID] = s.from
+	}
+}
+
+// attachWithoutDevice handles a resourceName that no device plugin or claim provides. Multus
+// attaches such networks, and some projects rely on that to control scheduling.
+func (p *planner) attachWithoutDevice(s *slot) {
+	p.explainNoDevice(s)
+	p.explainRequestedDevice(s)
+	const text = "network %s gets no device, because no device plugin or claim provides its resourceName %s; check that name if it needs a device"
+	switch {
+	case IsMarkerResource(s.resource):
+	case p.conf.Strict:
+		p.slotErrorf(s, "", text, s.Network, cnierr.Quote(s.resource))
+	default:
+		p.warn(s.from, text, s.Network, cnierr.Quote(s.resource))
 	}
 }
 

@@ -61,7 +61,7 @@ func TestDefaultNameAndVersion(t *testing.T) {
 	for _, a := range p.Attachments {
 		got = append(got, [2]string{a.Conf.Name, a.Conf.CNIVersion})
 	}
-	want := [][2]string{{"m", "1.0.0"}, {"bare", "1.0.0"}, {"own", "0.3.1"}, {"list", "1.0.0"}}
+	want := [][2]string{{"m", "0.3.1"}, {"bare", "0.3.1"}, {"own", "0.3.1"}, {"list", "1.0.0"}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("name and version (-want +got):\n%s", diff)
 	}

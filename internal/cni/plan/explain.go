@@ -180,10 +180,7 @@ func (p *planner) explainConf(r *resolved, name, object, prefix string) {
 	r.why = append(r.why, decision{Decision: d})
 	d = Decision{Subject: SubjectVersion, Value: r.network.CNIVersion, Object: object, Field: prefix + "cniVersion", Reason: "set in the configuration"}
 	if d.Value == "" {
-		d = Decision{
-			Subject: SubjectVersion, Value: p.conf.CNIVersion, Object: p.confObject(), Field: "cniVersion",
-			Reason: "none is written, so it is that of the " + p.confObject(),
-		}
+		d.Value, d.Field, d.Reason = defaultVersion, field, "the default, which old and new plugins accept"
 	}
 	r.why = append(r.why, decision{Decision: d})
 }
@@ -212,7 +209,7 @@ func (p *planner) explainGateway(s *slot, field string, gateway netip.Addr, fami
 	})
 }
 
-func (p *planner) explainAskedDevice(s *slot) {
+func (p *planner) explainRequestedDevice(s *slot) {
 	if !p.in.Explain || s.DeviceID == "" {
 		return
 	}
@@ -222,7 +219,17 @@ func (p *planner) explainAskedDevice(s *slot) {
 	})
 }
 
-func (p *planner) explainDrawnDevice(s *slot, n, of int) {
+func (p *planner) explainNoDevice(s *slot) {
+	if !p.in.Explain {
+		return
+	}
+	p.decide(s.from, Decision{
+		Subject: SubjectDevice, Value: "none", Object: "NetworkAttachmentDefinition " + s.Network, Field: "annotation " + ResourceNameAnnotation,
+		Reason: "no device plugin or claim provides " + s.resource,
+	})
+}
+
+func (p *planner) explainAllocatedDevice(s *slot, n, of int) {
 	if !p.in.Explain {
 		return
 	}
@@ -264,13 +271,13 @@ func declaring(s *slot, capability string) string {
 	return strings.Join(all, ", ")
 }
 
-func (p *planner) explainRequest(s *slot, r request) {
+func (p *planner) explainRequest(s *slot, r request, receiver string) {
 	if !p.in.Explain {
 		return
 	}
 	p.decide(s.from, Decision{
 		Subject: SubjectCapability, Value: r.capability, Object: p.object, Field: s.from + "." + r.key,
-		Reason: "requested in the annotation; passed to " + declaring(s, r.capability),
+		Reason: "requested in the annotation; passed to " + receiver,
 	})
 }
 

@@ -63,7 +63,7 @@ func TestDecisions(t *testing.T) {
 		"1 network default/neta | " + networks + "[0]",
 		"1 configuration pb | NetworkAttachmentDefinition default/neta | spec.config",
 		"1 name neta | NetworkAttachmentDefinition default/neta | spec.config",
-		"1 cniVersion 1.0.0 | configuration m | cniVersion",
+		"1 cniVersion 0.3.1 | NetworkAttachmentDefinition default/neta | spec.config",
 		"1 interface net1 | " + networks + "[0]",
 		"1 default-route 10.0.0.1 | " + networks + "[0].default-route[0]",
 		"1 CNI_ARGS MAC=02:00:00:00:00:01 | " + networks + "[0].mac",

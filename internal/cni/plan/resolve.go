@@ -4,6 +4,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -13,6 +14,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
+
+// defaultVersion is used for networks without cniVersion. Old and new plugins accept it, and
+// unlike the implied 0.1.0 its results list the interfaces.
+const defaultVersion = "0.3.1"
 
 // resolved is the result of looking up a network.
 type resolved struct {
@@ -45,7 +50,7 @@ func (p *planner) resolve() {
 	if more := len(p.slots) - 1; more > MaxNetworks {
 		p.errorf("", "has %d secondary networks, at most %d are allowed", more, MaxNetworks)
 	}
-	if p.in.Devices == nil {
+	if p.in.Devices == nil && p.in.Pod != nil {
 		p.out.NeedDevices = slices.ContainsFunc(p.slots, func(s slot) bool { return s.resource != "" })
 	}
 }
@@ -104,7 +109,12 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 	}
 	plugins, err := netconf.ParseChained(file.Chained, "auxiliary chain "+name)
 	p.addErrors("", err)
-	r := &resolved{network: netconf.Network{Name: name, CNIVersion: p.conf.CNIVersion, Plugins: plugins}, label: name, ok: true}
+	version := p.conf.CNIVersion
+	if p.conf.PrimaryConf != "" && len(p.conf.Delegates) > 0 {
+		// The agent's conflist may have a newer version than the node's plugins support.
+		version = cmp.Or(p.conf.Delegates[0].CNIVersion, defaultVersion)
+	}
+	r := &resolved{network: netconf.Network{Name: name, CNIVersion: version, Plugins: plugins}, label: name, ok: true}
 	p.add(field, r, nil)
 	p.slots[len(p.slots)-1].Auxiliary = true
 }
@@ -169,6 +179,9 @@ func (p *planner) fromFile(field string, need Need, absent string) *resolved {
 	}
 	object := "file " + file.Path
 	network, err := netconf.ParseFile(file.Data, file.Chained, object)
+	if strings.HasSuffix(file.Path, ".conf") { // never a conflist for Multus if it has a type
+		network, err = netconf.ParseNetwork(file.Data, object)
+	}
 	r := &resolved{network: network, file: file.Path, ok: p.addErrors("", err)}
 	if r.ok {
 		p.applyDefaults(r, "", object, "")
@@ -258,7 +271,12 @@ func (p *planner) applyDefaults(r *resolved, name, object, prefix string) {
 		p.errs = append(p.errs, cnierr.New(cnierr.Config, object, prefix+"name", "is missing, expected a network name"))
 	}
 	if n.CNIVersion == "" {
-		n.CNIVersion = p.conf.CNIVersion
+		n.CNIVersion = defaultVersion
+	}
+	if n.PluginsIgnored {
+		p.warnings = append(p.warnings, cnierr.Warning{
+			Object: object, Field: prefix + "plugins", Text: `is ignored, because "type" is also set; remove "type" to run the list`,
+		})
 	}
 }
 

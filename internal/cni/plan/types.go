@@ -44,6 +44,7 @@ type Input struct {
 	Files map[Need]File
 	// Devices answers Output.NeedDevices with the pod's device IDs by resource name. It is nil until
 	// then.
+	// A resource that has devices on the node, but none for this pod, maps to an empty list.
 	Devices map[string][]string
 	// Attached lists a running pod's attachments, for hot-plug. Those still requested keep their
 	// interface name and device.

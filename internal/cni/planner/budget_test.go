@@ -94,7 +94,7 @@ func TestRoom(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(name, known), func(t *testing.T) {
 				s := sharing(known, c.asked)
-				res := Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) { return s, nil })
+				res := Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return s, nil })
 				if *s.asked != c.reads {
 					t.Errorf("%d NADs were read, not %d", *s.asked, c.reads)
 				}
@@ -130,17 +130,17 @@ func TestNoRoom(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		open := func(*netconf.Conf) (Source, error) { return s, nil }
-		res := Answer(ctx, request(webArgs), open)
+		res := Answer(ctx, planRequest(webArgs), open)
 		if res.Error == nil || res.Error.Code != 11 || !strings.HasPrefix(res.Error.Msg, "pod default/web: timed out waiting for memory") {
 			t.Errorf("%s: answer %+v", name, res.Error)
 		}
 		s.pods = networks("u1", "small")
-		if res := Answer(ctx, request(webArgs), open); res.Plan == nil {
+		if res := Answer(ctx, planRequest(webArgs), open); res.Plan == nil {
 			t.Errorf("%s: a small plan waits: %+v", name, res.Error)
 		}
 		s.pods = networks("u1", asked)
 		s.room.Release(plan.MaxConfs)
-		if res := Answer(t.Context(), request(webArgs), open); res.Plan == nil {
+		if res := Answer(t.Context(), planRequest(webArgs), open); res.Plan == nil {
 			t.Errorf("%s: answer %+v", name, res.Error)
 		}
 	}
@@ -154,7 +154,7 @@ func TestRoomOfAPanic(t *testing.T) {
 				t.Error("it does not panic")
 			}
 		}()
-		Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) { return s, nil })
+		Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return s, nil })
 	}()
 	if s.free() != plan.MaxConfs {
 		t.Error("some room is held for ever")

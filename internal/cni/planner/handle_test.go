@@ -66,7 +66,7 @@ func TestAnswerTells(t *testing.T) {
 		"a source away": {source{pods: networks("u1", "neta"), nadErr: cnierr.New(cnierr.TryLater, "x", "", "y")}, ""},
 	} {
 		r := newReporter(c.src)
-		req := request(webArgs)
+		req := planRequest(webArgs)
 		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil)
 		if res.Report != (res.Plan != nil) {
 			t.Errorf("%s: wants a report: %v", name, res.Report)
@@ -80,7 +80,7 @@ func TestAnswerTells(t *testing.T) {
 		}
 	}
 	r := newReporter(source{})
-	req := request("FOO=bar") // no pod of Kubernetes: nobody to report to
+	req := planRequest("FOO=bar") // no pod of Kubernetes: nobody to report to
 	if res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil); res.Plan == nil || res.Report {
 		t.Errorf("answer %+v", res)
 	}

@@ -50,7 +50,7 @@ func TestAnswerReserves(t *testing.T) {
 		"another":   {names: []string{"sriov0"}, handover: true},
 		"the NAD's": {names: []string{"net1"}, text: "net1"},
 	} {
-		req := request(webArgs)
+		req := planRequest(webArgs)
 		h := handing{source: source{pods: networks("u1", "neta@net1"), nads: neta}, names: map[string][]string{"u1": c.names}}
 		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 		switch {
@@ -66,7 +66,7 @@ func TestAnswerReserves(t *testing.T) {
 
 // TestAnswerNotKnownYet: that a pod has devices may not be known; it comes again then.
 func TestAnswerNotKnownYet(t *testing.T) {
-	req := request(webArgs)
+	req := planRequest(webArgs)
 	h := handing{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
 	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 	if res.Error == nil || res.Error.Code != 11 || !strings.Contains(res.Error.Msg, "not read yet") || res.Plan != nil {
@@ -75,7 +75,7 @@ func TestAnswerNotKnownYet(t *testing.T) {
 }
 
 func TestHandleHandover(t *testing.T) {
-	body := protocol.HandoverRequest{Conf: request(webArgs).Conf, PodUID: "u1"}
+	body := protocol.HandoverRequest{Conf: planRequest(webArgs).Conf, PodUID: "u1"}
 	req := protocol.Request{Verb: protocol.VerbHandover, Handover: &body}
 	h := handing{asked: new([]protocol.HandoverRequest)}
 	if res := Handle(t.Context(), req, h.open, nil); !res.Done || len(*h.asked) != 1 || (*h.asked)[0].PodUID != "u1" {

@@ -235,7 +235,7 @@ func (a *request) emitWarnings(all []cnierr.Warning) {
 		}
 	}
 	if len(texts) > 0 {
-		r.Emit(a.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), maxMessage)})
+		r.Emit(a.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
 	}
 }
 

@@ -44,7 +44,7 @@ func (s source) Warnings() []cnierr.Warning { return s.warnings }
 
 const testConf = `{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`
 
-func request(args string) protocol.PlanRequest {
+func planRequest(args string) protocol.PlanRequest {
 	return protocol.PlanRequest{
 		Conf:    []byte(testConf),
 		Sandbox: plan.Sandbox{ContainerID: "cid1", IfName: "eth0", Netns: "/run/netns/x", Args: args},
@@ -72,39 +72,39 @@ func TestAnswer(t *testing.T) {
 		uid  string
 		err  *protocol.Error
 	}{
-		"no pod of Kubernetes": {req: request("FOO=bar"), want: []string{"eth0=defnet="}},
+		"no pod of Kubernetes": {req: planRequest("FOO=bar"), want: []string{"eth0=defnet="}},
 		"a NAD and a device": {
 			src: source{pods: networks("u1", "neta"), nads: neta, devices: map[string][]string{"ex.com/vf": {"0000:03:02.0"}}, warnings: broken},
-			req: request(webArgs), uid: "u1", want: []string{"eth0=defnet=", "net1=default/neta=0000:03:02.0"},
+			req: planRequest(webArgs), uid: "u1", want: []string{"eth0=defnet=", "net1=default/neta=0000:03:02.0"},
 		},
 		"a pod that has no UID yet": {
-			src: source{pods: networks("", "")}, req: request(webArgs), uid: "u1", want: []string{"eth0=defnet="},
+			src: source{pods: networks("", "")}, req: planRequest(webArgs), uid: "u1", want: []string{"eth0=defnet="},
 		},
 		"no device": {
-			src: source{pods: networks("u1", "neta"), nads: neta, devices: map[string][]string{}, warnings: broken}, req: request(webArgs),
+			src: source{pods: networks("u1", "neta"), nads: neta, devices: map[string][]string{}, warnings: broken}, req: planRequest(webArgs),
 			err: &protocol.Error{Code: 7, Msg: "MSG"},
 		},
 		"a NAD that is not there": {
-			src: source{pods: networks("u1", "netz"), warnings: broken}, req: request(webArgs),
+			src: source{pods: networks("u1", "netz"), warnings: broken}, req: planRequest(webArgs),
 			err: &protocol.Error{Code: 7, Msg: "MSG", Details: "file f.yaml:3: metadata.name: is missing; the object is skipped"},
 		},
 		"a pod that is not known": {
-			src: source{warnings: broken}, req: request(webArgs),
+			src: source{warnings: broken}, req: planRequest(webArgs),
 			err: &protocol.Error{Code: 11, Msg: "pod default/web: is not known yet", Details: "file f.yaml:3: metadata.name: is missing; the object is skipped"},
 		},
 		"another pod of the name": {
-			src: source{pods: networks("u2", "")}, req: request(webArgs), err: &protocol.Error{Code: 11, Msg: "MSG"},
+			src: source{pods: networks("u2", "")}, req: planRequest(webArgs), err: &protocol.Error{Code: 11, Msg: "MSG"},
 		},
 		"a source that is away": {
-			src: source{pods: networks("u1", "neta"), nadErr: later}, req: request(webArgs),
+			src: source{pods: networks("u1", "neta"), nadErr: later}, req: planRequest(webArgs),
 			err: &protocol.Error{Code: 11, Msg: "API server: gives no answer"},
 		},
 		"half of a name": {
-			req: request("K8S_POD_NAME=web"),
+			req: planRequest("K8S_POD_NAME=web"),
 			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAMESPACE: is missing, but K8S_POD_NAME is set"},
 		},
 		"the other half": {
-			req: request("K8S_POD_NAMESPACE=default"),
+			req: planRequest("K8S_POD_NAMESPACE=default"),
 			err: &protocol.Error{Code: 4, Msg: "CNI_ARGS: K8S_POD_NAME: is missing, but K8S_POD_NAMESPACE is set"},
 		},
 		"a conf that is none": {req: protocol.PlanRequest{Conf: []byte("{")}, err: &protocol.Error{Code: 7, Msg: "MSG"}},
@@ -157,8 +157,8 @@ func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
 		`[{"name":"a","mac":"x"},{"name":"nope"}]`: pod + "[0].mac",
 	} {
 		src := source{pods: networks("u1", asked), nads: nads, devices: map[string][]string{}}
-		res := Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })
-		in := plan.Input{Sandbox: request(webArgs).Sandbox, Pod: src.pods["default/web"], LookUp: true}
+		res := Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })
+		in := plan.Input{Sandbox: planRequest(webArgs).Sandbox, Pod: src.pods["default/web"], LookUp: true}
 		var err error
 		if in.Conf, _, err = netconf.Parse([]byte(testConf)); err != nil {
 			t.Fatal(err)
@@ -175,7 +175,7 @@ func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
 			t.Errorf("%s: the answer says nothing of nope: %+v", asked, res.Error)
 		}
 		src.nadErr = cnierr.New(cnierr.TryLater, "API server", "", "gives no answer")
-		res = Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })
+		res = Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })
 		if known := strings.Contains(asked, "x0") || strings.Contains(asked, "mac"); known && res.Error.Code != 7 {
 			t.Errorf("%s, source away: %+v", asked, res.Error)
 		}
@@ -185,7 +185,7 @@ func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
 func TestAnswerAsksForFiles(t *testing.T) {
 	src := source{pods: networks("u1", "neta"), nads: map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "neta"}: {Found: true}}}
 	open := func(*netconf.Conf) (Source, error) { return src, nil }
-	req := request(webArgs)
+	req := planRequest(webArgs)
 	res := Answer(t.Context(), req, open)
 	if d := cmp.Diff(protocol.Response{Need: []plan.Need{"confDir/neta"}}, res); d != "" {
 		t.Fatal(d)
@@ -198,7 +198,7 @@ func TestAnswerAsksForFiles(t *testing.T) {
 }
 
 func TestAnswerWithoutSource(t *testing.T) {
-	res := Answer(t.Context(), request(webArgs), func(*netconf.Conf) (Source, error) {
+	res := Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) {
 		return nil, cnierr.New(cnierr.Config, "configuration m", "manifests", "is missing")
 	})
 	if d := cmp.Diff(protocol.Response{Error: &protocol.Error{Code: 7, Msg: "configuration m: manifests: is missing"}}, res); d != "" {

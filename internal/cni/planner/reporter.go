@@ -22,16 +22,25 @@ type Event struct {
 	Message string // one line, bounded
 }
 
-// Event reasons. NoNetworkFound is the same as in Multus.
+// Type returns the Kubernetes event type.
+func (e Event) Type() string {
+	if e.Reason == ReasonAdded {
+		return "Normal"
+	}
+	return "Warning"
+}
+
+// Event reasons. AddedInterface and NoNetworkFound are the same as in Multus.
 const (
+	ReasonAdded      = "AddedInterface"
 	ReasonNoNetwork  = "NoNetworkFound"     // a requested NAD does not exist
 	ReasonInvalid    = "InvalidNetworks"    // planning failed for another reason
 	ReasonFailed     = "FailedAddInterface" // attaching failed and was rolled back
 	ReasonQuestioned = "QuestionableNetworks"
 )
 
-// maxMessage is the API server's limit for an event message, in bytes.
-const maxMessage = 1 << 10
+// MaxMessage is the API server's limit for an event message, in bytes.
+const MaxMessage = 1 << 10
 
 // Reporter is a Source that can also write pod status and events.
 type Reporter interface {
@@ -49,5 +58,5 @@ func Message(e *protocol.Error) string {
 	if !strings.Contains(text, e.Details) { // a delegate's details are already in Msg
 		text += "; " + e.Details
 	}
-	return cnierr.Bound(text, maxMessage)
+	return cnierr.Bound(text, MaxMessage)
 }

@@ -57,9 +57,6 @@ func (p *parser) object(o *netconf.Object) {
 			p.errorf("."+names[i], "%w", err)
 		}
 	}
-	if e.IPAMClaimReference != "" {
-		p.warn(".ipam-claim-reference", "has no effect: Weft does not use IPAMClaims")
-	}
 	if e.IPs != nil && len(e.IPs) == 0 {
 		p.warn(".ips", "is empty and is ignored")
 	}

@@ -86,6 +86,8 @@ func hardwareAddress(s string, n int) ([]byte, error) {
 		sep = "-"
 	case strings.Contains(s, "."):
 		digits, sep = 4, "."
+	case !strings.Contains(s, ":"):
+		digits = 2 * n
 	}
 	var address []byte
 	for part := range strings.SplitSeq(s, sep) {

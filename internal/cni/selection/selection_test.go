@@ -72,7 +72,7 @@ func TestJSONForm(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("\n got %+v\nwant %+v", got, want)
 	}
-	if len(warnings) != 1 || warnings[0].Field != "[0].ipam-claim-reference" {
+	if len(warnings) != 0 {
 		t.Errorf("warnings %v", warnings)
 	}
 }
@@ -127,7 +127,7 @@ func TestFaults(t *testing.T) {
 		in(`"ips":[null]`):                                           "[1].ips: [0] is null",
 		in(`"mac":"24:8a:07:03:00:8d:ae:2f"`):                        `[1].mac: "24:8a:07:03:00:8d:ae:2f" is not 6 bytes but 8`,
 		in(`"mac":"24:8a:07"`):                                       "[1].mac: \"24:8a:07\" is not 6 bytes but 3",
-		in(`"mac":"248a0703008d"`):                                   "[1].mac: \"248a0703008d\" is not 6 bytes in hexadecimal",
+		in(`"mac":"248a0703008"`):                                    "[1].mac: \"248a0703008\" is not 6 bytes in hexadecimal",
 		in(`"mac":"24:8a:07:03:00:8g"`):                              "[1].mac: \"24:8a:07:03:00:8g\" is not 6 bytes in hexadecimal",
 		in(`"mac":"01:00:5e:00:00:01"`):                              "[1].mac: \"01:00:5e:00:00:01\" is a multicast address",
 		in(`"mac":"00:00:00:00:00:00"`):                              "[1].mac: \"00:00:00:00:00:00\" is all zeros",
@@ -201,7 +201,7 @@ func TestWarnings(t *testing.T) {
 }
 
 func TestHardwareAddressForms(t *testing.T) {
-	for _, mac := range []string{"02:AB:cd:00:00:01", "02-ab-cd-00-00-01", "02ab.cd00.0001"} {
+	for _, mac := range []string{"02:AB:cd:00:00:01", "02-ab-cd-00-00-01", "02ab.cd00.0001", "02abcd000001"} {
 		elements, _, err := selection.Parse(`[{"name":"a","mac":"` + mac + `"}]`)
 		if err != nil || elements[0].MAC != mac {
 			t.Errorf("%s: %v", mac, err)

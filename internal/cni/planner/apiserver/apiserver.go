@@ -33,9 +33,8 @@ type Source struct {
 	pods map[plan.NADRef]*rest.Object // by namespace and name, as last read
 	nads map[plan.NADRef]plan.NAD
 
-	events sync.WaitGroup
-	stop   context.CancelFunc
-	alive  context.Context // for events, which outlive their request
+	events   sync.WaitGroup
+	eventCtx context.Context // for events, which outlive their request
 }
 
 // Open loads a kubeconfig without contacting the server. checkpointDir holds the kubelet's device
@@ -49,14 +48,14 @@ func Open(ctx context.Context, kubeconfig, checkpointDir string) (*Source, error
 		cfg: cfg, client: rest.New(cfg), checkpointDir: checkpointDir,
 		pods: map[plan.NADRef]*rest.Object{}, nads: map[plan.NADRef]plan.NAD{},
 	}
-	s.alive, s.stop = context.WithCancel(context.WithoutCancel(ctx))
+	s.eventCtx = context.WithoutCancel(ctx)
 	return s, nil
 }
 
-// Close waits up to eventWait for pending events.
+// Close waits for pending events. weft-cni does not wait for this after a successful ADD, and
+// kills the planner after one second otherwise.
 func (s *Source) Close() {
-	s.drain()
-	s.stop()
+	s.events.Wait()
 	s.client.Close()
 }
 

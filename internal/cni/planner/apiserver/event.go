@@ -16,9 +16,6 @@ import (
 )
 
 const (
-	// eventWait is how long pending events may delay the exit. After a failed ADD, weft-cni kills the
-	// planner after one second.
-	eventWait = 800 * time.Millisecond
 	// eventTimeout limits one event request.
 	eventTimeout = 10 * time.Second
 	// eventEvery is the interval in which identical events from the kubelet's retries are merged.
@@ -31,13 +28,13 @@ const (
 func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
 	now := time.Now()
 	s.events.Go(func() {
-		ctx, cancel := context.WithTimeout(s.alive, eventTimeout)
+		ctx, cancel := context.WithTimeout(s.eventCtx, eventTimeout)
 		defer cancel()
 		// Events are best effort; the runtime receives any error directly. A 409 means that the event
 		// already exists.
 		_ = s.client.CreateEvent(ctx, rest.Event{
 			Namespace: pod.Namespace, Name: eventName(pod, e, now), PodName: pod.Name, PodUID: pod.UID,
-			Type: "Warning", Reason: e.Reason, Message: e.Message, Component: "weft", Time: now,
+			Type: e.Type(), Reason: e.Reason, Message: e.Message, Component: "weft", Time: now,
 		})
 	})
 }
@@ -52,11 +49,4 @@ func eventName(pod planner.PodRef, e planner.Event, at time.Time) string {
 	_ = binary.Write(h, binary.BigEndian, at.Truncate(eventEvery).Unix())
 	name := pod.Name[:min(len(pod.Name), maxPodName)]
 	return strings.TrimRight(name, "-.") + ".weft-" + hex.EncodeToString(h.Sum(nil))
-}
-
-// drain waits for pending events and cancels them after eventWait.
-func (s *Source) drain() {
-	timer := time.AfterFunc(eventWait, s.stop)
-	defer timer.Stop()
-	s.events.Wait()
 }

@@ -206,7 +206,7 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 
 // Emit implements planner.Reporter.
 func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
-	s.cluster.Event(informers.Ref(pod), "Warning", e.Reason, e.Message)
+	s.cluster.Event(informers.Ref(pod), e.Type(), e.Reason, e.Message)
 }
 
 // maxText limits the quoted error text, in bytes.

@@ -10,15 +10,17 @@ package report
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/results"
 )
 
-// Answer writes network-status after a successful ADD, and emits an event after a failed one.
+// Answer writes network-status after a successful ADD, and emits events for either outcome.
 func Answer(ctx context.Context, req protocol.ReportRequest, open func(*netconf.Conf) (planner.Source, error)) protocol.Response {
 	if err := report(ctx, req, open); err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
@@ -50,5 +52,31 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 	if err != nil {
 		return err
 	}
-	return r.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge)
+	if err := r.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge); err != nil {
+		// Without an agent nothing would write the status later, so every pod fails.
+		return cnierr.New(cnierr.TryLater, "", "", "cannot write network-status: %w", err)
+	}
+	for _, e := range AddedEvents(req.Attachments) {
+		r.Emit(pod, e)
+	}
+	return nil
+}
+
+// AddedEvents returns an AddedInterface event, in Multus' format, for each attachment whose
+// result has an interface or an address.
+func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
+	var events []planner.Event
+	for _, a := range attachments {
+		r, err := results.Parse(a.Result, a.CNIVersion)
+		if err != nil || len(r.Current.Interfaces)+len(r.Current.IPs) == 0 {
+			continue
+		}
+		var ips []string
+		for _, ip := range r.Current.IPs {
+			ips = append(ips, ip.Address.String())
+		}
+		message := fmt.Sprintf("Add %s %v from %s", a.IfName, ips, a.Network)
+		events = append(events, planner.Event{Reason: planner.ReasonAdded, Message: cnierr.Bound(message, planner.MaxMessage)})
+	}
+	return events
 }

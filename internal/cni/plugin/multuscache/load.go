@@ -92,7 +92,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 func (a *Attachment) restorePlugins(confs [][]byte, resultConfig []byte) {
 	if plugins, err := netconf.ParseChained(confs, ""); err == nil && len(plugins) > 0 {
 		a.Conf.Plugins = plugins
-	} else if network, err := netconf.ParseNetwork(resultConfig, ""); err == nil {
+	} else if network, err := netconf.ParseNetwork(resultConfig, ""); err == nil && !network.PluginsIgnored {
 		copy(a.Conf.Plugins, network.Plugins)
 	}
 }
