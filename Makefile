@@ -43,7 +43,7 @@ help: ## show this list
 
 # The demo builds only the CNI plugins that its manifests and the sandbox use.
 ALL_PLUGINS  = $(shell awk '/plugins\/plugins\//{print $$1}' build/plugins/go.mod)
-DEMO_PLUGINS = bridge host-local loopback portmap bandwidth $(shell grep -rhow $(addprefix -e ,$(notdir $(ALL_PLUGINS))) $(DEMO))
+DEMO_PLUGINS = bridge host-local loopback $(shell grep -rhow $(addprefix -e ,$(notdir $(ALL_PLUGINS))) $(DEMO))
 
 .PHONY: demo
 demo: ## attach the pods in examples/demo, send packets between them and clean up

@@ -103,9 +103,9 @@ func TestParse(t *testing.T) {
 			name: "second intent", data: cat(first, second, first),
 			want: State{Intents: []Intent{in, in}, Phases: []Phase{phase}}, whole: 2*len(first) + len(second),
 		},
-		{name: "torn intent", data: first[:len(first)-1], line: 1, text: "torn"},
-		{name: "empty first line", data: []byte("\n"), line: 1, text: "framed"},
-		{name: "no JSON", data: []byte("hello\n"), line: 1, text: "framed"},
+		{name: "torn intent", data: first[:len(first)-1], line: 1, text: "truncated"},
+		{name: "empty first line", data: []byte("\n"), line: 1, text: "framing"},
+		{name: "no JSON", data: []byte("hello\n"), line: 1, text: "framing"},
 		{name: "phase first", data: second, line: 1, text: "not an intent"},
 		{name: "changed byte", data: edit(first, `"uid-1"`, `"uid-2"`), line: 1, text: "checksum"},
 		{name: "changed sum", data: edit(first, string(first[sumStart:sumEnd]), "00000000"), line: 1, text: "checksum"},
@@ -113,7 +113,7 @@ func TestParse(t *testing.T) {
 		{name: "version digit changed without sum", data: edit(first, `"version":1`, `"version":9`), line: 1, text: "checksum"},
 		{
 			name: "bad line before a good one", data: cat(first, []byte("x\n"), second),
-			want: State{Intents: []Intent{in}}, whole: len(first), line: 2, text: "framed",
+			want: State{Intents: []Intent{in}}, whole: len(first), line: 2, text: "framing",
 		},
 		{
 			name: "neither intent nor phase", data: cat(first, framed(`{"other":1}`)),
