@@ -20,7 +20,7 @@ import (
 func (cp *ControlPlane) Kubectl(ctx context.Context, input string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, cp.kube.Path("kube"), append([]string{"kubectl", "--kubeconfig=" + cp.Kubeconfig}, args...)...)
 	cmd.Stdin = strings.NewReader(input)
-	cmd.Env = append(environment(), "HOME="+cp.Dir) // its cache goes with the lab
+	cmd.Env = append(environment(), "HOME="+cp.Dir) // keep kubectl's cache in the workspace
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil {
@@ -29,7 +29,7 @@ func (cp *ControlPlane) Kubectl(ctx context.Context, input string, args ...strin
 	return out.String(), nil
 }
 
-// Apply creates or changes the objects of some YAML.
+// Apply runs kubectl apply on a manifest.
 func Apply(tb testing.TB, manifest string, args ...string) {
 	tb.Helper()
 	if _, err := Cluster(tb).Kubectl(tb.Context(), manifest, append([]string{"apply", "--filename=-"}, args...)...); err != nil {
@@ -37,8 +37,7 @@ func Apply(tb testing.TB, manifest string, args ...string) {
 	}
 }
 
-// InstallCRDs gives the cluster the custom resources of deploy/, as they are shipped, and waits
-// until they are served.
+// InstallCRDs applies the CRDs in deploy/ and waits until they are established.
 func InstallCRDs(tb testing.TB) {
 	tb.Helper()
 	cp := Cluster(tb)
@@ -58,8 +57,7 @@ func InstallCRDs(tb testing.TB) {
 	}
 }
 
-// InstallWeft builds Weft's image, gives it to every node, applies deploy/ exactly as it is
-// shipped (its image is the one that is built here) and waits until the agents are ready.
+// InstallWeft calls ControlPlane.InstallWeft on the shared cluster.
 func InstallWeft(tb testing.TB) {
 	tb.Helper()
 	if err := Cluster(tb).InstallWeft(tb.Context()); err != nil {
@@ -67,11 +65,10 @@ func InstallWeft(tb testing.TB) {
 	}
 }
 
-// agentDaemonSet is the name that deploy/ gives the agents.
 const agentDaemonSet = "daemonset/weft-agent"
 
-// InstallWeft is what the function of that name does. Again, it replaces the agents by those of
-// the tree as it is now.
+// InstallWeft builds Weft's image from the working tree, imports it on every node, applies deploy/
+// unchanged and waits until the agents are ready.
 func (cp *ControlPlane) InstallWeft(ctx context.Context) error {
 	if err := cp.loadWeft(ctx); err != nil {
 		return err
@@ -84,7 +81,7 @@ func (cp *ControlPlane) InstallWeft(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	// What a person would ask next.
+	// Add diagnostics to the error.
 	pods, _ := cp.Kubectl(ctx, "", "--namespace=kube-system", "describe", "pods")
 	logs, _ := cp.Kubectl(ctx, "", "--namespace=kube-system", "logs", agentDaemonSet, "--all-containers", "--tail=30")
 	return fmt.Errorf("%w\n%s\n%s", err, pods, logs)
@@ -96,7 +93,7 @@ func (cp *ControlPlane) loadWeft(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	archive := cp.space.path("images", "weft.tar")
+	archive := cp.workspace.path("images", "weft.tar")
 	if err := cp.builder.WeftImage(ctx, archive, programs); err != nil {
 		return err
 	}
@@ -108,15 +105,14 @@ func (cp *ControlPlane) loadWeft(ctx context.Context) error {
 	return nil
 }
 
-// Helm runs Helm as the cluster's administrator and returns what it printed. What it keeps for a user is
-// the lab's.
+// Helm runs Helm as the administrator, with its home in the workspace, and returns its output.
 func (cp *ControlPlane) Helm(ctx context.Context, args ...string) (string, error) {
 	helm, err := cp.builder.Helm(ctx)
 	if err != nil {
 		return "", err
 	}
 	cmd := exec.CommandContext(ctx, helm.Path("helm"), append([]string{"--kubeconfig=" + cp.Kubeconfig}, args...)...)
-	cmd.Dir, cmd.Env = cp.builder.Root, []string{"HOME=" + cp.space.path("data"), "PATH=/usr/bin:/bin"}
+	cmd.Dir, cmd.Env = cp.builder.Root, []string{"HOME=" + cp.workspace.path("data"), "PATH=/usr/bin:/bin"}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("helm %s: %w: %s", strings.Join(args, " "), err, out)
@@ -124,7 +120,7 @@ func (cp *ControlPlane) Helm(ctx context.Context, args ...string) (string, error
 	return string(out), nil
 }
 
-// Multus builds the real Multus and gives its path on the nodes.
+// Multus builds Multus and returns its path on the nodes.
 func (cp *ControlPlane) Multus(ctx context.Context) (string, error) {
 	set, err := cp.builder.Multus(ctx)
 	if err != nil {
@@ -133,18 +129,18 @@ func (cp *ControlPlane) Multus(ctx context.Context) (string, error) {
 	return cp.Give(set.Path("multus"))
 }
 
-// Give copies a file of the machine to where every node sees it, and returns its path there: a node
-// has some directories to itself, so the machine's own path may lead nowhere.
+// Give copies a host file to a directory shared with all nodes and returns its path there. The
+// original path may be hidden by a node's own mounts.
 func (cp *ControlPlane) Give(file string) (string, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return "", err
 	}
 	name := filepath.Base(file)
-	return nodeImages + "/" + name, writeFile(cp.space.path("images", name), content)
+	return nodeImages + "/" + name, writeFile(cp.workspace.path("images", name), content)
 }
 
-// LoadImage gives every node the images of a docker-archive of the machine.
+// LoadImage imports a docker-archive from the host on every node.
 func (cp *ControlPlane) LoadImage(ctx context.Context, archive string) error {
 	given, err := cp.Give(archive)
 	if err != nil {
@@ -158,7 +154,7 @@ func (cp *ControlPlane) LoadImage(ctx context.Context, archive string) error {
 	return nil
 }
 
-// gone turns the answer of a GET into nil once the object is no more.
+// gone returns nil if a GET reported NotFound, and an error otherwise.
 func gone[T runtime.Object](_ T, err error) error {
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -166,5 +162,5 @@ func gone[T runtime.Object](_ T, err error) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("it is still there")
+	return fmt.Errorf("the object still exists")
 }

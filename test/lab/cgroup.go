@@ -17,14 +17,14 @@ import (
 
 const cgroupRoot = "/sys/fs/cgroup"
 
-// unified says whether the machine has nothing but cgroup v2.
+// unified reports whether the host uses only cgroup v2.
 func unified() bool {
 	var s unix.Statfs_t
 	return unix.Statfs(cgroupRoot, &s) == nil && s.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
-// hierarchies are the directories below which a node has its own: all of v1's, or v2's one. The
-// one of v2 that may be beside v1 has no controllers, but runc keeps track of processes there.
+// hierarchies returns the roots of all cgroup hierarchies. On hybrid hosts this includes the v2
+// hierarchy, which has no controllers but which runc uses to track processes.
 func hierarchies() ([]string, error) {
 	if unified() {
 		return []string{cgroupRoot}, nil
@@ -35,15 +35,15 @@ func hierarchies() ([]string, error) {
 	}
 	var all []string
 	for _, e := range entries {
-		if e.IsDir() { // a link is another name of a hierarchy
+		if e.IsDir() { // skip symlinks, which are aliases
 			all = append(all, filepath.Join(cgroupRoot, e.Name()))
 		}
 	}
 	return all, nil
 }
 
-// makeCgroup makes a cgroup of that name in every hierarchy: kubelets that share a root would
-// clean up each other's pods.
+// makeCgroup creates a cgroup in every hierarchy. Each node needs its own, because kubelets that share
+// a cgroup root delete each other's pods.
 func makeCgroup(name string) error {
 	all, err := hierarchies()
 	if err != nil {
@@ -55,11 +55,11 @@ func makeCgroup(name string) error {
 			return err
 		}
 		if unified() {
-			if err := delegate(h, dir); err != nil {
+			if err := enableControllers(h, dir); err != nil {
 				return err
 			}
 		}
-		// A v1 cpuset takes no process before it has these.
+		// A v1 cpuset accepts no processes until these are set.
 		for _, f := range []string{"cpuset.cpus", "cpuset.mems"} {
 			value, err := os.ReadFile(filepath.Join(h, f))
 			if unified() || errors.Is(err, fs.ErrNotExist) {
@@ -76,23 +76,22 @@ func makeCgroup(name string) error {
 	return nil
 }
 
-// delegate lets the children of a v2 cgroup use every controller that it can have.
-func delegate(parent, dir string) error {
+// enableControllers makes all available v2 controllers usable by the children of dir.
+func enableControllers(parent, dir string) error {
 	controllers, err := os.ReadFile(filepath.Join(parent, "cgroup.controllers"))
 	if err != nil {
 		return err
 	}
 	for _, d := range []string{parent, dir} {
 		for c := range strings.FieldsSeq(string(controllers)) {
-			// One by one: a controller that cannot be had must not cost the others.
-			os.WriteFile(filepath.Join(d, "cgroup.subtree_control"), []byte("+"+c), 0o644) //nolint:errcheck // kubelet names those it misses
+			// Enable them separately, so that one failure does not affect the others.
+			os.WriteFile(filepath.Join(d, "cgroup.subtree_control"), []byte("+"+c), 0o644) //nolint:errcheck // the kubelet reports missing controllers
 		}
 	}
 	return nil
 }
 
-// removeCgroup removes the cgroup of that name with all below it, once the processes that were
-// in it are gone; they have been killed.
+// removeCgroup removes a cgroup tree, waiting for its killed processes to exit.
 func removeCgroup(name string) error {
 	all, err := hierarchies()
 	if err != nil {
@@ -115,7 +114,7 @@ func removeCgroup(name string) error {
 	return nil
 }
 
-// removeTree removes directories from the leaves up; the files in them are the kernel's.
+// removeTree removes directories bottom-up. The files in cgroupfs cannot be unlinked.
 func removeTree(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

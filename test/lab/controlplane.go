@@ -26,7 +26,7 @@ import (
 	"github.com/weftnet/weft/test/lab/build"
 )
 
-// Components of a control plane, by the names of their processes and logs.
+// Names of the control plane's processes and their log files.
 const (
 	Etcd              = "etcd"
 	APIServer         = "kube-apiserver"
@@ -34,33 +34,33 @@ const (
 	Scheduler         = "kube-scheduler"
 )
 
-// Where a lab's cluster is, inside the lab's network.
+// Addresses inside the lab's network.
 const (
-	serviceIP    = "10.96.0.1" // of the Service "kubernetes": what pods are told
+	serviceIP    = "10.96.0.1" // ClusterIP of the "kubernetes" Service
 	serviceRange = "10.96.0.0/16"
 	managementIP = "172.31.255.1"
 	servicePort  = "443"
 )
 
-// Options say what a control plane consists of.
+// Options configures a cluster.
 type Options struct {
-	Kubernetes    string    // "1.34" or "1.34.2"; "" is the version that the lab is made for
-	Controllers   bool      // kube-controller-manager and kube-scheduler too: with nodes
-	APIServerArgs []string  // further flags, e.g. --feature-gates=…
-	Progress      io.Writer // nil: nothing is said
+	Kubernetes    string    // "1.34" or "1.34.2"; empty for the version in kube/go.mod
+	Controllers   bool      // run kube-controller-manager and kube-scheduler; nodes need them
+	APIServerArgs []string  // extra flags, such as --feature-gates
+	Progress      io.Writer // receives progress messages; may be nil
 }
 
-// ControlPlane is a running cluster. Nothing of it is on the machine's network but one port of
-// the loopback address, which Config and Kubeconfig name.
+// ControlPlane is a running cluster. From the host it is reachable only through the loopback port in
+// Config and Kubeconfig.
 type ControlPlane struct {
-	Kubeconfig string // path of a file for the cluster's administrator
+	Kubeconfig string // path of the administrator's kubeconfig
 	Version    string // as the API server reports it
-	Dir        string // everything of this lab; vanishes with it
+	Dir        string // workspace directory, deleted by Stop
 
 	options    Options
 	builder    build.Builder
 	kube       build.Set
-	space      *workspace
+	workspace  *workspace
 	authority  *authority
 	box        *box.Box
 	config     *rest.Config
@@ -68,12 +68,11 @@ type ControlPlane struct {
 
 	mu      sync.Mutex
 	nodes   []*Node
-	started int // nodes, those that are no more among them
+	started int // number of nodes ever added
 }
 
-// StartControlPlane builds what is not built yet, and starts etcd and kube-apiserver, which is a
-// matter of seconds. The caller stops it; if the caller's process ends before that, the cluster
-// ends as well.
+// StartControlPlane builds any missing binaries and starts the control plane. The cluster runs until
+// Stop is called or the calling process exits.
 func StartControlPlane(ctx context.Context, o Options) (_ *ControlPlane, err error) {
 	if o.Progress == nil {
 		o.Progress = io.Discard
@@ -86,17 +85,17 @@ func StartControlPlane(ctx context.Context, o Options) (_ *ControlPlane, err err
 	if cp.kube, cp.Version, err = b.Kubernetes(ctx, o.Kubernetes); err != nil {
 		return nil, err
 	}
-	if cp.space, err = newWorkspace(b.Cache()); err != nil {
+	if cp.workspace, err = newWorkspace(b.Cache()); err != nil {
 		return nil, err
 	}
-	cp.Dir = cp.space.dir
+	cp.Dir = cp.workspace.dir
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, cp.stop(true))
 		}
 	}()
 	start := time.Now()
-	steps := []func(context.Context) error{cp.makeBox, cp.makeKeys, cp.startStore, cp.startAPI}
+	steps := []func(context.Context) error{cp.makeBox, cp.makeKeys, cp.startEtcd, cp.startAPI}
 	if o.Controllers {
 		steps = append(steps, cp.startControllers, cp.DefaultRoles)
 	}
@@ -106,7 +105,7 @@ func StartControlPlane(ctx context.Context, o Options) (_ *ControlPlane, err err
 		}
 	}
 	fmt.Fprintf(o.Progress, "lab: Kubernetes %s is ready after %.1f s, logs are in %s\n",
-		cp.Version, time.Since(start).Seconds(), cp.space.log())
+		cp.Version, time.Since(start).Seconds(), cp.workspace.log())
 	return cp, nil
 }
 
@@ -119,15 +118,15 @@ func builder(progress io.Writer) (build.Builder, error) {
 	return build.Builder{Root: root, Progress: progress}, err
 }
 
-// makeBox makes the lab's network with the addresses of the cluster, and the way in.
+// makeBox creates the lab's network and forwards a loopback port of the host to the API server.
 func (cp *ControlPlane) makeBox(ctx context.Context) error {
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return err
 	}
-	defer listener.Close() // the box has it
+	defer listener.Close() // the box keeps a duplicate
 	cp.config = &rest.Config{Host: "https://" + listener.Addr().String(), QPS: 500, Burst: 1000}
-	log, err := os.Create(cp.space.log("control-plane.log"))
+	log, err := os.Create(cp.workspace.log("control-plane.log"))
 	if err != nil {
 		return err
 	}
@@ -135,10 +134,10 @@ func (cp *ControlPlane) makeBox(ctx context.Context) error {
 	if cp.box, err = box.New("control-plane", log, listener); err != nil {
 		return err
 	}
-	if err := cp.space.notePID(cp.box.PID()); err != nil {
+	if err := cp.workspace.recordPID(cp.box.PID()); err != nil {
 		return err
 	}
-	if err := cp.box.Memory(cp.space.path("data")); err != nil {
+	if err := cp.box.Memory(cp.workspace.path("data")); err != nil {
 		return err
 	}
 	if err := cp.script(ctx, "network", networkScript(cp.options.Controllers)); err != nil {
@@ -147,8 +146,8 @@ func (cp *ControlPlane) makeBox(ctx context.Context) error {
 	return cp.box.Forward(0, net.JoinHostPort(managementIP, servicePort))
 }
 
-// networkScript gives the lab its addresses. With nodes there are two bridges: one that joins
-// them with the control plane, and one that is the cable of their second links.
+// networkScript assigns the lab's addresses. With nodes it also creates the management and data
+// bridges.
 func networkScript(nodes bool) string {
 	lines := []string{"set -eu", "ip address add " + serviceIP + "/32 dev lo"}
 	if !nodes {
@@ -167,23 +166,23 @@ func networkScript(nodes bool) string {
 // script runs a shell script on the lab's network.
 func (cp *ControlPlane) script(ctx context.Context, name, text string) error {
 	return cp.box.Run(ctx, box.Process{
-		Name: name, Args: []string{"/bin/sh", "-c", text}, Env: environment(), Log: cp.space.log("network.log"),
+		Name: name, Args: []string{"/bin/sh", "-c", text}, Env: environment(), Log: cp.workspace.log("network.log"),
 	})
 }
 
-// environment is that of every process in a lab.
+// environment returns the environment of every lab process.
 func environment() []string {
 	return []string{"PATH=" + nodeBin + ":/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
 }
 
-func (cp *ControlPlane) pki(name string) string { return cp.space.path("pki", name) }
+func (cp *ControlPlane) pki(name string) string { return cp.workspace.path("pki", name) }
 
 // makeKeys writes the certificates and the administrator's kubeconfig.
 func (cp *ControlPlane) makeKeys(context.Context) (err error) {
 	if cp.authority, err = newAuthority(); err != nil {
 		return err
 	}
-	dir := cp.space.path("pki")
+	dir := cp.workspace.path("pki")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
@@ -224,29 +223,24 @@ func (cp *ControlPlane) makeKeys(context.Context) (err error) {
 }
 
 func (cp *ControlPlane) makeKubeconfigs() error {
-	cp.Kubeconfig = cp.space.path("kubeconfig")
+	cp.Kubeconfig = cp.workspace.path("kubeconfig")
 	if err := writeKubeconfig(cp.Kubeconfig, cp.config.Host, cp.config.TLSClientConfig); err != nil {
 		return err
 	}
-	return writeKubeconfig(cp.pki("inside.kubeconfig"), cp.insideURL(), cp.config.TLSClientConfig)
+	return writeKubeconfig(cp.pki("inside.kubeconfig"), cp.InsideURL(), cp.config.TLSClientConfig)
 }
 
-// insideURL is where the API server is for what runs in the lab.
-func (cp *ControlPlane) insideURL() string {
-	return "https://" + net.JoinHostPort(managementIP, servicePort)
-}
-
-func (cp *ControlPlane) startStore(context.Context) error {
+func (cp *ControlPlane) startEtcd(context.Context) error {
 	const client, peer = "http://127.0.0.1:2379", "http://127.0.0.1:2380"
 	return cp.start(Etcd,
-		"--data-dir="+cp.space.path("data", "etcd"), "--unsafe-no-fsync", "--log-level=warn",
+		"--data-dir="+cp.workspace.path("data", "etcd"), "--unsafe-no-fsync", "--log-level=warn",
 		"--listen-client-urls="+client, "--advertise-client-urls="+client,
 		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer)
 }
 
 func (cp *ControlPlane) startAPI(ctx context.Context) error {
 	args := []string{
-		"--etcd-servers=http://127.0.0.1:2379", "--cert-dir=" + cp.space.path("pki"),
+		"--etcd-servers=http://127.0.0.1:2379", "--cert-dir=" + cp.workspace.path("pki"),
 		"--bind-address=0.0.0.0", "--secure-port=" + servicePort, "--advertise-address=" + managementIP,
 		"--tls-cert-file=" + cp.pki("server.crt"), "--tls-private-key-file=" + cp.pki("server.key"),
 		"--client-ca-file=" + cp.pki("ca.crt"), "--authorization-mode=Node,RBAC",
@@ -257,7 +251,7 @@ func (cp *ControlPlane) startAPI(ctx context.Context) error {
 		"--kubelet-preferred-address-types=InternalIP",
 	}
 	if !cp.options.Controllers {
-		// Nobody makes service accounts, so pods are let in without one.
+		// No controller creates service accounts, so admit pods without one.
 		args = append(args, "--disable-admission-plugins=ServiceAccount")
 	}
 	if err := cp.start(APIServer, append(args, cp.options.APIServerArgs...)...); err != nil {
@@ -276,9 +270,8 @@ func (cp *ControlPlane) startControllers(context.Context) error {
 	})...)
 }
 
-// StartScheduling starts, in a control plane without nodes, what allocates claims and binds pods:
-// the scheduler, and of the controllers the one that makes claims of templates. Nothing else of the
-// cluster changes by itself thereby. Where both run, it does nothing.
+// StartScheduling starts the scheduler and the ResourceClaim controller, and no other controller, in a
+// control plane without nodes. It does nothing if they are already running.
 func (cp *ControlPlane) StartScheduling() error {
 	if _, ok := cp.components[Scheduler]; ok {
 		return nil
@@ -290,11 +283,11 @@ func (cp *ControlPlane) StartScheduling() error {
 	return cp.start(Scheduler, common...)
 }
 
-// start starts a component for the first time.
+// start starts a component and remembers its arguments for Start.
 func (cp *ControlPlane) start(name string, args ...string) error {
 	p := box.Process{
 		Name: name, Args: slices.Concat([]string{cp.kube.Path("kube"), name}, args),
-		Env: environment(), Log: cp.space.log(name + ".log"),
+		Env: environment(), Log: cp.workspace.log(name + ".log"),
 	}
 	if cp.components == nil {
 		cp.components = map[string]box.Process{}
@@ -304,45 +297,45 @@ func (cp *ControlPlane) start(name string, args ...string) error {
 	return err
 }
 
-// Start starts a component again that has ended.
+// Start restarts a component after End.
 func (cp *ControlPlane) Start(name string) error {
 	p, ok := cp.components[name]
 	if !ok {
-		return fmt.Errorf("start %s: this control plane has none", name)
+		return fmt.Errorf("start %s: not a component of this control plane", name)
 	}
 	_, err := cp.box.Start(p)
 	return err
 }
 
-// End sends a component a signal and waits until it has ended.
+// End signals a component and waits for it to exit.
 func (cp *ControlPlane) End(ctx context.Context, name string, s syscall.Signal) error {
 	return cp.box.End(ctx, name, s)
 }
 
-// Config is a client's configuration with the rights of the administrator.
+// Config returns a client configuration with administrator permissions.
 func (cp *ControlPlane) Config() *rest.Config { return rest.CopyConfig(cp.config) }
 
-// readyTimeout bounds the start of an API server on a machine that has much else to do.
+// readyTimeout is long enough for a component to start on a heavily loaded host.
 const readyTimeout = 2 * time.Minute
 
-// defaultRoles is the API server's check that the roles which it brings itself are there. It
-// waits for a second before it makes the first one, and makes some 150 one by one.
+// defaultRoles is the readiness check for the bootstrap RBAC roles. It is slow: the API server waits a
+// second and then creates about 150 objects one by one.
 const defaultRoles = "poststarthook/rbac/bootstrap-roles"
 
-// Ready waits until the API server says that it is ready, but for its default roles: the
-// administrator needs none, and after the first start they are there.
+// Ready waits until the API server is ready. It does not wait for the bootstrap RBAC roles, which the
+// administrator does not need.
 func (cp *ControlPlane) Ready(ctx context.Context) error {
-	return cp.answers(ctx, "/readyz", defaultRoles)
+	return cp.waitHealthy(ctx, "/readyz", defaultRoles)
 }
 
-// DefaultRoles waits for these, for what is done as somebody else.
+// DefaultRoles waits for the bootstrap RBAC roles. Call it before acting as another user.
 func (cp *ControlPlane) DefaultRoles(ctx context.Context) error {
-	return cp.answers(ctx, "/readyz/"+defaultRoles)
+	return cp.waitHealthy(ctx, "/readyz/"+defaultRoles)
 }
 
-// answers waits until all checks below a path succeed, but for those that are excluded.
-func (cp *ControlPlane) answers(ctx context.Context, path string, excluded ...string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, errors.New("not ready in time"))
+// waitHealthy waits until all checks under path pass, except the excluded ones.
+func (cp *ControlPlane) waitHealthy(ctx context.Context, path string, excluded ...string) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, errors.New("timed out"))
 	defer cancel()
 	client, err := rest.UnversionedRESTClientFor(readyConfig(cp.Config()))
 	if err != nil {
@@ -356,12 +349,12 @@ func (cp *ControlPlane) answers(ctx context.Context, path string, excluded ...st
 		return request.Do(ctx).Error()
 	})
 	if err != nil {
-		return fmt.Errorf("wait for %s: %w\n%s", APIServer, err, tail(cp.space.log(APIServer+".log")))
+		return fmt.Errorf("wait for %s: %w\n%s", APIServer, err, tail(cp.workspace.log(APIServer+".log")))
 	}
 	return nil
 }
 
-// poll calls f until it succeeds or ctx ends; the error is the last one of f.
+// poll calls f until it succeeds or ctx is done, in which case the error includes f's last error.
 func poll(ctx context.Context, f func() error) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -378,7 +371,7 @@ func poll(ctx context.Context, f func() error) error {
 	}
 }
 
-// tail is the end of a log file, for an error's text.
+// tail returns the last lines of a log file, for use in error messages.
 func tail(path string) string {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -391,10 +384,10 @@ func tail(path string) string {
 	return filepath.Base(path) + ":\n" + strings.Join(lines, "\n")
 }
 
-// Stop ends the cluster with its nodes and removes everything of it.
+// Stop shuts down the cluster and its nodes and deletes the workspace.
 func (cp *ControlPlane) Stop() error { return cp.stop(false) }
 
-// StopKeepingLogs is Stop, but the logs stay; it says where in the progress.
+// StopKeepingLogs is like Stop, but keeps the logs and prints their location to Options.Progress.
 func (cp *ControlPlane) StopKeepingLogs() error { return cp.stop(true) }
 
 func (cp *ControlPlane) stop(keepLogs bool) error {
@@ -409,7 +402,7 @@ func (cp *ControlPlane) stop(keepLogs bool) error {
 	if cp.box != nil {
 		errs = append(errs, cp.box.Close())
 	}
-	logs, err := cp.space.remove(keepLogs)
+	logs, err := cp.workspace.remove(keepLogs)
 	if logs != "" {
 		fmt.Fprintf(cp.options.Progress, "lab: logs are in %s\n", logs)
 	}

@@ -12,8 +12,7 @@ import (
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// Build builds every program that a lab of that Kubernetes runs ("" is the lab's own), so that
-// nothing has to be built when one is started.
+// Build compiles all cluster binaries ahead of time. See Options for the version format.
 func Build(ctx context.Context, kubernetes string, progress io.Writer) error {
 	b, err := builder(progress)
 	if err != nil {
@@ -25,13 +24,13 @@ func Build(ctx context.Context, kubernetes string, progress io.Writer) error {
 	return errors.Join(err, errRuntime, errPlugins)
 }
 
-// Cache is the directory that holds everything of labs.
+// Cache returns the directory that holds the lab's binaries, workspaces and logs.
 func Cache() (string, error) {
 	b, err := builder(io.Discard)
 	return b.Cache(), err
 }
 
-// Reap removes what labs left whose owner was killed. Every start of a lab does so as well.
+// Reap cleans up after labs whose owner was killed. Starting a lab does the same.
 func Reap() error {
 	cache, err := Cache()
 	if err != nil {
@@ -40,12 +39,11 @@ func Reap() error {
 	return reap(cache)
 }
 
-// KubectlProgram is what to run as kubectl, to be followed by its arguments.
+// KubectlProgram returns the command prefix that runs kubectl.
 func (cp *ControlPlane) KubectlProgram() []string { return []string{cp.kube.Path("kube"), "kubectl"} }
 
-// CommandIn and StartIn are Command and StartCommand for a node that another process owns, by
-// the node's PID.
+// CommandIn is Node.Command for a node that another process owns.
 func CommandIn(ctx context.Context, args ...string) *exec.Cmd { return nodeCommand(ctx, args) }
 
-// StartIn starts what CommandIn returned.
+// StartIn starts a command from CommandIn on the node with the given init PID.
 func StartIn(pid int, cmd *exec.Cmd) error { return box.StartIn(pid, cmd) }

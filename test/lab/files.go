@@ -5,5 +5,5 @@ package lab
 
 import "os"
 
-// writeFile writes what only the lab's owner may read.
+// writeFile writes a file that only the current user can read.
 func writeFile(path string, content []byte) error { return os.WriteFile(path, content, 0o600) }

@@ -1,6 +1,5 @@
-// The laboratory: real clusters on one machine for tests that need them. A module of its own,
-// so that nothing of it is in what Weft itself is built from. Its tests run Weft's own rooms, from the
-// tree: where versions of the root module rise, "go vet -mod=mod ./..." here has them rise as well.
+// The lab runs real clusters on one host. It is a separate module so that its dependencies stay out
+// of the shipped binaries. After upgrading the root module, run "go mod tidy" here.
 module github.com/weftnet/weft/test/lab
 
 go 1.26.8

@@ -27,18 +27,18 @@ import (
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// What Main reads of the environment.
+// Environment variables that Main reads.
 const (
 	kubernetesVariable = "K8S_VERSION" // Options.Kubernetes
-	nodesVariable      = "NODES"       // how many nodes, where there are any
+	nodesVariable      = "NODES"       // overrides the node count of tests that use nodes
 )
 
-// shared is the one cluster of a test binary.
+// shared is the test binary's cluster.
 var shared atomic.Pointer[ControlPlane] //nolint:gochecknoglobals // one per test process is the point
 
-// Main is TestMain of tests that share a cluster of so many nodes; with none it is a control
-// plane without controllers. It does not return. The logs of a failed run are kept, and the
-// run says where.
+// Main implements TestMain for tests that share a cluster with the given number of nodes. With zero
+// nodes it starts only etcd and the API server. It keeps the logs of a failed run, prints their
+// location, and does not return.
 func Main(m *testing.M, nodes int) {
 	box.Init()
 	os.Exit(mainStatus(m, nodes))
@@ -56,8 +56,8 @@ func mainStatus(m *testing.M, nodes int) int {
 		return 1
 	}
 	shared.Store(cp)
-	finished := context.AfterFunc(ctx, func() { // the test that runs will not end soon
-		cp.StopKeepingLogs() //nolint:errcheck // what it leaves, the next lab takes
+	finished := context.AfterFunc(ctx, func() { // on a signal, do not wait for the running test
+		cp.StopKeepingLogs() //nolint:errcheck // the next lab removes any leftovers
 		os.Exit(1)
 	})
 	status := m.Run()
@@ -73,7 +73,7 @@ func mainStatus(m *testing.M, nodes int) int {
 	return status
 }
 
-// Up starts a control plane and so many nodes.
+// Up starts a control plane and the given number of nodes.
 func Up(ctx context.Context, o Options, nodes int) (*ControlPlane, error) {
 	o.Controllers = o.Controllers || nodes > 0
 	cp, err := StartControlPlane(ctx, o)
@@ -91,7 +91,7 @@ func Up(ctx context.Context, o Options, nodes int) (*ControlPlane, error) {
 	return cp, nil
 }
 
-// Cluster is the cluster that Main started.
+// Cluster returns the cluster that Main started.
 func Cluster(tb testing.TB) *ControlPlane {
 	tb.Helper()
 	cp := shared.Load()
@@ -101,8 +101,8 @@ func Cluster(tb testing.TB) *ControlPlane {
 	return cp
 }
 
-// Namespace makes a namespace for the test and removes it at its end. Where pods run, it waits
-// until they are gone; without controllers the namespace stays behind, terminating.
+// Namespace creates a namespace and deletes it when the test ends. Cleanup waits for the deletion to
+// finish, except without controllers, where the namespace stays Terminating.
 func Namespace(tb testing.TB) string {
 	tb.Helper()
 	cp := Cluster(tb)
@@ -116,7 +116,7 @@ func Namespace(tb testing.TB) string {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
-		ctx, cancel := context.WithTimeoutCause(context.Background(), readyTimeout, errors.New("the namespace does not go")) //nolint:usetesting // the test's own is over
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(tb.Context()), readyTimeout)
 		defer cancel()
 		now := metav1.DeleteOptions{GracePeriodSeconds: new(int64(0))}
 		if err := client.CoreV1().Pods(ns.Name).DeleteCollection(ctx, now, metav1.ListOptions{}); err != nil {
@@ -129,13 +129,13 @@ func Namespace(tb testing.TB) string {
 			return
 		}
 		if err := poll(ctx, func() error { return gone(namespaces.Get(ctx, ns.Name, metav1.GetOptions{})) }); err != nil {
-			tb.Errorf("wait for the end of namespace %s: %v", ns.Name, err)
+			tb.Errorf("wait for the deletion of namespace %s: %v", ns.Name, err)
 		}
 	})
 	return ns.Name
 }
 
-// namespaceName makes a name of a test's: valid, and unused.
+// namespaceName derives a valid, unique namespace name from a test name.
 func namespaceName(test string) string {
 	name := strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(test), "-"), "-")
 	random := make([]byte, 3)

@@ -10,7 +10,6 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 )
 
-// writeKubeconfig writes a file for one user of one cluster.
 func writeKubeconfig(path, server string, tls rest.TLSClientConfig) error {
 	content, err := kubeconfig(server, tls)
 	if err != nil {
@@ -28,7 +27,7 @@ func kubeconfig(server string, tls rest.TLSClientConfig) ([]byte, error) {
 	return clientcmd.Write(*c)
 }
 
-// readyConfig is config for requests that are about no API.
+// readyConfig adapts config for non-resource requests such as /readyz.
 func readyConfig(config *rest.Config) *rest.Config {
 	config.NegotiatedSerializer = scheme.Codecs.WithoutConversion()
 	return config

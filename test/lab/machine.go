@@ -26,25 +26,24 @@ import (
 	"github.com/weftnet/weft/test/lab/vm"
 )
 
-// machine is what a node has that is one of its own, emulated (package vm): its own kernel, disk, and
-// SR-IOV card, whose cable is plugged into the link that the other nodes know as "data".
+// machine is the state of a node that runs as a VM (see package vm). Its SR-IOV NIC is connected to
+// the same bridge as the data link of the other nodes.
 type machine struct {
-	disk string
-	ran  int // commands, for the names of what they wrote
+	disk      string
+	execCount int // number of commands run, used to name their output files
 }
 
-// PF is what the card's link is called.
+// PF is the interface name of a VM node's SR-IOV NIC.
 const PF = "ens1f0"
 
-// share is where a machine sees the lab's directory.
+// share is the mount point of the lab's directory in a VM.
 const share = "/share"
 
-// StartMachine adds a node of that name that is an emulated machine with an SR-IOV card, PF, of seven
-// virtual functions, none of which is there yet. It returns when the node is Ready, which takes a
-// minute.
+// StartMachine adds a VM node and waits until it is Ready, which takes about a minute. Its NIC, PF,
+// supports seven VFs and starts with none.
 func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, error) {
 	if !cp.options.Controllers || os.Geteuid() != 0 {
-		return nil, errors.New("start a machine: it needs a control plane with controllers, and root")
+		return nil, errors.New("start VM node: must run as root, with Options.Controllers")
 	}
 	programs, err := cp.nodePrograms(ctx)
 	if err != nil {
@@ -56,10 +55,10 @@ func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, e
 	}
 	start := time.Now()
 	defer func() {
-		fmt.Fprintf(cp.options.Progress, "lab: machine %s took %.1f s to start\n", n.Name, time.Since(start).Seconds())
+		fmt.Fprintf(cp.options.Progress, "lab: VM %s took %.1f s to start\n", n.Name, time.Since(start).Seconds())
 	}()
-	if err := n.steps(ctx,
-		n.plug,
+	if err := n.runSteps(ctx,
+		n.createTaps,
 		func(ctx context.Context) error { return n.makeDisk(ctx, programs) },
 		n.boot,
 		n.launchRuntime,
@@ -71,24 +70,24 @@ func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, e
 	return n, nil
 }
 
-// Reboot ends the machine as a loss of power does, once all is on its disk, and starts it again. Its
-// pods and claims are what they are. It returns when the node is Ready.
+// Reboot syncs the VM's disk, powers it off without a shutdown, boots it and waits until the node is
+// Ready. Pods and claims stay in the API.
 func (n *Node) Reboot(ctx context.Context) error {
 	if n.machine == nil {
-		return fmt.Errorf("reboot %s: it is no machine of its own", n.Name)
+		return fmt.Errorf("reboot %s: the node is not a VM", n.Name)
 	}
-	if err := n.quiet(ctx, "sync"); err != nil {
+	if err := n.run(ctx, "sync"); err != nil {
 		return err
 	}
-	if err := errors.Join(n.cutPower(), n.box.Close()); err != nil {
+	if err := errors.Join(n.powerOff(), n.box.Close()); err != nil {
 		return err
 	}
-	return n.steps(ctx, n.boot,
+	return n.runSteps(ctx, n.boot,
 		func(context.Context) error { return n.Start(Containerd) }, n.RuntimeReady,
 		func(context.Context) error { return n.Start(Kubelet) }, n.Ready)
 }
 
-// Remove ends a node that is a machine, and takes its Node object away.
+// Remove powers off a VM node and deletes its Node object.
 func (n *Node) Remove(ctx context.Context) error {
 	client, err := kubernetes.NewForConfig(n.cp.Config())
 	if err != nil {
@@ -101,11 +100,12 @@ func (n *Node) Remove(ctx context.Context) error {
 		ip(ctx, n.cp.box, "link delete "+n.tap(managementLink), "link delete "+n.tap(dataLink)))
 }
 
-// tap is the machine's end of a cable here. (A link's name has 15 bytes.)
+// tap returns the name of the tap device behind one of the VM's links. It uses the node number because
+// interface names are limited to 15 bytes.
 func (n *Node) tap(link string) string { return fmt.Sprintf("%s-m%d", link, n.number) }
 
-// plug makes the other ends of the machine's cables.
-func (n *Node) plug(ctx context.Context) error {
+// createTaps connects the VM's links to the lab's bridges.
+func (n *Node) createTaps(ctx context.Context) error {
 	var lines []string
 	for _, link := range []string{managementLink, dataLink} {
 		lines = append(lines, fmt.Sprintf("tuntap add dev %s mode tap", n.tap(link)),
@@ -114,7 +114,7 @@ func (n *Node) plug(ctx context.Context) error {
 	return ip(ctx, n.cp.box, append(lines, fmt.Sprintf("route add %s via %s onlink dev %s0", n.Subnet, n.Address, managementLink))...)
 }
 
-// makeDisk makes the machine's root.
+// makeDisk builds the VM's root disk.
 func (n *Node) makeDisk(ctx context.Context, p programs) error {
 	const size = 4096
 	write, err := n.files()
@@ -124,7 +124,7 @@ func (n *Node) makeDisk(ctx context.Context, p programs) error {
 	if _, err := n.cp.images(); err != nil {
 		return err
 	}
-	dir := n.cp.space.path("machine", n.Name)
+	dir := n.cp.workspace.path("machine", n.Name)
 	n.machine.disk = dir + ".disk"
 	defer os.RemoveAll(dir)
 	files, err := n.machineFiles(ctx, p)
@@ -132,11 +132,11 @@ func (n *Node) makeDisk(ctx context.Context, p programs) error {
 		return err
 	}
 	for to, from := range files {
-		if err := placeFile(from, filepath.Join(dir, to)); err != nil {
+		if err := linkOrCopy(from, filepath.Join(dir, to)); err != nil {
 			return err
 		}
 	}
-	for to, content := range n.system(write) {
+	for to, content := range n.addEtcFiles(write) {
 		to = filepath.Join(dir, to)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), writeFile(to, content)); err != nil {
 			return err
@@ -145,14 +145,14 @@ func (n *Node) makeDisk(ctx context.Context, p programs) error {
 	if err := n.makeTree(ctx, dir); err != nil {
 		return err
 	}
-	if err := n.fillStore(ctx, p, filepath.Join(dir, "var/lib/containerd")); err != nil {
-		return fmt.Errorf("give %s its images: %w", n.Name, err)
+	if err := n.preloadImages(ctx, p, filepath.Join(dir, "var/lib/containerd")); err != nil {
+		return fmt.Errorf("preload images for %s: %w", n.Name, err)
 	}
 	return vm.MakeRoot(ctx, n.machine.disk, dir, size)
 }
 
-// system adds what a small system has of files in /etc.
-func (n *Node) system(files map[string][]byte) map[string][]byte {
+// addEtcFiles adds a minimal /etc to files.
+func (n *Node) addEtcFiles(files map[string][]byte) map[string][]byte {
 	files["/etc/passwd"] = []byte("root:x:0:0:root:/root:/bin/sh\n")
 	files["/etc/group"] = []byte("root:x:0:\n")
 	files["/etc/hosts"] = []byte("127.0.0.1 localhost " + n.Name + "\n")
@@ -161,7 +161,7 @@ func (n *Node) system(files map[string][]byte) map[string][]byte {
 	return files
 }
 
-// makeTree makes the directories and symbolic links of a machine's root.
+// makeTree creates the directories and symlinks of the VM's root.
 func (n *Node) makeTree(ctx context.Context, root string) error {
 	applets, err := vm.Applets(ctx)
 	if err != nil {
@@ -173,7 +173,7 @@ func (n *Node) makeTree(ctx context.Context, root string) error {
 	for _, name := range applets {
 		links["/bin/"+name] = "busybox"
 	}
-	delete(links, "/bin/ip") // iproute2's is there
+	delete(links, "/bin/ip") // use iproute2 instead
 	for link, to := range links {
 		link = filepath.Join(root, link)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(link), 0o755), os.Symlink(to, link)); err != nil {
@@ -188,9 +188,9 @@ func (n *Node) makeTree(ctx context.Context, root string) error {
 	return nil
 }
 
-// fillStore puts the images that the nodes have into what will be the machine's store: an emulated
-// processor takes minutes for that.
-func (n *Node) fillStore(ctx context.Context, p programs, store string) (err error) {
+// preloadImages fills the VM's containerd store by running containerd on the host. Importing images on
+// an emulated CPU would take minutes.
+func (n *Node) preloadImages(ctx context.Context, p programs, store string) (err error) {
 	images, err := n.cp.images()
 	if err != nil {
 		return err
@@ -223,7 +223,7 @@ func (n *Node) fillStore(ctx context.Context, p programs, store string) (err err
 		return err
 	}
 	defer func() {
-		runtime.Process.Signal(syscall.SIGTERM) //nolint:errcheck // it may have ended
+		runtime.Process.Signal(syscall.SIGTERM) //nolint:errcheck // it may have exited already
 		err = errors.Join(err, runtime.Wait())
 	}()
 	ctr := func(args ...string) error {
@@ -233,7 +233,7 @@ func (n *Node) fillStore(ctx context.Context, p programs, store string) (err err
 		}
 		return nil
 	}
-	limited, cancel := context.WithTimeoutCause(ctx, readyTimeout, errors.New("not ready in time"))
+	limited, cancel := context.WithTimeoutCause(ctx, readyTimeout, errors.New("timed out"))
 	defer cancel()
 	if err := poll(limited, func() error { return ctr("version") }); err != nil {
 		return err
@@ -246,7 +246,7 @@ func (n *Node) fillStore(ctx context.Context, p programs, store string) (err err
 	return nil
 }
 
-// machineFiles are those of the machine's disk that are programs: path there, path here.
+// machineFiles maps the paths of binaries and libraries in the VM to their paths on the host.
 func (n *Node) machineFiles(ctx context.Context, p programs) (map[string]string, error) {
 	files := map[string]string{"/bin/busybox": vm.Busybox, path.Join(nodeBin, "kube"): p.kube.Path("kube")}
 	for _, name := range []string{"containerd", "containerd-shim-runc-v2", "ctr", "runc"} {
@@ -272,8 +272,8 @@ func (n *Node) machineFiles(ctx context.Context, p programs) (map[string]string,
 	return files, nil
 }
 
-// placeFile puts a file there as a second name of it, or as a copy where that cannot be.
-func placeFile(from, to string) error {
+// linkOrCopy hard-links a file, falling back to a copy.
+func linkOrCopy(from, to string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
@@ -291,10 +291,10 @@ func placeFile(from, to string) error {
 	return os.WriteFile(to, content, 0o755)
 }
 
-// emulator is the name of the process that the machine is.
+// emulator returns the name of the VM's QEMU process.
 func (n *Node) emulator() string { return "machine-" + n.Name }
 
-// machineModules are those of the kernel that a node needs, and its pods' links.
+// machineModules lists the kernel modules that a node and its pods need.
 func machineModules() []string {
 	return []string{
 		"virtio_pci", "virtio_net", "virtio_blk", "virtio_console", "crc32c_generic", "ext4", "9pnet_virtio", "9p", "overlay",
@@ -302,16 +302,16 @@ func machineModules() []string {
 	}
 }
 
-// boot starts the machine on its disk, and its network.
+// boot starts the VM and configures its network.
 func (n *Node) boot(ctx context.Context) error {
-	dir := n.cp.space.path("machine")
+	dir := n.cp.workspace.path("machine")
 	socket := filepath.Join(dir, n.Name+".sock")
 	if err := os.RemoveAll(socket); err != nil {
 		return err
 	}
 	store := vm.Store{Dir: filepath.Join(n.cp.builder.Cache(), "vm"), Progress: n.cp.options.Progress}
 	args, err := store.Served(ctx, vm.Options{
-		Modules: machineModules(), Memory: 2048, IOMMU: true, Share: n.cp.space.dir, Disk: n.machine.disk,
+		Modules: machineModules(), Memory: 2048, IOMMU: true, Share: n.cp.workspace.dir, Disk: n.machine.disk,
 		Socket: socket, Taps: []string{n.tap(dataLink)}, Link: n.tap(managementLink),
 	}, dir)
 	if err != nil {
@@ -325,7 +325,7 @@ func (n *Node) boot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.box = box.Over(n.Name, conn)
+	n.box = box.Connect(n.Name, conn)
 	script := strings.Join([]string{
 		"set -eu",
 		"hostname " + n.Name,
@@ -334,7 +334,7 @@ func (n *Node) boot(ctx context.Context) error {
 		"/usr/bin/ip address add " + n.Address + "/24 dev " + managementLink,
 		"/usr/bin/ip link set " + managementLink + " up",
 		"/usr/bin/ip link set $pf name " + PF,
-		"/usr/bin/ip link delete dummy0", // the module's own: an administrator has numdummies=0
+		"/usr/bin/ip link delete dummy0", // created by loading the module without numdummies=0
 		"/usr/bin/ip link set " + PF + " up",
 		"/usr/bin/ip route add default via " + managementIP,
 		"echo 1 > /proc/sys/net/ipv4/ip_forward",
@@ -344,46 +344,46 @@ func (n *Node) boot(ctx context.Context) error {
 	})
 }
 
-// dial connects to the machine's first process, through an emulator that is just starting.
+// dial connects to the VM's init process, retrying until QEMU listens.
 func (n *Node) dial(ctx context.Context, socket string) (conn net.Conn, err error) {
-	limited, cancel := context.WithTimeoutCause(ctx, time.Minute, errors.New("the emulator does not start"))
+	limited, cancel := context.WithTimeoutCause(ctx, time.Minute, errors.New("timed out waiting for QEMU"))
 	defer cancel()
 	err = poll(limited, func() error {
 		conn, err = net.Dial("unix", socket)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("connect to machine %s: %w\n%s", n.Name, err, tail(filepath.Join(n.Logs, "console.log")))
+		return nil, fmt.Errorf("connect to VM %s: %w\n%s", n.Name, err, tail(filepath.Join(n.Logs, "console.log")))
 	}
 	return conn, nil
 }
 
-func (n *Node) cutPower() error { return n.cp.box.Kill(n.emulator()) }
+func (n *Node) powerOff() error { return n.cp.box.Kill(n.emulator()) }
 
-// execThere is Exec for a machine: what the command writes goes through the shared directory.
-func (n *Node) execThere(ctx context.Context, args []string) (string, error) {
+// execInVM implements Exec for VMs. Output is passed through the shared directory.
+func (n *Node) execInVM(ctx context.Context, args []string) (string, error) {
 	n.cp.mu.Lock()
-	n.machine.ran++
-	name := fmt.Sprintf("%s-%d", n.Name, n.machine.ran)
+	n.machine.execCount++
+	name := fmt.Sprintf("%s-%d", n.Name, n.machine.execCount)
 	n.cp.mu.Unlock()
-	dir := n.cp.space.path("exec")
+	dir := n.cp.workspace.path("exec")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
 	out, errs := filepath.Join(dir, name+".out"), filepath.Join(dir, name+".err")
 	defer os.Remove(out)
 	defer os.Remove(errs)
-	there := path.Join(share, "exec", name)
-	// The process' own stream is for both; the command's complaints are kept apart.
-	command := slices.Concat([]string{"/bin/sh", "-c", `exec "$@" 2>` + there + ".err", "sh", "/usr/bin/env"}, args)
-	failed := n.box.Run(ctx, box.Process{Name: "exec-" + name, Args: command, Env: environment(), Log: there + ".out"})
+	guestPath := path.Join(share, "exec", name)
+	// A box merges stdout and stderr, so redirect stderr to its own file.
+	command := slices.Concat([]string{"/bin/sh", "-c", `exec "$@" 2>` + guestPath + ".err", "sh", "/usr/bin/env"}, args)
+	failed := n.box.Run(ctx, box.Process{Name: "exec-" + name, Args: command, Env: environment(), Log: guestPath + ".out"})
 	text, err := os.ReadFile(out)
 	if err != nil && failed == nil {
 		return "", err
 	}
 	if failed != nil {
-		complaint, _ := os.ReadFile(errs)
-		return string(text), fmt.Errorf("run %s on %s: %w: %s", strings.Join(args, " "), n.Name, failed, strings.TrimSpace(string(complaint)))
+		stderr, _ := os.ReadFile(errs)
+		return string(text), fmt.Errorf("run %s on %s: %w: %s", strings.Join(args, " "), n.Name, failed, strings.TrimSpace(string(stderr)))
 	}
 	return string(text), nil
 }

@@ -26,20 +26,20 @@ import (
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// Processes of a node, by the names of their logs.
+// Names of a node's processes and their log files.
 const (
 	Containerd = "containerd"
 	Kubelet    = "kubelet"
 )
 
-// Links of a node: one that reaches the control plane and the other nodes, one for the second
-// interfaces of pods.
+// A node's interfaces. The management link reaches the control plane and the other nodes; the data
+// link carries secondary networks.
 const (
 	managementLink = "mgmt"
 	dataLink       = "data"
 )
 
-// Where a node has what is the lab's own.
+// Paths on a node.
 const (
 	nodeLab       = "/lab"
 	nodeBin       = nodeLab + "/bin"
@@ -49,28 +49,28 @@ const (
 	runtimeSocket = "/run/containerd/containerd.sock"
 )
 
-// Node is a machine of the cluster: a box with the machine's files below and its own above.
+// Node is a cluster node: either a box that overlays the host's file system, or a VM.
 type Node struct {
 	Name    string
 	Address string // on the management link
-	Subnet  string // of its pods
-	Logs    string // directory, on the machine
+	Subnet  string // pod CIDR
+	Logs    string // log directory on the host
 
 	cp        *ControlPlane
 	number    int
 	cgroup    string
 	box       *box.Box
-	machine   *machine // nil: a box of this machine
+	machine   *machine // nil unless the node is a VM
 	processes map[string]box.Process
 }
 
-// StartNode adds the next node: n1, n2, … It returns when the node is Ready.
+// StartNode adds a node named n1, n2 and so on, and waits until it is Ready.
 func (cp *ControlPlane) StartNode(ctx context.Context) (*Node, error) {
 	if !cp.options.Controllers {
-		return nil, errors.New("start a node: this control plane is without controllers")
+		return nil, errors.New("start node: the control plane needs Options.Controllers")
 	}
 	if os.Geteuid() != 0 {
-		return nil, errors.New("start a node: a node needs root")
+		return nil, errors.New("start node: must run as root")
 	}
 	programs, err := cp.nodePrograms(ctx)
 	if err != nil {
@@ -80,7 +80,7 @@ func (cp *ControlPlane) StartNode(ctx context.Context) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.steps(ctx,
+	if err := n.runSteps(ctx,
 		n.makeCgroup,
 		n.makeBox,
 		n.connect,
@@ -94,7 +94,7 @@ func (cp *ControlPlane) StartNode(ctx context.Context) (*Node, error) {
 	return n, nil
 }
 
-func (n *Node) steps(ctx context.Context, steps ...func(context.Context) error) error {
+func (n *Node) runSteps(ctx context.Context, steps ...func(context.Context) error) error {
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("start node %s: %w", n.Name, err)
@@ -103,7 +103,7 @@ func (n *Node) steps(ctx context.Context, steps ...func(context.Context) error) 
 	return nil
 }
 
-// programs is what a node's own directories are filled with.
+// programs holds the binaries to install on a node.
 type programs struct{ kube, runtime, plugins build.Set }
 
 func (cp *ControlPlane) nodePrograms(ctx context.Context) (programs, error) {
@@ -115,8 +115,8 @@ func (cp *ControlPlane) nodePrograms(ctx context.Context) (programs, error) {
 	return programs{kube: cp.kube, runtime: runtime, plugins: plugins}, err
 }
 
-// newNode is one that has not started yet, under the next name where none is given. From here on Stop
-// ends it.
+// newNode registers a node without starting it, so that Stop cleans up after a failed start. An empty
+// name selects the next default name.
 func (cp *ControlPlane) newNode(name string, m *machine) (*Node, error) {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()
@@ -127,7 +127,7 @@ func (cp *ControlPlane) newNode(name string, m *machine) (*Node, error) {
 		Subnet: fmt.Sprintf("10.244.%d.0/24", number), cp: cp, number: number, machine: m,
 		processes: map[string]box.Process{},
 	}
-	n.Logs = cp.space.log(n.Name)
+	n.Logs = cp.workspace.log(n.Name)
 	if err := os.MkdirAll(n.Logs, 0o755); err != nil {
 		return nil, err
 	}
@@ -136,8 +136,8 @@ func (cp *ControlPlane) newNode(name string, m *machine) (*Node, error) {
 }
 
 func (n *Node) makeCgroup(context.Context) error {
-	n.cgroup = "weft-lab-" + n.cp.space.id + "-" + n.Name
-	if err := n.cp.space.note(func(r *record) { r.Cgroups = append(r.Cgroups, n.cgroup) }); err != nil {
+	n.cgroup = "weft-lab-" + n.cp.workspace.id + "-" + n.Name
+	if err := n.cp.workspace.updateRecord(func(r *record) { r.Cgroups = append(r.Cgroups, n.cgroup) }); err != nil {
 		return err
 	}
 	if err := makeCgroup(n.cgroup); err != nil {
@@ -146,7 +146,7 @@ func (n *Node) makeCgroup(context.Context) error {
 	return nil
 }
 
-// Nodes are those that were started.
+// Nodes returns the cluster's nodes in the order they were added.
 func (cp *ControlPlane) Nodes() []*Node {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()
@@ -162,10 +162,10 @@ func (n *Node) makeBox(context.Context) error {
 	if n.box, err = box.New(n.Name, log); err != nil {
 		return err
 	}
-	return n.cp.space.notePID(n.box.PID())
+	return n.cp.workspace.recordPID(n.box.PID())
 }
 
-// connect gives the node its two links and the lab a way to its pods.
+// connect creates the node's two links and a route to its pod CIDR.
 func (n *Node) connect(ctx context.Context) error {
 	var inLab []string
 	for _, link := range []string{managementLink, dataLink} {
@@ -185,7 +185,7 @@ func (n *Node) connect(ctx context.Context) error {
 		"route add default via "+managementIP)
 }
 
-// ip runs lines of ip(8) on the network of a box.
+// ip runs a batch of ip(8) commands in a box's network namespace.
 func ip(ctx context.Context, b *box.Box, lines ...string) error {
 	cmd := exec.CommandContext(ctx, "ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
@@ -200,8 +200,8 @@ func ip(ctx context.Context, b *box.Box, lines ...string) error {
 	return nil
 }
 
-// makeRoot fills the node. Where Kubernetes and its neighbours look by default, the machine's
-// own directories are covered by empty ones.
+// makeRoot sets up the node's root file system. Empty directories hide any Kubernetes, containerd and
+// CNI files of the host.
 func (n *Node) makeRoot(p programs) error {
 	write, err := n.files()
 	if err != nil {
@@ -220,8 +220,8 @@ func (n *Node) makeRoot(p programs) error {
 		},
 		Bind:  map[string]string{nodeLog: n.Logs, nodeImages: images, path.Join(nodeBin, "kube"): p.kube.Path("kube")},
 		Write: write,
-		// runc seals its own file through an overlay of its directory, which does not see a bind
-		// mount over the file: so it is a copy. A plugin is replaced by rename, as is Weft's.
+		// runc must be a copy: it seals its binary through an overlay of its directory, which does not
+		// show bind mounts. Plugins are copies so that they can be replaced by rename.
 		Copy: map[string]string{path.Join(nodeBin, "runc"): p.runtime.Path("runc")},
 	}
 	for _, name := range []string{"containerd", "containerd-shim-runc-v2", "ctr"} {
@@ -252,19 +252,19 @@ func (n *Node) launchRuntime(ctx context.Context) error {
 	return n.RuntimeReady(ctx)
 }
 
-// RuntimeReady waits until containerd answers.
+// RuntimeReady waits until containerd responds.
 func (n *Node) RuntimeReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, n.patience(), errors.New("not ready in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, n.startTimeout(), errors.New("timed out"))
 	defer cancel()
-	if err := poll(ctx, func() error { return n.quiet(ctx, "ctr", "--connect-timeout=1s", "version") }); err != nil {
+	if err := poll(ctx, func() error { return n.run(ctx, "ctr", "--connect-timeout=1s", "version") }); err != nil {
 		return fmt.Errorf("wait for containerd: %w\n%s", err, tail(filepath.Join(n.Logs, Containerd+".log")))
 	}
 	return nil
 }
 
-// ImportImage gives the node the images of a docker-archive; archive is a path of the node.
+// ImportImage imports a docker-archive, given by its path on the node.
 func (n *Node) ImportImage(ctx context.Context, archive string) error {
-	return n.quiet(ctx, "ctr", "--namespace=k8s.io", "image", "import", archive)
+	return n.run(ctx, "ctr", "--namespace=k8s.io", "image", "import", archive)
 }
 
 func (n *Node) startKubelet(context.Context) error {
@@ -272,26 +272,26 @@ func (n *Node) startKubelet(context.Context) error {
 		"--config="+nodeEtc+"/kubelet.yaml", "--hostname-override="+n.Name, "--node-ip="+n.Address)
 }
 
-// start starts a process of the node for the first time.
+// start starts a process and remembers its arguments for Start.
 func (n *Node) start(name string, args ...string) error {
 	n.processes[name] = box.Process{Name: name, Args: args, Env: environment(), Log: path.Join(nodeLog, name+".log")}
 	return n.Start(name)
 }
 
-// Start starts Containerd or Kubelet again after it has ended.
+// Start restarts Containerd or Kubelet after End.
 func (n *Node) Start(name string) error {
 	_, err := n.box.Start(n.processes[name])
 	return err
 }
 
-// End sends Containerd or Kubelet a signal and waits until it has ended.
+// End signals Containerd or Kubelet and waits for it to exit.
 func (n *Node) End(ctx context.Context, name string, s syscall.Signal) error {
 	return n.box.End(ctx, name, s)
 }
 
-// Ready waits until the node's condition Ready is true, as of now or later.
+// Ready waits until the node's Ready condition is true.
 func (n *Node) Ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, n.patience(), errors.New("not ready in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, n.startTimeout(), errors.New("timed out"))
 	defer cancel()
 	client, err := kubernetes.NewForConfig(n.cp.Config())
 	if err != nil {
@@ -318,29 +318,28 @@ func (n *Node) Ready(ctx context.Context) error {
 	return nil
 }
 
-// Command is a command in the node: its namespaces, its root, its PATH. Run it by Exec or, with
-// streams of one's own, by Box.
+// Command prepares a command to run on the node. Start it with StartCommand.
 func (n *Node) Command(ctx context.Context, args ...string) *exec.Cmd { return nodeCommand(ctx, args) }
 
-// nodeCommand lets env(1) look the program up, behind the node's root.
+// nodeCommand runs args through env(1), so that the PATH lookup uses the node's root.
 func nodeCommand(ctx context.Context, args []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "/usr/bin/env", args...)
 	cmd.Env, cmd.Dir = environment(), "/"
-	cmd.WaitDelay = 5 * time.Second // a grandchild may hold the streams
+	cmd.WaitDelay = 5 * time.Second // a grandchild may keep the pipes open
 	return cmd
 }
 
-// StartCommand starts what Command returned.
+// StartCommand starts a command from Command in the node's namespaces. It does not work for VMs.
 func (n *Node) StartCommand(cmd *exec.Cmd) error { return n.box.StartInside(cmd) }
 
-// PID is the machine's number of the node's first process; its namespaces are the node's.
+// PID returns the host PID of the node's init process.
 func (n *Node) PID() int { return n.box.PID() }
 
-// close ends the node at once.
+// close kills the node.
 func (n *Node) close() error {
 	var errs []error
 	if n.machine != nil {
-		errs = append(errs, n.cutPower())
+		errs = append(errs, n.powerOff())
 	}
 	if n.box != nil {
 		errs = append(errs, n.box.Close())
@@ -348,18 +347,18 @@ func (n *Node) close() error {
 	return errors.Join(errs...)
 }
 
-// patience bounds what a node takes: an emulated machine has much less to do it with.
-func (n *Node) patience() time.Duration {
+// startTimeout is longer for VMs, whose CPU is emulated.
+func (n *Node) startTimeout() time.Duration {
 	if n.machine != nil {
 		return 3 * readyTimeout
 	}
 	return readyTimeout
 }
 
-// Exec runs a command in the node and returns what it wrote to stdout.
+// Exec runs a command on the node and returns its stdout.
 func (n *Node) Exec(ctx context.Context, args ...string) (string, error) {
 	if n.machine != nil {
-		return n.execThere(ctx, args)
+		return n.execInVM(ctx, args)
 	}
 	cmd := n.Command(ctx, args...)
 	var out, errs strings.Builder
@@ -373,16 +372,17 @@ func (n *Node) Exec(ctx context.Context, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-func (n *Node) quiet(ctx context.Context, args ...string) error {
+func (n *Node) run(ctx context.Context, args ...string) error {
 	_, err := n.Exec(ctx, args...)
 	return err
 }
 
 const baseImages = "base.tar"
 
-// images writes the archive that every node starts with, and returns its directory.
+// images returns the directory of image archives shared with the nodes, creating the base archive on
+// first use.
 func (cp *ControlPlane) images() (string, error) {
-	dir := cp.space.path("images")
+	dir := cp.workspace.path("images")
 	archive := filepath.Join(dir, baseImages)
 	if _, err := os.Stat(archive); err == nil {
 		return dir, nil
@@ -399,7 +399,7 @@ func (cp *ControlPlane) images() (string, error) {
 	return dir, image.Write(archive, busybox, pause)
 }
 
-// clientTLS is a kubelet's identity.
+// clientTLS issues the kubelet's client certificate.
 func (n *Node) clientTLS() (rest.TLSClientConfig, error) {
 	pair, err := n.cp.authority.issue(subject{name: "system:node:" + n.Name, groups: []string{"system:nodes"}})
 	return rest.TLSClientConfig{CAData: n.cp.authority.pem, CertData: pair.cert, KeyData: pair.key}, err

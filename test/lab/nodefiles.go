@@ -8,16 +8,16 @@ import (
 	"fmt"
 )
 
-// pauseImage is what containerd runs to hold a pod's namespaces.
+// pauseImage is containerd's sandbox image.
 const pauseImage = "localhost/lab/pause:1"
 
-// files are the configuration of a node's processes, by path.
+// files returns the node's configuration files by path.
 func (n *Node) files() (map[string][]byte, error) {
 	tls, err := n.clientTLS()
 	if err != nil {
 		return nil, err
 	}
-	kubeconfig, err := kubeconfig(n.cp.insideURL(), tls)
+	kubeconfig, err := kubeconfig(n.cp.InsideURL(), tls)
 	if err != nil {
 		return nil, err
 	}
@@ -41,13 +41,13 @@ func (n *Node) files() (map[string][]byte, error) {
 		nodeEtc + "/kubelet.yaml":       kubelet,
 		nodeEtc + "/containerd.toml":    []byte(containerdConfig()),
 		PrimaryConf:                     network,
-		// A script, so that "kubectl" works on a node as well.
+		// Lets kubectl work in an interactive shell on the node.
 		"/root/.bashrc": []byte("export KUBECONFIG=" + nodeEtc + "/kubelet.kubeconfig\n"),
 	}, nil
 }
 
-// containerdConfig has NRI on. restrict_oom_score_adj: without CAP_SYS_RESOURCE no process may
-// be made less likely to be killed, and runc would fail.
+// containerdConfig enables NRI. It sets restrict_oom_score_adj because runc cannot lower an OOM score
+// on hosts without CAP_SYS_RESOURCE.
 func containerdConfig() string {
 	return fmt.Sprintf(`version = 3
 root = "/var/lib/containerd"
@@ -69,7 +69,7 @@ state = "/run/containerd"
 `, runtimeSocket, pauseImage)
 }
 
-// kubeletConfig evicts nobody, whatever the machine has left: tests share it with others.
+// kubeletConfig disables eviction, so that other load on the host does not affect tests.
 func (n *Node) kubeletConfig() ([]byte, error) {
 	type object = map[string]any
 	return json.Marshal(object{
@@ -91,10 +91,10 @@ func (n *Node) kubeletConfig() ([]byte, error) {
 	})
 }
 
-// PrimaryConf is the path of the primary network's conf on every node.
+// PrimaryConf is the path of the primary network's CNI config on every node.
 const PrimaryConf = "/etc/cni/net.d/10-lab.conflist"
 
-// primaryNetwork is the network that every pod has: a bridge, whose subnet the lab routes.
+// primaryNetwork returns the config of a bridge network on the node's pod CIDR.
 func (n *Node) primaryNetwork() ([]byte, error) {
 	type object = map[string]any
 	return json.MarshalIndent(object{

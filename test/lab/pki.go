@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// authority issues the certificates of one cluster. It lives in memory and dies with the lab.
+// authority is a cluster's CA. Its key is never written to disk.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -26,14 +26,14 @@ type authority struct {
 	next int64 // serial number
 }
 
-// subject is whom a certificate is for.
+// subject describes the holder of a certificate.
 type subject struct {
-	name   string   // the user's name, or the server's
+	name   string   // user or server name
 	groups []string // of the user
-	hosts  []string // a server's names and addresses; none makes a client's certificate
+	hosts  []string // DNS names and IPs; empty for a client certificate
 }
 
-// keyPair is a certificate with its key, as files hold them.
+// keyPair is a PEM-encoded certificate and key.
 type keyPair struct{ cert, key []byte }
 
 func newAuthority() (*authority, error) {
@@ -46,7 +46,7 @@ func newAuthority() (*authority, error) {
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make authority: %w", err)
+		return nil, fmt.Errorf("create CA certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -55,7 +55,7 @@ func newAuthority() (*authority, error) {
 	return &authority{cert: cert, key: key, pem: encode("CERTIFICATE", der), next: 2}, nil
 }
 
-// certificate is what all of them have in common. They outlive every lab, and clocks that differ.
+// certificate returns a template whose validity covers any lab run and tolerates clock skew.
 func certificate(serial int64, name pkix.Name) *x509.Certificate {
 	now := time.Now()
 	return &x509.Certificate{
@@ -83,7 +83,7 @@ func (a *authority) issue(s subject) (keyPair, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key.Public(), a.key)
 	if err != nil {
-		return keyPair{}, fmt.Errorf("certify %s: %w", s.name, err)
+		return keyPair{}, fmt.Errorf("issue certificate for %s: %w", s.name, err)
 	}
 	private, err := encodeKey(key)
 	return keyPair{cert: encode("CERTIFICATE", der), key: private}, err

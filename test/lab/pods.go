@@ -12,8 +12,8 @@ import (
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// PodManifest is the YAML of a pod that runs busybox and ends at once when it is deleted.
-// Further lines of its spec may be given.
+// PodManifest returns the YAML of a busybox pod with no termination grace period. The spec arguments
+// are appended as lines of the pod spec.
 func PodManifest(namespace, name string, annotations map[string]string, spec ...string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "apiVersion: v1\nkind: Pod\nmetadata:\n  namespace: %s\n  name: %s\n  annotations:\n    test: lab\n", namespace, name)
@@ -27,8 +27,8 @@ func PodManifest(namespace, name string, annotations map[string]string, spec ...
 	return b.String()
 }
 
-// WaitRunning waits until a pod is Ready. If it does not become so, the test fails with what a
-// person would look at.
+// WaitRunning waits until a pod is Ready. On timeout it fails the test with the output of kubectl
+// describe.
 func WaitRunning(tb testing.TB, namespace, name string) {
 	tb.Helper()
 	cp := Cluster(tb)

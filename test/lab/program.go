@@ -5,13 +5,14 @@ package lab
 
 import (
 	"context"
+	"net"
 	"syscall"
 	"testing"
 
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// Program builds one of Weft's commands as it is in the tree and gives its path.
+// Program builds one of Weft's commands from the working tree and returns its path.
 func Program(tb testing.TB, name string) string {
 	tb.Helper()
 	path, err := Cluster(tb).builder.WeftProgram(tb.Context(), name)
@@ -21,13 +22,13 @@ func Program(tb testing.TB, name string) string {
 	return path
 }
 
-// Beside starts a process on the network of the control plane, where the API server reaches it and
-// it reaches the API server at InsideURL. It ends with the test, if not by End before.
-// Its output is appended to a file that is removed with the lab.
+// Beside starts a process in the control plane's network namespace and returns its log file. The
+// process can reach the API server at InsideURL and serve webhooks to it. It is stopped when the test
+// ends, or earlier by EndBeside.
 func Beside(tb testing.TB, name string, args ...string) (log string) {
 	tb.Helper()
 	cp := Cluster(tb)
-	log = cp.space.log(name + ".log")
+	log = cp.workspace.log(name + ".log")
 	running, err := cp.box.Start(box.Process{Name: name, Args: args, Env: environment(), Log: log})
 	if err != nil {
 		tb.Fatal(err)
@@ -36,15 +37,15 @@ func Beside(tb testing.TB, name string, args ...string) (log string) {
 		select {
 		case <-running.Done():
 		default:
-			if err := cp.box.End(context.Background(), name, syscall.SIGTERM); err != nil { //nolint:usetesting // the test's own is over
-				tb.Errorf("end %s: %v", name, err)
+			if err := cp.box.End(context.Background(), name, syscall.SIGTERM); err != nil { //nolint:usetesting // the test's context is already canceled
+				tb.Errorf("stop %s: %v", name, err)
 			}
 		}
 	})
 	return log
 }
 
-// EndBeside sends such a process a signal and waits until it has ended.
+// EndBeside signals a process started by Beside and waits for it to exit.
 func EndBeside(tb testing.TB, name string, s syscall.Signal) {
 	tb.Helper()
 	if err := Cluster(tb).box.End(tb.Context(), name, s); err != nil {
@@ -52,13 +53,15 @@ func EndBeside(tb testing.TB, name string, s syscall.Signal) {
 	}
 }
 
-// InsideURL is where the API server is for what runs on the control plane's network.
-func (cp *ControlPlane) InsideURL() string { return cp.insideURL() }
+// InsideURL returns the API server's URL inside the lab's network.
+func (cp *ControlPlane) InsideURL() string {
+	return "https://" + net.JoinHostPort(managementIP, servicePort)
+}
 
-// Root is the folder of the tree that the lab builds from.
+// Root returns the repository root.
 func (cp *ControlPlane) Root() string { return cp.builder.Root }
 
-// Script runs a shell script on the control plane's network.
+// Script runs a shell script in the control plane's network namespace.
 func (cp *ControlPlane) Script(ctx context.Context, text string) error {
 	return cp.script(ctx, "script", text)
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Webhook serves a handler that the API server can reach: at the address that it gives, with a
-// certificate of the authority that it gives. The caller ends it.
+// Webhook serves handler over TLS at a URL that the API server can reach. It returns the URL, the CA
+// bundle and a function that stops the server.
 func (cp *ControlPlane) Webhook(handler http.Handler) (url string, authority []byte, end func() error, err error) {
 	pair, err := cp.authority.issue(subject{name: "webhook", hosts: []string{managementIP}})
 	if err != nil {
@@ -29,6 +29,6 @@ func (cp *ControlPlane) Webhook(handler http.Handler) (url string, authority []b
 		Handler: handler, ReadHeaderTimeout: time.Minute,
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13},
 	}
-	go server.ServeTLS(listener, "", "") //nolint:errcheck // it ends by end
+	go server.ServeTLS(listener, "", "") //nolint:errcheck // returns when the caller stops the server
 	return "https://" + listener.Addr().String(), cp.authority.pem, server.Close, nil
 }

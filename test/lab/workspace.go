@@ -20,8 +20,8 @@ import (
 	"time"
 )
 
-// workspace is the directory of one lab, <cache>/run/<id>. Its owner holds a lock on a file of
-// it, so whoever can take the lock knows that the owner is gone, however it ended.
+// workspace is a lab's directory, <cache>/run/<id>. The owning process holds a file lock in it, so a
+// lock that can be taken means that the owner has exited.
 type workspace struct {
 	dir, id string
 	lock    *os.File
@@ -30,13 +30,13 @@ type workspace struct {
 	record record
 }
 
-// record is what the next lab has to know to clean up after one that was killed.
+// record lists the resources to clean up if the lab is killed.
 type record struct {
-	PIDs    []process `json:"pids"`    // of the boxes' first processes
-	Cgroups []string  `json:"cgroups"` // names below every hierarchy's root
+	PIDs    []process `json:"pids"`    // init processes of the boxes
+	Cgroups []string  `json:"cgroups"` // relative to the root of each hierarchy
 }
 
-// process is a pid that cannot be mistaken for a later process of that number.
+// process identifies a process even if its PID is reused.
 type process struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // clock ticks since boot
@@ -45,10 +45,10 @@ type process struct {
 const (
 	recordFile = "lab.json"
 	lockFile   = "lock"
-	keptLogs   = 10 // labs whose logs stay
+	keptLogs   = 10 // number of labs whose logs are kept
 )
 
-// newWorkspace clears what dead labs left, then makes a directory for this one.
+// newWorkspace cleans up after dead labs and creates a directory for a new one.
 func newWorkspace(cache string) (*workspace, error) {
 	if err := reap(cache); err != nil {
 		return nil, fmt.Errorf("clean up after earlier labs: %w", err)
@@ -76,11 +76,12 @@ func (w *workspace) path(parts ...string) string {
 	return filepath.Join(append([]string{w.dir}, parts...)...)
 }
 
-// log returns the path of a log file; its directory is there.
+// log returns a path in the log directory.
 func (w *workspace) log(parts ...string) string { return w.path(append([]string{"log"}, parts...)...) }
 
-// note records something to clean up, before it is made or at once after it.
-func (w *workspace) note(add func(*record)) error {
+// updateRecord changes the cleanup record and writes it to disk. Call it before creating a resource,
+// or immediately afterwards.
+func (w *workspace) updateRecord(add func(*record)) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	add(&w.record)
@@ -95,35 +96,35 @@ func (w *workspace) note(add func(*record)) error {
 	return os.Rename(tmp, w.path(recordFile))
 }
 
-func (w *workspace) notePID(pid int) error {
+func (w *workspace) recordPID(pid int) error {
 	start, err := startTime(pid)
 	if err != nil {
 		return err
 	}
-	return w.note(func(r *record) { r.PIDs = append(r.PIDs, process{PID: pid, Start: start}) })
+	return w.updateRecord(func(r *record) { r.PIDs = append(r.PIDs, process{PID: pid, Start: start}) })
 }
 
-// remove takes the workspace away. The logs are kept when asked for; it returns where.
+// remove deletes the workspace. With keepLogs it returns the directory the logs were moved to.
 func (w *workspace) remove(keepLogs bool) (logs string, err error) {
 	defer w.lock.Close()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	err = clear(w.record)
+	err = cleanUp(w.record)
 	cache := filepath.Dir(filepath.Dir(w.dir))
 	if keepLogs {
-		logs = keep(cache, w.dir)
+		logs = archiveLogs(cache, w.dir)
 	}
 	return logs, errors.Join(err, os.RemoveAll(w.dir))
 }
 
-// keep moves a lab's logs to <cache>/logs, where those of the last few labs are.
-func keep(cache, dir string) string {
+// archiveLogs moves a lab's logs to <cache>/logs and prunes the oldest there.
+func archiveLogs(cache, dir string) string {
 	logs := filepath.Join(cache, "logs", filepath.Base(dir))
 	if os.MkdirAll(filepath.Dir(logs), 0o755) != nil || os.Rename(filepath.Join(dir, "log"), logs) != nil {
 		return ""
 	}
 	now := time.Now()
-	os.Chtimes(logs, now, now) //nolint:errcheck // only decides which are dropped first
+	os.Chtimes(logs, now, now) //nolint:errcheck // only affects the pruning order
 	if old, err := filepath.Glob(filepath.Join(cache, "logs", "*")); err == nil && len(old) > keptLogs {
 		slices.SortFunc(old, func(a, b string) int { return cmp.Compare(modified(a), modified(b)) })
 		for _, d := range old[:len(old)-keptLogs] {
@@ -141,7 +142,7 @@ func modified(path string) int64 {
 	return info.ModTime().UnixNano()
 }
 
-// reap clears what labs left whose owner is gone.
+// reap cleans up after labs whose owner has exited.
 func reap(cache string) error {
 	dirs, err := filepath.Glob(filepath.Join(cache, "run", "*", lockFile))
 	if err != nil {
@@ -165,7 +166,7 @@ func reapOne(cache, path string) error {
 	}
 	defer lock.Close()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil //nolint:nilerr // held: that lab lives
+		return nil //nolint:nilerr // that lab is still running
 	}
 	dir := filepath.Dir(path)
 	var r record
@@ -174,19 +175,19 @@ func reapOne(cache, path string) error {
 			return fmt.Errorf("read %s: %w", filepath.Join(dir, recordFile), err)
 		}
 	}
-	if err := clear(r); err != nil {
+	if err := cleanUp(r); err != nil {
 		return err
 	}
-	keep(cache, dir)
+	archiveLogs(cache, dir)
 	return os.RemoveAll(dir)
 }
 
-// clear removes what lies outside the workspace. Boxes end by themselves with their owner;
-// only one that is stuck is still there to be killed.
-func clear(r record) error {
+// cleanUp removes the resources outside the workspace. Boxes normally exit with their owner, so only
+// stuck ones need to be killed.
+func cleanUp(r record) error {
 	for _, p := range r.PIDs {
 		if start, err := startTime(p.PID); err == nil && start == p.Start {
-			syscall.Kill(p.PID, syscall.SIGKILL) //nolint:errcheck // it may end by itself now
+			syscall.Kill(p.PID, syscall.SIGKILL) //nolint:errcheck // it may have exited already
 		}
 	}
 	var errs []error
@@ -196,17 +197,17 @@ func clear(r record) error {
 	return errors.Join(errs...)
 }
 
-// startTime is when a process began, field 22 of its stat file.
+// startTime returns field 22 of /proc/<pid>/stat.
 func startTime(pid int) (uint64, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
-	// The second field is the program's name in parentheses and may hold anything.
+	// The second field, the command name in parentheses, can contain any character.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	var start uint64
 	if len(fields) < 20 || fields[0] == "Z" {
-		return 0, fmt.Errorf("pid %d has ended", pid)
+		return 0, fmt.Errorf("process %d has exited", pid)
 	}
 	_, err = fmt.Sscan(fields[19], &start)
 	return start, err

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// What a dead lab left is removed by the next one, its logs are kept, and a living lab is let be.
+// A new lab cleans up after a dead one, keeps its logs, and leaves running labs alone.
 func TestReap(t *testing.T) {
 	cache := t.TempDir()
 	living, err := newWorkspace(cache)
@@ -30,14 +30,14 @@ func TestReap(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stuck.Process.Kill()
-	if err := dead.notePID(stuck.Process.Pid); err != nil {
+	if err := dead.recordPID(stuck.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
-	// The same number, but another process: must live.
-	if err := dead.note(func(r *record) { r.PIDs = append(r.PIDs, process{PID: os.Getpid(), Start: 1}) }); err != nil {
+	// Simulate PID reuse. This process must not be killed.
+	if err := dead.updateRecord(func(r *record) { r.PIDs = append(r.PIDs, process{PID: os.Getpid(), Start: 1}) }); err != nil {
 		t.Fatal(err)
 	}
-	dead.lock.Close() // as the kernel does for one that is killed
+	dead.lock.Close() // as if the owner had been killed
 
 	next, err := newWorkspace(cache)
 	if err != nil {
@@ -61,11 +61,11 @@ func TestReap(t *testing.T) {
 		}
 	}
 	if left, _ := filepath.Glob(filepath.Join(cache, "run", "*")); len(left) > 0 {
-		t.Errorf("directories stay: %v", left)
+		t.Errorf("leftover directories: %v", left)
 	}
 }
 
-// A cgroup is made in every hierarchy and removed from all of them, with what is below.
+// A cgroup is created in every hierarchy and removed together with its children.
 func TestCgroup(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
@@ -83,7 +83,7 @@ func TestCgroup(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	for range 2 { // the second time there is nothing to remove
+	for range 2 { // removal is idempotent
 		if err := removeCgroup(name); err != nil {
 			t.Fatal(err)
 		}

@@ -25,16 +25,16 @@ import (
 
 const bondType, bondEnv = "bond", "WEFT_TEST_BOND"
 
-// bondDir gives a directory with the plugin bond: this test binary. The plugins of CNI have none; this
-// one takes the keys that users of the NPWG's write, and as theirs it needs interfaces that earlier
-// networks of the same pod made.
+// bondDir returns a directory with a "bond" plugin implemented by this test binary. The reference
+// plugins have none. Like bond-cni, whose keys it accepts, it enslaves interfaces created by the pod's
+// earlier networks.
 func bondDir(t *testing.T) string {
 	t.Helper()
 	self, err := os.Executable()
 	must(t, err)
 	dir := t.TempDir()
 	script := fmt.Sprintf("#!/bin/sh\nGOCOVERDIR=%s %s=1 exec %s\n", t.TempDir(), bondEnv, self)
-	must(t, os.WriteFile(filepath.Join(dir, bondType), []byte(script), 0o700)) //nolint:gosec // it is a program
+	must(t, os.WriteFile(filepath.Join(dir, bondType), []byte(script), 0o700)) //nolint:gosec // must be executable
 	return dir
 }
 
@@ -53,7 +53,8 @@ func bondPlugin() {
 	skel.PluginMainFuncs(skel.CNIFuncs{Add: bondAdd, Check: bondCheck, Del: bondDel}, version.All, "bond of Weft's tests")
 }
 
-// bondCall is what each call needs: the conf, and the pod's links (nil without a namespace).
+// bondCall returns the parsed config and a netlink handle in the pod, or a nil handle without a
+// namespace.
 func bondCall(args *skel.CmdArgs) (conf bondConf, pod *netlink.Handle, err error) {
 	if err := json.Unmarshal(args.StdinData, &conf); err != nil {
 		return conf, nil, err
@@ -108,7 +109,7 @@ func makeBond(conf bondConf, pod *netlink.Handle, name string) (netlink.Link, er
 	if bond.Miimon, err = strconv.Atoi(conf.Miimon); err != nil {
 		return nil, fmt.Errorf("miimon: %w", err)
 	}
-	for _, l := range conf.Links { // before anything is made
+	for _, l := range conf.Links { // validate before creating anything
 		if _, err := pod.LinkByName(l.Name); err != nil {
 			return nil, fmt.Errorf("links: %s: %w", l.Name, err)
 		}
@@ -128,7 +129,7 @@ func makeBond(conf bondConf, pod *netlink.Handle, name string) (netlink.Link, er
 	if err := pod.LinkSetUp(bond); err != nil {
 		return nil, err
 	}
-	return pod.LinkByName(name) // with the address of its first link
+	return pod.LinkByName(name) // reload to get the MAC inherited from the first link
 }
 
 func bondCheck(args *skel.CmdArgs) error {

@@ -1,19 +1,9 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package machine holds the tests of the CNI part that need the emulated machine (test/lab/vm): the
-// real weft-cni with the real CNI plugins on links that the ordinary test kernel lacks, on virtual
-// functions of a real NIC, and across a reboot.
+// Package machine holds the CNI tests that run in the lab VM (make vm-test). They run weft-cni and the
+// reference plugins on link types that the host kernel may lack, on SR-IOV VFs, and across a reboot.
 //
-// It owns the node that they play (a directory with manifests, records and IPAM's files, and the
-// calls of a runtime), and the machine's two cards while they run. What they leave on the machine's
-// disk is for TestReboot alone, which is one test in two halves: the first one ends with pods that
-// nobody deletes, the second one runs in the next boot of the same disk.
-//
-// Nothing here skips in the machine: a kernel without a kind of link fails.
-//
-// It must not know how the hands are built: it sees processes, files, links and packets. What it
-// reads of a record it reads as weft sandbox does.
-//
-// Implements: architecture 4.1, 4.3 and 5 (SR-IOV); CNI SPEC sections 2 and 3.
+// The tests act as the container runtime and observe processes, files, links and packets. They
+// reconfigure the VM's two NICs and never skip inside the VM. Only TestReboot uses the VM's disk.
 package machine

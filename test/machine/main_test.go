@@ -10,7 +10,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// TestMain is also the plugin bond, when it is executed as that.
+// TestMain also serves as the entry point of the bond plugin.
 func TestMain(m *testing.M) {
 	if os.Getenv(bondEnv) != "" {
 		bondPlugin()
@@ -19,10 +19,10 @@ func TestMain(m *testing.M) {
 	os.Exit(kerneltest.Main(m))
 }
 
-func needMachine(t *testing.T) {
+func requireVM(t *testing.T) {
 	t.Helper()
 	if !kerneltest.InMachine() {
-		t.Skip("kernel: it is not that of the machine with two SR-IOV cards (make vm-test)")
+		t.Skip("kernel: needs the lab VM with two SR-IOV NICs (make vm-test)")
 	}
 }
 

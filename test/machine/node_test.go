@@ -28,10 +28,10 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// callLimit is far beyond what a call takes, also where a processor is emulated.
+// callLimit is a generous timeout, even for an emulated CPU.
 const callLimit = 3 * time.Minute
 
-// node is a node without a cluster: what weft-cni reads and keeps lies in one directory.
+// node simulates a node without a cluster. All input and state of weft-cni is in one directory.
 type node struct {
 	t    *testing.T
 	dir  string
@@ -42,16 +42,16 @@ type node struct {
 	devices []any
 }
 
-// pod is a pod and one sandbox of it.
+// pod is one sandbox of a pod.
 type pod struct {
 	name, sandbox, netns string
 }
 
-// newNode makes a node in a directory, or finds what an earlier one left there. Its pod network is a
-// pair of links a pod: it leaves nothing on the host.
+// newNode creates or reopens a node in dir. Its primary network uses ptp, which leaves no link on the
+// host.
 func newNode(t *testing.T, dir string, plugins ...string) *node {
 	t.Helper()
-	needMachine(t)
+	requireVM(t)
 	weft := binaries.Weft(t)
 	n := &node{
 		t: t, dir: dir, weft: filepath.Join(weft, "weft-cni"),
@@ -77,7 +77,7 @@ func (n *node) write(path string, v any) {
 	must(n.t, os.WriteFile(n.at(path), b, 0o600))
 }
 
-// ipam makes a plugin's configuration one with addresses of host-local.
+// ipam adds a name and host-local IPAM to a plugin config.
 func (n *node) ipam(name, subnet string, conf map[string]any) map[string]any {
 	return named(name, n.addresses(map[string]any{"subnet": subnet}, conf))
 }
@@ -94,7 +94,7 @@ func named(name string, conf map[string]any) map[string]any {
 	return conf
 }
 
-// nad writes a NetworkAttachmentDefinition; resource is that of its devices, or "".
+// nad writes a NetworkAttachmentDefinition with an optional resourceName.
 func (n *node) nad(name string, config map[string]any, resource string) {
 	n.t.Helper()
 	text, err := json.Marshal(config)
@@ -109,7 +109,7 @@ func (n *node) nad(name string, config map[string]any, resource string) {
 	})
 }
 
-// pod writes a pod that asks for networks, and gives it a sandbox.
+// pod writes a pod manifest with a networks annotation and creates its sandbox.
 func (n *node) pod(name, networks string) pod {
 	n.t.Helper()
 	n.write("manifests/pod-"+name+".json", map[string]any{
@@ -122,8 +122,8 @@ func (n *node) pod(name, networks string) pod {
 	return pod{name: name, sandbox: "sandbox-" + name, netns: kerneltest.NetnsThatGoes(n.t)}
 }
 
-// sees opens the pod's namespace for a moment.
-func (p pod) sees(t *testing.T, f func(*kernel.Netns)) {
+// withNetns calls f with the pod's network namespace.
+func (p pod) withNetns(t *testing.T, f func(*kernel.Netns)) {
 	t.Helper()
 	ns, err := kernel.OpenNetns(p.netns)
 	must(t, err)
@@ -134,7 +134,7 @@ func (p pod) sees(t *testing.T, f func(*kernel.Netns)) {
 func (p pod) links(t *testing.T) map[string]kernel.Link {
 	t.Helper()
 	all := map[string]kernel.Link{}
-	p.sees(t, func(ns *kernel.Netns) {
+	p.withNetns(t, func(ns *kernel.Netns) {
 		links, err := ns.Links()
 		must(t, err)
 		for _, l := range links {
@@ -144,7 +144,7 @@ func (p pod) links(t *testing.T) map[string]kernel.Link {
 	return all
 }
 
-// command prepares a call, as a runtime makes it. valid are the sandboxes that GC is told.
+// command prepares a CNI call as a runtime would. valid lists the attachments that GC must keep.
 func (n *node) command(ctx context.Context, verb string, p pod, valid ...pod) *exec.Cmd {
 	n.t.Helper()
 	conf := maps.Clone(n.conf)
@@ -167,7 +167,7 @@ func (n *node) command(ctx context.Context, verb string, p pod, valid ...pod) *e
 	return cmd
 }
 
-// call makes a call and gives what it printed, and an error when it was refused.
+// call runs weft-cni and returns its stdout, and an error if it exits with a failure.
 func (n *node) call(verb string, p pod, valid ...pod) (string, error) {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), callLimit)
@@ -192,15 +192,15 @@ func (n *node) ok(verb string, p pod, valid ...pod) string {
 	return out
 }
 
-// refused makes a call that must be answered by an error with those words.
-func (n *node) refused(verb string, p pod, words string) {
+// wantError makes a call that must fail with an error containing words.
+func (n *node) wantError(verb string, p pod, words string) {
 	n.t.Helper()
 	if _, err := n.call(verb, p); err == nil || !strings.Contains(err.Error(), words) {
-		n.t.Errorf("%s of %s ends with %v, want an error with %q", verb, p.name, err, words)
+		n.t.Errorf("%s of %s returned %v, want an error containing %q", verb, p.name, err, words)
 	}
 }
 
-// status computes the pod's network-status from its record, as all do who report it.
+// status computes the pod's network-status from its record, as the agent does.
 func (n *node) status(p pod) []netstatus.Entry {
 	n.t.Helper()
 	store, err := journal.Open(n.at("state/attachments"), record.Kind)
@@ -218,7 +218,7 @@ func (n *node) status(p pod) []netstatus.Entry {
 	return netstatus.Build(view.Body.Plan, answers, make([]json.RawMessage, len(answers)))
 }
 
-// wantStatus compares what is reported of an interface with what the kernel has, and gives its link.
+// wantStatus compares an interface's network-status entry with the kernel and returns the link.
 func (n *node) wantStatus(p pod, ifName, network string) kernel.Link {
 	n.t.Helper()
 	l, found := p.links(n.t)[ifName]
@@ -245,7 +245,7 @@ func (n *node) wantStatus(p pod, ifName, network string) kernel.Link {
 	return l
 }
 
-// leases are the addresses that host-local has given, by network.
+// leases returns the host-local leases by network.
 func (n *node) leases() map[string][]string {
 	n.t.Helper()
 	all := map[string][]string{}
@@ -260,7 +260,7 @@ func (n *node) leases() map[string][]string {
 	return all
 }
 
-// records lists the sandboxes that are on record.
+// records lists the sandboxes in the journal.
 func (n *node) records() []string {
 	n.t.Helper()
 	paths, err := filepath.Glob(n.at("state/attachments/*.jsonl"))
@@ -272,8 +272,8 @@ func (n *node) records() []string {
 	return all
 }
 
-// wantNothing checks that nothing is left of any pod, in the given pods' namespaces either.
-func (n *node) wantNothing(pods ...pod) {
+// wantClean verifies that no leases or records remain, and that the given pods have only lo.
+func (n *node) wantClean(pods ...pod) {
 	n.t.Helper()
 	for _, p := range pods {
 		if left := slices.Sorted(maps.Keys(p.links(n.t))); !slices.Equal(left, []string{"lo"}) {

@@ -22,21 +22,21 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// disk is the machine's disk, which all boots have one after the other.
+// disk persists across boots.
 const disk = "/disk"
 
-// How many addresses the networks have whose pods a reboot ends: all are taken. The sweep needs more
-// than one call for those that are left to it.
+// Sizes of the address ranges, which are exhausted before the reboot. held exceeds sweepBound, so the
+// sweep needs several calls.
 const held, collectedHeld = 6, 2
 
-// sweepBound is how many records a call may undo after its own work.
+// sweepBound is the maximum number of stale records that one call cleans up.
 const sweepBound = 4
 
-// A reboot ends sandboxes that nobody deletes, in the middle of an ADD as well. What is on record of
-// them is undone by later calls, a few each, or by GC that names none; their addresses are free again,
-// and what lives is left alone.
+// A reboot destroys sandboxes without a DEL, including one in the middle of ADD. Later calls clean up
+// a few records each, and GC cleans up all of them. Addresses are released and live pods are
+// unaffected.
 func TestReboot(t *testing.T) {
-	needMachine(t)
+	requireVM(t)
 	switch boot := os.Getenv("WEFT_VM_BOOT"); boot {
 	case "1":
 		t.Run("before", beforeReboot)
@@ -44,16 +44,16 @@ func TestReboot(t *testing.T) {
 		before, err := os.ReadFile(filepath.Join(disk, "boot"))
 		must(t, err)
 		if string(before) == journal.BootID() {
-			t.Fatal("this is the boot of the first half")
+			t.Fatal("the boot ID has not changed")
 		}
 		t.Run("swept", afterReboot)
 		t.Run("collected", collectAfterReboot)
 	default:
-		t.Fatalf("WEFT_VM_BOOT is %q: neither half can run", boot)
+		t.Fatalf("WEFT_VM_BOOT = %q, want 1 or 2", boot)
 	}
 }
 
-// sweptNode is left to the sweep, collectedNode to GC.
+// sweptNode is cleaned up by the sweep, collectedNode by GC.
 func sweptNode(t *testing.T) *node {
 	t.Helper()
 	return newNode(t, filepath.Join(disk, "swept"))
@@ -72,23 +72,23 @@ func beforeReboot(t *testing.T) {
 			"subnet": "10.79.0.0/24", "rangeStart": "10.79.0.2", "rangeEnd": fmt.Sprintf("10.79.0.%d", 1+held),
 		}, map[string]any{"type": "dummy"})), "")
 		for i := range held {
-			n.ok("ADD", n.lasting(fmt.Sprintf("p%d", i), "few"))
+			n.ok("ADD", n.persistentPod(fmt.Sprintf("p%d", i), "few"))
 		}
-		n.refused("ADD", n.lasting("late", "few"), "no IP addresses available")
+		n.wantError("ADD", n.persistentPod("late", "few"), "no IP addresses available")
 	}
-	c := openCards(t, 1)
+	c := openNICs(t, 1)
 	collected.nad("vf", collected.ipam("net-vf", "10.80.0.0/24", map[string]any{
 		"type": "host-device", "pciBusID": c.vfs()[0],
 	}), "")
-	collected.ok("ADD", collected.lasting("vf", "vf"))
+	collected.ok("ADD", collected.persistentPod("vf", "vf"))
 	collected.hang()
 	for _, n := range []*node{swept, collected} {
 		t.Logf("%s: records %v, addresses %v", n.dir, n.records(), n.leases())
 	}
 }
 
-// lasting writes a pod whose sandbox lasts as long as the machine.
-func (n *node) lasting(name, networks string) pod {
+// persistentPod creates a pod whose network namespace exists until the VM stops.
+func (n *node) persistentPod(name, networks string) pod {
 	n.t.Helper()
 	p := n.pod(name, networks)
 	p.netns = filepath.Join("/run/netns", filepath.Base(n.dir)+"-"+name)
@@ -98,7 +98,7 @@ func (n *node) lasting(name, networks string) pod {
 	return p
 }
 
-// hang begins an ADD that the machine's end interrupts.
+// hang starts an ADD that is still running when the VM stops.
 func (n *node) hang() {
 	n.t.Helper()
 	log := n.at("slow.jsonl")
@@ -109,47 +109,48 @@ func (n *node) hang() {
 	conf := n.conf
 	n.conf = maps.Clone(conf)
 	n.conf["timeout"] = "1h"
-	cmd := n.command(context.Background(), "ADD", n.lasting("slow", "slow")) //nolint:usetesting // it outlives the test
+	cmd := n.command(context.Background(), "ADD", n.persistentPod("slow", "slow")) //nolint:usetesting // it outlives the test
 	n.conf = conf
 	must(n.t, cmd.Start())
-	eventually(n.t, "the delegate's call", func() bool {
+	waitFor(n.t, "the delegate's call", func() bool {
 		_, err := os.Stat(log)
 		return err == nil
 	})
 }
 
-// again is a new sandbox of a pod, as the kubelet makes one after a reboot.
-func (n *node) again(name string, attempt int) pod {
+// newSandbox creates another sandbox for a pod, as the kubelet does after a reboot.
+func (n *node) newSandbox(name string, attempt int) pod {
 	n.t.Helper()
 	return pod{name: name, sandbox: fmt.Sprintf("sandbox-%s-%d", name, attempt), netns: kerneltest.NetnsThatGoes(n.t)}
 }
 
-// dead are those records that are of the first boot.
-func (n *node) dead() []string {
+// staleRecords returns the records from the first boot.
+func (n *node) staleRecords() []string {
 	return slices.DeleteFunc(n.records(), func(s string) bool { return strings.Count(s, "-") > 1 })
 }
 
 func afterReboot(t *testing.T) {
 	n := sweptNode(t)
 	taken := n.leases()["net-few"]
-	if len(n.dead()) != held || len(taken) != held {
+	if len(n.staleRecords()) != held || len(taken) != held {
 		t.Fatalf("the disk has the records %v and the addresses %v", n.records(), taken)
 	}
-	// All addresses are held by the dead: the first call's sweep frees what later ones get.
-	n.refused("ADD", n.again("p0", 1), "no IP addresses available")
-	// Not how many it undid: a sweep has two seconds, in which a busy emulator may come to nothing.
-	if left := len(n.dead()); left < held-sweepBound {
-		t.Errorf("one call left %d of %d dead records, and may undo %d", left, held, sweepBound)
+	// Stale records hold all addresses. The first call fails, but its sweep frees some for later
+	// calls.
+	n.wantError("ADD", n.newSandbox("p0", 1), "no IP addresses available")
+	// Check only the upper bound. On a busy emulator the sweep can time out without any progress.
+	if left := len(n.staleRecords()); left < held-sweepBound {
+		t.Errorf("one call left %d of %d stale records; it may remove at most %d", left, held, sweepBound)
 	}
-	live, links := n.revive(t)
-	if left := n.dead(); len(left) > 0 {
-		t.Fatalf("left: dead records %v", left)
+	live, links := n.restartPods(t)
+	if left := n.staleRecords(); len(left) > 0 {
+		t.Fatalf("leftover stale records: %v", left)
 	}
 	if diff := cmp.Diff(taken, n.leases()["net-few"]); diff != "" {
-		t.Errorf("the living have other addresses than the dead had (-dead +living):\n%s", diff)
+		t.Errorf("leases (-before reboot +after):\n%s", diff)
 	}
 
-	// What a runtime may still say of the dead, and what it says of the living.
+	// A late DEL of an old sandbox and a GC must not affect live pods.
 	n.ok("DEL", pod{name: "p0", sandbox: "sandbox-p0", netns: "/run/netns/swept-p0"})
 	n.ok("GC", pod{name: "any"}, live...)
 	for i, p := range live {
@@ -159,21 +160,21 @@ func afterReboot(t *testing.T) {
 	for _, p := range live {
 		n.ok("DEL", p)
 	}
-	n.wantNothing(live...)
+	n.wantClean(live...)
 }
 
-// revive makes new sandboxes of all pods, each time a new one until there is an address for it, and
-// gives them with their links as ADD made them.
-func (n *node) revive(t *testing.T) (live []pod, links []map[string]kernel.Link) {
+// restartPods retries each pod with a new sandbox until it gets an address. It returns the pods and
+// their links after ADD.
+func (n *node) restartPods(t *testing.T) (live []pod, links []map[string]kernel.Link) {
 	t.Helper()
 	attempt := 1
-	eventually(t, "all pods living and no dead one on record", func() bool {
+	waitFor(t, "all pods to start and all stale records to be removed", func() bool {
 		attempt++
-		before := len(n.dead())
+		before := len(n.staleRecords())
 		i := min(len(live), held-1)
-		p := n.again(fmt.Sprintf("p%d", i), attempt)
+		p := n.newSandbox(fmt.Sprintf("p%d", i), attempt)
 		if len(live) == held {
-			p = live[i] // ADD again is a call as well
+			p = live[i] // a repeated ADD also sweeps
 		}
 		_, err := n.call("ADD", p)
 		switch {
@@ -182,18 +183,18 @@ func (n *node) revive(t *testing.T) (live []pod, links []map[string]kernel.Link)
 		case err == nil && len(live) < held:
 			live, links = append(live, p), append(links, p.links(t))
 		}
-		if after := len(n.dead()); before-after > sweepBound {
-			t.Errorf("one call undid %d records, and may undo %d", before-after, sweepBound)
+		if after := len(n.staleRecords()); before-after > sweepBound {
+			t.Errorf("one call removed %d records, want at most %d", before-after, sweepBound)
 		}
-		return len(live) == held && len(n.dead()) == 0
+		return len(live) == held && len(n.staleRecords()) == 0
 	})
 	return live, links
 }
 
-// unchanged compares a pod's links with what they were.
+// unchanged compares a pod's links with an earlier snapshot.
 func unchanged(t *testing.T, p pod, before map[string]kernel.Link) {
 	t.Helper()
-	// Carrier and link-local addresses come by themselves.
+	// Carrier and link-local addresses appear asynchronously.
 	ignore := cmp.Options{cmpopts.IgnoreFields(kernel.Link{}, "Running", "Addrs")}
 	now := p.links(t)
 	if diff := cmp.Diff(before, now, ignore); diff != "" {
@@ -208,36 +209,36 @@ func unchanged(t *testing.T, p pod, before map[string]kernel.Link) {
 
 func collectAfterReboot(t *testing.T) {
 	n := collectedNode(t)
-	if dead := n.dead(); len(dead) != collectedHeld+2 {
+	if dead := n.staleRecords(); len(dead) != collectedHeld+2 {
 		t.Fatalf("the disk has the records %v", dead)
 	}
-	// There are no virtual functions yet, and host-device cannot do without: that one record waits, and
-	// holds nobody's address.
-	n.refused("GC", pod{name: "all"}, "default/vf")
+	// host-device's DEL fails until the VF exists again. That record stays, but its address is
+	// released.
+	n.wantError("GC", pod{name: "all"}, "default/vf")
 	if left := n.records(); !slices.Equal(left, []string{"sandbox-vf"}) || len(n.leases()) > 0 {
 		t.Errorf("left: records %v, addresses %v", left, n.leases())
 	}
-	c := openCards(t, 1)
+	c := openNICs(t, 1)
 	n.ok("GC", pod{name: "all"})
-	// The mark for the sweep, which tried as well, outlasts its record; later calls find that out.
-	eventually(t, "no mark without a record", func() bool {
+	// The failed sweep left a marker that outlives the record. Later calls remove it.
+	waitFor(t, "stale sweep markers to be removed", func() bool {
 		n.ok("DEL", pod{name: "unknown", sandbox: "sandbox-unknown"})
 		left, err := filepath.Glob(n.at("state/sweep/*"))
 		must(t, err)
 		return len(left) == 0
 	})
-	n.wantNothing()
+	n.wantClean()
 	if left, err := filepath.Glob(n.at("hold/*")); err != nil || len(left) > 0 {
 		t.Errorf("the delegate of the interrupted ADD holds %v, %v", left, err)
 	}
 	log, err := os.ReadFile(n.at("slow.jsonl"))
 	must(t, err)
 	if !strings.Contains(string(log), `"command":"DEL"`) {
-		t.Errorf("the delegate of the interrupted ADD was not told DEL:\n%s", log)
+		t.Errorf("the delegate of the interrupted ADD received no DEL:\n%s", log)
 	}
 
 	before := c.snapshot()
-	pods := []pod{n.again("p0", 1), n.again("vf", 1)}
+	pods := []pod{n.newSandbox("p0", 1), n.newSandbox("vf", 1)}
 	for i, network := range []string{"few", "vf"} {
 		n.ok("ADD", pods[i])
 		n.wantStatus(pods[i], "net1", "default/"+network)
@@ -245,6 +246,6 @@ func collectAfterReboot(t *testing.T) {
 	for _, p := range pods {
 		n.ok("DEL", p)
 	}
-	n.wantNothing(pods...)
+	n.wantClean(pods...)
 	c.unchanged(before)
 }

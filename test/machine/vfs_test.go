@@ -10,10 +10,10 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// A virtual function goes into a pod by host-device, in each of the ways in which the plugin learns
-// which one it is, talks to another pod's, and comes home under its name.
+// For each way of passing a device ID to host-device, the VF moves into the pod, carries traffic and
+// returns to the host under its original name.
 func TestVirtualFunctions(t *testing.T) {
-	c := openCards(t, 2)
+	c := openNICs(t, 2)
 	hostDevice := func(n *node, more map[string]any) map[string]any {
 		conf := map[string]any{"type": "host-device"}
 		maps.Copy(conf, more)
@@ -41,7 +41,7 @@ func TestVirtualFunctions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := &cards{Machine: c.Machine, t: t, pfs: c.pfs}
+			c := &nics{Machine: c.Machine, t: t, pfs: c.pfs}
 			n := newNode(t, t.TempDir())
 			before, vfs := c.snapshot(), c.vfs()
 			var pods []pod
@@ -54,13 +54,13 @@ func TestVirtualFunctions(t *testing.T) {
 					t.Errorf("net1 is %+v, not %+v", l, at)
 				}
 			}
-			talk(t, "net1", pods...)
+			exchangePackets(t, "net1", pods...)
 			n.ok("CHECK", pods[0])
-			n.checked(pods[0], "net1")
+			n.checkDetectsLostAddress(pods[0], "net1")
 			for _, p := range pods {
 				n.ok("DEL", p)
 			}
-			n.wantNothing(pods...)
+			n.wantClean(pods...)
 			c.unchanged(before)
 		})
 	}
@@ -68,7 +68,7 @@ func TestVirtualFunctions(t *testing.T) {
 
 var podNames = []string{"a", "b"} //nolint:gochecknoglobals // a table
 
-// allocate has the kubelet's checkpoint say that the first i+1 pods have a device each.
+// allocate records in the kubelet checkpoint that pod i owns vf, keeping the entries of earlier pods.
 func (n *node) allocate(i int, resource string, vf kernel.PCIAddr) {
 	n.t.Helper()
 	n.devices = append(n.devices[:i:i], map[string]any{

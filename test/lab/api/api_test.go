@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package api_test holds the tests that need a real API server and no node. They run with
-// another Kubernetes as well: see K8S_VERSION in the lab's README.
+// Package api_test holds the tests that need a real API server but no node. K8S_VERSION selects the
+// Kubernetes version.
 package api_test
 
 import (
@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { lab.Main(m, 0) }
 
-// The server says the version that was asked for; by default the one that Weft is made for.
+// The API server reports the requested version.
 func TestVersion(t *testing.T) {
 	client, err := discovery.NewDiscoveryClientForConfig(lab.Cluster(t).Config())
 	if err != nil {
@@ -53,7 +53,7 @@ func nads(t *testing.T, namespace string) dynamic.ResourceInterface {
 	return client.Resource(kind).Namespace(namespace)
 }
 
-// What is written into a NAD is read back byte for byte, and goes when it is deleted.
+// The API server stores a NAD's config byte for byte.
 func TestNetworkAttachmentDefinition(t *testing.T) {
 	lab.InstallCRDs(t)
 	resource := nads(t, lab.Namespace(t))
@@ -81,7 +81,7 @@ func TestNetworkAttachmentDefinition(t *testing.T) {
 	}
 }
 
-// A NAD whose config is no string is refused by the server, not by a pod that then does not start.
+// The CRD schema rejects a config that is not a string, before any pod can fail on it.
 func TestNetworkAttachmentDefinitionRefused(t *testing.T) {
 	lab.InstallCRDs(t)
 	object := &unstructured.Unstructured{Object: map[string]any{
@@ -95,8 +95,7 @@ func TestNetworkAttachmentDefinitionRefused(t *testing.T) {
 	}
 }
 
-// A cluster is there before its default roles are; who is no administrator waits for them, and
-// then has them.
+// After DefaultRoles returns, ordinary users have their default permissions.
 func TestDefaultRoles(t *testing.T) {
 	cp := lab.Cluster(t)
 	if err := cp.DefaultRoles(t.Context()); err != nil {
@@ -109,6 +108,6 @@ func TestDefaultRoles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := client.ServerGroups(); err != nil {
-		t.Errorf("discovery by somebody: %v", err)
+		t.Errorf("discovery as an ordinary user: %v", err)
 	}
 }

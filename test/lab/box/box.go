@@ -1,16 +1,14 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package box runs processes in a set of namespaces that cannot outlive their owner.
+// Package box runs processes in namespaces that cannot outlive the process that created them.
 //
-// A box is one process that is pid 1 of new network, mount, pid, UTS and IPC namespaces, and
-// whatever it was told to start there. Its owner holds the only other end of a socket to it.
-// However the owner ends, also by SIGKILL, that end closes; pid 1 then ends, and the kernel
-// kills every process of the pid namespace and drops the mounts and links with the last one.
-// Nothing has a name outside: no file below /run/netns, no pid file.
+// A box is an init process in new network, mount, PID, UTS and IPC namespaces, plus its children. The
+// creator, called the owner, controls it over a socket pair. When the owner exits, even by SIGKILL,
+// the socket closes and init exits. The kernel then kills the other processes and releases the mounts
+// and links. There are no PID files or entries in /run/netns to clean up.
 //
-// Whoever makes boxes calls Init first thing in its main: pid 1 of a box is the same program.
-// The package knows nothing of Kubernetes; the lab says what runs.
+// Init is a re-execution of the owner's binary, so main must call Init first.
 package box
 
 import (
@@ -29,25 +27,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// initName is argv[0] of a box's pid 1.
+// initName is argv[0] of a box's init process.
 const initName = "weft-lab-init"
 
-// request is one order to pid 1; exactly one of the pointers is set.
+// request is a message to init. Exactly one of the pointers is set.
 type request struct {
 	ID      int      `json:"id"`
 	Root    *Root    `json:"root,omitempty"`
 	Start   *Process `json:"start,omitempty"`
 	Signal  *signal  `json:"signal,omitempty"`
 	Forward *forward `json:"forward,omitempty"`
-	Memory  *string  `json:"memory,omitempty"` // a directory
+	Memory  *string  `json:"memory,omitempty"` // directory to mount a tmpfs on
 }
 
-// Process is something to run in a box.
+// Process describes a process to run in a box.
 type Process struct {
-	Name string   `json:"name"` // unique in the box while it runs
+	Name string   `json:"name"` // unique among the running processes
 	Args []string `json:"args"`
 	Env  []string `json:"env"`
-	Log  string   `json:"log"` // appended to; a path as the box sees it
+	Log  string   `json:"log"` // path in the box that stdout and stderr are appended to
 }
 
 type signal struct {
@@ -55,53 +53,52 @@ type signal struct {
 	Signal syscall.Signal `json:"signal"`
 }
 
-// forward passes what reaches a listener on to an address inside the box.
+// forward asks init to proxy connections from a listener to an address inside the box.
 type forward struct {
-	FD int    `json:"fd"` // of pid 1
+	FD int    `json:"fd"` // in the init process
 	To string `json:"to"`
 }
 
-// message is an answer to a request, or, with Exited, news.
+// message is a response from init or, if Exited is set, an exit notification.
 type message struct {
 	ID     int    `json:"id,omitempty"`
 	Error  string `json:"error,omitempty"`
-	Exited string `json:"exited,omitempty"` // the process' name
+	Exited string `json:"exited,omitempty"` // name of the process
 	Status string `json:"status,omitempty"`
 }
 
-// Box is the owner's side.
+// Box is the owner's handle to a box.
 type Box struct {
 	name string
-	cmd  *exec.Cmd // of pid 1; nil of a machine's
+	cmd  *exec.Cmd // the init process; nil for a VM
 	conn net.Conn
-	gone chan struct{} // closed when pid 1 has ended
+	gone chan struct{} // closed when init has exited
 
 	writing sync.Mutex // one request at a time on the socket
 	mu      sync.Mutex
 	nextID  int
-	answers map[int]chan error
+	pending map[int]chan error
 	running map[string]*Running
 }
 
-// Running is a process of a box.
+// Running is a process that was started in a box.
 type Running struct {
 	name   string
 	done   chan struct{}
 	status string
 }
 
-// success is the status of a process that ended well.
 const success = "exit status 0"
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process exits.
 func (r *Running) Done() <-chan struct{} { return r.done }
 
-// Status says how it ended; only after Done.
+// Status returns the exit status. It is valid once Done is closed.
 func (r *Running) Status() string { return r.status }
 
-// New makes a box. Its pid 1 writes its own faults to log. Of listeners, number n is what
-// Forward(n, …) forwards: a socket belongs to the namespace that it was opened in, so a box
-// can serve one of the machine's without having a link to it.
+// New creates a box whose init writes errors to log. The listeners are passed to init for use with
+// Forward. A socket stays in the namespace it was created in, so the box can accept connections from
+// the host without a link to it.
 func New(name string, log *os.File, listeners ...*net.TCPListener) (*Box, error) {
 	ours, theirs, err := socketPair()
 	if err != nil {
@@ -128,27 +125,27 @@ func New(name string, log *os.File, listeners ...*net.TCPListener) (*Box, error)
 		ours.Close()
 		return nil, fmt.Errorf("start box %s: %w", name, err)
 	}
-	return serving(name, cmd, ours), nil
+	return newClient(name, cmd, ours), nil
 }
 
-// Over is a machine as a box: conn leads to its first process, which calls Serve. The caller ends the
-// machine.
-func Over(name string, conn net.Conn) *Box { return serving(name, nil, conn) }
+// Connect returns a Box for a VM whose init calls Serve on the other end of conn. The caller must stop
+// the VM itself.
+func Connect(name string, conn net.Conn) *Box { return newClient(name, nil, conn) }
 
-func serving(name string, pid1 *exec.Cmd, conn net.Conn) *Box {
+func newClient(name string, pid1 *exec.Cmd, conn net.Conn) *Box {
 	b := &Box{
 		name: name, cmd: pid1, conn: conn, gone: make(chan struct{}),
-		answers: map[int]chan error{}, running: map[string]*Running{},
+		pending: map[int]chan error{}, running: map[string]*Running{},
 	}
-	go b.listen()
+	go b.readLoop()
 	return b
 }
 
-// namespaces are those of a new box. Who is not root becomes root of a user namespace: enough
-// for a control plane, which needs no more than a network and a mount of its own.
+// namespaces returns the process attributes of init. Unprivileged users also get a user namespace,
+// which is enough to run a control plane.
 func namespaces() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{
-		// Ctrl-C is for the owner, who then stops its boxes in order.
+		// Only the owner should receive Ctrl-C, so that it can stop its boxes in order.
 		Setsid: true,
 		Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET |
 			unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,
@@ -176,7 +173,7 @@ func socketPair() (net.Conn, *os.File, error) {
 	return conn, theirs, nil
 }
 
-// PID is the machine's number of the box's pid 1; 0 of a machine's, which is another's.
+// PID returns the host PID of init, or 0 for a VM.
 func (b *Box) PID() int {
 	if b.cmd == nil {
 		return 0
@@ -184,20 +181,20 @@ func (b *Box) PID() int {
 	return b.cmd.Process.Pid
 }
 
-// Gone is closed when the box is no more.
+// Gone returns a channel that is closed when init has exited.
 func (b *Box) Gone() <-chan struct{} { return b.gone }
 
-// listen ends when pid 1 has closed its end, which it does by ending.
-func (b *Box) listen() {
+// readLoop handles messages until init exits.
+func (b *Box) readLoop() {
 	for d := json.NewDecoder(b.conn); ; {
 		var m message
 		if d.Decode(&m) != nil {
 			break
 		}
-		b.take(m)
+		b.dispatch(m)
 	}
 	if b.cmd != nil {
-		b.cmd.Wait() //nolint:errcheck // killed or not, it is gone
+		b.cmd.Wait() //nolint:errcheck // the exit status does not matter
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -209,7 +206,7 @@ func (b *Box) listen() {
 	close(b.gone)
 }
 
-func (b *Box) take(m message) {
+func (b *Box) dispatch(m message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if m.Exited != "" {
@@ -220,8 +217,8 @@ func (b *Box) take(m message) {
 		}
 		return
 	}
-	answer := b.answers[m.ID]
-	delete(b.answers, m.ID)
+	answer := b.pending[m.ID]
+	delete(b.pending, m.ID)
 	if answer == nil {
 		return
 	}
@@ -231,20 +228,20 @@ func (b *Box) take(m message) {
 	close(answer)
 }
 
-// ask sends one request and waits for its answer.
-func (b *Box) ask(r request) error {
+// call sends a request and waits for the response.
+func (b *Box) call(r request) error {
 	b.mu.Lock()
 	b.nextID++
 	r.ID = b.nextID
 	answer := make(chan error, 1)
-	b.answers[r.ID] = answer
+	b.pending[r.ID] = answer
 	b.mu.Unlock()
 
 	b.writing.Lock()
 	err := json.NewEncoder(b.conn).Encode(r)
 	b.writing.Unlock()
 	if err != nil {
-		return fmt.Errorf("speak to box %s: %w", b.name, err)
+		return fmt.Errorf("send request to box %s: %w", b.name, err)
 	}
 	select {
 	case err := <-answer:
@@ -253,32 +250,32 @@ func (b *Box) ask(r request) error {
 		}
 		return nil
 	case <-b.gone:
-		return fmt.Errorf("box %s is gone", b.name)
+		return fmt.Errorf("box %s has exited", b.name)
 	}
 }
 
-// SetRoot gives the box a root of its own.
-func (b *Box) SetRoot(r Root) error { return b.ask(request{Root: &r}) }
+// SetRoot switches the box to its own root file system.
+func (b *Box) SetRoot(r Root) error { return b.call(request{Root: &r}) }
 
-// Memory makes a directory one of memory, as the box sees it.
-func (b *Box) Memory(dir string) error { return b.ask(request{Memory: &dir}) }
+// Memory mounts a tmpfs on dir inside the box.
+func (b *Box) Memory(dir string) error { return b.call(request{Memory: &dir}) }
 
-// Forward passes connections of New's nth listener on to an address inside the box.
+// Forward proxies connections from the nth listener passed to New to an address inside the box.
 func (b *Box) Forward(n int, to string) error {
-	return b.ask(request{Forward: &forward{FD: firstListener + n, To: to}})
+	return b.call(request{Forward: &forward{FD: firstListener + n, To: to}})
 }
 
-// Start runs a process; it lives until it ends, is signalled, or the box is closed.
+// Start starts a process in the box.
 func (b *Box) Start(p Process) (*Running, error) {
 	r := &Running{name: p.Name, done: make(chan struct{})}
 	b.mu.Lock()
 	if b.running == nil || b.running[p.Name] != nil {
 		b.mu.Unlock()
-		return nil, fmt.Errorf("box %s: gone, or %s runs already", b.name, p.Name)
+		return nil, fmt.Errorf("box %s has exited or is already running %s", b.name, p.Name)
 	}
 	b.running[p.Name] = r
 	b.mu.Unlock()
-	if err := b.ask(request{Start: &p}); err != nil {
+	if err := b.call(request{Start: &p}); err != nil {
 		b.mu.Lock()
 		delete(b.running, p.Name)
 		b.mu.Unlock()
@@ -287,7 +284,7 @@ func (b *Box) Start(p Process) (*Running, error) {
 	return r, nil
 }
 
-// Run starts a process and waits for its end, which must be a success.
+// Run starts a process, waits for it, and returns an error unless it exits with status 0.
 func (b *Box) Run(ctx context.Context, p Process) error {
 	r, err := b.Start(p)
 	if err != nil {
@@ -304,13 +301,13 @@ func (b *Box) Run(ctx context.Context, p Process) error {
 	return nil
 }
 
-// Signal sends a signal to the process of that name.
+// Signal sends a signal to the named process.
 func (b *Box) Signal(name string, s syscall.Signal) error {
-	return b.ask(request{Signal: &signal{Name: name, Signal: s}})
+	return b.call(request{Signal: &signal{Name: name, Signal: s}})
 }
 
-// End sends a signal to the process of that name and waits until it has ended. A box without
-// that process is what was asked for.
+// End signals the named process and waits for it to exit. It returns nil if the process is not
+// running.
 func (b *Box) End(ctx context.Context, name string, s syscall.Signal) error {
 	b.mu.Lock()
 	r := b.running[name]
@@ -325,12 +322,11 @@ func (b *Box) End(ctx context.Context, name string, s syscall.Signal) error {
 	case <-r.done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for the end of %s: %w", name, context.Cause(ctx))
+		return fmt.Errorf("wait for %s to exit: %w", name, context.Cause(ctx))
 	}
 }
 
-// Kill ends the process of that name at once, and waits until it has ended. A box without that
-// process is what was asked for.
+// Kill is End with SIGKILL and a fixed timeout.
 func (b *Box) Kill(name string) error {
 	b.mu.Lock()
 	r := b.running[name]
@@ -345,26 +341,26 @@ func (b *Box) Kill(name string) error {
 	case <-r.done:
 		return nil
 	case <-time.After(closeTimeout):
-		return fmt.Errorf("box %s: %s does not end", b.name, name)
+		return fmt.Errorf("box %s: timed out waiting for %s to exit", b.name, name)
 	}
 }
 
-// Close ends the box and everything in it, at once, and waits until it is gone.
+// Close kills all processes in the box and waits for init to exit.
 func (b *Box) Close() error {
-	b.conn.(*net.UnixConn).CloseWrite() //nolint:errcheck // killed below if it does not read this
+	b.conn.(*net.UnixConn).CloseWrite() //nolint:errcheck // init is killed below anyway
 	if b.cmd == nil {
 		return b.conn.Close()
 	}
-	b.cmd.Process.Kill() //nolint:errcheck // it may have ended by itself
+	b.cmd.Process.Kill() //nolint:errcheck // it may have exited already
 	select {
 	case <-b.gone:
 	case <-time.After(closeTimeout):
-		return fmt.Errorf("box %s (pid %d) does not end: a process of it is stuck in the kernel", b.name, b.PID())
+		return fmt.Errorf("timed out waiting for box %s (pid %d) to exit: one of its processes is stuck in the kernel", b.name, b.PID())
 	}
 	return b.conn.Close()
 }
 
-// closeTimeout bounds the end of a box: the kernel kills, and unmounts, in well under a second.
+// closeTimeout limits the wait after SIGKILL, which normally takes well under a second.
 const closeTimeout = 30 * time.Second
 
 var _ io.Closer = (*Box)(nil)

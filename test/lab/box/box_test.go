@@ -17,16 +17,17 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// ownerVariable makes the test binary an owner that prints its box' pid and waits to be killed.
+// ownerVariable makes the test binary create a box, print its PID and wait to be killed.
 const ownerVariable = "WEFT_BOX_OWNER"
 
 func TestMain(m *testing.M) {
 	Init()
 	if log := os.Getenv(ownerVariable); log != "" {
-		if err := beOwner(log); err != nil {
+		if err := runOwner(log); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -34,7 +35,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func beOwner(log string) error {
+func runOwner(log string) error {
 	b, err := New("owned", os.Stderr)
 	if err != nil {
 		return err
@@ -80,7 +81,7 @@ func output(t *testing.T, p Process) string {
 	return string(content)
 }
 
-// A box has a network of its own, with nothing but a loopback link that is up.
+// A new box has only a loopback interface, which is up.
 func TestOwnNetwork(t *testing.T) {
 	b := newBox(t)
 	p := shell(t, "links", "ip -o link")
@@ -93,11 +94,11 @@ func TestOwnNetwork(t *testing.T) {
 	}
 }
 
-// What ends badly is told so, and by which signal.
+// Exit codes, fatal signals and start failures are reported.
 func TestStatus(t *testing.T) {
 	b := newBox(t)
 	if err := b.Run(t.Context(), shell(t, "fail", "exit 3")); err == nil || !strings.Contains(err.Error(), "exit status 3") {
-		t.Errorf("run what exits with 3: %v", err)
+		t.Errorf("got %v, want exit status 3", err)
 	}
 	p := shell(t, "long", "exec sleep 1000")
 	r, err := b.Start(p)
@@ -105,7 +106,7 @@ func TestStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := b.Start(p); err == nil {
-		t.Error("a second process of one name was started")
+		t.Error("starting a process with a duplicate name succeeded")
 	}
 	if err := b.End(t.Context(), "long", syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -115,24 +116,19 @@ func TestStatus(t *testing.T) {
 		t.Errorf("status %q, want signal: killed", r.Status())
 	}
 	if _, err := b.Start(Process{Name: "absent", Args: []string{"/no/such/program"}, Log: p.Log}); err == nil {
-		t.Error("a program that is not there was started")
+		t.Error("starting a missing binary succeeded")
 	}
 }
 
-// An orphan that ends is reaped by the box' first process.
 func TestOrphanIsReaped(t *testing.T) {
 	b := newBox(t)
 	if err := b.Run(t.Context(), shell(t, "parent", "sleep 0.2 &")); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(time.Minute); len(childrenOf(t, b.PID())) > 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("the orphan is still there")
-		}
-	}
+	eventually.True(t, "the orphan to be reaped", func() bool { return len(childrenOf(t, b.PID())) == 0 })
 }
 
-// A listener of the machine serves what listens inside the box.
+// A listener on the host forwards to a server inside the box.
 func TestForward(t *testing.T) {
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -151,23 +147,20 @@ func TestForward(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	for deadline := time.Now().Add(time.Minute); ; {
+	eventually.NoError(t, "a response", func() error {
 		response, err := client.Get("http://" + l.Addr().String() + "/index.html")
-		if err == nil {
-			text, _ := bufio.NewReader(response.Body).ReadString(0)
-			response.Body.Close()
-			if text != "inside" {
-				t.Errorf("the answer is %q", text)
-			}
-			return
+		if err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
+		defer response.Body.Close()
+		if text, _ := bufio.NewReader(response.Body).ReadString(0); text != "inside" {
+			t.Errorf("response = %q, want inside", text)
 		}
-	}
+		return nil
+	})
 }
 
-// A command that starts inside sees the box' root and processes.
+// A command started in a box sees the box's root and processes.
 func TestRoot(t *testing.T) {
 	b := newBox(t)
 	source := filepath.Join(t.TempDir(), "source")
@@ -201,11 +194,11 @@ func TestRoot(t *testing.T) {
 		t.Errorf("the box shows %q, want %q", got, want)
 	}
 	if _, err := os.Stat("/made-by-a-test"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("what the box wrote is on the machine: %v", err)
+		t.Errorf("a file written in the box exists on the host: %v", err)
 	}
 }
 
-// However the owner ends, nothing of its box stays.
+// Killing the owner kills every process in the box.
 func TestOwnerKilled(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root")
@@ -231,22 +224,18 @@ func TestOwnerKilled(t *testing.T) {
 	}
 	child := childrenOf(t, pid)
 	if len(child) != 1 {
-		t.Fatalf("the processes of the box' first one: %q", child)
+		t.Fatalf("children of init = %q, want one", child)
 	}
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	owner.Wait()
 	for _, p := range append(child, strconv.Itoa(pid)) {
-		for deadline := time.Now().Add(time.Minute); alive(p); {
-			if time.Now().After(deadline) {
-				t.Fatalf("process %s of the box outlives the owner", p)
-			}
-		}
+		eventually.True(t, "process "+p+" to exit", func() bool { return !alive(p) })
 	}
 }
 
-// childrenOf are the pids of a process' children, whichever of its threads started them.
+// childrenOf returns the child PIDs of all threads of a process.
 func childrenOf(t *testing.T, pid int) []string {
 	t.Helper()
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
@@ -257,14 +246,14 @@ func childrenOf(t *testing.T, pid int) []string {
 	for _, f := range threads {
 		content, err := os.ReadFile(f)
 		if err != nil {
-			continue // that thread has ended
+			continue // the thread has exited
 		}
 		all = append(all, strings.Fields(string(content))...)
 	}
 	return all
 }
 
-// alive says whether a process runs; one that nobody has reaped yet does not.
+// alive reports whether a process exists and is not a zombie.
 func alive(pid string) bool {
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
 	return err == nil && !strings.Contains(string(stat), ") Z ")

@@ -12,25 +12,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// StartInside starts cmd in every namespace of the box, with its root. cmd.Path is a path of
-// the box. The caller waits for cmd.
+// StartInside starts cmd in all namespaces of the box. cmd.Path is resolved in the box's root. The
+// caller must wait for cmd.
 func (b *Box) StartInside(cmd *exec.Cmd) error {
 	return onThread(func() error { return startIn(b.PID(), cmd, "net", "uts", "ipc", "pid", "mnt") })
 }
 
-// StartOnNetwork starts cmd as a process of the machine, but on the box' network.
+// StartOnNetwork starts cmd in the box's network namespace only.
 func (b *Box) StartOnNetwork(cmd *exec.Cmd) error {
 	return onThread(func() error { return startIn(b.PID(), cmd, "net") })
 }
 
-// StartIn is StartInside for a box that another process owns, by its pid 1.
+// StartIn is StartInside for a box owned by another process, identified by the PID of its init.
 func StartIn(pid int, cmd *exec.Cmd) error {
 	return onThread(func() error { return startIn(pid, cmd, "net", "uts", "ipc", "pid", "mnt") })
 }
 
-// onThread runs f on a thread that nothing else will use: it is never unlocked, so it ends
-// with its goroutine. It must not be the process' first thread, which never ends and whose
-// namespaces /proc/self shows.
+// onThread runs f on a thread that stays locked, so that the runtime discards it afterwards. It avoids
+// the main thread, which cannot be discarded and whose namespaces /proc/self shows.
 func onThread(f func() error) error {
 	result := make(chan error, 1)
 	go func() {
@@ -45,7 +44,7 @@ func onThread(f func() error) error {
 	return <-result
 }
 
-// Listen opens a listener of this process on the box' network.
+// Listen opens a TCP listener in the box's network namespace.
 func (b *Box) Listen(address string) (l net.Listener, err error) {
 	err = onThread(func() error {
 		if err := enter(b.PID(), "net"); err != nil {
@@ -66,9 +65,9 @@ func startIn(pid int, cmd *exec.Cmd, kinds ...string) error {
 
 // enter moves the thread into namespaces of a process.
 func enter(pid int, kinds ...string) error {
-	// Threads share their root and working directory; a mount namespace wants its own.
+	// Entering a mount namespace requires a root and working directory not shared with other threads.
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
-		return fmt.Errorf("leave the threads' common root: %w", err)
+		return fmt.Errorf("unshare CLONE_FS: %w", err)
 	}
 	fds := make([]int, 0, len(kinds))
 	defer func() {
@@ -76,7 +75,7 @@ func enter(pid int, kinds ...string) error {
 			unix.Close(fd) //nolint:errcheck // nothing was written
 		}
 	}()
-	// All are opened first: behind the mount namespace there is another /proc.
+	// Open all namespaces first, because entering the mount namespace changes /proc.
 	for _, kind := range kinds {
 		fd, err := unix.Open(fmt.Sprintf("/proc/%d/ns/%s", pid, kind), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {

@@ -16,35 +16,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What pid 1 inherits behind the standard streams.
+// File descriptors that init inherits.
 const (
 	ownerFD       = 3
 	firstListener = 4
 )
 
-// Init does not return in a process that is pid 1 of a box. Every program that makes boxes
-// calls it before anything else.
+// Init runs the init loop and exits if this process is a box's init; otherwise it returns. Programs
+// that create boxes must call it first in main.
 func Init() {
 	if os.Args[0] != initName {
 		return
 	}
-	if err := inNamespaces(); err != nil {
+	if err := runInit(); err != nil {
 		fmt.Fprintf(os.Stderr, "%s %v: %v\n", initName, os.Args[1:], err)
 		os.Exit(1)
 	}
 	os.Exit(0)
 }
 
-// server is pid 1: it starts, signals and reaps.
+// server starts, signals and reaps processes on behalf of the owner.
 type server struct {
-	mu    sync.Mutex // also held from a fork until its pid is known here
+	mu    sync.Mutex // also held across a fork, so that reap cannot see an unregistered PID
 	out   *json.Encoder
 	names map[int]string // by pid
 	pids  map[string]int
 }
 
-// inNamespaces serves the owner who made them.
-func inNamespaces() error {
+// runInit is the main function of init.
+func runInit() error {
 	unix.CloseOnExec(ownerFD)
 	// Mounts made in the box stay in the box.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
@@ -53,8 +53,8 @@ func inNamespaces() error {
 	return Serve(os.NewFile(ownerFD, "owner"))
 }
 
-// Serve is what pid 1 of a box does, or of a machine that takes the place of one (Over): it carries
-// out the owner's requests until there is no owner.
+// Serve handles the owner's requests until the connection closes. The caller must be PID 1 of a box or
+// a VM.
 func Serve(owner io.ReadWriter) error {
 	s := &server{out: json.NewEncoder(owner), names: map[int]string{}, pids: map[string]int{}}
 	children := make(chan os.Signal, 1)
@@ -71,21 +71,21 @@ func Serve(owner io.ReadWriter) error {
 			return fmt.Errorf("read request: %w", err)
 		}
 		m := message{ID: r.ID}
-		if err := s.do(r); err != nil {
+		if err := s.handle(r); err != nil {
 			m.Error = err.Error()
 		}
-		s.tell(m)
+		s.send(m)
 	}
 }
 
-// tell writes to the owner. If there is none, serve is about to end.
-func (s *server) tell(m message) {
+// send writes a message to the owner. If that fails, the owner is gone and Serve is about to return.
+func (s *server) send(m message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.out.Encode(m) //nolint:errcheck // see above
 }
 
-func (s *server) do(r request) error {
+func (s *server) handle(r request) error {
 	switch {
 	case r.Root != nil:
 		return r.Root.enter()
@@ -131,12 +131,12 @@ func (s *server) signal(r signal) error {
 	defer s.mu.Unlock()
 	pid, ok := s.pids[r.Name]
 	if !ok {
-		return fmt.Errorf("signal %s: it does not run", r.Name)
+		return fmt.Errorf("signal %s: not running", r.Name)
 	}
 	return syscall.Kill(pid, r.Signal)
 }
 
-// reap waits for children, its own and those that lost their parent (shims, for one).
+// reap collects exited children, including orphans such as containerd shims.
 func (s *server) reap(children <-chan os.Signal) {
 	for range children {
 		for {
@@ -156,7 +156,7 @@ func (s *server) reap(children <-chan os.Signal) {
 				break
 			}
 			if name != "" {
-				s.tell(message{Exited: name, Status: statusText(status)})
+				s.send(message{Exited: name, Status: statusText(status)})
 			}
 		}
 	}
@@ -169,7 +169,7 @@ func statusText(s syscall.WaitStatus) string {
 	return fmt.Sprintf("exit status %d", s.ExitStatus())
 }
 
-// serveForward accepts on an inherited listener until the box ends.
+// serveForward accepts connections on an inherited listener for the life of the box.
 func serveForward(f forward) error {
 	unix.CloseOnExec(f.FD)
 	file := os.NewFile(uintptr(f.FD), "listener")
@@ -184,33 +184,32 @@ func serveForward(f forward) error {
 			if err != nil {
 				return
 			}
-			go pass(conn, f.To)
+			go proxy(conn, f.To)
 		}
 	}()
 	return nil
 }
 
-// pass carries bytes both ways until either end is done.
-func pass(outer net.Conn, to string) {
+// proxy copies data in both directions until both are closed.
+func proxy(outer net.Conn, to string) {
 	defer outer.Close()
 	inner, err := net.Dial("tcp", to)
 	if err != nil {
-		return // the caller sees a closed connection: nothing listens there
+		return // the client sees a closed connection
 	}
 	defer inner.Close()
 	done := make(chan struct{}, 2)
-	carry := func(dst, src net.Conn) {
-		io.Copy(dst, src)               //nolint:errcheck // an end that went away ends the connection
+	pipe := func(dst, src net.Conn) {
+		io.Copy(dst, src)               //nolint:errcheck // any error ends the connection
 		dst.(*net.TCPConn).CloseWrite() //nolint:errcheck // see above
 		done <- struct{}{}
 	}
-	go carry(inner, outer)
-	go carry(outer, inner)
+	go pipe(inner, outer)
+	go pipe(outer, inner)
 	<-done
 	<-done
 }
 
-// linkUp sets a link of the box up.
 func linkUp(name string) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -12,26 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Root describes the root of a box: the machine's own files below, everything written above
-// them in memory. What is written vanishes with the box.
+// Root describes a box's root file system: an overlay of the host's root whose upper layer is a tmpfs.
 type Root struct {
 	Hostname string            `json:"hostname"`
-	Size     string            `json:"size"`   // bound of all that is written, as tmpfs says it: "2g"
-	Fresh    []string          `json:"fresh"`  // directories that are empty, and no overlay: what the machine has there is not seen
-	Memory   []string          `json:"memory"` // directories that are file systems of their own in memory
-	Bind     map[string]string `json:"bind"`   // path in the box: file or directory of the machine
-	Copy     map[string]string `json:"copy"`   // path in the box: file of the machine
-	Write    map[string][]byte `json:"write"`  // path in the box: content
+	Size     string            `json:"size"`   // tmpfs size option, such as "2g"
+	Fresh    []string          `json:"fresh"`  // empty directories outside the overlay, which hide the host's
+	Memory   []string          `json:"memory"` // directories that get their own tmpfs
+	Bind     map[string]string `json:"bind"`   // path in the box to host file or directory
+	Copy     map[string]string `json:"copy"`   // path in the box to host file
+	Write    map[string][]byte `json:"write"`  // path in the box to content
 }
 
-// scratch is where the new root is put together: any empty directory that every machine has.
-// Only this mount namespace sees what is mounted on it.
+// scratch is where the new root is assembled. Any directory that exists on every host will do, because
+// the mounts are private to the box.
 const scratch = "/mnt"
 
-// enter makes the root and moves into it.
+// enter assembles the root and pivots into it.
 func (r Root) enter() error {
 	if err := unix.Mount("tmpfs", scratch, "tmpfs", 0, "size="+r.Size); err != nil {
-		return fmt.Errorf("mount memory: %w", err)
+		return fmt.Errorf("mount tmpfs: %w", err)
 	}
 	for _, d := range []string{"upper", "work", "root", "fresh"} {
 		if err := os.Mkdir(filepath.Join(scratch, d), 0o755); err != nil {
@@ -56,7 +55,7 @@ func (r Root) enter() error {
 	return nil
 }
 
-// kernelFiles mounts what shows the box' own namespaces, and the machine's cgroups and devices.
+// kernelFiles mounts /proc and /sys, and bind-mounts the host's cgroups and devices.
 func (r Root) kernelFiles(root string) error {
 	for _, m := range []struct {
 		source, target, kind string
@@ -72,7 +71,7 @@ func (r Root) kernelFiles(root string) error {
 			return fmt.Errorf("mount %s: %w", m.target, err)
 		}
 	}
-	// The machine's mounts below the bound trees must not hear of the box' mounts.
+	// Keep later mounts from propagating to the host through the bind mounts.
 	if err := unix.Mount("", root, "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
@@ -170,12 +169,12 @@ func copyFile(from, to string) error {
 	return out.Close()
 }
 
-// pivot makes root the root, and lets go of the old one.
+// pivot switches to root and detaches the old root.
 func pivot(root string) error {
 	if err := os.Chdir(root); err != nil {
 		return err
 	}
-	// The old root is stacked under the new one, then taken away from there.
+	// pivot_root(".", ".") stacks both roots on one mount point, so no temporary directory is needed.
 	if err := unix.PivotRoot(".", "."); err != nil {
 		return fmt.Errorf("pivot root: %w", err)
 	}
@@ -185,7 +184,7 @@ func pivot(root string) error {
 	if err := os.Chdir("/"); err != nil {
 		return err
 	}
-	// Containers' mounts travel between runtime and kubelet, inside the box.
+	// The runtime and the kubelet rely on mount propagation within the box.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
 		return fmt.Errorf("make mounts shared: %w", err)
 	}

@@ -1,14 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package build makes the programs that a lab runs, out of Go modules and nothing else, and
-// keeps them.
+// Package build compiles the lab's binaries from Go modules and caches them.
 //
-// What belongs together is a set: Kubernetes with etcd, the container runtime, the CNI plugins.
-// A set is built when it is first wanted and then lies in <repository>/.cache/lab, under the
-// hash of everything that decides its bytes: the module files, its own sources, the flags and
-// the Go version. Several processes may want the same set at once; one builds, the others wait.
-// Weft's own programs are not built here: they change all the time.
+// Related binaries, such as containerd and runc, form a Set. A set is built on first use and stored in
+// <repository>/.cache/lab under a hash of its module files, sources, flags and Go version. If several
+// processes need the same set, one builds it and the others wait.
 package build
 
 import (
@@ -29,48 +26,48 @@ import (
 	"time"
 )
 
-// Set is a directory of programs.
+// Set is a directory of binaries.
 type Set struct{ Dir string }
 
-// Path is where the program of that name lies.
+// Path returns the path of the named binary.
 func (s Set) Path(name string) string { return filepath.Join(s.Dir, name) }
 
 // Builder builds the sets of one checkout.
 type Builder struct {
 	Root     string    // the repository
-	Progress io.Writer // says what is being built
+	Progress io.Writer // receives progress messages
 }
 
-// Root finds the repository: the nearest directory from dir upwards that holds the lab.
+// Root returns the root of the repository that contains dir.
 func Root(dir string) (string, error) {
 	for d := dir; ; d = filepath.Dir(d) {
 		if _, err := os.Stat(filepath.Join(d, "test/lab/kube/go.mod")); err == nil {
 			return d, nil
 		}
 		if d == filepath.Dir(d) {
-			return "", fmt.Errorf("find the repository: %s is not in it", dir)
+			return "", fmt.Errorf("%s is not inside the Weft repository", dir)
 		}
 	}
 }
 
-// Cache is where everything of the lab lies that can be thrown away.
+// Cache returns the lab's cache directory, which is safe to delete.
 func (b Builder) Cache() string { return filepath.Join(b.Root, ".cache", "lab") }
 
-// job is one call of the go command.
+// job is one invocation of go build.
 type job struct {
 	cgo     bool
 	flags   []string
 	targets []string // packages; "tool" for all tools of the module
 }
 
-// recipe says how a set is made.
+// recipe describes how to build a set.
 type recipe struct {
 	name   string
 	module string // directory of the module
 	jobs   []job
 }
 
-// Runtime is containerd with its shim and client, and runc.
+// Runtime builds containerd, its shim, ctr and runc.
 func (b Builder) Runtime(ctx context.Context) (Set, error) {
 	const containerd = "github.com/containerd/containerd/v2/cmd/"
 	return b.set(ctx, recipe{name: "runtime", module: filepath.Join(b.Root, "test/lab/runtime"), jobs: []job{
@@ -86,7 +83,7 @@ func (b Builder) Runtime(ctx context.Context) (Set, error) {
 	}})
 }
 
-// Plugins are the standard CNI plugins.
+// Plugins builds the reference CNI plugins.
 func (b Builder) Plugins(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
 		name: "plugins", module: filepath.Join(b.Root, "build/plugins"),
@@ -94,7 +91,7 @@ func (b Builder) Plugins(ctx context.Context) (Set, error) {
 	})
 }
 
-// Helm is the program that installs charts, of the version that the chart's own tests have.
+// Helm builds the Helm version that the chart tests use.
 func (b Builder) Helm(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
 		name: "helm", module: filepath.Join(b.Root, "test/install"),
@@ -102,7 +99,7 @@ func (b Builder) Helm(ctx context.Context) (Set, error) {
 	})
 }
 
-// Multus is the plugin that people come from.
+// Multus builds the thin Multus plugin.
 func (b Builder) Multus(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
 		name: "multus", module: filepath.Join(b.Root, "test/lab/multus"),
@@ -110,7 +107,7 @@ func (b Builder) Multus(ctx context.Context) (Set, error) {
 	})
 }
 
-// set returns what recipe makes, from the cache when it is there.
+// set builds a recipe unless it is already cached.
 func (b Builder) set(ctx context.Context, r recipe) (Set, error) {
 	hash, err := r.hash()
 	if err != nil {
@@ -126,7 +123,7 @@ func (b Builder) set(ctx context.Context, r recipe) (Set, error) {
 		return Set{}, err
 	}
 	defer unlock()
-	if complete(done) { // by whoever held the lock
+	if complete(done) { // another process built it while we waited
 		return done, nil
 	}
 	start := time.Now()
@@ -152,7 +149,7 @@ func complete(s Set) bool {
 	return err == nil
 }
 
-// run calls the go command with what makes the same bytes everywhere.
+// run invokes go build with flags that make the output reproducible.
 func (b Builder) run(ctx context.Context, module, out string, j job) error {
 	args := slices.Concat([]string{"build", "-mod=readonly", "-buildvcs=false", "-trimpath"}, j.flags,
 		[]string{"-o", out + string(filepath.Separator)}, j.targets)
@@ -164,7 +161,7 @@ func (b Builder) run(ctx context.Context, module, out string, j job) error {
 	return err
 }
 
-// goCommand runs the go command in a module and returns what it printed.
+// goCommand runs the go command in a module and returns its stdout.
 func (b Builder) goCommand(ctx context.Context, module string, env []string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = module
@@ -177,7 +174,7 @@ func (b Builder) goCommand(ctx context.Context, module string, env []string, arg
 	return stdout.String(), nil
 }
 
-// hash is over all that decides the bytes of the set.
+// hash covers every input that affects the binaries.
 func (r recipe) hash() (string, error) {
 	h := sha256.New()
 	fmt.Fprintf(h, "%s %s %s %+v\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, r.jobs)
@@ -202,15 +199,16 @@ func (r recipe) hash() (string, error) {
 	return hex.EncodeToString(h.Sum(nil))[:16], nil
 }
 
-// lock has one process at a time build what has that name.
+// lock serializes builds of the named set across processes.
 func (b Builder) lock(ctx context.Context, name string) (unlock func(), err error) {
 	return Lock(ctx, b.Cache(), name, func() {
 		fmt.Fprintf(b.Progress, "lab: waiting for another process that builds %s\n", name)
 	})
 }
 
-// Lock waits, until ctx ends, for the lock of a name in a directory, which it makes. It is a file's,
-// so it ends with the process that holds it. Waiting is called once when another one does.
+// Lock takes an exclusive file lock on dir/name.lock, creating dir if needed. The kernel releases it
+// when the process exits. If the lock is busy, Lock calls waiting once and blocks until the lock is
+// free or ctx is done.
 func Lock(ctx context.Context, dir, name string, waiting func()) (unlock func(), err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -221,7 +219,7 @@ func Lock(ctx context.Context, dir, name string, waiting func()) (unlock func(),
 	}
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for told := false; ; told = true {
+	for notified := false; ; notified = true {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err == nil {
 			return func() { f.Close() }, nil
@@ -230,7 +228,7 @@ func Lock(ctx context.Context, dir, name string, waiting func()) (unlock func(),
 			f.Close()
 			return nil, &fs.PathError{Op: "lock", Path: f.Name(), Err: err}
 		}
-		if !told {
+		if !notified {
 			waiting()
 		}
 		select {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestModuleText(t *testing.T) {
-	theirs := `module k8s.io/kubernetes
+	upstream := `module k8s.io/kubernetes
 
 go 1.24.0
 
@@ -39,7 +39,7 @@ require go.etcd.io/etcd/server/v3 v3.6.4
 replace k8s.io/api => k8s.io/api v0.34.2
 replace k8s.io/kubelet => k8s.io/kubelet v0.34.2
 `
-	if diff := cmp.Diff(want, moduleText(theirs, "v1.34.2")); diff != "" {
+	if diff := cmp.Diff(want, moduleText(upstream, "v1.34.2")); diff != "" {
 		t.Errorf("module (-want +got):\n%s", diff)
 	}
 }
@@ -52,11 +52,11 @@ func TestNewestOf(t *testing.T) {
 		}
 	}
 	if got := newestOf(nil, "v1.34."); got != "" {
-		t.Errorf("newest of nothing is %q", got)
+		t.Errorf("newestOf(nil) = %q, want an empty string", got)
 	}
 }
 
-// The hash changes with every file that decides what is built, and with nothing else.
+// The hash depends on the build inputs and on nothing else.
 func TestHash(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, content string) {
@@ -81,7 +81,7 @@ func TestHash(t *testing.T) {
 	}
 	check("a module", r, true)
 	write("README.md", "text")
-	check("a page beside it", r, false)
+	check("a README", r, false)
 	write("go.sum", "sum\n")
 	check("its sums", r, true)
 	write("main.go", "package main\n")
@@ -89,13 +89,13 @@ func TestHash(t *testing.T) {
 	check("a flag", recipe{name: "set", module: dir, jobs: []job{{cgo: true}}}, true)
 }
 
-// A set that is there is not built again: its module need not even be one.
+// A cached set is not rebuilt. The recipe is invalid, so a rebuild would fail.
 func TestCached(t *testing.T) {
 	root := t.TempDir()
 	b := Builder{Root: root, Progress: t.Output()}
 	r := recipe{name: "set", module: root, jobs: []job{{targets: []string{"none"}}}}
 	if _, err := b.set(t.Context(), r); err == nil {
-		t.Fatal("a set was built out of nothing")
+		t.Fatal("building an invalid recipe succeeded")
 	}
 	hash, err := r.hash()
 	if err != nil {

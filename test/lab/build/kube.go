@@ -16,12 +16,12 @@ import (
 	"strings"
 )
 
-// program is what the Kubernetes set consists of: every component, and etcd.
+// program is the multi-call binary that contains all Kubernetes components and etcd.
 const program = "kube"
 
-// Kubernetes is the one program that is every component of a cluster, of the version that the
-// lab's own module names, or of another: "1.34" (its newest patch) or "1.34.2". It returns the
-// version as the API server will report it, "v1.37.2".
+// Kubernetes builds the multi-call Kubernetes binary. version is "1.34" (latest patch), "1.34.2", or
+// empty for the version in kube/go.mod. It also returns the version that the API server will report,
+// such as "v1.37.2".
 func (b Builder) Kubernetes(ctx context.Context, version string) (Set, string, error) {
 	own := filepath.Join(b.Root, "test/lab/kube")
 	mod, err := os.ReadFile(filepath.Join(own, "go.mod"))
@@ -30,7 +30,7 @@ func (b Builder) Kubernetes(ctx context.Context, version string) (Set, string, e
 	}
 	pinned := required(string(mod), "k8s.io/kubernetes")
 	if pinned == "" {
-		return Set{}, "", fmt.Errorf("%s/go.mod requires no k8s.io/kubernetes", own)
+		return Set{}, "", fmt.Errorf("%s/go.mod does not require k8s.io/kubernetes", own)
 	}
 	if version == "" || "v"+strings.TrimPrefix(version, "v") == pinned {
 		set, err := b.set(ctx, kubeRecipe(program, own, pinned))
@@ -48,7 +48,7 @@ func (b Builder) Kubernetes(ctx context.Context, version string) (Set, string, e
 	return set, full, err
 }
 
-// kubeRecipe stamps the version as a release build does; without it the server says v0.0.0.
+// kubeRecipe stamps the version as a release build does; otherwise the server reports v0.0.0.
 func kubeRecipe(name, module, version string) recipe {
 	const stamp = " -X k8s.io/component-base/version."
 	part := strings.Split(strings.TrimPrefix(version, "v"), ".")
@@ -59,7 +59,7 @@ func kubeRecipe(name, module, version string) recipe {
 	}}}
 }
 
-// required is the version at which a go.mod's text requires a module.
+// required returns the version at which the go.mod text requires path.
 func required(mod, path string) string {
 	m := regexp.MustCompile(`(?m)^\s*(?:require\s+)?` + regexp.QuoteMeta(path) + `\s+(v\S+)`).FindStringSubmatch(mod)
 	if m == nil {
@@ -68,7 +68,7 @@ func required(mod, path string) string {
 	return m[1]
 }
 
-// newestPatch completes "1.34" to the newest "v1.34.N" that is published.
+// newestPatch resolves "1.34" to the latest published "v1.34.N".
 func (b Builder) newestPatch(ctx context.Context, dir, version string) (string, error) {
 	if strings.Count(version, ".") == 2 {
 		return "v" + version, nil
@@ -88,7 +88,7 @@ func (b Builder) newestPatch(ctx context.Context, dir, version string) (string, 
 	return newest, nil
 }
 
-// newestOf is the highest release that is prefix and a number.
+// newestOf returns the highest version that consists of prefix and a patch number.
 func newestOf(versions []string, prefix string) string {
 	patch := func(v string) int {
 		n, err := strconv.Atoi(strings.TrimPrefix(v, prefix))
@@ -104,8 +104,8 @@ func newestOf(versions []string, prefix string) string {
 	return newest
 }
 
-// moduleFor writes the module that builds another Kubernetes out of our one source file. Which
-// staging modules it has, and which etcd it wants, its own go.mod says.
+// moduleFor generates a module that builds kube/main.go against another Kubernetes version, using the
+// staging modules and etcd version from that release's go.mod.
 func (b Builder) moduleFor(ctx context.Context, own, version string) (string, error) {
 	dir := filepath.Join(b.Cache(), "module-"+version)
 	source, err := os.ReadFile(filepath.Join(own, "main.go"))
@@ -124,9 +124,9 @@ func (b Builder) moduleFor(ctx context.Context, own, version string) (string, er
 	}
 	var module struct{ GoMod string }
 	if err := json.Unmarshal([]byte(out), &module); err != nil {
-		return "", fmt.Errorf("read the module's place: %w", err)
+		return "", fmt.Errorf("parse the output of go mod download: %w", err)
 	}
-	theirs, err := os.ReadFile(module.GoMod)
+	upstream, err := os.ReadFile(module.GoMod)
 	if err != nil {
 		return "", err
 	}
@@ -134,7 +134,7 @@ func (b Builder) moduleFor(ctx context.Context, own, version string) (string, er
 		return "", err
 	}
 	os.Remove(filepath.Join(dir, "go.sum"))
-	if err := os.WriteFile(filepath.Join(dir, "go.mod"), []byte(moduleText(string(theirs), version)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "go.mod"), []byte(moduleText(string(upstream), version)), 0o644); err != nil {
 		return "", err
 	}
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), source, 0o644); err != nil {
@@ -144,18 +144,18 @@ func (b Builder) moduleFor(ctx context.Context, own, version string) (string, er
 	return dir, err
 }
 
-// moduleText is the go.mod of a program made of Kubernetes version, whose own go.mod is theirs:
-// its staging modules, which that names without a version, are published as v0.
-func moduleText(theirs, version string) string {
+// moduleText derives our go.mod from the upstream one. Upstream requires its staging modules at
+// v0.0.0, so each needs a replace directive to its published v0.x.y version.
+func moduleText(upstream, version string) string {
 	staging := "v0." + strings.TrimPrefix(version, "v1.")
 	var b strings.Builder
 	fmt.Fprintf(&b, "module github.com/weftnet/weft/test/lab/kube\n\ngo 1.26.8\n\nrequire k8s.io/kubernetes %s\n", version)
-	etcd := cmp.Or(required(theirs, "go.etcd.io/etcd/server/v3"), required(theirs, "go.etcd.io/etcd/client/v3"))
+	etcd := cmp.Or(required(upstream, "go.etcd.io/etcd/server/v3"), required(upstream, "go.etcd.io/etcd/client/v3"))
 	if etcd != "" {
 		fmt.Fprintf(&b, "require go.etcd.io/etcd/server/v3 %s\n", etcd)
 	}
 	modules := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^\s*(?:replace\s+)?(k8s\.io/\S+)(?:\s+v0\.0\.0\s*$|\s+=>\s+\./staging/)`).FindAllStringSubmatch(theirs, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^\s*(?:replace\s+)?(k8s\.io/\S+)(?:\s+v0\.0\.0\s*$|\s+=>\s+\./staging/)`).FindAllStringSubmatch(upstream, -1) {
 		modules[m[1]] = true
 	}
 	names := make([]string, 0, len(modules))

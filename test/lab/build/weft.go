@@ -9,40 +9,32 @@ import (
 	"path/filepath"
 )
 
-// Weft builds Weft's commands as they are in the tree now. The go command alone knows what
-// changed, so this is no set.
-func (b Builder) Weft(ctx context.Context) (Set, error) {
-	set := Set{Dir: filepath.Join(b.Cache(), "weft")}
-	unlock, err := b.lock(ctx, "weft")
-	if err != nil {
-		return Set{}, err
-	}
-	defer unlock()
-	if err := os.MkdirAll(set.Dir, 0o755); err != nil {
-		return Set{}, err
-	}
-	return set, b.run(ctx, b.Root, set.Dir, job{flags: weftFlags(), targets: []string{"./cmd/..."}})
-}
+// Weft builds all of Weft's commands from the working tree.
+func (b Builder) Weft(ctx context.Context) (Set, error) { return b.weft(ctx, "./cmd/...") }
 
-// WeftProgram builds one of them and gives its path.
+// WeftProgram builds one of Weft's commands and returns its path.
 func (b Builder) WeftProgram(ctx context.Context, name string) (string, error) {
+	set, err := b.weft(ctx, "./cmd/"+name)
+	return set.Path(name), err
+}
+
+// weft always runs go build, because only the go command knows which sources have changed.
+func (b Builder) weft(ctx context.Context, target string) (Set, error) {
 	set := Set{Dir: filepath.Join(b.Cache(), "weft")}
 	unlock, err := b.lock(ctx, "weft")
 	if err != nil {
-		return "", err
+		return Set{}, err
 	}
 	defer unlock()
 	if err := os.MkdirAll(set.Dir, 0o755); err != nil {
-		return "", err
+		return Set{}, err
 	}
-	return set.Path(name), b.run(ctx, b.Root, set.Dir, job{flags: weftFlags(), targets: []string{"./cmd/" + name}})
+	return set, b.run(ctx, b.Root, set.Dir, job{flags: []string{"-ldflags=-s -w"}, targets: []string{target}})
 }
 
-func weftFlags() []string { return []string{"-ldflags=-s -w"} }
-
-// WeftImage packs them as the image that deploy/ names.
+// WeftImage packs the binaries into the image that deploy/ refers to.
 func (b Builder) WeftImage(ctx context.Context, archive string, weft Set) error {
-	_, err := b.goCommand(ctx, b.Root, []string{"CGO_ENABLED=0"}, "run", "-mod=readonly", "-buildvcs=false",
+	_, err := b.goCommand(ctx, b.Root, []string{"CGO_ENABLED=0"}, "run", "-mod=readonly", "-buildvcs=false", "-trimpath",
 		"./build/image", "-o", archive, weft.Path("weft-agent"), weft.Path("weft-cni"), weft.Path("weft"), weft.Path("weft-operator"), "cilium-dbg=weft")
 	return err
 }

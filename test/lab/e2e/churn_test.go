@@ -18,62 +18,61 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// churn starts pods one after the other, looks at each that runs, deletes it, and ends when all
-// have come and gone: what a node does all day, for something to be done to it meanwhile.
+// churn continuously creates, verifies and deletes pods, as background load for fault injection.
 type churn struct {
 	rig      *rig
-	parallel int                // so many pods are there at most
-	networks func(n int) string // the annotation of the nth pod; "" is a plain one
-	links    int                // interfaces of a pod with networks, besides eth0
+	parallel int                // maximum number of pods at a time
+	networks func(n int) string // annotation of the nth pod; empty for a plain pod
+	links    int                // expected secondary interfaces of an annotated pod
 	more     func(created int) bool
-	at       map[int]func() // called once so many pods have been seen running
+	at       map[int]func() // called when that many pods have started
 
 	created, seen int
-	left          map[string]string // pods that are not gone, and their last event
-	reached       time.Time         // when something last happened
+	left          map[string]string // remaining pods and their last event
+	lastProgress  time.Time         // time of the last progress
 }
 
-// run fails the test when nothing happens for the limit of a wait.
+// run continues until all pods are deleted, and fails the test if progress stalls.
 func (c *churn) run() {
 	c.rig.t.Helper()
-	c.left, c.reached = map[string]string{}, time.Now()
-	looked := map[string]bool{}
+	c.left, c.lastProgress = map[string]string{}, time.Now()
+	verified := map[string]bool{}
 	for tick := time.NewTicker(interval); ; <-tick.C {
 		for len(c.left) < c.parallel && c.more(c.created) {
 			name := fmt.Sprintf("churn-%d", c.created)
-			c.rig.create(name, c.networks(c.created), untilItEnds)
+			c.rig.create(name, c.networks(c.created), withGracePeriod)
 			c.left[name] = ""
 			c.created++
 		}
-		c.look(looked)
+		c.poll(verified)
 		if len(c.left) == 0 && !c.more(c.created) {
 			tick.Stop()
 			return
 		}
-		if time.Since(c.reached) > limit {
+		if time.Since(c.lastProgress) > limit {
 			for name := range c.left {
 				c.left[name] = c.rig.lastEvent(name)
 			}
-			c.rig.t.Fatalf("%d of %d pods were seen running, then nothing for %v; there are %q", c.seen, c.created, limit, c.left)
+			c.rig.t.Fatalf("%d of %d pods started, then no progress for %v; remaining: %q", c.seen, c.created, limit, c.left)
 		}
 	}
 }
 
-// untilItEnds makes the API server keep a deleted pod until the kubelet says that it is gone.
-func untilItEnds(pod *corev1.Pod) { pod.Spec.TerminationGracePeriodSeconds = new(int64(1)) }
+// withGracePeriod sets a grace period, so that the Pod object stays until the kubelet has stopped the pod.
+func withGracePeriod(pod *corev1.Pod) { pod.Spec.TerminationGracePeriodSeconds = new(int64(1)) }
 
-// look goes once over the pods.
-func (c *churn) look(looked map[string]bool) {
+// poll verifies and deletes the pods that have started since the last call.
+func (c *churn) poll(verified map[string]bool) {
 	c.rig.t.Helper()
 	pods := c.rig.pods()
 	for name := range c.left {
 		if pods[name] == nil {
 			delete(c.left, name)
-			c.reached = time.Now()
+			c.lastProgress = time.Now()
 		}
 	}
 	for name, pod := range pods {
-		if _, ours := c.left[name]; !ours || looked[name] {
+		if _, ours := c.left[name]; !ours || verified[name] {
 			continue
 		}
 		switch pod.Status.Phase {
@@ -83,9 +82,9 @@ func (c *churn) look(looked map[string]bool) {
 		default:
 			continue
 		}
-		looked[name] = true
+		verified[name] = true
 		c.seen++
-		c.reached = time.Now()
+		c.lastProgress = time.Now()
 		c.rig.hasNetworks(pod, c.links)
 		c.rig.delete(name)
 		if f := c.at[c.seen]; f != nil {
@@ -94,8 +93,8 @@ func (c *churn) look(looked map[string]bool) {
 	}
 }
 
-// hasNetworks checks a running pod: eth0 and, where it asked for networks, so many links more,
-// each with an address. The kernel is asked, not Weft.
+// hasNetworks checks in the kernel that a pod has eth0 and, if it is annotated, that many more
+// interfaces, each with an address.
 func (r *rig) hasNetworks(pod *corev1.Pod, more int) {
 	r.t.Helper()
 	want := []string{"eth0"}
@@ -113,7 +112,7 @@ func (r *rig) hasNetworks(pod *corev1.Pod, more int) {
 	}
 }
 
-// pods are those of the test, by name.
+// pods returns the test's pods by name.
 func (r *rig) pods() map[string]*corev1.Pod {
 	r.t.Helper()
 	list, err := r.kube.CoreV1().Pods(r.ns).List(r.t.Context(), metav1.ListOptions{})
@@ -138,14 +137,14 @@ func (r *rig) delete(name string) {
 // shell runs a script on the node.
 func (r *rig) shell(script string) string {
 	r.t.Helper()
-	out, err := r.node.Exec(r.t.Context(), "sh", "-c", script)
+	out, err := r.node.Exec(r.ctx(), "sh", "-c", script)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	return out
 }
 
-// ready is the node's condition Ready, and why.
+// ready returns the node's Ready condition and its message.
 func (r *rig) ready(ctx context.Context) (bool, string, error) {
 	node, err := r.kube.CoreV1().Nodes().Get(ctx, r.node.Name, metav1.GetOptions{})
 	if err != nil {
@@ -159,8 +158,8 @@ func (r *rig) ready(ctx context.Context) (bool, string, error) {
 	return false, "", errors.New("no condition Ready")
 }
 
-// staysReady watches the node until the returned function is called, which fails the test if
-// the node was not Ready at some time.
+// staysReady monitors the node. The returned function stops monitoring and fails the test if the node
+// was ever NotReady.
 func (r *rig) staysReady() (end func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	seen := map[string]bool{}
@@ -188,7 +187,7 @@ func (r *rig) staysReady() (end func()) {
 	}
 }
 
-// rollout gives the agents another pod template and does not wait.
+// rollout starts a rolling update of the agents.
 func (r *rig) rollout() {
 	r.t.Helper()
 	patch := fmt.Sprintf(`{"spec":{"template":{"metadata":{"annotations":{"e2e":"%d"}}}}}`, time.Now().UnixNano())
@@ -198,7 +197,7 @@ func (r *rig) rollout() {
 	}
 }
 
-// rolledOut says whether the agents are those of the newest template, and ready.
+// rolledOut returns nil once all agents are up to date and ready.
 func (r *rig) rolledOut() error {
 	ds, err := r.kube.AppsV1().DaemonSets(agentNamespace).Get(context.Background(), agentName, metav1.GetOptions{})
 	if err != nil {
@@ -211,13 +210,13 @@ func (r *rig) rolledOut() error {
 	return fmt.Errorf("its status is %+v", s)
 }
 
-// bridgeNAD is a network of one bridge, on this node alone.
+// bridgeNAD creates a NAD for a node-local bridge.
 func (r *rig) bridgeNAD(name, bridge, subnet string) {
 	r.t.Helper()
 	r.nad(name, fmt.Sprintf(`{"cniVersion":"1.0.0","type":"bridge","bridge":%q,"ipam":{"type":"host-local","subnet":%q}}`, bridge, subnet))
 }
 
-// has fails the test where a text lacks something.
+// has fails the test unless text contains all parts.
 func has(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, p := range parts {

@@ -20,8 +20,7 @@ import (
 // configKey is the agent's file in its ConfigMap.
 const configKey = "agent.yaml"
 
-// configure gives the agents another configuration, as an administrator does: the ConfigMap,
-// then another agent. At the test's end the shipped one is back.
+// configure updates the agent's ConfigMap and restarts the agent. Cleanup restores the original.
 func (r *rig) configure(text string) {
 	r.t.Helper()
 	before := r.setConfig(text)
@@ -35,7 +34,7 @@ func (r *rig) configure(text string) {
 	r.replaceAgent()
 }
 
-// setConfig changes the ConfigMap and returns what it held.
+// setConfig updates the ConfigMap and returns the previous config.
 func (r *rig) setConfig(text string) (before string) {
 	r.t.Helper()
 	maps := r.kube.CoreV1().ConfigMaps(agentNamespace)
@@ -51,7 +50,7 @@ func (r *rig) setConfig(text string) (before string) {
 	return before
 }
 
-// wrongConfig has a fault in every line but those that open a section.
+// wrongConfig has an error on every line except the section headers.
 const wrongConfig = `nodeName: Node_1
 stateDir: state
 socketDir: 7
@@ -76,7 +75,7 @@ vmi:
 colour: blue
 `
 
-// wrongKeys are its faults.
+// wrongKeys returns the line and key of each error in wrongConfig.
 func wrongKeys() []string {
 	return []string{
 		":1: nodeName: ", ":2: stateDir: ", ":3: socketDir: ", ":4: metricsAddress: ", ":5: pprof: ", ":7: log.level: ", ":8: log.format: ",
@@ -85,15 +84,15 @@ func wrongKeys() []string {
 	}
 }
 
-// A wrong configuration is told in full, every fault with its line and key, ends with exit code
-// 2, and nothing of the node is touched: by no command of the agent.
+// Every agent command rejects an invalid config with exit code 2, reports each error with its line and
+// key, and changes nothing on the node.
 func TestWrongConfiguration(t *testing.T) {
 	r := newRig(t)
 	weft := r.mountImage()
 	if _, err := r.node.Exec(t.Context(), "sh", "-c", "cat > /tmp/wrong.yaml <<'END'\n"+wrongConfig+"END"); err != nil {
 		t.Fatal(err)
 	}
-	before := r.touched()
+	before := r.fileSnapshot()
 	for _, command := range []string{"", "install", "uninstall", "check-config"} {
 		args := strings.Fields(weft + "/weft-agent " + command + " --config /tmp/wrong.yaml")
 		cmd := r.node.Command(t.Context(), args...)
@@ -106,28 +105,28 @@ func TestWrongConfiguration(t *testing.T) {
 		if !ok || status.ExitCode() != 2 {
 			t.Errorf("weft-agent %s: %v, not exit code 2", command, status)
 		}
-		checkFaults(t, "weft-agent "+command, out.String())
+		checkConfigErrors(t, "weft-agent "+command, out.String())
 	}
-	if diff := cmp.Diff(before, r.touched()); diff != "" {
-		t.Errorf("something was touched (-before +after):\n%s", diff)
+	if diff := cmp.Diff(before, r.fileSnapshot()); diff != "" {
+		t.Errorf("files changed (-before +after):\n%s", diff)
 	}
 }
 
-func checkFaults(t *testing.T, who, text string) {
+func checkConfigErrors(t *testing.T, who, text string) {
 	t.Helper()
 	for _, key := range wrongKeys() {
 		if strings.Count(text, key) != 1 {
-			t.Errorf("%s says %q %d times, not once", who, key, strings.Count(text, key))
+			t.Errorf("%s reports %q %d times, want once", who, key, strings.Count(text, key))
 		}
 	}
 	if lines := strings.Count(text, ".yaml:"); lines != len(wrongKeys()) {
-		t.Errorf("%s tells %d faults, not %d:\n%s", who, lines, len(wrongKeys()), text)
+		t.Errorf("%s reports %d errors, want %d:\n%s", who, lines, len(wrongKeys()), text)
 	}
 }
 
-// touched is the state of every file that an agent could touch. Left out is what the runtime
-// does meanwhile: it repeats DEL for sandboxes that are long gone, whose locks are empty records.
-func (r *rig) touched() (files []string) {
+// fileSnapshot describes every file that the agent could change. It ignores empty records, which are
+// locks taken when the runtime repeats DEL for old sandboxes.
+func (r *rig) fileSnapshot() (files []string) {
 	r.t.Helper()
 	out, err := r.node.Exec(r.t.Context(), "sh", "-c",
 		`find /etc/cni /opt/cni /run/weft /var/lib/weft /var/lib/cni state etc -printf '%p %i %m %U %s %T@ %l\n' 2>/dev/null | sort`)
@@ -145,8 +144,8 @@ func (r *rig) touched() (files []string) {
 	return files
 }
 
-// A wrong ConfigMap keeps the new agent from starting, with every fault in the init container's
-// log; what was published stays, and plain pods start. With the right one all goes on.
+// An invalid ConfigMap fails the init container, which logs every error. The conflist stays and plain
+// pods start. Other pods start once the config is fixed.
 func TestWrongConfigMap(t *testing.T) {
 	r := newRig(t)
 	published := r.file("/etc/cni/net.d/00-weft.conflist")
@@ -176,23 +175,23 @@ func TestWrongConfigMap(t *testing.T) {
 		text, err := json.Marshal(pod.Status.InitContainerStatuses)
 		return fmt.Errorf("%s, %w", text, err)
 	})
-	checkFaults(t, "the init container", r.initLog())
+	checkConfigErrors(t, "the init container", r.initLog())
 	if now := r.file("/etc/cni/net.d/00-weft.conflist"); now != published {
-		t.Errorf("what was published changed to %s", now)
+		t.Errorf("the conflist changed to %s", now)
 	}
 	r.create("plain", "")
 	r.running("plain")
 	r.step("a plain pod runs without an agent")
 	r.nad("bridge", bridgeConfig)
 	r.create("waits", "bridge")
-	r.eventAbout("waits", "the node's agent does not answer")
+	r.kubeletEvent("waits", "the node's agent does not answer")
 	restore()
 	r.running("waits")
 	r.remove("plain", "waits")
 }
 
-// initLog is the whole log of an attempt of the agent's init container that ended. The kubelet
-// starts it again and again, so that the container that is there now may have said nothing yet.
+// initLog returns the log of a finished run of the agent's init container. The container is
+// crash-looping, so the current run may not have logged anything yet.
 func (r *rig) initLog() (log string) {
 	r.t.Helper()
 	r.wait("the log of an init container that ended", func() error {
@@ -208,27 +207,27 @@ func (r *rig) initLog() (log string) {
 			if log, err = r.cp.Kubectl(r.t.Context(), "", args...); err != nil {
 				return err
 			}
-			// Between the two requests the kubelet may have started it once more.
+			// The kubelet may have restarted it between the two requests.
 			again, err := r.agentPod()
 			if err != nil {
 				return err
 			}
 			for _, now := range again.Status.InitContainerStatuses {
 				if now.RestartCount != s.RestartCount || now.ContainerID != s.ContainerID {
-					return errors.New("it was started again meanwhile")
+					return errors.New("the container restarted")
 				}
 			}
-			// Of a container that was removed meanwhile, the kubelet gives this in place of a log.
+			// The kubelet returns this text for a container that has been removed.
 			if log != "" && !strings.HasPrefix(log, "unable to retrieve container logs") {
 				return nil
 			}
 		}
-		return fmt.Errorf("it says %q", log)
+		return fmt.Errorf("got %q", log)
 	})
 	return log
 }
 
-// file reads a file of the node.
+// file reads a file on the node.
 func (r *rig) file(path string) string {
 	r.t.Helper()
 	out, err := r.node.Exec(r.t.Context(), "cat", path)
@@ -238,7 +237,7 @@ func (r *rig) file(path string) string {
 	return out
 }
 
-// mountImage mounts Weft's image on the node, as docs/agent.md says, and returns where.
+// mountImage mounts Weft's image on the node and returns the mount point.
 func (r *rig) mountImage() string {
 	r.t.Helper()
 	const where = "/mnt"
@@ -253,5 +252,5 @@ func (r *rig) mountImage() string {
 	return where
 }
 
-// ctx outlives the test's: for what is done at its end.
+// ctx returns a context that is still valid during cleanup.
 func (r *rig) ctx() context.Context { return context.WithoutCancel(r.t.Context()) }

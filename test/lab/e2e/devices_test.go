@@ -37,7 +37,7 @@ const (
 	endpoint    = "e2e-nic.sock"
 )
 
-// nicDelegate keeps what a delegate is given, one file a call, and then is macvlan.
+// nicDelegate saves the config of each call to a file and then runs macvlan.
 const nicDelegate = `#!/bin/sh
 pod=${CNI_ARGS##*K8S_POD_NAME=}
 call=` + nicCalls + `/${pod%%;*}.$CNI_CONTAINERID.$CNI_IFNAME.$CNI_COMMAND
@@ -45,10 +45,9 @@ cat > $call
 exec /opt/cni/bin/macvlan < $call
 `
 
-// A device plugin of its own, registered with the node's kubelet, gives pods devices: each network
-// of a pod is handed one of those that the kubelet gave to this very pod, in order, whatever
-// pods of its name had before and whether or not the kubelet was restarted; a pod with
-// fewer devices than networks is told so, and nothing was called.
+// Each network gets one of the devices that the kubelet allocated to the pod, in order. This also
+// holds for a recreated pod with the same name and after a kubelet restart. A pod with too few devices
+// gets an event before any delegate runs.
 func TestDevicePlugin(t *testing.T) {
 	r := newRig(t)
 	p := r.devicePlugin("0000:0a:00.0", "0000:0a:00.1", "0000:0a:00.2", "0000:0a:00.3")
@@ -65,7 +64,7 @@ func TestDevicePlugin(t *testing.T) {
 	r.step("two pods have the devices that the kubelet gave them")
 	r.remove("one")
 	r.withNICs(p, "one", 2)
-	r.step("so has a pod that was made anew")
+	r.step("a recreated pod has its devices")
 
 	kubelet := func(f func() error) {
 		t.Helper()
@@ -76,21 +75,21 @@ func TestDevicePlugin(t *testing.T) {
 	kubelet(func() error { return r.node.End(t.Context(), lab.Kubelet, syscall.SIGKILL) })
 	kubelet(func() error { return r.node.Start(lab.Kubelet) })
 	p.register()
-	// A kubelet takes a device from a pod that is gone only once it has heard of all pods.
+	// The kubelet reclaims a deleted pod's devices only after it has synced all pods.
 	r.create("after", "")
 	r.running("after")
 	r.remove("two", "after")
 	r.withNICs(p, "two", 2)
-	r.step("and one after a restart of the kubelet")
+	r.step("devices work after a kubelet restart")
 	r.remove("one")
 	r.tooFew(p)
-	r.askedByGet(before, 4)
+	r.checkLookupMetrics(before, 4)
 	r.remove("two")
-	r.wait("the pods to leave nothing", func() error { return r.leftovers() }) // while their delegate is there
+	r.clean() // while the delegate is still installed
 }
 
-// withNICs makes a pod that asks for n devices and has two networks that draw from them, and
-// wants each delegate to be given its device. It returns what the kubelet gave to the pod.
+// withNICs starts a pod with n devices and two networks, verifies the device ID passed to each
+// delegate, and returns the kubelet's allocation.
 func (r *rig) withNICs(p *nics, name string, n int) []string {
 	r.t.Helper()
 	r.create(name, "left, right", wantsNICs(n))
@@ -107,19 +106,19 @@ func (r *rig) withNICs(p *nics, name string, n int) []string {
 			r.t.Fatalf("%s: %v", call, err)
 		}
 		if got := []string{conf.DeviceID, conf.PciBusID, conf.RuntimeConfig.DeviceID}; !slices.Equal(got, []string{given[i], given[i], given[i]}) {
-			r.t.Errorf("%s of pod %s is given the device %q, want %s: the kubelet gave it %q", link, name, got, given[i], given)
+			r.t.Errorf("%s of pod %s got device %q, want %s of the allocation %q", link, name, got, given[i], given)
 		}
 	}
 	r.settled()
 	want := map[string]string{"eth0": "", "net1": given[0], "net2": given[1]}
-	if d := cmp.Diff(want, r.toldDevices(name)); d != "" {
+	if d := cmp.Diff(want, r.reportedDevices(name)); d != "" {
 		r.t.Errorf("devices in network-status of pod %s (-want +got):\n%s", name, d)
 	}
 	return given
 }
 
-// toldDevices are the PCI addresses of device-info in a pod's network-status, by interface.
-func (r *rig) toldDevices(name string) map[string]string {
+// reportedDevices returns the PCI addresses in a pod's network-status by interface.
+func (r *rig) reportedDevices(name string) map[string]string {
 	r.t.Helper()
 	var all []struct {
 		Interface string
@@ -132,40 +131,41 @@ func (r *rig) toldDevices(name string) map[string]string {
 	if err := json.Unmarshal([]byte(r.get(name).Annotations[statusAnnotation]), &all); err != nil {
 		r.t.Fatal(err)
 	}
-	told := map[string]string{}
+	reported := map[string]string{}
 	for _, s := range all {
-		told[s.Interface] = s.Info.PCI.Address
+		reported[s.Interface] = s.Info.PCI.Address
 	}
-	return told
+	return reported
 }
 
-// tooFew has a pod ask for one device and two networks.
+// tooFew creates a pod with one device and two networks.
 func (r *rig) tooFew(p *nics) {
 	r.t.Helper()
 	r.create("few", "left, right", wantsNICs(1))
 	e := r.event("few", fmt.Sprintf("needs a device of %q, and the pod has 1 for 2 networks", nicResource))
-	r.step("one that has too few waits: %s", e.Message)
+	r.step("the pod with too few devices is pending: %s", e.Message)
 	if calls := r.glob(nicCalls + "/few.*"); calls != "" {
 		r.t.Errorf("delegates were called: %s", calls)
 	}
 	if given := p.last(); len(given) != 1 {
-		r.t.Errorf("the kubelet gave it %q: this shows nothing", given)
+		r.t.Errorf("the kubelet allocated %q, want one device", given)
 	}
 	r.remove("few")
 }
 
-// askedByGet wants the agent to have asked the kubelet's socket, so many times at least.
-func (r *rig) askedByGet(before map[string]float64, pods float64) {
+// checkLookupMetrics verifies that the agent used pod-resources Get and the checkpoint for each pod,
+// and never List.
+func (r *rig) checkLookupMetrics(before map[string]float64, pods float64) {
 	r.t.Helper()
 	after := r.metrics()
 	const name = `weft_device_lookup_duration_seconds_count{method=%q,outcome=%q}`
 	for method, least := range map[string]float64{"get": pods, "checkpoint": pods} {
 		if n := after[fmt.Sprintf(name, method, "done")] - before[fmt.Sprintf(name, method, "done")]; n < least {
-			r.t.Errorf("asked by %s %v times, want %v at least", method, n, least)
+			r.t.Errorf("%s was used %v times, want at least %v", method, n, least)
 		}
 	}
 	if n := after[fmt.Sprintf(name, "list", "done")]; n != 0 {
-		r.t.Errorf("the kubelet was asked by List %v times, though it serves Get", n)
+		r.t.Errorf("List was used %v times although the kubelet supports Get", n)
 	}
 }
 
@@ -175,14 +175,14 @@ func wantsNICs(n int) func(*corev1.Pod) {
 	}
 }
 
-// nicNetwork makes a network that draws from the devices.
+// nicNetwork creates a NAD whose resourceName is nicResource.
 func (r *rig) nicNetwork(name string) {
 	r.t.Helper()
 	r.nad(name, `{"cniVersion":"1.0.0","type":"e2e-nic","master":"data","mode":"bridge","capabilities":{"deviceID":true,"CNIDeviceInfoFile":true}}`)
 	r.kubectl("annotate", "network-attachment-definitions", name, "k8s.v1.cni.cncf.io/resourceName="+nicResource)
 }
 
-// nics is a device plugin whose devices are names alone, two on each NUMA node.
+// nics is a device plugin with fake devices, spread over two NUMA nodes.
 type nics struct {
 	deviceplugin.UnimplementedDevicePluginServer
 	r       *rig
@@ -191,15 +191,15 @@ type nics struct {
 
 	mu     sync.Mutex
 	given  [][]string
-	listed chan struct{} // closed once the kubelet that is registered with has the list
+	listed chan struct{} // closed once the current kubelet has received the device list
 }
 
-// devicePlugin starts the plugin, with its device-info files and the delegate, until the test's end.
+// devicePlugin installs the device plugin, its device-info files and the delegate until the test ends.
 func (r *rig) devicePlugin(devices ...string) *nics {
 	r.t.Helper()
 	p := &nics{r: r, devices: devices, end: func() {}}
 	r.t.Cleanup(func() {
-		if r.t.Failed() { // pods that are left need their delegate to end
+		if r.t.Failed() { // the remaining pods need the delegate for DEL
 			if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "pods", "--all", "--timeout=1m", "--namespace="+r.ns); err != nil {
 				r.t.Log(err)
 			}
@@ -220,13 +220,13 @@ func (r *rig) devicePlugin(devices ...string) *nics {
 	return p
 }
 
-// inNode is where a directory of the node is for this process.
+// inNode returns the host path of a file in the node's device plugin directory.
 func (p *nics) inNode(name string) string {
 	return fmt.Sprintf("/proc/%d/root%s", p.r.node.PID(), path.Join(pluginDir, name))
 }
 
-// register serves the plugin and has the kubelet know it. A kubelet clears the directory when it
-// starts: the plugin comes after it.
+// register serves the plugin and registers it. It waits for the kubelet first, which clears the socket
+// directory at startup.
 func (p *nics) register() {
 	r := p.r
 	r.t.Helper()
@@ -287,7 +287,7 @@ func (p *nics) register() {
 	})
 }
 
-// last are the devices of the last allocation, sorted.
+// last returns the devices of the latest allocation, sorted.
 func (p *nics) last() []string {
 	p.r.t.Helper()
 	p.mu.Lock()
@@ -298,12 +298,12 @@ func (p *nics) last() []string {
 	return p.given[len(p.given)-1]
 }
 
-// GetDevicePluginOptions implements the plugin: it has none.
+// GetDevicePluginOptions returns the defaults.
 func (p *nics) GetDevicePluginOptions(context.Context, *deviceplugin.Empty) (*deviceplugin.DevicePluginOptions, error) {
 	return &deviceplugin.DevicePluginOptions{}, nil
 }
 
-// ListAndWatch implements the plugin: the devices never change.
+// ListAndWatch sends the device list once.
 func (p *nics) ListAndWatch(_ *deviceplugin.Empty, to grpc.ServerStreamingServer[deviceplugin.ListAndWatchResponse]) error {
 	res := &deviceplugin.ListAndWatchResponse{}
 	for i, id := range p.devices {
@@ -321,7 +321,7 @@ func (p *nics) ListAndWatch(_ *deviceplugin.Empty, to grpc.ServerStreamingServer
 	return nil
 }
 
-// Allocate implements the plugin, and notes what a container is given.
+// Allocate records each container's devices.
 func (p *nics) Allocate(_ context.Context, req *deviceplugin.AllocateRequest) (*deviceplugin.AllocateResponse, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ask changes what networks a running pod asks for.
-func (r *rig) ask(pod, networks string) {
+// setNetworks sets the networks annotation of a running pod.
+func (r *rig) setNetworks(pod, networks string) {
 	r.t.Helper()
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]any{networksAnnotation: networks}}})
 	if err == nil {
@@ -28,12 +28,12 @@ func (r *rig) ask(pod, networks string) {
 	}
 }
 
-// hasLinks waits until a pod has these interfaces besides eth0 and lo, and its network-status says so.
+// hasLinks waits until the kernel and network-status both show exactly these secondary interfaces.
 func (r *rig) hasLinks(name string, want ...string) {
 	r.t.Helper()
 	r.wait(fmt.Sprintf("pod %s to have %q", name, want), func() error {
 		pod := r.get(name)
-		var links, told []string
+		var links, reported []string
 		for link := range r.links(pod) {
 			if link != "lo" && link != "eth0" {
 				links = append(links, link)
@@ -41,20 +41,20 @@ func (r *rig) hasLinks(name string, want ...string) {
 		}
 		for _, s := range r.status(pod) {
 			if !s.Default {
-				told = append(told, s.Interface)
+				reported = append(reported, s.Interface)
 			}
 		}
 		slices.Sort(links)
-		slices.Sort(told)
-		if !slices.Equal(links, want) || !slices.Equal(told, want) {
-			return fmt.Errorf("it has %q, its status says %q, its last event: %s", links, told, r.lastEvent(name))
+		slices.Sort(reported)
+		if !slices.Equal(links, want) || !slices.Equal(reported, want) {
+			return fmt.Errorf("interfaces %q, network-status %q, last event: %s", links, reported, r.lastEvent(name))
 		}
 		return nil
 	})
 }
 
-// A running pod gets and loses networks as its annotation changes, through the real plugins; what it keeps
-// is not touched, and what is wrong is told and changes nothing. So does the pod of a virtual machine.
+// Editing the annotation adds and removes networks of a running pod, including a virt-launcher pod.
+// Other interfaces are untouched. An invalid edit raises an event and changes nothing.
 func TestHotPlug(t *testing.T) {
 	r := newRig(t)
 	r.with("upkeep")
@@ -62,39 +62,39 @@ func TestHotPlug(t *testing.T) {
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
 	r.create("plug", "bridge")
-	r.create(launcherName, r.launched("bridge"), func(p *corev1.Pod) { p.Labels = map[string]string{"kubevirt.io": "virt-launcher"} })
+	r.create(launcherName, r.launcherNetworks("bridge"), func(p *corev1.Pod) { p.Labels = map[string]string{"kubevirt.io": "virt-launcher"} })
 	r.running("plug", launcherName)
 	r.hasLinks("plug", "net1")
 	kept := r.address(r.get("plug"), "net1", "10.55.0.")
-	r.ask("plug", "bridge, data@extra0")
+	r.setNetworks("plug", "bridge, data@extra0")
 	r.hasLinks("plug", "extra0", "net1")
-	r.ask(launcherName, r.launched("bridge", "data"))
+	r.setNetworks(launcherName, r.launcherNetworks("bridge", "data"))
 	r.hasLinks(launcherName, "podbridge", "poddata")
-	r.ask(launcherName, r.launched("data"))
+	r.setNetworks(launcherName, r.launcherNetworks("data"))
 	r.hasLinks(launcherName, "poddata")
-	r.step("plugged, and the pod of a machine as well")
+	r.step("hot-plug works for both pods")
 	r.create("other", "data")
 	r.running("other")
-	if err := r.say(r.get("other"), r.get("plug"), r.address(r.get("plug"), "extra0", "10.56.0."), 10); err != nil {
+	if err := r.sendTCP(r.get("other"), r.get("plug"), r.address(r.get("plug"), "extra0", "10.56.0."), 10); err != nil {
 		t.Error(err)
 	}
-	r.ask("plug", "bridge, nowhere")
+	r.setNetworks("plug", "bridge, nowhere")
 	r.event("plug", "nowhere")
 	r.hasLinks("plug", "extra0", "net1")
-	r.ask("plug", "bridge")
+	r.setNetworks("plug", "bridge")
 	r.hasLinks("plug", "net1")
 	if now := r.address(r.get("plug"), "net1", "10.55.0."); now != kept {
-		t.Errorf("net1 had %s, and has %s", kept, now)
+		t.Errorf("the address of net1 changed from %s to %s", kept, now)
 	}
 	r.step("unplugged")
 	r.remove("plug", "other", launcherName)
 }
 
-// launcherName is the pod of a virtual machine.
+// launcherName is the name of a KubeVirt VM's pod.
 const launcherName = "virt-launcher-vm-x7k2p"
 
-// launched is the annotation that a launcher has for these networks: KubeVirt names every interface.
-func (r *rig) launched(networks ...string) string {
+// launcherNetworks returns a networks annotation in KubeVirt's style, with explicit interface names.
+func (r *rig) launcherNetworks(networks ...string) string {
 	r.t.Helper()
 	var all []map[string]string
 	for _, n := range networks {
@@ -107,8 +107,8 @@ func (r *rig) launched(networks ...string) string {
 	return string(b)
 }
 
-// A pod whose DEL never comes leaves nothing behind for long: its record, its address and its interface go
-// by themselves, those of the living stay.
+// The agent removes the record and lease of a sandbox that never got a DEL, and leaves live pods
+// alone.
 func TestOrphan(t *testing.T) {
 	r := newRig(t)
 	r.with("upkeep")
@@ -119,39 +119,29 @@ func TestOrphan(t *testing.T) {
 	r.running("lives", "lost")
 	lost := r.get("lost")
 	id := r.sandboxOf(lost)
-	r.sh("cp -a /var/lib/weft/attachments/" + id + "-eth0.jsonl /tmp/kept")
-	lease := r.sh(fmt.Sprintf("grep -l %s /var/lib/cni/networks/*/* | head -n1", id))
+	r.shell("cp -a /var/lib/weft/attachments/" + id + "-eth0.jsonl /tmp/kept")
+	lease := r.shell(fmt.Sprintf("grep -l %s /var/lib/cni/networks/*/* | head -n1", id))
 	r.remove("lost")
-	// As a restored disk has it: record and address are there again, pod and namespace are not.
-	r.sh(fmt.Sprintf("cp -a /tmp/kept /var/lib/weft/attachments/%s-eth0.jsonl && printf '%%s\\r\\nnet1' %s > %s", id, id, strings.TrimSpace(lease)))
-	r.step("the record of a pod that is gone is back")
-	r.wait("the orphan to go", func() error {
-		if out := r.sh("ls /var/lib/weft/attachments"); strings.Contains(out, id) {
+	// Simulate a restored disk: the record and lease exist, but the pod and namespace do not.
+	r.shell(fmt.Sprintf("cp -a /tmp/kept /var/lib/weft/attachments/%s-eth0.jsonl && printf '%%s\\r\\nnet1' %s > %s", id, id, strings.TrimSpace(lease)))
+	r.step("restored the record of a deleted pod")
+	r.wait("the orphan to be removed", func() error {
+		if out := r.shell("ls /var/lib/weft/attachments"); strings.Contains(out, id) {
 			return errors.New(out)
 		}
 		return nil
 	})
-	if out := r.sh(fmt.Sprintf("grep -l %s /var/lib/cni/networks/*/* || true", id)); strings.TrimSpace(out) != "" {
-		t.Errorf("its address is still taken: %s", out)
+	if out := r.shell(fmt.Sprintf("grep -l %s /var/lib/cni/networks/*/* || true", id)); strings.TrimSpace(out) != "" {
+		t.Errorf("the orphan's address is still leased: %s", out)
 	}
 	r.hasLinks("lives", "net1")
 	r.remove("lives")
 }
 
-// sandboxOf is the sandbox of a pod's record.
+// sandboxOf returns the sandbox ID in a pod's record.
 func (r *rig) sandboxOf(pod *corev1.Pod) string {
 	r.t.Helper()
-	out := r.sh("grep -l " + string(pod.UID) + " /var/lib/weft/attachments/*")
+	out := r.shell("grep -l " + string(pod.UID) + " /var/lib/weft/attachments/*")
 	name := strings.TrimSpace(out)
 	return strings.TrimSuffix(name[strings.LastIndex(name, "/")+1:], "-eth0.jsonl")
-}
-
-// sh runs a script on the node.
-func (r *rig) sh(script string) string {
-	r.t.Helper()
-	out, err := r.node.Exec(r.t.Context(), "sh", "-c", script)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return out
 }

@@ -12,13 +12,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 )
 
-// The pods of a node have an address of its subnet, reach the API server by the address that
-// they are told, and their logs and shells can be had.
+// A pod gets an address from its node's CIDR and reaches the API server. kubectl exec and logs work.
 func TestPlainPod(t *testing.T) {
 	cp, namespace := lab.Cluster(t), lab.Namespace(t)
 	lab.Apply(t, lab.PodManifest(namespace, "plain", nil))
@@ -40,7 +39,7 @@ func TestPlainPod(t *testing.T) {
 	}
 }
 
-// Pods of all nodes reach each other. With one node it says nothing new.
+// Pods on different nodes reach each other. Run with NODES=2.
 func TestPodsOfAllNodes(t *testing.T) {
 	cp, namespace := lab.Cluster(t), lab.Namespace(t)
 	var pods []string
@@ -64,7 +63,7 @@ func TestPodsOfAllNodes(t *testing.T) {
 	}
 }
 
-// A node's runtime and kubelet can be ended and come back; its pods live on.
+// Pods survive a restart of containerd and the kubelet.
 func TestRestart(t *testing.T) {
 	cp, namespace := lab.Cluster(t), lab.Namespace(t)
 	lab.Apply(t, lab.PodManifest(namespace, "before", nil))
@@ -78,7 +77,7 @@ func TestRestart(t *testing.T) {
 		if err := n.Start(lab.Containerd); err != nil {
 			t.Fatal(err)
 		}
-		// A kubelet that finds no runtime ends, and nothing here starts it again.
+		// The kubelet exits if the runtime is not up, and the lab does not restart it.
 		if err := n.RuntimeReady(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -91,12 +90,11 @@ func TestRestart(t *testing.T) {
 	restarts, err := cp.Kubectl(t.Context(), "", "get", "pod", "--namespace="+namespace, "before",
 		"--output=jsonpath={.status.phase} {.status.containerStatuses[0].restartCount}")
 	if err != nil || restarts != "Running 0" {
-		t.Errorf("the pod from before: %q, %v", restarts, err)
+		t.Errorf("phase and restart count of the existing pod: %q, %v", restarts, err)
 	}
 }
 
-// A lab whose owner is killed leaves no process, mount, link or namespace, and its cgroups and
-// files only until the next one.
+// Killing a lab's owner leaves no processes, mounts or namespaces. Reap removes its cgroups and files.
 func TestOwnerKilled(t *testing.T) {
 	owner := exec.Command("/proc/self/exe")
 	owner.Env = append(os.Environ(), ownerVariable+"=1")
@@ -125,21 +123,13 @@ func TestOwnerKilled(t *testing.T) {
 	}
 	cgroups := filepath.Join("/sys/fs/cgroup/*", "weft-lab-"+filepath.Base(dir)+"-*")
 	if found, _ := filepath.Glob(cgroups); len(found) == 0 {
-		t.Errorf("no cgroup matches %s while the lab lives", cgroups)
+		t.Errorf("no cgroup matches %s while the lab is running", cgroups)
 	}
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	owner.Wait()
-	for deadline := time.Now().Add(time.Minute); ; {
-		left := inside(t, network)
-		if len(left) == 0 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("processes %v of the lab outlive its owner", left)
-		}
-	}
+	eventually.True(t, "the lab's processes to exit", func() bool { return len(inside(t, network)) == 0 })
 	if after := mounts(t); after != before {
 		t.Errorf("mounts before: %s\nafter: %s", before, after)
 	}
@@ -147,10 +137,10 @@ func TestOwnerKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if found, _ := filepath.Glob(cgroups); len(found) > 0 {
-		t.Errorf("cgroups stay: %v", found)
+		t.Errorf("leftover cgroups: %v", found)
 	}
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
-		t.Errorf("%s stays: %v", dir, err)
+		t.Errorf("%s was not removed: %v", dir, err)
 	}
 }
 
@@ -163,7 +153,7 @@ func mounts(t *testing.T) string {
 	return string(content)
 }
 
-// inside are the processes in a network namespace.
+// inside lists the processes in a network namespace.
 func inside(t *testing.T, network string) []string {
 	t.Helper()
 	links, err := filepath.Glob("/proc/[0-9]*/ns/net")

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// The look for leftovers, by which every scenario ends, sees each kind.
-func TestLeftoversAreSeen(t *testing.T) {
+// The leak check that ends every scenario detects each kind of leak.
+func TestLeakCheck(t *testing.T) {
 	r := newRig(t)
 	if err := r.leftovers(); err != nil {
-		t.Fatal("before anything is left: ", err)
+		t.Fatal("the node is not clean to begin with: ", err)
 	}
 	for kind, commands := range map[string][2]string{
 		"record":  {"mkdir -p -m 700 /var/lib/weft/attachments; echo '{}' > /var/lib/weft/attachments/left-eth0.jsonl", "rm /var/lib/weft/attachments/left-eth0.jsonl"},
@@ -32,14 +32,14 @@ func TestLeftoversAreSeen(t *testing.T) {
 				t.Fatal(err)
 			}
 			if i == 0 {
-				r.wait("a leftover to be seen: "+kind, func() error {
+				r.wait("the leak to be detected: "+kind, func() error {
 					if seen := fmt.Sprint(r.leftovers()); !strings.Contains(seen, kind) {
-						return errors.New("seen was: " + seen)
+						return errors.New("reported: " + seen)
 					}
 					return nil
 				})
 			}
 		}
-		r.wait("what was left to be gone: "+kind, func() error { return r.leftovers() })
+		r.wait("the leak to be cleared: "+kind, func() error { return r.leftovers() })
 	}
 }

@@ -14,8 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// countedPlugins are those that the pods of TestDelegateLimit need; each is replaced by a script
-// around the real one.
+// TestDelegateLimit replaces countedPlugins with wrapper scripts.
 const (
 	countedPlugins = "bridge macvlan"
 	realPlugins    = "/opt/cni/real"
@@ -23,9 +22,8 @@ const (
 	marks          = "/var/lib/cni/marks"
 )
 
-// Many pods at once with delegateLimit 4: all run, and there are never more than four plugins at
-// once, of ADD and DEL together, nor more than three of ADD, since one place is kept for DEL. The
-// plugins count themselves, outside of Weft. A hundred pods take minutes, and say the same.
+// With delegateLimit 4, at most four plugins run at once, and at most three for ADD because one slot
+// is reserved for DEL. The plugins count themselves, independently of Weft.
 func TestDelegateLimit(t *testing.T) {
 	const limitOfAll, limitOfADD = 4, 3
 	total := 20
@@ -41,34 +39,33 @@ func TestDelegateLimit(t *testing.T) {
 	var names []string
 	for n := range total {
 		name := fmt.Sprintf("pod-%d", n)
-		r.create(name, "bridge", untilItEnds)
+		r.create(name, "bridge", withGracePeriod)
 		names = append(names, name)
 	}
-	r.step("%d pods are made", total)
+	r.step("created %d pods", total)
 	r.becomeReady(total)
 	r.step("all of them run")
 	for _, pod := range r.pods() {
 		r.hasNetworks(pod, 1)
 	}
-	all, adds := r.mostAtOnce()
+	all, adds := r.peakConcurrency()
 	if all > limitOfAll || adds > limitOfADD {
-		t.Errorf("%d plugins at once, %d of ADD, want at most %d and %d", all, adds, limitOfAll, limitOfADD)
+		t.Errorf("%d concurrent plugins, %d for ADD; want at most %d and %d", all, adds, limitOfAll, limitOfADD)
 	}
 	if adds < limitOfADD {
-		t.Errorf("%d plugins of ADD at once: the limit of %d was never reached, so this says nothing", adds, limitOfADD)
+		t.Errorf("only %d concurrent ADDs; the test never reached the limit of %d", adds, limitOfADD)
 	}
 	for _, name := range names {
 		r.delete(name)
 	}
 	r.allGone()
 	r.step("all of them are gone")
-	if all, _ := r.mostAtOnce(); all > limitOfAll {
+	if all, _ := r.peakConcurrency(); all > limitOfAll {
 		t.Errorf("%d plugins at once, with DEL, want at most %d", all, limitOfAll)
 	}
 }
 
-// becomeReady waits for so many pods. However long that takes all in all, the next one must be
-// Ready within the limit of a wait.
+// becomeReady waits until total pods are Ready. The timeout restarts whenever there is progress.
 func (r *rig) becomeReady(total int) {
 	r.t.Helper()
 	for ready := 0; ready < total; {
@@ -90,11 +87,11 @@ func (r *rig) becomeReady(total int) {
 	}
 }
 
-// allGone waits for the end of every pod of the test, in the same manner.
+// allGone waits until all of the test's pods are deleted, with the same timeout rule.
 func (r *rig) allGone() {
 	r.t.Helper()
 	for left := len(r.pods()); left > 0; {
-		r.wait(fmt.Sprintf("fewer than %d pods to be there", left), func() error {
+		r.wait(fmt.Sprintf("fewer than %d pods to remain", left), func() error {
 			now := r.pods()
 			if len(now) < left {
 				left = len(now)
@@ -112,9 +109,8 @@ func podReady(pod *corev1.Pod) bool {
 	})
 }
 
-// counting notes how many of the counted plugins live while one begins, itself included. The
-// most that ever lived at once lived when one of them began. One that is killed removes no file,
-// so who has a file is looked up.
+// counting logs how many wrapped plugins are running whenever one starts, which is when any peak
+// occurs. It checks /proc because a killed plugin leaves its marker file behind.
 const counting = `#!/bin/sh
 me=` + livePlugins + `/$$.$CNI_COMMAND
 : > $me
@@ -133,7 +129,7 @@ rm -f $me
 exit $status
 `
 
-// countPlugins puts the scripts in place until the test's end.
+// countPlugins installs the wrappers until the test ends.
 func (r *rig) countPlugins() {
 	r.t.Helper()
 	r.shell("mkdir -p " + realPlugins + " " + livePlugins + " && cd /opt/cni/bin && cp " + countedPlugins + " " + realPlugins + " && : > " + marks)
@@ -149,8 +145,8 @@ func (r *rig) countPlugins() {
 	}
 }
 
-// mostAtOnce is how many plugins ran at once at most: all of them, and those of ADD.
-func (r *rig) mostAtOnce() (all, adds int) {
+// peakConcurrency returns the highest number of concurrent plugins, overall and for ADD.
+func (r *rig) peakConcurrency() (all, adds int) {
 	r.t.Helper()
 	calls := map[string]int{}
 	for line := range strings.Lines(r.file(marks)) {
@@ -162,6 +158,6 @@ func (r *rig) mostAtOnce() (all, adds int) {
 		calls[command]++
 		all, adds = max(all, nowAll), max(adds, nowADD)
 	}
-	r.step("calls of plugins: %v; at once at most %d, and %d of ADD", calls, all, adds)
+	r.step("plugin calls: %v; peak concurrency %d, %d for ADD", calls, all, adds)
 	return all, adds
 }

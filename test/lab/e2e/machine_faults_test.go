@@ -22,30 +22,30 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// fullVariable asks for the parts that take too long for every change: make e2e-full.
+// fullVariable enables the slow scenarios. make e2e-full sets it.
 const fullVariable = "WEFT_E2E_FULL"
 
-// gate is a webhook that the status of claims has to pass.
+// gate is an admission webhook that blocks claim status updates until it is released.
 type gate struct {
-	arrived chan struct{} // closed when the first one is there
+	arrived chan struct{} // closed by the first request
 	open    chan struct{} // closed by release
 	once    sync.Once
 	opened  sync.Once
 }
 
-// wait waits for the first one.
+// wait waits for the first request.
 func (g *gate) wait(t *testing.T) {
 	t.Helper()
 	select {
 	case <-g.arrived:
 	case <-time.After(limit):
-		t.Fatal("the status of the claim is not written")
+		t.Fatal("timed out waiting for a claim status update")
 	}
 }
 
 func (g *gate) release() { g.opened.Do(func() { close(g.open) }) }
 
-// ServeHTTP lets everything pass once the gate is open.
+// ServeHTTP admits the request once the gate is released.
 func (g *gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var review struct {
 		Request struct {
@@ -81,7 +81,7 @@ webhooks:
     matchConditions: [{name: agents, expression: 'request.userInfo.username == "system:serviceaccount:kube-system:weft-agent"'}]
 `
 
-// closedGate holds up what agents write into the status of the test's claims.
+// closedGate blocks the agents' status updates to the test's claims.
 func (r *machineRig) closedGate() *gate {
 	r.t.Helper()
 	g := &gate{arrived: make(chan struct{}), open: make(chan struct{})}
@@ -102,13 +102,13 @@ func (r *machineRig) closedGate() *gate {
 	return g
 }
 
-// signalAgentThere sends the machine's agent a signal.
-func (r *machineRig) signalAgentThere(signal string) {
+// signalVMAgent signals the agent in the VM.
+func (r *machineRig) signalVMAgent(signal string) {
 	r.t.Helper()
 	r.on("kill -" + signal + " $(pidof weft-agent)")
 }
 
-// prepared waits until the claim of a pod is.
+// prepared waits until a pod's claim lists devices in its status.
 func (r *machineRig) prepared(pod string) {
 	r.t.Helper()
 	r.wait("the claim of "+pod+" to be prepared", func() error {
@@ -125,16 +125,16 @@ func (r *machineRig) prepared(pod string) {
 	})
 }
 
-// has is running, and the pod must have its device: there is no moment at which it runs without.
+// has waits until a pod is Ready and requires its device to be up by then.
 func (r *machineRig) has(pod, link string) {
 	r.t.Helper()
 	r.running(pod)
 	if out := r.exec(pod, "ip", "link", "show", "dev", link); !strings.Contains(out, "UP") {
-		r.t.Errorf("pod %s runs, and its %s is: %s", pod, link, out)
+		r.t.Errorf("pod %s is running but %s is not up: %s", pod, link, out)
 	}
 }
 
-// killedBeforeStatus: the agent dies after it has set up the device, and before the claim says so.
+// killedBeforeStatus kills the agent between setting up a device and writing the claim status.
 func (r *machineRig) killedBeforeStatus() {
 	g := r.closedGate()
 	r.create("killed", "", claiming("sriov-claim"))
@@ -142,40 +142,39 @@ func (r *machineRig) killedBeforeStatus() {
 	if vfs, _ := r.vfs(); !strings.Contains(strings.Join(vfs, "\n"), "vlan 1001") {
 		r.t.Errorf("the device is not set up yet: %q", vfs)
 	}
-	r.signalAgentThere("KILL")
+	r.signalVMAgent("KILL")
 	r.step("the agent was killed")
 	g.release()
 	r.has("killed", "sriov0")
 	r.remove("killed")
 }
 
-// killedBeforeRow: the claim's status is written, and the agent, which is stopped before, dies without
-// having heard of it.
+// killedBeforeRow kills the agent after the claim status is stored but before it reads the response.
 func (r *machineRig) killedBeforeRow() {
 	g := r.closedGate()
 	r.create("written", "", claiming("sriov-claim"))
 	g.wait(r.t)
-	r.signalAgentThere("STOP")
+	r.signalVMAgent("STOP")
 	g.release()
 	r.prepared("written")
-	r.signalAgentThere("KILL")
+	r.signalVMAgent("KILL")
 	r.step("the agent was killed")
 	r.has("written", "sriov0")
 	r.remove("written")
 }
 
-// hooksHeldUp: the agent does not answer anybody for longer than the runtime waits for a hook.
-func (r *machineRig) hooksHeldUp() {
+// hookTimeout suspends the agent for longer than the runtime's NRI timeout.
+func (r *machineRig) hookTimeout() {
 	r.create("held", "", claiming("sriov-claim"))
 	r.prepared("held")
-	r.signalAgentThere("STOP")
+	r.signalVMAgent("STOP")
 	r.step("the agent is stopped")
 	deadline := time.After(15 * time.Second)
 	for tick := time.NewTicker(time.Second); ; {
 		select {
 		case <-tick.C:
 			if pod := r.get("held"); pod.Status.Phase == corev1.PodRunning {
-				r.has("held", "sriov0") // it was handed over before the signal
+				r.has("held", "sriov0") // the device was moved before the signal arrived
 			}
 			continue
 		case <-deadline:
@@ -183,13 +182,12 @@ func (r *machineRig) hooksHeldUp() {
 		tick.Stop()
 		break
 	}
-	r.signalAgentThere("CONT")
+	r.signalVMAgent("CONT")
 	r.has("held", "sriov0")
 	r.remove("held")
 }
 
-// rebooted: the machine loses its power with two claims prepared, of which nothing is left in the
-// kernel.
+// rebooted power-cycles the VM with two claims prepared. Both pods must get their devices back.
 func (r *machineRig) rebooted() {
 	r.create("vf", "", claiming("sriov-claim"))
 	r.create("dummy", "", claiming("fast"))
@@ -198,7 +196,7 @@ func (r *machineRig) rebooted() {
 	if err := r.machine.Reboot(r.t.Context()); err != nil {
 		r.t.Fatal(err)
 	}
-	r.step("the machine is up again")
+	r.step("the VM has rebooted")
 	for pod, link := range map[string]string{"vf": "sriov0", "dummy": "fast0"} {
 		r.wait("pod "+pod+" to have its device again", func() error {
 			out, err := r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "exec", pod, "--", "ip", "link", "show", "dev", link)
@@ -209,64 +207,62 @@ func (r *machineRig) rebooted() {
 		})
 	}
 	if vfs, _ := r.vfs(); !strings.Contains(strings.Join(vfs, "\n"), "vlan 1001") {
-		r.t.Errorf("the PF says %q", vfs)
+		r.t.Errorf("no VF has VLAN 1001: %q", vfs)
 	}
 	r.remove("vf", "dummy")
 }
 
-// whenCards runs a command on the machine as soon as a test on the number of cards that the host has
-// holds; the number is less by one while a pod has one. Nothing but the shell runs until then.
-func (r *machineRig) whenCards(test, command string) {
+// whenNICCount runs command in the VM as soon as the number of NICs in the host namespace compares to
+// the idle count by the test(1) operator test. It spins on shell builtins to react quickly.
+func (r *machineRig) whenNICCount(test, command string) {
 	r.t.Helper()
-	cards := 0
+	count := 0
 	for _, link := range r.links {
 		if !strings.HasPrefix(link, "dummy") {
-			cards++
+			count++
 		}
 	}
 	r.on(fmt.Sprintf(`agent=$(pidof weft-agent); i=0
 		while set -- /sys/class/net/*/device; ! [ $# %s %d ]; do i=$((i + 1)); [ $i -lt 3000000 ] || exit 1; done
-		%s`, test, cards, command))
+		%s`, test, count, command))
 }
 
-// killedBeforeStart: the agent dies once the device has left the host, before the pod runs.
+// killedBeforeStart kills the agent after the device has moved into the pod, before the pod starts.
 func (r *machineRig) killedBeforeStart() {
 	r.create("early", "", claiming("sriov-claim"))
-	r.whenCards("-lt", "kill -KILL $agent")
+	r.whenNICCount("-lt", "kill -KILL $agent")
 	r.step("the agent was killed; the pod is %s", r.get("early").Status.Phase)
 	r.has("early", "sriov0")
 	r.remove("early")
 }
 
-// killedBeforeUnprepare: the agent dies once the device is back in the host, before the kubelet has the
-// claim unprepared.
+// killedBeforeUnprepare kills the agent after the device has returned to the host, before Unprepare.
 func (r *machineRig) killedBeforeUnprepare() {
 	r.create("late", "", claiming("sriov-claim"))
 	r.has("late", "sriov0")
 	if err := r.kube.CoreV1().Pods(r.ns).Delete(r.t.Context(), "late", metav1.DeleteOptions{}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.whenCards("-ge", "kill -KILL $agent")
+	r.whenNICCount("-ge", "kill -KILL $agent")
 	r.step("the agent was killed")
 	r.gone("late")
 }
 
-// withoutHooks: the runtime's socket is away, for an agent that starts; pods get their devices from the
-// CNI plugin all the same.
-func (r *machineRig) withoutHooks() {
+// withoutNRI restarts the agent with no NRI socket. Pods get their devices through the CNI plugin.
+func (r *machineRig) withoutNRI() {
 	r.on("mv /var/run/nri/nri.sock /var/run/nri/away")
-	r.signalAgentThere("KILL")
+	r.signalVMAgent("KILL")
 	r.create("unhooked", "", claiming("sriov-claim"))
 	r.has("unhooked", "sriov0")
 	r.on("mv /var/run/nri/away /var/run/nri/nri.sock")
 	r.remove("unhooked")
 }
 
-// replaceAgentThere replaces the machine's agent, whose process cannot be seen from here.
-func (r *machineRig) replaceAgentThere() {
+// replaceVMAgent is replaceAgent for a VM, whose processes the host cannot see.
+func (r *machineRig) replaceVMAgent() {
 	r.t.Helper()
 	r.deleteAgent()
-	r.wait("the machine's agent to be ready", func() error {
+	r.wait("the VM's agent to be ready", func() error {
 		pod, err := r.agentPod()
 		if err != nil {
 			return err
@@ -280,15 +276,15 @@ func (r *machineRig) replaceAgentThere() {
 	})
 }
 
-// hooksAlone: weft-cni is not the node's plugin. The hooks give pods what they claim; when they are held
-// up nobody can keep a pod from running without, and that is told, on the pod.
-func (r *machineRig) hooksAlone() {
+// nriOnly runs without weft-cni, so that only NRI hooks move devices. NRI fails open: if a hook times
+// out, the pod starts without its device, and the agent must report that in an event.
+func (r *machineRig) nriOnly() {
 	before := r.setConfig("cni: {enabled: false}\nnetworkDriver: {enabled: true}\n")
 	defer func() {
 		r.setConfig(before)
-		r.replaceAgentThere()
+		r.replaceVMAgent()
 	}()
-	r.replaceAgentThere()
+	r.replaceVMAgent()
 	r.on("mv /etc/cni/net.d/00-weft.conflist /run/")
 	defer r.on("mv /run/00-weft.conflist /etc/cni/net.d/")
 
@@ -298,29 +294,29 @@ func (r *machineRig) hooksAlone() {
 		r.t.Errorf("the pod has a record: %s", left)
 	}
 	r.remove("hooked")
-	r.home()
+	r.waitReleased()
 
 	g := r.closedGate()
 	r.create("naked", "", claiming("sriov-claim"))
 	g.wait(r.t)
 	g.release()
-	// Its namespace is there before the hook is called. A link in it has the device's name: what is late
-	// cannot be mended.
+	// The namespace appears before the hook runs. Suspend the agent then, and take the device's name,
+	// so that it cannot move the device late.
 	r.on(`agent=$(pidof weft-agent); i=0
 		while set -- /run/netns/*; ! [ -e "$1" ]; do i=$((i + 1)); [ $i -lt 3000000 ] || exit 1; done
 		kill -STOP $agent
 		until /usr/bin/ip -n ${1##*/} link add sriov0 type dummy 2>/dev/null; do i=$((i + 1)); [ $i -lt 3000000 ] || exit 1; done`)
 	r.running("naked")
 	r.step("the pod runs without its device")
-	r.signalAgentThere("CONT")
+	r.signalVMAgent("CONT")
 	r.event("naked", "runs without a device that it claimed", "sriov0")
 	if n := r.metrics()["weft_driver_pods_without_device_total"]; n < 1 {
-		r.t.Errorf("the metric says %v", n)
+		r.t.Errorf("weft_driver_pods_without_device_total = %v, want at least 1", n)
 	}
 	r.remove("naked")
 }
 
-// restarted: a component of the node ends and starts again below running pods, which are then deleted.
+// restarted restarts a node component under a running pod, then deletes the pod and starts another.
 func (r *machineRig) restarted(name string, signal syscall.Signal) {
 	r.create("lives", "", claiming("sriov-claim"))
 	r.has("lives", "sriov0")
@@ -347,8 +343,9 @@ func (r *machineRig) restarted(name string, signal syscall.Signal) {
 	r.remove("next")
 }
 
-// serverAway: nobody can be asked for a minute; who runs goes on, and who is new comes later.
-func (r *machineRig) serverAway() {
+// apiServerOutage stops the API server for a minute. Running pods keep their devices, and a new pod
+// starts afterwards.
+func (r *machineRig) apiServerOutage() {
 	r.create("before", "", claiming("sriov-claim"))
 	r.has("before", "sriov0")
 	r.create("during", "", claiming("fast"))
@@ -367,9 +364,9 @@ func (r *machineRig) serverAway() {
 	r.remove("before", "during")
 }
 
-// forced: a pod is deleted without waiting for its node, and its device is the next one's.
+// forced force-deletes a pod and verifies that the next pod gets its device.
 func (r *machineRig) forced() {
-	for i := range 4 { // all there are
+	for i := range 4 { // exhaust the pool
 		r.create(fmt.Sprint("f", i), "", claiming("sriov-claim"))
 	}
 	r.running("f0", "f1", "f2", "f3")
@@ -379,7 +376,7 @@ func (r *machineRig) forced() {
 	r.remove("next", "f1", "f2", "f3")
 }
 
-// drained: a node whose pods are evicted has its devices back.
+// drained verifies that draining the node releases its devices.
 func (r *machineRig) drained() {
 	r.create("drained", "", claiming("sriov-claim", "fast"))
 	r.has("drained", "sriov0")
@@ -388,7 +385,7 @@ func (r *machineRig) drained() {
 	r.kubectl("uncordon", seedNode)
 }
 
-// reconfigured: while a pod has a device, pools and their numbers change; the pod keeps what it has.
+// reconfigured renames and resizes a pool while a pod keeps its device.
 func (r *machineRig) reconfigured(config string) {
 	r.create("keeps", "", claiming("sriov-claim"))
 	r.has("keeps", "sriov0")
@@ -412,11 +409,11 @@ func (r *machineRig) reconfigured(config string) {
 	})
 }
 
-// full says whether the long parts run as well.
+// full reports whether the slow scenarios are enabled.
 func full(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(fullVariable) == "" {
-		t.Logf("the long parts are for make e2e-full (%s=1)", fullVariable)
+		t.Logf("skipping the slow scenarios; run make e2e-full or set %s=1", fullVariable)
 		return false
 	}
 	return true

@@ -23,17 +23,17 @@ import (
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// seedNode is the node's name in the manifests of the network driver's walk-through.
+// seedNode is the node name used by the network driver's example manifests.
 const seedNode = "worker-node-1"
 
-// machineRig is a rig with a node that is a machine of its own, with an SR-IOV card.
+// machineRig is a rig with an additional VM node that has an SR-IOV NIC.
 type machineRig struct {
 	*rig
 	machine *lab.Node
-	links   []string // of the host, while no pod has any
+	links   []string // the VM's links when no device is allocated
 }
 
-// newMachineRig starts the machine in a cluster whose agents have the driver.
+// newMachineRig enables the network driver and starts a VM node.
 func newMachineRig(t *testing.T) *machineRig {
 	t.Helper()
 	r := newRig(t)
@@ -41,7 +41,7 @@ func newMachineRig(t *testing.T) *machineRig {
 	return r.startMachine(seedNode)
 }
 
-// startMachine adds a machine to the cluster until the test ends.
+// startMachine adds a VM node until the test ends.
 func (r *rig) startMachine(name string) *machineRig {
 	r.t.Helper()
 	node, err := r.cp.StartMachine(r.t.Context(), name)
@@ -53,32 +53,32 @@ func (r *rig) startMachine(name string) *machineRig {
 			r.t.Error(err)
 		}
 	})
-	r.step("machine %s is ready", node.Name)
-	r.patience = 3 * limit // all takes ten times as long there
+	r.step("VM %s is ready", node.Name)
+	r.timeout = 3 * limit // emulation is about ten times slower
 	m := &machineRig{rig: r, machine: node}
 	r.t.Cleanup(m.keepMachineLogs)
 	return m
 }
 
-// part is a sub-test on the same machine; a part that fails does not stop the others.
+// part runs a subtest on the shared VM and then verifies that all devices were released.
 func (r *machineRig) part(name string, f func()) {
 	outer := r.t
 	outer.Run(name, func(t *testing.T) {
 		r.t = t
 		defer func() {
-			if t.Failed() { // the next part's names are the same
+			if t.Failed() { // later subtests reuse the pod names
 				_, err := r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "delete", "pods", "--all", "--timeout=120s")
-				r.step("the pods of what failed are deleted: %v", err)
+				r.step("deleted the failed subtest's pods: %v", err)
 			}
 			r.t = outer
 		}()
 		r.step("%s", name)
 		f()
-		r.home()
+		r.waitReleased()
 	})
 }
 
-// on runs a script on the machine.
+// on runs a shell script in the VM.
 func (r *machineRig) on(script string) string {
 	r.t.Helper()
 	out, err := r.machine.Exec(r.ctx(), "sh", "-c", script)
@@ -88,7 +88,7 @@ func (r *machineRig) on(script string) string {
 	return out
 }
 
-// agent runs a command in the machine's agent.
+// agent runs a command in the VM's agent container.
 func (r *machineRig) agent(args ...string) (string, error) {
 	pods, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), metav1.ListOptions{
 		LabelSelector: "app.kubernetes.io/component=agent", FieldSelector: "status.phase=Running,spec.nodeName=" + r.machine.Name,
@@ -102,7 +102,7 @@ func (r *machineRig) agent(args ...string) (string, error) {
 	return r.cp.Kubectl(r.ctx(), "", append([]string{"--namespace=" + agentNamespace, "exec", pods.Items[0].Name, "-c", "agent", "--"}, args...)...)
 }
 
-// tables are what the driver's own inspection says, through the documented jq program.
+// tables returns the driver's StateDB tables, filtered by the documented jq program.
 func (r *machineRig) tables() (t struct {
 	Inventory   []map[string]any
 	Allocations []map[string]any
@@ -125,11 +125,11 @@ func (r *machineRig) tables() (t struct {
 	return t, json.NewDecoder(bytes.NewReader(out)).Decode(&t)
 }
 
-// home waits until nothing of the test's is left: no pod has a device, every virtual function is in
-// the host under its name, without a VLAN.
-func (r *machineRig) home() {
+// waitReleased waits until no device is allocated and every VF is back in the host namespace, with its
+// original name and no VLAN.
+func (r *machineRig) waitReleased() {
 	r.t.Helper()
-	r.wait("the devices to be home", func() error {
+	r.wait("all devices to be released", func() error {
 		t, err := r.tables()
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func (r *machineRig) home() {
 		if len(t.Allocations) > 0 {
 			return fmt.Errorf("allocations %v", t.Allocations)
 		}
-		if left := r.on(leftThere); left != "" {
+		if left := r.on(listPodState); left != "" {
 			return errors.New(left)
 		}
 		vfs, links := r.vfs()
@@ -152,11 +152,10 @@ func (r *machineRig) home() {
 	}
 }
 
-// leftThere lists what belongs to pods: records, namespaces, addresses.
-const leftThere = `ls /var/lib/weft/attachments /var/lib/weft/handovers /var/lib/weft/devices /run/netns /var/lib/cni/networks/*/1* 2>/dev/null | grep -v ':$' | grep . || true`
+// listPodState lists the records, namespaces and leases of pods.
+const listPodState = `ls /var/lib/weft/attachments /var/lib/weft/handovers /var/lib/weft/devices /run/netns /var/lib/cni/networks/*/1* 2>/dev/null | grep -v ':$' | grep . || true`
 
-// vfs are the lines that tell what the PF says of its virtual functions, and the host's devices and
-// dummy links.
+// vfs returns the PF's "vf" lines from ip link, and the names of the VM's physical and dummy links.
 func (r *machineRig) vfs() (vfs, links []string) {
 	for line := range strings.Lines(r.on("/usr/bin/ip link show dev " + lab.PF)) {
 		if line = strings.TrimSpace(line); strings.HasPrefix(line, "vf ") {
@@ -166,7 +165,7 @@ func (r *machineRig) vfs() (vfs, links []string) {
 	return vfs, strings.Fields(r.on("ls -d /sys/class/net/*/device /sys/class/net/dummy* 2>/dev/null | cut -d/ -f5"))
 }
 
-// keepMachineLogs is keepLogs for the machine.
+// keepMachineLogs saves the VM's state if the test failed.
 func (r *machineRig) keepMachineLogs() {
 	if !r.t.Failed() {
 		return
@@ -179,8 +178,8 @@ func (r *machineRig) keepMachineLogs() {
 	}
 }
 
-// seed are the manifests of the walk-through, as they stand but for names that are wrong there, and
-// the image of its application, which is any.
+// seed returns the example manifests, with an inconsistent template name corrected and busybox as the
+// image.
 func seed(t *testing.T) (config, objects, pod string) {
 	t.Helper()
 	content, err := os.ReadFile("../api/testdata/seed.yaml")
@@ -192,7 +191,7 @@ func seed(t *testing.T) (config, objects, pod string) {
 	return parts[0], parts[1] + "---\n" + parts[2], parts[3]
 }
 
-// claiming makes a pod be scheduled, with claims made of templates.
+// claiming adds a claim for each template and lets the scheduler place the pod on seedNode.
 func claiming(templates ...string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		pod.Spec.NodeName = ""
@@ -206,7 +205,7 @@ func claiming(templates ...string) func(*corev1.Pod) {
 	}
 }
 
-// template is a claim template of a class, with the parameters that it gives the driver.
+// template returns a ResourceClaimTemplate for a device class, with opaque driver parameters.
 func template(name, class, parameters string) string {
 	return fmt.Sprintf(`
 apiVersion: resource.k8s.io/v1
@@ -226,7 +225,7 @@ const (
 	dummyClass = "fast-net.networkdriver.cilium.io"
 )
 
-// dummyClassManifest is the walk-through's class for the other pool.
+// dummyClassManifest is the DeviceClass of the dummy pool.
 const dummyClassManifest = `
 apiVersion: resource.k8s.io/v1
 kind: DeviceClass
@@ -236,19 +235,19 @@ spec:
 ---
 `
 
-// withDummies is the walk-through's configuration with dummy links added.
+// withDummies adds a pool of dummy links to the example node config.
 func withDummies(config string) string {
 	return strings.NewReplacer("  deviceManagerConfigs:\n", "  deviceManagerConfigs:\n    dummy: {enabled: true, count: 3}\n",
 		"  pools:\n", "  pools:\n    - {name: fast-net, filter: {deviceManagers: [dummy]}}\n").Replace(config)
 }
 
-// A whole node with a real SR-IOV card: from manifests to packets, and back.
+// TestMachine runs the network driver scenarios on a VM node with real VFs.
 func TestMachine(t *testing.T) {
 	r := newMachineRig(t)
 	config, objects, pod := seed(t)
 	own := r.node
 	defer func() { r.node = own }()
-	r.node = r.machine // what is offered is this node's
+	r.node = r.machine // point the rig's helpers at the VM
 	for _, kind := range []string{"ndnc/" + seedNode, "deviceclass/" + sriovClass, "deviceclass/" + dummyClass} {
 		t.Cleanup(func() {
 			if _, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found", kind); err != nil {
@@ -268,29 +267,29 @@ func TestMachine(t *testing.T) {
 	r.part("packets", r.packets)
 	lab.Apply(t, withDummies(config))
 	r.offers(2, append(slices.Clone(devices), "dummy0", "dummy1", "dummy2")...)
-	r.part("the agent is killed between setting up and the claim's status", r.killedBeforeStatus)
-	r.part("the hooks are held up", r.hooksHeldUp)
+	r.part("agent killed before the claim status is written", r.killedBeforeStatus)
+	r.part("NRI hook timeout", r.hookTimeout)
 	if full(t) {
-		r.part("a pool of three and four pods", r.fourthWaits)
+		r.part("pool exhausted", r.fourthWaits)
 		r.part("claims and networks in a pod", r.claimsAndNetworks)
 		r.part("a network takes its device from a claim", r.networkOfClaim)
 		r.part("the configuration changes", func() { r.reconfigured(config) })
 		r.part("a pod is deleted by force", r.forced)
 		r.part("the node is drained", r.drained)
-		r.part("the agent is killed between the claim's status and the table", r.killedBeforeRow)
-		r.part("the agent is killed between handing over and the pod's start", r.killedBeforeStart)
-		r.part("the agent is killed between the sandbox's end and giving back", r.killedBeforeUnprepare)
-		r.part("the runtime's hooks are not there", r.withoutHooks)
-		r.part("there is nothing but the runtime's hooks", r.hooksAlone)
+		r.part("agent killed after the claim status is written", r.killedBeforeRow)
+		r.part("agent killed before the pod starts", r.killedBeforeStart)
+		r.part("agent killed before Unprepare", r.killedBeforeUnprepare)
+		r.part("without NRI", r.withoutNRI)
+		r.part("NRI only", r.nriOnly)
 		r.part("the kubelet is restarted", func() { r.restarted(lab.Kubelet, syscall.SIGTERM) })
 		r.part("containerd is restarted", func() { r.restarted(lab.Containerd, syscall.SIGTERM) })
 		r.part("containerd is killed", func() { r.restarted(lab.Containerd, syscall.SIGKILL) })
-		r.part("the API server is away", r.serverAway)
+		r.part("API server outage", r.apiServerOutage)
 	}
-	r.part("the machine is rebooted", r.rebooted)
+	r.part("reboot", r.rebooted)
 }
 
-// walkThrough is the network driver's documented way, with its commands.
+// walkThrough runs the commands of the DRA guide.
 func (r *machineRig) walkThrough(pod string) {
 	lab.Apply(r.t, pod, "--namespace="+r.ns)
 	r.running("dpdk-app")
@@ -321,10 +320,10 @@ func (r *machineRig) walkThrough(pod string) {
 	vfs, _ := r.vfs()
 	id := slices.Index([]string{"0000-00-14-0", "0000-00-14-2", "0000-00-14-4", "0000-00-14-6"}, device)
 	if id < 0 || len(vfs) != 4 || !strings.Contains(vfs[id], "vlan 1001") {
-		r.t.Errorf("the PF says of VF %d: %q", id, vfs)
+		r.t.Errorf("want VLAN 1001 on VF %d, got %q", id, vfs)
 	}
 	if len(claim.Status.Devices) != 1 || claim.Status.Devices[0].NetworkData == nil || claim.Status.Devices[0].NetworkData.InterfaceName != "sriov0" {
-		r.t.Errorf("the claim says %+v", claim.Status.Devices)
+		r.t.Errorf("claim status = %+v", claim.Status.Devices)
 	}
 	for _, look := range []struct {
 		args string
@@ -347,8 +346,7 @@ func (r *machineRig) walkThrough(pod string) {
 	r.step("the pod is gone")
 }
 
-// packets go from one pod's device to another's: by the card's own switch, in the VLAN that the PF
-// gives both, and not to one in none.
+// packets verifies that VFs in the same VLAN reach each other and that an untagged VF is isolated.
 func (r *machineRig) packets() {
 	for i, template := range []string{"sriov-claim", "sriov-claim", "plain"} {
 		r.create(fmt.Sprint("p", i), "", claiming(template))
@@ -360,7 +358,7 @@ func (r *machineRig) packets() {
 		r.exec(pod, "ip", "address", "add", fmt.Sprintf("10.77.0.%d/24", i+1), "dev", link)
 	}
 	ping := []string{"--namespace=" + r.ns, "exec", "p0", "--", "timeout", "20", "ping", "-c1", "-W5"}
-	r.wait("the answer of the pod in the same VLAN", func() error {
+	r.wait("a reply from the pod in the same VLAN", func() error {
 		_, err := r.cp.Kubectl(r.ctx(), "", append(slices.Clone(ping), "10.77.0.2")...)
 		return err
 	})
@@ -370,7 +368,7 @@ func (r *machineRig) packets() {
 	r.remove("p0", "p1", "p2")
 }
 
-// fourthWaits until one of the three devices is free.
+// fourthWaits verifies that a fourth pod stays pending until one of three devices is released.
 func (r *machineRig) fourthWaits() {
 	for i := range 4 {
 		r.create(fmt.Sprint("d", i), "", claiming("fast"))
@@ -405,12 +403,13 @@ func (r *machineRig) fourthWaits() {
 	r.remove("d0", "d1", "d2", "d3")
 }
 
-// claimsAndNetworks: two claims in a pod; a claim and a network, and their names clash.
+// claimsAndNetworks covers two claims in a pod, a claim with a NAD, and an interface name conflict
+// between them.
 func (r *machineRig) claimsAndNetworks() {
 	r.nad("bridge", bridgeConfig)
 	r.create("two", "", claiming("fast", "sriov-claim"))
 	r.create("both", "bridge", claiming("sriov-claim"))
-	r.create("clash", "bridge", claiming("other")) // net1 is what the first network is called
+	r.create("clash", "bridge", claiming("other")) // the claim and the NAD both want net1
 	r.running("two", "both")
 	for pod, links := range map[string][]string{"two": {"fast0", "sriov0"}, "both": {"sriov0", "net1"}} {
 		out := r.exec(pod, "ip", "link")
@@ -424,8 +423,8 @@ func (r *machineRig) claimsAndNetworks() {
 	r.remove("clash", "both", "two")
 }
 
-// cardNetwork takes what device the pod has of the pool, and has no parameters of its own.
-const cardNetwork = `
+// vfNetwork attaches whichever device the pod has claimed from the SR-IOV pool.
+const vfNetwork = `
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -435,24 +434,24 @@ spec:
   config: '{"cniVersion": "1.0.0", "name": "card", "type": "host-device"}'
 `
 
-// networkOfClaim: the device of a claim is moved by the network's plugin, under the network's name, and
-// it is not moved twice.
+// networkOfClaim verifies that a claimed device used by a NAD is moved only by the NAD's plugin and
+// gets the requested interface name.
 func (r *machineRig) networkOfClaim() {
-	lab.Apply(r.t, cardNetwork, "--namespace="+r.ns)
+	lab.Apply(r.t, vfNetwork, "--namespace="+r.ns)
 	r.create("drawn", "card@drawn0", claiming("sriov-claim"))
 	r.has("drawn", "drawn0")
 	if out := r.exec("drawn", "ip", "-o", "link"); strings.Contains(out, "sriov0") || strings.Count(out, "\n") != 3 {
-		r.t.Errorf("in the pod, beside lo and eth0:\n%s", out)
+		r.t.Errorf("want only lo, eth0 and drawn0, got:\n%s", out)
 	}
 	r.wait("network-status of drawn", func() error {
 		all := r.status(r.get("drawn"))
 		if len(all) != 2 || all[1].Interface != "drawn0" || all[1].Name != r.ns+"/card" {
-			return fmt.Errorf("it says %+v", all)
+			return fmt.Errorf("got %+v", all)
 		}
 		return nil
 	})
 	if vfs, _ := r.vfs(); !strings.Contains(strings.Join(vfs, "\n"), "vlan 1001") {
-		r.t.Errorf("the PF says %q", vfs)
+		r.t.Errorf("no VF has VLAN 1001: %q", vfs)
 	}
 	r.create("less", "card,card", claiming("sriov-claim"))
 	r.event("less", "networks[1]", "sriov-pool", "1 for 2 networks")

@@ -14,12 +14,12 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// anywhere lets the scheduler choose among the nodes that have what the pod claims.
+// anywhere lets the scheduler choose any node.
 func anywhere(pod *corev1.Pod) { pod.Spec.NodeSelector = nil }
 
-// Two machines have the same card at the same addresses, and pools of the same name. Each device of both is
-// had by one pod, and no more pods run than there are devices; they keep theirs while the agents are replaced
-// one by one, and a pod that ends meanwhile makes room for one that waits.
+// Two nodes have identical PCI addresses and pool names. Each device goes to exactly one pod. Pods
+// keep their devices during a rolling update of the agents, and a device released meanwhile goes to a
+// pending pod.
 func TestTwoMachines(t *testing.T) {
 	first := newMachineRig(t)
 	machines := []*machineRig{first, first.startMachine("worker-node-2")}
@@ -51,32 +51,32 @@ func TestTwoMachines(t *testing.T) {
 	}
 	r.create("more", "", claiming("sriov-claim"), anywhere)
 	r.eventOf("default-scheduler", "more", "cannot allocate all claims")
-	r.step("all devices of both are had")
-	before := first.had(machines, devices)
+	r.step("all devices are allocated")
+	before := first.devicesByPod(machines, devices)
 
 	r.kubectl("rollout", "restart", "daemonset/"+agentName, "--namespace="+agentNamespace)
 	ending := pods[0]
 	r.remove(ending)
 	first.has("more", "sriov0")
 	r.kubectl("rollout", "status", "daemonset/"+agentName, "--namespace="+agentNamespace, "--timeout=600s")
-	r.step("the agents are others")
+	r.step("the agents were replaced")
 	for _, pod := range pods[1:] {
 		first.has(pod, "sriov0")
 	}
-	after := first.had(machines, devices)
+	after := first.devicesByPod(machines, devices)
 	for uid, device := range before {
 		if now, ok := after[uid]; ok && now != device {
-			t.Errorf("the pod of UID %s had %s and has %s", uid, device, now)
+			t.Errorf("the device of pod %s changed from %s to %s", uid, device, now)
 		}
 	}
 	r.remove(append(pods[1:], "more")...)
 	for _, m := range machines {
-		m.home()
+		m.waitReleased()
 	}
 }
 
-// had is what each pod has, by its UID; each device of each machine is had once.
-func (r *machineRig) had(machines []*machineRig, devices []string) map[string]string {
+// devicesByPod maps pod UIDs to devices and verifies that every device is allocated exactly once.
+func (r *machineRig) devicesByPod(machines []*machineRig, devices []string) map[string]string {
 	r.t.Helper()
 	by := map[string]string{}
 	for _, m := range machines {
@@ -93,7 +93,7 @@ func (r *machineRig) had(machines []*machineRig, devices []string) map[string]st
 				by[fmt.Sprint(row["PodUID"])] = m.machine.Name + " " + name
 			}
 			if slices.Sort(names); !slices.Equal(names, devices) {
-				return fmt.Errorf("had are %q", names)
+				return fmt.Errorf("allocated: %q", names)
 			}
 			return nil
 		})

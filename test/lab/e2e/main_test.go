@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package e2e_test holds the scenarios that need a real node: kubelet, containerd, runc and
-// the kernel, with Weft installed as deploy/ ships it.
+// Package e2e_test holds the scenarios that need a real node (kubelet, containerd and runc), with Weft
+// installed from deploy/.
 package e2e_test
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// ownerVariable makes the test binary the owner of a lab of its own, which waits to be killed.
+// ownerVariable makes the test binary start its own lab and wait to be killed.
 const ownerVariable = "WEFT_LAB_OWNER"
 
 func TestMain(m *testing.M) {

@@ -112,7 +112,7 @@ func changesOver(t *testing.T, realOne bool) {
 		m.status(pod)
 		m.keepsStatus(pod)
 	}
-	if err := r.say(oldA, oldB, r.address(oldB, "net1", "10.93.0."), 10); err != nil {
+	if err := r.sendTCP(oldA, oldB, r.address(oldB, "net1", "10.93.0."), 10); err != nil {
 		t.Fatal(err)
 	}
 	r.step("Multus has attached two pods")
@@ -123,7 +123,7 @@ func changesOver(t *testing.T, realOne bool) {
 	for _, pod := range []*corev1.Pod{oldA, oldB} {
 		r.hasNetworks(pod, 1)
 	}
-	if err := r.say(oldA, oldB, r.address(oldB, "net1", "10.93.0."), 10); err != nil {
+	if err := r.sendTCP(oldA, oldB, r.address(oldB, "net1", "10.93.0."), 10); err != nil {
 		t.Error("pods of Multus, with Weft: ", err)
 	}
 	m.doctor("after")
@@ -139,7 +139,7 @@ func changesOver(t *testing.T, realOne bool) {
 	if address := r.address(fresh, "net1", "10.93.0."); slices.Contains(before, "bridge/"+address) {
 		t.Errorf("the new pod has %s, which is another's", address)
 	}
-	if err := r.say(fresh, oldA, r.address(oldA, "net1", "10.93.0."), 10); err != nil {
+	if err := r.sendTCP(fresh, oldA, r.address(oldA, "net1", "10.93.0."), 10); err != nil {
 		t.Error("from a pod of Weft to one of Multus: ", err)
 	}
 	r.step("a pod of Weft's runs beside them")
@@ -327,13 +327,13 @@ func (m *changeOver) collect() {
 	if d := cmp.Diff(leases, m.leases(), cmpopts.SortSlices(strings.Compare)); d != "" {
 		m.t.Errorf("leases after GC (-before +after):\n%s", d)
 	}
-	var told struct {
+	var reported struct {
 		Valid []struct{ ContainerID, IfName string } `json:"cni.dev/valid-attachments"`
 	}
-	if err := json.Unmarshal([]byte(m.file("/var/lib/cni/told")), &told); err != nil {
+	if err := json.Unmarshal([]byte(m.file("/var/lib/cni/told")), &reported); err != nil {
 		m.t.Fatal(err)
 	}
-	got := fmt.Sprint(told.Valid)
+	got := fmt.Sprint(reported.Valid)
 	for _, name := range names[1:] {
 		if !strings.Contains(got, "{"+ids[name]+" net1}") {
 			m.t.Errorf("GC told the network's plugin %s, without net1 of pod %s (%s)", got, name, ids[name])

@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// overlay is what an administrator writes who wants components.
+// overlay is a kustomization that adds components to deploy/.
 const overlay = `apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [%[1]s]
@@ -33,11 +33,10 @@ func (r *rig) withDriver() {
 	r.with("network-driver")
 }
 
-// with installs deploy/ with components, as they are shipped. At the test's end the agents are again
-// those of deploy/ alone, with its rights.
+// with installs deploy/ with the given components. Cleanup restores the plain install and its RBAC.
 func (r *rig) with(components ...string) { r.t.Helper(); r.overlaid("", components...) }
 
-// overlaid is with for who changes something besides, in the words of a kustomization.
+// overlaid is like with, and appends change to the kustomization.
 func (r *rig) overlaid(change string, components ...string) {
 	r.t.Helper()
 	wd, err := os.Getwd()
@@ -49,25 +48,25 @@ func (r *rig) overlaid(change string, components ...string) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	var folders, rights []string
+	var dirs, rbacFiles []string
 	for _, c := range components {
-		folders = append(folders, from+"/"+c)
+		dirs = append(dirs, from+"/"+c)
 		if file := filepath.Join(deploy, c, "rbac.yaml"); exists(file) {
-			rights = append(rights, "--filename="+file)
+			rbacFiles = append(rbacFiles, "--filename="+file)
 		}
 	}
-	own := filepath.Join(r.cp.Dir, "kustomization.yaml") // in a folder of its own there would be a step more
-	if err := os.WriteFile(own, append(fmt.Appendf(nil, overlay, from, strings.Join(folders, ", ")), change...), 0o600); err != nil {
+	own := filepath.Join(r.cp.Dir, "kustomization.yaml") // the paths above are relative to this directory
+	if err := os.WriteFile(own, append(fmt.Appendf(nil, overlay, from, strings.Join(dirs, ", ")), change...), 0o600); err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() {
 		if err := r.cp.InstallWeft(r.ctx()); err != nil {
 			r.t.Error(err)
 		}
-		if len(rights) == 0 {
+		if len(rbacFiles) == 0 {
 			return
 		}
-		if _, err := r.cp.Kubectl(r.ctx(), "", append([]string{"delete", "--ignore-not-found"}, rights...)...); err != nil {
+		if _, err := r.cp.Kubectl(r.ctx(), "", append([]string{"delete", "--ignore-not-found"}, rbacFiles...)...); err != nil {
 			r.t.Error(err)
 		}
 	})
@@ -86,7 +85,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// nodeConfig has a pool for dummy links, of which there is a number.
+// nodeConfig defines a pool of three dummy links.
 const nodeConfig = `
 apiVersion: cilium.io/v2alpha1
 kind: CiliumNetworkDriverNodeConfig
@@ -121,9 +120,9 @@ spec:
   containers: [{name: main, image: %s, resources: {claims: [{name: net}]}}]
 `
 
-// The driver registers with the kubelet under the rights and privileges that deploy/ gives it, offers
-// what its configuration says, and says what it cannot; a pod that claims what is not there waits; a
-// pod with networks does not notice; without a configuration nothing is offered.
+// With the permissions from deploy/, the driver registers, publishes its configured pools and reports
+// what the kernel does not support. Pods that only use NADs are unaffected. Deleting the config
+// removes the slices.
 func TestNetworkDriver(t *testing.T) {
 	r := newRig(t)
 	r.withDriver()
@@ -178,7 +177,7 @@ func (r *rig) hasDevice(pod string) {
 	r.step("the pod has its device")
 }
 
-// eventOf is event for those of another component.
+// eventOf is like event, for events from another component.
 func (r *rig) eventOf(component, pod string, parts ...string) {
 	r.t.Helper()
 	r.anyEvent(func(e corev1.Event) bool {
@@ -186,19 +185,19 @@ func (r *rig) eventOf(component, pod string, parts ...string) {
 	}, pod, parts)
 }
 
-// condition waits until the node's configuration has a condition whose message has all the parts.
+// condition waits for a node config condition whose message contains all parts.
 func (r *rig) condition(kind, status string, parts ...string) {
 	r.t.Helper()
 	r.wait("condition "+kind+"="+status, func() error {
 		text, err := r.cp.Kubectl(r.t.Context(), "", "get", "ndnc", r.node.Name, `--output=jsonpath={range .status.conditions[?(@.type=="`+kind+`")]}{.status} {.reason} {.message}{end}`)
 		if err == nil && (!strings.HasPrefix(text, status+" ") || !containsAll(text, parts)) {
-			err = fmt.Errorf("it says %q", text)
+			err = fmt.Errorf("got %q", text)
 		}
 		return err
 	})
 }
 
-// offers waits until the node has so many slices, with exactly these devices.
+// offers waits until the node publishes count ResourceSlices with exactly these devices.
 func (r *rig) offers(count int, want ...string) {
 	r.t.Helper()
 	r.wait(fmt.Sprintf("the node to offer %q in %d slices", want, count), func() error {

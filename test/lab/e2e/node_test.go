@@ -21,16 +21,18 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// The agents of deploy/.
+// Names used by deploy/.
 const (
 	agentNamespace = "kube-system"
 	agentName      = "weft-agent"
 	agentSelector  = "app.kubernetes.io/name=weft,app.kubernetes.io/component=agent"
 )
 
-// link is an interface as the kernel shows it.
+// link is an interface in the output of "ip -json address".
 type link struct {
 	Name      string `json:"ifname"`
 	MAC       string `json:"address"`
@@ -47,7 +49,7 @@ type link struct {
 	} `json:"linkinfo"`
 }
 
-// global are the addresses of a link that reach further than it.
+// global returns the link's addresses of global scope, sorted.
 func (l link) global() []string {
 	var all []string
 	for _, a := range l.Addresses {
@@ -66,7 +68,7 @@ type route struct {
 	Device      string `json:"dev"`
 }
 
-// pid is a process of a pod, by the machine's number: one whose cgroup names the pod.
+// pid returns the host PID of one of a pod's processes.
 func (r *rig) pid(pod *corev1.Pod) int {
 	r.t.Helper()
 	pids := processes(string(pod.UID))
@@ -76,11 +78,11 @@ func (r *rig) pid(pod *corev1.Pod) int {
 	return pids[0]
 }
 
-// processes are those of the machine whose cgroup names a pod. Nothing of Weft is asked.
+// processes returns the host PIDs of a pod's processes, found through their cgroups.
 func processes(podUID string) (pids []int) {
 	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
 	if err != nil {
-		panic(err) // the pattern is right
+		panic(err) // the pattern is constant
 	}
 	for _, f := range files {
 		content, err := os.ReadFile(f)
@@ -94,7 +96,7 @@ func processes(podUID string) (pids []int) {
 	return pids
 }
 
-// inNetwork runs a command of the machine on the network of a pod.
+// inNetwork runs a host command in a pod's network namespace.
 func (r *rig) inNetwork(pod *corev1.Pod, args ...string) string {
 	r.t.Helper()
 	args = append([]string{"--target", strconv.Itoa(r.pid(pod)), "--net"}, args...)
@@ -105,7 +107,7 @@ func (r *rig) inNetwork(pod *corev1.Pod, args ...string) string {
 	return string(out)
 }
 
-// links are the interfaces of a pod, without lo.
+// links returns a pod's interfaces except lo.
 func (r *rig) links(pod *corev1.Pod) map[string]link {
 	r.t.Helper()
 	return decodeLinks(r.t, r.inNetwork(pod, "ip", "-json", "-details", "address"))
@@ -126,7 +128,7 @@ func decodeLinks(t *testing.T, text string) map[string]link {
 	return all
 }
 
-// defaultRoutes are those of a pod, of one family: "-4" or "-6".
+// defaultRoutes returns a pod's default routes for family "-4" or "-6".
 func (r *rig) defaultRoutes(pod *corev1.Pod, family string) (routes []route) {
 	r.t.Helper()
 	if err := json.Unmarshal([]byte(r.inNetwork(pod, "ip", family, "-json", "route", "show", "default")), &routes); err != nil {
@@ -135,7 +137,7 @@ func (r *rig) defaultRoutes(pod *corev1.Pod, family string) (routes []route) {
 	return routes
 }
 
-// agentPod is the node's agent, the newest where an old one is ending.
+// agentPod returns the newest agent pod on the node.
 func (r *rig) agentPod() (*corev1.Pod, error) {
 	list, err := r.kube.CoreV1().Pods(agentNamespace).List(r.ctx(), metav1.ListOptions{
 		LabelSelector: agentSelector, FieldSelector: "spec.nodeName=" + r.node.Name,
@@ -155,7 +157,7 @@ func (r *rig) agentPod() (*corev1.Pod, error) {
 	return newest, nil
 }
 
-// agentReady waits until the node's agent says so itself.
+// agentReady waits until the agent's /readyz succeeds.
 func (r *rig) agentReady() {
 	r.t.Helper()
 	r.wait("the agent", func() error {
@@ -164,7 +166,7 @@ func (r *rig) agentReady() {
 			return err
 		}
 		if pod.DeletionTimestamp != nil {
-			return errors.New("it is ending")
+			return errors.New("the pod is terminating")
 		}
 		out, err := r.node.Exec(r.ctx(), "busybox", "wget", "-q", "-O-", "http://127.0.0.1:9479/readyz")
 		if err != nil {
@@ -177,7 +179,7 @@ func (r *rig) agentReady() {
 	})
 }
 
-// agentPID is the machine's number of the agent's process, 0 without one.
+// agentPID returns the agent's host PID, or 0 if it is not running.
 func (r *rig) agentPID() int {
 	pod, err := r.agentPod()
 	if err != nil {
@@ -191,8 +193,8 @@ func (r *rig) agentPID() int {
 	return 0
 }
 
-// signalAgent sends the agent's process a signal. After SIGKILL it waits for its end; the
-// kubelet starts another one.
+// signalAgent signals the agent. After SIGKILL it waits for the exit; the kubelet then restarts the
+// container.
 func (r *rig) signalAgent(s syscall.Signal) {
 	r.t.Helper()
 	pid := r.agentPID()
@@ -203,24 +205,24 @@ func (r *rig) signalAgent(s syscall.Signal) {
 		r.t.Fatal(err)
 	}
 	if s == syscall.SIGKILL {
-		r.wait("the end of the agent", func() error {
+		r.wait("the agent to exit", func() error {
 			if syscall.Kill(pid, 0) == nil {
-				return fmt.Errorf("pid %d is there", pid)
+				return fmt.Errorf("pid %d still exists", pid)
 			}
 			return nil
 		})
 	}
 }
 
-// stopAgent takes the agent off the node, as nobody's node selector would; startAgent, or the
-// test's end, brings it back. What it published stays.
+// stopAgent removes the agent from the node until startAgent or the end of the test. The published
+// conflist stays.
 func (r *rig) stopAgent() {
 	r.t.Helper()
 	r.t.Cleanup(func() { r.selectAgent(`null`) })
 	r.selectAgent(`"nowhere"`)
-	r.wait("the end of the agent", func() error {
+	r.wait("the agent pod to be deleted", func() error {
 		if pod, err := r.agentPod(); err == nil {
-			return fmt.Errorf("pod %s is there", pod.Name)
+			return fmt.Errorf("pod %s still exists", pod.Name)
 		}
 		return nil
 	})
@@ -233,7 +235,7 @@ func (r *rig) startAgent() {
 	r.agentReady()
 }
 
-// selectAgent sets what the node of an agent must have besides.
+// selectAgent sets the DaemonSet's node selector "e2e" to a JSON value.
 func (r *rig) selectAgent(value string) {
 	r.t.Helper()
 	patch := `{"spec":{"template":{"spec":{"nodeSelector":{"e2e":` + value + `}}}}}`
@@ -243,15 +245,14 @@ func (r *rig) selectAgent(value string) {
 	}
 }
 
-// replaceAgent deletes the agent's pod, so that the DaemonSet makes another, and waits until
-// that is ready.
+// replaceAgent deletes the agent pod and waits until its replacement is ready.
 func (r *rig) replaceAgent() {
 	r.t.Helper()
 	r.deleteAgent()
 	r.agentReady()
 }
 
-// deleteAgent deletes the agent's pod and waits for the next one, which need not be ready.
+// deleteAgent deletes the agent pod and waits until a replacement exists.
 func (r *rig) deleteAgent() {
 	r.t.Helper()
 	old, err := r.agentPod()
@@ -269,7 +270,7 @@ func (r *rig) deleteAgent() {
 	})
 }
 
-// metrics are the agent's, as it serves them: name and labels as one string.
+// metrics returns the agent's metrics, keyed by name with labels.
 func (r *rig) metrics() map[string]float64 {
 	r.t.Helper()
 	out, err := r.node.Exec(r.ctx(), "busybox", "wget", "-q", "-O-", "http://127.0.0.1:9479/metrics")
@@ -291,7 +292,7 @@ func (r *rig) metrics() map[string]float64 {
 	return all
 }
 
-// requests are the agent's to the API server, by metric name and labels.
+// requests returns the agent's API request counters.
 func (r *rig) requests() map[string]float64 {
 	r.t.Helper()
 	all := r.metrics()
@@ -303,17 +304,14 @@ func (r *rig) requests() map[string]float64 {
 	return all
 }
 
-// clean waits until nothing of Weft's work is left on the node: no pod is there any more.
+// clean waits until the deleted pods have left nothing on the node.
 func (r *rig) clean() {
 	r.t.Helper()
-	if err := r.within(limit, func() error { return r.leftovers() }); err != nil {
-		r.t.Errorf("left on the node: %v", err)
-	}
+	eventually.Within(r.t, limit, "the node to be clean", func() error { return r.leftovers() })
 }
 
-// leftovers names everything on the node that belongs to no living pod: records, leases of
-// host-local, network namespaces, links, running delegates. Pods on the node's network have
-// none of it.
+// leftovers reports the records, host-local leases, network namespaces, links and delegate processes
+// that belong to none of the given pods. Host-network pods need not be listed.
 func (r *rig) leftovers(living ...*corev1.Pod) error {
 	ctx, cancel := context.WithTimeout(r.ctx(), time.Minute)
 	defer cancel()
@@ -359,7 +357,8 @@ func (r *rig) leftovers(living ...*corev1.Pod) error {
 	return nil
 }
 
-// strayLinks are veth and macvlan links that no pod is behind; bridges are nobody's to delete.
+// strayLinks returns links that belong to no pod. Bridges are ignored, since CNI plugins never delete
+// them.
 func strayLinks(t *testing.T, text string, living int) (stray []string) {
 	t.Helper()
 	for name, l := range decodeLinks(t, text) {

@@ -25,40 +25,39 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// Annotations of pods.
+// Pod annotations.
 const (
 	networksAnnotation = "k8s.v1.cni.cncf.io/networks"
 	statusAnnotation   = "k8s.v1.cni.cncf.io/network-status"
 )
 
-// Bounds of waits. The machine may be busy with other things; all is well much sooner.
+// The default timeout allows for a heavily loaded host.
 const (
 	limit    = 3 * time.Minute
 	interval = 200 * time.Millisecond
 )
 
-// nadResource is where NetworkAttachmentDefinitions are served.
-var nadResource = schema.GroupVersionResource{ //nolint:gochecknoglobals // a constant that Go has no word for
+var nadResource = schema.GroupVersionResource{
 	Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions",
 }
 
-// installed is done once: the cluster of the test binary has Weft from then on.
-var installed = sync.OnceValue(func() error { //nolint:gochecknoglobals // one cluster per test process
-	ctx, cancel := context.WithTimeoutCause(context.Background(), 2*limit, errors.New("weft is not installed in time"))
+// installed installs Weft once per test binary.
+var installed = sync.OnceValue(func() error {
+	ctx, cancel := context.WithTimeoutCause(context.Background(), 2*limit, errors.New("timed out installing Weft"))
 	defer cancel()
 	return theCluster.InstallWeft(ctx)
 })
 
-// theCluster is lab.Cluster for installed, which has no test.
-var theCluster *lab.ControlPlane //nolint:gochecknoglobals // set by the first rig, before installed reads it
+// theCluster is set by newRig for installed, which has no testing.T to call lab.Cluster with.
+var theCluster *lab.ControlPlane
 
-// rig is one test's share of the cluster: a namespace of its own on the first node, with Weft
-// installed as deploy/ ships it. When the test is over its pods are gone, and nothing of them
-// is left on the node.
+// rig is a test fixture: a namespace and the first node, with deploy/ installed. Its cleanup deletes
+// the pods and verifies that they leave nothing on the node.
 type rig struct {
 	t     *testing.T
 	cp    *lab.ControlPlane
@@ -68,15 +67,16 @@ type rig struct {
 	ns    string
 	start time.Time
 
-	configured bool // the agents' configuration is not the shipped one
-	patience   time.Duration
+	configured bool          // the agent config has been changed
+	timeout    time.Duration // for wait
 }
 
-// newRig makes the rig of a test. Tests with one cannot be parallel: they look for leftovers.
+// newRig creates the fixture. Tests that use it cannot run in parallel, because the leak check covers
+// the whole node.
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	theCluster = lab.Cluster(t)
-	r := &rig{t: t, cp: theCluster, node: theCluster.Nodes()[0], start: time.Now(), patience: limit}
+	r := &rig{t: t, cp: theCluster, node: theCluster.Nodes()[0], start: time.Now(), timeout: limit}
 	if err := installed(); err != nil {
 		t.Fatal("install weft: ", err)
 	}
@@ -89,40 +89,23 @@ func newRig(t *testing.T) *rig {
 		t.Fatal(err)
 	}
 	r.nads = client.Resource(nadResource)
-	t.Cleanup(r.clean) // after the namespace is gone
+	t.Cleanup(r.clean) // runs after the namespace is deleted
 	r.ns = lab.Namespace(t)
-	t.Cleanup(r.keepLogs) // before it is gone
+	t.Cleanup(r.keepLogs) // runs before
 	r.agentReady()
 	return r
 }
 
-// step says what the test does now, and when.
+// step logs progress with the elapsed time.
 func (r *rig) step(format string, args ...any) {
 	r.t.Helper()
 	r.t.Logf("%5.1f s: %s", time.Since(r.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// wait calls f until it succeeds; f's last error is what was seen last.
+// wait polls f until it succeeds, and fails the test with its last error on timeout.
 func (r *rig) wait(what string, f func() error) {
 	r.t.Helper()
-	if err := r.within(r.patience, f); err != nil {
-		r.t.Fatalf("wait for %s: %v", what, err)
-	}
-}
-
-// within is wait for who wants to go on.
-func (r *rig) within(bound time.Duration, f func() error) error {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for end := time.Now().Add(bound); ; <-tick.C {
-		err := f()
-		if err == nil {
-			return nil
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("after %v: %w", bound, err)
-		}
-	}
+	eventually.Within(r.t, r.timeout, what, f)
 }
 
 // kubectl runs kubectl in the test's namespace.
@@ -135,7 +118,7 @@ func (r *rig) kubectl(args ...string) string {
 	return out
 }
 
-// podSpec is a pod of busybox on the rig's node that ends at once when it is deleted.
+// podSpec returns a busybox pod on the rig's node, with no termination grace period.
 func (r *rig) podSpec(name, networks string, change ...func(*corev1.Pod)) *corev1.Pod {
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: r.ns, Name: name},
@@ -154,8 +137,7 @@ func (r *rig) podSpec(name, networks string, change ...func(*corev1.Pod)) *corev
 	return pod
 }
 
-// create makes a pod, with the networks that the annotation names; "" is a plain one. It does
-// not wait.
+// create creates a pod with the given networks annotation, which may be empty. It does not wait.
 func (r *rig) create(name, networks string, change ...func(*corev1.Pod)) *corev1.Pod {
 	r.t.Helper()
 	pod, err := r.kube.CoreV1().Pods(r.ns).Create(r.t.Context(), r.podSpec(name, networks, change...), metav1.CreateOptions{})
@@ -190,7 +172,7 @@ func (r *rig) running(names ...string) (last *corev1.Pod) {
 					return nil
 				}
 			}
-			return fmt.Errorf("it is %s; its last event: %s", pod.Status.Phase, r.lastEvent(name))
+			return fmt.Errorf("phase %s, last event: %s", pod.Status.Phase, r.lastEvent(name))
 		})
 	}
 	return last
@@ -208,11 +190,11 @@ func (r *rig) remove(names ...string) {
 	r.gone(names...)
 }
 
-// gone waits until pods are no more.
+// gone waits until the pods no longer exist.
 func (r *rig) gone(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
-		r.wait("the end of pod "+name, func() error {
+		r.wait("the deletion of pod "+name, func() error {
 			pod, err := r.kube.CoreV1().Pods(r.ns).Get(r.t.Context(), name, metav1.GetOptions{})
 			if apierrors.IsNotFound(err) {
 				return nil
@@ -220,13 +202,12 @@ func (r *rig) gone(names ...string) {
 			if err != nil {
 				return err
 			}
-			return fmt.Errorf("it is %s; its last event: %s", pod.Status.Phase, r.lastEvent(name))
+			return fmt.Errorf("phase %s, last event: %s", pod.Status.Phase, r.lastEvent(name))
 		})
 	}
 }
 
-// nad makes a network of the test's namespace, or gives it another configuration, and waits
-// until the node's agent knows it: a pod may then name it.
+// nad creates or updates a NAD in the test's namespace.
 func (r *rig) nad(name, config string) { r.t.Helper(); r.nadIn(r.ns, name, config) }
 
 func (r *rig) nadIn(namespace, name, config string) {
@@ -249,15 +230,15 @@ func (r *rig) nadIn(namespace, name, config string) {
 	}
 }
 
-// noNAD deletes a network.
-func (r *rig) noNAD(name string) {
+// deleteNAD deletes a NAD from the test's namespace.
+func (r *rig) deleteNAD(name string) {
 	r.t.Helper()
 	if err := r.nads.Namespace(r.ns).Delete(r.t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// status is what network-status says, nil without one.
+// status parses the network-status annotation. It returns nil if there is none.
 func (r *rig) status(pod *corev1.Pod) []netStatus {
 	r.t.Helper()
 	text, ok := pod.Annotations[statusAnnotation]
@@ -282,7 +263,7 @@ type netStatus struct {
 	MTU       int      `json:"mtu"`
 }
 
-// events are those of a pod, in no order.
+// events returns a pod's events, unsorted.
 func (r *rig) events(pod string) ([]corev1.Event, error) {
 	list, err := r.kube.CoreV1().Events(r.ns).List(r.t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + pod})
 	if err != nil {
@@ -291,7 +272,7 @@ func (r *rig) events(pod string) ([]corev1.Event, error) {
 	return list.Items, nil
 }
 
-// lastEvent is the newest warning of a pod, or the newest event.
+// lastEvent formats a pod's most recent event.
 func (r *rig) lastEvent(pod string) string {
 	events, err := r.events(pod)
 	if err != nil {
@@ -306,14 +287,14 @@ func (r *rig) lastEvent(pod string) string {
 	return text
 }
 
-// event waits for a warning of Weft's on a pod whose message has all the given parts.
+// event waits for a Warning event from Weft whose message contains all parts.
 func (r *rig) event(pod string, parts ...string) corev1.Event {
 	r.t.Helper()
 	return r.anyEvent(func(e corev1.Event) bool { return e.Source.Component == "weft" }, pod, parts)
 }
 
-// eventAbout is event for those of the kubelet.
-func (r *rig) eventAbout(pod string, parts ...string) corev1.Event {
+// kubeletEvent is like event, for events from the kubelet.
+func (r *rig) kubeletEvent(pod string, parts ...string) corev1.Event {
 	r.t.Helper()
 	return r.anyEvent(func(e corev1.Event) bool { return e.Source.Component == "kubelet" }, pod, parts)
 }
@@ -348,8 +329,7 @@ func (r *rig) exec(pod string, args ...string) string {
 	return r.kubectl(append([]string{"exec", pod, "--"}, args...)...)
 }
 
-// keepLogs writes down what a person would look at after a failure, beside the logs of the
-// cluster, which are kept when a test fails.
+// keepLogs saves the state of the cluster and the node next to the lab's logs if the test failed.
 func (r *rig) keepLogs() {
 	if !r.t.Failed() {
 		return
@@ -377,5 +357,5 @@ func (r *rig) keepLogs() {
 	}
 	id := filepath.Base(r.cp.Dir)
 	kept := filepath.Join(filepath.Dir(filepath.Dir(r.cp.Dir)), "logs", id)
-	r.t.Logf("what was there is in %s/%s/%s; the logs of agent, containerd, kubelet and API server are beside it", kept, r.node.Name, name)
+	r.t.Logf("diagnostics are in %s/%s/%s, next to the component logs", kept, r.node.Name, name)
 }

@@ -15,7 +15,7 @@ import (
 
 // With the API server gone in the middle of ADDs, pods that the node knows start all the same,
 // planned from what the agent knows; their network-status follows when it is back.
-func TestServerAway(t *testing.T) {
+func TestAPIServerOutage(t *testing.T) {
 	const away = 30 * time.Second
 	r := newRig(t)
 	r.bridgeNAD("bridge", "srv0", "10.84.0.0/24")
@@ -50,26 +50,18 @@ func TestServerAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.step("the API server is gone")
-	err := r.within(limit, func() error {
-		for name, uid := range uids {
-			if n := len(processes(uid)); n < 2 { // the sandbox' and its container's
-				return fmt.Errorf("pod %s has %d processes", name, n)
+	func() {
+		defer back() // also on failure, for the following tests
+		r.wait("all pods to start", func() error {
+			for name, uid := range uids {
+				if n := len(processes(uid)); n < 2 { // the sandbox and its container
+					return fmt.Errorf("pod %s has %d processes", name, n)
+				}
 			}
-		}
-		return nil
-	})
-	r.step("all pods run without it, or not: %v", err)
-	r.wait("it to be away for long enough", func() error {
-		if gone := time.Since(began); gone < away {
-			return fmt.Errorf("it is gone for %v", gone)
-		}
-		return nil
-	})
-	back()
-	r.step("the API server is back")
-	if err != nil {
-		t.Errorf("without an API server: %v", err)
-	}
+			return nil
+		})
+		<-time.After(away - time.Since(began))
+	}()
 	r.running(names...)
 	r.step("it knows that they run")
 	for _, name := range names {
@@ -84,8 +76,8 @@ func TestServerAway(t *testing.T) {
 	r.remove(append(names, "first")...)
 }
 
-// A runtime or kubelet that is restarted, however it ended, starts pods that were made
-// meanwhile, and deletes those from before without a trace.
+// After containerd or the kubelet restarts, pods created in the meantime start and older pods are
+// deleted cleanly.
 func TestRuntimeRestarted(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -99,14 +91,14 @@ func TestRuntimeRestarted(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t)
 			r.bridgeNAD("bridge", "run0", "10.85.0.0/24")
-			r.create("deleted-after", "bridge", untilItEnds)
-			r.create("deleted-while", "bridge", untilItEnds)
+			r.create("deleted-after", "bridge", withGracePeriod)
+			r.create("deleted-while", "bridge", withGracePeriod)
 			r.create("stays", "bridge")
 			r.running("deleted-after", "deleted-while", "stays")
 			uid := string(r.get("stays").UID)
 			before := processes(uid)
-			r.create("made-before", "bridge") // its ADD may be under way
-			r.step("end %s by %v", c.process, c.signal)
+			r.create("made-before", "bridge") // its ADD may be in progress
+			r.step("stop %s with %v", c.process, c.signal)
 			if err := r.node.End(t.Context(), c.process, c.signal); err != nil {
 				t.Fatal(err)
 			}
@@ -127,9 +119,9 @@ func TestRuntimeRestarted(t *testing.T) {
 				r.hasStatus(name, 2)
 			}
 			if after := processes(uid); fmt.Sprint(before) != fmt.Sprint(after) {
-				t.Errorf("the processes of a pod that was to stay were %v and are %v", before, after)
+				t.Errorf("the running pod's processes changed from %v to %v", before, after)
 			}
-			r.wait("nothing to be left of the deleted pods", func() error {
+			r.wait("the deleted pods to be cleaned up", func() error {
 				return r.leftovers(r.get("stays"), r.get("made-before"), r.get("made-while"))
 			})
 			r.remove("stays", "made-before", "made-while")
@@ -137,7 +129,7 @@ func TestRuntimeRestarted(t *testing.T) {
 	}
 }
 
-// slowPlugin is a CNI plugin that takes its time: an ADD in which something else can happen.
+// slowPlugin delays ADD, so that a test can interrupt it.
 const slowPlugin = `#!/bin/sh
 [ "$CNI_COMMAND" = VERSION ] && echo '{"cniVersion":"1.0.0","supportedVersions":["1.0.0"]}' && exit
 echo "$CNI_COMMAND $CNI_CONTAINERID" >> /var/lib/cni/slow
@@ -145,18 +137,17 @@ echo "$CNI_COMMAND $CNI_CONTAINERID" >> /var/lib/cni/slow
 exit 0
 `
 
-// A containerd that is killed in the middle of an ADD, twice for the same pod, leaves nothing of
-// what was made for the sandbox that it forgot, once the pod is gone.
+// Killing containerd during ADD, twice for the same pod, leaks nothing once the pod is deleted.
 func TestRuntimeKilledInADD(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "run1", "10.91.0.0/24")
 	r.nad("slow", `{"cniVersion":"1.0.0","type":"slow"}`)
 	r.write("/opt/cni/bin/slow", slowPlugin)
 	r.shell("chmod 755 /opt/cni/bin/slow && : > /var/lib/cni/slow")
-	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", "/opt/cni/bin/slow", "/var/lib/cni/slow") }) //nolint:errcheck // the node ends soon after
-	r.create("pod", "bridge, slow", untilItEnds)
+	t.Cleanup(func() { r.node.Exec(r.ctx(), "rm", "-f", "/opt/cni/bin/slow", "/var/lib/cni/slow") }) //nolint:errcheck // best-effort cleanup
+	r.create("pod", "bridge, slow", withGracePeriod)
 	for n := range 2 {
-		r.wait("an ADD to be under way", func() error {
+		r.wait("an ADD to start", func() error {
 			if calls := strings.Count(r.file("/var/lib/cni/slow"), "ADD "); calls <= n {
 				return fmt.Errorf("there were %d calls", calls)
 			}

@@ -15,21 +15,21 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 )
 
-// network-status says what the pod has, kubectl shows it, and it costs the API server one write:
-// nothing is read when a pod starts, and nothing at all is asked when it ends.
+// network-status matches the kernel and costs one API write. ADD reads nothing from the API server,
+// and DEL makes no request at all.
 func TestStatus(t *testing.T) {
 	r := newRig(t)
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
 	r.create("first", "bridge, data")
-	r.running("first") // the agent knows the networks by now
+	r.running("first") // the NADs are now cached
 	r.settled()
 	before := r.requests()
 	written := r.writes("counted")
 	r.create("counted", "bridge, data@cable")
 	pod := r.running("counted")
 	r.settled()
-	if d := cmp.Diff(map[string]float64{patchStatus: 1}, asked(before, r.requests())); d != "" {
+	if d := cmp.Diff(map[string]float64{patchStatus: 1}, requestDelta(before, r.requests())); d != "" {
 		t.Errorf("requests of an ADD (-want +got):\n%s", d)
 	}
 	if got := written(); len(got) != 1 {
@@ -47,26 +47,26 @@ func TestStatus(t *testing.T) {
 		}
 	}
 	if strings.Contains(description, "Warning") {
-		t.Errorf("kubectl describe warns of a pod that is well:\n%s", description)
+		t.Errorf("kubectl describe shows a warning for a healthy pod:\n%s", description)
 	}
 	r.step("kubectl shows it")
 
 	before = r.requests()
 	r.remove("counted", "first")
-	r.wait("the records to go", func() error { return r.leftovers() })
+	r.wait("the records to be removed", func() error { return r.leftovers() })
 	r.settled()
-	if d := cmp.Diff(map[string]float64{}, asked(before, r.requests())); d != "" {
+	if d := cmp.Diff(map[string]float64{}, requestDelta(before, r.requests())); d != "" {
 		t.Errorf("requests of two DELs (-want +got):\n%s", d)
 	}
 	r.step("no request for a DEL")
 }
 
-// patchStatus is how the agent counts a write of network-status.
+// patchStatus is the metric that counts network-status writes.
 const patchStatus = `weft_apiserver_requests_total{resource="pods/status",verb="patch"}`
 
-// asked is what was asked of the API server in between. Watches end and are begun again after
-// minutes, whatever happens.
-func asked(before, after map[string]float64) map[string]float64 {
+// requestDelta returns the API requests between two snapshots. It ignores watches, which are renewed
+// periodically.
+func requestDelta(before, after map[string]float64) map[string]float64 {
 	diff := map[string]float64{}
 	for name, n := range after {
 		if n != before[name] && !strings.Contains(name, `verb="watch"`) {
@@ -76,7 +76,7 @@ func asked(before, after map[string]float64) map[string]float64 {
 	return diff
 }
 
-// settled waits until the agent has no status left to write.
+// settled waits until the agent has no pending status writes.
 func (r *rig) settled() {
 	r.t.Helper()
 	r.wait("the agent to be done", func() error {
@@ -87,8 +87,8 @@ func (r *rig) settled() {
 	})
 }
 
-// writes watches a pod, and tells what its network-status was, in order: the API server's
-// word for how often it was written.
+// writes watches a pod. The returned function stops the watch and returns the successive values of
+// network-status.
 func (r *rig) writes(pod string) func() []string {
 	r.t.Helper()
 	w, err := r.kube.CoreV1().Pods(r.ns).Watch(r.t.Context(), metav1.ListOptions{
@@ -112,8 +112,8 @@ func (r *rig) writes(pod string) func() []string {
 	return func() []string { w.Stop(); <-done; return all }
 }
 
-// wantStatus makes network-status from what the kernel has: of pairs of a network's name and an
-// interface's.
+// wantStatus builds the expected network-status from the kernel's state. pairs alternates network and
+// interface names.
 func (r *rig) wantStatus(pod *corev1.Pod, pairs ...string) (want []netStatus) {
 	r.t.Helper()
 	links, said := r.links(pod), map[string]int{}
@@ -126,7 +126,7 @@ func (r *rig) wantStatus(pod *corev1.Pod, pairs ...string) (want []netStatus) {
 			r.t.Fatalf("pod %s has no %s", pod.Name, pair[1])
 		}
 		s := netStatus{Name: pair[0], Interface: l.Name, MAC: l.MAC}
-		if said[l.Name] != 0 { // which only some plugins tell
+		if said[l.Name] != 0 { // only some plugins report the MTU
 			s.MTU = l.MTU
 		}
 		for _, a := range l.global() {
@@ -151,8 +151,7 @@ func (r *rig) wantStatus(pod *corev1.Pod, pairs ...string) (want []netStatus) {
 	return want
 }
 
-// Addresses, MACs, both families and default routes are what the annotation asks for, as the
-// kernel has them in the pod.
+// The IPv4 and IPv6 addresses, MAC and default routes in the annotation are applied in the pod.
 func TestAddresses(t *testing.T) {
 	r := newRig(t)
 	r.nad("plant", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","mode":"bridge","capabilities":{"ips":true,"mac":true},"ipam":{"type":"static"}}`)
@@ -179,7 +178,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("default route (%s): %s", family, d)
 		}
 	}
-	r.exec("fixed", "ping", "-c1", "-W5", r.node.Address) // by the default route, which has no other
+	r.exec("fixed", "ping", "-c1", "-W5", r.node.Address) // reachable only through the default route
 	want := r.wantStatus(pod, "lab", "eth0", r.ns+"/plant", "plant0", r.ns+"/dual", "net2", r.ns+"/uplink", "net3")
 	if d := cmp.Diff(want, r.status(pod)); d != "" {
 		t.Errorf("network-status (-kernel +annotation):\n%s", d)
@@ -187,9 +186,9 @@ func TestAddresses(t *testing.T) {
 	r.remove("fixed")
 }
 
-// A pod whose networks are wrong waits, an event says what is wrong where it is, and the pod
-// starts once that is mended. Nothing of it was attached before.
-func TestMended(t *testing.T) {
+// A pod with an invalid annotation or NAD stays pending, with an event that locates the error, and
+// starts once it is fixed.
+func TestInvalidNetworksRecover(t *testing.T) {
 	r := newRig(t)
 	r.nad("bridge", bridgeConfig)
 	r.nad("broken", `{"cniVersion":"1.0.0","type":`)
@@ -226,7 +225,7 @@ func TestMended(t *testing.T) {
 		r.step("%s runs", name)
 	}
 	if p := r.get("gone"); p.UID != nobody.UID {
-		t.Error("the pod was made anew")
+		t.Error("the pod was recreated")
 	}
 	r.remove("gone", "broken", "pluginless", "annotated")
 }
@@ -237,9 +236,9 @@ func (r *rig) annotate(pod, key, value string) {
 	r.kubectl("annotate", "--overwrite", "pod", pod, key+"="+value)
 }
 
-// A pod that names a network of a forbidden namespace waits and is told which it may use; it
-// starts once its annotation names one of those, or once the network is allowed.
-func TestForbidden(t *testing.T) {
+// Namespace isolation keeps a pod pending until its annotation changes or the NAD's namespace is
+// allowed.
+func TestNamespaceIsolation(t *testing.T) {
 	r := newRig(t)
 	other := r.otherNamespace()
 	r.configure("cni:\n  namespaceIsolation: true\n")
@@ -258,7 +257,7 @@ func TestForbidden(t *testing.T) {
 	r.remove("changed", "allowed")
 }
 
-// What is taken down is what was attached, whatever the network says by then.
+// DEL uses the configuration from ADD, even if the NAD has since been changed, broken or deleted.
 func TestChangedNetworks(t *testing.T) {
 	r := newRig(t)
 	r.nad("changed", `{"cniVersion":"1.0.0","name":"before","type":"bridge","bridge":"e2e3","ipam":{"type":"host-local","subnet":"10.59.0.0/24"}}`)
@@ -272,28 +271,28 @@ func TestChangedNetworks(t *testing.T) {
 	leases := r.leases()
 	for _, network := range []string{"before", "whole", "deleted"} {
 		if !slices.ContainsFunc(leases, func(l string) bool { return strings.HasPrefix(l, network+"/10.5") }) {
-			t.Fatalf("no lease of %s in %q: this would show nothing", network, leases)
+			t.Fatalf("no lease for network %s in %q", network, leases)
 		}
 	}
 	r.nad("changed", `{"cniVersion":"1.0.0","name":"after","type":"macvlan","master":"data"}`)
 	r.nad("broken", `{"type":"e2e-nobody"`)
-	r.noNAD("deleted")
+	r.deleteNAD("deleted")
 	r.create("new", "changed")
-	r.running("new") // so the agent has seen all that
+	r.running("new") // the agent has now seen the changes
 	before := r.links(pod)
 	r.remove("pod", "new")
-	r.wait("the pods to leave nothing", func() error {
+	r.wait("the pods to be cleaned up", func() error {
 		if left := r.leases(); len(left) > 0 {
 			return fmt.Errorf("leases %q", left)
 		}
 		return r.leftovers()
 	})
 	if len(before) != 4 {
-		t.Errorf("a change of its networks changed a running pod: %v", before)
+		t.Errorf("editing NADs changed a running pod's links: %v", before)
 	}
 }
 
-// leases are those of host-local on the node: network/address.
+// leases returns the node's host-local leases as "network/address".
 func (r *rig) leases() (all []string) {
 	r.t.Helper()
 	out, err := r.node.Exec(r.t.Context(), "find", "/var/lib/cni/networks", "-type", "f")
@@ -309,7 +308,7 @@ func (r *rig) leases() (all []string) {
 	return all
 }
 
-// otherNamespace makes a second namespace, which goes with the test.
+// otherNamespace creates a second namespace for the test.
 func (r *rig) otherNamespace() string {
 	r.t.Helper()
 	name := r.ns + "-other"

@@ -23,21 +23,20 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// runtimeVariable makes the test binary a container runtime of the node: it reads a runtimeCall
-// from there and makes it through libcni.
+// runtimeVariable holds a JSON runtimeCall. If it is set, the test binary makes that call through
+// libcni and exits.
 const runtimeVariable = "WEFT_LAB_RUNTIME"
 
-// runtimeCall is one call of a container runtime.
+// runtimeCall describes a CNI call made on behalf of the container runtime.
 type runtimeCall struct {
 	Verb        string // LIST, ADD, CHECK, STATUS or GC
 	ContainerID string
 	NetNS       string
-	Pod         [3]string // of an ADD: namespace, name, UID
+	Pod         [3]string // for ADD: namespace, name, UID
 	Valid       []string  // container IDs, for GC
 }
 
-// callRuntime makes the call with the node's published configuration and the cache that
-// containerd has.
+// callRuntime makes the call with the node's first conflist and containerd's result cache.
 func callRuntime(call string) error {
 	const confDir, ifName = "/etc/cni/net.d", "eth0"
 	var c runtimeCall
@@ -83,7 +82,7 @@ func callRuntime(call string) error {
 		if err != nil {
 			return err
 		}
-		// containerd has lo there as well.
+		// The cache also holds containerd's loopback attachment.
 		i := slices.IndexFunc(all, func(a *libcni.NetworkAttachment) bool { return a.Network == list.Name })
 		if i < 0 {
 			return fmt.Errorf("container %s is not attached", c.ContainerID)
@@ -101,17 +100,17 @@ func callRuntime(call string) error {
 		}
 		return cni.GCNetworkList(ctx, list, &libcni.GCArgs{ValidAttachments: valid})
 	}
-	return fmt.Errorf("no verb %q", c.Verb)
+	return fmt.Errorf("unknown verb %q", c.Verb)
 }
 
-// runtime makes a call on the node; the error has what libcni said.
+// runtime makes a CNI call on the node.
 func (r *rig) runtime(c runtimeCall) (string, error) {
 	r.t.Helper()
 	text, err := json.Marshal(c)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	// The program need not be a file of the node: the kernel knows it as that of the caller.
+	// /proc/self/exe works even if the test binary is not visible in the node's root.
 	cmd := exec.CommandContext(r.ctx(), "/proc/self/exe")
 	cmd.Env, cmd.Dir = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", runtimeVariable + "=" + string(text)}, "/"
 	var out, errs strings.Builder
@@ -125,7 +124,7 @@ func (r *rig) runtime(c runtimeCall) (string, error) {
 	return out.String(), nil
 }
 
-// containers are what containerd has attached: pod name to container ID.
+// containers maps pod names to sandbox IDs from containerd's result cache.
 func (r *rig) containers() map[string]string {
 	r.t.Helper()
 	out, err := r.runtime(runtimeCall{Verb: "LIST"})
@@ -156,7 +155,7 @@ func TestCheckAndStatus(t *testing.T) {
 	pod := r.running("one")
 	check := runtimeCall{Verb: "CHECK", ContainerID: r.containers()["one"]}
 	if _, err := r.runtime(check); err != nil {
-		t.Fatal("a pod that is well: ", err)
+		t.Fatal("CHECK of a healthy pod: ", err)
 	}
 	address := r.address(pod, "net1", "10.55.0.")
 	r.inNetwork(pod, "ip", "address", "flush", "dev", "net1")
@@ -171,10 +170,10 @@ func TestCheckAndStatus(t *testing.T) {
 	if _, err := r.runtime(check); err == nil || !containsAll(err.Error(), []string{r.ns + "/data", "net2"}) {
 		t.Errorf("without an interface: %v", err)
 	}
-	r.step("CHECK tells what is wrong")
+	r.step("CHECK detects the changes")
 
 	if _, err := r.runtime(runtimeCall{Verb: "STATUS"}); err != nil {
-		t.Error("a node that is well: ", err)
+		t.Error("STATUS of a healthy node: ", err)
 	}
 	if _, err := r.node.Exec(t.Context(), "mv", lab.PrimaryConf, "/tmp/primary"); err != nil {
 		t.Fatal(err)
@@ -189,12 +188,12 @@ func TestCheckAndStatus(t *testing.T) {
 	if _, err := r.runtime(runtimeCall{Verb: "STATUS"}); err != nil {
 		t.Error("the primary configuration is back: ", err)
 	}
-	r.step("STATUS tells that the primary configuration is away")
+	r.step("STATUS detects a missing primary config")
 	r.remove("one")
 }
 
-// GC takes what a runtime forgot, and nothing of what it names.
-func TestCollect(t *testing.T) {
+// GC removes the attachments that the runtime does not list and keeps the others.
+func TestGC(t *testing.T) {
 	r := newRig(t)
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
@@ -203,7 +202,7 @@ func TestCollect(t *testing.T) {
 	links, leases := r.links(pod), r.leases()
 	id := r.containers()["one"]
 
-	// A runtime that lost its memory of a sandbox after its namespace was gone.
+	// Create a sandbox that the runtime has forgotten and whose namespace is gone.
 	const forgotten = "e2e-forgotten"
 	for _, args := range [][]string{
 		{"ip", "netns", "add", forgotten},
@@ -216,7 +215,7 @@ func TestCollect(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(r.leases()) != 2*len(leases) {
-				t.Fatalf("leases %q: this would show nothing", r.leases())
+				t.Fatalf("the second ADD did not double the leases: %q", r.leases())
 			}
 		}
 		if _, err := r.node.Exec(t.Context(), args...); err != nil {
@@ -224,7 +223,7 @@ func TestCollect(t *testing.T) {
 		}
 	}
 	if _, err := r.runtime(runtimeCall{Verb: "GC", Valid: []string{id, forgotten}}); err != nil || len(r.leases()) != 2*len(leases) {
-		t.Errorf("GC of nothing: %v; leases %q", err, r.leases())
+		t.Errorf("GC with all sandboxes listed: %v; leases %q", err, r.leases())
 	}
 	if _, err := r.runtime(runtimeCall{Verb: "GC", Valid: []string{id}}); err != nil {
 		t.Error(err)
@@ -237,15 +236,15 @@ func TestCollect(t *testing.T) {
 		t.Errorf("records are left: %s", left)
 	}
 	if d := cmp.Diff(links, r.links(pod)); d != "" {
-		t.Errorf("a pod that was named (-before +after):\n%s", d)
+		t.Errorf("links of the listed pod (-before +after):\n%s", d)
 	}
 	if _, err := r.runtime(runtimeCall{Verb: "CHECK", ContainerID: id}); err != nil {
-		t.Error("a pod that was named: ", err)
+		t.Error("CHECK of the listed pod: ", err)
 	}
 	r.remove("one")
 }
 
-// glob lists files of the node.
+// glob lists the matching files on the node.
 func (r *rig) glob(pattern string) string {
 	r.t.Helper()
 	out, err := r.node.Exec(r.ctx(), "sh", "-c", "ls -d "+pattern+" 2>/dev/null || true")
@@ -255,8 +254,7 @@ func (r *rig) glob(pattern string) string {
 	return strings.TrimSpace(out)
 }
 
-// What weft says on the node is true: of pods what the kernel has, of a plan what will be, of
-// the node what is wrong with it.
+// On a node, the output of weft get, explain and doctor matches the actual state.
 func TestCommandLine(t *testing.T) {
 	r := newRig(t)
 	r.nad("bridge", bridgeConfig)
@@ -368,40 +366,40 @@ func (r *rig) checkExplain(weft string) {
 			Faults      []struct{ Text, Field, Object string }
 		}
 	}
-	var well, ill plan
-	code := r.weft(&well, weft, "explain", "pod", r.ns+"/one")
-	if code != 0 || len(well.Pods) != 1 || !well.Pods[0].OK || len(well.Pods[0].Attachments) != 3 ||
-		well.Pods[0].Attachments[1].Network != r.ns+"/bridge" || well.Pods[0].Attachments[2].Interface != "net2" {
-		r.t.Errorf("weft explain: exit code %d, %+v", code, well)
+	var healthy, broken plan
+	code := r.weft(&healthy, weft, "explain", "pod", r.ns+"/one")
+	if code != 0 || len(healthy.Pods) != 1 || !healthy.Pods[0].OK || len(healthy.Pods[0].Attachments) != 3 ||
+		healthy.Pods[0].Attachments[1].Network != r.ns+"/bridge" || healthy.Pods[0].Attachments[2].Interface != "net2" {
+		r.t.Errorf("weft explain: exit code %d, %+v", code, healthy)
 	}
 	r.create("waits", "bridge, absent")
-	r.event("waits", r.ns+"/absent") // so the agent knows the pod
-	code = r.weft(&ill, weft, "explain", "pod", r.ns+"/waits")
-	if code != 1 || len(ill.Pods) != 1 || ill.Pods[0].OK || len(ill.Pods[0].Faults) == 0 || !strings.Contains(fmt.Sprint(ill.Pods[0].Faults), r.ns+"/absent") {
-		r.t.Errorf("weft explain of a pod that waits: exit code %d, %+v", code, ill)
+	r.event("waits", r.ns+"/absent") // the agent has now seen the pod
+	code = r.weft(&broken, weft, "explain", "pod", r.ns+"/waits")
+	if code != 1 || len(broken.Pods) != 1 || broken.Pods[0].OK || len(broken.Pods[0].Faults) == 0 || !strings.Contains(fmt.Sprint(broken.Pods[0].Faults), r.ns+"/absent") {
+		r.t.Errorf("weft explain of a pending pod: exit code %d, %+v", code, broken)
 	}
 	r.remove("waits")
 }
 
-// checkDoctor compares what the doctor says of the node as it is, and with a fault made by hand.
+// checkDoctor runs weft doctor on the healthy node and again with a plugin removed.
 func (r *rig) checkDoctor(weft string) {
 	r.t.Helper()
 	type checks struct {
 		Checks []struct{ Check, Result, Text, Do string }
 	}
-	var well, ill checks
-	code := r.weft(&well, weft, "doctor")
-	for _, c := range well.Checks {
+	var healthy, broken checks
+	code := r.weft(&healthy, weft, "doctor")
+	for _, c := range healthy.Checks {
 		if c.Result == "fault" || c.Result == "warn" {
-			r.t.Errorf("weft doctor of a node that is well: %+v", c)
+			r.t.Errorf("weft doctor on a healthy node: %+v", c)
 		}
 	}
-	if code != 0 || len(well.Checks) < 10 {
-		r.t.Errorf("weft doctor of a node that is well: exit code %d, %d checks", code, len(well.Checks))
+	if code != 0 || len(healthy.Checks) < 10 {
+		r.t.Errorf("weft doctor on a healthy node: exit code %d, %d checks", code, len(healthy.Checks))
 	}
 	for _, args := range [][]string{{"mv", "/opt/cni/bin/macvlan", "/tmp/"}, nil, {"mv", "/tmp/macvlan", "/opt/cni/bin/"}} {
 		if args == nil {
-			code = r.weft(&ill, weft, "doctor")
+			code = r.weft(&broken, weft, "doctor")
 			continue
 		}
 		if _, err := r.node.Exec(r.ctx(), args...); err != nil {
@@ -409,7 +407,7 @@ func (r *rig) checkDoctor(weft string) {
 		}
 	}
 	var faults []string
-	for _, c := range ill.Checks {
+	for _, c := range broken.Checks {
 		if c.Result == "fault" {
 			faults = append(faults, c.Check+": "+c.Text)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// bridge is a network on each node, data one that joins the nodes.
+// networks defines a node-local bridge and a macvlan network that spans the nodes.
 const networks = `
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
@@ -25,7 +25,7 @@ spec:
   config: '{"cniVersion":"1.0.0","type":"macvlan","master":"data","mode":"bridge","ipam":{"type":"host-local","subnet":"10.56.0.0/24"}}'
 `
 
-// A pod has what its annotation asks for, and its status says so.
+// A pod gets the networks in its annotation, and network-status lists them.
 func TestPodWithNetworks(t *testing.T) {
 	lab.InstallWeft(t)
 	cp, namespace := lab.Cluster(t), lab.Namespace(t)
@@ -54,7 +54,7 @@ func TestPodWithNetworks(t *testing.T) {
 		}
 		address, _, _ := strings.Cut(strings.Fields(out)[3], "/")
 		if _, err := cp.Kubectl(t.Context(), "", "exec", "--namespace="+namespace, "one", "--", "ping", "-c1", "-W5", "-I", link, address); err != nil {
-			t.Errorf("no way by %s: %v", link, err)
+			t.Errorf("ping over %s: %v", link, err)
 		}
 	}
 }

@@ -1,12 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package held says what a process still has of a pod that has gone: a mount, a thread or a file in a
-// namespace of the pod's keeps the pod's end from being one.
-//
-// It only reads /proc, and knows nothing of Weft or of who is looked at.
-//
-// Implements: architecture 4.7.
+// Package held inspects /proc for leaked references to a deleted pod. A leftover mount, thread or open
+// file would keep the pod's namespaces alive.
 package held
 
 import (
@@ -19,7 +15,7 @@ import (
 	"strings"
 )
 
-// Mounts says which process has a mount that a text names, as a pod's UID does those of its volumes.
+// Mounts returns an error if the mount table of any process contains text, such as a pod UID.
 func Mounts(text string) error {
 	files, err := filepath.Glob("/proc/[0-9]*/mountinfo")
 	if err != nil {
@@ -27,13 +23,13 @@ func Mounts(text string) error {
 	}
 	for _, file := range files {
 		if mounts, err := os.ReadFile(file); err == nil && bytes.Contains(mounts, []byte(text)) {
-			return fmt.Errorf("its mounts are in %s", file)
+			return fmt.Errorf("still mounted according to %s", file)
 		}
 	}
 	return nil
 }
 
-// Foreign says which thread or file of a process is in a namespace that is not the process' own.
+// Foreign returns an error if a process has a thread or open file outside its own namespaces.
 func Foreign(pid int) error {
 	proc := "/proc/" + strconv.Itoa(pid)
 	for _, kind := range []string{"mnt", "net", "pid"} {
@@ -44,7 +40,7 @@ func Foreign(pid int) error {
 	return files(proc)
 }
 
-// threads looks at the namespaces of one kind.
+// threads checks that all threads are in the process's namespace of the given kind.
 func threads(proc, kind string) error {
 	own, err := os.Readlink(proc + "/ns/" + kind)
 	if err != nil {
@@ -62,7 +58,7 @@ func threads(proc, kind string) error {
 	return nil
 }
 
-// files looks at what mounts the open files are in.
+// files checks that all open files are on mounts of the process's mount namespace.
 func files(proc string) error {
 	text, err := os.ReadFile(proc + "/mountinfo")
 	if err != nil {
@@ -79,7 +75,7 @@ func files(proc string) error {
 	}
 	for _, f := range open {
 		path, err := os.Readlink(proc + "/fd/" + f.Name())
-		// The runtime gave it the first three; what is no path has no mount.
+		// Skip the standard streams, which the runtime opened, and descriptors without a mount.
 		if err != nil || len(f.Name()) == 1 && f.Name() < "3" || !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "/memfd:") {
 			continue
 		}
@@ -90,7 +86,7 @@ func files(proc string) error {
 		_, id, _ := strings.Cut(string(info), "mnt_id:")
 		id, _, _ = strings.Cut(id, "\n")
 		if id = strings.TrimSpace(id); !slices.Contains(mounts, id) {
-			return fmt.Errorf("file %s (%s) is in mount %s, which is none of its own", f.Name(), path, id)
+			return fmt.Errorf("file descriptor %s (%s) is on mount %s of another mount namespace", f.Name(), path, id)
 		}
 	}
 	return nil

@@ -5,29 +5,29 @@ package held_test
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab/held"
 )
 
-// elsewhere does something in namespaces of its own, in a thread that stays there until the test says
-// otherwise.
-func elsewhere(t *testing.T, flags int, do func() error) (leave func()) {
+// unshareThread runs do on a thread in new namespaces. The thread stays there until leave is called.
+func unshareThread(t *testing.T, flags int, do func() error) (leave func()) {
 	t.Helper()
 	ready, end, done := make(chan error), make(chan struct{}), make(chan struct{})
 	var enter func()
 	enter = func() {
 		runtime.LockOSThread() //nolint:forbidigo // the lab is not linked with internal/host
 		if unix.Gettid() == unix.Getpid() {
-			go enter() // the first thread's namespaces count as the process' own
+			go enter() // the main thread defines the process's namespaces, so use another
 			<-done
 			runtime.UnlockOSThread() //nolint:forbidigo // as above
 			return
@@ -38,11 +38,11 @@ func elsewhere(t *testing.T, flags int, do func() error) (leave func()) {
 			err = do()
 		}
 		ready <- err
-		<-end // and the thread ends with its goroutine
+		<-end // the locked thread exits with the goroutine
 	}
 	go enter()
 	if err := <-ready; err != nil {
-		t.Skipf("no namespaces can be made here: %v", err)
+		t.Skipf("cannot create namespaces: %v", err)
 	}
 	return func() {
 		close(end)
@@ -50,24 +50,24 @@ func elsewhere(t *testing.T, flags int, do func() error) (leave func()) {
 	}
 }
 
-// Each kind of leak is planted, named, and no longer named once it has gone.
+// Each kind of leak is reported while it exists, and no longer afterwards.
 func TestForeign(t *testing.T) {
 	for _, c := range []struct {
 		name, want string
-		plant      func(*testing.T) (undo func())
+		leak       func(*testing.T) (undo func())
 	}{
 		{"a thread in another network namespace", "/ns/net", func(t *testing.T) func() {
 			t.Helper()
-			return elsewhere(t, unix.CLONE_NEWNET, nil)
+			return unshareThread(t, unix.CLONE_NEWNET, nil)
 		}},
 		{"a thread in another mount namespace", "/ns/mnt", func(t *testing.T) func() {
 			t.Helper()
-			return elsewhere(t, unix.CLONE_FS|unix.CLONE_NEWNS, nil)
+			return unshareThread(t, unix.CLONE_FS|unix.CLONE_NEWNS, nil)
 		}},
-		{"a file in another mount namespace", "none of its own", func(t *testing.T) func() {
+		{"a file in another mount namespace", "another mount namespace", func(t *testing.T) func() {
 			t.Helper()
 			var file *os.File
-			leave := elsewhere(t, unix.CLONE_FS|unix.CLONE_NEWNS, func() (err error) {
+			leave := unshareThread(t, unix.CLONE_FS|unix.CLONE_NEWNS, func() (err error) {
 				file, err = os.Open("/proc/self/exe")
 				if err == nil {
 					err = file.Close()
@@ -82,31 +82,29 @@ func TestForeign(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			settled(t, "")
-			undo := c.plant(t)
-			settled(t, c.want)
+			waitForLeak(t, "")
+			undo := c.leak(t)
+			waitForLeak(t, c.want)
 			undo()
-			settled(t, "")
+			waitForLeak(t, "")
 		})
 	}
 }
 
-// settled waits until what is said of this process names something; "" for nothing at all. A thread
-// that ends is seen for a moment.
-func settled(t *testing.T, want string) {
+// waitForLeak waits until Foreign reports want, or nothing if want is empty. An exiting thread stays
+// visible for a moment.
+func waitForLeak(t *testing.T, want string) {
 	t.Helper()
-	late := time.After(time.Minute)
-	for {
+	eventually.NoError(t, "the expected report", func() error {
 		err := held.Foreign(os.Getpid())
-		if err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want) {
-			return
+		if want == "" {
+			return err
 		}
-		select {
-		case <-late:
-			t.Fatalf("it says %v, want %q", err, want)
-		case <-time.After(time.Millisecond):
+		if got := fmt.Sprint(err); !strings.Contains(got, want) {
+			return fmt.Errorf("got %s, want %q", got, want)
 		}
-	}
+		return nil
+	})
 }
 
 func TestMounts(t *testing.T) {
@@ -132,7 +130,7 @@ func TestMounts(t *testing.T) {
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		in.Close()
-		t.Skipf("nothing can be mounted here: %q, %v: %v", line, err, cmd.Wait())
+		t.Skipf("cannot mount: %q, %v: %v", line, err, cmd.Wait())
 	}
 	if err := held.Mounts(uid); err == nil {
 		t.Error("a mount in another process is not found")

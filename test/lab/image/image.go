@@ -1,9 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package image writes container images out of static programs, as the archive that
-// "docker save" writes and every runtime imports. No registry is asked and nothing is pulled:
-// an image is a single layer with the given files, and the same files give the same bytes.
+// Package image packs static binaries into container images in the "docker save" format. Each image
+// has a single layer, the output is reproducible, and no registry is involved.
 package image
 
 import (
@@ -25,15 +24,15 @@ import (
 // Image is one image of an archive.
 type Image struct {
 	Name       string            // with its tag: "localhost/lab/busybox:1"
-	Files      map[string]string // path in the image: program on the machine
-	Links      map[string]string // path in the image: what it points to
+	Files      map[string]string // path in the image to path on the host
+	Links      map[string]string // path in the image to symlink target
 	Entrypoint []string
 }
 
-// BusyboxName is the image that tests' pods run: a shell and the usual commands.
+// BusyboxName is the image that test pods run.
 const BusyboxName = "localhost/lab/busybox:1"
 
-// Busybox is an image of the machine's static busybox (Debian: busybox-static).
+// Busybox returns an image of the host's static busybox (Debian package busybox-static).
 func Busybox() (Image, error) {
 	const program = "/bin/busybox"
 	f, err := elf.Open(program)
@@ -61,7 +60,7 @@ type manifest struct {
 	Layers   []string
 }
 
-// config is what a runtime reads of an image's configuration.
+// config is the subset of an image configuration that runtimes need.
 type config struct {
 	Architecture string     `json:"architecture"`
 	OS           string     `json:"os"`
@@ -90,7 +89,7 @@ func Write(file string, images ...Image) error {
 			return fmt.Errorf("make layer of %s: %w", i.Name, err)
 		}
 		sum := digest(layer)
-		// The name is in the configuration, or two images of the same bytes would be one.
+		// The name label gives images with identical content different IDs.
 		c, err := json.Marshal(config{
 			Architecture: "amd64", OS: "linux",
 			Config: execution{
@@ -144,7 +143,7 @@ func add(w *tar.Writer, h *tar.Header, content []byte) error {
 	return err
 }
 
-// layer is the image's only layer: the directories that a container wants, files and links.
+// layer returns a tar archive of the standard mount points, files and symlinks.
 func (i Image) layer() ([]byte, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -177,7 +176,7 @@ func (i Image) layer() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// parents are the directories above a relative path, the outermost first.
+// parents returns the ancestors of a relative path, outermost first.
 func parents(name string) []string {
 	var all []string
 	for d := path.Dir(name); d != "."; d = path.Dir(d) {

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// read unpacks a tar archive: names to contents, links to what they point to.
+// read maps each name in a tar archive to its content or symlink target.
 func read(t *testing.T, archive []byte) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -59,7 +59,7 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(manifests) != 2 || manifests[0].Config == manifests[1].Config {
-		t.Fatalf("two images of the same files are to be two: %+v", manifests)
+		t.Fatalf("want two distinct images, got %+v", manifests)
 	}
 	for _, m := range manifests {
 		layer := files[m.Layers[0]]
@@ -82,6 +82,6 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	if second, err := os.ReadFile(path); err != nil || !bytes.Equal(first, second) {
-		t.Errorf("written again, the archive differs (%v)", err)
+		t.Errorf("the archive is not reproducible (read error: %v)", err)
 	}
 }

@@ -21,13 +21,13 @@ import (
 
 const busybox = "/bin/busybox"
 
-// baseImage is an initramfs without the caller's part.
+// baseImage is the cached part of the initramfs.
 type baseImage struct {
 	path    string
-	modules []string // where their files are in it, in the order in which they are loaded
+	modules []string // paths in the image, in load order
 }
 
-// base makes the ELF kernel and the initramfs, or finds them.
+// base returns the kernel and the base image, building them if they are not cached.
 func (s Store) base(ctx context.Context, k Kernel, names []string) (kernel string, base baseImage, err error) {
 	dir, err := s.unpacked(ctx, k)
 	if err != nil {
@@ -38,7 +38,7 @@ func (s Store) base(ctx context.Context, k Kernel, names []string) (kernel strin
 	if err != nil {
 		return "", base, err
 	}
-	if err := static(busybox); err != nil {
+	if err := checkStatic(busybox); err != nil {
 		return "", base, err
 	}
 	shell, err := os.ReadFile(busybox)
@@ -78,11 +78,11 @@ func (s Store) base(ctx context.Context, k Kernel, names []string) (kernel strin
 	if err != nil {
 		return "", base, err
 	}
-	return kernel, base, replace(list, text) // last: who sees it has the image as well
+	return kernel, base, writeAtomic(list, text) // written last, because it marks the image as complete
 }
 
-// replace writes a file that is there as a whole or not at all.
-func replace(path string, data []byte) error {
+// writeAtomic replaces a file by rename.
+func writeAtomic(path string, data []byte) error {
 	tmp := path + ".tmp"
 	if err := os.WriteFile(tmp, data, 0o644); err != nil {
 		return err
@@ -90,30 +90,30 @@ func replace(path string, data []byte) error {
 	return os.Rename(tmp, path)
 }
 
-// elfName is the kernel that QEMU starts, beside what the package has.
+// elfName is the file name of the kernel that QEMU boots.
 const elfName = "vmlinux"
 
-// writeELF puts it into the directory of an unpacked package.
+// writeELF creates elfName in the directory of an unpacked kernel package.
 func writeELF(dir string) error {
 	found, err := filepath.Glob(filepath.Join(dir, "boot/vmlinuz-*"))
 	if err != nil {
 		return err
 	}
 	if len(found) != 1 {
-		return fmt.Errorf("find the kernel in %s: there are %d", dir, len(found))
+		return fmt.Errorf("found %[2]d kernels in %[1]s, want 1", dir, len(found))
 	}
 	data, err := os.ReadFile(found[0])
 	if err != nil {
 		return err
 	}
-	if unpacked := image(data); unpacked != nil { // QEMU takes the other as well, and is two seconds slower
+	if unpacked := extractELF(data); unpacked != nil { // QEMU also boots a bzImage, two seconds slower
 		data = unpacked
 	}
 	return os.WriteFile(filepath.Join(dir, elfName), data, 0o644)
 }
 
-// static says whether a program needs nothing but a kernel.
-func static(program string) error {
+// checkStatic returns an error unless program is statically linked.
+func checkStatic(program string) error {
 	file, err := elf.Open(program)
 	if err != nil {
 		return &MissingError{"a static " + program + " (busybox-static)"}
@@ -125,7 +125,7 @@ func static(program string) error {
 	return nil
 }
 
-// guest builds the machine's first process; the go command knows whether that is to be done.
+// guest builds the VM's init and returns the binary.
 func (s Store) guest(ctx context.Context) ([]byte, error) {
 	unlock, err := s.lock(ctx, "guest")
 	if err != nil {
@@ -138,15 +138,15 @@ func (s Store) guest(ctx context.Context) ([]byte, error) {
 	cmd.Dir = filepath.Join(s.Dir, "../../../test/lab")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 	if text, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build the machine's first process: %w\n%s", err, text)
+		return nil, fmt.Errorf("build the VM's init: %w\n%s", err, text)
 	}
 	return os.ReadFile(out)
 }
 
-// Busybox is a static one, with all that a small system has.
+// Busybox is the path of the host's static busybox.
 const Busybox = busybox
 
-// Applets are the names that it goes by.
+// Applets returns the commands that Busybox provides.
 func Applets(ctx context.Context) ([]string, error) {
 	list, err := exec.CommandContext(ctx, busybox, "--list").Output()
 	if err != nil {
@@ -186,15 +186,15 @@ func writeBase(ctx context.Context, base baseImage, mods []module, shell, guest 
 	return os.Rename(base.path+".tmp", base.path)
 }
 
-// Program gives the files of a program of this machine and of the libraries that it is linked to, for
-// Options.Files: the program as /usr/bin/NAME, which comes before busybox's of that name.
+// Program returns a host binary and its shared libraries in the format of Options.Files. The binary
+// goes to /usr/bin, which precedes the busybox applets in PATH.
 func Program(ctx context.Context, name string) (map[string]string, error) {
 	path, err := exec.LookPath(name)
 	if err != nil {
-		path, err = exec.LookPath("/usr/sbin/" + name) // not everybody's PATH has it
+		path, err = exec.LookPath("/usr/sbin/" + name) // often missing from an ordinary user's PATH
 	}
 	if err != nil {
-		return nil, fmt.Errorf("find the program %s for the machine: %w", name, err)
+		return nil, fmt.Errorf("find %s to copy into the VM: %w", name, err)
 	}
 	files, err := Libraries(ctx, path)
 	if err != nil {
@@ -204,10 +204,10 @@ func Program(ctx context.Context, name string) (map[string]string, error) {
 	return files, nil
 }
 
-// Libraries are the files that a program of this machine is linked to, for Options.Files.
+// Libraries returns the shared libraries of a host binary in the format of Options.Files.
 func Libraries(ctx context.Context, path string) (map[string]string, error) {
 	files := map[string]string{}
-	if static(path) == nil {
+	if checkStatic(path) == nil {
 		return files, nil
 	}
 	out, err := exec.CommandContext(ctx, "ldd", path).CombinedOutput()
@@ -222,12 +222,12 @@ func Libraries(ctx context.Context, path string) (map[string]string, error) {
 	return files, nil
 }
 
-// MakeDisk makes an empty disk of a size in MiB. The file takes what is written to it.
+// MakeDisk creates an empty, sparse ext4 image of size MiB.
 func MakeDisk(ctx context.Context, path string, size int) error {
 	return makeDisk(ctx, path, size)
 }
 
-// MakeRoot makes a disk that has what is in a directory.
+// MakeRoot is like MakeDisk, but fills the image from dir.
 func MakeRoot(ctx context.Context, path, dir string, size int) error {
 	return makeDisk(ctx, path, size, "-E", "root_owner=0:0", "-d", dir)
 }
@@ -245,5 +245,5 @@ func mke2fs() string {
 	if path, err := exec.LookPath("mke2fs"); err == nil {
 		return path
 	}
-	return "/sbin/mke2fs" // not everybody's PATH has it
+	return "/sbin/mke2fs" // often missing from an ordinary user's PATH
 }

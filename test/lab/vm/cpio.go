@@ -12,15 +12,15 @@ import (
 	"strings"
 )
 
-// Modes of what an archive holds.
+// File type bits of a cpio entry.
 const (
 	typeDir  = 0o040000
 	typeFile = 0o100000
 	typeLink = 0o120000
 )
 
-// archive writes a cpio archive, as the kernel reads its initramfs; several may follow each other.
-// The first error is kept and given by close.
+// archive writes the "newc" cpio format. An initramfs may consist of several concatenated archives.
+// The first error is returned by close.
 type archive struct {
 	w    io.Writer
 	n    int64
@@ -51,8 +51,8 @@ func (a *archive) pad() {
 func (a *archive) entry(name string, mode int, data []byte) {
 	a.ino++
 	name = strings.TrimPrefix(name, "/")
-	// Magic, then eight hexadecimal digits each: inode, mode, uid, gid, links, time, size, device
-	// numbers of the entry and of what it is, length of the name, checksum.
+	// The magic number is followed by 8-digit hex fields: inode, mode, uid, gid, nlink, mtime, size,
+	// dev major and minor, rdev major and minor, name length, checksum.
 	a.write(fmt.Appendf(nil, "070701%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%s\x00",
 		a.ino, mode, 0, 0, 1, 0, len(data), 0, 0, 0, 0, len(name)+1, 0, name))
 	a.pad()
@@ -60,7 +60,7 @@ func (a *archive) entry(name string, mode int, data []byte) {
 	a.pad()
 }
 
-// dir adds a directory and those above it.
+// dir adds a directory and its parents.
 func (a *archive) dir(path string) {
 	path = filepath.Clean(path)
 	if a.dirs[path] {
@@ -81,8 +81,7 @@ func (a *archive) link(path, to string) {
 	a.entry(path, typeLink|0o777, []byte(to))
 }
 
-// copy adds a file of this machine, or a directory with all that is in it, what links point at in
-// place of the links.
+// copy adds a host file or directory tree, following symlinks.
 func (a *archive) copy(path, from string) {
 	info, err := os.Stat(from)
 	if err != nil {

@@ -18,10 +18,10 @@ import (
 	"github.com/ulikunitz/xz"
 )
 
-// image takes the ELF kernel out of a bzImage that is compressed with zstd: QEMU starts an ELF with
-// a PVH note at once, without firmware, real mode and decompression. Nil: there is none in it. (That
-// of xz has a filter for machine code in front, which no library of Go's undoes.)
-func image(bzImage []byte) []byte {
+// extractELF returns the ELF kernel inside a zstd-compressed bzImage, or nil. QEMU boots it through
+// its PVH entry point, skipping firmware and decompression. xz kernels are not supported, because the
+// xz library lacks their BCJ filter.
+func extractELF(bzImage []byte) []byte {
 	magic := []byte{0x28, 0xb5, 0x2f, 0xfd}
 	for at := 0; ; at++ {
 		next := bytes.Index(bzImage[at:], magic)
@@ -36,7 +36,7 @@ func image(bzImage []byte) []byte {
 	}
 }
 
-// unpack gives what comes before the first error: what follows the stream is none of it.
+// unpack decompresses data up to the first error, since unrelated bytes follow the stream.
 func unpack(data []byte, open func(io.Reader) (io.Reader, error)) []byte {
 	r, err := open(bytes.NewReader(data))
 	if err != nil {
@@ -53,8 +53,7 @@ type module struct {
 	data []byte
 }
 
-// modules gives the named modules of an unpacked kernel and what they depend on, in the order in
-// which they can be loaded. Names of what is built in are left out.
+// modules returns the named modules and their dependencies in load order, skipping built-in ones.
 func modules(dir string, names []string) ([]module, error) {
 	files, builtin, err := index(dir)
 	if err != nil {
@@ -98,7 +97,7 @@ func stem(path string) string {
 	return strings.ReplaceAll(name, "-", "_")
 }
 
-// index finds the files of modules, and the names of those that are built in.
+// index returns the module files by name, and the set of built-in modules.
 func index(dir string) (files map[string]string, builtin map[string]bool, err error) {
 	files, builtin = map[string]string{}, map[string]bool{}
 	err = filepath.WalkDir(filepath.Join(dir, "lib/modules"), func(path string, e fs.DirEntry, err error) error {
@@ -135,7 +134,7 @@ func readModule(name, path string) (m module, depends []string, err error) {
 	}
 	info := file.Section(".modinfo")
 	if info == nil {
-		return module{}, nil, fmt.Errorf("read module %s: it does not say what it depends on", path)
+		return module{}, nil, fmt.Errorf("read module %s: no .modinfo section", path)
 	}
 	text, err := info.Data()
 	if err != nil {

@@ -19,35 +19,35 @@ import (
 	"github.com/weftnet/weft/test/lab/build"
 )
 
-// Kernel is one of the kernels that machines boot.
+// Kernel is a Linux version that a VM can boot.
 type Kernel string
 
-// The kernels.
+// Supported kernels.
 const (
-	Current Kernel = "6.12" // of the backports
-	Old     Kernel = "6.1"  // bookworm's own
+	Current Kernel = "6.12" // from bookworm-backports
+	Old     Kernel = "6.1"  // from bookworm
 )
 
-// release is that of Debian whose kernels and QEMU these are.
+// release is the Debian release that provides the kernels and QEMU.
 const release = "bookworm"
 
-// Qemu is the program; versions before 8 emulate no card with virtual functions.
+// Qemu is the emulator binary. SR-IOV emulation needs version 8 or later.
 const Qemu = "qemu-system-x86_64"
 
-// MissingError says what this machine lacks, and what installs it.
+// MissingError reports a missing host dependency and how to install it.
 type MissingError struct{ What string }
 
 func (e *MissingError) Error() string {
-	return e.What + " is missing; as root on Debian 12: make vm-install"
+	return e.What + " is missing; on Debian 12, run \"make vm-install\" as root"
 }
 
-// Store is where kernels and images are kept.
+// Store caches kernels and base images.
 type Store struct {
 	Dir      string    // <repository>/.cache/lab/vm
-	Progress io.Writer // says what takes long
+	Progress io.Writer // receives progress messages
 }
 
-// apt runs a program of apt on lists of its own, so that the machine's stay as they are.
+// apt runs an apt tool with private package lists, leaving the host's untouched.
 func (s Store) apt(ctx context.Context, program string, args ...string) (string, error) {
 	dir := filepath.Join(s.Dir, "apt")
 	for _, d := range []string{"state/lists/partial", "cache/archives/partial"} {
@@ -72,18 +72,17 @@ func (s Store) apt(ctx context.Context, program string, args ...string) (string,
 	return string(out), nil
 }
 
-// update reads the lists of the release and its backports, from where this machine gets the
-// release itself.
+// update downloads the package lists of the release and its backports from the host's mirror.
 func (s Store) update(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, "apt-get", "-q", "update", "--print-uris") // asks nobody
+	cmd := exec.CommandContext(ctx, "apt-get", "-q", "update", "--print-uris") // no network access
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	out, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("ask apt for this machine's mirror of Debian: %w", err)
+		return fmt.Errorf("find the configured Debian mirror: %w", err)
 	}
 	sources := sources(string(out))
 	if sources == "" {
-		return errors.New("apt knows no mirror of Debian 12 (bookworm), whose kernels the machine boots")
+		return errors.New("apt has no Debian 12 (bookworm) source, which is needed to download the VM's kernel")
 	}
 	if err := os.MkdirAll(filepath.Join(s.Dir, "apt"), 0o755); err != nil {
 		return err
@@ -91,13 +90,13 @@ func (s Store) update(ctx context.Context) error {
 	if err := os.WriteFile(filepath.Join(s.Dir, "apt/sources.list"), []byte(sources), 0o644); err != nil {
 		return err
 	}
-	fmt.Fprintln(s.Progress, "vm: reading the lists of Debian's packages")
+	fmt.Fprintln(s.Progress, "vm: updating Debian package lists")
 	_, err = s.apt(ctx, "apt-get", "update")
 	return err
 }
 
-// sources are the lines of a sources.list, of what update --print-uris says: a quoted address, the
-// name of a file, its size.
+// sources derives a sources.list from the output of apt-get update --print-uris, whose lines hold a
+// quoted URL, a file name and a size.
 func sources(uris string) string {
 	const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg"
 	for line := range strings.Lines(uris) {
@@ -109,13 +108,13 @@ func sources(uris string) string {
 	return ""
 }
 
-// Install installs what is missing of QEMU and the machine's own programs, for which it must be root.
+// Install installs the missing host dependencies. It needs root.
 func (s Store) Install(ctx context.Context) error {
 	var missing []string
-	if QemuFault(ctx) != nil {
+	if CheckQEMU(ctx) != nil {
 		missing = append(missing, "qemu-system-x86")
 	}
-	if static(busybox) != nil {
+	if checkStatic(busybox) != nil {
 		missing = append(missing, "busybox-static")
 	}
 	if _, err := exec.LookPath(mke2fs()); err != nil {
@@ -132,8 +131,8 @@ func (s Store) Install(ctx context.Context) error {
 	return err
 }
 
-// QemuFault says why no machine can run here; nil when one can.
-func QemuFault(ctx context.Context) error {
+// CheckQEMU returns an error unless a suitable QEMU is installed.
+func CheckQEMU(ctx context.Context) error {
 	out, err := exec.CommandContext(ctx, Qemu, "--version").Output()
 	if err != nil {
 		return &MissingError{Qemu}
@@ -143,12 +142,12 @@ func QemuFault(ctx context.Context) error {
 		return fmt.Errorf("read the version of %s: %w", Qemu, err)
 	}
 	if major < 8 {
-		return &MissingError{fmt.Sprintf("%s 8 or later (there is %d)", Qemu, major)}
+		return &MissingError{fmt.Sprintf("%s 8 or later (found version %d)", Qemu, major)}
 	}
 	return nil
 }
 
-// unpacked is the directory of a kernel package: boot, lib/modules, and elfName.
+// unpacked returns the directory of an unpacked kernel package, downloading it on first use.
 func (s Store) unpacked(ctx context.Context, k Kernel) (string, error) {
 	done := filepath.Join(s.Dir, "linux-"+string(k))
 	if _, err := os.Stat(done); err == nil {
@@ -159,7 +158,7 @@ func (s Store) unpacked(ctx context.Context, k Kernel) (string, error) {
 		return "", err
 	}
 	defer unlock()
-	if _, err := os.Stat(done); err == nil { // by whoever held the lock
+	if _, err := os.Stat(done); err == nil { // another process unpacked it while we waited
 		return done, nil
 	}
 	file, err := s.fetch(ctx, k)
@@ -188,7 +187,7 @@ func (s Store) fetch(ctx context.Context, k Kernel) (file string, err error) {
 	}
 	fmt.Fprintf(s.Progress, "vm: fetching %s (once)\n", name)
 	if _, err := s.apt(ctx, "apt-get", "download", name); err != nil {
-		// Lists of long ago name versions that the mirror has no more.
+		// Stale lists can name versions that the mirror has dropped.
 		if err := s.update(ctx); err != nil {
 			return "", err
 		}
@@ -204,12 +203,12 @@ func (s Store) fetch(ctx context.Context, k Kernel) (file string, err error) {
 		return "", err
 	}
 	if len(packages) != 1 {
-		return "", fmt.Errorf("fetch %s: %d files came", name, len(packages))
+		return "", fmt.Errorf("download %s: got %d files, want 1", name, len(packages))
 	}
 	return packages[0], nil
 }
 
-// find names the newest package of a kernel.
+// find returns the name of the newest package of a kernel.
 func (s Store) find(ctx context.Context, k Kernel) (string, error) {
 	pattern := regexp.MustCompile(`^linux-image-` + regexp.QuoteMeta(string(k)) + `[.][0-9]+(-[0-9]+|[+]deb12)-amd64-unsigned$`)
 	names := func() (all []string) {
@@ -237,7 +236,7 @@ func (s Store) find(ctx context.Context, k Kernel) (string, error) {
 	return slices.MaxFunc(all, func(a, b string) int { return slices.Compare(numbers(a), numbers(b)) }), nil
 }
 
-// numbers are those in a name, for comparing versions.
+// numbers returns the integers in a name, for comparing versions.
 func numbers(name string) (all []int) {
 	for _, text := range regexp.MustCompile(`[0-9]+`).FindAllString(name, -1) {
 		n := 0
@@ -249,9 +248,9 @@ func numbers(name string) (all []int) {
 	return all
 }
 
-// lock has one process at a time make what has that name; it ends with the process that holds it.
+// lock serializes work on the named cache entry across processes.
 func (s Store) lock(ctx context.Context, name string) (unlock func(), err error) {
 	return build.Lock(ctx, s.Dir, name, func() {
-		fmt.Fprintf(s.Progress, "vm: waiting for another process that makes %s\n", name)
+		fmt.Fprintf(s.Progress, "vm: waiting for another process to finish %s\n", name)
 	})
 }

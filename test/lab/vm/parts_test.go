@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/weftnet/weft/test/lab/vm/order"
+	"github.com/weftnet/weft/test/lab/vm/bootconfig"
 )
 
 func TestSources(t *testing.T) {
@@ -37,12 +37,12 @@ func TestNewestPackage(t *testing.T) {
 	}
 }
 
-// A console's output is handed on line by line, without statuses.
+// Console output is forwarded line by line, without the status lines.
 func TestConsole(t *testing.T) {
 	var out bytes.Buffer
 	c := &console{out: &out}
-	// A status's line as a test of this package logs it is none.
-	for _, part := range []string{"on", "e\r\n", order.StatusLine(0, 0) + "\r\n", "vm: command 0 ended with status 5\r\n", "half" + order.StatusLine(1, 7), "\r\n", "rest"} {
+	// Text that looks like a status line but lacks the mark is ordinary output.
+	for _, part := range []string{"on", "e\r\n", bootconfig.StatusLine(0, 0) + "\r\n", "vm: command 0 ended with status 5\r\n", "half" + bootconfig.StatusLine(1, 7), "\r\n", "rest"} {
 		if _, err := c.Write([]byte(part)); err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestConsole(t *testing.T) {
 	}
 }
 
-// What a real cpio reads of an archive: Debian's busybox has one.
+// busybox cpio can unpack the archive.
 func TestArchive(t *testing.T) {
 	var out bytes.Buffer
 	a := newArchive(&out)
@@ -78,7 +78,7 @@ func TestArchive(t *testing.T) {
 		t.Errorf("cpio unpacks\n%s\nwant\n%s", text, want)
 	}
 	if found, err := filepath.Glob(filepath.Join(dir, "*")); err != nil || len(found) != 1 {
-		t.Errorf("there are %v, %v", found, err)
+		t.Errorf("top-level entries = %v, %v; want one", found, err)
 	}
 }
 
@@ -88,9 +88,9 @@ func TestProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	if files["/usr/bin/nsenter"] == "" || files["/lib64/ld-linux-x86-64.so.2"] == "" || len(files) < 3 {
-		t.Errorf("its files are %v", files)
+		t.Errorf("files = %v, want the binary, the loader and libraries", files)
 	}
 	if _, err := Program(t.Context(), "no-such-program"); err == nil {
-		t.Error("a program that is not there is found")
+		t.Error("Program succeeded for a missing binary")
 	}
 }

@@ -21,36 +21,36 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weftnet/weft/test/lab/vm/order"
+	"github.com/weftnet/weft/test/lab/vm/bootconfig"
 )
 
-// Options say what machine it is, and what runs in it.
+// Options configures a VM and the commands it runs.
 type Options struct {
 	Kernel  Kernel   // default: Current
-	Modules []string // with what they depend on; default: DefaultModules
-	PFs     int      // cards; two are wired to each other; default: 1
-	VFs     int      // that each card has when the commands start; at most 7
+	Modules []string // dependencies are added; default: DefaultModules
+	PFs     int      // number of NICs, connected to each other; default: 1
+	VFs     int      // VFs to create on each NIC at boot; at most 7
 	IOMMU   bool
 	Memory  int // in MiB; default: 1024
 
-	Files    map[string]string // path in the machine: file or directory here
-	Share    string            // a directory here, at /share there
-	Disk     string            // a disk here (MakeDisk), at /disk there, that outlives the machine
-	Commands [][]string        // run one after the other in /test
+	Files    map[string]string // path in the VM to host file or directory
+	Share    string            // host directory to mount at /share
+	Disk     string            // image from MakeDisk to mount at /disk
+	Commands [][]string        // run in sequence in /test
 	Env      []string
 
-	// Served: the disk is the machine's root, and it does what a box does (box.Over); see Served.
-	Socket string   // of QEMU: where the first process listens
-	Taps   []string // the cable of each card is this link; default: they are wired to each other
-	Link   string   // one more card, an ordinary one, whose cable is this link
+	// The next three fields are for Store.Served.
+	Socket string   // Unix socket that QEMU connects to the VM's init
+	Taps   []string // tap device for each SR-IOV NIC, instead of connecting them to each other
+	Link   string   // tap device for an additional virtio NIC
 
 	Timeout time.Duration // default: 2 minutes
-	Stdin   io.Reader     // for a shell
-	Stdout  io.Writer     // console and commands
+	Stdin   io.Reader     // for interactive use
+	Stdout  io.Writer     // console and command output
 }
 
-// DefaultModules are those of the kinds of links that Weft's users have, and of disk and directory.
-// (ext4 needs crc32c_generic without saying so.)
+// DefaultModules returns the modules for common link types, Options.Disk and Options.Share. ext4 has
+// an undeclared dependency on crc32c_generic.
 func DefaultModules() []string {
 	return []string{
 		"igb", "igbvf", "dummy", "8021q", "macvlan", "ipvlan", "bridge", "veth", "vrf", "bonding", "tun",
@@ -58,27 +58,27 @@ func DefaultModules() []string {
 	}
 }
 
-// Result is how a machine ended.
+// Result holds the exit statuses of the commands.
 type Result struct {
-	Status   int   // of the first command that failed; 0: none did
-	Statuses []int // of each command that ended
+	Status   int   // first non-zero status, or 0
+	Statuses []int // one for each command that finished
 }
 
-// Errors of a machine, as opposed to those of its commands.
+// Failures of the VM itself, as opposed to its commands.
 var (
-	// ErrTimeout says that the time limit was over.
-	ErrTimeout = errors.New("machine did not end in time")
-	// ErrDied says that the machine ended without a status: its kernel or its first process failed.
-	ErrDied = errors.New("machine ended without a status")
+	// ErrTimeout means that Options.Timeout expired.
+	ErrTimeout = errors.New("VM timed out")
+	// ErrDied means that the kernel or init crashed.
+	ErrDied = errors.New("VM stopped without reporting an exit status")
 )
 
-// Run boots a machine, runs the commands in it and waits for its end. An error tells that the
-// machine failed; that a command failed is in the result.
+// Run boots a VM, runs the commands and waits for it to stop. A failed command is reported in the
+// Result, not as an error.
 func (s Store) Run(ctx context.Context, o Options) (Result, error) {
 	if len(o.Commands) == 0 {
-		return Result{}, errors.New("the machine is given nothing to run")
+		return Result{}, errors.New("no commands to run in the VM")
 	}
-	if err := QemuFault(ctx); err != nil {
+	if err := CheckQEMU(ctx); err != nil {
 		return Result{}, err
 	}
 	o = o.defaults()
@@ -93,7 +93,7 @@ func (s Store) Run(ctx context.Context, o Options) (Result, error) {
 	defer os.RemoveAll(dir)
 	initrd := filepath.Join(dir, "initrd")
 	if err := o.initrd(initrd, base); err != nil {
-		return Result{}, fmt.Errorf("make the machine's root: %w", err)
+		return Result{}, fmt.Errorf("build initramfs: %w", err)
 	}
 	return o.boot(ctx, kernel, initrd)
 }
@@ -121,10 +121,11 @@ func (o Options) defaults() Options {
 	return o
 }
 
-// Served makes what boots a machine that is served, below dir, and says how: by a command that ends
-// when the machine does, and which waits until somebody connects to the socket.
+// Served writes an initramfs to dir and returns the QEMU command line for a VM that uses o.Disk
+// as its root and is controlled through box.Connect. QEMU waits for a connection on o.Socket before
+// booting.
 func (s Store) Served(ctx context.Context, o Options, dir string) ([]string, error) {
-	if err := QemuFault(ctx); err != nil {
+	if err := CheckQEMU(ctx); err != nil {
 		return nil, err
 	}
 	o = o.defaults()
@@ -134,7 +135,7 @@ func (s Store) Served(ctx context.Context, o Options, dir string) ([]string, err
 	}
 	initrd := filepath.Join(dir, "initrd")
 	if err := o.initrd(initrd, base); err != nil {
-		return nil, fmt.Errorf("make the machine's root: %w", err)
+		return nil, fmt.Errorf("build initramfs: %w", err)
 	}
 	qemu, err := exec.LookPath(Qemu)
 	if err != nil {
@@ -143,7 +144,7 @@ func (s Store) Served(ctx context.Context, o Options, dir string) ([]string, err
 	return append([]string{qemu}, o.arguments(kernel, initrd)...), nil
 }
 
-// initrd is the base with the caller's files and the order behind it.
+// initrd writes the base image followed by the caller's files and the boot config.
 func (o Options) initrd(path string, base baseImage) error {
 	file, err := os.Create(path)
 	if err != nil {
@@ -164,26 +165,28 @@ func (o Options) initrd(path string, base baseImage) error {
 	for _, to := range slices.Sorted(maps.Keys(o.Files)) {
 		a.copy(to, o.Files[to])
 	}
-	text, err := json.Marshal(order.Order{
+	text, err := json.Marshal(bootconfig.Config{
 		Modules: base.modules, VFs: o.VFs, Share: o.Share != "", Disk: o.Disk != "", Commands: o.Commands, Serve: o.Socket != "",
 		Env: append([]string{"WEFT_VM=1", "WEFT_VM_KERNEL=" + string(o.Kernel)}, o.Env...),
 	})
 	if err != nil {
 		return err
 	}
-	a.file(order.Path, 0o644, text)
+	a.file(bootconfig.Path, 0o644, text)
 	return errors.Join(a.close(), w.Flush(), file.Close())
 }
 
-// arguments are QEMU's. What is turned off saves time at the boot. The code of a machine that is a node
-// is 500 MB once it is translated and a few pods have run; when its buffer, of tb-size MB, is full QEMU
-// throws all of it away, and translates it again.
+// arguments returns QEMU's arguments. Unused features are disabled to speed up the boot.
+//
+// pci-hole64-size=0 is essential: in QEMU 10, VF registers mapped above 4 GiB do not work. tb-size
+// must exceed the roughly 500 MB of translated code that a node produces, because QEMU discards all of
+// it when the buffer fills.
 func (o Options) arguments(kernel, initrd string) []string {
 	args := []string{
 		"-M", "q35,sata=off,smbus=off,usb=off,hpet=off,vmport=off,i8042=off", "-cpu", "qemu64,+rdrand",
 		"-accel", "tcg,thread=multi,tb-size=1024", "-smp", "2", "-m", fmt.Sprint(o.Memory),
 		"-nodefaults", "-no-reboot", "-display", "none",
-		"-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console", // Ctrl-C is the shell's
+		"-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console", // pass Ctrl-C to the guest
 		"-global", "q35-pcihost.pci-hole64-size=0",
 		"-device", "isa-debug-exit,iobase=0xf4,iosize=4",
 		"-kernel", kernel, "-initrd", initrd,
@@ -196,13 +199,13 @@ func (o Options) arguments(kernel, initrd string) []string {
 		boot += " intel_iommu=on"
 	}
 	for i := range o.PFs {
-		// A hub: what one card sends, the others get.
-		cable := fmt.Sprintf("hubport,id=pf%d,hubid=0", i)
+		// By default all NICs share a hub.
+		backend := fmt.Sprintf("hubport,id=pf%d,hubid=0", i)
 		if i < len(o.Taps) {
-			cable = fmt.Sprintf("tap,id=pf%d,ifname=%s,script=no,downscript=no", i, o.Taps[i])
+			backend = fmt.Sprintf("tap,id=pf%d,ifname=%s,script=no,downscript=no", i, o.Taps[i])
 		}
-		args = append(args, "-netdev", cable,
-			// Its virtual functions take the slots from 16 further on.
+		args = append(args, "-netdev", backend,
+			// The VFs occupy PCI slots starting 16 after the PF's.
 			"-device", fmt.Sprintf("igb,mac=02:00:00:00:%02x:00,netdev=pf%d,romfile=,addr=%#x", i+1, i, 4*(i+1)))
 	}
 	if o.Link != "" {
@@ -210,7 +213,7 @@ func (o Options) arguments(kernel, initrd string) []string {
 	}
 	if o.Socket != "" {
 		args = append(args, "-chardev", "socket,id=owner,server=on,wait=on,path="+quote(o.Socket),
-			"-device", "virtio-serial-pci", "-device", "virtserialport,chardev=owner,name="+order.Port)
+			"-device", "virtio-serial-pci", "-device", "virtserialport,chardev=owner,name="+bootconfig.Port)
 	}
 	if o.Share != "" {
 		args = append(args, "-virtfs", "local,path="+quote(o.Share)+",mount_tag=share,security_model=none")
@@ -221,7 +224,7 @@ func (o Options) arguments(kernel, initrd string) []string {
 	return append(args, "-append", boot)
 }
 
-// quote writes a path as a value of an option that commas part.
+// quote escapes commas for use in a QEMU option.
 func quote(path string) string { return strings.ReplaceAll(path, ",", ",,") }
 
 func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error) {
@@ -231,9 +234,9 @@ func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error
 	cmd.Stdin = o.Stdin
 	console := &console{out: o.Stdout, raw: o.Stdin != nil}
 	cmd.Stdout = console
-	var complaint bytes.Buffer
-	cmd.Stderr = &complaint
-	// QEMU ends with us, however we end. The kernel means the thread that started it.
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	// Kill QEMU when this process dies. Pdeathsig is tied to the starting thread, so lock it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	runtime.LockOSThread() //nolint:forbidigo // see above
 	defer runtime.UnlockOSThread()
@@ -245,24 +248,23 @@ func (o Options) boot(ctx context.Context, kernel, initrd string) (Result, error
 	case ctx.Err() != nil:
 		return r, ctx.Err()
 	case limited.Err() != nil:
-		return r, fmt.Errorf("%w (%s); it said last:\n%s", ErrTimeout, o.Timeout, console.last())
-	case err == nil || code <= 0 || code%2 == 0: // it tells a status n by 2n+1
-		return r, fmt.Errorf("%w (QEMU: %d); it said last:\n%s%s", ErrDied, code, console.last(), complaint.Bytes())
+		return r, fmt.Errorf("%w after %s; last console output:\n%s", ErrTimeout, o.Timeout, console.last())
+	case err == nil || code <= 0 || code%2 == 0: // isa-debug-exit reports status n as 2n+1
+		return r, fmt.Errorf("%w (QEMU exit code %d); last console output:\n%s%s", ErrDied, code, console.last(), stderr.Bytes())
 	case code == 1 && len(r.Statuses) < len(o.Commands):
-		return r, fmt.Errorf("%w (QEMU: %d): %s", ErrDied, code, complaint.Bytes())
+		return r, fmt.Errorf("%w (QEMU exit code %d): %s", ErrDied, code, stderr.Bytes())
 	}
 	r.Status = code / 2
 	if len(r.Statuses) < len(o.Commands) {
-		return r, fmt.Errorf("%w: %d of %d commands ran; it said last:\n%s", ErrDied, len(r.Statuses), len(o.Commands), console.last())
+		return r, fmt.Errorf("%w: %d of %d commands ran; last console output:\n%s", ErrDied, len(r.Statuses), len(o.Commands), console.last())
 	}
 	return r, nil
 }
 
-// console hands on what the machine says, without the carriage returns of its serial line, and
-// picks the statuses out.
+// console forwards the VM's serial output, dropping carriage returns and extracting status lines.
 type console struct {
 	out      io.Writer
-	raw      bool // a person's terminal: as it comes
+	raw      bool // forward unmodified, for a terminal
 	line     []byte
 	tail     []string
 	statuses []int
@@ -289,13 +291,13 @@ const lastLines = 60
 func (c *console) flush() {
 	line := string(c.line)
 	c.line = c.line[:0]
-	rest, status, ok := order.CutStatus(line)
+	rest, status, ok := bootconfig.CutStatus(line)
 	if ok {
 		c.statuses = append(c.statuses, status)
 		if rest == "" {
 			return
 		}
-		line = rest // of a command whose last line had no end
+		line = rest // the command's output did not end with a newline
 	}
 	if line != "" {
 		c.tail = append(c.tail, line)

@@ -15,14 +15,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab/build"
 	"github.com/weftnet/weft/test/lab/vm"
 )
 
-// boot runs shell commands in a machine.
+// boot runs shell commands in a VM.
 func boot(t *testing.T, o vm.Options, commands ...string) (vm.Result, string, error) {
 	t.Helper()
-	if err := vm.QemuFault(t.Context()); err != nil && os.Getenv("WEFT_CI") == "" {
+	if err := vm.CheckQEMU(t.Context()); err != nil && os.Getenv("WEFT_CI") == "" {
 		t.Skip(err)
 	}
 	here, err := filepath.Abs(".")
@@ -42,8 +43,8 @@ func boot(t *testing.T, o vm.Options, commands ...string) (vm.Result, string, er
 	return r, out.String(), err
 }
 
-// cards lists the drivers of the machine's PCI network functions, and how many have each.
-const cards = `for d in /sys/bus/pci/devices/*; do [ -e $d/net ] && echo "driver $(basename $(readlink $d/driver))"; done | sort | uniq -c`
+// countDrivers prints the number of PCI network functions bound to each driver.
+const countDrivers = `for d in /sys/bus/pci/devices/*; do [ -e $d/net ] && echo "driver $(basename $(readlink $d/driver))"; done | sort | uniq -c`
 
 func TestMachine(t *testing.T) {
 	dir := t.TempDir()
@@ -54,7 +55,7 @@ func TestMachine(t *testing.T) {
 	r, out, err := boot(t, vm.Options{
 		VFs: 2, PFs: 2, IOMMU: true, Env: []string{"COLOUR=blue"}, Share: share,
 		Files: map[string]string{"/test/files": dir},
-	}, cards, "cat files/in; echo $COLOUR $WEFT_VM $WEFT_VM_KERNEL; ls /sys/kernel/iommu_groups | wc -l; echo back > /share/out", "exit 7", "printf unfinished; exit 3", "(sleep 0.1 &); kill -9 $$")
+	}, countDrivers, "cat files/in; echo $COLOUR $WEFT_VM $WEFT_VM_KERNEL; ls /sys/kernel/iommu_groups | wc -l; echo back > /share/out", "exit 7", "printf unfinished; exit 3", "(sleep 0.1 &); kill -9 $$")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func TestMachine(t *testing.T) {
 	}
 }
 
-// A disk outlives the machine; the other kernel has the same modules.
+// The disk persists across boots, and VFs also work on the older kernel.
 func TestReboot(t *testing.T) {
 	disk := filepath.Join(t.TempDir(), "disk")
 	if err := vm.MakeDisk(t.Context(), disk, 16); err != nil {
@@ -83,7 +84,7 @@ func TestReboot(t *testing.T) {
 	if r, out, err := boot(t, vm.Options{Disk: disk}, "cp /proc/sys/kernel/random/boot_id /disk/first"); err != nil || r.Status != 0 {
 		t.Fatal(r, err, out)
 	}
-	r, out, err := boot(t, vm.Options{Disk: disk, Kernel: vm.Old, VFs: 1}, "! cmp /proc/sys/kernel/random/boot_id /disk/first && uname -r", cards)
+	r, out, err := boot(t, vm.Options{Disk: disk, Kernel: vm.Old, VFs: 1}, "! cmp /proc/sys/kernel/random/boot_id /disk/first && uname -r", countDrivers)
 	if err != nil || r.Status != 0 {
 		t.Fatal(r, err, out)
 	}
@@ -93,30 +94,30 @@ func TestReboot(t *testing.T) {
 }
 
 func TestFailures(t *testing.T) {
-	// A command that hangs, and a kernel that panics, are no failed commands.
+	// Hangs and kernel panics are errors, not exit statuses.
 	if r, out, err := boot(t, vm.Options{Timeout: 40 * time.Second}, "echo here", "sleep 1000"); !errors.Is(err, vm.ErrTimeout) || !strings.Contains(out, "here\n") {
-		t.Errorf("a hang gives %v, %v:\n%s", r, err, out)
+		t.Errorf("hanging command: got %v, %v:\n%s", r, err, out)
 	}
 	if r, out, err := boot(t, vm.Options{}, "echo here; echo c > /proc/sysrq-trigger; sleep 1000"); !errors.Is(err, vm.ErrDied) || !strings.Contains(out, "here\n") || !strings.Contains(err.Error(), "Kernel panic") {
-		t.Errorf("a panic gives %v, %v:\n%s", r, err, out)
+		t.Errorf("kernel panic: got %v, %v:\n%s", r, err, out)
 	}
 	if r, _, err := boot(t, vm.Options{}); err == nil {
-		t.Errorf("a machine without commands gives %v", r)
+		t.Errorf("no commands: got %v, want an error", r)
 	}
 	if _, _, err := boot(t, vm.Options{Modules: []string{"no-such-module"}}, "true"); err == nil || !strings.Contains(err.Error(), "no module no_such_module") {
-		t.Errorf("a module that is not there gives %v", err)
+		t.Errorf("unknown module: got %v", err)
 	}
 }
 
 const ownerEnv = "WEFT_TEST_VM_OWNER"
 
-// QEMU ends with the process that started it, also when that cannot say good-bye.
+// QEMU exits when the process that started it is killed.
 func TestOwnerIsKilled(t *testing.T) {
 	if os.Getenv(ownerEnv) != "" {
 		_, _, err := boot(t, vm.Options{}, "sleep 1000")
 		t.Fatal(err)
 	}
-	if err := vm.QemuFault(t.Context()); err != nil && os.Getenv("WEFT_CI") == "" {
+	if err := vm.CheckQEMU(t.Context()); err != nil && os.Getenv("WEFT_CI") == "" {
 		t.Skip(err)
 	}
 	owner := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestOwnerIsKilled$")
@@ -128,11 +129,16 @@ func TestOwnerIsKilled(t *testing.T) {
 	killed := false
 	t.Cleanup(func() {
 		if !killed {
-			owner.Process.Kill() //nolint:errcheck // it has ended by itself
+			owner.Process.Kill() //nolint:errcheck // it may have exited already
 			owner.Wait()         //nolint:errcheck // as above
 		}
 	})
-	until(t, "QEMU runs", func() bool { return emulators(t, tmp) == 1 })
+	eventually.Within(t, 2*time.Minute, "QEMU to start", func() error {
+		if emulators(t, tmp) != 1 {
+			return errors.New("it is not running")
+		}
+		return nil
+	})
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -140,10 +146,10 @@ func TestOwnerIsKilled(t *testing.T) {
 	if err := owner.Wait(); err == nil {
 		t.Error("the owner was not killed")
 	}
-	until(t, "QEMU is gone", func() bool { return emulators(t, tmp) == 0 })
+	eventually.True(t, "QEMU to exit", func() bool { return emulators(t, tmp) == 0 })
 }
 
-// emulators counts the processes of QEMU that boot from below a directory.
+// emulators counts the QEMU processes whose arguments mention dir.
 func emulators(t *testing.T, dir string) (n int) {
 	t.Helper()
 	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -156,17 +162,4 @@ func emulators(t *testing.T, dir string) (n int) {
 		}
 	}
 	return n
-}
-
-func until(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for limit := time.After(2 * time.Minute); !done(); {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("it does not come to that %s", what)
-		}
-	}
 }

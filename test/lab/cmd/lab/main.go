@@ -1,10 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command lab builds, starts and ends a Kubernetes cluster on this machine.
+// Command lab builds, starts and stops a local Kubernetes cluster for manual testing.
 //
-// It holds nothing but the command line and the process that owns a cluster which outlives the
-// command that started it; everything else is package lab's.
+// "lab up" leaves a background process that owns the cluster. The other commands talk to it over a
+// Unix socket.
 package main
 
 import (
@@ -23,15 +23,15 @@ import (
 
 const usage = `Usage: lab COMMAND
 
-  build                 build and keep every program that a lab runs
-  up [--nodes N]        start a cluster with N nodes (1); prints KUBECONFIG=…
-  api                   start a control plane alone; prints KUBECONFIG=…
-  weft                  install Weft as deploy/ ships it, from the tree as it is now
+  build                 build and cache the cluster's binaries
+  up [--nodes N]        start a cluster with N nodes (default 1) and print KUBECONFIG=…
+  api                   start only a control plane and print KUBECONFIG=…
+  weft                  build Weft from the working tree and apply deploy/
   exec NODE COMMAND…    run a command on a node
   kubectl ARGUMENTS…    run kubectl
-  down                  end the cluster and remove everything of it
+  down                  stop and delete the cluster
 
-K8S_VERSION=1.34 in the environment starts another Kubernetes.
+Set K8S_VERSION (for example 1.34) to use another Kubernetes version.
 `
 
 func main() {
@@ -41,7 +41,7 @@ func main() {
 	stop()
 	var exit *exec.ExitError
 	switch {
-	case errors.As(err, &exit): // a command that was run for the user, who has seen its output
+	case errors.As(err, &exit): // the user's command has already printed its error
 		os.Exit(exit.ExitCode())
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "lab:", err)
@@ -56,12 +56,12 @@ func run(ctx context.Context, args []string) error {
 	}
 	version := os.Getenv("K8S_VERSION")
 	flags := flag.NewFlagSet("lab "+args[0], flag.ExitOnError)
-	nodes := flags.Int("nodes", 1, "how many nodes")
+	nodes := flags.Int("nodes", 1, "number of nodes")
 	switch args[0] {
 	case "build":
 		return lab.Build(ctx, version, os.Stderr)
 	case "up", ownerCommand:
-		flags.Parse(args[1:]) //nolint:errcheck // it ends the process
+		flags.Parse(args[1:]) //nolint:errcheck // ExitOnError
 		if args[0] == ownerCommand {
 			return own(ctx, version, *nodes)
 		}
@@ -69,10 +69,10 @@ func run(ctx context.Context, args []string) error {
 	case "api":
 		return up(ctx, version, 0)
 	case "weft":
-		return tell(ctx, installCommand)
+		return request(ctx, installCommand)
 	case "exec":
 		if len(args) < 3 {
-			return errors.New("exec: name a node and a command")
+			return errors.New("usage: lab exec NODE COMMAND…")
 		}
 		return execute(ctx, args[1], args[2:])
 	case "kubectl":

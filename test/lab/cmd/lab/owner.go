@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	ownerCommand   = "own"  // not for people: the process that a cluster lives and dies with
-	installCommand = "weft" // what the owner is asked for through its socket
+	ownerCommand   = "own"  // internal: runs the background process that owns the cluster
+	installCommand = "weft" // requests on the owner's socket
 	downCommand    = "down"
-	progressFD     = 3 // of the owner: what the one who started it shows, until the cluster is up
+	progressFD     = 3 // pipe on which the owner reports startup progress to "lab up"
 )
 
-// state is what the owner tells the other commands.
+// state is written by the owner and read by the other commands.
 type state struct {
 	Kubeconfig string         `json:"kubeconfig"`
 	Kubectl    []string       `json:"kubectl"`
@@ -48,8 +48,8 @@ func cachePath(name string) (string, error) {
 
 // up starts the owner, detached, and shows its progress until the cluster is up.
 func up(ctx context.Context, version string, nodes int) error {
-	if _, err := tellRaw("ping"); err == nil {
-		return errors.New("up: a cluster is up already; end it by \"down\"")
+	if _, err := roundTrip("ping"); err == nil {
+		return errors.New("a cluster is already running; stop it with \"lab down\"")
 	}
 	if err := lab.Build(ctx, version, os.Stderr); err != nil {
 		return err
@@ -76,7 +76,7 @@ func up(ctx context.Context, version string, nodes int) error {
 		return err
 	}
 	theirs.Close()
-	stop := context.AfterFunc(ctx, func() { owner.Process.Signal(syscall.SIGTERM) }) //nolint:errcheck // it may have ended
+	stop := context.AfterFunc(ctx, func() { owner.Process.Signal(syscall.SIGTERM) }) //nolint:errcheck // it may have exited already
 	defer stop()
 	for lines := bufio.NewScanner(progress); lines.Scan(); {
 		if kubeconfig, ok := strings.CutPrefix(lines.Text(), "KUBECONFIG="); ok {
@@ -88,12 +88,12 @@ func up(ctx context.Context, version string, nodes int) error {
 	return fmt.Errorf("up: the cluster did not start, see %s", logPath)
 }
 
-// own starts a cluster and keeps it until somebody asks for its end.
+// own starts a cluster and keeps it running until "lab down" or a signal.
 func own(ctx context.Context, version string, nodes int) error {
 	progress := os.NewFile(progressFD, "progress")
 	syscall.CloseOnExec(progressFD)
-	// Whoever started this may go away before it is up; then only the log remains.
-	say := io.MultiWriter(os.Stderr, deaf{progress})
+	// Keep logging if "lab up" exits early and closes the pipe.
+	out := io.MultiWriter(os.Stderr, bestEffortWriter{progress})
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	socket, err := listen()
@@ -101,30 +101,30 @@ func own(ctx context.Context, version string, nodes int) error {
 		return err
 	}
 	defer socket.Close()
-	cp, err := lab.Up(ctx, lab.Options{Kubernetes: version, Progress: say}, nodes)
+	cp, err := lab.Up(ctx, lab.Options{Kubernetes: version, Progress: out}, nodes)
 	if err != nil {
-		fmt.Fprintln(say, "lab:", err)
+		fmt.Fprintln(out, "lab:", err)
 		return err
 	}
-	defer cp.Stop() //nolint:errcheck // what it leaves, the next lab takes
+	defer cp.Stop() //nolint:errcheck // the next lab removes any leftovers
 	if err := publish(cp); err != nil {
-		fmt.Fprintln(say, "lab:", err)
+		fmt.Fprintln(out, "lab:", err)
 		return err
 	}
 	path, _ := statePath()
 	defer os.Remove(path)
-	go answer(ctx, socket, cp, cancel)
-	fmt.Fprintln(say, "KUBECONFIG="+cp.Kubeconfig)
+	go serve(ctx, socket, cp, cancel)
+	fmt.Fprintln(out, "KUBECONFIG="+cp.Kubeconfig)
 	progress.Close()
 	<-ctx.Done()
 	return nil
 }
 
-// deaf is a writer whose reader may be gone.
-type deaf struct{ io.Writer }
+// bestEffortWriter ignores write errors.
+type bestEffortWriter struct{ io.Writer }
 
-func (d deaf) Write(p []byte) (int, error) {
-	d.Writer.Write(p) //nolint:errcheck // that is what deaf is for
+func (d bestEffortWriter) Write(p []byte) (int, error) {
+	d.Writer.Write(p) //nolint:errcheck // see the type's comment
 	return len(p), nil
 }
 
@@ -144,7 +144,7 @@ func publish(cp *lab.ControlPlane) error {
 	return os.WriteFile(path, content, 0o600)
 }
 
-// socketAddress is abstract: it has no file, so it is gone when its owner is.
+// socketAddress returns an abstract address, which leaves no stale file if the owner is killed.
 func socketAddress() (*net.UnixAddr, error) {
 	path, err := cachePath("")
 	return &net.UnixAddr{Net: "unix", Name: "@weft-lab:" + path}, err
@@ -158,8 +158,8 @@ func listen() (*net.UnixListener, error) {
 	return net.ListenUnix("unix", address)
 }
 
-// answer serves the other commands: a line each way, the answer's being empty when all is well.
-func answer(ctx context.Context, socket *net.UnixListener, cp *lab.ControlPlane, end func()) {
+// serve handles one-line requests. The response is an error message, or empty on success.
+func serve(ctx context.Context, socket *net.UnixListener, cp *lab.ControlPlane, end func()) {
 	for {
 		conn, err := socket.AcceptUnix()
 		if err != nil {
@@ -173,14 +173,14 @@ func answer(ctx context.Context, socket *net.UnixListener, cp *lab.ControlPlane,
 			}
 		case downCommand:
 			end()
-			continue // the connection ends with this process
+			continue // leave the connection open, so that the client waits until this process exits
 		}
 		conn.Close()
 	}
 }
 
-// tellRaw says one word to the owner and returns its answer, which may be its end.
-func tellRaw(word string) (string, error) {
+// roundTrip sends a request to the owner and reads until the connection closes.
+func roundTrip(command string) (string, error) {
 	address, err := socketAddress()
 	if err != nil {
 		return "", err
@@ -190,7 +190,7 @@ func tellRaw(word string) (string, error) {
 		return "", err
 	}
 	defer conn.Close()
-	fmt.Fprintln(conn, word)
+	fmt.Fprintln(conn, command)
 	text, err := io.ReadAll(conn)
 	if errors.Is(err, syscall.ECONNRESET) {
 		err = nil
@@ -198,8 +198,8 @@ func tellRaw(word string) (string, error) {
 	return string(text), err
 }
 
-func tell(_ context.Context, word string) error {
-	text, err := tellRaw(word)
+func request(_ context.Context, command string) error {
+	text, err := roundTrip(command)
 	if err != nil {
 		return errNotUp
 	}
@@ -209,18 +209,18 @@ func tell(_ context.Context, word string) error {
 	return nil
 }
 
-var errNotUp = errors.New("no cluster is up: start one by \"up\"") //nolint:gochecknoglobals // a constant in all but name
+var errNotUp = errors.New("no cluster is running; start one with \"lab up\"")
 
-// down ends the cluster. That none is up is what was asked for; what a killed one left is removed.
+// down stops the cluster, if there is one, and cleans up after killed ones.
 func down(ctx context.Context) error {
-	if err := tell(ctx, downCommand); err != nil && !errors.Is(err, errNotUp) {
+	if err := request(ctx, downCommand); err != nil && !errors.Is(err, errNotUp) {
 		return err
 	}
 	return lab.Reap()
 }
 
 func current() (state, error) {
-	if _, err := tellRaw("ping"); err != nil {
+	if _, err := roundTrip("ping"); err != nil {
 		return state{}, errNotUp
 	}
 	path, err := statePath()
@@ -238,7 +238,7 @@ func current() (state, error) {
 	return s, json.Unmarshal(content, &s)
 }
 
-// execute runs a command on a node with this process' streams.
+// execute runs a command on a node, attached to the standard streams.
 func execute(ctx context.Context, node string, args []string) error {
 	s, err := current()
 	if err != nil {
@@ -246,7 +246,7 @@ func execute(ctx context.Context, node string, args []string) error {
 	}
 	pid, ok := s.Nodes[node]
 	if !ok {
-		return fmt.Errorf("exec: there is no node %s", node)
+		return fmt.Errorf("exec: unknown node %s", node)
 	}
 	cmd := lab.CommandIn(ctx, args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr

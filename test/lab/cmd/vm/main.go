@@ -1,12 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command vm runs Weft's tests in a machine with a real SR-IOV NIC (package vm), opens a shell in
-// one, and installs what that needs.
-//
-// It owns the list of the packages whose tests have something to say there (suites.go).
-//
-// Implements: architecture 5 (SR-IOV).
+// Command vm runs Weft's tests or a shell in a VM with emulated SR-IOV NICs, and installs the packages
+// needed for that. suites.go lists the packages that are tested in the VM.
 package main
 
 import (
@@ -30,13 +26,12 @@ import (
 )
 
 const usage = `usage: vm install          install QEMU (as root, on Debian 12)
-       vm test [PACKAGE…]  run the tests of these packages, or of all that have some for the machine
-       vm shell            a shell in a machine with two cards and four virtual functions on each;
-                           "exit" ends it
+       vm test [PACKAGE…]  run tests in the VM (default: all packages that need it)
+       vm shell            open a shell in a VM with two NICs of four VFs each
 
 flags of test:
-  -kernel 6.12|6.1|both    default: both
-  -run REGEXP              only these tests
+  -kernel 6.12|6.1|both    kernel to boot (default: both)
+  -run REGEXP              run only matching tests
 
 examples:
   vm test
@@ -76,10 +71,10 @@ func run(ctx context.Context, args []string) error {
 		fmt.Print(usage)
 		return nil
 	}
-	return fmt.Errorf("there is no command %q\n%s", args[0], usage)
+	return fmt.Errorf("unknown command %q\n%s", args[0], usage)
 }
 
-// shell gives a person a machine. The programs of this tree are in /weft, where they were built.
+// shell opens an interactive shell in a VM. If bin/ exists, it is available as /weft.
 func shell(ctx context.Context, store vm.Store, root string) error {
 	const forever = 24 * time.Hour
 	files, err := programs(ctx)
@@ -89,7 +84,7 @@ func shell(ctx context.Context, store vm.Store, root string) error {
 	if bin := filepath.Join(root, "bin"); exists(bin) {
 		files["/weft"] = bin
 	}
-	fmt.Fprintln(os.Stderr, `vm: booting; "exit" ends the machine, and nothing of it is kept`)
+	fmt.Fprintln(os.Stderr, `vm: booting; "exit" stops the VM and discards all changes`)
 	_, err = store.Run(ctx, vm.Options{
 		PFs: 2, VFs: 4, IOMMU: true, Timeout: forever, Stdin: os.Stdin, Stdout: os.Stdout, Memory: 2048, Files: files,
 		Commands: [][]string{{"/bin/setsid", "-c", "/bin/sh", "-c", "exec sh -i </dev/ttyS0 >/dev/ttyS0 2>&1"}},
@@ -98,7 +93,7 @@ func shell(ctx context.Context, store vm.Store, root string) error {
 	return err
 }
 
-// programs are those of this machine that tests and people use, in full.
+// programs returns the host tools that replace their limited busybox versions.
 func programs(ctx context.Context) (map[string]string, error) {
 	all := map[string]string{}
 	for _, name := range []string{"ip", "nsenter"} { // busybox's nsenter would run busybox's ip
@@ -120,7 +115,7 @@ func test(ctx context.Context, store vm.Store, root string, args []string) error
 		return err
 	}
 	chosen := choose(flags.Args())
-	if err := vm.QemuFault(ctx); err != nil {
+	if err := vm.CheckQEMU(ctx); err != nil {
 		return err
 	}
 	work, err := os.MkdirTemp("", "weft-vm-tests")
@@ -135,22 +130,22 @@ func test(ctx context.Context, store vm.Store, root string, args []string) error
 	}
 	boots := rounds(chosen, *kernel, *pattern)
 	if len(boots) == 0 {
-		return fmt.Errorf("on kernel %q there is nothing to run", *kernel)
+		return fmt.Errorf("no tests selected for kernel %q", *kernel)
 	}
 	m, err := prepare(ctx, store, root, work, chosen)
 	if err != nil {
 		return err
 	}
-	var faults []error
+	var errs []error
 	for i, r := range boots {
 		if err := m.boot(ctx, i+1, r); err != nil {
-			faults = append(faults, fmt.Errorf("on Linux %s: %w", r.kernel, err))
+			errs = append(errs, fmt.Errorf("on Linux %s: %w", r.kernel, err))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// binary is a package's test program.
+// binary returns the file name of the suite's test binary.
 func (s suite) binary() string { return strings.ReplaceAll(s.pkg, "/", "-") + ".test" }
 
 func compile(ctx context.Context, root string, s suite, work string) error {
@@ -164,16 +159,16 @@ func compile(ctx context.Context, root string, s suite, work string) error {
 	return nil
 }
 
-// machine is what the machines of one run have in common.
+// machine holds the settings shared by all boots of a run.
 type machine struct {
 	store vm.Store
 	root  string
-	work  string            // where the test programs are
-	files map[string]string // of every machine
-	disk  string            // that all have one after the other, or ""
+	work  string            // directory of the test binaries
+	files map[string]string // copied into the VM on every boot
+	disk  string            // persists across boots; empty if not needed
 }
 
-// prepare makes what the suites want of their machines.
+// prepare builds the binaries and the disk that the suites need.
 func prepare(ctx context.Context, store vm.Store, root, work string, chosen []suite) (machine, error) {
 	m := machine{store: store, root: root, work: work}
 	var err error
@@ -181,7 +176,7 @@ func prepare(ctx context.Context, store vm.Store, root, work string, chosen []su
 		return m, err
 	}
 	if slices.ContainsFunc(chosen, func(s suite) bool { return s.binaries }) {
-		if err := m.giveBinaries(ctx); err != nil {
+		if err := m.buildBinaries(ctx); err != nil {
 			return m, err
 		}
 	}
@@ -193,13 +188,13 @@ func prepare(ctx context.Context, store vm.Store, root, work string, chosen []su
 	return m, nil
 }
 
-// boot runs the test programs of a round in one machine, and leaves their logs and coverage in the cache.
+// boot runs one round of tests and stores the log and coverage in the cache.
 func (m machine) boot(ctx context.Context, number int, r round) error {
 	done := filepath.Join(m.store.Dir, "results", r.name)
 	if err := os.MkdirAll(filepath.Dir(done), 0o755); err != nil {
 		return err
 	}
-	// Of its own while it runs: others may run tests of this checkout as well.
+	// Use a private directory until the end, in case of concurrent runs in this checkout.
 	out, err := os.MkdirTemp(filepath.Dir(done), r.name+".")
 	if err != nil {
 		return err
@@ -231,7 +226,7 @@ func (m machine) options(number int, r round) vm.Options {
 		Env: []string{"WEFT_CI=1", "WEFT_TEST_BINARIES=" + binariesPath, fmt.Sprintf("WEFT_VM_BOOT=%d", number)},
 	}
 	for _, s := range r.suites {
-		dir := "/test/" + s.binary() + ".d" // its tests read testdata beside them
+		dir := "/test/" + s.binary() + ".d" // working directory, which holds testdata
 		o.Files["/test/"+s.binary()] = filepath.Join(m.work, s.binary())
 		if data := filepath.Join(m.root, s.pkg, "testdata"); exists(data) {
 			o.Files[dir+"/testdata"] = data
@@ -245,18 +240,18 @@ func (m machine) options(number int, r round) vm.Options {
 	return o
 }
 
-// verdict says what failed of the tests that ran; a test that skipped did.
+// verdict returns an error for failed suites and for skipped tests.
 func verdict(suites []suite, r vm.Result, seen *skips) error {
-	var faults []error
+	var errs []error
 	for i, status := range r.Statuses {
 		if status != 0 {
-			faults = append(faults, fmt.Errorf("%s: status %d", suites[i].pkg, status))
+			errs = append(errs, fmt.Errorf("%s: status %d", suites[i].pkg, status))
 		}
 	}
 	if len(seen.lines) > 0 {
-		faults = append(faults, fmt.Errorf("%d tests skipped, and this machine has what there is to have:\n%s", len(seen.lines), strings.Join(seen.lines, "\n")))
+		errs = append(errs, fmt.Errorf("%d tests were skipped, which is not allowed in the VM:\n%s", len(seen.lines), strings.Join(seen.lines, "\n")))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 func exists(path string) bool {
@@ -264,7 +259,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// skips hands lines on and keeps those of skipped tests.
+// skips passes output through and collects the lines that report skipped tests.
 type skips struct {
 	out   io.Writer
 	lines []string

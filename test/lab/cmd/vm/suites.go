@@ -16,12 +16,12 @@ import (
 	"github.com/weftnet/weft/test/lab/vm"
 )
 
-// suite is a package whose tests run in the machine.
+// suite is a package whose tests run in the VM.
 type suite struct {
 	pkg      string
-	old      bool   // on the older kernel, too
-	binaries bool   // they execute weft-cni and the CNI plugins
-	reboot   string // the test of which the second half runs in the next boot of the same disk
+	old      bool   // also run on the older kernel
+	binaries bool   // needs weft-cni and the CNI plugins
+	reboot   string // name of a test that continues after a reboot
 }
 
 func suites() []suite {
@@ -34,7 +34,7 @@ func suites() []suite {
 	}
 }
 
-// choose gives all suites, or those of the packages that are named.
+// choose returns the suites for the given packages, or all suites if there are none.
 func choose(packages []string) []suite {
 	if len(packages) == 0 {
 		return suites()
@@ -54,13 +54,13 @@ func choose(packages []string) []suite {
 // round is one boot.
 type round struct {
 	kernel  vm.Kernel
-	name    string // of its results
+	name    string // name of the results directory
 	suites  []suite
 	pattern string
 }
 
-// rounds are the boots of a run. The second kernel's is the reboot of the first one's disk; where
-// there is but one kernel, it is booted again for those tests alone that are about that.
+// rounds plans the boots of a run. Booting the second kernel doubles as the reboot that some tests
+// need. With a single kernel, those tests get an extra boot.
 func rounds(chosen []suite, kernel, pattern string) []round {
 	var all []round
 	for _, k := range []vm.Kernel{vm.Current, vm.Old} {
@@ -81,11 +81,12 @@ func rounds(chosen []suite, kernel, pattern string) []round {
 	return all
 }
 
-// binariesPath is where test/binaries finds in the machine what it builds elsewhere.
+// binariesPath is where package test/binaries finds prebuilt binaries, since the VM has no Go
+// toolchain.
 const binariesPath = "/binaries"
 
-// giveBinaries builds what test/binaries would.
-func (m machine) giveBinaries(ctx context.Context) error {
+// buildBinaries builds the contents of binariesPath.
+func (m machine) buildBinaries(ctx context.Context) error {
 	plugins, err := build.Builder{Root: m.root, Progress: os.Stderr}.Plugins(ctx)
 	if err != nil {
 		return err
@@ -102,7 +103,7 @@ func (m machine) giveBinaries(ctx context.Context) error {
 		cmd.Dir = m.root
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("build %s for the machine: %w\n%s", name, err, out)
+			return fmt.Errorf("build %s for the VM: %w\n%s", name, err, out)
 		}
 		m.files[binariesPath+"/"+name] = dir
 	}

@@ -1,12 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command guest is pid 1 of the machine: it mounts what a Linux system mounts, loads modules, makes
-// virtual functions, runs the commands that it was given and ends the machine with their status.
-//
-// It owns the machine. It knows nothing of what the commands do.
-//
-// Implements: architecture 5 (SR-IOV).
+// Command guest is the init process of the lab VM. It mounts the standard file systems, loads modules
+// and creates VFs. Then it runs the configured commands or serves box requests, and powers off.
 package main
 
 import (
@@ -21,29 +17,28 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weftnet/weft/test/lab/vm/order"
+	"github.com/weftnet/weft/test/lab/vm/bootconfig"
 )
 
 func main() {
-	// For what this program itself looks up.
+	// exec.Command searches this process's PATH.
 	_ = os.Setenv("PATH", path)
 	status := 1
 	o, err := start()
 	switch {
 	case err != nil:
-		fmt.Println("vm: start the machine:", err)
+		fmt.Println("vm: boot failed:", err)
 	case o.Serve:
 		if err = serve(); err == nil {
 			status = 0
 		}
-		fmt.Println("vm: nobody is served any more:", err)
+		fmt.Println("vm: control connection closed:", err)
 	default:
 		status = run(o)
 	}
-	end(status)
+	powerOff(status)
 }
 
-// mounts are those of any Linux system.
 var mounts = []struct{ kind, at, data string }{ //nolint:gochecknoglobals // a table
 	{"proc", "/proc", ""},
 	{"sysfs", "/sys", ""},
@@ -56,20 +51,20 @@ var mounts = []struct{ kind, at, data string }{ //nolint:gochecknoglobals // a t
 	{"bpf", "/sys/fs/bpf", ""},
 }
 
-func start() (order.Order, error) {
+func start() (bootconfig.Config, error) {
 	for _, m := range mounts {
 		if err := os.MkdirAll(m.at, 0o755); err != nil && !strings.HasPrefix(m.at, "/sys/") {
-			return order.Order{}, err
+			return bootconfig.Config{}, err
 		}
 		if err := unix.Mount(m.kind, m.at, m.kind, 0, m.data); err != nil {
-			return order.Order{}, fmt.Errorf("mount %s: %w", m.at, err)
+			return bootconfig.Config{}, fmt.Errorf("mount %s: %w", m.at, err)
 		}
 	}
 	if err := errors.Join(os.MkdirAll("/run/netns", 0o755), os.MkdirAll("/var", 0o755), os.Symlink("../run", "/var/run"),
 		unix.Mount("", "/", "", unix.MS_SHARED|unix.MS_REC, "")); err != nil {
-		return order.Order{}, err
+		return bootconfig.Config{}, err
 	}
-	o, err := order.Read(order.Path)
+	o, err := bootconfig.Read(bootconfig.Path)
 	if err != nil {
 		return o, err
 	}
@@ -81,21 +76,21 @@ func start() (order.Order, error) {
 	if err := up("lo"); err != nil {
 		return o, err
 	}
-	if err := attach(o); err != nil {
+	if err := mountVolumes(o); err != nil {
 		return o, err
 	}
 	return o, makeVFs(o.VFs)
 }
 
-// attach mounts what the caller gave the machine.
-func attach(o order.Order) error {
+// mountVolumes mounts the shared directory and the disk.
+func mountVolumes(o bootconfig.Config) error {
 	if o.Share {
 		if err := mount("share", "/share", "9p", "trans=virtio,version=9p2000.L,msize=262144"); err != nil {
 			return err
 		}
 	}
 	if o.Disk {
-		if err := appear("/dev/vda"); err != nil {
+		if err := waitForDevice("/dev/vda"); err != nil {
 			return err
 		}
 		if err := mount("/dev/vda", "/disk", "ext4", ""); err != nil {
@@ -103,7 +98,7 @@ func attach(o order.Order) error {
 		}
 	}
 	if o.Serve {
-		return enter("/disk")
+		return switchRoot("/disk")
 	}
 	return nil
 }
@@ -118,8 +113,8 @@ func mount(what, at, kind, data string) error {
 	return nil
 }
 
-// appear waits for a device's file: the kernel looks for disks in its own time.
-func appear(path string) error {
+// waitForDevice waits for a device node, since the kernel probes disks asynchronously.
+func waitForDevice(path string) error {
 	const limit, pause = 1000, 10 * time.Millisecond
 	for range limit {
 		if _, err := os.Stat(path); err == nil {
@@ -128,7 +123,7 @@ func appear(path string) error {
 		<-time.After(pause)
 	}
 	devices, err := os.ReadDir("/sys/block")
-	return fmt.Errorf("%s does not appear; there are %v, %w", path, devices, err)
+	return fmt.Errorf("timed out waiting for %s; block devices: %v, %w", path, devices, err)
 }
 
 func load(path string) error {
@@ -160,15 +155,15 @@ func up(name string) error {
 	return nil
 }
 
-// makeVFs gives each card that can have virtual functions n of them.
+// makeVFs creates n VFs on each SR-IOV NIC.
 func makeVFs(n int) error {
-	cards, err := filepath.Glob("/sys/class/net/*/device/sriov_totalvfs")
+	nics, err := filepath.Glob("/sys/class/net/*/device/sriov_totalvfs")
 	if err != nil || n == 0 {
 		return err
 	}
-	for _, path := range cards {
+	for _, path := range nics {
 		device := filepath.Dir(path)
-		// A card that is down refuses to talk to its virtual functions.
+		// A PF that is down does not answer its VFs' mailbox requests.
 		if err := up(filepath.Base(filepath.Dir(device))); err != nil {
 			return err
 		}
@@ -179,8 +174,8 @@ func makeVFs(n int) error {
 	return nil
 }
 
-// run runs the commands one after the other; the first status that is not 0 is that of the machine.
-func run(o order.Order) (status int) {
+// run runs all commands in sequence and returns the first non-zero status.
+func run(o bootconfig.Config) (status int) {
 	for i, args := range o.Commands {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Env = append([]string{"PATH=" + path, "HOME=/tmp", "TMPDIR=/tmp"}, o.Env...)
@@ -192,7 +187,7 @@ func run(o order.Order) (status int) {
 		} else {
 			got = wait(cmd.Process.Pid)
 		}
-		fmt.Println(order.StatusLine(i, got))
+		fmt.Println(bootconfig.StatusLine(i, got))
 		if status == 0 {
 			status = got
 		}
@@ -200,11 +195,10 @@ func run(o order.Order) (status int) {
 	return status
 }
 
-// path has what the caller gave the machine before busybox's.
+// path prefers the caller's binaries to busybox applets.
 const path = "/usr/bin:/bin:/sbin"
 
-// wait waits for a process, and meanwhile takes the status of every process that lost its parent:
-// that is what a first process is for. One that a signal ended has the status that a shell gives it.
+// wait waits for pid and reaps orphans meanwhile. Like a shell, it reports death by signal n as 128+n.
 func wait(pid int) int {
 	const signalled = 128
 	for {
@@ -224,13 +218,13 @@ func wait(pid int) int {
 	}
 }
 
-// end writes the status to the port that ends QEMU.
-func end(status int) {
-	const port, most = 0xf4, 120
-	if status < 0 || status > most {
-		status = most
+// powerOff stops QEMU by writing status to its debug exit port.
+func powerOff(status int) {
+	const port, maxStatus = 0xf4, 120
+	if status < 0 || status > maxStatus {
+		status = maxStatus
 	}
-	// The line is slower than the machine: the last words have to be out.
+	// Drain the serial console first.
 	_ = unix.IoctlSetInt(int(os.Stdout.Fd()), unix.TCSBRK, 1)
 	_ = unix.Unmount("/disk", 0)
 	unix.Sync()

@@ -12,12 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/test/lab/box"
-	"github.com/weftnet/weft/test/lab/vm/order"
+	"github.com/weftnet/weft/test/lab/vm/bootconfig"
 )
 
-// enter makes a mounted file system the root, with all that is mounted elsewhere: containers want to
-// leave their root, and the first one that a kernel has cannot be left.
-func enter(root string) error {
+// switchRoot makes root the root file system and moves the existing mounts into it. runc needs this,
+// because pivot_root fails on an initramfs.
+func switchRoot(root string) error {
 	if err := unix.Mount("", "/", "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
@@ -48,7 +48,7 @@ func enter(root string) error {
 	return nil
 }
 
-// serve does what comes through the owner's port, until it is closed.
+// serve handles box requests on the control port until it is closed.
 func serve() error {
 	names, err := filepath.Glob("/sys/class/virtio-ports/*/name")
 	if err != nil {
@@ -56,7 +56,7 @@ func serve() error {
 	}
 	for _, file := range names {
 		name, err := os.ReadFile(file)
-		if err != nil || strings.TrimSpace(string(name)) != order.Port {
+		if err != nil || strings.TrimSpace(string(name)) != bootconfig.Port {
 			continue
 		}
 		port, err := os.OpenFile(filepath.Join("/dev", filepath.Base(filepath.Dir(file))), os.O_RDWR, 0)
@@ -65,5 +65,5 @@ func serve() error {
 		}
 		return box.Serve(port)
 	}
-	return fmt.Errorf("there is no port %s among %v", order.Port, names)
+	return fmt.Errorf("serial port %s is not among %v", bootconfig.Port, names)
 }

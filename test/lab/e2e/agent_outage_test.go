@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Without an agent plain pods start and stop, pods with networks wait and say for what, all are
-// deleted cleanly, and the node stays Ready. With the agent back, who waited starts.
+// Without an agent, the node stays Ready, plain pods start, and all pods can be deleted. Pods with
+// secondary networks stay pending with an explanatory event until the agent returns.
 func TestAgentStopped(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "away0", "10.81.0.0/24")
@@ -23,25 +23,25 @@ func TestAgentStopped(t *testing.T) {
 		if name == "before-plain" {
 			networks = ""
 		}
-		r.create(name, networks, untilItEnds)
+		r.create(name, networks, withGracePeriod)
 	}
 	stays := r.running("before-plain", "before-networks", "stays")
 	ready := r.staysReady()
 	r.step("stop the agent")
 	r.stopAgent()
 
-	r.create("plain", "", untilItEnds)
+	r.create("plain", "", withGracePeriod)
 	r.create("waits", "bridge")
-	r.create("waits-in-vain", "bridge", untilItEnds)
+	r.create("waits-in-vain", "bridge", withGracePeriod)
 	r.hasNetworks(r.running("plain"), 0)
 	r.step("a plain pod runs")
 	for _, name := range []string{"waits", "waits-in-vain"} {
-		r.eventAbout(name, "/run/weft/agent.sock", "the node's agent does not answer, and this pod needs it")
+		r.kubeletEvent(name, "/run/weft/agent.sock", "the node's agent does not answer, and this pod needs it")
 	}
-	r.step("pods with networks wait, and say for what")
+	r.step("pods with secondary networks are pending")
 	r.remove("before-plain", "before-networks", "plain", "waits-in-vain")
 	r.step("pods are deleted")
-	r.wait("nothing to be left of them", func() error { return r.leftovers(stays, r.get("waits")) })
+	r.wait("the deleted pods to be cleaned up", func() error { return r.leftovers(stays, r.get("waits")) })
 	r.hasNetworks(stays, 1)
 	if phase := r.get("waits").Status.Phase; phase != corev1.PodPending {
 		t.Errorf("the pod with networks is %s without an agent", phase)
@@ -56,7 +56,7 @@ func TestAgentStopped(t *testing.T) {
 	r.step("the waiting pod runs")
 }
 
-// hasStatus waits until a pod's network-status names so many interfaces, each with an address.
+// hasStatus waits until network-status has the given number of entries, each with an address.
 func (r *rig) hasStatus(name string, interfaces int) {
 	r.t.Helper()
 	r.wait("network-status of "+name, func() error {
@@ -73,13 +73,12 @@ func (r *rig) hasStatus(name string, interfaces int) {
 	})
 }
 
-// An agent that is killed again and again while pods come and go leaves nothing behind, and no
-// pod that is stuck or lacks a network.
+// Killing the agent repeatedly during pod churn causes no leaks, stuck pods or missing networks.
 func TestAgentKilled(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("one", "kill1", "10.82.1.0/24")
 	r.nad("two", `{"cniVersion":"1.0.0","type":"macvlan","master":"data","mode":"bridge","ipam":{"type":"host-local","subnet":"10.82.2.0/24"}}`)
-	defer r.replaceAgent() // the kubelet lets one that ended too often wait
+	defer r.replaceAgent() // reset the kubelet's restart backoff
 	ready := r.staysReady()
 	kill := func() {
 		r.step("kill -9 the agent")
@@ -92,11 +91,11 @@ func TestAgentKilled(t *testing.T) {
 		more:     func(created int) bool { return created < total },
 		at: map[int]func(){
 			5: kill, 20: kill,
-			40: func() { r.step("40 pods have come") },
+			40: func() { r.step("40 pods have started") },
 		},
 	}
 	c.run()
-	r.step("all pods have come and gone")
+	r.step("all pods have started and been deleted")
 	ready()
 	r.agentReady()
 	if n, ok := r.metrics()[`weft_records{state="quarantined"}`]; !ok || n != 0 {
@@ -104,8 +103,7 @@ func TestAgentKilled(t *testing.T) {
 	}
 }
 
-// Pods that are made all the time while the agents are replaced have their networks, all of
-// them, from the first moment on that they run.
+// During rolling updates of the agent, no pod starts without its networks.
 func TestAgentReplaced(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "roll0", "10.83.0.0/24")
@@ -115,7 +113,7 @@ func TestAgentReplaced(t *testing.T) {
 		rig: r, parallel: 4, links: 1,
 		networks: func(n int) string { return []string{"bridge", "bridge", ""}[n%3] },
 	}
-	// A few more after the last one, and no end while one is under way.
+	// Keep creating pods during each rollout, and a few more after the last.
 	settled := 0
 	c.more = func(created int) bool {
 		if r.rolledOut() != nil {
@@ -137,14 +135,14 @@ func TestAgentReplaced(t *testing.T) {
 	r.step("rollout 0")
 	r.rollout()
 	c.run()
-	r.step("%d pods have come and gone; %d tries of the kubelet failed meanwhile", c.created, r.failedSandboxes())
+	r.step("%d pods started and deleted, with %d failed sandbox attempts", c.created, r.failedSandboxes())
 	ready()
 	if n := r.shell("ls /etc/cni/net.d"); !strings.HasPrefix(n, "00-weft.conflist\n") {
 		t.Errorf("the runtime's first conf is not Weft's: %q", n)
 	}
 }
 
-// failedSandboxes is how often the kubelet could not make a pod's sandbox.
+// failedSandboxes counts the FailedCreatePodSandBox events.
 func (r *rig) failedSandboxes() (n int) {
 	r.t.Helper()
 	list, err := r.kube.CoreV1().Events(r.ns).List(r.t.Context(), metav1.ListOptions{FieldSelector: "reason=FailedCreatePodSandBox"})

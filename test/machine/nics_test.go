@@ -5,6 +5,7 @@ package machine_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -17,26 +18,27 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-var host kernel.Namespace //nolint:gochecknoglobals // the zero value has a name
+var host kernel.Namespace //nolint:gochecknoglobals // names the zero value
 
-// cards are the machine's two cards, which are wired to each other.
-type cards struct {
+// nics represents the VM's two NICs, which are connected to each other.
+type nics struct {
 	*kernel.Machine
 	t   *testing.T
 	pfs []kernel.PCIAddr
 }
 
-// openCards brings both cards up, and gives the first one so many new virtual functions.
-func openCards(t *testing.T, vfs int) *cards {
+// openNICs brings both NICs up and creates the given number of fresh VFs on the first.
+func openNICs(t *testing.T, vfs int) *nics {
 	t.Helper()
-	needMachine(t)
+	requireVM(t)
 	m, err := kernel.Open("/sys")
 	must(t, err)
 	t.Cleanup(func() { must(t, m.Close()) })
-	c := &cards{Machine: m, t: t}
+	c := &nics{Machine: m, t: t}
 	all, err := m.Functions()
 	must(t, err)
 	for _, f := range all {
@@ -45,7 +47,7 @@ func openCards(t *testing.T, vfs int) *cards {
 		}
 	}
 	if len(c.pfs) != 2 {
-		t.Fatalf("the machine has the cards %v", c.pfs)
+		t.Fatalf("PFs = %v, want two", c.pfs)
 	}
 	for i, pf := range c.pfs {
 		must(t, c.SetUp(host, c.link(pf).Index, true))
@@ -55,19 +57,20 @@ func openCards(t *testing.T, vfs int) *cards {
 		}
 	}
 	for id, vf := range c.vfs() {
-		// A VF tells its address to the PF through a mailbox, which is given up when the PF is slow.
+		// Set the MAC through the PF, because the VF's own mailbox request times out if the PF is
+		// slow.
 		must(t, c.SetVF(c.pfs[0], id, kernel.VFChange{MAC: c.link(vf).MAC}))
 	}
 	for _, pf := range c.pfs {
-		eventually(t, "carrier of "+string(pf), func() bool { return c.link(pf).Running })
+		waitFor(t, "carrier of "+string(pf), func() bool { return c.link(pf).Running })
 	}
 	return c
 }
 
-// link waits for a function's link in the host's namespace.
-func (c *cards) link(addr kernel.PCIAddr) (l kernel.Link) {
+// link waits until a PCI function has a link in the host namespace.
+func (c *nics) link(addr kernel.PCIAddr) (l kernel.Link) {
 	c.t.Helper()
-	eventually(c.t, "the link of "+string(addr), func() bool {
+	waitFor(c.t, "the link of "+string(addr), func() bool {
 		var err error
 		l, err = c.LinkOf(host, addr)
 		return err == nil
@@ -75,10 +78,10 @@ func (c *cards) link(addr kernel.PCIAddr) (l kernel.Link) {
 	return l
 }
 
-func (c *cards) pf(i int) string { return c.link(c.pfs[i]).Name }
+func (c *nics) pf(i int) string { return c.link(c.pfs[i]).Name }
 
-// vfs are the first card's virtual functions by number.
-func (c *cards) vfs() []kernel.PCIAddr {
+// vfs returns the first NIC's VFs, ordered by index.
+func (c *nics) vfs() []kernel.PCIAddr {
 	c.t.Helper()
 	all, err := c.Functions()
 	must(c.t, err)
@@ -95,8 +98,8 @@ func (c *cards) vfs() []kernel.PCIAddr {
 	return addrs
 }
 
-// snapshot is what the host has of links.
-func (c *cards) snapshot() map[string]string {
+// snapshot describes the host's links by name.
+func (c *nics) snapshot() map[string]string {
 	c.t.Helper()
 	links, err := c.Links(host)
 	must(c.t, err)
@@ -108,27 +111,27 @@ func (c *cards) snapshot() map[string]string {
 }
 
 // unchanged compares the host's links with an earlier snapshot.
-func (c *cards) unchanged(before map[string]string) {
+func (c *nics) unchanged(before map[string]string) {
 	c.t.Helper()
-	// What comes home does so in its own time.
-	eventually(c.t, "the host's links being as many as before", func() bool { return len(c.snapshot()) >= len(before) })
+	// Devices return to the host namespace asynchronously.
+	waitFor(c.t, "all links to return to the host", func() bool { return len(c.snapshot()) >= len(before) })
 	if diff := cmp.Diff(before, c.snapshot()); diff != "" {
 		c.t.Errorf("the host's links (-before +after):\n%s", diff)
 	}
 }
 
-// eventually waits for what a kernel does in its own time.
-func eventually(t *testing.T, what string, f func() bool) {
+// waitFor is eventually.True with a timeout suited to an emulated CPU.
+func waitFor(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	const limit, pause = 3 * time.Minute, 20 * time.Millisecond
-	for deadline := time.Now().Add(limit); !f(); <-time.After(pause) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %s", what, limit)
+	eventually.Within(t, callLimit, what, func() error {
+		if !f() {
+			return errors.New("the condition is still false")
 		}
-	}
+		return nil
+	})
 }
 
-// ip runs ip(8) in a pod, for what Weft has no need to do.
+// ip runs ip(8) in a pod.
 func ip(t *testing.T, p pod, args string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "nsenter", append([]string{"--net=" + p.netns, "ip"}, strings.Fields(args)...)...).CombinedOutput()
@@ -138,25 +141,24 @@ func ip(t *testing.T, p pod, args string) string {
 	return string(out)
 }
 
-// address is the IPv4 address of a pod's interface.
+// address returns the IPv4 address of a pod's interface.
 func address(t *testing.T, p pod, ifName string) netip.Prefix {
 	t.Helper()
 	addrs := p.links(t)[ifName].Addrs
 	i := slices.IndexFunc(addrs, func(a netip.Prefix) bool { return a.Addr().Is4() })
 	if i < 0 {
-		t.Fatalf("%s of pod %s has no address, but %v", ifName, p.name, addrs)
+		t.Fatalf("%s of pod %s has no IPv4 address: %v", ifName, p.name, addrs)
 	}
 	return addrs[i]
 }
 
-// talk sends a datagram from one pod to another and back through an interface of each: addresses
-// are resolved as well.
-func talk(t *testing.T, ifName string, pods ...pod) {
+// exchangePackets sends a UDP datagram in each direction between two pods over ifName.
+func exchangePackets(t *testing.T, ifName string, pods ...pod) {
 	t.Helper()
 	const port = 4711
 	var conns []*net.UDPConn
 	for _, p := range pods {
-		p.sees(t, func(ns *kernel.Netns) {
+		p.withNetns(t, func(ns *kernel.Netns) {
 			conn, err := ns.ListenUDP(context.Background(), ifName, netip.AddrPortFrom(address(t, p, ifName).Addr(), port))
 			must(t, err)
 			conns = append(conns, conn)
@@ -167,9 +169,9 @@ func talk(t *testing.T, ifName string, pods ...pod) {
 		other := 1 - i
 		to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(address(t, pods[other], ifName).Addr(), port))
 		text, buffer := "hello from "+pods[i].name, make([]byte, 64)
-		eventually(t, "a datagram to "+to.String(), func() bool {
+		waitFor(t, "a datagram to "+to.String(), func() bool {
 			if _, err := conn.WriteTo([]byte(text), to); err != nil {
-				return false // no way yet
+				return false // no route yet
 			}
 			must(t, conns[other].SetReadDeadline(time.Now().Add(time.Second)))
 			n, err := conns[other].Read(buffer)
