@@ -161,6 +161,9 @@ func guarded(ctx context.Context, p Process, command string, serve func(context.
 			out, err = nil, cnierr.New(cnierr.Internal, "weft-cni", "", "internal fault in %s: %v", command, r)
 		}
 	}()
+	if err := checkDescriptors(); err != nil {
+		return nil, err
+	}
 	return serve(ctx, p, command)
 }
 

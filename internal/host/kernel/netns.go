@@ -13,8 +13,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
-
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
 // maxDumps bounds how often one dump is asked for: an interruption means that something
@@ -36,10 +34,7 @@ type Netns struct {
 // errors.Is(err, fs.ErrNotExist) tells that there is none.
 func OpenNetns(path string) (*Netns, error) {
 	// O_NONBLOCK: a path that is no namespace (a FIFO, say) must not hang.
-	if err := brief.Spare(); err != nil {
-		return nil, fmt.Errorf("open network namespace: %w", err)
-	}
-	file, err := brief.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open network namespace: %w", err)
 	}
@@ -93,7 +88,7 @@ func (n *Netns) request(kind, flags, index int) (*nl.NetlinkRequest, error) {
 // where it came from, it ends with its goroutine instead of being used by others.
 func (n *Netns) do(f func() error) error {
 	return onThread(func() (bool, error) {
-		home, err := brief.OpenFile("/proc/thread-self/ns/net", os.O_RDONLY, 0)
+		home, err := os.Open("/proc/thread-self/ns/net")
 		if err != nil {
 			return true, fmt.Errorf("open own network namespace: %w", err)
 		}
