@@ -87,7 +87,7 @@ func (h *hands) reportOf(p *plan.Plan) protocol.ReportRequest {
 	}
 	for _, a := range p.Attachments {
 		req.Attachments = append(req.Attachments, protocol.ReportAttachment{
-			Network: a.Network, IfName: a.IfName, Default: a.Default, CNIVersion: a.Conf.CNIVersion,
+			Network: a.Network, IfName: a.IfName, Default: a.Default, Auxiliary: a.Auxiliary, CNIVersion: a.Conf.CNIVersion,
 		})
 	}
 	return req

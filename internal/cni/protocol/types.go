@@ -5,6 +5,7 @@ package protocol
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -81,6 +82,14 @@ type ReportAttachment struct {
 	CNIVersion string          `json:"cniVersion,omitempty"` // of the network; read when the result names none
 	Result     []byte          `json:"result,omitempty"`     // the CNI result, with the routes as they are now
 	DeviceInfo json.RawMessage `json:"deviceInfo,omitempty"` // content of the device-info file
+	Auxiliary  bool            `json:"auxiliary,omitempty"`  // an auxiliary chain, which adds no network
+}
+
+// HasSecondary reports whether the pod has a secondary network. Such a pod must not start before
+// network-status is written: whereabouts frees addresses that the annotation does not list, and
+// KubeVirt finds its interfaces there.
+func (r ReportRequest) HasSecondary() bool {
+	return slices.ContainsFunc(r.Attachments, func(a ReportAttachment) bool { return !a.Default && !a.Auxiliary })
 }
 
 // Response is what the planner answers. To a request for a plan: exactly one of Plan, Need
