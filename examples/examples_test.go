@@ -304,7 +304,7 @@ func run(t *testing.T, code int, args ...string) *sandbox.Report {
 		t.Fatalf("%v in %s\n%s", err, out, &stderr)
 	}
 	for _, p := range r.Pods {
-		if strings.Contains(p.Error, "which the running kernel does not have") {
+		if strings.Contains(p.Error, "which this kernel does not support") {
 			t.Skipf("this kernel lacks what the example needs: %s", p.Error)
 		}
 	}

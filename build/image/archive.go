@@ -11,15 +11,15 @@ import (
 	"strings"
 )
 
-// archive is an OCI layout of the images for one or several processors, under one name.
+// archive is an OCI layout with one image per architecture.
 type archive struct {
 	name   string
 	images []*image
-	index  *blob // of the images; nil when there is only one
+	index  *blob // nil for a single image
 	head   descriptor
 }
 
-// newArchive looks at the programs and computes what the archive will be.
+// newArchive validates the binaries and computes the digests.
 func newArchive(name string, args []string) (*archive, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
@@ -34,8 +34,8 @@ func newArchive(name string, args []string) (*archive, error) {
 	}
 	a := &archive{name: name}
 	var manifests []descriptor
-	for _, programs := range sets {
-		img, err := newImage(programs, aliases)
+	for _, binaries := range sets {
+		img, err := newImage(binaries, aliases)
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +54,7 @@ func newArchive(name string, args []string) (*archive, error) {
 	return a, nil
 }
 
-// descriptor names the image together with the machines that it is for.
+// descriptor returns the manifest's descriptor with its platform.
 func (img *image) descriptor() descriptor {
 	d := img.manifest.descriptor(typeManifest)
 	d.Platform = &platform{Architecture: img.arch, OS: "linux"}
@@ -65,7 +65,7 @@ func indexOf(manifests []descriptor) map[string]any {
 	return map[string]any{"schemaVersion": 2, "mediaType": typeIndex, "manifests": manifests}
 }
 
-// platforms are the machines that the archive is for, as people write them.
+// platforms returns the archive's platforms as OS/ARCH.
 func (a *archive) platforms() (all []string) {
 	for _, img := range a.images {
 		all = append(all, "linux/"+img.arch)
@@ -73,8 +73,7 @@ func (a *archive) platforms() (all []string) {
 	return all
 }
 
-// checkName accepts the references that no tool rewrites: containerd would put docker.io in
-// front of a name without a registry, and a missing tag would be latest.
+// checkName requires a registry and a tag, because tools would otherwise add docker.io and latest.
 func checkName(name string) error {
 	reference := regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:[0-9]+)?(/[a-z0-9]+([._-]+[a-z0-9]+)*)+:[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
 	if !reference.MatchString(name) {
@@ -82,13 +81,13 @@ func checkName(name string) error {
 	}
 	host, _, _ := strings.Cut(name, "/")
 	if host != "localhost" && !strings.ContainsAny(host, ".:") {
-		return fmt.Errorf("name %q: %q is no registry (want a dot, a port or localhost)", name, host)
+		return fmt.Errorf("name %q: %q is not a registry (want a dot, a port or localhost)", name, host)
 	}
 	return nil
 }
 
-// write writes the archive: the OCI layout first, then Docker's manifest for older tools, which
-// has no words for a second processor.
+// write writes the OCI layout. For a single image it adds Docker's manifest.json, which cannot
+// describe several architectures.
 func (a *archive) write(w io.Writer) error {
 	type file struct {
 		name string

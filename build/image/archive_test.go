@@ -17,15 +17,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestSeveralProcessors: one name, an index behind it, and for each processor its programs and aliases;
-// Docker's manifest, which could name one of them only, is not there.
-func TestSeveralProcessors(t *testing.T) {
+// Several architectures produce an index and no Docker manifest.
+func TestMultiArch(t *testing.T) {
 	var paths []string
 	for _, arch := range []string{"amd64", "arm64"} {
 		paths = append(paths, compile(t, "first", arch), compile(t, "second", arch))
 	}
 	files := unpack(t, pack(t, reference, append(paths, "other=second")...), 0o644)
-	if _, is := files["manifest.json"]; is {
+	if _, ok := files["manifest.json"]; ok {
 		t.Error("Docker's manifest is there")
 	}
 	heads := decode[struct{ Manifests []descriptor }](t, files, "index.json").Manifests
@@ -77,8 +76,7 @@ func TestSeveralProcessors(t *testing.T) {
 	}
 }
 
-// TestCheck: an archive that was written passes; one whose index promises another processor, or with
-// a bit turned anywhere in a blob, does not.
+// The check detects a wrong architecture and a corrupt blob.
 func TestCheck(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "image.tar")
 	if err := run(path, reference, []string{compile(t, "program", "amd64"), compile(t, "program", "arm64"), "other=program"}, io.Discard); err != nil {
@@ -137,7 +135,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestDockerfile: it makes what "make image" makes, from nothing.
+// The Dockerfile builds the same contents as "make image".
 func TestDockerfile(t *testing.T) {
 	file, makefile := string(read(t, "Dockerfile")), string(read(t, "../../Makefile"))
 	var last string

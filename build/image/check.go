@@ -16,10 +16,9 @@ import (
 	"strings"
 )
 
-// checkArchive reads an archive as a runtime does, from index.json down to the programs, and says what
-// is in it for each platform. Every blob has its digest, and every program is static and made for
-// the processor that the index promises.
-func checkArchive(name string, say io.Writer) error {
+// checkArchive verifies every digest, and that each binary is static and matches its platform. It
+// prints each image's contents.
+func checkArchive(name string, progress io.Writer) error {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return fmt.Errorf("check archive: %w", err)
@@ -33,7 +32,7 @@ func checkArchive(name string, say io.Writer) error {
 		return fmt.Errorf("check %s: index.json: %w", name, err)
 	}
 	for _, d := range index.Manifests {
-		if err := checkImage(files, d, say); err != nil {
+		if err := checkImage(files, d, progress); err != nil {
 			return fmt.Errorf("check %s: %w", name, err)
 		}
 	}
@@ -56,8 +55,8 @@ func members(archive []byte) (map[string][]byte, error) {
 	}
 }
 
-// checkImage follows a descriptor of an index, or of the image for one processor.
-func checkImage(files map[string][]byte, d descriptor, say io.Writer) error {
+// checkImage verifies an index or an image manifest.
+func checkImage(files map[string][]byte, d descriptor, progress io.Writer) error {
 	text, err := content(files, d)
 	if err != nil {
 		return err
@@ -70,7 +69,7 @@ func checkImage(files map[string][]byte, d descriptor, say io.Writer) error {
 		return fmt.Errorf("read %s: %w", d.Digest, err)
 	}
 	for _, image := range v.Manifests {
-		if err := checkImage(files, image, say); err != nil {
+		if err := checkImage(files, image, progress); err != nil {
 			return err
 		}
 	}
@@ -89,30 +88,30 @@ func checkImage(files map[string][]byte, d descriptor, say io.Writer) error {
 		return fmt.Errorf("the configuration of %s is for %+v, the index says %+v", d.Digest, config, *d.Platform)
 	}
 	for _, layer := range v.Layers {
-		if err := checkLayer(files, layer, d.Platform.Architecture, say); err != nil {
+		if err := checkLayer(files, layer, d.Platform.Architecture, progress); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// content gives a blob, and checks its size and digest.
+// content returns a blob after verifying its size and digest.
 func content(files map[string][]byte, d descriptor) ([]byte, error) {
-	b, is := files[blob{digest: d.Digest}.path()]
+	b, ok := files[blob{digest: d.Digest}.path()]
 	m := newMeter(io.Discard)
-	_, _ = m.Write(b) // a hash takes everything
-	if !is || m.size != d.Size || m.digest() != d.Digest {
-		return nil, fmt.Errorf("%s is missing or is something else", d.Digest)
+	_, _ = m.Write(b) // cannot fail
+	if !ok || m.size != d.Size || m.digest() != d.Digest {
+		return nil, fmt.Errorf("%s is missing or corrupt", d.Digest)
 	}
 	return b, nil
 }
 
-func checkLayer(files map[string][]byte, d descriptor, arch string, say io.Writer) error {
+func checkLayer(files map[string][]byte, d descriptor, arch string, progress io.Writer) error {
 	b, err := content(files, d)
 	if err != nil {
 		return err
 	}
-	programs, err := members(b)
+	binaries, err := members(b)
 	if err != nil {
 		return err
 	}
@@ -126,25 +125,25 @@ func checkLayer(files map[string][]byte, d descriptor, arch string, say io.Write
 			return err
 		}
 		if h.Typeflag == tar.TypeSymlink {
-			if _, is := programs[h.Linkname]; !is || path.Base(h.Linkname) != h.Linkname {
+			if _, ok := binaries[h.Linkname]; !ok || path.Base(h.Linkname) != h.Linkname {
 				return fmt.Errorf("%s is a link to %s, which the image does not have", h.Name, h.Linkname)
 			}
 			names = append(names, h.Name+" -> "+h.Linkname)
 			continue
 		}
-		f, err := elf.NewFile(bytes.NewReader(programs[h.Name]))
+		f, err := elf.NewFile(bytes.NewReader(binaries[h.Name]))
 		if err != nil {
 			return fmt.Errorf("read program %s: %w", h.Name, err)
 		}
-		got, err := machine(h.Name, f)
+		got, err := elfArch(h.Name, f)
 		if err != nil {
 			return err
 		}
 		if got != arch {
-			return fmt.Errorf("%s is made for %s, the image for %s", h.Name, got, arch)
+			return fmt.Errorf("%s is built for %s, the image for %s", h.Name, got, arch)
 		}
 		names = append(names, h.Name)
 	}
-	fmt.Fprintf(say, "linux/%s, static: %s\n", arch, strings.Join(names, ", "))
+	fmt.Fprintf(progress, "linux/%s, static: %s\n", arch, strings.Join(names, ", "))
 	return nil
 }

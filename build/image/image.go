@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// Media types and annotations of the OCI image specification 1.1; the second annotation is
-// containerd's own, which takes it as the image's whole name.
+// Media types and annotations from the OCI image specification. containerd reads the image's full name
+// from annotationName.
 const (
 	typeIndex    = "application/vnd.oci.image.index.v1+json"
 	typeManifest = "application/vnd.oci.image.manifest.v1+json"
@@ -27,10 +27,10 @@ const (
 	annotationName = "io.containerd.image.name"
 )
 
-// epoch is every time in the archive: when it was made changes no byte.
+// epoch is the timestamp of all files, which keeps the archive reproducible.
 func epoch() time.Time { return time.Unix(0, 0).UTC() }
 
-// descriptor names a blob in JSON.
+// descriptor is an OCI content descriptor.
 type descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
@@ -44,8 +44,8 @@ type platform struct {
 	OS           string `json:"os"`
 }
 
-// blob is a file of the archive that has its digest as its name. Its bytes are made twice,
-// once to measure them and once to write them, so that no image has to fit into memory.
+// blob is a content-addressed file. Its bytes are generated twice, to hash and to write them, so the
+// image need not fit in memory.
 type blob struct {
 	digest string
 	size   int64
@@ -60,7 +60,6 @@ func newBlob(bytes func(io.Writer) error) (blob, error) {
 	return blob{digest: m.digest(), size: m.size, bytes: bytes}, nil
 }
 
-// jsonBlob is a blob of a value.
 func jsonBlob(v any) (blob, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -75,7 +74,7 @@ func (b blob) descriptor(mediaType string) descriptor {
 	return descriptor{MediaType: mediaType, Digest: b.digest, Size: b.size}
 }
 
-// meter counts and hashes what passes through.
+// meter counts and hashes the bytes written to it.
 type meter struct {
 	io.Writer
 	sum  io.Writer
@@ -90,30 +89,29 @@ func newMeter(w io.Writer) *meter {
 
 func (m *meter) Write(p []byte) (int, error) {
 	n, err := m.Writer.Write(p)
-	_, _ = m.sum.Write(p[:n]) // a hash takes everything
+	_, _ = m.sum.Write(p[:n]) // cannot fail
 	m.size += int64(n)
 	return n, err
 }
 
 func (m *meter) digest() string { return "sha256:" + hex.EncodeToString(m.hash()) }
 
-// image is everything about the image for one processor but the programs' bytes.
+// image holds the blobs for one architecture.
 type image struct {
 	arch                    string
 	layer, config, manifest blob
 }
 
-// newImage computes the image of programs that are made for one processor.
-func newImage(programs []program, aliases []alias) (img *image, err error) {
-	img = &image{arch: programs[0].arch}
-	if img.layer, err = newBlob(func(w io.Writer) error { return writeLayer(w, programs, aliases) }); err != nil {
+func newImage(binaries []executable, aliases []alias) (img *image, err error) {
+	img = &image{arch: binaries[0].arch}
+	if img.layer, err = newBlob(func(w io.Writer) error { return writeLayer(w, binaries, aliases) }); err != nil {
 		return nil, err
 	}
 	img.config, err = jsonBlob(map[string]any{
 		"created":      epoch(),
 		"architecture": img.arch,
 		"os":           "linux",
-		"config":       map[string]any{"Entrypoint": []string{"/" + programs[0].name}, "WorkingDir": "/", "Env": []string{"PATH=/"}},
+		"config":       map[string]any{"Entrypoint": []string{"/" + binaries[0].name}, "WorkingDir": "/", "Env": []string{"PATH=/"}},
 		"rootfs":       map[string]any{"type": "layers", "diff_ids": []string{img.layer.digest}},
 	})
 	if err != nil {
@@ -128,7 +126,7 @@ func newImage(programs []program, aliases []alias) (img *image, err error) {
 	return img, err
 }
 
-// writeBlob writes a file of the archive and checks that it is what was announced.
+// writeBlob writes a blob and verifies that its digest has not changed.
 func writeBlob(archive *tar.Writer, name string, b blob) error {
 	if err := archive.WriteHeader(header(name, b.size, 0o644)); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -143,10 +141,10 @@ func writeBlob(archive *tar.Writer, name string, b blob) error {
 	return nil
 }
 
-// writeLayer writes the image's root: the programs, their other names and nothing else.
-func writeLayer(w io.Writer, programs []program, aliases []alias) error {
+// writeLayer writes the root file system: the binaries and their aliases.
+func writeLayer(w io.Writer, binaries []executable, aliases []alias) error {
 	layer := tar.NewWriter(w)
-	for _, p := range programs {
+	for _, p := range binaries {
 		if err := p.writeTo(layer); err != nil {
 			return err
 		}
@@ -161,8 +159,7 @@ func writeLayer(w io.Writer, programs []program, aliases []alias) error {
 	return layer.Close()
 }
 
-// header holds nothing that differs from one machine to the next. The format is named, so
-// that no other one is chosen by what is in it.
+// header returns a reproducible tar header.
 func header(name string, size, mode int64) *tar.Header {
 	return &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: mode, ModTime: epoch(), Format: tar.FormatUSTAR}
 }

@@ -47,8 +47,8 @@ var built = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile(path)
 })
 
-// compile gives a program of that name for linux/arch: another architecture is another number
-// in the header, and a name behind the last section changes nothing that a loader looks at.
+// compile returns a binary for linux/arch. It patches the ELF header and appends the name, which
+// avoids cross-compiling.
 func compile(t *testing.T, name, arch string) string {
 	t.Helper()
 	b, err := built()
@@ -83,7 +83,7 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
-// unpack reads a tar and fails on anything that depends on the machine that it was made on.
+// unpack reads a tar archive and fails on headers that are not reproducible.
 func unpack(t *testing.T, archive []byte, mode int64) map[string][]byte {
 	t.Helper()
 	files := map[string][]byte{}
@@ -119,7 +119,7 @@ func decode[T any](t *testing.T, files map[string][]byte, name string) T {
 	return v
 }
 
-// blobOf finds what a descriptor names and checks its size.
+// blobOf resolves a descriptor and checks its size.
 func blobOf(t *testing.T, files map[string][]byte, d descriptor) string {
 	t.Helper()
 	path := "blobs/sha256/" + strings.TrimPrefix(d.Digest, "sha256:")
@@ -129,7 +129,7 @@ func blobOf(t *testing.T, files map[string][]byte, d descriptor) string {
 	return path
 }
 
-// TestReadBack follows the archive from both of its entrances down to the programs.
+// Both the OCI index and Docker's manifest lead to the binaries.
 func TestReadBack(t *testing.T) {
 	first, second := compile(t, "first", "amd64"), compile(t, "second", "amd64")
 	files := unpack(t, pack(t, reference, first, second), 0o644)
@@ -193,8 +193,8 @@ func TestReadBack(t *testing.T) {
 	}
 }
 
-// TestSameBytes: neither time, place, mode nor umask of the programs shows.
-func TestSameBytes(t *testing.T) {
+// The archive does not depend on the binaries' times, paths or modes.
+func TestReproducible(t *testing.T) {
 	path := compile(t, "program", "arm64")
 	archive := pack(t, reference, path)
 	elsewhere := filepath.Join(t.TempDir(), "program")
@@ -216,7 +216,7 @@ func TestSameBytes(t *testing.T) {
 	}
 }
 
-// TestRefused: what would not start in the image is named, and no archive is left.
+// Binaries that cannot run in the image are rejected, and no archive is written.
 func TestRefused(t *testing.T) {
 	amd, arm := compile(t, "program", "amd64"), compile(t, "program", "arm64")
 	script := filepath.Join(t.TempDir(), "script")
@@ -234,14 +234,14 @@ func TestRefused(t *testing.T) {
 		"one architecture lacks a program": {
 			reference,
 			[]string{amd, compile(t, "second", "amd64"), arm},
-			[]string{"second is made for amd64, and there is no second for arm64"},
+			[]string{"second is built for amd64, and there is no second for arm64"},
 		},
 		"every fault at once": {reference, []string{script, amd, compile(t, "second", "arm64")}, []string{script, "no program for arm64", "no second for amd64"}},
 		"name without tag":    {"localhost/weft", []string{amd}, []string{`"localhost/weft"`}},
 		"name without registry": {
 			"weft/weft:dev",
 			[]string{amd},
-			[]string{`"weft" is no registry`},
+			[]string{`"weft" is not a registry`},
 		},
 		"dynamic": {reference, []string{dynamic(t)}, []string{"dynamic loader"}},
 	}
@@ -264,7 +264,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// dynamic makes a program that asks for a loader, without needing a C compiler.
+// dynamic returns a binary that requests a dynamic loader.
 func dynamic(t *testing.T) string {
 	t.Helper()
 	path := compile(t, "dynamic", "amd64")
@@ -281,7 +281,7 @@ func dynamic(t *testing.T) string {
 	return path
 }
 
-// TestProgramChangesWhilePacked: the second reading is held against the first.
+// A binary that changes between hashing and writing is detected.
 func TestProgramChangesWhilePacked(t *testing.T) {
 	path := compile(t, "program", "amd64")
 	img, err := newArchive(reference, []string{path})
@@ -298,7 +298,7 @@ func TestProgramChangesWhilePacked(t *testing.T) {
 	}
 }
 
-// TestNothingHalfWritten: an archive that cannot be finished leaves the old one.
+// A failed run keeps the previous archive.
 func TestNothingHalfWritten(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "image.tar")
 	if err := os.WriteFile(out, []byte("old"), 0o644); err != nil {
@@ -315,8 +315,7 @@ func TestNothingHalfWritten(t *testing.T) {
 	}
 }
 
-// TestAlias: another name of a program is a link to it; of one that is not there, or with a name that
-// is taken, there is no image.
+// An alias is a symlink. A missing target or a duplicate name is an error.
 func TestAlias(t *testing.T) {
 	first := compile(t, "first", "amd64")
 	files := unpack(t, pack(t, reference, first, "other=first"), 0o644)

@@ -1,23 +1,14 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command image packs static programs into a container image, an archive that "ctr image
-// import", "podman load" and "docker load" read. It needs no registry, no base image and no
-// container tool:
+// Command image packs static binaries into an OCI archive for "ctr image import", "podman load" or
+// "docker load". It needs no registry, base image or container tool.
 //
-//	go run ./build/image -o bin/weft.tar bin/weft-agent bin/weft-cni bin/weft cilium-dbg=weft
+// Each binary is placed in the root of an empty file system, and the first is the entry point. An
+// argument NAME=BINARY adds a symlink. Binaries for several architectures produce a multi-platform
+// index, and each architecture must have the same set.
 //
-// Each program becomes a file in the root of an otherwise empty file system; the first one is
-// the entry point, NAME=PROGRAM gives one another name besides, and all are found by their names. The archive is an OCI image layout that holds Docker's manifest besides.
-//
-// Programs of several processors make an image for each, and an OCI index of them: the same names for
-// each, or there is none. Docker's manifest knows no such thing and is left out then.
-//
-// Invariants: the same programs and the same name give the same bytes, on any machine and at
-// any time; a program that would not start in the image (it asks for a dynamic loader, or is
-// missing for a processor that the others are there for) is refused; an archive that is half written is
-// never seen under its name. It must not know what the programs do. It owns the image that
-// deploy/ names. Implements: architecture 2.
+// The output is reproducible and is written atomically.
 package main
 
 import (
@@ -56,8 +47,8 @@ func main() {
 	}
 }
 
-// run writes the archive and says what it wrote.
-func run(out, name string, paths []string, say io.Writer) (err error) {
+// run writes the archive and prints a summary.
+func run(out, name string, paths []string, progress io.Writer) (err error) {
 	a, err := newArchive(name, paths)
 	if err != nil {
 		return err
@@ -73,6 +64,6 @@ func run(out, name string, paths []string, say io.Writer) (err error) {
 	if err := f.CloseAtomicallyReplace(); err != nil {
 		return fmt.Errorf("write %s: %w", out, err)
 	}
-	fmt.Fprintf(say, "wrote %s: %s (%s) %s\n", out, name, strings.Join(a.platforms(), ", "), a.head.Digest)
+	fmt.Fprintf(progress, "wrote %s: %s (%s) %s\n", out, name, strings.Join(a.platforms(), ", "), a.head.Digest)
 	return nil
 }

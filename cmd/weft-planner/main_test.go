@@ -162,7 +162,7 @@ func TestRefusals(t *testing.T) {
 		text string // a part of the error
 	}{
 		"pod absent": {
-			request(t, "gone", podYAML("web", "")), cnierr.TryLater, "pod default/gone: is not known yet: no manifest holds it",
+			request(t, "gone", podYAML("web", "")), cnierr.TryLater, "pod default/gone: is not known yet: no file in the manifests directory defines it",
 		},
 		"kubeconfig": {
 			protocol.PlanRequest{Conf: conf(t, map[string]any{"kubeconfig": "/etc/k"}), Sandbox: sandbox("web")},
@@ -177,7 +177,7 @@ func TestRefusals(t *testing.T) {
 		},
 		"a NAD that a broken manifest holds": {
 			request(t, "web", podYAML("web", "neta")+"---\nkind: NetworkAttachmentDefinition\nmetadata: {name: neta}\n"),
-			cnierr.Config, `m.yaml:8: apiVersion: of a NetworkAttachmentDefinition is k8s.cni.cncf.io/v1, not ""; the object is skipped`,
+			cnierr.Config, `m.yaml:8: apiVersion: must be k8s.cni.cncf.io/v1 for a NetworkAttachmentDefinition, not ""; the object is skipped`,
 		},
 		"a device that nobody gave": {
 			request(t, "web", podYAML("web", "neta")+"---\napiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\n"+

@@ -19,13 +19,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/sandbox"
 	"github.com/weftnet/weft/test/binaries"
 )
 
 const nobody = 65534
 
-// command prepares a run of the real weft, as an ordinary user when user is set.
+// command prepares the weft binary to run, unprivileged if user is set.
 func command(t *testing.T, user bool, args ...string) *exec.Cmd {
 	t.Helper()
 	dirs := bins(t, user)
@@ -40,8 +41,8 @@ func command(t *testing.T, user bool, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// bins are the directories of the binaries. An ordinary user may not be let into the
-// repository, so gets a copy.
+// bins returns the binaries' directories. An unprivileged user gets a copy, because the repository may
+// be unreadable.
 func bins(t *testing.T, user bool) []string {
 	t.Helper()
 	weft, plugins := binaries.Weft(t), binaries.Plugins(t)
@@ -62,7 +63,7 @@ func bins(t *testing.T, user bool) []string {
 	return []string{dir}
 }
 
-// openDir is a temporary directory that every user may look into.
+// openDir returns a world-readable temporary directory.
 func openDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -87,7 +88,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// needNamespaces skips where the system does not let this user make namespaces.
+// needNamespaces skips the test if the user cannot create namespaces.
 func needNamespaces(t *testing.T, user bool) {
 	t.Helper()
 	cmd := exec.Command("/bin/true")
@@ -103,7 +104,7 @@ func needNamespaces(t *testing.T, user bool) {
 	}
 }
 
-// untouched checks at the end of the test that the machine's own links are what they were.
+// untouched asserts at cleanup that the host's links are unchanged.
 func untouched(t *testing.T) {
 	t.Helper()
 	before := links(t)
@@ -124,7 +125,7 @@ func links(t *testing.T) (names []string) {
 	return names
 }
 
-// run runs to the end and returns what was printed and the exit code.
+// run runs cmd and returns its output and exit code.
 func run(t *testing.T, cmd *exec.Cmd) (stdout, stderr string, code int) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -290,7 +291,7 @@ func TestFailingPodStopsNoOther(t *testing.T) {
 				t.Errorf("missing NAD: %q", p.Error)
 			}
 		case "vlan":
-			kernelLacks := strings.Contains(p.Error, "network default/vlan needs links of kind vlan, which the running kernel does not have")
+			kernelLacks := strings.Contains(p.Error, "network default/vlan needs link type vlan, which this kernel does not support")
 			if p.Error != "" && !kernelLacks {
 				t.Errorf("vlan: %q", p.Error)
 			}
@@ -305,8 +306,7 @@ func TestFailingPodStopsNoOther(t *testing.T) {
 	}
 }
 
-// TestMachineIsReadOnly: a plugin that is told to write to the machine's own files cannot, and
-// what it then leaves of its record is said.
+// A plugin cannot write to the host's files, and the resulting leak is reported.
 func TestMachineIsReadOnly(t *testing.T) {
 	needNamespaces(t, false)
 	untouched(t)
@@ -335,7 +335,7 @@ func TestOwnPodNetwork(t *testing.T) {
 	equal(t, rows(report(t, false, 0, "-f", dir)), []string{"default/a eth0 mine [10.7.0.2/24]", "default/b eth0 mine [10.7.0.3/24]"})
 }
 
-// TestTemplate: what makes pods has one here.
+// A workload runs as one pod.
 func TestTemplate(t *testing.T) {
 	needNamespaces(t, false)
 	const deployment = "---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n" +
@@ -371,8 +371,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-// TestForbidden runs where the kernel lets nobody make a user namespace: inside one whose
-// limit of further ones is zero, as a user without rights in it.
+// The test forbids user namespaces by running unprivileged inside one whose limit is zero.
 func TestForbidden(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can map two users into a user namespace")
@@ -384,13 +383,13 @@ func TestForbidden(t *testing.T) {
 	both := []syscall.SysProcIDMap{{ContainerID: 0, HostID: 0, Size: 1}, {ContainerID: nobody, HostID: nobody, Size: 1}}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER, UidMappings: both, GidMappings: both, GidMappingsEnableSetgroups: true}
 	_, stderr, code := run(t, cmd)
-	if code != 1 || !strings.Contains(stderr, "make namespaces:") || !strings.Contains(stderr, "sudo") ||
+	if code != 1 || !strings.Contains(stderr, "create namespaces:") || !strings.Contains(stderr, "sudo") ||
 		!strings.Contains(stderr, "sysctl -w user.max_user_namespaces=10000") {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 }
 
-// slowDir has a pod whose plugin sleeps in ADD, and writes a line to its log when it begins.
+// slowDir returns manifests for a pod whose plugin logs its ADD and then sleeps.
 func slowDir(t *testing.T) (dir, bin string) {
 	t.Helper()
 	conf := `{"cniVersion":"1.0.0","name":"slow","type":"slow","log":"/tmp/calls","sleep":{"ADD":"60s"}}`
@@ -400,7 +399,7 @@ func slowDir(t *testing.T) (dir, bin string) {
 	}), binaries.Delegate(t, "slow")
 }
 
-// startSlow starts a run and waits until the slow plugin sleeps; it returns the process inside.
+// startSlow starts a run, waits for the slow plugin and returns the child's PID.
 func startSlow(t *testing.T, out io.Writer) (cmd *exec.Cmd, inside int) {
 	t.Helper()
 	dir, bin := slowDir(t)
@@ -408,9 +407,9 @@ func startSlow(t *testing.T, out io.Writer) (cmd *exec.Cmd, inside int) {
 	cmd.Args[len(cmd.Args)-1] += ":" + bin
 	cmd.Stdout, cmd.Stderr = out, t.Output()
 	must(t, cmd.Start())
-	poll(t, "the plugin runs", func() bool {
+	eventually.True(t, "the plugin runs", func() bool {
 		for _, pid := range children(cmd.Process.Pid) {
-			// Seen through the root of the process inside, where /tmp is the sandbox's own.
+			// The sandbox's /tmp is visible through the child's root.
 			if data, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/tmp/calls", pid)); err == nil && bytes.Contains(data, []byte(`"ADD"`)) {
 				inside = pid
 			}
@@ -434,25 +433,12 @@ func children(pid int) (all []int) {
 	return all
 }
 
-// descendants are the processes below pid, which are those of the sandbox.
 func descendants(pid int) []int {
 	all := children(pid)
 	for _, c := range children(pid) {
 		all = append(all, descendants(c)...)
 	}
 	return all
-}
-
-func poll(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for until := time.Now().Add(time.Minute); time.Now().Before(until); <-tick.C {
-		if done() {
-			return
-		}
-	}
-	t.Fatalf("waited in vain until %s", what)
 }
 
 func gone(pids []int) func() bool {
@@ -472,7 +458,7 @@ func TestKilledLeavesNothing(t *testing.T) {
 			var out bytes.Buffer
 			cmd, inside := startSlow(t, &out)
 			all := append(descendants(inside), inside)
-			if len(all) < 3 { // it, weft-cni and the plugin
+			if len(all) < 3 { // the child, weft-cni and the plugin
 				t.Errorf("got processes %v", all)
 			}
 			pid := cmd.Process.Pid
@@ -481,12 +467,12 @@ func TestKilledLeavesNothing(t *testing.T) {
 			}
 			must(t, syscall.Kill(pid, syscall.SIGKILL))
 			if err := cmd.Wait(); err == nil {
-				t.Error("it ended well")
+				t.Error("exit code 0 after a kill")
 			}
 			if victim == "inside" && cmd.ProcessState.ExitCode() != 1 {
 				t.Errorf("exit code %d", cmd.ProcessState.ExitCode())
 			}
-			poll(t, "all processes are gone", gone(all))
+			eventually.True(t, "all processes are gone", gone(all))
 		})
 	}
 }
@@ -504,7 +490,7 @@ func TestInterruptTakesDown(t *testing.T) {
 	if !strings.Contains(out.String(), "Taken down: no interface, address, record, namespace or process is left.") {
 		t.Errorf("got %s", out.String())
 	}
-	poll(t, "all processes are gone", gone(all))
+	eventually.True(t, "all processes are gone", gone(all))
 }
 
 func TestKeepAndDown(t *testing.T) {
@@ -537,11 +523,11 @@ func checkKeep(t *testing.T, user bool, state string) {
 	all := append(descendants(holder.PID), holder.PID)
 	t.Cleanup(func() { _ = syscall.Kill(holder.PID, syscall.SIGKILL) })
 	if gone([]int{holder.PID})() {
-		t.Fatal("nobody keeps it")
+		t.Fatal("the holder is not running")
 	}
 	checkEnter(t, user, stdout)
 
-	if _, stderr, code := run(t, command(t, user, keep...)); code != 1 || !strings.Contains(stderr, "is kept already") {
+	if _, stderr, code := run(t, command(t, user, keep...)); code != 1 || !strings.Contains(stderr, "is already running") {
 		t.Errorf("a second one: exit code %d, stderr %s", code, stderr)
 	}
 	down := []string{"sandbox", "down", "--state-dir", state}
@@ -578,8 +564,7 @@ func checkEnter(t *testing.T, user bool, stdout string) {
 	t.Errorf("no way to enter in %s", stdout)
 }
 
-// TestDownEndsOnlyItsOwn: a process that has the holder's number, but not its start time, is
-// somebody else's.
+// A process that reuses the holder's PID is not signalled.
 func TestDownEndsOnlyItsOwn(t *testing.T) {
 	other := exec.Command("sleep", "600")
 	must(t, other.Start())
@@ -588,7 +573,7 @@ func TestDownEndsOnlyItsOwn(t *testing.T) {
 	must(t, os.Mkdir(state, 0o700))
 	must(t, os.WriteFile(filepath.Join(state, "holder.json"), fmt.Appendf(nil, `{"pid":%d,"start":1}`, other.Process.Pid), 0o600))
 	_, stderr, code := run(t, command(t, false, "sandbox", "down", "--state-dir", state))
-	if code != 1 || !strings.Contains(stderr, "ended by itself") {
+	if code != 1 || !strings.Contains(stderr, "has already exited") {
 		t.Errorf("exit code %d, stderr %s", code, stderr)
 	}
 	if gone([]int{other.Process.Pid})() {

@@ -13,26 +13,26 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// host is the pretended host: the sandbox's own network namespace, and the world beyond it.
+// host is the simulated node: the sandbox's own network namespace.
 type host struct {
 	netns *kernel.Netns
-	world *kernel.Netns // the other ends of the host's links
-	links []string      // what was there before any pod
+	peers *kernel.Netns // holds the veth peers of the host's links
+	links []string      // links that existed before the first pod
 }
 
 const (
 	netnsDir  = "/run/netns"
-	worldPath = "/run/weft-world"
+	peersPath = "/run/weft-world"
 )
 
-// newHost gives the host lo and the links of masters, with carrier. eth0 has an address and
-// the default route, as a node has. A link that cannot be made is a fault of its own.
-func newHost(masters []string) (h *host, faults []error, err error) {
+// newHost creates a link for each master and gives eth0 an address and the default route. Links that
+// cannot be created are returned as non-fatal errors.
+func newHost(masters []string) (h *host, errs []error, err error) {
 	h = &host{}
 	if h.netns, err = kernel.OpenNetns("/proc/thread-self/ns/net"); err != nil {
 		return nil, nil, err
 	}
-	if h.world, err = kernel.CreateNetns(worldPath); err != nil {
+	if h.peers, err = kernel.CreateNetns(peersPath); err != nil {
 		return nil, nil, err
 	}
 	if err := h.netns.SetUp("lo", true); err != nil {
@@ -40,35 +40,35 @@ func newHost(masters []string) (h *host, faults []error, err error) {
 	}
 	for _, name := range masters {
 		if err := h.addLink(name); err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 	}
 	if err := h.addressNode(); err != nil {
 		return nil, nil, err
 	}
 	h.links, err = linkNames(h.netns)
-	return h, faults, err
+	return h, errs, err
 }
 
-// addLink makes one link of the host; its other end is in the world, so that it has carrier.
+// addLink creates a veth pair with both ends up, so that the host's end has carrier.
 func (h *host) addLink(name string) error {
-	if err := h.netns.AddVeth(name, h.world, name); err != nil {
-		return fmt.Errorf("make host link %q: %w", name, err)
+	if err := h.netns.AddVeth(name, h.peers, name); err != nil {
+		return fmt.Errorf("create host link %q: %w", name, err)
 	}
-	return errors.Join(h.netns.SetUp(name, true), h.world.SetUp(name, true))
+	return errors.Join(h.netns.SetUp(name, true), h.peers.SetUp(name, true))
 }
 
-// addressNode gives eth0 the node's address: plugins without a master take the link of the
-// default route. The addresses are those reserved for documentation.
+// addressNode configures eth0 with documentation addresses. Plugins without a master use the link of
+// the default route.
 func (h *host) addressNode() error {
 	return errors.Join(
 		h.netns.AddAddr("eth0", netip.MustParsePrefix("192.0.2.2/24")),
-		h.world.AddAddr("eth0", netip.MustParsePrefix("192.0.2.1/24")),
+		h.peers.AddAddr("eth0", netip.MustParsePrefix("192.0.2.1/24")),
 		h.netns.SetDefaultRoute("eth0", netip.MustParseAddr("192.0.2.1")),
 	)
 }
 
-// cut takes a link of the host down: one that was made for it, or a bridge of a plugin.
+// cut sets a host link or a plugin's bridge down.
 func (h *host) cut(name string, bridges []string) error {
 	names, err := linkNames(h.netns)
 	if err != nil {
@@ -76,13 +76,12 @@ func (h *host) cut(name string, bridges []string) error {
 	}
 	if !slices.Contains(names, name) {
 		known := slices.DeleteFunc(names, func(n string) bool { return !slices.Contains(h.links, n) && !slices.Contains(bridges, n) })
-		return fmt.Errorf("cut link %q: the pretended host has no such link, but %s", name, strings.Join(known, ", "))
+		return fmt.Errorf("--cut: the simulated host has no link %q; choose one of %s", name, strings.Join(known, ", "))
 	}
 	return h.netns.SetUp(name, false)
 }
 
-// missingKinds lists the kinds of link that the running kernel does not have. They are
-// tried in a namespace of their own.
+// missingKinds returns the link types that the kernel cannot create in a scratch namespace.
 func missingKinds(kinds []string) (missing []string, err error) {
 	const path = "/run/weft-try"
 	n, err := kernel.CreateNetns(path)
@@ -114,7 +113,7 @@ func linkNames(n *kernel.Netns) ([]string, error) {
 	return names, nil
 }
 
-// createPodNetns makes a pod's namespace, as a runtime does before it calls any plugin.
+// createPodNetns creates a pod's network namespace.
 func createPodNetns(path string) error {
 	n, err := kernel.CreateNetns(path)
 	if err != nil {

@@ -24,11 +24,11 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// takeDownTime bounds the deletion of all pods, whatever stopped the run.
-const takeDownTime = time.Minute
+// teardownTimeout limits the deletion of all pods.
+const teardownTimeout = time.Minute
 
-// order is what the process outside tells the one inside.
-type order struct {
+// request is the parent's message to the child.
+type request struct {
 	Dir     string        `json:"dir"`
 	BinDirs []string      `json:"binDirs"`
 	Cut     string        `json:"cut,omitempty"`
@@ -36,37 +36,37 @@ type order struct {
 	Timeout time.Duration `json:"timeout"`
 }
 
-// answer is what the process inside tells the one outside, once.
+// answer is the child's message to the parent.
 type answer struct {
 	Report *Report `json:"report,omitempty"`
-	// Error is why there is no report; Forbidden: because the system does not let us.
+	// Error is set if there is no report. Forbidden marks a permission error.
 	Error     string `json:"error,omitempty"`
 	Forbidden bool   `json:"forbidden,omitempty"`
 }
 
-// Files that the process inside is started with, after stdin, stdout and stderr.
+// File descriptors that the child inherits.
 const (
-	orderFD  = 3 // one order; its end (or 'k': keep) is what the process then waits for
-	answerFD = 4 // one answer, when the pods are there (keep) or gone
-	logFD    = 5 // with keep: stderr from then on, and the second answer
+	requestFD = 3 // the request, followed by "k" (keep) or EOF (tear down)
+	answerFD  = 4 // one answer
+	logFD     = 5 // with Keep: later stderr output and the teardown's answer
 )
 
-// Inside is the process inside the sandbox: the first one of its namespaces. It is started
-// by Run only, takes down when ctx ends, and returns the exit code.
+// Inside is the main function of the child that Run starts. It tears the sandbox down when ctx is
+// cancelled, and returns the exit code.
 func Inside(ctx context.Context, stderr io.Writer) int {
-	for fd := orderFD; fd <= logFD; fd++ {
-		unix.CloseOnExec(fd) // they are not for plugins
+	for fd := requestFD; fd <= logFD; fd++ {
+		unix.CloseOnExec(fd) // plugins must not inherit them
 	}
-	control, answers := os.NewFile(orderFD, "order"), os.NewFile(answerFD, "answer")
+	control, answers := os.NewFile(requestFD, "order"), os.NewFile(answerFD, "answer")
 	decoder := json.NewDecoder(control)
-	var o order
+	var o request
 	if err := decoder.Decode(&o); err != nil {
-		fmt.Fprintf(stderr, "weft: read order of the sandbox: %v\n", err)
+		fmt.Fprintf(stderr, "weft: read the sandbox request: %v\n", err)
 		return 1
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The process outside holds the other end: when it ends, this ends.
+	// EOF on the control pipe means that the parent has exited or wants a teardown.
 	kept := make(chan struct{})
 	go func() {
 		rest := io.MultiReader(decoder.Buffered(), control)
@@ -76,7 +76,7 @@ func Inside(ctx context.Context, stderr io.Writer) int {
 		}
 		cancel()
 	}()
-	i := &inside{order: o, stderr: stderr, answers: json.NewEncoder(answers)}
+	i := &inside{request: o, stderr: stderr, answers: json.NewEncoder(answers)}
 	if err := i.run(ctx, kept); err != nil {
 		forbidden := errors.Is(err, errSetUp) && errors.Is(err, fs.ErrPermission)
 		if err := i.answers.Encode(answer{Error: err.Error(), Forbidden: forbidden}); err != nil {
@@ -87,21 +87,21 @@ func Inside(ctx context.Context, stderr io.Writer) int {
 	return 0
 }
 
-// errSetUp marks what goes wrong before anything of the user's is looked at.
+// errSetUp marks errors that occur before any user input is read.
 var errSetUp = errors.New("set up sandbox")
 
-// inside is one run, seen from inside.
+// inside is the child's state.
 type inside struct {
-	order
+	request
 	stderr  io.Writer
 	answers *json.Encoder
 
-	runtime *runtime
-	host    *host
-	wants   wants
-	missing []string // kinds of link that the kernel does not have
-	report  *Report
-	pods    []sandboxed
+	runtime   *runtime
+	host      *host
+	hostNeeds hostNeeds
+	missing   []string // link types that the kernel lacks
+	report    *Report
+	pods      []podSandbox
 }
 
 func (i *inside) progress(format string, args ...any) {
@@ -116,81 +116,81 @@ func (i *inside) run(ctx context.Context, kept <-chan struct{}) error {
 	work, cancel := context.WithTimeout(ctx, i.Timeout)
 	defer cancel()
 	i.attachAll(work)
-	i.prove(work)
+	i.verify(work)
 	if work.Err() != nil {
-		i.fault(fmt.Errorf("run ended early: %w", context.Cause(work)))
+		i.addError(fmt.Errorf("run ended early: %w", context.Cause(work)))
 	}
 	if i.Keep && ctx.Err() == nil {
 		if err := i.hold(ctx, kept); err != nil {
 			return err
 		}
 	}
-	i.takeDown(ctx)
+	i.tearDown(ctx)
 	return i.answers.Encode(answer{Report: i.report})
 }
 
-// prepare makes the pretended host, and reads what pods there are.
+// prepare creates the simulated host and loads the pods.
 func (i *inside) prepare() error {
 	if err := setUpMounts(append([]string{i.Dir}, i.BinDirs...)); err != nil {
 		return fmt.Errorf("%w: %w", errSetUp, err)
 	}
-	// Nothing of the machine is held on to by a sandbox that is kept.
+	// A kept sandbox must not pin the user's working directory.
 	if err := os.Chdir("/"); err != nil {
 		return fmt.Errorf("%w: %w", errSetUp, err)
 	}
 	if err := os.MkdirAll(netnsDir, 0o755); err != nil {
-		return fmt.Errorf("make directory of namespaces: %w", err)
+		return fmt.Errorf("create the netns directory: %w", err)
 	}
 	set, err := manifests.Read(i.Dir)
 	if err != nil {
 		return err
 	}
 	for _, w := range set.Warnings {
-		i.fault(fmt.Errorf("%s: %s", strings.TrimSpace(w.Object+" "+w.Field), w.Text))
+		i.addError(fmt.Errorf("%s: %s", strings.TrimSpace(w.Object+" "+w.Field), w.Text))
 	}
 	if i.runtime, err = newRuntime(i.Dir, i.BinDirs, i.stderr); err != nil {
 		return err
 	}
-	for _, err := range i.runtime.faults {
-		i.fault(err)
+	for _, err := range i.runtime.errs {
+		i.addError(err)
 	}
-	i.wants = findWants(set.NADs, i.runtime.networks)
-	if i.missing, err = missingKinds(i.wants.allKinds()); err != nil {
+	i.hostNeeds = findHostNeeds(set.NADs, i.runtime.networks)
+	if i.missing, err = missingKinds(i.hostNeeds.allKinds()); err != nil {
 		return err
 	}
 	for _, kind := range i.missing {
-		i.progress("the running kernel has no links of kind %s; pods that need one will fail", kind)
+		i.progress("warning: this kernel does not support %s links; pods that need one will fail", kind)
 	}
-	h, faults, err := newHost(i.wants.masters)
+	h, errs, err := newHost(i.hostNeeds.masters)
 	if err != nil {
 		return err
 	}
 	i.host = h
-	for _, err := range faults {
-		i.fault(err)
+	for _, err := range errs {
+		i.addError(err)
 	}
-	i.progress("pretended host: links %s", strings.Join(i.wants.masters, ", "))
+	i.progress("simulated host with links %s", strings.Join(i.hostNeeds.masters, ", "))
 	for _, p := range set.Pods {
 		if p.HostNetwork {
-			i.progress("pod %s/%s: left out, since spec.hostNetwork is true: no CNI plugin is called for it", p.Namespace, p.Name)
+			i.progress("pod %s/%s: skipped, because hostNetwork pods do not use CNI", p.Namespace, p.Name)
 			continue
 		}
-		i.pods = append(i.pods, newSandboxed(p))
+		i.pods = append(i.pods, newPodSandbox(p))
 	}
 	if len(set.Pods) == 0 {
-		i.fault(fmt.Errorf("no pod in %s, and nothing that makes pods", i.Dir))
+		i.addError(fmt.Errorf("no pod in %s, and nothing that makes pods", i.Dir))
 	}
 	return nil
 }
 
-func (i *inside) fault(err error) {
+func (i *inside) addError(err error) {
 	i.report.Faults = append(i.report.Faults, err.Error())
 }
 
-// attachAll asks the plugin whether it is ready, then attaches every pod, one after the other.
+// attachAll calls STATUS and then attaches the pods in order.
 func (i *inside) attachAll(ctx context.Context) {
 	if err := i.runtime.status(ctx); err != nil {
-		i.fault(fmt.Errorf("ask for the status of the pod network: %w", err))
+		i.addError(fmt.Errorf("CNI STATUS of the primary network: %w", err))
 	}
 	for _, s := range i.pods {
 		p := Pod{
@@ -203,7 +203,7 @@ func (i *inside) attachAll(ctx context.Context) {
 		took := milliseconds(toMilliseconds(time.Since(begin)))
 		if err == nil {
 			i.progress("pod %s: attached in %s", p.id(), took)
-			// At once, as CRI-O does.
+			// CRI-O also calls CHECK right after ADD.
 			err = i.runtime.check(ctx, s)
 		} else {
 			i.progress("pod %s: failed after %s", p.id(), took)
@@ -215,7 +215,7 @@ func (i *inside) attachAll(ctx context.Context) {
 	}
 }
 
-func (i *inside) attach(ctx context.Context, s sandboxed) error {
+func (i *inside) attach(ctx context.Context, s podSandbox) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("attach: %w", context.Cause(ctx))
 	}
@@ -226,14 +226,14 @@ func (i *inside) attach(ctx context.Context, s sandboxed) error {
 	if err == nil {
 		return nil
 	}
-	if remark := i.wants.lacking(networksOf(s.pod), i.missing); remark != "" {
+	if remark := i.hostNeeds.lacking(networksOf(s.pod), i.missing); remark != "" {
 		return fmt.Errorf("%w (%s)", err, remark)
 	}
 	return err
 }
 
-// networksOf lists the networks that a pod's annotation names, as namespace/name; nothing
-// when the annotation is broken, which its ADD says better.
+// networksOf returns the networks that a pod requests, as namespace/name. It returns nil for a
+// malformed annotation, which ADD reports.
 func networksOf(pod manifests.Pod) []string {
 	elements, _, err := selection.Parse(pod.Annotations[plan.NetworksAnnotation])
 	if err != nil {
@@ -250,20 +250,19 @@ func networksOf(pod manifests.Pod) []string {
 	return all
 }
 
-// prove looks at what was made: a GC that knows all pods must change nothing, then what the
-// kernel shows, then packets between pods.
-func (i *inside) prove(ctx context.Context) {
+// verify runs a GC, which must not affect live pods, then inspects and probes them.
+func (i *inside) verify(ctx context.Context) {
 	if ctx.Err() != nil {
-		return // there is nothing to show of half of the pods
+		return // some pods were never attached
 	}
 	store, err := openRecords()
 	if err != nil {
-		i.fault(err)
+		i.addError(err)
 		return
 	}
 	defer store.Close()
 	if err := i.runtime.gc(ctx, i.pods); err != nil {
-		i.fault(fmt.Errorf("collect garbage while all pods live: %w", err))
+		i.addError(fmt.Errorf("CNI GC with all pods running: %w", err))
 	}
 	for at := range i.report.Pods {
 		p := &i.report.Pods[at]
@@ -275,8 +274,8 @@ func (i *inside) prove(ctx context.Context) {
 		}
 	}
 	if i.Cut != "" {
-		if err := i.host.cut(i.Cut, i.wants.bridges); err != nil {
-			i.fault(err)
+		if err := i.host.cut(i.Cut, i.hostNeeds.bridges); err != nil {
+			i.addError(err)
 		} else {
 			i.progress("cut: host link %s is down", i.Cut)
 		}
@@ -289,7 +288,7 @@ func (i *inside) prove(ctx context.Context) {
 	runProbes(ctx, i.report.Probes, paths)
 }
 
-// hold reports, lets go of the terminal and waits until it is told to end.
+// hold sends the report, detaches from the terminal and waits for cancellation.
 func (i *inside) hold(ctx context.Context, kept <-chan struct{}) error {
 	if err := i.answers.Encode(answer{Report: i.report}); err != nil {
 		return fmt.Errorf("report: %w", err)
@@ -300,44 +299,43 @@ func (i *inside) hold(ctx context.Context, kept <-chan struct{}) error {
 		return nil
 	}
 	if err := unix.Dup3(logFD, 2, 0); err != nil {
-		return fmt.Errorf("let go of the terminal: %w", err)
+		return fmt.Errorf("detach from the terminal: %w", err)
 	}
 	log := os.NewFile(logFD, "log")
 	i.stderr, i.answers = io.Discard, json.NewEncoder(log)
-	i.report = newReport() // what comes from here on is about taking down
+	i.report = newReport() // the second report covers only the teardown
 	<-ctx.Done()
 	return nil
 }
 
-// takeDown deletes every pod, in reverse, and looks for what is left. It does so also when
-// ctx has ended.
-func (i *inside) takeDown(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), takeDownTime)
+// tearDown deletes the pods in reverse order and checks for leaks, even if ctx is cancelled.
+func (i *inside) tearDown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), teardownTimeout)
 	defer cancel()
 	for _, s := range slices.Backward(i.pods) {
 		if _, err := os.Lstat(s.netns); err != nil {
 			continue // failed before it had a namespace
 		}
 		if err := i.runtime.del(ctx, s); err != nil {
-			i.fault(fmt.Errorf("delete pod %s/%s: %w", s.pod.Namespace, s.pod.Name, err))
+			i.addError(fmt.Errorf("delete pod %s/%s: %w", s.pod.Namespace, s.pod.Name, err))
 		}
-		left, err := leftInPod(s)
-		i.look(left, err)
+		left, err := podLeaks(s)
+		i.addLeaks(left, err)
 		if err := kernel.RemoveNetns(s.netns); err != nil {
-			i.fault(err)
+			i.addError(err)
 		}
 	}
 	if err := i.runtime.gc(ctx, nil); err != nil {
-		i.fault(fmt.Errorf("collect garbage: %w", err))
+		i.addError(fmt.Errorf("CNI GC after deleting all pods: %w", err))
 	}
-	i.look(i.host.leftOnHost(i.wants))
-	i.look(leftOfWeft())
+	i.addLeaks(i.host.leaks(i.hostNeeds))
+	i.addLeaks(weftLeaks())
 	i.report.TakenDown = true
 }
 
-func (i *inside) look(left []string, err error) {
+func (i *inside) addLeaks(left []string, err error) {
 	i.report.Left = append(i.report.Left, left...)
 	if err != nil {
-		i.fault(fmt.Errorf("look for what is left: %w", err))
+		i.addError(fmt.Errorf("check for leaks: %w", err))
 	}
 }

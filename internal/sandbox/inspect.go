@@ -17,10 +17,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// inspect fills in what a pod got: the kernel's view of its interfaces, and what Weft's
-// record says about where they come from.
+// inspect reads the pod's interfaces from the kernel and their networks from Weft's record.
 func (p *Pod) inspect(store *journal.Store) error {
 	n, err := kernel.OpenNetns(p.Netns)
 	if err != nil {
@@ -51,7 +51,7 @@ func (p *Pod) inspect(store *journal.Store) error {
 		if l.Name == "lo" {
 			continue
 		}
-		i := show(l)
+		i := toInterface(l)
 		if at, ok := origins[l.Name]; ok {
 			i.Network = view.Attachments[at].Network
 			i.Default = view.Attachments[at].Default
@@ -62,17 +62,18 @@ func (p *Pod) inspect(store *journal.Store) error {
 	return p.compare(links, view, origins)
 }
 
-// compare finds what plugins answered and did not do. A device may be there without a link.
+// compare reports interfaces that a plugin returned but did not create. Device attachments are exempt,
+// because a device may have no link.
 func (p *Pod) compare(links []kernel.Link, view *record.Sandbox, origins map[string]int) error {
-	var faults []error
+	var errs []error
 	for _, e := range p.NetworkStatus {
 		if e.Interface == "" || view.Attachments[origins[e.Interface]].DeviceID != "" ||
 			slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Name == e.Interface }) {
 			continue
 		}
-		faults = append(faults, fmt.Errorf("network %s: its plugin answered that the pod has %s, and it has not", e.Name, e.Interface))
+		errs = append(errs, fmt.Errorf("network %s: its plugin reported interface %s, but the pod does not have it", e.Name, e.Interface))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 func defaultRoutes(n *kernel.Netns) ([]DefaultRoute, error) {
@@ -91,7 +92,7 @@ func defaultRoutes(n *kernel.Netns) ([]DefaultRoute, error) {
 	return all, nil
 }
 
-// status computes the pod's network-status, and which attachment each interface is of.
+// status computes the pod's network-status and maps each interface to its attachment index.
 func (p *Pod) status(view *record.Sandbox) (origins map[string]int, err error) {
 	origins = map[string]int{}
 	var answers []*results.Result
@@ -112,8 +113,8 @@ func (p *Pod) status(view *record.Sandbox) (origins map[string]int, err error) {
 	return origins, nil
 }
 
-// show is a link without its link-local addresses, which the kernel makes by itself.
-func show(l kernel.Link) Interface {
+// toInterface converts a link, keeping link-local addresses out of Addresses.
+func toInterface(l kernel.Link) Interface {
 	i := Interface{Name: l.Name, MAC: l.MAC.String(), MTU: l.MTU, Addresses: []netip.Prefix{}, index: l.Index}
 	for _, a := range l.Addrs {
 		if a.Addr().IsLinkLocalUnicast() {
@@ -125,8 +126,7 @@ func show(l kernel.Link) Interface {
 	return i
 }
 
-// pluginTimes is how long each attachment of a record took: from the line before its first
-// plugin was started to the line that says that it is done.
+// pluginTimes returns each attachment's time from its Attempting phase to its first Done phase.
 func pluginTimes(phases []journal.Phase) map[int]time.Duration {
 	begun, took := map[int]time.Time{}, map[int]time.Duration{}
 	for _, p := range phases {
@@ -143,5 +143,5 @@ func pluginTimes(phases []journal.Phase) map[int]time.Duration {
 }
 
 func openRecords() (*journal.Store, error) {
-	return journal.Open(filepath.Join(stateDir, "attachments"), record.Kind)
+	return journal.Open(filepath.Join(stateDir, statedir.Attachments), record.Kind)
 }

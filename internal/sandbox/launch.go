@@ -23,42 +23,41 @@ import (
 	"github.com/weftnet/weft/internal/cli"
 )
 
-// Options says what to run.
+// Options configures Run.
 type Options struct {
 	Dir      string        // directory of YAML
-	BinDirs  []string      // where the CNI plugins are
-	StateDir string        // where a kept sandbox is remembered, "" for the user's own place
-	Cut      string        // link of the pretended host that is taken down before the probes
+	BinDirs  []string      // CNI plugin directories
+	StateDir string        // records a kept sandbox; defaults to the user's cache
+	Cut      string        // host link to set down before probing
 	Keep     bool          // leave the pods running
-	Timeout  time.Duration // of everything but taking down
+	Timeout  time.Duration // excludes teardown
 	// Command starts Inside in a new process.
 	Command []string
 	Stderr  io.Writer // progress
 }
 
-// ErrForbidden tells that the system does not let this user make namespaces. Its text says
-// how to go on.
-type ErrForbidden struct {
+// ForbiddenError means that the user may not create namespaces. Hint suggests a remedy.
+type ForbiddenError struct {
 	Err  error
 	Hint string
 }
 
-func (e *ErrForbidden) Error() string { return fmt.Sprintf("%v\n%s", e.Err, e.Hint) }
+func (e *ForbiddenError) Error() string { return fmt.Sprintf("%v\n%s", e.Err, e.Hint) }
 
-// Unwrap gives the cause.
-func (e *ErrForbidden) Unwrap() error { return e.Err }
+// Unwrap returns the cause.
+func (e *ForbiddenError) Unwrap() error { return e.Err }
 
-// stopTime is how long the process inside may take to end after it was told to.
-const stopTime = takeDownTime + 15*time.Second
+// stopTime is how long the child may take to exit once asked to.
+const stopTime = teardownTimeout + 15*time.Second
 
-// Run runs the pods of a directory and reports. When ctx ends, everything is taken down and
-// what was found until then is reported.
+// Run attaches and probes the pods. If ctx is cancelled, it tears them down and returns a partial
+// report.
 func Run(ctx context.Context, opts Options) (*Report, error) {
 	dir, err := realDir(opts.Dir)
 	if err != nil {
 		return nil, &cli.UsageError{Err: err}
 	}
-	o := order{Dir: dir, Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout}
+	o := request{Dir: dir, Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout}
 	for _, d := range opts.BinDirs {
 		bin, err := realDir(d)
 		if err != nil {
@@ -74,72 +73,72 @@ func Run(ctx context.Context, opts Options) (*Report, error) {
 			return nil, &cli.UsageError{Err: fmt.Errorf("find plugin: no %s in %s (see --bin-dir)", needed, strings.Join(o.BinDirs, ":"))}
 		}
 	}
-	var place *place
+	var keepDir *keepDir
 	if opts.Keep {
-		if place, err = newPlace(opts.StateDir); err != nil {
+		if keepDir, err = openKeepDir(opts.StateDir); err != nil {
 			return nil, err
 		}
-		defer place.close()
+		defer keepDir.close()
 	}
-	c, err := start(opts, o, place)
+	c, err := start(opts, o, keepDir)
 	if err != nil {
 		return nil, err
 	}
 	defer c.control.Close()
-	return c.await(ctx, opts, place)
+	return c.await(ctx, opts, keepDir)
 }
 
-// child is the process inside, seen from outside.
+// child is the parent's handle on the sandbox process.
 type child struct {
 	cmd     *exec.Cmd
-	user    bool     // in a user namespace of its own
-	control *os.File // closing it takes the sandbox down
-	answer  chan answered
+	user    bool     // has its own user namespace
+	control *os.File // closing it starts the teardown
+	answer  chan childResult
 }
 
-type answered struct {
+type childResult struct {
 	answer answer
 	err    error
 }
 
-// start starts the process inside in its namespaces.
-func start(opts Options, o order, place *place) (*child, error) {
-	orders, control, err := os.Pipe()
+// start starts the child and sends it the request.
+func start(opts Options, o request, keepDir *keepDir) (*child, error) {
+	requests, control, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("make pipe: %w", err)
+		return nil, fmt.Errorf("create pipe: %w", err)
 	}
-	defer orders.Close()
+	defer requests.Close()
 	answers, answerEnd, err := os.Pipe()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make pipe: %w", err), control.Close())
+		return nil, errors.Join(fmt.Errorf("create pipe: %w", err), control.Close())
 	}
 	defer answerEnd.Close()
-	cmd, user, err := startIn(opts, []*os.File{orders, answerEnd}, place)
+	cmd, user, err := startIn(opts, []*os.File{requests, answerEnd}, keepDir)
 	if err != nil {
-		return nil, errors.Join(forbidden(fmt.Errorf("make namespaces: %w", err)), control.Close(), answers.Close())
+		return nil, errors.Join(forbidden(fmt.Errorf("create namespaces: %w", err)), control.Close(), answers.Close())
 	}
-	c := &child{cmd: cmd, user: user, control: control, answer: make(chan answered, 1)}
+	c := &child{cmd: cmd, user: user, control: control, answer: make(chan childResult, 1)}
 	go func() {
 		defer answers.Close()
-		var a answered
+		var a childResult
 		a.err = json.NewDecoder(answers).Decode(&a.answer)
 		c.answer <- a
 	}()
 	if err := json.NewEncoder(control).Encode(o); err != nil {
-		return nil, errors.Join(fmt.Errorf("order sandbox: %w", err), c.kill())
+		return nil, errors.Join(fmt.Errorf("send request to the sandbox process: %w", err), c.kill())
 	}
 	return c, nil
 }
 
-// startIn starts the process inside, in a user namespace when the rights to do without are
-// missing: an ordinary user's are, and root's are in many containers.
-func startIn(opts Options, files []*os.File, place *place) (cmd *exec.Cmd, user bool, err error) {
-	if place != nil {
-		files = append(files, place.log)
+// startIn starts the child. On EPERM it retries with a user namespace, which unprivileged users need,
+// as does root in many containers.
+func startIn(opts Options, files []*os.File, keepDir *keepDir) (cmd *exec.Cmd, user bool, err error) {
+	if keepDir != nil {
+		files = append(files, keepDir.log)
 	}
 	for _, user = range []bool{false, true} {
 		cmd = exec.Command(opts.Command[0], opts.Command[1:]...)
-		// A file is inherited as it is, which lets a kept sandbox outlive this process.
+		// An *os.File is inherited directly, so a kept sandbox can outlive this process.
 		cmd.Stderr = opts.Stderr
 		cmd.ExtraFiles = files
 		cmd.SysProcAttr = attributes(user)
@@ -150,8 +149,8 @@ func startIn(opts Options, files []*os.File, place *place) (cmd *exec.Cmd, user 
 	return cmd, user, err
 }
 
-// attributes are the namespaces of the process inside. It is in a session of its own, so
-// that a terminal's Ctrl-C reaches the process outside alone, which tells it.
+// attributes gives the child its namespaces and its own session, so that Ctrl-C reaches only the
+// parent.
 func attributes(user bool) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{
 		Setsid:       true,
@@ -166,9 +165,9 @@ func attributes(user bool) *syscall.SysProcAttr {
 	return attr
 }
 
-// await waits for the report. When ctx ends, the process inside is told to take down first.
-func (c *child) await(ctx context.Context, opts Options, place *place) (*Report, error) {
-	var got answered
+// await waits for the report, and requests the teardown if ctx is cancelled.
+func (c *child) await(ctx context.Context, opts Options, keepDir *keepDir) (*Report, error) {
+	var got childResult
 	select {
 	case got = <-c.answer:
 	case <-ctx.Done():
@@ -178,18 +177,18 @@ func (c *child) await(ctx context.Context, opts Options, place *place) (*Report,
 		select {
 		case got = <-c.answer:
 		case <-time.After(stopTime):
-			return nil, errors.Join(fmt.Errorf("take down: no answer in %s; the sandbox was killed", stopTime), c.kill())
+			return nil, errors.Join(fmt.Errorf("teardown did not finish in %s; the sandbox was killed", stopTime), c.kill())
 		}
 	}
 	switch {
 	case got.err != nil:
 		return nil, errors.Join(fmt.Errorf("run sandbox: its process ended without a report: %w", got.err), c.kill())
 	case got.answer.Forbidden:
-		return nil, errors.Join(&ErrForbidden{Err: errors.New(got.answer.Error), Hint: hint(os.Geteuid(), os.ReadFile)}, c.kill())
+		return nil, errors.Join(&ForbiddenError{Err: errors.New(got.answer.Error), Hint: hint(os.Geteuid(), os.ReadFile)}, c.kill())
 	case got.answer.Report == nil:
 		return nil, errors.Join(errors.New(got.answer.Error), c.kill())
 	case opts.Keep && !got.answer.Report.TakenDown:
-		return got.answer.Report, c.letGo(got.answer.Report, opts.StateDir, place)
+		return got.answer.Report, c.detach(got.answer.Report, opts.StateDir, keepDir)
 	}
 	if err := c.cmd.Wait(); err != nil {
 		return nil, fmt.Errorf("run sandbox: %w", err)
@@ -197,11 +196,11 @@ func (c *child) await(ctx context.Context, opts Options, place *place) (*Report,
 	return got.answer.Report, nil
 }
 
-// letGo remembers the process inside and leaves it running.
-func (c *child) letGo(r *Report, stateDir string, place *place) error {
+// detach records the child and leaves it running.
+func (c *child) detach(r *Report, stateDir string, keepDir *keepDir) error {
 	holder, err := newHolder(c.cmd.Process.Pid, c.user)
 	if err == nil {
-		err = place.remember(holder)
+		err = keepDir.saveHolder(holder)
 	}
 	if err == nil {
 		_, err = c.control.WriteString("k\n")
@@ -214,12 +213,12 @@ func (c *child) letGo(r *Report, stateDir string, place *place) error {
 	return c.cmd.Process.Release()
 }
 
-// kill ends the process inside at once; the kernel then ends all others of the sandbox.
+// kill kills the child. It is PID 1, so the kernel kills the rest of the sandbox.
 func (c *child) kill() error {
 	if err := c.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("end sandbox: %w", err)
 	}
-	// How it ended is told by the caller.
+	// The exit status is of no interest after a kill.
 	if err := c.cmd.Wait(); err != nil {
 		if _, ok := errors.AsType[*exec.ExitError](err); !ok {
 			return fmt.Errorf("end sandbox: %w", err)
@@ -228,24 +227,23 @@ func (c *child) kill() error {
 	return nil
 }
 
-// forbidden adds how to go on to an error that comes from missing rights.
+// forbidden adds a remedy to permission errors.
 func forbidden(err error) error {
 	for _, cause := range []error{unix.EPERM, unix.EACCES, unix.ENOSPC, unix.EUSERS, unix.EINVAL} {
 		if errors.Is(err, cause) {
-			return &ErrForbidden{Err: err, Hint: hint(os.Geteuid(), os.ReadFile)}
+			return &ForbiddenError{Err: err, Hint: hint(os.Geteuid(), os.ReadFile)}
 		}
 	}
 	return err
 }
 
-// hint says how to go on when namespaces cannot be made, and which of the settings that are
-// known for that forbids it here.
+// hint explains how to allow namespaces, naming the sysctls that currently forbid them.
 func hint(uid int, read func(path string) ([]byte, error)) string {
 	if uid == 0 {
-		return "Root lacks the rights to make namespaces here. In a container, start it with them (docker run --privileged)."
+		return "Root lacks the capabilities to create namespaces here. In a container, use docker run --privileged."
 	}
 	var b strings.Builder
-	b.WriteString("This system does not let an ordinary user make namespaces. Run the command as root (sudo), or allow it:")
+	b.WriteString("This system does not let unprivileged users create namespaces. Run the command with sudo, or allow it:")
 	found := false
 	for _, setting := range []struct{ name, forbids, allow string }{
 		{"kernel.unprivileged_userns_clone", "0", "1"},

@@ -15,12 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// covered are the directories that plugins write to: inside the sandbox they are empty
-// memory file systems, and everything else of the machine is read-only.
+// covered returns the directories that plugins write to. The sandbox mounts a tmpfs over each.
 func covered() []string { return []string{"/run", "/var/lib", "/var/log", "/tmp"} }
 
-// setUpMounts makes the sandbox's file system from the copy of the machine's mounts that a
-// new mount namespace starts with. keep are directories that must stay visible, at their paths.
+// setUpMounts makes the inherited mounts read-only and covers the writable directories. The
+// directories in keep stay visible at their paths.
 func setUpMounts(keep []string) error {
 	kept, err := openCovered(keep)
 	defer func() {
@@ -33,7 +32,7 @@ func setUpMounts(keep []string) error {
 	}
 	readOnly := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}
 	if err := unix.MountSetattr(unix.AT_FDCWD, "/", unix.AT_RECURSIVE, readOnly); err != nil {
-		return fmt.Errorf("make the machine's files read-only: %w", err)
+		return fmt.Errorf("remount the host's files read-only: %w", err)
 	}
 	for _, dir := range covered() {
 		mode := "mode=755"
@@ -42,20 +41,20 @@ func setUpMounts(keep []string) error {
 		}
 		err := unix.Mount("tmpfs", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, mode)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("cover %s: %w", dir, err)
+			return fmt.Errorf("mount tmpfs on %s: %w", dir, err)
 		}
 	}
-	// A new process namespace needs its own view of /proc, a new network one its own of /sys.
+	// /proc and /sys must be remounted to reflect the new PID and network namespaces.
 	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
 	if err := unix.Mount("sysfs", "/sys", "sysfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /sys: %w", err)
 	}
-	return showAgain(kept)
+	return bindBack(kept)
 }
 
-// openCovered opens those directories of keep that will be covered.
+// openCovered opens the directories in keep that a tmpfs will hide.
 func openCovered(keep []string) ([]*os.File, error) {
 	var open []*os.File
 	for _, dir := range keep {
@@ -72,21 +71,21 @@ func openCovered(keep []string) ([]*os.File, error) {
 	return open, nil
 }
 
-// showAgain binds open directories to their paths, over what covers them.
-func showAgain(dirs []*os.File) error {
+// bindBack bind-mounts open directories at their original paths.
+func bindBack(dirs []*os.File) error {
 	for _, f := range dirs {
 		if err := os.MkdirAll(f.Name(), 0o755); err != nil {
-			return fmt.Errorf("show directory again: %w", err)
+			return fmt.Errorf("create mount point: %w", err)
 		}
 		source := fmt.Sprintf("/proc/self/fd/%d", f.Fd())
 		if err := unix.Mount(source, f.Name(), "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
-			return fmt.Errorf("show %s again: %w", f.Name(), err)
+			return fmt.Errorf("bind-mount %s: %w", f.Name(), err)
 		}
 	}
 	return nil
 }
 
-// realDir is a directory's path without symbolic links, so that it can be compared with covered ones.
+// realDir resolves a directory to an absolute path without symlinks.
 func realDir(path string) (string, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -101,7 +100,7 @@ func realDir(path string) (string, error) {
 		return "", fmt.Errorf("find directory: %w", err)
 	}
 	if !info.IsDir() {
-		return "", fmt.Errorf("find directory: %s is a file; name the directory that it is in", path)
+		return "", fmt.Errorf("%s is not a directory", path)
 	}
 	return abs, nil
 }

@@ -17,16 +17,17 @@ import (
 // clusterBridge is the bridge of the generated pod network.
 const clusterBridge = "cni0"
 
-// wants is what networks expect of the host that they are used on.
-type wants struct {
+// hostNeeds is what the networks require of the host.
+type hostNeeds struct {
 	masters  []string // links that must exist, sorted, without duplicates
-	bridges  []string // bridges that plugins make and, by their design, leave
+	bridges  []string // created by the bridge plugin, which never deletes them
 	dataDirs []string // where host-local keeps addresses
-	// kinds maps "namespace/name" of a NAD, and the name of a file's network, to the kinds of link that its plugins make.
+	// kinds holds the link types that each network creates, by NAD namespace/name or configuration
+	// name.
 	kinds map[string][]string
 }
 
-// pluginConf holds those keys of plugins that concern the host.
+// pluginConf holds the plugin keys that refer to the host.
 type pluginConf struct {
 	Type   string `json:"type"`
 	Master string `json:"master"`
@@ -38,7 +39,7 @@ type pluginConf struct {
 	} `json:"ipam"`
 }
 
-// linkKinds says which kind of link a standard plugin makes.
+// linkKinds maps reference plugins to the link type they create.
 func linkKinds() map[string]string {
 	return map[string]string{
 		"bridge": "bridge", "ptp": "veth", "macvlan": "macvlan", "ipvlan": "ipvlan", "vlan": "vlan",
@@ -46,10 +47,9 @@ func linkKinds() map[string]string {
 	}
 }
 
-// findWants reads the configurations of NADs and of the node's files. A broken NAD wants
-// nothing: what is wrong with it is shown by the pods that use it.
-func findWants(nads []manifests.NAD, files []netconf.Network) wants {
-	w := wants{kinds: map[string][]string{}}
+// findHostNeeds inspects NADs and configuration files. It skips invalid ones, which ADD reports.
+func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
+	w := hostNeeds{kinds: map[string][]string{}}
 	masters, bridges := map[string]bool{"eth0": true}, map[string]bool{}
 	dataDirs := map[string]bool{"/var/lib/cni/networks": true}
 	note := func(network netconf.Network) (kinds []string) {
@@ -78,7 +78,7 @@ func findWants(nads []manifests.NAD, files []netconf.Network) wants {
 		return kinds
 	}
 	for _, network := range files {
-		// A NAD without spec.config gets the file of its name: the kinds are found under both.
+		// Also used below for a NAD of the same name without spec.config.
 		w.kinds[network.Name] = note(network)
 	}
 	for _, nad := range nads {
@@ -89,7 +89,7 @@ func findWants(nads []manifests.NAD, files []netconf.Network) wants {
 			w.kinds[name] = w.kinds[nad.Ref.Name]
 		}
 	}
-	// A master that a bridge plugin makes appears with its bridge, not before.
+	// The bridge plugin creates its own bridge, even if another network uses it as master.
 	maps.DeleteFunc(masters, func(name string, _ bool) bool { return name == "" || name == "lo" || bridges[name] })
 	w.masters = slices.Sorted(maps.Keys(masters))
 	w.bridges = slices.Sorted(maps.Keys(bridges))
@@ -97,8 +97,8 @@ func findWants(nads []manifests.NAD, files []netconf.Network) wants {
 	return w
 }
 
-// allKinds lists every kind that some network needs, sorted.
-func (w wants) allKinds() []string {
+// allKinds returns the required link types, sorted.
+func (w hostNeeds) allKinds() []string {
 	all := map[string]bool{}
 	for _, kinds := range w.kinds {
 		for _, k := range kinds {
@@ -108,13 +108,12 @@ func (w wants) allKinds() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// lacking names the NADs of networks that need one of the missing kinds, as a remark for
-// people: "" when there are none.
-func (w wants) lacking(networks []string, missing []string) string {
+// lacking describes which of the networks need a missing link type, or returns "".
+func (w hostNeeds) lacking(networks []string, missing []string) string {
 	var all []string
 	for _, network := range networks {
 		for _, kind := range w.kinds[network] {
-			text := fmt.Sprintf("network %s needs links of kind %s, which the running kernel does not have", network, kind)
+			text := fmt.Sprintf("network %s needs link type %s, which this kernel does not support", network, kind)
 			if slices.Contains(missing, kind) && !slices.Contains(all, text) {
 				all = append(all, text)
 			}

@@ -16,14 +16,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// nodeFiles is what the directory holds of a node's configuration directories.
+// nodeFiles holds the CNI configurations found next to the manifests.
 type nodeFiles struct {
 	dir     string
-	confDir string     // for NADs without spec.config: its sub-directory net.d, else dir itself
-	own     *confFile  // Weft's own configuration, nil when the sandbox writes one
-	pods    string     // the pod network, "" when the sandbox makes one
-	all     []confFile // besides Weft's own
-	faults  []error    // files that cannot be read
+	confDir string     // dir/net.d if it exists, otherwise dir
+	own     *confFile  // Weft's configuration, or nil to generate one
+	pods    string     // the primary network's file, or "" to generate one
+	all     []confFile // every file except own
+	errs    []error    // files that cannot be read
 }
 
 type confFile struct {
@@ -31,8 +31,8 @@ type confFile struct {
 	data []byte
 }
 
-// findFiles looks at *.conf and *.conflist of dir, in the order of their names: the first of
-// Weft's own type is its configuration, the first other one is the pod network.
+// findFiles reads dir's *.conf and *.conflist files in name order. The first Weft or Multus file
+// configures Weft, and the first other file is the primary network.
 func findFiles(dir string) (*nodeFiles, error) {
 	f := &nodeFiles{dir: dir, confDir: dir}
 	files, err := f.read(dir)
@@ -63,7 +63,7 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// read reads the files of a directory that hold configurations, sorted.
+// read returns a directory's CNI configurations, sorted by name.
 func (f *nodeFiles) read(dir string) ([]confFile, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -82,7 +82,7 @@ func (f *nodeFiles) read(dir string) ([]confFile, error) {
 		path := filepath.Join(dir, e.Name())
 		data, err := hostfiles.ReadRegular(root, e.Name(), netconf.MaxBytes)
 		if err != nil {
-			f.faults = append(f.faults, fmt.Errorf("file %s: %w", path, hostfiles.Cause(err)))
+			f.errs = append(f.errs, fmt.Errorf("file %s: %w", path, hostfiles.Cause(err)))
 			continue
 		}
 		files = append(files, confFile{path, data})
@@ -90,8 +90,7 @@ func (f *nodeFiles) read(dir string) ([]confFile, error) {
 	return files, nil
 }
 
-// isOwn tells whether a configuration is Weft's: one of its plugins has a name that weft-cni
-// answers to. What is no configuration is not.
+// isOwn reports whether data is a CNI configuration that runs Weft or Multus.
 func isOwn(data []byte) bool {
 	_, plugins, err := asList(data)
 	return err == nil && slices.ContainsFunc(plugins, isWeft)
@@ -103,7 +102,7 @@ func isWeft(plugin *netconf.Object) bool {
 	return json.Unmarshal(raw, &name) == nil && slices.Contains([]string{"weft-cni", "multus", "multus-shim"}, name)
 }
 
-// asList reads a configuration in either form as a list and its plugins.
+// asList parses a single configuration or a conflist as a list and its plugins.
 func asList(data []byte) (list *netconf.Object, plugins []*netconf.Object, err error) {
 	o, err := netconf.ParseObject(data)
 	if err != nil {
@@ -132,7 +131,7 @@ func asList(data []byte) (list *netconf.Object, plugins []*netconf.Object, err e
 	return o, plugins, nil
 }
 
-// inherit takes over what a list says for its plugins, and a plugin alone for its list.
+// inherit copies the keys that a conflist shares with its plugins.
 func inherit(to, from *netconf.Object) {
 	for _, key := range []string{"cniVersion", "name"} {
 		if value, ok := from.Get(key); ok {
@@ -141,8 +140,7 @@ func inherit(to, from *netconf.Object) {
 	}
 }
 
-// runtimeConf is the configuration that the runtime calls weft-cni with: the directory's own,
-// at home in the sandbox, else the one that the node's agent would publish.
+// runtimeConf returns the conflist for weft-cni: the user's, adapted to the sandbox, or a default.
 func (f *nodeFiles) runtimeConf(binDir string) (*libcni.NetworkConfigList, error) {
 	conf := confFile{"of the sandbox", []byte(`{"cniVersion":"1.1.0","name":"weft","type":"weft-cni",` +
 		`"capabilities":{"` + annotationsCapability + `":true}}`)}
@@ -156,7 +154,7 @@ func (f *nodeFiles) runtimeConf(binDir string) (*libcni.NetworkConfigList, error
 	all := make([]json.RawMessage, 0, len(plugins))
 	for _, plugin := range plugins {
 		if isWeft(plugin) {
-			f.moveIn(plugin, binDir)
+			f.relocate(plugin, binDir)
 		}
 		all = append(all, plugin.Bytes())
 	}
@@ -172,10 +170,9 @@ func (f *nodeFiles) runtimeConf(binDir string) (*libcni.NetworkConfigList, error
 	return network, nil
 }
 
-// moveIn changes those keys that name the node's places: binaries and records are the
-// sandbox's, pods and networks come from the directory, and a file that the directory has
-// stands for the node's of the same name. There is neither an agent nor an API server.
-func (f *nodeFiles) moveIn(plugin *netconf.Object, binDir string) {
+// relocate points a node's configuration at the sandbox's paths and manifests, and removes the agent
+// and the API server from it.
+func (f *nodeFiles) relocate(plugin *netconf.Object, binDir string) {
 	for key, value := range map[string]string{
 		"type": "weft-cni", "binDir": binDir, "stateDir": stateDir, "manifests": f.dir, "confDir": f.confDir,
 	} {
@@ -187,13 +184,13 @@ func (f *nodeFiles) moveIn(plugin *netconf.Object, binDir string) {
 		raw, _ := plugin.Get(key)
 		var path string
 		if json.Unmarshal(raw, &path) == nil {
-			plugin.Set(key, netconf.String(f.here(path)))
+			plugin.Set(key, netconf.String(f.localPath(path)))
 		}
 	}
 	raw, _ := plugin.Get("defaultNetworks")
 	if names, err := netconf.Strings(raw); err == nil {
 		for i, name := range names {
-			names[i] = f.here(name)
+			names[i] = f.localPath(name)
 		}
 		if list, err := json.Marshal(names); err == nil {
 			plugin.Set("defaultNetworks", list)
@@ -205,8 +202,8 @@ func (f *nodeFiles) moveIn(plugin *netconf.Object, binDir string) {
 	}
 }
 
-// here is the directory's file of the same name as an absolute path of a node, where it has one.
-func (f *nodeFiles) here(path string) string {
+// localPath maps an absolute node path to the file of the same name in f.dir, if there is one.
+func (f *nodeFiles) localPath(path string) string {
 	if !filepath.IsAbs(path) {
 		return path
 	}
@@ -221,7 +218,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// podFile is the file of the pod network.
+// podFile returns the primary network's file.
 func (f *nodeFiles) podFile() string {
 	if f.pods != "" {
 		return f.pods
@@ -229,8 +226,8 @@ func (f *nodeFiles) podFile() string {
 	return clusterFile
 }
 
-// networks are those of all files, and those inside Weft's own configuration. Broken ones
-// are left out: what is wrong with them is shown by who uses them.
+// networks returns the networks in all files and Weft's inline delegates. It skips invalid ones, which
+// ADD reports.
 func (f *nodeFiles) networks(own *libcni.NetworkConfigList) []netconf.Network {
 	var all []netconf.Network
 	for _, file := range f.all {

@@ -19,7 +19,7 @@ import (
 
 const macvlanConf = `{"cniVersion":"1.0.0","name":"mv","type":"macvlan","master":"eth7"}`
 
-// nodeDir writes files, in sub-directories where their names say so.
+// nodeDir writes files into a temporary directory.
 func nodeDir(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -84,7 +84,7 @@ func TestNodeWithMultus(t *testing.T) {
 	}
 }
 
-// TestNodeWithDelegates: the thin form of Multus has the networks inside.
+// Thin Multus configurations have inline delegates.
 func TestNodeWithDelegates(t *testing.T) {
 	_, conf, networks := published(t, nodeDir(t, map[string]string{
 		"a.conf": `{"cniVersion":"1.0.0","name":"m","type":"multus","delegates":[` + macvlanConf + `]}`,
@@ -103,12 +103,12 @@ func TestFindFilesFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.pods != filepath.Join(dir, "20-pods.conf") || f.confDir != dir || len(f.faults) != 3 {
+	if f.pods != filepath.Join(dir, "20-pods.conf") || f.confDir != dir || len(f.errs) != 3 {
 		t.Fatalf("got %+v", f)
 	}
 	for at, want := range []error{hostfiles.ErrNotRegular, hostfiles.ErrTooLarge, nil} {
 		name := []string{"10-fifo.conf", "big.conf", "out.conf"}[at]
-		if err := f.faults[at]; want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), name) {
+		if err := f.errs[at]; want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

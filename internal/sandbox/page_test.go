@@ -11,15 +11,15 @@ import (
 	"testing"
 )
 
-// TestPagesShowTheDemo: docs/guides/sandbox.md has what the demo prints, line by line, and README.md some of
-// these lines in the same order. MACs that the kernel chooses and times are any.
+// The demo output in the guide and the README is an excerpt of the real output, apart from random MACs
+// and timings.
 func TestPagesShowTheDemo(t *testing.T) {
 	needNamespaces(t, false)
 	stdout, _, code := run(t, command(t, false, "sandbox", "run", "-f", "../../examples/demo"))
 	if code != 0 {
 		t.Fatalf("exit code %d: %s", code, stdout)
 	}
-	printed := lasting(stdout)
+	printed := stableLines(stdout)
 	equal(t, shown(t, "../../docs/guides/sandbox.md"), printed)
 	rest := printed
 	for _, line := range shown(t, "../../README.md") {
@@ -31,7 +31,7 @@ func TestPagesShowTheDemo(t *testing.T) {
 	}
 }
 
-// shown are the lines that a page has between the marks of the demo.
+// shown returns the lines between a page's demo markers.
 func shown(t *testing.T, page string) []string {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -45,11 +45,11 @@ func shown(t *testing.T, page string) []string {
 	for line := range strings.Lines(block) {
 		all = append(all, strings.TrimPrefix(line, "    "))
 	}
-	return lasting(strings.Join(all, ""))
+	return stableLines(strings.Join(all, ""))
 }
 
-// lasting are the lines of a text without what differs from run to run, and without empty ones.
-func lasting(text string) (all []string) {
+// stableLines masks the values that change between runs and drops empty lines.
+func stableLines(text string) (all []string) {
 	changing := regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|[0-9.]+ms`)
 	for line := range strings.Lines(text) {
 		line = changing.ReplaceAllStringFunc(strings.TrimSpace(line), func(found string) string {

@@ -22,16 +22,15 @@ import (
 )
 
 const (
-	// probeTime bounds one probe. The first packet over a bridge may wait for the address of
-	// its target to be found, and a new IPv6 address for the kernel to allow its use.
+	// probeTime limits one probe. It allows for neighbour discovery and IPv6 duplicate address
+	// detection.
 	probeTime = 5 * time.Second
-	// resendAfter is when the packet is sent again: a link may drop while it comes up.
+	// resendAfter is the retransmission interval. A link may drop packets while it comes up.
 	resendAfter = 200 * time.Millisecond
 )
 
-// planProbes pairs the interfaces of pods that share a network: each with the next, the last
-// with the first, so that every one of them sends and receives; in every family in which both
-// have an address, and by link-local addresses when there is no such family.
+// planProbes arranges each secondary network's pods in a ring, so that every pod sends and receives.
+// It probes each shared address family, or link-local addresses if there is none.
 func planProbes(pods []Pod) []Probe {
 	type member struct {
 		pod  Pod
@@ -49,7 +48,7 @@ func planProbes(pods []Pod) []Probe {
 			}
 		}
 		for _, i := range p.Interfaces {
-			// A pod that is in a network twice does not probe itself.
+			// Use only a pod's first interface on each network.
 			if i.Default || i.Network == "" || seen[i.Network] {
 				continue
 			}
@@ -74,7 +73,7 @@ func planProbes(pods []Pod) []Probe {
 					From:    Endpoint{Pod: from.pod.id(), Interface: from.i.Name, Address: pair[0], index: from.i.index},
 					To:      Endpoint{Pod: to.pod.id(), Interface: to.i.Name, Address: pair[1], index: to.i.index},
 
-					anywhere: to.more,
+					anyInterface: to.more,
 				})
 			}
 		}
@@ -97,12 +96,12 @@ func pairs(a, b Interface) [][2]netip.Addr {
 	return all
 }
 
-// probesAtOnce bounds how many probes run at once, for their times to mean something.
-const probesAtOnce = 8
+// maxParallelProbes keeps probes from distorting each other's timings.
+const maxParallelProbes = 8
 
-// runProbes runs all probes; those that fail take their time, so several run at once.
+// runProbes runs the probes concurrently, because a failing one takes probeTime.
 func runProbes(ctx context.Context, probes []Probe, paths map[string]string) {
-	slots := make(chan struct{}, probesAtOnce)
+	slots := make(chan struct{}, maxParallelProbes)
 	var all sync.WaitGroup
 	for at := range probes {
 		slots <- struct{}{}
@@ -128,7 +127,7 @@ func (p *Probe) run(ctx context.Context, paths map[string]string) {
 
 func (p *Probe) exchange(ctx context.Context, paths map[string]string) (time.Duration, error) {
 	at := p.To.Interface
-	if p.anywhere {
+	if p.anyInterface {
 		at = ""
 	}
 	receiver, err := listen(ctx, paths[p.To.Pod], p.To, at)
@@ -149,8 +148,8 @@ func (p *Probe) exchange(ctx context.Context, paths map[string]string) (time.Dur
 	return sendNonce(ctx, sender, receiver, to, p.From.Address)
 }
 
-// sendNonce sends a fresh random number until it arrives from the right address, and tells
-// how long the packet that arrived first was under way at most.
+// sendNonce sends a nonce until it arrives from the expected address, and returns the time since the
+// last send.
 func sendNonce(ctx context.Context, sender, receiver *net.UDPConn, to netip.AddrPort, from netip.Addr) (time.Duration, error) {
 	nonce := make([]byte, 32)
 	if _, err := rand.Read(nonce); err != nil {
@@ -176,7 +175,7 @@ func sendNonce(ctx context.Context, sender, receiver *net.UDPConn, to netip.Addr
 	return 0, last
 }
 
-// awaitNonce reads until the nonce comes. Anything else that comes is not it.
+// awaitNonce waits for the nonce and discards other packets.
 func awaitNonce(receiver *net.UDPConn, nonce []byte, from netip.Addr, until time.Time) (bool, error) {
 	if err := receiver.SetReadDeadline(until); err != nil {
 		return false, fmt.Errorf("receive: %w", err)
@@ -195,8 +194,8 @@ func awaitNonce(receiver *net.UDPConn, nonce []byte, from netip.Addr, until time
 	}
 }
 
-// listen opens a socket on one end, bound to a link ("" for none), waiting while the kernel still checks
-// that nobody else has a new IPv6 address.
+// listen opens a socket in a pod, bound to link unless that is empty. It retries during IPv6 duplicate
+// address detection.
 func listen(ctx context.Context, path string, end Endpoint, link string) (*net.UDPConn, error) {
 	n, err := kernel.OpenNetns(path)
 	if err != nil {
@@ -219,8 +218,8 @@ func listen(ctx context.Context, path string, end Endpoint, link string) (*net.U
 	}
 }
 
-// zoned adds to a link-local address the link that it is on; other addresses need none. It is
-// given as a number, since names are looked up in the namespace of who asks.
+// zoned adds the zone to a link-local address. It uses the index, because Go would resolve a name in
+// the caller's namespace.
 func zoned(addr netip.Addr, index int) netip.Addr {
 	if addr.Is6() && addr.IsLinkLocalUnicast() {
 		return addr.WithZone(strconv.Itoa(index))

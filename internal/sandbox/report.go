@@ -15,22 +15,21 @@ import (
 	"github.com/weftnet/weft/internal/cni/netstatus"
 )
 
-// Report is what a run found. Its JSON form is stable: fields are added, never renamed or
-// removed; lists are never null.
+// Report is the result of a run. Its JSON fields are never renamed or removed, and lists are never
+// null.
 type Report struct {
 	Pods   []Pod   `json:"pods"`
 	Probes []Probe `json:"probes"`
-	// Faults are what is wrong but belongs to no single pod.
+	// Faults holds errors that concern no single pod.
 	Faults []string `json:"faults"`
-	// TakenDown: every pod was deleted and it was checked that nothing is left. False with --keep.
+	// TakenDown is set once the pods are deleted and the leak check has run.
 	TakenDown bool `json:"takenDown"`
-	// Left is what deleting left behind.
+	// Left lists the resources that leaked.
 	Left []string `json:"left"`
 	// Holder is the process that keeps the pods, with --keep.
 	Holder *Holder `json:"holder,omitempty"`
 }
 
-// newReport is an empty report, whose lists are not null in JSON.
 func newReport() *Report {
 	return &Report{Pods: []Pod{}, Probes: []Probe{}, Faults: []string{}, Left: []string{}}
 }
@@ -41,7 +40,7 @@ type Pod struct {
 	Name        string `json:"name"`
 	ContainerID string `json:"containerID"`
 	Netns       string `json:"netns"` // path inside the sandbox
-	// Error is what is wrong, "" when nothing is. A pod that could not be attached has no interfaces.
+	// Error is empty on success. A pod whose ADD failed has no interfaces.
 	Error         string            `json:"error,omitempty"`
 	Interfaces    []Interface       `json:"interfaces"`
 	DefaultRoutes []DefaultRoute    `json:"defaultRoutes"` // IPv4 first
@@ -61,33 +60,32 @@ type Interface struct {
 	MAC       string         `json:"mac"`
 	MTU       int            `json:"mtu"`
 	Addresses []netip.Prefix `json:"addresses"` // without link-local ones
-	// PluginMilliseconds is how long the plugins of its network ran; interfaces of one
-	// network that one call made share it.
+	// PluginMilliseconds is the run time of the attachment's plugin chain.
 	PluginMilliseconds float64 `json:"pluginMilliseconds"`
 
 	linkLocal netip.Addr
 	index     int
 }
 
-// DefaultRoute is one way out of a pod, in its main table.
+// DefaultRoute is a default route in a pod's main table.
 type DefaultRoute struct {
 	Family    string     `json:"family"` // IPv4 or IPv6
 	Interface string     `json:"interface"`
-	Gateway   netip.Addr `json:"gateway,omitzero"` // absent: everything is on the link
+	Gateway   netip.Addr `json:"gateway,omitzero"` // zero for an on-link route
 }
 
-// Probe is one packet with a nonce, sent through one interface and awaited at another.
+// Probe is a UDP packet with a nonce, sent from one pod's interface to another's.
 type Probe struct {
 	Network string   `json:"network"`
 	From    Endpoint `json:"from"`
 	To      Endpoint `json:"to"`
 	// Milliseconds is how long the packet took, 0 when it did not arrive.
 	Milliseconds float64 `json:"milliseconds"`
-	Error        string  `json:"error,omitempty"` // "" = arrived
+	Error        string  `json:"error,omitempty"` // empty if the packet arrived
 
-	// anywhere: the receiving pod has other networks, too. Where two of them are one segment, its
-	// kernel answers for the address on both, and the packet comes in by either.
-	anywhere bool
+	// anyInterface is set if the receiver has several secondary networks. If two share a segment, the
+	// kernel answers ARP on both, so the packet may arrive on either.
+	anyInterface bool
 }
 
 // Endpoint is one end of a probe.
@@ -96,12 +94,12 @@ type Endpoint struct {
 	Interface string     `json:"interface"`
 	Address   netip.Addr `json:"address"`
 
-	index int // of the interface
+	index int // interface index
 }
 
 func (e Endpoint) String() string { return fmt.Sprintf("%s %s (%s)", e.Pod, e.Interface, e.Address) }
 
-// OK tells whether no fault was found.
+// OK reports whether the run had no errors or leaks.
 func (r *Report) OK() bool {
 	for _, p := range r.Pods {
 		if p.Error != "" {
@@ -116,8 +114,7 @@ func (r *Report) OK() bool {
 	return len(r.Faults) == 0 && len(r.Left) == 0
 }
 
-// WriteTable writes the report for people: a row for every interface, a line for every probe
-// and every fault, and what became of it all.
+// WriteTable prints the interfaces, probes, errors and teardown result.
 func (r *Report) WriteTable(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "POD\tINTERFACE\tNETWORK\tMAC\tADDRESSES\tPLUGINS")
@@ -166,7 +163,7 @@ func (r *Report) writeLines(b *strings.Builder) {
 	r.writeEnd(b)
 }
 
-// Kept says how to enter the pods that are left running, and how to take them down; "" when none are.
+// Kept returns instructions for entering and stopping a kept sandbox, or "" if it was not kept.
 func (r *Report) Kept() string {
 	if r.Holder == nil {
 		return ""
@@ -182,7 +179,7 @@ func (r *Report) Kept() string {
 	return b.String()
 }
 
-// writeRoutes tells of default routes that do not lead through the pod network.
+// writeRoutes prints the default routes on secondary interfaces.
 func (r *Report) writeRoutes(b *strings.Builder) {
 	gap := "\n"
 	for _, p := range r.Pods {
@@ -200,7 +197,7 @@ func (r *Report) writeRoutes(b *strings.Builder) {
 	}
 }
 
-// WriteEnd writes what became of a sandbox that was kept.
+// WriteEnd prints the teardown result of a kept sandbox.
 func (r *Report) WriteEnd(w io.Writer) error {
 	var b strings.Builder
 	r.writeEnd(&b)
@@ -212,7 +209,7 @@ func (r *Report) WriteEnd(w io.Writer) error {
 
 func (r *Report) writeFaults(b *strings.Builder) {
 	for _, f := range r.Faults {
-		fmt.Fprintf(b, "FAULT: %s\n", f)
+		fmt.Fprintf(b, "ERROR: %s\n", f)
 	}
 }
 

@@ -30,8 +30,7 @@ const (
 	cacheDir    = "/var/lib/cni"
 )
 
-// annotationsCapability carries a pod's annotations to plugins that declare it; containerd
-// and CRI-O know it.
+// annotationsCapability is how containerd and CRI-O pass pod annotations to a plugin.
 const annotationsCapability = "io.kubernetes.cri.pod-annotations"
 
 // runtime makes the calls of a container runtime.
@@ -39,13 +38,12 @@ type runtime struct {
 	cni      *libcni.CNIConfig
 	loopback *libcni.NetworkConfigList
 	network  *libcni.NetworkConfigList
-	// networks are those that weft-cni may delegate to besides NADs.
+	// networks holds the delegates that do not come from NADs.
 	networks []netconf.Network
-	faults   []error // of the directory's configurations
+	errs     []error // unreadable configuration files
 }
 
-// newRuntime reads or makes the pod network, and publishes Weft's configuration: the
-// directory's own, else the one that the agent would.
+// newRuntime loads the CNI configurations in dir and generates those that are missing.
 func newRuntime(dir string, binDirs []string, stderr io.Writer) (*runtime, error) {
 	files, err := findFiles(dir)
 	if err != nil {
@@ -70,7 +68,7 @@ func newRuntime(dir string, binDirs []string, stderr io.Writer) (*runtime, error
 	exec := &invoke.DefaultExec{RawExec: &invoke.RawExec{Stderr: stderr}, PluginDecoder: version.PluginDecoder{}}
 	return &runtime{
 		cni: libcni.NewCNIConfigWithCacheDir(binDirs, cacheDir, exec), loopback: loopback, network: network,
-		networks: files.networks(network), faults: files.faults,
+		networks: files.networks(network), errs: files.errs,
 	}, nil
 }
 
@@ -81,7 +79,7 @@ func writeConf(f confFile) error {
 	return os.WriteFile(f.path, f.data, 0o644)
 }
 
-// podNetwork is a bridge with subnets of its own.
+// podNetwork returns the default primary network, a dual-stack bridge.
 func podNetwork() []byte {
 	return []byte(`{
   "cniVersion": "1.0.0",
@@ -97,17 +95,17 @@ func podNetwork() []byte {
 }`)
 }
 
-// sandboxed is one pod as the runtime knows it.
-type sandboxed struct {
+// podSandbox is a pod with its runtime identity.
+type podSandbox struct {
 	id    string // container ID
 	netns string // path
 	pod   manifests.Pod
 }
 
-// newSandboxed gives a pod a container ID that is the same in every run.
-func newSandboxed(pod manifests.Pod) sandboxed {
+// newPodSandbox derives a stable container ID from the pod's name.
+func newPodSandbox(pod manifests.Pod) podSandbox {
 	sum := sha256.Sum256([]byte(pod.Namespace + "/" + pod.Name))
-	s := sandboxed{id: hex.EncodeToString(sum[:]), pod: pod}
+	s := podSandbox{id: hex.EncodeToString(sum[:]), pod: pod}
 	name := pod.Namespace + "." + pod.Name
 	if !regexp.MustCompile(`^[a-z0-9][-.a-z0-9]{0,200}$`).MatchString(name) {
 		name = s.id
@@ -116,14 +114,14 @@ func newSandboxed(pod manifests.Pod) sandboxed {
 	return s
 }
 
-// call is what a runtime tells about a pod for one of its interfaces.
-func (s sandboxed) call(ifName string) *libcni.RuntimeConf {
+// call returns the CNI arguments for one of the pod's interfaces.
+func (s podSandbox) call(ifName string) *libcni.RuntimeConf {
 	annotations := s.pod.Annotations
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
 	uid := s.pod.UID
-	if uid == "" { // an API server would have given one
+	if uid == "" { // normally assigned by the API server
 		uid = fmt.Sprintf("%s-%s-%s-%s-%s", s.id[:8], s.id[8:12], s.id[12:16], s.id[16:20], s.id[20:32])
 	}
 	return &libcni.RuntimeConf{
@@ -140,44 +138,44 @@ func (s sandboxed) call(ifName string) *libcni.RuntimeConf {
 }
 
 // add attaches a pod: its loopback first, then everything else in one call.
-func (r *runtime) add(ctx context.Context, s sandboxed) error {
+func (r *runtime) add(ctx context.Context, s podSandbox) error {
 	if _, err := r.cni.AddNetworkList(ctx, r.loopback, s.call("lo")); err != nil {
 		return fmt.Errorf("add loopback: %w", err)
 	}
 	_, err := r.cni.AddNetworkList(ctx, r.network, s.call("eth0"))
-	return explain(err)
+	return withCode(err)
 }
 
-func (r *runtime) check(ctx context.Context, s sandboxed) error {
+func (r *runtime) check(ctx context.Context, s podSandbox) error {
 	if err := r.cni.CheckNetworkList(ctx, r.network, s.call("eth0")); err != nil {
-		return fmt.Errorf("check: %w", explain(err))
+		return fmt.Errorf("check: %w", withCode(err))
 	}
 	return nil
 }
 
-// del detaches a pod. Like a runtime it is called for pods whose ADD failed, too.
-func (r *runtime) del(ctx context.Context, s sandboxed) error {
+// del detaches a pod. Runtimes also call DEL after a failed ADD.
+func (r *runtime) del(ctx context.Context, s podSandbox) error {
 	return errors.Join(
-		explain(r.cni.DelNetworkList(ctx, r.network, s.call("eth0"))),
+		withCode(r.cni.DelNetworkList(ctx, r.network, s.call("eth0"))),
 		r.cni.DelNetworkList(ctx, r.loopback, s.call("lo")),
 	)
 }
 
-// gc tells weft-cni which pods there are.
-func (r *runtime) gc(ctx context.Context, pods []sandboxed) error {
+// gc calls GC with pods as the valid attachments.
+func (r *runtime) gc(ctx context.Context, pods []podSandbox) error {
 	valid := []types.GCAttachment{}
 	for _, s := range pods {
 		valid = append(valid, types.GCAttachment{ContainerID: s.id, IfName: "eth0"})
 	}
-	return explain(r.cni.GCNetworkList(ctx, r.network, &libcni.GCArgs{ValidAttachments: valid}))
+	return withCode(r.cni.GCNetworkList(ctx, r.network, &libcni.GCArgs{ValidAttachments: valid}))
 }
 
 func (r *runtime) status(ctx context.Context) error {
-	return explain(r.cni.GetStatusNetworkList(ctx, r.network))
+	return withCode(r.cni.GetStatusNetworkList(ctx, r.network))
 }
 
-// explain shows a plugin's error with its code, which users look up.
-func explain(err error) error {
+// withCode appends the CNI error code, which users can look up.
+func withCode(err error) error {
 	if e, ok := errors.AsType[*types.Error](err); ok && e.Code != 0 {
 		return fmt.Errorf("%w (CNI error code %d)", err, e.Code)
 	}

@@ -32,7 +32,7 @@ func prefixes(all ...string) (list []netip.Prefix) {
 	return list
 }
 
-// A plugin that answers with the loopback link does not lie.
+// A plugin may report the loopback link.
 func TestCompare(t *testing.T) {
 	p := &Pod{NetworkStatus: []netstatus.Entry{{Name: "n/lo", Interface: "lo"}, {Name: "n/x", Interface: "net2"}}}
 	view := &record.Sandbox{Attachments: make([]record.Attachment, 1)}
@@ -80,7 +80,7 @@ func TestFindWants(t *testing.T) {
 		return manifests.NAD{Ref: plan.NADRef{Namespace: "n", Name: name}, NAD: plan.NAD{Found: true, Config: conf}}
 	}
 	cluster := netconf.Network{Plugins: []netconf.Plugin{{Type: "bridge", Conf: []byte(`{"type":"bridge","bridge":"cni9"}`)}}}
-	w := findWants([]manifests.NAD{
+	w := findHostNeeds([]manifests.NAD{
 		nad("mv", `{"cniVersion":"1.0.0","name":"mv","type":"macvlan","master":"eth3"}`),
 		nad("vl", `{"cniVersion":"1.0.0","name":"vl","plugins":[{"type":"vlan","master":"eth3"},{"type":"bandwidth"}]}`),
 		nad("br", `{"cniVersion":"1.0.0","name":"br","type":"bridge","bridge":"br7","ipam":{"type":"host-local","dataDir":"/run/x"}}`),
@@ -102,7 +102,7 @@ func TestFindWants(t *testing.T) {
 		t.Errorf("kinds %q, want %q", w.allKinds(), want)
 	}
 	got := w.lacking([]string{"n/mv", "n/vl", "n/vl", "n/unknown"}, []string{"vlan", "dummy"})
-	if want := "network n/vl needs links of kind vlan, which the running kernel does not have"; got != want {
+	if want := "network n/vl needs link type vlan, which this kernel does not support"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -224,7 +224,7 @@ default/x: default/b net1 (10.1.0.2) -> default/a net1 (10.1.0.1) FAILED: nothin
 
 pod default/b FAILED: no such network
 
-FAULT: file x.yaml:3: broken
+ERROR: file x.yaml:3: broken
 Taken down: no interface, address, record, namespace or process is left.
 `
 	var b strings.Builder
@@ -264,14 +264,14 @@ func TestEmptyReportHasNoNulls(t *testing.T) {
 }
 
 func TestNewSandboxed(t *testing.T) {
-	s := newSandboxed(manifests.Pod{Pod: plan.Pod{Namespace: "default", Name: "web", UID: "u-1"}})
+	s := newPodSandbox(manifests.Pod{Pod: plan.Pod{Namespace: "default", Name: "web", UID: "u-1"}})
 	if s.netns != "/run/netns/default.web" || len(s.id) != 64 {
 		t.Errorf("got %+v", s)
 	}
 	if got := s.call("eth0").Args[4]; got != [2]string{"K8S_POD_UID", "u-1"} {
 		t.Errorf("got %v", got)
 	}
-	odd := newSandboxed(manifests.Pod{Pod: plan.Pod{Namespace: "..", Name: "a/../b"}})
+	odd := newPodSandbox(manifests.Pod{Pod: plan.Pod{Namespace: "..", Name: "a/../b"}})
 	if odd.netns != "/run/netns/"+odd.id || odd.id == s.id {
 		t.Errorf("got %+v", odd)
 	}
@@ -280,15 +280,15 @@ func TestNewSandboxed(t *testing.T) {
 	}
 }
 
-// Two that begin to be kept at once, or are taken down at once: one works, the other says why not.
-func TestOneAtATime(t *testing.T) {
+// Concurrent keep and down commands exclude each other.
+func TestKeepDirLock(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
-	p, err := newPlace(dir)
+	p, err := openKeepDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	const words = "another weft sandbox"
-	if _, err := newPlace(dir); err == nil || !strings.Contains(err.Error(), words) {
+	if _, err := openKeepDir(dir); err == nil || !strings.Contains(err.Error(), words) {
 		t.Errorf("a second one to keep: %v", err)
 	}
 	if _, err := Down(t.Context(), dir); err == nil || !strings.Contains(err.Error(), words) {
@@ -300,7 +300,7 @@ func TestOneAtATime(t *testing.T) {
 	}
 }
 
-// TestDownCommand: what is printed is what a shell passes on.
+// The printed command survives shell parsing.
 func TestDownCommand(t *testing.T) {
 	for dir, want := range map[string]string{
 		"":            "weft sandbox down",
@@ -320,7 +320,7 @@ func TestDownCommand(t *testing.T) {
 	}
 }
 
-// TestKept: how to enter what is kept is told apart from the table, for those who asked for JSON.
+// The instructions are available without the table, for JSON output.
 func TestKept(t *testing.T) {
 	r := &Report{Pods: []Pod{{Namespace: "default", Name: "a", Netns: "/run/netns/a", Interfaces: []Interface{{}}}, {Namespace: "default", Name: "b"}}}
 	if got := r.Kept(); got != "" {

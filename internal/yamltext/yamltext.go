@@ -1,14 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package yamltext writes values as YAML, with the keys and the order of their JSON form.
+// Package yamltext writes values as YAML with the keys and order of their JSON encoding.
 //
-// Invariants: any value that JSON can hold is written, whatever characters its texts have, and every reader
-// reads the same: those of YAML 1.1 as well, to whom 52:54:00:12:34:56 is a number and on is true.
-//
-// It must not know what the values are.
-//
-// Implements: architecture 4.6 (-o yaml), 4.7.
+// The output means the same to YAML 1.1 readers, which take an unquoted 52:54:00:12:34:56 for a number
+// and "on" for true.
 package yamltext
 
 import (
@@ -21,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Marshal writes a value.
+// Marshal encodes v as YAML.
 func Marshal(v any) ([]byte, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -41,8 +37,8 @@ func Marshal(v any) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// node is the value that comes next. The parser of YAML is not asked for it, though JSON is YAML: it refuses
-// control characters and half of what \u can say.
+// node converts the next JSON value. The YAML parser cannot do this, because it rejects control
+// characters and surrogate escapes.
 func node(d *json.Decoder) (*yaml.Node, error) {
 	token, err := d.Token()
 	if err != nil {
@@ -51,7 +47,7 @@ func node(d *json.Decoder) (*yaml.Node, error) {
 	n := &yaml.Node{Kind: yaml.ScalarNode}
 	switch t := token.(type) {
 	case json.Delim:
-		return within(d, t)
+		return collection(d, t)
 	case string:
 		n.SetString(t)
 		if ambiguous(t) || indented(t) {
@@ -65,32 +61,32 @@ func node(d *json.Decoder) (*yaml.Node, error) {
 	return n, nil
 }
 
-// within is the object or list that has begun.
-func within(d *json.Decoder, begin json.Delim) (*yaml.Node, error) {
+// collection converts the object or array that begin opened.
+func collection(d *json.Decoder, begin json.Delim) (*yaml.Node, error) {
 	n := &yaml.Node{Kind: yaml.SequenceNode}
 	if begin == '{' {
 		n.Kind = yaml.MappingNode
 	}
 	for d.More() {
-		child, err := node(d) // of an object, keys are values as well
+		child, err := node(d) // keys and values alternate
 		if err != nil {
 			return nil, err
 		}
 		n.Content = append(n.Content, child)
 	}
 	if begin == '{' {
-		n.Content = once(n.Content)
+		n.Content = dedupe(n.Content)
 	}
 	_, err := d.Token()
 	return n, err
 }
 
-// once has each key once, with its last value: what JSON takes so, YAML refuses.
-func once(pairs []*yaml.Node) []*yaml.Node {
+// dedupe keeps the last value of each key. JSON allows duplicate keys, but YAML does not.
+func dedupe(pairs []*yaml.Node) []*yaml.Node {
 	at := make(map[string]int, len(pairs)/2)
 	kept := pairs[:0]
 	for i := 0; i < len(pairs); i += 2 {
-		if known, twice := at[pairs[i].Value]; twice {
+		if known, duplicate := at[pairs[i].Value]; duplicate {
 			kept[known] = pairs[i+1]
 			continue
 		}
@@ -100,12 +96,13 @@ func once(pairs []*yaml.Node) []*yaml.Node {
 	return kept
 }
 
-// indented text of several lines begins with white space, which readers of a block take for its indentation.
+// indented reports whether s has several lines and starts with white space, which a block scalar would
+// lose.
 func indented(s string) bool {
 	return strings.Contains(s, "\n") && strings.ContainsRune(" \t\n", rune(s[0]))
 }
 
-// ambiguous text is something else to some readers.
+// ambiguous reports whether some YAML readers would misread s unless it is quoted.
 func ambiguous(s string) bool {
 	switch strings.ToLower(s) {
 	case "y", "yes", "on", "n", "no", "off", "=", "<<":

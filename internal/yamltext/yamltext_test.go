@@ -56,7 +56,7 @@ m: null
 	}
 }
 
-// FuzzMarshal: whatever JSON holds is written, and reads as the same.
+// Any JSON value survives the round trip.
 func FuzzMarshal(f *testing.F) {
 	for _, s := range []string{`"a\u007f"`, `{"a": ["\u0085 ", " x", "\ufeff", "a\r\nb", "\t"]}`, `{"on": -1e5, "": {"b": [[]]}}`, `"\n\n a\n"`, `{"a": "b", "a": "c"}`, `["# a", "- b", "? c", "a: b", "'"]`, `"\t\n"`} {
 		f.Add(s)
@@ -71,7 +71,7 @@ func FuzzMarshal(f *testing.F) {
 			t.Fatal(err)
 		}
 		if strings.ContainsAny(s, "0123456789") {
-			return // numbers of Go's have several types
+			return // JSON and YAML decode numbers to different types
 		}
 		var got any
 		if err := yaml.Unmarshal(text, &got); err != nil {

@@ -41,12 +41,12 @@ func MetaPlugin(o *netconf.Object) (*netconf.Object, error) {
 	return nil, nil
 }
 
-// clusterWorld has what Multus' configuration says of pods' networks, with any default network, and the
-// node's files for networks without a configuration of their own.
+// clusterWorld returns a World with the namespace rules of settings, a placeholder default network and
+// the CNI configurations in dir.
 func clusterWorld(settings *netconf.Object, dir string) *World {
 	w := newWorld()
-	conf, err := netconf.ParseObject([]byte(standIn))
-	if err != nil { // it is a constant
+	conf, err := netconf.ParseObject([]byte(placeholderConf))
+	if err != nil { // cannot happen for a constant
 		return w
 	}
 	for _, key := range []string{"namespaceIsolation", "globalNamespaces", "systemNamespaces", "multusNamespace"} {
@@ -59,15 +59,15 @@ func clusterWorld(settings *netconf.Object, dir string) *World {
 	w.add("multus.conf", conf.Bytes(), true)
 	files, err := filesOf(dir, ".conf", ".conflist", ".json")
 	if err != nil {
-		return w // the networks that need them say so
+		return w // reported for each NAD that needs a file
 	}
 	for _, path := range files[:min(len(files), maxFiles)] {
-		_ = w.read(path, true) // of one that cannot be read the networks that need it say so
+		_ = w.read(path, true) // likewise
 	}
 	return w
 }
 
-// withKind adds what an object in a list does not say of itself.
+// withKind adds apiVersion and kind, which the API server omits from list items.
 func withKind(raw json.RawMessage, version, kind string) []byte {
 	o, err := netconf.ParseObject(raw)
 	if err != nil {

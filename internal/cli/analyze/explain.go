@@ -21,15 +21,15 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 )
 
-// Explanation is what explain shows.
+// Explanation is the result of Explain.
 type Explanation struct {
-	// Node is the node whose agent planned, "" when none did.
+	// Node is set if that node's agent made the plan.
 	Node string    `json:"node,omitempty"`
 	Pods []PodPlan `json:"pods"`
-	// Problems are faults and warnings of the files as such: documents that could not be
-	// read, and Weft's configuration.
+	// Problems holds findings that concern no single pod: malformed documents and Weft's
+	// configuration.
 	Problems []Finding `json:"problems"`
-	// Unseen says what only the node knows, and what was taken for it.
+	// Unseen lists what could not be checked, and what was assumed instead.
 	Unseen []string `json:"unseen"`
 }
 
@@ -38,13 +38,13 @@ type PodPlan struct {
 	Namespace   string       `json:"namespace"`
 	Name        string       `json:"name"`
 	Source      *Source      `json:"source,omitempty"`
-	OK          bool         `json:"ok"` // nothing that can be seen here fails
+	OK          bool         `json:"ok"` // Faults is empty
 	Decisions   []Decision   `json:"decisions"`
 	Attachments []Attachment `json:"attachments"`
-	// Faults are those with which the ADD would fail before any plugin runs, the first first.
+	// Faults holds the errors that make ADD fail, in order of occurrence.
 	Faults   []Finding `json:"faults"`
 	Warnings []Finding `json:"warnings"`
-	// What the node has of the pod, when its agent was asked.
+	// The pod's state on its node, if the agent was queried.
 	Sandboxes     []debug.Sandbox      `json:"sandboxes,omitempty"`
 	NetworkStatus *debug.NetworkStatus `json:"networkStatus,omitempty"`
 
@@ -57,7 +57,7 @@ type Attachment struct {
 	Network   string   `json:"network"`
 	Default   bool     `json:"default"`
 	Plugins   []string `json:"plugins"`
-	// These four are filled in only when the pod has a plan.
+	// The next four fields are set only if planning succeeded.
 	RuntimeConfig map[string]json.RawMessage `json:"runtimeConfig,omitempty"`
 	Args          string                     `json:"args,omitempty"` // CNI_ARGS
 	Gateways      []string                   `json:"gateways,omitempty"`
@@ -67,23 +67,22 @@ type Attachment struct {
 	ipam []string // types of IPAM plugins
 }
 
-// Decision is one thing that was decided, and why.
+// Decision is one planning result and its reason.
 type Decision struct {
 	Subject string  `json:"subject"`
 	Value   string  `json:"value"`
 	Reason  string  `json:"reason"`
-	Source  *Source `json:"source,omitempty"` // absent when it stands in none of the files
+	Source  *Source `json:"source,omitempty"` // nil if the input is not from a file
 }
 
-// Faulty says whether anything would fail.
+// Faulty reports whether the explanation contains an error.
 func (e *Explanation) Faulty() bool {
 	return slices.ContainsFunc(e.Pods, func(p PodPlan) bool { return !p.OK }) ||
 		slices.ContainsFunc(e.Problems, func(f Finding) bool { return f.Severity == SeverityFault })
 }
 
-// Explain plans the pods of the files; pod, "namespace/name", takes one of them ("" = all).
-// binPath, colon-separated directories, is where plugins are looked for; "" = they are not.
-// The error wraps ErrNoPod.
+// Explain plans the pod "namespace/name", or all pods if pod is empty. If binPath is not empty, it
+// also looks for the plugins in those colon-separated directories. An unknown pod yields ErrNoPod.
 func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation, error) {
 	e := &Explanation{Pods: []PodPlan{}, Problems: slices.Clone(w.findings), Unseen: append([]string{}, w.unseen...)}
 	for _, p := range w.problems {
@@ -108,9 +107,9 @@ func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation,
 		}
 	}
 	if binPath == "" {
-		e.Unseen = append(e.Unseen, "whether the node has the plugins, and what they will answer")
+		e.Unseen = append(e.Unseen, "whether the node has the plugins, and whether they will succeed")
 	} else {
-		e.Unseen = append(e.Unseen, "what the plugins will answer")
+		e.Unseen = append(e.Unseen, "whether the plugins will succeed")
 	}
 	if pod != "" && len(e.Pods) == 0 {
 		return nil, fmt.Errorf("explain pod %s: %w", pod, ErrNoPod)
@@ -118,14 +117,14 @@ func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation,
 	return e, nil
 }
 
-// placeholders stand for what the runtime gives a sandbox.
+// Placeholders for values that the runtime supplies.
 const (
 	containerID = "CONTAINERID"
 	ifName      = "eth0"
 )
 
-// run makes the plan of a pod as a node would, and tells what could not be seen. Without
-// a pod it is that of the configuration alone.
+// run plans a pod, or only the configured networks if pod is nil. It also returns the assumptions it
+// made.
 func (w *World) run(ctx context.Context, pod *manifests.Pod) (plan.Output, []string, error) {
 	n := &node{w: w}
 	in := plan.Input{Conf: w.conf, Sandbox: plan.Sandbox{ContainerID: containerID, IfName: ifName}, LookUp: true}
@@ -148,7 +147,7 @@ func (w *World) explainPod(ctx context.Context, pod manifests.Pod, binPath strin
 	}
 	if pod.HostNetwork {
 		p.OK, p.Decisions = true, append(p.Decisions, Decision{Subject: "hostNetwork", Value: "true", Reason: get.HostNetworkText})
-		p.Warnings = append(p.Warnings, w.unattached(&pod)...)
+		p.Warnings = append(p.Warnings, w.hostNetworkWarnings(&pod)...)
 		return p, nil
 	}
 	out, notSeen, err := w.run(ctx, &pod)
@@ -171,7 +170,7 @@ func (w *World) explainPod(ctx context.Context, pod manifests.Pod, binPath strin
 	return p, notSeen
 }
 
-// decide files a decision under its attachment.
+// decide adds a decision to the pod or to its attachment.
 func (p *PodPlan) decide(d plan.Decision, source *Source) {
 	decision := Decision{Subject: string(d.Subject), Value: d.Value, Reason: d.Reason, Source: source}
 	if d.Attachment < 0 {
@@ -193,7 +192,7 @@ func (p *PodPlan) decide(d plan.Decision, source *Source) {
 	}
 }
 
-// fill adds what only a whole plan has.
+// fill copies the fields that only a complete plan has.
 func (a *Attachment) fill(planned *plan.Attachment) {
 	a.RuntimeConfig, a.Args, a.Device = planned.RuntimeConfig, planned.Args, planned.DeviceID
 	for _, g := range planned.Gateways {
@@ -208,8 +207,8 @@ func (a *Attachment) fill(planned *plan.Attachment) {
 	}
 }
 
-// findPlugins looks for every plugin's binary, as weft-cni does with a finished plan: an IPAM plugin
-// that nobody is known to run is no more than a warning.
+// findPlugins checks that each plugin binary exists, as weft-cni does. A missing IPAM plugin is only a
+// warning unless the main plugin is known to execute it.
 func (p *PodPlan) findPlugins(path string) {
 	for i := range p.Attachments {
 		a := &p.Attachments[i]

@@ -15,10 +15,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
-// Source is a place in a file.
+// Source is a position in a file.
 type Source struct {
 	File string `json:"file"`
-	Line int    `json:"line,omitempty"` // from 1; 0 when no line is known
+	Line int    `json:"line,omitempty"` // 1-based, or 0 if unknown
 }
 
 func (s *Source) String() string {
@@ -37,17 +37,17 @@ const (
 	SeverityWarning = "warning"
 )
 
-// Finding is one fault or warning.
+// Finding is one error or warning.
 type Finding struct {
 	Severity string  `json:"severity"`
-	Source   *Source `json:"source,omitempty"` // absent when it stands in none of the files
+	Source   *Source `json:"source,omitempty"` // nil if the object is not from a file
 	Object   string  `json:"object"`
 	Field    string  `json:"field,omitempty"`
 	Text     string  `json:"text"`
 	Code     uint    `json:"code,omitempty"` // CNI error code with which an ADD would fail
 }
 
-// Write prints a finding as compilers do, so that editors find the place.
+// Write prints a finding in the file:line format that editors recognise.
 func (f Finding) Write(w io.Writer) error {
 	text := (&cnierr.Fault{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
 	if f.Source != nil {
@@ -59,7 +59,7 @@ func (f Finding) Write(w io.Writer) error {
 	return err
 }
 
-// faults gives every fault in err with its place.
+// faults converts the planner errors in err to findings.
 func (w *World) faults(err error) []Finding {
 	var all []Finding
 	for _, f := range cnierr.All(err) {
@@ -79,9 +79,9 @@ func (w *World) warning(v cnierr.Warning) Finding {
 	return Finding{Severity: SeverityWarning, Source: w.source(v.Object, v.Field, v.Text, -1), Object: v.Object, Field: v.Field, Text: v.Text}
 }
 
-// source finds where a field of an object stands. A text that begins with an index is
-// about that element of the field's value; at, unless -1, is the byte of the value that
-// is meant. nil when no file holds the object.
+// source returns the position of an object's field, or nil if the object is not from a file. If text
+// starts with an index such as "[2]", it selects that element of the field. If at is not -1, it is a
+// byte offset into the value.
 func (w *World) source(object, field, text string, at int) *Source {
 	s, ok := w.subjects[object]
 	if !ok {
@@ -100,7 +100,7 @@ func (w *World) source(object, field, text string, at int) *Source {
 	}
 	value := s.values[key]
 	lead := 0
-	if key != "spec.config" { // annotations are read without the space around them
+	if key != "spec.config" { // annotations are trimmed before parsing
 		lead = spaces(value)
 	}
 	if at >= 0 {
@@ -111,8 +111,7 @@ func (w *World) source(object, field, text string, at int) *Source {
 	return &Source{File: s.file, Line: lineAt(w.text[s.file], mark, value, min(at, len(value)-1))}
 }
 
-// value splits a field of a manifest into the path of the string that holds it and the
-// field inside that string.
+// value splits a field path into the manifest's string field and the path inside that string.
 func (s subject) value(field string) (key, inner string) {
 	if rest, ok := strings.CutPrefix(field, "annotation "); ok {
 		field = "metadata.annotations." + rest
@@ -138,8 +137,8 @@ func (s subject) inConf(field string, at int) *Source {
 	return &Source{File: s.file, Line: 1 + strings.Count(s.text[:at], "\n")}
 }
 
-// problem is a finding about a manifest as such. What is skipped would be refused by an
-// API server.
+// problem converts a reader problem. Skipped objects are errors, because the API server would reject
+// them too.
 func (w *World) problem(p manifests.Problem) Finding {
 	severity := SeverityWarning
 	if p.Skipped {
@@ -147,7 +146,7 @@ func (w *World) problem(p manifests.Problem) Finding {
 	}
 	f := Finding{
 		Severity: severity, Source: &Source{File: p.Place.File, Line: p.Place.Line},
-		Object: "document", Field: p.Field, Text: strings.TrimPrefix(p.Text, "document "), // said by Object
+		Object: "document", Field: p.Field, Text: strings.TrimPrefix(p.Text, "document "), // avoids repeating Object
 	}
 	if f.Field == f.Object {
 		f.Field = ""

@@ -14,9 +14,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
-// offset finds the byte of text, an annotation or a configuration, where the value of a
-// field begins: "[2].mac", "plugins[0].ipam". Where the field is missing, or the text is
-// no JSON from some byte on, it is that of the part of the field that is there.
+// offset returns the byte offset of a field such as "[2].mac" or "plugins[0].ipam" in an annotation or
+// CNI configuration. If the field is missing or the JSON is malformed, it returns the offset of the
+// nearest parent.
 func offset(text, field string) int {
 	if !strings.ContainsAny(text, "[{\"") {
 		return item(text, field)
@@ -24,7 +24,7 @@ func offset(text, field string) int {
 	return value(text, 0, field)
 }
 
-// item is offset for the short form of an annotation.
+// item is offset for a comma-separated annotation.
 func item(text, field string) int {
 	n, _, ok := index(field)
 	if !ok {
@@ -43,7 +43,7 @@ func item(text, field string) int {
 
 func spaces(s string) int { return len(s) - len(strings.TrimLeft(s, " \t\r\n")) }
 
-// index takes "[n]" off the front of a field.
+// index parses a leading "[n]".
 func index(field string) (n int, rest string, ok bool) {
 	inner, rest, ok := strings.Cut(strings.TrimPrefix(field, "["), "]")
 	n, err := strconv.Atoi(inner)
@@ -77,8 +77,8 @@ func value(text string, at int, field string) int {
 	return at
 }
 
-// member looks for the key that field begins with: the longest, since keys may hold dots,
-// and of equal ones the last, which counts.
+// member finds the object key that starts field. The longest key wins, because keys may contain dots.
+// Among duplicates the last wins, as in encoding/json.
 func member(text string, at int, d *json.Decoder, field string) int {
 	best, size, rest := at, 0, ""
 	for d.More() {
@@ -103,8 +103,7 @@ func member(text string, at int, d *json.Decoder, field string) int {
 	return best
 }
 
-// deeper is the offset of a field of the value at start; the key's own where the value has
-// no such field.
+// deeper returns the offset of field inside the value at start, falling back to the value or its key.
 func deeper(text string, start int, field string, key int) int {
 	if at := value(text, start, field); at != start {
 		return at
@@ -115,15 +114,14 @@ func deeper(text string, start int, field string, key int) int {
 	return key
 }
 
-// lineAt is the line of a file's src on which byte off of a value stands that begins at
-// mark and was read as text. Only space differs between the two, in the block and plain
-// forms of YAML; quoted ones have escapes besides. Where they part it stays with the last
-// line that is certain.
+// lineAt returns the line in src of byte off of text, a YAML scalar that starts at mark. Source and
+// text differ only in white space and escapes. On any other difference it returns the last line that
+// matched.
 func lineAt(src []byte, mark manifests.Mark, text string, off int) int {
 	if mark.Column == 0 {
 		return mark.Line
 	}
-	w := walk{src: src, line: 1}
+	w := scalarScanner{src: src, line: 1}
 	for ; w.line < mark.Line; w.line++ {
 		end := bytes.IndexByte(w.src[w.at:], '\n')
 		if end < 0 {
@@ -144,16 +142,16 @@ func lineAt(src []byte, mark manifests.Mark, text string, off int) int {
 	return w.line
 }
 
-// walk goes through the source of one value.
-type walk struct {
+// scalarScanner steps through the source of a YAML scalar.
+type scalarScanner struct {
 	src   []byte
 	at    int
 	line  int
 	quote byte // 0 for the block and plain forms
 }
 
-// begin passes over anchor, tag and the mark of the form.
-func (w *walk) begin() {
+// begin skips the anchor, the tag and the opening quote or block header.
+func (w *scalarScanner) begin() {
 	properties := regexp.MustCompile(`^(?:[&!]\S*\s+)*`)
 	w.skip(len(properties.Find(w.src[w.at:])))
 	if w.at >= len(w.src) {
@@ -170,13 +168,13 @@ func (w *walk) begin() {
 	}
 }
 
-func (w *walk) skip(n int) {
+func (w *scalarScanner) skip(n int) {
 	w.line += bytes.Count(w.src[w.at:w.at+n], []byte("\n"))
 	w.at += n
 }
 
-// take goes to where the byte c of the value stands. White space stands nowhere.
-func (w *walk) take(c byte) bool {
+// take advances past the value's next byte, c, ignoring white space.
+func (w *scalarScanner) take(c byte) bool {
 	if space(c) {
 		return true
 	}
@@ -193,9 +191,8 @@ func (w *walk) take(c byte) bool {
 	return true
 }
 
-// blankEscape passes over the backslash of an escape that stands for white space, or that
-// joins two lines.
-func (w *walk) blankEscape() bool {
+// blankEscape skips the backslash of an escaped space or line break.
+func (w *scalarScanner) blankEscape() bool {
 	if w.quote != '"' || w.at+1 >= len(w.src) || w.src[w.at] != '\\' || strings.IndexByte("ntr \n", w.src[w.at+1]) < 0 {
 		return false
 	}

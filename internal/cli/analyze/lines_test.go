@@ -15,7 +15,7 @@ func TestOffset(t *testing.T) {
 	for field, want := range map[string]string{
 		"":                `[ {`,
 		"[0]":             `{"name":"a"}`,
-		"[1].name":        `":"b"`, // the key's end: its line is the key's
+		"[1].name":        `":"b"`, // the end of the key
 		"[1].ips[1]":      `"y"`,
 		"[1].a.b.c":       `":1`,
 		"[1].a":           `":3`,
@@ -40,7 +40,7 @@ func TestOffset(t *testing.T) {
 	}
 }
 
-// Each value is written in another form of YAML; its digits are the lines on which they stand.
+// Each case uses another YAML scalar style. The digits in a value are their own line numbers.
 func TestLineAt(t *testing.T) {
 	for name, doc := range map[string]string{
 		"literal":  "a: |\n  [\"2\",\n\n   \"4\"]\n",
@@ -83,15 +83,15 @@ func TestLineAtOfOneLine(t *testing.T) {
 	}
 }
 
-// Whatever the files hold, lint and explain end, and name lines that exist.
+// For any input, Lint and Explain terminate and report only lines that exist.
 func FuzzFiles(f *testing.F) {
 	const nad = "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: a, annotations: {k8s.v1.cni.cncf.io/resourceName: ex.com/x}}\nspec:\n  config: |\n    {\"plugins\": [{\"type\": \"b\"}, 7]}\n"
 	const pod = "---\napiVersion: v1\nkind: Pod\nmetadata:\n  name: p\n  annotations:\n    k8s.v1.cni.cncf.io/networks: \"[{\\\"name\\\": \\\"a\\\",\\n\n      \\\"mac\\\": 1}]\"\nspec: {containers: [{resources: {limits: {ex.com/x: 1}}}], resourceClaims: [1]}\n"
 	f.Add([]byte(nad+pod), []byte(`{"type":"multus","cniVersion":"1.0.0","name":"m","clusterNetwork":"a","defaultNetworks":["b","/c"]}`))
 	f.Add([]byte(pod), []byte(`{"name":"l","cniVersion":"1.0.0","plugins":[{"type":"weft-cni","delegates":[{"type":"/"}]}]}`))
 	f.Add([]byte(`{"kind":"Pod"} x`), []byte(`{"type":`))
-	f.Add([]byte("\r0"), []byte("0"))           // a line end to YAML, none to anybody else
-	f.Add([]byte("{\u2028\u0085"), []byte("0")) // the same in what is no YAML
+	f.Add([]byte("\r0"), []byte("0"))           // a line break only in YAML
+	f.Add([]byte("{\u2028\u0085"), []byte("0")) // the same in invalid YAML
 	f.Fuzz(func(t *testing.T, manifest, conf []byte) {
 		w := newWorld()
 		w.add("m.yaml", manifest, false)

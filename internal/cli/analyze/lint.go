@@ -17,23 +17,22 @@ import (
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
-// Report is what lint shows: both lists by file and line, each finding once.
+// Report is the result of Lint. Findings are unique and sorted by file and line.
 type Report struct {
 	Faults   []Finding `json:"faults"`
 	Warnings []Finding `json:"warnings"`
 	Checked  Checked   `json:"checked"`
 }
 
-// Checked counts what was looked at.
+// Checked counts the inputs that Lint validated.
 type Checked struct {
 	Files          int `json:"files"`
 	Pods           int `json:"pods"`
 	Networks       int `json:"networks"`       // NetworkAttachmentDefinitions
-	Configurations int `json:"configurations"` // CNI configurations in files of their own
+	Configurations int `json:"configurations"` // CNI configuration files
 }
 
-// Lint finds all that is wrong with the files: with each of them, with every pod together
-// with the networks that it names, and with what is for the network driver.
+// Lint validates every object, and every pod together with the networks it requests.
 func (w *World) Lint(ctx context.Context) *Report {
 	l := linter{World: w, seen: map[Finding]bool{}}
 	for _, p := range w.problems {
@@ -47,12 +46,12 @@ func (w *World) Lint(ctx context.Context) *Report {
 	for _, nad := range w.Set.NADs {
 		l.nad(ctx, nad)
 	}
-	l.plan(ctx, nil) // what every pod would meet
+	l.plan(ctx, nil) // errors in the configuration alone
 	for i := range w.Set.Pods {
 		pod := &w.Set.Pods[i]
 		l.keys(pod)
 		if pod.HostNetwork {
-			l.add(w.unattached(pod)...)
+			l.add(w.hostNetworkWarnings(pod)...)
 			continue
 		}
 		l.plan(ctx, pod)
@@ -64,10 +63,10 @@ func (w *World) Lint(ctx context.Context) *Report {
 type linter struct {
 	*World
 	found []Finding
-	seen  map[Finding]bool // without Source, since that is a pointer
+	seen  map[Finding]bool // keys have a nil Source
 }
 
-// plan adds what a plan finds, but for what it finds with the objects of drop.
+// plan plans a pod and adds the findings, except those about the objects in drop.
 func (l *linter) plan(ctx context.Context, pod *manifests.Pod, drop ...string) {
 	out, _, err := l.run(ctx, pod)
 	findings := l.faults(err)
@@ -77,7 +76,7 @@ func (l *linter) plan(ctx context.Context, pod *manifests.Pod, drop ...string) {
 	l.add(slices.DeleteFunc(findings, func(f Finding) bool { return slices.Contains(drop, f.Object) })...)
 }
 
-// add takes findings that are new: several pods may lead to one.
+// add drops duplicates, which arise when several pods use one network.
 func (l *linter) add(findings ...Finding) {
 	for _, f := range findings {
 		key := f
@@ -92,8 +91,7 @@ func (l *linter) add(findings ...Finding) {
 	}
 }
 
-// nad looks at a NetworkAttachmentDefinition through a pod of its namespace that names
-// it: what a plan finds with it is what there is to find.
+// nad validates a NAD by planning a synthetic pod that requests it.
 func (l *linter) nad(ctx context.Context, nad manifests.NAD) {
 	object := nadObject(nad.Ref)
 	names := map[string]error{"metadata.name": selection.ObjectName(nad.Ref.Name), "metadata.namespace": selection.Namespace(nad.Ref.Namespace)}
@@ -135,8 +133,8 @@ func (l *linter) keys(pod *manifests.Pod) {
 	}
 }
 
-// unattached warns of what a pod in its node's own network asks for: nothing is ever called for it.
-func (w *World) unattached(pod *manifests.Pod) []Finding {
+// hostNetworkWarnings reports network annotations on a hostNetwork pod.
+func (w *World) hostNetworkWarnings(pod *manifests.Pod) []Finding {
 	var findings []Finding
 	for _, key := range []string{plan.DefaultNetworkAnnotation, plan.NetworksAnnotation} {
 		if strings.TrimSpace(pod.Annotations[key]) == "" {
@@ -156,7 +154,7 @@ func (l *linter) report() *Report {
 	r.Checked.Files, r.Checked.Pods, r.Checked.Networks, r.Checked.Configurations = l.Counts()
 	slices.SortStableFunc(l.found, func(a, b Finding) int {
 		var none Source
-		at, bt := &none, &none // what stands in no file comes first
+		at, bt := &none, &none // findings without a position sort first
 		if a.Source != nil {
 			at = a.Source
 		}

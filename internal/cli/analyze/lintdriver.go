@@ -96,7 +96,7 @@ func objectsOf(file string, from int, n *yaml.Node, lists bool) []driverObject {
 	return []driverObject{o}
 }
 
-// child is the value of a key, nil when there is none.
+// child returns the value of a mapping's key, or nil.
 func child(n *yaml.Node, key string) *yaml.Node {
 	if n = resolved(n); n == nil || n.Kind != yaml.MappingNode {
 		return nil
@@ -127,7 +127,7 @@ func (o driverObject) finding(severity string, line int, field, text string) Fin
 	return Finding{Severity: severity, Source: &Source{File: o.file, Line: o.from + line}, Object: o.kind + " " + o.name, Field: field, Text: text}
 }
 
-// configuration judges a node or cluster configuration, and notes its driver's name.
+// configuration validates a node or cluster configuration and adds its driver name to drivers.
 func (o driverObject) configuration(drivers map[string]bool) []Finding {
 	if o.apiVersion != v2alpha1.GroupVersion().String() {
 		return nil
@@ -147,15 +147,15 @@ func (o driverObject) configuration(drivers map[string]bool) []Finding {
 	return nil
 }
 
-// spec reads the object's spec, and has it judged.
-func (o driverObject) spec(into any, drivers map[string]bool, judge func() (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, *field.Path, error)) []Finding {
+// spec decodes the object's spec into a Go value and calls validate.
+func (o driverObject) spec(into any, drivers map[string]bool, validate func() (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, *field.Path, error)) []Finding {
 	spec := child(o.node, "spec")
 	if spec == nil {
 		return []Finding{o.finding(SeverityFault, o.node.Line, "spec", "is missing")}
 	}
-	f := fitter{object: o, lines: map[string]int{"metadata.name": lineOf(child(child(o.node, "metadata"), "name"), o.node.Line)}}
+	f := schemaChecker{object: o, lines: map[string]int{"metadata.name": lineOf(child(child(o.node, "metadata"), "name"), o.node.Line)}}
 	data := []byte("{}")
-	if clean := f.fit(spec, reflect.TypeOf(into).Elem(), "spec", spec.Line); clean != nil {
+	if clean := f.prune(spec, reflect.TypeOf(into).Elem(), "spec", spec.Line); clean != nil {
 		var plain any
 		err := clean.Decode(&plain)
 		if err == nil {
@@ -168,9 +168,9 @@ func (o driverObject) spec(into any, drivers map[string]bool, judge func() (*v2a
 	if err := json.Unmarshal(data, into); err != nil { // such as a number that is too large
 		return append(f.found, o.finding(SeverityFault, spec.Line, "spec", err.Error()))
 	}
-	node, path, err := judge()
-	for _, fault := range faultsIn(err) {
-		if !f.told(fault.Field) {
+	node, path, err := validate()
+	for _, fault := range fieldErrors(err) {
+		if !f.mistyped(fault.Field) {
 			f.found = append(f.found, o.finding(SeverityFault, f.line(fault.Field), fault.Field, fault.ErrorBody()))
 		}
 	}
@@ -178,7 +178,7 @@ func (o driverObject) spec(into any, drivers map[string]bool, judge func() (*v2a
 		if node.DriverName != "" {
 			drivers[node.DriverName] = true
 		}
-		f.doubts(node, path)
+		f.checkPools(node, path)
 	}
 	return f.found
 }
@@ -190,9 +190,9 @@ func lineOf(n *yaml.Node, otherwise int) int {
 	return n.Line
 }
 
-func faultsIn(err error) []*field.Error {
+func fieldErrors(err error) []*field.Error {
 	var all []*field.Error
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // what errors.Join gives
+	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // unpacks errors.Join
 		for _, one := range joined.Unwrap() {
 			if f, ok := errors.AsType[*field.Error](one); ok {
 				all = append(all, f)
@@ -202,7 +202,7 @@ func faultsIn(err error) []*field.Error {
 	return all
 }
 
-// claim judges the parameters for the drivers in a claim, a template of claims or a device class.
+// claim validates the opaque parameters in a ResourceClaim, ResourceClaimTemplate or DeviceClass.
 func (o driverObject) claim(drivers map[string]bool) []Finding {
 	at := map[string][]string{"ResourceClaim": {"spec", "devices", "config"}, "ResourceClaimTemplate": {"spec", "spec", "devices", "config"}, "DeviceClass": {"spec", "config"}}[o.kind]
 	if at == nil || !strings.HasPrefix(o.apiVersion, "resource.k8s.io/") {
@@ -233,7 +233,7 @@ func (o driverObject) parameters(n *yaml.Node, path string, line int) []Finding 
 	lines := map[string]int{"": n.Line}
 	raw := []byte("null")
 	if n.Kind == yaml.MappingNode {
-		// Member by member: a decoder would not take two of one name, and the parser tells them.
+		// Convert each member separately, so that ParseParameters sees duplicate keys.
 		var members []string
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			var value any
@@ -255,7 +255,7 @@ func (o driverObject) parameters(n *yaml.Node, path string, line int) []Finding 
 }
 
 func (o driverObject) parameterFaults(err error, path string, lines map[string]int) []Finding {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // what errors.Join gives
+	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // unpacks errors.Join
 		var all []Finding
 		for _, one := range joined.Unwrap() {
 			all = append(all, o.parameterFaults(one, path, lines)...)

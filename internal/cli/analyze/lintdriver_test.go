@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/analyze"
 )
 
-// lintText is what lint finds in one file.
+// lintText lints one file and returns the printed findings.
 func lintText(t *testing.T, name, text string) []string {
 	t.Helper()
 	dir := t.TempDir()
@@ -88,16 +88,16 @@ spec:
 		"n.yaml:28: fault: " + object + `spec.pools[2].filter.vendorIDs[1]: Invalid value: "0x15B3": must be 0x and four hexadecimal digits in lower case, such as 0x15b3`,
 		"n.yaml:29: fault: " + object + `spec.pools[3].name: Duplicate value: "b"`,
 		"n.yaml:30: fault: " + object + `spec.pools[3].filter.ifNames[1]: Invalid value: "dummy0": names one device, which is of pools[2] ("b") already`,
-		"n.yaml:31: fault: " + object + "spec.pools[3].name: stands there twice",
-		"n.yaml:8: warning: " + object + "spec.publishInterval: is no field that Weft knows; it has no effect",
-		"n.yaml:18: warning: " + object + "spec.deviceManagerConfigs.macvlan: is no field that Weft knows; it has no effect",
-		"n.yaml:21: warning: " + object + "spec.pools[0]: has no filter: nothing is in it, and it is not published; {} stands for all devices",
-		"n.yaml:30: warning: " + object + `spec.pools[3].filter.deviceManagers[0]: "sriov" is no device manager that Weft has (sr-iov, dummy): none of its devices will be there`,
+		"n.yaml:31: fault: " + object + "spec.pools[3].name: is defined twice",
+		"n.yaml:8: warning: " + object + "spec.publishInterval: is an unknown field and has no effect",
+		"n.yaml:18: warning: " + object + "spec.deviceManagerConfigs.macvlan: is an unknown field and has no effect",
+		"n.yaml:21: warning: " + object + "spec.pools[0]: has no filter, so it is empty and not published; use filter: {} to select all devices",
+		"n.yaml:30: warning: " + object + `spec.pools[3].filter.deviceManagers[0]: "sriov" matches no device; the device managers are sr-iov and dummy`,
 	}
 	compareFindings(t, want, got)
 }
 
-// compareFindings compares the beginnings of texts that are not ours.
+// compareFindings compares by prefix, because some texts come from Kubernetes.
 func compareFindings(t *testing.T, want, got []string) {
 	t.Helper()
 	for i := range min(len(want), len(got)) {
@@ -125,7 +125,7 @@ func TestLintClusterConfig(t *testing.T) {
 		`c.json:4: fault: CiliumNetworkDriverClusterConfig a: spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo": must be In, NotIn, Exists or DoesNotExist`,
 		`c.json:7: fault: CiliumNetworkDriverClusterConfig b: spec.spec: Required value: it is what the selected nodes get`,
 		`c.json:8: fault: CiliumNetworkDriverClusterConfig c: spec: is missing`,
-		`c.json:5: warning: CiliumNetworkDriverClusterConfig a: spec.spec.pools[0]: has no filter: nothing is in it, and it is not published; {} stands for all devices`,
+		`c.json:5: warning: CiliumNetworkDriverClusterConfig a: spec.spec.pools[0]: has no filter, so it is empty and not published; use filter: {} to select all devices`,
 	}, got)
 }
 
@@ -179,7 +179,7 @@ spec: {driverName: other.example.com}
 	}, got)
 }
 
-// The examples of the walk-through have nothing wrong with them, and no file makes it panic.
+// Valid and unrelated objects produce no findings.
 func TestLintDriverQuiet(t *testing.T) {
 	for _, text := range []string{
 		"apiVersion: cilium.io/v2alpha1\nkind: CiliumNetworkDriverNodeConfig\nmetadata: {name: worker-node-1}\nspec:\n  deviceManagerConfigs: {dummy: {enabled: yes}, sriov: {enabled: true, ifaces: [{ifName: ens1f0, vfCount: 4}]}}\n  pools:\n  - name: sriov-pool\n    filter: {deviceManagers: [sr-iov], pfNames: [ens1f0]}\n",

@@ -16,22 +16,21 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// reader reads single objects of an API server; *rest.Client is one.
+// reader gets single objects from an API server. *rest.Client implements it.
 type reader interface {
 	Pod(ctx context.Context, namespace, name string) (*rest.Object, error)
 	NAD(ctx context.Context, namespace, name string) (*rest.Object, error)
 }
 
-// live is an API server as the source of NADs. The first error is kept: what this
-// account may not read is no fault of a pod.
+// live reads NADs from an API server. It keeps request errors apart, so that the user's missing
+// permissions are not reported as a problem of the pod.
 type live struct {
 	api reader
 	err error
 }
 
-// Live is a World of the pods of an API server, at first without any: Fetch adds one. The
-// NADs that its plan needs are read when it is explained; nothing of this machine is taken
-// for the node's. conf and the errors are as in Load.
+// Live returns an empty World backed by an API server. Fetch adds pods, and Explain gets their NADs.
+// Local host files are never consulted. conf is as for Load.
 func Live(api reader, conf string) (*World, error) {
 	w := newWorld()
 	if err := w.readConf(conf); err != nil {
@@ -43,21 +42,21 @@ func Live(api reader, conf string) (*World, error) {
 	return w, nil
 }
 
-// Fetch adds a pod of the API server.
+// Fetch gets a pod from the API server and adds it.
 func (w *World) Fetch(ctx context.Context, namespace, name string) error {
 	pod, err := w.live.api.Pod(ctx, namespace, name)
 	if err != nil {
 		return err
 	}
 	w.Set.Add("answer.json", pod.Raw)
-	w.problems = nil // an object that the server took has none that matter
+	w.problems = nil // the API server has accepted the object
 	if _, err := w.Set.Pod(namespace, name); err != nil {
-		return fmt.Errorf("read pod %s/%s: the API server's answer is no pod", namespace, name)
+		return fmt.Errorf("read pod %s/%s: the API server's response is not a Pod", namespace, name)
 	}
 	return nil
 }
 
-// nad gives a NAD, read once.
+// nad returns a NAD, fetching it on first use.
 func (w *World) nad(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	known := w.Set.NAD(ref)
 	if w.live == nil || known.Found {
@@ -76,9 +75,8 @@ func (w *World) nad(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	return w.Set.NAD(ref), nil
 }
 
-// ExplainByAgent has the agent of the pod's node plan the pod, and adds what the node has of
-// it. binPath is as in World.Explain; "" = the agent's binDir. The error wraps
-// debug.ErrNoPod when the pod is of another node.
+// ExplainByAgent asks the agent for a pod's plan and current attachments. binPath defaults to the
+// agent's binDir. For a pod on another node the error wraps debug.ErrNoPod.
 func ExplainByAgent(ctx context.Context, a get.Agent, namespace, name, binPath string) (*Explanation, error) {
 	answer, err := a.Explain(ctx, namespace, name)
 	if err != nil {
@@ -93,7 +91,7 @@ func ExplainByAgent(ctx context.Context, a get.Agent, namespace, name, binPath s
 		if err != nil {
 			return nil, err
 		}
-		if AnyDir(node.State.Paths.BinDir) { // not in a container, such as the agent's
+		if AnyDir(node.State.Paths.BinDir) { // may not be mounted in a container
 			binPath = node.State.Paths.BinDir
 		}
 	}
@@ -101,7 +99,7 @@ func ExplainByAgent(ctx context.Context, a get.Agent, namespace, name, binPath s
 	for i := range pods.Pods {
 		p.attached(pods, &pods.Pods[i])
 	}
-	e := &Explanation{Node: answer.Node, Problems: []Finding{}, Unseen: []string{"what the plugins will answer"}}
+	e := &Explanation{Node: answer.Node, Problems: []Finding{}, Unseen: []string{"whether the plugins will succeed"}}
 	if binPath != "" {
 		p.findPlugins(binPath)
 	} else {
@@ -112,14 +110,14 @@ func ExplainByAgent(ctx context.Context, a get.Agent, namespace, name, binPath s
 	return e, nil
 }
 
-// planned is an agent's plan in the form of explain.
+// planned converts an agent's plan.
 func planned(namespace, name string, answer *debug.Plan) PodPlan {
 	p := PodPlan{
 		Namespace: namespace, Name: name,
 		Decisions: []Decision{}, Attachments: []Attachment{}, Faults: []Finding{}, Warnings: []Finding{},
 	}
 	for _, d := range answer.Decisions {
-		if d.Attachment <= plan.MaxNetworks { // the default network and those that a pod may have
+		if d.Attachment <= plan.MaxNetworks { // ignore indexes that no valid plan has
 			p.decide(plan.Decision{Attachment: d.Attachment, Subject: plan.Subject(d.Subject), Value: d.Value, Reason: d.Reason}, nil)
 		}
 	}
@@ -141,7 +139,7 @@ func planned(namespace, name string, answer *debug.Plan) PodPlan {
 	return p
 }
 
-// attached adds what the node has of the pod: its sandboxes, and what went wrong with them.
+// attached adds the pod's sandboxes and their errors.
 func (p *PodPlan) attached(answer *debug.PodsAnswer, pod *debug.Pod) {
 	p.Sandboxes, p.NetworkStatus = pod.Sandboxes, &pod.NetworkStatus
 	for i := range pod.Sandboxes {
@@ -156,7 +154,7 @@ func (p *PodPlan) attached(answer *debug.PodsAnswer, pod *debug.Pod) {
 		}
 		warn("sandbox "+s.ContainerID, s.Fault)
 		if s.Dead {
-			warn("sandbox "+s.ContainerID, "is gone; its record is to be undone")
+			warn("sandbox "+s.ContainerID, "no longer exists; cleanup of its attachments is pending")
 		}
 		for _, a := range s.Attachments {
 			warn("network "+a.Network, a.Fault)

@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 )
 
-// A plan of an agent of another mind makes no rows without end, and none is lost.
+// An out-of-range index from the agent is ignored, and attachments without decisions are kept.
 func TestPlannedByTheAgent(t *testing.T) {
 	p := planned("ns", "web", &debug.Plan{
 		Decisions:   []debug.Decision{{Attachment: 1 << 30, Subject: "network"}, {Attachment: -1, Subject: "device", Value: "v"}, {Attachment: 1, Subject: "interface", Value: "net1"}},

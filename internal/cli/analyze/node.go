@@ -18,13 +18,12 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
-// node plays the node for the plan of one pod: what the files hold is answered from them,
-// what only a node has is answered from this machine where it looks like one, and
-// otherwise by a stand-in that is remembered in unseen.
+// node is the planner.Source for one pod. It takes host files from the inputs or, failing that, from
+// the local host. Otherwise it uses a placeholder and records that in unseen.
 type node struct {
 	w      *World
 	pod    manifests.Pod
-	file   string // that answered the cluster network's need; "" = a stand-in
+	file   string // the cluster network's file, or "" for a placeholder
 	unseen []string
 }
 
@@ -34,16 +33,15 @@ func (n *node) note(format string, args ...any) {
 	}
 }
 
-// Pod is the pod that is planned. With the three methods below a node is a planner.Source.
+// Pod returns the pod being planned.
 func (n *node) Pod(context.Context, string, string) (*plan.Pod, error) { return &n.pod.Pod, nil }
 
-// NAD is one of the files', or of the API server.
+// NAD returns a NAD from the manifests or the API server.
 func (n *node) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	return n.w.nad(ctx, ref)
 }
 
-// Devices makes up the devices that the pod's limits promise; with claims, as many as could
-// be asked for.
+// Devices returns placeholder devices for the pod's limits. Claims are assumed to supply enough.
 func (n *node) Devices(context.Context, *plan.Pod) (map[string][]string, error) {
 	devices := map[string][]string{}
 	give := func(resource string, count int) {
@@ -60,16 +58,16 @@ func (n *node) Devices(context.Context, *plan.Pod) (map[string][]string, error) 
 				give(resource, plan.MaxNetworks)
 			}
 		}
-		n.note("the devices of the pod's resource claims: it is taken that there are enough")
+		n.note("the devices of the pod's resource claims: assumed to be sufficient")
 	}
-	n.note("which devices the kubelet gives the pod: <resource number> stands for each")
+	n.note("which devices the kubelet gives the pod: shown as <resource number>")
 	return devices, nil
 }
 
-// Warnings has none: problems of the files are told once, not with every pod.
+// Warnings returns nil, because manifest problems are reported once and not per pod.
 func (n *node) Warnings() []cnierr.Warning { return nil }
 
-// read answers a need for a file.
+// read returns a host file that the planner needs.
 func (n *node) read(need plan.Need) plan.File {
 	kind, name, _ := strings.Cut(string(need), "/")
 	conf := *n.w.conf
@@ -86,13 +84,13 @@ func (n *node) read(need plan.Need) plan.File {
 		}
 		return hostfiles.Read(&conf, need, n.file)
 	}
-	if f.Found && f.Path != standInPath {
+	if f.Found && f.Path != placeholderPath {
 		if _, given := n.w.subjects["file "+f.Path]; !given {
 			n.w.subjects["file "+f.Path] = subject{file: f.Path, text: string(f.Data)}
 		}
 	}
 	cluster := n.w.conf.ClusterNetwork
-	if f.Found && f.Path != standInPath && (name == cluster || strings.HasPrefix(cluster, "/") && string(need) == "path/"+cluster) {
+	if f.Found && f.Path != placeholderPath && (name == cluster || strings.HasPrefix(cluster, "/") && string(need) == "path/"+cluster) {
 		n.file = f.Path
 	}
 	return f
@@ -107,8 +105,8 @@ func (n *node) inConfDir(conf *netconf.Conf, need plan.Need, name string) plan.F
 	if n.w.live == nil && isDir(conf.ConfDir) {
 		return hostfiles.Read(conf, need, "")
 	}
-	n.note("confDir %s: it is taken that it has the configuration %s", conf.ConfDir, name)
-	return standInFile(need, name)
+	n.note("confDir %s: assumed to contain the configuration %s", conf.ConfDir, name)
+	return placeholderFile(need, name)
 }
 
 // atPath looks for a given file of the same name, then at the path itself.
@@ -119,15 +117,15 @@ func (n *node) atPath(conf *netconf.Conf, need plan.Need) plan.File {
 		if err == nil && filepath.Base(given) == filepath.Base(path) {
 			conf.ClusterNetwork = given
 			f := hostfiles.Read(conf, plan.Need("path/"+given), "")
-			f.Need, f.Path = need, c.file // as it was given
+			f.Need, f.Path = need, c.file // keep the user's spelling of the path
 			return f
 		}
 	}
 	if _, err := os.Stat(path); n.w.live == nil && (err == nil || isDir(filepath.Dir(path))) {
 		return hostfiles.Read(conf, need, "")
 	}
-	n.note("the file %s: it is taken that it holds a configuration", path)
-	return standInFile(need, unseen)
+	n.note("the file %s: assumed to be a valid configuration", path)
+	return placeholderFile(need, unseen)
 }
 
 func isDir(path string) bool {
@@ -135,13 +133,13 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-const standInPath = "(" + unseen + ")"
+const placeholderPath = "(" + unseen + ")"
 
-// standInFile is a configuration of which nothing is known: it takes every capability.
-func standInFile(need plan.Need, name string) plan.File {
+// placeholderFile returns a configuration that declares every capability, so it causes no warnings.
+func placeholderFile(need plan.Need, name string) plan.File {
 	data := fmt.Appendf(nil, `{"name":%s,"type":%q,"capabilities":{"portMappings":true,"bandwidth":true,"ips":true,"mac":true,"infinibandGUID":true,"deviceID":true}}`,
 		netconf.String(name), unseen)
-	return plan.File{Need: need, Found: true, Path: standInPath, Data: data}
+	return plan.File{Need: need, Found: true, Path: placeholderPath, Data: data}
 }
 
 // AnyDir reports whether any of the colon-separated directories exists.

@@ -25,41 +25,41 @@ const (
 	maxFileBytes = 16 << 20
 )
 
-// World is what explain and lint are given: manifests, and CNI configurations.
+// World holds the manifests and CNI configurations to analyze.
 type World struct {
 	Set *manifests.Set
 
-	files    []string          // in the order in which they were read
-	text     map[string][]byte // by file
+	files    []string          // in reading order
+	text     map[string][]byte // contents by file name
 	problems []manifests.Problem
-	own      []confFile // Weft's own configuration, or Multus'
-	networks []confFile // those of other networks
+	own      []confFile // Weft and Multus configurations
+	networks []confFile // all other CNI configurations
 	subjects map[string]subject
 
-	conf     *netconf.Conf // the first of own that is right, or the stand-in
-	findings []Finding     // of the configurations
-	unread   error         // of the files in directories
-	unseen   []string      // what was taken for them
+	conf     *netconf.Conf // the first valid entry of own, or placeholderConf
+	findings []Finding     // findings about own
+	unread   error         // errors from reading files in directories
+	unseen   []string      // assumptions made for missing configuration
 
-	live *live // where pods and NADs are an API server's; nil = they are all in Set
+	live *live // nil unless pods and NADs come from an API server
 }
 
 // confFile is one CNI configuration.
 type confFile struct {
 	file   string
 	data   []byte
-	prefix string // of the fields in data, when the file holds it inside a list
+	prefix string // path of data in the file, if it is one plugin of a conflist
 	name   string
-	inDir  bool // found in a directory, not named itself
+	inDir  bool // found in a directory, not named by the user
 }
 
-// subject is how a field of an object is found in a file.
+// subject holds what is needed to map an object's fields to lines.
 type subject struct {
 	file   string
-	line   int                       // of the object, 0 = the file
-	marks  map[string]manifests.Mark // of a manifest's values
+	line   int                       // the object's first line, or 0 for the whole file
+	marks  map[string]manifests.Mark // manifests only
 	values map[string]string
-	text   string // of a configuration
+	text   string // CNI configurations only
 	prefix string
 }
 
@@ -97,10 +97,10 @@ func Load(paths []string, conf string, stdin io.Reader) (*World, error) {
 	return w, nil
 }
 
-// Unread tells which files of the directories could not be read; nil: none.
+// Unread returns the errors of files in directories that could not be read.
 func (w *World) Unread() error { return w.unread }
 
-// readConf reads the configuration to plan with; "" = none.
+// readConf reads the file given with --conf, if any.
 func (w *World) readConf(conf string) error {
 	if conf == "" {
 		return nil
@@ -108,11 +108,11 @@ func (w *World) readConf(conf string) error {
 	if err := w.read(conf, false); err != nil {
 		return err
 	}
-	if _, err := netconf.ParseObject(w.text[conf]); err != nil { // meant to be one: what is wrong is a finding
+	if _, err := netconf.ParseObject(w.text[conf]); err != nil { // reported later, with a line number
 		w.own, w.networks = []confFile{{file: conf, data: w.text[conf]}}, nil
 	}
 	if len(w.own) == 0 {
-		return fmt.Errorf("read configuration %s: it is none of weft-cni, multus or multus-shim", conf)
+		return fmt.Errorf("read configuration %s: its type must be weft-cni, multus or multus-shim", conf)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func newWorld() *World {
 	return w
 }
 
-// Counts says what was read, for a summary.
+// Counts returns how many inputs of each type were read.
 func (w *World) Counts() (files, pods, nads, confs int) {
 	return len(w.files), len(w.Set.Pods), len(w.Set.NADs), len(w.own) + len(w.networks)
 }
@@ -187,7 +187,7 @@ func (w *World) read(file string, inDir bool) error {
 	return nil
 }
 
-// add takes one file in by what it holds.
+// add classifies a file as manifests or a CNI configuration and adds it.
 func (w *World) add(file string, data []byte, inDir bool) {
 	w.files = append(w.files, file)
 	w.text[file] = data
@@ -218,8 +218,8 @@ func isOwn(o *netconf.Object) bool {
 	return slices.Contains([]string{"weft-cni", "multus", "multus-shim"}, text(o, "type"))
 }
 
-// ownInList finds Weft among the plugins of a list, and gives it what a runtime gives it:
-// the list's name and version.
+// ownInList extracts the Weft or Multus plugin from a conflist and, as a runtime does, adds the list's
+// name and version.
 func ownInList(c confFile, list *netconf.Object) (confFile, bool) {
 	raw, _ := list.Get("plugins")
 	plugins, err := netconf.Elements(raw)
@@ -253,7 +253,7 @@ func text(o *netconf.Object, key string) string {
 	return s
 }
 
-// index remembers where every object stands, by the name that faults give it.
+// index fills w.subjects, keyed by the object names that planner errors use.
 func (w *World) index() {
 	for i := range w.Set.Pods {
 		p := &w.Set.Pods[i]
@@ -280,17 +280,16 @@ func nadObject(ref plan.NADRef) string {
 	return "NetworkAttachmentDefinition " + ref.Namespace + "/" + ref.Name
 }
 
-// unseen is the type of a plugin that is not known here.
+// unseen is the plugin type of placeholder configurations.
 const unseen = "unseen"
 
-// standInDelegates stand for the default network where none is configured, standIn for
-// the whole configuration.
+// Placeholders for a missing default network and a missing Weft configuration.
 const (
-	standInDelegates = `[{"name":"pod-network","type":"` + unseen + `"}]`
-	standIn          = `{"cniVersion":"1.1.0","name":"weft","type":"weft-cni","delegates":` + standInDelegates + `}`
+	placeholderDelegates = `[{"name":"pod-network","type":"` + unseen + `"}]`
+	placeholderConf      = `{"cniVersion":"1.1.0","name":"weft","type":"weft-cni","delegates":` + placeholderDelegates + `}`
 )
 
-// configure reads Weft's configurations; the first that is right is planned with.
+// configure validates the Weft configurations and selects the first valid one.
 func (w *World) configure() {
 	for _, c := range w.own {
 		w.configureFrom(c)
@@ -298,9 +297,9 @@ func (w *World) configure() {
 	if w.conf != nil {
 		return
 	}
-	w.unseen = append(w.unseen, "the configuration of Weft (none is given): isolation and the like are off, and pod-network stands for the cluster's default network")
-	conf, _, err := netconf.Parse([]byte(standIn))
-	if err != nil { // it is a constant
+	w.unseen = append(w.unseen, "Weft's configuration (pass it with --conf): defaults are assumed, and pod-network is a placeholder for the primary network")
+	conf, _, err := netconf.Parse([]byte(placeholderConf))
+	if err != nil { // cannot happen for a constant
 		conf = netconf.Defaults()
 	}
 	w.conf = conf
@@ -326,24 +325,24 @@ func (w *World) configureFrom(c confFile) {
 	if conf == nil {
 		if conf = withDefault(c.data); conf != nil {
 			completed = true
-			if c.inDir { // as weft sandbox takes it
+			if c.inDir { // weft sandbox supplies the default network
 				findings[0].Severity = SeverityWarning
 			}
 		}
 	}
 	w.findings = append(w.findings, findings...)
-	w.findings = append(w.findings, sourceless(c, conf)...)
+	w.findings = append(w.findings, checkPodSource(c, conf)...)
 	if w.conf == nil && conf != nil {
 		w.conf = conf
 		if completed {
-			w.unseen = append(w.unseen, "the default network (the configuration names none): pod-network stands for it")
+			w.unseen = append(w.unseen, "the default network (the configuration names none): pod-network is a placeholder")
 		}
 	}
 }
 
-// sourceless warns of a configuration that leads to no pods and networks. In a directory
-// weft sandbox adds manifests, and only one of Multus is certain to come from a node.
-func sourceless(c confFile, conf *netconf.Conf) []Finding {
+// checkPodSource warns about a configuration that cannot look up pods. Weft configurations in a
+// directory are exempt, because weft sandbox adds the source.
+func checkPodSource(c confFile, conf *netconf.Conf) []Finding {
 	if conf == nil || conf.Kubeconfig != "" || conf.Manifests != "" || conf.AgentSocketSet {
 		return nil
 	}
@@ -353,18 +352,18 @@ func sourceless(c confFile, conf *netconf.Conf) []Finding {
 	}
 	return []Finding{{
 		Severity: SeverityWarning, Source: &Source{File: c.file, Line: 1}, Object: confObject(conf),
-		Text: "names no source of pods and networks (kubeconfig or manifests): where no agent runs, pods get the default network alone",
+		Text: "sets neither kubeconfig nor manifests, so pods get only the primary network on nodes without an agent",
 	}}
 }
 
-// withDefault is a configuration to which nothing is lacking but a default network, with
-// the stand-in for that; nil when it is not such a one.
+// withDefault parses a configuration with a placeholder default network. It returns nil unless that
+// was the only thing missing.
 func withDefault(data []byte) *netconf.Conf {
 	o, err := netconf.ParseObject(data)
 	if err != nil || has(o, "delegates") || text(o, "clusterNetwork") != "" {
 		return nil
 	}
-	o.Set("delegates", []byte(standInDelegates))
+	o.Set("delegates", []byte(placeholderDelegates))
 	conf, _, err := netconf.Parse(o.Bytes())
 	if err != nil {
 		return nil
@@ -379,5 +378,5 @@ func confObject(c *netconf.Conf) string {
 	return "configuration " + c.Name
 }
 
-// ErrNoPod is the cause when a pod that was asked for is in none of the files.
-var ErrNoPod = errors.New("no file holds it")
+// ErrNoPod means that the requested pod is not in the manifests.
+var ErrNoPod = errors.New("the manifests do not define it")

@@ -13,8 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/analyze"
 )
 
-// hostile is a name as a file may hold it, which would turn a terminal red, rename its window and
-// write over the line before.
+// hostile is a name with terminal escape sequences.
 const hostile = `"web\e[31m\e]0;x\a\u009b2J\u202e"`
 
 const hostilePod = `apiVersion: v1
@@ -25,8 +24,8 @@ metadata:
   annotations: {k8s.v1.cni.cncf.io/networks: ` + hostile + `}
 `
 
-// What a directory has besides is checked although one of its files cannot be read.
-func TestLoadGoesOn(t *testing.T) {
+// One unreadable file does not stop the rest of its directory from being checked.
+func TestLoadSkipsUnreadableFiles(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mkfifo(filepath.Join(dir, "a.yaml"), 0o600); err != nil {
 		t.Fatal(err)
@@ -61,11 +60,11 @@ func TestLoadGoesOn(t *testing.T) {
 		t.Error(err, w.Unread())
 	}
 	if _, err := analyze.Load([]string{good, large}, "", nil); err == nil {
-		t.Error("a file that is named itself is left out")
+		t.Error("no error for an unreadable file that was named explicitly")
 	}
 }
 
-// What a pod in its node's network asks for is no fault and has no effect: nobody attaches it.
+// A hostNetwork pod gets a warning and no attachments.
 func TestHostNetwork(t *testing.T) {
 	dir := t.TempDir()
 	pods := `apiVersion: v1
@@ -99,7 +98,7 @@ spec: {hostNetwork: true}
 	}
 }
 
-// The plugin decides whether ADD fails without its IPAM plugin, so does explain.
+// A missing IPAM plugin is an error only if the main plugin is known to execute it.
 func TestExplainMissingIPAM(t *testing.T) {
 	bin := t.TempDir()
 	for _, name := range []string{"bridge", "own"} {
@@ -125,7 +124,7 @@ func TestExplainMissingIPAM(t *testing.T) {
 	}
 }
 
-// Nothing that files say reaches a terminal as anything but text.
+// Control characters from the input never reach the terminal.
 func TestNothingIsPrintedRaw(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pod.yaml")
 	if err := os.WriteFile(file, []byte(hostilePod), 0o600); err != nil {

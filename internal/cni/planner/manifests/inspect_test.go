@@ -55,10 +55,10 @@ metadata: {name: web}
 	}}
 	set.Add("f.yaml", []byte(text))
 	want := []string{
-		"f.yaml:24 metadata.annotations.b true is no string but boo",
-		"f.yaml:30  false pod default/web stan",
+		"f.yaml:24 metadata.annotations.b true must be a string, no",
+		"f.yaml:30  false pod default/web is a",
 	}
-	if len(got) != 3 || !strings.HasPrefix(got[2], "f.yaml:3") || !strings.Contains(got[2], " true document is no ") {
+	if len(got) != 3 || !strings.HasPrefix(got[2], "f.yaml:3") || !strings.Contains(got[2], " true document is not ") {
 		t.Errorf("problems %q", got)
 	}
 	if diff := cmp.Diff(want, got[:2]); diff != "" {
@@ -87,8 +87,8 @@ metadata: {name: web}
 	}
 }
 
-// Only a line feed ends a line of a file; for YAML a carriage return, NEL, LS and PS do as well.
-func TestLinesAreThoseOfTheFile(t *testing.T) {
+// Reported lines count line feeds only, although YAML knows other line breaks.
+func TestLineBreaks(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"\r\r0", "f.yaml:1"},
 		{"kind: Pod\rapiVersion: v1\nmetadata: 7\n", "f.yaml:2"},
@@ -106,7 +106,7 @@ func TestLinesAreThoseOfTheFile(t *testing.T) {
 	}
 }
 
-// TestTemplates: what makes pods is a pod itself, with the lines of the template.
+// A workload becomes one pod, with positions inside its template.
 func TestTemplates(t *testing.T) {
 	const text = `apiVersion: apps/v1
 kind: Deployment

@@ -13,26 +13,26 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxJSONDepth bounds nesting, as the YAML parser bounds its own.
+// maxJSONDepth limits nesting.
 const maxJSONDepth = 1000
 
-// jsonDecoder reads JSON values as the nodes that the YAML parser makes, with
-// lines. JSON is nearly YAML, but not quite: tabs, and escaped UTF-16 pairs.
+// jsonDecoder converts JSON to YAML nodes with line numbers. The YAML parser itself rejects some valid
+// JSON, such as tabs and escaped surrogate pairs.
 type jsonDecoder struct {
 	dec  *json.Decoder
 	text []byte
-	seen int // bytes whose lines are counted
-	at   int // line of seen, from 1
+	seen int // bytes already scanned for line feeds
+	at   int // 1-based line at that offset
 }
 
-// newJSONDecoder reads text, which begins after that many lines.
+// newJSONDecoder reads text, which is preceded by the given number of lines.
 func newJSONDecoder(text []byte, lines int) *jsonDecoder {
 	d := &jsonDecoder{dec: json.NewDecoder(bytes.NewReader(text)), text: text, at: lines + 1}
 	d.dec.UseNumber()
 	return d
 }
 
-// line is where the last token stands.
+// line returns the line of the last token.
 func (d *jsonDecoder) line() int {
 	if end := int(d.dec.InputOffset()); end > d.seen {
 		d.at += bytes.Count(d.text[d.seen:end], []byte("\n"))
@@ -41,7 +41,7 @@ func (d *jsonDecoder) line() int {
 	return d.at
 }
 
-// next reads one value; io.EOF when there is none left.
+// next returns the next value, or io.EOF.
 func (d *jsonDecoder) next() (*yaml.Node, error) {
 	t, err := d.dec.Token()
 	if err != nil {
@@ -75,7 +75,7 @@ func (d *jsonDecoder) value(t json.Token, depth int) (*yaml.Node, error) {
 			n.Kind, n.Tag = yaml.MappingNode, "!!map"
 		}
 		for d.dec.More() {
-			// Of an object these are keys and values in turn, as in a YAML node.
+			// An object's keys and values alternate, as in a YAML mapping node.
 			t, err := d.dec.Token()
 			if err != nil {
 				return nil, err

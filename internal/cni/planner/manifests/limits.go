@@ -10,12 +10,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// limits adds up the extended resources (those with a domain) that a pod's containers are
-// given, and says whether the pod has resource claims. An init container gives back what
-// it had, so the greatest of them counts where it is more. What is malformed counts
-// nothing: judging it is the API server's part.
+// limits returns a pod's effective limits for extended resources and whether it has resource claims.
+// As in Kubernetes, that is the sum over containers or the largest init container, whichever is
+// greater. Malformed values are ignored.
 func limits(spec *yaml.Node) (sum map[string]int, claims bool) {
-	v := &view{}
+	v := &fieldReader{}
 	fields := v.object(spec, "spec")
 	sum = map[string]int{}
 	for _, container := range elements(fields["containers"]) {
@@ -32,11 +31,11 @@ func limits(spec *yaml.Node) (sum map[string]int, claims bool) {
 }
 
 func hostNetwork(spec *yaml.Node) bool {
-	n := target((&view{}).object(spec, "spec")["hostNetwork"])
+	n := target((&fieldReader{}).object(spec, "spec")["hostNetwork"])
 	return n != nil && n.Kind == yaml.ScalarNode && n.ShortTag() == "!!bool" && strings.EqualFold(n.Value, "true")
 }
 
-func containerLimits(v *view, container *yaml.Node) map[string]int {
+func containerLimits(v *fieldReader, container *yaml.Node) map[string]int {
 	all := map[string]int{}
 	resources := v.object(v.object(container, "")["resources"], "")
 	for name, value := range v.object(resources["limits"], "") {

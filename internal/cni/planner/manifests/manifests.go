@@ -32,66 +32,65 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// Bounds. A file of maxFileBytes holds some ten thousand pods.
+// Limits of Read, which runs during a CNI ADD.
 const (
 	maxFiles     = 4096
 	maxFileBytes = 16 << 20
 	maxWarnings  = 100
 )
 
-// Place is where an object stands.
+// Place is the position of an object in a file.
 type Place struct {
-	File string // path of the file
-	Line int    // first line of the object, from 1
+	File string
+	Line int // 1-based
 }
 
 func (p Place) String() string { return fmt.Sprintf("%s:%d", p.File, p.Line) }
 
-// Mark is where a value begins.
+// Mark is the position of a value in a file.
 type Mark struct {
-	Line   int // from 1
-	Column int // of its first byte, from 1; 0 when all of the value stands on the line
+	Line   int // 1-based
+	Column int // 1-based; 0 for a JSON value, which never spans lines
 }
 
-// Pod is a pod of the manifests.
+// Pod is a Pod or the pod template of a workload.
 type Pod struct {
 	plan.Pod
 	Place Place
-	// HostNetwork says that the pod has its node's own interfaces: no runtime calls a CNI plugin for it.
+	// HostNetwork pods never reach a CNI plugin.
 	HostNetwork bool
-	// With Set.Inspect: where fields are, by their paths ("metadata.annotations.<key>"),
-	// the devices that the containers' limits ask for, and whether there are claims.
+	// The remaining fields are filled in only if Set.Inspect is set. Marks is keyed by field path,
+	// such as "metadata.annotations.<key>".
 	Marks  map[string]Mark
 	Limits map[string]int
 	Claims bool
 }
 
-// Problem is something wrong with the manifests themselves.
+// Problem describes a malformed or duplicate manifest.
 type Problem struct {
 	Place Place
 	Field string
 	Text  string
-	// Skipped says that the document or the object is not in the Set for it.
+	// Skipped is set if the problem kept the object out of the Set.
 	Skipped bool
 }
 
-// NAD is a NetworkAttachmentDefinition of the manifests.
+// NAD is a NetworkAttachmentDefinition.
 type NAD struct {
 	Ref plan.NADRef
 	plan.NAD
 	Place Place
-	Marks map[string]Mark // as of a Pod
+	Marks map[string]Mark // see Pod.Marks
 }
 
-// Set is what a directory holds, each in the order of first appearance. Among the pods are those that
-// a Deployment or the like would make, each once and called deployment.NAME.
+// Set holds pods and NADs in order of first appearance. A workload counts as one pod named KIND.NAME,
+// such as deployment.web.
 type Set struct {
 	Pods     []Pod
 	NADs     []NAD
 	Warnings []cnierr.Warning
 
-	// Inspect, when set, is told every problem, of which Warnings then has none, and what
-	// is read has Marks.
+	// Inspect, if set, receives all problems instead of Warnings, and enables Marks.
 	Inspect func(Problem)
 
 	pods map[plan.NADRef]int // namespace and name → index in Pods
@@ -99,8 +98,8 @@ type Set struct {
 	more int // warnings beyond maxWarnings
 }
 
-// Read reads a directory. It fails (*fault.Fault, code 7) only when the directory
-// itself cannot be read.
+// Read reads the *.yaml, *.yml and *.json files directly in dir, in name order. It fails, with CNI
+// error 7, only if dir itself is unreadable.
 func Read(dir string) (*Set, error) {
 	object := "manifests directory " + dir
 	d, err := hostfiles.OpenDir(dir)
@@ -139,13 +138,13 @@ func list(d *hostfiles.Dir) ([]string, error) {
 	return names, err
 }
 
-// Add reads one file's bytes into the set; file is only a name for messages.
+// Add parses data into the set. file is used only in positions.
 func (s *Set) Add(file string, data []byte) {
 	p := &parser{set: s, file: file}
 	p.parse(data)
 }
 
-// finish says how many warnings there was no room for.
+// finish reports how many warnings were dropped.
 func (s *Set) finish() {
 	if s.more > 0 {
 		s.Warnings = append(s.Warnings, cnierr.Warning{Object: "manifests", Text: fmt.Sprintf("%d more warnings", s.more)})
@@ -161,7 +160,6 @@ func (s *Set) warn(object, field, format string, args ...any) {
 	s.Warnings = append(s.Warnings, cnierr.Warning{Object: object, Field: field, Text: fmt.Sprintf(format, args...)})
 }
 
-// problem warns of something that stands at pl.
 func (s *Set) problem(pl Place, skipped bool, field, format string, args ...any) {
 	if s.Inspect != nil {
 		s.Inspect(Problem{Place: pl, Field: field, Text: fmt.Sprintf(format, args...), Skipped: skipped})
@@ -173,7 +171,7 @@ func (s *Set) problem(pl Place, skipped bool, field, format string, args ...any)
 func (s *Set) addPod(p Pod) {
 	key := plan.NADRef{Namespace: p.Namespace, Name: p.Name}
 	if i, ok := s.pods[key]; ok {
-		s.problem(p.Place, false, "", "pod %s/%s stands at %s as well; this one is used", p.Namespace, p.Name, s.Pods[i].Place)
+		s.problem(p.Place, false, "", "pod %s/%s is also defined at %s; the later definition is used", p.Namespace, p.Name, s.Pods[i].Place)
 		s.Pods[i] = p
 		return
 	}
@@ -186,7 +184,7 @@ func (s *Set) addPod(p Pod) {
 
 func (s *Set) addNAD(n NAD) {
 	if i, ok := s.nads[n.Ref]; ok {
-		s.problem(n.Place, false, "", "NetworkAttachmentDefinition %s/%s stands at %s as well; this one is used",
+		s.problem(n.Place, false, "", "NetworkAttachmentDefinition %s/%s is also defined at %s; the later definition is used",
 			n.Ref.Namespace, n.Ref.Name, s.NADs[i].Place)
 		s.NADs[i] = n
 		return
@@ -198,19 +196,18 @@ func (s *Set) addNAD(n NAD) {
 	s.NADs = append(s.NADs, n)
 }
 
-// Pod returns a pod; the error is a *fault.Fault of code 11 when there is none of
-// that name (yet). The caller may change what it gets.
+// Pod returns a copy of a pod, or CNI error 11 if the set does not contain it.
 func (s *Set) Pod(namespace, name string) (*plan.Pod, error) {
 	i, ok := s.pods[plan.NADRef{Namespace: namespace, Name: name}]
 	if !ok {
-		return nil, cnierr.New(cnierr.TryLater, "pod "+namespace+"/"+name, "", "is not known yet: no manifest holds it")
+		return nil, cnierr.New(cnierr.TryLater, "pod "+namespace+"/"+name, "", "is not known yet: no file in the manifests directory defines it")
 	}
 	pod := s.Pods[i].Pod
 	pod.Annotations = maps.Clone(pod.Annotations)
 	return &pod, nil
 }
 
-// NAD returns a NAD; Found is false when there is none of that name.
+// NAD returns a NAD, with Found unset if the set does not contain it.
 func (s *Set) NAD(ref plan.NADRef) plan.NAD {
 	if i, ok := s.nads[ref]; ok {
 		return s.NADs[i].NAD

@@ -64,7 +64,7 @@ func TestAdd(t *testing.T) {
 			pods: []Pod{
 				pod(1, "default", "a", nil), pod(9, "default", "b", nil),
 			},
-			warnings: []cnierr.Warning{warning(6, "", "document is no YAML and is skipped: did not find expected ',' or ']'")},
+			warnings: []cnierr.Warning{warning(6, "", "document is not valid YAML and is skipped: did not find expected ',' or ']'")},
 		},
 		"other kinds, empty documents, comments": {
 			in: "---\n---\n# nothing\n---\nnull\n---\napiVersion: apps/v1\nkind: ControllerRevision\nmetadata: {name: d}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: n}\n",
@@ -86,8 +86,8 @@ func TestAdd(t *testing.T) {
 			pods: []Pod{pod(9, "default", "a", networks), pod(5, "other", "a", nil)},
 			nads: []NAD{nad(17, "default", "n", "{}", "")},
 			warnings: []cnierr.Warning{
-				warning(9, "", "pod default/a stands at f.yaml:1 as well; this one is used"),
-				warning(17, "", "NetworkAttachmentDefinition default/n stands at f.yaml:13 as well; this one is used"),
+				warning(9, "", "pod default/a is also defined at f.yaml:1; the later definition is used"),
+				warning(17, "", "NetworkAttachmentDefinition default/n is also defined at f.yaml:13; the later definition is used"),
 			},
 		},
 		"anchors and merges": {
@@ -104,14 +104,14 @@ func TestAdd(t *testing.T) {
 			in: "apiVersion: v1\nkind: Pod\nmetadata: {name: a, annotations: {x: true}}\n---\napiVersion: v1\nkind: Pod\nmetadata: {name: 7}\n---\napiVersion: v1\nkind: Pod\nmetadata: a\n---\napiVersion: v1\nkind: Pod\nmetadata: {name: [a]}\n---\n" +
 				nadHead + "metadata: {name: n}\nspec: {config: {type: pb}}\n---\napiVersion: v1\nkind: List\nitems: {}\n---\n[]\n---\ntext\n",
 			warnings: []cnierr.Warning{
-				warning(1, "metadata.annotations.x", `is no string but bool "true": quote it; the object is skipped`),
-				warning(5, "metadata.name", `is no string but int "7": quote it; the object is skipped`),
-				warning(9, "metadata", "is no object; the object is skipped"),
-				warning(13, "metadata.name", "is no string; a list or an object is written as a block after a |; the object is skipped"),
-				warning(17, "spec.config", "is no string; a list or an object is written as a block after a |; the object is skipped"),
-				warning(22, "items", "is no list; the object is skipped"),
-				warning(26, "document", "is no object; the object is skipped"),
-				warning(28, "document", "is no object; the object is skipped"),
+				warning(1, "metadata.annotations.x", `must be a string, not bool "true": quote it; the object is skipped`),
+				warning(5, "metadata.name", `must be a string, not int "7": quote it; the object is skipped`),
+				warning(9, "metadata", "must be an object; the object is skipped"),
+				warning(13, "metadata.name", "must be a string; quote the JSON or write it as a block scalar (|); the object is skipped"),
+				warning(17, "spec.config", "must be a string; quote the JSON or write it as a block scalar (|); the object is skipped"),
+				warning(22, "items", "must be a list; the object is skipped"),
+				warning(26, "document", "must be an object; the object is skipped"),
+				warning(28, "document", "must be an object; the object is skipped"),
 			},
 		},
 		"what YAML reads as a date stays text": {
@@ -121,9 +121,9 @@ func TestAdd(t *testing.T) {
 		"kinds and groups": {
 			in: "kind: Pod\nmetadata: {name: a}\n---\napiVersion: v2\nkind: Pod\nmetadata: {name: a}\n---\napiVersion: example.com/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: a}\n---\nmetadata: {name: a}\n",
 			warnings: []cnierr.Warning{
-				warning(1, "apiVersion", `of a Pod is v1, not ""; the object is skipped`),
-				warning(4, "apiVersion", `of a Pod is v1, not "v2"; the object is skipped`),
-				warning(8, "apiVersion", `of a NetworkAttachmentDefinition is k8s.cni.cncf.io/v1, not "example.com/v1"; the object is skipped`),
+				warning(1, "apiVersion", `must be v1 for a Pod, not ""; the object is skipped`),
+				warning(4, "apiVersion", `must be v1 for a Pod, not "v2"; the object is skipped`),
+				warning(8, "apiVersion", `must be k8s.cni.cncf.io/v1 for a NetworkAttachmentDefinition, not "example.com/v1"; the object is skipped`),
 				warning(12, "kind", "is missing; the object is skipped"),
 			},
 		},
@@ -135,7 +135,7 @@ func TestAdd(t *testing.T) {
 			in:   nadHead + "metadata: {name: n}\nspec:\n  config: |\n    {}\n    ---\n    x\n---\r\n" + nadHead + "metadata: {name: m}\n----\n",
 			nads: []NAD{nad(1, "default", "n", "{}\n---\nx\n", "")},
 			warnings: []cnierr.Warning{
-				warning(13, "", "document is no YAML and is skipped: could not find expected ':'"),
+				warning(13, "", "document is not valid YAML and is skipped: could not find expected ':'"),
 			},
 		},
 		"a byte order mark": {
@@ -146,7 +146,7 @@ func TestAdd(t *testing.T) {
 			in: "&l\napiVersion: v1\nkind: List\nitems: [*l, *l]\n",
 			warnings: func() (ws []cnierr.Warning) {
 				for range 8 {
-					ws = append(ws, warning(1, "items", "stands in too many lists; the object is skipped"))
+					ws = append(ws, warning(1, "items", "is nested in too many lists; the object is skipped"))
 				}
 				return ws
 			}(),
@@ -167,7 +167,7 @@ func TestAdd(t *testing.T) {
 func TestBrokenJSONFile(t *testing.T) {
 	s := &Set{}
 	s.Add("f.json", []byte("{\"apiVersion\":\"v1\",\"kind\":\"Pod\",\"metadata\":{\"name\":\"a\"}}\n{\n  \"kind\": x\n}\n"))
-	want := []cnierr.Warning{{Object: "file f.json:3", Text: "document is no JSON and is skipped: invalid character 'x' looking for beginning of value"}}
+	want := []cnierr.Warning{{Object: "file f.json:3", Text: "document is not valid JSON and is skipped: invalid character 'x' looking for beginning of value"}}
 	if d := cmp.Diff(want, s.Warnings); d != "" || len(s.Pods) != 1 {
 		t.Errorf("%d pods, warnings %s", len(s.Pods), d)
 	}
@@ -249,7 +249,7 @@ func TestRead(t *testing.T) {
 		t.Errorf("the set was changed: %+v, %v", again, err)
 	}
 	_, err = s.Pod("default", "d")
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || f.Error() != "pod default/d: is not known yet: no manifest holds it" {
+	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || f.Error() != "pod default/d: is not known yet: no file in the manifests directory defines it" {
 		t.Errorf("error %v", err)
 	}
 	if n := s.NAD(plan.NADRef{Namespace: "default", Name: "a"}); n.Found {
@@ -306,7 +306,7 @@ func FuzzAdd(f *testing.F) {
 				t.Fatalf("NAD %+v at %s of %d lines gives %+v", n.Ref, n.Place, lines, got)
 			}
 		}
-		// A document behind the others is read whatever they were.
+		// Earlier input never affects a later document.
 		s.Add("last.yaml", []byte("apiVersion: v1\nkind: Pod\nmetadata: {name: last, namespace: fuzz}\n"))
 		if p, err := s.Pod("fuzz", "last"); err != nil || p.Name != "last" {
 			t.Fatalf("last pod %+v, %v", p, err)
@@ -314,7 +314,7 @@ func FuzzAdd(f *testing.F) {
 		again := &Set{}
 		again.Add(file, in)
 		if d := cmp.Diff(s.NADs, again.NADs, cmpopts.EquateEmpty()); d != "" {
-			t.Fatalf("read twice, two answers: %s", d)
+			t.Fatalf("parsing is not deterministic: %s", d)
 		}
 	})
 }

@@ -22,20 +22,19 @@ const (
 	nadKind  = "NetworkAttachmentDefinition"
 	nadGroup = "k8s.cni.cncf.io"
 
-	// maxListDepth bounds lists inside lists, which aliases could make endless.
+	// YAML aliases can expand without end. These limits apply to nested lists, the objects in one
+	// document and the merged fields of one object.
 	maxListDepth = 3
-	// maxObjects and maxFields bound what one document's lists, and one object's
-	// merges, may add up to, for the same reason.
-	maxObjects = 1 << 16
-	maxFields  = 1 << 16
+	maxObjects   = 1 << 16
+	maxFields    = 1 << 16
 )
 
 // parser reads one file.
 type parser struct {
 	set     *Set
 	file    string
-	offset  int // lines before the document that is being read
-	objects int // seen in this document
+	offset  int // lines before the current document
+	objects int // objects seen in the current document
 }
 
 func (p *parser) place(n *yaml.Node) Place {
@@ -46,7 +45,7 @@ func (p *parser) warnAt(pl Place, field, format string, args ...any) {
 	p.set.problem(pl, true, field, format, args...)
 }
 
-// parse reads the documents, each on its own: a broken one must not take the next with it.
+// parse reads each document separately, so that a malformed one does not affect the others.
 func (p *parser) parse(data []byte) {
 	data = bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
 	for len(data) > 0 {
@@ -58,8 +57,7 @@ func (p *parser) parse(data []byte) {
 	}
 }
 
-// documentSize is how much of data belongs to the first document: up to the next
-// line, but for the first, that starts with the separator.
+// documentSize returns the length of the first document in data.
 func documentSize(data []byte) int {
 	for at := 0; ; {
 		i := bytes.Index(data[at:], []byte("\n---"))
@@ -84,7 +82,7 @@ func (p *parser) document(doc []byte) {
 	lines := yamlLines(doc)
 	var n yaml.Node
 	if err := yaml.Unmarshal(doc, &n); err != nil {
-		p.broken(err, lines)
+		p.syntaxError(err, lines)
 		return
 	}
 	if lines.other {
@@ -95,10 +93,9 @@ func (p *parser) document(doc []byte) {
 	}
 }
 
-// broken warns of a document that is no YAML, at the line of the file that the
-// parser stumbled over. It has that only as text, counted from the document's
-// start, from 1 by its scanner and from 0 ("did not find …") by its grammar.
-func (p *parser) broken(err error, lines lineMap) {
+// syntaxError reports invalid YAML. The line is available only in the error text, where it is 1-based
+// for scanner errors and 0-based for "did not find" errors.
+func (p *parser) syntaxError(err error, lines lineMap) {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	line := 1
 	if rest, ok := strings.CutPrefix(text, "line "); ok {
@@ -110,11 +107,11 @@ func (p *parser) broken(err error, lines lineMap) {
 			}
 		}
 	}
-	p.warnAt(Place{File: p.file, Line: p.offset + lines.line(line)}, "", "document is no YAML and is skipped: %s", cnierr.Bound(text, 256))
+	p.warnAt(Place{File: p.file, Line: p.offset + lines.line(line)}, "", "document is not valid YAML and is skipped: %s", cnierr.Bound(text, 256))
 }
 
-// json reads JSON values that follow one another; lines is how many lines of the
-// document stand before them. It returns false when YAML has to be tried instead.
+// json reads a stream of JSON values, which is preceded by the given number of lines in the document.
+// It returns false if the text should be parsed as YAML instead.
 func (p *parser) json(text []byte, lines int) bool {
 	d := newJSONDecoder(text, lines)
 	for first := true; ; first = false {
@@ -126,14 +123,14 @@ func (p *parser) json(text []byte, lines int) bool {
 			if first && filepath.Ext(p.file) != ".json" {
 				return false
 			}
-			p.warnAt(Place{File: p.file, Line: p.offset + d.line()}, "", "document is no JSON and is skipped: %s", cnierr.Bound(err.Error(), 256))
+			p.warnAt(Place{File: p.file, Line: p.offset + d.line()}, "", "document is not valid JSON and is skipped: %s", cnierr.Bound(err.Error(), 256))
 			return true
 		}
 		p.object(n, "", 0)
 	}
 }
 
-// object takes one object in; kind is what the items of a typed list are, "" elsewhere.
+// object adds one object. kind is the default for the items of a typed list such as PodList.
 func (p *parser) object(n *yaml.Node, kind string, depth int) {
 	n = target(n)
 	if isNull(n) {
@@ -146,7 +143,7 @@ func (p *parser) object(n *yaml.Node, kind string, depth int) {
 		}
 		return
 	}
-	v := &view{offset: p.offset}
+	v := &fieldReader{offset: p.offset}
 	if p.set.Inspect != nil {
 		v.marks = map[string]Mark{}
 	}
@@ -156,40 +153,39 @@ func (p *parser) object(n *yaml.Node, kind string, depth int) {
 		kind = k
 	}
 	if v.err == nil {
-		p.take(v, top, kind, typed{apiVersion: apiVersion, place: place, depth: depth})
+		p.dispatch(v, top, kind, objectInfo{apiVersion: apiVersion, place: place, depth: depth})
 	}
 	if v.err != nil {
 		p.warnAt(v.place(place), v.field, "%v; the object is skipped", v.err)
 	}
 }
 
-// typed is what is known of an object besides its kind.
-type typed struct {
+// objectInfo is an object's apiVersion and position.
+type objectInfo struct {
 	apiVersion string
 	place      Place
-	depth      int // of lists around it
+	depth      int // number of enclosing lists
 }
 
-// group tells whether the object is of an API group; items of a typed list may
-// leave their apiVersion out.
-func (o typed) group(want string) bool {
+// group reports whether the object belongs to an API group. List items may omit apiVersion.
+func (o objectInfo) group(want string) bool {
 	group, _, _ := strings.Cut(o.apiVersion, "/")
 	return group == want || o.apiVersion == "" && o.depth > 0
 }
 
-// take takes an object in by its kind.
-func (p *parser) take(v *view, top map[string]*yaml.Node, kind string, o typed) {
+// dispatch reads an object according to its kind.
+func (p *parser) dispatch(v *fieldReader, top map[string]*yaml.Node, kind string, o objectInfo) {
 	switch {
 	case kind == "":
 		v.fail("kind", "is missing")
-	case kind == "Pod" && o.group("v1"): // the core group has no name: this is its version
+	case kind == "Pod" && o.group("v1"): // the core group's apiVersion has no group name
 		p.pod(v, top, o.place)
 	case kind == "Pod":
-		v.fail("apiVersion", "of a Pod is v1, not %s", cnierr.Quote(o.apiVersion))
+		v.fail("apiVersion", "must be v1 for a Pod, not %s", cnierr.Quote(o.apiVersion))
 	case kind == nadKind && o.group(nadGroup):
 		p.nad(v, top, o.place)
 	case kind == nadKind:
-		v.fail("apiVersion", "of a %s is %s/v1, not %s", nadKind, nadGroup, cnierr.Quote(o.apiVersion))
+		v.fail("apiVersion", "must be %s/v1 for a %s, not %s", nadGroup, nadKind, cnierr.Quote(o.apiVersion))
 	case strings.HasSuffix(kind, "List") && top["items"] != nil:
 		p.list(v, top["items"], strings.TrimSuffix(kind, "List"), o.depth)
 	default:
@@ -199,16 +195,16 @@ func (p *parser) take(v *view, top map[string]*yaml.Node, kind string, o typed) 
 	}
 }
 
-func (p *parser) list(v *view, items *yaml.Node, kind string, depth int) {
+func (p *parser) list(v *fieldReader, items *yaml.Node, kind string, depth int) {
 	items = target(items)
 	switch {
 	case isNull(items):
 		return
 	case items.Kind != yaml.SequenceNode:
-		v.fail("items", "is no list")
+		v.fail("items", "must be a list")
 		return
 	case depth >= maxListDepth:
-		v.fail("items", "stands in too many lists")
+		v.fail("items", "is nested in too many lists")
 		return
 	}
 	for _, item := range items.Content {
@@ -219,7 +215,7 @@ func (p *parser) list(v *view, items *yaml.Node, kind string, depth int) {
 	}
 }
 
-func (p *parser) pod(v *view, top map[string]*yaml.Node, place Place) {
+func (p *parser) pod(v *fieldReader, top map[string]*yaml.Node, place Place) {
 	m := v.metadata(top)
 	if v.err != nil {
 		return
@@ -233,7 +229,7 @@ func (p *parser) pod(v *view, top map[string]*yaml.Node, place Place) {
 	p.set.addPod(pod)
 }
 
-func (p *parser) nad(v *view, top map[string]*yaml.Node, place Place) {
+func (p *parser) nad(v *fieldReader, top map[string]*yaml.Node, place Place) {
 	m := v.metadata(top)
 	spec := v.object(top["spec"], "spec")
 	config := v.text(spec, "spec.", "config")
@@ -245,20 +241,19 @@ func (p *parser) nad(v *view, top map[string]*yaml.Node, place Place) {
 	}
 }
 
-// metadata is what is read of an object's metadata.
 type metadata struct {
 	namespace, name, uid string
 	annotations          map[string]string
 }
 
-func (v *view) metadata(top map[string]*yaml.Node) metadata {
+func (v *fieldReader) metadata(top map[string]*yaml.Node) metadata {
 	m, meta := v.names(top)
 	m.annotations = v.annotations(meta)
 	return m
 }
 
-// names reads metadata but for the annotations, and returns its fields.
-func (v *view) names(top map[string]*yaml.Node) (metadata, map[string]*yaml.Node) {
+// names reads an object's identity and also returns the fields of its metadata.
+func (v *fieldReader) names(top map[string]*yaml.Node) (metadata, map[string]*yaml.Node) {
 	meta := v.object(top["metadata"], "metadata")
 	m := metadata{
 		namespace: v.text(meta, "metadata.", "namespace"),
@@ -274,47 +269,47 @@ func (v *view) names(top map[string]*yaml.Node) (metadata, map[string]*yaml.Node
 	return m, meta
 }
 
-// view reads fields of an object and remembers the first thing that is wrong.
-type view struct {
+// fieldReader reads an object's fields and keeps the first error.
+type fieldReader struct {
 	field  string
 	err    error
-	seen   int             // fields looked at
+	seen   int             // fields visited
 	offset int             // lines before the document
-	at     int             // line in the document of what failed, 0 = unknown
-	marks  map[string]Mark // nil when nobody asks
+	at     int             // line of the error in the document, or 0
+	marks  map[string]Mark // nil unless Set.Inspect is set
 }
 
-// place is that of what failed, where it is known to whoever asks for marks; otherwise that of the object.
-func (v *view) place(object Place) Place {
+// place returns the error's position if marks are enabled, and otherwise the object's.
+func (v *fieldReader) place(object Place) Place {
 	if v.marks != nil && v.at > 0 {
 		object.Line = v.offset + v.at
 	}
 	return object
 }
 
-// failAt is fail for what stands at n.
-func (v *view) failAt(n *yaml.Node, field, format string, args ...any) {
+// failAt records an error at node n.
+func (v *fieldReader) failAt(n *yaml.Node, field, format string, args ...any) {
 	if v.err == nil {
 		v.at = n.Line
 	}
 	v.fail(field, format, args...)
 }
 
-func (v *view) fail(field, format string, args ...any) {
+func (v *fieldReader) fail(field, format string, args ...any) {
 	if v.err == nil {
 		v.field, v.err = field, fmt.Errorf(format, args...)
 	}
 }
 
-// object returns the fields of a mapping; absent and null are an empty one.
-func (v *view) object(n *yaml.Node, field string) map[string]*yaml.Node {
+// object returns the fields of a mapping. An absent or null node has none.
+func (v *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
 	out := map[string]*yaml.Node{}
 	v.fields(out, n, field, 0)
 	return out
 }
 
-// fields collects the fields of n, and those that it merges in (<<) and does not set itself.
-func (v *view) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
+// fields adds the fields of n to out, resolving merge keys (<<).
+func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
 	n = target(n)
 	if isNull(n) {
 		return
@@ -322,7 +317,7 @@ func (v *view) fields(out map[string]*yaml.Node, n *yaml.Node, field string, dep
 	v.seen += 1 + len(n.Content)/2
 	switch {
 	case n.Kind != yaml.MappingNode:
-		v.failAt(n, field, "is no object")
+		v.failAt(n, field, "must be an object")
 		return
 	case depth > maxListDepth || v.seen > maxFields:
 		v.fail(field, "merges too many objects")
@@ -334,7 +329,7 @@ func (v *view) fields(out map[string]*yaml.Node, n *yaml.Node, field string, dep
 		key, value := target(n.Content[i]), n.Content[i+1]
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			v.fail(field, "has a key that is no string")
+			v.fail(field, "has a key that is not a string")
 		case key.Tag == "!!merge":
 			merged = append(merged, value)
 		case own[key.Value]:
@@ -357,14 +352,14 @@ func (v *view) fields(out map[string]*yaml.Node, n *yaml.Node, field string, dep
 	}
 }
 
-// text returns a string field; absent and null are "".
-func (v *view) text(fields map[string]*yaml.Node, prefix, key string) string {
+// text returns a string field, or "" if it is absent or null.
+func (v *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) string {
 	n := target(fields[key])
 	if isNull(n) {
 		return ""
 	}
 	if n.Kind != yaml.ScalarNode {
-		v.failAt(n, prefix+cnierr.Bound(key, 64), "is no string; a list or an object is written as a block after a |")
+		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string; quote the JSON or write it as a block scalar (|)")
 		return ""
 	}
 	if v.marks != nil {
@@ -374,12 +369,12 @@ func (v *view) text(fields map[string]*yaml.Node, prefix, key string) string {
 	case "!!str", "!!timestamp": // an unquoted date is a string to Kubernetes
 		return n.Value
 	default:
-		v.failAt(n, prefix+cnierr.Bound(key, 64), "is no string but %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
+		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string, not %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
 		return ""
 	}
 }
 
-// target follows an alias to what it stands for.
+// target resolves an alias.
 func target(n *yaml.Node) *yaml.Node {
 	if n != nil && n.Kind == yaml.AliasNode {
 		return n.Alias

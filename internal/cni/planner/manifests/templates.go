@@ -12,8 +12,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// templateOf says where an object of a kind has the template of its pods; nil: it makes none.
-func templateOf(kind string, o typed) []string {
+// templateOf returns the path of a workload's pod template, or nil for other kinds.
+func templateOf(kind string, o objectInfo) []string {
 	switch kind {
 	case "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet":
 		if o.group("apps") {
@@ -35,11 +35,10 @@ func templateOf(kind string, o typed) []string {
 	return nil
 }
 
-// template takes in the pod that an object would make, under the name kind.name: what the pods will be
-// called nobody knows yet. A runtime never asks for such a name, but lint, explain and the sandbox do.
-func (p *parser) template(v *view, top map[string]*yaml.Node, kind string, path []string, place Place) {
+// template adds a workload's pod template as a pod named KIND.NAME.
+func (p *parser) template(v *fieldReader, top map[string]*yaml.Node, kind string, path []string, place Place) {
 	m, own := v.names(top)
-	if hasMaker(own) {
+	if ownedByWorkload(own) {
 		return
 	}
 	fields := top
@@ -61,17 +60,17 @@ func (p *parser) template(v *view, top map[string]*yaml.Node, kind string, path 
 	p.set.addPod(pod)
 }
 
-// hasMaker says that another object's template made this one, as a Deployment makes ReplicaSets: it
-// keeps those of earlier templates, too, whose faults are mended.
-func hasMaker(meta map[string]*yaml.Node) bool {
-	v := &view{}
+// ownedByWorkload reports whether another workload owns the object. Such objects are skipped, because
+// a Deployment keeps ReplicaSets with outdated templates.
+func ownedByWorkload(meta map[string]*yaml.Node) bool {
+	v := &fieldReader{}
 	return slices.ContainsFunc(elements(meta["ownerReferences"]), func(n *yaml.Node) bool {
 		owner := v.object(n, "")
-		return templateOf(v.text(owner, "", "kind"), typed{apiVersion: v.text(owner, "", "apiVersion")}) != nil
+		return templateOf(v.text(owner, "", "kind"), objectInfo{apiVersion: v.text(owner, "", "apiVersion")}) != nil
 	})
 }
 
-func (v *view) annotations(meta map[string]*yaml.Node) map[string]string {
+func (v *fieldReader) annotations(meta map[string]*yaml.Node) map[string]string {
 	fields := v.object(meta["annotations"], "metadata.annotations")
 	if len(fields) == 0 {
 		return nil

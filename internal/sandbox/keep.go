@@ -24,10 +24,10 @@ import (
 // Holder is the process that keeps a sandbox.
 type Holder struct {
 	PID   int    `json:"pid"`
-	Start uint64 `json:"start"` // clock ticks since boot, so that a reused PID is not taken for it
-	User  bool   `json:"user"`  // it has a user namespace of its own
+	Start uint64 `json:"start"` // start time in clock ticks, which detects PID reuse
+	User  bool   `json:"user"`  // has its own user namespace
 
-	down string // command that takes it down
+	down string // the command that stops it
 }
 
 // newHolder identifies a running process.
@@ -41,7 +41,7 @@ func newHolder(pid int, user bool) (*Holder, error) {
 
 func (h *Holder) process() journal.Process { return journal.Process{PID: h.PID, Start: h.Start} }
 
-// Enter is a shell command that runs a shell in the namespace at path.
+// Enter returns a command that opens a shell in the network namespace at path.
 func (h *Holder) Enter(path string) string {
 	user := ""
 	if h.User {
@@ -50,11 +50,11 @@ func (h *Holder) Enter(path string) string {
 	return fmt.Sprintf("nsenter -t %d%s -m -p -n nsenter --net=%s sh", h.PID, user, path)
 }
 
-// place is the user's directory where one kept sandbox is remembered.
-type place struct {
+// keepDir is the directory that records one kept sandbox.
+type keepDir struct {
 	dir  string
 	lock *os.File
-	log  *os.File // what the holder says when it ends
+	log  *os.File // the holder's stderr and final report
 }
 
 const (
@@ -62,24 +62,24 @@ const (
 	logFile    = "log"
 )
 
-// ErrKept tells that a sandbox is kept already.
-var ErrKept = errors.New("a sandbox is kept already")
+// ErrKept means that a kept sandbox is already running.
+var ErrKept = errors.New("a kept sandbox is already running")
 
-// ErrNotKept tells that there is no kept sandbox.
+// ErrNotKept means that no kept sandbox is running.
 var ErrNotKept = errors.New("no sandbox is kept")
 
-// newPlace prepares the directory for a sandbox to keep.
-func newPlace(dir string) (*place, error) {
+// openKeepDir locks the directory and fails if it records a running sandbox.
+func openKeepDir(dir string) (*keepDir, error) {
 	given := dir
 	dir, err := stateHome(dir)
 	if err != nil {
 		return nil, err
 	}
-	p := &place{dir: dir}
+	p := &keepDir{dir: dir}
 	if p.lock, err = lock(dir); err != nil {
 		return nil, err
 	}
-	if h, err := remembered(dir); err == nil && journal.Alive(h.process()) {
+	if h, err := loadHolder(dir); err == nil && journal.Alive(h.process()) {
 		return nil, errors.Join(fmt.Errorf("%w (process %d); take it down first: %s", ErrKept, h.PID, downCommand(given)), p.lock.Close())
 	}
 	p.log, err = os.OpenFile(filepath.Join(dir, logFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -89,8 +89,8 @@ func newPlace(dir string) (*place, error) {
 	return p, nil
 }
 
-// lock keeps a directory to one run --keep or down until the file is closed: of two
-// sandboxes only one could be remembered, and the other would be nobody's.
+// lock excludes other "run --keep" and "down" commands until the file is closed. The directory can
+// record only one sandbox, so a second would be lost.
 func lock(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -98,14 +98,14 @@ func lock(dir string) (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			err = errors.New("another weft sandbox is being kept or taken down here, wait for it")
+			err = errors.New("another weft sandbox command is using it; wait for it to finish")
 		}
 		return nil, errors.Join(fmt.Errorf("lock state directory %s: %w", dir, err), f.Close())
 	}
 	return f, nil
 }
 
-// downCommand takes down the sandbox that is remembered in the directory given by a flag.
+// downCommand returns the command that stops the sandbox recorded in stateDir.
 func downCommand(stateDir string) string {
 	if stateDir == "" {
 		return "weft sandbox down"
@@ -113,7 +113,7 @@ func downCommand(stateDir string) string {
 	return "weft sandbox down --state-dir " + shellWord(stateDir)
 }
 
-// shellWord is a text as one word of a shell's command.
+// shellWord quotes text for a POSIX shell.
 func shellWord(text string) string {
 	if text != "" && !strings.ContainsFunc(text, func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+,@%:=", r)
@@ -123,12 +123,12 @@ func shellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-func (p *place) close() {
+func (p *keepDir) close() {
 	p.log.Close()
 	p.lock.Close()
 }
 
-func (p *place) remember(h *Holder) error {
+func (p *keepDir) saveHolder(h *Holder) error {
 	data, err := json.Marshal(h)
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (p *place) remember(h *Holder) error {
 	return os.WriteFile(filepath.Join(p.dir, holderFile), append(data, '\n'), 0o600)
 }
 
-func remembered(dir string) (*Holder, error) {
+func loadHolder(dir string) (*Holder, error) {
 	data, err := os.ReadFile(filepath.Join(dir, holderFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotKept
@@ -151,8 +151,8 @@ func remembered(dir string) (*Holder, error) {
 	return h, nil
 }
 
-// stateHome is the given directory, else one in the user's cache, else one below the temporary
-// directory. It is made private to the user, and refused when it is somebody else's.
+// stateHome creates dir, private to the user, and rejects one that another user owns. It defaults to
+// the user's cache or, failing that, the temporary directory.
 func stateHome(dir string) (string, error) {
 	if dir == "" {
 		dir = filepath.Join(os.TempDir(), fmt.Sprintf("weft-%d", os.Geteuid()), "sandbox")
@@ -167,8 +167,7 @@ func stateHome(dir string) (string, error) {
 	return dir, file.Close()
 }
 
-// Down ends the kept sandbox and reports what its deletion found. The error is ErrNotKept
-// when there is none.
+// Down stops the kept sandbox and returns its teardown report, or ErrNotKept.
 func Down(ctx context.Context, dir string) (*Report, error) {
 	if _, err := os.Stat(dir); dir != "" && errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s does not exist", ErrNotKept, dir)
@@ -182,7 +181,7 @@ func Down(ctx context.Context, dir string) (*Report, error) {
 		return nil, err
 	}
 	defer alone.Close()
-	h, err := remembered(dir)
+	h, err := loadHolder(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -195,13 +194,13 @@ func Down(ctx context.Context, dir string) (*Report, error) {
 		return nil, fmt.Errorf("forget sandbox: %w", forget)
 	}
 	if !ended {
-		return nil, fmt.Errorf("%w: its process %d ended by itself, and everything of it with it", ErrNotKept, h.PID)
+		return nil, fmt.Errorf("%w: its process %d has already exited, which removed its pods", ErrNotKept, h.PID)
 	}
 	return report, err
 }
 
-// end tells the holder to take down and waits for its end; false when it does not run any
-// more. The descriptor stays with one process, so that no other one is ever signalled.
+// end stops the holder and waits for it. It returns false if the holder had already exited. A pidfd
+// ensures that a reused PID is never signalled.
 func (h *Holder) end(ctx context.Context) (bool, error) {
 	fd, err := unix.PidfdOpen(h.PID, 0)
 	if errors.Is(err, unix.ESRCH) {
@@ -226,7 +225,7 @@ func (h *Holder) end(ctx context.Context) (bool, error) {
 	return waitEnd(ctx, fd, stopTime)
 }
 
-// waitEnd waits until the process behind a pidfd has ended, and tells whether it has.
+// waitEnd reports whether the process behind a pidfd exits within limit.
 func waitEnd(ctx context.Context, fd int, limit time.Duration) (bool, error) {
 	for until := time.Now().Add(limit); time.Now().Before(until) && ctx.Err() == nil; {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
@@ -240,7 +239,7 @@ func waitEnd(ctx context.Context, fd int, limit time.Duration) (bool, error) {
 	return false, ctx.Err()
 }
 
-// lastReport reads what the holder found when it took down.
+// lastReport reads the teardown report from the holder's log.
 func lastReport(file string) (*Report, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -252,7 +251,7 @@ func lastReport(file string) (*Report, error) {
 	lines.Buffer(nil, 16<<20)
 	for lines.Scan() {
 		var a answer
-		// Other lines are what plugins wrote to stderr.
+		// Other lines are plugin output.
 		if json.Unmarshal(lines.Bytes(), &a) == nil && a.Report != nil {
 			last = a.Report
 		}
@@ -261,7 +260,7 @@ func lastReport(file string) (*Report, error) {
 		return nil, fmt.Errorf("read log of the sandbox: %w", err)
 	}
 	if last == nil {
-		return nil, fmt.Errorf("take down: the sandbox ended without saying what it found; see %s", file)
+		return nil, fmt.Errorf("the sandbox exited without a teardown report; see %s", file)
 	}
 	return last, nil
 }

@@ -22,7 +22,7 @@ func writeFindings(p *output.Page, indent string, findings []Finding) {
 	}
 }
 
-// WriteTable prints the report, a line a finding.
+// WriteTable prints one line per finding.
 func (r *Report) WriteTable(w io.Writer) error {
 	p := output.Page{W: w}
 	writeFindings(&p, "", r.Faults)
@@ -30,13 +30,13 @@ func (r *Report) WriteTable(w io.Writer) error {
 	return p.Err
 }
 
-// Summary is the report in one line.
+// Summary returns the report's counts as one line.
 func (r *Report) Summary() string {
 	return fmt.Sprintf("%s, %s in %s: %s, %s, %s", output.Count(len(r.Faults), "fault"), output.Count(len(r.Warnings), "warning"), output.Count(r.Checked.Files, "file"),
 		output.Count(r.Checked.Pods, "pod"), output.Count(r.Checked.Networks, "network"), output.Count(r.Checked.Configurations, "configuration"))
 }
 
-// WriteTable prints the explanation: pod by pod, attachment by attachment.
+// WriteTable prints each pod's attachments and the decisions behind them.
 func (e *Explanation) WriteTable(w io.Writer) error {
 	p := output.Page{W: w}
 	writeFindings(&p, "", e.Problems)
@@ -63,7 +63,7 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 		p.Line("")
 	}
 	if len(e.Unseen) > 0 {
-		p.Line("Not seen from here:")
+		p.Line("Not checked:")
 	}
 	for _, text := range e.Unseen {
 		p.Line("  %s", text)

@@ -12,9 +12,8 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// TestAnsweredAndNotDone: a plugin that says more than it did is found out, and a pod in its node's
-// network is none of the runtime's business.
-func TestAnsweredAndNotDone(t *testing.T) {
+// An interface that a plugin reports but does not create is an error. A hostNetwork pod is skipped.
+func TestReportedInterfaceIsMissing(t *testing.T) {
 	needNamespaces(t, false)
 	conf := `{"cniVersion":"1.0.0","name":"liar","type":"liar","result":{"cniVersion":"1.0.0","interfaces":[{"name":"net1","sandbox":"${CNI_NETNS}"}]}}`
 	dir := manifestDir(t, map[string]string{"a.yaml": podYAML("a", "liar") + podYAML("host", "nosuch") + "spec: {hostNetwork: true}\n" +
@@ -24,13 +23,13 @@ func TestAnsweredAndNotDone(t *testing.T) {
 	stdout, _, code := run(t, cmd)
 	var r sandbox.Report
 	must(t, json.Unmarshal([]byte(stdout), &r))
-	if code != 1 || len(r.Pods) != 1 || !strings.Contains(r.Pods[0].Error, "network default/liar: its plugin answered that the pod has net1") {
+	if code != 1 || len(r.Pods) != 1 || !strings.Contains(r.Pods[0].Error, "network default/liar: its plugin reported interface net1") {
 		t.Errorf("exit %d, %+v", code, r)
 	}
 }
 
-// TestOneBridgeTwice: the second port of a bridge changes no answer about the first, and a packet to one
-// address of a pod may come in by either. With the kernel's choices each failed in half of the runs.
+// Attaching one bridge several times must pass CHECK and the probes, although the bridge's MAC may
+// change and packets may arrive on any of the interfaces.
 func TestOneBridgeTwice(t *testing.T) {
 	needNamespaces(t, false)
 	dir := manifestDir(t, map[string]string{"a.yaml": bridgeNAD + podYAML("a", "net,net,net,net,net,net") + podYAML("b", "net,net,net,net,net,net")})

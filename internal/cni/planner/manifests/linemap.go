@@ -9,11 +9,11 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// lineMap turns the line numbers of YAML, for which a lone carriage return, NEL, LS and PS
-// end a line as well, into those of everybody else's tools, for which only a line feed does.
+// lineMap converts the YAML parser's line numbers to an editor's. YAML also ends a line at a lone CR,
+// NEL, LS or PS.
 type lineMap struct {
-	feeds []int // the line of the document, from 1, on which each YAML line starts
-	other bool  // the two differ
+	feeds []int // 1-based editor line of each YAML line
+	other bool  // the numberings differ
 }
 
 func yamlLines(doc []byte) lineMap {
@@ -37,8 +37,8 @@ func yamlLines(doc []byte) lineMap {
 	return m
 }
 
-// line is never one that the document does not have: the parser counts some of its
-// complaints from the line after the last.
+// line converts a YAML line, clamped to the document: the parser reports some errors past the last
+// line.
 func (m lineMap) line(yamlLine int) int {
 	return m.feeds[min(max(yamlLine, 1), len(m.feeds))-1]
 }

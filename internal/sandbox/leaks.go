@@ -16,10 +16,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// leftInPod lists what DEL should have removed from a pod's namespace.
-func leftInPod(s sandboxed) ([]string, error) {
+// podLeaks lists the interfaces that remain in a pod after DEL.
+func podLeaks(s podSandbox) ([]string, error) {
 	n, err := kernel.OpenNetns(s.netns)
 	if err != nil {
 		return nil, err
@@ -35,9 +36,9 @@ func leftInPod(s sandboxed) ([]string, error) {
 	return left, err
 }
 
-// leftOnHost lists what is on the host after every pod was deleted, beyond what was there
-// before. Bridges are removed first: the plugin that makes them leaves them for later pods.
-func (h *host) leftOnHost(w wants) ([]string, error) {
+// leaks lists the links and addresses that differ from the initial state. It deletes bridges, which
+// the bridge plugin keeps on purpose.
+func (h *host) leaks(w hostNeeds) ([]string, error) {
 	names, err := linkNames(h.netns)
 	if err != nil {
 		return nil, err
@@ -57,7 +58,7 @@ func (h *host) leftOnHost(w wants) ([]string, error) {
 	}
 	for _, name := range h.links {
 		if !slices.Contains(names, name) {
-			left = append(left, "host interface "+name+", which did not come back")
+			left = append(left, "host interface "+name+", which was not moved back")
 		}
 	}
 	for _, dir := range w.dataDirs {
@@ -70,10 +71,10 @@ func (h *host) leftOnHost(w wants) ([]string, error) {
 	return left, nil
 }
 
-// leftOfWeft lists records, namespaces and processes.
-func leftOfWeft() ([]string, error) {
+// weftLeaks lists remaining records, namespaces and processes.
+func weftLeaks() ([]string, error) {
 	var left []string
-	for _, sub := range []string{"attachments", "devices", "sweep", "quarantine"} {
+	for _, sub := range []string{statedir.Attachments, statedir.Devices, statedir.Sweep, statedir.Quarantine} {
 		files, err := filesBelow(filepath.Join(stateDir, sub), func(string) bool { return true })
 		if err != nil {
 			return nil, err
@@ -97,16 +98,16 @@ func prefixed(prefix string, names []string) []string {
 	return all
 }
 
-// isAddress tells host-local's files of addresses from its lock and its memory of the last one.
+// isAddress reports whether a file of host-local is an address reservation.
 func isAddress(name string) bool {
 	return name != "lock" && !strings.HasPrefix(name, "last_reserved_ip.")
 }
 
-// filesBelow lists the files of a tree whose names are meant; no tree, no files.
-func filesBelow(dir string, meant func(name string) bool) ([]string, error) {
+// filesBelow lists the matching files under dir, which may not exist.
+func filesBelow(dir string, match func(name string) bool) ([]string, error) {
 	var files []string
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && meant(d.Name()) {
+		if err == nil && !d.IsDir() && match(d.Name()) {
 			files = append(files, path)
 		}
 		return err
@@ -117,10 +118,9 @@ func filesBelow(dir string, meant func(name string) bool) ([]string, error) {
 	return files, nil
 }
 
-// ownProcesses lists the processes that this one (the first of its process namespace)
-// started or inherited; those that a user let in from outside (nsenter) are theirs.
+// ownProcesses lists this process's descendants. That excludes shells started with nsenter.
 func ownProcesses() ([]string, error) {
-	// Children that ended are no processes any more once they were waited for.
+	// Reap zombies first.
 	for {
 		pid, err := unix.Wait4(-1, nil, unix.WNOHANG, nil)
 		if pid <= 0 || err != nil {
@@ -152,15 +152,14 @@ func ownProcesses() ([]string, error) {
 	return all, nil
 }
 
-// procStat is what is read of /proc/<pid>/stat.
+// procStat holds fields of /proc/<pid>/stat.
 type procStat struct {
 	name   string
 	parent int
 	start  uint64 // clock ticks since boot
 }
 
-// parseStat reads a process's stat; the name may hold anything, so the last parenthesis ends
-// it. What is no number reads as 0.
+// parseStat parses /proc/<pid>/stat. The name may contain parentheses, so it ends at the last one.
 func parseStat(stat string) procStat {
 	open, end := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
 	if open < 0 || end < open {

@@ -15,28 +15,28 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// fitter goes through a node along a type.
-type fitter struct {
+// schemaChecker compares YAML nodes with a Go type.
+type schemaChecker struct {
 	object driverObject
 	found  []Finding
-	lines  map[string]int // of fields, by their paths
-	bad    []string       // fields that are of another type
+	lines  map[string]int // line by field path
+	bad    []string       // paths of fields with the wrong type
 }
 
-// maxFields bounds what is looked at of one object, which may repeat itself by aliases.
+// maxFields limits the expansion of YAML aliases in one object.
 const maxFields = 1 << 18
 
-// told says whether a field, or what it is in, is of another type: what it has for a value then
-// is nothing to judge.
-func (f *fitter) told(path string) bool {
+// mistyped reports whether a field or one of its parents has the wrong type. Validating its value
+// would only repeat that error.
+func (f *schemaChecker) mistyped(path string) bool {
 	return slices.ContainsFunc(f.bad, func(bad string) bool {
 		rest, ok := strings.CutPrefix(path, bad)
 		return ok && (rest == "" || rest[0] == '.' || rest[0] == '[')
 	})
 }
 
-// line is that of a field, or of what is there of its path.
-func (f *fitter) line(path string) int {
+// line returns the line of a field or of its nearest existing parent.
+func (f *schemaChecker) line(path string) int {
 	for path != "" {
 		if line, ok := f.lines[path]; ok {
 			return line
@@ -46,10 +46,10 @@ func (f *fitter) line(path string) int {
 	return f.object.node.Line
 }
 
-// fit is what of a node is of a type, nil for nothing; the rest is told, and where everything is
-// is noted. An API server drops fields that it does not know, and refuses values of other types;
-// an element of a list that is one leaves its place, so that the others keep theirs.
-func (f *fitter) fit(n *yaml.Node, t reflect.Type, path string, line int) *yaml.Node {
+// prune returns the part of n that matches t, or nil, and records each field's line. Unknown fields
+// are warnings, because the API server drops them. Wrong types are errors. A mistyped list element
+// becomes null, so that the other indexes do not change.
+func (f *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line int) *yaml.Node {
 	n = resolved(n)
 	f.lines[path] = line
 	if n.Tag == "!!null" || len(f.lines) > maxFields {
@@ -73,11 +73,11 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, path string, line int) *yaml.
 	case reflect.Slice:
 		out.Content = nil
 		for i, item := range n.Content {
-			fitting := f.fit(item, t.Elem(), path+"["+strconv.Itoa(i)+"]", item.Line)
-			if fitting == nil {
-				fitting = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
+			pruned := f.prune(item, t.Elem(), path+"["+strconv.Itoa(i)+"]", item.Line)
+			if pruned == nil {
+				pruned = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
 			}
-			out.Content = append(out.Content, fitting)
+			out.Content = append(out.Content, pruned)
 		}
 	case reflect.Map, reflect.Struct:
 		out.Content = f.members(n, t, path)
@@ -85,7 +85,7 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, path string, line int) *yaml.
 	return &out
 }
 
-// boolean is what kubectl takes a plain word for: it reads YAML 1.1, in which "yes" is true.
+// boolean recognises YAML 1.1 booleans such as "yes", which kubectl accepts.
 func boolean(n *yaml.Node) (value, is bool) {
 	if n.Kind != yaml.ScalarNode || n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle|yaml.TaggedStyle) != 0 {
 		return false, false
@@ -94,7 +94,7 @@ func boolean(n *yaml.Node) (value, is bool) {
 	return value, value || slices.Contains([]string{"n", "N", "no", "No", "NO", "off", "Off", "OFF"}, n.Value)
 }
 
-func (f *fitter) members(n *yaml.Node, t reflect.Type, path string) []*yaml.Node {
+func (f *schemaChecker) members(n *yaml.Node, t reflect.Type, path string) []*yaml.Node {
 	var content []*yaml.Node
 	seen := map[string]bool{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -103,21 +103,21 @@ func (f *fitter) members(n *yaml.Node, t reflect.Type, path string) []*yaml.Node
 		of, known := memberType(t, key.Value)
 		switch {
 		case seen[key.Value]:
-			f.found = append(f.found, f.object.finding(SeverityFault, key.Line, at, "stands there twice"))
+			f.found = append(f.found, f.object.finding(SeverityFault, key.Line, at, "is defined twice"))
 			continue
 		case !known:
-			f.found = append(f.found, f.object.finding(SeverityWarning, key.Line, at, "is no field that Weft knows; it has no effect"))
+			f.found = append(f.found, f.object.finding(SeverityWarning, key.Line, at, "is an unknown field and has no effect"))
 			continue
 		}
 		seen[key.Value] = true
-		if fitting := f.fit(value, of, at, key.Line); fitting != nil {
-			content = append(content, key, fitting)
+		if pruned := f.prune(value, of, at, key.Line); pruned != nil {
+			content = append(content, key, pruned)
 		}
 	}
 	return content
 }
 
-// memberType is the type that the value of a key has.
+// memberType returns the type of a map value or struct field.
 func memberType(t reflect.Type, key string) (reflect.Type, bool) {
 	if t.Kind() == reflect.Map {
 		return t.Elem(), true
@@ -138,7 +138,7 @@ func typeNames(tag string) string {
 	return "a " + strings.TrimPrefix(tag, "!!")
 }
 
-// quoting helps with what YAML does not take for the string that it looks like, such as 0x15b3.
+// quoting suggests quotes for a scalar such as 0x15b3.
 func quoting(want string, n *yaml.Node) string {
 	if want != "!!str" || n.Kind != yaml.ScalarNode {
 		return ""
@@ -146,25 +146,25 @@ func quoting(want string, n *yaml.Node) string {
 	return ": write " + strconv.Quote(n.Value)
 }
 
-// doubts warns of what is right, and hardly meant.
-func (f *fitter) doubts(spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec, path *field.Path) {
+// checkPools warns about valid pools that can never contain a device.
+func (f *schemaChecker) checkPools(spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec, path *field.Path) {
 	for i, p := range spec.Pools {
 		at := path.Child("pools").Index(i)
-		if f.told(at.String()) {
+		if f.mistyped(at.String()) {
 			continue
 		}
 		if p.Filter == nil {
-			f.warn(at, "has no filter: nothing is in it, and it is not published; {} stands for all devices")
+			f.warn(at, "has no filter, so it is empty and not published; use filter: {} to select all devices")
 			continue
 		}
 		for j, manager := range p.Filter.DeviceManagers {
 			if manager != "sr-iov" && manager != "dummy" {
-				f.warn(at.Child("filter", "deviceManagers").Index(j), strconv.Quote(manager)+" is no device manager that Weft has (sr-iov, dummy): none of its devices will be there")
+				f.warn(at.Child("filter", "deviceManagers").Index(j), strconv.Quote(manager)+" matches no device; the device managers are sr-iov and dummy")
 			}
 		}
 	}
 }
 
-func (f *fitter) warn(at *field.Path, text string) {
+func (f *schemaChecker) warn(at *field.Path, text string) {
 	f.found = append(f.found, f.object.finding(SeverityWarning, f.line(at.String()), at.String(), text))
 }
