@@ -15,13 +15,13 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/install"
 )
 
-const usage = `weft-agent is the brain of a node: it plans the networks of pods for weft-cni, writes
-their network-status and publishes the node's CNI configuration.
+const usage = `weft-agent runs on every node. It plans pod networks for weft-cni, writes the
+network-status annotation and publishes the node's CNI configuration.
 
   weft-agent [run] [flags]           run until SIGTERM
-  weft-agent check-config [flags]    tell every fault of the configuration
-  weft-agent install [flags]         put weft-cni into cni.binDir
-  weft-agent uninstall [flags]       take the published configuration and weft-cni away
+  weft-agent check-config [flags]    report all errors in the configuration
+  weft-agent install [flags]         copy weft-cni to cni.binDir
+  weft-agent uninstall [flags]       remove the published configuration and weft-cni
   weft-agent withdraw [flags]        remove the conflist, then release the networks of pods as they
                                      are deleted; /readyz succeeds when no pod needs Weft
   weft-agent self-test               check the network-status of the "helm test" pod
@@ -34,26 +34,25 @@ Examples:
   weft-agent uninstall --config /etc/weft/agent.yaml --force
 
 Flags:
-  --config FILE            YAML, see docs/reference/configuration.md; without it every key has its default
-  --node-name NAME         comes before nodeName of the file; else NODE_NAME, else the hostname
-  --kubeconfig FILE        comes before kubeconfig of the file; else the pod's service account
-  --enable-network-driver  comes before networkDriver.enabled of the file
-                           (also: --enable-cilium-network-driver)
-  --source FILE            install: the weft-cni to put there, instead of the one beside weft-agent
+  --config FILE            YAML config file (optional; see docs/reference/configuration.md)
+  --node-name NAME         overrides nodeName (fallback: $NODE_NAME, then the hostname)
+  --kubeconfig FILE        overrides kubeconfig (fallback: the pod's service account)
+  --enable-network-driver  overrides networkDriver.enabled
+                           (alias: --enable-cilium-network-driver)
+  --source FILE            install: the weft-cni to copy (default: the one next to weft-agent)
   --plugins A,B            install: also copy these CNI plugins from the same directory, if missing
-  --force                  uninstall: first detach what pods still have; without it they keep it
-                           and nothing is taken away
+  --force                  uninstall: detach the networks of remaining pods first; without it,
+                           nothing is removed while pods have attachments
   --help                   show this text
   --version                show the version
 
-Exit codes: 0 fine, 1 something failed, 2 wrong usage or configuration; then every fault was
-told and nothing was touched.
+Exit codes: 0 success, 1 failure, 2 invalid usage or configuration (nothing was changed).
 `
 
-// errHelp: the usage was asked for.
+// errHelp signals a request for the usage text.
 var errHelp = errors.New("help")
 
-// options are what the command line says.
+// options is the parsed command line.
 type options struct {
 	command   string
 	config    string
@@ -72,7 +71,7 @@ func parse(args []string) (options, error) {
 			return o, errHelp
 		}
 		if !slices.Contains(commands, args[0]) {
-			return o, fmt.Errorf("unknown command %q; there are %s", args[0], strings.Join(commands, ", "))
+			return o, fmt.Errorf("unknown command %q; valid commands: %s", args[0], strings.Join(commands, ", "))
 		}
 		o.command, args = args[0], args[1:]
 	}
@@ -116,9 +115,8 @@ func parse(args []string) (options, error) {
 	return o, err
 }
 
-// fallback is the node's name when nobody wrote one: NODE_NAME, else the hostname in the
-// form in which the kubelet takes it.
-func (h host) fallback() string {
+// defaultNodeName returns $NODE_NAME, or else the hostname normalized as the kubelet does.
+func (h host) defaultNodeName() string {
 	if h.nodeName != "" {
 		return h.nodeName
 	}
@@ -129,16 +127,15 @@ func (h host) fallback() string {
 	return strings.ToLower(strings.TrimSpace(name))
 }
 
-// faults tells every fault of the configuration, one a line.
-func (h host) faults(err error) int {
+// configErrors prints one error per line and returns the exit code.
+func (h host) configErrors(err error) int {
 	for line := range strings.Lines(err.Error()) {
 		fmt.Fprintf(h.stderr, "weft-agent: %s\n", strings.TrimSpace(line))
 	}
 	return 2
 }
 
-// places are where the configuration says that things are.
-func places(cfg config.Config, o options) install.Options {
+func installOptions(cfg config.Config, o options) install.Options {
 	return install.Options{
 		ConfDir: cfg.CNI.ConfDir, ConfName: cfg.CNI.ConfName, BinDir: cfg.CNI.BinDir, StateDir: cfg.StateDir,
 		AgentSocket: cfg.AgentSocket(), Source: o.source, Force: o.force,

@@ -21,7 +21,7 @@ import (
 )
 
 func (h host) install(ctx context.Context, cfg config.Config, o options) error {
-	changed, err := install.Install(ctx, places(cfg, o))
+	changed, err := install.Install(ctx, installOptions(cfg, o))
 	switch {
 	case err != nil:
 		return err
@@ -33,7 +33,7 @@ func (h host) install(ctx context.Context, cfg config.Config, o options) error {
 	if o.plugins == "" {
 		return nil
 	}
-	added, err := install.AddPlugins(places(cfg, o), strings.Split(o.plugins, ","))
+	added, err := install.AddPlugins(installOptions(cfg, o), strings.Split(o.plugins, ","))
 	for _, name := range added {
 		fmt.Fprintf(h.stderr, "installed %s in %s\n", name, cfg.CNI.BinDir)
 	}
@@ -46,7 +46,7 @@ func (h host) withdraw(ctx context.Context, cfg config.Config, o options) error 
 	if err != nil {
 		return fmt.Errorf("withdraw needs access to the host's PID 1; grant the privileges of deploy/upkeep: %w", err)
 	}
-	w := &install.Withdrawal{Options: places(cfg, o), Host: namespaces, ResultsDir: applier.DefaultResultsDir, Interval: 5 * time.Second}
+	w := &install.Withdrawal{Options: installOptions(cfg, o), Host: namespaces, ResultsDir: applier.DefaultResultsDir, Interval: 5 * time.Second}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx, h.stderr) })
 	if cfg.MetricsAddress != "" {

@@ -1,12 +1,9 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command weft-agent is the brain of a node: it plans for weft-cni, writes network-status
-// and publishes the node's CNI configuration (architecture 2, 4.4). It also puts weft-cni
-// on the host and takes it away again.
+// Command weft-agent is Weft's node agent. It also installs and uninstalls weft-cni on the host.
 //
-// It owns flags, the environment and exit codes: 0 fine, 1 something failed, 2 wrong usage
-// or configuration, of which every fault was told and for which nothing was touched.
+// This package handles flags, the environment and exit codes; see internal/agent for the rest.
 package main
 
 import (
@@ -30,13 +27,13 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGINT, unix.SIGTERM)
 	defer stop()
-	// The first signal ends the work in order; a second one ends the process.
+	// The first signal starts a graceful shutdown; a second one kills the process.
 	context.AfterFunc(ctx, stop)
 	h := host{nodeName: os.Getenv("NODE_NAME"), hostname: os.Hostname, stdout: os.Stdout, stderr: os.Stderr}
 	os.Exit(h.run(ctx, os.Args[1:])) //nolint:gocritic // stop only matters while running
 }
 
-// host is what the command takes from its surroundings.
+// host is the process environment. Tests replace it.
 type host struct {
 	nodeName       string // NODE_NAME
 	hostname       func() (string, error)
@@ -57,19 +54,19 @@ func (h host) run(ctx context.Context, args []string) int {
 		fmt.Fprintln(h.stdout, "weft-agent", version.String())
 		return 0
 	}
-	o.overrides.FallbackNodeName = h.fallback()
+	o.overrides.FallbackNodeName = h.defaultNodeName()
 	cfg, err := config.Load(o.config, o.overrides)
 	if err != nil {
-		return h.faults(err)
+		return h.configErrors(err)
 	}
 	switch o.command {
 	case "check-config":
-		fmt.Fprintln(h.stdout, "the configuration is fine")
+		fmt.Fprintln(h.stdout, "the configuration is valid")
 		return 0
 	case "install":
 		err = h.install(ctx, cfg, o)
 	case "uninstall":
-		err = install.Uninstall(ctx, places(cfg, o), h.stderr)
+		err = install.Uninstall(ctx, installOptions(cfg, o), h.stderr)
 	case "withdraw":
 		err = h.withdraw(ctx, cfg, o)
 	case "self-test":
@@ -79,7 +76,7 @@ func (h host) run(ctx context.Context, args []string) int {
 		klog.SetSlogLogger(log.With("part", "client-go"))
 		a, ferr := agent.New(cfg, version.String(), log)
 		if ferr != nil {
-			return h.faults(ferr)
+			return h.configErrors(ferr)
 		}
 		err = a.Run(ctx)
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestRun: what ends before anything is started: output and exit codes.
+// TestRun checks the output and exit code of invocations that do not start the agent.
 func TestRun(t *testing.T) {
 	dir := t.TempDir()
 	good, bad := filepath.Join(dir, "good.yaml"), filepath.Join(dir, "bad.yaml")
@@ -29,26 +29,26 @@ func TestRun(t *testing.T) {
 		args           []string
 		hostname       func() (string, error)
 		code           int
-		stdout, stderr string // the whole, or a part that starts with "…"
+		stdout, stderr string // exact, or a substring if it starts with "…"
 	}{
 		"help":            {[]string{"--help"}, named, 0, usage, ""},
 		"help command":    {[]string{"help"}, named, 0, usage, ""},
 		"help of one":     {[]string{"install", "-h"}, named, 0, usage, ""},
 		"version":         {[]string{"--version"}, named, 0, "…weft-agent ", ""},
-		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; there are run, check-config, install, uninstall, withdraw, self-test\nSee weft-agent --help.\n"},
+		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; valid commands: run, check-config, install, uninstall, withdraw, self-test\nSee weft-agent --help.\n"},
 		"unknown flag":    {[]string{"--frob"}, named, 2, "", "weft-agent: flag provided but not defined: -frob\nSee weft-agent --help.\n"},
 		"an argument":     {[]string{"run", "x"}, named, 2, "", "weft-agent: unexpected argument \"x\"\nSee weft-agent --help.\n"},
 		"another's flag":  {[]string{"install", "--force"}, named, 2, "", "weft-agent: flag --force belongs to weft-agent uninstall\nSee weft-agent --help.\n"},
-		"a good file":     {[]string{"check-config", "--config", good}, named, 0, "the configuration is fine\n", ""},
-		"flags first":     {[]string{"check-config", "--config", good, "--node-name", "B"}, named, 2, "", "…flag --node-name: nodeName: \"B\" is no name"},
-		"the alias":       {[]string{"check-config", "--config", good, "--enable-cilium-network-driver"}, named, 0, "the configuration is fine\n", ""},
+		"a good file":     {[]string{"check-config", "--config", good}, named, 0, "the configuration is valid\n", ""},
+		"flags first":     {[]string{"check-config", "--config", good, "--node-name", "B"}, named, 2, "", "…flag --node-name: nodeName: \"B\" is not a valid node name"},
+		"the alias":       {[]string{"check-config", "--config", good, "--enable-cilium-network-driver"}, named, 0, "the configuration is valid\n", ""},
 		"a bad file": {
 			[]string{"run", "--config", bad},
 			named, 2, "",
-			"weft-agent: " + bad + ":2: x: is no key of the agent\nweft-agent: " + bad + ":3: cni.binDir: \"bin\" is not absolute\n",
+			"weft-agent: " + bad + ":2: x: unknown key\nweft-agent: " + bad + ":3: cni.binDir: \"bin\" is not an absolute path\n",
 		},
 		"no file":            {[]string{"--config", dir + "/none"}, named, 2, "", "weft-agent: " + dir + "/none: cannot be read: no such file or directory\n"},
-		"no name":            {[]string{"check-config"}, func() (string, error) { return "", errors.New("none") }, 2, "", "…weft-agent: nodeName: is not given"},
+		"no name":            {[]string{"check-config"}, func() (string, error) { return "", errors.New("none") }, 2, "", "…weft-agent: nodeName: is not set"},
 		"nothing to install": {[]string{"install", "--config", good, "--source", dir + "/none"}, named, 1, "", "…weft-agent: "},
 	} {
 		var stdout, stderr bytes.Buffer
@@ -68,7 +68,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestInstall: the plugin gets where the configuration says, once, and away again.
+// Install and uninstall use the configured paths and are idempotent.
 func TestInstall(t *testing.T) {
 	dir := t.TempDir()
 	bin, source := filepath.Join(dir, "bin"), filepath.Join(dir, "image")

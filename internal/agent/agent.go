@@ -13,12 +13,15 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/agent/debugview"
 	"github.com/weftnet/weft/internal/agent/metrics"
+	"github.com/weftnet/weft/internal/agent/netdriver"
 	"github.com/weftnet/weft/internal/agent/readiness"
 	"github.com/weftnet/weft/internal/agent/recent"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/cni/node/kubepods"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -26,90 +29,110 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/server"
 	"github.com/weftnet/weft/internal/health"
 	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/logs"
 )
 
-// Agent is one node's agent, made and not yet running.
+// Agent is the node agent. Create it with New and start it with Run.
 type Agent struct {
 	cfg     config.Config
 	version string
 	log     *slog.Logger
-	started time.Time
 
-	ready      *readiness.Machine
+	ready      *readiness.Tracker
 	cluster    *informers.Cluster
 	observer   *recordwatch.Observer
 	kubelet    *podresources.Source
 	source     *cached.Source
 	reconciler *podstatus.Reconciler
-	keeper     *applier.Keeper
+	applier    *applier.Applier
 	planner    *server.Server
 	publisher  *conflist.Publisher
 	metrics    *metrics.Metrics
-	health     *health.Server // nil = none is wanted
+	health     *health.Server // nil if metricsAddress is empty
 	debug      *debug.Server
-	driver     *networkDriver // nil = it is off
-	machines   component      // nil = virtual machines are not reported
-	differing  func() (differ, all int)
+	view       *debugview.View
+	driver     *netdriver.Driver // nil if the network driver is disabled
+	machines   component         // nil if VMI reporting is disabled
 	recent     *recent.Recent
 }
 
-// New makes an agent of a version. It touches nothing; the error joins every fault of the
-// configuration, each with its key.
+// New builds an agent without touching the node. It returns all configuration errors, joined.
 func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
-	lately := recent.New(time.Now)
-	log = listening(log, lately)
-	a := &Agent{cfg: cfg, version: version, log: log, recent: lately, ready: readiness.New(time.Now, conditions(cfg)...)}
-	var faults []error
-	made := func(err error) {
+	activity := recent.New(time.Now)
+	log = slog.New(activity.Handler(log.Handler(), logs.Redact())) // weft top shows logged warnings
+	a := &Agent{cfg: cfg, version: version, log: log, recent: activity, ready: readiness.New(time.Now, conditions(cfg)...)}
+	var errs []error
+	collect := func(err error) {
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 	}
 	part := func(name string) *slog.Logger { return log.With("part", name) }
 	var err error
 	a.cluster, err = informers.New(informers.Config{
-		NodeName: cfg.NodeName, Kubeconfig: cfg.Kubeconfig, UserAgent: "weft-agent/" + version, Outline: outline,
+		NodeName: cfg.NodeName, Kubeconfig: cfg.Kubeconfig, UserAgent: "weft-agent/" + version, Outline: debugview.Outline,
 	}, part("informers"))
-	made(err)
+	collect(err)
 	a.observer, err = recordwatch.New(cfg.StateDir, part("observe"))
-	made(err)
-	a.publisher, err = conflist.New(a.publishing(), part("confpub"))
-	made(err)
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	collect(err)
+	a.publisher, err = conflist.New(a.conflistOptions(), part("confpub"))
+	collect(err)
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
 	}
-	a.kubelet = podresources.New(podresources.Config{KubeletDir: cfg.CNI.KubeletDir, Observe: a.askedKubelet, Log: part("devices")})
-	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.own})
-	a.reconciler = podstatus.New(a.reconciling(), a.observer, pods{a.cluster}, part("reconcile"))
-	a.keeper = applier.New(a.keeping(), part("upkeep"))
+	a.kubelet = podresources.New(podresources.Config{KubeletDir: cfg.CNI.KubeletDir, Observe: a.observeKubelet, Log: part("devices")})
+	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices})
+	pods := kubepods.Pods{Cluster: a.cluster}
+	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
+	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
 	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
-	made(err)
-	a.metrics = metrics.New(version, a.numbers())
+	collect(err)
+	a.metrics = metrics.New(version, a.metricSources())
 	if cfg.MetricsAddress != "" {
 		a.health = health.New(health.Options{
 			Address: cfg.MetricsAddress, Metrics: a.metrics.Handler(), Ready: a.ready.Ready, PProf: cfg.PProf,
 		}, part("health"))
 	}
-	a.debug = debug.New(cfg.DebugSocket(), view{a}, part("debug"))
-	a.debug.ServeTop(view{a})
+	a.view = &debugview.View{
+		Config: cfg, Version: version, Ready: a.ready, Cluster: a.cluster, Records: a.observer, Status: a.reconciler,
+		Applier: a.applier, Publisher: a.publisher, Recent: activity, Kubelet: a.kubelet, Claimed: a.claimedDevices,
+	}
+	a.debug = debug.New(cfg.DebugSocket(), a.view, part("debug"))
+	a.debug.ServeTop(a.view)
 	if cfg.NetworkDriver.Enabled {
-		a.driver, err = newNetworkDriver(a, part("network-driver"))
-		made(err)
-		if err == nil {
-			a.debug.ServeTables(a.driver.store.Dump)
-			a.debug.ServeDriver(driverView{a.driver})
-		}
+		collect(a.addDriver(part("network-driver")))
 	}
 	if machines, err := newMachines(a, part("vmi")); err != nil {
-		made(err)
+		collect(err)
 	} else if machines != nil {
-		a.machines, a.differing = machines, machines.Differing
+		a.machines, a.view.VMIs = machines, machines.Differing
 	}
 	a.connect()
-	return a, errors.Join(faults...)
+	return a, errors.Join(errs...)
 }
 
-// conditions are those of readiness: of an agent that only serves claims, nothing of the CNI part.
+func (a *Agent) addDriver(log *slog.Logger) (err error) {
+	a.driver, err = netdriver.New(netdriver.Options{
+		Config: a.cfg, Cluster: a.cluster, Records: a.observer, Ready: a.ready, Metrics: a.metrics, Recent: a.recent,
+	}, log)
+	if err != nil {
+		return err
+	}
+	a.debug.ServeTables(a.driver.DumpTables)
+	a.debug.ServeDriver(a.driver)
+	a.view.Devices = a.driver.DeviceCounts
+	return nil
+}
+
+// OnMachine makes the network driver use k instead of the real kernel, so that a test can run the
+// agents of several nodes in one process. Call it before Run.
+func (a *Agent) OnMachine(k netdriver.Kernel) {
+	if a.driver != nil {
+		a.driver.UseKernel(k)
+	}
+}
+
+// conditions lists the readiness conditions that apply to cfg.
 func conditions(cfg config.Config) []string {
 	if cfg.CNI.Enabled {
 		return readiness.Order()
@@ -118,35 +141,27 @@ func conditions(cfg config.Config) []string {
 }
 
 const (
-	socketMode = 0o600
-	folderMode = 0o755 // of the sockets' folder; each socket guards itself
+	socketMode    = 0o600
+	socketDirMode = 0o755 // each socket restricts access by its own mode
 )
 
-// own are the devices that the network driver prepared for a pod, where it is on.
-func (a *Agent) own(podUID string) (drawn map[string][]string, driver string) {
-	if a.driver == nil {
-		return nil, ""
-	}
-	return a.driver.own(podUID)
-}
-
-// connect has the parts tell each other what changes.
+// connect subscribes the components to each other's changes.
 func (a *Agent) connect() {
-	a.observer.Timings(a.timed)
-	a.publisher.Notify(a.published)
+	a.observer.Timings(a.observeTiming)
+	a.publisher.Notify(a.conflistChanged)
 	a.cluster.NotifyPods(func(r informers.Ref) {
 		a.reconciler.Pod(planner.PodRef(r))
-		a.keeper.Wake()
+		a.applier.Wake()
 	})
-	a.observer.Notify(func(string) { a.keeper.Wake() })
+	a.observer.Notify(func(string) { a.applier.Wake() })
 }
 
-// Run runs the agent until ctx ends or a part of it fails.
+// Run runs the agent until ctx is canceled or a component fails.
 func (a *Agent) Run(ctx context.Context) error {
-	a.started = time.Now()
-	a.log.Info("agent starts", "version", a.version, "node", a.cfg.NodeName, "state_dir", a.cfg.StateDir, "conf", a.confPath())
-	if err := os.MkdirAll(a.cfg.SocketDir, folderMode); err != nil {
-		return fmt.Errorf("socketDir: %w", err)
+	a.view.Started = time.Now()
+	a.log.Info("starting agent", "version", a.version, "node", a.cfg.NodeName, "state_dir", a.cfg.StateDir, "conf", a.cfg.ConfPath())
+	if err := os.MkdirAll(a.cfg.SocketDir, socketDirMode); err != nil {
+		return fmt.Errorf("create socketDir: %w", err)
 	}
 	g := newGroup(ctx, a.log)
 	if a.health != nil {
@@ -155,9 +170,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.goBack(task{"informers", a.cluster.Run})
 	g.goBack(task{"record observer", a.observer.Run})
 	g.goBack(task{"status reconciler", a.reconciler.Run})
-	g.goBack(task{"readiness", a.watch})
-	g.goBack(task{"publishing gate", a.gate})
-	g.goBack(task{a.debug.String(), a.inspect})
+	g.goBack(task{"readiness", a.trackStartup})
+	g.goBack(task{"publishing gate", a.gatePublishing})
+	g.goBack(task{a.debug.String(), a.serveDebug})
 	if a.driver != nil {
 		g.goBack(a.driver)
 	}
@@ -165,25 +180,25 @@ func (a *Agent) Run(ctx context.Context) error {
 		g.goBack(a.machines)
 	}
 	if a.cfg.CNI.Enabled {
-		g.goFront(task{"orphans", a.keeper.Run})
-		g.goFront(task{"hot-plug", a.keeper.RunPlug}) // its orders ask the planner
+		g.goFront(task{"orphans", a.applier.RunCleanup})
+		g.goFront(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
 		g.goFront(a.planner)
 		g.goFront(a.publisher)
 	}
 	err := g.wait(func(reason string) {
 		a.ready.Stop(reason)
-		a.log.Info("agent ends", "reason", reason)
+		a.log.Info("stopping agent", "reason", reason)
 	})
 	if err != nil {
 		return fmt.Errorf("run agent: %w", err)
 	}
-	a.log.Info("agent has ended")
+	a.log.Info("agent stopped")
 	return nil
 }
 
-// inspect serves the debug socket once the planner's is this agent's: of two agents on one
-// node, the second must not take the first one's. Without the CNI part there is no such socket.
-func (a *Agent) inspect(ctx context.Context) error {
+// serveDebug serves the debug socket once this agent owns the planner socket, so that a second agent
+// on the node cannot take over the debug socket of the first.
+func (a *Agent) serveDebug(ctx context.Context) error {
 	if !a.cfg.CNI.Enabled {
 		return a.debug.Run(ctx)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestOneADDIsOneWrite: the real agent and the real plugin, through the published conf, in
-// a network namespace. In the steady state an ADD reads nothing of the API and writes once.
+// With the real agent and plugin, an ADD makes no API reads and one write. DEL works without the
+// agent.
 func TestOneADDIsOneWrite(t *testing.T) {
 	r := newRig(t)
 	r.server.Apply(r.pod("web", "neta"))
@@ -34,7 +34,7 @@ func TestOneADDIsOneWrite(t *testing.T) {
 	before := r.read(r.published())
 	r.stop()
 	if r.read(r.published()) != before {
-		t.Error("the published conf did not stay as it was when the agent ended")
+		t.Error("stopping the agent changed the published conflist")
 	}
 	r.del("web")
 	if d := cmp.Diff([]string{"pb DEL net1", "pa DEL eth0"}, r.calls()); d != "" {
@@ -44,21 +44,21 @@ func TestOneADDIsOneWrite(t *testing.T) {
 
 	r.startReady()
 	if r.read(r.published()) != before {
-		t.Error("the published conf did not stay as it was when the agent started again")
+		t.Error("restarting the agent changed the published conflist")
 	}
-	if d := cmp.Diff([]string{"patch pods web status"}, r.requests()); d != "" { // of the first ADD: a start only watches
+	if d := cmp.Diff([]string{"patch pods web status"}, r.requests()); d != "" { // still the first ADD's write
 		t.Error(d)
 	}
 }
 
-// TestPlainPodsWithoutAgent: they need no agent; their status is written when it comes.
+// Pods without secondary networks start without the agent and get their status when it returns.
 func TestPlainPodsWithoutAgent(t *testing.T) {
 	r := newRig(t)
 	r.server.Apply(r.pod("plain", ""))
 	r.startReady()
 	r.stop()
 	r.add("plain", "")
-	if code, out := r.cni("ADD", "web", asks("neta")); code == 0 || !strings.Contains(out, `"code": 11`) && !strings.Contains(out, `"code":11`) {
+	if code, out := r.cni("ADD", "web", podAnnotations("neta")); code == 0 || !strings.Contains(out, `"code": 11`) && !strings.Contains(out, `"code":11`) {
 		t.Errorf("a pod with networks, without agent: exit %d: %s", code, out)
 	}
 	if got := r.status("plain"); got != nil {
@@ -70,17 +70,16 @@ func TestPlainPodsWithoutAgent(t *testing.T) {
 	r.wantClean()
 }
 
-// TestMendedNetwork: a NAD that is missing is told to the pod's owner; once it is there the
-// ADD succeeds, at once.
-func TestMendedNetwork(t *testing.T) {
+// A missing NAD causes an event. Once it is created, the next ADD succeeds.
+func TestMissingNADCreatedLater(t *testing.T) {
 	r := newRig(t)
 	r.server.Apply(r.pod("web", "netz"))
 	r.startReady()
-	code, out := r.cni("ADD", "web", asks("netz"))
+	code, out := r.cni("ADD", "web", podAnnotations("netz"))
 	if code != 1 || !strings.Contains(out, "default/netz") {
 		t.Errorf("exit %d: %s", code, out)
 	}
-	r.await("the owner is told", func() bool {
+	r.await("the failure is reported", func() bool {
 		events := r.server.Events("default")
 		return len(events) == 1 && events[0].Reason == "NoNetworkFound" && events[0].Pod == "web" && strings.Contains(events[0].Message, "default/netz")
 	})
@@ -93,8 +92,8 @@ func TestMendedNetwork(t *testing.T) {
 	r.wantClean()
 }
 
-// TestWrongConfiguration: every fault is told, the exit code is 2, and nothing is made.
-func TestWrongConfiguration(t *testing.T) {
+// An invalid configuration reports every error, exits with 2 and creates nothing.
+func TestInvalidConfiguration(t *testing.T) {
 	r := newRig(t)
 	r.config["nodeName"], r.config["unknown"], r.config["networkDriver"] = "A", true, map[string]any{"enabled": "perhaps"}
 	for _, command := range []string{"run", "check-config", "install", "uninstall"} {
@@ -105,7 +104,7 @@ func TestWrongConfiguration(t *testing.T) {
 		}
 		for _, part := range []string{"agent.yaml:1: nodeName: ", "agent.yaml:1: unknown: ", "agent.yaml:1: networkDriver.enabled: "} {
 			if !strings.Contains(string(out), part) {
-				t.Errorf("%s: %q is not told in\n%s", command, part, out)
+				t.Errorf("%s: %q is missing from\n%s", command, part, out)
 			}
 		}
 	}
@@ -126,9 +125,8 @@ func TestWrongConfiguration(t *testing.T) {
 	}
 }
 
-// TestServes: metrics, health and the debug socket of a running agent; and no secret in any
-// of them, nor in the log.
-func TestServes(t *testing.T) {
+// Metrics, health and the debug socket work, and neither they nor the log leak the token.
+func TestEndpoints(t *testing.T) {
 	r := newRig(t)
 	r.config["pprof"] = true
 	r.server.Apply(r.pod("web", "neta") + "\n---\n" + r.pod("waits", "neta,netz"))
@@ -162,7 +160,7 @@ func TestServes(t *testing.T) {
 			strings.Contains(text, `weft_cni_duration_seconds_count{plugin="pb",verb="ADD"} 1`) &&
 			strings.Contains(text, "weft_lane_wait_seconds_count 1") && strings.Contains(text, `weft_records{state="finished"} 1`)
 	})
-	seen = append(seen, r.shown()...)
+	seen = append(seen, r.checkDebugSocket()...)
 	r.stop()
 	seen = append(seen, r.agent.log.String())
 	for _, text := range seen {
@@ -172,8 +170,8 @@ func TestServes(t *testing.T) {
 	}
 }
 
-// shown checks what the debug socket shows of two pods, and gives all of it.
-func (r *rig) shown() []string {
+// checkDebugSocket checks the responses for the two pods and returns them.
+func (r *rig) checkDebugSocket() []string {
 	t := r.t
 	c := r.debug()
 	node, err := c.Node(t.Context())

@@ -19,7 +19,7 @@ import (
 	podresourcesv1 "k8s.io/kubelet/pkg/apis/podresources/v1"
 )
 
-// busyKubelet is a pod-resources socket that turns the first calls away.
+// busyKubelet is a pod-resources server that rate-limits the first calls.
 type busyKubelet struct {
 	podresourcesv1.UnimplementedPodResourcesListerServer
 	mu    sync.Mutex
@@ -41,9 +41,8 @@ func (k *busyKubelet) Get(_ context.Context, req *podresourcesv1.GetPodResources
 	}}, nil
 }
 
-// TestDevicesOfTheKubelet (B33): a kubelet that answers ResourceExhausted twice, then data, costs a
-// pod nothing; each network is given its device; a pod whose networks draw from nothing costs
-// the kubelet nothing.
+// Rate-limited kubelet calls are retried and each network gets its own device. The kubelet is not
+// queried for pods that need no device.
 func TestDevicesOfTheKubelet(t *testing.T) {
 	r := newRig(t)
 	k := &busyKubelet{busy: 2}
@@ -85,7 +84,7 @@ func TestDevicesOfTheKubelet(t *testing.T) {
 			t.Errorf("%s is not given %s:\n%s", link, device, r.read(r.log))
 		}
 	}
-	if code, out := r.cni("ADD", "many", asks("vf,vf,vf")); code == 0 || !strings.Contains(out, "has 2 for 3 networks") {
+	if code, out := r.cni("ADD", "many", podAnnotations("vf,vf,vf")); code == 0 || !strings.Contains(out, "has 2 for 3 networks") {
 		t.Errorf("too few devices: %d %s", code, out)
 	}
 	if _, metrics := r.get("/metrics"); !strings.Contains(metrics, `weft_device_lookup_duration_seconds_count{method="get",outcome="exhausted"} 2`) {
@@ -93,7 +92,7 @@ func TestDevicesOfTheKubelet(t *testing.T) {
 	}
 	output, err := r.debug().Explain(t.Context(), "default", "web")
 	if err != nil || !strings.Contains(r.json(output), "pod-resources socket (Get)") {
-		t.Errorf("explain does not say who was asked: %v %s", err, r.json(output))
+		t.Errorf("explain does not name the device source: %v %s", err, r.json(output))
 	}
 	for _, pod := range []string{"web", "plain", "many"} {
 		r.del(pod)

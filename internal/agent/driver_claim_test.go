@@ -12,21 +12,22 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
 
 	"github.com/weftnet/weft/internal/agent/config"
+	"github.com/weftnet/weft/internal/agent/netdriver"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
-// inMemory is a machine of a test.
+// inMemory adds Close to the fake kernel.
 type inMemory struct{ *kerneltest.Machine }
 
 func (inMemory) Close() error { return nil }
@@ -66,16 +67,15 @@ spec:
   pools: [{name: fast, filter: {deviceManagers: [sr-iov]}}]
 `
 
-// TestClaim: a claim's whole way through an agent: VFs are made as the configuration says, the kubelet
-// has one prepared, the planner reserves its name and hands it over, a second pod of the claim is told
-// so, and has it when the first one has ended, and the kubelet takes it back.
+// TestClaim follows a claim through the agent: VFs are created, one is prepared and handed over, a
+// second pod gets it only after the first has ended, and the kubelet unprepares it.
 func TestClaim(t *testing.T) {
 	own, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer own.Close()
-	if err := own.SetUp("lo", true); err != nil { // the API server is there
+	if err := own.SetUp("lo", true); err != nil { // for the API server
 		t.Fatal(err)
 	}
 	dir, kubelet, server := t.TempDir(), kubelettest.Start(t), kubetest.New(t)
@@ -89,7 +89,7 @@ func TestClaim(t *testing.T) {
 	if err := os.Mkdir(state, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	// A node that had a configuration once does not wait for the server's version, which this one lacks.
+	// With a saved config the driver does not wait for /version, which the fake API server lacks.
 	if err := os.WriteFile(filepath.Join(state, "networkdriver.json"), []byte(`{}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, sys
 		}
 	}()
 	kubelet.WaitFor(driverName)
-	eventually(t, "two VFs", func() bool { return len(driverView{a.driver}.Devices()) == 2 })
+	eventually.True(t, "two VFs", func() bool { return len(a.driver.Devices()) == 2 })
 	before := host.Snapshot()
 	prepareClaim(t, kubelet)
 	handOver(t, a, host, server)
@@ -132,7 +132,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, sys
 	if d := cmp.Diff(before, host.Snapshot()); d != "" {
 		t.Errorf("the host (-before +after):\n%s", d)
 	}
-	if left := (driverView{a.driver}).Claims(); len(left) != 0 {
+	if left := a.driver.Claims(); len(left) != 0 {
 		t.Errorf("claims that are left: %+v", left)
 	}
 }
@@ -145,7 +145,7 @@ func prepareClaim(t *testing.T, kubelet *kubelettest.Kubelet) {
 	}
 }
 
-// handOver has the planner see to the devices of the pod, and refuse the second one.
+// handOver moves the device into the first pod and checks that the second is refused.
 func handOver(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetest.Server) {
 	t.Helper()
 	<-a.cluster.Synced()
@@ -153,26 +153,20 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubet
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := src.(source)
+	s := src.(netdriver.Source)
 	if names, err := s.Prepared("u1"); err != nil || !cmp.Equal(names, []string{"net9"}) {
 		t.Errorf("prepared: %q %v", names, err)
 	}
-	if _, err := s.Prepared("u2"); err == nil || !strings.Contains(err.Error(), "claim default/net is prepared for the pod of UID u1") {
+	if _, err := s.Prepared("u2"); err == nil || !strings.Contains(err.Error(), "claim default/net is in use by the pod with UID u1") {
 		t.Errorf("the second pod: %v", err)
 	}
-	// A pod that the cache does not know yet is waited for: others' claims are no reason to fail its ADD.
-	late := time.AfterFunc(seenWithin/4, func() {
-		server.Apply(`
-kind: Pod
-metadata: {name: third, uid: u3}
-spec: {nodeName: n1}
-`)
+	// A pod that has not reached the cache is waited for. TestRetryUntilCached covers the timing.
+	server.Apply(`{"kind":"Pod","metadata":{"name":"third","uid":"u3"},"spec":{"nodeName":"n1"}}`)
+	eventually.True(t, "a pod without claims to be admitted", func() bool {
+		names, err := s.Prepared("u3")
+		return err == nil && len(names) == 0
 	})
-	defer late.Stop()
-	if names, err := s.Prepared("u3"); err != nil || len(names) > 0 {
-		t.Errorf("a pod that is seen late: %q %v", names, err)
-	}
-	drawn, name := a.own("u1")
+	drawn, name := a.claimedDevices("u1")
 	want := map[string][]string{driverName + "/fast": {string(kerneltest.VFAddr(pf, 0))}}
 	if d := cmp.Diff(want, drawn); d != "" || name != driverName {
 		t.Errorf("devices of %s for networks (-want +got):\n%s", name, d)
@@ -184,24 +178,24 @@ spec: {nodeName: n1}
 	if link, err := machine.Link(kernel.Namespace{Path: podNetns}, "net9"); err != nil || !link.Up {
 		t.Errorf("in the pod: %+v %v", link, err)
 	}
-	claims := (driverView{a.driver}).Claims()
+	claims := a.driver.Claims()
 	if len(claims) != 1 || claims[0].Pod != "web" || len(claims[0].Devices) != 1 || claims[0].Devices[0].VLAN != 7 {
 		t.Errorf("claims: %+v", claims)
 	}
-	if used, what := a.driver.inUse(kerneltest.VFAddr(pf, 0)); !used || what != "claim default/net" {
+	if used, what := a.driver.InUse(kerneltest.VFAddr(pf, 0)); !used || what != "claim default/net" {
 		t.Errorf("in use: %t %q", used, what)
 	}
 }
 
-// passOn ends the pod, whose claim the kubelet neither frees nor prepares anew while the second pod of it waits: that
-// one gets the device.
+// passOn deletes the first pod. The kubelet does not unprepare a claim that another pod waits for, so
+// the agent has to transfer the device.
 func passOn(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetest.Server) {
 	t.Helper()
 	src, err := a.plannerSource(t.Context(), protocol.Request{Verb: protocol.VerbPlan})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := src.(source)
+	s := src.(netdriver.Source)
 	claim := server.Object("resourceclaims", "default", "net")
 	claim["status"].(map[string]any)["reservedFor"] = []any{map[string]any{"resource": "pods", "name": "second", "uid": "u2"}}
 	text, err := json.Marshal(claim)
@@ -213,9 +207,9 @@ func passOn(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetes
 		t.Error("the second pod starts while the first one runs")
 	}
 	machine.DestroyNamespace(podNetns)
-	machine.AddNamespace(podNetns) // another one, of its name
+	machine.AddNamespace(podNetns) // a new namespace at the same path
 	server.Delete("pods", "default", "web")
-	eventually(t, "the second pod's turn", func() bool {
+	eventually.True(t, "the second pod's turn", func() bool {
 		names, err := s.Prepared("u2")
 		return err == nil && cmp.Equal(names, []string{"net9"})
 	})
@@ -225,17 +219,5 @@ func passOn(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetes
 	}
 	if link, err := machine.Link(kernel.Namespace{Path: podNetns + "2"}, "net9"); err != nil || !link.Up {
 		t.Errorf("in the second pod: %+v %v", link, err)
-	}
-}
-
-// eventually waits until something holds.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(30 * time.Second); !ok(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
 	}
 }

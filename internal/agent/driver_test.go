@@ -13,8 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 )
 
-// TestNetworkDriver: with a configuration of its node the agent registers the driver with the
-// kubelet, its tables can be looked at, and pods get their networks as without it.
+// Given a node config, the driver registers with the kubelet and does not watch all claims.
 func TestNetworkDriver(t *testing.T) {
 	r := newRig(t)
 	kubelet := kubelettest.Start(t)
@@ -22,7 +21,7 @@ func TestNetworkDriver(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(sysfs, "bus/pci/devices"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// This node had a configuration once, so that the server, which tells no version, is not waited for.
+	// With a saved config the driver does not wait for /version, which the fake API server lacks.
 	state := filepath.Join(r.dir, "state")
 	if err := os.Mkdir(state, 0o700); err != nil {
 		t.Fatal(err)
@@ -35,16 +34,17 @@ func TestNetworkDriver(t *testing.T) {
 	r.server.Apply(`{"apiVersion":"cilium.io/v2alpha1","kind":"CiliumNetworkDriverNodeConfig","metadata":{"name":"n1"},
 		"spec":{"pools":[{"name":"vfs","filter":{"deviceManagers":["sr-iov"]}}],"deviceManagerConfigs":{"sriov":{"enabled":true}}}}`)
 	kubelet.WaitFor("networkdriver.cilium.io")
-	if log := r.agent.log.String(); !strings.Contains(log, "kubelet knows the driver") {
-		t.Error(log)
-	}
+	r.await("the driver is registered", func() bool {
+		_, text := r.get("/metrics")
+		return strings.Contains(text, "weft_driver_registered 1")
+	})
 	if n := r.server.Count("watch", "resourceclaims"); n != 0 {
-		t.Errorf("the agent follows the cluster's claims, %d times", n)
+		t.Errorf("the agent opened %d watches on ResourceClaims", n)
 	}
 }
 
-// TestDriverAlone: without the CNI part nothing is published and nobody plans, and the agent is ready.
-func TestDriverAlone(t *testing.T) {
+// With CNI disabled the agent becomes ready without a conflist or a planner socket.
+func TestDriverWithoutCNI(t *testing.T) {
 	r := newRig(t)
 	kubelet := kubelettest.Start(t)
 	r.config["cni"].(map[string]any)["enabled"] = false

@@ -11,13 +11,13 @@ import (
 	"sync"
 )
 
-// component is a part of the agent that runs.
+// component is a long-running part of the agent.
 type component interface {
 	Run(ctx context.Context) error
 	String() string
 }
 
-// task is a component that is a function.
+// task adapts a function to component.
 type task struct {
 	name string
 	run  func(ctx context.Context) error
@@ -28,13 +28,12 @@ func (t task) Run(ctx context.Context) error { return t.run(ctx) }
 
 func (t task) String() string { return t.name }
 
-// errEnded is why the agent ends when a component does so without being told.
-var errEnded = errors.New("ended by itself")
+// errExited is reported for a component that returns nil before it is canceled.
+var errExited = errors.New("exited unexpectedly")
 
-// group runs components of two ranks. Those of the front take work in and end first, so
-// that what they have begun can be finished by those of the back. A component that fails
-// ends all: the agent is started anew as a whole, which is the one state that is tried
-// every day.
+// group runs components in two tiers. The front tier accepts work and stops first, so that the back
+// tier can finish what is in flight. One failure stops everything: a full restart is the best-tested
+// way to recover.
 type group struct {
 	log *slog.Logger
 
@@ -59,10 +58,10 @@ func (g *group) goBack(c component)  { g.back.Go(func() { g.run(g.backCtx, c) })
 func (g *group) run(ctx context.Context, c component) {
 	err := c.Run(ctx)
 	if err == nil && ctx.Err() == nil {
-		err = errEnded
+		err = errExited
 	}
 	if err == nil || errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		g.log.Debug("component has ended", "part", c.String())
+		g.log.Debug("component stopped", "part", c.String())
 		return
 	}
 	err = fmt.Errorf("%s: %w", c, err)
@@ -72,21 +71,21 @@ func (g *group) run(ctx context.Context, c component) {
 	g.failFront(err)
 }
 
-// reason is what failed first, else that the agent was told to end.
+// reason explains the shutdown: the first failure, if there was one.
 func (g *group) reason() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.errs) > 0 {
 		return g.errs[0].Error()
 	}
-	return "told to"
+	return "shutdown requested"
 }
 
-// wait waits until the agent is told to end or a component has failed, calls ending with
-// the reason, and lets first the front end and then the back. The error joins what failed.
-func (g *group) wait(ending func(reason string)) error {
+// wait blocks until cancellation or a failure, calls stopping, and stops the front tier and then the
+// back tier. It returns all failures, joined.
+func (g *group) wait(stopping func(reason string)) error {
 	<-g.frontCtx.Done()
-	ending(g.reason())
+	stopping(g.reason())
 	g.front.Wait()
 	g.failBack(context.Canceled)
 	g.back.Wait()

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 )
 
-// order notes in which order things end.
+// order records the order in which components stop.
 type order struct{ ended chan string }
 
 func (o order) component(name string) component {
@@ -43,7 +43,7 @@ func TestFrontEndsFirst(t *testing.T) {
 		g.goFront(o.component("front"))
 		cancel()
 		err := g.wait(func(reason string) { o.ended <- "(" + reason + ")" })
-		if got := o.String(); err != nil || got != "front (told to) back" && got != "(told to) front back" {
+		if got := o.String(); err != nil || got != "front (shutdown requested) back" && got != "(shutdown requested) front back" {
 			t.Errorf("%v, ended in the order %s", err, got)
 		}
 	})
@@ -58,7 +58,7 @@ func TestOneFailureEndsAll(t *testing.T) {
 	}{
 		"front fails":         {false, func(context.Context) error { return boom }, "bad: boom"},
 		"back fails":          {true, func(context.Context) error { return boom }, "bad: boom"},
-		"one ends by itself":  {true, func(context.Context) error { return nil }, "bad: ended by itself"},
+		"one ends by itself":  {true, func(context.Context) error { return nil }, "bad: exited unexpectedly"},
 		"its own cancelation": {false, func(context.Context) error { return context.Canceled }, "bad: context canceled"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -8,20 +8,22 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/devices/podresources"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/wake"
 )
 
-// syncWait is how long a request of an ADD waits for the caches after a start: a pod that
-// comes while the agent is replaced should not fail for that. It is short beside the time
-// that runtimes give an ADD.
+// syncWait is how long a request waits for the caches after a restart, so that a rolling update does
+// not fail pods. It is well below the runtimes' ADD timeout.
 const syncWait = 10 * time.Second
 
-// handle answers one request of weft-cni.
+// handle serves one request from weft-cni.
 func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Response {
-	begun := time.Now()
-	a.awaitCaches(ctx)
+	start := time.Now()
+	wake.AwaitClosed(ctx, a.cluster.Synced(), syncWait)
 	res := planner.Handle(ctx, req,
 		func(*netconf.Conf) (planner.Source, error) { return a.plannerSource(ctx, req) },
 		func(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
@@ -30,44 +32,39 @@ func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Respo
 	var code uint
 	if res.Error != nil {
 		code = res.Error.Code
-		a.log.Info("request is answered with an error", "verb", req.Verb, "request", req.RequestID, "code", code, "error", res.Error.Msg)
+		a.log.Info("request from weft-cni failed", "verb", req.Verb, "request", req.RequestID, "code", code, "error", res.Error.Msg)
 	}
-	took := time.Since(begun)
+	took := time.Since(start)
 	a.metrics.Planned(req.Verb, code, took)
-	a.answered(&req, res.Error, took)
-	a.log.Debug("request is answered", "verb", req.Verb, "request", req.RequestID, "code", code, "duration", took)
+	a.observeRequest(&req, res.Error, took)
+	a.log.Debug("served request from weft-cni", "verb", req.Verb, "request", req.RequestID, "code", code, "duration", took)
 	return res
 }
 
-// plannerSource is where pods and networks come from, and claimed devices where the network driver
-// is on. No pod is planned while it is not known whether it has some.
+// plannerSource returns the source of pods, NADs and claimed devices. With the network driver enabled,
+// planning waits until the prepared claims have been recovered.
 func (a *Agent) plannerSource(ctx context.Context, req protocol.Request) (planner.Source, error) {
 	if a.driver == nil {
 		return a.source, nil
 	}
 	if req.Verb == protocol.VerbPlan || req.Verb == protocol.VerbApply {
-		if err := a.driver.awaitRecovery(ctx); err != nil {
+		if err := a.driver.AwaitRecovery(ctx, syncWait); err != nil {
 			return nil, cnierr.New(cnierr.TryLater, "network driver", "", "%v", err)
 		}
 	}
-	return sourceOf(ctx, a.source, a.driver), nil
+	return a.driver.Source(ctx, a.source), nil
 }
 
-// awaitCaches waits until the caches are complete, or long enough.
-func (a *Agent) awaitCaches(ctx context.Context) { await(ctx, a.cluster.Synced()) }
+// kubeletDevices returns the devices that device plugins allocated to pod, by resource name.
+func (a *Agent) kubeletDevices(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
+	answer, err := a.kubelet.Devices(ctx, podresources.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
+	return answer.Devices, err
+}
 
-// await waits for what a start takes, for syncWait at most, and says whether it came.
-func await(ctx context.Context, done <-chan struct{}) bool {
-	if closed(done) {
-		return true
+// claimedDevices returns the devices that the network driver prepared for a pod, by resource name.
+func (a *Agent) claimedDevices(podUID string) (devices map[string][]string, driver string) {
+	if a.driver == nil {
+		return nil, ""
 	}
-	timer := time.NewTimer(syncWait)
-	defer timer.Stop()
-	select {
-	case <-done:
-		return true
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return false
+	return a.driver.PodDevices(podUID)
 }

@@ -16,12 +16,13 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 const mib = 1 << 20
 
-// TestMemory: anonymous memory of the real agent, with pods of the size that they have in
-// clusters, and while a hundred pods are planned at once.
+// TestMemory limits the agent's anonymous memory with realistic pods, idle and during 100 concurrent
+// plans.
 func TestMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts an agent with a thousand networks")
@@ -68,7 +69,7 @@ func (r *rig) bigPod(name, networks string) string {
 	})
 }
 
-// settled is the agent's memory once it no longer falls.
+// settled returns the agent's memory once it has stopped falling.
 func (p *process) settled(t *testing.T) int {
 	t.Helper()
 	least, since := p.rss(t), time.Now()
@@ -81,11 +82,11 @@ func (p *process) settled(t *testing.T) int {
 	return least
 }
 
-// burst has n pods planned at once, and gives the agent's most memory meanwhile.
+// burst plans n pods concurrently and returns the agent's peak memory.
 func (r *rig) burst(n int) int {
 	r.t.Helper()
 	conf := []byte(r.stdin(nil))
-	ctx, cancel := context.WithTimeout(r.t.Context(), bound)
+	ctx, cancel := context.WithTimeout(r.t.Context(), eventually.Timeout)
 	defer cancel()
 	var asked sync.WaitGroup
 	for i := range n {
@@ -109,8 +110,8 @@ func (r *rig) burst(n int) int {
 	}
 }
 
-// TestLargePlans: pods that ask for as much as they may, all at once, are planned one or two at
-// a time, within the memory that the agent is given where it is installed; who asks for more is refused.
+// Concurrent plans of the maximum size stay within the DaemonSet's memory limit. A larger one is
+// refused.
 func TestLargePlans(t *testing.T) {
 	r := newRig(t)
 	r.server.Apply(r.nad("big", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", strings.Repeat("x", mib))))
@@ -121,7 +122,7 @@ func TestLargePlans(t *testing.T) {
 	r.server.Apply(r.pod("more", strings.TrimSuffix(strings.Repeat("big,", 20), ",")))
 	p := r.startReady("GOMEMLIMIT=100MiB")
 	conf := []byte(r.stdin(nil))
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
+	ctx, cancel := context.WithTimeout(t.Context(), eventually.Timeout)
 	defer cancel()
 	var asked sync.WaitGroup
 	for i := range pods {
@@ -140,8 +141,7 @@ func TestLargePlans(t *testing.T) {
 	p.within(t, 110)
 }
 
-// TestLargeNADs: networks that no pod uses, however large they are, take the agent no memory, and
-// are there when one does.
+// Large NADs are not cached, but can still be used.
 func TestLargeNADs(t *testing.T) {
 	r := newRig(t)
 	const networks = 100
@@ -160,8 +160,7 @@ func TestLargeNADs(t *testing.T) {
 	r.showsTypes(networks)
 }
 
-// TestManyNADs: networks that are each small enough to be kept are too large together, and take the
-// agent no more memory than it has.
+// The NAD cache is also limited in total size.
 func TestManyNADs(t *testing.T) {
 	r := newRig(t)
 	const networks = 1500
@@ -179,7 +178,7 @@ func TestManyNADs(t *testing.T) {
 	r.showsTypes(networks)
 }
 
-// showsTypes wants more than so many networks, the big ones with their plugin.
+// showsTypes checks the number of listed NADs and the plugin type of the large ones.
 func (r *rig) showsTypes(networks int) {
 	r.t.Helper()
 	all, err := r.debug().Networks(r.t.Context(), "")
@@ -206,7 +205,7 @@ func (r *rig) planOf(ctx context.Context, conf []byte, pod string) (*plan.Plan, 
 	}}, func(plan.Need) plan.File { return plan.File{} })
 }
 
-// within wants that the agent never had more memory than so many MiB.
+// within checks the agent's peak RSS against a limit in MiB.
 func (p *process) within(t *testing.T, limit int) {
 	t.Helper()
 	most := p.highWater(t)
@@ -216,7 +215,7 @@ func (p *process) within(t *testing.T, limit int) {
 	}
 }
 
-// highWater is the most memory that the agent ever had.
+// highWater returns the agent's peak RSS.
 func (p *process) highWater(t *testing.T) int {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))

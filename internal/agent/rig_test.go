@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -40,7 +41,7 @@ type rig struct {
 	server *kubetest.Server
 	weft   string // directory of weft-agent and weft-cni
 	dir    string
-	log    string // of the delegates
+	log    string // the delegates' call log
 	hold   string
 	netns  string
 	config map[string]any
@@ -85,10 +86,10 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// loopback sets up that of the tests' own namespace: the API server is there.
+// loopback brings up lo in the test's namespace, for the API server.
 func loopback(t *testing.T) {
 	t.Helper()
-	// Not /proc/self, which is the first thread: that one may have been given to a namespace.
+	// /proc/self is the main thread, which may have entered another namespace.
 	n, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +103,7 @@ func loopback(t *testing.T) {
 func (r *rig) confDir() string   { return filepath.Join(r.dir, "net.d") }
 func (r *rig) published() string { return filepath.Join(r.confDir(), "00-weft.conflist") }
 
-// delegate is a recording delegate's conf that answers one address.
+// delegate returns the configuration of a recording delegate that reports one address.
 func (r *rig) delegate(kind, address string, pairs ...any) map[string]any {
 	out := map[string]any{"type": kind, "log": r.log, "hold": r.hold, "result": map[string]any{
 		"cniVersion": "1.0.0",
@@ -194,7 +195,7 @@ func (r *rig) startReady(env ...string) *process {
 	return p
 }
 
-// stop ends the agent in order.
+// stop shuts the agent down gracefully.
 func (r *rig) stop() {
 	r.t.Helper()
 	p := r.agent
@@ -207,12 +208,12 @@ func (r *rig) stop() {
 		if err != nil {
 			r.t.Fatalf("the agent ended with %v", err)
 		}
-	case <-time.After(bound):
+	case <-time.After(eventually.Timeout):
 		r.t.Fatal("the agent does not end")
 	}
 }
 
-// kill ends the agent as a crash does.
+// kill simulates a crash.
 func (r *rig) kill() {
 	_ = r.agent.cmd.Process.Kill()
 	err := <-r.agent.ended
@@ -246,30 +247,24 @@ func condition(n debug.Node, name string) bool {
 	return false
 }
 
-// bound is how long anything that happens at once may take.
-const bound = 30 * time.Second
-
+// await waits for ok and fails early if the agent crashes.
 func (r *rig) await(what string, ok func() bool) {
 	r.t.Helper()
-	for deadline := time.Now().Add(bound); !ok(); {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("waited in vain until %s", what)
+	eventually.True(r.t, what, func() bool {
+		if ok() {
+			return true
 		}
-		if r.agent != nil {
-			select {
-			case err := <-r.agent.ended:
-				r.agent.ended <- err
-				if r.agent.cmd.ProcessState.ExitCode() != 0 {
-					r.t.Fatalf("waiting until %s, the agent ended: %v", what, err)
-				}
-			default:
+		if p := r.agent; p != nil && len(p.ended) > 0 {
+			err := <-p.ended
+			if p.ended <- err; err != nil {
+				r.t.Fatalf("the agent exited while waiting until %s: %v", what, err)
 			}
 		}
-		time.Sleep(5 * time.Millisecond) //nolint:forbidigo // waits for another process
-	}
+		return false
+	})
 }
 
-// cni runs weft-cni as a runtime does that reads the published conf; annotations are the pod's.
+// cni runs weft-cni with the published configuration, as a runtime would.
 func (r *rig) cni(verb, pod string, annotations map[string]string) (int, string) {
 	r.t.Helper()
 	cmd := r.call(verb, pod, annotations)
@@ -313,7 +308,7 @@ func (r *rig) stdin(annotations map[string]string) string {
 // add is an ADD of a pod that must succeed.
 func (r *rig) add(pod, networks string) {
 	r.t.Helper()
-	if code, out := r.cni("ADD", pod, asks(networks)); code != 0 {
+	if code, out := r.cni("ADD", pod, podAnnotations(networks)); code != 0 {
 		r.t.Fatalf("ADD of %s: exit %d: %s", pod, code, out)
 	}
 }
@@ -326,14 +321,14 @@ func (r *rig) del(pod string) {
 	}
 }
 
-func asks(networks string) map[string]string {
+func podAnnotations(networks string) map[string]string {
 	if networks == "" {
 		return map[string]string{"other": "annotation"}
 	}
 	return map[string]string{networksKey: networks}
 }
 
-// calls lists the delegates' calls since the last look as "pa ADD eth0".
+// calls returns the delegate calls since the previous call, as "pa ADD eth0".
 func (r *rig) calls() []string {
 	r.t.Helper()
 	all := []string{}
@@ -373,7 +368,7 @@ func (r *rig) status(pod string) []string {
 	return out
 }
 
-// requests are those that the server got, but for events and what follows the caches.
+// requests returns the API requests other than watches and events.
 func (r *rig) requests() []string {
 	out := []string{}
 	for _, q := range r.server.Requests() {
@@ -384,7 +379,7 @@ func (r *rig) requests() []string {
 	return out
 }
 
-// wantClean checks that nothing that a delegate made, and no record, is left.
+// wantClean checks that no record or delegate resource is left.
 func (r *rig) wantClean() {
 	r.t.Helper()
 	for _, dir := range []string{r.hold, filepath.Join(r.dir, "state", "attachments")} {
@@ -436,6 +431,6 @@ func (p *process) rss(t *testing.T) int {
 			return kib << 10
 		}
 	}
-	t.Fatal("the kernel tells no RssAnon")
+	t.Fatal("no RssAnon in /proc/PID/status")
 	return 0
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 )
 
-// TestTop: of pods that come, go and fail the agent says how many there were, how they stand and
-// why one failed.
+// The top view counts added, deleted and failed pods and shows the error.
 func TestTop(t *testing.T) {
 	r := newRig(t)
 	r.startReady()
@@ -36,15 +35,15 @@ func TestTop(t *testing.T) {
 	}
 	for _, pod := range []string{"web", "gone"} {
 		r.server.Apply(r.pod(pod, "neta"))
-		if out, err := r.call("ADD", pod, asks("neta")).CombinedOutput(); err != nil {
+		if out, err := r.call("ADD", pod, podAnnotations("neta")).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
 	r.server.Apply(r.pod("bad", "missing"))
-	if out, err := r.call("ADD", "bad", asks("missing")).CombinedOutput(); err == nil {
+	if out, err := r.call("ADD", "bad", podAnnotations("missing")).CombinedOutput(); err == nil {
 		t.Fatalf("a network that is not there is attached: %s", out)
 	}
-	if out, err := r.call("DEL", "gone", asks("neta")).CombinedOutput(); err != nil {
+	if out, err := r.call("DEL", "gone", podAnnotations("neta")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	r.await("both ADD and the DEL are seen", func() bool { return calls("ADD").Count == 2 && calls("DEL").Count == 1 })
@@ -75,9 +74,9 @@ func TestTop(t *testing.T) {
 		t.Errorf("faults %+v", now.Faults)
 	}
 	if now.Driver || now.VMs != nil {
-		t.Errorf("what is off is shown: %+v", now)
+		t.Errorf("disabled features are shown: %+v", now)
 	}
-	if err := r.call("DEL", "web", asks("neta")).Run(); err != nil {
+	if err := r.call("DEL", "web", podAnnotations("neta")).Run(); err != nil {
 		t.Error(err)
 	}
 }

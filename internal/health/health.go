@@ -1,16 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health serves what the node's probes and its monitoring ask over HTTP: /healthz,
-// /readyz with its reasons, /metrics and, when it is wanted, /debug/pprof.
+// Package health serves /healthz, /readyz, /metrics and optionally /debug/pprof over HTTP.
 //
-// Invariants: /healthz says only that the process answers, so that no peer that is away
-// gets the agent restarted; /readyz is what it was given, at the moment of asking; a slow
-// client holds no connection for long.
-//
-// It must not know what being ready takes, nor what is measured.
-//
-// Implements: architecture 4.4 (metrics and health on loopback).
+// /healthz shows only that the process responds, so that an unavailable dependency never causes a
+// restart. /readyz lists the reasons when the process is not ready.
 package health
 
 import (
@@ -25,16 +19,16 @@ import (
 	"time"
 )
 
-// Options are what is served, and where.
+// Options configure a Server.
 type Options struct {
 	Address string
 	Metrics http.Handler
-	// Ready says whether the agent is, and if not, why.
+	// Ready reports readiness and the reasons against it.
 	Ready func() (bool, []string)
 	PProf bool
 }
 
-// Server is one listener.
+// Server is the HTTP server for probes and metrics.
 type Server struct {
 	opt   Options
 	log   *slog.Logger
@@ -42,27 +36,27 @@ type Server struct {
 	addr  net.Addr
 }
 
-// New makes a server that listens to nothing yet.
+// New returns a Server. It does not listen before Run.
 func New(opt Options, log *slog.Logger) *Server {
 	return &Server{opt: opt, log: log, ready: make(chan struct{})}
 }
 
 func (s *Server) String() string { return "health server" }
 
-// Ready is closed when it listens; Addr is known then.
+// Ready is closed once the server listens.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Addr is where it listens.
+// Addr returns the listening address. It is valid once Ready is closed.
 func (s *Server) Addr() net.Addr { return s.addr }
 
 const (
-	clientTime = 10 * time.Second // to send a request's header
-	answerTime = 2 * time.Minute  // to take an answer; a CPU profile takes 30 s by itself
+	clientTime = 10 * time.Second
+	answerTime = 2 * time.Minute // a CPU profile alone takes 30 s
 	idleTime   = 2 * time.Minute
-	stopTime   = time.Second // for answers that are under way
+	stopTime   = time.Second // for requests in flight
 )
 
-// Run serves until ctx ends.
+// Run serves until ctx is canceled.
 func (s *Server) Run(ctx context.Context) error {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", s.opt.Address)
 	if err != nil {

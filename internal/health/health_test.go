@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve starts a server that ends with the test, and gives what asks it.
+// serve runs a server until the test ends and returns a function that queries it.
 func serve(t *testing.T, opt Options) func(path string) (int, string) {
 	t.Helper()
 	opt.Address = "127.0.0.1:0"

@@ -15,19 +15,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// maxSocketPath is what the kernel takes as the path of a unix socket, without the suffix
-// that the socket has until it listens.
+// maxSocketPath is the kernel's limit for a Unix socket path, less the temporary suffix that the
+// socket has until it listens.
 const maxSocketPath = 103
 
-// maxStatusTimeout bounds cni.statusTimeout: runtimes give an ADD no more than minutes,
-// and hold a place for it all the while.
+// maxStatusTimeout keeps cni.statusTimeout well below the runtimes' ADD timeout.
 const maxStatusTimeout = 30 * time.Second
 
 func checkNodeName(c *Config) error {
 	name := c.NodeName
 	switch {
 	case name == "":
-		return errors.New("is not given: neither by the file, nor by --node-name, nor by NODE_NAME, and the host has no name")
+		return errors.New("is not set and the hostname is unavailable; set nodeName, --node-name or $NODE_NAME")
 	case len(name) > 253:
 		return fmt.Errorf("%s is longer than 253 characters", cnierr.Quote(name))
 	}
@@ -37,7 +36,7 @@ func checkNodeName(c *Config) error {
 			ok = ok && (r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z')
 		}
 		if !ok {
-			return fmt.Errorf("%s is no name of a node: small letters, digits, '-' and '.'", cnierr.Quote(name))
+			return fmt.Errorf("%s is not a valid node name; use lowercase letters, digits, '-' and '.'", cnierr.Quote(name))
 		}
 	}
 	return nil
@@ -48,7 +47,7 @@ func checkSocketDir(c *Config) error {
 		return err
 	}
 	if path := c.DebugSocket(); len(path) > maxSocketPath {
-		return fmt.Errorf("%s is too long: a socket's path has at most %d bytes", cnierr.Quote(c.SocketDir), maxSocketPath)
+		return fmt.Errorf("%s is too long: socket paths are limited to %d bytes", cnierr.Quote(c.SocketDir), maxSocketPath)
 	}
 	return nil
 }
@@ -59,23 +58,23 @@ func checkMetricsAddress(c *Config) error {
 	}
 	host, port, err := net.SplitHostPort(c.MetricsAddress)
 	if err == nil && host != "" && net.ParseIP(host) == nil && host != "localhost" {
-		err = errors.New("the host is no address")
+		err = errors.New("the host must be an IP address or localhost")
 	}
 	if n, perr := strconv.ParseUint(port, 10, 16); err == nil && (perr != nil || n == 0 && port != "0") {
-		err = errors.New("the port is no number from 0 to 65535")
+		err = errors.New("the port must be a number from 0 to 65535")
 	}
 	if err != nil {
 		if e, ok := errors.AsType[*net.AddrError](err); ok {
 			err = errors.New(e.Err)
 		}
-		return fmt.Errorf("%s is no address with a port such as 127.0.0.1:9479: %w", cnierr.Quote(c.MetricsAddress), err)
+		return fmt.Errorf("%s is not a listen address such as 127.0.0.1:9479: %w", cnierr.Quote(c.MetricsAddress), err)
 	}
 	return nil
 }
 
 func checkEnabled(c *Config) error {
 	if !c.CNI.Enabled && !c.NetworkDriver.Enabled && c.VMI.Mode == VMIDisabled {
-		return errors.New("is false, which leaves nothing to do")
+		return errors.New("is false, and networkDriver and vmi are disabled too; enable at least one")
 	}
 	return nil
 }
@@ -84,9 +83,9 @@ func checkConfName(c *Config) error {
 	name := c.CNI.ConfName
 	switch {
 	case name != filepath.Base(name) || strings.HasPrefix(name, "."):
-		return fmt.Errorf("%s is no plain file name", cnierr.Quote(name))
+		return fmt.Errorf("%s must be a file name without a directory or a leading dot", cnierr.Quote(name))
 	case filepath.Ext(name) != ".conflist":
-		return fmt.Errorf("%s does not end in .conflist, which tells runtimes that it is a list", cnierr.Quote(name))
+		return fmt.Errorf("%s must end in .conflist", cnierr.Quote(name))
 	}
 	return nil
 }
@@ -100,7 +99,7 @@ func checkStatusTimeout(c *Config) error {
 
 func checkCRISocket(c *Config) error {
 	if c.CNI.CRISocket != "" {
-		return errors.New("is not used by this build, which never asks the runtime: leave it out")
+		return errors.New("is not supported because Weft never queries the container runtime; remove it")
 	}
 	return nil
 }

@@ -18,8 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 )
 
-// ConfKeys are the keys of a CNI configuration that may stand in the section cni, besides
-// those that are keys of the agent as well.
+// ConfKeys returns the weft-cni keys that the cni section passes through to the published conflist.
 func ConfKeys() []string {
 	agents := map[string]bool{}
 	for _, f := range cniFields() {
@@ -27,34 +26,20 @@ func ConfKeys() []string {
 	}
 	var all []string
 	for _, k := range netconf.Keys() {
-		if !agents[k.Name] && refused(k.Name) == "" {
+		if !agents[k.Name] && conflist.CheckExtraKey(k.Name) == nil {
 			all = append(all, k.Name)
 		}
 	}
 	return all
 }
 
-// confKey says whether a name is a key of a CNI configuration at all.
-func confKey(name string) bool {
+// isConfKey reports whether name is a key of the weft-cni configuration.
+func isConfKey(name string) bool {
 	return slices.ContainsFunc(netconf.Keys(), func(k netconf.Key) bool { return k.Name == name })
 }
 
-// refused says why the publisher takes no such key, "" when it does.
-func refused(name string) string {
-	o := conflist.Options{
-		ConfDir: "/", ConfName: "x.conflist", AgentSocket: "/x",
-		Extra: map[string]json.RawMessage{name: json.RawMessage("null")},
-	}
-	for _, err := range each(o.Validate()) {
-		if f, ok := errors.AsType[*cnierr.Fault](err); ok && f.Field == name {
-			return f.Text
-		}
-	}
-	return ""
-}
-
-// checkConf asks the hands' own reader about the keys for the published configuration, so
-// that what it would refuse, or pass over with a warning, is said before it is published.
+// checkConf runs the pass-through keys through weft-cni's parser, so that its errors and warnings
+// appear at startup instead of on every pod.
 func (c *Config) checkConf() []error {
 	all := map[string]any{
 		"cniVersion": "1.1.0", "name": "weft", "type": "weft-cni",
@@ -65,34 +50,34 @@ func (c *Config) checkConf() []error {
 	}
 	b, err := json.Marshal(all)
 	if err != nil {
-		return []error{&Fault{Key: "cni", Text: err.Error()}}
+		return []error{&Error{Key: "cni", Text: err.Error()}}
 	}
 	_, warnings, err := netconf.Parse(b)
-	var faults []error
-	for _, e := range each(err) {
+	var errs []error
+	for _, e := range unjoin(err) {
 		f, ok := errors.AsType[*cnierr.Fault](e)
 		if !ok {
 			f = &cnierr.Fault{Text: e.Error()}
 		}
-		faults = append(faults, c.confFault(f.Field, f.Text))
+		errs = append(errs, c.confError(f.Field, f.Text))
 	}
 	for _, w := range warnings {
-		faults = append(faults, c.confFault(w.Field, w.Text))
+		errs = append(errs, c.confError(w.Field, w.Text))
 	}
-	return faults
+	return errs
 }
 
-// confFault is a fault at a field of the published configuration.
-func (c *Config) confFault(field, text string) error {
+// confError attributes an error in the weft-cni configuration to its key in the cni section.
+func (c *Config) confError(field, text string) error {
 	key := field
 	if i := strings.IndexAny(key, ".[ "); i >= 0 {
 		key = key[:i]
 	}
-	return &Fault{c.origins["cni."+key], strings.TrimSuffix("cni."+field, "."), text}
+	return &Error{c.origins["cni."+key], strings.TrimSuffix("cni."+field, "."), text}
 }
 
-// each splits a joined error.
-func each(err error) []error {
+// unjoin splits a joined error.
+func unjoin(err error) []error {
 	if err == nil {
 		return nil
 	}
@@ -102,10 +87,10 @@ func each(err error) []error {
 	return []error{err}
 }
 
-// maxDepth bounds how deep values for the published configuration are nested.
+// maxDepth limits the nesting of pass-through values.
 const maxDepth = 32
 
-// toJSON gives a YAML value as encoding/json takes it.
+// toJSON converts a YAML node to a value for encoding/json.
 func toJSON(n *yaml.Node, depth int) (any, error) {
 	if depth > maxDepth {
 		return nil, errors.New("is nested too deep")
@@ -116,7 +101,7 @@ func toJSON(n *yaml.Node, depth int) (any, error) {
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			key := n.Content[i]
 			if key.Kind != yaml.ScalarNode || key.ShortTag() != "!!str" {
-				return nil, fmt.Errorf("has a key that is %s, a string is needed", kind(key))
+				return nil, fmt.Errorf("has a key that is %s; expected a string", kind(key))
 			}
 			if _, twice := out[key.Value]; twice {
 				return nil, fmt.Errorf("has the key %s twice", cnierr.Quote(key.Value))
@@ -150,7 +135,7 @@ func scalarJSON(n *yaml.Node) (any, error) {
 	switch n.ShortTag() {
 	case "!!null":
 		return nil, nil
-	case "!!str", "!!timestamp": // an unquoted date is a text to whoever wrote it
+	case "!!str", "!!timestamp": // an unquoted date is meant as a string
 		return n.Value, nil
 	case "!!bool", "!!int", "!!float":
 		var v any
@@ -158,9 +143,9 @@ func scalarJSON(n *yaml.Node) (any, error) {
 			return nil, fmt.Errorf("is %s, which cannot be read", kind(n))
 		}
 		if _, err := json.Marshal(v); err != nil { // .inf and .nan
-			return nil, fmt.Errorf("is %s, which JSON does not have", kind(n))
+			return nil, fmt.Errorf("is %s, which JSON cannot represent", kind(n))
 		}
 		return v, nil
 	}
-	return nil, fmt.Errorf("is %s, which JSON does not have", kind(n))
+	return nil, fmt.Errorf("is %s, which JSON cannot represent", kind(n))
 }

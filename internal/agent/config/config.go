@@ -14,44 +14,43 @@ import (
 	"time"
 )
 
-// Config is the agent's whole configuration. Load and Parse give it complete: every key
-// that was not written has its default.
+// Config is the agent's configuration. Load and Parse fill in the defaults.
 type Config struct {
 	NodeName       string
-	Kubeconfig     string // "" = in-cluster
+	Kubeconfig     string // empty for in-cluster configuration
 	StateDir       string
 	SocketDir      string
-	MetricsAddress string // "" = no metrics and no health
+	MetricsAddress string // empty disables metrics and health endpoints
 	PProf          bool
 	Log            Log
 	CNI            CNI
 	NetworkDriver  NetworkDriver
 	VMI            VMI
 
-	origins map[string]string // key: where it was written
+	origins map[string]string // file position or flag that set each key
 }
 
-// Log says what is logged, and how.
+// Log configures logging.
 type Log struct {
 	Level  slog.Level
 	Format string // json or text
 }
 
-// CNI is what the agent does for pods that ask by annotation.
+// CNI configures networks that pods request by annotation.
 type CNI struct {
 	Enabled       bool
-	ConfDir       string // where the runtime looks
-	ConfName      string // of the published configuration
-	PrimaryConf   string // "" = found by content
+	ConfDir       string // the runtime's CNI configuration directory
+	ConfName      string // file name of the published conflist
+	PrimaryConf   string // empty to detect it
 	BinDir        string
 	StatusTimeout time.Duration
 	KubeletDir    string
 	CRISocket     string
-	// Conf are the keys for the published configuration, as JSON.
+	// Conf holds the keys that are copied into the published conflist.
 	Conf map[string]json.RawMessage
 }
 
-// NetworkDriver is what the agent does for pods that ask by claim.
+// NetworkDriver configures devices that pods request by ResourceClaim.
 type NetworkDriver struct {
 	Enabled    bool
 	KubeletDir string
@@ -59,7 +58,7 @@ type NetworkDriver struct {
 	Sysfs      string
 }
 
-// VMI is what the agent reports of virtual machines.
+// VMI configures interface reporting for KubeVirt VMIs.
 type VMI struct {
 	Mode         string
 	Policy       string
@@ -75,13 +74,16 @@ const (
 	VMIPublish  = "publish"
 )
 
-// AgentSocket is where the planner listens.
+// AgentSocket returns the path of the planner socket.
 func (c *Config) AgentSocket() string { return filepath.Join(c.SocketDir, "agent.sock") }
 
-// DebugSocket is where inspection listens.
+// ConfPath returns the path of the published conflist.
+func (c *Config) ConfPath() string { return filepath.Join(c.CNI.ConfDir, c.CNI.ConfName) }
+
+// DebugSocket returns the path of the debug socket.
 func (c *Config) DebugSocket() string { return filepath.Join(c.SocketDir, "debug.sock") }
 
-// Defaults is a Config in which nothing was written; its NodeName is still to come.
+// Defaults returns the default configuration, which has no NodeName.
 func Defaults() Config {
 	return Config{
 		StateDir: "/var/lib/weft", SocketDir: "/run/weft", MetricsAddress: "127.0.0.1:9479",
@@ -99,24 +101,23 @@ func Defaults() Config {
 	}
 }
 
-// Overrides are the flags that were given, nil for those that were not, and what stands
-// in for a node's name that nobody wrote.
+// Overrides holds the command-line flags. A nil field was not set.
 type Overrides struct {
 	NodeName            *string
 	Kubeconfig          *string
 	EnableNetworkDriver *bool
-	// FallbackNodeName is NODE_NAME, else the hostname.
+	// FallbackNodeName is $NODE_NAME or the hostname.
 	FallbackNodeName string
 }
 
-// Fault is one thing wrong with the configuration.
-type Fault struct {
-	Place string // "agent.yaml:12", "flag --node-name"; "" for what was written nowhere
-	Key   string // "cni.confDir"; "" for the file as a whole
+// Error is one problem in the configuration.
+type Error struct {
+	Place string // "agent.yaml:12" or "flag --node-name"; empty for a default
+	Key   string // "cni.confDir"; empty for the whole file
 	Text  string
 }
 
-func (f *Fault) Error() string {
+func (f *Error) Error() string {
 	parts := make([]string, 0, 3)
 	for _, s := range []string{f.Place, f.Key, f.Text} {
 		if s != "" {
@@ -126,50 +127,46 @@ func (f *Fault) Error() string {
 	return strings.Join(parts, ": ")
 }
 
-// maxBytes bounds the file: a configuration is written by hand.
+// maxBytes limits the size of the file.
 const maxBytes = 1 << 20
 
-// Load reads the file at path ("" = no file) and puts over it what o has. The error joins
-// every *Fault.
+// Load reads the file at path, if path is not empty, and applies o. The error joins every *Error.
 func Load(path string, o Overrides) (Config, error) {
-	c := Defaults()
-	var faults []error
+	var data []byte
 	if path != "" {
-		data, err := read(path)
-		if err != nil {
-			return c, err
+		var err error
+		if data, err = read(path); err != nil {
+			return Defaults(), err
 		}
-		c, faults = decode(path, data)
 	}
-	c.override(o)
-	return c, errors.Join(append(faults, c.validate()...)...)
+	return Parse(path, data, o)
 }
 
-// Parse is Load for bytes; name is what faults call them.
+// Parse is like Load for data in memory. name appears in errors.
 func Parse(name string, data []byte, o Overrides) (Config, error) {
-	c, faults := decode(name, data)
+	c, errs := decode(name, data)
 	c.override(o)
-	return c, errors.Join(append(faults, c.validate()...)...)
+	return c, errors.Join(append(errs, c.validate()...)...)
 }
 
 func read(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
-		return nil, &Fault{Place: path, Text: "cannot be read: " + cause(err)}
+		return nil, &Error{Place: path, Text: "cannot be read: " + cause(err)}
 	case !info.Mode().IsRegular():
-		return nil, &Fault{Place: path, Text: "is no file"}
+		return nil, &Error{Place: path, Text: "is not a regular file"}
 	case info.Size() > maxBytes:
-		return nil, &Fault{Place: path, Text: fmt.Sprintf("has %d bytes, more than %d", info.Size(), maxBytes)}
+		return nil, &Error{Place: path, Text: fmt.Sprintf("has %d bytes; the limit is %d", info.Size(), maxBytes)}
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return nil, &Fault{Place: path, Text: "cannot be read: " + cause(err)}
+		return nil, &Error{Place: path, Text: "cannot be read: " + cause(err)}
 	}
 	return data, nil
 }
 
-// cause is err without the path, which the fault has.
+// cause strips the path from err, since Error.Place has it.
 func cause(err error) string {
 	if e, ok := errors.AsType[*os.PathError](err); ok {
 		return e.Err.Error()
@@ -192,18 +189,18 @@ func (c *Config) override(o Overrides) {
 	}
 }
 
-// Validate says what is wrong with the values: every *Fault, joined.
+// Validate checks all values. The error joins every *Error.
 func (c *Config) Validate() error { return errors.Join(c.validate()...) }
 
 func (c *Config) validate() []error {
-	var faults []error
+	var errs []error
 	for _, f := range fields() {
 		if f.check == nil {
 			continue
 		}
 		if err := f.check(c); err != nil {
-			faults = append(faults, &Fault{c.origins[f.Name], f.Name, err.Error()})
+			errs = append(errs, &Error{c.origins[f.Name], f.Name, err.Error()})
 		}
 	}
-	return append(faults, c.checkConf()...)
+	return append(errs, c.checkConf()...)
 }

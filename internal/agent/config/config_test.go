@@ -22,7 +22,7 @@ func node(name string) Overrides { return Overrides{FallbackNodeName: name} }
 
 var ignoreOrigins = cmpopts.IgnoreUnexported(Config{})
 
-func TestNothingWritten(t *testing.T) {
+func TestEmptyFile(t *testing.T) {
 	want := Defaults()
 	want.NodeName = "n1"
 	for name, text := range map[string]string{
@@ -39,8 +39,8 @@ func TestNothingWritten(t *testing.T) {
 	}
 }
 
-// TestTableTellsTheDefaults: what the documentation says is what holds.
-func TestTableTellsTheDefaults(t *testing.T) {
+// The documented defaults are the real ones.
+func TestDocumentedDefaults(t *testing.T) {
 	sections := map[string][]string{}
 	for _, k := range Keys() {
 		if strings.HasPrefix(k.Default, "(") {
@@ -71,7 +71,7 @@ func TestTableTellsTheDefaults(t *testing.T) {
 	}
 }
 
-func TestEverythingWritten(t *testing.T) {
+func TestAllKeysSet(t *testing.T) {
 	text := `
 nodeName: node-7.example
 kubeconfig: /etc/k
@@ -122,66 +122,66 @@ vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, po
 	}
 }
 
-// TestFaults: each text with the faults that it has, all of them.
-func TestFaults(t *testing.T) {
+// Every error in a file is reported.
+func TestErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		text string
 		want []string
 	}{
-		"no YAML":          {"a: [", []string{"a.yaml: is no YAML: line 1: did not find expected node content"}},
-		"a list":           {"- a", []string{"a.yaml:1: is a list, keys with values are needed"}},
-		"two documents":    {"pprof: true\n---\npprof: false\n", []string{"a.yaml:2: has something after the first document"}},
-		"an unknown key":   {"x: 1\ncni:\n  confdir: /x\n  \"a\\nb\": 1\n", []string{"a.yaml:1: x: is no key of the agent", "a.yaml:3: cni.confdir: is no key of the agent; cni.confDir is one", "a.yaml:4: cni.a b: is no key of the agent"}},
-		"a misplaced key":  {"confDir: /x\nlog: {Level: info}\nNamespaceIsolation: true", []string{"a.yaml:1: confDir: is no key of the agent; cni.confDir is one", "a.yaml:2: log.Level: is no key of the agent; log.level is one", "a.yaml:3: NamespaceIsolation: is no key of the agent; cni.namespaceIsolation is one"}},
-		"dotted":           {"cni.confDir: /x", []string{"a.yaml:1: cni.confDir: is no key of the agent"}},
-		"twice":            {"pprof: true\npprof: false\n", []string{"a.yaml:2: pprof: is written twice, first in line 1"}},
-		"a numeric key":    {"1: 2", []string{"a.yaml:1: has a key that is the number 1, a string is needed"}},
-		"an alias":         {"stateDir: &a /x\nsocketDir: *a", []string{"a.yaml:2: socketDir: is an alias, which is not taken here, a string is needed"}},
-		"an endless alias": {"cni: &a\n  logOptions: *a", []string{"a.yaml:2: cni.logOptions: is an alias, which is not taken here"}},
+		"no YAML":          {"a: [", []string{"a.yaml: invalid YAML: line 1: did not find expected node content"}},
+		"a list":           {"- a", []string{"a.yaml:1: is a list; expected a mapping"}},
+		"two documents":    {"pprof: true\n---\npprof: false\n", []string{"a.yaml:2: must contain only one YAML document"}},
+		"an unknown key":   {"x: 1\ncni:\n  confdir: /x\n  \"a\\nb\": 1\n", []string{"a.yaml:1: x: unknown key", "a.yaml:3: cni.confdir: unknown key; did you mean cni.confDir?", "a.yaml:4: cni.a b: unknown key"}},
+		"a misplaced key":  {"confDir: /x\nlog: {Level: info}\nNamespaceIsolation: true", []string{"a.yaml:1: confDir: unknown key; did you mean cni.confDir?", "a.yaml:2: log.Level: unknown key; did you mean log.level?", "a.yaml:3: NamespaceIsolation: unknown key; did you mean cni.namespaceIsolation?"}},
+		"dotted":           {"cni.confDir: /x", []string{"a.yaml:1: cni.confDir: unknown key"}},
+		"twice":            {"pprof: true\npprof: false\n", []string{"a.yaml:2: pprof: duplicate key, first set on line 1"}},
+		"a numeric key":    {"1: 2", []string{"a.yaml:1: has a key that is the number 1; expected a string"}},
+		"an alias":         {"stateDir: &a /x\nsocketDir: *a", []string{"a.yaml:2: socketDir: is a YAML alias (not supported); expected a string"}},
+		"an endless alias": {"cni: &a\n  logOptions: *a", []string{"a.yaml:2: cni.logOptions: is a YAML alias (not supported)"}},
 		"wrong types": {
 			"nodeName: 7\npprof: \"true\"\nlog: info\ncni: {statusTimeout: 2, enabled: yes please, binDir: [/x]}",
 			[]string{
-				"a.yaml:1: nodeName: is the number 7, a string is needed", "a.yaml:2: pprof: is the text \"true\", true or false is needed",
-				"a.yaml:3: log: is the text \"info\", keys with values are needed",
-				"a.yaml:4: cni.statusTimeout: is the number 2, a duration such as \"2s\" is needed",
-				"a.yaml:4: cni.enabled: is the text \"yes please\", true or false is needed", "a.yaml:4: cni.binDir: is a list, a string is needed",
+				"a.yaml:1: nodeName: is the number 7; expected a string", "a.yaml:2: pprof: is the string \"true\"; expected true or false",
+				"a.yaml:3: log: is the string \"info\"; expected a mapping",
+				"a.yaml:4: cni.statusTimeout: is the number 2; expected a duration such as \"2s\"",
+				"a.yaml:4: cni.enabled: is the string \"yes please\"; expected true or false", "a.yaml:4: cni.binDir: is a list; expected a string",
 			},
 		},
 		"wrong values": {
 			"nodeName: Node_1\nkubeconfig: k\nstateDir: ''\nsocketDir: /" + strings.Repeat("x", 100) + "\nmetricsAddress: 9479\nlog: {level: trace, format: xml}\n" +
 				"cni: {confName: a/b.conf, primaryConf: x, statusTimeout: -1s, criSocket: /x}\nvmi: {policy: best}",
 			[]string{
-				"a.yaml:5: metricsAddress: is the number 9479, a string is needed",
-				"a.yaml:6: log.level: \"trace\" is none of debug, info, warn and error",
-				"a.yaml:1: nodeName: \"Node_1\" is no name of a node: small letters, digits, '-' and '.'",
-				"a.yaml:2: kubeconfig: \"k\" is not absolute", "a.yaml:3: stateDir: is empty, an absolute path is needed",
-				"a.yaml:4: socketDir: \"/" + strings.Repeat("x", 63) + "…\" is too long: a socket's path has at most 103 bytes",
-				"a.yaml:6: log.format: \"xml\" is none of json, text",
-				"a.yaml:7: cni.confName: \"a/b.conf\" is no plain file name", "a.yaml:7: cni.primaryConf: \"x\" is not absolute",
+				"a.yaml:5: metricsAddress: is the number 9479; expected a string",
+				"a.yaml:6: log.level: \"trace\" must be one of debug, info, warn, error",
+				"a.yaml:1: nodeName: \"Node_1\" is not a valid node name; use lowercase letters, digits, '-' and '.'",
+				"a.yaml:2: kubeconfig: \"k\" is not an absolute path", "a.yaml:3: stateDir: is empty; expected an absolute path",
+				"a.yaml:4: socketDir: \"/" + strings.Repeat("x", 63) + "…\" is too long: socket paths are limited to 103 bytes",
+				"a.yaml:6: log.format: \"xml\" must be one of json, text",
+				"a.yaml:7: cni.confName: \"a/b.conf\" must be a file name without a directory or a leading dot", "a.yaml:7: cni.primaryConf: \"x\" is not an absolute path",
 				"a.yaml:7: cni.statusTimeout: -1s is not between 0s and 30s",
-				"a.yaml:7: cni.criSocket: is not used by this build, which never asks the runtime: leave it out",
-				"a.yaml:8: vmi.policy: \"best\" is none of family-merge, pod-authoritative",
+				"a.yaml:7: cni.criSocket: is not supported because Weft never queries the container runtime; remove it",
+				"a.yaml:8: vmi.policy: \"best\" must be one of family-merge, pod-authoritative",
 			},
 		},
 		"virtual machines": {
 			"networkDriver: {enabled: true}\nvmi:\n  mode: enabled\n  procDir: proc\n  pollInterval: 2h\n",
 			[]string{
-				"a.yaml:3: vmi.mode: \"enabled\" is none of disabled, observe, publish",
-				"a.yaml:4: vmi.procDir: \"proc\" is not absolute",
+				"a.yaml:3: vmi.mode: \"enabled\" must be one of disabled, observe, publish",
+				"a.yaml:4: vmi.procDir: \"proc\" is not an absolute path",
 				"a.yaml:5: vmi.pollInterval: 2h0m0s is not between 1s and 1h",
 			},
 		},
-		"nothing to do":     {"cni: {enabled: false}", []string{"a.yaml:1: cni.enabled: is false, which leaves nothing to do"}},
-		"a conf's name":     {"cni: {confName: weft.conf}", []string{"a.yaml:1: cni.confName: \"weft.conf\" does not end in .conflist, which tells runtimes that it is a list"}},
-		"a hidden conf":     {"cni: {confName: .w.conflist}", []string{"a.yaml:1: cni.confName: \".w.conflist\" is no plain file name"}},
-		"an address":        {"metricsAddress: somewhere:80", []string{"a.yaml:1: metricsAddress: \"somewhere:80\" is no address with a port such as 127.0.0.1:9479: the host is no address"}},
-		"an address's port": {"metricsAddress: 127.0.0.1:99999", []string{"a.yaml:1: metricsAddress: \"127.0.0.1:99999\" is no address with a port such as 127.0.0.1:9479: the port is no number from 0 to 65535"}},
-		"no port":           {"metricsAddress: 127.0.0.1", []string{"a.yaml:1: metricsAddress: \"127.0.0.1\" is no address with a port such as 127.0.0.1:9479: missing port in address"}},
-		"the agent's own":   {"cni: {kubeconfig: /x, type: y}", []string{"a.yaml:1: cni.kubeconfig: is for work without an agent, it cannot be given", "a.yaml:1: cni.type: is set by the agent itself, it cannot be given"}},
+		"nothing to do":     {"cni: {enabled: false}", []string{"a.yaml:1: cni.enabled: is false, and networkDriver and vmi are disabled too; enable at least one"}},
+		"a conf's name":     {"cni: {confName: weft.conf}", []string{"a.yaml:1: cni.confName: \"weft.conf\" must end in .conflist"}},
+		"a hidden conf":     {"cni: {confName: .w.conflist}", []string{"a.yaml:1: cni.confName: \".w.conflist\" must be a file name without a directory or a leading dot"}},
+		"an address":        {"metricsAddress: somewhere:80", []string{"a.yaml:1: metricsAddress: \"somewhere:80\" is not a listen address such as 127.0.0.1:9479: the host must be an IP address or localhost"}},
+		"an address's port": {"metricsAddress: 127.0.0.1:99999", []string{"a.yaml:1: metricsAddress: \"127.0.0.1:99999\" is not a listen address such as 127.0.0.1:9479: the port must be a number from 0 to 65535"}},
+		"no port":           {"metricsAddress: 127.0.0.1", []string{"a.yaml:1: metricsAddress: \"127.0.0.1\" is not a listen address such as 127.0.0.1:9479: missing port in address"}},
+		"the agent's own":   {"cni: {kubeconfig: /x, type: y}", []string{"a.yaml:1: cni.kubeconfig: applies only when running without the agent; remove it", "a.yaml:1: cni.type: is set by the agent; remove it"}},
 		"conf values": {
 			"cni:\n  namespaceIsolation: maybe\n  delegateLimit: -1\n  logLevel: loud\n  logOptions: {x: 1}\n  timeout: .inf\n",
 			[]string{
-				"a.yaml:6: cni.timeout: is the number .inf, which JSON does not have",
+				"a.yaml:6: cni.timeout: is the number .inf, which JSON cannot represent",
 				"a.yaml:2: cni.namespaceIsolation: is a string, true or false is needed",
 				"a.yaml:3: cni.delegateLimit: is -1, it cannot be negative",
 				"a.yaml:4: cni.logLevel: \"loud\" is none of panic, error, verbose and debug; panic is used",
@@ -191,9 +191,9 @@ func TestFaults(t *testing.T) {
 	} {
 		_, err := Parse("a.yaml", []byte(c.text), node("n1"))
 		var got []string
-		for _, e := range each(err) {
-			if _, ok := errors.AsType[*Fault](e); !ok {
-				t.Errorf("%s: %T is no *Fault", name, e)
+		for _, e := range unjoin(err) {
+			if _, ok := errors.AsType[*Error](e); !ok {
+				t.Errorf("%s: %T is not an *Error", name, e)
 			}
 			got = append(got, e.Error())
 		}
@@ -203,36 +203,36 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-func TestFaultsOfFlags(t *testing.T) {
+func TestFlagErrors(t *testing.T) {
 	_, err := Parse("a.yaml", nil, Overrides{NodeName: new("A"), Kubeconfig: new("x"), EnableNetworkDriver: new(true)})
-	want := "flag --node-name: nodeName: \"A\" is no name of a node: small letters, digits, '-' and '.'\n" +
-		"flag --kubeconfig: kubeconfig: \"x\" is not absolute"
+	want := "flag --node-name: nodeName: \"A\" is not a valid node name; use lowercase letters, digits, '-' and '.'\n" +
+		"flag --kubeconfig: kubeconfig: \"x\" is not an absolute path"
 	if err == nil || err.Error() != want {
 		t.Error(err)
 	}
 	_, err = Parse("a.yaml", nil, Overrides{})
-	if err == nil || !strings.HasPrefix(err.Error(), "nodeName: is not given") {
+	if err == nil || !strings.HasPrefix(err.Error(), "nodeName: is not set") {
 		t.Error(err)
 	}
 }
 
-func TestLoadFaults(t *testing.T) {
+func TestLoadErrors(t *testing.T) {
 	dir := t.TempDir()
 	huge := filepath.Join(dir, "huge")
 	if err := os.WriteFile(huge, make([]byte, maxBytes+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		dir + "/none": ": cannot be read: no such file or directory", dir: ": is no file", huge: ": has 1048577 bytes, more than 1048576",
+		dir + "/none": ": cannot be read: no such file or directory", dir: ": is not a regular file", huge: ": has 1048577 bytes; the limit is 1048576",
 	} {
 		_, err := Load(path, node("n1"))
-		if _, ok := errors.AsType[*Fault](err); !ok || err.Error() != path+want {
+		if _, ok := errors.AsType[*Error](err); !ok || err.Error() != path+want {
 			t.Errorf("%v, want %s", err, path+want)
 		}
 	}
 }
 
-// TestConfKeys: every key of a CNI configuration is the agent's, or is refused, or may be set.
+// Keys that the agent sets are not passed through; the others are.
 func TestConfKeys(t *testing.T) {
 	all := strings.Join(ConfKeys(), " ")
 	for _, own := range []string{
@@ -256,7 +256,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("log: {level: debug}\n---\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := Parse("a.yaml", []byte(text), node("n1"))
-		for _, e := range each(err) {
+		for _, e := range unjoin(err) {
 			if strings.ContainsAny(e.Error(), "\n\x00") {
 				t.Errorf("%q is more than one line", e)
 			}

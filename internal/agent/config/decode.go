@@ -13,15 +13,16 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
 )
 
-// decoder takes one file apart.
+// decoder decodes one file and collects its errors.
 type decoder struct {
 	file     string
 	config   Config
 	fields   map[string]field
 	sections map[string]bool
-	faults   []error
+	errs     []error
 }
 
 func decode(file string, data []byte) (Config, []error) {
@@ -33,12 +34,12 @@ func decode(file string, data []byte) (Config, []error) {
 		}
 	}
 	d.document(data)
-	return d.config, d.faults
+	return d.config, d.errs
 }
 
-// fail notes a fault of a key that stands in a line (0 = unknown).
+// fail records an error. line is 0 if unknown.
 func (d *decoder) fail(line int, key, format string, args ...any) {
-	d.faults = append(d.faults, &Fault{d.place(line), key, fmt.Sprintf(format, args...)})
+	d.errs = append(d.errs, &Error{d.place(line), key, fmt.Sprintf(format, args...)})
 }
 
 func (d *decoder) place(line int) string {
@@ -53,31 +54,31 @@ func (d *decoder) document(data []byte) {
 	var doc, second yaml.Node
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
-		return // an empty file, or one with comments alone: the defaults
+		return // no document: use the defaults
 	case err != nil:
-		d.fail(0, "", "is no YAML: %s", cnierr.Bound(strings.TrimPrefix(err.Error(), "yaml: "), 256))
+		d.fail(0, "", "invalid YAML: %s", cnierr.Bound(strings.TrimPrefix(err.Error(), "yaml: "), 256))
 		return
 	}
 	if err := dec.Decode(&second); !errors.Is(err, io.EOF) {
 		line := second.Line
-		d.fail(line, "", "has something after the first document")
+		d.fail(line, "", "must contain only one YAML document")
 	}
 	if doc.Kind == yaml.DocumentNode && len(doc.Content) == 1 && !null(doc.Content[0]) {
 		d.mapping(doc.Content[0], "")
 	}
 }
 
-// mapping takes the top of the file ("") or a section.
+// mapping decodes a section, or the top level if section is empty.
 func (d *decoder) mapping(n *yaml.Node, section string) {
 	if n.Kind != yaml.MappingNode {
-		d.fail(n.Line, section, "is %s, keys with values are needed", kind(n))
+		d.fail(n.Line, section, "is %s; expected a mapping", kind(n))
 		return
 	}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		if key.Kind != yaml.ScalarNode || key.ShortTag() != "!!str" {
-			d.fail(key.Line, section, "has a key that is %s, a string is needed", kind(key))
+			d.fail(key.Line, section, "has a key that is %s; expected a string", kind(key))
 			continue
 		}
 		path := key.Value
@@ -85,7 +86,7 @@ func (d *decoder) mapping(n *yaml.Node, section string) {
 			path = section + "." + key.Value
 		}
 		if line, twice := seen[key.Value]; twice {
-			d.fail(key.Line, shown(path), "is written twice, first in line %d", line)
+			d.fail(key.Line, printable(path), "duplicate key, first set on line %d", line)
 			continue
 		}
 		seen[key.Value] = key.Line
@@ -93,10 +94,10 @@ func (d *decoder) mapping(n *yaml.Node, section string) {
 	}
 }
 
-// member takes one key and its value. Null is as good as not written.
+// member decodes one key. A null value means unset.
 func (d *decoder) member(path string, key, value *yaml.Node) {
 	f, known := d.fields[path]
-	known = known && !strings.Contains(key.Value, ".") // a section's keys stand inside it
+	known = known && !strings.Contains(key.Value, ".") // dotted keys are not a shorthand for nesting
 	name, inCNI := strings.CutPrefix(path, "cni.")
 	inCNI = inCNI && name == key.Value
 	switch {
@@ -111,18 +112,18 @@ func (d *decoder) member(path string, key, value *yaml.Node) {
 			return
 		}
 		d.config.origins[path] = d.place(value.Line)
-	case inCNI && confKey(name):
-		if why := refused(name); why != "" {
-			d.fail(key.Line, path, "%s", why)
+	case inCNI && isConfKey(name):
+		if err := conflist.CheckExtraKey(name); err != nil {
+			d.fail(key.Line, path, "%v", err)
 			return
 		}
 		d.confMember(name, value)
 	default:
-		d.fail(key.Line, shown(path), "is no key of the agent%s", d.hint(path))
+		d.fail(key.Line, printable(path), "unknown key%s", d.hint(path))
 	}
 }
 
-// confMember takes a key for the published configuration.
+// confMember decodes a pass-through key.
 func (d *decoder) confMember(name string, value *yaml.Node) {
 	if null(value) {
 		return
@@ -140,7 +141,7 @@ func (d *decoder) confMember(name string, value *yaml.Node) {
 	d.config.origins["cni."+name] = d.place(value.Line)
 }
 
-// hint names the key that was probably meant.
+// hint suggests a key for a misspelled or misplaced one.
 func (d *decoder) hint(path string) string {
 	section, name, nested := strings.Cut(path, ".")
 	if !nested {
@@ -149,23 +150,23 @@ func (d *decoder) hint(path string) string {
 	for _, k := range Keys() {
 		last := k.Name[strings.LastIndexByte(k.Name, '.')+1:]
 		if k.Name != path && (strings.EqualFold(k.Name, path) || strings.EqualFold(last, name)) {
-			return "; " + k.Name + " is one"
+			return "; did you mean " + k.Name + "?"
 		}
 	}
 	for _, k := range ConfKeys() {
 		if name := "cni." + k; strings.EqualFold(name, path) || !nested && section == "" && strings.EqualFold(k, path) {
-			return "; " + name + " is one"
+			return "; did you mean " + name + "?"
 		}
 	}
 	return ""
 }
 
-// shown is a key that somebody else wrote, as a fault may print it.
-func shown(path string) string { return cnierr.Bound(path, 128) }
+// printable shortens and sanitizes a key for an error message.
+func printable(path string) string { return cnierr.Bound(path, 128) }
 
 func null(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// kind names what a node is, for a message.
+// kind describes a node for an error message.
 func kind(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -173,16 +174,16 @@ func kind(n *yaml.Node) string {
 	case yaml.SequenceNode:
 		return "a list"
 	case yaml.AliasNode:
-		return "an alias, which is not taken here"
+		return "a YAML alias (not supported)"
 	default:
 	}
 	switch n.ShortTag() {
 	case "!!str":
-		return "the text " + cnierr.Quote(n.Value)
+		return "the string " + cnierr.Quote(n.Value)
 	case "!!int", "!!float":
 		return "the number " + cnierr.Bound(n.Value, 64)
 	case "!!bool":
-		return "the truth value " + cnierr.Bound(n.Value, 64)
+		return "the boolean " + cnierr.Bound(n.Value, 64)
 	case "!!null":
 		return "empty"
 	}

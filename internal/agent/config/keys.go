@@ -16,15 +16,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// Key describes one key for people.
+// Key documents one configuration key.
 type Key struct {
-	Name    string // with the section that it is in: "cni.confDir"
-	Default string // "" = none; what is written in words stands in parentheses
+	Name    string // including the section, as in "cni.confDir"
+	Default string // a literal value, or a description in parentheses
 	Meaning string
 }
 
-// Keys lists every key, in the order of the documentation. The keys of a CNI
-// configuration that may stand in the section cni are ConfKeys.
+// Keys returns the agent's own keys in documentation order. See also ConfKeys.
 func Keys() []Key {
 	fields := fields()
 	keys := make([]Key, len(fields))
@@ -34,14 +33,14 @@ func Keys() []Key {
 	return keys
 }
 
-// field is a key, how its value gets into a Config, and what is asked of the value.
+// field is a key with its decoder and validator.
 type field struct {
 	Key
 	set   func(*Config, *yaml.Node) error
-	check func(*Config) error // nil = every value is right
+	check func(*Config) error // optional
 }
 
-// fields is the table from which everything here works: what is not in it is unknown.
+// fields returns the table of all keys.
 func fields() []field {
 	return slices.Concat(nodeFields(), cniFields(), driverFields(), vmiFields())
 }
@@ -56,10 +55,10 @@ func nodeFields() []field {
 	return []field{
 		{Key{"nodeName", "(`NODE_NAME`, else the hostname)", "name of this node in Kubernetes"}, text(node), checkNodeName},
 		{Key{"kubeconfig", "(in-cluster)", "kubeconfig file for the API server"}, text(kubeconfig), absolute(kubeconfig, true)},
-		{Key{"stateDir", "/var/lib/weft", "records and lanes of this node; the published configuration names it to weft-cni"}, text(state), absolute(state, false)},
+		{Key{"stateDir", "/var/lib/weft", "directory for the journal and lock files; passed on to weft-cni"}, text(state), absolute(state, false)},
 		{Key{"socketDir", "/run/weft", "directory of agent.sock and debug.sock"}, text(sockets), checkSocketDir},
-		{Key{"metricsAddress", "127.0.0.1:9479", "where /metrics, /healthz and /readyz are served; \"\" = nowhere"}, text(func(c *Config) *string { return &c.MetricsAddress }), checkMetricsAddress},
-		{Key{"pprof", "false", "serve /debug/pprof beside the metrics"}, flag(func(c *Config) *bool { return &c.PProf }), nil},
+		{Key{"metricsAddress", "127.0.0.1:9479", "listen address for /metrics, /healthz and /readyz; \"\" disables them"}, text(func(c *Config) *string { return &c.MetricsAddress }), checkMetricsAddress},
+		{Key{"pprof", "false", "also serve /debug/pprof on metricsAddress"}, flag(func(c *Config) *bool { return &c.PProf }), nil},
 		{Key{"log.level", "info", "debug, info, warn or error"}, setLevel(level), nil},
 		{Key{"log.format", "json", "json or text"}, text(format), oneOf(format, "json", "text")},
 	}
@@ -71,10 +70,10 @@ func cniFields() []field {
 	binDir := func(c *Config) *string { return &c.CNI.BinDir }
 	kubelet := func(c *Config) *string { return &c.CNI.KubeletDir }
 	return []field{
-		{Key{"cni.enabled", "true", "attach the networks that pods ask for by annotation; without it nothing is published and nobody plans, and devices that pods claim are handed over through the runtime's NRI"}, flag(func(c *Config) *bool { return &c.CNI.Enabled }), checkEnabled},
-		{Key{"cni.confDir", "/etc/cni/net.d", "where the runtime looks for its CNI configuration: the primary one is found there, and Weft's is published there"}, text(confDir), absolute(confDir, false)},
-		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must come before every other one"}, text(func(c *Config) *string { return &c.CNI.ConfName }), checkConfName},
-		{Key{"cni.primaryConf", "(found by content)", "file of the primary configuration"}, text(primary), absolute(primary, true)},
+		{Key{"cni.enabled", "true", "attach the networks that pods request by annotation. If false, no CNI configuration is published, and claimed devices reach pods through NRI"}, flag(func(c *Config) *bool { return &c.CNI.Enabled }), checkEnabled},
+		{Key{"cni.confDir", "/etc/cni/net.d", "the runtime's CNI configuration directory, where the agent finds the primary configuration and publishes its own"}, text(confDir), absolute(confDir, false)},
+		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must sort first in cni.confDir"}, text(func(c *Config) *string { return &c.CNI.ConfName }), checkConfName},
+		{Key{"cni.primaryConf", "(found by content)", "path of the pod network's CNI configuration"}, text(primary), absolute(primary, true)},
 		{Key{"cni.binDir", "/opt/cni/bin", "directory of the CNI plugins on the host"}, text(binDir), absolute(binDir, false)},
 		{Key{"cni.statusTimeout", "2s", "how long an ADD waits until network-status is written; what takes longer is written later"}, setDuration(func(c *Config) *time.Duration { return &c.CNI.StatusTimeout }), checkStatusTimeout},
 		{Key{"cni.kubeletDir", "/var/lib/kubelet", "where the kubelet's device checkpoint is"}, text(kubelet), absolute(kubelet, false)},
@@ -87,9 +86,9 @@ func driverFields() []field {
 	nri := func(c *Config) *string { return &c.NetworkDriver.NRISocket }
 	sysfs := func(c *Config) *string { return &c.NetworkDriver.Sysfs }
 	return []field{
-		{Key{"networkDriver.enabled", "false", "give pods the network devices that they claim"}, flag(func(c *Config) *bool { return &c.NetworkDriver.Enabled }), nil},
-		{Key{"networkDriver.kubeletDir", "/var/lib/kubelet", "where the kubelet's plugin directories are"}, text(kubelet), absolute(kubelet, false)},
-		{Key{"networkDriver.nriSocket", "/var/run/nri/nri.sock", "socket of the runtime's NRI"}, text(nri), absolute(nri, false)},
+		{Key{"networkDriver.enabled", "false", "run the DRA driver that gives pods the network devices they claim"}, flag(func(c *Config) *bool { return &c.NetworkDriver.Enabled }), nil},
+		{Key{"networkDriver.kubeletDir", "/var/lib/kubelet", "kubelet root directory, for plugin registration"}, text(kubelet), absolute(kubelet, false)},
+		{Key{"networkDriver.nriSocket", "/var/run/nri/nri.sock", "the runtime's NRI socket"}, text(nri), absolute(nri, false)},
 		{Key{"networkDriver.sysfs", "/sys", "where sysfs is mounted"}, text(sysfs), absolute(sysfs, false)},
 	}
 }
@@ -108,7 +107,7 @@ func vmiFields() []field {
 	}
 }
 
-// text sets a string.
+// text decodes a string.
 func text(at func(*Config) *string) func(*Config, *yaml.Node) error {
 	return func(c *Config, n *yaml.Node) error {
 		s, err := scalar(n)
@@ -121,7 +120,7 @@ func text(at func(*Config) *string) func(*Config, *yaml.Node) error {
 
 func scalar(n *yaml.Node) (string, error) {
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" {
-		return "", fmt.Errorf("is %s, a string is needed", kind(n))
+		return "", fmt.Errorf("is %s; expected a string", kind(n))
 	}
 	return n.Value, nil
 }
@@ -130,7 +129,7 @@ func flag(at func(*Config) *bool) func(*Config, *yaml.Node) error {
 	return func(c *Config, n *yaml.Node) error {
 		var b bool
 		if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!bool" || n.Decode(&b) != nil {
-			return fmt.Errorf("is %s, true or false is needed", kind(n))
+			return fmt.Errorf("is %s; expected true or false", kind(n))
 		}
 		*at(c) = b
 		return nil
@@ -146,7 +145,7 @@ func setLevel(at func(*Config) *slog.Level) func(*Config, *yaml.Node) error {
 		}
 		level, ok := levels[s]
 		if !ok {
-			return fmt.Errorf("%s is none of debug, info, warn and error", cnierr.Quote(s))
+			return fmt.Errorf("%s must be one of debug, info, warn, error", cnierr.Quote(s))
 		}
 		*at(c) = level
 		return nil
@@ -157,11 +156,11 @@ func setDuration(at func(*Config) *time.Duration) func(*Config, *yaml.Node) erro
 	return func(c *Config, n *yaml.Node) error {
 		s, err := scalar(n)
 		if err != nil {
-			return fmt.Errorf("is %s, a duration such as \"2s\" is needed", kind(n))
+			return fmt.Errorf("is %s; expected a duration such as \"2s\"", kind(n))
 		}
 		d, err := time.ParseDuration(s)
 		if err != nil {
-			return fmt.Errorf("%s is no duration such as \"2s\"", cnierr.Quote(s))
+			return fmt.Errorf("%s is not a duration such as \"2s\"", cnierr.Quote(s))
 		}
 		*at(c) = d
 		return nil
@@ -171,24 +170,24 @@ func setDuration(at func(*Config) *time.Duration) func(*Config, *yaml.Node) erro
 func oneOf(at func(*Config) *string, values ...string) func(*Config) error {
 	return func(c *Config) error {
 		if s := *at(c); !slices.Contains(values, s) {
-			return fmt.Errorf("%s is none of %s", cnierr.Quote(s), strings.Join(values, ", "))
+			return fmt.Errorf("%s must be one of %s", cnierr.Quote(s), strings.Join(values, ", "))
 		}
 		return nil
 	}
 }
 
-// absolute asks for an absolute path: an agent has no directory that a person would know.
+// absolute requires an absolute path, since the agent's working directory is arbitrary.
 func absolute(at func(*Config) *string, optional bool) func(*Config) error {
 	return func(c *Config) error {
 		switch s := *at(c); {
 		case s == "" && optional:
 			return nil
 		case s == "":
-			return errors.New("is empty, an absolute path is needed")
+			return errors.New("is empty; expected an absolute path")
 		case !strings.HasPrefix(s, "/"):
-			return fmt.Errorf("%s is not absolute", cnierr.Quote(s))
+			return fmt.Errorf("%s is not an absolute path", cnierr.Quote(s))
 		case strings.ContainsRune(s, 0):
-			return fmt.Errorf("%s is no path", cnierr.Quote(s))
+			return fmt.Errorf("%s contains a NUL byte", cnierr.Quote(s))
 		}
 		return nil
 	}

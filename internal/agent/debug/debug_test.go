@@ -31,9 +31,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// helperSocket makes the test binary a client that prints what it is answered.
+// helperSocket makes the test binary act as a client and print the response.
 const helperSocket = "WEFT_TEST_DEBUG_SOCKET"
 
 func TestMain(m *testing.M) {
@@ -61,7 +62,7 @@ func (v *view) Explain(ctx context.Context, namespace, name string) (plan.Output
 	return v.explain(ctx, namespace, name)
 }
 
-// serve runs a server, and gives a client of it and what stops it.
+// serve runs a server and returns a client and a stop function.
 func serve(t *testing.T, v *view, edit func(*Server)) (client *Client, path string, stop func()) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "debug.sock")
@@ -187,7 +188,7 @@ func TestExplain(t *testing.T) {
 			want: none(Fault{Code: 7, Object: "pod a/b", Field: "annotation x", Text: "is wrong"}, Fault{Code: 11, Object: "pod a/b", Text: "is late"}),
 		},
 		"another error": {err: io.ErrUnexpectedEOF, want: none(Fault{Code: 100, Text: "unexpected EOF"})},
-		"nothing":       {want: none(Fault{Code: 100, Text: "there is neither a plan nor a reason"})},
+		"nothing":       {want: none(Fault{Code: 100, Text: "the planner returned neither a plan nor an error"})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, _, _ := serve(t, &view{node: Node{Name: "n1"}, explain: func(_ context.Context, namespace, pod string) (plan.Output, error) {
@@ -204,14 +205,14 @@ func TestExplain(t *testing.T) {
 			if _, err := client.Explain(t.Context(), "", "db"); err == nil || !strings.Contains(err.Error(), "needs namespace and name") {
 				t.Errorf("no namespace: %v", err)
 			}
-			if _, err := client.Explain(t.Context(), "default", strings.Repeat("x", maxRequest)); err == nil || !strings.Contains(err.Error(), "answer 400") {
+			if _, err := client.Explain(t.Context(), "default", strings.Repeat("x", maxRequest)); err == nil || !strings.Contains(err.Error(), "HTTP 400") {
 				t.Errorf("huge request: %v", err)
 			}
 		})
 	}
 }
 
-// A list that is larger than an answer may be says what is left out, and arrives.
+// An oversized list is truncated and counts the omitted items.
 func TestHugeLists(t *testing.T) {
 	const all = 500
 	v := &view{explain: func(context.Context, string, string) (plan.Output, error) {
@@ -238,7 +239,7 @@ func TestHugeLists(t *testing.T) {
 	}
 }
 
-// raw sends text and gives all that is answered.
+// raw sends text and returns the whole response.
 func raw(t *testing.T, path, text string) string {
 	t.Helper()
 	c, err := net.Dial("unix", path)
@@ -256,10 +257,10 @@ func raw(t *testing.T, path, text string) string {
 	return string(b)
 }
 
-func TestStrangeRequests(t *testing.T) {
+func TestInvalidRequests(t *testing.T) {
 	client, path, _ := serve(t, &view{explain: func(context.Context, string, string) (plan.Output, error) { panic("of a view") }}, nil)
 	for text, want := range map[string]string{
-		"GET /v2/node HTTP/1.0\r\n\r\n":                            "this agent speaks version 1",
+		"GET /v2/node HTTP/1.0\r\n\r\n":                            "serves debug API version 1",
 		"DELETE /v1/node HTTP/1.0\r\n\r\n":                         "404 Not Found",
 		"GET /v1/explain HTTP/1.0\r\n\r\n":                         "404 Not Found",
 		"\x00\x01\x02\r\n\r\n":                                     "400 Bad Request",
@@ -270,7 +271,7 @@ func TestStrangeRequests(t *testing.T) {
 			t.Errorf("%q is answered with %q, want %q", text, got, want)
 		}
 	}
-	// A panic costs its own connection alone.
+	// A panic affects only its own connection.
 	if _, err := client.Explain(t.Context(), "a", "b"); err == nil {
 		t.Error("a panic is answered")
 	}
@@ -279,7 +280,7 @@ func TestStrangeRequests(t *testing.T) {
 	}
 }
 
-// Who is neither root nor the server's user is refused, also where the file would let him.
+// Other users are refused even if the file mode admits them.
 func TestWrongUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can become another user")
@@ -310,13 +311,12 @@ func TestWrongUser(t *testing.T) {
 	if err := os.Chmod(path, 0o666); err != nil {
 		t.Fatal(err)
 	}
-	if got := ask(); !strings.HasPrefix(got, "permission true") || !strings.Contains(got, "user 65534 is neither root nor the agent's own") {
+	if got := ask(); !strings.HasPrefix(got, "permission true") || !strings.Contains(got, "user 65534 is neither root nor the agent's user") {
 		t.Errorf("mode 0666: %s", got)
 	}
 }
 
-// Nobody who connects and says nothing holds up the others, up to the bound; at the end
-// all of them are let go.
+// Idle connections below the limit do not block others, and are closed on shutdown.
 func TestSilentClients(t *testing.T) {
 	client, path, stop := serve(t, &view{}, nil)
 	for range maxConns - 1 {
@@ -345,7 +345,7 @@ func TestServerGone(t *testing.T) {
 		t.Errorf("no socket: %v, want ErrAway", err)
 	}
 
-	// A killed agent leaves its socket: nobody is there, and the next one replaces it.
+	// A killed agent leaves a stale socket, which the next one replaces.
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
@@ -370,11 +370,11 @@ func TestServerGone(t *testing.T) {
 	}
 }
 
-// Who cleans up the socket's folder does not leave an agent that nobody can ask.
-func TestTakenAway(t *testing.T) {
+// A deleted socket is recreated.
+func TestSocketDeleted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "debug.sock")
 	s := New(path, &view{node: Node{Name: "n"}}, slog.New(slog.DiscardHandler))
-	s.look = 5 * time.Millisecond
+	s.checkInterval = 5 * time.Millisecond
 	stop := start(t, s)
 	for range 2 {
 		if err := os.Remove(path); err != nil {
@@ -382,14 +382,7 @@ func TestTakenAway(t *testing.T) {
 		}
 		client := NewClient(path)
 		defer client.Close()
-		for began := time.Now(); ; time.Sleep(time.Millisecond) { //nolint:forbidigo // polls a real file, within a bound
-			if _, err := os.Lstat(path); err == nil {
-				break
-			}
-			if time.Since(began) > 30*time.Second {
-				t.Fatal("the socket does not come back")
-			}
-		}
+		eventually.NoError(t, "the socket to be recreated", func() error { _, err := os.Lstat(path); return err })
 		if a, err := client.Node(t.Context()); err != nil || a.Node != "n" {
 			t.Errorf("%+v %v", a, err)
 		}
@@ -416,7 +409,7 @@ func TestNoPlaceForASocket(t *testing.T) {
 	}
 }
 
-// An answer under way is finished at the end.
+// A request in flight completes during shutdown.
 func TestDrain(t *testing.T) {
 	asked := make(chan struct{})
 	release := make(chan struct{})
@@ -442,18 +435,18 @@ func TestDrain(t *testing.T) {
 
 func TestParseAnswer(t *testing.T) {
 	for body, want := range map[string]string{
-		`{"version":2,"pods":{}}`: "speaks version 2",
-		`{"version":1}`:           "it has no time",
-		`{"version":1,"now":"2026-05-04T03:02:01Z","pods":"no"}`: "no JSON of an agent",
-		`<html>`: "no JSON of an agent",
-		``:       "no JSON of an agent",
+		`{"version":2,"pods":{}}`: "API version 2",
+		`{"version":1}`:           "has no timestamp",
+		`{"version":1,"now":"2026-05-04T03:02:01Z","pods":"no"}`: "invalid JSON",
+		`<html>`: "invalid JSON",
+		``:       "invalid JSON",
 	} {
 		var a PodsAnswer
 		if err := parseAnswer(http.StatusOK, []byte(body), &a, &a.Head); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", body, err, want)
 		}
 	}
-	if err := parseAnswer(http.StatusBadGateway, []byte("<html>"), nil, nil); err == nil || !strings.Contains(err.Error(), "502 Bad Gateway of something") {
+	if err := parseAnswer(http.StatusBadGateway, []byte("<html>"), nil, nil); err == nil || !strings.Contains(err.Error(), "502 Bad Gateway from a server") {
 		t.Errorf("502: %v", err)
 	}
 }
@@ -507,7 +500,7 @@ func TestStateDB(t *testing.T) {
 		t.Errorf("a dump that fails: %v", err)
 	}
 	torn, _, _ := serve(t, v, dump(`{"half`, nil))
-	if _, err := torn.StateDB(t.Context()); err == nil || !strings.Contains(err.Error(), "encode answer") {
+	if _, err := torn.StateDB(t.Context()); err == nil || !strings.Contains(err.Error(), "encode response") {
 		t.Errorf("a dump that is no JSON: %v", err)
 	}
 	large, _, _ := serve(t, v, func(s *Server) {

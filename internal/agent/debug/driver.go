@@ -10,22 +10,23 @@ import (
 	"net/url"
 )
 
-// DriverView is what the network driver shows. Its methods are called from several goroutines.
+// DriverView provides the network driver's state. It must be safe for concurrent use.
 type DriverView interface {
-	// Devices gives the node's devices, by name; also prepared ones that are not there any more.
+	// Devices returns the node's devices sorted by name, including prepared ones that have
+	// disappeared.
 	Devices() []Device
-	// Claims gives the claims that are prepared, by namespace and name.
+	// Claims returns the prepared claims, sorted by namespace and name.
 	Claims() []Claim
 }
 
-// DevicesAnswer answers /v1/devices. LeftOut counts as in PodsAnswer.
+// DevicesAnswer is the response of /v1/devices.
 type DevicesAnswer struct {
 	Head
 	Devices []Device `json:"devices"`
 	LeftOut int      `json:"leftOut"`
 }
 
-// ClaimsAnswer answers /v1/claims. LeftOut counts as in PodsAnswer.
+// ClaimsAnswer is the response of /v1/claims.
 type ClaimsAnswer struct {
 	Head
 	Claims  []Claim `json:"claims"`
@@ -36,11 +37,11 @@ type ClaimsAnswer struct {
 type Device struct {
 	Name    string `json:"name"`
 	Manager string `json:"manager"`
-	// Present says that its manager sees it now.
+	// Present is true if the device manager currently sees the device.
 	Present bool `json:"present"`
-	// Dev is the device as its manager sees it, else as it was prepared.
+	// Dev is the device's current state, or its state when prepared if it is not present.
 	Dev json.RawMessage `json:"dev"`
-	// Uses are what it is prepared for.
+	// Uses lists the claims that the device is prepared for.
 	Uses []Use `json:"uses"`
 }
 
@@ -50,12 +51,12 @@ type Use struct {
 	Namespace string `json:"namespace"`
 	Claim     string `json:"claim"`
 	ClaimUID  string `json:"claimUID"`
-	// Pod is its name; "" when the agent does not know a pod of that UID.
+	// Pod is empty if the agent knows no pod with PodUID.
 	Pod    string `json:"pod,omitempty"`
 	PodUID string `json:"podUID,omitempty"`
 }
 
-// Claim is a claim that is prepared.
+// Claim is a prepared ResourceClaim.
 type Claim struct {
 	Namespace string        `json:"namespace"`
 	Name      string        `json:"name"`
@@ -63,7 +64,7 @@ type Claim struct {
 	Pod       string        `json:"pod,omitempty"`
 	PodUID    string        `json:"podUID,omitempty"`
 	Devices   []ClaimDevice `json:"devices"`
-	// Fault is why the pod would not get them now, "" when it would.
+	// Fault is the reason why the devices cannot be handed to the pod, if any.
 	Fault string `json:"fault,omitempty"`
 }
 
@@ -72,16 +73,15 @@ type ClaimDevice struct {
 	Pool    string `json:"pool"`
 	Device  string `json:"device"`
 	Manager string `json:"manager"`
-	// Interface is the name that the claim asks for; "" keeps the host's.
+	// Interface is the requested name in the pod. If empty, the host's name is kept.
 	Interface string `json:"interface,omitempty"`
 	VLAN      int32  `json:"vlan,omitempty"`
 }
 
-// ServeDriver has the server answer about devices and claims. It is called before Run; without it
-// the answer is that the network driver is off.
+// ServeDriver enables /v1/devices and /v1/claims. Call it before Run.
 func (s *Server) ServeDriver(v DriverView) { s.driver = v }
 
-const driverOff = "the network driver is off on this agent"
+const driverOff = "the network driver is off on this agent; set networkDriver.enabled"
 
 func (s *Server) devices(w http.ResponseWriter, _ *http.Request) {
 	if s.driver == nil {
@@ -90,9 +90,7 @@ func (s *Server) devices(w http.ResponseWriter, _ *http.Request) {
 	}
 	a := DevicesAnswer{Head: s.head(s.view.Node().Name), Devices: []Device{}}
 	a.LeftOut = fill(s, &a.Devices, s.driver.Devices(), func(d *Device) bool {
-		if d.Uses == nil {
-			d.Uses = []Use{}
-		}
+		d.Uses = list(d.Uses)
 		return true
 	})
 	s.answer(w, a)
@@ -109,15 +107,15 @@ func (s *Server) claims(w http.ResponseWriter, r *http.Request) {
 	s.answer(w, a)
 }
 
-// fill appends what is wanted of all to list, as far as an answer has room, and says how many it had
-// none for.
+// fill appends the wanted items to list until the response is full, and returns how many it omitted.
+// wanted may modify its argument, which is a copy.
 func fill[T any](s *Server, list *[]T, all []T, wanted func(*T) bool) (leftOut int) {
-	room := s.limit - margin
+	budget := s.limit - margin
 	for _, v := range all {
 		if !wanted(&v) {
 			continue
 		}
-		if room -= size(v); room < 0 {
+		if budget -= size(v); budget < 0 {
 			leftOut++
 			continue
 		}
@@ -126,13 +124,13 @@ func fill[T any](s *Server, list *[]T, all []T, wanted func(*T) bool) (leftOut i
 	return leftOut
 }
 
-// Devices asks for the network devices of the node.
+// Devices lists the node's network devices.
 func (c *Client) Devices(ctx context.Context) (*DevicesAnswer, error) {
 	var a DevicesAnswer
 	return &a, c.get(ctx, "/v1/devices", nil, &a, &a.Head)
 }
 
-// Claims asks for the prepared claims of a namespace ("" = all).
+// Claims lists the prepared claims in namespace, or in all namespaces if it is empty.
 func (c *Client) Claims(ctx context.Context, namespace string) (*ClaimsAnswer, error) {
 	var a ClaimsAnswer
 	return &a, c.get(ctx, "/v1/claims", url.Values{"namespace": {namespace}}, &a, &a.Head)

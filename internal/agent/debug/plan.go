@@ -10,16 +10,16 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// Plan is a pod's plan, explained.
+// Plan is a pod's plan with the decisions that led to it.
 type Plan struct {
 	Decisions []Decision `json:"decisions"`
-	// Attachments is empty when the pod has no plan; Faults say why.
+	// Attachments is empty if planning failed; see Faults.
 	Attachments []Planned        `json:"attachments"`
 	Faults      []Fault          `json:"faults"`
 	Warnings    []cnierr.Warning `json:"warnings"`
 }
 
-// Decision is plan.Decision.
+// Decision is the JSON form of plan.Decision.
 type Decision struct {
 	// Attachment is the index in Attachments; -1 when it concerns the whole pod.
 	Attachment int    `json:"attachment"`
@@ -42,7 +42,7 @@ type Planned struct {
 	Device        string                     `json:"device,omitempty"`
 }
 
-// Fault is fault.Fault; Code is the CNI error code.
+// Fault is a planning error with its CNI error code.
 type Fault struct {
 	Code   uint   `json:"code"`
 	Object string `json:"object,omitempty"`
@@ -50,7 +50,7 @@ type Fault struct {
 	Text   string `json:"text"`
 }
 
-// newPlan takes what planner.Explain gives.
+// newPlan converts the result of planner.Explain.
 func newPlan(out plan.Output, err error) Plan {
 	p := Plan{Decisions: []Decision{}, Attachments: []Planned{}, Faults: []Fault{}, Warnings: append([]cnierr.Warning{}, out.Warnings...)}
 	for _, d := range out.Decisions {
@@ -61,12 +61,12 @@ func newPlan(out plan.Output, err error) Plan {
 	for _, f := range cnierr.All(err) {
 		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: cnierr.Bound(f.Text, cnierr.MaxText)})
 	}
-	if err != nil && len(p.Faults) == 0 { // an error that names no code is a fault of Weft
+	if err != nil && len(p.Faults) == 0 { // an error without a code is a bug in Weft
 		p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: cnierr.Bound(err.Error(), cnierr.MaxText)})
 	}
 	if out.Plan == nil {
 		if len(p.Faults) == 0 {
-			p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: "there is neither a plan nor a reason"})
+			p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: "the planner returned neither a plan nor an error"})
 		}
 		return p
 	}

@@ -20,45 +20,45 @@ import (
 	"github.com/weftnet/weft/internal/host/socket"
 )
 
-// Bounds. People ask here, a few at a time.
+// Limits, sized for a few interactive clients.
 const (
-	// MaxAnswer bounds one answer, in bytes.
+	// MaxAnswer is the size limit of a response, in bytes.
 	MaxAnswer = 16 << 20
 
 	maxConns    = 32
 	maxRequest  = 64 << 10
 	headTimeout = 5 * time.Second
-	// answerTimeout is for a client that reads slowly, explainTimeout for live reads of the API.
+	// answerTimeout limits slow readers, and explainTimeout live API reads.
 	answerTimeout  = 30 * time.Second
 	explainTimeout = 10 * time.Second
 	idleTimeout    = time.Minute
 	drainTimeout   = 2 * time.Second
-	// lookEvery is how often the server looks whether its socket is still at its path.
-	lookEvery = 5 * time.Second
+	// checkEvery is how often the server checks that its socket file still exists.
+	checkEvery = 5 * time.Second
 )
 
-// Server answers on the debug socket.
+// Server serves the debug socket.
 type Server struct {
-	path  string
-	view  View
-	log   *slog.Logger
-	ready chan struct{}
-	limit int // MaxAnswer, less in tests
-	own   uint32
-	now   func() time.Time
-	look  time.Duration
-	dump  func(io.Writer) error // nil: there are no tables
+	path          string
+	view          View
+	log           *slog.Logger
+	ready         chan struct{}
+	limit         int // MaxAnswer, less in tests
+	uid           uint32
+	now           func() time.Time
+	checkInterval time.Duration
+	dump          func(io.Writer) error // nil if the network driver is disabled
 
-	driver   DriverView // nil: the network driver is off
-	machines VMIView    // nil: virtual machines are not reported
-	happens  TopView    // nil: it is not kept
+	driver   DriverView // nil if the network driver is disabled
+	machines VMIView    // nil if VMI reporting is disabled
+	activity TopView    // optional
 }
 
-// New makes a server for the socket path, whose folder must be there when it runs.
+// New returns a server for the socket at path, whose directory must exist when Run is called.
 func New(path string, view View, log *slog.Logger) *Server {
 	return &Server{
 		path: path, view: view, log: log, ready: make(chan struct{}), limit: MaxAnswer,
-		own: uint32(os.Geteuid()), now: time.Now, look: lookEvery,
+		uid: uint32(os.Geteuid()), now: time.Now, checkInterval: checkEvery,
 	}
 }
 
@@ -67,10 +67,9 @@ func (s *Server) String() string { return "debug socket " + s.path }
 // Ready is closed once clients can connect.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Run serves until ctx ends, and then lets answers that are under way have drainTimeout.
-// A socket that an earlier agent left is replaced, and one that somebody took away is made
-// anew; the file is removed at the end unless another server has replaced it. It may be
-// called once.
+// Run serves until ctx is canceled and then drains requests in flight. It replaces a stale socket and
+// recreates a deleted one. On return it removes the file, unless another server has replaced it. Call
+// Run only once.
 func (s *Server) Run(ctx context.Context) error {
 	server := &http.Server{
 		Handler:           s.handler(),
@@ -88,44 +87,44 @@ func (s *Server) Run(ctx context.Context) error {
 	for {
 		l, err := socket.Listen(s.path, 0o600)
 		if err != nil {
-			server.Close() //nolint:errcheck // of connections that came before the socket was lost
+			server.Close() //nolint:errcheck // closes connections from the previous socket
 			return err
 		}
 		announce()
 		if lost, err := s.serve(ctx, server, l, slots); !lost {
 			return err
 		}
-		s.log.WarnContext(ctx, "debug socket was taken away, it is put there again", "path", s.path)
+		s.log.WarnContext(ctx, "debug socket was deleted; recreating it", "path", s.path)
 	}
 }
 
-// serve answers at one socket, until ctx ends or the socket is lost.
+// serve runs until ctx is canceled or the socket file is deleted.
 func (s *Server) serve(ctx context.Context, server *http.Server, l *socket.Socket, slots chan struct{}) (lost bool, err error) {
 	at := limited{Socket: l, slots: slots, closed: make(chan struct{})}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(at) }()
-	ticker := time.NewTicker(s.look)
+	ticker := time.NewTicker(s.checkInterval)
 	defer ticker.Stop()
 	for !l.Gone() {
 		select {
 		case err := <-served:
-			l.Close() //nolint:errcheck // the fault is told
+			l.Close() //nolint:errcheck // err is more useful
 			return false, fmt.Errorf("serve %s: %w", s, err)
 		case <-ctx.Done():
-			return false, s.end(ctx, server, served)
+			return false, s.shutdown(ctx, server, served)
 		case <-ticker.C:
 		}
 	}
-	at.Close() //nolint:errcheck // nobody can reach it any more
-	<-served   //nolint:errcheck // it is that the listener is closed
+	at.Close() //nolint:errcheck // already unreachable
+	<-served   //nolint:errcheck // reports the closed listener
 	return true, nil
 }
 
-func (s *Server) end(ctx context.Context, server *http.Server, served <-chan error) error {
+func (s *Server) shutdown(ctx context.Context, server *http.Server, served <-chan error) error {
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	if err := server.Shutdown(drain); err != nil {
-		server.Close() //nolint:errcheck // what did not end in time is cut off
+		server.Close() //nolint:errcheck // cuts off the remaining requests
 	}
 	if err := <-served; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve %s: %w", s, err)
@@ -157,14 +156,14 @@ func (s *Server) handler() http.Handler {
 	mux.HandleFunc("GET /v1/vmis/record", s.record)
 	mux.HandleFunc("POST /v1/explain", s.explain)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		s.refuse(w, http.StatusNotFound, fmt.Sprintf("nothing is served at %s %.64q; this agent speaks version %d", r.Method, r.URL.Path, Version))
+		s.refuse(w, http.StatusNotFound, fmt.Sprintf("unknown route %s %.64q; this agent serves debug API version %d", r.Method, r.URL.Path, Version))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, _ := r.Context().Value(peerKey{}).(peerID)
-		if id.err != nil || id.uid != 0 && id.uid != s.own {
-			s.log.WarnContext(r.Context(), "debug socket refuses a user", "uid", id.uid, "err", id.err)
+		if id.err != nil || id.uid != 0 && id.uid != s.uid {
+			s.log.WarnContext(r.Context(), "denied access to the debug socket", "uid", id.uid, "err", id.err)
 			w.Header().Set("Connection", "close")
-			s.refuse(w, http.StatusForbidden, fmt.Sprintf("user %d is neither root nor the agent's own", id.uid))
+			s.refuse(w, http.StatusForbidden, fmt.Sprintf("user %d is neither root nor the agent's user; run as root", id.uid))
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
@@ -183,35 +182,28 @@ func (s *Server) head(node string) Head { return Head{Version: Version, Node: no
 func (s *Server) pods(w http.ResponseWriter, r *http.Request) {
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
 	a := PodsAnswer{Head: s.head(s.view.Node().Name), Pods: []Pod{}}
-	room := s.limit - margin
-	for _, p := range s.view.Pods() {
-		if namespace != "" && p.Namespace != namespace || name != "" && p.Name != name {
-			continue
-		}
-		p = whole(p)
-		if room -= size(p); room < 0 { // smaller ones that follow are left out, too
-			a.LeftOut++
-			continue
-		}
-		a.Pods = append(a.Pods, p)
-	}
+	a.LeftOut = fill(s, &a.Pods, s.view.Pods(), func(p *Pod) bool {
+		*p = withoutNilLists(*p)
+		return (namespace == "" || p.Namespace == namespace) && (name == "" || p.Name == name)
+	})
 	s.answer(w, a)
 }
 
-// margin is the room of what stands around a list.
+// margin is reserved for the fields around a list.
 const margin = 4 << 10
 
-// size is what v takes in a list.
+// size returns the encoded size of a list item.
 func size(v any) int {
 	b, err := json.Marshal(v)
-	if err != nil { // only a RawMessage could be; answer says so
+	if err != nil { // an invalid RawMessage, reported when the response is encoded
 		return 0
 	}
 	return len(b) + 1
 }
 
-// whole is p without nil lists. p itself is the View's and stays as it is.
-func whole(p Pod) Pod {
+// withoutNilLists returns a copy of p in which nil lists are empty. It does not modify the View's
+// data.
+func withoutNilLists(p Pod) Pod {
 	sandboxes := make([]Sandbox, len(p.Sandboxes))
 	for i, sandbox := range p.Sandboxes {
 		attachments := make([]Attachment, len(sandbox.Attachments))
@@ -226,7 +218,7 @@ func whole(p Pod) Pod {
 	return p
 }
 
-// list is l, and empty instead of nil.
+// list replaces nil with an empty slice.
 func list[T any](l []T) []T {
 	if l == nil {
 		return []T{}
@@ -237,18 +229,10 @@ func list[T any](l []T) []T {
 func (s *Server) networks(w http.ResponseWriter, r *http.Request) {
 	namespace := r.FormValue("namespace")
 	a := NetworksAnswer{Head: s.head(s.view.Node().Name), Networks: []Network{}}
-	room := s.limit - margin
-	for _, n := range s.view.Networks() {
-		if namespace != "" && n.Namespace != namespace {
-			continue
-		}
+	a.LeftOut = fill(s, &a.Networks, s.view.Networks(), func(n *Network) bool {
 		n.Types, n.IPAM = list(n.Types), list(n.IPAM)
-		if room -= size(n); room < 0 {
-			a.LeftOut++
-			continue
-		}
-		a.Networks = append(a.Networks, n)
-	}
+		return namespace == "" || n.Namespace == namespace
+	})
 	s.answer(w, a)
 }
 
@@ -268,7 +252,7 @@ func parseExplain(r io.Reader) (explainRequest, error) {
 	case err != nil:
 		return req, fmt.Errorf("read request: %w", err)
 	case req.Namespace == "" || req.Name == "":
-		return req, errors.New("read request: it needs namespace and name")
+		return req, errors.New("the request needs namespace and name")
 	}
 	return req, nil
 }
@@ -289,8 +273,7 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
 	s.answer(w, PlanAnswer{Head: s.head(s.view.Node().Name), Plan: newPlan(out, err)})
 }
 
-// failure is the body of every answer that is no success. NoPod tells ErrNoPod from a
-// path that is not served.
+// failure is the body of an error response. NoPod distinguishes ErrNoPod from an unknown route.
 type failure struct {
 	Version int    `json:"version"`
 	Error   string `json:"error"`
@@ -304,7 +287,7 @@ func (s *Server) refuse(w http.ResponseWriter, code int, text string) {
 func (s *Server) fail(w http.ResponseWriter, code int, f failure) {
 	f.Version = Version
 	b, err := json.Marshal(f)
-	if err != nil { // it is two texts and a number
+	if err != nil { // unreachable
 		code, b = http.StatusInternalServerError, nil
 	}
 	s.send(w, code, b)
@@ -317,9 +300,9 @@ func (s *Server) answer(w http.ResponseWriter, v any) {
 	err := encoder.Encode(v)
 	switch {
 	case err != nil:
-		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("encode answer: %v", err))
+		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("encode response: %v", err))
 	case b.Len() > s.limit:
-		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("answer has %d bytes, the limit is %d", b.Len(), s.limit))
+		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("the response has %d bytes; the limit is %d", b.Len(), s.limit))
 	default:
 		s.send(w, http.StatusOK, b.Bytes())
 	}
@@ -329,6 +312,6 @@ func (s *Server) send(w http.ResponseWriter, code int, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	if _, err := w.Write(body); err != nil {
-		s.log.Debug("debug client is gone", "err", err)
+		s.log.Debug("debug client disconnected", "err", err)
 	}
 }

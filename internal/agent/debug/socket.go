@@ -11,7 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/host/socket"
 )
 
-// peer is the user at the other end of a connection.
+// peer returns the client's UID.
 func peer(c net.Conn) (uint32, error) {
 	counted, ok := c.(*conn)
 	if !ok {
@@ -24,8 +24,7 @@ func peer(c net.Conn) (uint32, error) {
 	return cred.Uid, nil
 }
 
-// limited accepts no more connections at a time than it has slots; others wait in the
-// kernel.
+// limited is a listener that caps concurrent connections. Others wait in the kernel's backlog.
 type limited struct {
 	*socket.Socket
 	slots  chan struct{}
@@ -63,7 +62,7 @@ type conn struct {
 	free func()
 }
 
-// Close gives the slot back.
+// Close releases the slot.
 func (c *conn) Close() error {
 	defer c.free()
 	return c.UnixConn.Close()

@@ -12,20 +12,19 @@ import (
 	"net/http"
 )
 
-// StateDBAnswer answers /v1/statedb.
+// StateDBAnswer is the response of /v1/statedb.
 type StateDBAnswer struct {
 	Head
-	// Tables are the lists of rows, by the name of their table.
+	// Tables maps table names to their rows.
 	Tables json.RawMessage `json:"tables"`
 }
 
-// ServeTables has the server answer /v1/statedb with what dump writes: a JSON object of tables.
-// It is called before Run; without it the answer is that the network driver is off.
+// ServeTables enables /v1/statedb. dump must write a JSON object. Call it before Run.
 func (s *Server) ServeTables(dump func(io.Writer) error) { s.dump = dump }
 
 func (s *Server) statedb(w http.ResponseWriter, _ *http.Request) {
 	if s.dump == nil {
-		s.refuse(w, http.StatusNotFound, "the network driver is off on this agent, so it has no tables")
+		s.refuse(w, http.StatusNotFound, driverOff)
 		return
 	}
 	var tables bytes.Buffer
@@ -36,7 +35,7 @@ func (s *Server) statedb(w http.ResponseWriter, _ *http.Request) {
 	s.answer(w, StateDBAnswer{Head: s.head(s.view.Node().Name), Tables: tables.Bytes()})
 }
 
-// StateDB asks for the tables of the network driver.
+// StateDB returns the network driver's tables.
 func (c *Client) StateDB(ctx context.Context) (*StateDBAnswer, error) {
 	var a StateDBAnswer
 	return &a, c.get(ctx, "/v1/statedb", nil, &a, &a.Head)

@@ -9,63 +9,63 @@ import (
 	"time"
 )
 
-// TopView is what the agent shows of what happens. Top is called from several goroutines.
+// TopView provides recent activity. It must be safe for concurrent use.
 type TopView interface {
 	Top() Top
 }
 
-// TopAnswer answers /v1/top.
+// TopAnswer is the response of /v1/top.
 type TopAnswer struct {
 	Head
 	State Node `json:"state"`
 	Top   Top  `json:"top"`
 }
 
-// Top is what happens on a node, and what of it went wrong.
+// Top is a node's recent activity and errors.
 type Top struct {
 	Lanes Lanes `json:"lanes"`
-	// Records are counted by state, Attachments by phase: those that there are.
+	// Records are counted by state and Attachments by phase. Zero counts are omitted.
 	Records     []Count `json:"records"`
 	Attachments []Count `json:"attachments"`
-	// Moving are attachments that are not done, the longest so first, then those that were
-	// done last; LeftOut counts the others.
+	// Moving lists unfinished attachments, oldest first, then finished ones, newest first. LeftOut
+	// counts the rest.
 	Moving  []Moving `json:"moving"`
 	LeftOut int      `json:"leftOut"`
-	// Calls are those of weft-cni (ADD, DEL), of its plugins ("ADD macvlan"), of the planner
-	// and of the network driver.
+	// Calls covers weft-cni ("ADD"), its delegates ("ADD macvlan"), the planner and the network
+	// driver.
 	Calls []Calls `json:"calls"`
-	// Orphans and Plugs are the orders given in the background, by what came of them.
+	// Orphans and Plugs count cleanup and hot-plug attempts by outcome.
 	Orphans []Count   `json:"orphans"`
 	Plugs   []Count   `json:"plugs"`
 	Resting []Resting `json:"resting"`
-	// Driver says that the network driver is on; without it there are no devices.
+	// Driver is true if the network driver is enabled.
 	Driver  bool          `json:"driver"`
 	Devices []DeviceCount `json:"devices"`
-	// VMs is nil where virtual machines are not reported.
+	// VMs is nil if VMI reporting is disabled.
 	VMs *VMCount `json:"vms,omitempty"`
-	// Faults are the last ones, the newest first.
+	// Faults lists recent errors, newest first.
 	Faults []LastFault `json:"faults"`
 }
 
-// Lanes are how many plugins run.
+// Lanes is the usage of the concurrency slots (delegateLimit).
 type Lanes struct {
 	Limit int `json:"limit"`
-	Kept  int `json:"kept"` // of these, for DEL alone
+	Kept  int `json:"kept"` // reserved for DEL
 	InUse int `json:"inUse"`
-	// Waiting are calls that have none; of a DEL, WaitingUrgent.
+	// Waiting counts the calls that wait for a slot, and WaitingUrgent the DELs that do.
 	Waiting       int `json:"waiting"`
 	WaitingUrgent int `json:"waitingUrgent"`
-	// Fault is why they cannot be seen, "" when they can.
+	// Fault is the error from reading the slots, if any.
 	Fault string `json:"fault,omitempty"`
 }
 
-// Count is a number of things of a name.
+// Count is a named counter.
 type Count struct {
 	Name  string `json:"name"`
 	Count uint64 `json:"count"`
 }
 
-// Moving is an attachment of a pod.
+// Moving is the progress of one attachment.
 type Moving struct {
 	Namespace string    `json:"namespace"`
 	Pod       string    `json:"pod"`
@@ -73,19 +73,19 @@ type Moving struct {
 	Network   string    `json:"network"`
 	Phase     Phase     `json:"phase"`
 	Since     time.Time `json:"since,omitzero"`
-	// Plugin is that which runs.
+	// Plugin is the type of the running plugin.
 	Plugin string `json:"plugin,omitempty"`
 	Device string `json:"device,omitempty"`
 	Dead   bool   `json:"dead,omitempty"`
 }
 
-// Calls are the calls of one name.
+// Calls holds the statistics of one kind of call.
 type Calls struct {
 	Name string `json:"name"`
-	// Total and TotalFailed are since the agent started: two answers make a rate.
+	// Total and TotalFailed count since the agent started.
 	Total       uint64 `json:"total"`
 	TotalFailed uint64 `json:"totalFailed"`
-	// The rest is of the last Seconds, which are 60, or less when there were very many.
+	// The remaining fields cover the last Seconds: 60, or less under heavy load.
 	Seconds float64 `json:"seconds"`
 	Count   int     `json:"count"`
 	Failed  int     `json:"failed"`
@@ -94,7 +94,7 @@ type Calls struct {
 	Max     float64 `json:"max"`
 }
 
-// Resting is a record that could not be undone and is tried again.
+// Resting is an orphan whose cleanup will be retried.
 type Resting struct {
 	Record string    `json:"record"`
 	Pod    string    `json:"pod,omitempty"` // namespace/name
@@ -103,45 +103,45 @@ type Resting struct {
 	Why    string    `json:"why"`
 }
 
-// DeviceCount is a number of devices that have these in common.
+// DeviceCount is the number of devices with one manager, pool and state.
 type DeviceCount struct {
 	Manager string `json:"manager"`
-	Pool    string `json:"pool,omitempty"` // of prepared ones
+	Pool    string `json:"pool,omitempty"` // only for prepared devices
 	State   string `json:"state"`          // free or prepared
 	Count   int    `json:"count"`
 }
 
-// VMCount is a number of virtual machines.
+// VMCount counts the node's VMIs.
 type VMCount struct {
 	Known int `json:"known"`
-	// Differing have another status than they should.
+	// Differing counts those whose status differs from the computed one.
 	Differing int `json:"differing"`
 }
 
-// LastFault is something that went wrong, last at At.
+// LastFault is an error that occurred Count times between First and At.
 type LastFault struct {
 	At    time.Time `json:"at"`
 	First time.Time `json:"first"`
 	Count int       `json:"count"`
-	// Part tells of it.
+	// Part is the component that reported it.
 	Part string `json:"part,omitempty"`
 	Pod  string `json:"pod,omitempty"` // namespace/name
 	Text string `json:"text"`
 }
 
-// MaxMoving bounds Top.Moving.
+// MaxMoving limits the length of Top.Moving.
 const MaxMoving = 100
 
-// ServeTop has the server answer about what happens. It is called before Run.
-func (s *Server) ServeTop(v TopView) { s.happens = v }
+// ServeTop enables /v1/top. Call it before Run.
+func (s *Server) ServeTop(v TopView) { s.activity = v }
 
 func (s *Server) top(w http.ResponseWriter, _ *http.Request) {
-	if s.happens == nil {
-		s.refuse(w, http.StatusNotFound, "this agent does not keep what happened lately")
+	if s.activity == nil {
+		s.refuse(w, http.StatusNotFound, "this agent does not record recent activity")
 		return
 	}
 	n := s.node()
-	a := TopAnswer{Head: s.head(n.Name), State: n, Top: s.happens.Top()}
+	a := TopAnswer{Head: s.head(n.Name), State: n, Top: s.activity.Top()}
 	t := &a.Top
 	if len(t.Moving) > MaxMoving {
 		t.LeftOut += len(t.Moving) - MaxMoving
@@ -152,7 +152,7 @@ func (s *Server) top(w http.ResponseWriter, _ *http.Request) {
 	s.answer(w, a)
 }
 
-// Top asks for what happens on the node.
+// Top returns the node's recent activity.
 func (c *Client) Top(ctx context.Context) (*TopAnswer, error) {
 	var a TopAnswer
 	return &a, c.get(ctx, "/v1/top", nil, &a, &a.Head)

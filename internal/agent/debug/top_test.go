@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// happening is what an agent says of what happens.
-type happening Top
+// fixedTop is a TopView with a fixed result.
+type fixedTop Top
 
-func (h happening) Top() Top { return Top(h) }
+func (h fixedTop) Top() Top { return Top(h) }
 
 func TestTop(t *testing.T) {
 	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) {
-		s.ServeTop(happening{Moving: make([]Moving, MaxMoving+7), Lanes: Lanes{Limit: 4}})
+		s.ServeTop(fixedTop{Moving: make([]Moving, MaxMoving+7), Lanes: Lanes{Limit: 4}})
 	})
 	a, err := client.Top(t.Context())
 	if err != nil {
@@ -34,7 +34,7 @@ func TestTop(t *testing.T) {
 	}
 
 	client, _, _ = serve(t, &view{}, nil)
-	if _, err := client.Top(t.Context()); err == nil || !strings.Contains(err.Error(), "does not keep what happened lately") {
+	if _, err := client.Top(t.Context()); err == nil || !strings.Contains(err.Error(), "does not record recent activity") {
 		t.Errorf("of an agent that keeps nothing: %v", err)
 	}
 }

@@ -12,72 +12,70 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// Version is that of the JSON. It changes only when a field changes its meaning.
+// Version is the API version. It changes only when a field changes its meaning.
 const Version = 1
 
-// View is what the agent shows. Its methods are called from several goroutines, take no
-// lock that work is done under, and give values that nobody changes afterwards. Nil lists
-// are fine.
+// View provides the agent's state. Its methods must be safe for concurrent use, must not block the
+// agent's work, and must not modify values after returning them. Lists may be nil.
 type View interface {
 	Node() Node
-	// Pods gives the pods of this node that have a record or ask for networks, sorted by
-	// namespace and name. A record whose pod is not known (any more) has its pod as well.
+	// Pods returns the pods that have a record or request networks, sorted by namespace and name. It
+	// includes pods known only from a record.
 	Pods() []Pod
-	// Networks gives the NADs of the cache, and those that attachments of this node name
-	// and that are gone, sorted by namespace and name.
+	// Networks returns the cached NADs and deleted ones still in use, sorted by namespace and name.
 	Networks() []Network
-	// Explain plans a pod of this node as the planner would now, with plan.Input.Explain.
-	// The error is ErrNoPod when the cache does not hold the pod, else *fault.Faults.
+	// Explain plans a pod of this node and records the decisions. It returns ErrNoPod for an uncached
+	// pod.
 	Explain(ctx context.Context, namespace, name string) (plan.Output, error)
 }
 
-// ErrNoPod says that the agent does not know the pod: it is not on its node, or not yet.
+// ErrNoPod means that the pod is not in the agent's cache.
 var ErrNoPod = errors.New("no such pod on the agent's node")
 
-// Head is what every answer begins with.
+// Head is common to all responses.
 type Head struct {
 	Version int `json:"version"`
 	// Node is the name of the agent's node.
 	Node string `json:"node"`
-	// Now is the agent's time, for the age of the other times.
+	// Now is the agent's clock, for computing ages.
 	Now time.Time `json:"now"`
 }
 
-// NodeAnswer answers /v1/node.
+// NodeAnswer is the response of /v1/node.
 type NodeAnswer struct {
 	Head
 	State Node `json:"state"`
 }
 
-// PodsAnswer answers /v1/pods. LeftOut counts the pods that the answer had no room for.
+// PodsAnswer is the response of /v1/pods. LeftOut counts the items omitted for size, here and in the
+// other list responses.
 type PodsAnswer struct {
 	Head
 	Pods    []Pod `json:"pods"`
 	LeftOut int   `json:"leftOut"`
 }
 
-// NetworksAnswer answers /v1/networks. LeftOut counts as in PodsAnswer.
+// NetworksAnswer is the response of /v1/networks.
 type NetworksAnswer struct {
 	Head
 	Networks []Network `json:"networks"`
 	LeftOut  int       `json:"leftOut"`
 }
 
-// PlanAnswer answers /v1/explain.
+// PlanAnswer is the response of /v1/explain.
 type PlanAnswer struct {
 	Head
 	Plan Plan `json:"plan"`
 }
 
-// Node is the agent's state as a whole.
+// Node is the agent's overall state.
 type Node struct {
-	// Name is the node's; the head of every answer repeats it.
 	Name string `json:"name"`
 	// Started is when the agent started.
 	Started time.Time `json:"started"`
-	// Ready says that all conditions are true.
+	// Ready is true if all conditions hold.
 	Ready bool `json:"ready"`
-	// Conditions are those of readiness, in the order of the start.
+	// Conditions are in startup order.
 	Conditions []Condition `json:"conditions"`
 	Conf       Conf        `json:"conf"`
 	Cache      Cache       `json:"cache"`
@@ -86,57 +84,57 @@ type Node struct {
 	Paths      Paths       `json:"paths"`
 }
 
-// Condition is one thing that readiness needs.
+// Condition is one readiness condition.
 type Condition struct {
 	Name string `json:"name"`
 	OK   bool   `json:"ok"`
-	// Why says what it waits for or what failed; may be "" when OK.
+	// Why explains a condition that does not hold.
 	Why string `json:"why,omitempty"`
-	// Since is when OK last changed; zero when that is not known.
+	// Since is when OK last changed, if known.
 	Since time.Time `json:"since,omitzero"`
 }
 
 // Conf is the CNI configuration that the agent publishes.
 type Conf struct {
-	// Path is the published file, also while it is not there.
+	// Path is set even if the file does not exist.
 	Path string `json:"path"`
-	// Published says that the file is there as the agent wrote it.
+	// Published is true if the file is in place.
 	Published bool `json:"published"`
-	// Primary is the file whose network is the pods' default network, "" when there is none.
+	// Primary is the pod network's configuration file, if there is one.
 	Primary string `json:"primary,omitempty"`
-	// Fault is why the file is not published or not up to date, "" when nothing is wrong.
+	// Fault is the reason why the file is missing or out of date, if any.
 	Fault string `json:"fault,omitempty"`
 }
 
-// Cache is what the agent holds of the API server.
+// Cache is the state of the agent's API caches.
 type Cache struct {
-	// Synced says that pods and networks were once listed in full.
+	// Synced is true once pods and NADs have been listed.
 	Synced bool `json:"synced"`
-	// LastContact is when the API server was last heard of; zero = never.
+	// LastContact is the time of the last API server response, or zero.
 	LastContact time.Time `json:"lastContact,omitzero"`
 }
 
-// Counts are numbers of things on this node.
+// Counts are object counts for this node.
 type Counts struct {
 	Pods     int `json:"pods"`     // in the cache
 	Networks int `json:"networks"` // in the cache
-	Records  int `json:"records"`  // of sandboxes, all of them
-	// HalfDone are records whose ADD or DEL is under way or was broken off.
+	Records  int `json:"records"`  // attachment records in any state
+	// HalfDone counts records with a running or interrupted ADD or DEL.
 	HalfDone int `json:"halfDone"`
-	// Dead are records whose sandbox is gone: of another boot, or without its namespace.
+	// Dead counts records from a previous boot.
 	Dead int `json:"dead"`
-	// Quarantined are records that could not be read and were put aside.
+	// Quarantined counts corrupt records that were moved aside.
 	Quarantined int `json:"quarantined"`
-	// Newer are records of a later version of Weft, which are left alone.
+	// Newer counts records from a newer Weft version, which are left alone.
 	Newer int `json:"newer"`
-	// PendingStatus are pods whose network-status is still to be written.
+	// PendingStatus counts pods waiting for a network-status write.
 	PendingStatus int `json:"pendingStatus"`
 }
 
-// Versions of the programs.
+// Versions holds the versions of the binaries.
 type Versions struct {
 	Agent string `json:"agent"`
-	// Plugin is that of weft-cni as the agent installs it; "" when the agent cannot tell.
+	// Plugin is the version of the weft-cni that the agent installs, if known.
 	Plugin string `json:"plugin,omitempty"`
 }
 
@@ -154,7 +152,7 @@ type Pod struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	UID       string `json:"uid"`
-	// Known says that the API server has the pod; else there is only a record of it.
+	// Known is false if the pod exists only in a record.
 	Known bool `json:"known"`
 	// Sandboxes are the pod's records, the newest last.
 	Sandboxes     []Sandbox     `json:"sandboxes"`
@@ -164,19 +162,19 @@ type Pod struct {
 // Sandbox is one record.
 type Sandbox struct {
 	ContainerID string `json:"containerID"`
-	// Interface is that of the pod network (CNI_IFNAME).
+	// Interface is the pod network's interface (CNI_IFNAME).
 	Interface string `json:"interface"`
 	Netns     string `json:"netns,omitempty"`
 	// Created is when the ADD began.
 	Created time.Time `json:"created,omitzero"`
-	// Finished says that the ADD succeeded and nothing was begun to be undone.
+	// Finished is true if the ADD succeeded and no deletion has started.
 	Finished bool `json:"finished"`
-	// Dead says that the sandbox is gone: of another boot, or without its namespace.
+	// Dead marks a record from a previous boot.
 	Dead bool `json:"dead,omitempty"`
-	// Deletes counts the DEL calls that were begun.
+	// Deletes counts DEL attempts.
 	Deletes     int          `json:"deletes,omitempty"`
 	Attachments []Attachment `json:"attachments"`
-	// Fault is why the record cannot be read, "" when it can.
+	// Fault is the error from reading the record, if any.
 	Fault string `json:"fault,omitempty"`
 }
 
@@ -187,41 +185,41 @@ type Attachment struct {
 	Interface string `json:"interface"`
 	// Default marks the pod network.
 	Default bool `json:"default,omitempty"`
-	// Plugins are the types of the chain.
+	// Plugins lists the plugin types in the chain.
 	Plugins []string `json:"plugins"`
-	// MAC and Addresses (with prefix length) are those of the chain's result; empty before it.
+	// MAC and Addresses (in CIDR notation) come from the CNI result, once there is one.
 	MAC       string   `json:"mac,omitempty"`
 	Addresses []string `json:"addresses"`
 	Device    string   `json:"device,omitempty"`
 	Phase     Phase    `json:"phase"`
-	// Since is when that phase began; zero when that is not known.
+	// Since is when the phase began, if known.
 	Since time.Time `json:"since,omitzero"`
-	// Fault is what the last plugin that failed answered, "" when none did.
+	// Fault is the last plugin error, if any.
 	Fault string `json:"fault,omitempty"`
 }
 
-// Phase is what has become of an attachment.
+// Phase is the life-cycle state of an attachment.
 type Phase string
 
-// The phases. A DEL that failed leaves undoing.
+// Phases. An attachment whose DEL failed stays in PhaseUndoing.
 const (
 	PhasePlanned    Phase = "planned"    // recorded; no plugin was started
-	PhaseAttempting Phase = "attempting" // a plugin runs, or was broken off
+	PhaseAttempting Phase = "attempting" // a plugin is running or was interrupted
 	PhaseDone       Phase = "done"
 	PhaseUndoing    Phase = "undoing"
 	PhaseUndone     Phase = "undone"
 )
 
-// NetworkStatus is how a pod's network-status annotation stands to its records.
+// NetworkStatus compares a pod's network-status annotation with its records.
 type NetworkStatus struct {
 	State StatusState `json:"state"`
-	// Since is when that state began; zero when that is not known.
+	// Since is when the state began, if known.
 	Since time.Time `json:"since,omitzero"`
-	// Desired are the entries that the records ask for, when the annotation lacks them.
+	// Desired holds the intended entries while a write is pending.
 	Desired []netstatus.Entry `json:"desired,omitempty"`
-	// Written is the annotation as it stands, when it differs from Desired.
+	// Written is the current annotation while a write is pending.
 	Written string `json:"written,omitempty"`
-	// Fault is what the last try to write it met, "" when none failed.
+	// Fault is the error of the last write, if any.
 	Fault string `json:"fault,omitempty"`
 }
 
@@ -232,24 +230,23 @@ type StatusState string
 const (
 	StatusNone    StatusState = "none"    // nothing to write: no finished record, or no pod
 	StatusPending StatusState = "pending" // to be written
-	StatusWritten StatusState = "written" // the annotation has all that the records say
+	StatusWritten StatusState = "written" // the annotation matches the records
 )
 
 // Network is a NetworkAttachmentDefinition.
 type Network struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
-	// Types are those of its plugins, their IPAM plugins not among them; empty when its
-	// configuration is in a file.
+	// Types lists the plugin types, without IPAM. It is empty if the configuration is in a file.
 	Types []string `json:"types"`
 	// IPAM are the types of its IPAM plugins.
 	IPAM []string `json:"ipam"`
-	// Resource is what devices for it are drawn from.
+	// Resource is the NAD's resourceName annotation.
 	Resource string `json:"resource,omitempty"`
-	// Pods counts those of this node that have an attachment to it.
+	// Pods counts the attached pods on this node.
 	Pods int `json:"pods"`
-	// Gone says that it is in use, and the API server has it no more.
+	// Gone marks a deleted NAD that is still in use.
 	Gone bool `json:"gone,omitempty"`
-	// Problem is why no pod can be attached to it.
+	// Problem is the reason why the NAD is unusable, if any.
 	Problem string `json:"problem,omitempty"`
 }

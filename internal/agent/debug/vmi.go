@@ -48,12 +48,12 @@ func (s *Server) vmis(w http.ResponseWriter, r *http.Request) {
 	}
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
 	a := VMIsAnswer{Head: s.head(s.view.Node().Name), VMIs: []snapshot.Machine{}}
-	room := s.limit - margin
+	budget := s.limit - margin
 	for _, m := range s.machines.VMIs() {
 		if namespace != "" && m.Namespace != namespace || name != "" && m.Name != name {
 			continue
 		}
-		if room -= size(m); room < 0 {
+		if budget -= size(m); budget < 0 {
 			a.LeftOut++
 			continue
 		}

@@ -9,21 +9,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// DriverSources are the numbers that the parts of the network driver keep.
+// DriverSources are the network driver's callbacks for a scrape.
 type DriverSources struct {
-	// Devices are the node's devices, counted.
 	Devices func() []Devices
 }
 
-// Devices is a number of devices that have these in common.
+// Devices is the number of devices with one manager, pool and state.
 type Devices struct {
 	Manager string
-	Pool    string // of prepared ones; "" for others
+	Pool    string // only for prepared devices
 	State   string // free or prepared
 	Count   int
 }
 
-// Driver is the set of the network driver. Its methods may be called by several goroutines.
+// Driver holds the network driver's metrics. It is safe for concurrent use.
 type Driver struct {
 	calls         *prometheus.HistogramVec
 	publish       *prometheus.HistogramVec
@@ -35,7 +34,7 @@ type Driver struct {
 	withoutDevice prometheus.Counter
 }
 
-// Driver adds the metrics of the network driver: an agent without it has none of them.
+// Driver registers the network driver's metrics, which do not exist otherwise.
 func (m *Metrics) Driver(src DriverSources) *Driver {
 	quick := []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 1.5, 2.5, 5, 10, 30, 45}
 	histogram := func(name, help string, labels ...string) *prometheus.HistogramVec {
@@ -48,18 +47,18 @@ func (m *Metrics) Driver(src DriverSources) *Driver {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	d := &Driver{
-		calls:   histogram("weft_driver_call_duration_seconds", "How long the network driver took for a claim or a sandbox.", "call", "outcome"),
-		publish: histogram("weft_driver_publish_duration_seconds", "How long it took to make slices of the tables, and to hand them on when they had changed.", "outcome"),
+		calls:   histogram("weft_driver_call_duration_seconds", "Duration of network driver operations on a claim or sandbox.", "call", "outcome"),
+		publish: histogram("weft_driver_publish_duration_seconds", "Time to compute the ResourceSlices and publish them if they changed.", "outcome"),
 		offered: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "weft_driver_offered_devices", Help: "Devices in the node's ResourceSlices."}, []string{"pool"}),
-		scans:   histogram("weft_driver_scan_duration_seconds", "How long a look at all devices of a manager took.", "manager"),
+		scans:   histogram("weft_driver_scan_duration_seconds", "Duration of a device manager's full scan.", "manager"),
 		registered: gauge("weft_driver_registered",
-			"1 when the kubelet knows the driver."),
+			"1 if the driver is registered with the kubelet."),
 		attempts: counter("weft_driver_registration_failures_total",
-			"Attempts to register with the kubelet that failed."),
+			"Failed attempts to register with the kubelet."),
 		runtime: gauge("weft_driver_runtime_connected",
 			"1 when the runtime's NRI is connected."),
 		withoutDevice: counter("weft_driver_pods_without_device_total",
-			"How often a pod was found running without a device that it claimed."),
+			"Times a pod was found running without a device that it claimed."),
 	}
 	m.registry.MustRegister(d.calls, d.publish, d.offered, d.scans, d.registered, d.attempts, d.runtime, d.withoutDevice, deviceReader{
 		src, prometheus.NewDesc("weft_driver_devices", "Devices of this node.", []string{"manager", "pool", "state"}, nil),
@@ -67,7 +66,7 @@ func (m *Metrics) Driver(src DriverSources) *Driver {
 	return d
 }
 
-// Call notes a call of the kubelet or the runtime: prepare, unprepare, status, attach, detach, return.
+// Call records one operation: prepare, unprepare, status, attach, detach or return.
 func (d *Driver) Call(call string, took time.Duration, err error) {
 	d.calls.WithLabelValues(call, outcome(err)).Observe(seconds(took))
 }
@@ -79,8 +78,7 @@ func outcome(err error) string {
 	return "done"
 }
 
-// Published notes a look of the publisher: what is offered of each pool, and whether slices had
-// changed and were handed on.
+// Published records one publishing pass and the number of devices offered per pool.
 func (d *Driver) Published(offered map[string]int, changed bool, took time.Duration, err error) {
 	what := outcome(err)
 	if !changed {
@@ -96,12 +94,12 @@ func (d *Driver) Published(offered map[string]int, changed bool, took time.Durat
 	}
 }
 
-// Scanned notes a look at all devices of a manager.
+// Scanned records a device manager's full scan.
 func (d *Driver) Scanned(manager string, took time.Duration) {
 	d.scans.WithLabelValues(manager).Observe(seconds(took))
 }
 
-// Registered notes whether the kubelet knows the driver, and if not, that an attempt failed.
+// Registered records the result of a registration attempt.
 func (d *Driver) Registered(known bool) {
 	d.registered.Set(truth(known))
 	if !known {
@@ -109,13 +107,13 @@ func (d *Driver) Registered(known bool) {
 	}
 }
 
-// Runtime notes that the runtime's NRI came or went.
+// Runtime records whether NRI is connected.
 func (d *Driver) Runtime(connected bool) { d.runtime.Set(truth(connected)) }
 
-// WithoutDevice notes a pod that runs without a device that it claimed.
+// WithoutDevice counts a pod that runs without a claimed device.
 func (d *Driver) WithoutDevice() { d.withoutDevice.Inc() }
 
-// deviceReader counts devices when it is asked.
+// deviceReader counts devices on each scrape.
 type deviceReader struct {
 	src  DriverSources
 	desc *prometheus.Desc

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestDriverScrape: the driver's numbers beside the others, and none of them without it.
+// The driver's metrics exist only if the driver is enabled.
 func TestDriverScrape(t *testing.T) {
 	m := pedantic(Sources{})
 	plain := own(t, m)
@@ -25,7 +25,7 @@ func TestDriverScrape(t *testing.T) {
 	d.Call("prepare", 10*time.Millisecond, fault)
 	d.Published(map[string]int{"gone": 1}, true, time.Millisecond, nil)
 	d.Published(map[string]int{"fast": 4, "none": 0}, true, time.Millisecond, nil)
-	d.Published(nil, true, time.Millisecond, fault) // what is there is still offered
+	d.Published(nil, true, time.Millisecond, fault) // a failure keeps the previous counts
 	d.Published(map[string]int{"fast": 4, "none": 0}, false, time.Millisecond, nil)
 	d.Scanned("sr-iov", 2*time.Millisecond)
 	d.Registered(false)

@@ -1,16 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package metrics owns the agent's numbers for monitoring: their names, units and labels,
-// in a registry of its own. docs/reference/metrics.md describes them for people.
+// Package metrics defines the agent's Prometheus metrics, documented in docs/reference/metrics.md.
 //
-// Invariants: names and labels are stable; a label's values are bounded, whatever pods and
-// plugins a node sees; numbers that another part keeps are read when somebody asks for
-// them, so that nothing is counted twice; a scrape blocks nothing.
-//
-// It must not know the parts that it reads from: they are functions of Sources.
-//
-// Implements: architecture 4.4 (metrics).
+// Names and labels are stable, and label cardinality is bounded. Values that another component already
+// keeps are read through Sources on each scrape instead of being counted twice.
 package metrics
 
 import (
@@ -24,13 +18,13 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// Metrics is the set of one agent. Its methods may be called by several goroutines.
+// Metrics holds one agent's metrics. It is safe for concurrent use.
 type Metrics struct {
 	registry *prometheus.Registry
 
 	durations *prometheus.HistogramVec
 	failures  *prometheus.CounterVec
-	laneWait  prometheus.Histogram
+	slotWait  prometheus.Histogram
 	requests  *prometheus.CounterVec
 	planning  *prometheus.HistogramVec
 	devices   *prometheus.HistogramVec
@@ -39,17 +33,17 @@ type Metrics struct {
 	plugins map[string]bool
 }
 
-// maxPlugins bounds the label plugin: a NAD of any user names a plugin, and one that does
-// not exist fails before it is measured, but hosts have been seen with links by the dozen.
+// maxPlugins limits the values of the plugin label. NAD authors choose the plugin, and hosts can have
+// many.
 const maxPlugins = 64
 
-// New makes the metrics of an agent of a version. src is read at each scrape.
+// New registers the metrics in a new registry. src is read on each scrape.
 func New(version string, src Sources) *Metrics {
 	return newIn(prometheus.NewRegistry(), version, src)
 }
 
 func newIn(registry *prometheus.Registry, version string, src Sources) *Metrics {
-	// From a plain plugin's few milliseconds to an ADD's deadline.
+	// From a fast plugin call to the ADD timeout.
 	calls := []float64{.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 90}
 	quick := []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 	m := &Metrics{
@@ -57,34 +51,34 @@ func newIn(registry *prometheus.Registry, version string, src Sources) *Metrics 
 		plugins:  map[string]bool{},
 		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "weft_cni_duration_seconds", Buckets: calls,
-			Help: "Duration of weft-cni's calls as their records tell it: of one plugin's call, or, without plugin, of the whole.",
+			Help: "Duration of delegate plugin calls, or of whole weft-cni calls if the plugin label is empty.",
 		}, []string{"verb", "plugin"}),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_cni_failures_total", Help: "Calls of weft-cni and of plugins that failed.",
+			Name: "weft_cni_failures_total", Help: "Failed delegate plugin calls, or failed weft-cni calls if the plugin label is empty.",
 		}, []string{"verb", "plugin"}),
-		laneWait: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "weft_lane_wait_seconds", Buckets: calls, Help: "How long calls of weft-cni waited for lanes (delegateLimit), all plugins of a call together.",
+		slotWait: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "weft_lane_wait_seconds", Buckets: calls, Help: "Time that a weft-cni call waited for concurrency slots (delegateLimit).",
 		}),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_planner_requests_total", Help: "Requests of weft-cni to the planner, by the CNI code of the answer (0 = fine).",
+			Name: "weft_planner_requests_total", Help: "Requests from weft-cni to the agent, by CNI error code (0 is success).",
 		}, []string{"verb", "code"}),
 		planning: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weft_planner_duration_seconds", Buckets: quick, Help: "How long the planner took to answer.",
+			Name: "weft_planner_duration_seconds", Buckets: quick, Help: "Time to answer a request from weft-cni.",
 		}, []string{"verb"}),
 	}
 	m.devices = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "weft_device_lookup_duration_seconds", Buckets: quick, Help: "How long it took to ask what devices the kubelet gave to a pod.",
+		Name: "weft_device_lookup_duration_seconds", Buckets: quick, Help: "Time to look up the devices that the kubelet allocated to a pod.",
 	}, []string{"method", "outcome"})
 	info := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "weft_build_info", Help: "1, with the agent's version.", ConstLabels: prometheus.Labels{"version": version},
+		Name: "weft_build_info", Help: "Always 1; the label holds the agent's version.", ConstLabels: prometheus.Labels{"version": version},
 	})
 	info.Set(1)
-	registry.MustRegister(m.durations, m.failures, m.laneWait, m.requests, m.planning, m.devices, info, newReader(src),
+	registry.MustRegister(m.durations, m.failures, m.slotWait, m.requests, m.planning, m.devices, info, newReader(src),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-// Call notes one call of weft-cni (plugin "") or of a plugin.
+// Call records a delegate call, or a whole weft-cni call if plugin is empty.
 func (m *Metrics) Call(verb, plugin string, d time.Duration, failed bool) {
 	plugin = m.bounded(plugin)
 	m.durations.WithLabelValues(verb, plugin).Observe(seconds(d))
@@ -93,22 +87,21 @@ func (m *Metrics) Call(verb, plugin string, d time.Duration, failed bool) {
 	}
 }
 
-// LaneWait notes how long a call of weft-cni waited for lanes.
-func (m *Metrics) LaneWait(d time.Duration) { m.laneWait.Observe(seconds(d)) }
+// SlotWait records how long a weft-cni call waited for concurrency slots.
+func (m *Metrics) SlotWait(d time.Duration) { m.slotWait.Observe(seconds(d)) }
 
-// Planned notes one request to the planner and the CNI code of its answer, 0 for fine.
+// Planned records a planner request and its CNI error code, which is 0 on success.
 func (m *Metrics) Planned(verb string, code uint, d time.Duration) {
 	m.requests.WithLabelValues(verb, strconv.FormatUint(uint64(code), 10)).Inc()
 	m.planning.WithLabelValues(verb).Observe(seconds(d))
 }
 
-// DevicesAsked notes one attempt to learn which devices the kubelet gave to a pod.
-func (m *Metrics) DevicesAsked(method, outcome string, d time.Duration) {
+// DeviceLookup records one query for a pod's device plugin allocations.
+func (m *Metrics) DeviceLookup(method, outcome string, d time.Duration) {
 	m.devices.WithLabelValues(method, outcome).Observe(seconds(d))
 }
 
-// seconds are no fewer than none, whatever clock they are of: a sum that falls is taken for a start
-// anew.
+// seconds clamps negative durations, because Prometheus treats a falling sum as a counter reset.
 func seconds(d time.Duration) float64 { return max(d, 0).Seconds() }
 
 func (m *Metrics) bounded(plugin string) string {
@@ -124,7 +117,7 @@ func (m *Metrics) bounded(plugin string) string {
 	return plugin
 }
 
-// Handler answers scrapes. What one source cannot tell keeps no other number back.
+// Handler serves scrapes. A failing collector does not suppress the others.
 func (m *Metrics) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		families, err := m.registry.Gather()
@@ -137,7 +130,7 @@ func (m *Metrics) Handler() http.Handler {
 		enc := expfmt.NewEncoder(w, format)
 		for _, f := range families {
 			if enc.Encode(f) != nil {
-				return // whoever scraped is gone
+				return // the client disconnected
 			}
 		}
 	})

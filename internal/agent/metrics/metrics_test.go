@@ -37,7 +37,7 @@ func sources() Sources {
 	}
 }
 
-// own gives the scrape's lines of Weft's metrics, without comments and buckets.
+// own returns the weft_ lines of a scrape, without comments and buckets.
 func own(t *testing.T, m *Metrics) []string {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -59,10 +59,10 @@ func TestScrape(t *testing.T) {
 	m := pedantic(sources())
 	m.Call("ADD", "", 30*time.Millisecond, false)
 	m.Call("ADD", "bridge", 20*time.Millisecond, true)
-	m.LaneWait(time.Second)
+	m.SlotWait(time.Second)
 	m.Planned("plan", 0, time.Millisecond)
 	m.Planned("plan", 11, time.Millisecond)
-	m.DevicesAsked("get", "exhausted", time.Millisecond)
+	m.DeviceLookup("get", "exhausted", time.Millisecond)
 	want := strings.Split(strings.TrimSpace(`
 weft_apiserver_requests_total{resource="pods",verb="watch"} 1
 weft_apiserver_requests_total{resource="pods/status",verb="patch"} 6
@@ -105,7 +105,7 @@ weft_status_writes_total{outcome="written"} 5`), "\n")
 	}
 }
 
-// TestNothingKnownYet: what has no source, or no number yet, is left out.
+// Metrics without a source or a value are omitted.
 func TestNothingKnownYet(t *testing.T) {
 	never := Sources{CacheAge: func() (time.Duration, bool) { return 0, false }}
 	for _, line := range append(own(t, pedantic(Sources{})), own(t, pedantic(never))...) {
@@ -128,7 +128,7 @@ func TestLabelsAreBounded(t *testing.T) {
 	}
 }
 
-// TestDocumented: docs/reference/metrics.md has every metric, and none that is not.
+// docs/reference/metrics.md lists exactly the existing metrics.
 func TestDocumented(t *testing.T) {
 	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "metrics.md"))
 	if err != nil {
@@ -137,7 +137,7 @@ func TestDocumented(t *testing.T) {
 	m := pedantic(sources())
 	m.Call("ADD", "bridge", time.Second, true)
 	m.Planned("plan", 0, time.Second)
-	m.DevicesAsked("get", "done", time.Second)
+	m.DeviceLookup("get", "done", time.Second)
 	d := m.Driver(DriverSources{Devices: func() []Devices { return []Devices{{Manager: "dummy"}} }})
 	d.Call("prepare", time.Second, nil)
 	d.Published(map[string]int{"fast": 1}, true, time.Second, nil)
@@ -158,19 +158,19 @@ func TestDocumented(t *testing.T) {
 	}
 	for _, name := range regexp.MustCompile("`(weft_[a-z_]+)").FindAllStringSubmatch(string(b), -1) {
 		if !there[name[1]] && !strings.HasPrefix(name[1], "weft_operator_") { // which has a test of its own
-			t.Errorf("docs/reference/metrics.md has %s, which there is not", name[1])
+			t.Errorf("docs/reference/metrics.md lists %s, which does not exist", name[1])
 		}
 	}
 }
 
-// TestClockSetBack: no sum falls.
+// A negative duration does not lower a sum.
 func TestClockSetBack(t *testing.T) {
 	m := pedantic(sources())
 	m.Call("ADD", "", time.Second, false)
 	m.Call("ADD", "", -time.Hour, false)
-	m.LaneWait(-time.Hour)
+	m.SlotWait(-time.Hour)
 	m.Planned("plan", 0, -time.Hour)
-	m.DevicesAsked("get", "fine", -time.Hour)
+	m.DeviceLookup("get", "fine", -time.Hour)
 	sums := 0
 	for _, line := range own(t, m) {
 		name, value, _ := strings.Cut(line, " ")

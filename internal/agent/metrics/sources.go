@@ -12,30 +12,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Sources are the numbers that other parts keep. A nil function leaves its metric out. They
-// are called by several goroutines.
+// Sources are callbacks for values that other components keep. They must be safe for concurrent use. A
+// nil callback omits its metric.
 type Sources struct {
-	// CacheAge is how long ago the API server was heard of; false = never.
+	// CacheAge returns the time since the last API server response, or false if there was none.
 	CacheAge func() (time.Duration, bool)
-	// Records are the records on this node by their state.
+	// Records counts attachment records by state.
 	Records func() map[string]int
-	// Reconcile is how many pods' status is still to be written, and since when the oldest is.
+	// Reconcile returns the number of pods waiting for network-status and the longest wait.
 	Reconcile func() (pending int, oldest time.Duration)
-	// StatusWrites are the writes of network-status so far, by outcome.
+	// StatusWrites counts network-status writes by outcome.
 	StatusWrites func() map[string]uint64
-	// Orphans are the orders about records whose sandboxes may be gone, by what came of them.
+	// Orphans counts cleanup attempts by outcome.
 	Orphans func() map[string]uint64
-	// Plugs are the orders to change running pods, by what came of them.
+	// Plugs counts hot-plug attempts by outcome.
 	Plugs func() map[string]uint64
-	// APIRequests are the requests to the API server so far by "verb resource".
+	// APIRequests counts API requests by "verb resource".
 	APIRequests func() map[string]uint64
-	// Published says whether the CNI configuration is, Restored how often it was put back.
+	// Published reports whether the conflist is in place, and Restored how often it was restored.
 	Published func() bool
 	Restored  func() uint64
 	Ready     func() bool
 }
 
-// reader is a collector that reads Sources when it is asked.
+// reader is a collector that reads Sources on each scrape.
 type reader struct {
 	src   Sources
 	descs map[string]*prometheus.Desc
@@ -47,16 +47,16 @@ func newReader(src Sources) *reader {
 		name, help string
 		labels     []string
 	}{
-		{"weft_cache_age_seconds", "How long ago the API server was heard of.", nil},
-		{"weft_records", "Records of attachments on this node.", []string{"state"}},
-		{"weft_reconcile_pending", "Pods whose network-status is still to be written.", nil},
-		{"weft_reconcile_lag_seconds", "How long the oldest of them has been waiting.", nil},
+		{"weft_cache_age_seconds", "Time since the last response from the API server.", nil},
+		{"weft_records", "Attachment records on this node.", []string{"state"}},
+		{"weft_reconcile_pending", "Pods waiting for a network-status update.", nil},
+		{"weft_reconcile_lag_seconds", "Longest current wait for a network-status update.", nil},
 		{"weft_status_writes_total", "Writes of network-status.", []string{"outcome"}},
-		{"weft_orphans_total", "Looks of weft-cni at records whose sandboxes may be gone without a DEL.", []string{"outcome"}},
-		{"weft_hotplug_total", "Changes of running pods whose annotation changed.", []string{"outcome"}},
+		{"weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", []string{"outcome"}},
+		{"weft_hotplug_total", "Attempts to apply a changed networks annotation to a running pod.", []string{"outcome"}},
 		{"weft_apiserver_requests_total", "Requests to the API server.", []string{"verb", "resource"}},
 		{"weft_conf_published", "1 when the node's CNI configuration is published.", nil},
-		{"weft_conf_restored_total", "How often the published configuration had to be put back.", nil},
+		{"weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.", nil},
 		{"weft_ready", "1 when the agent is ready.", nil},
 	} {
 		r.descs[d.name] = prometheus.NewDesc(d.name, d.help, d.labels, nil)

@@ -1,30 +1,19 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package readiness is the agent's one state machine of what holds and what does not:
-// /readyz, the debug socket and the publishing of the CNI conf ask it and nobody else.
+// Package readiness tracks the conditions behind /readyz, the debug socket and the decision to publish
+// the conflist. In startup order:
 //
-// It owns the names of the conditions and their order, which is the order of start-up:
+//	records_loaded      the attachment records have been read
+//	caches_synced       the node's pods and all NADs have been listed
+//	planner_listening   the planner socket accepts connections
+//	primary_conf        the pod network's CNI configuration is valid
+//	conf_published      Weft's conflist is in place
+//	network_driver      if enabled: claims are recovered and the driver is registered
 //
-//	records_loaded      the records of the state directory were read: what is attached is known
-//	caches_synced       the pods of the node and all networks were listed once
-//	planner_listening   the planner socket answers
-//	primary_conf        the pod network's own conf is there and whole
-//	conf_published      Weft's conf stands in confDir, made from it
-//	network_driver      where the network driver is on: it knows what was prepared before, and the
-//	                    kubelet knows it; nothing waits for it
-//
-// Invariants: a condition that nobody has set does not hold; the node is ready when all
-// hold; a condition may be acted upon when all before it hold (Reached): so the runtime
-// is pointed at Weft, conf_published being the last, only when Weft can answer it. The
-// order is about the first time: what was published stays, whatever stops holding later.
-// After Stop nothing makes the node ready again.
-//
-// It takes values and gives values: no files, no sockets, no cluster, and no clock but
-// the one it was given. A lost API server is none of its business unless somebody sets a
-// condition for it; the agent does not, since pods go on without it.
-//
-// Implements: architecture 4.1 (STATUS), 4.4; docs/development/cni-rules.md rule 11.
+// Conditions start out false. The conflist is first published when all earlier conditions hold, so the
+// runtime calls Weft only once it can answer; it is not withdrawn later. Losing the API server after
+// the first sync does not affect readiness.
 package readiness
 
 import (
@@ -40,7 +29,7 @@ const (
 	PlannerListening = "planner_listening"
 	PrimaryConf      = "primary_conf"
 	ConfPublished    = "conf_published"
-	// NetworkDriver is there where the network driver is on, and comes last: nothing waits for it.
+	// NetworkDriver is added last, and only if the driver is enabled, so nothing waits for it.
 	NetworkDriver = "network_driver"
 )
 
@@ -49,19 +38,19 @@ func Order() []string {
 	return []string{RecordsLoaded, CachesSynced, PlannerListening, PrimaryConf, ConfPublished}
 }
 
-// Condition is one condition as it stands.
+// Condition is the current state of one condition.
 type Condition struct {
 	Name  string    `json:"name"`
 	OK    bool      `json:"ok"`
-	Why   string    `json:"why,omitempty"` // of one that does not hold
-	Since time.Time `json:"since"`         // when OK last became what it is
+	Why   string    `json:"why,omitempty"` // set if not OK
+	Since time.Time `json:"since"`         // when OK last changed
 }
 
-// notYet is why a condition does not hold that nobody has set.
-const notYet = "not yet"
+// notYet is the reason of a condition that has never been set.
+const notYet = "still starting"
 
-// Machine holds the conditions. Its methods may be called from several goroutines.
-type Machine struct {
+// Tracker holds the conditions. It is safe for concurrent use.
+type Tracker struct {
 	now func() time.Time
 
 	mu      sync.Mutex
@@ -70,24 +59,23 @@ type Machine struct {
 	changed chan struct{}
 }
 
-// New makes a machine of the named conditions, in their order, none of which holds.
-func New(now func() time.Time, names ...string) *Machine {
-	m := &Machine{now: now, changed: make(chan struct{})}
+// New returns a Tracker with the named conditions, all false.
+func New(now func() time.Time, names ...string) *Tracker {
+	m := &Tracker{now: now, changed: make(chan struct{})}
 	for _, name := range names {
 		m.add(name)
 	}
 	return m
 }
 
-// add makes a condition, which stands last, and gives its index.
-func (m *Machine) add(name string) int {
+// add appends a condition and returns its index.
+func (m *Tracker) add(name string) int {
 	m.all = append(m.all, Condition{Name: name, Why: notYet, Since: m.now()})
 	return len(m.all) - 1
 }
 
-// Set says whether a condition holds, and if not, why. A name that New was not given
-// becomes a condition like the others, the last one.
-func (m *Machine) Set(name string, ok bool, why string) {
+// Set updates a condition. An unknown name is appended.
+func (m *Tracker) Set(name string, ok bool, why string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	i := m.index(name)
@@ -99,7 +87,7 @@ func (m *Machine) Set(name string, ok bool, why string) {
 	case ok:
 		why = ""
 	case why == "":
-		why = "does not hold"
+		why = "pending"
 	}
 	c := &m.all[i]
 	if known && c.OK == ok && c.Why == why {
@@ -109,22 +97,21 @@ func (m *Machine) Set(name string, ok bool, why string) {
 		c.OK, c.Since = ok, m.now()
 	}
 	c.Why = why
-	m.tell()
+	m.notify()
 }
 
-// Stop makes the node not ready for good, for that reason: the agent is ending. The first
-// reason stays.
-func (m *Machine) Stop(why string) {
+// Stop makes the agent permanently not ready. The first reason is kept.
+func (m *Tracker) Stop(why string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stopped == "" {
 		m.stopped = "stopping: " + why
-		m.tell()
+		m.notify()
 	}
 }
 
-// Ready says whether all conditions hold, and if not, why not: one line each, in order.
-func (m *Machine) Ready() (ready bool, reasons []string) {
+// Ready reports whether all conditions hold, with one reason for each that does not.
+func (m *Tracker) Ready() (ready bool, reasons []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stopped != "" {
@@ -138,9 +125,8 @@ func (m *Machine) Ready() (ready bool, reasons []string) {
 	return len(reasons) == 0, reasons
 }
 
-// Reached says whether every condition before the named one holds and nothing is
-// stopping: its turn has come. What follows it does not matter.
-func (m *Machine) Reached(name string) bool {
+// Reached reports whether all conditions before name hold and Stop has not been called.
+func (m *Tracker) Reached(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	i := m.index(name)
@@ -150,26 +136,26 @@ func (m *Machine) Reached(name string) bool {
 	return !slices.ContainsFunc(m.all[:i], func(c Condition) bool { return !c.OK })
 }
 
-// Conditions gives all as they stand, in order.
-func (m *Machine) Conditions() []Condition {
+// Conditions returns a copy of the conditions, in order.
+func (m *Tracker) Conditions() []Condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.all)
 }
 
-// Changed gives a channel that the next change closes. Who waits takes it before looking,
-// so that no change is missed.
-func (m *Machine) Changed() <-chan struct{} {
+// Changed returns a channel that the next change closes. Call it before reading the state, so that no
+// change is missed.
+func (m *Tracker) Changed() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.changed
 }
 
-func (m *Machine) index(name string) int {
+func (m *Tracker) index(name string) int {
 	return slices.IndexFunc(m.all, func(c Condition) bool { return c.Name == name })
 }
 
-func (m *Machine) tell() {
+func (m *Tracker) notify() {
 	close(m.changed)
 	m.changed = make(chan struct{})
 }

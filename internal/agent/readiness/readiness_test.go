@@ -14,13 +14,13 @@ import (
 	"github.com/weftnet/weft/internal/agent/readiness"
 )
 
-// step is one event and what the machine says after it.
+// step is one event and the expected state after it.
 type step struct {
 	set     string // the condition, "" = Stop
 	ok      bool
 	why     string
-	change  bool     // Changed tells
-	publish bool     // conf_published has its turn
+	change  bool     // Changed fires
+	publish bool     // conf_published is reached
 	reasons []string // nil = ready
 }
 
@@ -31,20 +31,20 @@ func TestSequences(t *testing.T) {
 	)
 	up := func(more ...step) []step {
 		return append([]step{
-			{records, true, "", true, false, []string{"caches_synced: not yet", "planner_listening: not yet", "primary_conf: not yet", "conf_published: not yet"}},
-			{caches, true, "", true, false, []string{"planner_listening: not yet", "primary_conf: not yet", "conf_published: not yet"}},
-			{planner, true, "", true, false, []string{"primary_conf: not yet", "conf_published: not yet"}},
-			{primary, true, "", true, true, []string{"conf_published: not yet"}},
+			{records, true, "", true, false, []string{"caches_synced: still starting", "planner_listening: still starting", "primary_conf: still starting", "conf_published: still starting"}},
+			{caches, true, "", true, false, []string{"planner_listening: still starting", "primary_conf: still starting", "conf_published: still starting"}},
+			{planner, true, "", true, false, []string{"primary_conf: still starting", "conf_published: still starting"}},
+			{primary, true, "", true, true, []string{"conf_published: still starting"}},
 			{published, true, "", true, true, nil},
 		}, more...)
 	}
 	tests := map[string][]step{
 		"start-up in order": up(),
 		"in any order": {
-			{published, true, "", true, false, []string{"records_loaded: not yet", "caches_synced: not yet", "planner_listening: not yet", "primary_conf: not yet"}},
-			{primary, true, "", true, false, []string{"records_loaded: not yet", "caches_synced: not yet", "planner_listening: not yet"}},
-			{planner, true, "", true, false, []string{"records_loaded: not yet", "caches_synced: not yet"}},
-			{records, true, "", true, false, []string{"caches_synced: not yet"}},
+			{published, true, "", true, false, []string{"records_loaded: still starting", "caches_synced: still starting", "planner_listening: still starting", "primary_conf: still starting"}},
+			{primary, true, "", true, false, []string{"records_loaded: still starting", "caches_synced: still starting", "planner_listening: still starting"}},
+			{planner, true, "", true, false, []string{"records_loaded: still starting", "caches_synced: still starting"}},
+			{records, true, "", true, false, []string{"caches_synced: still starting"}},
 			{caches, true, "", true, true, nil},
 		},
 		"the primary conf goes and comes back": up(
@@ -56,7 +56,7 @@ func TestSequences(t *testing.T) {
 		),
 		"publishing fails, which is its own turn": up(
 			step{published, false, "disk is full", true, true, []string{"conf_published: disk is full"}},
-			step{published, false, "", true, true, []string{"conf_published: does not hold"}},
+			step{published, false, "", true, true, []string{"conf_published: pending"}},
 			step{published, true, "", true, true, nil},
 		),
 		"stop is for good": up(
@@ -108,7 +108,7 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// Since is when a condition came to hold or ceased to, not when its reason changed.
+// Since changes with OK, not with the reason.
 func TestSince(t *testing.T) {
 	clock := time.Unix(0, 0)
 	m := readiness.New(func() time.Time { clock = clock.Add(time.Second); return clock }, "a", "b")
@@ -134,7 +134,7 @@ func TestSince(t *testing.T) {
 	}
 }
 
-// Nobody who takes the channel before looking misses a change.
+// A waiter that calls Changed before reading misses no change.
 func TestWaiters(t *testing.T) {
 	m := readiness.New(time.Now, readiness.Order()...)
 	var wait sync.WaitGroup

@@ -10,22 +10,21 @@ import (
 	"strings"
 )
 
-// Handler gives a handler that does what next does, and also notes every warning and error as a
-// fault: its part and its pod are the attributes of those names. Redact takes secrets out of
-// a text.
+// Handler wraps next so that warnings and errors are also recorded in r, using the "part" and "pod"
+// attributes. redact removes secrets from the text.
 func (r *Recent) Handler(next slog.Handler, redact func(string) string) slog.Handler {
 	return tap{next: next, to: r, redact: redact}
 }
 
-// tap is a handler on the way to another one.
+// tap is the handler that Handler returns.
 type tap struct {
 	next   slog.Handler
 	to     *Recent
 	redact func(string) string
-	with   []slog.Attr // of loggers made from this one
+	with   []slog.Attr // from WithAttrs
 }
 
-// Enabled implements slog.Handler: a fault is noted also where the log leaves it out.
+// Enabled implements slog.Handler. Warnings are recorded even if the log level hides them.
 func (t tap) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelWarn || t.next.Enabled(ctx, level)
 }
@@ -41,8 +40,7 @@ func (t tap) Handle(ctx context.Context, record slog.Record) error {
 	return t.next.Handle(ctx, record)
 }
 
-// note makes a fault of a record. What changes from one time to the next is left out, so that
-// the same fault is known again.
+// note records a log entry. It drops attributes that vary, so that repeats are recognized.
 func (t tap) note(record slog.Record) {
 	var part, pod, namespace string
 	text := []string{record.Message}
@@ -70,7 +68,7 @@ func (t tap) note(record slog.Record) {
 	if pod != "" && namespace != "" && !strings.Contains(pod, "/") {
 		pod = namespace + "/" + pod
 	}
-	t.to.Fault(part, pod, t.redact(strings.Join(text, ": ")))
+	t.to.Fail(part, pod, t.redact(strings.Join(text, ": ")))
 }
 
 // WithAttrs implements slog.Handler.
@@ -80,7 +78,7 @@ func (t tap) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return t
 }
 
-// WithGroup implements slog.Handler. The names of groups are left out of faults.
+// WithGroup implements slog.Handler. Group names are not recorded.
 func (t tap) WithGroup(name string) slog.Handler {
 	t.next = t.next.WithGroup(name)
 	return t

@@ -1,20 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package recent keeps what happened on a node a moment ago: how often things were called in
-// the last minute and how long they took, and the last faults in their words.
+// Package recent keeps the last minute's call statistics and the latest errors, for weft top.
 //
-// It owns two things in memory: samples of calls by name, and a short list of faults. Both are
-// bounded, whatever a node sees, and lost with the process: what has to last is in the records,
-// and what has to be counted is in the metrics.
-//
-// Invariants: noting something never waits for anything but a short lock; a fault that comes
-// again is moved to the end and counted, so that one that repeats hides none of the others; a
-// text is one bounded line.
-//
-// It must not know who calls, nor how it is shown (internal/agent/debug, internal/inspect).
-//
-// Implements: architecture 4.4 (debug.sock: what weft top shows).
+// Both are bounded and live only in memory. Recording takes only a short lock. A repeated error is
+// counted instead of appended, so it does not push out the others.
 package recent
 
 import (
@@ -26,31 +16,31 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// Window is how far back calls are looked at.
+// Window is the period that call statistics cover.
 const Window = time.Minute
 
-// Bounds. A name more than maxNames is counted under otherName.
+// Limits. Names beyond maxNames are counted under otherName.
 const (
-	maxSamples = 2048 // of a name
-	maxNames   = 64
-	maxFaults  = 32
-	maxText    = 512
-	otherName  = "other"
+	maxSamples  = 2048 // per name
+	maxNames    = 64
+	maxFailures = 32
+	maxText     = 512
+	otherName   = "other"
 )
 
-// Recent is what happened lately. Its methods may be called by several goroutines.
+// Recent holds recent calls and errors. It is safe for concurrent use.
 type Recent struct {
 	now func() time.Time
 
-	mu     sync.Mutex
-	calls  map[string]*calls
-	faults []Fault // the newest last
+	mu       sync.Mutex
+	calls    map[string]*calls
+	failures []Failure // the newest last
 }
 
-// calls are those of one name.
+// calls holds the samples of one name.
 type calls struct {
 	total, failed uint64
-	samples       []sample // a ring once it is full; next is the oldest then
+	samples       []sample // a ring buffer once full, with the oldest at next
 	next          int
 }
 
@@ -60,31 +50,30 @@ type sample struct {
 	failed bool
 }
 
-// Calls are the calls of one name.
+// Calls holds the statistics of one name.
 type Calls struct {
 	Name string
-	// Total and TotalFailed are since the process began.
+	// Total and TotalFailed count since the process started.
 	Total, TotalFailed uint64
-	// Count, Failed and the times are of the last Span: Window, less when there were too many.
+	// The remaining fields cover Span, which is Window unless the samples overflowed.
 	Span          time.Duration
 	Count, Failed int
 	P50, P99, Max time.Duration
 }
 
-// Fault is something that went wrong.
-type Fault struct {
-	// At is when it was last so, First when first, Count how often.
+// Failure is a recorded error.
+type Failure struct {
+	// It occurred Count times between First and At.
 	At, First time.Time
 	Count     int
-	// Part is what tells of it; Pod is namespace/name, "" when it is about no pod or about one
-	// whose name is not known.
+	// Part is the reporting component. Pod is namespace/name, or empty.
 	Part, Pod, Text string
 }
 
-// New makes a Recent with that clock.
+// New returns a Recent that uses the given clock.
 func New(now func() time.Time) *Recent { return &Recent{now: now, calls: map[string]*calls{}} }
 
-// Call notes a call that just ended.
+// Call records a call that has just finished.
 func (r *Recent) Call(name string, took time.Duration, failed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,7 +99,7 @@ func (r *Recent) Call(name string, took time.Duration, failed bool) {
 	c.next = (c.next + 1) % maxSamples
 }
 
-// Calls gives all names that were ever called, sorted.
+// Calls returns the statistics of all names, sorted.
 func (r *Recent) Calls() []Calls {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -125,7 +114,7 @@ func (r *Recent) Calls() []Calls {
 
 func (c *calls) sum(name string, now time.Time) Calls {
 	out := Calls{Name: name, Total: c.total, TotalFailed: c.failed, Span: Window}
-	if len(c.samples) == maxSamples { // what is older than the oldest is forgotten
+	if len(c.samples) == maxSamples { // older samples were overwritten
 		out.Span = min(Window, now.Sub(c.samples[c.next].at))
 	}
 	var took []time.Duration
@@ -147,28 +136,28 @@ func (c *calls) sum(name string, now time.Time) Calls {
 	return out
 }
 
-// Fault notes that something went wrong. The text is cut to one line.
-func (r *Recent) Fault(part, pod, text string) {
+// Fail records an error, shortened to one line.
+func (r *Recent) Fail(part, pod, text string) {
 	text = cnierr.Bound(strings.Join(strings.Fields(text), " "), maxText)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
-	f := Fault{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text}
-	if i := slices.IndexFunc(r.faults, func(o Fault) bool { return o.Part == part && o.Pod == pod && o.Text == text }); i >= 0 {
-		f.First, f.Count = r.faults[i].First, r.faults[i].Count+1
-		r.faults = slices.Delete(r.faults, i, i+1)
+	f := Failure{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text}
+	if i := slices.IndexFunc(r.failures, func(o Failure) bool { return o.Part == part && o.Pod == pod && o.Text == text }); i >= 0 {
+		f.First, f.Count = r.failures[i].First, r.failures[i].Count+1
+		r.failures = slices.Delete(r.failures, i, i+1)
 	}
-	if len(r.faults) == maxFaults {
-		r.faults = slices.Delete(r.faults, 0, 1)
+	if len(r.failures) == maxFailures {
+		r.failures = slices.Delete(r.failures, 0, 1)
 	}
-	r.faults = append(r.faults, f)
+	r.failures = append(r.failures, f)
 }
 
-// Faults gives the last ones, the newest first.
-func (r *Recent) Faults() []Fault {
+// Failures returns the recorded errors, newest first.
+func (r *Recent) Failures() []Failure {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := slices.Clone(r.faults)
+	all := slices.Clone(r.failures)
 	slices.Reverse(all)
 	return all
 }

@@ -17,7 +17,7 @@ import (
 
 var start = time.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)
 
-// clock is a time that a test moves.
+// clock is a fake clock.
 type clock struct{ at time.Time }
 
 func (c *clock) now() time.Time          { return c.at }
@@ -48,7 +48,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// Too many calls for what is kept: the span says of how long a time the numbers are.
+// When the samples overflow, Span shrinks to the period that they cover.
 func TestCallsWithoutEnd(t *testing.T) {
 	c := &clock{start}
 	r := New(c.now)
@@ -68,31 +68,31 @@ func TestCallsWithoutEnd(t *testing.T) {
 	}
 }
 
-func TestFaults(t *testing.T) {
+func TestFailures(t *testing.T) {
 	c := &clock{start}
 	r := New(c.now)
-	r.Fault("planner", "ns/web", "no such\nnetwork \x1b[2J")
+	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J")
 	c.forward(time.Second)
-	r.Fault("upkeep", "", "other")
+	r.Fail("upkeep", "", "other")
 	c.forward(time.Second)
-	r.Fault("planner", "ns/web", "no such\nnetwork \x1b[2J")
-	want := []Fault{
+	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J")
+	want := []Failure{
 		{At: start.Add(2 * time.Second), First: start, Count: 2, Part: "planner", Pod: "ns/web", Text: "no such network \uFFFD[2J"},
 		{At: start.Add(time.Second), First: start.Add(time.Second), Count: 1, Part: "upkeep", Text: "other"},
 	}
-	if diff := cmp.Diff(want, r.Faults()); diff != "" {
+	if diff := cmp.Diff(want, r.Failures()); diff != "" {
 		t.Error(diff)
 	}
-	for i := range 2 * maxFaults {
-		r.Fault("p", "", fmt.Sprint(i)+strings.Repeat("x", 2*maxText))
+	for i := range 2 * maxFailures {
+		r.Fail("p", "", fmt.Sprint(i)+strings.Repeat("x", 2*maxText))
 	}
-	all := r.Faults()
-	if len(all) != maxFaults || !strings.HasPrefix(all[0].Text, fmt.Sprint(2*maxFaults-1)) || len(all[0].Text) > maxText {
-		t.Errorf("%d faults, the first %q", len(all), all[0].Text)
+	all := r.Failures()
+	if len(all) != maxFailures || !strings.HasPrefix(all[0].Text, fmt.Sprint(2*maxFailures-1)) || len(all[0].Text) > maxText {
+		t.Errorf("%d failures, the first %q", len(all), all[0].Text)
 	}
 }
 
-// Whatever a part warns of is a fault, and the log is as it was.
+// Logged warnings are recorded and still reach the log.
 func TestHandler(t *testing.T) {
 	r := New((&clock{start}).now)
 	var out bytes.Buffer
@@ -104,12 +104,12 @@ func TestHandler(t *testing.T) {
 	}
 	log.Warn("hook was too late", "pod_namespace", "ns", "pod", "db", "error", errors.New("2 s"))
 	log.WithGroup("g").Error("it is broken", "dir", "/x")
-	want := []Fault{
+	want := []Failure{
 		{At: start, First: start, Count: 1, Part: "reconcile", Text: "it is broken: dir /x"},
 		{At: start, First: start, Count: 1, Part: "reconcile", Pod: "ns/db", Text: "hook was too late: 2 s"},
 		{At: start, First: start, Count: 3, Part: "reconcile", Pod: "ns/web", Text: "status is not right: *: 403"},
 	}
-	if diff := cmp.Diff(want, r.Faults()); diff != "" {
+	if diff := cmp.Diff(want, r.Failures()); diff != "" {
 		t.Error(diff)
 	}
 	if got := out.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "part=reconcile g.dir=/x") {

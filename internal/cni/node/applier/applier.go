@@ -1,23 +1,16 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package applier is what the agent has done to the node's attachments between the runtime's
-// calls: it decides when to give the hands ("weft-cni apply") an order, and gives it.
-//
-// It owns the pauses: one order of a kind is carried out at a time, so that what is repaired
-// never takes a node from what is asked for; a record whose order came to nothing rests,
-// longer each time.
+// Package applier changes attachments between the runtime's CNI calls: it hot-plugs networks when a
+// pod's annotation changes, and cleans up orphans, which are sandboxes that never received a DEL.
 //
 // Invariants:
-//   - Nothing is undone here. The hands look at record and sandbox themselves, under the
-//     record's lock and where the host's mounts are seen, and have the last word.
-//   - One record that cannot be mended keeps none of the others waiting for longer than its
-//     own order takes.
-//   - What it keeps in memory may be lost: the records and the API say it all again.
-//
-// It must not know the API or an informer (Knows), nor how an order is carried out.
-//
-// Implements: architecture 4.4 (hot-plug and orphans); docs/development/cni-rules.md rule 12.
+//   - It only decides when to run "weft-cni apply". The plugin checks the record and the sandbox
+//     again, under the record's lock and in the host's mount namespace.
+//   - At most one hot-plug and one cleanup run at a time, so background work cannot crowd out new
+//     pods.
+//   - A failing record backs off and delays the others by at most one request.
+//   - All state can be rebuilt from the records and the API.
 package applier
 
 import (
@@ -29,7 +22,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/node/orphans"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -38,123 +30,129 @@ import (
 )
 
 const (
-	// lookEvery is how often all records are looked at.
-	lookEvery = 10 * time.Second
-	// settle is how long after a change the pods are looked at: several come together, and a pod
-	// that was made a moment ago is not seen half.
-	settle = 500 * time.Millisecond
-	// settleMost is how long after the first of many changes that is at the latest: on a busy node
-	// there is always another one, and one pod's owner can see to that.
-	settleMost = 2 * time.Second
-	// firstRest and lastRest bound how long a record rests after an order that came to
-	// nothing; it doubles from one to the other.
-	firstRest = 10 * time.Second
-	lastRest  = 10 * time.Minute
-	// DefaultResultsDir is where the runtimes' CNI library keeps results.
+	// resyncInterval is how often all records are checked.
+	resyncInterval = 10 * time.Second
+	// debounce is the quiet time after a change. It batches changes and lets a new pod's state settle.
+	debounce = 500 * time.Millisecond
+	// maxDebounce limits the delay on a busy node, where changes never stop.
+	maxDebounce = 2 * time.Second
+	// The retry delay doubles from minBackoff to maxBackoff.
+	minBackoff = 10 * time.Second
+	maxBackoff = 10 * time.Minute
+	// DefaultResultsDir is where libcni caches results.
 	DefaultResultsDir = "/var/lib/cni/results"
 )
 
-// Records is the view of the records: *observe.Observer.
+// Records is implemented by *recordwatch.Observer.
 type Records interface {
 	Synced() <-chan struct{}
 	Sandboxes() []*recordwatch.Sandbox
 }
 
-// Options say with what and about what the Keeper works.
+// Options are the dependencies of an Applier.
 type Options struct {
-	Hands   Hands
+	Runner  Runner
 	Records Records
-	// Knows says what the API knows of a pod of this node.
-	Knows func(planner.PodRef) orphans.Knowledge
-	// Asked is the networks annotation of a pod of this node that has not ended and is not
-	// about to; ok is false for any other.
-	Asked func(planner.PodRef) (annotation string, ok bool)
-	// Tell tells a pod's owner something.
-	Tell       func(planner.PodRef, planner.Event)
-	ResultsDir string // see apply.Order; as the host sees it
+	// PodState reports whether a pod of this node exists in the API.
+	PodState func(planner.PodRef) PodState
+	// Requested returns what a pod asks for. ok is false if the pod is unknown, terminated or being
+	// deleted.
+	Requested func(planner.PodRef) (annotation string, ok bool)
+	// Emit records an event on a pod.
+	Emit       func(planner.PodRef, planner.Event)
+	ResultsDir string // libcni's result cache, as a host path
 }
 
-// Keeper keeps the node's attachments right.
-type Keeper struct {
-	opts  Options
-	log   *slog.Logger
-	judge orphans.Judge
-	pods  map[name]*plugged
-	wake  wake.Signal
+// Applier runs hot-plug and orphan cleanup.
+type Applier struct {
+	opts    Options
+	log     *slog.Logger
+	orphans orphanDetector
+	pods    map[recordID]*plugState
+	wake    wake.Signal
 
-	mu     sync.Mutex // guards what follows
-	rests  map[name]*rest
-	counts map[string]uint64
-	plugs  map[string]uint64
+	mu       sync.Mutex // guards the fields below
+	backoffs map[recordID]*backoff
+	counts   map[string]uint64
+	plugs    map[string]uint64
 }
 
-// name names one record of one sandbox.
-type name struct {
+// recordID distinguishes a record from a later one with the same key.
+type recordID struct {
 	key   journal.Key
 	begun time.Time
 }
 
-// rest is until when a record is left alone, and after how many orders.
-type rest struct {
-	until time.Time
-	tries int
-	said  string
+// backoff is the retry state of one record.
+type backoff struct {
+	until  time.Time
+	tries  int
+	reason string
 }
 
-// New makes a Keeper; it gives no order before Run.
-func New(opts Options, log *slog.Logger) *Keeper {
-	return &Keeper{
-		opts: opts, log: log, rests: map[name]*rest{}, pods: map[name]*plugged{}, wake: wake.New(),
+// fail schedules the next attempt and reports whether the failure differs from the previous one.
+func (b *backoff) fail(outcome, reason string) (isNew bool) {
+	b.until = time.Now().Add(min(minBackoff<<min(b.tries, 16), maxBackoff))
+	b.tries++
+	previous := b.reason
+	b.reason = outcome + ": " + reason
+	return b.reason != previous
+}
+
+// New returns an Applier. It does nothing before RunCleanup or RunHotPlug.
+func New(opts Options, log *slog.Logger) *Applier {
+	return &Applier{
+		opts: opts, log: log, backoffs: map[recordID]*backoff{}, pods: map[recordID]*plugState{}, wake: wake.New(),
 		counts: map[string]uint64{}, plugs: map[string]uint64{},
 	}
 }
 
-// Counts says how many orders about orphans there were, by what came of them.
-func (k *Keeper) Counts() map[string]uint64 {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return maps.Clone(k.counts)
+// CleanupCounts returns the number of cleanup attempts by outcome.
+func (a *Applier) CleanupCounts() map[string]uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.counts)
 }
 
-// Resting is an orphan that could not be undone, and waits for the next order.
-type Resting struct {
-	Key   journal.Key
-	Begun time.Time
-	Tries int
-	Until time.Time
-	Said  string // what the last order came to
+// Retry describes an orphan whose cleanup will be retried.
+type Retry struct {
+	Key    journal.Key
+	Begun  time.Time
+	Tries  int
+	Until  time.Time
+	Reason string // outcome and reason of the last attempt
 }
 
-// Resting gives the orphans that are looked at again later, the next one first.
-func (k *Keeper) Resting() []Resting {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	all := make([]Resting, 0, len(k.rests))
-	for n, r := range k.rests {
-		all = append(all, Resting{Key: n.key, Begun: n.begun, Tries: r.tries, Until: r.until, Said: r.said})
+// Retries returns the pending cleanup retries, earliest first.
+func (a *Applier) Retries() []Retry {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	all := make([]Retry, 0, len(a.backoffs))
+	for n, r := range a.backoffs {
+		all = append(all, Retry{Key: n.key, Begun: n.begun, Tries: r.tries, Until: r.until, Reason: r.reason})
 	}
-	slices.SortFunc(all, func(a, b Resting) int {
+	slices.SortFunc(all, func(a, b Retry) int {
 		return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.Key, b.Key))
 	})
 	return all
 }
 
-// Run looks for orphans until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error { return k.every(ctx, nil, k.look) }
+// RunCleanup cleans up orphans until ctx is canceled.
+func (a *Applier) RunCleanup(ctx context.Context) error { return a.loop(ctx, nil, a.cleanUpOrphans) }
 
-// every has the records looked at once all of them have been read, every lookEvery, and settle after
-// the last of several wakes, or settleMost after the first; nil never wakes.
-func (k *Keeper) every(ctx context.Context, wake <-chan struct{}, look func(context.Context)) error {
+// loop calls reconcile once the records are loaded, every resyncInterval, and after each debounced
+// burst of signals on wake, which may be nil.
+func (a *Applier) loop(ctx context.Context, wake <-chan struct{}, reconcile func(context.Context)) error {
 	select {
-	case <-k.opts.Records.Synced():
+	case <-a.opts.Records.Synced():
 	case <-ctx.Done():
 		return nil
 	}
-	ticker := time.NewTicker(lookEvery)
+	ticker := time.NewTicker(resyncInterval)
 	defer ticker.Stop()
 	pause := time.NewTimer(0)
 	defer pause.Stop()
-	var first time.Time // of the wakes that were not followed by a look
+	var first time.Time // first signal of the current burst
 	for {
 		select {
 		case <-ctx.Done():
@@ -163,91 +161,86 @@ func (k *Keeper) every(ctx context.Context, wake <-chan struct{}, look func(cont
 			if first.IsZero() {
 				first = time.Now()
 			}
-			pause.Reset(min(settle, settleMost-time.Since(first)))
+			pause.Reset(min(debounce, maxDebounce-time.Since(first)))
 		case <-pause.C:
 			first = time.Time{}
-			look(ctx)
+			reconcile(ctx)
 		case <-ticker.C:
-			look(ctx)
+			reconcile(ctx)
 		}
 	}
 }
 
-// look has every suspect that does not rest looked at by the hands, one after the other.
-func (k *Keeper) look(ctx context.Context) {
-	var seen []orphans.Sandbox
-	there, hosts, latest := map[name]bool{}, map[name]string{}, ""
-	for _, s := range k.opts.Records.Sandboxes() {
+// cleanUpOrphans tries each orphan candidate that is not backing off.
+func (a *Applier) cleanUpOrphans(ctx context.Context) {
+	var seen []observation
+	present, hosts, latest := map[recordID]bool{}, map[recordID]string{}, ""
+	for _, s := range a.opts.Records.Sandboxes() {
 		if !s.Dead && s.Body.Host != "" {
-			hosts[name{s.Key, s.Begun}], latest = s.Body.Host, s.Body.Host
+			hosts[recordID{s.Key, s.Begun}], latest = s.Body.Host, s.Body.Host
 		}
-		o := orphans.Sandbox{Key: s.Key, Begun: s.Begun, PodUID: s.PodUID, Dead: s.Dead, Finished: s.Finished}
+		o := observation{Key: s.Key, Begun: s.Begun, PodUID: s.PodUID, Dead: s.Dead, Finished: s.Finished}
 		if s.PodName != "" {
-			o.Pod = k.opts.Knows(planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID})
+			o.Pod = a.opts.PodState(planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID})
 		}
 		seen = append(seen, o)
-		there[name{o.Key, o.Begun}] = true
+		present[recordID{o.Key, o.Begun}] = true
 	}
-	k.mu.Lock()
-	maps.DeleteFunc(k.rests, func(n name, _ *rest) bool { return !there[n] })
-	k.mu.Unlock()
-	for _, s := range k.judge.Look(time.Now(), seen) {
+	a.mu.Lock()
+	maps.DeleteFunc(a.backoffs, func(n recordID, _ *backoff) bool { return !present[n] })
+	a.mu.Unlock()
+	for _, s := range a.orphans.candidates(time.Now(), seen) {
 		if ctx.Err() != nil {
 			return
 		}
-		if k.rested(name{s.Key, s.Begun}) {
-			// Of another boot: where a runtime has run Weft in this one.
-			k.undo(ctx, cmp.Or(hosts[name{s.Key, s.Begun}], latest), s)
+		if a.cleanupDue(recordID{s.Key, s.Begun}) {
+			// A record from a previous boot uses the namespaces of any record from this boot.
+			a.cleanUp(ctx, cmp.Or(hosts[recordID{s.Key, s.Begun}], latest), s)
 		}
 	}
 }
 
-// rested says that a record is not left alone now.
-func (k *Keeper) rested(n name) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	r := k.rests[n]
+// cleanupDue reports whether a record's backoff has expired.
+func (a *Applier) cleanupDue(n recordID) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r := a.backoffs[n]
 	return r == nil || !time.Now().Before(r.until)
 }
 
-// undo has the hands undo one record, if its sandbox is gone.
-func (k *Keeper) undo(ctx context.Context, host string, s orphans.Sandbox) {
-	answer, err := k.opts.Hands.Do(ctx, host, apply.Order{Task: apply.Undo, Key: s.Key, Begun: s.Begun, ResultsDir: k.opts.ResultsDir})
+// cleanUp asks weft-cni to delete a record's attachments if its sandbox is gone.
+func (a *Applier) cleanUp(ctx context.Context, host string, s observation) {
+	answer, err := a.opts.Runner.Do(ctx, host, apply.Order{Task: apply.Undo, Key: s.Key, Begun: s.Begun, ResultsDir: a.opts.ResultsDir})
 	if ctx.Err() != nil {
-		return // the next agent does it
+		return // the next agent retries
 	}
-	outcome, said := string(answer.Outcome), answer.Reason
+	outcome, reason := string(answer.Outcome), answer.Reason
 	if err != nil {
-		outcome, said = "failed", err.Error()
+		outcome, reason = "failed", err.Error()
 	}
-	over := err == nil && (answer.Outcome == apply.Done || answer.Outcome == apply.Gone)
-	isNew := k.count(name{s.Key, s.Begun}, over, outcome, said)
+	finished := err == nil && (answer.Outcome == apply.Done || answer.Outcome == apply.Gone)
+	isNew := a.recordCleanup(recordID{s.Key, s.Begun}, finished, outcome, reason)
 	switch {
-	case over && answer.Outcome == apply.Done:
-		k.log.Info("orphan is undone", "key", string(s.Key), "pod_uid", s.PodUID, "other_boot", s.Dead)
-	case !over && isNew: // it is told once as long as it lasts
-		k.log.Warn("orphan is not undone, looked at again", "key", string(s.Key), "pod_uid", s.PodUID, "outcome", outcome, "reason", said)
+	case finished && answer.Outcome == apply.Done:
+		a.log.Info("cleaned up an orphaned sandbox", "key", string(s.Key), "pod_uid", s.PodUID, "other_boot", s.Dead)
+	case !finished && isNew:
+		a.log.Warn("cannot clean up an orphaned sandbox; retrying", "key", string(s.Key), "pod_uid", s.PodUID, "outcome", outcome, "reason", reason)
 	}
 }
 
-// count notes what came of an order. A record that it is not over with rests; isNew says that it
-// did not come to the same the last time.
-func (k *Keeper) count(n name, over bool, outcome, said string) (isNew bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.counts[outcome]++
-	if over {
-		delete(k.rests, n)
+// recordCleanup counts an attempt and updates the backoff. isNew reports a changed failure.
+func (a *Applier) recordCleanup(n recordID, finished bool, outcome, reason string) (isNew bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.counts[outcome]++
+	if finished {
+		delete(a.backoffs, n)
 		return false
 	}
-	r := k.rests[n]
+	r := a.backoffs[n]
 	if r == nil {
-		r = &rest{}
-		k.rests[n] = r
+		r = &backoff{}
+		a.backoffs[n] = r
 	}
-	r.until = time.Now().Add(min(firstRest<<min(r.tries, 16), lastRest))
-	r.tries++
-	was := r.said
-	r.said = outcome + ": " + said
-	return r.said != was
+	return r.fail(outcome, reason)
 }

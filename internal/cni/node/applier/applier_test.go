@@ -19,7 +19,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/weftnet/weft/internal/cni/node/applier"
-	"github.com/weftnet/weft/internal/cni/node/orphans"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -30,17 +29,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// node has records, what the API knows of their pods, and hands that answer.
+// node fakes the records, the pod cache and the Runner.
 type node struct {
-	mu      sync.Mutex
-	synced  chan struct{}
-	records map[journal.Key]*recordwatch.Sandbox
-	pod     orphans.Knowledge
-	answer  func(apply.Order) (apply.Answer, error)
-	begin   time.Time
-	orders  []string // "key after"
-	at      int      // orders that are being carried out
-	most    int
+	mu       sync.Mutex
+	synced   chan struct{}
+	records  map[journal.Key]*recordwatch.Sandbox
+	pod      applier.PodState
+	answer   func(apply.Order) (apply.Answer, error)
+	begin    time.Time
+	requests []string // "key after"
+	at       int      // requests in flight
+	most     int
 }
 
 func (n *node) Synced() <-chan struct{} { return n.synced }
@@ -57,7 +56,7 @@ func (n *node) Sandboxes() []*recordwatch.Sandbox {
 	return all
 }
 
-func (n *node) knows(planner.PodRef) orphans.Knowledge {
+func (n *node) knows(planner.PodRef) applier.PodState {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.pod
@@ -68,9 +67,9 @@ func (n *node) Do(_ context.Context, host string, o apply.Order) (apply.Answer, 
 	n.at++
 	n.most = max(n.most, n.at)
 	if host != "host" {
-		n.orders = append(n.orders, "on "+host)
+		n.requests = append(n.requests, "on "+host)
 	}
-	n.orders = append(n.orders, string(o.Key)+" "+time.Since(n.begin).String())
+	n.requests = append(n.requests, string(o.Key)+" "+time.Since(n.begin).String())
 	n.mu.Unlock()
 	time.Sleep(time.Second) //nolint:forbidigo // the bubble's clock
 	n.mu.Lock()
@@ -85,15 +84,15 @@ func (n *node) Do(_ context.Context, host string, o apply.Order) (apply.Answer, 
 
 func done(apply.Order) (apply.Answer, error) { return apply.Answer{Outcome: apply.Done}, nil }
 
-// run runs a Keeper over a node for a time and gives what it counted.
+// run runs orphan cleanup for d and returns the counts.
 func run(t *testing.T, n *node, d time.Duration, then func()) map[string]uint64 {
 	t.Helper()
 	n.begin = time.Now()
-	k := applier.New(applier.Options{Hands: n, Records: n, Knows: n.knows}, slog.New(slog.DiscardHandler))
+	a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows}, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(t.Context())
 	var ended error
 	var wg sync.WaitGroup
-	wg.Go(func() { ended = k.Run(ctx) })
+	wg.Go(func() { ended = a.RunCleanup(ctx) })
 	time.Sleep(d) //nolint:forbidigo // the bubble's clock
 	if then != nil {
 		then()
@@ -104,13 +103,13 @@ func run(t *testing.T, n *node, d time.Duration, then func()) map[string]uint64 
 	if ended != nil {
 		t.Error(ended)
 	}
-	return k.Counts()
+	return a.CleanupCounts()
 }
 
-func newNode(pod orphans.Knowledge, dead bool, keys ...journal.Key) *node {
+func newNode(pod applier.PodState, dead bool, keys ...journal.Key) *node {
 	n := &node{synced: make(chan struct{}), records: map[journal.Key]*recordwatch.Sandbox{}, pod: pod, answer: done}
 	close(n.synced)
-	n.records["w-eth0"] = &recordwatch.Sandbox{ // lives
+	n.records["w-eth0"] = &recordwatch.Sandbox{ // a running sandbox
 		Sandbox: &record.Sandbox{Key: "w-eth0", Finished: true, Body: record.Body{Host: "host"}}, Begun: time.Unix(2, 0),
 	}
 	for _, key := range keys {
@@ -122,12 +121,12 @@ func newNode(pod orphans.Knowledge, dead bool, keys ...journal.Key) *node {
 	return n
 }
 
-// Suspects are undone after the patience, one at a time, and once.
+// Orphans are cleaned up after the grace period, one at a time and once.
 func TestOrphansOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(orphans.Unknown, false, "a-eth0", "b-eth0")
+		n := newNode(applier.PodMissing, false, "a-eth0", "b-eth0")
 		counts := run(t, n, time.Hour, nil)
-		if diff := cmp.Diff([]string{"a-eth0 2m0s", "b-eth0 2m1s"}, n.orders); diff != "" || n.most != 1 {
+		if diff := cmp.Diff([]string{"a-eth0 2m0s", "b-eth0 2m1s"}, n.requests); diff != "" || n.most != 1 {
 			t.Errorf("%d at a time; %s", n.most, diff)
 		}
 		if diff := cmp.Diff(map[string]uint64{"done": 2}, counts); diff != "" {
@@ -138,20 +137,20 @@ func TestOrphansOneAtATime(t *testing.T) {
 
 func TestOrphansOfAnotherBootAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(orphans.Unsure, true, "a-eth0")
+		n := newNode(applier.PodUnknown, true, "a-eth0")
 		run(t, n, time.Minute, nil)
-		if diff := cmp.Diff([]string{"a-eth0 0s"}, n.orders); diff != "" {
+		if diff := cmp.Diff([]string{"a-eth0 0s"}, n.requests); diff != "" {
 			t.Error(diff)
 		}
 	})
 }
 
-func TestNobodyIsASuspect(t *testing.T) {
+func TestNoOrphans(t *testing.T) {
 	for name, n := range map[string]func() *node{
-		"the pod is known":    func() *node { return newNode(orphans.Known, false, "a-eth0") },
-		"the cache is behind": func() *node { return newNode(orphans.Unsure, false, "a-eth0") },
+		"the pod is known":    func() *node { return newNode(applier.PodExists, false, "a-eth0") },
+		"the cache is behind": func() *node { return newNode(applier.PodUnknown, false, "a-eth0") },
 		"no pod of Kubernetes": func() *node {
-			n := newNode(orphans.Unknown, false, "a-eth0")
+			n := newNode(applier.PodMissing, false, "a-eth0")
 			n.records["a-eth0"].PodName = ""
 			return n
 		},
@@ -160,35 +159,35 @@ func TestNobodyIsASuspect(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := n()
 				run(t, n, time.Hour, nil)
-				if len(n.orders) > 0 {
-					t.Errorf("orders %v", n.orders)
+				if len(n.requests) > 0 {
+					t.Errorf("orders %v", n.requests)
 				}
 			})
 		})
 	}
 }
 
-// Records are not judged before all of them have been read.
+// Nothing is cleaned up before all records are loaded.
 func TestNothingBeforeTheRecordsAreRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(orphans.Unsure, true, "a-eth0")
+		n := newNode(applier.PodUnknown, true, "a-eth0")
 		n.synced = make(chan struct{})
 		run(t, n, time.Hour, func() {
-			if len(n.orders) > 0 {
-				t.Errorf("orders %v", n.orders)
+			if len(n.requests) > 0 {
+				t.Errorf("orders %v", n.requests)
 			}
 			close(n.synced)
 		})
-		if len(n.orders) != 1 {
-			t.Errorf("orders %v", n.orders)
+		if len(n.requests) != 1 {
+			t.Errorf("orders %v", n.requests)
 		}
 	})
 }
 
-// What fails is tried again with pauses that grow, and keeps no other one waiting.
-func TestAnOrphanThatStays(t *testing.T) {
+// A failing cleanup backs off and does not block other orphans.
+func TestCleanupBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(orphans.Unsure, true, "a-eth0", "b-eth0")
+		n := newNode(applier.PodUnknown, true, "a-eth0", "b-eth0")
 		n.answer = func(o apply.Order) (apply.Answer, error) {
 			if o.Key == "a-eth0" {
 				return apply.Answer{}, errors.New("busy (code 16)")
@@ -200,7 +199,7 @@ func TestAnOrphanThatStays(t *testing.T) {
 			"a-eth0 0s", "b-eth0 1s", "a-eth0 20s", "a-eth0 50s", "a-eth0 1m40s", "a-eth0 3m10s", "a-eth0 6m0s",
 			"a-eth0 11m30s", "a-eth0 21m40s", "a-eth0 31m50s", "a-eth0 42m0s", "a-eth0 52m10s",
 		}
-		if diff := cmp.Diff(want, n.orders); diff != "" {
+		if diff := cmp.Diff(want, n.requests); diff != "" {
 			t.Error(diff)
 		}
 		if diff := cmp.Diff(map[string]uint64{"done": 1, "failed": 11}, counts); diff != "" {
@@ -209,7 +208,7 @@ func TestAnOrphanThatStays(t *testing.T) {
 	})
 }
 
-// The real edge: what the order says and what comes back.
+// TestPlugin checks the request and response handling against a script.
 func TestPlugin(t *testing.T) {
 	dir := t.TempDir()
 	p := applier.Plugin{Binary: filepath.Join(dir, "weft-cni"), Conf: filepath.Join(dir, "conf")}
@@ -260,29 +259,28 @@ func TestPlugin(t *testing.T) {
 	fails("version 7")
 }
 
-// What could not be undone is shown, with the reason and the time of the next order, until it is
-// undone.
-func TestResting(t *testing.T) {
+// A failed cleanup is listed with its reason and next attempt until it succeeds.
+func TestRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(orphans.Unknown, true, "a-eth0")
+		n := newNode(applier.PodMissing, true, "a-eth0")
 		n.answer = func(apply.Order) (apply.Answer, error) { return apply.Answer{}, errors.New("the plugin is not there") }
 		n.begin = time.Now()
-		k := applier.New(applier.Options{Hands: n, Records: n, Knows: n.knows}, slog.New(slog.DiscardHandler))
+		a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows}, slog.New(slog.DiscardHandler))
 		var keeper sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
-		keeper.Go(func() { k.Run(ctx) }) //nolint:errcheck // it has none
-		time.Sleep(5 * time.Second)      //nolint:forbidigo // the bubble's clock
-		want := []applier.Resting{{
-			Key: "a-eth0", Begun: time.Unix(1, 0), Tries: 1, Until: n.begin.Add(11 * time.Second), Said: "failed: the plugin is not there",
+		keeper.Go(func() { a.RunCleanup(ctx) }) //nolint:errcheck // it has none
+		time.Sleep(5 * time.Second)             //nolint:forbidigo // the bubble's clock
+		want := []applier.Retry{{
+			Key: "a-eth0", Begun: time.Unix(1, 0), Tries: 1, Until: n.begin.Add(11 * time.Second), Reason: "failed: the plugin is not there",
 		}}
-		if diff := cmp.Diff(want, k.Resting()); diff != "" {
+		if diff := cmp.Diff(want, a.Retries()); diff != "" {
 			t.Error(diff)
 		}
 		n.mu.Lock()
 		n.answer = done
 		n.mu.Unlock()
 		time.Sleep(time.Minute) //nolint:forbidigo // the bubble's clock
-		if got := k.Resting(); len(got) != 0 {
+		if got := a.Retries(); len(got) != 0 {
 			t.Errorf("undone, and still resting: %v", got)
 		}
 		cancel()

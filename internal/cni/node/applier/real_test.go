@@ -18,15 +18,15 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/node/applier"
-	"github.com/weftnet/weft/internal/cni/node/orphans"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// hanging is a plugin whose DEL of an orphan begins, and does not end before it is let.
+// hanging is a plugin whose DEL of an orphan blocks until the file DIR/go exists.
 const hanging = `#!/bin/sh
 cat > /dev/null
 case $CNI_COMMAND in
@@ -53,7 +53,7 @@ func newRealNode(t *testing.T) *realNode {
 	t.Helper()
 	n := &realNode{t: t, dir: t.TempDir(), bin: filepath.Join(binaries.Weft(t), "weft-cni")}
 	plugin := map[string]any{
-		// One lane for all that is attached, and one that is kept for what is undone.
+		// One slot for ADD and one reserved for DEL.
 		"type": "weft-cni", "stateDir": n.at("state"), "cniDir": n.at("multus"), "binDir": n.at("bin"), "confDir": n.at("conf.d"),
 		"delegateLimit": 2, "delegates": []any{map[string]any{"cniVersion": "1.0.0", "name": "pods", "type": "hanging"}},
 	}
@@ -84,7 +84,7 @@ func (n *realNode) write(path, text string, mode os.FileMode) {
 	}
 }
 
-// add is what the runtime says for a pod.
+// add runs a CNI ADD.
 func (n *realNode) add(pod string) {
 	n.t.Helper()
 	n.write("netns/"+pod, "", 0o600)
@@ -101,7 +101,7 @@ func (n *realNode) add(pod string) {
 	}
 }
 
-// reboot makes the record of a pod one of the boot before.
+// reboot rewrites a pod's record as if it came from a previous boot.
 func (n *realNode) reboot(pod string) {
 	n.t.Helper()
 	store, err := journal.Open(n.at("state/attachments"), record.Kind)
@@ -123,7 +123,7 @@ func (n *realNode) reboot(pod string) {
 	}
 }
 
-// log is what the hanging plugin has written of orphans.
+// log returns the hanging plugin's log.
 func (n *realNode) log() []string {
 	n.t.Helper()
 	b, err := os.ReadFile(n.at("log"))
@@ -133,17 +133,8 @@ func (n *realNode) log() []string {
 	return strings.Fields(strings.ReplaceAll(string(b), " ", ":"))
 }
 
-func (n *realNode) await(what string, ok func() bool) {
-	n.t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); <-time.After(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			n.t.Fatalf("waited in vain for %s; orphans: %v", what, n.log())
-		}
-	}
-}
-
-// keep runs a Keeper over the node's records until the test's end.
-func (n *realNode) keep() *applier.Keeper {
+// startCleanup runs orphan cleanup until the test ends.
+func (n *realNode) startCleanup() *applier.Applier {
 	n.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	observer, err := recordwatch.New(n.at("state"), log)
@@ -151,12 +142,12 @@ func (n *realNode) keep() *applier.Keeper {
 		n.t.Fatal(err)
 	}
 	keeper := applier.New(applier.Options{
-		Hands: applier.Plugin{Binary: n.bin, Conf: n.at("list")}, Records: observer,
-		Knows: func(planner.PodRef) orphans.Knowledge { return orphans.Known },
+		Runner: applier.Plugin{Binary: n.bin, Conf: n.at("list")}, Records: observer,
+		PodState: func(planner.PodRef) applier.PodState { return applier.PodExists },
 	}, log)
 	ctx, cancel := context.WithCancel(n.t.Context())
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context) error{observer.Run, keeper.Run} {
+	for _, run := range []func(context.Context) error{observer.Run, keeper.RunCleanup} {
 		wg.Go(func() {
 			if err := run(ctx); err != nil {
 				n.t.Error(err)
@@ -164,27 +155,26 @@ func (n *realNode) keep() *applier.Keeper {
 		})
 	}
 	n.t.Cleanup(func() {
-		n.write("go", "", 0o600) // whatever the test came to
+		n.write("go", "", 0o600) // unblock the plugin even if the test failed
 		cancel()
 		wg.Wait()
 	})
 	return keeper
 }
 
-// Three orphans whose plugin hangs: one after the other is undone, and pods are attached meanwhile
-// as if there were none.
-func TestOrphansThatHangKeepNobodyWaiting(t *testing.T) {
+// Orphans whose plugin hangs are cleaned up one at a time and do not block new pods.
+func TestHangingCleanupDoesNotBlockPods(t *testing.T) {
 	n := newRealNode(t)
 	names := []string{"orphan1", "orphan2", "orphan3"}
 	for _, pod := range names {
 		n.add(pod)
 	}
-	n.add("before") // says where a runtime of this boot runs Weft
+	n.add("before") // records the host's namespaces for this boot
 	for _, pod := range names {
 		n.reboot(pod)
 	}
-	keeper := n.keep()
-	n.await("the first orphan's DEL", func() bool { return len(n.log()) > 0 })
+	keeper := n.startCleanup()
+	eventually.True(t, "the first orphan's DEL", func() bool { return len(n.log()) > 0 })
 	for i := range 4 {
 		n.add(fmt.Sprintf("pod%d", i))
 	}
@@ -192,7 +182,7 @@ func TestOrphansThatHangKeepNobodyWaiting(t *testing.T) {
 		t.Errorf("while the first orphan's plugin hangs: %v", got)
 	}
 	n.write("go", "", 0o600)
-	n.await("the others", func() bool { return keeper.Counts()["done"] == uint64(len(names)) })
+	eventually.True(t, "the others", func() bool { return keeper.CleanupCounts()["done"] == uint64(len(names)) })
 	var want []string
 	for _, line := range n.log() {
 		if pod, ok := strings.CutPrefix(line, "begin:"); ok {
@@ -200,6 +190,6 @@ func TestOrphansThatHangKeepNobodyWaiting(t *testing.T) {
 		}
 	}
 	if got := n.log(); len(got) != 2*len(names) || !slices.Equal(got, want) {
-		t.Errorf("orphans were undone side by side: %v", got)
+		t.Errorf("cleanups overlapped: %v", got)
 	}
 }

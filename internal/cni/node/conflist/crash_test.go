@@ -20,10 +20,10 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// publisherEnv makes this test a process that publishes once into the directory it names.
+// publisherEnv makes the test binary publish once into the given directory and exit.
 const publisherEnv = "CONFPUB_TEST_PUBLISH"
 
-// publishOnce is the first look of an agent that may publish.
+// publishOnce runs an agent's first reconcile.
 func publishOnce(dir string) error {
 	pub, err := conflist.New(conflist.Options{ConfDir: dir, ConfName: "00-weft.conflist", AgentSocket: "/run/weft/agent.sock"}, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -38,24 +38,24 @@ func publishOnce(dir string) error {
 	return errors.Join(st.PrimaryErr, st.Err)
 }
 
-// scene is a directory before a publisher starts: what it holds, and which primaries may
-// stand in the published conf afterwards, whatever happens ("" = none is published).
-type scene struct {
-	own, primary string // the primary that was published, and that is there now
+// scenario is an initial directory and the primaries that may be published after a crash ("" for
+// none).
+type scenario struct {
+	own, primary string // the published primary and the one on disk
 	may          []string
 }
 
-func scenes() map[string]scene {
-	return map[string]scene{
+func scenarios() map[string]scenario {
+	return map[string]scenario{
 		"first":  {"", confA, []string{"", confA}},
 		"change": {confB, confA, []string{confB, confA}},
 		"same":   {confA, confA, []string{confA}},
 	}
 }
 
-// walk runs a publisher over and over under do, which says whether to go on, and checks
-// what each left, and that the next publisher sets it right.
-func walk(t *testing.T, s scene, do func(n *node, step int) (more bool)) {
+// walk calls do for each step until it returns false. It checks what each run leaves, and that the
+// next publisher recovers.
+func walk(t *testing.T, s scenario, do func(n *node, step int) (more bool)) {
 	t.Helper()
 	for step, more := 1, true; more; step++ {
 		n := newNode(t)
@@ -106,11 +106,10 @@ func needTrace(t *testing.T) {
 	}
 }
 
-// A publisher that is killed before any of its system calls leaves the conf of before or
-// the new one, and nothing that the next does not clear.
+// A kill before any system call leaves the old or the new file, and the next start cleans up.
 func TestKilledAnywhere(t *testing.T) {
 	needTrace(t)
-	for name, s := range scenes() {
+	for name, s := range scenarios() {
 		t.Run(name, func(t *testing.T) {
 			kills := 0
 			walk(t, s, func(n *node, step int) bool {
@@ -128,10 +127,10 @@ func TestKilledAnywhere(t *testing.T) {
 	}
 }
 
-// So does one whose disk fails at any of its calls on the directory, and it says so.
+// So does a disk error in any system call, and a failed write is reported.
 func TestDiskFailsAnywhere(t *testing.T) {
 	needTrace(t)
-	for name, s := range scenes() {
+	for name, s := range scenarios() {
 		t.Run(name, func(t *testing.T) {
 			failed := 0
 			walk(t, s, func(n *node, step int) bool {
@@ -149,7 +148,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 				if hit != "" {
 					failed++
 				}
-				// A read that fails may be of no consequence; a write is told.
+				// A failed read may be harmless.
 				for _, call := range []string{"write", "fsync", "rename", "fchmod"} {
 					if strings.HasPrefix(hit, call) && out.Status.ExitStatus() != 3 {
 						t.Errorf("%s fails, exit %d", hit, out.Status.ExitStatus())
@@ -165,7 +164,7 @@ func TestDiskFailsAnywhere(t *testing.T) {
 	}
 }
 
-// helper is TestMain's part of a publisher.
+// helper is the main function of the traced process.
 func helper(dir string) int {
 	if err := publishOnce(dir); err != nil {
 		fmt.Fprintln(os.Stderr, err)

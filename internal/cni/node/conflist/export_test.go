@@ -5,11 +5,11 @@ package conflist
 
 import "time"
 
-// Pass is one look at the disk, at a time of the test's choice.
-func (p *Publisher) Pass(now time.Time) time.Duration { return p.pass(now) }
+// Pass runs one reconcile at the given time.
+func (p *Publisher) Pass(now time.Time) time.Duration { return p.reconcile(now) }
 
-// Quick makes Run look again so often and wait for nothing else.
+// Quick sets the rescan interval and removes all other delays.
 func (p *Publisher) Quick(rescan time.Duration) {
 	p.times.rescan, p.times.quiet, p.times.settle = rescan, 0, 0
-	p.times.restore, p.times.restoreMost = time.Nanosecond, time.Nanosecond
+	p.times.restore, p.times.maxRestore = time.Nanosecond, time.Nanosecond
 }

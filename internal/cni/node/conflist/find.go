@@ -17,40 +17,39 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// File is a file that may be the primary conf.
+// File is a candidate for the primary configuration.
 type File struct {
 	Path    string
 	Data    []byte
-	Chained [][]byte // the plugins in the sub-directory that the conf's name leads to
-	Err     error    // why it could not be read
+	Chained [][]byte // plugins from the subdirectory named after the network
+	Err     error    // read error
 }
 
-// Choice is what Find found.
+// Choice is the result of Find.
 type Choice struct {
-	Path    string   // the file that is the primary, "" = none
-	Primary []byte   // its conf, with the chained plugins; nil when Fault says why there is none
-	Fault   error    // why Path cannot be used, or why there is no Path
-	Skipped []error  // broken files before Path
-	Own     []string // files of Weft's or Multus' making
+	Path    string   // the primary's file, or empty
+	Primary []byte   // its configuration including chained plugins; nil if Fault is set
+	Fault   error    // why there is no usable primary
+	Skipped []error  // invalid files that sort before Path
+	Own     []string // Weft and Multus files that sort before Path
 }
 
-// Errors of a Choice and of a Status, wrapped.
+// Errors wrapped by Choice and Status.
 var (
-	ErrNone   = errors.New("no conf of a pod network is there")
-	ErrGone   = errors.New("the primary conf is gone")
-	ErrBroken = errors.New("the primary conf is broken")
-	ErrNested = errors.New("the primary conf runs Weft or Multus itself")
+	ErrNone   = errors.New("no primary CNI configuration exists (install a pod network, or check cni.confDir)")
+	ErrGone   = errors.New("the primary CNI configuration is missing")
+	ErrBroken = errors.New("the primary CNI configuration is invalid")
+	ErrNested = errors.New("the primary CNI configuration must not call Weft or Multus")
 )
 
-// Find takes the first file, by the name within its directory, that is a conf with a
-// plugin and of neither Weft's nor Multus' making. A broken file is passed over, unless
-// it is current, the primary until now: then it stays the primary and is told to be broken.
+// Find returns the first valid configuration by file name that is not Weft's or Multus'. It skips
+// invalid files, except current, the primary so far, which it returns with ErrBroken.
 func Find(files []File, current string) Choice {
 	files = slices.Clone(files)
 	slices.SortStableFunc(files, func(a, b File) int { return cmp.Compare(path.Base(a.Path), path.Base(b.Path)) })
 	var c Choice
 	for _, f := range files {
-		primary, err := judge(f)
+		primary, err := parsePrimary(f)
 		switch {
 		case errors.Is(err, errOwn):
 			c.Own = append(c.Own, f.Path)
@@ -68,18 +67,17 @@ func Find(files []File, current string) Choice {
 	return c
 }
 
-// errOwn says that a file is of Weft's or Multus' making.
-var errOwn = errors.New("is of Weft's or Multus' making")
+var errOwn = errors.New("is a Weft or Multus configuration, not a pod network")
 
-// judge gives the conf of a file as the delegate that it is to be.
-func judge(f File) ([]byte, error) {
+// parsePrimary validates f and returns it in the form of a delegate.
+func parsePrimary(f File) ([]byte, error) {
 	object := "file " + f.Path
 	if f.Err != nil {
 		return nil, cnierr.New(cnierr.Config, object, "", "%w", f.Err)
 	}
 	name, plugins := outline(f.Data)
-	// Also one that is broken in some other place is no primary.
-	if name == Name || len(plugins) > 0 && ours(word(plugins[0], "type")) {
+	// Check this first, so that an invalid Weft file is still recognized.
+	if name == Name || len(plugins) > 0 && isMetaPlugin(stringField(plugins[0], "type")) {
 		return nil, fmt.Errorf("%s %w", object, errOwn)
 	}
 	for _, raw := range f.Chained {
@@ -97,13 +95,13 @@ func judge(f File) ([]byte, error) {
 		return nil, err
 	}
 	if n.Name == "" {
-		return nil, cnierr.New(cnierr.Config, object, "name", "is missing, the name of a network is needed")
+		return nil, cnierr.New(cnierr.Config, object, "name", "is required")
 	}
 	return delegate(f, n)
 }
 
-// outline reads the name and the plugins of a conf, as far as they can be read: netconf
-// gives a type that would call Weft again for a fault, and not for a type.
+// outline extracts the name and plugins without validation. netconf would reject the Weft and Multus
+// types that the caller is looking for.
 func outline(data []byte) (name string, plugins []*netconf.Object) {
 	o, err := netconf.ParseObject(data)
 	if err != nil {
@@ -111,12 +109,12 @@ func outline(data []byte) (name string, plugins []*netconf.Object) {
 	}
 	raw, list := o.Get("plugins")
 	if !list || netconf.IsNull(raw) {
-		return word(o, "name"), []*netconf.Object{o}
+		return stringField(o, "name"), []*netconf.Object{o}
 	}
-	return word(o, "name"), objects(raw)
+	return stringField(o, "name"), objects(raw)
 }
 
-// objects gives the objects among a JSON array's elements; of what is no array, none.
+// objects returns the elements of a JSON array that are objects.
 func objects(raw json.RawMessage) []*netconf.Object {
 	elements, _ := netconf.Elements(raw)
 	var all []*netconf.Object
@@ -128,8 +126,8 @@ func objects(raw json.RawMessage) []*netconf.Object {
 	return all
 }
 
-// word is the string under a key, "" when there is none.
-func word(o *netconf.Object, key string) string {
+// stringField returns the string at key, or "".
+func stringField(o *netconf.Object, key string) string {
 	raw, _ := o.Get(key)
 	s, err := netconf.Decode[string](raw, "a string")
 	if err != nil {
@@ -138,13 +136,12 @@ func word(o *netconf.Object, key string) string {
 	return s
 }
 
-// ours says whether a plugin type is Weft's, or Multus', which Weft stands in for.
-func ours(kind string) bool { return kind == Type || kind == "multus" || kind == "multus-shim" }
+// isMetaPlugin reports whether a plugin type is Weft or Multus.
+func isMetaPlugin(kind string) bool { return kind == Type || kind == "multus" || kind == "multus-shim" }
 
-// nested is the type by which a plugin would run Weft or Multus, "" when it would not: its
-// own, or that of what it delegates to in the two usual ways.
+// nested returns the Weft or Multus type in p, its "delegate" or its "delegates", or "".
 func nested(p *netconf.Object) string {
-	if kind := word(p, "type"); ours(kind) {
+	if kind := stringField(p, "type"); isMetaPlugin(kind) {
 		return kind
 	}
 	raw, _ := p.Get("delegates")
@@ -155,15 +152,15 @@ func nested(p *netconf.Object) string {
 		}
 	}
 	for _, o := range inner {
-		if kind := word(o, "type"); ours(kind) {
+		if kind := stringField(o, "type"); isMetaPlugin(kind) {
 			return kind
 		}
 	}
 	return ""
 }
 
-// delegate is the conf's bytes as they stand. Plugins of a sub-directory, for which nobody
-// looks beside a delegate, join its list.
+// delegate returns the file's bytes with subdirectory plugins inlined, since those are not loaded for
+// a delegate.
 func delegate(f File, n netconf.Network) ([]byte, error) {
 	data := bytes.TrimSpace(f.Data)
 	o, err := netconf.ParseObject(data)

@@ -13,6 +13,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,35 +21,35 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// times are what the Publisher waits for.
+// times holds the Publisher's intervals. Tests shorten them.
 type times struct {
-	rescan      time.Duration // the disk is looked at at least so often
-	quiet       time.Duration // after an event, so that a burst is one look
-	settle      time.Duration // how long the old primary must be away before another is it
-	retry       time.Duration // after a write that failed
-	restore     time.Duration // between a second restoring and the first; doubled each time
-	restoreMost time.Duration // up to this
-	repeat      time.Duration // before the same is told again
+	rescan     time.Duration // maximum time between scans
+	quiet      time.Duration // debounce after an inotify event
+	settle     time.Duration // delay before a missing primary is replaced
+	retry      time.Duration // delay after a failed write
+	restore    time.Duration // initial backoff between restores
+	maxRestore time.Duration // maximum backoff between restores
+	repeat     time.Duration // minimum time between identical log lines
 }
 
 func defaultTimes() times {
 	return times{
 		rescan: 10 * time.Second, quiet: 20 * time.Millisecond, settle: 3 * time.Second,
-		retry: time.Second, restore: 100 * time.Millisecond, restoreMost: 30 * time.Second,
+		retry: time.Second, restore: 100 * time.Millisecond, maxRestore: 30 * time.Second,
 		repeat: time.Minute,
 	}
 }
 
-// Status is what the Publisher knows.
+// Status is the result of the Publisher's last reconcile.
 type Status struct {
-	Published  bool   // a conf of Weft's that the hands accept stands in its place
-	Primary    string // the file of the primary that it was or will be made from, "" = none known
-	PrimaryErr error  // why the primary as it is on the disk cannot be used
-	Err        error  // why what should be published is not, or is not what the runtime takes
-	Restored   uint64 // how often another tool's change of the published file was undone
+	Published  bool   // a valid Weft conflist is in place
+	Primary    string // the primary's file, or empty
+	PrimaryErr error  // why the primary's file is unusable
+	Err        error  // why the conflist is out of date or not used by the runtime
+	Restored   uint64 // number of times another program's change was reverted
 }
 
-// Publisher keeps the published conf right.
+// Publisher maintains the published conflist.
 type Publisher struct {
 	opts  Options
 	log   *slog.Logger
@@ -60,22 +61,22 @@ type Publisher struct {
 	status  Status
 	notify  []func()
 
-	// What follows belongs to Run.
-	current string // the file of the primary
-	primary []byte // the last good one
-	last    []byte // what stands in the published file as far as we know, nil = nothing of ours
-	// candidates are the files that may become the primary and since when they are that. Another
-	// that comes and goes takes nothing from them.
+	// Only Run uses the fields below.
+	current string // the primary's file
+	primary []byte // the last valid primary
+	last    []byte // expected content of the published file, or nil
+	// candidates records since when each file has been waiting to become the primary, so that a
+	// flapping file does not reset the wait of a stable one.
 	candidates map[string]time.Time
-	restored   time.Time               // the last restoring
-	pause      time.Duration           // before the next
-	failed     error                   // of the last write, nil = it was made
-	retryAt    time.Time               // when it is tried again
-	told       map[string]string       // the last text of each kind of fault that was told
-	toldAt     map[[2]string]time.Time // by kind and text
+	restored   time.Time     // time of the last restore
+	pause      time.Duration // backoff before the next restore
+	failed     error         // error of the last write
+	retryAt    time.Time
+	logged     map[string]string       // last logged error, by kind
+	loggedAt   map[[2]string]time.Time // by kind and text
 }
 
-// New makes a Publisher; nothing is read or written yet. The error names each wrong option.
+// New validates opts and returns a Publisher. It does not touch the disk.
 func New(opts Options, log *slog.Logger) (*Publisher, error) {
 	opts.ConfDir = filepath.Clean(opts.ConfDir)
 	if err := opts.Validate(); err != nil {
@@ -86,18 +87,18 @@ func New(opts Options, log *slog.Logger) (*Publisher, error) {
 		return nil, err
 	}
 	for _, w := range warnings {
-		log.Warn("an option of the published conf is doubtful", "field", w.Field, "reason", w.Text)
+		log.Warn("questionable setting in the cni section of the agent configuration", "field", w.Field, "reason", w.Text)
 	}
 	return &Publisher{
 		opts: opts, log: log.With("conf", opts.path()), times: defaultTimes(), wake: wake.New(),
-		candidates: map[string]time.Time{}, told: map[string]string{}, toldAt: map[[2]string]time.Time{},
+		candidates: map[string]time.Time{}, logged: map[string]string{}, loggedAt: map[[2]string]time.Time{},
 	}, nil
 }
 
 // String names the component.
 func (p *Publisher) String() string { return "conf publisher" }
 
-// Allow lets the Publisher publish: the runtime may be pointed at Weft. It is for good.
+// Allow permanently enables publishing. Call it once Weft can answer the runtime.
 func (p *Publisher) Allow() {
 	p.mu.Lock()
 	p.allowed = true
@@ -105,32 +106,32 @@ func (p *Publisher) Allow() {
 	p.wake.Raise()
 }
 
-// Status gives what is known now.
+// Status returns the current status.
 func (p *Publisher) Status() Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.status
 }
 
-// State is the short form of Status: fault is the primary's, else the publishing's.
+// State summarizes Status, joining its errors.
 func (p *Publisher) State() (published bool, primary string, fault error) {
 	s := p.Status()
 	return s.Published, s.Primary, errors.Join(s.PrimaryErr, s.Err)
 }
 
-// Notify has f called after every change of Status. Call it before Run; f must be quick.
+// Notify registers f to be called when Status changes. f must not block. Call Notify before Run.
 func (p *Publisher) Notify(f func()) { p.notify = append(p.notify, f) }
 
-// Run keeps the published conf right until ctx ends, and leaves it where it is.
+// Run maintains the conflist until ctx is canceled, and leaves it in place.
 func (p *Publisher) Run(ctx context.Context) error {
 	if n, err := atomicfile.Leftovers(p.opts.path()); n > 0 || err != nil {
-		p.log.Info("removed temporary files of an earlier process", "count", n, "error", err)
+		p.log.Info("removed leftover temporary files", "count", n, "error", err)
 	}
-	events := newEvents(p.log)
+	events := newDirWatcher(p.log)
 	defer events.close()
 	for {
-		events.follow(p.directories()...)
-		next := p.pass(time.Now())
+		events.watch(p.directories()...)
+		next := p.reconcile(time.Now())
 		timer := time.NewTimer(next)
 		select {
 		case <-ctx.Done():
@@ -139,13 +140,13 @@ func (p *Publisher) Run(ctx context.Context) error {
 		case <-timer.C:
 		case <-p.wake:
 		case <-events.changed:
-			events.quiet(ctx, p.times.quiet)
+			events.debounce(ctx, p.times.quiet)
 		}
 		timer.Stop()
 	}
 }
 
-// directories are those in which something may happen that matters.
+// directories returns the directories to watch.
 func (p *Publisher) directories() []string {
 	dirs := []string{p.opts.ConfDir}
 	if p.opts.PrimaryConf != "" {
@@ -154,10 +155,10 @@ func (p *Publisher) directories() []string {
 	return dirs
 }
 
-// pass looks at the disk once, mends what is wrong, and says when to look again.
-func (p *Publisher) pass(now time.Time) time.Duration {
+// reconcile updates the conflist once and returns the delay until the next check.
+func (p *Publisher) reconcile(now time.Time) time.Duration {
 	next := p.times.rescan
-	s := p.opts.look()
+	s := p.opts.scan()
 	p.adopt(s, now)
 	st := Status{Restored: p.Status().Restored}
 	var wait time.Duration
@@ -171,51 +172,49 @@ func (p *Publisher) pass(now time.Time) time.Duration {
 	}
 	st.Err = err
 	if err == nil && s.earlier != "" {
-		st.Err = fmt.Errorf("%s in %s sorts before %s: the runtime uses that one", s.earlier, p.opts.ConfDir, p.opts.ConfName)
+		st.Err = fmt.Errorf("the runtime ignores Weft because %s in %s sorts before %s; remove that file or change cni.confName", s.earlier, p.opts.ConfDir, p.opts.ConfName)
 	}
-	p.tell(now, "primary", "the primary conf cannot be used, the last good one is kept", st.PrimaryErr)
-	p.tell(now, "publish", "the cni conf is not published as it should be", st.Err)
-	p.set(st)
+	p.logChange(now, "primary", "cannot use the primary configuration; keeping the last valid one, if any", st.PrimaryErr)
+	p.logChange(now, "publish", "Weft's configuration is not in effect", st.Err)
+	p.setStatus(st)
 	return next
 }
 
-// adopt takes over what an earlier process published: its primary is the last good one
-// until a better one is known.
-func (p *Publisher) adopt(s seen, now time.Time) {
+// adopt takes the last valid primary from the file that a previous agent published.
+func (p *Publisher) adopt(s snapshot, now time.Time) {
 	if p.last != nil || len(s.own) == 0 {
 		return
 	}
 	own, err := Read(s.own)
 	if err != nil {
-		p.tell(now, "own", "the published cni conf is not one that can be kept", err)
+		p.logChange(now, "own", "the published file is invalid and will be replaced", err)
 		return
 	}
 	p.last = s.own
 	if p.primary == nil {
 		p.current, p.primary = own.PrimaryConf, own.Primary
-		p.log.Info("found the cni conf that was published before", "primary", own.PrimaryConf)
+		p.log.Info("found an existing Weft CNI configuration", "primary", own.PrimaryConf)
 	}
 }
 
-// choose brings current and primary up to date. What is left as it was because of a doubt
-// that time resolves gives a wait.
-func (p *Publisher) choose(s seen, now time.Time) (wait time.Duration, err error) {
+// choose updates p.current and p.primary. wait is positive while a new primary has yet to settle.
+func (p *Publisher) choose(s snapshot, now time.Time) (wait time.Duration, err error) {
 	if p.opts.PrimaryConf != "" && p.current != p.opts.PrimaryConf {
 		p.current = filepath.Clean(p.opts.PrimaryConf)
 	}
 	c := Find(s.files, p.current)
-	p.tell(now, "skipped", "a broken conf is passed over", errors.Join(c.Skipped...))
+	p.logChange(now, "skipped", "skipping an invalid file", errors.Join(c.Skipped...))
 	if c.Primary == nil {
 		clear(p.candidates)
-		return 0, p.absent(c, s)
+		return 0, p.noPrimaryError(c, s)
 	}
-	if c.Path != p.current && (len(c.Skipped) > 0 || p.current != "" && !there(s.files, p.current)) {
-		maps.DeleteFunc(p.candidates, func(path string, _ time.Time) bool { return !there(s.files, path) })
+	if c.Path != p.current && (len(c.Skipped) > 0 || p.current != "" && !containsFile(s.files, p.current)) {
+		maps.DeleteFunc(p.candidates, func(path string, _ time.Time) bool { return !containsFile(s.files, path) })
 		if _, known := p.candidates[c.Path]; !known {
 			p.candidates[c.Path] = now
 		}
 		if wait := p.times.settle - now.Sub(p.candidates[c.Path]); wait > 0 {
-			return wait, p.absent(Choice{Fault: ErrNone, Skipped: c.Skipped}, s)
+			return wait, p.noPrimaryError(Choice{Fault: ErrNone, Skipped: c.Skipped}, s)
 		}
 	}
 	clear(p.candidates)
@@ -225,14 +224,14 @@ func (p *Publisher) choose(s seen, now time.Time) (wait time.Duration, err error
 		return 0, fmt.Errorf("%w: %s: %w", ErrBroken, c.Path, err)
 	}
 	if c.Path != p.current {
-		p.log.Info("chose the primary conf", "primary", c.Path, "before", p.current, "others", len(s.files)-len(c.Own)-1)
+		p.log.Info("selected the primary CNI configuration", "primary", c.Path, "before", p.current, "others", len(s.files)-len(c.Own)-1)
 	}
 	p.current, p.primary = c.Path, c.Primary
 	return 0, nil
 }
 
-// absent says why there is no primary on the disk.
-func (p *Publisher) absent(c Choice, s seen) error {
+// noPrimaryError explains why no primary was found.
+func (p *Publisher) noPrimaryError(c Choice, s snapshot) error {
 	switch {
 	case s.err != nil:
 		return fmt.Errorf("%w: %w", ErrNone, s.err)
@@ -240,7 +239,7 @@ func (p *Publisher) absent(c Choice, s seen) error {
 		return c.Fault
 	case p.opts.PrimaryConf != "" && len(c.Own) > 0:
 		return fmt.Errorf("primaryConf: %s %w", c.Own[0], errOwn)
-	case p.current != "" && !there(s.files, p.current):
+	case p.current != "" && !containsFile(s.files, p.current):
 		return fmt.Errorf("%w: %s", ErrGone, p.current)
 	case len(c.Skipped) > 0:
 		return fmt.Errorf("%w: %w", c.Fault, errors.Join(c.Skipped...))
@@ -248,17 +247,12 @@ func (p *Publisher) absent(c Choice, s seen) error {
 	return c.Fault
 }
 
-func there(files []File, path string) bool {
-	for _, f := range files {
-		if f.Path == path {
-			return true
-		}
-	}
-	return false
+func containsFile(files []File, path string) bool {
+	return slices.ContainsFunc(files, func(f File) bool { return f.Path == path })
 }
 
-// publish writes what should stand in the published file, when it is not there.
-func (p *Publisher) publish(s seen, now time.Time, st *Status) (wait time.Duration, err error) {
+// publish writes the conflist if it is missing or out of date.
+func (p *Publisher) publish(s snapshot, now time.Time, st *Status) (wait time.Duration, err error) {
 	p.mu.Lock()
 	allowed := p.allowed
 	p.mu.Unlock()
@@ -290,30 +284,29 @@ func (p *Publisher) publish(s seen, now time.Time, st *Status) (wait time.Durati
 	}
 	p.last, st.Published = want, true
 	if !foreign {
-		p.log.Info("published the cni conf", "primary", p.current, "bytes", len(want))
+		p.log.Info("published the CNI configuration", "primary", p.current, "bytes", len(want))
 		return 0, nil
 	}
-	p.restoredOnce(s, now, st)
+	p.recordRestore(s, now, st)
 	return 0, nil
 }
 
-// write puts the file there. One that failed is not tried again before its time: its own temporary
-// file has the disk looked at again at once.
+// write replaces the file. It enforces the retry delay itself, because the temporary file of a failed
+// write triggers another reconcile at once.
 func (p *Publisher) write(want []byte, now time.Time) (wait time.Duration, err error) {
 	if wait := p.retryAt.Sub(now); p.failed != nil && wait > 0 {
 		return min(wait, p.times.retry), p.failed
 	}
 	if err := atomicfile.File(p.opts.path(), confMode, bytes.NewReader(want)); err != nil {
-		p.failed, p.retryAt = fmt.Errorf("publish: %w", nameless(err)), now.Add(p.times.retry)
+		p.failed, p.retryAt = fmt.Errorf("write the CNI configuration: %w", withoutPath(err)), now.Add(p.times.retry)
 		return p.times.retry, p.failed
 	}
 	p.failed = nil
 	return 0, nil
 }
 
-// nameless is a fault of the temporary file without the file's name, which is another each time:
-// the same fault is told once.
-func nameless(err error) error {
+// withoutPath strips the random temporary file name from err, so that repeats are logged once.
+func withoutPath(err error) error {
 	if e, ok := errors.AsType[*os.LinkError](err); ok {
 		return fmt.Errorf("%s: %w", e.Op, e.Err)
 	}
@@ -323,47 +316,45 @@ func nameless(err error) error {
 	return err
 }
 
-// restoredOnce counts a restoring and sets how long the next one has to wait: two that
-// want different things must not keep each other, and the runtime, busy.
-func (p *Publisher) restoredOnce(s seen, now time.Time, st *Status) {
+// recordRestore counts and logs a restore and increases the backoff.
+func (p *Publisher) recordRestore(s snapshot, now time.Time, st *Status) {
 	what := "was changed"
 	if s.own == nil {
 		what = "was removed or renamed"
 	}
 	st.Restored++
-	if now.Sub(p.restored) > 2*p.times.restoreMost {
+	if now.Sub(p.restored) > 2*p.times.maxRestore {
 		p.pause = p.times.restore
 	} else {
-		p.pause = min(2*p.pause, p.times.restoreMost)
+		p.pause = min(2*p.pause, p.times.maxRestore)
 	}
 	p.restored = now
-	p.log.Warn("restored the cni conf", "reason", what, "count", st.Restored)
+	p.log.Warn("restored the CNI configuration", "reason", what, "count", st.Restored)
 }
 
-// tell logs an error of one kind when it is another than before. What was told just now is told
-// again only after a while, when it is so then.
-func (p *Publisher) tell(now time.Time, kind, what string, err error) {
+// logChange logs when the error of a kind changes or clears. A line logged recently is postponed.
+func (p *Publisher) logChange(now time.Time, kind, what string, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if p.told[kind] == text {
+	if p.logged[kind] == text {
 		return
 	}
-	maps.DeleteFunc(p.toldAt, func(_ [2]string, at time.Time) bool { return now.Sub(at) >= p.times.repeat })
-	if _, recently := p.toldAt[[2]string{kind, text}]; recently {
+	maps.DeleteFunc(p.loggedAt, func(_ [2]string, at time.Time) bool { return now.Sub(at) >= p.times.repeat })
+	if _, recently := p.loggedAt[[2]string{kind, text}]; recently {
 		return
 	}
-	p.told[kind], p.toldAt[[2]string{kind, text}] = text, now
+	p.logged[kind], p.loggedAt[[2]string{kind, text}] = text, now
 	if err == nil {
-		p.log.Info("a fault of the cni conf is over", "fault", kind)
+		p.log.Info("resolved a CNI configuration problem", "fault", kind)
 		return
 	}
-	p.log.Warn("the cni conf has a fault", "fault", kind, "what", what, "error", err)
+	p.log.Warn("found a CNI configuration problem", "fault", kind, "what", what, "error", err)
 }
 
-// set stores the status and tells who wants to know.
-func (p *Publisher) set(st Status) {
+// setStatus stores st and notifies subscribers if it changed.
+func (p *Publisher) setStatus(st Status) {
 	p.mu.Lock()
 	before := p.status
 	p.status = st

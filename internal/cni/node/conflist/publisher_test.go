@@ -26,7 +26,7 @@ const (
 	confB = `{"cniVersion":"0.4.0","name":"b","type":"pb"}`
 )
 
-// node is a runtime's directory, and a Publisher whose time the test makes.
+// node is a configuration directory and a Publisher driven by a fake clock.
 type node struct {
 	*testing.T
 	dir  string
@@ -47,7 +47,7 @@ func newNode(t *testing.T) *node {
 	return n
 }
 
-// start is a start of the agent.
+// start simulates an agent restart.
 func (n *node) start() {
 	n.Helper()
 	pub, err := conflist.New(n.opts, slog.New(slog.NewTextHandler(&n.log, nil)))
@@ -71,17 +71,17 @@ func (n *node) write(name, text string) {
 	n.must(os.WriteFile(n.at(name), []byte(text), 0o644))
 }
 
-// pass lets so much time go by and looks.
+// pass advances the clock and reconciles.
 func (n *node) pass(after time.Duration) conflist.Status {
 	n.Helper()
 	n.now = n.now.Add(after)
 	if next := n.pub.Pass(n.now); next <= 0 {
-		n.Fatalf("the next look is in %v", next)
+		n.Fatalf("next reconcile in %v", next)
 	}
 	return n.pub.Status()
 }
 
-// own is what the runtime reads; it must be whole.
+// own reads the published file, which must be valid.
 func (n *node) own() conflist.Published {
 	n.Helper()
 	b, err := os.ReadFile(n.at("00-weft.conflist"))
@@ -131,12 +131,12 @@ func TestNothingBeforeAllow(t *testing.T) {
 	if info.Mode() != 0o600 {
 		t.Errorf("mode %v", info.Mode())
 	}
-	if !strings.Contains(n.log.String(), "published the cni conf") {
+	if !strings.Contains(n.log.String(), "published the CNI configuration") {
 		t.Errorf("log:\n%s", &n.log)
 	}
 }
 
-// B64 and B65: the last good one goes on while the file is being written, broken or gone.
+// The last valid primary stays in use while its file is incomplete, invalid or missing.
 func TestPrimaryChanges(t *testing.T) {
 	n := newNode(t)
 	n.pub.Allow()
@@ -164,8 +164,8 @@ func TestPrimaryChanges(t *testing.T) {
 	n.want(n.pass(time.Second), "10-a.conflist", confA, nil)
 }
 
-// Another file becomes the primary at once when it sorts first, and only after a while
-// when the primary is gone or an earlier one is broken: it may be being written.
+// A file that sorts first becomes the primary at once. A later file has to wait, because the earlier
+// one may be in the middle of a rewrite.
 func TestAnotherPrimary(t *testing.T) {
 	n := newNode(t)
 	n.pub.Allow()
@@ -186,15 +186,14 @@ func TestAnotherPrimary(t *testing.T) {
 	n.must(os.Rename(n.at("05-b.conf"), n.at("05-b.conf.bak")))
 	n.want(n.pass(time.Second), "05-b.conf", confB, conflist.ErrGone)
 	n.want(n.pass(time.Second), "05-b.conf", confB, conflist.ErrGone)
-	n.must(os.Rename(n.at("05-b.conf.bak"), n.at("05-b.conf"))) // back within the while
+	n.must(os.Rename(n.at("05-b.conf.bak"), n.at("05-b.conf"))) // back before the delay expires
 	n.want(n.pass(time.Minute), "05-b.conf", confB, nil)
 	n.must(os.Remove(n.at("05-b.conf")))
 	n.want(n.pass(time.Second), "05-b.conf", confB, conflist.ErrGone)
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, nil)
 }
 
-// One that comes and goes keeps none that stays from becoming the primary in the place of one
-// that is gone, and says the same over and over only once in a while.
+// A flapping file neither blocks a stable candidate nor floods the log.
 func TestPrimaryThatFlaps(t *testing.T) {
 	n := newNode(t)
 	n.pub.Allow()
@@ -223,17 +222,17 @@ func TestPrimaryThatFlaps(t *testing.T) {
 	if p := n.own(); p.PrimaryConf == n.at("05-x.conflist") {
 		t.Errorf("%s after 4 s", p.PrimaryConf)
 	}
-	// What sorts first is the primary again, and its coming and going is no other choice.
+	// Once the first file is the primary, its flapping causes no new selection.
 	for i := range 472 { // 2 minutes all in all
 		flap(i)
 	}
 	n.want(n.pub.Status(), "10-a.conflist", confC, conflist.ErrGone)
-	for what, most := range map[string]int{"chose the primary conf": 3, "has a fault": 6, "is over": 6} {
+	for what, most := range map[string]int{"selected the primary": 3, "found a CNI configuration problem": 6, "resolved a": 6} {
 		if got := strings.Count(n.log.String(), what); got == 0 && most > 3 || got > most {
 			t.Errorf("%d times %q", got, what)
 		}
 	}
-	// What was not told while it was new is told when it lasts.
+	// A suppressed error is logged later if it persists.
 	n.log.Reset()
 	n.pass(2 * time.Second)
 	n.write("10-a.conflist", confC)
@@ -243,13 +242,12 @@ func TestPrimaryThatFlaps(t *testing.T) {
 	for range 12 {
 		n.pass(10 * time.Second)
 	}
-	if got := n.log.String(); !strings.Contains(got, "has a fault") {
-		t.Errorf("a fault that lasts is not told: %s", got)
+	if got := n.log.String(); !strings.Contains(got, "found a CNI configuration problem") {
+		t.Errorf("a persistent error was not logged: %s", got)
 	}
 }
 
-// Another tool takes the published file away, renames it, empties it, changes its mode, or
-// puts something else there.
+// The file is restored after another program removes, renames, empties or replaces it.
 func TestRestore(t *testing.T) {
 	n := newNode(t)
 	n.pub.Allow()
@@ -273,10 +271,10 @@ func TestRestore(t *testing.T) {
 			t.Errorf("restored %d times, want %d", st.Restored, i+1)
 		}
 	}
-	if got := strings.Count(n.log.String(), "restored the cni conf"); got != len(hurt) {
+	if got := strings.Count(n.log.String(), "restored the CNI configuration"); got != len(hurt) {
 		t.Errorf("%d restorings in the log", got)
 	}
-	// One that keeps on is fought ever more rarely.
+	// Restoring backs off against a persistent writer.
 	looks := 0
 	for range 1000 {
 		n.must(os.WriteFile(own, []byte(confB), 0o600))
@@ -292,8 +290,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// What Weft or Multus published is not the primary under any name; a file that the runtime
-// takes before the published one is told.
+// A Weft or Multus file is never the primary. A file that sorts before Weft's is reported.
 func TestOwnOutput(t *testing.T) {
 	n := newNode(t)
 	n.pub.Allow()
@@ -345,8 +342,7 @@ func TestUntouched(t *testing.T) {
 	same()
 }
 
-// The published conf outlives the agent: nothing takes it away, and what is in it is the
-// last good primary.
+// The published file carries the last valid primary across restarts.
 func TestRestart(t *testing.T) {
 	n := newNode(t)
 	n.pub.Allow()
@@ -356,7 +352,7 @@ func TestRestart(t *testing.T) {
 	n.write("20-b.conf", confB[:10])
 	n.start()
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, conflist.ErrGone)
-	// Not allowed, it is put back all the same, and not changed.
+	// Before Allow, the file is restored but not updated.
 	n.must(os.Rename(n.at("00-weft.conflist"), n.at("00-weft.conflist.cilium_bak")))
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, conflist.ErrGone)
 	n.write("10-a.conflist", confB)
@@ -364,7 +360,7 @@ func TestRestart(t *testing.T) {
 		t.Errorf("status %+v", n.pub.Status())
 	}
 	n.must(os.Remove(n.at("10-a.conflist")))
-	// New options, with nothing but the old primary.
+	// New options apply even if only the embedded primary is left.
 	n.opts.Extra = map[string]json.RawMessage{"namespaceIsolation": json.RawMessage("true")}
 	n.start()
 	n.pub.Allow()
@@ -374,7 +370,7 @@ func TestRestart(t *testing.T) {
 	if !bytes.Contains(b, []byte(`"namespaceIsolation": true`)) {
 		t.Errorf("published %s", b)
 	}
-	// A torn one, of a version that wrote it badly, is no last good one.
+	// A truncated file is not adopted.
 	n.write("00-weft.conflist", string(b[:len(b)/2]))
 	n.start()
 	if st := n.pass(time.Minute); st.Published {
@@ -385,7 +381,7 @@ func TestRestart(t *testing.T) {
 	n.want(n.pass(time.Minute), "10-a.conflist", confA, nil)
 }
 
-// A primary that is named is the only one.
+// With PrimaryConf set, no other file is considered.
 func TestNamedPrimary(t *testing.T) {
 	n := newNode(t)
 	elsewhere := filepath.Join(t.TempDir(), "cni.conf")
@@ -406,8 +402,8 @@ func TestNamedPrimary(t *testing.T) {
 	}
 }
 
-// The directory may come later, go, and come again; a link and a directory among the confs
-// are what they are to the runtime.
+// The directory may appear late or be replaced. Symlinks and subdirectories are treated as libcni
+// treats them.
 func TestDirectory(t *testing.T) {
 	n := newNode(t)
 	n.must(os.Remove(n.dir))
@@ -431,7 +427,7 @@ func TestDirectory(t *testing.T) {
 	n.want(n.pass(time.Hour), "10-a.conflist", chained, conflist.ErrGone)
 }
 
-// A full disk is a fault that is over when there is room again.
+// Publishing recovers from a full disk.
 func TestFullDisk(t *testing.T) {
 	kerneltest.Need(t)
 	n := newNode(t)
@@ -468,8 +464,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// A write that fails is tried again after a pause, however often the directory's own events,
-// those of the failed write's temporary file among them, have the disk looked at.
+// A failed write waits for the retry delay, however many events arrive.
 func TestPauseAfterAFailedWrite(t *testing.T) {
 	n := newNode(t)
 	n.write("10-a.conflist", confA)
@@ -490,17 +485,17 @@ func TestPauseAfterAFailedWrite(t *testing.T) {
 	if tries != 10 {
 		t.Errorf("%d tries in 10 s", tries)
 	}
-	if lines := strings.Count(n.log.String(), "has a fault"); lines != 1 {
-		t.Errorf("told %d times: %s", lines, &n.log)
+	if lines := strings.Count(n.log.String(), "found a CNI configuration problem"); lines != 1 {
+		t.Errorf("logged %d times: %s", lines, &n.log)
 	}
 	n.must(os.Remove(n.at("00-weft.conflist")))
 	n.want(n.pass(time.Second), "10-a.conflist", confA, nil)
-	// What failed once is no reason to wait for anything later.
+	// An earlier failure does not delay later writes.
 	n.write("10-a.conflist", confB)
 	n.want(n.pass(0), "10-a.conflist", confB, nil)
 }
 
-// Who wants to know is told of every change, and of nothing else.
+// Subscribers are notified of status changes only.
 func TestNotify(t *testing.T) {
 	n := newNode(t)
 	told := 0

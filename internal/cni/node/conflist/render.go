@@ -18,38 +18,36 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// What every published conf says.
+// The network name, plugin type and default cniVersion of the published conflist.
 const (
 	Name    = "weft"
 	Type    = "weft-cni"
 	Version = "1.0.0"
 )
 
-// podAnnotations is the capability by which the runtime hands over the pod's annotations.
+// podAnnotations is the capability that makes the runtime pass the pod's annotations.
 const podAnnotations = "io.kubernetes.cri.pod-annotations"
 
-// Options say what is published and where.
+// Options describe the conflist to publish.
 type Options struct {
-	ConfDir  string // the runtime's directory, by the path that the host knows it under
-	ConfName string // the file in it, *.conflist
-	// PrimaryConf is the one file to take the primary from; "" = found by content. For
-	// Render it is the file that the conf was taken from.
+	ConfDir  string // the runtime's configuration directory, as a host path
+	ConfName string // file name ending in .conflist
+	// PrimaryConf is the primary's file. If it is empty, the Publisher detects it.
 	PrimaryConf string
-	// Extra are further keys of architecture 4.1 for the published conf.
+	// Extra holds further keys of the weft-cni configuration.
 	Extra       map[string]json.RawMessage
 	AgentSocket string
-	StateDir    string // "" = the default
-	BinDir      string // "" = the default
+	StateDir    string // optional
+	BinDir      string // optional
 }
 
-// path is the published file.
 func (o Options) path() string { return filepath.Join(o.ConfDir, o.ConfName) }
 
-// Validate tells every fault of the options, each with its key.
+// Validate returns all errors in the options, each with its key.
 func (o Options) Validate() error {
-	var faults []error
+	var errs []error
 	bad := func(key, format string, args ...any) {
-		faults = append(faults, cnierr.New(cnierr.Config, "", key, format, args...))
+		errs = append(errs, cnierr.New(cnierr.Config, "", key, format, args...))
 	}
 	for _, p := range []struct{ key, value string }{
 		{"confDir", o.ConfDir},
@@ -59,28 +57,28 @@ func (o Options) Validate() error {
 		{"binDir", cmp.Or(o.BinDir, "/")},
 	} {
 		if !filepath.IsAbs(p.value) {
-			bad(p.key, "%s is no absolute path", cnierr.Quote(p.value))
+			bad(p.key, "%s is not an absolute path", cnierr.Quote(p.value))
 		}
 	}
 	if o.ConfName == "" || o.ConfName[0] == '.' || o.ConfName != path.Base(o.ConfName) || path.Ext(o.ConfName) != ".conflist" {
-		bad("confName", "%s is no file name that ends in .conflist", cnierr.Quote(o.ConfName))
+		bad("confName", "%s must be a file name ending in .conflist", cnierr.Quote(o.ConfName))
 	}
 	if o.PrimaryConf != "" && filepath.Clean(o.PrimaryConf) == o.path() {
-		bad("primaryConf", "%s is the file that is published", cnierr.Quote(o.PrimaryConf))
+		bad("primaryConf", "%s is the file that Weft publishes; name the pod network's file instead", cnierr.Quote(o.PrimaryConf))
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.Extra)) {
-		if err := cmp.Or(refuse(key), netconf.CheckJSON(o.Extra[key])); err != nil {
+		if err := cmp.Or(CheckExtraKey(key), netconf.CheckJSON(o.Extra[key])); err != nil {
 			bad(key, "%w", err)
 		}
 	}
-	if len(faults) > 0 {
-		return errors.Join(faults...)
+	if len(errs) > 0 {
+		return errors.Join(errs...)
 	}
 	_, err := o.warnings()
 	return err
 }
 
-// warnings are what the hands will say of every conf with these options.
+// warnings returns the warnings that weft-cni would print for these options.
 func (o Options) warnings() ([]cnierr.Warning, error) {
 	b, err := Render(o, []byte(`{"cniVersion":"1.1.0","name":"check","type":"check"}`))
 	if err != nil {
@@ -90,12 +88,12 @@ func (o Options) warnings() ([]cnierr.Warning, error) {
 	return warnings, err
 }
 
-// refuse says why an extra key cannot be in a published conf.
-func refuse(key string) error {
+// CheckExtraKey returns an error if key is not allowed in Options.Extra.
+func CheckExtraKey(key string) error {
 	const (
-		set     = "is set by the agent itself, it cannot be given"
-		runtime = "is written by the runtime, it cannot be given"
-		without = "is for work without an agent, it cannot be given"
+		set     = "is set by the agent; remove it"
+		runtime = "is set by the container runtime; remove it"
+		without = "applies only when running without the agent; remove it"
 	)
 	switch key {
 	case "cniVersion", "name", "type", "capabilities", "delegates", "clusterNetwork", "agentSocket", "stateDir", "binDir", "primaryConf":
@@ -105,16 +103,16 @@ func refuse(key string) error {
 	case "kubeconfig", "manifests":
 		return errors.New(without)
 	case "args", "ipam", "dns":
-		return errors.New("has no effect")
+		return errors.New("has no effect; remove it")
 	}
 	if !slices.ContainsFunc(netconf.Keys(), func(k netconf.Key) bool { return k.Name == key }) {
-		return errors.New("is no key of Weft's CNI configuration")
+		return errors.New("is not a key of Weft's CNI configuration")
 	}
 	return nil
 }
 
-// Render makes the conf to be published, with primary as its default network. The error
-// says what the hands would refuse.
+// Render returns the conflist with primary as its default network. It fails if weft-cni would reject
+// the result.
 func Render(o Options, primary []byte) ([]byte, error) {
 	n, err := netconf.ParseNetwork(primary, "primary conf")
 	if err != nil {
@@ -151,7 +149,7 @@ func Render(o Options, primary []byte) ([]byte, error) {
 	return out, err
 }
 
-// capabilities are those of all plugins of the primary, and that of Weft's own.
+// capabilities returns the union of the primary's capabilities and Weft's own.
 func capabilities(n netconf.Network) json.RawMessage {
 	all := map[string]bool{podAnnotations: true}
 	for _, p := range n.Plugins {
@@ -161,17 +159,17 @@ func capabilities(n netconf.Network) json.RawMessage {
 			}
 		}
 	}
-	b, _ := json.Marshal(all) // names and booleans
+	b, _ := json.Marshal(all) // cannot fail
 	return b
 }
 
-// member is a key of a JSON object and its value, which is written as it stands.
+// member is a JSON object member whose value is written verbatim.
 type member struct {
 	key   string
 	value json.RawMessage
 }
 
-// object writes an object, one member a line.
+// object formats a JSON object with one member per line.
 func object(members []member, indent string) []byte {
 	var b bytes.Buffer
 	for i, m := range members {
@@ -185,14 +183,13 @@ func object(members []member, indent string) []byte {
 	return b.Bytes()
 }
 
-// Published is what a conf that was published says.
+// Published is the content of a published conflist.
 type Published struct {
-	PrimaryConf string // the file that the primary was taken from
-	Primary     []byte // its conf, as it was then
+	PrimaryConf string // the primary's file
+	Primary     []byte // the embedded primary
 }
 
-// Read reads a conf that Render made. The error says what the hands would refuse, or that
-// it is none of Render's.
+// Read parses a published conflist. It fails if b is not one, or if weft-cni would reject it.
 func Read(b []byte) (Published, error) {
 	p, _, err := read(b)
 	return p, err
@@ -206,16 +203,16 @@ func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
 	}
 	raw, _ := outer.Get("plugins")
 	plugins := objects(raw)
-	if word(outer, "name") != Name || len(plugins) != 1 || word(plugins[0], "type") != Type {
-		return p, nil, cnierr.New(cnierr.Config, object, "", "is not of this Weft's making")
+	if stringField(outer, "name") != Name || len(plugins) != 1 || stringField(plugins[0], "type") != Type {
+		return p, nil, cnierr.New(cnierr.Config, object, "", "was not published by Weft")
 	}
 	o := plugins[0]
 	raw, _ = o.Get("delegates")
 	primaries, err := netconf.Elements(raw)
 	if err != nil || len(primaries) != 1 {
-		return p, nil, cnierr.New(cnierr.Config, object, "plugins[0].delegates", "does not hold one network")
+		return p, nil, cnierr.New(cnierr.Config, object, "plugins[0].delegates", "must contain exactly one network")
 	}
-	// As the runtime hands it to the plugin.
+	// Inject the keys that the runtime adds.
 	o.Set("name", netconf.String(Name))
 	o.Set("cniVersion", netconf.String(Version))
 	conf, warnings, err := netconf.Parse(o.Bytes())

@@ -59,7 +59,7 @@ func TestRender(t *testing.T) {
 	}
 }
 
-// What the house needs and what a user adds are all there; places that are the default are not.
+// Non-default paths and extra keys are rendered.
 func TestRenderKeys(t *testing.T) {
 	o := options()
 	o.StateDir, o.BinDir = "/state", "/bin/cni"
@@ -72,7 +72,7 @@ func TestRenderKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The runtime's own reading of it.
+	// Parse it as a runtime does.
 	list, err := libcni.ConfListFromBytes(b)
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestRenderRefuses(t *testing.T) {
 	}
 }
 
-// Every fault of the options is told with its key.
+// Each invalid option is reported with its key.
 func TestValidate(t *testing.T) {
 	if err := options().Validate(); err != nil {
 		t.Fatal(err)
@@ -177,31 +177,31 @@ func TestFind(t *testing.T) {
 		skipped int
 		own     int
 	}{
-		"nothing":                   {want: verdict{"", "", "no conf"}},
+		"nothing":                   {want: verdict{"", "", "no primary"}},
 		"first by name":             {files: []conflist.File{file("20-a.conflist", a), file("10-b.conf", b)}, want: verdict{"/d/10-b.conf", b, ""}},
 		"bytes, not numbers":        {files: []conflist.File{file("9-a.conflist", a), file("10-b.json", b)}, want: verdict{"/d/10-b.json", b, ""}},
 		"white space around":        {files: []conflist.File{file("1.conf", "\n "+b+" \n")}, want: verdict{"/d/1.conf", b, ""}},
 		"own output":                {files: []conflist.File{file("05-x.conflist", string(own)), file("10-b.conf", b)}, want: verdict{"/d/10-b.conf", b, ""}, own: 1},
-		"own output alone":          {files: []conflist.File{file("05-x.conflist", string(own))}, want: verdict{"", "", "no conf"}, own: 1},
+		"own output alone":          {files: []conflist.File{file("05-x.conflist", string(own))}, want: verdict{"", "", "no primary"}, own: 1},
 		"own name":                  {files: []conflist.File{file("05-x.conf", `{"name":"weft","type":"pa"}`), file("10-b.conf", b)}, want: verdict{"/d/10-b.conf", b, ""}, own: 1},
-		"own and broken":            {files: []conflist.File{file("05-x.conf", `{"name":"weft","type":7}`)}, want: verdict{"", "", "no conf"}, own: 1},
+		"own and broken":            {files: []conflist.File{file("05-x.conf", `{"name":"weft","type":7}`)}, want: verdict{"", "", "no primary"}, own: 1},
 		"Multus":                    {files: []conflist.File{file("00-m.conf", `{"name":"multus-cni-network","type":"multus-shim","clusterNetwork":"/d/10-b.conf"}`), file("01-m.conflist", `{"name":"m","plugins":[{"type":"multus"}]}`), file("10-b.conf", b)}, want: verdict{"/d/10-b.conf", b, ""}, own: 2},
 		"Weft chained":              {files: []conflist.File{file("05-x.conflist", `{"name":"x","plugins":[{"type":"pa"},{"type":"weft-cni"}]}`), file("10-b.conf", b)}, want: verdict{"/d/05-x.conflist", "", "plugins[1]"}},
 		"Weft as a delegate":        {files: []conflist.File{file("05-x.conf", `{"name":"x","type":"pa","delegate":{"type":"weft-cni"}}`)}, want: verdict{"/d/05-x.conf", "", "weft-cni"}},
 		"Multus among delegates":    {files: []conflist.File{file("05-x.conf", `{"name":"x","type":"pa","delegates":[{"type":"pb"},{"type":"multus"}]}`)}, want: verdict{"/d/05-x.conf", "", "multus"}},
 		"delegates that are none":   {files: []conflist.File{file("05-x.conf", `{"name":"x","type":"pa","delegates":7,"delegate":[]}`)}, want: verdict{"/d/05-x.conf", `{"name":"x","type":"pa","delegates":7,"delegate":[]}`, ""}},
 		"broken ones before":        {files: []conflist.File{file("01.conf", ``), file("02.conf", `{`), file("03.conf", `{"name":"x"}`), file("04.conf", `{"type":"pa"}`), file("10-b.conf", b)}, want: verdict{"/d/10-b.conf", b, ""}, skipped: 4},
-		"broken one alone":          {files: []conflist.File{file("01.conf", `{`)}, want: verdict{"", "", "no conf"}, skipped: 1},
-		"current is broken":         {files: []conflist.File{file("05-a.conf", `{"name":`), file("10-b.conf", b)}, current: "/d/05-a.conf", want: verdict{"/d/05-a.conf", "", "broken"}},
+		"broken one alone":          {files: []conflist.File{file("01.conf", `{`)}, want: verdict{"", "", "no primary"}, skipped: 1},
+		"current is broken":         {files: []conflist.File{file("05-a.conf", `{"name":`), file("10-b.conf", b)}, current: "/d/05-a.conf", want: verdict{"/d/05-a.conf", "", "invalid"}},
 		"current is unreadable":     {files: []conflist.File{{Path: "/d/05-a.conf", Err: bytes.ErrTooLarge}, file("10-b.conf", b)}, current: "/d/05-a.conf", want: verdict{"/d/05-a.conf", "", "too large"}},
 		"an earlier one than it":    {files: []conflist.File{file("05-a.conf", `{"name":`), file("04-b.conf", b)}, current: "/d/05-a.conf", want: verdict{"/d/04-b.conf", b, ""}},
 		"current is gone":           {files: []conflist.File{file("10-b.conf", b)}, current: "/d/05-a.conf", want: verdict{"/d/10-b.conf", b, ""}},
 		"chained plugins":           {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(`{"name":"a", "plugins":[ {"type":"pa"} ],"z":1.0}`), Chained: [][]byte{[]byte(`{"type":"pb", "n":1.0}`)}}}, want: verdict{"/d/1.conflist", `{"name":"a","plugins":[{"type":"pa"},{"type":"pb", "n":1.0}],"z":1.0}`, ""}},
 		"chained plugins alone":     {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(`{"name":"a"}`), Chained: [][]byte{[]byte(`{"type":"pb"}`)}}}, want: verdict{"/d/1.conflist", `{"name":"a","plugins":[{"type":"pb"}]}`, ""}},
-		"chained plugin broken":     {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(a), Chained: [][]byte{[]byte(`{`)}}}, want: verdict{"", "", "no conf"}, skipped: 1},
+		"chained plugin broken":     {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(a), Chained: [][]byte{[]byte(`{`)}}}, want: verdict{"", "", "no primary"}, skipped: 1},
 		"chained plugin is Weft":    {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(a), Chained: [][]byte{[]byte(`{"type":"weft-cni"}`)}}}, want: verdict{"/d/1.conflist", "", "weft-cni"}},
 		"chained plugins unwanted":  {files: []conflist.File{{Path: "/d/1.conflist", Data: []byte(`{"name":"a","loadOnlyInlinedPlugins":true,"plugins":[{"type":"pa"}]}`), Chained: [][]byte{[]byte(`{`)}}}, want: verdict{"/d/1.conflist", `{"name":"a","loadOnlyInlinedPlugins":true,"plugins":[{"type":"pa"}]}`, ""}},
-		"unknown version is broken": {files: []conflist.File{file("05-a.conf", `{"name":"a","type":"pa","cniVersion":"7.0.0"}`)}, want: verdict{"", "", "no conf"}, skipped: 1},
+		"unknown version is broken": {files: []conflist.File{file("05-a.conf", `{"name":"a","type":"pa","cniVersion":"7.0.0"}`)}, want: verdict{"", "", "no primary"}, skipped: 1},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -219,8 +219,8 @@ func TestFind(t *testing.T) {
 	}
 }
 
-// Whatever a file of the directory holds: what is found can be published, is not of
-// Weft's making, and the published conf gives it back byte for byte.
+// Any primary that Find accepts round-trips through Render and Read, and the output is never chosen as
+// a primary.
 func FuzzFind(f *testing.F) {
 	for _, s := range []string{flannel, `{"name":"b","type":"pb"}`, `{"name":"weft","type":"x"}`, `{"name":"a","plugins":[{"type":"multus"}]}`, `{`, ``, `[]`} {
 		f.Add([]byte(s), []byte(`{"type":"pc"}`), true)
@@ -255,7 +255,7 @@ func FuzzFind(f *testing.F) {
 	})
 }
 
-// Whatever stands in the published file: what is kept of it is what the hands accept.
+// Any primary that Read returns is valid.
 func FuzzRead(f *testing.F) {
 	b, err := conflist.Render(options(), []byte(flannel))
 	if err != nil {

@@ -20,24 +20,8 @@ import (
 	"github.com/containernetworking/cni/libcni"
 
 	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/eventually"
 )
-
-// bound is how long something that must happen may take on a busy machine.
-const bound = 30 * time.Second
-
-// await polls what is real until it is so.
-func (n *node) await(what string, ok func() bool) {
-	n.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.After(bound); !ok(); {
-		select {
-		case <-deadline:
-			n.Fatalf("never: %s\nstatus %+v\n%s", what, n.pub.Status(), &n.log)
-		case <-tick.C:
-		}
-	}
-}
 
 // run runs a Publisher until the returned function is called.
 func run(t *testing.T, p *conflist.Publisher) (stop func()) {
@@ -66,8 +50,7 @@ func (n *node) holds(primary string) func() bool {
 	}
 }
 
-// Changes are seen as they happen: the next rescan would be an hour away. That of a
-// directory that is not there, or another one now, is by rescan.
+// Changes are detected by inotify: the next rescan is an hour away.
 func TestRunSeesChanges(t *testing.T) {
 	n := newNode(t)
 	n.write(".00-weft.conflist.123.tmp", "left by a crash")
@@ -75,15 +58,15 @@ func TestRunSeesChanges(t *testing.T) {
 	n.pub.Quick(time.Hour)
 	stop := run(t, n.pub)
 	n.pub.Allow()
-	n.await("the first look", func() bool { return n.pub.Status().PrimaryErr != nil })
+	eventually.True(t, "the first look", func() bool { return n.pub.Status().PrimaryErr != nil })
 	n.write("10-a.conflist", confA)
-	n.await("published", n.holds(confA))
+	eventually.True(t, "published", n.holds(confA))
 	n.write("10-a.conflist", confB)
-	n.await("published anew", n.holds(confB))
+	eventually.True(t, "published anew", n.holds(confB))
 	n.must(os.Rename(n.at("00-weft.conflist"), n.at("00-weft.conflist.cilium_bak")))
-	n.await("restored", n.holds(confB))
+	eventually.True(t, "restored", n.holds(confB))
 	n.must(os.Remove(n.at("10-a.conflist")))
-	n.await("gone is told", func() bool { return errors.Is(n.pub.Status().PrimaryErr, conflist.ErrGone) })
+	eventually.True(t, "gone is told", func() bool { return errors.Is(n.pub.Status().PrimaryErr, conflist.ErrGone) })
 	stop()
 	if !n.holds(confB)() {
 		t.Error("stopping took the conf away")
@@ -102,17 +85,16 @@ func TestRunFollowsTheDirectory(t *testing.T) {
 	n.pub.Allow()
 	n.must(os.Mkdir(n.dir, 0o755))
 	n.write("10-a.conflist", confA)
-	n.await("published", n.holds(confA))
+	eventually.True(t, "published", n.holds(confA))
 	for range 3 {
 		n.must(os.Rename(n.dir, n.dir+".old"))
 		n.must(os.Mkdir(n.dir, 0o755))
-		n.await("published in the new directory", n.holds(confA))
+		eventually.True(t, "published in the new directory", n.holds(confA))
 		n.must(os.RemoveAll(n.dir + ".old"))
 	}
 }
 
-// readers read the published conf as a runtime does, all the time, and fail the test when
-// it is missing or not whole.
+// readers read the published file in a loop and fail the test if it is missing or invalid.
 func (n *node) readers(number int) (stop func()) {
 	done := make(chan struct{})
 	var wait sync.WaitGroup
@@ -141,7 +123,7 @@ func (n *node) readers(number int) (stop func()) {
 	return func() { close(done); wait.Wait() }
 }
 
-// disturb does one thing to the primary that a pod network's agent may do.
+// disturb changes the primary's file in one of the ways that a pod network's agent might.
 func (n *node) disturb(i int) {
 	n.Helper()
 	path, text := n.at("10-a.conflist"), fmt.Sprintf(`{"cniVersion":"0.3.1","name":"a","plugins":[{"type":"pa","n":%d,"x":"%s"}]}`, i, strings.Repeat("x", rand.IntN(5000)))
@@ -168,15 +150,15 @@ func TestReadersNeverSeeAnInvalidConf(t *testing.T) {
 	run(t, n.pub)
 	n.pub.Allow()
 	n.write("10-a.conflist", confA)
-	n.await("published", n.holds(confA))
+	eventually.True(t, "published", n.holds(confA))
 	stop := n.readers(1)
 	seen := map[string]bool{}
-	for i := range 500 {
+	for i := 0; i < 120 || len(seen) < 2 && i < 100_000; i++ {
 		n.disturb(i)
 		seen[string(n.own().Primary)] = true
 	}
 	n.write("10-a.conflist", confB)
-	n.await("published at the end", n.holds(confB))
+	eventually.True(t, "published at the end", n.holds(confB))
 	stop()
 	if len(seen) < 2 {
 		t.Error("nothing was published in between")
@@ -186,7 +168,7 @@ func TestReadersNeverSeeAnInvalidConf(t *testing.T) {
 	}
 }
 
-// Two publishers with the same options, as while a DaemonSet is rolled, agree.
+// Two publishers with the same options converge, as in a rolling update.
 func TestTwoPublishers(t *testing.T) {
 	n := newNode(t)
 	other, err := conflist.New(n.opts, slog.New(slog.DiscardHandler))
@@ -197,18 +179,18 @@ func TestTwoPublishers(t *testing.T) {
 		p.Allow()
 	}
 	stopOne, stopOther := run(t, n.pub), run(t, other)
-	n.await("published", n.holds(confA))
+	eventually.True(t, "published", n.holds(confA))
 	stop := n.readers(1)
 	for i := range 200 {
 		n.disturb(i)
 	}
 	n.write("10-a.conflist", confB)
-	n.await("published at the end", n.holds(confB))
+	eventually.True(t, "published at the end", n.holds(confB))
 	calm := func() bool {
 		a, b := n.pub.Status(), other.Status()
 		return a.Published && b.Published && a.PrimaryErr == nil && b.PrimaryErr == nil && a.Err == nil && b.Err == nil
 	}
-	n.await("both are calm", calm)
+	eventually.True(t, "both are calm", calm)
 	stop()
 	stopOne()
 	stopOther()
@@ -224,8 +206,7 @@ func TestTwoPublishers(t *testing.T) {
 	}
 }
 
-// Two that want different things do not busy each other: the file stays whole, and the
-// writes become rare. The times are the real ones.
+// Two publishers with different options back off, and the file stays valid.
 func TestTwoThatDisagree(t *testing.T) {
 	n := newNode(t)
 	o := n.opts

@@ -34,24 +34,24 @@ type pod struct {
 	deleting   bool
 }
 
-// cluster is an API server, a cache of it and the client's patch, with switches.
+// cluster fakes the API server, the pod cache and the patch client, with fault injection.
 type cluster struct {
-	notify func(planner.PodRef) // when the cache changes
+	notify func(planner.PodRef) // called when the cache changes
 
-	read   func() // when the cache is looked at
+	read   func() // called on each cache read
 	mu     sync.Mutex
 	api    map[string]pod // by name
 	cache  map[string]pod
-	lags   bool                    // the cache gets nothing
-	before func(name string)       // another writer, between reading and patching
-	fault  func(name string) error // of a patch; nil = none
-	lands  bool                    // a patch that fails has been made all the same
+	lags   bool                    // the cache receives no updates
+	before func(name string)       // runs between the read and the patch
+	fault  func(name string) error // fails a patch
+	lands  bool                    // a failed patch is applied anyway
 	slow   time.Duration           // a patch takes this long
-	now    int                     // patches under way
-	most   int                     // at once
+	now    int                     // patches in flight
+	most   int                     // peak of patches in flight
 	writes []string                // names of the pods
 	asked  int                     // calls of Annotate
-	told   []planner.Event
+	events []planner.Event
 }
 
 func newCluster() *cluster { return &cluster{api: map[string]pod{}, cache: map[string]pod{}} }
@@ -141,13 +141,13 @@ func (c *cluster) patch(ref planner.PodRef, old, now string) (again bool, err er
 	return false, err
 }
 
-func (c *cluster) Tell(_ planner.PodRef, e planner.Event) {
+func (c *cluster) Emit(_ planner.PodRef, e planner.Event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.told = append(c.told, e)
+	c.events = append(c.events, e)
 }
 
-// set changes a pod of the API server; f gets its present one.
+// set updates a pod in the API server.
 func (c *cluster) set(name string, f func(*pod)) {
 	c.mu.Lock()
 	p := c.api[name]
@@ -157,10 +157,10 @@ func (c *cluster) set(name string, f func(*pod)) {
 	c.deliver(name)
 }
 
-// pod makes a pod of the API server and of the cache.
+// pod creates a pod.
 func (c *cluster) pod(name string) { c.set(name, func(p *pod) { p.uid = "uid-" + name }) }
 
-// known is the pod as the API server has it.
+// known returns the API server's copy of a pod.
 func (c *cluster) known(name string) (pod, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,7 +175,7 @@ func (c *cluster) remove(name string) {
 	c.deliver(name)
 }
 
-// deliver brings a pod to the cache, unless that lags.
+// deliver updates the cache, unless it lags.
 func (c *cluster) deliver(name string) {
 	c.mu.Lock()
 	if c.lags {
@@ -201,7 +201,7 @@ func (c *cluster) deliver(name string) {
 	}
 }
 
-// lag switches the cache's lag, and brings everything there when it ends.
+// lag pauses or resumes cache updates.
 func (c *cluster) lag(on bool) {
 	c.mu.Lock()
 	c.lags = on
@@ -239,12 +239,12 @@ func (c *cluster) written() int {
 	return len(c.writes)
 }
 
-// records are sandboxes without files.
+// records is an in-memory Records.
 type records struct {
 	mu     sync.Mutex
 	all    map[journal.Key]*recordwatch.Sandbox
 	notify func(string)
-	blind  error // Refresh says
+	blind  error // returned by Refresh
 	broken []recordwatch.Unreadable
 }
 
@@ -286,8 +286,8 @@ func (r *records) Unreadable() []recordwatch.Unreadable {
 	return slices.Clone(r.broken)
 }
 
-// spoil makes a record unreadable.
-func (r *records) spoil(s *recordwatch.Sandbox) {
+// corrupt makes a record unreadable.
+func (r *records) corrupt(s *recordwatch.Sandbox) {
 	r.mu.Lock()
 	delete(r.all, s.Key)
 	r.broken = append(r.broken, recordwatch.Unreadable{Key: s.Key, PodUID: s.PodUID, Err: errors.New("torn")})
@@ -295,8 +295,8 @@ func (r *records) spoil(s *recordwatch.Sandbox) {
 	r.notify(s.PodUID)
 }
 
-// lose takes away what is unreadable; nobody is told whose it was.
-func (r *records) lose() {
+// quarantine removes the unreadable records without a notification.
+func (r *records) quarantine() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.broken = nil
@@ -309,8 +309,7 @@ func (r *records) drop(s *recordwatch.Sandbox) {
 	r.notify(s.PodUID)
 }
 
-// sandbox is one whose attachments are made, and whose ADD is not over; the address tells it from others;
-// more are networks beyond the usual two.
+// sandbox returns a sandbox with two networks plus more, all attached, whose ADD has not finished.
 func sandbox(id, name, uid, address string, more ...string) *recordwatch.Sandbox {
 	s := &recordwatch.Sandbox{
 		Sandbox:      &record.Sandbox{Key: journal.Key(id + "-eth0")},
@@ -328,7 +327,7 @@ func sandbox(id, name, uid, address string, more ...string) *recordwatch.Sandbox
 	return s
 }
 
-// finished is the same when its ADD is over.
+// finished returns a copy of s whose ADD has finished.
 func finished(s *recordwatch.Sandbox) *recordwatch.Sandbox {
 	next := *s
 	inner := *s.Sandbox
@@ -337,21 +336,21 @@ func finished(s *recordwatch.Sandbox) *recordwatch.Sandbox {
 	return &next
 }
 
-// undone is the same when undoing it was begun.
+// undone returns a copy of s that is being deleted.
 func undone(s *recordwatch.Sandbox) *recordwatch.Sandbox {
 	next := *finished(s)
 	next.Finished, next.Undoing = false, true
 	return &next
 }
 
-// dead is the same after a reboot.
+// dead returns a copy of s as seen after a reboot.
 func dead(s *recordwatch.Sandbox) *recordwatch.Sandbox {
 	next := *finished(s)
 	next.Dead = true
 	return &next
 }
 
-// statusOf is what network-status says of a sandbox.
+// statusOf returns the expected network-status entries.
 func statusOf(s *recordwatch.Sandbox, address string) []any {
 	var all []any
 	for _, a := range s.Attachments {
@@ -382,4 +381,4 @@ func reportOf(s *recordwatch.Sandbox) protocol.ReportRequest {
 	return req
 }
 
-var errAPI = errors.New("the API server is away")
+var errAPI = errors.New("the API server is unavailable")

@@ -20,14 +20,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// rig is a reconciler on a fake cluster and fake records, in a bubble of its own time.
+// rig is a Reconciler with a fake cluster and fake records, for use with synctest.
 type rig struct {
 	*Reconciler
 	*cluster
 	*records
-	t      *testing.T
-	log    *bytes.Buffer
-	memory *Memory // nil = there is none
+	t          *testing.T
+	log        *bytes.Buffer
+	checkpoint *Checkpoint // optional
 }
 
 // bubble runs f with a running reconciler.
@@ -44,13 +44,13 @@ func bubble(t *testing.T, f func(*rig)) {
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{cluster: newCluster(), records: newRecords(), t: t, log: &bytes.Buffer{}}
-	r.anew()
+	r.restart()
 	return r
 }
 
-// anew gives it a reconciler that remembers nothing but what is put down.
-func (r *rig) anew() {
-	r.Reconciler = New(Options{StatusTimeout: 2 * time.Second, DeviceInfoDir: r.t.TempDir(), Memory: r.memory}, r.records, r.cluster, slog.New(slog.NewTextHandler(r.log, nil)))
+// restart replaces the Reconciler. Only the checkpoint survives.
+func (r *rig) restart() {
+	r.Reconciler = New(Options{StatusTimeout: 2 * time.Second, DeviceInfoDir: r.t.TempDir(), Checkpoint: r.checkpoint}, r.records, r.cluster, slog.New(slog.NewTextHandler(r.log, nil)))
 	r.cluster.notify = r.Pod
 }
 
@@ -66,8 +66,8 @@ func (r *rig) run() (stop func()) {
 	}
 }
 
-// pass lets so much time pass.
-func (r *rig) pass(d time.Duration) {
+// advance moves the fake clock forward.
+func (r *rig) advance(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
@@ -90,8 +90,7 @@ var foreign = map[string]any{"name": "x/hot", "interface": "hot0", "n": 1.5}
 
 const foreignText = `{"n": 1.5, "name":"x/hot", "interface":"hot0"}`
 
-// TestOneWriteForAnAdd: the report, the record's end, the cache that is behind, our own
-// write that comes back: one write.
+// The report, the finished record, a lagging cache and the echo of the write cause one write in total.
 func TestOneWriteForAnAdd(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.set("a", func(p *pod) { *p = pod{uid: "uid-a", annotation: "[" + foreignText + "]"} })
@@ -106,14 +105,14 @@ func TestOneWriteForAnAdd(t *testing.T) {
 			t.Errorf("answered after %v, with the status written", took)
 		}
 		r.put(finished(s))
-		r.pass(10 * time.Second) // all that time the cache shows the old value
+		r.advance(10 * time.Second) // all that time the cache shows the old value
 		r.Changed("uid-a")
 		r.want("a", 1, append(statusOf(s, "10.0.0.2"), foreign)...)
-		if st := r.State("uid-a"); !st.Right || st.Fault != "" || st.Desired != r.annotation("a") {
+		if st := r.State("uid-a"); !st.InSync || st.Error != "" || st.Desired != r.annotation("a") {
 			t.Errorf("state %+v", st)
 		}
 		r.lag(false)
-		r.pass(time.Hour)
+		r.advance(time.Hour)
 		r.want("a", 1, append(statusOf(s, "10.0.0.2"), foreign)...)
 		if r.asked != 1 {
 			t.Errorf("the client was asked %d times", r.asked)
@@ -127,13 +126,13 @@ func TestOneWriteForAnAdd(t *testing.T) {
 	})
 }
 
-// TestPlainPod: one that nobody reports gets its status when its record is finished.
+// A pod without a report gets its status when its record is finished.
 func TestPlainPod(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.pod("a")
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 		r.put(s)
-		r.pass(time.Minute)
+		r.advance(time.Minute)
 		if r.written() != 0 {
 			t.Error("written before the ADD was over")
 		}
@@ -142,25 +141,24 @@ func TestPlainPod(t *testing.T) {
 	})
 }
 
-// TestWhoIsWrittenTo: which pods, and which of their sandboxes.
-func TestWhoIsWrittenTo(t *testing.T) {
+func TestPodAndSandboxSelection(t *testing.T) {
 	bubble(t, func(r *rig) {
-		// One that is not known yet is written when it comes.
+		// An uncached pod is written when it reaches the cache.
 		s := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
 		r.put(s)
-		r.pass(10 * time.Minute)
+		r.advance(10 * time.Minute)
 		if n, _ := r.Lag(); n != 0 || r.asked != 0 {
 			t.Errorf("a pod that is not known: %d wait, %d writes", n, r.asked)
 		}
 		r.pod("a")
 		r.want("a", 1, statusOf(s, "10.0.0.2")...)
 
-		// A later sandbox that is half done takes the status over when it is finished.
-		r.pass(time.Second)
+		// A newer sandbox takes over the status only once it is finished.
+		r.advance(time.Second)
 		later := sandbox("c2", "a", "uid-a", "10.0.0.3/24")
 		r.put(later)
 		r.set("a", func(p *pod) { p.annotation = "" })
-		r.pass(10 * time.Minute)
+		r.advance(10 * time.Minute)
 		if r.annotation("a") != "" {
 			t.Error("written with a later sandbox half done")
 		}
@@ -168,13 +166,13 @@ func TestWhoIsWrittenTo(t *testing.T) {
 		r.want("a", 2, statusOf(later, "10.0.0.3")...)
 		r.put(undone(later))
 		r.set("a", func(p *pod) { p.annotation = "[]" })
-		r.pass(10 * time.Minute)
+		r.advance(10 * time.Minute)
 		r.want("a", 2)
 		// When it is gone, the earlier one is the newest.
 		r.drop(later)
 		r.want("a", 3, statusOf(s, "10.0.0.2")...)
 
-		// Neither another pod of the name, nor one that has ended, nor for a dead record.
+		// No writes to a replaced or terminated pod, or for a record from a previous boot.
 		r.set("b", func(p *pod) { p.uid = "another" })
 		r.put(finished(sandbox("c3", "b", "uid-b", "10.0.0.4/24")))
 		r.set("c", func(p *pod) { *p = pod{uid: "uid-c", terminal: true} })
@@ -183,7 +181,7 @@ func TestWhoIsWrittenTo(t *testing.T) {
 		dead := finished(sandbox("c5", "d", "uid-d", "10.0.0.6/24"))
 		dead.Dead = true
 		r.put(dead)
-		r.pass(time.Hour)
+		r.advance(time.Hour)
 		if r.written() != 3 {
 			t.Errorf("wrote to %v", r.cluster.writes)
 		}
@@ -192,33 +190,33 @@ func TestWhoIsWrittenTo(t *testing.T) {
 		r.put(static)
 		r.pod("e")
 		r.want("e", 4, statusOf(static, "10.0.0.7")...)
-		// Nothing is kept of pods without records.
+		// No state remains for pods without records.
 		for _, x := range r.Sandboxes() {
 			r.drop(x)
 		}
-		r.pass(10 * time.Minute)
+		r.advance(10 * time.Minute)
 		if len(r.state) != 0 || len(r.queue.items) != 0 {
 			t.Errorf("kept %v, %v", r.state, r.queue.items)
 		}
 	})
 }
 
-// TestOtherWriters: what they do to our entries is mended, what they do to theirs is theirs.
+// Changes to Weft's entries are reverted; other entries are left alone.
 func TestOtherWriters(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.pod("a")
 		s := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
-		// Another writer is quicker, once.
+		// Another writer wins the race once.
 		r.before = func(name string) {
 			r.switchTo(func() { r.before = nil })
 			r.set(name, func(p *pod) { p.annotation = "[" + foreignText + "]" })
 		}
 		r.put(s)
 		r.want("a", 1, append(statusOf(s, "10.0.0.2"), foreign)...)
-		// Spacing, order of keys and their place in the list are left to others.
+		// Formatting, key order and entry order do not cause a write.
 		other := `[` + foreignText + `, {"ips":["10.0.0.2"], "default":true, "interface":"eth0","name":"defnet"},{"interface":"eth1","ips":["10.0.0.2"],"name":"default/neta"}]`
 		r.set("a", func(p *pod) { p.annotation = other })
-		r.pass(time.Hour)
+		r.advance(time.Hour)
 		if r.annotation("a") != other {
 			t.Error("rewritten without need")
 		}
@@ -233,37 +231,35 @@ func TestOtherWriters(t *testing.T) {
 	})
 }
 
-// TestAnotherWriterThatNeverEnds: who takes our entries away each time has a few of them put
-// back at once, then fewer and fewer; a new sandbox is written without a pause, and in the
-// end the status is right.
-func TestAnotherWriterThatNeverEnds(t *testing.T) {
+// Restoring backs off against a writer that keeps removing the entries. A new sandbox still gets its
+// status.
+func TestCompetingWriter(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.pod("a")
 		s := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
 		r.put(s)
 		for range 600 {
 			r.set("a", func(p *pod) { p.annotation = "[" + foreignText + "]" })
-			r.pass(100 * time.Millisecond)
+			r.advance(100 * time.Millisecond)
 		}
-		if n := r.written(); n < freely || n > 16 {
+		if n := r.written(); n < immediateRestores || n > 16 {
 			t.Errorf("%d writes in a minute", n)
 		}
-		if pending, _ := r.Lag(); pending != 1 || !strings.Contains(r.State("uid-a").Fault, "another writer") {
+		if pending, _ := r.Lag(); pending != 1 || !strings.Contains(r.State("uid-a").Error, "another writer") {
 			t.Errorf("%d pending, %+v", pending, r.State("uid-a"))
 		}
 		before := r.written()
 		next := finished(sandbox("c2", "a", "uid-a", "10.0.0.3/24"))
 		next.Begun = s.Begun.Add(time.Second)
 		r.put(next)
-		r.pass(lastRest)
-		r.pass(lastRest)
+		r.advance(maxBackoff)
+		r.advance(maxBackoff)
 		r.want("a", before+1, append(statusOf(next, "10.0.0.3"), foreign)...)
 	})
 }
 
-// TestPutBackBehindTheCache: another writer who puts back what was there is not taken for
-// a cache that is behind, for long.
-func TestPutBackBehindTheCache(t *testing.T) {
+// A writer that restores the old value is mistaken for cache lag for at most maxCacheLag.
+func TestRevertHiddenByCacheLag(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.pod("a")
 		s := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
@@ -272,13 +268,12 @@ func TestPutBackBehindTheCache(t *testing.T) {
 		synctest.Wait()
 		r.set("a", func(p *pod) { p.annotation = "" }) // so that the cache never sees ours
 		r.lag(false)
-		r.pass(behindFor + time.Second)
+		r.advance(maxCacheLag + time.Second)
 		r.want("a", 2, statusOf(s, "10.0.0.2")...)
 	})
 }
 
-// TestAnnotateFails: a report waits no longer than it may, what is left is retried with
-// growing pauses, and other pods do not wait for it.
+// A report waits a limited time. The write is retried with backoff and does not delay other pods.
 func TestAnnotateFails(t *testing.T) {
 	bubble(t, func(r *rig) {
 		r.pod("a")
@@ -310,9 +305,9 @@ func TestAnnotateFails(t *testing.T) {
 		if res := r.Report(r.t.Context(), reportOf(b)); !res.Done || time.Since(start) != 0 {
 			t.Errorf("the other pod waited %v", time.Since(start))
 		}
-		for range 100 { // events of the pod do not shorten its rest
+		for range 100 { // pod updates do not shorten the backoff
 			r.Changed("uid-a")
-			r.pass(36 * time.Second)
+			r.advance(36 * time.Second)
 		}
 		if r.asked < 60 || r.asked > 160 {
 			t.Errorf("tried %d times in an hour", r.asked)
@@ -320,19 +315,19 @@ func TestAnnotateFails(t *testing.T) {
 		if n, oldest := r.Lag(); n != 1 || oldest < time.Hour {
 			t.Errorf("lag %d, %v", n, oldest)
 		}
-		if st := r.State("uid-a"); st.Right || st.Fault == "" || st.Desired == "" {
+		if st := r.State("uid-a"); st.InSync || st.Error == "" || st.Desired == "" {
 			t.Errorf("state %+v", st)
 		}
-		if n := strings.Count(r.log.String(), "network-status is not right"); n != 1 {
-			t.Errorf("told %d times", n)
+		if n := strings.Count(r.log.String(), "cannot update network-status"); n != 1 {
+			t.Errorf("logged %d times, want once", n)
 		}
 		r.switchTo(func() { r.fault = nil })
-		r.pass(time.Minute)
+		r.advance(time.Minute)
 		r.want("a", 2, statusOf(s, "10.0.0.2")...)
 	})
 }
 
-// tooMany is what a server says that wants to be left alone.
+// tooMany is an HTTP 429 error with Retry-After.
 type tooMany struct{ after time.Duration }
 
 func (e tooMany) Error() string             { return "too many requests" }
@@ -344,37 +339,37 @@ func TestRetryAfterForbiddenAndGone(t *testing.T) {
 		s := finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
 		r.switchTo(func() { r.fault = func(string) error { return fmt.Errorf("patch: %w", tooMany{20 * time.Second}) } })
 		r.put(s)
-		r.pass(19 * time.Second)
+		r.advance(19 * time.Second)
 		if r.asked != 1 {
-			t.Errorf("asked %d times within the pause that was asked for", r.asked)
+			t.Errorf("%d attempts before Retry-After expired", r.asked)
 		}
 		r.log.Reset()
-		// Forbidden: one line an hour, whichever pod it is about.
+		// A missing permission is logged once an hour across all pods.
 		r.switchTo(func() { r.fault = func(string) error { return fmt.Errorf("patch: %w", ErrForbidden) } })
 		r.pod("b")
 		r.put(finished(sandbox("c2", "b", "uid-b", "10.0.0.3/24")))
-		r.pass(2*time.Hour + 30*time.Minute)
+		r.advance(2*time.Hour + 30*time.Minute)
 		if n := strings.Count(r.log.String(), "not permitted"); n < 2 || n > 3 {
-			t.Errorf("told %d times in 2.5 hours", n)
+			t.Errorf("logged %d times in 2.5 hours", n)
 		}
 		if r.Writes()["forbidden"] < 100 {
 			t.Errorf("writes %v", r.Writes())
 		}
-		// A pod that is gone, of which the cache does not know yet: not tried again.
+		// A deleted pod that is still cached is not retried.
 		r.switchTo(func() { r.fault = nil })
 		r.lag(true)
 		r.remove("a")
 		r.remove("b")
-		r.pass(2 * time.Minute)
+		r.advance(2 * time.Minute)
 		asked := r.asked
-		r.pass(2 * time.Minute)
+		r.advance(2 * time.Minute)
 		if n, _ := r.Lag(); n != 0 || r.asked != asked || r.Writes()["gone"] == 0 {
 			t.Errorf("%d wait, %d more calls, writes %v", n, r.asked-asked, r.Writes())
 		}
 	})
 }
 
-// TestBurst: a hundred ADDs at once are written side by side, each once.
+// A hundred concurrent ADDs are written in parallel, once each.
 func TestBurst(t *testing.T) {
 	bubble(t, func(r *rig) {
 		const n = 100
@@ -399,14 +394,14 @@ func TestBurst(t *testing.T) {
 		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("took %v", took)
 		}
-		r.pass(time.Hour)
+		r.advance(time.Hour)
 		if got := r.written(); got != n || r.most != workers || r.asked != n {
 			t.Errorf("%d writes, %d at once, %d calls", got, r.most, r.asked)
 		}
 	})
 }
 
-// TestReportWithoutRecord: what nobody will repair is written now, or fails the ADD.
+// Without a record the write cannot be retried, so it succeeds at once or fails the ADD.
 func TestReportWithoutRecord(t *testing.T) {
 	for name, hide := range map[string]func(*rig, *recordwatch.Sandbox){
 		"no record":        func(*rig, *recordwatch.Sandbox) {},
@@ -441,23 +436,23 @@ func TestReportOfAFailure(t *testing.T) {
 		if res := r.Report(r.t.Context(), req); !res.Done {
 			t.Errorf("answer %+v", res)
 		}
-		if d := cmp.Diff([]planner.Event{{Reason: planner.ReasonFailed, Message: "a b; c"}}, r.told); d != "" {
+		if d := cmp.Diff([]planner.Event{{Reason: planner.ReasonFailed, Message: "a b; c"}}, r.events); d != "" {
 			t.Error(d)
 		}
 		req.PodName = ""
 		if res := r.Report(r.t.Context(), req); res.Done || res.Error.Code != 100 {
-			t.Errorf("of no pod: %+v", res)
+			t.Errorf("report without a pod: %+v", res)
 		}
 		broken := reportOf(s)
 		broken.Attachments[0].Result = []byte(`{"cniVersion":"9.9"}`)
 		if res := r.Report(r.t.Context(), broken); res.Done || res.Error == nil {
-			t.Errorf("of a result of another world: %+v", res)
+			t.Errorf("report with an unsupported result version: %+v", res)
 		}
 	})
 }
 
-// TestARecordThatGoes: a report whose sandbox is removed meanwhile does not wait.
-func TestARecordThatGoes(t *testing.T) {
+// A report stops waiting when its record is removed.
+func TestRecordRemovedDuringReport(t *testing.T) {
 	bubble(t, func(r *rig) {
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24") // its pod is not known
 		r.put(s)

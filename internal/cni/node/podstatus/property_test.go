@@ -18,26 +18,24 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 )
 
-// model is what the property test knows beside the rig: why a write may happen, and what
-// others wrote.
+// model tracks the legitimate reasons for writes and the entries of other writers.
 type model struct {
 	*rig
 	rt     *rapid.T
 	stop   func()
 	n      int // sandboxes so far
-	causes int // what may cost a write each
+	causes int // events that justify one write each
 	lives  map[string][]*recordwatch.Sandbox
 	others map[string][]string // entries of others by pod
-	grace  int                 // writes that landed although the client was told otherwise
-	blind  map[string]bool     // pods of which entries may be left: who remembered them ended, or the pod seemed to
+	grace  int                 // writes that were applied but reported as failed
+	blind  map[string]bool     // pods that may keep stale entries, after an agent restart or apparent pod end
 }
 
-// TestProperty: whatever order records and pods appear and vanish in, whatever other
-// writers do and however writes fail: at rest every living pod has its own entries and
-// others', and no more was written than there were reasons for.
+// For any order of record changes, pod changes, foreign writes and failures, each running pod ends up
+// with Weft's entries and the foreign ones, without unnecessary writes.
 func TestProperty(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		var broke any // rapid ends a check by a panic, which must not end the bubble's goroutine
+		var broke any // rapid fails by panicking, which must be passed out of the bubble
 		synctest.Test(t, func(t *testing.T) {
 			m := &model{rig: newRig(t), rt: rt, lives: map[string][]*recordwatch.Sandbox{}, others: map[string][]string{}, blind: map[string]bool{}}
 			m.stop = m.run()
@@ -46,7 +44,7 @@ func TestProperty(t *testing.T) {
 			for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 				m.step()
 			}
-			m.rest()
+			m.converge()
 		})
 		if broke != nil {
 			panic(broke)
@@ -62,26 +60,26 @@ func (m *model) step() {
 	case 0, 1: // the runtime begins a sandbox
 		m.n++
 		m.causes++ // when it is over
-		m.pass(time.Millisecond)
+		m.advance(time.Millisecond)
 		s := sandbox(fmt.Sprint("c", m.n), name, "uid-"+name, fmt.Sprintf("10.0.0.%d/24", m.n),
 			rapid.SampledFrom([][]string{nil, {"default/netb"}, {"default/netc", "default/netb"}}).Draw(m.rt, "networks")...)
 		m.lives[name] = append(lives, s)
 		m.put(s)
 	case 2, 3: // its ADD reports
-		if last >= 0 && lives[last].Answered() {
+		if last >= 0 && lives[last].AllAttached() {
 			m.reported(lives[last])
 		}
-	case 4, 5: // and is over
-		if last >= 0 && lives[last].Answered() {
+	case 4, 5: // its ADD finishes
+		if last >= 0 && lives[last].AllAttached() {
 			lives[last] = finished(lives[last])
 			m.put(lives[last])
 		}
-	case 6: // it is begun to be undone
+	case 6: // its deletion starts
 		if last >= 0 {
 			lives[last] = undone(lives[last])
 			m.put(lives[last])
 		}
-	case 7: // any of them goes; then an earlier one may count
+	case 7: // any sandbox is removed, so an older one may become the newest
 		if last >= 0 {
 			i := rapid.IntRange(0, last).Draw(m.rt, "which")
 			m.drop(lives[i])
@@ -91,13 +89,13 @@ func (m *model) step() {
 	case 8: // the pod appears
 		m.causes++
 		m.set(name, func(p *pod) { p.uid = "uid-" + name })
-	case 9: // it ends, or not
+	case 9: // the pod toggles between running and terminated
 		m.causes++
 		m.blind[name] = true
 		if _, ok := m.known(name); ok {
 			m.set(name, func(p *pod) { p.terminal = !p.terminal })
 		}
-	case 10: // it goes, with what was written to it
+	case 10: // the pod is deleted
 		m.remove(name)
 		m.others[name], m.blind[name] = nil, true
 	case 11: // another writer adds an entry, as it should
@@ -112,12 +110,12 @@ func (m *model) step() {
 	case 14:
 		m.lag(rapid.Bool().Draw(m.rt, "lags"))
 	case 15:
-		m.pass(time.Duration(rapid.IntRange(0, 100_000).Draw(m.rt, "ms")) * time.Millisecond)
-	case 16: // the agent is replaced; what it remembered is lost, and its cache is new
+		m.advance(time.Duration(rapid.IntRange(0, 100_000).Draw(m.rt, "ms")) * time.Millisecond)
+	case 16: // the agent restarts without a checkpoint
 		m.stop()
 		m.lag(false)
 		m.blind["a"], m.blind["b"] = true, true
-		m.anew()
+		m.restart()
 		m.stop = m.run()
 	}
 	if rapid.Bool().Draw(m.rt, "settles") {
@@ -125,7 +123,7 @@ func (m *model) step() {
 	}
 }
 
-// reported has an ADD report, and waits as the hands do.
+// reported sends the report of an ADD and waits for the response.
 func (m *model) reported(s *recordwatch.Sandbox) {
 	if res := m.Report(m.t.Context(), reportOf(s)); !res.Done && !s.Undoing {
 		m.rt.Fatalf("answer %+v", res.Error)
@@ -146,7 +144,7 @@ func (m *model) otherAdds(name string) {
 	if err != nil {
 		m.rt.Fatal(err)
 	}
-	// Its place among its own must stay the order in which it was written.
+	// The order among foreign entries must be preserved.
 	m.others[name] = othersIn(m.rt, string(b))
 	m.set(name, func(p *pod) { p.annotation = string(b) })
 }
@@ -172,12 +170,12 @@ func (m *model) fail() {
 	})
 }
 
-// rest ends all that is in the way, and checks what there is then.
-func (m *model) rest() {
+// converge removes all faults and checks the final state.
+func (m *model) converge() {
 	m.switchTo(func() { m.fault, m.lands, m.slow = nil, false, 0 })
 	m.lag(false)
 	m.endCalls()
-	m.pass(150 * time.Second) // longer than any rest; resync, which would mend the rest, comes every 5 minutes
+	m.advance(150 * time.Second) // longer than any backoff, shorter than the resync that would hide a lost update
 	for name, p := range m.api {
 		lives := m.lives[name]
 		m.nothingStale(name, p.annotation)
@@ -200,7 +198,7 @@ func (m *model) rest() {
 	if limit := m.causes + m.grace; writes > limit {
 		m.rt.Fatalf("%d writes for %d reasons", writes, limit)
 	}
-	m.pass(time.Hour)
+	m.advance(time.Hour)
 	if again := m.written(); again != writes {
 		m.rt.Fatalf("%d writes at rest", again-writes)
 	}
@@ -209,8 +207,7 @@ func (m *model) rest() {
 	}
 }
 
-// endCalls ends what runtimes have begun, as it ends in the end: while a pod's newest sandbox is half made or
-// half undone its status is left alone.
+// endCalls completes unfinished ADDs and DELs, during which the status is left alone.
 func (m *model) endCalls() {
 	for name, lives := range m.lives {
 		for len(lives) > 0 && lives[len(lives)-1].Undoing {
@@ -226,7 +223,7 @@ func (m *model) endCalls() {
 	}
 }
 
-// nothingStale: every entry is of a sandbox that is there, or another's.
+// nothingStale checks that each entry belongs to an existing sandbox or another writer.
 func (m *model) nothingStale(name, annotation string) {
 	if m.blind[name] || annotation == "" {
 		return

@@ -5,188 +5,145 @@ package podstatus
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
+
+	"k8s.io/client-go/util/workqueue"
 )
 
-// How long a pod rests after a failure: it doubles from first to last,
-// and is shorter by chance, by up to half.
+// The retry delay doubles from minBackoff to maxBackoff. Jitter shortens it by up to half.
 const (
-	firstRest = 250 * time.Millisecond
-	lastRest  = time.Minute
+	minBackoff = 250 * time.Millisecond
+	maxBackoff = time.Minute
 )
 
-// queue holds the pods that are to be looked at. Each is there once, is in work once, and
-// is looked at again when it was added meanwhile. Urgent ones come first.
+// queue is a client-go work queue of pod UIDs with two additions: a pod whose ADD is waiting goes
+// first, and only such a pod skips its backoff.
 type queue struct {
-	mu     sync.Mutex
-	wake   *sync.Cond
-	items  map[string]*item
-	urgent []string
-	normal []string
-	closed bool
+	work workqueue.TypedInterface[string]
+
+	mu    sync.Mutex // never held while calling work, whose Get takes it through Pop
+	items map[string]*item
 }
 
-// item is one pod of the queue.
+// item is a pod with outstanding work.
 type item struct {
-	is     phase
-	urgent bool
-	again  bool      // added while it was in work
-	owed   bool      // there is something to do, unlike a look that is to come
-	since  time.Time // since when that is so
-	tries  int       // failures in a row
-	timer  *time.Timer
+	since     time.Time
+	urgent    bool
+	dirty     bool // added since a worker last took it
+	failures  int
+	notBefore time.Time
 }
 
-type phase int
-
-const (
-	resting phase = iota + 1
-	ready
-	working
-)
-
-// verdict is what came of looking at a pod. The zero value: there is nothing to do.
-type verdict struct {
+// requeue is the result of a reconcile. The zero value means that the pod is done.
+type requeue struct {
 	failed  bool
-	after   time.Duration // the rest that was asked for, at least
-	recheck time.Duration // look again then, though nothing is owed; 0 = not
+	after   time.Duration // minimum delay after a failure
+	recheck time.Duration // if positive, check again after a success
 }
 
 func newQueue() *queue {
 	q := &queue{items: map[string]*item{}}
-	q.wake = sync.NewCond(&q.mu)
+	q.work = workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[string]{Queue: &urgentFirst{q: q}})
 	return q
 }
 
-// add has a pod looked at. One that rests after a failure rests on, unless it is urgent.
 func (q *queue) add(uid string, urgent bool) {
 	q.mu.Lock()
-	defer q.mu.Unlock()
 	it := q.items[uid]
-	switch {
-	case q.closed:
-		return
-	case it == nil:
-		it = &item{is: resting}
+	if it == nil {
+		it = &item{since: time.Now()}
 		q.items[uid] = it
-	case it.is == working:
-		it.again, it.urgent = true, it.urgent || urgent
-		return
-	case it.is == resting && it.tries > 0 && !urgent, it.is == ready && (it.urgent || !urgent):
-		return
 	}
-	q.ready(uid, it, urgent)
+	it.dirty, it.urgent = true, it.urgent || urgent
+	q.mu.Unlock()
+	q.work.Add(uid)
 }
 
-// ready lines an item up. The caller has the lock.
-func (q *queue) ready(uid string, it *item, urgent bool) {
-	if it.timer != nil {
-		it.timer.Stop()
-		it.timer = nil
-	}
-	if !it.owed {
-		it.owed, it.since = true, time.Now()
-	}
-	it.is, it.urgent, it.again = ready, urgent, false
-	if urgent {
-		q.urgent = append(q.urgent, uid)
-	} else {
-		q.normal = append(q.normal, uid)
-	}
-	q.wake.Signal()
-}
-
-// next waits for a pod that is to be looked at; false = the queue was closed.
+// next blocks until a pod is due. ok is false after close.
 func (q *queue) next() (uid string, ok bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for !q.closed {
-		line := &q.urgent
-		if len(*line) == 0 {
-			line = &q.normal
+	for {
+		uid, _ := q.work.Get()
+		if q.work.ShuttingDown() {
+			return "", false
 		}
-		if len(*line) == 0 {
-			q.wake.Wait()
-			continue
-		}
-		uid, *line = (*line)[0], (*line)[1:]
-		// One that became urgent stands in both lines.
-		if it := q.items[uid]; it != nil && it.is == ready {
-			it.is, it.urgent = working, false
+		if q.take(uid) {
 			return uid, true
 		}
+		q.work.Done(uid) // if it is backing off, the timer from done adds it again
 	}
-	return "", false
 }
 
-// done says what came of the pod that next gave.
-func (q *queue) done(uid string, v verdict) {
+func (q *queue) take(uid string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	it := q.items[uid]
-	if q.closed || it == nil {
-		return
+	if it == nil || !it.urgent && time.Now().Before(it.notBefore) {
+		return false
 	}
-	if v.failed {
-		it.tries++
-	} else {
-		it.tries, it.owed = 0, false
-	}
-	switch {
-	case it.again && (!v.failed || it.urgent):
-		q.ready(uid, it, it.urgent)
+	it.dirty, it.urgent = false, false
+	return true
+}
+
+// done finishes a pod that next returned.
+func (q *queue) done(uid string, v requeue) {
+	defer q.work.Done(uid)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch it := q.items[uid]; {
 	case v.failed:
-		q.rest(uid, it, max(v.after, pause(it.tries)))
-	case v.recheck > 0:
-		q.rest(uid, it, v.recheck)
+		it.failures++
+		delay := min(max(v.after, backoff(it.failures)), maxBackoff)
+		it.notBefore = time.Now().Add(delay)
+		time.AfterFunc(delay, func() { q.work.Add(uid) })
+	case it.dirty:
+		*it = item{since: time.Now(), dirty: true, urgent: it.urgent}
 	default:
 		delete(q.items, uid)
+		if v.recheck > 0 {
+			time.AfterFunc(v.recheck, func() { q.add(uid, false) })
+		}
 	}
 }
 
-func (q *queue) rest(uid string, it *item, d time.Duration) {
-	it.is, it.urgent, it.again = resting, false, false
-	var t *time.Timer
-	t = time.AfterFunc(min(d, lastRest), func() {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		if now := q.items[uid]; !q.closed && now == it && it.timer == t {
-			q.ready(uid, it, false)
-		}
-	})
-	it.timer = t
-}
-
-// pause is the rest after so many failures.
-func pause(tries int) time.Duration {
-	d := min(firstRest<<min(tries-1, 16), lastRest)
+func backoff(failures int) time.Duration {
+	d := min(minBackoff<<min(failures-1, 16), maxBackoff)
 	return d/2 + rand.N(d/2)
 }
 
-// lag counts the pods for which there is something to do, and says since when.
 func (q *queue) lag() (pending int, oldest time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, it := range q.items {
-		if it.owed {
-			pending++
-			oldest = max(oldest, time.Since(it.since))
-		}
+		oldest = max(oldest, time.Since(it.since))
 	}
-	return pending, oldest
+	return len(q.items), oldest
 }
 
-// close ends the queue: nobody waits in next any more, and nothing is added.
-func (q *queue) close() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.closed = true
-	for _, it := range q.items {
-		if it.timer != nil {
-			it.timer.Stop()
-		}
-	}
-	clear(q.items)
-	q.wake.Broadcast()
+func (q *queue) close() { q.work.ShutDown() }
+
+// urgentFirst orders the work queue. A linear search is enough for the pods of one node.
+type urgentFirst struct {
+	q    *queue
+	uids []string
+}
+
+// Touch implements workqueue.Queue.
+func (u *urgentFirst) Touch(string) {}
+
+// Push implements workqueue.Queue.
+func (u *urgentFirst) Push(uid string) { u.uids = append(u.uids, uid) }
+
+// Len implements workqueue.Queue.
+func (u *urgentFirst) Len() int { return len(u.uids) }
+
+// Pop returns the oldest urgent pod, or else the oldest pod.
+func (u *urgentFirst) Pop() string {
+	u.q.mu.Lock()
+	defer u.q.mu.Unlock()
+	i := max(0, slices.IndexFunc(u.uids, func(uid string) bool { return u.q.items[uid] != nil && u.q.items[uid].urgent }))
+	uid := u.uids[i]
+	u.uids = slices.Delete(u.uids, i, i+1)
+	return uid
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 )
 
-// TestQueue: who is next, and when.
 func TestQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue()
@@ -24,59 +23,59 @@ func TestQueue(t *testing.T) {
 		lag := func(want int, age time.Duration) {
 			t.Helper()
 			if n, oldest := q.lag(); n != want || oldest != age {
-				t.Errorf("%d wait since %v, want %d since %v", n, oldest, want, age)
+				t.Errorf("lag is %d pods and %v, want %d and %v", n, oldest, want, age)
 			}
 		}
 		q.add("a", false)
 		q.add("b", false)
 		q.add("a", false)
 		q.add("c", true)
-		q.add("b", true) // stands in both lines from now on
-		next("c", 0)
+		q.add("b", true) // becomes urgent while queued
 		next("b", 0)
-		q.done("b", verdict{})
+		next("c", 0)
+		q.done("b", requeue{})
 		next("a", 0)
-		q.done("a", verdict{})
+		q.done("a", requeue{})
 		lag(1, 0)
 
-		// In work it is added again: it is looked at again, once.
+		// A pod added during its reconcile is reconciled once more.
 		q.add("c", false)
 		q.add("c", false)
 		q.add("d", false)
-		q.done("c", verdict{})
+		q.done("c", requeue{})
 		next("d", 0)
 		next("c", 0)
-		q.done("c", verdict{recheck: time.Second})
-		q.done("d", verdict{failed: true, after: 3 * time.Second})
-		lag(1, 0) // a look that is to come is not owed
+		q.done("c", requeue{recheck: time.Second})
+		q.done("d", requeue{failed: true, after: 3 * time.Second})
+		lag(1, 0) // a scheduled recheck is not lag
 		q.add("d", false)
 		next("c", time.Second)
-		q.done("c", verdict{})
+		q.done("c", requeue{})
 		next("d", 3*time.Second)
 		lag(1, 3*time.Second)
 
-		// What is urgent does not rest, not even when it became urgent in work.
+		// An urgent pod skips the backoff, even if it became urgent during its reconcile.
 		q.add("d", true)
-		q.done("d", verdict{failed: true})
+		q.done("d", requeue{failed: true})
 		next("d", 3*time.Second)
 		q.add("d", false)
-		q.done("d", verdict{failed: true, after: time.Hour})
+		q.done("d", requeue{failed: true, after: time.Hour})
 		q.add("d", true)
 		next("d", 3*time.Second)
-		q.done("d", verdict{failed: true, after: time.Hour})
-		next("d", 3*time.Second+lastRest)
-		q.done("d", verdict{})
+		q.done("d", requeue{failed: true, after: time.Hour})
+		next("d", 3*time.Second+maxBackoff)
+		q.done("d", requeue{})
 		lag(0, 0)
-		if len(q.items)+len(q.normal)+len(q.urgent) != 0 {
-			t.Errorf("left %v, %v, %v", q.items, q.normal, q.urgent)
+		if len(q.items)+q.work.Len() != 0 {
+			t.Errorf("left %v, %d queued", q.items, q.work.Len())
 		}
 	})
 }
 
-func TestPause(t *testing.T) {
-	for tries, want := range map[int]time.Duration{1: firstRest, 2: 2 * firstRest, 5: 16 * firstRest, 9: lastRest, 1000: lastRest} {
+func TestBackoff(t *testing.T) {
+	for tries, want := range map[int]time.Duration{1: minBackoff, 2: 2 * minBackoff, 5: 16 * minBackoff, 9: maxBackoff, 1000: maxBackoff} {
 		for range 100 {
-			if d := pause(tries); d < want/2 || d > want {
+			if d := backoff(tries); d < want/2 || d > want {
 				t.Errorf("after %d failures %v", tries, d)
 			}
 		}

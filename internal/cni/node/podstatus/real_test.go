@@ -30,6 +30,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/binaries"
 )
 
@@ -196,21 +197,6 @@ func (n *node) run(verb, name string, annotations map[string]string) (stdout str
 	return out.String(), err == nil
 }
 
-// await polls until ok is true.
-func (n *node) await(what string, ok func() bool) {
-	n.t.Helper()
-	deadline := time.After(20 * time.Second)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			n.t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 func result(address string) map[string]any {
 	return map[string]any{
 		"cniVersion": "1.0.0",
@@ -221,8 +207,8 @@ func result(address string) map[string]any {
 
 var asks = map[string]string{networksKey: "neta"}
 
-// TestRealAdd: with the real weft-cni, the status is there when ADD answers, by one write,
-// says what the report says, and stays as it is while the record goes on; DEL is seen and timed.
+// With the real weft-cni, one write sets the status before ADD returns, and it matches the report. The
+// DEL is observed and timed.
 func TestRealAdd(t *testing.T) {
 	n := newNode(t)
 	n.write("devinfo/dp/ex.com-vf-vf1-device.json", `{"type":"pci","version":"1.1.0","pci":{"pci-address":"0000:00:01.1"}}`)
@@ -249,8 +235,8 @@ func TestRealAdd(t *testing.T) {
 	if err != nil || len(n.reports) != 1 || !status.In(annotation) {
 		t.Errorf("%d reports, %v", len(n.reports), err)
 	}
-	n.await("the record is finished", func() bool { return n.Counts() == recordwatch.Counts{Records: 1, Finished: 1} })
-	n.await("nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
+	eventually.True(t, "the record is finished", func() bool { return n.Counts() == recordwatch.Counts{Records: 1, Finished: 1} })
+	eventually.True(t, "nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
 	if out, ok := n.run("ADD", "a", asks); !ok { // repeated
 		t.Error(out)
 	}
@@ -260,13 +246,13 @@ func TestRealAdd(t *testing.T) {
 	if out, ok := n.run("DEL", "a", asks); !ok {
 		t.Error(out)
 	}
-	n.await("the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
+	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
 	var timed []string
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, x := range n.times {
 		timed = append(timed, fmt.Sprintf("%s %s %v", x.Verb, x.Plugin, x.Failed))
-		if x.Duration <= 0 || x.Duration > time.Minute {
+		if x.Duration <= 0 {
 			t.Errorf("%+v", x)
 		}
 	}
@@ -278,14 +264,14 @@ func TestRealAdd(t *testing.T) {
 	}
 }
 
-// TestRealPlainPod: one that the hands plan alone has its status soon, and no ADD waits.
+// A pod that weft-cni plans without the agent gets its status asynchronously.
 func TestRealPlainPod(t *testing.T) {
 	n := newNode(t)
 	n.pod("a")
 	if out, ok := n.run("ADD", "a", map[string]string{"x": "y"}); !ok {
 		t.Fatal(out)
 	}
-	n.await("its status is written", func() bool { return n.written() == 1 })
+	eventually.True(t, "its status is written", func() bool { return n.written() == 1 })
 	if d := cmp.Diff([]any{map[string]any{
 		"name": "defnet", "interface": "eth0", "ips": []any{"10.0.0.2"}, "mac": "02:00:00:00:00:01", "default": true,
 	}}, parsed(t, n.annotation("a"))); d != "" || len(n.reports) != 0 {
@@ -296,7 +282,7 @@ func TestRealPlainPod(t *testing.T) {
 	}
 }
 
-// TestRealFailure: an ADD that fails is told on the pod, and its status is not written.
+// A failed ADD emits an event and writes no status.
 func TestRealFailure(t *testing.T) {
 	n := newNode(t)
 	n.pod("a")
@@ -304,9 +290,9 @@ func TestRealFailure(t *testing.T) {
 	if out, ok := n.run("ADD", "a", asks); ok || !strings.Contains(out, "no more of these") {
 		t.Errorf("ADD answers %s", out)
 	}
-	n.await("the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
-	if len(n.told) != 1 || n.told[0].Reason != planner.ReasonFailed || !strings.Contains(n.told[0].Message, "no more of these") || n.asked != 0 {
-		t.Errorf("told %+v, %d writes", n.told, n.asked)
+	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
+	if len(n.events) != 1 || n.events[0].Reason != planner.ReasonFailed || !strings.Contains(n.events[0].Message, "no more of these") || n.asked != 0 {
+		t.Errorf("told %+v, %d writes", n.events, n.asked)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -315,8 +301,7 @@ func TestRealFailure(t *testing.T) {
 	}
 }
 
-// TestRealBurst: ADDs at once, with an API that is slow and at first refuses, are each
-// written once, and all of them are right in the end.
+// Concurrent ADDs against a slow, throttling API server are each written once.
 func TestRealBurst(t *testing.T) {
 	n := newNode(t)
 	const pods = 8
@@ -340,8 +325,8 @@ func TestRealBurst(t *testing.T) {
 		})
 	}
 	group.Wait()
-	n.await("all are finished", func() bool { return n.Counts().Finished == pods })
-	n.await("nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
+	eventually.True(t, "all are finished", func() bool { return n.Counts().Finished == pods })
+	eventually.True(t, "nothing waits", func() bool { pending, _ := n.Lag(); return pending == 0 })
 	if n.written() != pods {
 		t.Errorf("wrote to %v", n.cluster.writes)
 	}

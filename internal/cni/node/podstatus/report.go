@@ -22,19 +22,19 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
 	switch {
 	case pod.Name == "" || pod.Namespace == "":
-		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "report", "", "names no pod"))}
+		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing"))}
 	case req.Error != nil:
-		r.pods.Tell(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
+		r.pods.Emit(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
 		return protocol.Response{Done: true}
 	}
-	// The watch may be behind: the record is read now.
+	// Read the record now, because the watch may lag.
 	key := journal.Key(req.Sandbox.ContainerID + "-" + req.Sandbox.IfName)
 	s, err := r.refresh(ctx, key)
-	if err != nil || s == nil || s.PodUID != pod.UID || pod.UID == "" || !s.Answered() {
-		return r.once(ctx, pod, req, err)
+	if err != nil || s == nil || s.PodUID != pod.UID || pod.UID == "" || !s.AllAttached() {
+		return r.writeOnce(ctx, pod, req, err)
 	}
-	w := r.expect(s)
-	defer r.unexpect(s.PodUID, w)
+	w := r.addWaiter(s)
+	defer r.removeWaiter(s.PodUID, w)
 	r.queue.add(s.PodUID, true)
 	timeout := time.NewTimer(r.opts.StatusTimeout)
 	defer timeout.Stop()
@@ -53,11 +53,10 @@ func (r *Reconciler) refresh(ctx context.Context, key journal.Key) (*recordwatch
 	return r.records.Refresh(ctx, key)
 }
 
-// once writes the status of an ADD whose record cannot be seen: it is of another state
-// directory, or of another version. From then on nobody keeps it right, so a write that
-// fails fails the ADD, as without an agent.
-func (r *Reconciler) once(ctx context.Context, pod planner.PodRef, req protocol.ReportRequest, why error) protocol.Response {
-	r.log.Warn("record of a report cannot be seen, its network-status is written this once",
+// writeOnce writes the status of an ADD whose record the agent cannot read, because of another
+// stateDir or a newer format. No retry is possible, so a failed write fails the ADD.
+func (r *Reconciler) writeOnce(ctx context.Context, pod planner.PodRef, req protocol.ReportRequest, why error) protocol.Response {
+	r.log.Warn("cannot read the pod's attachment record; network-status is written once and not maintained",
 		"pod", pod.Namespace+"/"+pod.Name, "container_id", req.Sandbox.ContainerID, "error", why)
 	status, err := report.StatusOf(req.Attachments)
 	if err != nil {
@@ -69,7 +68,7 @@ func (r *Reconciler) once(ctx context.Context, pod planner.PodRef, req protocol.
 		pod = known
 	}
 	if err := r.pods.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge); err != nil {
-		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.TryLater, pod.String(), "", "network-status is not written: %w", err))}
+		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.TryLater, pod.String(), "", "cannot write network-status: %w", err))}
 	}
 	return protocol.Response{Done: true}
 }

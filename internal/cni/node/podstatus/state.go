@@ -17,83 +17,81 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// What became of the writes, for Writes.
+// Outcomes of a write, as counted by Writes.
 const (
 	outcomeWritten   = "written"
-	outcomeUnchanged = "unchanged" // it was there already, the cache had not shown it
+	outcomeUnchanged = "unchanged" // already set, but the cache lagged
 	outcomeGone      = "gone"
 	outcomeForbidden = "forbidden"
 	outcomeFailed    = "failed"
 )
 
-// state is what is kept of one pod between two looks.
+// state is kept per pod between reconciles.
 type state struct {
-	reported life // the ADD that said that it is over, before its record does
-	wrote    *wrote
-	put      put
-	fault    string // what was told last, "" = all is well
-	waiters  []*waiter
-	pod      planner.PodRef
-	had      map[report.Name]string // the entries of its sandboxes, and whose they were last (container ID)
-	alone    time.Time              // since when it has no sandbox
+	reported       recordID // the ADD that reported success, which it does before finishing its record
+	pending        *pendingWrite
+	rewrites       rewrites
+	lastError      string // empty after a success
+	waiters        []*waiter
+	pod            planner.PodRef
+	entries        map[report.Name]string // Weft's entries, with the container ID of the last sandbox that had each
+	noSandboxSince time.Time              // zero while the pod has a sandbox
 }
 
-// life is one record, and not a later one of its key.
-type life struct {
+// recordID distinguishes a record from a later one with the same key.
+type recordID struct {
 	key   journal.Key
 	begun time.Time
 }
 
-func lifeOf(s *recordwatch.Sandbox) life { return life{s.Key, s.Begun} }
+func idOf(s *recordwatch.Sandbox) recordID { return recordID{s.Key, s.Begun} }
 
-// wrote is a write that the cache has not shown yet.
-type wrote struct {
+// pendingWrite is a write that the cache does not show yet.
+type pendingWrite struct {
 	value  string
-	before []string // what the cache may show until then
+	before []string // values that a lagging cache may show
 	at     time.Time
 }
 
-// put is what a pod's status was last made to say, and how often in a row: somebody else
-// took it away in between.
-type put struct {
-	says  string
-	times int
-	at    time.Time
+// rewrites counts consecutive writes of the same status, which mean that someone else removed it.
+type rewrites struct {
+	desired string
+	times   int
+	at      time.Time
 }
 
-// contested says how long a status is to rest before it is put back once more. The first
-// few times it is put back at once; then the pauses grow as those after failures do, and end
-// when the status holds for longer than the longest of them. Something new to say never rests.
-func (p put) contested(says string, now time.Time) time.Duration {
-	if p.says != says || p.times <= freely || now.Sub(p.at) > 2*lastRest {
+// delay returns how long to wait before writing desired. A new status and the first few restores do
+// not wait. The backoff resets once the status has survived twice maxBackoff.
+func (p rewrites) delay(desired string, now time.Time) time.Duration {
+	if p.desired != desired || p.times <= immediateRestores || now.Sub(p.at) > 2*maxBackoff {
 		return 0
 	}
-	return min(firstRest<<min(p.times-freely, 16), lastRest) - now.Sub(p.at)
+	return min(minBackoff<<min(p.times-immediateRestores, 16), maxBackoff) - now.Sub(p.at)
 }
 
-// again counts a write.
-func (p put) again(says string, now time.Time) put {
-	if p.says != says || now.Sub(p.at) > 2*lastRest {
-		return put{says, 1, now}
+// add counts a write.
+func (p rewrites) add(desired string, now time.Time) rewrites {
+	if p.desired != desired || now.Sub(p.at) > 2*maxBackoff {
+		return rewrites{desired, 1, now}
 	}
-	return put{says, p.times + 1, now}
+	return rewrites{desired, p.times + 1, now}
 }
 
-// rests says how long a pod's status is to rest, since another writer keeps changing it.
-func (r *Reconciler) rests(uid, says string) time.Duration {
+// restoreDelay returns the pod's backoff against another writer.
+func (r *Reconciler) restoreDelay(uid, desired string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.of(uid).put.contested(says, time.Now())
+	return r.stateOf(uid).rewrites.delay(desired, time.Now())
 }
 
-// waiter is a report that waits for the status of its sandbox, or of a later one.
+// waiter is a Report call waiting for the status of its sandbox or a newer one.
 type waiter struct {
-	life life
+	id   recordID
 	done chan struct{}
 }
 
-// of gives a pod's state, and makes it. The caller has the lock.
-func (r *Reconciler) of(uid string) *state {
+// stateOf returns a pod's state, creating it if needed. r.mu must be held.
+func (r *Reconciler) stateOf(uid string) *state {
 	st := r.state[uid]
 	if st == nil {
 		st = &state{}
@@ -102,30 +100,28 @@ func (r *Reconciler) of(uid string) *state {
 	return st
 }
 
-// complete says whether a sandbox's status can be known: its ADD is over, or has reported
-// that all is made.
+// complete reports whether the sandbox's ADD has finished or has reported success.
 func (r *Reconciler) complete(s *recordwatch.Sandbox) bool {
-	if s.Finished || !s.Answered() {
+	if s.Finished || !s.AllAttached() {
 		return s.Finished
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.of(s.PodUID).reported == lifeOf(s)
+	return r.stateOf(s.PodUID).reported == idOf(s)
 }
 
-// expect notes that a sandbox was reported, and gives who waits for its status.
-func (r *Reconciler) expect(s *recordwatch.Sandbox) *waiter {
+// addWaiter marks s as reported and returns a waiter for its status.
+func (r *Reconciler) addWaiter(s *recordwatch.Sandbox) *waiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := &waiter{lifeOf(s), make(chan struct{})}
-	st := r.of(s.PodUID)
-	st.reported = w.life
+	w := &waiter{idOf(s), make(chan struct{})}
+	st := r.stateOf(s.PodUID)
+	st.reported = w.id
 	st.waiters = append(st.waiters, w)
 	return w
 }
 
-// unexpect gives up waiting.
-func (r *Reconciler) unexpect(uid string, w *waiter) {
+func (r *Reconciler) removeWaiter(uid string, w *waiter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if st := r.state[uid]; st != nil {
@@ -133,16 +129,16 @@ func (r *Reconciler) unexpect(uid string, w *waiter) {
 	}
 }
 
-// keeps says whether something is kept of a pod.
-func (r *Reconciler) keeps(uid string) bool {
+// tracks reports whether there is state for the pod.
+func (r *Reconciler) tracks(uid string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state[uid] != nil
 }
 
-// earlier notes what entries a pod's sandboxes have, and gives the pod, and those entries that are
-// of other sandboxes than its newest: of records that are left, and of those that were seen.
-func (r *Reconciler) earlier(uid string, newest *recordwatch.Sandbox, all []*recordwatch.Sandbox) (planner.PodRef, []report.Name) {
+// trackEntries records the entries of a pod's sandboxes. It returns the pod and the stale entries:
+// those last owned by a sandbox other than newest.
+func (r *Reconciler) trackEntries(uid string, newest *recordwatch.Sandbox, all []*recordwatch.Sandbox) (planner.PodRef, []report.Name) {
 	names := make([][]report.Name, len(all))
 	for i, s := range all {
 		names[i] = namesOf(s)
@@ -152,27 +148,27 @@ func (r *Reconciler) earlier(uid string, newest *recordwatch.Sandbox, all []*rec
 	if len(all) == 0 && r.state[uid] == nil {
 		return planner.PodRef{}, nil
 	}
-	st := r.of(uid)
-	if st.had == nil {
-		st.had = map[report.Name]string{}
+	st := r.stateOf(uid)
+	if st.entries == nil {
+		st.entries = map[report.Name]string{}
 	}
 	if newest != nil {
-		st.alone = time.Time{}
+		st.noSandboxSince = time.Time{}
 	}
 	for i, s := range all {
 		st.pod = refOf(s)
 		for _, name := range names[i] {
-			if container := containerOf(s); st.had[name] != container {
-				st.had[name] = container
+			if container := containerOf(s); st.entries[name] != container {
+				st.entries[name] = container
 				r.changed.Raise()
 			}
 		}
 	}
-	if r.unread(uid, st) && newest == nil {
-		return st.pod, nil // it may have a sandbox that lives, of the same networks
+	if r.disownUnreadable(uid, st) && newest == nil {
+		return st.pod, nil // the unreadable sandbox may be running with the same networks
 	}
 	var gone []report.Name
-	for name, container := range st.had {
+	for name, container := range st.entries {
 		if newest == nil || container != containerOf(newest) {
 			gone = append(gone, name)
 		}
@@ -180,54 +176,53 @@ func (r *Reconciler) earlier(uid string, newest *recordwatch.Sandbox, all []*rec
 	return st.pod, gone
 }
 
-// unread says whether a pod has records that cannot be read. Entries of those that were read once are no
-// longer kept. The caller has the lock.
-func (r *Reconciler) unread(uid string, st *state) (some bool) {
+// disownUnreadable stops tracking the entries of unreadable records, and reports whether the pod has
+// such a record. r.mu must be held.
+func (r *Reconciler) disownUnreadable(uid string, st *state) (some bool) {
 	for _, u := range r.records.Unreadable() {
 		some = some || u.PodUID == uid
-		maps.DeleteFunc(st.had, func(_ report.Name, container string) bool { return strings.HasPrefix(string(u.Key), container+"-") })
+		maps.DeleteFunc(st.entries, func(_ report.Name, container string) bool { return strings.HasPrefix(string(u.Key), container+"-") })
 	}
 	return some
 }
 
 func namesOf(s *recordwatch.Sandbox) []report.Name {
-	var made []protocol.ReportAttachment
+	var attached []protocol.ReportAttachment
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
-		made = append(made, protocol.ReportAttachment{Network: a.Network, IfName: a.IfName, CNIVersion: a.Conf.CNIVersion, Result: a.Result})
+		attached = append(attached, protocol.ReportAttachment{Network: a.Network, IfName: a.IfName, CNIVersion: a.Conf.CNIVersion, Result: a.Result})
 	}
-	return report.NamesOf(made)
+	return report.NamesOf(attached)
 }
 
-// withdrawn says that the cache has a status without these entries of earlier sandboxes than s. Others
-// may have been recalled since it was looked for them.
+// withdrawn stops tracking the stale entries in gone, which the cache no longer shows. Entries
+// restored from the checkpoint in the meantime are kept.
 func (r *Reconciler) withdrawn(uid string, s *recordwatch.Sandbox, gone []report.Name) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := r.of(uid)
+	st := r.stateOf(uid)
 	for _, name := range gone {
-		if container, had := st.had[name]; had && (s == nil || container != containerOf(s)) {
-			delete(st.had, name)
+		if container, had := st.entries[name]; had && (s == nil || container != containerOf(s)) {
+			delete(st.entries, name)
 			r.changed.Raise()
 		}
 	}
-	if s == nil && len(st.had) == 0 && len(st.waiters) == 0 {
+	if s == nil && len(st.entries) == 0 && len(st.waiters) == 0 {
 		delete(r.state, uid)
 	}
 }
 
-// settle says that the status of a sandbox is right, to those who wait for it or for an
-// earlier one of the pod.
+// settle marks the status of s as written and releases the waiters for s and older sandboxes.
 func (r *Reconciler) settle(uid string, s *recordwatch.Sandbox) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := r.of(uid)
-	st.fault = ""
+	st := r.stateOf(uid)
+	st.lastError = ""
 	if s == nil {
 		return
 	}
 	st.waiters = slices.DeleteFunc(st.waiters, func(w *waiter) bool {
-		over := !w.life.begun.After(s.Begun)
+		over := !w.id.begun.After(s.Begun)
 		if over {
 			close(w.done)
 		}
@@ -235,19 +230,19 @@ func (r *Reconciler) settle(uid string, s *recordwatch.Sandbox) {
 	})
 }
 
-// mayEnd is how long a pod that has no sandbox is waited for, until it ends or gets another one.
-func (r *Reconciler) mayEnd(uid string) time.Duration {
+// untilWithdrawal returns what is left of withdrawDelay for a pod without a sandbox.
+func (r *Reconciler) untilWithdrawal(uid string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := r.of(uid)
-	if st.alone.IsZero() {
-		st.alone = time.Now()
+	st := r.stateOf(uid)
+	if st.noSandboxSince.IsZero() {
+		st.noSandboxSince = time.Now()
 	}
-	return endsFor - time.Since(st.alone)
+	return withdrawDelay - time.Since(st.noSandboxSince)
 }
 
-// release ends the waiting for a pod that has no sandbox, unless one was reported meanwhile: who waits
-// has seen its record.
+// release ends all waits for a pod without a sandbox. It checks the records again under the lock,
+// because a new sandbox may have just reported.
 func (r *Reconciler) release(uid string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -259,13 +254,13 @@ func (r *Reconciler) release(uid string) {
 	}
 }
 
-// forget drops what is kept of a pod that had these entries, unless others were recalled meanwhile, or a
-// sandbox reported. Of a pod that nobody has seen yet the entries are kept.
+// forget drops a pod's state, unless it has gained entries or waiters in the meantime, or has entries
+// and the caches are not synced yet.
 func (r *Reconciler) forget(uid string, had []report.Name) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st := r.state[uid]
-	if st == nil || len(st.had) > len(had) || len(st.waiters) > 0 || r.unseen && len(had) > 0 {
+	if st == nil || len(st.entries) > len(had) || len(st.waiters) > 0 || r.unsynced && len(had) > 0 {
 		return
 	}
 	if len(had) > 0 {
@@ -274,44 +269,44 @@ func (r *Reconciler) forget(uid string, had []report.Name) {
 	delete(r.state, uid)
 }
 
-// believed is what the pod's annotation is, as far as it is known: what was written, as long
-// as the cache is behind it. unseen is how long that is believed yet, 0 = the cache is.
-func (r *Reconciler) believed(uid, cached string) (annotation string, unseen time.Duration) {
+// effective returns the last written annotation while the cache lags, and otherwise the cached one.
+// The duration is how much longer the write is trusted over the cache.
+func (r *Reconciler) effective(uid, cached string) (annotation string, trustFor time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := r.of(uid)
-	if st.wrote == nil {
+	st := r.stateOf(uid)
+	if st.pending == nil {
 		return cached, 0
 	}
-	left := behindFor - time.Since(st.wrote.at)
-	if left <= 0 || cached == st.wrote.value || !slices.Contains(st.wrote.before, cached) {
-		st.wrote = nil // shown, or overtaken
+	left := maxCacheLag - time.Since(st.pending.at)
+	if left <= 0 || cached == st.pending.value || !slices.Contains(st.pending.before, cached) {
+		st.pending = nil // the cache shows this write or a later one
 		return cached, 0
 	}
-	return st.wrote.value, left
+	return st.pending.value, left
 }
 
-// remember keeps what was written until the cache shows it.
-func (r *Reconciler) remember(uid, cached, old, value, says string) {
+// recordWrite remembers a write until the cache shows it.
+func (r *Reconciler) recordWrite(uid, cached, old, value, desired string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := r.of(uid)
+	st := r.stateOf(uid)
 	if old != value {
-		st.put = st.put.again(says, time.Now())
+		st.rewrites = st.rewrites.add(desired, time.Now())
 	}
-	if st.wrote = nil; cached != value {
-		st.wrote = &wrote{value: value, before: []string{cached, old}, at: time.Now()}
+	if st.pending = nil; cached != value {
+		st.pending = &pendingWrite{value: value, before: []string{cached, old}, at: time.Now()}
 	}
 }
 
-// isNews says whether a pod's fault is to be told: once until it is over, and that writing
-// is forbidden, which is so for all pods, once in a while.
-func (r *Reconciler) isNews(uid string, err error) bool {
+// recordError stores a pod's error and reports whether to log it: once per run of failures, or once
+// per forbiddenEvery for ErrForbidden, which affects all pods.
+func (r *Reconciler) recordError(uid string, err error) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	st := r.of(uid)
-	was := st.fault
-	st.fault = err.Error()
+	st := r.stateOf(uid)
+	was := st.lastError
+	st.lastError = err.Error()
 	if !errors.Is(err, ErrForbidden) {
 		return was == ""
 	}
@@ -328,39 +323,38 @@ func (r *Reconciler) count(outcome string) {
 	r.writes[outcome]++
 }
 
-// Writes counts the writes by what became of them: written, unchanged (it was there
-// already), gone, forbidden, failed.
+// Writes returns the number of writes by outcome.
 func (r *Reconciler) Writes() map[string]uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.writes)
 }
 
-// State is what is to be said about a pod's status.
+// State describes a pod's network-status for the debug socket.
 type State struct {
-	Desired string // the annotation as it is to be, "" = there is nothing to say (yet)
-	Right   bool   // the pod has it, as far as is known
-	Fault   string // why it has not, "" = it is on its way
+	Desired string // the intended annotation; empty if not known yet
+	InSync  bool   // the pod has it
+	Error   string // why it does not; empty if the write is only pending
 }
 
-// State says how it is with the status of a pod that records know by this UID.
+// State returns the State of the pod that has this UID in the records.
 func (r *Reconciler) State(uid string) State {
 	all := r.records.ByPod(uid)
 	s := newest(all)
 	if s == nil || !r.complete(s) {
 		return State{}
 	}
-	_, gone := r.earlier(uid, s, all)
+	_, gone := r.trackEntries(uid, s, all)
 	status, err := r.status(s, gone)
 	if err != nil {
-		return State{Fault: err.Error()}
+		return State{Error: err.Error()}
 	}
 	_, cached, ok := r.pods.Status(refOf(s))
 	if !ok {
-		return State{Desired: status.Merge(""), Fault: "the pod is not known, or has ended"}
+		return State{Desired: status.Merge(""), Error: "the pod has terminated or is not in the agent's cache"}
 	}
-	shown, _ := r.believed(uid, cached)
+	shown, _ := r.effective(uid, cached)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return State{Desired: status.Merge(shown), Right: status.In(shown), Fault: r.of(uid).fault}
+	return State{Desired: status.Merge(shown), InSync: status.In(shown), Error: r.stateOf(uid).lastError}
 }

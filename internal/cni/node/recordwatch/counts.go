@@ -7,35 +7,45 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// Counts says how many records there are, by what has become of them.
+// Counts is the number of records in each state.
 type Counts struct {
-	Records      int // files of records: the sum of all below but Torn and Quarantined
-	Finished     int // attached, and living
-	HalfDone     int // an ADD that runs, or that nobody finished
-	Undoing      int // undoing was begun, and is not over
-	Dead         int // of an earlier boot
-	Newer        int // written by a later version
+	Records      int // total of the fields below, except Torn and Quarantined
+	Finished     int // ADD completed
+	HalfDone     int // ADD running or interrupted
+	Undoing      int // deletion started but not completed
+	Dead         int // from a previous boot
+	Newer        int // written by a newer Weft version
 	Corrupt      int // unreadable for any other reason
-	Placeholders int // empty: a call is about to use it, or was killed
-	Torn         int // readable records whose last line is not whole
-	Quarantined  int // corrupt ones that were moved out of the way
+	Placeholders int // empty files of calls that are starting or were killed
+	Torn         int // readable, with an incomplete last line
+	Quarantined  int // corrupt records moved to the quarantine directory
 }
 
-// Counts counts the records, and looks into the quarantine.
+// ByState returns the counts by the state label of the weft_records metric.
+func (c Counts) ByState() map[string]int {
+	return map[string]int{
+		"finished": c.Finished, "half_done": c.HalfDone, "undoing": c.Undoing, "dead": c.Dead, "newer": c.Newer,
+		"corrupt": c.Corrupt, "placeholder": c.Placeholders, "torn": c.Torn, "quarantined": c.Quarantined,
+	}
+}
+
+// Counts counts the records. It reads the quarantine directory.
 func (o *Observer) Counts() Counts {
 	c := Counts{Quarantined: o.quarantined()}
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	c.Records = len(o.shown)
-	for _, s := range o.shown {
+	c.Records = len(o.views)
+	for _, s := range o.views {
 		switch {
 		case s.empty:
 			c.Placeholders++
-		case s.fault != nil && s.fault.Newer:
+		case s.unreadable != nil && s.unreadable.Newer:
 			c.Newer++
-		case s.fault != nil:
+		case s.unreadable != nil:
 			c.Corrupt++
 		case s.sandbox.Dead:
 			c.Dead++
@@ -53,11 +63,11 @@ func (o *Observer) Counts() Counts {
 	return c
 }
 
-// quarantined counts the records in quarantine, of which the journal keeps about a hundred.
+// quarantined counts the quarantined records. The journal keeps about a hundred at most.
 func (o *Observer) quarantined() int {
-	entries, err := os.ReadDir(filepath.Join(o.stateDir, "quarantine"))
+	entries, err := os.ReadDir(filepath.Join(o.stateDir, statedir.Quarantine))
 	if err != nil {
-		return 0 // nothing was ever quarantined, or it is not ours to see
+		return 0 // missing or unreadable
 	}
 	n := 0
 	for _, e := range entries {

@@ -1,28 +1,17 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package recordwatch is the agent's view of the attachment records of its node: what the
-// hands have written, kept current by a watch of their folder and by a scan now and then.
-//
-// It owns nothing on the disk: it takes no lock, and makes, changes and removes nothing
-// below the state directory. The records are the truth and the view follows them; a scan
-// of the whole folder is what the watch is measured against.
+// Package recordwatch gives the agent a read-only, in-memory view of the attachment records that
+// weft-cni writes. It follows them with inotify and a periodic scan.
 //
 // Invariants:
-//   - A Sandbox is never changed after it was handed out. It keeps names, interfaces,
-//     results and phases of a record; raw configurations, which may have a MiB each, go.
-//   - A record is read when it appears, and at most once in coalesce for all the lines that
-//     are written to it then, unless somebody asks for it (Refresh).
-//   - A record that cannot be read, whether broken, newer or somebody's file, is shown and
-//     counted, and keeps none of the others from being seen.
-//   - A record's file stays open, for reading and without lock, until it is gone, so that the
-//     times of a DEL are known although it ends by removing them.
-//   - Whoever is told of a change may call the Observer: it holds no lock then.
-//
-// It must not know what is made of the view: status (internal/cni/node/podstatus), metrics and
-// the command line are its callers.
-//
-// Implements: architecture 4.3 (reading records) and 4.4; architecture 1, law 3.
+//   - It takes no file locks and changes nothing in the state directory.
+//   - A Sandbox is immutable. It omits the raw network configurations, which can be a MiB each.
+//   - A record is read when it appears, then at most once per coalesce interval, or on Refresh.
+//   - An unreadable record is listed and counted, and does not hide the others.
+//   - A record's file stays open until it is removed, so that a DEL, which ends by removing it, can
+//     still be timed.
+//   - Callbacks run without locks held and may read from the Observer.
 package recordwatch
 
 import (
@@ -37,10 +26,10 @@ import (
 	"sync/atomic"
 
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// errStopped is what Refresh answers when nobody reads any more.
-var errStopped = errors.New("the observer has ended")
+var errStopped = errors.New("the record observer has stopped")
 
 // Observer watches the records of one state directory.
 type Observer struct {
@@ -50,50 +39,49 @@ type Observer struct {
 	log      *slog.Logger
 	synced   chan struct{}
 	ended    chan struct{}
-	ask      chan question
+	refresh  chan refreshRequest
 	notify   []func(podUID string)
 	timings  []func(Timing)
-	reads    atomic.Int64 // of records' files
+	reads    atomic.Int64 // number of file reads, for tests
 
-	mu    sync.RWMutex // guards what follows; never held over I/O or a call of notify
-	shown map[journal.Key]shown
-	pods  map[string][]*Sandbox // by the pod's UID, oldest first
-	fault error                 // of the folder, since the last look at it
+	mu    sync.RWMutex // guards the fields below; never held during I/O or callbacks
+	views map[journal.Key]fileView
+	pods  map[string][]*Sandbox // by pod UID, oldest first
+	err   error                 // from the last directory scan
 }
 
-// shown is one file of the folder as callers see it: exactly one of the fields is set.
-type shown struct {
-	sandbox *Sandbox
-	fault   *Unreadable
-	empty   bool
+// fileView is the published state of one file. Exactly one field is set.
+type fileView struct {
+	sandbox    *Sandbox
+	unreadable *Unreadable
+	empty      bool
 }
 
-func (s shown) podUID() string {
+func (s fileView) podUID() string {
 	switch {
 	case s.sandbox != nil:
 		return s.sandbox.PodUID
-	case s.fault != nil:
-		return s.fault.PodUID
+	case s.unreadable != nil:
+		return s.unreadable.PodUID
 	}
 	return ""
 }
 
-// question asks for a record to be read now.
-type question struct {
+// refreshRequest asks the loop to read a record now.
+type refreshRequest struct {
 	key    journal.Key
-	answer chan shown
+	answer chan fileView
 }
 
-// Unreadable is a record of which there is no view.
+// Unreadable is a record that cannot be decoded.
 type Unreadable struct {
 	Key    journal.Key
-	PodUID string // "" = it cannot even be told whose it is
-	Newer  bool   // a later version of Weft wrote it
+	PodUID string // empty if unknown
+	Newer  bool   // written by a newer Weft version
 	Err    error
 }
 
-// New gives an observer of the records below a state directory, which need not be there.
-// Nothing is read before Run.
+// New returns an Observer for stateDir, which need not exist. It reads nothing before Run.
 func New(stateDir string, log *slog.Logger) (*Observer, error) {
 	if !filepath.IsAbs(stateDir) {
 		return nil, fmt.Errorf("observe records: stateDir %q: is not an absolute path", stateDir)
@@ -101,41 +89,41 @@ func New(stateDir string, log *slog.Logger) (*Observer, error) {
 	stateDir = filepath.Clean(stateDir)
 	return &Observer{
 		stateDir: stateDir,
-		dir:      filepath.Join(stateDir, "attachments"),
+		dir:      filepath.Join(stateDir, statedir.Attachments),
 		boot:     journal.BootID(),
 		log:      log,
 		synced:   make(chan struct{}),
 		ended:    make(chan struct{}),
-		ask:      make(chan question),
-		shown:    map[journal.Key]shown{},
+		refresh:  make(chan refreshRequest),
+		views:    map[journal.Key]fileView{},
 		pods:     map[string][]*Sandbox{},
 	}, nil
 }
 
-// Notify has f called with the UID of a pod one of whose records changed, appeared or went;
-// it must be quick. Call it before Run.
+// Notify registers f to be called when a pod's record is added, changed or removed. f must not block.
+// Call Notify before Run.
 func (o *Observer) Notify(f func(podUID string)) { o.notify = append(o.notify, f) }
 
-// Timings has f called with the times that records tell of; it must be quick. What was
-// written before the first scan is left out: an earlier agent has told it. Call it before Run.
+// Timings registers f to receive call durations, except those recorded before the first scan, which an
+// earlier agent counted. f must not block. Call Timings before Run.
 func (o *Observer) Timings(f func(Timing)) { o.timings = append(o.timings, f) }
 
-// Synced is closed once every record that was there at the start has been looked at.
+// Synced is closed after the first complete scan.
 func (o *Observer) Synced() <-chan struct{} { return o.synced }
 
-// Fault says what is wrong with the folder of the records, as the last look at it found.
-func (o *Observer) Fault() error {
+// Err returns the error of the last directory scan.
+func (o *Observer) Err() error {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	return o.fault
+	return o.err
 }
 
-// Sandboxes gives the view of every readable record, by their keys.
+// Sandboxes returns all readable records, sorted by key.
 func (o *Observer) Sandboxes() []*Sandbox {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	all := make([]*Sandbox, 0, len(o.shown))
-	for _, s := range o.shown {
+	all := make([]*Sandbox, 0, len(o.views))
+	for _, s := range o.views {
 		if s.sandbox != nil {
 			all = append(all, s.sandbox)
 		}
@@ -144,44 +132,43 @@ func (o *Observer) Sandboxes() []*Sandbox {
 	return all
 }
 
-// ByPod gives the sandboxes of one pod, the oldest first.
+// ByPod returns a pod's sandboxes, oldest first.
 func (o *Observer) ByPod(uid string) []*Sandbox {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return slices.Clone(o.pods[uid])
 }
 
-// Sandbox gives the view of one record.
+// Sandbox returns one record.
 func (o *Observer) Sandbox(key journal.Key) (*Sandbox, bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	s := o.shown[key].sandbox
+	s := o.views[key].sandbox
 	return s, s != nil
 }
 
-// Unreadable lists the records of which there is no view, by their keys.
+// Unreadable returns the unreadable records, sorted by key.
 func (o *Observer) Unreadable() []Unreadable {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	var all []Unreadable
-	for _, s := range o.shown {
-		if s.fault != nil {
-			all = append(all, *s.fault)
+	for _, s := range o.views {
+		if s.unreadable != nil {
+			all = append(all, *s.unreadable)
 		}
 	}
 	slices.SortFunc(all, func(a, b Unreadable) int { return compareKeys(a.Key, b.Key) })
 	return all
 }
 
-// Refresh reads a record now, and gives its view; nil without an error when there is no
-// record, or a placeholder only.
+// Refresh reads a record now. It returns nil, nil if the record is missing or empty.
 func (o *Observer) Refresh(ctx context.Context, key journal.Key) (*Sandbox, error) {
 	if err := key.Validate(); err != nil {
 		return nil, err
 	}
-	q := question{key, make(chan shown, 1)}
+	q := refreshRequest{key, make(chan fileView, 1)}
 	select {
-	case o.ask <- q:
+	case o.refresh <- q:
 	case <-o.ended:
 		return nil, errStopped
 	case <-ctx.Done():
@@ -189,8 +176,8 @@ func (o *Observer) Refresh(ctx context.Context, key journal.Key) (*Sandbox, erro
 	}
 	select {
 	case s := <-q.answer:
-		if s.fault != nil {
-			return nil, s.fault.Err
+		if s.unreadable != nil {
+			return nil, s.unreadable.Err
 		}
 		return s.sandbox, nil
 	case <-o.ended:
@@ -200,14 +187,14 @@ func (o *Observer) Refresh(ctx context.Context, key journal.Key) (*Sandbox, erro
 	}
 }
 
-// show puts what a file is now in the place of what it was, and tells whom it concerns.
-func (o *Observer) show(key journal.Key, now shown) {
+// publish replaces the view of key and notifies subscribers.
+func (o *Observer) publish(key journal.Key, now fileView) {
 	o.mu.Lock()
-	was := o.shown[key]
-	if now == (shown{}) {
-		delete(o.shown, key)
+	was := o.views[key]
+	if now == (fileView{}) {
+		delete(o.views, key)
 	} else {
-		o.shown[key] = now
+		o.views[key] = now
 	}
 	if was.sandbox != nil {
 		o.unlist(was.sandbox)
@@ -218,9 +205,9 @@ func (o *Observer) show(key journal.Key, now shown) {
 		o.pods[now.sandbox.PodUID] = list
 	}
 	o.mu.Unlock()
-	o.tell(was.podUID())
+	o.notifyPod(was.podUID())
 	if now.podUID() != was.podUID() {
-		o.tell(now.podUID())
+		o.notifyPod(now.podUID())
 	}
 }
 
@@ -231,7 +218,7 @@ func (o *Observer) unlist(s *Sandbox) {
 	}
 }
 
-func (o *Observer) tell(podUID string) {
+func (o *Observer) notifyPod(podUID string) {
 	if podUID == "" {
 		return
 	}
@@ -240,7 +227,7 @@ func (o *Observer) tell(podUID string) {
 	}
 }
 
-func (o *Observer) tellTimings(all []Timing) {
+func (o *Observer) emitTimings(all []Timing) {
 	for _, t := range all {
 		for _, f := range o.timings {
 			f(t)
@@ -248,8 +235,8 @@ func (o *Observer) tellTimings(all []Timing) {
 	}
 }
 
-// Older orders the sandboxes of one pod, the oldest first: by their begin, but that one which the
-// runtime has begun to delete comes before others, since a clock may have been set back.
+// Older orders a pod's sandboxes by start time. Sandboxes that have received a DEL come first
+// regardless, because the clock may have been set back.
 func Older(a, b *Sandbox) int {
 	deleted := func(s *Sandbox) int { return min(s.Deletes, 1) }
 	return cmp.Or(cmp.Compare(deleted(b), deleted(a)), a.Begun.Compare(b.Begun), compareKeys(a.Key, b.Key))

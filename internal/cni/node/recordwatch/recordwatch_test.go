@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
@@ -31,7 +32,7 @@ func TestViewOfARecord(t *testing.T) {
 	w.begin("a", []byte(`{"type":"pa"}`), []string{"pa"}, []string{"pb", "pc"})
 	r.awaitCounts(Counts{Records: 1, HalfDone: 1})
 	w.made(0).after(time.Millisecond, attempting(1), started(1, 0), started(1, 1))
-	r.await("the last plugin is seen", func() bool {
+	eventually.True(r.t, "the last plugin is seen", func() bool {
 		s, ok := r.Sandbox("a-eth0")
 		return ok && s.Steps[1].Plugin == "pc"
 	})
@@ -39,13 +40,13 @@ func TestViewOfARecord(t *testing.T) {
 	if d := cmp.Diff([]Step{
 		{Op: journal.Done, Since: begun.Add(3 * time.Millisecond)},
 		{Op: journal.Attempting, Since: begun.Add(4 * time.Millisecond), Plugin: "pc"},
-	}, s.Steps); d != "" || s.Answered() {
-		t.Error(d, s.Answered())
+	}, s.Steps); d != "" || s.AllAttached() {
+		t.Error(d, s.AllAttached())
 	}
 	w.after(time.Millisecond, done(1))
-	// Nothing waits for the watch here.
+	// Refresh does not wait for inotify.
 	s, err := r.Refresh(t.Context(), "a-eth0")
-	if err != nil || !s.Answered() || s.Finished {
+	if err != nil || !s.AllAttached() || s.Finished {
 		t.Fatalf("refreshed %+v, %v", s, err)
 	}
 	w.after(time.Millisecond, done(journal.WholeCall))
@@ -71,13 +72,12 @@ func TestViewOfARecord(t *testing.T) {
 	if len(r.ByPod("uid-a")) != 0 || len(r.Sandboxes()) != 0 {
 		t.Error("the pod is still listed")
 	}
-	if told := r.tells(); len(told) < 4 || slices.ContainsFunc(told, func(uid string) bool { return uid != "uid-a" }) {
-		t.Errorf("told of %v", told)
+	if notified := r.notifications(); len(notified) < 4 || slices.ContainsFunc(notified, func(uid string) bool { return uid != "uid-a" }) {
+		t.Errorf("notified of %v", notified)
 	}
 }
 
-// TestClockSetBack: of a pod's sandboxes the one that is being deleted is the older one, whatever
-// the clock was.
+// A sandbox that is being deleted sorts first, whatever its timestamp.
 func TestClockSetBack(t *testing.T) {
 	r := observe(t)
 	store := r.store()
@@ -87,7 +87,7 @@ func TestClockSetBack(t *testing.T) {
 	second.begin("p", []byte(`{"type":"pa"}`), []string{"pa"})
 	order := func(want ...journal.Key) {
 		t.Helper()
-		r.await(fmt.Sprint("order ", want), func() bool {
+		eventually.True(r.t, fmt.Sprint("order ", want), func() bool {
 			var keys []journal.Key
 			for _, s := range r.ByPod("uid-p") {
 				keys = append(keys, s.Key)
@@ -100,8 +100,8 @@ func TestClockSetBack(t *testing.T) {
 	order("a-eth0", "b-eth0")
 }
 
-// TestNothingIsMade: looking makes no folder, whatever is there or not.
-func TestNothingIsMade(t *testing.T) {
+// The Observer never creates a directory.
+func TestCreatesNothing(t *testing.T) {
 	dir := t.TempDir()
 	r := newRig(t, filepath.Join(dir, "a", "b", "state")).start()
 	if _, err := r.Refresh(t.Context(), "a-eth0"); err != nil {
@@ -119,8 +119,8 @@ func TestNothingIsMade(t *testing.T) {
 	}
 }
 
-// TestFolderComesAndGoes: what is made after the start, at any depth, removed, renamed and made anew is followed.
-func TestFolderComesAndGoes(t *testing.T) {
+// The directory and its ancestors may be created, removed or renamed at any time.
+func TestDirectoryReplaced(t *testing.T) {
 	dir := t.TempDir()
 	r := newRig(t, filepath.Join(dir, "a", "b", "state")).start()
 	for round, remove := range []func() error{
@@ -144,8 +144,8 @@ func TestFolderComesAndGoes(t *testing.T) {
 	}
 }
 
-// TestFault: what keeps the folder from being read is told, until it does no longer.
-func TestFault(t *testing.T) {
+// A directory error is reported until it clears.
+func TestDirectoryError(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "state")
 	if err := os.WriteFile(state, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -157,19 +157,19 @@ func TestFault(t *testing.T) {
 	l := &loop{Observer: o, watched: map[string]bool{}, records: map[journal.Key]*entry{}}
 	defer l.close()
 	l.scan()
-	if err := o.Fault(); !errors.Is(err, syscall.ENOTDIR) || !strings.Contains(err.Error(), state) {
+	if err := o.Err(); !errors.Is(err, syscall.ENOTDIR) || !strings.Contains(err.Error(), state) {
 		t.Errorf("a file in place of the state directory: %v", err)
 	}
 	if err := os.Remove(state); err != nil {
 		t.Fatal(err)
 	}
 	l.scan()
-	if err := o.Fault(); err != nil {
+	if err := o.Err(); err != nil {
 		t.Errorf("no state directory is no fault: %v", err)
 	}
 }
 
-// TestBadRecords: each is shown and counted, and the good ones are seen.
+// Bad records are listed and counted without hiding good ones.
 func TestBadRecords(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "state"))
 	store := r.store()
@@ -246,25 +246,25 @@ func TestBadRecords(t *testing.T) {
 	if _, err := r.Refresh(t.Context(), "newer-eth0"); !errors.Is(err, journal.ErrNewer) {
 		t.Error(err)
 	}
-	// One that was mended is seen, and so is one that breaks.
+	// A record may become readable or unreadable later.
 	good, err := os.ReadFile(file("good-eth0.jsonl"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	write("good-eth0.jsonl", bytes.Replace(good, []byte(`"done"`), []byte(`"gone"`), 1))
-	r.await("it is broken", func() bool { _, ok := r.Sandbox("good-eth0"); return !ok })
+	eventually.True(r.t, "it is broken", func() bool { _, ok := r.Sandbox("good-eth0"); return !ok })
 	write("good-eth0.jsonl", good)
-	r.await("it is whole again", func() bool { s, ok := r.Sandbox("good-eth0"); return ok && s.Finished })
+	eventually.True(r.t, "it is whole again", func() bool { s, ok := r.Sandbox("good-eth0"); return ok && s.Finished })
 }
 
-// newer is a record of a later version, framed as every version frames it.
+// newer returns a record from a future version, in the stable framing.
 func newer(t *testing.T, key string) []byte {
 	t.Helper()
 	body := fmt.Sprintf(`{"version":9,"kind":"attachment","key":%q,"podUID":"uid-n","boot":["new"]}`, key)
 	return frame(body)
 }
 
-// TestOverflow: events that the kernel dropped cost nothing but a scan.
+// A scan recovers from an inotify overflow.
 func TestOverflow(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "state"))
 	release := make(chan struct{})
@@ -272,7 +272,7 @@ func TestOverflow(t *testing.T) {
 	store := r.store()
 	r.start()
 	r.acquire(store, "a").begin("a", nil, []string{"pa"})
-	r.await("the observer is held up", func() bool { return len(r.tells()) > 0 })
+	eventually.True(r.t, "the observer is held up", func() bool { return len(r.notifications()) > 0 })
 	var files []*os.File
 	for _, name := range []string{"x", "y"} {
 		f, err := os.Create(filepath.Join(r.state, "attachments", name))
@@ -282,7 +282,7 @@ func TestOverflow(t *testing.T) {
 		defer f.Close()
 		files = append(files, f)
 	}
-	for i := range 60_000 { // the queue holds 16384 by default, and equal neighbours are one
+	for i := range 60_000 { // the queue holds 16384 events by default and merges identical neighbours
 		if _, err := files[i%2].WriteAt([]byte("x"), 0); err != nil {
 			t.Fatal(err)
 		}
@@ -292,11 +292,12 @@ func TestOverflow(t *testing.T) {
 	r.awaitCounts(Counts{Records: 2, HalfDone: 2})
 }
 
-// TestReadsAreFew: a burst of ADDs, ten lines each, costs a few reads a record.
+// A burst of ADDs causes only a few reads per record.
 func TestReadsAreFew(t *testing.T) {
 	r := observe(t)
 	store := r.store()
 	const n = 50
+	start := time.Now()
 	var all []*writer
 	for i := range n {
 		all = append(all, r.acquire(store, fmt.Sprint("p", i)).begin("p", nil, []string{"pa"}, []string{"pb"}, []string{"pc"}))
@@ -310,14 +311,13 @@ func TestReadsAreFew(t *testing.T) {
 		w.after(time.Millisecond, done(journal.WholeCall))
 	}
 	r.awaitCounts(Counts{Records: n, Finished: n})
-	// Placeholder, intent, and what 75 ms of the 28 lines each add; the bound leaves room
-	// for a slow machine, on which the burst takes several of them.
-	if reads := r.reads.Load(); reads > 10*n {
+	// A few reads when a record appears, then one per coalesce interval, however slow the machine is.
+	if reads := r.reads.Load(); reads > n*(5+int64(time.Since(start)/coalesce)) {
 		t.Errorf("%d records of 29 lines were read %d times", n, reads)
 	}
 }
 
-// TestMemory: a view costs little, however large the configurations are.
+// The view stays small however large the configurations are.
 func TestMemory(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "state"))
 	store := r.store()
@@ -354,9 +354,9 @@ func TestRelativeStateDir(t *testing.T) {
 	}
 }
 
-// TestFolderMovedAndRemoved: the folder is moved elsewhere and removed there before the watch has told of the one.
-// It complains of that while the folder is looked for, and must not be waited for then.
-func TestFolderMovedAndRemoved(t *testing.T) {
+// If the directory is moved and removed before fsnotify reports the move, fsnotify sends an error
+// during the scan. That must not deadlock.
+func TestDirectoryMovedAndRemoved(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "state")).start()
 	elsewhere := filepath.Join(t.TempDir(), "x")
 	for range 20 {
@@ -366,7 +366,7 @@ func TestFolderMovedAndRemoved(t *testing.T) {
 		w.forget()
 		w.close()
 		r.awaitCounts(Counts{})
-		if err := store.Close(); err != nil { // else the folder is not gone
+		if err := store.Close(); err != nil { // an open descriptor keeps the directory alive
 			t.Fatal(err)
 		}
 		if err := errors.Join(os.Rename(filepath.Join(r.state, "attachments"), elsewhere), os.Remove(elsewhere)); err != nil {

@@ -17,19 +17,20 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// rig is an observer of a state directory that the test writes to by the journal.
+// rig is an Observer of a directory that the test writes through package journal.
 type rig struct {
 	*Observer
 	t     *testing.T
 	state string
 	stop  func()
 
-	mu    sync.Mutex
-	told  []string
-	times []Timing
+	mu       sync.Mutex
+	notified []string
+	times    []Timing
 }
 
 // newRig makes an observer that does not run yet.
@@ -43,7 +44,7 @@ func newRig(t *testing.T, state string) *rig {
 	o.Notify(func(uid string) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.told = append(r.told, uid)
+		r.notified = append(r.notified, uid)
 	})
 	o.Timings(func(x Timing) {
 		r.mu.Lock()
@@ -53,7 +54,7 @@ func newRig(t *testing.T, state string) *rig {
 	return r
 }
 
-// start runs it until the test's end, or until stop.
+// start runs the Observer until stop is called or the test ends.
 func (r *rig) start() *rig {
 	r.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // ended by stop, within the test
@@ -68,31 +69,16 @@ func (r *rig) start() *rig {
 	r.t.Cleanup(r.stop)
 	select {
 	case <-r.Synced():
-	case <-time.After(20 * time.Second):
+	case <-time.After(eventually.Timeout):
 		r.t.Fatal("not synced")
 	}
 	return r
 }
 
-// observe gives a running one.
+// observe returns a running rig.
 func observe(t *testing.T) *rig {
 	t.Helper()
 	return newRig(t, filepath.Join(t.TempDir(), "state")).start()
-}
-
-// await polls until ok is true.
-func (r *rig) await(what string, ok func() bool) {
-	r.t.Helper()
-	deadline := time.After(20 * time.Second)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			r.t.Fatalf("waited in vain until %s", what)
-		}
-	}
 }
 
 func (r *rig) awaitCounts(want Counts) {
@@ -103,7 +89,7 @@ func (r *rig) awaitCounts(want Counts) {
 			r.t.Logf("counts %+v, want %+v", got, want)
 		}
 	}()
-	r.await("the counts are right", func() bool { got = r.Counts(); return got == want })
+	eventually.True(r.t, "the counts are right", func() bool { got = r.Counts(); return got == want })
 }
 
 func (r *rig) timed() []Timing {
@@ -112,13 +98,13 @@ func (r *rig) timed() []Timing {
 	return slices.Clone(r.times)
 }
 
-func (r *rig) tells() []string {
+func (r *rig) notifications() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Clone(r.told)
+	return slices.Clone(r.notified)
 }
 
-// store opens the folder as the hands do.
+// store opens the journal as weft-cni does.
 func (r *rig) store() *journal.Store {
 	r.t.Helper()
 	s, err := journal.Open(filepath.Join(r.state, "attachments"), record.Kind)
@@ -134,7 +120,7 @@ type writer struct {
 	t   *testing.T
 	rec *journal.Record
 	at  time.Time
-	// begun is called after an intent, nil = not.
+	// begun, if set, is called after each intent.
 	begun func()
 }
 
@@ -180,7 +166,7 @@ func (w *writer) intent(boot, pod string, conf []byte, types ...[]string) {
 	}
 }
 
-// after appends phases, each so long after the one before.
+// after appends phases at the given interval.
 func (w *writer) after(d time.Duration, phases ...journal.Phase) *writer {
 	w.t.Helper()
 	for _, p := range phases {

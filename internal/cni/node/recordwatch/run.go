@@ -23,46 +23,46 @@ import (
 )
 
 const (
-	// coalesce is how long after the first of several writes a record is read.
+	// coalesce is the delay between a write and the read, so that a burst causes one read.
 	coalesce = 75 * time.Millisecond
-	// scanEvery is how often the whole folder is looked through, whatever the watch says.
+	// scanEvery is the interval of full scans.
 	scanEvery = 3 * time.Minute
-	// blindScanEvery is the same while there is no watch, or no folder that can be read.
-	blindScanEvery = 2 * time.Second
+	// pollEvery replaces scanEvery while the directory cannot be watched or read.
+	pollEvery = 2 * time.Second
 )
 
-// loop is one run of an Observer: the only goroutine that reads records.
+// loop is the state of Run, the only goroutine that reads records.
 type loop struct {
 	*Observer
-	store   *journal.Store
-	watcher *fsnotify.Watcher
-	relay   sync.WaitGroup
-	missed  wake.Signal     // the watch did
-	watched map[string]bool // the directories that are watched
-	records map[journal.Key]*entry
-	due     map[journal.Key]time.Time // records that were written to, and when to read them
-	loaded  bool                      // the first scan is over
-	said    string                    // the last complaint about the folder
+	store      *journal.Store
+	watcher    *fsnotify.Watcher
+	relay      sync.WaitGroup
+	missed     wake.Signal     // the watcher lost events
+	watched    map[string]bool // by directory
+	records    map[journal.Key]*entry
+	due        map[journal.Key]time.Time // when to read each modified record
+	loaded     bool                      // the first scan has completed
+	lastLogged string                    // the last logged directory error
 }
 
-// entry is what is kept of one file.
+// entry is the loop's state for one readable file.
 type entry struct {
-	file   *os.File // open while there is a view of it
+	file   *os.File
 	stamp  stamp
-	lines  int // whole lines that were taken in
-	phases int // and how many of them are phases
+	lines  int // complete lines consumed
+	phases int // phase lines among them
 	watch  *stopwatch
 	view   *Sandbox
 }
 
-// stamp tells whether a file changed since it was read.
+// stamp detects changes to a file.
 type stamp struct {
 	ino  uint64
 	size int64
 	mod  time.Time
 }
 
-// Run observes until ctx ends.
+// Run follows the records until ctx is canceled.
 func (o *Observer) Run(ctx context.Context) error {
 	l := &loop{
 		Observer: o, watched: map[string]bool{}, missed: wake.New(),
@@ -89,10 +89,10 @@ func (o *Observer) Run(ctx context.Context) error {
 			scan.Reset(l.scan())
 		case <-read.C:
 			l.readDue()
-		case q := <-o.ask:
+		case q := <-o.refresh:
 			l.read(q.key)
 			o.mu.RLock()
-			q.answer <- o.shown[q.key]
+			q.answer <- o.views[q.key]
 			o.mu.RUnlock()
 		}
 	}
@@ -100,7 +100,7 @@ func (o *Observer) Run(ctx context.Context) error {
 
 func (l *loop) close() {
 	if l.watcher != nil {
-		_ = l.watcher.Close() // nothing can be done about it, and nothing was written
+		_ = l.watcher.Close()
 	}
 	l.relay.Wait()
 	for _, e := range l.records {
@@ -108,7 +108,7 @@ func (l *loop) close() {
 	}
 }
 
-// events are those of the watch, nil without one.
+// events returns the watcher's channel, or nil if there is no watcher.
 func (l *loop) events() <-chan fsnotify.Event {
 	if l.watcher == nil {
 		return nil
@@ -116,19 +116,19 @@ func (l *loop) events() <-chan fsnotify.Event {
 	return l.watcher.Events
 }
 
-// complaints takes in what is wrong with the watch, an overflow or any other fault: what was missed is
-// found by a scan. The watch may hold its lock until it is heard, and a scan takes that lock.
-func (l *loop) complaints(all <-chan error) {
+// drainErrors requests a scan after each watcher error. It needs its own goroutine: fsnotify may hold
+// its lock until the error is received, and a scan takes that lock.
+func (l *loop) drainErrors(all <-chan error) {
 	for err := range all {
-		l.log.Warn("watch of the records missed something, they are all looked at", "error", err)
+		l.log.Warn("lost inotify events for the attachment records; rescanning", "error", err)
 		l.missed.Raise()
 	}
 }
 
-// event takes a change in, and says whether everything is to be looked at anew.
+// event handles one inotify event and reports whether a full scan is needed.
 func (l *loop) event(e fsnotify.Event) (scan bool) {
 	if filepath.Dir(e.Name) != l.dir || e.Name == l.dir {
-		return l.moves(e)
+		return l.affectsDir(e)
 	}
 	name, ok := strings.CutSuffix(filepath.Base(e.Name), ".jsonl")
 	key := journal.Key(name)
@@ -138,7 +138,7 @@ func (l *loop) event(e fsnotify.Event) (scan bool) {
 	_, waits := l.due[key]
 	switch written := e.Has(fsnotify.Write); {
 	case e.Op&(fsnotify.Create|fsnotify.Remove|fsnotify.Rename) != 0,
-		written && l.shown[key].empty: // a record's first line: it may be gone before the next is waited for
+		written && l.views[key].empty: // read the first line at once: the record may be short-lived
 		l.read(key)
 	case written && !waits:
 		l.due[key] = time.Now().Add(coalesce)
@@ -146,9 +146,8 @@ func (l *loop) event(e fsnotify.Event) (scan bool) {
 	return false
 }
 
-// moves says whether the folder is to be looked for, by a change of itself or, while it is not there, of
-// those above it.
-func (l *loop) moves(e fsnotify.Event) bool {
+// affectsDir reports whether e may have created, moved or removed the records directory.
+func (l *loop) affectsDir(e fsnotify.Event) bool {
 	moved := l.watched[e.Name] && (e.Has(fsnotify.Remove) || e.Has(fsnotify.Rename))
 	return e.Name == l.dir || moved || !l.watched[l.dir] && e.Has(fsnotify.Create)
 }
@@ -170,20 +169,19 @@ func (l *loop) readDue() {
 	}
 }
 
-// scan looks the whole folder through, reads what is not as it was when it was read, and
-// says when to do it again.
+// scan reads all changed records and returns the delay until the next scan.
 func (l *loop) scan() time.Duration {
-	faults := []error{l.watch()}
+	errs := []error{l.watch()}
 	keys, err := l.list()
 	if errors.Is(err, fs.ErrNotExist) {
-		err = nil // no folder, no records
+		err = nil // no directory, so no records
 	}
 	if err != nil {
-		l.complain(errors.Join(append(faults, err)...))
-		return blindScanEvery
+		l.setErr(errors.Join(append(errs, err)...))
+		return pollEvery
 	}
-	left := make(map[journal.Key]bool, len(l.shown)) // only this goroutine changes shown
-	for key := range l.shown {
+	left := make(map[journal.Key]bool, len(l.views)) // no lock needed: only this goroutine writes views
+	for key := range l.views {
 		left[key] = true
 	}
 	for _, key := range keys {
@@ -201,15 +199,15 @@ func (l *loop) scan() time.Duration {
 		l.loaded = true
 		close(l.synced)
 	}
-	l.complain(errors.Join(faults...))
+	l.setErr(errors.Join(errs...))
 	if len(l.watched) == 0 || l.store != nil && !l.watched[l.dir] {
-		return blindScanEvery // while the folder is not there this is cheap
+		return pollEvery // cheap while the directory is missing
 	}
 	return scanEvery
 }
 
-// list gives the keys of the folder; fs.ErrNotExist when there is none. The store is
-// opened when there is a folder: opening it would make one.
+// list returns the record keys, or fs.ErrNotExist. It opens the store only if the directory exists,
+// because opening would create it.
 func (l *loop) list() ([]journal.Key, error) {
 	if l.store == nil {
 		if _, err := os.Lstat(l.dir); err != nil {
@@ -219,31 +217,30 @@ func (l *loop) list() ([]journal.Key, error) {
 		if err != nil {
 			return nil, err
 		}
-		_ = store.Close() // reading needs the path alone, whichever folder it leads to later
+		_ = store.Close() // reads go by path, so they also work if the directory is replaced
 		l.store = store
 	}
 	return journal.List(l.dir)
 }
 
-// complain tells of the folder's faults, each once until another one comes or none.
-func (l *loop) complain(err error) {
+// setErr stores the result of a scan and logs an error if it has changed.
+func (l *loop) setErr(err error) {
 	l.mu.Lock()
-	l.Observer.fault = err
+	l.Observer.err = err
 	l.mu.Unlock()
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if text != l.said && err != nil {
-		l.log.Error("records cannot be watched as they should, tried again", "dir", l.dir, "error", err)
+	if text != l.lastLogged && err != nil {
+		l.log.Error("cannot watch the attachment records; retrying", "dir", l.dir, "error", err)
 	}
-	l.said = text
+	l.lastLogged = text
 }
 
-// watch watches the folder and the one above it, or, as long as they are not there, the
-// nearest that is. It begins anew each time: whether a path leads to the directory that it
-// led to cannot be told, for a new one may get the number of the old. What happens
-// meanwhile is found by the scan that follows.
+// watch watches the records directory and its nearest existing ancestor. It re-adds the watches each
+// time, because a replaced directory can reuse the old inode number. The scan that follows covers the
+// gap.
 func (l *loop) watch() error {
 	if l.watcher == nil {
 		w, err := fsnotify.NewWatcher()
@@ -251,32 +248,32 @@ func (l *loop) watch() error {
 			return fmt.Errorf("watch records: %w", err)
 		}
 		l.watcher = w
-		l.relay.Go(func() { l.complaints(w.Errors) })
+		l.relay.Go(func() { l.drainErrors(w.Errors) })
 	}
 	for dir := range l.watched {
-		_ = l.watcher.Remove(dir) // it may have gone by itself
+		_ = l.watcher.Remove(dir) // fails if the directory is gone
 	}
 	clear(l.watched)
-	var faults []error
-	// A directory that appears between the look and the watch needs another round.
+	var errs []error
+	// Repeat in case a directory appeared between the stat and the watch.
 	for more := true; more; {
-		more, faults = false, nil
-		for _, dir := range l.above() {
+		more, errs = false, nil
+		for _, dir := range l.watchTargets() {
 			if l.watched[dir] {
 				continue
 			}
 			if err := l.watcher.Add(dir); err == nil {
 				l.watched[dir], more = true, true
 			} else if !errors.Is(err, fs.ErrNotExist) {
-				faults = append(faults, fmt.Errorf("watch %s: %w", dir, err))
+				errs = append(errs, fmt.Errorf("watch %s: %w", dir, err))
 			}
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// above gives the folder, if it is there, and the nearest one above it.
-func (l *loop) above() []string {
+// watchTargets returns the records directory, if it exists, and its nearest existing ancestor.
+func (l *loop) watchTargets() []string {
 	var dirs []string
 	for dir := l.dir; ; dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && info.IsDir() {

@@ -16,34 +16,32 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// Sandbox is the view of one record. Of the record's own view it lacks what is large and
-// what only undoing needs: Body.Plan has no attachments and no warnings, plugins have no
-// bytes, of a runtimeConfig the path of the device-info file is left.
+// Sandbox is a record without the large fields that only deletion needs: the attachments and warnings
+// in Body.Plan, plugin configurations, and all runtimeConfig except the device-info path.
 type Sandbox struct {
 	*record.Sandbox
 	PodNamespace, PodName, PodUID string
-	// Begun is the time of the intent, Changed that of the last line.
+	// Begun is the time of the intent and Changed the time of the last line.
 	Begun, Changed time.Time
-	// Dead: the record is of an earlier boot. Its sandbox is gone, it waits to be undone.
+	// Dead marks a record from a previous boot that awaits cleanup.
 	Dead bool
-	// Undoing: undoing was begun, by DEL or after a failed ADD, and nothing after it.
+	// Undoing is set once a DEL or a rollback has started.
 	Undoing bool
-	// Torn: the last line was not written to its end. It counts as not written.
+	// Torn marks an incomplete last line, which is ignored.
 	Torn bool
-	// Steps say for each attachment what happened to it last.
+	// Steps holds the latest step of each attachment.
 	Steps []Step
 }
 
-// Step is what happened to an attachment last.
+// Step is the latest journal phase of an attachment.
 type Step struct {
-	Op     journal.Op // "" = nothing yet
+	Op     journal.Op // empty before the first phase
 	Since  time.Time
-	Plugin string // type of the plugin that runs, with journal.Started
+	Plugin string // type of the running plugin
 }
 
-// Answered says whether every attachment was made and has its result, which is so before
-// the whole ADD is over.
-func (s *Sandbox) Answered() bool {
+// AllAttached reports whether every attachment has its result. That happens before the ADD finishes.
+func (s *Sandbox) AllAttached() bool {
 	for i := range s.Attachments {
 		if a := &s.Attachments[i]; !a.Done || len(a.Result) == 0 {
 			return false
@@ -52,7 +50,7 @@ func (s *Sandbox) Answered() bool {
 	return !s.Undoing && len(s.Attachments) > 0
 }
 
-// pluginType is the type of a plugin of an attachment, "" when there is no such.
+// pluginType returns a plugin's type, or "" if an index is out of range.
 func (s *Sandbox) pluginType(item, plugin int) string {
 	if item < 0 || item >= len(s.Attachments) {
 		return ""
@@ -63,7 +61,7 @@ func (s *Sandbox) pluginType(item, plugin int) string {
 	return ""
 }
 
-// lastPlugin is the number of an attachment's last plugin.
+// lastPlugin returns the index of an attachment's last plugin.
 func (s *Sandbox) lastPlugin(item int) int {
 	if item < 0 || item >= len(s.Attachments) {
 		return 0
@@ -71,8 +69,8 @@ func (s *Sandbox) lastPlugin(item int) int {
 	return len(s.Attachments[item].Conf.Plugins) - 1
 }
 
-// view makes the view of a state that has an intent.
-func view(st journal.State, boot string) (*Sandbox, error) {
+// newSandbox decodes a journal state that has an intent.
+func newSandbox(st journal.State, boot string) (*Sandbox, error) {
 	decoded, err := record.Decode(st, boot)
 	if err != nil {
 		return nil, err
@@ -101,13 +99,13 @@ func (s *Sandbox) follow(p journal.Phase) {
 	case p.Item < 0 || p.Item >= len(s.Steps):
 	case p.Phase == journal.Started:
 		s.Steps[p.Item].Plugin = s.pluginType(p.Item, p.Plugin)
-	case p.Phase == journal.Displacing: // a part of what goes on, or of what another item does
+	case p.Phase == journal.Displacing: // a route change within this or another attachment's step
 	default:
 		s.Steps[p.Item] = Step{Op: p.Phase, Since: p.Time}
 	}
 }
 
-// trim lets go of what is large. Strings are copied where they may be parts of larger ones.
+// trim drops the large fields.
 func (s *Sandbox) trim() {
 	b := &s.Body
 	b.Plan = plan.Plan{PodNamespace: b.Plan.PodNamespace, PodName: b.Plan.PodName, PodUID: b.Plan.PodUID}
@@ -127,7 +125,7 @@ func (s *Sandbox) trim() {
 	}
 }
 
-// torn says whether a record's file ends in the middle of a line.
+// torn reports whether f ends in the middle of a line.
 func torn(f *os.File) bool {
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {

@@ -22,31 +22,31 @@ const (
 	VerbDel = "DEL"
 )
 
-// Timing is how long something took, by the times in a record.
+// Timing is the duration of a call, derived from the timestamps in a record.
 type Timing struct {
-	Verb string // ADD or DEL; undoing a failed ADD runs DEL of plugins, and is no DEL of its own
-	// Plugin is a plugin's type, "" for the whole call: an ADD from its intent on (planning
-	// and waiting for a lane come before that), a DEL of the runtime from its first line.
+	Verb string // ADD or DEL; a rollback yields DELs of plugins but no DEL of the whole call
+	// Plugin is the plugin type, or empty for the whole call. A whole ADD is timed from its intent,
+	// which excludes planning and waiting for a slot.
 	Plugin   string
 	Duration time.Duration
-	// Failed: it did not succeed. Of a chain that did not get through DEL it is told of the
-	// plugin that ran last, since records do not say which one it was.
+	// Failed marks an error. Records do not say which plugin of a chain failed a DEL, so the last one
+	// that ran is blamed.
 	Failed bool
-	// Waited is what a whole call had waited for its lane, to the millisecond.
+	// Waited is how long a whole call waited for concurrency slots, in millisecond steps.
 	Waited time.Duration
 }
 
-// stopwatch follows the phases of one record. What runs is one plugin at a time.
+// stopwatch derives Timings from one record's phases. Only one plugin runs at a time.
 type stopwatch struct {
-	adding  bool // the ADD is not over
-	deleted bool // a DEL of the runtime was begun, and is not over
+	adding  bool // the ADD is in progress
+	deleted bool // a DEL from the runtime is in progress
 	begun   time.Time
-	verb    string // of the plugin that runs, "" = none does
+	verb    string // verb of the running plugin, or empty
 	item    int
 	plugin  int
-	started bool // the plugin is known to have been started
+	started bool // the record confirms that the plugin started
 	since   time.Time
-	last    time.Time // of the last line
+	last    time.Time // time of the last line
 	waited  time.Duration
 }
 
@@ -54,7 +54,7 @@ func newStopwatch(begun time.Time) *stopwatch {
 	return &stopwatch{adding: true, begun: begun, last: begun}
 }
 
-// lap takes a phase in and gives what is over with it.
+// lap consumes a phase and returns the Timings that it completes.
 func (w *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 	defer func() { w.last = p.Time }()
 	if p.Item == journal.WholeCall {
@@ -66,7 +66,7 @@ func (w *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 	case journal.Attempting:
 		w.run(VerbAdd, p, 0)
 	case journal.Undoing:
-		out = w.stop(s, p.Time, true) // the one before had no Undone
+		out = w.stop(s, p.Time, true) // the previous attachment never reached Undone
 		w.run(VerbDel, p, s.lastPlugin(p.Item))
 	case journal.Started:
 		if w.verb == "" || p.Item != w.item {
@@ -80,12 +80,12 @@ func (w *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 		w.plugin, w.started = p.Plugin, true
 	case journal.Done, journal.Undone:
 		out = w.stop(s, p.Time, false)
-	case journal.Displacing: // the time that routes take is the attachment's
+	case journal.Displacing: // route changes count toward the attachment
 	}
 	return out
 }
 
-// lapCall takes a phase of the whole call in.
+// lapCall consumes a phase of the whole call.
 func (w *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 	switch {
 	case p.Phase == journal.Done && w.adding:
@@ -99,7 +99,7 @@ func (w *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 	case w.adding:
 		out = append(w.stop(s, p.Time, true), w.call(VerbAdd, p.Time, true))
 	case w.deleted:
-		// A call ended without a line about it: what it wrote last is the best that is known.
+		// The previous DEL failed without a final line, so use its last timestamp.
 		out = []Timing{w.call(VerbDel, w.last, true)}
 	}
 	w.adding, w.verb, w.waited = false, "", waited(p)
@@ -107,7 +107,7 @@ func (w *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 	return out
 }
 
-// gone says that the record was removed, which is how undoing it ends.
+// gone handles the removal of the record, which completes a DEL.
 func (w *stopwatch) gone() []Timing {
 	if !w.deleted || w.verb != "" {
 		return nil
@@ -116,23 +116,23 @@ func (w *stopwatch) gone() []Timing {
 	return []Timing{w.call(VerbDel, w.last, false)}
 }
 
-// call is the time of a whole call that ended then.
+// call returns the Timing of a whole call.
 func (w *stopwatch) call(verb string, at time.Time, failed bool) Timing {
 	return Timing{Verb: verb, Duration: between(w.begun, at), Failed: failed, Waited: w.waited}
 }
 
-// between is no less than nothing: the clock that records are written by may be set back.
+// between is never negative, even if the clock was set back.
 func between(begun, ended time.Time) time.Duration { return max(ended.Sub(begun), 0) }
 
 func waited(p journal.Phase) time.Duration { return max(time.Duration(p.Waited)*time.Millisecond, 0) }
 
-// run begins the time of a plugin that is about to run, or runs.
+// run starts timing a plugin.
 func (w *stopwatch) run(verb string, p journal.Phase, plugin int) {
 	w.verb, w.item, w.plugin, w.since, w.started = verb, p.Item, plugin, p.Time, false
 }
 
-// stop ends the time of the plugin that runs. One of DEL that was never started (its
-// binary is gone) took none.
+// stop finishes timing the running plugin. A DEL that never started, because the binary is missing,
+// yields nothing.
 func (w *stopwatch) stop(s *Sandbox, at time.Time, failed bool) []Timing {
 	verb := w.verb
 	w.verb = ""
@@ -143,8 +143,8 @@ func (w *stopwatch) stop(s *Sandbox, at time.Time, failed bool) []Timing {
 	return []Timing{{Verb: verb, Plugin: plugin, Duration: between(w.since, at), Failed: failed}}
 }
 
-// remaining reads the phases that were written after the first lines of a file that has lost
-// its name. Only times are read from it, so a line's JSON is believed without its checksum.
+// remaining returns the phases after the given number of lines in an unlinked file. It skips
+// checksums, since only timestamps are used.
 func remaining(f *os.File, lines int) []journal.Phase {
 	r := bufio.NewReader(io.NewSectionReader(f, 0, journal.MaxRecord))
 	for range lines {
@@ -156,7 +156,7 @@ func remaining(f *os.File, lines int) []journal.Phase {
 	for {
 		raw, err := r.ReadBytes('\n')
 		if err != nil {
-			return phases // the end, or a torn line
+			return phases // EOF or a torn line
 		}
 		var line struct {
 			Body json.RawMessage `json:"body"`
@@ -168,7 +168,7 @@ func remaining(f *os.File, lines int) []journal.Phase {
 	}
 }
 
-// skipLine reads over a line, which may be long, without keeping it.
+// skipLine discards a line of any length.
 func skipLine(r *bufio.Reader) bool {
 	for {
 		_, err := r.ReadSlice('\n')

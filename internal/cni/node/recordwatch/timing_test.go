@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
@@ -27,8 +28,7 @@ func frame(body string) []byte {
 
 func ms(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// TestTimings: what a record's times tell, of lives that are over before anybody reads
-// the record a second time.
+// Timings are complete even if a record is removed before its second read.
 func TestTimings(t *testing.T) {
 	add := func(w *writer) *writer {
 		return w.begin("p", nil, []string{"pa"}, []string{"pb", "pc"}).after(ms(1), attempting(0)).after(ms(2), started(0, 0)).
@@ -113,15 +113,15 @@ func TestTimings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := observe(t)
 			w := r.acquire(r.store(), "a")
-			// A file that is seen is open from then on. All that follows is written at once.
+			// The Observer now holds the file open. Write the rest at once.
 			w.begun = func() {
-				r.await("the intent is seen", func() bool {
+				eventually.True(r.t, "the intent is seen", func() bool {
 					s, ok := r.Sandbox("a-eth0")
 					return ok && s.Begun.Equal(w.at)
 				})
 			}
 			c.live(w)
-			r.await("the record is gone", func() bool { return r.Counts() == Counts{} })
+			eventually.True(r.t, "the record is gone", func() bool { return r.Counts() == Counts{} })
 			if d := cmp.Diff(c.want, r.timed()); d != "" {
 				t.Error(d)
 			}
@@ -129,29 +129,29 @@ func TestTimings(t *testing.T) {
 	}
 }
 
-// TestTimingsOfThePast: what an earlier agent told is not told again, what comes after it is.
+// Phases written before the first scan are not timed again; later ones are timed.
 func TestTimingsOfThePast(t *testing.T) {
 	r := newRig(t, t.TempDir()+"/state")
 	w := r.acquire(r.store(), "a").begin("p", nil, []string{"pa"}).made(0)
 	r.start()
 	if got := r.timed(); len(got) > 0 {
-		t.Errorf("told %+v", got)
+		t.Errorf("timings %+v", got)
 	}
 	w.after(ms(1), done(journal.WholeCall)).after(ms(1), record.UndoPhase(true), undoing(0), started(0, 0), undone(0)).forget()
-	r.await("the record is gone", func() bool { return r.Counts() == Counts{} })
+	eventually.True(r.t, "the record is gone", func() bool { return r.Counts() == Counts{} })
 	if d := cmp.Diff([]Timing{{Verb: "ADD", Duration: ms(4)}, {Verb: "DEL", Plugin: "pa", Duration: ms(2)}, {Verb: "DEL", Duration: ms(3)}}, r.timed()); d != "" {
 		t.Error(d)
 	}
 }
 
-// FuzzView: whatever a record says that its checksums let through, there is a view or an error.
+// Any record with valid checksums yields a Sandbox or an error.
 func FuzzView(f *testing.F) {
 	f.Add([]byte(`{"plan":{"attachments":[{"network":"n","ifName":"eth0","conf":{"plugins":[{"type":"pa"}]}}]}}`), "attempting", 0, 0, []byte(`{}`))
 	f.Add([]byte(`{}`), "done", -1, 9, []byte(`null`))
 	f.Fuzz(func(t *testing.T, body []byte, op string, item, plugin int, result []byte) {
 		p := journal.Phase{Phase: journal.Op(op), Item: item, Plugin: plugin, Result: json.RawMessage(result)}
 		st := journal.State{Intents: []journal.Intent{{Key: "k", Body: body}}, Phases: []journal.Phase{p, {Phase: journal.Started, Item: item, Plugin: plugin}, p}}
-		s, err := view(st, "")
+		s, err := newSandbox(st, "")
 		if err != nil {
 			return
 		}
@@ -160,11 +160,11 @@ func FuzzView(f *testing.F) {
 			w.lap(s, p)
 		}
 		w.gone()
-		s.Answered()
+		s.AllAttached()
 	})
 }
 
-// FuzzRemaining: whatever a file that lost its name holds, its phases are read or passed over.
+// Arbitrary content in an unlinked file does not cause a panic.
 func FuzzRemaining(f *testing.F) {
 	f.Add(append(frame(`{"version":1}`), frame(`{"phase":"done","item":0,"plugin":0,"time":"2026-01-01T00:00:00Z"}`)...), 1)
 	f.Add([]byte("\n\n{\"body\":{\"phase\":7}}\n{"), 0)

@@ -5,6 +5,7 @@ package conflist
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,21 +16,21 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// confMode keeps what the primary's conf may hold to root.
+// confMode is restrictive because the primary configuration may contain secrets.
 const confMode fs.FileMode = 0o600
 
-// seen is what one look at the disk found.
-type seen struct {
-	own     []byte // the published file, nil = none that can be read
+// snapshot is the result of one directory scan.
+type snapshot struct {
+	own     []byte // the published file; nil if missing or unreadable
 	mode    fs.FileMode
-	earlier string // the file that the runtime takes before the published one, "" = none
+	earlier string // a file that the runtime prefers to the published one, if any
 	files   []File
-	err     error // why the directory cannot be read
+	err     error // from reading the directory
 }
 
-// look reads the published file and all that may be the primary.
-func (o Options) look() seen {
-	var s seen
+// scan reads the published file and the candidates for the primary.
+func (o Options) scan() snapshot {
+	var s snapshot
 	root, err := os.OpenRoot(o.ConfDir)
 	if err != nil {
 		s.err = err
@@ -41,7 +42,7 @@ func (o Options) look() seen {
 	defer root.Close()
 	if info, err := root.Lstat(o.ConfName); err == nil {
 		s.mode = info.Mode()
-		// What cannot be read is none that the runtime could use, and is replaced.
+		// An unreadable file is useless to the runtime and gets replaced.
 		s.own, _ = hostfiles.ReadRegular(root, o.ConfName, 2*netconf.MaxBytes)
 	}
 	names, err := confNames(root)
@@ -62,7 +63,7 @@ func (o Options) look() seen {
 	return s
 }
 
-// confNames lists what libcni takes for confs, in its order.
+// confNames lists the configuration files in the order in which libcni does.
 func confNames(root *os.Root) ([]string, error) {
 	dir, err := root.Open(".")
 	if err != nil {
@@ -80,8 +81,7 @@ func confNames(root *os.Root) ([]string, error) {
 	return names, err
 }
 
-// candidates reads files with the plugins of their sub-directories. One that is not there
-// is left out.
+// candidates reads the existing files among paths, with their subdirectory plugins.
 func candidates(paths ...string) []File {
 	var all []File
 	for _, path := range paths {
@@ -103,4 +103,25 @@ func candidates(paths ...string) []File {
 		all = append(all, f)
 	}
 	return all
+}
+
+// PluginConf reads the conflist at path and returns what a runtime would pass to its first plugin.
+func PluginConf(path string) ([]byte, error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	list, err := netconf.ParseObject(b)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	raw, _ := list.Get("plugins")
+	plugins := objects(raw)
+	if len(plugins) == 0 {
+		return nil, fmt.Errorf("%s has no plugins", path)
+	}
+	for _, key := range []string{"name", "cniVersion"} {
+		plugins[0].Set(key, netconf.String(stringField(list, key)))
+	}
+	return plugins[0].Bytes(), nil
 }

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package netdriver
 
 import (
 	"context"
@@ -19,13 +19,13 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// fakeRecords are the records of one pod.
+// fakeRecords holds the records of one pod.
 type fakeRecords struct {
 	notify func(string)
 
 	mu  sync.Mutex
 	all []*recordwatch.Sandbox
-	now []*recordwatch.Sandbox // what Refresh sees; nil: all
+	now []*recordwatch.Sandbox // if not nil, Refresh reads this instead of all
 }
 
 func (f *fakeRecords) Notify(g func(string)) { f.notify = g }
@@ -64,42 +64,41 @@ func sandboxRecord(id string, undoing bool) *recordwatch.Sandbox {
 	}}
 }
 
-// fakeDetacher notes what comes home.
+// fakeDetacher records the sandboxes that were detached.
 type fakeDetacher struct {
-	mu   sync.Mutex
-	home []string
-	err  error
+	mu       sync.Mutex
+	detached []string
+	err      error
 }
 
 func (f *fakeDetacher) DetachIf(_ context.Context, id string, over func() bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil && over() {
-		f.home = append(f.home, id)
+		f.detached = append(f.detached, id)
 	}
 	return f.err
 }
 
-func (f *fakeDetacher) said() []string {
+func (f *fakeDetacher) calls() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.home)
+	return slices.Clone(f.detached)
 }
 
-// TestEnds: devices come home when a record is being undone or is gone, once; not when its ADD is
-// repeated; and what fails is tried again.
-func TestEnds(t *testing.T) {
+// Devices return once, when the record is being deleted or is gone, but not if the ADD was repeated.
+// Failures are retried.
+func TestTeardown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		records, h := &fakeRecords{}, &fakeDetacher{}
-		e := newEnds(records)
+		e := newTeardown(records)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- e.run(ctx, h, slog.New(slog.DiscardHandler)) }()
+		go e.run(ctx, h, slog.New(slog.DiscardHandler))
 		expect := func(step string, want ...string) {
 			t.Helper()
 			synctest.Wait()
-			if got := h.said(); !slices.Equal(got, want) {
-				t.Errorf("%s: home are %q, want %q", step, got, want)
+			if got := h.calls(); !slices.Equal(got, want) {
+				t.Errorf("%s: detached %q, want %q", step, got, want)
 			}
 		}
 		records.set(sandboxRecord("a", false), sandboxRecord("b", false))
@@ -123,20 +122,20 @@ func TestEnds(t *testing.T) {
 		h.err = errors.New("busy")
 		h.mu.Unlock()
 		records.set()
-		expect("b does not come", "a")
+		expect("detaching b fails", "a")
 		h.mu.Lock()
 		h.err = nil
 		h.mu.Unlock()
 		time.Sleep(detachPause) //nolint:forbidigo // the bubble's time
-		expect("b comes", "a", "b")
+		expect("detaching b is retried", "a", "b")
 		cancel()
-		if err := <-ended; err != nil || len(e.seen) > 0 {
-			t.Errorf("%v; %d pods are remembered", err, len(e.seen))
+		if len(e.seen) > 0 {
+			t.Errorf("%d pods are still tracked", len(e.seen))
 		}
 	})
 }
 
-// slowDetacher waits before what it is asked first.
+// slowDetacher blocks until wait is closed.
 type slowDetacher struct {
 	fakeDetacher
 	wait chan struct{}
@@ -147,14 +146,13 @@ func (s *slowDetacher) DetachIf(ctx context.Context, id string, over func() bool
 	return s.fakeDetacher.DetachIf(ctx, id, over)
 }
 
-// TestEndsMeanwhile: a record comes and goes while the devices of another sandbox are brought home.
-func TestEndsMeanwhile(t *testing.T) {
+// A record appears and disappears while another sandbox is being detached.
+func TestTeardownShortLivedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		records, h := &fakeRecords{}, &slowDetacher{wait: make(chan struct{})}
-		e := newEnds(records)
+		e := newTeardown(records)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- e.run(ctx, h, slog.New(slog.DiscardHandler)) }()
+		go e.run(ctx, h, slog.New(slog.DiscardHandler))
 		records.set(sandboxRecord("a", true))
 		synctest.Wait()
 		records.set(sandboxRecord("a", true), sandboxRecord("b", false))
@@ -162,12 +160,9 @@ func TestEndsMeanwhile(t *testing.T) {
 		records.set()
 		close(h.wait)
 		synctest.Wait()
-		if got := h.said(); !slices.Equal(got, []string{"a", "b"}) || len(e.seen) > 0 {
-			t.Errorf("home are %q; %d pods are remembered", got, len(e.seen))
+		if got := h.calls(); !slices.Equal(got, []string{"a", "b"}) || len(e.seen) > 0 {
+			t.Errorf("detached %q; %d pods are still tracked", got, len(e.seen))
 		}
 		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
 	})
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
-// withHands puts weft-cni where the agent looks for it.
-func (r *rig) withHands() {
+// installPlugin puts weft-cni into cni.binDir.
+func (r *rig) installPlugin() {
 	r.t.Helper()
 	dir := r.config["cni"].(map[string]any)["binDir"].(string)
 	if err := os.Symlink(filepath.Join(r.weft, "weft-cni"), filepath.Join(dir, "weft-cni")); err != nil {
@@ -25,11 +25,11 @@ func (r *rig) withHands() {
 	}
 }
 
-// A record of another boot is undone by the agent, without any call of the runtime on it,
-// once the runtime has run Weft in this boot; the pod that runs now is left alone.
+// The agent cleans up a record from a previous boot once the runtime has called Weft in this boot.
+// Running pods are left alone.
 func TestOrphansAfterAReboot(t *testing.T) {
 	r := newRig(t)
-	r.withHands()
+	r.installPlugin()
 	r.server.Apply(r.pod("old", "neta"))
 	r.server.Apply(r.pod("new", "neta"))
 	r.startReady()
@@ -67,11 +67,10 @@ func TestOrphansAfterAReboot(t *testing.T) {
 	}
 }
 
-// A running pod follows its annotation, and network-status follows the pod; what is invalid
-// changes nothing and is told by an event.
+// A running pod and its network-status follow the annotation. An invalid annotation changes nothing.
 func TestHotPlug(t *testing.T) {
 	r := newRig(t)
-	r.withHands()
+	r.installPlugin()
 	r.server.Apply(r.nad("netb", r.delegate("pc", "10.3.0.7/24", "cniVersion", "1.0.0")))
 	r.server.Apply(r.pod("p", "neta"))
 	r.startReady()
@@ -92,7 +91,7 @@ func TestHotPlug(t *testing.T) {
 	wants("neta,netb", []string{"pc ADD net2"}, eth0, net1, "default/netb net2 10.3.0.7")
 	wants("netb", []string{"pb DEL net1"}, eth0, "default/netb net2 10.3.0.7")
 	r.server.Apply(r.pod("p", "netb,none"))
-	r.await("the owner is told", func() bool {
+	r.await("the failure is reported", func() bool {
 		_, text := r.get("/metrics")
 		return strings.Contains(text, `weft_hotplug_total{outcome="failed"} 1`)
 	})
@@ -104,8 +103,8 @@ func TestHotPlug(t *testing.T) {
 	r.wantClean()
 }
 
-// TestHotPlugWhileTheAgentEnds: a pod is being changed when the agent is told to end, which still has a report
-// to answer and takes no new question. The pod's owner is not told of a failure: the next agent goes on.
+// A hot-plug that is interrupted by shutdown, while a report is still being drained, causes no failure
+// event. The next agent retries it.
 func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	r := newRig(t)
 	cni := r.config["cni"].(map[string]any)
@@ -119,13 +118,13 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	r.server.Apply(r.pod("p", "neta") + "\n---\n" + r.pod("other", "neta"))
 	r.startReady()
 	r.add("p", "neta")
-	r.server.Inject(kubetest.Fault{Verb: "patch", Name: "other", Hang: true})
+	r.server.Inject(kubetest.Error{Verb: "patch", Name: "other", Hang: true})
 	r.server.Apply(r.pod("p", ""))
 	there := func(path string) func() bool {
 		return func() bool { _, err := os.Stat(path); return err == nil }
 	}
 	r.await("the order is given", there(ordered))
-	other := r.call("ADD", "other", asks("neta"))
+	other := r.call("ADD", "other", podAnnotations("neta"))
 	if err := other.Start(); err != nil {
 		t.Fatal(err)
 	}

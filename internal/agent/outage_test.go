@@ -20,13 +20,13 @@ import (
 
 // TestServerAway: while the API server is away, plans come from the caches and ADDs
 // succeed; the status is written when it is back. The process stays the same.
-func TestServerAway(t *testing.T) {
+func TestAPIServerUnavailable(t *testing.T) {
 	r := newRig(t)
 	cni, _ := r.config["cni"].(map[string]any)
 	cni["statusTimeout"] = "200ms"
 	r.server.Apply(r.pod("web", "neta"))
 	p := r.startReady()
-	r.server.Inject(kubetest.Fault{Drop: true})
+	r.server.Inject(kubetest.Error{Drop: true})
 	r.add("web", "neta")
 	if got := r.status("web"); got != nil {
 		t.Errorf("status %q without a server", got)
@@ -43,20 +43,19 @@ func TestServerAway(t *testing.T) {
 	}
 }
 
-// TestServerComesLater: the agent starts without an API server, with the conf of its last
-// life in place; an ADD in its first moments waits rather than fails.
+// After a restart without an API server, an early ADD waits for the caches instead of failing.
 func TestServerComesLater(t *testing.T) {
 	r := newRig(t)
 	r.server.Apply(r.pod("web", "neta"))
 	r.startReady()
 	r.stop()
-	r.server.Inject(kubetest.Fault{Status: 503})
+	r.server.Inject(kubetest.Error{Status: 503})
 	r.start()
 	r.await("the planner listens", func() bool {
 		n := r.node()
 		return len(n.Conditions) > 0 && condition(n, "planner_listening") && !n.Ready
 	})
-	cmd := r.call("ADD", "web", asks("neta"))
+	cmd := r.call("ADD", "web", podAnnotations("neta"))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -70,14 +69,14 @@ func TestServerComesLater(t *testing.T) {
 
 // TestAgentGoesDuringADD: an agent that ends, or is killed, between the plan and the report
 // of an ADD undoes no pod: the next agent writes the status.
-func TestAgentGoesDuringADD(t *testing.T) {
+func TestAgentStopsDuringADD(t *testing.T) {
 	for name, end := range map[string]func(*rig){"stopped": (*rig).stop, "killed": (*rig).kill} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			r.server.Apply(r.pod("web", "slow") + "\n---\n" +
 				r.nad("slow", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "sleep", map[string]any{"ADD": "1s"})))
 			r.startReady()
-			cmd := r.call("ADD", "web", asks("slow"))
+			cmd := r.call("ADD", "web", podAnnotations("slow"))
 			var out strings.Builder
 			cmd.Stdout, cmd.Stderr = &out, &out
 			if err := cmd.Start(); err != nil {
@@ -99,8 +98,8 @@ func TestAgentGoesDuringADD(t *testing.T) {
 	}
 }
 
-// TestKilledAmongPods: the agent is killed while pods come and go, and started again: all
-// calls succeed in the end, each status is right, nothing is left.
+// The agent is killed and restarted while pods are added and deleted. All calls eventually succeed,
+// every status is written and nothing leaks.
 func TestKilledAmongPods(t *testing.T) {
 	const pods = 12
 	r := newRig(t)
@@ -114,7 +113,7 @@ func TestKilledAmongPods(t *testing.T) {
 	each := func(verb string, annotations map[string]string) {
 		for i := range pods {
 			calls.Go(func() {
-				for range 200 { // as the kubelet tries again
+				for range 200 { // retry like the kubelet
 					cmd := r.call(verb, fmt.Sprintf("pod%d", i), annotations)
 					if cmd.Run() == nil {
 						return
@@ -124,7 +123,7 @@ func TestKilledAmongPods(t *testing.T) {
 			})
 		}
 	}
-	each("ADD", asks("neta"))
+	each("ADD", podAnnotations("neta"))
 	r.await("the first plugin runs", func() bool { return r.read(r.log) != "" })
 	r.kill()
 	r.startReady()
@@ -143,8 +142,7 @@ func TestKilledAmongPods(t *testing.T) {
 	}
 }
 
-// TestTwoAgents: a second agent of the node says why it does not start, and takes nothing
-// from the first.
+// A second agent on the node exits with an explanation and does not disturb the first.
 func TestTwoAgents(t *testing.T) {
 	r := newRig(t)
 	r.startReady()
@@ -161,7 +159,7 @@ func TestTwoAgents(t *testing.T) {
 	}
 }
 
-// TestConfRestored: another tool takes the published conf away, and the primary breaks.
+// The conflist is restored after a rename and survives an invalid primary.
 func TestConfRestored(t *testing.T) {
 	r := newRig(t)
 	r.startReady()
@@ -173,7 +171,7 @@ func TestConfRestored(t *testing.T) {
 	primary := filepath.Join(r.confDir(), "10-primary.conflist")
 	good := r.read(primary)
 	r.write(primary, "{")
-	r.await("the fault is told", func() bool {
+	r.await("readyz names the error", func() bool {
 		code, text := r.get("/readyz")
 		return code == 503 && strings.Contains(text, "primary_conf: ")
 	})

@@ -1,31 +1,27 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package agent
+package debugview
 
 import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/informers"
 )
 
 // Networks implements debug.View.
-func (v view) Networks() []debug.Network {
-	used := v.uses()
+func (v *View) Networks() []debug.Network {
+	used := v.podsByNetwork()
 	var all []debug.Network
-	for _, n := range v.cluster.NADs() {
+	for _, n := range v.Cluster.NADs() {
 		d := network(n)
 		d.Pods = len(used[n.Namespace+"/"+n.Name])
 		delete(used, n.Namespace+"/"+n.Name)
@@ -42,10 +38,10 @@ func (v view) Networks() []debug.Network {
 	return all
 }
 
-// uses maps each network to the UIDs of the pods that have an attachment to it.
-func (v view) uses() map[string]map[string]bool {
+// podsByNetwork maps each network to the UIDs of the pods attached to it.
+func (v *View) podsByNetwork() map[string]map[string]bool {
 	used := map[string]map[string]bool{}
-	for _, s := range v.observer.Sandboxes() {
+	for _, s := range v.Records.Sandboxes() {
 		for i := range s.Attachments {
 			a := &s.Attachments[i]
 			if a.Undone {
@@ -70,16 +66,15 @@ func network(n *informers.NAD) debug.Network {
 	case n.Broken != "":
 		return d
 	case n.Outline != "":
-		_ = json.Unmarshal([]byte(n.Outline), &o) // this process wrote it
-	case n.Config != "": // else it is in a file, or of more than an outline has room for
+		_ = json.Unmarshal([]byte(n.Outline), &o) // produced by Outline
+	case n.Config != "": // otherwise the config is in a file, or its outline was too large to cache
 		o = outlineOf(n.Config)
 	}
 	d.Types, d.IPAM, d.Problem = o.Types, o.IPAM, o.Problem
 	return d
 }
 
-// networkOutline is what is shown of a configuration, in the form in which it outlives one that is
-// not kept.
+// networkOutline summarizes a NAD config. The cache keeps it in place of a large config.
 type networkOutline struct {
 	Types   []string `json:"t,omitempty"`
 	IPAM    []string `json:"i,omitempty"`
@@ -100,48 +95,16 @@ func outlineOf(config string) (o networkOutline) {
 	return o
 }
 
-// maxProblem bounds the fault of a configuration that is not kept, in bytes.
+// maxProblem limits the error text in a cached outline, in bytes.
 const maxProblem = 512
 
-// outline implements informers.Config.Outline.
-func outline(config string) string {
+// Outline implements informers.Config.Outline.
+func Outline(config string) string {
 	o := outlineOf(config)
 	o.Problem = cnierr.Bound(o.Problem, maxProblem)
 	b, err := json.Marshal(o)
 	if err != nil {
-		return "" // texts alone: cannot fail
+		return "" // unreachable: the struct holds only strings
 	}
 	return string(b)
-}
-
-func (a *Agent) confPath() string { return filepath.Join(a.cfg.CNI.ConfDir, a.cfg.CNI.ConfName) }
-
-// conf is the published configuration as a runtime hands it to the plugin.
-func (v view) conf() (*netconf.Conf, error) {
-	b, err := os.ReadFile(v.confPath())
-	if err != nil {
-		return nil, v.noConf(fmt.Errorf("%w: %w", errNotPublished, err))
-	}
-	plugin, err := onlyPlugin(b)
-	if err != nil {
-		return nil, v.noConf(err)
-	}
-	plugin.Set("name", netconf.String(conflist.Name))
-	plugin.Set("cniVersion", netconf.String(conflist.Version))
-	conf, _, err := netconf.Parse(plugin.Bytes())
-	return conf, err
-}
-
-// onlyPlugin is the one plugin of a published configuration.
-func onlyPlugin(b []byte) (*netconf.Object, error) {
-	list, err := netconf.ParseObject(b)
-	if err != nil {
-		return nil, err
-	}
-	raw, _ := list.Get("plugins")
-	plugins, err := netconf.Elements(raw)
-	if err != nil || len(plugins) != 1 {
-		return nil, errNotPublished
-	}
-	return netconf.ParseObject(plugins[0])
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -20,9 +21,9 @@ import (
 	"github.com/weftnet/weft/internal/logs/logstest"
 )
 
-// TestInside: the agent in this process, so that the race detector sees it, asked from all
-// sides while pods come and go; afterwards nothing of it runs.
-func TestInside(t *testing.T) {
+// TestInProcess runs the agent in the test process, for the race detector and the goroutine leak
+// check, and queries it while pods are added and deleted.
+func TestInProcess(t *testing.T) {
 	const pods = 8
 	r := newRig(t)
 	path := filepath.Join(r.dir, "agent.yaml")
@@ -60,7 +61,7 @@ func TestInside(t *testing.T) {
 				case <-over:
 					c.Close()
 					return
-				default:
+				case <-time.After(time.Millisecond):
 				}
 			}
 		})
@@ -70,7 +71,7 @@ func TestInside(t *testing.T) {
 		r.server.Apply(r.pod(pod, "neta"))
 		work.Go(func() {
 			for _, verb := range []string{"ADD", "DEL"} {
-				if err := r.call(verb, pod, asks("neta")).Run(); err != nil {
+				if err := r.call(verb, pod, podAnnotations("neta")).Run(); err != nil {
 					t.Errorf("%s of %s: %v", verb, pod, err)
 				}
 			}

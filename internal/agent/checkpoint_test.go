@@ -12,10 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestDeletedWhileAway: while the agent is away a pod's sandbox is deleted and its owner asks for
-// another network. When the agent is back the next sandbox has its own entries, those that others
-// wrote, and none of its predecessor's, however the agent ended. Without what it left they stay.
-func TestDeletedWhileAway(t *testing.T) {
+// While the agent is down, a pod's sandbox is deleted and its annotation changes. With a valid
+// checkpoint the old entries are removed; without one they stay. Other writers' entries always stay.
+func TestSandboxDeletedWhileAgentDown(t *testing.T) {
 	const foreign, stale = "others/netx foo9 ", "default/neta net1 10.2.0.7"
 	for name, c := range map[string]struct {
 		end  func(r *rig, file string)
@@ -23,7 +22,7 @@ func TestDeletedWhileAway(t *testing.T) {
 	}{
 		"stopped": {func(r *rig, _ string) { r.stop() }, []string{foreign}},
 		"killed": {func(r *rig, file string) {
-			r.await("it is put down", func() bool {
+			r.await("the checkpoint is saved", func() bool {
 				b, err := os.ReadFile(file)
 				return err == nil && strings.Contains(string(b), "default/neta")
 			})
@@ -49,7 +48,7 @@ func TestDeletedWhileAway(t *testing.T) {
 			r.del("web")
 			r.server.Annotate("default", "web", networksKey, "netc@foo0")
 			r.startReady()
-			cmd := r.call("ADD", "web", asks("netc@foo0"))
+			cmd := r.call("ADD", "web", podAnnotations("netc@foo0"))
 			for i, v := range cmd.Env {
 				cmd.Env[i] = strings.ReplaceAll(v, "cid-web", "cid-next")
 			}

@@ -22,23 +22,23 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 )
 
-// runner is one pod that runs with the network ns/neta, what its annotation asks for, and hands that answer.
+// runner fakes one running pod attached to ns/neta, and the Runner.
 type runner struct {
 	begin time.Time
 
-	mu      sync.Mutex // guards what follows
-	sandbox *recordwatch.Sandbox
-	others  []*recordwatch.Sandbox
-	asked   string
-	ends    bool // the pod has ended, or is about to
-	answer  func() (apply.Answer, error)
-	orders  []string // task and time
-	told    []string // reason and message
+	mu         sync.Mutex // guards what follows
+	sandbox    *recordwatch.Sandbox
+	others     []*recordwatch.Sandbox
+	annotation string
+	ends       bool // the pod has ended, or is about to
+	answer     func() (apply.Answer, error)
+	requests   []string // task and time
+	events     []string // reason and message
 }
 
-func newRunner(asked string) *runner {
+func newRunner(annotation string) *runner {
 	return &runner{
-		asked: asked, answer: func() (apply.Answer, error) { return apply.Answer{Outcome: apply.Done}, nil },
+		annotation: annotation, answer: func() (apply.Answer, error) { return apply.Answer{Outcome: apply.Done}, nil },
 		sandbox: &recordwatch.Sandbox{
 			Sandbox: &record.Sandbox{
 				Key: "c-eth0", Finished: true, Body: record.Body{Host: "host"},
@@ -71,11 +71,11 @@ func (r *runner) Do(_ context.Context, host string, o apply.Order) (apply.Answer
 	if host != "host" || o.Key != "c-eth0" || !o.Begun.Equal(time.Unix(1, 0)) {
 		at += " of another"
 	}
-	r.orders = append(r.orders, at)
+	r.requests = append(r.requests, at)
 	return r.answer()
 }
 
-// has makes the record another one, of these networks and the interfaces that were asked for.
+// has replaces the secondary attachments with pairs of network and requested interface.
 func (r *runner) has(pairs ...string) {
 	now := *r.sandbox
 	inner := *now.Sandbox
@@ -91,64 +91,64 @@ func (r *runner) has(pairs ...string) {
 func (r *runner) ask(networks string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.asked = networks
+	r.annotation = networks
 }
 
-// follow runs a Keeper for the pod for a time; steps are called with it one after the other.
-func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Keeper)) map[string]uint64 {
+// follow runs hot-plug and calls the steps at intervals of d.
+func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Applier)) map[string]uint64 {
 	t.Helper()
 	r.begin = time.Now()
-	k := applier.New(applier.Options{
-		Hands: r, Records: r,
-		Asked: func(ref planner.PodRef) (string, bool) {
+	a := applier.New(applier.Options{
+		Runner: r, Records: r,
+		Requested: func(ref planner.PodRef) (string, bool) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			return r.asked, !r.ends && ref == planner.PodRef{Namespace: "ns", Name: "p", UID: "u"}
+			return r.annotation, !r.ends && ref == planner.PodRef{Namespace: "ns", Name: "p", UID: "u"}
 		},
-		Tell: func(_ planner.PodRef, e planner.Event) {
+		Emit: func(_ planner.PodRef, e planner.Event) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.told = append(r.told, e.Reason+": "+e.Message)
+			r.events = append(r.events, e.Reason+": "+e.Message)
 		},
 	}, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if err := k.RunPlug(ctx); err != nil {
+		if err := a.RunHotPlug(ctx); err != nil {
 			t.Error(err)
 		}
 	})
 	for _, step := range steps {
 		time.Sleep(d) //nolint:forbidigo // the bubble's clock
-		step(k)
+		step(a)
 	}
 	time.Sleep(d) //nolint:forbidigo // the bubble's clock
 	cancel()
 	wg.Wait()
-	return k.Plugs()
+	return a.HotPlugCounts()
 }
 
-func (r *runner) want(t *testing.T, orders, told []string) {
+func (r *runner) want(t *testing.T, requests, events []string) {
 	t.Helper()
-	if diff := cmp.Diff(orders, r.orders); diff != "" {
+	if diff := cmp.Diff(requests, r.requests); diff != "" {
 		t.Errorf("orders (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff(told, r.told); diff != "" {
+	if diff := cmp.Diff(events, r.events); diff != "" {
 		t.Errorf("told (-want +got):\n%s", diff)
 	}
 }
 
-// Who has what is asked for is left alone, and so is a pod that is not to be changed now.
-func TestNobodyIsChanged(t *testing.T) {
+// A pod is left alone if it matches its annotation or cannot be changed now.
+func TestNoHotPlugNeeded(t *testing.T) {
 	for name, edit := range map[string]func(*runner){
 		"has what it asks for": func(*runner) {},
-		"asks by another form": func(r *runner) { r.asked = `[{"name":"neta","namespace":"ns","mac":"02:00:00:00:00:07"}]` },
-		"ends":                 func(r *runner) { r.asked, r.ends = "netb", true },
-		"its ADD is not over":  func(r *runner) { r.asked, r.sandbox.Finished = "netb", false },
-		"is being undone":      func(r *runner) { r.asked, r.sandbox.Undoing = "netb", true },
-		"of another boot":      func(r *runner) { r.asked, r.sandbox.Dead = "netb", true },
-		"before hot-plug":      func(r *runner) { r.asked, r.sandbox.Body.Host = "netb", "" },
-		"of no pod":            func(r *runner) { r.asked, r.sandbox.PodName = "netb", "" },
+		"asks by another form": func(r *runner) { r.annotation = `[{"name":"neta","namespace":"ns","mac":"02:00:00:00:00:07"}]` },
+		"ends":                 func(r *runner) { r.annotation, r.ends = "netb", true },
+		"its ADD is not over":  func(r *runner) { r.annotation, r.sandbox.Finished = "netb", false },
+		"is being undone":      func(r *runner) { r.annotation, r.sandbox.Undoing = "netb", true },
+		"of another boot":      func(r *runner) { r.annotation, r.sandbox.Dead = "netb", true },
+		"before hot-plug":      func(r *runner) { r.annotation, r.sandbox.Body.Host = "netb", "" },
+		"of no pod":            func(r *runner) { r.annotation, r.sandbox.PodName = "netb", "" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -161,7 +161,7 @@ func TestNobodyIsChanged(t *testing.T) {
 	}
 }
 
-// A sandbox that is being deleted was begun later, by a clock that was set back.
+// After the clock is set back, a sandbox that is being deleted looks like the newest.
 func TestClockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("netb")
@@ -170,17 +170,17 @@ func TestClockSetBack(t *testing.T) {
 		inner.Key, inner.Finished, inner.Deletes = "old-eth0", false, 1
 		r.others = append(r.others, &was)
 		r.follow(t, time.Minute)
-		if len(r.orders) == 0 {
-			t.Error("no order is given")
+		if len(r.requests) == 0 {
+			t.Error("no apply request was sent")
 		}
 	})
 }
 
-// Whoever asks for something else gets it, and an order that was carried out is not given again.
+// Each kind of annotation change causes exactly one request.
 func TestChangedOnce(t *testing.T) {
 	for name, tt := range map[string]struct {
-		asked string
-		gets  []string // network and asked interface
+		annotation string
+		gets       []string // network and asked interface
 	}{
 		"one more":             {"neta,netb", []string{"ns/neta", "", "ns/netb", ""}},
 		"a second time":        {"neta,neta", []string{"ns/neta", "", "ns/neta", ""}},
@@ -190,7 +190,7 @@ func TestChangedOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRunner(tt.asked)
+				r := newRunner(tt.annotation)
 				r.answer = func() (apply.Answer, error) {
 					r.has(tt.gets...)
 					return apply.Answer{Outcome: apply.Done, Attached: []string{"x"}}, nil
@@ -204,44 +204,44 @@ func TestChangedOnce(t *testing.T) {
 	}
 }
 
-// Several changes at once are one order, half a second after the last.
+// A burst of changes causes one request, half a second after the last.
 func TestChangesSettle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta")
-		change := func(to string) func(*applier.Keeper) {
-			return func(k *applier.Keeper) { r.ask(to); k.Wake() }
+		change := func(to string) func(*applier.Applier) {
+			return func(a *applier.Applier) { r.ask(to); a.Wake() }
 		}
-		r.follow(t, 300*time.Millisecond, change("netb"), change("netc"), change("netd"), func(*applier.Keeper) {}, func(*applier.Keeper) {})
+		r.follow(t, 300*time.Millisecond, change("netb"), change("netc"), change("netd"), func(*applier.Applier) {}, func(*applier.Applier) {})
 		r.want(t, []string{"plug 1.4s"}, nil)
 	})
 }
 
-// Changes that never end, of this pod or of others, keep nobody waiting.
+// A constant stream of changes cannot postpone hot-plug indefinitely.
 func TestChangesThatNeverEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta")
-		steps := []func(*applier.Keeper){func(k *applier.Keeper) { r.ask("netb"); k.Wake() }}
+		steps := []func(*applier.Applier){func(a *applier.Applier) { r.ask("netb"); a.Wake() }}
 		for range 30 {
-			steps = append(steps, (*applier.Keeper).Wake)
+			steps = append(steps, (*applier.Applier).Wake)
 		}
 		r.follow(t, 300*time.Millisecond, steps...)
-		if len(r.orders) == 0 || r.orders[0] != "plug 2.3s" {
-			t.Errorf("orders %q", r.orders)
+		if len(r.requests) == 0 || r.requests[0] != "plug 2.3s" {
+			t.Errorf("orders %q", r.requests)
 		}
 	})
 }
 
-// What fails is told to the pod's owner and tried again with pauses that grow; a new annotation is tried at once.
-func TestFailuresAreToldAndTriedAgain(t *testing.T) {
+// A failure emits an event and backs off. A new annotation resets the backoff.
+func TestHotPlugFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta,netb")
 		r.answer = func() (apply.Answer, error) {
 			return apply.Answer{Outcome: apply.Done, Failed: []string{"network ns/netb: is not attached: no"}}, nil
 		}
-		counts := r.follow(t, 55*time.Second, func(k *applier.Keeper) {
+		counts := r.follow(t, 55*time.Second, func(a *applier.Applier) {
 			r.ask(",,@")
 			r.answer = func() (apply.Answer, error) { return apply.Answer{}, errors.New("annotation is invalid (code 7)") }
-			k.Wake()
+			a.Wake()
 		})
 		const failed, invalid = "FailedAddInterface: network ns/netb: is not attached: no", "FailedAddInterface: annotation is invalid (code 7)"
 		r.want(t, []string{"plug 0s", "plug 10s", "plug 30s", "plug 55.5s", "plug 1m10s", "plug 1m30s"},
@@ -252,16 +252,16 @@ func TestFailuresAreToldAndTriedAgain(t *testing.T) {
 	})
 }
 
-// A changed MAC or address is told once, and nothing is done about it (docs/development/cni-rules.md rule 12).
-func TestWhatCannotChangeIsTold(t *testing.T) {
+// A changed MAC or IP address is not applied and causes one event.
+func TestImmutableFieldEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta")
 		r.answer = func() (apply.Answer, error) {
 			return apply.Answer{Outcome: apply.Done, Changed: []string{"mac stays"}}, nil
 		}
-		r.follow(t, 55*time.Second, func(k *applier.Keeper) {
+		r.follow(t, 55*time.Second, func(a *applier.Applier) {
 			r.ask(`[{"name":"neta","mac":"02:00:00:00:00:07"}]`)
-			k.Wake()
+			a.Wake()
 		})
 		r.want(t, []string{"plug 55.5s"}, []string{"QuestionableNetworks: mac stays"})
 	})

@@ -1,0 +1,113 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package debugview
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/host/slots"
+)
+
+// Top implements debug.TopView.
+func (v *View) Top() debug.Top {
+	t := debug.Top{
+		Lanes: v.slotUsage(), Records: counts(v.Records.Counts().ByState()), Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
+	}
+	sandboxes := v.Records.Sandboxes()
+	t.Attachments, t.Moving = attachmentProgress(sandboxes)
+	for _, c := range v.Recent.Calls() {
+		t.Calls = append(t.Calls, debug.Calls{
+			Name: c.Name, Total: c.Total, TotalFailed: c.TotalFailed, Seconds: c.Span.Seconds(),
+			Count: c.Count, Failed: c.Failed, P50: c.P50.Seconds(), P99: c.P99.Seconds(), Max: c.Max.Seconds(),
+		})
+	}
+	for _, f := range v.Recent.Failures() {
+		t.Faults = append(t.Faults, debug.LastFault(f))
+	}
+	for _, r := range v.Applier.Retries() {
+		out := debug.Resting{Record: string(r.Key), Tries: r.Tries, Next: r.Until, Why: r.Reason}
+		if s, ok := v.Records.Sandbox(r.Key); ok && s.PodName != "" {
+			out.Pod = s.PodNamespace + "/" + s.PodName
+		}
+		t.Resting = append(t.Resting, out)
+	}
+	if v.Devices != nil {
+		t.Driver = true
+		for _, d := range v.Devices() {
+			t.Devices = append(t.Devices, debug.DeviceCount(d))
+		}
+	}
+	if v.VMIs != nil {
+		differ, known := v.VMIs()
+		t.VMs = &debug.VMCount{Known: known, Differing: differ}
+	}
+	return t
+}
+
+// slotUsage reads the concurrency slots, with the limit that the published configuration sets.
+func (v *View) slotUsage() debug.Lanes {
+	dir, limit := v.Config.StateDir, 0
+	if conf, err := v.conf(); err == nil {
+		dir, limit = conf.StateDir, conf.DelegateLimit
+	}
+	u, err := slots.Look(dir, limit)
+	l := debug.Lanes{Limit: u.Limit, Kept: u.Kept, InUse: u.InUse, Waiting: u.Waiting, WaitingUrgent: u.WaitingUrgent}
+	if err != nil {
+		l.Fault = err.Error()
+	}
+	return l
+}
+
+// attachmentProgress counts attachments by phase and lists those not yet deleted: unfinished ones
+// first, oldest first, then finished ones, newest first.
+func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debug.Moving) {
+	phases := map[debug.Phase]uint64{}
+	var all []debug.Moving
+	for _, s := range sandboxes {
+		shown := sandbox(s)
+		for i, a := range shown.Attachments {
+			phases[a.Phase]++
+			if a.Phase == debug.PhaseUndone {
+				continue
+			}
+			m := debug.Moving{
+				Namespace: s.PodNamespace, Pod: s.PodName, Interface: a.Interface, Network: a.Network, Phase: a.Phase, Since: a.Since,
+				Device: a.Device, Dead: s.Dead,
+			}
+			if i < len(s.Steps) && a.Phase != debug.PhaseDone {
+				m.Plugin = s.Steps[i].Plugin
+			}
+			if m.Since.IsZero() {
+				m.Since = s.Begun
+			}
+			all = append(all, m)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b debug.Moving) int {
+		switch doneA, doneB := a.Phase == debug.PhaseDone, b.Phase == debug.PhaseDone; {
+		case doneA && doneB:
+			return b.Since.Compare(a.Since)
+		case doneA:
+			return 1
+		case doneB:
+			return -1
+		}
+		return a.Since.Compare(b.Since)
+	})
+	return counts(phases), all
+}
+
+// counts returns the non-zero entries, sorted by name.
+func counts[K ~string, N int | uint64](numbers map[K]N) []debug.Count {
+	var all []debug.Count
+	for _, name := range slices.Sorted(maps.Keys(numbers)) {
+		if n := numbers[name]; n != 0 {
+			all = append(all, debug.Count{Name: string(name), Count: uint64(n)})
+		}
+	}
+	return all
+}

@@ -1,0 +1,345 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package netdriver assembles the DRA network driver and connects it to the CNI side of the agent:
+// the planner gets a pod's claimed devices from it, and a CNI DEL returns them to the host.
+//
+// It is above both internal/cni and internal/dra, which do not import each other. Its errors never
+// stop the agent or affect pods without claims; they are logged and retried.
+package netdriver
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/dynamic-resource-allocation/kubeletplugin"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/agent/config"
+	"github.com/weftnet/weft/internal/agent/metrics"
+	"github.com/weftnet/weft/internal/agent/readiness"
+	"github.com/weftnet/weft/internal/agent/recent"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/dra/claim"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/driver"
+	"github.com/weftnet/weft/internal/dra/dummy"
+	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/handover/nri"
+	"github.com/weftnet/weft/internal/dra/kubelet"
+	"github.com/weftnet/weft/internal/dra/publish"
+	"github.com/weftnet/weft/internal/dra/sriov"
+	"github.com/weftnet/weft/internal/dra/state"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/kube/claims"
+	"github.com/weftnet/weft/internal/kube/events"
+	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/nodeconfig"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// Kernel is the part of package kernel that the driver uses. Tests substitute a fake.
+type Kernel interface {
+	Functions() ([]kernel.Function, error)
+	Function(addr kernel.PCIAddr) (kernel.Function, error)
+	SetNumVFs(pf kernel.PCIAddr, n int) error
+	Links(ns kernel.Namespace) ([]kernel.Link, error)
+	Link(ns kernel.Namespace, name string) (kernel.Link, error)
+	LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error)
+	LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error)
+	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
+	SetUp(ns kernel.Namespace, index int, up bool) error
+	Rename(ns kernel.Namespace, index int, name string) error
+	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
+	AddDummy(ns kernel.Namespace, name string) (kernel.Link, error)
+	Remove(ns kernel.Namespace, index int) error
+	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
+	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
+	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
+	NamespaceID(path string) (uint64, error)
+	Watch(ctx context.Context, changed func()) error
+	Close() error
+}
+
+// Driver serves the ResourceClaims of one node.
+type Driver struct {
+	cfg      config.Config
+	cluster  *informers.Cluster
+	records  *recordwatch.Observer
+	ready    *readiness.Tracker
+	metrics  *metrics.Driver
+	recent   *recent.Recent
+	log      *slog.Logger
+	store    *state.Store
+	teardown *teardown
+	open     func(sysfs string) (Kernel, error)
+
+	recovered chan struct{} // closed once the claims prepared before this start are loaded
+	once      sync.Once
+
+	mu         sync.Mutex
+	components *components // nil until Run has built them
+}
+
+// components are the parts of the driver that hold open files or API clients.
+type components struct {
+	claims    *claim.Claims
+	events    *events.Recorder
+	handover  *handover.Handover
+	driver    *driver.Driver
+	follower  *nodeconfig.Follower
+	nri       *nri.Plugin
+	managers  map[device.ManagerType]device.Manager
+	pfRecords *sriov.Records
+	host      Kernel
+}
+
+// Options are the parts of the agent that the driver shares.
+type Options struct {
+	Config  config.Config
+	Cluster *informers.Cluster
+	Records *recordwatch.Observer
+	Ready   *readiness.Tracker
+	Metrics *metrics.Metrics
+	Recent  *recent.Recent
+}
+
+// New returns a Driver. It does not touch the node before Run.
+func New(o Options, log *slog.Logger) (*Driver, error) {
+	store, err := state.New(log, device.SRIOV, device.Dummy)
+	if err != nil {
+		return nil, fmt.Errorf("create the network driver's tables: %w", err)
+	}
+	d := &Driver{
+		cfg: o.Config, cluster: o.Cluster, records: o.Records, ready: o.Ready, recent: o.Recent, log: log, store: store,
+		teardown: newTeardown(o.Records), recovered: make(chan struct{}),
+		open: func(sysfs string) (Kernel, error) { return kernel.Open(sysfs) },
+	}
+	d.metrics = o.Metrics.Driver(metrics.DriverSources{Devices: d.DeviceCounts})
+	return d, nil
+}
+
+func (d *Driver) String() string { return "network driver" }
+
+// UseKernel replaces the real kernel with k. Call it before Run.
+func (d *Driver) UseKernel(k Kernel) {
+	d.open = func(string) (Kernel, error) { return k, nil }
+}
+
+// restartDelay is the pause after a failure, such as a missing state directory or sysfs mount.
+const restartDelay = 30 * time.Second
+
+// Run serves claims until ctx is canceled.
+func (d *Driver) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		r, err := d.build()
+		if err == nil {
+			d.run(ctx, r)
+			return nil
+		}
+		d.log.Error("cannot start the network driver; retrying", "error", err, "next", restartDelay)
+		d.ready.Set(readiness.NetworkDriver, false, err.Error())
+		wake.Pause(ctx, restartDelay)
+	}
+	return nil
+}
+
+// run runs the components and restarts any that exits early.
+func (d *Driver) run(ctx context.Context, r *components) {
+	d.mu.Lock()
+	d.components = r
+	d.mu.Unlock()
+	var parts sync.WaitGroup
+	parts.Go(func() { d.teardown.run(ctx, r.handover, d.log) })
+	for _, part := range []interface {
+		fmt.Stringer
+		Run(context.Context) error
+	}{r.driver, r.follower, r.claims, r.handover, r.nri} {
+		parts.Go(func() {
+			for ctx.Err() == nil {
+				err := part.Run(ctx)
+				if ctx.Err() != nil {
+					return
+				}
+				d.log.Error("network driver component exited; restarting it", "part", part.String(), "error", err, "next", restartDelay)
+				wake.Pause(ctx, restartDelay)
+			}
+		})
+	}
+	parts.Wait()
+	d.close(r.handover, r.claims, r.pfRecords, r.host)
+}
+
+func (d *Driver) close(all ...io.Closer) {
+	for _, c := range all {
+		if err := c.Close(); err != nil {
+			d.log.Warn("cannot close a network driver component", "error", err)
+		}
+	}
+}
+
+// build creates the components. On error it closes the ones already opened.
+func (d *Driver) build() (r *components, err error) {
+	api, err := kubernetes.NewForConfig(d.cluster.Conn())
+	if err != nil {
+		return nil, fmt.Errorf("create API client: %w", err)
+	}
+	r = &components{events: d.cluster.Events()}
+	var open []io.Closer
+	defer func() {
+		if err != nil {
+			d.close(open...)
+		}
+	}()
+	if r.host, err = d.open(d.cfg.NetworkDriver.Sysfs); err != nil {
+		return nil, err
+	}
+	open = append(open, r.host)
+	if r.pfRecords, err = sriov.OpenRecords(d.cfg.StateDir); err != nil {
+		return nil, err
+	}
+	open = append(open, r.pfRecords)
+	vfs, dummies := d.buildManagers(r)
+	r.handover, err = handover.New(handover.Config{
+		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Known: d.recovered,
+		Ready:   func(pod types.UID) error { return r.claims.Ready(pod) },
+		Observe: func(operation string, _ int, took time.Duration, err error) { d.observeCall(operation, took, err) }, Log: d.log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	open = append(open, r.handover)
+	claimAPI := claims.New(api, d.cfg.NodeName)
+	r.claims, err = claim.New(claim.Config{
+		Node: d.cfg.NodeName, Driver: v2alpha1.DefaultDriverName, StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store,
+		API: claimAPI, Events: r.events, Handover: r.handover, Log: d.log,
+		Observe: func(o claim.Outcome) { d.observeCall(o.Call, o.Took, o.Err) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	open = append(open, r.claims)
+	r.driver = d.buildDriver(r, api, claimAPI, vfs, dummies)
+	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, Conn: d.cluster.Conn(), Changed: r.driver.Configure, Log: d.log})
+	if err != nil {
+		return nil, err
+	}
+	r.nri = nri.New(nri.Config{
+		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Hands: guardedHandover{r.handover, d}, Known: d.recovered,
+		Without: d.onMissingDevice(r), Connected: d.onNRIConnection(r), Log: d.log,
+	})
+	return r, nil
+}
+
+// buildDriver creates the component that registers with the kubelet and publishes ResourceSlices.
+func (d *Driver) buildDriver(r *components, api kubernetes.Interface, claimAPI *claims.Client, vfs *sriov.Manager, dummies *dummy.Manager) *driver.Driver {
+	return driver.New(driver.Config{
+		Node: d.cfg.NodeName, StateDir: d.cfg.StateDir, KubeletDir: d.cfg.NetworkDriver.KubeletDir, Client: api, Store: d.store,
+		Kinds: []driver.Kind{
+			{Manager: vfs, Configure: func(c v2alpha1.DeviceManagerConfigs) { vfs.Configure(valueOf(c.SRIOV)) }},
+			{Manager: dummies, Configure: func(c v2alpha1.DeviceManagerConfigs) { dummies.Configure(valueOf(c.Dummy)) }},
+		},
+		Plugin:    func(name string) kubeletplugin.DRAPlugin { return r.claims.Plugin(name) },
+		Recover:   func(ctx context.Context) error { return d.recover(ctx, r) },
+		Elsewhere: claimAPI.Elsewhere,
+		SetStatus: func(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, all []metav1.Condition) error {
+			return r.follower.SetStatus(ctx, of, all)
+		},
+		Observe:    func(o publish.Outcome) { d.metrics.Published(o.Devices, o.Published, o.Took, o.Err) },
+		Registered: d.onRegistration,
+		Log:        d.log,
+	})
+}
+
+// onNRIConnection tracks the NRI connection. With CNI disabled, NRI is the only way to move devices
+// into pods, so a missing connection is reported in the node config's status.
+func (d *Driver) onNRIConnection(r *components) func(bool) {
+	note := func(ok bool) {
+		d.metrics.Runtime(ok)
+		var err error
+		if !ok && !d.cfg.CNI.Enabled {
+			err = fmt.Errorf("not connected, so pods would start without their devices; enable NRI in the container runtime, with socket %s", d.cfg.NetworkDriver.NRISocket)
+		}
+		r.driver.Report("the runtime's NRI", err)
+	}
+	note(false)
+	return note
+}
+
+// onMissingDevice reports a pod that is running without a claimed device.
+func (d *Driver) onMissingDevice(r *components) func(namespace, name, uid string, err error) {
+	return func(namespace, name, uid string, err error) {
+		d.metrics.WithoutDevice()
+		r.events.Event(corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: namespace, Name: name, UID: types.UID(uid)},
+			corev1.EventTypeWarning, "WithoutDevice", "The pod is running without a device that it claimed; recreate the pod. Cause: "+err.Error())
+	}
+}
+
+// buildManagers creates the device managers. Add a new kind of device here.
+func (d *Driver) buildManagers(r *components) (*sriov.Manager, *dummy.Manager) {
+	report := func(kind string) func(string, error) {
+		return func(subject string, err error) {
+			name := kind
+			if subject != "" {
+				name += " " + subject
+			}
+			r.driver.Report(name, err)
+		}
+	}
+	vfs := sriov.New(sriov.Config{
+		Kernel: r.host, Provisioned: r.pfRecords, InUse: d.InUse, Report: report("PF"), Log: d.log,
+		Observe: func(_ int, took time.Duration) { d.metrics.Scanned(string(device.SRIOV), took) },
+	})
+	dummies := dummy.New(dummy.Config{Kernel: r.host, Prepared: d.preparedDummies, Report: report("dummy"), Log: d.log})
+	r.managers = map[device.ManagerType]device.Manager{device.SRIOV: vfs, device.Dummy: dummies}
+	return vfs, dummies
+}
+
+// recover loads the state left by the previous agent: claims first, then handovers.
+func (d *Driver) recover(ctx context.Context, r *components) error {
+	if err := r.claims.Recover(ctx); err != nil {
+		d.ready.Set(readiness.NetworkDriver, false, err.Error())
+		return err
+	}
+	if err := r.handover.Recover(ctx); err != nil {
+		d.log.Warn("cannot return devices of deleted sandboxes to the host yet", "error", err)
+	}
+	d.once.Do(func() { close(d.recovered) })
+	d.ready.Set(readiness.NetworkDriver, true, "")
+	return nil
+}
+
+// onRegistration updates readiness. Early failures are ignored because the kubelet may be restarting.
+func (d *Driver) onRegistration(s kubelet.Status) {
+	d.metrics.Registered(s.Registered)
+	switch {
+	case s.Registered:
+		d.ready.Set(readiness.NetworkDriver, true, "")
+	case s.Degraded:
+		d.ready.Set(readiness.NetworkDriver, false, fmt.Sprintf("cannot register the driver with the kubelet after %d attempts; check networkDriver.kubeletDir: %v", s.Attempts, s.Err))
+	}
+}
+
+// observeCall records a kubelet or runtime call in the metrics and for weft top.
+func (d *Driver) observeCall(call string, took time.Duration, err error) {
+	d.metrics.Call(call, took, err)
+	d.recent.Call("driver "+call, took, err != nil)
+	if err != nil {
+		d.recent.Fail("driver "+call, "", err.Error())
+	}
+}
+
+func valueOf[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}

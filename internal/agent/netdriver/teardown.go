@@ -1,0 +1,163 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netdriver
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// attachments is implemented by *recordwatch.Observer.
+type attachments interface {
+	Notify(f func(podUID string))
+	ByPod(uid string) []*recordwatch.Sandbox
+	Refresh(ctx context.Context, key journal.Key) (*recordwatch.Sandbox, error)
+}
+
+// detacher returns devices to the host. It is implemented by *handover.Handover.
+type detacher interface {
+	DetachIf(ctx context.Context, sandboxID string, over func() bool) error
+}
+
+// teardown returns a sandbox's devices to the host when its CNI record is being deleted or is gone. It
+// has to watch the records because a CNI DEL does not contact the agent.
+type teardown struct {
+	records attachments
+	wake    wake.Signal
+
+	mu      sync.Mutex
+	changed map[string]map[journal.Key]string // container IDs seen since the last pass, by pod UID and record
+
+	// seen is keyed by pod UID. Only run uses it.
+	seen map[string]map[journal.Key]*trackedSandbox
+}
+
+type trackedSandbox struct {
+	id       string
+	detached bool
+}
+
+func newTeardown(records attachments) *teardown {
+	e := &teardown{records: records, wake: wake.New(), changed: map[string]map[journal.Key]string{}, seen: map[string]map[journal.Key]*trackedSandbox{}}
+	records.Notify(e.enqueue)
+	return e
+}
+
+// enqueue copies the pod's sandbox IDs at once, because a record may be gone before run sees it.
+func (e *teardown) enqueue(podUID string) {
+	all := e.records.ByPod(podUID)
+	e.mu.Lock()
+	if e.changed[podUID] == nil {
+		e.changed[podUID] = map[journal.Key]string{}
+	}
+	for _, s := range all {
+		e.changed[podUID][s.Key] = s.Body.Sandbox.ContainerID
+	}
+	e.mu.Unlock()
+	e.wake.Raise()
+}
+
+// The timeout and retry interval for returning one sandbox's devices.
+const (
+	detachTimeout = 10 * time.Second
+	detachPause   = 5 * time.Second
+)
+
+func (e *teardown) run(ctx context.Context, h detacher, log *slog.Logger) {
+	var again <-chan time.Time
+	failed := map[string]bool{}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-e.wake:
+		case <-again:
+		}
+		e.mu.Lock()
+		pods := e.changed
+		e.changed = map[string]map[journal.Key]string{}
+		e.mu.Unlock()
+		for uid, sandboxes := range pods {
+			e.track(uid, sandboxes)
+			failed[uid] = true
+		}
+		pending := slices.Sorted(maps.Keys(failed))
+		failed, again = map[string]bool{}, nil
+		for _, uid := range pending {
+			if err := e.reconcile(ctx, uid, h); err != nil && ctx.Err() == nil {
+				log.Warn("cannot return devices of a deleted sandbox to the host; retrying", "pod_uid", uid, "error", err, "next", detachPause)
+				failed[uid], again = true, time.After(detachPause)
+			}
+		}
+	}
+}
+
+// track adds sandboxes to seen.
+func (e *teardown) track(podUID string, sandboxes map[journal.Key]string) {
+	seen := e.seen[podUID]
+	if seen == nil {
+		seen = map[journal.Key]*trackedSandbox{}
+		e.seen[podUID] = seen
+	}
+	for key, id := range sandboxes {
+		if seen[key] == nil {
+			seen[key] = &trackedSandbox{id: id}
+		}
+	}
+}
+
+// reconcile detaches the pod's tracked sandboxes whose records are being deleted or are gone.
+func (e *teardown) reconcile(ctx context.Context, podUID string, h detacher) (first error) {
+	seen := e.seen[podUID]
+	present := map[journal.Key]bool{}
+	for _, s := range e.records.ByPod(podUID) {
+		end := seen[s.Key]
+		if end == nil {
+			continue // queued for the next pass
+		}
+		if present[s.Key] = true; !s.Undoing {
+			end.detached = false
+			continue
+		}
+		first = cmp.Or(first, e.detach(ctx, s.Key, end, h))
+	}
+	for key, end := range seen {
+		if present[key] {
+			continue
+		}
+		if err := e.detach(ctx, key, end, h); err != nil {
+			first = cmp.Or(first, err)
+			continue
+		}
+		delete(seen, key)
+	}
+	if len(seen) == 0 {
+		delete(e.seen, podUID)
+	}
+	return first
+}
+
+// detach returns a sandbox's devices to the host, unless its ADD has been repeated in the meantime.
+func (e *teardown) detach(ctx context.Context, key journal.Key, end *trackedSandbox, h detacher) error {
+	if end.detached {
+		return nil
+	}
+	within, cancel := context.WithTimeout(ctx, detachTimeout)
+	defer cancel()
+	err := h.DetachIf(within, end.id, func() bool {
+		s, err := e.records.Refresh(within, key)
+		return err == nil && (s == nil || s.Undoing)
+	})
+	end.detached = err == nil
+	return err
+}

@@ -1,0 +1,45 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"encoding/json"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/weftnet/weft/internal/cni/node/applier"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/cni/node/kubepods"
+	"github.com/weftnet/weft/internal/cni/node/podstatus"
+)
+
+func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {
+	return applier.Options{
+		Runner:     applier.Plugin{Binary: filepath.Join(a.cfg.CNI.BinDir, conflist.Type), Conf: a.cfg.ConfPath()},
+		Records:    a.observer,
+		PodState:   pods.State,
+		Requested:  pods.Requested,
+		Emit:       pods.Emit,
+		ResultsDir: applier.DefaultResultsDir,
+	}
+}
+
+func (a *Agent) statusOptions(log *slog.Logger) podstatus.Options {
+	o := podstatus.Options{
+		StatusTimeout: a.cfg.CNI.StatusTimeout,
+		Checkpoint:    podstatus.FileCheckpoint(a.cfg.SocketDir, a.cfg.StateDir, log, a.observer.Synced(), a.cluster.Synced()),
+	}
+	if raw, ok := a.cfg.CNI.Conf["deviceInfoDir"]; ok {
+		_ = json.Unmarshal(raw, &o.DeviceInfoDir) // validated by package config
+	}
+	return o
+}
+
+func (a *Agent) conflistOptions() conflist.Options {
+	c := a.cfg.CNI
+	return conflist.Options{
+		ConfDir: c.ConfDir, ConfName: c.ConfName, PrimaryConf: c.PrimaryConf, Extra: c.Conf,
+		AgentSocket: a.cfg.AgentSocket(), StateDir: a.cfg.StateDir, BinDir: c.BinDir,
+	}
+}

@@ -1,0 +1,86 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/readiness"
+)
+
+// startupPoll is how often the reasons for an unfinished start are refreshed.
+const startupPoll = time.Second
+
+// trackStartup sets the readiness conditions as the components come up.
+func (a *Agent) trackStartup(ctx context.Context) error {
+	records, caches, listening := a.observer.Synced(), a.cluster.Synced(), a.planner.Ready()
+	if !a.cfg.CNI.Enabled {
+		caches, listening = nil, nil // these conditions do not apply
+	}
+	ticker := time.NewTicker(startupPoll)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-records:
+			records = nil
+			a.ready.Set(readiness.RecordsLoaded, true, "")
+		case <-listening:
+			listening = nil
+			a.ready.Set(readiness.PlannerListening, true, "")
+		case <-caches:
+			caches = nil
+			a.ready.Set(readiness.CachesSynced, true, "")
+		case <-ticker.C:
+			if err := a.observer.Err(); records != nil && err != nil {
+				a.ready.Set(readiness.RecordsLoaded, false, err.Error())
+			}
+			if err := a.cluster.Behind(); caches != nil && err != nil {
+				a.ready.Set(readiness.CachesSynced, false, err.Error())
+			}
+		}
+		if records == nil && caches == nil {
+			ticker.Stop()
+		}
+	}
+}
+
+// gatePublishing allows publishing once the earlier conditions hold, and logs readiness changes.
+func (a *Agent) gatePublishing(ctx context.Context) error {
+	var was, logged bool
+	for {
+		changed := a.ready.Changed()
+		if a.ready.Reached(readiness.ConfPublished) {
+			a.publisher.Allow()
+		}
+		ready, reasons := a.ready.Ready()
+		switch {
+		case ready && !was:
+			a.log.Info("agent is ready")
+		case !ready && (was || !logged):
+			a.log.Info("agent is not ready", "reasons", reasons)
+		}
+		was, logged = ready, true
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// conflistChanged copies the publisher's status to the readiness conditions.
+func (a *Agent) conflistChanged() {
+	st := a.publisher.Status()
+	why := func(err error) string {
+		if err == nil {
+			return ""
+		}
+		return err.Error()
+	}
+	a.ready.Set(readiness.PrimaryConf, st.Primary != "" && st.PrimaryErr == nil, why(st.PrimaryErr))
+	a.ready.Set(readiness.ConfPublished, st.Published && st.Err == nil, why(st.Err))
+}

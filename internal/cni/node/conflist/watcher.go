@@ -1,0 +1,99 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package conflist
+
+import (
+	"context"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/fsnotify/fsnotify"
+
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// dirWatcher signals changes in directories. It may lose events; the periodic rescan covers them.
+type dirWatcher struct {
+	watcher *fsnotify.Watcher // nil if inotify is unavailable
+	log     *slog.Logger
+	changed wake.Signal
+	done    chan struct{}
+	// watched holds each directory's identity, to detect its replacement.
+	watched map[string]fs.FileInfo
+}
+
+func newDirWatcher(log *slog.Logger) *dirWatcher {
+	e := &dirWatcher{
+		log: log, changed: wake.New(), done: make(chan struct{}),
+		watched: map[string]fs.FileInfo{},
+	}
+	w, err := fsnotify.NewWatcher()
+	if err != nil {
+		log.Warn("cannot watch the CNI configuration directory; polling instead (check fs.inotify.max_user_instances)", "error", err)
+		close(e.done)
+		return e
+	}
+	e.watcher = w
+	go e.relay()
+	return e
+}
+
+// relay forwards events until the watcher is closed.
+func (e *dirWatcher) relay() {
+	defer close(e.done)
+	for {
+		select {
+		case _, ok := <-e.watcher.Events:
+			if !ok {
+				return
+			}
+		case _, ok := <-e.watcher.Errors: // an overflow also needs a rescan
+			if !ok {
+				return
+			}
+		}
+		e.changed.Raise()
+	}
+}
+
+// watch adds watches for new or replaced directories and skips missing ones.
+func (e *dirWatcher) watch(dirs ...string) {
+	if e.watcher == nil {
+		return
+	}
+	// fsnotify drops a removed or renamed directory, and its successor may reuse the inode number.
+	live := e.watcher.WatchList()
+	for _, dir := range dirs {
+		info, err := os.Stat(dir)
+		if err != nil {
+			delete(e.watched, dir)
+			continue
+		}
+		if before := e.watched[dir]; before != nil && os.SameFile(before, info) && slices.Contains(live, dir) {
+			continue
+		}
+		_ = e.watcher.Remove(dir) // the watch on the old directory, if any
+		if err := e.watcher.Add(dir); err != nil {
+			e.log.Warn("cannot watch a CNI configuration directory; polling instead", "directory", dir, "error", err)
+			continue
+		}
+		e.watched[dir] = info
+	}
+}
+
+// debounce waits for d and discards the events that arrive in the meantime.
+func (e *dirWatcher) debounce(ctx context.Context, d time.Duration) {
+	wake.Pause(ctx, d)
+	e.changed.Clear()
+}
+
+func (e *dirWatcher) close() {
+	if e.watcher != nil {
+		_ = e.watcher.Close()
+	}
+	<-e.done
+}

@@ -1,0 +1,105 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package kubepods adapts the agent's pod cache to podstatus and applier, which do not depend on
+// the Kubernetes client.
+package kubepods
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/node/applier"
+	"github.com/weftnet/weft/internal/cni/node/podstatus"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// Pods reads and annotates the pods of this node.
+type Pods struct{ Cluster *informers.Cluster }
+
+// get returns the cached pod, unless the name now belongs to a pod with another UID.
+func (p Pods) get(ref planner.PodRef) (*informers.Pod, bool) {
+	pod, ok := p.Cluster.Pod(ref.Namespace, ref.Name)
+	return pod, ok && ForPlan(pod).Is(ref.UID)
+}
+
+// State reports whether a pod exists. A cache that is not synced or has lost its watch cannot tell.
+func (p Pods) State(pod planner.PodRef) applier.PodState {
+	if !wake.Closed(p.Cluster.Synced()) || p.Cluster.Behind() != nil {
+		return applier.PodUnknown
+	}
+	if _, ok := p.get(pod); ok {
+		return applier.PodExists
+	}
+	return applier.PodMissing
+}
+
+// Requested implements applier.Options.Requested.
+func (p Pods) Requested(pod planner.PodRef) (annotation string, ok bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal || row.Deleting {
+		return "", false
+	}
+	return row.Annotations[plan.NetworksAnnotation], true
+}
+
+// Status implements podstatus.Pods.
+func (p Pods) Status(pod planner.PodRef) (known planner.PodRef, annotation string, ok bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal {
+		return planner.PodRef{}, "", false
+	}
+	known = planner.PodRef{Namespace: row.Namespace, Name: row.Name, UID: row.UID}
+	return known, row.Annotations[plan.StatusAnnotation], true
+}
+
+// Deleting implements podstatus.Pods.
+func (p Pods) Deleting(pod planner.PodRef) bool {
+	row, ok := p.Cluster.Pod(pod.Namespace, pod.Name)
+	return ok && row.Deleting
+}
+
+// Annotate implements podstatus.Pods.
+func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
+	err := p.Cluster.Annotate(ctx, informers.Ref(pod), annotation, value)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, informers.ErrNotFound), errors.Is(err, informers.ErrReplaced):
+		return fmt.Errorf("%w: %w", podstatus.ErrGone, err)
+	case rest.Code(err) == http.StatusForbidden:
+		return fmt.Errorf("%w: %w", podstatus.ErrForbidden, err)
+	}
+	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil && e.Status.RetryAfter > 0 {
+		return &throttledError{err, e.Status.RetryAfter}
+	}
+	return err
+}
+
+// Emit implements podstatus.Pods.
+func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
+	p.Cluster.Event(informers.Ref(pod), "Warning", e.Reason, e.Message)
+}
+
+// ForPlan converts a cached pod to the planner's type.
+func ForPlan(p *informers.Pod) *plan.Pod {
+	return &plan.Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Annotations: p.Annotations}
+}
+
+// throttledError is an API error that came with a Retry-After header.
+type throttledError struct {
+	error
+	after time.Duration
+}
+
+func (e *throttledError) Unwrap() error { return e.error }
+
+// RetryAfter returns the delay that the API server asked for.
+func (e *throttledError) RetryAfter() time.Duration { return e.after }

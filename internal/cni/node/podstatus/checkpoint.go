@@ -1,0 +1,109 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package podstatus
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/report"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// saveInterval is the minimum time between checkpoint writes.
+const saveInterval = time.Second
+
+// PodEntries lists the network-status entries that Weft owns on a pod. If a record is deleted while
+// the agent is down, nothing else distinguishes its entries from another writer's.
+type PodEntries struct {
+	Pod     planner.PodRef
+	Entries []Entry
+}
+
+// Entry is a network-status entry and the container ID of the last sandbox that had it.
+type Entry struct {
+	report.Name
+	Container string
+}
+
+// Checkpoint carries entry ownership across agent restarts. If it is lost, stale entries are treated
+// as another writer's and stay.
+type Checkpoint struct {
+	Load func() []PodEntries
+	Save func([]PodEntries)
+	// After holds channels that close once records and pods are synced. Until then, a missing pod does
+	// not count as deleted.
+	After []<-chan struct{}
+}
+
+// runCheckpoint loads the checkpoint and keeps it current until ctx is canceled.
+func (r *Reconciler) runCheckpoint(ctx context.Context) {
+	for _, seen := range r.opts.Checkpoint.After {
+		select {
+		case <-seen:
+		case <-ctx.Done():
+			return // saving now would overwrite the checkpoint with incomplete state
+		}
+	}
+	for _, m := range r.opts.Checkpoint.Load() {
+		r.restore(m)
+	}
+	r.mu.Lock()
+	r.unsynced = false
+	r.mu.Unlock()
+	r.resync()
+	for {
+		select {
+		case <-r.changed:
+			wake.Pause(ctx, saveInterval)
+			r.changed.Clear()
+			r.opts.Checkpoint.Save(r.snapshot())
+		case <-ctx.Done():
+			r.opts.Checkpoint.Save(r.snapshot())
+			return
+		}
+	}
+}
+
+// restore merges checkpointed entries into the state. Newer information wins.
+func (r *Reconciler) restore(m PodEntries) {
+	r.mu.Lock()
+	st := r.stateOf(m.Pod.UID)
+	if st.entries == nil {
+		st.entries, st.pod = map[report.Name]string{}, m.Pod
+	}
+	for _, h := range m.Entries {
+		if _, known := st.entries[h.Name]; !known {
+			st.entries[h.Name] = h.Container
+		}
+	}
+	r.mu.Unlock()
+	r.Changed(m.Pod.UID)
+}
+
+// snapshot returns the entries to checkpoint, sorted.
+func (r *Reconciler) snapshot() []PodEntries {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var all []PodEntries
+	for _, uid := range slices.Sorted(maps.Keys(r.state)) {
+		st := r.state[uid]
+		if len(st.entries) == 0 {
+			continue
+		}
+		m := PodEntries{Pod: st.pod}
+		for name, container := range st.entries {
+			m.Entries = append(m.Entries, Entry{name, container})
+		}
+		slices.SortFunc(m.Entries, func(a, b Entry) int {
+			return cmp.Or(cmp.Compare(a.Network, b.Network), cmp.Compare(a.Interface, b.Interface))
+		})
+		all = append(all, m)
+	}
+	return all
+}

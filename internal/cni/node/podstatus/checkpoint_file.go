@@ -1,0 +1,132 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package podstatus
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/report"
+	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/statedir"
+)
+
+const (
+	// checkpointName is a file in socketDir, the only directory that the agent can always write. It is
+	// lost on reboot, when the records of the previous boot carry the same information.
+	checkpointName = "status.json"
+	maxCheckpoint  = 16 << 20
+)
+
+// checkpointFile stores a Checkpoint on disk.
+type checkpointFile struct {
+	socketDir, stateDir string
+	log                 *slog.Logger
+	last                []byte // the last content written
+	failed              bool
+}
+
+// checkpointJSON is the file format.
+type checkpointJSON struct {
+	// StateDir guards against a checkpoint that was made for another set of records.
+	StateDir string          `json:"stateDir"`
+	Pods     []checkpointPod `json:"pods"`
+}
+
+type checkpointPod struct {
+	Namespace string            `json:"namespace"`
+	Name      string            `json:"name"`
+	UID       string            `json:"uid"`
+	Entries   []checkpointEntry `json:"entries"`
+}
+
+type checkpointEntry struct {
+	Network   string `json:"network"`
+	Interface string `json:"interface,omitempty"`
+	Container string `json:"containerID"`
+}
+
+// FileCheckpoint returns a Checkpoint that is stored in socketDir and loaded once all channels in
+// after are closed.
+func FileCheckpoint(socketDir, stateDir string, log *slog.Logger, after ...<-chan struct{}) *Checkpoint {
+	m := &checkpointFile{socketDir: socketDir, stateDir: filepath.Clean(stateDir), log: log}
+	return &Checkpoint{Load: m.load, Save: m.save, After: after}
+}
+
+// load reads the checkpoint of the previous agent in this boot.
+func (m *checkpointFile) load() []PodEntries {
+	if _, err := atomicfile.Leftovers(m.path()); err != nil {
+		m.log.Warn("cannot remove temporary network-status checkpoint files", "error", err)
+	}
+	b, err := m.read()
+	var file checkpointJSON
+	if err == nil {
+		err = json.Unmarshal(b, &file)
+	}
+	if err != nil {
+		if !errors.Is(err, fs.ErrNotExist) {
+			m.log.Warn("cannot read the network-status checkpoint; pods whose sandbox was deleted while the agent was down may keep stale entries", "error", err)
+		}
+		return nil
+	}
+	// If the records directory is missing, as with a wrong mount, every sandbox would look deleted.
+	if _, err := os.Stat(filepath.Join(m.stateDir, statedir.Attachments)); err != nil || file.StateDir != m.stateDir {
+		return nil
+	}
+	var all []PodEntries
+	for _, p := range file.Pods {
+		one := PodEntries{Pod: planner.PodRef{Namespace: p.Namespace, Name: p.Name, UID: p.UID}}
+		for _, e := range p.Entries {
+			one.Entries = append(one.Entries, Entry{Name: report.Name{Network: e.Network, Interface: e.Interface}, Container: e.Container})
+		}
+		if p.UID != "" {
+			all = append(all, one)
+		}
+	}
+	return all
+}
+
+func (m *checkpointFile) path() string { return filepath.Join(m.socketDir, checkpointName) }
+
+func (m *checkpointFile) read() ([]byte, error) {
+	root, err := os.OpenRoot(m.socketDir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return hostfiles.ReadRegular(root, checkpointName, maxCheckpoint)
+}
+
+// save writes the checkpoint if it changed or its file was removed.
+func (m *checkpointFile) save(all []PodEntries) {
+	file := checkpointJSON{StateDir: m.stateDir, Pods: make([]checkpointPod, 0, len(all))}
+	for _, one := range all {
+		p := checkpointPod{Namespace: one.Pod.Namespace, Name: one.Pod.Name, UID: one.Pod.UID}
+		for _, h := range one.Entries {
+			p.Entries = append(p.Entries, checkpointEntry{h.Network, h.Interface, h.Container})
+		}
+		file.Pods = append(file.Pods, p)
+	}
+	b, err := json.Marshal(file)
+	if _, gone := os.Lstat(m.path()); err == nil && gone == nil && bytes.Equal(b, m.last) {
+		return
+	}
+	if err == nil {
+		err = atomicfile.File(m.path(), 0o600, bytes.NewReader(b))
+	}
+	switch {
+	case err == nil:
+		m.last = b
+	case !m.failed: // log only the first of consecutive failures
+		m.log.Warn("cannot write the network-status checkpoint to socketDir; retrying", "error", err)
+	}
+	m.failed = err != nil
+}
