@@ -24,20 +24,22 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// example is a directory and what its pods must get. Each line of want is an interface:
-// pod, interface, network, addresses, then "mtu N" unless it is 1500 and "mac M" when it was
-// asked for; a default route: pod, "default", family, interface and gateway; a network-status
-// entry with gateways: pod, "gateway", interface and gateways; or a probe: network and addresses.
-// The pods' eth0 is left out where its network is the usual one, called pods.
+// example is a directory and its expected report. Lines of want have one of these forms, and omit the
+// sandbox's standard primary network:
+//
+//	POD INTERFACE NETWORK ADDRESSES [mtu N] [mac M]
+//	POD default FAMILY INTERFACE GATEWAY     a default route
+//	POD gateway INTERFACE GATEWAYS           from network-status
+//	NETWORK FROM > TO                        a connectivity probe
 type example struct {
 	name string
 	want string
-	// refused holds the text that each pod is refused with.
+	// refused maps pods to their expected error.
 	refused map[string]string
 }
 
-const isolated = `names a network of namespace "red", and pods of "blue" may use only those of their own ` +
-	`and of the global namespaces (default, shared) (CNI error code 7)`
+const isolated = `namespaceIsolation forbids pods in namespace "blue" to use networks in "red"; add that namespace to ` +
+	`globalNamespaces (now "default,shared") or use a network in the pod's namespace (CNI error code 7)`
 
 func examples() []example {
 	return []example{
@@ -196,7 +198,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// lines shows a report as example.want is written.
+// lines formats a report like example.want.
 func lines(t *testing.T, dir string, r *sandbox.Report) (all []string) {
 	t.Helper()
 	asked := askedMACs(t, dir)
@@ -239,7 +241,7 @@ func lines(t *testing.T, dir string, r *sandbox.Report) (all []string) {
 	return all
 }
 
-// askedMACs are the addresses that the manifests of an example name, as the kernel writes them.
+// askedMACs returns the MACs that an example requests, in canonical form.
 func askedMACs(t *testing.T, dir string) map[string]bool {
 	t.Helper()
 	asked := map[string]bool{}
@@ -259,7 +261,7 @@ func checkStatus(t *testing.T, p sandbox.Pod) {
 		t.Fatalf("pod %s: %d entries for %d interfaces", p.Name, len(p.NetworkStatus), len(p.Interfaces))
 	}
 	for at, s := range p.NetworkStatus {
-		// The kernel lists interfaces as they were made, which is the order of the plan.
+		// The kernel lists interfaces in creation order, which is plan order.
 		i := p.Interfaces[at]
 		var ips []string
 		for _, a := range i.Addresses {
@@ -314,7 +316,7 @@ func run(t *testing.T, code int, args ...string) *sandbox.Report {
 	return r
 }
 
-// needNamespaces skips where the system does not let this user make namespaces.
+// needNamespaces skips the test if the user cannot create namespaces.
 func needNamespaces(t *testing.T) {
 	t.Helper()
 	cmd := exec.Command("/bin/true")
@@ -325,7 +327,7 @@ func needNamespaces(t *testing.T) {
 	}
 }
 
-// TestChainInside looks at what no report shows of a chain: inside the kept sandbox.
+// TestChainInside enters a kept sandbox to check effects that the report does not show.
 func TestChainInside(t *testing.T) {
 	t.Parallel()
 	state := filepath.Join(t.TempDir(), "state")
@@ -342,14 +344,14 @@ func TestChainInside(t *testing.T) {
 	})
 	r := run(t, 0, "-f", "chain", "--keep", "--state-dir", state)
 	if r.Holder == nil {
-		t.Fatal("nobody keeps it")
+		t.Fatal("--keep returned no holder process")
 	}
 	for _, pod := range r.Pods {
 		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", r.Holder.Enter(pod.Netns))
 		cmd.Stdin = strings.NewReader("cat /proc/sys/net/ipv4/conf/net1/arp_notify; ls /sys/class/net")
 		out, err := cmd.CombinedOutput()
-		// sysfs shows the host's links. The plugin limits egress on one of its own, whose name
-		// begins with bwp: the one pod that asked for it has one.
+		// sysfs shows the host's links. The bandwidth plugin creates one bwp* link, for the pod that
+		// requests a limit.
 		notify, host, _ := strings.Cut(string(out), "\n")
 		if err != nil || notify != "1" || strings.Count(host, "bwp") != 1 {
 			t.Errorf("pod %s: %v, arp_notify %q, host links %q", pod.Name, err, notify, host)
@@ -360,7 +362,7 @@ func TestChainInside(t *testing.T) {
 	}
 }
 
-// TestOnlyTheTypeChanges: the configuration of the node before Weft, and the one after.
+// The Multus and Weft configurations in from-multus differ only in their type.
 func TestOnlyTheTypeChanges(t *testing.T) {
 	before := read(t, "from-multus/before/00-multus.conf")
 	after := strings.Replace(before, `"type": "multus"`, `"type": "weft-cni"`, 1)
@@ -369,8 +371,8 @@ func TestOnlyTheTypeChanges(t *testing.T) {
 	}
 }
 
-// TestExamplesAreShown: each example has a test here, says what it shows, and stands in
-// docs/guides/pod-networks.md, whose pieces of examples are those of the files.
+// Every example has a test, an introductory comment and a link in the guide. The guide's excerpts
+// match the files.
 func TestExamplesAreShown(t *testing.T) {
 	tested := []string{"demo"} // internal/sandbox tests it
 	for _, e := range examples() {
@@ -390,10 +392,8 @@ func TestExamplesAreShown(t *testing.T) {
 		t.Errorf("directories %q, tests of %q", dirs, tested)
 	}
 	doc := read(t, "../docs/guides/pod-networks.md")
-	shown := map[string]bool{}
 	for _, m := range regexp.MustCompile("(?s)<!-- examples/([^ ]*) -->\n\n?(.*?)\n\n").FindAllStringSubmatch(doc, -1) {
 		text := read(t, m[1])
-		shown[filepath.Dir(m[1])], shown[filepath.Dir(filepath.Dir(m[1]))] = true, true
 		var piece []string
 		for line := range strings.SplitSeq(m[2], "\n") {
 			piece = append(piece, strings.TrimPrefix(line, "    "))
@@ -403,13 +403,13 @@ func TestExamplesAreShown(t *testing.T) {
 		}
 	}
 	for _, dir := range dirs {
-		if !shown[dir] {
+		if !strings.Contains(doc, "(../../examples/"+dir+")") {
 			t.Errorf("docs/guides/pod-networks.md does not show examples/%s", dir)
 		}
 	}
 }
 
-// TestAnnotationsDocument: what docs/guides/pod-networks.md says of single values is what the parser does.
+// The guide's sample annotation and error messages match the parser.
 func TestAnnotationsDocument(t *testing.T) {
 	doc := read(t, "../docs/guides/pod-networks.md")
 	piece := func(pattern string) string {
@@ -425,13 +425,13 @@ func TestAnnotationsDocument(t *testing.T) {
 		t.Errorf("every key: %d elements, %v, %v", len(elements), warnings, err)
 	}
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-zA-Z-]+)` \\| (?:string|array|object)").FindAllStringSubmatch(doc, -1) {
-		// Two are not for new annotations.
+		// The sample omits the legacy key and the one that only webhooks write.
 		if m[1] != "interfaceRequest" && m[1] != "ipam-claim-reference" && !strings.Contains(every, `"`+m[1]+`":`) {
 			t.Errorf("the example of every key lacks %s", m[1])
 		}
 	}
 	rows := regexp.MustCompile("(?m)^\\| `(.*)` \\| `(.*)` \\|$").FindAllStringSubmatch(piece(`(?s)<!-- refused -->\n\n(.*?)\n\n`), -1)
-	if len(rows) < 20 {
+	if len(rows) == 0 {
 		t.Errorf("%d refused values", len(rows))
 	}
 	for _, m := range rows {

@@ -1,5 +1,5 @@
-# A bundle for weft vmi replay: a virtual machine with a network of the pod's and one more. The guest
-# has given its second interface another name, and runs Docker.
+# A bundle for weft vmi replay: a VM with the pod network and one secondary network. The guest
+# has renamed its second interface and runs Docker.
 vmi:
   metadata: {namespace: default, name: web, uid: 7f0a}
   spec:

@@ -5,6 +5,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,13 +17,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// TestWithTheHands: the real weft-cni and its planner, against an API server: three
-// requests on ADD, none on DEL; an ADD whose status cannot be written is undone.
-func TestWithTheHands(t *testing.T) {
+// With the real weft-cni, ADD waits for three API requests and DEL for none. An ADD whose status
+// cannot be written is rolled back.
+func TestWithPlugin(t *testing.T) {
 	dir := t.TempDir()
 	delegates := binaries.Delegate(t, "pa", "pb")
 	path := binaries.Weft(t) + ":" + delegates
@@ -33,9 +35,14 @@ func TestWithTheHands(t *testing.T) {
 	}
 	s := kubetest.New(t, kubetest.WithTLS(), kubetest.WithToken("t"))
 	s.Apply(pod("web", "neta") + fmt.Sprintf("---\nkind: NetworkAttachmentDefinition\nmetadata: {name: neta}\n"+
-		"spec: {config: '{\"cniVersion\":\"1.0.0\",\"type\":\"pb\",\"log\":%q}'}\n", log))
+		"spec: {config: '{\"cniVersion\":\"1.0.0\",\"type\":\"pb\",\"log\":%q,\"result\":{\"ips\":[{\"address\":\"10.2.0.2/24\"}]}}'}\n", log))
+	token := filepath.Join(dir, "token")
+	if err := os.WriteFile(token, []byte("t"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	kubeconfig := s.Kubeconfig(func(_, user map[string]any) { delete(user, "token"); user["tokenFile"] = token })
 	conf, err := json.Marshal(map[string]any{
-		"cniVersion": "1.0.0", "name": "m", "type": "weft-cni", "kubeconfig": s.Kubeconfig(nil),
+		"cniVersion": "1.0.0", "name": "m", "type": "weft-cni", "kubeconfig": kubeconfig,
 		"stateDir": filepath.Join(dir, "state"), "cniDir": filepath.Join(dir, "multus"), "binDir": filepath.Join(dir, "nobin"),
 		"kubeletDir": dir, "deviceInfoDir": filepath.Join(dir, "devinfo"),
 		"delegates": []any{map[string]any{"cniVersion": "1.0.0", "name": "defnet", "type": "pa", "log": log}},
@@ -79,8 +86,18 @@ func TestWithTheHands(t *testing.T) {
 	}
 	made, undone := []string{"pa ADD eth0", "pb ADD net1"}, []string{"pb DEL net1", "pa DEL eth0"}
 
-	if code, out := run("ADD"); code != 0 {
+	// The first attempt to post the event is held until ADD has returned, and then gets a 401. The retry
+	// with the reread token arrives only if weft-cni neither waited for the planner nor killed it.
+	returned, release := context.WithCancel(t.Context())
+	s.Inject(kubetest.Fault{Resource: "events", Times: 1, Status: 401, Before: func() { <-returned.Done() }})
+	code, out := run("ADD")
+	release()
+	if code != 0 {
 		t.Fatalf("ADD: exit %d: %s", code, out)
+	}
+	eventually.True(t, "the AddedInterface event", func() bool { return len(s.Events("default")) > 0 })
+	if e := s.Events("default")[0]; e.Type != "Normal" || e.Reason != "AddedInterface" || e.Message != "Add net1 [10.2.0.2/24] from default/neta" {
+		t.Errorf("event %+v", e)
 	}
 	want := []string{"get pods web", "get network-attachment-definitions neta", "patch pods web status"}
 	if d := cmp.Diff(want, verbs(s)) + cmp.Diff(made, calls()); d != "" {
@@ -101,24 +118,24 @@ func TestWithTheHands(t *testing.T) {
 	s.Heal()
 	s.Inject(kubetest.Fault{Verb: "patch", Status: 403})
 	s.Annotate("default", "web", "k8s.v1.cni.cncf.io/network-status", "[]")
-	code, out := run("ADD")
-	if code != 1 || !strings.Contains(out, `"code": 7`) && !strings.Contains(out, `"code":7`) || !strings.Contains(out, "403 Forbidden") {
+	code, out = run("ADD")
+	if code != 1 || !strings.Contains(strings.ReplaceAll(out, " ", ""), `"code":11`) || !strings.Contains(out, "403 Forbidden") {
 		t.Errorf("ADD: exit %d: %s", code, out)
 	}
 	if d := cmp.Diff(append(made, undone...), calls()); d != "" {
 		t.Error(d)
 	}
-	if events := s.Events("default"); len(events) != 1 || events[0].Reason != "FailedAddInterface" || !strings.Contains(events[0].Message, "403 Forbidden") {
+	if events := s.Events("default")[1:]; len(events) != 1 || events[0].Reason != "FailedAddInterface" || !strings.Contains(events[0].Message, "403 Forbidden") {
 		t.Errorf("events %+v", events)
 	}
-	// What stops the hands before the first plugin is told as well.
+	// A failure before the first delegate runs is reported too.
 	if err := os.Remove(filepath.Join(delegates, "pb")); err != nil {
 		t.Fatal(err)
 	}
 	if code, out := run("ADD"); code != 1 || !strings.Contains(out, `find plugin \"pb\"`) {
 		t.Errorf("ADD: exit %d: %s", code, out)
 	}
-	if events := s.Events("default"); len(events) != 2 || events[1].Reason != "FailedAddInterface" || !strings.Contains(events[1].Message, `find plugin "pb"`) {
+	if events := s.Events("default")[1:]; len(events) != 2 || events[1].Reason != "FailedAddInterface" || !strings.Contains(events[1].Message, `find plugin "pb"`) {
 		t.Errorf("events %+v", events)
 	}
 }

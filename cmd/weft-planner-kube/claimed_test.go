@@ -18,8 +18,7 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// TestClaimedWithoutAgent: the UID is the pod's, as the API server tells it, and a pod for which a device
-// is prepared is not attached without it; one that has none is.
+// Without the agent, ADD fails for a pod that has a prepared DRA device and succeeds for other pods.
 func TestClaimedWithoutAgent(t *testing.T) {
 	dir := t.TempDir()
 	netns, log := filepath.Join(dir, "netns"), filepath.Join(dir, "calls.jsonl")
@@ -41,7 +40,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), filepath.Join(binaries.Weft(t), "weft-cni"))
 		cmd.Env = []string{
 			"CNI_COMMAND=ADD", "CNI_CONTAINERID=" + name, "CNI_IFNAME=eth0", "CNI_NETNS=" + netns, "CNI_PATH=" + binaries.Weft(t) + ":" + binaries.Delegate(t, "pa"),
-			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + name, // a runtime that tells no UID
+			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + name, // the UID must come from the API server
 		}
 		cmd.Stdin = bytes.NewReader(conf)
 		out, err := cmd.Output()
@@ -55,7 +54,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 	}
 }
 
-// prepared makes the record of a claim's device.
+// prepared writes a claim record for the pod.
 func prepared(t *testing.T, folder, podUID string) {
 	t.Helper()
 	records, err := journal.Open(folder, "devices")

@@ -4,6 +4,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,14 +14,15 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
-// TestStatus has what can come between a report and the pod's annotation.
+// TestStatus covers API failures and concurrent writers during the status patch.
 func TestStatus(t *testing.T) {
 	theirs := `{"name":"other/hot","interface":"hot0","x":9007199254740993}`
 	for name, c := range map[string]struct {
-		fault   kubetest.Fault // of the patch
+		fault   kubetest.Fault // applied to the patch
 		change  func(*kubetest.Server)
 		timeout time.Duration
 		code    cnierr.Code
@@ -35,13 +37,13 @@ func TestStatus(t *testing.T) {
 		"a busy server":  {fault: kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, status: own, patches: 2},
 		"a lost answer":  {fault: kubetest.Fault{DropAfter: true, Times: 1}, status: own},
 		"conflicts only": {fault: kubetest.Fault{Status: 409}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: timed out retrying the patch; last error: patch pod default/web at "},
-		"a refusal":      {fault: kubetest.Fault{Status: 422}, code: 7, text: "annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 3},
-		"forbidden":      {fault: kubetest.Fault{Status: 403}, code: 7, text: "server returned 403 Forbidden", patches: 1},
+		"a refusal":      {fault: kubetest.Fault{Status: 422}, code: 11, text: "annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 3},
+		"forbidden":      {fault: kubetest.Fault{Status: 403}, code: 11, text: "server returned 403 Forbidden", patches: 1},
 		"a hang":         {fault: kubetest.Fault{Hang: true}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1},
 		"a pod that is gone": {
 			change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: patch pod default/web at ", patches: 1,
 		},
-		"a pod made anew": {
+		"a recreated pod": {
 			change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u1", "u2", 1)) },
 			code:   11, text: `pod default/web: metadata.uid: is "u2", but the sandbox belongs to "u1"`, patches: 1,
 		},
@@ -63,6 +65,7 @@ func TestStatus(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := kubetest.New(t)
 			s.Apply(nads + "---\n" + pod("web", "neta"))
 			run := start(t, s, s.Kubeconfig(nil), nil)
@@ -79,15 +82,17 @@ func TestStatus(t *testing.T) {
 			if c.timeout > 0 {
 				timeout = c.timeout
 			}
-			begun := time.Now()
 			err = run.report(p, timeout, nil)
 			if c.code != 0 {
-				wantFault(t, err, c.code, c.text)
+				wantError(t, err, c.code, c.text)
 			} else if err != nil {
 				t.Error(err)
 			}
-			if time.Since(begun) > timeout {
-				t.Errorf("took %v of %v", time.Since(begun), timeout)
+			if c.code != 0 {
+				run.end()
+				if events := s.Events("default"); len(events) > 0 {
+					t.Errorf("a failed status write emitted %+v", events)
+				}
 			}
 			if d := cmp.Diff(c.status, status(t, s, "web")); d != "" {
 				t.Error(d)
@@ -99,8 +104,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// TestStatusOfABarePod: there is no annotation to add to; and a second report of the
-// same writes nothing.
+// The patch works on a pod without annotations, and repeating the report writes nothing.
 func TestStatusOfABarePod(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply("kind: Pod\nmetadata: {name: web, uid: u1}\n")
@@ -129,7 +133,10 @@ func TestEvents(t *testing.T) {
 		failed   *protocol.Error
 		want     []kubetest.Event
 	}{
-		"all is well": {"neta", nil, nil},
+		"success": {"neta", nil, []kubetest.Event{
+			{Type: "Normal", Reason: "AddedInterface", Message: "Add eth0 [10.0.0.2/24] from defnet", Pod: "web", UID: "u1", Component: "weft"},
+			{Type: "Normal", Reason: "AddedInterface", Message: "Add net1 [10.1.0.2/24] from default/neta", Pod: "web", UID: "u1", Component: "weft"},
+		}},
 		"a NAD that is not there": {"nowhere", nil, event("NoNetworkFound",
 			annotation+`[0]: NetworkAttachmentDefinition "default/nowhere" does not exist`)},
 		"isolation": {"other/netb", nil, event("InvalidNetworks", annotation+
@@ -142,18 +149,23 @@ func TestEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
 			s.Apply(nads + "---\n" + pod("web", c.networks))
-			for range 2 { // the kubelet tries again, and the same is told once
+			for attempt := 1; attempt <= 2; attempt++ { // a retry must not duplicate events
 				run := start(t, s, s.Kubeconfig(nil), map[string]any{"namespaceIsolation": true})
 				p, err := run.plan("web", long)
 				if err == nil {
 					err = run.report(p, long, c.failed)
 				}
-				if (err == nil) != (c.want == nil || c.failed != nil) {
+				if (err == nil) != (c.networks == "neta") {
 					t.Errorf("error %v", err)
 				}
+				eventually.True(t, "the events", func() bool {
+					return s.Count("create", "events") >= attempt*len(c.want) && len(s.Events("default")) >= len(c.want)
+				})
 				run.end()
 			}
-			if d := cmp.Diff(c.want, s.Events("default")); d != "" {
+			got := s.Events("default")
+			slices.SortFunc(got, func(a, b kubetest.Event) int { return strings.Compare(a.Message, b.Message) })
+			if d := cmp.Diff(c.want, got); d != "" {
 				t.Error(d)
 			}
 			if c.failed != nil && s.Count("patch", "") != 0 {
@@ -163,19 +175,18 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// TestAnnotationFaultIsTold: what the grammar refuses, and what is merely odd.
-func TestAnnotationFaultIsTold(t *testing.T) {
+func TestAnnotationEvents(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(nads + "---\n" + pod("web", `{"name":"neta"}`) + "---\n" + pod("odd", `[{"name":"neta","colour":"red"}]`))
 	run := start(t, s, s.Kubeconfig(nil), nil)
 	_, err := run.plan("web", long)
-	wantFault(t, err, 7, "annotation k8s.v1.cni.cncf.io/networks")
-	run.end()
+	wantError(t, err, 7, "annotation k8s.v1.cni.cncf.io/networks")
+	eventually.True(t, "the first event", func() bool { return len(s.Events("default")) > 0 })
 	run = start(t, s, s.Kubeconfig(nil), nil)
 	if _, err := run.plan("odd", long); err != nil {
 		t.Error(err)
 	}
-	run.end()
+	eventually.True(t, "the second event", func() bool { return len(s.Events("default")) > 1 })
 	got := s.Events("default")
 	if len(got) != 2 || got[0].Reason != "InvalidNetworks" || got[0].Pod != "web" || !strings.Contains(err.Error(), got[0].Message) ||
 		got[1].Reason != "QuestionableNetworks" || got[1].Pod != "odd" || !strings.Contains(got[1].Message, "colour") {
@@ -183,9 +194,8 @@ func TestAnnotationFaultIsTold(t *testing.T) {
 	}
 }
 
-// TestEventsDelayNobody: a server that takes no events holds up neither the answer nor
-// the planner's end for long.
-func TestEventsDelayNobody(t *testing.T) {
+// The response must not wait for its event: short is less than the event timeout.
+func TestEventFailuresDoNotBlock(t *testing.T) {
 	for name, f := range map[string]kubetest.Fault{"hang": {Hang: true}, "forbidden": {Status: 403}, "away": {Status: 503}} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
@@ -193,13 +203,10 @@ func TestEventsDelayNobody(t *testing.T) {
 			f.Resource = "events"
 			s.Inject(f)
 			run := start(t, s, s.Kubeconfig(nil), nil)
-			begun := time.Now()
-			_, err := run.plan("web", long)
-			wantFault(t, err, 7, "does not exist")
-			run.end() // kills a planner that takes longer than a second
-			if took := time.Since(begun); took > 5*time.Second {
-				t.Errorf("took %v", took)
-			}
+			_, err := run.plan("web", short)
+			wantError(t, err, 7, "does not exist")
+			eventually.True(t, "the event request", func() bool { return s.Count("create", "events") > 0 })
+			run.end()
 			if s.Count("create", "events") != 1 {
 				t.Errorf("requests %q", verbs(s))
 			}

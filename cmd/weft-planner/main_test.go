@@ -43,7 +43,7 @@ func binary(tb testing.TB) string {
 	return path
 }
 
-// request asks for pod default/name, planned from the manifests given as one file.
+// request returns a plan request for pod default/name with the given manifests.
 func request(tb testing.TB, name, manifests string) protocol.PlanRequest {
 	tb.Helper()
 	dir := tb.TempDir()
@@ -82,7 +82,7 @@ func nadYAML(name, config string) string {
 	return fmt.Sprintf("---\napiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: %s}\nspec: {config: '%s'}\n", name, config)
 }
 
-// ask asks a real weft-planner, and checks that it says nothing on stderr.
+// ask sends a request to a weft-planner process and requires an empty stderr.
 func ask(tb testing.TB, req protocol.PlanRequest, read func(plan.Need) plan.File) (*plan.Plan, error) {
 	tb.Helper()
 	var stderr bytes.Buffer
@@ -159,7 +159,7 @@ func TestRefusals(t *testing.T) {
 	for name, c := range map[string]struct {
 		req  protocol.PlanRequest
 		code cnierr.Code
-		text string // a part of the error
+		text string // substring of the error
 	}{
 		"pod absent": {
 			request(t, "gone", podYAML("web", "")), cnierr.TryLater, "pod default/gone: is not known yet: no file in the manifests directory defines it",
@@ -179,9 +179,9 @@ func TestRefusals(t *testing.T) {
 			request(t, "web", podYAML("web", "neta")+"---\nkind: NetworkAttachmentDefinition\nmetadata: {name: neta}\n"),
 			cnierr.Config, `m.yaml:8: apiVersion: must be k8s.cni.cncf.io/v1 for a NetworkAttachmentDefinition, not ""; the object is skipped`,
 		},
-		"a device that nobody gave": {
+		"no device": {
 			request(t, "web", podYAML("web", "neta")+"---\napiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\n"+
-				"metadata: {name: neta, annotations: {k8s.v1.cni.cncf.io/resourceName: ex.com/vf}}\nspec: {config: '{\"type\":\"pb\"}'}\n"),
+				"metadata: {name: neta, annotations: {k8s.v1.cni.cncf.io/resourceName: ex.com/vf}}\nspec: {config: '{\"type\":\"sriov\"}'}\n"),
 			cnierr.Config, "ex.com/vf",
 		},
 	} {
@@ -200,7 +200,7 @@ func TestRun(t *testing.T) {
 		args           []string
 		stdin          string
 		code           int
-		stdout, stderr string // parts
+		stdout, stderr string // substrings
 	}{
 		"help":        {[]string{"--help"}, "", 0, `"manifests": "/etc/weft/manifests"`, ""},
 		"version":     {[]string{"--version"}, "", 0, "planner protocol versions 1\n", ""},
@@ -224,7 +224,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestOneSnapshot: the rounds of one ADD see the same objects.
+// All rounds of one ADD see the same objects.
 func TestOneSnapshot(t *testing.T) {
 	req := request(t, "web", podYAML("web", ""))
 	var parsed struct{ Manifests string }
@@ -250,7 +250,7 @@ func TestReportIsRefused(t *testing.T) {
 	}
 }
 
-// BenchmarkPlanner is what weft-planner adds to an ADD: start, read, plan, end.
+// BenchmarkPlanner measures the time that the planner process adds to an ADD.
 func BenchmarkPlanner(b *testing.B) {
 	req := request(b, "web", podYAML("web", "neta")+nadYAML("neta", `{"cniVersion":"1.0.0","type":"pb"}`))
 	path := binary(b)

@@ -1,5 +1,5 @@
-# Two pods on two networks: a bridge that the node makes, and macvlan on its link eth1. The
-# short form of the annotation names them; "@data0" names the interface, others are net1, net2, …
+# Two pods on a bridge and on macvlan over eth1. "@data0" sets an interface name. host-local suits
+# one node only: on a cluster, use whereabouts or dhcp for "lan" to avoid duplicate addresses.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -1,5 +1,5 @@
-# A chain of plugins: bridge makes the interface, tuning changes it, bandwidth limits it. Each
-# gets the result of the one before it, and of the annotation what it declares to understand.
+# A plugin chain: bridge creates the interface, tuning adjusts it and bandwidth limits it. Each
+# plugin receives the annotation's requests for the capabilities that it declares.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -28,8 +28,8 @@ spec:
       ]
     }
 ---
-# Rates are in bits a second, bursts in bits. The other pod asks for no limit; its cni-args are
-# for plugins that read args.cni, as tuning does.
+# Rates are in bits per second, bursts in bits. The second pod has no limit and uses cni-args
+# to override tuning's MTU.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
-# A NetworkAttachmentDefinition without a configuration: the node has it, in a file of confDir
-# (here net.d) whose "name" is that of the definition. What the file is called does not matter.
+# A NetworkAttachmentDefinition without spec.config uses the configuration in the node's confDir
+# (here net.d) that has the same "name". The file name does not matter.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -1,5 +1,5 @@
-# Another network than the node's for eth0, for single pods: v1.multus-cni.io/default-network
-# names exactly one. A name without a namespace is looked for in multusNamespace (kube-system).
+# v1.multus-cni.io/default-network replaces the primary network on one pod's eth0.
+# The namespace defaults to multusNamespace (kube-system).
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -46,7 +46,7 @@ spec:
   containers:
     - {name: main, image: registry.k8s.io/pause:3.10}
 ---
-# Requests reach the default network as they reach any other; only its interface is always eth0.
+# The default network accepts every request except an interface name.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
-# The way out of a pod through another network: the gateways in default-route replace the
-# default routes of their family. Those of the other family stay on eth0.
+# default-route moves a pod's default route to a secondary network, per IP family.
+# The other family's default route stays on eth0.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -38,7 +38,7 @@ spec:
   containers:
     - {name: main, image: registry.k8s.io/pause:3.10}
 ---
-# An empty list asks for nothing: the default routes stay as the plugins made them.
+# An empty list leaves the default routes unchanged.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
-# One network, asked for in the three forms of the annotation: a name, a list of names, and
-# JSON with addresses, a MAC, a default route and a network of another namespace.
+# Three ways to write the annotation: a name, a list of names, and JSON with addresses,
+# a MAC, a default route and a network in another namespace.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -1,5 +1,5 @@
-# A network with IPv6 alone and one with both families. A pod may ask for an address in one
-# family, with its prefix length, and leave the other to the network.
+# An IPv6-only network and a dual-stack one. A pod can request its address in one family
+# and leave the other to IPAM.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -1,7 +1,7 @@
-# A node's Multus configuration (before/00-multus.conf), taken over with one word changed: its
-# "type" (00-multus.conf). Every key keeps its meaning: eth0 comes from clusterNetwork, a file;
-# every pod outside systemNamespaces gets defaultNetworks, one of them a definition of
-# multusNamespace and one a file of confDir (net.d), and then what its annotation asks for.
+# A Multus configuration (before/00-multus.conf) with only its "type" changed (00-multus.conf).
+# eth0 comes from the clusterNetwork file. Pods outside systemNamespaces then get defaultNetworks:
+# a NetworkAttachmentDefinition in multusNamespace and a file in confDir (net.d).
+# The networks in the annotation come last.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

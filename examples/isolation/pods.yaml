@@ -1,6 +1,6 @@
-# With namespaceIsolation (see 00-weft.conf) a pod may use the networks of its own namespace and
-# of the global ones. Two of the pods below ask for more: they are refused, and the run ends with
-# exit code 1, as it should.
+# With namespaceIsolation (see 00-weft.conf) a pod may use networks in its own namespace and in
+# globalNamespaces. Two of these pods request other networks and are rejected, so the run
+# exits with code 1.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -53,7 +53,7 @@ spec:
   containers:
     - {name: main, image: registry.k8s.io/pause:3.10}
 ---
-# Refused, although the first of its networks alone would be allowed.
+# Rejected, although its first network is allowed.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -65,7 +65,7 @@ spec:
   containers:
     - {name: main, image: registry.k8s.io/pause:3.10}
 ---
-# Refused as well: the rule holds for the default network, too.
+# Rejected: isolation also applies to the default network.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
-# Addresses and a MAC of the pod's own choice, by the JSON form of the annotation. They reach
-# those plugins that declare the capabilities ips and mac; static takes the addresses as they are.
+# Pods request their addresses and MAC in the JSON form of the annotation. The network declares
+# the ips and mac capabilities and uses static IPAM.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

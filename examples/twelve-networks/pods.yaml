@@ -1,5 +1,5 @@
-# A pod with twelve networks besides eth0, and one that shares the first and the last with it.
-# Interfaces are numbered by their place in the annotation: a name of one's own counts as well.
+# A pod with twelve secondary networks, and another that shares the first and the last.
+# Interfaces are numbered by position in the annotation, counting the named ones.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -18,67 +18,66 @@ import (
 	. "github.com/weftnet/weft/test/conformance"
 )
 
-// kase is one case of docs/development/cni-rules.md section 3, or a variant of one: what is over the rig's
-// fixture, the calls of a runtime, and what has to come of each.
-type kase struct {
+// testCase overrides parts of the Rig and lists CNI calls with their expected outcomes.
+type testCase struct {
 	number  string
 	variant string
 	only    Mode // "" = both
 
-	conf      string            // members over the fixture's configuration, as JSON
-	nads      map[string]string // over the fixture's, "ns/name" to spec.config
+	conf      string            // JSON members to set in the configuration
+	nads      map[string]string // "ns/name" to spec.config
 	resources map[string]string // their resourceName annotations
 	files     map[string]string // below $DIR
-	objects   string            // further objects of the API server, as YAML
+	objects   string            // other API objects, as YAML
 	networks  *string           // the annotation, nil = none
 	def       *string           // the default-network annotation, nil = none
-	notes     map[string]string // further annotations of the pod
+	notes     map[string]string // other pod annotations
 	namespace string            // of the pod, "" = default
 	name      string            // of the pod, "" = pod-a
-	pod       string            // further members of the pod, as JSON
+	pod       string            // other pod fields, as JSON
 	noPod     bool
-	routes    bool // $DIR/netns is a namespace with eth0 and net1 as section 3 has it
+	routes    bool // use podNamespace as $DIR/netns
 
 	steps []step
-	// multus is what Multus does otherwise, "" = the same.
+	// multus describes how Multus differs, if it does.
 	multus string
 }
 
-// step is one call of the runtime and what has to come of it.
+// step is one CNI call and its expected outcome. Empty expectations are not checked.
 type step struct {
-	do   string // what happened before the call, in words
+	do   string // describes act
 	act  func(r *Rig)
 	verb string
 	env  []string
 
-	code  int      // of the CNI error, 0 = success
-	words []string // of the error's text
-	calls []string // of delegates, "pa ADD eth0"
-	// gets are parts of what delegates were given: "pb ADD net1 runtimeConfig" to JSON, "" = nothing.
+	code  int      // CNI error code; 0 for success
+	words []string // substrings of the error
+	calls []string // delegate calls, such as "pa ADD eth0"
+	// gets maps a delegate input, such as "pb ADD net1 runtimeConfig", to its JSON, or "" if absent.
 	gets     map[string]string
-	prints   string // result on stdout, as JSON, "" = not looked at
-	status   string // network-status, as JSON (API server only), "" = not looked at
-	warn     string // words of a warning on stderr
-	event    string // the event that the pod's owner is told (API server only), by its reason
+	prints   string // result on stdout
+	status   string // network-status (API server only)
+	warn     string // substring of stderr
+	event    string // reason of the only warning event (API server only)
 	defaults []string
-	hurry    bool // how many requests there are depends on the time
-	again    bool // something is asked for again, or written in vain
+	timesOut bool // the number of requests depends on timing
+	again    bool // requests may be repeated
 	requests *[]string
 	also     func(t *testing.T, r *Rig, o Outcome)
 }
 
-// add is an ADD that makes these attachments.
+// add expects a successful ADD with these delegate calls.
 func add(calls ...string) step { return step{verb: "ADD", calls: calls} }
 
-// refused is an ADD that is refused before any plugin runs, with these words.
+// refused expects an ADD to fail with code 7 before any plugin runs.
 func refused(words ...string) step {
 	return step{verb: "ADD", code: 7, words: words, calls: []string{}}
 }
 
-func (k kase) title() string { return strings.TrimSpace(k.number + " " + k.variant) }
+func (k testCase) title() string { return strings.TrimSpace(k.number + " " + k.variant) }
 
-// prepare makes the rig of a case.
-func (k kase) prepare(t *testing.T, mode Mode) *Rig {
+// prepare builds the case's Rig.
+func (k testCase) prepare(t *testing.T, mode Mode) *Rig {
 	t.Helper()
 	r := New(t, mode)
 	if k.routes {
@@ -123,8 +122,8 @@ func (k kase) prepare(t *testing.T, mode Mode) *Rig {
 	return r
 }
 
-func (k kase) podNamespace() string { return or(k.namespace, "default") }
-func (k kase) podName() string      { return or(k.name, "pod-a") }
+func (k testCase) podNamespace() string { return or(k.namespace, "default") }
+func (k testCase) podName() string      { return or(k.name, "pod-a") }
 
 func or(a, b string) string {
 	if a != "" {
@@ -133,24 +132,23 @@ func or(a, b string) string {
 	return b
 }
 
-// run runs the case in one mode, and gives its outcomes. An event that a busy machine had
-// no time for is another try's.
-func (k kase) run(t *testing.T, mode Mode) []string {
+// run returns the outcomes of the steps. It repeats the case if an event was lost (see AwaitEvent).
+func (k testCase) run(t *testing.T, mode Mode) []string {
 	t.Helper()
 	for range 5 {
-		if told := k.try(t, mode); told != nil {
-			return told
+		if outcomes := k.try(t, mode); outcomes != nil {
+			return outcomes
 		}
 	}
-	t.Fatal("no event was told")
+	t.Fatal("the expected event never arrived")
 	return nil
 }
 
-// try gives the outcomes of the steps, nil when an event was not told in time.
-func (k kase) try(t *testing.T, mode Mode) []string {
+// try returns nil if an expected event did not arrive.
+func (k testCase) try(t *testing.T, mode Mode) []string {
 	t.Helper()
 	r := k.prepare(t, mode)
-	var told []string
+	var outcomes []string
 	for _, s := range k.steps {
 		if s.act != nil {
 			s.act(r)
@@ -161,15 +159,14 @@ func (k kase) try(t *testing.T, mode Mode) []string {
 			return nil
 		}
 		s.check(t, r, k, o)
-		told = append(told, s.tell(t, r, k, o))
+		outcomes = append(outcomes, s.describe(t, r, k, o))
 	}
 	k.undo(t, r)
-	return told
+	return outcomes
 }
 
-// undo ends every case with the DEL that a runtime owes: it undoes what is there in
-// reverse, asks nobody, and leaves nothing.
-func (k kase) undo(t *testing.T, r *Rig) {
+// undo ends every case with a DEL, which must clean up everything without API requests.
+func (k testCase) undo(t *testing.T, r *Rig) {
 	t.Helper()
 	held := len(r.Left())
 	o := r.Call("DEL", "CNI_ARGS="+Args(k.podNamespace(), k.podName(), "uid-1"))
@@ -177,7 +174,7 @@ func (k kase) undo(t *testing.T, r *Rig) {
 		t.Errorf("DEL at the end: %s", o.Stdout)
 	}
 	if held > 0 && len(o.Calls) == 0 {
-		t.Error("DEL at the end called nobody")
+		t.Error("the final DEL called no delegate")
 	}
 	if len(o.Requests) > 0 {
 		t.Errorf("DEL at the end asked the API server: %v", o.Requests)
@@ -187,14 +184,14 @@ func (k kase) undo(t *testing.T, r *Rig) {
 	}
 }
 
-func (s step) check(t *testing.T, r *Rig, k kase, o Outcome) {
+func (s step) check(t *testing.T, r *Rig, k testCase, o Outcome) {
 	t.Helper()
 	if o.Error.Code != s.code || o.Status != min(s.code, 1) {
-		t.Fatalf("%s answers code %d, want %d\n%s\n%s", s.verb, o.Error.Code, s.code, o.Stdout, o.Stderr)
+		t.Fatalf("%s returned code %d, want %d\n%s\n%s", s.verb, o.Error.Code, s.code, o.Stdout, o.Stderr)
 	}
 	for _, w := range s.words {
 		if text := o.Error.Msg + " " + o.Error.Details; !strings.Contains(text, w) {
-			t.Errorf("%s answers %q, which lacks %q", s.verb, text, w)
+			t.Errorf("%s returned %q, which lacks %q", s.verb, text, w)
 		}
 	}
 	if s.calls != nil && !slices.Equal(o.Names(), s.calls) {
@@ -231,9 +228,9 @@ func (s step) check(t *testing.T, r *Rig, k kase, o Outcome) {
 	}
 }
 
-// checkAPI checks what a case says of the API server, and what holds for all of them: an
-// ADD reads nothing twice and writes the pod once, no other verb asks anything.
-func (s step) checkAPI(t *testing.T, r *Rig, k kase, o Outcome) {
+// checkAPI checks the step's API expectations. By default an ADD reads each object once and patches
+// the pod once, and only ADD and STATUS make requests.
+func (s step) checkAPI(t *testing.T, r *Rig, k testCase, o Outcome) {
 	t.Helper()
 	if s.status != "" {
 		if diff := cmp.Diff(compact(s.status), k.networkStatus(r)); diff != "" {
@@ -246,7 +243,7 @@ func (s step) checkAPI(t *testing.T, r *Rig, k kase, o Outcome) {
 	if s.event == "" && len(o.Events) > 0 {
 		t.Errorf("unexpected events %q", o.Events)
 	}
-	if s.hurry {
+	if s.timesOut {
 		return
 	}
 	if s.requests != nil {
@@ -270,13 +267,13 @@ func (s step) checkAPI(t *testing.T, r *Rig, k kase, o Outcome) {
 	}
 }
 
-// networkStatus is the annotation as compact JSON, "" when there is none.
-func (k kase) networkStatus(r *Rig) string {
+// networkStatus returns the annotation as compact JSON.
+func (k testCase) networkStatus(r *Rig) string {
 	return compact(r.Plain(r.API.Annotation(k.podNamespace(), k.podName(), StatusAnnotation)))
 }
 
-// given is a part of what a delegate was given: "pb ADD net1 key" is a member of its
-// configuration, CNI_ARGS and the like its environment.
+// given returns a delegate's input. In "pb ADD net1 key", key is a configuration key, CNI_ARGS or
+// CNI_NETNS.
 func given(t *testing.T, r *Rig, o Outcome, what string) string {
 	t.Helper()
 	at := strings.LastIndexByte(what, ' ')
@@ -299,7 +296,7 @@ func given(t *testing.T, r *Rig, o Outcome, what string) string {
 	}
 }
 
-// compact is JSON without blanks; what is no JSON stays as it is.
+// compact removes whitespace from JSON and only trims other text.
 func compact(text string) string {
 	var b bytes.Buffer
 	if json.Compact(&b, []byte(text)) != nil {
@@ -308,7 +305,7 @@ func compact(text string) string {
 	return b.String()
 }
 
-// defaults are the default routes of the rig's namespace.
+// defaults returns the default routes in the rig's namespace.
 func defaults(t *testing.T, r *Rig) []string {
 	t.Helper()
 	n, err := kernel.OpenNetns(r.Netns)
@@ -329,8 +326,8 @@ func defaults(t *testing.T, r *Rig) []string {
 	return all
 }
 
-// tell is the outcome of a step in full, for the page.
-func (s step) tell(t *testing.T, r *Rig, k kase, o Outcome) string {
+// describe formats a step's outcome for the generated page.
+func (s step) describe(t *testing.T, r *Rig, k testCase, o Outcome) string {
 	t.Helper()
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -376,15 +373,15 @@ func requests(s step, o Outcome) string {
 	switch {
 	case len(o.Requests) == 0:
 		return "no request"
-	case s.hurry:
-		return "as many requests as there is time for"
+	case s.timesOut:
+		return "retries until the timeout"
 	}
 	sorted := slices.Clone(o.Requests)
 	slices.SortStableFunc(sorted, func(a, b string) int { return order(a) - order(b) })
 	return "`" + strings.Join(sorted, "`, `") + "`"
 }
 
-// order puts events last: nobody waits for them, so they come when they like.
+// order sorts events last, because their position varies between runs.
 func order(request string) int {
 	if strings.HasPrefix(request, "create events") {
 		return 1
@@ -392,7 +389,7 @@ func order(request string) int {
 	return 0
 }
 
-// warnings are those of stderr, without time and sandbox.
+// warnings returns the warnings on stderr without their log prefix.
 func warnings(o Outcome) []string {
 	var all []string
 	for line := range strings.Lines(o.Stderr) {

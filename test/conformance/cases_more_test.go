@@ -20,16 +20,16 @@ const (
 	vf         = `{"cniVersion":"1.0.0","type":"pb","capabilities":{"deviceID":true,"CNIDeviceInfoFile":true}}`
 )
 
-// devicesOf is the kubelet's checkpoint; ids is DeviceIDs as it stands in the file.
+// devicesOf returns a kubelet checkpoint with the given JSON for DeviceIDs.
 func devicesOf(ids string) string {
 	return `{"Data":{"PodDeviceEntries":[{"PodUID":"uid-1","ContainerName":"c","ResourceName":"ex.com/vf","DeviceIDs":` + ids +
 		`,"AllocResp":""}],"RegisteredDevices":{"ex.com/vf":["0000:03:02.0","0000:03:02.1"]}},"Checksum":1}`
 }
 
-// handed are the cases of what delegates are given.
-func handed() []kase {
-	device := func(number, variant, ids, annotation string, s ...step) kase {
-		return kase{
+// delegateInputs covers the arguments and devices that delegates receive.
+func delegateInputs() []testCase {
+	device := func(number, variant, ids, annotation string, s ...step) testCase {
+		return testCase{
 			number: number, variant: variant, nads: map[string]string{"default/vf": vf}, resources: map[string]string{"default/vf": "ex.com/vf"},
 			files: map[string]string{checkpoint: devicesOf(ids)}, networks: &annotation, steps: s,
 			conf: `"kubeletDir":"$DIR/kubelet"`,
@@ -39,7 +39,7 @@ func handed() []kase {
 		verb: "ADD", calls: []string{ok1, "pb ADD net1", "pb ADD net2"},
 		gets: map[string]string{"pb ADD net1 deviceID": `"0000:03:02.0"`, "pb ADD net2 deviceID": `"0000:03:02.1"`},
 	}
-	b30 := device("B30", "", `{"0":["0000:03:02.0"],"1":["0000:03:02.1"]}`, "vf,vf,vf", told(refused("ex.com/vf", "has 2 for 3 networks")))
+	b30 := device("B30", "", `{"0":["0000:03:02.0"],"1":["0000:03:02.1"]}`, "vf,vf,vf", withEvent(refused("ex.com/vf", "has 2 for 3 networks")))
 	b30.multus = "attaches the third without a device"
 	b32 := device("B32", "", `["0000:03:02.1","0000:03:02.0"]`, "vf,vf", two)
 	b32.multus = "cannot read the older form"
@@ -54,8 +54,18 @@ func handed() []kase {
 		}
 	}})
 	b35.files["devinfo/dp/ex.com-vf-0000:03:02.0-device.json"] = infoOf0
+	unrequested := device("B30", "device not requested", `[]`, "vf", withEvent(refused("ex.com/vf", "has 0 for 1 networks")))
+	unrequested.files[checkpoint] = `{"Data":{"RegisteredDevices":{"ex.com/vf":["0000:03:02.0"]}}}`
+	unrequested.multus = "attaches without a device"
+	marker := device("B30", "scheduling-only resource", `[]`, "vf", step{
+		verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": ""},
+	})
+	marker.resources["default/vf"] = "bridge.network.kubevirt.io/br2"
+	moved := device("B29", "devicePluginDir", `[]`, "vf,vf", two)
+	moved.conf, moved.multus = `"devicePluginDir":"$DIR/dp"`, "always reads /var/lib/kubelet/device-plugins"
+	moved.files = map[string]string{"dp/kubelet_internal_checkpoint": devicesOf(`{"0":["0000:03:02.0","0000:03:02.1"]}`)}
 	caps := map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","capabilities":{"portMappings":true}}`}
-	return []kase{
+	return []testCase{
 		{
 			number: "B27", nads: caps, networks: new("neta"),
 			conf: `"capabilities":{"portMappings":true},"runtimeConfig":{"portMappings":[{"hostPort":8080,"containerPort":80,"protocol":"tcp"}]},` +
@@ -82,11 +92,11 @@ func handed() []kase {
 		device("B29", "", `{"1":["0000:03:02.1"],"0":["0000:03:02.0"]}`, "vf,vf", two, step{
 			do: "the same again", verb: "ADD", calls: []string{}, requests: &[]string{},
 		}),
-		b30, b32, claims(), claimMismatch(), extendedMismatch(), b35,
+		moved, b30, unrequested, marker, b32, claims(), claimMismatch(), extendedMismatch(), b35,
 	}
 }
 
-// claimObjects are a claim with a GPU, which has no CNI attributes, and a VF.
+// claimObjects returns a claim for a VF and for a GPU without CNI attributes.
 func claimObjects(resource string) string {
 	return `
 apiVersion: resource.k8s.io/v1
@@ -124,8 +134,8 @@ spec:
 `
 }
 
-func claims() kase {
-	return kase{
+func claims() testCase {
+	return testCase{
 		number: "B34", only: Kubeconfig, networks: new("vf"), objects: claimObjects("ex.com/vf"),
 		nads: map[string]string{"default/vf": vf}, resources: map[string]string{"default/vf": "ex.com/vf"},
 		pod: `{"spec":{"nodeName":"node-a","resourceClaims":[{"name":"net","resourceClaimTemplateName":"net"}]},` +
@@ -140,20 +150,23 @@ func claims() kase {
 	}
 }
 
-func claimMismatch() kase {
+func claimMismatch() testCase {
 	k := claims()
-	k.variant, k.objects = "another resource", claimObjects("ex.com/other")
-	k.steps = []step{told(refused("ex.com/vf", "has 0 for 1 networks"))}
-	k.multus = "attaches without a device"
+	k.variant, k.resources = "resourceName that no claim provides", map[string]string{"default/vf": "single-gpu"}
+	k.steps = []step{{
+		verb: "ADD", calls: []string{ok1, "pb ADD net1"}, gets: map[string]string{"pb ADD net1 deviceID": ""},
+		warn: "gets no device", event: "QuestionableNetworks",
+	}}
+	k.multus = "the same, without a warning"
 	return k
 }
 
-func extendedMismatch() kase {
+func extendedMismatch() testCase {
 	k := claims()
 	k.variant = "extended resource, another name"
 	k.pod = `{"spec":{"nodeName":"node-a"},"status":{"extendedResourceClaimStatus":{"resourceClaimName":"claim-a",` +
 		`"requestMappings":[{"containerName":"c","resourceName":"ex.com/other","requestName":"vf"}]}}}`
-	k.steps = []step{told(refused("device vf.ex.com/node-a/vf-0", "ex.com/other", "ex.com/vf"))}
+	k.steps = []step{withEvent(refused("device vf.ex.com/node-a/vf-0", "ex.com/other", "ex.com/vf"))}
 	return k
 }
 
@@ -162,13 +175,13 @@ func result(ifName, more string) string {
 	return `"result":{"cniVersion":"1.0.0","interfaces":[{"name":"` + ifName + `","mac":"02:00:00:00:00:01","sandbox":"${CNI_NETNS}"}],` + more + `}`
 }
 
-func failures() []kase {
+func failures() []testCase {
 	failing := map[string]string{
 		"default/netf": `{"cniVersion":"1.0.0","type":"netf","fail":{"ADD":{"code":11,"msg":"pool is empty","details":"10.9.0.0/24"}}}`,
 		"default/netc": `{"cniVersion":"1.0.0","type":"pc"}`,
 	}
 	mirror := map[string]string{"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": "static-1"}
-	return []kase{
+	return []testCase{
 		{
 			number: "B36", nads: failing, networks: new("neta,netf,netc"), steps: []step{{
 				verb: "ADD", code: 11, words: []string{"default/netf", "pool is empty", "10.9.0.0/24"}, event: "FailedAddInterface",
@@ -178,18 +191,18 @@ func failures() []kase {
 		},
 		{
 			number: "B39", only: Kubeconfig, networks: new("neta"), conf: `"timeout":"2s"`, steps: []step{{
-				do: "every patch of pods/status is answered 409",
+				do: "every patch of pods/status returns 409",
 				act: func(r *Rig) {
 					r.API.Inject(kubetest.Fault{Verb: "patch", Resource: "pods", Status: 409})
 				},
 				verb: "ADD", code: 11, words: []string{"pod default/pod-a", "annotation " + StatusAnnotation, "409"}, event: "FailedAddInterface",
-				calls: []string{ok1, "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, hurry: true, requests: nil,
+				calls: []string{ok1, "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, timesOut: true, requests: nil,
 			}},
-			multus: "five quick tries, then an error without undoing",
+			multus: "five quick tries, then an error without rollback",
 		},
 		{
 			number: "B39", variant: "409 three times", only: Kubeconfig, networks: new("neta"), steps: []step{{
-				do: "three patches of pods/status are answered 409",
+				do: "three patches of pods/status return 409",
 				act: func(r *Rig) {
 					r.API.Inject(kubetest.Fault{Verb: "patch", Resource: "pods", Status: 409, Times: 3})
 				},
@@ -258,8 +271,8 @@ func failures() []kase {
 	}
 }
 
-// routeCases run in a real namespace: eth0 and net1 are there, the delegates say what they hold.
-func routeCases() []kase {
+// routeCases use a real namespace whose interfaces match the delegates' results.
+func routeCases() []testCase {
 	const (
 		eth4, eth6 = "default via 10.1.0.1 dev eth0 metric 0", "default via fd01::1 dev eth0 metric 1024"
 		net4, net6 = "default via 10.2.0.1 dev net1 metric 0", "default via fd02::1 dev net1 metric 1024"
@@ -270,8 +283,8 @@ func routeCases() []kase {
 			`"routes":[{"dst":"0.0.0.0/0"},{"dst":"::/0"}]`) + `}]`
 	nads := map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb",` + result("net1",
 		`"ips":[{"address":"10.2.0.2/24","interface":0},{"address":"fd02::2/64","interface":0}]`) + `}`}
-	route := func(number, variant, list string, s step) kase {
-		return kase{
+	route := func(number, variant, list string, s step) testCase {
+		return testCase{
 			number: number, variant: variant, routes: true, conf: conf, nads: nads,
 			networks: new(`[{"name":"neta","default-route":` + list + `}]`), steps: []step{s},
 		}
@@ -281,7 +294,7 @@ func routeCases() []kase {
 		verb: "ADD", code: 103, words: []string{"default/neta", "default-route 192.0.2.1"}, event: "FailedAddInterface",
 		calls: []string{ok1, "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, defaults: []string{eth4, eth6},
 	})
-	b38.multus = "an error without undoing"
+	b38.multus = "an error without rollback"
 	b48 := route("B48", "", `["10.2.0.1"]`, step{verb: "ADD", calls: both, defaults: []string{net4, eth6}})
 	b48.multus = "eth0 keeps its default; older releases also lost the one of IPv6"
 	b49 := route("B49", "", `["10.2.0.1","fd02::1"]`, step{verb: "ADD", calls: both, defaults: []string{net4, net6}})
@@ -303,23 +316,23 @@ func routeCases() []kase {
 		verb: "ADD", calls: both, defaults: []string{eth4, own, eth6},
 	})
 	b50.multus = "at times none is left"
-	all := []kase{b38, b48, b49, b50}
+	all := []testCase{b38, b48, b49, b50}
 	twice := func(a, b string) *string {
 		return new(`[{"name":"neta","default-route":["` + a + `"]},{"name":"neta","default-route":["` + b + `"]}]`)
 	}
 	return append(all,
-		kase{number: "B51", networks: twice("10.2.0.1", "10.2.0.9"), steps: []step{told(refused(networks+"[1].default-route[0]", networks+"[0]", "IPv4"))}},
-		kase{
+		testCase{number: "B51", networks: twice("10.2.0.1", "10.2.0.9"), steps: []step{withEvent(refused(networks+"[1].default-route[0]", networks+"[0]", "IPv4"))}},
+		testCase{
 			number: "B51", variant: "families, strict", conf: `"strict":true`, networks: twice("10.2.0.1", "fd02::1"),
-			steps: []step{told(refused(networks+"[1].default-route", networks+"[0]"))}, multus: "allows it",
+			steps: []step{withEvent(refused(networks+"[1].default-route", networks+"[0]"))}, multus: "allows it",
 		},
 	)
 }
 
-func deletions() []kase {
+func deletions() []testCase {
 	full := []string{"pb DEL net1", "pa DEL eth0"}
 	none := &[]string{}
-	twoCases := []kase{
+	twoCases := []testCase{
 		{number: "B52", networks: new("neta"), steps: []step{
 			add(ok1, "pb ADD net1"),
 			{verb: "DEL", calls: full},
@@ -328,10 +341,10 @@ func deletions() []kase {
 		}},
 		{
 			number: "B54", noPod: true, steps: []step{{verb: "DEL", calls: []string{"pa DEL eth0"}}},
-			multus: "calls nobody",
+			multus: "calls no plugin",
 		},
 	}
-	return append(twoCases, []kase{
+	return append(twoCases, []testCase{
 		{
 			number: "B55", only: Kubeconfig, networks: new("neta"), steps: []step{add(ok1, "pb ADD net1"), {
 				do: "the kubeconfig is removed", act: func(r *Rig) {
@@ -395,11 +408,11 @@ func deletePod(r *Rig) {
 	}
 }
 
-func verbs() []kase {
+func verbs() []testCase {
 	const conf11 = `"cniVersion":"1.1.0","delegates":[{"cniVersion":"1.1.0","name":"defnet","type":"pa"}]`
 	old := map[string]string{"default/old": `{"cniVersion":"0.3.1","type":"pd"}`}
-	status := func(variant, conf string, words ...string) kase {
-		return kase{
+	status := func(variant, conf string, words ...string) testCase {
+		return testCase{
 			number: "B62", variant: variant, conf: conf11 + "," + conf, noPod: true, only: Manifests,
 			steps: []step{{verb: "STATUS", code: 50, words: words, calls: []string{}}},
 		}
@@ -409,12 +422,12 @@ func verbs() []kase {
 	nothing.only = ""
 	readiness := status("readiness file absent", `"readinessindicatorfile":"$DIR/ready"`, "readinessindicatorfile", "$DIR/ready")
 	readiness.multus = "waits 45 s"
-	return []kase{
+	return []testCase{
 		{
 			number: "B61", nads: old, networks: new("neta,old"), steps: []step{
 				add(ok1, "pb ADD net1", "pd ADD net2"), {verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}},
 			},
-			multus: "checks pa alone, or nobody",
+			multus: "checks only pa, or nothing",
 		},
 		nothing, readiness,
 		{
@@ -426,8 +439,7 @@ func verbs() []kase {
 	}
 }
 
-// hundred runs 100 ADDs at once with a delegateLimit of 8. A pod that asks for nothing, so
-// that what is counted are delegates.
+// hundred runs 100 concurrent ADDs of a plain pod and checks the delegateLimit of 8.
 func hundred(r *Rig) {
 	r.T.Helper()
 	r.Pod("default", "pod-a", "uid-1", nil, nil)
@@ -456,28 +468,31 @@ func hundred(r *Rig) {
 	}
 }
 
-// further are inputs of section 1 that made Multus panic or lose something, and that
-// section 3 does not number.
-func further() []kase {
-	cached := func(text string) kase {
-		return kase{
-			number: "1.11", variant: "scratch file " + text, noPod: true, only: Manifests, files: map[string]string{"multus/cid1": text},
+// further covers unnumbered edge cases.
+func further() []testCase {
+	cached := func(text string) testCase {
+		return testCase{
+			variant: "scratch file " + text, noPod: true, only: Manifests, files: map[string]string{"multus/cid1": text},
 			steps: []step{{verb: "DEL", calls: []string{"pa DEL eth0"}}}, multus: "panics, exit status 2",
 		}
 	}
-	return []kase{
-		{number: "1.6", variant: "[null]", networks: new("[null]"), steps: []step{told(refused(networks + "[0]"))}, multus: "panics, exit status 2"},
+	return []testCase{
+		{variant: "[null]", networks: new("[null]"), steps: []step{withEvent(refused(networks + "[0]"))}, multus: "panics, exit status 2"},
 		{
-			number: "1.6", variant: "null", networks: new("null"), nads: map[string]string{"default/null": `{"cniVersion":"1.0.0","type":"pc"}`},
+			variant: "null", networks: new("null"), nads: map[string]string{"default/null": `{"cniVersion":"1.0.0","type":"pc"}`},
 			steps: []step{{verb: "ADD", calls: []string{ok1, "pc ADD net1"}, warn: "null is read as the name", event: "QuestionableNetworks"}},
 		},
-		{number: "1.6", variant: "[]", networks: new("[]"), steps: []step{add(ok1)}},
+		{variant: "[]", networks: new("[]"), steps: []step{add(ok1)}},
 		{
-			number: "1.8", variant: "no plugins", networks: new("neta"), nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","plugins":[]}`},
-			steps: []step{told(refused("NetworkAttachmentDefinition default/neta", "spec.config plugins", "is empty"))}, multus: "panics",
+			variant: "no plugins", networks: new("neta"), nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","plugins":[]}`},
+			steps: []step{withEvent(refused("NetworkAttachmentDefinition default/neta", "spec.config plugins", "is empty"))}, multus: "panics",
 		},
-		{number: "1.9", variant: "automatic name", networks: new("neta@net2,neta"), steps: []step{told(refused(networks+"[1]", `"net2"`, networks+"[0]"))}, multus: "gives net2 to both"},
-		{number: "1.10", variant: "NAD missing", networks: new("gone"), steps: []step{{verb: "ADD", code: 7, words: []string{networks + "[0]", `"default/gone"`, "does not exist"}, calls: []string{}, event: "NoNetworkFound"}}},
+		{variant: "automatic name", networks: new("neta@net2,neta"), steps: []step{withEvent(refused(networks+"[1]", `"net2"`, networks+"[0]"))}, multus: "gives net2 to both"},
+		{variant: "NAD missing", networks: new("gone"), steps: []step{{verb: "ADD", code: 7, words: []string{networks + "[0]", `"default/gone"`, "does not exist"}, calls: []string{}, event: "NoNetworkFound"}}},
+		{
+			variant: "type and plugins", networks: new("neta"), nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","plugins":[{"type":"pc"}]}`},
+			steps: []step{{verb: "ADD", calls: []string{ok1, "pb ADD net1"}, warn: "plugins: is ignored"}}, multus: "the same, without a warning",
+		},
 		cached("[]"), cached("null"),
 	}
 }

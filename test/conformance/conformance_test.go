@@ -21,24 +21,24 @@ import (
 	. "github.com/weftnet/weft/test/conformance"
 )
 
-// TestMain gives the suite namespaces of its own.
+// TestMain runs the suite in private namespaces.
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
 var update = flag.Bool("update", false, "write docs/development/conformance.md") //nolint:gochecknoglobals // a flag
 
 const page = "../../docs/development/conformance.md"
 
-// TestConformance runs every case in every mode in which it makes sense, and compares
-// what came out, in full, with docs/development/conformance.md.
+// TestConformance runs every case in each of its modes and compares the outcomes with the generated
+// page.
 func TestConformance(t *testing.T) {
-	kerneltest.Need(t) // of the route cases; without them the page would not be whole
+	kerneltest.Need(t) // the page includes the route cases
 	loopback(t)
 	var rows []row
 	whole := true
 	for _, s := range sections() {
 		rows = append(rows, row{section: s.name})
 		for _, k := range s.cases {
-			r := row{kase: k, outcomes: map[Mode][]string{}}
+			r := row{testCase: k, outcomes: map[Mode][]string{}}
 			for _, mode := range []Mode{Manifests, Kubeconfig} {
 				if k.only != "" && k.only != mode {
 					continue
@@ -51,7 +51,7 @@ func TestConformance(t *testing.T) {
 		}
 	}
 	if !whole || flag.Lookup("test.run").Value.String() != "" && strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
-		t.Log("not every case was run to its end: the page is not compared")
+		t.Log("skipping the page comparison, because some cases failed or were not run")
 		return
 	}
 	text := render(rows)
@@ -70,7 +70,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// loopback lets the API server be reached: lo is down in a new namespace.
+// loopback brings up lo, which the fake API server listens on.
 func loopback(t *testing.T) {
 	t.Helper()
 	host, err := kernel.OpenNetns("/proc/thread-self/ns/net")
@@ -83,7 +83,7 @@ func loopback(t *testing.T) {
 	}
 }
 
-// podNamespace is the namespace of the route cases: eth0 with both defaults, net1 with none.
+// podNamespace returns a namespace with eth0, which has both default routes, and net1.
 func podNamespace(t *testing.T) string {
 	t.Helper()
 	n, wire := kerneltest.Netns(t), kerneltest.Netns(t)
@@ -100,7 +100,7 @@ func podNamespace(t *testing.T) string {
 	return n.Path()
 }
 
-// ownDefault adds a second IPv4 default through net1, of a higher metric.
+// ownDefault adds an IPv4 default route through net1 with a higher metric.
 func ownDefault(t testing.TB, path string) {
 	t.Helper()
 	ns, err := netns.GetFromPath(path)
@@ -124,7 +124,7 @@ func ownDefault(t testing.TB, path string) {
 
 func itoa(i int) string { return strconv.Itoa(i) }
 
-// atOnce is how many calls ran at the same time.
+// atOnce returns the peak number of concurrent calls.
 func atOnce(calls []Call) int {
 	slices.SortStableFunc(calls, func(a, b Call) int { return int(a.T - b.T) })
 	running, most := 0, 0

@@ -19,10 +19,8 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// TestFullDisk lets every call that needs room on the state directory's disk answer ENOSPC:
-// each alone, and each with all that follow. An ADD is then undone, or was not begun, and
-// says so with code 101; if it succeeds all the same, all is there. Whatever happened, a
-// DEL leaves nothing; also one whose own writes fail, which must not keep the pod.
+// TestFullDisk injects ENOSPC at each system call that needs disk space, once and persistently. ADD
+// must either succeed completely or roll back with code 101. DEL must succeed even on a full disk.
 func TestFullDisk(t *testing.T) {
 	needTracer(t, New(t, Manifests).Bin)
 	for _, verb := range []string{"ADD", "DEL"} {
@@ -32,7 +30,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		whole.run(t, verb, nil)
 		if whole.calls < 5 {
-			t.Fatalf("%s needs room on the disk only %d times", verb, whole.calls)
+			t.Fatalf("%s made only %d calls that need disk space", verb, whole.calls)
 		}
 		for n := 1; n <= whole.calls; n++ {
 			for _, stays := range []bool{false, true} {
@@ -48,7 +46,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// needTracer skips where programs cannot be traced, which fails in CI.
+// needTracer skips the test if ptrace is unavailable, except in CI.
 func needTracer(t *testing.T, bin string) {
 	t.Helper()
 	if err := ptrace.Probe(t.Context(), bin, []string{"weft-cni"}); err != nil {
@@ -59,11 +57,11 @@ func needTracer(t *testing.T, bin string) {
 	}
 }
 
-// disk is a rig whose state directory's disk can be full.
+// disk is a Rig that can inject file system errors.
 type disk struct {
 	*Rig
-	calls int      // that needed room
-	hit   []string // that were refused
+	calls int      // system calls that needed space
+	hit   []string // those that were failed
 }
 
 func newDisk(t *testing.T) *disk {
@@ -100,7 +98,7 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 		}
 	case verb == "ADD":
 		if o.Error.Code != 101 || !strings.Contains(o.Error.Msg, "no space left on device") {
-			t.Errorf("ADD answers %d %q, want 101 and that no space is left", o.Error.Code, o.Error.Msg)
+			t.Errorf("ADD returned %d %q, want 101 and that no space is left", o.Error.Code, o.Error.Msg)
 		}
 		d.undone(t)
 		fallthrough
@@ -109,13 +107,13 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 			t.Errorf("after %s delegates hold %q", verb, held)
 		}
 		if verb == "DEL" && o.Status != 0 {
-			t.Errorf("a full disk keeps the pod: %s", o.Stdout)
+			t.Errorf("DEL failed on a full disk: %s", o.Stdout)
 		}
 	}
-	// There is room again. The runtime's DEL, and the sweep of a later call, clear up.
+	// With space available again, a DEL and the sweep in the next call clean up.
 	for range 2 {
 		if del := d.Call("DEL"); del.Status != 0 {
-			t.Errorf("DEL with room again: %s", del.Stdout)
+			t.Errorf("DEL after freeing space: %s", del.Stdout)
 		}
 	}
 	if left := d.Left(); len(left) > 0 {
@@ -123,14 +121,14 @@ func (d *disk) check(t *testing.T, verb string, n int, stays bool) {
 	}
 }
 
-// TestSmallDisk has a disk of so many pages, the kernel's own: it also cuts writes short.
+// TestSmallDisk uses a small tmpfs, which also produces short writes.
 func TestSmallDisk(t *testing.T) {
 	kerneltest.Need(t)
 	const most = 40
 	page, failed := os.Getpagesize(), 0
 	for pages := 1; pages <= most; pages++ {
 		d := newDisk(t)
-		// Networks of a page and a half each, so that a record grows over several.
+		// Large networks make the record span several pages.
 		for _, name := range []string{"default/neta", "other/netb"} {
 			d.NAD(name, `{"cniVersion":"1.0.0","type":"pb","x":"`+strings.Repeat("x", page*3/2)+`"}`, nil)
 		}
@@ -142,7 +140,7 @@ func TestSmallDisk(t *testing.T) {
 		if o.Status != 0 {
 			failed++
 			if o.Error.Code != 101 {
-				t.Errorf("%d pages: ADD answers %s", pages, o.Stdout)
+				t.Errorf("%d pages: ADD returned %s", pages, o.Stdout)
 			}
 			d.undone(t)
 			if held := d.held(t); len(held) > 0 {
@@ -150,7 +148,7 @@ func TestSmallDisk(t *testing.T) {
 			}
 		}
 		if del := d.Call("DEL"); del.Status != 0 {
-			t.Errorf("%d pages: DEL answers %s", pages, del.Stdout)
+			t.Errorf("%d pages: DEL returned %s", pages, del.Stdout)
 		}
 		if left := d.Left(); len(left) > 0 {
 			t.Errorf("%d pages: left %q", pages, left)
@@ -187,12 +185,12 @@ func (d *disk) held(t *testing.T) []string {
 	return slices.DeleteFunc(d.Left(), func(path string) bool { return !strings.HasPrefix(path, "hold/") })
 }
 
-// run runs weft-cni under the tracer; full says whether the n-th call that needs room fails.
+// run traces weft-cni. full decides whether the n-th call that needs space fails.
 func (d *disk) run(t *testing.T, verb string, full func(n int) bool) Outcome {
 	t.Helper()
 	d.calls = 0
 	return d.trace(t, verb, func(c ptrace.Call) syscall.Errno {
-		if !d.needsRoom(c) {
+		if !d.needsSpace(c) {
 			return 0
 		}
 		d.calls++
@@ -204,7 +202,7 @@ func (d *disk) run(t *testing.T, verb string, full func(n int) bool) Outcome {
 	})
 }
 
-// trace runs weft-cni under the tracer, which asks fail about each call.
+// trace runs weft-cni and lets fail inject an error into each system call.
 func (d *disk) trace(t *testing.T, verb string, fail func(ptrace.Call) syscall.Errno) Outcome {
 	t.Helper()
 	cmd := d.Command(verb)
@@ -244,9 +242,8 @@ func (d *disk) trace(t *testing.T, verb string, fail func(ptrace.Call) syscall.E
 	return o
 }
 
-// needsRoom tells the calls that a full disk refuses: writing below the state directory,
-// and making what is not there.
-func (d *disk) needsRoom(c ptrace.Call) bool {
+// needsSpace reports whether c writes to or creates a file in the state directory.
+func (d *disk) needsSpace(c ptrace.Call) bool {
 	if !strings.HasPrefix(c.Path, d.At("state")) {
 		return false
 	}

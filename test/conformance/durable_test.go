@@ -14,12 +14,12 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// TestIntentBeforeConfiguration: record and folder are on the disk before the first plugin is told
-// what to do, and a disk that cannot say so has it told nothing.
+// The record and its directory are synced before the first plugin receives its configuration. If a
+// sync fails, no plugin receives one.
 func TestIntentBeforeConfiguration(t *testing.T) {
 	d := newDisk(t)
 	needTracer(t, d.Bin)
-	var order []string // syncs of the records' folder and what is in it, and writes to plugins
+	var order []string // journal syncs and writes to plugins
 	see := func(c ptrace.Call) {
 		switch {
 		case c.Name == "fsync" && strings.HasPrefix(c.Path, d.At("state/attachments")):
@@ -50,7 +50,7 @@ func TestIntentBeforeConfiguration(t *testing.T) {
 		}
 		for _, e := range d.Events() {
 			if e.Command == "ADD" {
-				t.Errorf("sync %d fails: %s was told to ADD", n, e.Type)
+				t.Errorf("sync %d failed, but %s received an ADD", n, e.Type)
 			}
 		}
 		if left := d.Left(); len(left) > 0 {

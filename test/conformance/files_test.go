@@ -34,7 +34,7 @@ func fifo(t *testing.T, r *Rig, path string) {
 	must(t, syscall.Mkfifo(r.At(path), 0o600))
 }
 
-// plain is a rig whose pod asks for neta.
+// plain returns a Rig whose pod requests neta.
 func plain(t *testing.T) *Rig {
 	t.Helper()
 	r := New(t, Manifests)
@@ -50,8 +50,7 @@ func wantText(t *testing.T, r *Rig, path, want string) {
 	}
 }
 
-// However a NAD has no configuration, its network is the file of its name, also for two NADs of
-// that name; and what was attached is deleted when the file is no more.
+// Every form of an empty NAD falls back to confDir, and DEL works after the file is removed.
 func TestNADWithoutConfig(t *testing.T) {
 	loopback(t)
 	for _, mode := range []Mode{Manifests, Kubeconfig} {
@@ -74,7 +73,7 @@ func TestNADWithoutConfig(t *testing.T) {
 	}
 }
 
-// A link in confDir may lead to a file beside it, and to none outside.
+// Symbolic links in confDir must stay inside it.
 func TestLinksInConfDir(t *testing.T) {
 	const conf = `{"cniVersion":"1.0.0","name":"neta","type":"pb"}`
 	for name, c := range map[string]struct {
@@ -104,9 +103,9 @@ func TestLinksInConfDir(t *testing.T) {
 	}
 }
 
-// Whoever can change records can make Weft run anything: a folder of the state directory
-// that is a link, another user's, or open to others is refused, on every verb.
-func TestStateDirOfOthers(t *testing.T) {
+// Records decide what Weft executes, so every verb rejects a state directory that other users can
+// modify.
+func TestInsecureStateDir(t *testing.T) {
 	for name, c := range map[string]struct {
 		make func(t *testing.T, r *Rig)
 		word string
@@ -144,7 +143,7 @@ func TestStateDirOfOthers(t *testing.T) {
 			for _, verb := range []string{"ADD", "CHECK", "DEL"} {
 				o := r.Call(verb)
 				if o.Error.Code != 101 || !strings.Contains(o.Error.Msg, c.word) {
-					t.Errorf("%s answers code %d %q, want 101 with %q", verb, o.Error.Code, o.Error.Msg, c.word)
+					t.Errorf("%s returned code %d %q, want 101 with %q", verb, o.Error.Code, o.Error.Msg, c.word)
 				}
 				if len(o.Calls) > 0 {
 					t.Errorf("%s called %q", verb, o.Names())
@@ -157,7 +156,7 @@ func TestStateDirOfOthers(t *testing.T) {
 	}
 }
 
-// The state directory itself may be a link: an administrator made it.
+// An administrator may make stateDir itself a symbolic link.
 func TestStateDirIsALink(t *testing.T) {
 	r := plain(t)
 	must(t, os.Mkdir(r.At("elsewhere"), 0o700))
@@ -169,7 +168,7 @@ func TestStateDirIsALink(t *testing.T) {
 	wantAdded(t, r.Call("DEL"), "pb DEL net1", "pa DEL eth0")
 }
 
-// A link in the place of a file of the state directory is not followed.
+// Symbolic links inside the state directory are not followed.
 func TestLinksInStateDir(t *testing.T) {
 	const precious = "nobody's business\n"
 	for _, path := range []string{"state/lanes/gate", "state/gc.gate"} {
@@ -180,7 +179,7 @@ func TestLinksInStateDir(t *testing.T) {
 			for _, verb := range []string{"ADD", "DEL"} {
 				o := r.Call(verb)
 				if verb == "ADD" && (o.Error.Code != 101 || len(o.Calls) > 0) {
-					t.Errorf("ADD answers code %d and calls %q, want 101 and none\n%s", o.Error.Code, o.Names(), o.Stdout)
+					t.Errorf("ADD returned code %d and calls %q, want 101 and none\n%s", o.Error.Code, o.Names(), o.Stdout)
 				}
 			}
 			wantText(t, r, "precious", precious)
@@ -188,8 +187,8 @@ func TestLinksInStateDir(t *testing.T) {
 	}
 }
 
-// What is no file and stands in the place of a record goes to quarantine as it is, and is told of; what
-// the conf knows is undone, and the call goes on.
+// A record that is not a regular file is quarantined with a warning. ADD deletes the primary network
+// and then continues.
 func TestNoFileInPlaceOfRecord(t *testing.T) {
 	const precious, record = "nobody's business\n", "state/attachments/cid1-eth0.jsonl"
 	for name, c := range map[string]struct {
@@ -206,10 +205,10 @@ func TestNoFileInPlaceOfRecord(t *testing.T) {
 			must(t, c.put(r, r.At(record)))
 			o := r.Call("ADD")
 			if want := []string{"pa DEL eth0", "pa ADD eth0", "pb ADD net1"}; o.Error.Code != 0 || !slices.Equal(o.Names(), want) {
-				t.Errorf("ADD answers code %d %q and calls %q, want 0 and %q", o.Error.Code, o.Error.Msg, o.Names(), want)
+				t.Errorf("ADD returned code %d %q and calls %q, want 0 and %q", o.Error.Code, o.Error.Msg, o.Names(), want)
 			}
 			if !strings.Contains(o.Stderr, "cid1-eth0") {
-				t.Errorf("nobody is told: %s", o.Stderr)
+				t.Errorf("missing warning: %s", o.Stderr)
 			}
 			kept, err := filepath.Glob(r.At("state/quarantine/*cid1-eth0*"))
 			if err != nil {
@@ -222,7 +221,7 @@ func TestNoFileInPlaceOfRecord(t *testing.T) {
 				t.Errorf("it is not in quarantine: %q", kept)
 			}
 			if o := r.Call("DEL"); o.Error.Code != 0 {
-				t.Errorf("DEL answers code %d %q", o.Error.Code, o.Error.Msg)
+				t.Errorf("DEL returned code %d %q", o.Error.Code, o.Error.Msg)
 			}
 			wantText(t, r, "precious", precious)
 		})
@@ -232,8 +231,7 @@ func TestNoFileInPlaceOfRecord(t *testing.T) {
 const withTokenFile = `{"apiVersion":"v1","kind":"Config","current-context":"a","contexts":[{"name":"a","context":{"cluster":"a","user":"a"}}],` +
 	`"clusters":[{"name":"a","cluster":{"server":"http://127.0.0.1:1"}}],"users":[{"name":"a","user":{"tokenFile":"$DIR/token"}}]}`
 
-// A FIFO waits for a writer who never comes. It is refused where a file is needed, skipped
-// where others stand beside it; no call waits.
+// No call may block on a FIFO. It is an error for a required file and skipped otherwise.
 func TestFIFOs(t *testing.T) {
 	t.Run("in confDir", func(t *testing.T) {
 		r := plain(t)
@@ -243,7 +241,7 @@ func TestFIFOs(t *testing.T) {
 		o := r.Call("ADD")
 		wantAdded(t, o, ok1, "pb ADD net1")
 		if !strings.Contains(o.Stderr, "01.conf") {
-			t.Errorf("nobody is told: %s", o.Stderr)
+			t.Errorf("missing warning: %s", o.Stderr)
 		}
 	})
 	t.Run("among manifests", func(t *testing.T) {
@@ -268,7 +266,7 @@ func TestFIFOs(t *testing.T) {
 			r.Set(c.conf)
 			o := r.Call("ADD")
 			if o.Error.Code != c.code || !strings.Contains(o.Error.Msg, c.word) || len(o.Calls) > 0 {
-				t.Errorf("ADD answers code %d %q and calls %q, want %d with %q", o.Error.Code, o.Error.Msg, o.Names(), c.code, c.word)
+				t.Errorf("ADD returned code %d %q and calls %q, want %d with %q", o.Error.Code, o.Error.Msg, o.Names(), c.code, c.word)
 			}
 		})
 	}
@@ -299,7 +297,7 @@ func TestFIFOs(t *testing.T) {
 		o := r.Call("ADD")
 		wantAdded(t, o, ok1, "pb ADD net1")
 		if !strings.Contains(o.Stderr, "logFile") {
-			t.Errorf("nobody is told: %s", o.Stderr)
+			t.Errorf("missing warning: %s", o.Stderr)
 		}
 	})
 	t.Run("readiness file", func(t *testing.T) {
@@ -310,8 +308,8 @@ func TestFIFOs(t *testing.T) {
 	})
 }
 
-// The files that Weft makes are for its own user alone, whatever the umask.
-func TestModesOfWhatIsMade(t *testing.T) {
+// State files are private regardless of the umask.
+func TestFileModes(t *testing.T) {
 	old := syscall.Umask(0)
 	defer syscall.Umask(old)
 	r := plain(t)

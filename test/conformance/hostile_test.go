@@ -27,8 +27,8 @@ func withNetworks(r *Rig, networks string) {
 	r.Pod("default", "pod-a", "uid-1", map[string]string{NetworksAnnotation: networks}, nil)
 }
 
-// wantRefused checks an error of a code whose text has these words, whatever bytes its
-// cause is made of: one printable line, bounded, with nothing called and nothing left.
+// wantRefused requires a printable, bounded error with the given code and words, and no delegate calls
+// or leftover files.
 func wantRefused(t *testing.T, r *Rig, o Outcome, code int, words ...string) {
 	t.Helper()
 	if o.Status != 1 || o.Error.Code != code {
@@ -59,7 +59,7 @@ func wantLine(t *testing.T, text string) {
 		t.Errorf("a text of %d bytes: %.100q…", len(text), text)
 	}
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(c rune) bool { return !unicode.IsPrint(c) }) {
-		t.Errorf("text is no printable line: %.300q", text)
+		t.Errorf("text is not one printable line: %.300q", text)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestHostileAnnotations(t *testing.T) {
 				withNetworks(r, c.text)
 				o := r.Call("ADD")
 				wantRefused(t, r, o, 7, c.words)
-				for _, q := range o.Requests { // a network is asked for by a name that is one
+				for _, q := range o.Requests { // invalid names must not reach the API server
 					if q != "get pods default/pod-a" && q != "create events" && q != "get network-attachment-definitions default/neta" {
 						t.Errorf("request %q", q)
 					}
@@ -124,7 +124,7 @@ func TestHostileAnnotations(t *testing.T) {
 	})
 }
 
-// Large is not wrong: what is allowed works at 250 KiB.
+// Valid annotations work at 250 KiB.
 func TestLargeAnnotations(t *testing.T) {
 	const size = 250 << 10
 	text := strings.Repeat("xé", size/3)
@@ -139,7 +139,7 @@ func TestLargeAnnotations(t *testing.T) {
 				o := r.Call("ADD")
 				wantAdded(t, o, ok1, "pb ADD net1")
 				if name == "cni-args" && given(t, r, o, "pb ADD net1 args") != `{"cni":{"text":`+quote(text)+`}}` {
-					t.Errorf("the plugin has not got the text whole")
+					t.Errorf("the plugin received truncated cni-args")
 				}
 				if o := r.Call("DEL"); o.Status != 0 {
 					t.Error(o.Stdout)
@@ -154,8 +154,7 @@ func quote(text string) string {
 	return string(b)
 }
 
-// What is written twice counts once, the last one, and is told; the plugin gets the bytes
-// as they stand, twice and all.
+// The last duplicate key wins, with a warning. The plugin receives the NAD's duplicates unchanged.
 func TestDuplicateKeys(t *testing.T) {
 	both(t, func(t *testing.T, r *Rig) {
 		t.Helper()
@@ -163,8 +162,8 @@ func TestDuplicateKeys(t *testing.T) {
 		withNetworks(r, `[{"name":"gone","name":"twice","mac":"x","mac":"02:00:00:00:00:07"}]`)
 		o := r.Call("ADD")
 		wantAdded(t, o, ok1, "pb ADD net1")
-		if !strings.Contains(o.Stderr, "twice") {
-			t.Errorf("nobody is told: %s", o.Stderr)
+		if !strings.Contains(o.Stderr, "duplicate key") {
+			t.Errorf("missing warning: %s", o.Stderr)
 		}
 		if got := o.Calls[len(o.Calls)-1].Stdin; !strings.Contains(got, `"x":1,"x":2`) {
 			t.Errorf("the plugin got %s", got)
@@ -172,8 +171,7 @@ func TestDuplicateKeys(t *testing.T) {
 	})
 }
 
-// Numbers that no float holds, and whatever else a decoder would change, reach the
-// delegate as they were written, and so they do when the configuration is edited.
+// Values that re-encoding would change reach the delegate intact, even in an edited configuration.
 func TestConfigurationBytesAreKept(t *testing.T) {
 	const odd = `"big":9007199254740993,"neg":-9223372036854775809,"long":123456789012345678901234567890,"f":1.0,"e":1E400,"u":"\u00e9\/<","nul":"\u0000","blank":[ 1 ,  2 ]`
 	const args = `{"n":9007199254740993,"f":1.50}`
@@ -200,9 +198,9 @@ func TestConfigurationBytesAreKept(t *testing.T) {
 	})
 }
 
-// Names of the runtime and of configurations lead nowhere outside.
+// No name allows path traversal.
 func TestDotsInNames(t *testing.T) {
-	type change func(r *Rig) []string // gives the environment
+	type change func(r *Rig) []string // returns environment overrides
 	conf := func(text string) change {
 		return func(r *Rig) []string { r.Set(text); return nil }
 	}
@@ -212,7 +210,7 @@ func TestDotsInNames(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change
-		code  int // 0: 7, or 11 where there could be such a pod for all that is known
+		code  int // 0 accepts 7 or 11: a manifests directory reports an unknown pod
 		words string
 	}{
 		"container":        {env("CNI_CONTAINERID=.."), 4, "CNI_CONTAINERID"},
@@ -233,6 +231,7 @@ func TestDotsInNames(t *testing.T) {
 		"NAD's type, NUL":  {nad(`{"cniVersion":"1.0.0","type":"p\u0000b"}`), 7, "spec.config type"},
 		"NAD's name":       {nad(`{"cniVersion":"1.0.0","name":"../../x","type":"pb"}`), 7, "spec.config name"},
 		"NAD of a resource": {func(r *Rig) []string {
+			r.Set(`{"strict":true}`) // otherwise the network is attached without using the name
 			r.NAD("default/neta", vf, map[string]string{ResourceAnnotation: "../../x"})
 			return nil
 		}, 7, "../../x"},
@@ -257,7 +256,7 @@ func TestDotsInNames(t *testing.T) {
 	}
 }
 
-// A NAD's configuration of any bytes is attached or refused with words that name it.
+// A malformed spec.config yields an error that names the NAD.
 func TestHostileNADs(t *testing.T) {
 	const size = 250 << 10
 	cases := map[string]string{
@@ -297,7 +296,7 @@ func TestHostileNADs(t *testing.T) {
 	})
 }
 
-// A delegate's error of any bytes undoes the ADD, and keeps its code.
+// Whatever a delegate's error contains, the ADD is rolled back and keeps its code.
 func TestHostileDelegates(t *testing.T) {
 	for name, msg := range map[string]string{
 		"control characters": "a\x00b\x1b[31m\nc\td",

@@ -15,10 +15,10 @@ import (
 	. "github.com/weftnet/weft/test/conformance"
 )
 
-// row is a case and what came of it, or the begin of a section.
+// row is a case with its outcomes, or a section heading.
 type row struct {
 	section string
-	kase
+	testCase
 	outcomes map[Mode][]string // by step
 }
 
@@ -26,40 +26,40 @@ const intro = `# Conformance
 
 <!-- Written by make generate from a run of test/conformance: change the cases there. -->
 
-What the real ` + "`weft-cni` and its planners" + ` do in each case, as ` + "`go test ./test/conformance`" + ` saw it: every line of an outcome
-was printed, called, requested or written in that run, and is compared again in every later one. Each case ends with a DEL, not
-shown, that has to undo everything in reverse, ask no API server and leave nothing.
+This page records how ` + "`weft-cni`" + ` and its planners apply [the CNI rules](cni-rules.md). ` + "`go test ./test/conformance`" + ` fails if an
+outcome changes. Each case ends with a DEL, not shown, that must clean up everything without the API server.
+AddedInterface events are omitted, because they arrive after the call returns.
 
-The fixture is, unless a case says otherwise:
+Unless a case overrides it, the fixture is:
 
     configuration         {"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}
     NAD default/neta      {"cniVersion":"1.0.0","type":"pb"}
     NAD other/netb        {"cniVersion":"1.0.0","type":"pc"}
     pod                   default/pod-a, UID uid-1, container cid1, CNI_IFNAME eth0
 
-` + "`pa`, `pb`" + ` and so on record their calls and answer an empty result. "networks" is the annotation ` + "`k8s.v1.cni.cncf.io/networks`" + `,
-"default-network" is ` + "`v1.multus-cni.io/default-network`" + `. Configurations name the members that are set over the fixture's. Where both
-sources of pods, a directory of manifests and an API server (by kubeconfig), come to the same but for what is told to the API
-server, one outcome stands here. Compared is Multus v4.3 at its revision 95a0932; "–" is where it was not looked at.
+The plugins ` + "`pa`, `pb`" + ` and so on record their calls and return an empty result. "networks" is the annotation ` + "`k8s.v1.cni.cncf.io/networks`" + `,
+and "default-network" is ` + "`v1.multus-cni.io/default-network`" + `. Cases run with a manifests directory and with a fake API server;
+matching outcomes are shown once.
 
-Cases have the numbers of [the rules](cni-rules.md#3-cases), those of the last table the numbers of the sections there.
+The last column describes Multus at revision 95a0932 (after v4.3.0), from separate runs or from its source. This test does not
+run Multus. "–" means not checked.
 
 `
 
 const agentPart = `## Cases that need the node's agent
 
-They are tested where the agent is: in its packages, and on a real node by ` + "`make e2e-node`" + `.
+These are tested in the agent's packages and by ` + "`make e2e-node`" + `.
 
-| case | what it is about |
+| case | scenario |
 |---|---|
-| B28, thick | arguments of the runtime reach delegates when an agent plans (here: without one) |
-| B33 | the kubelet's pod-resources socket answers ResourceExhausted twice, then data: it is asked again, the pod has its devices (Multus fails) |
-| B58 | what the agent does at its start for a DEL that came while it was away: nothing is owed, since DEL never needs it (here) |
-| B64 | the primary configuration is overwritten with half a file |
+| B28, thick | the runtime's CNI_ARGS reach the delegates |
+| B33 | the kubelet's pod-resources API returns ResourceExhausted; the agent retries, where Multus fails the pod |
+| B58 | the agent starts after a DEL that ran without it |
+| B64 | the primary configuration is partly written |
 | B65 | the primary configuration is removed |
-| B66 | SIGTERM of the agent while an ADD runs |
-| B67, /healthz | health answers while 100 ADDs run (here: the limit on delegates) |
-| B68 | a configuration of Multus' that sorts first is never taken for the primary |
+| B66 | the agent receives SIGTERM during an ADD |
+| B67, /healthz | health checks respond during 100 concurrent ADDs |
+| B68 | a Multus configuration is never chosen as the primary |
 `
 
 func render(rows []row) string {
@@ -79,21 +79,21 @@ func render(rows []row) string {
 	return b.String()
 }
 
-// compared says how Multus differs; of the faults of an API server not all were seen with it.
-func (k kase) compared() string {
+// compared returns the Multus column. Not every API failure was checked with Multus.
+func (k testCase) compared() string {
 	if k.number == "API" {
 		return or(k.multus, "–")
 	}
 	return or(k.multus, "the same")
 }
 
-// cell puts a text into one cell of a table.
+// cell escapes text for a Markdown table.
 func cell(text string) string {
 	return strings.NewReplacer("|", `\|`, "\n", "<br>").Replace(strings.TrimSpace(text))
 }
 
-// input is what a case sets over the fixture.
-func (k kase) input() []string {
+// input lists the case's overrides.
+func (k testCase) input() []string {
 	var all []string
 	line := func(what, text string) {
 		if text == "" {
@@ -142,8 +142,8 @@ func (k kase) input() []string {
 	return append(all, k.calls()...)
 }
 
-// calls are the calls of a case, where there is more to say than ADD.
-func (k kase) calls() []string {
+// calls describes the steps, unless the case is a single plain ADD.
+func (k testCase) calls() []string {
 	var all []string
 	for i, s := range k.steps {
 		text := s.verb
@@ -163,20 +163,20 @@ func (k kase) calls() []string {
 	return all
 }
 
-// oneLine is YAML documents as one line of JSON.
+// oneLine converts YAML documents to one line of JSON.
 func oneLine(text string) string {
 	var all []string
 	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var o map[string]any
 		if err := d.Decode(&o); err != nil {
-			return strings.Join(all, " ") // the end: that it can be read, the API server has said
+			return strings.Join(all, " ") // EOF; the fake API server has already validated the text
 		}
-		b, _ := json.Marshal(o) // came out of YAML: strings, numbers, lists and maps
+		b, _ := json.Marshal(o) // cannot fail for decoded YAML
 		all = append(all, string(b))
 	}
 }
 
-// outcome is what came of the steps: once when both modes agree but for the API.
+// outcome formats the steps, once if the modes differ only in API activity.
 func (r row) outcome() string {
 	var all []string
 	for i := range r.steps {

@@ -1,19 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package conformance runs the real weft-cni and its planners, as a container runtime
-// does, against recording delegates (test/delegate) and either a directory of manifests
-// or a small API server (internal/kube/kubetest).
+// Package conformance tests the weft-cni and planner binaries as black boxes. It calls them as a
+// container runtime would, with recording delegates (test/delegate) and either a manifests directory
+// or a fake API server (internal/kube/kubetest).
 //
-// It owns the rig, which other black-box tests may use; its own tests are the cases of
-// docs/development/cni-rules.md section 3 by their numbers, from which docs/development/conformance.md is made, and
-// what hostile users, files and disks do.
-//
-// Invariants: nothing is asked of Weft but through its binaries, and nothing is looked at
-// but what they print, call, request and leave; what is recorded of a call names no
-// place of the machine that it ran on.
-//
-// It must not know how Weft is built. Implements: docs/development/cni-rules.md section 3; architecture 5.
+// TestConformance generates docs/development/conformance.md from its cases, so recorded output must
+// not contain machine-specific paths. Other test packages may use Rig.
 package conformance
 
 import (
@@ -35,7 +28,7 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// Mode is where pods and networks are found.
+// Mode selects the source of pods and NADs.
 type Mode string
 
 // Modes.
@@ -52,12 +45,10 @@ const (
 	ResourceAnnotation = "k8s.v1.cni.cncf.io/resourceName"
 )
 
-// Rig is the fixture of docs/development/cni-rules.md section 3: default network defnet (plugin pa), NADs
-// default/neta (pb) and other/netb (pc), pod default/pod-a with UID uid-1, container
-// cid1, interface eth0.
+// Rig is a node with primary network defnet (plugin pa) and NADs default/neta (pb) and other/netb
+// (pc). Calls default to pod default/pod-a, UID uid-1, container cid1 and interface eth0.
 //
-// In texts that a Rig takes, $DIR is its directory, and every recording plugin of a
-// configuration gets its log and hold; in those that it gives, its directory is $DIR.
+// $DIR stands for the rig's directory in both input and output.
 type Rig struct {
 	T    testing.TB
 	Mode Mode
@@ -66,16 +57,16 @@ type Rig struct {
 	Bin  string // weft-cni
 	// Path is CNI_PATH, Netns CNI_NETNS.
 	Path, Netns string
-	// Conf are the configuration's members, by key, as JSON.
+	// Conf holds the keys of Weft's configuration.
 	Conf map[string]json.RawMessage
 
-	seen, asked int // delegates' calls and requests that were told before
+	seen, asked int // delegate calls and API requests already returned
 }
 
-// Delegates are the names under which the recording delegate is in CNI_PATH.
+// Delegates returns the names of the recording delegate in CNI_PATH.
 func Delegates() []string { return []string{"pa", "pb", "pc", "pd", "pk", "netf"} }
 
-// New makes a rig whose files end with the test.
+// New returns a Rig that is removed when the test ends.
 func New(tb testing.TB, mode Mode) *Rig {
 	tb.Helper()
 	weft := binaries.Weft(tb)
@@ -104,8 +95,7 @@ func New(tb testing.TB, mode Mode) *Rig {
 	return r
 }
 
-// shortDir is a directory whose name does not depend on the test's, and is not so long
-// that a message has to shorten it.
+// shortDir is like TempDir, but short enough not to be truncated in error messages.
 func shortDir(tb testing.TB) string {
 	tb.Helper()
 	dir, err := os.MkdirTemp("", "rig") //nolint:usetesting // see above
@@ -116,7 +106,7 @@ func shortDir(tb testing.TB) string {
 	return dir
 }
 
-// At is a path below the rig's directory.
+// At returns a path in the rig's directory.
 func (r *Rig) At(path string) string { return filepath.Join(r.Dir, path) }
 
 // Write writes a file below the rig's directory.
@@ -130,16 +120,16 @@ func (r *Rig) Write(path, text string) {
 	}
 }
 
-// recorder finds the plugins that record, to tell them where.
+// recorder matches the type of a recording delegate.
 var recorder = regexp.MustCompile(`"type":"(pa|pb|pc|pd|pk|netf)"`) //nolint:gochecknoglobals // a constant
 
-// Expand fills in $DIR and, beside every recording plugin's type, its log and hold.
+// Expand replaces $DIR and adds the "log" and "hold" keys to every recording delegate.
 func (r *Rig) Expand(text string) string {
 	text = strings.ReplaceAll(text, "$DIR", r.Dir)
 	return recorder.ReplaceAllString(text, `"type":"$1","log":`+quote(r.At("calls.jsonl"))+`,"hold":`+quote(r.At("hold")))
 }
 
-// Plain is the inverse of Expand, and leaves out where else the rig is.
+// Plain reverses Expand and replaces other machine-specific paths with placeholders.
 func (r *Rig) Plain(text string) string {
 	text = strings.ReplaceAll(text, `"log":`+quote(r.At("calls.jsonl"))+`,"hold":`+quote(r.At("hold"))+`,`, "")
 	text = strings.ReplaceAll(text, `,"log":`+quote(r.At("calls.jsonl"))+`,"hold":`+quote(r.At("hold")), "")
@@ -173,7 +163,7 @@ func (r *Rig) Set(text string) {
 	maps.DeleteFunc(r.Conf, func(_ string, v json.RawMessage) bool { return string(v) == "null" })
 }
 
-// NAD makes a NetworkAttachmentDefinition, named ns/name, with spec.config as it is given.
+// NAD creates the NAD "namespace/name" with the given spec.config.
 func (r *Rig) NAD(name, config string, annotations map[string]string) {
 	r.T.Helper()
 	ns, name, _ := strings.Cut(name, "/")
@@ -190,7 +180,7 @@ func (r *Rig) NAD(name, config string, annotations map[string]string) {
 	})
 }
 
-// BareNAD makes a NAD with this spec, as JSON; "" is none at all.
+// BareNAD creates a NAD with the given JSON spec, or without one if spec is empty.
 func (r *Rig) BareNAD(name, spec string) {
 	r.T.Helper()
 	ns, name, _ := strings.Cut(name, "/")
@@ -204,11 +194,11 @@ func (r *Rig) BareNAD(name, spec string) {
 	r.object("nad-"+ns+"-"+name, nad)
 }
 
-// Pod makes a pod; more are its further members, such as spec, and may be nil.
+// Pod creates a pod. more holds optional top-level fields such as spec.
 func (r *Rig) Pod(namespace, name, uid string, annotations map[string]string, more map[string]any) {
 	r.T.Helper()
 	meta := map[string]any{"namespace": namespace, "name": name, "uid": uid}
-	if len(annotations) > 0 { // an API server has no empty maps
+	if len(annotations) > 0 { // an API server omits empty maps
 		meta["annotations"] = annotations
 	}
 	pod := map[string]any{"apiVersion": "v1", "kind": "Pod", "metadata": meta}
@@ -229,22 +219,22 @@ func (r *Rig) object(file string, o any) {
 	r.Write("manifests/"+file+".json", string(b))
 }
 
-// quote is a JSON string.
+// quote encodes s as JSON.
 func quote(s string) string {
 	b, _ := json.Marshal(s) // a string can always be encoded
 	return string(b)
 }
 
-// Outcome is what one call of weft-cni did.
+// Outcome describes one call of weft-cni.
 type Outcome struct {
-	Status int    // exit status
-	Stdout string // $DIR for the rig's directory, as in all texts
+	Status int // exit status
+	Stdout string
 	Stderr string
-	Error  CNIError // of Stdout, when Status is not 0
-	Calls  []Call   // of delegates, in the order in which they began
+	Error  CNIError // decoded from Stdout if Status is not 0
+	Calls  []Call   // delegate calls in start order
 	// Requests to the API server, as "get pods default/pod-a".
 	Requests []string
-	// Events that the pod's owner was told, as "InvalidNetworks: text".
+	// Events are the warning events, as "InvalidNetworks: text".
 	Events []string
 }
 
@@ -268,7 +258,7 @@ type Call struct {
 
 func (c Call) String() string { return strings.TrimSpace(c.Type + " " + c.Command + " " + c.IfName) }
 
-// callLimit is beyond what any call may take: one that hangs fails its test.
+// callLimit ends a call that hangs.
 const callLimit = 30 * time.Second
 
 // Command prepares a call of weft-cni; env overrides the fixture's environment, "NAME=" clears one.
@@ -290,12 +280,12 @@ func (r *Rig) Command(verb string, env ...string) *exec.Cmd {
 	return cmd
 }
 
-// Args is CNI_ARGS as a runtime fills it in.
+// Args returns CNI_ARGS as a runtime sets it.
 func Args(namespace, name, uid string) string {
 	return "IgnoreUnknown=1;K8S_POD_NAMESPACE=" + namespace + ";K8S_POD_NAME=" + name + ";K8S_POD_INFRA_CONTAINER_ID=cid1;K8S_POD_UID=" + uid
 }
 
-// Call runs weft-cni and says what it did.
+// Call runs weft-cni.
 func (r *Rig) Call(verb string, env ...string) Outcome {
 	r.T.Helper()
 	return r.Finish(r.Command(verb, env...))
@@ -321,7 +311,7 @@ func (r *Rig) Finish(cmd *exec.Cmd) Outcome {
 	return o
 }
 
-// Events are all lines of the delegates' log: each call at its start and at its end.
+// Events returns the delegates' log, which has a start and an end entry per call.
 func (r *Rig) Events() []Call {
 	r.T.Helper()
 	b, err := os.ReadFile(r.At("calls.jsonl"))
@@ -353,6 +343,13 @@ func (r *Rig) requests(o *Outcome) {
 	}
 	all := r.API.Requests()
 	for _, q := range all[min(r.asked, len(all)):] {
+		var e struct{ Reason, Message string }
+		if q.Resource == "events" && json.Unmarshal([]byte(q.Body), &e) == nil {
+			if e.Reason == "AddedInterface" {
+				continue // may arrive during a later call; tested in cmd/weft-planner-kube
+			}
+			o.Events = append(o.Events, r.hide(e.Reason+": "+e.Message))
+		}
 		text := q.Verb + " " + q.Resource
 		if q.Subresource != "" {
 			text += "/" + q.Subresource
@@ -361,18 +358,14 @@ func (r *Rig) requests(o *Outcome) {
 			text += " " + q.Namespace + "/" + q.Name
 		}
 		o.Requests = append(o.Requests, text)
-		var e struct{ Reason, Message string }
-		if q.Resource == "events" && json.Unmarshal([]byte(q.Body), &e) == nil {
-			o.Events = append(o.Events, r.hide(e.Reason+": "+e.Message))
-		}
 	}
 	r.asked = len(all)
 }
 
-// AwaitEvent waits until an event is among the requests of an outcome, and says whether
-// one came. Events are told if there is time: a busy machine may have none.
+// AwaitEvent adds late requests to o until it has an event, and reports whether one arrived. After a
+// failed ADD the planner has only a second to post it, which a loaded machine may miss.
 func (r *Rig) AwaitEvent(o *Outcome) bool {
-	timeout := time.After(2 * time.Second) // the planner gives up before
+	timeout := time.After(2 * time.Second)
 	for len(o.Events) == 0 {
 		arrived := r.API.Arrived()
 		r.requests(o)
@@ -388,7 +381,7 @@ func (r *Rig) AwaitEvent(o *Outcome) bool {
 	return true
 }
 
-// Names are the calls as "pa ADD eth0".
+// Names returns the calls in the form "pa ADD eth0".
 func (o Outcome) Names() []string {
 	names := []string{}
 	for _, c := range o.Calls {
@@ -397,7 +390,7 @@ func (o Outcome) Names() []string {
 	return names
 }
 
-// Left lists what is left that a DEL should have removed, as paths below the rig's directory.
+// Left lists the files that a DEL should have removed, relative to Dir.
 func (r *Rig) Left() []string {
 	r.T.Helper()
 	left := []string{}

@@ -43,7 +43,7 @@ func TestCauseAndAll(t *testing.T) {
 		t.Errorf("faults %v", all)
 	}
 	if cnierr.All(nil) != nil || cnierr.All(errors.New("x")) != nil {
-		t.Error("faults out of nothing")
+		t.Error("All returned errors for input that has none")
 	}
 }
 

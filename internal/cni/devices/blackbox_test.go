@@ -71,7 +71,7 @@ func (n *node) json(v any) string {
 	return string(b)
 }
 
-// nad writes the NAD default/name, which draws from ex.com/vf.
+// nad writes the NAD default/name with resourceName ex.com/vf.
 func (n *node) nad(name string, conf map[string]any) {
 	n.t.Helper()
 	write(n.t, n.file("manifests/nad-"+name+".json"), n.json(map[string]any{
@@ -94,7 +94,7 @@ func (n *node) pod(networks string) {
 	}))
 }
 
-// run gives the CNI error's code (0: success) and stdout.
+// run returns the CNI error code, or 0, and stdout.
 func (n *node) run(verb string) (code int, stdout string) {
 	n.t.Helper()
 	weft, _, _ := strings.Cut(n.path, ":")
@@ -125,7 +125,7 @@ func (n *node) ok(verb string) string {
 	return out
 }
 
-// refused says that ADD answers that code and words, and that no delegate was called.
+// refused requires ADD to fail with the code and words before calling any delegate.
 func (n *node) refused(code int, words string) {
 	n.t.Helper()
 	got, out := n.run("ADD")
@@ -137,14 +137,14 @@ func (n *node) refused(code int, words string) {
 	}
 }
 
-// call is what a delegate was told about its device, by plugin, command and interface.
+// call holds the device arguments of one delegate call.
 type call struct {
 	What                 string
 	DeviceID, PCIBusID   string
 	Capability, InfoFile string // runtimeConfig's deviceID and CNIDeviceInfoFile
 }
 
-// calls are the delegates' calls since the last look.
+// calls returns the delegate calls made since it was last called.
 func (n *node) calls() []call {
 	n.t.Helper()
 	b, err := os.ReadFile(n.file("calls"))
@@ -185,14 +185,14 @@ func (n *node) calls() []call {
 	return all
 }
 
-// drawn is the call of a delegate that has the device.
+// drawn returns the expected call for an allocated device.
 func (n *node) drawn(what, network, id string) call {
 	ifName := what[strings.LastIndex(what, " ")+1:]
 	return call{what, id, id, id, n.file("devinfo/cni/default-" + network + "-cid1_" + ifName)}
 }
 
-// B29 and B35: each network's delegates are told its device, the device plugin's file is
-// at hand while the pod lives, and DEL is as ADD was, without kubelet and manifests.
+// Delegates receive their device and its device-info file. DEL passes the same arguments without the
+// checkpoint or manifests.
 func TestDevicesReachDelegates(t *testing.T) {
 	n := newNode(t)
 	n.pod("vf,vf")
@@ -224,7 +224,6 @@ func TestDevicesReachDelegates(t *testing.T) {
 	}
 }
 
-// B30, and every other way in which the devices are not there: nothing is run.
 func TestTooFewDevices(t *testing.T) {
 	n := newNode(t)
 	n.pod("vf,vf,vf")
@@ -232,8 +231,9 @@ func TestTooFewDevices(t *testing.T) {
 	n.pod("vf")
 	write(t, n.file("kubelet/device-plugins/kubelet_internal_checkpoint"), entries()[:20])
 	n.refused(11, "kubelet_internal_checkpoint")
-	delete(n.conf, "kubeletDir") // not written: another kubelet's devices are not this pod's
-	n.refused(7, "has 0 for 1 networks")
+	delete(n.conf, "kubeletDir") // the checkpoint is read only if kubeletDir is set
+	n.conf["strict"] = true
+	n.refused(7, "gets no device")
 }
 
 func TestBrokenDeviceInfo(t *testing.T) {
@@ -246,7 +246,6 @@ func TestBrokenDeviceInfo(t *testing.T) {
 	}
 }
 
-// A failed ADD leaves no device-info file, neither of the network that failed nor of others.
 func TestFailedAddRemovesDeviceInfo(t *testing.T) {
 	n := newNode(t)
 	n.nad("f", n.plugin("netf", "capabilities", map[string]any{"CNIDeviceInfoFile": true},

@@ -105,7 +105,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			if got != nil {
 				t.Errorf("got devices %v with an error", got)
 			}
-			wantFault(t, err, cnierr.TryLater, "file "+dir+"/kubelet_internal_checkpoint", c.words)
+			wantError(t, err, cnierr.TryLater, "file "+dir+"/kubelet_internal_checkpoint", c.words)
 		})
 	}
 	t.Run("symbolic link", func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := devices.Checkpoint(dir, "uid-1")
-		wantFault(t, err, cnierr.TryLater, "is a symbolic link")
+		wantError(t, err, cnierr.TryLater, "is a symbolic link")
 	})
 	t.Run("directory", func(t *testing.T) {
 		dir := t.TempDir()
@@ -126,7 +126,7 @@ func TestBrokenCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := devices.Checkpoint(dir, "uid-1")
-		wantFault(t, err, cnierr.TryLater, "is not a regular file")
+		wantError(t, err, cnierr.TryLater, "is not a regular file")
 	})
 }
 
@@ -158,8 +158,8 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// wantFault requires err to be a single error with the given code that contains all words.
-func wantFault(t testing.TB, err error, code cnierr.Code, words ...string) {
+// wantError requires err to be a single error with the given code that contains all words.
+func wantError(t testing.TB, err error, code cnierr.Code, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) != 1 {
@@ -176,8 +176,8 @@ func wantFault(t testing.TB, err error, code cnierr.Code, words ...string) {
 	}
 }
 
-// wantTidy checks that the IDs are non-empty, sorted and unique.
-func wantTidy(t testing.TB, found map[string][]string) {
+// wantNormalized checks that the IDs are non-empty, sorted and unique.
+func wantNormalized(t testing.TB, found map[string][]string) {
 	t.Helper()
 	if found == nil {
 		t.Fatal("no map and no error")
@@ -198,7 +198,7 @@ func FuzzCheckpoint(f *testing.F) {
 		write(t, filepath.Join(dir, "kubelet_internal_checkpoint"), string(b))
 		found, err := devices.Checkpoint(dir, "uid-1")
 		if err == nil {
-			wantTidy(t, found)
+			wantNormalized(t, found)
 			return
 		}
 		if all := cnierr.All(err); len(all) != 1 || all[0].Code != cnierr.TryLater || strings.ContainsAny(all[0].Error(), "\r\n") {

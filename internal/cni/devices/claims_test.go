@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/devices"
 )
 
-// objects are those of one pod, as an API server has them.
+// objects holds a pod with its claims and slices.
 type objects struct {
 	Pod    devices.Pod     `json:"pod"`
 	Claims []devices.Claim `json:"claims"`
@@ -33,7 +33,7 @@ func read(t testing.TB, text string) objects {
 
 const (
 	meta = `"metadata":{"namespace":"default","name":"pod-a","uid":"uid-1"}`
-	// podOne has the claim that was made for it from a template.
+	// podOne has one claim, generated from a template.
 	podOne = `{` + meta + `,"spec":{"nodeName":"n1","resourceClaims":[{"name":"nic","resourceClaimTemplateName":"t"}]},
 		"status":{"resourceClaimStatuses":[{"name":"nic","resourceClaimName":"pod-a-nic-x"}]}}`
 )
@@ -140,7 +140,7 @@ func extendedPod(resource, request string) string {
 		"requestMappings":[{"containerName":"c0","resourceName":"` + resource + `","requestName":"` + request + `"}]}}}`
 }
 
-func TestFromClaimsFaults(t *testing.T) {
+func TestFromClaimsErrors(t *testing.T) {
 	nic := []string{claim("pod-a-nic-x", result("r", "nic", "vf-1"))}
 	ext := []string{claim("ext", result("c0-r0", "nic", "vf-1"))}
 	for name, c := range map[string]struct {
@@ -183,14 +183,14 @@ func TestFromClaimsFaults(t *testing.T) {
 			o := read(t, c.text)
 			got, err := devices.FromClaims(&o.Pod, o.Claims, o.Slices)
 			if got != nil {
-				t.Errorf("devices %v beside an error", got)
+				t.Errorf("got devices %v with an error", got)
 			}
-			wantFault(t, err, c.code, c.words...)
+			wantError(t, err, c.code, c.words...)
 		})
 	}
 }
 
-// What is asked of the API server: the pod's claims once each, and one list of slices at most.
+// Each claim is fetched once, and slices need at most one list request.
 func TestNeeds(t *testing.T) {
 	o := read(t, all(`{`+meta+`,"spec":{"nodeName":"n1","resourceClaims":[{"name":"b","resourceClaimName":"shared"},{"name":"a","resourceClaimTemplateName":"t"},
 		{"name":"c","resourceClaimName":"shared"},{"name":"d","resourceClaimTemplateName":"t"}]},
@@ -230,7 +230,7 @@ func FuzzFromClaims(f *testing.F) {
 		devices.Slices(&o.Pod, o.Claims)
 		found, err := devices.FromClaims(&o.Pod, o.Claims, o.Slices)
 		if err == nil {
-			wantTidy(t, found)
+			wantNormalized(t, found)
 			return
 		}
 		for _, fa := range cnierr.All(err) {

@@ -22,7 +22,7 @@ const (
 	userInfo = `{"type":"vhost-user","version":"1.1.0","vhost-user":{"mode":"server","path":"/s"}}`
 )
 
-// attachment is one with a drawn device and the capability; its file is <dir>/cni/f.
+// attachment has an allocated device and the device-info file <dir>/cni/f.
 func attachment(dir string) (*netconf.Conf, plan.Attachment) {
 	conf := netconf.Defaults()
 	conf.DeviceInfoDir = dir
@@ -46,7 +46,7 @@ func fileText(t *testing.T, path string) string {
 	return string(b)
 }
 
-// list names the files of a directory, hidden ones too.
+// list returns the file names in a directory, including hidden ones.
 func list(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -83,7 +83,7 @@ func TestInfoRoundTrip(t *testing.T) {
 	if err != nil || string(got) != pciInfo {
 		t.Errorf("read %q, %v", got, err)
 	}
-	write(t, filepath.Join(dir, "cni", "f"), userInfo) // a plugin knows better
+	write(t, filepath.Join(dir, "cni", "f"), userInfo) // a CNI plugin overwrites the file
 	if got, err = devices.ReadInfo(conf, a); err != nil || string(got) != userInfo {
 		t.Errorf("read %q, %v", got, err)
 	}
@@ -100,7 +100,7 @@ func TestInfoRoundTrip(t *testing.T) {
 	}
 }
 
-// The directory is there for plugins that write the file themselves, and nothing stale is in their way.
+// CopyInfo creates the directory and removes stale files for plugins that write their own.
 func TestInfoOfPluginAlone(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "devinfo")
 	conf, a := attachment(dir)
@@ -128,7 +128,7 @@ func TestInfoOfPluginAlone(t *testing.T) {
 	}
 }
 
-// Without the capability no plugin has use for a file; the device is reported all the same.
+// Without the capability no file is copied, but the device info is still reported.
 func TestInfoWithoutCapability(t *testing.T) {
 	dir := t.TempDir()
 	conf, a := attachment(dir)
@@ -165,15 +165,15 @@ func TestBrokenInfo(t *testing.T) {
 			dir := t.TempDir()
 			conf, a := attachment(dir)
 			write(t, dpFile(dir), c.text)
-			wantFault(t, devices.CheckInfo(conf, a), cnierr.Config, "device-info file "+dpFile(dir), c.words)
-			wantFault(t, devices.CopyInfo(conf, a), cnierr.Config, c.words)
+			wantError(t, devices.CheckInfo(conf, a), cnierr.Config, "device-info file "+dpFile(dir), c.words)
+			wantError(t, devices.CopyInfo(conf, a), cnierr.Config, c.words)
 			if names := list(t, dir); !slices.Equal(names, []string{"dp"}) {
 				t.Errorf("files %q", names)
 			}
-			// The same from a CNI plugin is that plugin's fault.
+			// The same content from a CNI plugin is an invalid result.
 			write(t, filepath.Join(dir, "cni", "f"), c.text)
 			_, err := devices.ReadInfo(conf, a)
-			wantFault(t, err, cnierr.Result, "device-info file "+dir+"/cni/f", strings.TrimPrefix(c.words, "device.json"))
+			wantError(t, err, cnierr.Result, "device-info file "+dir+"/cni/f", strings.TrimPrefix(c.words, "device.json"))
 		})
 	}
 	dir := t.TempDir()
@@ -184,7 +184,7 @@ func TestBrokenInfo(t *testing.T) {
 	}
 }
 
-// No link is followed and nothing but <dir>/cni is touched, whatever stands there.
+// Symbolic links are not followed, and only <dir>/cni is modified.
 func TestInfoStaysInside(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	write(t, secret, pciInfo)
@@ -201,7 +201,7 @@ func TestInfoStaysInside(t *testing.T) {
 		dir := t.TempDir()
 		conf, a := attachment(dir)
 		link(t, secret, dpFile(dir))
-		wantFault(t, devices.CopyInfo(conf, a), cnierr.Config, "is a symbolic link")
+		wantError(t, devices.CopyInfo(conf, a), cnierr.Config, "is a symbolic link")
 	})
 	t.Run("file to be replaced", func(t *testing.T) {
 		dir := t.TempDir()
@@ -217,7 +217,7 @@ func TestInfoStaysInside(t *testing.T) {
 		link(t, secret, filepath.Join(dir, "cni", "g"))
 		a.RuntimeConfig[devices.InfoCapability] = netconf.String(dir + "/cni/g")
 		_, err := devices.ReadInfo(conf, a)
-		wantFault(t, err, cnierr.Result, "is a symbolic link")
+		wantError(t, err, cnierr.Result, "is a symbolic link")
 		if err := devices.RemoveInfo(conf, a); err != nil {
 			t.Fatal(err)
 		}
@@ -227,8 +227,8 @@ func TestInfoStaysInside(t *testing.T) {
 		conf, a := attachment(dir)
 		write(t, filepath.Join(other, "f"), pciInfo)
 		link(t, other, filepath.Join(dir, "cni"))
-		wantFault(t, devices.CopyInfo(conf, a), cnierr.State, "is a symbolic link")
-		wantFault(t, devices.RemoveInfo(conf, a), cnierr.State, "is a symbolic link")
+		wantError(t, devices.CopyInfo(conf, a), cnierr.State, "is a symbolic link")
+		wantError(t, devices.RemoveInfo(conf, a), cnierr.State, "is a symbolic link")
 		if names := list(t, other); !slices.Equal(names, []string{"f"}) {
 			t.Errorf("files %q", names)
 		}
@@ -260,12 +260,11 @@ func TestInfoStaysInside(t *testing.T) {
 	}
 }
 
-// What the file system refuses is a fault of the node.
 func TestInfoUnwritable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "file")
 	write(t, dir, "")
 	conf, a := attachment(dir)
 	a.ResourceName = ""
-	wantFault(t, devices.CopyInfo(conf, a), cnierr.State, "device-info file "+dir+"/cni/f", "not a directory")
-	wantFault(t, devices.RemoveInfo(conf, a), cnierr.State, "not a directory")
+	wantError(t, devices.CopyInfo(conf, a), cnierr.State, "device-info file "+dir+"/cni/f", "not a directory")
+	wantError(t, devices.RemoveInfo(conf, a), cnierr.State, "not a directory")
 }

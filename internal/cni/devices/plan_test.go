@@ -15,8 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// given plans pod-a with those networks, all of the NAD vf, and these devices; it gives
-// the devices of the attachments after the first.
+// given plans pod-a and returns the device IDs of its secondary networks.
 func given(t *testing.T, networks string, found map[string][]string) ([]string, error) {
 	t.Helper()
 	conf, _, err := netconf.Parse([]byte(`{"cniVersion":"1.0.0","name":"m","type":"X","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`))
@@ -33,7 +32,7 @@ func given(t *testing.T, networks string, found map[string][]string) ([]string, 
 	}
 	out, err := plan.Make(in)
 	if err != nil || !out.NeedDevices {
-		t.Fatalf("devices are not asked for: %v", err)
+		t.Fatalf("Make did not request devices: %v", err)
 	}
 	in.Devices = found
 	if out, err = plan.Make(in); err != nil {
@@ -46,7 +45,7 @@ func given(t *testing.T, networks string, found map[string][]string) ([]string, 
 	return ids, nil
 }
 
-// B29, B30 and B32: the checkpoint's devices go to the networks in order, the same each time.
+// Devices are assigned to networks in sorted order.
 func TestPlanFromCheckpoint(t *testing.T) {
 	for _, ids := range []string{`{"1":["0000:03:02.1"],"0":["0000:03:02.0"]}`, `["0000:03:02.1","0000:03:02.0"]`} {
 		for range 3 {
@@ -59,13 +58,12 @@ func TestPlanFromCheckpoint(t *testing.T) {
 				t.Errorf("devices (-want +got), %v:\n%s", err, diff)
 			}
 			_, err = given(t, "vf,vf,vf", found)
-			wantFault(t, err, cnierr.Config, "networks[2]", `not enough devices of "ex.com/vf": the pod has 2 for 3 networks`)
+			wantError(t, err, cnierr.Config, "networks[2]", `not enough devices of "ex.com/vf": the pod has 2 for 3 networks`)
 		}
 	}
 }
 
-// B34: the VF of the claim is used, the GPU is not; together with the checkpoint's it
-// is still one device a network.
+// The claim's VF is used and its GPU is not. Merging with the checkpoint assigns each device once.
 func TestPlanFromClaims(t *testing.T) {
 	o := read(t, all(podOne, []string{claim("pod-a-nic-x", result("g", "gpu", "gpu-0")+","+result("r", "nic", "vf-1"))},
 		[]string{slice("gpu", onePool, gpu), slice("nic", onePool, vf("vf-1", "ex.com/vf", "0000:03:02.1"))}))
@@ -78,7 +76,7 @@ func TestPlanFromClaims(t *testing.T) {
 		t.Errorf("%v, %v", got, err)
 	}
 	_, err = given(t, "vf,vf", claimed)
-	wantFault(t, err, cnierr.Config, "networks[1]", "has 1 for 2 networks")
+	wantError(t, err, cnierr.Config, "networks[1]", "has 1 for 2 networks")
 
 	checkpointed := map[string][]string{"ex.com/vf": {"0000:03:02.1", "0000:03:02.0"}}
 	got, err = given(t, "vf,vf", devices.Merge(checkpointed, claimed))
@@ -86,15 +84,15 @@ func TestPlanFromClaims(t *testing.T) {
 		t.Errorf("%v, %v", got, err)
 	}
 	_, err = given(t, "vf,vf,vf", devices.Merge(checkpointed, claimed))
-	wantFault(t, err, cnierr.Config, "has 2 for 3 networks")
+	wantError(t, err, cnierr.Config, "has 2 for 3 networks")
 }
 
-// A pod without any device that wants one is told so before anything runs.
+// A pod that did not request a device plugin's resource fails during planning.
 func TestPlanWithoutDevices(t *testing.T) {
-	found, err := devices.Checkpoint(t.TempDir(), "uid-1")
+	found, err := devices.Checkpoint(kubelet(t, entries()), "uid-1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = given(t, "vf", devices.Merge(found))
-	wantFault(t, err, cnierr.Config, "pod default/pod-a", "has 0 for 1 networks")
+	wantError(t, err, cnierr.Config, "pod default/pod-a", "has 0 for 1 networks")
 }

@@ -50,8 +50,7 @@ func list(name, more string) string {
 
 const big = plan.MaxConfBytes
 
-// check compares an answer; DIR in want and warnings stands for dir. Each warning
-// is "object | part of the text".
+// check compares a File. DIR stands for dir, and each warning is "object | substring".
 func check(t *testing.T, f plan.File, dir, path, data string, chained []string, warnings []string) {
 	t.Helper()
 	if f.Found != (path != "") || f.Path != strings.ReplaceAll(path, "DIR", dir) || string(f.Data) != data {
@@ -92,7 +91,7 @@ func TestConfDir(t *testing.T) {
 			path:  "DIR/2.json", data: conf("neta"),
 		},
 		"none of the name": {files: map[string]string{"1.conf": conf("netb")}},
-		"the one that was meant is broken": { // plan says what is wrong with it
+		"the one that was meant is broken": { // plan reports the error
 			files: map[string]string{"1.conf": `{"name":"neta","type":"../x"}`},
 			path:  "DIR/1.conf", data: `{"name":"neta","type":"../x"}`,
 		},

@@ -111,7 +111,7 @@ var legal = map[string]string{
 	"runtimeConfig": "{", "prevResult": "{", "args": "{", "ipam": "{", "dns": "{", "logOptions": "{",
 }
 
-func TestConfFaults(t *testing.T) {
+func TestConfErrors(t *testing.T) {
 	cases := []struct {
 		name, conf string
 		want       []string // substrings of the single error
@@ -199,7 +199,7 @@ func TestDuplicateAndEscapedKeys(t *testing.T) {
 	}
 }
 
-func TestNetworkFaults(t *testing.T) {
+func TestNetworkErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"{}":             "file x: has neither type nor plugins",
 		`{"plugins":[]}`: "file x: plugins: is empty",
@@ -243,7 +243,7 @@ func FuzzConf(f *testing.F) {
 		if (conf == nil) == (err == nil) {
 			t.Fatalf("configuration %v, error %v", conf, err)
 		}
-		checkFaults(t, err)
+		checkErrors(t, err)
 		if conf != nil && (conf.Timeout <= 0 || conf.DelegateLimit < 0 || conf.StateDir[0] != '/' || !netconf.KnownVersion(conf.CNIVersion) ||
 			conf.ClusterNetwork == "" && len(conf.Delegates) == 0) {
 			t.Errorf("accepted %+v", conf)
@@ -261,7 +261,7 @@ func FuzzNetwork(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, err := netconf.ParseNetwork(b, "file x")
-		checkFaults(t, err)
+		checkErrors(t, err)
 		if err != nil {
 			return
 		}
@@ -287,7 +287,7 @@ func FuzzNetwork(f *testing.F) {
 	})
 }
 
-func checkFaults(t *testing.T, err error) {
+func checkErrors(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && len(cnierr.All(err)) == 0 {
 		t.Errorf("an error without a fault: %v", err)

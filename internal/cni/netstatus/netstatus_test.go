@@ -16,7 +16,6 @@ import (
 
 const ns = `"sandbox":"/run/netns/x"`
 
-// What plugins answer, and the entries that come of it.
 func TestEntries(t *testing.T) {
 	tests := []struct {
 		name, result string
@@ -96,7 +95,7 @@ func TestEntries(t *testing.T) {
 	}
 }
 
-// A whole pod: plan order, an entry for each attachment, one default, routes as edited.
+// Entries are in plan order, with one default and the edited routes.
 func TestBuild(t *testing.T) {
 	p := plan.Plan{Attachments: []plan.Attachment{
 		{Network: "pods", IfName: "eth0", Default: true},
@@ -127,8 +126,7 @@ func TestEncodeIsIndented(t *testing.T) {
 	}
 }
 
-// Whatever a result holds: valid JSON, at least one entry, exactly one default, and no
-// address that the result does not hold.
+// Any result yields valid JSON with exactly one default entry and only the result's addresses.
 func FuzzEntries(f *testing.F) {
 	f.Add([]byte(`{"interfaces":[{"name":"a",`+ns+`},{"name":"b",`+ns+`}],"ips":[{"interface":1,"address":"10.0.0.1/8","gateway":"10.0.0.2"},{"interface":-2,"address":"::1/8"}],"routes":[{"dst":"0.0.0.0/0"}]}`), []byte(`{"a":1}`))
 	f.Add([]byte(`{"cniVersion":"0.2.0","ip6":{"ip":"::1/64","routes":[{"dst":"::/0"}]}}`), []byte(`<`))

@@ -121,7 +121,7 @@ func TestCases(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p, err := c.w.make(t)
 			if c.fault != nil {
-				wantFault(t, err, cnierr.Config, c.fault...)
+				wantError(t, err, cnierr.Config, c.fault...)
 				return
 			}
 			if err != nil {
@@ -143,7 +143,7 @@ func TestCases(t *testing.T) {
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
+func TestAllErrorsAtOnce(t *testing.T) {
 	w := fixture{networks: `[{"name":"neta","mac":"x","ips":"1.2.3.4"},{"name":"NETA"},null]`, def: "a,b"}
 	_, err := w.make(t)
 	var fields []string
@@ -185,10 +185,10 @@ func TestAllInputsAreRequestedAtOnce(t *testing.T) {
 func TestTooManyNetworks(t *testing.T) {
 	w := fixture{networks: strings.Repeat("neta,", plan.MaxNetworks+1)}
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, networks, "257", "256")
+	wantError(t, err, cnierr.Config, networks, "257", "256")
 	w = fixture{networks: strings.Repeat("neta,", plan.MaxNetworks), conf: `"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"},{"cniVersion":"1.0.0","name":"more","type":"pa"}]`} // one too many
 	_, err = w.make(t)
-	wantFault(t, err, cnierr.Config, "257", "256")
+	wantError(t, err, cnierr.Config, "257", "256")
 	w = fixture{networks: strings.Repeat("neta,", plan.MaxNetworks)} // the primary network does not count
 	if p := mustPlan(t, w); len(p.Attachments) != plan.MaxNetworks+1 {
 		t.Errorf("%d attachments", len(p.Attachments))
@@ -203,11 +203,11 @@ func TestLargeNAD(t *testing.T) {
 	}
 	w.nads["default/neta"] = `{"type":"pb","pad":"` + pad + pad + `"}`
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, "NetworkAttachmentDefinition default/neta", "spec.config", "2097152")
+	wantError(t, err, cnierr.Config, "NetworkAttachmentDefinition default/neta", "spec.config", "2097152")
 	w.nads["default/neta"] = `{"type":"pb","pad":"` + pad + `"}`
 	w.networks = strings.Repeat("neta,", 50)
 	_, err = w.make(t)
-	wantFault(t, err, cnierr.Config, "pod default/pod-a: "+networks+": ", "together, at most 4194304 are allowed")
+	wantError(t, err, cnierr.Config, "pod default/pod-a: "+networks+": ", "together, at most 4194304 are allowed")
 	w.networks = "neta,neta,neta"
 	if p := mustPlan(t, w); p.ConfBytes() < 3<<20 || p.ConfBytes() > plan.MaxConfs {
 		t.Errorf("%d bytes", p.ConfBytes())

@@ -140,26 +140,26 @@ func TestArgsFitIntoTheEnvironment(t *testing.T) {
 	}
 	w.networks = `[{"name":"neta"},{"name":"neta","mac":"02:00:00:00:00:07"}]`
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, "networks[1]", "131084 bytes", "131062")
+	wantError(t, err, cnierr.Config, "networks[1]", "131084 bytes", "131062")
 	w.args += "x"
 	_, err = w.make(t)
-	wantFault(t, err, cnierr.Environment, "CNI_ARGS", "131063 bytes")
+	wantError(t, err, cnierr.Environment, "CNI_ARGS", "131063 bytes")
 	w = fixture{networks: `[{"name":"neta","ips":["10.0.0.1"` + strings.Repeat(`,"10.0.0.1"`, 20000) + "]}]"}
 	_, err = w.make(t)
-	wantFault(t, err, cnierr.Config, "networks[0].ips", "131062")
+	wantError(t, err, cnierr.Config, "networks[0].ips", "131062")
 }
 
 func TestDelegateWithoutName(t *testing.T) {
 	in := (&fixture{conf: `"delegates":[{"type":"pa"}]`, noPod: true}).input(t)
 	in.Conf.Name = ""
 	_, err := plan.Make(in)
-	wantFault(t, err, cnierr.Config, "configuration: delegates[0].name: is missing")
+	wantError(t, err, cnierr.Config, "configuration: delegates[0].name: is missing")
 }
 
 func TestEnvironment(t *testing.T) {
 	w := fixture{args: "K8S_POD_NAME"}
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Environment, "CNI_ARGS", `"K8S_POD_NAME"`)
+	wantError(t, err, cnierr.Environment, "CNI_ARGS", `"K8S_POD_NAME"`)
 	in := (&fixture{}).input(t)
 	in.Sandbox.ContainerID, in.Sandbox.IfName = "../x", "a/b"
 	_, err = plan.Make(in)
@@ -192,7 +192,7 @@ func TestDevices(t *testing.T) {
 
 	w.networks = "vf,vf,vf"
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, networks+"[2]", `"ex.com/vf"`, "has 2 for 3")
+	wantError(t, err, cnierr.Config, networks+"[2]", `"ex.com/vf"`, "has 2 for 3")
 
 	w.networks, w.def = "vf", "boot" // the primary network gets the first device
 	p = mustPlan(t, w)
@@ -225,7 +225,7 @@ func TestAskedDevice(t *testing.T) {
 	}
 	w.networks = `[{"name":"dev","deviceID":"x"},{"name":"dev","deviceID":"x"}]`
 	_, err = w.make(t)
-	wantFault(t, err, cnierr.Config, networks+"[1]", `"x"`, networks+"[0]")
+	wantError(t, err, cnierr.Config, networks+"[1]", `"x"`, networks+"[0]")
 }
 
 func TestDeviceInfoFile(t *testing.T) {
@@ -236,13 +236,13 @@ func TestDeviceInfoFile(t *testing.T) {
 		`{"CNIDeviceInfoFile":"/var/run/k8s.cni.cncf.io/devinfo/cni/default-usr-cid1_u0"}`)
 	w.networks, w.conf = long, `"deviceInfoDir":"/d",`+delegatesPA
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, networks+"[0]", "255")
+	wantError(t, err, cnierr.Config, networks+"[0]", "255")
 }
 
 func TestPodUID(t *testing.T) {
 	w := fixture{uid: "uid-2"}
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.TryLater, "pod default/pod-a", `"uid-2"`, `"uid-1"`)
+	wantError(t, err, cnierr.TryLater, "pod default/pod-a", `"uid-2"`, `"uid-1"`)
 	w.notes = map[string]string{"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": "uid-1"}
 	p := mustPlan(t, w)
 	if p.PodUID != "uid-2" || !strings.Contains(p.Attachments[0].Args, "K8S_POD_UID=uid-1") {
@@ -255,7 +255,7 @@ func TestPodUID(t *testing.T) {
 	} {
 		w.notes = notes
 		_, err = w.make(t)
-		wantFault(t, err, cnierr.TryLater, "metadata.uid")
+		wantError(t, err, cnierr.TryLater, "metadata.uid")
 	}
 }
 
@@ -271,7 +271,7 @@ func TestGateways(t *testing.T) {
 	}
 	w = fixture{conf: `"strict":true,` + delegatesPA, networks: `[{"name":"neta","default-route":[]},{"name":"neta","default-route":["10.2.0.1"]}]`}
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, networks+"[1].default-route", networks+"[0]")
+	wantError(t, err, cnierr.Config, networks+"[1].default-route", networks+"[0]")
 }
 
 func TestClusterNetwork(t *testing.T) {
@@ -316,7 +316,7 @@ func TestClusterNetwork(t *testing.T) {
 			c.w.conf = `"clusterNetwork":"` + c.value + `"`
 			p, err := c.w.make(t)
 			if c.fault != nil {
-				wantFault(t, err, cnierr.Config, c.fault...)
+				wantError(t, err, cnierr.Config, c.fault...)
 				return
 			}
 			if err != nil {
@@ -359,7 +359,7 @@ func TestAuxiliaryChain(t *testing.T) {
 	w.conf = `"clusterNetwork":"cn","auxiliaryCNIChainName":"aux"`
 	w.nads = map[string]string{"kube-system/cn": `{"type":"pn"}`}
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "refer to a file")
+	wantError(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "refer to a file")
 }
 
 // With primaryConf, defaultNetworks and auxiliaryCNIChainName apply as with clusterNetwork.
@@ -376,7 +376,7 @@ func TestDelegateOfPrimaryConfIsTheClusterNetwork(t *testing.T) {
 	}
 	w.conf = delegatesPA + `,"auxiliaryCNIChainName":"aux"`
 	_, err := w.make(t)
-	wantFault(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "refer to a file")
+	wantError(t, err, cnierr.Config, "configuration m", "auxiliaryCNIChainName", "refer to a file")
 	w.conf = delegatesPA + `,"defaultNetworks":["third"]`
 	if got := show(mustPlan(t, w)); len(got) != 2 {
 		t.Errorf("defaultNetworks applied without clusterNetwork: %q", got)

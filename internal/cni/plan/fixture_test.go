@@ -104,7 +104,7 @@ func (w *fixture) make(t testing.TB) (*plan.Plan, error) {
 			if out.NeedDevices {
 				t.Error("Make requested devices despite errors")
 			}
-			checkFaults(t, err)
+			checkErrors(t, err)
 			return nil, err
 		}
 		if out.Plan != nil {
@@ -145,8 +145,8 @@ func (w *fixture) make(t testing.TB) (*plan.Plan, error) {
 	return nil, nil
 }
 
-// checkFaults checks the invariants of every error.
-func checkFaults(t testing.TB, err error) {
+// checkErrors checks the invariants of every error.
+func checkErrors(t testing.TB, err error) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) == 0 {
@@ -182,8 +182,8 @@ func mustPlan(t *testing.T, w fixture) *plan.Plan {
 	return p
 }
 
-// wantFault requires err to be a single error with the given code that contains all words.
-func wantFault(t *testing.T, err error, code cnierr.Code, words ...string) {
+// wantError requires err to be a single error with the given code that contains all words.
+func wantError(t *testing.T, err error, code cnierr.Code, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) != 1 {

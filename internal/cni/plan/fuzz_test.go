@@ -71,7 +71,7 @@ func FuzzPlan(f *testing.F) {
 	f.Fuzz(func(t *testing.T, conf, networks, def, nad, file, args string) {
 		c, _, err := netconf.Parse([]byte(`{"cniVersion":"1.0.0","name":"m","type":"X",` + conf + "}"))
 		if err != nil {
-			checkFaults(t, err)
+			checkErrors(t, err)
 			return
 		}
 		in := (&fixture{networks: networks, def: def}).input(t)
@@ -80,7 +80,7 @@ func FuzzPlan(f *testing.F) {
 		for range 6 {
 			out, err := plan.Make(in)
 			if err != nil {
-				checkFaults(t, err)
+				checkErrors(t, err)
 				if len(out.NeedNADs)+len(out.NeedFiles) == 0 {
 					return
 				}

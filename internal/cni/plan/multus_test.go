@@ -42,7 +42,7 @@ func TestResourceWithoutDevices(t *testing.T) {
 			}
 			if tt.err != "" {
 				_, err := w.make(t)
-				wantFault(t, err, cnierr.Config, networks+"[0]", tt.resource, tt.err)
+				wantError(t, err, cnierr.Config, networks+"[0]", tt.resource, tt.err)
 				return
 			}
 			p := mustPlan(t, w)

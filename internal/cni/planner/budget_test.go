@@ -15,11 +15,11 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// shared is a source whose plans share room, and which counts how many NADs were asked for.
+// shared implements Budget and counts NAD reads.
 type shared struct {
 	source
 	room  *semaphore.Weighted
-	known bool // sizes are known before
+	known bool // Size returns the real size
 	asked *int
 }
 
@@ -62,7 +62,7 @@ func sharing(known bool, asked string) shared {
 	return s
 }
 
-// free is how much room nobody holds.
+// free returns the unreserved budget.
 func (s shared) free() int64 {
 	for n := int64(plan.MaxConfs); ; n -= 1 << 10 {
 		if n <= 0 {
@@ -75,12 +75,12 @@ func (s shared) free() int64 {
 	}
 }
 
-// TestRoom: a large plan has room until its answer is written, and no other way leaves any held.
-func TestRoom(t *testing.T) {
+// A large plan holds budget until its response is written. Every other path releases it.
+func TestBudget(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		for name, c := range map[string]struct {
 			asked string
-			held  int // KiB of the answer, about
+			held  int // approximate reservation in KiB
 			err   string
 			reads int
 		}{
@@ -112,16 +112,15 @@ func TestRoom(t *testing.T) {
 					res.Written()
 				}
 				if s.free() != plan.MaxConfs {
-					t.Error("some room is held for ever")
+					t.Error("budget was not released")
 				}
 			})
 		}
 	}
 }
 
-// TestNoRoom: who finds none waits until its time is over, and is to try later; small plans
-// do not wait.
-func TestNoRoom(t *testing.T) {
+// Without budget a large plan times out with code 11, and a small one proceeds.
+func TestBudgetExhausted(t *testing.T) {
 	for name, asked := range map[string]string{"at once": "big0", "at the end": "some,some,some"} {
 		s := sharing(true, asked)
 		if !s.room.TryAcquire(plan.MaxConfs) {
@@ -146,17 +145,17 @@ func TestNoRoom(t *testing.T) {
 	}
 }
 
-func TestRoomOfAPanic(t *testing.T) {
+func TestPanicReleasesBudget(t *testing.T) {
 	s := sharing(true, "broken")
 	func() {
 		defer func() {
 			if recover() == nil {
-				t.Error("it does not panic")
+				t.Error("expected a panic")
 			}
 		}()
 		Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return s, nil })
 	}()
 	if s.free() != plan.MaxConfs {
-		t.Error("some room is held for ever")
+		t.Error("budget was not released")
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// reporter is a source that remembers what it is told.
+// reporter is a Source that records events.
 type reporter struct {
 	source
-	told *[]Event
+	events *[]Event
 }
 
 func newReporter(src source) reporter { return reporter{src, new([]Event)} }
@@ -26,12 +26,11 @@ func (r reporter) Annotate(context.Context, PodRef, string, func(string) string)
 	return cnierr.New(cnierr.Internal, "test", "", "a plan annotates nothing")
 }
 
-func (r reporter) Emit(_ PodRef, e Event) { *r.told = append(*r.told, e) }
+func (r reporter) Emit(_ PodRef, e Event) { *r.events = append(*r.events, e) }
 
 func (r reporter) open(*netconf.Conf) (Source, error) { return r, nil }
 
-// TestHandleReports: a report has nearly all of the hands' time, and no taker in a
-// planner that writes nothing.
+// A report gets nearly all of the remaining time, and fails if the planner has no report handler.
 func TestHandleReports(t *testing.T) {
 	req := protocol.Request{Verb: protocol.VerbReport, TimeoutMS: 10_000, Report: &protocol.ReportRequest{PodName: "web"}}
 	var left time.Duration
@@ -50,12 +49,12 @@ func TestHandleReports(t *testing.T) {
 	}
 }
 
-// TestAnswerTells: faults and oddities of the pod are told to its owner, others are not.
-func TestAnswerTells(t *testing.T) {
+// Only errors and warnings about the pod become events.
+func TestAnswerEvents(t *testing.T) {
 	neta := map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "neta"}: {Found: true, Config: `{"cniVersion":"1.0.0","type":"pb"}`}}
 	for name, c := range map[string]struct {
 		src    source
-		reason string // "" = nothing is told
+		reason string // empty if no event is expected
 	}{
 		"all is well":   {source{pods: networks("u1", "neta"), nads: neta}, ""},
 		"no NAD":        {source{pods: networks("u1", "netz")}, "NoNetworkFound"},
@@ -72,15 +71,15 @@ func TestAnswerTells(t *testing.T) {
 			t.Errorf("%s: wants a report: %v", name, res.Report)
 		}
 		var reason string
-		if len(*r.told) == 1 {
-			reason = (*r.told)[0].Reason
+		if len(*r.events) == 1 {
+			reason = (*r.events)[0].Reason
 		}
-		if reason != c.reason || len(*r.told) > 1 {
-			t.Errorf("%s: told %+v, want %q", name, *r.told, c.reason)
+		if reason != c.reason || len(*r.events) > 1 {
+			t.Errorf("%s: events %+v, want %q", name, *r.events, c.reason)
 		}
 	}
 	r := newReporter(source{})
-	req := planRequest("FOO=bar") // no pod of Kubernetes: nobody to report to
+	req := planRequest("FOO=bar") // no pod, so no report
 	if res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, r.open, nil); res.Plan == nil || res.Report {
 		t.Errorf("answer %+v", res)
 	}

@@ -15,43 +15,42 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// handing is a source whose pods have claimed devices.
-type handing struct {
+// mover is a Source that implements DeviceMover.
+type mover struct {
 	source
 	names map[string][]string // by pod UID
 	err   error
 	asked *[]protocol.HandoverRequest
 }
 
-func (h handing) Prepared(podUID string) ([]string, error) {
+func (h mover) Prepared(podUID string) ([]string, error) {
 	if podUID == "u1" && h.names == nil {
 		return nil, h.err
 	}
 	return h.names[podUID], nil
 }
 
-func (h handing) Handover(_ context.Context, req protocol.HandoverRequest) error {
+func (h mover) Handover(_ context.Context, req protocol.HandoverRequest) error {
 	*h.asked = append(*h.asked, req)
 	return h.err
 }
 
-func (h handing) open(*netconf.Conf) (Source, error) { return h, nil }
+func (h mover) open(*netconf.Conf) (Source, error) { return h, nil }
 
-// TestAnswerReserves: the names of claimed devices are the pod's, and a hand-over is asked for only
-// for a pod that has some.
+// Claimed devices reserve their interface names, and only pods that have some request a handover.
 func TestAnswerReserves(t *testing.T) {
 	neta := map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "neta"}: {Found: true, Config: `{"cniVersion":"1.0.0","type":"pb"}`}}
 	for name, c := range map[string]struct {
 		names    []string
 		handover bool
-		text     string // of the error
+		text     string // substring of the error
 	}{
 		"none":      {},
 		"another":   {names: []string{"sriov0"}, handover: true},
 		"the NAD's": {names: []string{"net1"}, text: "net1"},
 	} {
 		req := planRequest(webArgs)
-		h := handing{source: source{pods: networks("u1", "neta@net1"), nads: neta}, names: map[string][]string{"u1": c.names}}
+		h := mover{source: source{pods: networks("u1", "neta@net1"), nads: neta}, names: map[string][]string{"u1": c.names}}
 		res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 		switch {
 		case c.text != "":
@@ -64,10 +63,10 @@ func TestAnswerReserves(t *testing.T) {
 	}
 }
 
-// TestAnswerNotKnownYet: that a pod has devices may not be known; it comes again then.
+// While the pod's devices are unknown, the error has code 11.
 func TestAnswerNotKnownYet(t *testing.T) {
 	req := planRequest(webArgs)
-	h := handing{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
+	h := mover{source: source{pods: networks("u1", "")}, err: errors.New("not read yet")}
 	res := Handle(t.Context(), protocol.Request{Verb: protocol.VerbPlan, Plan: &req}, h.open, nil)
 	if res.Error == nil || res.Error.Code != 11 || !strings.Contains(res.Error.Msg, "not read yet") || res.Plan != nil {
 		t.Errorf("answer %+v, error %+v", res, res.Error)
@@ -77,7 +76,7 @@ func TestAnswerNotKnownYet(t *testing.T) {
 func TestHandleHandover(t *testing.T) {
 	body := protocol.HandoverRequest{Conf: planRequest(webArgs).Conf, PodUID: "u1"}
 	req := protocol.Request{Verb: protocol.VerbHandover, Handover: &body}
-	h := handing{asked: new([]protocol.HandoverRequest)}
+	h := mover{asked: new([]protocol.HandoverRequest)}
 	if res := Handle(t.Context(), req, h.open, nil); !res.Done || len(*h.asked) != 1 || (*h.asked)[0].PodUID != "u1" {
 		t.Errorf("answer %+v, asked %+v", res, *h.asked)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// source is a Source of plain values; what it lacks in pods it does not know.
+// source is an in-memory Source.
 type source struct {
 	pods     map[string]*plan.Pod
 	nads     map[plan.NADRef]plan.NAD
@@ -115,7 +115,7 @@ func TestAnswer(t *testing.T) {
 				if res.Error == nil {
 					t.Fatalf("answer %+v, want an error", res)
 				}
-				if c.err.Msg == "MSG" && res.Error.Msg != "" { // netconf and plan word it, and test it
+				if c.err.Msg == "MSG" && res.Error.Msg != "" { // the wording is tested in netconf and plan
 					c.err.Msg = res.Error.Msg
 				}
 				if d := cmp.Diff(protocol.Response{Error: c.err}, res); d != "" {
@@ -140,9 +140,9 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-// What explain tells first is what the ADD is answered, whatever else is wrong; and a source
-// that is away hides nothing that is known without it.
-func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
+// Explain's first error is the one that ADD returns. An unavailable Source does not hide errors that
+// need no lookup.
+func TestExplainMatchesAnswer(t *testing.T) {
 	const pod = "pod default/web: annotation k8s.v1.cni.cncf.io/networks"
 	nads := map[plan.NADRef]plan.NAD{
 		{Namespace: "default", Name: "a"}:   {Found: true, Config: `{"cniVersion":"1.0.0","type":"pb"}`},
@@ -172,7 +172,7 @@ func TestExplainTellsFirstWhatAnswerDoes(t *testing.T) {
 			t.Errorf("%s: answered %d %s\nexplained %s\nwant %s", asked, res.Error.Code, res.Error.Msg, faults[0], first)
 		}
 		if strings.Contains(asked, "nope") && !strings.Contains(res.Error.Msg+res.Error.Details, "nope") {
-			t.Errorf("%s: the answer says nothing of nope: %+v", asked, res.Error)
+			t.Errorf("%s: the error does not mention nope: %+v", asked, res.Error)
 		}
 		src.nadErr = cnierr.New(cnierr.TryLater, "API server", "", "gives no answer")
 		res = Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })

@@ -61,7 +61,7 @@ func TestEncode(t *testing.T) {
 	}
 }
 
-// What is of the version already stays byte for byte, and is not read again.
+// A result that already has the version is returned without being parsed.
 func TestConvert(t *testing.T) {
 	for _, c := range []struct{ result, version, want string }{
 		{`{ "cniVersion":"1.0.0", "ips":5}`, "1.0.0", `{ "cniVersion":"1.0.0", "ips":5}`},
@@ -160,7 +160,7 @@ func TestEditDefaultRoutes(t *testing.T) {
 				p.Attachments[1].Gateways = append(p.Attachments[1].Gateways, netip.MustParseAddr(gw))
 			}
 			results.EditDefaultRoutes(rs, p)
-			results.EditDefaultRoutes(rs, p) // twice is once
+			results.EditDefaultRoutes(rs, p) // idempotent
 			for i, want := range []string{test.eth0, test.net1, test.net2} {
 				got, err := rs[i].Encode(rs[i].Version)
 				if err != nil {
@@ -174,8 +174,7 @@ func TestEditDefaultRoutes(t *testing.T) {
 	}
 }
 
-// Whatever a delegate writes is refused, or can be written in every version and reads
-// back as the same result.
+// Every accepted result survives a round trip through every version.
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{
 		v020, v031, v110, `{}`, `[]`, `null`, `{"ips":[null]}`, `{"interfaces":[null]}`, `{"CNIVersion":"9","cniVersion":""}`,

@@ -78,7 +78,7 @@ func TestJSONForm(t *testing.T) {
 }
 
 // Each input yields exactly one error.
-func TestFaults(t *testing.T) {
+func TestErrors(t *testing.T) {
 	in := func(members string) string { return `[{"name":"a"},{"name":"b",` + members + "}]" }
 	for text, want := range map[string]string{
 		",":                      "[0]: is empty, expected a network name",
@@ -141,17 +141,20 @@ func TestFaults(t *testing.T) {
 		in(`"portMappings":[{"hostPort":"80","containerPort":1}]`):   "[1].portMappings[0].hostPort: is a string",
 		in(`"portMappings":[{"hostPort":1,"containerPort":1,"protocol":"icmp"}]`): `[1].portMappings[0].protocol: "icmp" is not one of`,
 		in(`"portMappings":[{"hostPort":1,"containerPort":1,"hostIP":"x"}]`):      `[1].portMappings[0].hostIP: "x" is not an IP`,
-		in(`"bandwidth":[]`):                  "[1].bandwidth: is an array, expected an object",
-		in(`"bandwidth":{"ingressRate":-1}`):  "[1].bandwidth.ingressRate: is -1",
-		in(`"bandwidth":{"egressBurst":1.5}`): "[1].bandwidth.egressBurst: is 1.5",
-		in(`"deviceID":[]`):                   "[1].deviceID: is an array, expected a string",
-		in(`"cni-args":"x"`):                  "[1].cni-args: is a string, expected an object",
-		in(`"default-route":"10.0.0.1"`):      "[1].default-route: is a string, expected an array",
-		in(`"default-route":["10.0.0.1/24"]`): `[1].default-route: [0] "10.0.0.1/24" is not an IP address`,
-		in(`"default-route":["fe80::1%x"]`):   `[1].default-route: [0] "fe80::1%x"`,
-		in(`"default-route":["0.0.0.0"]`):     `[1].default-route: [0] "0.0.0.0" cannot be a gateway`,
-		in(`"default-route":["ff02::1"]`):     `[1].default-route: [0] "ff02::1" cannot be a gateway`,
-		in(`"ipam-claim-reference":1`):        "[1].ipam-claim-reference: is 1",
+		in(`"bandwidth":[]`):                   "[1].bandwidth: is an array, expected an object",
+		in(`"bandwidth":{"ingressRate":-1}`):   "[1].bandwidth.ingressRate: is -1",
+		in(`"bandwidth":{"egressBurst":1.5}`):  "[1].bandwidth.egressBurst: is 1.5",
+		in(`"deviceID":[]`):                    "[1].deviceID: is an array, expected a string",
+		in(`"cni-args":"x"`):                   "[1].cni-args: is a string, expected an object",
+		in(`"default-route":"10.0.0.1"`):       "[1].default-route: is a string, expected an array",
+		in(`"default-route":["10.0.0.1/24"]`):  `[1].default-route: [0] "10.0.0.1/24" is not an IP address`,
+		in(`"default-route":["fe80::1%x"]`):    `[1].default-route: [0] "fe80::1%x"`,
+		in(`"default-route":["0.0.0.0"]`):      `[1].default-route: [0] "0.0.0.0" cannot be a gateway`,
+		in(`"default-route":["ff02::1"]`):      `[1].default-route: [0] "ff02::1" cannot be a gateway`,
+		in(`"interface":7`):                    "[1].interface: is 7, expected a string",
+		in(`"bandwidth":{"ingressRate":"8M"}`): "[1].bandwidth.ingressRate: is a string, expected a non-negative integer",
+		`[{"name": "blue"},]`:                  "is not JSON, at byte 19",
+		in(`"ipam-claim-reference":1`):         "[1].ipam-claim-reference: is 1",
 	} {
 		elements, _, err := selection.Parse(text)
 		all := cnierr.All(err)
@@ -167,7 +170,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-func TestAllFaults(t *testing.T) {
+func TestAllErrors(t *testing.T) {
 	_, _, err := selection.Parse(`[{"name":"A","mac":"x","default-route":["y"],"portMappings":[{"hostPort":0},{}]},null,{"name":"ok"}]`)
 	var got []string
 	for _, f := range cnierr.All(err) {

@@ -26,16 +26,17 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const long = 30 * time.Second
 
-// given1 are devices as people write them: resource to IDs.
-type given1 = map[string][]string
+// deviceMap maps resource names to device IDs.
+type deviceMap = map[string][]string
 
-// kubelet is the part of one that answers on the socket: its own bytes, on a real socket.
+// kubelet is a fake pod-resources server on a Unix socket.
 type kubelet struct {
 	podresourcesv1.UnimplementedPodResourcesListerServer
 	t   testing.TB
@@ -45,10 +46,10 @@ type kubelet struct {
 	mu       sync.Mutex
 	pods     map[string]*podresourcesv1.PodResources
 	calls    []string
-	getFails error // the answer of every Get; nil: it is served
-	busy     int   // how many calls are still turned away
+	getFails error // if set, returned by every Get
+	busy     int   // number of calls left to reject
 	huge     bool
-	hold     chan struct{} // List answers once it is closed; nil: at once
+	hold     chan struct{} // if set, List blocks until it is closed
 	inside   int
 	most     int
 }
@@ -64,7 +65,7 @@ func newKubelet(t testing.TB) *kubelet {
 	return k
 }
 
-// serve makes the socket as a kubelet does at its start: anew.
+// serve creates a new socket, like a restarting kubelet.
 func (k *kubelet) serve() {
 	k.t.Helper()
 	if k.end != nil {
@@ -92,7 +93,6 @@ func (k *kubelet) serve() {
 	k.end = func() { s.Stop(); done.Wait() }
 }
 
-// Get is what a kubelet does.
 func (k *kubelet) Get(_ context.Context, req *podresourcesv1.GetPodResourcesRequest) (*podresourcesv1.GetPodResourcesResponse, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -106,7 +106,6 @@ func (k *kubelet) Get(_ context.Context, req *podresourcesv1.GetPodResourcesRequ
 	return &podresourcesv1.GetPodResourcesResponse{PodResources: p}, nil
 }
 
-// List is what a kubelet does.
 func (k *kubelet) List(ctx context.Context, _ *podresourcesv1.ListPodResourcesRequest) (*podresourcesv1.ListPodResourcesResponse, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -124,7 +123,7 @@ func (k *kubelet) List(ctx context.Context, _ *podresourcesv1.ListPodResourcesRe
 		k.mu.Unlock()
 		select {
 		case <-hold:
-		case <-ctx.Done(): // here, which may be before it is at who asked
+		case <-ctx.Done(): // may fire before the client's own deadline
 			late = ctx.Err()
 		}
 		k.mu.Lock()
@@ -133,7 +132,7 @@ func (k *kubelet) List(ctx context.Context, _ *podresourcesv1.ListPodResourcesRe
 	return res, late
 }
 
-// pod gives a pod devices: each container those of a line, "resource id id".
+// pod adds a pod with one container per "resource id id" line.
 func (k *kubelet) pod(name string, containers ...string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -141,7 +140,7 @@ func (k *kubelet) pod(name string, containers ...string) {
 	for i, c := range containers {
 		words := strings.Fields(c)
 		r := &podresourcesv1.ContainerResources{Name: fmt.Sprint("c", i)}
-		for n, id := range words[1:] { // each on a NUMA node of its own
+		for n, id := range words[1:] { // one NUMA node per device
 			r.Devices = append(r.Devices, &podresourcesv1.ContainerDevices{
 				ResourceName: words[0], DeviceIds: []string{id},
 				Topology: &podresourcesv1.TopologyInfo{Nodes: []*podresourcesv1.NUMANode{{ID: int64(n)}}},
@@ -152,7 +151,7 @@ func (k *kubelet) pod(name string, containers ...string) {
 	k.pods["default/"+name] = p
 }
 
-// set changes how the kubelet answers, and forgets the calls so far.
+// set applies a change and clears the recorded calls.
 func (k *kubelet) set(change func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -160,7 +159,7 @@ func (k *kubelet) set(change func()) {
 	change()
 }
 
-// asked wants those calls since the last look.
+// asked checks and clears the recorded calls.
 func (k *kubelet) asked(want ...string) {
 	k.t.Helper()
 	k.mu.Lock()
@@ -171,7 +170,7 @@ func (k *kubelet) asked(want ...string) {
 	k.calls = nil
 }
 
-// checkpoint writes the file, of lines "uid resource id id".
+// checkpoint writes the checkpoint file from "uid resource id id" lines.
 func (k *kubelet) checkpoint(lines ...string) {
 	k.t.Helper()
 	var entries []string
@@ -197,13 +196,13 @@ func (k *kubelet) source() *Source {
 	return patient(New(Config{KubeletDir: k.dir, Log: slog.New(slog.DiscardHandler)}))
 }
 
-// patient is for a machine that is busy with other things.
+// patient extends the timeouts for a loaded test machine.
 func patient(s *Source) *Source {
 	s.client.lookupTimeout, s.client.callTime = long, long
 	return s
 }
 
-// devicesOf asks for pod default/name.
+// devicesOf queries pod default/name.
 func devicesOf(ctx context.Context, t testing.TB, s *Source, name, uid string) Answer {
 	t.Helper()
 	got, err := s.Devices(ctx, Pod{"default", name, uid})
@@ -213,7 +212,7 @@ func devicesOf(ctx context.Context, t testing.TB, s *Source, name, uid string) A
 	return got
 }
 
-func want(t testing.TB, s *Source, name, uid string, devices given1, from ...Method) {
+func want(t testing.TB, s *Source, name, uid string, devices deviceMap, from ...Method) {
 	t.Helper()
 	got := devicesOf(t.Context(), t, s, name, uid)
 	if d := cmp.Diff(Answer{Devices: devices, From: from}, got); d != "" {
@@ -221,28 +220,28 @@ func want(t testing.TB, s *Source, name, uid string, devices given1, from ...Met
 	}
 }
 
-// Devices of several containers and NUMA nodes are the pod's, sorted and each once.
+// Devices from all containers and NUMA nodes are merged.
 func TestGet(t *testing.T) {
 	k := newKubelet(t)
 	k.pod("web", "ex.com/vf b a", "ex.com/gpu g", "ex.com/vf c a")
 	k.pod("other", "ex.com/vf x")
 	s := k.source()
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a", "b", "c"}, "ex.com/gpu": {"g"}}, Get)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a", "b", "c"}, "ex.com/gpu": {"g"}}, Get)
 	k.asked("Get")
 	k.checkpoint("u1 ex.com/vf a b c", "u1 ex.com/vf init", "u2 ex.com/vf x")
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a", "b", "c", "init"}, "ex.com/gpu": {"g"}}, Get, Checkpoint)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a", "b", "c", "init"}, "ex.com/gpu": {"g"}}, Get, Checkpoint)
 	k.pod("bare")
-	want(t, s, "bare", "u3", given1{}, Get, Checkpoint)
+	want(t, s, "bare", "u3", deviceMap{}, Get, Checkpoint)
 	k.asked("Get", "Get")
 }
 
-// A kubelet without Get is asked for it once; the next one, at the same place, again.
+// An unimplemented Get is not retried until noGetTTL expires or the kubelet restarts.
 func TestGetNotServed(t *testing.T) {
 	k := newKubelet(t)
 	k.pod("web", "ex.com/vf a")
 	k.set(func() { k.getFails = status.Error(codes.Unimplemented, "unknown method Get") })
 	s := k.source()
-	found := given1{"ex.com/vf": {"a"}}
+	found := deviceMap{"ex.com/vf": {"a"}}
 	want(t, s, "web", "u1", found, List)
 	k.asked("Get", "List")
 	want(t, s, "web", "u1", found, List)
@@ -259,23 +258,23 @@ func TestGetNotServed(t *testing.T) {
 	k.asked("Get")
 }
 
-// Get that is switched off is answered with the same code as a pod that is not known.
+// A disabled Get returns the same code as an unknown pod.
 func TestGetSwitchedOff(t *testing.T) {
 	k := newKubelet(t)
 	s := k.source()
-	want(t, s, "web", "u1", given1{}, List)
+	want(t, s, "web", "u1", deviceMap{}, List)
 	k.asked("Get", "List")
 	k.pod("web", "ex.com/vf a")
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a"}}, Get)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, Get)
 	k.asked("Get")
 	k.set(func() { k.getFails = fmt.Errorf("PodResources API Get method disabled") })
 	for range 2 {
-		want(t, s, "web", "u1", given1{"ex.com/vf": {"a"}}, List)
+		want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, List)
 	}
 	k.asked("Get", "List", "List")
 }
 
-// B33: a kubelet that is asked too often is asked again.
+// Rate-limited calls are retried.
 func TestExhausted(t *testing.T) {
 	k := newKubelet(t)
 	k.pod("web", "ex.com/vf a")
@@ -284,20 +283,19 @@ func TestExhausted(t *testing.T) {
 		seen = append(seen, fmt.Sprint(m, " ", o))
 	}}))
 	k.set(func() { k.busy = 2 })
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a"}}, Get)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, Get)
 	k.asked("Get", "Get", "Get")
 	if d := cmp.Diff([]string{"checkpoint absent", "get exhausted", "get exhausted", "get done"}, seen); d != "" {
 		t.Errorf("observed (-want +got):\n%s", d)
 	}
 	k.set(func() { k.getFails = status.Error(codes.Unimplemented, "") })
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a"}}, List)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, List)
 	k.set(func() { k.busy = 2 })
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a"}}, List)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, List)
 	k.asked("List", "List", "List")
 }
 
-// What never comes within the request's time, or is larger than any answer may be, is not waited
-// for: the checkpoint's word is taken, and without one the request is to come again.
+// If the socket fails, the checkpoint is used. Without a checkpoint the error has code 11.
 func TestNoAnswer(t *testing.T) {
 	for name, breaks := range map[string]func(*kubelet){
 		"too often": func(k *kubelet) { k.busy = 1 << 30 },
@@ -331,20 +329,20 @@ func TestNoAnswer(t *testing.T) {
 				return s.Devices(ctx, Pod{"default", "web", "u1"})
 			}
 			_, err := ask()
-			wantFault(t, err, "pod default/web", Socket(k.dir), "there is no checkpoint in "+k.dir)
+			wantError(t, err, "pod default/web", Socket(k.dir), "there is no checkpoint in "+k.dir)
 			k.write("{")
 			_, err = ask()
-			wantFault(t, err, "pod default/web", Socket(k.dir), "kubelet_internal_checkpoint")
+			wantError(t, err, "pod default/web", Socket(k.dir), "kubelet_internal_checkpoint")
 			k.checkpoint("u1 ex.com/vf b", "u2 ex.com/vf c")
 			got, err := ask()
-			if d := cmp.Diff(Answer{Devices: given1{"ex.com/vf": {"b"}}, From: []Method{Checkpoint}}, got); d != "" || err != nil {
+			if d := cmp.Diff(Answer{Devices: deviceMap{"ex.com/vf": {"b"}}, From: []Method{Checkpoint}}, got); d != "" || err != nil {
 				t.Errorf("%v (-want +got):\n%s", err, d)
 			}
 		})
 	}
 }
 
-func wantFault(t testing.TB, err error, words ...string) {
+func wantError(t testing.TB, err error, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) != 1 || all[0].Code != cnierr.TryLater {
@@ -357,35 +355,35 @@ func wantFault(t testing.TB, err error, words ...string) {
 	}
 }
 
-// A node without the socket has the checkpoint; one with neither has no devices.
+// Without the socket the checkpoint is used. Without either, the pod has no devices.
 func TestNoSocket(t *testing.T) {
 	k := newKubelet(t)
 	k.end() // which removes the socket
 	k.end = func() {}
 	s := k.source()
-	want(t, s, "web", "u1", given1{})
+	want(t, s, "web", "u1", deviceMap{})
 	k.checkpoint("u1 ex.com/vf a")
-	want(t, s, "web", "u1", given1{"ex.com/vf": {"a"}}, Checkpoint)
+	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, Checkpoint)
 	k.write("{")
 	_, err := s.Devices(t.Context(), Pod{"default", "web", "u1"})
-	wantFault(t, err, "kubelet_internal_checkpoint")
+	wantError(t, err, "kubelet_internal_checkpoint")
 }
 
-// A checkpoint that cannot be read does not matter where the kubelet answers.
+// A corrupt checkpoint is tolerated if the socket works.
 func TestBrokenCheckpoint(t *testing.T) {
 	k := newKubelet(t)
 	k.pod("web", "ex.com/vf a")
 	k.write("{")
-	want(t, k.source(), "web", "u1", given1{"ex.com/vf": {"a"}}, Get)
+	want(t, k.source(), "web", "u1", deviceMap{"ex.com/vf": {"a"}}, Get)
 }
 
-// One List at a time; of requests that come while it runs, one asks anew for all of them.
+// Requests that arrive during a List share one further List.
 func TestOneList(t *testing.T) {
 	const others = 8
 	k := newKubelet(t)
 	k.pod("late", "ex.com/vf late")
 	hold := make(chan struct{})
-	// Not noGetTTL, as no answer of List has the first pod: so every request can be seen coming.
+	// No List response contains the first pod, so every request tries Get and can be counted.
 	k.set(func() { k.hold, k.getFails = hold, fmt.Errorf("unknown pod") })
 	s := k.source()
 	var all sync.WaitGroup
@@ -394,7 +392,7 @@ func TestOneList(t *testing.T) {
 	for range others {
 		all.Go(func() {
 			got, err := s.Devices(t.Context(), Pod{"default", "late", "u1"})
-			if d := cmp.Diff(given1{"ex.com/vf": {"late"}}, got.Devices); d != "" || err != nil {
+			if d := cmp.Diff(deviceMap{"ex.com/vf": {"late"}}, got.Devices); d != "" || err != nil {
 				t.Error(err, d)
 			}
 		})
@@ -415,25 +413,14 @@ func TestOneList(t *testing.T) {
 
 func (k *kubelet) wait(what string, there func() bool) {
 	k.t.Helper()
-	for end := time.Now().Add(long); ; {
+	eventually.True(k.t, what, func() bool {
 		k.mu.Lock()
-		ok := there()
-		k.mu.Unlock()
-		if ok {
-			return
-		}
-		if time.Now().After(end) {
-			k.t.Fatal("no ", what)
-		}
-		select {
-		case <-time.After(time.Millisecond):
-		case <-k.t.Context().Done():
-		}
-	}
+		defer k.mu.Unlock()
+		return there()
+	})
 }
 
-// An answer that is older than the request counts where the checkpoint says that it is about
-// this very pod, for a short time.
+// A recent List response is reused only if the checkpoint confirms it.
 func TestOlderAnswer(t *testing.T) {
 	k := newKubelet(t)
 	k.set(func() { k.getFails = status.Error(codes.Unimplemented, "") })
@@ -443,25 +430,24 @@ func TestOlderAnswer(t *testing.T) {
 	s := k.source()
 	now := time.Now()
 	s.client.now = func() time.Time { now = now.Add(time.Millisecond); return now }
-	want(t, s, "one", "u1", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
-	want(t, s, "two", "u2", given1{"ex.com/vf": {"b"}}, List, Checkpoint)
-	want(t, s, "one", "u1", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
+	want(t, s, "one", "u1", deviceMap{"ex.com/vf": {"a"}}, List, Checkpoint)
+	want(t, s, "two", "u2", deviceMap{"ex.com/vf": {"b"}}, List, Checkpoint)
+	want(t, s, "one", "u1", deviceMap{"ex.com/vf": {"a"}}, List, Checkpoint)
 	k.asked("Get", "List")
 	now = now.Add(listTTL)
-	want(t, s, "one", "u1", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
+	want(t, s, "one", "u1", deviceMap{"ex.com/vf": {"a"}}, List, Checkpoint)
 	k.asked("List")
-	// A pod that the answer lacks, or has without devices.
+	// The response omits the pod or lists no devices for it.
 	k.pod("three", "ex.com/vf c")
-	want(t, s, "three", "u3", given1{"ex.com/vf": {"c"}}, List, Checkpoint)
+	want(t, s, "three", "u3", deviceMap{"ex.com/vf": {"c"}}, List, Checkpoint)
 	k.asked("List")
 	k.pod("four")
-	want(t, s, "four", "u4", given1{}, List, Checkpoint)
-	want(t, s, "four", "u4", given1{}, List, Checkpoint)
+	want(t, s, "four", "u4", deviceMap{}, List, Checkpoint)
+	want(t, s, "four", "u4", deviceMap{}, List, Checkpoint)
 	k.asked("List", "List")
 }
 
-// A pod that is made anew under its name never gets what the one before it had, whichever of
-// the sources is behind.
+// A recreated pod never gets its predecessor's devices, whichever source is stale.
 func TestPredecessor(t *testing.T) {
 	t.Run("an older List", func(t *testing.T) {
 		k := newKubelet(t)
@@ -471,22 +457,22 @@ func TestPredecessor(t *testing.T) {
 		s := k.source()
 		now := time.Now()
 		s.client.now = func() time.Time { now = now.Add(time.Millisecond); return now }
-		want(t, s, "db-0", "old", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
+		want(t, s, "db-0", "old", deviceMap{"ex.com/vf": {"a"}}, List, Checkpoint)
 		k.pod("db-0", "ex.com/vf b")
 		k.checkpoint("old ex.com/vf a", "new ex.com/vf b")
-		want(t, s, "db-0", "new", given1{"ex.com/vf": {"b"}}, List, Checkpoint)
+		want(t, s, "db-0", "new", deviceMap{"ex.com/vf": {"b"}}, List, Checkpoint)
 		k.asked("Get", "List", "List")
-		k.pod("db-0", "ex.com/vf a") // the first one's device is free again and the third one's now
+		k.pod("db-0", "ex.com/vf a") // the third pod reuses the first pod's device
 		k.checkpoint("third ex.com/vf a")
-		want(t, s, "db-0", "third", given1{"ex.com/vf": {"a"}}, List, Checkpoint)
+		want(t, s, "db-0", "third", deviceMap{"ex.com/vf": {"a"}}, List, Checkpoint)
 	})
 	t.Run("a kubelet that is behind", func(t *testing.T) {
 		k := newKubelet(t)
 		k.pod("db-0", "ex.com/vf a b")
 		k.checkpoint("old ex.com/vf a", "new ex.com/vf b")
-		want(t, k.source(), "db-0", "new", given1{"ex.com/vf": {"b"}}, Get, Checkpoint)
+		want(t, k.source(), "db-0", "new", deviceMap{"ex.com/vf": {"b"}}, Get, Checkpoint)
 		k.checkpoint("old ex.com/vf a b")
-		want(t, k.source(), "db-0", "new", given1{}, Get, Checkpoint)
+		want(t, k.source(), "db-0", "new", deviceMap{}, Get, Checkpoint)
 	})
 }
 
@@ -502,7 +488,7 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// Whatever bytes a kubelet answers, the devices are tidy or there are none.
+// Any response yields either an error or sorted, unique IDs.
 func FuzzGiven(f *testing.F) {
 	for _, p := range []*podresourcesv1.PodResources{
 		{Name: "web", Containers: []*podresourcesv1.ContainerResources{{Devices: []*podresourcesv1.ContainerDevices{{ResourceName: "r", DeviceIds: []string{"b", "a", "a"}}}}}},
@@ -529,4 +515,21 @@ func FuzzGiven(f *testing.F) {
 			}
 		}
 	})
+}
+
+// With a separate DevicePluginDir, the socket and the checkpoint are both used. Registered
+// resources are reported even if the pod has none of their devices.
+func TestDevicePluginDir(t *testing.T) {
+	k, dir := newKubelet(t), t.TempDir()
+	k.pod("web", "ex.com/vf a")
+	checkpoint := `{"Data":{"PodDeviceEntries":[{"PodUID":"u1","ResourceName":"ex.com/vf","DeviceIDs":["init"]}],"RegisteredDevices":{"ex.com/other":["x"]}}}`
+	if err := os.WriteFile(filepath.Join(dir, "kubelet_internal_checkpoint"), []byte(checkpoint), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := New(Config{KubeletDir: k.dir, DevicePluginDir: dir, Log: slog.New(slog.DiscardHandler)})
+	s.client.lookupTimeout, s.client.callTime = long, long
+	got, err := s.Devices(t.Context(), Pod{"default", "web", "u1"})
+	if diff := cmp.Diff(map[string][]string{"ex.com/vf": {"a", "init"}, "ex.com/other": nil}, got.Devices); err != nil || diff != "" {
+		t.Error(err, diff)
+	}
 }

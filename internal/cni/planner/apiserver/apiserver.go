@@ -148,56 +148,34 @@ func (s *Source) claimed(ctx context.Context, ref *plan.Pod) (map[string][]strin
 	if o == nil {
 		return map[string][]string{}, nil // the planner always reads the pod first
 	}
-	pod := &devices.Pod{}
-	if err := json.Unmarshal(o.Raw, pod); err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.TryLater, Object: "pod " + ref.Namespace + "/" + ref.Name, Text: oneLine(err), Err: err}
-	}
-	names, err := devices.Claims(pod)
+	pod, names, err := devices.ParsePod(o.Raw)
 	if err != nil && o.Meta.UID == ref.UID {
 		// The claim may have been created since the pod was read.
 		if o, err = s.readPod(ctx, ref.Namespace, ref.Name); err != nil {
 			return nil, err
 		}
-		pod = &devices.Pod{}
-		if err = json.Unmarshal(o.Raw, pod); err == nil {
-			names, err = devices.Claims(pod)
-		}
+		pod, names, err = devices.ParsePod(o.Raw)
 	}
 	if err != nil {
 		return nil, err
 	}
-	var claims []devices.Claim
-	for _, name := range names {
-		o, err := s.client.ResourceClaim(ctx, ref.Namespace, name)
-		if claims, err = appendDecoded(claims, o, err); err != nil {
-			return nil, s.wrap("ResourceClaim "+ref.Namespace+"/"+name, "", err)
-		}
-	}
-	var published []devices.Slice
-	for _, need := range devices.Slices(pod, claims) {
-		objects, err := s.client.ResourceSlices(ctx, need.Driver, need.Node)
-		if err != nil {
-			return nil, s.wrap("ResourceSlices of node "+need.Node, "", err)
-		}
-		for i := range objects {
-			if published, err = appendDecoded(published, &objects[i], nil); err != nil {
-				return nil, s.wrap("ResourceSlice "+objects[i].Meta.Name, "", err)
-			}
-		}
-	}
-	return devices.FromClaims(pod, claims, published)
+	return devices.ClaimReader{Claim: s.claim, Slices: s.slices, Wrap: s.wrap}.Devices(ctx, pod, names)
 }
 
-// appendDecoded decodes o and appends it, or passes err through.
-func appendDecoded[T any](list []T, o *rest.Object, err error) ([]T, error) {
+func (s *Source) claim(ctx context.Context, namespace, name string) ([]byte, error) {
+	o, err := s.client.ResourceClaim(ctx, namespace, name)
 	if err != nil {
 		return nil, err
 	}
-	var v T
-	if err := json.Unmarshal(o.Raw, &v); err != nil {
-		return nil, err
+	return o.Raw, nil
+}
+
+func (s *Source) slices(ctx context.Context, driver, node string) (list []json.RawMessage, err error) {
+	objects, err := s.client.ResourceSlices(ctx, driver, node)
+	for _, o := range objects {
+		list = append(list, o.Raw)
 	}
-	return append(list, v), nil
+	return list, err
 }
 
 // Warnings implements planner.Source.

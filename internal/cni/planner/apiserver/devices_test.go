@@ -46,8 +46,7 @@ metadata: {name: gpus}
 status: {allocation: {devices: {results: [{request: r, driver: gpu, pool: n1, device: gpu-0}]}}}
 `
 
-// B34 against an API server: claims are read once each, slices by one list, whether the
-// devices are of one driver or of several.
+// Each claim is read once and slices are listed once, however many drivers are involved.
 func TestDevicesOfClaims(t *testing.T) {
 	want := map[string][]string{"ex.com/vf": {"0000:03:02.0", "0000:03:02.1"}}
 	for name, gpuClaim := range map[string]string{
@@ -79,7 +78,7 @@ func TestDevicesOfClaims(t *testing.T) {
 	}
 }
 
-// A claim without devices, or that is not there, is a matter of time.
+// A missing or unallocated claim is a temporary error.
 func TestDevicesNotAllocatedYet(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(claimed)

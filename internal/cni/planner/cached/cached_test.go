@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
@@ -74,16 +75,12 @@ func (r *rig) ready() *rig {
 	return r
 }
 
-// blind ends the watches for good: the caches stay as they are.
-func (r *rig) blind() {
+// stopWatches stops the watches, which freezes the caches.
+func (r *rig) stopWatches() {
 	r.t.Helper()
 	r.s.Inject(kubetest.Fault{Verb: "watch", Hang: true})
 	r.s.EndWatches()
-	for end := time.Now().Add(long); r.s.Watches("") > 0; {
-		if time.Now().After(end) {
-			r.t.Fatal("watches go on")
-		}
-	}
+	eventually.True(r.t, "the watches to end", func() bool { return r.s.Watches("") == 0 })
 }
 
 const conf = `{"cniVersion":"1.0.0","name":"m","type":"weft-cni","delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]}`
@@ -95,14 +92,14 @@ func sandbox(pod, uid string) plan.Sandbox {
 	}
 }
 
-// plan asks as weft-cni does.
+// plan sends a plan request.
 func (r *rig) plan(pod, uid string) protocol.Response {
 	r.t.Helper()
 	req := protocol.PlanRequest{Conf: []byte(conf), Sandbox: sandbox(pod, uid)}
 	return planner.Answer(r.t.Context(), req, func(*netconf.Conf) (planner.Source, error) { return r.Source, nil })
 }
 
-// planned wants a plan with those networks, and those reads.
+// planned checks the plan's networks and the API requests made for it.
 func (r *rig) planned(pod, uid string, networks []string, reads ...string) {
 	r.t.Helper()
 	res := r.plan(pod, uid)
@@ -119,7 +116,7 @@ func (r *rig) planned(pod, uid string, networks []string, reads ...string) {
 	r.reads(reads...)
 }
 
-// reads wants those requests since the last look, but for watches.
+// reads checks and clears the recorded API requests, ignoring watches.
 func (r *rig) reads(want ...string) {
 	r.t.Helper()
 	var got []string
@@ -150,7 +147,7 @@ func nad(name string) string {
 	return "kind: NetworkAttachmentDefinition\nmetadata: {name: " + name + "}\nspec: {config: '{\"cniVersion\":\"1.0.0\",\"type\":\"pb\"}'}\n"
 }
 
-// TestAnnotationsAreKept: what planning reads is what the caches keep.
+// The caches must keep every annotation that planning reads.
 func TestAnnotationsAreKept(t *testing.T) {
 	kept := informers.KeptAnnotations()
 	for _, key := range []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation} {
@@ -172,8 +169,7 @@ func TestSteadyState(t *testing.T) {
 	}
 }
 
-// TestLargeNAD: one that is too large for the caches is read for each plan, once, however often
-// the pod names it; what the API server says of it is told as of one that is not cached.
+// A NAD too large to cache is read once per plan, and errors are handled like a cache miss.
 func TestLargeNAD(t *testing.T) {
 	s := kubetest.New(t)
 	large := strings.Replace(nad("big"), `"type":"pb"`, `"type":"pb","pad":"`+strings.Repeat("x", informers.MaxKept)+`"`, 1)
@@ -192,18 +188,17 @@ func TestLargeNAD(t *testing.T) {
 	s.Inject(kubetest.Fault{Verb: "get", Status: 503})
 	r.refused("web", "u1", 11, "NetworkAttachmentDefinition default/big: get NetworkAttachmentDefinition default/big at ")
 	s.Heal()
-	r.blind()
+	r.stopWatches()
 	s.Delete("network-attachment-definitions", "default", "big")
 	r.refused("web", "u1", 7, "does not exist")
 }
 
-// TestBehind: what the caches do not have yet is read, once each; what they have of
-// another UID as well.
-func TestBehind(t *testing.T) {
+// Cache misses and pods with a stale UID are read from the API server once.
+func TestCacheMiss(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("old", "u1", "neta") + "---\n" + nad("neta"))
 	r := start(t, s).ready()
-	r.blind()
+	r.stopWatches()
 	s.Apply(pod("web", "u2", "neta,netb") + "---\n" + nad("netb") + "---\n" + pod("old", "u3", ""))
 	s.ResetRequests()
 	r.planned("web", "u2", []string{"default/neta", "default/netb"}, "pods web", "network-attachment-definitions netb")
@@ -215,11 +210,11 @@ func TestBehind(t *testing.T) {
 	s.Apply(pod("none", "u5", "later"))
 	r.refused("none", "u5", 7, "does not exist")
 	r.reads("pods none", "network-attachment-definitions later")
-	s.Apply(nad("later")) // nothing remembers that it was not there
+	s.Apply(nad("later")) // misses are not cached
 	r.planned("none", "u5", []string{"default/later"}, "pods none", "network-attachment-definitions later")
 }
 
-// misses tells of the first look for a pod that is not there.
+// misses signals the first cache miss for a pod.
 type misses struct {
 	*informers.Cluster
 	once   sync.Once
@@ -234,7 +229,7 @@ func (m *misses) Pod(namespace, name string) (*informers.Pod, bool) {
 	return p, ok
 }
 
-// TestLate: a pod that the watch brings a moment after the runtime asks for it is not read.
+// A pod that reaches the cache shortly after the request needs no API read.
 func TestLate(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(nad("neta"))
@@ -251,13 +246,12 @@ func TestLate(t *testing.T) {
 	<-applied
 }
 
-// TestApplyReadsThePod: what is changed of a running pod is changed to what the API server says,
-// whatever the cache has.
+// Hot-plug uses the API server's pod, not the cached one.
 func TestApplyReadsThePod(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(pod("web", "u1", "neta") + "---\n" + nad("neta") + "---\n" + nad("netb"))
 	r := start(t, s).ready()
-	r.blind()
+	r.stopWatches()
 	s.Apply(pod("web", "u1", "neta,netb"))
 	s.ResetRequests()
 	req := protocol.Request{Version: protocol.Version, Verb: protocol.VerbApply, Apply: &protocol.PlanRequest{
@@ -276,7 +270,7 @@ func TestApplyReadsThePod(t *testing.T) {
 	}
 	s.Heal()
 	r.reads("pods web")
-	r.planned("web", "u1", []string{"default/neta", "default/netb"}) // what was read is kept
+	r.planned("web", "u1", []string{"default/neta", "default/netb"}) // the live read updated the cache
 }
 
 func TestMirrorPod(t *testing.T) {
@@ -294,12 +288,10 @@ func TestNotSynced(t *testing.T) {
 	s.Apply(pod("web", "u1", ""))
 	s.Withhold("network-attachment-definitions", true)
 	r := start(t, s)
-	for end := time.Now().Add(long); r.cluster.Behind() == nil || !strings.Contains(r.cluster.Behind().Error(), "installed?"); {
-		if time.Now().After(end) {
-			t.Fatal(r.cluster.Behind())
-		}
-		<-s.Arrived()
-	}
+	eventually.True(t, "the missing CRD to be reported", func() bool {
+		err := r.cluster.Behind()
+		return err != nil && strings.Contains(err.Error(), "installed?")
+	})
 	s.ResetRequests()
 	r.refused("web", "u1", 11, "pod default/web: the agent's pod and NetworkAttachmentDefinition caches have not synced yet: the API server does not serve k8s.cni.cncf.io/v1")
 	r.reads()
@@ -317,8 +309,7 @@ func code(err error) cnierr.Code {
 	return 0
 }
 
-// TestFaults of the API server, where it is asked.
-func TestFaults(t *testing.T) {
+func TestErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault kubetest.Fault
 		want  cnierr.Code

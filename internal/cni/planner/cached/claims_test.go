@@ -32,8 +32,7 @@ metadata: {name: nic-n2}
 spec: {driver: nic, nodeName: n2, pool: {name: n2, generation: 1, resourceSliceCount: 1}, devices: [{name: vf-0}]}
 `
 
-// TestDevicesOfClaims: a pod without claims costs no request; a copy of the pod that is
-// older than its claims is read anew, once.
+// A pod without claims needs no request. A cached pod that predates its claims is reread once.
 func TestDevicesOfClaims(t *testing.T) {
 	const status = "status: {resourceClaimStatuses: [{name: nic, resourceClaimName: web-nic-1}]}\n"
 	s := kubetest.New(t)
@@ -69,7 +68,7 @@ func TestOldCopyOfClaims(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(claiming + "---\n" + allocated)
 	r := start(t, s).ready()
-	r.blind()
+	r.stopWatches()
 	web, err := r.Pod(t.Context(), "default", "web")
 	if err != nil {
 		t.Fatal(err)

@@ -19,17 +19,17 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// reporter is a source that remembers what it is told.
+// reporter is a planner.Reporter that records its calls.
 type reporter struct {
 	planner.Source
-	annotation *string // of the pod
-	told       *[]planner.Event
+	annotation *string
+	events     *[]planner.Event
 	deadline   *time.Duration
 	err        error
 }
 
 func newReporter() reporter {
-	return reporter{annotation: new(string), told: new([]planner.Event), deadline: new(time.Duration)}
+	return reporter{annotation: new(string), events: new([]planner.Event), deadline: new(time.Duration)}
 }
 
 func (r reporter) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(string) string) error {
@@ -43,7 +43,7 @@ func (r reporter) Annotate(ctx context.Context, pod planner.PodRef, annotation s
 	return r.err
 }
 
-func (r reporter) Emit(_ planner.PodRef, e planner.Event) { *r.told = append(*r.told, e) }
+func (r reporter) Emit(_ planner.PodRef, e planner.Event) { *r.events = append(*r.events, e) }
 
 func (r reporter) open(*netconf.Conf) (planner.Source, error) { return r, nil }
 
@@ -85,13 +85,15 @@ func TestReport(t *testing.T) {
 	if d := cmp.Diff(ownStatus, *r.annotation); d != "" {
 		t.Error(d)
 	}
-	if *r.deadline < 5*time.Second || *r.deadline > 9500*time.Millisecond || len(*r.told) != 0 {
-		t.Errorf("had %v, told %+v", *r.deadline, *r.told)
+	added := planner.Event{Reason: "AddedInterface", Message: "Add eth0 [10.1.0.2/24] from defnet"}
+	if *r.deadline < 5*time.Second || *r.deadline > 9500*time.Millisecond || !cmp.Equal(*r.events, []planner.Event{added}) {
+		t.Errorf("timeout %v, events %+v", *r.deadline, *r.events)
 	}
+	*r.events = nil
 	if res := planner.Handle(t.Context(), report1(&protocol.Error{Code: 7, Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
 		t.Errorf("answer %+v", res.Error)
 	}
-	if d := cmp.Diff([]planner.Event{{Reason: "FailedAddInterface", Message: "a b; c"}}, *r.told); d != "" {
+	if d := cmp.Diff([]planner.Event{{Reason: "FailedAddInterface", Message: "a b; c"}}, *r.events); d != "" {
 		t.Error(d)
 	}
 }
@@ -109,13 +111,13 @@ func TestReportRefusals(t *testing.T) {
 		req  protocol.Request
 		src  planner.Source
 		code cnierr.Code
-		msg  string // "" = whatever it says
+		msg  string // empty matches any message
 	}{
-		"a result of another world": {report1(nil, broken), newReporter(), cnierr.Result, ""},
-		"no pod":                    {nobody, newReporter(), cnierr.Internal, "report: pod name or namespace is missing"},
-		"no conf":                   {noConf, newReporter(), cnierr.Config, ""},
-		"a source of plans only":    {report1(nil), plansOnly{}, cnierr.Internal, "configuration m: cannot report pod status without an API server"},
-		"a write that fails":        {report1(nil, made...), later, cnierr.TryLater, "pod default/web: is gone"},
+		"unknown result version": {report1(nil, broken), newReporter(), cnierr.Result, ""},
+		"no pod":                 {nobody, newReporter(), cnierr.Internal, "report: pod name or namespace is missing"},
+		"no conf":                {noConf, newReporter(), cnierr.Config, ""},
+		"a source of plans only": {report1(nil), plansOnly{}, cnierr.Internal, "configuration m: cannot report pod status without an API server"},
+		"a write that fails":     {report1(nil, made...), later, cnierr.TryLater, "cannot write network-status: pod default/web: is gone"},
 	} {
 		res := planner.Handle(t.Context(), c.req, func(*netconf.Conf) (planner.Source, error) { return c.src, nil }, Answer)
 		if res.Done || res.Error == nil || res.Error.Code != uint(c.code) || c.msg != "" && res.Error.Msg != c.msg {
@@ -124,10 +126,9 @@ func TestReportRefusals(t *testing.T) {
 	}
 }
 
-// plansOnly is a source that takes no reports.
+// plansOnly is a Source that is not a Reporter.
 type plansOnly struct{ planner.Source }
 
-// TestMergeStatus: what stays of the annotation that is there.
 func TestMergeStatus(t *testing.T) {
 	own := []netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}, {Name: "default/neta", Interface: "extra0"}}
 	attachments := []protocol.ReportAttachment{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1"}}
@@ -171,7 +172,6 @@ func TestMergeStatus(t *testing.T) {
 	}
 }
 
-// TestStatusIn: what makes a difference, and what does not.
 func TestStatusIn(t *testing.T) {
 	status := statusOf([]protocol.ReportAttachment{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1"}},
 		[]netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}, {Name: "default/neta", DeviceInfo: json.RawMessage(`{"n":9007199254740993}`)}})
@@ -199,12 +199,11 @@ func TestStatusIn(t *testing.T) {
 		}
 	}
 	if none := statusOf(nil, nil); none.In("") || !none.In("[]") || none.Merge("") != "[]" {
-		t.Error("the status of nothing is an empty list")
+		t.Error("an empty status must be an empty list")
 	}
 }
 
-// TestStatusOfEarlierSandboxes: their entries go, by both names; with no sandbox nothing else is
-// touched.
+// Entries of earlier sandboxes are removed by network and interface. Withdrawn changes nothing else.
 func TestStatusOfEarlierSandboxes(t *testing.T) {
 	attached := []protocol.ReportAttachment{
 		{Network: "default/netb", IfName: "net2", CNIVersion: "1.0.0", Result: []byte(`{"cniVersion":"1.0.0","interfaces":[{"name":"in0","sandbox":"/n"},{"name":"in1","sandbox":"/n"}]}`)},
@@ -242,8 +241,7 @@ func TestStatusOfEarlierSandboxes(t *testing.T) {
 	}
 }
 
-// FuzzMerge: whatever stands in the annotation, a merge says what it should, keeps what is
-// another's, and is at rest.
+// Merge is idempotent and keeps other writers' entries, for any old value.
 func FuzzMerge(f *testing.F) {
 	status := statusOf([]protocol.ReportAttachment{{Network: "defnet", IfName: "eth0"}}, []netstatus.Entry{{Name: "defnet", Interface: "eth0", Default: true}})
 	for _, old := range []string{"", "[]", "[{", `[{"name":"x"},7,{"name":"defnet"},{"interface":"eth0","name":"y"}]`} {

@@ -15,12 +15,13 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// The tests' share of room, and a conf of which two have room in it, in base64.
+// The budget in these tests fits two base64-encoded large configurations.
 const (
-	testRoom  = 1 << 20
-	largeConf = testRoom / 3
+	testBudget = 1 << 20
+	largeConf  = testBudget / 3
 )
 
 func largeRequest(id string) protocol.PlanRequest {
@@ -29,21 +30,16 @@ func largeRequest(id string) protocol.PlanRequest {
 	return req
 }
 
-func littleRoom(s *Server) { s.budget, s.arrive = semaphore.NewWeighted(testRoom), long }
+func smallBudget(s *Server) { s.budget, s.arrive = semaphore.NewWeighted(testBudget), long }
 
-// allRoom waits until nobody holds any.
-func (r *rig) allRoom() {
+// waitForBudget waits until the whole budget is free.
+func (r *rig) waitForBudget() {
 	r.t.Helper()
-	for end := time.Now().Add(long); !r.budget.TryAcquire(testRoom); {
-		if time.Now().After(end) {
-			r.t.Fatal("some room was not given back")
-		}
-	}
-	r.budget.Release(testRoom)
+	eventually.True(r.t, "the budget to be released", func() bool { return r.budget.TryAcquire(testBudget) })
+	r.budget.Release(testBudget)
 }
 
-// TestLargeRequests: however many large requests come at once, no more of their bytes are held
-// than may be, and all are answered, small ones beside them.
+// Concurrent large requests stay within the budget, and all requests are answered.
 func TestLargeRequests(t *testing.T) {
 	var mu sync.Mutex
 	under, most := 0, 0
@@ -58,7 +54,7 @@ func TestLargeRequests(t *testing.T) {
 			mu.Unlock()
 		}()
 		return echo(ctx, req)
-	}, littleRoom)
+	}, smallBudget)
 	var all sync.WaitGroup
 	for i := range 16 {
 		all.Go(func() {
@@ -80,37 +76,38 @@ func TestLargeRequests(t *testing.T) {
 		r.asks(fmt.Sprint("small", i))
 	}
 	all.Wait()
-	if most > testRoom || most < largeConf {
-		t.Errorf("%d bytes were held at once, of at most %d", most, testRoom)
+	if most > testBudget || most < largeConf {
+		t.Errorf("%d bytes were held at once, of at most %d", most, testBudget)
 	}
-	r.allRoom()
+	r.waitForBudget()
 }
 
-// TestPromisedRequest: who announces a large request and does not send it holds up the others
-// for a while, and the server's end not at all.
-func TestPromisedRequest(t *testing.T) {
+// A client that announces a large request and never sends it delays others only until its timeout, and
+// does not delay shutdown.
+func TestStalledRequest(t *testing.T) {
 	promise := func(r *rig) {
-		// One byte is missing until the request is seen to queue, so that its time cannot run out unseen.
+		// Hold one byte until the request queues, so that it cannot time out unobserved.
 		if !r.budget.TryAcquire(1) {
-			t.Fatal("there is no room to begin with")
+			t.Fatal("the budget is not free at the start")
 		}
 		defer r.budget.Release(1)
 		c := r.conn()
-		if _, err := c.Write(binary.BigEndian.AppendUint32(nil, testRoom)); err != nil {
+		if _, err := c.Write(binary.BigEndian.AppendUint32(nil, testBudget)); err != nil {
 			t.Fatal(err)
 		}
-		for end := time.Now().Add(long); r.budget.TryAcquire(1); {
-			r.budget.Release(1)
-			if time.Now().After(end) {
-				t.Fatal("it takes no room")
+		eventually.True(t, "the request to queue", func() bool {
+			free := r.budget.TryAcquire(1)
+			if free {
+				r.budget.Release(1)
 			}
-		}
+			return !free
+		})
 	}
-	r := start(t, socketPath(t), echo, func(s *Server) { littleRoom(s); s.arrive = 50 * time.Millisecond })
+	r := start(t, socketPath(t), echo, func(s *Server) { smallBudget(s); s.arrive = 50 * time.Millisecond })
 	promise(r)
 	r.asks("after it")
-	r.allRoom()
-	r = start(t, socketPath(t), echo, littleRoom)
+	r.waitForBudget()
+	r = start(t, socketPath(t), echo, smallBudget)
 	promise(r)
 	waiting := make(chan error, 1)
 	go func() { _, err := ask(t.Context(), r.path, "waits"); waiting <- err }()
@@ -118,6 +115,6 @@ func TestPromisedRequest(t *testing.T) {
 		t.Error(err)
 	}
 	if err := <-waiting; err == nil {
-		t.Error("who waited for room was answered")
+		t.Error("a request waiting for budget was answered after shutdown")
 	}
 }

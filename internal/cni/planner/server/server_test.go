@@ -24,10 +24,11 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/logs/logstest"
 )
 
-// askEnv makes the test's program a plugin that asks at the socket that it names.
+// askEnv turns the test binary into a client of the socket that it names.
 const askEnv = "LISTEN_TEST_ASK"
 
 func TestMain(m *testing.M) {
@@ -41,7 +42,7 @@ func TestMain(m *testing.M) {
 
 const long = 30 * time.Second
 
-// ask asks once and gives the plan's pod.
+// ask sends one request and returns the plan's pod name.
 func ask(ctx context.Context, socket, id string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, long)
 	defer cancel()
@@ -70,7 +71,7 @@ type rig struct {
 	*Server
 	t    *testing.T
 	logs *logstest.Buffer
-	stop func() error // and wait
+	stop func() error // blocks until Run returns
 }
 
 // start runs a server at path until stop, or the test's end.
@@ -123,7 +124,7 @@ func (r *rig) asks(id string) {
 	}
 }
 
-// conn is a bare connection.
+// conn opens a raw connection.
 func (r *rig) conn() *net.UnixConn {
 	r.t.Helper()
 	c, err := net.Dial("unix", r.path)
@@ -152,11 +153,11 @@ func TestServe(t *testing.T) {
 			t.Errorf("%v %v", p, err)
 		}
 	}
-	if err := r.stop(); err != nil { // an idle connection holds up nothing
+	if err := r.stop(); err != nil { // an idle connection must not block shutdown
 		t.Error(err)
 	}
 	if _, err := c.Plan(t.Context(), request("d"), nil); err == nil {
-		t.Error("a server that has ended answers")
+		t.Error("the server responded after shutdown")
 	}
 	left, err := filepath.Glob(path + "*")
 	if err != nil || len(left) != 1 || left[0] != path+".lock" {
@@ -166,12 +167,12 @@ func TestServe(t *testing.T) {
 
 const fs0600 = os.FileMode(0o600)
 
-// TestAnotherUser: the kernel's word counts, also where the mode lets everybody in.
+// Peer credentials are checked even if the socket is world-writable.
 func TestAnotherUser(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to be somebody else")
+		t.Skip("needs root to switch users")
 	}
-	dir, err := os.MkdirTemp("", "listen") //nolint:usetesting // others must get there, unlike to t.TempDir
+	dir, err := os.MkdirTemp("", "listen") //nolint:usetesting // other users cannot enter t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +206,7 @@ func TestAnotherUser(t *testing.T) {
 	if err := r.stop(); err != nil {
 		t.Fatal(err)
 	}
-	start(t, r.path, echo, func(s *Server) { s.mode, s.uid = 0o666, 65534 }) // as if it were of that user
+	start(t, r.path, echo, func(s *Server) { s.mode, s.uid = 0o666, 65534 }) // as if it ran as that user
 	if got := as(65534); got != "cid1 <nil>" {
 		t.Errorf("the server's own user: %s", got)
 	}
@@ -226,10 +227,9 @@ func copyProgram(t *testing.T, to string) {
 	}
 }
 
-// TestCodeOfRefusal is what a refused peer is told on the wire.
 func TestCodeOfRefusal(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to be somebody else")
+		t.Skip("needs root to switch users")
 	}
 	us, them := pair(t)
 	s := &Server{path: "/x", log: slog.New(slog.DiscardHandler)}
@@ -250,7 +250,7 @@ func TestCodeOfRefusal(t *testing.T) {
 	<-done
 }
 
-// pair is two ends of a connection.
+// pair returns both ends of a connection.
 func pair(t *testing.T) (a, b *net.UnixConn) {
 	t.Helper()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socketPath(t), Net: "unix"})
@@ -270,7 +270,7 @@ func pair(t *testing.T) (a, b *net.UnixConn) {
 	return other, c.(*net.UnixConn)
 }
 
-// TestGarbage: whatever bytes come, the server goes on.
+// The server survives malformed input.
 func TestGarbage(t *testing.T) {
 	r := start(t, socketPath(t), echo, nil)
 	for name, sent := range map[string]string{
@@ -292,14 +292,14 @@ func TestGarbage(t *testing.T) {
 	}
 }
 
-// TestIdle: who says nothing, and who never finishes, is sent away; who waits for an
-// answer, or has said to take longer, is not.
+// Idle and trickling clients are disconnected. Clients waiting for a response, or with a long timeout,
+// are not.
 func TestIdle(t *testing.T) {
 	r := start(t, socketPath(t), echo, func(s *Server) { s.idle = 200 * time.Millisecond })
 	silent, slow := r.conn(), r.conn()
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { // a byte now and then
+	wg.Go(func() { // trickle bytes
 		for {
 			select {
 			case <-stop:
@@ -332,11 +332,11 @@ func TestIdle(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := protocol.Read(patient, &res); err != nil || res.Plan == nil {
-		t.Errorf("who said to take longer: %+v %v", res, err)
+		t.Errorf("client with a long timeout: %+v %v", res, err)
 	}
 }
 
-// TestSlowReader: who does not take its answer holds up nobody.
+// A client that does not read its response does not block others.
 func TestSlowReader(t *testing.T) {
 	big := strings.Repeat("x", 4<<20)
 	r := start(t, socketPath(t), func(ctx context.Context, req protocol.Request) protocol.Response {
@@ -350,7 +350,7 @@ func TestSlowReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.asks("a")
-	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil { // the answer is on its way
+	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil { // the response has started
 		t.Fatal(err)
 	}
 	if err := r.stop(); err != nil {
@@ -375,7 +375,7 @@ func TestPanic(t *testing.T) {
 	}
 }
 
-// TestManyConnections: more than are served at once are all served.
+// Connections beyond maxConnections wait and are then served.
 func TestManyConnections(t *testing.T) {
 	const all = 600
 	var mu sync.Mutex
@@ -398,7 +398,7 @@ func TestManyConnections(t *testing.T) {
 	}, nil)
 	var wg sync.WaitGroup
 	for i := range all {
-		// No wire.Client: each waits in a thread, and hundreds of those starve a server of the same process.
+		// Raw connections keep hundreds of clients cheap.
 		id := fmt.Sprint(i)
 		req, c := request(id), r.conn()
 		_ = c.SetDeadline(time.Now().Add(long))
@@ -417,7 +417,7 @@ func TestManyConnections(t *testing.T) {
 	}
 }
 
-// TestDrain: a request under way is answered; one that takes too long sees its context end.
+// On shutdown a running request is answered, or cancelled after the grace period.
 func TestDrain(t *testing.T) {
 	for name, patient := range map[string]bool{"in time": true, "too long": false} {
 		t.Run(name, func(t *testing.T) {
@@ -448,9 +448,7 @@ func TestDrain(t *testing.T) {
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.stop() }()
 			if patient {
-				if !gone(r.path) {
-					t.Error("the socket still takes connections")
-				}
+				eventually.True(t, "the socket to close", func() bool { return !listening(r.path) })
 				close(release)
 			}
 			got := <-answer
@@ -464,21 +462,16 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// gone waits until nobody listens.
-func gone(path string) bool {
-	for end := time.Now().Add(long); time.Now().Before(end); {
-		c, err := net.Dial("unix", path)
-		if err != nil {
-			return true
-		}
+func listening(path string) bool {
+	c, err := net.Dial("unix", path)
+	if err == nil {
 		c.Close()
 	}
-	return false
+	return err == nil
 }
 
-// TestPassingFaults: running out of descriptors ends nothing.
-func TestPassingFaults(t *testing.T) {
+func TestIsTemporary(t *testing.T) {
 	if !isTemporary(&net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", syscall.EMFILE)}) || isTemporary(net.ErrClosed) {
-		t.Error("passing faults are told wrongly")
+		t.Error("isTemporary misclassified an error")
 	}
 }

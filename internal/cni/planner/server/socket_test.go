@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// TestWhatIsThere: what may be at the path when a server starts.
-func TestWhatIsThere(t *testing.T) {
+func TestExistingFileAtSocketPath(t *testing.T) {
 	path := socketPath(t)
 	stale := func(path string) {
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
@@ -40,7 +40,7 @@ func TestWhatIsThere(t *testing.T) {
 	if err := second.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "another agent is already using this socket") {
 		t.Errorf("two servers: %v", err)
 	}
-	r.asks("b") // unharmed
+	r.asks("b") // the first server still works
 	if err := r.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -62,10 +62,7 @@ func TestWhatIsThere(t *testing.T) {
 	}
 }
 
-// TestKilledServer: what a killed server leaves, lock and socket, stops no other.
-// TestTakenAway: who cleans up the socket's folder does not leave a server that nobody can
-// reach: the socket comes back, or the server ends.
-func TestTakenAway(t *testing.T) {
+func TestSocketIsRecreated(t *testing.T) {
 	path := socketPath(t)
 	r := start(t, path, echo, func(s *Server) { s.checkInterval = 5 * time.Millisecond })
 	before, err := protocol.Dial(t.Context(), path)
@@ -73,7 +70,7 @@ func TestTakenAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer before.Close()
-	// Answered once, so that it has been accepted: what waits in the backlog goes with the socket.
+	// Complete one request first: connections still in the backlog are lost with the socket.
 	if _, err := before.Plan(t.Context(), request("first"), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -85,15 +82,7 @@ func TestTakenAway(t *testing.T) {
 		if err := take(); err != nil {
 			t.Fatal(err)
 		}
-		for began := time.Now(); ; time.Sleep(time.Millisecond) { //nolint:forbidigo // polls a real socket, within a bound
-			if c, err := net.Dial("unix", path); err == nil {
-				c.Close()
-				break
-			}
-			if time.Since(began) > long {
-				t.Fatal("the socket does not come back")
-			}
-		}
+		eventually.True(t, "the socket to be recreated", func() bool { return listening(path) })
 		r.asks("again")
 	}
 	if p, err := before.Plan(t.Context(), request("old"), nil); err != nil || p.PodName != "old" {
@@ -101,8 +90,8 @@ func TestTakenAway(t *testing.T) {
 	}
 }
 
-// TestFolderTakenAway: without its folder a server ends, and who started it says why.
-func TestFolderTakenAway(t *testing.T) {
+// Run fails if the socket's directory is removed.
+func TestDirectoryRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "run", "agent.sock")
 	if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
@@ -115,7 +104,7 @@ func TestFolderTakenAway(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(t.Context()) }()
 	<-s.Ready()
-	// In one step: in a folder that is being emptied the server makes its socket anew.
+	// Remove it atomically, or the server would recreate its socket in between.
 	if err := os.Rename(filepath.Dir(path), filepath.Dir(path)+".away"); err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +132,7 @@ func TestKilledServer(t *testing.T) {
 func TestPaths(t *testing.T) {
 	for _, path := range []string{"", "agent.sock", "/" + strings.Repeat("x", 104)} {
 		if _, err := New(path, 0o600, echo, slog.New(slog.DiscardHandler)); err == nil {
-			t.Errorf("%q is taken", path)
+			t.Errorf("New accepted %q", path)
 		}
 	}
 	s, err := New(filepath.Join(t.TempDir(), "none", "agent.sock"), 0o600, echo, slog.New(slog.DiscardHandler))

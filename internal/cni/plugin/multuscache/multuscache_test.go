@@ -45,8 +45,8 @@ func write(t *testing.T, files map[string]string) string {
 
 func base(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// wrote returns a scratch file element in Multus' format.
-func wrote(name, conf, more string) string {
+// scratchEntry returns a scratch file element in Multus' format.
+func scratchEntry(name, conf, more string) string {
 	return `{"Conf":{"type":"pa"},"ConfList":{},"Name":"` + name + `",` + more +
 		`"IsFilterV4Gateway":false,"IsFilterV6Gateway":false,"Bytes":"` + base(conf) + `"}`
 }
@@ -88,7 +88,7 @@ func TestParse(t *testing.T) {
 		{name: "null", data: " null "},
 		{
 			name: "every field",
-			data: list(wrote("default/neta", confA, `"ifnameRequest":"foo0","macRequest":"02:00:00:00:00:09","infinibandGUIDRequest":"24:8a:07:03:00:8d:ae:2e",`+
+			data: list(scratchEntry("default/neta", confA, `"ifnameRequest":"foo0","macRequest":"02:00:00:00:00:09","infinibandGUIDRequest":"24:8a:07:03:00:8d:ae:2e",`+
 				`"ipRequest":["10.1.1.5/24","fd01::5"],"default-route":["10.1.1.1","","fd01::1"],"deviceID":"0000:03:02.0","resourceName":"ex.com/vf",`)),
 			want: []Entry{{
 				Name: "default/neta", IfName: "foo0", MAC: "02:00:00:00:00:09", GUID: "24:8a:07:03:00:8d:ae:2e",
@@ -98,13 +98,13 @@ func TestParse(t *testing.T) {
 		},
 		{
 			name: "bad elements beside good ones",
-			data: list(`null`, `1`, wrote("a", confA, ""), wrote("b", "", ""), wrote("c", confA, `"ifnameRequest":"../x",`),
-				`{"Bytes":"*"}`, wrote("d", confB, ""), wrote("e", confA, `"default-route":["x"],`)),
+			data: list(`null`, `1`, scratchEntry("a", confA, ""), scratchEntry("b", "", ""), scratchEntry("c", confA, `"ifnameRequest":"../x",`),
+				`{"Bytes":"*"}`, scratchEntry("d", confB, ""), scratchEntry("e", confA, `"default-route":["x"],`)),
 			want: []Entry{{Index: 2, Name: "a", Conf: []byte(confA)}, {Index: 6, Name: "d", Conf: []byte(confB)}},
 			errs: []string{"element 0", "element 1", "element 3", "element 4", "element 5", "element 7"},
 		},
 		{name: "empty file", data: "", errs: []string{"read scratch file"}},
-		{name: "truncated", data: list(wrote("a", confA, ""))[:60], errs: []string{"read scratch file"}},
+		{name: "truncated", data: list(scratchEntry("a", confA, ""))[:60], errs: []string{"read scratch file"}},
 		{name: "no array", data: `{"Name":"a"}`, errs: []string{"read scratch file"}},
 		{name: "deep", data: strings.Repeat("[", 20000), errs: []string{"read scratch file"}},
 	} {
@@ -128,7 +128,7 @@ func TestParse(t *testing.T) {
 func TestLoadWithResults(t *testing.T) {
 	result := `{"cniVersion":"1.0.0","ips":[{"address":"10.2.0.2/24"}],"big":12345678901234567890}`
 	dir := write(t, map[string]string{
-		id: list(wrote("defnet", confA, ""), wrote("default/neta", confB, `"macRequest":"02:00:00:00:00:09",`), wrote("other/netc", noName, `"ifnameRequest":"foo0",`)),
+		id: list(scratchEntry("defnet", confA, ""), scratchEntry("default/neta", confB, `"macRequest":"02:00:00:00:00:09",`), scratchEntry("other/netc", noName, `"ifnameRequest":"foo0",`)),
 		"results/defnet-" + id + "-eth0": `{"kind":"cniCacheV1","containerId":"` + id + `","config":"` + base(confA) + `","ifName":"eth0","networkName":"defnet",` +
 			`"netns":"/var/run/netns/x","cniArgs":[["IgnoreUnknown","1"],["K8S_POD_NAME","web"]],"result":` + result + `}`,
 		"results/neta-" + id + "-net1": `{"kind":"cniCacheV1","containerId":"` + id + `","ifName":"net1","capabilityArgs":{"portMappings":[{"hostPort":1}],"n":1.0},` +
@@ -169,7 +169,7 @@ func TestLoadWithoutGoodResults(t *testing.T) {
 			},
 		}},
 	}
-	file := list(wrote("defnet", confA, ""), wrote("default/neta", confB,
+	file := list(scratchEntry("defnet", confA, ""), scratchEntry("default/neta", confB,
 		`"macRequest":"02:00:00:00:00:09","ipRequest":["10.2.0.2/24"],"infinibandGUIDRequest":"<guid>","default-route":["10.2.0.1"],"deviceID":"0000:03:02.0","resourceName":"ex.com/vf",`))
 	for name, cache := range map[string]string{
 		"torn":             `{"kind":"cniCacheV1","containerId":"` + id,
@@ -228,7 +228,7 @@ func TestLoadNothing(t *testing.T) {
 }
 
 func TestLoadKeepsTheGoodOnes(t *testing.T) {
-	dir := write(t, map[string]string{id: list(wrote("x", `{"type":"../evil"}`, ""), wrote("y", `{bad`, ""), "7", wrote("default/neta", confB, ""))})
+	dir := write(t, map[string]string{id: list(scratchEntry("x", `{"type":"../evil"}`, ""), scratchEntry("y", `{bad`, ""), "7", scratchEntry("default/neta", confB, ""))})
 	got, err := Load(dir, id, "eth0")
 	wantAttachments(t, got, []Attachment{{Attachment: plan.Attachment{Network: "default/neta", IfName: "net3", Conf: neta}}})
 	for _, want := range []string{"element 0", "element 1", "element 2"} {
@@ -285,13 +285,13 @@ func TestScratchFileIsCompletedFromResults(t *testing.T) {
 	named := net1
 	named.Network = "default/neta"
 	for text, want := range map[string][]Attachment{
-		"[]":                             {eth0, net1},
-		"null":                           {eth0, net1},
-		"{}":                             {eth0, net1},
-		`[null,{"Bytes":5}]`:             {eth0, net1},
-		list(wrote("defnet", confA, "")): {eth0, net1}, // net1 was hot-plugged
-		`[7,` + wrote("default/neta", confB, "") + `]`: {eth0, named},
-		`[` + wrote("defnet", confA, "") + `,{}]`:      {eth0, net1},
+		"[]":                                    {eth0, net1},
+		"null":                                  {eth0, net1},
+		"{}":                                    {eth0, net1},
+		`[null,{"Bytes":5}]`:                    {eth0, net1},
+		list(scratchEntry("defnet", confA, "")): {eth0, net1}, // net1 was hot-plugged
+		`[7,` + scratchEntry("default/neta", confB, "") + `]`: {eth0, named},
+		`[` + scratchEntry("defnet", confA, "") + `,{}]`:      {eth0, net1},
 	} {
 		dir := write(t, map[string]string{
 			id: text, "results/defnet-" + id + "-eth0": cache(confA, "eth0"), "results/neta-" + id + "-net1": cache(confB, "net1"),
@@ -312,7 +312,7 @@ func TestStrippedConflistIsRestored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := Load(write(t, map[string]string{
-				id:                             list(wrote("pods", stripped, `"CNINetworkConfigList":{"Plugins":`+tt.plugins+`},`)),
+				id:                             list(scratchEntry("pods", stripped, `"CNINetworkConfigList":{"Plugins":`+tt.plugins+`},`)),
 				"results/pods-" + id + "-eth0": result,
 			}), id, "eth0")
 			must(t, err)
@@ -342,8 +342,8 @@ func TestForget(t *testing.T) {
 
 func TestStaysInside(t *testing.T) {
 	outside := filepath.Join(t.TempDir(), "secret")
-	must(t, os.WriteFile(outside, []byte(list(wrote("a", confA, ""))), 0o600))
-	dir := write(t, map[string]string{"fine": list(wrote("a", confA, ""))})
+	must(t, os.WriteFile(outside, []byte(list(scratchEntry("a", confA, ""))), 0o600))
+	dir := write(t, map[string]string{"fine": list(scratchEntry("a", confA, ""))})
 	must(t, os.Symlink(outside, filepath.Join(dir, "link")))
 	must(t, syscall.Mkfifo(filepath.Join(dir, "fifo"), 0o600))
 	must(t, os.Mkdir(filepath.Join(dir, "dir"), 0o700))
@@ -370,8 +370,8 @@ func TestStaysInside(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	good := list(wrote("defnet", confA, ""), wrote("default/neta", confB, `"macRequest":"m","default-route":[],`))
-	for _, seed := range []string{good, good[:80], "[]", "null", "", `[null]`, `[{"Bytes":"e30="}]`, list(wrote("a", noName, `"ifnameRequest":"a/b",`))} {
+	good := list(scratchEntry("defnet", confA, ""), scratchEntry("default/neta", confB, `"macRequest":"m","default-route":[],`))
+	for _, seed := range []string{good, good[:80], "[]", "null", "", `[null]`, `[{"Bytes":"e30="}]`, list(scratchEntry("a", noName, `"ifnameRequest":"a/b",`))} {
 		f.Add([]byte(seed), []byte(`{"kind":"cniCacheV1","containerId":"`+id+`","ifName":"eth0","config":"e30=","cniArgs":[["a","b"]],"result":{}}`))
 	}
 	f.Fuzz(func(t *testing.T, scratch, cache []byte) {
