@@ -15,8 +15,12 @@ func apiFailures() []testCase {
 	fault := func(variant, do string, f kubetest.Fault, s step) testCase {
 		s.do, s.verb = do, "ADD"
 		s.act = func(r *Rig) { r.API.Inject(f) }
+		conf := ""
+		if s.timesOut {
+			conf = `"timeout":"4s"`
+		}
 		return testCase{
-			number: "API", variant: variant, only: Kubeconfig, networks: new("neta"), conf: `"timeout":"4s"`, steps: []step{s},
+			number: "API", variant: variant, only: Kubeconfig, networks: new("neta"), conf: conf, steps: []step{s},
 			multus: map[string]string{
 				"429 once": "does not try again", "500 once": "the same, within 2.5 s", "503 once": "the same, within 2.5 s",
 				"503": "gives up after 2.5 s", "hangs": "gives up after 2.5 s", "403 for the status": "an error without rollback",

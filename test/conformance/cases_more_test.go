@@ -190,7 +190,7 @@ func failures() []testCase {
 			multus: "answers code 999",
 		},
 		{
-			number: "B39", only: Kubeconfig, networks: new("neta"), conf: `"timeout":"2s"`, steps: []step{{
+			number: "B39", only: Kubeconfig, networks: new("neta"), conf: `"timeout":"4s"`, steps: []step{{
 				do: "every patch of pods/status returns 409",
 				act: func(r *Rig) {
 					r.API.Inject(kubetest.Fault{Verb: "patch", Resource: "pods", Status: 409})

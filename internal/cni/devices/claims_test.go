@@ -176,7 +176,7 @@ func TestFromClaimsErrors(t *testing.T) {
 		"extended, no such request": {
 			all(extendedPod("ex.com/vf", "c0-r1"), ext, nil),
 			cnierr.TryLater,
-			[]string{"requestMappings[0]", `"c0-r1"`, `"ext" has no device`},
+			[]string{"requestMappings[0]", `"c0-r1"`, `has no device in claim "ext"`},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

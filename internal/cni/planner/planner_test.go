@@ -81,7 +81,7 @@ func TestAnswer(t *testing.T) {
 			src: source{pods: networks("", "")}, req: planRequest(webArgs), uid: "u1", want: []string{"eth0=defnet="},
 		},
 		"no device": {
-			src: source{pods: networks("u1", "neta"), nads: neta, devices: map[string][]string{}, warnings: broken}, req: planRequest(webArgs),
+			src: source{pods: networks("u1", "neta"), nads: neta, devices: map[string][]string{"ex.com/vf": nil}, warnings: broken}, req: planRequest(webArgs),
 			err: &protocol.Error{Code: 7, Msg: "MSG"},
 		},
 		"a NAD that is not there": {
@@ -95,7 +95,7 @@ func TestAnswer(t *testing.T) {
 		"another pod of the name": {
 			src: source{pods: networks("u2", "")}, req: planRequest(webArgs), err: &protocol.Error{Code: 11, Msg: "MSG"},
 		},
-		"a source that is away": {
+		"unavailable source": {
 			src: source{pods: networks("u1", "neta"), nadErr: later}, req: planRequest(webArgs),
 			err: &protocol.Error{Code: 11, Msg: "API server: gives no answer"},
 		},
@@ -150,10 +150,10 @@ func TestExplainMatchesAnswer(t *testing.T) {
 		{Namespace: "default", Name: "vf"}:  {Found: true, Config: `{"cniVersion":"1.0.0","type":"pb"}`, ResourceName: "ex.com/vf"},
 	}
 	for asked, first := range map[string]string{
-		"a@x0,a@x0,nope": pod + `[2]: names`,
-		"nope,a@x0,a@x0": pod + `[0]: names`,
+		"a@x0,a@x0,nope": pod + `[2]: NetworkAttachmentDefinition`,
+		"nope,a@x0,a@x0": pod + `[0]: NetworkAttachmentDefinition`,
 		"a@x0,a@x0,bad":  "NetworkAttachmentDefinition default/bad: spec.config",
-		"a@x0,a@x0,vf":   pod + `[1]: the interface name "x0"`,
+		"a@x0,a@x0,vf":   pod + `[1]: interface name "x0"`,
 		`[{"name":"a","mac":"x"},{"name":"nope"}]`: pod + "[0].mac",
 	} {
 		src := source{pods: networks("u1", asked), nads: nads, devices: map[string][]string{}}

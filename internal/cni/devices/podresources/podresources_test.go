@@ -505,7 +505,7 @@ func FuzzGiven(f *testing.F) {
 		if proto.Unmarshal(b, p) != nil {
 			return
 		}
-		found, err := given(p)
+		found, err := podDevices(p)
 		if err != nil {
 			return
 		}

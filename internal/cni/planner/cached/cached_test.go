@@ -290,7 +290,7 @@ func TestNotSynced(t *testing.T) {
 	r := start(t, s)
 	eventually.True(t, "the missing CRD to be reported", func() bool {
 		err := r.cluster.Behind()
-		return err != nil && strings.Contains(err.Error(), "installed?")
+		return err != nil && strings.Contains(err.Error(), "does not serve")
 	})
 	s.ResetRequests()
 	r.refused("web", "u1", 11, "pod default/web: the agent's pod and NetworkAttachmentDefinition caches have not synced yet: the API server does not serve k8s.cni.cncf.io/v1")
@@ -340,7 +340,7 @@ func TestErrors(t *testing.T) {
 	r.refused("web", "u1", 11, "pod default/web: get pod default/web at ")
 	s := kubetest.New(t)
 	s.Apply(pod("web", "u1", "broken") + "---\nkind: NetworkAttachmentDefinition\nmetadata: {name: broken}\nspec: {config: {a: b}}\n")
-	start(t, s).ready().refused("web", "u1", 7, "NetworkAttachmentDefinition default/broken: spec.config: is no text")
+	start(t, s).ready().refused("web", "u1", 7, "NetworkAttachmentDefinition default/broken: spec.config: is not a string")
 }
 
 func TestReport(t *testing.T) {

@@ -54,7 +54,7 @@ func TestExistingFileAtSocketPath(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := other.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "no socket") {
+	if err := other.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "not a socket") {
 		t.Errorf("a file: %v", err)
 	}
 	if b, _ := os.ReadFile(file); string(b) != "mine" {
