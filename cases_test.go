@@ -16,7 +16,7 @@ import (
 	"testing"
 )
 
-// driverCases are the cases that the network driver is held to: first and last of each run of numbers.
+// driverCases lists the IDs of the network driver's conformance cases and invariants.
 func driverCases() (all []string) {
 	for _, run := range [][2]int{{1, 9}, {11, 14}, {16, 24}, {26, 32}, {34, 38}, {40, 43}, {45, 45}, {47, 52}, {54, 54}, {56, 60}, {62, 65}, {67, 68}} {
 		for n := run[0]; n <= run[1]; n++ {
@@ -29,8 +29,7 @@ func driverCases() (all []string) {
 	return all
 }
 
-// TestDriverCases: docs/development/conformance-dra.md has each case and then each invariant once, in order, and
-// every test that it names exists.
+// The conformance page lists every case once, in order, and names only tests that exist.
 func TestDriverCases(t *testing.T) {
 	page, err := os.ReadFile("docs/development/conformance-dra.md")
 	if err != nil {
@@ -48,7 +47,7 @@ func TestDriverCases(t *testing.T) {
 		cases = append(cases, name)
 		tests := named.FindAllStringSubmatch(cells[len(cells)-2], -1)
 		if len(tests) == 0 || len(tests) != strings.Count(cells[len(cells)-2], "`")/2 {
-			t.Errorf("%s: tests are named so: %s", name, cells[len(cells)-2])
+			t.Errorf("%s: malformed test list: %s", name, cells[len(cells)-2])
 		}
 		for _, test := range tests {
 			if !slices.Contains(testsOf(t, test[1]), test[2]) {
@@ -61,8 +60,8 @@ func TestDriverCases(t *testing.T) {
 	}
 }
 
-// TestHooksAskNobody: what the runtime's hooks run cannot ask the API server, since it has no client.
-func TestHooksAskNobody(t *testing.T) {
+// Runtime hooks must not depend on the API server.
+func TestHooksHaveNoAPIClient(t *testing.T) {
 	for dep := range strings.FieldsSeq(string(goCommand(t, "list", "-deps", "./internal/dra/handover/..."))) {
 		if strings.HasPrefix(dep, "k8s.io/client-go") || strings.HasPrefix(dep, "github.com/weftnet/weft/internal/kube") {
 			t.Errorf("the hand-over links %s", dep)
@@ -70,7 +69,7 @@ func TestHooksAskNobody(t *testing.T) {
 	}
 }
 
-// testsOf are the tests of the package in a directory.
+// testsOf lists the top-level functions in a directory's test files.
 func testsOf(t *testing.T, dir string) (names []string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))

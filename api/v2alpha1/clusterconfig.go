@@ -5,7 +5,7 @@ package v2alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// CiliumNetworkDriverClusterConfig gives the nodes that it selects their node configuration.
+// CiliumNetworkDriverClusterConfig configures the network driver on all nodes that it selects.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=ciliumnetworkdriverclusterconfigs,singular=ciliumnetworkdriverclusterconfig,scope=Cluster,shortName=ndcc,categories=cilium
@@ -33,29 +33,29 @@ type CiliumNetworkDriverClusterConfigList struct {
 	Items []CiliumNetworkDriverClusterConfig `json:"items"`
 }
 
-// CiliumNetworkDriverClusterConfigSpec is a selector and what the selected nodes get.
+// CiliumNetworkDriverClusterConfigSpec selects nodes and gives their configuration.
 type CiliumNetworkDriverClusterConfigSpec struct {
-	// NodeSelector selects by the nodes' labels; absent or empty selects every node.
+	// NodeSelector selects nodes by label. If absent or empty, it selects all nodes.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.matchExpressions) || self.matchExpressions.all(e, e.operator in ['In', 'NotIn', 'Exists', 'DoesNotExist'])",message="nodeSelector: an operator must be In, NotIn, Exists or DoesNotExist"
 	// +kubebuilder:validation:XValidation:rule="!has(self.matchExpressions) || self.matchExpressions.all(e, (has(e.values) && size(e.values) > 0) == (e.operator.endsWith('In')))",message="nodeSelector: In and NotIn must have values, Exists and DoesNotExist must have none"
 	NodeSelector *metav1.LabelSelector `json:"nodeSelector,omitempty"`
-	// Spec is the spec of each selected node's configuration.
+	// Spec is copied to each selected node's CiliumNetworkDriverNodeConfig.
 	Spec *CiliumNetworkDriverNodeConfigSpec `json:"spec"`
 }
 
-// CiliumNetworkDriverClusterConfigStatus says what became of a cluster configuration.
+// CiliumNetworkDriverClusterConfigStatus is the state observed by the operator.
 type CiliumNetworkDriverClusterConfigStatus struct {
-	// ObservedGeneration is the generation of the spec that the rest is about.
+	// ObservedGeneration is the generation that this status describes.
 	//
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
-	// NodeCount is how many nodes this configuration governs.
+	// NodeCount is the number of nodes that use this configuration.
 	//
 	// +optional
 	NodeCount int32 `json:"nodeCount,omitempty"`
-	// Nodes are the names of the first of them.
+	// Nodes lists those nodes. Long lists are truncated.
 	//
 	// +optional
 	// +listType=atomic
@@ -68,8 +68,7 @@ type CiliumNetworkDriverClusterConfigStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// The condition of a cluster configuration that selects a node that another one governs. It is
-// absent while there is no conflict.
+// This condition is present only while the configuration selects a node that belongs to another one.
 const (
 	ConditionConflicting = "cilium.io/ConflictingClusterConfiguration"
 	ReasonConflict       = "configurationConflict"

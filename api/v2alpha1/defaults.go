@@ -3,18 +3,17 @@
 
 package v2alpha1
 
-// DefaultDriverName is the driver's name when the configuration names none.
+// DefaultDriverName is used when driverName is empty.
 const DefaultDriverName = "networkdriver.cilium.io"
 
-// Defaults of the registration with the kubelet; the first two are seconds.
+// Defaults for kubelet registration. The interval and timeout are in seconds.
 const (
 	DefaultDRARegistrationRetryInterval = 1
 	DefaultDRARegistrationTimeout       = 5
 	DefaultDRARegistrationMaxAttempts   = 10
 )
 
-// SetDefaults gives every field its default that has one and is empty. An API server does so too,
-// where its definition of the resource has defaults.
+// SetDefaults fills in empty fields, like the defaults in the CRD.
 func (s *CiliumNetworkDriverNodeConfigSpec) SetDefaults() {
 	if s.DriverName == "" {
 		s.DriverName = DefaultDriverName
@@ -30,7 +29,7 @@ func (s *CiliumNetworkDriverNodeConfigSpec) SetDefaults() {
 	}
 }
 
-// SetDefaults is that of the nodes' spec.
+// SetDefaults fills in empty fields of the node spec.
 func (s *CiliumNetworkDriverClusterConfigSpec) SetDefaults() {
 	if s.Spec != nil {
 		s.Spec.SetDefaults()

@@ -13,26 +13,26 @@ import (
 	"strings"
 )
 
-// DeviceConfig is what a claim asks of a device: the opaque parameters of a ResourceClaim or
-// DeviceClass, merged. As JSON it is the Config of the claim's status entry.
+// DeviceConfig holds the merged opaque parameters of a DeviceClass and a ResourceClaim. Its JSON is
+// the Config in the claim's status entry.
 type DeviceConfig struct {
-	// PodIfName is the link's name in the pod; "" keeps the name that it has on the host.
+	// PodIfName is the interface name in the pod. Empty keeps the host name.
 	PodIfName string `json:"podIfName,omitempty"`
-	// VLAN is the VLAN that the PF puts the VF in, 1 to 4094; 0 leaves it alone.
+	// VLAN is the VF's port VLAN, 1 to 4094. 0 leaves it unchanged.
 	VLAN int32 `json:"vlan,omitempty"`
 }
 
-// MaxVLAN is the largest VLAN that a frame can be in.
+// MaxVLAN is the highest valid VLAN ID.
 const MaxVLAN = 4094
 
-// PodIfNamePrefix is what no podIfName begins with: the cluster network's own links do.
+// PodIfNamePrefix is reserved for Cilium's interfaces and not allowed in podIfName.
 const PodIfNamePrefix = "cilium_"
 
-// ParameterError is what is wrong with one key of opaque parameters.
+// ParameterError describes an invalid opaque parameter.
 //
 // +kubebuilder:object:generate=false
 type ParameterError struct {
-	Key  string // "" = the parameters as such
+	Key  string // empty if the whole object is invalid
 	Text string
 }
 
@@ -43,11 +43,11 @@ func (e *ParameterError) Error() string {
 	return e.Key + ": " + e.Text
 }
 
-// EntryError is what is wrong with one entry of those that Merge was given.
+// EntryError identifies the invalid entry in a call to Merge.
 //
 // +kubebuilder:object:generate=false
 type EntryError struct {
-	Entry int // its index
+	Entry int // index
 	Err   error
 }
 
@@ -55,39 +55,35 @@ func (e *EntryError) Error() string {
 	return fmt.Sprintf("entry %d: %s", e.Entry, strings.ReplaceAll(e.Err.Error(), "\n", "; "))
 }
 
-// Unwrap gives what is wrong.
+// Unwrap returns the cause.
 func (e *EntryError) Unwrap() error { return e.Err }
 
-// ParseParameters reads the opaque parameters of one entry for this driver: a JSON object with the
-// keys podIfName and vlan, in exactly these letters, each at most once; apiVersion and kind may be
-// there and must then be this group's and DeviceConfig. Nothing else is: a key that is misspelt
-// would otherwise leave a pod without what it asked for. The error joins a *ParameterError for
-// each fault, of which it names MaxFaults.
+// ParseParameters parses one JSON object of opaque parameters. It rejects unknown, duplicate and
+// wrongly capitalized keys, so that a typo cannot silently drop a setting. apiVersion and kind are
+// optional. The error joins up to MaxFaults *ParameterError values.
 func ParseParameters(raw []byte) (DeviceConfig, error) { return Merge([][]byte{raw}) }
 
-// Merge reads the parameters of several entries, in their order: those of the DeviceClass first,
-// those of the claim after. It goes by keys: what a later entry says of a key counts, also
-// "vlan": 0 and "podIfName": "", which take back what an earlier one has asked for; a key that it
-// does not have stays as it was. Every entry has to be right, also where a later one counts. With
-// more than one entry each error that is joined is an *EntryError.
+// Merge parses entries in order, DeviceClass entries first. For each key the last value wins, and a
+// zero value such as "vlan": 0 cancels an earlier one. Overridden entries must be valid too. With
+// several entries, the error joins *EntryError values.
 func Merge(entries [][]byte) (DeviceConfig, error) {
 	var c DeviceConfig
-	var faults []error
+	var errs []error
 	for i, raw := range entries {
 		p, err := ReadParameters(raw)
 		if err != nil && len(entries) > 1 {
 			err = &EntryError{Entry: i, Err: err}
 		}
-		faults = append(faults, err)
+		errs = append(errs, err)
 		p.Over(&c)
 	}
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return DeviceConfig{}, err
 	}
 	return c, nil
 }
 
-// Parameters is what one entry says; nil: it does not have the key.
+// Parameters is one parsed entry. It distinguishes absent keys from zero values.
 //
 // +kubebuilder:object:generate=false
 type Parameters struct {
@@ -95,39 +91,37 @@ type Parameters struct {
 	vlan      *int32
 }
 
-// MaxFaults is how many faults of one entry are named: what a user writes is to cost no more to
-// refuse than to take.
+// MaxFaults limits the errors reported per entry, which bounds the cost of rejecting it.
 const MaxFaults = 8
 
-// ReadParameters reads one entry as ParseParameters does, to be merged by Over: an entry for many
-// devices need be read but once.
+// ReadParameters parses one entry like ParseParameters. Use Over to apply it to any number of devices.
 func ReadParameters(raw []byte) (Parameters, error) {
 	var p Parameters
 	all, err := members(raw)
 	if err != nil {
 		return p, err
 	}
-	var faults []error
+	var errs []error
 	seen := make(map[string]bool, min(len(all), 2*MaxFaults))
 	for _, m := range all {
 		err := p.set(m)
 		if seen[m.key] {
-			err = &ParameterError{Key: shown(m.key), Text: "stands there twice"}
+			err = &ParameterError{Key: abbreviate(m.key), Text: "duplicate key"}
 		}
 		seen[m.key] = true
 		if err == nil {
 			continue
 		}
-		if len(faults) == MaxFaults {
-			faults = append(faults, &ParameterError{Text: "have more faults than are named here"})
+		if len(errs) == MaxFaults {
+			errs = append(errs, &ParameterError{Text: "further errors omitted"})
 			break
 		}
-		faults = append(faults, err)
+		errs = append(errs, err)
 	}
-	return p, errors.Join(faults...)
+	return p, errors.Join(errs...)
 }
 
-// Over puts what the entry says over what earlier ones have said.
+// Over overwrites the fields of c that the entry sets.
 func (p Parameters) Over(c *DeviceConfig) {
 	if p.podIfName != nil {
 		c.PodIfName = *p.podIfName
@@ -137,9 +131,9 @@ func (p Parameters) Over(c *DeviceConfig) {
 	}
 }
 
-// ParseStored reads the Config of a claim's status entry, whoever wrote it and whenever: keys that
-// are not known and other cases of letters are passed over, nothing and null are an empty
-// DeviceConfig, and values are not judged: what was done has to be undone.
+// ParseStored decodes the Config of a status entry written by any version of Weft or Cilium. It
+// ignores unknown keys and case, accepts empty input and null, and does not validate values, because
+// the device must be released regardless.
 func ParseStored(raw []byte) (DeviceConfig, error) {
 	var c DeviceConfig
 	if len(bytes.TrimSpace(raw)) == 0 {
@@ -151,16 +145,16 @@ func ParseStored(raw []byte) (DeviceConfig, error) {
 	return c, nil
 }
 
-// Validate finds every fault of a configuration: the errors are those of ParseParameters.
+// Validate checks the values and returns the same errors as ParseParameters.
 func (c DeviceConfig) Validate() error {
-	var faults []error
-	if reason := podIfNameFault(c.PodIfName); reason != "" {
-		faults = append(faults, &ParameterError{Key: "podIfName", Text: fmt.Sprintf("%q %s", c.PodIfName, reason)})
+	var errs []error
+	if reason := checkPodIfName(c.PodIfName); reason != "" {
+		errs = append(errs, &ParameterError{Key: "podIfName", Text: fmt.Sprintf("%q %s", c.PodIfName, reason)})
 	}
 	if c.VLAN < 0 || c.VLAN > MaxVLAN {
-		faults = append(faults, vlanFault(strconv.Itoa(int(c.VLAN))))
+		errs = append(errs, vlanError(strconv.Itoa(int(c.VLAN))))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 // member is one key of an object and its value.
@@ -169,46 +163,45 @@ type member struct {
 	raw json.RawMessage
 }
 
-// members reads an object's keys in their order; every one of them, since a decoder would keep the
-// last of two.
+// members returns an object's members in order, including duplicates, which json.Unmarshal would hide.
 func members(raw []byte) ([]member, error) {
 	if len(bytes.TrimSpace(raw)) == 0 {
-		return nil, &ParameterError{Text: "are empty, must be an object such as {}"}
+		return nil, &ParameterError{Text: "must not be empty; use {}"}
 	}
 	d := json.NewDecoder(bytes.NewReader(raw))
 	open, err := d.Token()
 	if err != nil {
-		return nil, broken(err)
+		return nil, syntaxError(err)
 	}
 	if open != json.Delim('{') {
-		return nil, &ParameterError{Text: "are no object"}
+		return nil, &ParameterError{Text: "must be a JSON object"}
 	}
 	var all []member
 	for d.More() {
 		key, err := d.Token()
 		if err != nil {
-			return nil, broken(err)
+			return nil, syntaxError(err)
 		}
-		m := member{key: fmt.Sprint(key)} // the decoder takes none but strings here
+		m := member{key: fmt.Sprint(key)} // object keys are always strings
 		if err := d.Decode(&m.raw); err != nil {
-			return nil, broken(err)
+			return nil, syntaxError(err)
 		}
 		all = append(all, m)
 	}
 	if _, err := d.Token(); err != nil {
-		return nil, broken(err)
+		return nil, syntaxError(err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, &ParameterError{Text: "have more than one value"}
+		return nil, &ParameterError{Text: "unexpected data after the JSON object"}
 	}
 	return all, nil
 }
 
-func broken(err error) error {
+func syntaxError(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	return &ParameterError{Text: fmt.Sprintf("are no JSON: %v", err)}
+	return &ParameterError{Text: fmt.Sprintf("invalid JSON: %v", err)}
 }
 
 func (p *Parameters) set(m member) error {
@@ -222,13 +215,13 @@ func (p *Parameters) set(m member) error {
 	case "kind":
 		return constant(m, "DeviceConfig")
 	}
-	text := "is no parameter of this driver, which has podIfName and vlan"
+	text := "unknown parameter"
 	for _, known := range []string{"podIfName", "vlan", "apiVersion", "kind"} {
 		if strings.EqualFold(known, m.key) {
-			text = "is written " + known
+			text = "unknown parameter; the correct spelling is " + known
 		}
 	}
-	return &ParameterError{Key: shown(m.key), Text: text}
+	return &ParameterError{Key: abbreviate(m.key), Text: text}
 }
 
 func (p *Parameters) setPodIfName(m member) error {
@@ -236,33 +229,33 @@ func (p *Parameters) setPodIfName(m member) error {
 	if err != nil {
 		return err
 	}
-	if reason := podIfNameFault(name); reason != "" {
+	if reason := checkPodIfName(name); reason != "" {
 		return &ParameterError{Key: m.key, Text: fmt.Sprintf("%q %s", name, reason)}
 	}
 	p.podIfName = &name
 	return nil
 }
 
-// InEveryPod says whether every pod has an interface of that name already.
+// InEveryPod reports whether every pod already has an interface with this name.
 func InEveryPod(name string) bool { return name == "lo" || name == "eth0" }
 
-// podIfNameFault says why a link cannot have a name in a pod, "" when it can.
-func podIfNameFault(name string) string {
+// checkPodIfName returns why a name is invalid, or "".
+func checkPodIfName(name string) string {
 	switch {
 	case name == "":
 		return ""
 	case len(name) > maxIfName:
-		return fmt.Sprintf("has %d bytes, the name of an interface at most %d", len(name), maxIfName)
+		return fmt.Sprintf("is %d bytes, the limit for interface names is %d", len(name), maxIfName)
 	case name == "." || name == "..":
-		return "cannot be the name of an interface"
+		return "is not a valid interface name"
 	case InEveryPod(name):
-		return "is the name of an interface that every pod has"
+		return "already exists in every pod"
 	case strings.HasPrefix(name, PodIfNamePrefix):
-		return "begins with " + PodIfNamePrefix + ", as the cluster network's own interfaces do"
+		return "must not start with the reserved prefix " + PodIfNamePrefix
 	}
 	for _, r := range name {
 		if !strings.ContainsRune("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-", r) {
-			return "must be of letters, digits, dots, underscores and hyphens"
+			return "must contain only letters, digits, dots, underscores and hyphens"
 		}
 	}
 	return ""
@@ -273,22 +266,22 @@ func (p *Parameters) setVLAN(m member) error {
 	n, err := strconv.ParseInt(value, 10, 32)
 	switch {
 	case errors.Is(err, strconv.ErrRange) || err == nil && (n < 0 || n > MaxVLAN):
-		return vlanFault(value)
+		return vlanError(value)
 	case err != nil:
-		return &ParameterError{Key: m.key, Text: shown(value) + " is no whole number"}
+		return &ParameterError{Key: m.key, Text: abbreviate(value) + " must be an integer"}
 	}
 	p.vlan = new(int32(n))
 	return nil
 }
 
-func vlanFault(value string) error {
-	return &ParameterError{Key: "vlan", Text: fmt.Sprintf("%s is no VLAN, which is 1 to %d, or 0 to leave it alone", shown(value), MaxVLAN)}
+func vlanError(value string) error {
+	return &ParameterError{Key: "vlan", Text: fmt.Sprintf("%s is out of range; use 1 to %d, or 0 to leave the VLAN unchanged", abbreviate(value), MaxVLAN)}
 }
 
 func constant(m member, want string) error {
 	value, err := text(m)
 	if err == nil && value != want {
-		return &ParameterError{Key: m.key, Text: fmt.Sprintf("%q is not %q, which this driver's parameters are", shown(value), want)}
+		return &ParameterError{Key: m.key, Text: fmt.Sprintf("%q is not supported; use %q", abbreviate(value), want)}
 	}
 	return err
 }
@@ -296,16 +289,16 @@ func constant(m member, want string) error {
 func text(m member) (string, error) {
 	var s *string
 	if err := json.Unmarshal(m.raw, &s); err != nil || s == nil {
-		return "", &ParameterError{Key: m.key, Text: shown(string(m.raw)) + " is no string"}
+		return "", &ParameterError{Key: m.key, Text: abbreviate(string(m.raw)) + " must be a string"}
 	}
 	return *s, nil
 }
 
-// shown keeps messages readable, whatever a claim says.
-func shown(s string) string {
-	const most = 64
-	if len(s) > most {
-		s = s[:most] + "…"
+// abbreviate makes user input short and printable for error messages.
+func abbreviate(s string) string {
+	const limit = 64
+	if len(s) > limit {
+		s = s[:limit] + "…"
 	}
 	return strings.ToValidUTF8(s, "?")
 }

@@ -41,72 +41,72 @@ func TestParseParameters(t *testing.T) {
 			t.Errorf("%s (-want +got):\n%s", c.raw, d)
 		}
 		if err := got.Validate(); err != nil {
-			t.Errorf("%s: what was read is refused: %v", c.raw, err)
+			t.Errorf("%s: Validate rejects the parsed value: %v", c.raw, err)
 		}
 	}
 }
 
-// T-27, T-28: every fault is named with its key and value, and nothing of the rest counts.
+// Each error names its key and value, and no partial result is returned.
 func TestParseParametersRefuses(t *testing.T) {
 	for _, c := range []struct {
 		raw  string
-		want []string // one per fault
+		want []string // one per error
 	}{
-		{``, []string{"parameters: are empty"}},
-		{` `, []string{"parameters: are empty"}},
-		{`null`, []string{"parameters: are no object"}},
-		{`[]`, []string{"parameters: are no object"}},
-		{`"vlan"`, []string{"parameters: are no object"}},
-		{`{`, []string{"parameters: are no JSON: unexpected EOF"}},
-		{`{"vlan"`, []string{"parameters: are no JSON: "}},
-		{`{"vlan":}`, []string{"parameters: are no JSON: "}},
-		{`{vlan: 5}`, []string{"parameters: are no JSON: "}},
-		{`{"vlan":5}{}`, []string{"parameters: have more than one value"}},
-		{`{"vlan":5}x`, []string{"parameters: have more than one value"}},
-		{`{"vlann":5}`, []string{"vlann: is no parameter of this driver, which has podIfName and vlan"}},
-		{`{"VLAN":5}`, []string{"VLAN: is written vlan"}},
-		{`{"podifname":"a"}`, []string{"podifname: is written podIfName"}},
-		{`{"vlan":5,"vlan":5}`, []string{"vlan: stands there twice"}},
-		{`{"vlan":5,"vl\u0061n":6}`, []string{"vlan: stands there twice"}},
-		{`{"vlan":-1}`, []string{"vlan: -1 is no VLAN"}},
-		{`{"vlan":4095}`, []string{"vlan: 4095 is no VLAN"}},
-		{`{"vlan":70000}`, []string{"vlan: 70000 is no VLAN"}},
-		{`{"vlan":99999999999999999999}`, []string{"vlan: 99999999999999999999 is no VLAN"}},
-		{`{"vlan":"5"}`, []string{`vlan: "5" is no whole number`}},
-		{`{"vlan":5.0}`, []string{"vlan: 5.0 is no whole number"}},
-		{`{"vlan":5e1}`, []string{"vlan: 5e1 is no whole number"}},
-		{`{"vlan":null}`, []string{"vlan: null is no whole number"}},
-		{`{"podIfName":null}`, []string{"podIfName: null is no string"}},
-		{`{"podIfName":7}`, []string{"podIfName: 7 is no string"}},
-		{`{"podIfName":"."}`, []string{`podIfName: "." cannot be`}},
-		{`{"podIfName":".."}`, []string{`podIfName: ".." cannot be`}},
-		{`{"podIfName":"a/b"}`, []string{`podIfName: "a/b" must be of letters`}},
-		{`{"podIfName":"lo"}`, []string{`podIfName: "lo" is the name of an interface that every pod has`}},
-		{`{"podIfName":"eth0"}`, []string{`podIfName: "eth0" is the name of an interface that every pod has`}},
-		{`{"podIfName":"cilium_x"}`, []string{`podIfName: "cilium_x" begins with cilium_`}},
-		{`{"podIfName":"sixteen-letters1"}`, []string{`podIfName: "sixteen-letters1" has 16 bytes`}},
-		{`{"podIfName":"eth 0"}`, []string{`podIfName: "eth 0" must be of letters`}},
-		{`{"podIfName":"é"}`, []string{`podIfName: "é" must be of letters`}},
-		{"{\"podIfName\":\"\xff\"}", []string{`podIfName: "` + "\uFFFD" + `" must be of letters`}},
+		{``, []string{"parameters: must not be empty"}},
+		{` `, []string{"parameters: must not be empty"}},
+		{`null`, []string{"parameters: must be a JSON object"}},
+		{`[]`, []string{"parameters: must be a JSON object"}},
+		{`"vlan"`, []string{"parameters: must be a JSON object"}},
+		{`{`, []string{"parameters: invalid JSON: unexpected EOF"}},
+		{`{"vlan"`, []string{"parameters: invalid JSON: "}},
+		{`{"vlan":}`, []string{"parameters: invalid JSON: "}},
+		{`{vlan: 5}`, []string{"parameters: invalid JSON: "}},
+		{`{"vlan":5}{}`, []string{"parameters: unexpected data after the JSON object"}},
+		{`{"vlan":5}x`, []string{"parameters: unexpected data after the JSON object"}},
+		{`{"vlann":5}`, []string{"vlann: unknown parameter"}},
+		{`{"VLAN":5}`, []string{"VLAN: unknown parameter; the correct spelling is vlan"}},
+		{`{"podifname":"a"}`, []string{"podifname: unknown parameter; the correct spelling is podIfName"}},
+		{`{"vlan":5,"vlan":5}`, []string{"vlan: duplicate key"}},
+		{`{"vlan":5,"vl\u0061n":6}`, []string{"vlan: duplicate key"}},
+		{`{"vlan":-1}`, []string{"vlan: -1 is out of range"}},
+		{`{"vlan":4095}`, []string{"vlan: 4095 is out of range"}},
+		{`{"vlan":70000}`, []string{"vlan: 70000 is out of range"}},
+		{`{"vlan":99999999999999999999}`, []string{"vlan: 99999999999999999999 is out of range"}},
+		{`{"vlan":"5"}`, []string{`vlan: "5" must be an integer`}},
+		{`{"vlan":5.0}`, []string{"vlan: 5.0 must be an integer"}},
+		{`{"vlan":5e1}`, []string{"vlan: 5e1 must be an integer"}},
+		{`{"vlan":null}`, []string{"vlan: null must be an integer"}},
+		{`{"podIfName":null}`, []string{"podIfName: null must be a string"}},
+		{`{"podIfName":7}`, []string{"podIfName: 7 must be a string"}},
+		{`{"podIfName":"."}`, []string{`podIfName: "." is not a valid`}},
+		{`{"podIfName":".."}`, []string{`podIfName: ".." is not a valid`}},
+		{`{"podIfName":"a/b"}`, []string{`podIfName: "a/b" must contain only letters`}},
+		{`{"podIfName":"lo"}`, []string{`podIfName: "lo" already exists in every pod`}},
+		{`{"podIfName":"eth0"}`, []string{`podIfName: "eth0" already exists in every pod`}},
+		{`{"podIfName":"cilium_x"}`, []string{`podIfName: "cilium_x" must not start with the reserved prefix cilium_`}},
+		{`{"podIfName":"sixteen-letters1"}`, []string{`podIfName: "sixteen-letters1" is 16 bytes`}},
+		{`{"podIfName":"eth 0"}`, []string{`podIfName: "eth 0" must contain only letters`}},
+		{`{"podIfName":"é"}`, []string{`podIfName: "é" must contain only letters`}},
+		{"{\"podIfName\":\"\xff\"}", []string{`podIfName: "` + "\uFFFD" + `" must contain only letters`}},
 		{`{"apiVersion":"gpu.example.com/v1","kind":"Gpu"}`, []string{
-			`apiVersion: "gpu.example.com/v1" is not "cilium.io/v2alpha1"`, `kind: "Gpu" is not "DeviceConfig"`,
+			`apiVersion: "gpu.example.com/v1" is not supported; use "cilium.io/v2alpha1"`, `kind: "Gpu" is not supported; use "DeviceConfig"`,
 		}},
 		{`{"kind":1,"vlan":4095,"ipv4Addr":"10.0.0.1/24","podIfName":"lo"}`, []string{
-			"kind: 1 is no string", "vlan: 4095 is no VLAN", "ipv4Addr: is no parameter", `podIfName: "lo" is`,
+			"kind: 1 must be a string", "vlan: 4095 is out of range", "ipv4Addr: unknown parameter", `podIfName: "lo" already`,
 		}},
 	} {
 		got, err := v2alpha1.ParseParameters([]byte(c.raw))
-		faults := split(err)
-		if len(faults) != len(c.want) {
-			t.Errorf("%s: %d faults, want %d: %v", c.raw, len(faults), len(c.want), err)
+		errs := split(err)
+		if len(errs) != len(c.want) {
+			t.Errorf("%s: %d faults, want %d: %v", c.raw, len(errs), len(c.want), err)
 			continue
 		}
 		for i, want := range c.want {
-			if _, ok := errors.AsType[*v2alpha1.ParameterError](faults[i]); !ok {
-				t.Errorf("%s: %T is no ParameterError", c.raw, faults[i])
+			if _, ok := errors.AsType[*v2alpha1.ParameterError](errs[i]); !ok {
+				t.Errorf("%s: %T is no ParameterError", c.raw, errs[i])
 			}
-			if !strings.HasPrefix(faults[i].Error(), want) {
-				t.Errorf("%s\n got %v\nwant %s…", c.raw, faults[i], want)
+			if !strings.HasPrefix(errs[i].Error(), want) {
+				t.Errorf("%s\n got %v\nwant %s…", c.raw, errs[i], want)
 			}
 		}
 		if got != (v2alpha1.DeviceConfig{}) {
@@ -115,7 +115,7 @@ func TestParseParametersRefuses(t *testing.T) {
 	}
 }
 
-// split takes a joined error apart, down to the last.
+// split flattens a joined error.
 func split(err error) []error {
 	if many, ok := err.(interface{ Unwrap() []error }); ok {
 		var all []error
@@ -130,7 +130,7 @@ func split(err error) []error {
 	return []error{err}
 }
 
-// T-26: by keys, and the last that has a key counts.
+// The last value of each key wins.
 func TestMerge(t *testing.T) {
 	for _, c := range []struct {
 		entries []string
@@ -155,8 +155,8 @@ func TestMerge(t *testing.T) {
 
 func TestMergeNamesEveryEntry(t *testing.T) {
 	got, err := v2alpha1.Merge(raws([]string{`{"vlan":-1,"x":1}`, `{"vlan":5}`, `[]`}))
-	want := "entry 0: vlan: -1 is no VLAN, which is 1 to 4094, or 0 to leave it alone; x: is no parameter of this driver, which has podIfName and vlan\n" +
-		"entry 2: parameters: are no object"
+	want := "entry 0: vlan: -1 is out of range; use 1 to 4094, or 0 to leave the VLAN unchanged; x: unknown parameter\n" +
+		"entry 2: parameters: must be a JSON object"
 	if err == nil || err.Error() != want || got != (v2alpha1.DeviceConfig{}) {
 		t.Errorf("got %+v and\n%v\nwant\n%s", got, err, want)
 	}
@@ -197,7 +197,7 @@ func TestParseStored(t *testing.T) {
 	}
 }
 
-// The Config of a status entry is in the words that claims use, without what was not asked for.
+// The stored Config uses the parameter names and omits unset fields.
 func TestDeviceConfigJSON(t *testing.T) {
 	for want, c := range map[string]v2alpha1.DeviceConfig{
 		`{}`:                                 {},
@@ -210,7 +210,7 @@ func TestDeviceConfigJSON(t *testing.T) {
 	}
 }
 
-// Whatever is accepted is right, is read the same as it is written, and both readers agree on it.
+// Accepted input is valid, round-trips, and is read identically by both parsers.
 func FuzzParseParameters(f *testing.F) {
 	for _, s := range []string{
 		`{"vlan":1001,"podIfName":"sriov0"}`, `{"apiVersion":"cilium.io/v2alpha1","kind":"DeviceConfig"}`, `{"vlan":4095}`,
@@ -222,7 +222,7 @@ func FuzzParseParameters(f *testing.F) {
 		c, err := v2alpha1.ParseParameters(a)
 		if err != nil {
 			if !utf8.ValidString(err.Error()) || len(err.Error()) > 512*(len(a)+1) {
-				t.Errorf("not to be shown: %q", err)
+				t.Errorf("unprintable error: %q", err)
 			}
 			return
 		}
@@ -259,12 +259,11 @@ func FuzzParseStored(f *testing.F) {
 	})
 }
 
-// An entry of nothing but faults is refused by the first few of them.
 func TestParseParametersStopsAtMaxFaults(t *testing.T) {
 	raw := `{"podIfName":"a"` + strings.Repeat(`,"x":1`, 1000) + `}`
 	_, err := v2alpha1.ParseParameters([]byte(raw))
-	faults := split(err)
-	if len(faults) != v2alpha1.MaxFaults+1 || !strings.Contains(faults[v2alpha1.MaxFaults].Error(), "more faults") {
-		t.Errorf("%d faults: %v", len(faults), err)
+	errs := split(err)
+	if len(errs) != v2alpha1.MaxFaults+1 || !strings.Contains(errs[v2alpha1.MaxFaults].Error(), "further errors") {
+		t.Errorf("%d faults: %v", len(errs), err)
 	}
 }

@@ -1,17 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package v2alpha1 owns the API of the network driver in cilium.io/v2alpha1: the configuration of
-// a node (CiliumNetworkDriverNodeConfig) and of many (CiliumNetworkDriverClusterConfig), and the
-// parameters that a claim gives a device (DeviceConfig). Names, defaults and meaning are those
-// that clusters have already.
+// Package v2alpha1 defines the network driver's API in cilium.io/v2alpha1: node and cluster
+// configurations, and the parameters of a claim (DeviceConfig). It is compatible with the Cilium
+// Network Driver; see docs/guides/dra.md.
 //
-// Invariants: SetDefaults is idempotent; Validate finds every fault at once and names its field;
-// what Validate accepts never breaks a limit of the Kubernetes API later on.
-//
-// It must not know who reads these types: no client, no kernel, no clock.
-//
-// Implements: architecture 4.5; docs/guides/dra.md (configuration, parameters of a claim).
+// SetDefaults is idempotent. Validate reports all errors at once, with field paths, and accepts
+// nothing that would later exceed a Kubernetes API limit.
 //
 // +groupName=cilium.io
 // +kubebuilder:object:generate=true

@@ -23,10 +23,10 @@ const (
 	ClusterConfigResource = "ciliumnetworkdriverclusterconfigs"
 )
 
-// GroupVersion is the API group and version, as a scheme and a client name it.
+// GroupVersion returns the API group and version.
 func GroupVersion() schema.GroupVersion { return schema.GroupVersion{Group: Group, Version: Version} }
 
-// AddToScheme makes the kinds of this package known to a scheme.
+// AddToScheme registers this package's types.
 func AddToScheme(s *runtime.Scheme) error {
 	s.AddKnownTypes(GroupVersion(),
 		&CiliumNetworkDriverNodeConfig{}, &CiliumNetworkDriverNodeConfigList{},

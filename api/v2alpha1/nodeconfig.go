@@ -5,8 +5,7 @@ package v2alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// CiliumNetworkDriverNodeConfig is the network driver's configuration of the node that has its
-// name.
+// CiliumNetworkDriverNodeConfig configures the network driver on the node of the same name.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=ciliumnetworkdrivernodeconfigs,singular=ciliumnetworkdrivernodeconfig,scope=Cluster,shortName=ndnc,categories=cilium
@@ -34,7 +33,7 @@ type CiliumNetworkDriverNodeConfigList struct {
 	Items []CiliumNetworkDriverNodeConfig `json:"items"`
 }
 
-// CiliumNetworkDriverNodeConfigSpec says which devices a node offers, and in which pools.
+// CiliumNetworkDriverNodeConfigSpec defines the devices and pools that a node advertises.
 type CiliumNetworkDriverNodeConfigSpec struct {
 	// DriverName is the DRA driver's name: a lower-case DNS subdomain of at most 63 characters.
 	//
@@ -43,35 +42,34 @@ type CiliumNetworkDriverNodeConfigSpec struct {
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self == '' || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="driverName must be a lower-case DNS subdomain, such as networkdriver.cilium.io"
 	DriverName string `json:"driverName,omitempty"`
-	// DRARegistrationRetryInterval is the pause between attempts to register with the kubelet, in
-	// seconds; 0 stands for the default.
+	// DRARegistrationRetryInterval is the delay between kubelet registration attempts, in seconds. 0
+	// selects the default.
 	//
 	// +optional
 	// +kubebuilder:default=1
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=3600
 	DRARegistrationRetryInterval int64 `json:"draRegistrationRetryInterval,omitempty"`
-	// DRARegistrationTimeout is how long one attempt waits for the kubelet, in seconds; 0 stands
-	// for the default.
+	// DRARegistrationTimeout is the timeout of one attempt, in seconds. 0 selects the default.
 	//
 	// +optional
 	// +kubebuilder:default=5
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=3600
 	DRARegistrationTimeout int64 `json:"draRegistrationTimeout,omitempty"`
-	// DRARegistrationMaxAttempts is how often it is tried before the driver counts as degraded and
-	// goes on slowly; 0 stands for the default.
+	// DRARegistrationMaxAttempts is the number of attempts before the driver reports itself degraded
+	// and retries every 30 seconds. 0 selects the default.
 	//
 	// +optional
 	// +kubebuilder:default=10
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=1000000
 	DRARegistrationMaxAttempts int64 `json:"draRegistrationMaxAttempts,omitempty"`
-	// DeviceManagerConfigs says where devices come from.
+	// DeviceManagerConfigs enables and configures device discovery.
 	//
 	// +optional
 	DeviceManagerConfigs *DeviceManagerConfigs `json:"deviceManagerConfigs,omitempty"`
-	// Pools are the pools that devices are offered in. Their order does not matter.
+	// Pools groups the devices to advertise. Order does not matter.
 	//
 	// +optional
 	// +listType=map
@@ -80,13 +78,13 @@ type CiliumNetworkDriverNodeConfigSpec struct {
 	Pools []DevicePool `json:"pools,omitempty"`
 }
 
-// DeviceManagerConfigs holds the configuration of each device manager; absent is off.
+// DeviceManagerConfigs configures each device manager. Absent managers are disabled.
 type DeviceManagerConfigs struct {
-	// SRIOV offers virtual functions of network cards.
+	// SRIOV advertises SR-IOV virtual functions (VFs).
 	//
 	// +optional
 	SRIOV *SRIOVConfig `json:"sriov,omitempty"`
-	// Dummy offers links of the kernel's dummy driver, for trying the driver without hardware.
+	// Dummy advertises dummy links, for trying the driver without hardware.
 	//
 	// +optional
 	Dummy *DummyConfig `json:"dummy,omitempty"`
@@ -98,15 +96,15 @@ type SRIOVConfig struct {
 	//
 	// +optional
 	Enabled bool `json:"enabled,omitempty"`
-	// SysBusPCIDevPath is the root of sysfs as the agent sees it, below which bus/pci/devices lies;
-	// empty stands for the agent's own.
+	// SysBusPCIDevPath is accepted for compatibility and ignored. Set networkDriver.sysfs in the agent
+	// configuration instead.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	// +kubebuilder:validation:Pattern=`^(/.*)?$`
 	SysBusPCIDevPath string `json:"sysBusPCIDevPath,omitempty"`
-	// Ifaces are the physical functions whose virtual functions are to be made. Virtual functions
-	// of others are offered as well, when a pool's filter matches them.
+	// Ifaces lists the physical functions (PFs) on which to create VFs. Existing VFs of other PFs are
+	// also advertised if a pool matches them.
 	//
 	// +optional
 	// +listType=map
@@ -117,13 +115,13 @@ type SRIOVConfig struct {
 
 // SRIOVInterface is a physical function.
 type SRIOVInterface struct {
-	// IfName is its interface name in the host's network namespace.
+	// IfName is the PF's interface name on the host.
 	//
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=15
 	// +kubebuilder:validation:XValidation:rule="!(self in ['.', '..']) && !self.matches('[/:[:space:]]')",message="ifName must be an interface name: neither . nor .., without slash, colon and white space"
 	IfName string `json:"ifName"`
-	// VFCount is how many virtual functions it is to have; 0 leaves it alone. It may change.
+	// VFCount is the number of VFs to create. 0 leaves the PF unchanged.
 	//
 	// +optional
 	// +kubebuilder:validation:Minimum=0
@@ -137,7 +135,7 @@ type DummyConfig struct {
 	//
 	// +optional
 	Enabled bool `json:"enabled,omitempty"`
-	// Count is how many dummy links are offered: dummy0 to dummy<count-1>.
+	// Count is the number of links, named dummy0 to dummy<count-1>.
 	//
 	// +optional
 	// +kubebuilder:validation:Minimum=0
@@ -145,7 +143,7 @@ type DummyConfig struct {
 	Count int `json:"count,omitempty"`
 }
 
-// DevicePool is a set of devices with one purpose.
+// DevicePool is a named set of devices.
 type DevicePool struct {
 	// Name is a lower-case DNS subdomain of at most 64 characters. In ResourceSlices the pool is
 	// <node>/<name>, and the device attribute "pool" has this name.
@@ -154,17 +152,16 @@ type DevicePool struct {
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="name must be a lower-case DNS subdomain, such as fast-net"
 	Name string `json:"name"`
-	// Filter says which devices belong to the pool: when it is absent none, and the pool is not
-	// published; when it is empty ({}), all.
+	// Filter selects the pool's devices. An empty filter ({}) selects all. A pool without a filter is
+	// not published.
 	//
 	// +optional
 	Filter *DeviceFilter `json:"filter,omitempty"`
 }
 
-// DeviceFilter matches a device when every field that is not empty holds a value of the device's.
-// Values are compared as they stand.
+// DeviceFilter matches a device if every non-empty field contains the device's exact value.
 type DeviceFilter struct {
-	// DeviceManagers are the managers of the devices: sr-iov, dummy.
+	// DeviceManagers matches the device manager: sr-iov or dummy.
 	//
 	// +optional
 	// +listType=set
@@ -172,7 +169,7 @@ type DeviceFilter struct {
 	// +kubebuilder:validation:items:MinLength=1
 	// +kubebuilder:validation:items:MaxLength=63
 	DeviceManagers []string `json:"deviceManagers,omitempty"`
-	// IfNames are the devices' own interface names. No two pools may have one in common.
+	// IfNames matches the device's interface name. A name may appear in only one pool.
 	//
 	// +optional
 	// +listType=set
@@ -181,7 +178,7 @@ type DeviceFilter struct {
 	// +kubebuilder:validation:items:MaxLength=15
 	// +kubebuilder:validation:XValidation:rule="self.all(n, !(n in ['.', '..']) && !n.matches('[/:[:space:]]'))",message="ifNames must be interface names: neither . nor .., without slash, colon and white space"
 	IfNames []string `json:"ifNames,omitempty"`
-	// PFNames are the interface names of the physical functions that the devices belong to.
+	// PFNames matches the interface name of a VF's physical function.
 	//
 	// +optional
 	// +listType=set
@@ -190,8 +187,7 @@ type DeviceFilter struct {
 	// +kubebuilder:validation:items:MaxLength=15
 	// +kubebuilder:validation:XValidation:rule="self.all(n, !(n in ['.', '..']) && !n.matches('[/:[:space:]]'))",message="pfNames must be interface names: neither . nor .., without slash, colon and white space"
 	PFNames []string `json:"pfNames,omitempty"`
-	// ParentIfNames are the interface names of the links that the devices are made on. SR-IOV
-	// passes it over, and no dummy matches it.
+	// ParentIfNames is accepted for compatibility. VFs ignore it, and other devices never match it.
 	//
 	// +optional
 	// +listType=set
@@ -208,7 +204,7 @@ type DeviceFilter struct {
 	// +kubebuilder:validation:items:MaxLength=16
 	// +kubebuilder:validation:XValidation:rule="self.all(a, a.matches('^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f][.][0-7]$'))",message="pciAddrs must be PCI addresses with domain, in lower case, such as 0000:03:00.2"
 	PCIAddrs []string `json:"pciAddrs,omitempty"`
-	// VendorIDs are PCI vendors as sysfs has them: 0x15b3.
+	// VendorIDs matches the PCI vendor ID, such as 0x15b3.
 	//
 	// +optional
 	// +listType=set
@@ -216,7 +212,7 @@ type DeviceFilter struct {
 	// +kubebuilder:validation:items:MaxLength=6
 	// +kubebuilder:validation:XValidation:rule="self.all(i, i.matches('^0x[0-9a-f]{4}$'))",message="vendorIDs must be 0x and four hexadecimal digits in lower case, such as 0x15b3"
 	VendorIDs []string `json:"vendorIDs,omitempty"`
-	// DeviceIDs are PCI devices as sysfs has them: 0x101e.
+	// DeviceIDs matches the PCI device ID, such as 0x101e.
 	//
 	// +optional
 	// +listType=set
@@ -224,7 +220,7 @@ type DeviceFilter struct {
 	// +kubebuilder:validation:items:MaxLength=6
 	// +kubebuilder:validation:XValidation:rule="self.all(i, i.matches('^0x[0-9a-f]{4}$'))",message="deviceIDs must be 0x and four hexadecimal digits in lower case, such as 0x101e"
 	DeviceIDs []string `json:"deviceIDs,omitempty"`
-	// Drivers are kernel drivers: mlx5_core, vfio-pci; "" is a device without one.
+	// Drivers matches the kernel driver, such as mlx5_core or vfio-pci.
 	//
 	// +optional
 	// +listType=set
@@ -233,7 +229,7 @@ type DeviceFilter struct {
 	Drivers []string `json:"drivers,omitempty"`
 }
 
-// CiliumNetworkDriverNodeConfigStatus says what became of a node configuration.
+// CiliumNetworkDriverNodeConfigStatus is the state observed by the agent.
 type CiliumNetworkDriverNodeConfigStatus struct {
 	// Conditions are of the types Accepted and Ready.
 	//
@@ -245,6 +241,6 @@ type CiliumNetworkDriverNodeConfigStatus struct {
 
 // Types of conditions of a node configuration.
 const (
-	ConditionAccepted = "Accepted" // False: the spec is invalid and the last good one is in force
+	ConditionAccepted = "Accepted" // False: the spec is invalid and the last valid one stays active
 	ConditionReady    = "Ready"    // False: the message names the pools and PFs that are affected
 )

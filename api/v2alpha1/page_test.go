@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// The page tells every field, and its example is right.
+// The guide documents every field and its example is valid.
 func TestPage(t *testing.T) {
 	b, err := os.ReadFile("../../docs/guides/dra.md")
 	if err != nil {
@@ -33,12 +33,12 @@ func TestPage(t *testing.T) {
 	} {
 		for field := range reflect.TypeOf(v).Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			if name == "deviceManagerConfigs" || name == "pools" || name == "ifaces" { // those below them are told
+			if name == "deviceManagerConfigs" || name == "pools" || name == "ifaces" { // documented through their subfields
 				name += "."
 			}
 			if !strings.Contains(page, "`"+name+"`") && !strings.Contains(page, "."+name+"`") && !strings.Contains(page, "`"+strings.TrimSuffix(name, ".")) &&
 				!strings.Contains(page, "."+strings.TrimSuffix(name, ".")+"[]") {
-				t.Errorf("the page does not tell %s of %T", name, v)
+				t.Errorf("the guide does not document %s of %T", name, v)
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// Limits of a configuration. Those of names are the Kubernetes API's.
+// Configuration limits. The name limits come from the Kubernetes API.
 const (
 	MaxDriverName    = 63
 	MaxPoolName      = 64  // the pool's name is the value of a device attribute
@@ -29,155 +29,154 @@ const (
 	MaxSeconds       = 3600
 	MaxAttempts      = 1000000
 
-	maxIfName = 15 // the kernel's IFNAMSIZ without the byte that ends it
+	maxIfName = 15 // IFNAMSIZ without the terminating NUL
 	maxPath   = 1024
-	maxDriver = 64 // of a kernel driver: the limit of a device attribute
+	maxDriver = 64 // a kernel driver name must fit in a device attribute
 )
 
-// Validate finds everything that is wrong with the spec, whatever node it is for. The error joins
-// one *field.Error per fault, each of which names the field, from "spec" on, and its value.
+// Validate checks the spec independently of a node. The error joins one *field.Error per problem, with
+// paths starting at "spec".
 func (s *CiliumNetworkDriverNodeConfigSpec) Validate() error {
 	return joined(s.Faults(field.NewPath("spec")))
 }
 
-// ValidateFor is Validate for the node that the spec is for, whose name is part of its pools'.
+// ValidateFor is Validate plus the checks that depend on the node name, which prefixes pool names.
 func (s *CiliumNetworkDriverNodeConfigSpec) ValidateFor(node string) error {
 	spec := field.NewPath("spec")
-	faults := s.Faults(spec)
+	errs := s.Faults(spec)
 	if reasons := validation.IsDNS1123Subdomain(node); len(reasons) > 0 {
-		faults = append(faults, field.Invalid(field.NewPath("metadata", "name"), node, reasons[0]))
+		errs = append(errs, field.Invalid(field.NewPath("metadata", "name"), node, reasons[0]))
 	}
 	for i, p := range s.Pools {
-		// A name that is too long in itself is said already.
+		// Faults has already reported a name that is too long by itself.
 		if n := len(node) + len("/") + len(p.Name); n > MaxSlicePoolName && len(p.Name) <= MaxPoolName {
-			faults = append(faults, field.Invalid(spec.Child("pools").Index(i).Child("name"), p.Name,
-				fmt.Sprintf("with the node's name %q before it, it has %d bytes, of which a ResourceSlice takes %d", node, n, MaxSlicePoolName)))
+			errs = append(errs, field.Invalid(spec.Child("pools").Index(i).Child("name"), p.Name,
+				fmt.Sprintf("with the node prefix %q it is %d bytes, the ResourceSlice limit is %d", node, n, MaxSlicePoolName)))
 		}
 	}
-	return joined(faults)
+	return joined(errs)
 }
 
-// Validate is that of the nodes' spec, and of the selector.
+// Validate checks the selector and the node spec.
 func (s *CiliumNetworkDriverClusterConfigSpec) Validate() error {
 	return joined(s.Faults(field.NewPath("spec")))
 }
 
-// joined is an error with all faults, nil without any.
-func joined(faults field.ErrorList) error {
-	all := make([]error, len(faults))
-	for i, f := range faults {
+func joined(errs field.ErrorList) error {
+	all := make([]error, len(errs))
+	for i, f := range errs {
 		all[i] = f
 	}
 	return errors.Join(all...)
 }
 
-// Faults are what Validate joins, for a spec that stands at path.
+// Faults returns the errors of Validate with field paths below path.
 func (s *CiliumNetworkDriverClusterConfigSpec) Faults(path *field.Path) field.ErrorList {
-	var faults field.ErrorList
+	var errs field.ErrorList
 	if s.NodeSelector != nil {
-		faults = append(faults, selectorFaults(path.Child("nodeSelector"), s.NodeSelector)...)
+		errs = append(errs, validateSelector(path.Child("nodeSelector"), s.NodeSelector)...)
 	}
 	if s.Spec == nil {
-		return append(faults, field.Required(path.Child("spec"), "it is what the selected nodes get"))
+		return append(errs, field.Required(path.Child("spec"), "the configuration for the selected nodes"))
 	}
-	return append(faults, s.Spec.Faults(path.Child("spec"))...)
+	return append(errs, s.Spec.Faults(path.Child("spec"))...)
 }
 
-// selectorFaults: the API's own words, but those for an operator name no operator that there is.
-func selectorFaults(path *field.Path, selector *metav1.LabelSelector) field.ErrorList {
-	faults := metav1validation.ValidateLabelSelector(selector, metav1validation.LabelSelectorValidationOptions{}, path)
-	for _, f := range faults {
+// validateSelector adds the valid operators to the upstream error, which omits them.
+func validateSelector(path *field.Path, selector *metav1.LabelSelector) field.ErrorList {
+	errs := metav1validation.ValidateLabelSelector(selector, metav1validation.LabelSelectorValidationOptions{}, path)
+	for _, f := range errs {
 		if strings.HasSuffix(f.Field, ".operator") {
 			f.Detail = "must be In, NotIn, Exists or DoesNotExist"
 		}
 	}
-	return faults
+	return errs
 }
 
-// Faults are what Validate joins, for a spec that stands at path.
+// Faults returns the errors of Validate with field paths below path.
 func (s *CiliumNetworkDriverNodeConfigSpec) Faults(path *field.Path) field.ErrorList {
-	var faults field.ErrorList
+	var errs field.ErrorList
 	if s.DriverName != "" {
-		faults = append(faults, subdomain(path.Child("driverName"), s.DriverName, MaxDriverName)...)
+		errs = append(errs, subdomain(path.Child("driverName"), s.DriverName, MaxDriverName)...)
 	}
-	faults = append(faults, between(path.Child("draRegistrationRetryInterval"), s.DRARegistrationRetryInterval, MaxSeconds)...)
-	faults = append(faults, between(path.Child("draRegistrationTimeout"), s.DRARegistrationTimeout, MaxSeconds)...)
-	faults = append(faults, between(path.Child("draRegistrationMaxAttempts"), s.DRARegistrationMaxAttempts, MaxAttempts)...)
+	errs = append(errs, between(path.Child("draRegistrationRetryInterval"), s.DRARegistrationRetryInterval, MaxSeconds)...)
+	errs = append(errs, between(path.Child("draRegistrationTimeout"), s.DRARegistrationTimeout, MaxSeconds)...)
+	errs = append(errs, between(path.Child("draRegistrationMaxAttempts"), s.DRARegistrationMaxAttempts, MaxAttempts)...)
 	if m := s.DeviceManagerConfigs; m != nil {
 		at := path.Child("deviceManagerConfigs")
 		if m.SRIOV != nil {
-			faults = append(faults, m.SRIOV.faults(at.Child("sriov"))...)
+			errs = append(errs, m.SRIOV.validate(at.Child("sriov"))...)
 		}
 		if m.Dummy != nil {
-			faults = append(faults, between(at.Child("dummy", "count"), int64(m.Dummy.Count), MaxDummyCount)...)
+			errs = append(errs, between(at.Child("dummy", "count"), int64(m.Dummy.Count), MaxDummyCount)...)
 		}
 	}
-	return append(faults, poolFaults(path.Child("pools"), s.Pools)...)
+	return append(errs, validatePools(path.Child("pools"), s.Pools)...)
 }
 
-func (c *SRIOVConfig) faults(at *field.Path) field.ErrorList {
-	var faults field.ErrorList
+func (c *SRIOVConfig) validate(at *field.Path) field.ErrorList {
+	var errs field.ErrorList
 	root, where := c.SysBusPCIDevPath, at.Child("sysBusPCIDevPath")
 	switch {
 	case root == "":
 	case len(root) > maxPath:
-		faults = append(faults, field.TooLong(where, root, maxPath))
+		errs = append(errs, field.TooLong(where, root, maxPath))
 	case !path.IsAbs(root) || strings.ContainsRune(root, 0):
-		faults = append(faults, field.Invalid(where, root, "must be an absolute path, the root of sysfs"))
+		errs = append(errs, field.Invalid(where, root, "must be an absolute path, the root of sysfs"))
 	case path.Clean(root) != strings.TrimSuffix(root, "/") && root != "/":
-		faults = append(faults, field.Invalid(where, root, "must be a path without ., .. and double slashes: "+path.Clean(root)))
+		errs = append(errs, field.Invalid(where, root, "must be a path without ., .. and double slashes: "+path.Clean(root)))
 	}
 	if len(c.Ifaces) > MaxIfaces {
-		faults = append(faults, field.TooMany(at.Child("ifaces"), len(c.Ifaces), MaxIfaces))
+		errs = append(errs, field.TooMany(at.Child("ifaces"), len(c.Ifaces), MaxIfaces))
 	}
 	seen := map[string]bool{}
 	for i, iface := range c.Ifaces {
 		at := at.Child("ifaces").Index(i)
-		faults = append(faults, ifName(at.Child("ifName"), iface.IfName)...)
+		errs = append(errs, ifName(at.Child("ifName"), iface.IfName)...)
 		if seen[iface.IfName] {
-			faults = append(faults, field.Duplicate(at.Child("ifName"), iface.IfName))
+			errs = append(errs, field.Duplicate(at.Child("ifName"), iface.IfName))
 		}
 		seen[iface.IfName] = true
-		faults = append(faults, between(at.Child("vfCount"), int64(iface.VFCount), MaxVFCount)...)
+		errs = append(errs, between(at.Child("vfCount"), int64(iface.VFCount), MaxVFCount)...)
 	}
-	return faults
+	return errs
 }
 
-func poolFaults(at *field.Path, pools []DevicePool) field.ErrorList {
-	var faults field.ErrorList
+func validatePools(at *field.Path, pools []DevicePool) field.ErrorList {
+	var errs field.ErrorList
 	if len(pools) > MaxPools {
-		faults = append(faults, field.TooMany(at, len(pools), MaxPools))
+		errs = append(errs, field.TooMany(at, len(pools), MaxPools))
 	}
 	names, links := map[string]bool{}, map[string]int{}
 	for i, p := range pools {
 		at := at.Index(i)
 		if p.Name == "" {
-			faults = append(faults, field.Required(at.Child("name"), "a pool has a name"))
+			errs = append(errs, field.Required(at.Child("name"), "every pool needs a name"))
 		} else {
-			faults = append(faults, subdomain(at.Child("name"), p.Name, MaxPoolName)...)
+			errs = append(errs, subdomain(at.Child("name"), p.Name, MaxPoolName)...)
 		}
 		if names[p.Name] {
-			faults = append(faults, field.Duplicate(at.Child("name"), p.Name))
+			errs = append(errs, field.Duplicate(at.Child("name"), p.Name))
 		}
 		names[p.Name] = true
 		if p.Filter == nil {
 			continue
 		}
-		faults = append(faults, p.Filter.faults(at.Child("filter"))...)
+		errs = append(errs, p.Filter.validate(at.Child("filter"))...)
 		for j, link := range p.Filter.IfNames {
 			if first, seen := links[link]; !seen {
 				links[link] = i
 			} else if first != i {
-				faults = append(faults, field.Invalid(at.Child("filter", "ifNames").Index(j), link,
-					fmt.Sprintf("names one device, which is of pools[%d] (%q) already", first, pools[first].Name)))
+				errs = append(errs, field.Invalid(at.Child("filter", "ifNames").Index(j), link,
+					fmt.Sprintf("already listed in pools[%d] (%q); a device can be in only one pool", first, pools[first].Name)))
 			}
 		}
 	}
-	return faults
+	return errs
 }
 
-func (f *DeviceFilter) faults(at *field.Path) field.ErrorList {
-	var faults field.ErrorList
+func (f *DeviceFilter) validate(at *field.Path) field.ErrorList {
+	var errs field.ErrorList
 	for _, list := range []struct {
 		name   string
 		values []string
@@ -194,58 +193,58 @@ func (f *DeviceFilter) faults(at *field.Path) field.ErrorList {
 	} {
 		at := at.Child(list.name)
 		if len(list.values) > MaxFilterValues {
-			faults = append(faults, field.TooMany(at, len(list.values), MaxFilterValues))
+			errs = append(errs, field.TooMany(at, len(list.values), MaxFilterValues))
 		}
 		seen := map[string]bool{}
 		for i, v := range list.values {
-			faults = append(faults, list.check(at.Index(i), v)...)
+			errs = append(errs, list.check(at.Index(i), v)...)
 			if seen[v] {
-				faults = append(faults, field.Duplicate(at.Index(i), v))
+				errs = append(errs, field.Duplicate(at.Index(i), v))
 			}
 			seen[v] = true
 		}
 	}
-	return faults
+	return errs
 }
 
-func between(at *field.Path, n, most int64) field.ErrorList {
-	if n < 0 || n > most {
-		return field.ErrorList{field.Invalid(at, n, fmt.Sprintf("must be 0 to %d", most))}
+func between(at *field.Path, n, limit int64) field.ErrorList {
+	if n < 0 || n > limit {
+		return field.ErrorList{field.Invalid(at, n, fmt.Sprintf("must be 0 to %d", limit))}
 	}
 	return nil
 }
 
-func subdomain(at *field.Path, name string, most int) field.ErrorList {
-	if len(name) > most {
-		return field.ErrorList{field.Invalid(at, name, fmt.Sprintf("has %d bytes, must have at most %d", len(name), most))}
+func subdomain(at *field.Path, name string, limit int) field.ErrorList {
+	if len(name) > limit {
+		return field.ErrorList{field.Invalid(at, name, fmt.Sprintf("is %d bytes, the limit is %d", len(name), limit))}
 	}
 	if len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return field.ErrorList{field.Invalid(at, name, "must be a lower-case DNS subdomain: letters a to z, digits and hyphens, in parts that dots separate and that begin and end with a letter or digit")}
+		return field.ErrorList{field.Invalid(at, name, "must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit")}
 	}
 	return nil
 }
 
-// ifName is the kernel's rule for the name of a link.
+// ifName applies the kernel's rules for link names.
 func ifName(at *field.Path, name string) field.ErrorList {
-	if reason := linkFault(name); reason != "" {
+	if reason := checkLinkName(name); reason != "" {
 		return field.ErrorList{field.Invalid(at, name, reason)}
 	}
 	return nil
 }
 
-func linkFault(name string) string {
+func checkLinkName(name string) string {
 	switch {
 	case name == "":
 		return "must not be empty"
 	case len(name) > maxIfName:
-		return fmt.Sprintf("has %d bytes, the name of an interface at most %d", len(name), maxIfName)
+		return fmt.Sprintf("is %d bytes, the limit for interface names is %d", len(name), maxIfName)
 	case name == "." || name == "..":
-		return "cannot be the name of an interface"
+		return "is not a valid interface name"
 	}
 	for _, c := range []byte(name) {
-		// 0xa0 is a white space to the kernel, which reads bytes.
+		// The kernel checks bytes and treats 0xa0 as white space.
 		if c == '/' || c == ':' || c == 0 || c == ' ' || c == 0xa0 || c >= '\t' && c <= '\r' {
-			return "must hold no slash, colon or white space, as the name of an interface"
+			return "must not contain a slash, colon or white space"
 		}
 	}
 	return ""
@@ -260,7 +259,7 @@ func manager(at *field.Path, name string) field.ErrorList {
 
 func driver(at *field.Path, name string) field.ErrorList {
 	if len(name) > maxDriver {
-		return field.ErrorList{field.Invalid(at, name, fmt.Sprintf("has %d bytes, must have at most %d", len(name), maxDriver))}
+		return field.ErrorList{field.Invalid(at, name, fmt.Sprintf("is %d bytes, the limit is %d", len(name), maxDriver))}
 	}
 	return nil
 }

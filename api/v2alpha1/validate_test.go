@@ -33,7 +33,7 @@ func messages(err error) []string {
 	return all
 }
 
-// sriov is what the walk-through has, with every other field besides.
+// sriov is the guide's example with all other fields set too.
 const sriov = `
 driverName: networkdriver.cilium.io
 draRegistrationRetryInterval: 1
@@ -70,13 +70,13 @@ func TestValidateAccepts(t *testing.T) {
 }
 
 func TestValidateRefuses(t *testing.T) {
-	const link = "must hold no slash, colon or white space, as the name of an interface"
+	const link = "must not contain a slash, colon or white space"
 	for _, c := range []struct {
 		text string
 		want []string
 	}{
-		{`driverName: Net_Driver`, []string{`spec.driverName: Invalid value: "Net_Driver": must be a lower-case DNS subdomain: letters a to z, digits and hyphens, in parts that dots separate and that begin and end with a letter or digit`}},
-		{`driverName: ` + strings.Repeat("a", 64), []string{`spec.driverName: Invalid value: "` + strings.Repeat("a", 64) + `": has 64 bytes, must have at most 63`}},
+		{`driverName: Net_Driver`, []string{`spec.driverName: Invalid value: "Net_Driver": must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit`}},
+		{`driverName: ` + strings.Repeat("a", 64), []string{`spec.driverName: Invalid value: "` + strings.Repeat("a", 64) + `": is 64 bytes, the limit is 63`}},
 		{`{draRegistrationRetryInterval: -1, draRegistrationTimeout: 3601, draRegistrationMaxAttempts: -9}`, []string{
 			`spec.draRegistrationRetryInterval: Invalid value: -1: must be 0 to 3600`,
 			`spec.draRegistrationTimeout: Invalid value: 3601: must be 0 to 3600`,
@@ -90,18 +90,18 @@ func TestValidateRefuses(t *testing.T) {
 			`spec.deviceManagerConfigs.sriov.ifaces[1].ifName: Duplicate value: "a"`,
 			`spec.deviceManagerConfigs.sriov.ifaces[1].vfCount: Invalid value: -4: must be 0 to 65535`,
 			`spec.deviceManagerConfigs.sriov.ifaces[2].ifName: Invalid value: "": must not be empty`,
-			`spec.deviceManagerConfigs.sriov.ifaces[3].ifName: Invalid value: "..": cannot be the name of an interface`,
-			`spec.deviceManagerConfigs.sriov.ifaces[4].ifName: Invalid value: "sixteen-letters1": has 16 bytes, the name of an interface at most 15`,
+			`spec.deviceManagerConfigs.sriov.ifaces[3].ifName: Invalid value: "..": is not a valid interface name`,
+			`spec.deviceManagerConfigs.sriov.ifaces[4].ifName: Invalid value: "sixteen-letters1": is 16 bytes, the limit for interface names is 15`,
 		}},
 		{`pools: [{name: Fast_Net}, {name: ""}, {name: a/b}, {name: ` + strings.Repeat("a", 65) + `}]`, []string{ // T-12
-			`spec.pools[0].name: Invalid value: "Fast_Net": must be a lower-case DNS subdomain: letters a to z, digits and hyphens, in parts that dots separate and that begin and end with a letter or digit`,
-			`spec.pools[1].name: Required value: a pool has a name`,
-			`spec.pools[2].name: Invalid value: "a/b": must be a lower-case DNS subdomain: letters a to z, digits and hyphens, in parts that dots separate and that begin and end with a letter or digit`,
-			`spec.pools[3].name: Invalid value: "` + strings.Repeat("a", 65) + `": has 65 bytes, must have at most 64`,
+			`spec.pools[0].name: Invalid value: "Fast_Net": must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit`,
+			`spec.pools[1].name: Required value: every pool needs a name`,
+			`spec.pools[2].name: Invalid value: "a/b": must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit`,
+			`spec.pools[3].name: Invalid value: "` + strings.Repeat("a", 65) + `": is 65 bytes, the limit is 64`,
 		}},
 		{`pools: [{name: a}, {name: b, filter: {ifNames: [x, e0]}}, {name: a, filter: {ifNames: [z, e0]}}]`, []string{ // T-17
 			`spec.pools[2].name: Duplicate value: "a"`,
-			`spec.pools[2].filter.ifNames[1]: Invalid value: "e0": names one device, which is of pools[1] ("b") already`,
+			`spec.pools[2].filter.ifNames[1]: Invalid value: "e0": already listed in pools[1] ("b"); a device can be in only one pool`,
 		}},
 		{`pools: [{name: a, filter: {deviceManagers: [""], ifNames: ["a b"], pfNames: ["a:b", x, x], parentIfNames: ["a/b"], pciAddrs: ["03:00.1", "0000:0A:00.1", "0000:03:20.0"], vendorIDs: [15b3, "0x15B3"], deviceIDs: ["0x1"]}}]`, []string{
 			`spec.pools[0].filter.deviceManagers[0]: Invalid value: "": must be the name of a device manager: sr-iov, dummy`,
@@ -144,7 +144,7 @@ func TestValidateLists(t *testing.T) {
 	}
 }
 
-// What is accepted for a node is the name of a pool in a ResourceSlice of that node.
+// A pool name must fit in a ResourceSlice together with the node name.
 func TestValidateFor(t *testing.T) {
 	s := nodeSpec(t, `pools: [{name: `+strings.Repeat("b", 64)+`}, {name: c}]`)
 	label := strings.Repeat("n", 63)
@@ -153,7 +153,7 @@ func TestValidateFor(t *testing.T) {
 		t.Errorf("%d bytes: %v", len(fits)+65, err)
 	}
 	long := fits + "n"
-	want := []string{`spec.pools[0].name: Invalid value: "` + strings.Repeat("b", 64) + `": with the node's name "` + long + `" before it, it has 254 bytes, of which a ResourceSlice takes 253`}
+	want := []string{`spec.pools[0].name: Invalid value: "` + strings.Repeat("b", 64) + `": with the node prefix "` + long + `" it is 254 bytes, the ResourceSlice limit is 253`}
 	if d := cmp.Diff(want, messages(s.ValidateFor(long))); d != "" {
 		t.Errorf("faults (-want +got):\n%s", d)
 	}
@@ -170,10 +170,10 @@ func TestValidateClusterConfig(t *testing.T) {
 		{`spec: {}`, nil},
 		{`{nodeSelector: {}, spec: {pools: [{name: a}]}}`, nil},
 		{`{nodeSelector: {matchLabels: {node-role: sriov-worker}, matchExpressions: [{key: a, operator: In, values: [b]}, {key: c, operator: Exists}]}, spec: {}}`, nil},
-		{`nodeSelector: {}`, []string{`spec.spec: Required value: it is what the selected nodes get`}},
+		{`nodeSelector: {}`, []string{`spec.spec: Required value: the configuration for the selected nodes`}},
 		{`{nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}, spec: {pools: [{name: A}]}}`, []string{ // T-65
 			`spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo": must be In, NotIn, Exists or DoesNotExist`,
-			`spec.spec.pools[0].name: Invalid value: "A": must be a lower-case DNS subdomain: letters a to z, digits and hyphens, in parts that dots separate and that begin and end with a letter or digit`,
+			`spec.spec.pools[0].name: Invalid value: "A": must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit`,
 		}},
 		{`{nodeSelector: {matchExpressions: [{key: a, operator: In}]}, spec: {}}`, []string{
 			"spec.nodeSelector.matchExpressions[0].values: Required value: must be specified when `operator` is 'In' or 'NotIn'",
@@ -204,7 +204,7 @@ func TestSetDefaults(t *testing.T) {
 	cluster := &v2alpha1.CiliumNetworkDriverClusterConfigSpec{Spec: set.DeepCopy()}
 	cluster.SetDefaults()
 	if d := cmp.Diff(set, cluster.Spec); d != "" {
-		t.Errorf("what is set was changed:\n%s", d)
+		t.Errorf("explicit values were overwritten:\n%s", d)
 	}
 	(&v2alpha1.CiliumNetworkDriverClusterConfigSpec{}).SetDefaults()
 }
@@ -223,7 +223,6 @@ func TestScheme(t *testing.T) {
 	}
 }
 
-// A copy shares nothing with what it was made of.
 func TestDeepCopy(t *testing.T) {
 	object := &v2alpha1.CiliumNetworkDriverNodeConfig{
 		ObjectMeta: metav1.ObjectMeta{Name: "n1", Labels: map[string]string{"a": "b"}}, Spec: *nodeSpec(t, sriov),
@@ -240,7 +239,7 @@ func TestDeepCopy(t *testing.T) {
 	}
 }
 
-// Any spec ends in faults or none, and one that is accepted holds what the API's limits are.
+// Validation never panics, and an accepted spec is within the API limits.
 func FuzzValidate(f *testing.F) {
 	f.Add([]byte(sriov), "n1")
 	f.Add([]byte(`pools: [{name: a}, {name: a, filter: null}]`), "")

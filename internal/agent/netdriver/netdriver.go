@@ -233,7 +233,7 @@ func (d *Driver) build() (r *components, err error) {
 		return nil, err
 	}
 	r.nri = nri.New(nri.Config{
-		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Hands: guardedHandover{r.handover, d}, Known: d.recovered,
+		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Handover: guardedHandover{r.handover, d}, Known: d.recovered,
 		Without: d.onMissingDevice(r), Connected: d.onNRIConnection(r), Log: d.log,
 	})
 	return r, nil

@@ -71,7 +71,7 @@ spec:
       filter: {ifNames: [x, dummy0], deviceManagers: [sriov]}
       name: c
 `)
-	subdomain := "must be a lower-case DNS subdomain: letters a to z, digits and hyphens, in parts that dots separate and that begin and end with a letter or digit"
+	subdomain := "must be a lower-case DNS subdomain: dot-separated labels of a-z, 0-9 and hyphens that start and end with a letter or digit"
 	object := "CiliumNetworkDriverNodeConfig Node_1: "
 	want := []string{
 		"n.yaml:5: fault: " + object + `metadata.name: Invalid value: "Node_1": a lowercase RFC 1123 subdomain must consist of`,
@@ -87,7 +87,7 @@ spec:
 		"n.yaml:27: fault: " + object + `spec.pools[2].filter.vendorIDs[0]: is a whole number, must be a string: write "0x15b3"`,
 		"n.yaml:28: fault: " + object + `spec.pools[2].filter.vendorIDs[1]: Invalid value: "0x15B3": must be 0x and four hexadecimal digits in lower case, such as 0x15b3`,
 		"n.yaml:29: fault: " + object + `spec.pools[3].name: Duplicate value: "b"`,
-		"n.yaml:30: fault: " + object + `spec.pools[3].filter.ifNames[1]: Invalid value: "dummy0": names one device, which is of pools[2] ("b") already`,
+		"n.yaml:30: fault: " + object + `spec.pools[3].filter.ifNames[1]: Invalid value: "dummy0": already listed in pools[2] ("b"); a device can be in only one pool`,
 		"n.yaml:31: fault: " + object + "spec.pools[3].name: is defined twice",
 		"n.yaml:8: warning: " + object + "spec.publishInterval: is an unknown field and has no effect",
 		"n.yaml:18: warning: " + object + "spec.deviceManagerConfigs.macvlan: is an unknown field and has no effect",
@@ -123,7 +123,7 @@ func TestLintClusterConfig(t *testing.T) {
 	compareFindings(t, []string{
 		`c.json:3: fault: CiliumNetworkDriverClusterConfig a: spec.nodeSelector.matchLabels.a: is a whole number, must be a string: write "1"`,
 		`c.json:4: fault: CiliumNetworkDriverClusterConfig a: spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo": must be In, NotIn, Exists or DoesNotExist`,
-		`c.json:7: fault: CiliumNetworkDriverClusterConfig b: spec.spec: Required value: it is what the selected nodes get`,
+		`c.json:7: fault: CiliumNetworkDriverClusterConfig b: spec.spec: Required value: the configuration for the selected nodes`,
 		`c.json:8: fault: CiliumNetworkDriverClusterConfig c: spec: is missing`,
 		`c.json:5: warning: CiliumNetworkDriverClusterConfig a: spec.spec.pools[0]: has no filter, so it is empty and not published; use filter: {} to select all devices`,
 	}, got)
@@ -169,12 +169,12 @@ spec: {driverName: other.example.com}
 `)
 	template, claim := "ResourceClaimTemplate default/sriov-claim: spec.spec.devices.config", "ResourceClaim ns/c: spec.devices.config"
 	compareFindings(t, []string{
-		"claims.yaml:14: fault: " + template + "[0].opaque.parameters.vlan: 4095 is no VLAN, which is 1 to 4094, or 0 to leave it alone",
-		"claims.yaml:15: fault: " + template + "[0].opaque.parameters.vlann: is no parameter of this driver, which has podIfName and vlan",
-		"claims.yaml:17: fault: " + template + `[0].opaque.parameters.podIfName: "eth0" is the name of an interface that every pod has`,
-		"claims.yaml:17: fault: " + template + "[0].opaque.parameters.podIfName: stands there twice",
-		"claims.yaml:19: fault: " + template + `[2].opaque.parameters.vlan: "x" is no whole number`,
-		"claims.yaml:24: fault: " + claim + "[0].opaque.parameters: are no object",
+		"claims.yaml:14: fault: " + template + "[0].opaque.parameters.vlan: 4095 is out of range; use 1 to 4094, or 0 to leave the VLAN unchanged",
+		"claims.yaml:15: fault: " + template + "[0].opaque.parameters.vlann: unknown parameter",
+		"claims.yaml:17: fault: " + template + `[0].opaque.parameters.podIfName: "eth0" already exists in every pod`,
+		"claims.yaml:17: fault: " + template + "[0].opaque.parameters.podIfName: duplicate key",
+		"claims.yaml:19: fault: " + template + `[2].opaque.parameters.vlan: "x" must be an integer`,
+		"claims.yaml:24: fault: " + claim + "[0].opaque.parameters: must be a JSON object",
 		"claims.yaml:24: fault: " + claim + "[1].opaque.parameters: is missing",
 	}, got)
 }

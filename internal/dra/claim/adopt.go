@@ -20,40 +20,41 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// first says whether a driver's claims were not looked for yet.
-func (c *Claims) first(driver string) bool {
+// markSynced records that a driver's claims have been scheduled for a sync, and reports whether this
+// is the first time.
+func (c *Claims) markSynced(driver string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	was := c.adopted[driver]
-	c.adopted[driver] = true
+	was := c.synced[driver]
+	c.synced[driver] = true
 	return !was
 }
 
-// lookLater has a driver's claims looked for by Run, once.
-func (c *Claims) lookLater(driver string, after time.Duration) {
-	if c.first(driver) {
-		c.addLook(driver, after)
+// scheduleFirstSync queues syncClaims once per driver name.
+func (c *Claims) scheduleFirstSync(driver string, after time.Duration) {
+	if c.markSynced(driver) {
+		c.scheduleSync(driver, after)
 	}
 }
 
-func (c *Claims) addLook(driver string, after time.Duration) {
+func (c *Claims) scheduleSync(driver string, after time.Duration) {
 	c.remote.add("look "+driver, after, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, listTime)
+		ctx, cancel := context.WithTimeout(ctx, listTimeout)
 		defer cancel()
-		err := c.look(ctx, driver)
+		err := c.syncClaims(ctx, driver)
 		if err != nil {
-			c.cfg.Log.DebugContext(ctx, "claims of the node's pods are not known yet", "error", err)
+			c.cfg.Log.DebugContext(ctx, "cannot read the claims of the node's pods; retrying", "error", err)
 		}
 		return err
 	})
 }
 
-// errNoRecord says that the record of a claim cannot be had or written now.
-var errNoRecord = errors.New("it has no record yet")
+// errNoRecord marks a temporary failure to open or write a claim's record.
+var errNoRecord = errors.New("claim record is unavailable")
 
-// look reads the claims of the node's pods: what another driver has prepared is taken over, a
-// status that is missing is written, and what nobody has any more is freed.
-func (c *Claims) look(ctx context.Context, driver string) error {
+// syncClaims compares the records with the claims of the node's pods. It adopts claims that another
+// driver prepared, writes missing status entries and finds orphaned records.
+func (c *Claims) syncClaims(ctx context.Context, driver string) error {
 	claims, pods, err := c.cfg.API.OfNode(ctx)
 	if pods == nil {
 		return err
@@ -62,43 +63,43 @@ func (c *Claims) look(ctx context.Context, driver string) error {
 	var later []error
 	for _, claim := range claims {
 		known[claim.UID] = true
-		if fault := c.adopt(ctx, claim, driver, pods); fault != nil {
+		if problem := c.adopt(ctx, claim, driver, pods); problem != nil {
 			name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-			c.cfg.Log.Warn("claim is not taken over, the others are", "claim", name.String(), "claim_uid", claim.UID, "error", fault)
-			c.event(name, claim.UID, corev1.EventTypeWarning, "NotRecovered", fault.Error())
-			if errors.Is(fault, errNoRecord) {
-				later = append(later, fault)
+			c.cfg.Log.Warn("cannot adopt claim; skipping it", "claim", name.String(), "claim_uid", claim.UID, "error", problem)
+			c.event(name, claim.UID, corev1.EventTypeWarning, "NotRecovered", problem.Error())
+			if errors.Is(problem, errNoRecord) {
+				later = append(later, problem)
 			}
 		}
 	}
 	if err != nil {
-		return err // claims that were not read are not gone
+		return err // a claim that could not be read must not be treated as deleted
 	}
-	return errors.Join(append(later, c.findGone(ctx, known, pods))...)
+	return errors.Join(append(later, c.findOrphans(ctx, known, pods))...)
 }
 
-// adopt looks at one claim of a pod of the node.
+// adopt creates a record for a claim that only its status shows as prepared.
 func (c *Claims) adopt(ctx context.Context, claim *resourceapi.ResourceClaim, driver string, pods map[types.UID]*corev1.Pod) error {
-	results := ours(claim, driver)
+	results := driverResults(claim, driver)
 	pod, err := consumer(claim)
 	if len(results) == 0 || err == nil && pods[pod] == nil {
-		return nil //nolint:nilerr // it concerns the driver, or this node, in nothing
+		return nil //nolint:nilerr // another driver or node
 	}
 	rec, l, acquired := c.acquire(ctx, claim.UID)
 	if acquired != nil {
 		return fmt.Errorf("%w: %w", errNoRecord, acquired)
 	}
-	defer rec.Close() //nolint:errcheck // what counts is on the disk
+	defer rec.Close() //nolint:errcheck // the writes have been checked
 	if l.phase != none {
 		if l.phase == ready && sameDevices(l.body, claim, driver) {
-			c.writeLater(nameOf(l.body), claim.UID, 0) // writes nothing when it is there
+			c.writeLater(nameOf(l.body), claim.UID, 0) // a no-op if the status is up to date
 		}
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if freed(pods[pod], results, c.cfg.Node) {
+	if alreadyUnprepared(pods[pod], results, c.cfg.Node) {
 		return nil
 	}
 	body, prepared, unreadable := readStatus(claim, results, c.cfg.Node, driver)
@@ -107,19 +108,19 @@ func (c *Claims) adopt(ctx context.Context, claim *resourceapi.ResourceClaim, dr
 			return unreadable
 		}
 		for _, r := range results {
-			c.cfg.Log.Warn("claim of a pod is allocated, and neither the node nor its status knows that it was prepared",
+			c.cfg.Log.Warn("claim is allocated but has no record or status entry; waiting for the kubelet to prepare it",
 				"claim", nameOf(body).String(), "pod_uid", pod, "device", r.Device)
 		}
 		return nil
 	}
 	body.PodUIDs = []string{string(pod)}
-	return errors.Join(c.takeOver(ctx, rec, body, prepared), unreadable)
+	return errors.Join(c.recordAdopted(ctx, rec, body, prepared), unreadable)
 }
 
-// freed says whether a claim without a record is one that was freed, rather than one that another
-// driver prepared: an entry stays in the status until the claim is deallocated. What was allocated
-// under a pool of this driver's had a record, and the kubelet frees nothing of a pod that goes on.
-func freed(pod *corev1.Pod, results []resourceapi.DeviceRequestAllocationResult, node string) bool {
+// alreadyUnprepared distinguishes a claim that Weft has unprepared from one that another driver
+// prepared. Neither has a record, and both keep their status entry until deallocation. A claim from a
+// Weft pool once had a record, and the kubelet only unprepares claims of pods that are ending.
+func alreadyUnprepared(pod *corev1.Pod, results []resourceapi.DeviceRequestAllocationResult, node string) bool {
 	_, named := device.UserPool(node, results[0].Pool)
 	return named && (pod.DeletionTimestamp != nil || ended(pod))
 }
@@ -128,14 +129,14 @@ func ended(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
-// readStatus makes the body of a record from what a claim's status says. A device whose entry
-// cannot be read is left out, and told.
+// readStatus builds a record body from a claim's status. Unreadable entries are skipped and returned
+// as errors.
 func readStatus(
 	claim *resourceapi.ResourceClaim, results []resourceapi.DeviceRequestAllocationResult, node, driver string,
 ) (record.Claim, []record.Prepared, error) {
 	body := record.Claim{Namespace: claim.Namespace, Name: claim.Name, UID: string(claim.UID), Driver: driver, Kept: true}
 	var all []record.Prepared
-	var faults []error
+	var errs []error
 	for _, r := range results {
 		d := record.Device{Request: r.Request, Slice: r.Pool, Name: r.Device}
 		if r.ShareID != nil {
@@ -149,10 +150,10 @@ func readStatus(
 			manager, dev, config, err := readEntry(e)
 			pool, ok := userPool(node, r.Pool)
 			if err == nil && !ok {
-				err = fmt.Errorf("device %s: pool %q is no pool of node %s", r.Device, r.Pool, node)
+				err = fmt.Errorf("device %s: pool %q does not belong to node %s", r.Device, r.Pool, node)
 			}
 			if err != nil {
-				faults = append(faults, fmt.Errorf("claim %s: %w", nameOf(body), err))
+				errs = append(errs, fmt.Errorf("claim %s: %w", nameOf(body), err))
 				continue
 			}
 			d.Manager, d.Dev, d.Config, d.Pool = string(manager), dev, config, pool
@@ -163,17 +164,16 @@ func readStatus(
 			body.Devices, all = append(body.Devices, d), append(all, prepared)
 		}
 	}
-	return body, all, errors.Join(faults...)
+	return body, all, errors.Join(errs...)
 }
 
-// takeOver records a claim that was prepared without a record. A device whose link is at home is set up
-// again, which changes nothing that is right: the node may have been started since. Links that
-// are away are in a pod, and left alone.
-func (c *Claims) takeOver(ctx context.Context, rec *journal.Record, body record.Claim, prepared []record.Prepared) error {
+// recordAdopted writes the record of an adopted claim. If all links are in the host namespace, the
+// node may have rebooted, so the idempotent setup runs again. Links in a pod are left alone.
+func (c *Claims) recordAdopted(ctx context.Context, rec *journal.Record, body record.Claim, prepared []record.Prepared) error {
 	uid := types.UID(body.UID)
 	for _, a := range c.cfg.Store.Allocations() {
 		for _, u := range uses(body) {
-			if err := taken(u, "", []use{{claim: a.Claim, uid: a.ClaimUID, device: a.DeviceName, share: a.ShareID}}); err != nil {
+			if err := checkConflict(u, "", []deviceUse{{claim: a.Claim, uid: a.ClaimUID, device: a.DeviceName, share: a.ShareID}}); err != nil {
 				return err
 			}
 		}
@@ -181,9 +181,9 @@ func (c *Claims) takeOver(ctx context.Context, rec *journal.Record, body record.
 	if err := begin(rec, body, c.cfg.Boot); err != nil {
 		return fmt.Errorf("record claim %s: %w: %w", nameOf(body), errNoRecord, err)
 	}
-	c.suspect(uid) // the kubelet may have freed it already, and will then not ask for that again
-	if c.allHome(body) {
-		l, err := lifeOf(rec.State(), c.cfg.Boot)
+	c.markPossibleOrphan(uid) // the kubelet may have unprepared it already and will not call again
+	if c.allOnHost(body) {
+		l, err := decodeState(rec.State(), c.cfg.Boot)
 		if err == nil {
 			_, err = c.setUpAgain(ctx, rec, l)
 		}
@@ -204,17 +204,17 @@ func (c *Claims) takeOver(ctx context.Context, rec *journal.Record, body record.
 	if err := rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
 		return fmt.Errorf("record claim %s: %w", nameOf(body), err)
 	}
-	l, err := lifeOf(rec.State(), c.cfg.Boot)
+	l, err := decodeState(rec.State(), c.cfg.Boot)
 	if err != nil {
 		return err
 	}
 	c.putRows(l)
-	c.cfg.Log.Info("claim that another driver has prepared is taken over", "claim", nameOf(body).String(), "claim_uid", body.UID, "devices", len(body.Devices))
+	c.cfg.Log.Info("adopted a claim prepared by another driver", "claim", nameOf(body).String(), "claim_uid", body.UID, "devices", len(body.Devices))
 	return nil
 }
 
-// allHome says whether the links of all devices are in the host's network namespace.
-func (c *Claims) allHome(body record.Claim) bool {
+// allOnHost reports whether every device's link is in the host namespace.
+func (c *Claims) allOnHost(body record.Claim) bool {
 	for _, d := range body.Devices {
 		m, dev, err := c.restore(d, d.Dev)
 		if err != nil {
@@ -227,38 +227,37 @@ func (c *Claims) allHome(body record.Claim) bool {
 	return true
 }
 
-// findGone finds records of claims that are gone, with their pods, and that the kubelet will perhaps
-// never ask to free.
-func (c *Claims) findGone(ctx context.Context, known map[types.UID]bool, pods map[types.UID]*corev1.Pod) error {
+// findOrphans marks records whose claim and pod are gone. The kubelet may never unprepare them.
+func (c *Claims) findOrphans(ctx context.Context, known map[types.UID]bool, pods map[types.UID]*corev1.Pod) error {
 	keys, err := c.records.Keys()
 	if err != nil {
 		return err
 	}
-	var faults []error
+	var errs []error
 	for _, key := range keys {
 		uid := types.UID(key)
 		state, err := c.records.Read(key)
 		if known[uid] || err != nil {
 			continue
 		}
-		l, err := lifeOf(state, c.cfg.Boot)
+		l, err := decodeState(state, c.cfg.Boot)
 		if err != nil || l.phase == none {
 			continue
 		}
-		gone, err := c.isGone(ctx, l, pods)
+		gone, err := c.isOrphan(ctx, l, pods)
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 		if gone {
-			c.suspect(uid)
+			c.markPossibleOrphan(uid)
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// isGone says whether a claim is no more, or not reserved for its pod any more nor for another one of this node,
-// and the pod has ended.
-func (c *Claims) isGone(ctx context.Context, l life, pods map[types.UID]*corev1.Pod) (bool, error) {
+// isOrphan reports whether the recorded pod has ended and the claim is deleted or no longer reserved
+// for a pod on this node.
+func (c *Claims) isOrphan(ctx context.Context, l claimState, pods map[types.UID]*corev1.Pod) (bool, error) {
 	if pod := pods[podOf(l.body)]; pod != nil && !ended(pod) {
 		return false, nil
 	}
@@ -266,87 +265,87 @@ func (c *Claims) isGone(ctx context.Context, l life, pods map[types.UID]*corev1.
 	return err == nil && !slices.ContainsFunc(reserved, func(pod types.UID) bool { return pod == podOf(l.body) || pods[pod] != nil }), err
 }
 
-// suspect has a claim looked at again that the kubelet will perhaps never ask to free.
-func (c *Claims) suspect(uid types.UID) {
+// markPossibleOrphan schedules a claim for releaseOrphans.
+func (c *Claims) markPossibleOrphan(uid types.UID) {
 	c.mu.Lock()
-	c.suspects[uid] = time.Now()
+	c.orphans[uid] = time.Now()
 	c.mu.Unlock()
-	c.remote.add("gone", goneFor, c.judge)
+	c.remote.add("gone", orphanGrace, c.releaseOrphans)
 }
 
-// judge frees the suspects that are gone. It asks for all of them at once, and lets those be whose pods go on: the
-// kubelet says when they end.
-func (c *Claims) judge(ctx context.Context) error {
-	due := c.due(time.Now())
+// releaseOrphans unprepares the marked claims that are still orphaned, using one pod list for all of
+// them. Claims of running pods are left to the kubelet.
+func (c *Claims) releaseOrphans(ctx context.Context) error {
+	due := c.dueOrphans(time.Now())
 	if len(due) == 0 {
-		return c.undecided()
+		return c.pendingOrphans()
 	}
-	within, cancel := context.WithTimeout(ctx, listTime)
+	limited, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	_, pods, err := c.cfg.API.OfNode(within)
+	_, pods, err := c.cfg.API.OfNode(limited)
 	if pods == nil {
 		return err
 	}
-	var faults []error
+	var errs []error
 	for _, uid := range due {
-		over, err := c.judgeOne(ctx, uid, pods)
+		done, err := c.releaseOrphan(ctx, uid, pods)
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
-		if over {
-			c.acquit(uid)
+		if done {
+			c.unmarkOrphan(uid)
 		}
 	}
-	return errors.Join(append(faults, c.undecided())...)
+	return errors.Join(append(errs, c.pendingOrphans())...)
 }
 
-// judgeOne frees a claim that is gone, and says whether there is no more to do.
-func (c *Claims) judgeOne(ctx context.Context, uid types.UID, pods map[types.UID]*corev1.Pod) (over bool, err error) {
+// releaseOrphan unprepares a claim if it is orphaned, and reports whether the check is finished.
+func (c *Claims) releaseOrphan(ctx context.Context, uid types.UID, pods map[types.UID]*corev1.Pod) (done bool, err error) {
 	state, err := c.records.Read(journal.Key(uid))
 	if err != nil {
-		return true, nil //nolint:nilerr // it was freed, or says nothing
+		return true, nil //nolint:nilerr // released or unreadable
 	}
-	l, err := lifeOf(state, c.cfg.Boot)
+	l, err := decodeState(state, c.cfg.Boot)
 	if err != nil || l.phase == none {
-		return true, nil //nolint:nilerr // it says nothing
+		return true, nil //nolint:nilerr // unreadable
 	}
 	if pod := pods[podOf(l.body)]; pod != nil && !ended(pod) && pod.DeletionTimestamp == nil {
 		return true, nil
 	}
-	within, cancel := context.WithTimeout(ctx, listTime)
+	limited, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	if gone, err := c.isGone(within, l, pods); err != nil || !gone {
+	if gone, err := c.isOrphan(limited, l, pods); err != nil || !gone {
 		return false, err
 	}
-	c.cfg.Log.InfoContext(ctx, "claim is gone with its pod, and is freed without the kubelet's call", "claim", nameOf(l.body).String(), "claim_uid", uid)
+	c.cfg.Log.InfoContext(ctx, "claim and its pod no longer exist; releasing its devices", "claim", nameOf(l.body).String(), "claim_uid", uid)
 	_, err = c.unprepare(ctx, uid)
 	return err == nil, err
 }
 
-// due are those that have been suspects for long enough.
-func (c *Claims) due(now time.Time) (all []types.UID) {
+// dueOrphans returns the claims that were marked at least orphanGrace ago.
+func (c *Claims) dueOrphans(now time.Time) (all []types.UID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for uid, since := range c.suspects {
-		if now.Sub(since) >= goneFor {
+	for uid, since := range c.orphans {
+		if now.Sub(since) >= orphanGrace {
 			all = append(all, uid)
 		}
 	}
 	return all
 }
 
-func (c *Claims) acquit(uid types.UID) {
+func (c *Claims) unmarkOrphan(uid types.UID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.suspects, uid)
+	delete(c.orphans, uid)
 }
 
-// undecided says that there are suspects, which is why they are looked at again.
-func (c *Claims) undecided() error {
+// pendingOrphans returns an error while claims are marked, so that the queue runs the check again.
+func (c *Claims) pendingOrphans() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.suspects) == 0 {
+	if len(c.orphans) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d claims may be gone", len(c.suspects))
+	return fmt.Errorf("%d claims may be orphaned", len(c.orphans))
 }

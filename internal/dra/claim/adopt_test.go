@@ -20,8 +20,8 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// bySeed is a claim as the Cilium Network Driver leaves it: a status, and a pool without the node.
-func bySeed(name, pod, data string, dev int) *resourceapi.ResourceClaim {
+// preparedByCilium returns a claim with Cilium's status entry and a pool name without the node.
+func preparedByCilium(name, pod, data string, dev int) *resourceapi.ResourceClaim {
 	c := newClaim(name, pod, nil, dev)
 	c.Status.Allocation.Devices.Results[0].Pool = "sriov-pool"
 	c.Status.Devices = []resourceapi.AllocatedDeviceStatus{{
@@ -31,13 +31,13 @@ func bySeed(name, pod, data string, dev int) *resourceapi.ResourceClaim {
 	return c
 }
 
-func TestTakeOver(t *testing.T) { // T-54
+func TestAdopt(t *testing.T) {
 	r := newRig(t)
 	const data = `{"Manager":"SR-IOV","Dev":{"Addr":"0000:03:00.2","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0","New":1},"Config":{"vlan":7}}`
-	good := bySeed("c1", "p1", data, 0)
-	bad := bySeed("c2", "p2", `{"Manager":"sr-iov","Dev":7}`, 1)
-	worse := bySeed("c3", "p3", `{`, 2)
-	other := bySeed("c4", "p4", data, 3)
+	good := preparedByCilium("c1", "p1", data, 0)
+	bad := preparedByCilium("c2", "p2", `{"Manager":"sr-iov","Dev":7}`, 1)
+	worse := preparedByCilium("c3", "p3", `{`, 2)
+	other := preparedByCilium("c4", "p4", data, 3)
 	r.api.add(good, bad, worse, other)
 	r.api.set(func() { delete(r.api.pods, "uid-p4") }) // of another node
 	r.hw.vlan[vfName(0)] = 7
@@ -49,7 +49,7 @@ func TestTakeOver(t *testing.T) { // T-54
 		t.Errorf("rows: %+v", rows)
 	}
 	if r.hw.count("setup") != setups {
-		t.Error("a device that a pod has was set up again")
+		t.Error("Setup ran on a device that is in a pod")
 	}
 	if len(r.rows.OfPod("uid-p4")) != 0 {
 		t.Error("a claim of another node was taken over")
@@ -65,10 +65,10 @@ func TestTakeOver(t *testing.T) { // T-54
 	}
 }
 
-// What no manager can read is kept from others, and waits.
-func TestDisabledManager(t *testing.T) { // T-54
+// A device that no manager can decode stays reserved.
+func TestDisabledManager(t *testing.T) {
 	r := newRig(t)
-	r.api.add(bySeed("c1", "p1", `{"Manager":"macvlan","Dev":{"Name":"x"}}`, 0))
+	r.api.add(preparedByCilium("c1", "p1", `{"Manager":"macvlan","Dev":{"Name":"x"}}`, 0))
 	r.start(t)
 	rows := r.rows.OfPod("uid-p1")
 	if len(rows) != 1 || rows[0].Manager != "macvlan" {
@@ -85,14 +85,14 @@ func TestDisabledManager(t *testing.T) { // T-54
 	}
 }
 
-// And it keeps no pod: its claim is freed, and what becomes of the device is told.
-func TestFreeOfWhatNobodyCanRead(t *testing.T) {
+// An undecodable device does not block pod deletion, and an event reports it.
+func TestUnprepareUndecodableDevice(t *testing.T) {
 	for data, why := range map[string]string{
-		`{"Manager":"macvlan","Dev":{"Name":"x"}}`: `there is no device manager "macvlan"`,
+		`{"Manager":"macvlan","Dev":{"Name":"x"}}`: `unsupported device manager "macvlan"`,
 		`{"Manager":"sr-iov","Dev":{"Addr":7}}`:    "cannot unmarshal number",
 	} {
 		r := newRig(t)
-		c, other := bySeed("c1", "p1", data, 0), newClaim("c2", "p2", nil, 0)
+		c, other := preparedByCilium("c1", "p1", data, 0), newClaim("c2", "p2", nil, 0)
 		r.api.add(c, other)
 		r.start(t)
 		if text := r.api.texts(); !strings.Contains(text, "ResourceClaim c1: NotRecovered") || !strings.Contains(text, why) {
@@ -101,27 +101,27 @@ func TestFreeOfWhatNobodyCanRead(t *testing.T) {
 		if err := r.unprepare(t, c); err != nil {
 			t.Errorf("%s: the pod cannot be deleted: %v", data, err)
 		}
-		if text := r.api.texts(); !strings.Contains(text, "left as it is") {
+		if text := r.api.texts(); !strings.Contains(text, "without restoring its settings") {
 			t.Errorf("%s: events: %s", data, text)
 		}
 		r.mustPrepare(t, other)
 	}
 }
 
-// Another driver's claim may have been freed by that driver, with its entry still in the status. It is
-// taken over, and freed when the claim is not the pod's any more.
-func TestTakeOverOfAFreedClaim(t *testing.T) {
+// The previous driver may have released a claim and left its status entry. The claim is adopted, then
+// released once its pod is gone.
+func TestAdoptReleasedClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		claim := bySeed("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"},"Config":{"vlan":7}}`, 0)
+		claim := preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"},"Config":{"vlan":7}}`, 0)
 		r.api.add(claim)
 		r.api.end(claim)
 		r.start(t)
 		if len(r.rows.Allocations()) != 1 {
 			t.Fatal("it was not taken over")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
-		wait(2 * goneFor)
+		go r.Run(t.Context()) //nolint:errcheck // always nil
+		wait(2 * orphanGrace)
 		if len(r.rows.Allocations()) != 1 {
 			t.Fatal("it was freed while its pod ended")
 		}
@@ -135,24 +135,23 @@ func TestTakeOverOfAFreedClaim(t *testing.T) {
 	})
 }
 
-// Pods that another driver gave their devices run for months, and cost the API server nothing: the kubelet says
-// when they end.
-func TestTakenOverClaimsAreLeftAlone(t *testing.T) {
+// Adopted claims of running pods must not be polled; those pods can run for months.
+func TestAdoptedClaimsAreNotPolled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		const claims = vfs
 		for i := range claims {
 			data := fmt.Sprintf(`{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.%d"}}`, i+2)
-			r.api.add(bySeed(fmt.Sprint("c", i), fmt.Sprint("p", i), data, i))
+			r.api.add(preparedByCilium(fmt.Sprint("c", i), fmt.Sprint("p", i), data, i))
 		}
 		r.start(t)
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Hour)
 		synctest.Wait()
 		reads := 0
 		r.api.set(func() { reads = r.api.reads })
-		if most := 4 * claims; reads > most {
-			t.Errorf("%d claims are read %d times, want %d at most", claims, reads, most)
+		if limit := 4 * claims; reads > limit {
+			t.Errorf("%d claims are read %d times, want %d at most", claims, reads, limit)
 		}
 		if rows := r.rows.Allocations(); len(rows) != claims {
 			t.Errorf("rows: %v", rows)
@@ -160,11 +159,11 @@ func TestTakenOverClaimsAreLeftAlone(t *testing.T) {
 	})
 }
 
-// Claims that are gone with their pods are freed; those whose pods are there are not.
-func TestGoneClaims(t *testing.T) {
+// Only claims whose pod is gone too are released.
+func TestOrphanedClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		gone, pod := t22(), newClaim("c2", "p2", map[string]string{"net0": `{"vlan":5}`}, 1)
+		gone, pod := basicClaim(), newClaim("c2", "p2", map[string]string{"net0": `{"vlan":5}`}, 1)
 		r.api.add(gone, pod)
 		r.mustPrepare(t, gone, pod)
 		r.api.remove(gone)
@@ -174,8 +173,8 @@ func TestGoneClaims(t *testing.T) {
 		if len(r.rows.Allocations()) != 2 {
 			t.Fatal("freed at once: the kubelet may still be ending the pod")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
-		wait(2 * goneFor)
+		go r.Run(t.Context()) //nolint:errcheck // always nil
+		wait(2 * orphanGrace)
 		synctest.Wait()
 		if diff := cmp.Diff(map[string]int32{vfName(1): 5}, r.hw.vlans()); diff != "" {
 			t.Error(diff)
@@ -186,11 +185,11 @@ func TestGoneClaims(t *testing.T) {
 	})
 }
 
-func TestAllocatedAndUnknown(t *testing.T) { // T-56
+func TestAllocatedAndUnknown(t *testing.T) {
 	r := newRig(t)
 	var log bytes.Buffer
 	r.log = &log
-	r.api.add(t22())
+	r.api.add(basicClaim())
 	r.start(t)
 	r.clean(t)
 	if n := strings.Count(log.String(), "level=WARN"); n != 1 || !strings.Contains(log.String(), "claim=default/c1 pod_uid=uid-p1 device="+vfName(0)) {
@@ -198,14 +197,13 @@ func TestAllocatedAndUnknown(t *testing.T) { // T-56
 	}
 }
 
-// A claim whose record another process has, as the agent before this one, takes the time of all others: they are
-// taken over later.
-func TestTakeOverLater(t *testing.T) {
+// A locked record uses up the sync's deadline. The remaining claims are adopted by a retry.
+func TestAdoptRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		for i := range vfs {
 			data := fmt.Sprintf(`{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.%d"}}`, i+2)
-			r.api.add(bySeed(fmt.Sprint("c", i), fmt.Sprint("p", i), data, i))
+			r.api.add(preparedByCilium(fmt.Sprint("c", i), fmt.Sprint("p", i), data, i))
 		}
 		rec, err := r.records.Acquire(t.Context(), "uid-c0")
 		if err != nil {
@@ -215,7 +213,7 @@ func TestTakeOverLater(t *testing.T) {
 		if err := rec.Close(); err != nil {
 			t.Fatal(err)
 		}
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(lastPause)
 		synctest.Wait()
 		if rows := r.rows.Allocations(); len(rows) != vfs {

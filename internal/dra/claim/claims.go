@@ -22,23 +22,24 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// How long the parts of a call may take. Together they stay below the 45 s after which the kubelet
-// gives up, with room for the claims that it has read before.
+// Timeouts for the stages of a kubelet call. A call's stages add up to less than the kubelet's 45 s
+// limit, leaving time to fetch the claims.
 const (
-	setupTime  = 15 * time.Second // the lock and Setup of all devices
-	undoTime   = 10 * time.Second // what is undone when that fails
-	statusTime = 10 * time.Second // the write of the status
-	freeTime   = 35 * time.Second // an Unprepare
-	listTime   = 10 * time.Second // the claims of the node's pods, at start
+	setupTimeout     = 15 * time.Second // locking the record and setting up all devices
+	undoTimeout      = 10 * time.Second // rolling back a failed Prepare
+	statusTimeout    = 10 * time.Second // writing the claim status
+	unprepareTimeout = 35 * time.Second // one Unprepare
+	listTimeout      = 10 * time.Second // listing the claims of the node's pods
 )
 
-// goneFor is how long a claim must be gone, and its pod, before it is freed without a call of the
-// kubelet, which may still be ending the pod's containers.
-const goneFor = 2 * time.Minute
+// orphanGrace is how long a claim and its pod must be gone before the claim is released without a
+// kubelet call. The kubelet may still be stopping containers.
+const orphanGrace = 2 * time.Minute
 
-// store is where rows are.
+// store is implemented by *state.Store.
 type store interface {
 	Device(name string) (device.Device, bool)
 	Allocations() []device.Allocation
@@ -52,31 +53,30 @@ type rows interface {
 	Restored()
 }
 
-// api is what is asked of the cluster. Errors for which apierrors.IsNotFound holds say that
-// there is no such claim.
+// api is the API server client. A missing claim is reported as apierrors.IsNotFound.
 type api interface {
 	// Claim reads one claim.
 	Claim(ctx context.Context, name types.NamespacedName) (*resourceapi.ResourceClaim, error)
-	// WriteStatus has change applied to the claim's status by one write, and by another one with a
-	// fresh claim for as long as other writers are quicker. Nothing is written when it says so.
+	// WriteStatus applies change and updates the status, retrying on conflict with a fresh claim. It
+	// skips the update if change returns false.
 	WriteStatus(ctx context.Context, claim *resourceapi.ResourceClaim, change func(*resourceapi.ResourceClaim) bool) error
-	// OfNode reads the claims of the node's pods, and says which pods there are. The error may join
-	// what could not be read of single claims; the list is good all the same, unless pods is nil.
+	// OfNode returns the node's pods and their claims. Unless pods is nil, the results are usable even
+	// with an error, which then names the unreadable claims.
 	OfNode(ctx context.Context) (claims []*resourceapi.ResourceClaim, pods map[types.UID]*corev1.Pod, err error)
 }
 
 type events interface {
-	// Event tells users something about an object. It does not wait.
+	// Event emits a Kubernetes event without blocking.
 	Event(about corev1.ObjectReference, typ, reason, message string)
 }
 
 type returner interface {
-	// Return brings every link of a claim home. Of what Ready refuses by then nothing is handed to the
-	// claim's pod afterwards.
+	// Return moves a claim's links to the host namespace. If Ready already rejects the claim, no link
+	// enters the pod afterwards.
 	Return(ctx context.Context, claimUID, podUID string) error
 }
 
-// Outcome is what Observe is told of a call for one claim.
+// Outcome describes one operation on one claim, for metrics.
 type Outcome struct {
 	Call    string // "prepare", "unprepare", "status"
 	Devices int
@@ -84,37 +84,36 @@ type Outcome struct {
 	Err     error
 }
 
-// Config is what Claims are made of.
+// Config holds the dependencies of Claims.
 type Config struct {
 	Node     string
-	Driver   string // whose claims are looked for at a start; Plugin names others
+	Driver   string // driver whose claims Recover syncs; Plugin adds others
 	StateDir string
-	// Managers are all that there are, also those that are not enabled: what they prepared must be
-	// freed.
+	// Managers includes disabled managers, whose devices must still be released.
 	Managers map[device.ManagerType]device.Manager
 	Store    store
 	API      api
 	Events   events
 	Handover returner
-	Observe  func(Outcome) // nil is fine
-	Boot     string        // ""; this boot
+	Observe  func(Outcome) // optional
+	Boot     string        // boot ID; defaults to the current one
 	Log      *slog.Logger
 }
 
-// Claims prepares and frees claims. Its methods may be called from several goroutines.
+// Claims prepares and unprepares claims. It is safe for concurrent use.
 type Claims struct {
-	cfg     Config
-	records *journal.Store
-	book    *book
-	local   *retries // needs the node alone
-	remote  *retries // needs the API
+	cfg          Config
+	records      *journal.Store
+	reservations *reservations
+	local        *retryQueue // work that must proceed during an API server outage
+	remote       *retryQueue // work that needs the API server
 
-	mu       sync.Mutex
-	adopted  map[string]bool         // by driver: its claims were looked for, or will be
-	suspects map[types.UID]time.Time // since when; see suspect
+	mu      sync.Mutex
+	synced  map[string]bool         // drivers whose claims have been synced or queued
+	orphans map[types.UID]time.Time // when each claim was marked
 }
 
-// New opens the records. Nothing else is touched before Recover.
+// New opens the journal. Call Recover before serving the kubelet.
 func New(cfg Config) (*Claims, error) {
 	if cfg.Observe == nil {
 		cfg.Observe = func(Outcome) {}
@@ -122,30 +121,30 @@ func New(cfg Config) (*Claims, error) {
 	if cfg.Boot == "" {
 		cfg.Boot = journal.BootID()
 	}
-	records, err := journal.Open(filepath.Join(cfg.StateDir, record.Devices), record.Devices)
+	records, err := journal.Open(filepath.Join(cfg.StateDir, statedir.Devices), statedir.Devices)
 	if err != nil {
-		return nil, fmt.Errorf("open the records of claims: %w", err)
+		return nil, fmt.Errorf("open claim records: %w", err)
 	}
 	c := &Claims{
-		cfg: cfg, records: records, local: newRetries(), remote: newRetries(), adopted: map[string]bool{}, suspects: map[types.UID]time.Time{},
+		cfg: cfg, records: records, local: newRetryQueue(), remote: newRetryQueue(), synced: map[string]bool{}, orphans: map[types.UID]time.Time{},
 	}
-	records.Salvaging(c.salvaged)
-	c.book = newBook(c.podName)
+	records.Salvaging(c.salvage)
+	c.reservations = newReservations(c.podName)
 	return c, nil
 }
 
-// podName is the name that a device takes in its pod: the one that was asked for, or its host's.
+// podName returns a device's interface name in the pod: podIfName, or else its host name.
 func (c *Claims) podName(kind device.ManagerType, dev device.Device, config v2alpha1.DeviceConfig, saved device.Saved) string {
 	m := c.cfg.Managers[kind]
-	if _, unread := dev.(unknown); config.PodIfName != "" || m == nil || unread {
+	if _, unread := dev.(unknownDevice); config.PodIfName != "" || m == nil || unread {
 		return config.PodIfName
 	}
-	return m.Home(dev, saved).Name
+	return m.HostState(dev, saved).Name
 }
 
 func (c *Claims) String() string { return "claims" }
 
-// Run tries again, until ctx ends, what could not be freed, set up or written.
+// Run retries failed releases, setups and status writes until ctx is done.
 func (c *Claims) Run(ctx context.Context) error {
 	var both sync.WaitGroup
 	both.Go(func() { c.local.run(ctx) })
@@ -154,64 +153,68 @@ func (c *Claims) Run(ctx context.Context) error {
 	return nil
 }
 
-// Close lets the records go.
-func (c *Claims) Close() error { return c.records.Close() }
+// Close stops the retry queues and closes the journal.
+func (c *Claims) Close() error {
+	c.local.queue.ShutDown()
+	c.remote.queue.ShutDown()
+	return c.records.Close()
+}
 
-// Ready says why a device of a pod is not to be handed over although it has a row: after a reboot
-// it could not be set up yet, and would be in the wrong network. A record of the pod's that cannot
-// be had is a reason, too. It asks nobody and waits for nothing.
+// Ready returns an error if a pod must not receive its devices: a claim is being unprepared, its
+// record is unreadable, or its setup has not been repeated since a reboot, which would put the device
+// in the wrong network. Ready does no I/O.
 func (c *Claims) Ready(pod types.UID) error {
-	faults := []error{c.book.unreadOf(pod)}
+	errs := []error{c.reservations.unreadOf(pod)}
 	seen := map[types.UID]bool{}
 	for _, a := range c.cfg.Store.Allocations() {
 		if a.PodUID == pod && !seen[a.ClaimUID] {
 			seen[a.ClaimUID] = true
-			faults = append(faults, c.book.fault(a.ClaimUID))
+			errs = append(errs, c.reservations.notReadyError(a.ClaimUID))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// acquire takes a claim's record. A corrupt one is in quarantine afterwards, and what could be read of it
-// has taken its place where that is enough to undo it.
-func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, life, error) {
+// acquire locks and reads a claim's record. A corrupt record is quarantined and, if enough is readable
+// to undo it, replaced with the readable part.
+func (c *Claims) acquire(ctx context.Context, uid types.UID) (*journal.Record, claimState, error) {
 	key := journal.Key(uid)
 	if err := key.Validate(); err != nil {
-		return nil, life{}, fmt.Errorf("claim UID %q: %w", uid, err)
+		return nil, claimState{}, fmt.Errorf("claim UID %q: %w", uid, err)
 	}
 	rec, err := c.records.Acquire(ctx, key)
 	corrupt, damaged := errors.AsType[*journal.CorruptError](err)
 	if err != nil && (!damaged || rec == nil) {
-		return nil, life{}, fmt.Errorf("record of claim %s: %w", uid, err)
+		return nil, claimState{}, fmt.Errorf("record of claim %s: %w", uid, err)
 	}
-	l, err := lifeOf(rec.State(), c.cfg.Boot)
+	l, err := decodeState(rec.State(), c.cfg.Boot)
 	if err != nil {
-		// Its bytes are what was written, and they make no sense.
-		l, corrupt = life{}, &journal.CorruptError{Key: key, Reason: err.Error(), Path: c.records.QuarantineDir()}
+		// The checksums match but the content is invalid.
+		l, corrupt = claimState{}, &journal.CorruptError{Key: key, Reason: err.Error(), Path: c.records.QuarantineDir()}
 		if err := rec.Quarantine(corrupt.Reason); err != nil {
-			return nil, life{}, errors.Join(err, rec.Close())
+			return nil, claimState{}, errors.Join(err, rec.Close())
 		}
 	}
 	if corrupt != nil {
-		c.tellCorrupt(corrupt, l)
+		c.reportCorrupt(corrupt, l)
 	}
 	return rec, l, nil
 }
 
-// tellCorrupt tells people of a corrupt record, and of what is known still.
-func (c *Claims) tellCorrupt(corrupt *journal.CorruptError, l life) {
+// reportCorrupt logs a corrupt record, and emits an event if the claim is known.
+func (c *Claims) reportCorrupt(corrupt *journal.CorruptError, l claimState) {
 	known := l.phase != none
-	c.cfg.Log.Error("record of a claim is corrupt", "claim_uid", corrupt.Key, "file", corrupt.Path, "reason", corrupt.Reason, "intent_known", known)
+	c.cfg.Log.Error("claim record is corrupt; moved it to quarantine", "claim_uid", corrupt.Key, "file", corrupt.Path, "reason", corrupt.Reason, "intent_known", known)
 	if known {
 		c.event(nameOf(l.body), types.UID(l.body.UID), corev1.EventTypeWarning, "RecordCorrupt",
-			"The node's record of this claim was damaged and is in "+corrupt.Path+"; what it said of devices is used still.")
+			"Moved the corrupt claim record to "+corrupt.Path+"; using the device list recovered from it.")
 	}
 }
 
-// salvaged makes a new record of what was right in a corrupt one. What the lost lines said is not known: all of
-// it may have been done, and nothing put back but what is known to be.
-func (c *Claims) salvaged(corrupt *journal.CorruptError) (in journal.Intent, phases []journal.Phase, known bool) {
-	l, err := lifeOf(corrupt.State, c.cfg.Boot)
+// salvage rebuilds a record from the valid lines of a corrupt one. A device without a surviving phase
+// is assumed to have been modified and not restored.
+func (c *Claims) salvage(corrupt *journal.CorruptError) (in journal.Intent, phases []journal.Phase, known bool) {
+	l, err := decodeState(corrupt.State, c.cfg.Boot)
 	if err != nil || l.phase == none {
 		return in, nil, false
 	}
@@ -227,8 +230,8 @@ func (c *Claims) salvaged(corrupt *journal.CorruptError) (in journal.Intent, pha
 		}
 	}
 	for i := range l.body.Devices {
-		p, said := last[i]
-		if !said {
+		p, recorded := last[i]
+		if !recorded {
 			p = journal.Phase{Phase: journal.Attempting, Item: i}
 		}
 		phases = append(phases, p)
@@ -239,7 +242,7 @@ func (c *Claims) salvaged(corrupt *journal.CorruptError) (in journal.Intent, pha
 	return in, phases, true
 }
 
-// event tells users something about a claim, and about its pod when that is known.
+// event emits an event on a claim.
 func (c *Claims) event(name types.NamespacedName, uid types.UID, typ, reason, message string) {
 	c.cfg.Events.Event(corev1.ObjectReference{
 		APIVersion: resourceapi.SchemeGroupVersion.String(), Kind: "ResourceClaim",
@@ -247,16 +250,15 @@ func (c *Claims) event(name types.NamespacedName, uid types.UID, typ, reason, me
 	}, typ, reason, message)
 }
 
-// manager gives a device's manager, or one that can do nothing but say so.
 func (c *Claims) manager(d record.Device) (device.Manager, error) {
 	m, ok := c.cfg.Managers[device.ManagerType(d.Manager)]
 	if !ok {
-		return nil, fmt.Errorf("device %s: there is no device manager %q", d.Name, d.Manager)
+		return nil, fmt.Errorf("device %s: unsupported device manager %q", d.Name, d.Manager)
 	}
 	return m, nil
 }
 
-// restore reads what a manager recorded of a device.
+// restore decodes a recorded device with its manager.
 func (c *Claims) restore(d record.Device, data []byte) (device.Manager, device.Device, error) {
 	m, err := c.manager(d)
 	if err != nil {
@@ -269,5 +271,4 @@ func (c *Claims) restore(d record.Device, data []byte) (device.Manager, device.D
 	return m, dev, nil
 }
 
-// host is the namespace of links that no pod has.
 func host() kernel.Namespace { return kernel.Namespace{} }

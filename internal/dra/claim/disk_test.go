@@ -18,8 +18,8 @@ import (
 	"github.com/weftnet/weft/internal/dra/handover"
 )
 
-// unlogged runs a test here, or in a process of its own where go test has this one write a log of the files that
-// it opens: fullDisk would have that refused as well.
+// unlogged reruns the test in a child process if go test is logging file access, because fullDisk
+// would break that log.
 func unlogged(t *testing.T) (here bool) {
 	t.Helper()
 	if f := flag.Lookup("test.testlogfile"); f == nil || f.Value.String() == "" {
@@ -32,8 +32,8 @@ func unlogged(t *testing.T) (here bool) {
 	return false
 }
 
-// fullDisk has every write to a file refused until it is over, as a disk does that has no room.
-func fullDisk(t *testing.T) (over func()) {
+// fullDisk makes all file writes fail until it is undone.
+func fullDisk(t *testing.T) (done func()) {
 	t.Helper()
 	var was syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &was); err != nil {
@@ -43,13 +43,13 @@ func fullDisk(t *testing.T) (over func()) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 1, Max: was.Max}); err != nil {
 		t.Fatal(err)
 	}
-	over = func() {
+	done = func() {
 		if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &was); err != nil {
 			t.Error(err)
 		}
 	}
-	t.Cleanup(over)
-	return over
+	t.Cleanup(done)
+	return done
 }
 
 // twoVFs is a claim of VFs 0 and 1 of the machine, in VLANs.
@@ -61,14 +61,14 @@ func twoVFs(name, pod string) *resourceapi.ResourceClaim {
 	return c
 }
 
-// What fills a disk is given back with its pod, and so a pod ends while the disk is full.
+// Deleting a pod is how a full disk gets space back, so it must work.
 func TestUnprepareOnAFullDisk(t *testing.T) {
 	if !unlogged(t) {
 		return
 	}
 	for name, told := range map[string]bool{"the end of the sandbox is told": true, "it is not": false} {
 		t.Run(name, func(t *testing.T) {
-			w := newWhole(t, newMachine(t))
+			w := newTestNode(t, newMachine(t))
 			before := w.machine.Snapshot()
 			c := twoVFs("c1", "p1")
 			w.api.add(c)
@@ -77,7 +77,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 			if given, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: "/run/netns/s1"}); err != nil || len(given) != 2 {
 				t.Fatal(given, err)
 			}
-			over := fullDisk(t)
+			done := fullDisk(t)
 			if told {
 				if err := w.handover.Detach(t.Context(), "s1"); err != nil {
 					t.Error(err)
@@ -86,7 +86,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 			if err := w.unprepare(t, c); err != nil {
 				t.Error(err)
 			}
-			over()
+			done()
 			w.machine.DestroyNamespace("/run/netns/s1")
 			if d := cmp.Diff(before, w.machine.Snapshot()); d != "" {
 				t.Errorf("the host (-before +after):\n%s", d)
@@ -98,26 +98,25 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 	}
 }
 
-// Of a claim that is half freed on a full disk the record does not say which half: nobody else is given any of
-// it before all is.
-func TestHalfFreedOnAFullDisk(t *testing.T) { // I1
+// If a partial release cannot be recorded, all of the claim's devices stay reserved.
+func TestHalfFreedOnAFullDisk(t *testing.T) {
 	if !unlogged(t) {
 		return
 	}
-	w := newWhole(t, newMachine(t))
+	w := newTestNode(t, newMachine(t))
 	c, next := twoVFs("c1", "p1"), twoVFs("c2", "p2")
 	next.Status.Allocation.Devices.Results = next.Status.Allocation.Devices.Results[1:]
 	w.api.add(c, next)
 	w.mustPrepare(t, c)
-	w.machine.Fail("SetVF 0", errors.New("no such luck")) // the second one that is freed
-	over := fullDisk(t)
+	w.machine.Fail("SetVF 0", errors.New("injected fault")) // the second one that is freed
+	done := fullDisk(t)
 	err := w.unprepare(t, c)
-	over()
+	done()
 	if err == nil {
-		t.Fatal("it is freed")
+		t.Fatal("Unprepare succeeded despite the fault")
 	}
 	if _, busy := errors.AsType[*BusyError](w.prepare(t, next)[next.UID].Err); !busy {
-		t.Error("a device is given to another claim that will be freed once more")
+		t.Error("another claim got a device that will be freed again")
 	}
 	w.machine.Fail("SetVF 0", nil)
 	if err := w.unprepare(t, c); err != nil {

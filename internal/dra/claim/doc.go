@@ -1,48 +1,41 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package claim is the kubelet's side of the network driver: it prepares the devices of a claim
-// before its pod starts, and frees them after it ended.
+// Package claim implements the kubelet's DRA calls: it prepares a claim's devices before the pod
+// starts and releases them after it ends. Device specifics belong to the managers and link moves to
+// package handover.
 //
-// It owns <stateDir>/devices, one record a claim, the allocation rows, and our entries of a
-// claim's status.devices. The record's lock is the claim's. A device is booked in memory from the
-// checks until its row is there, so that two claims never get one device. Neither a lock nor the
-// book is held while the API is asked.
+// The package owns <stateDir>/devices (one record per claim), the allocation rows and the driver's
+// entries in status.devices. The record's lock serializes operations on a claim. A device is reserved
+// in memory from validation until its row exists, so two claims never get the same device. No lock is
+// held during API requests. A prepared claim keeps its configuration.
 //
-// The order of a Prepare, and what a crash after each step leaves:
+// # Prepare
 //
-//	all checks, Inspect of all devices   nothing
-//	intent on the disk                   undone at the next start; nothing was touched
-//	Setup of one device after the other  undone at the next start, in reverse
-//	record says prepared                 rows are made from it at the next start
-//	rows                                 the same
-//	one write of the claim's status      the status is written after the next start, if it is missing
+// The steps, and what the next start does after a crash that follows each:
 //
-// The rows come before the status because it is they that keep a device from others while the API
-// is asked, without a lock.
+//	validate, Inspect all devices   nothing
+//	write the intent                removes the record
+//	Setup each device               rolls back in reverse order
+//	mark the record done            rebuilds the rows
+//	insert the rows                 rebuilds the rows, writes the status
+//	write the claim status          rebuilds the rows
 //
-// A status that cannot be written (API server away, permission missing) fails no Prepare: the
-// record is the truth, and the status is its second copy, which pods need for nothing. It has
-// statusTime within the call; then an event says why, and it is tried until it is there. So the
-// kubelet has its answer well before it gives up, and nothing is undone.
+// Rows come before the status because they hold the devices during the API request. The status is only
+// a copy of the record, so a failed write does not fail Prepare: it emits an event and is retried in
+// the background.
 //
-// An Unprepare has the claim refused to pods, the links brought home, frees in reverse, and then forgets
-// rows and record. What could not be freed keeps its row and its record, and is tried again in the background and at each
-// further call. A disk without room keeps nothing from being freed; what the record cannot say then is nobody
-// else's until the whole record is forgotten. The status entry is left: the API server drops it with the allocation.
+// # Unprepare
 //
-// A claim that pods share is prepared for one of them, and passed on when that one has ended: the kubelet asks for
-// nothing as long as one of them is there.
+// Unprepare blocks further hand-overs, moves the links to the host, frees the devices in reverse order
+// and removes rows and record. A device that cannot be freed keeps both and is retried. A full disk
+// does not prevent release, but a device whose release cannot be recorded stays reserved until the
+// record is removed. The API server drops the status entry on deallocation.
 //
-// At start: the records (those of an earlier boot are set up anew, since the kubelet believes them
-// prepared, and nothing in the kernel outlived the boot), then the claims of this node's pods whose
-// status says that they are prepared and that have no record, as another driver leaves them. Claims
-// that are gone, with their pods, are freed.
+// A shared claim is prepared for one pod at a time; see [Claims.PassOn].
 //
-// Invariants: I1, I2, I3, I5 and I8 of docs/development/conformance-dra.md; every fault names the claim, the request or
-// device, the field and its value; a claim that is prepared keeps its configuration.
+// # Recovery
 //
-// It must not know any kind of device, nor how a link is moved.
-//
-// Implements: architecture 4.5; docs/guides/dra.md (parameters of a claim).
+// Recover reads the records and repeats the setup of those from an earlier boot. It then adopts claims
+// that have a status entry but no record, as another driver leaves them, and releases orphans.
 package claim

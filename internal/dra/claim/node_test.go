@@ -26,28 +26,28 @@ import (
 
 const nodePF kernel.PCIAddr = "0000:03:00.0"
 
-// wholeNode is claims, hand-over and the SR-IOV manager on a machine in memory, as the agent has them.
-type wholeNode struct {
+// modelNode wires claims, hand-over and the SR-IOV manager to a fake kernel for the property test.
+type modelNode struct {
 	t       *testing.T
 	dir     string
 	machine *kerneltest.Machine
 	api     *cluster
 
 	claims   *Claims
-	hands    *handover.Handover
+	handover *handover.Handover
 	rows     *state.Store
 	managers map[device.ManagerType]device.Manager
 
-	all       []*resourceapi.ResourceClaim // one of each pod
-	prepared  map[types.UID]bool           // the kubelet was told so
-	sandboxes map[int]string               // by pod: its living one
+	all       []*resourceapi.ResourceClaim // one per pod
+	prepared  map[types.UID]bool           // Prepare succeeded
+	sandboxes map[int]string               // current sandbox by pod
 	attached  map[int]bool                 // by pod: its hand-over succeeded
 	made      int                          // sandboxes so far
 }
 
-func newWholeNode(t *testing.T) *wholeNode {
+func newModelNode(t *testing.T) *modelNode {
 	t.Helper()
-	n := &wholeNode{
+	n := &modelNode{
 		t: t, dir: t.TempDir(), machine: kerneltest.NewMachine(), api: newCluster(),
 		prepared: map[types.UID]bool{}, sandboxes: map[int]string{}, attached: map[int]bool{},
 	}
@@ -55,12 +55,12 @@ func newWholeNode(t *testing.T) *wholeNode {
 	if err := n.machine.SetNumVFs(nodePF, vfs); err != nil {
 		t.Fatal(err)
 	}
-	for i := range vfs { // what an administrator has set
+	for i := range vfs { // preexisting VLANs
 		if err := n.machine.SetVF(nodePF, i, kernel.VFChange{VLAN: new(100 * (i + 1))}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// Three pods that want four VFs, of which they share one.
+	// Three pods compete for four VFs; two want the same one.
 	for i, devices := range [][]int{{0, 1}, {1, 2}, {3}} {
 		config := map[string]string{}
 		for j := range devices {
@@ -81,8 +81,8 @@ func deviceName(vf int) string {
 	return strings.NewReplacer(":", "-", ".", "-").Replace(string(kerneltest.VFAddr(nodePF, vf)))
 }
 
-// start is a start of the agent, over what the last one left.
-func (n *wholeNode) start() {
+// start restarts the agent on the existing state.
+func (n *modelNode) start() {
 	n.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	var err error
@@ -90,7 +90,7 @@ func (n *wholeNode) start() {
 		n.t.Fatal(err)
 	}
 	n.managers = map[device.ManagerType]device.Manager{device.SRIOV: sriov.New(sriov.Config{Kernel: n.machine, Log: log})}
-	n.hands, err = handover.New(handover.Config{
+	n.handover, err = handover.New(handover.Config{
 		StateDir: n.dir, Managers: n.managers, Store: n.rows, Kernel: n.machine, Log: log,
 		Ready: func(pod types.UID) error { return n.claims.Ready(pod) },
 	})
@@ -99,29 +99,29 @@ func (n *wholeNode) start() {
 	}
 	n.claims, err = New(Config{
 		Node: node, Driver: driver, StateDir: n.dir, Boot: "boot", Managers: n.managers,
-		Store: n.rows, API: n.api, Events: n.api, Handover: n.hands, Log: log,
+		Store: n.rows, API: n.api, Events: n.api, Handover: n.handover, Log: log,
 	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	n.scan()
-	// What cannot be put right now, for a fault, is tried again later.
-	if err := errors.Join(n.claims.Recover(n.t.Context()), n.hands.Recover(n.t.Context())); err != nil && !strings.Contains(err.Error(), injected) {
+	// Injected failures are retried later.
+	if err := errors.Join(n.claims.Recover(n.t.Context()), n.handover.Recover(n.t.Context())); err != nil && !strings.Contains(err.Error(), injected) {
 		n.t.Fatal(err)
 	}
 }
 
-// injected is what a fault says.
-const injected = "no such luck"
+// injected is the text of injected errors.
+const injected = "injected fault"
 
-func (n *wholeNode) stop() {
-	if err := errors.Join(n.claims.Close(), n.hands.Close()); err != nil {
+func (n *modelNode) stop() {
+	if err := errors.Join(n.claims.Close(), n.handover.Close()); err != nil {
 		n.t.Error(err)
 	}
 }
 
-// scan reports what the host's network has now, as a scan of sysfs does.
-func (n *wholeNode) scan() {
+// scan publishes the current inventory.
+func (n *modelNode) scan() {
 	var found []device.Device
 	functions, err := n.machine.Functions()
 	if err != nil {
@@ -145,7 +145,7 @@ func (n *wholeNode) scan() {
 	n.rows.OnDevices(device.SRIOV)(found)
 }
 
-func (n *wholeNode) prepare(i int) {
+func (n *modelNode) prepare(i int) {
 	c := n.all[i]
 	var fresh *resourceapi.ResourceClaim
 	n.api.set(func() {
@@ -156,8 +156,8 @@ func (n *wholeNode) prepare(i int) {
 	}
 }
 
-// unprepare is for a pod whose sandbox has ended; where that was not told, it must not matter.
-func (n *wholeNode) unprepare(i int) error {
+// unprepare must work whether or not Detach was called.
+func (n *modelNode) unprepare(i int) error {
 	c := n.all[i]
 	delete(n.prepared, c.UID)
 	n.attached[i] = false
@@ -168,8 +168,8 @@ func (n *wholeNode) unprepare(i int) error {
 	return err
 }
 
-// run gives a pod a sandbox, and that its devices.
-func (n *wholeNode) run(i int) {
+// run creates a sandbox and attaches the pod's devices.
+func (n *modelNode) run(i int) {
 	if n.sandboxes[i] != "" {
 		return
 	}
@@ -179,35 +179,35 @@ func (n *wholeNode) run(i int) {
 	n.attach(i)
 }
 
-func (n *wholeNode) attach(i int) {
+func (n *modelNode) attach(i int) {
 	id := n.sandboxes[i]
 	if id == "" || !n.prepared[n.all[i].UID] {
 		return
 	}
-	_, err := n.hands.Attach(n.t.Context(), handover.Sandbox{PodUID: fmt.Sprint("uid-p", i), ID: id, Namespace: "/run/netns/" + id, Reserved: []string{"eth0"}})
+	_, err := n.handover.Attach(n.t.Context(), handover.Sandbox{PodUID: fmt.Sprint("uid-p", i), ID: id, Namespace: "/run/netns/" + id, Reserved: []string{"eth0"}})
 	n.attached[i] = err == nil
 }
 
-// end ends a pod's sandbox; whoever is to be told may be told before, after or never.
-func (n *wholeNode) end(rt *rapid.T, i int) {
+// end destroys a sandbox and calls Detach before, after or never.
+func (n *modelNode) end(rt *rapid.T, i int) {
 	id := n.sandboxes[i]
 	if id == "" {
 		return
 	}
 	told := rapid.SampledFrom([]string{"before", "after", "never"}).Draw(rt, "told")
 	if told == "before" {
-		_ = n.hands.Detach(n.t.Context(), id) // a failure is what comes later has to put right
+		_ = n.handover.Detach(n.t.Context(), id) // later steps must recover from a failure
 	}
 	n.machine.DestroyNamespace("/run/netns/" + id)
 	delete(n.sandboxes, i)
 	n.attached[i] = false
 	if told == "after" {
-		_ = n.hands.Detach(n.t.Context(), id)
+		_ = n.handover.Detach(n.t.Context(), id)
 	}
 }
 
-// check looks at I1 to I8 as far as they can be seen from outside.
-func (n *wholeNode) check(rt *rapid.T) {
+// check verifies the externally visible invariants.
+func (n *modelNode) check(rt *rapid.T) {
 	holders := map[string]types.UID{}
 	for _, a := range n.rows.Allocations() {
 		if other, twice := holders[a.DeviceName]; twice {
@@ -225,7 +225,7 @@ func (n *wholeNode) check(rt *rapid.T) {
 			}
 			vf := slices.IndexFunc([]int{0, 1, 2, 3}, func(id int) bool { return deviceName(id) == r.Device })
 			got, err := n.machine.VF(nodePF, vf)
-			if errors.Is(err, kernel.ErrNoLink) { // who looks is told that, too
+			if errors.Is(err, kernel.ErrNoLink) { // the injected fault hit this read
 				continue
 			}
 			if err != nil || got.VLAN != 10*(i+1)+j {
@@ -243,9 +243,8 @@ func (n *wholeNode) check(rt *rapid.T) {
 	}
 }
 
-// dies ends the agent in the middle of a hand-over: nothing that it asks of the kernel from some step on
-// is done, not even what is to be undone.
-func (n *wholeNode) dies(rt *rapid.T, i int) {
+// dies simulates a crash during a hand-over by failing one step and the rollback.
+func (n *modelNode) dies(rt *rapid.T, i int) {
 	calls := []string{"Restore", "Rename", rapid.SampledFrom([]string{"Move net0", "Move net1", "SetUp"}).Draw(rt, "at")}
 	for id := range vfs {
 		calls = append(calls, fmt.Sprintf("Move ens1f0v%d", id))
@@ -261,8 +260,8 @@ func (n *wholeNode) dies(rt *rapid.T, i int) {
 	n.start()
 }
 
-// share has a second pod reserve a claim, or no longer reserve it.
-func (n *wholeNode) share(i int) {
+// share adds or removes a second consumer.
+func (n *modelNode) share(i int) {
 	c := n.all[i]
 	n.api.set(func() {
 		status := &n.api.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}].Status
@@ -274,23 +273,23 @@ func (n *wholeNode) share(i int) {
 	})
 }
 
-// stranger is the second pod of shared claims: nothing is prepared for it, and nothing is handed to it.
-func (n *wholeNode) stranger(rt *rapid.T) {
+// stranger checks that the second consumer of a claim gets no device.
+func (n *modelNode) stranger(rt *rapid.T) {
 	const path = "/run/netns/stranger"
 	n.machine.AddNamespace(path)
 	defer n.machine.DestroyNamespace(path)
-	given, err := n.hands.Attach(n.t.Context(), handover.Sandbox{PodUID: "uid-stranger", ID: "stranger", Namespace: path})
+	given, err := n.handover.Attach(n.t.Context(), handover.Sandbox{PodUID: "uid-stranger", ID: "stranger", Namespace: path})
 	if err != nil || len(given) > 0 {
 		rt.Fatalf("the second pod of a claim is given %v, %v", given, err)
 	}
 }
 
-// T-68: pods and claims come and go, claims are shared, the agent dies, also in the middle of a
-// hand-over, hardware refuses, goes for a while and is renamed, in any order. A device is of one claim, what is prepared
-// is set up, what is handed over is in the pod, and when all is over the host is as it began.
-func TestWholeNodeInAnyOrder(t *testing.T) {
+// Random sequences of pod and claim events, crashes and hardware faults keep the invariants and leave
+// the host unchanged.
+func TestRandomNodeOperations(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
-		n := newWholeNode(t)
+		n := newModelNode(t)
 		defer func() { n.stop() }()
 		before := n.machine.Snapshot()
 		pod := rapid.IntRange(0, 2)
@@ -320,10 +319,10 @@ func TestWholeNodeInAnyOrder(t *testing.T) {
 			"dies":     func(rt *rapid.T) { n.dies(rt, pod.Draw(rt, "pod")) },
 			"share":    func(rt *rapid.T) { n.share(pod.Draw(rt, "pod")) },
 			"stranger": n.stranger,
-			"mend":     func(*rapid.T) { n.mend() },
+			"mend":     func(*rapid.T) { n.clearFaults() },
 			"":         n.check,
 		})
-		n.mend()
+		n.clearFaults()
 		n.machine.RenamePF(nodePF, "ens1f0")
 		for i, id := range n.sandboxes {
 			n.machine.DestroyNamespace("/run/netns/" + id)
@@ -343,8 +342,8 @@ func TestWholeNodeInAnyOrder(t *testing.T) {
 	})
 }
 
-// mend ends the faults that were not met.
-func (n *wholeNode) mend() {
+// clearFaults removes the remaining injected faults.
+func (n *modelNode) clearFaults() {
 	for _, call := range []string{"Move", "VF", "SetVF", "Restore", "Rename", "SetUp", "Links"} {
 		n.machine.Fail(call, nil)
 	}

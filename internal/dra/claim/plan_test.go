@@ -24,8 +24,8 @@ const (
 	fromClaim = resourceapi.AllocationConfigSourceClaim
 )
 
-func viewOf(uses ...use) view {
-	return view{
+func viewOf(uses ...deviceUse) planInput {
+	return planInput{
 		node: node, driver: driver, uses: uses,
 		device: func(name string) (device.Device, bool) {
 			for i := range vfs {
@@ -49,7 +49,7 @@ func viewOf(uses ...use) view {
 	}
 }
 
-func planOf(claim *resourceapi.ResourceClaim, v view) (planned, error) {
+func planOf(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
 	v.entries = entriesOf(claim, v.driver)
 	return plan(claim, v)
 }
@@ -60,17 +60,17 @@ func TestPlanConfigurations(t *testing.T) {
 		want []v2alpha1.DeviceConfig
 	}{
 		"none": {func(*resourceapi.ResourceClaim) {}, []v2alpha1.DeviceConfig{{}, {}}},
-		"T-24: without requests it is for all": {func(c *resourceapi.ResourceClaim) {
+		"without requests it is for all": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"vlan":5}`)
 		}, []v2alpha1.DeviceConfig{{VLAN: 5}, {VLAN: 5}}},
-		"T-23: another driver's is not read": {func(c *resourceapi.ResourceClaim) {
+		"another driver's is not read": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, "gpu.example.com", `{"vlan":"x"}`)
 		}, []v2alpha1.DeviceConfig{{}, {}}},
-		"T-26: the claim overrides the class by keys": {func(c *resourceapi.ResourceClaim) {
+		"the claim overrides the class by keys": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClass, driver, `{"vlan":10,"podIfName":"a0"}`, "net0")
 			addConfig(c, fromClaim, driver, `{"podIfName":"b0"}`, "net0")
 		}, []v2alpha1.DeviceConfig{{VLAN: 10, PodIfName: "b0"}, {}}},
-		"T-26: in any order": {func(c *resourceapi.ResourceClaim) {
+		"in any order": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"podIfName":"b0"}`, "net0")
 			addConfig(c, fromClass, driver, `{"vlan":10,"podIfName":"a0"}`, "net0")
 		}, []v2alpha1.DeviceConfig{{VLAN: 10, PodIfName: "b0"}, {}}},
@@ -105,17 +105,17 @@ func TestPlanTakesOnlyWhatIsOurs(t *testing.T) {
 	claim := newClaim("c1", "p1", nil, 0, 1, 2)
 	results := claim.Status.Allocation.Devices.Results
 	results[0].Driver = "gpu.example.com"
-	results[1].AdminAccess = new(true) // T-36
-	results[2].Pool = "sriov-pool"     // of a driver that does not name the node
-	// That the device which is only looked at is another claim's is no matter.
-	p, err := planOf(claim, viewOf(use{uid: "x", device: vfName(1)}))
+	results[1].AdminAccess = new(true)
+	results[2].Pool = "sriov-pool" // Cilium's pool names have no node prefix
+	// An adminAccess device may belong to another claim.
+	p, err := planOf(claim, viewOf(deviceUse{uid: "x", device: vfName(1)}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(p.body.Devices) != 1 || p.body.Devices[0].Name != vfName(2) || p.body.Devices[0].Pool != "sriov-pool" {
 		t.Errorf("planned %+v", p.body.Devices)
 	}
-	// A claim in which nothing is ours may be anybody's.
+	// Consumers are not checked if the claim has none of the driver's devices.
 	claim.Status.ReservedFor = nil
 	claim.Status.Allocation.Devices.Results = results[:2]
 	if p, err := planOf(claim, viewOf()); err != nil || len(p.body.Devices) != 0 {
@@ -123,8 +123,8 @@ func TestPlanTakesOnlyWhatIsOurs(t *testing.T) {
 	}
 }
 
-func TestPlanFaults(t *testing.T) {
-	other := use{claim: types.NamespacedName{Namespace: "default", Name: "c0"}, uid: "uid-c0", pod: "uid-p1", device: vfName(2), ifName: "sriov9"}
+func TestPlanErrors(t *testing.T) {
+	other := deviceUse{claim: types.NamespacedName{Namespace: "default", Name: "c0"}, uid: "uid-c0", pod: "uid-p1", device: vfName(2), ifName: "sriov9"}
 	config := func(text string) func(*resourceapi.ResourceClaim) {
 		return func(c *resourceapi.ResourceClaim) { addConfig(c, fromClaim, driver, text, "net0") }
 	}
@@ -132,24 +132,24 @@ func TestPlanFaults(t *testing.T) {
 		edit func(*resourceapi.ResourceClaim)
 		want []string // parts of the text
 	}{
-		"T-27 vlan -1":        {config(`{"vlan":-1}`), []string{"config[0] (FromClaim)", `{\"vlan\":-1}`, "vlan"}},
-		"T-27 vlan 4095":      {config(`{"vlan":4095}`), []string{"vlan"}},
-		"T-27 name .":         {config(`{"podIfName":"."}`), []string{"podIfName"}},
-		"T-27 name lo":        {config(`{"podIfName":"lo"}`), []string{"podIfName"}},
-		"T-27 name eth0":      {config(`{"podIfName":"eth0"}`), []string{"podIfName"}},
-		"T-28 unknown key":    {config(`{"vlann":5}`), []string{"vlann"}},
+		"vlan -1":             {config(`{"vlan":-1}`), []string{"config[0] (FromClaim)", `{\"vlan\":-1}`, "vlan"}},
+		"vlan 4095":           {config(`{"vlan":4095}`), []string{"vlan"}},
+		"name .":              {config(`{"podIfName":"."}`), []string{"podIfName"}},
+		"name lo":             {config(`{"podIfName":"lo"}`), []string{"podIfName"}},
+		"name eth0":           {config(`{"podIfName":"eth0"}`), []string{"podIfName"}},
+		"unknown key":         {config(`{"vlann":5}`), []string{"vlann"}},
 		"not JSON":            {config(`{`), []string{"config[0] (FromClaim)"}},
 		"a class's too":       {func(c *resourceapi.ResourceClaim) { addConfig(c, fromClass, driver, `{"vlan":-1}`) }, []string{"config[0] (FromClass)"}},
-		"T-29 same pod":       {config(`{"podIfName":"sriov9"}`), []string{`podIfName "sriov9"`, "claim default/c0", "device " + vfName(2), "same pod"}},
+		"same pod":            {config(`{"podIfName":"sriov9"}`), []string{`podIfName "sriov9"`, "claim default/c0", "device " + vfName(2), "same pod"}},
 		"another node's pool": {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Pool = "n2/sriov-pool" }, []string{`pool "n2/sriov-pool"`}},
-		"no such device":      {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Device = "gone" }, []string{"device gone", "no such device"}},
+		"no such device":      {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Device = "gone" }, []string{"device gone", "no longer has this device"}},
 		"Check":               {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Device = vfName(3) }, []string{"it has no driver"}},
 		"twice":               {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[1].Device = vfName(0) }, []string{"request net1", "allocated to request net0"}},
-		"T-32 shared": {func(c *resourceapi.ResourceClaim) {
+		"shared": {func(c *resourceapi.ResourceClaim) {
 			c.Status.ReservedFor = append(c.Status.ReservedFor, resourceapi.ResourceClaimConsumerReference{Resource: "pods", Name: "p2", UID: "uid-p2"})
 		}, []string{"pods/p1, pods/p2", "2 pods", "ResourceClaimTemplate"}},
-		"T-32 nobody's": {func(c *resourceapi.ResourceClaim) { c.Status.ReservedFor = nil }, []string{"status.reservedFor", "no pod"}},
-		"T-29 one claim": {func(c *resourceapi.ResourceClaim) {
+		"nobody's": {func(c *resourceapi.ResourceClaim) { c.Status.ReservedFor = nil }, []string{"status.reservedFor", "not reserved for any pod"}},
+		"one claim": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"podIfName":"a0"}`)
 		}, []string{"request net1", "device " + vfName(1), `podIfName "a0"`, "request net0", vfName(0)}},
 		"every fault": {func(c *resourceapi.ResourceClaim) {
@@ -174,20 +174,19 @@ func TestPlanFaults(t *testing.T) {
 }
 
 func TestPlanBusy(t *testing.T) {
-	holder := use{claim: types.NamespacedName{Namespace: "other", Name: "c0"}, uid: "uid-c0", pod: "uid-p0", device: vfName(0)}
-	_, err := planOf(t22(), viewOf(holder))
+	holder := deviceUse{claim: types.NamespacedName{Namespace: "other", Name: "c0"}, uid: "uid-c0", pod: "uid-p0", device: vfName(0)}
+	_, err := planOf(basicClaim(), viewOf(holder))
 	busy, ok := errors.AsType[*BusyError](err)
 	if !ok || busy.Holder.String() != "other/c0" || busy.Device != vfName(0) {
 		t.Errorf("got %v", err)
 	}
 	holder.uid = "uid-c1" // the claim itself
-	if _, err := planOf(t22(), viewOf(holder)); err != nil {
+	if _, err := planOf(basicClaim(), viewOf(holder)); err != nil {
 		t.Error(err)
 	}
 }
 
-// A claim of nothing but faults, as large as the API takes it: it costs little, and so does what is
-// said of it.
+// The largest possible invalid claim costs little memory and yields a short error.
 func TestPrepareHostileParameters(t *testing.T) {
 	r := newRig(t)
 	claim := newClaim("c1", "p1", nil, 0, 1, 2, 3)
@@ -210,14 +209,14 @@ func TestPrepareHostileParameters(t *testing.T) {
 	if _, ok := errors.AsType[*v2alpha1.ParameterError](err); !ok {
 		t.Fatalf("error is %T", err)
 	}
-	if text := err.Error(); len(text) > mostText+64 || !strings.Contains(text, "config[0] (FromClaim)") || !strings.Contains(text, "bytes more)") {
+	if text := err.Error(); len(text) > maxErrorLen+64 || !strings.Contains(text, "config[0] (FromClaim)") || !strings.Contains(text, "bytes more)") {
 		t.Errorf("%d bytes: %s", len(text), text)
 	}
-	if texts := r.api.texts(); len(texts) > 2*(mostText+200) {
+	if texts := r.api.texts(); len(texts) > 2*(maxErrorLen+200) {
 		t.Errorf("events have %d bytes", len(texts))
 	}
-	const most = 24 << 20
-	if took := after.TotalAlloc - before.TotalAlloc; took > most {
-		t.Errorf("%d MiB were taken for 320 KiB", took>>20)
+	const limit = 24 << 20
+	if took := after.TotalAlloc - before.TotalAlloc; took > limit {
+		t.Errorf("allocated %d MiB for 320 KiB of input", took>>20)
 	}
 }

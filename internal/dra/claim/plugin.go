@@ -15,8 +15,8 @@ import (
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 )
 
-// Plugin is the driver of one name, as the kubelet's helper calls it. Claims of several names have
-// their records side by side: a claim is freed whatever name it was prepared under.
+// Plugin serves the kubelet for one driver name. All names share one journal, so a claim can be
+// unprepared after the driver is renamed.
 type Plugin struct {
 	claims *Claims
 	driver string
@@ -24,14 +24,14 @@ type Plugin struct {
 
 var _ kubeletplugin.DRAPlugin = (*Plugin)(nil)
 
-// Plugin gives the driver of a name.
+// Plugin returns the kubelet plugin for a driver name.
 func (c *Claims) Plugin(driver string) *Plugin {
-	c.lookLater(driver, 0)
+	c.scheduleFirstSync(driver, 0)
 	return &Plugin{claims: c, driver: driver}
 }
 
-// PrepareResourceClaims prepares the claims side by side: one that cannot be prepared, or takes its
-// time, is no other's matter.
+// PrepareResourceClaims prepares the claims concurrently, so that a slow or failing claim does not
+// affect the others.
 func (p *Plugin) PrepareResourceClaims(
 	ctx context.Context, claims []*resourceapi.ResourceClaim,
 ) (map[types.UID]kubeletplugin.PrepareResult, error) {
@@ -40,11 +40,11 @@ func (p *Plugin) PrepareResourceClaims(
 	var all sync.WaitGroup
 	for _, claim := range claims {
 		all.Go(func() {
-			began := time.Now()
+			start := time.Now()
 			devices, err := p.claims.prepare(ctx, claim, p.driver)
-			p.claims.cfg.Observe(Outcome{Call: "prepare", Devices: len(devices), Took: time.Since(began), Err: err})
-			if err = short(err); err != nil {
-				p.claims.tellFailure(claim, err)
+			p.claims.cfg.Observe(Outcome{Call: "prepare", Devices: len(devices), Took: time.Since(start), Err: err})
+			if err = truncate(err); err != nil {
+				p.claims.reportFailure(claim, err)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -55,10 +55,10 @@ func (p *Plugin) PrepareResourceClaims(
 	return results, nil
 }
 
-// tellFailure says to people what the kubelet is told.
-func (c *Claims) tellFailure(claim *resourceapi.ResourceClaim, err error) {
+// reportFailure logs a Prepare error and emits it on the claim and its pods.
+func (c *Claims) reportFailure(claim *resourceapi.ResourceClaim, err error) {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-	c.cfg.Log.Warn("claim is not prepared", "claim", name.String(), "claim_uid", claim.UID, "error", err)
+	c.cfg.Log.Warn("cannot prepare claim", "claim", name.String(), "claim_uid", claim.UID, "error", err)
 	c.event(name, claim.UID, corev1.EventTypeWarning, "PrepareFailed", err.Error())
 	for _, pod := range claim.Status.ReservedFor {
 		if pod.APIGroup == "" && pod.Resource == "pods" {
@@ -69,18 +69,18 @@ func (c *Claims) tellFailure(claim *resourceapi.ResourceClaim, err error) {
 	}
 }
 
-// UnprepareResourceClaims frees the claims side by side.
+// UnprepareResourceClaims releases the claims concurrently.
 func (p *Plugin) UnprepareResourceClaims(ctx context.Context, claims []kubeletplugin.NamespacedObject) (map[types.UID]error, error) {
 	results := make(map[types.UID]error, len(claims))
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for _, claim := range claims {
 		all.Go(func() {
-			began := time.Now()
+			start := time.Now()
 			n, err := p.claims.unprepare(ctx, claim.UID)
-			p.claims.cfg.Observe(Outcome{Call: "unprepare", Devices: n, Took: time.Since(began), Err: err})
-			if err = short(err); err != nil {
-				p.claims.cfg.Log.Warn("claim is not freed", "claim", claim.String(), "claim_uid", claim.UID, "error", err)
+			p.claims.cfg.Observe(Outcome{Call: "unprepare", Devices: n, Took: time.Since(start), Err: err})
+			if err = truncate(err); err != nil {
+				p.claims.cfg.Log.Warn("cannot unprepare claim", "claim", claim.String(), "claim_uid", claim.UID, "error", err)
 				p.claims.event(claim.NamespacedName, claim.UID, corev1.EventTypeWarning, "UnprepareFailed", err.Error())
 			}
 			mu.Lock()
@@ -92,17 +92,17 @@ func (p *Plugin) UnprepareResourceClaims(ctx context.Context, claims []kubeletpl
 	return results, nil
 }
 
-// HandleError is told what goes wrong in the background of the helper. None of it ends the driver:
-// slices are checked before they are published.
+// HandleError logs the helper's background errors. None is fatal, because slices are validated before
+// they are published.
 func (p *Plugin) HandleError(ctx context.Context, err error, msg string) {
 	if errors.Is(err, kubeletplugin.ErrRecoverable) {
-		p.claims.cfg.Log.WarnContext(ctx, "kubelet plugin tries again", "about", msg, "error", err)
+		p.claims.cfg.Log.WarnContext(ctx, "kubelet plugin operation failed; retrying", "about", msg, "error", err)
 		return
 	}
-	p.claims.cfg.Log.ErrorContext(ctx, "kubelet plugin", "about", msg, "error", err)
+	p.claims.cfg.Log.ErrorContext(ctx, "kubelet plugin operation failed", "about", msg, "error", err)
 }
 
-// WatchHealthStatus says that the health of devices is not reported.
+// WatchHealthStatus is not supported.
 func (p *Plugin) WatchHealthStatus(context.Context, chan<- kubeletplugin.DeviceHealthReport) error {
 	return kubeletplugin.ErrHealthNotSupported
 }

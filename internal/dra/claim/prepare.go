@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// prepare makes a claim's devices ready: done before, done now, or undone with an error.
+// prepare sets up a claim's devices. It is idempotent and rolls back on error.
 func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) ([]kubeletplugin.Device, error) {
 	l, err := c.prepareLocked(ctx, claim, driver)
 	if err != nil {
@@ -28,12 +28,11 @@ func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, 
 	if len(l.body.Devices) > 0 {
 		c.writeStatus(ctx, claim, l)
 	}
-	return answer(claim, driver), nil
+	return kubeletDevices(claim, driver), nil
 }
 
-// answer names the devices to the kubelet. No device needs CDI: links are moved, and device files
-// are given by NRI.
-func answer(claim *resourceapi.ResourceClaim, driver string) (devices []kubeletplugin.Device) {
+// kubeletDevices builds the response to the kubelet.
+func kubeletDevices(claim *resourceapi.ResourceClaim, driver string) (devices []kubeletplugin.Device) {
 	for _, r := range claim.Status.Allocation.Devices.Results {
 		if r.Driver == driver {
 			devices = append(devices, kubeletplugin.Device{
@@ -44,16 +43,16 @@ func answer(claim *resourceapi.ResourceClaim, driver string) (devices []kubeletp
 	return devices
 }
 
-// prepareLocked is the part that needs the claim's record and not the API.
-func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) (life, error) {
+// prepareLocked is the part of prepare that holds the record lock and makes no API requests.
+func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
 	if claim.Status.Allocation == nil {
-		return life{}, &Fault{Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, Field: "status.allocation", Reason: "it is not allocated"}
+		return claimState{}, &Error{Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, Field: "status.allocation", Reason: "the claim is not allocated"}
 	}
-	ctx, cancel := context.WithTimeout(ctx, setupTime)
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
 	pod, err := consumer(claim)
-	if err != nil && len(ours(claim, driver)) > 0 {
-		return life{}, err
+	if err != nil && len(driverResults(claim, driver)) > 0 {
+		return claimState{}, err
 	}
 	for {
 		l, again, err := c.prepareOnce(ctx, claim, driver, pod)
@@ -63,47 +62,47 @@ func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceC
 	}
 }
 
-// prepareOnce prepares a claim, or clears what there is of it, and is then to be called again: with
-// what was undone its record is gone, and another call may be quicker to take it anew.
+// prepareOnce prepares a claim, or rolls back a stale record and asks to be called again. Rolling back
+// removes the record, so its lock must be taken again.
 func (c *Claims) prepareOnce(
 	ctx context.Context, claim *resourceapi.ResourceClaim, driver string, pod types.UID,
-) (l life, again bool, err error) {
+) (l claimState, again bool, err error) {
 	rec, l, err := c.acquire(ctx, claim.UID)
 	if err != nil {
-		return life{}, false, err
+		return claimState{}, false, err
 	}
-	defer rec.Close() //nolint:errcheck // what counts is on the disk
+	defer rec.Close() //nolint:errcheck // the writes have been checked
 	same := pod == podOf(l.body) && sameDevices(l.body, claim, driver)
 	switch {
-	case same && l.phase == ready && l.boot:
-		c.book.setFault(claim.UID, nil) // of a call that could not even begin to free it
+	case same && l.phase == ready && l.sameBoot:
+		c.reservations.setNotReady(claim.UID, nil) // left by an Unprepare that failed before changing anything
 		c.putRows(l)
-		return l, false, c.mend(ctx, l)
-	case same && (l.phase == ready || l.phase == begun && l.body.Kept):
+		return l, false, c.repair(ctx, l)
+	case same && (l.phase == ready || l.phase == preparing && l.body.Kept):
 		l, err = c.setUpAgain(ctx, rec, l)
 		return l, false, err
 	case l.phase == none:
 		l, err = c.prepareNew(ctx, rec, claim, driver)
 		return l, false, err
 	}
-	// Of before, or half of one.
+	// The record is incomplete or describes an earlier allocation.
 	if err := c.undo(ctx, rec, l); err != nil {
-		return life{}, false, fmt.Errorf("free what an earlier call has left: %w", err)
+		return claimState{}, false, fmt.Errorf("clean up after an earlier attempt: %w", err)
 	}
-	return life{}, true, nil
+	return claimState{}, true, nil
 }
 
 // prepareNew prepares a claim that has no record.
-func (c *Claims) prepareNew(ctx context.Context, rec *journal.Record, claim *resourceapi.ResourceClaim, driver string) (life, error) {
+func (c *Claims) prepareNew(ctx context.Context, rec *journal.Record, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
 	p, err := c.plan(claim, driver)
 	if err != nil || len(p.body.Devices) == 0 {
-		return life{body: p.body}, err
+		return claimState{body: p.body}, err
 	}
 	return c.setUp(ctx, rec, p)
 }
 
-func (c *Claims) plan(claim *resourceapi.ResourceClaim, driver string) (planned, error) {
-	return c.book.plan(claim, view{
+func (c *Claims) plan(claim *resourceapi.ResourceClaim, driver string) (claimPlan, error) {
+	return c.reservations.plan(claim, planInput{
 		node: c.cfg.Node, driver: driver,
 		device:  c.cfg.Store.Device,
 		managed: func(t device.ManagerType) bool { return c.cfg.Managers[t] != nil },
@@ -111,9 +110,9 @@ func (c *Claims) plan(claim *resourceapi.ResourceClaim, driver string) (planned,
 	}, c.cfg.Store.Allocations)
 }
 
-// sameDevices says whether a record is about what a claim is allocated now.
+// sameDevices reports whether a record matches the claim's current allocation.
 func sameDevices(body record.Claim, claim *resourceapi.ResourceClaim, driver string) bool {
-	results := ours(claim, driver)
+	results := driverResults(claim, driver)
 	if body.Driver != driver || len(results) != len(body.Devices) {
 		return false
 	}
@@ -129,58 +128,58 @@ func sameDevices(body record.Claim, claim *resourceapi.ResourceClaim, driver str
 	return true
 }
 
-// setUp does what was planned, or leaves nothing of it.
-func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p planned) (life, error) {
+// setUp executes a plan and rolls back on error.
+func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) (claimState, error) {
 	uid := types.UID(p.body.UID)
 	if err := c.inspect(&p); err != nil {
-		c.book.release(uid)
-		return life{}, err
+		c.reservations.release(uid)
+		return claimState{}, err
 	}
 	if err := begin(rec, p.body, c.cfg.Boot); err != nil {
-		c.book.release(uid)
-		return life{}, fmt.Errorf("record claim %s: %w", nameOf(p.body), err)
+		c.reservations.release(uid)
+		return claimState{}, fmt.Errorf("record claim %s: %w", nameOf(p.body), err)
 	}
 	err := c.setUpAll(ctx, rec, p.body, p.devices)
-	l, lifeErr := lifeOf(rec.State(), c.cfg.Boot)
-	if err = errors.Join(err, lifeErr); err == nil {
-		c.book.setFault(uid, nil)
+	l, stateErr := decodeState(rec.State(), c.cfg.Boot)
+	if err = errors.Join(err, stateErr); err == nil {
+		c.reservations.setNotReady(uid, nil)
 		c.putRows(l)
-		c.cfg.Log.InfoContext(ctx, "claim is prepared", "claim", nameOf(p.body).String(), "claim_uid", uid, "devices", len(p.devices))
+		c.cfg.Log.InfoContext(ctx, "prepared claim", "claim", nameOf(p.body).String(), "claim_uid", uid, "devices", len(p.devices))
 		return l, nil
 	}
-	undoing, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	undoing, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
-	return life{}, errors.Join(err, c.undo(undoing, rec, l))
+	return claimState{}, errors.Join(err, c.undo(undoing, rec, l))
 }
 
-// inspect reads what Setup would change, of every device, and refuses what the names would clash in.
-func (c *Claims) inspect(p *planned) error {
-	var faults []error
+// inspect saves each device's original state and rejects conflicting interface names.
+func (c *Claims) inspect(p *claimPlan) error {
+	var errs []error
 	names := map[string]string{}
 	for i := range p.body.Devices {
 		d := &p.body.Devices[i]
-		fault := &Fault{Claim: nameOf(p.body), Request: d.Request, Device: d.Name}
+		problem := &Error{Claim: nameOf(p.body), Request: d.Request, Device: d.Name}
 		m, err := c.manager(*d)
 		if err == nil {
 			d.Saved, err = m.Inspect(p.devices[i], d.Config)
 		}
 		if err != nil {
-			fault.Reason, fault.Err = "cannot be prepared", err
-			faults = append(faults, fault)
+			problem.Reason, problem.Err = "preflight check failed", err
+			errs = append(errs, problem)
 			continue
 		}
 		name := c.podName(m.Type(), p.devices[i], d.Config, d.Saved)
-		fault.Field, fault.Value = "name in the pod", name
+		problem.Field, problem.Value = "name in the pod", name
 		if other, twice := names[name]; twice && name != "" {
-			fault.Reason = "device " + other + " of the same claim has that name as well"
-			faults = append(faults, fault)
-		} else if v2alpha1.InEveryPod(name) { // as a VF is called that nobody has renamed
-			fault.Reason = "every pod has an interface of that name, which the device keeps of the host: ask for a podIfName"
-			faults = append(faults, fault)
+			problem.Reason = "also used by device " + other + " of the same claim"
+			errs = append(errs, problem)
+		} else if v2alpha1.InEveryPod(name) { // a VF that udev has not renamed can be eth0
+			problem.Reason = "every pod already has an interface with the device's host name; set podIfName"
+			errs = append(errs, problem)
 		}
 		names[name] = d.Name
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 func begin(rec *journal.Record, body record.Claim, boot string) error {
@@ -191,11 +190,11 @@ func begin(rec *journal.Record, body record.Claim, boot string) error {
 	return rec.Begin(journal.Intent{PodUID: string(podOf(body)), Boot: boot, Body: data})
 }
 
-// setUpAll sets up one device after the other, and records it.
+// setUpAll sets up the devices in order and marks the record done.
 func (c *Claims) setUpAll(ctx context.Context, rec *journal.Record, body record.Claim, devices []device.Device) error {
 	for i, d := range body.Devices {
 		if err := c.setUpOne(ctx, rec, i, d, devices[i]); err != nil {
-			return &Fault{Claim: nameOf(body), Request: d.Request, Device: d.Name, Reason: "cannot be set up", Err: err}
+			return &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Reason: "setup failed", Err: err}
 		}
 	}
 	if err := rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
@@ -209,7 +208,7 @@ func (c *Claims) setUpOne(ctx context.Context, rec *journal.Record, i int, d rec
 	if err != nil {
 		return err
 	}
-	if err := record.Note(rec, journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
+	if err := record.AppendOnce(rec, journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
 		return err
 	}
 	dev, err = m.Setup(ctx, dev, d.Config, d.Saved)
@@ -220,31 +219,31 @@ func (c *Claims) setUpOne(ctx context.Context, rec *journal.Record, i int, d rec
 	if prepared.Dev, err = json.Marshal(dev); err != nil {
 		return err
 	}
-	home := m.Home(dev, d.Saved)
+	home := m.HostState(dev, d.Saved)
 	if prepared.IfName == "" {
 		prepared.IfName = home.Name
 	}
 	prepared.MAC = home.MAC.String()
 	if link, err := m.Link(host(), dev, d.Saved); err == nil {
-		prepared.MAC = link.MAC.String() // of a link that was made just now
+		prepared.MAC = link.MAC.String() // Setup may have just created the link
 	}
 	result, err := json.Marshal(prepared)
 	if err != nil {
 		return err
 	}
-	return record.Note(rec, journal.Phase{Phase: journal.Done, Item: i, Result: result})
+	return record.AppendOnce(rec, journal.Phase{Phase: journal.Done, Item: i, Result: result})
 }
 
-// mend sees that the devices of a claim are still what they were set up to be.
-func (c *Claims) mend(ctx context.Context, l life) error {
-	if err := device.Mend(ctx, c.cfg.Managers, c.cfg.Store.OfClaim(types.UID(l.body.UID))); err != nil {
-		return fmt.Errorf("claim %s was prepared, and is not what it was: %w", nameOf(l.body), err)
+// repair reapplies settings that a prepared claim's devices have lost.
+func (c *Claims) repair(ctx context.Context, l claimState) error {
+	if err := device.Repair(ctx, c.cfg.Managers, c.cfg.Store.OfClaim(types.UID(l.body.UID))); err != nil {
+		return fmt.Errorf("reapply the settings of prepared claim %s: %w", nameOf(l.body), err)
 	}
 	return nil
 }
 
-// putRows shows others what a claim has.
-func (c *Claims) putRows(l life) {
+// putRows replaces a claim's reservation with allocation rows.
+func (c *Claims) putRows(l claimState) {
 	for i, d := range l.body.Devices {
 		data := d.Dev
 		if p, ok := l.prepared[i]; ok {
@@ -252,8 +251,8 @@ func (c *Claims) putRows(l life) {
 		}
 		_, dev, err := c.restore(d, data)
 		if err != nil {
-			c.unreadable(l.body, err)
-			dev = unknown{name: d.Name, manager: device.ManagerType(d.Manager), data: data}
+			c.reportUnreadable(l.body, err)
+			dev = unknownDevice{name: d.Name, manager: device.ManagerType(d.Manager), data: data}
 		}
 		c.cfg.Store.Put(device.Allocation{
 			DeviceName: d.Name, Manager: device.ManagerType(d.Manager), PreparedDevice: dev, Pool: d.Pool,
@@ -261,5 +260,5 @@ func (c *Claims) putRows(l life) {
 			Claim: nameOf(l.body), Driver: l.body.Driver, Saved: d.Saved,
 		})
 	}
-	c.book.release(types.UID(l.body.UID))
+	c.reservations.release(types.UID(l.body.UID))
 }

@@ -27,7 +27,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// prepare is the kubelet's call with what the API has.
+// prepare calls PrepareResourceClaims with the API server's copies.
 func (r *rig) prepare(t testing.TB, claims ...*resourceapi.ResourceClaim) map[types.UID]kubeletplugin.PrepareResult {
 	t.Helper()
 	fresh := make([]*resourceapi.ResourceClaim, 0, len(claims))
@@ -63,7 +63,7 @@ func (r *rig) unprepare(t testing.TB, c *resourceapi.ResourceClaim) error {
 	return results[c.UID]
 }
 
-// clean fails when anything is left of any claim.
+// clean fails if any claim state remains.
 func (r *rig) clean(t testing.TB) {
 	t.Helper()
 	if vlans := r.hw.vlans(); len(vlans) > 0 {
@@ -76,14 +76,14 @@ func (r *rig) clean(t testing.TB) {
 	if err != nil || len(files) > 0 {
 		t.Errorf("records are left: %v, %v", files, err)
 	}
-	if len(r.book.booked) > 0 || len(r.book.faults) > 0 {
-		t.Errorf("the book has %v, %v", r.book.booked, r.book.faults)
+	if len(r.reservations.byClaim) > 0 || len(r.reservations.notReady) > 0 {
+		t.Errorf("reservations remain: %v, %v", r.reservations.byClaim, r.reservations.notReady)
 	}
 }
 
-func TestPrepareAsSpecified(t *testing.T) { // T-22
+func TestPrepareAsSpecified(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	foreign := resourceapi.AllocatedDeviceStatus{Driver: "gpu.example.com", Pool: "gpus", Device: "gpu0"}
 	claim.Status.Devices = []resourceapi.AllocatedDeviceStatus{foreign}
 	r.api.add(claim)
@@ -123,31 +123,31 @@ func TestPrepareAsSpecified(t *testing.T) { // T-22
 		t.Errorf("rows: %+v", rows)
 	}
 
-	// Again: nothing is touched, nothing is written.
+	// A repeated call changes nothing.
 	calls, writes := r.hw.count("setup")+r.hw.count("inspect"), r.api.writes
 	r.mustPrepare(t, claim)
 	if now := r.hw.count("setup") + r.hw.count("inspect"); now != calls || r.api.writes != writes || writes != 1 {
 		t.Errorf("a repeat made %d calls and %d writes", now-calls, r.api.writes-writes)
 	}
 
-	for range 2 { // T-34
+	for range 2 {
 		if err := r.unprepare(t, claim); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r.clean(t)
 	if len(r.api.devices(claim)) != 2 {
-		t.Error("the status entry was removed, which is the API server's to do")
+		t.Error("the status entry was removed; only the API server should do that")
 	}
 	if r.hw.count("return") == 0 {
-		t.Error("the links were not brought home first")
+		t.Error("the links were not returned to the host first")
 	}
 }
 
-func TestPrepareRestoresWhatWas(t *testing.T) { // T-35
+func TestUnprepareRestoresVLAN(t *testing.T) {
 	r := newRig(t)
 	r.hw.vlan[vfName(0)] = 77
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	if err := r.unprepare(t, claim); err != nil {
@@ -158,7 +158,7 @@ func TestPrepareRestoresWhatWas(t *testing.T) { // T-35
 	}
 }
 
-func TestPrepareUndoesWhatItBegan(t *testing.T) { // T-30
+func TestPrepareRollsBack(t *testing.T) {
 	for _, call := range []string{"setup", "inspect"} {
 		r := newRig(t)
 		r.hw.fault[call+" "+vfName(1)] = errors.New("PF says no")
@@ -179,7 +179,7 @@ func TestPrepareUndoesWhatItBegan(t *testing.T) { // T-30
 
 func TestPrepareRefusesADeviceUntilItIsFree(t *testing.T) {
 	r := newRig(t)
-	first, second := t22(), newClaim("c2", "p2", nil, 0)
+	first, second := basicClaim(), newClaim("c2", "p2", nil, 0)
 	r.api.add(first, second)
 	r.mustPrepare(t, first)
 	err := r.prepare(t, second)[second.UID].Err
@@ -192,9 +192,8 @@ func TestPrepareRefusesADeviceUntilItIsFree(t *testing.T) {
 	r.mustPrepare(t, second)
 }
 
-// Two claims of a pod, one of which asks for the name that the other's link keeps: whichever comes second
-// is refused before anything is touched, and says which name it is.
-func TestPrepareNamesOfTwoClaims(t *testing.T) { // T-29
+// A podIfName that equals another claim's host name is rejected before any change, in either order.
+func TestPrepareNamesOfTwoClaims(t *testing.T) {
 	asks := func(pod string) *resourceapi.ResourceClaim {
 		return newClaim("asks", pod, map[string]string{"net0": `{"podIfName":"ens1f0v1"}`}, 0)
 	}
@@ -204,8 +203,8 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) { // T-29
 		first, second *resourceapi.ResourceClaim
 		want          string
 	}{
-		{"asked for second", keeps, asks("p1"), `claim default/asks: request net0: device 0000-03-00-2: podIfName "ens1f0v1": claim default/keeps (device 0000-03-00-3) of the same pod keeps that name, which it has on the host`},
-		{"kept second", asks("p1"), keeps, `claim default/keeps: request net0: device 0000-03-00-3: name in the pod "ens1f0v1": claim default/asks (device 0000-03-00-2) of the same pod asks for that name as well: give one of them another podIfName`},
+		{"asked for second", keeps, asks("p1"), `claim default/asks: request net0: device 0000-03-00-2: podIfName "ens1f0v1": claim default/keeps (device 0000-03-00-3) of the same pod keeps the same name from the host`},
+		{"kept second", asks("p1"), keeps, `claim default/keeps: request net0: device 0000-03-00-3: name in the pod "ens1f0v1": claim default/asks (device 0000-03-00-2) of the same pod requests the same name; set a different podIfName on one of them`},
 		{"of two pods", keeps, asks("p2"), ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -220,7 +219,7 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) { // T-29
 				return
 			}
 			if n := r.hw.count("inspect"); n != 1 {
-				t.Errorf("%d devices were looked at", n)
+				t.Errorf("%d devices were inspected", n)
 			}
 			if err := r.unprepare(t, c.first); err != nil {
 				t.Fatal(err)
@@ -230,7 +229,7 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) { // T-29
 	}
 }
 
-// What cannot be undone keeps the device from others although there is no row.
+// After a failed rollback the device stays reserved, although it has no row.
 func TestPrepareThatCannotBeUndone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -248,10 +247,10 @@ func TestPrepareThatCannotBeUndone(t *testing.T) {
 		if _, ok := errors.AsType[*BusyError](r.prepare(t, other)[other.UID].Err); !ok {
 			t.Error("the device is given to another claim")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Minute)
 		if len(r.hw.vlans()) == 0 {
-			t.Fatal("it was freed although that fails")
+			t.Fatal("the device was released despite the failure")
 		}
 		r.hw.set(func() { clear(r.hw.fault) })
 		wait(2 * lastPause)
@@ -261,7 +260,7 @@ func TestPrepareThatCannotBeUndone(t *testing.T) {
 	})
 }
 
-func TestUnprepareThatFails(t *testing.T) { // T-34
+func TestUnprepareThatFails(t *testing.T) {
 	r := newRig(t)
 	claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":5}`, "net1": `{"vlan":6}`}, 0, 1)
 	r.api.add(claim)
@@ -292,9 +291,9 @@ func TestUnprepareThatFails(t *testing.T) { // T-34
 	r.clean(t)
 }
 
-func TestUnprepareWaitsForTheLinks(t *testing.T) { // T-48
+func TestUnprepareWaitsForTheLinks(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	r.hw.pod[vfName(0)] = string(claim.UID)
@@ -303,7 +302,7 @@ func TestUnprepareWaitsForTheLinks(t *testing.T) { // T-48
 		t.Fatal(err)
 	}
 	if r.hw.count("free") != 0 || len(r.rows.Allocations()) != 1 {
-		t.Error("a device was freed that a pod has")
+		t.Error("a device was freed while in a pod")
 	}
 	clear(r.hw.fault)
 	if err := r.unprepare(t, claim); err != nil || len(r.hw.pod) > 0 {
@@ -312,9 +311,9 @@ func TestUnprepareWaitsForTheLinks(t *testing.T) { // T-48
 	r.clean(t)
 }
 
-func TestPrepareWithoutStatus(t *testing.T) { // T-31
+func TestPrepareWithoutStatus(t *testing.T) {
 	forbidden := apierrors.NewForbidden(schema.GroupResource{Group: "resource.k8s.io", Resource: "resourceclaims"}, "c1", errors.New("no rule"))
-	// What an API server since 1.36 answers a driver that may write statuses, but no entries of its own.
+	// The response of Kubernetes 1.36+ without the resourceclaims/driver permission.
 	noEntries := apierrors.NewInvalid(schema.GroupKind{Group: "resource.k8s.io", Kind: "ResourceClaim"}, "c1",
 		field.ErrorList{field.Forbidden(field.NewPath("status", "devices"), `changing status.devices requires resource="resourceclaims/driver"`)})
 	const hint = "since Kubernetes 1.36 a driver needs the verbs associated-node:update and :patch on resourceclaims/driver"
@@ -326,12 +325,12 @@ func TestPrepareWithoutStatus(t *testing.T) { // T-31
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
-				claim := t22()
+				claim := basicClaim()
 				r.api.add(claim)
 				r.api.set(func() { set(r.api) })
-				began := time.Now()
+				start := time.Now()
 				r.mustPrepare(t, claim)
-				if took := time.Since(began); took > statusTime {
+				if took := time.Since(start); took > statusTimeout {
 					t.Errorf("it took %s", took)
 				}
 				if len(r.hw.vlans()) != 1 || len(r.rows.Allocations()) != 1 || len(r.api.devices(claim)) != 0 {
@@ -341,9 +340,9 @@ func TestPrepareWithoutStatus(t *testing.T) { // T-31
 					t.Errorf("events: %s", r.api.texts())
 				}
 				if told := strings.Contains(r.api.texts(), hint); told != (name != "hang") {
-					t.Errorf("what right is missing is told: %t, in %s", told, r.api.texts())
+					t.Errorf("RBAC hint present: %t, in %s", told, r.api.texts())
 				}
-				go r.Run(t.Context()) //nolint:errcheck // it gives none
+				go r.Run(t.Context()) //nolint:errcheck // always nil
 				wait(time.Minute)
 				r.api.set(func() { r.api.err, r.api.hang = nil, false })
 				wait(2 * lastPause)
@@ -356,11 +355,11 @@ func TestPrepareWithoutStatus(t *testing.T) { // T-31
 	}
 }
 
-// What is still to be written is not written of a claim that was freed.
+// Unprepare cancels a pending status write.
 func TestStatusOfAFreedClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		claim := t22()
+		claim := basicClaim()
 		r.api.add(claim)
 		r.api.set(func() { r.api.err = errors.New("away") })
 		r.mustPrepare(t, claim)
@@ -369,7 +368,7 @@ func TestStatusOfAFreedClaim(t *testing.T) {
 		}
 		r.api.set(func() { r.api.err = nil })
 		r.writeLater(types.NamespacedName{Namespace: "default", Name: "c1"}, claim.UID, 0)
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Hour)
 		if r.api.writes != 0 {
 			t.Error("the status of a freed claim was written")
@@ -377,11 +376,11 @@ func TestStatusOfAFreedClaim(t *testing.T) {
 	})
 }
 
-// No claim waits for another one's API calls, nor an Unprepare for any.
-func TestManyPreparesSideBySide(t *testing.T) { // T-37
+// One claim's API requests delay neither other Prepares nor an Unprepare. The clock is synctest's.
+func TestConcurrentPrepares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		free := t22()
+		free := basicClaim()
 		r.api.add(free)
 		r.mustPrepare(t, free)
 		var claims []*resourceapi.ResourceClaim
@@ -390,27 +389,27 @@ func TestManyPreparesSideBySide(t *testing.T) { // T-37
 		}
 		r.api.add(claims...)
 		r.api.set(func() { r.api.latency = time.Second })
-		began := time.Now()
+		start := time.Now()
 		done := make(chan bool)
 		go func() {
 			r.mustPrepare(t, claims...)
 			close(done)
 		}()
-		synctest.Wait() // all of them ask the API
+		synctest.Wait() // all are waiting for the API server
 		if err := r.unprepare(t, free); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); took > 0 {
+		if took := time.Since(start); took > 0 {
 			t.Errorf("an Unprepare waited for %s", took)
 		}
 		<-done
-		if took := time.Since(began); took > time.Second {
+		if took := time.Since(start); took > time.Second {
 			t.Errorf("%d claims took %s", len(claims), took)
 		}
 	})
 }
 
-// eight is a claim of as many devices.
+// eight returns a claim with eight devices.
 func (r *rig) eight() *resourceapi.ResourceClaim {
 	var found []device.Device
 	var all []int
@@ -432,8 +431,8 @@ func TestPrepareEightDevicesWritesOnce(t *testing.T) {
 	}
 }
 
-// BenchmarkPrepareEightDevices is with a journal that is synced, and devices and an API that are not
-// real. Its writes of the status are at most one a claim.
+// BenchmarkPrepareEightDevices uses a real journal, with fake devices and API server. It also reports
+// status writes per claim.
 func BenchmarkPrepareEightDevices(b *testing.B) {
 	r := newRig(b)
 	claim := r.eight()
@@ -453,10 +452,10 @@ func BenchmarkPrepareEightDevices(b *testing.B) {
 	b.ReportMetric(float64(r.api.writes)/float64(prepared), "writes/claim")
 }
 
-// A claim that was deallocated and allocated anew, without an Unprepare, gets its new devices.
-func TestPrepareAnewAllocated(t *testing.T) {
+// A claim that was reallocated without an Unprepare gets its new devices.
+func TestPrepareReallocatedClaim(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	again := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":7}`}, 2)
@@ -470,9 +469,9 @@ func TestPrepareAnewAllocated(t *testing.T) {
 	}
 }
 
-func TestAdminAccessHasNoRow(t *testing.T) { // T-36
+func TestAdminAccessHasNoRow(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	claim.Status.Allocation.Devices.Results[0].AdminAccess = new(true)
 	r.api.add(claim)
 	if result := r.prepare(t, claim)[claim.UID]; result.Err != nil || len(result.Devices) != 1 {
@@ -515,5 +514,5 @@ func FuzzReadEntry(f *testing.F) {
 	})
 }
 
-// wait lets time pass inside a bubble.
+// wait advances the synctest clock.
 func wait(d time.Duration) { <-time.After(d) }

@@ -17,14 +17,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is what the node should look like, by what the kubelet and a tester know.
+// model is the expected node state.
 type model struct {
 	claims   []*resourceapi.ResourceClaim
-	prepared map[types.UID]bool // the kubelet was told so, and has not asked to free it since
-	unsure   map[types.UID]bool // a call failed or was cut off: the claim may be prepared or not
+	prepared map[types.UID]bool // Prepare succeeded and Unprepare has not been called
+	unsure   map[types.UID]bool // a call failed or crashed, so either state is allowed
 }
 
-// wanted gives the VLANs that must be there, and those that may.
+// wanted returns the required and the permitted VLANs.
 func (m *model) wanted() (must, may map[string]int32) {
 	must, may = map[string]int32{}, map[string]int32{}
 	for i, c := range m.claims {
@@ -40,10 +40,10 @@ func (m *model) wanted() (must, may map[string]int32) {
 	return must, may
 }
 
-// TestAnythingInAnyOrder has claims that want one another's devices prepared, freed, cut off at any
-// step, restarted, rebooted and refused by hardware and API: I1 to I3 hold after each, and in the
-// end the host is as it was.
-func TestAnythingInAnyOrder(t *testing.T) {
+// Random sequences of competing claims, crashes, reboots and faults keep the invariants and leave the
+// host unchanged.
+func TestRandomClaimOperations(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		r := &rig{dir: t.TempDir(), boot: "boot-0", hw: newHardware(), api: newCluster(), log: io.Discard}
 		r.start(t)
@@ -51,7 +51,7 @@ func TestAnythingInAnyOrder(t *testing.T) {
 		m := &model{prepared: map[types.UID]bool{}, unsure: map[types.UID]bool{}}
 		before := map[string]int32{}
 		for i := range vfs {
-			before[vfName(i)] = int32(100 * (i + 1)) // what an administrator has set
+			before[vfName(i)] = int32(100 * (i + 1)) // preexisting VLANs
 		}
 		maps.Copy(r.hw.vlan, before)
 		for i, devices := range [][]int{{0, 1}, {1, 2}, {3}, {2, 3}} {
@@ -88,7 +88,7 @@ func TestAnythingInAnyOrder(t *testing.T) {
 					m.cut(c, free)
 				}
 				_ = r.Close()
-				// The start may be cut off as well.
+				// Recovery can crash too.
 				for r.crashing(rapid.IntRange(0, 12).Draw(rt, "step of start"), func() { r.start(t) }) {
 					_ = r.Close()
 				}
@@ -120,18 +120,18 @@ func TestAnythingInAnyOrder(t *testing.T) {
 			}
 		}
 		if diff := cmp.Diff(before, r.hw.vlan); diff != "" {
-			rt.Fatalf("the host is not as it was: %s", diff)
+			rt.Fatalf("the host changed: %s", diff)
 		}
 		if rows := r.rows.Allocations(); len(rows) > 0 {
 			rt.Fatalf("rows are left: %v", rows)
 		}
-		if keys, err := r.records.Keys(); err != nil || len(keys) > 0 || len(r.book.booked) > 0 || len(r.book.faults) > 0 {
-			rt.Fatalf("records %v, %v, book %v, %v", keys, err, r.book.booked, r.book.faults)
+		if keys, err := r.records.Keys(); err != nil || len(keys) > 0 || len(r.reservations.byClaim) > 0 || len(r.reservations.notReady) > 0 {
+			rt.Fatalf("records %v, %v, book %v, %v", keys, err, r.reservations.byClaim, r.reservations.notReady)
 		}
 	})
 }
 
-// prepareNow is a Prepare in this goroutine, where it can be cut off.
+// prepareNow runs Prepare on this goroutine, so that a simulated crash can be recovered.
 func (r *rig) prepareNow(ctx context.Context, c *resourceapi.ResourceClaim) error {
 	var fresh *resourceapi.ResourceClaim
 	r.api.set(func() { fresh = r.api.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}].DeepCopy() })
@@ -146,14 +146,14 @@ func (m *model) prepare(_ *rig, c *resourceapi.ResourceClaim, call func() error)
 		delete(m.unsure, c.UID)
 		return
 	}
-	if m.prepared[c.UID] { // half freed before, and it could not be finished
+	if m.prepared[c.UID] { // an earlier partial release could not be completed
 		delete(m.prepared, c.UID)
 		m.unsure[c.UID] = true
 	}
 }
 
 func (m *model) unprepare(r *rig, c *resourceapi.ResourceClaim, call func() error) {
-	// The kubelet frees what belongs to a pod that ends, and has a new one prepared anew.
+	// The kubelet unprepares for an ending pod and prepares again for a new one.
 	r.api.set(func() { r.api.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}].Status.Devices = nil })
 	if m.prepared[c.UID] {
 		delete(m.prepared, c.UID)
@@ -187,7 +187,7 @@ func (m *model) check(rt *rapid.T, r *rig, before map[string]int32) {
 	holders := map[string]types.UID{}
 	for _, a := range r.rows.Allocations() {
 		if other, twice := holders[a.DeviceName]; twice {
-			rt.Fatalf("device %s is prepared for %s and %s", a.DeviceName, other, a.ClaimUID) // I1
+			rt.Fatalf("device %s is prepared for %s and %s", a.DeviceName, other, a.ClaimUID)
 		}
 		holders[a.DeviceName] = a.ClaimUID
 		if !m.prepared[a.ClaimUID] && !m.unsure[a.ClaimUID] {
@@ -201,7 +201,7 @@ func (m *model) check(rt *rapid.T, r *rig, before map[string]int32) {
 	}
 }
 
-// fault is why a device that is to be ready is not, as the pod is told.
+// fault returns the error that blocks the claim's pod.
 func (m *model) fault(r *rig, name string) error {
 	for _, a := range r.rows.OfDevice(name) {
 		if err := r.Ready(a.PodUID); err != nil {

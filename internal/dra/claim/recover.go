@@ -6,7 +6,6 @@ package claim
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -16,41 +15,41 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// Recover makes of records and statuses what was prepared before this start: rows, and devices that
-// are set up. What cannot be mended now is tried again by Run, also all that needs an API server
-// that is away; the error is about the records as a whole, and then it may be called again.
+// Recover rebuilds the allocation rows and device settings from records and claim statuses. Run
+// retries failures of single claims and of the API server. An error means that the journal could not
+// be processed; call Recover again.
 func (c *Claims) Recover(ctx context.Context) error {
 	keys, err := c.records.Keys()
 	if err != nil {
 		return fmt.Errorf("recover claims: %w", err)
 	}
-	// The devices of an older boot whose claims may have given them to one another: the last one
-	// to ask has it, and older records count for nothing.
-	older := map[use]journal.Key{}
+	// After a power loss, several records can list one device. The newest record wins.
+	older := map[deviceUse]journal.Key{}
 	for _, key := range c.byTime(keys) {
 		if err := c.recoverRecord(ctx, key, older); err != nil {
-			c.cfg.Log.ErrorContext(ctx, "claim cannot be recovered, the others are", "claim_uid", key, "error", err)
+			c.cfg.Log.ErrorContext(ctx, "cannot recover claim; continuing with the others", "claim_uid", key, "error", err)
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("recover claims: %w", ctx.Err())
 		}
 	}
 	if c.cfg.Driver != "" {
-		c.first(c.cfg.Driver) // and not once more when it registers
-		within, cancel := context.WithTimeout(ctx, listTime)
+		c.markSynced(c.cfg.Driver) // so that Plugin does not sync again
+		limited, cancel := context.WithTimeout(ctx, listTimeout)
 		defer cancel()
-		if err := c.look(within, c.cfg.Driver); err != nil {
-			c.cfg.Log.WarnContext(ctx, "claims of the node's pods are not known, they are looked for again", "error", err)
-			c.addLook(c.cfg.Driver, firstPause)
+		if err := c.syncClaims(limited, c.cfg.Driver); err != nil {
+			c.cfg.Log.WarnContext(ctx, "cannot read the claims of the node's pods; retrying", "error", err)
+			c.scheduleSync(c.cfg.Driver, firstPause)
 		}
 	}
 	c.cfg.Store.Restored()
 	return nil
 }
 
-// byTime sorts records, the newest first; those that cannot be read come last.
+// byTime sorts records newest first, with unreadable ones last.
 func (c *Claims) byTime(keys []journal.Key) []journal.Key {
 	times := map[journal.Key]int64{}
 	for _, key := range keys {
@@ -62,8 +61,8 @@ func (c *Claims) byTime(keys []journal.Key) []journal.Key {
 	return keys
 }
 
-func (c *Claims) recoverRecord(ctx context.Context, key journal.Key, held map[use]journal.Key) error {
-	ctx, cancel := context.WithTimeout(ctx, setupTime)
+func (c *Claims) recoverRecord(ctx context.Context, key journal.Key, held map[deviceUse]journal.Key) error {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
 	uid := types.UID(key)
 	rec, l, err := c.acquire(ctx, uid)
@@ -71,25 +70,25 @@ func (c *Claims) recoverRecord(ctx context.Context, key journal.Key, held map[us
 		c.readLater(key, err)
 		return err
 	}
-	defer rec.Close() //nolint:errcheck // what counts is on the disk
+	defer rec.Close() //nolint:errcheck // the writes have been checked
 	if l.phase == none {
-		c.book.release(uid)
-		return nil // a placeholder, or a record of which nothing is known
+		c.reservations.release(uid)
+		return nil // an empty or unsalvageable record
 	}
-	if err := c.superseded(rec, &l, held); err != nil {
+	if err := c.dropSuperseded(rec, &l, held); err != nil {
 		c.readLater(key, err)
 		return err
 	}
 	switch {
 	case l.phase == releasing:
-		c.freeing(l.body) // before there are rows
+		c.markReleasing(l.body) // before the rows become visible
 		c.putRows(remaining(l))
 		return c.undo(ctx, rec, l)
-	case l.phase == begun && l.boot && !l.body.Kept:
+	case l.phase == preparing && l.sameBoot && !l.body.Kept:
 		return c.undo(ctx, rec, l)
-	case l.phase == ready && l.boot:
+	case l.phase == ready && l.sameBoot:
 		c.putRows(l)
-		return c.mend(ctx, l) // and once more before a pod gets them
+		return c.repair(ctx, l) // the hand-over checks again
 	}
 	if _, err := c.setUpAgain(ctx, rec, l); err != nil {
 		c.notReady(l, err)
@@ -97,33 +96,32 @@ func (c *Claims) recoverRecord(ctx context.Context, key journal.Key, held map[us
 	return nil
 }
 
-// readLater keeps the pod of a record that cannot be had from starting without its devices, and has
-// the record looked at again: another process has it still, say, or the disk does not answer.
+// readLater retries a record that is locked or unreadable, and blocks its pod meanwhile.
 func (c *Claims) readLater(key journal.Key, err error) {
 	uid := types.UID(key)
-	pod, unknown := journal.PodUID(filepath.Join(c.cfg.StateDir, record.Devices), key)
+	pod, unknown := journal.PodUID(filepath.Join(c.cfg.StateDir, statedir.Devices), key)
 	if unknown != nil || pod == "" {
-		c.cfg.Log.Error("pod of a claim whose record cannot be had is not known, and not kept waiting", "claim_uid", uid, "error", unknown)
+		c.cfg.Log.Error("cannot read pod UID from claim record; the pod may start without its devices", "claim_uid", uid, "error", unknown)
 	} else {
-		c.book.setUnread(uid, types.UID(pod), fmt.Errorf("what was prepared for the pod is not known yet: %w", err))
+		c.reservations.setUnread(uid, types.UID(pod), fmt.Errorf("cannot read the pod's prepared devices yet: %w", err))
 	}
 	c.local.add("read "+string(uid), firstPause, func(ctx context.Context) error {
-		return c.recoverRecord(ctx, key, c.book.held(uid, c.cfg.Store.Allocations()))
+		return c.recoverRecord(ctx, key, c.reservations.held(uid, c.cfg.Store.Allocations()))
 	})
 }
 
-// superseded leaves out what a newer record has: a phase that was not on the disk when the power
-// went said that the device had been freed. It is written now: what is left is perhaps tried again, by the record.
-func (c *Claims) superseded(rec *journal.Record, l *life, held map[use]journal.Key) error {
+// dropSuperseded removes devices that a newer record holds. Their "undone" phase was lost in a power
+// failure. It is written now because retries read the record again.
+func (c *Claims) dropSuperseded(rec *journal.Record, l *claimState, held map[deviceUse]journal.Key) error {
 	key := rec.Key()
 	for i, d := range l.body.Devices {
-		what := use{device: d.Name, share: d.ShareID}
-		if l.phase == releasing && l.boot && !l.touched[i] {
+		what := deviceUse{device: d.Name, share: d.ShareID}
+		if l.phase == releasing && l.sameBoot && !l.touched[i] {
 			continue
 		}
 		if newer, ok := held[what]; ok && newer != key {
-			c.cfg.Log.Warn("device is another claim's by now", "claim", nameOf(l.body).String(), "device", d.Name, "holder_uid", newer)
-			if err := record.Note(rec, journal.Phase{Phase: journal.Undone, Item: i}); err != nil {
+			c.cfg.Log.Warn("device now belongs to another claim; removing it from the old record", "claim", nameOf(l.body).String(), "device", d.Name, "holder_uid", newer)
+			if err := record.AppendOnce(rec, journal.Phase{Phase: journal.Undone, Item: i}); err != nil {
 				return err
 			}
 			delete(l.touched, i)
@@ -135,8 +133,8 @@ func (c *Claims) superseded(rec *journal.Record, l *life, held map[use]journal.K
 	return nil
 }
 
-// remaining is a life without the devices that were freed.
-func remaining(l life) life {
+// remaining returns the state without the devices that have been freed.
+func remaining(l claimState) claimState {
 	left := l
 	left.body.Devices, left.prepared = nil, nil
 	for i, d := range l.body.Devices {
@@ -150,10 +148,10 @@ func remaining(l life) life {
 	return left
 }
 
-// setUpAgain does once more what the kubelet believes done. After a reboot the devices are what
-// they were before anything: that is looked at and recorded first.
-func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l life) (life, error) {
-	p := planned{body: l.body}
+// setUpAgain repeats the setup of a claim that the kubelet may consider prepared. After a reboot it
+// first records the devices' original state again.
+func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimState) (claimState, error) {
+	p := claimPlan{body: l.body}
 	p.body.Kept = true
 	for i, d := range p.body.Devices {
 		_, dev, err := c.restore(d, d.Dev)
@@ -161,12 +159,12 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l life) (l
 			return l, err
 		}
 		p.devices = append(p.devices, dev)
-		if l.boot {
+		if l.sameBoot {
 			continue
 		}
 		p.body.Devices[i].Saved = nil
 	}
-	if !l.boot {
+	if !l.sameBoot {
 		if err := c.inspect(&p); err != nil {
 			return l, err
 		}
@@ -177,40 +175,40 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l life) (l
 	if err := c.setUpAll(ctx, rec, p.body, p.devices); err != nil {
 		return l, err
 	}
-	l, err := lifeOf(rec.State(), c.cfg.Boot)
+	l, err := decodeState(rec.State(), c.cfg.Boot)
 	if err != nil {
 		return l, err
 	}
 	c.putRows(l)
-	c.book.setFault(types.UID(l.body.UID), nil)
-	c.writeLater(nameOf(l.body), types.UID(l.body.UID), firstPause) // who looked at the status saw it half set up
-	c.cfg.Log.InfoContext(ctx, "claim is set up again", "claim", nameOf(l.body).String(), "claim_uid", l.body.UID, "reboot", p.body.Kept)
+	c.reservations.setNotReady(types.UID(l.body.UID), nil)
+	c.writeLater(nameOf(l.body), types.UID(l.body.UID), firstPause) // status writes were skipped during the setup
+	c.cfg.Log.InfoContext(ctx, "repeated the setup of a prepared claim", "claim", nameOf(l.body).String(), "claim_uid", l.body.UID, "reboot", p.body.Kept)
 	return l, nil
 }
 
-// notReady keeps the devices of a claim that the kubelet believes prepared, and that could not be
-// set up yet: nobody else gets them, Ready tells, and Run tries again.
-func (c *Claims) notReady(l life, err error) {
+// notReady handles a failed setUpAgain: the claim keeps its devices, Ready rejects its pod, and Run
+// retries.
+func (c *Claims) notReady(l claimState, err error) {
 	uid := types.UID(l.body.UID)
-	err = fmt.Errorf("claim %s is not set up since the node has started: %w", nameOf(l.body), err)
-	c.book.setFault(uid, err)
+	err = fmt.Errorf("cannot set up claim %s again after a restart: %w", nameOf(l.body), err)
+	c.reservations.setNotReady(uid, err)
 	c.putRows(l)
-	c.cfg.Log.Warn("claim is not set up yet", "claim", nameOf(l.body).String(), "claim_uid", uid, "error", err)
+	c.cfg.Log.Warn("claim setup failed; retrying", "claim", nameOf(l.body).String(), "claim_uid", uid, "error", err)
 	c.event(nameOf(l.body), uid, corev1.EventTypeWarning, "NotSetUp", err.Error())
 	c.local.add(setupKey(uid), firstPause, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, setupTime)
+		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 		defer cancel()
 		rec, l, err := c.acquire(ctx, uid)
 		if err != nil {
 			return err
 		}
-		defer rec.Close() //nolint:errcheck // what counts is on the disk
-		if l.phase == none || l.phase == releasing || l.phase == ready && l.boot {
+		defer rec.Close() //nolint:errcheck // the writes have been checked
+		if l.phase == none || l.phase == releasing || l.phase == ready && l.sameBoot {
 			return nil
 		}
 		_, err = c.setUpAgain(ctx, rec, l)
 		if err != nil {
-			c.book.setFault(uid, errors.Join(errors.New("claim "+nameOf(l.body).String()+" is not set up since the node has started"), err))
+			c.reservations.setNotReady(uid, fmt.Errorf("cannot set up claim %s again after a restart: %w", nameOf(l.body), err))
 		}
 		return err
 	})

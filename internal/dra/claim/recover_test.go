@@ -18,14 +18,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// crash is what a step panics with when the process is to end there.
+// crash is the panic value that simulates process death.
 type crash struct{}
 
-// crashing runs f, which ends at the n-th step (0 is the first), and says whether it came that far.
+// crashing runs f with a crash at step n, counted from 0, and reports whether it was reached.
 func (r *rig) crashing(n int, f func()) (ended bool) {
 	step := func(string) {
 		if n == 0 {
@@ -47,7 +48,7 @@ func (r *rig) crashing(n int, f func()) (ended bool) {
 	return false
 }
 
-// T-20: wherever a Prepare ends, the next one is as the first, and an Unprepare leaves nothing.
+// After a crash at any step, Prepare can be repeated and Unprepare leaves nothing behind.
 func TestCrashAtEveryStepOfPrepare(t *testing.T) {
 	claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":1001}`, "net1": `{"vlan":1002}`}, 0, 1)
 	steps := 0
@@ -86,7 +87,7 @@ func TestCrashAtEveryStepOfPrepare(t *testing.T) {
 	}
 }
 
-// Wherever an Unprepare ends, the next start or call ends it.
+// Recovery or the next call completes an interrupted Unprepare.
 func TestCrashAtEveryStepOfUnprepare(t *testing.T) {
 	claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":1001}`, "net1": `{"vlan":1002}`}, 0, 1)
 	for steps := 0; ; steps++ {
@@ -97,7 +98,7 @@ func TestCrashAtEveryStepOfUnprepare(t *testing.T) {
 		r.api.end(claim)
 		ended := r.crashing(steps, func() { _, _ = r.Claims.unprepare(t.Context(), claim.UID) })
 		r.start(t)
-		r.clean(t) // by the start alone
+		r.clean(t) // by recovery alone
 		if err := r.unprepare(t, claim); err != nil {
 			t.Errorf("step %d: %v", steps, err)
 		}
@@ -110,9 +111,9 @@ func TestCrashAtEveryStepOfUnprepare(t *testing.T) {
 	}
 }
 
-func TestRestart(t *testing.T) { // T-21
+func TestRestart(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	before, setups := r.rows.Allocations(), r.hw.count("setup")
@@ -134,19 +135,18 @@ func TestRestart(t *testing.T) { // T-21
 	r.clean(t)
 }
 
-// A status that a crash has kept from being written is written after the next start.
 func TestRestartWritesTheStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		claim := t22()
+		claim := basicClaim()
 		r.api.add(claim)
 		r.api.set(func() { r.api.err = errors.New("away") })
 		r.mustPrepare(t, claim)
-		r.start(t) // the API is away at the start, too
+		r.start(t) // the API server is also down during recovery
 		if len(r.rows.Allocations()) != 1 {
 			t.Fatal("no row")
 		}
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Minute)
 		r.api.set(func() { r.api.err = nil })
 		wait(3 * lastPause)
@@ -157,11 +157,11 @@ func TestRestartWritesTheStatus(t *testing.T) {
 	})
 }
 
-// After a reboot the kubelet does not call again, and the kernel has forgotten.
+// Recovery reapplies the settings that a reboot lost.
 func TestReboot(t *testing.T) {
 	r := newRig(t)
 	r.hw.vlan[vfName(0)] = 77 // by an administrator
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	r.boot = "boot-2"
@@ -177,19 +177,19 @@ func TestReboot(t *testing.T) {
 	if err := r.unprepare(t, claim); err != nil {
 		t.Fatal(err)
 	}
-	r.clean(t) // what was before the reboot is not put back: nobody has set it since
+	r.clean(t) // the VLAN from before the reboot is not restored
 }
 
-// A device that is late after a reboot is waited for, and the pod is told meanwhile.
+// The pod is blocked until its device appears.
 func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		claim := t22()
+		claim := basicClaim()
 		r.api.add(claim)
 		r.mustPrepare(t, claim)
 		r.boot = "boot-2"
 		clear(r.hw.vlan)
-		for _, call := range []string{"inspect", "setup"} { // in two starts
+		for _, call := range []string{"inspect", "setup"} { // across two restarts
 			r.hw.set(func() { clear(r.hw.fault); r.hw.fault[call+" "+vfName(0)] = errors.New("no VF yet") })
 			r.start(t)
 			if err := r.Ready("uid-p1"); err == nil || !strings.Contains(err.Error(), "no VF yet") {
@@ -204,7 +204,7 @@ func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 				t.Errorf("%s: the device is given to another claim", call)
 			}
 		}
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(10 * time.Second)
 		r.hw.set(func() { clear(r.hw.fault) })
 		wait(2 * lastPause)
@@ -219,7 +219,7 @@ func TestRebootBeforeTheDeviceIsThere(t *testing.T) {
 	})
 }
 
-// What is tried again for days, setting up after a reboot or freeing, does not make its record grow.
+// Endless setup and release retries must not grow the record.
 func TestRecordDoesNotGrow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -227,7 +227,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		r.api.add(claim)
 		r.mustPrepare(t, claim)
 		size := func() int64 {
-			info, err := os.Stat(filepath.Join(r.dir, record.Devices, "uid-c1.jsonl"))
+			info, err := os.Stat(filepath.Join(r.dir, statedir.Devices, "uid-c1.jsonl"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -239,14 +239,14 @@ func TestRecordDoesNotGrow(t *testing.T) {
 			before, calls := size(), r.hw.count(call)
 			wait(time.Hour)
 			if after, again := size(), r.hw.count(call)-calls; after != before || again < 30 {
-				t.Errorf("%s: %d bytes more of %d by %d calls", call, after-before, before, again)
+				t.Errorf("%s: record grew by %d bytes from %d in %d calls", call, after-before, before, again)
 			}
 		}
 		r.boot = "boot-2"
 		clear(r.hw.vlan)
 		r.hw.set(func() { r.hw.fault["setup "+vfName(1)] = errors.New("no VF yet") })
 		r.start(t)
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		tried("setup")
 		r.hw.set(func() { clear(r.hw.fault) })
 		wait(2 * lastPause)
@@ -255,7 +255,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 		}
 		r.hw.set(func() { r.hw.fault["free "+vfName(0)] = errors.New("PF is gone") })
 		if err := r.unprepare(t, claim); err == nil {
-			t.Error("it is freed")
+			t.Error("Unprepare succeeded despite the fault")
 		}
 		tried("free")
 		r.hw.set(func() { r.hw.fault["return uid-c1"] = errors.New("still there") })
@@ -268,11 +268,10 @@ func TestRecordDoesNotGrow(t *testing.T) {
 	})
 }
 
-// A power loss may take the line that says that a device was freed; the claim that got it since
-// has it.
+// If a power loss drops an "undone" phase, the newer claim keeps the device.
 func TestPowerLossBetweenTwoClaims(t *testing.T) {
 	r := newRig(t)
-	first, second := t22(), newClaim("c2", "p2", map[string]string{"net0": `{"vlan":9}`}, 0)
+	first, second := basicClaim(), newClaim("c2", "p2", map[string]string{"net0": `{"vlan":9}`}, 0)
 	r.api.add(first, second)
 	r.mustPrepare(t, first)
 	path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")
@@ -305,7 +304,7 @@ func TestCorruptRecord(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			bad, good := t22(), newClaim("c2", "p2", nil, 1)
+			bad, good := basicClaim(), newClaim("c2", "p2", nil, 1)
 			r.api.add(bad, good)
 			r.mustPrepare(t, bad, good)
 			path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")
@@ -317,7 +316,7 @@ func TestCorruptRecord(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.start(t)
-			// By what is readable of the record, else by the claim's status.
+			// Recovered from the readable part of the record, or else from the claim status.
 			if rows := r.rows.Allocations(); len(rows) != 2 {
 				t.Errorf("rows: %v", rows)
 			}
@@ -333,17 +332,17 @@ func TestCorruptRecord(t *testing.T) {
 	}
 }
 
-// A corrupt record of a claim that was half freed is one still: what was freed is another claim's by now, and is
-// not freed once more, by this process or, when it is killed at once, the next.
+// A salvaged record remembers which devices were freed, even across a crash. They may belong to
+// another claim now.
 func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 	r := newRig(t)
 	half := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":5}`, "net1": `{"vlan":6}`}, 0, 1)
 	next := newClaim("c2", "p2", map[string]string{"net0": `{"vlan":9}`}, 1)
 	r.api.add(half, next)
 	r.mustPrepare(t, half)
-	r.hw.set(func() { r.hw.fault["free "+vfName(0)] = errors.New("no such luck") })
+	r.hw.set(func() { r.hw.fault["free "+vfName(0)] = errors.New("injected fault") })
 	if err := r.unprepare(t, half); err == nil {
-		t.Fatal("it is freed")
+		t.Fatal("Unprepare succeeded despite the fault")
 	}
 	r.mustPrepare(t, next)
 	path := filepath.Join(r.dir, "devices", "uid-c1.jsonl")
@@ -380,41 +379,40 @@ func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 	r.clean(t)
 }
 
-// A record that is read late, when another claim has its device, frees it at no try.
+// A record that is read late never frees a device that another claim has taken.
 func TestSupersededIsTriedAgain(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	_ = r.Close()
 	r.open(t)
-	r.hw.set(func() { r.hw.fault["return uid-c1"] = errors.New("no such luck") })
-	held := map[use]journal.Key{{device: vfName(0)}: "uid-c2"}
+	r.hw.set(func() { r.hw.fault["return uid-c1"] = errors.New("injected fault") })
+	held := map[deviceUse]journal.Key{{device: vfName(0)}: "uid-c2"}
 	if err := r.recoverRecord(t.Context(), "uid-c1", held); err == nil {
-		t.Fatal("it is freed")
+		t.Fatal("Unprepare succeeded despite the fault")
 	}
 	r.hw.set(func() { clear(r.hw.fault) })
 	if err := r.releaseAgain(t.Context(), "uid-c1"); err != nil {
 		t.Fatal(err)
 	}
 	if n := r.hw.count("free"); n != 0 {
-		t.Errorf("what another claim has is freed %d times", n)
+		t.Errorf("another claim's device was freed %d times", n)
 	}
 	if keys, err := r.records.Keys(); err != nil || len(keys) != 0 {
 		t.Errorf("records: %v, %v", keys, err)
 	}
 }
 
-// A record that cannot be had at the start keeps its pod waiting, and no other one, and is read as
-// soon as it can be.
+// A locked record blocks only its own pod, until it becomes readable.
 func TestRecoverUnreadRecord(t *testing.T) {
 	r := newRig(t)
-	claim := t22()
+	claim := basicClaim()
 	r.api.add(claim)
 	r.mustPrepare(t, claim)
 	_ = r.Close()
 	r.open(t)
-	// Its lock stays with the open file, as of another process.
+	// The lock belongs to the open file, as if another process held it.
 	file, err := os.Open(r.records.Path(journal.Key(claim.UID)))
 	if err != nil {
 		t.Fatal(err)
@@ -424,10 +422,10 @@ func TestRecoverUnreadRecord(t *testing.T) {
 	}
 	busy, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := r.recoverRecord(busy, journal.Key(claim.UID), map[use]journal.Key{}); err == nil {
-		t.Fatal("the record was had")
+	if err := r.recoverRecord(busy, journal.Key(claim.UID), map[deviceUse]journal.Key{}); err == nil {
+		t.Fatal("the locked record was read")
 	}
-	if err := r.Ready("uid-p1"); err == nil || !strings.Contains(err.Error(), "not known yet") {
+	if err := r.Ready("uid-p1"); err == nil || !strings.Contains(err.Error(), "cannot read the pod's prepared devices yet") {
 		t.Errorf("its pod: %v", err)
 	}
 	if err := r.Ready("uid-p2"); err != nil {
@@ -439,23 +437,18 @@ func TestRecoverUnreadRecord(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- r.Run(ctx) }()
-	for late := time.Now().Add(30 * time.Second); r.Ready("uid-p1") != nil || len(r.rows.OfClaim(claim.UID)) != 1; {
-		if time.Now().After(late) {
-			t.Fatalf("ready: %v, rows %v", r.Ready("uid-p1"), r.rows.Allocations())
-		}
-		<-time.After(10 * time.Millisecond)
-	}
+	eventually.True(t, "the record to be read", func() bool { return r.Ready("uid-p1") == nil && len(r.rows.OfClaim(claim.UID)) == 1 })
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
-// A claim that could only be set up some time after a reboot has its status right as well.
+// A delayed setup after a reboot also updates the status.
 func TestStatusOfLateSetUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		claim := t22()
+		claim := basicClaim()
 		r.api.add(claim)
 		r.mustPrepare(t, claim)
 		r.api.set(func() { r.api.claims[types.NamespacedName{Namespace: "default", Name: "c1"}].Status.Devices = nil })
@@ -463,7 +456,7 @@ func TestStatusOfLateSetUp(t *testing.T) {
 		r.hw.fault["setup "+vfName(0)] = errors.New("the PF is not there yet")
 		r.start(t)
 		r.hw.set(func() { clear(r.hw.fault) })
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
+		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(lastPause)
 		synctest.Wait()
 		if got := r.api.devices(claim); len(got) != 1 {

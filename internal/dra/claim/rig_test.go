@@ -39,15 +39,14 @@ const (
 	driver = "networkdriver.cilium.io"
 )
 
-// hardware is what outlives the agent: VLANs of VFs by device, and where their links are. It is the
-// manager of those VFs and the hand-over as well.
+// hardware is a fake device manager and hand-over whose state survives agent restarts.
 type hardware struct {
 	mu    sync.Mutex
 	vlan  map[string]int32
 	pod   map[string]string // by device: the claim whose pod has its link
 	fault map[string]error  // by "call device"
 	calls map[string]int    // by call
-	// step is called before and after everything that touches something. It may panic.
+	// step is called before and after each side effect. It may panic.
 	step func(what string)
 }
 
@@ -171,14 +170,14 @@ func (h *hardware) Link(_ kernel.Namespace, dev device.Device, _ device.Saved) (
 
 func mac(i int) net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, byte(i)} }
 
-func (h *hardware) Home(dev device.Device, _ device.Saved) kernel.LinkState {
+func (h *hardware) HostState(dev device.Device, _ device.Saved) kernel.LinkState {
 	d := dev.(devicetest.Device)
 	return kernel.LinkState{Name: d.KernelIfaceName, MAC: mac(d.VFID)}
 }
 
 func (h *hardware) Nodes(device.Device) []string { return nil }
 
-// Return is the hand-over's.
+// Return implements returner.
 func (h *hardware) Return(_ context.Context, claimUID, _ string) error {
 	if err := h.call("return", claimUID); err != nil {
 		return err
@@ -194,7 +193,7 @@ func (h *hardware) Return(_ context.Context, claimUID, _ string) error {
 	return nil
 }
 
-// cluster is the API, and what was told to users.
+// cluster is a fake API server and event sink.
 type cluster struct {
 	mu      sync.Mutex
 	claims  map[types.NamespacedName]*resourceapi.ResourceClaim
@@ -205,7 +204,7 @@ type cluster struct {
 	hang    bool
 	latency time.Duration
 	step    func(string)
-	told    []string
+	events  []string
 }
 
 func newCluster() *cluster {
@@ -285,13 +284,13 @@ func (a *cluster) OfNode(ctx context.Context) (claims []*resourceapi.ResourceCla
 func (a *cluster) Event(about corev1.ObjectReference, _, reason, message string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.told = append(a.told, about.Kind+" "+about.Name+": "+reason+": "+message)
+	a.events = append(a.events, about.Kind+" "+about.Name+": "+reason+": "+message)
 }
 
 func (a *cluster) texts() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return strings.Join(a.told, "\n")
+	return strings.Join(a.events, "\n")
 }
 
 func (a *cluster) set(f func()) {
@@ -300,7 +299,7 @@ func (a *cluster) set(f func()) {
 	f()
 }
 
-// add has the cluster know a claim, and its pod as one of the node's.
+// add stores claims and creates their pods on the node.
 func (a *cluster) add(claims ...*resourceapi.ResourceClaim) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -327,7 +326,7 @@ func (a *cluster) devices(c *resourceapi.ResourceClaim) []resourceapi.AllocatedD
 	return a.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}].DeepCopy().Status.Devices
 }
 
-// rig is an agent on a node. start is its restart.
+// rig is an agent with fake hardware. start restarts it.
 type rig struct {
 	*Claims
 	plugin *Plugin
@@ -375,7 +374,8 @@ func (r *rig) open(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = r.Close() })
+	claims := r.Claims
+	t.Cleanup(func() { _ = claims.Close() })
 }
 
 // newClaim makes an allocated claim c of pod p: each device is a request "net<i>" of pool sriov-pool.
@@ -408,14 +408,14 @@ func addConfig(c *resourceapi.ResourceClaim, source resourceapi.AllocationConfig
 	})
 }
 
-// t22 is the claim of T-22: VF 0 in VLAN 1001, called sriov0.
-func t22() *resourceapi.ResourceClaim {
+// basicClaim requests VF 0 in VLAN 1001 as sriov0.
+func basicClaim() *resourceapi.ResourceClaim {
 	return newClaim("c1", "p1", map[string]string{"net0": `{"vlan":1001,"podIfName":"sriov0"}`}, 0)
 }
 
 func rawExtension(text string) *runtime.RawExtension { return &runtime.RawExtension{Raw: []byte(text)} }
 
-// end has the claim's pod deleted, while its containers end.
+// end marks the claim's pod as terminating.
 func (a *cluster) end(c *resourceapi.ResourceClaim) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

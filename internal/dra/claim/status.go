@@ -21,8 +21,8 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 )
 
-// stored is the data of a status entry. Its keys are read in any case.
-type stored struct {
+// statusData is the data field of a status entry. The field names are the stored JSON keys.
+type statusData struct {
 	Manager string
 	Dev     json.RawMessage
 	Config  json.RawMessage
@@ -30,27 +30,27 @@ type stored struct {
 
 var errEmpty = errors.New("is missing or empty")
 
-// Texts of the one condition of an entry.
+// The Ready condition of a status entry.
 const (
 	conditionReady = "Ready"
 	messageReady   = "Device is ready"
 )
 
-// maxData is how many bytes of data the API takes.
+// maxData is the API server's size limit for the data field.
 const maxData = 10 << 10
 
-// entry is what a claim's status says of a device that was prepared.
+// entry builds the status entry of a prepared device.
 func entry(driver string, d record.Device, prepared record.Prepared, generation int64) (resourceapi.AllocatedDeviceStatus, error) {
 	config, err := json.Marshal(d.Config)
 	if err != nil {
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("encode the configuration of device %s: %w", d.Name, err)
 	}
-	data, err := json.Marshal(stored{Manager: d.Manager, Dev: prepared.Dev, Config: config})
+	data, err := json.Marshal(statusData{Manager: d.Manager, Dev: prepared.Dev, Config: config})
 	if err != nil {
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("encode device %s: %w", d.Name, err)
 	}
 	if len(data) > maxData {
-		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("device %s: %d bytes of data, the API takes %d", d.Name, len(data), maxData)
+		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("device %s: status data is %d bytes, the limit is %d", d.Name, len(data), maxData)
 	}
 	e := resourceapi.AllocatedDeviceStatus{
 		Driver: driver, Pool: d.Slice, Device: d.Name,
@@ -63,15 +63,15 @@ func entry(driver string, d record.Device, prepared record.Prepared, generation 
 	if d.ShareID != "" {
 		e.ShareID = &d.ShareID
 	}
-	// A device without a link, such as one for vfio, has no network data.
+	// VFIO devices have no link and therefore no network data.
 	if prepared.IfName != "" || prepared.MAC != "" {
 		e.NetworkData = &resourceapi.NetworkDeviceData{InterfaceName: prepared.IfName, HardwareAddress: prepared.MAC}
 	}
 	return e, nil
 }
 
-// merge puts entries into a claim's status and says whether that changed it. Entries of others, and
-// of devices that are not in the list, stay as they are and where they are.
+// merge adds or updates entries in a claim's status and reports whether it changed. Other entries keep
+// their content and position.
 func merge(claim *resourceapi.ResourceClaim, entries []resourceapi.AllocatedDeviceStatus) bool {
 	changed := false
 next:
@@ -100,8 +100,7 @@ func value(s *string) string {
 	return *s
 }
 
-// equal says whether two entries say the same, but for when. The generation is no matter: a claim's
-// spec is immutable, and what counts is that the device is ready.
+// equal compares entries, ignoring timestamps and the generation (a claim's spec is immutable).
 func equal(a, b resourceapi.AllocatedDeviceStatus) bool {
 	if len(a.Conditions) != len(b.Conditions) || !reflect.DeepEqual(a.NetworkData, b.NetworkData) {
 		return false
@@ -130,10 +129,10 @@ func sameJSON(a, b []byte) bool {
 	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
 }
 
-// readEntry reads what a driver stored of a device: this one, or one whose place it took. The
-// manager's name is read in any case, and a config need not be there.
+// readEntry decodes a status entry written by Weft or Cilium. The manager name is case-insensitive and
+// the config is optional.
 func readEntry(e resourceapi.AllocatedDeviceStatus) (device.ManagerType, json.RawMessage, v2alpha1.DeviceConfig, error) {
-	var s stored
+	var s statusData
 	fail := func(field string, err error) (device.ManagerType, json.RawMessage, v2alpha1.DeviceConfig, error) {
 		return "", nil, v2alpha1.DeviceConfig{}, fmt.Errorf("status entry of device %s: %s: %w", e.Device, field, err)
 	}

@@ -11,35 +11,35 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// unknown is a prepared device that no manager can read, as of a kind that only another driver has: its
-// row keeps it from others until the claim is freed, which leaves it as it is.
-type unknown struct {
+// unknownDevice is a prepared device that no manager can decode, such as a Cilium macvlan. Its row
+// reserves it until Unprepare, which leaves it unchanged.
+type unknownDevice struct {
 	name    string
 	manager device.ManagerType
 	data    json.RawMessage
 }
 
-var _ device.Device = unknown{}
+var _ device.Device = unknownDevice{}
 
-// Name is the allocation result's.
-func (u unknown) Name() string { return u.name }
+// Name implements device.Device.
+func (u unknownDevice) Name() string { return u.name }
 
-// Manager is who prepared it.
-func (u unknown) Manager() device.ManagerType { return u.manager }
+// Manager implements device.Device.
+func (u unknownDevice) Manager() device.ManagerType { return u.manager }
 
-// Attributes are none.
-func (u unknown) Attributes() device.Attributes { return nil }
+// Attributes implements device.Device.
+func (u unknownDevice) Attributes() device.Attributes { return nil }
 
-// Matches no filter.
-func (u unknown) Matches(*v2alpha1.DeviceFilter) bool { return false }
+// Matches implements device.Device.
+func (u unknownDevice) Matches(*v2alpha1.DeviceFilter) bool { return false }
 
-// Merge gives it as it is.
-func (u unknown) Merge(device.Device) device.Device { return u }
+// Merge implements device.Device.
+func (u unknownDevice) Merge(device.Device) device.Device { return u }
 
-// MarshalJSON gives what was stored.
-func (u unknown) MarshalJSON() ([]byte, error) { return u.data, nil }
+// MarshalJSON returns the stored JSON.
+func (u unknownDevice) MarshalJSON() ([]byte, error) { return u.data, nil }
 
-// Check refuses it.
-func (u unknown) Check(v2alpha1.DeviceConfig) error {
-	return fmt.Errorf("device %s: no manager can read it", u.name)
+// Check always fails.
+func (u unknownDevice) Check(v2alpha1.DeviceConfig) error {
+	return fmt.Errorf("device %s: no device manager supports it", u.name)
 }

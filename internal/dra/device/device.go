@@ -15,86 +15,84 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// ManagerType names a kind of device manager, as users write it.
+// ManagerType is a device manager's name in pool filters.
 type ManagerType string
 
-// The managers that there are.
+// The device managers.
 const (
 	SRIOV ManagerType = "sr-iov"
 	Dummy ManagerType = "dummy"
 )
 
-// Attributes are a device's attributes as a ResourceSlice has them. Names without a domain
-// belong to the driver's.
+// Attributes are ResourceSlice attributes. Unqualified names are in the driver's domain.
 type Attributes map[resourceapi.QualifiedName]resourceapi.DeviceAttribute
 
-// Device is one device as its manager sees it now. Its JSON is the Dev of a claim's status
-// entry, so that the manager can restore it.
+// Device is an immutable snapshot of one device. Its JSON is stored in records and claim statuses, and
+// decoded by Manager.RestoreDevice.
 type Device interface {
-	// Name is the name in the ResourceSlice, a DNS label, and the key of the inventory.
+	// Name is a DNS label that identifies the device in slices and the inventory.
 	Name() string
-	// Manager is who looks after it.
 	Manager() ManagerType
-	// Attributes are those of the device itself; pool and deviceManager are added by who publishes.
+	// Attributes excludes pool and deviceManager, which package publish adds.
 	Attributes() Attributes
-	// Matches says whether it passes every field of the filter but DeviceManagers.
+	// Matches applies every filter field except DeviceManagers.
 	Matches(filter *v2alpha1.DeviceFilter) bool
-	// Merge gives the device with what prepared knows and discovery cannot see now: the name of
-	// a link that is in a pod.
+	// Merge fills in fields that discovery cannot see while the link is in a pod.
 	Merge(prepared Device) Device
-	// Check says why it cannot be prepared with this configuration; waiting does not mend it.
+	// Check returns an error if the device cannot support the configuration.
 	Check(config v2alpha1.DeviceConfig) error
 }
 
-// Grouped is a Device that the kernel gives away only together with others.
+// Grouped is implemented by devices that can be in an IOMMU group.
 type Grouped interface {
-	// Group names what it is part of ("IOMMU group 7"), "" for nothing. whole says that a pod which has
-	// it must be the only one with devices of that group.
+	// Group returns a name such as "IOMMU group 7", or "". If whole is true, no other pod may use a
+	// device of the group.
 	Group() (name string, whole bool)
 }
 
-// Saved is what a manager must know to undo what Setup did: the values from before.
+// Saved is a device's state before Setup, in a format private to its manager.
 type Saved = json.RawMessage
 
-// Manager discovers one kind of device and prepares them. Its methods may be called from several
-// goroutines; callers see to it that one device is set up or freed by one caller at a time.
+// Manager discovers and prepares one kind of device. It must be safe for concurrent use; callers
+// serialize Setup and Free per device.
 type Manager interface {
 	Type() ManagerType
-	// Run calls publish with the whole inventory at once, and again whenever it changed, until
-	// ctx ends. Errors of one device or PF are reported and never end it.
+	// Run publishes the full inventory immediately and after each change, until ctx is done. A failing
+	// device or PF does not stop it.
 	Run(ctx context.Context, publish func([]Device)) error
-	// RestoreDevice reads a device's JSON, also that of a device which is not there now.
+	// RestoreDevice decodes a device's JSON. The device need not exist.
 	RestoreDevice(data json.RawMessage) (Device, error)
-	// Inspect reads what Setup would change, before anything is changed. Its answer is made durable
-	// before Setup is called, and every later call of that allocation is given the same answer.
+	// Inspect returns the state that Free must restore, and changes nothing. The result is journaled
+	// before Setup and passed to every later call for the allocation.
 	Inspect(dev Device, config v2alpha1.DeviceConfig) (Saved, error)
-	// Setup makes the device ready for a pod: idempotent, and right whatever an interrupted Setup
-	// left. The device that it gives is the prepared one.
+	// Setup configures the device and returns its new snapshot. It is idempotent and completes an
+	// interrupted Setup.
 	Setup(ctx context.Context, dev Device, config v2alpha1.DeviceConfig, saved Saved) (Device, error)
-	// Free undoes Setup, by what Inspect saved: idempotent, and right after any part of Setup. A
-	// device that no longer exists is freed.
+	// Free undoes a complete or partial Setup. It is idempotent and succeeds if the device no longer
+	// exists.
 	Free(ctx context.Context, dev Device, config v2alpha1.DeviceConfig, saved Saved) error
-	// Link finds the device's link in a network namespace: by what it is (PCI address, or ifindex),
-	// never by name alone. kernel.ErrNoLink: it is not there.
+	// Link finds the device's link in a namespace by identity, never by name alone. It returns
+	// kernel.ErrNoLink if the link is not there.
 	Link(ns kernel.Namespace, dev Device, saved Saved) (kernel.Link, error)
-	// Home is what the link is to be in the host's network namespace when no pod has it.
-	Home(dev Device, saved Saved) kernel.LinkState
-	// Nodes are the device files that a container needs (/dev/vfio/N): empty for links.
+	// HostState returns the state to restore when the link leaves a pod.
+	HostState(dev Device, saved Saved) kernel.LinkState
+	// Nodes returns the device nodes that containers need, such as /dev/vfio/N.
 	Nodes(dev Device) []string
 }
 
-// Mender is a Manager whose Setup others can undo behind its back, as who has a PF's VFs made anew.
-type Mender interface {
-	// Mend sets up again what the kernel no longer has as Setup left it, and writes nothing else. It
-	// is called before a pod is given the devices, so that it reads no more often than it must.
-	Mend(ctx context.Context, rows []Allocation) error
+// Repairer is a Manager whose settings can be lost, for example when an administrator recreates a PF's
+// VFs.
+type Repairer interface {
+	// Repair reapplies lost settings and writes nothing else. It runs before each hand-over and must
+	// be cheap.
+	Repair(ctx context.Context, rows []Allocation) error
 }
 
-// Mend has each of the managers that can mend look at its rows.
-func Mend(ctx context.Context, managers map[ManagerType]Manager, rows []Allocation) error {
-	var faults []error
+// Repair passes each Repairer its rows.
+func Repair(ctx context.Context, managers map[ManagerType]Manager, rows []Allocation) error {
+	var errs []error
 	for kind, m := range managers {
-		mender, ok := m.(Mender)
+		repairer, ok := m.(Repairer)
 		if !ok {
 			continue
 		}
@@ -105,23 +103,23 @@ func Mend(ctx context.Context, managers map[ManagerType]Manager, rows []Allocati
 			}
 		}
 		if len(own) > 0 {
-			faults = append(faults, mender.Mend(ctx, own))
+			errs = append(errs, repairer.Repair(ctx, own))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// ErrFreed says that a pod's devices are being taken back, or were: the pod has ended.
-var ErrFreed = errors.New("the pod's claimed devices are freed")
+// ErrFreed means that a pod has ended and its claims are being, or have been, unprepared.
+var ErrFreed = errors.New("the pod's claimed devices have been released")
 
-// Key names an allocation.
+// Key identifies an allocation.
 type Key struct {
-	Pool    string // the name that the user wrote
-	Name    string // the device's
+	Pool    string // as configured, without the node prefix
+	Name    string
 	ShareID string // "" unless the device is shared
 }
 
-// Allocation says that a device was prepared for a claim. Rows are never changed, only replaced.
+// Allocation records that a device is prepared for a claim. Rows are immutable.
 type Allocation struct {
 	DeviceName     string
 	Manager        ManagerType
@@ -132,9 +130,9 @@ type Allocation struct {
 	Config         v2alpha1.DeviceConfig
 	ShareID        string `json:",omitempty"`
 
-	// What follows is the node's own and not part of the table's dump.
-	Claim  types.NamespacedName `json:"-"` // of the claim
-	Driver string               `json:"-"` // whom the kubelet asked for it
+	// The remaining fields are omitted from the table dump.
+	Claim  types.NamespacedName `json:"-"`
+	Driver string               `json:"-"` // DRA driver name at the time of Prepare
 	Saved  Saved                `json:"-"`
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// refusing says no to every MAC address but the link's own, and joins what else it is told to.
+// refusing rejects any MAC change and can return an additional error.
 type refusing struct {
 	mac  net.HardwareAddr
 	also error

@@ -5,13 +5,12 @@ package device
 
 import "strings"
 
-// SlicePool is the name that a pool of a node has in ResourceSlices and allocation results. The
-// node is part of it because the allocator tells devices apart by driver, pool and device alone:
-// two nodes with pools and PCI addresses of one name must not be taken for one.
+// SlicePool returns a pool's name in ResourceSlices. It includes the node because the scheduler
+// identifies devices by driver, pool and name only, and nodes often have identical pools and PCI
+// addresses.
 func SlicePool(node, pool string) string { return node + "/" + pool }
 
-// UserPool is the inverse of SlicePool: the name that the user wrote, and whether slicePool is
-// one of this node's.
+// UserPool is the inverse of SlicePool. It returns false for a pool of another node.
 func UserPool(node, slicePool string) (string, bool) {
 	pool, ok := strings.CutPrefix(slicePool, node+"/")
 	return pool, ok && node != "" && pool != ""

@@ -17,7 +17,7 @@ func TestUserPool(t *testing.T) {
 		{"n1", device.SlicePool("n1", "sriov-pool"), "sriov-pool", true},
 		{"n1", "n1/a/b", "a/b", true},
 		{"n1", "n10/a", "", false},
-		{"n1", "sriov-pool", "", false}, // of a driver that does not name the node
+		{"n1", "sriov-pool", "", false}, // Cilium's pool names have no node prefix
 		{"n1", "n1", "", false},
 		{"n1", "n1/", "", false},
 		{"", "/a", "", false},

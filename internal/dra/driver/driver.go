@@ -22,17 +22,17 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Kind is a device manager, and how it takes its part of a configuration. Managers exist, and
-// restore and free devices, whether the configuration enables them or not.
+// Kind pairs a device manager with the function that configures it. Disabled managers still run, so
+// that they can release devices.
 type Kind struct {
 	Manager   device.Manager
 	Configure func(v2alpha1.DeviceManagerConfigs)
 }
 
-// Still gives what is left of the devices that claims have under other pools.
+// Still rechecks the claims that Config.Elsewhere found, and returns the devices they still hold.
 type Still = func(context.Context) (map[string]string, error)
 
-// Config says what a driver is made of.
+// Config holds the dependencies of a Driver.
 type Config struct {
 	Node       string
 	StateDir   string
@@ -41,19 +41,17 @@ type Config struct {
 	Kinds      []Kind
 	Store      *state.Store
 
-	// Plugin prepares claims for the driver of a name.
+	// Plugin returns the kubelet plugin for a driver name.
 	Plugin func(driver string) kubeletplugin.DRAPlugin
-	// Recover reads what was prepared before, and puts right what a crash left. It is called again,
-	// spaced, until it gives no error; what it has done by then counts.
+	// Recover restores prepared claims. It is retried with backoff until it succeeds.
 	Recover func(ctx context.Context) error
-	// Elsewhere gives the devices of this node that claims have under other pools, see
-	// publish.Config, and what looks at those claims again. It is asked at each start of a
-	// registration; still is asked for as long as there is one, spaced.
+	// Elsewhere returns the node's devices that are allocated under a previous driver's pools; see
+	// publish.Config. It runs once per registration, and still is polled while any remain.
 	Elsewhere func(ctx context.Context, driver string) (devices map[string]string, still Still, err error)
-	// SetStatus writes the conditions of a configuration. It is called again, spaced, while it
-	// gives an error.
+	// SetStatus writes a configuration's conditions. It is retried with backoff.
 	SetStatus func(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) error
-	// Observe is told of each look of the publisher; Registered of each change. Nil is fine.
+	// Observe receives each publisher result and Registered each registration change. Both are
+	// optional.
 	Observe    func(publish.Outcome)
 	Registered func(kubelet.Status)
 
@@ -62,24 +60,24 @@ type Config struct {
 
 // Driver is the network driver of a node.
 type Driver struct {
-	cfg    Config
-	wake   wake.Signal // what is wanted changed
-	unkept wake.Signal // and is not in the file yet
+	cfg   Config
+	wake  wake.Signal // the configuration changed
+	dirty wake.Signal // the configuration must be saved
 
 	mu            sync.Mutex
-	told          bool                                    // Configure was called
-	news          *v2alpha1.CiliumNetworkDriverNodeConfig // as the API has it; nil: there is none
-	invalid       error                                   // of news
-	force         *v2alpha1.CiliumNetworkDriverNodeConfigSpec
-	frontName     string                    // the driver that offers devices, or did last
+	configured    bool                                    // Configure was called
+	latest        *v2alpha1.CiliumNetworkDriverNodeConfig // from the API server; nil if absent
+	invalid       error                                   // validation error of latest
+	active        *v2alpha1.CiliumNetworkDriverNodeConfigSpec
+	activeName    string                    // see Name
 	registrations map[string]kubelet.Status // by driver
-	problems      map[string]error          // of managers, by what they concern
+	problems      map[string]error          // by subject; see Report
 	offered       []publish.Problem
 	recovering    error
 	status        wake.Signal // the status may have changed
 }
 
-// New makes a driver; nothing is touched before Run.
+// New returns a Driver that does nothing until Run.
 func New(cfg Config) *Driver {
 	if cfg.Observe == nil {
 		cfg.Observe = func(publish.Outcome) {}
@@ -88,38 +86,38 @@ func New(cfg Config) *Driver {
 		cfg.Registered = func(kubelet.Status) {}
 	}
 	return &Driver{
-		cfg: cfg, wake: wake.New(), unkept: wake.New(), status: wake.New(),
+		cfg: cfg, wake: wake.New(), dirty: wake.New(), status: wake.New(),
 		problems: map[string]error{}, registrations: map[string]kubelet.Status{},
 	}
 }
 
 func (d *Driver) String() string { return "network driver" }
 
-// Configure says what the node's configuration is now; nil: there is none. It does not block, and
-// may be called before Run.
-func (d *Driver) Configure(news *v2alpha1.CiliumNetworkDriverNodeConfig) {
+// Configure sets the node's configuration; nil means it has none. It does not block and may be called
+// before Run.
+func (d *Driver) Configure(latest *v2alpha1.CiliumNetworkDriverNodeConfig) {
 	var spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec
 	var invalid error
-	if news != nil {
-		spec = news.Spec.DeepCopy()
+	if latest != nil {
+		spec = latest.Spec.DeepCopy()
 		spec.SetDefaults()
 		invalid = spec.ValidateFor(d.cfg.Node)
 	}
 	d.mu.Lock()
-	d.told, d.news, d.invalid = true, news, invalid
+	d.configured, d.latest, d.invalid = true, latest, invalid
 	if invalid == nil {
-		d.force = spec
+		d.active = spec
 	}
 	d.mu.Unlock()
 	if invalid != nil {
-		d.cfg.Log.Warn("configuration is invalid, the last good one stays in force", "config", news.Name, "generation", news.Generation, "error", invalid)
+		d.cfg.Log.Warn("node configuration is invalid; keeping the last valid one", "config", latest.Name, "generation", latest.Generation, "error", invalid)
 	}
 	d.wake.Raise()
-	d.unkept.Raise()
+	d.dirty.Raise()
 	d.status.Raise()
 }
 
-// Report says what is wrong with a thing of a manager, a PF for one; nil: nothing any more.
+// Report adds a problem with a subject, such as a PF, to the Ready condition. A nil error clears it.
 func (d *Driver) Report(subject string, err error) {
 	d.mu.Lock()
 	_, had := d.problems[subject]
@@ -134,21 +132,20 @@ func (d *Driver) Report(subject string, err error) {
 	}
 }
 
-// inForce is the spec that counts.
-func (d *Driver) inForce() *v2alpha1.CiliumNetworkDriverNodeConfigSpec {
+func (d *Driver) activeSpec() *v2alpha1.CiliumNetworkDriverNodeConfigSpec {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.force
+	return d.active
 }
 
-// Pauses between attempts at what an API server or a disk refused.
+// Backoff for API server and disk errors.
 const (
 	firstPause = time.Second
 	lastPause  = time.Minute
 )
 
-// insist calls f until it gives no error, and says whether that came before ctx ended.
-func insist(ctx context.Context, f func() error, failed func(error, time.Duration)) bool {
+// retry calls f with backoff until it succeeds. It returns false if ctx is done first.
+func retry(ctx context.Context, f func() error, failed func(error, time.Duration)) bool {
 	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, lastPause) {
 		err := f()
 		if err == nil {
@@ -191,28 +188,28 @@ func (d *Driver) recover(ctx context.Context) bool {
 		d.mu.Unlock()
 		d.status.Raise()
 	}
-	ok := insist(ctx, func() error { return d.cfg.Recover(ctx) }, func(err error, pause time.Duration) {
-		d.cfg.Log.Warn("what was prepared before is not known yet", "error", err, "next", pause)
-		set(fmt.Errorf("recover what was prepared before: %w", err))
+	ok := retry(ctx, func() error { return d.cfg.Recover(ctx) }, func(err error, pause time.Duration) {
+		d.cfg.Log.Warn("cannot recover prepared claims; retrying", "error", err, "next", pause)
+		set(fmt.Errorf("recover prepared claims: %w", err))
 	})
 	set(nil)
 	return ok
 }
 
-// manage runs one manager for as long as the driver runs.
+// manage runs a device manager and restarts it on error.
 func (d *Driver) manage(ctx context.Context, k Kind) {
 	kind := k.Manager.Type()
 	report := d.cfg.Store.OnDevices(kind)
-	insist(ctx, func() error { return k.Manager.Run(ctx, report) }, func(err error, pause time.Duration) {
-		d.cfg.Log.Error("device manager ended", "manager", kind, "error", err, "next", pause)
+	retry(ctx, func() error { return k.Manager.Run(ctx, report) }, func(err error, pause time.Duration) {
+		d.cfg.Log.Error("device manager failed; restarting it", "manager", kind, "error", err, "next", pause)
 		d.Report("manager "+string(kind), err)
 	})
 }
 
-// configureKinds hands each manager its part of the spec in force.
+// configureKinds passes the active configuration to each manager.
 func (d *Driver) configureKinds() {
 	var part v2alpha1.DeviceManagerConfigs
-	if spec := d.inForce(); spec != nil && spec.DeviceManagerConfigs != nil {
+	if spec := d.activeSpec(); spec != nil && spec.DeviceManagerConfigs != nil {
 		part = *spec.DeviceManagerConfigs
 	}
 	for _, k := range d.cfg.Kinds {

@@ -15,7 +15,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -33,13 +32,14 @@ import (
 	"github.com/weftnet/weft/internal/dra/driver"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 	"github.com/weftnet/weft/internal/dra/state"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("k8s.io/klog/v2.(*flushDaemon).run.func1"))
 }
 
-// manager offers as many dummies as it is told to.
+// manager publishes the configured number of fake devices.
 type manager struct {
 	device.Manager // the rest is not called
 
@@ -100,8 +100,8 @@ type rig struct {
 	recover    error
 	recovered  int
 	elsewhere  error
-	gone       bool // the claim that has dummy1 under another pool
-	asked      int  // whether it is gone
+	gone       bool // the claim on dummy1 under another pool was deleted
+	asked      int  // number of polls for that claim
 }
 
 const node = "n1"
@@ -127,7 +127,7 @@ func (r *rig) version(minor string) {
 	r.client.Discovery().(*fakediscovery.FakeDiscovery).FakedServerVersion = &version.Info{Major: "1", Minor: minor, GitVersion: "v1." + minor}
 }
 
-// run starts a driver with the state that is there; stop ends it.
+// run starts a driver on the existing state directory.
 func (r *rig) run() {
 	r.t.Helper()
 	store, err := state.New(slog.New(slog.DiscardHandler), device.Dummy)
@@ -179,7 +179,7 @@ func (r *rig) run() {
 	r.t.Cleanup(r.stop)
 }
 
-// config is a configuration with that many dummies in one pool.
+// config returns a configuration with count dummy devices.
 func config(generation int64, driverName string, count int, pools ...string) *v2alpha1.CiliumNetworkDriverNodeConfig {
 	c := &v2alpha1.CiliumNetworkDriverNodeConfig{
 		ObjectMeta: metav1.ObjectMeta{Name: node, UID: types.UID("config"), Generation: generation},
@@ -194,25 +194,21 @@ func config(generation int64, driverName string, count int, pools ...string) *v2
 	return c
 }
 
-// eventually waits until got says want.
-func eventually[T any](t *testing.T, what string, got func() T, want func(T) bool) {
+// waitFor polls got until want accepts the value.
+func waitFor[T any](t *testing.T, what string, got func() T, want func(T) bool) {
 	t.Helper()
-	for late := time.Now().Add(30 * time.Second); ; {
-		v := got()
-		if want(v) {
-			return
+	eventually.NoError(t, what, func() error {
+		if v := got(); !want(v) {
+			return fmt.Errorf("got %v", v)
 		}
-		if time.Now().After(late) {
-			t.Fatalf("%s is %v", what, v)
-		}
-		<-time.After(3 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // offered waits until the API has these devices of these pools: "driver n1/pool: dummy0".
 func (r *rig) offered(want ...string) {
 	r.t.Helper()
-	eventually(r.t, "what is offered", func() (all []string) {
+	waitFor(r.t, "what is offered", func() (all []string) {
 		list, err := r.client.ResourceV1().ResourceSlices().List(r.t.Context(), metav1.ListOptions{})
 		if err != nil {
 			r.t.Fatal(err)
@@ -232,7 +228,7 @@ func (r *rig) offered(want ...string) {
 // condition waits until a condition has a status and reason and its message holds a text.
 func (r *rig) condition(kind string, status metav1.ConditionStatus, reason, text string) {
 	r.t.Helper()
-	eventually(r.t, "condition "+kind, func() metav1.Condition {
+	waitFor(r.t, "condition "+kind, func() metav1.Condition {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, c := range r.conditions {
@@ -246,14 +242,15 @@ func (r *rig) condition(kind string, status metav1.ConditionStatus, reason, text
 	})
 }
 
-// T-57: what the configuration says holds without a restart.
+// Configuration changes apply without a restart.
 func TestLiveConfiguration(t *testing.T) {
+	t.Parallel()
 	r := start(t)
-	eventually(t, "recovered", r.recoveries, func(n int) bool { return n == 1 })
-	r.kubelet.WaitFor() // nobody asked for a driver yet
+	waitFor(t, "recovered", r.recoveries, func(n int) bool { return n == 1 })
+	r.kubelet.WaitFor() // not registered without a configuration
 	r.driver.Configure(config(1, "", 3, "fast"))
 	r.kubelet.WaitFor(v2alpha1.DefaultDriverName)
-	// dummy1 is allocated under a pool of somebody else.
+	// dummy1 is allocated under a previous driver's pool.
 	r.offered("networkdriver.cilium.io n1/fast: dummy0 dummy2")
 	r.condition("Accepted", metav1.ConditionTrue, "Valid", "")
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
@@ -262,14 +259,14 @@ func TestLiveConfiguration(t *testing.T) {
 	r.offered("networkdriver.cilium.io n1/fast: dummy0 dummy2 dummy3", "networkdriver.cilium.io n1/slow:")
 	r.condition("Ready", metav1.ConditionFalse, "Devices", "dummy0")
 
-	// Another pool, since the tracker of objects does not keep two drivers' slices apart.
+	// Use another pool, because the fake client does not separate two drivers' slices.
 	r.driver.Configure(config(3, "other.example.com", 1, "third"))
 	r.kubelet.WaitFor("other.example.com")
-	eventually(t, "slices", r.drivers, func(d []string) bool { return slices.Contains(d, "other.example.com") })
+	waitFor(t, "slices", r.drivers, func(d []string) bool { return slices.Contains(d, "other.example.com") })
 
 	r.driver.Configure(nil)
-	eventually(t, "offered", r.drivers, func(d []string) bool { return !slices.Contains(d, "other.example.com") })
-	r.kubelet.WaitFor("other.example.com") // what was prepared can still be given back
+	waitFor(t, "offered", r.drivers, func(d []string) bool { return !slices.Contains(d, "other.example.com") })
+	r.kubelet.WaitFor("other.example.com") // stays registered for Unprepare
 }
 
 func (r *rig) still(context.Context) (map[string]string, error) {
@@ -282,8 +279,9 @@ func (r *rig) still(context.Context) (map[string]string, error) {
 	return map[string]string{"dummy1": "old"}, nil
 }
 
-// A device that a claim has under another pool is offered once that claim is gone, without a restart.
-func TestElsewhereNoMore(t *testing.T) {
+// A device allocated under another pool is published once that claim is deleted.
+func TestForeignAllocationEnds(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.driver.Configure(config(1, "", 3, "fast"))
 	r.offered("networkdriver.cilium.io n1/fast: dummy0 dummy2")
@@ -293,8 +291,9 @@ func TestElsewhereNoMore(t *testing.T) {
 	r.offered("networkdriver.cilium.io n1/fast: dummy0 dummy1 dummy2")
 }
 
-// While such a device is prepared its claim is there: the API server is not asked, however often something changes.
+// The API server is not polled for a claim that is known to be prepared.
 func TestElsewhereAndPrepared(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.run()
 	held := device.Allocation{DeviceName: "dummy1", Manager: device.Dummy, Pool: "old", ClaimUID: "c", PreparedDevice: devicetest.Device{ID: "dummy1"}}
@@ -322,7 +321,7 @@ func (r *rig) recoveries() int {
 	return r.recovered
 }
 
-// drivers are those that have slices.
+// drivers returns the driver names that have slices.
 func (r *rig) drivers() (names []string) {
 	list, err := r.client.ResourceV1().ResourceSlices().List(r.t.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -334,8 +333,9 @@ func (r *rig) drivers() (names []string) {
 	return names
 }
 
-// T-17: an invalid configuration leaves the last good one in force, also after a restart.
+// The last valid configuration stays active, also after a restart.
 func TestInvalidConfiguration(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.driver.Configure(config(1, "", 1, "fast"))
 	r.offered("networkdriver.cilium.io n1/fast: dummy0")
@@ -360,7 +360,7 @@ func TestInvalidConfiguration(t *testing.T) {
 	// Deleted is not the same as invalid.
 	r.driver.Configure(nil)
 	r.offered()
-	eventually(t, "file", func() error {
+	waitFor(t, "file", func() error {
 		_, err := os.Stat(filepath.Join(r.dir, "networkdriver.json"))
 		return err
 	}, func(err error) bool { return errors.Is(err, os.ErrNotExist) })
@@ -377,20 +377,22 @@ func (r *rig) slices() (names []string) {
 	return names
 }
 
-// A file that is torn counts as none.
+// A truncated checkpoint is ignored.
 func TestTornFile(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	if err := os.WriteFile(filepath.Join(r.dir, "networkdriver.json"), []byte(`{"pools":[{`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	r.run()
-	eventually(t, "recovered", r.recoveries, func(n int) bool { return n == 1 })
+	waitFor(t, "recovered", r.recoveries, func(n int) bool { return n == 1 })
 	r.driver.Configure(config(1, "", 1, "fast"))
 	r.offered("networkdriver.cilium.io n1/fast: dummy0")
 }
 
-// The kubelet hears of the driver when what was prepared before is known, and not before.
+// Registration waits for recovery.
 func TestRecoveryFirst(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.recover = errors.New("the API server is away")
 	r.run()
@@ -404,12 +406,13 @@ func TestRecoveryFirst(t *testing.T) {
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
 }
 
-// What was prepared before a configuration went away can be given back after a restart, too.
+// Prepared claims keep the driver registered even without a configuration.
 func TestAllocationsWithoutConfiguration(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.recover = errors.New("not yet")
 	r.run()
-	eventually(t, "recovered", r.recoveries, func(n int) bool { return n >= 1 })
+	waitFor(t, "recovered", r.recoveries, func(n int) bool { return n >= 1 })
 	r.store.Put(device.Allocation{DeviceName: "dummy0", Manager: device.Dummy, Pool: "fast", ClaimUID: "c", PreparedDevice: devicetest.Device{ID: "dummy0"}})
 	r.driver.Configure(nil)
 	r.mu.Lock()
@@ -420,6 +423,7 @@ func TestAllocationsWithoutConfiguration(t *testing.T) {
 }
 
 func TestProblemsShow(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.driver.Configure(config(1, "", 1, "fast"))
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
@@ -429,8 +433,9 @@ func TestProblemsShow(t *testing.T) {
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
 }
 
-// A status that is refused is written later.
+// A failed status write is retried.
 func TestStatusRefused(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.statusErr = errors.New("forbidden")
 	r.run()
@@ -443,6 +448,7 @@ func TestStatusRefused(t *testing.T) {
 }
 
 func TestRefusedByKubelet(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.kubelet.Refuse("another driver has that name")
 	r.run()
@@ -453,20 +459,21 @@ func TestRefusedByKubelet(t *testing.T) {
 	r.offered("networkdriver.cilium.io n1/fast: dummy0")
 }
 
-// T-59: an old Kubernetes turns the driver off, and nothing else.
+// An unsupported Kubernetes version disables only the driver.
 func TestOldKubernetes(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.version("33+")
 	r.run()
 	r.driver.Configure(config(1, "", 1, "fast"))
 	r.stop()
 	if r.recovered != 0 {
-		t.Error("an old Kubernetes was worked with")
+		t.Error("the driver ran on an unsupported Kubernetes version")
 	}
 	r.kubelet.WaitFor()
 }
 
-// row puts a dummy that a claim has by a driver of a name.
+// row adds an allocation under a driver name.
 func (r *rig) row(driver string) (key device.Key) {
 	a := device.Allocation{
 		DeviceName: "dummy0", Manager: device.Dummy, Pool: "fast", ClaimUID: "c", Driver: driver, PreparedDevice: devicetest.Device{ID: "dummy0"},
@@ -475,22 +482,22 @@ func (r *rig) row(driver string) (key device.Key) {
 	return a.Key()
 }
 
-// What was prepared under another name can be given back under it: its sockets stay until all of it
-// is, and offer nothing.
+// A former driver name stays registered, without devices, until its claims are unprepared.
 func TestDriverNameChanged(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.driver.Configure(config(1, "a.example.com", 3, "fast"))
 	r.kubelet.WaitFor("a.example.com")
 	key := r.row("a.example.com")
 	r.driver.Configure(config(2, "b.example.com", 3, "third"))
 	r.kubelet.WaitFor("a.example.com", "b.example.com")
-	eventually(t, "drivers that offer", r.drivers, func(d []string) bool { return slices.Equal(d, []string{"b.example.com"}) })
+	waitFor(t, "drivers that offer", r.drivers, func(d []string) bool { return slices.Equal(d, []string{"b.example.com"}) })
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
 
-	// And back, while claims of the one are there.
+	// Change back while claims exist.
 	r.driver.Configure(config(3, "a.example.com", 3, "fourth"))
 	r.kubelet.WaitFor("a.example.com")
-	eventually(t, "drivers that offer", r.drivers, func(d []string) bool { return slices.Equal(d, []string{"a.example.com"}) })
+	waitFor(t, "drivers that offer", r.drivers, func(d []string) bool { return slices.Equal(d, []string{"a.example.com"}) })
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
 	r.driver.Configure(config(4, "b.example.com", 3, "fifth"))
 	r.kubelet.WaitFor("a.example.com", "b.example.com")
@@ -499,9 +506,10 @@ func TestDriverNameChanged(t *testing.T) {
 	r.kubelet.WaitFor("b.example.com")
 }
 
-// The name outlives the configuration, and the process.
+// The driver name is recovered from allocations.
 func TestDriverNameOfRecords(t *testing.T) {
-	for name, news := range map[string]*v2alpha1.CiliumNetworkDriverNodeConfig{
+	t.Parallel()
+	for name, latest := range map[string]*v2alpha1.CiliumNetworkDriverNodeConfig{
 		"no configuration":  nil,
 		"of another driver": config(1, "b.example.com", 3, "fast"),
 	} {
@@ -509,13 +517,13 @@ func TestDriverNameOfRecords(t *testing.T) {
 			r := newRig(t)
 			r.recover = errors.New("not yet")
 			r.run()
-			eventually(t, "recovered", r.recoveries, func(n int) bool { return n >= 1 })
+			waitFor(t, "recovered", r.recoveries, func(n int) bool { return n >= 1 })
 			key := r.row("a.example.com")
-			r.driver.Configure(news)
+			r.driver.Configure(latest)
 			r.mu.Lock()
 			r.recover = nil
 			r.mu.Unlock()
-			if news == nil {
+			if latest == nil {
 				r.kubelet.WaitFor("a.example.com")
 				return
 			}
@@ -526,8 +534,9 @@ func TestDriverNameOfRecords(t *testing.T) {
 	}
 }
 
-// The status does not say that devices are offered while nothing is.
+// Ready is false while nothing can be published.
 func TestNothingOfferedShows(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.elsewhere = errors.New("resourceclaims is forbidden")
 	r.run()
@@ -539,9 +548,9 @@ func TestNothingOfferedShows(t *testing.T) {
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
 }
 
-// Nor does it while the API server refuses them, which it says once they are tried; and what it said goes when
-// they are there.
+// Ready shows the API server's error until it accepts the slices.
 func TestRefusedSlicesShow(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	var refuse atomic.Bool
 	refuse.Store(true)
@@ -553,15 +562,16 @@ func TestRefusedSlicesShow(t *testing.T) {
 	})
 	r.run()
 	r.driver.Configure(config(1, "", 3, "fast"))
-	r.condition("Ready", metav1.ConditionFalse, "Devices", "does not have 2 of 2 devices, as n1/fast/dummy0")
+	r.condition("Ready", metav1.ConditionFalse, "Devices", "is missing 2 of 2 devices, including n1/fast/dummy0")
 	r.condition("Ready", metav1.ConditionFalse, "Devices", "admission says no")
 	refuse.Store(false)
 	r.condition("Ready", metav1.ConditionTrue, "Ready", "")
 	r.offered("networkdriver.cilium.io n1/fast: dummy0 dummy2")
 }
 
-// What is prepared while its driver's registration ends, or known late after a start, can be given back as well.
+// An allocation that appears late registers its driver name again.
 func TestLateAllocations(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.driver.Configure(config(1, "b.example.com", 3, "fast"))
 	r.offered("b.example.com n1/fast: dummy0 dummy2")
@@ -571,8 +581,9 @@ func TestLateAllocations(t *testing.T) {
 	r.kubelet.WaitFor("b.example.com")
 }
 
-// The last good configuration is written down also where that was not possible at first.
-func TestKeptLater(t *testing.T) {
+// A failed checkpoint is retried.
+func TestCheckpointRetries(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	kept := filepath.Join(r.dir, "networkdriver.json")
 	if err := os.Mkdir(kept, 0o700); err != nil {
@@ -584,7 +595,7 @@ func TestKeptLater(t *testing.T) {
 	if err := os.Remove(kept); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "file", func() error {
+	waitFor(t, "file", func() error {
 		_, err := os.Stat(kept)
 		return err
 	}, func(err error) bool { return err == nil })

@@ -21,8 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/publish"
 )
 
-// identity is the part of a spec that a registration is made of: another one is another
-// registration.
+// identity holds the spec fields whose change requires a new kubelet registration.
 type identity struct {
 	driver            string
 	interval, timeout time.Duration
@@ -46,7 +45,7 @@ type session struct {
 	done      sync.WaitGroup
 
 	mu        sync.Mutex
-	known     bool // what elsewhere is
+	known     bool // elsewhere has been loaded
 	elsewhere map[string]string
 }
 
@@ -57,10 +56,9 @@ func (s *session) end() {
 	}
 }
 
-// unknownTo is what Report is told of a registration.
-func unknownTo(driver string) string { return "claims of before, of " + driver }
+func allocationsSubject(driver string) string { return "existing allocations of " + driver }
 
-// offer has the devices of these pools offered, once it is known which are not free.
+// offer publishes the pools, but only once existing allocations are known.
 func (s *session) offer(node string, pools []v2alpha1.DevicePool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,22 +67,22 @@ func (s *session) offer(node string, pools []v2alpha1.DevicePool) {
 	}
 }
 
-// serve registers the driver and offers devices as the spec in force says, until ctx ends.
+// serve keeps registrations and slices in line with the active spec.
 func (d *Driver) serve(ctx context.Context) {
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
-	keeping.Go(func() { d.keepUp(ctx) })
+	keeping.Go(func() { d.checkpointLoop(ctx) })
 	all := sessions{}
-	defer all.end(func(string) bool { return true }) // what is offered stays for the next process
+	defer all.end(func(string) bool { return true }) // the slices stay for the next agent process
 	for ctx.Err() == nil {
 		d.configureKinds()
 		needed := d.needed()
-		d.arrange(ctx, all, needed)
+		d.reconcile(ctx, all, needed)
 		d.await(ctx, needed)
 	}
 }
 
-// needed are the drivers that claims were prepared under.
+// needed returns the driver names that prepared claims use.
 func (d *Driver) needed() map[string]bool {
 	needed := map[string]bool{}
 	for _, a := range d.cfg.Store.Allocations() {
@@ -93,8 +91,8 @@ func (d *Driver) needed() map[string]bool {
 	return needed
 }
 
-// await waits until something else is wanted, or claims need other drivers: one may be prepared while its
-// driver's registration ends, and what was prepared before the start may be known late.
+// await blocks until the configuration or the needed driver names change. A claim can be prepared
+// while its registration is closing, or be recovered late.
 func (d *Driver) await(ctx context.Context, needed map[string]bool) {
 	for {
 		changed := d.cfg.Store.Changed()
@@ -111,10 +109,10 @@ func (d *Driver) await(ctx context.Context, needed map[string]bool) {
 	}
 }
 
-// sessions are the registrations that there are, by driver.
+// sessions is keyed by driver name.
 type sessions map[string]*session
 
-// end ends those that are chosen, and names them.
+// end stops the chosen sessions and returns their names.
 func (all sessions) end(chosen func(driver string) bool) (ended []string) {
 	for name, s := range all {
 		if chosen(name) {
@@ -126,28 +124,28 @@ func (all sessions) end(chosen func(driver string) bool) (ended []string) {
 	return ended
 }
 
-// arrange has one registration offer devices, that of the spec in force, and keeps one without
-// devices for each other name that claims were prepared under: the kubelet calls for them there. The
-// last one in force stays when there is no spec any more.
-func (d *Driver) arrange(ctx context.Context, all sessions, needed map[string]bool) {
-	spec := d.inForce()
-	front := d.Name()
+// reconcile publishes devices under the active driver name. Former names stay registered, without
+// devices, while the kubelet needs them to unprepare claims. The last active name also stays
+// registered when the spec is deleted.
+func (d *Driver) reconcile(ctx context.Context, all sessions, needed map[string]bool) {
+	spec := d.activeSpec()
+	active := d.Name()
 	if spec != nil {
-		front = spec.DriverName
-	} else if all[front] == nil && len(needed) > 0 {
-		front = slices.Min(slices.Collect(maps.Keys(needed)))
+		active = spec.DriverName
+	} else if all[active] == nil && len(needed) > 0 {
+		active = slices.Min(slices.Collect(maps.Keys(needed)))
 	}
-	d.setFront(front)
-	for _, name := range all.end(func(name string) bool { return name != front && !needed[name] }) {
+	d.setActiveName(active)
+	for _, name := range all.end(func(name string) bool { return name != active && !needed[name] }) {
 		d.withdraw(ctx, name)
 	}
-	d.keepRegistered(ctx, all, needed, front, spec)
-	if spec != nil && (all[front] == nil || all[front].id != identityOf(spec)) {
-		all[front].end()
-		all[front] = d.start(ctx, identityOf(spec))
+	d.keepRegistered(ctx, all, needed, active, spec)
+	if spec != nil && (all[active] == nil || all[active].id != identityOf(spec)) {
+		all[active].end()
+		all[active] = d.start(ctx, identityOf(spec))
 	}
 	for name, s := range all {
-		if spec != nil && name == front {
+		if spec != nil && name == active {
 			s.offer(d.cfg.Node, spec.Pools)
 			continue
 		}
@@ -155,14 +153,14 @@ func (d *Driver) arrange(ctx context.Context, all sessions, needed map[string]bo
 	}
 }
 
-// keepRegistered registers the names that claims need beside that of the spec in force.
-func (d *Driver) keepRegistered(ctx context.Context, all sessions, needed map[string]bool, front string, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec) {
+// keepRegistered starts sessions for former driver names that claims still use.
+func (d *Driver) keepRegistered(ctx context.Context, all sessions, needed map[string]bool, active string, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec) {
 	like := spec
 	if like == nil {
 		like = defaults()
 	}
 	for name := range needed {
-		if all[name] == nil && (spec == nil || name != front) {
+		if all[name] == nil && (spec == nil || name != active) {
 			id := identityOf(like)
 			id.driver = name
 			all[name] = d.start(ctx, id)
@@ -170,18 +168,18 @@ func (d *Driver) keepRegistered(ctx context.Context, all sessions, needed map[st
 	}
 }
 
-// Name is the driver that offers devices, or did last; "" before there was one. The status tells of its
-// registration.
+// Name returns the current or most recent driver name, or "" if there has been none. The status
+// describes that name's registration.
 func (d *Driver) Name() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.frontName
+	return d.activeName
 }
 
-func (d *Driver) setFront(name string) {
+func (d *Driver) setActiveName(name string) {
 	d.mu.Lock()
-	before := d.frontName
-	d.frontName = name
+	before := d.activeName
+	d.activeName = name
 	now := d.registrations[name]
 	d.mu.Unlock()
 	if before != "" && before != name {
@@ -201,13 +199,13 @@ func (d *Driver) start(ctx context.Context, id identity) *session {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &session{id: id, cancel: cancel}
 	log := d.cfg.Log.With("driver", id.driver)
-	a := newAsked(d.cfg.Plugin(id.driver))
+	a := newDesiredSlices(d.cfg.Plugin(id.driver))
 	r := kubelet.New(kubelet.Config{
 		Driver: id.driver, Node: d.cfg.Node, Dir: d.cfg.KubeletDir, Client: d.cfg.Client,
 		Plugin: a, Interval: id.interval, Timeout: id.timeout, MaxAttempts: id.attempts,
 		Report: func(s kubelet.Status) {
 			d.registered(id.driver, s)
-			a.news.Raise()
+			a.changed.Raise()
 		},
 	}, d.cfg.Log)
 	s.publisher = publish.New(publish.Options{
@@ -218,68 +216,69 @@ func (d *Driver) start(ctx context.Context, id identity) *session {
 		},
 		Observe: func(o publish.Outcome) { d.observed(id.driver, o) },
 	})
-	s.done.Go(func() { d.look(ctx, s, log) })
-	s.done.Go(func() { d.agree(ctx, id.driver, a) })
+	s.done.Go(func() { d.watchForeignAllocations(ctx, s, log) })
+	s.done.Go(func() { d.verifySlices(ctx, id.driver, a) })
 	s.done.Go(func() {
-		// Devices first: a kubelet that knows the driver may call at once.
+		// The kubelet may call as soon as it sees the driver, so wait for the inventory.
 		select {
 		case <-d.cfg.Store.Initialized():
 		case <-ctx.Done():
 			return
 		}
 		if err := r.Run(ctx); err != nil {
-			log.Error("registration ended", "error", err)
+			log.Error("kubelet registration stopped", "error", err)
 		}
 	})
 	s.done.Go(func() {
 		if err := s.publisher.Run(ctx); err != nil {
-			log.Error("publisher ended", "error", err)
+			log.Error("publishing of ResourceSlices stopped", "error", err)
 		}
 	})
 	return s
 }
 
-// look finds out which devices claims have under other pools, until none has one any more.
-func (d *Driver) look(ctx context.Context, s *session, log *slog.Logger) {
+// watchForeignAllocations withholds devices allocated under a previous driver's pools until their
+// claims are gone.
+func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *slog.Logger) {
 	var elsewhere map[string]string
 	var still Still
-	ok := insist(ctx, func() (err error) {
+	ok := retry(ctx, func() (err error) {
 		elsewhere, still, err = d.cfg.Elsewhere(ctx, s.id.driver)
 		return err
 	}, func(err error, pause time.Duration) {
-		log.Warn("claims of before are not known yet, so nothing is offered", "error", err, "next", pause)
-		d.Report(unknownTo(s.id.driver), fmt.Errorf("they are not known yet, so nothing is offered: %w", err))
+		log.Warn("cannot list existing allocations, so no devices are published; retrying", "error", err, "next", pause)
+		d.Report(allocationsSubject(s.id.driver), fmt.Errorf("no devices are published until they can be listed: %w", err))
 	})
-	d.Report(unknownTo(s.id.driver), nil)
+	d.Report(allocationsSubject(s.id.driver), nil)
 	if !ok {
 		return
 	}
-	d.know(s, elsewhere)
+	d.setElsewhere(s, elsewhere)
 	if len(elsewhere) > 0 {
-		log.Info("devices are allocated under other pools, and are not offered", "devices", elsewhere)
+		log.Info("withholding devices that are allocated under a previous driver's pools", "devices", elsewhere)
 	}
 	for pause := firstPause; len(elsewhere) > 0; pause = min(2*pause, lastPause) {
 		select {
-		case <-d.cfg.Store.Changed(): // what was prepared was freed, perhaps: the claim goes soon
+		case <-d.cfg.Store.Changed(): // a claim may have been unprepared and will soon be deleted
 			pause = firstPause
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return
 		}
 		if d.prepared(maps.Keys(elsewhere)) {
-			continue // so their claims are there
+			continue // their claims still exist
 		}
 		left, err := still(ctx)
 		if err != nil || maps.Equal(left, elsewhere) {
-			continue // a device that is not offered does no harm
+			continue // withholding for longer is safe
 		}
 		elsewhere = left
-		d.know(s, left)
-		log.Info("devices that were allocated under other pools are offered again", "left", left)
+		d.setElsewhere(s, left)
+		log.Info("publishing devices released from a previous driver's pools", "left", left)
 	}
 }
 
-// prepared says whether all of these devices are.
+// prepared reports whether all the devices have allocation rows.
 func (d *Driver) prepared(devices iter.Seq[string]) bool {
 	for name := range devices {
 		if len(d.cfg.Store.OfDevice(name)) == 0 {
@@ -289,8 +288,7 @@ func (d *Driver) prepared(devices iter.Seq[string]) bool {
 	return true
 }
 
-// know has devices withheld that claims have under other pools.
-func (d *Driver) know(s *session, elsewhere map[string]string) {
+func (d *Driver) setElsewhere(s *session, elsewhere map[string]string) {
 	s.mu.Lock()
 	s.known, s.elsewhere = true, elsewhere
 	s.mu.Unlock()
@@ -300,9 +298,9 @@ func (d *Driver) know(s *session, elsewhere map[string]string) {
 func (d *Driver) registered(driver string, s kubelet.Status) {
 	d.mu.Lock()
 	d.registrations[driver] = s
-	front := driver == d.frontName
+	active := driver == d.activeName
 	d.mu.Unlock()
-	if front {
+	if active {
 		d.cfg.Registered(s)
 		d.status.Raise()
 	}
@@ -310,12 +308,12 @@ func (d *Driver) registered(driver string, s kubelet.Status) {
 
 func (d *Driver) observed(driver string, o publish.Outcome) {
 	d.mu.Lock()
-	front := driver == d.frontName
-	if front {
+	active := driver == d.activeName
+	if active {
 		d.offered = o.Problems
 	}
 	d.mu.Unlock()
-	if front {
+	if active {
 		d.cfg.Observe(o)
 		d.status.Raise()
 	}

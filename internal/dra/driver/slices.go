@@ -21,7 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// slicesOf reads the slices that the API server has of a driver's devices on this node.
+// slicesOf lists a driver's ResourceSlices for this node.
 func (d *Driver) slicesOf(ctx context.Context, driver string) (own []resourceapi.ResourceSlice, err error) {
 	list, err := d.cfg.Client.ResourceV1().ResourceSlices().List(ctx, metav1.ListOptions{FieldSelector: fields.Set{
 		resourceapi.ResourceSliceSelectorDriver: driver, resourceapi.ResourceSliceSelectorNodeName: d.cfg.Node,
@@ -37,33 +37,33 @@ func (d *Driver) slicesOf(ctx context.Context, driver string) (own []resourceapi
 	return own, nil
 }
 
-// asked is what the API server is to have of one registration. The helper that writes it tells of a refusal
-// once, and goes on in silence, so that what there is is compared.
-type asked struct {
+// desiredSlices remembers the devices that one registration published. The kubeletplugin helper never
+// reports success, so verifySlices compares these with the API server.
+type desiredSlices struct {
 	kubeletplugin.DRAPlugin
 
-	news    wake.Signal // something else is asked for, or the kubelet knows the driver now
-	trouble wake.Signal // the helper was refused something
+	changed wake.Signal // the devices or the registration changed
+	failed  wake.Signal // the helper reported an error
 
 	mu      sync.Mutex
-	devices map[string]bool // "pool/device"; nil: nothing was asked for yet
-	refusal error           // the last one
+	devices map[string]bool // "pool/device"; nil before the first publication
+	lastErr error
 }
 
-func newAsked(plugin kubeletplugin.DRAPlugin) *asked {
-	return &asked{DRAPlugin: plugin, news: wake.New(), trouble: wake.New()}
+func newDesiredSlices(plugin kubeletplugin.DRAPlugin) *desiredSlices {
+	return &desiredSlices{DRAPlugin: plugin, changed: wake.New(), failed: wake.New()}
 }
 
-// HandleError keeps what the helper is told.
-func (a *asked) HandleError(ctx context.Context, err error, msg string) {
+// HandleError remembers the helper's last error and forwards it.
+func (a *desiredSlices) HandleError(ctx context.Context, err error, msg string) {
 	a.mu.Lock()
-	a.refusal = fmt.Errorf("%s: %w", msg, err)
+	a.lastErr = fmt.Errorf("%s: %w", msg, err)
 	a.mu.Unlock()
-	a.trouble.Raise()
+	a.failed.Raise()
 	a.DRAPlugin.HandleError(ctx, err, msg)
 }
 
-func (a *asked) set(resources resourceslice.DriverResources) {
+func (a *desiredSlices) set(resources resourceslice.DriverResources) {
 	devices := map[string]bool{}
 	for pool, p := range resources.Pools {
 		for _, s := range p.Slices {
@@ -75,11 +75,11 @@ func (a *asked) set(resources resourceslice.DriverResources) {
 	a.mu.Lock()
 	a.devices = devices
 	a.mu.Unlock()
-	a.news.Raise()
+	a.changed.Raise()
 }
 
-// missing says what of it the API server does not have; nil: it has all of it, and nothing else.
-func (a *asked) missing(has []resourceapi.ResourceSlice) error {
+// missing returns an error unless the slices contain exactly the desired devices.
+func (a *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	left, more := maps.Clone(a.devices), 0
@@ -93,39 +93,38 @@ func (a *asked) missing(has []resourceapi.ResourceSlice) error {
 		}
 	}
 	if a.devices == nil || len(left) == 0 && more == 0 {
-		a.refusal = nil
+		a.lastErr = nil
 		return nil
 	}
-	err := fmt.Errorf("the API server has %d devices too many of this node", more)
+	err := fmt.Errorf("the API server still lists %d removed devices of this node", more)
 	if len(left) > 0 {
-		err = fmt.Errorf("the API server does not have %d of %d devices, as %s", len(left), len(a.devices), slices.Min(slices.Collect(maps.Keys(left))))
+		err = fmt.Errorf("the API server is missing %d of %d devices, including %s", len(left), len(a.devices), slices.Min(slices.Collect(maps.Keys(left))))
 	}
-	return errors.Join(err, a.refusal)
+	return errors.Join(err, a.lastErr)
 }
 
-// How soon after a publication the API server is asked what it has, and how often while it is not that.
+// Delay before the first check of a publication, and the longest delay between checks.
 const (
-	agreeFirst = 5 * time.Second
-	agreeLast  = time.Minute
+	verifyDelay    = 5 * time.Second
+	maxVerifyDelay = time.Minute
 )
 
-// slicesAre is what Report is told of slices.
-func slicesAre(driver string) string { return "slices of " + driver }
+func slicesSubject(driver string) string { return "slices of " + driver }
 
-// agree sees, after each publication, that the API server has what was asked for, until ctx ends. Later the
-// helper makes slices again that somebody has deleted, and it is looked at once more when it may not.
-func (d *Driver) agree(ctx context.Context, driver string, a *asked) {
-	defer d.Report(slicesAre(driver), nil)
+// verifySlices checks the API server's slices after each publication and each helper error, such as a
+// failure to recreate a deleted slice.
+func (d *Driver) verifySlices(ctx context.Context, driver string, a *desiredSlices) {
+	defer d.Report(slicesSubject(driver), nil)
 	var again <-chan time.Time
-	pause := agreeFirst
+	pause := verifyDelay
 	for {
 		select {
-		case <-a.news:
-			again, pause = time.After(agreeFirst), agreeFirst
+		case <-a.changed:
+			again, pause = time.After(verifyDelay), verifyDelay
 			continue
-		case <-a.trouble:
-			if again == nil { // a look that is due is not put off by how often it is told
-				again, pause = time.After(agreeFirst), agreeFirst
+		case <-a.failed:
+			if again == nil { // repeated errors must not postpone a pending check
+				again, pause = time.After(verifyDelay), verifyDelay
 			}
 			continue
 		case <-again:
@@ -133,23 +132,22 @@ func (d *Driver) agree(ctx context.Context, driver string, a *asked) {
 			return
 		}
 		again = nil
-		if !d.knows(driver) {
-			continue // nothing is written before: registered has this looked at then
+		if !d.isRegistered(driver) {
+			continue // registration triggers another check
 		}
 		own, err := d.slicesOf(ctx, driver)
 		if err == nil {
 			if err = a.missing(own); err == nil {
-				d.Report(slicesAre(driver), nil)
+				d.Report(slicesSubject(driver), nil)
 				continue
 			}
-			d.Report(slicesAre(driver), err)
+			d.Report(slicesSubject(driver), err)
 		}
-		again, pause = time.After(pause), min(2*pause, agreeLast)
+		again, pause = time.After(pause), min(2*pause, maxVerifyDelay)
 	}
 }
 
-// knows says whether the kubelet knows a driver.
-func (d *Driver) knows(driver string) bool {
+func (d *Driver) isRegistered(driver string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.registrations[driver].Registered

@@ -26,8 +26,8 @@ type deaf struct{ kubeletplugin.DRAPlugin }
 
 func (deaf) HandleError(context.Context, error, string) {}
 
-// Slices that somebody deletes, long after they were published, and that the API server then refuses show
-// too, and no more once they are there again. How often the helper tells of it puts nothing off.
+// Deleted slices that cannot be recreated are reported until they are back. Repeated helper errors do
+// not postpone the check.
 func TestDeletedSlicesShow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		name := "networkdriver.cilium.io"
@@ -45,38 +45,38 @@ func TestDeletedSlicesShow(t *testing.T) {
 		shows := func() string {
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			if err := d.problems[slicesAre(name)]; err != nil {
+			if err := d.problems[slicesSubject(name)]; err != nil {
 				return err.Error()
 			}
 			return ""
 		}
-		a := newAsked(deaf{})
+		a := newDesiredSlices(deaf{})
 		a.set(resourceslice.DriverResources{Pools: map[string]resourceslice.Pool{"n1/fast": {Slices: []resourceslice.Slice{{Devices: slice.Spec.Devices}}}}})
 		ctx, cancel := context.WithCancel(t.Context())
 		var looking sync.WaitGroup
-		looking.Go(func() { d.agree(ctx, name, a) })
+		looking.Go(func() { d.verifySlices(ctx, name, a) })
 		defer looking.Wait()
 		defer cancel()
 		time.Sleep(time.Hour) //nolint:forbidigo // of the bubble's clock
 		if text := shows(); text != "" {
-			t.Fatalf("all is there, and it says %q", text)
+			t.Fatalf("slices are complete, but got problem %q", text)
 		}
 		if err := all.Delete(t.Context(), "s", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		for range 8 { // spaced by less than the look after a publication
+		for range 8 { // more often than the check delay
 			a.HandleError(t.Context(), errors.New("admission says no"), "processing ResourceSlice objects")
-			time.Sleep(agreeFirst / 4) //nolint:forbidigo // of the bubble's clock
+			time.Sleep(verifyDelay / 4) //nolint:forbidigo // of the bubble's clock
 		}
-		if text := shows(); !strings.Contains(text, "does not have 1 of 1 devices, as n1/fast/dummy0") || !strings.Contains(text, "admission says no") {
+		if text := shows(); !strings.Contains(text, "is missing 1 of 1 devices, including n1/fast/dummy0") || !strings.Contains(text, "admission says no") {
 			t.Errorf("it says %q", text)
 		}
 		if _, err := all.Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * agreeLast) //nolint:forbidigo // of the bubble's clock
+		time.Sleep(2 * maxVerifyDelay) //nolint:forbidigo // of the bubble's clock
 		if text := shows(); text != "" {
-			t.Errorf("it is there again, and it says %q", text)
+			t.Errorf("slices are restored, but got problem %q", text)
 		}
 	})
 }

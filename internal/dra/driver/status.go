@@ -24,16 +24,16 @@ const (
 	ReasonValid         = "Valid"
 	ReasonInvalid       = "Invalid"
 	ReasonReady         = "Ready"
-	ReasonRecovering    = "Recovering"    // what was prepared before is not known yet
-	ReasonNotRegistered = "NotRegistered" // the kubelet does not know the driver
+	ReasonRecovering    = "Recovering"    // prepared claims have not been recovered yet
+	ReasonNotRegistered = "NotRegistered" // the driver is not registered with the kubelet
 	ReasonDevices       = "Devices"       // some devices, pools or PFs are not as configured
 )
 
-// maxMessage is what the API allows a condition's message.
+// maxMessage is the API server's limit for a condition message.
 const maxMessage = 32 << 10
 
-// view is what conditions are computed from.
-type view struct {
+// statusInput is the state that conditions are computed from.
+type statusInput struct {
 	generation   int64
 	invalid      error
 	recovering   error
@@ -42,19 +42,19 @@ type view struct {
 	offered      []publish.Problem
 }
 
-// conditions says how a configuration stands. Times are left to who writes them.
-func conditions(v view) []metav1.Condition {
+// conditions computes Accepted and Ready. The writer sets the timestamps.
+func conditions(v statusInput) []metav1.Condition {
 	accepted := metav1.Condition{
 		Type: v2alpha1.ConditionAccepted, Status: metav1.ConditionTrue, Reason: ReasonValid,
-		ObservedGeneration: v.generation, Message: "the configuration is in force",
+		ObservedGeneration: v.generation, Message: "the configuration is active",
 	}
 	if v.invalid != nil {
 		accepted.Status, accepted.Reason = metav1.ConditionFalse, ReasonInvalid
-		accepted.Message = "the last good configuration stays in force: " + v.invalid.Error()
+		accepted.Message = "keeping the last valid configuration: " + v.invalid.Error()
 	}
 	ready := metav1.Condition{
 		Type: v2alpha1.ConditionReady, Status: metav1.ConditionTrue, Reason: ReasonReady,
-		ObservedGeneration: v.generation, Message: "devices are offered",
+		ObservedGeneration: v.generation, Message: "devices are published",
 	}
 	not := func(reason, message string) {
 		ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, reason, message
@@ -67,20 +67,20 @@ func conditions(v view) []metav1.Condition {
 			not(ReasonNotRegistered, fmt.Sprintf("after %d attempts: %v", v.registration.Attempts, v.registration.Err))
 			break
 		}
-		not(ReasonNotRegistered, "the kubelet does not know the driver yet")
-		ready.Status = metav1.ConditionUnknown // every start begins so: it is nothing to worry about
+		not(ReasonNotRegistered, "waiting for the kubelet to register the driver")
+		ready.Status = metav1.ConditionUnknown // normal during startup
 	case len(problems) > 0:
 		not(ReasonDevices, strings.Join(problems, "; "))
 	}
 	all := []metav1.Condition{accepted, ready}
 	for i := range all {
-		all[i].Message = bound(all[i].Message)
+		all[i].Message = truncate(all[i].Message)
 	}
 	return all
 }
 
-// list says what is not as configured, sorted.
-func (v view) list() (all []string) {
+// list returns the current problems in a stable order.
+func (v statusInput) list() (all []string) {
 	for _, subject := range slices.Sorted(maps.Keys(v.problems)) {
 		text := v.problems[subject].Error()
 		if subject != "" {
@@ -89,14 +89,14 @@ func (v view) list() (all []string) {
 		all = append(all, text)
 	}
 	for _, p := range v.offered {
-		if p.Kind.Fault() {
+		if p.Kind.NeedsAction() {
 			all = append(all, p.String())
 		}
 	}
 	return all
 }
 
-func bound(text string) string {
+func truncate(text string) string {
 	if len(text) <= maxMessage {
 		return text
 	}
@@ -104,14 +104,14 @@ func bound(text string) string {
 	return strings.ToValidUTF8(text[:maxMessage-len(more)], "") + more
 }
 
-// writeStatus keeps the configuration's status as it should be.
+// writeStatus writes the conditions whenever they change.
 func (d *Driver) writeStatus(ctx context.Context) {
 	var last []metav1.Condition
 	var of *v2alpha1.CiliumNetworkDriverNodeConfig
 	var pause time.Duration
 	for {
 		var retry <-chan time.Time
-		if config, v := d.view(); config != nil {
+		if config, v := d.statusInput(); config != nil {
 			now := conditions(v)
 			if of == nil || of.UID != config.UID || !equality.Semantic.DeepEqual(last, now) {
 				if err := d.cfg.SetStatus(ctx, config, now); err == nil {
@@ -119,13 +119,13 @@ func (d *Driver) writeStatus(ctx context.Context) {
 				} else {
 					pause = min(max(2*pause, firstPause), lastPause)
 					retry = time.After(pause)
-					d.cfg.Log.WarnContext(ctx, "status of the configuration is not written", "config", config.Name, "error", err, "next", pause)
+					d.cfg.Log.WarnContext(ctx, "cannot update the node configuration's status; retrying", "config", config.Name, "error", err, "next", pause)
 				}
 			}
 		}
 		changed := d.status
 		if retry != nil {
-			changed = nil // the API refused: it is asked again by time, not by how much changes
+			changed = nil // changes must not bypass the backoff
 		}
 		select {
 		case <-changed:
@@ -136,15 +136,15 @@ func (d *Driver) writeStatus(ctx context.Context) {
 	}
 }
 
-func (d *Driver) view() (*v2alpha1.CiliumNetworkDriverNodeConfig, view) {
+func (d *Driver) statusInput() (*v2alpha1.CiliumNetworkDriverNodeConfig, statusInput) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	v := view{
-		invalid: d.invalid, recovering: d.recovering, registration: d.registrations[d.frontName],
+	v := statusInput{
+		invalid: d.invalid, recovering: d.recovering, registration: d.registrations[d.activeName],
 		problems: maps.Clone(d.problems), offered: d.offered,
 	}
-	if d.news != nil {
-		v.generation = d.news.Generation
+	if d.latest != nil {
+		v.generation = d.latest.Generation
 	}
-	return d.news, v
+	return d.latest, v
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/kubelet"
 )
 
-// What the kubelet has not been asked yet is unknown; what it refused is wrong.
+// Ready is Unknown before the first registration attempt and False after a failure.
 func TestReadyBeforeRegistration(t *testing.T) {
 	for _, c := range []struct {
 		registration kubelet.Status
@@ -23,7 +23,7 @@ func TestReadyBeforeRegistration(t *testing.T) {
 		{kubelet.Status{Attempts: 2, Err: errors.New("refused")}, metav1.ConditionFalse, ReasonNotRegistered},
 		{kubelet.Status{Registered: true}, metav1.ConditionTrue, ReasonReady},
 	} {
-		got := conditions(view{registration: c.registration})[1]
+		got := conditions(statusInput{registration: c.registration})[1]
 		if got.Status != c.status || got.Reason != c.reason {
 			t.Errorf("%+v: %s %s, want %s %s", c.registration, got.Status, got.Reason, c.status, c.reason)
 		}

@@ -12,14 +12,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// withdrawTime is how long an API server that is away may hold up what is registered next. The kubelet
-// deletes the slices of a driver that has gone as well, half a minute later.
-const withdrawTime = 3 * time.Second
+// withdrawTimeout limits how long an API server outage delays the next registration. The kubelet also
+// deletes an unregistered driver's slices, after 30 s.
+const withdrawTimeout = 3 * time.Second
 
-// withdraw deletes the slices of a driver that is registered no more, and will not be: until they are
-// gone, its devices are allocated to pods that nobody can prepare them for.
+// withdraw deletes the slices of a former driver name. While they exist, the scheduler allocates
+// devices that cannot be prepared.
 func (d *Driver) withdraw(ctx context.Context, driver string) {
-	ctx, cancel := context.WithTimeout(ctx, withdrawTime)
+	ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
 	defer cancel()
 	all := d.cfg.Client.ResourceV1().ResourceSlices()
 	own, err := d.slicesOf(ctx, driver)
@@ -30,6 +30,6 @@ func (d *Driver) withdraw(ctx context.Context, driver string) {
 		}
 	}
 	if err != nil && ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		d.cfg.Log.WarnContext(ctx, "devices of a driver's former name are offered until the kubelet withdraws them", "driver", driver, "error", err)
+		d.cfg.Log.WarnContext(ctx, "cannot delete the ResourceSlices of a former driver name; the kubelet will remove them", "driver", driver, "error", err)
 	}
 }

@@ -19,10 +19,10 @@ import (
 // maxName is the kernel's limit for the name of a link.
 const maxName = 15
 
-// Device is a dummy link, made or not. It is a value: nobody changes it.
+// Device is a dummy link, which exists only while it is prepared.
 type Device struct {
 	IfName string `json:"Name"`
-	HWAddr string // this and what follows are the link's, hence empty until it is made
+	HWAddr string // this and the following fields are empty until the link exists
 	MTU    int
 	Flags  string
 }
@@ -41,8 +41,7 @@ func (d Device) Attributes() device.Attributes {
 	}
 }
 
-// Matches says whether the link passes the filter: it has no PF and no PCI device. PFNames is no
-// constraint.
+// Matches ignores PFNames and fails every parent or PCI filter.
 func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 	if filter == nil {
 		return false
@@ -57,7 +56,7 @@ func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 	return len(filter.IfNames) == 0 || slices.Contains(filter.IfNames, d.IfName)
 }
 
-// Merge takes over what only a link that was made has.
+// Merge prefers the prepared device, which has the link's properties.
 func (d Device) Merge(prepared device.Device) device.Device {
 	if p, ok := prepared.(Device); ok && p.IfName == d.IfName {
 		return p
@@ -65,15 +64,15 @@ func (d Device) Merge(prepared device.Device) device.Device {
 	return d
 }
 
-// Check refuses a VLAN: there is no PF to set it.
+// Check rejects a VLAN, which needs a PF.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
 	if config.VLAN != 0 {
-		return fmt.Errorf("vlan %d: dummy link %s is in no VLAN: leave vlan out", config.VLAN, d.IfName)
+		return fmt.Errorf("vlan %d: dummy link %s does not support VLANs; remove the parameter", config.VLAN, d.IfName)
 	}
 	return nil
 }
 
-// restore reads a device's JSON. All but the name may be missing or of another type.
+// restore decodes a device. Only the name is required to be present and well-typed.
 func restore(data json.RawMessage) (Device, error) {
 	var d Device
 	var mismatch *json.UnmarshalTypeError
@@ -81,12 +80,12 @@ func restore(data json.RawMessage) (Device, error) {
 		return Device{}, fmt.Errorf("read dummy link: %w", err)
 	}
 	if !isName(d.IfName) {
-		return Device{}, fmt.Errorf("read dummy link: name %q is no interface name", d.IfName)
+		return Device{}, fmt.Errorf("read dummy link: invalid interface name %q", d.IfName)
 	}
 	return d, nil
 }
 
-// isName knows what the kernel takes for a link's name, and what is fit for a device's at once.
+// isName reports whether s is usable as both a link name and a device name.
 func isName(s string) bool {
 	return s != "" && len(s) <= maxName && s != "." && s != ".." &&
 		strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") == ""

@@ -1,19 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dummy is the device manager of dummy links: dummy0 to dummy<n-1>, of which none exists
-// until a claim has it prepared.
+// Package dummy manages dummy links, dummy0 to dummy<n-1>, for trying the driver without hardware. A
+// link exists only while its claim is prepared.
 //
-// It owns: the links that bear a mark of its own, an alternative name weft-<8 hex digits>-dummy. The mark
-// of a claim's link is in what Inspect answers, and so in the journal before the link is made.
-//
-// Invariants: a link without that very mark (nor the MAC address that was made with it) is never
-// adopted, renamed or removed, whatever it is called and whatever kind it is; a name that such a
-// link has is not offered. A link is made under the mark as its name and gets its real one last, so
-// a crash leaves no link that nobody knows. After a reboot, or with its sandbox, it is gone, and
-// Setup makes it again with the same MAC address.
-//
-// It must not know claims, pods, sandboxes or the API server.
-//
-// Implements: architecture 4.5; invariants I6 and I8 of docs/development/conformance-dra.md.
+// Each link carries a random mark, the alternative name weft-<8 hex digits>-dummy, which is journaled
+// before the link is created. A link with neither that mark nor the MAC address chosen with it is
+// never adopted, renamed or removed, and its name is not advertised. Links are created under the mark
+// and renamed last, so a crash leaves no unidentifiable link. After a reboot or the loss of its
+// sandbox, Setup recreates the link with the same MAC address.
 package dummy

@@ -59,7 +59,7 @@ func (r *rig) expectProblem(t *testing.T, name, says string) {
 	}
 }
 
-// Offered at once, with no link of theirs on the host; the configuration is followed (T-57).
+// Devices follow the configuration and are published without creating links.
 func TestPublish(t *testing.T) {
 	h := newHost(bridge("br0"))
 	bubble(t, h, 3, func(r *rig) {
@@ -82,13 +82,13 @@ func TestPublish(t *testing.T) {
 	})
 }
 
-// A name that the host uses is not offered, as long as it is used; a prepared device is.
+// A name in use on the host is withheld, unless the device is prepared.
 func TestTakenNames(t *testing.T) {
 	h := newHost(bridge("dummy1"), foreignDummy("dummy2"), kernel.Link{Kind: "veth", Name: "x", AltNames: []string{"dummy3"}})
 	bubble(t, h, 5, func(r *rig) {
 		r.expectProblem(t, "dummy1", "kind bridge")
 		r.expectProblem(t, "dummy2", "kind dummy")
-		r.expectProblem(t, "dummy3", "x, kind veth")
+		r.expectProblem(t, "dummy3", "x (kind veth")
 		r.expectProblem(t, "dummy0", "")
 		r.setPrepared("dummy2")
 		later()
@@ -99,13 +99,13 @@ func TestTakenNames(t *testing.T) {
 	})
 }
 
-// The kernel's module makes a dummy0 when the first link is made. That is not offered then.
+// Loading the dummy module can create dummy0, which must not be advertised.
 func TestModuleMakesDummy0(t *testing.T) {
 	h := newHost()
 	h.module = true
 	bubble(t, h, 2, func(r *rig) {
 		r.expect(t, "dummy1")
-		r.expectProblem(t, "dummy0", "did not make")
+		r.expectProblem(t, "dummy0", "did not create")
 		if got := h.names(); got != "dummy:dummy0" {
 			t.Errorf("the host has %s", got)
 		}
@@ -124,9 +124,9 @@ func TestKernelWithoutDummies(t *testing.T) {
 	})
 }
 
-// What a crash left of the try is removed by the next.
+// A probe link left by a crash is removed.
 func TestProbeIsLeft(t *testing.T) {
-	h := newHost(foreignDummy(probe))
+	h := newHost(foreignDummy(probeName))
 	bubble(t, h, 1, func(r *rig) {
 		r.expect(t, "dummy0")
 		if got := h.names(); got != "" {
@@ -135,8 +135,8 @@ func TestProbeIsLeft(t *testing.T) {
 	})
 }
 
-// A claim's whole life, while the manager runs: its own link is never in the way.
-func TestLife(t *testing.T) {
+// A claim's own link is not treated as a name conflict.
+func TestLifecycle(t *testing.T) {
 	h := newHost(bridge("br0"))
 	bubble(t, h, 2, func(r *rig) {
 		dev, saved := prepare(t, r, Device{IfName: "dummy1"})
@@ -152,10 +152,10 @@ func TestLife(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(r.Home(dev, saved), kernel.LinkState{Name: link.Name, AltNames: link.AltNames, MAC: link.MAC, MTU: link.MTU}); diff != "" {
+		if diff := cmp.Diff(r.HostState(dev, saved), kernel.LinkState{Name: link.Name, AltNames: link.AltNames, MAC: link.MAC, MTU: link.MTU}); diff != "" {
 			t.Error(diff)
 		}
-		// The sandbox dies, and the link with it: made again, it has the same address.
+		// A link destroyed with its sandbox is recreated with the same MAC.
 		h.change(func() { h.links = h.links[:1] })
 		again, err := r.Setup(t.Context(), dev, v2alpha1.DeviceConfig{}, saved)
 		if err != nil || again != dev {
@@ -187,7 +187,7 @@ func prepare(t *testing.T, r *rig, d Device) (device.Device, device.Saved) {
 	return dev, saved
 }
 
-// T-38: a link that has the name is no claim's to take, whatever its kind, before Inspect or after.
+// A foreign link of any kind is never taken, whether it appears before or after Inspect.
 func TestForeignLink(t *testing.T) {
 	for _, link := range []kernel.Link{bridge("dummy1"), foreignDummy("dummy1")} {
 		h := newHost(link)
@@ -211,7 +211,7 @@ func TestForeignLink(t *testing.T) {
 	}
 }
 
-// A link of that name that comes between the look and the last step.
+// The foreign link appears between the check and the rename.
 func TestForeignLinkInBetween(t *testing.T) {
 	h := newHost()
 	h.fail["Rename"] = &kernel.ClashError{Name: "dummy1"}
@@ -229,7 +229,7 @@ func TestForeignLinkInBetween(t *testing.T) {
 	}
 }
 
-// I2: after a crash behind any step Setup completes, and Free leaves nothing.
+// After a crash at any step, Setup completes and Free leaves nothing.
 func TestCrash(t *testing.T) {
 	for _, method := range []string{"AddDummy", "Restore", "Rename", "Remove"} {
 		for _, then := range []string{"setup", "free"} {
@@ -267,7 +267,7 @@ func TestCrash(t *testing.T) {
 	}
 }
 
-// A claim that another driver prepared is known by name and MAC address together.
+// An adopted claim's link is identified by name and MAC together.
 func TestAnotherDriversClaim(t *testing.T) {
 	h := newHost(foreignDummy("dummy1"))
 	r := newRig(h, 3)
@@ -281,7 +281,7 @@ func TestAnotherDriversClaim(t *testing.T) {
 	if err := r.Free(t.Context(), dev, v2alpha1.DeviceConfig{}, nil); err != nil || h.names() != "" {
 		t.Errorf("the host has %s, %v", h.names(), err)
 	}
-	// After a reboot it is made with that address.
+	// After a reboot it is recreated with that MAC.
 	if got, err := r.Setup(t.Context(), dev, v2alpha1.DeviceConfig{}, nil); err != nil || got.(Device).HWAddr != "02:01:01:01:01:01" {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -297,7 +297,6 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// T-18.
 func TestMatches(t *testing.T) {
 	d, x := Device{IfName: "dummy10"}, []string{"x"}
 	tests := []struct {
@@ -342,7 +341,7 @@ func TestDevice(t *testing.T) {
 	}
 }
 
-// Whatever is in a status: no panic, and what is accepted is stable and a name for a link.
+// Decoding never panics. Accepted input round-trips and is a valid link name.
 func FuzzRestoreDevice(f *testing.F) {
 	for _, text := range []string{
 		`{"Name":"dummy1","HWAddr":"02:00:00:00:00:01","MTU":1500,"Flags":"up"}`, `{"name":"dummy0","mtu":"1500","flags":3}`,

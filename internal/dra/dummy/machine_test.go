@@ -15,9 +15,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// T-38 and T-47 on the machine that obeys the kernel's rules: made, moved into a pod under another
-// name, gone with its namespace, made again with the same address, given back, removed.
-func TestMachineLife(t *testing.T) {
+// A link is created, moved, destroyed with its namespace, recreated and freed on the fake kernel.
+func TestFakeKernelLifecycle(t *testing.T) {
 	m := kerneltest.NewMachine()
 	host, pod := kernel.Namespace{}, m.AddNamespace("/run/netns/a")
 	m.AddLink(host, kernel.Link{Name: "br0", Kind: "bridge"})
@@ -46,7 +45,7 @@ func TestMachineLife(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := r.Link(from, dev, saved); !errors.Is(err, kernel.ErrNoLink) {
-			t.Errorf("still where it was: %v", err)
+			t.Errorf("link is still on the host: %v", err)
 		}
 	}
 	move(host, pod, "net1")
@@ -57,12 +56,12 @@ func TestMachineLife(t *testing.T) {
 		t.Fatalf("%+v, %v; want %+v", again, err, dev)
 	}
 	move(host, pod, "net1")
-	move(pod, host, r.Home(dev, saved).Name)
+	move(pod, host, r.HostState(dev, saved).Name)
 	link, err := r.Link(host, dev, saved)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(r.Home(dev, saved), kernel.StateOf(link)); diff != "" {
+	if diff := cmp.Diff(r.HostState(dev, saved), kernel.StateOf(link)); diff != "" {
 		t.Error(diff)
 	}
 	for range 2 {
@@ -75,7 +74,6 @@ func TestMachineLife(t *testing.T) {
 	}
 }
 
-// T-38: a link of the name that is somebody else's, on the machine.
 func TestMachineForeignLink(t *testing.T) {
 	for _, kind := range []string{"bridge", "dummy"} {
 		m := kerneltest.NewMachine()

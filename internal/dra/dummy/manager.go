@@ -8,16 +8,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/rescan"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/wake"
 )
 
-// machine is what is needed of kernel.Machine.
+// machine is the subset of kernel.Machine that the manager uses.
 type machine interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	AddDummy(ns kernel.Namespace, name string) (kernel.Link, error)
@@ -27,71 +26,46 @@ type machine interface {
 	Watch(ctx context.Context, changed func()) error
 }
 
-// Config is what a Manager works with. Kernel and Log must be there.
+// Config configures a Manager. Kernel and Log are required.
 type Config struct {
 	Spec   v2alpha1.DummyConfig // Configure replaces it
 	Kernel machine
-	// Prepared are the names of the devices that a claim has: they stay in the inventory when the
-	// count is lowered, until they are free. May be nil.
+	// Prepared optionally returns the claimed devices, which stay in the inventory when the count is
+	// lowered.
 	Prepared func() []string
-	// Report is told of what keeps devices from being offered, once, and with nil when it is over;
-	// the name is a device's, or empty for all. It must not wait. May be nil.
+	// Report optionally receives problems by device name; see rescan.Config.
 	Report func(name string, err error)
-	// Interval is how long a change that the kernel did not tell of goes unseen. Default: 30 s.
+	// Interval is the time between periodic scans. The default is 30 s.
 	Interval time.Duration
 	Log      *slog.Logger
 }
 
 // Manager is the device.Manager of dummy links.
 type Manager struct {
-	conf   Config
-	signal wake.Signal // something changed
+	*rescan.Loop[v2alpha1.DummyConfig]
 
-	mu   sync.Mutex
-	spec v2alpha1.DummyConfig
+	conf Config
 }
 
 var _ device.Manager = (*Manager)(nil)
 
-// New gives a manager, which does nothing until Run.
+// New returns a Manager that does nothing until Run.
 func New(conf Config) *Manager {
 	if conf.Prepared == nil {
 		conf.Prepared = func() []string { return nil }
 	}
-	if conf.Report == nil {
-		conf.Report = func(string, error) {}
-	}
-	if conf.Interval <= 0 {
-		conf.Interval = 30 * time.Second
-	}
-	return &Manager{conf: conf, spec: conf.Spec, signal: wake.New()}
+	return &Manager{conf: conf, Loop: rescan.New(conf.Spec, rescan.Config{
+		Watch: conf.Kernel.Watch, Report: conf.Report, Interval: conf.Interval, Log: conf.Log, LogKey: "device",
+	})}
 }
 
 // Type is device.Dummy.
 func (m *Manager) Type() device.ManagerType { return device.Dummy }
 
-// Configure replaces the configuration. A manager that is not enabled publishes no devices, but
-// those that are prepared, and frees what it prepared.
-func (m *Manager) Configure(spec v2alpha1.DummyConfig) {
-	m.mu.Lock()
-	m.spec = spec
-	m.mu.Unlock()
-	m.Rescan()
-}
-
-// Rescan has Run look at everything again, soon.
-func (m *Manager) Rescan() { m.signal.Raise() }
-
-func (m *Manager) configured() v2alpha1.DummyConfig {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.spec
-}
-
-// RestoreDevice reads a link's JSON, also that of one which is gone.
+// RestoreDevice implements device.Manager.
 func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) { return restore(data) }
 
-// Link is the claim's link in a network namespace, whatever its name.
+// Link finds the claim's link by its mark or MAC address.
 func (m *Manager) Link(ns kernel.Namespace, dev device.Device, data device.Saved) (kernel.Link, error) {
 	d, s, err := read(dev, data)
 	if err != nil {
@@ -104,22 +78,22 @@ func (m *Manager) Link(ns kernel.Namespace, dev device.Device, data device.Saved
 	return s.find(d, links)
 }
 
-// Home is what the link was when it was made.
-func (m *Manager) Home(dev device.Device, data device.Saved) kernel.LinkState {
+// HostState returns the state that the link was created with.
+func (m *Manager) HostState(dev device.Device, data device.Saved) kernel.LinkState {
 	d, s, err := read(dev, data)
 	if err != nil {
 		return kernel.LinkState{}
 	}
-	return s.home(d)
+	return s.hostState(d)
 }
 
-// Nodes are none.
+// Nodes returns nil.
 func (m *Manager) Nodes(device.Device) []string { return nil }
 
 func read(dev device.Device, data device.Saved) (Device, saved, error) {
 	d, ok := dev.(Device)
 	if !ok {
-		return Device{}, saved{}, fmt.Errorf("device %v of type %T is no dummy link", dev, dev)
+		return Device{}, saved{}, fmt.Errorf("device %v of type %T is not a dummy link", dev, dev)
 	}
 	s, err := parseSaved(data)
 	return d, s, err

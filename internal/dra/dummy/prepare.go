@@ -22,13 +22,13 @@ import (
 )
 
 const (
-	kind       = "dummy" // what the kernel calls such links
+	kind       = "dummy" // the kernel's link kind
 	markPrefix = "weft-"
 	markSuffix = "-dummy"
-	mtu        = 1500 // the kernel's for a new one
+	mtu        = 1500 // the kernel's default
 )
 
-// saved is Inspect's answer: by what the claim's link will be known.
+// saved identifies a claim's link.
 type saved struct {
 	Mark string           `json:"mark,omitempty"`
 	MAC  net.HardwareAddr `json:"mac,omitempty"`
@@ -53,18 +53,18 @@ func parseSaved(data device.Saved) (saved, error) {
 	return s, nil
 }
 
-// altName is the mark that the link keeps; it differs from the name that the link is made under, or
-// it could not be given before that is given up.
+// altName is the permanent mark. It differs from the link's initial name, which the kernel would
+// reject as an alternative name.
 func (s saved) altName() string { return s.Mark + markSuffix }
 
-// isMark knows the mark of any claim's link.
+// isMark recognizes the mark of any claim.
 func isMark(name string) bool {
 	return strings.HasPrefix(name, markPrefix) && strings.HasSuffix(name, markSuffix)
 }
 
-// is says whether a link is the claim's. Without Inspect's answer, as of a claim that another driver
-// prepared, it must have the name and the MAC address that the claim's status tells.
-func (s saved) is(d Device, link kernel.Link) bool {
+// matches reports whether a link belongs to the claim. An adopted claim has no mark, so name and MAC
+// address must match its status entry.
+func (s saved) matches(d Device, link kernel.Link) bool {
 	switch {
 	case link.Kind != kind:
 		return false
@@ -77,40 +77,39 @@ func (s saved) is(d Device, link kernel.Link) bool {
 
 func (s saved) find(d Device, links []kernel.Link) (kernel.Link, error) {
 	for _, link := range links {
-		if s.is(d, link) {
+		if s.matches(d, link) {
 			return link, nil
 		}
 	}
 	return kernel.Link{}, fmt.Errorf("find the link of %s: %w", d.IfName, kernel.ErrNoLink)
 }
 
-// home is what the link is to be on the host.
-func (s saved) home(d Device) kernel.LinkState {
+func (s saved) hostState(d Device) kernel.LinkState {
 	if s.Mark == "" {
 		mac, err := net.ParseMAC(d.HWAddr)
 		if err != nil {
-			mac = nil // unknown: any will do
+			mac = nil // keep the link's address
 		}
 		return kernel.LinkState{Name: d.IfName, MAC: mac, MTU: cmp.Or(d.MTU, mtu)}
 	}
 	return kernel.LinkState{Name: d.IfName, AltNames: []string{s.altName()}, MAC: s.MAC, MTU: mtu}
 }
 
-// foreign is the link that has a name, unless it is the claim's.
-func (s saved) foreign(d Device, links []kernel.Link) error {
+// checkNameFree fails if an unrelated link has the device's name.
+func (s saved) checkNameFree(d Device, links []kernel.Link) error {
 	for _, link := range links {
-		if s.is(d, link) {
+		if s.matches(d, link) {
 			continue
 		}
 		if link.Name == d.IfName || slices.Contains(link.AltNames, d.IfName) {
-			return fmt.Errorf("make dummy link %s: the host has a link of that name (%s, kind %s, index %d) that is not this claim's",
+			return fmt.Errorf("create dummy link %s: the name is taken by host link %s (kind %s, index %d)",
 				d.IfName, link.Name, link.Kind, link.Index)
 		}
 	}
 	return nil
 }
 
-// Inspect chooses the mark of the link, and refuses a name that a link of the host has.
+// Inspect chooses the link's mark and checks that its name is free.
 func (m *Manager) Inspect(dev device.Device, _ v2alpha1.DeviceConfig) (device.Saved, error) {
 	d, _, err := read(dev, nil)
 	if err != nil {
@@ -121,13 +120,13 @@ func (m *Manager) Inspect(dev device.Device, _ v2alpha1.DeviceConfig) (device.Sa
 		return nil, err
 	}
 	s := newSaved()
-	if err := s.foreign(d, links); err != nil {
+	if err := s.checkNameFree(d, links); err != nil {
 		return nil, err
 	}
 	return json.Marshal(s)
 }
 
-// Setup makes the link, or completes one that was begun.
+// Setup creates the link or finishes creating it.
 func (m *Manager) Setup(
 	_ context.Context, dev device.Device, _ v2alpha1.DeviceConfig, data device.Saved,
 ) (device.Device, error) {
@@ -140,7 +139,7 @@ func (m *Manager) Setup(
 	if err != nil {
 		return nil, err
 	}
-	if err := s.foreign(d, links); err != nil {
+	if err := s.checkNameFree(d, links); err != nil {
 		return nil, err
 	}
 	link, err := s.find(d, links)
@@ -155,21 +154,20 @@ func (m *Manager) Setup(
 	return Device{IfName: d.IfName, HWAddr: link.MAC.String(), MTU: link.MTU, Flags: flags(link)}, nil
 }
 
-// add makes the link under its mark. Without Inspect's answer there is none, nor a way to find the
-// link again but the MAC address that the claim's status will tell.
+// add creates the link under its mark, or under its final name for an adopted claim.
 func (m *Manager) add(s saved, d Device) (kernel.Link, error) {
 	link, err := m.conf.Kernel.AddDummy(kernel.Namespace{}, cmp.Or(s.Mark, d.IfName))
 	if err != nil {
-		return kernel.Link{}, fmt.Errorf("make dummy link %s: %w", d.IfName, err)
+		return kernel.Link{}, fmt.Errorf("create dummy link %s: %w", d.IfName, err)
 	}
 	return link, nil
 }
 
-// complete gives the link MAC address and mark; the name comes last, so that nobody ever sees a link
-// of that name without the mark.
+// complete sets the MAC address and mark. It renames last, so the final name never appears without the
+// mark.
 func (m *Manager) complete(s saved, d Device, link kernel.Link) (kernel.Link, error) {
 	host := kernel.Namespace{}
-	want := s.home(d)
+	want := s.hostState(d)
 	want.Up = link.Up
 	if len(want.MAC) == 0 {
 		want.MAC = link.MAC
@@ -183,13 +181,13 @@ func (m *Manager) complete(s saved, d Device, link kernel.Link) (kernel.Link, er
 		done.Name = d.IfName
 	}
 	if err != nil {
-		return kernel.Link{}, errors.Join(fmt.Errorf("complete dummy link %s: %w", d.IfName, err),
+		return kernel.Link{}, errors.Join(fmt.Errorf("configure dummy link %s: %w", d.IfName, err),
 			m.conf.Kernel.Remove(host, link.Index))
 	}
 	return done, nil
 }
 
-// Free removes the claim's link from the host, and no other.
+// Free deletes the claim's link.
 func (m *Manager) Free(
 	_ context.Context, dev device.Device, _ v2alpha1.DeviceConfig, data device.Saved,
 ) error {
@@ -205,7 +203,7 @@ func (m *Manager) Free(
 	}
 	link, err := s.find(d, links)
 	if errors.Is(err, kernel.ErrNoLink) {
-		return nil // never made, or gone with its sandbox or a reboot
+		return nil // never created, or destroyed with its sandbox or by a reboot
 	}
 	err = m.conf.Kernel.Remove(host, link.Index)
 	if err != nil && !errors.Is(err, kernel.ErrNoLink) && !errors.Is(err, fs.ErrNotExist) {
@@ -214,7 +212,7 @@ func (m *Manager) Free(
 	return nil
 }
 
-// flags writes a link's flags as Go's net package does; every dummy link can broadcast.
+// flags formats a link's flags like package net. Dummy links always support broadcast.
 func flags(link kernel.Link) string {
 	all := net.FlagBroadcast
 	if link.Up {

@@ -18,8 +18,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// T-38 on a kernel that has dummy links, the module of which makes a dummy0 of its own.
-func TestRealLife(t *testing.T) {
+// Runs on a real kernel, whose dummy module creates its own dummy0.
+func TestRealLifecycle(t *testing.T) {
 	if os.Getenv("WEFT_VM") != "1" {
 		t.Skip("needs a kernel with dummy links: make vm-test runs it in one")
 	}
@@ -68,7 +68,7 @@ func TestRealLife(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(m.Home(dev, saved), kernel.StateOf(link)); diff != "" {
+	if diff := cmp.Diff(m.HostState(dev, saved), kernel.StateOf(link)); diff != "" {
 		t.Error(diff)
 	}
 	if err := m.Free(t.Context(), dev, v2alpha1.DeviceConfig{}, saved); err != nil {
@@ -77,7 +77,7 @@ func TestRealLife(t *testing.T) {
 	if link, err := m.Link(kernel.Namespace{}, dev, saved); !errors.Is(err, kernel.ErrNoLink) {
 		t.Errorf("still there: %v, %v", link, err)
 	}
-	// One that somebody else made.
+	// A foreign link.
 	foreign, err := machine.AddDummy(kernel.Namespace{}, dev.Name())
 	if err != nil {
 		t.Fatal(err)

@@ -23,14 +23,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// host is the links of a host.
+// host is a minimal fake of the host's links.
 type host struct {
 	mu       sync.Mutex
 	links    []kernel.Link
 	index    int
 	module   bool             // making the first dummy link makes dummy0 as well
 	fail     map[string]error // by method
-	crash    string           // the method after which nothing works
+	crash    string           // all calls after this method fail
 	crashed  bool
 	watchers map[*func()]bool
 }
@@ -47,7 +47,7 @@ func newHost(links ...kernel.Link) *host {
 
 var errCrash = fmt.Errorf("crashed")
 
-// do is one call of a method.
+// do runs one call with fault injection.
 func (h *host) do(method string, f func() error) error {
 	h.mu.Lock()
 	if h.crashed {
@@ -164,12 +164,12 @@ func (h *host) Watch(ctx context.Context, changed func()) error {
 	return ctx.Err()
 }
 
-// change changes the host as somebody else would.
+// change simulates an external change.
 func (h *host) change(f func()) {
 	_ = h.do("change", func() error { f(); return nil })
 }
 
-// names are the links by kind and name.
+// names lists the links by kind and name.
 func (h *host) names() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -54,10 +54,10 @@ func (d dead) OfNode(context.Context) ([]*resourceapi.ResourceClaim, map[types.U
 
 func (d dead) Event(corev1.ObjectReference, string, string, string) {}
 
-// prepares is how many claims are prepared at once, of other pods.
+// prepares is the number of concurrent Prepare calls for other pods.
 const prepares = 50
 
-// hangPrepares has claims prepared, each of which hangs on the API server, until the test ends.
+// hangPrepares keeps Prepare calls blocked on the API server until the test ends.
 func (r *real) hangPrepares(t testing.TB) {
 	t.Helper()
 	const driver = "networkdriver.cilium.io"
@@ -85,7 +85,7 @@ func (r *real) hangPrepares(t testing.TB) {
 	for i := range prepares {
 		c := dummyClaim(i, driver)
 		all.Go(func() {
-			for ctx.Err() == nil { // it has an end of its own, and the kubelet comes again
+			for ctx.Err() == nil { // retry after the timeout, like the kubelet
 				_, _ = plugin.PrepareResourceClaims(ctx, []*resourceapi.ResourceClaim{c})
 			}
 		})
@@ -109,7 +109,7 @@ func dummyClaim(i int, driver string) *resourceapi.ResourceClaim {
 	}
 }
 
-// T-37: a hand-over waits for no Prepare, of which many wait for an API server.
+// Attach does not wait for blocked Prepare calls.
 func TestWhilePreparesHang(t *testing.T) {
 	r := newReal(t, 2)
 	r.hangPrepares(t)
@@ -124,8 +124,8 @@ func TestWhilePreparesHang(t *testing.T) {
 
 const benchLinks = 8
 
-// BenchmarkAttach is the hand-over of 8 links. Its x/moves is how many times longer it takes than the
-// kernel's own moves, which are done in turn with it, at the median: at most 1.25 is asked.
+// BenchmarkAttach hands over 8 links. x/moves is the median ratio to bare netlink moves; the target is
+// at most 1.25.
 func BenchmarkAttach(b *testing.B) { benchAttach(b, newReal(b, benchLinks)) }
 
 // BenchmarkAttachWhilePreparesHang is BenchmarkAttach, beside Prepares that hang on a dead API server.
@@ -135,8 +135,7 @@ func BenchmarkAttachWhilePreparesHang(b *testing.B) {
 	benchAttach(b, r)
 }
 
-// pairs is how many hand-overs are compared with moves at least: on a machine that does other work, too,
-// the median of a few says nothing.
+// pairs is the minimum sample size, so that the median is stable on a busy host.
 const pairs = 8
 
 func benchAttach(b *testing.B, r *real) {
@@ -145,7 +144,7 @@ func benchAttach(b *testing.B, r *real) {
 	bare := newBare(b, r)
 	var attached, moved []time.Duration
 	for b.Loop() {
-		before := len(moved)%2 == 1 // in turn, so that neither is always the one after the other
+		before := len(moved)%2 == 1 // alternate the order to cancel its effect
 		b.StopTimer()
 		if before {
 			moved = append(moved, bare.move(b))
@@ -182,7 +181,7 @@ func median(all []time.Duration) time.Duration {
 	return all[len(all)/2]
 }
 
-// bare moves links by nothing but the requests that are needed, over sockets that are open.
+// bare is the baseline: minimal netlink requests over open sockets.
 type bare struct {
 	r           *real
 	ns          kernel.Namespace
@@ -213,7 +212,7 @@ func (m *bare) find(b *testing.B) {
 	}
 }
 
-// move tells how long the moves took, and makes the host what it was.
+// move times the moves and then restores the host.
 func (m *bare) move(b *testing.B) time.Duration {
 	b.Helper()
 	began := time.Now()

@@ -1,27 +1,21 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package handover moves a pod's prepared devices into its sandbox, and brings them home again.
+// Package handover moves a pod's prepared links into its sandbox and back to the host.
 //
-// It owns <stateDir>/handovers: one record a sandbox, whose intent is on the disk before the first
-// link moves. Attach has two callers, the CNI plugin's ADD and the runtime's hook of a new sandbox,
-// and the second finds it done. Detach, Return and the sweep bring links home: of those callers any
-// may never come, so each finishes what the others left.
+// It owns <stateDir>/handovers, with one record per sandbox. Both CNI ADD and the NRI hooks call
+// Attach; later calls find the work done. Detach, Return and the periodic sweep all return links,
+// because any of their triggers can be missed.
 //
-// Invariants: all links of a pod are in its sandbox, or none is; a link is found by what it is, in
-// the namespace of the record (path and inode) or in the host's, never by its name, so that a late
-// call about one sandbox cannot touch another's; what a link was is in the record and is given back;
-// one link that cannot be brought home keeps its record and stops no other one. No lock is shared
-// with who prepares claims, no API is asked, and nothing pins a namespace.
+// Attach moves all of a pod's links or none. Links are found by identity in the recorded namespace
+// (path and inode) or on the host, so a late call for one sandbox cannot affect another. A link that
+// cannot be returned keeps its record and does not block the others. The package shares no lock with
+// Prepare, makes no API requests and keeps no namespace open.
 //
-// Crash windows: before the intent nothing moved; between intent and the last phase the next call
-// for that sandbox, or Recover, undoes what was attempted, since a link that did not move is home
-// already; after the last phase the hand-over stands until somebody ends it. A broken record is written
-// anew out of what could be read of it, in the step that puts it into quarantine; of one of which nothing can
-// be, the next Attach writes down what it finds in the sandbox.
+// # Crashes
 //
-// It must not know annotations, claims' parameters beyond the name in the pod, nor what a device is.
-//
-// Implements: architecture 4.2 (handover) and 4.5; cases T-40 to T-49 and invariants I4
-// and I6 to I8 of docs/development/conformance-dra.md.
+// The intent, with each link's original state, is synced before the first move. If the final phase is
+// missing, the next call or Recover rolls back; that is harmless for a link that never moved. A
+// corrupt record is quarantined and replaced with its readable part. If nothing is readable, the next
+// Attach records what it finds in the sandbox.
 package handover

@@ -19,9 +19,10 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// machine is what is asked of the kernel; *kernel.Machine is one.
+// machine is the subset of kernel.Machine that the package uses.
 type machine interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
@@ -31,54 +32,53 @@ type machine interface {
 	NamespaceID(path string) (uint64, error)
 }
 
-// store are the allocations; *state.Store is one.
+// store is implemented by *state.Store.
 type store interface {
 	OfPod(uid types.UID) []device.Allocation
 }
 
-// Config is what a Handover needs.
+// Config holds the dependencies of a Handover.
 type Config struct {
 	StateDir string
 	Managers map[device.ManagerType]device.Manager
 	Store    store
 	Kernel   machine
-	// Known is closed when what was prepared before this start has its rows; nil: it has. Until then
-	// a pod of which there is a record is refused.
+	// Known, if set, is closed when claim recovery has finished. Until then, pods with a claim record
+	// are rejected.
 	Known <-chan struct{}
-	// Ready says why a pod's devices are not to be handed over although they have rows, or have none
-	// because their record cannot be had. It waits for nothing. Nil is fine.
+	// Ready, if set, can veto a hand-over; see claim.Claims.Ready. It must not block.
 	Ready func(pod types.UID) error
-	// Observe is told of each operation ("attach", "detach", "return"); nil is fine.
+	// Observe, if set, is called after each "attach", "detach" and "return".
 	Observe func(operation string, links int, took time.Duration, err error)
 	Log     *slog.Logger
 }
 
-// Handover hands devices over. Its methods may be called from several goroutines.
+// Handover moves links between the host and sandboxes. It is safe for concurrent use.
 type Handover struct {
 	cfg     Config
 	records *journal.Store
-	pods    keyed // one operation a pod at a time
+	pods    keyedMutex // serializes operations per pod
 }
 
-// Sandbox is where a pod's devices go.
+// Sandbox identifies a pod sandbox.
 type Sandbox struct {
 	PodUID    string
 	ID        string
-	Namespace string // path of its network namespace; "" when it has none of its own
-	// Reserved are names of interfaces that others give the pod.
+	Namespace string // network namespace path; empty for hostNetwork
+	// Reserved lists the interface names of the pod's other networks.
 	Reserved []string
-	// Yields says that another living sandbox of the pod keeps what it has: ErrElsewhere then. It is
-	// for who only looks whether a sandbox lacks something, which may be the pod's last one.
+	// Yields makes Attach return ErrElsewhere instead of taking links from another live sandbox of the
+	// pod. It is set when reconciling sandboxes that may be outdated.
 	Yields bool
-	// Static says that it is a static pod's, whose UID the API does not know.
+	// Static marks a static pod, whose UID is unknown to the API server.
 	Static bool
 }
 
-// ErrElsewhere says that another sandbox of the pod has its devices.
+// ErrElsewhere means that another sandbox of the pod has the devices.
 var ErrElsewhere = errors.New("another sandbox of the pod has its devices")
 
-// Given is a link that a pod has.
-type Given struct {
+// AttachedLink describes a link inside a pod.
+type AttachedLink struct {
 	Pool   string
 	Device string
 	IfName string
@@ -86,29 +86,28 @@ type Given struct {
 	MAC    string
 }
 
-// New opens the records.
+// New opens the journal.
 func New(cfg Config) (*Handover, error) {
 	if cfg.Observe == nil {
 		cfg.Observe = func(string, int, time.Duration, error) {}
 	}
-	records, err := journal.Open(filepath.Join(cfg.StateDir, record.Handovers), record.Handovers)
+	records, err := journal.Open(filepath.Join(cfg.StateDir, statedir.Handovers), statedir.Handovers)
 	if err != nil {
-		return nil, fmt.Errorf("open records of hand-overs: %w", err)
+		return nil, fmt.Errorf("open hand-over records: %w", err)
 	}
-	records.Salvaging(salvaged)
+	records.Salvaging(salvage)
 	return &Handover{cfg: cfg, records: records}, nil
 }
 
-// Close lets the records go.
+// Close closes the journal.
 func (h *Handover) Close() error { return h.records.Close() }
 
 func (h *Handover) String() string { return "hand-over of devices" }
 
-// host is the host's own network namespace.
 func host() kernel.Namespace { return kernel.Namespace{} }
 
-// Prepared names the interfaces that a pod's devices take in it; those that keep their host's name
-// are among them. The error says why it cannot be told yet.
+// Prepared returns the interface names that a pod's claimed links will have. It fails while the pod's
+// claims are not ready.
 func (h *Handover) Prepared(podUID string) (names []string, err error) {
 	rows, err := h.rows(podUID, links)
 	if err != nil {
@@ -120,22 +119,22 @@ func (h *Handover) Prepared(podUID string) (names []string, err error) {
 	return names, nil
 }
 
-// Nodes are the device files that a pod's containers need. What was set up behind them is seen to first.
+// Nodes reapplies lost device settings and returns the device nodes for a pod's containers.
 func (h *Handover) Nodes(ctx context.Context, podUID string) (paths []string, err error) {
 	rows, err := h.rows(podUID, files)
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	unlock, err := h.pods.lock(ctx, podUID) // who frees them waits, or is seen here
+	unlock, err := h.pods.lock(ctx, podUID) // excludes a concurrent Return
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	if rows, err = h.still(podUID, files); err != nil {
+	if rows, err = h.recheckRows(podUID, files); err != nil {
 		return nil, err
 	}
-	if err := device.Mend(ctx, h.cfg.Managers, rows); err != nil {
-		return nil, fmt.Errorf("see to what was set up: %w", err)
+	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil {
+		return nil, fmt.Errorf("reapply device settings: %w", err)
 	}
 	for _, row := range rows {
 		for _, path := range h.cfg.Managers[row.Manager].Nodes(row.PreparedDevice) {
@@ -147,9 +146,8 @@ func (h *Handover) Nodes(ctx context.Context, podUID string) (paths []string, er
 	return paths, nil
 }
 
-// known says why a pod's rows may be missing: there is a record of its devices, or of some that pods
-// share, and rows are not made from records yet.
-func (h *Handover) known(podUID string) error {
+// checkRecovered fails if recovery is still running and a claim record may belong to the pod.
+func (h *Handover) checkRecovered(podUID string) error {
 	if h.cfg.Known == nil {
 		return nil
 	}
@@ -158,18 +156,18 @@ func (h *Handover) known(podUID string) error {
 		return nil
 	default:
 	}
-	dir := filepath.Join(h.cfg.StateDir, record.Devices)
+	dir := filepath.Join(h.cfg.StateDir, statedir.Devices)
 	keys, err := journal.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look for devices that were prepared for pod %s: %w", podUID, err)
+		return fmt.Errorf("list prepared claims for pod %s: %w", podUID, err)
 	}
 	for _, key := range keys {
 		uid, err := journal.PodUID(dir, key)
 		if err != nil || uid == "" || uid == podUID {
-			return fmt.Errorf("claim %s was prepared before the agent's start and is not read yet: try again", key)
+			return fmt.Errorf("the agent is starting and has not recovered claim %s yet; try again", key)
 		}
 	}
 	return nil
@@ -179,12 +177,12 @@ func podName(m device.Manager, row device.Allocation) string {
 	if row.Config.PodIfName != "" {
 		return row.Config.PodIfName
 	}
-	return m.Home(row.PreparedDevice, row.Saved).Name
+	return m.HostState(row.PreparedDevice, row.Saved).Name
 }
 
-// Attach moves all links of a pod's prepared devices into its sandbox, and says which they are. It
-// does nothing when they are there, and leaves all of them at home when one cannot be moved.
-func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []Given, err error) {
+// Attach moves a pod's prepared links into its sandbox and returns them. It is idempotent. If one link
+// fails, all stay on the host.
+func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []AttachedLink, err error) {
 	start := time.Now()
 	rows, err := h.rows(s.PodUID, links)
 	if err != nil || len(rows) == 0 {
@@ -200,10 +198,10 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []Given, err er
 		return nil, err
 	}
 	defer unlock()
-	if rows, err = h.still(s.PodUID, links); err != nil { // while its turn came, a claim may have been freed
+	if rows, err = h.recheckRows(s.PodUID, links); err != nil { // a claim may have been unprepared while waiting for the lock
 		return nil, err
 	}
-	if err := h.takeOver(ctx, s); err != nil {
+	if err := h.detachOthers(ctx, s); err != nil {
 		return nil, err
 	}
 	rec, lost, err := h.acquire(ctx, journal.Key(s.ID))
@@ -211,10 +209,10 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []Given, err er
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, rec.Close()) }()
-	if err := h.settle(rec, s, ns, rows, lost); err != nil {
+	if err := h.resolveSalvaged(rec, s, ns, rows, lost); err != nil {
 		return nil, err
 	}
-	if given, stands, err := h.standing(rec.State(), ns, rows); stands {
+	if given, done, err := h.attached(rec.State(), ns, rows); done {
 		return given, err
 	}
 	if _, err := h.undo(ctx, rec, nil); err != nil {
@@ -228,45 +226,44 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []Given, err er
 	if err != nil {
 		return nil, err
 	}
-	if err := device.Mend(ctx, h.cfg.Managers, rows); err != nil {
-		return nil, fmt.Errorf("see to what was set up: %w", err)
+	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil {
+		return nil, fmt.Errorf("reapply device settings: %w", err)
 	}
-	if given, err = h.act(ctx, rec, body, rows); err != nil {
+	if given, err = h.execute(ctx, rec, body, rows); err != nil {
 		return nil, err
 	}
 	return append(there, given...), nil
 }
 
-// What a pod has of a device.
+// Arguments for rows: devices with a link, or devices with device nodes.
 const (
 	links = false
 	files = true
 )
 
-// rows are a pod's rows whose device is a link, or is files. The error says why they are not to be handed
-// over yet.
+// rows returns the pod's allocations of one kind, or an error if they are not ready.
 func (h *Handover) rows(podUID string, filed bool) (rows []device.Allocation, err error) {
-	if err := h.known(podUID); err != nil {
+	if err := h.checkRecovered(podUID); err != nil {
 		return nil, err
 	}
 	for _, row := range h.cfg.Store.OfPod(types.UID(podUID)) {
 		m := h.cfg.Managers[row.Manager]
 		switch {
 		case m == nil:
-			return nil, fmt.Errorf("device %s of pool %s: there is no device manager %q", row.DeviceName, row.Pool, row.Manager)
+			return nil, fmt.Errorf("device %s of pool %s: unsupported device manager %q", row.DeviceName, row.Pool, row.Manager)
 		case filed == (len(m.Nodes(row.PreparedDevice)) > 0):
 			rows = append(rows, row)
 		}
 	}
-	if h.cfg.Ready != nil { // also without rows: they may be missing
+	if h.cfg.Ready != nil { // even without rows, because a record may be unreadable
 		return rows, h.cfg.Ready(types.UID(podUID))
 	}
 	return rows, nil
 }
 
-// still is rows for a pod that had some before, whose lock is held. Ready is asked before they are read as well: of
-// a claim that is freed since then Return waits for the lock, and of one that was freed there are no rows.
-func (h *Handover) still(podUID string, filed bool) ([]device.Allocation, error) {
+// recheckRows repeats rows under the pod's lock. Ready is also checked first: a release that starts
+// later waits for the lock in Return, and a finished one has left no rows.
+func (h *Handover) recheckRows(podUID string, filed bool) ([]device.Allocation, error) {
 	if h.cfg.Ready != nil {
 		if err := h.cfg.Ready(types.UID(podUID)); err != nil {
 			return nil, err
@@ -279,11 +276,11 @@ func (h *Handover) still(podUID string, filed bool) ([]device.Allocation, error)
 	return rows, err
 }
 
-// namespace is the sandbox's, which must not be the host's: its links are there already, under
-// names that a pod must not choose.
+// namespace resolves the sandbox's namespace. It rejects the host's, where a pod must not rename
+// links.
 func (h *Handover) namespace(s Sandbox) (kernel.Namespace, error) {
 	if s.Namespace == "" {
-		return kernel.Namespace{}, fmt.Errorf("sandbox %s has no network namespace of its own (hostNetwork): a claimed device cannot be given to it", s.ID)
+		return kernel.Namespace{}, fmt.Errorf("sandbox %s uses hostNetwork, but a claimed link needs a pod network namespace", s.ID)
 	}
 	id, err := h.cfg.Kernel.NamespaceID(s.Namespace)
 	if err != nil {
@@ -294,61 +291,62 @@ func (h *Handover) namespace(s Sandbox) (kernel.Namespace, error) {
 		return kernel.Namespace{}, fmt.Errorf("the host's network namespace: %w", err)
 	}
 	if own == id {
-		return kernel.Namespace{}, fmt.Errorf("sandbox %s is in the host's network namespace (hostNetwork): a claimed device cannot be given to it", s.ID)
+		return kernel.Namespace{}, fmt.Errorf("sandbox %s uses hostNetwork, but a claimed link needs a pod network namespace", s.ID)
 	}
 	return kernel.Namespace{Path: s.Namespace, ID: id}, nil
 }
 
-// standing says whether an earlier call finished the hand-over to that sandbox, and gives what the
-// pod has. It runs, perhaps: what is there is left alone also when something went missing.
-func (h *Handover) standing(s journal.State, ns kernel.Namespace, rows []device.Allocation) (given []Given, stands bool, err error) {
+// attached reports whether the hand-over to this sandbox already finished, and returns its links. It
+// changes nothing, because the pod may be running.
+func (h *Handover) attached(s journal.State, ns kernel.Namespace, rows []device.Allocation) (given []AttachedLink, done bool, err error) {
 	body, err := bodyOf(s)
 	if err != nil || body == nil || body.Namespace != ns {
-		return nil, false, nil //nolint:nilerr // undo tells it
+		return nil, false, nil //nolint:nilerr // undo reports it
 	}
-	if away, finished := outstanding(s, body); !finished || len(away) == 0 {
+	if moved, finished := outstanding(s, body); !finished || len(moved) == 0 {
 		return nil, false, nil
 	}
-	var faults []error
+	var errs []error
 	for _, row := range rows {
 		link, err := h.cfg.Managers[row.Manager].Link(ns, row.PreparedDevice, row.Saved)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("device %s of pool %s was given to sandbox %s and is not there any more: %w", row.DeviceName, row.Pool, body.SandboxID, err))
+			errs = append(errs, fmt.Errorf("device %s of pool %s is no longer in sandbox %s: %w", row.DeviceName, row.Pool, body.SandboxID, err))
 			continue
 		}
-		given = append(given, givenOf(row, link))
+		given = append(given, attachedLink(row, link))
 	}
-	return given, true, errors.Join(faults...)
+	return given, true, errors.Join(errs...)
 }
 
-func givenOf(row device.Allocation, link kernel.Link) Given {
-	return Given{Pool: row.Pool, Device: row.DeviceName, IfName: link.Name, PCI: link.PCI, MAC: link.MAC.String()}
+func attachedLink(row device.Allocation, link kernel.Link) AttachedLink {
+	return AttachedLink{Pool: row.Pool, Device: row.DeviceName, IfName: link.Name, PCI: link.PCI, MAC: link.MAC.String()}
 }
 
-// split takes out the rows whose link is in the sandbox already: a CNI plugin moved it there for a
-// network that takes its device from the claim, and brings it home.
-func (h *Handover) split(ns kernel.Namespace, rows []device.Allocation) (left []device.Allocation, there []Given) {
+// split separates out links that are already in the sandbox. A CNI plugin moved those for a NAD that
+// uses the claim, and will move them back.
+func (h *Handover) split(ns kernel.Namespace, rows []device.Allocation) (left []device.Allocation, there []AttachedLink) {
 	for _, row := range rows {
 		link, err := h.cfg.Managers[row.Manager].Link(ns, row.PreparedDevice, row.Saved)
 		if err != nil {
 			left = append(left, row)
 			continue
 		}
-		there = append(there, givenOf(row, link))
+		there = append(there, attachedLink(row, link))
 	}
 	return left, there
 }
 
-// takeOver gives back what other sandboxes of the pod have: the kubelet runs one at a time.
-func (h *Handover) takeOver(ctx context.Context, s Sandbox) error {
+// detachOthers takes the links back from the pod's earlier sandboxes. The kubelet runs one sandbox per
+// pod.
+func (h *Handover) detachOthers(ctx context.Context, s Sandbox) error {
 	return h.each(func(key journal.Key, _ journal.State, body record.Handover) error {
 		if body.PodUID != s.PodUID || string(key) == s.ID {
 			return nil
 		}
-		if s.Yields && h.lives(body.Namespace) {
+		if s.Yields && h.namespaceExists(body.Namespace) {
 			return fmt.Errorf("sandbox %s: %w", key, ErrElsewhere)
 		}
-		if err := h.end(ctx, key, nil); err != nil {
+		if err := h.detachLocked(ctx, key, nil); err != nil {
 			return fmt.Errorf("take devices back from sandbox %s of the same pod: %w", key, err)
 		}
 		return nil

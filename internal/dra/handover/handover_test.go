@@ -14,7 +14,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -32,7 +31,7 @@ import (
 
 const pf kernel.PCIAddr = "0000:03:00.0"
 
-// rig is a node with four VFs, two of which p1 has, and a dummy that p1 has as well.
+// rig is a fake node with four VFs and dummy links.
 type rig struct {
 	t        *testing.T
 	machine  *kerneltest.Machine
@@ -63,7 +62,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// open is a new process: nothing is known but what is in the files.
+// open simulates an agent restart.
 func (r *rig) open() {
 	r.t.Helper()
 	h, err := handover.New(handover.Config{
@@ -113,10 +112,10 @@ func (r *rig) prepare(kind device.ManagerType, text, claim, pod string, config v
 	})
 }
 
-// remember keeps what the machine is now, for unchanged.
+// remember takes the snapshot for unchanged.
 func (r *rig) remember() { r.before = r.machine.Snapshot() }
 
-// unchanged says that the machine is as it was, but for namespaces that came or went.
+// unchanged compares the machine with the snapshot, ignoring namespaces.
 func (r *rig) unchanged() {
 	r.t.Helper()
 	host := cmpopts.IgnoreMapEntries(func(k, _ string) bool { return strings.Contains(k, "/run/netns/") || strings.HasPrefix(k, "namespace") })
@@ -131,7 +130,7 @@ func (r *rig) sandbox(id string) (handover.Sandbox, kernel.Namespace) {
 	return handover.Sandbox{PodUID: "p1", ID: id, Namespace: ns.Path}, ns
 }
 
-// names are the interfaces of a namespace that are up, without lo.
+// names lists the interfaces that are up, except lo.
 func (r *rig) names(ns kernel.Namespace) (all []string) {
 	r.t.Helper()
 	links, err := r.machine.Links(ns)
@@ -146,7 +145,7 @@ func (r *rig) names(ns kernel.Namespace) (all []string) {
 	return all
 }
 
-// records are the files of hand-overs.
+// records lists the hand-over records.
 func (r *rig) records() (all []string) {
 	r.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(r.dir, "handovers"))
@@ -173,7 +172,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// T-40, T-42: there under its name and up; back as it was; both as often as anybody likes.
+// Attach and Detach are idempotent, and Detach restores the host.
 func TestAttachDetach(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -213,7 +212,7 @@ func TestNothingPrepared(t *testing.T) {
 	}
 }
 
-// T-41, T-29: what cannot be is found before anything moves.
+// Invalid requests fail before any link moves.
 func TestRefused(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -222,7 +221,7 @@ func TestRefused(t *testing.T) {
 	}{
 		{"a link has the name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
 			r.machine.AddLink(ns, kernel.Link{Name: "sriov0"})
-		}, `podIfName "sriov0" is taken by an interface that the pod has already`},
+		}, `podIfName "sriov0" is taken by an existing interface in the pod`},
 		{"a link has it as alternative name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
 			r.machine.AddLink(ns, kernel.Link{Name: "eth0", AltNames: []string{"sriov0"}})
 		}, `podIfName "sriov0" is taken by an alternative name of interface eth0`},
@@ -232,7 +231,7 @@ func TestRefused(t *testing.T) {
 		{"two devices", func(r *rig, _ *handover.Sandbox, _ kernel.Namespace) {
 			r.vf(2, "c3", "p1", "sriov0")
 		}, `podIfName "sriov0" is taken by device 0000-03-10-0`},
-		{"T-49: no namespace", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) { s.Namespace = "" }, "hostNetwork"},
+		{"no namespace", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) { s.Namespace = "" }, "hostNetwork"},
 		{"a namespace that is gone", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) { s.Namespace = "/run/netns/none" }, "/run/netns/none"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -254,7 +253,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// One that cannot be moved, or brought up, brings all others home.
+// A failure of one link rolls back all of them.
 func TestUndone(t *testing.T) {
 	for _, c := range []struct {
 		method string
@@ -314,8 +313,7 @@ func (f *failing) SetUp(ns kernel.Namespace, index int, up bool) error {
 	return f.Machine.SetUp(ns, index, up)
 }
 
-// T-43: the namespace ended before anybody said so: a VF that came home under its pod-side name,
-// or under any other, is made what it was.
+// A VF that the kernel returned from a destroyed namespace is restored, whatever its name.
 func TestNamespaceGone(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -326,7 +324,7 @@ func TestNamespaceGone(t *testing.T) {
 	must(t, err)
 	r.is("interfaces", r.names(ns), []string{"sriov0", "ens1f0", "d0"})
 	r.machine.DestroyNamespace(ns.Path)
-	r.open() // also after the agent was started again
+	r.open() // also after a restart
 	must(t, r.h.Detach(t.Context(), "s1"))
 	for i, name := range []string{"ens1f0v0", "ens1f0v1"} {
 		link, err := r.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, i))
@@ -336,14 +334,14 @@ func TestNamespaceGone(t *testing.T) {
 	}
 	r.is("records", r.records(), nil)
 
-	// T-47: another sandbox of the pod has all of it again, the dummy too.
+	// A new sandbox gets all devices again, including the dummy link.
 	s2, ns2 := r.sandbox("s2")
 	_, err = r.h.Attach(t.Context(), s2)
 	must(t, err)
 	r.is("interfaces", r.names(ns2), []string{"sriov0", "ens1f0", "d0"})
 }
 
-// A late end of sandbox A takes nothing from sandbox B of the same pod.
+// A late Detach of one sandbox does not affect the pod's next sandbox.
 func TestLateDetach(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -359,7 +357,7 @@ func TestLateDetach(t *testing.T) {
 	r.is("interfaces of B", r.names(nsB), []string{"sriov0"})
 }
 
-// T-48: no end of the sandbox was told, and the claim is given back. Another claim's link stays.
+// Return works without a Detach and leaves other claims' links alone.
 func TestReturn(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -375,8 +373,7 @@ func TestReturn(t *testing.T) {
 	r.is("records", r.records(), nil)
 }
 
-// A claim that is freed while its pod is given its devices comes home all the same: what the hook has
-// read before it had its turn counts no more, and what it has begun is waited for.
+// Return waits for a running Attach, and a waiting Attach rereads its rows.
 func TestReturnMeetsAttach(t *testing.T) {
 	for _, when := range []string{"before its turn", "before its record"} {
 		t.Run(when, func(t *testing.T) {
@@ -388,9 +385,9 @@ func TestReturnMeetsAttach(t *testing.T) {
 				var freed error
 				var freeing sync.WaitGroup
 				free := sync.OnceFunc(func() {
-					freed = errors.New("it is being freed")
+					freed = errors.New("it is being unprepared")
 					freeing.Go(func() { must(t, r.h.Return(t.Context(), "c1", "p1")) })
-					synctest.Wait() // it is done, or waits
+					synctest.Wait() // finished or blocked
 				})
 				r.with(func(cfg *handover.Config) {
 					cfg.Ready = func(types.UID) error {
@@ -406,7 +403,7 @@ func TestReturnMeetsAttach(t *testing.T) {
 				})
 				_, err := r.h.Attach(t.Context(), s)
 				if freeing.Wait(); when == "before its turn" && err == nil {
-					t.Error("it is handed over")
+					t.Error("Attach succeeded for a released claim")
 				}
 			})
 			r.unchanged()
@@ -415,7 +412,7 @@ func TestReturnMeetsAttach(t *testing.T) {
 	}
 }
 
-// looking tells of each look into a namespace.
+// looking calls a hook on each Links call.
 type looking struct {
 	*kerneltest.Machine
 	looked func()
@@ -426,7 +423,7 @@ func (l looking) Links(ns kernel.Namespace) ([]kernel.Link, error) {
 	return l.Machine.Links(ns)
 }
 
-// T-45: one that cannot be brought home stops no other one, and is brought later.
+// A link that cannot be returned does not block the others and is retried.
 func TestFirstErrorStopsNothing(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -450,7 +447,7 @@ func TestFirstErrorStopsNothing(t *testing.T) {
 	r.unchanged()
 }
 
-// A VF that was destroyed while its pod had it is home.
+// A VF destroyed while in a pod counts as returned.
 func TestDeviceGone(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -462,8 +459,8 @@ func TestDeviceGone(t *testing.T) {
 	r.is("records", r.records(), nil)
 }
 
-// The name on the host was taken meanwhile: the link is home under another.
-func TestHomeNameTaken(t *testing.T) {
+// If its host name is taken, the link returns under another one.
+func TestHostNameTaken(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
 	s, _ := r.sandbox("s1")
@@ -477,7 +474,7 @@ func TestHomeNameTaken(t *testing.T) {
 	r.is("records", r.records(), nil)
 }
 
-// A crash after any step: what was not finished is undone at the start, what was finished stands.
+// After a crash at any step, Recover undoes an unfinished hand-over and keeps a finished one.
 func TestCrash(t *testing.T) {
 	for cut := range 7 { // lines of the record that were written
 		t.Run(fmt.Sprint("after line ", cut), func(t *testing.T) {
@@ -488,7 +485,7 @@ func TestCrash(t *testing.T) {
 			s, ns := r.sandbox("s1")
 			_, err := r.h.Attach(t.Context(), s)
 			must(t, err)
-			// The intent, two lines a link, and the last one: those behind the cut were never written.
+			// The record has the intent, two lines per link and a final line. Cut it short.
 			path := filepath.Join(r.dir, "handovers", "s1.jsonl")
 			text, err := os.ReadFile(path)
 			must(t, err)
@@ -496,7 +493,7 @@ func TestCrash(t *testing.T) {
 			if len(lines) != 7 {
 				t.Fatalf("the record has %d lines:\n%s", len(lines)-1, text)
 			}
-			// What a line is about to do may have been done or not: here it was.
+			// Assume that the step announced by the last line was carried out.
 			must(t, os.WriteFile(path, []byte(strings.Join(lines[:cut], "")), 0o600))
 			if cut < 4 { // the second link was not attempted
 				link, err := r.machine.Link(ns, "sriov1")
@@ -526,7 +523,7 @@ func TestCrash(t *testing.T) {
 	}
 }
 
-// What cannot come home is tried again for days, and does not make its record grow.
+// Endless retries must not grow the record.
 func TestRecordDoesNotGrow(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -535,11 +532,11 @@ func TestRecordDoesNotGrow(t *testing.T) {
 	s, _ := r.sandbox("s1")
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	r.machine.Fail("Move", errors.New("no such luck"))
+	r.machine.Fail("Move", errors.New("injected fault"))
 	var sizes []int64
 	for range 5 {
 		if r.h.Detach(t.Context(), "s1") == nil {
-			t.Fatal("they are home")
+			t.Fatal("Detach succeeded despite the fault")
 		}
 		info, err := os.Stat(filepath.Join(r.dir, "handovers", "s1.jsonl"))
 		must(t, err)
@@ -553,7 +550,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 	r.unchanged()
 }
 
-// T-52: who asks waits no longer than it wants to, and what was begun is undone.
+// An expired context fails Attach and leaves the host unchanged.
 func TestDeadline(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -562,9 +559,8 @@ func TestDeadline(t *testing.T) {
 	s, _ := r.sandbox("s1")
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 0, errors.New("too late"))
 	defer cancel()
-	start := time.Now()
 	if _, err := r.h.Attach(ctx, s); err == nil || !strings.Contains(err.Error(), "too late") {
-		t.Fatalf("error is %v after %s", err, time.Since(start))
+		t.Fatalf("got %v, want the context's cause", err)
 	}
 	r.unchanged()
 }

@@ -8,14 +8,14 @@ import (
 	"sync"
 )
 
-// keyed are locks by name. The zero value is ready.
-type keyed struct {
+// keyedMutex is a set of named locks. The zero value is ready to use.
+type keyedMutex struct {
 	mu   sync.Mutex
-	held map[string]chan struct{} // closed when it is let go
+	held map[string]chan struct{} // closed on unlock
 }
 
-// lock waits for a name until ctx ends.
-func (k *keyed) lock(ctx context.Context, name string) (unlock func(), err error) {
+// lock blocks until the name is free or ctx is done.
+func (k *keyedMutex) lock(ctx context.Context, name string) (unlock func(), err error) {
 	for {
 		k.mu.Lock()
 		taken, busy := k.held[name]

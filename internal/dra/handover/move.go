@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// plan says what moves where, and finds what cannot before anything does.
+// plan finds the links and checks their names before anything moves.
 func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, rows []device.Allocation) (record.Handover, error) {
 	body := record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns}
 	taken := map[string]string{}
@@ -24,44 +24,44 @@ func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, row
 	}
 	there, err := h.cfg.Kernel.Links(ns)
 	if err != nil {
-		return body, fmt.Errorf("look into sandbox %s: %w", s.ID, err)
+		return body, fmt.Errorf("list the links of sandbox %s: %w", s.ID, err)
 	}
 	for _, l := range there {
-		taken[l.Name] = "an interface that the pod has already"
+		taken[l.Name] = "an existing interface in the pod"
 		for _, name := range l.AltNames {
 			taken[name] = "an alternative name of interface " + l.Name
 		}
 	}
-	var faults []error
+	var errs []error
 	for _, row := range rows {
 		m := h.cfg.Managers[row.Manager]
 		name := podName(m, row)
 		if by, ok := taken[name]; ok {
-			faults = append(faults, fmt.Errorf("device %s of pool %s: podIfName %q is taken by %s", row.DeviceName, row.Pool, name, by))
+			errs = append(errs, fmt.Errorf("device %s of pool %s: podIfName %q is taken by %s", row.DeviceName, row.Pool, name, by))
 			continue
 		}
 		taken[name] = "device " + row.DeviceName
 		link, err := h.find(ctx, m, row)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err))
+			errs = append(errs, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err))
 			continue
 		}
 		l, err := linkOf(m, row, link)
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 			continue
 		}
 		body.Links = append(body.Links, l)
 	}
-	return body, errors.Join(faults...)
+	return body, errors.Join(errs...)
 }
 
-// settle finds out what became of a hand-over whose record was broken: it stands when all that the pod is to
-// have is there, and is undone otherwise. Of a record that was lost, a new one says what is there: it may be a
-// network's that takes its device from the claim, and is home by then when it is brought there.
-func (h *Handover) settle(rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation, lost bool) error {
+// resolveSalvaged marks a salvaged record done if all links are up in the sandbox; otherwise Attach
+// rolls it back. A lost record is rewritten from the sandbox's links. Including a link that a CNI
+// plugin moved is harmless, because it is back on the host before it is returned.
+func (h *Handover) resolveSalvaged(rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation, lost bool) error {
 	if old, err := bodyOf(rec.State()); !lost && (err != nil || old == nil || !old.Salvaged || old.Namespace != ns) {
-		return nil //nolint:nilerr // undo tells it
+		return nil //nolint:nilerr // undo reports it
 	}
 	there, body := 0, record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns, Salvaged: true}
 	if _, finished := outstanding(rec.State(), &body); finished {
@@ -93,7 +93,7 @@ func (h *Handover) settle(rec *journal.Record, s Sandbox, ns kernel.Namespace, r
 	return rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
 }
 
-// linkOf is what a record says of a link.
+// linkOf builds the record entry for a link.
 func linkOf(m device.Manager, row device.Allocation, link kernel.Link) (record.Link, error) {
 	dev, err := json.Marshal(row.PreparedDevice)
 	if err != nil {
@@ -102,7 +102,7 @@ func linkOf(m device.Manager, row device.Allocation, link kernel.Link) (record.L
 	return record.Link{
 		ClaimUID: string(row.ClaimUID), Pool: row.Pool, Device: row.DeviceName, ShareID: row.ShareID,
 		Manager: string(row.Manager), Dev: dev, Saved: row.Saved,
-		PCI: link.PCI, Index: link.Index, Home: home(m.Home(row.PreparedDevice, row.Saved), link), PodName: podName(m, row),
+		PCI: link.PCI, Index: link.Index, Home: originalState(m.HostState(row.PreparedDevice, row.Saved), link), PodName: podName(m, row),
 	}, nil
 }
 
@@ -112,34 +112,33 @@ func begin(rec *journal.Record, body record.Handover) error {
 		err = rec.Begin(journal.Intent{PodUID: body.PodUID, Body: text})
 	}
 	if err != nil {
-		return fmt.Errorf("write down a hand-over: %w", err)
+		return fmt.Errorf("record hand-over: %w", err)
 	}
 	return nil
 }
 
-// home is what a link gets back: what its manager knows, and what it is now where that says nothing.
-func home(known kernel.LinkState, link kernel.Link) kernel.LinkState {
+// originalState prefers the manager's saved state and falls back to the link's current state.
+func originalState(known kernel.LinkState, link kernel.Link) kernel.LinkState {
 	if known.Name == "" {
 		return kernel.StateOf(link)
 	}
 	return known
 }
 
-// find gives a device's link in the host's namespace; one that died with an earlier sandbox is set
-// up again.
+// find returns a device's link on the host, recreating one that was destroyed with an earlier sandbox.
 func (h *Handover) find(ctx context.Context, m device.Manager, row device.Allocation) (kernel.Link, error) {
 	link, err := m.Link(host(), row.PreparedDevice, row.Saved)
 	if !errors.Is(err, kernel.ErrNoLink) {
 		return link, err
 	}
 	if _, err := m.Setup(ctx, row.PreparedDevice, row.Config, row.Saved); err != nil {
-		return link, fmt.Errorf("set it up again: %w", err)
+		return link, fmt.Errorf("repeat setup: %w", err)
 	}
 	return m.Link(host(), row.PreparedDevice, row.Saved)
 }
 
-// act moves the links, or leaves them as they were.
-func (h *Handover) act(ctx context.Context, rec *journal.Record, body record.Handover, rows []device.Allocation) (given []Given, err error) {
+// execute writes the intent and moves the links, rolling back on error.
+func (h *Handover) execute(ctx context.Context, rec *journal.Record, body record.Handover, rows []device.Allocation) (given []AttachedLink, err error) {
 	if err := begin(rec, body); err != nil {
 		return nil, err
 	}
@@ -147,20 +146,20 @@ func (h *Handover) act(ctx context.Context, rec *journal.Record, body record.Han
 		link, err := h.move(ctx, rec, body, i)
 		if err != nil {
 			err = fmt.Errorf("device %s of pool %s, interface %s: %w", l.Device, l.Pool, l.PodName, err)
-			if undone := h.forget(ctx, rec, nil); undone != nil {
+			if undone := h.rollback(ctx, rec, nil); undone != nil {
 				err = errors.Join(err, fmt.Errorf("undo the hand-over: %w", undone))
 			}
 			return nil, err
 		}
-		given = append(given, givenOf(rows[i], link))
+		given = append(given, attachedLink(rows[i], link))
 	}
-	if err := ctx.Err(); err != nil { // who asked has given up: nobody would know of it
-		return nil, errors.Join(context.Cause(ctx), h.forget(ctx, rec, nil))
+	if err := ctx.Err(); err != nil { // the caller has given up and would not learn of the success
+		return nil, errors.Join(context.Cause(ctx), h.rollback(ctx, rec, nil))
 	}
 	if err := rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
-		return nil, errors.Join(fmt.Errorf("write down a hand-over: %w", err), h.forget(ctx, rec, nil))
+		return nil, errors.Join(fmt.Errorf("record hand-over: %w", err), h.rollback(ctx, rec, nil))
 	}
-	h.cfg.Log.InfoContext(ctx, "devices are in their pod", "pod_uid", body.PodUID, "sandbox", body.SandboxID, "links", len(given))
+	h.cfg.Log.InfoContext(ctx, "moved devices into the pod", "pod_uid", body.PodUID, "sandbox", body.SandboxID, "links", len(given))
 	return given, nil
 }
 

@@ -32,9 +32,9 @@ import (
 
 const own = "/proc/thread-self/ns/net"
 
-// wires manages ends of veth pairs, which every kernel has: one is known by its MAC address.
+// wires is a device manager for veth ends, which every kernel supports. It identifies them by MAC.
 type wires struct {
-	device.Manager // the rest, which no hand-over asks for
+	device.Manager // unused methods
 
 	machine *kernel.Machine
 	make    func(name string) error
@@ -58,7 +58,7 @@ func (w *wires) home(d device.Device) kernel.LinkState {
 	return kernel.LinkState{Name: name, MAC: mac, MTU: 1400, AltNames: []string{"alt-" + name}}
 }
 
-func (w *wires) Home(d device.Device, _ device.Saved) kernel.LinkState { return w.home(d) }
+func (w *wires) HostState(d device.Device, _ device.Saved) kernel.LinkState { return w.home(d) }
 
 func (w *wires) Setup(_ context.Context, d device.Device, _ v2alpha1.DeviceConfig, _ device.Saved) (device.Device, error) {
 	want := w.home(d)
@@ -85,7 +85,7 @@ func (w *wires) Link(ns kernel.Namespace, d device.Device, _ device.Saved) (kern
 	return kernel.Link{}, kernel.ErrNoLink
 }
 
-// real is a node with a real kernel, and wires that pod p1 has: net0, net1…
+// real is a node on the real kernel, where pod p1 has the veths net0, net1 and so on.
 type real struct {
 	machine *kernel.Machine
 	store   *state.Store
@@ -99,9 +99,9 @@ func newReal(t testing.TB, count int) *real {
 	machine, err := kernel.Open("/sys")
 	check(t, err)
 	t.Cleanup(func() { check(t, machine.Close()) })
-	home, err := kernel.OpenNetns(own)
+	onHost, err := kernel.OpenNetns(own)
 	check(t, err)
-	t.Cleanup(func() { check(t, home.Close()) })
+	t.Cleanup(func() { check(t, onHost.Close()) })
 	peers := kerneltest.Netns(t)
 	made := 0
 	w := &wires{machine: machine, make: func(name string) error {
@@ -115,7 +115,7 @@ func newReal(t testing.TB, count int) *real {
 				t.Error(err)
 			}
 		})
-		return home.AddVeth(name, peers, fmt.Sprint("peer", made))
+		return onHost.AddVeth(name, peers, fmt.Sprint("peer", made))
 	}}
 	log := slog.New(slog.DiscardHandler)
 	r := &real{machine: machine}
@@ -151,7 +151,7 @@ func sandboxAt(id, path string) handover.Sandbox {
 	return handover.Sandbox{PodUID: "p1", ID: id, Namespace: path}
 }
 
-// links are those of a namespace: their names, and what else a hand-over may change, by name.
+// links returns the restorable state of a namespace's links, by name.
 func (r *real) links(t testing.TB, path string) map[string]kernel.LinkState {
 	t.Helper()
 	ns := kernel.Namespace{}
@@ -171,7 +171,7 @@ func (r *real) links(t testing.TB, path string) map[string]kernel.LinkState {
 	return all
 }
 
-// T-40, T-42 on the kernel: what a pod did to its links is undone with the hand-over.
+// Detach reverts the pod's changes to its links.
 func TestRealLinks(t *testing.T) {
 	r := newReal(t, 3)
 	before := r.links(t, "")
@@ -202,7 +202,7 @@ func TestRealLinks(t *testing.T) {
 	}
 }
 
-// T-41 on the kernel: one name that is taken, and the host is as it was.
+// A name conflict leaves the host unchanged.
 func TestRealClash(t *testing.T) {
 	r := newReal(t, 3)
 	before := r.links(t, "")
@@ -217,7 +217,7 @@ func TestRealClash(t *testing.T) {
 	}
 }
 
-// T-49: by no path is the host's namespace a sandbox's.
+// The host namespace is rejected under any path.
 func TestRealHostNetwork(t *testing.T) {
 	r := newReal(t, 1)
 	bound := filepath.Join(t.TempDir(), "netns")
@@ -232,7 +232,7 @@ func TestRealHostNetwork(t *testing.T) {
 	}
 }
 
-// T-47 on the kernel: virtual links die with their namespace, and are made again for the next one.
+// Virtual links are destroyed with their namespace and recreated for the next sandbox.
 func TestRealNamespaceGone(t *testing.T) {
 	r := newReal(t, 2)
 	before := r.links(t, "")

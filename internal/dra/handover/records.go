@@ -14,65 +14,64 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// acquire gives the record of a sandbox. Of one that is broken what could be read is written anew; lost: there
-// was nothing.
+// acquire locks a sandbox's record. lost means that it was corrupt and nothing could be salvaged.
 func (h *Handover) acquire(ctx context.Context, key journal.Key) (rec *journal.Record, lost bool, err error) {
-	return h.mended(ctx, func() (*journal.Record, error) { return h.records.Acquire(ctx, key) })
+	return h.openRecord(ctx, func() (*journal.Record, error) { return h.records.Acquire(ctx, key) })
 }
 
-func (h *Handover) mended(ctx context.Context, get func() (*journal.Record, error)) (rec *journal.Record, lost bool, err error) {
+func (h *Handover) openRecord(ctx context.Context, get func() (*journal.Record, error)) (rec *journal.Record, lost bool, err error) {
 	rec, err = get()
 	corrupt, broken := errors.AsType[*journal.CorruptError](err)
-	if !broken || rec == nil { // nil: it is where it was
+	if !broken || rec == nil { // a nil record means that it could not be quarantined
 		return rec, false, err
 	}
-	h.cfg.Log.ErrorContext(ctx, "record of a hand-over is not what was written", "sandbox", rec.Key(), "kept_as", corrupt.Path, "error", corrupt)
+	h.cfg.Log.ErrorContext(ctx, "hand-over record is corrupt; moved it to quarantine", "sandbox", rec.Key(), "kept_as", corrupt.Path, "error", corrupt)
 	return rec, rec.State().Empty, nil
 }
 
-// salvaged is what takes the place of a broken record: all that could be read of it, so that it is undone
-// like any other, and tried again.
-func salvaged(corrupt *journal.CorruptError) (in journal.Intent, _ []journal.Phase, known bool) {
+// salvage rebuilds a corrupt record from its readable part, so that it can be undone and retried like
+// any other.
+func salvage(corrupt *journal.CorruptError) (in journal.Intent, _ []journal.Phase, known bool) {
 	body, err := bodyOf(corrupt.State)
 	if err != nil || body == nil {
 		return in, nil, false
 	}
 	body.Salvaged = true
-	body.Links = without(body.Links, corrupt.State.Phases)
+	body.Links = notReturned(body.Links, corrupt.State.Phases)
 	in = corrupt.State.Intents[0]
 	in.Body, err = json.Marshal(body)
 	return in, nil, err == nil && len(body.Links) > 0
 }
 
-// without are the links that phases do not say to be home: such a one may be in another sandbox by now.
-func without(links []record.Link, phases []journal.Phase) (left []record.Link) {
-	home := map[int]bool{}
+// notReturned drops links that were already returned. They may be in another sandbox now.
+func notReturned(links []record.Link, phases []journal.Phase) (left []record.Link) {
+	returned := map[int]bool{}
 	for _, p := range phases {
-		home[p.Item] = p.Phase == journal.Undone
+		returned[p.Item] = p.Phase == journal.Undone
 	}
 	for i, l := range links {
-		if !home[i] {
+		if !returned[i] {
 			left = append(left, l)
 		}
 	}
 	return left
 }
 
-// bodyOf is what a record says; nil when it says nothing.
+// bodyOf decodes a record's intent, or returns nil if it has none.
 func bodyOf(s journal.State) (*record.Handover, error) {
 	if len(s.Intents) == 0 {
-		return nil, nil //nolint:nilnil // nothing was recorded, which is no fault
+		return nil, nil //nolint:nilnil // an empty record is valid
 	}
 	var body record.Handover
 	if err := json.Unmarshal(s.Intents[0].Body, &body); err != nil {
-		return nil, fmt.Errorf("read a hand-over: %w", err)
+		return nil, fmt.Errorf("decode hand-over record: %w", err)
 	}
 	return &body, nil
 }
 
-// outstanding are the links of a record that may be away, and whether the hand-over was finished.
-// In another boot all of them are home, or are no more.
-func outstanding(s journal.State, body *record.Handover) (away []int, finished bool) {
+// outstanding returns the links that may be in the sandbox, and whether the hand-over finished. After
+// a reboot there are none.
+func outstanding(s journal.State, body *record.Handover) (moved []int, finished bool) {
 	links := len(body.Links)
 	open := make([]bool, links)
 	for i := range open {
@@ -92,40 +91,39 @@ func outstanding(s journal.State, body *record.Handover) (away []int, finished b
 	}
 	for i, is := range open {
 		if is {
-			away = append(away, i)
+			moved = append(moved, i)
 		}
 	}
-	return away, finished
+	return moved, finished
 }
 
-// each calls f with every record that can be read, and joins its errors. Records that cannot are
-// told of, and stop nothing.
+// each calls f for every record and joins the errors. Unreadable records are logged and skipped.
 func (h *Handover) each(f func(journal.Key, journal.State, record.Handover) error) error {
 	keys, err := h.records.Keys()
 	if err != nil {
 		return fmt.Errorf("list hand-overs: %w", err)
 	}
-	var faults []error
+	var errs []error
 	for _, key := range keys {
 		s, body, err := h.read(key)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
-			h.cfg.Log.Error("record of a hand-over cannot be read", "sandbox", key, "error", err)
+			h.cfg.Log.Error("cannot read hand-over record; skipping it", "sandbox", key, "error", err)
 		case body != nil:
-			faults = append(faults, f(key, s, *body))
+			errs = append(errs, f(key, s, *body))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// read gives what a record says, of a broken one what could be read: *journal.CorruptError when that is
-// nothing. The body is nil when it says nothing.
+// read returns a record without locking it. It fails with *journal.CorruptError only if even the
+// intent is unreadable. An empty record has a nil body.
 func (h *Handover) read(key journal.Key) (journal.State, *record.Handover, error) {
 	s, err := h.records.Read(key)
 	if corrupt, ok := errors.AsType[*journal.CorruptError](err); ok && len(corrupt.State.Intents) > 0 {
 		s, err = corrupt.State, nil
-		s.Phases = nil // what is missing may say anything: all of it counts as attempted
+		s.Phases = nil // the phases are incomplete, so assume that every link moved
 	}
 	if err != nil {
 		return s, nil, err

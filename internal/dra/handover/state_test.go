@@ -21,14 +21,14 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
-	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// with is another process, whose configuration differs.
+// with restarts the hand-over with a modified configuration.
 func (r *rig) with(edit func(*handover.Config)) {
 	r.t.Helper()
 	cfg := handover.Config{StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.machine, Log: slog.New(slog.DiscardHandler)}
@@ -39,7 +39,7 @@ func (r *rig) with(edit func(*handover.Config)) {
 	r.h = h
 }
 
-// refused says that a pod gets neither links nor files, and is not taken for one without any.
+// refused checks that all calls for the pod fail, instead of reporting no devices.
 func (r *rig) refused(s handover.Sandbox, want string) {
 	r.t.Helper()
 	_, attach := r.h.Attach(r.t.Context(), s)
@@ -52,9 +52,8 @@ func (r *rig) refused(s handover.Sandbox, want string) {
 	}
 }
 
-// After a start rows are made from records. Until then a pod that has a record, or may have one, is
-// refused, and all others go on.
-func TestNotKnownYet(t *testing.T) {
+// During recovery, only pods that may have a claim record are rejected.
+func TestDuringRecovery(t *testing.T) {
 	for name, c := range map[string]struct {
 		write   func(dir string)
 		refused bool
@@ -73,7 +72,7 @@ func TestNotKnownYet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			dir := filepath.Join(r.dir, record.Devices)
+			dir := filepath.Join(r.dir, statedir.Devices)
 			if name != "no folder" {
 				must(t, os.Mkdir(dir, 0o700))
 			}
@@ -82,9 +81,9 @@ func TestNotKnownYet(t *testing.T) {
 			r.with(func(cfg *handover.Config) { cfg.Known = known })
 			s, ns := r.sandbox("s1")
 			if c.refused {
-				want := "c1 was prepared before the agent's start"
+				want := "has not recovered claim c1 yet"
 				if name == "no folder, but a file" {
-					want = "look for devices"
+					want = "list prepared claims"
 				}
 				r.refused(s, want)
 			} else {
@@ -103,10 +102,10 @@ func TestNotKnownYet(t *testing.T) {
 	}
 }
 
-// begin makes the record of a claim.
+// begin writes a claim record.
 func begin(t *testing.T, dir, claim, pod string) {
 	t.Helper()
-	records, err := journal.Open(dir, record.Devices)
+	records, err := journal.Open(dir, statedir.Devices)
 	must(t, err)
 	defer records.Close()
 	rec, err := records.Acquire(t.Context(), journal.Key(claim))
@@ -138,7 +137,7 @@ func TestNotReady(t *testing.T) {
 	r.is("interfaces", r.names(ns), []string{"sriov0"})
 }
 
-// nodes prepares a VF that a pod has as files.
+// nodes prepares a VFIO device.
 func (r *rig) nodes(id int, claim, pod string) {
 	r.t.Helper()
 	addr := kerneltest.VFAddr(pf, id)
@@ -149,7 +148,7 @@ func (r *rig) nodes(id int, claim, pod string) {
 	r.prepare(device.SRIOV, text, claim, pod, v2alpha1.DeviceConfig{})
 }
 
-// T-50: what has no link moves nowhere, has no name, and is there as files.
+// A VFIO device has device nodes, and no link to move or name.
 func TestNodes(t *testing.T) {
 	r := newRig(t)
 	r.nodes(1, "c2", "p1")
@@ -169,8 +168,7 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-// Who only looks whether a sandbox lacks something takes nothing from another one that lives, but
-// does from one that is gone.
+// A yielding Attach takes links from a dead sandbox, but not from a live one.
 func TestYields(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -187,12 +185,12 @@ func TestYields(t *testing.T) {
 	_, err = r.h.Attach(t.Context(), b)
 	must(t, err)
 	r.is("interfaces of B", r.names(nsB), []string{"sriov0"})
-	_, err = r.h.Attach(t.Context(), b) // its own is none of another
+	_, err = r.h.Attach(t.Context(), b) // a sandbox does not yield to itself
 	must(t, err)
 }
 
-// A sandbox that runs keeps what it has when something of it went missing, or was renamed in it.
-func TestStandingIsLeftAlone(t *testing.T) {
+// A running sandbox is not modified when one of its links is renamed or missing.
+func TestRunningSandboxIsLeftAlone(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
 	r.vf(1, "c2", "p1", "sriov1")
@@ -208,7 +206,7 @@ func TestStandingIsLeftAlone(t *testing.T) {
 	must(t, err)
 	moves := r.machine.Count("Move")
 	_, err = r.h.Attach(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "0000-03-10-2 of pool pool was given to sandbox s1 and is not there any more") || strings.Contains(err.Error(), "0000-03-10-0") {
+	if err == nil || !strings.Contains(err.Error(), "0000-03-10-2 of pool pool is no longer in sandbox s1") || strings.Contains(err.Error(), "0000-03-10-0") {
 		t.Errorf("error is %v", err)
 	}
 	if got := r.machine.Count("Move"); got != moves {
@@ -222,7 +220,7 @@ func TestStandingIsLeftAlone(t *testing.T) {
 	}
 }
 
-// The end of a record is told late: the ADD was repeated, and its devices stay.
+// A late notification must not detach a sandbox whose ADD was repeated.
 func TestDetachIf(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -235,7 +233,7 @@ func TestDetachIf(t *testing.T) {
 	r.is("interfaces", r.names(ns), nil)
 }
 
-// slow ends a call's context while its last link is brought up.
+// slow cancels the context while the last link is brought up.
 type slow struct {
 	*kerneltest.Machine
 	end func()
@@ -246,7 +244,7 @@ func (s slow) SetUp(ns kernel.Namespace, index int, up bool) error {
 	return s.Machine.SetUp(ns, index, up)
 }
 
-// T-52: also the last link is undone when nobody waits for it any more.
+// Cancellation during the last link still rolls back.
 func TestGivenUp(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -262,7 +260,7 @@ func TestGivenUp(t *testing.T) {
 	r.is("records", r.records(), nil)
 }
 
-// counted counts what is asked of the allocations.
+// counted counts table lookups.
 type counted struct{ asked int }
 
 func (c *counted) OfPod(types.UID) []device.Allocation {
@@ -270,9 +268,8 @@ func (c *counted) OfPod(types.UID) []device.Allocation {
 	return nil
 }
 
-// TestPodWithoutDevice: of a pod that has no device the hooks and the planner ask the table and
-// readiness, once each, and nothing else: no kernel, no record. Its rows may be missing because their
-// record cannot be had, so that readiness has the last word.
+// A pod without devices costs one table lookup and one Ready call, and no kernel or disk access. Ready
+// is needed because its record may be unreadable.
 func TestPodWithoutDevice(t *testing.T) {
 	r := newRig(t)
 	rows := &counted{}
@@ -285,8 +282,8 @@ func TestPodWithoutDevice(t *testing.T) {
 		cfg.Observe = func(string, int, time.Duration, error) { t.Error("it is counted as a hand-over") }
 	})
 	s, _ := r.sandbox("s1")
-	// What reads the disk would fail now.
-	for _, folder := range []string{record.Devices, record.Handovers} {
+	// Any disk access would fail from here on.
+	for _, folder := range []string{statedir.Devices, statedir.Handovers} {
 		must(t, os.RemoveAll(filepath.Join(r.dir, folder)))
 		must(t, os.WriteFile(filepath.Join(r.dir, folder), nil, 0o600))
 	}
@@ -318,8 +315,7 @@ func TestPodWithoutDevice(t *testing.T) {
 	}
 }
 
-// Only of a namespace that is gone the links are brought home: an agent that cannot look, as without a free file
-// descriptor, takes nothing from a pod that runs.
+// A namespace that cannot be opened, for example without free descriptors, is not treated as gone.
 func TestUnseenNamespace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -336,7 +332,7 @@ func TestUnseenNamespace(t *testing.T) {
 	})
 }
 
-// ended are rows that go, with all that Ready knew of them, as soon as they were read under the pod's lock.
+// ended is a store whose rows disappear once they are read under the pod's lock.
 type ended struct {
 	*state.Store
 
@@ -352,9 +348,9 @@ func (e *ended) OfPod(uid types.UID) []device.Allocation {
 	return rows
 }
 
-// What is freed while the pod's turn comes is not handed over, also when that ends just then: Ready says nothing of it
-// any more.
-func TestFreedWhileLookedAt(t *testing.T) {
+// A claim whose release completes during Attach is not handed over, although Ready no longer rejects
+// it.
+func TestReleasedDuringAttach(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
 	s, ns := r.sandbox("s1")

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"k8s.io/apimachinery/pkg/types"
@@ -18,23 +17,10 @@ import (
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/dra/sriov"
 	"github.com/weftnet/weft/internal/dra/state"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
-
-// patience is for an emulated machine that others keep busy.
-const patience = 2 * time.Minute
-
-// eventually waits until something holds.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for late := time.Now().Add(patience); !holds(); {
-		if time.Now().After(late) {
-			t.Fatalf("never: %s", what)
-		}
-		<-time.After(20 * time.Millisecond)
-	}
-}
 
 // vfs makes VFs of a PF, and waits for their links.
 func vfs(t *testing.T, machine *kernel.Machine, count int) (pf kernel.Function, all []kernel.PCIAddr) {
@@ -59,7 +45,7 @@ func vfs(t *testing.T, machine *kernel.Machine, count int) (pf kernel.Function, 
 	pf, err = machine.Function(pf.Addr)
 	check(t, err)
 	for i := range count {
-		eventually(t, fmt.Sprintf("VF %d has a link", i), func() bool {
+		eventually.True(t, fmt.Sprintf("VF %d has a link", i), func() bool {
 			functions, err := machine.Functions()
 			check(t, err)
 			for _, f := range functions {
@@ -114,7 +100,7 @@ func newVFs(t *testing.T) (r *real, pf kernel.Function, addrs []kernel.PCIAddr) 
 	return &real{machine: machine, store: store, h: h}, pf, addrs
 }
 
-// homes are the VFs' links on the host.
+// homes returns the state of the VFs' host links.
 func (r *real) homes(t *testing.T, addrs []kernel.PCIAddr) (all []kernel.LinkState) {
 	t.Helper()
 	for _, addr := range addrs {
@@ -125,8 +111,7 @@ func (r *real) homes(t *testing.T, addrs []kernel.PCIAddr) (all []kernel.LinkSta
 	return all
 }
 
-// T-40, T-42, T-43 on real VFs: there and back; and when the namespace ends first, the kernel brings
-// them home under the names that they had in it, in its own time.
+// Real VFs are restored after Detach, and after the kernel returns them from a destroyed namespace.
 func TestVFs(t *testing.T) {
 	r, _, addrs := newVFs(t)
 	before := r.homes(t, addrs)
@@ -148,8 +133,7 @@ func TestVFs(t *testing.T) {
 	}
 }
 
-// T-47, T-48 on real VFs: the next sandbox has what the last one lost without a word; the claims'
-// end brings it home.
+// The next sandbox gets the VFs of one that vanished, and Return restores them.
 func TestVFsOfLostSandbox(t *testing.T) {
 	r, _, addrs := newVFs(t)
 	before := r.homes(t, addrs)
@@ -170,7 +154,7 @@ func TestVFsOfLostSandbox(t *testing.T) {
 	}
 }
 
-// VFs that were destroyed while their pod had them are home.
+// VFs destroyed while in a pod count as returned.
 func TestVFsDestroyed(t *testing.T) {
 	r, pf, addrs := newVFs(t)
 	path := kerneltest.NetnsThatGoes(t)

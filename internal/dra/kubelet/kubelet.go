@@ -21,33 +21,33 @@ import (
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 )
 
-// Config says who registers, where, and how often it is tried.
+// Config configures a Registration.
 type Config struct {
-	Driver string // the driver's name
+	Driver string
 	Node   string
-	Dir    string // the kubelet's, /var/lib/kubelet
+	Dir    string // usually /var/lib/kubelet
 	Client kubernetes.Interface
 	Plugin kubeletplugin.DRAPlugin
 
 	Interval    time.Duration // between two attempts
 	Timeout     time.Duration // of one attempt
-	MaxAttempts int           // then the driver is degraded, and the pause is Slow
+	MaxAttempts int           // after this many, the driver is degraded and retries every Slow
 	Slow        time.Duration // default: 30 s
-	Check       time.Duration // how often the sockets are looked after; default: 10 s
+	Check       time.Duration // interval for checking the sockets; default: 10 s
 
-	// Report is told what changed. It must not block.
+	// Report receives status changes. It must not block.
 	Report func(Status)
 }
 
 const (
 	slow  = 30 * time.Second
 	check = 10 * time.Second
-	// settle is how long after a registration the slices are published once more. A kubelet that starts
-	// deletes them just before; a helper that hears of that late would wait for half a minute.
-	settle = 2 * time.Second
+	// republishDelay schedules a second publication after registering. A starting kubelet deletes the
+	// slices, and a helper that notices late would wait 30 s.
+	republishDelay = 2 * time.Second
 )
 
-// Status is how the registration stands.
+// Status is the state of a registration.
 type Status struct {
 	Registered bool
 	Degraded   bool // MaxAttempts failed since it was last registered
@@ -61,11 +61,11 @@ type Registration struct {
 	log *slog.Logger
 
 	mu        sync.Mutex
-	helper    *kubeletplugin.Helper // nil while the kubelet does not know the driver
+	helper    *kubeletplugin.Helper // nil while unregistered
 	resources *resourceslice.DriverResources
 }
 
-// New makes a registration; nothing is touched before Run.
+// New returns a Registration that does nothing until Run.
 func New(cfg Config, log *slog.Logger) *Registration {
 	if cfg.Slow == 0 {
 		cfg.Slow = slow
@@ -81,7 +81,6 @@ func New(cfg Config, log *slog.Logger) *Registration {
 
 func (r *Registration) String() string { return "registration of " + r.cfg.Driver }
 
-// registryDir and pluginDir are where the kubelet looks.
 func (r *Registration) registryDir() string { return filepath.Join(r.cfg.Dir, "plugins_registry") }
 
 func (r *Registration) pluginDir() string {
@@ -100,7 +99,7 @@ func (r *Registration) Run(ctx context.Context) error {
 	attempts := 0
 	for ctx.Err() == nil {
 		attempts++
-		registered, err := r.once(ctx, attempts)
+		registered, err := r.attempt(ctx, attempts)
 		if ctx.Err() != nil {
 			break
 		}
@@ -113,7 +112,7 @@ func (r *Registration) Run(ctx context.Context) error {
 		if degraded {
 			pause = r.cfg.Slow
 		}
-		r.log.Warn("kubelet does not know the driver", "attempts", attempts, "next", pause, "error", err)
+		r.log.Warn("driver is not registered with the kubelet; retrying", "attempts", attempts, "next", pause, "error", err)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -122,21 +121,21 @@ func (r *Registration) Run(ctx context.Context) error {
 	return nil //nolint:nilerr // the attempts' errors were reported
 }
 
-// once makes the sockets and holds them for as long as they are of use.
-func (r *Registration) once(ctx context.Context, attempt int) (registered bool, err error) {
+// attempt creates the sockets and serves them until the registration fails or is lost.
+func (r *Registration) attempt(ctx context.Context, attempt int) (registered bool, err error) {
 	const mode = 0o750
 	if err := os.MkdirAll(r.pluginDir(), mode); err != nil {
 		return false, err
 	}
-	// Looked for first: a helper whose second socket cannot be made leaves the first one behind.
+	// Check first: the helper leaks its first socket if it cannot create the second.
 	if _, err := os.Stat(r.registryDir()); err != nil {
-		return false, fmt.Errorf("look for the kubelet's folder: %w", err)
+		return false, fmt.Errorf("find the kubelet's plugin registry (check networkDriver.kubeletDir): %w", err)
 	}
-	news := make(chan *registerapi.RegistrationStatus)
-	// The calls end with the sockets, which outlive ctx by the time of what is being done.
+	statuses := make(chan *registerapi.RegistrationStatus)
+	// Calls in progress end with the sockets, not with ctx.
 	stopped, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	helper, err := r.start(stopped, news)
+	helper, err := r.start(stopped, statuses)
 	if err != nil {
 		return false, fmt.Errorf("listen for the kubelet: %w", err)
 	}
@@ -144,67 +143,67 @@ func (r *Registration) once(ctx context.Context, attempt int) (registered bool, 
 	defer r.withdraw()
 	var publishing sync.WaitGroup
 	defer publishing.Wait()
-	defer stop() // before the helper, and what is being published, is waited for
-	return r.hold(ctx, helper, news, attempt, &publishing)
+	defer stop() // must run before the waits above
+	return r.monitor(ctx, helper, statuses, attempt, &publishing)
 }
 
-func (r *Registration) start(life context.Context, news chan<- *registerapi.RegistrationStatus) (*kubeletplugin.Helper, error) {
+func (r *Registration) start(serving context.Context, statuses chan<- *registerapi.RegistrationStatus) (*kubeletplugin.Helper, error) {
 	listen := func(ctx context.Context, call any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		answer, err := handler(ctx, call)
 		if status, ok := call.(*registerapi.RegistrationStatus); ok {
 			select {
-			case news <- status:
+			case statuses <- status:
 			case <-ctx.Done():
-			case <-life.Done():
+			case <-serving.Done():
 			}
 		}
 		return answer, err
 	}
-	return kubeletplugin.Start(life, r.cfg.Plugin,
+	return kubeletplugin.Start(serving, r.cfg.Plugin,
 		kubeletplugin.DriverName(r.cfg.Driver),
 		kubeletplugin.KubeClient(r.cfg.Client),
 		kubeletplugin.NodeName(r.cfg.Node),
 		kubeletplugin.RegistrarDirectoryPath(r.registryDir()),
 		kubeletplugin.PluginDataDirectoryPath(r.pluginDir()),
-		// The default lock would put a second call behind a slow one, and past the kubelet's limit.
+		// The default lock could queue a call behind a slow one, past the kubelet's timeout.
 		kubeletplugin.Serialize(false),
 		kubeletplugin.HealthService(false),
 		kubeletplugin.GRPCInterceptor(listen),
 	)
 }
 
-// hold waits for the kubelet's word, and then until the sockets are of no use any more.
-func (r *Registration) hold(ctx context.Context, helper *kubeletplugin.Helper, news <-chan *registerapi.RegistrationStatus, attempt int, publishing *sync.WaitGroup) (registered bool, err error) {
-	made, err := r.identities()
+// monitor waits for the kubelet's confirmation, then watches the sockets.
+func (r *Registration) monitor(ctx context.Context, helper *kubeletplugin.Helper, statuses <-chan *registerapi.RegistrationStatus, attempt int, publishing *sync.WaitGroup) (registered bool, err error) {
+	made, err := r.statSockets()
 	if err != nil {
 		return false, err
 	}
-	late := time.NewTimer(r.cfg.Timeout)
-	defer late.Stop()
-	look := time.NewTicker(r.cfg.Check)
-	defer look.Stop()
+	timeout := time.NewTimer(r.cfg.Timeout)
+	defer timeout.Stop()
+	ticker := time.NewTicker(r.cfg.Check)
+	defer ticker.Stop()
 	var settled <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return registered, nil
-		case status := <-news:
+		case status := <-statuses:
 			if !status.PluginRegistered {
-				return registered, fmt.Errorf("kubelet refuses the driver: %s", status.Error)
+				return registered, fmt.Errorf("kubelet rejected the driver: %s", status.Error)
 			}
 			registered = true
-			late.Stop()
-			r.log.Info("kubelet knows the driver", "attempts", attempt)
+			timeout.Stop()
+			r.log.Info("registered the driver with the kubelet", "attempts", attempt)
 			r.cfg.Report(Status{Registered: true, Attempts: attempt})
-			// The helper's first answer comes when the API server is there.
+			// The first publication blocks until the API server is reachable.
 			publishing.Go(func() { r.publishBy(ctx, helper) })
-			settled = time.After(settle)
+			settled = time.After(republishDelay)
 		case <-settled:
 			publishing.Go(func() { r.publishBy(ctx, helper) })
-		case <-late.C:
-			return false, fmt.Errorf("kubelet did not ask within %s", r.cfg.Timeout)
-		case <-look.C:
-			now, err := r.identities()
+		case <-timeout.C:
+			return false, fmt.Errorf("kubelet did not connect within %s", r.cfg.Timeout)
+		case <-ticker.C:
+			now, err := r.statSockets()
 			if err != nil {
 				return registered, err
 			}
@@ -217,20 +216,18 @@ func (r *Registration) hold(ctx context.Context, helper *kubeletplugin.Helper, n
 	}
 }
 
-// identities says which files the sockets are.
-func (r *Registration) identities() (all []fs.FileInfo, err error) {
+func (r *Registration) statSockets() (all []fs.FileInfo, err error) {
 	for _, path := range r.sockets() {
 		info, err := os.Lstat(path)
 		if err != nil {
-			return nil, fmt.Errorf("look after the socket: %w", err)
+			return nil, fmt.Errorf("check plugin socket: %w", err)
 		}
 		all = append(all, info)
 	}
 	return all, nil
 }
 
-// Publish has these resources published as soon as, and for as long as, the kubelet knows the
-// driver. It keeps them; they must not be changed afterwards.
+// Publish sets the resources to publish while registered. The caller must not modify them afterwards.
 func (r *Registration) Publish(ctx context.Context, resources resourceslice.DriverResources) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -249,7 +246,7 @@ func (r *Registration) publishBy(ctx context.Context, helper *kubeletplugin.Help
 		return
 	}
 	if err := helper.PublishResources(ctx, *r.resources); err != nil && !errors.Is(err, context.Canceled) {
-		r.log.Warn("devices are not published", "error", err)
+		r.log.Warn("cannot publish ResourceSlices", "error", err)
 	}
 }
 

@@ -6,6 +6,7 @@ package kubelet_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -31,13 +32,14 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/kubelet"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("k8s.io/klog/v2.(*flushDaemon).run.func1"))
 }
 
-// plugin prepares nothing, and says so.
+// plugin is a stub DRA plugin.
 type plugin struct{ unprepared chan types.UID }
 
 func (plugin) PrepareResourceClaims(context.Context, []*resourceapi.ResourceClaim) (map[types.UID]kubeletplugin.PrepareResult, error) {
@@ -72,7 +74,7 @@ type rig struct {
 
 func start(t *testing.T, edit func(*kubelet.Config)) *rig {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "kubelet") //nolint:usetesting // a short path: that of a socket has at most 107 bytes
+	dir, err := os.MkdirTemp("", "kubelet") //nolint:usetesting // socket paths are limited to 107 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +119,7 @@ func (r *rig) sockets() []string {
 	}
 }
 
-// dial connects to a socket as the kubelet does, and waits until somebody answers there.
+// dial connects to a socket and waits until it is served.
 func (r *rig) dial(path string) *grpc.ClientConn {
 	r.t.Helper()
 	conn, err := grpc.NewClient("unix://"+path, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -132,7 +134,7 @@ func (r *rig) dial(path string) *grpc.ClientConn {
 	return conn
 }
 
-// register plays the kubelet that finds the registration socket.
+// register performs the kubelet's side of a registration.
 func (r *rig) register(verdict *registerapi.RegistrationStatus) *registerapi.PluginInfo {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), 20*time.Second)
@@ -148,17 +150,17 @@ func (r *rig) register(verdict *registerapi.RegistrationStatus) *registerapi.Plu
 	return info
 }
 
-// until takes statuses until one is as wanted.
+// until reads statuses until one matches.
 func (r *rig) until(what string, want func(kubelet.Status) bool) kubelet.Status {
 	r.t.Helper()
-	late := time.After(30 * time.Second)
+	timeout := time.After(30 * time.Second)
 	for {
 		select {
 		case s := <-r.statuses:
 			if want(s) {
 				return s
 			}
-		case <-late:
+		case <-timeout:
 			r.t.Fatalf("no status %s", what)
 		}
 	}
@@ -166,7 +168,7 @@ func (r *rig) until(what string, want func(kubelet.Status) bool) kubelet.Status 
 
 func registered(s kubelet.Status) bool { return s.Registered }
 
-// deletionsLag has watches of slices tell of each deletion so much later.
+// deletionsLag delays slice deletion events.
 func (r *rig) deletionsLag(lag time.Duration) {
 	r.client.PrependWatchReactor("resourceslices", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		source, err := r.client.Tracker().Watch(a.GetResource(), "")
@@ -174,24 +176,24 @@ func (r *rig) deletionsLag(lag time.Duration) {
 			return true, nil, err
 		}
 		context.AfterFunc(r.t.Context(), source.Stop)
-		late := watch.NewRaceFreeFake()
+		timeout := watch.NewRaceFreeFake()
 		go func() {
 			for e := range source.ResultChan() {
 				if e.Type == watch.Deleted {
 					<-time.After(lag)
 				}
-				late.Action(e.Type, e.Object)
+				timeout.Action(e.Type, e.Object)
 			}
 		}()
-		return true, late, nil
+		return true, timeout, nil
 	})
 }
 
-// slices waits until the API has the slices of these pools, and not until the helper looks by itself.
+// slices waits for the slices of these pools. It gives up before the helper's own resync could hide a
+// missing publication.
 func (r *rig) slices(pools ...string) {
 	r.t.Helper()
-	late := time.Now().Add(resourceslice.DefaultSyncDelay - 5*time.Second)
-	for {
+	eventually.Within(r.t, resourceslice.DefaultSyncDelay-5*time.Second, "slices", func() error {
 		list, err := r.client.ResourceV1().ResourceSlices().List(r.t.Context(), metav1.ListOptions{})
 		if err != nil {
 			r.t.Fatal(err)
@@ -201,14 +203,11 @@ func (r *rig) slices(pools ...string) {
 			got = append(got, s.Spec.Pool.Name)
 		}
 		slices.Sort(got)
-		if slices.Equal(got, pools) {
-			return
+		if !slices.Equal(got, pools) {
+			return fmt.Errorf("got pools %v, want %v", got, pools)
 		}
-		if time.Now().After(late) {
-			r.t.Fatalf("slices are of the pools %v, not %v", got, pools)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func pools(names ...string) resourceslice.DriverResources {
@@ -219,9 +218,9 @@ func pools(names ...string) resourceslice.DriverResources {
 	return resources
 }
 
-// Nothing is published before the kubelet knows the driver; then it is, what comes later too, and
-// calls of the kubelet arrive.
+// Slices are published only after registration, and kubelet calls reach the plugin.
 func TestRegistered(t *testing.T) {
+	t.Parallel()
 	r := start(t, nil)
 	if err := r.r.Publish(t.Context(), pools("n1/a")); err != nil {
 		t.Fatal(err)
@@ -237,7 +236,7 @@ func TestRegistered(t *testing.T) {
 	r.slices()
 	info := r.register(&registerapi.RegistrationStatus{PluginRegistered: true})
 	if info.Name != driver || info.Endpoint != r.sockets()[1] || info.Type != registerapi.DRAPlugin {
-		t.Errorf("plugin says that it is %v", info)
+		t.Errorf("plugin info is %v", info)
 	}
 	r.until("registered", registered)
 	r.slices("n1/a")
@@ -247,9 +246,9 @@ func TestRegistered(t *testing.T) {
 	r.slices("n1/a", "n1/b")
 }
 
-// T-58: a kubelet that starts again deletes the slices and registers the driver once more, which
-// may hear of the deletion only after that.
+// A restarting kubelet deletes the slices. The driver may see that only after registering again.
 func TestKubeletRestart(t *testing.T) {
+	t.Parallel()
 	r := start(t, nil)
 	r.deletionsLag(200 * time.Millisecond)
 	if err := r.r.Publish(t.Context(), pools("n1/a")); err != nil {
@@ -273,8 +272,9 @@ func TestKubeletRestart(t *testing.T) {
 	r.slices("n1/a")
 }
 
-// T-58: attempts that time out are repeated; after the last one the driver is degraded and goes on.
+// After the last configured attempt the driver is degraded and keeps trying.
 func TestAttempts(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *kubelet.Config) { c.Timeout = 10 * time.Millisecond })
 	r.until("of a second attempt", func(s kubelet.Status) bool { return s.Attempts == 2 && !s.Degraded && s.Err != nil })
 	r.until("degraded", func(s kubelet.Status) bool { return s.Degraded && s.Attempts == 3 })
@@ -285,6 +285,7 @@ func TestAttempts(t *testing.T) {
 }
 
 func TestRegisteredLate(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *kubelet.Config) { c.Timeout = 200 * time.Millisecond })
 	r.until("degraded", func(s kubelet.Status) bool { return s.Degraded })
 	for ok := false; !ok; {
@@ -300,18 +301,20 @@ func TestRegisteredLate(t *testing.T) {
 }
 
 func TestRefused(t *testing.T) {
+	t.Parallel()
 	r := start(t, nil)
 	r.register(&registerapi.RegistrationStatus{Error: "a driver of that name is there"})
 	s := r.until("refused", func(s kubelet.Status) bool { return s.Err != nil })
-	if want := "kubelet refuses the driver: a driver of that name is there"; s.Err.Error() != want {
+	if want := "kubelet rejected the driver: a driver of that name is there"; s.Err.Error() != want {
 		t.Errorf("error is %q, not %q", s.Err, want)
 	}
 	r.register(&registerapi.RegistrationStatus{PluginRegistered: true})
 	r.until("registered", registered)
 }
 
-// A socket that is taken away, or was left by another process, is made anew.
+// Deleted and stale sockets are recreated.
 func TestSocketTakenAway(t *testing.T) {
+	t.Parallel()
 	r := start(t, nil)
 	r.register(&registerapi.RegistrationStatus{PluginRegistered: true})
 	r.until("registered", registered)
@@ -327,8 +330,9 @@ func TestSocketTakenAway(t *testing.T) {
 	}
 }
 
-// The kubelet's folder comes when the kubelet does.
+// The registry directory may not exist until the kubelet starts.
 func TestNoRegistry(t *testing.T) {
+	t.Parallel()
 	moved := ""
 	r := start(t, func(c *kubelet.Config) {
 		moved = filepath.Join(c.Dir, "plugins_registry")
@@ -344,9 +348,9 @@ func TestNoRegistry(t *testing.T) {
 	r.until("registered", registered)
 }
 
-// While the API server answers nothing the publisher waits for it, the kubelet can still call, and
-// the registration ends when it is told to.
+// A hanging API server blocks neither kubelet calls nor shutdown.
 func TestEndWithoutServer(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *kubelet.Config) {
 		c.Client.(*fake.Clientset).PrependReactor("list", "resourceslices", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, errors.New("nobody answers")

@@ -1,23 +1,13 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pool decides which pool a device is offered in: by what was prepared of it, else by the
-// pools' filters.
+// Package pool assigns devices to pools. It does no I/O.
 //
-// Invariants: a device is in at most one pool; a prepared device stays in the pool that it was
-// prepared from, whatever the filters say now, and is offered nowhere when that pool is gone or
-// when its allocations name several; of several pools that match, the first of the alphabet has
-// it, whatever their order. A pool without a filter matches nothing and is not offered, one with
-// an empty filter matches everything. Every pool with a filter is in the result, also when it
-// is empty.
+// A device is in at most one pool: the alphabetically first whose filter matches. A pool without a
+// filter is omitted, an empty filter matches everything, and a pool without devices is still returned.
 //
-// A prepared device that no manager reports any more (a lower count, a manager that was turned
-// off) is offered as it was prepared until its last allocation is gone.
-//
-// It takes values and returns values, and never looks into a device: what a device's properties
-// are is its own to say.
-//
-// Implements: architecture 4.5; docs/guides/dra.md (filters).
+// A prepared device stays in the pool it was prepared from, even if the filters change or its manager
+// stops reporting it. It is withheld if that pool is removed or its allocations disagree.
 package pool
 
 import (
@@ -31,14 +21,14 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// Reason says why a device is offered in no pool.
+// Reason explains why a device is withheld.
 type Reason int
 
 // Reasons.
 const (
 	Ambiguous Reason = iota + 1 // its allocations name several pools
 	Unnamed                     // an allocation names no pool
-	Gone                        // it was prepared from a pool that is not offered any more
+	Gone                        // its pool was removed
 )
 
 func (r Reason) String() string {
@@ -46,14 +36,14 @@ func (r Reason) String() string {
 	case Ambiguous:
 		return "its allocations name several pools"
 	case Unnamed:
-		return "an allocation of it names no pool"
+		return "one of its allocations has no pool"
 	case Gone:
-		return "it was prepared from a pool that is not offered any more"
+		return "it is prepared from a pool that has been removed"
 	}
 	return fmt.Sprintf("reason %d", int(r))
 }
 
-// Withheld is a device that is offered in no pool though it is prepared.
+// Withheld is a prepared device that is in no pool.
 type Withheld struct {
 	Device string
 	Reason Reason
@@ -63,18 +53,18 @@ type Withheld struct {
 // Conflict is a device that matches several pools.
 type Conflict struct {
 	Device string
-	Pool   string   // that has it; "" when it is withheld
-	Pools  []string // that match, sorted
+	Pool   string   // the chosen pool; empty if withheld
+	Pools  []string // all matching pools, sorted
 }
 
-// Assignment is the outcome: lists are sorted by the name of the device.
+// Assignment is the result of Assign. Lists are sorted by device name.
 type Assignment struct {
 	Pools     map[string][]device.Device
 	Withheld  []Withheld
 	Conflicts []Conflict
 }
 
-// Assign gives each device its pool. Of devices with one name the first counts.
+// Assign puts each device in its pool. If names repeat, the first device wins.
 func Assign(devices []device.Device, allocations []device.Allocation, pools []v2alpha1.DevicePool) Assignment {
 	offered := withFilter(pools)
 	out := Assignment{Pools: make(map[string][]device.Device, len(offered))}
@@ -104,7 +94,7 @@ func Assign(devices []device.Device, allocations []device.Allocation, pools []v2
 	return out
 }
 
-// withFilter gives the pools with a filter, sorted by name.
+// withFilter returns the pools that have a filter, sorted by name.
 func withFilter(pools []v2alpha1.DevicePool) []v2alpha1.DevicePool {
 	var with []v2alpha1.DevicePool
 	for _, p := range pools {
@@ -113,11 +103,11 @@ func withFilter(pools []v2alpha1.DevicePool) []v2alpha1.DevicePool {
 		}
 	}
 	slices.SortStableFunc(with, func(a, b v2alpha1.DevicePool) int { return strings.Compare(a.Name, b.Name) })
-	// A configuration with a second pool of one name is refused; should one come, it must not offer a device twice.
+	// Validation rejects duplicate names, but never advertise a device twice.
 	return slices.CompactFunc(with, func(a, b v2alpha1.DevicePool) bool { return a.Name == b.Name })
 }
 
-// pinsOf gives the pools that each device's allocations name, sorted.
+// pinsOf returns the sorted pool names of each device's allocations.
 func pinsOf(allocations []device.Allocation) map[string][]string {
 	pins := map[string][]string{}
 	for _, a := range allocations {
@@ -128,7 +118,7 @@ func pinsOf(allocations []device.Allocation) map[string][]string {
 	return pins
 }
 
-// pinned gives the pool of a prepared device, or why it has none.
+// pinned returns a prepared device's pool, or the reason it has none.
 func pinned(pin []string, offered map[string][]device.Device) (string, Reason) {
 	switch {
 	case pin[0] == "":
@@ -142,7 +132,7 @@ func pinned(pin []string, offered map[string][]device.Device) (string, Reason) {
 	return pin[0], 0
 }
 
-// known are the devices that are there, and those that were prepared and are not, by name.
+// known returns the discovered and the prepared devices, sorted by name.
 func known(devices []device.Device, allocations []device.Allocation) []device.Device {
 	named := make(map[string]device.Device, len(devices))
 	for _, d := range devices {
@@ -151,7 +141,7 @@ func known(devices []device.Device, allocations []device.Allocation) []device.De
 		}
 	}
 	for _, a := range allocations {
-		// A device that calls itself something else is a broken row: the name is what claims use.
+		// Skip inconsistent rows: claims refer to devices by name.
 		if named[a.DeviceName] == nil && a.PreparedDevice != nil && a.PreparedDevice.Name() == a.DeviceName {
 			named[a.DeviceName] = a.PreparedDevice
 		}
@@ -159,7 +149,7 @@ func known(devices []device.Device, allocations []device.Allocation) []device.De
 	return slices.SortedFunc(maps.Values(named), func(a, b device.Device) int { return cmp.Compare(a.Name(), b.Name()) })
 }
 
-// matchesOf names the pools whose filter a device passes, in their order.
+// matchesOf returns the pools whose filter matches the device.
 func matchesOf(d device.Device, offered []v2alpha1.DevicePool) []string {
 	var names []string
 	for _, p := range offered {

@@ -65,7 +65,7 @@ func TestAssign(t *testing.T) {
 	}{
 		{name: "nothing", want: map[string][]string{}},
 		{
-			name: "T-16: no filter, empty filter", devices: []device.Device{vf("2"), dummy("dummy0")},
+			name: "no filter, empty filter", devices: []device.Device{vf("2"), dummy("dummy0")},
 			pools: pools(v2alpha1.DevicePool{Name: "a"}, filtered("b", every), v2alpha1.DevicePool{Name: "c"}),
 			want:  map[string][]string{"b": {"2", "dummy0"}},
 		},
@@ -80,7 +80,7 @@ func TestAssign(t *testing.T) {
 			want: map[string][]string{"s": {"2"}, "d": {"dummy0"}},
 		},
 		{
-			name: "T-14: several match, the first of the alphabet has it", devices: []device.Device{vf("3"), vf("2")},
+			name: "several match, the first of the alphabet has it", devices: []device.Device{vf("3"), vf("2")},
 			pools: pools(filtered("b", ens), filtered("a", mlx)),
 			want:  map[string][]string{"a": {"2", "3"}, "b": {}},
 			conflicts: []pool.Conflict{
@@ -88,7 +88,7 @@ func TestAssign(t *testing.T) {
 			},
 		},
 		{
-			name: "T-14: prepared, then the filter changed", devices: []device.Device{vf("2"), vf("3")},
+			name: "prepared, then the filter changed", devices: []device.Device{vf("2"), vf("3")},
 			allocations: []device.Allocation{alloc("a", vf("2"), "")},
 			pools:       pools(filtered("a", none), filtered("b", ens)),
 			want:        map[string][]string{"a": {"2"}, "b": {"3"}},
@@ -136,7 +136,7 @@ func TestAssign(t *testing.T) {
 			conflicts:   []pool.Conflict{{Device: "2", Pool: "", Pools: []string{"a", "b"}}},
 		},
 		{
-			name: "T-57: prepared and no longer reported", devices: []device.Device{dummy("dummy0")},
+			name: "prepared and no longer reported", devices: []device.Device{dummy("dummy0")},
 			allocations: []device.Allocation{alloc("d", dummy("dummy4"), ""), alloc("old", dummy("dummy5"), "")},
 			pools:       pools(filtered("d", every)),
 			want:        map[string][]string{"d": {"dummy0", "dummy4"}},
@@ -167,7 +167,7 @@ func TestAssign(t *testing.T) {
 	}
 }
 
-// TestReportedBeforePrepared: a device that is there is offered as it is now.
+// The discovered device takes precedence over its prepared snapshot.
 func TestReportedBeforePrepared(t *testing.T) {
 	now, then := vf("2"), vf("2")
 	now.PFName, then.PFName = "ens1f0np0", "ens1f0"
@@ -196,8 +196,8 @@ func TestSeveralFields(t *testing.T) {
 	}
 }
 
-// TestAssignProperties: whatever there is, a device is in at most one pool; what is prepared is
-// in the pool of its allocations or in none; and no order of the input changes the outcome.
+// A device is in at most one pool, a prepared one only in its allocation's pool, and input order does
+// not matter.
 func TestAssignProperties(t *testing.T) {
 	name, poolName := rapid.SampledFrom([]string{"d0", "d1", "d2", "d3"}), rapid.SampledFrom([]string{"a", "b", "c"})
 	dev := rapid.Custom(func(t *rapid.T) devicetest.Device {

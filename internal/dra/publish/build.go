@@ -18,37 +18,36 @@ import (
 	"github.com/weftnet/weft/internal/dra/pool"
 )
 
-// Attributes that are added to those of a device.
+// Attributes added to every device.
 const (
-	AttributePool         resourceapi.QualifiedName = "pool"          // the name that the user wrote
-	AttributeManager      resourceapi.QualifiedName = "deviceManager" // who looks after it
+	AttributePool         resourceapi.QualifiedName = "pool" // the configured pool name
+	AttributeManager      resourceapi.QualifiedName = "deviceManager"
 	AttributeResourceName resourceapi.QualifiedName = "k8s.cni.cncf.io/resourceName"
 )
 
-// Config is what slices are made from, besides the tables. It is not changed once it was given.
+// Config is the publisher's configuration. Do not modify it after passing it in.
 type Config struct {
 	Driver string
 	Node   string
 	Pools  []v2alpha1.DevicePool
-	// Elsewhere holds the devices of this node that a claim has under a pool which is not Weft's:
-	// a driver that was here before allocated them. The allocator would take them for free. The
-	// value names that pool.
+	// Elsewhere maps devices that a previous driver allocated to that driver's pool name. They are
+	// withheld because the scheduler would consider them free.
 	Elsewhere map[string]string
 }
 
-// Kind says what kind of problem it is.
+// Kind classifies a Problem.
 type Kind int
 
 // Kinds of problems.
 const (
-	DriverInvalid    Kind = iota + 1 // no slices can have that driver's or node's name
-	PoolInvalid                      // no slices can have that pool's name
-	DeviceInvalid                    // no slice can hold that device
-	AttributeLeftOut                 // an attribute that a pool's devices would have is impossible
+	DriverInvalid    Kind = iota + 1 // invalid driver or node name
+	PoolInvalid                      // invalid pool name
+	DeviceInvalid                    // the API server would reject the device
+	AttributeLeftOut                 // a pool attribute is too long
 	Conflict                         // a device matches several pools
 	Ambiguous                        // a device's allocations contradict each other
-	PoolGone                         // a device was prepared from a pool that is not offered any more
-	Elsewhere                        // a device is allocated under another driver, or its pool
+	PoolGone                         // a prepared device's pool was removed
+	Elsewhere                        // a device is allocated under another driver or pool name
 )
 
 func (k Kind) String() string {
@@ -73,14 +72,14 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", int(k))
 }
 
-// Fault says that somebody has to mend it; what is no fault passes with time.
-func (k Kind) Fault() bool { return k != PoolGone && k != Elsewhere }
+// NeedsAction reports whether an administrator must act. Other problems resolve themselves.
+func (k Kind) NeedsAction() bool { return k != PoolGone && k != Elsewhere }
 
-// Problem is one thing that is not offered as it should be.
+// Problem describes a device or pool that is not published as configured.
 type Problem struct {
 	Kind   Kind
-	Pool   string // the user's name; "" when it concerns no pool, or several
-	Device string // "" when it concerns all devices of the pool
+	Pool   string // empty if no single pool is affected
+	Device string // empty if the whole pool is affected
 	Reason string
 }
 
@@ -98,17 +97,15 @@ func (p Problem) String() string {
 	return strings.Join(subject, ", ") + ": " + p.Reason
 }
 
-// Build makes the slices of all pools, by the name of the slices' pool, and tells what is not in
-// them as it should be.
+// Build returns the slices of all pools and the problems it found.
 func Build(c Config, devices []device.Device, allocations []device.Allocation) (resourceslice.DriverResources, []Problem) {
 	return build(c, devices, allocations, resourceslice.DriverResources{})
 }
 
-// build is Build where before was made earlier for the same driver: what is as it was is taken
-// from there.
+// build is Build, reusing unchanged attributes from an earlier result for the same driver.
 func build(c Config, devices []device.Device, allocations []device.Allocation, before resourceslice.DriverResources) (resourceslice.DriverResources, []Problem) {
 	out := resourceslice.DriverResources{Pools: make(map[string]resourceslice.Pool, len(c.Pools))}
-	if reason := driverFault(c.Driver, c.Node); reason != "" {
+	if reason := checkDriver(c.Driver, c.Node); reason != "" {
 		return out, []Problem{{Kind: DriverInvalid, Reason: reason}}
 	}
 	assigned := pool.Assign(devices, allocations, c.Pools)
@@ -116,11 +113,11 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 	limits, held := newLimits(c.Driver), heldElsewhere(c, allocations)
 	for _, name := range slices.Sorted(maps.Keys(assigned.Pools)) {
 		slicePool := device.SlicePool(c.Node, name)
-		if reason := poolFault(name, slicePool); reason != "" {
+		if reason := checkPool(name, slicePool); reason != "" {
 			problems = append(problems, Problem{Kind: PoolInvalid, Pool: name, Reason: reason})
 			continue
 		}
-		p := onePool{config: c, name: name, limits: limits, held: held, before: attributesOf(before.Pools[slicePool])}
+		p := poolBuilder{config: c, name: name, limits: limits, held: held, before: attributesOf(before.Pools[slicePool])}
 		out.Pools[slicePool] = resourceslice.Pool{Slices: split(p.devices(assigned.Pools[name]))}
 		problems = append(problems, p.problems...)
 	}
@@ -130,17 +127,17 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 	return out, problems
 }
 
-// onePool makes the devices of a pool.
-type onePool struct {
+// poolBuilder builds the device list of one pool.
+type poolBuilder struct {
 	config   Config
 	name     string
 	limits   limits
-	held     map[string]string            // by device: how a claim has it that the allocator does not know
-	before   map[string]device.Attributes // of devices, which no slice refuses
+	held     map[string]string            // see heldElsewhere
+	before   map[string]device.Attributes // already validated attributes, by device
 	problems []Problem
 }
 
-func (p *onePool) devices(assigned []device.Device) []resourceapi.Device {
+func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 	own, reason := poolAttributes(p.config.Driver, p.name)
 	if reason != "" {
 		p.problem(AttributeLeftOut, "", reason)
@@ -149,7 +146,7 @@ func (p *onePool) devices(assigned []device.Device) []resourceapi.Device {
 	for _, d := range assigned {
 		name := d.Name()
 		if how, held := p.held[name]; held {
-			p.problem(Elsewhere, name, "a claim has it "+how)
+			p.problem(Elsewhere, name, "already allocated "+how)
 			continue
 		}
 		of, manager := d.Attributes(), string(d.Manager())
@@ -159,7 +156,7 @@ func (p *onePool) devices(assigned []device.Device) []resourceapi.Device {
 			continue
 		}
 		entry := resourceapi.Device{Name: name, Attributes: merged(of, own)}
-		if reason := p.limits.deviceFault(entry); reason != "" {
+		if reason := p.limits.checkDevice(entry); reason != "" {
 			p.problem(DeviceInvalid, name, reason)
 			continue
 		}
@@ -168,8 +165,8 @@ func (p *onePool) devices(assigned []device.Device) []resourceapi.Device {
 	return offered
 }
 
-// heldElsewhere are the devices that claims have under another name than they would be offered by, of pool or
-// driver: the allocator tells devices apart by these, and would take them for free.
+// heldElsewhere returns devices allocated under another pool or driver name, which the scheduler would
+// consider free.
 func heldElsewhere(c Config, allocations []device.Allocation) map[string]string {
 	held := make(map[string]string, len(c.Elsewhere))
 	for name, pool := range c.Elsewhere {
@@ -183,7 +180,7 @@ func heldElsewhere(c Config, allocations []device.Allocation) map[string]string 
 	return held
 }
 
-func (p *onePool) problem(kind Kind, device, reason string) {
+func (p *poolBuilder) problem(kind Kind, device, reason string) {
 	p.problems = append(p.problems, Problem{Kind: kind, Pool: p.name, Device: device, Reason: reason})
 }
 
@@ -213,20 +210,19 @@ func assignmentProblems(a pool.Assignment) []Problem {
 	return problems
 }
 
-// poolAttributes are the attributes that all devices of a pool have; reason says why one is not
-// among them.
+// poolAttributes returns the attributes common to a pool's devices, and the reason if one is omitted.
 func poolAttributes(driver, name string) (own device.Attributes, reason string) {
 	own = device.Attributes{AttributePool: {StringValue: &name}}
 	resource := driver + "/" + name
 	if len(resource) > resourceapi.DeviceAttributeMaxValueLength {
-		return own, fmt.Sprintf("%s would be %q, with %d of %d bytes: its devices cannot be found by a network's resource name",
+		return own, fmt.Sprintf("omitting attribute %s: %q is %d bytes, the limit is %d; shorten the pool name to use its devices from a NetworkAttachmentDefinition",
 			AttributeResourceName, resource, len(resource), resourceapi.DeviceAttributeMaxValueLength)
 	}
 	own[AttributeResourceName] = resourceapi.DeviceAttribute{StringValue: &resource}
 	return own, ""
 }
 
-// merged are a device's attributes and those that are not its own to say.
+// merged combines device and pool attributes. Devices cannot set reserved names.
 func merged(of, own device.Attributes) device.Attributes {
 	all := make(device.Attributes, len(of)+len(own))
 	for name, a := range of {
@@ -238,7 +234,7 @@ func merged(of, own device.Attributes) device.Attributes {
 	return all
 }
 
-// isMerged says whether all is what merged would give: most devices are as they were.
+// isMerged reports whether all equals merged(of, own), without building the map.
 func isMerged(all, of, own device.Attributes) bool {
 	n := len(own)
 	for name, a := range of {
@@ -262,7 +258,7 @@ func reserved(name resourceapi.QualifiedName) bool {
 	return name == AttributePool || name == AttributeManager || name == AttributeResourceName
 }
 
-// split makes slices of at most as many devices as one may hold: one at least.
+// split divides devices into slices within the API limit. It returns at least one slice.
 func split(devices []resourceapi.Device) []resourceslice.Slice {
 	limit := resourceapi.ResourceSliceMaxDevices
 	if slices.ContainsFunc(devices, hasList) {

@@ -65,12 +65,12 @@ func problemTexts(problems []Problem) []string {
 	return all
 }
 
-// T-1: the attributes of the Cilium Network Driver, those of the pool, and none that the device did not give.
+// A device has exactly its own attributes plus the pool's.
 func TestAttributes(t *testing.T) {
 	own := device.Attributes{
 		"driver": text("mlx5_core"), "vendor": text("0x15b3"), "deviceID": text("0x101e"), "pfName": text("ens1f0"),
 		"resource.kubernetes.io/pciBusID": text("0000:03:00.2"), "kernelIfName": text(""),
-		"pool": text("mine"), "deviceManager": text("mine"), "k8s.cni.cncf.io/resourceName": text("mine"), // not its own to say
+		"pool": text("mine"), "deviceManager": text("mine"), "k8s.cni.cncf.io/resourceName": text("mine"), // reserved names
 	}
 	given := vf("0000-03-00-2", own)
 	got, problems := Build(Config{Driver: driver, Node: "n1", Pools: everything("sriov-pool")}, []device.Device{given}, nil)
@@ -96,7 +96,7 @@ func TestAttributes(t *testing.T) {
 	}
 }
 
-// TestNoFalseResourceName: where the pool's does not fit, there is none.
+// A resource name that is too long is omitted.
 func TestNoFalseResourceName(t *testing.T) {
 	d := vf("v", device.Attributes{AttributeResourceName: text("its own")})
 	name := strings.Repeat("p", 62)
@@ -134,23 +134,23 @@ func TestBuild(t *testing.T) {
 			name: "T-12", config: Config{Pools: everything("Fast_Net", "fast-net")}, devices: dummies(1),
 			want: map[string][]int{"n1/fast-net": {0}},
 			problems: []string{
-				"pool_invalid: pool Fast_Net: its name: a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')",
+				"pool_invalid: pool Fast_Net: invalid name: a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')",
 				`conflict: pool Fast_Net, device dummy0: it matches the filters of several pools: ["Fast_Net" "fast-net"]`,
 			},
 		},
 		{
 			name: "a pool's name is an attribute", config: Config{Pools: everything(long)}, want: map[string][]int{},
-			problems: []string{"pool_invalid: pool " + long + ": its name has 65 of 64 bytes, the limit of the attribute pool"},
+			problems: []string{"pool_invalid: pool " + long + ": name is 65 bytes, the limit is 64 for attribute pool"},
 		},
 		{
 			name: "a node's name is part of the pool's", config: Config{Node: strings.Repeat("n", 253), Pools: everything("a")}, want: map[string][]int{},
-			problems: []string{"pool_invalid: pool a: with the node's name, its name in slices has 255 of 253 bytes"},
+			problems: []string{"pool_invalid: pool a: name with the node prefix is 255 bytes, the limit is 253"},
 		},
 		{
 			name: "a resource name that is too long", config: Config{Pools: everything(long[:41])}, devices: dummies(1),
 			want: map[string][]int{"n1/" + long[:41]: {1}},
-			problems: []string{"attribute_left_out: pool " + long[:41] + `: k8s.cni.cncf.io/resourceName would be "networkdriver.cilium.io/` + long[:41] +
-				`", with 65 of 64 bytes: its devices cannot be found by a network's resource name`},
+			problems: []string{"attribute_left_out: pool " + long[:41] + `: omitting attribute k8s.cni.cncf.io/resourceName: "networkdriver.cilium.io/` + long[:41] +
+				`" is 65 bytes, the limit is 64; shorten the pool name to use its devices from a NetworkAttachmentDefinition`},
 		},
 		{
 			name: "driver", config: Config{Driver: "Cilium", Pools: everything("a")}, want: map[string][]int{},
@@ -158,21 +158,21 @@ func TestBuild(t *testing.T) {
 		},
 		{
 			name: "long driver", config: Config{Driver: strings.Repeat("d", 64), Pools: everything("a")}, want: map[string][]int{},
-			problems: []string{`driver_invalid: driver name "` + strings.Repeat("d", 64) + `" has 64 of 63 bytes`},
+			problems: []string{`driver_invalid: driver name "` + strings.Repeat("d", 64) + `" is 64 bytes, the limit is 63`},
 		},
 		{
-			name:        "a claim has it under another pool, prepared or not",
+			name:        "already allocated under another pool, prepared or not",
 			config:      Config{Pools: everything("a"), Elsewhere: map[string]string{"dummy0": "sriov-pool", "dummy1": "sriov-pool", "other": "x"}},
 			devices:     dummies(3),
 			allocations: []device.Allocation{{DeviceName: "dummy1", Manager: device.Dummy, Pool: "a"}},
 			want:        map[string][]int{"n1/a": {1}},
 			problems: []string{
-				`elsewhere: pool a, device dummy0: a claim has it under pool "sriov-pool"`,
-				`elsewhere: pool a, device dummy1: a claim has it under pool "sriov-pool"`,
+				`elsewhere: pool a, device dummy0: already allocated under pool "sriov-pool"`,
+				`elsewhere: pool a, device dummy1: already allocated under pool "sriov-pool"`,
 			},
 		},
 		{
-			name:    "a claim has it by the name that the driver had, which the allocator does not look at",
+			name:    "already allocated by the name that the driver had, which the allocator does not look at",
 			config:  Config{Driver: "new.example.com", Pools: everything("a")},
 			devices: dummies(4),
 			allocations: []device.Allocation{
@@ -182,8 +182,8 @@ func TestBuild(t *testing.T) {
 			},
 			want: map[string][]int{"n1/a": {2}},
 			problems: []string{
-				`elsewhere: pool a, device dummy0: a claim has it by driver "old.example.com"`,
-				`elsewhere: pool a, device dummy2: a claim has it by driver "networkdriver.cilium.io"`,
+				`elsewhere: pool a, device dummy0: already allocated by driver "old.example.com"`,
+				`elsewhere: pool a, device dummy2: already allocated by driver "networkdriver.cilium.io"`,
 			},
 		},
 		{
@@ -197,8 +197,8 @@ func TestBuild(t *testing.T) {
 			want: map[string][]int{"n1/a": {1}},
 			problems: []string{
 				`ambiguous: device dummy2: its allocations name several pools: ["a" "b"]`,
-				`ambiguous: device dummy3: an allocation of it names no pool: [""]`,
-				`pool_gone: pool old, device dummy1: it was prepared from a pool that is not offered any more`,
+				`ambiguous: device dummy3: one of its allocations has no pool: [""]`,
+				`pool_gone: pool old, device dummy1: it is prepared from a pool that has been removed`,
 			},
 		},
 	} {
@@ -221,8 +221,8 @@ func TestBuild(t *testing.T) {
 	}
 }
 
-// TestDevicesThatNoSliceHolds: each is left out, with the reason, and nothing else is.
-func TestDevicesThatNoSliceHolds(t *testing.T) {
+// Only the invalid device is omitted, with a reason.
+func TestInvalidDevices(t *testing.T) {
 	many := func(n int) device.Attributes {
 		a := device.Attributes{}
 		for i := range n {
@@ -237,36 +237,36 @@ func TestDevicesThatNoSliceHolds(t *testing.T) {
 	}{
 		{"plain", nil, ""},
 		{strings.Repeat("n", 63), nil, ""},
-		{strings.Repeat("n", 64), nil, "its name: must be no more than 63 "},
-		{"0000:03:00.2", nil, "its name: a lowercase RFC 1123 label must consist"},
-		{"Dummy0", nil, "its name: a lowercase RFC 1123 label must consist"},
-		{"", nil, "its name: a lowercase RFC 1123 label must consist"},
+		{strings.Repeat("n", 64), nil, "invalid name: must be no more than 63 "},
+		{"0000:03:00.2", nil, "invalid name: a lowercase RFC 1123 label must consist"},
+		{"Dummy0", nil, "invalid name: a lowercase RFC 1123 label must consist"},
+		{"", nil, "invalid name: a lowercase RFC 1123 label must consist"},
 		{"full", many(29), ""},
-		{"over-full", many(30), "it has 33 of 32 attributes"},
+		{"over-full", many(30), "has 33 attributes, the limit is 32"},
 		{"values", device.Attributes{"a": {IntValues: make([]int64, 45)}}, ""},
-		{"over-values", device.Attributes{"a": {IntValues: make([]int64, 46)}}, "its attributes have 49 of 48 values"},
+		{"over-values", device.Attributes{"a": {IntValues: make([]int64, 46)}}, "has 49 attribute values, the limit is 48"},
 		{"text", device.Attributes{"a": text(strings.Repeat("ä", 32))}, ""},
-		{"over-text", device.Attributes{"a": text(strings.Repeat("ä", 32) + "x")}, `attribute "a": its value "` + strings.Repeat("ä", 32) + `x" has 65 of 64 bytes`},
-		{"broken-text", device.Attributes{"a": text("\xff")}, `attribute "a": its value "\xff" is no UTF-8`},
-		{"text-in-list", device.Attributes{"a": {StringValues: []string{"", strings.Repeat("x", 65)}}}, `attribute "a": its value "` + strings.Repeat("x", 65) + `" has 65`},
+		{"over-text", device.Attributes{"a": text(strings.Repeat("ä", 32) + "x")}, `attribute "a": value "` + strings.Repeat("ä", 32) + `x" is 65 bytes, the limit is 64`},
+		{"broken-text", device.Attributes{"a": text("\xff")}, `attribute "a": value "\xff" is not valid UTF-8`},
+		{"text-in-list", device.Attributes{"a": {StringValues: []string{"", strings.Repeat("x", 65)}}}, `attribute "a": value "` + strings.Repeat("x", 65) + `" has 65`},
 		{"version", device.Attributes{"a": version("1.2.3-rc.1+b")}, ""},
-		{"no-version", device.Attributes{"a": version("1.2")}, `attribute "a": its value "1.2" is no semantic version`},
-		{"no-version-in-list", device.Attributes{"a": {VersionValues: []string{"1.2.3", "v1.2.3"}}}, `attribute "a": its value "v1.2.3" is no semantic version`},
-		{"no-value", device.Attributes{"a": {}}, `attribute "a": it has 0 kinds of value, not one`},
-		{"two-values", device.Attributes{"a": {StringValue: new(""), BoolValue: new(true)}}, `attribute "a": it has 2 kinds of value, not one`},
-		{"empty-list", device.Attributes{"a": {BoolValues: []bool{}}}, `attribute "a": its list of values is empty`},
+		{"no-version", device.Attributes{"a": version("1.2")}, `attribute "a": value "1.2" is not a semantic version`},
+		{"no-version-in-list", device.Attributes{"a": {VersionValues: []string{"1.2.3", "v1.2.3"}}}, `attribute "a": value "v1.2.3" is not a semantic version`},
+		{"no-value", device.Attributes{"a": {}}, `attribute "a": has 0 value types, must have exactly one`},
+		{"two-values", device.Attributes{"a": {StringValue: new(""), BoolValue: new(true)}}, `attribute "a": has 2 value types, must have exactly one`},
+		{"empty-list", device.Attributes{"a": {BoolValues: []bool{}}}, `attribute "a": value list is empty`},
 		{"other-values", device.Attributes{"a": {IntValue: new(int64(1))}, "b": {BoolValue: new(false)}, "c": {BoolValues: []bool{true}}}, ""},
 		{"id", device.Attributes{resourceapi.QualifiedName("_" + strings.Repeat("x", 31)): text("")}, ""},
-		{"over-id", device.Attributes{resourceapi.QualifiedName("_" + strings.Repeat("x", 32)): text("")}, `attribute "_` + strings.Repeat("x", 32) + `": its name has 33 of 32 bytes`},
-		{"no-id", device.Attributes{"a-b": text("")}, `attribute "a-b": its name: a valid C identifier`},
-		{"empty-id", device.Attributes{"": text("")}, `attribute "": its name: a valid C identifier`},
+		{"over-id", device.Attributes{resourceapi.QualifiedName("_" + strings.Repeat("x", 32)): text("")}, `attribute "_` + strings.Repeat("x", 32) + `": name is 33 bytes, the limit is 32`},
+		{"no-id", device.Attributes{"a-b": text("")}, `attribute "a-b": invalid name: a valid C identifier`},
+		{"empty-id", device.Attributes{"": text("")}, `attribute "": invalid name: a valid C identifier`},
 		{"domain", device.Attributes{resourceapi.QualifiedName(strings.Repeat("d", 63) + "/a"): text("")}, ""},
-		{"over-domain", device.Attributes{resourceapi.QualifiedName(strings.Repeat("d", 64) + "/a"): text("")}, `attribute "` + strings.Repeat("d", 64) + `/a": its domain has 64 of 63 bytes`},
-		{"no-domain", device.Attributes{"/a": text("")}, `attribute "/a": its domain: a lowercase RFC 1123 subdomain`},
-		{"bad-domain", device.Attributes{"a_b/c": text("")}, `attribute "a_b/c": its domain: a lowercase RFC 1123 subdomain`},
-		{"deep", device.Attributes{"a/b/c": text("")}, `attribute "a/b/c": its name: a valid C identifier`},
-		{"no-id-in-domain", device.Attributes{"a.b/": text("")}, `attribute "a.b/": its name: a valid C identifier`},
-		{"twice", device.Attributes{driver + "/pool": text("")}, `attribute "networkdriver.cilium.io/pool": it is "pool", which is there as well`},
+		{"over-domain", device.Attributes{resourceapi.QualifiedName(strings.Repeat("d", 64) + "/a"): text("")}, `attribute "` + strings.Repeat("d", 64) + `/a": domain is 64 bytes, the limit is 63`},
+		{"no-domain", device.Attributes{"/a": text("")}, `attribute "/a": invalid domain: a lowercase RFC 1123 subdomain`},
+		{"bad-domain", device.Attributes{"a_b/c": text("")}, `attribute "a_b/c": invalid domain: a lowercase RFC 1123 subdomain`},
+		{"deep", device.Attributes{"a/b/c": text("")}, `attribute "a/b/c": invalid name: a valid C identifier`},
+		{"no-id-in-domain", device.Attributes{"a.b/": text("")}, `attribute "a.b/": invalid name: a valid C identifier`},
+		{"twice", device.Attributes{driver + "/pool": text("")}, `attribute "networkdriver.cilium.io/pool": duplicates "pool"`},
 		{"ours", device.Attributes{driver + "/mine": text("")}, ""},
 		{"first-by-name", device.Attributes{"b-": text(""), "a": {}, "c": {}}, `attribute "a": it has 0`},
 	} {
@@ -312,7 +312,7 @@ func TestEqual(t *testing.T) {
 	}
 	first := build(nil)
 	if !equal(first, build(nil)) {
-		t.Error("two of the same differ")
+		t.Error("identical results compare unequal")
 	}
 	for name, change := range map[string]func(*Config, *devicetest.Device){
 		"node": func(c *Config, _ *devicetest.Device) { c.Node = "n2" },
@@ -348,12 +348,12 @@ func TestEqual(t *testing.T) {
 		},
 	} {
 		if equal(first, build(change)) {
-			t.Errorf("another %s: it is called equal", name)
+			t.Errorf("a different %s compares equal", name)
 		}
 	}
 }
 
-// TestBuildFromBefore: what is taken from an earlier result is what would be made anew.
+// An incremental build equals a full build.
 func TestBuildFromBefore(t *testing.T) {
 	base := func() device.Attributes {
 		return device.Attributes{"a": text("1"), "b": text("2"), "pool": text("not its own")}

@@ -22,8 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 )
 
-// written are the slices of a cluster, by pool: how many devices each has. bad says what no pool
-// of several slices may be.
+// written returns the device counts of each pool's slices, and describes any inconsistency.
 func written(t *testing.T, client *fake.Clientset) (sizes map[string][]int, bad string) {
 	t.Helper()
 	list, err := client.ResourceV1().ResourceSlices().List(t.Context(), metav1.ListOptions{})
@@ -60,8 +59,8 @@ func writes(client *fake.Clientset) int {
 	return n
 }
 
-// TestThroughTheController: what the framework's own controller makes of it in an API. T-11: pools
-// of several slices are whole. What did not change is not written.
+// With the upstream slice controller, multi-slice pools are complete and unchanged slices are not
+// rewritten.
 func TestThroughTheController(t *testing.T) {
 	client := kubelettest.API("n1")
 	store := newStore(t)
@@ -131,7 +130,7 @@ func TestThroughTheController(t *testing.T) {
 	row := device.Allocation{DeviceName: "dummy7", Manager: device.Dummy, Pool: "fast", PreparedDevice: dummies(8)[7]}
 	store.Put(row)
 	store.Remove(row.Key())
-	report(dummies(299)) // the one thing that changes: the last device of some slice is gone
+	report(dummies(299)) // remove the last device of one slice
 	expect("one less", map[string][]int{"n1/fast": {128, 128, 43}})
 	if n := writes(client) - before; n > 3 {
 		t.Errorf("%d writes for one device less in three slices", n)
@@ -145,8 +144,7 @@ func TestThroughTheController(t *testing.T) {
 	expect("withdrawn", map[string][]int{})
 }
 
-// T-13: the allocator tells devices apart by driver, pool and name. Two nodes with the same
-// configuration and PCI addresses share none of those.
+// Identical nodes must not publish the same driver, pool and device name.
 func TestTwoNodesShareNoDevice(t *testing.T) {
 	type id struct{ pool, device string }
 	seen := map[id]string{}
@@ -163,7 +161,7 @@ func TestTwoNodesShareNoDevice(t *testing.T) {
 					}
 					seen[id{pool, d.Name}] = node
 					if got := *d.Attributes[AttributePool].StringValue; got != "sriov-pool" {
-						t.Errorf("attribute pool is %q, want what the user wrote", got)
+						t.Errorf("attribute pool is %q, want the configured name", got)
 					}
 				}
 			}

@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// equal says whether two results of Build are the same. It looks at what Build sets, value by
-// value: on a node with many devices this runs at every signal.
+// equal compares two results of Build. It runs on every table change, so it checks only the fields
+// that Build sets.
 func equal(a, b resourceslice.DriverResources) bool {
 	return maps.EqualFunc(a.Pools, b.Pools, func(a, b resourceslice.Pool) bool {
 		return slices.EqualFunc(a.Slices, b.Slices, func(a, b resourceslice.Slice) bool {
@@ -27,7 +27,7 @@ func equal(a, b resourceslice.DriverResources) bool {
 }
 
 func equalAttributes(a, b device.Attributes) bool {
-	// build takes what did not change from what was there: then it is one and the same map.
+	// build reuses the map of an unchanged device.
 	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer() || maps.EqualFunc(a, b, equalAttribute)
 }
 

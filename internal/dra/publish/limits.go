@@ -13,41 +13,40 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// driverFault says why no slice can be of a driver and node, "" when one can.
-func driverFault(driver, node string) string {
+// checkDriver, like the other checks in this file, returns why the API server would reject a value, or
+// "".
+func checkDriver(driver, node string) string {
 	if len(driver) > resourceapi.DriverNameMaxLength {
-		return fmt.Sprintf("driver name %q has %d of %d bytes", driver, len(driver), resourceapi.DriverNameMaxLength)
+		return fmt.Sprintf("driver name %q is %d bytes, the limit is %d", driver, len(driver), resourceapi.DriverNameMaxLength)
 	}
-	if faults := validation.IsDNS1123Subdomain(driver); len(faults) > 0 {
-		return fmt.Sprintf("driver name %q: %s", driver, faults[0])
+	if errs := validation.IsDNS1123Subdomain(driver); len(errs) > 0 {
+		return fmt.Sprintf("driver name %q: %s", driver, errs[0])
 	}
-	if faults := validation.IsDNS1123Subdomain(node); len(faults) > 0 {
-		return fmt.Sprintf("node name %q: %s", node, faults[0])
+	if errs := validation.IsDNS1123Subdomain(node); len(errs) > 0 {
+		return fmt.Sprintf("node name %q: %s", node, errs[0])
 	}
 	return ""
 }
 
-// poolFault says why a pool cannot be offered, "" when it can.
-func poolFault(name, slicePool string) string {
+func checkPool(name, slicePool string) string {
 	if len(name) > resourceapi.DeviceAttributeMaxValueLength {
-		return fmt.Sprintf("its name has %d of %d bytes, the limit of the attribute %s", len(name), resourceapi.DeviceAttributeMaxValueLength, AttributePool)
+		return fmt.Sprintf("name is %d bytes, the limit is %d for attribute %s", len(name), resourceapi.DeviceAttributeMaxValueLength, AttributePool)
 	}
 	if len(slicePool) > resourceapi.PoolNameMaxLength {
-		return fmt.Sprintf("with the node's name, its name in slices has %d of %d bytes", len(slicePool), resourceapi.PoolNameMaxLength)
+		return fmt.Sprintf("name with the node prefix is %d bytes, the limit is %d", len(slicePool), resourceapi.PoolNameMaxLength)
 	}
 	for part := range strings.SplitSeq(name, "/") {
-		if faults := validation.IsDNS1123Subdomain(part); len(faults) > 0 {
-			return "its name: " + faults[0]
+		if errs := validation.IsDNS1123Subdomain(part); len(errs) > 0 {
+			return "invalid name: " + errs[0]
 		}
 	}
 	return ""
 }
 
-// limits checks devices against the API's limits. Names of attributes are checked once each, since
-// devices have the same ones.
+// limits validates devices. It caches results for attribute names, which most devices share.
 type limits struct {
 	driver string
-	names  map[resourceapi.QualifiedName]string // why an attribute cannot have that name; "" when it can
+	names  map[resourceapi.QualifiedName]string // results of checkName
 	semver *regexp.Regexp
 }
 
@@ -61,19 +60,18 @@ func newLimits(driver string) limits {
 	}
 }
 
-// deviceFault says why no slice can hold a device, "" when one can.
-func (l limits) deviceFault(d resourceapi.Device) string {
-	if faults := validation.IsDNS1123Label(d.Name); len(faults) > 0 {
-		return "its name: " + faults[0]
+func (l limits) checkDevice(d resourceapi.Device) string {
+	if errs := validation.IsDNS1123Label(d.Name); len(errs) > 0 {
+		return "invalid name: " + errs[0]
 	}
 	if len(d.Attributes) > resourceapi.ResourceSliceMaxAttributesAndCapacitiesPerDevice {
-		return fmt.Sprintf("it has %d of %d attributes", len(d.Attributes), resourceapi.ResourceSliceMaxAttributesAndCapacitiesPerDevice)
+		return fmt.Sprintf("has %d attributes, the limit is %d", len(d.Attributes), resourceapi.ResourceSliceMaxAttributesAndCapacitiesPerDevice)
 	}
 	values := 0
-	var worst, why string // the first by name, so that one device always has one reason
+	var worst, why string // report the first by name, for a stable message
 	for name, a := range d.Attributes {
 		values += max(1, len(a.IntValues)+len(a.BoolValues)+len(a.StringValues)+len(a.VersionValues))
-		if reason := l.attributeFault(d, name, a); reason != "" && (why == "" || string(name) < worst) {
+		if reason := l.checkAttribute(d, name, a); reason != "" && (why == "" || string(name) < worst) {
 			worst, why = string(name), reason
 		}
 	}
@@ -81,51 +79,50 @@ func (l limits) deviceFault(d resourceapi.Device) string {
 	case why != "":
 		return fmt.Sprintf("attribute %q: %s", worst, why)
 	case values > resourceapi.ResourceSliceMaxAttributeValuesPerDevice:
-		return fmt.Sprintf("its attributes have %d of %d values", values, resourceapi.ResourceSliceMaxAttributeValuesPerDevice)
+		return fmt.Sprintf("has %d attribute values, the limit is %d", values, resourceapi.ResourceSliceMaxAttributeValuesPerDevice)
 	}
 	return ""
 }
 
-func (l limits) attributeFault(d resourceapi.Device, name resourceapi.QualifiedName, a resourceapi.DeviceAttribute) string {
+func (l limits) checkAttribute(d resourceapi.Device, name resourceapi.QualifiedName, a resourceapi.DeviceAttribute) string {
 	reason, seen := l.names[name]
 	if !seen {
-		reason = nameFault(string(name))
+		reason = checkName(string(name))
 		l.names[name] = reason
 	}
 	if reason != "" {
 		return reason
 	}
-	// A name without domain is in the driver's: who selects by it would get the one or the other.
+	// Unqualified names are in the driver's domain, so a selector would be ambiguous.
 	if bare, ours := strings.CutPrefix(string(name), l.driver+"/"); ours {
 		if _, twice := d.Attributes[resourceapi.QualifiedName(bare)]; twice {
-			return fmt.Sprintf("it is %q, which is there as well", bare)
+			return fmt.Sprintf("duplicates %q", bare)
 		}
 	}
-	return l.valueFault(a)
+	return l.checkValue(a)
 }
 
-func nameFault(name string) string {
+func checkName(name string) string {
 	id := name
 	if domain, rest, qualified := strings.Cut(name, "/"); qualified {
 		id = rest
 		if len(domain) > resourceapi.DeviceMaxDomainLength {
-			return fmt.Sprintf("its domain has %d of %d bytes", len(domain), resourceapi.DeviceMaxDomainLength)
+			return fmt.Sprintf("domain is %d bytes, the limit is %d", len(domain), resourceapi.DeviceMaxDomainLength)
 		}
-		if faults := validation.IsDNS1123Subdomain(strings.ToLower(domain)); len(faults) > 0 {
-			return "its domain: " + faults[0]
+		if errs := validation.IsDNS1123Subdomain(strings.ToLower(domain)); len(errs) > 0 {
+			return "invalid domain: " + errs[0]
 		}
 	}
 	if len(id) > resourceapi.DeviceMaxIDLength {
-		return fmt.Sprintf("its name has %d of %d bytes", len(id), resourceapi.DeviceMaxIDLength)
+		return fmt.Sprintf("name is %d bytes, the limit is %d", len(id), resourceapi.DeviceMaxIDLength)
 	}
-	if faults := validation.IsCIdentifier(id); len(faults) > 0 {
-		return "its name: " + faults[0]
+	if errs := validation.IsCIdentifier(id); len(errs) > 0 {
+		return "invalid name: " + errs[0]
 	}
 	return ""
 }
 
-// valueFault says why an attribute cannot have a value, "" when it can.
-func (l limits) valueFault(a resourceapi.DeviceAttribute) string {
+func (l limits) checkValue(a resourceapi.DeviceAttribute) string {
 	kinds := 0
 	for _, has := range []bool{
 		a.IntValue != nil, a.BoolValue != nil, a.StringValue != nil, a.VersionValue != nil,
@@ -136,47 +133,47 @@ func (l limits) valueFault(a resourceapi.DeviceAttribute) string {
 		}
 	}
 	if kinds != 1 {
-		return fmt.Sprintf("it has %d kinds of value, not one", kinds)
+		return fmt.Sprintf("has %d value types, must have exactly one", kinds)
 	}
 	switch {
 	case a.StringValue != nil:
-		return textFault(*a.StringValue)
+		return checkText(*a.StringValue)
 	case a.VersionValue != nil:
-		return l.versionFault(*a.VersionValue)
+		return l.checkVersion(*a.VersionValue)
 	case a.IntValue != nil || a.BoolValue != nil:
 		return ""
 	case len(a.IntValues)+len(a.BoolValues)+len(a.StringValues)+len(a.VersionValues) == 0:
-		return "its list of values is empty"
+		return "value list is empty"
 	}
 	for _, text := range a.StringValues {
-		if reason := textFault(text); reason != "" {
+		if reason := checkText(text); reason != "" {
 			return reason
 		}
 	}
 	for _, version := range a.VersionValues {
-		if reason := l.versionFault(version); reason != "" {
+		if reason := l.checkVersion(version); reason != "" {
 			return reason
 		}
 	}
 	return ""
 }
 
-func textFault(text string) string {
+func checkText(text string) string {
 	switch {
 	case len(text) > resourceapi.DeviceAttributeMaxValueLength:
-		return fmt.Sprintf("its value %q has %d of %d bytes", text, len(text), resourceapi.DeviceAttributeMaxValueLength)
-	case !utf8.ValidString(text): // what arrives would be another text, and never equal
-		return fmt.Sprintf("its value %q is no UTF-8", text)
+		return fmt.Sprintf("value %q is %d bytes, the limit is %d", text, len(text), resourceapi.DeviceAttributeMaxValueLength)
+	case !utf8.ValidString(text): // the stored value would differ and be rewritten forever
+		return fmt.Sprintf("value %q is not valid UTF-8", text)
 	}
 	return ""
 }
 
-func (l limits) versionFault(version string) string {
-	if reason := textFault(version); reason != "" {
+func (l limits) checkVersion(version string) string {
+	if reason := checkText(version); reason != "" {
 		return reason
 	}
 	if !l.semver.MatchString(version) {
-		return fmt.Sprintf("its value %q is no semantic version", version)
+		return fmt.Sprintf("value %q is not a semantic version", version)
 	}
 	return ""
 }

@@ -16,40 +16,40 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Pauses between attempts to hand on what was refused.
+// Backoff for failed publications.
 const (
 	firstPause = time.Second
 	maxPause   = time.Minute
 )
 
-// store are the tables; *state.Store is one.
+// store is implemented by *state.Store.
 type store interface {
 	Initialized() <-chan struct{}
 	Changed() <-chan struct{}
 	Snapshot() ([]state.Row, []device.Allocation)
 }
 
-// Outcome is what became of one look at the tables.
+// Outcome is the result of one reconcile.
 type Outcome struct {
-	Devices  map[string]int // offered, by the user's name of the pool
+	Devices  map[string]int // count by configured pool name
 	Problems []Problem
-	// Published says that the slices had changed and were handed on, or that it was tried: Err.
+	// Published means that the slices changed and publishing was attempted; Err is the result.
 	Published bool
 	Err       error
-	Took      time.Duration // of building and handing on
+	Took      time.Duration
 }
 
-// Options are what a Publisher needs.
+// Options holds the dependencies of a Publisher.
 type Options struct {
 	Store store
-	// Publish hands slices on: PublishResources of a kubeletplugin.Helper.
+	// Publish sends the slices, like kubeletplugin.Helper.PublishResources.
 	Publish func(context.Context, resourceslice.DriverResources) error
-	// Observe is told of each look, by one goroutine; nil is fine.
+	// Observe, if set, is called after each reconcile, from one goroutine.
 	Observe func(Outcome)
 	Log     *slog.Logger
 }
 
-// Publisher keeps one registration's slices as tables and configuration say.
+// Publisher keeps one registration's slices up to date.
 type Publisher struct {
 	opts Options
 
@@ -58,15 +58,15 @@ type Publisher struct {
 	wake   wake.Signal // the configuration changed
 }
 
-// New makes a publisher. A new registration takes a new one, since nothing was handed to it yet.
+// New returns a Publisher. Each registration needs its own.
 func New(o Options) *Publisher {
 	return &Publisher{opts: o, wake: wake.New()}
 }
 
 func (p *Publisher) String() string { return "publisher of devices" }
 
-// Set gives the configuration that counts from now on. One without pools withdraws everything;
-// before the first one nothing is handed on.
+// Set replaces the configuration. Nothing is published before the first call, and a configuration
+// without pools withdraws all devices.
 func (p *Publisher) Set(c Config) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,8 +74,8 @@ func (p *Publisher) Set(c Config) {
 	p.wake.Raise()
 }
 
-// take gives the configuration and clears its signal in one step, so that one change is one look: a
-// second one would repeat a refused attempt at once, and double the pause after it.
+// take returns the configuration and clears its signal atomically. A leftover signal would retry a
+// failure immediately and double the backoff.
 func (p *Publisher) take() *Config {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,21 +83,21 @@ func (p *Publisher) take() *Config {
 	return p.config
 }
 
-// Run follows tables and configuration until ctx ends, which is no error. It may be called once.
+// Run reconciles after each change until ctx is done. Call it once.
 func (p *Publisher) Run(ctx context.Context) error {
 	select {
 	case <-p.opts.Store.Initialized():
 	case <-ctx.Done():
 		return nil
 	}
-	var l last
+	var l lastPublished
 	pause := firstPause
 	for {
-		// The channel first: what changes while it is read is not missed.
+		// Get the channel before reading, so that no change is missed.
 		changed := p.opts.Store.Changed()
 		var retry <-chan time.Time
 		if c := p.take(); c != nil {
-			if p.look(ctx, *c, &l) {
+			if p.reconcile(ctx, *c, &l) {
 				pause = firstPause
 			} else {
 				retry = time.After(pause)
@@ -114,16 +114,16 @@ func (p *Publisher) Run(ctx context.Context) error {
 	}
 }
 
-// last is what was handed on and told.
-type last struct {
+// lastPublished is the result of the previous reconcile.
+type lastPublished struct {
 	done      bool
 	driver    string
 	resources resourceslice.DriverResources
 	problems  []Problem
 }
 
-// look builds the slices and hands them on when they differ from the last ones; false: refused.
-func (p *Publisher) look(ctx context.Context, c Config, l *last) bool {
+// reconcile builds the slices and publishes them if they changed. It returns false on failure.
+func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) bool {
 	start := time.Now()
 	rows, allocations := p.opts.Store.Snapshot()
 	devices := make([]device.Device, len(rows))
@@ -135,17 +135,17 @@ func (p *Publisher) look(ctx context.Context, c Config, l *last) bool {
 		before = resourceslice.DriverResources{}
 	}
 	resources, problems := build(c, devices, allocations, before)
-	p.tell(ctx, l.problems, problems)
+	p.logProblems(ctx, l.problems, problems)
 	l.problems = problems
 	out := Outcome{Devices: count(c.Node, resources), Problems: problems}
 	if !l.done || !equal(l.resources, resources) {
 		out.Published = true
 		if out.Err = p.opts.Publish(ctx, resources); out.Err == nil {
-			*l = last{done: true, driver: c.Driver, resources: resources, problems: problems}
-			p.opts.Log.InfoContext(ctx, "devices are offered", "pools", len(resources.Pools), "devices", total(out.Devices))
+			*l = lastPublished{done: true, driver: c.Driver, resources: resources, problems: problems}
+			p.opts.Log.InfoContext(ctx, "published devices", "pools", len(resources.Pools), "devices", total(out.Devices))
 		} else {
-			l.done = false // nobody knows what is in force now
-			p.opts.Log.WarnContext(ctx, "devices are not offered, it is tried again", "err", out.Err)
+			l.done = false // the published state is now unknown
+			p.opts.Log.WarnContext(ctx, "cannot publish devices; retrying", "err", out.Err)
 		}
 	}
 	out.Took = time.Since(start)
@@ -155,8 +155,8 @@ func (p *Publisher) look(ctx context.Context, c Config, l *last) bool {
 	return out.Err == nil
 }
 
-// tell logs the problems that were not there the last time.
-func (p *Publisher) tell(ctx context.Context, before, now []Problem) {
+// logProblems logs new problems.
+func (p *Publisher) logProblems(ctx context.Context, before, now []Problem) {
 	known := make(map[Problem]bool, len(before))
 	for _, problem := range before {
 		known[problem] = true
@@ -166,10 +166,10 @@ func (p *Publisher) tell(ctx context.Context, before, now []Problem) {
 			continue
 		}
 		level := slog.LevelInfo
-		if problem.Kind.Fault() {
+		if problem.Kind.NeedsAction() {
 			level = slog.LevelError
 		}
-		p.opts.Log.Log(ctx, level, "not offered as it should be", "kind", problem.Kind.String(),
+		p.opts.Log.Log(ctx, level, "device or pool is not published as configured", "kind", problem.Kind.String(),
 			"pool", problem.Pool, "device", problem.Device, "reason", problem.Reason)
 	}
 }

@@ -40,9 +40,9 @@ type rig struct {
 	*Publisher
 	store *state.Store
 
-	mu       sync.Mutex         // a sleep orders no memory
-	calls    []map[string][]int // what was handed on, in sizes
-	times    []time.Time        // of that, all of them
+	mu       sync.Mutex         // sleeping does not synchronize
+	calls    []map[string][]int // slice sizes of each publication
+	times    []time.Time        // time of each publication
 	outcomes []Outcome
 	fail     error
 	log      bytes.Buffer
@@ -79,7 +79,7 @@ func start(t *testing.T, store *state.Store) *rig {
 	return r
 }
 
-// expect waits until the publisher sleeps, and compares what it handed on since the last time.
+// expect waits until the publisher is idle and checks the new publications.
 func (r *rig) expect(t *testing.T, what string, want ...map[string][]int) {
 	t.Helper()
 	synctest.Wait()
@@ -114,7 +114,7 @@ func TestPublisherFollows(t *testing.T) {
 		store.Put(row)
 		r.expect(t, "an allocation changes no slice")
 		report(dummies(2))
-		r.expect(t, "T-57: one that is prepared stays")
+		r.expect(t, "one that is prepared stays")
 		store.Remove(row.Key())
 		r.expect(t, "until it is freed", map[string][]int{"n1/a": {2}})
 
@@ -128,7 +128,7 @@ func TestPublisherFollows(t *testing.T) {
 	})
 }
 
-func TestWithoutConfigurationNothingIsSaid(t *testing.T) {
+func TestNoConfiguration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newStore(t)
 		store.Restored()
@@ -141,7 +141,6 @@ func TestWithoutConfigurationNothingIsSaid(t *testing.T) {
 	})
 }
 
-// TestEndsBeforeInitialization: the tables may never be, and Run ends all the same.
 func TestEndsBeforeInitialization(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { start(t, newStore(t, device.Dummy)) })
 }
@@ -190,7 +189,7 @@ func TestRefusedIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestPauses: they grow to a minute, and start anew after a success.
+// The backoff grows to a minute and resets on success.
 func TestPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newStore(t)
@@ -232,12 +231,12 @@ func TestPauses(t *testing.T) {
 	})
 }
 
-// TestAnotherDriver: what one driver's name allows, another's may not.
+// Attribute validity depends on the driver name, so cached results must not be reused.
 func TestAnotherDriver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newStore(t)
 		store.Restored()
-		// No resource name fits beside a pool's name of that length, so it does not tell the drivers apart.
+		// With a pool name this long the resource name is omitted, so the attributes are identical.
 		pools := everything(strings.Repeat("p", 62))
 		store.OnDevices(device.SRIOV)([]device.Device{vf("v", device.Attributes{"a": text("1"), "other.io/a": text("2")})})
 		r := start(t, store)
@@ -248,8 +247,8 @@ func TestAnotherDriver(t *testing.T) {
 	})
 }
 
-// TestProblemsAreToldOnce: each when it appears, and again when it comes back.
-func TestProblemsAreToldOnce(t *testing.T) {
+// A problem is logged when it appears or reappears.
+func TestProblemsAreLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newStore(t)
 		store.Restored()
@@ -261,7 +260,7 @@ func TestProblemsAreToldOnce(t *testing.T) {
 			synctest.Wait()
 			var got []string
 			for line := range strings.Lines(r.log.String()) {
-				if strings.Contains(line, "not offered as it should be") {
+				if strings.Contains(line, "device or pool is not published as configured") {
 					_, line, _ = strings.Cut(strings.TrimSpace(line), "level=")
 					got = append(got, line)
 				}
@@ -272,7 +271,7 @@ func TestProblemsAreToldOnce(t *testing.T) {
 			}
 		}
 		conflict := func(name string) string {
-			return `ERROR msg="not offered as it should be" kind=conflict pool=a device=` + name +
+			return `ERROR msg="device or pool is not published as configured" kind=conflict pool=a device=` + name +
 				` reason="it matches the filters of several pools: [\"a\" \"b\"]"`
 		}
 		logged("no devices")
@@ -287,12 +286,12 @@ func TestProblemsAreToldOnce(t *testing.T) {
 		}
 		store.Put(device.Allocation{DeviceName: "dummy0", Manager: device.Dummy, Pool: "old", PreparedDevice: dummies(1)[0]})
 		logged("of a pool that is gone: no fault",
-			`ERROR msg="not offered as it should be" kind=conflict pool="" device=dummy0 reason="it matches the filters of several pools: [\"a\" \"b\"]"`,
-			`INFO msg="not offered as it should be" kind=pool_gone pool=old device=dummy0 reason="it was prepared from a pool that is not offered any more"`)
+			`ERROR msg="device or pool is not published as configured" kind=conflict pool="" device=dummy0 reason="it matches the filters of several pools: [\"a\" \"b\"]"`,
+			`INFO msg="device or pool is not published as configured" kind=pool_gone pool=old device=dummy0 reason="it is prepared from a pool that has been removed"`)
 	})
 }
 
-// many are n devices as the SR-IOV manager has them.
+// many returns n devices with realistic VF attributes.
 func many(n int) []device.Device {
 	all := make([]device.Device, n)
 	for i := range all {
@@ -308,8 +307,7 @@ func many(n int) []device.Device {
 	return all
 }
 
-// BenchmarkUnchanged is one look at 1,024 devices that are as they were: it must take less than
-// 10 ms, and write nothing.
+// BenchmarkUnchanged reconciles 1,024 unchanged devices. The target is under 10 ms and no writes.
 func BenchmarkUnchanged(b *testing.B) {
 	store := newStore(b)
 	store.Restored()
@@ -320,10 +318,10 @@ func BenchmarkUnchanged(b *testing.B) {
 		return nil
 	}})
 	c := Config{Driver: driver, Node: "n1", Pools: everything("sriov-pool")}
-	var l last
-	p.look(b.Context(), c, &l)
+	var l lastPublished
+	p.reconcile(b.Context(), c, &l)
 	for b.Loop() {
-		p.look(b.Context(), c, &l)
+		p.reconcile(b.Context(), c, &l)
 	}
 	if writes != 1 || total(count("n1", l.resources)) != 1024 {
 		b.Errorf("%d writes of %d devices", writes, total(count("n1", l.resources)))

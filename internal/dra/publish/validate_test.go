@@ -19,8 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/pool"
 )
 
-// validate checks slices against the API's rules, which are written here a
-// second time, by numbers: the API server's own code needs all of Kubernetes.
+// validate restates the API server's rules, because importing them would pull in all of Kubernetes.
 func validate(t interface {
 	Helper()
 	Errorf(string, ...any)
@@ -133,8 +132,8 @@ func validateAttributes(t interface {
 	return lists
 }
 
-// TestAnyDevices: I9. Whatever managers, filters and allocations say, the slices are valid, each
-// device is in at most one pool, and a device that is not offered though its pool is has a reason.
+// For any input the slices are valid, no device is in two pools, and every omitted device has a
+// reason.
 func TestAnyDevices(t *testing.T) {
 	odd := rapid.OneOf(
 		rapid.SampledFrom([]string{"", "a", "0000-03-00-2", "A", "a_b", "a/b", ".", "ä", "\xff", strings.Repeat("x", 32), strings.Repeat("x", 33), strings.Repeat("x", 64), strings.Repeat("x", 65)}),
@@ -226,7 +225,7 @@ func TestAnyDevices(t *testing.T) {
 			for _, d := range devices {
 				s := subject{name, d.Name()}
 				if !told[subject{name, ""}] && offered[s] == told[s] {
-					t.Fatalf("device %q of pool %q: offered %t, told %t: %q", d.Name(), name, offered[s], told[s], problemTexts(problems))
+					t.Fatalf("device %q of pool %q: published %t, reported %t: %q", d.Name(), name, offered[s], told[s], problemTexts(problems))
 				}
 			}
 		}
@@ -239,7 +238,7 @@ func FuzzVersion(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, v string) {
 		d := resourceapi.Device{Name: "d", Attributes: device.Attributes{"v": version(v)}}
-		if newLimits(driver).deviceFault(d) == "" {
+		if newLimits(driver).checkDevice(d) == "" {
 			validateAttributes(t, d)
 		}
 	})

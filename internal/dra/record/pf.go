@@ -3,12 +3,8 @@
 
 package record
 
-// PFs is the kind, and the folder, of the records of physical functions whose virtual functions
-// Weft made: <stateDir>/pfs/<PCI address>.jsonl. They are no calls and have no phases; one of
-// another boot says nothing, since VFs do not outlive a boot.
-const PFs = "pfs"
-
-// PF is the body of such a record.
+// PF records that Weft created a PF's VFs. It has no phases and, like the VFs, is valid only until a
+// reboot.
 type PF struct {
-	VFs int `json:"vfs"` // how many Weft made; another number is somebody else's
+	VFs int `json:"vfs"` // a different count on the PF means that someone else recreated them
 }

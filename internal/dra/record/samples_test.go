@@ -16,10 +16,10 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// The file of testdata/journal/v1 was recorded when the first claims were, and is never written
-// again: every later version has to read it to these values.
+// Every version must read this recorded sample; never regenerate it.
 func TestRecordOfVersion1(t *testing.T) {
 	const name = "testdata/journal/v1/11111111-2222-3333-4444-555555555555.jsonl"
 	data, err := os.ReadFile(name)
@@ -33,7 +33,7 @@ func TestRecordOfVersion1(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, filepath.Base(name)), data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	store, err := journal.Open(dir, record.Devices)
+	store, err := journal.Open(dir, statedir.Devices)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,63 +1,126 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rescan is how a device manager looks at the host again and again: soon after something may
-// have changed, at the latest after an interval, and with each problem told once.
-//
-// It owns no device and no configuration. It must not know what is looked at.
-//
-// Invariants: a kernel that stops telling of changes is followed anew, spaced, for as long as the
-// manager runs; a problem is told when it is new, and when it is over.
-//
-// Implements: architecture 4.5 (devices are scanned again on signals and by a slow timer).
+// Package rescan is the discovery loop that the device managers share. It scans after
+// kernel notifications, after configuration changes and periodically, and passes on only
+// the inventories and problems that changed.
 package rescan
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Pauses between attempts to follow the kernel.
 const (
-	firstRetry = time.Second
-	lastRetry  = time.Minute
+	defaultInterval = 30 * time.Second
+	// debounce batches notifications. Creating VFs or starting a pod causes dozens.
+	debounce = 250 * time.Millisecond
+	// idleFactor is the minimum pause after a scan, as a multiple of the scan's duration.
+	idleFactor = 10
 )
 
-// Follow has the kernel raise the signal until ctx ends; lost is told why it stopped doing so.
-func Follow(ctx context.Context, s wake.Signal, watch func(context.Context, func()) error, lost func(error)) {
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
-		err := watch(ctx, s.Raise)
-		if ctx.Err() != nil {
+// Config configures a Loop.
+type Config struct {
+	Watch func(ctx context.Context, changed func()) error // kernel.Machine.Watch
+	// Report, if set, receives each new problem, and nil when it is resolved. It must not block.
+	Report   func(subject string, err error)
+	Interval time.Duration // between periodic scans; default: 30 s
+	Log      *slog.Logger
+	LogKey   string // log key for a problem's subject
+}
+
+// Result is the outcome of one scan.
+type Result struct {
+	Devices  []device.Device  // comparable values, in a stable order
+	Problems map[string]error // by subject; "" is the whole inventory
+	Next     time.Time        // optional deadline for the next scan
+}
+
+// Loop holds a manager's configuration, of type S, and schedules its scans.
+type Loop[S any] struct {
+	cfg    Config
+	spec   atomic.Pointer[S]
+	signal wake.Signal
+}
+
+// New returns a Loop with an initial configuration.
+func New[S any](spec S, cfg Config) *Loop[S] {
+	if cfg.Report == nil {
+		cfg.Report = func(string, error) {}
+	}
+	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
+	l := &Loop[S]{cfg: cfg, signal: wake.New()}
+	l.spec.Store(&spec)
+	return l
+}
+
+// Configure replaces the configuration and triggers a scan.
+func (l *Loop[S]) Configure(spec S) {
+	l.spec.Store(&spec)
+	l.Rescan()
+}
+
+// Rescan triggers a scan without blocking.
+func (l *Loop[S]) Rescan() { l.signal.Raise() }
+
+// Scan calls scan repeatedly until ctx is done. It publishes the first inventory and every change.
+func (l *Loop[S]) Scan(ctx context.Context, scan func(S) Result, publish func([]device.Device)) {
+	var watcher sync.WaitGroup
+	watcher.Go(func() { l.watch(ctx) })
+	defer watcher.Wait()
+	var last Result
+	for first := true; ; first = false {
+		start := time.Now()
+		result := scan(*l.spec.Load())
+		l.report(last.Problems, result.Problems)
+		if first || !slices.Equal(last.Devices, result.Devices) {
+			publish(result.Devices)
+		}
+		last = result
+		wait := l.cfg.Interval
+		if !result.Next.IsZero() {
+			wait = min(wait, time.Until(result.Next))
+		}
+		if !l.signal.Await(ctx, wait, max(debounce, idleFactor*time.Since(start))) {
 			return
 		}
-		lost(err)
-		if !wake.Pause(ctx, pause) {
-			return
-		}
-		s.Raise() // what happened meanwhile was not told
 	}
 }
 
-// Problems are what was told, by what it is about. The zero value is ready.
-type Problems struct{ told map[string]string }
-
-// Tell tells each problem that is new, and with nil each that is over.
-func (p *Problems) Tell(now map[string]error, tell func(about string, err error)) {
-	if p.told == nil {
-		p.told = map[string]string{}
+// watch subscribes to kernel notifications and resubscribes with backoff.
+func (l *Loop[S]) watch(ctx context.Context) {
+	for delay := time.Second; ; delay = min(2*delay, time.Minute) {
+		err := l.cfg.Watch(ctx, l.Rescan)
+		if ctx.Err() != nil {
+			return
+		}
+		l.cfg.Log.WarnContext(ctx, "cannot watch network devices; relying on periodic scans", "interval", l.cfg.Interval, "error", err)
+		if !wake.Pause(ctx, delay) {
+			return
+		}
+		l.Rescan() // notifications may have been missed
 	}
-	for about, err := range now {
-		if text := err.Error(); p.told[about] != text {
-			p.told[about] = text
-			tell(about, err)
+}
+
+func (l *Loop[S]) report(before, now map[string]error) {
+	for subject, err := range now {
+		if old := before[subject]; old == nil || old.Error() != err.Error() {
+			l.cfg.Log.Warn("devices are not available as configured", l.cfg.LogKey, subject, "error", err)
+			l.cfg.Report(subject, err)
 		}
 	}
-	for about := range p.told {
-		if _, ok := now[about]; !ok {
-			delete(p.told, about)
-			tell(about, nil)
+	for subject := range before {
+		if now[subject] == nil {
+			l.cfg.Log.Info("device problem resolved", l.cfg.LogKey, subject)
+			l.cfg.Report(subject, nil)
 		}
 	}
 }

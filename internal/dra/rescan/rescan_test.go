@@ -1,19 +1,17 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package rescan_test
+package rescan
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
 	"testing"
-
-	"github.com/weftnet/weft/internal/dra/rescan"
 )
 
-// TestProblems: each problem is told once, another text is another one, and its end is told once.
+// A problem is reported when it appears, changes and ends.
 func TestProblems(t *testing.T) {
-	var p rescan.Problems
 	var told []string
 	tell := func(about string, err error) {
 		if err != nil {
@@ -21,8 +19,11 @@ func TestProblems(t *testing.T) {
 		}
 		told = append(told, about)
 	}
+	l := New(0, Config{Report: tell, Log: slog.New(slog.DiscardHandler)})
+	var before map[string]error
 	for _, now := range []map[string]error{{"pf": errors.New("one")}, {"pf": errors.New("one")}, {"pf": errors.New("two")}, nil, nil} {
-		p.Tell(now, tell)
+		l.report(before, now)
+		before = now
 	}
 	if want := []string{"pf: one", "pf: two", "pf"}; !slices.Equal(told, want) {
 		t.Errorf("told %q, want %q", told, want)

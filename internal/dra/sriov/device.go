@@ -19,13 +19,13 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// attributeDeviceID is what tools of the network plumbing group look for: the address that a NAD's
-// delegate is given as its deviceID.
+// attributeDeviceID is the NPWG attribute for the PCI address that a NAD's plugin receives as
+// deviceID.
 const attributeDeviceID resourceapi.QualifiedName = "k8s.cni.cncf.io/deviceID"
 
 var _ device.Grouped = Device{}
 
-// Device is a virtual function. It is a value: nobody changes it.
+// Device is a virtual function. The exported field names are the stored JSON keys.
 type Device struct {
 	Addr            kernel.PCIAddr
 	Driver          string // "" when none is bound
@@ -35,14 +35,14 @@ type Device struct {
 	VFID            int
 	KernelIfaceName string // "" while it has no link in the host's network namespace
 
-	// What follows is of this moment and not part of what is stored.
+	// The remaining fields are not stored.
 	pf         kernel.PCIAddr
 	pcieRoot   string
-	numaNode   int // -1: none is known
+	numaNode   int // -1 if unknown
 	iommuGroup string
 }
 
-// fromFunction gives the device of a VF and its PF, which may be the zero value.
+// fromFunction builds a Device. pf may be the zero value.
 func fromFunction(vf, pf kernel.Function) Device {
 	return Device{
 		Addr: vf.Addr, Driver: vf.Driver, Vendor: vf.Vendor, DeviceID: vf.Device,
@@ -66,8 +66,7 @@ func (d Device) Name() string {
 // Manager is device.SRIOV.
 func (d Device) Manager() device.ManagerType { return device.SRIOV }
 
-// Attributes are the VF's. One that the API would not take is left out: cut short it would be equal
-// to another's.
+// Attributes omits values that the API server would reject. Truncating could make two values equal.
 func (d Device) Attributes() device.Attributes {
 	all := device.Attributes{}
 	text := func(name resourceapi.QualifiedName, value string) {
@@ -81,7 +80,7 @@ func (d Device) Attributes() device.Attributes {
 	text("pfName", d.PFName)
 	text("kernelIfName", d.KernelIfaceName)
 	text(attributeDeviceID, string(d.Addr))
-	// The helper refuses an address of a wider domain, which the standard has no form for.
+	// The standard attribute cannot express PCI domains above 16 bits.
 	if a, err := deviceattribute.GetPCIBusIDAttribute(string(d.Addr)); err == nil {
 		all[a.Name] = a.Value
 	}
@@ -96,7 +95,7 @@ func (d Device) Attributes() device.Attributes {
 	return all
 }
 
-// Matches says whether the VF passes the filter. ParentIfNames is no constraint for a VF.
+// Matches ignores ParentIfNames.
 func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 	if filter == nil {
 		return false
@@ -109,11 +108,10 @@ func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 		passes(filter.PCIAddrs, string(d.Addr)) &&
 		passes(filter.VendorIDs, d.Vendor) &&
 		passes(filter.DeviceIDs, d.DeviceID) &&
-		(len(filter.Drivers) == 0 || slices.Contains(filter.Drivers, d.Driver)) // "" is a VF without one
+		(len(filter.Drivers) == 0 || slices.Contains(filter.Drivers, d.Driver)) // "" matches an unbound VF
 }
 
-// Merge takes over the name of a link that is in a pod, and the PF's while that has none here. A VF
-// that has another driver now has another link, if any.
+// Merge fills in link names that are not visible on the host, unless the VF's driver has changed.
 func (d Device) Merge(prepared device.Device) device.Device {
 	p, ok := prepared.(Device)
 	if !ok || p.Addr != d.Addr || p.Driver != d.Driver {
@@ -128,8 +126,8 @@ func (d Device) Merge(prepared device.Device) device.Device {
 	return d
 }
 
-// Group is the IOMMU group. Its device file is one process': with a VF that is handed over as that, a pod
-// has all of the group.
+// Group returns the IOMMU group. Only one process can open a VFIO group, so a VFIO device needs the
+// whole group.
 func (d Device) Group() (name string, whole bool) {
 	if d.iommuGroup == "" {
 		return "", false
@@ -137,54 +135,38 @@ func (d Device) Group() (name string, whole bool) {
 	return "IOMMU group " + d.iommuGroup, isVFIO(d.Driver)
 }
 
-// Check refuses what can never be handed over.
+// Check rejects drivers that a pod cannot use and link settings for a VF without a link.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
 	switch {
 	case d.Driver == "":
-		return fmt.Errorf("VF %s has no driver, so there is nothing that a pod could be given: "+
-			"bind it to its network driver or to vfio-pci", d.Addr)
+		return fmt.Errorf("VF %s has no driver; bind it to its network driver or to vfio-pci", d.Addr)
 	case isVFIO(d.Driver) && config.PodIfName != "":
-		return fmt.Errorf("podIfName %q: VF %s is bound to %s and has no network interface that could be named",
+		return fmt.Errorf("podIfName %q: VF %s is bound to %s and has no network interface",
 			config.PodIfName, d.Addr, d.Driver)
 	case slices.Contains([]string{"uio_pci_generic", "igb_uio", "pci-stub"}, d.Driver):
-		return fmt.Errorf("VF %s is bound to %s, which a pod cannot be given: bind it to its network driver or to vfio-pci",
+		return fmt.Errorf("VF %s is bound to unsupported driver %s; bind it to its network driver or to vfio-pci",
 			d.Addr, d.Driver)
 	}
 	return nil
 }
 
-// isVFIO knows vfio-pci and its variants for single NICs (mlx5_vfio_pci).
+// isVFIO recognizes vfio-pci and vendor variants such as mlx5_vfio_pci.
 func isVFIO(driver string) bool {
 	return strings.HasSuffix(strings.ReplaceAll(driver, "_", "-"), "vfio-pci")
 }
 
-// restore reads a device's JSON. Other keys, missing ones, other cases of letters and values of
-// another type are fine: the address is all that is needed to give a VF back.
+// restore decodes a device leniently, because the address alone is enough to release a VF. The address
+// is validated because it becomes part of sysfs paths.
 func restore(data json.RawMessage) (Device, error) {
 	d := Device{numaNode: -1}
 	var mismatch *json.UnmarshalTypeError
 	if err := json.Unmarshal(data, &d); err != nil && !errors.As(err, &mismatch) {
 		return Device{}, fmt.Errorf("read VF: %w", err)
 	}
-	addr, err := parseAddr(string(d.Addr))
+	addr, err := kernel.ParsePCIAddr(strings.ToLower(string(d.Addr)))
 	if err != nil {
 		return Device{}, fmt.Errorf("read VF: %w", err)
 	}
 	d.Addr = addr
 	return d, nil
-}
-
-// parseAddr accepts what sysfs may have for a name, so that nothing else ever becomes part of a path.
-func parseAddr(s string) (kernel.PCIAddr, error) {
-	hex := func(s string, minimum, maximum int) bool {
-		return len(s) >= minimum && len(s) <= maximum && strings.Trim(s, "0123456789abcdef") == ""
-	}
-	lower := strings.ToLower(s)
-	slot, function, dot := strings.Cut(lower, ".")
-	parts := strings.Split(slot, ":")
-	if !dot || len(parts) != 3 || !hex(parts[0], 4, 8) || !hex(parts[1], 2, 2) || !hex(parts[2], 2, 2) ||
-		!hex(function, 1, 1) || function > "7" {
-		return "", fmt.Errorf("address %q is no PCI address like 0000:03:00.1", s)
-	}
-	return kernel.PCIAddr(lower), nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// vf2 is the first VF of the cases' fixture.
+// vf2 is the fixture's first VF.
 func vf2() Device {
 	return Device{
 		Addr: "0000:03:00.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0",
@@ -31,7 +31,6 @@ func attributes(texts map[string]string) device.Attributes {
 	return all
 }
 
-// T-1, with Weft's own and the standard ones.
 func TestAttributes(t *testing.T) {
 	want := attributes(map[string]string{
 		"driver": "mlx5_core", "vendor": "0x15b3", "deviceID": "0x101e", "pfName": "ens1f0", "kernelIfName": "ens1f0v0",
@@ -49,7 +48,7 @@ func TestAttributes(t *testing.T) {
 
 func TestAttributesThatTheAPIRefuses(t *testing.T) {
 	d := Device{Addr: "10000:03:00.2", Driver: strings.Repeat("x", 65), PFName: "en\xff", numaNode: -1}
-	// Empty texts are fine; a wider PCI domain has no standard form; no NUMA node is no attribute.
+	// Empty strings are published. A wide PCI domain and an unknown NUMA node are omitted.
 	want := attributes(map[string]string{
 		"vendor": "", "deviceID": "", "kernelIfName": "", "k8s.cni.cncf.io/deviceID": "10000:03:00.2",
 	})
@@ -62,7 +61,7 @@ func TestAttributesThatTheAPIRefuses(t *testing.T) {
 	}
 }
 
-// T-18, but for DeviceManagers, which is not the device's.
+// DeviceManagers is tested in package pool.
 func TestMatches(t *testing.T) {
 	vfio := vf2()
 	vfio.Driver, vfio.KernelIfaceName = "vfio-pci", ""
@@ -109,7 +108,6 @@ func TestMatches(t *testing.T) {
 	}
 }
 
-// T-19.
 func TestMerge(t *testing.T) {
 	away := vf2()
 	away.KernelIfaceName, away.PFName = "", ""
@@ -154,7 +152,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// The keys of the claim's status entry, which other drivers wrote and will read.
+// The JSON keys are shared with Cilium's status entries.
 func TestJSON(t *testing.T) {
 	const text = `{"Addr":"0000:03:00.2","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"}`
 	got, err := json.Marshal(vf2())
@@ -186,9 +184,9 @@ func TestRestoreDevice(t *testing.T) {
 		{name: "upper case address", text: `{"Addr":"0000:3B:00.2"}`, want: Device{Addr: "0000:3b:00.2", numaNode: -1}},
 		{name: "another type", text: `{"VFID":"1","Addr":"0000:03:00.2"}`, want: Device{Addr: "0000:03:00.2", numaNode: -1}},
 		{name: "wide domain", text: `{"Addr":"10000:03:00.2"}`, want: Device{Addr: "10000:03:00.2", numaNode: -1}},
-		{name: "a path", text: `{"Addr":"../../../etc"}`, says: "no PCI address"},
-		{name: "nothing", text: `null`, says: "no PCI address"},
-		{name: "no object", text: `7`, says: "no PCI address"},
+		{name: "a path", text: `{"Addr":"../../../etc"}`, says: "not a PCI address"},
+		{name: "nothing", text: `null`, says: "not a PCI address"},
+		{name: "no object", text: `7`, says: "not a PCI address"},
 		{name: "no JSON", text: `{"Addr":`, says: "read VF"},
 		{name: "empty", text: ``, says: "read VF"},
 	}
@@ -212,7 +210,7 @@ func TestRestoreDevice(t *testing.T) {
 	}
 }
 
-// Whatever is in a status: no panic, and what is accepted is stable and fit for a ResourceSlice.
+// Decoding never panics. Accepted input round-trips and is valid in a ResourceSlice.
 func FuzzRestoreDevice(f *testing.F) {
 	f.Add(`{"Addr":"0000:03:00.2","VFID":1}`)
 	f.Add(`{"addr":"10000:03:00.7","Driver":null}`)
@@ -234,7 +232,7 @@ func FuzzRestoreDevice(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// JSON has no invalid UTF-8, so it is the second reading that must be the third.
+		// Encoding replaces invalid UTF-8, so compare the second and third generation.
 		second, err := restore(again)
 		if err != nil || second != d {
 			t.Fatalf("%v, %v after %v", second, err, d)

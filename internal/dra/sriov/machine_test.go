@@ -22,7 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// machineRig is a manager on the machine that obeys the kernel's rules.
+// machineRig runs a manager on the fake kernel.
 type machineRig struct {
 	*Manager
 	machine *kerneltest.Machine
@@ -44,7 +44,7 @@ func newMachineRig(t *testing.T) *machineRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	devices := sorted(functions).devices(nil)
+	devices := newInventory(functions).devices(nil)
 	if len(devices) != 4 {
 		t.Fatalf("%d VFs", len(devices))
 	}
@@ -52,9 +52,8 @@ func newMachineRig(t *testing.T) *machineRig {
 	return r
 }
 
-// I8: the VF goes into a pod, is changed there, comes home in every way there is, and is then what
-// it was.
-func TestMachineLife(t *testing.T) {
+// A VF modified in a pod is restored, however it returns to the host.
+func TestFakeKernelLifecycle(t *testing.T) {
 	config := v2alpha1.DeviceConfig{VLAN: 1001, PodIfName: "net1"}
 	host := kernel.Namespace{}
 	comesHome := map[string]func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved){
@@ -62,7 +61,7 @@ func TestMachineLife(t *testing.T) {
 		"given back": func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved) {
 			t.Helper()
 			link := r.moved(t, pod, saved)
-			if _, err := r.machine.Move(pod, link.Index, host, r.Home(r.dev, saved).Name); err != nil {
+			if _, err := r.machine.Move(pod, link.Index, host, r.HostState(r.dev, saved).Name); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -119,7 +118,7 @@ func TestMachineLife(t *testing.T) {
 	}
 }
 
-// moved is the VF's link in the pod, after the pod has changed it.
+// moved moves the link into a pod and modifies it.
 func (r *machineRig) moved(t *testing.T, pod kernel.Namespace, saved device.Saved) kernel.Link {
 	t.Helper()
 	link, err := r.Link(kernel.Namespace{}, r.dev, saved)
@@ -136,7 +135,7 @@ func (r *machineRig) moved(t *testing.T, pod kernel.Namespace, saved device.Save
 	return link
 }
 
-// A PF in switchdev mode on the machine: what was begun is undone without another write.
+// Rolling back a rejected VLAN makes no further write.
 func TestMachineVLANUnsupported(t *testing.T) {
 	r := newMachineRig(t)
 	config := v2alpha1.DeviceConfig{VLAN: 5}
@@ -153,7 +152,7 @@ func TestMachineVLANUnsupported(t *testing.T) {
 	}
 }
 
-// T-2 and T-8 on the machine: VFs that are made, come late, go into a pod, and go.
+// The inventory follows VFs that appear late, enter a pod and are removed.
 func TestMachineRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := kerneltest.NewMachine()

@@ -17,7 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// step is one VF that a claim has.
+// step is one claimed VF.
 type step struct {
 	*rig
 	dev    device.Device
@@ -58,10 +58,10 @@ func (s *step) free() {
 	}
 }
 
-// snapshot is all that a claim could have changed.
+// snapshot captures everything that a claim can change.
 func (n *node) snapshot() string { return fmt.Sprint(n.links, n.vfs) }
 
-// T-22 and T-35: VLAN and priority that were set before are back afterwards.
+// The original VLAN and priority are restored.
 func TestVLAN(t *testing.T) {
 	for _, before := range []kernel.VF{{}, {VLAN: 77, QoS: 3}} {
 		n := fixture()
@@ -86,7 +86,7 @@ func TestVLAN(t *testing.T) {
 	}
 }
 
-// Without a VLAN in the claim that of the administrator stays, even while the PF has no link.
+// A claim without a VLAN keeps the administrator's, and works while the PF has no link.
 func TestNoVLAN(t *testing.T) {
 	n := fixture()
 	n.vfs[vfAddr(pf0, 0)] = kernel.VF{VLAN: 77, QoS: 3}
@@ -97,8 +97,7 @@ func TestNoVLAN(t *testing.T) {
 	s.expectWrites()
 }
 
-// A claim that another driver prepared has no saved state: its VLAN is cleared, as that driver would,
-// and its link has the name again that the claim knows, with what else it has now.
+// An adopted claim has no saved state. Its VLAN is cleared and its link gets the recorded name.
 func TestFreeOfAnotherDriversClaim(t *testing.T) {
 	n := fixture()
 	want := n.snapshot()
@@ -115,17 +114,17 @@ func TestFreeOfAnotherDriversClaim(t *testing.T) {
 	if got := n.snapshot(); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if diff := cmp.Diff(kernel.LinkState{Name: "ens1f0v0"}, s.Home(s.dev, nil)); diff != "" {
+	if diff := cmp.Diff(kernel.LinkState{Name: "ens1f0v0"}, s.HostState(s.dev, nil)); diff != "" {
 		t.Error(diff)
 	}
 }
 
-// TestUsedOnHost: what the host uses is not taken from it, and what is no use of it is no obstacle.
+// A VF that the host uses is rejected.
 func TestUsedOnHost(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		be   func(*kernel.Link)
-		says string // "": it is given
+		says string // empty if accepted
 	}{
 		{"port of a bridge", func(l *kernel.Link) { l.Master = "br0" }, "ens1f0v0 is a port of br0"},
 		{"VLANs", func(l *kernel.Link) { l.Uppers = []string{"v.1", "v.2"} }, "ens1f0v0 has v.1, v.2 on top of it"},
@@ -155,7 +154,7 @@ func TestUsedOnHost(t *testing.T) {
 	}
 }
 
-// T-9 and T-34: the PF is found whatever its name, and Free fails until it is there.
+// Free finds a renamed PF, and fails while the PF is missing.
 func TestPFAtFree(t *testing.T) {
 	n := fixture()
 	want := n.snapshot()
@@ -174,7 +173,7 @@ func TestPFAtFree(t *testing.T) {
 	}
 }
 
-// A VF that is no more is free; one in its place that is no VF is none of ours.
+// Free succeeds if the VF is gone or its address now belongs to another device.
 func TestFreeOfVanishedVF(t *testing.T) {
 	n := fixture()
 	s := inspected(t, n, v2alpha1.DeviceConfig{VLAN: 5})
@@ -185,12 +184,12 @@ func TestFreeOfVanishedVF(t *testing.T) {
 	s.free()
 	s.expectWrites("vlan 0000:03:00.2 5/0")
 	if _, err := s.Setup(t.Context(), s.dev, s.config, s.saved); err == nil {
-		t.Error("set up what is no VF")
+		t.Error("Setup accepted a device that is not a VF")
 	}
 }
 
-// What the pod left of the link: its name for it, another MAC address, another MTU.
-func TestLinkIsPutBack(t *testing.T) {
+// The pod changed the link's name, MAC and MTU.
+func TestLinkIsRestored(t *testing.T) {
 	n := fixture()
 	want := n.snapshot()
 	s := inspected(t, n, v2alpha1.DeviceConfig{PodIfName: "net1"})
@@ -198,7 +197,7 @@ func TestLinkIsPutBack(t *testing.T) {
 	addr := vfAddr(pf0, 0)
 	n.updateLink(addr, func(l *kernel.Link) { l.Name, l.MTU, l.MAC = "net1", 9000, net.HardwareAddr{2, 9, 9, 9, 9, 9} })
 	n.update(addr, func(f *kernel.Function) { f.Netdevs = []string{"net1"} })
-	s.setup() // again, with the link home under the pod's name
+	s.setup() // repeated while the link has its pod name
 	if got := s.dev.(Device).KernelIfaceName; got != "ens1f0v0" {
 		t.Errorf("the prepared device is called %s", got)
 	}
@@ -206,9 +205,9 @@ func TestLinkIsPutBack(t *testing.T) {
 	if got := n.snapshot(); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	home := s.Home(s.dev, s.saved)
+	home := s.HostState(s.dev, s.saved)
 	if home.Name != "ens1f0v0" || home.MTU != 1500 || home.MAC.String() != "02:00:00:00:00:00" {
-		t.Errorf("home is %v", home)
+		t.Errorf("host link is %v", home)
 	}
 }
 
@@ -222,8 +221,8 @@ func TestLinkThatNeverLeft(t *testing.T) {
 	s.expectWrites()
 }
 
-// Neither a taken name nor a MAC address that the PF fixed meanwhile keeps a VF from being free.
-func TestLinkThatCannotBePutBack(t *testing.T) {
+// A taken name or a new administrative MAC does not block Free.
+func TestPartialLinkRestore(t *testing.T) {
 	n := fixture()
 	s := inspected(t, n, v2alpha1.DeviceConfig{})
 	s.setup()
@@ -235,7 +234,7 @@ func TestLinkThatCannotBePutBack(t *testing.T) {
 	}
 	n.noMAC = errRefused
 	if err := s.Free(t.Context(), s.dev, s.config, s.saved); err == nil {
-		t.Error("another refusal is not told")
+		t.Error("an unrelated error was swallowed")
 	}
 }
 
@@ -275,14 +274,14 @@ func TestInspectRefuses(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), test.says) {
 				t.Errorf("%v, want %q", err, test.says)
 			}
-			if len(r.taken) != 0 {
+			if len(r.reserved) != 0 {
 				t.Error("a VF that was refused counts as used")
 			}
 		})
 	}
 }
 
-// A PF in switchdev mode: said clearly, and what was begun can be undone.
+// A PF in switchdev mode gives a clear error, and rollback works.
 func TestVLANUnsupported(t *testing.T) {
 	n := fixture()
 	n.noVLAN = syscall.EOPNOTSUPP
@@ -294,7 +293,7 @@ func TestVLANUnsupported(t *testing.T) {
 	s.free()
 }
 
-// T-50: a VF with vfio is its device files, and has no link to look for.
+// A VFIO device has device nodes and no link.
 func TestVFIO(t *testing.T) {
 	n := fixture()
 	addr := vfAddr(pf0, 0)
@@ -306,7 +305,7 @@ func TestVFIO(t *testing.T) {
 	if diff := cmp.Diff(want, s.Nodes(s.dev)); diff != "" {
 		t.Error(diff)
 	}
-	// From a record, which does not know the group.
+	// A recorded device does not store its group.
 	dev, err := s.RestoreDevice([]byte(`{"Addr":"0000:03:00.2","Driver":"vfio-pci"}`))
 	if err != nil {
 		t.Fatal(err)
@@ -321,7 +320,7 @@ func TestVFIO(t *testing.T) {
 }
 
 // Setup does not need the link: it may be in the pod already.
-func TestSetupWhileAway(t *testing.T) {
+func TestSetupWithLinkInPod(t *testing.T) {
 	n := fixture()
 	s := inspected(t, n, v2alpha1.DeviceConfig{VLAN: 5})
 	n.away(vfAddr(pf0, 0))

@@ -16,8 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// provision starts giving each configured PF its number of VFs, where that is allowed. What stands in
-// the way at one PF becomes its problem.
+// provision starts adjusting each configured PF's VF count and records problems per PF.
 func (r *runner) provision(spec v2alpha1.SRIOVConfig, inv inventory, now time.Time, problems map[string]error) {
 	r.collect(now)
 	seen := map[kernel.PCIAddr]string{}
@@ -28,7 +27,7 @@ func (r *runner) provision(spec v2alpha1.SRIOVConfig, inv inventory, now time.Ti
 			continue
 		}
 		if other, ok := seen[pf.Addr]; ok {
-			problems[iface.IfName] = fmt.Errorf("interface %s is PF %s, which %s names already", iface.IfName, pf.Addr, other)
+			problems[iface.IfName] = fmt.Errorf("interface %s is PF %s, which is already configured as %s", iface.IfName, pf.Addr, other)
 			continue
 		}
 		seen[pf.Addr] = iface.IfName
@@ -43,7 +42,7 @@ func (r *runner) provision(spec v2alpha1.SRIOVConfig, inv inventory, now time.Ti
 	}
 }
 
-// pf finds a configured PF: by the name of its link, or by an alternative name.
+// pf finds a PF by link name or alternative name.
 func (r *runner) pf(ifName string, inv inventory) (kernel.Function, error) {
 	if f, ok := inv.named(ifName); ok {
 		return f, nil
@@ -54,7 +53,7 @@ func (r *runner) pf(ifName string, inv inventory) (kernel.Function, error) {
 	}
 	f, ok := inv.functions[link.PCI]
 	if !ok || f.PF != "" {
-		return kernel.Function{}, fmt.Errorf("interface %s is no physical function of a PCI network device", ifName)
+		return kernel.Function{}, fmt.Errorf("interface %s is not a PCI physical function", ifName)
 	}
 	return f, nil
 }
@@ -71,9 +70,9 @@ func (r *runner) provisionPF(
 		delete(r.retries, pf.Addr)
 		return nil
 	case pf.TotalVFs == 0:
-		return fmt.Errorf("interface %s (%s) has no SR-IOV", iface.IfName, pf.Addr)
+		return fmt.Errorf("interface %s (%s) does not support SR-IOV; check the BIOS and NIC firmware settings", iface.IfName, pf.Addr)
 	case want > pf.TotalVFs:
-		return fmt.Errorf("interface %s: vfCount is %d, but PF %s can have %d VFs at most",
+		return fmt.Errorf("interface %s: vfCount is %d, but PF %s supports at most %d VFs",
 			iface.IfName, want, pf.Addr, pf.TotalVFs)
 	}
 	if pf.NumVFs != 0 {
@@ -88,15 +87,15 @@ func (r *runner) provisionPF(
 	return last.err
 }
 
-// start changes the number of VFs in a goroutine of its own: a write to sysfs takes as long as the
-// PF's driver likes, and other PFs do not wait for it.
+// start changes the VF count in a goroutine, because the sysfs write can block indefinitely and must
+// not delay other PFs.
 func (r *runner) start(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) {
 	r.busy[pf.Addr] = iface.VFCount
-	r.fresh[pf.Addr] = &fresh{come: map[kernel.PCIAddr]bool{}}
+	r.pending[pf.Addr] = &pendingVFs{ready: map[kernel.PCIAddr]bool{}}
 	r.working.Go(func() {
 		var err error
 		if pf.NumVFs == 0 {
-			err = r.makeVFs(pf, iface.VFCount)
+			err = r.createVFs(pf, iface.VFCount)
 		} else {
 			err = r.resize(iface, pf, vfs)
 		}
@@ -107,7 +106,7 @@ func (r *runner) start(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []
 	})
 }
 
-// collect takes note of what was finished. What failed is tried again after a pause.
+// collect processes finished changes and schedules retries for failed ones.
 func (r *runner) collect(now time.Time) {
 	r.mu.Lock()
 	finished := maps.Clone(r.finished)
@@ -118,10 +117,10 @@ func (r *runner) collect(now time.Time) {
 		delete(r.busy, addr)
 		if err == nil {
 			delete(r.retries, addr)
-			r.fresh[addr] = &fresh{until: now.Add(settleFor), come: map[kernel.PCIAddr]bool{}}
+			r.pending[addr] = &pendingVFs{until: now.Add(settleFor), ready: map[kernel.PCIAddr]bool{}}
 			continue
 		}
-		delete(r.fresh, addr)
+		delete(r.pending, addr)
 		pause := firstRetry
 		if last, ok := r.retries[addr]; ok && last.want == want {
 			pause = min(2*last.pause, lastRetry)
@@ -130,47 +129,47 @@ func (r *runner) collect(now time.Time) {
 	}
 }
 
-// makeVFs makes the VFs of a PF that has none.
-func (m *Manager) makeVFs(pf kernel.Function, want int) error {
-	if err := m.conf.Provisioned.SetMade(pf.Addr, want); err != nil {
+// createVFs creates VFs on a PF that has none.
+func (m *Manager) createVFs(pf kernel.Function, want int) error {
+	if err := m.conf.Provisioned.SetCreated(pf.Addr, want); err != nil {
 		return err
 	}
 	if err := m.conf.Kernel.SetNumVFs(pf.Addr, want); err != nil {
-		// Those that somebody else makes after this are not to be taken for Weft's.
-		return errors.Join(fmt.Errorf("make %d VFs of PF %s: %w", want, pf.Addr, err),
-			m.conf.Provisioned.SetMade(pf.Addr, 0))
+		// Clear the record, so that VFs created later by someone else do not look like ours.
+		return errors.Join(fmt.Errorf("create %d VFs on PF %s: %w", want, pf.Addr, err),
+			m.conf.Provisioned.SetCreated(pf.Addr, 0))
 	}
-	m.conf.Log.Info("made virtual functions", "pf", pf.Addr, "count", want)
+	m.conf.Log.Info("created virtual functions", "pf", pf.Addr, "count", want)
 	return nil
 }
 
-// mayResize says whether the VFs are Weft's to destroy.
+// mayResize fails unless Weft created the VFs and all are unused.
 func (m *Manager) mayResize(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) error {
-	made, err := m.conf.Provisioned.Made(pf.Addr)
+	made, err := m.conf.Provisioned.Created(pf.Addr)
 	if err == nil && made == pf.NumVFs {
 		return m.unused(iface, pf, vfs)
 	}
-	return errors.Join(fmt.Errorf("interface %s: PF %s has %d VFs, vfCount is %d: left alone, since Weft did not make them; "+
-		"set sriov_numvfs to 0 to have it make them", iface.IfName, pf.Addr, pf.NumVFs, iface.VFCount), err)
+	return errors.Join(fmt.Errorf("interface %s: PF %s has %d VFs but vfCount is %d; Weft does not remove VFs it did not create: "+
+		"change vfCount, or write 0 to sriov_numvfs", iface.IfName, pf.Addr, pf.NumVFs, iface.VFCount), err)
 }
 
 func (m *Manager) unused(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) error {
 	for _, vf := range vfs {
 		if why := m.inUse(vf); why != "" {
-			return fmt.Errorf("interface %s: PF %s has %d VFs, vfCount is %d: left alone while VF %s is used: %s",
+			return fmt.Errorf("interface %s: PF %s has %d VFs but vfCount is %d; cannot resize while VF %s is in use: %s",
 				iface.IfName, pf.Addr, pf.NumVFs, iface.VFCount, vf.Addr, why)
 		}
 	}
 	return nil
 }
 
-// resize destroys all VFs of a PF and makes the wanted number, as the kernel will have it.
+// resize recreates all VFs. The kernel changes the count only from or to 0.
 func (m *Manager) resize(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs []kernel.Function) error {
 	if err := m.beginResize(pf.Addr, vfs); err != nil {
 		return err
 	}
 	defer m.endResize(pf.Addr)
-	// Once more, since one may have been prepared before new claims were refused.
+	// Check again: a VF may have been prepared before beginResize.
 	if err := m.unused(iface, pf, vfs); err != nil {
 		return err
 	}
@@ -178,10 +177,10 @@ func (m *Manager) resize(iface v2alpha1.SRIOVInterface, pf kernel.Function, vfs 
 		return fmt.Errorf("remove the %d VFs of PF %s: %w", pf.NumVFs, pf.Addr, err)
 	}
 	m.conf.Log.Info("removed virtual functions", "pf", pf.Addr, "count", pf.NumVFs)
-	return m.makeVFs(pf, iface.VFCount)
+	return m.createVFs(pf, iface.VFCount)
 }
 
-// inUse says what a VF is used for, "" when for nothing.
+// inUse describes a VF's current use, or returns "".
 func (m *Manager) inUse(vf kernel.Function) string {
 	if used, why := m.conf.InUse(vf.Addr); used {
 		return why
@@ -197,13 +196,13 @@ func (m *Manager) inUse(vf kernel.Function) string {
 		return "its link is not in the host's network namespace"
 	}
 	if err != nil {
-		return "its link cannot be looked at: " + err.Error()
+		return "cannot read its link: " + err.Error()
 	}
 	return usedOnHost(link)
 }
 
-// usedOnHost says what the host uses a link for that is in its network namespace, "" when for nothing.
-// Weft brings a link home without any of it: this is somebody else's doing.
+// usedOnHost describes how the host uses a link, or returns "". A link returned from a pod has none of
+// these properties.
 func usedOnHost(link kernel.Link) string {
 	switch {
 	case link.Master != "":
@@ -216,8 +215,8 @@ func usedOnHost(link kernel.Link) string {
 		state = "up"
 	}
 	for _, addr := range link.Addrs {
-		// Every link that is up has a link-local one, and nobody gave it that. Any other was given to
-		// the link, also to one that is down: a link that comes home from a pod has none.
+		// The kernel assigns link-local addresses by itself. Any other address counts, even on a link
+		// that is down.
 		if !addr.Addr().IsLinkLocalUnicast() {
 			return fmt.Sprintf("its link %s is %s with address %s", link.Name, state, addr)
 		}
@@ -225,16 +224,16 @@ func usedOnHost(link kernel.Link) string {
 	return ""
 }
 
-// settle says which VFs are held back because they were made a moment ago and have no link yet. When
-// the time is over, what is still missing is a problem of the PF, until it is there.
+// settle returns newly created VFs that have no link yet and must be withheld. After settleFor, they
+// are reported as a problem of the PF.
 func (r *runner) settle(
 	spec v2alpha1.SRIOVConfig, inv inventory, now time.Time, problems map[string]error,
 ) map[kernel.PCIAddr]bool {
 	held := map[kernel.PCIAddr]bool{}
-	for addr, f := range r.fresh {
+	for addr, f := range r.pending {
 		pf, ok := inv.functions[addr]
 		if _, busy := r.busy[addr]; !busy && (!ok || pf.NumVFs == 0) {
-			delete(r.fresh, addr)
+			delete(r.pending, addr)
 			continue
 		}
 		vfs := inv.vfs[addr]
@@ -243,7 +242,7 @@ func (r *runner) settle(
 		lost := pf.NumVFs - len(vfs)
 		switch {
 		case !busy && len(missing) == 0 && lost == 0:
-			delete(r.fresh, addr)
+			delete(r.pending, addr)
 		case busy || now.Before(f.until):
 			for _, vf := range missing {
 				held[vf.Addr] = true
@@ -257,15 +256,14 @@ func (r *runner) settle(
 	return held
 }
 
-// missing are the VFs that have not come yet. One that once had its link is not missing when a pod
-// has it.
-func (f *fresh) missing(vfs []kernel.Function) []kernel.Function {
+// missing returns the VFs that have never had a link. One whose link moved into a pod is not missing.
+func (f *pendingVFs) missing(vfs []kernel.Function) []kernel.Function {
 	var missing []kernel.Function
 	for _, vf := range vfs {
 		if len(vf.Netdevs) != 0 || isVFIO(vf.Driver) {
-			f.come[vf.Addr] = true
+			f.ready[vf.Addr] = true
 		}
-		if !f.come[vf.Addr] {
+		if !f.ready[vf.Addr] {
 			missing = append(missing, vf)
 		}
 	}
@@ -283,10 +281,10 @@ func problem(pf kernel.Function, missing []kernel.Function, lost int) error {
 	}
 	var all []error
 	if lost != 0 {
-		all = append(all, fmt.Errorf("PF %s has %d VFs, of which %d are no Ethernet functions or not there", pf.Addr, pf.NumVFs, lost))
+		all = append(all, fmt.Errorf("PF %s has %d VFs, of which %d are missing or not Ethernet devices", pf.Addr, pf.NumVFs, lost))
 	}
 	if len(unbound) != 0 {
-		all = append(all, fmt.Errorf("no driver took VFs %s of PF %s: look at sriov_drivers_autoprobe and whether the driver is there",
+		all = append(all, fmt.Errorf("no driver is bound to VFs %s of PF %s; load the VF driver and check sriov_drivers_autoprobe",
 			strings.Join(unbound, ", "), pf.Addr))
 	}
 	if len(linkless) != 0 {
@@ -295,7 +293,7 @@ func problem(pf kernel.Function, missing []kernel.Function, lost int) error {
 	return errors.Join(all...)
 }
 
-// nameIn is what the configuration calls a PF.
+// nameIn returns a PF's name in the configuration.
 func nameIn(spec v2alpha1.SRIOVConfig, pf kernel.Function) string {
 	for _, iface := range spec.Ifaces {
 		if slices.Contains(pf.Netdevs, iface.IfName) {

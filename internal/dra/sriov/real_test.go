@@ -18,10 +18,10 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// patience is for an emulated machine that others keep busy.
+// patience allows for an emulated VM on a busy host.
 const patience = 2 * time.Minute
 
-// realPF gives the machine's kernel, and a PF that is up and has no VFs.
+// realPF returns the VM's kernel and a PF that is up and has no VFs.
 func realPF(t *testing.T) (*kernel.Machine, kernel.Function) {
 	t.Helper()
 	if os.Getenv("WEFT_VM") != "1" {
@@ -56,7 +56,7 @@ func realPF(t *testing.T) (*kernel.Machine, kernel.Function) {
 	return nil, kernel.Function{}
 }
 
-// until waits for an inventory of so many VFs that all have links.
+// until waits for an inventory of n VFs with links.
 func until(t *testing.T, published <-chan []device.Device, count int) []device.Device {
 	t.Helper()
 	limit := time.After(patience)
@@ -78,8 +78,7 @@ func until(t *testing.T, published <-chan []device.Device, count int) []device.D
 	}
 }
 
-// T-2, T-22, T-35 on real VFs: made, put into a VLAN, changed as by a pod, given back
-// with VLAN, priority and MAC address, and made fewer.
+// Real VFs are created, prepared, modified, restored and resized.
 func TestRealVFs(t *testing.T) {
 	machine, pf := realPF(t)
 	records, err := OpenRecords(t.TempDir())
@@ -110,7 +109,7 @@ func TestRealVFs(t *testing.T) {
 	realClaim(t, machine, m, dev)
 	m.Configure(spec(2))
 	until(t, published, 2)
-	if n, err := records.Made(pf.Addr); err != nil || n != 2 {
+	if n, err := records.Created(pf.Addr); err != nil || n != 2 {
 		t.Errorf("made %d, %v", n, err)
 	}
 }
@@ -160,7 +159,7 @@ func realClaim(t *testing.T, machine *kernel.Machine, m *Manager, dev Device) {
 		}
 	}
 	vf, home := state()
-	// Without an address that the PF fixed, it shows the VF's own, which is compared with the link.
+	// Without an administrative MAC the PF shows the link's, which is compared separately.
 	vf.MAC, vfBefore.MAC = nil, nil
 	if diff := cmp.Diff(vfBefore, vf); diff != "" {
 		t.Error(diff)

@@ -29,21 +29,21 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// node is a node's PCI network functions and their links, with the kernel's rules for numbers of VFs.
+// node is a minimal fake of PCI functions and links, with delays and fault injection.
 type node struct {
 	mu        sync.Mutex
 	functions map[kernel.PCIAddr]kernel.Function
 	links     map[kernel.PCIAddr]kernel.Link // those in the host's network namespace
 	vfs       map[kernel.PCIAddr]kernel.VF
-	scan      error // what Functions gives besides
+	scan      error // returned by Functions
 	gone      bool  // there is no sysfs
 	delay     time.Duration
 	driver    string                      // of VFs that are made
-	refuse    map[kernel.PCIAddr]error    // what SetNumVFs says
+	refuse    map[kernel.PCIAddr]error    // returned by SetNumVFs
 	stuck     map[kernel.PCIAddr]chan any // where SetNumVFs waits
-	noVLAN    error                       // what SetVF says
-	noMAC     error                       // what Restore says to another MAC
-	writes    []string                    // what was changed, in order
+	noVLAN    error                       // returned by SetVF
+	noMAC     error                       // returned by Restore for a MAC change
+	writes    []string                    // log of changes
 	watchers  map[*func()]bool
 	pending   sync.WaitGroup
 }
@@ -56,7 +56,7 @@ func newNode() *node {
 	}
 }
 
-// fixture is F of the cases.
+// fixture returns the default node.
 func fixture() *node {
 	n := newNode()
 	n.addPF("0000:03:00.0", "ens1f0", 8)
@@ -132,7 +132,7 @@ func (n *node) updateLink(addr kernel.PCIAddr, f func(*kernel.Link)) {
 	n.links[addr] = link
 }
 
-// change changes the node as somebody else would, and tells who watches.
+// change simulates an external change and notifies watchers.
 func (n *node) change(f func()) {
 	n.mu.Lock()
 	f()
@@ -312,13 +312,13 @@ type made struct {
 	n  map[kernel.PCIAddr]int
 }
 
-func (m *made) Made(pf kernel.PCIAddr) (int, error) {
+func (m *made) Created(pf kernel.PCIAddr) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.n[pf], nil
 }
 
-func (m *made) SetMade(pf kernel.PCIAddr, n int) error {
+func (m *made) SetCreated(pf kernel.PCIAddr, n int) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.n[pf] = n
@@ -362,7 +362,7 @@ func newRig(t testing.TB, n *node, ifaces ...v2alpha1.SRIOVInterface) *rig {
 	return r
 }
 
-// run starts the manager; it ends with the test, or when what is given back is called.
+// run starts the manager until the test ends or the returned function is called.
 func (r *rig) run() (stop func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	done := make(chan error)

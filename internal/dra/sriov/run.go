@@ -6,147 +6,96 @@ package sriov
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/rescan"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
 const (
-	// quiet is how long signals are collected before the next look, at least: making VFs, or
-	// starting a pod, gives dozens at once.
-	quiet = 250 * time.Millisecond
-	// share bounds the part of the time that looking may take, to one in share+1.
-	share = 10
-	// settleFor is how long VFs that were just made are awaited: their drivers and links come later.
+	// settleFor is how long new VFs may take to get their drivers and links.
 	settleFor = 10 * time.Second
-	// firstRetry and lastRetry bound the pauses between attempts at what the kernel refused.
+	// Backoff for failed changes of the VF count.
 	firstRetry = time.Second
 	lastRetry  = time.Minute
 )
 
-// runner is the state of one Run; only its goroutine uses it.
+// runner holds the state of one Run.
 type runner struct {
 	*Manager
 
-	publish   func([]device.Device)
-	published []Device // nil before the first time
-	problems  rescan.Problems
-	busy      map[kernel.PCIAddr]int    // PFs whose VFs are being made now, and how many
-	fresh     map[kernel.PCIAddr]*fresh // those, and PFs whose VFs were made and are awaited
-	retries   map[kernel.PCIAddr]retry
-	working   sync.WaitGroup
+	devices []device.Device                // result of the last successful scan
+	busy    map[kernel.PCIAddr]int         // PFs being changed, with the target count
+	pending map[kernel.PCIAddr]*pendingVFs // PFs whose new VFs are not all ready
+	retries map[kernel.PCIAddr]retry
+	working sync.WaitGroup
 
-	finished map[kernel.PCIAddr]error // of those that are busy; guarded by mu
+	finished map[kernel.PCIAddr]error // results for busy PFs; guarded by mu
 }
 
-// fresh is the wait for the VFs of a PF.
-type fresh struct {
+// pendingVFs tracks the new VFs of one PF.
+type pendingVFs struct {
 	until time.Time
-	come  map[kernel.PCIAddr]bool // VFs that had a link once, or vfio
+	ready map[kernel.PCIAddr]bool // VFs that have had a link or VFIO driver
 }
 
 type retry struct {
-	want  int // the number of VFs that was refused: another one is tried at once
+	want  int // the count that failed; a different one is tried immediately
 	at    time.Time
 	pause time.Duration
 	err   error
 }
 
-// Run publishes the VFs at once, and again whenever something about them changed. VFs that Weft has
-// just made are published when they have their links, at the latest after settleFor.
+// Run implements device.Manager. A disabled manager publishes nothing and leaves PFs alone.
 func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error {
 	r := &runner{
-		Manager: m, publish: publish,
-		busy: map[kernel.PCIAddr]int{}, fresh: map[kernel.PCIAddr]*fresh{}, retries: map[kernel.PCIAddr]retry{},
+		Manager: m,
+		busy:    map[kernel.PCIAddr]int{}, pending: map[kernel.PCIAddr]*pendingVFs{}, retries: map[kernel.PCIAddr]retry{},
 		finished: map[kernel.PCIAddr]error{},
 	}
-	r.working.Go(func() { m.watch(ctx) })
 	defer r.working.Wait()
-	for {
-		start := time.Now()
-		due := r.pass(start)
-		took := time.Since(start)
-		if !m.signal.Await(ctx, time.Until(due), max(quiet, share*took)) {
-			return nil
-		}
-	}
+	m.Scan(ctx, r.scan, publish)
+	return nil
 }
 
-// watch has the kernel's signals cause a look. Without them Interval does.
-func (m *Manager) watch(ctx context.Context) {
-	rescan.Follow(ctx, m.signal, m.conf.Kernel.Watch, func(err error) {
-		m.conf.Log.Warn("changes of network devices are seen late", "interval", m.conf.Interval, "error", err)
-	})
-}
-
-// pass looks at everything once, and says when to look again at the latest.
-func (r *runner) pass(now time.Time) time.Time {
-	spec := r.configured()
+func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 	if !spec.Enabled {
-		r.report(nil)
-		r.publishIfChanged([]Device{})
-		return now.Add(r.conf.Interval)
+		r.devices = nil
+		return rescan.Result{}
 	}
-	start := time.Now()
+	now := time.Now()
 	functions, err := r.conf.Kernel.Functions()
-	inv := sorted(functions)
-	r.conf.Observe(inv.count, time.Since(start))
+	inv := newInventory(functions)
+	r.conf.Observe(inv.count, time.Since(now))
 	problems := map[string]error{}
 	if err != nil {
 		problems[""] = fmt.Errorf("scan PCI devices: %w", err)
-		if len(functions) == 0 && r.published != nil {
-			// sysfs could not be read at all: that is no reason to take all devices away.
-			r.report(problems)
-			return now.Add(r.conf.Interval)
+		if len(functions) == 0 && r.devices != nil {
+			// An unreadable sysfs is no reason to withdraw all devices.
+			return rescan.Result{Devices: r.devices, Problems: problems}
 		}
 	}
 	r.provision(spec, inv, now, problems)
 	held := r.settle(spec, inv, now, problems)
-	r.report(problems)
-	r.publishIfChanged(inv.devices(held))
-	return r.due(now)
+	r.devices = inv.devices(held)
+	return rescan.Result{Devices: r.devices, Problems: problems, Next: r.due(now)}
 }
 
-func (r *runner) due(now time.Time) time.Time {
-	due := now.Add(r.conf.Interval)
+// due returns the next retry or settle deadline, or the zero time.
+func (r *runner) due(now time.Time) (due time.Time) {
 	sooner := func(at time.Time) {
-		if at.After(now) && at.Before(due) {
+		if at.After(now) && (due.IsZero() || at.Before(due)) {
 			due = at
 		}
 	}
-	for _, f := range r.fresh {
+	for _, f := range r.pending {
 		sooner(f.until)
 	}
 	for _, t := range r.retries {
 		sooner(t.at)
 	}
 	return due
-}
-
-func (r *runner) publishIfChanged(devices []Device) {
-	if r.published != nil && slices.Equal(r.published, devices) {
-		return
-	}
-	r.published = devices
-	all := make([]device.Device, len(devices))
-	for i, d := range devices {
-		all[i] = d
-	}
-	r.publish(all)
-}
-
-// report tells of each problem once, and of its end.
-func (r *runner) report(problems map[string]error) {
-	r.problems.Tell(problems, func(name string, err error) {
-		if err != nil {
-			r.conf.Log.Warn("a physical function is not as configured", "pf", name, "error", err)
-		} else {
-			r.conf.Log.Info("a physical function is as configured again", "pf", name)
-		}
-		r.conf.Report(name, err)
-	})
 }

@@ -23,7 +23,7 @@ func iface(name string, count int) v2alpha1.SRIOVInterface {
 	return v2alpha1.SRIOVInterface{IfName: name, VFCount: count}
 }
 
-// later lets time pass until everything that signals cause is done.
+// later advances the clock and waits for pending scans.
 func later(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
@@ -68,7 +68,7 @@ func (r *rig) expectWrites(want ...string) {
 	}
 }
 
-// T-1: everything at once, and nothing again while nothing changes.
+// The inventory is published immediately, and again only on change.
 func TestPublish(t *testing.T) {
 	bubble(t, fixture(), func(r *rig) {
 		r.expect(fourVFs)
@@ -80,7 +80,6 @@ func TestPublish(t *testing.T) {
 	}, iface("ens1f0", 4))
 }
 
-// T-2.
 func TestMakesVFsAndAwaitsTheirLinks(t *testing.T) {
 	n := newNode()
 	n.addPF(pf0, "ens1f0", 8)
@@ -102,8 +101,8 @@ func TestMakesVFsAndAwaitsTheirLinks(t *testing.T) {
 	}, iface("ens1f0", 4))
 }
 
-// With sriov_drivers_autoprobe=0 no driver comes: the VFs are offered all the same, and it is said.
-func TestVFsThatNoDriverTakes(t *testing.T) {
+// With sriov_drivers_autoprobe=0 the VFs stay unbound, which is reported.
+func TestUnboundVFs(t *testing.T) {
 	n := newNode()
 	n.addPF(pf0, "ens1f0", 8)
 	n.driver = ""
@@ -124,7 +123,6 @@ func TestVFsThatNoDriverTakes(t *testing.T) {
 	}, iface("ens1f0", 2))
 }
 
-// T-3.
 func TestOthersVFsAreLeftAlone(t *testing.T) {
 	n := newNode()
 	n.addPF(pf0, "ens1f0", 8)
@@ -140,7 +138,6 @@ func TestOthersVFsAreLeftAlone(t *testing.T) {
 	}, iface("ens1f0", 4))
 }
 
-// T-4, and I5.
 func TestOnePFDoesNotStopOthers(t *testing.T) {
 	n := fixture()
 	n.addPF("0000:04:00.0", "ens2f0", 4)
@@ -151,14 +148,14 @@ func TestOnePFDoesNotStopOthers(t *testing.T) {
 		later(time.Second)
 		r.expect(fourVFs)
 		r.expectProblem("ens9f0", "find interface ens9f0")
-		r.expectProblem("ens2f0", "vfCount is 99", "4 VFs at most")
-		r.expectProblem("ens3f0", "make 1 VFs of PF 0000:05:00.0", "refused")
-		r.expectProblem("ens4f0", "no SR-IOV")
+		r.expectProblem("ens2f0", "vfCount is 99", "at most 4 VFs")
+		r.expectProblem("ens3f0", "create 1 VFs on PF 0000:05:00.0", "refused")
+		r.expectProblem("ens4f0", "does not support SR-IOV")
 		r.expectProblem("ens1f0")
-		if n, _ := r.made.Made("0000:05:00.0"); n != 0 {
-			t.Errorf("%d VFs count as Weft's that it could not make", n)
+		if n, _ := r.made.Created("0000:05:00.0"); n != 0 {
+			t.Errorf("%d VFs are recorded although creation failed", n)
 		}
-		// It is tried again, ever more slowly, and the problem stays the same one meanwhile.
+		// Retries back off and the reported problem stays the same.
 		later(5 * time.Minute)
 		if writes := len(n.written()); writes < 5 || writes > 15 {
 			t.Errorf("tried %d times", writes)
@@ -173,7 +170,7 @@ func TestOnePFDoesNotStopOthers(t *testing.T) {
 	}, iface("ens1f0", 4), iface("ens9f0", 4), iface("ens2f0", 99), iface("ens3f0", 1), iface("ens4f0", 1))
 }
 
-// A PF whose driver hangs holds up nobody but itself.
+// A hanging PF driver does not delay other PFs.
 func TestHangingPF(t *testing.T) {
 	n := fixture()
 	n.addPF("0000:04:00.0", "ens2f0", 4)
@@ -193,7 +190,6 @@ func TestHangingPF(t *testing.T) {
 	})
 }
 
-// T-5.
 func TestNoSysfs(t *testing.T) {
 	n := fixture()
 	n.gone = true
@@ -204,7 +200,7 @@ func TestNoSysfs(t *testing.T) {
 		later(time.Second)
 		r.expect(fourVFs)
 		r.expectProblem("")
-		// What was there is not taken away because it cannot be seen.
+		// An unreadable sysfs does not withdraw devices.
 		n.change(func() { n.gone = true })
 		later(time.Second)
 		r.expect(fourVFs)
@@ -212,8 +208,7 @@ func TestNoSysfs(t *testing.T) {
 	})
 }
 
-// T-6 and T-7.
-func TestWhatIsNoVF(t *testing.T) {
+func TestOtherPCIFunctions(t *testing.T) {
 	n := fixture()
 	n.update(vfAddr(pf0, 0), func(f *kernel.Function) { f.Class = 0x020700 })
 	n.update(vfAddr(pf0, 1), func(f *kernel.Function) { f.Driver, f.Netdevs = "vfio-pci", nil })
@@ -226,7 +221,7 @@ func TestWhatIsNoVF(t *testing.T) {
 	})
 }
 
-// T-8 and T-9: what the kernel tells is followed within seconds, what it does not tell by the timer.
+// Notified changes appear within seconds, others at the periodic scan.
 func TestRescan(t *testing.T) {
 	n := fixture()
 	bubble(t, n, func(r *rig) {
@@ -275,7 +270,7 @@ func TestPFComesBack(t *testing.T) {
 	}, iface("ens1f0", 4))
 }
 
-// Decision 3: vfCount may change while nobody uses one of the VFs that Weft made.
+// vfCount can change while Weft's VFs are unused.
 func TestVFCountChanges(t *testing.T) {
 	first := vfAddr(pf0, 0)
 	tests := []struct {
@@ -371,7 +366,7 @@ func TestVFCountChanges(t *testing.T) {
 	}
 }
 
-// The number of VFs that Weft made is not what somebody else made of it afterwards.
+// VFs that someone else recreated are no longer Weft's.
 func TestVFCountOfOthersAfterwards(t *testing.T) {
 	n := newNode()
 	n.addPF(pf0, "ens1f0", 8)
@@ -387,7 +382,6 @@ func TestVFCountOfOthersAfterwards(t *testing.T) {
 	}, iface("ens1f0", 4))
 }
 
-// While the VFs are being changed no claim gets one.
 func TestNoClaimWhileVFsChange(t *testing.T) {
 	n := newNode()
 	n.addPF(pf0, "ens1f0", 8)
@@ -398,7 +392,7 @@ func TestNoClaimWhileVFsChange(t *testing.T) {
 		r.Configure(v2alpha1.SRIOVConfig{Enabled: true, Ifaces: []v2alpha1.SRIOVInterface{iface("ens1f0", 2)}})
 		later(time.Second)
 		dev := Device{Addr: vfAddr(pf0, 0)}
-		if _, err := r.Inspect(dev, v2alpha1.DeviceConfig{}); err == nil || !strings.Contains(err.Error(), "being changed") {
+		if _, err := r.Inspect(dev, v2alpha1.DeviceConfig{}); err == nil || !strings.Contains(err.Error(), "changing its VF count") {
 			t.Errorf("a claim got a VF that is about to go: %v", err)
 		}
 		close(release)
@@ -409,7 +403,7 @@ func TestNoClaimWhileVFsChange(t *testing.T) {
 	}, iface("ens1f0", 4))
 }
 
-// A manager that is turned off offers nothing and makes nothing; turned on again it does.
+// A disabled manager publishes and creates nothing.
 func TestTurnedOff(t *testing.T) {
 	n := fixture()
 	bubble(t, n, func(r *rig) {
@@ -423,13 +417,13 @@ func TestTurnedOff(t *testing.T) {
 	})
 }
 
-// Two names of one PF do not fight about its number of VFs.
+// A PF configured under two names is provisioned once.
 func TestPFNamedTwice(t *testing.T) {
 	n := fixture()
 	n.updateLink(pf0, func(l *kernel.Link) { l.AltNames = []string{"uplink"} })
 	bubble(t, n, func(r *rig) {
 		later(time.Second)
-		r.expectProblem("uplink", "which ens1f0 names already")
+		r.expectProblem("uplink", "already configured as ens1f0")
 		r.expectWrites()
 	}, iface("ens1f0", 4), iface("uplink", 2))
 }

@@ -4,8 +4,10 @@
 package sriov
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -13,14 +15,14 @@ import (
 // (0x0207) and "other" network controllers (0x0280) are not offered.
 const ethernet = 0x0200
 
-// inventory is what sysfs shows, by address.
+// inventory is one scan of sysfs, indexed by PCI address.
 type inventory struct {
 	functions map[kernel.PCIAddr]kernel.Function
 	vfs       map[kernel.PCIAddr][]kernel.Function // the Ethernet VFs of each PF
-	count     int                                  // of all those VFs
+	count     int                                  // total number of Ethernet VFs
 }
 
-func sorted(functions []kernel.Function) inventory {
+func newInventory(functions []kernel.Function) inventory {
 	inv := inventory{
 		functions: make(map[kernel.PCIAddr]kernel.Function, len(functions)),
 		vfs:       map[kernel.PCIAddr][]kernel.Function{},
@@ -45,9 +47,9 @@ func (inv inventory) named(ifName string) (kernel.Function, bool) {
 	return kernel.Function{}, false
 }
 
-// devices are the VFs in the order of their addresses, without those that are held back.
-func (inv inventory) devices(held map[kernel.PCIAddr]bool) []Device {
-	devices := make([]Device, 0, inv.count)
+// devices returns the VFs that are not held, sorted by address.
+func (inv inventory) devices(held map[kernel.PCIAddr]bool) []device.Device {
+	devices := make([]device.Device, 0, inv.count)
 	for pf, vfs := range inv.vfs {
 		for _, vf := range vfs {
 			if !held[vf.Addr] {
@@ -55,14 +57,6 @@ func (inv inventory) devices(held map[kernel.PCIAddr]bool) []Device {
 			}
 		}
 	}
-	slices.SortFunc(devices, func(a, b Device) int {
-		switch {
-		case a.Addr < b.Addr:
-			return -1
-		case a.Addr > b.Addr:
-			return 1
-		}
-		return 0
-	})
+	slices.SortFunc(devices, func(a, b device.Device) int { return cmp.Compare(a.(Device).Addr, b.(Device).Addr) })
 	return devices
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// sysfs makes a tree as sysfs has it, with PFs that have 64 VFs each.
+// sysfs builds a synthetic sysfs with 64 VFs per PF.
 func sysfs(t testing.TB, pfs int) string {
 	t.Helper()
 	root := t.TempDir()
@@ -55,16 +55,16 @@ func sysfs(t testing.TB, pfs int) string {
 	return root
 }
 
-func scanned(t testing.TB, machine *kernel.Machine) []Device {
+func scanned(t testing.TB, machine *kernel.Machine) []device.Device {
 	t.Helper()
 	functions, err := machine.Functions()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return sorted(functions).devices(nil)
+	return newInventory(functions).devices(nil)
 }
 
-// The way from sysfs to devices, with the kernel's own reader.
+// Discovery with the real sysfs reader.
 func TestScan(t *testing.T) {
 	machine, err := kernel.Open(sysfs(t, 2))
 	if err != nil {

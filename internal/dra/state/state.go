@@ -19,14 +19,14 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// Store holds the tables. Its methods may be called from several goroutines.
+// Store holds the tables. It is safe for concurrent use.
 type Store struct {
 	tables
 	log *slog.Logger
 
-	// write is held by whoever changes a table; what is below it is read under it alone.
+	// write serializes updates and guards found and waiting.
 	write sync.Mutex
-	// found is what each manager reported last, as it reported it.
+	// found is each manager's last inventory, before merging.
 	found   map[device.ManagerType]map[string]device.Device
 	waiting map[string]func(statedb.WriteTxn) // initializers that are not done
 
@@ -41,8 +41,8 @@ const restore = "restore"
 
 func initializer(t device.ManagerType) string { return "device-manager-" + string(t) }
 
-// New makes empty tables. They are initialized once each of the managers has reported its devices
-// and Restored was called.
+// New returns empty tables. They are initialized once every manager has reported and Restored has been
+// called.
 func New(log *slog.Logger, managers ...device.ManagerType) (*Store, error) {
 	t, err := newTables()
 	if err != nil {
@@ -65,18 +65,17 @@ func New(log *slog.Logger, managers ...device.ManagerType) (*Store, error) {
 	return s, nil
 }
 
-// OnDevices gives the function that a manager of type t reports its whole inventory to: rows are
-// inserted, replaced where they differ, and removed where they are missing.
+// OnDevices returns the function that replaces the inventory of manager t.
 func (s *Store) OnDevices(t device.ManagerType) func([]device.Device) {
 	return func(devices []device.Device) {
 		found := make(map[string]device.Device, len(devices))
 		for _, d := range devices {
 			if d == nil || d.Manager() != t {
-				s.log.Error("device that is not its manager's is left out", "manager", t)
+				s.log.Error("device manager reported a device of another type; ignoring it", "manager", t)
 				continue
 			}
 			if _, twice := found[d.Name()]; twice {
-				s.log.Error("device was reported twice, the first is taken", "manager", t, "device", d.Name())
+				s.log.Error("device manager reported a device twice; using the first", "manager", t, "device", d.Name())
 				continue
 			}
 			found[d.Name()] = d
@@ -98,7 +97,7 @@ func (s *Store) OnDevices(t device.ManagerType) func([]device.Device) {
 	}
 }
 
-// Restored says that the allocations of before this start are in their table.
+// Restored marks the recovery of allocations as complete.
 func (s *Store) Restored() {
 	s.update(func(txn statedb.WriteTxn) bool { return s.done(txn, restore) })
 }
@@ -116,7 +115,7 @@ func (s *Store) Put(a device.Allocation) {
 	})
 }
 
-// Remove removes an allocation; that there is none is fine.
+// Remove deletes an allocation if it exists.
 func (s *Store) Remove(key device.Key) {
 	s.update(func(txn statedb.WriteTxn) bool {
 		old, _, had := s.allocations.Get(txn, s.byKey.Query(key))
@@ -129,7 +128,7 @@ func (s *Store) Remove(key device.Key) {
 	})
 }
 
-// refresh makes the inventory row of a name what it is to be, and says whether it changed.
+// refresh recomputes one inventory row and reports whether it changed.
 func (s *Store) refresh(txn statedb.WriteTxn, name string) bool {
 	old, _, had := s.devices.Get(txn, s.byName.Query(name))
 	row, has := s.row(txn, name)
@@ -144,9 +143,8 @@ func (s *Store) refresh(txn statedb.WriteTxn, name string) bool {
 	return true
 }
 
-// row is the inventory row of a name: what was found of it, and what is known of it because it
-// was prepared. Should two managers have a device of one name, the first of them in the alphabet
-// has the row.
+// row merges a discovered device with its prepared snapshots. If two managers report the name, the
+// alphabetically first wins.
 func (s *Store) row(txn statedb.ReadTxn, name string) (Row, bool) {
 	for _, t := range slices.Sorted(maps.Keys(s.found)) {
 		dev, ok := s.found[t][name]
@@ -163,7 +161,7 @@ func (s *Store) row(txn statedb.ReadTxn, name string) (Row, bool) {
 	return Row{}, false
 }
 
-// done ends an initializer, and says whether it was waited for.
+// done completes an initializer and reports whether it was pending.
 func (s *Store) done(txn statedb.WriteTxn, name string) bool {
 	mark, ok := s.waiting[name]
 	if !ok {
@@ -174,13 +172,12 @@ func (s *Store) done(txn statedb.WriteTxn, name string) bool {
 	return true
 }
 
-// update changes the tables in one transaction. change says whether there is anything to tell;
-// when not, nothing is kept of what it did to the tables.
+// update runs change in a transaction, and commits and notifies only if it returns true.
 func (s *Store) update(change func(statedb.WriteTxn) bool) {
 	s.write.Lock()
 	defer s.write.Unlock()
 	txn := s.db.WriteTxn(s.devices, s.allocations)
-	defer txn.Abort() // what panics leaves the tables as they were; after Commit it does nothing
+	defer txn.Abort() // also covers a panic; a no-op after Commit
 	complete := len(s.waiting) == 0
 	if !change(txn) {
 		return
@@ -195,67 +192,66 @@ func (s *Store) update(change func(statedb.WriteTxn) bool) {
 	s.changed = make(chan struct{})
 }
 
-// must takes the results of a table's write, which fails only when its table was not locked for
-// the transaction.
+// must panics on a write error, which occurs only if the transaction did not lock the table.
 func must[T any](_ T, _ bool, err error) {
 	if err != nil {
 		panic(fmt.Sprintf("write of a locked table: %v", err))
 	}
 }
 
-// Changed gives a channel that is closed at the next change of either table. Get it first, then
-// read: no change is missed.
+// Changed returns a channel that is closed at the next change. Call it before reading to avoid missing
+// one.
 func (s *Store) Changed() <-chan struct{} {
 	s.notify.Lock()
 	defer s.notify.Unlock()
 	return s.changed
 }
 
-// Initialized gives a channel that is closed once both tables are initialized.
+// Initialized returns a channel that is closed once both tables are initialized.
 func (s *Store) Initialized() <-chan struct{} { return s.initialized }
 
-// Pending names what the tables wait for, sorted.
+// Pending returns the sorted names of unfinished initializers.
 func (s *Store) Pending() []string {
 	s.write.Lock()
 	defer s.write.Unlock()
 	return slices.Sorted(maps.Keys(s.waiting))
 }
 
-// Device gives a device of the inventory.
+// Device looks up a device in the inventory.
 func (s *Store) Device(name string) (device.Device, bool) {
 	row, _, ok := s.devices.Get(s.db.ReadTxn(), s.byName.Query(name))
 	return row.Dev, ok
 }
 
-// Allocation gives the allocation with a key.
+// Allocation looks up an allocation.
 func (s *Store) Allocation(key device.Key) (device.Allocation, bool) {
 	a, _, ok := s.allocations.Get(s.db.ReadTxn(), s.byKey.Query(key))
 	return a, ok
 }
 
-// Devices gives the inventory, by name.
+// Devices returns the inventory, sorted by name.
 func (s *Store) Devices() []Row { return rows(s.devices.All(s.db.ReadTxn())) }
 
-// Allocations gives all allocations, in the order of their keys.
+// Allocations returns all allocations.
 func (s *Store) Allocations() []device.Allocation { return rows(s.allocations.All(s.db.ReadTxn())) }
 
-// Snapshot gives both tables as they were at one moment.
+// Snapshot returns a consistent view of both tables.
 func (s *Store) Snapshot() ([]Row, []device.Allocation) {
 	txn := s.db.ReadTxn()
 	return rows(s.devices.All(txn)), rows(s.allocations.All(txn))
 }
 
-// OfClaim gives the allocations of a claim, in the order of their keys, as OfPod and OfDevice do.
+// OfClaim returns a claim's allocations.
 func (s *Store) OfClaim(uid types.UID) []device.Allocation {
 	return rows(s.allocations.List(s.db.ReadTxn(), s.byClaim.Query(uid)))
 }
 
-// OfPod gives the allocations of a pod.
+// OfPod returns a pod's allocations.
 func (s *Store) OfPod(uid types.UID) []device.Allocation {
 	return rows(s.allocations.List(s.db.ReadTxn(), s.byPod.Query(uid)))
 }
 
-// OfDevice gives the allocations of a device, which are several when it is shared.
+// OfDevice returns a device's allocations. A shared device has several.
 func (s *Store) OfDevice(name string) []device.Allocation {
 	return rows(s.allocations.List(s.db.ReadTxn(), s.byDevice.Query(name)))
 }
@@ -264,7 +260,7 @@ func rows[T any](all iter.Seq2[T, statedb.Revision]) []T {
 	return statedb.Collect(all)
 }
 
-// Dump writes both tables as a JSON object: the name of a table, and the list of its rows.
+// Dump writes a JSON object that maps each table name to its rows.
 func (s *Store) Dump(w io.Writer) error {
 	if err := s.db.ReadTxn().WriteJSON(w, DevicesTable, AllocationsTable); err != nil {
 		return fmt.Errorf("write tables: %w", err)

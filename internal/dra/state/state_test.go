@@ -51,7 +51,7 @@ func alloc(pool, name string, claim, pod types.UID) device.Allocation {
 	}
 }
 
-// inventory is a short text of the inventory.
+// inventory formats the inventory.
 func inventory(s *Store) []string {
 	var all []string
 	for _, r := range s.Devices() {
@@ -115,7 +115,7 @@ func TestWrongReports(t *testing.T) {
 	}
 }
 
-// TestOneNameOfTwoManagers: the row is one's, and the other's once the first has it no more.
+// The second manager gets the row when the first drops the device.
 func TestOneNameOfTwoManagers(t *testing.T) {
 	s := newStore(t)
 	s.OnDevices(device.SRIOV)([]device.Device{vf("x", "of-sriov")})
@@ -127,8 +127,8 @@ func TestOneNameOfTwoManagers(t *testing.T) {
 	check(t, "one", []string{"x sr-iov of-sriov"}, inventory(s))
 }
 
-// T-19: the name of a link that is in a pod stays in its row, whichever of discovery and
-// allocation comes first, and goes with the last allocation.
+// A link in a pod keeps its name in the inventory, in either update order, until its last allocation
+// is removed.
 func TestMergeWithPrepared(t *testing.T) {
 	s := newStore(t)
 	sriov := s.OnDevices(device.SRIOV)
@@ -176,8 +176,7 @@ func TestAllocations(t *testing.T) {
 	check(t, "without the share", []string{"p/b", "p/c", "q/a"}, keys(s.Allocations()))
 }
 
-// TestChanged: what changes nothing wakes nobody, what changes something can be read when the
-// channel is closed.
+// Only real changes notify, and they are readable by then.
 func TestChanged(t *testing.T) {
 	s := newStore(t, device.SRIOV)
 	a := alloc("p", "v", "c1", "p1")
@@ -247,7 +246,7 @@ func TestNoManagersWaitForRestoreOnly(t *testing.T) {
 	}
 }
 
-// seedStore has what the documented example has: one prepared VF.
+// seedStore holds the guide's example: one prepared VF.
 func seedStore(t *testing.T) *Store {
 	t.Helper()
 	s := newStore(t)
@@ -269,7 +268,7 @@ func seedStore(t *testing.T) *Store {
 	return s
 }
 
-// T-67: the rows have the keys of the Cilium Network Driver's, in their order.
+// Rows have Cilium's keys in Cilium's order.
 func TestDump(t *testing.T) {
 	var b bytes.Buffer
 	if err := seedStore(t).Dump(&b); err != nil {
@@ -303,7 +302,7 @@ func TestDumpOfEmptyTables(t *testing.T) {
 	}
 }
 
-// T-67: the documented command prints the documented example, word for word.
+// Cilium's documented jq command gives the documented output.
 func TestDumpThroughJQ(t *testing.T) {
 	jq, err := exec.LookPath("jq")
 	if err != nil {
@@ -335,8 +334,7 @@ func TestDumpThroughJQ(t *testing.T) {
 	}
 }
 
-// TestReadersAndWriters: a reader never sees a device whose allocation of the same
-// transaction it does not see.
+// A snapshot is consistent across both tables.
 func TestReadersAndWriters(t *testing.T) {
 	s := newStore(t, device.SRIOV)
 	stop := make(chan struct{})
@@ -368,8 +366,7 @@ func TestReadersAndWriters(t *testing.T) {
 	wg.Wait()
 }
 
-// TestStoreAgainstModel: after any sequence of reports and allocations the tables are what two
-// maps would be.
+// After any sequence of updates the tables equal a model of two maps.
 func TestStoreAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, err := New(slog.New(slog.DiscardHandler))

@@ -52,33 +52,28 @@ func newTables() (tables, error) {
 			FromObject: func(a device.Allocation) index.KeySet { return index.NewKeySet(keyOf(a.Key())) },
 			FromKey:    keyOf, FromString: index.FromString,
 		},
-		byClaim:  uidIndex("claim-uid", func(a device.Allocation) types.UID { return a.ClaimUID }),
-		byPod:    uidIndex("pod-uid", func(a device.Allocation) types.UID { return a.PodUID }),
+		byClaim:  secondary("claim-uid", func(a device.Allocation) types.UID { return a.ClaimUID }),
+		byPod:    secondary("pod-uid", func(a device.Allocation) types.UID { return a.PodUID }),
 		byDevice: secondary("device-name", func(a device.Allocation) string { return a.DeviceName }),
 	}
 	var err error
 	if t.devices, err = statedb.NewTableAny(t.db, DevicesTable, deviceHeader, deviceCells, t.byName); err != nil {
-		return t, fmt.Errorf("make table: %w", err)
+		return t, fmt.Errorf("create table: %w", err)
 	}
 	if t.allocations, err = statedb.NewTableAny(t.db, AllocationsTable, allocationHeader, allocationCells,
 		t.byKey, t.byClaim, t.byDevice, t.byPod); err != nil {
-		return t, fmt.Errorf("make table: %w", err)
+		return t, fmt.Errorf("create table: %w", err)
 	}
 	return t, nil
 }
 
-// keyOf is Pool/DeviceName, and /ShareID where there is one. Neither device names nor share IDs
-// hold a slash.
+// keyOf returns Pool/DeviceName[/ShareID]. Device names and share IDs contain no slash.
 func keyOf(k device.Key) index.Key {
 	text := k.Pool + "/" + k.Name
 	if k.ShareID != "" {
 		text += "/" + k.ShareID
 	}
 	return index.String(text)
-}
-
-func uidIndex(name string, of func(device.Allocation) types.UID) statedb.Index[device.Allocation, types.UID] {
-	return secondary(name, of)
 }
 
 func secondary[K ~string](name string, of func(device.Allocation) K) statedb.Index[device.Allocation, K] {

@@ -16,11 +16,12 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// fakeBench is the fake.
+// fakeBench runs rules on the fake kernel.
 type fakeBench struct {
 	*kerneltest.Machine
 	spaces int
@@ -96,8 +97,7 @@ func (b *fakeBench) late(t *testing.T, pf kernel.PCIAddr, n int) func() {
 
 func (*fakeBench) settle(*testing.T) {}
 
-// realBench is a kernel: the one that the tests run on, with virtual links, or the machine's with
-// VFs.
+// realBench runs rules on the running kernel, with virtual links or the lab VM's VFs.
 type realBench struct {
 	*kernel.Machine
 	pfs  []kernel.PCIAddr
@@ -120,7 +120,7 @@ func newKernel(t *testing.T, _ rule) bench {
 	return &realBench{Machine: openMachine(t)}
 }
 
-// newVFs gives the machine's PFs as many VFs as the rule wants, whatever the last rule left.
+// newVFs sets the VF counts that a rule needs.
 func newVFs(t *testing.T, r rule) bench {
 	t.Helper()
 	b := &realBench{Machine: openMachine(t)}
@@ -145,7 +145,7 @@ func newVFs(t *testing.T, r rule) bench {
 			linkOf(t, b, host, vf)
 		}
 		if !b.clean(t, f.Addr, r.vfs) {
-			t.Fatalf("the VFs of %s are not what they should be", f.Addr)
+			t.Fatalf("cannot reset the VFs of %s", f.Addr)
 		}
 	}
 	if len(b.pfs) < 2 {
@@ -154,8 +154,8 @@ func newVFs(t *testing.T, r rule) bench {
 	return b
 }
 
-// clean makes the VFs that a PF has as good as new, which takes a moment instead of seconds. It
-// gives false when there are others than these, or one is not at home.
+// clean resets existing VFs, which is much faster than recreating them. It returns false if the count
+// differs or a link is not on the host.
 func (b *realBench) clean(t *testing.T, pf kernel.PCIAddr, n int) bool {
 	t.Helper()
 	vfs := vfAddrs(t, b, pf)
@@ -196,7 +196,7 @@ func (b *realBench) subject(t *testing.T) kernel.Link {
 	return l
 }
 
-// remove removes what may be gone.
+// remove deletes a link if it exists.
 func (b *realBench) remove(t *testing.T, ns kernel.Namespace, index int) {
 	t.Helper()
 	if err := b.Remove(ns, index); err != nil && !errors.Is(err, kernel.ErrNoLink) && !errors.Is(err, fs.ErrNotExist) {
@@ -259,7 +259,7 @@ func write(t *testing.T, path, what string) {
 	must(t, os.WriteFile(path, []byte(what), 0))
 }
 
-// override says which driver alone may have a function; "": any.
+// override writes driver_override; "" clears it.
 func (b *realBench) override(t *testing.T, addr kernel.PCIAddr, driver string) {
 	t.Helper()
 	write(t, device(addr, "driver_override"), driver+"\n")
@@ -305,11 +305,11 @@ func (b *realBench) late(t *testing.T, pf kernel.PCIAddr, n int) func() {
 	return load
 }
 
-// settle lets the carrier of VFs come.
+// settle waits for the VFs' carrier.
 func (b *realBench) settle(t *testing.T) {
 	t.Helper()
 	for _, pf := range b.pfs {
-		eventually(t, "carrier of "+string(pf), func() bool {
+		eventually.True(t, "carrier of "+string(pf), func() bool {
 			text, err := os.ReadFile(filepath.Join(sysfs, "class/net", linkOf(t, b, host, pf).Name, "operstate"))
 			return err == nil && strings.TrimSpace(string(text)) == "up"
 		})

@@ -20,11 +20,11 @@ type Function struct {
 	Vendor     string  // "0x8086"
 	Device     string  // "0x10ca"
 	Driver     string  // "" when none is bound
-	PF         PCIAddr // of a VF: its physical function; "" for everything else
-	VFID       int     // of a VF: N of the PF's virtfnN; -1 for everything else
-	TotalVFs   int     // of a PF: how many it can have; 0 without SR-IOV
-	NumVFs     int     // of a PF: how many it has
-	NUMANode   int     // -1 when it has none
+	PF         PCIAddr // a VF's physical function; otherwise ""
+	VFID       int     // N in the PF's virtfnN link; -1 if not a VF
+	TotalVFs   int     // maximum VF count; 0 without SR-IOV
+	NumVFs     int     // current VF count
+	NUMANode   int     // -1 if unknown
 	PCIeRoot   string  // "pci0000:00"
 	IOMMUGroup string  // "" without an IOMMU
 	// Netdevs are the names of its links in the network namespace that sysfs was mounted in,
@@ -32,15 +32,15 @@ type Function struct {
 	Netdevs []string
 }
 
-// Namespace names a network namespace. The zero value is the host's own: that of the process.
+// Namespace identifies a network namespace. The zero value is the process's own, normally the host's.
 type Namespace struct {
 	Path string `json:"path,omitempty"` // a bind mount, or /proc/<pid>/ns/net
-	// ID is the inode of the namespace; not 0: what is at Path must be that one, otherwise
-	// the namespace is gone (fs.ErrNotExist).
+	// ID is the namespace's inode. If it is set and Path has another one, operations fail with
+	// fs.ErrNotExist.
 	ID uint64 `json:"id,omitempty"`
 }
 
-// LinkState is what a link had before Weft touched it, and gets back.
+// LinkState is the link configuration that Restore applies.
 type LinkState struct {
 	Name     string           `json:"name"`
 	AltNames []string         `json:"altNames,omitempty"`
@@ -49,32 +49,32 @@ type LinkState struct {
 	Up       bool             `json:"up,omitempty"`
 }
 
-// VF is the state of a virtual function that its PF keeps, as the PF's driver shows it.
+// VF holds the settings that a PF stores for one virtual function.
 type VF struct {
 	ID    int              `json:"id"`
 	MAC   net.HardwareAddr `json:"mac,omitempty"` // all zero or empty: the PF set none
 	VLAN  int              `json:"vlan"`          // 0: none
 	QoS   int              `json:"qos"`
-	Trust *bool            `json:"trust,omitempty"` // nil: the driver does not show it
-	Spoof *bool            `json:"spoof,omitempty"` // nil: the driver does not show it
+	Trust *bool            `json:"trust,omitempty"` // nil if the driver does not report it
+	Spoof *bool            `json:"spoof,omitempty"` // nil if the driver does not report it
 }
 
-// VFChange says what of a VF is to be set; nil leaves it alone, but VLAN 0 without QoS clears the
-// QoS as well.
+// VFChange is a partial update of a VF. Nil fields are unchanged, except that VLAN 0 also clears the
+// QoS.
 type VFChange struct {
-	MAC   net.HardwareAddr // all zero: the PF no longer fixes one
+	MAC   net.HardwareAddr // all zero clears the administrative MAC
 	VLAN  *int             // 0 to 4094; 0 clears it
 	QoS   *int             // 0 to 7
 	Trust *bool
 	Spoof *bool
 }
 
-// StateOf is what is to be known of a link in order to restore it.
+// StateOf captures a link's state for Restore.
 func StateOf(l Link) LinkState {
 	return LinkState{Name: l.Name, AltNames: l.AltNames, MAC: l.MAC, MTU: l.MTU, Up: l.Up}
 }
 
-// Validate says what of a change no VF can have.
+// Validate rejects out-of-range values.
 func (c VFChange) Validate() error {
 	const maxVLAN, maxQoS, macLen = 4094, 7, 6
 	switch {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SwitchMode tells the mode of a PF's embedded switch, as devlink calls it ("legacy", "switchdev").
-// fs.ErrNotExist: its driver does not say, or the kernel has no devlink.
+// SwitchMode returns a PF's eswitch mode, "legacy" or "switchdev". It returns fs.ErrNotExist if the
+// driver or kernel does not report one.
 func (m *Machine) SwitchMode(pf PCIAddr) (string, error) {
 	if _, err := ParsePCIAddr(string(pf)); err != nil {
 		return "", err

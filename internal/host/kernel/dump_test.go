@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// A list that was interrupted is asked for again and never used, within a bound; no other
-// answer is. A kernel does not interrupt when it is told to, so this has no run on a real one.
+// Only interrupted dumps are retried, a limited number of times. A real kernel cannot be interrupted
+// on demand.
 func TestDump(t *testing.T) {
 	other := errors.New("other")
 	tests := []struct {
@@ -42,7 +42,7 @@ func TestDump(t *testing.T) {
 				t.Errorf("error %v after %d requests, want %v after %d", err, asked, test.want, test.asked)
 			}
 			if err == nil && !slices.Equal(got, []int{7}) {
-				t.Errorf("got %v, of an answer that was interrupted", got)
+				t.Errorf("got %v from an interrupted dump", got)
 			}
 		})
 	}

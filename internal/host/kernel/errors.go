@@ -8,13 +8,13 @@ import (
 	"fmt"
 )
 
-// ErrNoLink says that there is no such link in the namespace.
+// ErrNoLink means that the namespace has no such link.
 var ErrNoLink = errors.New("no such link")
 
-// ClashError says that a link's name is taken where it was to go.
+// ClashError means that another link already has a name.
 type ClashError struct {
-	Name    string // the name that is taken
-	AltName bool   // as an alternative name of another link
+	Name    string
+	AltName bool // as an alternative name of another link
 }
 
 func (e *ClashError) Error() string {

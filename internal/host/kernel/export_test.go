@@ -10,12 +10,12 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// With does with a namespace what somebody else would do.
+// With gives tests raw access to a namespace.
 func With(ns Namespace, f func(*Netns, *netlink.Handle) error) error {
 	return inside(ns, func(n *Netns) error { return f(n, n.handle) })
 }
 
-// MoveUnchecked is Move when somebody takes the name after it was looked for.
+// MoveUnchecked skips Move's name check, to simulate losing the race.
 func MoveUnchecked(from Namespace, index int, to Namespace, name string) (Link, error) {
 	var moved Link
 	err := change(from, index, func(source *Netns, l netlink.Link) error {
@@ -27,9 +27,9 @@ func MoveUnchecked(from Namespace, index int, to Namespace, name string) (Link, 
 	return moved, err
 }
 
-// Parsers of outside bytes.
+// Parsers, exported for fuzzing.
 var (
-	OfDevices   = ofDevices
+	OfDevices   = isDeviceEvent
 	ParseVirtfn = parseVirtfn
 	ParseNumber = parseNumber
 	ParseUevent = parseUevent

@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// FuzzSysfs reads any text as what sysfs has: an address, a number, a link, the name of a port.
+// FuzzSysfs fuzzes the parsers for addresses, numbers, links and port names.
 func FuzzSysfs(f *testing.F) {
 	for _, s := range []string{
 		"0000:03:00.1", "10000:e1:1f.7", "0x020000", "-1", "8", "virtfn0", "virtfn65536", "virtfn+1",
@@ -62,13 +62,13 @@ func TestOfDevices(t *testing.T) {
 		{event("add@SUBSYSTEM=net"), false},
 		{nil, false},
 	} {
-		if is := kernel.OfDevices(test.event); is != test.want {
-			t.Errorf("%q: %t", test.event, is)
+		if got := kernel.OfDevices(test.event); got != test.want {
+			t.Errorf("%q: %t", test.event, got)
 		}
 	}
 }
 
-// FuzzUevent: whatever comes, only what says so is about a network or PCI device.
+// FuzzUevent checks that only network and PCI events match.
 func FuzzUevent(f *testing.F) {
 	f.Add([]byte("add@/devices/x\x00SUBSYSTEM=net\x00"))
 	f.Add([]byte("SUBSYSTEM=pci"))
@@ -98,7 +98,7 @@ func vfAttrs(spoof, trust uint32) []byte {
 	return list.Serialize()
 }
 
-// A driver that does not tell is not taken for one that says yes.
+// "Unknown" must not be decoded as true.
 func TestParseVFs(t *testing.T) {
 	const unknown = 1<<32 - 1
 	for _, test := range []struct {
@@ -120,7 +120,7 @@ func TestParseVFs(t *testing.T) {
 	}
 }
 
-// FuzzVFs: no answer ends the reader.
+// FuzzVFs checks that parsing never panics.
 func FuzzVFs(f *testing.F) {
 	f.Add(vfAttrs(1, 1))
 	f.Add([]byte{})

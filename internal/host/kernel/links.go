@@ -23,10 +23,10 @@ type Link struct {
 	Up       bool    // administratively up
 	Running  bool    // up and with a carrier
 	Kind     string  // "veth", "bridge", …; "device" for one without a kind (lo, a physical one)
-	PCI      PCIAddr // of the function that it belongs to; "" when it is no PCI device
+	PCI      PCIAddr // empty if not a PCI device
 	Addrs    []netip.Prefix
 
-	// What else of the namespace stands on it; only Links and Machine.LinkOf tell.
+	// Only Links and Machine.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
 }
@@ -48,14 +48,14 @@ func (n *Netns) links(list func() ([]netlink.Link, error)) ([]Link, error) {
 	for _, l := range links {
 		all = append(all, n.toLink(l, addrs))
 	}
-	stack(all, links)
+	fillStacking(all, links)
 	slices.SortFunc(all, func(a, b Link) int { return a.Index - b.Index })
 	return all, nil
 }
 
-// stack fills in which links of a namespace stand on which others, from the same list. Two that name
-// each other are a pair, as of veth, and neither stands on the other.
-func stack(all []Link, links []netlink.Link) {
+// fillStacking sets Master and Uppers. Two links that name each other as parent are a veth pair, not a
+// stack.
+func fillStacking(all []Link, links []netlink.Link) {
 	at, below := map[int]int{}, map[int]int{}
 	for i, l := range links {
 		attrs := l.Attrs()
@@ -96,8 +96,7 @@ func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 	return link
 }
 
-// pciOf is the PCI function that a link belongs to. Kernels before 5.14 do not tell; there the
-// driver does.
+// pciOf returns a link's PCI address. Before Linux 5.14 netlink omits it, so ethtool is the fallback.
 func (n *Netns) pciOf(l netlink.Link) PCIAddr {
 	attrs := l.Attrs()
 	name := attrs.ParentDev
@@ -114,7 +113,7 @@ func (n *Netns) pciOf(l netlink.Link) PCIAddr {
 	return addr
 }
 
-// busInfo asks a link's driver where its device is; "" when it does not say.
+// busInfo returns ethtool's bus-info, or "".
 func (n *Netns) busInfo(name string) string {
 	fd := -1
 	err := n.do(func() (err error) {
@@ -127,7 +126,7 @@ func (n *Netns) busInfo(name string) string {
 	defer unix.Close(fd)
 	info, err := unix.IoctlGetEthtoolDrvinfo(fd, name)
 	if err != nil {
-		return "" // a link without a driver that answers
+		return "" // the driver does not support ethtool
 	}
 	return unix.ByteSliceToString(info.Bus_info[:])
 }

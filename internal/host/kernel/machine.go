@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Machine is what the host's kernel has of PCI network functions, links and network namespaces.
-// It keeps nothing but the open sysfs, and may be used from several goroutines.
+// Machine accesses the host's PCI network functions, links and namespaces. It caches nothing and is
+// safe for concurrent use.
 type Machine struct {
 	sysfs *os.Root
 }
 
-// Open opens the machine whose sysfs is at sysfsRoot ("/sys", or where a container has it).
+// Open returns a Machine that uses the sysfs mounted at sysfsRoot.
 func Open(sysfsRoot string) (*Machine, error) {
 	root, err := os.OpenRoot(sysfsRoot)
 	if err != nil {
@@ -28,21 +28,21 @@ func Open(sysfsRoot string) (*Machine, error) {
 	return &Machine{sysfs: root}, nil
 }
 
-// Close lets go of sysfs.
+// Close closes sysfs.
 func (m *Machine) Close() error { return m.sysfs.Close() }
 
-// own is the network namespace of the process. That of its first thread would not do: Go parks that
-// thread in another namespace if it cannot return from there.
-const own = "/proc/thread-self/ns/net"
+// selfNetns avoids /proc/self, which is the main thread's view. Go parks that thread in a foreign
+// namespace if it cannot switch back.
+const selfNetns = "/proc/thread-self/ns/net"
 
-// open opens a namespace, and makes sure that it is the one that is meant.
+// open opens a namespace and verifies its ID.
 func open(ns Namespace) (*Netns, error) {
 	path := ns.Path
 	if path == "" {
-		path = own
+		path = selfNetns
 	}
 	n, err := OpenNetns(path)
-	if errors.Is(err, unix.EINVAL) { // the file is there, and no namespace is bound to it
+	if errors.Is(err, unix.EINVAL) { // the file exists but is not a namespace
 		return nil, fmt.Errorf("open network namespace %s: %w", path, fs.ErrNotExist)
 	}
 	if err != nil || ns.ID == 0 {
@@ -50,7 +50,7 @@ func open(ns Namespace) (*Netns, error) {
 	}
 	id, err := namespaceID(int(n.file.Fd()))
 	if err == nil && id != ns.ID {
-		err = fmt.Errorf("open network namespace %s: another one is there now (%d, not %d): %w", path, id, ns.ID, fs.ErrNotExist)
+		err = fmt.Errorf("open network namespace %s: it was replaced (inode %d, expected %d): %w", path, id, ns.ID, fs.ErrNotExist)
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
@@ -66,8 +66,7 @@ func namespaceID(fd int) (uint64, error) {
 	return stat.Ino, nil
 }
 
-// NamespaceID tells the inode of the network namespace at path. errors.Is(err, fs.ErrNotExist)
-// tells that there is nothing, or no network namespace.
+// NamespaceID returns the inode of the network namespace at path, or fs.ErrNotExist if there is none.
 func (m *Machine) NamespaceID(path string) (uint64, error) {
 	n, err := open(Namespace{Path: path})
 	if err != nil {
@@ -77,7 +76,7 @@ func (m *Machine) NamespaceID(path string) (uint64, error) {
 	return id, errors.Join(err, n.Close())
 }
 
-// inside opens a namespace for as long as f takes.
+// inside opens a namespace for the duration of f.
 func inside(ns Namespace, f func(*Netns) error) error {
 	n, err := open(ns)
 	if err != nil {
@@ -90,24 +89,24 @@ func inside(ns Namespace, f func(*Netns) error) error {
 func (m *Machine) Links(ns Namespace) ([]Link, error) {
 	var all []Link
 	err := inside(ns, func(n *Netns) (err error) {
-		all, err = n.links(n.plain)
+		all, err = n.links(n.listWithoutVFs)
 		return err
 	})
 	return all, err
 }
 
-// Link finds a link by its name, or by an alternative one; ErrNoLink: there is none.
+// Link finds a link by name or alternative name, or returns ErrNoLink.
 func (m *Machine) Link(ns Namespace, name string) (Link, error) {
 	return find(ns, "link "+name, func(n *Netns) (netlink.Link, error) { return n.handle.LinkByName(name) })
 }
 
-// LinkByIndex finds a link by its index; ErrNoLink: there is none.
+// LinkByIndex finds a link by index, or returns ErrNoLink.
 func (m *Machine) LinkByIndex(ns Namespace, index int) (Link, error) {
 	return find(ns, fmt.Sprintf("link %d", index), func(n *Netns) (netlink.Link, error) { return n.handle.LinkByIndex(index) })
 }
 
-// plain lists links without what they keep of VFs, for which a driver may ask its device.
-func (n *Netns) plain() ([]netlink.Link, error) {
+// listWithoutVFs lists links without VF details, which can require slow firmware calls.
+func (n *Netns) listWithoutVFs() ([]netlink.Link, error) {
 	request, err := n.request(unix.RTM_GETLINK, unix.NLM_F_DUMP, 0)
 	if err != nil {
 		return nil, err
@@ -138,7 +137,7 @@ func find(ns Namespace, what string, f func(*Netns) (netlink.Link, error)) (Link
 	return found, err
 }
 
-// noLink makes the library's word for a missing link ours.
+// noLink maps netlink's missing-link errors to ErrNoLink.
 func noLink(err error) error {
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing || errors.Is(err, unix.ENODEV) {
 		return ErrNoLink
@@ -155,9 +154,8 @@ func (n *Netns) describe(l netlink.Link) (Link, error) {
 	return n.toLink(l, addrs), nil
 }
 
-// LinkOf finds the link of a PCI function: of several (a switch's representors belong to the
-// physical function as well) the uplink in the host's namespace, elsewhere the oldest.
-// ErrNoLink: there is none.
+// LinkOf finds a PCI function's link, or returns ErrNoLink. A PF with representors has several: LinkOf
+// prefers the uplink on the host and the lowest index elsewhere.
 func (m *Machine) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
 	all, err := m.Links(ns)
 	if err != nil {

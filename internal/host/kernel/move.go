@@ -13,13 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Move takes a link down, into another namespace, and gives it a name there. It loses its
-// addresses; its index is the same unless that is taken. When the name, or one of its alternative
-// names, is taken there, the error is a *ClashError, and the link is where and what it was.
+// Move takes a link down, moves it to another namespace and renames it. The link loses its addresses
+// and keeps its index if that is free. If the name or an alternative name is taken, Move returns a
+// *ClashError and leaves the link unchanged.
 //
-// One message to the kernel does both, so that the old name is never looked at over there. But the
-// kernel looks for the new one after the move, if the old one was free: hence it is looked for
-// before, and the move undone when somebody was quicker.
+// One netlink message moves and renames, so the old name cannot conflict. The kernel may check the new
+// name only after moving, so Move checks first and moves the link back if it loses a race.
 func (m *Machine) Move(from Namespace, index int, to Namespace, name string) (Link, error) {
 	var moved Link
 	err := inside(from, func(source *Netns) error {
@@ -45,7 +44,7 @@ func move(source *Netns, index int, target *Netns, name string) (Link, error) {
 	return source.moveUnchecked(l, target, name)
 }
 
-var errSameNamespace = errors.New("a link is moved from one namespace to another")
+var errSameNamespace = errors.New("source and target namespace are the same")
 
 func same(a, b *Netns) (bool, error) {
 	first, err := namespaceID(int(a.file.Fd()))
@@ -56,9 +55,9 @@ func same(a, b *Netns) (bool, error) {
 	return first == second, err
 }
 
-// clash tells whether a link that is not in n could not be called name there.
+// clash fails if name or one of l's alternative names is taken in n.
 func (n *Netns) clash(l netlink.Link, name string) error {
-	all, err := dump(n.plain)
+	all, err := dump(n.listWithoutVFs)
 	if err != nil {
 		return fmt.Errorf("list links of %s: %w", n.path, err)
 	}
@@ -85,12 +84,12 @@ func (n *Netns) moveUnchecked(l netlink.Link, target *Netns, name string) (Link,
 	}
 	there, err := target.handle.LinkByName(name)
 	if err != nil {
-		return Link{}, fmt.Errorf("find link %s where it was moved: %w", name, noLink(err))
+		return Link{}, fmt.Errorf("find link %s in the target namespace: %w", name, noLink(err))
 	}
 	return target.describe(there)
 }
 
-// explain finds out whom a move clashed with.
+// explain turns EEXIST into a *ClashError.
 func (n *Netns) explain(l netlink.Link, name string, err error) error {
 	if !errors.Is(err, unix.EEXIST) {
 		return err
@@ -98,10 +97,10 @@ func (n *Netns) explain(l netlink.Link, name string, err error) error {
 	if clash := n.clash(l, name); clash != nil {
 		return clash
 	}
-	return &ClashError{Name: name} // it went meanwhile
+	return &ClashError{Name: name} // the other link has since disappeared
 }
 
-// send moves a link and gives it a name; index asks for that one (0: the kernel may choose).
+// send moves and renames a link. A non-zero index requests that ifindex.
 func (n *Netns) send(link int, target *Netns, name string, index int) error {
 	request, err := n.request(unix.RTM_SETLINK, unix.NLM_F_ACK, link)
 	if err != nil {
@@ -116,17 +115,16 @@ func (n *Netns) send(link int, target *Netns, name string, index int) error {
 	return err
 }
 
-// undo brings a link that was to be moved to what it was. It is in the target if its new name was
-// found taken after the move, under the old one then.
+// undo reverts a failed move. If only the rename failed, the link is in the target under its old name.
 func (n *Netns) undo(l netlink.Link, target *Netns, wasUp bool) error {
 	attrs := l.Attrs()
 	if _, err := n.handle.LinkByIndex(attrs.Index); err != nil {
 		if !errors.Is(noLink(err), ErrNoLink) {
-			return fmt.Errorf("look for link %s where it was: %w", attrs.Name, err)
+			return fmt.Errorf("find link %s in the source namespace: %w", attrs.Name, err)
 		}
 		there, err := target.handle.LinkByName(attrs.Name)
 		if err != nil {
-			return fmt.Errorf("look for link %s where it was moved: %w", attrs.Name, noLink(err))
+			return fmt.Errorf("find link %s in the target namespace: %w", attrs.Name, noLink(err))
 		}
 		if err := target.send(there.Attrs().Index, n, attrs.Name, attrs.Index); err != nil {
 			return fmt.Errorf("move link %s back: %w", attrs.Name, err)

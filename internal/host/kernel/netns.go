@@ -15,23 +15,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxDumps bounds how often one dump is asked for: an interruption means that something
-// changed meanwhile, and a namespace does not change that often in a row.
+// maxDumps limits retries of a dump that concurrent changes interrupt.
 const maxDumps = 20
 
-// Netns is an open network namespace. It may be used from several goroutines.
+// Netns is an open network namespace. It is safe for concurrent use.
 type Netns struct {
 	path   string
 	file   *os.File
 	handle *netlink.Handle
 
 	rawOnce sync.Once
-	raw     *nl.SocketHandle // for what the library has no call for
+	raw     *nl.SocketHandle // for requests that the library lacks
 	rawErr  error
 }
 
-// OpenNetns opens the network namespace at path (a bind mount, or /proc/<pid>/ns/net).
-// errors.Is(err, fs.ErrNotExist) tells that there is none.
+// OpenNetns opens the network namespace at path, a bind mount or /proc/<pid>/ns/net. A missing path
+// yields fs.ErrNotExist.
 func OpenNetns(path string) (*Netns, error) {
 	// O_NONBLOCK: a path that is no namespace (a FIFO, say) must not hang.
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
@@ -52,7 +51,7 @@ func OpenNetns(path string) (*Netns, error) {
 // Path is the path that the namespace was opened by.
 func (n *Netns) Path() string { return n.path }
 
-// Close lets go of the namespace; it does not remove it.
+// Close releases the namespace without removing it.
 func (n *Netns) Close() error {
 	n.handle.Close()
 	n.rawOnce.Do(func() {})
@@ -62,7 +61,7 @@ func (n *Netns) Close() error {
 	return n.file.Close()
 }
 
-// request is a request of our own to the kernel's routing part, about a link (0: none or all).
+// request builds a raw rtnetlink link request. Index 0 selects no particular link.
 func (n *Netns) request(kind, flags, index int) (*nl.NetlinkRequest, error) {
 	n.rawOnce.Do(func() {
 		n.rawErr = n.do(func() error {
@@ -84,8 +83,7 @@ func (n *Netns) request(kind, flags, index int) (*nl.NetlinkRequest, error) {
 	return request, nil
 }
 
-// do runs f on a thread that is inside the namespace. When the thread cannot return to
-// where it came from, it ends with its goroutine instead of being used by others.
+// do runs f on a thread inside the namespace. The thread is discarded if it cannot switch back.
 func (n *Netns) do(f func() error) error {
 	return onThread(func() (bool, error) {
 		home, err := os.Open("/proc/thread-self/ns/net")
@@ -101,7 +99,7 @@ func (n *Netns) do(f func() error) error {
 	})
 }
 
-// onThread runs f on a locked thread, which is used again only if f says that it is clean.
+// onThread runs f on a locked thread, which is reused only if f reports it clean.
 func onThread(f func() (clean bool, err error)) error {
 	done := make(chan error, 1)
 	go func() {
@@ -115,7 +113,7 @@ func onThread(f func() (clean bool, err error)) error {
 	return <-done
 }
 
-// dump asks for a list until the kernel gives one that nothing interrupted.
+// dump repeats list until it is not interrupted.
 func dump[T any](list func() ([]T, error)) ([]T, error) {
 	for range maxDumps {
 		all, err := list()

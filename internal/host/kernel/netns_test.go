@@ -114,7 +114,7 @@ func TestCanMake(t *testing.T) {
 		}
 	}
 	if links, err := n.Links(); err != nil || len(links) != 1 {
-		t.Errorf("trying left links behind: %+v, %v", links, err)
+		t.Errorf("probing left links behind: %+v, %v", links, err)
 	}
 }
 

@@ -18,10 +18,11 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// experiment is the Ethernet type for local experiments; nobody else at hand sends it.
+// experiment is the EtherType reserved for local experiments.
 const experiment = 0x88b5
 
 // port is a link and a socket that sends and receives frames of the experiment.
@@ -44,7 +45,7 @@ type frame struct {
 func openPort(t *testing.T, b bench, name string, ns kernel.Namespace, l kernel.Link, promiscuous bool) *port {
 	t.Helper()
 	must(t, b.SetUp(ns, l.Index, true))
-	eventually(t, "carrier of "+name, func() bool {
+	eventually.True(t, "carrier of "+name, func() bool {
 		l, _ = b.LinkByIndex(ns, l.Index)
 		return l.Running
 	})
@@ -66,7 +67,7 @@ func openPort(t *testing.T, b bench, name string, ns kernel.Namespace, l kernel.
 	return p
 }
 
-// send sends a text to everybody, in a VLAN of the sender's own if that is not 0.
+// send broadcasts text, tagged if the VLAN is not 0.
 func (p *port) send(text string, vlan uint16) {
 	p.t.Helper()
 	data := append(bytes.Repeat([]byte{0xff}, 6), p.link.MAC...)
@@ -81,8 +82,8 @@ func (p *port) send(text string, vlan uint16) {
 	}
 }
 
-// until receives frames of the experiment until one has the text: that is the last, and
-// what was sent before it and is to come has come. It is sent again until it arrives.
+// until resends a marker frame until it arrives. Frames sent before it have then arrived or been
+// dropped.
 func (p *port) until(text string, send func()) []frame {
 	p.t.Helper()
 	var all []frame
@@ -109,7 +110,7 @@ func (p *port) until(text string, send func()) []frame {
 	return nil
 }
 
-// receive receives one frame. The kernel takes the tag out of a frame and tells it beside.
+// receive reads one frame. The kernel passes the VLAN tag as ancillary data.
 func (p *port) receive() (f frame, ok bool, err error) {
 	data, beside := make([]byte, 2048), make([]byte, 256)
 	n, more, _, from, err := unix.Recvmsg(p.fd, data, beside, 0)
@@ -150,8 +151,7 @@ func texts(frames []frame) []string {
 	return all
 }
 
-// farPort is the second card, which is wired to the first one and has no VFs: with VFs it would
-// drop all VLANs that it was not told of, and here it is to see everything.
+// farPort is the second NIC, cabled to the first. It has no VFs, which would enable VLAN filtering.
 func farPort(t *testing.T, b bench) *port {
 	t.Helper()
 	must(t, b.SetNumVFs(b.pf(1), 0))
@@ -169,7 +169,7 @@ func vlanPorts(t *testing.T, b bench, vlans ...int) []*port {
 		}
 		ns := b.namespace(t)
 		l := linkOf(t, b, host, addr)
-		// A VF tells its address to the PF through a mailbox, which is given up when the PF is slow.
+		// The VF sends its MAC to the PF through a mailbox, which times out if the PF is slow.
 		must(t, b.SetVF(b.pf(0), i, kernel.VFChange{MAC: l.MAC}))
 		l, err := b.Move(host, l.Index, ns, fakePod)
 		must(t, err)
@@ -245,7 +245,7 @@ func packetRules() []rule {
 	}
 }
 
-// talk sends a datagram from one pod to another and back: addresses are resolved as well.
+// talk exchanges a datagram between two pods, including address resolution.
 func talk(t *testing.T, a, b *port) {
 	t.Helper()
 	var conns []*net.UDPConn
@@ -263,7 +263,7 @@ func talk(t *testing.T, a, b *port) {
 		conn := conns[i]
 		to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addrs[1-i]), 4711))
 		buffer := make([]byte, 16)
-		eventually(t, "a datagram to "+addrs[1-i], func() bool {
+		eventually.True(t, "a datagram to "+addrs[1-i], func() bool {
 			_, err := conn.WriteTo([]byte("hello"), to)
 			must(t, err)
 			must(t, conns[1-i].SetReadDeadline(time.Now().Add(time.Second)))
@@ -276,7 +276,7 @@ func talk(t *testing.T, a, b *port) {
 	}
 }
 
-// arp is what a namespace knows of its neighbours.
+// arp returns a namespace's neighbour table.
 func arp(t *testing.T, p *port) string {
 	t.Helper()
 	var text string

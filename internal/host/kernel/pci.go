@@ -8,10 +8,9 @@ import (
 	"strings"
 )
 
-// ParsePCIAddr reads an address as sysfs writes it: domain of at least four digits, bus, device,
-// function, in lower case.
+// ParsePCIAddr validates a lower-case domain:bus:device.function address, as used in sysfs.
 func ParsePCIAddr(s string) (PCIAddr, error) {
-	bad := fmt.Errorf("%q is no PCI address", s)
+	bad := fmt.Errorf("%q is not a PCI address such as 0000:03:00.1", s)
 	domain, rest, ok := strings.Cut(s, ":")
 	const least, most, tail = 4, 8, len("03:00.1")
 	if !ok || len(domain) < least || len(domain) > most || len(rest) != tail {
@@ -26,7 +25,7 @@ func ParsePCIAddr(s string) (PCIAddr, error) {
 	return PCIAddr(s), nil
 }
 
-// pcieRoot is the root in the path of a device below /sys/devices.
+// pcieRoot extracts the root complex from a path below /sys/devices.
 func pcieRoot(device string) string {
 	for part := range strings.SplitSeq(device, "/") {
 		if digits, ok := strings.CutPrefix(part, "pci"); ok && strings.Contains(digits, ":") {

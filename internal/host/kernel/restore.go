@@ -40,11 +40,11 @@ func (n *Netns) setUp(l netlink.Link, up bool) error {
 	return nil
 }
 
-// Rename gives a link another name; *ClashError: it is taken.
+// Rename renames a link, or returns a *ClashError if the name is taken.
 func (m *Machine) Rename(ns Namespace, index int, name string) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error {
 		err := n.rename(l, name)
-		if errors.Is(err, unix.EBUSY) { // before Linux 6.2, a link that is up
+		if errors.Is(err, unix.EBUSY) { // Linux before 6.2 cannot rename a link that is up
 			if err := n.setUp(l, false); err != nil {
 				return err
 			}
@@ -69,16 +69,15 @@ func (n *Netns) rename(l netlink.Link, name string) error {
 	return nil
 }
 
-// taken says how a name is taken.
+// taken builds the *ClashError for a name.
 func (n *Netns) taken(name string) error {
 	other, err := n.handle.LinkByName(name)
 	return &ClashError{Name: name, AltName: err == nil && other.Attrs().Name != name}
 }
 
-// Restore makes a link what it was: its names, its own address, its MTU, whether it is up. What
-// want leaves empty (but for alternative names) stays. The network addresses that it was given
-// go. Every part is tried; where a name is taken the link keeps the one that it has, and the error
-// is (or joins) a *ClashError.
+// Restore applies want to a link and removes its IP addresses. An empty name, MAC or MTU is left
+// unchanged. Every step is attempted and the errors are joined. If a name is taken, the link keeps its
+// current one and the error includes a *ClashError.
 func (m *Machine) Restore(ns Namespace, index int, want LinkState) (Link, error) {
 	var restored Link
 	err := inside(ns, func(n *Netns) error {
@@ -93,7 +92,7 @@ func (m *Machine) Restore(ns Namespace, index int, want LinkState) (Link, error)
 			return errors.Join(err, again)
 		}
 		if err == nil {
-			err = differs(restored, want)
+			err = verifyState(restored, want)
 		}
 		return err
 	})
@@ -104,16 +103,16 @@ func (m *Machine) Restore(ns Namespace, index int, want LinkState) (Link, error)
 }
 
 func (n *Netns) restore(l netlink.Link, want LinkState) error {
-	is, err := n.describe(l)
+	got, err := n.describe(l)
 	if err != nil {
 		return err
 	}
 	errs := []error{n.dropAddrs(l), n.dropAltNames(l, want.AltNames)}
-	name := want.Name != "" && want.Name != is.Name
-	mac := want.MAC != nil && want.MAC.String() != is.MAC.String()
-	if (name || mac) && is.Up { // drivers, and kernels before 6.2, want that
+	name := want.Name != "" && want.Name != got.Name
+	mac := want.MAC != nil && want.MAC.String() != got.MAC.String()
+	if (name || mac) && got.Up { // some drivers, and Linux before 6.2, need the link down
 		errs = append(errs, n.setUp(l, false))
-		is.Up = false
+		got.Up = false
 	}
 	if name {
 		errs = append(errs, n.rename(l, want.Name))
@@ -121,11 +120,11 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 	if mac {
 		errs = append(errs, wrap("set address "+want.MAC.String(), n.handle.LinkSetHardwareAddr(l, want.MAC)))
 	}
-	if want.MTU != 0 && want.MTU != is.MTU {
+	if want.MTU != 0 && want.MTU != got.MTU {
 		errs = append(errs, wrap(fmt.Sprintf("set MTU %d", want.MTU), n.handle.LinkSetMTU(l, want.MTU)))
 	}
 	for _, alt := range want.AltNames {
-		if slices.Contains(is.AltNames, alt) {
+		if slices.Contains(got.AltNames, alt) {
 			continue
 		}
 		err := n.handle.LinkAddAltName(l, alt)
@@ -134,7 +133,7 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 		}
 		errs = append(errs, wrap("add alternative name "+alt, err))
 	}
-	if is.Up != want.Up {
+	if got.Up != want.Up {
 		errs = append(errs, n.setUp(l, want.Up))
 	}
 	return errors.Join(errs...)
@@ -147,8 +146,7 @@ func wrap(what string, err error) error {
 	return nil
 }
 
-// dropAddrs removes the addresses that the link was given. The kernel's own, by which IPv6 works
-// on the wire, come and go with the link's being up.
+// dropAddrs removes all addresses except IPv6 link-local ones, which the kernel manages.
 func (n *Netns) dropAddrs(l netlink.Link) error {
 	addrs, err := dump(func() ([]netlink.Addr, error) { return n.handle.AddrList(l, unix.AF_UNSPEC) })
 	if err != nil {
@@ -160,7 +158,7 @@ func (n *Netns) dropAddrs(l netlink.Link) error {
 			continue
 		}
 		err := n.handle.AddrDel(l, &netlink.Addr{IPNet: &net.IPNet{IP: a.IP, Mask: a.Mask}})
-		if !errors.Is(err, unix.EADDRNOTAVAIL) { // a secondary one goes with its primary
+		if !errors.Is(err, unix.EADDRNOTAVAIL) { // already removed with its primary address
 			errs = append(errs, wrap("remove address "+a.IP.String(), err))
 		}
 	}
@@ -177,21 +175,21 @@ func (n *Netns) dropAltNames(l netlink.Link, want []string) error {
 	return errors.Join(errs...)
 }
 
-// differs reads back what was set. The own address is left out: a VF that comes up may learn
-// another one from its PF.
-func differs(is Link, want LinkState) error {
+// verifyState checks the result of Restore. It skips the MAC, because a VF may receive another one
+// from its PF when it comes up.
+func verifyState(got Link, want LinkState) error {
 	switch {
-	case want.Name != "" && is.Name != want.Name:
-		return fmt.Errorf("it is called %s", is.Name)
-	case want.MTU != 0 && is.MTU != want.MTU:
-		return fmt.Errorf("its MTU is %d", is.MTU)
-	case is.Up != want.Up:
-		return fmt.Errorf("it has up=%t", is.Up)
+	case want.Name != "" && got.Name != want.Name:
+		return fmt.Errorf("name is still %s", got.Name)
+	case want.MTU != 0 && got.MTU != want.MTU:
+		return fmt.Errorf("MTU is still %d", got.MTU)
+	case got.Up != want.Up:
+		return fmt.Errorf("link still has up=%t", got.Up)
 	}
 	return nil
 }
 
-// AddDummy makes a link that leads nowhere, down; fs.ErrExist: another link has the name.
+// AddDummy creates a dummy link, which is down. It returns fs.ErrExist if the name is taken.
 func (m *Machine) AddDummy(ns Namespace, name string) (Link, error) {
 	var added Link
 	err := inside(ns, func(n *Netns) error {

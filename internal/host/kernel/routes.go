@@ -47,7 +47,7 @@ func (f Family) defaultMetric() int {
 	return 1024
 }
 
-// Hop is one way that a route leaves by.
+// Hop is a route's next hop.
 type Hop struct {
 	Link    string     // "" when the route has none (blackhole)
 	Gateway netip.Addr // invalid when the destination is on the link
@@ -57,20 +57,20 @@ type Hop struct {
 type Route struct {
 	Hops   []Hop // more than one: multipath
 	Metric int
-	route  netlink.Route // what the kernel said, for deleting it
+	route  netlink.Route // the original, needed for deletion
 }
 
-// ErrNotSet tells that a default route was set, and reads back differently.
-var ErrNotSet = errors.New("default route reads back differently")
+// ErrNotSet means that the routing table does not have the requested default route.
+var ErrNotSet = errors.New("default route differs from the requested one")
 
-// DefaultRoutes lists the default routes of the main table, of any type and metric, without
-// those that router advertisements made: those belong to the network, not to who configures it.
+// DefaultRoutes lists the main table's default routes of any type and metric. It omits routes from
+// router advertisements, which the network controls.
 func (n *Netns) DefaultRoutes(family Family) ([]Route, error) {
 	own, _, err := n.defaults(family)
 	return own, err
 }
 
-// defaults lists the default routes of a family, and those of router advertisements apart.
+// defaults returns configured and router-advertised default routes separately.
 func (n *Netns) defaults(family Family) (own, advertised []Route, err error) {
 	routes, err := dump(func() ([]netlink.Route, error) {
 		return n.handle.RouteListFiltered(int(family), &netlink.Route{}, 0) // no filter: the main table
@@ -101,8 +101,8 @@ func (n *Netns) defaults(family Family) (own, advertised []Route, err error) {
 	return own, advertised, nil
 }
 
-// isDefault tells whether a route covers everything. The library gives such a route a prefix
-// of length zero; a nil one is what older versions of it gave. 0.0.0.0/8 is no default route.
+// isDefault reports whether the prefix length is zero. Older netlink versions use a nil Dst for that.
+// 0.0.0.0/8 is not a default route.
 func isDefault(r netlink.Route) bool {
 	if r.Dst == nil {
 		return true
@@ -131,24 +131,23 @@ func gateway(gw net.IP, via netlink.Destination) netip.Addr {
 	return addr.Unmap()
 }
 
-// SetDefaultRoute makes "via gw dev ifName" the one default route of gw's family in the main
-// table; those of router advertisements stay, with less preference. A gateway that is not
-// reachable through ifName is an error, and then nothing was changed. The table is read back:
-// errors.Is(err, ErrNotSet) when it is not as asked.
+// SetDefaultRoute makes "via gw dev ifName" the only default route of gw's family in the main table.
+// Router-advertised routes remain with lower preference. An unreachable gateway fails without changing
+// anything. The result is verified with VerifyDefaultRoute.
 func (n *Netns) SetDefaultRoute(ifName string, gw netip.Addr) error {
 	if !gw.IsValid() || gw.IsUnspecified() || gw.IsMulticast() {
-		return fmt.Errorf("set default route via %s dev %s: not the address of a gateway", gw, ifName)
+		return fmt.Errorf("set default route via %s dev %s: invalid gateway address", gw, ifName)
 	}
 	gw = gw.Unmap().WithZone("")
 	link, err := n.link(ifName)
 	if err != nil {
 		return fmt.Errorf("set default route via %s dev %s: %w", gw, ifName, err)
 	}
-	// The kernel takes an own address for a gateway in IPv4, and then routes to nowhere.
+	// For IPv4 the kernel accepts a local address as gateway, which yields a useless route.
 	if taken, err := n.hasAddr(gw); err != nil {
 		return fmt.Errorf("set default route via %s dev %s: %w", gw, ifName, err)
 	} else if taken {
-		return fmt.Errorf("set default route via %s dev %s: the gateway is an own address", gw, ifName)
+		return fmt.Errorf("set default route via %s dev %s: the gateway is a local address", gw, ifName)
 	}
 	if err := n.setDefault(link, gw); err != nil {
 		return fmt.Errorf("set default route via %s dev %s: %w", gw, ifName, err)
@@ -173,17 +172,17 @@ func (n *Netns) setDefault(link netlink.Link, gw netip.Addr) error {
 		return err
 	}
 	asked := netlink.Route{
-		LinkIndex: link.Attrs().Index, Gw: gw.AsSlice(), Dst: everything(family),
+		LinkIndex: link.Attrs().Index, Gw: gw.AsSlice(), Dst: defaultPrefix(family),
 		Table: unix.RT_TABLE_MAIN, Protocol: unix.RTPROT_BOOT, Priority: family.defaultMetric(),
 	}
-	// Of two IPv6 routes with one metric the kernel makes a multipath route, so stay below theirs.
+	// The kernel merges IPv6 routes of equal metric into a multipath route, so use a lower metric.
 	for _, r := range advertised {
 		if r.Metric <= asked.Priority && r.Metric > 1 {
 			asked.Priority = r.Metric - 1
 		}
 	}
-	// Replacing comes first: it is what fails when the gateway is out of reach. EEXIST says that
-	// the very same route is there already, beside another one of its metric.
+	// Replace before deleting, because this step fails for an unreachable gateway. EEXIST means that
+	// the route already exists beside another of the same metric.
 	if err := n.handle.RouteReplace(&asked); err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
 	}
@@ -193,8 +192,8 @@ func (n *Netns) setDefault(link netlink.Link, gw netip.Addr) error {
 	return n.VerifyDefaultRoute(link.Attrs().Name, gw)
 }
 
-// VerifyDefaultRoute reads the main table: errors.Is(err, ErrNotSet) unless "via gw dev ifName"
-// is the one default route of gw's family, whatever its metric.
+// VerifyDefaultRoute returns ErrNotSet unless "via gw dev ifName", with any metric, is the only
+// default route of gw's family.
 func (n *Netns) VerifyDefaultRoute(ifName string, gw netip.Addr) error {
 	own, _, err := n.defaults(FamilyOf(gw))
 	if err != nil {
@@ -206,7 +205,7 @@ func (n *Netns) VerifyDefaultRoute(ifName string, gw netip.Addr) error {
 	return nil
 }
 
-// deleteOthers removes every default route of the family but the first that is as asked.
+// deleteOthers removes the family's default routes except the first matching one.
 func (n *Netns) deleteOthers(family Family, ifName string, gw netip.Addr, metric int) error {
 	own, _, err := n.defaults(family)
 	if err != nil {
@@ -218,7 +217,7 @@ func (n *Netns) deleteOthers(family Family, ifName string, gw netip.Addr, metric
 			kept = true
 			continue
 		}
-		// ESRCH: gone meanwhile.
+		// ESRCH means that it is already gone.
 		if err := n.handle.RouteDel(r.forDeletion()); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("delete %v: %w", r, err)
 		}
@@ -226,11 +225,11 @@ func (n *Netns) deleteOthers(family Family, ifName string, gw netip.Addr, metric
 	return nil
 }
 
-// forDeletion is what identifies the route to the kernel, without attributes that only describe it.
+// forDeletion keeps only the attributes that identify the route.
 func (r Route) forDeletion() *netlink.Route {
 	k := r.route
 	return &netlink.Route{
-		Family: k.Family, Dst: everything(Family(k.Family)), Table: unix.RT_TABLE_MAIN,
+		Family: k.Family, Dst: defaultPrefix(Family(k.Family)), Table: unix.RT_TABLE_MAIN,
 		Priority: k.Priority, Protocol: k.Protocol, Type: k.Type, Scope: k.Scope, Tos: k.Tos,
 		LinkIndex: k.LinkIndex, Gw: k.Gw, Via: k.Via, MultiPath: k.MultiPath,
 	}
@@ -241,7 +240,7 @@ func (r Route) is(ifName string, gw netip.Addr, metric int) bool {
 		len(r.Hops) == 1 && r.Hops[0] == Hop{Link: ifName, Gateway: gw}
 }
 
-// String shows the route as users of ip(8) know it.
+// String formats the route like ip(8).
 func (r Route) String() string {
 	var s strings.Builder
 	s.WriteString("default")
@@ -257,7 +256,7 @@ func (r Route) String() string {
 	return s.String()
 }
 
-func everything(family Family) *net.IPNet {
+func defaultPrefix(family Family) *net.IPNet {
 	bits := 8 * net.IPv4len
 	if family == IPv6 {
 		bits = 8 * net.IPv6len

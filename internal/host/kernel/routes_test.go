@@ -18,7 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// pod is the namespace of docs/development/cni-rules.md's route cases: eth0 with both defaults, net1 with none.
+// pod returns a namespace where eth0 has both default routes and net1 has none.
 func pod(t *testing.T) *kernel.Netns {
 	t.Helper()
 	n, wire := kerneltest.Netns(t), kerneltest.Netns(t)
@@ -46,7 +46,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// ip runs ip(8) in the namespace, to make what this package has no need to make.
+// ip runs ip(8) in the namespace.
 func ip(t *testing.T, n *kernel.Netns, args string) string {
 	t.Helper()
 	if _, err := exec.LookPath("ip"); err != nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-const fakePod = "net1" // what a link is called in a pod
+const fakePod = "net1" // link name in the pod
 
-// wantClash wants a ClashError about exactly that.
+// wantClash expects a specific ClashError.
 func wantClash(t *testing.T, err error, want kernel.ClashError) {
 	t.Helper()
 	clash, ok := errors.AsType[*kernel.ClashError](err)
@@ -24,7 +24,7 @@ func wantClash(t *testing.T, err error, want kernel.ClashError) {
 	}
 }
 
-// clashes tries to move a link to where its name is taken, and wants it to be what it was.
+// clashes checks that a move to a taken name fails and changes nothing.
 func clashes(t *testing.T, b bench, pod kernel.Namespace, want kernel.ClashError, move func(kernel.Namespace, int, kernel.Namespace, string) (kernel.Link, error)) {
 	t.Helper()
 	l := b.subject(t)
@@ -193,8 +193,8 @@ func moveRules() []rule {
 			b.addAddr(t, host, l.Name, "10.9.0.1/24")
 			b.addAddr(t, host, l.Name, "fd09::1/64")
 			must(t, b.SetUp(host, l.Index, false))
-			if is := find(t, b, host, l.Index); len(is.Addrs) != 1 || is.Addrs[0].String() != "10.9.0.1/24" {
-				t.Errorf("it has %v", is.Addrs)
+			if got := find(t, b, host, l.Index); len(got.Addrs) != 1 || got.Addrs[0].String() != "10.9.0.1/24" {
+				t.Errorf("it has %v", got.Addrs)
 			}
 		}},
 	}

@@ -18,18 +18,19 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// rule is what the kernel does, and the fake does as well. It runs on the fake always; where else
-// it runs is said by on.
+// rule is a kernel behaviour that the fake must share. on selects the real environments to check it
+// in.
 type rule struct {
 	name string
 	on   place
-	// injected says why no kernel at hand shows it: the rule runs on the fake alone.
+	// injected explains why the rule can run only on the fake.
 	injected string
-	wire     bool // it is about frames on the wire, of which the fake has none
+	wire     bool // needs real frames, so it skips the fake
 	vfs      int  // how many VFs the first PF has at the start; the second has as many if twoPFs
 	twoPFs   bool
 	run      func(on trial)
@@ -45,9 +46,9 @@ type place int
 
 const (
 	_       place = iota
-	links         // an ordinary link will do: on the kernel that the tests run on, and on VFs
-	virtual       // it is about virtual links: on the kernel that the tests run on
-	vfs           // on VFs in the machine
+	links         // any link: runs on the local kernel and on VFs
+	virtual       // needs virtual links: runs on the local kernel
+	vfs           // needs the lab VM's VFs
 )
 
 // machine is what the fake and the real one have in common.
@@ -77,12 +78,12 @@ var (
 	_ machine = (*kerneltest.Machine)(nil)
 )
 
-// bench is a machine and what others do to it.
+// bench is a machine plus ways to change it externally.
 type bench interface {
 	machine
-	// subject is a link in the host's namespace, down, that the rule is about.
+	// subject returns the host link under test, which is down.
 	subject(t *testing.T) kernel.Link
-	// other is a link that somebody else has. An index of 0 is any.
+	// other creates an unrelated link. Index 0 picks any.
 	other(t *testing.T, ns kernel.Namespace, name string, index int) kernel.Link
 	namespace(t *testing.T) kernel.Namespace
 	destroy(t *testing.T, ns kernel.Namespace)
@@ -92,7 +93,7 @@ type bench interface {
 	pf(i int) kernel.PCIAddr
 	bind(t *testing.T, addr kernel.PCIAddr, driver string)
 	unbind(t *testing.T, addr kernel.PCIAddr)
-	// late makes VFs without links; what it gives makes the links come.
+	// late creates VFs whose links appear when the result is called.
 	late(t *testing.T, pf kernel.PCIAddr, n int) (appear func())
 	// settle waits until no new link is to be expected.
 	settle(t *testing.T)
@@ -138,22 +139,11 @@ func TestRules(t *testing.T) {
 
 var host kernel.Namespace
 
-// eventually waits for what a kernel does in its own time.
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	const limit, pause = 20 * time.Second, 10 * time.Millisecond
-	for deadline := time.Now().Add(limit); !f(); <-time.After(pause) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %s", what, limit)
-		}
-	}
-}
-
 // linkOf waits for a function's link.
 func linkOf(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) kernel.Link {
 	t.Helper()
 	var l kernel.Link
-	eventually(t, "the link of "+string(addr), func() (ok bool) {
+	eventually.True(t, "the link of "+string(addr), func() (ok bool) {
 		var err error
 		l, err = b.LinkOf(ns, addr)
 		return err == nil
@@ -164,7 +154,7 @@ func linkOf(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) ker
 // gone waits until a function has no link in a namespace.
 func gone(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) {
 	t.Helper()
-	eventually(t, "end of the link of "+string(addr), func() bool {
+	eventually.True(t, "end of the link of "+string(addr), func() bool {
 		_, err := b.LinkOf(ns, addr)
 		return err != nil
 	})
@@ -196,17 +186,16 @@ func find(t *testing.T, b bench, ns kernel.Namespace, index int) kernel.Link {
 	return l
 }
 
-// alike compares links, but for what changes by itself: the carrier, and addresses that the kernel
-// gives to a link that is up.
-func alike(t *testing.T, what string, is, want kernel.Link) {
+// alike compares links, ignoring carrier and kernel-assigned addresses.
+func alike(t *testing.T, what string, got, want kernel.Link) {
 	t.Helper()
 	isOwn := func(p netip.Prefix) bool { return p.Addr().IsLinkLocalUnicast() }
-	is.Addrs, want.Addrs = slices.DeleteFunc(is.Addrs, isOwn), slices.DeleteFunc(want.Addrs, isOwn)
+	got.Addrs, want.Addrs = slices.DeleteFunc(got.Addrs, isOwn), slices.DeleteFunc(want.Addrs, isOwn)
 	options := cmp.Options{
 		cmpopts.IgnoreFields(kernel.Link{}, "Running"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{}),
 	}
-	if diff := cmp.Diff(want, is, options); diff != "" {
-		t.Errorf("%s: is not what it was (-want +is):\n%s", what, diff)
+	if diff := cmp.Diff(want, got, options); diff != "" {
+		t.Errorf("%s changed (-want +got):\n%s", what, diff)
 	}
 }
 
@@ -227,5 +216,5 @@ func must1[T any](value T, err error) func(*testing.T) T {
 	}
 }
 
-// devName is what the kernel calls a link that comes home and cannot keep its name.
+// devName is the kernel's fallback name for a returning link.
 func devName(index int) string { return fmt.Sprintf("dev%d", index) }

@@ -14,30 +14,31 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// wantVF wants a VF to have a VLAN, a QoS, and (unless nil) what else is given.
+// wantVF checks a VF's VLAN, QoS and any other non-nil settings.
 func wantVF(t *testing.T, b bench, pf kernel.PCIAddr, want kernel.VF) {
 	t.Helper()
-	is, err := b.VF(pf, want.ID)
+	got, err := b.VF(pf, want.ID)
 	must(t, err)
 	all, err := b.VFs(pf)
 	must(t, err)
-	if diff := cmp.Diff(is, all[want.ID]); diff != "" {
-		t.Errorf("VF %d alone, and among all of the PF:\n%s", want.ID, diff)
+	if diff := cmp.Diff(got, all[want.ID]); diff != "" {
+		t.Errorf("VF and VFs disagree about VF %d:\n%s", want.ID, diff)
 	}
 	if want.MAC == nil {
-		is.MAC = nil
+		got.MAC = nil
 	}
 	if want.Trust == nil {
-		is.Trust = nil
+		got.Trust = nil
 	}
 	if want.Spoof == nil {
-		is.Spoof = nil
+		got.Spoof = nil
 	}
-	if diff := cmp.Diff(want, is); diff != "" {
+	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("VF %d (-want +is):\n%s", want.ID, diff)
 	}
 }
@@ -64,21 +65,21 @@ func numberRules() []rule {
 					t.Errorf("VF %d is %s", id, addr)
 				}
 				l := linkOf(t, b, host, addr)
-				is := must1(b.Function(addr))(t)
+				got := must1(b.Function(addr))(t)
 				want := kernel.Function{
 					Addr: addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10ca", Driver: "igbvf", PF: pf.Addr, VFID: id,
-					NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: is.IOMMUGroup, Netdevs: []string{l.Name},
+					NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{l.Name},
 				}
-				if diff := cmp.Diff(want, is); diff != "" || is.IOMMUGroup == "" {
+				if diff := cmp.Diff(want, got); diff != "" || got.IOMMUGroup == "" {
 					t.Errorf("%s", diff)
 				}
 			}
-			is := must1(b.Function(pf.Addr))(t)
+			got := must1(b.Function(pf.Addr))(t)
 			want := kernel.Function{
 				Addr: pf.Addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1, TotalVFs: 7, NumVFs: 4,
-				NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: is.IOMMUGroup, Netdevs: []string{linkOf(t, b, host, pf.Addr).Name},
+				NUMANode: -1, PCIeRoot: "pci0000:00", IOMMUGroup: got.IOMMUGroup, Netdevs: []string{linkOf(t, b, host, pf.Addr).Name},
 			}
-			if diff := cmp.Diff(want, is); diff != "" {
+			if diff := cmp.Diff(want, got); diff != "" {
 				t.Error(diff)
 			}
 		}},
@@ -201,13 +202,13 @@ func vfRules() []rule {
 			must(t, b.SetUp(host, l.Index, true))
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: fixed})
-			if is := find(t, b, host, l.Index); is.MAC.String() != l.MAC.String() {
-				t.Errorf("it has %s at once", is.MAC)
+			if got := find(t, b, host, l.Index); got.MAC.String() != l.MAC.String() {
+				t.Errorf("it has %s at once", got.MAC)
 			}
 			must(t, b.SetUp(host, l.Index, false))
 			must(t, b.SetUp(host, l.Index, true))
-			if is := find(t, b, host, l.Index); is.MAC.String() != fixed.String() {
-				t.Errorf("it has %s", is.MAC)
+			if got := find(t, b, host, l.Index); got.MAC.String() != fixed.String() {
+				t.Errorf("it has %s", got.MAC)
 			}
 		}},
 		{name: "the own address that the PF sets is taken when the driver is bound again, and when it comes up", on: vfs, vfs: 2, run: func(on trial) {
@@ -218,8 +219,8 @@ func vfRules() []rule {
 			b.bind(t, l.PCI, "igbvf")
 			l = linkOf(t, b, host, l.PCI)
 			must(t, b.SetUp(host, l.Index, true))
-			if is := find(t, b, host, l.Index); is.MAC.String() != fixed.String() {
-				t.Errorf("it has %s", is.MAC)
+			if got := find(t, b, host, l.Index); got.MAC.String() != fixed.String() {
+				t.Errorf("it has %s", got.MAC)
 			}
 		}},
 		{name: "a VF's own address is refused when its PF fixed one, until the PF takes that back", on: vfs, vfs: 2, run: func(on trial) {
@@ -229,17 +230,17 @@ func vfRules() []rule {
 			must(t, b.SetUp(host, l.Index, true))
 			want := kernel.StateOf(find(t, b, host, l.Index))
 			want.MAC, want.MTU = mine, 1400
-			is, err := b.Restore(host, l.Index, want)
+			got, err := b.Restore(host, l.Index, want)
 			if !errors.Is(err, syscall.EADDRNOTAVAIL) {
 				t.Errorf("error is %v", err)
 			}
-			if is.MAC.String() != fixed.String() || is.MTU != 1400 || !is.Up {
-				t.Errorf("it is %+v", is)
+			if got.MAC.String() != fixed.String() || got.MTU != 1400 || !got.Up {
+				t.Errorf("it is %+v", got)
 			}
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: mac("00:00:00:00:00:00")}))
-			is, err = b.Restore(host, l.Index, want)
-			if err != nil || is.MAC.String() != mine.String() {
-				t.Errorf("it is %+v, %v", is, err)
+			got, err = b.Restore(host, l.Index, want)
+			if err != nil || got.MAC.String() != mine.String() {
+				t.Errorf("it is %+v, %v", got, err)
 			}
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: mine})
 		}},
@@ -249,9 +250,9 @@ func vfRules() []rule {
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed, Trust: new(true)}))
 			want := kernel.StateOf(find(t, b, host, l.Index))
 			want.MAC, want.Up = mine, true
-			is, err := b.Restore(host, l.Index, want)
-			if err != nil || is.MAC.String() != mine.String() {
-				t.Errorf("it is %+v, %v", is, err)
+			got, err := b.Restore(host, l.Index, want)
+			if err != nil || got.MAC.String() != mine.String() {
+				t.Errorf("it is %+v, %v", got, err)
 			}
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: mine})
 		}},
@@ -383,13 +384,13 @@ func driverRules() []rule {
 		}},
 		{name: "changes are told: at the start, of links, of numbers of VFs", on: vfs, run: func(on trial) {
 			t, b := on.t, on.bench
-			var told atomic.Int64
+			var fromUevent atomic.Int64
 			next := func(what string, change func()) {
-				before := told.Load()
+				before := fromUevent.Load()
 				change()
-				eventually(t, "to be told of "+what, func() bool { return told.Load() > before })
+				eventually.True(t, "to be told of "+what, func() bool { return fromUevent.Load() > before })
 			}
-			watch(t, b, &told, func() {
+			watch(t, b, &fromUevent, func() {
 				pf := linkOf(t, b, host, b.pf(0))
 				next("a link that goes down", func() { must(t, b.SetUp(host, pf.Index, false)) })
 				next("a link that comes up", func() { must(t, b.SetUp(host, pf.Index, true)) })
@@ -402,12 +403,12 @@ func driverRules() []rule {
 		}},
 		{name: "changes are told: of ordinary links", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
-			var told atomic.Int64
+			var fromUevent atomic.Int64
 			l := b.subject(t)
-			watch(t, b, &told, func() {
-				before := told.Load()
+			watch(t, b, &fromUevent, func() {
+				before := fromUevent.Load()
 				must(t, b.SetUp(host, l.Index, true))
-				eventually(t, "to be told", func() bool { return told.Load() > before })
+				eventually.True(t, "to be told", func() bool { return fromUevent.Load() > before })
 			})
 		}},
 		{name: "functions that cannot be read are named, the others are listed", injected: "no sysfs at hand refuses to be read", vfs: 2, run: func(on trial) {
@@ -421,13 +422,13 @@ func driverRules() []rule {
 	}
 }
 
-// watch runs f while the machine is watched, and wants the watching to end with it.
-func watch(t *testing.T, b bench, told *atomic.Int64, f func()) {
+// watch runs f during a Watch and checks that Watch stops cleanly.
+func watch(t *testing.T, b bench, fromUevent *atomic.Int64, f func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- b.Watch(ctx, func() { told.Add(1) }) }()
-	eventually(t, "to be told at the start", func() bool { return told.Load() > 0 })
+	go func() { done <- b.Watch(ctx, func() { fromUevent.Add(1) }) }()
+	eventually.True(t, "to be told at the start", func() bool { return fromUevent.Load() > 0 })
 	f()
 	cancel()
 	if err := <-done; err != nil {

@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SavedRoute is a default route of the main table as it once was, in a form that outlives the
-// process: links by name, and the attributes that a route to somewhere can have. Tunnels
-// (encapsulation) are not kept.
+// SavedRoute is a serializable default route of the main table. Links are stored by name.
+// Encapsulation is not saved.
 type SavedRoute struct {
 	Hops     []SavedHop `json:"hops"`
 	Metric   int        `json:"metric,omitempty"`
@@ -40,15 +39,15 @@ type SavedRoute struct {
 	Congestion string `json:"congestion,omitempty"`
 }
 
-// SavedHop is one way that a saved route left by.
+// SavedHop is a next hop of a SavedRoute.
 type SavedHop struct {
 	Link    string     `json:"link,omitempty"`
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	OnLink  bool       `json:"onLink,omitempty"`
-	Weight  int        `json:"weight,omitempty"` // as the kernel counts: one less than ip(8) does
+	Weight  int        `json:"weight,omitempty"` // the kernel's value, one less than ip(8) shows
 }
 
-// SaveDefaultRoutes lists the default routes that DefaultRoutes lists, to be put back later.
+// SaveDefaultRoutes returns DefaultRoutes in the form that RestoreDefaultRoutes takes.
 func (n *Netns) SaveDefaultRoutes(family Family) ([]SavedRoute, error) {
 	own, _, err := n.defaults(family)
 	if err != nil {
@@ -79,15 +78,15 @@ func (r Route) save() SavedRoute {
 	return s
 }
 
-// Through reports whether the route left by a link.
+// Through reports whether the route has a hop through the link.
 func (s *SavedRoute) Through(link string) bool {
 	return slices.ContainsFunc(s.Hops, func(h SavedHop) bool { return h.Link == link })
 }
 
-// RestoreDefaultRoutes makes saved default routes of a family be there again, and has those
-// through the link instead go, which had taken their place. It comes to the same however often it
-// is done. Ways through instead, and through links that are gone, are passed over; any other
-// default route stays. The table is read back: errors.Is(err, ErrNotSet) when one is missing.
+// RestoreDefaultRoutes reinstates saved routes and removes the default routes through the link named
+// instead, which had replaced them. It is idempotent. Saved hops through that link or through missing
+// links are skipped, and other default routes stay. It returns ErrNotSet if a route is missing
+// afterwards.
 func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead string) error {
 	links, err := dump(n.handle.LinkList)
 	if err != nil {
@@ -106,10 +105,10 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 			want = append(want, s)
 		}
 	}
-	// What is to come is there before what is to go is not.
+	// Add before deleting, so that there is always a default route.
 	for _, s := range want {
 		if err := n.restoreDefault(family, s, index, instead); err != nil {
-			return fmt.Errorf("put back %s default route %+v: %w", family, s.Hops, err)
+			return fmt.Errorf("restore %s default route %+v: %w", family, s.Hops, err)
 		}
 	}
 	own, _, err := n.defaults(family)
@@ -117,7 +116,7 @@ func (n *Netns) RestoreDefaultRoutes(family Family, saved []SavedRoute, instead 
 		return err
 	}
 	for _, r := range own {
-		// ESRCH: gone meanwhile.
+		// ESRCH means that it is already gone.
 		if err := n.deleteThrough(r, instead); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("delete %v: %w", r, err)
 		}
@@ -149,14 +148,13 @@ func (r Route) onlyThrough(link string) bool {
 	return len(r.Hops) > 0 && !slices.ContainsFunc(r.Hops, func(h Hop) bool { return h.Link != link })
 }
 
-// same reports whether r is the saved route, as far as the kernel tells routes apart.
+// same compares the fields by which the kernel distinguishes routes.
 func (s SavedRoute) same(r Route) bool {
 	return r.Metric == s.Metric && r.route.Tos == s.TOS && r.route.Type == s.Type &&
 		slices.EqualFunc(r.Hops, s.Hops, func(h Hop, s SavedHop) bool { return h == Hop{Link: s.Link, Gateway: s.Gateway} })
 }
 
-// restoreDefault puts one route back. The route that took its place is replaced, so that there
-// is one at every moment.
+// restoreDefault restores one route, atomically replacing the route that displaced it.
 func (n *Netns) restoreDefault(family Family, s SavedRoute, index map[string]int, instead string) error {
 	own, _, err := n.defaults(family)
 	if err != nil || slices.ContainsFunc(own, s.same) {
@@ -181,7 +179,7 @@ func (n *Netns) restoreDefault(family Family, s SavedRoute, index map[string]int
 
 func (s SavedRoute) route(family Family, index map[string]int) *netlink.Route {
 	r := &netlink.Route{
-		Family: int(family), Dst: everything(family), Table: unix.RT_TABLE_MAIN,
+		Family: int(family), Dst: defaultPrefix(family), Table: unix.RT_TABLE_MAIN,
 		Priority: s.Metric, Protocol: netlink.RouteProtocol(s.Protocol), Scope: netlink.Scope(s.Scope), Type: s.Type, Tos: s.TOS, Realm: s.Realm,
 		MTU: s.MTU, MTULock: s.MTULock, AdvMSS: s.AdvMSS, Window: s.Window, Hoplimit: s.HopLimit, InitCwnd: s.InitCwnd,
 		InitRwnd: s.InitRwnd, RtoMin: s.RTOMin, RtoMinLock: s.RTOMinLock, QuickACK: s.QuickACK, Features: s.Features, Congctl: s.Congestion,

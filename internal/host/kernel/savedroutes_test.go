@@ -13,7 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// shown is what ip(8) says of the default routes, in the order of the text.
+// shown returns the sorted default routes as printed by ip(8).
 func shown(t *testing.T, n *kernel.Netns) string {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(ip(t, n, "-4 route show default")+ip(t, n, "-6 route show default")), "\n")
@@ -24,8 +24,8 @@ func shown(t *testing.T, n *kernel.Netns) string {
 	return strings.Join(lines, "\n")
 }
 
-// A default route that others took the place of comes back as it was, after a way through JSON,
-// in two steps, and beside what came meanwhile.
+// Displaced routes are restored exactly: after a JSON round trip, in two steps, and beside newer
+// routes.
 func TestRestoreDefaultRoutes(t *testing.T) {
 	const with4, with6 = "10.2.0.1", "fd02::1"
 	for name, before := range map[string][]string{
@@ -64,7 +64,7 @@ func TestRestoreDefaultRoutes(t *testing.T) {
 			must(t, n.SetDefaultRoute("net1", netip.MustParseAddr(with4)))
 			must(t, n.SetDefaultRoute("net1", netip.MustParseAddr(with6)))
 			if got := shown(t, n); got == want {
-				t.Fatalf("nothing took the place of %s", got)
+				t.Fatalf("route was not displaced: %s", got)
 			}
 			for range 2 {
 				for family, raw := range saved {
@@ -80,7 +80,7 @@ func TestRestoreDefaultRoutes(t *testing.T) {
 	}
 }
 
-// What is not through the link that goes stays; what went through a link that is gone does not come.
+// Unrelated routes stay, and routes through deleted links are not restored.
 func TestRestoreDefaultRoutesLeavesOthers(t *testing.T) {
 	n := pod(t)
 	ip(t, n, "route append default via 10.1.0.8 dev eth0 metric 50")

@@ -13,8 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// TestStack: a port names its bridge, and a link what stands on it; the two ends of a veth stand on
-// nothing, and neither does an end whose other one is elsewhere.
+// Bridges and upper links are detected. A veth peer is neither.
 func TestStack(t *testing.T) {
 	n, other := kerneltest.Netns(t), kerneltest.Netns(t)
 	must(t, n.AddVeth("base", other, "far"))

@@ -24,15 +24,14 @@ const devices = "bus/pci/devices"
 // networkClass is the upper byte of the class of PCI network controllers.
 const networkClass = 0x02
 
-// Functions lists the network-class PCI functions by address. The error joins what single
-// functions could not tell; the list is good all the same.
+// Functions lists PCI network functions by address. The list is usable even with an error, which names
+// the functions that could not be read completely.
 func (m *Machine) Functions() ([]Function, error) {
 	names, err := m.list(devices)
 	if err != nil {
 		return nil, fmt.Errorf("list PCI functions: %w", err)
 	}
-	// Each reader has its own part: a machine has hundreds of functions, and nearly all the time
-	// goes into the kernel's answers.
+	// Read in parallel: a host can have hundreds of functions, and system calls dominate.
 	const most = 4
 	readers := min(most, runtime.GOMAXPROCS(0), max(1, len(names)))
 	found := make([]Function, len(names))
@@ -56,7 +55,7 @@ func (m *Machine) Functions() ([]Function, error) {
 	var all []Function
 	for i, f := range found {
 		if errors.Is(errs[i], fs.ErrNotExist) {
-			errs[i] = nil // it went meanwhile
+			errs[i] = nil // removed during the scan
 		} else if f.Class>>16 == networkClass {
 			all = append(all, f)
 		}
@@ -65,7 +64,7 @@ func (m *Machine) Functions() ([]Function, error) {
 	return all, errors.Join(errs...)
 }
 
-// Function reads one PCI function; fs.ErrNotExist: there is none.
+// Function reads one PCI function, or returns fs.ErrNotExist.
 func (m *Machine) Function(addr PCIAddr) (Function, error) {
 	if _, err := ParsePCIAddr(string(addr)); err != nil {
 		return Function{}, err
@@ -75,13 +74,13 @@ func (m *Machine) Function(addr PCIAddr) (Function, error) {
 	return open.function(addr, m.vfs)
 }
 
-// vfList is a PF's VFs by address.
+// vfList maps a PF's VF addresses to their numbers.
 type vfList map[PCIAddr]int
 
 // vfNumbers reads each PF's list once.
 type vfNumbers struct {
 	m  *Machine
-	mu sync.Mutex // held while a list is read: the others wait for it, instead of reading it too
+	mu sync.Mutex // held while reading, so that other readers wait for the result
 	of map[PCIAddr]vfList
 }
 
@@ -99,8 +98,8 @@ func (n *vfNumbers) list(pf PCIAddr) (vfList, error) {
 	return list, err
 }
 
-// function reads a function's folder. An error other than fs.ErrNotExist leaves what it is about
-// out, and gives the rest.
+// function reads a function's directory. On errors other than fs.ErrNotExist it returns the fields
+// that were readable.
 func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (Function, error) {
 	f := Function{Addr: addr, VFID: -1, NUMANode: -1}
 	dir, where, err := o.open(addr)
@@ -109,17 +108,17 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 	}
 	defer dir.close()
 	r := reader{dir: dir, addr: addr}
-	told := !o.untold && r.uevent(&f)
-	o.untold = !told
-	if !told {
+	fromUevent := !o.noUevent && r.uevent(&f)
+	o.noUevent = !fromUevent
+	if !fromUevent {
 		if f.Class, err = r.class(); err != nil {
 			return f, err
 		}
 	}
 	if f.Class>>16 != networkClass {
-		return f, nil // nobody asks what else it is
+		return f, nil // only network functions need details
 	}
-	if !told {
+	if !fromUevent {
 		f.Vendor, f.Device = r.text("vendor"), r.text("device")
 	}
 	if f.Driver == "" {
@@ -144,25 +143,24 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 	}
 	f.Netdevs = r.netdevs()
 	if err := errors.Join(r.errs...); err != nil {
-		// The function itself may have gone while it was read; then that is all there is to say.
+		// If the function was removed during the read, report only that.
 		if _, gone := r.class(); gone != nil {
 			return f, gone
 		}
-		return f, fmt.Errorf("read PCI function %s: %s", addr, err) //nolint:errorlint // no part's fs.ErrNotExist is the function's
+		return f, fmt.Errorf("read PCI function %s: %s", addr, err) //nolint:errorlint // a missing attribute must not look like a missing function
 	}
 	return f, nil
 }
 
-// opener opens functions' folders. It keeps the folder of the links to them, and the one that the
-// last function was in: a PF and its VFs are below the same port.
+// opener opens function directories. It caches bus/pci/devices and the last parent directory, which a
+// PF shares with its VFs.
 type opener struct {
 	m      *Machine
-	links  *folder
+	links  *sysDir
 	in     string
-	parent *folder
-	// untold: the last function had no uevent to tell what it is, as in a sysfs that somebody made,
-	// where the next will have none either.
-	untold bool
+	parent *sysDir
+	// noUevent is set once a function lacks a usable uevent file, as in a synthetic sysfs.
+	noUevent bool
 }
 
 func (o *opener) close() {
@@ -170,20 +168,20 @@ func (o *opener) close() {
 	o.parent.close()
 }
 
-// open opens a function's folder, and tells where the link to it leads; "" if a folder is in the
-// link's place, as in a sysfs that somebody made.
-func (o *opener) open(addr PCIAddr) (*folder, string, error) {
+// open returns a function's directory and its symlink target, which is "" if a synthetic sysfs has a
+// plain directory there.
+func (o *opener) open(addr PCIAddr) (*sysDir, string, error) {
 	var err error
 	if o.links == nil {
-		if o.links, err = o.m.folder(devices); err != nil {
+		if o.links, err = o.m.openDir(devices); err != nil {
 			return nil, "", err
 		}
 	}
-	// What is no plain link to a folder is for the root to judge.
+	// Leave anything but a relative symlink to os.Root, which prevents escapes.
 	link := path.Join(devices, string(addr))
 	where, err := o.links.readlink(string(addr))
 	if errors.Is(err, unix.EINVAL) || path.IsAbs(where) {
-		dir, err := o.m.folder(link)
+		dir, err := o.m.openDir(link)
 		return dir, "", err
 	}
 	if err != nil {
@@ -193,26 +191,25 @@ func (o *opener) open(addr PCIAddr) (*folder, string, error) {
 	if above != o.in || o.parent == nil {
 		o.parent.close()
 		o.in = above
-		if o.parent, err = o.m.folder(path.Join(devices, above)); err != nil {
+		if o.parent, err = o.m.openDir(path.Join(devices, above)); err != nil {
 			return nil, "", err
 		}
 	}
-	dir, err := o.parent.folder(base)
+	dir, err := o.parent.openDir(base)
 	if errors.Is(err, errLink) || errors.Is(err, unix.ENOTDIR) {
-		dir, err = o.m.folder(link)
+		dir, err = o.m.openDir(link)
 	}
 	return dir, where, err
 }
 
-// reader reads attributes that a function need not have, and keeps what went wrong.
+// reader reads optional attributes and collects errors.
 type reader struct {
-	dir  *folder
+	dir  *sysDir
 	addr PCIAddr
 	errs []error
 }
 
-// uevent takes a function's class, IDs and driver from what the kernel tells of all that at once, if
-// it does.
+// uevent gets class, IDs and driver with a single read, if possible.
 func (r *reader) uevent(f *Function) bool {
 	text, err := r.dir.read("uevent")
 	if err != nil {
@@ -221,8 +218,7 @@ func (r *reader) uevent(f *Function) bool {
 	return parseUevent(text, f)
 }
 
-// parseUevent writes nothing unless it knows class and IDs. The numbers are those of the attributes,
-// written otherwise: without 0x and the leading zeros.
+// parseUevent modifies f only if class and IDs are valid. uevent numbers have no 0x prefix.
 func parseUevent(text string, f *Function) bool {
 	var class uint64
 	var driver, vendor, device string
@@ -297,7 +293,7 @@ func parseNumber(s string) (int64, error) {
 
 // vfs finds the numbers of a PF's VFs.
 func (m *Machine) vfs(pf PCIAddr) (vfList, error) {
-	dir, err := m.folder(path.Join(devices, string(pf)))
+	dir, err := m.openDir(path.Join(devices, string(pf)))
 	if err != nil {
 		return nil, err
 	}
@@ -331,11 +327,11 @@ func parseVirtfn(name string) (int, bool) {
 	return int(id), err == nil
 }
 
-// netdevs gives the uplink first.
+// netdevs returns link names, the uplink first.
 func (r *reader) netdevs() []string {
-	dir, err := r.dir.folder("net")
+	dir, err := r.dir.openDir("net")
 	if err != nil {
-		r.fail(err) // fs.ErrNotExist: no driver, or one that makes no link
+		r.fail(err) // fs.ErrNotExist: unbound, or the driver has no link
 		return nil
 	}
 	defer dir.close()
@@ -347,7 +343,7 @@ func (r *reader) netdevs() []string {
 	slices.Sort(names)
 	port := map[string]int{}
 	for _, name := range names {
-		// EOPNOTSUPP: a driver that knows no ports has no representors.
+		// A driver without port names (EOPNOTSUPP) has no representors.
 		if s, err := dir.read(path.Join(name, "phys_port_name")); err == nil {
 			port[name] = rank(s)
 		}
@@ -356,8 +352,7 @@ func (r *reader) netdevs() []string {
 	return names
 }
 
-// rank orders links by what the driver calls their port: "p0" is an uplink, "pf0vf1" or "c1pf0" a
-// representor.
+// rank sorts uplinks ("p0") before representors ("pf0vf1", "c1pf0").
 func rank(port string) int {
 	digits, ok := strings.CutPrefix(port, "p")
 	if port == "" || ok && digits != "" && strings.Trim(digits, "0123456789") == "" {
@@ -367,7 +362,7 @@ func rank(port string) int {
 }
 
 func (m *Machine) list(dir string) ([]string, error) {
-	open, err := m.folder(dir)
+	open, err := m.openDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -377,8 +372,8 @@ func (m *Machine) list(dir string) ([]string, error) {
 	return names, err
 }
 
-// one opens one function's folder for as long as f takes.
-func (m *Machine) one(addr PCIAddr, f func(r *reader) error) error {
+// withFunction opens a function's directory for the duration of f.
+func (m *Machine) withFunction(addr PCIAddr, f func(r *reader) error) error {
 	open := opener{m: m}
 	defer open.close()
 	dir, _, err := open.open(addr)
@@ -391,21 +386,20 @@ func (m *Machine) one(addr PCIAddr, f func(r *reader) error) error {
 
 // netdevs lists the names of a function's links, the uplink first.
 func (m *Machine) netdevs(addr PCIAddr) (names []string, err error) {
-	err = m.one(addr, func(r *reader) error {
+	err = m.withFunction(addr, func(r *reader) error {
 		names = r.netdevs()
 		return errors.Join(r.errs...)
 	})
 	return names, err
 }
 
-// SetNumVFs makes n VFs of a PF, or ends them. The kernel answers fs.ErrNotExist when it is no PF
-// or has no driver, ERANGE when n is more than it can have, EBUSY when it has another number
-// that is not 0: those must be ended first.
+// SetNumVFs sets a PF's VF count. It returns fs.ErrNotExist if the function is not a bound PF, ERANGE
+// above the maximum, and EBUSY when changing between two non-zero counts.
 func (m *Machine) SetNumVFs(pf PCIAddr, n int) error {
 	if _, err := ParsePCIAddr(string(pf)); err != nil {
 		return err
 	}
-	// Not created: sysfs has no place for new files, and a typing error must not look like a success.
+	// No O_CREATE: a wrong path must not look like success.
 	file, err := m.sysfs.OpenFile(path.Join(devices, string(pf), "sriov_numvfs"), os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
@@ -414,10 +408,10 @@ func (m *Machine) SetNumVFs(pf PCIAddr, n int) error {
 	if err := errors.Join(err, file.Close()); err != nil {
 		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
 	}
-	err = m.one(pf, func(r *reader) error {
-		is, err := r.parsed("sriov_numvfs", 0)
-		if err == nil && int(is) != n {
-			err = fmt.Errorf("it has %d", is)
+	err = m.withFunction(pf, func(r *reader) error {
+		got, err := r.parsed("sriov_numvfs", 0)
+		if err == nil && int(got) != n {
+			err = fmt.Errorf("the count is %d after the write", got)
 		}
 		return err
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// tree makes a sysfs: files by path and text, links by path and "-> target".
+// tree builds a sysfs from file contents and "-> target" symlinks.
 func tree(t *testing.T, files map[string]string) *kernel.Machine {
 	t.Helper()
 	dir := t.TempDir()
@@ -155,7 +155,7 @@ func TestFunctions(t *testing.T) {
 		},
 		"a name that is no address": {
 			change:  func(files map[string]string) { files[listed+"nonsense/class"] = "0x020000\n" },
-			wantErr: `"nonsense" is no PCI address`,
+			wantErr: `"nonsense" is not a PCI address`,
 		},
 		"links that lead out": {
 			change: func(files map[string]string) {
@@ -163,7 +163,7 @@ func TestFunctions(t *testing.T) {
 				files[root+"0000:03:00.3/class"] = "-> /etc/passwd"
 			},
 			want:    func(all []kernel.Function) []kernel.Function { return all[:2] },
-			wantErr: "class: is a link, and must be none",
+			wantErr: "class: unexpected symbolic link",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -188,8 +188,8 @@ func TestFunctions(t *testing.T) {
 func TestFunction(t *testing.T) {
 	m := tree(t, card())
 	for _, want := range cardFunctions() {
-		if is, err := m.Function(want.Addr); err != nil || cmp.Diff(want, is) != "" {
-			t.Errorf("%s: %v\n%s", want.Addr, err, cmp.Diff(want, is))
+		if got, err := m.Function(want.Addr); err != nil || cmp.Diff(want, got) != "" {
+			t.Errorf("%s: %v\n%s", want.Addr, err, cmp.Diff(want, got))
 		}
 	}
 	if _, err := m.Function("0000:03:00.7"); !errors.Is(err, fs.ErrNotExist) {

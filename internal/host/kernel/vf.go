@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// VF reads what a PF keeps of one of its VFs, through the PF's link in the host's namespace.
-// ErrNoLink: the PF has no link there; fs.ErrNotExist: there is no such PF, or no such VF.
+// VF reads a VF's settings from its PF. It returns ErrNoLink if the PF has no link on the host, and
+// fs.ErrNotExist if the PF or VF does not exist.
 func (m *Machine) VF(pf PCIAddr, vf int) (VF, error) {
 	var state VF
 	err := m.uplink(pf, func(n *Netns, l netlink.Link) (err error) {
@@ -30,7 +30,7 @@ func (m *Machine) VF(pf PCIAddr, vf int) (VF, error) {
 	return state, nil
 }
 
-// VFs reads what a PF keeps of all its VFs, at once, by their numbers.
+// VFs reads the settings of all of a PF's VFs in one request, keyed by VF number.
 func (m *Machine) VFs(pf PCIAddr) (map[int]VF, error) {
 	all := map[int]VF{}
 	err := m.uplink(pf, func(n *Netns, l netlink.Link) error {
@@ -46,10 +46,9 @@ func (m *Machine) VFs(pf PCIAddr) (map[int]VF, error) {
 	return all, nil
 }
 
-// SetVF changes what a PF keeps of one of its VFs. Only what differs is written, but for the
-// address: what a PF shows is what it set or what the VF chose, so that reading does not tell
-// whether it is set. It takes effect when the VF comes up the next time. What was written is read
-// back.
+// SetVF changes a VF's settings on its PF and reads them back. Only differences are written, except
+// for the MAC: the PF does not reveal whether its value is administrative or chosen by the VF. A new
+// MAC takes effect when the VF next comes up.
 func (m *Machine) SetVF(pf PCIAddr, vf int, change VFChange) error {
 	err := change.Validate()
 	if err == nil {
@@ -61,12 +60,12 @@ func (m *Machine) SetVF(pf PCIAddr, vf int, change VFChange) error {
 	return nil
 }
 
-// renames bounds how often a PF's link is looked for again because it was renamed meanwhile.
+// renames limits retries when a PF's link is renamed during a lookup.
 const renames = 3
 
-// uplink finds a PF's link by what it is, whatever it is called now.
+// uplink calls f with the PF's link, found by PCI address.
 func (m *Machine) uplink(pf PCIAddr, f func(*Netns, netlink.Link) error) error {
-	if err := m.one(pf, func(r *reader) error { _, err := r.class(); return err }); err != nil {
+	if err := m.withFunction(pf, func(r *reader) error { _, err := r.class(); return err }); err != nil {
 		return err
 	}
 	return inside(Namespace{}, func(n *Netns) error {
@@ -90,7 +89,6 @@ func (m *Machine) uplink(pf PCIAddr, f func(*Netns, netlink.Link) error) error {
 	})
 }
 
-// vf asks a PF's driver for one VF.
 func (n *Netns) vf(l netlink.Link, id int) (VF, error) {
 	vfs, err := n.vfs(l)
 	if err != nil {
@@ -102,7 +100,6 @@ func (n *Netns) vf(l netlink.Link, id int) (VF, error) {
 	return VF{}, fs.ErrNotExist
 }
 
-// vfs asks a PF's driver for all VFs.
 func (n *Netns) vfs(l netlink.Link) (all []VF, err error) {
 	request, err := n.request(unix.RTM_GETLINK, unix.NLM_F_ACK, l.Attrs().Index)
 	if err != nil {
@@ -127,8 +124,7 @@ func (n *Netns) vfs(l netlink.Link) (all []VF, err error) {
 	return all, nil
 }
 
-// parseVFs reads the VFs in a link's attributes. The library's reading takes "the driver does not
-// know" (all bits) for true.
+// parseVFs decodes IFLA_VFINFO_LIST. The netlink library misreads "unknown" (all bits set) as true.
 func parseVFs(attrs []byte) ([]VF, error) {
 	var all []VF
 	err := eachAttr(attrs, func(kind uint16, list []byte) error {
@@ -138,7 +134,7 @@ func parseVFs(attrs []byte) ([]VF, error) {
 		return eachAttr(list, func(_ uint16, info []byte) error {
 			vf := VF{ID: len(all)}
 			err := eachAttr(info, func(kind uint16, data []byte) error {
-				vf.take(kind, data)
+				vf.decode(kind, data)
 				return nil
 			})
 			all = append(all, vf)
@@ -151,12 +147,11 @@ func parseVFs(attrs []byte) ([]VF, error) {
 	return all, nil
 }
 
-var errAttr = errors.New("attribute is cut off")
+var errAttr = errors.New("truncated netlink attribute")
 
-// eachAttr calls f with each netlink attribute: a length with its header, a type, the value, and
-// what fills it up to a multiple of four. The library's reader trusts the lengths.
+// eachAttr calls f for each netlink attribute. Unlike the library's parser, it validates lengths.
 func eachAttr(data []byte, f func(kind uint16, value []byte) error) error {
-	const header, align, typeMask = 4, 4, 0x3fff // what else the kernel says with the type
+	const header, align, typeMask = 4, 4, 0x3fff // the top two type bits are flags
 	for len(data) >= header {
 		size := int(binary.NativeEndian.Uint16(data))
 		if size < header || size > len(data) {
@@ -170,8 +165,8 @@ func eachAttr(data []byte, f func(kind uint16, value []byte) error) error {
 	return nil
 }
 
-// take takes over one attribute of a VF. Each starts with the VF's number.
-func (v *VF) take(kind uint16, data []byte) {
+// decode applies one VF attribute. Each starts with the VF number.
+func (v *VF) decode(kind uint16, data []byte) {
 	const macAt, macLen = 4, 6
 	word := func(i int) uint32 { return binary.NativeEndian.Uint32(data[4*i:]) }
 	flag := func() *bool {
@@ -193,27 +188,27 @@ func (v *VF) take(kind uint16, data []byte) {
 }
 
 func (n *Netns) setVF(l netlink.Link, id int, change VFChange) error {
-	is, err := n.vf(l, id)
+	got, err := n.vf(l, id)
 	if err != nil {
 		return err
 	}
-	want := change.of(is)
+	want := change.applyTo(got)
 	if change.MAC != nil {
 		if err := n.handle.LinkSetVfHardwareAddr(l, id, change.MAC); err != nil {
 			return fmt.Errorf("address %s: %w", change.MAC, err)
 		}
 	}
-	if want.VLAN != is.VLAN || want.QoS != is.QoS {
+	if want.VLAN != got.VLAN || want.QoS != got.QoS {
 		if err := n.handle.LinkSetVfVlanQos(l, id, want.VLAN, want.QoS); err != nil {
 			return fmt.Errorf("VLAN %d, QoS %d: %w", want.VLAN, want.QoS, err)
 		}
 	}
-	if differ(is.Spoof, change.Spoof) {
+	if differ(got.Spoof, change.Spoof) {
 		if err := n.handle.LinkSetVfSpoofchk(l, id, *change.Spoof); err != nil {
 			return fmt.Errorf("spoof check %t: %w", *change.Spoof, err)
 		}
 	}
-	if differ(is.Trust, change.Trust) {
+	if differ(got.Trust, change.Trust) {
 		if err := n.handle.LinkSetVfTrust(l, id, *change.Trust); err != nil {
 			return fmt.Errorf("trust %t: %w", *change.Trust, err)
 		}
@@ -221,40 +216,39 @@ func (n *Netns) setVF(l netlink.Link, id int, change VFChange) error {
 	return n.verifyVF(l, id, want, change)
 }
 
-// verifyVF reads back.
+// verifyVF detects drivers that accept a change without applying it.
 func (n *Netns) verifyVF(l netlink.Link, id int, want VF, change VFChange) error {
-	is, err := n.vf(l, id)
+	got, err := n.vf(l, id)
 	switch {
 	case err != nil:
 		return fmt.Errorf("read back: %w", err)
-	case is.VLAN != want.VLAN || is.QoS != want.QoS:
-		return fmt.Errorf("VLAN %d, QoS %d was accepted, and it has VLAN %d, QoS %d", want.VLAN, want.QoS, is.VLAN, is.QoS)
-	case fixes(change.MAC) && is.MAC.String() != change.MAC.String():
-		return fmt.Errorf("address %s was accepted, and it has %s", change.MAC, is.MAC)
-	case is.Spoof != nil && differ(is.Spoof, change.Spoof):
-		return fmt.Errorf("spoof check %t was accepted, and it has %t", *change.Spoof, *is.Spoof)
-	case is.Trust != nil && differ(is.Trust, change.Trust):
-		return fmt.Errorf("trust %t was accepted, and it has %t", *change.Trust, *is.Trust)
+	case got.VLAN != want.VLAN || got.QoS != want.QoS:
+		return fmt.Errorf("driver accepted VLAN %d, QoS %d but reports VLAN %d, QoS %d", want.VLAN, want.QoS, got.VLAN, got.QoS)
+	case nonZeroMAC(change.MAC) && got.MAC.String() != change.MAC.String():
+		return fmt.Errorf("driver accepted address %s but reports %s", change.MAC, got.MAC)
+	case got.Spoof != nil && differ(got.Spoof, change.Spoof):
+		return fmt.Errorf("driver accepted spoof check %t but reports %t", *change.Spoof, *got.Spoof)
+	case got.Trust != nil && differ(got.Trust, change.Trust):
+		return fmt.Errorf("driver accepted trust %t but reports %t", *change.Trust, *got.Trust)
 	}
 	return nil
 }
 
-// fixes tells whether a VF may have no other address then: all zero takes that back.
-func fixes(mac net.HardwareAddr) bool {
+func nonZeroMAC(mac net.HardwareAddr) bool {
 	return slices.ContainsFunc(mac, func(b byte) bool { return b != 0 })
 }
 
-func differ(is, want *bool) bool { return want != nil && (is == nil || *is != *want) }
+func differ(got, want *bool) bool { return want != nil && (got == nil || *got != *want) }
 
-// of gives the VLAN and QoS that a VF is to have.
-func (c VFChange) of(is VF) VF {
+// applyTo returns a VF with the changed VLAN and QoS.
+func (c VFChange) applyTo(got VF) VF {
 	if c.VLAN != nil {
-		if is.VLAN = *c.VLAN; is.VLAN == 0 {
-			is.QoS = 0
+		if got.VLAN = *c.VLAN; got.VLAN == 0 {
+			got.QoS = 0
 		}
 	}
 	if c.QoS != nil {
-		is.QoS = *c.QoS
+		got.QoS = *c.QoS
 	}
-	return is
+	return got
 }

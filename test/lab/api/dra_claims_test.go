@@ -16,11 +16,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 )
 
-// mixed has a device of another driver beside ours: parameters of the class, some of the claim for
-// all of its requests, and some for the other driver that are wrong in ours.
+// mixed is a claim for two drivers, with class and claim parameters, and foreign parameters that Weft
+// would reject.
 const mixed = `
 apiVersion: resource.k8s.io/v1
 kind: ResourceSlice
@@ -77,9 +78,8 @@ metadata: {name: looks}
 spec: {resourceClaims: [{name: r, resourceClaimName: looks}], containers: [{name: app, image: app}]}
 `
 
-// What the real allocator hands to the driver: results of two drivers (T-23), parameters of class and
-// claim (T-26), for all requests (T-24), alternatives of a request, administrators' access (T-36), and
-// parameters that are wrong (T-28).
+// Allocations from the real scheduler: two drivers, merged parameters, subrequests, adminAccess and
+// invalid parameters.
 func TestDRAClaims(t *testing.T) {
 	kube := draCluster(t)
 	n := startNode(t, kube, "worker-node-1")
@@ -109,10 +109,10 @@ func TestDRAClaims(t *testing.T) {
 	n.unprepare(claim)
 
 	typo, _ := bound(t, kube, ns, "typo")
-	if err := n.prepare(typo); err == nil || !strings.Contains(err.Error(), "vlann: is no parameter of this driver") {
-		t.Errorf("prepare with a parameter that there is none of: %v", err)
+	if err := n.prepare(typo); err == nil || !strings.Contains(err.Error(), "vlann: unknown parameter") {
+		t.Errorf("prepare with an unknown parameter: %v", err)
 	}
-	n.event(typo, "PrepareFailed", "vlann: is no parameter of this driver")
+	n.event(typo, "PrepareFailed", "vlann: unknown parameter")
 	looks, _ := bound(t, kube, ns, "looks")
 	if err := n.prepare(looks); err != nil {
 		t.Errorf("prepare for an administrator: %v", err)
@@ -132,8 +132,7 @@ func (n *draNode) deleteClass(name string) func(context.Context) error {
 	}
 }
 
-// wantMixed looks for the foreign entry, as it was, and ours, with the VLAN of the class and the name
-// of the claim.
+// wantMixed checks that the foreign entry is unchanged and that Weft's has the merged parameters.
 func wantMixed(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, foreign resourceapi.AllocatedDeviceStatus) {
 	t.Helper()
 	if len(claim.Status.Devices) != 2 {
@@ -151,9 +150,8 @@ func wantMixed(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, forei
 	}
 }
 
-// T-54: after a restart the agent has what it prepared, from its journal, or, where that is lost, from
-// the claims of the node's pods, by the rights that it has; a claim of which neither knows is left to
-// the kubelet (T-56). Each can be given back, and the host is as before.
+// With the shipped RBAC, a restarted agent recovers claims from its journal or their status, and
+// leaves unknown ones to the kubelet. All can be released.
 func TestDRARestart(t *testing.T) {
 	kube := draCluster(t)
 	n := startNode(t, kube, "worker-node-1")
@@ -202,7 +200,7 @@ spec: {resourceClaims: [{name: net, resourceClaimName: direct}], containers: [{n
 		}
 	}
 	if d := cmp.Diff(calls, n.host.Snapshot()); d != "" {
-		t.Errorf("preparing what is prepared (-before +after):\n%s", d)
+		t.Errorf("a repeated Prepare changed the host (-before +after):\n%s", d)
 	}
 	if err := n.prepare(never); err != nil {
 		t.Error(err)
@@ -223,7 +221,7 @@ func (n *draNode) holds(claims ...*resourceapi.ResourceClaim) {
 		want[string(c.UID)] = true
 	}
 	n.kubelet.WaitFor(draDriver)
-	eventually(n.t, "the claims of before", func() error {
+	eventually.NoError(n.t, "the claims of before", func() error {
 		answer, err := n.debug().Claims(n.t.Context(), "")
 		if err != nil {
 			return err

@@ -26,9 +26,8 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// between has the node's agent reach the API server through a server that calls first for each request
-// before it goes on; false: it does not, and the connection ends without an answer. conflicts counts
-// the API server's own answers of that kind.
+// between puts a proxy in front of the API server. It calls first for each request and drops the
+// connection on false. conflicts counts 409 responses.
 func (n *draNode) between(first func(*http.Request) bool) (conflicts *atomic.Int32) {
 	n.t.Helper()
 	cluster := lab.Cluster(n.t).Config()
@@ -67,15 +66,13 @@ func (n *draNode) between(first func(*http.Request) bool) (conflicts *atomic.Int
 	return conflicts
 }
 
-// ofStatus says that a request is to write the status of a claim.
+// ofStatus matches claim status writes.
 func ofStatus(r *http.Request) bool {
 	return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/resourceclaims/") && strings.HasSuffix(r.URL.Path, "/status")
 }
 
-// T-31: somebody else writes between the agent's read and its write: the API server's conflict is
-// answered by a second write, and both have what they wrote. Then no status can be written at all, as
-// when the server goes away in between: the kubelet has its answer, an event tells, and the status
-// follows once it can.
+// A write conflict is retried and keeps both writers' entries. During an outage Prepare succeeds,
+// emits an event and writes the status later.
 func TestDRAStatusFaults(t *testing.T) {
 	kube := draCluster(t)
 	n := newNode(t, kube, "worker-node-1")
@@ -141,8 +138,8 @@ func TestDRAStatusFaults(t *testing.T) {
 	n.unprepare(claim)
 }
 
-// T-58: a kubelet that starts deletes the slices of its node, and has them again. One that refuses the
-// driver is asked again, and the configuration says so meanwhile.
+// Slices are republished after a kubelet restart. A rejected registration is retried and shown in the
+// status.
 func TestDRAKubeletRestart(t *testing.T) {
 	kube := draCluster(t)
 	n := newNode(t, kube, "worker-node-1")
@@ -154,7 +151,7 @@ func TestDRAKubeletRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	lab.Apply(t, string(object))
-	inTime(t, "the configuration says that the kubelet refuses the driver", func() error { return n.says("NotRegistered", "after 2 attempts") })
+	inTime(t, "the configuration says that the kubelet rejected the driver", func() error { return n.says("NotRegistered", "after 2 attempts") })
 	n.kubelet.Refuse("")
 	n.configured()
 	all := []string{"0000-03-10-0", "0000-03-10-2", "0000-03-10-4", "0000-03-10-6"}
@@ -178,8 +175,7 @@ func TestDRAKubeletRestart(t *testing.T) {
 	n.offers(all...)
 }
 
-// says wants a condition of the node's configuration that is not True, with a reason and a part of its
-// message.
+// says expects a condition that is not True, with a reason and message fragment.
 func (n *draNode) says(reason, part string) error {
 	got, err := n.configs().Get(n.t.Context(), n.name, metav1.GetOptions{})
 	if err != nil {

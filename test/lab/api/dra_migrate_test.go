@@ -17,7 +17,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// oldSlice is what a driver publishes whose pools do not name their nodes.
+// oldSlice is a slice whose pool name has no node prefix.
 const oldSlice = `
 apiVersion: resource.k8s.io/v1
 kind: ResourceSlice
@@ -29,8 +29,7 @@ spec:
   devices: [{name: 0000-03-10-2, attributes: {pool: {string: trial}}}]
 `
 
-// A device that the Cilium Network Driver has prepared, in a pod when Weft takes its place, is taken
-// over from the claim: it is offered to nobody else, given back under its old name, and offered then.
+// A device that Cilium prepared is adopted, withheld, restored on release and then published.
 func TestDRAFromCilium(t *testing.T) {
 	kube := draCluster(t)
 	n := newNode(t, kube, "worker-node-1")
@@ -67,7 +66,7 @@ func TestDRAFromCilium(t *testing.T) {
 	n.offers("0000-03-10-0", "0000-03-10-2", "0000-03-10-4", "0000-03-10-6")
 }
 
-// asCilium does with a claim's one device what that driver does: VLAN, status, and the link in the pod.
+// asCilium imitates Cilium's Prepare: VLAN, status entry and link move.
 func (n *draNode) asCilium(claim *resourceapi.ResourceClaim) {
 	n.t.Helper()
 	if err := n.host.SetVF("0000:03:00.0", 1, kernel.VFChange{VLAN: new(1001)}); err != nil {

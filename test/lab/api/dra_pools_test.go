@@ -17,10 +17,11 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/device/devicetest"
 	"github.com/weftnet/weft/internal/dra/publish"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 )
 
-// dummyConfig has so many dummy links in one pool, and a pool without a filter, which is none.
+// dummyConfig has one pool of dummy links and one pool without a filter.
 func dummyConfig(count int) string {
 	return fmt.Sprintf(`{deviceManagerConfigs: {dummy: {enabled: true, count: %d}}, pools: [{name: trial, filter: {}}, {name: none}]}`, count)
 }
@@ -32,9 +33,8 @@ func dummies(count int) (names []string) {
 	return names
 }
 
-// T-11, I9: 129 and 300 devices of a pool are in as many slices as the API asks for, all of one generation
-// that only rises, and every one is allocated; a claim of 30 has its status in one write. T-57: the
-// configuration changes under claims that have devices, and goes.
+// Large pools are split into slices of one increasing generation and are fully allocatable. A
+// 30-device claim needs one status write. The configuration can change or be deleted meanwhile.
 func TestDRAManyDevices(t *testing.T) {
 	kube := draCluster(t)
 	n := startNode(t, kube, "worker-node-1")
@@ -73,7 +73,7 @@ func TestDRAManyDevices(t *testing.T) {
 	if err := n.configs().Delete(t.Context(), n.name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "no slices", func() error {
+	eventually.NoError(t, "no slices", func() error {
 		if all := n.slices(); len(all) > 0 {
 			return fmt.Errorf("there are %d", len(all))
 		}
@@ -81,10 +81,10 @@ func TestDRAManyDevices(t *testing.T) {
 	})
 }
 
-// wholePool waits until the node's slices are those of one whole pool, and gives its generation.
+// wholePool waits for a complete pool and returns its generation.
 func (n *draNode) wholePool(devices, slices int) (generation int64) {
 	n.t.Helper()
-	eventually(n.t, "the pool to be whole", func() error {
+	eventually.NoError(n.t, "the pool to be whole", func() error {
 		generation = 0
 		all, found := n.slices(), 0
 		for _, s := range all {
@@ -103,7 +103,7 @@ func (n *draNode) wholePool(devices, slices int) (generation int64) {
 	return generation
 }
 
-// claimMany has pods claim several devices each, and waits until all have them, nobody one of another's.
+// claimMany allocates several devices per pod and checks that none is allocated twice.
 func (n *draNode) claimMany(namespace string, pods, devices int) (claims []*resourceapi.ResourceClaim) {
 	n.t.Helper()
 	var b strings.Builder
@@ -136,8 +136,7 @@ spec: {resourceClaims: [{name: net, resourceClaimName: many-%[1]d}], containers:
 	return claims
 }
 
-// I9: whatever devices there are, what is made of them is what the API server accepts; what it would
-// refuse is left out, and told of.
+// The real API server accepts everything that Build returns, and omitted devices are reported.
 func TestDRASlicesAccepted(t *testing.T) {
 	kube := draCluster(t)
 	text := func(s string) resourceapi.DeviceAttribute { return resourceapi.DeviceAttribute{StringValue: &s} }
@@ -154,7 +153,7 @@ func TestDRASlicesAccepted(t *testing.T) {
 	}
 	nearly := maps.Clone(full)
 	for _, name := range []resourceapi.QualifiedName{"a0", "a1", "a2", "a3"} {
-		delete(nearly, name) // room for those that publishing adds
+		delete(nearly, name) // leave room for the pool attributes
 	}
 	devices := []device.Device{}
 	for name, attributes := range map[string]device.Attributes{

@@ -34,6 +34,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/logs/logstest"
@@ -47,30 +48,29 @@ const (
 	driverRole     = "weft-agent-network-driver"
 )
 
-// memory is a machine in memory, which nothing has to be closed of.
+// memory adds Close to the fake kernel.
 type memory struct{ *kerneltest.Machine }
 
 func (memory) Close() error { return nil }
 
-// draNode is a node of the cluster without containers: the agent's own code under the rights that
-// deploy/ ships, on a machine in memory, and a kubelet whose sockets are real.
+// draNode runs the real agent with the shipped RBAC on a fake kernel and a fake kubelet.
 type draNode struct {
 	t       *testing.T
 	name    string
-	kube    kubernetes.Interface // the administrator's
+	kube    kubernetes.Interface // admin client
 	host    *kerneltest.Machine
 	kubelet *kubelettest.Kubelet
 	dir     string
 	token   string
-	server  string // what the agent takes for the API server, whose certificates ca is of; "": the lab's
+	server  string // optional API server override and its CA
 	ca      []byte
 	stop    func()
 }
 
-// draReady says that the one cluster has what draCluster gives it.
+// draReady is set once draCluster has installed everything.
 var draReady sync.Once //nolint:gochecknoglobals // as the cluster itself
 
-// draCluster is the cluster with the definitions, rights and policies of deploy/, and what allocates.
+// draCluster returns the cluster with the shipped CRDs, RBAC and policies, and a scheduler.
 func draCluster(t *testing.T) kubernetes.Interface {
 	t.Helper()
 	draReady.Do(func() {
@@ -87,7 +87,7 @@ func draCluster(t *testing.T) kubernetes.Interface {
 	return client
 }
 
-// shipped are files of deploy/, as they are.
+// shipped reads files from deploy/.
 func shipped(t *testing.T, files ...string) string {
 	t.Helper()
 	var all []string
@@ -109,7 +109,7 @@ func startNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 	return n
 }
 
-// newNode makes a node whose card ens1f0 can have eight VFs.
+// newNode creates a node whose PF ens1f0 supports eight VFs.
 func newNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 	t.Helper()
 	n := &draNode{t: t, name: name, kube: kube, host: kerneltest.NewMachine(), kubelet: kubelettest.Start(t), dir: t.TempDir()}
@@ -120,7 +120,7 @@ func newNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 	return n
 }
 
-// join adds the Node, ready for pods. No kubelet says so again, and no controller asks.
+// join creates a ready Node. No controller checks its heartbeat.
 func (n *draNode) join() {
 	n.t.Helper()
 	nodes := n.kube.CoreV1().Nodes()
@@ -140,13 +140,13 @@ func (n *draNode) join() {
 		return n.kube.ResourceV1().ResourceSlices().DeleteCollection(ctx, metav1.DeleteOptions{},
 			metav1.ListOptions{FieldSelector: resourceapi.ResourceSliceSelectorNodeName + "=" + n.name})
 	})
-	made.Spec.Taints = nil // the server's, until a controller finds the node ready
+	made.Spec.Taints = nil // added by the API server; normally removed by a controller
 	if _, err := nodes.Update(n.t.Context(), made, metav1.UpdateOptions{}); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-// issue gives the token that the pod of the node's agent would have: it names the node.
+// issue returns a node-bound token like the agent pod's.
 func (n *draNode) issue() string {
 	n.t.Helper()
 	pods := n.kube.CoreV1().Pods(agentNamespace)
@@ -175,7 +175,7 @@ func (n *draNode) issue() string {
 	return request.Status.Token
 }
 
-// atEnd has something done at the test's end, when its context is over.
+// atEnd registers a cleanup that needs a live context.
 func (n *draNode) atEnd(what string, f func(context.Context) error) {
 	n.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second) //nolint:usetesting // the test's own is over
@@ -250,12 +250,12 @@ func (n *draNode) configure(spec string) {
 	n.configured()
 }
 
-// configured waits until the configuration that the API has is in force.
+// configured waits until the current configuration is active.
 func (n *draNode) configured() {
 	n.t.Helper()
 	configs := n.configs()
 	n.atEnd("the configuration", func(ctx context.Context) error { return configs.Delete(ctx, n.name, metav1.DeleteOptions{}) })
-	eventually(n.t, "the configuration of "+n.name+" to be in force", func() error {
+	eventually.NoError(n.t, "the configuration of "+n.name+" to be in force", func() error {
 		got, err := configs.Get(n.t.Context(), n.name, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -301,7 +301,7 @@ func (n *draNode) slices() []resourceapi.ResourceSlice {
 func (n *draNode) offers(want ...string) {
 	n.t.Helper()
 	slices.Sort(want)
-	eventually(n.t, fmt.Sprintf("%s to offer %d devices", n.name, len(want)), func() error {
+	eventually.NoError(n.t, fmt.Sprintf("%s to offer %d devices", n.name, len(want)), func() error {
 		var got []string
 		for _, s := range n.slices() {
 			for _, d := range s.Spec.Devices {
@@ -315,7 +315,7 @@ func (n *draNode) offers(want ...string) {
 	})
 }
 
-// prepare has the kubelet prepare a claim, and gives what is wrong with that.
+// prepare calls NodePrepareResources and returns the claim's error.
 func (n *draNode) prepare(claim *resourceapi.ResourceClaim) error {
 	n.t.Helper()
 	answers, err := n.kubelet.Prepare(n.t.Context(), draDriver, wireClaim(claim))
@@ -325,7 +325,7 @@ func (n *draNode) prepare(claim *resourceapi.ResourceClaim) error {
 	return err
 }
 
-// unprepare has the kubelet give a claim back.
+// unprepare calls NodeUnprepareResources.
 func (n *draNode) unprepare(claim *resourceapi.ResourceClaim) {
 	n.t.Helper()
 	answers, err := n.kubelet.Unprepare(n.t.Context(), draDriver, wireClaim(claim))
@@ -345,32 +345,11 @@ func (n *draNode) debug() *debug.Client {
 	return c
 }
 
-// eventually waits until f gives no error.
-func eventually(t *testing.T, what string, f func() error) {
-	t.Helper()
-	const patient = 30 * time.Second
-	late := time.NewTimer(patient)
-	defer late.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-late.C:
-			t.Fatalf("waited in vain for %s: %v", what, err)
-		}
-	}
-}
-
-// bound waits until a pod is bound to a node, and gives the claim of its first resource.
+// bound waits until a pod is scheduled and returns its first claim.
 func bound(t *testing.T, kube kubernetes.Interface, namespace, pod string) (*resourceapi.ResourceClaim, string) {
 	t.Helper()
 	var p *corev1.Pod
-	eventually(t, "pod "+pod+" to be bound", func() (err error) {
+	eventually.NoError(t, "pod "+pod+" to be bound", func() (err error) {
 		if p, err = kube.CoreV1().Pods(namespace).Get(t.Context(), pod, metav1.GetOptions{}); err != nil {
 			return err
 		}

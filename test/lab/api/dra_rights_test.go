@@ -20,13 +20,14 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 )
 
 // trial is a node's configuration with VFs, a class of them, and a template.
 const trialConfig = `{deviceManagerConfigs: {sriov: {enabled: true, ifaces: [{ifName: ens1f0, vfCount: 4}]}}, pools: [{name: trial, filter: {deviceManagers: [sr-iov]}}]}`
 
-// trialClass makes a class of the devices of pool trial; its name is the namespace's, which is unused.
+// trialClass creates a DeviceClass for pool trial, named after the unique namespace.
 func trialClass(t *testing.T, kube kubernetes.Interface, namespace, config string) {
 	t.Helper()
 	lab.Apply(t, fmt.Sprintf(`
@@ -41,7 +42,7 @@ spec:
 	n.atEnd("the class", n.deleteClass(namespace))
 }
 
-// trialPods makes pods that have a claim each, of a template of the namespace's class.
+// trialPods creates pods with one claim each.
 func trialPods(t *testing.T, namespace string, names ...string) {
 	t.Helper()
 	var b strings.Builder
@@ -63,7 +64,7 @@ spec: {resourceClaims: [{name: net, resourceClaimTemplateName: net}], containers
 	lab.Apply(t, b.String(), "--namespace="+namespace)
 }
 
-// granular says whether the API server asks for a right to a driver's entries of a claim's status.
+// granular reports whether the API server requires the resourceclaims/driver permission.
 func granular(t *testing.T, kube kubernetes.Interface) bool {
 	t.Helper()
 	info, err := kube.Discovery().ServerVersion()
@@ -77,13 +78,12 @@ func granular(t *testing.T, kube kubernetes.Interface) bool {
 	return got.AtLeast(version.MustParseGeneric("1.36"))
 }
 
-// Since 1.36 a driver needs a right of its own for entries of a claim's status. Without it the device
-// is prepared all the same, the claim's event says what is missing, and the status is written once the
-// right is there. With it an agent writes to claims of its own node alone.
+// Without the resourceclaims/driver permission, Prepare succeeds, an event names the permission, and
+// the status is written once it is granted. It covers only the agent's own node.
 func TestDRAGranularStatus(t *testing.T) {
 	kube := draCluster(t)
 	if !granular(t, kube) {
-		t.Skip("this Kubernetes does not ask for it")
+		t.Skip("this Kubernetes version has no granular status authorization")
 	}
 	n := startNode(t, kube, "worker-node-1")
 	n.configure(trialConfig)
@@ -97,7 +97,7 @@ func TestDRAGranularStatus(t *testing.T) {
 	giveBack := n.withoutRule("resourceclaims/driver")
 	n.mayWrite(false)
 	if err := n.prepare(claim); err != nil {
-		t.Fatalf("prepare without the right to say so: %v", err)
+		t.Fatalf("prepare without the status permission: %v", err)
 	}
 	n.event(claim, "StatusNotWritten", "Forbidden", "associated-node:update and :patch on resourceclaims/driver")
 	if got := claimOf(t, kube, ns, claim.Name); len(got.Status.Devices) != 0 {
@@ -105,7 +105,7 @@ func TestDRAGranularStatus(t *testing.T) {
 	}
 	giveBack()
 	n.mayWrite(true)
-	eventually(t, "the status", func() error {
+	eventually.NoError(t, "the status", func() error {
 		if got := claimOf(t, kube, ns, claim.Name); len(got.Status.Devices) != 1 {
 			return fmt.Errorf("it is %+v", got.Status)
 		}
@@ -114,10 +114,10 @@ func TestDRAGranularStatus(t *testing.T) {
 	n.unprepare(claim)
 }
 
-// mayWrite waits until the API server says that the agent may, or may not, write its entries.
+// mayWrite waits for an RBAC change to take effect.
 func (n *draNode) mayWrite(want bool) {
 	n.t.Helper()
-	eventually(n.t, fmt.Sprintf("the right to write entries to be %t", want), func() error {
+	eventually.NoError(n.t, fmt.Sprintf("the right to write entries to be %t", want), func() error {
 		review, err := n.kube.AuthorizationV1().SubjectAccessReviews().Create(n.t.Context(), &authorizationv1.SubjectAccessReview{
 			Spec: authorizationv1.SubjectAccessReviewSpec{
 				User: "system:serviceaccount:" + agentNamespace + ":" + agentAccount,
@@ -136,7 +136,7 @@ func (n *draNode) mayWrite(want bool) {
 	})
 }
 
-// withoutRule takes a rule away from the driver's role, and gives what gives it back.
+// withoutRule removes a rule from the driver's role and returns a function that restores it.
 func (n *draNode) withoutRule(resource string) (giveBack func()) {
 	n.t.Helper()
 	roles := n.kube.RbacV1().ClusterRoles()
@@ -170,7 +170,7 @@ func (n *draNode) withoutRule(resource string) (giveBack func()) {
 // event waits for an event on a claim whose message has all the parts.
 func (n *draNode) event(claim *resourceapi.ResourceClaim, reason string, parts ...string) {
 	n.t.Helper()
-	eventually(n.t, "event "+reason, func() error {
+	eventually.NoError(n.t, "event "+reason, func() error {
 		list, err := n.kube.CoreV1().Events(claim.Namespace).List(n.t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.uid=" + string(claim.UID)})
 		if err != nil {
 			return err
@@ -187,8 +187,8 @@ func (n *draNode) event(claim *resourceapi.ResourceClaim, reason string, parts .
 	})
 }
 
-// T-13: two nodes with the same pools and the same PCI addresses share nothing: all devices of both are
-// allocated at once. Neither agent's token is of use for claims of the other's node.
+// Two identical nodes can allocate all their devices at once, and neither agent can write the other's
+// claims.
 func TestDRATwoNodes(t *testing.T) {
 	kube := draCluster(t)
 	nodes := map[string]*draNode{"n1": startNode(t, kube, "n1"), "n2": startNode(t, kube, "n2")}
@@ -205,7 +205,7 @@ func TestDRATwoNodes(t *testing.T) {
 		claim, node := bound(t, kube, ns, name)
 		result := claim.Status.Allocation.Devices.Results[0]
 		if result.Pool != node+"/trial" || allocated[node+" "+result.Device] != nil {
-			t.Errorf("pod %s has %s of %s on %s, which is nobody else's: %t", name, result.Device, result.Pool, node, allocated[node+" "+result.Device] == nil)
+			t.Errorf("pod %s has %s of %s on %s; unique: %t", name, result.Device, result.Pool, node, allocated[node+" "+result.Device] == nil)
 		}
 		allocated[node+" "+result.Device] = claim
 	}
@@ -223,7 +223,7 @@ func TestDRATwoNodes(t *testing.T) {
 	}
 }
 
-// foreign has a node's agent write to a claim of its own node, and to one of another.
+// foreign writes to a local and a remote claim with the node's token.
 func foreign(t *testing.T, n *draNode, own, others *resourceapi.ResourceClaim) {
 	t.Helper()
 	if !granular(t, n.kube) {

@@ -21,8 +21,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// seedObjects are the node configuration, class, template and pod that users of the Cilium Network
-// Driver have, as they stand, but for the one name that is wrong: the pod's template.
+// seedObjects returns Cilium's example manifests, with the pod's template name corrected.
 func seedObjects(t *testing.T) (nodeConfig, rest string) {
 	t.Helper()
 	content, err := os.ReadFile("testdata/seed.yaml")
@@ -34,7 +33,7 @@ func seedObjects(t *testing.T) (nodeConfig, rest string) {
 	return nodeConfig, rest
 }
 
-// The page of the network driver walks through the very objects that are tested here.
+// The guide shows exactly the manifests that are tested here.
 func TestDRAPage(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/guides/dra.md")
 	if err != nil {
@@ -52,9 +51,7 @@ func TestDRAPage(t *testing.T) {
 	}
 }
 
-// The whole way of the documented walk-through: VFs are made and offered with their attributes (T-1),
-// the scheduler allocates one and binds the pod, the kubelet has it prepared and the claim says so
-// (T-22), the tables show it to the documented jq command (T-67), and it is given back.
+// The guide's walk-through: publish, schedule, prepare, inspect and release.
 func TestDRASeed(t *testing.T) {
 	kube := draCluster(t)
 	n := startNode(t, kube, "worker-node-1")
@@ -102,7 +99,7 @@ func pciOf(device string) string {
 	return parts[0] + ":" + parts[1] + ":" + parts[2] + "." + parts[3]
 }
 
-// seedAttributes checks one device of the slice, and what the slice says of itself.
+// seedAttributes checks the slice and one of its devices.
 func seedAttributes(t *testing.T, n *draNode) {
 	t.Helper()
 	all := n.slices()
@@ -161,8 +158,7 @@ func wantSeedStatus(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, 
 	}
 }
 
-// wantSeedTables has the tables of the agent read as "weft statedb" prints them, by the command of
-// the documentation, as it stands there.
+// wantSeedTables checks the table dump with Cilium's documented jq command.
 func wantSeedTables(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, device string) {
 	t.Helper()
 	program, err := os.ReadFile("../../../internal/dra/state/testdata/seed.jq")

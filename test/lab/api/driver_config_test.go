@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// driverConfigs is a resource of the network driver, whose definitions are installed.
+// driverConfigs installs the CRDs and returns a client for one resource.
 func driverConfigs(t *testing.T, resource string) dynamic.ResourceInterface {
 	t.Helper()
 	lab.InstallCRDs(t)
@@ -49,7 +49,7 @@ const (
 	clusterConfigs    = "ciliumnetworkdriverclusterconfigs"
 )
 
-// The examples of the walk-through, and what stands at the limits, are accepted.
+// The guide's examples and boundary values are accepted.
 func TestDriverConfigAccepted(t *testing.T) {
 	resource := driverConfigs(t, nodeConfigs)
 	for name, spec := range map[string]string{
@@ -66,7 +66,7 @@ func TestDriverConfigAccepted(t *testing.T) {
 	}
 }
 
-// Every rule of the definition fires, and says which field it is about.
+// Every CRD rule rejects its case and names the field.
 func TestDriverConfigRefused(t *testing.T) {
 	const link = "must be interface names: neither . nor .., without slash, colon and white space"
 	resource := driverConfigs(t, nodeConfigs)
@@ -142,8 +142,7 @@ func TestDriverClusterConfig(t *testing.T) {
 	}
 }
 
-// What is stored has the defaults, and nothing of what this version does not have; a change of any
-// field is taken, vfCount as well.
+// The API server applies defaults, prunes unknown fields and allows every field to change.
 func TestDriverConfigStored(t *testing.T) {
 	resource := driverConfigs(t, nodeConfigs)
 	object := driverConfig(t, nodeConfigKind, "lab-stored", `
@@ -181,8 +180,7 @@ pools: [{name: a, filter: {deviceManagers: [macvlan]}}]
 	}
 }
 
-// The status is written by itself, does not count as a change of the spec, and is what the columns
-// show under the short names.
+// Status writes do not change the generation, and show in the printer columns.
 func TestDriverConfigStatus(t *testing.T) {
 	for _, c := range []struct {
 		resource, kind, short, spec, status string
@@ -235,8 +233,8 @@ func TestDriverConfigStatus(t *testing.T) {
 	}
 }
 
-// A definition of others whose status has no conditions, or which has no status at all, answers an
-// apply of conditions so; internal/kube/nodeconfig tells events instead then.
+// Records how the API server responds when a foreign CRD has no conditions or status. Package
+// nodeconfig then falls back to events.
 func TestDriverStatusOfOthers(t *testing.T) {
 	for plural, c := range map[string]struct {
 		schema, subresources string

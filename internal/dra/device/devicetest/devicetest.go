@@ -1,13 +1,9 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package devicetest is a device for tests of the rooms that take any device: it is what its
-// fields say.
+// Package devicetest provides a fake device for testing code that accepts any device.
 //
-// It owns no rule of a kind of device: those are tested with the managers. Its filter matching is
-// that of a device with all properties.
-//
-// Implements: architecture 4.5 (the vocabulary's fake); docs/guides/dra.md (filters).
+// The rules of real device kinds are tested in their managers' packages.
 package devicetest
 
 import (
@@ -18,9 +14,9 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 )
 
-// Device is a device with all properties that a filter asks for. As JSON it has the keys of a VF.
+// Device has every property that a filter can match, and the JSON keys of a VF.
 type Device struct {
-	ID              string             `json:"-"` // its name
+	ID              string             `json:"-"`
 	Kind            device.ManagerType `json:"-"`
 	Addr            string
 	Driver          string
@@ -31,21 +27,21 @@ type Device struct {
 	KernelIfaceName string
 	ParentIfName    string            `json:",omitempty"`
 	Attrs           device.Attributes `json:"-"`
-	Fault           string            `json:"-"` // what Check says
+	Fault           string            `json:"-"` // error text for Check
 }
 
 var _ device.Device = Device{}
 
-// Name gives ID.
+// Name returns ID.
 func (d Device) Name() string { return d.ID }
 
-// Manager gives Kind.
+// Manager returns Kind.
 func (d Device) Manager() device.ManagerType { return d.Kind }
 
-// Attributes gives Attrs.
+// Attributes returns Attrs.
 func (d Device) Attributes() device.Attributes { return d.Attrs }
 
-// Matches is true when each field of the filter is empty or holds the device's value.
+// Matches reports whether each filter field is empty or contains the device's value.
 func (d Device) Matches(f *v2alpha1.DeviceFilter) bool {
 	for _, field := range []struct {
 		want []string
@@ -66,7 +62,7 @@ func (d Device) Matches(f *v2alpha1.DeviceFilter) bool {
 	return true
 }
 
-// Merge takes the name of the link from prepared, where there is none now.
+// Merge fills in a missing link name.
 func (d Device) Merge(prepared device.Device) device.Device {
 	if p, ok := prepared.(Device); ok && d.KernelIfaceName == "" {
 		d.KernelIfaceName = p.KernelIfaceName
@@ -74,7 +70,7 @@ func (d Device) Merge(prepared device.Device) device.Device {
 	return d
 }
 
-// Check gives Fault.
+// Check returns Fault as an error.
 func (d Device) Check(v2alpha1.DeviceConfig) error {
 	if d.Fault != "" {
 		return errors.New(d.Fault)

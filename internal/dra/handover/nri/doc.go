@@ -1,17 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package nri is the runtime's side of the hand-over: a plugin of the Node Resource Interface (NRI)
-// whose hooks call it.
+// Package nri connects package handover to the container runtime through the Node Resource Interface.
 //
-// Invariants: a hook answers before the runtime's limit of 2 s, whatever the kernel does, since a
-// plugin that is late is dropped and the pod starts without its device; what a hook began and was
-// too late for is undone; hooks ask no API. A runtime that goes away is dialled again, for ever.
-// When it is back, running sandboxes get what they lack, and a pod that runs without its device is
-// told of; nothing is taken from a sandbox because the runtime does not name it. One that ends while the
-// list is gone through is given nothing, and a pod that has ended is not told of.
+// A hook always answers within the runtime's timeout, even if the kernel hangs, because the runtime
+// drops a late plugin and starts the pod without its devices. Hooks make no API requests.
 //
-// It must not know what a device is, nor how links move.
-//
-// Implements: architecture 4.5; cases T-40 to T-43 and T-49 to T-52 of docs/development/conformance-dra.md.
+// The plugin reconnects indefinitely. After connecting it gives running sandboxes their missing
+// devices and reports those it cannot fix, unless they have ended meanwhile. A sandbox never loses
+// devices merely because the runtime did not list it.
 package nri

@@ -25,59 +25,58 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// hands move devices; *handover.Handover is them.
-type hands interface {
-	Attach(ctx context.Context, s handover.Sandbox) ([]handover.Given, error)
+// attacher is implemented by *handover.Handover.
+type attacher interface {
+	Attach(ctx context.Context, s handover.Sandbox) ([]handover.AttachedLink, error)
 	Detach(ctx context.Context, sandboxID string) error
-	// Nodes are the device files that a pod's containers need.
 	Nodes(ctx context.Context, podUID string) ([]string, error)
 }
 
-// Config is what a Plugin needs.
+// Config configures a Plugin.
 type Config struct {
-	Socket string // the runtime's: /var/run/nri/nri.sock
-	Name   string // the plugin's: the driver's name
-	Hands  hands
-	// Known is closed when it is known what was prepared before this start; sandboxes that run are
-	// looked at then. Nil: it is known.
+	Socket   string // usually /var/run/nri/nri.sock
+	Name     string // plugin name
+	Handover attacher
+	// Known, if set, is closed when claim recovery has finished. Running sandboxes are reconciled
+	// after that.
 	Known <-chan struct{}
-	// Without is told of a pod that runs without a device which it claimed. Nil is fine.
+	// Without, if set, is called for a pod that runs without a claimed device.
 	Without func(podNamespace, podName, podUID string, err error)
-	// Connected is told when the runtime comes and goes. Nil is fine.
+	// Connected, if set, is called on connect and disconnect.
 	Connected func(bool)
-	// Limit is how long a hook may take; default: 1.5 s, of the runtime's 2 s.
+	// Limit is the time limit of a hook. The default is 1.5 s, below the runtime's 2 s.
 	Limit time.Duration
-	// Pause is between two attempts to reach the runtime; default: 1 s.
+	// Pause is the delay between connection attempts. The default is 1 s.
 	Pause time.Duration
-	// Again is how soon a running sandbox that lacks a device is looked at again, and later ever more
-	// seldom; default: 5 s.
-	Again time.Duration
-	Log   *slog.Logger
+	// Backoff is the initial delay before retrying a running sandbox that lacks a device. The default
+	// is 5 s.
+	Backoff time.Duration
+	Log     *slog.Logger
 }
 
 const (
-	index = "00" // before other plugins
-	limit = 1500 * time.Millisecond
-	pause = time.Second
-	again = 5 * time.Second
-	most  = 5 * time.Minute // between two looks at a sandbox that lacks a device
+	index        = "00" // before other plugins
+	limit        = 1500 * time.Millisecond
+	pause        = time.Second
+	firstBackoff = 5 * time.Second
+	maxBackoff   = 5 * time.Minute
 )
 
-// Plugin is connected to the runtime while it runs.
+// Plugin is the NRI plugin.
 type Plugin struct {
-	cfg   Config
-	works sync.WaitGroup  // what hooks began
-	life  context.Context //nolint:containedctx // of Run, without its end: what a hook begins outlives the hook's own
-	end   <-chan struct{} // of Run
-	hooks sync.RWMutex    // read by each that runs
+	cfg        Config
+	workers    sync.WaitGroup  // goroutines started by hooks
+	background context.Context //nolint:containedctx // Run's context without cancellation: work can outlive its hook
+	stopping   <-chan struct{} // closed when Run must stop
+	hooks      sync.RWMutex    // read-locked by each running hook
 
-	mu      sync.Mutex
-	looks   int             // lists of sandboxes that the runtime gave
-	looking int             // those that are gone through
-	ended   map[string]bool // their sandboxes, and whether they ended meanwhile
+	mu         sync.Mutex
+	generation int             // number of Synchronize calls
+	syncing    int             // those still being processed
+	ended      map[string]bool // their sandboxes; true if stopped since
 }
 
-// New makes a plugin; nothing is touched before Run.
+// New returns a Plugin that does nothing until Run.
 func New(cfg Config) *Plugin {
 	if cfg.Limit == 0 {
 		cfg.Limit = limit
@@ -85,8 +84,8 @@ func New(cfg Config) *Plugin {
 	if cfg.Pause == 0 {
 		cfg.Pause = pause
 	}
-	if cfg.Again == 0 {
-		cfg.Again = again
+	if cfg.Backoff == 0 {
+		cfg.Backoff = firstBackoff
 	}
 	if cfg.Without == nil {
 		cfg.Without = func(string, string, string, error) {}
@@ -99,19 +98,19 @@ func New(cfg Config) *Plugin {
 
 func (p *Plugin) String() string { return "NRI plugin " + p.cfg.Name }
 
-// Run stays connected until ctx ends, and then waits for what hooks began.
+// Run stays connected until ctx is done, then waits for work that hooks started.
 func (p *Plugin) Run(ctx context.Context) error {
-	p.life, p.end = context.WithoutCancel(ctx), ctx.Done()
-	defer p.works.Wait()
-	told := ""
+	p.background, p.stopping = context.WithoutCancel(ctx), ctx.Done()
+	defer p.workers.Wait()
+	reported := ""
 	for ctx.Err() == nil {
 		err := p.connect(ctx)
 		if ctx.Err() != nil {
 			break
 		}
-		if text := fmt.Sprint(err); text != told { // once, however long it lasts
-			told = text
-			p.cfg.Log.WarnContext(ctx, "runtime's NRI is away", "socket", p.cfg.Socket, "error", err)
+		if text := fmt.Sprint(err); text != reported { // log each distinct error once
+			reported = text
+			p.cfg.Log.WarnContext(ctx, "cannot connect to the container runtime's NRI socket; retrying", "socket", p.cfg.Socket, "error", err)
 		}
 		select {
 		case <-time.After(p.cfg.Pause):
@@ -121,7 +120,7 @@ func (p *Plugin) Run(ctx context.Context) error {
 	return nil
 }
 
-// connect serves the runtime until it goes away.
+// connect serves one connection until it closes.
 func (p *Plugin) connect(ctx context.Context) error {
 	if _, err := os.Stat(p.cfg.Socket); err != nil {
 		return err
@@ -131,49 +130,49 @@ func (p *Plugin) connect(ctx context.Context) error {
 	c := connection{hooks{p}, wake.New()}
 	s, err := stub.New(c, stub.WithSocketPath(p.cfg.Socket), stub.WithPluginName(p.cfg.Name), stub.WithPluginIdx(index),
 		stub.WithTTRPCOptions([]ttrpc.ClientOpts{ttrpc.WithUnaryClientInterceptor(c.register)}, nil),
-		stub.WithOnClose(func() { once.Do(func() { close(closed) }) }), stub.WithLogger(quiet{p.cfg.Log}))
+		stub.WithOnClose(func() { once.Do(func() { close(closed) }) }), stub.WithLogger(debugLogger{p.cfg.Log}))
 	if err != nil {
 		return err
 	}
-	if err := s.Start(p.life); err != nil { //nolint:contextcheck // hooks have it, too, and end by themselves
+	if err := s.Start(p.background); err != nil { //nolint:contextcheck // hooks inherit it and have their own timeout
 		s.Stop()
 		return err
 	}
 	defer s.Stop()
-	p.cfg.Log.InfoContext(ctx, "runtime's NRI is there", "socket", p.cfg.Socket, "version", s.RuntimeNRIVersion())
+	p.cfg.Log.InfoContext(ctx, "connected to the container runtime over NRI", "socket", p.cfg.Socket, "version", s.RuntimeNRIVersion())
 	p.cfg.Connected(true)
 	defer p.cfg.Connected(false)
 	select {
 	case <-closed:
 		return errors.New("runtime closed the connection")
 	case <-ctx.Done():
-		p.hooks.Lock() // those that run are answered: without that the runtime goes on, and what they gave is taken back
+		p.hooks.Lock() // answer running hooks first, or the runtime would start their pods without devices
 		defer p.hooks.Unlock()
 		return ctx.Err()
 	}
 }
 
-// connection is one with the runtime.
+// connection adds per-connection state to the hooks.
 type connection struct {
 	hooks
 
 	configured wake.Signal
 }
 
-// Configure is the runtime's answer to a registration: it calls all hooks that there are.
+// Configure completes the registration. The zero mask subscribes to all implemented hooks.
 func (c connection) Configure(context.Context, string, string, string) (api.EventMask, error) {
 	c.configured.Raise()
 	return 0, nil
 }
 
-// register is around the only call that is made, the registration. The stub waits for Configure after it, and
-// for ever when the runtime has ended: here that has the registration's time.
+// register intercepts the plugin's only outgoing call and waits for Configure within that call's
+// deadline. The stub would wait forever if the runtime exited in between.
 func (c connection) register(ctx context.Context, req *ttrpc.Request, resp *ttrpc.Response, _ *ttrpc.UnaryClientInfo, call ttrpc.Invoker) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.p.works.Go(func() {
+	c.p.workers.Go(func() {
 		select {
-		case <-c.p.end:
+		case <-c.p.stopping:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -189,23 +188,23 @@ func (c connection) register(ctx context.Context, req *ttrpc.Request, resp *ttrp
 	}
 }
 
-// within runs f for as long as a hook may take. What goes on longer is told to late when it ends.
-func (p *Plugin) within(ctx context.Context, f func(context.Context) error, late func(error)) error {
+// withTimeout runs f within the hook's time limit. If f overruns, its result goes to late.
+func (p *Plugin) withTimeout(ctx context.Context, f func(context.Context) error, late func(error)) error {
 	p.hooks.RLock()
 	defer p.hooks.RUnlock()
 	select {
-	case <-p.end:
-		return errors.New("the agent ends")
+	case <-p.stopping:
+		return errors.New("the agent is shutting down")
 	default:
 	}
-	const reserve = 10 // of f's time, for undoing: a part of it
-	hook, cancel := context.WithTimeoutCause(ctx, p.cfg.Limit, fmt.Errorf("it takes longer than %s", p.cfg.Limit))
+	const reserve = 10 // a tenth of the time is kept for rollback
+	hook, cancel := context.WithTimeoutCause(ctx, p.cfg.Limit, fmt.Errorf("timed out after %s", p.cfg.Limit))
 	done := make(chan error, 1)
-	var decided atomic.Bool // by whoever comes first: f that ended, or the hook that gave up
-	p.works.Go(func() {     //nolint:contextcheck // what was begun is finished or undone, also when the hook is over
+	var decided atomic.Bool // set by the first of f finishing and the hook timing out
+	p.workers.Go(func() {   //nolint:contextcheck // the work must finish even after the hook returns
 		defer cancel()
-		// Between two links f sees that the time is over; inside the kernel's call it cannot.
-		ctx, cancel := context.WithTimeoutCause(p.life, p.cfg.Limit-p.cfg.Limit/reserve, fmt.Errorf("it takes longer than %s", p.cfg.Limit))
+		// f notices the deadline between links, but not during a system call.
+		ctx, cancel := context.WithTimeoutCause(p.background, p.cfg.Limit-p.cfg.Limit/reserve, fmt.Errorf("timed out after %s", p.cfg.Limit))
 		defer cancel()
 		err := f(ctx)
 		if decided.CompareAndSwap(false, true) {
@@ -225,38 +224,38 @@ func (p *Plugin) within(ctx context.Context, f func(context.Context) error, late
 	}
 }
 
-// hooks are what the runtime calls.
+// hooks implements the NRI callbacks.
 type hooks struct{ p *Plugin }
 
-// RunPodSandbox gives a new sandbox its devices; an error fails it.
+// RunPodSandbox attaches the pod's devices. An error fails the sandbox.
 func (h hooks) RunPodSandbox(ctx context.Context, pod *api.PodSandbox) error {
 	p := h.p
-	return h.give(ctx, pod, func(err error) {
-		if err == nil { // the sandbox was refused meanwhile
-			err = p.cfg.Hands.Detach(p.life, pod.GetId())
+	return h.attach(ctx, pod, func(err error) {
+		if err == nil { // the sandbox has already been rejected
+			err = p.cfg.Handover.Detach(p.background, pod.GetId())
 		}
-		p.cfg.Log.Warn("hook was too late", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "undo_error", err)
+		p.cfg.Log.Warn("device hand-over exceeded the NRI timeout", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "undo_error", err)
 	}, func(context.Context) error { return nil })
 }
 
-// give moves a pod's links, and then does the rest, in one hook's time.
-func (h hooks) give(ctx context.Context, pod *api.PodSandbox, late func(error), rest func(context.Context) error) error {
-	err := h.p.within(ctx, func(ctx context.Context) error {
-		if _, err := h.p.cfg.Hands.Attach(ctx, sandbox(pod)); err != nil {
+// attach moves a pod's links and then calls rest, under one time limit.
+func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, late func(error), rest func(context.Context) error) error {
+	err := h.p.withTimeout(ctx, func(ctx context.Context) error {
+		if _, err := h.p.cfg.Handover.Attach(ctx, sandbox(pod)); err != nil {
 			return err
 		}
 		return rest(ctx)
 	}, late)
 	if err != nil {
-		return fmt.Errorf("give pod %s/%s its claimed devices: %w", pod.GetNamespace(), pod.GetName(), err)
+		return fmt.Errorf("attach claimed devices to pod %s/%s: %w", pod.GetNamespace(), pod.GetName(), err)
 	}
 	return nil
 }
 
 func sandbox(pod *api.PodSandbox) handover.Sandbox {
 	s := handover.Sandbox{PodUID: pod.GetUid(), ID: pod.GetId()}
-	source, told := pod.GetAnnotations()["kubernetes.io/config.source"]
-	s.Static = told && source != "api"
+	source, reported := pod.GetAnnotations()["kubernetes.io/config.source"]
+	s.Static = reported && source != "api"
 	for _, ns := range pod.GetLinux().GetNamespaces() {
 		if ns.GetType() == "network" {
 			s.Namespace = ns.GetPath()
@@ -265,13 +264,13 @@ func sandbox(pod *api.PodSandbox) handover.Sandbox {
 	return s
 }
 
-// StopPodSandbox takes the devices back. It never fails: what it leaves is brought home later.
+// StopPodSandbox returns the devices to the host. Failures are logged and left to later cleanup.
 func (h hooks) StopPodSandbox(ctx context.Context, pod *api.PodSandbox) error {
 	h.detach(ctx, pod)
 	return nil
 }
 
-// RemovePodSandbox is the last that is heard of a sandbox.
+// RemovePodSandbox repeats the cleanup of StopPodSandbox.
 func (h hooks) RemovePodSandbox(ctx context.Context, pod *api.PodSandbox) error {
 	h.detach(ctx, pod)
 	return nil
@@ -280,21 +279,21 @@ func (h hooks) RemovePodSandbox(ctx context.Context, pod *api.PodSandbox) error 
 func (h hooks) detach(ctx context.Context, pod *api.PodSandbox) {
 	p := h.p
 	p.noteEnd(pod.GetId())
-	tell := func(err error) {
+	logError := func(err error) {
 		if err != nil {
-			p.cfg.Log.Warn("devices are not home yet", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
+			p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
 		}
 	}
-	tell(p.within(ctx, func(ctx context.Context) error { return p.cfg.Hands.Detach(ctx, pod.GetId()) }, tell))
+	logError(p.withTimeout(ctx, func(ctx context.Context) error { return p.cfg.Handover.Detach(ctx, pod.GetId()) }, logError))
 }
 
-// CreateContainer adds the device files of what has no link. It also sees that the pod has its
-// devices: the runtime goes on when RunPodSandbox was late.
+// CreateContainer adds device nodes. It also repeats the hand-over, because the runtime continues
+// after a late RunPodSandbox.
 func (h hooks) CreateContainer(ctx context.Context, pod *api.PodSandbox, _ *api.Container) (*api.ContainerAdjustment, []*api.ContainerUpdate, error) {
 	var paths []string
-	// What comes too late is left where it is: other containers of the pod may run.
-	err := h.give(ctx, pod, func(error) {}, func(ctx context.Context) (err error) {
-		paths, err = h.p.cfg.Hands.Nodes(ctx, pod.GetUid())
+	// A late hand-over is not undone: other containers may be running.
+	err := h.attach(ctx, pod, func(error) {}, func(ctx context.Context) (err error) {
+		paths, err = h.p.cfg.Handover.Nodes(ctx, pod.GetUid())
 		return err
 	})
 	if err != nil {
@@ -307,7 +306,7 @@ func (h hooks) CreateContainer(ctx context.Context, pod *api.PodSandbox, _ *api.
 	for _, path := range paths {
 		node, err := deviceNode(path)
 		if err != nil {
-			return nil, nil, fmt.Errorf("give pod %s/%s its claimed devices: %w", pod.GetNamespace(), pod.GetName(), err)
+			return nil, nil, fmt.Errorf("attach claimed devices to pod %s/%s: %w", pod.GetNamespace(), pod.GetName(), err)
 		}
 		adjust.AddDevice(node)
 	}
@@ -317,10 +316,10 @@ func (h hooks) CreateContainer(ctx context.Context, pod *api.PodSandbox, _ *api.
 func deviceNode(path string) (*api.LinuxDevice, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {
-		return nil, fmt.Errorf("device file %s: %w", path, err)
+		return nil, fmt.Errorf("device node %s: %w", path, err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFCHR {
-		return nil, fmt.Errorf("device file %s is none", path)
+		return nil, fmt.Errorf("%s is not a character device", path)
 	}
 	const all = 0o666
 	return &api.LinuxDevice{
@@ -328,51 +327,52 @@ func deviceNode(path string) (*api.LinuxDevice, error) {
 	}, nil
 }
 
-// Synchronize hears of what the runtime has already. What follows from it takes its own time, in which
-// sandboxes end, and the runtime may come with another list.
+// Synchronize reconciles existing sandboxes in the background. Meanwhile they can stop, or a newer
+// list can arrive.
 func (h hooks) Synchronize(_ context.Context, pods []*api.PodSandbox, _ []*api.Container) ([]*api.ContainerUpdate, error) {
-	look := h.p.beginLook(pods)
-	h.p.works.Go(func() {
-		defer h.p.endLook()
+	generation := h.p.beginSync(pods)
+	h.p.workers.Go(func() {
+		defer h.p.endSync()
 		if h.p.cfg.Known != nil {
 			select {
 			case <-h.p.cfg.Known:
-			case <-h.p.end:
+			case <-h.p.stopping:
 				return
 			}
 		}
-		// A pod may have a stopped sandbox beside the one that runs, which comes first.
+		// A pod may also have stopped sandboxes. Serve the running one first.
 		pods := slices.Clone(pods)
 		slices.SortStableFunc(pods, func(a, b *api.PodSandbox) int { return stopped(a) - stopped(b) })
-		h.supply(look, pods)
+		h.reconcileAll(generation, pods)
 	})
 	return nil, nil
 }
 
-// supply reconciles sandboxes until none lacks anything: after a reboot VFs are made when pods run already.
-func (h hooks) supply(look int, pods []*api.PodSandbox) {
-	told := false
-	for wait := h.p.cfg.Again; ; wait = min(2*wait, most) {
+// reconcileAll retries until every sandbox has its devices. After a reboot, pods can start before
+// their VFs exist.
+func (h hooks) reconcileAll(generation int, pods []*api.PodSandbox) {
+	reported := false
+	for wait := h.p.cfg.Backoff; ; wait = min(2*wait, maxBackoff) {
 		pods = slices.DeleteFunc(pods, func(pod *api.PodSandbox) bool {
-			last, ended := h.p.still(look, pod.GetId())
-			return !last || ended || h.reconcile(look, pod, told)
+			last, ended := h.p.syncState(generation, pod.GetId())
+			return !last || ended || h.reconcile(generation, pod, reported)
 		})
 		if len(pods) == 0 {
 			return
 		}
-		told = true
+		reported = true
 		select {
 		case <-time.After(wait):
-		case <-h.p.end:
+		case <-h.p.stopping:
 			return
 		}
 	}
 }
 
-func (p *Plugin) beginLook(pods []*api.PodSandbox) (look int) {
+func (p *Plugin) beginSync(pods []*api.PodSandbox) (generation int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.looking == 0 {
+	if p.syncing == 0 {
 		p.ended = map[string]bool{}
 	}
 	for _, pod := range pods {
@@ -380,15 +380,15 @@ func (p *Plugin) beginLook(pods []*api.PodSandbox) (look int) {
 			p.ended[pod.GetId()] = false
 		}
 	}
-	p.looks++
-	p.looking++
-	return p.looks
+	p.generation++
+	p.syncing++
+	return p.generation
 }
 
-func (p *Plugin) endLook() {
+func (p *Plugin) endSync() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.looking--; p.looking == 0 {
+	if p.syncing--; p.syncing == 0 {
 		p.ended = nil
 	}
 }
@@ -401,15 +401,15 @@ func (p *Plugin) noteEnd(sandboxID string) {
 	}
 }
 
-// still says whether a list is the last one, and whether a sandbox of it has ended since.
-func (p *Plugin) still(look int, sandboxID string) (last, ended bool) {
+// syncState reports whether a list is still the latest and whether the sandbox has stopped since.
+func (p *Plugin) syncState(generation int, sandboxID string) (last, ended bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return look == p.looks, p.ended[sandboxID]
+	return generation == p.generation, p.ended[sandboxID]
 }
 
-// stopped is 1 for a sandbox that seems to be stopped: some runtimes have no process for one that
-// runs either.
+// stopped returns 1 for a sandbox without a process. This is only a sort hint, because some runtimes
+// run sandboxes without one.
 func stopped(pod *api.PodSandbox) int {
 	if pod.GetPid() == 0 {
 		return 1
@@ -417,55 +417,63 @@ func stopped(pod *api.PodSandbox) int {
 	return 0
 }
 
-// reconcile gives a running sandbox what it lacks, and takes from a stopped one what it has. It is false when the
-// sandbox lacks it still, which is told unless it was.
-func (h hooks) reconcile(look int, pod *api.PodSandbox, told bool) (done bool) {
+// reconcile attaches a running sandbox's devices or detaches a stopped one's. It returns false if a
+// retry is needed, and reports the first failure.
+func (h hooks) reconcile(generation int, pod *api.PodSandbox, reported bool) (done bool) {
 	p := h.p
 	s := sandbox(pod)
 	if s.Namespace == "" && pod.GetPid() == 0 {
-		h.bringHome(pod)
+		h.release(pod)
 		return true
 	}
 	s.Yields = true
-	_, err := p.cfg.Hands.Attach(p.life, s)
-	switch last, ended := p.still(look, s.ID); {
+	_, err := p.cfg.Handover.Attach(p.background, s)
+	switch last, ended := p.syncState(generation, s.ID); {
 	case ended:
-		h.bringHome(pod) // what it was given after its end
+		h.release(pod) // it stopped during Attach
 	case err == nil || !last || errors.Is(err, handover.ErrElsewhere) || errors.Is(err, device.ErrFreed):
-	case told:
+	case reported:
 		return false
 	default:
-		p.cfg.Log.Error("pod runs without a device that it claimed", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "pod_uid", s.PodUID, "error", err)
+		p.cfg.Log.Error("pod is running without a claimed device", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "pod_uid", s.PodUID, "error", err)
 		p.cfg.Without(pod.GetNamespace(), pod.GetName(), s.PodUID, err)
 		return false
 	}
 	return true
 }
 
-func (h hooks) bringHome(pod *api.PodSandbox) {
+func (h hooks) release(pod *api.PodSandbox) {
 	p := h.p
-	if err := p.cfg.Hands.Detach(p.life, pod.GetId()); err != nil {
-		p.cfg.Log.Warn("devices are not home yet", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
+	if err := p.cfg.Handover.Detach(p.background, pod.GetId()); err != nil {
+		p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
 	}
 }
 
-// quiet is the stub's log: what it calls information, nobody needs.
-type quiet struct{ log *slog.Logger }
+// debugLogger logs all of the NRI stub's messages at debug level.
+type debugLogger struct{ log *slog.Logger }
 
-var _ nrilog.Logger = quiet{}
+var _ nrilog.Logger = debugLogger{}
 
 // Debugf implements nrilog.Logger.
-func (q quiet) Debugf(ctx context.Context, format string, args ...any) { q.say(ctx, format, args) }
+func (q debugLogger) Debugf(ctx context.Context, format string, args ...any) {
+	q.logf(ctx, format, args)
+}
 
 // Infof implements nrilog.Logger.
-func (q quiet) Infof(ctx context.Context, format string, args ...any) { q.say(ctx, format, args) }
+func (q debugLogger) Infof(ctx context.Context, format string, args ...any) {
+	q.logf(ctx, format, args)
+}
 
 // Warnf implements nrilog.Logger.
-func (q quiet) Warnf(ctx context.Context, format string, args ...any) { q.say(ctx, format, args) }
+func (q debugLogger) Warnf(ctx context.Context, format string, args ...any) {
+	q.logf(ctx, format, args)
+}
 
 // Errorf implements nrilog.Logger.
-func (q quiet) Errorf(ctx context.Context, format string, args ...any) { q.say(ctx, format, args) }
+func (q debugLogger) Errorf(ctx context.Context, format string, args ...any) {
+	q.logf(ctx, format, args)
+}
 
-func (q quiet) say(ctx context.Context, format string, args []any) {
+func (q debugLogger) logf(ctx context.Context, format string, args []any) {
 	q.log.DebugContext(ctx, "nri", "text", fmt.Sprintf(format, args...))
 }

@@ -28,44 +28,45 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/dra/handover/nri"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// hands note what is asked of them.
-type hands struct {
+// fakeHandover records its calls.
+type fakeHandover struct {
 	mu     sync.Mutex
 	calls  []string
 	errs   map[string]error         // by sandbox, of Attach
 	blocks map[string]chan struct{} // by sandbox, of Attach
-	inside chan string              // nil, or is told of sandboxes that Attach blocks for
+	inside chan string              // optional; receives sandboxes that Attach blocks on
 	nodes  []string
 	noNode error
 }
 
-func (h *hands) Nodes(context.Context, string) ([]string, error) {
+func (h *fakeHandover) Nodes(context.Context, string) ([]string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.nodes, h.noNode
 }
 
-func (h *hands) note(call string) {
+func (h *fakeHandover) note(call string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.calls = append(h.calls, call)
 }
 
-func (h *hands) forgetProbes() {
+func (h *fakeHandover) forgetProbes() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.calls = slices.DeleteFunc(h.calls, func(c string) bool { return c == "detach probe" })
 }
 
-func (h *hands) seen() []string {
+func (h *fakeHandover) seen() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]string(nil), h.calls...)
 }
 
-func (h *hands) Attach(_ context.Context, s handover.Sandbox) ([]handover.Given, error) {
+func (h *fakeHandover) Attach(_ context.Context, s handover.Sandbox) ([]handover.AttachedLink, error) {
 	h.mu.Lock()
 	block, err := h.blocks[s.ID], h.errs[s.ID]
 	h.mu.Unlock()
@@ -86,7 +87,7 @@ func (h *hands) Attach(_ context.Context, s handover.Sandbox) ([]handover.Given,
 	return nil, err
 }
 
-func (h *hands) Detach(_ context.Context, id string) error {
+func (h *fakeHandover) Detach(_ context.Context, id string) error {
 	h.note("detach " + id)
 	return nil
 }
@@ -95,7 +96,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type rig struct {
 	t         *testing.T
-	hands     *hands
+	handover  *fakeHandover
 	socket    string
 	connected chan bool
 	known     chan struct{} // closed at the first wait for calls
@@ -107,17 +108,17 @@ type rig struct {
 
 func newRig(t *testing.T, edit ...func(*nri.Config)) *rig {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "nri") //nolint:usetesting // a short path: that of a socket has at most 107 bytes
+	dir, err := os.MkdirTemp("", "nri") //nolint:usetesting // socket paths are limited to 107 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	r := &rig{
 		t: t, socket: filepath.Join(dir, "nri.sock"), connected: make(chan bool, 100), known: make(chan struct{}),
-		hands: &hands{errs: map[string]error{}, blocks: map[string]chan struct{}{}},
+		handover: &fakeHandover{errs: map[string]error{}, blocks: map[string]chan struct{}{}},
 	}
 	cfg := nri.Config{
-		Socket: r.socket, Name: "networkdriver.cilium.io", Hands: r.hands, Known: r.known,
+		Socket: r.socket, Name: "networkdriver.cilium.io", Handover: r.handover, Known: r.known,
 		Without: func(ns, name, _ string, err error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -147,7 +148,7 @@ func newRig(t *testing.T, edit ...func(*nri.Config)) *rig {
 func (r *rig) blockedIn(id string) {
 	r.t.Helper()
 	select {
-	case got := <-r.hands.inside:
+	case got := <-r.handover.inside:
 		if got != id {
 			r.t.Fatalf("Attach blocks for %s, want %s", got, id)
 		}
@@ -156,7 +157,7 @@ func (r *rig) blockedIn(id string) {
 	}
 }
 
-// runtime is a runtime of NRI's own, with these sandboxes; stop ends it.
+// runtime starts NRI's runtime library with the given sandboxes.
 func (r *rig) runtime(pods ...*api.PodSandbox) (rt *adaptation.Adaptation, stop func()) {
 	r.t.Helper()
 	rt, err := adaptation.New("test", "1", func(ctx context.Context, sync adaptation.SyncCB) error {
@@ -177,20 +178,20 @@ func (r *rig) runtime(pods ...*api.PodSandbox) (rt *adaptation.Adaptation, stop 
 	r.t.Cleanup(stop)
 	r.waitConnected(true)
 	// The runtime calls a plugin only some time after it has synchronized with it.
-	r.hands.forgetProbes()
+	r.handover.forgetProbes()
 	for probed := false; !probed; {
 		if err := rt.StopPodSandbox(r.t.Context(), &api.StopPodSandboxRequest{Pod: pod("probe", "")}); err != nil {
 			r.t.Fatal(err)
 		}
-		r.hands.mu.Lock()
-		probed = slices.Contains(r.hands.calls, "detach probe")
-		r.hands.mu.Unlock()
+		r.handover.mu.Lock()
+		probed = slices.Contains(r.handover.calls, "detach probe")
+		r.handover.mu.Unlock()
 	}
 	return rt, stop
 }
 
-// proxy makes the socket that the plugin knows, in front of the runtime's, which does not cut its
-// connections when it stops as the end of its process would.
+// proxy forwards the plugin's socket so that stop can cut connections. The library's Stop leaves them
+// open, unlike a process exit.
 func (r *rig) proxy() (stop func()) {
 	r.t.Helper()
 	listener, err := net.Listen("unix", r.socket)
@@ -247,20 +248,17 @@ func (r *rig) waitConnected(want bool) {
 	}
 }
 
-// until waits until the calls, but for those of probes, are exactly these.
+// until waits for exactly these calls, ignoring probes.
 func (r *rig) until(want ...string) {
 	r.t.Helper()
 	r.once.Do(func() { close(r.known) })
-	for late := time.Now().Add(20 * time.Second); ; {
-		got := slices.DeleteFunc(r.hands.seen(), func(c string) bool { return c == "detach probe" })
-		if cmp.Equal(want, got) {
-			return
+	eventually.NoError(r.t, "hand-over calls", func() error {
+		got := slices.DeleteFunc(r.handover.seen(), func(c string) bool { return c == "detach probe" })
+		if diff := cmp.Diff(want, got); diff != "" {
+			return fmt.Errorf("(-want +got):\n%s", diff)
 		}
-		if time.Now().After(late) {
-			r.t.Fatalf("calls (-want +got):\n%s", cmp.Diff(want, got))
-		}
-		<-time.After(3 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func pod(id, netns string) *api.PodSandbox {
@@ -271,7 +269,7 @@ func pod(id, netns string) *api.PodSandbox {
 	return p
 }
 
-func TestLifeOfSandbox(t *testing.T) {
+func TestSandboxLifecycle(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
 	p := pod("s1", "/run/netns/a")
@@ -287,7 +285,7 @@ func TestLifeOfSandbox(t *testing.T) {
 	r.until("attach p1 s1 /run/netns/a", "detach s1", "detach s1")
 }
 
-// A static pod is told from others by what the kubelet says of its source.
+// Static pods are recognized by the kubelet's source annotation.
 func TestStatic(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
@@ -301,26 +299,25 @@ func TestStatic(t *testing.T) {
 	r.until("attach p1 file /run/netns/a static", "attach p1 api /run/netns/a")
 }
 
-// An error fails the sandbox, and says why.
 func TestRefused(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
-	r.hands.errs["s1"] = errors.New(`podIfName "eth0" is taken`)
+	r.handover.errs["s1"] = errors.New(`podIfName "eth0" is taken`)
 	err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})
-	if err == nil || !strings.Contains(err.Error(), `give pod ns/pod its claimed devices: podIfName "eth0" is taken`) {
+	if err == nil || !strings.Contains(err.Error(), `attach claimed devices to pod ns/pod: podIfName "eth0" is taken`) {
 		t.Errorf("error is %v", err)
 	}
 }
 
-// T-52: a kernel that blocks fails the sandbox in time; what comes of it later is undone; the plugin
-// is still connected.
+// A blocked kernel fails the sandbox in time, the late result is undone, and the plugin stays
+// connected.
 func TestLate(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
 	block := make(chan struct{})
-	r.hands.blocks["s1"] = block
+	r.handover.blocks["s1"] = block
 	err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})
-	if err == nil || !strings.Contains(err.Error(), "it takes longer than 300ms") {
+	if err == nil || !strings.Contains(err.Error(), "timed out after 300ms") {
 		t.Errorf("error is %v", err)
 	}
 	if err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s2", "/run/netns/b")}); err != nil {
@@ -330,14 +327,14 @@ func TestLate(t *testing.T) {
 	r.until("attach p1 s2 /run/netns/b", "attach p1 s1 /run/netns/a", "detach s1")
 }
 
-// A container that is refused for being late leaves the pod's others their devices.
+// A late CreateContainer does not take devices from the pod's other containers.
 func TestLateContainer(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
 	block := make(chan struct{})
-	r.hands.blocks["s1"] = block
+	r.handover.blocks["s1"] = block
 	_, err := rt.CreateContainer(t.Context(), &api.CreateContainerRequest{Pod: pod("s1", "/run/netns/a"), Container: &api.Container{Id: "c1", PodSandboxId: "s1"}})
-	if err == nil || !strings.Contains(err.Error(), "it takes longer than 300ms") {
+	if err == nil || !strings.Contains(err.Error(), "timed out after 300ms") {
 		t.Errorf("error is %v", err)
 	}
 	close(block)
@@ -348,12 +345,12 @@ func TestLateContainer(t *testing.T) {
 	r.until("attach p1 s1 /run/netns/a", "attach p1 s2 /run/netns/b")
 }
 
-// Of two sandboxes of a pod the one that runs comes first, and the other takes nothing from it.
+// A pod's running sandbox is served before its stopped one.
 func TestSynchronizeTwo(t *testing.T) {
 	r := newRig(t)
-	old := pod("old", "/run/netns/a") // whose namespace is left
+	old := pod("old", "/run/netns/a") // its namespace still exists
 	old.Pid = 0
-	r.hands.errs["old"] = handover.ErrElsewhere
+	r.handover.errs["old"] = handover.ErrElsewhere
 	r.runtime(old, pod("new", "/run/netns/b"))
 	r.until("attach p1 new /run/netns/b yields", "attach p1 old /run/netns/a yields")
 	r.mu.Lock()
@@ -363,17 +360,16 @@ func TestSynchronizeTwo(t *testing.T) {
 	}
 }
 
-// T-51: sandboxes that run get what they lack, stopped ones lose what they have, a pod without its
-// device is told of; also after the runtime was away.
+// Each connection attaches running sandboxes, detaches stopped ones and reports missing devices.
 func TestSynchronize(t *testing.T) {
 	r := newRig(t)
-	r.hands.errs["s2"] = errors.New("no such device")
+	r.handover.errs["s2"] = errors.New("no such device")
 	stopped := pod("s3", "")
 	stopped.Pid = 0
 	pods := []*api.PodSandbox{pod("s1", "/run/netns/a"), pod("s2", "/run/netns/b"), stopped}
 	rt, stop := r.runtime(pods...)
-	if seen := r.hands.seen(); slices.ContainsFunc(seen, func(c string) bool { return c != "detach probe" }) {
-		t.Errorf("before it is known what was prepared: %v", seen)
+	if seen := r.handover.seen(); slices.ContainsFunc(seen, func(c string) bool { return c != "detach probe" }) {
+		t.Errorf("calls before recovery finished: %v", seen)
 	}
 	all := []string{"attach p1 s1 /run/netns/a yields", "attach p1 s2 /run/netns/b yields", "detach s3"}
 	r.until(all...)
@@ -392,21 +388,21 @@ func TestSynchronize(t *testing.T) {
 	}
 }
 
-// A sandbox that ends while it is looked at, or whose claims are being freed since its pod has ended, is given
-// nothing, and not told to run without its devices; nor is one of a list that the runtime has replaced.
-func TestSynchronizeMeetsTheEnd(t *testing.T) {
+// A sandbox is neither attached nor reported if it stops, its claim is released, or a newer list
+// replaces its list.
+func TestSandboxStopsDuringSynchronize(t *testing.T) {
 	r := newRig(t)
-	freed := func() error { return fmt.Errorf("claim ns/c is being freed: %w", device.ErrFreed) }
+	freed := func() error { return fmt.Errorf("claim ns/c is being unprepared: %w", device.ErrFreed) }
 	gone := errors.New("network namespace: no such file")
-	r.hands.errs["freed"], r.hands.errs["ended"], r.hands.errs["ends"], r.hands.errs["old"] = freed(), gone, gone, gone
+	r.handover.errs["freed"], r.handover.errs["ended"], r.handover.errs["ends"], r.handover.errs["old"] = freed(), gone, gone, gone
 	ends, first := make(chan struct{}), make(chan struct{})
-	r.hands.blocks["ends"], r.hands.blocks["first"] = ends, first
-	r.hands.inside = make(chan string, len(r.hands.blocks))
+	r.handover.blocks["ends"], r.handover.blocks["first"] = ends, first
+	r.handover.inside = make(chan string, len(r.handover.blocks))
 	endsNow, firstNow := sync.OnceFunc(func() { close(ends) }), sync.OnceFunc(func() { close(first) })
 	t.Cleanup(endsNow)
 	t.Cleanup(firstNow)
 	rt, stop := r.runtime(pod("freed", "/run/netns/a"), pod("ends", "/run/netns/b"), pod("ended", "/run/netns/c"), pod("first", "/run/netns/d"), pod("old", "/run/netns/e"))
-	// Before it is known what was prepared.
+	// Stop it before recovery has finished.
 	if err := rt.StopPodSandbox(t.Context(), &api.StopPodSandboxRequest{Pod: pod("ended", "/run/netns/c")}); err != nil {
 		t.Fatal(err)
 	}
@@ -416,7 +412,7 @@ func TestSynchronizeMeetsTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	endsNow()
-	// What its Attach did after the hook is undone.
+	// The Attach that overlapped the stop is undone.
 	seen := []string{"detach ended", "attach p1 freed /run/netns/a yields", "detach ends", "attach p1 ends /run/netns/b yields", "detach ends"}
 	r.until(seen...)
 	r.blockedIn("first")
@@ -438,7 +434,7 @@ func TestSynchronizeMeetsTheEnd(t *testing.T) {
 	}
 }
 
-// A device that has no link is given as files, to every container of the pod; what is none is refused.
+// Device nodes are added to every container. Other files are rejected.
 func TestNodes(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
@@ -448,7 +444,7 @@ func TestNodes(t *testing.T) {
 	if got, err := create(); err != nil || len(got.GetAdjust().GetLinux().GetDevices()) != 0 {
 		t.Errorf("without files: %v, %v", got, err)
 	}
-	r.hands.nodes = []string{"/dev/null"}
+	r.handover.nodes = []string{"/dev/null"}
 	got, err := create()
 	if err != nil {
 		t.Fatal(err)
@@ -458,12 +454,12 @@ func TestNodes(t *testing.T) {
 		t.Errorf("devices are %v", devices)
 	}
 	for _, path := range []string{"/etc/passwd", "/dev/vfio/none"} {
-		r.hands.nodes = []string{path}
+		r.handover.nodes = []string{path}
 		if _, err := create(); err == nil || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s is given: %v", path, err)
 		}
 	}
-	r.hands.nodes, r.hands.noNode = nil, errors.New("not known yet")
+	r.handover.nodes, r.handover.noNode = nil, errors.New("not known yet")
 	if _, err := create(); err == nil || !strings.Contains(err.Error(), "not known yet") {
 		t.Errorf("error is %v", err)
 	}
@@ -473,21 +469,21 @@ func TestNodes(t *testing.T) {
 func TestFirstContainer(t *testing.T) {
 	r := newRig(t)
 	rt, _ := r.runtime()
-	r.hands.errs["s1"] = errors.New("no such device")
+	r.handover.errs["s1"] = errors.New("no such device")
 	_, err := rt.CreateContainer(t.Context(), &api.CreateContainerRequest{Pod: pod("s1", "/run/netns/a"), Container: &api.Container{Id: "c1", PodSandboxId: "s1"}})
 	if err == nil || !strings.Contains(err.Error(), "no such device") {
 		t.Errorf("error is %v", err)
 	}
 }
 
-// brief is a runtime that registers a plugin, and ends before it configures it.
-type brief struct {
+// exitingRuntime accepts a registration and exits before Configure.
+type exitingRuntime struct {
 	api.RuntimeService
 
 	registered chan struct{}
 }
 
-func (b brief) RegisterPlugin(context.Context, *api.RegisterPluginRequest) (*api.Empty, error) {
+func (b exitingRuntime) RegisterPlugin(context.Context, *api.RegisterPluginRequest) (*api.Empty, error) {
 	close(b.registered)
 	return &api.Empty{}, nil
 }
@@ -512,13 +508,13 @@ func TestRuntimeEndsEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := brief{registered: make(chan struct{})}
+	b := exitingRuntime{registered: make(chan struct{})}
 	api.RegisterRuntimeService(server, b)
 	served := make(chan error)
 	go func() { served <- server.Serve(context.Background(), calls) }()
 	mux.Unblock()
 	<-b.registered
-	if err := server.Shutdown(t.Context()); err != nil { // the answer is out then
+	if err := server.Shutdown(t.Context()); err != nil { // waits until the response is sent
 		t.Error(err)
 	}
 	<-served
@@ -527,15 +523,15 @@ func TestRuntimeEndsEarly(t *testing.T) {
 	r.runtime()
 }
 
-// A sandbox that runs gets what it lacks also when that is there only later, as VFs are after a reboot.
-func TestSuppliedLater(t *testing.T) {
-	r := newRig(t, func(cfg *nri.Config) { cfg.Again = time.Second })
-	r.hands.errs["s1"] = errors.New("the VF is not there yet")
+// Reconciling retries until a device appears, as VFs do after a reboot.
+func TestSynchronizeRetries(t *testing.T) {
+	r := newRig(t, func(cfg *nri.Config) { cfg.Backoff = time.Second })
+	r.handover.errs["s1"] = errors.New("the VF is not there yet")
 	r.runtime(pod("s1", "/run/netns/a"), pod("s2", "/run/netns/b"))
 	r.until("attach p1 s1 /run/netns/a yields", "attach p1 s2 /run/netns/b yields")
-	r.hands.mu.Lock()
-	clear(r.hands.errs)
-	r.hands.mu.Unlock()
+	r.handover.mu.Lock()
+	clear(r.handover.errs)
+	r.handover.mu.Unlock()
 	r.until("attach p1 s1 /run/netns/a yields", "attach p1 s2 /run/netns/b yields", "attach p1 s1 /run/netns/a yields")
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -544,12 +540,12 @@ func TestSuppliedLater(t *testing.T) {
 	}
 }
 
-// An agent that ends while a sandbox is given its devices answers first: the runtime would go on without them.
+// Shutdown waits for running hooks, or the runtime would continue without the devices.
 func TestEndDuringHook(t *testing.T) {
 	r := newRig(t, func(cfg *nri.Config) { cfg.Limit = 1500 * time.Millisecond })
 	rt, _ := r.runtime()
 	block := make(chan struct{})
-	r.hands.blocks["s1"], r.hands.inside = block, make(chan string)
+	r.handover.blocks["s1"], r.handover.inside = block, make(chan string)
 	answer := make(chan error)
 	go func() {
 		answer <- rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})

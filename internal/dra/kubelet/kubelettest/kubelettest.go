@@ -1,13 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kubelettest plays the kubelet for tests of the network driver: it registers drivers whose
-// sockets appear, as the kubelet's plugin watcher does, and calls them through real gRPC sockets.
-//
-// It owns a kubelet directory of its own, and an API in memory for what drivers publish. It knows
-// nothing of claims: callers say what is called.
-//
-// Implements: architecture 4.5, the kubelet's side.
+// Package kubelettest provides a fake kubelet. Like the real plugin watcher, it registers drivers
+// whose sockets appear in its directory and calls them over gRPC.
 package kubelettest
 
 import (
@@ -33,28 +28,27 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// Kubelet is a running one.
+// Kubelet is a running fake kubelet.
 type Kubelet struct {
 	t   testing.TB
 	dir string
 
 	mu     sync.Mutex
 	known  map[string]string      // driver: endpoint
-	seen   map[string]os.FileInfo // registration socket: the one that was dealt with
+	seen   map[string]os.FileInfo // registration sockets already handled
 	refuse string
 }
 
-const (
-	look    = 2 * time.Millisecond
-	patient = 30 * time.Second
-)
+const pollInterval = 2 * time.Millisecond
 
 // Start runs a kubelet until the test ends.
 func Start(t testing.TB) *Kubelet {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "kubelet") //nolint:usetesting // a short path: that of a socket has at most 107 bytes
+	dir, err := os.MkdirTemp("", "kubelet") //nolint:usetesting // socket paths are limited to 107 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,17 +70,17 @@ func Start(t testing.TB) *Kubelet {
 	return k
 }
 
-// Dir is its directory.
+// Dir returns the kubelet directory.
 func (k *Kubelet) Dir() string { return k.dir }
 
-// Refuse has drivers that register from now on refused with a text; "" accepts them again.
+// Refuse rejects future registrations with the given text. "" accepts them again.
 func (k *Kubelet) Refuse(text string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.refuse = text
 }
 
-// Restart forgets everything and registers whatever is there, as a kubelet does when it starts.
+// Restart registers all drivers again, like a restarted kubelet.
 func (k *Kubelet) Restart() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -94,7 +88,7 @@ func (k *Kubelet) Restart() {
 	clear(k.seen)
 }
 
-// Drivers are those that are registered and whose sockets are there, sorted.
+// Drivers returns the sorted names of registered drivers whose sockets exist.
 func (k *Kubelet) Drivers() (names []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -107,8 +101,7 @@ func (k *Kubelet) Drivers() (names []string) {
 	return names
 }
 
-// API is an API server in memory, with one node: what is created without a name gets one, as a server
-// does it and the tracker of objects below does not.
+// API returns a fake clientset with one node and generateName support for slices.
 func API(node string) *fake.Clientset {
 	client := fake.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, UID: "node-uid"}})
 	var made atomic.Int64
@@ -132,7 +125,7 @@ func (k *Kubelet) registry(driver string) string {
 }
 
 func (k *Kubelet) watch(ctx context.Context) {
-	ticker := time.NewTicker(look)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		entries, _ := os.ReadDir(filepath.Join(k.dir, "plugins_registry"))
@@ -172,7 +165,7 @@ func (k *Kubelet) register(ctx context.Context, driver string) {
 	client := registerapi.NewRegistrationClient(conn)
 	plugin, err := client.GetInfo(ctx, &registerapi.InfoRequest{})
 	if err != nil {
-		return // the next look tries again
+		return // retried on the next poll
 	}
 	status := &registerapi.RegistrationStatus{PluginRegistered: refuse == "", Error: refuse}
 	_, err = client.NotifyRegistrationStatus(ctx, status)
@@ -198,16 +191,12 @@ func dial(path string) (*grpc.ClientConn, error) {
 func (k *Kubelet) WaitFor(drivers ...string) {
 	k.t.Helper()
 	slices.Sort(drivers)
-	for late := time.Now().Add(patient); ; {
-		got := k.Drivers()
-		if slices.Equal(got, drivers) {
-			return
+	eventually.NoError(k.t, "driver registration", func() error {
+		if got := k.Drivers(); !slices.Equal(got, drivers) {
+			return fmt.Errorf("got %v, want %v", got, drivers)
 		}
-		if time.Now().After(late) {
-			k.t.Fatalf("registered are %v, not %v", got, drivers)
-		}
-		<-time.After(look)
-	}
+		return nil
+	})
 }
 
 // Prepare calls NodePrepareResources of a registered driver, with the kubelet's deadline in ctx.

@@ -11,16 +11,16 @@ import (
 type fault struct {
 	method, arg string
 	err         error
-	left        int // how often it will still happen; -1: for ever
+	left        int // remaining failures; -1 is unlimited
 }
 
 func (f *fault) matches(method string, args []string) bool {
 	return f.left != 0 && f.method == method && (f.arg == "" || slices.Contains(args, f.arg))
 }
 
-// Fail makes calls of a method fail before they do anything: the next n of them, or, without n,
-// all that come. "Move" is every call of Move; "Move net1" are those with an argument net1 (a name,
-// the path of a namespace, a PCI address, an index). A nil error ends what was said of exactly that.
+// Fail makes the next n calls of a method, or all calls, fail without effect. "Move" matches every
+// Move; "Move net1" matches those with that argument (a name, namespace path, PCI address or index). A
+// nil error removes the rule.
 func (m *Machine) Fail(method string, err error, n ...int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -35,30 +35,28 @@ func (m *Machine) Fail(method string, err error, n ...int) {
 	}
 }
 
-// Block makes calls of a method wait, before they do anything, until the channel is closed.
-// It names calls as Fail does.
+// Block makes matching calls wait until the channel is closed. See Fail for the syntax.
 func (m *Machine) Block(method string, until <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.blocks[method] = until
 }
 
-// Count says how often a method was called.
+// Count returns the number of calls of a method.
 func (m *Machine) Count(method string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.counts[method]
 }
 
-// Calls lists the calls so far that were to change something, in order: "Move  /run/netns/a net1" (the
-// empty path is the host's).
+// Calls returns the mutating calls so far, such as "Move /run/netns/a net1". The host's path is empty.
 func (m *Machine) Calls() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.calls)
 }
 
-// call counts a call, lets it wait, and gives its fault.
+// call records a call and applies Block and Fail rules.
 func (m *Machine) call(method string, args ...string) error {
 	m.mu.Lock()
 	m.counts[method]++

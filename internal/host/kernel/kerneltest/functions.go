@@ -14,14 +14,13 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// vfio is the driver that hands a function to programs: with it there is no link.
 const vfio = "vfio-pci"
 
 func (f *function) newLink(name string) *link {
 	return &link{Link: kernel.Link{Name: name, MAC: slices.Clone(f.mac), MTU: 1500, Kind: "device", PCI: f.Addr}}
 }
 
-// probe gives a function whose driver makes one its link, in the host's namespace.
+// probe creates a function's link on the host, if its driver has one.
 func (m *Machine) probe(f *function) {
 	if f.Driver == "" || strings.HasPrefix(f.Driver, "vfio") || m.linkOf(f.Addr) != nil {
 		return
@@ -34,12 +33,12 @@ func (m *Machine) probe(f *function) {
 		name = m.host().free("eth", 0)
 	}
 	m.host().add(f.newLink(name))
-	if f.PF != "" && len(f.fixed) == 0 {
+	if f.PF != "" && len(f.adminMAC) == 0 {
 		f.vf.MAC = slices.Clone(f.mac)
 	}
 }
 
-// unlink takes a function's link away, wherever it is.
+// unlink deletes a function's link from any namespace.
 func (m *Machine) unlink(addr kernel.PCIAddr) {
 	for _, n := range m.namespaces {
 		if l := n.of(addr); l != nil {
@@ -57,7 +56,7 @@ func (m *Machine) linkOf(addr kernel.PCIAddr) *link {
 	return nil
 }
 
-// Bind gives a function that has no driver one. vfio-pci takes only what is in an IOMMU group.
+// Bind binds an unbound function. vfio-pci requires an IOMMU group.
 func (m *Machine) Bind(addr kernel.PCIAddr, driver string) error {
 	var err error
 	m.change(func() {
@@ -78,7 +77,7 @@ func (m *Machine) Bind(addr kernel.PCIAddr, driver string) error {
 	return nil
 }
 
-// Unbind takes a function's driver, and with it the link, wherever that is. A PF loses its VFs, too.
+// Unbind removes a function's driver and link, and a PF's VFs.
 func (m *Machine) Unbind(addr kernel.PCIAddr) error {
 	var err error
 	m.change(func() {
@@ -113,8 +112,8 @@ func (m *Machine) numVFs(pf *function) int {
 	return n
 }
 
-// shown is what sysfs shows of a function.
-func (m *Machine) shown(f *function) kernel.Function {
+// sysfsView returns a function as sysfs would show it.
+func (m *Machine) sysfsView(f *function) kernel.Function {
 	s := f.Function
 	s.NumVFs, s.Netdevs = m.numVFs(f), nil
 	if l := m.host().of(f.Addr); l != nil {
@@ -123,19 +122,19 @@ func (m *Machine) shown(f *function) kernel.Function {
 	return s
 }
 
-// Functions is as of kernel.Machine.
+// Functions fakes the kernel.Machine method.
 func (m *Machine) Functions() ([]kernel.Function, error) {
 	m.mu.Lock()
 	var all []kernel.Function
 	for _, f := range m.functions {
-		all = append(all, m.shown(f))
+		all = append(all, m.sysfsView(f))
 	}
 	m.mu.Unlock()
 	slices.SortFunc(all, byAddr)
-	return all, m.call("Functions") // a fault is one of single functions: the list is good all the same
+	return all, m.call("Functions") // like the real scan, return the list even with an error
 }
 
-// Function is as of kernel.Machine.
+// Function fakes the kernel.Machine method.
 func (m *Machine) Function(addr kernel.PCIAddr) (kernel.Function, error) {
 	if err := m.call("Function", string(addr)); err != nil {
 		return kernel.Function{}, err
@@ -146,15 +145,15 @@ func (m *Machine) Function(addr kernel.PCIAddr) (kernel.Function, error) {
 	if !ok {
 		return kernel.Function{}, fmt.Errorf("read PCI function %s: %w", addr, fs.ErrNotExist)
 	}
-	return m.shown(f), nil
+	return m.sysfsView(f), nil
 }
 
-// SetNumVFs is as of kernel.Machine.
+// SetNumVFs fakes the kernel.Machine method.
 func (m *Machine) SetNumVFs(pf kernel.PCIAddr, n int) error {
 	if err := m.call("SetNumVFs", string(pf), fmt.Sprint(n)); err != nil {
 		return err
 	}
-	defer m.tell()
+	defer m.notify()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.setNumVFs(pf, n); err != nil {
@@ -198,7 +197,7 @@ func (m *Machine) setNumVFs(addr kernel.PCIAddr, n int) error {
 	return nil
 }
 
-// vf finds a VF by way of its PF's link, which must be in the host's namespace.
+// vf finds a VF. Its PF's link must be in the host namespace.
 func (m *Machine) vf(pf kernel.PCIAddr, id int) (*function, error) {
 	if _, ok := m.functions[pf]; !ok {
 		return nil, fs.ErrNotExist
@@ -214,7 +213,7 @@ func (m *Machine) vf(pf kernel.PCIAddr, id int) (*function, error) {
 	return nil, fs.ErrNotExist
 }
 
-// VF is as of kernel.Machine.
+// VF fakes the kernel.Machine method.
 func (m *Machine) VF(pf kernel.PCIAddr, vf int) (kernel.VF, error) {
 	if err := m.call("VF", string(pf), fmt.Sprint(vf)); err != nil {
 		return kernel.VF{}, err
@@ -225,17 +224,17 @@ func (m *Machine) VF(pf kernel.PCIAddr, vf int) (kernel.VF, error) {
 	if err != nil {
 		return kernel.VF{}, fmt.Errorf("read VF %d of %s: %w", vf, pf, err)
 	}
-	return f.kept(), nil
+	return f.settings(), nil
 }
 
-// kept is a copy of what the PF keeps of a VF.
-func (f *function) kept() kernel.VF {
+// settings returns a copy of the VF's settings on the PF.
+func (f *function) settings() kernel.VF {
 	s := f.vf
 	s.MAC, s.Trust, s.Spoof = slices.Clone(s.MAC), new(*s.Trust), new(*s.Spoof)
 	return s
 }
 
-// VFs is as of kernel.Machine.
+// VFs fakes the kernel.Machine method.
 func (m *Machine) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
 	if err := m.call("VFs", string(pf)); err != nil {
 		return nil, err
@@ -248,18 +247,18 @@ func (m *Machine) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
 	all := map[int]kernel.VF{}
 	for _, f := range m.functions {
 		if f.PF == pf {
-			all[f.VFID] = f.kept()
+			all[f.VFID] = f.settings()
 		}
 	}
 	return all, nil
 }
 
-// SetVF is as of kernel.Machine.
+// SetVF fakes the kernel.Machine method.
 func (m *Machine) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error {
 	if err := m.call("SetVF", string(pf), fmt.Sprint(vf)); err != nil {
 		return err
 	}
-	defer m.tell()
+	defer m.notify()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f, err := m.vf(pf, vf)
@@ -284,9 +283,9 @@ func (m *Machine) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
 		f.vf.Spoof = new(*change.Spoof)
 	}
 	if change.MAC != nil {
-		f.vf.MAC, f.fixed = slices.Clone(change.MAC), nil
+		f.vf.MAC, f.adminMAC = slices.Clone(change.MAC), nil
 		if strings.Trim(change.MAC.String(), "0:") != "" {
-			f.fixed = slices.Clone(change.MAC)
+			f.adminMAC = slices.Clone(change.MAC)
 		}
 	}
 	return nil

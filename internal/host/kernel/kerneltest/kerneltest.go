@@ -1,16 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kerneltest gives tests network namespaces of their own (as root directly, as an
-// ordinary user inside an own user namespace), and a Machine in memory for tests above the kernel.
+// Package kerneltest provides private network namespaces for tests, and an in-memory kernel.Machine.
 //
-// It owns: the re-execution of a test binary, namespaces that end with their test, and the rules
-// of the kernel that the Machine obeys, each of which is tried on kernels as well.
-// Invariant: nothing of it touches the network that the test binary was started in.
-// It must not know what is tested.
-//
-// Implements: architecture 5, the level "netns"; docs/development/testing.md (the table of kernel rules,
-// which the Machine obeys).
+// Main re-executes the test binary in new namespaces, including a user namespace when not root, so
+// tests never touch the developer's network. The rule tests in package kernel check the fake against
+// real kernels.
 package kerneltest
 
 import (
@@ -26,19 +21,17 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// machineEnv marks a machine that is thrown away (test/lab/vm): its namespace is where its real
-// devices are, and tests may do with it what they like.
+// machineEnv marks a disposable lab VM, where tests use the initial namespace and its devices.
 const machineEnv = "WEFT_VM"
 
-// InMachine tells whether the tests run in such a machine.
+// InMachine reports whether the tests run in the lab VM.
 func InMachine() bool { return os.Getenv(machineEnv) != "" }
 
-// inside marks the re-executed binary; its value is "1", or why there are no namespaces.
+// inside marks the re-executed binary. Its value is "1", or the reason namespaces are unavailable.
 const inside = "WEFT_TEST_NAMESPACES"
 
-// Main runs the tests of a package in own user (when not root), network and mount namespaces,
-// and returns the exit code; in the machine they run in the first namespaces. Where the kernel forbids that, the tests run where they are, and
-// Netns skips with the reason (fails when WEFT_CI is set).
+// Main runs a package's tests in private namespaces, except in the lab VM, and returns the exit code.
+// If the kernel forbids namespaces, tests that need them skip, or fail when WEFT_CI is set.
 func Main(m *testing.M) int {
 	if os.Getenv(inside) != "" {
 		return m.Run()
@@ -69,8 +62,7 @@ func Main(m *testing.M) int {
 	return 0
 }
 
-// Namespaces is what a child process is started with to have own namespaces. The mounts of
-// the new mount namespace do not propagate.
+// Namespaces returns the attributes that start a child in private namespaces.
 func Namespaces() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{
 		Unshareflags: syscall.CLONE_NEWNS, // unlike Cloneflags, this makes the mounts private
@@ -85,7 +77,7 @@ func Namespaces() *syscall.SysProcAttr {
 	return attr
 }
 
-// Netns makes a namespace that ends with the test.
+// Netns creates a namespace that is removed when the test ends.
 func Netns(t testing.TB) *kernel.Netns {
 	t.Helper()
 	Need(t)
@@ -101,7 +93,7 @@ func Netns(t testing.TB) *kernel.Netns {
 	return n
 }
 
-// Need skips the test where there are no own namespaces, saying why.
+// Need skips the test if private namespaces are unavailable.
 func Need(t testing.TB) {
 	t.Helper()
 	switch reason := os.Getenv(inside); {
@@ -109,14 +101,14 @@ func Need(t testing.TB) {
 	case reason == "":
 		t.Fatal("kerneltest.Main was not called from TestMain")
 	case os.Getenv("WEFT_CI") != "":
-		t.Fatalf("no own network namespace: %s", reason)
+		t.Fatalf("cannot create a network namespace: %s", reason)
 	default:
-		t.Skipf("no own network namespace: %s", reason)
+		t.Skipf("cannot create a network namespace: %s", reason)
 	}
 }
 
-// NetnsThatGoes makes a namespace that nobody has open: it ends when its path is unbound, which
-// is at the end of the test, unless the test was quicker.
+// NetnsThatGoes creates a namespace without keeping it open, so that kernel.RemoveNetns destroys it.
+// Otherwise it is removed when the test ends.
 func NetnsThatGoes(t testing.TB) (path string) {
 	t.Helper()
 	Need(t)

@@ -48,14 +48,14 @@ func (n *namespace) of(addr kernel.PCIAddr) *link {
 	return nil
 }
 
-// free is the first name of a kind that nobody has.
+// free returns the first unused name with the prefix.
 func (n *namespace) free(prefix string, number int) string {
 	for ; n.named(prefix+strconv.Itoa(number)) != nil; number++ {
 	}
 	return prefix + strconv.Itoa(number)
 }
 
-// clash tells whether a link other than l has the name.
+// clash fails if a link other than l has the name.
 func (n *namespace) clash(name string, l *link) error {
 	other := n.named(name)
 	if other == nil || other == l {
@@ -80,7 +80,7 @@ func clone(l *link) kernel.Link {
 	return c
 }
 
-// Links is as of kernel.Machine.
+// Links fakes the kernel.Machine method.
 func (m *Machine) Links(ns kernel.Namespace) ([]kernel.Link, error) {
 	if err := m.call("Links", ns.Path); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (m *Machine) Links(ns kernel.Namespace) ([]kernel.Link, error) {
 	return all, nil
 }
 
-// Link is as of kernel.Machine.
+// Link fakes the kernel.Machine method.
 func (m *Machine) Link(ns kernel.Namespace, name string) (kernel.Link, error) {
 	if err := m.call("Link", ns.Path, name); err != nil {
 		return kernel.Link{}, err
@@ -106,7 +106,7 @@ func (m *Machine) Link(ns kernel.Namespace, name string) (kernel.Link, error) {
 	return m.find(ns, "link "+name, func(n *namespace) *link { return n.named(name) })
 }
 
-// LinkByIndex is as of kernel.Machine.
+// LinkByIndex fakes the kernel.Machine method.
 func (m *Machine) LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error) {
 	if err := m.call("LinkByIndex", ns.Path, strconv.Itoa(index)); err != nil {
 		return kernel.Link{}, err
@@ -114,7 +114,7 @@ func (m *Machine) LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, erro
 	return m.find(ns, fmt.Sprintf("link %d", index), func(n *namespace) *link { return n.links[index] })
 }
 
-// LinkOf is as of kernel.Machine.
+// LinkOf fakes the kernel.Machine method.
 func (m *Machine) LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error) {
 	if err := m.call("LinkOf", ns.Path, string(addr)); err != nil {
 		return kernel.Link{}, err
@@ -135,9 +135,9 @@ func (m *Machine) find(ns kernel.Namespace, what string, f func(*namespace) *lin
 	return kernel.Link{}, fmt.Errorf("find %s: %w", what, kernel.ErrNoLink)
 }
 
-// with changes one link, and tells who watches.
+// with changes one link and notifies watchers.
 func (m *Machine) with(ns kernel.Namespace, index int, f func(*namespace, *link) error) error {
-	defer m.tell()
+	defer m.notify()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.namespace(ns)
@@ -151,7 +151,7 @@ func (m *Machine) with(ns kernel.Namespace, index int, f func(*namespace, *link)
 	return f(n, l)
 }
 
-// Move is as of kernel.Machine.
+// Move fakes the kernel.Machine method.
 func (m *Machine) Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error) {
 	if err := m.call("Move", from.Path, to.Path, name); err != nil {
 		return kernel.Link{}, err
@@ -163,7 +163,7 @@ func (m *Machine) Move(from kernel.Namespace, index int, to kernel.Namespace, na
 			return err
 		}
 		if source == target {
-			return fmt.Errorf("move link %s: it is there already", l.Name)
+			return fmt.Errorf("move link %s: source and target namespace are the same", l.Name)
 		}
 		if err := validName(name); err != nil {
 			return fmt.Errorf("move link %s: %w", l.Name, err)
@@ -182,7 +182,7 @@ func (m *Machine) Move(from kernel.Namespace, index int, to kernel.Namespace, na
 	return moved, err
 }
 
-// SetUp is as of kernel.Machine.
+// SetUp fakes the kernel.Machine method.
 func (m *Machine) SetUp(ns kernel.Namespace, index int, up bool) error {
 	if err := m.call("SetUp", ns.Path, strconv.Itoa(index), strconv.FormatBool(up)); err != nil {
 		return err
@@ -195,8 +195,8 @@ func (m *Machine) SetUp(ns kernel.Namespace, index int, up bool) error {
 
 // setUp brings a link up or down. A VF learns the address that its PF set when it comes up.
 func (m *Machine) setUp(l *link, up bool) {
-	if f := m.functions[l.PCI]; f != nil && up && !l.Up && len(f.fixed) != 0 && !*f.vf.Trust {
-		l.MAC = slices.Clone(f.fixed)
+	if f := m.functions[l.PCI]; f != nil && up && !l.Up && len(f.adminMAC) != 0 && !*f.vf.Trust {
+		l.MAC = slices.Clone(f.adminMAC)
 	}
 	if !up {
 		l.Addrs = slices.DeleteFunc(l.Addrs, func(p netip.Prefix) bool { return p.Addr().Is6() })
@@ -204,7 +204,7 @@ func (m *Machine) setUp(l *link, up bool) {
 	l.Up = up
 }
 
-// Rename is as of kernel.Machine.
+// Rename fakes the kernel.Machine method.
 func (m *Machine) Rename(ns kernel.Namespace, index int, name string) error {
 	if err := m.call("Rename", ns.Path, strconv.Itoa(index), name); err != nil {
 		return err
@@ -221,7 +221,7 @@ func (n *namespace) rename(l *link, name string) error {
 		err = n.clash(name, l)
 	}
 	if err == nil && slices.Contains(l.AltNames, name) {
-		err = &kernel.ClashError{Name: name, AltName: true} // its own: the kernel does not care
+		err = &kernel.ClashError{Name: name, AltName: true} // the kernel also rejects a link's own alternative name
 	}
 	if err != nil {
 		return fmt.Errorf("rename link %s: %w", l.Name, err)
@@ -238,14 +238,14 @@ func validName(name string) error {
 	return nil
 }
 
-// Restore is as of kernel.Machine.
+// Restore fakes the kernel.Machine method.
 func (m *Machine) Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error) {
 	if err := m.call("Restore", ns.Path, want.Name); err != nil {
 		return kernel.Link{}, err
 	}
 	var restored kernel.Link
 	err := m.with(ns, index, func(n *namespace, l *link) error {
-		l.Addrs = slices.DeleteFunc(l.Addrs, func(p netip.Prefix) bool { return !kept(p) })
+		l.Addrs = slices.DeleteFunc(l.Addrs, func(p netip.Prefix) bool { return !kernelAssigned(p) })
 		errs := []error{n.restoreNames(l, want)}
 		if want.MAC != nil && want.MAC.String() != l.MAC.String() {
 			errs = append(errs, m.setMAC(l, want))
@@ -260,8 +260,8 @@ func (m *Machine) Restore(ns kernel.Namespace, index int, want kernel.LinkState)
 	return restored, err
 }
 
-// kept tells whether an address is the kernel's own.
-func kept(p netip.Prefix) bool { return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() }
+// kernelAssigned reports whether an address is IPv6 link-local.
+func kernelAssigned(p netip.Prefix) bool { return p.Addr().Is6() && p.Addr().IsLinkLocalUnicast() }
 
 func (n *namespace) restoreNames(l *link, want kernel.LinkState) error {
 	var errs []error
@@ -283,11 +283,11 @@ func (n *namespace) restoreNames(l *link, want kernel.LinkState) error {
 	return errors.Join(errs...)
 }
 
-// setMAC sets a link's own address, which a VF may only do while its PF fixed none, or trusts it.
+// setMAC fails for an untrusted VF that has a different administrative MAC.
 func (m *Machine) setMAC(l *link, want kernel.LinkState) error {
 	f := m.functions[l.PCI]
 	if f != nil && f.PF != "" {
-		if len(f.fixed) != 0 && !*f.vf.Trust && f.fixed.String() != want.MAC.String() {
+		if len(f.adminMAC) != 0 && !*f.vf.Trust && f.adminMAC.String() != want.MAC.String() {
 			return fmt.Errorf("set address %s of %s: %w", want.MAC, l.Name, syscall.EADDRNOTAVAIL)
 		}
 		f.vf.MAC = slices.Clone(want.MAC)
@@ -296,12 +296,12 @@ func (m *Machine) setMAC(l *link, want kernel.LinkState) error {
 	return nil
 }
 
-// AddDummy is as of kernel.Machine.
+// AddDummy fakes the kernel.Machine method.
 func (m *Machine) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error) {
 	if err := m.call("AddDummy", ns.Path, name); err != nil {
 		return kernel.Link{}, err
 	}
-	defer m.tell()
+	defer m.notify()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.namespace(ns)
@@ -320,7 +320,7 @@ func (m *Machine) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error
 	return clone(l), nil
 }
 
-// Remove is as of kernel.Machine.
+// Remove fakes the kernel.Machine method.
 func (m *Machine) Remove(ns kernel.Namespace, index int) error {
 	if err := m.call("Remove", ns.Path, strconv.Itoa(index)); err != nil {
 		return err
@@ -334,7 +334,7 @@ func (m *Machine) Remove(ns kernel.Namespace, index int) error {
 	})
 }
 
-// NamespaceID is as of kernel.Machine.
+// NamespaceID fakes the kernel.Machine method.
 func (m *Machine) NamespaceID(path string) (uint64, error) {
 	if err := m.call("NamespaceID", path); err != nil {
 		return 0, err

@@ -15,13 +15,10 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Machine is a machine in memory: PCI network functions, links and network namespaces, with the
-// methods of kernel.Machine and the kernel's rules for them (each is a row of the rules' table,
-// which runs on this, on a kernel, and on real virtual functions). It needs no privileges and may
-// be used from several goroutines and inside a synctest bubble.
+// Machine is an in-memory kernel.Machine. It needs no privileges, is safe for concurrent use and works
+// in a synctest bubble.
 //
-// What it does by itself (a driver's links, what is left of a namespace) is done when the call
-// that caused it returns; a real kernel may take its time.
+// Unlike a real kernel, it probes drivers and cleans up namespaces synchronously.
 type Machine struct {
 	mu         sync.Mutex
 	functions  map[kernel.PCIAddr]*function
@@ -34,34 +31,33 @@ type Machine struct {
 	calls      []string
 }
 
-// function is a PCI function. Netdevs and NumVFs of its kernel.Function are not used: they follow
-// from links and functions.
+// function is a PCI function. Netdevs and NumVFs are computed by sysfsView.
 type function struct {
 	kernel.Function
-	name  string // of its link, when the driver makes it
+	name  string // link name to use when probing
 	mac   net.HardwareAddr
-	late  bool // a PF whose VFs get their links by Appear only
-	awake bool // a late VF that has appeared
+	late  bool // see Late
+	awake bool // see Appear
 
-	vf    kernel.VF        // what the PF keeps of a VF; its MAC is what the PF set or the VF told
-	fixed net.HardwareAddr // of a VF: the MAC that the PF set
+	vf       kernel.VF        // settings on the PF; the MAC is the last one set by either side
+	adminMAC net.HardwareAddr // administrative MAC, set through the PF
 }
 
 type namespace struct {
 	path  string
 	id    uint64
 	links map[int]*link
-	next  int // the last index that was given
+	next  int // last assigned ifindex
 }
 
 type link struct {
 	kernel.Link
 }
 
-// hostID is the inode of the first namespace of a real machine.
+// hostID is the inode of a real kernel's initial namespace.
 const hostID = 4026531840
 
-// NewMachine is a machine with nothing but the host's network namespace and its lo.
+// NewMachine returns a machine with only the host namespace and lo.
 func NewMachine() *Machine {
 	m := &Machine{
 		functions: map[kernel.PCIAddr]*function{}, namespaces: map[string]*namespace{}, lastID: hostID - 1,
@@ -71,8 +67,7 @@ func NewMachine() *Machine {
 	return m
 }
 
-// AddPF adds a physical function with its driver, and its link, which is up. A total of 0 makes it
-// a network function without SR-IOV. What else it is to be is changed by ChangeFunction.
+// AddPF adds an igb function whose link is up. With totalVFs 0 it has no SR-IOV.
 func (m *Machine) AddPF(addr kernel.PCIAddr, name string, totalVFs int) {
 	m.change(func() {
 		f := &function{Function: kernel.Function{
@@ -84,7 +79,7 @@ func (m *Machine) AddPF(addr kernel.PCIAddr, name string, totalVFs int) {
 	})
 }
 
-// VFAddr is the address of a PF's VF, as igb gives it: 0x80 behind, in steps of 2.
+// VFAddr returns a VF's address using igb's offset (0x80) and stride (2).
 func VFAddr(pf kernel.PCIAddr, vf int) kernel.PCIAddr {
 	var domain, bus, dev, fn int
 	if _, err := fmt.Sscanf(string(pf), "%x:%x:%x.%x", &domain, &bus, &dev, &fn); err != nil {
@@ -95,7 +90,7 @@ func VFAddr(pf kernel.PCIAddr, vf int) kernel.PCIAddr {
 	return kernel.PCIAddr(fmt.Sprintf("%04x:%02x:%02x.%x", domain, routing>>8, routing>>3&0x1f, routing&7))
 }
 
-// macOf makes up an address that no other function has.
+// macOf derives a MAC address from a PCI address.
 func macOf(addr kernel.PCIAddr) net.HardwareAddr {
 	sum := uint32(2166136261)
 	for _, b := range []byte(addr) {
@@ -104,18 +99,17 @@ func macOf(addr kernel.PCIAddr) net.HardwareAddr {
 	return net.HardwareAddr{2, 0, byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)}
 }
 
-// ChangeFunction changes what a function is: its vendor, IOMMU group, NUMA node.
+// ChangeFunction edits a function's properties.
 func (m *Machine) ChangeFunction(addr kernel.PCIAddr, f func(*kernel.Function)) {
 	m.change(func() { f(&m.mustFunction(addr).Function) })
 }
 
-// ChangeLink changes a link as somebody else would, without any rule: its address, its
-// alternative names. It panics when there is no such link.
+// ChangeLink edits a link without validation. It panics if the link does not exist.
 func (m *Machine) ChangeLink(ns kernel.Namespace, name string, f func(*kernel.Link)) {
 	m.change(func() { f(&m.mustNamespace(ns).named(name).Link) })
 }
 
-// AddLink adds a virtual link that somebody else made, and gives it an index.
+// AddLink adds a link, a veth by default, and assigns its index.
 func (m *Machine) AddLink(ns kernel.Namespace, l kernel.Link) kernel.Link {
 	var added kernel.Link
 	m.change(func() {
@@ -130,7 +124,7 @@ func (m *Machine) AddLink(ns kernel.Namespace, l kernel.Link) kernel.Link {
 	return added
 }
 
-// RenamePF gives the link of a function in the host's namespace another name.
+// RenamePF renames a function's link on the host.
 func (m *Machine) RenamePF(addr kernel.PCIAddr, name string) {
 	m.change(func() {
 		f := m.mustFunction(addr)
@@ -139,7 +133,7 @@ func (m *Machine) RenamePF(addr kernel.PCIAddr, name string) {
 	})
 }
 
-// AddNamespace makes a network namespace with lo in it.
+// AddNamespace creates a network namespace that contains lo.
 func (m *Machine) AddNamespace(path string) kernel.Namespace {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,9 +144,9 @@ func (m *Machine) AddNamespace(path string) kernel.Namespace {
 	return kernel.Namespace{Path: path, ID: ns.id}
 }
 
-// DestroyNamespace ends a namespace. Links of PCI functions come home, down and without
-// addresses, under the name that they had in it, or as dev<index> when that is taken; alternative
-// names that are taken are lost. Virtual links end.
+// DestroyNamespace deletes a namespace and its virtual links. PCI links return to the host, down and
+// without addresses. They keep their name or, on a conflict, become dev<index>, and lose conflicting
+// alternative names.
 func (m *Machine) DestroyNamespace(path string) {
 	m.change(func() {
 		ns := m.mustNamespace(kernel.Namespace{Path: path})
@@ -173,10 +167,10 @@ func (m *Machine) DestroyNamespace(path string) {
 	})
 }
 
-// Late makes the VFs of a PF that are made from now on get no link before Appear.
+// Late delays the links of a PF's future VFs until Appear.
 func (m *Machine) Late(pf kernel.PCIAddr) { m.change(func() { m.mustFunction(pf).late = true }) }
 
-// Appear gives one late VF its link, as far as it has a driver for that.
+// Appear creates the link of a VF delayed by Late.
 func (m *Machine) Appear(vf kernel.PCIAddr) {
 	m.change(func() {
 		f := m.mustFunction(vf)
@@ -185,8 +179,8 @@ func (m *Machine) Appear(vf kernel.PCIAddr) {
 	})
 }
 
-// Snapshot is the machine as text, by what it is about, for comparison with go-cmp. The index of
-// a link is not in it, since that does not always outlive a move.
+// Snapshot describes the machine for comparison with go-cmp. It omits link indexes, which a move can
+// change.
 func (m *Machine) Snapshot() map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -212,17 +206,17 @@ func (m *Machine) Snapshot() map[string]string {
 	return all
 }
 
-// change changes the machine and tells who watches it.
+// change runs f under the lock and notifies watchers.
 func (m *Machine) change(f func()) {
 	m.mu.Lock()
 	func() {
-		defer m.mu.Unlock() // f panics when a test asks for what is not there
+		defer m.mu.Unlock() // f panics on a missing object
 		f()
 	}()
-	m.tell()
+	m.notify()
 }
 
-func (m *Machine) tell() {
+func (m *Machine) notify() {
 	m.mu.Lock()
 	watchers := slices.Collect(maps.Keys(m.watchers))
 	m.mu.Unlock()

@@ -25,7 +25,7 @@ func machine(t *testing.T) *kerneltest.Machine {
 	return m
 }
 
-// A VF goes into a pod and comes back by a whole life, and the machine is what it was.
+// A round trip through a pod leaves the machine unchanged.
 func TestThereAndBack(t *testing.T) {
 	m := machine(t)
 	before := m.Snapshot()

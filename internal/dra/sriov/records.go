@@ -15,31 +15,32 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// lockWait bounds the wait for the record of a PF, which only a second agent could hold.
+// lockWait limits the wait for a PF's record, which only a second agent could hold.
 const lockWait = 5 * time.Second
 
-// Records is the Provisioned that is kept in <stateDir>/pfs, a record for each PF.
+// Records implements Provisioned with one record per PF in <stateDir>/pfs.
 type Records struct {
 	store *journal.Store
-	boot  string // VFs do not outlive it
+	boot  string // records from other boots are ignored
 }
 
 // OpenRecords opens the records below a state directory.
 func OpenRecords(stateDir string) (*Records, error) {
-	store, err := journal.Open(filepath.Join(stateDir, record.PFs), record.PFs)
+	store, err := journal.Open(filepath.Join(stateDir, statedir.PFs), statedir.PFs)
 	if err != nil {
 		return nil, fmt.Errorf("open the records of PFs: %w", err)
 	}
 	return &Records{store: store, boot: journal.BootID()}, nil
 }
 
-// Close lets the folder go.
+// Close closes the journal.
 func (r *Records) Close() error { return r.store.Close() }
 
-// Made reads a PF's record. One that cannot be read counts as none: its VFs are left alone then.
-func (r *Records) Made(pf kernel.PCIAddr) (int, error) {
+// Created implements Provisioned. It returns 0 on error, so the VFs are left alone.
+func (r *Records) Created(pf kernel.PCIAddr) (int, error) {
 	state, err := r.store.Read(journal.Key(pf))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(state.Intents) == 0 {
 		return 0, nil
@@ -58,13 +59,13 @@ func (r *Records) Made(pf kernel.PCIAddr) (int, error) {
 	return body.VFs, nil
 }
 
-// SetMade writes a PF's record, and removes it for 0.
-func (r *Records) SetMade(pf kernel.PCIAddr, n int) error {
+// SetCreated writes a PF's record, or removes it if n is 0.
+func (r *Records) SetCreated(pf kernel.PCIAddr, n int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lockWait)
 	defer cancel()
 	rec, err := r.store.Acquire(ctx, journal.Key(pf))
 	if _, ok := errors.AsType[*journal.CorruptError](err); ok && rec != nil {
-		err = nil // it is in quarantine, and written anew
+		err = nil // quarantined; write a new one
 	}
 	if err != nil {
 		return fmt.Errorf("write the record of PF %s: %w", pf, err)

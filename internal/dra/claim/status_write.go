@@ -20,33 +20,33 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// writeStatus writes what a prepared claim's status is to say, unless it says so. That it cannot be
-// written is told and mended later, and is no reason to keep a pod from its devices.
-func (c *Claims) writeStatus(ctx context.Context, claim *resourceapi.ResourceClaim, l life) {
-	within, cancel := context.WithTimeout(ctx, statusTime)
+// writeStatus updates a prepared claim's status. A failure is reported and retried, and does not block
+// the pod.
+func (c *Claims) writeStatus(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) {
+	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	err := c.writeOnce(within, claim, l)
+	err := c.writeOnce(limited, claim, l)
 	if err == nil {
 		return
 	}
 	name := nameOf(l.body)
-	c.cfg.Log.Warn("status of a claim is not written, it is tried again", "claim", name.String(), "claim_uid", l.body.UID, "error", err)
-	message := "The devices are prepared, but the claim's status does not say so yet"
-	if mayNot(err) { // before the error's text, which may be cut
+	c.cfg.Log.Warn("cannot update claim status; retrying", "claim", name.String(), "claim_uid", l.body.UID, "error", err)
+	message := "The devices are prepared, but updating the claim status failed and will be retried"
+	if isForbidden(err) { // the hint goes first because events are truncated
 		message += " (since Kubernetes 1.36 a driver needs the verbs associated-node:update and :patch on resourceclaims/driver, as in Weft's manifests)"
 	}
 	c.event(name, claim.UID, corev1.EventTypeWarning, "StatusNotWritten", message+": "+err.Error())
 	c.writeLater(name, claim.UID, firstPause)
 }
 
-// mayNot says that a right is missing: to write claims' statuses at all, which is answered by 403, or
-// the driver's entries in them, which is a value that is forbidden, in an answer of 422.
-func mayNot(err error) bool {
+// isForbidden detects a missing RBAC permission: a 403 for the status subresource, or a 422 with a
+// Forbidden cause for the driver's entries.
+func isForbidden(err error) bool {
 	if apierrors.IsForbidden(err) {
 		return true
 	}
 	const entries = "status.devices"
-	var status apierrors.APIStatus // no error by itself, which errors.AsType would ask for
+	var status apierrors.APIStatus // not an error type, so errors.AsType does not apply
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
 		return false
 	}
@@ -55,49 +55,49 @@ func mayNot(err error) bool {
 	})
 }
 
-// writeOnce sees to it that the status has our entries, by at most one write that succeeds.
-func (c *Claims) writeOnce(ctx context.Context, claim *resourceapi.ResourceClaim, l life) error {
+// writeOnce adds the driver's entries to the status with at most one successful write.
+func (c *Claims) writeOnce(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) error {
 	var entries []resourceapi.AllocatedDeviceStatus
-	var faults []error
+	var errs []error
 	for i, d := range l.body.Devices {
 		e, err := entry(l.body.Driver, d, l.prepared[i], claim.Generation)
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 			continue
 		}
 		entries = append(entries, e)
 	}
 	if !merge(claim.DeepCopy(), entries) {
-		return errors.Join(faults...)
+		return errors.Join(errs...)
 	}
-	began := time.Now()
+	start := time.Now()
 	err := c.cfg.API.WriteStatus(ctx, claim, func(fresh *resourceapi.ResourceClaim) bool {
-		// Nothing is said of a claim that has lost the allocation meanwhile.
+		// Skip a claim that has been replaced or deallocated.
 		return fresh.UID == claim.UID && sameDevices(l.body, fresh, l.body.Driver) && merge(fresh, entries)
 	})
-	c.cfg.Observe(Outcome{Call: "status", Devices: len(entries), Took: time.Since(began), Err: err})
+	c.cfg.Observe(Outcome{Call: "status", Devices: len(entries), Took: time.Since(start), Err: err})
 	if apierrors.IsNotFound(err) {
-		err = nil // the claim has gone, and the kubelet will say so
+		err = nil // the claim was deleted; Unprepare will follow
 	}
-	return errors.Join(append(faults, err)...)
+	return errors.Join(append(errs, err)...)
 }
 
 func (c *Claims) writeLater(name types.NamespacedName, uid types.UID, after time.Duration) {
 	c.remote.add(statusKey(uid), after, func(ctx context.Context) error { return c.writeAgain(ctx, name, uid) })
 }
 
-// writeAgain writes the status of a claim that is still prepared. No lock is needed: a record that
-// is read while it changes is read again at the next try, and the API refuses what is not allocated.
+// writeAgain retries the status write of a claim that is still prepared. It needs no lock: each
+// attempt rereads the record, and the API server rejects entries for unallocated devices.
 func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid types.UID) error {
-	ctx, cancel := context.WithTimeout(ctx, statusTime)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	state, err := c.records.Read(journal.Key(uid))
 	if err != nil {
-		return nil //nolint:nilerr // no record, or none that says what was prepared
+		return nil //nolint:nilerr // without a record there is nothing to write
 	}
-	l, err := lifeOf(state, c.cfg.Boot)
+	l, err := decodeState(state, c.cfg.Boot)
 	if err != nil || l.phase != ready {
-		return nil //nolint:nilerr // nor does such a one
+		return nil //nolint:nilerr // not prepared
 	}
 	claim, err := c.cfg.API.Claim(ctx, name)
 	if apierrors.IsNotFound(err) || err == nil && claim.UID != uid {
@@ -108,7 +108,7 @@ func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid 
 	}
 	if err != nil {
 		err = fmt.Errorf("write the status of claim %s: %w", name, err)
-		c.cfg.Log.DebugContext(ctx, "status of a claim is not written yet", "claim", name.String(), "claim_uid", uid, "error", err)
+		c.cfg.Log.DebugContext(ctx, "cannot update claim status; retrying", "claim", name.String(), "claim_uid", uid, "error", err)
 	}
 	return err
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// A record whose end is broken is salvaged when the sandbox ends; a live sandbox keeps its links
-// until then.
+// A live sandbox with a corrupt record keeps its links until it ends.
 func TestBrokenRecord(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -38,8 +37,7 @@ func TestBrokenRecord(t *testing.T) {
 	r.unchanged()
 }
 
-// A broken record whose link cannot come home is written anew before it is given up: it is tried again, by
-// the next process as well, and what was written stays in quarantine.
+// A salvaged record is retried, also after a restart, and the original stays in quarantine.
 func TestBrokenRecordIsTriedAgain(t *testing.T) {
 	for name, end := range map[string]func(*rig, handover.Sandbox) error{
 		"detach": func(r *rig, s handover.Sandbox) error { return r.h.Detach(r.t.Context(), s.ID) },
@@ -69,19 +67,19 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 			must(t, err)
 			must(t, os.WriteFile(path, []byte(strings.Replace(string(text), `"attempting"`, `"attempted!"`, 1)), 0o600))
 			for _, method := range []string{"Move", "Restore"} {
-				r.machine.Fail(method, errors.New("no such luck"))
+				r.machine.Fail(method, errors.New("injected fault"))
 			}
 			for range 2 {
 				r.open()
 				if err := end(r, s); err == nil {
-					t.Fatal("it is home")
+					t.Fatal("Detach succeeded despite the fault")
 				}
 				r.is("records", r.records(), []string{"s1.jsonl"})
 			}
 			kept, err := filepath.Glob(filepath.Join(r.dir, "quarantine", "*-s1.jsonl"))
 			must(t, err)
 			if len(kept) != 1 {
-				t.Errorf("in quarantine are %q", kept)
+				t.Errorf("quarantine contains %q", kept)
 			}
 			for _, method := range []string{"Move", "Restore"} {
 				r.machine.Fail(method, nil)
@@ -94,8 +92,8 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 	}
 }
 
-// A running sandbox whose record is broken, or lost, keeps its links as they are when it is looked at again,
-// and has a record of them afterwards. What is not as it was handed over is handed over anew.
+// Attach rebuilds a corrupt or lost record without disturbing intact links, and repeats an incomplete
+// hand-over.
 func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 	for name, damage := range map[string]func(string) string{
 		"a phase":        func(text string) string { return strings.Replace(text, `"attempting"`, `"attempted!"`, 1) },
@@ -144,7 +142,7 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 	}
 }
 
-// A record that is lost with its sandbox goes to quarantine; one that cannot go there stays where it is.
+// An unreadable record is quarantined, or kept in place if that fails.
 func TestLostRecord(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
@@ -158,10 +156,10 @@ func TestLostRecord(t *testing.T) {
 	quarantine := filepath.Join(r.dir, "quarantine")
 	must(t, os.WriteFile(quarantine, nil, 0o600))
 	if err := r.h.Detach(t.Context(), "s1"); err == nil {
-		t.Error("it was given up")
+		t.Error("the record was dropped")
 	}
 	if _, err := r.h.Attach(t.Context(), s); err == nil {
-		t.Error("it was given up")
+		t.Error("the record was dropped")
 	}
 	r.is("records", r.records(), []string{"s1.jsonl"})
 	must(t, os.Remove(quarantine))

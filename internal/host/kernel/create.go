@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CreateNetns makes a network namespace, bound to a new file at path, with lo down in it.
+// CreateNetns creates a network namespace and binds it to a new file at path. Its lo is down.
 func CreateNetns(path string) (*Netns, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDONLY, 0o444)
 	if err != nil {
@@ -26,7 +26,7 @@ func CreateNetns(path string) (*Netns, error) {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return true, err
 		}
-		// The thread stays in the new namespace, hence ends.
+		// The thread stays in the new namespace and must be discarded.
 		return false, unix.Mount("/proc/thread-self/ns/net", path, "", unix.MS_BIND, "")
 	}))
 	if err != nil {
@@ -39,8 +39,7 @@ func CreateNetns(path string) (*Netns, error) {
 	return n, nil
 }
 
-// RemoveNetns unbinds the namespace at path and removes the file. The kernel ends the
-// namespace when nobody is in it any more.
+// RemoveNetns unmounts and removes path. The kernel destroys the namespace when its last user is gone.
 func RemoveNetns(path string) error {
 	// EINVAL: not bound, so only the file is left.
 	if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
@@ -52,7 +51,7 @@ func RemoveNetns(path string) error {
 	return nil
 }
 
-// AddVeth makes a pair of connected links: name here, peer in other. Both are down.
+// AddVeth creates a veth pair with peer in the other namespace. Both ends are down.
 func (n *Netns) AddVeth(name string, other *Netns, peer string) error {
 	veth := &netlink.Veth{
 		LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: peer,
@@ -64,7 +63,7 @@ func (n *Netns) AddVeth(name string, other *Netns, peer string) error {
 	return nil
 }
 
-// AddBridge makes a bridge, which is down.
+// AddBridge creates a bridge, which is down.
 func (n *Netns) AddBridge(name string) error {
 	if err := n.handle.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}}); err != nil {
 		return fmt.Errorf("add bridge %s: %w", name, err)
@@ -100,8 +99,7 @@ func (n *Netns) SetUp(name string, up bool) error {
 	return nil
 }
 
-// AddAddr gives a link an address. An IPv6 one is usable at once: nobody else is asked
-// whether it is taken.
+// AddAddr adds an address to a link. IPv6 duplicate address detection is skipped.
 func (n *Netns) AddAddr(name string, prefix netip.Prefix) error {
 	link, err := n.link(name)
 	if err != nil {
@@ -142,13 +140,12 @@ func (n *Netns) ListenUDP(ctx context.Context, ifName string, addr netip.AddrPor
 	return conn.(*net.UDPConn), nil
 }
 
-// CanMake tells whether the running kernel has links of a kind ("macvlan", "vlan", …). It
-// tries in the namespace, which should be one that is thrown away.
+// CanMake tests whether the kernel supports a link kind by creating one. Use a disposable namespace.
 func (n *Netns) CanMake(kind string) (bool, error) {
 	const name = "weft-try"
 	link := &netlink.GenericLink{LinkAttrs: netlink.LinkAttrs{Name: name}, LinkType: kind}
 	if kind == "ipvlan" {
-		link.ParentIndex = 1 // lo: the library asks for a parent before it asks the kernel
+		link.ParentIndex = 1 // the library requires a parent; use lo
 	}
 	err := n.handle.LinkAdd(link)
 	switch {
@@ -157,7 +154,7 @@ func (n *Netns) CanMake(kind string) (bool, error) {
 	case errors.Is(err, unix.EOPNOTSUPP):
 		return false, nil
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENODEV):
-		return true, nil // known: it only misses what it stands on
+		return true, nil // the kind exists but needs a valid parent
 	}
-	return false, fmt.Errorf("try a link of kind %s: %w", kind, err)
+	return false, fmt.Errorf("probe link kind %s: %w", kind, err)
 }

@@ -11,29 +11,29 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// phase is how far a claim's record has come. The zero value is that of no record.
+// phase is the lifecycle stage of a claim. The zero value means it has no record.
 type phase int
 
 const (
 	none      phase = iota
-	begun           // half of it, or nothing, was set up
-	ready           // all of it was set up
-	releasing       // half of it, or nothing, was freed
+	preparing       // setup has started
+	ready           // all devices are set up
+	releasing       // release has started
 )
 
-// life is what a record says.
-type life struct {
+// claimState is a decoded claim record.
+type claimState struct {
 	phase    phase
-	boot     bool // the record is of this boot
+	sameBoot bool // the record was written since the last reboot
 	body     record.Claim
-	touched  map[int]bool            // items that Setup may have changed, and Free has not put back
-	prepared map[int]record.Prepared // items that were set up
+	touched  map[int]bool            // devices that Setup may have changed and Free has not restored
+	prepared map[int]record.Prepared // devices whose Setup finished
 }
 
-// lifeOf reads a record. What an earlier boot did is no more: nothing of a device that Setup
-// changes outlives the kernel.
-func lifeOf(s journal.State, boot string) (life, error) {
-	l := life{touched: map[int]bool{}, prepared: map[int]record.Prepared{}}
+// decodeState replays a record. After a reboot no device counts as touched, because Setup changes only
+// kernel state.
+func decodeState(s journal.State, boot string) (claimState, error) {
+	l := claimState{touched: map[int]bool{}, prepared: map[int]record.Prepared{}}
 	if len(s.Intents) == 0 {
 		return l, nil
 	}
@@ -41,21 +41,21 @@ func lifeOf(s journal.State, boot string) (life, error) {
 	if err := json.Unmarshal(intent.Body, &l.body); err != nil {
 		return l, fmt.Errorf("read the record of claim %s: %w", intent.Key, err)
 	}
-	l.phase, l.boot = begun, boot == "" || intent.Boot == "" || intent.Boot == boot
+	l.phase, l.sameBoot = preparing, boot == "" || intent.Boot == "" || intent.Boot == boot
 	for _, p := range s.Phases {
 		if err := l.add(p); err != nil {
 			return l, fmt.Errorf("read the record of claim %s: %w", intent.Key, err)
 		}
 	}
-	if !l.boot {
+	if !l.sameBoot {
 		clear(l.touched)
 	}
 	return l, nil
 }
 
-func (l *life) add(p journal.Phase) error {
+func (l *claimState) add(p journal.Phase) error {
 	if p.Item < journal.WholeCall || p.Item >= len(l.body.Devices) {
-		return fmt.Errorf("it has no device %d", p.Item)
+		return fmt.Errorf("device index %d is out of range", p.Item)
 	}
 	switch p.Phase {
 	case journal.Attempting, journal.Started:
@@ -72,7 +72,7 @@ func (l *life) add(p journal.Phase) error {
 		l.touched[p.Item], l.prepared[p.Item] = true, prepared
 	case journal.Undoing:
 		l.phase = releasing
-	case journal.Displacing: // a phase of attachments
+	case journal.Displacing: // used only in CNI records
 	case journal.Undone:
 		l.phase = releasing
 		delete(l.touched, p.Item)

@@ -6,7 +6,6 @@ package claim
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
@@ -20,7 +19,7 @@ func nameOfClaim(c *resourceapi.ResourceClaim) types.NamespacedName {
 	return types.NamespacedName{Namespace: c.Namespace, Name: c.Name}
 }
 
-// share has a claim reserved for these pods.
+// share reserves a claim for the pods.
 func (a *cluster) share(c *resourceapi.ResourceClaim, pods ...string) {
 	a.set(func() {
 		status := &a.claims[nameOfClaim(c)].Status
@@ -32,9 +31,9 @@ func (a *cluster) share(c *resourceapi.ResourceClaim, pods ...string) {
 	})
 }
 
-// What a pod had is the next one's of the same claim when it has ended, as it was set up, also over a crash.
-func TestPassOn(t *testing.T) { // T-32
-	w := newWhole(t, newMachine(t))
+// A shared claim moves to the next pod with its settings, and the transfer survives a restart.
+func TestPassOn(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
 	c := vfClaim()
 	w.api.add(c)
 	w.mustPrepare(t, c)
@@ -46,13 +45,9 @@ func TestPassOn(t *testing.T) { // T-32
 	pass := func() {
 		t.Helper()
 		w.PassOn(nameOfClaim(c), c.UID, first, "uid-p2")
-		_, task, _ := w.remote.next(time.Now().Add(time.Hour))
-		if task == nil {
-			t.Fatal("nothing is to be done")
-		}
-		w.remote.work(t.Context(), passKey(c.UID), task)
+		w.remote.process(t.Context(), passKey(c.UID))
 	}
-	for _, pods := range [][]string{{"p1"}, {"p1", "p2"}, {}} { // it is not that pod's, or the first one's still
+	for _, pods := range [][]string{{"p1"}, {"p1", "p2"}, {}} { // not reserved for p2, or still reserved for p1
 		w.api.share(c, pods...)
 		pass()
 		if rows := w.rows.OfPod(first); len(rows) != 1 {
@@ -84,18 +79,18 @@ func TestPassOn(t *testing.T) { // T-32
 	}
 }
 
-// A claim that another driver has prepared is not gone with its pod while another one of the node waits for it.
-func TestTakenOverClaimThatIsShared(t *testing.T) {
+// An adopted claim is not an orphan while another pod on the node waits for it.
+func TestAdoptedSharedClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		c := bySeed("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"}}`, 0)
+		c := preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"}}`, 0)
 		r.api.add(c)
 		r.api.end(c)
 		r.start(t)
 		r.api.share(c, "p2")
 		r.api.set(func() { delete(r.api.pods, "uid-p1") })
-		go r.Run(t.Context()) //nolint:errcheck // it gives none
-		wait(2 * goneFor)
+		go r.Run(t.Context()) //nolint:errcheck // always nil
+		wait(2 * orphanGrace)
 		synctest.Wait()
 		if len(r.rows.Allocations()) != 1 {
 			t.Error("it is freed, and the second pod would start without its device")

@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// folder is an open one, by its bare descriptor: an os.File for each folder and attribute asks the
-// kernel for more than a scan of hundreds of functions can spare.
-type folder struct {
+// sysDir is an open sysfs directory. It uses a raw descriptor because the extra system calls of
+// os.File dominate a scan of hundreds of functions.
+type sysDir struct {
 	fd   int
 	name string
 }
 
-// folder opens one of sysfs, wherever links lead within it.
-func (m *Machine) folder(name string) (*folder, error) {
+// openDir opens a directory, following symlinks only within sysfs.
+func (m *Machine) openDir(name string) (*sysDir, error) {
 	file, err := m.sysfs.Open(name)
 	if err != nil {
 		return nil, err
@@ -30,17 +30,17 @@ func (m *Machine) folder(name string) (*folder, error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
-	return &folder{fd: fd, name: name}, nil
+	return &sysDir{fd: fd, name: name}, nil
 }
 
-func (d *folder) close() {
+func (d *sysDir) close() {
 	if d != nil {
 		unix.Close(d.fd)
 	}
 }
 
-// open opens what is in a folder and no link.
-func (d *folder) open(name string, flags int) (int, error) {
+// open opens an entry without following symlinks.
+func (d *sysDir) open(name string, flags int) (int, error) {
 	for {
 		fd, err := unix.Openat(d.fd, name, flags|unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 		switch {
@@ -51,72 +51,71 @@ func (d *folder) open(name string, flags int) (int, error) {
 		case errors.Is(err, unix.EINTR):
 			continue
 		}
-		return -1, d.fault("open", name, err)
+		return -1, d.pathError("open", name, err)
 	}
 }
 
-func (d *folder) fault(op, name string, err error) error {
+func (d *sysDir) pathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: path.Join(d.name, name), Err: err}
 }
 
-// folder is open for a folder.
-func (d *folder) folder(name string) (*folder, error) {
+func (d *sysDir) openDir(name string) (*sysDir, error) {
 	fd, err := d.open(name, unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
 	}
-	return &folder{fd: fd, name: name}, nil
+	return &sysDir{fd: fd, name: name}, nil
 }
 
-// errLink: an attribute is a file, and what it says is this function's.
-var errLink = errors.New("is a link, and must be none")
+// errLink rejects a symlinked attribute, which could describe another function.
+var errLink = errors.New("unexpected symbolic link")
 
-// most is a page, which is all that an attribute can be, and a link's target too.
-const most = 4096
+// pageSize is the maximum length of an attribute or symlink target.
+const pageSize = 4096
 
-// read reads a short attribute. The kernel gives all of it at once.
-func (d *folder) read(attr string) (string, error) {
+// read returns an attribute. sysfs delivers it in one read.
+func (d *sysDir) read(attr string) (string, error) {
 	fd, err := d.open(attr, 0)
 	if err != nil {
 		return "", err
 	}
 	defer unix.Close(fd)
-	var page [most]byte
+	var page [pageSize]byte
 	n, err := unix.Read(fd, page[:])
 	for errors.Is(err, unix.EINTR) {
 		n, err = unix.Read(fd, page[:])
 	}
 	if err != nil {
-		return "", d.fault("read", attr, err)
+		return "", d.pathError("read", attr, err)
 	}
 	return string(bytes.TrimSpace(page[:n])), nil
 }
 
-func (d *folder) readlink(name string) (string, error) {
-	var page [most]byte
+func (d *sysDir) readlink(name string) (string, error) {
+	var page [pageSize]byte
 	for {
 		n, err := unix.Readlinkat(d.fd, name, page[:])
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
 		if err != nil {
-			return "", d.fault("readlink", name, err)
+			return "", d.pathError("readlink", name, err)
 		}
 		return string(page[:n]), nil
 	}
 }
 
-// names are those in the folder, which is read once.
-func (d *folder) names() ([]string, error) {
+// names lists the directory. It can be called only once.
+func (d *sysDir) names() ([]string, error) {
 	var names []string
-	var page [2 * most]byte
+	var page [2 * pageSize]byte
 	for {
 		n, err := unix.ReadDirent(d.fd, page[:])
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
 		case err != nil:
-			return names, d.fault("list", "", err)
+			return names, d.pathError("list", "", err)
 		case n <= 0:
 			return names, nil
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -14,18 +15,17 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// A VF that is in a pod's namespace, and of whose hand-over nothing is known any more, is not free before it
-// is home: it would be offered while nobody can be given it, out of its VLAN while the pod still runs, and
-// come home by the pod's name for it.
-func TestFreeWhileTheLinkIsAway(t *testing.T) { // I1, I8
-	for name, lose := range map[string]func(*testing.T, *whole, string){
-		"the record cannot be read": func(t *testing.T, _ *whole, path string) {
+// Without a hand-over record, a VF still in a pod must not be released: it would lose its VLAN while
+// in use, be advertised while unavailable, and return under its pod name.
+func TestUnprepareWithLinkInPod(t *testing.T) {
+	for name, lose := range map[string]func(*testing.T, *testNode, string){
+		"the record cannot be read": func(t *testing.T, _ *testNode, path string) {
 			t.Helper()
 			if err := os.WriteFile(path, []byte("nonsense\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"and the sandbox has ended": func(t *testing.T, w *whole, path string) {
+		"and the sandbox has ended": func(t *testing.T, w *testNode, path string) {
 			t.Helper()
 			if err := os.WriteFile(path, []byte("nonsense\n"), 0o600); err != nil {
 				t.Fatal(err)
@@ -34,15 +34,15 @@ func TestFreeWhileTheLinkIsAway(t *testing.T) { // I1, I8
 				t.Fatal(err)
 			}
 		},
-		"there is none": func(t *testing.T, _ *whole, path string) {
+		"there is none": func(t *testing.T, _ *testNode, path string) {
 			t.Helper()
 			if err := os.Remove(path); err != nil {
 				t.Fatal(err)
 			}
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			w := newWhole(t, newMachine(t))
+		bubble(t, name, func(t *testing.T) {
+			w := newTestNode(t, newMachine(t))
 			before := w.machine.Snapshot()
 			claim, ns := w.given(t)
 			lose(t, w, filepath.Join(w.dir, "handovers", "s1.jsonl"))
@@ -55,7 +55,7 @@ func TestFreeWhileTheLinkIsAway(t *testing.T) { // I1, I8
 			if rows := w.rows.OfClaim(claim.UID); len(rows) != 1 {
 				t.Errorf("rows are %v", rows)
 			}
-			// The kernel brings it home in its own time, under the pod's name for it.
+			// The kernel returns the link asynchronously, under its pod name.
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
@@ -67,9 +67,9 @@ func TestFreeWhileTheLinkIsAway(t *testing.T) { // I1, I8
 			}
 			<-ended
 			if link, err := w.machine.LinkOf(host(), kerneltest.VFAddr(pf, 0)); err != nil || link.Name != "ens1f0v0" {
-				t.Errorf("home is %s, %v", link.Name, err)
+				t.Errorf("host link is %s, %v", link.Name, err)
 			}
-			w.clean2(t)
+			w.expectClean(t)
 			if err := os.Remove(filepath.Join(w.dir, "handovers", "s1.jsonl")); err != nil && !os.IsNotExist(err) {
 				t.Error(err)
 			}
@@ -78,4 +78,10 @@ func TestFreeWhileTheLinkIsAway(t *testing.T) { // I1, I8
 			}
 		})
 	}
+}
+
+// bubble runs a subtest on synctest's fake clock.
+func bubble(t *testing.T, name string, f func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
 }

@@ -29,27 +29,27 @@ import (
 
 const pf kernel.PCIAddr = "0000:03:00.0"
 
-// made remembers nothing: no test of this room makes VFs.
-type made struct{}
+// noRecords is a no-op sriov.Provisioned; these tests do not create VFs.
+type noRecords struct{}
 
-func (made) Made(kernel.PCIAddr) (int, error)  { return 0, nil }
-func (made) SetMade(kernel.PCIAddr, int) error { return nil }
+func (noRecords) Created(kernel.PCIAddr) (int, error)  { return 0, nil }
+func (noRecords) SetCreated(kernel.PCIAddr, int) error { return nil }
 
-// whole is a node with the real managers and the real hand-over, on a machine in memory.
-type whole struct {
+// testNode runs the real managers and hand-over on a fake kernel.
+type testNode struct {
 	*rig
 	machine  *kerneltest.Machine
 	handover *handover.Handover
-	freeing  func() // called when a VF is about to be freed; nil is fine
+	freeing  func() // optional; called before a VF is freed
 }
 
-// told is a manager of VFs that says when one is freed.
-type told struct {
+// hookedManager calls testNode.freeing before Free.
+type hookedManager struct {
 	*sriov.Manager
-	w *whole
+	w *testNode
 }
 
-func (m told) Free(ctx context.Context, dev device.Device, config v2alpha1.DeviceConfig, saved device.Saved) error {
+func (m hookedManager) Free(ctx context.Context, dev device.Device, config v2alpha1.DeviceConfig, saved device.Saved) error {
 	if m.w.freeing != nil {
 		m.w.freeing()
 	}
@@ -66,18 +66,18 @@ func newMachine(t *testing.T) *kerneltest.Machine {
 	return m
 }
 
-func newWhole(t *testing.T, m *kerneltest.Machine) *whole {
+func newTestNode(t *testing.T, m *kerneltest.Machine) *testNode {
 	t.Helper()
-	w := &whole{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, machine: m}
+	w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, machine: m}
 	w.start(t)
 	return w
 }
 
-func (w *whole) start(t *testing.T) {
+func (w *testNode) start(t *testing.T) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	managers := map[device.ManagerType]device.Manager{
-		device.SRIOV: told{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: w.machine, Provisioned: made{}, Log: log}), w},
+		device.SRIOV: hookedManager{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: w.machine, Provisioned: noRecords{}, Log: log}), w},
 		device.Dummy: dummy.New(dummy.Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: w.machine, Log: log}),
 	}
 	var err error
@@ -97,6 +97,7 @@ func (w *whole) start(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
+	claims := w.Claims
 	var running sync.WaitGroup
 	for kind, m := range managers {
 		running.Go(func() {
@@ -109,7 +110,7 @@ func (w *whole) start(t *testing.T) {
 		stop()
 		running.Wait()
 		_ = w.handover.Close()
-		_ = w.Close()
+		_ = claims.Close()
 	})
 	if err := w.Recover(ctx); err != nil {
 		t.Fatal(err)
@@ -121,9 +122,9 @@ func (w *whole) start(t *testing.T) {
 	w.plugin = w.Plugin(driver)
 }
 
-// vfClaim is t22 for VF 0 of the machine.
+// vfClaim is basicClaim for the fake kernel's first VF.
 func vfClaim() *resourceapi.ResourceClaim {
-	c := t22()
+	c := basicClaim()
 	c.Status.Allocation.Devices.Results[0].Device = strings.NewReplacer(":", "-", ".", "-").Replace(string(kerneltest.VFAddr(pf, 0)))
 	return c
 }
@@ -134,9 +135,9 @@ func dummyClaim(name, pod string, i string) *resourceapi.ResourceClaim {
 	return c
 }
 
-// A claim's whole life, with a pod whose sandbox ends without a word.
-func TestWholeLife(t *testing.T) { // T-22, T-35, T-48
-	w := newWhole(t, newMachine(t))
+// The sandbox ends without a Detach.
+func TestClaimLifecycle(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
 	vlan, qos := 77, 3
 	if err := w.machine.SetVF(pf, 0, kernel.VFChange{VLAN: &vlan, QoS: &qos}); err != nil {
 		t.Fatal(err)
@@ -168,7 +169,7 @@ func TestWholeLife(t *testing.T) { // T-22, T-35, T-48
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
 		t.Fatal(err)
 	}
-	w.mustPrepare(t, claim, link) // a kubelet that was started again, while the links are away
+	w.mustPrepare(t, claim, link) // a kubelet restart while the links are in the pod
 	if w.api.writes != 2 {
 		t.Errorf("%d writes", w.api.writes)
 	}
@@ -179,12 +180,12 @@ func TestWholeLife(t *testing.T) { // T-22, T-35, T-48
 		}
 	}
 	if diff := cmp.Diff(before, w.machine.Snapshot()); diff != "" {
-		t.Errorf("the host is not as it was: %s", diff)
+		t.Errorf("the host changed: %s", diff)
 	}
-	w.clean2(t)
+	w.expectClean(t)
 }
 
-func (w *whole) clean2(t *testing.T) {
+func (w *testNode) expectClean(t *testing.T) {
 	t.Helper()
 	if rows := w.rows.Allocations(); len(rows) > 0 {
 		t.Errorf("rows are left: %v", rows)
@@ -194,10 +195,10 @@ func (w *whole) clean2(t *testing.T) {
 	}
 }
 
-func TestForeignLinkOfADummysName(t *testing.T) { // T-38
+func TestForeignLinkOfADummysName(t *testing.T) {
 	m := newMachine(t)
 	m.AddLink(kernel.Namespace{}, kernel.Link{Name: "dummy1", Kind: "bridge"})
-	w := newWhole(t, m)
+	w := newTestNode(t, m)
 	before := m.Snapshot()
 	claim := dummyClaim("c1", "p1", "1")
 	w.api.add(claim)
@@ -210,11 +211,11 @@ func TestForeignLinkOfADummysName(t *testing.T) { // T-38
 	if diff := cmp.Diff(before, m.Snapshot()); diff != "" {
 		t.Error(diff)
 	}
-	w.clean2(t)
+	w.expectClean(t)
 }
 
-func TestFreeWhileThePFIsAway(t *testing.T) { // T-34
-	w := newWhole(t, newMachine(t))
+func TestUnprepareWithoutPF(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
 	claim := vfClaim()
 	w.api.add(claim)
 	before := w.machine.Snapshot()
@@ -235,12 +236,12 @@ func TestFreeWhileThePFIsAway(t *testing.T) { // T-34
 	if diff := cmp.Diff(before, w.machine.Snapshot()); diff != "" {
 		t.Error(diff)
 	}
-	w.clean2(t)
+	w.expectClean(t)
 }
 
-// After a reboot the machine has neither VLANs nor dummy links, and the kubelet does not call.
-func TestRebootOfTheWholeNode(t *testing.T) { // T-47
-	w := newWhole(t, newMachine(t))
+// A reboot loses VLANs and dummy links, and the kubelet may not call Prepare again.
+func TestRebootOfTheWholeNode(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
 	claim, link := vfClaim(), dummyClaim("c2", "p1", "1")
 	w.api.add(claim, link)
 	w.mustPrepare(t, claim, link)
@@ -266,20 +267,18 @@ func TestRebootOfTheWholeNode(t *testing.T) { // T-47
 	if diff := cmp.Diff(before, w.machine.Snapshot()); diff != "" {
 		t.Error(diff)
 	}
-	w.clean2(t)
+	w.expectClean(t)
 }
 
-// A PF's driver that is loaded anew takes the VLANs of its VFs with it: the next sandbox has them
-// set all the same, also that of an agent which was started meanwhile, and so has the kubelet's
-// next call.
+// Reloading a PF's driver resets its VLANs. Attach, Recover and Prepare each reapply them.
 func TestVLANLostWithVFs(t *testing.T) {
-	for name, then := range map[string]func(*testing.T, *whole, *resourceapi.ResourceClaim){
-		"at once":       func(*testing.T, *whole, *resourceapi.ResourceClaim) {},
-		"restart":       func(t *testing.T, w *whole, _ *resourceapi.ResourceClaim) { t.Helper(); w.start(t) },
-		"prepare again": func(t *testing.T, w *whole, c *resourceapi.ResourceClaim) { t.Helper(); w.mustPrepare(t, c) },
+	for name, then := range map[string]func(*testing.T, *testNode, *resourceapi.ResourceClaim){
+		"at once":       func(*testing.T, *testNode, *resourceapi.ResourceClaim) {},
+		"restart":       func(t *testing.T, w *testNode, _ *resourceapi.ResourceClaim) { t.Helper(); w.start(t) },
+		"prepare again": func(t *testing.T, w *testNode, c *resourceapi.ResourceClaim) { t.Helper(); w.mustPrepare(t, c) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWhole(t, newMachine(t))
+			w := newTestNode(t, newMachine(t))
 			claim := vfClaim()
 			w.api.add(claim)
 			w.mustPrepare(t, claim)
@@ -306,9 +305,9 @@ func TestVLANLostWithVFs(t *testing.T) {
 	}
 }
 
-// What cannot be set again is not given to a pod.
+// A VF whose VLAN cannot be reapplied is not handed over.
 func TestVLANLostForGood(t *testing.T) {
-	w := newWhole(t, newMachine(t))
+	w := newTestNode(t, newMachine(t))
 	claim := vfClaim()
 	w.api.add(claim)
 	w.mustPrepare(t, claim)
@@ -326,16 +325,15 @@ func TestVLANLostForGood(t *testing.T) {
 	}
 }
 
-// A VF that is handed over as files has its VLAN set again as well, before a container gets them, and is
-// not given without; while its claim is freed nothing sets it any more.
-func TestVLANLostOfFiles(t *testing.T) {
+// A VFIO device's VLAN is reapplied before a container starts, but not during Unprepare.
+func TestVLANLostWithVFIO(t *testing.T) {
 	m := newMachine(t)
 	addr := kerneltest.VFAddr(pf, 0)
 	m.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = "7" })
 	if err := errors.Join(m.Unbind(addr), m.Bind(addr, "vfio-pci")); err != nil {
 		t.Fatal(err)
 	}
-	w := newWhole(t, m)
+	w := newTestNode(t, m)
 	claim := newClaim("c1", "p1", map[string]string{"net0": `{"vlan":1001}`}, 0)
 	claim.Status.Allocation.Devices.Results[0].Device = deviceName(0)
 	w.api.add(claim)
@@ -375,8 +373,8 @@ func TestVLANLostOfFiles(t *testing.T) {
 	vlan(0)
 }
 
-// given is a claim whose VF is in the pod's sandbox s1.
-func (w *whole) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns kernel.Namespace) {
+// given prepares a claim and attaches its VF to sandbox s1.
+func (w *testNode) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns kernel.Namespace) {
 	t.Helper()
 	claim = vfClaim()
 	w.api.add(claim)
@@ -388,9 +386,9 @@ func (w *whole) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns kernel
 	return claim, ns
 }
 
-// A MAC address that the PF fixed while a pod had the VF stays, and nothing hangs on it.
+// An administrative MAC set while the pod runs is kept and does not block Unprepare.
 func TestFreeWithFixedMAC(t *testing.T) {
-	w := newWhole(t, newMachine(t))
+	w := newTestNode(t, newMachine(t))
 	claim, ns := w.given(t)
 	fixed := net.HardwareAddr{2, 0, 0, 0, 0, 9}
 	if err := w.machine.SetVF(pf, 0, kernel.VFChange{MAC: fixed}); err != nil {
@@ -410,16 +408,16 @@ func TestFreeWithFixedMAC(t *testing.T) {
 	}
 	link, err = w.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0))
 	if err != nil || link.Name != "ens1f0v0" || link.MAC.String() != fixed.String() {
-		t.Errorf("home is %+v, %v", link, err)
+		t.Errorf("host link is %+v, %v", link, err)
 	}
-	w.clean2(t)
+	w.expectClean(t)
 }
 
-// A VF that was bound, while a pod had it, to a driver that makes no link has nothing to bring home.
+// A VF rebound to a driver without a link can still be released.
 func TestFreeOfReboundVF(t *testing.T) {
 	for _, driver := range []string{"vfio-pci", "mlx5_vfio_pci", "uio_pci_generic", "igb_uio", "pci-stub"} {
 		t.Run(driver, func(t *testing.T) {
-			w := newWhole(t, newMachine(t))
+			w := newTestNode(t, newMachine(t))
 			claim, ns := w.given(t)
 			addr := kerneltest.VFAddr(pf, 0)
 			if err := w.machine.Unbind(addr); err != nil {
@@ -430,13 +428,12 @@ func TestFreeOfReboundVF(t *testing.T) {
 			if err := w.unprepare(t, claim); err != nil {
 				t.Fatal(err)
 			}
-			w.clean2(t)
+			w.expectClean(t)
 		})
 	}
 }
 
-// An alternative name that a pod gave its VF, or that the host gave away meanwhile, keeps the VF
-// from nothing.
+// Conflicting alternative names do not block a VF's return.
 func TestAlternativeNamesOfAPod(t *testing.T) {
 	for name, c := range map[string]struct{ before, inPod []string }{
 		"a pod's own":           {nil, []string{"mine"}},
@@ -446,7 +443,7 @@ func TestAlternativeNamesOfAPod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t)
 			m.ChangeLink(kernel.Namespace{}, "ens1f0v0", func(l *kernel.Link) { l.AltNames = c.before })
-			w := newWhole(t, m)
+			w := newTestNode(t, m)
 			claim, ns := w.given(t)
 			m.ChangeLink(ns, "sriov0", func(l *kernel.Link) { l.AltNames = c.inPod })
 			if c.before != nil {
@@ -457,21 +454,20 @@ func TestAlternativeNamesOfAPod(t *testing.T) {
 			}
 			link, err := m.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0))
 			if err != nil || link.Name != "ens1f0v0" || len(link.AltNames) > 0 {
-				t.Errorf("home is %+v, %v", link, err)
+				t.Errorf("host link is %+v, %v", link, err)
 			}
 			if err := w.unprepare(t, claim); err != nil {
 				t.Fatal(err)
 			}
-			w.clean2(t)
+			w.expectClean(t)
 		})
 	}
 }
 
-// A hook that comes while a claim is freed, when its link is home and its row is still there, gives the
-// pod nothing: the row goes, and nobody would know of the link. A claim that could not be freed is not
-// handed over either, and one that is prepared anew is.
-func TestHandOverWhileFreed(t *testing.T) { // I1
-	w := newWhole(t, newMachine(t))
+// During or after a failed Unprepare, rows exist but Attach must fail, or the link would be in a pod
+// with no record of it. A new Prepare allows it again.
+func TestHandOverWhileFreed(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
 	before := w.machine.Snapshot()
 	claim, ns := w.given(t)
 	pod := string(claim.Status.ReservedFor[0].UID)
@@ -481,24 +477,24 @@ func TestHandOverWhileFreed(t *testing.T) { // I1
 	}
 	refused := func(when string) {
 		t.Helper()
-		if err := attach("s1"); !errors.Is(err, device.ErrFreed) || !strings.Contains(err.Error(), "claim default/c1 is being freed") {
+		if err := attach("s1"); !errors.Is(err, device.ErrFreed) || !strings.Contains(err.Error(), "claim default/c1 is being unprepared") {
 			t.Errorf("%s: %v", when, err)
 		}
 		if _, err := w.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
-			t.Errorf("%s: the VF is not at home: %v", when, err)
+			t.Errorf("%s: the VF is not on the host: %v", when, err)
 		}
 	}
 	w.freeing = func() { refused("while it is freed") }
 	w.machine.Fail("SetVF", syscall.ENODEV)
 	if err := w.unprepare(t, claim); err == nil {
-		t.Fatal("it is freed")
+		t.Fatal("Unprepare succeeded despite the fault")
 	}
 	refused("when it could not be freed")
 	w.machine.Fail("SetVF", nil)
 	w.freeing = func() { refused("while it is freed for the next call") }
 	w.mustPrepare(t, claim)
 	if err := attach("s1"); err != nil {
-		t.Errorf("prepared anew: %v", err)
+		t.Errorf("prepared again: %v", err)
 	}
 	w.freeing = func() { refused("while it is freed once more") }
 	if err := w.unprepare(t, claim); err != nil {
@@ -514,21 +510,20 @@ func TestHandOverWhileFreed(t *testing.T) { // I1
 	}
 }
 
-// Files of one IOMMU group are one process': a VF that is bound to vfio is refused while a pod has another
-// of its group, by whatever driver, and prepared when that is free.
-func TestVFsOfOneIOMMUGroup(t *testing.T) { // I1
+// A VFIO device is rejected while another pod has any VF of its IOMMU group.
+func TestVFsOfOneIOMMUGroup(t *testing.T) {
 	m := newMachine(t)
 	for i, group := range []string{"7", "7", "8", "7"} {
 		addr := kerneltest.VFAddr(pf, i)
 		m.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = group })
 		if i == 3 {
-			continue // has its link
+			continue // keeps its network driver
 		}
 		if err := errors.Join(m.Unbind(addr), m.Bind(addr, "vfio-pci")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w := newWhole(t, m)
+	w := newTestNode(t, m)
 	claim := func(name, pod string, i int) *resourceapi.ResourceClaim {
 		c := newClaim(name, pod, nil, 0)
 		c.Status.Allocation.Devices.Results[0].Device = deviceName(i)
@@ -551,7 +546,7 @@ func TestVFsOfOneIOMMUGroup(t *testing.T) { // I1
 	}
 	w.mustPrepare(t, files, claim("c2", "p2", 2))
 	refused("c0", 0)
-	w.mustPrepare(t, same) // the same pod's
+	w.mustPrepare(t, same) // allowed within one pod
 	for _, c := range []*resourceapi.ResourceClaim{files, same} {
 		if err := w.unprepare(t, c); err != nil {
 			t.Fatal(err)
@@ -560,16 +555,15 @@ func TestVFsOfOneIOMMUGroup(t *testing.T) { // I1
 	w.mustPrepare(t, other)
 }
 
-// A VF that nobody has renamed may be eth0 on the host. Without another name it could be in no pod, and the pod
-// would wait for it in vain with every sandbox.
-func TestVFOfTheNameThatEveryPodHas(t *testing.T) { // T-27
+// A VF named eth0 on the host needs a podIfName, or every sandbox would fail.
+func TestVFNamedEth0(t *testing.T) {
 	m := newMachine(t)
 	m.ChangeLink(kernel.Namespace{}, "ens1f0v0", func(l *kernel.Link) { l.Name = "eth0" })
-	w := newWhole(t, m)
+	w := newTestNode(t, m)
 	named, c := vfClaim(), newClaim("c2", "p2", nil, 0)
 	c.Status.Allocation.Devices.Results[0].Device = named.Status.Allocation.Devices.Results[0].Device
 	w.api.add(c, named)
-	if err := w.prepare(t, c)[c.UID].Err; err == nil || !strings.Contains(err.Error(), `name in the pod "eth0": every pod has an interface of that name`) {
+	if err := w.prepare(t, c)[c.UID].Err; err == nil || !strings.Contains(err.Error(), `name in the pod "eth0": every pod already has an interface`) {
 		t.Errorf("prepared: %v", err)
 	}
 	w.mustPrepare(t, named)

@@ -1,0 +1,159 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"errors"
+	"sync"
+
+	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/host/journal"
+)
+
+// reservations tracks devices that have no allocation row because they are being prepared or rolled
+// back, and the reasons why a claim is not ready. Its lock is held only for table reads.
+type reservations struct {
+	mu       sync.Mutex
+	byClaim  map[types.UID][]deviceUse // by claim
+	notReady map[types.UID]error       // by claim: why it is not ready despite having rows
+	unread   map[types.UID]unreadRecord
+	name     podNameFunc
+}
+
+// podNameFunc returns a device's interface name in its pod, or "" if that is unknown.
+type podNameFunc func(device.ManagerType, device.Device, v2alpha1.DeviceConfig, device.Saved) string
+
+// unreadRecord is a record that cannot be opened yet. Its pod must not start without the devices it
+// may list.
+type unreadRecord struct {
+	pod types.UID
+	err error
+}
+
+func newReservations(name podNameFunc) *reservations {
+	return &reservations{byClaim: map[types.UID][]deviceUse{}, notReady: map[types.UID]error{}, unread: map[types.UID]unreadRecord{}, name: name}
+}
+
+// plan validates a claim and reserves its devices atomically.
+func (b *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows func() []device.Allocation) (claimPlan, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	pod, _ := consumer(claim) //nolint:errcheck // plan reports it
+	for _, a := range rows() {
+		u := deviceUse{
+			claim: a.Claim, uid: a.ClaimUID, pod: a.PodUID, device: a.DeviceName, share: a.ShareID, explicit: a.Config.PodIfName != "",
+		}
+		if a.PodUID == pod { // names can only collide within one pod
+			u.ifName = b.name(a.Manager, a.PreparedDevice, a.Config, a.Saved)
+		}
+		v.uses = append(v.uses, u)
+	}
+	v.name = b.name
+	for _, uses := range b.byClaim {
+		v.uses = append(v.uses, uses...)
+	}
+	p, err := plan(claim, v)
+	if err == nil && len(p.body.Devices) > 0 {
+		b.byClaim[claim.UID] = p.uses
+	}
+	return p, err
+}
+
+func uses(c record.Claim) (all []deviceUse) {
+	for _, d := range c.Devices {
+		all = append(all, deviceUse{
+			claim: nameOf(c), uid: types.UID(c.UID), pod: podOf(c), device: d.Name, share: d.ShareID,
+			ifName: d.Config.PodIfName, explicit: d.Config.PodIfName != "",
+		})
+	}
+	return all
+}
+
+func nameOf(c record.Claim) types.NamespacedName {
+	return types.NamespacedName{Namespace: c.Namespace, Name: c.Name}
+}
+
+func podOf(c record.Claim) types.UID {
+	if len(c.PodUIDs) == 0 {
+		return ""
+	}
+	return types.UID(c.PodUIDs[0])
+}
+
+// hold reserves the devices in an existing record.
+func (b *reservations) hold(c record.Claim) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.byClaim[types.UID(c.UID)] = uses(c)
+}
+
+// release drops a reservation once the claim has rows or holds no devices.
+func (b *reservations) release(uid types.UID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.byClaim, uid)
+	delete(b.unread, uid)
+}
+
+// setUnread blocks the pod until release is called for the claim.
+func (b *reservations) setUnread(uid, pod types.UID, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.unread[uid] = unreadRecord{pod: pod, err: err}
+}
+
+// unreadOf returns the errors of a pod's unreadable records.
+func (b *reservations) unreadOf(pod types.UID) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var errs []error
+	for _, u := range b.unread {
+		if u.pod == pod {
+			errs = append(errs, u.err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// held maps every allocated or reserved device to its claim, except those of one claim.
+func (b *reservations) held(except types.UID, rows []device.Allocation) map[deviceUse]journal.Key {
+	all := map[deviceUse]journal.Key{}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for uid, uses := range b.byClaim {
+		for _, u := range uses {
+			if uid != except {
+				all[deviceUse{device: u.device, share: u.share}] = journal.Key(uid)
+			}
+		}
+	}
+	for _, a := range rows {
+		if a.ClaimUID != except {
+			all[deviceUse{device: a.DeviceName, share: a.ShareID}] = journal.Key(a.ClaimUID)
+		}
+	}
+	return all
+}
+
+// setNotReady stores why a claim is not ready. A nil error clears it.
+func (b *reservations) setNotReady(uid types.UID, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err == nil {
+		delete(b.notReady, uid)
+	} else {
+		b.notReady[uid] = err
+	}
+}
+
+func (b *reservations) notReadyError(uid types.UID) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.notReady[uid]
+}

@@ -1,0 +1,133 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package driver
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/google/renameio/v2"
+	"k8s.io/apimachinery/pkg/version"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+)
+
+func (d *Driver) checkpointPath() string { return filepath.Join(d.cfg.StateDir, "networkdriver.json") }
+
+// load activates the checkpointed spec until the API server provides one. An unreadable checkpoint is
+// ignored.
+func (d *Driver) load() {
+	data, err := os.ReadFile(d.checkpointPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	spec := &v2alpha1.CiliumNetworkDriverNodeConfigSpec{}
+	if err == nil {
+		err = json.Unmarshal(data, spec)
+	}
+	if err == nil {
+		spec.SetDefaults()
+		err = spec.ValidateFor(d.cfg.Node)
+	}
+	if err != nil {
+		d.cfg.Log.Warn("cannot read the saved node configuration; waiting for the API server", "file", d.checkpointPath(), "error", err)
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.active == nil && (!d.configured || d.invalid != nil) {
+		d.active = spec
+	}
+}
+
+// deleted reports whether the API server has confirmed that there is no configuration.
+func (d *Driver) deleted() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.configured && d.latest == nil
+}
+
+// checkpointLoop saves the active spec after each change.
+func (d *Driver) checkpointLoop(ctx context.Context) {
+	for retry(ctx, d.checkpoint, func(err error, pause time.Duration) {
+		d.cfg.Log.WarnContext(ctx, "cannot save the node configuration to disk; retrying", "error", err, "next", pause)
+	}) {
+		select {
+		case <-d.dirty:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// checkpoint saves the active spec, or removes the file if the configuration was deleted.
+func (d *Driver) checkpoint() error {
+	spec := d.activeSpec()
+	if spec == nil {
+		if !d.deleted() {
+			return nil
+		}
+		if err := os.Remove(d.checkpointPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("remove the saved configuration: %w", err)
+		}
+		return nil
+	}
+	data, err := json.Marshal(spec)
+	if err != nil {
+		return err
+	}
+	if before, err := os.ReadFile(d.checkpointPath()); err == nil && bytes.Equal(before, data) {
+		return nil
+	}
+	const mode = 0o600
+	return renameio.WriteFile(d.checkpointPath(), data, mode, renameio.WithTempDir(d.cfg.StateDir))
+}
+
+// The first Kubernetes version that enables resource.k8s.io/v1 by default.
+const minMajor, minMinor = 1, 34
+
+// supported waits for the API server's version and checks it. A node with a checkpoint skips this,
+// because it must release devices even during an API server outage.
+func (d *Driver) supported(ctx context.Context) bool {
+	if _, err := os.Stat(d.checkpointPath()); err == nil {
+		return true
+	}
+	var v *version.Info
+	ok := retry(ctx, func() (err error) {
+		v, err = d.cfg.Client.Discovery().ServerVersion()
+		return err
+	}, func(err error, pause time.Duration) {
+		d.cfg.Log.Warn("cannot read the API server version; retrying", "error", err, "next", pause)
+	})
+	if !ok {
+		return false
+	}
+	if !versionSupported(v) {
+		d.cfg.Log.Info("network driver disabled: it needs Kubernetes 1.34 or later", "version", v.GitVersion)
+		return false
+	}
+	return true
+}
+
+// versionSupported treats an unparsable version as supported.
+func versionSupported(v *version.Info) bool {
+	number := func(s string) (int, bool) {
+		end := 0
+		for end < len(s) && s[end] >= '0' && s[end] <= '9' {
+			end++
+		}
+		n, err := strconv.Atoi(s[:end])
+		return n, err == nil
+	}
+	major, ok := number(v.Major)
+	minor, ok2 := number(v.Minor)
+	return !ok || !ok2 || major > minMajor || major == minMajor && minor >= minMinor
+}
