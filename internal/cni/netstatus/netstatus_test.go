@@ -66,7 +66,7 @@ func TestEntries(t *testing.T) {
 				`{"name":"default/n","interface":"net1.5","ips":["10.2.0.2"],"mac":"02:00:00:00:00:02","default":true,"dns":{"domain":"d"},"gateway":["10.2.0.1"]}]`,
 		},
 		{
-			"addresses that name none go to the last, those of the host to nobody",
+			"unindexed addresses go to the last interface and host addresses are dropped",
 			`{"cniVersion":"1.0.0","interfaces":[{"name":"net1",` + ns + `},{"name":"veth1"},{"name":"net2",` + ns + `}],` +
 				`"ips":[{"address":"10.1.0.2/24"},{"interface":7,"address":"10.1.0.3/24"},{"interface":-1,"address":"10.1.0.4/24"},{"interface":1,"address":"10.1.0.1/24","gateway":"10.1.0.9"}]}`, true, "",
 			`[{"name":"default/n","interface":"net1","default":true},{"name":"default/n","interface":"net2","ips":["10.1.0.2","10.1.0.3","10.1.0.4"]}]`,

@@ -18,9 +18,9 @@ import (
 // shared implements Budget and counts NAD reads.
 type shared struct {
 	source
-	room  *semaphore.Weighted
-	known bool // Size returns the real size
-	asked *int
+	budget *semaphore.Weighted
+	known  bool // Size returns the real size
+	asked  *int
 }
 
 func (s shared) Size(ref plan.NADRef) int {
@@ -30,9 +30,11 @@ func (s shared) Size(ref plan.NADRef) int {
 	return len(s.nads[ref].Config)
 }
 
-func (s shared) Hold(ctx context.Context, bytes int) error { return s.room.Acquire(ctx, int64(bytes)) }
+func (s shared) Hold(ctx context.Context, bytes int) error {
+	return s.budget.Acquire(ctx, int64(bytes))
+}
 
-func (s shared) Free(bytes int) { s.room.Release(int64(bytes)) }
+func (s shared) Free(bytes int) { s.budget.Release(int64(bytes)) }
 
 func (s shared) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	*s.asked++
@@ -43,7 +45,7 @@ func (s shared) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 }
 
 func sharing(known bool, asked string) shared {
-	s := shared{room: semaphore.NewWeighted(plan.MaxConfs), known: known, asked: new(int)}
+	s := shared{budget: semaphore.NewWeighted(plan.MaxConfs), known: known, asked: new(int)}
 	s.pods, s.nads = networks("u1", asked), map[plan.NADRef]plan.NAD{}
 	pad := func(name string, size int) {
 		s.nads[plan.NADRef{Namespace: "default", Name: name}] = plan.NAD{
@@ -68,8 +70,8 @@ func (s shared) free() int64 {
 		if n <= 0 {
 			return 0
 		}
-		if s.room.TryAcquire(n) {
-			s.room.Release(n)
+		if s.budget.TryAcquire(n) {
+			s.budget.Release(n)
 			return n
 		}
 	}
@@ -123,8 +125,8 @@ func TestBudget(t *testing.T) {
 func TestBudgetExhausted(t *testing.T) {
 	for name, asked := range map[string]string{"at once": "big0", "at the end": "some,some,some"} {
 		s := sharing(true, asked)
-		if !s.room.TryAcquire(plan.MaxConfs) {
-			t.Fatal("no room")
+		if !s.budget.TryAcquire(plan.MaxConfs) {
+			t.Fatal("no budget")
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -138,7 +140,7 @@ func TestBudgetExhausted(t *testing.T) {
 			t.Errorf("%s: a small plan waits: %+v", name, res.Error)
 		}
 		s.pods = networks("u1", asked)
-		s.room.Release(plan.MaxConfs)
+		s.budget.Release(plan.MaxConfs)
 		if res := Answer(t.Context(), planRequest(webArgs), open); res.Plan == nil {
 			t.Errorf("%s: answer %+v", name, res.Error)
 		}

@@ -478,9 +478,9 @@ func TestPredecessor(t *testing.T) {
 
 func TestOrigin(t *testing.T) {
 	for want, from := range map[string][]Method{
-		"the kubelet's pod-resources socket (Get) and the kubelet's checkpoint":   {Get, Checkpoint},
-		"the kubelet's pod-resources socket (List)":                               {List},
-		"neither a pod-resources socket nor a checkpoint of the kubelet is there": nil,
+		"the kubelet's pod-resources socket (Get) and the kubelet's checkpoint": {Get, Checkpoint},
+		"the kubelet's pod-resources socket (List)":                             {List},
+		"the kubelet's pod-resources socket and checkpoint are both missing":    nil,
 	} {
 		if got := (Answer{From: from}).Origin(); got != want {
 			t.Errorf("%q, want %q", got, want)

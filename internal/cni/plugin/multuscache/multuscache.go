@@ -42,20 +42,21 @@ type Entry struct {
 	// Plugins, if set, overrides the plugins in Conf. For a conflist named by path, Multus 4.2.1
 	// to 4.3.0 strips all plugin-specific keys from Conf and keeps them only here.
 	Plugins [][]byte
+	IsList  bool // Multus ran Conf as a conflist, even if it has a top-level type
 }
 
-// element is the JSON form of an Entry. Multus also writes Conf and ConfList, which are ignored
-// because they lack plugin-specific keys.
+// element is the JSON form of an Entry.
 type element struct {
-	Name         string       `json:"Name"`
-	IfName       string       `json:"ifnameRequest"`
-	MAC          string       `json:"macRequest"`
-	GUID         string       `json:"infinibandGUIDRequest"`
-	IPs          []string     `json:"ipRequest"`
-	Gateways     []netip.Addr `json:"default-route"`
-	DeviceID     string       `json:"deviceID"`
-	ResourceName string       `json:"resourceName"`
-	Bytes        []byte       `json:"Bytes"` // in JSON: base64
+	Name         string                       `json:"Name"`
+	IfName       string                       `json:"ifnameRequest"`
+	MAC          string                       `json:"macRequest"`
+	GUID         string                       `json:"infinibandGUIDRequest"`
+	IPs          []string                     `json:"ipRequest"`
+	Gateways     []netip.Addr                 `json:"default-route"`
+	DeviceID     string                       `json:"deviceID"`
+	ResourceName string                       `json:"resourceName"`
+	Bytes        []byte                       `json:"Bytes"` // in JSON: base64
+	ConfList     struct{ Plugins []struct{} } // lacks plugin-specific keys
 	List         struct {
 		Plugins []struct{ Bytes []byte }
 	} `json:"CNINetworkConfigList"`
@@ -94,7 +95,8 @@ func Parse(data []byte) ([]Entry, error) {
 		e.Gateways = slices.DeleteFunc(e.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
 		entries = append(entries, Entry{
 			Index: i, Name: e.Name, IfName: e.IfName, MAC: e.MAC, GUID: e.GUID, IPs: e.IPs,
-			Gateways: e.Gateways, DeviceID: e.DeviceID, ResourceName: e.ResourceName, Conf: e.Bytes, Plugins: e.pluginConfs(),
+			Gateways: e.Gateways, DeviceID: e.DeviceID, ResourceName: e.ResourceName, Conf: e.Bytes,
+			Plugins: e.pluginConfs(), IsList: len(e.ConfList.Plugins) > 0,
 		})
 	}
 	return entries, errors.Join(errs...)
@@ -115,6 +117,9 @@ func (e *Entry) ifName(podNetwork string) string {
 func (e *Entry) attachment(podNetwork string) (Attachment, error) {
 	object := fmt.Sprintf("scratch file element %d", e.Index)
 	network, err := netconf.ParseNetwork(e.Conf, object)
+	if e.IsList {
+		network, err = netconf.ParseFile(e.Conf, nil, object)
+	}
 	if err != nil {
 		return Attachment{}, err
 	}

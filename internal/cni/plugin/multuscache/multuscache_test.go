@@ -322,6 +322,17 @@ func TestStrippedConflistIsRestored(t *testing.T) {
 	}
 }
 
+func TestTypeAndPlugins(t *testing.T) {
+	const conf = `{"name":"pods","type":"pa","plugins":[{"type":"pb"}]}`
+	for confList, want := range map[string]string{`{}`: "pa", `{"plugins":[{"type":"pb"}]}`: "pb"} {
+		got, err := Load(write(t, map[string]string{id: list(scratchEntry("pods", conf, `"ConfList":`+confList+`,`))}), id, "eth0")
+		must(t, err)
+		if got[0].Conf.Plugins[0].Type != want {
+			t.Errorf("ConfList %s: got %+v, want plugin %s", confList, got, want)
+		}
+	}
+}
+
 func TestForget(t *testing.T) {
 	dir := write(t, map[string]string{id: "[", "other": "[", "results/neta-" + id + "-net1": "{"})
 	must(t, os.Mkdir(filepath.Join(dir, "unreadable"), 0o700))
