@@ -248,7 +248,7 @@ func TestInvalidDevices(t *testing.T) {
 		{"text", device.Attributes{"a": text(strings.Repeat("ä", 32))}, ""},
 		{"over-text", device.Attributes{"a": text(strings.Repeat("ä", 32) + "x")}, `attribute "a": value "` + strings.Repeat("ä", 32) + `x" is 65 bytes, the limit is 64`},
 		{"broken-text", device.Attributes{"a": text("\xff")}, `attribute "a": value "\xff" is not valid UTF-8`},
-		{"text-in-list", device.Attributes{"a": {StringValues: []string{"", strings.Repeat("x", 65)}}}, `attribute "a": value "` + strings.Repeat("x", 65) + `" has 65`},
+		{"text-in-list", device.Attributes{"a": {StringValues: []string{"", strings.Repeat("x", 65)}}}, `attribute "a": value "` + strings.Repeat("x", 65) + `" is 65 bytes`},
 		{"version", device.Attributes{"a": version("1.2.3-rc.1+b")}, ""},
 		{"no-version", device.Attributes{"a": version("1.2")}, `attribute "a": value "1.2" is not a semantic version`},
 		{"no-version-in-list", device.Attributes{"a": {VersionValues: []string{"1.2.3", "v1.2.3"}}}, `attribute "a": value "v1.2.3" is not a semantic version`},
@@ -268,7 +268,7 @@ func TestInvalidDevices(t *testing.T) {
 		{"no-id-in-domain", device.Attributes{"a.b/": text("")}, `attribute "a.b/": invalid name: a valid C identifier`},
 		{"twice", device.Attributes{driver + "/pool": text("")}, `attribute "networkdriver.cilium.io/pool": duplicates "pool"`},
 		{"ours", device.Attributes{driver + "/mine": text("")}, ""},
-		{"first-by-name", device.Attributes{"b-": text(""), "a": {}, "c": {}}, `attribute "a": it has 0`},
+		{"first-by-name", device.Attributes{"b-": text(""), "a": {}, "c": {}}, `attribute "a": has 0 value types`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			config := Config{Driver: driver, Node: "n1", Pools: everything("p")}
