@@ -16,6 +16,7 @@
 //     published file is its only store across restarts.
 //   - An invalid primary is never replaced by a later file, and a missing one only after a delay.
 //   - Before Allow, the file is not created or updated, but an existing one is restored.
+//   - Plugins that others append after weft-cni are kept and run once.
 //   - Unchanged content is not written, because each write makes the runtime reload.
 //   - Restoring backs off, so two writers that disagree do not keep the runtime busy.
 package conflist

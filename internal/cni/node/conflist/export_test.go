@@ -3,10 +3,13 @@
 
 package conflist
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Pass runs one reconcile at the given time.
-func (p *Publisher) Pass(now time.Time) time.Duration { return p.reconcile(now) }
+func (p *Publisher) Pass(now time.Time) time.Duration { return p.reconcile(context.Background(), now) }
 
 // Quick sets the rescan interval and removes all other delays.
 func (p *Publisher) Quick(rescan time.Duration) {

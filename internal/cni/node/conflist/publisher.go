@@ -74,6 +74,7 @@ type Publisher struct {
 	retryAt    time.Time
 	logged     map[string]string       // last logged error, by kind
 	loggedAt   map[[2]string]time.Time // by kind and text
+	probes     map[string]probe        // by plugin type
 }
 
 // New validates opts and returns a Publisher. It does not touch the disk.
@@ -82,7 +83,7 @@ func New(opts Options, log *slog.Logger) (*Publisher, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
-	warnings, err := opts.warnings()
+	warnings, err := opts.Warnings()
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +92,7 @@ func New(opts Options, log *slog.Logger) (*Publisher, error) {
 	}
 	return &Publisher{
 		opts: opts, log: log.With("conf", opts.path()), times: defaultTimes(), wake: wake.New(),
-		candidates: map[string]time.Time{}, logged: map[string]string{}, loggedAt: map[[2]string]time.Time{},
+		candidates: map[string]time.Time{}, logged: map[string]string{}, loggedAt: map[[2]string]time.Time{}, probes: map[string]probe{},
 	}, nil
 }
 
@@ -131,7 +132,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 	defer events.close()
 	for {
 		events.watch(p.directories()...)
-		next := p.reconcile(time.Now())
+		next := p.reconcile(ctx, time.Now())
 		timer := time.NewTimer(next)
 		select {
 		case <-ctx.Done():
@@ -156,7 +157,7 @@ func (p *Publisher) directories() []string {
 }
 
 // reconcile updates the conflist once and returns the delay until the next check.
-func (p *Publisher) reconcile(now time.Time) time.Duration {
+func (p *Publisher) reconcile(ctx context.Context, now time.Time) time.Duration {
 	next := p.times.rescan
 	s := p.opts.scan()
 	p.adopt(s, now)
@@ -166,7 +167,7 @@ func (p *Publisher) reconcile(now time.Time) time.Duration {
 		next = min(next, wait)
 	}
 	st.Primary = p.current
-	wait, err := p.publish(s, now, &st)
+	wait, err := p.publish(ctx, s, now, &st)
 	if wait > 0 {
 		next = min(next, wait)
 	}
@@ -251,43 +252,52 @@ func containsFile(files []File, path string) bool {
 	return slices.ContainsFunc(files, func(f File) bool { return f.Path == path })
 }
 
-// publish writes the conflist if it is missing or out of date.
-func (p *Publisher) publish(s snapshot, now time.Time, st *Status) (wait time.Duration, err error) {
+// desired returns the content that the file should have, or nil if there is none yet.
+func (p *Publisher) desired(ctx context.Context, s snapshot) ([]byte, error) {
 	p.mu.Lock()
 	allowed := p.allowed
 	p.mu.Unlock()
-	want := p.last
-	if allowed && p.primary != nil {
-		o := p.opts
-		o.PrimaryConf = p.current
-		if want, err = Render(o, p.primary); err != nil {
-			return 0, err
-		}
+	if !allowed || p.primary == nil {
+		return p.last, nil
 	}
-	same := bytes.Equal(s.own, p.last) && s.mode == confMode
-	st.Published = len(s.own) > 0 && bytes.Equal(s.own, p.last)
+	o := p.opts
+	o.PrimaryConf = p.current
+	// Appended plugins come from the file only. Their installers add them again to a restored file,
+	// whereas restoring a plugin that was just uninstalled would fail every pod.
+	if onDisk, err := Read(s.own); err == nil && len(onDisk.appended) > 0 {
+		return render(o, p.primary, onDisk.appended, p.commonVersions(ctx, onDisk.appended))
+	}
+	return Render(o, p.primary)
+}
+
+// publish writes the conflist if it is missing or out of date.
+func (p *Publisher) publish(ctx context.Context, s snapshot, now time.Time, st *Status) (wait time.Duration, err error) {
+	if st.Published = s.mode.IsRegular() && sameOwnPart(s.own, p.last); st.Published {
+		p.last = s.own
+	}
+	want, err := p.desired(ctx, s)
 	switch {
-	case want == nil:
-		return 0, nil // nothing to publish, or not yet: the primary's fault and the gate say why
-	case s.mode == confMode && bytes.Equal(s.own, want):
-		p.last, st.Published = want, true // by us, or by another publisher
-		return 0, nil
+	case err != nil || want == nil:
+		return 0, err
+	case s.mode.IsRegular() && sameJSON(s.own, want):
+		p.last, st.Published = s.own, true
+		return 0, p.opts.fixMode(s)
+	case !bytes.Equal(p.opts.scan().own, s.own):
+		return p.times.retry, nil // edited while its plugins were queried; do not overwrite that
 	}
-	foreign := p.last != nil && !same
-	if foreign {
-		if wait := p.pause - now.Sub(p.restored); !p.restored.IsZero() && wait > 0 {
-			return wait, errors.New("another tool keeps changing it")
-		}
+	restoring := p.last != nil && !st.Published
+	if wait := p.pause - now.Sub(p.restored); restoring && wait > 0 {
+		return wait, fmt.Errorf("waiting to restore %s again: %s", p.opts.ConfName, s.interference())
 	}
 	if wait, err := p.write(want, now); err != nil {
 		return wait, err
 	}
 	p.last, st.Published = want, true
-	if !foreign {
+	if restoring {
+		p.recordRestore(s, now, st)
+	} else {
 		p.log.Info("published the CNI configuration", "primary", p.current, "bytes", len(want))
-		return 0, nil
 	}
-	p.recordRestore(s, now, st)
 	return 0, nil
 }
 
@@ -318,10 +328,6 @@ func withoutPath(err error) error {
 
 // recordRestore counts and logs a restore and increases the backoff.
 func (p *Publisher) recordRestore(s snapshot, now time.Time, st *Status) {
-	what := "was changed"
-	if s.own == nil {
-		what = "was removed or renamed"
-	}
 	st.Restored++
 	if now.Sub(p.restored) > 2*p.times.maxRestore {
 		p.pause = p.times.restore
@@ -329,7 +335,7 @@ func (p *Publisher) recordRestore(s snapshot, now time.Time, st *Status) {
 		p.pause = min(2*p.pause, p.times.maxRestore)
 	}
 	p.restored = now
-	p.log.Warn("restored the CNI configuration", "reason", what, "count", st.Restored)
+	p.log.Warn("restored the CNI configuration", "reason", s.interference(), "count", st.Restored)
 }
 
 // logChange logs when the error of a kind changes or clears. A line logged recently is postponed.

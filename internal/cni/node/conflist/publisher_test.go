@@ -254,16 +254,18 @@ func TestRestore(t *testing.T) {
 	n.write("10-a.conflist", confA)
 	own := n.at("00-weft.conflist")
 	n.pass(0)
-	hurt := []func() error{
+	damage := []func() error{
 		func() error { return os.Remove(own) },
 		func() error { return os.Rename(own, own+".cilium_bak") },
 		func() error { return os.Truncate(own, 0) },
 		func() error { return os.WriteFile(own, []byte(confB), 0o644) },
-		func() error { return os.Chmod(own, 0o644) },
+		func() error { return appendPlugin(own, `{"type":"multus"}`) },
+		func() error { return appendPlugin(own, `{"name":"no type"}`) },
+		func() error { return appendPlugin(own, `{"type":"dir/plugin"}`) },
 		func() error { return errors.Join(os.Remove(own), os.Symlink(n.at("10-a.conflist"), own)) },
 		func() error { return errors.Join(os.Remove(own), syscall.Mkfifo(own, 0o600)) },
 	}
-	for i, f := range hurt {
+	for i, f := range damage {
 		n.must(f())
 		st := n.pass(time.Hour)
 		n.want(st, "10-a.conflist", confA, nil)
@@ -271,8 +273,8 @@ func TestRestore(t *testing.T) {
 			t.Errorf("restored %d times, want %d", st.Restored, i+1)
 		}
 	}
-	if got := strings.Count(n.log.String(), "restored the CNI configuration"); got != len(hurt) {
-		t.Errorf("%d restorings in the log", got)
+	if got := strings.Count(n.log.String(), "restored the CNI configuration"); got != len(damage) {
+		t.Errorf("%d restores in the log", got)
 	}
 	// Restoring backs off against a persistent writer.
 	looks := 0
@@ -498,11 +500,11 @@ func TestPauseAfterAFailedWrite(t *testing.T) {
 // Subscribers are notified of status changes only.
 func TestNotify(t *testing.T) {
 	n := newNode(t)
-	told := 0
-	n.pub.Notify(func() { told++; n.pub.Status() })
+	notified := 0
+	n.pub.Notify(func() { notified++; n.pub.Status() })
 	for i, step := range []struct {
-		do   func()
-		told int
+		do       func()
+		notified int
 	}{
 		{func() {}, 1}, // nothing there
 		{func() {}, 1},
@@ -514,8 +516,8 @@ func TestNotify(t *testing.T) {
 	} {
 		step.do()
 		n.pass(time.Minute)
-		if told != step.told {
-			t.Errorf("step %d: told %d times, want %d", i, told, step.told)
+		if notified != step.notified {
+			t.Errorf("step %d: notified %d times, want %d", i, notified, step.notified)
 		}
 	}
 	published, primary, fault := n.pub.State()

@@ -74,14 +74,16 @@ func (o Options) Validate() error {
 	if len(errs) > 0 {
 		return errors.Join(errs...)
 	}
-	_, err := o.warnings()
+	_, err := o.Warnings()
 	return err
 }
 
-// warnings returns the warnings that weft-cni would print for these options.
-func (o Options) warnings() ([]cnierr.Warning, error) {
+// Warnings returns the warnings that weft-cni would print for these options.
+func (o Options) Warnings() ([]cnierr.Warning, error) {
+	// A published conflist always has primaryConf, without which defaultNetworks would be ignored.
+	o.PrimaryConf = cmp.Or(o.PrimaryConf, "/primary.conflist")
 	b, err := Render(o, []byte(`{"cniVersion":"1.1.0","name":"check","type":"check"}`))
-	if err != nil {
+	if b == nil { // otherwise read returns the same error, with the warnings
 		return nil, err
 	}
 	_, warnings, err := read(b)
@@ -96,7 +98,7 @@ func CheckExtraKey(key string) error {
 		without = "applies only when running without the agent; remove it"
 	)
 	switch key {
-	case "cniVersion", "name", "type", "capabilities", "delegates", "clusterNetwork", "agentSocket", "stateDir", "binDir", "primaryConf":
+	case "cniVersion", "cniVersions", "name", "type", "capabilities", "delegates", "clusterNetwork", "agentSocket", "stateDir", "binDir", "primaryConf":
 		return errors.New(set)
 	case "runtimeConfig", "prevResult", "cni.dev/valid-attachments", "cni.dev/attachments":
 		return errors.New(runtime)
@@ -114,7 +116,17 @@ func CheckExtraKey(key string) error {
 // Render returns the conflist with primary as its default network. It fails if weft-cni would reject
 // the result.
 func Render(o Options, primary []byte) ([]byte, error) {
-	n, err := netconf.ParseNetwork(primary, "primary conf")
+	return render(o, primary, nil, defaultVersions())
+}
+
+// defaultVersions are published as cniVersions, with the first also as cniVersion. libcni 1.1
+// (containerd 1.x, CRI-O 1.30) ignores the list and cannot read 1.1.0 results. Newer runtimes pick
+// 1.1.0 from it, which adds STATUS and GC.
+func defaultVersions() []string { return []string{Version, "1.1.0"} }
+
+func render(o Options, primary []byte, appended []*netconf.Object, versions []string) ([]byte, error) {
+	primary = withoutDuplicates(primary, appended)
+	n, err := netconf.ParseFile(primary, nil, "primary configuration")
 	if err != nil {
 		return nil, err
 	}
@@ -138,9 +150,12 @@ func Render(o Options, primary []byte) ([]byte, error) {
 	plugin = append(plugin, member{"delegates", slices.Concat([]byte("["), bytes.TrimSpace(primary), []byte("]"))})
 
 	inner := object(plugin, "      ")
+	for _, p := range appended {
+		inner = slices.Concat(inner, []byte(",\n    "), p.Bytes())
+	}
 	out := object([]member{
-		{"cniVersion", netconf.String(Version)},
-		{"cniVersions", json.RawMessage(`["1.0.0", "1.1.0"]`)},
+		{"cniVersion", netconf.String(versions[0])},
+		{"cniVersions", netconf.StringList(versions)},
 		{"name", netconf.String(Name)},
 		{"plugins", slices.Concat([]byte("[\n    "), inner, []byte("\n  ]"))},
 	}, "  ")
@@ -187,6 +202,8 @@ func object(members []member, indent string) []byte {
 type Published struct {
 	PrimaryConf string // the primary's file
 	Primary     []byte // the embedded primary
+
+	appended []*netconf.Object // plugins that others added after weft-cni
 }
 
 // Read parses a published conflist. It fails if b is not one, or if weft-cni would reject it.
@@ -196,15 +213,20 @@ func Read(b []byte) (Published, error) {
 }
 
 func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
-	const object = "published conf"
+	const object = "published conflist"
 	outer, err := netconf.ParseObject(b)
 	if err != nil {
 		return p, nil, cnierr.New(cnierr.Config, object, "", "%w", err)
 	}
 	raw, _ := outer.Get("plugins")
 	plugins := objects(raw)
-	if stringField(outer, "name") != Name || len(plugins) != 1 || stringField(plugins[0], "type") != Type {
+	if stringField(outer, "name") != Name || len(plugins) == 0 || stringField(plugins[0], "type") != Type {
 		return p, nil, cnierr.New(cnierr.Config, object, "", "was not published by Weft")
+	}
+	for i, plugin := range plugins[1:] {
+		if kind := stringField(plugin, "type"); kind != path.Base(kind) || isMetaPlugin(kind) {
+			return p, nil, cnierr.New(cnierr.Config, object, fmt.Sprintf("plugins[%d].type", i+1), "%s cannot run after weft-cni", cnierr.Quote(kind))
+		}
 	}
 	o := plugins[0]
 	raw, _ = o.Get("delegates")
@@ -219,5 +241,5 @@ func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
 	if err != nil {
 		return p, warnings, err
 	}
-	return Published{PrimaryConf: conf.PrimaryConf, Primary: primaries[0]}, warnings, nil
+	return Published{PrimaryConf: conf.PrimaryConf, Primary: primaries[0], appended: plugins[1:]}, warnings, nil
 }

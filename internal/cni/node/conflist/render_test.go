@@ -41,7 +41,7 @@ func TestRender(t *testing.T) {
 	}
 	want := `{
   "cniVersion": "1.0.0",
-  "cniVersions": ["1.0.0", "1.1.0"],
+  "cniVersions": ["1.0.0","1.1.0"],
   "name": "weft",
   "plugins": [
     {
@@ -270,7 +270,7 @@ func FuzzRead(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if _, err := netconf.ParseNetwork(p.Primary, "primary"); err != nil {
+		if _, err := netconf.ParseFile(p.Primary, nil, "primary"); err != nil {
 			t.Fatalf("%q is kept as the primary: %v", p.Primary, err)
 		}
 	})

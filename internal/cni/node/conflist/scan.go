@@ -26,6 +26,27 @@ type snapshot struct {
 	earlier string // a file that the runtime prefers to the published one, if any
 	files   []File
 	err     error // from reading the directory
+
+	ciliumBackup bool // Cilium has renamed the published file at some point
+}
+
+// interference explains why the published file has to be restored.
+func (s snapshot) interference() string {
+	switch {
+	case s.own != nil:
+		return "another program changed it"
+	case s.ciliumBackup:
+		return "Cilium renamed it to *.cilium_bak; set cni.exclusive=false in Cilium's Helm values"
+	}
+	return "another program removed or renamed it"
+}
+
+// fixMode resets the file mode in place, because a rewrite would trigger mesh installers again.
+func (o Options) fixMode(s snapshot) error {
+	if s.mode == confMode {
+		return nil
+	}
+	return os.Chmod(o.path(), confMode)
 }
 
 // scan reads the published file and the candidates for the primary.
@@ -45,6 +66,8 @@ func (o Options) scan() snapshot {
 		// An unreadable file is useless to the runtime and gets replaced.
 		s.own, _ = hostfiles.ReadRegular(root, o.ConfName, 2*netconf.MaxBytes)
 	}
+	_, err = root.Lstat(o.ConfName + ".cilium_bak")
+	s.ciliumBackup = err == nil
 	names, err := confNames(root)
 	s.err = err
 	var paths []string
