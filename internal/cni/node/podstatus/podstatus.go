@@ -94,7 +94,8 @@ type Records interface {
 
 // Options configure a Reconciler.
 type Options struct {
-	// StatusTimeout is how long Report waits for the write.
+	// StatusTimeout is how long Report waits for the write. If it is zero, only pods with secondary
+	// networks wait, for DefaultStatusTimeout.
 	StatusTimeout time.Duration
 	// DeviceInfoDir is the CNI configuration's deviceInfoDir, or empty for the default. The agent must
 	// see it at the same path as the host.
@@ -212,7 +213,7 @@ func (r *Reconciler) reconcile(ctx context.Context, uid string) requeue {
 	if !ok {
 		return requeue{} // queued again when the pod reaches the cache
 	}
-	status, err := r.status(s, gone)
+	status, attached, err := r.status(s, gone)
 	if err != nil {
 		return r.failed(ref, s, err)
 	}
@@ -237,6 +238,7 @@ func (r *Reconciler) reconcile(ctx context.Context, uid string) requeue {
 		return r.failed(ref, s, err)
 	}
 	r.settle(uid, s)
+	r.announce(pod, attached, shown)
 	return requeue{recheck: maxCacheLag}
 }
 
@@ -317,10 +319,10 @@ func containerOf(s *recordwatch.Sandbox) string {
 }
 
 // status computes the desired entries from s, which may be nil, and marks those in gone for removal.
-// It reads the device-info files.
-func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report.Status, error) {
+// It also returns the current attachments, and reads their device-info files.
+func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report.Status, []protocol.ReportAttachment, error) {
 	if s == nil {
-		return report.Withdrawn(gone), nil
+		return report.Withdrawn(gone), nil, nil
 	}
 	conf := &netconf.Conf{DeviceInfoDir: r.opts.DeviceInfoDir}
 	attached := make([]protocol.ReportAttachment, 0, len(s.Attachments))
@@ -336,7 +338,7 @@ func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report
 		}
 		info, err := devices.ReadInfo(conf, a.Attachment)
 		if err != nil {
-			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+			return nil, nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 		}
 		attached = append(attached, protocol.ReportAttachment{
 			Network: a.Network, IfName: a.IfName, Default: a.Default, CNIVersion: a.Conf.CNIVersion,
@@ -345,7 +347,7 @@ func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report
 	}
 	status, err := report.StatusOf(attached, former...)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return status.Without(gone), nil
+	return status.Without(gone), attached, nil
 }

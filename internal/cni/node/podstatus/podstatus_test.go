@@ -289,13 +289,13 @@ func TestAnnotateFails(t *testing.T) {
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 		r.put(s)
 		start := time.Now()
-		if res := r.Report(r.t.Context(), reportOf(s)); !res.Done || time.Since(start) != 2*time.Second {
+		if res := r.Report(r.t.Context(), reportOf(s)); !retryLater(res, errAPI.Error()) || time.Since(start) != 2*time.Second {
 			t.Errorf("answer %+v after %v", res, time.Since(start))
 		}
 		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
 		defer cancel()
 		start = time.Now()
-		if res := r.Report(ctx, reportOf(s)); !res.Done || time.Since(start) != time.Second {
+		if res := r.Report(ctx, reportOf(s)); !retryLater(res, "deadline") || time.Since(start) != time.Second {
 			t.Errorf("answer %+v after %v, within the caller's second", res, time.Since(start))
 		}
 		r.put(finished(s))
@@ -461,7 +461,7 @@ func TestRecordRemovedDuringReport(t *testing.T) {
 			r.drop(s)
 		}()
 		start := time.Now()
-		if res := r.Report(r.t.Context(), reportOf(s)); !res.Done || time.Since(start) != 500*time.Millisecond {
+		if res := r.Report(r.t.Context(), reportOf(s)); !retryLater(res, "deleted") || time.Since(start) != 500*time.Millisecond {
 			t.Errorf("answer %+v after %v", res, time.Since(start))
 		}
 	})

@@ -125,8 +125,10 @@ func (m *model) step() {
 
 // reported sends the report of an ADD and waits for the response.
 func (m *model) reported(s *recordwatch.Sandbox) {
-	if res := m.Report(m.t.Context(), reportOf(s)); !res.Done && !s.Undoing {
+	if res := m.Report(m.t.Context(), reportOf(s)); !res.Done && res.Error.Code != 11 {
 		m.rt.Fatalf("answer %+v", res.Error)
+	} else if res.Done && m.written() == 0 {
+		m.rt.Fatal("a pod with secondary networks started before any write")
 	}
 }
 
@@ -183,7 +185,7 @@ func (m *model) converge() {
 			continue
 		}
 		s := lives[len(lives)-1]
-		status, err := m.status(s, nil)
+		status, _, err := m.status(s, nil)
 		if err != nil {
 			m.rt.Fatal(err)
 		}

@@ -4,7 +4,11 @@
 package podstatus
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -16,8 +20,18 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// Report answers a report: of a failed ADD by an event on the pod, of any other by having
-// the pod's status written, for which it waits a while.
+const (
+	// DefaultStatusTimeout is the default of Options.StatusTimeout.
+	DefaultStatusTimeout = 10 * time.Second
+	// optionalWait limits the wait of a pod that may start without network-status.
+	optionalWait = 2 * time.Second
+)
+
+var errSandboxDeleted = errors.New("the pod's sandbox was deleted")
+
+// Report handles the report that ends an ADD. A failed ADD becomes an event. For a successful one
+// Report waits until network-status is written. If that fails, a pod with secondary networks gets
+// error 11, which makes weft-cni roll back. Any other pod starts, and its write is retried.
 func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) protocol.Response {
 	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
 	switch {
@@ -33,18 +47,44 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 	if err != nil || s == nil || s.PodUID != pod.UID || pod.UID == "" || !s.AllAttached() {
 		return r.writeOnce(ctx, pod, req, err)
 	}
+	if !req.HasSecondary() {
+		_ = r.awaitStatus(ctx, s, min(r.opts.StatusTimeout, optionalWait)) // reconcile logs errors
+	} else if err := r.awaitStatus(ctx, s, cmp.Or(r.opts.StatusTimeout, DefaultStatusTimeout)); err != nil {
+		return notWritten(pod, err)
+	}
+	return protocol.Response{Done: true}
+}
+
+// awaitStatus puts the pod at the front of the queue and waits for the status of s.
+func (r *Reconciler) awaitStatus(ctx context.Context, s *recordwatch.Sandbox, timeout time.Duration) error {
 	w := r.addWaiter(s)
 	defer r.removeWaiter(s.PodUID, w)
 	r.queue.add(s.PodUID, true)
-	timeout := time.NewTimer(r.opts.StatusTimeout)
-	defer timeout.Stop()
 	select {
-	case <-w.done:
-	case <-timeout.C:
-		r.log.Debug("network-status is left to be written later", "pod", pod.Namespace+"/"+pod.Name)
+	case err := <-w.done:
+		return err
 	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(timeout):
+		cause := cmp.Or(r.State(s.PodUID).Error, "no response from the API server")
+		return fmt.Errorf("timed out after %s (cni.statusTimeout): %s", timeout, cause)
 	}
-	return protocol.Response{Done: true}
+}
+
+func notWritten(pod planner.PodRef, err error) protocol.Response {
+	return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.TryLater, pod.String(), "", "cannot write network-status: %w", err))}
+}
+
+// announce emits AddedInterface for each attachment that the annotation before did not list.
+func (r *Reconciler) announce(pod planner.PodRef, attached []protocol.ReportAttachment, before string) {
+	for one := range slices.Chunk(attached, 1) {
+		if status, err := report.StatusOf(one); err != nil || status.In(before) {
+			continue
+		}
+		for _, e := range report.AddedEvents(one) {
+			r.pods.Emit(pod, e)
+		}
+	}
 }
 
 func (r *Reconciler) refresh(ctx context.Context, key journal.Key) (*recordwatch.Sandbox, error) {
@@ -68,7 +108,8 @@ func (r *Reconciler) writeOnce(ctx context.Context, pod planner.PodRef, req prot
 		pod = known
 	}
 	if err := r.pods.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge); err != nil {
-		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.TryLater, pod.String(), "", "cannot write network-status: %w", err))}
+		return notWritten(pod, err)
 	}
+	r.announce(pod, req.Attachments, "")
 	return protocol.Response{Done: true}
 }

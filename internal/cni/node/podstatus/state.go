@@ -87,7 +87,7 @@ func (r *Reconciler) restoreDelay(uid, desired string) time.Duration {
 // waiter is a Report call waiting for the status of its sandbox or a newer one.
 type waiter struct {
 	id   recordID
-	done chan struct{}
+	done chan error // receives one value
 }
 
 // stateOf returns a pod's state, creating it if needed. r.mu must be held.
@@ -114,7 +114,7 @@ func (r *Reconciler) complete(s *recordwatch.Sandbox) bool {
 func (r *Reconciler) addWaiter(s *recordwatch.Sandbox) *waiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := &waiter{idOf(s), make(chan struct{})}
+	w := &waiter{idOf(s), make(chan error, 1)}
 	st := r.stateOf(s.PodUID)
 	st.reported = w.id
 	st.waiters = append(st.waiters, w)
@@ -224,7 +224,7 @@ func (r *Reconciler) settle(uid string, s *recordwatch.Sandbox) {
 	st.waiters = slices.DeleteFunc(st.waiters, func(w *waiter) bool {
 		over := !w.id.begun.After(s.Begun)
 		if over {
-			close(w.done)
+			w.done <- nil
 		}
 		return over
 	})
@@ -247,11 +247,15 @@ func (r *Reconciler) release(uid string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if st := r.state[uid]; st != nil && newest(r.records.ByPod(uid)) == nil {
-		for _, w := range st.waiters {
-			close(w.done)
-		}
-		st.waiters = nil
+		st.failWaiters(errSandboxDeleted)
 	}
+}
+
+func (st *state) failWaiters(err error) {
+	for _, w := range st.waiters {
+		w.done <- err
+	}
+	st.waiters = nil
 }
 
 // forget drops a pod's state, unless it has gained entries or waiters in the meantime, or has entries
@@ -310,6 +314,7 @@ func (r *Reconciler) recordError(uid string, err error) bool {
 	if !errors.Is(err, ErrForbidden) {
 		return was == ""
 	}
+	st.failWaiters(err) // waiting longer would not help
 	if now := time.Now(); now.Sub(r.forbidden) >= forbiddenEvery {
 		r.forbidden = now
 		return true
@@ -345,7 +350,7 @@ func (r *Reconciler) State(uid string) State {
 		return State{}
 	}
 	_, gone := r.trackEntries(uid, s, all)
-	status, err := r.status(s, gone)
+	status, _, err := r.status(s, gone)
 	if err != nil {
 		return State{Error: err.Error()}
 	}

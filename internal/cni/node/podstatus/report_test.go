@@ -1,0 +1,77 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package podstatus
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/protocol"
+)
+
+// retryLater reports whether res is CNI error 11 for an unwritten status, with the given cause.
+func retryLater(res protocol.Response, cause string) bool {
+	return !res.Done && res.Error != nil && res.Error.Code == 11 &&
+		strings.Contains(res.Error.Msg, "network-status") && strings.Contains(res.Error.Msg, cause)
+}
+
+// Only a pod with secondary networks fails when its status cannot be written.
+func TestStatusBeforeStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		networks      int
+		err           error
+		timeout, wait time.Duration
+	}{
+		"secondary":               {2, errAPI, 5 * time.Second, 5 * time.Second},
+		"secondary, zero timeout": {2, errAPI, 0, DefaultStatusTimeout},
+		"secondary, forbidden":    {2, ErrForbidden, 5 * time.Second, 0},
+		"plain":                   {1, errAPI, 5 * time.Second, optionalWait},
+		"plain, zero timeout":     {1, errAPI, 0, 0},
+		"plain, forbidden":        {1, ErrForbidden, 5 * time.Second, 0},
+	} {
+		bubble(t, func(r *rig) {
+			r.opts.StatusTimeout = c.timeout
+			r.switchTo(func() { r.fault = func(string) error { return c.err } })
+			r.pod("a")
+			s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
+			s.Attachments = s.Attachments[:c.networks]
+			r.put(s)
+			synctest.Wait()
+			start := time.Now()
+			res := r.Report(r.t.Context(), reportOf(s))
+			if res.Done != (c.networks == 1) || !res.Done && !retryLater(res, c.err.Error()) || time.Since(start) != c.wait {
+				t.Errorf("%s: error %+v after %v", name, res.Error, time.Since(start))
+			}
+			if synctest.Wait(); len(r.events) > 0 {
+				t.Errorf("%s: events %v without a status", name, r.events)
+			}
+		})
+	}
+}
+
+// Each interface is announced once, including hot-plugged ones, and not again after a restart.
+func TestAddedInterfaceEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &replacement{rig: newRig(t)}
+		r.pod("a")
+		r.put(finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24")))
+		r.startAgent()
+		r.replace()
+		r.put(finished(sandbox("c1", "a", "uid-a", "10.0.0.2/24", "default/netb")))
+		r.advance(time.Hour)
+		r.stopAgent()
+		if d := cmp.Diff([]planner.Event{
+			{Reason: "AddedInterface", Message: "Add eth0 [10.0.0.2/24] from defnet"},
+			{Reason: "AddedInterface", Message: "Add eth1 [10.0.0.2/24] from default/neta"},
+			{Reason: "AddedInterface", Message: "Add eth2 [10.0.0.2/24] from default/netb"},
+		}, r.events); d != "" {
+			t.Error(d)
+		}
+	})
+}
