@@ -80,7 +80,9 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
-	a.kubelet = podresources.New(podresources.Config{KubeletDir: cfg.CNI.KubeletDir, Observe: a.observeKubelet, Log: part("devices")})
+	a.kubelet = podresources.New(podresources.Config{
+		KubeletDir: cfg.CNI.KubeletDir, DevicePluginDir: cfg.CNI.DevicePluginDir, Observe: a.observeKubelet, Log: part("devices"),
+	})
 	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices})
 	pods := kubepods.Pods{Cluster: a.cluster}
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
@@ -180,7 +182,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		g.goBack(a.machines)
 	}
 	if a.cfg.CNI.Enabled {
-		g.goFront(task{"orphans", a.applier.RunCleanup})
+		if a.cfg.CNI.OrphanCleanup {
+			g.goFront(task{"orphans", a.applier.RunCleanup})
+		}
 		g.goFront(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
 		g.goFront(a.planner)
 		g.goFront(a.publisher)

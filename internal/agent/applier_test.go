@@ -54,6 +54,18 @@ func TestOrphansAfterAReboot(t *testing.T) {
 	if err := rec.Close(); err != nil {
 		t.Fatal(err)
 	}
+	// With cleanup disabled the record stays, while hot-plug, which starts later, works.
+	r.set("orphanCleanup", false)
+	r.startReady()
+	r.server.Annotate("default", "new", networksKey, "neta,neta")
+	r.await("the network is attached", func() bool { return len(r.status("new")) == 3 })
+	r.awaitMetric(`weft_hotplug_total{outcome="done"}`)
+	r.stop()
+	if got := r.calls(); !slices.Equal(got, []string{"pb ADD net2"}) {
+		t.Errorf("delegate calls with cleanup disabled: %v", got)
+	}
+	r.set("orphanCleanup", true)
+	r.set("hotPlug", false)
 	r.startReady()
 	r.await("the old sandbox is undone", func() bool {
 		_, err := os.Stat(store.Path("cid-old-eth0"))
@@ -89,6 +101,7 @@ func TestHotPlug(t *testing.T) {
 	}
 	eth0, net1 := "primary eth0 10.1.0.5", "default/neta net1 10.2.0.7"
 	wants("neta,netb", []string{"pc ADD net2"}, eth0, net1, "default/netb net2 10.3.0.7")
+	r.awaitEvent("Normal AddedInterface Add net2 [10.3.0.7/24] from default/netb")
 	wants("netb", []string{"pb DEL net1"}, eth0, "default/netb net2 10.3.0.7")
 	r.server.Apply(r.pod("p", "netb,none"))
 	r.await("the failure is reported", func() bool {
@@ -110,9 +123,9 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	cni := r.config["cni"].(map[string]any)
 	cni["statusTimeout"] = "2s"
 	ordered, goOn := filepath.Join(r.dir, "ordered"), filepath.Join(r.dir, "goOn")
-	hands := filepath.Join(cni["binDir"].(string), "weft-cni")
-	r.write(hands, "#!/bin/sh\ntouch "+ordered+"\nwhile ! test -e "+goOn+"; do sleep 0.01; done\nexec "+filepath.Join(r.weft, "weft-cni")+" \"$@\"\n")
-	if err := os.Chmod(hands, 0o755); err != nil {
+	script := filepath.Join(cni["binDir"].(string), "weft-cni")
+	r.write(script, "#!/bin/sh\ntouch "+ordered+"\nwhile ! test -e "+goOn+"; do sleep 0.01; done\nexec "+filepath.Join(r.weft, "weft-cni")+" \"$@\"\n")
+	if err := os.Chmod(script, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	r.server.Apply(r.pod("p", "neta") + "\n---\n" + r.pod("other", "neta"))
@@ -123,7 +136,7 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	there := func(path string) func() bool {
 		return func() bool { _, err := os.Stat(path); return err == nil }
 	}
-	r.await("the order is given", there(ordered))
+	r.await("weft-cni apply starts", there(ordered))
 	other := r.call("ADD", "other", podAnnotations("neta"))
 	if err := other.Start(); err != nil {
 		t.Fatal(err)
@@ -132,16 +145,68 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	if err := r.agent.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	r.await("the planner takes no question", func() bool { return !there(filepath.Join(r.dir, "run", "agent.sock"))() })
+	r.await("the planner socket is closed", func() bool { return !there(filepath.Join(r.dir, "run", "agent.sock"))() })
 	r.write(goOn, "")
-	if err := other.Wait(); err != nil {
-		t.Errorf("ADD: %v", err)
+	if other.Wait() == nil {
+		t.Error("the pod started without network-status")
 	}
 	err := <-r.agent.ended
 	if r.agent.ended <- err; err != nil {
 		t.Errorf("the agent ended with %v", err)
 	}
-	if all := r.server.Events("default"); len(all) > 0 {
-		t.Errorf("told: %+v", all)
+	for _, e := range r.server.Events("default") {
+		if e.Pod == "p" && e.Reason != "AddedInterface" {
+			t.Errorf("unexpected event %+v", e)
+		}
+	}
+}
+
+func TestHotPlugDisabled(t *testing.T) {
+	r := newRig(t)
+	r.installPlugin()
+	r.set("hotPlug", false)
+	r.server.Apply(r.pod("p", "neta"))
+	r.startReady()
+	r.add("p", "neta")
+	r.calls()
+	r.server.Annotate("default", "p", networksKey, "")
+	r.awaitEvent("Warning HotPlugDisabled ")
+	if got := r.calls(); len(got) > 0 {
+		t.Errorf("delegate calls: %v", got)
+	}
+}
+
+// When its annotation is emptied, a virt-launcher keeps PCI devices only. Other pods keep nothing.
+func TestLauncherKeepsPCIDevice(t *testing.T) {
+	for label, want := range map[string][]string{"virt-launcher": {"pc DEL net2"}, "other": {"pc DEL net2", "pc DEL net1"}} {
+		t.Run(label, func(t *testing.T) {
+			r := newRig(t)
+			r.installPlugin()
+			r.set("devicePluginDir", r.dir)
+			r.write(filepath.Join(r.dir, "kubelet_internal_checkpoint"), `{"Data":{"PodDeviceEntries":[
+				{"PodUID":"uid-p","ContainerName":"c","ResourceName":"ex.com/vf","DeviceIDs":{"0":["0000:65:00.2"]}},
+				{"PodUID":"uid-p","ContainerName":"c","ResourceName":"ex.com/tap","DeviceIDs":{"0":["tap0"]}}]}}`)
+			for _, name := range []string{"vf", "tap"} {
+				r.server.Apply(r.deviceNAD(name))
+			}
+			r.server.Apply(strings.Replace(r.pod("p", "vf,tap"), `"uid":`, `"labels":{"kubevirt.io":"`+label+`"},"uid":`, 1))
+			r.startReady()
+			r.add("p", "vf,tap")
+			r.calls()
+			r.server.Annotate("default", "p", networksKey, "")
+			r.awaitMetric(`weft_hotplug_total{outcome="done"}`)
+			if got := r.calls(); !slices.Equal(got, want) {
+				t.Fatalf("delegate calls %v, want %v", got, want)
+			}
+			r.await("network-status lists the remaining networks", func() bool { return len(r.status("p")) == 3-len(want) })
+			if label == "virt-launcher" {
+				for networks, culprit := range map[string]string{"vf@other": "vf", "neta@net1": "neta"} {
+					r.server.Annotate("default", "p", networksKey, networks)
+					r.awaitEvent("network default/" + culprit + ": needs interface net1 or PCI device 0000:65:00.2")
+				}
+			}
+			r.del("p")
+			r.wantClean()
+		})
 	}
 }

@@ -60,12 +60,7 @@ func TestDevicesOfTheKubelet(t *testing.T) {
 	done.Go(func() { server.Serve(l) })
 	t.Cleanup(func() { server.Stop(); done.Wait() })
 
-	vf := r.json(map[string]any{
-		"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
-		"metadata": map[string]any{"name": "vf", "annotations": map[string]any{"k8s.v1.cni.cncf.io/resourceName": "ex.com/vf"}},
-		"spec":     map[string]any{"config": r.json(r.delegate("pc", "10.3.0.7/24", "cniVersion", "1.0.0"))},
-	})
-	r.server.Apply(vf + "\n---\n" + r.pod("plain", "neta") + "\n---\n" + r.pod("web", "vf,vf") + "\n---\n" + r.pod("many", "vf,vf,vf"))
+	r.server.Apply(r.deviceNAD("vf") + "\n---\n" + r.pod("plain", "neta") + "\n---\n" + r.pod("web", "vf,vf") + "\n---\n" + r.pod("many", "vf,vf,vf"))
 	r.startReady()
 	r.add("plain", "neta")
 	if len(k.asked) != 0 {

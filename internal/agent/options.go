@@ -6,8 +6,10 @@ package agent
 import (
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"path/filepath"
 
+	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/node/kubepods"
@@ -16,12 +18,13 @@ import (
 
 func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {
 	return applier.Options{
-		Runner:     applier.Plugin{Binary: filepath.Join(a.cfg.CNI.BinDir, conflist.Type), Conf: a.cfg.ConfPath()},
-		Records:    a.observer,
-		PodState:   pods.State,
-		Requested:  pods.Requested,
-		Emit:       pods.Emit,
-		ResultsDir: applier.DefaultResultsDir,
+		Runner:         applier.Plugin{Binary: filepath.Join(a.cfg.CNI.BinDir, conflist.Type), Conf: a.cfg.ConfPath()},
+		Records:        a.observer,
+		PodState:       pods.State,
+		Requested:      pods.Requested,
+		Emit:           pods.Emit,
+		ResultsDir:     applier.DefaultResultsDir,
+		DisableHotPlug: !a.cfg.CNI.HotPlug,
 	}
 }
 
@@ -38,8 +41,13 @@ func (a *Agent) statusOptions(log *slog.Logger) podstatus.Options {
 
 func (a *Agent) conflistOptions() conflist.Options {
 	c := a.cfg.CNI
+	extra := map[string]json.RawMessage{}
+	maps.Copy(extra, c.Conf)
+	if c.NetworkConfDir != "" {
+		extra["confDir"] = netconf.String(c.NetworkConfDir)
+	}
 	return conflist.Options{
-		ConfDir: c.ConfDir, ConfName: c.ConfName, PrimaryConf: c.PrimaryConf, Extra: c.Conf,
+		ConfDir: c.ConfDir, ConfName: c.ConfName, PrimaryConf: c.PrimaryConf, Extra: extra,
 		AgentSocket: a.cfg.AgentSocket(), StateDir: a.cfg.StateDir, BinDir: c.BinDir,
 	}
 }

@@ -4,6 +4,7 @@
 package agent_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,27 +16,34 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
-// TestServerAway: while the API server is away, plans come from the caches and ADDs
-// succeed; the status is written when it is back. The process stays the same.
+// While the API server is unavailable, only pods without secondary networks start. Others are rolled
+// back, and start once it returns. The agent stays ready.
 func TestAPIServerUnavailable(t *testing.T) {
 	r := newRig(t)
 	cni, _ := r.config["cni"].(map[string]any)
 	cni["statusTimeout"] = "200ms"
 	r.server.Apply(r.pod("web", "neta"))
+	r.server.Apply(r.pod("plain", ""))
 	p := r.startReady()
 	r.server.Inject(kubetest.Error{Drop: true})
-	r.add("web", "neta")
-	if got := r.status("web"); got != nil {
-		t.Errorf("status %q without a server", got)
-	}
-	if n := r.node(); !n.Ready || n.Counts.PendingStatus != 1 {
-		t.Errorf("node %+v", n)
+	r.add("plain", "")
+	r.await("one write is pending", func() bool { n := r.node(); return n.Ready && n.Counts.PendingStatus == 1 })
+	r.calls()
+	r.wantRolledBack("web", "cni.statusTimeout")
+	if got := r.status("plain"); got != nil {
+		t.Errorf("status %q without an API server", got)
 	}
 	r.server.Heal()
-	r.await("the status is written", func() bool { return len(r.status("web")) == 2 })
+	r.await("the pending status is written", func() bool { return len(r.status("plain")) == 1 })
+	r.await("the pod starts", func() bool { code, _ := r.cni("ADD", "web", podAnnotations("neta")); return code == 0 })
+	if got := r.status("web"); len(got) != 2 {
+		t.Errorf("the pod started with status %q", got)
+	}
+	r.del("plain")
 	r.del("web")
 	r.wantClean()
 	if p.cmd.ProcessState != nil {
@@ -67,8 +75,7 @@ func TestServerComesLater(t *testing.T) {
 	r.await("the agent is ready", func() bool { return r.node().Ready })
 }
 
-// TestAgentGoesDuringADD: an agent that ends, or is killed, between the plan and the report
-// of an ADD undoes no pod: the next agent writes the status.
+// If the agent is replaced between the plan and the report, the new agent answers the report.
 func TestAgentStopsDuringADD(t *testing.T) {
 	for name, end := range map[string]func(*rig){"stopped": (*rig).stop, "killed": (*rig).kill} {
 		t.Run(name, func(t *testing.T) {
@@ -83,15 +90,25 @@ func TestAgentStopsDuringADD(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.await("the slow plugin runs", func() bool { return strings.Contains(r.read(r.log), `"type":"pb"`) })
+			// Pause weft-cni, so that its wait for an agent does not depend on the machine's speed.
+			if err := cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+				t.Fatal(err)
+			}
+			defer cmd.Process.Kill()
 			end(r)
+			r.startReady()
+			if err := cmd.Process.Signal(syscall.SIGCONT); err != nil {
+				t.Fatal(err)
+			}
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("ADD: %v\n%s", err, out.String())
 			}
 			if d := cmp.Diff([]string{"pa ADD eth0", "pb ADD net1"}, r.calls()); d != "" {
 				t.Error(d)
 			}
-			r.startReady()
-			r.await("the status is written", func() bool { return len(r.status("web")) == 2 })
+			if got := r.status("web"); len(got) != 2 {
+				t.Errorf("the pod started with status %q", got)
+			}
 			r.del("web")
 			r.wantClean()
 		})
@@ -181,6 +198,28 @@ func TestConfRestored(t *testing.T) {
 	r.write(primary, good)
 	r.await("the agent is ready again", func() bool { return r.node().Ready })
 	if _, text := r.get("/metrics"); !strings.Contains(text, "weft_conf_restored_total 1\n") {
-		t.Error("the restoring was not counted")
+		t.Error("the restore was not counted")
 	}
+}
+
+// wantRolledBack checks that an ADD of network neta fails with code 11 and is undone.
+func (r *rig) wantRolledBack(pod, cause string) {
+	r.t.Helper()
+	_, out := r.cni("ADD", pod, podAnnotations("neta"))
+	var e protocol.Error
+	if err := json.Unmarshal([]byte(out), &e); err != nil || e.Code != 11 || !strings.Contains(out, "network-status") || !strings.Contains(out, cause) {
+		r.t.Errorf("ADD returned %s, want code 11 and %q", out, cause)
+	}
+	if d := cmp.Diff([]string{"pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0"}, r.calls()); d != "" {
+		r.t.Error(d)
+	}
+}
+
+func TestStatusForbidden(t *testing.T) {
+	r := newRig(t)
+	r.server.Apply(r.pod("web", "neta"))
+	r.startReady()
+	r.server.Inject(kubetest.Fault{Verb: "patch", Status: 403})
+	r.wantRolledBack("web", "RBAC")
+	r.wantClean()
 }

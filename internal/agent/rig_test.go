@@ -26,7 +26,10 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
+func TestMain(m *testing.M) {
+	downloadRuntimeLibraries()
+	os.Exit(kerneltest.Main(m))
+}
 
 const (
 	networksKey = "k8s.v1.cni.cncf.io/networks"
@@ -433,4 +436,34 @@ func (p *process) rss(t *testing.T) int {
 	}
 	t.Fatal("no RssAnon in /proc/PID/status")
 	return 0
+}
+
+// deviceNAD returns a NAD that needs a device of the resource ex.com/NAME.
+func (r *rig) deviceNAD(name string) string {
+	return r.json(map[string]any{
+		"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
+		"metadata": map[string]any{"name": name, "annotations": map[string]any{"k8s.v1.cni.cncf.io/resourceName": "ex.com/" + name}},
+		"spec":     map[string]any{"config": r.json(r.delegate("pc", "10.3.0.7/24", "cniVersion", "1.0.0"))},
+	})
+}
+
+// set sets a key in the cni section of the agent's configuration.
+func (r *rig) set(key string, value any) { r.config["cni"].(map[string]any)[key] = value }
+
+func (r *rig) awaitMetric(sample string) {
+	r.t.Helper()
+	r.await(sample, func() bool { _, text := r.get("/metrics"); return strings.Contains(text, sample) })
+}
+
+// awaitEvent waits for an event whose "type reason message" contains text.
+func (r *rig) awaitEvent(text string) {
+	r.t.Helper()
+	r.await("event "+text, func() bool {
+		for _, e := range r.server.Events("default") {
+			if strings.Contains(e.Type+" "+e.Reason+" "+e.Message, text) {
+				return true
+			}
+		}
+		return false
+	})
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -41,18 +40,7 @@ func isConfKey(name string) bool {
 // checkConf runs the pass-through keys through weft-cni's parser, so that its errors and warnings
 // appear at startup instead of on every pod.
 func (c *Config) checkConf() []error {
-	all := map[string]any{
-		"cniVersion": "1.1.0", "name": "weft", "type": "weft-cni",
-		"delegates": []any{map[string]any{"cniVersion": "1.1.0", "name": "primary", "type": "primary"}},
-	}
-	for _, name := range slices.Sorted(maps.Keys(c.CNI.Conf)) {
-		all[name] = c.CNI.Conf[name]
-	}
-	b, err := json.Marshal(all)
-	if err != nil {
-		return []error{&Error{Key: "cni", Text: err.Error()}}
-	}
-	_, warnings, err := netconf.Parse(b)
+	warnings, err := conflist.Options{AgentSocket: "/agent.sock", Extra: c.CNI.Conf}.Warnings()
 	var errs []error
 	for _, e := range unjoin(err) {
 		f, ok := errors.AsType[*cnierr.Fault](e)
@@ -62,7 +50,7 @@ func (c *Config) checkConf() []error {
 		errs = append(errs, c.confError(f.Field, f.Text))
 	}
 	for _, w := range warnings {
-		errs = append(errs, c.confError(w.Field, w.Text))
+		errs = append(errs, c.confError(w.Field, "weft-cni would warn on every call, so fix or remove this: "+w.Text))
 	}
 	return errs
 }

@@ -38,14 +38,18 @@ type Log struct {
 
 // CNI configures networks that pods request by annotation.
 type CNI struct {
-	Enabled       bool
-	ConfDir       string // the runtime's CNI configuration directory
-	ConfName      string // file name of the published conflist
-	PrimaryConf   string // empty to detect it
-	BinDir        string
-	StatusTimeout time.Duration
-	KubeletDir    string
-	CRISocket     string
+	Enabled         bool
+	ConfDir         string // the runtime's CNI configuration directory
+	ConfName        string // file name of the published conflist
+	PrimaryConf     string // empty to detect it
+	BinDir          string
+	StatusTimeout   time.Duration
+	KubeletDir      string
+	CRISocket       string
+	HotPlug         bool
+	OrphanCleanup   bool
+	NetworkConfDir  string // Multus' confDir; empty for weft-cni's default
+	DevicePluginDir string // empty for device-plugins in KubeletDir
 	// Conf holds the keys that are copied into the published conflist.
 	Conf map[string]json.RawMessage
 }
@@ -90,7 +94,8 @@ func Defaults() Config {
 		Log: Log{Level: slog.LevelInfo, Format: "json"},
 		CNI: CNI{
 			Enabled: true, ConfDir: "/etc/cni/net.d", ConfName: "00-weft.conflist", BinDir: "/opt/cni/bin",
-			StatusTimeout: 2 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
+			HotPlug: true, OrphanCleanup: true,
+			StatusTimeout: 10 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", Sysfs: "/sys"},
 		VMI: VMI{

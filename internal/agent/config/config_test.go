@@ -87,6 +87,10 @@ cni:
   binDir: /b
   statusTimeout: 500ms
   kubeletDir: /k
+  devicePluginDir: /dp
+  networkConfDir: /nets
+  hotPlug: false
+  orphanCleanup: false
   namespaceIsolation: true
   globalNamespaces: a,b
   delegateLimit: 8
@@ -100,7 +104,7 @@ vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, po
 		Log: Log{slog.LevelDebug, "text"},
 		CNI: CNI{
 			Enabled: true, ConfDir: "/c", ConfName: "01-w.conflist", PrimaryConf: "/c/10-p.conflist", BinDir: "/b",
-			StatusTimeout: 500 * time.Millisecond, KubeletDir: "/k",
+			StatusTimeout: 500 * time.Millisecond, KubeletDir: "/k", DevicePluginDir: "/dp", NetworkConfDir: "/nets",
 			Conf: map[string]json.RawMessage{
 				"namespaceIsolation": json.RawMessage("true"), "globalNamespaces": json.RawMessage(`"a,b"`), "delegateLimit": json.RawMessage("8"),
 				"systemNamespaces": json.RawMessage(`["kube-system","x"]`), "logOptions": json.RawMessage(`{"maxAge":1}`),
@@ -182,10 +186,10 @@ func TestErrors(t *testing.T) {
 			"cni:\n  namespaceIsolation: maybe\n  delegateLimit: -1\n  logLevel: loud\n  logOptions: {x: 1}\n  timeout: .inf\n",
 			[]string{
 				"a.yaml:6: cni.timeout: is the number .inf, which JSON cannot represent",
-				"a.yaml:2: cni.namespaceIsolation: is a string, true or false is needed",
-				"a.yaml:3: cni.delegateLimit: is -1, it cannot be negative",
-				"a.yaml:4: cni.logLevel: \"loud\" is none of panic, error, verbose and debug; panic is used",
-				"a.yaml:5: cni.logOptions: has keys that Weft does not know: \"x\"",
+				"a.yaml:2: cni.namespaceIsolation: is a string, expected true or false",
+				"a.yaml:3: cni.delegateLimit: must not be negative, got -1",
+				"a.yaml:4: cni.logLevel: weft-cni would warn on every call, so fix or remove this: \"loud\" is not one of panic, error, verbose, debug; using panic",
+				"a.yaml:5: cni.logOptions: weft-cni would warn on every call, so fix or remove this: ignoring unknown keys: \"x\"",
 			},
 		},
 	} {

@@ -69,15 +69,21 @@ func cniFields() []field {
 	primary := func(c *Config) *string { return &c.CNI.PrimaryConf }
 	binDir := func(c *Config) *string { return &c.CNI.BinDir }
 	kubelet := func(c *Config) *string { return &c.CNI.KubeletDir }
+	networks := func(c *Config) *string { return &c.CNI.NetworkConfDir }
+	devicePlugins := func(c *Config) *string { return &c.CNI.DevicePluginDir }
 	return []field{
 		{Key{"cni.enabled", "true", "attach the networks that pods request by annotation. If false, no CNI configuration is published, and claimed devices reach pods through NRI"}, flag(func(c *Config) *bool { return &c.CNI.Enabled }), checkEnabled},
 		{Key{"cni.confDir", "/etc/cni/net.d", "the runtime's CNI configuration directory, where the agent finds the primary configuration and publishes its own"}, text(confDir), absolute(confDir, false)},
 		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must sort first in cni.confDir"}, text(func(c *Config) *string { return &c.CNI.ConfName }), checkConfName},
 		{Key{"cni.primaryConf", "(found by content)", "path of the pod network's CNI configuration"}, text(primary), absolute(primary, true)},
 		{Key{"cni.binDir", "/opt/cni/bin", "directory of the CNI plugins on the host"}, text(binDir), absolute(binDir, false)},
-		{Key{"cni.statusTimeout", "2s", "how long an ADD waits until network-status is written; what takes longer is written later"}, setDuration(func(c *Config) *time.Duration { return &c.CNI.StatusTimeout }), checkStatusTimeout},
-		{Key{"cni.kubeletDir", "/var/lib/kubelet", "where the kubelet's device checkpoint is"}, text(kubelet), absolute(kubelet, false)},
-		{Key{"cni.criSocket", "(none)", "socket of the container runtime; Weft does not ask it, and refuses the key when it is set"}, text(func(c *Config) *string { return &c.CNI.CRISocket }), checkCRISocket},
+		{Key{"cni.statusTimeout", "10s", "how long an ADD waits for network-status to be written, at most 30s. After that a pod with secondary networks fails and is retried. Other pods wait at most 2s and then start. With 0s they do not wait, and pods with secondary networks wait 10s"}, setDuration(func(c *Config) *time.Duration { return &c.CNI.StatusTimeout }), checkStatusTimeout},
+		{Key{"cni.kubeletDir", "/var/lib/kubelet", "kubelet root directory, for the pod-resources socket"}, text(kubelet), absolute(kubelet, false)},
+		{Key{"cni.devicePluginDir", "(device-plugins in cni.kubeletDir)", "directory with the kubelet's device checkpoint. It stays at /var/lib/kubelet/device-plugins when the kubelet has another root, as on k0s"}, text(devicePlugins), absolute(devicePlugins, true)},
+		{Key{"cni.networkConfDir", "(the default of weft-cni's confDir)", "host directory with configuration files for NADs without spec.config. Multus calls it confDir"}, text(networks), absolute(networks, true)},
+		{Key{"cni.hotPlug", "true", "apply changes of the networks annotation to running pods. Needs access to the host's namespaces. If false, a change causes a HotPlugDisabled event"}, flag(func(c *Config) *bool { return &c.CNI.HotPlug }), nil},
+		{Key{"cni.orphanCleanup", "true", "delete the attachments of sandboxes that never received a CNI DEL. Needs access to the host's namespaces"}, flag(func(c *Config) *bool { return &c.CNI.OrphanCleanup }), nil},
+		{Key{"cni.criSocket", "(none)", "must be empty: Weft never queries the container runtime"}, text(func(c *Config) *string { return &c.CNI.CRISocket }), checkCRISocket},
 	}
 }
 

@@ -61,7 +61,7 @@ func TestVMIs(t *testing.T) {
 	}
 	bundle, err := client.RecordVMI(t.Context(), "other", "web")
 	check(t, "record", string(bundle), err, `{"vmi":{"metadata":{"name":"web"}}}`)
-	if _, err := client.RecordVMI(t.Context(), "other", "db"); err == nil || !strings.Contains(err.Error(), "answer 404") || !strings.Contains(err.Error(), "it is not on this node") {
+	if _, err := client.RecordVMI(t.Context(), "other", "db"); err == nil || !strings.Contains(err.Error(), "HTTP 404") || !strings.Contains(err.Error(), "it is not on this node") {
 		t.Errorf("record of another node's machine: %v", err)
 	}
 }

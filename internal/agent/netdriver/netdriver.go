@@ -279,7 +279,7 @@ func (d *Driver) onMissingDevice(r *components) func(namespace, name, uid string
 	return func(namespace, name, uid string, err error) {
 		d.metrics.WithoutDevice()
 		r.events.Event(corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: namespace, Name: name, UID: types.UID(uid)},
-			corev1.EventTypeWarning, "WithoutDevice", "The pod is running without a device that it claimed; recreate the pod. Cause: "+err.Error())
+			corev1.EventTypeWarning, "WithoutDevice", "The pod runs without a device that it claimed; recreate the pod. Cause: "+err.Error())
 	}
 }
 

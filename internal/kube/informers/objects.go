@@ -24,6 +24,7 @@ type Pod struct {
 	HostNetwork bool
 	Terminal    bool // Succeeded or Failed
 	Deleting    bool
+	Launcher    bool // a KubeVirt virt-launcher pod
 	// Claims is the pod as JSON, reduced to its name, node, resource claims and their statuses. It is
 	// nil for a pod without claims.
 	Claims []byte
@@ -118,6 +119,7 @@ func trimPod(o any) (*Pod, error) {
 		HostNetwork: p.Spec.HostNetwork,
 		Terminal:    p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed,
 		Deleting:    p.DeletionTimestamp != nil,
+		Launcher:    p.Labels["kubevirt.io"] == "virt-launcher",
 		Claims:      claims(p),
 	}, nil
 }

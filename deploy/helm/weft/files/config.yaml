@@ -35,7 +35,7 @@ data:
     #  confName: 00-weft.conflist
     #  primaryConf: ""
     #  binDir: /opt/cni/bin
-    #  statusTimeout: 2s
+    #  statusTimeout: 10s
     #  kubeletDir: /var/lib/kubelet
     #  criSocket: ""
     #  devicePluginDir: ""

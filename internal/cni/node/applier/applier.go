@@ -57,10 +57,12 @@ type Options struct {
 	PodState func(planner.PodRef) PodState
 	// Requested returns what a pod asks for. ok is false if the pod is unknown, terminated or being
 	// deleted.
-	Requested func(planner.PodRef) (annotation string, ok bool)
+	Requested func(planner.PodRef) (req Request, ok bool)
 	// Emit records an event on a pod.
 	Emit       func(planner.PodRef, planner.Event)
 	ResultsDir string // libcni's result cache, as a host path
+	// DisableHotPlug makes an annotation change cause only an event.
+	DisableHotPlug bool
 }
 
 // Applier runs hot-plug and orphan cleanup.
@@ -221,6 +223,8 @@ func (a *Applier) cleanUp(ctx context.Context, host string, s observation) {
 	finished := err == nil && (answer.Outcome == apply.Done || answer.Outcome == apply.Gone)
 	isNew := a.recordCleanup(recordID{s.Key, s.Begun}, finished, outcome, reason)
 	switch {
+	case finished && answer.Outcome == apply.Done && reason != "":
+		a.log.Warn("gave up cleaning up an orphaned sandbox", "key", string(s.Key), "pod_uid", s.PodUID, "reason", reason)
 	case finished && answer.Outcome == apply.Done:
 		a.log.Info("cleaned up an orphaned sandbox", "key", string(s.Key), "pod_uid", s.PodUID, "other_boot", s.Dead)
 	case !finished && isNew:

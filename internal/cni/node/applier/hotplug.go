@@ -4,6 +4,7 @@
 package applier
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -12,15 +13,26 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/selection"
 )
 
+// ReasonHotPlugDisabled is the event reason for an annotation change that this agent cannot apply.
+const ReasonHotPlugDisabled = "HotPlugDisabled"
+
+// Request is what a running pod asks for.
+type Request struct {
+	Networks string // the networks annotation
+	KeepPCI  bool   // never detach an attachment that has a PCI device
+}
+
 // plugState is the hot-plug state of one sandbox.
 type plugState struct {
 	backoff
 	annotation string // the annotation at the last check
+	warned     bool   // ReasonHotPlugDisabled was emitted for this annotation
 }
 
 // Wake signals that pods or records have changed. It does not block.
@@ -33,7 +45,8 @@ func (a *Applier) HotPlugCounts() map[string]uint64 {
 	return maps.Clone(a.plugs)
 }
 
-// RunHotPlug applies annotation changes to running pods until ctx is canceled.
+// RunHotPlug applies annotation changes to running pods until ctx is canceled. With
+// Options.DisableHotPlug it only reports them.
 func (a *Applier) RunHotPlug(ctx context.Context) error { return a.loop(ctx, a.wake, a.reconcilePods) }
 
 // reconcilePods hot-plugs each pod whose newest sandbox does not match its annotation.
@@ -45,36 +58,38 @@ func (a *Applier) reconcilePods(ctx context.Context) {
 		if ctx.Err() != nil || !s.Finished || s.Undoing || s.Body.Host == "" {
 			continue
 		}
-		if annotation, ok := a.opts.Requested(refOf(s)); ok {
-			if p := a.due(n, s, annotation); p != nil {
-				a.plug(ctx, s, p)
-			}
+		if req, ok := a.opts.Requested(refOf(s)); ok {
+			a.reconcilePod(ctx, n, s, req)
 		}
 	}
 	maps.DeleteFunc(a.pods, func(n recordID, _ *plugState) bool { return !present[n] && ctx.Err() == nil })
 }
 
-// due returns the sandbox's state if it needs an apply request now, and nil otherwise.
-func (a *Applier) due(n recordID, s *recordwatch.Sandbox, annotation string) *plugState {
-	p := a.pods[n]
+func (a *Applier) reconcilePod(ctx context.Context, id recordID, s *recordwatch.Sandbox, req Request) {
+	p := a.pods[id]
+	edited := p != nil && p.annotation != req.Networks
+	if p == nil || edited {
+		p = &plugState{annotation: req.Networks}
+		a.pods[id] = p
+	}
 	switch {
-	case p == nil:
-		p = &plugState{annotation: annotation}
-		a.pods[n] = p
-	case p.annotation != annotation:
-		p.backoff = backoff{}
-		p.annotation = annotation
-		return p
-	case p.tries > 0:
-		if time.Now().Before(p.until) {
-			return nil
-		}
-		return p
+	case a.opts.DisableHotPlug:
+		a.warnDisabled(s, p, req, "hot-plug is disabled. Recreate the pod, or enable cni.hotPlug (Helm: upkeep.hotPlug).")
+	case time.Now().Before(p.until):
+	case edited || p.tries > 0 || !matches(s, req): // any edit may ask for another MAC or IP, which needs an event
+		a.plug(ctx, s, p, req)
 	}
-	if matches(s, annotation) {
-		return nil
+}
+
+// warnDisabled emits one event per annotation value that would need hot-plug.
+func (a *Applier) warnDisabled(s *recordwatch.Sandbox, p *plugState, req Request, why string) {
+	if p.warned || matches(s, req) {
+		return
 	}
-	return p
+	p.warned = true
+	a.opts.Emit(refOf(s), planner.Event{
+		Reason: ReasonHotPlugDisabled, Message: "The change to annotation " + plan.NetworksAnnotation + " was not applied because " + why,
+	})
 }
 
 // newest returns each pod's newest sandbox from this boot.
@@ -101,18 +116,14 @@ func refOf(s *recordwatch.Sandbox) planner.PodRef {
 
 // matches reports whether a sandbox has exactly the requested networks and no unfinished attachment.
 // An invalid annotation never matches, so that the apply request reports the error.
-func matches(s *recordwatch.Sandbox, annotation string) bool {
-	elements, _, err := selection.Lenient(annotation)
+func matches(s *recordwatch.Sandbox, req Request) bool {
+	elements, _, err := selection.Lenient(req.Networks)
 	if err != nil {
 		return false
 	}
-	var want, have []string
+	var want []string
 	for _, e := range elements {
-		namespace := e.Namespace
-		if namespace == "" {
-			namespace = s.PodNamespace
-		}
-		want = append(want, namespace+"/"+e.Name+"@"+e.Interface)
+		want = append(want, cmp.Or(e.Namespace, s.PodNamespace)+"/"+e.Name+"@"+e.Interface)
 	}
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
@@ -120,17 +131,19 @@ func matches(s *recordwatch.Sandbox, annotation string) bool {
 		case a.Pending() && !a.Done:
 			return false
 		case a.Selected && a.Done && !a.Undone:
-			have = append(have, a.Network+"@"+a.Asked)
+			if j := slices.Index(want, a.Network+"@"+a.Asked); j >= 0 {
+				want = slices.Delete(want, j, j+1)
+			} else if !req.KeepPCI || !apply.HasPCIDevice(&a.Attachment) {
+				return false
+			}
 		}
 	}
-	slices.Sort(want)
-	slices.Sort(have)
-	return slices.Equal(want, have)
+	return len(want) == 0
 }
 
 // plug applies one pod's annotation and emits events for changes that could not be made.
-func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState) {
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Order{Task: apply.Plug, Key: s.Key, Begun: s.Begun})
+func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState, req Request) {
+	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Order{Task: apply.Plug, Key: s.Key, Begun: s.Begun, KeepPCI: req.KeepPCI})
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}
@@ -140,6 +153,9 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 		outcome, reason = "failed", err.Error()
 	case len(answer.Failed) > 0:
 		outcome, reason = "failed", strings.Join(answer.Failed, "; ")
+	case answer.Outcome == apply.Unsure:
+		a.warnDisabled(s, p, req, "the agent cannot enter the host's namespaces, which cni.hotPlug requires. "+
+			"Recreate the pod, or enable hot-plug (Helm: upkeep.hotPlug; kustomize: the upkeep component).")
 	}
 	a.mu.Lock()
 	a.plugs[outcome]++
@@ -163,7 +179,4 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 	}
 }
 
-// maxMessage limits an event message, in bytes.
-const maxMessage = 1 << 10
-
-func bounded(text string) string { return cnierr.Bound(text, maxMessage) }
+func bounded(text string) string { return cnierr.Bound(text, planner.MaxMessage) }

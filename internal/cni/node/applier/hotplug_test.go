@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -24,7 +26,8 @@ import (
 
 // runner fakes one running pod attached to ns/neta, and the Runner.
 type runner struct {
-	begin time.Time
+	begin              time.Time
+	disabled, launcher bool
 
 	mu         sync.Mutex // guards what follows
 	sandbox    *recordwatch.Sandbox
@@ -99,11 +102,11 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 	t.Helper()
 	r.begin = time.Now()
 	a := applier.New(applier.Options{
-		Runner: r, Records: r,
-		Requested: func(ref planner.PodRef) (string, bool) {
+		Runner: r, Records: r, DisableHotPlug: r.disabled,
+		Requested: func(ref planner.PodRef) (applier.Request, bool) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			return r.annotation, !r.ends && ref == planner.PodRef{Namespace: "ns", Name: "p", UID: "u"}
+			return applier.Request{Networks: r.annotation, KeepPCI: r.launcher}, !r.ends && ref == planner.PodRef{Namespace: "ns", Name: "p", UID: "u"}
 		},
 		Emit: func(_ planner.PodRef, e planner.Event) {
 			r.mu.Lock()
@@ -131,10 +134,10 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 func (r *runner) want(t *testing.T, requests, events []string) {
 	t.Helper()
 	if diff := cmp.Diff(requests, r.requests); diff != "" {
-		t.Errorf("orders (-want +got):\n%s", diff)
+		t.Errorf("requests (-want +got):\n%s", diff)
 	}
 	if diff := cmp.Diff(events, r.events); diff != "" {
-		t.Errorf("told (-want +got):\n%s", diff)
+		t.Errorf("events (-want +got):\n%s", diff)
 	}
 }
 
@@ -143,12 +146,15 @@ func TestNoHotPlugNeeded(t *testing.T) {
 	for name, edit := range map[string]func(*runner){
 		"has what it asks for": func(*runner) {},
 		"asks by another form": func(r *runner) { r.annotation = `[{"name":"neta","namespace":"ns","mac":"02:00:00:00:00:07"}]` },
-		"ends":                 func(r *runner) { r.annotation, r.ends = "netb", true },
-		"its ADD is not over":  func(r *runner) { r.annotation, r.sandbox.Finished = "netb", false },
-		"is being undone":      func(r *runner) { r.annotation, r.sandbox.Undoing = "netb", true },
-		"of another boot":      func(r *runner) { r.annotation, r.sandbox.Dead = "netb", true },
-		"before hot-plug":      func(r *runner) { r.annotation, r.sandbox.Body.Host = "netb", "" },
-		"of no pod":            func(r *runner) { r.annotation, r.sandbox.PodName = "netb", "" },
+		"launcher lost a PCI network": func(r *runner) {
+			r.annotation, r.launcher, r.sandbox.Attachments[1].DeviceID = "", true, "0000:65:00.2"
+		},
+		"ends":                func(r *runner) { r.annotation, r.ends = "netb", true },
+		"its ADD is not over": func(r *runner) { r.annotation, r.sandbox.Finished = "netb", false },
+		"is being undone":     func(r *runner) { r.annotation, r.sandbox.Undoing = "netb", true },
+		"of another boot":     func(r *runner) { r.annotation, r.sandbox.Dead = "netb", true },
+		"before hot-plug":     func(r *runner) { r.annotation, r.sandbox.Body.Host = "netb", "" },
+		"of no pod":           func(r *runner) { r.annotation, r.sandbox.PodName = "netb", "" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -226,7 +232,7 @@ func TestChangesThatNeverEnd(t *testing.T) {
 		}
 		r.follow(t, 300*time.Millisecond, steps...)
 		if len(r.requests) == 0 || r.requests[0] != "plug 2.3s" {
-			t.Errorf("orders %q", r.requests)
+			t.Errorf("requests %q", r.requests)
 		}
 	})
 }
@@ -267,15 +273,38 @@ func TestImmutableFieldEvent(t *testing.T) {
 	})
 }
 
-// Orders that cannot be decided on are no fault of the pod's owner: they are tried again and not told.
-func TestUnsureIsNotTold(t *testing.T) {
+// An agent without access to the host retries, and names the setting once.
+func TestHostNamespacesUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("netb")
 		r.answer = func() (apply.Answer, error) { return apply.Answer{Outcome: apply.Unsure, Reason: "elsewhere"}, nil }
 		counts := r.follow(t, 31*time.Second)
-		r.want(t, []string{"plug 0s", "plug 10s", "plug 30s"}, nil)
+		r.wantDisabledEvents(t, 1, "plug 0s", "plug 10s", "plug 30s")
 		if diff := cmp.Diff(map[string]uint64{"unsure": 3}, counts); diff != "" {
 			t.Error(diff)
 		}
+	})
+}
+
+func (r *runner) wantDisabledEvents(t *testing.T, n int, requests ...string) {
+	t.Helper()
+	if !slices.Equal(r.requests, requests) || len(r.events) != n {
+		t.Errorf("requests %q and events %q, want %q and %d events", r.requests, r.events, requests, n)
+	}
+	for _, e := range r.events {
+		if !strings.HasPrefix(e, "HotPlugDisabled: ") || !strings.Contains(e, "upkeep.hotPlug") {
+			t.Errorf("event %q does not name the setting", e)
+		}
+	}
+}
+
+// With hot-plug disabled, each change causes one event, and reverting it causes none.
+func TestHotPlugDisabled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRunner("neta")
+		r.disabled = true
+		change := func(to string) func(*applier.Applier) { return func(*applier.Applier) { r.ask(to) } }
+		r.follow(t, time.Hour, change("neta,netb"), change("neta"), change(""))
+		r.wantDisabledEvents(t, 2)
 	})
 }

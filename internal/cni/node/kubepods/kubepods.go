@@ -42,12 +42,13 @@ func (p Pods) State(pod planner.PodRef) applier.PodState {
 }
 
 // Requested implements applier.Options.Requested.
-func (p Pods) Requested(pod planner.PodRef) (annotation string, ok bool) {
+func (p Pods) Requested(pod planner.PodRef) (applier.Request, bool) {
 	row, ok := p.get(pod)
 	if !ok || row.Terminal || row.Deleting {
-		return "", false
+		return applier.Request{}, false
 	}
-	return row.Annotations[plan.NetworksAnnotation], true
+	// virt-controller can drop SR-IOV networks from a launcher's annotation while the VM uses them.
+	return applier.Request{Networks: row.Annotations[plan.NetworksAnnotation], KeepPCI: row.Launcher}, true
 }
 
 // Status implements podstatus.Pods.
@@ -85,7 +86,7 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 
 // Emit implements podstatus.Pods.
 func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
-	p.Cluster.Event(informers.Ref(pod), "Warning", e.Reason, e.Message)
+	p.Cluster.Event(informers.Ref(pod), e.Type(), e.Reason, e.Message)
 }
 
 // ForPlan converts a cached pod to the planner's type.

@@ -53,6 +53,8 @@ type Order struct {
 	Begun time.Time   `json:"begun"`
 	// ResultsDir is where the runtime's CNI library keeps its cached results; "" = nowhere.
 	ResultsDir string `json:"resultsDir,omitempty"`
+	// KeepPCI makes Plug keep attachments that have a PCI device, even if the annotation omits them.
+	KeepPCI bool `json:"keepPCI,omitempty"`
 }
 
 // Outcome is what became of an order. The zero value is invalid.
