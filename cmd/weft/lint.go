@@ -10,6 +10,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/input"
 )
 
 func newLint() *cobra.Command {
@@ -17,16 +18,15 @@ func newLint() *cobra.Command {
 	var conf, output string
 	cmd := &cobra.Command{
 		Use:   "lint -f FILE…",
-		Short: "Find all mistakes in networks, pods and CNI configurations",
-		Long: `Lint checks files or directories: NetworkAttachmentDefinitions and Pods (*.yaml, *.yml,
-*.json), and CNI configurations (*.conf, *.conflist) of Weft or Multus and of other networks.
-Pods are checked together with the networks that they name, so give lint all of them. Of the
-network driver it checks node and cluster configurations, and the parameters in claims, templates
-of claims and device classes. It shows all faults and warnings, each with its file and line.
-A Deployment, or whatever else has a pod template, is checked as a pod called deployment.NAME.
-Directories below a directory are not read.
+		Short: "Check manifests and CNI configurations for mistakes",
+		Long: `Lint checks pods, workloads, NetworkAttachmentDefinitions, CNI configurations (*.conf,
+*.conflist), network driver configurations and claim parameters. It reports each finding with
+its file and line, and counts the objects it skipped.
 
-Exit codes: 0 no fault (there may be warnings), 1 a fault was found, 2 wrong usage.`,
+Pass pods together with the networks they request. A workload is checked as one pod named
+KIND.NAME, such as deployment.web. Each file or stream may be up to 1 GiB.
+
+Exit codes: 0 no errors (warnings are allowed), 1 errors found, 2 invalid usage or unreadable input.`,
 		Example: `  weft lint -f examples/demo
   weft lint -f networks.yaml -f pods.yaml --conf 00-multus.conf
   weft lint -f examples/demo -o json`,
@@ -46,26 +46,50 @@ Exit codes: 0 no fault (there may be warnings), 1 a fault was found, 2 wrong usa
 }
 
 func inspectFlags(cmd *cobra.Command, files *[]string, conf, output *string) {
-	cmd.Flags().StringArrayVarP(files, "filename", "f", nil, "file or directory, - for standard input; may be given several times")
+	inputFlags(cmd, files)
 	cmd.Flags().StringVar(conf, "conf", "", "CNI configuration of Weft or Multus to plan with (default: the first among the files)")
 	cmd.Flags().StringVarP(output, "output", "o", "table", "table or json")
 }
 
+// inputFlags adds -f, -k and -R. Both -f and -k append to paths.
+func inputFlags(cmd *cobra.Command, paths *[]string) {
+	cmd.Flags().StringArrayVarP(paths, "filename", "f", nil, "file, directory, URL, or - for standard input; may be repeated")
+	cmd.Flags().BoolP("recursive", "R", false, "also read the subdirectories of -f")
+	cmd.Flags().FuncP("kustomize", "k", "build this kustomization `directory` with kubectl", func(dir string) error {
+		*paths = append(*paths, dir)
+		return nil
+	})
+}
+
+// inputOptions returns the values of inputFlags.
+func inputOptions(cmd *cobra.Command, paths []string) (input.Options, error) {
+	recursive, err := cmd.Flags().GetBool("recursive")
+	o := input.Options{Paths: paths, Recursive: recursive, Kustomize: cmd.Flags().Changed("kustomize"), Stdin: cmd.InOrStdin()}
+	switch {
+	case len(paths) == 0:
+		err = cli.Usagef("no input; name files or directories with -f, or a kustomization with -k")
+	case o.Kustomize && (recursive || cmd.Flags().Changed("filename")):
+		err = cli.Usagef("-k cannot be combined with -f or -R")
+	}
+	return o, err
+}
+
 func load(cmd *cobra.Command, files []string, conf, output string) (*analyze.World, error) {
-	if len(files) == 0 {
-		return nil, cli.Usagef("which files? Name files or directories with -f")
+	in, err := inputOptions(cmd, files)
+	if err != nil {
+		return nil, err
 	}
 	if err := outputs(output); err != nil {
 		return nil, err
 	}
-	w, err := analyze.Load(files, conf, cmd.InOrStdin())
+	w, err := analyze.Load(cmd.Context(), in, conf)
 	if err != nil {
 		return nil, &cli.UsageError{Err: err}
 	}
 	return w, nil
 }
 
-// unread is err, or, whatever else was found, that some of the files could not be read.
+// unread gives unreadable files precedence over err, because the check was incomplete.
 func unread(w *analyze.World, err error) error {
 	if files := w.Unread(); files != nil {
 		return &cli.UsageError{Err: files}
@@ -84,7 +108,7 @@ func (o *explainOptions) explainFiles(cmd *cobra.Command, pod string) error {
 		return err
 	}
 	if len(e.Pods) == 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "weft: the files hold no pod, and nothing that makes pods")
+		fmt.Fprintln(cmd.ErrOrStderr(), "weft: the manifests contain no pods or workloads")
 	}
 	return unread(w, write(cmd.OutOrStdout(), o.output, e, e.WriteTable, e.Faulty()))
 }

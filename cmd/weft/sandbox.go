@@ -21,10 +21,8 @@ func newSandbox() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sandbox",
 		Short: "Run pods as network namespaces: no cluster, no root",
-		Long: `Sandbox plays the container runtime's part on this machine. The pods of a directory
-of ordinary Kubernetes YAML get network namespaces, and their interfaces from the
-real plugins. All of it happens in namespaces of its own: the machine's network and
-files are not touched.`,
+		Long: `Sandbox runs the pods of Kubernetes manifests as network namespaces and attaches them with
+the real CNI plugins. It does not change this host's network or files.`,
 		Example: "  weft sandbox run -f examples/demo --keep\n  weft sandbox down",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    group,
@@ -35,38 +33,35 @@ files are not touched.`,
 
 func newSandboxRun() *cobra.Command {
 	var opts sandbox.Options
+	var paths []string
 	var binDir, output string
 	cmd := &cobra.Command{
 		Use:   "run -f DIR",
-		Short: "Attach the pods of a directory, show what they got, take everything down",
-		Long: `Run reads the Pods and NetworkAttachmentDefinitions of DIR (*.yaml, *.yml, *.json), gives
-every pod a network namespace, and has weft-cni attach it as containerd would. It shows
-every interface as the kernel has it, and sends packets between pods that share a network.
-Then everything is taken down, and it is checked that nothing is left.
+		Short: "Attach pods, test their networks and delete them again",
+		Long: `Run creates a network namespace for each pod or workload and calls weft-cni as a container
+runtime would. It prints the interfaces, sends packets between pods that share a network,
+then deletes the pods and checks for leaks. It reads the same input as weft lint.
 
-The pods' eth0 comes from the first *.conf or *.conflist of DIR, else from a bridge with
-10.244.0.0/24 and fd00:10:244::/64. A file there whose type is weft-cni (or multus) is Weft's
-own configuration, as on a node: its kubeconfig is left out, and paths in it are those of the
-files in DIR that have the same name. DIR/net.d, else DIR, is its confDir. The pretended host
-has eth0 and every link that a network names as its master.
+The first directory may also hold CNI configurations (*.conf, *.conflist). One of type weft-cni
+or multus configures Weft, and the first other one is the primary network. The default is a
+bridge with 10.244.0.0/24 and fd00:10:244::/64.
 
-A Deployment, or whatever else has a pod template, has one pod here, called deployment.NAME.
-
-Exit codes: 0 every pod got what it asked for, 1 a fault was found, 2 wrong usage.`,
+Exit codes: 0 success, 1 a pod or probe failed, 2 invalid usage.`,
 		Example: `  weft sandbox run -f examples/demo
   weft sandbox run -f examples/demo -o json
   weft sandbox run -f examples/demo --cut br-blue    # see the probes fail
   weft sandbox run -f examples/demo --keep           # then: weft sandbox down`,
 		Args: noArgs(": the directory is named with -f"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if opts.Dir == "" {
-				return cli.Usagef("which pods? Name a directory of YAML with -f")
+			var err error
+			if opts.Input, err = inputOptions(cmd, paths); err != nil {
+				return err
 			}
 			if output != "table" && output != "json" {
 				return cli.Usagef("unknown output %q: table or json", output)
 			}
 			if opts.Timeout <= 0 {
-				return cli.Usagef("timeout %s is not above 0", opts.Timeout)
+				return cli.Usagef("--timeout must be positive, not %s", opts.Timeout)
 			}
 			self, err := os.Executable()
 			if err != nil {
@@ -76,25 +71,25 @@ Exit codes: 0 every pod got what it asked for, 1 a fault was found, 2 wrong usag
 			opts.Stderr = cmd.ErrOrStderr()
 			opts.BinDirs = filepath.SplitList(binDir)
 			if binDir == "" {
-				opts.BinDirs = []string{filepath.Join(filepath.Dir(self), "cni")}
+				opts.BinDirs = sandbox.DefaultBinDirs(self, os.Getenv("CNI_PATH"))
 			}
 			report, err := sandbox.Run(cmd.Context(), opts)
 			if err != nil {
 				return err
 			}
-			if output == "json" { // whoever reads it need not be who has typed it
+			if output == "json" { // keep the instructions out of the JSON
 				fmt.Fprint(cmd.ErrOrStderr(), report.Kept())
 			}
 			return show(cmd.OutOrStdout(), output, report)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&opts.Dir, "filename", "f", "", "directory of YAML with pods and networks")
+	inputFlags(cmd, &paths)
 	flags.StringVarP(&output, "output", "o", "table", "table or json")
 	flags.BoolVar(&opts.Keep, "keep", false, "leave the pods running in the background, until weft sandbox down")
-	flags.StringVar(&opts.Cut, "cut", "", "take this link of the pretended host down before the probes")
+	flags.StringVar(&opts.Cut, "cut", "", "set this link of the simulated host down before the probes")
 	flags.DurationVar(&opts.Timeout, "timeout", 5*time.Minute, "stop and take down after this time")
-	flags.StringVar(&binDir, "bin-dir", "", "directories of weft-cni and the CNI plugins, separated by colons (default: cni beside weft)")
+	flags.StringVar(&binDir, "bin-dir", "", "colon-separated plugin directories (default: next to weft, $CNI_PATH, system directories)")
 	stateFlag(cmd, &opts.StateDir)
 	return cmd
 }
@@ -122,10 +117,10 @@ func newSandboxDown() *cobra.Command {
 }
 
 func stateFlag(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "state-dir", "", "directory that remembers a kept sandbox (default: in the user's cache)")
+	cmd.Flags().StringVar(dir, "state-dir", "", "directory that records a kept sandbox (default: in the user's cache)")
 }
 
-// newSandboxInside is how the sandbox starts itself in its namespaces.
+// newSandboxInside is the hidden command that the sandbox's child process runs.
 func newSandboxInside() *cobra.Command {
 	return &cobra.Command{
 		Use:    "inside",
@@ -136,7 +131,7 @@ func newSandboxInside() *cobra.Command {
 				return cli.Usagef("inside is started by weft sandbox run only")
 			}
 			if code := sandbox.Inside(cmd.Context(), cmd.ErrOrStderr()); code != 0 {
-				return errFound // was told through the answer
+				return errFound // the parent prints the error
 			}
 			return nil
 		},

@@ -377,7 +377,7 @@ func TestForbidden(t *testing.T) {
 		t.Skip("only root can map two users into a user namespace")
 	}
 	needNamespaces(t, true)
-	weft := command(t, true, "sandbox", "run", "-f", openDir(t))
+	weft := command(t, true, "sandbox", "run", "-f", manifestDir(t, map[string]string{"a.yaml": bridgeNAD}))
 	script := `echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --reuid 65534 --regid 65534 --clear-groups "$@"`
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", append([]string{"-c", script, "sh"}, weft.Args...)...)
 	both := []syscall.SysProcIDMap{{ContainerID: 0, HostID: 0, Size: 1}, {ContainerID: nobody, HostID: nobody, Size: 1}}
@@ -407,7 +407,7 @@ func startSlow(t *testing.T, out io.Writer) (cmd *exec.Cmd, inside int) {
 	cmd.Args[len(cmd.Args)-1] += ":" + bin
 	cmd.Stdout, cmd.Stderr = out, t.Output()
 	must(t, cmd.Start())
-	eventually.True(t, "the plugin runs", func() bool {
+	eventually.True(t, "the plugin to start", func() bool {
 		for _, pid := range children(cmd.Process.Pid) {
 			// The sandbox's /tmp is visible through the child's root.
 			if data, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/tmp/calls", pid)); err == nil && bytes.Contains(data, []byte(`"ADD"`)) {
@@ -472,7 +472,7 @@ func TestKilledLeavesNothing(t *testing.T) {
 			if victim == "inside" && cmd.ProcessState.ExitCode() != 1 {
 				t.Errorf("exit code %d", cmd.ProcessState.ExitCode())
 			}
-			eventually.True(t, "all processes are gone", gone(all))
+			eventually.True(t, "all processes to exit", gone(all))
 		})
 	}
 }
@@ -490,7 +490,7 @@ func TestInterruptTakesDown(t *testing.T) {
 	if !strings.Contains(out.String(), "Taken down: no interface, address, record, namespace or process is left.") {
 		t.Errorf("got %s", out.String())
 	}
-	eventually.True(t, "all processes are gone", gone(all))
+	eventually.True(t, "all processes to exit", gone(all))
 }
 
 func TestKeepAndDown(t *testing.T) {

@@ -4,6 +4,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -29,11 +31,13 @@ const teardownTimeout = time.Minute
 
 // request is the parent's message to the child.
 type request struct {
-	Dir     string        `json:"dir"`
-	BinDirs []string      `json:"binDirs"`
-	Cut     string        `json:"cut,omitempty"`
-	Keep    bool          `json:"keep,omitempty"`
-	Timeout time.Duration `json:"timeout"`
+	Dir       string        `json:"dir"` // holds the CNI configurations; may be empty
+	Manifests []input.File  `json:"manifests"`
+	Errors    []string      `json:"errors"` // from reading the input
+	BinDirs   []string      `json:"binDirs"`
+	Cut       string        `json:"cut,omitempty"`
+	Keep      bool          `json:"keep,omitempty"`
+	Timeout   time.Duration `json:"timeout"`
 }
 
 // answer is the child's message to the parent.
@@ -141,14 +145,11 @@ func (i *inside) prepare() error {
 	if err := os.MkdirAll(netnsDir, 0o755); err != nil {
 		return fmt.Errorf("create the netns directory: %w", err)
 	}
-	set, err := manifests.Read(i.Dir)
+	set, err := i.loadManifests()
 	if err != nil {
 		return err
 	}
-	for _, w := range set.Warnings {
-		i.addError(fmt.Errorf("%s: %s", strings.TrimSpace(w.Object+" "+w.Field), w.Text))
-	}
-	if i.runtime, err = newRuntime(i.Dir, i.BinDirs, i.stderr); err != nil {
+	if i.runtime, err = newRuntime(cmp.Or(i.Dir, manifestsDir), i.BinDirs, i.stderr); err != nil {
 		return err
 	}
 	for _, err := range i.runtime.errs {
@@ -178,7 +179,7 @@ func (i *inside) prepare() error {
 		i.pods = append(i.pods, newPodSandbox(p))
 	}
 	if len(set.Pods) == 0 {
-		i.addError(fmt.Errorf("no pod in %s, and nothing that makes pods", i.Dir))
+		i.addError(errors.New("the manifests contain no pods or workloads"))
 	}
 	return nil
 }

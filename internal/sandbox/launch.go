@@ -12,8 +12,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -21,11 +19,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/input"
 )
 
 // Options configures Run.
 type Options struct {
-	Dir      string        // directory of YAML
+	Input    input.Options
 	BinDirs  []string      // CNI plugin directories
 	StateDir string        // records a kept sandbox; defaults to the user's cache
 	Cut      string        // host link to set down before probing
@@ -53,25 +52,13 @@ const stopTime = teardownTimeout + 15*time.Second
 // Run attaches and probes the pods. If ctx is cancelled, it tears them down and returns a partial
 // report.
 func Run(ctx context.Context, opts Options) (*Report, error) {
-	dir, err := realDir(opts.Dir)
+	o := request{Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout}
+	err := o.readInput(ctx, opts.Input, opts.Stderr)
+	if err == nil {
+		o.BinDirs, err = pluginDirs(opts.BinDirs)
+	}
 	if err != nil {
 		return nil, &cli.UsageError{Err: err}
-	}
-	o := request{Dir: dir, Cut: opts.Cut, Keep: opts.Keep, Timeout: opts.Timeout}
-	for _, d := range opts.BinDirs {
-		bin, err := realDir(d)
-		if err != nil {
-			return nil, &cli.UsageError{Err: fmt.Errorf("%w (the CNI plugins are looked for there; see --bin-dir)", err)}
-		}
-		o.BinDirs = append(o.BinDirs, bin)
-	}
-	for _, needed := range []string{"weft-cni", "loopback"} {
-		if !slices.ContainsFunc(o.BinDirs, func(dir string) bool {
-			_, err := os.Stat(filepath.Join(dir, needed))
-			return err == nil
-		}) {
-			return nil, &cli.UsageError{Err: fmt.Errorf("find plugin: no %s in %s (see --bin-dir)", needed, strings.Join(o.BinDirs, ":"))}
-		}
 	}
 	var keepDir *keepDir
 	if opts.Keep {

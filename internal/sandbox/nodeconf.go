@@ -174,7 +174,7 @@ func (f *nodeFiles) runtimeConf(binDir string) (*libcni.NetworkConfigList, error
 // and the API server from it.
 func (f *nodeFiles) relocate(plugin *netconf.Object, binDir string) {
 	for key, value := range map[string]string{
-		"type": "weft-cni", "binDir": binDir, "stateDir": stateDir, "manifests": f.dir, "confDir": f.confDir,
+		"type": "weft-cni", "binDir": binDir, "stateDir": stateDir, "manifests": manifestsDir, "confDir": f.confDir,
 	} {
 		plugin.Set(key, netconf.String(value))
 	}

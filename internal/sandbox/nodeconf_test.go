@@ -47,7 +47,7 @@ func published(t *testing.T, dir string) (*nodeFiles, *netconf.Conf, []netconf.N
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%s: %v, %v", list.Plugins[0].Bytes, warnings, err)
 	}
-	if conf.Type != "weft-cni" || conf.BinDir != "/bins" || conf.StateDir != stateDir || conf.Manifests != dir ||
+	if conf.Type != "weft-cni" || conf.BinDir != "/bins" || conf.StateDir != stateDir || conf.Manifests != manifestsDir ||
 		conf.Kubeconfig != "" || conf.AgentSocketSet || list.Name != conf.Name || list.CNIVersion != conf.CNIVersion {
 		t.Errorf("published %s", list.Plugins[0].Bytes)
 	}

@@ -15,19 +15,22 @@ import (
 // and timings.
 func TestPagesShowTheDemo(t *testing.T) {
 	needNamespaces(t, false)
-	stdout, _, code := run(t, command(t, false, "sandbox", "run", "-f", "../../examples/demo"))
+	stdout, stderr, code := run(t, command(t, false, "sandbox", "run", "-f", "../../examples/demo"))
 	if code != 0 {
 		t.Fatalf("exit code %d: %s", code, stdout)
 	}
-	printed := stableLines(stdout)
-	equal(t, shown(t, "../../docs/guides/sandbox.md"), printed)
-	rest := printed
-	for _, line := range shown(t, "../../README.md") {
-		at := slices.Index(rest, line)
-		if at < 0 {
-			t.Fatalf("README.md shows what the demo does not print, or not there: %s", line)
+	if !regexp.MustCompile(`^simulated host .*\n(pod \S+: attached in \S+\n)+$`).MatchString(stderr) {
+		t.Errorf("the demo prints more than its progress on stderr:\n%s", stderr)
+	}
+	for _, page := range []string{"docs/guides/sandbox.md", "README.md"} {
+		rest := stableLines(stdout)
+		for _, line := range shown(t, "../../"+page) {
+			at := slices.Index(rest, line)
+			if at < 0 {
+				t.Fatalf("%s shows a line that the demo does not print in that order: %s", page, line)
+			}
+			rest = rest[at+1:]
 		}
-		rest = rest[at+1:]
 	}
 }
 

@@ -37,3 +37,14 @@ func TestOneBridgeTwice(t *testing.T) {
 		t.Errorf("got %+v", r)
 	}
 }
+
+// The sandbox reads stdin like a file, and prints plugin warnings without their log prefix.
+func TestStdinAndWarnings(t *testing.T) {
+	needNamespaces(t, false)
+	cmd := command(t, false, "sandbox", "run", "-f", "-")
+	cmd.Stdin = strings.NewReader(bridgeNAD + strings.Replace(podYAML("web-", `[{"name":"net","bogus":1}]`), "{name:", "{generateName:", 1))
+	stdout, stderr, code := run(t, cmd)
+	if code != 0 || !strings.Contains(stdout, "10.9.0.2/24") || !strings.Contains(stderr, "\nwarning: pod default/web-00001: ") {
+		t.Errorf("exit code %d, stdout:\n%s", code, stdout)
+	}
+}

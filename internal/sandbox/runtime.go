@@ -65,7 +65,7 @@ func newRuntime(dir string, binDirs []string, stderr io.Writer) (*runtime, error
 	if err != nil {
 		return nil, fmt.Errorf("read conf: %w", err)
 	}
-	exec := &invoke.DefaultExec{RawExec: &invoke.RawExec{Stderr: stderr}, PluginDecoder: version.PluginDecoder{}}
+	exec := &invoke.DefaultExec{RawExec: &invoke.RawExec{Stderr: pluginLog{stderr}}, PluginDecoder: version.PluginDecoder{}}
 	return &runtime{
 		cni: libcni.NewCNIConfigWithCacheDir(binDirs, cacheDir, exec), loopback: loopback, network: network,
 		networks: files.networks(network), errs: files.errs,

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -15,7 +16,7 @@ import (
 // rules from settings, a Multus or Weft configuration, and looks in confDir for the
 // configuration of NADs that have no spec.config.
 func LintCluster(ctx context.Context, settings *netconf.Object, confDir string, nads, pods []rest.Object) *Report {
-	w := clusterWorld(settings, confDir)
+	w := clusterWorld(ctx, settings, confDir)
 	for _, nad := range nads {
 		w.Set.Add("networks.json", withKind(nad.Raw, "k8s.cni.cncf.io/v1", "NetworkAttachmentDefinition"))
 	}
@@ -43,7 +44,7 @@ func MetaPlugin(o *netconf.Object) (*netconf.Object, error) {
 
 // clusterWorld returns a World with the namespace rules of settings, a placeholder default network and
 // the CNI configurations in dir.
-func clusterWorld(settings *netconf.Object, dir string) *World {
+func clusterWorld(ctx context.Context, settings *netconf.Object, dir string) *World {
 	w := newWorld()
 	conf, err := netconf.ParseObject([]byte(placeholderConf))
 	if err != nil { // cannot happen for a constant
@@ -56,13 +57,14 @@ func clusterWorld(settings *netconf.Object, dir string) *World {
 	}
 	conf.Set("confDir", netconf.String(dir))
 	conf.Set("agentSocket", netconf.String(netconf.DefaultAgentSocket))
-	w.add("multus.conf", conf.Bytes(), true)
-	files, err := filesOf(dir, ".conf", ".conflist", ".json")
-	if err != nil {
-		return w // reported for each NAD that needs a file
-	}
-	for _, path := range files[:min(len(files), maxFiles)] {
-		_ = w.read(path, true) // likewise
+	w.add(input.NewFile("multus.conf", conf.Bytes(), true))
+	// Read errors are reported later, for each NAD that needs a file.
+	if read, err := input.Read(ctx, input.Options{Paths: []string{dir}}); err == nil {
+		for _, f := range read.Files {
+			if f.Format == input.CNIConfig {
+				w.add(f)
+			}
+		}
 	}
 	return w
 }

@@ -26,7 +26,7 @@ type Explanation struct {
 	// Node is set if that node's agent made the plan.
 	Node string    `json:"node,omitempty"`
 	Pods []PodPlan `json:"pods"`
-	// Problems holds findings that concern no single pod: malformed documents and Weft's
+	// Problems holds findings from outside planning: malformed documents and Weft's
 	// configuration.
 	Problems []Finding `json:"problems"`
 	// Unseen lists what could not be checked, and what was assumed instead.
@@ -84,7 +84,7 @@ func (e *Explanation) Faulty() bool {
 // Explain plans the pod "namespace/name", or all pods if pod is empty. If binPath is not empty, it
 // also looks for the plugins in those colon-separated directories. An unknown pod yields ErrNoPod.
 func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation, error) {
-	e := &Explanation{Pods: []PodPlan{}, Problems: slices.Clone(w.findings), Unseen: append([]string{}, w.unseen...)}
+	e := &Explanation{Pods: []PodPlan{}, Problems: slices.Concat(w.findings, w.mistakes), Unseen: append([]string{}, w.unseen...)}
 	for _, p := range w.problems {
 		e.Problems = append(e.Problems, w.problem(p))
 	}

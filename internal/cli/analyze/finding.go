@@ -4,6 +4,7 @@
 package analyze
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -108,7 +109,25 @@ func (w *World) source(object, field, text string, at int) *Source {
 	} else {
 		at = lead + offset(value[lead:], inner)
 	}
-	return &Source{File: s.file, Line: lineAt(w.text[s.file], mark, value, min(at, len(value)-1))}
+	return &Source{File: s.file, Line: lineAt(w.fromLine(s.file, mark.Line), mark, value, min(at, len(value)-1))}
+}
+
+// fromLine returns a file's contents from the given line on. The index keeps a dump with a
+// finding for every pod from taking quadratic time.
+func (w *World) fromLine(file string, line int) []byte {
+	starts, ok := w.lineStarts[file]
+	if !ok {
+		at := 0
+		for text := range bytes.Lines(w.text[file]) {
+			starts = append(starts, at)
+			at += len(text)
+		}
+		w.lineStarts[file] = starts
+	}
+	if line < 1 || line > len(starts) {
+		return nil
+	}
+	return w.text[file][starts[line-1]:]
 }
 
 // value splits a field path into the manifest's string field and the path inside that string.

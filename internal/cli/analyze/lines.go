@@ -114,21 +114,14 @@ func deeper(text string, start int, field string, key int) int {
 	return key
 }
 
-// lineAt returns the line in src of byte off of text, a YAML scalar that starts at mark. Source and
-// text differ only in white space and escapes. On any other difference it returns the last line that
-// matched.
+// lineAt returns the line of byte off of text, a YAML scalar at mark. src is the source from
+// mark's line on. Source and text differ only in white space and escapes; on any other
+// difference lineAt returns the last line that matched.
 func lineAt(src []byte, mark manifests.Mark, text string, off int) int {
 	if mark.Column == 0 {
 		return mark.Line
 	}
-	w := scalarScanner{src: src, line: 1}
-	for ; w.line < mark.Line; w.line++ {
-		end := bytes.IndexByte(w.src[w.at:], '\n')
-		if end < 0 {
-			return mark.Line
-		}
-		w.at += end + 1
-	}
+	w := scalarScanner{src: src, line: mark.Line}
 	for range mark.Column - 1 {
 		_, size := utf8.DecodeRune(w.src[w.at:])
 		w.at += size

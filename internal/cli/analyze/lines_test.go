@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
@@ -63,7 +64,7 @@ func TestLineAt(t *testing.T) {
 		for i, c := range value {
 			if c >= '1' && c <= '4' {
 				seen++
-				if got := lineAt([]byte(text), mark, value, i) - 5; got != int(c-'0') {
+				if got := lineAt([]byte(text[strings.Index(text, "    a: "):]), mark, value, i) - 5; got != int(c-'0') {
 					t.Errorf("%s: byte %d of %q is on line %d", name, i, value, got)
 				}
 			}
@@ -94,8 +95,8 @@ func FuzzFiles(f *testing.F) {
 	f.Add([]byte("{\u2028\u0085"), []byte("0")) // the same in invalid YAML
 	f.Fuzz(func(t *testing.T, manifest, conf []byte) {
 		w := newWorld()
-		w.add("m.yaml", manifest, false)
-		w.add("w.conf", conf, true)
+		w.add(input.NewFile("m.yaml", manifest, false))
+		w.add(input.NewFile("w.conf", conf, true))
 		w.index()
 		w.configure()
 		r := w.Lint(t.Context())

@@ -6,11 +6,12 @@ package analyze
 import (
 	"cmp"
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -22,6 +23,8 @@ type Report struct {
 	Faults   []Finding `json:"faults"`
 	Warnings []Finding `json:"warnings"`
 	Checked  Checked   `json:"checked"`
+	// Skipped counts unchecked objects by kind, plus "malformed" and "non-manifest file".
+	Skipped map[string]int `json:"skipped"`
 }
 
 // Checked counts the inputs that Lint validated.
@@ -30,6 +33,7 @@ type Checked struct {
 	Pods           int `json:"pods"`
 	Networks       int `json:"networks"`       // NetworkAttachmentDefinitions
 	Configurations int `json:"configurations"` // CNI configuration files
+	DRAObjects     int `json:"draObjects"`     // driver configurations, claims, claim templates and device classes
 }
 
 // Lint validates every object, and every pod together with the networks it requests.
@@ -49,13 +53,14 @@ func (w *World) Lint(ctx context.Context) *Report {
 	l.plan(ctx, nil) // errors in the configuration alone
 	for i := range w.Set.Pods {
 		pod := &w.Set.Pods[i]
-		l.keys(pod)
 		if pod.HostNetwork {
 			l.add(w.hostNetworkWarnings(pod)...)
 			continue
 		}
 		l.plan(ctx, pod)
 	}
+	l.add(w.mistakes...)
+	l.addresses()
 	l.driver()
 	return l.report()
 }
@@ -115,22 +120,9 @@ func (l *linter) nad(ctx context.Context, nad manifests.NAD) {
 	}, podObject(nad.Ref.Namespace, "lint"))
 }
 
-// keys warns of annotations that nothing reads, though their prefix says that they ask for
-// networks: a misspelt key leaves the pod without them, and nobody is told.
-func (l *linter) keys(pod *manifests.Pod) {
-	const oldStatus = "k8s.v1.cni.cncf.io/networks-status" // written by old versions of Multus
-	known := []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation, oldStatus}
-	for _, key := range slices.Sorted(maps.Keys(pod.Annotations)) {
-		prefix, _, _ := strings.Cut(key, "/")
-		if (prefix != "k8s.v1.cni.cncf.io" && prefix != "v1.multus-cni.io") || slices.Contains(known, key) {
-			continue
-		}
-		object, field := podObject(pod.Namespace, pod.Name), "annotation "+key
-		l.add(Finding{
-			Severity: SeverityWarning, Source: l.source(object, field, "", -1), Object: object, Field: field,
-			Text: "is no annotation of pods that Weft knows; it has no effect",
-		})
-	}
+// warn adds a warning about a field of a pod or NAD.
+func (l *linter) warn(object, field, format string, args ...any) {
+	l.add(l.warning(cnierr.Warning{Object: object, Field: field, Text: fmt.Sprintf(format, args...)}))
 }
 
 // hostNetworkWarnings reports network annotations on a hostNetwork pod.
@@ -150,7 +142,7 @@ func (w *World) hostNetworkWarnings(pod *manifests.Pod) []Finding {
 }
 
 func (l *linter) report() *Report {
-	r := &Report{Faults: []Finding{}, Warnings: []Finding{}}
+	r := &Report{Faults: []Finding{}, Warnings: []Finding{}, Skipped: l.skipped, Checked: Checked{DRAObjects: len(l.driverObjects)}}
 	r.Checked.Files, r.Checked.Pods, r.Checked.Networks, r.Checked.Configurations = l.Counts()
 	slices.SortStableFunc(l.found, func(a, b Finding) int {
 		var none Source

@@ -4,12 +4,10 @@
 package analyze
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
-	"path/filepath"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -17,110 +15,48 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
-// driver looks at the network driver's configurations, and at the parameters that claims and
-// device classes give its devices.
+// driver validates the network driver's configurations and the parameters passed to it.
 func (l *linter) driver() {
-	var all []driverObject
-	for _, file := range l.files {
-		if slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(file)) {
-			all = append(all, driverObjects(file, l.text[file])...)
-		}
-	}
 	drivers := map[string]bool{v2alpha1.DefaultDriverName: true}
-	for _, o := range all {
+	for _, o := range l.driverObjects {
 		l.add(o.configuration(drivers)...)
 	}
-	for _, o := range all { // once the drivers' names are known
+	for _, o := range l.driverObjects { // needs all driver names
 		l.add(o.claim(drivers)...)
 	}
 }
 
-// driverObject is one object of a file; broken documents are told by who reads pods.
+// driverObject is a driver configuration, claim, claim template or device class.
 type driverObject struct {
 	file       string
-	from       int // lines of the file before its document
+	from       int // converts the node's line numbers to the file's
 	node       *yaml.Node
-	apiVersion string
 	kind, name string
 }
 
-func driverObjects(file string, data []byte) []driverObject {
-	var all []driverObject
-	from := 0
-	for doc := range split(data) {
-		var root yaml.Node
-		if yaml.Unmarshal(doc, &root) == nil && len(root.Content) == 1 {
-			all = append(all, objectsOf(file, from, root.Content[0], true)...)
-		}
-		from += bytes.Count(doc, []byte("\n"))
+func isDriverObject(o manifests.Object) bool {
+	switch o.Kind {
+	case v2alpha1.NodeConfigKind, v2alpha1.ClusterConfigKind:
+		return o.APIVersion == v2alpha1.GroupVersion().String()
+	case "ResourceClaim", "ResourceClaimTemplate", "DeviceClass":
+		return o.APIVersion == "" || strings.HasPrefix(o.APIVersion, "resource.k8s.io/") // typed lists omit it
 	}
-	return all
+	return false
 }
 
-// split cuts a file at the lines that begin a document.
-func split(data []byte) func(yield func([]byte) bool) {
-	return func(yield func([]byte) bool) {
-		begin, at := 0, 0
-		for line := range bytes.Lines(data) {
-			if rest, ok := bytes.CutPrefix(line, []byte("---")); ok && at > begin && (len(rest) == 0 || strings.IndexByte(" \t\r\n", rest[0]) >= 0) {
-				if !yield(data[begin:at]) {
-					return
-				}
-				begin = at
-			}
-			at += len(line)
-		}
-		yield(data[begin:])
+func newDriverObject(o manifests.Object) driverObject {
+	meta := child(o.Node, "metadata")
+	name := scalar(child(meta, "name"))
+	if prefix := scalar(child(meta, "generateName")); name == "" && prefix != "" {
+		name = prefix + strconv.Itoa(o.Place.Line)
 	}
-}
-
-func objectsOf(file string, from int, n *yaml.Node, lists bool) []driverObject {
-	o := driverObject{file: file, from: from, node: n, apiVersion: scalar(child(n, "apiVersion")), kind: scalar(child(n, "kind"))}
-	if items := child(n, "items"); lists && strings.HasSuffix(o.kind, "List") && items != nil {
-		var all []driverObject
-		for _, item := range items.Content {
-			all = append(all, objectsOf(file, from, item, false)...)
-		}
-		return all
+	if strings.HasPrefix(o.Kind, "ResourceClaim") {
+		name = cmp.Or(scalar(child(meta, "namespace")), "default") + "/" + name
 	}
-	o.name = scalar(child(child(n, "metadata"), "name"))
-	if strings.HasPrefix(o.kind, "ResourceClaim") {
-		namespace := scalar(child(child(n, "metadata"), "namespace"))
-		if namespace == "" {
-			namespace = "default"
-		}
-		o.name = namespace + "/" + o.name
-	}
-	return []driverObject{o}
-}
-
-// child returns the value of a mapping's key, or nil.
-func child(n *yaml.Node, key string) *yaml.Node {
-	if n = resolved(n); n == nil || n.Kind != yaml.MappingNode {
-		return nil
-	}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == key {
-			return resolved(n.Content[i+1])
-		}
-	}
-	return nil
-}
-
-func resolved(n *yaml.Node) *yaml.Node {
-	if n != nil && n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
-}
-
-func scalar(n *yaml.Node) string {
-	if n == nil || n.Kind != yaml.ScalarNode {
-		return ""
-	}
-	return n.Value
+	return driverObject{file: o.Place.File, from: o.Offset, node: o.Node, kind: o.Kind, name: name}
 }
 
 func (o driverObject) finding(severity string, line int, field, text string) Finding {
@@ -129,9 +65,6 @@ func (o driverObject) finding(severity string, line int, field, text string) Fin
 
 // configuration validates a node or cluster configuration and adds its driver name to drivers.
 func (o driverObject) configuration(drivers map[string]bool) []Finding {
-	if o.apiVersion != v2alpha1.GroupVersion().String() {
-		return nil
-	}
 	switch o.kind {
 	case v2alpha1.NodeConfigKind:
 		var c v2alpha1.CiliumNetworkDriverNodeConfigSpec
@@ -205,13 +138,10 @@ func fieldErrors(err error) []*field.Error {
 // claim validates the opaque parameters in a ResourceClaim, ResourceClaimTemplate or DeviceClass.
 func (o driverObject) claim(drivers map[string]bool) []Finding {
 	at := map[string][]string{"ResourceClaim": {"spec", "devices", "config"}, "ResourceClaimTemplate": {"spec", "spec", "devices", "config"}, "DeviceClass": {"spec", "config"}}[o.kind]
-	if at == nil || !strings.HasPrefix(o.apiVersion, "resource.k8s.io/") {
+	if at == nil {
 		return nil
 	}
-	config := o.node
-	for _, key := range at {
-		config = child(config, key)
-	}
+	config := child(o.node, at...)
 	if config == nil || config.Kind != yaml.SequenceNode {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/input"
 )
 
 // lintText lints one file and returns the printed findings.
@@ -22,7 +23,7 @@ func lintText(t *testing.T, name, text string) []string {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, err := analyze.Load([]string{path}, "", nil)
+	w, err := analyze.Load(t.Context(), input.Options{Paths: []string{path}}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +205,7 @@ func FuzzLintDriver(f *testing.F) {
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w, err := analyze.Load([]string{path}, "", nil)
+		w, err := analyze.Load(t.Context(), input.Options{Paths: []string{path}}, "")
 		if err != nil {
 			return
 		}

@@ -45,6 +45,9 @@ func (n *node) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 func (n *node) Devices(context.Context, *plan.Pod) (map[string][]string, error) {
 	devices := map[string][]string{}
 	give := func(resource string, count int) {
+		if plan.IsMarkerResource(resource) {
+			return
+		}
 		for i := range min(count, plan.MaxNetworks) {
 			devices[resource] = append(devices[resource], fmt.Sprintf("<%s %03d>", resource, i+1))
 		}

@@ -4,8 +4,11 @@
 package analyze
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cli/output"
@@ -32,8 +35,14 @@ func (r *Report) WriteTable(w io.Writer) error {
 
 // Summary returns the report's counts as one line.
 func (r *Report) Summary() string {
-	return fmt.Sprintf("%s, %s in %s: %s, %s, %s", output.Count(len(r.Faults), "fault"), output.Count(len(r.Warnings), "warning"), output.Count(r.Checked.Files, "file"),
-		output.Count(r.Checked.Pods, "pod"), output.Count(r.Checked.Networks, "network"), output.Count(r.Checked.Configurations, "configuration"))
+	var skipped []string
+	for _, kind := range slices.Sorted(maps.Keys(r.Skipped)) {
+		skipped = append(skipped, fmt.Sprint(r.Skipped[kind], " ", kind))
+	}
+	return fmt.Sprintf("%s, %s in %s: checked %s, %s, %s, %s; skipped %s",
+		output.Count(len(r.Faults), "fault"), output.Count(len(r.Warnings), "warning"), output.Count(r.Checked.Files, "file"),
+		output.Count(r.Checked.Pods, "pod"), output.Count(r.Checked.Networks, "network"), output.Count(r.Checked.Configurations, "configuration"),
+		output.Count(r.Checked.DRAObjects, "DRA object"), output.Printable(cmp.Or(strings.Join(skipped, ", "), "nothing")))
 }
 
 // WriteTable prints each pod's attachments and the decisions behind them.

@@ -4,14 +4,15 @@
 package analyze
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -19,22 +20,21 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
-// Bounds of what is read.
-const (
-	maxFiles     = 4096
-	maxFileBytes = 16 << 20
-)
-
 // World holds the manifests and CNI configurations to analyze.
 type World struct {
 	Set *manifests.Set
 
-	files    []string          // in reading order
 	text     map[string][]byte // contents by file name
 	problems []manifests.Problem
 	own      []confFile // Weft and Multus configurations
 	networks []confFile // all other CNI configurations
 	subjects map[string]subject
+
+	lineStarts    map[string][]int // byte offset of each line, by file; filled on demand
+	driverObjects []driverObject
+	mistakes      []Finding           // misspelt and misplaced keys
+	instances     map[plan.NADRef]int // how many pods run at once for each entry of Set.Pods
+	skipped       map[string]int      // see Report.Skipped
 
 	conf     *netconf.Conf // the first valid entry of own, or placeholderConf
 	findings []Finding     // findings about own
@@ -63,35 +63,20 @@ type subject struct {
 	prefix string
 }
 
-// Load reads files and directories (their *.yaml, *.yml, *.json, *.conf and *.conflist, not
-// those below; the configurations of its net.d, though, which weft sandbox takes for
-// confDir). "-" is stdin. What of a directory cannot be read is left out, see Unread. conf names one more,
-// of Weft or Multus; "" = none. Errors are about what cannot be read (wrapping *fs.PathError), and about a
-// conf that is no configuration of Weft or Multus.
-func Load(paths []string, conf string, stdin io.Reader) (*World, error) {
+// Load reads the inputs. conf optionally names the Weft or Multus configuration to plan with.
+func Load(ctx context.Context, o input.Options, conf string) (*World, error) {
 	w := newWorld()
 	if err := w.readConf(conf); err != nil {
 		return nil, err
 	}
-	for _, path := range paths {
-		if path == "-" {
-			if err := w.readStdin(stdin); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		files, err := expand(path)
-		if err != nil {
-			return nil, err
-		}
-		for _, file := range files {
-			err := w.read(file, file != path)
-			if err != nil && file == path {
-				return nil, err
-			}
-			w.unread = errors.Join(w.unread, err) // of a directory, the others are checked
-		}
+	read, err := input.Read(ctx, o)
+	if err != nil {
+		return nil, err
 	}
+	for _, f := range read.Files {
+		w.add(f)
+	}
+	w.unread = read.Unread
 	w.index()
 	w.configure()
 	return w, nil
@@ -105,9 +90,12 @@ func (w *World) readConf(conf string) error {
 	if conf == "" {
 		return nil
 	}
-	if err := w.read(conf, false); err != nil {
-		return err
+	data, err := os.ReadFile(conf)
+	if err != nil {
+		return &fs.PathError{Op: "read", Path: conf, Err: hostfiles.Cause(err)}
 	}
+	conf = filepath.Clean(conf)
+	w.add(input.File{Name: conf, Data: data, Format: input.CNIConfig})
 	if _, err := netconf.ParseObject(w.text[conf]); err != nil { // reported later, with a line number
 		w.own, w.networks = []confFile{{file: conf, data: w.text[conf]}}, nil
 	}
@@ -118,88 +106,59 @@ func (w *World) readConf(conf string) error {
 }
 
 func newWorld() *World {
-	w := &World{text: map[string][]byte{}, subjects: map[string]subject{}}
-	w.Set = &manifests.Set{Inspect: func(p manifests.Problem) { w.problems = append(w.problems, p) }}
+	w := &World{
+		text: map[string][]byte{}, lineStarts: map[string][]int{}, subjects: map[string]subject{},
+		skipped: map[string]int{}, instances: map[plan.NADRef]int{},
+	}
+	w.Set = &manifests.Set{Visit: w.visit, Inspect: func(p manifests.Problem) {
+		w.problems = append(w.problems, p)
+		if p.Skipped {
+			w.skipped["malformed"]++
+		}
+	}}
 	return w
 }
 
 // Counts returns how many inputs of each type were read.
 func (w *World) Counts() (files, pods, nads, confs int) {
-	return len(w.files), len(w.Set.Pods), len(w.Set.NADs), len(w.own) + len(w.networks)
+	return len(w.text), len(w.Set.Pods), len(w.Set.NADs), len(w.own) + len(w.networks)
 }
 
-func expand(path string) ([]string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, fmt.Errorf("read manifests: %w", err)
-	}
-	if !info.IsDir() {
-		return []string{path}, notPiped(path, info)
-	}
-	files, err := filesOf(path, ".yaml", ".yml", ".json", ".conf", ".conflist")
-	if err != nil {
-		return nil, err
-	}
-	if confDir := filepath.Join(path, "net.d"); isDir(confDir) {
-		more, err := filesOf(confDir, ".json", ".conf", ".conflist")
-		if err != nil {
-			return nil, err
-		}
-		files = append(files, more...)
-	}
-	if len(files) == 0 {
-		return nil, fmt.Errorf("read manifests: %s holds no *.yaml, *.yml, *.json, *.conf or *.conflist; those below it are not read", path)
-	}
-	if len(files) > maxFiles {
-		return nil, fmt.Errorf("read manifests: %s holds %d files, at most %d are read", path, len(files), maxFiles)
-	}
-	return files, nil
-}
-
-func filesOf(dir string, exts ...string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, fmt.Errorf("read manifests: %w", err)
-	}
-	var files []string
-	for _, e := range entries {
-		if slices.Contains(exts, filepath.Ext(e.Name())) && !e.IsDir() {
-			files = append(files, filepath.Join(dir, e.Name()))
-		}
-	}
-	return files, nil
-}
-
-func (w *World) read(file string, inDir bool) error {
-	if _, twice := w.text[file]; twice {
-		return nil
-	}
-	root, err := os.OpenRoot(filepath.Dir(file))
-	if err != nil {
-		return &fs.PathError{Op: "read", Path: file, Err: hostfiles.Cause(err)}
-	}
-	defer root.Close()
-	data, err := hostfiles.ReadRegular(root, filepath.Base(file), maxFileBytes)
-	if err != nil {
-		return &fs.PathError{Op: "read", Path: file, Err: hostfiles.Cause(err)}
-	}
-	w.add(file, data, inDir)
-	return nil
-}
-
-// add classifies a file as manifests or a CNI configuration and adds it.
-func (w *World) add(file string, data []byte, inDir bool) {
-	w.files = append(w.files, file)
-	w.text[file] = data
-	o, err := netconf.ParseObject(data)
-	switch ext := filepath.Ext(file); {
-	case ext == ".conf" || ext == ".conflist":
-	case (ext == ".json" || file == stdinName) && err == nil && !has(o, "kind") && (has(o, "type") || has(o, "plugins")):
-	default:
-		w.Set.Add(file, data)
+// add parses one input, unless it was added before.
+func (w *World) add(f input.File) {
+	if _, added := w.text[f.Name]; added {
 		return
 	}
-	c := confFile{file: file, data: data, inDir: inDir}
+	w.text[f.Name] = f.Data
+	switch f.Format {
+	case input.Manifests:
+		w.Set.Add(f.Name, f.Data)
+	case input.CNIConfig:
+		w.addConf(confFile{file: f.Name, data: f.Data, inDir: f.InDir})
+	default:
+		w.problems = append(w.problems, manifests.Problem{Place: manifests.Place{File: f.Name, Line: 1}, Text: f.SkipReason()})
+		w.skipped["non-manifest file"]++
+	}
+}
+
+// visit receives every Kubernetes object of the manifests.
+func (w *World) visit(o manifests.Object) {
+	switch {
+	case o.Ref.Name != "":
+		w.mistakes = append(w.mistakes, checkKeys(o)...)
+		if o.Kind != nadKind {
+			w.instances[o.Ref] = instances(o)
+		}
+	case isDriverObject(o):
+		w.driverObjects = append(w.driverObjects, newDriverObject(o))
+	default:
+		w.mistakes = append(w.mistakes, checkKind(o)...)
+		w.skipped[o.Kind]++
+	}
+}
+
+func (w *World) addConf(c confFile) {
+	o, err := netconf.ParseObject(c.data)
 	if err == nil {
 		c.name = text(o, "name")
 		if isOwn(o) {

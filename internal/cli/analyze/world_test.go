@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/input"
 )
 
 // hostile is a name with terminal escape sequences.
@@ -37,29 +38,29 @@ func TestLoadSkipsUnreadableFiles(t *testing.T) {
 	if err := os.WriteFile(large, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Truncate(large, 1<<30); err != nil {
+	if err := os.Truncate(large, input.MaxBytes+1); err != nil {
 		t.Fatal(err)
 	}
 	good := filepath.Join(dir, "d.yaml")
 	if err := os.WriteFile(good, []byte(hostilePod), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, err := analyze.Load([]string{dir}, "", nil)
+	w, err := analyze.Load(t.Context(), input.Options{Paths: []string{dir}}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if files, pods, _, _ := w.Counts(); files != 1 || pods != 1 {
 		t.Errorf("%d files and %d pods", files, pods)
 	}
-	for _, want := range []string{"a.yaml: is no regular file", "b.yaml: ", "c.yaml: is too large"} {
+	for _, want := range []string{"a.yaml: is not a regular file", "b.yaml: ", "c.yaml: is too large"} {
 		if err := w.Unread(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v lacks %q", err, want)
 		}
 	}
-	if w, err = analyze.Load([]string{good}, "", nil); err != nil || w.Unread() != nil {
+	if w, err = analyze.Load(t.Context(), input.Options{Paths: []string{good}}, ""); err != nil || w.Unread() != nil {
 		t.Error(err, w.Unread())
 	}
-	if _, err := analyze.Load([]string{good, large}, "", nil); err == nil {
+	if _, err := analyze.Load(t.Context(), input.Options{Paths: []string{good, large}}, ""); err == nil {
 		t.Error("no error for an unreadable file that was named explicitly")
 	}
 }
@@ -79,7 +80,7 @@ spec: {hostNetwork: true}
 	if err := os.WriteFile(filepath.Join(dir, "pods.yaml"), []byte(pods), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, err := analyze.Load([]string{dir}, "", nil)
+	w, err := analyze.Load(t.Context(), input.Options{Paths: []string{dir}}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +114,7 @@ func TestExplainMissingIPAM(t *testing.T) {
 		if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "}\n{", "}\n---\n{")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w, err := analyze.Load([]string{file}, "", nil)
+		w, err := analyze.Load(t.Context(), input.Options{Paths: []string{file}}, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +131,7 @@ func TestNothingIsPrintedRaw(t *testing.T) {
 	if err := os.WriteFile(file, []byte(hostilePod), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, err := analyze.Load([]string{file}, "", nil)
+	w, err := analyze.Load(t.Context(), input.Options{Paths: []string{file}}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

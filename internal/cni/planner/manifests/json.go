@@ -23,6 +23,8 @@ type jsonDecoder struct {
 	text []byte
 	seen int // bytes already scanned for line feeds
 	at   int // 1-based line at that offset
+
+	items []span // the last top-level value's "items", which its node omits
 }
 
 // newJSONDecoder reads text, which is preceded by the given number of lines.
@@ -41,13 +43,14 @@ func (d *jsonDecoder) line() int {
 	return d.at
 }
 
-// next returns the next value, or io.EOF.
-func (d *jsonDecoder) next() (*yaml.Node, error) {
+// next returns the next value, or io.EOF. depth is 0 for a top-level value.
+func (d *jsonDecoder) next(depth int) (*yaml.Node, error) {
+	d.items = nil
 	t, err := d.dec.Token()
 	if err != nil {
 		return nil, err
 	}
-	n, err := d.value(t, 0)
+	n, err := d.value(t, depth)
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
@@ -62,9 +65,12 @@ func (d *jsonDecoder) value(t json.Token, depth int) (*yaml.Node, error) {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Line: d.line()}
 	switch t := t.(type) {
 	case string:
-		n.Tag, n.Value = "!!str", t
+		n.Tag, n.Value, n.Style = "!!str", t, yaml.DoubleQuotedStyle
 	case json.Number:
 		n.Tag, n.Value = "!!float", t.String()
+		if _, err := t.Int64(); err == nil {
+			n.Tag = "!!int"
+		}
 	case bool:
 		n.Tag, n.Value = "!!bool", strconv.FormatBool(t)
 	case nil:
@@ -74,21 +80,43 @@ func (d *jsonDecoder) value(t json.Token, depth int) (*yaml.Node, error) {
 		if t == '{' {
 			n.Kind, n.Tag = yaml.MappingNode, "!!map"
 		}
-		for d.dec.More() {
-			// An object's keys and values alternate, as in a YAML mapping node.
-			t, err := d.dec.Token()
-			if err != nil {
-				return nil, err
-			}
-			child, err := d.value(t, depth+1)
-			if err != nil {
-				return nil, err
-			}
-			n.Content = append(n.Content, child)
-		}
-		if _, err := d.dec.Token(); err != nil { // the closing bracket
-			return nil, err
-		}
+		return n, d.children(n, depth)
 	}
 	return n, nil
+}
+
+// children reads up to the closing bracket. An object's keys and values alternate, as in a
+// YAML mapping node.
+func (d *jsonDecoder) children(n *yaml.Node, depth int) error {
+	for d.dec.More() {
+		t, err := d.dec.Token()
+		if err != nil {
+			return err
+		}
+		if i := len(n.Content); depth == 0 && t == json.Delim('[') && i%2 == 1 && n.Content[i-1].Value == "items" {
+			if err := d.skipItems(); err != nil {
+				return err
+			}
+		}
+		child, err := d.value(t, depth+1)
+		if err != nil {
+			return err
+		}
+		n.Content = append(n.Content, child)
+	}
+	_, err := d.dec.Token()
+	return err
+}
+
+// skipItems records the elements of an array in d.items without converting them.
+func (d *jsonDecoder) skipItems() error {
+	var raw json.RawMessage
+	for d.dec.More() {
+		if err := d.dec.Decode(&raw); err != nil {
+			return err
+		}
+		end := int(d.dec.InputOffset())
+		d.items = append(d.items, span{d.text[end-len(raw) : end], d.line() - 1 - bytes.Count(raw, []byte("\n"))})
+	}
+	return nil
 }

@@ -1,31 +1,27 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package manifests reads pods and NetworkAttachmentDefinitions from a directory of
-// ordinary Kubernetes YAML and JSON, for weft-planner and weft sandbox.
+// Package manifests parses Kubernetes YAML and JSON for weft-planner and for the lint, explain
+// and sandbox commands.
 //
-// The directory is read as kubectl apply -f DIR reads it: the files *.yaml, *.yml
-// and *.json of the directory itself, not of those below it, in the order of their
-// names; files of several documents; lists. Kinds other than Pod, what makes pods (a
-// Deployment or the like) and NetworkAttachmentDefinition are passed over. What stands
-// later replaces what stood earlier under the same name.
+// It accepts what kubectl accepts: multiple documents, lists, anchors, and UTF-8 or UTF-16.
+// It extracts pods, workloads and NetworkAttachmentDefinitions; callers see other kinds through
+// Set.Visit. A later object replaces an earlier one of the same name. Strings keep every byte.
 //
-// Invariants: a broken document is a warning that names its file and line, and
-// takes nothing else with it (for JSON: nothing before it, since where the next
-// value begins is unknown); values are taken as the strings that they are, so that
-// spec.config keeps every byte; any bytes end in a Set and warnings, within bounds,
-// never in a panic or a hang.
-//
-// It does not judge what annotations and configurations say: that is plan.
-//
-// Implements: architecture 4.1 (manifests), docs/development/cni-rules.md 1.5.
+// A malformed document is reported with its file and line, and the other documents are still
+// read. In a JSON stream, reading stops at the first syntax error. Annotations and CNI
+// configurations are not validated here.
 package manifests
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
@@ -83,6 +79,19 @@ type NAD struct {
 	Marks map[string]Mark // see Pod.Marks
 }
 
+// Object is a Kubernetes object of any kind.
+type Object struct {
+	APIVersion, Kind string
+	Place            Place
+	// Node is the parsed object. Add Offset to its line numbers to get those of the file.
+	Node   *yaml.Node
+	Offset int
+	// Ref is the object's name in Set.Pods or Set.NADs, or zero if it was not added.
+	Ref plan.NADRef
+	// Template is the path of a workload's pod template.
+	Template []string
+}
+
 // Set holds pods and NADs in order of first appearance. A workload counts as one pod named KIND.NAME,
 // such as deployment.web.
 type Set struct {
@@ -92,17 +101,21 @@ type Set struct {
 
 	// Inspect, if set, receives all problems instead of Warnings, and enables Marks.
 	Inspect func(Problem)
+	// Visit, if set, receives every well-formed object except lists.
+	Visit func(Object)
 
 	pods map[plan.NADRef]int // namespace and name → index in Pods
 	nads map[plan.NADRef]int
 	more int // warnings beyond maxWarnings
+
+	generated int // names made from generateName
 }
 
 // Read reads the *.yaml, *.yml and *.json files directly in dir, in name order. It fails, with CNI
 // error 7, only if dir itself is unreadable.
 func Read(dir string) (*Set, error) {
 	object := "manifests directory " + dir
-	d, err := hostfiles.OpenDir(dir)
+	d, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, &cnierr.Fault{Code: cnierr.Config, Object: object, Text: "cannot be opened: " + hostfiles.Cause(err).Error(), Err: err}
 	}
@@ -118,7 +131,7 @@ func Read(dir string) (*Set, error) {
 	}
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		data, err := d.ReadRegular(name, maxFileBytes)
+		data, err := hostfiles.ReadRegular(d, name, maxFileBytes)
 		if err != nil {
 			s.warn("file "+path, "", "%v; it is skipped", hostfiles.Cause(err))
 			continue
@@ -129,19 +142,20 @@ func Read(dir string) (*Set, error) {
 	return s, nil
 }
 
-func list(d *hostfiles.Dir) ([]string, error) {
-	names, err := d.Names()
-	names = slices.DeleteFunc(names, func(n string) bool {
-		return !slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(n))
-	})
-	slices.Sort(names)
+func list(dir *os.Root) (names []string, err error) {
+	entries, err := fs.ReadDir(dir.FS(), ".")
+	for _, e := range entries {
+		if slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
+			names = append(names, e.Name())
+		}
+	}
 	return names, err
 }
 
 // Add parses data into the set. file is used only in positions.
 func (s *Set) Add(file string, data []byte) {
 	p := &parser{set: s, file: file}
-	p.parse(data)
+	p.parse(ToUTF8(data))
 }
 
 // finish reports how many warnings were dropped.
@@ -168,18 +182,19 @@ func (s *Set) problem(pl Place, skipped bool, field, format string, args ...any)
 	s.warn("file "+pl.String(), field, format, args...)
 }
 
-func (s *Set) addPod(p Pod) {
+func (s *Set) addPod(p Pod) plan.NADRef {
 	key := plan.NADRef{Namespace: p.Namespace, Name: p.Name}
 	if i, ok := s.pods[key]; ok {
 		s.problem(p.Place, false, "", "pod %s/%s is also defined at %s; the later definition is used", p.Namespace, p.Name, s.Pods[i].Place)
 		s.Pods[i] = p
-		return
+		return key
 	}
 	if s.pods == nil {
 		s.pods = map[plan.NADRef]int{}
 	}
 	s.pods[key] = len(s.Pods)
 	s.Pods = append(s.Pods, p)
+	return key
 }
 
 func (s *Set) addNAD(n NAD) {

@@ -233,7 +233,7 @@ func TestRead(t *testing.T) {
 	}
 	want := []cnierr.Warning{
 		{Object: "file " + dir + "/x.yaml", Text: "path escapes from parent; it is skipped"},
-		{Object: "file " + dir + "/y.yaml", Text: "is no regular file; it is skipped"},
+		{Object: "file " + dir + "/y.yaml", Text: "is not a regular file; it is skipped"},
 		{Object: "file " + dir + "/z.yaml", Text: "is too large (more than 16777216 bytes); it is skipped"},
 	}
 	if d := cmp.Diff(want, s.Warnings); d != "" {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -35,6 +36,8 @@ type parser struct {
 	file    string
 	offset  int // lines before the current document
 	objects int // objects seen in the current document
+
+	items iter.Seq[*yaml.Node] // the unparsed items of the current top-level list
 }
 
 func (p *parser) place(n *yaml.Node) Place {
@@ -47,7 +50,6 @@ func (p *parser) warnAt(pl Place, field, format string, args ...any) {
 
 // parse reads each document separately, so that a malformed one does not affect the others.
 func (p *parser) parse(data []byte) {
-	data = bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
 	for len(data) > 0 {
 		size := documentSize(data)
 		p.objects = 0
@@ -79,18 +81,27 @@ func (p *parser) document(doc []byte) {
 	if bytes.HasPrefix(text, []byte("{")) && p.json(text, bytes.Count(doc[:len(doc)-len(text)], []byte("\n"))) {
 		return
 	}
-	lines := yamlLines(doc)
-	var n yaml.Node
-	if err := yaml.Unmarshal(doc, &n); err != nil {
-		p.syntaxError(err, lines)
+	if len(doc) > splitThreshold && p.yamlList(doc) {
 		return
 	}
-	if lines.other {
+	n, err := decodeYAML(doc)
+	if err != nil {
+		p.syntaxError(err, yamlLines(doc))
+		return
+	}
+	p.object(n, "", 0)
+}
+
+// decodeYAML returns the root of a document, or nil if the document is empty.
+func decodeYAML(doc []byte) (*yaml.Node, error) {
+	var n yaml.Node
+	if err := yaml.Unmarshal(doc, &n); err != nil || len(n.Content) != 1 {
+		return nil, err
+	}
+	if lines := yamlLines(doc); lines.other {
 		lines.renumber(&n)
 	}
-	if n.Kind == yaml.DocumentNode && len(n.Content) == 1 {
-		p.object(n.Content[0], "", 0)
-	}
+	return n.Content[0], nil
 }
 
 // syntaxError reports invalid YAML. The line is available only in the error text, where it is 1-based
@@ -115,18 +126,18 @@ func (p *parser) syntaxError(err error, lines lineMap) {
 func (p *parser) json(text []byte, lines int) bool {
 	d := newJSONDecoder(text, lines)
 	for first := true; ; first = false {
-		n, err := d.next()
+		n, err := d.next(0)
 		if errors.Is(err, io.EOF) {
 			return true
 		}
 		if err != nil {
-			if first && filepath.Ext(p.file) != ".json" {
+			if first && len(d.items) == 0 && filepath.Ext(p.file) != ".json" {
 				return false
 			}
 			p.warnAt(Place{File: p.file, Line: p.offset + d.line()}, "", "document is not valid JSON and is skipped: %s", cnierr.Bound(err.Error(), 256))
 			return true
 		}
-		p.object(n, "", 0)
+		p.lazyList(n, p.jsonItems(d.items))
 	}
 }
 
@@ -152,8 +163,16 @@ func (p *parser) object(n *yaml.Node, kind string, depth int) {
 	if k := v.text(top, "", "kind"); k != "" {
 		kind = k
 	}
-	if v.err == nil {
-		p.dispatch(v, top, kind, objectInfo{apiVersion: apiVersion, place: place, depth: depth})
+	info := objectInfo{apiVersion: apiVersion, place: place, depth: depth}
+	switch {
+	case v.err != nil:
+	case strings.HasSuffix(kind, "List") && top["items"] != nil:
+		p.list(v, top["items"], strings.TrimSuffix(kind, "List"), depth)
+	default:
+		p.dispatch(v, top, kind, info)
+		if v.err == nil && p.set.Visit != nil {
+			p.set.Visit(Object{APIVersion: apiVersion, Kind: kind, Place: place, Node: n, Offset: p.offset, Ref: v.added, Template: templateOf(kind, info)})
+		}
 	}
 	if v.err != nil {
 		p.warnAt(v.place(place), v.field, "%v; the object is skipped", v.err)
@@ -186,8 +205,6 @@ func (p *parser) dispatch(v *fieldReader, top map[string]*yaml.Node, kind string
 		p.nad(v, top, o.place)
 	case kind == nadKind:
 		v.fail("apiVersion", "must be %s/v1 for a %s, not %s", nadGroup, nadKind, cnierr.Quote(o.apiVersion))
-	case strings.HasSuffix(kind, "List") && top["items"] != nil:
-		p.list(v, top["items"], strings.TrimSuffix(kind, "List"), o.depth)
 	default:
 		if path := templateOf(kind, o); path != nil {
 			p.template(v, top, kind, path, o.place)
@@ -207,6 +224,12 @@ func (p *parser) list(v *fieldReader, items *yaml.Node, kind string, depth int) 
 		v.fail("items", "is nested in too many lists")
 		return
 	}
+	if depth == 0 && p.items != nil {
+		for item := range p.items {
+			p.objects = 0
+			p.object(item, kind, 1)
+		}
+	}
 	for _, item := range items.Content {
 		p.object(item, kind, depth+1)
 		if p.objects > maxObjects {
@@ -216,7 +239,8 @@ func (p *parser) list(v *fieldReader, items *yaml.Node, kind string, depth int) 
 }
 
 func (p *parser) pod(v *fieldReader, top map[string]*yaml.Node, place Place) {
-	m := v.metadata(top)
+	m, meta := p.names(v, top)
+	m.annotations = v.annotations(meta)
 	if v.err != nil {
 		return
 	}
@@ -226,16 +250,18 @@ func (p *parser) pod(v *fieldReader, top map[string]*yaml.Node, place Place) {
 		pod.Marks = v.marks
 		pod.Limits, pod.Claims = limits(top["spec"])
 	}
-	p.set.addPod(pod)
+	v.added = p.set.addPod(pod)
 }
 
 func (p *parser) nad(v *fieldReader, top map[string]*yaml.Node, place Place) {
-	m := v.metadata(top)
+	m, meta := p.names(v, top)
+	m.annotations = v.annotations(meta)
 	spec := v.object(top["spec"], "spec")
 	config := v.text(spec, "spec.", "config")
 	if v.err == nil {
+		v.added = plan.NADRef{Namespace: m.namespace, Name: m.name}
 		p.set.addNAD(NAD{
-			Place: place, Marks: v.marks, Ref: plan.NADRef{Namespace: m.namespace, Name: m.name},
+			Place: place, Marks: v.marks, Ref: v.added,
 			NAD: plan.NAD{Found: true, Config: config, ResourceName: m.annotations[plan.ResourceNameAnnotation]},
 		})
 	}
@@ -246,14 +272,8 @@ type metadata struct {
 	annotations          map[string]string
 }
 
-func (v *fieldReader) metadata(top map[string]*yaml.Node) metadata {
-	m, meta := v.names(top)
-	m.annotations = v.annotations(meta)
-	return m
-}
-
 // names reads an object's identity and also returns the fields of its metadata.
-func (v *fieldReader) names(top map[string]*yaml.Node) (metadata, map[string]*yaml.Node) {
+func (p *parser) names(v *fieldReader, top map[string]*yaml.Node) (metadata, map[string]*yaml.Node) {
 	meta := v.object(top["metadata"], "metadata")
 	m := metadata{
 		namespace: v.text(meta, "metadata.", "namespace"),
@@ -263,125 +283,12 @@ func (v *fieldReader) names(top map[string]*yaml.Node) (metadata, map[string]*ya
 	if m.namespace == "" {
 		m.namespace = "default"
 	}
+	if prefix := v.text(meta, "metadata.", "generateName"); m.name == "" && prefix != "" {
+		p.set.generated++
+		m.name = fmt.Sprintf("%s%05d", prefix, p.set.generated)
+	}
 	if m.name == "" {
 		v.fail("metadata.name", "is missing")
 	}
 	return m, meta
-}
-
-// fieldReader reads an object's fields and keeps the first error.
-type fieldReader struct {
-	field  string
-	err    error
-	seen   int             // fields visited
-	offset int             // lines before the document
-	at     int             // line of the error in the document, or 0
-	marks  map[string]Mark // nil unless Set.Inspect is set
-}
-
-// place returns the error's position if marks are enabled, and otherwise the object's.
-func (v *fieldReader) place(object Place) Place {
-	if v.marks != nil && v.at > 0 {
-		object.Line = v.offset + v.at
-	}
-	return object
-}
-
-// failAt records an error at node n.
-func (v *fieldReader) failAt(n *yaml.Node, field, format string, args ...any) {
-	if v.err == nil {
-		v.at = n.Line
-	}
-	v.fail(field, format, args...)
-}
-
-func (v *fieldReader) fail(field, format string, args ...any) {
-	if v.err == nil {
-		v.field, v.err = field, fmt.Errorf(format, args...)
-	}
-}
-
-// object returns the fields of a mapping. An absent or null node has none.
-func (v *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
-	out := map[string]*yaml.Node{}
-	v.fields(out, n, field, 0)
-	return out
-}
-
-// fields adds the fields of n to out, resolving merge keys (<<).
-func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
-	n = target(n)
-	if isNull(n) {
-		return
-	}
-	v.seen += 1 + len(n.Content)/2
-	switch {
-	case n.Kind != yaml.MappingNode:
-		v.failAt(n, field, "must be an object")
-		return
-	case depth > maxListDepth || v.seen > maxFields:
-		v.fail(field, "merges too many objects")
-		return
-	}
-	own := make(map[string]bool, len(n.Content)/2)
-	var merged []*yaml.Node
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, value := target(n.Content[i]), n.Content[i+1]
-		switch {
-		case key.Kind != yaml.ScalarNode:
-			v.fail(field, "has a key that is not a string")
-		case key.Tag == "!!merge":
-			merged = append(merged, value)
-		case own[key.Value]:
-			v.failAt(key, field, "has the key %s twice", cnierr.Quote(key.Value))
-		default:
-			own[key.Value] = true
-			if _, ok := out[key.Value]; !ok {
-				out[key.Value] = value
-			}
-		}
-	}
-	for _, m := range merged {
-		if m = target(m); m.Kind != yaml.SequenceNode {
-			v.fields(out, m, field, depth+1)
-			continue
-		}
-		for _, one := range m.Content {
-			v.fields(out, one, field, depth+1)
-		}
-	}
-}
-
-// text returns a string field, or "" if it is absent or null.
-func (v *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) string {
-	n := target(fields[key])
-	if isNull(n) {
-		return ""
-	}
-	if n.Kind != yaml.ScalarNode {
-		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string; quote the JSON or write it as a block scalar (|)")
-		return ""
-	}
-	if v.marks != nil {
-		v.marks[prefix+key] = Mark{Line: v.offset + n.Line, Column: n.Column}
-	}
-	switch tag := n.ShortTag(); tag {
-	case "!!str", "!!timestamp": // an unquoted date is a string to Kubernetes
-		return n.Value
-	default:
-		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string, not %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
-		return ""
-	}
-}
-
-// target resolves an alias.
-func target(n *yaml.Node) *yaml.Node {
-	if n != nil && n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
-}
-
-func isNull(n *yaml.Node) bool {
-	return n == nil || n.Kind == 0 || n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null"
 }

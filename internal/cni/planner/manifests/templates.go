@@ -37,7 +37,7 @@ func templateOf(kind string, o objectInfo) []string {
 
 // template adds a workload's pod template as a pod named KIND.NAME.
 func (p *parser) template(v *fieldReader, top map[string]*yaml.Node, kind string, path []string, place Place) {
-	m, own := v.names(top)
+	m, own := p.names(v, top)
 	if ownedByWorkload(own) {
 		return
 	}
@@ -57,7 +57,7 @@ func (p *parser) template(v *fieldReader, top map[string]*yaml.Node, kind string
 	if v.marks != nil {
 		pod.Limits, pod.Claims = limits(fields["spec"])
 	}
-	p.set.addPod(pod)
+	v.added = p.set.addPod(pod)
 }
 
 // ownedByWorkload reports whether another workload owns the object. Such objects are skipped, because

@@ -1,0 +1,132 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package manifests
+
+import (
+	"fmt"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+)
+
+// fieldReader reads an object's fields and keeps the first error.
+type fieldReader struct {
+	field  string
+	err    error
+	seen   int             // fields visited
+	offset int             // lines before the document
+	at     int             // line of the error in the document, or 0
+	marks  map[string]Mark // nil unless Set.Inspect is set
+	added  plan.NADRef     // see Object.Ref
+}
+
+// place returns the error's position if marks are enabled, and otherwise the object's.
+func (v *fieldReader) place(object Place) Place {
+	if v.marks != nil && v.at > 0 {
+		object.Line = v.offset + v.at
+	}
+	return object
+}
+
+// failAt records an error at node n.
+func (v *fieldReader) failAt(n *yaml.Node, field, format string, args ...any) {
+	if v.err == nil {
+		v.at = n.Line
+	}
+	v.fail(field, format, args...)
+}
+
+func (v *fieldReader) fail(field, format string, args ...any) {
+	if v.err == nil {
+		v.field, v.err = field, fmt.Errorf(format, args...)
+	}
+}
+
+// object returns the fields of a mapping. An absent or null node has none.
+func (v *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
+	out := map[string]*yaml.Node{}
+	v.fields(out, n, field, 0)
+	return out
+}
+
+// fields adds the fields of n to out, resolving merge keys (<<).
+func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
+	n = target(n)
+	if isNull(n) {
+		return
+	}
+	v.seen += 1 + len(n.Content)/2
+	switch {
+	case n.Kind != yaml.MappingNode:
+		v.failAt(n, field, "must be an object")
+		return
+	case depth > maxListDepth || v.seen > maxFields:
+		v.fail(field, "merges too many objects")
+		return
+	}
+	own := make(map[string]bool, len(n.Content)/2)
+	var merged []*yaml.Node
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key, value := target(n.Content[i]), n.Content[i+1]
+		switch {
+		case key.Kind != yaml.ScalarNode:
+			v.fail(field, "has a key that is not a string")
+		case key.Tag == "!!merge":
+			merged = append(merged, value)
+		case own[key.Value]:
+			v.failAt(key, field, "has the key %s twice", cnierr.Quote(key.Value))
+		default:
+			own[key.Value] = true
+			if _, ok := out[key.Value]; !ok {
+				out[key.Value] = value
+			}
+		}
+	}
+	for _, m := range merged {
+		if m = target(m); m.Kind != yaml.SequenceNode {
+			v.fields(out, m, field, depth+1)
+			continue
+		}
+		for _, one := range m.Content {
+			v.fields(out, one, field, depth+1)
+		}
+	}
+}
+
+// text returns a string field, or "" if it is absent or null.
+func (v *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) string {
+	n := target(fields[key])
+	if isNull(n) {
+		return ""
+	}
+	if n.Kind != yaml.ScalarNode {
+		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string; quote the JSON or write it as a block scalar (|)")
+		return ""
+	}
+	if v.marks != nil {
+		v.marks[prefix+key] = Mark{Line: v.offset + n.Line, Column: n.Column}
+	}
+	switch tag := n.ShortTag(); tag {
+	case "!!str", "!!timestamp": // an unquoted date is a string to Kubernetes
+		return n.Value
+	default:
+		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string, not %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
+		return ""
+	}
+}
+
+// target resolves an alias.
+func target(n *yaml.Node) *yaml.Node {
+	if n != nil && n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+func isNull(n *yaml.Node) bool {
+	return n == nil || n.Kind == 0 || n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null"
+}
