@@ -20,10 +20,13 @@ export K8S_VERSION NODES
 # A go.work file above the checkout must not change what is built.
 export GOWORK := off
 
-# Flags given here win over a user's GOFLAGS. No VCS stamp: a tree without usable git data
-# builds as well, and the same sources give the same bytes.
-MODE  := -mod=readonly -buildvcs=false
-BUILD := $(GO) build $(MODE) -trimpath -ldflags='-s -w$(if $(VERSION), -X github.com/weftnet/weft/internal/version.word=$(VERSION))'
+# These flags override a user's GOFLAGS. The commit is stamped here and not by -buildvcs, which
+# fails in a tree without usable git data.
+MODE   := -mod=readonly -buildvcs=false
+COMMIT := $(shell git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null)
+STAMP  := -X github.com/weftnet/weft/internal/version
+BUILD  := $(GO) build $(MODE) -trimpath -ldflags='-s -w' \
+	-ldflags='github.com/weftnet/weft/...=-s -w $(STAMP).release=$(VERSION) $(STAMP).commit=$(COMMIT)'
 
 # make test RACE=1 enables the race detector, which needs a C compiler.
 WITH_RACE := $(filter 1,$(RACE))
@@ -60,27 +63,43 @@ build: ## build all binaries into bin and the reference CNI plugins into bin/cni
 	cd build/plugins && $(BUILD) -o ../../$(BIN)/cni/ tool
 	@cp -f $(BIN)/weft-cni $(BIN)/weft-planner $(BIN)/weft-planner-kube $(BIN)/cni/
 
-.PHONY: image
-image: build ## pack bin/weft.tar, the image that deploy/ names (IMAGE_NAME=…: another name), without a registry
-	$(RUN) ./build/image -o $(BIN)/weft.tar -name $(IMAGE_NAME) $(addprefix $(BIN)/,$(IMAGE_PROGRAMS)) cilium-dbg=weft
-
-# What the image holds, in this order; the first one is its entry point.
+# The image holds these binaries and the reference CNI plugins. The first is its entry point.
 IMAGE_PROGRAMS := weft-agent weft-cni weft weft-operator
+IMAGE_PLUGINS   = $(notdir $(ALL_PLUGINS))
 IMAGE_ARCHS    := amd64 arm64
 IMAGE_NAME     := localhost/weft/weft:dev
 GOARCH         ?= $(shell $(GO) env GOARCH)
 
+.PHONY: image
+image: build ## write bin/weft.tar, the image for this architecture (IMAGE_NAME=registry/name:tag)
+	$(RUN) ./build/image -o $(BIN)/weft.tar -name $(IMAGE_NAME) \
+		$(addprefix $(BIN)/,$(IMAGE_PROGRAMS) $(addprefix cni/,$(IMAGE_PLUGINS))) cilium-dbg=weft
+
 .PHONY: programs
-programs: ## build the image's programs for GOARCH=amd64 or arm64 into bin/linux-GOARCH
+programs: ## build the image's binaries for GOARCH=amd64 or arm64 into bin/linux-GOARCH
 	@mkdir -p $(BIN)/linux-$(GOARCH)
 	GOOS=linux GOARCH=$(GOARCH) $(BUILD) -o $(BIN)/linux-$(GOARCH)/ $(addprefix ./cmd/,$(IMAGE_PROGRAMS))
+	cd build/plugins && GOOS=linux GOARCH=$(GOARCH) $(BUILD) -o "$(abspath $(BIN))/linux-$(GOARCH)/" tool
 
 .PHONY: images
-images: ## pack bin/weft-images.tar, the image for amd64 and arm64 as an OCI archive, without a registry
+images: ## write bin/weft-images.tar, an OCI archive for amd64 and arm64
 	for arch in $(IMAGE_ARCHS); do $(MAKE) programs GOARCH=$$arch || exit; done
 	$(RUN) ./build/image -o $(BIN)/weft-images.tar -name $(IMAGE_NAME) \
-		$(foreach arch,$(IMAGE_ARCHS),$(addprefix $(BIN)/linux-$(arch)/,$(IMAGE_PROGRAMS))) cilium-dbg=weft
+		$(foreach arch,$(IMAGE_ARCHS),$(addprefix $(BIN)/linux-$(arch)/,$(IMAGE_PROGRAMS) $(IMAGE_PLUGINS))) cilium-dbg=weft
 	$(RUN) ./build/image -check $(BIN)/weft-images.tar
+
+DIST      := dist
+PLATFORMS := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+DIST_ARCHS = $(notdir $(filter linux/%,$(PLATFORMS)))
+
+.PHONY: dist
+dist: ## write archives, image, chart, install.yaml and checksums to dist (VERSION, IMAGE_NAME, PLATFORMS)
+	$(if $(DIST_ARCHS),$(MAKE) images IMAGE_ARCHS='$(DIST_ARCHS)')
+	for p in $(PLATFORMS); do os=$${p%/*} arch=$${p#*/}; \
+		case $$os in linux) commands=./cmd/... ;; *) commands=./cmd/weft ;; esac; \
+		GOOS=$$os GOARCH=$$arch $(BUILD) -o $(BIN)/$$os-$$arch/ $$commands || exit; \
+	done
+	$(RUN) ./build/dist -o $(DIST) -bin $(BIN) -image $(IMAGE_NAME) -version $(or $(VERSION),0.0.0-g$(COMMIT)) $(PLATFORMS)
 
 # Building first downloads the modules that tests later need in namespaces without a network.
 .PHONY: test
@@ -132,7 +151,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestOrphan|TestTwoMachines|TestHelm|TestChangeOverMultus
+LONG := TestOrphan|TestTwoMachines|TestChangeOverMultus
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -179,4 +198,4 @@ generate: ## update the generated files
 
 .PHONY: clean
 clean: ## remove what was built
-	rm -rf $(BIN) $(CACHE)
+	rm -rf $(BIN) $(CACHE) $(DIST)

@@ -1,16 +1,18 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# For those who build images with a container tool; "make images" needs none and makes the same root.
+# Builds the same contents as "make images", which needs no container tool.
 #
 #     docker buildx build --platform linux/amd64,linux/arm64 -f build/image/Dockerfile -t registry.example/weft:1 .
 
-# The compiler runs on the machine that builds; it makes programs for the other one without emulation.
+# Go cross-compiles, so the build stage needs no emulation.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETARCH
+ARG VERSION
+ARG COMMIT
 WORKDIR /src
 COPY . .
-RUN make programs GOARCH=$TARGETARCH && ln -s weft bin/linux-$TARGETARCH/cilium-dbg && mv bin/linux-$TARGETARCH /root-of-image
+RUN make programs GOARCH=$TARGETARCH COMMIT=$COMMIT && ln -s weft bin/linux-$TARGETARCH/cilium-dbg && mv bin/linux-$TARGETARCH /root-of-image
 
 FROM scratch
 COPY --from=build /root-of-image/ /

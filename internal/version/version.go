@@ -1,29 +1,33 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package version says which Weft a program is.
-//
-// It owns the one word of it, which is set when a release is built (make VERSION=v1.2.3 …); without,
-// it is the module's version where Go knows one (go install …@v1.2.3), else "(devel)". The same
-// sources and the same word give the same bytes: no time, no state of a checkout.
-//
-// It must not know who asks.
-//
-// Implements: architecture 2 (binaries).
+// Package version reports which version and commit of Weft a binary was built from.
 package version
 
-import "runtime/debug"
+import (
+	"cmp"
+	"runtime/debug"
+	"strings"
+)
 
-// word is set by the linker: -X github.com/weftnet/weft/internal/version.word=v1.2.3.
-var word string //nolint:gochecknoglobals // the linker sets nothing else
+// The Makefile sets these with -ldflags=-X.
+var release, commit string //nolint:gochecknoglobals // the linker can set only globals
 
-// String is the version.
+// String returns the version as one word, such as v1.2.3+0123456789ab. Without values from
+// the Makefile it uses those that the go command recorded.
 func String() string {
-	if word != "" {
-		return word
+	version, revision := release, commit
+	if info, ok := debug.ReadBuildInfo(); ok {
+		version = cmp.Or(version, info.Main.Version)
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				revision = cmp.Or(revision, s.Value[:min(len(s.Value), 12)])
+			}
+		}
 	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
+	version = cmp.Or(version, "(devel)")
+	if strings.Contains(version, revision) { // a pseudo-version already names the commit
+		return version
 	}
-	return "(devel)"
+	return strings.Trim(version, "()") + "+" + revision
 }

@@ -1,0 +1,128 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// file is a regular file or, if link is set, a symlink.
+type file struct {
+	data       []byte
+	executable bool
+	link       string
+}
+
+// files is the contents of an archive, by path.
+type files map[string]file
+
+// archive packs one platform's binaries with the examples, manifests and licences.
+func (r *release) archive(name, platform string) ([]byte, error) {
+	binaries, all := files{}, files{"kubectl-weft": {link: "weft"}, "kubectl_complete-weft": {link: "weft"}}
+	err := errors.Join(binaries.addDir("", filepath.Join(r.bin, strings.ReplaceAll(platform, "/", "-"))),
+		all.addDir("examples", "examples"), all.addDir("deploy", "deploy"), all.addDir("docs", "docs"),
+		all.add("README.md", "README.md"), all.addLicences("", "."), all.addDependencyLicences(binaries))
+	if err != nil {
+		return nil, err
+	}
+	for name, f := range binaries {
+		if !slices.Contains([]string{"weft", "weft-agent", "weft-operator"}, name) {
+			name = "cni/" + name
+		}
+		all[name] = file{data: f.data, executable: true}
+	}
+	all["weft-cni"] = file{link: "cni/weft-cni"} // "weft-agent install" looks next to itself
+	maps.DeleteFunc(all, func(_ string, f file) bool { return f.link != "" && all[f.link].data == nil })
+	return all.tarGz(name)
+}
+
+func (f files) add(name, source string) error {
+	data, err := os.ReadFile(source)
+	f[name] = file{data: data}
+	return err
+}
+
+// addDir adds the files under dir, except Go sources, below prefix.
+func (f files) addDir(prefix, dir string) error {
+	return fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || path.Ext(name) == ".go" {
+			return err
+		}
+		return f.add(path.Join(prefix, name), filepath.Join(dir, name))
+	})
+}
+
+// addLicences adds the licence and notice files in dir below prefix.
+func (f files) addLicences(prefix, dir string) error {
+	licence := regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)`)
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if licence.MatchString(e.Name()) && !e.IsDir() && path.Ext(e.Name()) != ".go" {
+			err = errors.Join(err, f.add(path.Join(prefix, e.Name()), filepath.Join(dir, e.Name())))
+		}
+	}
+	return err
+}
+
+// addDependencyLicences adds the licences of Go and of every module linked into the binaries.
+func (f files) addDependencyLicences(binaries files) error {
+	env, err := exec.Command("go", "env", "GOROOT", "GOMODCACHE").Output()
+	if err != nil {
+		return fmt.Errorf("go env: %w", err)
+	}
+	goroot, cache, _ := strings.Cut(strings.TrimSpace(string(env)), "\n")
+	errs := f.addLicences("licenses/go", goroot)
+	upper := regexp.MustCompile(`[A-Z]`)
+	for _, name := range slices.Sorted(maps.Keys(binaries)) {
+		info, err := buildinfo.Read(bytes.NewReader(binaries[name].data))
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		for _, m := range append(info.Deps, &info.Main) {
+			if m.Sum != "" { // Weft's own module has none
+				dir := strings.ToLower(upper.ReplaceAllString(m.Path+"@"+m.Version, "!$0")) // the module cache's escaping
+				errs = errors.Join(errs, f.addLicences("licenses/"+m.Path, filepath.Join(cache, dir)))
+			}
+		}
+	}
+	return errs
+}
+
+// tarGz packs the files below the directory root, without times or owners.
+func (f files) tarGz(root string) ([]byte, error) {
+	var out bytes.Buffer
+	compressed := gzip.NewWriter(&out)
+	w := tar.NewWriter(compressed)
+	for _, name := range slices.Sorted(maps.Keys(f)) {
+		h := &tar.Header{Name: path.Join(root, name), Mode: 0o644, Size: int64(len(f[name].data)), Linkname: f[name].link}
+		if h.Linkname != "" {
+			h.Typeflag = tar.TypeSymlink
+		}
+		if f[name].executable {
+			h.Mode = 0o755
+		}
+		if err := w.WriteHeader(h); err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(f[name].data); err != nil {
+			return nil, err
+		}
+	}
+	err := errors.Join(w.Close(), compressed.Close())
+	return out.Bytes(), err
+}
