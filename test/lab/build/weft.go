@@ -34,7 +34,12 @@ func (b Builder) weft(ctx context.Context, target string) (Set, error) {
 
 // WeftImage packs the binaries into the image that deploy/ refers to.
 func (b Builder) WeftImage(ctx context.Context, archive string, weft Set) error {
-	_, err := b.goCommand(ctx, b.Root, []string{"CGO_ENABLED=0"}, "run", "-mod=readonly", "-buildvcs=false", "-trimpath",
-		"./build/image", "-o", archive, weft.Path("weft-agent"), weft.Path("weft-cni"), weft.Path("weft"), weft.Path("weft-operator"), "cilium-dbg=weft")
+	plugins, err := b.Plugins(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = b.goCommand(ctx, b.Root, []string{"CGO_ENABLED=0"}, "run", "-mod=readonly", "-buildvcs=false", "-trimpath",
+		"./build/image", "-o", archive, weft.Path("weft-agent"), weft.Path("weft-cni"), weft.Path("weft"), weft.Path("weft-operator"), "cilium-dbg=weft",
+		plugins.Path("vrf")) // one reference plugin is enough to test their installation
 	return err
 }

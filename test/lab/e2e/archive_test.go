@@ -11,9 +11,8 @@ import (
 	"testing"
 )
 
-// The archive of make images is what docs/install.md says: containerd imports it, and its programs
-// start there under their names with nothing else in the image. It has a namespace of containerd to
-// itself, so that no pod gets an image which is older than the tree.
+// containerd imports the archive of "make images" and runs its binaries. The test uses its own
+// containerd namespace, so that pods never get an outdated image.
 func TestArchive(t *testing.T) {
 	r := newRig(t)
 	r.step("weft is installed")
@@ -44,7 +43,7 @@ func TestArchive(t *testing.T) {
 		args       []string
 	}{
 		{"agent", "weft-agent ", []string{"/weft-agent", "--version"}},
-		{"hands", `"supportedVersions"`, []string{"/weft-cni"}},
+		{"plugin", `"supportedVersions"`, []string{"/weft-cni"}},
 		{"operator", "weft-operator ", []string{"/weft-operator", "--version"}},
 		{"cli", "weft ", []string{"/weft", "--version"}},
 		{"alias", "statedb", []string{"/cilium-dbg", "--help"}},
@@ -57,8 +56,7 @@ func TestArchive(t *testing.T) {
 	r.step("its programs run")
 }
 
-// archive is the archive of make images where there is one; else its part for this processor is made
-// by the same rules.
+// archive returns bin/weft-images.tar if it exists, and otherwise builds one for amd64.
 func (r *rig) archive() string {
 	r.t.Helper()
 	root, err := filepath.Abs("../../..")

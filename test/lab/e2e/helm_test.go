@@ -20,7 +20,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// clusterConfig makes a node's configuration that has a pool for dummy links.
+// clusterConfig gives every node a pool of dummy links.
 const clusterConfig = `
 apiVersion: cilium.io/v2alpha1
 kind: CiliumNetworkDriverClusterConfig
@@ -31,16 +31,13 @@ spec:
     pools: [{name: trial, filter: {deviceManagers: [dummy]}}]
 `
 
-// helmTrial are the objects of an installation that Helm takes away again.
-var helmTrial = []string{ //nolint:gochecknoglobals // a constant that Go has no word for
+// releaseObjects must be deleted by helm uninstall.
+var releaseObjects = []string{
 	"daemonset/weft-agent", "deployment/weft-operator", "configmap/weft-agent", "serviceaccount/weft-agent", "serviceaccount/weft-operator",
 	"clusterrole/weft-agent", "clusterrolebinding/weft-agent", "clusterrole/weft-operator", "validatingadmissionpolicy/weft-agent",
 }
 
-// The chart as docs/install.md says: installed by Helm with the network driver, both agent and
-// operator have it; an upgrade, also of what the agent reports machines by, replaces the agents and no pod notices,
-// and is taken back by a rollback; values that the chart does not know change nothing; after the removal the definitions, the networks and what the nodes
-// need stay, and pods that run can be deleted.
+// TestHelm installs, upgrades, rolls back and uninstalls the chart while pods keep running.
 func TestHelm(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm0", "10.91.0.0/24")
@@ -70,14 +67,14 @@ func TestHelm(t *testing.T) {
 	r.hasNetworks(before, 1)
 	r.step("the driver is on in operator and agent, a pod is attached")
 
-	r.refused()
+	r.rejectInvalidValues()
 	first := r.deployed()
-	r.upgraded(before)
-	r.rolledBack(before, first)
-	r.uninstalled(before)
+	r.upgradeRelease(before)
+	r.rollBackRelease(before, first)
+	r.uninstallRelease(before)
 }
 
-// helm runs a command of Helm on the release, and waits until what it makes is ready.
+// helm installs or upgrades the release and waits until it is ready.
 func (r *rig) helm(command string, values ...string) string {
 	r.t.Helper()
 	args := []string{command, "weft", "deploy/helm/weft", "--namespace=" + agentNamespace, "--wait", "--timeout=3m"}
@@ -88,7 +85,7 @@ func (r *rig) helm(command string, values ...string) string {
 	return out
 }
 
-// withoutManifests takes away what was installed by deploy/, but for its definitions.
+// withoutManifests deletes the objects of deploy/, except for the CRDs.
 func (r *rig) withoutManifests() {
 	r.t.Helper()
 	r.noAgents()
@@ -101,8 +98,8 @@ func (r *rig) withoutManifests() {
 	}
 }
 
-// refused tries upgrades that the chart refuses, and sees that nothing changed.
-func (r *rig) refused() {
+// rejectInvalidValues checks that an upgrade with invalid values changes nothing.
+func (r *rig) rejectInvalidValues() {
 	r.t.Helper()
 	state := func() string {
 		return r.kubectl("get", "--namespace="+agentNamespace, "daemonset,deployment,configmap,secret", "-o", "jsonpath={range .items[*]}{.kind} {.metadata.name} {.metadata.resourceVersion}{\"\\n\"}{end}")
@@ -121,10 +118,10 @@ func (r *rig) refused() {
 	if diff := cmp.Diff(before, specs(state())); diff != "" {
 		r.t.Errorf("a refused upgrade changed (-before +after):\n%s", diff)
 	}
-	r.step("values that the chart does not know are refused, and nothing has changed")
+	r.step("invalid values are rejected")
 }
 
-// specs are the lines of what a list of objects says, but for those whose status is of their version.
+// specs keeps the lines of objects that have no status, so their resourceVersion is stable.
 func specs(text string) (all []string) {
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, "ConfigMap weft") || strings.HasPrefix(line, "Secret sh.helm") {
@@ -134,11 +131,11 @@ func specs(text string) (all []string) {
 	return all
 }
 
-// upgraded gives the release other values while a pod runs.
-func (r *rig) upgraded(running *corev1.Pod) {
+// upgradeRelease changes the release's values while a pod runs.
+func (r *rig) upgradeRelease(running *corev1.Pod) {
 	r.t.Helper()
 	if _, err := r.cp.Kubectl(r.t.Context(), "", "apply", "--server-side", "--force-conflicts", "--filename=../../../deploy/helm/weft/crds"); err != nil {
-		r.t.Errorf("the definitions cannot be upgraded as docs/install.md says: %v", err)
+		r.t.Errorf("upgrade the CRDs as in docs/install.md: %v", err)
 	}
 	links, agent := r.links(running), r.agentPID()
 	r.helm("upgrade", "--reuse-values", "--set=agent.config.log.level=debug", "--set=upkeep.enabled=true", "--set=vmi.mode=observe")
@@ -159,26 +156,26 @@ func (r *rig) upgraded(running *corev1.Pod) {
 	}
 	if !set.Spec.Template.Spec.HostPID || !slices.Contains(set.Spec.Template.Spec.Containers[0].Command, "--enable-network-driver") &&
 		!slices.Contains(set.Spec.Template.Spec.Containers[0].Args, "--enable-network-driver") {
-		r.t.Errorf("the agent has not what was set now and before: %+v", set.Spec.Template.Spec)
+		r.t.Errorf("the agent lacks an old or a new setting: %+v", set.Spec.Template.Spec)
 	}
-	r.same(running, links)
+	r.undisturbed(running, links)
 	r.create("after", "bridge")
 	r.hasNetworks(r.running("after"), 1)
-	r.step("upgraded, and a pod from before runs as it did")
+	r.step("upgraded without disturbing the running pod")
 }
 
-// same checks that a pod that runs noticed nothing.
-func (r *rig) same(running *corev1.Pod, links map[string]link) {
+// undisturbed checks that a pod has kept its interfaces and was not restarted.
+func (r *rig) undisturbed(running *corev1.Pod, links map[string]link) {
 	r.t.Helper()
 	if diff := cmp.Diff(links, r.links(running)); diff != "" {
-		r.t.Errorf("the interfaces of a pod that runs changed: %s", diff)
+		r.t.Errorf("a running pod's interfaces changed: %s", diff)
 	}
 	if now := r.get(running.Name); now.Status.ContainerStatuses[0].RestartCount != 0 || now.UID != running.UID {
-		r.t.Error("a pod that runs was started anew")
+		r.t.Error("a running pod was restarted")
 	}
 }
 
-// deployed is what a release makes of its values, but for what the API server adds with time.
+// deployed holds the parts of a release that depend on its values.
 type deployed struct {
 	Agent  corev1.PodSpec
 	Config map[string]any
@@ -198,7 +195,7 @@ func (r *rig) deployed() deployed {
 	return deployed{set.Spec.Template.Spec, r.agentConfig(), role.Rules}
 }
 
-// agentConfig is the configuration that the agents have.
+// agentConfig returns the agent.yaml in the ConfigMap.
 func (r *rig) agentConfig() map[string]any {
 	r.t.Helper()
 	object, err := r.kube.CoreV1().ConfigMaps(agentNamespace).Get(r.t.Context(), agentName, metav1.GetOptions{})
@@ -212,12 +209,12 @@ func (r *rig) agentConfig() map[string]any {
 	return config
 }
 
-// rolledBack takes the upgrade back: everything is as the first revision made it, and pods of both run on.
-func (r *rig) rolledBack(running *corev1.Pod, first deployed) {
+// rollBackRelease checks that a rollback restores the first revision.
+func (r *rig) rollBackRelease(running *corev1.Pod, first deployed) {
 	r.t.Helper()
 	links, agent := r.links(running), r.agentPID()
 	if cmp.Equal(first, r.deployed()) {
-		r.t.Error("the upgrade changed nothing that a rollback could take back")
+		r.t.Error("the upgrade changed nothing")
 	}
 	if _, err := r.cp.Helm(r.t.Context(), "rollback", "weft", "1", "--namespace="+agentNamespace, "--wait", "--timeout=3m"); err != nil {
 		r.t.Fatal(err)
@@ -227,29 +224,30 @@ func (r *rig) rolledBack(running *corev1.Pod, first deployed) {
 		r.t.Error("the agent was not replaced")
 	}
 	if diff := cmp.Diff(first, r.deployed()); diff != "" {
-		r.t.Errorf("after the rollback it is not as it was (-before +after):\n%s", diff)
+		r.t.Errorf("the rollback did not restore the release (-before +after):\n%s", diff)
 	}
-	r.same(running, links)
+	r.undisturbed(running, links)
 	r.hasNetworks(r.get("after"), 1)
 	r.create("back", "bridge")
 	r.hasNetworks(r.running("back"), 1)
-	r.step("rolled back, and pods run as they did")
+	r.step("rolled back without disturbing running pods")
 }
 
-// uninstalled takes the release away while pods run.
-func (r *rig) uninstalled(running *corev1.Pod) {
+// uninstallRelease runs helm uninstall without withdrawing first. Plain pods must still start, and all
+// pods must be deleted cleanly.
+func (r *rig) uninstallRelease(running *corev1.Pod) {
 	r.t.Helper()
 	conf, links := r.file(publishedConf), r.links(running)
 	if _, err := r.cp.Helm(r.t.Context(), "uninstall", "weft", "--namespace="+agentNamespace, "--wait", "--timeout=2m"); err != nil {
 		r.t.Fatal(err)
 	}
-	for _, object := range helmTrial {
+	for _, object := range releaseObjects {
 		out, err := r.cp.Kubectl(r.t.Context(), "", "get", "--namespace="+agentNamespace, "--ignore-not-found", "--output=name", object)
 		if err != nil || out != "" {
 			r.t.Errorf("%s is left: %q %v", object, out, err)
 		}
 	}
-	r.wait("the end of the agent", func() error {
+	r.wait("the agent to exit", func() error {
 		if pod, err := r.agentPod(); err == nil {
 			return fmt.Errorf("pod %s is there", pod.Name)
 		}
@@ -262,16 +260,16 @@ func (r *rig) uninstalled(running *corev1.Pod) {
 		r.kubectl("get", object)
 	}
 	if now := r.file(publishedConf); now != conf {
-		r.t.Errorf("what is published became %s", now)
+		r.t.Errorf("the conflist changed to %s", now)
 	}
 	if diff := cmp.Diff(links, r.links(running)); diff != "" {
-		r.t.Errorf("the interfaces of a pod that runs changed: %s", diff)
+		r.t.Errorf("a running pod's interfaces changed: %s", diff)
 	}
 	r.create("plain", "")
 	plain := r.running("plain")
 	r.hasNetworks(plain, 0)
 	r.remove("before", "after", "back")
-	r.wait("nothing to be left of pods that are deleted without an agent", func() error { return r.leftovers(plain) })
+	r.wait("the deleted pods' resources to be released", func() error { return r.leftovers(plain) })
 	r.remove("plain")
 	if _, err := r.agentPod(); err == nil {
 		r.t.Error("an agent came back")

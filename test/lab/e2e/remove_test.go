@@ -13,9 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Weft leaves a node as docs/agent.md says: not while it has something attached, unless it is
-// forced, which takes that from the pods; then nothing of it is left, pods start by the pod
-// network alone, and those from before are deleted cleanly. Installed again, pods have networks.
+// "weft-agent uninstall" refuses while pods are attached. With --force it leaves a working node
+// without Weft, on which Weft can be installed again.
 func TestRemoved(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "gone0", "10.90.0.0/24")
@@ -25,7 +24,7 @@ func TestRemoved(t *testing.T) {
 	program := r.mountImage() + "/weft-agent"
 	conf := r.file(publishedConf)
 
-	r.step("take the agents away")
+	r.step("delete the agents")
 	defer r.reinstall()
 	r.noAgents()
 	before := r.shell("ls -lA --full-time /opt/cni/bin " + confDir + " /var/lib/weft/attachments")
@@ -35,7 +34,7 @@ func TestRemoved(t *testing.T) {
 	}
 	has(t, out, r.ns+"/attached", r.ns+"/plain", "still attached by Weft")
 	if after := r.shell("ls -lA --full-time /opt/cni/bin " + confDir + " /var/lib/weft/attachments"); after != before {
-		t.Errorf("a refused uninstall changed what was\n%s\nto\n%s", before, after)
+		t.Errorf("a refused uninstall changed the node from\n%s\nto\n%s", before, after)
 	}
 	r.hasNetworks(attached, 1)
 
@@ -44,7 +43,7 @@ func TestRemoved(t *testing.T) {
 	if status != 0 {
 		t.Fatalf("uninstall --force: status %d: %s", status, out)
 	}
-	r.step("it says %q", out)
+	r.step("output: %q", out)
 	for _, path := range []string{publishedConf, "/opt/cni/bin/weft-cni", "/var/lib/weft/attachments"} {
 		if _, err := r.node.Exec(t.Context(), "test", "!", "-e", path); err != nil {
 			t.Errorf("%s is left", path)
@@ -57,17 +56,17 @@ func TestRemoved(t *testing.T) {
 	r.create("without", "")
 	r.hasNetworks(r.running("without"), 0)
 	r.remove("attached", "plain")
-	r.wait("nothing to be left of the pods from before", func() error { return r.leftovers(r.get("without")) })
+	r.wait("the old pods' resources to be released", func() error { return r.leftovers(r.get("without")) })
 
 	r.step("install it again")
 	r.reinstall()
 	if now := r.file(publishedConf); now != conf {
-		t.Errorf("what is published became %s", now)
+		t.Errorf("the conflist changed to %s", now)
 	}
 	r.create("again", "bridge")
 	r.hasNetworks(r.running("again"), 1)
 	r.hasStatus("again", 2)
-	r.remove("without", "again") // one that Weft never saw, and one that it did
+	r.remove("without", "again") // only the second was attached by Weft
 }
 
 // try runs a command on the node and returns its output and exit status.
@@ -93,7 +92,7 @@ func (r *rig) noAgents() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.wait("the end of the agents", func() error {
+	r.wait("the agents to exit", func() error {
 		list, err := r.kube.CoreV1().Pods(agentNamespace).List(r.t.Context(), metav1.ListOptions{LabelSelector: agentSelector})
 		if err == nil && len(list.Items) > 0 {
 			err = errors.New("pod " + list.Items[0].Name + " is there")
@@ -102,7 +101,7 @@ func (r *rig) noAgents() {
 	})
 }
 
-// reinstall applies deploy/ again where the DaemonSet is gone.
+// reinstall applies deploy/ if the DaemonSet is missing.
 func (r *rig) reinstall() {
 	r.t.Helper()
 	_, err := r.kube.AppsV1().DaemonSets(agentNamespace).Get(r.ctx(), agentName, metav1.GetOptions{})
