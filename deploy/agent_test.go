@@ -20,7 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/config"
 )
 
-// containers are those of the pod, the ones that run first in front.
+// containers returns the init containers and the containers.
 func containers(agent *appsv1.DaemonSet) []corev1.Container {
 	return slices.Concat(agent.Spec.Template.Spec.InitContainers, agent.Spec.Template.Spec.Containers)
 }
@@ -44,8 +44,7 @@ func parse(t *testing.T, text string) config.Config {
 	return c
 }
 
-// TestConfig: the shipped file is accepted and changes nothing; so is the file in which
-// everything that is commented out counts, and it has every key.
+// config.yaml shows every key, and yields the defaults with or without its keys uncommented.
 func TestConfig(t *testing.T) {
 	shipped := load(t).configs[0].Data["agent.yaml"]
 	written := regexp.MustCompile(`(?m)^#((?:  )*[a-zA-Z]+:)`).ReplaceAllString(shipped, "$1")
@@ -57,7 +56,7 @@ func TestConfig(t *testing.T) {
 		}
 	}
 	for _, k := range config.Keys() {
-		// Both are given by the DaemonSet, and neither has a default that could be written.
+		// These come from the pod and have no default.
 		if k.Name == "nodeName" || k.Name == "kubeconfig" {
 			continue
 		}
@@ -68,8 +67,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestDirectories: each directory that the configuration names is mounted under its own name,
-// writable where something is written and nowhere else.
+// Each configured directory is mounted at its host path, and is writable only if necessary.
 func TestDirectories(t *testing.T) {
 	m := load(t)
 	agent, c := m.agents[0], config.Defaults()
@@ -108,16 +106,16 @@ func TestDirectories(t *testing.T) {
 	}
 	for name, host := range hosts {
 		if host.Type == nil {
-			t.Errorf("volume %s has no type: what is missing would show as something else later", name)
+			t.Errorf("volume %s has no hostPath type", name)
 		}
 	}
 }
 
-// TestRights: nothing is privileged, in each container.
-func TestRights(t *testing.T) {
+// No container is privileged.
+func TestSecurityContext(t *testing.T) {
 	pod := load(t).agents[0].Spec.Template.Spec
 	if pod.HostPID || pod.HostIPC || !pod.HostNetwork {
-		t.Error("of the node's namespaces, the agent lives in the network's alone")
+		t.Error("want hostNetwork without hostPID or hostIPC")
 	}
 	if s := pod.SecurityContext.SeccompProfile; s == nil || s.Type != corev1.SeccompProfileTypeRuntimeDefault {
 		t.Error("the seccomp profile is not the runtime's")
@@ -131,13 +129,13 @@ func TestRights(t *testing.T) {
 			t.Errorf("container %s (-want +got):\n%s", c.Name, d)
 		}
 		if len(c.Ports) > 0 {
-			t.Errorf("container %s announces ports: there is one on loopback only", c.Name)
+			t.Errorf("container %s declares ports, but listens only on loopback", c.Name)
 		}
 	}
 }
 
-// TestPlace: the agent is on every node, before any pod network, and never twice.
-func TestPlace(t *testing.T) {
+// Exactly one agent runs on every node.
+func TestScheduling(t *testing.T) {
 	agent := load(t).agents[0]
 	pod := agent.Spec.Template.Spec
 	if d := cmp.Diff([]corev1.Toleration{{Operator: corev1.TolerationOpExists}}, pod.Tolerations); d != "" {
@@ -152,7 +150,7 @@ func TestPlace(t *testing.T) {
 	}
 	for key, value := range agent.Spec.Selector.MatchLabels {
 		if agent.Spec.Template.Labels[key] != value {
-			t.Errorf("the selector's %s=%s is no label of the pods", key, value)
+			t.Errorf("the selector's %s=%s is not a pod label", key, value)
 		}
 	}
 	for _, c := range containers(agent) {
@@ -163,31 +161,31 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// TestProbes: they ask where the agent serves by default.
+// The probes use the default metrics address.
 func TestProbes(t *testing.T) {
 	c := container(t, load(t).agents[0], "agent")
 	for want, probe := range map[string]*corev1.Probe{"/healthz": c.LivenessProbe, "/readyz": c.ReadinessProbe} {
 		if probe == nil || probe.HTTPGet == nil {
-			t.Errorf("nothing asks for %s", want)
+			t.Errorf("no probe for %s", want)
 			continue
 		}
 		get := probe.HTTPGet
 		if got := net.JoinHostPort(get.Host, get.Port.String()); got != config.Defaults().MetricsAddress || get.Path != want {
-			t.Errorf("a probe asks %s%s, served is %s on %s", got, get.Path, want, config.Defaults().MetricsAddress)
+			t.Errorf("probe %s%s, want %s on %s", got, get.Path, want, config.Defaults().MetricsAddress)
 		}
 	}
 }
 
-// TestResources: memory is asked for in full and Go knows of it; processors have no limit.
+// The memory request equals the limit, GOMEMLIMIT is below it, and CPU is not limited.
 func TestResources(t *testing.T) {
 	agent := load(t).agents[0]
 	for _, c := range containers(agent) {
 		if !c.Resources.Limits.Cpu().IsZero() || c.Resources.Requests.Cpu().IsZero() {
-			t.Errorf("container %s: processors are asked for and not limited", c.Name)
+			t.Errorf("container %s: want a CPU request and no CPU limit", c.Name)
 		}
 		limit := c.Resources.Limits.Memory()
 		if limit.IsZero() || limit.Cmp(*c.Resources.Requests.Memory()) != 0 {
-			t.Errorf("container %s: memory %s is not what is asked for", c.Name, limit)
+			t.Errorf("container %s: memory limit %s differs from the request", c.Name, limit)
 		}
 	}
 	c := container(t, agent, "agent")
@@ -202,8 +200,8 @@ func TestResources(t *testing.T) {
 	}
 }
 
-// TestPageTellsTheDirectories: the security page explains every directory of the node that is mounted.
-func TestPageTellsTheDirectories(t *testing.T) {
+// The security page lists every host mount.
+func TestMountsAreDocumented(t *testing.T) {
 	agent := load(t).agents[0]
 	mounted := map[string]string{}
 	for _, c := range containers(agent) {
@@ -213,18 +211,18 @@ func TestPageTellsTheDirectories(t *testing.T) {
 			}
 		}
 	}
-	if d := cmp.Diff(mounted, toldDirectories(t, base)); d != "" {
+	if d := cmp.Diff(mounted, documentedMounts(t, base)); d != "" {
 		t.Errorf("directories (-mounted +the security page):\n%s", d)
 	}
 }
 
-// toldDirectories are those of the page, and whether they are read or written.
-func toldDirectories(t *testing.T, p part) map[string]string {
+// documentedMounts returns the page's directories, each with "read" or "write".
+func documentedMounts(t *testing.T, p part) map[string]string {
 	t.Helper()
-	told := map[string]string{}
+	documented := map[string]string{}
 	row := regexp.MustCompile("(?m)^\\| `(/[^`]+)` \\| (?:read, )?(read|write)[^|]* \\| [^|]+ \\|$")
 	for _, m := range row.FindAllStringSubmatch(page(t, p), -1) {
-		told[m[1]] = m[2]
+		documented[m[1]] = m[2]
 	}
-	return told
+	return documented
 }

@@ -23,12 +23,11 @@ import (
 
 const chart = "helm/weft"
 
-// TestChartCopies: the chart's files are those of this folder, byte for byte, and there are no others.
-// That none is missing is seen by rendering it, in test/install.
+// The chart's files are exact copies of deploy/. test/install detects missing ones.
 func TestChartCopies(t *testing.T) {
 	seen := 0
-	for _, folder := range []string{"files", "crds"} {
-		root := filepath.Join(chart, folder)
+	for _, dir := range []string{"files", "crds"} {
+		root := filepath.Join(chart, dir)
 		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() {
 				return err
@@ -53,22 +52,21 @@ func TestChartCopies(t *testing.T) {
 	}
 }
 
-// schema is the part of values.schema.json that tests look at.
+// schema is a subset of JSON Schema.
 type schema struct {
 	Type                 any
 	Properties           map[string]schema
 	AdditionalProperties any
 }
 
-// leaves are the values below a part of the schema, with their paths; an object without properties
-// of its own is one value.
+// leaves returns the dotted paths of a schema's values. An object without properties is one value.
 func leaves(t *testing.T, prefix string, s schema) []string {
 	t.Helper()
 	if len(s.Properties) == 0 {
 		return []string{prefix}
 	}
 	if s.AdditionalProperties != false {
-		t.Errorf("%q takes values that nobody reads", prefix)
+		t.Errorf("%q accepts unknown values", prefix)
 	}
 	var all []string
 	for name, p := range s.Properties {
@@ -87,11 +85,11 @@ func valuesSchema(t *testing.T) schema {
 	return s
 }
 
-// TestChartValues: the schema, the defaults and the chart's page have the same values.
+// The schema, values.yaml and the README list the same values.
 func TestChartValues(t *testing.T) {
 	s := valuesSchema(t)
 	agent := s.Properties["agent"]
-	agent.Properties["config"] = schema{} // told in docs/reference/configuration.md
+	agent.Properties["config"] = schema{} // documented in docs/reference/configuration.md
 	want := slices.DeleteFunc(leaves(t, "", s), func(name string) bool { return name == "global" })
 
 	var defaults map[string]any
@@ -108,21 +106,21 @@ func TestChartValues(t *testing.T) {
 			t.Errorf("values.yaml has no %s", name)
 		}
 	}
-	var told []string
+	var documented []string
 	for _, m := range regexp.MustCompile("(?m)^\\| `([A-Za-z.]+)` \\|").FindAllStringSubmatch(string(read(t, chart+"/README.md")), -1) {
-		told = append(told, m[1])
+		documented = append(documented, m[1])
 	}
-	slices.Sort(told)
-	if d := cmp.Diff(want, told); d != "" {
+	slices.Sort(documented)
+	if d := cmp.Diff(want, documented); d != "" {
 		t.Errorf("values (-schema +README.md):\n%s", d)
 	}
 }
 
-// TestChartAgentConfig: each key of the agent is taken under agent.config, or set by the chart itself.
+// Every agent key is either accepted in agent.config or set by the chart.
 func TestChartAgentConfig(t *testing.T) {
 	own := []string{
-		"nodeName", "kubeconfig", // of the pod
-		"stateDir", "socketDir", "networkDriver.nriSocket", "vmi.podCacheDir", "vmi.procDir", // mounted there
+		"nodeName", "kubeconfig", // provided by the pod
+		"stateDir", "socketDir", "networkDriver.nriSocket", "vmi.podCacheDir", "vmi.procDir", // fixed mounts
 		"cni.confDir", "cni.binDir", "cni.kubeletDir", "networkDriver.kubeletDir", "networkDriver.sysfs", // directories
 		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir",
 	}
@@ -148,7 +146,7 @@ func TestChartAgentConfig(t *testing.T) {
 	}
 }
 
-// addedCapabilities are those that a component gives the agent besides.
+// addedCapabilities returns the capabilities that a component adds.
 func addedCapabilities(t *testing.T, name string) []string {
 	t.Helper()
 	var all []string
@@ -161,9 +159,9 @@ func addedCapabilities(t *testing.T, name string) []string {
 	return all
 }
 
-// TestInstallPrivileges: docs/install.md has every capability that any container is given.
+// The security page lists every capability.
 func TestInstallPrivileges(t *testing.T) {
-	page := string(read(t, "../docs/install.md"))
+	page := string(read(t, "../docs/operations/security.md"))
 	given := map[string]bool{}
 	for _, name := range []string{"network-driver/kustomization.yaml", "vmi/kustomization.yaml", "upkeep/kustomization.yaml"} {
 		for _, c := range addedCapabilities(t, name) {
@@ -177,7 +175,7 @@ func TestInstallPrivileges(t *testing.T) {
 	}
 	for _, c := range slices.Sorted(maps.Keys(given)) {
 		if !strings.Contains(page, "`"+c+"`") {
-			t.Errorf("docs/install.md says nothing of %s", c)
+			t.Errorf("docs/operations/security.md does not mention %s", c)
 		}
 	}
 }

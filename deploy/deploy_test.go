@@ -24,7 +24,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifests is everything that is installed.
+// manifests holds the objects of the default installation.
 type manifests struct {
 	accounts []*corev1.ServiceAccount
 	configs  []*corev1.ConfigMap
@@ -36,8 +36,7 @@ type manifests struct {
 	bound    []*admissionv1.ValidatingAdmissionPolicyBinding
 }
 
-// load decodes every file that the kustomization lists; a field that the API does not have,
-// or a kind that is not expected here, ends the test.
+// load decodes the kustomization's resources. Unknown fields and kinds fail the test.
 func load(t *testing.T) *manifests {
 	t.Helper()
 	m := &manifests{}
@@ -73,7 +72,7 @@ func (m *manifests) add(t *testing.T, file string, doc []byte) {
 	case "apiextensions.k8s.io/v1 CustomResourceDefinition":
 		m.crds = append(m.crds, *strict[map[string]any](t, file, doc))
 	default:
-		t.Errorf("%s holds a %s %s, which no test looks at", file, head.APIVersion, head.Kind)
+		t.Errorf("%s holds a %s %s, an unexpected kind", file, head.APIVersion, head.Kind)
 	}
 }
 
@@ -86,7 +85,7 @@ func strict[T any](t *testing.T, file string, doc []byte) *T {
 	return v
 }
 
-// documents splits a file; one that holds comments alone is none.
+// documents splits a YAML file into documents.
 func documents(t *testing.T, name string) [][]byte {
 	t.Helper()
 	var docs [][]byte
@@ -111,7 +110,7 @@ func read(t *testing.T, name string) []byte {
 	return b
 }
 
-// kustomization is the part of the file that is used; every other key fails.
+// kustomization holds the only keys that kustomization.yaml may use.
 type kustomization struct {
 	metav1.TypeMeta `json:",inline"`
 	Resources       []string `json:"resources"`
@@ -127,8 +126,7 @@ func kustomized(t *testing.T) *kustomization {
 	return strict[kustomization](t, "kustomization.yaml", read(t, "kustomization.yaml"))
 }
 
-// TestKustomization: it lists every manifest but those of the network driver's definitions (see
-// TestDriverDefinitions), and changes nothing as it is shipped.
+// The kustomization lists every manifest except the driver's CRDs, and keeps the image unchanged.
 func TestKustomization(t *testing.T) {
 	k := kustomized(t)
 	files, err := filepath.Glob("*.yaml")
@@ -148,7 +146,7 @@ func TestKustomization(t *testing.T) {
 	image := k.Images[0].Name + ":" + k.Images[0].NewTag
 	for _, c := range containers(load(t).agents[0]) {
 		if c.Image != image {
-			t.Errorf("container %s has the image %s, the kustomization makes %s of it", c.Name, c.Image, image)
+			t.Errorf("container %s has the image %s, want %s", c.Name, c.Image, image)
 		}
 	}
 	if !bytes.Contains(read(t, "../build/image/main.go"), []byte(`"`+image+`"`)) {
@@ -156,7 +154,6 @@ func TestKustomization(t *testing.T) {
 	}
 }
 
-// TestLicence: manifests carry the licence as sources do.
 func TestLicence(t *testing.T) {
 	files, err := filepath.Glob("*.yaml")
 	if err != nil || len(files) == 0 {
@@ -169,7 +166,7 @@ func TestLicence(t *testing.T) {
 	}
 }
 
-// TestObjects: names and namespaces fit each other, and every kind is there once.
+// There is one object of each kind, and their references match.
 func TestObjects(t *testing.T) {
 	m := load(t)
 	if len(m.accounts) != 1 || len(m.configs) != 1 || len(m.roles) != 1 || len(m.bindings) != 1 || len(m.agents) != 1 || len(m.crds) != 1 ||
@@ -197,9 +194,8 @@ func TestObjects(t *testing.T) {
 	}
 }
 
-// TestNetworkDefinition: the names that everybody uses, and no object refused or trimmed that
-// other projects' definitions take.
-func TestNetworkDefinition(t *testing.T) {
+// The CRD has the standard names and accepts every object that other projects' CRDs accept.
+func TestNADCRD(t *testing.T) {
 	crd := load(t).crds[0]
 	spec := crd["spec"].(map[string]any)
 	if _, set := spec["preserveUnknownFields"]; set {
@@ -232,7 +228,7 @@ func TestNetworkDefinition(t *testing.T) {
 	}
 }
 
-// fields collects the types of a schema; anything that narrows what is accepted is an error.
+// fields collects a schema's field types, and fails on any validation rule.
 func fields(t *testing.T, path string, schema map[string]any, into map[string]string) {
 	t.Helper()
 	for key, v := range schema {

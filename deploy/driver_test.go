@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// definition is the part of a CustomResourceDefinition that is looked at.
-type definition struct {
+// crd is a subset of CustomResourceDefinition.
+type crd struct {
 	Metadata struct{ Name string }
 	Spec     struct {
 		Group, Scope string
@@ -35,10 +35,9 @@ type definition struct {
 	}
 }
 
-// TestDriverDefinitions: the names that clusters have already; a status of its own; nothing is
-// immutable. They are no part of the kustomization: a cluster that has them keeps its own, which
-// "kubectl create" leaves alone and "kubectl apply" would replace.
-func TestDriverDefinitions(t *testing.T) {
+// The driver's CRDs use Cilium's names, and have a status subresource and no immutable fields. The
+// kustomization omits them, because applying it would replace Cilium's.
+func TestDriverCRDs(t *testing.T) {
 	for _, want := range []struct {
 		kind, plural, short string
 		columns             []string
@@ -58,7 +57,7 @@ func TestDriverDefinitions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var d definition
+		var d crd
 		if err := json.Unmarshal(text, &d); err != nil {
 			t.Fatal(err)
 		}

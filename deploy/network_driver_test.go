@@ -22,7 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/config"
 )
 
-// component is network-driver/kustomization.yaml; every other key fails.
+// component holds the only keys that a component's kustomization.yaml may use.
 type component struct {
 	metav1.TypeMeta `json:",inline"`
 	Resources       []string `json:"resources"`
@@ -33,7 +33,6 @@ type component struct {
 	} `json:"patches"`
 }
 
-// driverRole and driverPatch are what the component brings.
 func driverRole(t *testing.T) (*rbacv1.ClusterRole, *rbacv1.ClusterRoleBinding) {
 	t.Helper()
 	docs := documents(t, "network-driver/rbac.yaml")
@@ -48,7 +47,7 @@ func driverPatch(t *testing.T) *appsv1.DaemonSet {
 	return strict[appsv1.DaemonSet](t, "network-driver/daemonset.yaml", read(t, "network-driver/daemonset.yaml"))
 }
 
-// TestDriverComponent: it lists its files, and is about the agent of deploy/.
+// The component lists its files and targets the agent.
 func TestDriverComponent(t *testing.T) {
 	c := strict[component](t, "network-driver", read(t, "network-driver/kustomization.yaml"))
 	if c.Kind != "Component" || !slices.Equal(c.Resources, []string{"rbac.yaml"}) || len(c.Patches) != 3 || c.Patches[0].Path != "daemonset.yaml" {
@@ -65,7 +64,7 @@ func TestDriverComponent(t *testing.T) {
 	}
 	m, patch := load(t), driverPatch(t)
 	if patch.Name != m.agents[0].Name || patch.Namespace != m.agents[0].Namespace {
-		t.Errorf("the patch is about %s/%s", patch.Namespace, patch.Name)
+		t.Errorf("the patch targets %s/%s", patch.Namespace, patch.Name)
 	}
 	role, binding := driverRole(t)
 	if binding.RoleRef.Name != role.Name || binding.RoleRef.Kind != "ClusterRole" {
@@ -76,9 +75,8 @@ func TestDriverComponent(t *testing.T) {
 	}
 }
 
-// TestDriverRights: what the page says, and nothing by which a token could get more than a driver
-// has; entries of other drivers in a claim's status stay closed.
-func TestDriverRights(t *testing.T) {
+// The role matches the security page and cannot write other drivers' status entries.
+func TestDriverRBAC(t *testing.T) {
 	role, _ := driverRole(t)
 	got := map[string][]string{}
 	for _, rule := range role.Rules {
@@ -109,12 +107,11 @@ func TestDriverRights(t *testing.T) {
 	}
 }
 
-// TestDriverDirectories: what the configuration names is mounted under its own name, and the page
-// tells of it.
+// Each configured directory is mounted at its host path and documented.
 func TestDriverDirectories(t *testing.T) {
 	pod := driverPatch(t).Spec.Template.Spec
 	if len(pod.Containers) != 1 || pod.Containers[0].Name != "agent" {
-		t.Fatalf("the patch is about %d containers", len(pod.Containers))
+		t.Fatalf("the patch targets %d containers", len(pod.Containers))
 	}
 	hosts := map[string]string{}
 	for _, v := range slices.Concat(load(t).agents[0].Spec.Template.Spec.Volumes, pod.Volumes) {
@@ -127,7 +124,7 @@ func TestDriverDirectories(t *testing.T) {
 	}
 	mounted := map[string]string{}
 	for _, m := range pod.Containers[0].VolumeMounts {
-		// Some runtimes name the folder of namespaces without /var.
+		// Some runtimes use /run/netns instead of /var/run/netns.
 		if m.MountPath != hosts[m.Name] && "/var"+m.MountPath != hosts[m.Name] {
 			t.Errorf("%q is mounted at %s", hosts[m.Name], m.MountPath)
 		}
@@ -136,7 +133,7 @@ func TestDriverDirectories(t *testing.T) {
 			t.Errorf("%s: propagation %v", m.MountPath, m.MountPropagation)
 		}
 	}
-	if d := cmp.Diff(mounted, toldDirectories(t, withDriver)); d != "" {
+	if d := cmp.Diff(mounted, documentedMounts(t, withDriver)); d != "" {
 		t.Errorf("directories (-mounted +the security page):\n%s", d)
 	}
 	c := config.Defaults()
@@ -145,12 +142,12 @@ func TestDriverDirectories(t *testing.T) {
 		path.Join(c.NetworkDriver.KubeletDir, "plugins"), path.Join(c.NetworkDriver.KubeletDir, "plugins_registry"),
 	} {
 		if mounted[dir] != "write" {
-			t.Errorf("%s is not there to write, but %q", dir, slices.Sorted(maps.Keys(mounted)))
+			t.Errorf("%s is not mounted for writing; mounts: %q", dir, slices.Sorted(maps.Keys(mounted)))
 		}
 	}
 }
 
-// TestDriverPrivileges: two capabilities more, the flag, and memory as the agent's.
+// The component adds two capabilities, the flag and more memory.
 func TestDriverPrivileges(t *testing.T) {
 	c := driverPatch(t).Spec.Template.Spec.Containers[0]
 	before := container(t, load(t).agents[0], "agent")

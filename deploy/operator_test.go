@@ -25,7 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/operator/webhook"
 )
 
-// operatorParts is all that operator/ brings.
+// operatorParts holds the objects in operator/.
 type operatorParts struct {
 	account    *corev1.ServiceAccount
 	role       *rbacv1.ClusterRole
@@ -69,14 +69,14 @@ func loadOperator(t *testing.T) operatorParts {
 			case "PodDisruptionBudget":
 				p.budget = strict[policyv1.PodDisruptionBudget](t, name, doc)
 			default:
-				t.Errorf("%s holds a %s, which no test looks at", name, head.Kind)
+				t.Errorf("%s holds a %s, an unexpected kind", name, head.Kind)
 			}
 		}
 	}
 	return p
 }
 
-// TestOperatorFiles: the kustomization lists every file, with the image that is built.
+// The kustomization lists every file and uses the default image.
 func TestOperatorFiles(t *testing.T) {
 	k := strict[kustomization](t, "operator", read(t, "operator/kustomization.yaml"))
 	files, err := filepath.Glob("operator/*.yaml")
@@ -109,7 +109,7 @@ func TestOperatorFiles(t *testing.T) {
 	}
 }
 
-// TestOperatorObjects: names and labels fit each other and the operator's defaults.
+// Names and labels match each other and the operator's defaults.
 func TestOperatorObjects(t *testing.T) {
 	p, d := loadOperator(t), operator.Defaults()
 	labels := p.deployment.Spec.Template.Labels
@@ -142,9 +142,9 @@ func TestOperatorObjects(t *testing.T) {
 	}
 }
 
-// TestOperatorRights: no wildcard, no right beside those of the page; Secrets, leases and the
-// webhook's configuration by name alone.
-func TestOperatorRights(t *testing.T) {
+// The roles match the security page and have no wildcards. Secrets, leases and the webhook are
+// restricted by name.
+func TestOperatorRBAC(t *testing.T) {
 	p, d := loadOperator(t), operator.Defaults()
 	named := map[string][]string{
 		"/secrets": {d.Webhook.Secret}, "coordination.k8s.io/leases": {"weft-operator"},
@@ -168,13 +168,13 @@ func TestOperatorRights(t *testing.T) {
 			}
 		}
 	}
-	told := toldRights(t, operatorPart)
-	if diff := cmp.Diff(got, told); diff != "" {
+	documented := toldRights(t, operatorPart)
+	if diff := cmp.Diff(got, documented); diff != "" {
 		t.Errorf("rights (-granted +the security page):\n%s", diff)
 	}
 }
 
-// TestOperatorPrivileges: none.
+// The operator runs without privileges.
 func TestOperatorPrivileges(t *testing.T) {
 	pod := loadOperator(t).deployment.Spec.Template.Spec
 	c := pod.Containers[0]
@@ -187,7 +187,7 @@ func TestOperatorPrivileges(t *testing.T) {
 	}
 }
 
-// checkWebhook: nobody is ever kept from writing by an operator that is away.
+// checkWebhook checks, among other things, that an unavailable operator blocks no writes.
 func checkWebhook(t *testing.T, w admissionv1.ValidatingWebhook, p operatorParts) {
 	t.Helper()
 	s := w.ClientConfig.Service
@@ -222,7 +222,7 @@ func TestOperatorWebhooks(t *testing.T) {
 	}
 }
 
-// TestOperatorPods: the component adds a flag and a webhook for the annotations that a plan reads.
+// The component adds the flag and a webhook for the network annotations.
 func TestOperatorPods(t *testing.T) {
 	type patch struct {
 		Op, Path string
