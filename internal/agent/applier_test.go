@@ -131,7 +131,7 @@ func TestHotPlugWhileTheAgentEnds(t *testing.T) {
 	r.server.Apply(r.pod("p", "neta") + "\n---\n" + r.pod("other", "neta"))
 	r.startReady()
 	r.add("p", "neta")
-	r.server.Inject(kubetest.Error{Verb: "patch", Name: "other", Hang: true})
+	r.server.Inject(kubetest.Fault{Verb: "patch", Name: "other", Hang: true})
 	r.server.Apply(r.pod("p", ""))
 	there := func(path string) func() bool {
 		return func() bool { _, err := os.Stat(path); return err == nil }

@@ -29,7 +29,7 @@ func TestAPIServerUnavailable(t *testing.T) {
 	r.server.Apply(r.pod("web", "neta"))
 	r.server.Apply(r.pod("plain", ""))
 	p := r.startReady()
-	r.server.Inject(kubetest.Error{Drop: true})
+	r.server.Inject(kubetest.Fault{Drop: true})
 	r.add("plain", "")
 	r.await("one write is pending", func() bool { n := r.node(); return n.Ready && n.Counts.PendingStatus == 1 })
 	r.calls()
@@ -57,7 +57,7 @@ func TestServerComesLater(t *testing.T) {
 	r.server.Apply(r.pod("web", "neta"))
 	r.startReady()
 	r.stop()
-	r.server.Inject(kubetest.Error{Status: 503})
+	r.server.Inject(kubetest.Fault{Status: 503})
 	r.start()
 	r.await("the planner listens", func() bool {
 		n := r.node()
