@@ -89,7 +89,7 @@ func traced(t *testing.T, n *node, c ptrace.Command) ptrace.Outcome {
 	n.must(err)
 	defer null.Close()
 	c.Path, c.Args, c.Dir = os.Args[0], []string{"publisher"}, n.dir
-	c.Env = []string{publisherEnv + "=" + n.dir, "GOMAXPROCS=1"}
+	c.Env = []string{publisherEnv + "=" + n.dir, "GOMAXPROCS=1", "GORACE=atexit_sleep_ms=0"}
 	c.Files = []*os.File{null, null, null}
 	out, err := ptrace.Run(t.Context(), c)
 	n.must(err)

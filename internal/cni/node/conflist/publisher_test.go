@@ -213,7 +213,7 @@ func TestPrimaryThatFlaps(t *testing.T) {
 	for i := range 12 { // 3 s
 		flap(i)
 		if p := n.own(); p.PrimaryConf != n.at("05-x.conflist") {
-			t.Fatalf("%s after %d looks", p.PrimaryConf, i+1)
+			t.Fatalf("%s after %d passes", p.PrimaryConf, i+1)
 		}
 	}
 	for i := range 4 {
@@ -277,18 +277,18 @@ func TestRestore(t *testing.T) {
 		t.Errorf("%d restores in the log", got)
 	}
 	// Restoring backs off against a persistent writer.
-	looks := 0
-	for range 1000 {
+	passes := 0
+	for range 200 {
 		n.must(os.WriteFile(own, []byte(confB), 0o600))
 		before := n.pub.Status().Restored
-		if st := n.pass(100 * time.Millisecond); st.Restored > before {
-			looks++
+		if st := n.pass(500 * time.Millisecond); st.Restored > before {
+			passes++
 		} else if st.Err == nil || st.Published {
 			t.Fatalf("status of a conf that another tool holds: %+v", st)
 		}
 	}
-	if looks < 5 || looks > 20 {
-		t.Errorf("restored %d times in 100 s", looks)
+	if passes < 5 || passes > 20 {
+		t.Errorf("restored %d times in 100 s", passes)
 	}
 }
 

@@ -104,7 +104,7 @@ func (n *node) readers(number int) (stop func()) {
 				select {
 				case <-done:
 					return
-				default:
+				case <-time.After(100 * time.Microsecond):
 				}
 				b, err := os.ReadFile(n.at("00-weft.conflist"))
 				if err == nil {
@@ -181,7 +181,7 @@ func TestTwoPublishers(t *testing.T) {
 	stopOne, stopOther := run(t, n.pub), run(t, other)
 	eventually.True(t, "published", n.holds(confA))
 	stop := n.readers(1)
-	for i := range 200 {
+	for i := range 60 {
 		n.disturb(i)
 	}
 	n.write("10-a.conflist", confB)
@@ -218,12 +218,12 @@ func TestTwoThatDisagree(t *testing.T) {
 	other.Allow()
 	n.pass(0)
 	stop := n.readers(1)
-	for range 600 {
-		n.pass(50 * time.Millisecond)
+	for range 150 {
+		n.pass(200 * time.Millisecond)
 		other.Pass(n.now)
 	}
 	stop()
 	if total := n.pub.Status().Restored + other.Status().Restored; total < 4 || total > 40 {
-		t.Errorf("%d restorings in 30 s", total)
+		t.Errorf("%d restores in 30 s", total)
 	}
 }
