@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
