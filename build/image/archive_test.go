@@ -130,7 +130,7 @@ func TestCheck(t *testing.T) {
 	if err := json.Unmarshal(text, &manifest); err != nil {
 		t.Fatal(err)
 	}
-	if err := checkLayer(files, manifest.Layers[0], "amd64", io.Discard); err == nil || !strings.Contains(err.Error(), "made for arm64") {
+	if err := checkLayer(files, manifest.Layers[0], "amd64", io.Discard); err == nil || !strings.Contains(err.Error(), "built for arm64") {
 		t.Errorf("an arm64 program in an image for amd64: %v", err)
 	}
 }

@@ -69,7 +69,7 @@ func TestSameObjects(t *testing.T) {
 }
 
 func TestComponentsInAnyOrder(t *testing.T) {
-	components := []string{"component:network-driver", "component:vmi", "component:vmi/publish", "component:upkeep", "component:operator/pods"}
+	components := []string{"component:network-driver", "component:vmi", "component:upkeep", "component:vmi/publish", "component:operator/pods"}
 	made := func(order []string) objects {
 		all := kustomized(t, append([]string{"", "operator"}, order...)...)
 		capabilities := at(t, all["DaemonSet kube-system/weft-agent"], "spec", "template", "spec", "containers", "agent", "securityContext", "capabilities").(object)
@@ -81,7 +81,9 @@ func TestComponentsInAnyOrder(t *testing.T) {
 		return all
 	}
 	want := made(components)
-	for _, order := range permutations(components) {
+	// Only the first three patch the same object. The others move from the back to the front.
+	for _, order := range permutations(components[:3]) {
+		order = slices.Concat(components[3:], order)
 		if d := diff(want, made(order)); d != "" {
 			t.Errorf("%q (-the first order +this):\n%s", order, d)
 		}

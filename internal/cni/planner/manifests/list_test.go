@@ -55,3 +55,11 @@ func TestUTF16AndGenerateName(t *testing.T) {
 		}
 	}
 }
+
+func TestCRLineEndingsDoNotHideDocuments(t *testing.T) {
+	s := &Set{}
+	s.Add("f", []byte("kind: Service\r---\rkind: Pod\r"))
+	if len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0].Text, "line endings") {
+		t.Errorf("warnings %v, want one about line endings", s.Warnings)
+	}
+}

@@ -94,9 +94,15 @@ func (p *parser) document(doc []byte) {
 
 // decodeYAML returns the root of a document, or nil if the document is empty.
 func decodeYAML(doc []byte) (*yaml.Node, error) {
-	var n yaml.Node
-	if err := yaml.Unmarshal(doc, &n); err != nil || len(n.Content) != 1 {
+	var n, next yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(doc))
+	switch err := decoder.Decode(&n); {
+	case errors.Is(err, io.EOF):
+		return nil, nil
+	case err != nil || len(n.Content) != 1:
 		return nil, err
+	case decoder.Decode(&next) == nil:
+		return nil, errors.New("a --- separator does not follow a line feed; convert the file's line endings to LF or CRLF")
 	}
 	if lines := yamlLines(doc); lines.other {
 		lines.renumber(&n)
