@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -57,4 +58,19 @@ func runTypeSlashName(cmd *cobra.Command, args []string) error {
 		}
 	}
 	return group(cmd, []string{kind})
+}
+
+// qualify splits [NAMESPACE/]NAME. A bare name is in the namespace given by flag, or else in fallback.
+func qualify(arg, flag, fallback string) (namespace, name string, err error) {
+	namespace, name, qualified := strings.Cut(arg, "/")
+	if !qualified {
+		namespace, name = cmp.Or(flag, fallback), arg
+	}
+	switch {
+	case namespace == "" || name == "" || strings.Contains(name, "/"):
+		return "", "", cli.Usagef("invalid name %q: expected NAME or NAMESPACE/NAME", arg)
+	case flag != "" && flag != namespace:
+		return "", "", cli.Usagef("%s is not in the namespace %s given with -n", arg, flag)
+	}
+	return namespace, name, nil
 }

@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -11,119 +12,150 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/doctor"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// explainOptions are the flags of explain.
+// explainOptions holds the flags of explain.
 type explainOptions struct {
 	sources
 	files                []string
 	conf, binDir, output string
+	namespace            string
 }
 
 func newExplain(getenv func(string) string) *cobra.Command {
 	o := &explainOptions{sources: sources{getenv: getenv}}
 	cmd := &cobra.Command{
-		Use:   "explain [-f FILE…] [pod NAMESPACE/NAME | node NAME | vmi NAMESPACE/NAME]",
-		Short: "Show every decision of a pod's plan, and the first thing that would fail",
-		Long: `Explain plans pods as a node would, without running anything. It shows every attachment with
-the reason for its network, interface name, configuration, capabilities, device and default
-route, and where that reason is written.
+		Use:   "explain [-f FILE...] [pod|node|vmi NAME]",
+		Short: "Show why a pod is stuck and how its networks are chosen",
+		Long: `Explain pod shows a stuck pod's last failure and a remedy. For other pods, and with -o wide, it
+shows the plan: each interface, with the reason for its network, name, configuration, device and routes.
+On the pod's node it queries the agent; elsewhere, or with --kubeconfig or --conf, the API server.
 
-With -f the pods are those of files or directories (*.yaml, *.yml, *.json), those that a Deployment
-or the like would make among them, called deployment.NAME. What only a node has
-is taken from this machine where it is there, and otherwise said to be not seen. The files of
-confDir and the cluster network's can be given with -f.
+With -f it plans the pods in manifests, without a cluster. A Deployment's pod is named deployment.NAME.
 
-Without -f the pod is the cluster's. On the pod's node its agent plans it, with all that the node
-has; elsewhere, and with --kubeconfig or --conf, the pod and the networks that it names are read
-from the API server, and what only the node has is said to be not seen.
+Explain node shows what prevents a node from attaching pods.
+Explain vmi shows the source of each value in a VM's status.interfaces.
 
-explain node says what keeps a node from attaching pods, as far as its agent (on that node) and
-the API server show; weft doctor looks at the node's files.
-
-explain vmi shows where each value of a virtual machine's status.interfaces comes from and by which
-rule, as the agent of its node knows it, and in what the status that is written is not so.
-
-Exit codes: 0 nothing that can be seen fails, 1 a fault was found, 2 wrong usage.`,
-		Example: `  weft explain -f examples/demo
-  weft explain -f examples/demo pod default/by-json
-  weft explain -f examples/demo --conf /etc/cni/net.d/00-multus.conf -o json
-  weft explain -f examples/demo --bin-dir /opt/cni/bin    # are the plugins there?
-  weft explain pod default/web                            # of the cluster
+Exit codes: 0 no failure, 1 a failure was found, 2 invalid usage.`,
+		Example: `  weft explain pod web -n shop
+  weft explain pod/web -o wide
   weft explain node worker-1
-  weft explain vmi default/web                            # on its node`,
-		Args: cobra.ArbitraryArgs,
-		RunE: o.run,
+  weft explain vmi default/web
+  weft explain -f examples/demo pod default/by-json
+  weft explain -f examples/demo --conf /etc/cni/net.d/00-multus.conf --bin-dir /opt/cni/bin`,
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: o.complete,
+		RunE:              o.run,
 	}
 	o.flags(cmd)
+	o.namespaceFlag(cmd, &o.namespace)
 	inspectFlags(cmd, &o.files, &o.conf, &o.output)
-	cmd.Flags().StringVar(&o.binDir, "bin-dir", "", "look for the plugins in these directories, separated by colons")
+	cmd.Flags().StringVar(&o.binDir, "bin-dir", "", "check that the plugins exist in these directories, separated by colons")
 	return cmd
 }
 
+func explainKind(word string) string {
+	return map[string]string{
+		"pod": "pod", "pods": "pod", "po": "pod", "node": "node", "nodes": "node", "no": "node",
+		"vmi": "vmi", "vmis": "vmi", "virtualmachineinstance": "vmi", "virtualmachineinstance.kubevirt.io": "vmi",
+	}[word]
+}
+
+func (o *explainOptions) complete(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	var names []string
+	switch namespace := cmp.Or(o.namespace, o.config().Namespace()); {
+	case len(args) == 0:
+		names = []string{"pod", "node", "vmi"}
+	case len(args) > 1:
+	case explainKind(args[0]) == "pod":
+		names = o.objectNames(cmd, rest.Pods(), namespace)
+	case explainKind(args[0]) == "vmi":
+		names = o.objectNames(cmd, rest.VMIs(), namespace)
+	case explainKind(args[0]) == "node":
+		names = o.objectNames(cmd, rest.Nodes(), "")
+	}
+	return completions(names, prefix)
+}
+
 func (o *explainOptions) run(cmd *cobra.Command, args []string) error {
-	if err := outputs(o.output); err != nil {
-		return err
+	if len(args) == 0 {
+		return o.explainFiles(cmd, "")
 	}
-	if len(o.files) == 0 && len(args) == 2 {
-		switch args[0] {
-		case "node":
-			return o.node(cmd, args[1])
-		case "vmi":
-			return o.vmi(cmd, args[1])
-		}
+	word, target, _ := strings.Cut(strings.Join(args, "/"), "/")
+	kind := explainKind(word)
+	if kind == "" || target == "" || len(args) > 2 {
+		return cli.Usagef("invalid arguments %q: expected pod NAME, node NAME or vmi NAME", args)
 	}
-	pod, err := podArgument(args)
+	if len(o.files) == 0 {
+		return o.live(cmd, kind, target)
+	}
+	if kind != "pod" {
+		return cli.Usagef("explain %s needs a cluster; remove -f", kind)
+	}
+	namespace, name, err := qualify(target, o.namespace, "default")
 	if err != nil {
 		return err
 	}
-	if len(o.files) == 0 && pod != "" {
-		namespace, name, _ := strings.Cut(pod, "/")
-		return o.pod(cmd, namespace, name)
-	}
-	return o.explainFiles(cmd, pod)
+	return o.explainFiles(cmd, namespace+"/"+name)
 }
 
-// pod explains a pod of the cluster: by the agent of its node, else from the API server.
+// live explains an object of the cluster.
+func (o *explainOptions) live(cmd *cobra.Command, kind, target string) error {
+	if _, err := output.NewPrinter(o.output); err != nil {
+		return err
+	}
+	if o.output == "name" {
+		return cli.Usagef("explain does not support -o name")
+	}
+	if kind == "node" {
+		return o.node(cmd, target)
+	}
+	namespace, name, err := qualify(target, o.namespace, o.config().Namespace())
+	if err != nil {
+		return err
+	}
+	if kind == "vmi" {
+		return o.vmi(cmd, namespace+"/"+name)
+	}
+	return o.pod(cmd, namespace, name)
+}
+
 func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 	ctx, cancel, err := o.context(cmd)
 	if err != nil {
 		return err
 	}
 	defer cancel()
+	show := func(e *diagnose.Explanation, err error) error {
+		if err != nil {
+			return err
+		}
+		table := e.WriteTable
+		if o.output == "wide" {
+			table = e.WriteWide
+		}
+		return write(cmd.OutOrStdout(), o.output, e, table, e.Faulty())
+	}
 	if o.conf == "" {
 		done, err := o.instead(cmd, func(agent *debug.Client) error {
-			e, err := analyze.ExplainByAgent(ctx, agent, namespace, name, o.binDir)
-			if err != nil {
-				return err
-			}
-			return write(cmd.OutOrStdout(), o.output, e, e.WriteTable, e.Faulty())
+			return show(diagnose.FromAgent(ctx, agent, namespace, name, o.binDir))
 		})
-		if done || err != nil {
+		if done {
 			return err
 		}
 	} else if o.socket != "" {
-		return cli.Usagef("the agent plans with its own configuration: leave out --conf or --socket")
+		return cli.Usagef("--conf cannot be combined with --socket: the agent uses its own configuration")
 	}
 	client, err := o.client()
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	w, err := analyze.Live(client, o.conf)
-	if err != nil {
-		return &cli.UsageError{Err: err}
-	}
-	if err := w.Fetch(ctx, namespace, name); err != nil {
-		return err
-	}
-	e, err := w.Explain(ctx, namespace+"/"+name, o.binDir)
-	if err != nil {
-		return err
-	}
-	return write(cmd.OutOrStdout(), o.output, e, e.WriteTable, e.Faulty())
+	return show(diagnose.FromCluster(ctx, client, namespace, name, o.conf, o.binDir))
 }
 
 func (o *explainOptions) node(cmd *cobra.Command, name string) error {
@@ -140,11 +172,8 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "weft: %v\n", err)
 		}
 	}
-	if state == nil && !o.config().Available() {
-		return cli.Usagef("who is asked? Name a kubeconfig with --kubeconfig, or on the node the agent's socket with --socket")
-	}
 	c := doctor.ExplainNode(ctx, name, state, nil)
-	if o.config().Available() {
+	if state == nil || o.config().Available() {
 		client, err := o.client()
 		if err != nil {
 			return err
@@ -152,18 +181,5 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 		defer client.Close()
 		c = doctor.ExplainNode(ctx, name, state, client)
 	}
-	nobody := len(c.Checks) == 0
-	return write(cmd.OutOrStdout(), o.output, c, c.WriteTable, nobody || c.Faulty())
-}
-
-func podArgument(args []string) (string, error) {
-	switch {
-	case len(args) == 0:
-		return "", nil
-	case len(args) == 2 && args[0] == "pod" && strings.Contains(args[1], "/"):
-		return args[1], nil
-	case len(args) == 1 && strings.Contains(args[0], "/"):
-		return "", cli.Usagef("what is %s? Say it before the name: pod %[1]s, or vmi %[1]s", args[0])
-	}
-	return "", cli.Usagef("unknown arguments %q: one pod is named as pod NAMESPACE/NAME, files with -f, and without those a node as node NAME, a virtual machine as vmi NAMESPACE/NAME", args)
+	return write(cmd.OutOrStdout(), o.output, c, c.WriteTable, len(c.Checks) == 0 || c.Faulty())
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/doctor"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -98,7 +99,7 @@ Exit codes: 0 success, 1 request failed or object not found, 2 invalid usage or 
 	for _, r := range resources() {
 		cmd.AddCommand(o.command(r))
 	}
-	cmd.AddCommand(o.node(), o.vmis())
+	cmd.AddCommand(o.nodes(), o.addresses(), o.vmis())
 	return cmd
 }
 
@@ -181,7 +182,9 @@ func (l *listing) print(result output.Result, err error) error {
 	}
 	result.Kind = l.resource.kind
 	notSeen(l.cmd.ErrOrStderr(), result.Notes)
-	missing := slices.DeleteFunc(slices.Clone(l.request.Names), func(name string) bool { return slices.Contains(result.Names, name) })
+	missing := slices.DeleteFunc(slices.Clone(l.request.Names), func(name string) bool {
+		return slices.Contains(result.Names, name) || slices.Contains(result.Matched, name)
+	})
 	if len(missing) == 0 || len(result.Names) > 0 {
 		if err := l.printer.Print(l.cmd.OutOrStdout(), result); err != nil {
 			return err
@@ -214,37 +217,40 @@ func (l *listing) watch(client *rest.Client, timeout time.Duration) error {
 	})
 }
 
-// node has no counterpart of the API server.
-func (o *getOptions) node() *cobra.Command {
-	return &cobra.Command{
-		Use:   "node",
-		Short: "Show the state of this node's agent: readiness with reasons, configuration, counts, versions",
-		Long: `Node shows what the agent of this node says of itself. From elsewhere: weft explain node NAME.
-
-Exit codes: 0 the agent answered, 1 it did not, 2 wrong usage.`,
-		Example: "  weft get node\n  weft get node -o json --socket /run/weft/debug.sock",
-		Args:    noArgs("; another node: weft explain node NAME"),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
-				return err
-			}
-			if o.kubeconfig != "" {
-				return cli.Usagef("get node asks the agent, not an API server; for that: weft explain node NAME")
-			}
-			ctx, cancel, err := o.context(cmd)
-			if err != nil {
-				return err
-			}
-			defer cancel()
-			client := debug.NewClient(cmp.Or(o.socket, defaultSocket))
-			defer client.Close()
-			state, err := get.AgentNode(ctx, client)
-			if err != nil {
-				return err
-			}
-			return o.write(cmd.OutOrStdout(), state, state.WriteTable)
-		},
+// nodes returns the get nodes command. On a node, the singular without a name shows the local agent.
+func (o *getOptions) nodes() *cobra.Command {
+	r := resource{
+		names: []string{"nodes", "node", "no"}, kind: "node", clusterScoped: true, cluster: get.ListNodes,
+		short:   "List nodes with the health of their agents and their missing plugins",
+		example: "  weft get nodes -o wide\n  weft get node    # on a node: details of its agent",
 	}
+	cmd := o.command(r)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.socket != "" || cmd.CalledAs() == "node" && len(args) == 0 {
+			r.agent = get.AgentNode
+			if o.socket == "" && !o.config().Explicit() && doctor.IsNode("/") {
+				o.socket = defaultSocket // a stopped agent must be an error, not a list of nodes
+			}
+		}
+		return o.list(cmd, r, args)
+	}
+	return cmd
+}
+
+// addresses returns the get addresses command. A lookup searches all namespaces unless -n is set.
+func (o *getOptions) addresses() *cobra.Command {
+	r := resource{
+		names: []string{"addresses", "address", "addr", "ips", "ip"}, kind: "address", cluster: get.ListAddresses,
+		short:   "List the addresses of pods, claims and VMs; exits with 1 if one is a duplicate",
+		example: "  weft get addresses -A\n  weft get addresses 192.0.2.7\n  weft get addresses 02:00:00:00:00:07",
+	}
+	cmd := o.command(r)
+	cmd.Use = "addresses [IP|CIDR|MAC...]"
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		o.all = o.all || len(args) > 0 && o.namespace == ""
+		return o.list(cmd, r, args)
+	}
+	return cmd
 }
 
 func (o *getOptions) check() error {

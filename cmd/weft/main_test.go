@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -24,6 +25,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/doctor"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -34,7 +36,8 @@ var update = flag.Bool("update", false, "write what the commands print into the 
 
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){
-		"weft": func() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)) },
+		"weft":                  main,
+		"kubectl_complete-weft": main,
 	})
 }
 
@@ -52,6 +55,12 @@ func TestScripts(t *testing.T) {
 		Dir:                 "testdata/script",
 		UpdateScripts:       *update,
 		RequireExplicitExec: true,
+		Condition: func(name string) (bool, error) {
+			if name != "node" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return doctor.IsNode("/"), nil
+		},
 		Setup: func(env *testscript.Env) error {
 			return os.CopyFS(filepath.Join(env.WorkDir, "examples"), os.DirFS(examples))
 		},
@@ -79,6 +88,12 @@ func TestScripts(t *testing.T) {
 					case "-allow":
 						server.Inject(kubetest.Fault{Resource: "selfsubjectaccessreviews", Body: `{"status": {"allowed": true}}`})
 						server.Inject(kubetest.Fault{Resource: "subjectaccessreviews", Body: `{"status": {"allowed": false}}`})
+					case "-no-nads":
+						server.Inject(kubetest.Fault{Resource: "network-attachment-definitions", Status: 403})
+					case "-no-crds":
+						for _, resource := range []string{"ciliumnodes", "virtualmachineinstances", "resourceclaims"} {
+							server.Withhold(resource, true)
+						}
 					case "-hang":
 						server.Inject(kubetest.Fault{Hang: true})
 					default:

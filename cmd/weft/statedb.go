@@ -31,7 +31,7 @@ Exit codes: 0 printed, 1 the agent did not answer or its network driver is off, 
     }'`,
 		Args: noArgs("; it prints all tables"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if s.kubeconfig != "" {
+			if s.config().Explicit() {
 				return cli.Usagef("the tables are the agent's, an API server does not have them: run it on the node")
 			}
 			ctx, cancel, err := s.context(cmd)

@@ -59,6 +59,7 @@ func Doctor(ctx context.Context, o Options) *Checkup {
 	d.findAliases()
 	d.checkAgent(agentErr)
 	d.checkOrder()
+	d.checkCilium()
 	d.checkConf()
 	d.checkPrimary()
 	if d.state != nil && !analyze.AnyDir(d.BinDir) { // an agent is on no node without

@@ -197,7 +197,7 @@ func TestDoctorLooksAtFiles(t *testing.T) {
 					h.t.Fatal(err)
 				}
 			},
-			wants: []string{"fault conf order: 00-a.conf comes first and is broken: is no regular file"},
+			wants: []string{"fault conf order: 00-a.conf comes first and is broken: is not a regular file"},
 		},
 		"broken": {
 			edit: func(h *host) {

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -213,15 +214,18 @@ func (d *doctor) checkPrimary() {
 
 // need is who needs a plugin.
 type need struct {
-	by    []string
-	fault bool // pods of this node need it
+	by           []string
+	maybeBuiltIn bool
+	fault        bool // pods of this node need it
 }
 
 // needs are the plugins that something needs.
 type needs map[string]*need
 
-func (n needs) add(by string, inUse bool, types ...string) {
-	for _, t := range types {
+// add records the plugins of one network. A missing IPAM binary is only a warning
+// unless it is a well-known one, because some plugins implement their ipam.type themselves.
+func (n needs) add(by string, inUse bool, types, ipam []string) {
+	for i, t := range slices.Concat(types, ipam) {
 		if t == "" {
 			continue
 		}
@@ -229,7 +233,8 @@ func (n needs) add(by string, inUse bool, types ...string) {
 			n[t] = &need{}
 		}
 		n[t].by = append(n[t].by, by)
-		n[t].fault = n[t].fault || inUse
+		n[t].maybeBuiltIn = i >= len(types) && !slices.Contains([]string{"host-local", "static", "dhcp", "whereabouts", "calico-ipam"}, t)
+		n[t].fault = n[t].fault || inUse && !n[t].maybeBuiltIn
 	}
 }
 
@@ -239,7 +244,7 @@ func (d *doctor) checkPlugins(ctx context.Context) {
 	if d.own != nil {
 		for _, network := range d.own.Delegates {
 			for _, p := range network.Plugins {
-				all.add("the default network", true, p.Type, p.IPAM)
+				all.add("the default network", true, []string{p.Type}, []string{p.IPAM})
 			}
 		}
 	}
@@ -257,29 +262,22 @@ func (d *doctor) findPlugins(needs needs) {
 			found++
 			continue
 		}
-		result := ResultWarn
+		result, do := ResultWarn, diagnose.InstallPlugins
+		if n.maybeBuiltIn {
+			do = "install the IPAM plugin, unless the network's main plugin implements this IPAM type itself"
+		}
 		if n.fault {
 			result = ResultFault
 		}
-		d.add(result, "plugins", fmt.Sprintf("%v; needed by %s", err, some(n.by)), "install it, or change the network: an ADD answers 7")
+		d.add(result, "plugins", fmt.Sprintf("%v; needed by %s", err, output.Some(n.by)), do)
 	}
 	if found > 0 {
 		d.ok("plugins", "%d of %d that are needed are in %s", found, len(needs), d.BinDir)
 	}
 }
 
-// some lists a few of all.
-func some(all []string) string {
-	const few = 3
-	all = slices.Compact(all)
-	if len(all) > few {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:few], ", "), len(all)-few)
-	}
-	return strings.Join(all, ", ")
-}
-
 // networkNeeds adds the plugins of the NADs, which the agent knows, else the API server.
-func (d *doctor) networkNeeds(ctx context.Context, add func(by string, inUse bool, types ...string)) {
+func (d *doctor) networkNeeds(ctx context.Context, add func(by string, inUse bool, types, ipam []string)) {
 	if d.state != nil {
 		answer, err := d.Agent.Networks(ctx, "")
 		if err != nil {
@@ -287,7 +285,7 @@ func (d *doctor) networkNeeds(ctx context.Context, add func(by string, inUse boo
 			return
 		}
 		for _, n := range answer.Networks {
-			add(n.Namespace+"/"+n.Name, n.Pods > 0, append(append([]string{}, n.Types...), n.IPAM...)...)
+			add(n.Namespace+"/"+n.Name, n.Pods > 0, n.Types, n.IPAM)
 		}
 		d.Unseen = append(d.Unseen, get.Truncated(answer.LeftOut, "network")...)
 		return
@@ -303,7 +301,7 @@ func (d *doctor) networkNeeds(ctx context.Context, add func(by string, inUse boo
 	}
 	for _, nad := range nads {
 		n := get.ParseNetwork(nad)
-		add(n.Namespace+"/"+n.Name, false, append(n.Types, n.IPAM...)...)
+		add(n.Namespace+"/"+n.Name, false, n.Types, n.IPAM)
 	}
 }
 
@@ -349,4 +347,23 @@ func stringField(o *netconf.Object, key string) string {
 	raw, _ := o.Get(key)
 	s, _ := netconf.Decode[string](raw, "a string")
 	return s
+}
+
+// checkCilium looks for Weft or Multus configurations that Cilium has renamed.
+func (d *doctor) checkCilium() {
+	entries, _ := os.ReadDir(d.root.path(d.ConfDir)) // readConfs reports the error
+	for _, e := range entries {
+		original, renamed := strings.CutSuffix(e.Name(), ".cilium_bak")
+		if !renamed {
+			continue
+		}
+		path := filepath.Join(d.ConfDir, e.Name())
+		c, result := d.readNodeConf(path), ResultWarn // may date from before the setting was changed
+		if c.weft() && !slices.ContainsFunc(d.files, nodeConf.weft) {
+			result = ResultFault
+		}
+		if c.weft() || c.multus() {
+			d.addAt(result, "cilium", "file "+path, "", "Cilium disabled "+original+" by renaming it", ciliumRemedy+", then delete this file")
+		}
+	}
 }

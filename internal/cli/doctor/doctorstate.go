@@ -123,7 +123,7 @@ func (d *doctor) checkRecords() {
 	}
 	tell := func(result string, keys []string, text, do string) {
 		if len(keys) > 0 {
-			d.add(result, check, fmt.Sprintf("%s %s: %s", output.Count(len(keys), "record"), text, some(keys)), do)
+			d.add(result, check, fmt.Sprintf("%s %s: %s", output.Count(len(keys), "record"), text, output.Some(keys)), do)
 		}
 	}
 	tell(ResultInfo, t.underWay, "half-done: an ADD or DEL is under way", "")

@@ -134,3 +134,13 @@ func TestCheckTextIsOneLine(t *testing.T) {
 		t.Errorf("WriteTable = %q, %v", b.String(), err)
 	}
 }
+
+func TestIsNode(t *testing.T) {
+	h := &host{t: t, dir: t.TempDir()}
+	if h.write("etc/cni/net.d/87-podman.conflist", primaryConf); IsNode(h.dir) {
+		t.Error("a workstation with Podman counts as a node")
+	}
+	if h.write("var/lib/kubelet/config.yaml", ""); !IsNode(h.dir) {
+		t.Error("a host with a kubelet does not count as a node")
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/cni/plan"
 )
 
 // Migrate looks at a node that is to change over from Multus, or has, and says what stands
@@ -36,6 +37,8 @@ func Migrate(ctx context.Context, o Options) *Checkup {
 	m.checkKeys()
 	m.checkDefaultNetwork()
 	m.checkNames()
+	m.checkCilium()
+	m.checkIsolation()
 	m.checkScratch()
 	m.checkSandboxes()
 	m.checkObjects(ctx)
@@ -83,6 +86,7 @@ func (m *migration) readMultus() {
 				m.from[key] = "file " + path
 			}
 			m.ok(check, "%s calls %s", path, strings.Join(c.types, ", "))
+			m.checkChained(path, c.types)
 		}
 	}
 	if m.file == "" {
@@ -188,9 +192,13 @@ func grave() []string { return []string{"namespaceIsolation", "cniDir"} }
 
 // carry says whether Weft's configuration has the key's value; if not, what to do.
 func (m *migration) carry(check, key, raw string, own *netconf.Object) bool {
-	do := fmt.Sprintf("set cni.%s: %s in the agent's configuration", key, compact(raw))
+	agentKey := key
+	if key == "confDir" { // the agent's cni.confDir is the runtime's directory
+		agentKey = "networkConfDir"
+	}
+	do := fmt.Sprintf("set cni.%s: %s in the agent's configuration", agentKey, compact(raw))
 	if path := strings.Trim(raw, `"`); strings.HasPrefix(path, "/host/") || strings.HasPrefix(path, "/hostroot/") {
-		m.addAt(ResultWarn, check, m.from[key], key, "is "+path+", as the daemon's container sees it", "set cni."+key+" in the agent's configuration, to the path that the node knows it under")
+		m.addAt(ResultWarn, check, m.from[key], key, "is "+path+", as the daemon's container sees it", "set cni."+agentKey+" in the agent's configuration, to the path that the node knows it under")
 		return false
 	}
 	if own == nil {
@@ -347,7 +355,7 @@ func (m *migration) checkDefaultNetwork() {
 		return // Find would have said so
 	}
 	for _, p := range network.Plugins {
-		m.needs.add("the default network", true, p.Type, p.IPAM)
+		m.needs.add("the default network", true, []string{p.Type}, []string{p.IPAM})
 	}
 	m.compareDefault(check, choice.Path, network.Name)
 }
@@ -411,4 +419,23 @@ func (m *migration) compareDelegates(check, name string) (other string, well boo
 		return "that of delegates[0], " + cnierr.Quote(stringField(o, "name")), true
 	}
 	return "", true
+}
+
+// checkChained warns about plugins that run only because they are in Multus' file.
+func (m *migration) checkChained(path string, types []string) {
+	for _, plugin := range types {
+		kept := slices.ContainsFunc(m.files, func(c nodeConf) bool { return c.weft() && slices.Contains(c.types, plugin) })
+		if !kept && plugin != "multus" && plugin != "multus-shim" {
+			m.addAt(ResultWarn, "multus conf", "file "+path, "", "plugin "+plugin+" is chained to Multus and stops running when this file is removed",
+				"after removing the file, restart the plugin's installer and check that it appears in Weft's configuration before starting pods")
+		}
+	}
+}
+
+// checkIsolation notes the one case in which Weft isolates namespaces more strictly than Multus.
+func (m *migration) checkIsolation() {
+	if raw, _ := m.keys.Get("namespaceIsolation"); string(raw) == "true" {
+		m.add(ResultInfo, "isolation", "unlike Multus, Weft also applies namespaceIsolation to the annotation "+plan.DefaultNetworkAnnotation,
+			"add the namespaces of such networks, for example kube-system or ovn-kubernetes, to cni.globalNamespaces")
+	}
 }

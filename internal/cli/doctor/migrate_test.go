@@ -425,3 +425,30 @@ func TestMigrateSeesAProcess(t *testing.T) {
 		t.Errorf("beside a process multus-daemon: %q", got)
 	}
 }
+
+func TestMigrateRemedies(t *testing.T) {
+	const etc = "etc/cni/net.d/"
+	for _, c := range []struct {
+		finding, remedy string
+		edit            func(*host)
+	}{
+		{"warn multus keys: confDir", "cni.networkConfDir: ", func(h *host) { h.multusTo("confDir", `"/networks"`) }},
+		{"warn multus keys: namespaceIsolation", "cni.globalNamespaces", func(h *host) { h.multusTo("namespaceIsolation", "true") }},
+		{"fault cilium: 00-weft.conflist", "cni.exclusive=false", func(h *host) { h.write(etc+"00-weft.conflist.cilium_bak", ownConf) }},
+		{"warn multus conf: istio-cni", "restart the plugin's installer", func(h *host) {
+			h.remove(etc + "00-multus.conf")
+			h.write(etc+"00-multus.conflist", `{"cniVersion":"1.0.0","name":"m","plugins":[`+multusConf+`,{"type":"istio-cni"}]}`)
+		}},
+		{"warn plugins: cloud-ipam", "implements this IPAM type", func(h *host) {
+			h.write(etc+"10-pods.conflist", strings.Replace(primaryConf, "host-local", "cloud-ipam", 1))
+		}},
+	} {
+		h := newMultusHost(t)
+		c.edit(h)
+		report := Migrate(t.Context(), Options{Root: h.dir})
+		expect(t, report, c.finding)
+		if !slices.ContainsFunc(report.Checks, func(check Check) bool { return strings.Contains(check.Do, c.remedy) }) {
+			t.Errorf("%s: no remedy contains %q", c.finding, c.remedy)
+		}
+	}
+}

@@ -20,7 +20,6 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -150,6 +149,13 @@ func (m *migration) checkObjects(ctx context.Context) {
 		m.notSeen("networks and pods, and whether Weft takes them (name a kubeconfig with --kubeconfig)")
 		return
 	}
+	sets, err := m.API.List(ctx, rest.DaemonSets(), "")
+	if err != nil {
+		m.notSeen("the dynamic networks controller: %v", err)
+	}
+	for _, set := range sets {
+		m.checkHotPlugController(set)
+	}
 	nads, err := m.API.List(ctx, rest.NADs(), "")
 	if err != nil {
 		m.notSeen("networks and pods: %v", err)
@@ -158,7 +164,7 @@ func (m *migration) checkObjects(ctx context.Context) {
 	dhcp := false
 	for _, nad := range nads {
 		n := get.ParseNetwork(nad)
-		m.needs.add(n.Namespace+"/"+n.Name, false, append(n.Types, n.IPAM...)...)
+		m.needs.add(n.Namespace+"/"+n.Name, false, n.Types, n.IPAM)
 		dhcp = dhcp || slices.Contains(n.IPAM, "dhcp")
 	}
 	m.checkDHCP(dhcp)
@@ -182,11 +188,7 @@ func (m *migration) pods(ctx context.Context) []rest.Object {
 		m.notSeen("pods, and whether Weft takes what they ask for: %v", err)
 		return nil
 	}
-	return slices.DeleteFunc(all, func(o rest.Object) bool {
-		var body struct{ Status struct{ Phase string } }
-		asks := o.Meta.Annotations[plan.NetworksAnnotation] != "" || o.Meta.Annotations[plan.DefaultNetworkAnnotation] != ""
-		return !asks || json.Unmarshal(o.Raw, &body) != nil || body.Status.Phase == "Succeeded" || body.Status.Phase == "Failed"
-	})
+	return slices.DeleteFunc(all, needsNoNetworks)
 }
 
 // lint shows what lint finds, each thing once.
@@ -196,6 +198,9 @@ func (m *migration) lint(report *analyze.Report, nads, pods int) {
 		check, do := "networks", "mend the network: pods that name it would not start; weft lint -f FILE shows the place"
 		if strings.HasPrefix(f.Object, "pod ") {
 			check, do = "pods", "mend the pod's template before the change: it runs until it is deleted, and its next one would not start"
+		}
+		if strings.Contains(f.Text, "globalNamespaces") {
+			do = "add the network's namespace to cni.globalNamespaces in the agent's configuration"
 		}
 		refused[f.Object] = true
 		m.addAt(ResultFault, check, f.Object, f.Field, f.Text, do)

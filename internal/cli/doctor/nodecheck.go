@@ -6,13 +6,14 @@ package doctor
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"strings"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -48,111 +49,65 @@ func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api 
 	return c
 }
 
-// condition is one of a node or a pod.
-type condition struct {
-	Type, Status, Reason, Message string
-}
-
-func (c condition) why() string {
-	return strings.TrimSuffix(strings.TrimPrefix(c.Reason+": "+c.Message, ": "), ": ")
-}
-
-// nodeObject looks at the conditions of the node that are about the network.
+// nodeObject checks the node's conditions.
 func (c *Checkup) nodeObject(ctx context.Context, name string, api selecter) {
-	nodes, err := api.Select(ctx, rest.Nodes(), "", "metadata.name="+name)
-	if err != nil {
+	var node corev1.Node
+	objects, err := api.Select(ctx, rest.Nodes(), "", "metadata.name="+name)
+	if len(objects) > 0 {
+		err = json.Unmarshal(objects[0].Raw, &node)
+	}
+	switch problem := cluster.NodeProblem(&node); {
+	case err != nil:
 		c.notSeen("the node: %v", err)
-		return
-	}
-	for _, o := range nodes {
-		if o.Meta.Name != name {
-			continue // a server that does not select
-		}
-		var node struct {
-			Status struct{ Conditions []condition }
-		}
-		if err := json.Unmarshal(o.Raw, &node); err != nil {
-			c.notSeen("the node's conditions: %v", err)
-			return
-		}
-		ready := false
-		for _, cond := range node.Status.Conditions {
-			switch {
-			case cond.Type == "Ready" && cond.Status == "True":
-				ready = true
-			case cond.Type == "Ready":
-				c.add(ResultFault, "node", "is not ready: "+cond.why(), "when it is about the network: weft doctor on the node")
-				return
-			case cond.Type == "NetworkUnavailable" && cond.Status == "True":
-				c.add(ResultFault, "node", "its network is unavailable: "+cond.why(), "see the cluster network's own agent")
-				return
-			}
-		}
-		if !ready {
-			c.add(ResultWarn, "node", "its kubelet has said nothing yet", "")
-			return
-		}
+	case node.Name != name:
+		c.add(ResultFault, "node", "the API server has no node "+name, "list the nodes with weft get nodes")
+	case problem != "":
+		c.add(ResultFault, "node", problem, "check the kubelet and the primary CNI plugin: kubectl describe node "+name)
+	case len(node.Status.Conditions) == 0:
+		c.add(ResultWarn, "node", "the kubelet has not reported a status yet", "")
+	default:
 		c.ok("node", "is ready")
-		return
-	}
-	c.add(ResultFault, "node", "the API server has no node "+name, "kubectl get nodes lists them")
-}
-
-// podBody is what is read of a pod of a node.
-type podBody struct {
-	Metadata struct{ Labels map[string]string }
-	Spec     struct{ NodeName string }
-	Status   struct {
-		Phase             string
-		Conditions        []condition
-		ContainerStatuses []struct{ RestartCount int }
 	}
 }
 
-// nodePods looks at the node's pods: the agent's own, and those whose status is not complete.
+// nodePods checks the node's agent pod and the network status of its other pods.
 func (c *Checkup) nodePods(ctx context.Context, name string, api selecter) {
-	pods, err := api.Select(ctx, rest.Pods(), "", "spec.nodeName="+name)
+	objects, err := api.Select(ctx, rest.Pods(), "", "spec.nodeName="+name)
 	if err != nil {
 		c.notSeen("the node's pods: %v", err)
 		return
 	}
-	agents, asked := 0, 0
-	for _, o := range pods {
-		var body podBody
-		if json.Unmarshal(o.Raw, &body) != nil || body.Spec.NodeName != name || body.Status.Phase == "Succeeded" || body.Status.Phase == "Failed" {
+	var agent *cluster.Agent
+	requesting := 0
+	for _, o := range objects {
+		var pod corev1.Pod
+		if json.Unmarshal(o.Raw, &pod) != nil || cluster.Finished(&pod) {
 			continue
 		}
-		if labels := body.Metadata.Labels; labels["app.kubernetes.io/name"] == "weft" && labels["app.kubernetes.io/component"] == "agent" {
-			agents++
-			c.agentPod(o.Meta, &body)
+		if pod.Labels["app.kubernetes.io/name"] == "weft" && pod.Labels["app.kubernetes.io/component"] == "agent" && !agent.Ready() {
+			agent = &cluster.Agent{Pod: pod, Report: nodereport.Parse(pod.Annotations)}
 		}
-		if o.Meta.Annotations[plan.NetworksAnnotation] == "" && o.Meta.Annotations[plan.DefaultNetworkAnnotation] == "" {
+		if needsNoNetworks(o) {
 			continue
 		}
-		asked++
+		requesting++
 		if p := get.ParsePod(o); !p.Complete {
 			full := p.Namespace + "/" + p.Name
 			c.add(ResultWarn, "pods", full+": "+p.Problem, "weft explain pod "+full)
 		}
 	}
-	if agents == 0 {
-		c.add(ResultFault, "agent pod", "there is none on the node", "apply deploy/, and see whether the DaemonSet's pod fits the node (unless the node runs without agent)")
-	}
-	c.info("pods", "%d of %s ask for networks", asked, output.Count(len(pods), "pod"))
+	c.agentPod(agent)
+	c.info("pods", "%d of %s request secondary networks", requesting, output.Count(len(objects), "pod"))
 }
 
-func (c *Checkup) agentPod(meta rest.Meta, body *podBody) {
-	name := meta.Namespace + "/" + meta.Name
+func (c *Checkup) agentPod(agent *cluster.Agent) {
+	if problem, remedy := agent.Problem(); problem != "" {
+		c.add(ResultFault, "agent pod", problem, remedy)
+		return
+	}
 	restarts := 0
-	for _, s := range body.Status.ContainerStatuses {
-		restarts += s.RestartCount
+	for _, s := range agent.Status.ContainerStatuses {
+		restarts += int(s.RestartCount)
 	}
-	for _, cond := range body.Status.Conditions {
-		if cond.Type == "Ready" && cond.Status == "True" {
-			c.ok("agent pod", "%s is ready, with %s", name, output.Count(restarts, "restart"))
-			return
-		}
-	}
-	c.add(ResultFault, "agent pod", fmt.Sprintf("%s is not ready (%s), with %s", name, body.Status.Phase, output.Count(restarts, "restart")),
-		"kubectl logs -n "+meta.Namespace+" "+meta.Name)
+	c.ok("agent pod", "%s/%s is ready, with %s", agent.Namespace, agent.Name, output.Count(restarts, "restart"))
 }

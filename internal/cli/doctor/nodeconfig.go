@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -20,7 +21,7 @@ import (
 // to say.
 func (c *Checkup) nodeConfig(ctx context.Context, name string, api selecter) {
 	configs, err := api.Select(ctx, rest.ClusterConfigs(), "", "")
-	if rest.NotFound(err) {
+	if cluster.NotServed(err) {
 		return
 	}
 	var nodes, own []rest.Object
@@ -39,13 +40,13 @@ func (c *Checkup) nodeConfig(ctx context.Context, name string, api selecter) {
 		table.SetNode(o.Meta.Name, get.Labels(o))
 	}
 	for _, o := range configs {
-		var cluster v2alpha1.CiliumNetworkDriverClusterConfig
-		if err := json.Unmarshal(o.Raw, &cluster); err != nil {
+		var config v2alpha1.CiliumNetworkDriverClusterConfig
+		if err := json.Unmarshal(o.Raw, &config); err != nil {
 			c.notSeen("%s %s: %v", v2alpha1.ClusterConfigKind, o.Meta.Name, err)
 			continue
 		}
 		table.SetConfig(assign.Config{
-			Name: cluster.Name, Created: cluster.CreationTimestamp.Time, Selector: cluster.Spec.NodeSelector, Invalid: cluster.Spec.Validate(),
+			Name: config.Name, Created: config.CreationTimestamp.Time, Selector: config.Spec.NodeSelector, Invalid: config.Spec.Validate(),
 		})
 	}
 	there, owner := false, ""
@@ -67,7 +68,7 @@ func driverNodes(ctx context.Context, api selecter) ([]rest.Object, error) {
 	if err == nil && len(nodes) > 0 {
 		return nodes, nil
 	}
-	if err != nil && !rest.NotFound(err) {
+	if err != nil && !cluster.NotServed(err) {
 		return nil, err
 	}
 	return api.Select(ctx, rest.Nodes(), "", "")

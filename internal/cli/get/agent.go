@@ -42,13 +42,14 @@ type NodeNetworks struct {
 	Unseen []string `json:"unseen"`
 }
 
-// AgentNode asks an agent for its state.
-func AgentNode(ctx context.Context, a Agent) (*NodeState, error) {
+// AgentNode returns the detailed state of one agent.
+func AgentNode(ctx context.Context, a *debug.Client, _ Request) (output.Result, error) {
 	answer, err := a.Node(ctx)
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	return &NodeState{*answer}, nil
+	state := &NodeState{*answer}
+	return output.Result{Value: state, Table: state.WriteTable, Names: []string{answer.Node}}, nil
 }
 
 // AgentPods lists the pods on the agent's node.

@@ -35,7 +35,7 @@ func TestAgentErrors(t *testing.T) {
 	want := debug.ErrAway
 	stopped := debug.NewClient(filepath.Join(t.TempDir(), "none"))
 	for _, ask := range []func() error{
-		func() error { _, err := AgentNode(t.Context(), stopped); return err },
+		func() error { _, err := AgentNode(t.Context(), stopped, Request{}); return err },
 		func() error { _, err := AgentPods(t.Context(), stopped, Request{}); return err },
 		func() error { _, err := AgentNetworks(t.Context(), stopped, Request{}); return err },
 	} {

@@ -42,7 +42,8 @@ type Network struct {
 	// Problem is why no pod can be attached to it, as far as that is seen.
 	Problem string `json:"problem,omitempty"`
 
-	IPAM []string `json:"-"` // types of its IPAM plugins
+	Config string   `json:"-"` // spec.config
+	IPAM   []string `json:"-"` // types of its IPAM plugins
 }
 
 // PodList is what get pods shows, in the order of the server.
@@ -128,6 +129,7 @@ func ParseNetwork(nad rest.Object) Network {
 	if strings.TrimSpace(body.Spec.Config) == "" {
 		return n
 	}
+	n.Config = body.Spec.Config
 	conf, err := netconf.ParseNetwork([]byte(body.Spec.Config), "")
 	if err != nil {
 		n.Problem = "spec.config " + output.FirstError(err)

@@ -23,13 +23,14 @@ const Formats = "table, wide, name, json, yaml, jsonpath=TEMPLATE or go-template
 
 // A Result is a command's output in all the forms that -o can select.
 type Result struct {
-	Value  any                   // encoded for json, yaml and templates
-	Table  func(io.Writer) error // the first line is the header
-	Wide   func(io.Writer) error // nil if there are no extra columns
-	Kind   string                // prefix of each line of -o name
-	Names  []string
-	Notes  []string // for stderr: data that was not available
-	Failed bool     // the command exits with code 1
+	Value   any                   // encoded for json, yaml and templates
+	Table   func(io.Writer) error // the first line is the header
+	Wide    func(io.Writer) error // nil if there are no extra columns
+	Kind    string                // prefix of each line of -o name
+	Names   []string
+	Matched []string // arguments that matched an item without being its name
+	Notes   []string // for stderr: data that was not available
+	Failed  bool     // the command exits with code 1
 }
 
 // A Printer writes Results in one format. When it is used repeatedly, as for

@@ -6,6 +6,7 @@ package output
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -84,4 +85,14 @@ func Ago(now, t time.Time) string {
 		return "never"
 	}
 	return Age(now, t) + " ago"
+}
+
+// Some joins the first few items and counts the rest.
+func Some(all []string) string {
+	const few = 3
+	all = slices.Compact(slices.Clone(all))
+	if len(all) > few {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:few], ", "), len(all)-few)
+	}
+	return strings.Join(all, ", ")
 }

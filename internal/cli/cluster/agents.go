@@ -1,0 +1,109 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/kube/nodereport"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// AgentSelector matches the agent's pods.
+const AgentSelector = "app.kubernetes.io/name=weft,app.kubernetes.io/component=agent"
+
+// An Agent is the weft-agent pod of a node.
+type Agent struct {
+	corev1.Pod
+	Report *nodereport.Report // nil if the agent has not published one
+}
+
+// Agents returns the agents by node name. It searches kube-system first, which needs
+// fewer permissions. Elsewhere it accepts only hostNetwork pods, because any tenant
+// can copy the labels and weft check network runs the agent's image.
+func Agents(ctx context.Context, api Finder) (map[string]*Agent, error) {
+	q := rest.Query{Resource: rest.Pods(), Namespace: metav1.NamespaceSystem, Labels: AgentSelector}
+	pods, err := List[corev1.Pod](ctx, api, q)
+	if err == nil && len(pods) == 0 {
+		q.Namespace = ""
+		pods, err = List[corev1.Pod](ctx, api, q)
+		pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !p.Spec.HostNetwork })
+	}
+	agents := map[string]*Agent{}
+	for _, pod := range pods {
+		if old := agents[pod.Spec.NodeName]; !Finished(&pod) && (old == nil || !old.Ready()) {
+			agents[pod.Spec.NodeName] = &Agent{Pod: pod, Report: nodereport.Parse(pod.Annotations)}
+		}
+	}
+	return agents, err
+}
+
+// Ready reports whether the agent passes its readiness probe. a may be nil.
+func (a *Agent) Ready() bool {
+	return a != nil && a.DeletionTimestamp == nil && PodCondition(&a.Pod, corev1.PodReady).Status == corev1.ConditionTrue
+}
+
+// Problem returns why the agent cannot serve pods and what to do, or empty strings. a may be nil.
+func (a *Agent) Problem() (problem, remedy string) {
+	if a == nil {
+		return "no weft-agent pod runs on the node", "check that Weft is installed and that its DaemonSet's nodeSelector and tolerations match the node"
+	}
+	remedy = "kubectl logs -n " + a.Namespace + " " + a.Name + " --all-containers"
+	switch waiting := Waiting(&a.Pod); {
+	case waiting != nil:
+		return strings.TrimSuffix("weft-agent is not running: "+waiting.Reason+": "+waiting.Message, ": "), remedy
+	case a.Report != nil && len(a.Report.Problems) > 0:
+		return strings.Join(a.Report.Problems, "; "), remedy
+	case !a.Ready():
+		return "weft-agent is not ready", remedy
+	}
+	return "", ""
+}
+
+// Waiting returns the state of the pod's first waiting container, or nil.
+func Waiting(pod *corev1.Pod) *corev1.ContainerStateWaiting {
+	for _, s := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		if s.State.Waiting != nil {
+			return s.State.Waiting
+		}
+	}
+	return nil
+}
+
+// Finished reports whether the pod has terminated and so holds no addresses.
+func Finished(pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+}
+
+// PodCondition returns the condition of the given type, or the zero value.
+func PodCondition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {
+	for _, c := range pod.Status.Conditions {
+		if c.Type == kind {
+			return c
+		}
+	}
+	return corev1.PodCondition{}
+}
+
+// NodeProblem returns why the node cannot start pods, or "".
+func NodeProblem(node *corev1.Node) string {
+	for _, c := range node.Status.Conditions {
+		why := strings.Trim(c.Reason+": "+c.Message, ": ")
+		switch {
+		case c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue:
+			return "is not ready: " + why
+		case c.Type == corev1.NodeNetworkUnavailable && c.Status == corev1.ConditionTrue:
+			return "has no pod network: " + why
+		}
+	}
+	return ""
+}
+
+// Supported reports whether Weft can run on the node's operating system.
+func Supported(node *corev1.Node) bool { return node.Status.NodeInfo.OperatingSystem != "windows" }

@@ -1,0 +1,200 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// clusterDoctor checks a cluster through its API server.
+type clusterDoctor struct {
+	*Checkup
+	api    *rest.Client
+	nodes  []corev1.Node
+	agents map[string]*cluster.Agent // by node; empty before installation
+	nads   []rest.Object
+	pods   []get.Pod // unfinished pods that request networks
+}
+
+// Cluster checks all nodes, networks and addresses. If Weft is not installed, it
+// checks whether it can be. It fails only if the nodes or agents cannot be listed.
+func Cluster(ctx context.Context, api *rest.Client) (*Checkup, error) {
+	d := &clusterDoctor{Checkup: newCheckup(), api: api}
+	var err error
+	if d.nodes, err = cluster.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes()}); err != nil {
+		return nil, err
+	}
+	d.nodes = slices.DeleteFunc(d.nodes, func(n corev1.Node) bool { return !cluster.Supported(&n) })
+	if d.agents, err = cluster.Agents(ctx, api); err != nil {
+		return nil, err
+	}
+	if d.checkOtherSoftware(ctx); len(d.agents) == 0 {
+		d.preflight(ctx)
+	} else {
+		d.checkAgents()
+	}
+	d.checkNetworks(ctx)
+	d.checkPods(ctx)
+	d.checkPlugins()
+	d.checkAddresses(ctx)
+	return d.Checkup, nil
+}
+
+func (d *clusterDoctor) checkAgents() {
+	healthy := 0
+	versions := map[string]bool{}
+	for _, node := range d.nodes {
+		n := get.NodeHealth(&node, d.agents[node.Name], nil)
+		if n.Healthy {
+			healthy++
+		} else {
+			d.addAt(ResultFault, "nodes", "node "+n.Name, "", n.Problem, n.Remedy)
+		}
+		for _, warning := range n.Warnings {
+			d.addAt(ResultWarn, "nodes", "node "+n.Name, "", warning, "run /weft doctor in pod "+n.AgentPod+" with kubectl exec")
+		}
+		if n.Version != "" {
+			versions[n.Version] = true
+		}
+	}
+	if healthy > 0 {
+		d.ok("nodes", "Weft is healthy on %d of %s", healthy, output.Count(len(d.nodes), "node"))
+	}
+	if len(versions) > 1 {
+		d.add(ResultWarn, "versions", "the agents run different versions: "+output.Some(slices.Sorted(maps.Keys(versions))), "finish the DaemonSet's rollout")
+	}
+}
+
+func (d *clusterDoctor) checkNetworks(ctx context.Context) {
+	const check = "networks"
+	var err error
+	d.nads, err = d.api.List(ctx, rest.NADs(), "")
+	switch {
+	case cluster.NotServed(err) && len(d.agents) == 0:
+		d.info(check, "the NetworkAttachmentDefinition CRD is not installed; the chart installs it")
+	case cluster.NotServed(err):
+		d.add(ResultFault, check, "the NetworkAttachmentDefinition CRD is not installed", "apply deploy/crd-network-attachment-definitions.yaml")
+	case err != nil:
+		d.notSeen("networks and their plugins: %v", err)
+	default:
+		valid := len(d.nads)
+		for _, nad := range d.nads {
+			if n := get.ParseNetwork(nad); n.Problem != "" {
+				valid--
+				d.addAt(ResultFault, check, "NetworkAttachmentDefinition "+n.Namespace+"/"+n.Name, "", n.Problem, "correct spec.config; weft lint -f FILE shows the line")
+			}
+		}
+		d.ok(check, "valid NetworkAttachmentDefinitions: %d of %d", valid, len(d.nads))
+	}
+}
+
+func (d *clusterDoctor) checkPods(ctx context.Context) {
+	objects, err := d.api.List(ctx, rest.Pods(), "")
+	if err != nil {
+		d.notSeen("pods: %v", err)
+		return
+	}
+	var incomplete []string
+	for _, o := range slices.DeleteFunc(objects, needsNoNetworks) {
+		p := get.ParsePod(o)
+		if d.pods = append(d.pods, p); !p.Complete {
+			incomplete = append(incomplete, p.Namespace+"/"+p.Name)
+		}
+	}
+	if len(incomplete) > 0 {
+		d.add(ResultWarn, "pods", "requested networks are not attached to "+output.Some(incomplete), "weft explain pod "+incomplete[0])
+	} else if len(d.pods) > 0 {
+		d.ok("pods", "%s with secondary networks, all attached", output.Count(len(d.pods), "pod"))
+	}
+}
+
+// needsNoNetworks reports whether a pod has finished or has no network annotation.
+func needsNoNetworks(o rest.Object) bool {
+	var pod corev1.Pod
+	return o.Meta.Annotations[plan.NetworksAnnotation]+o.Meta.Annotations[plan.DefaultNetworkAnnotation] == "" ||
+		json.Unmarshal(o.Raw, &pod) != nil || cluster.Finished(&pod)
+}
+
+// checkPlugins compares the plugins that NADs name with those that the agents report.
+func (d *clusterDoctor) checkPlugins() {
+	needed := get.NeededPlugins(d.nads)
+	if len(needed) == 0 {
+		return
+	}
+	plugins := slices.Sorted(maps.Keys(needed))
+	lacking := map[string][]string{} // nodes by plugin
+	var unknown []string
+	for _, node := range d.nodes {
+		n := get.NodeHealth(&node, d.agents[node.Name], needed)
+		if len(n.Plugins) == 0 {
+			unknown = append(unknown, n.Name)
+		}
+		for _, plugin := range n.MissingPlugins {
+			lacking[plugin] = append(lacking[plugin], n.Name)
+		}
+	}
+	for _, plugin := range slices.Sorted(maps.Keys(lacking)) {
+		result := ResultWarn // the network may be meant for other nodes, or the IPAM type may be built in
+		if d.podWaits(lacking[plugin], needed[plugin]) {
+			result = ResultFault
+		}
+		d.addAt(result, "plugins", "plugin "+plugin, "", "is missing on "+output.Some(lacking[plugin])+"; needed by "+output.Some(needed[plugin]), diagnose.InstallPlugins)
+	}
+	if len(unknown) > 0 {
+		d.notSeen("plugins on %s, because no agent reports them; the networks need %s", output.Some(unknown), strings.Join(plugins, ", "))
+	} else if len(lacking) == 0 {
+		d.ok("plugins", "every node has %s", strings.Join(plugins, ", "))
+	}
+}
+
+// podWaits reports whether an incomplete pod on one of nodes requests one of networks.
+func (d *clusterDoctor) podWaits(nodes, networks []string) bool {
+	return slices.ContainsFunc(d.pods, func(p get.Pod) bool {
+		return !p.Complete && slices.Contains(nodes, p.Node) &&
+			slices.ContainsFunc(p.Networks, func(r get.Asked) bool { return slices.Contains(networks, r.Network) })
+	})
+}
+
+func (d *clusterDoctor) checkAddresses(ctx context.Context) {
+	list, err := get.Addresses(ctx, d.api, "")
+	if err != nil {
+		d.notSeen("duplicate addresses: %v", err)
+		return
+	}
+	d.Unseen = append(d.Unseen, list.Unseen...)
+	nodeLocal := map[string]bool{}
+	for _, nad := range d.nads {
+		n := get.ParseNetwork(nad)
+		nodeLocal[n.Namespace+"/"+n.Name] = slices.Contains(n.Types, "bridge") || slices.Contains(n.Types, "ptp")
+	}
+	reported := map[string]bool{}
+	for _, a := range list.Addresses {
+		if a.Duplicate == "" || reported[a.Network] {
+			continue
+		}
+		reported[a.Network] = true
+		result, text := ResultFault, a.Holder()+": "+a.Duplicate
+		if nodeLocal[a.Network] {
+			result, text = ResultWarn, text+" (harmless between nodes that this network does not connect)"
+		}
+		d.addAt(result, "addresses", "network "+a.Network, "", text,
+			"list all duplicates with weft get addresses -A; host-local allocates per node, so use whereabouts or dhcp across nodes")
+	}
+	if len(reported) == 0 {
+		d.ok("addresses", "no duplicates among %s", output.Count(len(list.Addresses), "address"))
+	}
+}

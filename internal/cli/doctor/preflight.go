@@ -1,0 +1,171 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	kversion "k8s.io/apimachinery/pkg/util/version"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// preflight checks a cluster that has no agents.
+func (d *clusterDoctor) preflight(ctx context.Context) {
+	d.info("install", "no weft-agent pod exists; checking whether Weft can be installed")
+	byRuntime, byPlatform, byKubelet := map[string][]string{}, map[string][]string{}, map[string][]string{}
+	for _, node := range d.nodes {
+		if problem := cluster.NodeProblem(&node); problem != "" {
+			d.addAt(ResultFault, "nodes", "node "+node.Name, "", problem, "make the node ready first; Weft needs a working primary CNI plugin")
+		}
+		info := node.Status.NodeInfo
+		byRuntime[info.ContainerRuntimeVersion] = append(byRuntime[info.ContainerRuntimeVersion], node.Name)
+		byKubelet[info.KubeletVersion] = append(byKubelet[info.KubeletVersion], node.Name)
+		if name := platform(&node); name != "" {
+			byPlatform[name] = append(byPlatform[name], node.Name)
+		}
+	}
+	for _, v := range slices.Sorted(maps.Keys(byKubelet)) {
+		d.checkKubelet(v, output.Some(byKubelet[v]))
+	}
+	for _, r := range slices.Sorted(maps.Keys(byRuntime)) {
+		if v, ok := strings.CutPrefix(r, "containerd://"); ok && olderThan(v, 1, 6) {
+			d.add(ResultFault, "runtime", r+" on "+output.Some(byRuntime[r])+" does not support CNI 1.0.0", "upgrade containerd to 1.6 or later")
+		} else {
+			d.info("runtime", "%s on %s", cmp.Or(r, "unknown"), output.Some(byRuntime[r]))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byPlatform)) {
+		d.add(ResultInfo, "platform", "detected "+name+" on "+output.Some(byPlatform[name]), "install the chart with --set platform="+name)
+	}
+	d.checkInstallPermissions(ctx)
+}
+
+func olderThan(text string, major, minor uint) bool {
+	v, err := kversion.ParseGeneric(text)
+	return err == nil && v.LessThan(kversion.MajorMinor(major, minor))
+}
+
+func (d *clusterDoctor) checkKubelet(v, nodes string) {
+	const check = "kubernetes"
+	switch text := cmp.Or(v, "unknown version") + " on " + nodes; {
+	case olderThan(v, 1, 30):
+		d.add(ResultFault, check, text+" is too old", "upgrade Kubernetes to 1.30 or later")
+	case olderThan(v, 1, 32):
+		d.add(ResultWarn, check, text+" is too old for the agent's admission policy (1.32) and the network driver (1.34)",
+			"install the chart with --set admissionPolicy.enabled=false")
+	case olderThan(v, 1, 34):
+		d.info(check, "%s; the optional network driver needs 1.34", text)
+	default:
+		d.ok(check, "%s", text)
+	}
+}
+
+// platform guesses the chart's platform value from a Node, or returns "".
+func platform(node *corev1.Node) string {
+	for _, name := range []string{"k3s", "rke2", "k0s", "gke"} {
+		if strings.Contains(node.Status.NodeInfo.KubeletVersion, name) {
+			return name
+		}
+	}
+	switch {
+	case node.Labels["microk8s.io/cluster"] != "":
+		return "microk8s"
+	case strings.HasPrefix(node.Status.NodeInfo.OSImage, "Talos"):
+		return "talos"
+	case strings.HasPrefix(node.Spec.ProviderID, "kind://"):
+		return "kind"
+	}
+	return ""
+}
+
+func (d *clusterDoctor) checkInstallPermissions(ctx context.Context) {
+	var missing []string
+	for _, name := range []string{
+		"customresourcedefinitions.apiextensions.k8s.io", "clusterroles.rbac.authorization.k8s.io", "clusterrolebindings.rbac.authorization.k8s.io",
+		"daemonsets.apps", "validatingadmissionpolicies.admissionregistration.k8s.io",
+	} {
+		resource, group, _ := strings.Cut(name, ".")
+		allowed, err := d.api.Allowed(ctx, rest.Access{Verb: "create", Group: group, Resource: resource}, "")
+		if err != nil {
+			d.notSeen("your permission to install: %v", err)
+			return
+		}
+		if !allowed {
+			missing = append(missing, resource)
+		}
+	}
+	if len(missing) > 0 {
+		d.add(ResultFault, "rights", "you lack the RBAC permission to create "+strings.Join(missing, ", "), "install Weft as a cluster administrator")
+		return
+	}
+	d.ok("rights", "you may create CRDs, cluster roles, admission policies and DaemonSets")
+}
+
+const ciliumRemedy = "set cni.exclusive=false in Cilium's Helm values and restart the Cilium pods"
+
+// checkOtherSoftware looks for DaemonSets and settings that affect Weft.
+func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
+	sets, err := d.api.List(ctx, rest.DaemonSets(), "")
+	if err != nil {
+		d.notSeen("Multus, Cilium and service meshes: %v", err)
+	}
+	for _, set := range sets {
+		name, object := set.Meta.Name, "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name
+		switch {
+		case name == "weft-agent" && len(d.agents) == 0:
+			d.addAt(ResultFault, "install", object, "", "has no pods", "kubectl describe daemonset -n "+set.Meta.Namespace+" "+name)
+		case d.checkHotPlugController(set):
+		case strings.Contains(name, "multus"):
+			d.addAt(ResultWarn, "multus", object, "", "Multus is installed, and Weft replaces it", "follow docs/migrate/multus.md")
+		case strings.HasPrefix(name, "istio-cni"), name == "linkerd-cni":
+			d.info("mesh", "%s appends its plugin to Weft's CNI configuration, where Weft keeps it", object)
+		case name == "cilium":
+			d.checkCilium(ctx, set.Meta.Namespace)
+		}
+	}
+}
+
+// checkHotPlugController warns if set is Multus' dynamic networks controller, and reports whether it is.
+func (c *Checkup) checkHotPlugController(set rest.Object) bool {
+	if !strings.Contains(set.Meta.Name, "dynamic-networks-controller") {
+		return false
+	}
+	c.addAt(ResultWarn, "hot-plug", "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name, "", "needs the Multus daemon and does not work with Weft",
+		"remove it together with Multus, and enable Weft's hot-plug with the Helm value upkeep.hotPlug=true")
+	return true
+}
+
+func (d *clusterDoctor) checkCilium(ctx context.Context, namespace string) {
+	configs, err := cluster.List[corev1.ConfigMap](ctx, d.api, rest.Query{Resource: rest.ConfigMaps(), Namespace: namespace, Fields: "metadata.name=cilium-config"})
+	if err != nil {
+		d.notSeen("Cilium's cni.exclusive setting: %v", err)
+	}
+	if len(configs) == 1 && configs[0].Data["cni-exclusive"] == "true" {
+		d.addAt(ResultFault, "cilium", "ConfigMap "+namespace+"/cilium-config", "cni-exclusive", "is true, so Cilium disables Weft's CNI configuration", ciliumRemedy)
+	}
+}
+
+// IsNode reports whether the file system at root has a kubelet's or Weft's directory.
+// /etc/cni is no evidence, because container tools create it on workstations too.
+func IsNode(root string) bool {
+	return slices.ContainsFunc([]string{
+		defaultKubeletDir, "/var/lib/k0s/kubelet", "/var/snap/microk8s/common/var/lib/kubelet", "/run/weft", netconf.Defaults().StateDir,
+	}, func(dir string) bool {
+		_, err := os.Stat(filepath.Join(root, dir))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+}

@@ -1,0 +1,203 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package get
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// AddressList is the output of get addresses.
+type AddressList struct {
+	Addresses []Address `json:"addresses"`
+	Unseen    []string  `json:"unseen"`
+}
+
+// An Address is one IP address of an interface, or an interface that has only a MAC.
+type Address struct {
+	IP  string `json:"ip,omitempty"`
+	MAC string `json:"mac,omitempty"`
+	// Network is a NAD's namespace/name, the name of the default network, or pool:NAME for
+	// a claim. It is empty if unknown, as for an interface created inside a guest.
+	Network   string `json:"network,omitempty"`
+	Kind      string `json:"kind"` // pod, resourceclaim or vmi
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	Interface string `json:"interface,omitempty"`
+	Node      string `json:"node,omitempty"`
+	// Duplicate names another holder of the IP or MAC on the same network.
+	Duplicate string `json:"duplicate,omitempty"`
+
+	// workload is the same for objects that legitimately report the same address:
+	// a VMI and its launcher pods, or a pod and its claims.
+	workload string
+	labels   labels.Set
+}
+
+// Holder names the object that has the address.
+func (a *Address) Holder() string { return a.Kind + " " + a.Namespace + "/" + a.Name }
+
+// ListAddresses lists the addresses that match r.Names, which are IPs, CIDRs or MACs.
+// It looks for duplicates in all namespaces if it may, even when r selects one.
+func ListAddresses(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	selector, err := labels.Parse(r.Labels)
+	if err != nil {
+		return output.Result{}, cli.Usagef("invalid --selector: %w", err)
+	}
+	if r.Fields != "" {
+		return output.Result{}, cli.Usagef("get addresses does not support --field-selector")
+	}
+	var matchers []func(Address) bool
+	for _, query := range r.Names {
+		match, err := addressMatcher(query)
+		if err != nil {
+			return output.Result{}, err
+		}
+		matchers = append(matchers, match)
+	}
+	l, err := visibleAddresses(ctx, api, r.Namespace)
+	if err != nil {
+		return output.Result{}, err
+	}
+	l.Addresses = slices.DeleteFunc(l.Addresses, func(a Address) bool {
+		return r.Namespace != "" && a.Namespace != r.Namespace || !selector.Matches(a.labels) ||
+			len(matchers) > 0 && !slices.ContainsFunc(matchers, func(match func(Address) bool) bool { return match(a) })
+	})
+	result := l.result()
+	for i, match := range matchers {
+		if slices.ContainsFunc(l.Addresses, match) {
+			result.Matched = append(result.Matched, r.Names[i])
+		}
+	}
+	return result, nil
+}
+
+func addressMatcher(query string) (func(Address) bool, error) {
+	if ip, err := netip.ParseAddr(query); err == nil {
+		return func(a Address) bool { return a.IP == ip.Unmap().WithZone("").String() }, nil
+	}
+	if prefix, err := netip.ParsePrefix(query); err == nil {
+		return func(a Address) bool { return prefix.Contains(parseIP(a.IP)) }, nil
+	}
+	if mac, err := net.ParseMAC(query); err == nil {
+		return func(a Address) bool { return a.MAC == mac.String() }, nil
+	}
+	return nil, cli.Usagef("%q is not an IP address, CIDR or MAC address", query)
+}
+
+// visibleAddresses falls back to one namespace if listing all is forbidden.
+func visibleAddresses(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
+	l, err := Addresses(ctx, api, "")
+	if rest.Code(err) != http.StatusForbidden {
+		return l, err
+	}
+	if namespace == "" {
+		return nil, fmt.Errorf("%w; use -n to search one namespace", err)
+	}
+	if l, err = Addresses(ctx, api, namespace); err == nil {
+		l.Unseen = append(l.Unseen, "duplicates in other namespaces (listing their pods is forbidden)")
+	}
+	return l, err
+}
+
+// Addresses lists the addresses of pods, claims and VMIs and marks duplicates.
+// Only a failure to list pods is an error.
+func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
+	l := &AddressList{Addresses: []Address{}, Unseen: []string{}}
+	pods, err := cluster.List[corev1.Pod](ctx, api, rest.Query{Resource: rest.Pods(), Namespace: namespace})
+	if err != nil {
+		return nil, err
+	}
+	optional := func(what string, err error) {
+		if err != nil && !cluster.NotServed(err) {
+			l.Unseen = append(l.Unseen, what+": "+err.Error())
+		}
+	}
+	for i := range pods {
+		l.addPod(&pods[i])
+	}
+	claims, err := cluster.List[addressedClaim](ctx, api, rest.Query{Resource: rest.ResourceClaims(), Namespace: namespace})
+	optional("addresses of claims", err)
+	for i := range claims {
+		l.addClaim(&claims[i])
+	}
+	vmis, err := cluster.List[addressedVMI](ctx, api, rest.Query{Resource: rest.VMIs(), Namespace: namespace})
+	optional("addresses of VMs", err)
+	for i := range vmis {
+		l.addVMI(&vmis[i])
+	}
+	nads, err := api.Find(ctx, rest.Query{Resource: rest.NADs(), Namespace: namespace})
+	optional("duplicates between copies of a network", err)
+	slices.SortStableFunc(l.Addresses, func(a, b Address) int {
+		return cmp.Or(cmp.Compare(a.Network, b.Network), parseIP(a.IP).Compare(parseIP(b.IP)))
+	})
+	l.markDuplicates(nads)
+	return l, nil
+}
+
+func (l *AddressList) markDuplicates(nads []rest.Object) {
+	segments := map[string]string{} // NADs with identical layer 2 configurations are one network
+	uniqueMACs := map[string]bool{} // not ipvlan, which gives all pods of a node the master's MAC
+	for _, nad := range nads {
+		n := ParseNetwork(nad)
+		if len(n.Types) == 0 {
+			continue
+		}
+		name := n.Namespace + "/" + n.Name
+		uniqueMACs[name] = n.Types[0] != "ipvlan"
+		if slices.Contains([]string{"macvlan", "ipvlan", "bridge", "vlan"}, n.Types[0]) {
+			segments[name] = strings.Join(strings.Fields(n.Config), "")
+		}
+	}
+	type use struct{ segment, address string }
+	first := map[use]*Address{}
+	record := func(a *Address, address string) {
+		key := use{cmp.Or(segments[a.Network], a.Network), address}
+		if other := first[key]; other == nil {
+			first[key] = a
+		} else if other.workload != a.workload {
+			a.Duplicate = cmp.Or(a.Duplicate, address+" is also used by "+other.Holder())
+			other.Duplicate = cmp.Or(other.Duplicate, address+" is also used by "+a.Holder())
+		}
+	}
+	for i := range l.Addresses {
+		if a := &l.Addresses[i]; a.Network != "" && parseIP(a.IP).IsGlobalUnicast() {
+			record(a, a.IP)
+		}
+	}
+	for i := range l.Addresses { // second, so that a duplicate IP takes precedence
+		if a := &l.Addresses[i]; a.MAC != "" && (uniqueMACs[a.Network] || a.Kind == claimKind) {
+			record(a, a.MAC)
+		}
+	}
+}
+
+func (l *AddressList) result() output.Result {
+	r := output.Result{Value: l, Notes: l.Unseen}
+	rows := [][]string{{"IP", "MAC", "NETWORK", "NAMESPACE", "HOLDER", "INTERFACE", "NODE", "DUPLICATE"}}
+	for _, a := range l.Addresses {
+		r.Names, r.Failed = append(r.Names, cmp.Or(a.IP, a.MAC)), r.Failed || a.Duplicate != ""
+		rows = append(rows, []string{
+			output.Dash(a.IP), output.Dash(a.MAC), output.Dash(a.Network), a.Namespace, a.Kind + "/" + a.Name,
+			output.Dash(a.Interface), output.Dash(a.Node), a.Duplicate,
+		})
+	}
+	r.Table = func(w io.Writer) error { return output.Table(w, rows) }
+	return r
+}

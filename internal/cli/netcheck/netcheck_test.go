@@ -1,0 +1,132 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netcheck
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+func newCluster(t *testing.T, ipam string) (*kubetest.Server, *rest.Client, Options) {
+	t.Helper()
+	server := kubetest.New(t)
+	server.Apply(`{kind: NetworkAttachmentDefinition, metadata: {name: lan}, spec: {config: '{"type":"macvlan","ipam":` + ipam + `}'}}
+---
+{kind: Node, metadata: {name: n1}}
+---
+{kind: Node, metadata: {name: n2}}
+---
+{kind: Node, metadata: {name: cordoned}, spec: {unschedulable: true}}`)
+	api, err := cluster.Config{Path: server.Kubeconfig(nil)}.Client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if left, err := api.List(context.WithoutCancel(t.Context()), rest.Pods(), ""); len(left) > 0 || err != nil {
+			t.Errorf("%d probe pods remain (%v)", len(left), err)
+		}
+	})
+	return server, api, Options{Namespace: "default", Network: "lan", MaxNodes: 20, Image: "weft", Timeout: eventually.Timeout, Progress: io.Discard}
+}
+
+// The test sets the pods' status in place of a kubelet. The lab tests run real probes.
+func TestReport(t *testing.T) {
+	status := func(ip string, mtu int, sizes string) string {
+		return fmt.Sprintf(`{"initContainerStatuses":[{"name":"describe","state":{"terminated":{"message":"{\"mtu\":%d,\"ips\":[\"%s\"]}"}}}],
+			"containerStatuses":[{"name":"reply","state":{"running":{}}},{"name":"measure","state":{"terminated":{"message":"[%s]"}}}]}`, mtu, ip, sizes)
+	}
+	const a, b = "192.0.2.1", "192.0.2.2"
+	for want, statuses := range map[string][2]string{
+		"works between these 2 nodes":    {status(a, 1500, "1500"), status(b, 1500, "1500")},
+		"n2 cannot reach n1 (192.0.2.1)": {status(a, 1500, "1500"), status(b, 1500, "0")},
+		"can send only 1400 bytes to n2": {status(a, 1500, "1400"), status(b, 1500, "1500")},
+		"1500 on n1 but 1400 on n2":      {status(a, 1500, "1500"), status(b, 1400, "1400")},
+		"both got 192.0.2.1":             {status(a, 1500, ""), status(a, 1500, "")},
+		"n2: the probe returned":         {status(a, 1500, "1500"), status(b, 1500, "1,2")},
+		"n2: cannot pull":                {status(a, 1500, ""), `{"containerStatuses":[{"state":{"waiting":{"reason":"ErrImagePull"}}}]}`},
+	} {
+		t.Run(want, func(t *testing.T) {
+			server, api, o := newCluster(t, "{}")
+			server.Inject(kubetest.Fault{Verb: "list", Resource: "pods", Times: 1, Before: func() {
+				pods, _ := api.List(t.Context(), rest.Pods(), "")
+				for i, pod := range pods {
+					if _, err := api.PatchPod(t.Context(), "default", pod.Meta.Name, "status", []rest.Op{{Op: "add", Path: "/status", Value: json.RawMessage(statuses[i])}}); err != nil {
+						t.Error(err)
+					}
+				}
+			}})
+			report, err := Run(t.Context(), api, o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var out strings.Builder
+			if err := report.WriteTable(&out); err != nil || !strings.Contains(out.String(), want) || len(report.Problems) > 1 {
+				t.Errorf("report (%v):\n%s", err, &out)
+			}
+		})
+	}
+}
+
+func TestCleanup(t *testing.T) {
+	for name, fault := range map[string]kubetest.Fault{
+		"interrupted while creating": {Verb: "create"},
+		"interrupted while waiting":  {Verb: "list", Resource: "pods"},
+		"second pod rejected":        {Verb: "create", Skip: 1, Status: 403},
+		"response lost":              {Verb: "create", DropAfter: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server, api, o := newCluster(t, "{}")
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if strings.HasPrefix(name, "interrupted") {
+				fault.Before = cancel
+			}
+			server.Inject(fault)
+			if _, err := Run(ctx, api, o); err == nil || server.Count("delete", "pods") == 0 {
+				t.Errorf("error = %v after %d deletions", err, server.Count("delete", "pods"))
+			}
+		})
+	}
+}
+
+func TestPodsNeverStart(t *testing.T) {
+	_, api, o := newCluster(t, "{}")
+	o.Timeout = time.Millisecond
+	report, err := Run(t.Context(), api, o)
+	if err != nil || len(report.Problems) != 2 || !strings.Contains(report.Problems[0], "did not start") {
+		t.Errorf("report = %+v, error = %v", report, err)
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	for want, c := range map[string]struct {
+		ipam       string
+		nodes, ips []string
+	}{
+		"fixed static address":  {ipam: `{"type":"static","addresses":[{"address":"192.0.2.1/24"}]}`},
+		"with --ip":             {ipam: `{"type":"static"}`},
+		"1 address for 2 nodes": {ips: []string{"192.0.2.1/24"}},
+		"prefix length":         {ips: []string{"192.0.2.1"}},
+		"at least 2":            {nodes: []string{"n1"}},
+		"repeated":              {nodes: []string{"n1", "n1"}},
+		"no weft-agent pod":     {},
+	} {
+		server, api, o := newCluster(t, cmp.Or(c.ipam, "{}"))
+		o.Nodes, o.IPs, o.Image = c.nodes, c.ips, ""
+		if _, err := Run(t.Context(), api, o); err == nil || !strings.Contains(err.Error(), want) || server.Count("create", "") > 0 {
+			t.Errorf("error = %v, want %q and no pods", err, want)
+		}
+	}
+}

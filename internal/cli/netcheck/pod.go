@@ -1,0 +1,158 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netcheck
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/netcheck/probe"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/plan"
+)
+
+// The containers of a probe pod. Each runs "weft check probe NAME TOKEN".
+const (
+	describeStep = "describe" // init container; reports a probe.Link
+	replyStep    = "reply"    // answers the other pods until the pod is deleted
+	measureStep  = "measure"  // waits for the targets and reports one size for each
+)
+
+const (
+	device            = "probe0"
+	runLabel          = "weftnet.github.io/check"
+	targetsAnnotation = "weftnet.github.io/probe-targets"
+	targetsDir        = "/probe"
+	targetsFile       = "targets"
+	nobody            = 65534
+)
+
+// podSpec returns a probe pod that satisfies the restricted Pod Security Standard.
+func (c *check) podSpec(m *member) *corev1.Pod {
+	container := func(step string) corev1.Container {
+		return corev1.Container{
+			Name: step, Image: m.image, ImagePullPolicy: corev1.PullIfNotPresent,
+			Command:                  []string{"/weft", "check", "probe", step, m.pod},
+			TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
+			Resources: corev1.ResourceRequirements{
+				Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1m"), corev1.ResourceMemory: resource.MustParse("16Mi")},
+				Limits:   corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m"), corev1.ResourceMemory: resource.MustParse("128Mi")},
+			},
+			SecurityContext: &corev1.SecurityContext{
+				RunAsUser: new(int64(nobody)), RunAsNonRoot: new(true), AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true),
+				Capabilities:   &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
+				SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+			},
+		}
+	}
+	reply, measure := container(replyStep), container(measureStep)
+	measure.VolumeMounts = []corev1.VolumeMount{{Name: targetsFile, MountPath: targetsDir}}
+	if c.resource != "" {
+		reply.Resources.Limits[corev1.ResourceName(c.resource)] = resource.MustParse("1")
+	}
+	networks := c.Network + "@" + device
+	if m.requestedIP != "" {
+		networks = fmt.Sprintf(`[{"name":%q,"interface":%q,"ips":[%q]}]`, c.Network, device, m.requestedIP)
+	}
+	return &corev1.Pod{
+		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: c.Namespace, Name: m.pod,
+			Labels:      map[string]string{runLabel: c.id, "sidecar.istio.io/inject": "false"},
+			Annotations: map[string]string{plan.NetworksAnnotation: networks, "linkerd.io/inject": "disabled"},
+		},
+		Spec: corev1.PodSpec{
+			NodeName: m.Name, RestartPolicy: corev1.RestartPolicyNever,
+			Tolerations:                  []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
+			AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false),
+			TerminationGracePeriodSeconds: new(int64(1)),
+			// Releases the pod's address even if weft is killed.
+			ActiveDeadlineSeconds: new(int64((2*c.Timeout + cleanupTimeout).Seconds())),
+			InitContainers:        []corev1.Container{container(describeStep)},
+			Containers:            []corev1.Container{reply, measure},
+			Volumes: []corev1.Volume{{Name: targetsFile, VolumeSource: corev1.VolumeSource{DownwardAPI: &corev1.DownwardAPIVolumeSource{
+				Items: []corev1.DownwardAPIVolumeFile{{
+					Path: targetsFile, FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.annotations['" + targetsAnnotation + "']"},
+				}},
+			}}}},
+		},
+	}
+}
+
+// RunStep is the main function of a probe pod's containers.
+func RunStep(ctx context.Context, step, token string) error {
+	switch step {
+	case describeStep:
+		return terminateWith(probe.Describe(device))
+	case replyStep:
+		conn, err := probe.Listen(ctx, device, probe.Port)
+		if err != nil {
+			return err
+		}
+		return probe.Reply(ctx, conn, token)
+	case measureStep:
+		var targets []probe.Target
+		err := poll(ctx, func() (bool, error) {
+			b, err := os.ReadFile(filepath.Join(targetsDir, targetsFile))
+			if len(b) == 0 {
+				return false, err
+			}
+			return true, json.Unmarshal(b, &targets)
+		})
+		if err != nil {
+			return fmt.Errorf("read probe targets: %w", err)
+		}
+		return terminateWith(probe.Measure(ctx, device, targets))
+	}
+	return cli.Usagef("unknown probe step %q; use the weft release that matches the image", step)
+}
+
+// terminateWith makes result the container's termination message.
+func terminateWith[T probe.Link | []int](result T, err error) error {
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(result)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(corev1.TerminationMessagePathDefault, b, 0o600)
+}
+
+func stepState(pod *corev1.Pod, step string) corev1.ContainerState {
+	for _, s := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		if s.Name == step {
+			return s.State
+		}
+	}
+	return corev1.ContainerState{}
+}
+
+// podFailure returns why a probe pod will never produce a result, or "".
+func podFailure(pod *corev1.Pod) string {
+	for _, step := range []string{describeStep, replyStep, measureStep} {
+		if t := stepState(pod, step).Terminated; t != nil && t.ExitCode != 0 {
+			return "the probe failed: " + output.OneLine(cmp.Or(t.Message, t.Reason))
+		}
+	}
+	if w := cluster.Waiting(pod); w != nil && strings.Contains(w.Reason, "Image") {
+		return "cannot pull the probe image: " + cmp.Or(w.Message, w.Reason) + "; select another with --image"
+	}
+	if cluster.Finished(pod) {
+		return "the probe pod ended early: " + pod.Status.Message
+	}
+	return ""
+}

@@ -1,0 +1,148 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netcheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// readNetwork checks that probe pods can safely attach to the NAD.
+func (c *check) readNetwork(ctx context.Context) error {
+	nad, err := c.api.NAD(ctx, c.Namespace, c.Network)
+	if err != nil {
+		return err
+	}
+	n := get.ParseNetwork(*nad)
+	c.resource = n.Resource
+	switch {
+	case n.Problem != "":
+		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)
+	case slices.Contains(n.IPAM, "static") && strings.Contains(strings.ToLower(n.Config), `"address"`):
+		return cli.Usagef("network %s has a fixed static address, which probe pods would take from its user; check a copy without ipam instead", n.Name)
+	case slices.Contains(n.IPAM, "static") && len(c.IPs) == 0:
+		return cli.Usagef("network %s uses static IPAM; pass one unused address per node with --ip", n.Name)
+	case slices.Contains(n.IPAM, "host-local") && len(c.IPs) == 0:
+		c.progress("warning: host-local allocates per node, so a probe pod may get an address that is in use on another node")
+	}
+	return nil
+}
+
+// selectNodes returns the nodes to probe, skipping those that cannot start pods.
+func (c *check) selectNodes(ctx context.Context) ([]string, error) {
+	if len(c.Nodes) > 0 { // needs no permission to list nodes
+		return c.Nodes, nil
+	}
+	nodes, err := cluster.List[corev1.Node](ctx, c.api, rest.Query{Resource: rest.Nodes(), Labels: c.Selector})
+	if err != nil {
+		return nil, fmt.Errorf("%w; name the nodes with --node", err)
+	}
+	var names []string
+	for _, node := range nodes {
+		devices := node.Status.Allocatable[corev1.ResourceName(c.resource)]
+		switch problem := cluster.NodeProblem(&node); {
+		case !cluster.Supported(&node):
+		case problem != "":
+			c.progress("skipping node %s, which %s", node.Name, problem)
+		case node.Spec.Unschedulable:
+			c.progress("skipping node %s, which is cordoned", node.Name)
+		case c.resource != "" && devices.IsZero():
+			c.progress("skipping node %s, which has no %s", node.Name, c.resource)
+		default:
+			names = append(names, node.Name)
+		}
+	}
+	if len(names) > c.MaxNodes {
+		c.progress("checking only the first %d of %d nodes; see --max-nodes", c.MaxNodes, len(names))
+		names = names[:c.MaxNodes]
+	}
+	return names, nil
+}
+
+// selectImage returns --image, or the image of the newest agent.
+func (c *check) selectImage(ctx context.Context) (string, error) {
+	if c.Image != "" {
+		return c.Image, nil
+	}
+	agents, err := cluster.Agents(ctx, c.api)
+	if err != nil {
+		return "", fmt.Errorf("find Weft's image: %w; name it with --image", err)
+	}
+	var newest *cluster.Agent
+	for _, a := range agents {
+		if newest != nil && a.Namespace != newest.Namespace {
+			return "", fmt.Errorf("find Weft's image: agents run in both %s and %s; name it with --image", a.Namespace, newest.Namespace)
+		}
+		if newest == nil || a.CreationTimestamp.After(newest.CreationTimestamp.Time) {
+			newest = a
+		}
+	}
+	if newest == nil || len(newest.Spec.Containers) == 0 {
+		return "", errors.New("find Weft's image: the cluster has no weft-agent pod; name it with --image")
+	}
+	return newest.Spec.Containers[0].Image, nil
+}
+
+// prepare decides which pods to create.
+func (c *check) prepare(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if err := c.readNetwork(ctx); err != nil {
+		return err
+	}
+	nodes, err := c.selectNodes(ctx)
+	switch {
+	case err != nil:
+		return err
+	case len(nodes) < 2:
+		return cli.Usagef("a check needs at least 2 usable nodes, found %d", len(nodes))
+	case len(c.IPs) > 0 && len(c.IPs) < len(nodes):
+		return cli.Usagef("--ip gives %s for %d nodes", output.Count(len(c.IPs), "address"), len(nodes))
+	}
+	image, err := c.selectImage(ctx)
+	for i, node := range nodes {
+		m := &member{Node: Node{Name: node}, pod: fmt.Sprintf("weft-check-%s-%d", c.id, i), image: image}
+		m.IPs = []netip.Addr{}
+		if len(c.IPs) > 0 {
+			m.requestedIP = c.IPs[i]
+		}
+		c.members = append(c.members, m)
+	}
+	return err
+}
+
+// nodeLimit keeps a pod's results within its termination message: 4096 bytes, at
+// up to 6 for each of a node's two addresses.
+const nodeLimit = 250
+
+func (o *Options) validate() error {
+	switch {
+	case o.Timeout <= 0:
+		return cli.Usagef("--timeout must be positive, got %s", o.Timeout)
+	case o.MaxNodes < 2 || max(o.MaxNodes, len(o.Nodes)) > nodeLimit:
+		return cli.Usagef("--max-nodes and --node must select between 2 and %d nodes", nodeLimit)
+	case len(o.Nodes) > 0 && o.Selector != "":
+		return cli.Usagef("--node cannot be combined with --selector")
+	case slices.Contains(o.Nodes, "") || len(slices.Compact(slices.Sorted(slices.Values(o.Nodes)))) < len(o.Nodes):
+		return cli.Usagef("--node has an empty or repeated name")
+	}
+	for _, ip := range o.IPs {
+		if _, err := netip.ParsePrefix(ip); err != nil {
+			return cli.Usagef("--ip %q must be an address with a prefix length, such as 192.0.2.10/24", ip)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package nodereport defines the health summary that each agent publishes for
+// weft get nodes and weft doctor --cluster.
+//
+// The report is an annotation on the agent's own pod. That needs no port, CRD or
+// extra RBAC rule, and the report disappears with the pod. It holds no counters
+// or timestamps, so a node whose health is unchanged causes no API writes.
+package nodereport
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// Annotation is the key under which the JSON form of a Report is stored.
+const Annotation = "weftnet.github.io/node-report"
+
+const (
+	interval   = 5 * time.Second
+	maxBackoff = 5 * time.Minute
+	maxPlugins = 2048 // bounds the annotation when the CNI directory is /bin
+)
+
+// A Report describes one node. Fields may be added, but never renamed.
+type Report struct {
+	Version string `json:"version"`
+	// Problems prevent pods from getting their networks; Warnings do not.
+	Problems []string `json:"problems,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Plugins lists the binaries in BinDir. It is empty if they are unknown.
+	Plugins []string `json:"plugins,omitempty"`
+	BinDir  string   `json:"binDir,omitempty"`
+}
+
+// Parse returns the report in a pod's annotations, or nil if there is no valid one.
+func Parse(annotations map[string]string) *Report {
+	var r *Report
+	if json.Unmarshal([]byte(annotations[Annotation]), &r) != nil {
+		return nil
+	}
+	return r
+}
+
+// Lacks reports whether the node is known not to have a plugin. r may be nil.
+func (r *Report) Lacks(plugin string) bool {
+	return r != nil && len(r.Plugins) > 0 && !slices.Contains(r.Plugins, plugin)
+}
+
+// InspectCNI adds the plugins in binDir, and a problem if the container runtime
+// prefers another file to the one at confPath.
+func (r *Report) InspectCNI(binDir, confPath string) {
+	r.BinDir, r.Plugins = binDir, listPlugins(binDir)
+	dir, own := filepath.Split(confPath)
+	entries, _ := os.ReadDir(dir) // an unreadable directory already makes the agent unready
+	for _, e := range entries {
+		if e.Name() < own && !e.IsDir() && slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
+			r.Problems = append(r.Problems, fmt.Sprintf("the container runtime uses %s instead of %s; remove that file or change cni.confName", dir+e.Name(), own))
+			return
+		}
+	}
+}
+
+// listPlugins returns nil rather than a partial list, which would make plugins look missing.
+func listPlugins(binDir string) []string {
+	var names []string
+	for _, dir := range filepath.SplitList(binDir) {
+		entries, err := os.ReadDir(dir)
+		if err != nil || len(entries) > maxPlugins {
+			return nil
+		}
+		for _, e := range entries {
+			// Symlinks count without being followed: their targets may not be mounted here.
+			if info, err := e.Info(); err == nil && !e.IsDir() && info.Mode()&0o111 != 0 {
+				names = append(names, e.Name())
+			}
+		}
+	}
+	return names
+}
+
+// Publish collects a report every few seconds and writes it when it has changed,
+// until ctx ends. Failed writes are logged and retried with backoff.
+func Publish(ctx context.Context, log *slog.Logger, collect func() Report, write func(ctx context.Context, value string) error) error {
+	written := ""
+	for wait := interval; ; {
+		b, err := json.Marshal(collect())
+		if err == nil && string(b) != written {
+			err = write(ctx, string(b))
+		}
+		if err == nil {
+			written, wait = string(b), interval
+		} else if ctx.Err() == nil {
+			written, wait = "", min(2*wait, maxBackoff) // the write may or may not have been applied
+			log.WarnContext(ctx, "cannot publish the node report for weft get nodes; retrying", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait):
+		}
+	}
+}

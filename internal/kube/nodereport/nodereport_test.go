@@ -1,0 +1,57 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package nodereport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestPublishWritesOnlyChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		start := time.Now()
+		var writes []string
+		err := Publish(ctx, slog.New(slog.DiscardHandler), func() Report {
+			if time.Since(start) > time.Minute {
+				return Report{Version: "b"}
+			}
+			return Report{Version: "a"}
+		}, func(_ context.Context, value string) error {
+			if writes = append(writes, Parse(map[string]string{Annotation: value}).Version); len(writes) == 1 {
+				return io.EOF
+			}
+			return nil
+		})
+		if want := []string{"a", "a", "b"}; err != nil || !slices.Equal(writes, want) {
+			t.Errorf("writes = %q, %v; want %q", writes, err, want)
+		}
+	})
+}
+
+func TestInspectCNI(t *testing.T) {
+	dir := t.TempDir()
+	if err := errors.Join(os.WriteFile(dir+"/bridge", nil, 0o755), os.WriteFile(dir+"/00-multus.conf", nil, 0o644),
+		os.Symlink("not-mounted", dir+"/macvlan"), os.Mkdir(dir+"/00-a.conf", 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	var r Report
+	r.InspectCNI(dir, dir+"/00-weft.conflist")
+	if !slices.Equal(r.Plugins, []string{"bridge", "macvlan"}) || !r.Lacks("vlan") || len(r.Problems) != 1 || !strings.Contains(r.Problems[0], "00-multus.conf") {
+		t.Errorf("report = %+v", r)
+	}
+	r = Report{}
+	if r.InspectCNI(dir+":"+dir+"/none", dir+"/00-b.conflist"); r.Lacks("vlan") || len(r.Problems) > 0 {
+		t.Errorf("report with an unreadable directory = %+v", r)
+	}
+}
