@@ -92,7 +92,7 @@ func TestDirectories(t *testing.T) {
 		return out
 	}
 	want := map[string]string{
-		c.CNI.ConfDir: "write", c.SocketDir: "write",
+		c.CNI.ConfDir: "write", c.SocketDir: "write", c.CNI.BinDir: "read",
 		c.StateDir: "read", // records are written by weft-cni, on the node
 		path.Join(c.CNI.KubeletDir, "device-plugins"): "read",
 		path.Join(c.CNI.KubeletDir, "pod-resources"):  "read",
@@ -206,7 +206,7 @@ func TestMountsAreDocumented(t *testing.T) {
 	mounted := map[string]string{}
 	for _, c := range containers(agent) {
 		for _, m := range c.VolumeMounts {
-			if m.Name != "config" {
+			if m.Name != "config" && mounted[m.MountPath] != "write" {
 				mounted[m.MountPath] = map[bool]string{true: "read", false: "write"}[m.ReadOnly]
 			}
 		}

@@ -84,6 +84,15 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
+            # The agent annotates its own pod with the node's health, for weft get nodes.
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
             # Keep this below the memory limit, so that Go collects garbage before an OOM kill.
             - name: GOMEMLIMIT
               value: 100MiB
@@ -112,6 +121,7 @@ spec:
           volumeMounts:
             - {name: config, mountPath: /etc/weft, readOnly: true}
             - {name: cni-conf, mountPath: /etc/cni/net.d}
+            - {name: cni-bin, mountPath: /opt/cni/bin, readOnly: true}
             - {name: state, mountPath: /var/lib/weft, readOnly: true}
             - {name: sockets, mountPath: /run/weft}
             - {name: device-plugins, mountPath: /var/lib/kubelet/device-plugins, readOnly: true}

@@ -26,6 +26,11 @@ spec:
   variables:
     - name: node
       expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
+    # On its own pod, the agent may also write the report that weft get nodes shows.
+    - name: ownPod
+      expression: >-
+        request.userInfo.?extra[?'authentication.kubernetes.io/pod-name'][?0].orValue('') == request.name &&
+        request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':')
     - name: before
       expression: oldObject.metadata.?annotations.orValue({})
     - name: after
@@ -42,6 +47,7 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.after.all(k, k == 'k8s.v1.cni.cncf.io/network-status' ||
+          k == 'weftnet.github.io/node-report' && variables.ownPod ||
           k in variables.before && variables.before[k] == variables.after[k]) &&
         variables.before.all(k, k == 'k8s.v1.cni.cncf.io/network-status' || k in variables.after)
       message: weft-agent may write the annotation k8s.v1.cni.cncf.io/network-status only

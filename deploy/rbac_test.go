@@ -16,6 +16,7 @@ import (
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
 // granted is what the role allows: "group/resource" (the core group is "") and its verbs.
@@ -123,7 +124,7 @@ func TestPolicy(t *testing.T) {
 	quoted := regexp.MustCompile(`'([^']*/[^']*)'`)
 	for _, v := range policy.Spec.Validations {
 		for _, key := range quoted.FindAllStringSubmatch(v.Expression, -1) {
-			if key[1] != plan.StatusAnnotation {
+			if key[1] != plan.StatusAnnotation && key[1] != nodereport.Annotation {
 				t.Errorf("%s is about %s, which Weft does not write", v.Expression, key[1])
 			}
 		}

@@ -74,6 +74,7 @@ func (h host) run(ctx context.Context, args []string) int {
 	default:
 		log := logs.New(h.stderr, cfg.Log.Level, cfg.Log.Format)
 		klog.SetSlogLogger(log.With("part", "client-go"))
+		cfg.PodNamespace, cfg.PodName = os.Getenv("POD_NAMESPACE"), os.Getenv("POD_NAME")
 		a, ferr := agent.New(cfg, version.String(), log)
 		if ferr != nil {
 			return h.configErrors(ferr)

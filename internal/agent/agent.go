@@ -175,6 +175,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	g.goBack(task{"readiness", a.trackStartup})
 	g.goBack(task{"publishing gate", a.gatePublishing})
 	g.goBack(task{a.debug.String(), a.serveDebug})
+	if a.cfg.PodName != "" {
+		g.goBack(task{"node report", a.publishNodeReport})
+	}
 	if a.driver != nil {
 		g.goBack(a.driver)
 	}

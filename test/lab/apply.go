@@ -70,7 +70,7 @@ const agentDaemonSet = "daemonset/weft-agent"
 // InstallWeft builds Weft's image from the working tree, imports it on every node, applies deploy/
 // unchanged and waits until the agents are ready.
 func (cp *ControlPlane) InstallWeft(ctx context.Context) error {
-	if err := cp.loadWeft(ctx); err != nil {
+	if err := cp.LoadWeft(ctx); err != nil {
 		return err
 	}
 	deploy := filepath.Join(cp.builder.Root, "deploy")
@@ -87,8 +87,8 @@ func (cp *ControlPlane) InstallWeft(ctx context.Context) error {
 	return fmt.Errorf("%w\n%s\n%s", err, pods, logs)
 }
 
-// loadWeft builds the image and imports it on every node.
-func (cp *ControlPlane) loadWeft(ctx context.Context) error {
+// LoadWeft builds the image and imports it on every node.
+func (cp *ControlPlane) LoadWeft(ctx context.Context) error {
 	programs, err := cp.builder.Weft(ctx)
 	if err != nil {
 		return err

@@ -27,6 +27,9 @@ type Config struct {
 	NetworkDriver  NetworkDriver
 	VMI            VMI
 
+	// The agent's own pod, from POD_NAMESPACE and POD_NAME; empty outside a pod.
+	PodNamespace, PodName string
+
 	origins map[string]string // file position or flag that set each key
 }
 

@@ -91,7 +91,7 @@ func ExplainByAgent(ctx context.Context, a get.Agent, namespace, name, binPath s
 		if err != nil {
 			return nil, err
 		}
-		if AnyDir(node.State.Paths.BinDir) { // may not be mounted in a container
+		if get.PluginsVisible(node.State.Paths.BinDir) { // may not be mounted in a container
 			binPath = node.State.Paths.BinDir
 		}
 	}

@@ -144,6 +144,3 @@ func placeholderFile(need plan.Need, name string) plan.File {
 		netconf.String(name), unseen)
 	return plan.File{Need: need, Found: true, Path: placeholderPath, Data: data}
 }
-
-// AnyDir reports whether any of the colon-separated directories exists.
-func AnyDir(dirs string) bool { return slices.ContainsFunc(filepath.SplitList(dirs), isDir) }

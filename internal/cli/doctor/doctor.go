@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -62,7 +61,7 @@ func Doctor(ctx context.Context, o Options) *Checkup {
 	d.checkCilium()
 	d.checkConf()
 	d.checkPrimary()
-	if d.state != nil && !analyze.AnyDir(d.BinDir) { // an agent is on no node without
+	if d.state != nil && !get.PluginsVisible(d.BinDir) { // an agent is on no node without
 		d.notSeen("the plugins and weft-cni: %s is not here; in a container, such as the agent's, run weft on the node itself", d.BinDir)
 	} else {
 		d.checkPlugins(ctx)

@@ -367,6 +367,10 @@ func TestDoctorAsksTheAgent(t *testing.T) {
 			},
 			wants: []string{"ok records: 1 record, 1 of sandboxes that are attached"},
 		},
+		"symlink targets not mounted": {edit: func(h *host, _ *theAgent) {
+			h.remove("opt/cni/bin/bridge")
+			h.link(h.path("k3s/bin/cni"), "opt/cni/bin/bridge")
+		}},
 		"plugins of networks": {
 			edit: func(_ *host, a *theAgent) {
 				a.networks = []debug.Network{

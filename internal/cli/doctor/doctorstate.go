@@ -15,7 +15,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -188,7 +187,8 @@ func gone(s *record.Sandbox) bool {
 		return false
 	}
 	_, err := os.Stat(s.Body.Sandbox.Netns)
-	return errors.Is(err, fs.ErrNotExist) && analyze.AnyDir(filepath.Dir(s.Body.Sandbox.Netns)) // else it is not mounted here
+	_, dirErr := os.Stat(filepath.Dir(s.Body.Sandbox.Netns)) // fails in a container that does not mount it
+	return errors.Is(err, fs.ErrNotExist) && dirErr == nil
 }
 
 func lastChange(st journal.State) time.Time {

@@ -8,6 +8,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -178,4 +180,22 @@ func (l *NodeNetworks) WriteTable(w io.Writer) error {
 		})
 	}
 	return output.Table(w, rows)
+}
+
+// PluginsVisible reports whether the plugins in the agent's binDir can be checked from here.
+// In the agent's container the directory, or the targets of its symlinks, may not be mounted.
+func PluginsVisible(binDir string) bool {
+	visible := false
+	for _, dir := range filepath.SplitList(binDir) {
+		entries, err := os.ReadDir(dir)
+		visible = visible || err == nil
+		for _, e := range entries {
+			if target, _ := os.Readlink(filepath.Join(dir, e.Name())); filepath.IsAbs(target) {
+				if _, err := os.Stat(filepath.Dir(target)); err != nil {
+					return false
+				}
+			}
+		}
+	}
+	return visible
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -139,4 +140,18 @@ func statusPatch(p *Pod, annotation, value string) []rest.Op {
 	// The pod has no annotations, so the patch must create the map.
 	all := rest.Pointer("metadata", "annotations")
 	return append(patch, rest.Op{Op: "test", Path: all}, rest.Op{Op: "add", Path: all, Value: map[string]string{annotation: value}})
+}
+
+// OverwriteAnnotation sets an annotation that has no other writer. Unlike Annotate it
+// does not use the cache and does not retry.
+func (c *Cluster) OverwriteAnnotation(ctx context.Context, namespace, pod, annotation, value string) error {
+	body, err := json.Marshal(map[string]metav1.ObjectMeta{"metadata": {Annotations: map[string]string{annotation: value}}})
+	if err != nil {
+		return fmt.Errorf("encode patch: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
+	defer cancel()
+	err = c.core.Patch(types.MergePatchType).Namespace(namespace).Resource("pods").Name(pod).SubResource("status").
+		Body(body).MaxRetries(0).Do(ctx).Error()
+	return c.failed("patch", "pods/status of pod "+namespace+"/"+pod, err)
 }

@@ -1,0 +1,40 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/kube/nodereport"
+)
+
+// publishNodeReport keeps the node report on the agent's pod up to date.
+func (a *Agent) publishNodeReport(ctx context.Context) error {
+	return nodereport.Publish(ctx, a.log.With("part", "node-report"), a.nodeReport, func(ctx context.Context, value string) error {
+		return a.cluster.OverwriteAnnotation(ctx, a.cfg.PodNamespace, a.cfg.PodName, nodereport.Annotation, value)
+	})
+}
+
+func (a *Agent) nodeReport() nodereport.Report {
+	state := a.view.Node()
+	r := nodereport.Report{Version: a.version}
+	for _, c := range state.Conditions {
+		if !c.OK { // later conditions usually wait for this one
+			r.Problems = append(r.Problems, cnierr.Bound("weft-agent is not ready: "+c.Name+": "+cmp.Or(c.Why, "starting"), cnierr.MaxText))
+			break
+		}
+	}
+	if a.cfg.CNI.Enabled {
+		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
+	}
+	if state.Counts.Quarantined > 0 {
+		r.Warnings = append(r.Warnings, "corrupt attachment records were quarantined")
+	}
+	if state.Counts.Newer > 0 {
+		r.Warnings = append(r.Warnings, "some attachment records were written by a newer version of Weft")
+	}
+	return r
+}
