@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // ErrNoTerminal says that a file is no terminal.
@@ -49,14 +50,14 @@ const (
 // end of ctx or an error of draw, which is returned. Keys are read from in. Ctx of draw ends
 // with the key as well.
 func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(ctx context.Context, width, height int) ([]string, error)) (err error) {
-	if _, err := unix.IoctlGetTermios(int(out.Fd()), unix.TCGETS); err != nil {
-		return fmt.Errorf("draw on %s: it %w", out.Name(), ErrNoTerminal)
+	if !term.IsTerminal(int(out.Fd())) {
+		return fmt.Errorf("%s %w", out.Name(), ErrNoTerminal)
 	}
-	back, err := takeKeys(in)
+	restore, err := rawMode(in)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, back()) }()
+	defer func() { err = errors.Join(err, restore()) }()
 	// The context ends first, and the keys with it.
 	ctx, cancel := context.WithCancel(ctx)
 	resized := make(chan os.Signal, 1)
@@ -114,33 +115,22 @@ func picture(lines []string) []byte {
 }
 
 func size(out *os.File) (width, height int) {
-	ws, err := unix.IoctlGetWinsize(int(out.Fd()), unix.TIOCGWINSZ)
-	if err != nil || ws.Col == 0 || ws.Row == 0 {
+	width, height, err := term.GetSize(int(out.Fd()))
+	if err != nil || width == 0 || height == 0 {
 		return usualWidth, usualHeight
 	}
-	return int(ws.Col), int(ws.Row)
+	return width, height
 }
 
-// takeKeys has a terminal give each key at once and show none, and gives what undoes that.
-// Ctrl-C stays a signal; Ctrl-Z is taken away, since a shell would get the second screen.
-func takeKeys(in *os.File) (back func() error, err error) {
+// rawMode makes the terminal deliver each key at once, without echo. Ctrl-C and Ctrl-Z
+// become ordinary keys, so the shell never inherits the alternate screen.
+func rawMode(in *os.File) (restore func() error, err error) {
 	fd := int(in.Fd())
-	was, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	state, err := term.MakeRaw(fd)
 	if err != nil {
-		return nil, fmt.Errorf("read keys from %s: it %w", in.Name(), ErrNoTerminal)
+		return nil, fmt.Errorf("%s %w", in.Name(), ErrNoTerminal)
 	}
-	now := *was
-	now.Lflag &^= unix.ICANON | unix.ECHO
-	now.Cc[unix.VMIN], now.Cc[unix.VTIME], now.Cc[unix.VSUSP] = 1, 0, 0
-	if err := unix.IoctlSetTermios(fd, unix.TCSETS, &now); err != nil {
-		return nil, fmt.Errorf("read keys from %s: %w", in.Name(), err)
-	}
-	return func() error {
-		if err := unix.IoctlSetTermios(fd, unix.TCSETS, was); err != nil {
-			return fmt.Errorf("give %s back: %w", in.Name(), err)
-		}
-		return nil
-	}, nil
+	return func() error { return term.Restore(fd, state) }, nil
 }
 
 // readKeys calls quit once q is pressed or the terminal is gone. The channel is closed when keys

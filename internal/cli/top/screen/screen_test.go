@@ -190,7 +190,7 @@ func TestTerminalIsGivenBack(t *testing.T) {
 			term.start(c.how)
 			term.await("picture 2")
 			if c.key != "" {
-				if during := term.mode(); during.Lflag&(unix.ICANON|unix.ECHO) != 0 || during.Cc[unix.VSUSP] != 0 {
+				if during := term.mode(); during.Lflag&(unix.ICANON|unix.ECHO|unix.ISIG) != 0 {
 					t.Errorf("keys are not taken: %+v", during)
 				}
 				if _, err := term.master.WriteString("x\x1b[A\x1a" + c.key); err != nil { // others do nothing
@@ -215,9 +215,9 @@ func TestTerminalIsGivenBack(t *testing.T) {
 func TestPicturesFollowTheSize(t *testing.T) {
 	term := openTerminal(t)
 	term.start("run")
-	term.await("\x1b[H80x24\x1b[K\r\r\npicture 2\x1b[K\x1b[J") // the kernel adds a return of its own
+	term.await("\x1b[H80x24\x1b[K\r\npicture 2\x1b[K\x1b[J")
 	term.resize(33, 7)
-	term.await("\x1b[H33x7\x1b[K\r\r\n")
+	term.await("\x1b[H33x7\x1b[K\r\n")
 	if _, err := term.master.WriteString("q"); err != nil {
 		t.Fatal(err)
 	}
