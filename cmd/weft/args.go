@@ -12,12 +12,12 @@ import (
 	"github.com/weftnet/weft/internal/cli"
 )
 
-// group is a command that only has commands below it: alone it shows them.
+// group runs a command that has only subcommands: it prints help or suggests one.
 func group(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
 	}
-	cmd.SuggestionsMinimumDistance = max(1, len(args[0])/3) // letters
+	cmd.SuggestionsMinimumDistance = max(1, len(args[0])/3)
 	hint := ""
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		hint = "; did you mean " + strings.Join(near, " or ") + "?"
@@ -25,7 +25,7 @@ func group(cmd *cobra.Command, args []string) error {
 	return cli.Usagef("unknown command %q for %q%s", args[0], cmd.CommandPath(), hint)
 }
 
-// noArgs refuses arguments; hint says what may be meant by them.
+// noArgs rejects positional arguments and appends hint to the error.
 func noArgs(hint string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) > 0 {

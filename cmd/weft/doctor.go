@@ -145,7 +145,7 @@ func (o *doctorOptions) validatePaths() error {
 	return nil
 }
 
-func (o *doctorOptions) check(ctx context.Context) (*doctor.Checkup, error) {
+func (o *doctorOptions) check(ctx context.Context) (*doctor.Report, error) {
 	if o.cluster || o.namesCluster() {
 		client, err := o.client()
 		if err != nil {
@@ -166,5 +166,5 @@ func (o *doctorOptions) check(ctx context.Context) (*doctor.Checkup, error) {
 	if o.migrate {
 		return doctor.Migrate(ctx, o.node), nil
 	}
-	return doctor.Doctor(ctx, o.node), nil
+	return doctor.Node(ctx, o.node), nil
 }

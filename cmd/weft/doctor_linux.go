@@ -17,7 +17,7 @@ func describeNIC(cmd *cobra.Command, name, format string) error {
 		return err
 	}
 	defer host.Close()
-	report, err := doctor.LookAtNIC(host, sysfs, name)
+	report, err := doctor.DescribeNIC(host, sysfs, name)
 	if err != nil {
 		return err
 	}

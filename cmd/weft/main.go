@@ -1,13 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command weft shows and tries what Weft does, on any machine.
+// Command weft inspects and tests secondary networks from a workstation or a node.
 //
-// It owns the command line: flags, output and exit codes (0 fine, 1 a fault was found,
-// 2 wrong usage). What the commands do is in the packages below internal. It must not
-// hold logic of its own.
-//
-// Implements: architecture 4.6.
+// This package parses flags and maps errors to exit codes: 0 for success, 1 for a problem or a failed
+// request, 2 for invalid usage. The commands are implemented in internal/cli and internal/sandbox.
 package main
 
 import (
@@ -29,13 +26,12 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	defer stop()
-	// After the first signal everything is taken down; a second one ends at once.
+	// The first signal starts cleanup; a second one kills the process.
 	context.AfterFunc(ctx, stop)
 	os.Exit(run(ctx, commandArgs(os.Args), os.Stdout, os.Stderr)) //nolint:gocritic // stop only matters while running
 }
 
-// errFound is the error of a command that did what it should and found a fault, which it
-// has shown.
+// errFound makes weft exit with code 1 after a command has printed the problem it found.
 var errFound = errors.New("a fault was found")
 
 // run returns the exit code.
@@ -64,7 +60,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRoot() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "weft",
-		Short:         "Give pods their extra network interfaces, and see what they got",
+		Short:         "Inspect, diagnose and test secondary networks for Kubernetes pods and VMs",
 		Version:       version.String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,

@@ -41,11 +41,14 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// Scripts have three commands more: "exits CODE PROGRAM ARGS…"; "apiserver FILE…", which
-// starts an API server with those objects and sets KUBECONFIG ("apiserver -forbid" has one
-// that refuses everything, "-hang" one that never answers, "-allow" one that allows all that
-// is asked); and "agent FILE", which starts a debug socket that answers what the file says,
-// and sets SOCKET.
+// Scripts have three extra commands.
+//
+// "exits CODE PROGRAM ARGS..." checks an exit code.
+//
+// "apiserver FILE..." serves the objects in the files and sets KUBECONFIG. Arguments that start with a
+// dash inject faults or grant access.
+//
+// "agent FILE" serves a JSON view on a debug socket and sets SOCKET.
 func TestScripts(t *testing.T) {
 	examples, err := filepath.Abs("../../examples")
 	if err != nil {
@@ -109,25 +112,25 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// view is what an agent of a script answers.
+// view holds the responses of a script's agent.
 type view struct {
 	State debug.Node
 	Nets  []debug.Network
 	All   []debug.Pod
-	// Plans are those of pods, by namespace/name; a pod with a Fault has none.
+	// Plans is keyed by namespace/name.
 	Plans map[string]struct {
 		plan.Output
 		Fault *cnierr.Fault
 	}
-	// Lately is what top shows; none: an agent that keeps nothing.
+	// Lately is the data for top; nil disables the route.
 	Lately *debug.Top
-	// Tables are what statedb prints; none: the network driver is off.
+	// Tables is the data for statedb; nil means the network driver is disabled.
 	Tables json.RawMessage
-	// Machines are virtual ones; none: they are not reported.
+	// Machines holds the VMs; empty means VM reporting is disabled.
 	Machines machines
 }
 
-// machines are virtual ones, and their bundles by namespace/name.
+// machines holds VMs and their bundles, keyed by namespace/name.
 type machines struct {
 	All     []snapshot.Machine
 	Bundles map[string]json.RawMessage
@@ -156,7 +159,7 @@ func (v *view) Explain(_ context.Context, namespace, name string) (plan.Output, 
 	return p.Output, nil
 }
 
-// startAgent serves a view, with the times in it counted from now: "-3m" in place of a time.
+// startAgent serves a view. Values such as "-3m" become times relative to now.
 func startAgent(t *testing.T, ts *testscript.TestScript, text string) string {
 	t.Helper()
 	now := time.Now()
@@ -197,7 +200,7 @@ func startAgent(t *testing.T, ts *testscript.TestScript, text string) string {
 	return path
 }
 
-// The examples are right, but for the one that shows what isolation refuses.
+// All examples are valid, except the one that demonstrates namespace isolation.
 func TestExamplesAreClean(t *testing.T) {
 	entries, err := os.ReadDir("../../examples")
 	if err != nil {
@@ -220,7 +223,7 @@ func TestExamplesAreClean(t *testing.T) {
 	}
 }
 
-// A bundle that is a FIFO is refused as by explain and lint: nobody may ever write to it.
+// Reading a FIFO could block forever.
 func TestBundleIsAFIFO(t *testing.T) {
 	fifo := filepath.Join(t.TempDir(), "bundle")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {

@@ -18,11 +18,11 @@ func newStateDB(getenv func(string) string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "statedb",
 		Short: "Print the network driver's tables on this node, as JSON",
-		Long: `Statedb prints the tables of the network driver as this node's agent has them, as one JSON object:
-networkdriver-dra-devices has the devices that are there, networkdriver-dra-allocations those
-that were prepared for a claim, or are kept because they could not be freed yet.
+		Long: `Statedb prints the network driver's tables from this node's agent as one JSON object.
+networkdriver-dra-devices lists the devices that are present. networkdriver-dra-allocations lists
+those that are prepared for a claim or could not be released yet.
 
-Exit codes: 0 printed, 1 the agent did not answer or its network driver is off, 2 wrong usage.`,
+Exit codes: 0 success, 1 the agent is unreachable or its network driver is disabled, 2 invalid usage.`,
 		Example: `  weft statedb
   weft statedb | jq '{
       inventory: .["networkdriver-dra-devices"] | map({Name, Manager}),
@@ -32,7 +32,7 @@ Exit codes: 0 printed, 1 the agent did not answer or its network driver is off, 
 		Args: noArgs("; it prints all tables"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if s.config().Explicit() {
-				return cli.Usagef("the tables are the agent's, an API server does not have them: run it on the node")
+				return cli.Usagef("statedb reads from the agent, not the API server; run it on the node")
 			}
 			ctx, cancel, err := s.context(cmd)
 			if err != nil {

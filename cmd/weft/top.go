@@ -29,7 +29,6 @@ type topOptions struct {
 	getenv         func(string) string
 }
 
-// Bounds of --interval, and of one question.
 const (
 	minInterval = 200 * time.Millisecond
 	topTimeout  = 5 * time.Second
@@ -39,16 +38,12 @@ func newTop(getenv func(string) string) *cobra.Command {
 	o := &topOptions{getenv: getenv}
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Watch a node: attachments, lanes, calls, devices and the last faults",
-		Long: `Top shows what happens on this node as its agent sees it, and draws it anew every now and then until
-q or Ctrl-C: which attachments are under way or were made last, how many plugins run and wait for
-a lane, how often weft-cni and its plugins were called in the last minute and how long they took,
-what is tried again in the background, the network driver's devices, virtual machines, and the
-last faults with their pods. An agent that is away is asked again and again.
+		Short: "Watch this node's attachments, plugin calls, devices and errors",
+		Long: `Top shows a live view of this node's agent: attachments, concurrent plugin calls, call rates and
+latencies, pending cleanups, devices, VMs and recent errors. Press q or Ctrl-C to quit. It keeps
+retrying while the agent is unreachable. Set NO_COLOR to disable colours.
 
-With --once it prints all of that once. Colours are left out where NO_COLOR is set.
-
-Exit codes: 0 shown, 1 the agent did not answer (with --once) or none can be here, 2 wrong usage.`,
+Exit codes: 0 success, 1 no agent on this machine or (with --once) no response, 2 invalid usage.`,
 		Example: `  weft top                        # on a node, as root
   weft top --interval 500ms
   weft top --once
@@ -59,8 +54,8 @@ Exit codes: 0 shown, 1 the agent did not answer (with --once) or none can be her
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.socket, "socket", "", "debug socket of this node's agent (default: "+defaultSocket+")")
-	flags.DurationVar(&o.interval, "interval", 2*time.Second, "draw anew after this time")
-	flags.BoolVar(&o.once, "once", false, "print it once, without a terminal")
+	flags.DurationVar(&o.interval, "interval", 2*time.Second, "refresh interval")
+	flags.BoolVar(&o.once, "once", false, "print one sample; needs no terminal")
 	flags.StringVarP(&o.output, "output", "o", "table", "with --once: table or json")
 	return cmd
 }
@@ -70,13 +65,13 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	case outputs(o.output) != nil:
 		return outputs(o.output)
 	case o.output != "table" && !o.once:
-		return cli.Usagef("-o %s is for --once", o.output)
+		return cli.Usagef("-o %s requires --once", o.output)
 	case o.interval < minInterval:
 		return cli.Usagef("--interval %s is less than %s", o.interval, minInterval)
 	}
 	if o.socket == "" {
 		if _, err := os.Stat(filepath.Dir(defaultSocket)); errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("no agent was ever here (%w): top runs on a node, or name the socket with --socket", err)
+			return fmt.Errorf("no agent on this machine (%w); run top on a node or in the agent's pod, or set --socket", err)
 		}
 	}
 	client := debug.NewClient(cmp.Or(o.socket, defaultSocket))
@@ -84,7 +79,7 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	if o.once {
 		ctx, cancel := context.WithTimeout(cmd.Context(), topTimeout)
 		defer cancel()
-		state, err := top.AgentTop(ctx, client)
+		state, err := top.Fetch(ctx, client)
 		if err != nil {
 			return err
 		}
@@ -92,9 +87,9 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	out, ok := cmd.OutOrStdout().(*os.File)
 	if !ok {
-		return cli.Usagef("top draws on a terminal: use --once")
+		return cli.Usagef("top needs a terminal: use --once")
 	}
-	err := screen.Run(cmd.Context(), os.Stdin, out, o.interval, top.Topper(client, topTimeout, o.getenv("NO_COLOR") == ""))
+	err := screen.Run(cmd.Context(), os.Stdin, out, o.interval, top.Renderer(client, topTimeout, o.getenv("NO_COLOR") == ""))
 	if errors.Is(err, screen.ErrNoTerminal) {
 		return cli.Usagef("%w: use --once", err)
 	}

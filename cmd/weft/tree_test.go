@@ -12,9 +12,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestEveryCommandIsTold: each command has examples in its help, and a row of the page; those that lists
-// have one row for several ("networks\\|pods").
-func TestEveryCommandIsTold(t *testing.T) {
+// Every command needs an example in its help and a row in the CLI reference.
+func TestEveryCommandIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +25,7 @@ func TestEveryCommandIsTold(t *testing.T) {
 			rows = append(rows, "\n")
 		}
 	}
-	told := strings.Join(rows, " ")
+	documented := strings.Join(rows, " ")
 	seen := 0
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
@@ -40,7 +39,7 @@ func TestEveryCommandIsTold(t *testing.T) {
 		for _, sub := range cmd.Commands() {
 			walk(sub)
 		}
-		if path, _ := strings.CutPrefix(cmd.CommandPath(), "weft "); !cmd.HasSubCommands() && !has(told, path) {
+		if path, _ := strings.CutPrefix(cmd.CommandPath(), "weft "); !cmd.HasSubCommands() && !has(documented, path) {
 			t.Errorf("docs/reference/cli.md has no row of %s", cmd.CommandPath())
 		}
 	}
@@ -50,7 +49,7 @@ func TestEveryCommandIsTold(t *testing.T) {
 	}
 }
 
-// has says whether a row begins with the words of a command.
+// has reports whether a row starts with the command's words.
 func has(rows, path string) bool {
 	group, last, nested := strings.Cut(path, " ")
 	if !nested {

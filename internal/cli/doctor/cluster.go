@@ -22,7 +22,7 @@ import (
 
 // clusterDoctor checks a cluster through its API server.
 type clusterDoctor struct {
-	*Checkup
+	*Report
 	api    *rest.Client
 	nodes  []corev1.Node
 	agents map[string]*cluster.Agent // by node; empty before installation
@@ -32,8 +32,8 @@ type clusterDoctor struct {
 
 // Cluster checks all nodes, networks and addresses. If Weft is not installed, it
 // checks whether it can be. It fails only if the nodes or agents cannot be listed.
-func Cluster(ctx context.Context, api *rest.Client) (*Checkup, error) {
-	d := &clusterDoctor{Checkup: newCheckup(), api: api}
+func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
+	d := &clusterDoctor{Report: newReport(), api: api}
 	var err error
 	if d.nodes, err = cluster.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes()}); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func Cluster(ctx context.Context, api *rest.Client) (*Checkup, error) {
 	d.checkPods(ctx)
 	d.checkPlugins()
 	d.checkAddresses(ctx)
-	return d.Checkup, nil
+	return d.Report, nil
 }
 
 func (d *clusterDoctor) checkAgents() {
@@ -89,7 +89,7 @@ func (d *clusterDoctor) checkNetworks(ctx context.Context) {
 	case cluster.NotServed(err):
 		d.add(ResultFault, check, "the NetworkAttachmentDefinition CRD is not installed", "apply deploy/crd-network-attachment-definitions.yaml")
 	case err != nil:
-		d.notSeen("networks and their plugins: %v", err)
+		d.skip("networks and their plugins: %v", err)
 	default:
 		valid := len(d.nads)
 		for _, nad := range d.nads {
@@ -105,7 +105,7 @@ func (d *clusterDoctor) checkNetworks(ctx context.Context) {
 func (d *clusterDoctor) checkPods(ctx context.Context) {
 	objects, err := d.api.List(ctx, rest.Pods(), "")
 	if err != nil {
-		d.notSeen("pods: %v", err)
+		d.skip("pods: %v", err)
 		return
 	}
 	var incomplete []string
@@ -155,7 +155,7 @@ func (d *clusterDoctor) checkPlugins() {
 		d.addAt(result, "plugins", "plugin "+plugin, "", "is missing on "+output.Some(lacking[plugin])+"; needed by "+output.Some(needed[plugin]), diagnose.InstallPlugins)
 	}
 	if len(unknown) > 0 {
-		d.notSeen("plugins on %s, because no agent reports them; the networks need %s", output.Some(unknown), strings.Join(plugins, ", "))
+		d.skip("plugins on %s, because no agent reports them; the networks need %s", output.Some(unknown), strings.Join(plugins, ", "))
 	} else if len(lacking) == 0 {
 		d.ok("plugins", "every node has %s", strings.Join(plugins, ", "))
 	}
@@ -165,14 +165,14 @@ func (d *clusterDoctor) checkPlugins() {
 func (d *clusterDoctor) podWaits(nodes, networks []string) bool {
 	return slices.ContainsFunc(d.pods, func(p get.Pod) bool {
 		return !p.Complete && slices.Contains(nodes, p.Node) &&
-			slices.ContainsFunc(p.Networks, func(r get.Asked) bool { return slices.Contains(networks, r.Network) })
+			slices.ContainsFunc(p.Networks, func(r get.NetworkRequest) bool { return slices.Contains(networks, r.Network) })
 	})
 }
 
 func (d *clusterDoctor) checkAddresses(ctx context.Context) {
 	list, err := get.Addresses(ctx, d.api, "")
 	if err != nil {
-		d.notSeen("duplicate addresses: %v", err)
+		d.skip("duplicate addresses: %v", err)
 		return
 	}
 	d.Unseen = append(d.Unseen, list.Unseen...)

@@ -15,8 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// What the doctor asks for is what the manifests give.
-func TestRightsAreThoseOfTheManifests(t *testing.T) {
+func TestPermissionsMatchManifests(t *testing.T) {
 	b, err := os.ReadFile("../../../deploy/rbac.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -43,13 +42,13 @@ func TestRightsAreThoseOfTheManifests(t *testing.T) {
 		}
 	}
 	var got []string
-	for _, a := range agentRights() {
+	for _, a := range agentPermissions() {
 		got = append(got, a.String())
 	}
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("the doctor asks for\n%q, the manifests give\n%q", got, want)
+		t.Errorf("doctor checks\n%q, the manifests grant\n%q", got, want)
 	}
 }
 
@@ -127,7 +126,7 @@ func FuzzPropagation(f *testing.F) {
 }
 
 func TestCheckTextIsOneLine(t *testing.T) {
-	c := newCheckup()
+	c := newReport()
 	c.ok("c", "first\nsecond\tthird\x1b[31m")
 	var b strings.Builder
 	if err := c.WriteTable(&b); err != nil || !strings.Contains(b.String(), "first second third") || strings.Contains(b.String(), "\x1b") {

@@ -14,14 +14,13 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 )
 
-// hostRoot is where a host's files are mounted; "" = this machine's own.
+// hostRoot is the mount point of a node's file system, or "" for the local one.
 type hostRoot string
 
-// maxLinks bounds the symbolic links of one path, as the kernel does.
+// maxLinks is the kernel's limit on symlinks in one path.
 const maxLinks = 40
 
-// path gives the place of a path of the host. Links are followed as the host would follow
-// them: an absolute one leads to the host's root, and none leads out of it.
+// path translates a host path. Symlinks resolve as in a chroot and cannot leave the root.
 func (r hostRoot) path(path string) string {
 	if r == "" {
 		return path
@@ -36,7 +35,7 @@ func (r hostRoot) path(path string) string {
 			continue
 		}
 		if links++; links > maxLinks {
-			return filepath.Join(string(r), next) // whoever opens it is told the same
+			return filepath.Join(string(r), next) // a symlink loop
 		}
 		if filepath.IsAbs(target) {
 			done = "/"
@@ -46,18 +45,16 @@ func (r hostRoot) path(path string) string {
 	return filepath.Join(string(r), done)
 }
 
-// parts are the names of a path; ".." stays, since what it means depends on links.
+// parts splits a path. It keeps "..", whose meaning depends on symlinks.
 func parts(path string) []string {
 	return strings.FieldsFunc(path, func(c rune) bool { return c == '/' })
 }
 
-// here says that the host is this machine.
-func (r hostRoot) here() bool { return r == "" }
+func (r hostRoot) isLocal() bool { return r == "" }
 
-// program finds a plugin in directories of the host (separated by colons), as weft-cni
-// does, and gives its place.
-func (r hostRoot) program(name, dirs string) (string, error) {
-	if r.here() || netconf.PluginType(name) != nil {
+// findPlugin searches colon-separated host directories as weft-cni does.
+func (r hostRoot) findPlugin(name, dirs string) (string, error) {
+	if r.isLocal() || netconf.PluginType(name) != nil {
 		return delegate.Find(name, dirs)
 	}
 	for _, dir := range filepath.SplitList(dirs) {

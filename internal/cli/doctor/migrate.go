@@ -23,11 +23,11 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// Migrate looks at a node that is to change over from Multus, or has, and says what stands
-// in the way (a fault), what will be different (a warning) and what is well. It changes nothing.
-func Migrate(ctx context.Context, o Options) *Checkup {
-	d := &doctor{Options: o, Checkup: newCheckup(), root: hostRoot(o.Root)}
-	_ = d.askAgent(ctx) // before the change there is none, and after it doctor says why
+// Migrate checks a node before, during or after a migration from Multus. A fault blocks the migration;
+// a warning is a difference in behaviour.
+func Migrate(ctx context.Context, o Options) *Report {
+	d := &doctor{Options: o, Report: newReport(), root: hostRoot(o.Root)}
+	_ = d.queryAgent(ctx) // there is no agent before the migration
 	d.readConfs()
 	d.choosePaths()
 	d.findAliases()
@@ -39,33 +39,27 @@ func Migrate(ctx context.Context, o Options) *Checkup {
 	m.checkNames()
 	m.checkCilium()
 	m.checkIsolation()
-	m.checkScratch()
+	m.checkMultusCache()
 	m.checkSandboxes()
 	m.checkObjects(ctx)
 	m.findPlugins(m.needs)
 	m.checkBinaries()
-	m.checkWriters()
+	m.checkMultusRunning("/run/multus/multus.sock")
 	m.checkSELinux()
-	return m.Checkup
+	return m.Report
 }
 
-// migration is a doctor that knows Multus.
+// migration adds Multus' configuration to a doctor.
 type migration struct {
 	*doctor
-	file   string          // the configuration of Multus that the runtime takes, "" = none
-	keys   *netconf.Object // its keys, with those of the daemon's configuration over them
+	file   string          // Multus' first configuration file, or ""
+	keys   *netconf.Object // its keys, overridden by the daemon's configuration
 	from   map[string]string
 	cniDir string
 	needs  needs
 }
 
-// addAt is add for what stands in a field of an object.
-func (c *Checkup) addAt(result, check, object, field, text, do string) {
-	said := (&cnierr.Fault{Object: object, Field: field, Text: text}).Error()
-	c.Checks = append(c.Checks, Check{Check: check, Result: result, Object: object, Field: field, Text: output.OneLine(said), Do: do})
-}
-
-// readMultus reads Multus' own configurations; the first is the one that counts.
+// readMultus reads the first Multus configuration and warns about others.
 func (m *migration) readMultus() {
 	const check = "multus conf"
 	m.keys, m.from = &netconf.Object{}, map[string]string{}
@@ -73,13 +67,13 @@ func (m *migration) readMultus() {
 		path := filepath.Join(m.ConfDir, c.name)
 		switch {
 		case c.err != nil && strings.Contains(c.name, "multus"):
-			m.addAt(ResultFault, check, "file "+path, "", output.FirstError(c.err), "mend it, or delete it once nothing reads it: the runtime takes the first file that it can read")
+			m.addAt(ResultFault, check, "file "+path, "", output.FirstError(c.err), "fix the file, or delete it if it is no longer used")
 		case !c.multus() || c.alias:
 		case m.file != "":
 			m.addAt(ResultWarn, check, "file "+path, "", "is a second configuration of Multus, after "+m.file, "delete it with the first one")
 		default:
 			m.file = path
-			if o, err := netconf.ParseObject(c.own.Bytes()); err == nil { // readDaemon edits it
+			if o, err := netconf.ParseObject(c.own.Bytes()); err == nil { // a copy, because readDaemon modifies it
 				m.keys = o
 			}
 			for _, key := range c.own.Keys() {
@@ -90,30 +84,30 @@ func (m *migration) readMultus() {
 		}
 	}
 	if m.file == "" {
-		m.info(check, "%s holds no configuration that calls Multus", m.ConfDir)
+		m.info(check, "%s has no Multus configuration", m.ConfDir)
 	}
 }
 
-// daemonPath is where Multus' daemon looks for its configuration below confDir.
+// daemonPath is the Multus daemon's configuration file, relative to confDir.
 const daemonPath = "multus.d/daemon-config.json"
 
-// readDaemon lays the keys of the daemon's configuration over those of the file.
+// readDaemon merges the daemon's configuration into m.keys.
 func (m *migration) readDaemon() {
 	const check = "multus daemon"
 	path := cmp.Or(m.DaemonConf, filepath.Join(m.ConfDir, daemonPath))
 	b, err := m.readFile(path)
 	if err != nil {
 		if shim, _ := m.keys.Get("type"); string(shim) == `"multus-shim"` || m.DaemonConf != "" {
-			m.notSeen("the configuration of Multus' daemon, which has keys of its own: %s%s: %v (it may be in a ConfigMap alone: write it to a file, and name that with --daemon-config)", string(m.root), path, err)
+			m.skip("the Multus daemon's settings: %s%s: %v (if they are in a ConfigMap, save it to a file and pass --daemon-config)", string(m.root), path, err)
 		}
 		return
 	}
 	o, err := netconf.ParseObject(b)
 	if err != nil {
-		m.addAt(ResultFault, check, "file "+path, "", err.Error(), "mend it: what it says cannot be compared")
+		m.addAt(ResultFault, check, "file "+path, "", err.Error(), "fix the file so that its settings can be checked")
 		return
 	}
-	m.ok(check, "%s is read", path)
+	m.ok(check, "%s was loaded", path)
 	for _, key := range o.Keys() {
 		value, _ := o.Get(key)
 		m.keys.Set(key, value)
@@ -121,7 +115,7 @@ func (m *migration) readDaemon() {
 	}
 }
 
-// daemonKeys are those of Multus' daemon and its shim alone; Weft needs nothing like them.
+// daemonKeys configure only the Multus daemon and shim.
 func daemonKeys() []string {
 	return []string{
 		"chrootDir", "socketDir", "daemonSocketDir", "perNodeCertificate", "connectionLimit", "metricsPort", "enablePprof", "multusConfigFile",
@@ -129,7 +123,7 @@ func daemonKeys() []string {
 	}
 }
 
-// checkKeys says of every key what becomes of it.
+// checkKeys reports which Multus settings must be copied to the agent.
 func (m *migration) checkKeys() {
 	const check = "multus keys"
 	own := m.weftKeys()
@@ -140,27 +134,27 @@ func (m *migration) checkKeys() {
 		case slices.Contains(daemonKeys(), key), slices.Contains(ownKeys(), key):
 			idle = append(idle, key)
 		case !slices.ContainsFunc(netconf.Keys(), func(k netconf.Key) bool { return k.Name == key }):
-			m.addAt(ResultWarn, check, m.from[key], key, "is no key that Weft knows, and none of Multus v4.3", "see whether somebody misspelt a key; Weft ignores it with a warning")
+			m.addAt(ResultWarn, check, m.from[key], key, "is unknown to Weft and to Multus v4.3", "check the spelling; Weft ignores it with a warning")
 		case m.isDefault(key, string(raw)):
-		case m.carry(check, key, string(raw), own):
+		case m.compareKey(check, key, string(raw), own):
 			carried = append(carried, key)
 		}
 	}
 	m.checkValues(check)
 	if len(carried) > 0 {
-		m.ok(check, "Weft's configuration says the same of %s", strings.Join(carried, ", "))
+		m.ok(check, "Weft has the same values for %s", strings.Join(carried, ", "))
 	}
 	if len(idle) > 0 {
-		m.info(check, "nothing takes the place of %s: the agent finds or knows these itself", strings.Join(idle, ", "))
+		m.info(check, "no need to copy %s", strings.Join(idle, ", "))
 	}
 }
 
-// ownKeys are those for which the agent needs no counterpart, or that are looked at elsewhere.
+// ownKeys are set by the agent itself or covered by other checks.
 func ownKeys() []string {
 	return []string{"cniVersion", "name", "type", "capabilities", "kubeconfig", "delegates", "clusterNetwork", "runtimeConfig", "prevResult", "args", "ipam", "dns"}
 }
 
-// weftKeys are the keys of Weft's published configuration, nil when there is none.
+// weftKeys returns Weft's published configuration, or nil.
 func (m *migration) weftKeys() *netconf.Object {
 	for _, c := range m.files {
 		if c.own != nil && c.weft() {
@@ -170,7 +164,7 @@ func (m *migration) weftKeys() *netconf.Object {
 	return nil
 }
 
-// isDefault says that a value is what Weft takes when the key is not there.
+// isDefault reports whether raw is Weft's default for key.
 func (m *migration) isDefault(key, raw string) bool {
 	if raw == "null" || raw == `""` {
 		return true
@@ -183,40 +177,39 @@ func (m *migration) isDefault(key, raw string) bool {
 	return false
 }
 
-// compact is JSON without spaces, but for those in strings, of which no value here has any.
+// compact removes all white space. The values it is used for have none inside strings.
 func compact(raw string) string { return strings.Join(strings.Fields(raw), "") }
 
-// grave are the keys without which pods get what they should not, or what Multus attached is
-// not found again.
-func grave() []string { return []string{"namespaceIsolation", "cniDir"} }
+// criticalKeys must match: otherwise isolation is lost, or Multus' pods cannot be cleaned up.
+func criticalKeys() []string { return []string{"namespaceIsolation", "cniDir"} }
 
-// carry says whether Weft's configuration has the key's value; if not, what to do.
-func (m *migration) carry(check, key, raw string, own *netconf.Object) bool {
+// compareKey reports whether Weft has the same value for key, and adds a finding if not.
+func (m *migration) compareKey(check, key, raw string, own *netconf.Object) bool {
 	agentKey := key
 	if key == "confDir" { // the agent's cni.confDir is the runtime's directory
 		agentKey = "networkConfDir"
 	}
-	do := fmt.Sprintf("set cni.%s: %s in the agent's configuration", agentKey, compact(raw))
+	remedy := fmt.Sprintf("set cni.%s: %s in the agent's configuration", agentKey, compact(raw))
 	if path := strings.Trim(raw, `"`); strings.HasPrefix(path, "/host/") || strings.HasPrefix(path, "/hostroot/") {
-		m.addAt(ResultWarn, check, m.from[key], key, "is "+path+", as the daemon's container sees it", "set cni."+agentKey+" in the agent's configuration, to the path that the node knows it under")
+		m.addAt(ResultWarn, check, m.from[key], key, "is "+path+", a path inside the Multus container", "set cni."+agentKey+" in the agent's configuration to the corresponding host path")
 		return false
 	}
 	if own == nil {
-		m.addAt(ResultWarn, check, m.from[key], key, "is "+compact(raw)+", and Weft is to have it", do)
+		m.addAt(ResultWarn, check, m.from[key], key, "is "+compact(raw)+" and must be copied to Weft", remedy)
 		return false
 	}
 	if have, ok := own.Get(key); ok && compact(string(have)) == compact(raw) {
 		return true
 	}
 	result := ResultWarn
-	if slices.Contains(grave(), key) {
+	if slices.Contains(criticalKeys(), key) {
 		result = ResultFault
 	}
-	m.addAt(result, check, m.from[key], key, "is "+compact(raw)+", and Weft's configuration says otherwise", do)
+	m.addAt(result, check, m.from[key], key, "is "+compact(raw)+", but Weft has a different value", remedy)
 	return false
 }
 
-// checkValues says what Weft would refuse in a value.
+// checkValues reports Multus settings that Weft would reject.
 func (m *migration) checkValues(check string) {
 	if m.file == "" {
 		return
@@ -227,12 +220,12 @@ func (m *migration) checkValues(check string) {
 	}
 	for _, f := range cnierr.All(err) {
 		if !strings.HasPrefix(f.Field, "delegates") {
-			m.addAt(ResultFault, check, cmp.Or(m.from[f.Field], "file "+m.file), f.Field, f.Text, "mend it before Weft is to have it")
+			m.addAt(ResultFault, check, cmp.Or(m.from[f.Field], "file "+m.file), f.Field, f.Text, "correct the value before copying it to Weft")
 		}
 	}
 }
 
-// checkNames says which file the runtime takes when Multus' is gone.
+// checkNames checks that Weft's file will sort first once Multus' is removed.
 func (m *migration) checkNames() {
 	const check = "conf name"
 	name := "00-weft.conflist"
@@ -248,13 +241,13 @@ func (m *migration) checkNames() {
 		case c.multus() && !c.alias:
 			m.info(check, "%s sorts before %s: the runtime calls Multus until that file is gone", c.name, name)
 		case !c.weft() && !strings.Contains(c.name, "multus"):
-			m.addAt(ResultFault, check, "file "+filepath.Join(m.ConfDir, c.name), "", "sorts before "+name+": the runtime takes it, not Weft, when Multus' file is gone",
-				"set cni.confName of the agent to a name that comes before it")
+			m.addAt(ResultFault, check, "file "+filepath.Join(m.ConfDir, c.name), "", "sorts before "+name+": the runtime will use it instead of Weft once Multus' file is removed",
+				"set cni.confName of the agent to a name that sorts earlier")
 		}
 	}
 }
 
-// checkBinaries looks at who answers to Multus' names.
+// checkBinaries reports whether the multus binaries have been replaced by weft-cni.
 func (m *migration) checkBinaries() {
 	const check = "multus programs"
 	crio := slices.ContainsFunc([]string{"/run/crio/crio.sock", "/var/run/crio/crio.sock"}, func(path string) bool {
@@ -262,50 +255,50 @@ func (m *migration) checkBinaries() {
 		return err == nil
 	})
 	for _, name := range []string{"multus", "multus-shim"} {
-		at, err := m.root.program(name, m.BinDir)
+		at, err := m.root.findPlugin(name, m.BinDir)
 		switch {
 		case err != nil:
 		case m.isWeft([]string{name}):
-			m.ok(check, "%s is Weft's", at)
+			m.ok(check, "%s is a copy of weft-cni", at)
 		case crio:
-			m.addAt(ResultWarn, check, "file "+at, "", "is Multus', and CRI-O deletes a pod by the configuration that attached it, so by this program",
+			m.addAt(ResultWarn, check, "file "+at, "", "is the Multus binary, which CRI-O still calls to delete existing pods",
 				"once Multus' DaemonSet is gone from the node, put weft-cni in its place: docs/migrate/multus.md")
 		default:
-			m.info(check, "%s is Multus'; nothing calls it when its configuration is gone", at)
+			m.info(check, "%s belongs to Multus and is unused once its configuration is removed", at)
 		}
 	}
 }
 
-// checkWriters looks whether Multus runs beside Weft: both would write network-status and confDir.
-func (m *migration) checkWriters() {
-	const check, socket = "multus runs", "/run/multus/multus.sock"
+// checkMultusRunning warns if Multus runs beside Weft, since both write to confDir and network-status.
+func (m *migration) checkMultusRunning(socket string) {
+	const check = "multus runs"
 	running := ""
 	at := m.root.path(socket)
 	if _, err := os.Lstat(at); err == nil {
-		running = socket + " is there"
+		running = socket + " exists"
 	}
 	if conn, err := net.DialTimeout("unix", at, time.Second); err == nil {
-		conn.Close() //nolint:errcheck // nothing was said
-		running = socket + " takes connections"
+		conn.Close()
+		running = socket + " accepts connections"
 	}
-	if running == "" && m.root.here() {
-		if name := processOf("multus-daemon", "thin_entrypoint"); name != "" {
-			running = "a process " + name + " is there"
+	if running == "" && m.root.isLocal() {
+		if name := findProcess("multus-daemon", "thin_entrypoint"); name != "" {
+			running = "a process " + name + " exists"
 		}
 	}
 	switch {
 	case running == "":
-		m.ok(check, "no daemon of Multus is seen")
+		m.ok(check, "no daemon of Multus is running")
 	case m.weftKeys() != nil:
-		m.addAt(ResultWarn, check, "Multus' DaemonSet", "", running+", and Weft's configuration is published: until one is gone, a restart of Multus' pod may make it call Weft",
-			"take Multus off this node now: docs/migrate/multus.md")
+		m.addAt(ResultWarn, check, "Multus' DaemonSet", "", running+", and Weft's configuration is published: if Multus restarts now, it may select Weft as its default network",
+			"remove Multus from this node now: docs/migrate/multus.md")
 	default:
-		m.info(check, "%s: it is to be gone from the node once Weft's configuration is there", running)
+		m.info(check, "%s: remove Multus from the node once Weft's configuration exists", running)
 	}
 }
 
-// processOf is the first of the names that a process of this machine has, "" = none.
-func processOf(names ...string) string {
+// findProcess returns one of names that a running process has, or "".
+func findProcess(names ...string) string {
 	files, err := filepath.Glob("/proc/[0-9]*/comm")
 	if err != nil {
 		return ""
@@ -321,7 +314,7 @@ func processOf(names ...string) string {
 func (m *migration) checkSELinux() {
 	b, err := os.ReadFile(m.root.path("/sys/fs/selinux/enforce"))
 	if err == nil && strings.TrimSpace(string(b)) == "1" {
-		m.info("selinux", "the node enforces SELinux, which was not tried: docs/install.md says what the agent's pod has for it")
+		m.info("selinux", "the node enforces SELinux, which is untested; see docs/operations/security.md")
 	}
 }
 
@@ -339,20 +332,20 @@ func (m *migration) checkDefaultNetwork() {
 	}
 	choice := conflist.Find(files, "")
 	for _, err := range choice.Skipped {
-		m.add(ResultWarn, check, output.FirstError(err), "mend or remove it: Weft passes it over")
+		m.add(ResultWarn, check, output.FirstError(err), "fix or remove the file; Weft skips it")
 	}
 	switch {
 	case errors.Is(choice.Fault, conflist.ErrNone):
-		m.addAt(ResultFault, check, "directory "+m.ConfDir, "", "has no configuration but those of Multus and Weft, and the pod network's own is needed",
-			"put it back: Multus' rename-conf-file gives it another name")
+		m.addAt(ResultFault, check, "directory "+m.ConfDir, "", "has no configuration for the primary CNI plugin",
+			"restore the file; Multus' --rename-conf-file may have renamed it")
 		return
 	case choice.Fault != nil:
-		m.add(ResultFault, check, output.FirstError(choice.Fault), "name the pod network's own file in cni.primaryConf of the agent")
+		m.add(ResultFault, check, output.FirstError(choice.Fault), "set the agent's cni.primaryConf to the primary CNI plugin's file")
 		return
 	}
 	network, err := netconf.ParseNetwork(choice.Primary, "")
 	if err != nil {
-		return // Find would have said so
+		return // Find has validated it
 	}
 	for _, p := range network.Plugins {
 		m.needs.add("the default network", true, []string{p.Type}, []string{p.IPAM})
@@ -360,21 +353,21 @@ func (m *migration) checkDefaultNetwork() {
 	m.compareDefault(check, choice.Path, network.Name)
 }
 
-// What is wrong when Multus calls Weft, and what to do.
+// The finding and remedy for Multus delegating to Weft.
 const (
-	attachedTwice = "leads to Weft's own configuration: each pod would be attached twice"
-	takeMultusOff = "Multus chose it when it started after Weft's was there: take Multus off this node"
+	attachedTwice = "points to Weft's own configuration: each pod would be attached twice"
+	removeMultus  = "Multus selected it because it restarted after Weft was installed; remove Multus from this node"
 )
 
-// compareDefault says whether Multus' default network is that of the file that Weft takes.
+// compareDefault checks that Multus' default network is the one Weft would use.
 func (m *migration) compareDefault(check, path, name string) {
-	cluster, other, well := stringField(m.keys, "clusterNetwork"), "", true
+	cluster, other, ok := stringField(m.keys, "clusterNetwork"), "", true
 	base := filepath.Base(cluster)
 	switch {
 	case m.file == "":
 	case strings.Contains(cluster, "/"):
 		if i := slices.IndexFunc(m.files, func(c nodeConf) bool { return c.name == base }); i >= 0 && m.files[i].weft() {
-			m.addAt(ResultFault, check, "file "+m.file, "clusterNetwork", attachedTwice, takeMultusOff)
+			m.addAt(ResultFault, check, "file "+m.file, "clusterNetwork", attachedTwice, removeMultus)
 			return
 		}
 		if base != filepath.Base(path) {
@@ -382,24 +375,24 @@ func (m *migration) compareDefault(check, path, name string) {
 		}
 	case cluster != "":
 		if cluster != name {
-			other = cluster + ", which is no file of " + m.ConfDir
+			other = cluster + ", which is not a file in " + m.ConfDir
 		}
 	default:
-		other, well = m.compareDelegates(check, name)
+		other, ok = m.compareDelegates(check, name)
 	}
 	switch {
-	case !well:
+	case !ok:
 	case other != "":
-		m.addAt(ResultWarn, check, "file "+m.file, "", fmt.Sprintf("Multus' default network is %s, Weft takes %s, network %s", other, path, name),
-			"name the right file in cni.primaryConf of the agent")
+		m.addAt(ResultWarn, check, "file "+m.file, "", fmt.Sprintf("Multus' default network is %s, Weft uses %s, network %s", other, path, name),
+			"set the agent's cni.primaryConf to the primary CNI plugin's file")
 	default:
-		m.ok(check, "Weft takes %s, network %s", path, name)
+		m.ok(check, "Weft uses %s, network %s", path, name)
 	}
 }
 
-// compareDelegates says what Multus' first delegate is when it is not the network of that name;
-// well is false when it is Weft.
-func (m *migration) compareDelegates(check, name string) (other string, well bool) {
+// compareDelegates describes Multus' first delegate if it is not the named network. ok is false if the
+// delegate is Weft itself.
+func (m *migration) compareDelegates(check, name string) (other string, ok bool) {
 	object := "file " + m.file
 	raw, _ := m.keys.Get("delegates")
 	delegates, err := netconf.Elements(raw)
@@ -408,12 +401,12 @@ func (m *migration) compareDelegates(check, name string) (other string, well boo
 	}
 	o, err := netconf.ParseObject(delegates[0])
 	if err == nil && slices.Contains(typesOf(o), "weft-cni") {
-		m.addAt(ResultFault, check, object, "delegates[0]", attachedTwice, takeMultusOff)
+		m.addAt(ResultFault, check, object, "delegates[0]", attachedTwice, removeMultus)
 		return "", false
 	}
 	if len(delegates) > 1 {
-		m.addAt(ResultWarn, check, object, "delegates", fmt.Sprintf("has %d networks, and Weft takes the first as the pod network alone", len(delegates)),
-			"make NetworkAttachmentDefinitions of the others, and name them in cni.defaultNetworks of the agent")
+		m.addAt(ResultWarn, check, object, "delegates", fmt.Sprintf("has %d networks, but the agent uses only the primary network", len(delegates)),
+			"create NetworkAttachmentDefinitions for the others and list them in cni.defaultNetworks of the agent")
 	}
 	if err == nil && stringField(o, "name") != name {
 		return "that of delegates[0], " + cnierr.Quote(stringField(o, "name")), true

@@ -20,12 +20,11 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// multusConf is what Multus' daemon writes, with the pod network's file as clusterNetwork.
+// multusConf is the file that the Multus daemon generates.
 const multusConf = `{"cniVersion":"1.0.0","name":"multus-cni-network","type":"multus-shim","clusterNetwork":"/host/etc/cni/net.d/10-pods.conflist",
 	"capabilities":{"portMappings":true},"cniDir":"/var/lib/cni/multus","logLevel":"panic","daemonSocketDir":"/run/multus/"}`
 
-// newMultusHost is a host with Multus, thick, and one pod that it attached; nothing stands in
-// the way of Weft.
+// newMultusHost returns a host with thick Multus and one pod, ready to migrate.
 func newMultusHost(t *testing.T) *host {
 	t.Helper()
 	h := newHost(t)
@@ -46,7 +45,7 @@ func (h *host) scratch(id string) {
 	h.write("var/lib/cni/multus/"+id, `[{"Conf":{},"ConfList":{},"Name":"pods","IsFilterV4Gateway":false,"IsFilterV6Gateway":false,"Bytes":"`+conf+`"}]`)
 }
 
-// cached is what the runtime remembers of a container.
+// cached adds a container to the runtime's result cache.
 func (h *host) cached(id, network string) { h.t.Helper(); h.cachedIn(id, network, "/run/netns/"+id) }
 
 func (h *host) cachedIn(id, network, netns string) {
@@ -55,8 +54,8 @@ func (h *host) cachedIn(id, network, netns string) {
 		`{"kind":"cniCacheV1","containerId":%q,"networkName":%q,"ifName":"eth0","netns":%q,"cniArgs":[["K8S_POD_NAMESPACE","ns"],["K8S_POD_NAME","old"]]}`, id, network, netns))
 }
 
-// multusTo puts other keys into Multus' configuration, as pairs of key and JSON.
-func (h *host) multusTo(pairs ...string) {
+// setMultusKeys takes pairs of a key and its JSON value.
+func (h *host) setMultusKeys(pairs ...string) {
 	h.t.Helper()
 	var conf map[string]json.RawMessage
 	if err := json.Unmarshal([]byte(multusConf), &conf); err != nil {
@@ -72,29 +71,29 @@ func (h *host) multusTo(pairs ...string) {
 	h.write("etc/cni/net.d/00-multus.conf", string(b))
 }
 
-// published is Weft's configuration, with more keys of it.
+// published writes Weft's configuration with additional keys.
 func (h *host) published(more string) {
 	h.t.Helper()
 	h.write("etc/cni/net.d/00-weft.conflist", strings.Replace(ownConf, `"agentSocket":"SOCKET"`, more+`"agentSocket":"/run/weft/agent.sock"`, 1))
 }
 
-func TestMigrateLooksAtFiles(t *testing.T) {
+func TestMigrateFiles(t *testing.T) {
 	const etc = "etc/cni/net.d/"
 	for name, test := range map[string]struct {
 		edit  func(h *host)
 		wants []string
 	}{
-		"nothing stands in the way": {wants: []string{
-			"ok multus conf: /etc/cni/net.d/00-multus.conf calls multus-shim", "ok multus daemon: daemon-config.json is read",
-			"info multus keys: nothing takes the place of cniVersion, name, type, clusterNetwork, capabilities, daemonSocketDir",
-			"ok default network: Weft takes /etc/cni/net.d/10-pods.conflist, network pods",
+		"ready to migrate": {wants: []string{
+			"ok multus conf: /etc/cni/net.d/00-multus.conf calls multus-shim", "ok multus daemon: daemon-config.json was loaded",
+			"info multus keys: no need to copy cniVersion, name, type, clusterNetwork, capabilities, daemonSocketDir",
+			"ok default network: Weft uses /etc/cni/net.d/10-pods.conflist, network pods",
 			"info conf name: 00-multus.conf sorts before 00-weft.conflist", "ok multus records: 1 file in /var/lib/cni/multus, 1 of them readable",
-			"ok pods from before: 1 pod of", "ok plugins: 3 of 3", "info multus programs: multus-shim is Multus'", "ok multus runs: no daemon",
+			"ok pods from before: 1 pod of", "ok plugins: 3 of 3", "info multus programs: multus-shim belongs to Multus", "ok multus runs: no daemon",
 		}},
-		"a node that has changed over": {
+		"already migrated": {
 			edit: func(h *host) { h.remove(etc + "00-multus.conf"); h.remove(etc + "multus.d"); h.published("") },
 			wants: []string{
-				"info multus conf: /etc/cni/net.d holds no configuration that calls Multus", "ok multus records: 1 file", "ok pods from before: 1 pod of",
+				"info multus conf: /etc/cni/net.d has no Multus configuration", "ok multus records: 1 file", "ok pods from before: 1 pod of",
 			},
 		},
 		"Multus' configuration is broken": {
@@ -109,10 +108,10 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 			edit:  func(h *host) { h.write(etc+"multus.d/daemon-config.json", `{`) },
 			wants: []string{"fault multus daemon: file /etc/cni/net.d/multus.d/daemon-config.json"},
 		},
-		"keys to take along": {
-			edit: func(h *host) { h.multusTo("namespaceIsolation", "true", "globalNamespaces", `"a,b"`) },
+		"keys to copy": {
+			edit: func(h *host) { h.setMultusKeys("namespaceIsolation", "true", "globalNamespaces", `"a,b"`) },
 			wants: []string{
-				"warn multus keys: 00-multus.conf: namespaceIsolation: is true, and Weft is to have it", `warn multus keys: globalNamespaces: is "a,b"`,
+				"warn multus keys: 00-multus.conf: namespaceIsolation: is true and must be copied to Weft", `warn multus keys: globalNamespaces: is "a,b"`,
 			},
 		},
 		"keys of the daemon": {
@@ -120,38 +119,38 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 				h.write(etc+"multus.d/daemon-config.json", `{"namespaceIsolation":true,"confDir":"/host/etc/cni/multus/net.d","perNodeCertificate":{}}`)
 			},
 			wants: []string{
-				"warn multus keys: daemon-config.json: namespaceIsolation: is true", "warn multus keys: confDir: is /host/etc/cni/multus/net.d, as the daemon's container sees it",
+				"warn multus keys: daemon-config.json: namespaceIsolation: is true", "warn multus keys: confDir: is /host/etc/cni/multus/net.d, a path inside the Multus container",
 			},
 		},
 		"keys that Weft has": {
 			edit: func(h *host) {
-				h.multusTo("namespaceIsolation", "true", "cniDir", `"/data/multus"`)
+				h.setMultusKeys("namespaceIsolation", "true", "cniDir", `"/data/multus"`)
 				h.published(`"namespaceIsolation":true,"cniDir":"/data/multus",`)
 			},
 			wants: []string{
-				"ok multus keys: the same of cniDir, namespaceIsolation", "ok multus records: 0 files in /data/multus",
+				"ok multus keys: the same values for cniDir, namespaceIsolation", "ok multus records: 0 files in /data/multus",
 				"warn pods from before: pod ns/old: (c1) was attached by Multus, which has no record of it",
 			},
 		},
-		"keys that Weft has otherwise": {
+		"differing keys": {
 			edit: func(h *host) {
-				h.multusTo("namespaceIsolation", "true", "multusNamespace", `"multus"`)
+				h.setMultusKeys("namespaceIsolation", "true", "multusNamespace", `"multus"`)
 				h.published(`"namespaceIsolation":false,`)
 			},
 			wants: []string{
-				"fault multus keys: namespaceIsolation: is true, and Weft's configuration says otherwise", `warn multus keys: multusNamespace: is "multus", and Weft's configuration says otherwise`,
+				"fault multus keys: namespaceIsolation: is true, but Weft has a different value", `warn multus keys: multusNamespace: is "multus", but Weft has a different value`,
 			},
 		},
-		"a key of nobody's, and a value that is refused": {
-			edit: func(h *host) { h.multusTo("allowTryDeleteOnErr", "true", "readinessindicatorfile", `"x"`) },
+		"unknown key and invalid value": {
+			edit: func(h *host) { h.setMultusKeys("allowTryDeleteOnErr", "true", "readinessindicatorfile", `"x"`) },
 			wants: []string{
-				"warn multus keys: allowTryDeleteOnErr: is no key that Weft knows", `warn multus keys: readinessindicatorfile: is "x", and Weft is to have it`,
+				"warn multus keys: allowTryDeleteOnErr: is unknown to Weft", `warn multus keys: readinessindicatorfile: is "x" and must be copied to Weft`,
 				`fault multus keys: readinessindicatorfile: "x" is not absolute`,
 			},
 		},
 		"no primary": {
 			edit:  func(h *host) { h.remove(etc + "10-pods.conflist") },
-			wants: []string{"fault default network: directory /etc/cni/net.d: has no configuration but those of Multus and Weft"},
+			wants: []string{"fault default network: directory /etc/cni/net.d: has no configuration for the primary CNI plugin"},
 		},
 		"a primary that runs Multus": {
 			edit: func(h *host) {
@@ -163,31 +162,31 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 			edit: func(h *host) {
 				h.write(etc+"05-other.conflist", `{"cniVersion":"1.0.0","name":"other","plugins":[{"type":"bridge"}]}`)
 			},
-			wants: []string{"warn default network: Multus' default network is /host/etc/cni/net.d/10-pods.conflist, Weft takes /etc/cni/net.d/05-other.conflist"},
+			wants: []string{"warn default network: Multus' default network is /host/etc/cni/net.d/10-pods.conflist, Weft uses /etc/cni/net.d/05-other.conflist"},
 		},
 		"a primary by name": {
-			edit:  func(h *host) { h.multusTo("clusterNetwork", `"somewhere"`) },
-			wants: []string{"warn default network: Multus' default network is somewhere, which is no file of /etc/cni/net.d"},
+			edit:  func(h *host) { h.setMultusKeys("clusterNetwork", `"somewhere"`) },
+			wants: []string{"warn default network: Multus' default network is somewhere, which is not a file in /etc/cni/net.d"},
 		},
 		"delegates, thin": {
 			edit: func(h *host) {
-				h.multusTo("type", `"multus"`, "clusterNetwork", `""`, "delegates", `[`+primaryConf+`,{"cniVersion":"1.0.0","name":"all","type":"bridge"}]`)
+				h.setMultusKeys("type", `"multus"`, "clusterNetwork", `""`, "delegates", `[`+primaryConf+`,{"cniVersion":"1.0.0","name":"all","type":"bridge"}]`)
 			},
-			wants: []string{"warn default network: delegates: has 2 networks", "ok default network: Weft takes /etc/cni/net.d/10-pods.conflist"},
+			wants: []string{"warn default network: delegates: has 2 networks", "ok default network: Weft uses /etc/cni/net.d/10-pods.conflist"},
 		},
 		"Multus calls Weft": {
 			edit: func(h *host) {
 				h.published("")
-				h.multusTo("clusterNetwork", `"/host/etc/cni/net.d/00-weft.conflist"`)
+				h.setMultusKeys("clusterNetwork", `"/host/etc/cni/net.d/00-weft.conflist"`)
 			},
-			wants: []string{"fault default network: clusterNetwork: leads to Weft's own configuration"},
+			wants: []string{"fault default network: clusterNetwork: points to Weft's own configuration"},
 		},
 		"Multus calls Weft, thin": {
 			edit: func(h *host) {
 				h.published("")
-				h.multusTo("type", `"multus"`, "clusterNetwork", `""`, "delegates", `[`+ownConf+`]`)
+				h.setMultusKeys("type", `"multus"`, "clusterNetwork", `""`, "delegates", `[`+ownConf+`]`)
 			},
-			wants: []string{"fault default network: delegates[0]: leads to Weft's own configuration"},
+			wants: []string{"fault default network: delegates[0]: points to Weft's own configuration"},
 		},
 		"a file before Weft's": {
 			edit: func(h *host) {
@@ -195,7 +194,7 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 			},
 			wants: []string{
 				"fault conf name: file /etc/cni/net.d/00-a.conflist: sorts before 00-weft.conflist",
-				"warn default network: Weft takes /etc/cni/net.d/00-a.conflist",
+				"warn default network: Weft uses /etc/cni/net.d/00-a.conflist",
 			},
 		},
 		"broken records": {
@@ -205,7 +204,7 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 				h.write("var/lib/cni/results/torn", `{"kind":`)
 			},
 			wants: []string{
-				"warn multus records: file /var/lib/cni/multus/c2: is broken", "warn multus records: /c3: is broken: read scratch file: unexpected end of JSON input; its pod's DEL undoes 0 attachments",
+				"warn multus records: file /var/lib/cni/multus/c2: is corrupt", "warn multus records: /c3: is corrupt: read scratch file: unexpected end of JSON input; deleting its pod will clean up 0 attachments",
 				"ok multus records: 3 files in /var/lib/cni/multus, 1 of them",
 			},
 		},
@@ -236,11 +235,11 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 		},
 		"CRI-O": {
 			edit:  func(h *host) { h.write("run/crio/crio.sock", "") },
-			wants: []string{"warn multus programs: multus-shim: is Multus', and CRI-O deletes a pod by the configuration that attached it"},
+			wants: []string{"warn multus programs: multus-shim: is the Multus binary, which CRI-O still calls to delete existing pods"},
 		},
 		"Multus beside Weft": {
 			edit:  func(h *host) { h.published(""); h.write("run/multus/multus.sock", "") },
-			wants: []string{"warn multus runs: Multus' DaemonSet: /run/multus/multus.sock is there, and Weft's configuration is published"},
+			wants: []string{"warn multus runs: Multus' DaemonSet: /run/multus/multus.sock exists, and Weft's configuration is published"},
 		},
 		"SELinux": {
 			edit:  func(h *host) { h.write("sys/fs/selinux/enforce", "1") },
@@ -258,8 +257,7 @@ func TestMigrateLooksAtFiles(t *testing.T) {
 	}
 }
 
-// Copies of a node's directories are looked at as well as the node.
-func TestMigrateLooksAtCopies(t *testing.T) {
+func TestMigrateExplicitPaths(t *testing.T) {
 	h := newMultusHost(t)
 	h.scratch("c2")
 	h.write("copy/daemon.json", `{"multusNamespace":"multus"}`)
@@ -269,7 +267,7 @@ func TestMigrateLooksAtCopies(t *testing.T) {
 	expect(t, c, "ok multus records: 2 files", `warn multus keys: file /copy/daemon.json: multusNamespace: is "multus"`)
 	i := slices.IndexFunc(c.Checks, func(c Check) bool { return c.Field == "multusNamespace" })
 	if i < 0 || c.Checks[i].Object != "file /copy/daemon.json" {
-		t.Errorf("object and field are not told: %+v", c.Checks)
+		t.Errorf("object or field is missing: %+v", c.Checks)
 	}
 	c = Migrate(t.Context(), Options{Root: h.dir, DaemonConf: "/copy/none.json", Version: version, Now: at})
 	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, h.dir+"/copy/none.json: ") || !strings.Contains(seen, "networks and pods") {
@@ -277,18 +275,18 @@ func TestMigrateLooksAtCopies(t *testing.T) {
 	}
 }
 
-// theCluster is an API server with networks and pods.
-type theCluster struct {
+// fakeCluster serves NADs and pods.
+type fakeCluster struct {
 	nads, pods []string
 	selected   string
 	err        error
 }
 
-func (c *theCluster) Allowed(context.Context, rest.Access, string, ...string) (bool, error) {
+func (c *fakeCluster) Allowed(context.Context, rest.Access, string, ...string) (bool, error) {
 	return true, nil
 }
 
-func (c *theCluster) List(_ context.Context, r rest.Resource, _ string) ([]rest.Object, error) {
+func (c *fakeCluster) List(_ context.Context, r rest.Resource, _ string) ([]rest.Object, error) {
 	all := c.nads
 	if reflect.DeepEqual(r, rest.Pods()) {
 		all = c.pods
@@ -304,12 +302,12 @@ func (c *theCluster) List(_ context.Context, r rest.Resource, _ string) ([]rest.
 	return objects, c.err
 }
 
-func (c *theCluster) Select(ctx context.Context, r rest.Resource, namespace, selector string) ([]rest.Object, error) {
+func (c *fakeCluster) Select(ctx context.Context, r rest.Resource, namespace, selector string) ([]rest.Object, error) {
 	c.selected = selector
 	return c.List(ctx, r, namespace)
 }
 
-func TestMigrateAsksForObjects(t *testing.T) {
+func TestMigrateClusterObjects(t *testing.T) {
 	nad := func(name, config string) string {
 		return fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q},"spec":{"config":%q}}`, name, config)
 	}
@@ -318,39 +316,38 @@ func TestMigrateAsksForObjects(t *testing.T) {
 	}
 	h := newMultusHost(t)
 	h.write("etc/cni/multus/net.d/10-filed.conf", `{"cniVersion":"1.0.0","name":"filed","type":"bridge"}`)
-	look := func(c *theCluster) *Checkup {
+	run := func(c *fakeCluster) *Report {
 		return Migrate(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: c, NodeName: "n1"})
 	}
-	good := &theCluster{
+	good := &fakeCluster{
 		nads: []string{nad("neta", `{"cniVersion":"1.0.0","type":"bridge","ipam":{"type":"host-local"}}`), nad("filed", "")},
 		pods: []string{pod("a", "neta,filed", "Running"), pod("done", "[null]", "Succeeded"), `{"metadata":{"namespace":"ns","name":"plain"},"spec":{}}`},
 	}
-	expect(t, look(good), "ok networks: Weft takes 2 of 2", "ok pods: Weft takes 1 of 1", "ok plugins: 3 of 3")
+	expect(t, run(good), "ok networks: Weft accepts 2 of 2", "ok pods: Weft accepts 1 of 1", "ok plugins: 3 of 3")
 	if good.selected != "spec.nodeName=n1" {
 		t.Errorf("pods were selected by %q", good.selected)
 	}
-	bad := &theCluster{
+	bad := &fakeCluster{
 		nads: []string{nad("neta", `{"type":"a/b"}`), nad("netd", `{"cniVersion":"1.0.0","type":"vlan","ipam":{"type":"dhcp"}}`)},
 		pods: []string{pod("a", `[{"name":"netd","interface":"eth0"}]`, "Running")},
 	}
-	expect(t, look(bad), "fault networks: NetworkAttachmentDefinition ns/neta", "fault pods: pod ns/a", "warn dhcp: /run/cni/dhcp.sock",
-		`warn plugins: "vlan"`, `warn plugins: "dhcp"`, "ok networks: Weft takes 1 of 2", "ok pods: Weft takes 0 of 1")
+	expect(t, run(bad), "fault networks: NetworkAttachmentDefinition ns/neta", "fault pods: pod ns/a", "warn dhcp: /run/cni/dhcp.sock",
+		`warn plugins: "vlan"`, `warn plugins: "dhcp"`, "ok networks: Weft accepts 1 of 2", "ok pods: Weft accepts 0 of 1")
 	h.write("run/cni/dhcp.sock", "")
 	h.program("dhcp")
 	h.program("vlan")
 	bad.nads, bad.pods = bad.nads[1:], nil
-	expect(t, look(bad), "ok dhcp: /run/cni/dhcp.sock is there")
-	c := look(&theCluster{err: context.DeadlineExceeded})
+	expect(t, run(bad), "ok dhcp: /run/cni/dhcp.sock exists")
+	c := run(&fakeCluster{err: context.DeadlineExceeded})
 	if seen := strings.Join(c.Unseen, "\n"); !strings.Contains(seen, "networks and pods: context deadline exceeded") {
 		t.Errorf("unseen: %q", c.Unseen)
 	}
 }
 
-// Multus' daemon is seen by its socket, whether somebody listens on it still or not, and on the
-// node itself by its process: a warning from when on both publish a configuration.
-func TestMigrateSeesWhatRuns(t *testing.T) {
+// The daemon's socket, live or stale, is a warning once Weft's configuration exists.
+func TestMigrateDetectsSocket(t *testing.T) {
 	h := newMultusHost(t)
-	says := func(want string) {
+	wantFinding := func(want string) {
 		t.Helper()
 		var got []string
 		for _, c := range Migrate(t.Context(), Options{Root: h.dir, Version: version, Now: at}).Checks {
@@ -362,24 +359,24 @@ func TestMigrateSeesWhatRuns(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	says("ok: no daemon")
+	wantFinding("ok: no daemon")
 	h.write("run/multus/x", "")
 	l, err := net.Listen("unix", h.path("run/multus/multus.sock"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false)
-	says("info: /run/multus/multus.sock takes connections: it is to be gone")
+	wantFinding("info: /run/multus/multus.sock accepts connections: remove Multus")
 	h.published("")
-	says("warn: Multus' DaemonSet: /run/multus/multus.sock takes connections, and Weft's configuration is published")
-	l.Close() // as one that was killed leaves it
-	says("warn: Multus' DaemonSet: /run/multus/multus.sock is there, and Weft's configuration is published")
+	wantFinding("warn: Multus' DaemonSet: /run/multus/multus.sock accepts connections, and Weft's configuration is published")
+	l.Close() // leaves a stale socket
+	wantFinding("warn: Multus' DaemonSet: /run/multus/multus.sock exists, and Weft's configuration is published")
 	h.remove("run/multus")
-	says("ok: no daemon")
+	wantFinding("ok: no daemon")
 }
 
-// A program is a script here: the kernel calls its process by the script's name.
-func TestMigrateSeesAProcess(t *testing.T) {
+// The kernel names a script's process after the script.
+func TestMigrateDetectsProcess(t *testing.T) {
 	h := newHost(t)
 	start := func(name string) (end func()) {
 		t.Helper()
@@ -399,7 +396,7 @@ func TestMigrateSeesAProcess(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := out.Read(make([]byte, 1)); err != nil { // it runs
+		if _, err := out.Read(make([]byte, 1)); err != nil { // wait until it runs
 			t.Fatal(err)
 		}
 		end = sync.OnceFunc(func() { in.Close(); _ = cmd.Wait() })
@@ -407,21 +404,21 @@ func TestMigrateSeesAProcess(t *testing.T) {
 		return end
 	}
 	const other = "weft-nobody"
-	if got := processOf(other); got != "" {
+	if got := findProcess(other); got != "" {
 		t.Errorf("process %q before there is one", got)
 	}
 	end := start(other)
-	if got := processOf("weft-no-one", other); got != other {
+	if got := findProcess("weft-no-one", other); got != other {
 		t.Errorf("process %q, want %q", got, other)
 	}
 	end()
-	if got := processOf(other); got != "" {
+	if got := findProcess(other); got != "" {
 		t.Errorf("process %q after its end", got)
 	}
 	start("multus-daemon")
-	m := &migration{doctor: &doctor{Checkup: newCheckup()}} // of this machine
-	m.checkWriters()
-	if got := m.Checks[0].Text; !strings.Contains(got, "is there: it is to be gone") && !strings.Contains(got, "takes connections") {
+	m := &migration{doctor: &doctor{Report: newReport()}}
+	m.checkMultusRunning(h.path("no.sock"))
+	if got := m.Checks[0].Text; !strings.Contains(got, "exists: remove Multus") {
 		t.Errorf("beside a process multus-daemon: %q", got)
 	}
 }
@@ -432,8 +429,8 @@ func TestMigrateRemedies(t *testing.T) {
 		finding, remedy string
 		edit            func(*host)
 	}{
-		{"warn multus keys: confDir", "cni.networkConfDir: ", func(h *host) { h.multusTo("confDir", `"/networks"`) }},
-		{"warn multus keys: namespaceIsolation", "cni.globalNamespaces", func(h *host) { h.multusTo("namespaceIsolation", "true") }},
+		{"warn multus keys: confDir", "cni.networkConfDir: ", func(h *host) { h.setMultusKeys("confDir", `"/networks"`) }},
+		{"warn multus keys: namespaceIsolation", "cni.globalNamespaces", func(h *host) { h.setMultusKeys("namespaceIsolation", "true") }},
 		{"fault cilium: 00-weft.conflist", "cni.exclusive=false", func(h *host) { h.write(etc+"00-weft.conflist.cilium_bak", ownConf) }},
 		{"warn multus conf: istio-cni", "restart the plugin's installer", func(h *host) {
 			h.remove(etc + "00-multus.conf")
@@ -447,7 +444,7 @@ func TestMigrateRemedies(t *testing.T) {
 		c.edit(h)
 		report := Migrate(t.Context(), Options{Root: h.dir})
 		expect(t, report, c.finding)
-		if !slices.ContainsFunc(report.Checks, func(check Check) bool { return strings.Contains(check.Do, c.remedy) }) {
+		if !slices.ContainsFunc(report.Checks, func(check Check) bool { return strings.Contains(check.Remedy, c.remedy) }) {
 			t.Errorf("%s: no remedy contains %q", c.finding, c.remedy)
 		}
 	}

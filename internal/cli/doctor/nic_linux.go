@@ -20,7 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// NIC is all that a report about a network card has to say, as its kernel and driver tell it.
+// NIC is the output of doctor --nic.
 type NIC struct {
 	Kernel        string   `json:"kernel"`
 	Interface     string   `json:"interface"`
@@ -28,19 +28,19 @@ type NIC struct {
 	Vendor        string   `json:"vendor"`
 	Device        string   `json:"device"`
 	Driver        string   `json:"driver"`
-	DriverVersion string   `json:"driverVersion,omitempty"` // of one that is not the kernel's own
-	SwitchMode    string   `json:"switchMode"`              // "legacy", "switchdev"; "unknown": the driver does not tell
+	DriverVersion string   `json:"driverVersion,omitempty"` // out-of-tree drivers only
+	SwitchMode    string   `json:"switchMode"`              // legacy, switchdev or unknown
 	NUMANode      int      `json:"numaNode"`                // -1: none
 	PCIeRoot      string   `json:"pcieRoot"`
 	IOMMU         bool     `json:"iommu"`
-	PF            string   `json:"pf,omitempty"` // the interface is a virtual function of this one
+	PF            string   `json:"pf,omitempty"` // set if the interface is itself a VF
 	TotalVFs      int      `json:"totalVFs"`
 	NumVFs        int      `json:"numVFs"`
 	VFs           []NICVF  `json:"vfs"`
-	Problems      []string `json:"problems"` // what could not be read, and why
+	Problems      []string `json:"problems"` // attributes that could not be read
 }
 
-// NICVF is a virtual function, as itself and as its PF see it.
+// NICVF combines a VF's sysfs attributes with the settings that its PF reports.
 type NICVF struct {
 	ID         int    `json:"id"`
 	PCIAddress string `json:"pciAddress"`
@@ -54,8 +54,8 @@ type NICVF struct {
 	Spoof      *bool  `json:"spoofCheck,omitempty"`
 }
 
-// cards is what is needed of kernel.Machine.
-type cards interface {
+// nicReader is the part of the kernel API that DescribeNIC needs.
+type nicReader interface {
 	Functions() ([]kernel.Function, error)
 	LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error)
 	Link(ns kernel.Namespace, name string) (kernel.Link, error)
@@ -63,28 +63,28 @@ type cards interface {
 	SwitchMode(pf kernel.PCIAddr) (string, error)
 }
 
-// LookAtNIC describes the card of an interface of this network namespace, which may be called by an
-// alternative name. It changes nothing. A fault of a part is in the report.
-func LookAtNIC(machine cards, sysfs, name string) (*NIC, error) {
-	link, err := machine.Link(kernel.Namespace{}, name)
+// DescribeNIC describes the NIC behind an interface name or alternative name. Errors reading single
+// attributes are recorded in Problems.
+func DescribeNIC(host nicReader, sysfs, name string) (*NIC, error) {
+	link, err := host.Link(kernel.Namespace{}, name)
 	if err != nil {
 		return nil, fmt.Errorf("interface %s: %w", name, err)
 	}
 	if link.PCI == "" {
-		return nil, fmt.Errorf("interface %s is no PCI device (kind %q): there is nothing to say about SR-IOV", name, link.Kind)
+		return nil, fmt.Errorf("interface %s is not a PCI device (kind %q); name a physical NIC", name, link.Kind)
 	}
-	functions, err := machine.Functions()
+	functions, err := host.Functions()
 	n := &NIC{Interface: link.Name, PCIAddress: string(link.PCI), Kernel: release(), VFs: []NICVF{}, Problems: []string{}}
 	n.problem(err)
 	i := slices.IndexFunc(functions, func(f kernel.Function) bool { return f.Addr == link.PCI })
 	if i < 0 {
-		return nil, errors.Join(fmt.Errorf("interface %s: its PCI device %s is no network function below %s", name, link.PCI, sysfs), err)
+		return nil, errors.Join(fmt.Errorf("interface %s: its PCI device %s is not listed as a network device in %s", name, link.PCI, sysfs), err)
 	}
-	n.describe(functions[i], machine, sysfs)
+	n.describe(functions[i], host, sysfs)
 	for _, f := range functions {
 		n.IOMMU = n.IOMMU || f.IOMMUGroup != ""
 		if f.PF == link.PCI {
-			n.VFs = append(n.VFs, n.vf(f, machine))
+			n.VFs = append(n.VFs, n.vf(f, host))
 		}
 	}
 	slices.SortFunc(n.VFs, func(a, b NICVF) int { return a.ID - b.ID })
@@ -97,10 +97,10 @@ func (n *NIC) problem(err error) {
 	}
 }
 
-func (n *NIC) describe(f kernel.Function, machine cards, sysfs string) {
+func (n *NIC) describe(f kernel.Function, host nicReader, sysfs string) {
 	n.Vendor, n.Device, n.Driver, n.NUMANode, n.PCIeRoot = f.Vendor, f.Device, f.Driver, f.NUMANode, f.PCIeRoot
 	n.PF, n.TotalVFs, n.NumVFs, n.SwitchMode = string(f.PF), f.TotalVFs, f.NumVFs, "unknown"
-	if mode, err := machine.SwitchMode(f.Addr); err == nil {
+	if mode, err := host.SwitchMode(f.Addr); err == nil {
 		n.SwitchMode = mode
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		n.problem(err)
@@ -113,14 +113,14 @@ func (n *NIC) describe(f kernel.Function, machine cards, sysfs string) {
 	}
 }
 
-func (n *NIC) vf(f kernel.Function, machine cards) NICVF {
+func (n *NIC) vf(f kernel.Function, host nicReader) NICVF {
 	vf := NICVF{ID: f.VFID, PCIAddress: string(f.Addr), Driver: f.Driver, IOMMUGroup: f.IOMMUGroup}
-	if link, err := machine.LinkOf(kernel.Namespace{}, f.Addr); err == nil {
+	if link, err := host.LinkOf(kernel.Namespace{}, f.Addr); err == nil {
 		vf.Interface = link.Name
 	} else if !errors.Is(err, kernel.ErrNoLink) {
 		n.problem(err)
 	}
-	state, err := machine.VF(f.PF, f.VFID)
+	state, err := host.VF(f.PF, f.VFID)
 	if err != nil {
 		n.problem(err)
 		return vf
@@ -137,7 +137,7 @@ func release() string {
 	return unix.ByteSliceToString(name.Release[:])
 }
 
-// WriteTable writes the report for people.
+// WriteTable prints the NIC and its VFs.
 func (n *NIC) WriteTable(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	driver := n.Driver
@@ -152,7 +152,7 @@ func (n *NIC) WriteTable(w io.Writer) error {
 		{"switch mode", n.SwitchMode},
 		{"NUMA node", fmt.Sprint(n.NUMANode)},
 		{"PCIe root", n.PCIeRoot},
-		{"IOMMU", map[bool]string{true: "yes", false: "no: vfio-pci takes no virtual function"}[n.IOMMU]},
+		{"IOMMU", map[bool]string{true: "yes", false: "no (VFs cannot be bound to vfio-pci)"}[n.IOMMU]},
 		{"virtual functions", n.counts()},
 	} {
 		fmt.Fprintf(t, "%s:\t%s\n", line[0], output.Cell(line[1]))
@@ -168,7 +168,7 @@ func (n *NIC) WriteTable(w io.Writer) error {
 			output.Dash(vf.MAC), vf.VLAN, vf.QoS, onOff(vf.Trust), onOff(vf.Spoof))
 	}
 	if len(n.Problems) > 0 {
-		fmt.Fprintln(t, "\nWhat could not be read:")
+		fmt.Fprintln(t, "\nErrors:")
 	}
 	for _, p := range n.Problems {
 		fmt.Fprintln(t, "  "+output.Cell(p))
@@ -179,9 +179,9 @@ func (n *NIC) WriteTable(w io.Writer) error {
 func (n *NIC) counts() string {
 	switch {
 	case n.PF != "":
-		return "it is one itself, of " + n.PF
+		return "none; this is a VF of " + n.PF
 	case n.TotalVFs == 0:
-		return "none possible: no SR-IOV (firmware or BIOS may have it off)"
+		return "none; SR-IOV is unsupported, or disabled in the firmware or BIOS"
 	}
 	return fmt.Sprintf("%d of %d", n.NumVFs, n.TotalVFs)
 }

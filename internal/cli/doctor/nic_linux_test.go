@@ -20,16 +20,16 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// card is a machine whose driver knows devlink, or does not.
-type card struct {
+// fakeNIC overrides the devlink switch mode.
+type fakeNIC struct {
 	*kerneltest.Machine
 	mode string
 	err  error
 }
 
-func (c card) SwitchMode(kernel.PCIAddr) (string, error) { return c.mode, c.err }
+func (c fakeNIC) SwitchMode(kernel.PCIAddr) (string, error) { return c.mode, c.err }
 
-func newCard(t *testing.T) card {
+func newFakeNIC(t *testing.T) fakeNIC {
 	t.Helper()
 	const pf = kernel.PCIAddr("0000:03:00.0")
 	m := kerneltest.NewMachine()
@@ -40,11 +40,11 @@ func newCard(t *testing.T) card {
 	if err := m.SetVF(pf, 1, kernel.VFChange{VLAN: new(7), QoS: new(3)}); err != nil {
 		t.Fatal(err)
 	}
-	return card{Machine: m, err: fs.ErrNotExist}
+	return fakeNIC{Machine: m, err: fs.ErrNotExist}
 }
 
-func TestLookAtNIC(t *testing.T) {
-	c, sysfs := newCard(t), t.TempDir()
+func TestDescribeNIC(t *testing.T) {
+	c, sysfs := newFakeNIC(t), t.TempDir()
 	c.ChangeFunction(kerneltest.VFAddr("0000:03:00.0", 0), func(f *kernel.Function) { f.IOMMUGroup = "17" })
 	driver := filepath.Join(sysfs, "bus/pci/drivers", functionOf(t, c).Driver, "module")
 	if err := os.MkdirAll(driver, 0o755); err != nil {
@@ -53,7 +53,7 @@ func TestLookAtNIC(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(driver, "version"), []byte("5.6.0-k\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	n, err := doctor.LookAtNIC(c, sysfs, "ens1f0")
+	n, err := doctor.DescribeNIC(c, sysfs, "ens1f0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestLookAtNIC(t *testing.T) {
 	}
 }
 
-func functionOf(t *testing.T, c card) kernel.Function {
+func functionOf(t *testing.T, c fakeNIC) kernel.Function {
 	t.Helper()
 	f, err := c.Function("0000:03:00.0")
 	if err != nil {
@@ -93,24 +93,24 @@ func functionOf(t *testing.T, c card) kernel.Function {
 	return f
 }
 
-func TestLookAtNICFaults(t *testing.T) {
-	c := newCard(t)
+func TestDescribeNICErrors(t *testing.T) {
+	c := newFakeNIC(t)
 	c.AddLink(kernel.Namespace{}, kernel.Link{Name: "br0", Kind: "bridge"})
-	for name, want := range map[string]string{"none": "interface none", "br0": "no PCI device"} {
-		if _, err := doctor.LookAtNIC(c, t.TempDir(), name); err == nil || !strings.Contains(err.Error(), want) {
+	for name, want := range map[string]string{"none": "interface none", "br0": "not a PCI device"} {
+		if _, err := doctor.DescribeNIC(c, t.TempDir(), name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	c.Fail("VF", errors.New("the card does not answer"))
 	c.mode, c.err = "switchdev", nil
-	n, err := doctor.LookAtNIC(c, t.TempDir(), "ens1f0")
+	n, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(n.Problems) != 2 || !strings.Contains(n.Problems[0], "does not answer") || len(n.VFs) != 2 || n.SwitchMode != "switchdev" {
 		t.Errorf("report %+v", n)
 	}
-	vf, err := doctor.LookAtNIC(c, t.TempDir(), "ens1f0v1")
+	vf, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0v1")
 	if err != nil || vf.PF != "0000:03:00.0" {
 		t.Errorf("a virtual function: %+v, %v", vf, err)
 	}

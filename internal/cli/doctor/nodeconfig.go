@@ -16,10 +16,9 @@ import (
 	"github.com/weftnet/weft/internal/operator/assign"
 )
 
-// nodeConfig says which cluster configuration the node has of the network driver, why, and what is
-// in conflict, by the very rules of the operator. A cluster without such configurations has nothing
-// to say.
-func (c *Checkup) nodeConfig(ctx context.Context, name string, api selecter) {
+// nodeConfig applies the operator's rules to show which cluster configuration the node gets and which
+// ones conflict. It adds nothing if the network driver is not configured.
+func (c *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 	configs, err := api.Select(ctx, rest.ClusterConfigs(), "", "")
 	if cluster.NotServed(err) {
 		return
@@ -32,7 +31,7 @@ func (c *Checkup) nodeConfig(ctx context.Context, name string, api selecter) {
 		own, err = api.Select(ctx, rest.NodeConfigs(), "", "")
 	}
 	if err != nil {
-		c.notSeen("the network driver's configurations: %v", err)
+		c.skip("the network driver's configurations: %v", err)
 		return
 	}
 	table := assign.New()
@@ -42,28 +41,28 @@ func (c *Checkup) nodeConfig(ctx context.Context, name string, api selecter) {
 	for _, o := range configs {
 		var config v2alpha1.CiliumNetworkDriverClusterConfig
 		if err := json.Unmarshal(o.Raw, &config); err != nil {
-			c.notSeen("%s %s: %v", v2alpha1.ClusterConfigKind, o.Meta.Name, err)
+			c.skip("%s %s: %v", v2alpha1.ClusterConfigKind, o.Meta.Name, err)
 			continue
 		}
 		table.SetConfig(assign.Config{
 			Name: config.Name, Created: config.CreationTimestamp.Time, Selector: config.Spec.NodeSelector, Invalid: config.Spec.Validate(),
 		})
 	}
-	there, owner := false, ""
+	exists, owner := false, ""
 	for _, o := range own {
 		by := get.ConfigOwner(o)
 		table.SetOwner(o.Meta.Name, by)
 		if o.Meta.Name == name {
-			there, owner = true, by
+			exists, owner = true, by
 		}
 	}
-	if len(configs) > 0 || there {
-		c.decision(table, table.Node(name), there, owner)
+	if len(configs) > 0 || exists {
+		c.decision(table, table.Node(name), exists, owner)
 	}
 }
 
-// driverNodes are what the operator takes for nodes.
-func driverNodes(ctx context.Context, api selecter) ([]rest.Object, error) {
+// driverNodes returns the CiliumNodes if there are any, or else the Nodes, as the operator does.
+func driverNodes(ctx context.Context, api fieldLister) ([]rest.Object, error) {
 	nodes, err := api.Select(ctx, rest.CiliumNodes(), "", "")
 	if err == nil && len(nodes) > 0 {
 		return nodes, nil
@@ -74,8 +73,8 @@ func driverNodes(ctx context.Context, api selecter) ([]rest.Object, error) {
 	return api.Select(ctx, rest.Nodes(), "", "")
 }
 
-// decision tells one, and each configuration that selects the node.
-func (c *Checkup) decision(table *assign.Table, d assign.Decision, there bool, owner string) {
+// decision reports each cluster configuration that selects the node, then the node's own.
+func (c *Report) decision(table *assign.Table, d assign.Decision, exists bool, owner string) {
 	const what, own = "cluster configuration", "node configuration"
 	for _, v := range d.Selecting {
 		s, _ := table.Config(v.Config)
@@ -83,28 +82,28 @@ func (c *Checkup) decision(table *assign.Table, d assign.Decision, there bool, o
 		case v.State == assign.Conflicting:
 			c.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message, "change its selector, or delete one of the two")
 		case v.Err != nil:
-			c.add(ResultFault, what, v.Config+" selects the node and is invalid: "+v.Err.Error(), "mend it: until then the node keeps what it has")
+			c.add(ResultFault, what, v.Config+" selects the node and is invalid: "+v.Err.Error(), "fix it; until then the node keeps its current configuration")
 		case v.Config == d.Config:
-			c.ok(what, "%s governs the node: it is the first of %s that select it", v.Config, output.Count(len(d.Selecting), "configuration"))
+			c.ok(what, "%s applies to the node: it has the highest priority of %s selecting it", v.Config, output.Count(len(d.Selecting), "configuration"))
 		}
 	}
 	if len(d.Selecting) == 0 {
 		c.info(what, "none selects the node")
 	}
 	switch {
-	case d.State == assign.Frozen && there:
-		c.info(own, "stays as %s made it, until that is mended or another one takes the node", owner)
+	case d.State == assign.Frozen && exists:
+		c.info(own, "stays unchanged until %s is fixed or another cluster configuration selects the node", owner)
 	case d.State == assign.Governed && owner != d.Config:
-		c.add(ResultWarn, own, "is not yet the one of "+d.Config, "does weft-operator run? kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
+		c.add(ResultWarn, own, "has not yet been updated from "+d.Config, "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
 	case d.State == assign.Governed:
-		c.ok(own, "was made by %s", owner)
+		c.ok(own, "was generated from %s", owner)
 	case owner != "":
-		c.add(ResultWarn, own, "was made by "+owner+", which does not govern the node any more", "does weft-operator run? kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
-	case there:
-		c.ok(own, "was written by hand, and stays")
+		c.add(ResultWarn, own, "was generated from "+owner+", which no longer applies to the node", "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
+	case exists:
+		c.ok(own, "was created manually; the operator leaves it unchanged")
 	case slices.ContainsFunc(d.Selecting, func(v assign.Verdict) bool { return v.State == assign.Conflicting }):
-		c.info(own, "there is none: what selects the node is in conflict")
+		c.info(own, "does not exist, because the matching cluster configurations conflict")
 	default:
-		c.info(own, "there is none")
+		c.info(own, "does not exist")
 	}
 }

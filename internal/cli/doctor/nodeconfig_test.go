@@ -36,7 +36,6 @@ func (s selected) Select(_ context.Context, res rest.Resource, _, _ string) ([]r
 	return all, nil
 }
 
-// TestExplainNodeConfig: why a node has what it has of the network driver.
 func TestExplainNodeConfig(t *testing.T) {
 	const (
 		all   = `{"metadata":{"name":"all","creationTimestamp":"2026-01-01T00:00:00Z"},"spec":{"spec":{}}}`
@@ -52,32 +51,32 @@ func TestExplainNodeConfig(t *testing.T) {
 	}{
 		"nothing": {selected{"nodes": {n1}}, nil},
 		"a conflict": {selected{"nodes": {n1}, "cluster": {role, all}, "node": {byAll}}, []string{
-			"ok cluster configuration: all governs the node: it is the first of 2 configurations that select it",
+			"ok cluster configuration: all applies to the node: it has the highest priority of 2 configurations selecting it",
 			"warn cluster configuration: role selects the node and is in conflict: all has priority and selects the same nodes: n1",
-			"ok node configuration: was made by all",
+			"ok node configuration: was generated from all",
 		}},
-		"nobody works": {selected{"nodes": {n1}, "cluster": {role}, "node": {byAll}}, []string{
-			"ok cluster configuration: role governs the node: it is the first of 1 configuration that select it",
-			"warn node configuration: is not yet the one of role",
+		"operator not running": {selected{"nodes": {n1}, "cluster": {role}, "node": {byAll}}, []string{
+			"ok cluster configuration: role applies to the node: it has the highest priority of 1 configuration selecting it",
+			"warn node configuration: has not yet been updated from role",
 		}},
-		"by hand": {selected{"nodes": {n1}, "node": {hand}}, []string{"info cluster configuration: none selects the node", "ok node configuration: was written by hand, and stays"}},
+		"by hand": {selected{"nodes": {n1}, "node": {hand}}, []string{"info cluster configuration: none selects the node", "ok node configuration: was created manually; the operator leaves it unchanged"}},
 		"an invalid one": {selected{"nodes": {n1}, "cluster": {wrong}}, []string{
 			`fault cluster configuration: wrong selects the node and is invalid: spec.spec.pools[1].name: Duplicate value: "a"`,
-			"info node configuration: there is none",
+			"info node configuration: does not exist",
 		}},
 		"nodes of Cilium": {selected{"nodes": {n1}, "ciliumnodes": {`{"metadata":{"name":"n1"}}`}, "cluster": {role}}, []string{
-			"info cluster configuration: none selects the node", "info node configuration: there is none",
+			"info cluster configuration: none selects the node", "info node configuration: does not exist",
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			checkup := newCheckup()
-			checkup.nodeConfig(t.Context(), "n1", c.api)
+			report := newReport()
+			report.nodeConfig(t.Context(), "n1", c.api)
 			var got []string
-			for _, check := range checkup.Checks {
+			for _, check := range report.Checks {
 				got = append(got, check.Result+" "+check.Check+": "+check.Text)
 			}
-			if d := cmp.Diff(c.want, got); d != "" || len(checkup.Unseen) > 0 {
-				t.Errorf("checks (-want +got):\n%s%v", d, checkup.Unseen)
+			if d := cmp.Diff(c.want, got); d != "" || len(report.Unseen) > 0 {
+				t.Errorf("checks (-want +got):\n%s%v", d, report.Unseen)
 			}
 		})
 	}

@@ -101,7 +101,7 @@ func (d *clusterDoctor) checkInstallPermissions(ctx context.Context) {
 		resource, group, _ := strings.Cut(name, ".")
 		allowed, err := d.api.Allowed(ctx, rest.Access{Verb: "create", Group: group, Resource: resource}, "")
 		if err != nil {
-			d.notSeen("your permission to install: %v", err)
+			d.skip("your permission to install: %v", err)
 			return
 		}
 		if !allowed {
@@ -121,7 +121,7 @@ const ciliumRemedy = "set cni.exclusive=false in Cilium's Helm values and restar
 func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
 	sets, err := d.api.List(ctx, rest.DaemonSets(), "")
 	if err != nil {
-		d.notSeen("Multus, Cilium and service meshes: %v", err)
+		d.skip("Multus, Cilium and service meshes: %v", err)
 	}
 	for _, set := range sets {
 		name, object := set.Meta.Name, "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name
@@ -140,7 +140,7 @@ func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
 }
 
 // checkHotPlugController warns if set is Multus' dynamic networks controller, and reports whether it is.
-func (c *Checkup) checkHotPlugController(set rest.Object) bool {
+func (c *Report) checkHotPlugController(set rest.Object) bool {
 	if !strings.Contains(set.Meta.Name, "dynamic-networks-controller") {
 		return false
 	}
@@ -152,7 +152,7 @@ func (c *Checkup) checkHotPlugController(set rest.Object) bool {
 func (d *clusterDoctor) checkCilium(ctx context.Context, namespace string) {
 	configs, err := cluster.List[corev1.ConfigMap](ctx, d.api, rest.Query{Resource: rest.ConfigMaps(), Namespace: namespace, Fields: "metadata.name=cilium-config"})
 	if err != nil {
-		d.notSeen("Cilium's cni.exclusive setting: %v", err)
+		d.skip("Cilium's cni.exclusive setting: %v", err)
 	}
 	if len(configs) == 1 && configs[0].Data["cni-exclusive"] == "true" {
 		d.addAt(ResultFault, "cilium", "ConfigMap "+namespace+"/cilium-config", "cni-exclusive", "is true, so Cilium disables Weft's CNI configuration", ciliumRemedy)

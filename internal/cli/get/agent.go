@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
-// agent is a node's agent; *debug.Client is one.
+// Agent is the part of *debug.Client that explain and doctor use.
 type Agent interface {
 	Node(ctx context.Context) (*debug.NodeAnswer, error)
 	Pods(ctx context.Context, namespace, name string) (*debug.PodsAnswer, error)
@@ -27,18 +27,18 @@ type Agent interface {
 	Explain(ctx context.Context, namespace, name string) (*debug.PlanAnswer, error)
 }
 
-// NodeState is what get node shows: the agent's answer.
+// NodeState is the output of get node on a node.
 type NodeState struct {
 	debug.NodeAnswer
 }
 
-// NodePods is what get pods shows on a node.
+// NodePods is the output of get pods on a node.
 type NodePods struct {
 	debug.PodsAnswer
 	Unseen []string `json:"unseen"`
 }
 
-// NodeNetworks is what get networks shows on a node.
+// NodeNetworks is the output of get networks on a node.
 type NodeNetworks struct {
 	debug.NetworksAnswer
 	Unseen []string `json:"unseen"`
@@ -76,11 +76,12 @@ func AgentNetworks(ctx context.Context, a *debug.Client, r Request) (output.Resu
 	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
+// Truncated returns a note about the n items that the agent omitted, if any.
 func Truncated(n int, what string) []string {
 	if n == 0 {
 		return []string{}
 	}
-	return []string{fmt.Sprintf("%s for which the agent's answer had no room (name a namespace with -n)", output.Count(n, what))}
+	return []string{fmt.Sprintf("%s beyond the agent's response size limit (select a namespace with -n)", output.Count(n, what))}
 }
 
 // WriteTable prints the state.
@@ -103,10 +104,10 @@ func (s *NodeState) WriteTable(w io.Writer) error {
 	rows = [][]string{
 		{"conf", strings.TrimSuffix(n.Conf.Path+", "+published+": "+output.OneLine(n.Conf.Fault), ": ")},
 		{"primary", cmp.Or(n.Conf.Primary, "none")},
-		{"cache", "complete: " + output.YesNo(n.Cache.Synced) + ", API server heard of: " + output.Ago(s.Now, n.Cache.LastContact)},
-		{"counts", fmt.Sprintf("%s, %s, %s (%d half-done, %d dead, %d quarantined, %d newer), %s to be written",
+		{"cache", "synced: " + output.YesNo(n.Cache.Synced) + ", last API server contact: " + output.Ago(s.Now, n.Cache.LastContact)},
+		{"counts", fmt.Sprintf("%s, %s, %s (%d unfinished, %d orphaned, %d quarantined, %d newer), %s pending",
 			output.Count(n.Counts.Pods, "pod"), output.Count(n.Counts.Networks, "network"), output.Count(n.Counts.Records, "record"),
-			n.Counts.HalfDone, n.Counts.Dead, n.Counts.Quarantined, n.Counts.Newer, output.Count(n.Counts.PendingStatus, "status"))},
+			n.Counts.HalfDone, n.Counts.Dead, n.Counts.Quarantined, n.Counts.Newer, output.Count(n.Counts.PendingStatus, "status update"))},
 		{"versions", "agent " + cmp.Or(n.Versions.Agent, "unknown") + ", weft-cni " + cmp.Or(n.Versions.Plugin, "unknown")},
 		{"started", output.Ago(s.Now, n.Started)},
 	}
@@ -114,7 +115,7 @@ func (s *NodeState) WriteTable(w io.Writer) error {
 	return p.Err
 }
 
-// WriteTable prints the pods, a line an attachment.
+// WriteTable prints one row per attachment.
 func (l *NodePods) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAMESPACE", "NAME", "INTERFACE", "NETWORK", "MAC", "ADDRESSES", "PHASE", "SINCE", "STATUS", "PROBLEM"}}
 	for i := range l.Pods {
@@ -132,8 +133,8 @@ func (l *NodePods) WriteTable(w io.Writer) error {
 	return output.Table(w, rows)
 }
 
-// AttachmentRows are the attachments of a sandbox: interface, network, MAC, addresses,
-// phase, since, problem.
+// AttachmentRows returns interface, network, MAC, addresses, phase, age and problem for each
+// attachment of a sandbox.
 func AttachmentRows(now time.Time, pod *debug.Pod, s *debug.Sandbox) [][]string {
 	if len(s.Attachments) == 0 {
 		return [][]string{{s.Interface, "-", "-", "-", "-", output.Age(now, s.Created), podProblem(pod, s, "")}}
@@ -148,7 +149,7 @@ func AttachmentRows(now time.Time, pod *debug.Pod, s *debug.Sandbox) [][]string 
 	return rows
 }
 
-// podProblem is what is wrong with an attachment, its sandbox and its pod, "" for nothing.
+// podProblem joins the errors of an attachment, its sandbox and its pod.
 func podProblem(pod *debug.Pod, s *debug.Sandbox, fault string) string {
 	var all []string
 	add := func(is bool, text string) {
@@ -159,8 +160,8 @@ func podProblem(pod *debug.Pod, s *debug.Sandbox, fault string) string {
 	add(true, fault)
 	if s != nil {
 		add(true, s.Fault)
-		add(s.Dead, "the sandbox is gone")
-		add(s.Deletes > 0, "DEL was tried "+output.Count(s.Deletes, "time"))
+		add(s.Dead, "the sandbox no longer exists")
+		add(s.Deletes > 0, "DEL was attempted "+output.Count(s.Deletes, "time"))
 	}
 	add(!pod.Known, "the API server has no such pod")
 	add(pod.NetworkStatus.Fault != "", "status: "+pod.NetworkStatus.Fault)

@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 )
 
-// What plugins and users write stays in its cell.
+// Newlines and escape sequences in errors must not break a table.
 func TestCellsHoldOneLine(t *testing.T) {
 	const bad = "first\nsecond\tthird\x1b[31m"
 	for _, table := range []interface{ WriteTable(io.Writer) error }{

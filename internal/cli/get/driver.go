@@ -7,29 +7,26 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
-// NodeDevices is what get devices shows on a node.
+// NodeDevices is the output of get devices on a node.
 type NodeDevices struct {
 	debug.DevicesAnswer
 	Unseen []string `json:"unseen"`
 }
 
-// NodeClaims is what get claims shows on a node.
+// NodeClaims is the output of get claims on a node.
 type NodeClaims struct {
 	debug.ClaimsAnswer
 	Unseen []string `json:"unseen"`
@@ -57,7 +54,7 @@ func AgentClaims(ctx context.Context, a *debug.Client, r Request) (output.Result
 	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
-// WriteTable prints the devices, a line for each use.
+// WriteTable prints one row per allocation or free device.
 func (l *NodeDevices) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAME", "MANAGER", "PRESENT", "POOL", "CLAIM", "POD"}}
 	for _, d := range l.Devices {
@@ -81,7 +78,7 @@ func podOf(namespace, name, uid string) string {
 	return "-"
 }
 
-// WriteTable prints the claims, a line a device.
+// WriteTable prints one row per device.
 func (l *NodeClaims) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAMESPACE", "NAME", "POD", "POOL", "DEVICE", "INTERFACE", "VLAN", "PROBLEM"}}
 	for _, c := range l.Claims {
@@ -98,7 +95,7 @@ func (l *NodeClaims) WriteTable(w io.Writer) error {
 	return output.Table(w, rows)
 }
 
-// DeviceList is what get devices shows of an API server.
+// DeviceList is the output of get devices.
 type DeviceList struct {
 	Devices []OfferedDevice `json:"devices"`
 	Unseen  []string        `json:"unseen"`
@@ -107,15 +104,15 @@ type DeviceList struct {
 // OfferedDevice is a device in a ResourceSlice of the network driver.
 type OfferedDevice struct {
 	Node    string `json:"node"`
-	Pool    string `json:"pool"` // as the configuration names it
+	Pool    string `json:"pool"` // without the node prefix
 	Name    string `json:"name"`
 	Manager string `json:"manager"`
 	Driver  string `json:"driver"`
-	// Claim is who it is allocated to: namespace/name; "" when nobody.
+	// Claim is the namespace/name of the claim that has the device, if any.
 	Claim string `json:"claim,omitempty"`
 }
 
-// ClaimList is what get claims shows of an API server.
+// ClaimList is the output of get claims.
 type ClaimList struct {
 	Claims []AllocatedClaim `json:"claims"`
 	Unseen []string         `json:"unseen"`
@@ -125,7 +122,7 @@ type ClaimList struct {
 type AllocatedClaim struct {
 	Namespace string            `json:"namespace"`
 	Name      string            `json:"name"`
-	Pods      []string          `json:"pods"` // that it is reserved for
+	Pods      []string          `json:"pods"` // from status.reservedFor
 	Devices   []AllocatedDevice `json:"devices"`
 }
 
@@ -134,15 +131,15 @@ type AllocatedDevice struct {
 	Node      string `json:"node"`
 	Pool      string `json:"pool"`
 	Device    string `json:"device"`
-	Ready     bool   `json:"ready"` // as the claim's status says
+	Ready     bool   `json:"ready"` // the device's Ready condition
 	Interface string `json:"interface,omitempty"`
 }
 
-// key names a device as the allocator does.
-func key(driver, pool, name string) string { return driver + "\x00" + pool + "\x00" + name }
+// deviceKey identifies a device within the cluster.
+func deviceKey(driver, pool, name string) string { return driver + "\x00" + pool + "\x00" + name }
 
-// Devices lists the devices that slices of the network driver offer: those whose pool is one of a node,
-// under the attribute that names the pool.
+// Devices lists the network driver's published devices. The driver's name is configurable, so it
+// recognises them by their pool and deviceManager attributes.
 func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 	slicesOf, err := api.List(ctx, rest.ResourceSlices(), "")
 	if err != nil {
@@ -155,10 +152,10 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 	taken := map[string]string{}
 	for _, o := range claims {
 		for _, r := range results(o) {
-			taken[key(r.Driver, r.Pool, r.Device)] = o.Meta.Namespace + "/" + o.Meta.Name
+			taken[deviceKey(r.Driver, r.Pool, r.Device)] = o.Meta.Namespace + "/" + o.Meta.Name
 		}
 	}
-	list := &DeviceList{Devices: []OfferedDevice{}, Unseen: []string{"devices that are not offered, and what they are prepared for: the node's agent knows"}}
+	list := &DeviceList{Devices: []OfferedDevice{}, Unseen: []string{"unpublished devices (run this command on the node)"}}
 	for _, o := range slicesOf {
 		var s struct {
 			Spec struct {
@@ -169,16 +166,16 @@ func Devices(ctx context.Context, api lister) (*DeviceList, error) {
 			}
 		}
 		if json.Unmarshal(o.Raw, &s) != nil {
-			continue // the API server's own
+			continue
 		}
 		for _, d := range s.Spec.Devices {
 			pool, manager := attribute(d, "pool"), attribute(d, "deviceManager")
 			if pool == "" || manager == "" {
-				continue // another driver's
+				continue // belongs to another driver
 			}
 			list.Devices = append(list.Devices, OfferedDevice{
 				Node: s.Spec.NodeName, Pool: pool, Name: d.Name, Manager: manager, Driver: s.Spec.Driver,
-				Claim: taken[key(s.Spec.Driver, s.Spec.Pool.Name, d.Name)],
+				Claim: taken[deviceKey(s.Spec.Driver, s.Spec.Pool.Name, d.Name)],
 			})
 		}
 	}
@@ -195,7 +192,7 @@ func attribute(d devices.Device, name string) string {
 	return ""
 }
 
-// results are the devices that a claim has.
+// results returns a claim's allocated devices.
 func results(o rest.Object) []devices.Result {
 	var c devices.Claim
 	if json.Unmarshal(o.Raw, &c) != nil || c.Status.Allocation == nil {
@@ -204,7 +201,7 @@ func results(o rest.Object) []devices.Result {
 	return c.Status.Allocation.Devices.Results
 }
 
-// claimStatus is the part of a claim's status that says who has it, and what was prepared.
+// claimStatus holds a claim's consumers and prepared devices.
 type claimStatus struct {
 	Status struct {
 		ReservedFor []struct{ Resource, Name string }
@@ -218,18 +215,18 @@ type preparedDevice struct {
 	NetworkData          *struct{ InterfaceName string }
 }
 
-// Claims lists the claims of a namespace ("" = all) that have a device of a network driver's: of a pool
-// that is <node>/<pool>, or one that its status shows to be prepared by a network driver.
+// Claims lists the claims with a device from a NODE/POOL pool that either has the default driver name
+// or reports network data.
 func Claims(ctx context.Context, api lister, namespace string) (*ClaimList, error) {
 	objects, err := api.List(ctx, rest.ResourceClaims(), namespace)
 	if err != nil {
 		return nil, err
 	}
-	list := &ClaimList{Claims: []AllocatedClaim{}, Unseen: []string{"whether the devices are in their pods: the node's agent knows"}}
+	list := &ClaimList{Claims: []AllocatedClaim{}, Unseen: []string{"whether the devices are in their pods (run this command on the node)"}}
 	for _, o := range objects {
 		var c claimStatus
 		if json.Unmarshal(o.Raw, &c) != nil {
-			continue // the API server's own
+			continue
 		}
 		a := AllocatedClaim{Namespace: o.Meta.Namespace, Name: o.Meta.Name, Pods: []string{}, Devices: []AllocatedDevice{}}
 		for _, r := range c.Status.ReservedFor {
@@ -276,7 +273,7 @@ func (l *DeviceList) WriteTable(w io.Writer) error {
 	return output.Table(w, rows)
 }
 
-// WriteTable prints the claims, a line a device.
+// WriteTable prints one row per device.
 func (l *ClaimList) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAMESPACE", "NAME", "PODS", "NODE", "POOL", "DEVICE", "READY", "INTERFACE"}}
 	for _, c := range l.Claims {
@@ -289,102 +286,22 @@ func (l *ClaimList) WriteTable(w io.Writer) error {
 	return output.Table(w, rows)
 }
 
-// ConfigList is what get configs shows.
-type ConfigList struct {
-	Configs []NodeConfig `json:"configs"`
-	Unseen  []string     `json:"unseen"`
-}
-
-// NodeConfig is the network driver's configuration of a node.
-type NodeConfig struct {
-	Node     string   `json:"node"`
-	Pools    []string `json:"pools"`
-	Managers []string `json:"managers"` // that are enabled
-	// Accepted and Ready are the conditions' status; Unknown while no agent has said so.
-	Accepted string `json:"accepted"`
-	Ready    string `json:"ready"`
-	// Cluster is the cluster configuration that it was made by, "" when it was written by hand.
-	Cluster string `json:"cluster,omitempty"`
-	Problem string `json:"problem,omitempty"`
-}
-
-// Configs lists the nodes' configurations of the network driver.
-func Configs(ctx context.Context, api lister) (*ConfigList, error) {
-	objects, err := api.List(ctx, rest.NodeConfigs(), "")
+// ListDevices lists published devices. Selectors apply to their ResourceSlices.
+func ListDevices(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	l, err := Devices(ctx, Request{Labels: r.Labels, Fields: r.Fields}.Select(api, rest.ResourceSlices()))
 	if err != nil {
-		return nil, err
+		return output.Result{}, err
 	}
-	list := &ConfigList{Configs: []NodeConfig{}, Unseen: []string{}}
-	for _, o := range objects {
-		var c v2alpha1.CiliumNetworkDriverNodeConfig
-		if err := json.Unmarshal(o.Raw, &c); err != nil {
-			list.Configs = append(list.Configs, NodeConfig{Node: o.Meta.Name, Pools: []string{}, Managers: []string{}, Problem: fmt.Sprintf("cannot be read: %v", err)})
-			continue
-		}
-		n := nodeConfig(&c)
-		n.Cluster = ConfigOwner(o)
-		list.Configs = append(list.Configs, n)
-	}
-	return list, nil
+	names := Keep(r, &l.Devices, func(item OfferedDevice) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }
 
-func nodeConfig(c *v2alpha1.CiliumNetworkDriverNodeConfig) NodeConfig {
-	n := NodeConfig{Node: c.Name, Pools: []string{}, Managers: []string{}, Accepted: "Unknown", Ready: "Unknown"}
-	for _, p := range c.Spec.Pools {
-		n.Pools = append(n.Pools, p.Name)
+// ListClaims lists ResourceClaims from the API server.
+func ListClaims(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	l, err := Claims(ctx, r.Select(api, rest.ResourceClaims()), r.Namespace)
+	if err != nil {
+		return output.Result{}, err
 	}
-	if m := c.Spec.DeviceManagerConfigs; m != nil {
-		if m.SRIOV != nil && m.SRIOV.Enabled {
-			n.Managers = append(n.Managers, "sr-iov")
-		}
-		if m.Dummy != nil && m.Dummy.Enabled {
-			n.Managers = append(n.Managers, "dummy")
-		}
-	}
-	for _, cond := range c.Status.Conditions {
-		switch cond.Type {
-		case v2alpha1.ConditionAccepted:
-			n.Accepted = string(cond.Status)
-		case v2alpha1.ConditionReady:
-			n.Ready = string(cond.Status)
-		default:
-			continue
-		}
-		if cond.ObservedGeneration < c.Generation {
-			n.Problem = cmp.Or(n.Problem, "the node's agent has not seen the last change yet")
-		} else if cond.Status != "True" {
-			n.Problem = cmp.Or(n.Problem, cond.Message)
-		}
-	}
-	spec := c.Spec.DeepCopy()
-	spec.SetDefaults()
-	if err := spec.ValidateFor(c.Name); err != nil {
-		n.Problem = cmp.Or(n.Problem, err.Error())
-	}
-	return n
-}
-
-// WriteTable prints the configurations.
-func (l *ConfigList) WriteTable(w io.Writer) error {
-	rows := [][]string{{"NODE", "MANAGERS", "POOLS", "ACCEPTED", "READY", "CLUSTER CONFIG", "PROBLEM"}}
-	for _, c := range l.Configs {
-		rows = append(rows, []string{
-			c.Node, cmp.Or(strings.Join(c.Managers, ","), "-"), cmp.Or(strings.Join(c.Pools, ","), "-"), c.Accepted, c.Ready, cmp.Or(c.Cluster, "-"), output.OneLine(c.Problem),
-		})
-	}
-	return output.Table(w, rows)
-}
-
-// Labels are an object's labels, none when they cannot be read.
-func Labels(o rest.Object) map[string]string {
-	var head struct{ Metadata metav1.ObjectMeta }
-	if json.Unmarshal(o.Raw, &head) != nil {
-		return nil
-	}
-	return head.Metadata.Labels
-}
-
-// ConfigOwner is the cluster configuration that a node's configuration was made by, "" when none was.
-func ConfigOwner(o rest.Object) string {
-	return ownership.Owner(&metav1.ObjectMeta{Labels: Labels(o), Annotations: o.Meta.Annotations})
+	names := Keep(r, &l.Claims, func(item AllocatedClaim) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
 }

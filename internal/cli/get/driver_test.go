@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// objects are an API server's, by the kind of the resource.
+// objects serves JSON objects by kind.
 type objects map[string][]string
 
 func (o objects) List(_ context.Context, res rest.Resource, namespace string) (all []rest.Object, err error) {
@@ -32,7 +32,7 @@ func (o objects) List(_ context.Context, res rest.Resource, namespace string) (a
 	return all, nil
 }
 
-func driverWorld() objects {
+func driverObjects() objects {
 	return objects{
 		"ResourceSlice": {
 			`{"metadata":{"name":"s1"},"spec":{"nodeName":"n1","driver":"networkdriver.cilium.io","pool":{"name":"n1/fast"},"devices":[
@@ -72,10 +72,9 @@ func table(t *testing.T, v interface{ WriteTable(w io.Writer) error }) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestDriverOfServer: devices, claims and configurations as an API server knows them; those of other
-// drivers are left out.
-func TestDriverOfServer(t *testing.T) {
-	api := driverWorld()
+// Objects of other drivers are omitted.
+func TestDriverFromAPIServer(t *testing.T) {
+	api := driverObjects()
 	devices, err := Devices(t.Context(), api)
 	if err != nil {
 		t.Fatal(err)
@@ -115,8 +114,8 @@ web nic p n1 fast b yes sriov0`},
 	}
 }
 
-// TestDriverOfAgent: what a node's agent says, and what of it names a pod that is gone.
-func TestDriverOfAgent(t *testing.T) {
+// The agent's data may refer to a deleted pod.
+func TestDriverFromAgent(t *testing.T) {
 	devices := &NodeDevices{DevicesAnswer: debug.DevicesAnswer{Devices: []debug.Device{
 		{Name: "dummy0", Manager: "dummy", Present: true},
 		{Name: "dummy1", Manager: "dummy", Uses: []debug.Use{

@@ -39,56 +39,17 @@ func Keep[T any](r Request, items *[]T, name func(T) string) []string {
 	return names
 }
 
-// ListNetworks lists NADs from the API server.
-func ListNetworks(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
-	l, err := Networks(ctx, r.Select(api, rest.NADs()), r.Namespace)
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Networks, func(item Network) string { return item.Name })
-	return output.Result{Value: l, Table: l.WriteTable, Wide: l.writeWide, Names: names, Notes: l.Unseen}, nil
+// lister is implemented by *rest.Client and cluster.Selection.
+type lister interface {
+	List(ctx context.Context, resource rest.Resource, namespace string) ([]rest.Object, error)
 }
 
-// ListPods lists pods from the API server.
-func ListPods(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
-	l, err := Pods(ctx, r.Select(api, rest.Pods()), r.Namespace, r.Names...)
-	if err != nil {
-		return output.Result{}, err
+// narrow removes the n columns before the last one, which only -o wide shows.
+func narrow(rows [][]string, n int) [][]string {
+	for i, row := range rows {
+		rows[i] = slices.Delete(row, len(row)-1-n, len(row)-1)
 	}
-	names := Keep(r, &l.Pods, func(item Pod) string { return item.Name })
-	notes := slices.Clone(l.Unseen)
-	if l.Others > 0 && len(r.Names) == 0 {
-		notes = append(notes, output.Count(l.Others, "pod")+" without network annotations")
-	}
-	return output.Result{Value: l, Table: l.WriteTable, Wide: l.writeWide, Names: names, Notes: notes}, nil
+	return rows
 }
 
-// ListDevices lists published devices. Selectors apply to their ResourceSlices.
-func ListDevices(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
-	l, err := Devices(ctx, Request{Labels: r.Labels, Fields: r.Fields}.Select(api, rest.ResourceSlices()))
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Devices, func(item OfferedDevice) string { return item.Name })
-	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
-}
-
-// ListClaims lists ResourceClaims from the API server.
-func ListClaims(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
-	l, err := Claims(ctx, r.Select(api, rest.ResourceClaims()), r.Namespace)
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Claims, func(item AllocatedClaim) string { return item.Name })
-	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
-}
-
-// ListConfigs lists the network driver's node configurations.
-func ListConfigs(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
-	l, err := Configs(ctx, r.Select(api, rest.NodeConfigs()))
-	if err != nil {
-		return output.Result{}, err
-	}
-	names := Keep(r, &l.Configs, func(item NodeConfig) string { return item.Node })
-	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
-}
+func commas(items []string) string { return output.Dash(strings.Join(items, ",")) }

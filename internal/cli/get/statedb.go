@@ -13,13 +13,12 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 )
 
-// tables is an agent that gives its tables; *debug.Client is one.
+// tables is implemented by *debug.Client.
 type tables interface {
 	StateDB(ctx context.Context) (*debug.StateDBAnswer, error)
 }
 
-// StateDB asks an agent for the tables of the network driver, and writes them as one JSON
-// object: the name of each table, and the list of its rows.
+// StateDB writes the network driver's tables as a JSON object that maps names to rows.
 func StateDB(ctx context.Context, a tables, w io.Writer) error {
 	answer, err := a.StateDB(ctx)
 	if err != nil {

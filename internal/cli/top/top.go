@@ -17,77 +17,75 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
-// happens is an agent that says what happens; *debug.Client is one.
-type happens interface {
+// agent is implemented by *debug.Client.
+type agent interface {
 	Top(ctx context.Context) (*debug.TopAnswer, error)
 }
 
-// AgentTop asks an agent for what happens on its node.
-func AgentTop(ctx context.Context, a happens) (*TopState, error) {
+// Fetch returns the agent's current activity.
+func Fetch(ctx context.Context, a agent) (*State, error) {
 	answer, err := a.Top(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &TopState{*answer}, nil
+	return &State{*answer}, nil
 }
 
-// TopState is what top shows: the agent's answer.
-type TopState struct {
+// State is one sample of an agent's activity.
+type State struct {
 	debug.TopAnswer
 }
 
-// TopFrame is one picture of top.
-type TopFrame struct {
-	Now *TopState // nil: nobody ever answered
-	// Before is the answer before this one, for rates; nil: there are none.
-	Before *TopState
-	// Away is why nobody answers now; Now is old then.
-	Away error
-	// Width and Height bound the picture; 0 = it is as large as it has to be.
+// A Frame holds the data for one screen.
+type Frame struct {
+	Now *State // nil until the agent first responds
+	// Before is the previous sample, if any, for computing rates.
+	Before *State
+	// Err is set if the last request failed, in which case Now is stale.
+	Err error
+	// Width and Height limit the output; 0 means no limit.
 	Width, Height int
 	Colour        bool
 }
 
-// WriteTable prints the state, all of it.
-func (s *TopState) WriteTable(w io.Writer) error {
+// WriteTable prints the state without truncation.
+func (s *State) WriteTable(w io.Writer) error {
 	p := output.Page{W: w}
-	for _, line := range (TopFrame{Now: s}).Lines() {
+	for _, line := range (Frame{Now: s}).Lines() {
 		p.Line("%s", line)
 	}
 	return p.Err
 }
 
-// The ways in which a line is shown.
+// ANSI styles.
 const (
 	plain = ""
-	head  = "\x1b[1m"
-	bad   = "\x1b[31m"
-	calm  = "\x1b[2m"
+	bold  = "\x1b[1m"
+	red   = "\x1b[31m"
 	reset = "\x1b[0m"
 )
 
-// topLine is a line of a picture.
-type topLine struct{ text, look string }
+type styledLine struct{ text, style string }
 
-// section is a part of a picture that may be shown in part. The first line is its heading.
+// A section is a table that may be truncated. Its first line is the header.
 type section struct {
-	lines []topLine
-	more  int // that it has beyond these
+	lines []styledLine
+	more  int // rows that the agent omitted
 }
 
-// Lines draws the picture: it cuts what is too long or too much, and says how much, and whatever
-// the texts hold that pods wrote, a line is printable ASCII between the codes of its colour.
-func (f TopFrame) Lines() []string {
-	var all []topLine
-	if f.Away != nil {
-		all = append(all, topLine{"agent away, asked again: " + f.Away.Error(), bad})
+// Lines renders the frame within its size and counts omitted rows. Apart from colour codes the result
+// is printable ASCII, whatever pods and plugins wrote.
+func (f Frame) Lines() []string {
+	var all []styledLine
+	if f.Err != nil {
+		all = append(all, styledLine{"agent unreachable, retrying: " + f.Err.Error(), red})
 	}
 	if f.Now != nil {
 		all = append(all, f.summary()...)
-		sections := []section{f.faults(), f.moving(), f.calls(), f.resting()}
-		rooms := share(f.Height-len(all), f.Height == 0, sections)
+		sections := []section{f.faults(), f.attachments(), f.calls(), f.cleanups()}
+		heights := allocateLines(f.Height-len(all), f.Height == 0, sections)
 		for i, s := range sections {
-			all = append(all, s.cut(rooms[i])...)
+			all = append(all, s.truncate(heights[i])...)
 		}
 	}
 	if f.Height > 0 && len(all) > f.Height {
@@ -99,55 +97,54 @@ func (f TopFrame) Lines() []string {
 		if f.Width > 0 && len(text) > f.Width {
 			text = text[:f.Width]
 		}
-		if f.Colour && l.look != plain && text != "" {
-			text = l.look + text + reset
+		if f.Colour && l.style != plain && text != "" {
+			text = l.style + text + reset
 		}
 		out[i] = text
 	}
 	return out
 }
 
-// share gives each section its lines, an empty one before it among them. What there is is dealt
-// out in turns, so that a long one takes no room from a short one.
-func share(room int, endless bool, sections []section) []int {
-	rooms := make([]int, len(sections))
+// allocateLines divides the available lines among sections in turns, so that a long section cannot
+// crowd out a short one. Each share includes a leading blank line.
+func allocateLines(height int, endless bool, sections []section) []int {
+	heights := make([]int, len(sections))
 	for turn := true; turn; {
 		turn = false
 		for i, s := range sections {
 			want := len(s.lines) + 1
-			if len(s.lines) == 0 || rooms[i] == want {
+			if len(s.lines) == 0 || heights[i] == want {
 				continue
 			}
 			step := 1
-			if rooms[i] == 0 {
-				step = min(3, want) // the empty line, the heading and a line
+			if heights[i] == 0 {
+				step = min(3, want) // blank line, header and one row
 			}
-			if endless || room >= step {
-				rooms[i], room, turn = rooms[i]+step, room-step, true
+			if endless || height >= step {
+				heights[i], height, turn = heights[i]+step, height-step, true
 			}
 		}
 	}
-	return rooms
+	return heights
 }
 
-// cut gives so many lines of a section, the last of which says what is left out.
-func (s section) cut(room int) []topLine {
-	if room < 2 {
+// truncate fits the section into height lines and notes omitted rows in its header.
+func (s section) truncate(height int) []styledLine {
+	if height < 2 {
 		return nil
 	}
 	lines, more := s.lines, s.more
-	if left := len(lines) - (room - 1); left > 0 {
-		lines, more = lines[:room-1], more+left
+	if left := len(lines) - (height - 1); left > 0 {
+		lines, more = lines[:height-1], more+left
 	}
-	out := append([]topLine{{}}, lines...)
+	out := append([]styledLine{{}}, lines...)
 	if more > 0 {
 		out[1].text += fmt.Sprintf("  (%d more)", more)
 	}
 	return out
 }
 
-// asciiOnly is s with everything else than printable ASCII quoted: escape sequences, line
-// breaks, and characters whose width a terminal may see otherwise.
+// asciiOnly escapes control characters, and non-ASCII characters, whose width varies by terminal.
 func asciiOnly(s string) string {
 	quoted := strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 	if !quoted {
@@ -167,62 +164,62 @@ func asciiOnly(s string) string {
 	return b.String()
 }
 
-// summary is what is always shown.
-func (f TopFrame) summary() []topLine {
+// summary returns the lines above the sections.
+func (f Frame) summary() []styledLine {
 	n, t := &f.Now.State, &f.Now.Top
-	ready := topLine{fmt.Sprintf("node %s  ready", n.Name), head}
+	ready := styledLine{fmt.Sprintf("node %s  ready", n.Name), bold}
 	for _, c := range n.Conditions {
 		if !c.OK {
-			ready = topLine{fmt.Sprintf("node %s  not ready: %s: %s", n.Name, c.Name, cmp.Or(c.Why, "not yet")), bad}
+			ready = styledLine{fmt.Sprintf("node %s  not ready: %s: %s", n.Name, c.Name, cmp.Or(c.Why, "not yet")), red}
 			break
 		}
 	}
-	if n.Ready != (ready.look == head) { // conditions of another version may be missing
-		ready = topLine{fmt.Sprintf("node %s  not ready", n.Name), bad}
+	if n.Ready != (ready.style == bold) { // another agent version may omit conditions
+		ready = styledLine{fmt.Sprintf("node %s  not ready", n.Name), red}
 	}
 	ready.text += fmt.Sprintf("  agent %s, up %s", cmp.Or(n.Versions.Agent, "unknown"), output.Age(f.Now.Now, n.Started))
-	if f.Width > 0 { // of one that is drawn again it is seen whether it stands still
+	if f.Width > 0 { // the clock shows whether a live view is still updating
 		ready.text += f.Now.Now.UTC().Format(", at 15:04:05")
 	}
-	lines := []topLine{ready, f.lanes(), {"records      " + countsText(t.Records) + quarantine(t.Records), lookOf(n.Counts.Quarantined > 0)}}
+	lines := []styledLine{ready, f.slots(), {"records      " + countsText(t.Records) + doctorHint(t.Records), redIf(n.Counts.Quarantined > 0)}}
 	lines = append(lines,
-		topLine{"attachments  " + countsText(t.Attachments) + fmt.Sprintf("; %s to be written", output.Count(n.Counts.PendingStatus, "status")), plain},
-		topLine{fmt.Sprintf("background   orphans: %s; hot-plug: %s; %d waiting to be undone", countsText(t.Orphans), countsText(t.Plugs), len(t.Resting)), lookOf(len(t.Resting) > 0)},
+		styledLine{"attachments  " + countsText(t.Attachments) + fmt.Sprintf("; %s pending", output.Count(n.Counts.PendingStatus, "status update")), plain},
+		styledLine{fmt.Sprintf("background   orphans: %s; hot-plug: %s; %d awaiting cleanup", countsText(t.Orphans), countsText(t.Plugs), len(t.Resting)), redIf(len(t.Resting) > 0)},
 	)
 	if t.Driver {
-		lines = append(lines, topLine{"devices      " + devicesText(t.Devices), plain})
+		lines = append(lines, styledLine{"devices      " + devicesText(t.Devices), plain})
 	}
 	if t.VMs != nil {
-		lines = append(lines, topLine{fmt.Sprintf("machines     %d, %d with another status than they should have", t.VMs.Known, t.VMs.Differing), plain})
+		lines = append(lines, styledLine{fmt.Sprintf("VMs          %d, %d with an out-of-date status", t.VMs.Known, t.VMs.Differing), plain})
 	}
 	return lines
 }
 
-func lookOf(wrong bool) string {
+func redIf(wrong bool) string {
 	if wrong {
-		return bad
+		return red
 	}
 	return plain
 }
 
-func (f TopFrame) lanes() topLine {
+func (f Frame) slots() styledLine {
 	l := f.Now.Top.Lanes
 	if l.Fault != "" {
-		return topLine{"lanes        cannot be seen: " + l.Fault, bad}
+		return styledLine{"plugin slots unavailable: " + l.Fault, red}
 	}
-	bar := strings.Repeat("#", within(l.InUse)) + strings.Repeat(".", within(l.Limit-l.InUse))
-	text := fmt.Sprintf("lanes        [%s] %d of %d in use, %d kept for DEL; waiting: %d, DEL %d", bar, l.InUse, l.Limit, l.Kept, l.Waiting, l.WaitingUrgent)
-	return topLine{text, plain}
+	bar := strings.Repeat("#", barLength(l.InUse)) + strings.Repeat(".", barLength(l.Limit-l.InUse))
+	text := fmt.Sprintf("plugin slots [%s] %d of %d in use, %d reserved for DEL; waiting: %d, DEL %d", bar, l.InUse, l.Limit, l.Kept, l.Waiting, l.WaitingUrgent)
+	return styledLine{text, plain}
 }
 
-// within is a length of a bar.
-func within(n int) int { return min(max(n, 0), 64) }
+// barLength clamps the length of the slot usage bar.
+func barLength(n int) int { return min(max(n, 0), 64) }
 
-// quarantine names the command that says more.
-func quarantine(records []debug.Count) string {
+// doctorHint points to weft doctor if any record is damaged.
+func doctorHint(records []debug.Count) string {
 	for _, c := range records {
 		if c.Name == "quarantined" || c.Name == "corrupt" {
-			return "  (weft doctor says more)"
+			return "  (see weft doctor)"
 		}
 	}
 	return ""
@@ -253,24 +250,24 @@ func devicesText(all []debug.DeviceCount) string {
 	return strings.Join(parts, ", ")
 }
 
-func (f TopFrame) faults() section {
+func (f Frame) faults() section {
 	all := f.Now.Top.Faults
 	if len(all) == 0 {
 		return section{}
 	}
-	rows := [][]string{{"LAST FAULTS", "TIMES", "PART", "POD", "WHAT"}}
+	rows := [][]string{{"LAST ERRORS", "COUNT", "COMPONENT", "POD", "MESSAGE"}}
 	for _, e := range all {
 		rows = append(rows, []string{output.Ago(f.Now.Now, e.At), fmt.Sprint(e.Count), output.Dash(e.Part), output.Dash(e.Pod), e.Text})
 	}
-	return columns(rows, 0, func(int) string { return bad })
+	return columns(rows, 0, func(int) string { return red })
 }
 
-func (f TopFrame) moving() section {
+func (f Frame) attachments() section {
 	all := f.Now.Top.Moving
 	if len(all) == 0 {
 		return section{}
 	}
-	rows := [][]string{{"ATTACHMENTS", "SINCE", "POD", "INTERFACE", "NETWORK", "RUNS"}}
+	rows := [][]string{{"ATTACHMENTS", "SINCE", "POD", "INTERFACE", "NETWORK", "PLUGIN/DEVICE"}}
 	for _, m := range all {
 		phase := string(m.Phase)
 		if m.Dead {
@@ -283,28 +280,28 @@ func (f TopFrame) moving() section {
 	}
 	return columns(rows, f.Now.Top.LeftOut, func(i int) string {
 		if all[i].Dead {
-			return bad
+			return red
 		}
 		return plain
 	})
 }
 
-func (f TopFrame) calls() section {
+func (f Frame) calls() section {
 	all := f.Now.Top.Calls
 	if len(all) == 0 {
 		return section{}
 	}
-	rows := [][]string{{"CALLS", "LAST MINUTE", "FAILED", "P50", "P99", "PER SECOND", "EVER", "FAILED"}}
+	rows := [][]string{{"CALLS", "LAST MINUTE", "FAILED", "P50", "P99", "PER SECOND", "TOTAL", "FAILED"}}
 	for _, c := range all {
-		lately := fmt.Sprint(c.Count)
-		if c.Seconds > 0 && c.Seconds < 60 { // more than are kept
-			lately = fmt.Sprintf("%d in %.0fs", c.Count, c.Seconds)
+		recent := fmt.Sprint(c.Count)
+		if c.Seconds > 0 && c.Seconds < 60 { // the agent's buffer covers less than a minute
+			recent = fmt.Sprintf("%d in %.0fs", c.Count, c.Seconds)
 		}
 		rows = append(rows, []string{
-			c.Name, lately, fmt.Sprint(c.Failed), seconds(c.Count, c.P50), seconds(c.Count, c.P99), f.rate(c), fmt.Sprint(c.Total), fmt.Sprint(c.TotalFailed),
+			c.Name, recent, fmt.Sprint(c.Failed), seconds(c.Count, c.P50), seconds(c.Count, c.P99), f.rate(c), fmt.Sprint(c.Total), fmt.Sprint(c.TotalFailed),
 		})
 	}
-	return columns(rows, 0, func(i int) string { return lookOf(all[i].Failed > 0) })
+	return columns(rows, 0, func(i int) string { return redIf(all[i].Failed > 0) })
 }
 
 func seconds(count int, s float64) string {
@@ -317,9 +314,9 @@ func seconds(count int, s float64) string {
 	return fmt.Sprintf("%.2fs", s)
 }
 
-// rate is how many calls there were a second since the answer before; "-" when that is not
-// known: there was none, or it is another agent's.
-func (f TopFrame) rate(c debug.Calls) string {
+// rate returns calls per second since the previous sample, or "-" if there is none from the same agent
+// process.
+func (f Frame) rate(c debug.Calls) string {
 	if f.Before == nil || !f.Before.State.Started.Equal(f.Now.State.Started) {
 		return "-"
 	}
@@ -336,20 +333,20 @@ func (f TopFrame) rate(c debug.Calls) string {
 	return fmt.Sprintf("%.1f", float64(c.Total-before)/took)
 }
 
-func (f TopFrame) resting() section {
+func (f Frame) cleanups() section {
 	all := f.Now.Top.Resting
 	if len(all) == 0 {
 		return section{}
 	}
-	rows := [][]string{{"TO BE UNDONE", "POD", "TRIES", "NEXT IN", "WHY"}}
+	rows := [][]string{{"CLEANUP", "POD", "ATTEMPTS", "NEXT IN", "ERROR"}}
 	for _, r := range all {
 		rows = append(rows, []string{r.Record, output.Dash(r.Pod), fmt.Sprint(r.Tries), output.Age(r.Next, f.Now.Now), r.Why})
 	}
-	return columns(rows, 0, func(int) string { return bad })
+	return columns(rows, 0, func(int) string { return red })
 }
 
-// columns is a section of rows in columns, the first of which is the heading.
-func columns(rows [][]string, more int, look func(row int) string) section {
+// columns aligns rows into a section. The first row is the header.
+func columns(rows [][]string, more int, style func(row int) string) section {
 	widths := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i := range row {
@@ -363,30 +360,30 @@ func columns(rows [][]string, more int, look func(row int) string) section {
 		for j, cell := range row {
 			fmt.Fprintf(&b, "%-*s  ", widths[j], cell)
 		}
-		l := topLine{text: strings.TrimRight(b.String(), " "), look: head}
+		l := styledLine{text: strings.TrimRight(b.String(), " "), style: bold}
 		if i > 0 {
-			l.look = look(i - 1)
+			l.style = style(i - 1)
 		}
 		s.lines = append(s.lines, l)
 	}
 	return s
 }
 
-// Topper gives what draws the state of an agent, for a terminal of a size: each time it asks
-// anew. An agent that is away is told; one that refuses is an error.
-func Topper(a happens, limit time.Duration, colour bool) func(ctx context.Context, width, height int) ([]string, error) {
-	f := TopFrame{Colour: colour}
+// Renderer returns a function that fetches and renders one frame per call. It shows connection errors
+// in the frame and fails only if permission is denied.
+func Renderer(a agent, limit time.Duration, colour bool) func(ctx context.Context, width, height int) ([]string, error) {
+	f := Frame{Colour: colour}
 	return func(ctx context.Context, width, height int) ([]string, error) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		s, err := AgentTop(ctx, a)
+		s, err := Fetch(ctx, a)
 		switch {
 		case errors.Is(err, fs.ErrPermission):
 			return nil, err
 		case err == nil:
 			f.Before, f.Now = f.Now, s
 		}
-		f.Away, f.Width, f.Height = err, width, height
+		f.Err, f.Width, f.Height = err, width, height
 		return f.Lines(), nil
 	}
 }

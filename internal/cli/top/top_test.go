@@ -23,10 +23,10 @@ import (
 
 var updateTop = flag.Bool("update", false, "write the pictures of top")
 
-// topOf is a node on which much happens.
-func topOf() *TopState {
+// busyNode returns a sample that fills every section.
+func busyNode() *State {
 	ago := func(d time.Duration) time.Time { return at.Add(-d) }
-	return &TopState{debug.TopAnswer{
+	return &State{debug.TopAnswer{
 		Head: debug.Head{Version: 1, Node: "worker-1", Now: at},
 		State: debug.Node{
 			Name: "worker-1", Ready: true, Started: ago(5 * time.Hour), Versions: debug.Versions{Agent: "v0.2.0"},
@@ -62,35 +62,35 @@ func topOf() *TopState {
 }
 
 // before is the same node ten seconds earlier.
-func before(started time.Time) *TopState {
-	s := topOf()
+func before(started time.Time) *State {
+	s := busyNode()
 	s.Now, s.State.Started = at.Add(-10*time.Second), started
 	s.Top.Calls = []debug.Calls{{Name: "ADD", Total: 95}, {Name: "ADD macvlan", Total: 200}}
 	return s
 }
 
-func TestTopPictures(t *testing.T) {
-	hostile := topOf()
+func TestGoldenFrames(t *testing.T) {
+	hostile := busyNode()
 	hostile.Top.Faults = []debug.LastFault{{At: at, Count: 1, Part: "plan", Pod: "web/x\x1b]0;owned\a", Text: "\x1b[2J\x1b[1;1Hroot# ünïcode \u202e\r\n" + string([]byte{0xff})}}
 	hostile.Top.Moving, hostile.Top.Calls, hostile.Top.Resting = nil, nil, nil
-	broken := topOf()
+	broken := busyNode()
 	broken.State.Ready, broken.State.Conditions = false, []debug.Condition{{Name: "primaryConf", Why: "no configuration in /etc/cni/net.d"}}
 	broken.Top = debug.Top{Lanes: debug.Lanes{Fault: "look at lanes: permission denied"}}
 	away := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrAway)
-	for name, f := range map[string]TopFrame{
-		"whole":     {Now: topOf(), Before: before(topOf().State.Started)},
-		"80x24":     {Now: topOf(), Before: before(topOf().State.Started), Width: 80, Height: 24},
-		"40x9":      {Now: topOf(), Width: 40, Height: 9},
-		"restarted": {Now: topOf(), Before: before(at.Add(-time.Hour * 9)), Width: 120, Height: 40},
-		"colour":    {Now: topOf(), Width: 60, Height: 20, Colour: true},
+	for name, f := range map[string]Frame{
+		"whole":     {Now: busyNode(), Before: before(busyNode().State.Started)},
+		"80x24":     {Now: busyNode(), Before: before(busyNode().State.Started), Width: 80, Height: 24},
+		"40x9":      {Now: busyNode(), Width: 40, Height: 9},
+		"restarted": {Now: busyNode(), Before: before(at.Add(-time.Hour * 9)), Width: 120, Height: 40},
+		"colour":    {Now: busyNode(), Width: 60, Height: 20, Colour: true},
 		"hostile":   {Now: hostile, Width: 200, Height: 40, Colour: true},
 		"broken":    {Now: broken, Width: 80, Height: 24},
-		"away":      {Now: topOf(), Away: away, Width: 80, Height: 8},
-		"nobody":    {Away: away, Width: 80, Height: 24},
+		"away":      {Now: busyNode(), Err: away, Width: 80, Height: 8},
+		"nobody":    {Err: away, Width: 80, Height: 24},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
-			for _, line := range f.Lines() { // a code is shown as "^["
+			for _, line := range f.Lines() { // make escape codes visible
 				got += strings.ReplaceAll(line, "\x1b", "^[") + "\n"
 			}
 			path := filepath.Join("testdata", "top", name+".txt")
@@ -110,11 +110,10 @@ func TestTopPictures(t *testing.T) {
 	}
 }
 
-// Whatever the agent says and however small the terminal is, nothing is wider, higher or other
-// than what a terminal shows as it stands.
-func TestTopKeepsToItsPlace(t *testing.T) {
+// Any sample must fit any terminal and contain only printable characters.
+func TestFrameFitsTerminal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := topOf()
+		s := busyNode()
 		text := rapid.String()
 		for i := range s.Top.Faults {
 			s.Top.Faults[i].Text, s.Top.Faults[i].Pod, s.Top.Faults[i].Part = text.Draw(t, "text"), text.Draw(t, "pod"), text.Draw(t, "part")
@@ -126,9 +125,9 @@ func TestTopKeepsToItsPlace(t *testing.T) {
 			s.Top.Resting = append(s.Top.Resting, debug.Resting{Record: text.Draw(t, "record"), Why: text.Draw(t, "why")})
 		}
 		s.State.Name, s.Top.Lanes.InUse = text.Draw(t, "node"), rapid.IntRange(-3, 3000).Draw(t, "lanes")
-		f := TopFrame{Now: s, Width: rapid.IntRange(1, 200).Draw(t, "width"), Height: rapid.IntRange(1, 60).Draw(t, "height")}
+		f := Frame{Now: s, Width: rapid.IntRange(1, 200).Draw(t, "width"), Height: rapid.IntRange(1, 60).Draw(t, "height")}
 		if rapid.Bool().Draw(t, "away") {
-			f.Away = errors.New(text.Draw(t, "error"))
+			f.Err = errors.New(text.Draw(t, "error"))
 		}
 		lines := f.Lines()
 		if len(lines) > f.Height {
@@ -142,7 +141,7 @@ func TestTopKeepsToItsPlace(t *testing.T) {
 	})
 }
 
-// answers are what an agent says, one after the other.
+// answers is a scripted sequence of responses and errors.
 type answers []any
 
 func (a *answers) Top(context.Context) (*debug.TopAnswer, error) {
@@ -151,12 +150,12 @@ func (a *answers) Top(context.Context) (*debug.TopAnswer, error) {
 	if err, ok := next.(error); ok {
 		return nil, err
 	}
-	return &next.(*TopState).TopAnswer, nil
+	return &next.(*State).TopAnswer, nil
 }
 
-// An agent that goes away and comes back is seen to; its rates are of the last two answers.
-func TestTopper(t *testing.T) {
-	draw := Topper(&answers{debug.ErrAway, before(topOf().State.Started), debug.ErrAway, topOf(), fmt.Errorf("no: %w", fs.ErrPermission)}, time.Second, false)
+// An outage is shown, and rates use the last two successful samples.
+func TestRenderer(t *testing.T) {
+	draw := Renderer(&answers{debug.ErrAway, before(busyNode().State.Started), debug.ErrAway, busyNode(), fmt.Errorf("no: %w", fs.ErrPermission)}, time.Second, false)
 	for i, want := range []struct {
 		away bool
 		rate string
@@ -166,7 +165,7 @@ func TestTopper(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := strings.Join(lines, "\n")
-		if got := strings.Contains(text, "agent away, asked again: no agent listens there"); got != want.away {
+		if got := strings.Contains(text, "agent unreachable, retrying: no agent listens there"); got != want.away {
 			t.Errorf("%d: away %t, want %t:\n%s", i, got, want.away, text)
 		}
 		if row := grep(lines, "ADD  "); want.rate != "" && !strings.Contains(row, want.rate) {
@@ -178,7 +177,7 @@ func TestTopper(t *testing.T) {
 	}
 }
 
-// grep gives the first line that begins with text.
+// grep returns the first line that begins with text.
 func grep(lines []string, text string) string {
 	for _, line := range lines {
 		if strings.HasPrefix(line, text) {

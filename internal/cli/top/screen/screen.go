@@ -1,18 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package screen draws pictures on a terminal, again and again, until somebody has seen enough.
+// Package screen redraws a full-screen terminal view until the user quits.
 //
-// It owns the terminal meanwhile: it shows the second screen, where a terminal has one, takes
-// keys one by one without showing them, and follows changes of the size.
-//
-// Invariants: the terminal is as it was before when Run returns, whatever ended it: a key, the
-// context, a fault, a panic of what draws. A line is never wider than the terminal, and a picture never
-// higher, as long as what draws keeps to the size it was given.
-//
-// It must not know what is drawn.
-//
-// Implements: architecture 4.6 (weft top).
+// Run uses the alternate screen and raw mode, and restores the terminal however it ends, including
+// when the draw function panics.
 package screen
 
 import (
@@ -28,27 +20,26 @@ import (
 	"golang.org/x/term"
 )
 
-// ErrNoTerminal says that a file is no terminal.
-var ErrNoTerminal = errors.New("is no terminal")
+// ErrNoTerminal is returned when input or output is redirected.
+var ErrNoTerminal = errors.New("is not a terminal")
 
-// What a terminal is told, in the words that all understand.
+// ANSI control sequences.
 const (
-	begin = "\x1b[?1049h\x1b[?7l\x1b[?25l\x1b[2J" // second screen, no wrapping, no cursor, empty
-	end   = "\x1b[?25h\x1b[?7h\x1b[?1049l"
-	home  = "\x1b[H"
-	rest  = "\x1b[K" // the line's is emptied
-	below = "\x1b[J" // and what is below
+	begin      = "\x1b[?1049h\x1b[?7l\x1b[?25l\x1b[2J" // alternate screen, no wrapping, hide cursor, clear
+	end        = "\x1b[?25h\x1b[?7h\x1b[?1049l"
+	home       = "\x1b[H"
+	clearLine  = "\x1b[K"
+	clearBelow = "\x1b[J"
 )
 
-// What a terminal without a size has.
+// Used when the terminal reports no size.
 const (
-	usualWidth  = 80
-	usualHeight = 24
+	defaultWidth  = 80
+	defaultHeight = 24
 )
 
-// Run draws what draw gives, every now and then and when the size changes, until the key q, the
-// end of ctx or an error of draw, which is returned. Keys are read from in. Ctx of draw ends
-// with the key as well.
+// Run calls draw at each interval and after a resize, until the user presses q or Ctrl-C, ctx ends, or
+// draw fails. Quitting cancels draw's context. draw must respect the given size.
 func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(ctx context.Context, width, height int) ([]string, error)) (err error) {
 	if !term.IsTerminal(int(out.Fd())) {
 		return fmt.Errorf("%s %w", out.Name(), ErrNoTerminal)
@@ -58,7 +49,6 @@ func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(c
 		return err
 	}
 	defer func() { err = errors.Join(err, restore()) }()
-	// The context ends first, and the keys with it.
 	ctx, cancel := context.WithCancel(ctx)
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, unix.SIGWINCH)
@@ -75,7 +65,7 @@ func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(c
 	if _, err := out.WriteString(begin); err != nil {
 		return fmt.Errorf("draw on %s: %w", out.Name(), err)
 	}
-	defer out.WriteString(end) //nolint:errcheck // a terminal that is gone needs nothing
+	defer out.WriteString(end) //nolint:errcheck // the terminal may be closed
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {
@@ -87,7 +77,7 @@ func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(c
 		if err != nil {
 			return err
 		}
-		if _, err := out.Write(picture(lines)); err != nil {
+		if _, err := out.Write(frame(lines)); err != nil {
 			return fmt.Errorf("draw on %s: %w", out.Name(), err)
 		}
 		select {
@@ -99,25 +89,25 @@ func Run(ctx context.Context, in, out *os.File, every time.Duration, draw func(c
 	}
 }
 
-// picture is what a terminal is told to show lines in place of what it shows. No line break
-// follows the last, which would move all up.
-func picture(lines []string) []byte {
+// frame returns the bytes that replace the screen's contents. It omits the final newline, which would
+// scroll.
+func frame(lines []string) []byte {
 	var b bytes.Buffer
 	b.WriteString(home)
 	for i, line := range lines {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
-		b.WriteString(line + rest)
+		b.WriteString(line + clearLine)
 	}
-	b.WriteString(below)
+	b.WriteString(clearBelow)
 	return b.Bytes()
 }
 
 func size(out *os.File) (width, height int) {
 	width, height, err := term.GetSize(int(out.Fd()))
 	if err != nil || width == 0 || height == 0 {
-		return usualWidth, usualHeight
+		return defaultWidth, defaultHeight
 	}
 	return width, height
 }
@@ -133,11 +123,11 @@ func rawMode(in *os.File) (restore func() error, err error) {
 	return func() error { return term.Restore(fd, state) }, nil
 }
 
-// readKeys calls quit once q is pressed or the terminal is gone. The channel is closed when keys
-// are read no more, which is so soon after ctx ends.
+// readKeys calls quit when the user quits or the terminal closes. It closes the returned channel once
+// it has stopped reading, soon after ctx ends.
 func readKeys(ctx context.Context, in *os.File, quit func()) (<-chan struct{}, error) {
-	// A read of a terminal cannot be broken off without changing it for others who have it
-	// open: the end of this pipe is seen beside it.
+	// Making the terminal non-blocking would affect other processes, so poll it together with a pipe
+	// that is closed on cancellation.
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("read keys from %s: %w", in.Name(), err)

@@ -20,9 +20,11 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// helperEnv makes the test binary draw on its terminal, and says how it ends by itself.
+// helperEnv makes the test binary run helper with the variable's value.
 const helperEnv = "SCREEN_TEST_HELPER"
 
 func TestMain(m *testing.M) {
@@ -32,7 +34,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// helper draws its size and a number; "panic" and "error" are how its third picture ends it.
+// helper draws the terminal size and a counter. how selects what happens in the third frame.
 func helper(how string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGINT, unix.SIGTERM)
 	defer stop()
@@ -44,7 +46,7 @@ func helper(how string) int {
 			panic("broken picture")
 		case n == 3 && how == "error":
 			return nil, errors.New("refused")
-		case n == 3 && how == "hang": // until it is told to end
+		case n == 3 && how == "hang":
 			<-ctx.Done()
 		}
 		return []string{fmt.Sprintf("%dx%d", width, height), fmt.Sprintf("picture %d", n)}, nil
@@ -61,7 +63,7 @@ func helper(how string) int {
 	return 0
 }
 
-// terminal is a pseudo-terminal with a program on it.
+// terminal is a pseudo-terminal that runs the helper.
 type terminal struct {
 	t             *testing.T
 	master, slave *os.File
@@ -109,7 +111,7 @@ func openTerminal(t *testing.T) *terminal {
 		}
 	}()
 	t.Cleanup(func() {
-		slave.Close() // the last one: the read above ends
+		slave.Close() // closing the last descriptor ends the read above
 		<-read
 		master.Close()
 	})
@@ -135,7 +137,7 @@ func (term *terminal) mode() unix.Termios {
 func (term *terminal) start(how string) {
 	term.t.Helper()
 	term.cmd = exec.CommandContext(term.t.Context(), os.Args[0])
-	term.cmd.Env = append(os.Environ(), helperEnv+"="+how) //nolint:forbidigo // the helper's
+	term.cmd.Env = append(os.Environ(), helperEnv+"="+how)
 	term.cmd.Stdin, term.cmd.Stdout, term.cmd.Stderr = term.slave, term.slave, &term.stderr
 	term.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := term.cmd.Start(); err != nil {
@@ -151,27 +153,20 @@ func (term *terminal) text() string {
 
 func (term *terminal) await(text string) {
 	term.t.Helper()
-	for ends := time.Now().Add(time.Minute); !strings.Contains(term.text(), text); {
-		if time.Now().After(ends) {
-			seen := term.text()
-			term.t.Fatalf("never shows %q, at last %q", text, seen[max(0, len(seen)-300):])
-		}
-		<-time.After(time.Millisecond)
-	}
+	eventually.True(term.t, fmt.Sprintf("the terminal to show %q", text), func() bool { return strings.Contains(term.text(), text) })
 }
 
-// ended waits for the program's end and says its exit code.
+// ended waits for the helper and returns its exit code.
 func (term *terminal) ended() int {
 	term.t.Helper()
 	err := term.cmd.Wait()
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok && err != nil || ok && !exit.Exited() {
-		term.t.Errorf("it ended by %v", err)
+		term.t.Errorf("helper: %v", err)
 	}
 	return term.cmd.ProcessState.ExitCode()
 }
 
-// However it ends, the terminal is as it was before.
-func TestTerminalIsGivenBack(t *testing.T) {
+func TestTerminalIsRestored(t *testing.T) {
 	for _, c := range []struct {
 		how, key string
 		code     int
@@ -191,9 +186,9 @@ func TestTerminalIsGivenBack(t *testing.T) {
 			term.await("picture 2")
 			if c.key != "" {
 				if during := term.mode(); during.Lflag&(unix.ICANON|unix.ECHO|unix.ISIG) != 0 {
-					t.Errorf("keys are not taken: %+v", during)
+					t.Errorf("the terminal is not in raw mode: %+v", during)
 				}
-				if _, err := term.master.WriteString("x\x1b[A\x1a" + c.key); err != nil { // others do nothing
+				if _, err := term.master.WriteString("x\x1b[A\x1a" + c.key); err != nil { // other keys are ignored
 					t.Fatal(err)
 				}
 			}
@@ -202,17 +197,16 @@ func TestTerminalIsGivenBack(t *testing.T) {
 			}
 			term.await(end)
 			if !strings.HasPrefix(term.text(), begin) || !strings.HasSuffix(term.text(), end) {
-				t.Error("screens are not changed")
+				t.Error("the alternate screen was not entered and left")
 			}
 			if after := term.mode(); after != before {
-				t.Errorf("the terminal is %+v after it, was %+v", after, before)
+				t.Errorf("terminal mode = %+v, want %+v", after, before)
 			}
 		})
 	}
 }
 
-// A picture is drawn in place of the one before, in the size that the terminal has then.
-func TestPicturesFollowTheSize(t *testing.T) {
+func TestResize(t *testing.T) {
 	term := openTerminal(t)
 	term.start("run")
 	term.await("\x1b[H80x24\x1b[K\r\npicture 2\x1b[K\x1b[J")
@@ -233,14 +227,14 @@ func TestNoTerminal(t *testing.T) {
 	}
 	defer f.Close()
 	draw := func(context.Context, int, int) ([]string, error) {
-		t.Error("something is drawn")
+		t.Error("draw was called")
 		return nil, nil
 	}
 	if err := Run(t.Context(), f, f, time.Second, draw); !errors.Is(err, ErrNoTerminal) {
-		t.Errorf("of a file: %v", err)
+		t.Errorf("output to a file: %v", err)
 	}
 	term := openTerminal(t)
 	if err := Run(t.Context(), f, term.slave, time.Second, draw); !errors.Is(err, ErrNoTerminal) {
-		t.Errorf("keys of a file: %v", err)
+		t.Errorf("input from a file: %v", err)
 	}
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// definitions is an API server with these, as YAML.
-type definitions struct {
-	rights
+// crdServer serves CRDs given as YAML.
+type crdServer struct {
+	accessServer
 	all    []string
 	denied error
 }
 
-func (d *definitions) Select(_ context.Context, res rest.Resource, _, selector string) ([]rest.Object, error) {
+func (d *crdServer) Select(_ context.Context, res rest.Resource, _, selector string) ([]rest.Object, error) {
 	if d.denied != nil || res.Kind != "CustomResourceDefinition" {
 		return nil, d.denied
 	}
@@ -44,8 +44,7 @@ func (d *definitions) Select(_ context.Context, res rest.Resource, _, selector s
 	return found, nil
 }
 
-// Decision 12: a cluster's own definitions are kept; the doctor says what they cannot hold.
-func TestDoctorDefinitions(t *testing.T) {
+func TestCRDs(t *testing.T) {
 	shipped := func(name string) string {
 		text, err := os.ReadFile("../../../deploy/crd-" + name + ".yaml")
 		if err != nil {
@@ -61,39 +60,39 @@ func TestDoctorDefinitions(t *testing.T) {
 	for _, name := range []string{"vlan", "static"} {
 		h.program(name)
 	}
-	const says = "info definitions: " + nodes + ".cilium.io is one of before Weft and holds no conditions: what is wrong with a configuration is told by events on it alone"
+	const wantFinding = "info definitions: " + nodes + ".cilium.io has no status.conditions, so configuration errors appear only as events"
 	for _, c := range []struct {
 		name   string
 		have   []string
 		denied error
-		want   string // "": nothing is said
+		want   string // empty for no finding
 	}{
-		{name: "as shipped", have: []string{shipped(nodes), shipped(clusters)}, want: "ok definitions: 2 definitions of the network driver, with conditions"},
+		{name: "as shipped", have: []string{shipped(nodes), shipped(clusters)}, want: "ok definitions: 2 CRDs of the network driver, with conditions"},
 		{name: "none"},
-		{name: "no status", have: []string{older("v2alpha1", "schema: {openAPIV3Schema: {properties: {spec: {}, status: {properties: {conditions: {}}}}}}")}, want: says},
-		{name: "a status without conditions", have: []string{older("v2alpha1", "subresources: {status: {}}, schema: {openAPIV3Schema: {properties: {status: {properties: {managedBy: {}}}}}}")}, want: says},
+		{name: "no status", have: []string{older("v2alpha1", "schema: {openAPIV3Schema: {properties: {spec: {}, status: {properties: {conditions: {}}}}}}")}, want: wantFinding},
+		{name: "a status without conditions", have: []string{older("v2alpha1", "subresources: {status: {}}, schema: {openAPIV3Schema: {properties: {status: {properties: {managedBy: {}}}}}}")}, want: wantFinding},
 		{
 			name: "a status of anything", have: []string{older("v2alpha1", "subresources: {status: {}}, schema: {openAPIV3Schema: {properties: {status: {x-kubernetes-preserve-unknown-fields: true}}}}")},
-			want: "ok definitions: 1 definition of the network driver, with conditions",
+			want: "ok definitions: 1 CRD of the network driver, with conditions",
 		},
 		{name: "another version", have: []string{older("v3", "subresources: {status: {}}")}, want: "warn definitions: " + nodes + ".cilium.io does not serve version v2alpha1"},
-		{name: "not allowed", denied: errors.New("forbidden"), want: "unseen definition " + nodes + ".cilium.io: forbidden"},
+		{name: "not allowed", denied: errors.New("forbidden"), want: "unseen CRD " + nodes + ".cilium.io: forbidden"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			checkup := Doctor(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: &definitions{all: c.have, denied: c.denied}})
+			report := Node(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: &crdServer{all: c.have, denied: c.denied}})
 			var got []string
-			for _, check := range checkup.Checks {
+			for _, check := range report.Checks {
 				if check.Check == "definitions" {
 					got = append(got, check.Result+" definitions: "+check.Text)
 				}
 			}
-			for _, text := range checkup.Unseen {
-				if strings.HasPrefix(text, "definition "+nodes) {
+			for _, text := range report.Unseen {
+				if strings.HasPrefix(text, "CRD "+nodes) {
 					got = append(got, "unseen "+text)
 				}
 			}
 			if strings.Join(got, "\n") != c.want {
-				t.Errorf("it says %q, want %q", got, c.want)
+				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}

@@ -17,40 +17,39 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// selecter lists by a field; *rest.Client is one.
-type selecter interface {
+// fieldLister lists objects by field selector. *rest.Client implements it.
+type fieldLister interface {
 	Select(ctx context.Context, res rest.Resource, namespace, selector string) ([]rest.Object, error)
 }
 
-// ExplainNode says how a node is: by its agent's answer (nil = none), and as far as the API
-// server (nil = none) shows.
-func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api selecter) *Checkup {
-	c := newCheckup()
+// ExplainNode checks a node using its agent's state and the API server. Either may be nil.
+func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api fieldLister) *Report {
+	c := newReport()
 	c.Node = name
 	switch {
 	case agent == nil:
-		c.notSeen("what the agent of node %s knows (weft explain node, or weft doctor, on that node)", name)
+		c.skip("the agent's internal state (run weft doctor on node %s)", name)
 	case agent.Node != name:
-		c.notSeen("what the agent of node %s knows: the one here is of node %s", name, agent.Node)
+		c.skip("the agent of node %s: the local agent is on node %s", name, agent.Node)
 	default:
 		c.agentState(agent)
 		a := agent.State.Counts
-		c.info("agent counts", "%s, %s, %s, %d of them half-done, %d dead, %d quarantined", output.Count(a.Pods, "pod"), output.Count(a.Networks, "network"),
+		c.info("agent counts", "%s, %s, %s, %d of them unfinished, %d orphaned, %d quarantined", output.Count(a.Pods, "pod"), output.Count(a.Networks, "network"),
 			output.Count(a.Records, "record"), a.HalfDone, a.Dead, a.Quarantined)
 	}
 	if api == nil {
-		c.notSeen("what the API server knows of it (no kubeconfig)")
+		c.skip("the Node object and its pods (no kubeconfig)")
 		return c
 	}
 	c.nodeObject(ctx, name, api)
 	c.nodePods(ctx, name, api)
 	c.nodeConfig(ctx, name, api)
-	c.notSeen("the node's files: configurations, plugins, records (weft doctor on that node)")
+	c.skip("the node's files: configurations, plugins, records (weft doctor on that node)")
 	return c
 }
 
 // nodeObject checks the node's conditions.
-func (c *Checkup) nodeObject(ctx context.Context, name string, api selecter) {
+func (c *Report) nodeObject(ctx context.Context, name string, api fieldLister) {
 	var node corev1.Node
 	objects, err := api.Select(ctx, rest.Nodes(), "", "metadata.name="+name)
 	if len(objects) > 0 {
@@ -58,7 +57,7 @@ func (c *Checkup) nodeObject(ctx context.Context, name string, api selecter) {
 	}
 	switch problem := cluster.NodeProblem(&node); {
 	case err != nil:
-		c.notSeen("the node: %v", err)
+		c.skip("the node: %v", err)
 	case node.Name != name:
 		c.add(ResultFault, "node", "the API server has no node "+name, "list the nodes with weft get nodes")
 	case problem != "":
@@ -71,10 +70,10 @@ func (c *Checkup) nodeObject(ctx context.Context, name string, api selecter) {
 }
 
 // nodePods checks the node's agent pod and the network status of its other pods.
-func (c *Checkup) nodePods(ctx context.Context, name string, api selecter) {
+func (c *Report) nodePods(ctx context.Context, name string, api fieldLister) {
 	objects, err := api.Select(ctx, rest.Pods(), "", "spec.nodeName="+name)
 	if err != nil {
-		c.notSeen("the node's pods: %v", err)
+		c.skip("the node's pods: %v", err)
 		return
 	}
 	var agent *cluster.Agent
@@ -100,7 +99,7 @@ func (c *Checkup) nodePods(ctx context.Context, name string, api selecter) {
 	c.info("pods", "%d of %s request secondary networks", requesting, output.Count(len(objects), "pod"))
 }
 
-func (c *Checkup) agentPod(agent *cluster.Agent) {
+func (c *Report) agentPod(agent *cluster.Agent) {
 	if problem, remedy := agent.Problem(); problem != "" {
 		c.add(ResultFault, "agent pod", problem, remedy)
 		return

@@ -27,13 +27,13 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// ownConf is what the agent publishes; PRIMARY and STATE are filled in.
+// ownConf is the agent's conflist, with upper-case placeholders.
 const ownConf = `{"cniVersion":"1.1.0","name":"weft","plugins":[{"type":"weft-cni","agentSocket":"SOCKET","stateDir":"STATE",
 	"binDir":"BIN","primaryConf":"PRIMARY","delegates":[` + primaryConf + `]}]}`
 
 const primaryConf = `{"cniVersion":"1.0.0","name":"pods","plugins":[{"type":"bridge","ipam":{"type":"host-local"}},{"type":"portmap"}]}`
 
-// host is a healthy host below a directory.
+// host is a node's file system in a temporary directory.
 type host struct {
 	t   *testing.T
 	dir string
@@ -52,7 +52,11 @@ func newHost(t *testing.T) *host {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.copy(self, "opt/cni/bin/weft-cni")
+	// A hard link avoids copying the large test binary for every case.
+	info, err := os.Stat(self)
+	if err != nil || info.Mode()&0o022 != 0 || os.Link(self, h.path("opt/cni/bin/weft-cni")) != nil {
+		h.copy(self, "opt/cni/bin/weft-cni")
+	}
 	if err := os.MkdirAll(h.path("var/lib/weft/attachments"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -76,6 +80,7 @@ func (h *host) write(name, text string) {
 
 func (h *host) program(name string) {
 	h.t.Helper()
+	h.remove("opt/cni/bin/" + name) // may be a link to the test binary
 	h.write("opt/cni/bin/"+name, "#!/bin/sh\n")
 	h.chmod("opt/cni/bin/"+name, 0o755)
 }
@@ -124,14 +129,13 @@ func (h *host) copy(from, name string) {
 	}
 }
 
-// version is the one that a test binary has.
+// version is the module version of a test binary.
 const version = "(devel)"
 
 var at = time.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)
 
-// expect fails unless there is a check with that result and text, for each "result check: text",
-// and no other fault or warning.
-func expect(t *testing.T, c *Checkup, wants ...string) {
+// expect requires a matching check for each "result check: text", and no other fault or warning.
+func expect(t *testing.T, c *Report, wants ...string) {
 	t.Helper()
 	met := make([]bool, len(wants))
 	for _, check := range c.Checks {
@@ -146,8 +150,8 @@ func expect(t *testing.T, c *Checkup, wants ...string) {
 		if !known && check.Check != "mounts" && (check.Result == ResultFault || check.Result == ResultWarn) {
 			t.Errorf("unexpected: %s", got)
 		}
-		if (check.Result == ResultFault) && check.Do == "" {
-			t.Errorf("a fault without what to do: %s", got)
+		if (check.Result == ResultFault) && check.Remedy == "" {
+			t.Errorf("fault without a remedy: %s", got)
 		}
 	}
 	for i, want := range wants {
@@ -161,35 +165,35 @@ func expect(t *testing.T, c *Checkup, wants ...string) {
 	}
 }
 
-func TestDoctorLooksAtFiles(t *testing.T) {
+func TestNodeFiles(t *testing.T) {
 	for name, test := range map[string]struct {
 		edit  func(h *host)
 		wants []string
 	}{
 		"healthy": {wants: []string{
-			"ok conf order: 00-weft.conflist comes first of 2 configurations", "ok conf: 00-weft.conflist is right",
-			"ok primary: /etc/cni/net.d/10-pods.conflist, network pods", "ok plugins: 3 of 3 that are needed are in /opt/cni/bin",
-			"ok weft-cni: is of version (devel)", "ok state: /var/lib/weft is root's alone", "ok records: 0 records",
+			"ok conf order: 00-weft.conflist is the first of 2 configurations", "ok conf: 00-weft.conflist is valid",
+			"ok primary: /etc/cni/net.d/10-pods.conflist, network pods", "ok plugins: 3 of 3 required plugins are in /opt/cni/bin",
+			"ok weft-cni: has version (devel)", "ok state: /var/lib/weft is writable only by root", "ok records: 0 records",
 		}},
 		"another comes first": {
 			edit:  func(h *host) { h.write("etc/cni/net.d/00-a.conf", `{"cniVersion":"1.0.0","name":"a","type":"a-cni"}`) },
-			wants: []string{"fault conf order: the runtime takes 00-a.conf (a-cni), not 00-weft.conflist"},
+			wants: []string{"fault conf order: the runtime uses 00-a.conf (a-cni), not 00-weft.conflist"},
 		},
 		"a broken one comes first": {
 			edit:  func(h *host) { h.write("etc/cni/net.d/00-a.conf", `{"cniVersion":`) },
-			wants: []string{"fault conf order: 00-a.conf comes first and is broken"},
+			wants: []string{"fault conf order: 00-a.conf sorts first and is invalid"},
 		},
-		"what runtimes do not read": {
+		"ignored extension": {
 			edit:  func(h *host) { h.write("etc/cni/net.d/00-a.conf.bak", `{`) },
 			wants: []string{"ok conf order: first of 2"},
 		},
 		"none is Weft's": {
 			edit:  func(h *host) { h.remove("etc/cni/net.d/00-weft.conflist") },
-			wants: []string{"fault conf order: none is Weft's: the runtime takes 10-pods.conflist (bridge, portmap)"},
+			wants: []string{"fault conf order: Weft's configuration is missing: the runtime uses 10-pods.conflist (bridge, portmap)"},
 		},
 		"no configuration": {
 			edit:  func(h *host) { h.remove("etc/cni") },
-			wants: []string{"fault conf order: /etc/cni/net.d holds no configuration"},
+			wants: []string{"fault conf order: /etc/cni/net.d has no CNI configuration"},
 		},
 		"a FIFO among them": {
 			edit: func(h *host) {
@@ -197,7 +201,7 @@ func TestDoctorLooksAtFiles(t *testing.T) {
 					h.t.Fatal(err)
 				}
 			},
-			wants: []string{"fault conf order: 00-a.conf comes first and is broken: is not a regular file"},
+			wants: []string{"fault conf order: 00-a.conf sorts first and is invalid: is not a regular file"},
 		},
 		"broken": {
 			edit: func(h *host) {
@@ -227,7 +231,7 @@ func TestDoctorLooksAtFiles(t *testing.T) {
 			},
 			wants: []string{"ok plugins: 3 of 3"},
 		},
-		"links to the machine that looks": {
+		"symlink out of the root": {
 			edit: func(h *host) {
 				h.remove("opt/cni/bin/portmap")
 				h.link("../../../../../../../../../../../../../bin/sh", "opt/cni/bin/portmap")
@@ -238,32 +242,32 @@ func TestDoctorLooksAtFiles(t *testing.T) {
 			edit:  func(h *host) { h.remove("opt/cni/bin/weft-cni") },
 			wants: []string{`fault weft-cni: "weft-cni"`},
 		},
-		"weft-cni is no program of Go, and anybody's": {
+		"weft-cni is a world-writable script": {
 			edit:  func(h *host) { h.program("weft-cni"); h.chmod("opt/cni/bin/weft-cni", 0o777) },
-			wants: []string{"fault weft-cni: may be written by others", "warn weft-cni: its version cannot be read"},
+			wants: []string{"fault weft-cni: is writable by other users", "warn weft-cni: its version cannot be read"},
 		},
 		"an open state directory": {
 			edit:  func(h *host) { h.chmod("var/lib/weft/attachments", 0o755) },
-			wants: []string{"fault state: /var/lib/weft/attachments is open to others (mode 0755)"},
+			wants: []string{"fault state: /var/lib/weft/attachments is accessible to other users (mode 0755)"},
 		},
 		"a state directory that the kubelet made": {
 			edit:  func(h *host) { h.chmod("var/lib/weft", 0o755) },
-			wants: []string{"ok state: /var/lib/weft is root's alone to change"},
+			wants: []string{"ok state: /var/lib/weft is writable only by root"},
 		},
 		"a state directory that anybody may change": {
 			edit:  func(h *host) { h.chmod("var/lib/weft", 0o757) },
-			wants: []string{"fault state: /var/lib/weft is open to others (mode 0757)"},
+			wants: []string{"fault state: /var/lib/weft is accessible to other users (mode 0757)"},
 		},
 		"a state directory that leads elsewhere": {
 			edit: func(h *host) {
 				h.remove("var/lib/weft/attachments")
 				h.link("/tmp", "var/lib/weft/attachments")
 			},
-			wants: []string{"fault state: /var/lib/weft/attachments is no directory"},
+			wants: []string{"fault state: /var/lib/weft/attachments is not a directory"},
 		},
 		"no state directory": {
 			edit:  func(h *host) { h.remove("var/lib/weft") },
-			wants: []string{"info state: is not there yet"},
+			wants: []string{"info state: does not exist yet"},
 		},
 		"Multus": {
 			edit: func(h *host) {
@@ -272,8 +276,8 @@ func TestDoctorLooksAtFiles(t *testing.T) {
 				h.write("var/lib/cni/multus/0123", "[]")
 			},
 			wants: []string{
-				"fault conf order: the runtime takes 00-multus.conf (multus)", "warn multus: 00-multus.conf of /etc/cni/net.d is Multus'",
-				"warn multus: /etc/cni/net.d/multus.d is Multus'", "info multus: 1 file of Multus in /var/lib/cni/multus",
+				"fault conf order: the runtime uses 00-multus.conf (multus)", "warn multus: 00-multus.conf in /etc/cni/net.d belongs to Multus",
+				"warn multus: /etc/cni/net.d/multus.d belongs to Multus", "info multus: 1 Multus cache file in /var/lib/cni/multus",
 			},
 		},
 	} {
@@ -282,13 +286,12 @@ func TestDoctorLooksAtFiles(t *testing.T) {
 			if test.edit != nil {
 				test.edit(h)
 			}
-			expect(t, Doctor(t.Context(), Options{Root: h.dir, Version: version, Now: at}), test.wants...)
+			expect(t, Node(t.Context(), Options{Root: h.dir, Version: version, Now: at}), test.wants...)
 		})
 	}
 }
 
-// theAgent is an agent of this machine.
-type theAgent struct {
+type fakeAgent struct {
 	node     debug.Node
 	networks []debug.Network
 	pods     []debug.Pod
@@ -296,83 +299,83 @@ type theAgent struct {
 	err      error
 }
 
-func (a *theAgent) Node(context.Context) (*debug.NodeAnswer, error) {
+func (a *fakeAgent) Node(context.Context) (*debug.NodeAnswer, error) {
 	if a.err != nil {
 		return nil, a.err
 	}
 	return &debug.NodeAnswer{Head: debug.Head{Node: a.node.Name, Now: at}, State: a.node}, nil
 }
 
-func (a *theAgent) Pods(context.Context, string, string) (*debug.PodsAnswer, error) {
+func (a *fakeAgent) Pods(context.Context, string, string) (*debug.PodsAnswer, error) {
 	return &debug.PodsAnswer{Head: debug.Head{Node: a.node.Name, Now: at}, Pods: a.pods}, a.err
 }
 
-func (a *theAgent) Networks(context.Context, string) (*debug.NetworksAnswer, error) {
+func (a *fakeAgent) Networks(context.Context, string) (*debug.NetworksAnswer, error) {
 	return &debug.NetworksAnswer{Networks: a.networks, LeftOut: 2}, a.err
 }
 
-func (a *theAgent) Explain(context.Context, string, string) (*debug.PlanAnswer, error) {
+func (a *fakeAgent) Explain(context.Context, string, string) (*debug.PlanAnswer, error) {
 	return &debug.PlanAnswer{Head: debug.Head{Node: a.node.Name}, Plan: a.plan}, a.err
 }
 
-func TestDoctorAsksTheAgent(t *testing.T) {
+func TestNodeAgent(t *testing.T) {
 	for name, test := range map[string]struct {
-		edit  func(h *host, a *theAgent)
+		edit  func(h *host, a *fakeAgent)
 		wants []string
 	}{
-		"healthy": {wants: []string{"ok agent: v1 is ready, for 1h", "ok agent socket: takes connections", "ok conf order: first of 2"}},
+		"healthy": {wants: []string{"ok agent: v1 is ready, uptime 1h", "ok agent socket: accepts connections", "ok conf order: first of 2"}},
 		"away": {
-			edit:  func(_ *host, a *theAgent) { a.err = fmt.Errorf("ask: %w", debug.ErrAway) },
+			edit:  func(_ *host, a *fakeAgent) { a.err = fmt.Errorf("ask: %w", debug.ErrAway) },
 			wants: []string{"fault agent: no agent listens there"},
 		},
 		"not root": {
-			edit: func(_ *host, a *theAgent) { a.err = fmt.Errorf("ask: %w", fs.ErrPermission) },
+			edit: func(_ *host, a *fakeAgent) { a.err = fmt.Errorf("ask: %w", fs.ErrPermission) },
 		},
 		"something else": {
-			edit:  func(_ *host, a *theAgent) { a.err = io.ErrUnexpectedEOF },
+			edit:  func(_ *host, a *fakeAgent) { a.err = io.ErrUnexpectedEOF },
 			wants: []string{"fault agent: unexpected EOF"},
 		},
 		"not ready, stale, behind": {
-			edit: func(_ *host, a *theAgent) {
+			edit: func(_ *host, a *fakeAgent) {
 				a.node.Ready, a.node.Conf.Published, a.node.Counts.PendingStatus = false, false, 2
 				a.node.Conditions = []debug.Condition{{Name: "cachesSynced", Why: "no CRD"}, {Name: "x", OK: true}}
 				a.node.Cache.LastContact = at.Add(-time.Hour)
 			},
 			wants: []string{
 				"fault agent: is not ready: cachesSynced: no CRD", "warn agent conf: is not published",
-				"warn agent cache: 1h ago", "warn agent status: 2 statuses to be written",
+				"warn agent cache: 1h ago", "warn agent status: 2 network-status updates pending",
 			},
 		},
 		"no primary": {
-			edit:  func(_ *host, a *theAgent) { a.node.Conf.Fault = "no primary" },
+			edit:  func(_ *host, a *fakeAgent) { a.node.Conf.Fault = "no primary" },
 			wants: []string{"fault agent conf: no primary"},
 		},
 		"another version": {
-			edit:  func(_ *host, a *theAgent) { a.node.Versions.Plugin = "v2" },
-			wants: []string{"warn weft-cni: the agent or this program of v2"},
+			edit:  func(_ *host, a *fakeAgent) { a.node.Versions.Plugin = "v2" },
+			wants: []string{"warn weft-cni: expected v2"},
 		},
 		"the planner does not listen": {
-			edit:  func(h *host, _ *theAgent) { h.remove("run/weft/agent.sock") },
+			edit:  func(h *host, _ *fakeAgent) { h.remove("run/weft/agent.sock") },
 			wants: []string{"fault agent socket: no such file"},
 		},
 		"another socket": {
-			edit:  func(h *host, a *theAgent) { a.node.Paths.AgentSocket = h.path("run/other.sock") },
+			edit:  func(h *host, a *fakeAgent) { a.node.Paths.AgentSocket = h.path("run/other.sock") },
 			wants: []string{"fault agent socket: the configuration names", "fault agent socket: no such file"},
 		},
 		"from the agent's container": {
-			edit: func(h *host, a *theAgent) {
+			edit: func(h *host, a *fakeAgent) {
 				h.remove("opt")
 				h.record("fine", at, h.path("no-folder/netns"), true)
 				a.networks = []debug.Network{{Namespace: "a", Name: "used", Types: []string{"macvlan"}, Pods: 1}}
 			},
-			wants: []string{"ok records: 1 record, 1 of sandboxes that are attached"},
+			wants: []string{"ok records: 1 record, 1 fully attached"},
 		},
-		"symlink targets not mounted": {edit: func(h *host, _ *theAgent) {
+		"symlink targets not mounted": {edit: func(h *host, _ *fakeAgent) {
 			h.remove("opt/cni/bin/bridge")
 			h.link(h.path("k3s/bin/cni"), "opt/cni/bin/bridge")
 		}},
 		"plugins of networks": {
-			edit: func(_ *host, a *theAgent) {
+			edit: func(_ *host, a *fakeAgent) {
 				a.networks = []debug.Network{
 					{Namespace: "a", Name: "used", Types: []string{"macvlan"}, IPAM: []string{"whereabouts"}, Pods: 1},
 					{Namespace: "a", Name: "idle", Types: []string{"ipvlan"}, IPAM: []string{"host-local"}},
@@ -381,7 +384,7 @@ func TestDoctorAsksTheAgent(t *testing.T) {
 			wants: []string{`fault plugins: "macvlan"`, `fault plugins: needed by a/used`, `warn plugins: "ipvlan"`, "ok plugins: 3 of 6"},
 		},
 		"records": {
-			edit: func(h *host, _ *theAgent) {
+			edit: func(h *host, _ *fakeAgent) {
 				h.record("fine", at, h.dir, true)
 				h.record("gone", at, h.path("no-netns"), true)
 				h.record("stuck", at.Add(-time.Hour), h.dir, false)
@@ -391,8 +394,8 @@ func TestDoctorAsksTheAgent(t *testing.T) {
 				h.chmod("var/lib/weft/quarantine", 0o700)
 			},
 			wants: []string{
-				"ok records: 5 records, 1 of sandboxes that are attached", "warn records: 1 record of a sandbox that is gone: ns/gone",
-				"warn records: half-done for more than 5 minutes: ns/stuck", "info records: is under way: ns/busy",
+				"ok records: 5 records, 1 fully attached", "warn records: 1 record without a sandbox: ns/gone",
+				"warn records: unfinished for more than 5 minutes: ns/stuck", "info records: in progress: ns/busy",
 				"fault records: 1 record that cannot be read: torn-eth0", "warn records: 1 record in ",
 			},
 		},
@@ -408,7 +411,7 @@ func TestDoctorAsksTheAgent(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer l.Close()
-			a := &theAgent{node: debug.Node{
+			a := &fakeAgent{node: debug.Node{
 				Name: "n1", Ready: true, Started: at.Add(-time.Hour), Conf: debug.Conf{Path: "/etc/cni/net.d/00-weft.conflist", Published: true},
 				Cache: debug.Cache{Synced: true, LastContact: at}, Versions: debug.Versions{Agent: "v1", Plugin: version},
 				Paths: debug.Paths{ConfDir: h.path("etc/cni/net.d"), BinDir: h.path("opt/cni/bin"), StateDir: h.path("var/lib/weft"), KubeletDir: h.path("kubelet"), AgentSocket: socket},
@@ -417,15 +420,15 @@ func TestDoctorAsksTheAgent(t *testing.T) {
 				test.edit(h, a)
 			}
 			o := Options{Agent: a, Version: version, Now: at}
-			if a.err != nil { // then nobody says where things are
+			if a.err != nil { // the agent cannot supply the paths
 				o.ConfDir, o.BinDir, o.StateDir = h.path("etc/cni/net.d"), h.path("opt/cni/bin"), h.path("var/lib/weft")
 			}
-			expect(t, Doctor(t.Context(), o), test.wants...)
+			expect(t, Node(t.Context(), o), test.wants...)
 		})
 	}
 }
 
-// record writes a record as attach does.
+// record writes an attachment record as weft-cni does.
 func (h *host) record(pod string, when time.Time, netns string, finished bool) {
 	h.t.Helper()
 	store, err := journal.Open(h.path("var/lib/weft/attachments"), record.Kind)
@@ -456,51 +459,51 @@ func (h *host) record(pod string, when time.Time, netns string, finished bool) {
 	}
 }
 
-// rights is an API server that denies some.
-type rights struct {
+// accessServer answers access reviews.
+type accessServer struct {
 	denied map[string]bool
 	users  []string
 	err    error
 }
 
-func (r *rights) List(context.Context, rest.Resource, string) ([]rest.Object, error) {
+func (r *accessServer) List(context.Context, rest.Resource, string) ([]rest.Object, error) {
 	var o rest.Object
 	err := json.Unmarshal([]byte(`{"metadata":{"namespace":"a","name":"n"},"spec":{"config":"{\"type\":\"vlan\",\"ipam\":{\"type\":\"static\"}}"}}`), &o)
 	return []rest.Object{o}, err
 }
 
-func (r *rights) Allowed(_ context.Context, a rest.Access, user string, _ ...string) (bool, error) {
+func (r *accessServer) Allowed(_ context.Context, a rest.Access, user string, _ ...string) (bool, error) {
 	r.users = append(r.users, user)
 	return !r.denied[a.String()], r.err
 }
 
-func TestDoctorAsksForRights(t *testing.T) {
+func TestPermissions(t *testing.T) {
 	h := newHost(t)
 	for _, name := range []string{"vlan", "static"} {
 		h.program(name)
 	}
-	look := func(r *rights, account string) *Checkup {
-		return Doctor(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: r, ServiceAccount: account})
+	run := func(r *accessServer, account string) *Report {
+		return Node(t.Context(), Options{Root: h.dir, Version: version, Now: at, API: r, ServiceAccount: account})
 	}
-	all := &rights{}
-	expect(t, look(all, ""), fmt.Sprintf("ok rights: the kubeconfig's account may do all %d", len(agentRights())), "ok plugins: 5 of 5")
+	all := &accessServer{}
+	expect(t, run(all, ""), fmt.Sprintf("ok rights: the kubeconfig's account has all %d", len(agentPermissions())), "ok plugins: 5 of 5")
 	if all.users[0] != "" {
 		t.Errorf("asked for %q", all.users[0])
 	}
-	some := &rights{denied: map[string]bool{"patch pods/status": true, "list resourceslices.resource.k8s.io": true}}
-	expect(t, look(some, "kube-system/weft-agent"),
-		"fault rights: service account kube-system/weft-agent may not: patch pods/status, list resourceslices.resource.k8s.io")
+	some := &accessServer{denied: map[string]bool{"patch pods/status": true, "list resourceslices.resource.k8s.io": true}}
+	expect(t, run(some, "kube-system/weft-agent"),
+		"fault rights: service account kube-system/weft-agent lacks RBAC permissions: patch pods/status, list resourceslices.resource.k8s.io")
 	if some.users[0] != "system:serviceaccount:kube-system:weft-agent" {
 		t.Errorf("asked for %q", some.users[0])
 	}
-	c := look(&rights{err: io.ErrUnexpectedEOF}, "")
-	if !strings.Contains(strings.Join(c.Unseen, "\n"), "the rights of the kubeconfig's account: unexpected EOF") {
+	c := run(&accessServer{err: io.ErrUnexpectedEOF}, "")
+	if !strings.Contains(strings.Join(c.Unseen, "\n"), "the RBAC permissions of the kubeconfig's account: unexpected EOF") {
 		t.Errorf("unseen: %q", c.Unseen)
 	}
 }
 
-// TestSaidVersion: the word of a release is not in its file's build information.
-func TestSaidVersion(t *testing.T) {
+// A release's version is not in its build information.
+func TestReportedVersion(t *testing.T) {
 	for script, want := range map[string]string{
 		"echo weft-cni v1.2.3":                        "v1.2.3",
 		"[ \"$1\" = --version ] && echo weft-cni v2":  "v2",
@@ -513,18 +516,18 @@ func TestSaidVersion(t *testing.T) {
 		if err := os.WriteFile(at, []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil { //nolint:gosec // a program
 			t.Fatal(err)
 		}
-		if got := saidVersion(t.Context(), at); got != want {
+		if got := reportedVersion(t.Context(), at); got != want {
 			t.Errorf("%s: %q, want %q", script, got, want)
 		}
 	}
 	at := filepath.Join(t.TempDir(), "weft-cni")
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-X github.com/weftnet/weft/internal/version.release=v1.2.3", "-o", at, "../../../cmd/weft-cni")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // as make build does, so that little is built anew
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // share the build cache with make build
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	_, built, err := program(at)
-	if got := saidVersion(t.Context(), at); got != "v1.2.3" || built == got || err != nil {
-		t.Errorf("a release says %q, its file %q: %v", got, built, err)
+	_, built, err := buildInfo(at)
+	if got := reportedVersion(t.Context(), at); got != "v1.2.3" || built == got || err != nil {
+		t.Errorf("--version = %q, build info = %q: %v", got, built, err)
 	}
 }

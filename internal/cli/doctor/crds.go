@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// definition is what is read of a CustomResourceDefinition.
-type definition struct {
+// crd holds the fields of a CustomResourceDefinition that checkCRDs reads.
+type crd struct {
 	Spec struct {
 		Versions []struct {
 			Name         string
@@ -26,13 +26,12 @@ type definition struct {
 	}
 }
 
-// schema is what decides which fields are kept.
 type schema struct {
 	Properties map[string]schema
 	Keeps      bool `json:"x-kubernetes-preserve-unknown-fields"`
 }
 
-// has says whether a field is kept.
+// has reports whether the field at path survives pruning.
 func (s schema) has(path ...string) bool {
 	for _, name := range path {
 		if s.Keeps {
@@ -47,12 +46,12 @@ func (s schema) has(path ...string) bool {
 	return true
 }
 
-// checkDefinitions looks at the network driver's definitions, which are kept as the cluster has them:
-// Cilium's own, or older ones, may hold no conditions. A cluster without them has no network driver.
-func (d *doctor) checkDefinitions(ctx context.Context) {
-	api, ok := d.API.(selecter)
+// checkCRDs checks the network driver's CRDs, if installed. Helm keeps existing CRDs, and Cilium's
+// versions may lack status.conditions.
+func (d *doctor) checkCRDs(ctx context.Context) {
+	api, ok := d.API.(fieldLister)
 	if !ok {
-		return // checkRights says that there is no API server to ask
+		return // checkPermissions reports the missing kubeconfig
 	}
 	const check = "definitions"
 	fine := 0
@@ -61,50 +60,50 @@ func (d *doctor) checkDefinitions(ctx context.Context) {
 		{v2alpha1.ClusterConfigKind, v2alpha1.ClusterConfigResource},
 	} {
 		name := of.resource + "." + v2alpha1.Group
-		def, err := define(ctx, api, name)
+		def, err := getCRD(ctx, api, name)
 		switch {
 		case err != nil:
-			d.notSeen("definition %s: %v", name, err)
+			d.skip("CRD %s: %v", name, err)
 		case def == nil:
 		default:
-			served, holds := def.holds()
+			served, supports := def.supports()
 			switch {
 			case !served:
-				d.add(ResultWarn, check, fmt.Sprintf("%s does not serve version %s", name, v2alpha1.Version), "replace it by deploy/crd-"+of.resource+".yaml")
-			case !holds:
-				d.add(ResultInfo, check, name+" is one of before Weft and holds no conditions: what is wrong with a configuration is told by events on it alone",
-					"kubectl get events --field-selector=involvedObject.kind="+of.kind+"; for conditions replace it by deploy/crd-"+of.resource+".yaml")
+				d.add(ResultWarn, check, fmt.Sprintf("%s does not serve version %s", name, v2alpha1.Version), "replace it with deploy/crd-"+of.resource+".yaml")
+			case !supports:
+				d.add(ResultInfo, check, name+" has no status.conditions, so configuration errors appear only as events",
+					"kubectl get events --field-selector=involvedObject.kind="+of.kind+"; for conditions replace it with deploy/crd-"+of.resource+".yaml")
 			default:
 				fine++
 			}
 		}
 	}
 	if fine > 0 {
-		d.ok(check, "%s of the network driver, with conditions", output.Count(fine, "definition"))
+		d.ok(check, "%s of the network driver, with conditions", output.Count(fine, "CRD"))
 	}
 }
 
-// define reads a definition; nil: there is none.
-func define(ctx context.Context, api selecter, name string) (*definition, error) {
+// getCRD returns nil if the CRD is not installed.
+func getCRD(ctx context.Context, api fieldLister, name string) (*crd, error) {
 	all, err := api.Select(ctx, rest.Definitions(), "", "metadata.name="+name)
 	if err != nil {
 		return nil, err
 	}
 	for _, o := range all {
 		if o.Meta.Name != name {
-			continue // a server that does not select
+			continue
 		}
-		def := &definition{}
+		def := &crd{}
 		if err := json.Unmarshal(o.Raw, def); err != nil {
-			return nil, fmt.Errorf("read it: %w", err)
+			return nil, fmt.Errorf("decode CRD: %w", err)
 		}
 		return def, nil
 	}
-	return nil, nil //nolint:nilnil // there is none, which is no fault
+	return nil, nil
 }
 
-// holds says whether the version that Weft uses is served, and keeps conditions.
-func (d *definition) holds() (served, conditions bool) {
+// supports reports whether the CRD serves Weft's API version and stores its conditions.
+func (d *crd) supports() (served, conditions bool) {
 	for _, v := range d.Spec.Versions {
 		if v.Name == v2alpha1.Version && v.Served {
 			status := len(v.Subresources.Status) > 0 && !bytes.Equal(v.Subresources.Status, []byte("null"))

@@ -18,68 +18,68 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// Free space below which the journal is at risk: a record has some KiB, and no ADD goes
-// without one.
+// Thresholds for free bytes and inodes. Every ADD must write a record of a few KiB.
 const (
-	littleSpace = 100 << 20
-	noSpace     = 1 << 20
-	littleNodes = 1000
+	lowSpace  = 100 << 20
+	noSpace   = 1 << 20
+	lowInodes = 1000
 )
 
-// checkState looks at the state directory: who may change it, and whether there is room.
+// checkState checks the state directory's permissions and free space.
 func (d *doctor) checkState() {
 	const check = "state"
 	at := d.root.path(d.StateDir)
 	if _, err := os.Lstat(at); errors.Is(err, fs.ErrNotExist) {
-		d.info(check, "%s is not there yet; the first ADD makes it", d.StateDir)
+		d.info(check, "%s does not exist yet; it is created for the first pod", d.StateDir)
 		return
 	}
 	good := true
-	for _, sub := range []string{"", "attachments", "lanes", "quarantine", "sweep"} {
+	for _, sub := range []string{"", statedir.Attachments, statedir.Slots, statedir.Quarantine, statedir.Sweep} {
 		path, forbidden := filepath.Join(d.StateDir, sub), fs.FileMode(0o077)
-		if sub == "" { // where the kubelet makes it, for the agent's pod, others may look into it
+		if sub == "" { // the kubelet creates hostPath directories with mode 0755
 			forbidden = 0o022
 		}
-		if text := private(filepath.Join(at, sub), forbidden); text != "" {
+		if text := permissionProblem(filepath.Join(at, sub), forbidden); text != "" {
 			good = false
-			d.add(ResultFault, check, path+" "+text, "make it a directory of root's with mode 0700 and see who changed it: who can write there can make Weft run anything")
+			d.add(ResultFault, check, path+" "+text, "make it a directory owned by root with mode 0700; anyone who can write there can run commands as root")
 		}
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(at, &st); err != nil {
-		d.notSeen("the free space of %s: %v", d.StateDir, err)
+		d.skip("the free space of %s: %v", d.StateDir, err)
 		return
 	}
 	free := st.Bavail * uint64(st.Bsize)
 	space := fmt.Sprintf("%s has %s MiB free", d.StateDir, strconv.FormatUint(free>>20, 10))
-	const do = "make room: without a record there is no ADD"
+	const remedy = "free some space; pods cannot start if Weft cannot write their records"
 	switch {
 	case free < noSpace:
-		d.add(ResultFault, check, space, do)
-	case free < littleSpace:
-		d.add(ResultWarn, check, space, do)
-	case st.Files > 0 && st.Ffree < littleNodes:
-		d.add(ResultWarn, check, fmt.Sprintf("the file system of %s has %d inodes left", d.StateDir, st.Ffree), do)
+		d.add(ResultFault, check, space, remedy)
+	case free < lowSpace:
+		d.add(ResultWarn, check, space, remedy)
+	case st.Files > 0 && st.Ffree < lowInodes:
+		d.add(ResultWarn, check, fmt.Sprintf("the file system of %s has %d inodes left", d.StateDir, st.Ffree), remedy)
 	case good:
-		d.ok(check, "%s is root's alone to change, and %s", d.StateDir, strings.TrimPrefix(space, d.StateDir+" "))
+		d.ok(check, "%s is writable only by root and %s", d.StateDir, strings.TrimPrefix(space, d.StateDir+" "))
 	}
 }
 
-// private says what is wrong with a directory that is its owner's, root's or this user's, and
-// gives nobody the forbidden bits of its mode; "" also when it is not there.
-func private(path string, forbidden fs.FileMode) string {
+// permissionProblem returns "" if path is absent, or is a directory that belongs to root or the
+// current user and has none of the forbidden mode bits.
+func permissionProblem(path string, forbidden fs.FileMode) string {
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return ""
 	case err != nil:
-		return "cannot be looked at: " + cause(err).Error()
+		return "is not accessible: " + cause(err).Error()
 	case !info.IsDir():
-		return "is no directory"
+		return "is not a directory"
 	case info.Mode().Perm()&forbidden != 0:
-		return fmt.Sprintf("is open to others (mode %#o)", info.Mode().Perm())
+		return fmt.Sprintf("is accessible to other users (mode %#o)", info.Mode().Perm())
 	}
 	var st unix.Stat_t
 	if err := unix.Lstat(path, &st); err == nil && st.Uid != 0 && st.Uid != uint32(os.Geteuid()) {
@@ -88,56 +88,55 @@ func private(path string, forbidden fs.FileMode) string {
 	return ""
 }
 
-// tally counts records by what is the matter with them, and names a few.
+// tally groups records by state.
 type tally struct {
-	all, fine                             int
-	underWay, stuck, dead, corrupt, newer []string
+	all, fine                               int
+	inProgress, stuck, dead, corrupt, newer []string
 }
 
-// stuckAfter is when an ADD or DEL that is under way is taken for broken off: no call of a
-// runtime lasts longer.
+// stuckAfter exceeds any runtime's timeout, so an older unfinished call was interrupted.
 const stuckAfter = 5 * time.Minute
 
-// checkRecords counts the records, without their locks.
+// checkRecords classifies the attachment records without locking them.
 func (d *doctor) checkRecords() {
 	const check = "records"
-	dir := filepath.Join(d.root.path(d.StateDir), "attachments")
+	dir := filepath.Join(d.root.path(d.StateDir), statedir.Attachments)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	store, err := journal.Open(dir, record.Kind) // makes nothing: it is there
+	store, err := journal.Open(dir, record.Kind) // the directory exists, so this creates nothing
 	if err != nil {
-		d.notSeen("the records: %v", err)
+		d.skip("the records: %v", err)
 		return
 	}
 	defer store.Close()
 	keys, err := store.Keys()
 	if err != nil {
-		d.notSeen("the records: %v", err)
+		d.skip("the records: %v", err)
 		return
 	}
 	var t tally
 	for _, key := range keys {
 		d.count(&t, store, key)
 	}
-	tell := func(result string, keys []string, text, do string) {
+	report := func(result string, keys []string, text, remedy string) {
 		if len(keys) > 0 {
-			d.add(result, check, fmt.Sprintf("%s %s: %s", output.Count(len(keys), "record"), text, output.Some(keys)), do)
+			d.add(result, check, fmt.Sprintf("%s %s: %s", output.Count(len(keys), "record"), text, output.Some(keys)), remedy)
 		}
 	}
-	tell(ResultInfo, t.underWay, "half-done: an ADD or DEL is under way", "")
-	tell(ResultWarn, t.stuck, "half-done for more than 5 minutes", "the runtime's next DEL undoes it; weft get pods says what failed")
-	tell(ResultWarn, t.dead, "of a sandbox that is gone", "later calls undo it, a few at a time; if it stays, see what its plugins answer: weft get pods")
-	tell(ResultFault, t.corrupt, "that cannot be read", "the next call for it moves it to quarantine, and undoes what the configuration knows")
-	tell(ResultWarn, t.newer, "of a newer version of Weft", "install that version again, or delete those pods with it")
+	report(ResultInfo, t.inProgress, "with an ADD or DEL in progress", "")
+	report(ResultWarn, t.stuck, "unfinished for more than 5 minutes", "the runtime's next DEL cleans up; weft get pods shows the error")
+	report(ResultWarn, t.dead, "without a sandbox", "Weft cleans these up gradually; if one remains, weft get pods shows the plugin's error")
+	report(ResultFault, t.corrupt, "that cannot be read", "delete the pod; Weft then quarantines the record and cleans up what it can. Check for leaked addresses")
+	report(ResultWarn, t.newer, "written by a newer version of Weft", "reinstall that version, and delete these pods before downgrading")
 	quarantined := 0
-	if entries, err := journal.List(filepath.Join(d.root.path(d.StateDir), "quarantine")); err == nil {
+	if entries, err := journal.List(filepath.Join(d.root.path(d.StateDir), statedir.Quarantine)); err == nil {
 		quarantined = len(entries)
 	}
 	if quarantined > 0 {
-		d.add(ResultWarn, check, fmt.Sprintf("%s in %s", output.Count(quarantined, "record"), filepath.Join(d.StateDir, "quarantine")), "see the reason beside each; they are removed after 7 days")
+		d.add(ResultWarn, check, fmt.Sprintf("%s in %s", output.Count(quarantined, "record"), filepath.Join(d.StateDir, statedir.Quarantine)), "read the .reason file next to each; they are removed after 7 days")
 	}
-	d.ok(check, "%s, %d of sandboxes that are attached", output.Count(t.all, "record"), t.fine)
+	d.ok(check, "%s, %d fully attached", output.Count(t.all, "record"), t.fine)
 }
 
 func (d *doctor) count(t *tally, store *journal.Store, key journal.Key) {
@@ -145,7 +144,7 @@ func (d *doctor) count(t *tally, store *journal.Store, key journal.Key) {
 	name := string(key)
 	switch _, corrupt := errors.AsType[*journal.CorruptError](err); {
 	case errors.Is(err, fs.ErrNotExist):
-		return // undone meanwhile
+		return // deleted since it was listed
 	case errors.Is(err, journal.ErrNewer):
 		t.all++
 		t.newer = append(t.newer, name)
@@ -167,19 +166,19 @@ func (d *doctor) count(t *tally, store *journal.Store, key journal.Key) {
 		name = s.Body.Plan.PodNamespace + "/" + pod
 	}
 	switch {
-	case d.root.here() && gone(s):
+	case d.root.isLocal() && sandboxGone(s):
 		t.dead = append(t.dead, name)
 	case !s.Finished && d.Now.Sub(lastChange(st)) > stuckAfter:
 		t.stuck = append(t.stuck, name)
 	case !s.Finished:
-		t.underWay = append(t.underWay, name)
+		t.inProgress = append(t.inProgress, name)
 	default:
 		t.fine++
 	}
 }
 
-// gone says that a record's sandbox is: another boot, or no namespace where it was.
-func gone(s *record.Sandbox) bool {
+// sandboxGone reports whether the node has rebooted or the network namespace was removed.
+func sandboxGone(s *record.Sandbox) bool {
 	if boot := journal.BootID(); boot != "" && s.Boot != "" && s.Boot != boot {
 		return true
 	}
@@ -204,20 +203,19 @@ func lastChange(st journal.State) time.Time {
 	return at
 }
 
-// checkMounts looks whether namespaces that the runtime makes later reach a container that
-// mounts their directory.
+// checkMounts checks that new network namespaces propagate into containers.
 func (d *doctor) checkMounts() {
-	if !d.root.here() {
+	if !d.root.isLocal() {
 		return
 	}
 	const check, dir = "mounts", "/run/netns"
 	if _, err := os.Stat(dir); err != nil {
-		d.info(check, "%s cannot be seen: %v", dir, cause(err))
+		d.info(check, "%s is not accessible: %v", dir, cause(err))
 		return
 	}
 	b, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
-		d.notSeen("mounts: %v", cause(err))
+		d.skip("mounts: %v", cause(err))
 		return
 	}
 	point, shared := propagation(string(b), dir)
@@ -229,8 +227,8 @@ func (d *doctor) checkMounts() {
 		"mount --make-rshared "+point)
 }
 
-// propagation finds the mount that holds path in a text of /proc/PID/mountinfo, and says
-// whether it is in a peer group.
+// propagation finds the mount that contains path in /proc/PID/mountinfo text, and reports whether it
+// is shared.
 func propagation(mountinfo, path string) (point string, shared bool) {
 	for line := range strings.Lines(mountinfo) {
 		fields := strings.Fields(line)
@@ -241,7 +239,7 @@ func propagation(mountinfo, path string) (point string, shared bool) {
 		if at != "/" && path != at && !strings.HasPrefix(path, at+"/") || len(at) < len(point) {
 			continue
 		}
-		point, shared = at, false // the later of two at one place is on top
+		point, shared = at, false // a later mount hides an earlier one
 		for _, option := range fields[6:] {
 			if option == "-" {
 				break

@@ -24,11 +24,11 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// runtimeCache is where containerd and CRI-O keep what they attached, by libcni.
+// runtimeCache is libcni's result cache, used by containerd and CRI-O.
 const runtimeCache = "/var/lib/cni/results"
 
-// checkScratch reads what Multus remembers of the pods that it attached, as a DEL will.
-func (m *migration) checkScratch() {
+// checkMultusCache checks that Weft can read the cache files it needs to delete Multus' pods.
+func (m *migration) checkMultusCache() {
 	const check = "multus records"
 	m.cniDir = cmp.Or(m.cniDir, netconf.DefaultCNIDir)
 	if m.own != nil && m.file == "" {
@@ -37,21 +37,21 @@ func (m *migration) checkScratch() {
 	dir := m.root.path(m.cniDir)
 	ids, err := multuscache.List(dir)
 	if err != nil {
-		m.notSeen("what Multus remembers in %s: %v", m.cniDir, cause(err))
+		m.skip("Multus' cache in %s: %v", m.cniDir, cause(err))
 		return
 	}
 	bad := 0
 	for _, id := range ids {
 		if found, err := multuscache.Load(dir, id, "eth0"); err != nil {
 			bad++
-			m.addAt(ResultWarn, check, "file "+filepath.Join(m.cniDir, id), "", fmt.Sprintf("is broken: %v; its pod's DEL undoes %s", err, output.Count(len(found), "attachment")),
-				"delete its pod while Multus is there, or look for addresses that stay behind")
+			m.addAt(ResultWarn, check, "file "+filepath.Join(m.cniDir, id), "", fmt.Sprintf("is corrupt: %v; deleting its pod will clean up %s", err, output.Count(len(found), "attachment")),
+				"delete the pod before removing Multus, or check for leaked addresses afterwards")
 		}
 	}
-	m.ok(check, "%s in %s, %d of them readable: Weft deletes those pods by them", output.Count(len(ids), "file"), m.cniDir, len(ids)-bad)
+	m.ok(check, "%s in %s, %d of them readable: Weft uses them to clean up Multus' pods", output.Count(len(ids), "file"), m.cniDir, len(ids)-bad)
 }
 
-// cachedSandbox is what a runtime keeps of one that it attached.
+// cachedSandbox is an entry of runtimeCache.
 type cachedSandbox struct {
 	Kind        string
 	ContainerID string
@@ -69,7 +69,7 @@ func (s *cachedSandbox) pod() string {
 	return args["K8S_POD_NAMESPACE"] + "/" + args["K8S_POD_NAME"]
 }
 
-// checkSandboxes looks for pods that the runtime had Multus attach, and that Multus forgot.
+// checkSandboxes finds pods that Multus attached but has no cache file for.
 func (m *migration) checkSandboxes() {
 	const check = "pods from before"
 	names := []string{"multus-cni-network"}
@@ -78,20 +78,20 @@ func (m *migration) checkSandboxes() {
 	}
 	dir := m.root.path(m.cniDir)
 	known := map[string]bool{}
-	ids, _ := multuscache.List(dir) // checkScratch tells its error
+	ids, _ := multuscache.List(dir) // checkMultusCache reports the error
 	for _, id := range ids {
 		known[id] = true
 	}
 	all, err := readCache(m.root.path(runtimeCache))
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			m.notSeen("what the runtime attached (%s): %v", runtimeCache, cause(err))
+			m.skip("the runtime's CNI cache (%s): %v", runtimeCache, cause(err))
 		}
 		return
 	}
 	of := 0
 	for _, s := range all {
-		if !slices.Contains(names, s.NetworkName) || m.gone(s.Netns) {
+		if !slices.Contains(names, s.NetworkName) || m.netnsGone(s.Netns) {
 			continue
 		}
 		of++
@@ -100,19 +100,18 @@ func (m *migration) checkSandboxes() {
 		}
 		found, err := multuscache.Load(dir, s.ContainerID, s.IfName)
 		if err == nil && len(found) > 0 {
-			m.info(check, "pod %s (%s) has no file in %s; %s are known from its results", s.pod(), s.ContainerID, m.cniDir, output.Count(len(found), "attachment"))
+			m.info(check, "pod %s (%s) has no file in %s; %s can be recovered from Multus' result files", s.pod(), s.ContainerID, m.cniDir, output.Count(len(found), "attachment"))
 			continue
 		}
-		m.addAt(ResultWarn, check, "pod "+s.pod(), "", fmt.Sprintf("(%s) was attached by Multus, which has no record of it in %s: its pod network alone will be deleted", s.ContainerID, m.cniDir),
-			"delete the pod while Multus is there; if it is one that Multus gave no networks, nothing is lost")
+		m.addAt(ResultWarn, check, "pod "+s.pod(), "", fmt.Sprintf("(%s) was attached by Multus, which has no record of it in %s: only its default network will be cleaned up", s.ContainerID, m.cniDir),
+			"if the pod has secondary networks, delete it before removing Multus")
 	}
-	m.ok(check, "%s of Multus in the runtime's memory", output.Count(of, "pod"))
+	m.ok(check, "%s of Multus in the runtime's CNI cache", output.Count(of, "pod"))
 }
 
-// gone says that a network namespace is no more: what the runtime remembers of a sandbox outlives
-// it when it was deleted under another configuration. Where no namespace can be seen at all,
-// none is known to be gone.
-func (m *migration) gone(netns string) bool {
+// netnsGone reports whether a network namespace was removed. A cache entry outlives a sandbox that was
+// deleted under another configuration. It returns false if the directory is not visible.
+func (m *migration) netnsGone(netns string) bool {
 	at := m.root.path(netns)
 	if _, err := os.Stat(filepath.Dir(at)); netns == "" || err != nil {
 		return false
@@ -121,10 +120,10 @@ func (m *migration) gone(netns string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// maxCached bounds a file of the runtime's memory.
+// maxCached limits the size of a file in runtimeCache.
 const maxCached = 16 << 20
 
-// readCache reads the runtime's memory. What is torn is left out: libcni tears it at times.
+// readCache skips truncated files, which libcni sometimes leaves behind.
 func readCache(dir string) ([]cachedSandbox, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -143,22 +142,22 @@ func readCache(dir string) ([]cachedSandbox, error) {
 	return all, err
 }
 
-// checkObjects has lint look at the cluster's networks and at this node's pods.
+// checkObjects lints the cluster's NADs and this node's pods.
 func (m *migration) checkObjects(ctx context.Context) {
 	if m.API == nil {
-		m.notSeen("networks and pods, and whether Weft takes them (name a kubeconfig with --kubeconfig)")
+		m.skip("networks and pods, and whether Weft accepts them (needs --kubeconfig)")
 		return
 	}
 	sets, err := m.API.List(ctx, rest.DaemonSets(), "")
 	if err != nil {
-		m.notSeen("the dynamic networks controller: %v", err)
+		m.skip("the dynamic networks controller: %v", err)
 	}
 	for _, set := range sets {
 		m.checkHotPlugController(set)
 	}
 	nads, err := m.API.List(ctx, rest.NADs(), "")
 	if err != nil {
-		m.notSeen("networks and pods: %v", err)
+		m.skip("networks and pods: %v", err)
 		return
 	}
 	dhcp := false
@@ -173,9 +172,9 @@ func (m *migration) checkObjects(ctx context.Context) {
 	m.lint(analyze.LintCluster(ctx, m.keys, dir, nads, pods), len(nads), len(pods))
 }
 
-// pods are those of this node that ask for networks, of all nodes when its name is not known.
+// pods returns the pods that request networks on this node, or on all nodes if its name is unknown.
 func (m *migration) pods(ctx context.Context) []rest.Object {
-	api, selects := m.API.(selecter)
+	api, selects := m.API.(fieldLister)
 	node := cmp.Or(m.NodeName, m.Node)
 	var all []rest.Object
 	var err error
@@ -185,25 +184,25 @@ func (m *migration) pods(ctx context.Context) []rest.Object {
 		all, err = m.API.List(ctx, rest.Pods(), "")
 	}
 	if err != nil {
-		m.notSeen("pods, and whether Weft takes what they ask for: %v", err)
+		m.skip("pods, and whether Weft accepts their annotations: %v", err)
 		return nil
 	}
 	return slices.DeleteFunc(all, needsNoNetworks)
 }
 
-// lint shows what lint finds, each thing once.
+// lint converts lint findings to checks.
 func (m *migration) lint(report *analyze.Report, nads, pods int) {
 	refused := map[string]bool{}
 	for _, f := range report.Faults {
-		check, do := "networks", "mend the network: pods that name it would not start; weft lint -f FILE shows the place"
+		check, remedy := "networks", "fix the network, or new pods that use it will not start; weft lint -f FILE shows the line"
 		if strings.HasPrefix(f.Object, "pod ") {
-			check, do = "pods", "mend the pod's template before the change: it runs until it is deleted, and its next one would not start"
+			check, remedy = "pods", "fix the pod template before migrating; the pod keeps running, but its replacement will not start"
 		}
 		if strings.Contains(f.Text, "globalNamespaces") {
-			do = "add the network's namespace to cni.globalNamespaces in the agent's configuration"
+			remedy = "add the network's namespace to cni.globalNamespaces in the agent's configuration"
 		}
 		refused[f.Object] = true
-		m.addAt(ResultFault, check, f.Object, f.Field, f.Text, do)
+		m.addAt(ResultFault, check, f.Object, f.Field, f.Text, remedy)
 	}
 	for _, f := range report.Warnings {
 		if strings.HasPrefix(f.Object, "pod ") || strings.HasPrefix(f.Object, "Network") {
@@ -220,19 +219,19 @@ func (m *migration) lint(report *analyze.Report, nads, pods int) {
 				bad++
 			}
 		}
-		m.ok(of.check, "Weft takes %d of %d", of.total-bad, of.total)
+		m.ok(of.check, "Weft accepts %d of %d", of.total-bad, of.total)
 	}
 }
 
-// checkDHCP looks for the daemon of the dhcp plugin, which networks need whoever attaches them.
+// checkDHCP checks for the dhcp plugin's daemon, which may have been installed with Multus.
 func (m *migration) checkDHCP(needed bool) {
 	const socket = "/run/cni/dhcp.sock"
 	if !needed {
 		return
 	}
 	if _, err := os.Lstat(m.root.path(socket)); err != nil {
-		m.addAt(ResultWarn, "dhcp", "file "+socket, "", "is not there, and networks have their addresses by dhcp", "run the dhcp plugin's daemon on the node; a DaemonSet of Multus' manifests may have done so")
+		m.addAt(ResultWarn, "dhcp", "file "+socket, "", "does not exist, but some networks use dhcp IPAM", "run the dhcp plugin's daemon on the node; it may have been part of the Multus installation")
 		return
 	}
-	m.ok("dhcp", "%s is there", socket)
+	m.ok("dhcp", "%s exists", socket)
 }

@@ -1,0 +1,228 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// apiClient is the part of *rest.Client that the node checks need.
+type apiClient interface {
+	List(ctx context.Context, resource rest.Resource, namespace string) ([]rest.Object, error)
+	Allowed(ctx context.Context, a rest.Access, user string, groups ...string) (bool, error)
+}
+
+// Options configures the node checks. Paths are host paths. An empty path is taken from the agent,
+// then from the published configuration, then from the defaults.
+type Options struct {
+	// Root is the mount point of the node's file system. If it is set, only files are checked.
+	Root                                  string
+	ConfDir, BinDir, StateDir, KubeletDir string
+	Agent                                 get.Agent // optional
+	API                                   apiClient // optional
+	// ServiceAccount (namespace/name) selects whose permissions are checked instead of the caller's.
+	ServiceAccount string
+	// For Migrate, all optional: Multus' cache directory, its daemon's configuration file, and the
+	// node whose pods are checked.
+	CNIDir, DaemonConf, NodeName string
+	Version                      string // of this binary
+	Now                          time.Time
+}
+
+// Node checks a node on which Weft is installed.
+func Node(ctx context.Context, o Options) *Report {
+	d := &doctor{Options: o, Report: newReport(), root: hostRoot(o.Root)}
+	agentErr := d.queryAgent(ctx)
+	d.readConfs()
+	d.choosePaths()
+	d.findAliases()
+	d.checkAgent(agentErr)
+	d.checkOrder()
+	d.checkCilium()
+	d.checkConf()
+	d.checkPrimary()
+	if d.state != nil && !get.PluginsVisible(d.BinDir) {
+		d.skip("plugins: %s or the targets of its symlinks are not visible here; use weft doctor --cluster, or run weft on the node", d.BinDir)
+	} else {
+		d.checkPlugins(ctx)
+		d.checkWeftCNI(ctx)
+	}
+	d.checkSocket()
+	d.checkState()
+	d.checkRecords()
+	d.checkOptionalSockets()
+	d.checkMounts()
+	d.checkPermissions(ctx)
+	d.checkCRDs(ctx)
+	d.checkMultus()
+	return d.Report
+}
+
+type doctor struct {
+	Options
+	*Report
+	root  hostRoot
+	state *debug.NodeAnswer // nil if the agent did not respond
+	files []nodeConf        // confDir, in the runtime's order
+	own   *netconf.Conf     // the first valid Weft configuration, or nil
+}
+
+const (
+	defaultConfDir    = "/etc/cni/net.d"
+	defaultKubeletDir = "/var/lib/kubelet"
+	nriSocket         = "/var/run/nri/nri.sock"
+)
+
+// choosePaths fills in the paths that the user did not set.
+func (d *doctor) choosePaths() {
+	var paths debug.Paths
+	if d.state != nil {
+		paths = d.state.State.Paths
+	}
+	own := d.own
+	if own == nil {
+		own = netconf.Defaults()
+	}
+	d.BinDir = cmp.Or(d.BinDir, paths.BinDir, own.BinDir)
+	d.StateDir = cmp.Or(d.StateDir, paths.StateDir, own.StateDir)
+	d.KubeletDir = cmp.Or(d.KubeletDir, paths.KubeletDir, own.KubeletDir, defaultKubeletDir)
+}
+
+// queryAgent must run before the other checks, which use the agent's paths.
+func (d *doctor) queryAgent(ctx context.Context) error {
+	if d.Agent == nil {
+		return nil
+	}
+	answer, err := d.Agent.Node(ctx)
+	if err != nil {
+		return err
+	}
+	d.state, d.Node = answer, answer.Node
+	return nil
+}
+
+// checkAgent reports the agent's state, or err from queryAgent.
+func (d *doctor) checkAgent(err error) {
+	switch {
+	case d.Agent == nil:
+		d.skip("the agent: its state and the networks in use")
+	case errors.Is(err, fs.ErrPermission):
+		d.skip("the agent: %v (run it as root)", err)
+	case errors.Is(err, debug.ErrAway) && d.own != nil && !d.own.AgentSocketSet && (d.own.Kubeconfig != "" || d.own.Manifests != ""):
+		d.info("agent", "not running; the CNI configuration does not need one")
+	case errors.Is(err, debug.ErrAway):
+		d.add(ResultFault, "agent", err.Error(), "check that the weft-agent pod runs on this node, and read its log")
+	case err != nil:
+		d.add(ResultFault, "agent", err.Error(), "read the agent's log")
+	default:
+		d.agentState(d.state)
+	}
+}
+
+// staleCache is longer than the interval at which the agent renews its watches.
+const staleCache = 10 * time.Minute
+
+// agentState checks the state that an agent reports.
+func (c *Report) agentState(a *debug.NodeAnswer) {
+	n := &a.State
+	if n.Ready {
+		c.ok("agent", "%s is ready, uptime %s", cmp.Or(n.Versions.Agent, "the agent"), output.Age(a.Now, n.Started))
+	} else {
+		c.add(ResultFault, "agent", "is not ready: "+strings.Join(notReady(n.Conditions), "; "), "read the agent's log; pods with secondary networks wait until it is ready")
+	}
+	switch {
+	case n.Conf.Fault != "":
+		c.add(ResultFault, "agent conf", n.Conf.Path+": "+n.Conf.Fault, "fix the cause; the agent retries automatically")
+	case !n.Conf.Published:
+		c.add(ResultWarn, "agent conf", n.Conf.Path+" is not published", "run weft get node to see what the agent is waiting for")
+	}
+	if n.Cache.Synced && !n.Cache.LastContact.IsZero() && a.Now.Sub(n.Cache.LastContact) > staleCache {
+		c.add(ResultWarn, "agent cache", "the last contact with the API server was "+output.Age(a.Now, n.Cache.LastContact)+" ago", "check the node's connection to the API server; the agent is using cached objects")
+	}
+	if n.Counts.PendingStatus > 0 {
+		c.add(ResultWarn, "agent status", output.Count(n.Counts.PendingStatus, "network-status update")+" pending", "if this persists, weft get pods shows the error")
+	}
+}
+
+func notReady(conditions []debug.Condition) []string {
+	var all []string
+	for _, c := range conditions {
+		if !c.OK {
+			all = append(all, strings.TrimSuffix(c.Name+": "+c.Why, ": "))
+		}
+	}
+	if len(all) == 0 {
+		all = []string{"no reason reported"}
+	}
+	return all
+}
+
+// checkSocket checks that the agent accepts connections from weft-cni.
+func (d *doctor) checkSocket() {
+	if !d.root.isLocal() {
+		d.skip("sockets, mounts and whether sandboxes still exist (--root checks only files)")
+		return
+	}
+	path := netconf.DefaultAgentSocket
+	switch {
+	case d.state != nil && d.state.State.Paths.AgentSocket != "":
+		path = d.state.State.Paths.AgentSocket
+	case d.own != nil:
+		path = d.own.AgentSocket
+	}
+	if d.state == nil && (d.own == nil || !d.own.AgentSocketSet) {
+		return // the node runs without an agent
+	}
+	if d.own != nil && d.own.AgentSocket != path {
+		d.add(ResultFault, "agent socket", fmt.Sprintf("the configuration names %s, the agent listens at %s", d.own.AgentSocket, path), "remove cni.agentSocket from the agent's configuration")
+	}
+	c, err := net.DialTimeout("unix", path, time.Second)
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		d.skip("the agent's socket: %v (run it as root)", err)
+	case err != nil:
+		d.add(ResultFault, "agent socket", err.Error(), "check that the weft-agent pod runs on this node; pods with secondary networks cannot start without it")
+	default:
+		c.Close()
+		d.ok("agent socket", "%s accepts connections", path)
+	}
+}
+
+// checkOptionalSockets lists the kubelet and NRI endpoints. CNI works without them.
+func (d *doctor) checkOptionalSockets() {
+	for _, n := range []struct{ check, path, what string }{
+		{"kubelet", filepath.Join(d.KubeletDir, "device-plugins", "kubelet_internal_checkpoint"), "device plugin allocations"},
+		{"kubelet", filepath.Join(d.KubeletDir, "pod-resources", "kubelet.sock"), "pod device lookups"},
+		{"kubelet", filepath.Join(d.KubeletDir, "plugins_registry"), "network driver"},
+		{"nri", nriSocket, "network driver"},
+	} {
+		if _, err := os.Stat(d.root.path(n.path)); err != nil {
+			d.info(n.check, "%s is not accessible (used for: %s): %v", n.path, n.what, cause(err))
+			continue
+		}
+		d.info(n.check, "%s exists (used for: %s)", n.path, n.what)
+	}
+}
+
+func cause(err error) error {
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return e.Err
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package get
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/operator/ownership"
+)
+
+// ConfigList is the output of get configs.
+type ConfigList struct {
+	Configs []NodeConfig `json:"configs"`
+	Unseen  []string     `json:"unseen"`
+}
+
+// NodeConfig is the network driver's configuration of a node.
+type NodeConfig struct {
+	Node     string   `json:"node"`
+	Pools    []string `json:"pools"`
+	Managers []string `json:"managers"` // enabled device managers
+	// Accepted and Ready are condition statuses, Unknown until an agent sets them.
+	Accepted string `json:"accepted"`
+	Ready    string `json:"ready"`
+	// Cluster names the owning cluster configuration, if any.
+	Cluster string `json:"cluster,omitempty"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// Configs lists the nodes' configurations of the network driver.
+func Configs(ctx context.Context, api lister) (*ConfigList, error) {
+	objects, err := api.List(ctx, rest.NodeConfigs(), "")
+	if err != nil {
+		return nil, err
+	}
+	list := &ConfigList{Configs: []NodeConfig{}, Unseen: []string{}}
+	for _, o := range objects {
+		var c v2alpha1.CiliumNetworkDriverNodeConfig
+		if err := json.Unmarshal(o.Raw, &c); err != nil {
+			list.Configs = append(list.Configs, NodeConfig{Node: o.Meta.Name, Pools: []string{}, Managers: []string{}, Problem: fmt.Sprintf("cannot be read: %v", err)})
+			continue
+		}
+		n := nodeConfig(&c)
+		n.Cluster = ConfigOwner(o)
+		list.Configs = append(list.Configs, n)
+	}
+	return list, nil
+}
+
+func nodeConfig(c *v2alpha1.CiliumNetworkDriverNodeConfig) NodeConfig {
+	n := NodeConfig{Node: c.Name, Pools: []string{}, Managers: []string{}, Accepted: "Unknown", Ready: "Unknown"}
+	for _, p := range c.Spec.Pools {
+		n.Pools = append(n.Pools, p.Name)
+	}
+	if m := c.Spec.DeviceManagerConfigs; m != nil {
+		if m.SRIOV != nil && m.SRIOV.Enabled {
+			n.Managers = append(n.Managers, "sr-iov")
+		}
+		if m.Dummy != nil && m.Dummy.Enabled {
+			n.Managers = append(n.Managers, "dummy")
+		}
+	}
+	for _, cond := range c.Status.Conditions {
+		switch cond.Type {
+		case v2alpha1.ConditionAccepted:
+			n.Accepted = string(cond.Status)
+		case v2alpha1.ConditionReady:
+			n.Ready = string(cond.Status)
+		default:
+			continue
+		}
+		if cond.ObservedGeneration < c.Generation {
+			n.Problem = cmp.Or(n.Problem, "the node's agent has not seen the last change yet")
+		} else if cond.Status != "True" {
+			n.Problem = cmp.Or(n.Problem, cond.Message)
+		}
+	}
+	spec := c.Spec.DeepCopy()
+	spec.SetDefaults()
+	if err := spec.ValidateFor(c.Name); err != nil {
+		n.Problem = cmp.Or(n.Problem, err.Error())
+	}
+	return n
+}
+
+// WriteTable prints the configurations.
+func (l *ConfigList) WriteTable(w io.Writer) error {
+	rows := [][]string{{"NODE", "MANAGERS", "POOLS", "ACCEPTED", "READY", "CLUSTER CONFIG", "PROBLEM"}}
+	for _, c := range l.Configs {
+		rows = append(rows, []string{
+			c.Node, cmp.Or(strings.Join(c.Managers, ","), "-"), cmp.Or(strings.Join(c.Pools, ","), "-"), c.Accepted, c.Ready, cmp.Or(c.Cluster, "-"), output.OneLine(c.Problem),
+		})
+	}
+	return output.Table(w, rows)
+}
+
+// Labels returns an object's labels, or nil if they cannot be decoded.
+func Labels(o rest.Object) map[string]string {
+	var head struct{ Metadata metav1.ObjectMeta }
+	if json.Unmarshal(o.Raw, &head) != nil {
+		return nil
+	}
+	return head.Metadata.Labels
+}
+
+// ConfigOwner returns the cluster configuration that owns a node configuration, or "".
+func ConfigOwner(o rest.Object) string {
+	return ownership.Owner(&metav1.ObjectMeta{Labels: Labels(o), Annotations: o.Meta.Annotations})
+}
+
+// ListConfigs lists the network driver's node configurations.
+func ListConfigs(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	l, err := Configs(ctx, r.Select(api, rest.NodeConfigs()))
+	if err != nil {
+		return output.Result{}, err
+	}
+	names := Keep(r, &l.Configs, func(item NodeConfig) string { return item.Node })
+	return output.Result{Value: l, Table: l.WriteTable, Names: names, Notes: l.Unseen}, nil
+}

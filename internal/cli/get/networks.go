@@ -1,0 +1,133 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package get
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// NetworkList is the output of get networks.
+type NetworkList struct {
+	Networks []Network `json:"networks"`
+	Unseen   []string  `json:"unseen"`
+}
+
+// Network is a NetworkAttachmentDefinition.
+type Network struct {
+	Namespace string   `json:"namespace"`
+	Name      string   `json:"name"`
+	Types     []string `json:"types"` // plugin types in order; empty without spec.config
+	Resource  string   `json:"resource,omitempty"`
+	Pods      int      `json:"pods"` // requesting pods in the listed namespaces
+	// Problem is set if spec.config is invalid.
+	Problem string `json:"problem,omitempty"`
+
+	Config string   `json:"-"` // spec.config
+	IPAM   []string `json:"-"` // types of its IPAM plugins
+}
+
+// Networks lists the NADs in namespace, or in all namespaces if it is empty.
+func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, error) {
+	nads, err := api.List(ctx, rest.NADs(), namespace)
+	if err != nil {
+		return nil, err
+	}
+	pods, err := api.List(ctx, rest.Pods(), namespace)
+	if err != nil {
+		return nil, err
+	}
+	used := map[string]int{}
+	for _, pod := range pods {
+		requested, _ := requestedNetworks(pod.Meta) // get pods reports invalid annotations
+		names := map[string]bool{}
+		for _, a := range requested {
+			names[a.Network] = true
+		}
+		for name := range names {
+			used[name]++
+		}
+	}
+	list := &NetworkList{Networks: []Network{}, Unseen: []string{}}
+	if namespace != "" {
+		list.Unseen = append(list.Unseen, "pods of other namespaces that use these networks (-A lists them)")
+	}
+	empty := false
+	for _, nad := range nads {
+		n := ParseNetwork(nad)
+		n.Pods = used[n.Namespace+"/"+n.Name]
+		empty = empty || len(n.Types) == 0 && n.Problem == ""
+		list.Networks = append(list.Networks, n)
+	}
+	if empty {
+		list.Unseen = append(list.Unseen, "the configurations of networks without spec.config: they are files on each node")
+	}
+	return list, nil
+}
+
+// ParseNetwork summarises a NAD. It leaves Pods at zero.
+func ParseNetwork(nad rest.Object) Network {
+	n := Network{
+		Namespace: nad.Meta.Namespace, Name: nad.Meta.Name, Types: []string{},
+		Resource: strings.TrimSpace(nad.Meta.Annotations[plan.ResourceNameAnnotation]),
+	}
+	var body struct {
+		Spec struct {
+			Config string `json:"config"`
+		} `json:"spec"`
+	}
+	if err := json.Unmarshal(nad.Raw, &body); err != nil {
+		n.Problem = "spec.config is not a string"
+		return n
+	}
+	if strings.TrimSpace(body.Spec.Config) == "" {
+		return n
+	}
+	n.Config = body.Spec.Config
+	conf, err := netconf.ParseNetwork([]byte(body.Spec.Config), "")
+	if err != nil {
+		n.Problem = "spec.config " + output.FirstError(err)
+	}
+	for _, plugin := range conf.Plugins {
+		if plugin.Type != "" { // empty for an invalid entry
+			n.Types = append(n.Types, plugin.Type)
+		}
+		if plugin.IPAM != "" {
+			n.IPAM = append(n.IPAM, plugin.IPAM)
+		}
+	}
+	return n
+}
+
+// WriteTable prints one row per network.
+func (l *NetworkList) WriteTable(w io.Writer) error { return output.Table(w, narrow(l.rows(), 1)) }
+
+func (l *NetworkList) writeWide(w io.Writer) error { return output.Table(w, l.rows()) }
+
+func (l *NetworkList) rows() [][]string {
+	rows := [][]string{{"NAMESPACE", "NAME", "TYPES", "RESOURCE", "PODS", "IPAM", "PROBLEM"}}
+	for _, n := range l.Networks {
+		rows = append(rows, []string{n.Namespace, n.Name, commas(n.Types), output.Dash(n.Resource), strconv.Itoa(n.Pods), commas(n.IPAM), n.Problem})
+	}
+	return rows
+}
+
+// ListNetworks lists NADs from the API server.
+func ListNetworks(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	l, err := Networks(ctx, r.Select(api, rest.NADs()), r.Namespace)
+	if err != nil {
+		return output.Result{}, err
+	}
+	names := Keep(r, &l.Networks, func(item Network) string { return item.Name })
+	return output.Result{Value: l, Table: l.WriteTable, Wide: l.writeWide, Names: names, Notes: l.Unseen}, nil
+}

@@ -1,0 +1,198 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package get
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/netstatus"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// PodList is the output of get pods.
+type PodList struct {
+	Pods []Pod `json:"pods"`
+	// Others counts the pods omitted because they have no network annotations.
+	Others int      `json:"others"`
+	Unseen []string `json:"unseen"`
+}
+
+// Pod holds a pod's requested and attached networks.
+type Pod struct {
+	Namespace string            `json:"namespace"`
+	Name      string            `json:"name"`
+	Node      string            `json:"node,omitempty"`
+	Networks  []NetworkRequest  `json:"networks"`
+	Status    []netstatus.Entry `json:"status"` // the network-status annotation
+	// Complete is true if Status covers all of Networks. Otherwise Problem gives the reason.
+	Complete bool   `json:"complete"`
+	Problem  string `json:"problem,omitempty"`
+}
+
+// NetworkRequest is one element of a pod's network annotations.
+type NetworkRequest struct {
+	Network   string `json:"network"`             // namespace/name
+	Interface string `json:"interface,omitempty"` // "" = automatic
+	Default   bool   `json:"default,omitempty"`   // replaces the default network
+}
+
+// requestedNetworks parses a pod's default-network and networks annotations.
+func requestedNetworks(pod rest.Meta) ([]NetworkRequest, error) {
+	all := []NetworkRequest{}
+	read := func(annotation, namespace string) error {
+		elements, _, err := selection.Parse(pod.Annotations[annotation])
+		if err != nil {
+			return fmt.Errorf("annotation %s%s", annotation, output.FirstError(err))
+		}
+		for _, e := range elements {
+			if e.Namespace == "" {
+				e.Namespace = namespace
+			}
+			all = append(all, NetworkRequest{Network: e.Namespace + "/" + e.Name, Interface: e.Interface, Default: annotation == plan.DefaultNetworkAnnotation})
+		}
+		return nil
+	}
+	if err := read(plan.DefaultNetworkAnnotation, netconf.Defaults().MultusNamespace); err != nil {
+		return all, err
+	}
+	return all, read(plan.NetworksAnnotation, pod.Namespace)
+}
+
+// Pods lists the pods that have network annotations or are named in always.
+func Pods(ctx context.Context, api lister, namespace string, always ...string) (*PodList, error) {
+	objects, err := api.List(ctx, rest.Pods(), namespace)
+	if err != nil {
+		return nil, err
+	}
+	list := &PodList{Pods: []Pod{}, Unseen: []string{"whether pods have the networks in cni.defaultNetworks"}}
+	for _, o := range objects {
+		if !slices.Contains(always, o.Meta.Name) && !slices.ContainsFunc([]string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation}, func(a string) bool {
+			return strings.TrimSpace(o.Meta.Annotations[a]) != ""
+		}) {
+			list.Others++
+			continue
+		}
+		list.Pods = append(list.Pods, ParsePod(o))
+	}
+	return list, nil
+}
+
+// ParsePod compares a pod's requested networks with its network-status.
+func ParsePod(o rest.Object) Pod {
+	meta := o.Meta
+	p := Pod{Namespace: meta.Namespace, Name: meta.Name, Status: []netstatus.Entry{}}
+	var err error
+	if p.Networks, err = requestedNetworks(meta); err != nil {
+		p.Problem = err.Error()
+	}
+	status := meta.Annotations[plan.StatusAnnotation]
+	if strings.TrimSpace(status) != "" {
+		if json.Unmarshal([]byte(status), &p.Status) != nil || p.Status == nil {
+			p.Status = []netstatus.Entry{}
+			p.Problem = cmp.Or(p.Problem, "annotation "+plan.StatusAnnotation+" is not a JSON list of status entries")
+		}
+	}
+	var body struct {
+		Spec struct {
+			HostNetwork bool
+			NodeName    string
+		}
+	}
+	if json.Unmarshal(o.Raw, &body) == nil && body.Spec.HostNetwork {
+		p.Problem = "hostNetwork: " + HostNetworkText
+	}
+	p.Problem = cmp.Or(p.Problem, missingFromStatus(p.Networks, p.Status))
+	p.Node = body.Spec.NodeName
+	p.Complete = p.Problem == ""
+	return p
+}
+
+// missingFromStatus describes the requests without a status entry. Each entry satisfies one request,
+// and requests that name an interface are matched first.
+func missingFromStatus(requested []NetworkRequest, status []netstatus.Entry) string {
+	if len(status) == 0 {
+		return "no status yet"
+	}
+	var missing []string
+	taken := make([]bool, len(status))
+	take := func(a NetworkRequest, fits func(netstatus.Entry) bool) {
+		for i, e := range status {
+			if !taken[i] && e.Name == a.Network && fits(e) {
+				taken[i] = true
+				return
+			}
+		}
+		missing = append(missing, strings.TrimSuffix(a.Network+"@"+a.Interface, "@"))
+	}
+	for _, a := range requested {
+		if a.Interface != "" {
+			take(a, func(e netstatus.Entry) bool { return e.Interface == a.Interface })
+		}
+	}
+	for _, a := range requested {
+		if a.Interface == "" {
+			take(a, func(e netstatus.Entry) bool { return !a.Default || e.Default })
+		}
+	}
+	if !slices.ContainsFunc(status, func(e netstatus.Entry) bool { return e.Default }) {
+		missing = append(missing, "the default network")
+	}
+	if len(missing) == 0 {
+		return ""
+	}
+	return "status lacks " + strings.Join(missing, ", ")
+}
+
+// HostNetworkText explains why a hostNetwork pod has no attachments.
+const HostNetworkText = "the pod has the interfaces of its node, and no CNI plugin is called for it"
+
+// WriteTable prints one row per pod.
+func (l *PodList) WriteTable(w io.Writer) error { return output.Table(w, narrow(l.rows(), 2)) }
+
+func (l *PodList) writeWide(w io.Writer) error { return output.Table(w, l.rows()) }
+
+func (l *PodList) rows() [][]string {
+	rows := [][]string{{"NAMESPACE", "NAME", "NETWORKS", "STATUS", "COMPLETE", "NODE", "MACS", "PROBLEM"}}
+	for _, pod := range l.Pods {
+		var requested, status, macs []string
+		for _, a := range pod.Networks {
+			requested = append(requested, strings.TrimSuffix(a.Network+"@"+a.Interface, "@"))
+		}
+		for _, e := range pod.Status {
+			status = append(status, strings.TrimSuffix(cmp.Or(e.Interface, e.Name)+"="+strings.Join(e.IPs, "+"), "="))
+			if e.MAC != "" {
+				macs = append(macs, e.Interface+"="+e.MAC)
+			}
+		}
+		rows = append(rows, []string{
+			pod.Namespace, pod.Name, commas(requested), commas(status), output.YesNo(pod.Complete), output.Dash(pod.Node), commas(macs), pod.Problem,
+		})
+	}
+	return rows
+}
+
+// ListPods lists pods from the API server.
+func ListPods(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	l, err := Pods(ctx, r.Select(api, rest.Pods()), r.Namespace, r.Names...)
+	if err != nil {
+		return output.Result{}, err
+	}
+	names := Keep(r, &l.Pods, func(item Pod) string { return item.Name })
+	notes := slices.Clone(l.Unseen)
+	if l.Others > 0 && len(r.Names) == 0 {
+		notes = append(notes, output.Count(l.Others, "pod")+" without network annotations")
+	}
+	return output.Result{Value: l, Table: l.WriteTable, Wide: l.writeWide, Names: names, Notes: notes}, nil
+}
