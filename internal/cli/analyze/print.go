@@ -64,10 +64,10 @@ func (e *Explanation) WriteTable(w io.Writer) error {
 		writeFindings(&p, "  ", pod.Warnings)
 		writeFindings(&p, "  ", pod.Faults)
 		if pod.OK {
-			p.Line("  fails: nothing that can be seen here")
+			p.Line("  plan: valid")
 		} else {
 			first := pod.Faults[0]
-			p.Line("  fails: before any plugin runs, with code %d, first for the %s", first.Code, strings.TrimSpace(first.Object+" "+first.Field))
+			p.Line("  plan: invalid (CNI error %d); first error in %s", first.Code, strings.TrimSpace(first.Object+" "+first.Field))
 		}
 		p.Line("")
 	}

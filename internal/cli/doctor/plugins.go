@@ -6,6 +6,7 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"debug/buildinfo"
 	"fmt"
 	"maps"
 	"os"
@@ -124,7 +125,7 @@ func (d *doctor) checkWeftCNI(ctx context.Context) {
 		d.add(ResultFault, "weft-cni", fmt.Sprintf("%s is writable by other users (mode %#o)", at, info.Mode().Perm()), "reinstall it with mode 0755 and find out what changed it; it runs as root")
 	}
 	_, version, err := buildInfo(at)
-	if err == nil && version == unreleased && d.root.isLocal() {
+	if err == nil && d.root.isLocal() {
 		version = cmp.Or(reportedVersion(ctx, at), version)
 	}
 	want := d.Version

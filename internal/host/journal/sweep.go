@@ -192,11 +192,3 @@ func (w *Sweep) writeBoot(path, boot string) error {
 	}
 	return nil
 }
-
-func accessTime(info fs.FileInfo) time.Time {
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return info.ModTime()
-	}
-	return time.Unix(st.Atim.Unix())
-}
