@@ -366,7 +366,7 @@ func TestServerGone(t *testing.T) {
 	}
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil || len(entries) != 1 {
-		t.Errorf("folder holds %v %v, want the socket alone", entries, err)
+		t.Errorf("directory holds %v %v, want the socket alone", entries, err)
 	}
 }
 
@@ -398,14 +398,14 @@ func TestNoPlaceForASocket(t *testing.T) {
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := New(path, &view{}, slog.New(slog.DiscardHandler)).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "is no socket") {
+	if err := New(path, &view{}, slog.New(slog.DiscardHandler)).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "is not a socket") {
 		t.Errorf("a file in the way: %v", err)
 	}
 	if b, err := os.ReadFile(path); string(b) != "mine" || err != nil {
 		t.Errorf("the file is now %q %v", b, err)
 	}
 	if err := New(filepath.Join(path, "x"), &view{}, slog.New(slog.DiscardHandler)).Run(t.Context()); err == nil {
-		t.Error("no folder is no error")
+		t.Error("no error for a missing directory")
 	}
 }
 
@@ -501,7 +501,7 @@ func TestStateDB(t *testing.T) {
 	}
 	torn, _, _ := serve(t, v, dump(`{"half`, nil))
 	if _, err := torn.StateDB(t.Context()); err == nil || !strings.Contains(err.Error(), "encode response") {
-		t.Errorf("a dump that is no JSON: %v", err)
+		t.Errorf("invalid JSON dump: %v", err)
 	}
 	large, _, _ := serve(t, v, func(s *Server) {
 		dump(`{"t": ["`+strings.Repeat("x", 5000)+`"]}`, nil)(s)

@@ -78,7 +78,7 @@ func TestRetryUntilCached(t *testing.T) {
 		want    error
 		after   time.Duration
 	}{
-		{name: "nobody has it"},
+		{name: "not held"},
 		{name: "held", then: held, want: held},
 		{name: "seen in time", behind: errPodNotCached, until: 300 * time.Millisecond, after: 300 * time.Millisecond},
 		{name: "seen in time, held", behind: errClaimNotCached, until: 300 * time.Millisecond, then: held, want: held, after: 300 * time.Millisecond},

@@ -127,7 +127,7 @@ func TestSince(t *testing.T) {
 	}
 	got[0].OK = true
 	if m.Reached("b") {
-		t.Error("the machine's own conditions were given away")
+		t.Error("Conditions did not return a copy")
 	}
 	if m.Reached("nobody") {
 		t.Error("an unknown condition has its turn")

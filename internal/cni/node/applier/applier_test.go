@@ -160,7 +160,7 @@ func TestNoOrphans(t *testing.T) {
 				n := n()
 				run(t, n, time.Hour, nil)
 				if len(n.requests) > 0 {
-					t.Errorf("orders %v", n.requests)
+					t.Errorf("requests %v", n.requests)
 				}
 			})
 		})
@@ -174,12 +174,12 @@ func TestNothingBeforeTheRecordsAreRead(t *testing.T) {
 		n.synced = make(chan struct{})
 		run(t, n, time.Hour, func() {
 			if len(n.requests) > 0 {
-				t.Errorf("orders %v", n.requests)
+				t.Errorf("requests %v", n.requests)
 			}
 			close(n.synced)
 		})
 		if len(n.requests) != 1 {
-			t.Errorf("orders %v", n.requests)
+			t.Errorf("requests %v", n.requests)
 		}
 	})
 }
@@ -266,10 +266,10 @@ func TestRetries(t *testing.T) {
 		n.answer = func(apply.Order) (apply.Answer, error) { return apply.Answer{}, errors.New("the plugin is not there") }
 		n.begin = time.Now()
 		a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows}, slog.New(slog.DiscardHandler))
-		var keeper sync.WaitGroup
+		var cleanup sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
-		keeper.Go(func() { a.RunCleanup(ctx) }) //nolint:errcheck // it has none
-		time.Sleep(5 * time.Second)             //nolint:forbidigo // the bubble's clock
+		cleanup.Go(func() { a.RunCleanup(ctx) }) //nolint:errcheck // it has none
+		time.Sleep(5 * time.Second)              //nolint:forbidigo // the bubble's clock
 		want := []applier.Retry{{
 			Key: "a-eth0", Begun: time.Unix(1, 0), Tries: 1, Until: n.begin.Add(11 * time.Second), Reason: "failed: the plugin is not there",
 		}}
@@ -281,9 +281,9 @@ func TestRetries(t *testing.T) {
 		n.mu.Unlock()
 		time.Sleep(time.Minute) //nolint:forbidigo // the bubble's clock
 		if got := a.Retries(); len(got) != 0 {
-			t.Errorf("undone, and still resting: %v", got)
+			t.Errorf("retries after a successful cleanup: %v", got)
 		}
 		cancel()
-		keeper.Wait()
+		cleanup.Wait()
 	})
 }

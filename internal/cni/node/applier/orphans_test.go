@@ -37,12 +37,12 @@ func TestOrphanDetector(t *testing.T) {
 		want   []journal.Key
 	}{
 		"a pod that is known":               {[]pass{{0, one(PodExists)}, {time.Hour, one(PodExists)}}, nil},
-		"nobody can tell":                   {[]pass{{0, one(PodUnknown)}, {time.Hour, one(PodUnknown)}}, nil},
+		"cache not synced":                  {[]pass{{0, one(PodUnknown)}, {time.Hour, one(PodUnknown)}}, nil},
 		"unknown at first":                  {[]pass{{0, one(PodMissing)}}, nil},
 		"unknown for too short":             {[]pass{{0, one(PodMissing)}, {orphanGrace - 1, one(PodMissing)}}, nil},
 		"unknown for long enough":           {[]pass{{0, one(PodMissing)}, {orphanGrace, one(PodMissing)}}, []journal.Key{"a-eth0"}},
 		"unknown, and known in between":     {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodExists)}, {orphanGrace, one(PodMissing)}}, nil},
-		"unknown, and a blind moment":       {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodUnknown)}, {orphanGrace, one(PodMissing)}}, nil},
+		"unknown, and briefly unsynced":     {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodUnknown)}, {orphanGrace, one(PodMissing)}}, nil},
 		"unknown, and gone in between":      {[]pass{{0, one(PodMissing)}, {time.Minute, nil}, {orphanGrace, one(PodMissing)}}, nil},
 		"another sandbox under its key":     {[]pass{{0, one(PodMissing)}, {orphanGrace, recreated}}, nil},
 		"the clock was put back":            {[]pass{{time.Hour, one(PodMissing)}, {0, one(PodMissing)}, {time.Minute, one(PodMissing)}}, nil},

@@ -141,13 +141,13 @@ func (n *realNode) startCleanup() *applier.Applier {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	keeper := applier.New(applier.Options{
+	cleanup := applier.New(applier.Options{
 		Runner: applier.Plugin{Binary: n.bin, Conf: n.at("list")}, Records: observer,
 		PodState: func(planner.PodRef) applier.PodState { return applier.PodExists },
 	}, log)
 	ctx, cancel := context.WithCancel(n.t.Context())
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context) error{observer.Run, keeper.RunCleanup} {
+	for _, run := range []func(context.Context) error{observer.Run, cleanup.RunCleanup} {
 		wg.Go(func() {
 			if err := run(ctx); err != nil {
 				n.t.Error(err)
@@ -159,7 +159,7 @@ func (n *realNode) startCleanup() *applier.Applier {
 		cancel()
 		wg.Wait()
 	})
-	return keeper
+	return cleanup
 }
 
 // Orphans whose plugin hangs are cleaned up one at a time and do not block new pods.
@@ -173,7 +173,7 @@ func TestHangingCleanupDoesNotBlockPods(t *testing.T) {
 	for _, pod := range names {
 		n.reboot(pod)
 	}
-	keeper := n.startCleanup()
+	cleanup := n.startCleanup()
 	eventually.True(t, "the first orphan's DEL", func() bool { return len(n.log()) > 0 })
 	for i := range 4 {
 		n.add(fmt.Sprintf("pod%d", i))
@@ -182,7 +182,7 @@ func TestHangingCleanupDoesNotBlockPods(t *testing.T) {
 		t.Errorf("while the first orphan's plugin hangs: %v", got)
 	}
 	n.write("go", "", 0o600)
-	eventually.True(t, "the others", func() bool { return keeper.CleanupCounts()["done"] == uint64(len(names)) })
+	eventually.True(t, "the others", func() bool { return cleanup.CleanupCounts()["done"] == uint64(len(names)) })
 	var want []string
 	for _, line := range n.log() {
 		if pod, ok := strings.CutPrefix(line, "begin:"); ok {

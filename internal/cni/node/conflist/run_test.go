@@ -62,14 +62,14 @@ func TestRunSeesChanges(t *testing.T) {
 	n.write("10-a.conflist", confA)
 	eventually.True(t, "published", n.holds(confA))
 	n.write("10-a.conflist", confB)
-	eventually.True(t, "published anew", n.holds(confB))
+	eventually.True(t, "republished", n.holds(confB))
 	n.must(os.Rename(n.at("00-weft.conflist"), n.at("00-weft.conflist.cilium_bak")))
 	eventually.True(t, "restored", n.holds(confB))
 	n.must(os.Remove(n.at("10-a.conflist")))
-	eventually.True(t, "gone is told", func() bool { return errors.Is(n.pub.Status().PrimaryErr, conflist.ErrGone) })
+	eventually.True(t, "ErrGone", func() bool { return errors.Is(n.pub.Status().PrimaryErr, conflist.ErrGone) })
 	stop()
 	if !n.holds(confB)() {
-		t.Error("stopping took the conf away")
+		t.Error("stopping removed the conflist")
 	}
 	left, err := filepath.Glob(n.at(".00*"))
 	if n.must(err); len(left) != 1 || left[0] != n.at(".00-weft.conflist.12x.tmp") {

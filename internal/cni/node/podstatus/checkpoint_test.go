@@ -71,7 +71,7 @@ func TestChangesWhileAgentDown(t *testing.T) {
 				r.advance(time.Hour)
 				r.stopAgent()
 				if len(kept) != 0 {
-					t.Errorf("kept %+v", kept)
+					t.Errorf("checkpoint %+v", kept)
 				}
 			})
 		})
@@ -115,13 +115,13 @@ func TestGoneBeforePodsAreSeen(t *testing.T) {
 		s := dead(sandbox("c1", "a", "uid-a", "10.0.0.2/24"))
 		status, _ := json.Marshal(statusOf(s, "10.0.0.2"))
 		r.set("a", func(p *pod) { *p = pod{uid: "uid-a", annotation: string(status)} })
-		nobody := dead(sandbox("c2", "b", "uid-b", "10.0.0.3/24"))
+		podless := dead(sandbox("c2", "b", "uid-b", "10.0.0.3/24"))
 		r.put(s)
-		r.put(nobody)
+		r.put(podless)
 		defer r.run()()
 		r.advance(time.Minute)
 		r.drop(s)
-		r.drop(nobody)
+		r.drop(podless)
 		r.advance(time.Minute)
 		r.lag(false)
 		close(seen)
@@ -129,7 +129,7 @@ func TestGoneBeforePodsAreSeen(t *testing.T) {
 		r.want("a", 1)
 		r.advance(time.Minute)
 		if len(r.state) != 0 {
-			t.Errorf("kept %v", r.state)
+			t.Errorf("leaked %v", r.state)
 		}
 	})
 }
@@ -153,7 +153,7 @@ func TestCheckpointSaveRetried(t *testing.T) {
 		room.Store(true)
 		r.advance(2 * resyncEvery)
 		if len(kept) != 1 {
-			t.Errorf("kept %+v", kept)
+			t.Errorf("checkpoint %+v", kept)
 		}
 	})
 }

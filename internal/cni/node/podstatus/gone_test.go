@@ -26,7 +26,7 @@ func TestEntriesOfASandboxThatIsGone(t *testing.T) {
 		"deleted while the new one is begun":        {2, func(r *replacement) { r.put(r.new); r.del(); r.add() }},
 		"deleted after":                             {2, func(r *replacement) { r.add(); r.del() }},
 		"deleted after, the agent is replaced":      {2, func(r *replacement) { r.add(); r.replace(); r.del() }},
-		"added and deleted while the agent is away": {2, func(r *replacement) { r.stopAgent(); r.put(finished(r.new)); r.startAgent(); r.del() }},
+		"added and deleted while the agent is down": {2, func(r *replacement) { r.stopAgent(); r.put(finished(r.new)); r.startAgent(); r.del() }},
 		"rebooted, deleted after": {2, func(r *replacement) {
 			r.stopAgent()
 			r.put(dead(r.old))
@@ -119,7 +119,7 @@ func TestWithdraw(t *testing.T) {
 		r.advance(time.Minute)
 		r.want("a", 1, statusOf(s, "10.0.0.2")...)
 		if n, _ := r.Lag(); n != 1 {
-			t.Errorf("%d wait", n)
+			t.Errorf("%d pods pending", n)
 		}
 		r.switchTo(func() { r.fault = nil })
 		r.advance(10 * time.Minute)
@@ -141,7 +141,7 @@ func TestWithdraw(t *testing.T) {
 			r.want(name, before, statusOf(s, "10.0.0.4")...)
 		}
 		if len(r.state) != 0 || len(r.queue.items) != 0 {
-			t.Errorf("kept %v, %v", r.state, r.queue.items)
+			t.Errorf("leaked %v, %v", r.state, r.queue.items)
 		}
 	})
 }
@@ -172,7 +172,7 @@ func TestCompleted(t *testing.T) {
 		r.advance(10 * time.Minute)
 		r.want("a", 1, statusOf(s, "10.0.0.2")...)
 		if len(r.state) != 0 || len(r.queue.items) != 0 {
-			t.Errorf("kept %v, %v", r.state, r.queue.items)
+			t.Errorf("leaked %v, %v", r.state, r.queue.items)
 		}
 	})
 }

@@ -196,7 +196,7 @@ func TestPodAndSandboxSelection(t *testing.T) {
 		}
 		r.advance(10 * time.Minute)
 		if len(r.state) != 0 || len(r.queue.items) != 0 {
-			t.Errorf("kept %v, %v", r.state, r.queue.items)
+			t.Errorf("leaked %v, %v", r.state, r.queue.items)
 		}
 	})
 }

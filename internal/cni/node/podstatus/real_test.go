@@ -292,7 +292,7 @@ func TestRealFailure(t *testing.T) {
 	}
 	eventually.True(t, "the record is gone", func() bool { return n.Counts() == recordwatch.Counts{} })
 	if len(n.events) != 1 || n.events[0].Reason != planner.ReasonFailed || !strings.Contains(n.events[0].Message, "no more of these") || n.asked != 0 {
-		t.Errorf("told %+v, %d writes", n.events, n.asked)
+		t.Errorf("events %+v, %d writes", n.events, n.asked)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

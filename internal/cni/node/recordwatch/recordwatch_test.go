@@ -165,7 +165,7 @@ func TestDirectoryError(t *testing.T) {
 	}
 	l.scan()
 	if err := o.Err(); err != nil {
-		t.Errorf("no state directory is no fault: %v", err)
+		t.Errorf("error for a missing state directory: %v", err)
 	}
 }
 

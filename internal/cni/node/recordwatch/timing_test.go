@@ -88,7 +88,7 @@ func TestTimings(t *testing.T) {
 			{Verb: "ADD", Duration: ms(10), Failed: true},
 			{Verb: "DEL", Plugin: "pa", Duration: ms(2)},
 		}},
-		"a DEL that nobody finished, swept": {func(w *writer) {
+		"an interrupted DEL, swept": {func(w *writer) {
 			add(w).after(ms(1), record.UndoPhase(true), undoing(0), started(0, 0)).forget()
 		}, added},
 		"calls that waited for a lane": {func(w *writer) {
