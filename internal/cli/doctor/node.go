@@ -68,6 +68,7 @@ func Node(ctx context.Context, o Options) *Report {
 	d.checkRecords()
 	d.checkOptionalSockets()
 	d.checkMounts()
+	d.checkNetnsDir()
 	d.checkPermissions(ctx)
 	d.checkCRDs(ctx)
 	d.checkMultus()

@@ -265,6 +265,10 @@ func TestNodeFiles(t *testing.T) {
 			},
 			wants: []string{"fault state: /var/lib/weft/attachments is not a directory"},
 		},
+		"namespaces in containerd's state directory": {
+			edit:  func(h *host) { h.write("etc/containerd/config.toml", "[cri]\n  netns_mounts_under_state_dir = true\n") },
+			wants: []string{"warn mounts: netns_mounts_under_state_dir: is true"},
+		},
 		"no state directory": {
 			edit:  func(h *host) { h.remove("var/lib/weft") },
 			wants: []string{"info state: does not exist yet"},

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -253,4 +254,13 @@ func propagation(mountinfo, path string) (point string, shared bool) {
 // unescape reads the octal escapes of mountinfo.
 func unescape(s string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
+}
+
+// checkNetnsDir warns if containerd keeps network namespaces outside /run/netns.
+func (d *doctor) checkNetnsDir() {
+	const path, key = "/etc/containerd/config.toml", "netns_mounts_under_state_dir"
+	if b, err := d.readFile(path); err == nil && regexp.MustCompile(`(?m)^\s*`+key+`\s*=\s*true`).Match(b) {
+		d.addAt(ResultWarn, "mounts", "file "+path, key, "is true, so pod network namespaces are not in /run/netns",
+			"if you use the network driver, mount /run/containerd/io.containerd.grpc.v1.cri/netns in the agent with HostToContainer propagation")
+	}
 }
