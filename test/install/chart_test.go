@@ -193,6 +193,7 @@ func TestValues(t *testing.T) {
 		{set{"agent.resources.limits.memory": "1Gi"}, append(agent, "env", "GOMEMLIMIT", "value"), "798MiB"},
 		{set{"agent.resources.limits.memory": "96Mi"}, append(agent, "resources", "requests"), object{"cpu": "25m", "memory": "96Mi"}},
 		{set{"agent.resources.requests.memory": "1G", "agent.resources.limits.cpu": "2"}, append(agent, "resources", "limits"), object{"cpu": "2", "memory": "1G"}},
+		{set{"directories.netns": "/srv/netns", "networkDriver.enabled": true}, append(agent, "volumeMounts", "/srv/netns", "mountPropagation"), "HostToContainer"},
 		{set{"agent.podLabels.team": "net"}, []string{"spec", "template", "metadata", "labels", "team"}, "net"},
 		{set{"agent.affinity.nodeAffinity.a": "b"}, append(slices.Clone(pod), "affinity", "nodeAffinity", "a"), "b"},
 		{set{"agent.updateStrategy.type": "OnDelete"}, []string{"spec", "updateStrategy"}, object{"type": "OnDelete"}},

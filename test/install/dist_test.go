@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -77,13 +78,11 @@ func TestGoInstall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const clone = "git clone https://github.com/weftnet/weft"
-	_, steps, ok := strings.Cut(text(t, root+"/README.md"), clone)
-	steps, _, _ = strings.Cut(steps, "\n\n")
-	steps, _, _ = strings.Cut(steps, "```")
-	if !ok || !strings.Contains(steps, "go install") {
-		t.Fatalf("README.md has no go install steps after %q", clone)
+	match := regexp.MustCompile(`git clone \S+(.*\n *go install(?s:.*?)weft sandbox run .*)`).FindStringSubmatch(text(t, root+"/README.md"))
+	if match == nil {
+		t.Fatal("README.md has no block with git clone, go install and weft sandbox run")
 	}
+	steps := match[1]
 	gopath := t.TempDir()
 	out := shell(t, t.TempDir(), `git clone "file://$ROOT" weft`+steps+"\nweft --version\nls $GOPATH/bin/cni/macvlan",
 		"ROOT="+root, "GOPATH="+gopath, "GOBIN=", "GOMODCACHE="+shell(t, ".", "go env GOMODCACHE"),

@@ -51,6 +51,9 @@ directories:
   kubelet: ""
   # Used only by the network driver.
   sysfs: /sys
+  # Also for the driver: where the runtime keeps pods' network namespaces, if not in /var/run/netns.
+  # With containerd's netns_mounts_under_state_dir, set /run/containerd/io.containerd.grpc.v1.cri/netns.
+  netns: ""
 
 # Restricts the agent's pod writes to its own annotations on its own node. Requires Kubernetes 1.32.
 admissionPolicy:

@@ -37,6 +37,11 @@
 {{- if .Values.networkDriver.enabled }}
   {{- $capabilities := $container.securityContext.capabilities }}
   {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "SYS_ADMIN")) }}
+  {{- with .Values.directories.netns }}
+    {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "runtime-netns" "hostPath" (dict "path" . "type" "DirectoryOrCreate"))) }}
+    {{- $mount := dict "name" "runtime-netns" "mountPath" . "readOnly" true "mountPropagation" "HostToContainer" }}
+    {{- include "weft.merge" (dict "into" $container "field" "volumeMounts" "key" "mountPath" "items" (list $mount)) }}
+  {{- end }}
   {{- $path := .Values.directories.sysfs }}
   {{- include "weft.merge" (dict "into" $pod "field" "volumes" "key" "name" "items" (list (dict "name" "sysfs" "hostPath" (dict "path" $path "type" "Directory")))) }}
   {{- include "weft.merge" (dict "into" $container "field" "volumeMounts" "key" "name" "items" (list (dict "name" "sysfs" "mountPath" $path))) }}
