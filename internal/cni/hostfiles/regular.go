@@ -24,33 +24,6 @@ func ReadRegular(root *os.Root, name string, limit int64) ([]byte, error) {
 	return readRegular(root.Stat, root.OpenFile, name, limit)
 }
 
-// Dir is an open directory.
-type Dir struct{ *os.Root }
-
-// OpenDir opens a directory. The caller must close it.
-func OpenDir(path string) (*Dir, error) {
-	root, err := os.OpenRoot(path)
-	if err != nil {
-		return nil, err
-	}
-	return &Dir{root}, nil
-}
-
-// Names lists the directory in no particular order.
-func (d *Dir) Names() ([]string, error) {
-	f, err := d.Open(".")
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return f.Readdirnames(-1)
-}
-
-// ReadRegular calls ReadRegular on the directory.
-func (d *Dir) ReadRegular(name string, limit int64) ([]byte, error) {
-	return ReadRegular(d.Root, name, limit)
-}
-
 func readRegular(stat func(string) (fs.FileInfo, error), open func(string, int, fs.FileMode) (*os.File, error),
 	name string, limit int64,
 ) ([]byte, error) {
