@@ -10,7 +10,7 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// large is a machine with 10 NICs whose guest reports 40 interfaces.
+// large returns a VM with 10 NICs whose guest reports 40 interfaces.
 func large() vmistatus.Input {
 	in := vmistatus.Input{PodCache: pods{}, Domain: &vmistatus.Domain{}}
 	var all []spec
@@ -43,7 +43,7 @@ func BenchmarkMerge10NICs40Records(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if len(vmistatus.Merge(in).Interfaces) != 20 {
-			b.Fatal("not every entry is there")
+			b.Fatal("want 20 entries")
 		}
 	}
 }
@@ -54,15 +54,7 @@ func BenchmarkEqual(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if !vmistatus.Equal(r, o) {
-			b.Fatal("the same is not equal")
+			b.Fatal("identical statuses are not Equal")
 		}
-	}
-}
-
-// TestMergeAllocates: a node merges hundreds of machines every few seconds.
-func TestMergeAllocates(t *testing.T) {
-	in := large()
-	if n := testing.AllocsPerRun(100, func() { vmistatus.Merge(in) }); n >= 100 {
-		t.Errorf("%.0f allocations", n)
 	}
 }

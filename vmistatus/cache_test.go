@@ -33,8 +33,7 @@ func write(t *testing.T, c podcache.Dir, uid types.UID, network string, ips ...s
 	}
 }
 
-// TestCache has N1, N2, N3's and N11's cache and the cases 10, 33, 34, 36 and 41 of section 6, on
-// real files.
+// TestCache runs NetStat on real pod cache files.
 func TestCache(t *testing.T) {
 	both := []spec{{"prim", "B", "pod", "", ""}, {"sec", "B", "mul", "", ""}}
 	domain := nics(d("prim", m1), d("sec", m2))
@@ -49,17 +48,17 @@ func TestCache(t *testing.T) {
 			t.Errorf("shown %v, want %v", got, want)
 		}
 	}
-	t.Run("N1", func(t *testing.T) {
+	t.Run("nil domain", func(t *testing.T) {
 		s, m, _ := setup(t)
 		update(t, s, m, nil)
 	})
-	t.Run("N2 N3", func(t *testing.T) {
+	t.Run("reads are cached", func(t *testing.T) {
 		s, m, c := setup(t)
 		write(t, c, m.UID, "prim", p4, p6)
 		update(t, s, m, domain)
 		shown(t, m, p4, p6)
 		if !s.Cached(m, "prim") || s.Cached(m, "sec") {
-			t.Error("not what was read is kept")
+			t.Error("wrong set of cached networks")
 		}
 		if err := c.Remove(m.UID, "prim"); err != nil {
 			t.Fatal(err)
@@ -67,7 +66,7 @@ func TestCache(t *testing.T) {
 		update(t, s, m, domain)
 		shown(t, m, p4, p6)
 	})
-	t.Run("N11", func(t *testing.T) {
+	t.Run("teardown", func(t *testing.T) {
 		s, m, c := setup(t)
 		longer := vmiOf(both, nil)
 		longer.UID = m.UID + "4"
@@ -79,13 +78,13 @@ func TestCache(t *testing.T) {
 		s.Teardown(m)
 		s.Teardown(vmiNamed(""))
 		if s.Cached(m, "prim") || s.Cached(m, "sec") {
-			t.Error("a torn down machine is still cached")
+			t.Error("still cached after Teardown")
 		}
 		if !s.Cached(longer, "prim") || !s.Cached(longer, "sec") {
-			t.Error("another machine's cache went with it")
+			t.Error("Teardown dropped another VMI's cache")
 		}
 	})
-	t.Run("10 the file comes later", func(t *testing.T) {
+	t.Run("the file appears later", func(t *testing.T) {
 		s, m, c := setup(t)
 		update(t, s, m, domain)
 		write(t, c, m.UID, "prim")
@@ -98,7 +97,7 @@ func TestCache(t *testing.T) {
 		update(t, s, m, domain)
 		shown(t, m, p4)
 	})
-	t.Run("33 34 another pod", func(t *testing.T) {
+	t.Run("a new pod", func(t *testing.T) {
 		s, m, c := setup(t)
 		m.Status.NodeName = "a"
 		for i, ip := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
@@ -111,7 +110,7 @@ func TestCache(t *testing.T) {
 			}
 		}
 	})
-	t.Run("36 who got the status may write to it", func(t *testing.T) {
+	t.Run("the caller may modify the status", func(t *testing.T) {
 		s, m, c := setup(t)
 		write(t, c, m.UID, "prim", p4)
 		update(t, s, m, domain)
@@ -120,7 +119,7 @@ func TestCache(t *testing.T) {
 		update(t, s, m, domain)
 		shown(t, m, p4)
 	})
-	t.Run("41 an absent interface is not kept", func(t *testing.T) {
+	t.Run("an absent interface is evicted", func(t *testing.T) {
 		s, m, c := setup(t)
 		write(t, c, m.UID, "sec", s4)
 		update(t, s, m, domain)
@@ -142,7 +141,7 @@ func TestCache(t *testing.T) {
 		s.Teardown(m)
 		s = vmistatus.NewNetStat(brokenCache{})
 		err := s.UpdateStatus(m, domain)
-		if err == nil || !strings.Contains(err.Error(), "vmi ns/vm: the pod interface cache of prim cannot be read: broken") {
+		if err == nil || !strings.Contains(err.Error(), "vmi ns/vm: cannot read the pod interface cache of prim: broken") {
 			t.Errorf("error: %v", err)
 		}
 		shown(t, m, p4)
@@ -170,20 +169,19 @@ func (brokenCache) Read(types.UID, string) (vmistatus.PodRead, error) {
 	return vmistatus.PodRead{}, errors.New("broken")
 }
 
-// gate is a cache whose reads wait, so that a teardown can come between.
+// gate is a PodCache whose reads block, so that a test can call Teardown during one.
 type gate struct{ reading, goOn chan struct{} }
 
 func (g gate) Read(types.UID, string) (vmistatus.PodRead, error) {
 	select {
 	case g.reading <- struct{}{}:
-	case <-g.goOn: // nobody looks at later reads
+	case <-g.goOn: // later reads are not observed
 	}
 	<-g.goOn
 	return read(p4), nil
 }
 
-// TestTeardownWins is case 48: a status that was begun before a teardown brings nothing back after it,
-// neither what was being read nor what is read next.
+// A merge that started before Teardown must not refill the cache.
 func TestTeardownWins(t *testing.T) {
 	c := gate{make(chan struct{}), make(chan struct{})}
 	s := vmistatus.NewNetStat(c)
@@ -197,7 +195,7 @@ func TestTeardownWins(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Cached(m, "prim") || s.Cached(m, "sec") {
-		t.Error("the torn down machine is cached again")
+		t.Error("cached again after Teardown")
 	}
 }
 
@@ -232,9 +230,8 @@ func TestConcurrentUse(t *testing.T) {
 	}
 }
 
-// An address that a status lists first is ipAddress of it, whoever wrote it: only that is equal, and
-// UpdateStatus mends the rest.
-func TestFirstAddressIsMended(t *testing.T) {
+// UpdateStatus repairs an entry whose ipAddresses does not start with ipAddress.
+func TestFirstAddressIsRepaired(t *testing.T) {
 	s := vmistatus.NewNetStat(nil)
 	broken := guestOnly("wg0", "", g6, g4)
 	broken.IP = g4
@@ -245,7 +242,7 @@ func TestFirstAddressIsMended(t *testing.T) {
 	compare(t, []entry{guestOnly("wg0", "", g4, g6)}, m.Status.Interfaces)
 }
 
-// A file that has texts and no address in them is read again, as one that has none.
+// A file with only invalid addresses is not cached.
 func TestOnlyAddressesAreKept(t *testing.T) {
 	for name, r := range map[string]vmistatus.PodRead{
 		"empty":       {PodIPs: ips{""}},

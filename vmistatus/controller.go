@@ -17,7 +17,7 @@ import (
 	v1 "kubevirt.io/api/core/v1"
 )
 
-// NetworkStatusAnnotation is where a pod's network-status stands.
+// NetworkStatusAnnotation is the key of the pod annotation that lists attached networks.
 const NetworkStatusAnnotation = "k8s.v1.cni.cncf.io/network-status"
 
 const (
@@ -32,7 +32,7 @@ type PodNetwork struct {
 	Name string `json:"name"`
 	// Interface is the link's name in the pod.
 	Interface string `json:"interface"`
-	// MAC is the link's.
+	// MAC is the link's MAC.
 	MAC string `json:"mac"`
 	// Default marks the pod's default network.
 	Default bool `json:"default"`
@@ -40,8 +40,7 @@ type PodNetwork struct {
 	IPs []string `json:"ips"`
 }
 
-// ParseNetworkStatus reads the annotation. An empty one lists nothing; of one that cannot be read
-// nothing is used.
+// ParseNetworkStatus parses the annotation, which may be empty. It returns no partial result on error.
 func ParseNetworkStatus(text string) ([]PodNetwork, error) {
 	if len(text) > maxNetworkStatus {
 		return nil, fmt.Errorf("annotation %s: it has %d bytes, more than %d", NetworkStatusAnnotation, len(text), maxNetworkStatus)
@@ -54,7 +53,7 @@ func ParseNetworkStatus(text string) ([]PodNetwork, error) {
 		return nil, fmt.Errorf("annotation %s: %w", NetworkStatusAnnotation, plainJSON(err))
 	}
 	if !json.Valid([]byte(text)) {
-		return nil, fmt.Errorf("annotation %s: there is text after the list", NetworkStatusAnnotation)
+		return nil, fmt.Errorf("annotation %s: unexpected text after the list", NetworkStatusAnnotation)
 	}
 	if len(all) > maxNetworkStatusNets {
 		return nil, fmt.Errorf("annotation %s: it lists %d networks, more than %d", NetworkStatusAnnotation, len(all), maxNetworkStatusNets)
@@ -68,9 +67,9 @@ func ParseNetworkStatus(text string) ([]PodNetwork, error) {
 	return networks, nil
 }
 
-// UpdateFromPod is virt-controller's part: it applies the launcher pod's network-status to
-// vmi.Status.Interfaces, which are only replaced, as a whole, when they say something else than
-// before. An annotation that cannot be read is the error; nothing that was known is dropped then.
+// UpdateFromPod applies the launcher pod's network-status to vmi.Status.Interfaces, as virt-controller
+// does. It replaces the list only if the result is not [Equal] to it. A malformed annotation returns
+// an error and removes nothing.
 func UpdateFromPod(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) error {
 	interfaces, err := FromPodStatus(vmi, pod)
 	if !Equal(vmi.Status.Interfaces, interfaces) {
@@ -82,25 +81,25 @@ func UpdateFromPod(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) error {
 	return nil
 }
 
-// FromPodStatus is what UpdateFromPod makes of the status; it changes nothing.
+// FromPodStatus returns the list that UpdateFromPod would set, without modifying vmi.
 func FromPodStatus(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) ([]Interface, error) {
-	c, err := controllerOf(vmi, pod)
+	c, err := newPodMatcher(vmi, pod)
 	return c.interfaces(), err
 }
 
-func controllerOf(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) (*controller, error) {
-	text, there := pod.Annotations[NetworkStatusAnnotation]
+func newPodMatcher(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) (*podMatcher, error) {
+	text, found := pod.Annotations[NetworkStatusAnnotation]
 	listed, err := ParseNetworkStatus(text)
-	c := &controller{vmi: vmi, listed: listed, known: there && err == nil, broken: err != nil}
+	c := &podMatcher{vmi: vmi, listed: listed, known: found && err == nil, broken: err != nil}
 	c.split()
 	c.resolve()
 	return c, err
 }
 
-// ReportOf says which networks have multus-status by the launcher pod's network-status. Networks
-// that it does not decide on, the primary one and those of resource claims, keep what they have.
+// ReportOf derives a MultusReport from the launcher pod. The primary network and resource claim
+// networks keep their previous multus-status mark.
 func ReportOf(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) *MultusReport {
-	c, err := controllerOf(vmi, pod)
+	c, err := newPodMatcher(vmi, pod)
 	r := &MultusReport{Err: err, MACs: map[string]string{}}
 	for _, e := range c.interfaces() {
 		if e.Name != "" && ContainsInfoSource(e.InfoSource, SourceMultusStatus) {
@@ -115,10 +114,10 @@ func ReportOf(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) *MultusReport {
 	return r
 }
 
-// ResolvePodNetworks finds the elements of a network-status that are those of the VMI's networks, by
-// the networks' names: the default one is the primary network's.
+// ResolvePodNetworks maps the VMI's network names to their network-status elements. The primary
+// network maps to the default element.
 func ResolvePodNetworks(vmi *v1.VirtualMachineInstance, listed []PodNetwork) map[string]*PodNetwork {
-	c := controller{vmi: vmi, listed: listed, known: true}
+	c := podMatcher{vmi: vmi, listed: listed, known: true}
 	c.split()
 	c.resolve()
 	found := map[string]*PodNetwork{}
@@ -133,22 +132,22 @@ func ResolvePodNetworks(vmi *v1.VirtualMachineInstance, listed []PodNetwork) map
 	return found
 }
 
-// controller is one application of a network-status.
-type controller struct {
+// podMatcher matches a VMI's networks to the elements of a network-status annotation.
+type podMatcher struct {
 	vmi    *v1.VirtualMachineInstance
 	listed []PodNetwork
-	known  bool // the annotation is there and could be read
-	broken bool // it is there and could not be read
+	known  bool // the annotation is present and valid
+	broken bool // the annotation is malformed
 
 	primary     *v1.Network
 	secondaries []*v1.Network
-	found       []*PodNetwork // by index of secondaries; nil: not listed
-	taken       []bool        // by index of listed
-	hashed      bool          // a secondary has its hashed name
-	ordinal     bool          // there are ordinal names
+	found       []*PodNetwork // parallel to secondaries; nil if not listed
+	taken       []bool        // parallel to listed
+	hashed      bool          // some secondary matched by hashed name
+	ordinal     bool          // some element has an ordinal name, such as net1
 }
 
-func (c *controller) split() {
+func (c *podMatcher) split() {
 	c.primary = LookupDefault(c.vmi.Spec.Networks)
 	for i := range c.vmi.Spec.Networks {
 		if n := &c.vmi.Spec.Networks[i]; n.Multus != nil && !n.Multus.Default {
@@ -159,26 +158,25 @@ func (c *controller) split() {
 	c.taken = make([]bool, len(c.listed))
 }
 
-// resolve finds each secondary's element by its own name: the hashed one, the ordinal one where
-// the element is of the same NetworkAttachmentDefinition or does not say, any of that
-// definition, and last an ordinal one of another where nothing speaks for hashed names.
-func (c *controller) resolve() {
+// resolve matches each secondary network in four passes: by hashed name, by ordinal name with the same
+// or no NAD, by NAD alone, and, unless the pod uses hashed names, by ordinal name alone.
+func (c *podMatcher) resolve() {
 	for i := range c.listed {
 		c.ordinal = c.ordinal || isOrdinal(c.listed[i].Interface)
 	}
 	c.find(func(i int, p *PodNetwork) bool { return p.Interface == HashedName(c.secondaries[i].Name) })
 	c.hashed = slices.ContainsFunc(c.found, func(p *PodNetwork) bool { return p != nil })
 	c.find(func(i int, p *PodNetwork) bool {
-		return p.Interface == ordinalName(i) && (p.Name == "" || p.Name == c.definition(i))
+		return p.Interface == ordinalName(i) && (p.Name == "" || p.Name == c.nadName(i))
 	})
-	c.find(func(i int, p *PodNetwork) bool { return p.Name == c.definition(i) && !isHashed(p.Interface) })
+	c.find(func(i int, p *PodNetwork) bool { return p.Name == c.nadName(i) && !isHashed(p.Interface) })
 	if !c.hashed {
 		c.find(func(i int, p *PodNetwork) bool { return p.Interface == ordinalName(i) })
 	}
 }
 
-// find gives each secondary without an element the first free one that is its own.
-func (c *controller) find(own func(int, *PodNetwork) bool) {
+// find assigns each unmatched secondary the first free element that own accepts.
+func (c *podMatcher) find(own func(int, *PodNetwork) bool) {
 	for i := range c.secondaries {
 		for j := range c.listed {
 			p := &c.listed[j]
@@ -189,8 +187,8 @@ func (c *controller) find(own func(int, *PodNetwork) bool) {
 	}
 }
 
-// definition is the qualified name of a secondary's NetworkAttachmentDefinition.
-func (c *controller) definition(i int) string {
+// nadName returns the namespace/name of a secondary's NetworkAttachmentDefinition.
+func (c *podMatcher) nadName(i int) string {
 	name := c.secondaries[i].Multus.NetworkName
 	if strings.Contains(name, "/") {
 		return name
@@ -198,10 +196,10 @@ func (c *controller) definition(i int) string {
 	return c.vmi.Namespace + "/" + name
 }
 
-// interfaces are the primary network, the secondaries and the claims' networks in the order of
-// the spec, then what the spec does not have. Without a primary network the first entry stays the
-// first: it is Merge that chooses it, by what the domain has.
-func (c *controller) interfaces() []Interface {
+// interfaces lists the primary network, the secondaries, the claim networks, then entries that are not
+// in the spec. Without a primary network it keeps the first entry that Merge chose, or the two would
+// keep undoing each other.
+func (c *podMatcher) interfaces() []Interface {
 	var out []Interface
 	if c.primary != nil {
 		e, _ := c.previous(c.primary.Name)
@@ -235,8 +233,8 @@ func (c *controller) interfaces() []Interface {
 	return out
 }
 
-// secondary is a secondary's entry; there is none before Multus reports the network.
-func (c *controller) secondary(i int) (Interface, bool) {
+// secondary returns the entry of secondary i, or false if it has never been attached.
+func (c *podMatcher) secondary(i int) (Interface, bool) {
 	e, had := c.previous(c.secondaries[i].Name)
 	e.Name = c.secondaries[i].Name
 	found := c.found[i]
@@ -258,21 +256,21 @@ func (c *controller) secondary(i int) (Interface, bool) {
 	return e, had || found != nil
 }
 
-// lacksMAC says whether nobody else knows an entry's MAC: that of an SR-IOV device without one in the
-// spec. Merge keeps it for as long as the domain has the device.
-func (c *controller) lacksMAC(e *Interface) bool {
+// lacksMAC reports whether e is an SR-IOV device with no MAC in the spec, so that only network-status
+// knows it. Merge keeps that MAC while the domain has the device.
+func (c *podMatcher) lacksMAC(e *Interface) bool {
 	return ContainsInfoSource(e.InfoSource, SourceDomain) &&
 		slices.ContainsFunc(c.vmi.Spec.Domain.Devices.Interfaces, func(s v1.Interface) bool {
 			return s.Name == e.Name && s.SRIOV != nil && s.MacAddress == ""
 		})
 }
 
-// previous is a copy of what the status has of a network.
-func (c *controller) previous(name string) (Interface, bool) {
+// previous returns a copy of the network's current status entry.
+func (c *podMatcher) previous(name string) (Interface, bool) {
 	var best *Interface
 	for i := range c.vmi.Status.Interfaces {
 		e := &c.vmi.Status.Interfaces[i]
-		if e.Name == name && (best == nil || compareInterfaces(e, best) < 0) {
+		if e.Name == name && (best == nil || compareInterfaces(*e, *best) < 0) {
 			best = e
 		}
 	}
@@ -288,9 +286,9 @@ func cloned(e *Interface) Interface {
 	return c
 }
 
-// primaryName is the primary network's link; without an annotation that can be read it is what
-// it was.
-func (c *controller) primaryName(before string) string {
+// primaryName returns the primary network's link name. Without a valid annotation it keeps the
+// previous name.
+func (c *podMatcher) primaryName(before string) string {
 	for i := range c.listed {
 		if p := &c.listed[i]; p.Default && p.Interface != "" {
 			return p.Interface
@@ -302,8 +300,8 @@ func (c *controller) primaryName(before string) string {
 	return defaultPodInterface
 }
 
-// schemeName is what a secondary's link would be called.
-func (c *controller) schemeName(i int) string {
+// schemeName returns the link name of secondary i under the pod's naming scheme.
+func (c *podMatcher) schemeName(i int) string {
 	if c.ordinal && !c.hashed {
 		return ordinalName(i)
 	}
@@ -314,7 +312,7 @@ func ordinalName(i int) string { return "net" + strconv.Itoa(i+1) }
 
 func isOrdinal(name string) bool {
 	digits, ok := strings.CutPrefix(name, "net")
-	return ok && digits != "" && number(digits) == digits
+	return ok && digits != "" && leadingDigits(digits) == digits
 }
 
 const hashedLetters = 11

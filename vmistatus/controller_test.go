@@ -50,7 +50,7 @@ func vmiOf(all []spec, before []entry) *vmi {
 	return m
 }
 
-// TestControllerTable has every id of the table 2.2, then what goes wrong upstream.
+// TestControllerTable covers virt-controller's behaviour and the cases where Weft differs from it.
 func TestControllerTable(t *testing.T) {
 	prim := []spec{{"default", "B", "pod", "", ""}}
 	alt := []spec{{"alternative", "B", "default", "", ""}}

@@ -1,23 +1,19 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package vmistatus computes status.interfaces of a VirtualMachineInstance from what is known of
-// its network interfaces: the libvirt domain, the pod's interface cache, the guest agent, Multus'
-// network-status and the previous status.
+// Package vmistatus computes status.interfaces of a KubeVirt VirtualMachineInstance (VMI) from the
+// libvirt domain, the pod interface cache, the guest agent, the pod's network-status annotation and
+// the previous status.
 //
-// It owns the merge and its precedence table. [Merge] is pure: it mutates no input, shares no
-// memory that could be written with its output and gives the same result whatever the order of
-// maps, of domain interfaces, of guest records and of equal records. [NetStat] is the same with a
-// cache of what was read of the pod, for a virt-handler; [UpdateFromPod] is virt-controller's part.
+// [Merge] is pure. It does not modify its input or share mutable memory with it, and the order of
+// domain interfaces, guest records and previous entries does not affect the result. [NetStat] adds a
+// cache of pod addresses, for use in virt-handler. [UpdateFromPod] does virt-controller's part.
 //
-// Invariants, for any input: ipAddress is ipAddresses[0]; addresses are parsed, canonical and
-// unique, without zone and prefix, and never loopback; the primary network is at index 0; an
-// empty or all-zero MAC matches nothing; a second merge of the result changes nothing; entries,
-// addresses, names and the whole status are bounded (see Limits). Every value can name its source
-// and the rule that chose it.
+// For any input, the primary network is at index 0 and ipAddress equals ipAddresses[0]. Addresses are
+// canonical and unique, have no zone or prefix length, and are never loopback. An empty or all-zero
+// MAC matches nothing. Merging a result again changes nothing. The result's size is bounded (see
+// [MaxStatus]), and every value records the source and rule that produced it.
 //
-// What the guest says is not trusted: see [Policy]. It must not know files, sockets, clusters or
-// the time; package podcache reads the files, and who calls ages what is old ([AgentSilent]).
-//
-// Implements: architecture 3, 4.7; docs/guides/kubevirt.md (sources, policies, what happens when a source fails).
+// Guest data is untrusted; see [Policy]. The package does no I/O and reads no clock: package podcache
+// reads the files, and the caller decides when guest data is stale (see [AgentState]).
 package vmistatus

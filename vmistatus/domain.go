@@ -3,29 +3,28 @@
 
 package vmistatus
 
-// Domain is what libvirt and the guest say of a virtual machine. [FromXML] and [FromGuest] make
-// one; a caller may fill it by itself.
+// Domain holds the data from libvirt and the guest agent. Build it with [FromXML] and [FromGuest], or
+// fill it in directly.
 type Domain struct {
 	// Interfaces are the <interface> elements.
 	Interfaces []NIC
-	// HostDevices are the <hostdev> elements that stand for an SR-IOV interface.
+	// HostDevices are the <hostdev> elements of SR-IOV interfaces.
 	HostDevices []HostDevice
 	// Skipped says which elements could not be used, and why.
 	Skipped []string
-	// Err says why the domain could not be read. The entries that the previous status has of
-	// the domain are then kept and marked as stale.
+	// Err is set if the domain could not be read. Merge then keeps the previous domain entries and
+	// marks them stale.
 	Err error
 
-	// Guest is what the guest agent last reported; nil: it never reported anything. While the agent
-	// is silent, nil stands for what the previous status has of the guest.
+	// Guest is the guest agent's last good reply, or nil if there was none. If it is nil while Agent
+	// is AgentSilent or GuestErr is set, Merge uses the guest data in the previous status.
 	Guest []GuestInterface
-	// GuestErr says why its last answer could not be used. Guest is then an older answer; nil
-	// stands for what the previous status has of the guest.
+	// GuestErr is set if the latest guest agent call failed.
 	GuestErr error
-	// Agent says how far Guest can be believed.
+	// Agent decides whether Guest is used.
 	Agent AgentState
-	// Channel is what the domain says of the agent's channel: "connected", "disconnected" or
-	// nothing. It is only used to warn.
+	// Channel is the state of the guest agent's channel: "connected", "disconnected" or empty. It
+	// affects only warnings.
 	Channel string
 }
 
@@ -33,23 +32,23 @@ type Domain struct {
 type NIC struct {
 	// Name is the alias without its prefix: the name of the interface in the VMI's spec.
 	Name string
-	// MAC as the domain has it.
+	// MAC is the address as written in the domain.
 	MAC string
-	// Queues of the driver; at least 1.
+	// Queues is the driver's queue count, at least 1.
 	Queues int32
 	// LinkState is "up" or "down".
 	LinkState string
 }
 
-// HostDevice is one <hostdev> of a domain that stands for an SR-IOV interface.
+// HostDevice is the <hostdev> element of an SR-IOV interface.
 type HostDevice struct {
 	// Name is the alias without its prefixes: the name of the interface in the VMI's spec.
 	Name string
 }
 
-// GuestInterface is one record of what the guest agent reports. A guest may report anything.
+// GuestInterface is one interface in the guest agent's reply. Its values are untrusted.
 type GuestInterface struct {
-	// Name of the interface in the guest; nothing from launchers that report none.
+	// Name is the interface's name in the guest. Old virt-launchers leave it empty.
 	Name string
 	// MAC as the guest wrote it; may be empty.
 	MAC string
@@ -57,18 +56,18 @@ type GuestInterface struct {
 	IPs []string
 }
 
-// AgentState says how far what a guest agent reported can be believed.
+// AgentState says whether guest data is current, stale or to be dropped.
 type AgentState uint8
 
-// States of an agent.
+// Guest agent states.
 const (
-	// AgentUnknown is believed: nothing says that the agent is gone.
+	// AgentUnknown means that the caller does not track the state. Guest data is used.
 	AgentUnknown AgentState = iota
-	// AgentConnected is believed.
+	// AgentConnected means that guest data is current.
 	AgentConnected
-	// AgentSilent is believed and marked as stale: the machine is paused or migrates, or the
-	// agent has been away for less than the time of grace.
+	// AgentSilent means that guest data is used with a warning: the VM is paused or migrating, or the
+	// guest agent failed recently.
 	AgentSilent
-	// AgentDisconnected is not believed: what the guest reported is dropped.
+	// AgentDisconnected means that guest data is dropped.
 	AgentDisconnected
 )

@@ -9,7 +9,7 @@ import (
 	"strconv"
 )
 
-// Value is one value of an entry with where it comes from, in words.
+// Value is a field value with the names of its source and rule.
 type Value struct {
 	Field  string `json:"field"`
 	Value  string `json:"value,omitempty"`
@@ -17,7 +17,7 @@ type Value struct {
 	Rule   string `json:"rule"`
 }
 
-// Values explains an entry: every field that has a value, or whose value was taken away by a rule.
+// Values explains entry i. It lists each field that has a value or was cleared by a rule.
 func (r *Result) Values(i int) []Value {
 	e, why := &r.Interfaces[i], &r.Explain[i]
 	queues := ""
@@ -54,7 +54,7 @@ func addressValues(e *Interface, why *Explanation) []Value {
 	return values
 }
 
-// RejectedValues are what was known of an entry and not used; none without Input.Explain.
+// RejectedValues lists the unused values of entry i. It requires Input.Explain.
 func (r *Result) RejectedValues(i int) []Value {
 	var values []Value
 	for _, j := range r.Explain[i].Rejected {
@@ -67,22 +67,22 @@ func (o Origin) value(field, value string) Value {
 	return Value{Field: field, Value: value, Source: o.Source.String(), Rule: o.Rule.String()}
 }
 
-// PrecedenceRow is one row of the table of precedence, in words.
+// PrecedenceRow lists the sources of one field, in order of precedence.
 type PrecedenceRow struct {
 	Kind    string
 	Field   string
 	Sources []string
-	// Except are the sources under pod-authoritative for masquerade, where they differ.
+	// Except replaces Sources for masquerade under PodAuthoritative. It is nil if they are equal.
 	Except []string
 }
 
-// Precedence is the table that the merge takes every value by.
+// Precedence returns the table that Merge uses to choose values.
 func Precedence() []PrecedenceRow {
 	t, except := precedence(FamilyMerge, false), precedence(PodAuthoritative, true)
 	var rows []PrecedenceRow
 	for k := range NumKinds {
 		for f := range NumFields {
-			if t[k][f] == (sources{}) {
+			if len(t[k][f]) == 0 {
 				continue
 			}
 			row := PrecedenceRow{Kind: k.String(), Field: f.String(), Sources: t[k][f].words()}
@@ -98,14 +98,12 @@ func Precedence() []PrecedenceRow {
 func (s sources) words() []string {
 	var words []string
 	for _, source := range s {
-		if source != NoSource {
-			words = append(words, source.String())
-		}
+		words = append(words, source.String())
 	}
 	return words
 }
 
-// Rules are all rules that can choose or reject a value.
+// Rules returns every rule that can choose or reject a value.
 func Rules() []Rule {
 	var all []Rule
 	for r := FirstSource; r <= NoDomain; r++ {

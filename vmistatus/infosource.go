@@ -19,7 +19,7 @@ const (
 	separator = ", "
 )
 
-// AddInfoSource appends a token that is not there yet.
+// AddInfoSource appends token to list unless it is already present.
 func AddInfoSource(list, token string) string {
 	switch {
 	case list == "":
@@ -30,48 +30,33 @@ func AddInfoSource(list, token string) string {
 	return list + separator + token
 }
 
-// RemoveInfoSource takes a token out.
+// RemoveInfoSource returns list without token.
 func RemoveInfoSource(list, token string) string {
-	if !ContainsInfoSource(list, token) {
-		return list
-	}
 	tokens := strings.Split(list, separator)
 	return strings.Join(slices.DeleteFunc(tokens, func(t string) bool { return t == token }), separator)
 }
 
-// ContainsInfoSource says whether a token is there. Tokens are divided by comma and space.
+// ContainsInfoSource reports whether list, separated by ", ", contains token.
 func ContainsInfoSource(list, token string) bool {
-	for t := range strings.SplitSeq(list, separator) {
-		if t == token {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(strings.Split(list, separator), token)
 }
 
-// infoSource spells the tokens of a merge in their order.
 func infoSource(domain, guest, multus bool) string {
-	switch {
-	case domain && guest && multus:
-		return SourceDomain + separator + SourceGuestAgent + separator + SourceMultusStatus
-	case domain && guest:
-		return SourceDomain + separator + SourceGuestAgent
-	case domain && multus:
-		return SourceDomain + separator + SourceMultusStatus
-	case guest && multus:
-		return SourceGuestAgent + separator + SourceMultusStatus
-	case domain:
-		return SourceDomain
-	case guest:
-		return SourceGuestAgent
-	case multus:
-		return SourceMultusStatus
+	var tokens []string
+	if domain {
+		tokens = append(tokens, SourceDomain)
 	}
-	return ""
+	if guest {
+		tokens = append(tokens, SourceGuestAgent)
+	}
+	if multus {
+		tokens = append(tokens, SourceMultusStatus)
+	}
+	return strings.Join(tokens, separator)
 }
 
-// LookupDefault is the primary network: the first that is the pod's or Multus' default; nil if
-// there is none.
+// LookupDefault returns the primary network, which is the first pod network or Multus default network,
+// or nil.
 func LookupDefault(networks []v1.Network) *v1.Network {
 	for i := range networks {
 		n := &networks[i]

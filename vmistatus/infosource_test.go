@@ -11,7 +11,6 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// TestInfoSource is InfoSource of the table 2.3.
 func TestInfoSource(t *testing.T) {
 	for _, r := range []struct{ list, token, want string }{
 		{"", dom, dom},
@@ -36,11 +35,10 @@ func TestInfoSource(t *testing.T) {
 		}
 	}
 	if vmistatus.ContainsInfoSource("domain,multus-status", mul) || !vmistatus.ContainsInfoSource(dgm, mul) {
-		t.Error("a token is what stands between comma and space")
+		t.Error("tokens must be split at a comma followed by a space")
 	}
 }
 
-// TestLookupDefault is LookUpDefault of the table 2.3.
 func TestLookupDefault(t *testing.T) {
 	pod, sec := spec{"pod", "B", "pod", "", ""}, spec{"sec", "B", "mul", "", ""}
 	alt, claim := spec{"alt", "B", "default", "", ""}, spec{"claim", "S", "claim", "", ""}
@@ -68,6 +66,6 @@ func TestLookupDefault(t *testing.T) {
 	}
 	_, networks := specs([]spec{pod})
 	if n := vmistatus.LookupDefault(networks); n != &networks[0] || n.Pod == (*v1.PodNetwork)(nil) {
-		t.Error("it is not the network of the list")
+		t.Error("want a pointer into the list")
 	}
 }

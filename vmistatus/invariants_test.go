@@ -20,7 +20,7 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// text is a value that shares nothing with v, to compare with later.
+// text serializes v, so that later changes to v can be detected.
 func text(t testing.TB, v any) string {
 	t.Helper()
 	b, err := json.Marshal(v)
@@ -30,8 +30,7 @@ func text(t testing.TB, v any) string {
 	return string(b)
 }
 
-// checkInvariants merges and checks what holds for any input: cases 29, 36 and 47 of section 6,
-// and that everything is bounded.
+// checkInvariants merges in and checks the guarantees in the package comment.
 func checkInvariants(t testing.TB, in vmistatus.Input) vmistatus.Result {
 	t.Helper()
 	before := fmt.Sprintf("%+v %s", in.Domain, text(t, []any{in.Interfaces, in.Networks, in.Previous, in.PodCache, in.Multus}))
@@ -41,7 +40,7 @@ func checkInvariants(t testing.TB, in vmistatus.Input) vmistatus.Result {
 	}
 	if in.Domain == nil {
 		if text(t, r.Interfaces) != text(t, in.Previous) && len(in.Previous) > 0 {
-			t.Fatalf("without a domain it is another status: %s", text(t, r.Interfaces))
+			t.Fatalf("the status changed without a domain: %s", text(t, r.Interfaces))
 		}
 		return r
 	}
@@ -58,7 +57,7 @@ func checkInvariants(t testing.TB, in vmistatus.Input) vmistatus.Result {
 			t.Fatalf("%d bytes of a name that is not in the spec", len(e.Name))
 		}
 		if i > 0 && e.Name != "" && slices.ContainsFunc(r.Interfaces[:i], func(o entry) bool { return o.Name == e.Name }) {
-			t.Fatalf("%q is there twice", e.Name)
+			t.Fatalf("duplicate entry %q", e.Name)
 		}
 	}
 	if primary := vmistatus.LookupDefault(in.Networks); primary != nil {
@@ -67,7 +66,7 @@ func checkInvariants(t testing.TB, in vmistatus.Input) vmistatus.Result {
 		}
 	}
 	if guestOnly > vmistatus.MaxGuestOnly {
-		t.Fatalf("%d entries of the guest alone", guestOnly)
+		t.Fatalf("too many guest-only entries: %d", guestOnly)
 	}
 	if size := len(text(t, r.Interfaces)); size > vmistatus.MaxStatus {
 		t.Fatalf("%d bytes", size)
@@ -76,17 +75,17 @@ func checkInvariants(t testing.TB, in vmistatus.Input) vmistatus.Result {
 	again := in
 	again.Previous = slices.Clone(r.Interfaces)
 	if in.Domain.Err != nil || in.Domain.GuestErr != nil {
-		// What is remembered of a status that no merge wrote may contradict itself once.
+		// A generated previous status can be inconsistent, and needs one merge to settle.
 		again.Previous = vmistatus.Merge(again).Interfaces
 		r.Interfaces = slices.Clone(again.Previous)
 	}
 	if second := vmistatus.Merge(again); !vmistatus.Equal(second.Interfaces, r.Interfaces) {
-		t.Fatalf("a second merge is another: %s", cmp.Diff(r.Interfaces, second.Interfaces))
+		t.Fatalf("Merge is not idempotent: %s", cmp.Diff(r.Interfaces, second.Interfaces))
 	}
 	scribble(r.Interfaces)
 	if in.Domain.Err == nil && in.Domain.GuestErr == nil {
 		if again := text(t, vmistatus.Merge(in)); again != out {
-			t.Fatalf("who wrote to the output changed the input: %s", cmp.Diff(out, again))
+			t.Fatalf("the output shares memory with the input: %s", cmp.Diff(out, again))
 		}
 	}
 	return r
@@ -123,7 +122,7 @@ func checkEntry(t testing.TB, r *vmistatus.Result, i int) {
 	}
 }
 
-// scribble writes over everything that can be written of a result.
+// scribble overwrites all mutable memory of a result.
 func scribble(list []entry) {
 	for i := range list {
 		for j := range list[i].IPs {
@@ -133,7 +132,7 @@ func scribble(list []entry) {
 	}
 }
 
-// drawInput draws a machine with many equal names, MACs and addresses.
+// drawInput generates a VM with many duplicate names, MACs and addresses.
 func drawInput(t *rapid.T) vmistatus.Input {
 	one := func(label string, of ...string) string { return rapid.SampledFrom(of).Draw(t, label) }
 	names := []string{"prim", "sec", "third", "sr"}
@@ -185,8 +184,7 @@ func drawInput(t *rapid.T) vmistatus.Input {
 	return in
 }
 
-// TestAnyOrder is cases 28 and 29 of section 6 for drawn machines: the order of what has no order
-// decides nothing, to the byte.
+// Shuffling the unordered inputs must not change the result.
 func TestAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := drawInput(t)
@@ -198,7 +196,7 @@ func TestAnyOrder(t *testing.T) {
 		domain.Guest, shuffled.Previous = shuffle(source, domain.Guest), shuffle(source, in.Previous)
 		shuffled.Domain = &domain
 		if got := text2(t, vmistatus.Merge(shuffled)); got != want {
-			t.Fatalf("another order, another result: %s", cmp.Diff(want, got))
+			t.Fatalf("the result depends on input order: %s", cmp.Diff(want, got))
 		}
 	})
 }
@@ -217,23 +215,22 @@ func shuffle[T any](source *rand.Rand, list []T) []T {
 	return list
 }
 
-// TestInvariants checks drawn machines.
 func TestInvariants(t *testing.T) {
-	rapid.Check(t, func(r *rapid.T) { checkInvariants(bridge{t, r}, drawInput(r)) })
+	rapid.Check(t, func(r *rapid.T) { checkInvariants(rapidTB{t, r}, drawInput(r)) })
 }
 
-// bridge fails the drawn case, not the test.
-type bridge struct {
+// rapidTB routes failures to rapid, so that it can shrink the input.
+type rapidTB struct {
 	testing.TB
 	r *rapid.T
 }
 
-func (b bridge) Helper()                        {}
-func (b bridge) Fatal(args ...any)              { b.r.Fatal(args...) }
-func (b bridge) Fatalf(format string, a ...any) { b.r.Fatalf(format, a...) }
+func (b rapidTB) Helper()                        {}
+func (b rapidTB) Fatal(args ...any)              { b.r.Fatal(args...) }
+func (b rapidTB) Fatalf(format string, a ...any) { b.r.Fatalf(format, a...) }
 
-// machine is one that fuzzed text is merged into.
-func machine() vmistatus.Input {
+// fuzzBase returns the VM that the fuzz targets modify.
+func fuzzBase() vmistatus.Input {
 	in := vmistatus.Input{
 		PodCache: pods{"default": read(p4, p6)}, Explain: true,
 		Previous: []entry{podIf(nic("default", "52:54:00:aa:00:01", dga, "eth0", p4), "eth0"), bare("red", mul, "pod5")},
@@ -255,25 +252,23 @@ const someGuest = `[{"name": "lo", "hardware-address": "00:00:00:00:00:00", "ip-
 {"name": "eth0", "hardware-address": "52:54:00:aa:00:01", "ip-addresses": [{"ip-address": "10.0.2.2", "ip-address-type": "ipv4", "prefix": 24}], "statistics": {"rx-bytes": 1}},
 {"name": "tun0"}]`
 
-// FuzzXML merges any domain.
 func FuzzXML(f *testing.F) {
 	f.Add([]byte(someXML))
 	f.Add([]byte("<domain><devices><interface><alias name='&#x1b;[2J'/><mac address='\xff'/></interface></devices></domain>"))
 	f.Fuzz(func(t *testing.T, xml []byte) {
-		in := machine()
+		in := fuzzBase()
 		in.Domain = vmistatus.FromXML(xml)
 		in.Domain.Guest = []guest{g("eth0", "52:54:00:aa:00:01", g4)}
 		checkInvariants(t, in)
 	})
 }
 
-// FuzzGuest merges any answer of an agent.
 func FuzzGuest(f *testing.F) {
 	f.Add([]byte(someGuest))
 	f.Add([]byte(`{"return": [{"name": "br0", "hardware-address": "52-54-00-AA-00-03", "ip-addresses": [{"ip-address": "::ffff:1.2.3.4"}]}]}`))
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		for _, p := range []vmistatus.Policy{vmistatus.FamilyMerge, vmistatus.PodAuthoritative} {
-			in := machine()
+			in := fuzzBase()
 			in.Policy = p
 			in.Domain.Guest, in.Domain.GuestErr = vmistatus.FromGuest(answer)
 			r := checkInvariants(t, in)
@@ -284,12 +279,12 @@ func FuzzGuest(f *testing.F) {
 	})
 }
 
-// FuzzNetworkStatus applies any annotation: what was known stays when it cannot be read.
+// A malformed annotation must leave the status unchanged.
 func FuzzNetworkStatus(f *testing.F) {
 	f.Add(list(eth0NS, hashed1NS))
 	f.Add("null")
 	f.Fuzz(func(t *testing.T, annotation string) {
-		in := machine()
+		in := fuzzBase()
 		m := vmiOf(nil, in.Previous)
 		m.Spec.Domain.Devices.Interfaces, m.Spec.Networks = in.Interfaces, in.Networks
 		before := text(t, m)
@@ -298,23 +293,22 @@ func FuzzNetworkStatus(f *testing.F) {
 			t.Fatal("the input was changed")
 		}
 		if err != nil && !vmistatus.Equal(got, in.Previous) {
-			t.Fatalf("%v, and the status is another: %s", err, cmp.Diff(in.Previous, got))
+			t.Fatalf("the status changed despite error %v: %s", err, cmp.Diff(in.Previous, got))
 		}
 		in.Multus = vmistatus.ReportOf(m, podWith(annotation))
 		checkInvariants(t, in)
 		m.Status.Interfaces = got
 		again, _ := vmistatus.FromPodStatus(m, podWith(annotation))
 		if !vmistatus.Equal(got, again) {
-			t.Fatalf("a second time is another: %s", cmp.Diff(got, again))
+			t.Fatalf("FromPodStatus is not idempotent: %s", cmp.Diff(got, again))
 		}
 	})
 }
 
-// FuzzPodCache merges any addresses of a pod.
 func FuzzPodCache(f *testing.F) {
 	f.Add(p4, p6, "fe80::1%x")
 	f.Fuzz(func(t *testing.T, ip, a, b string) {
-		in := machine()
+		in := fuzzBase()
 		in.PodCache = pods{"default": {PodIP: ip, PodIPs: []string{a, b}}, "red": read(a)}
 		checkInvariants(t, in)
 	})

@@ -9,19 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// clip bounds a name that came from outside and leaves out what a terminal might obey.
-func clip(s string) string { return bound(s, MaxName) }
+// clip truncates an untrusted name and replaces unprintable characters, such as terminal escapes.
+func clip(s string) string { return truncate(s, MaxName) }
 
-func bound(s string, most int) string {
-	if len(s) <= most && plain(s) {
-		return s
-	}
+func truncate(s string, limit int) string {
 	var b strings.Builder
 	for _, r := range s {
 		if r == utf8.RuneError || !unicode.IsPrint(r) {
 			r = '?'
 		}
-		if b.Len()+utf8.RuneLen(r) > most {
+		if b.Len()+utf8.RuneLen(r) > limit {
 			break
 		}
 		b.WriteRune(r)
@@ -29,22 +26,10 @@ func bound(s string, most int) string {
 	return b.String()
 }
 
-func plain(s string) bool {
-	for _, c := range []byte(s) {
-		if c < ' ' || c > '~' {
-			return false
-		}
-	}
-	return true
-}
-
-// limitSize shortens a status that is too large as JSON: first what only the guest knows, then
-// what the spec does not have, then addresses beyond the first few.
+// limitSize shrinks the status to MaxStatus. It drops guest-only entries first, then other entries
+// that are not in the spec, then trailing addresses.
 func (m *merger) limitSize(entries []entry) {
 	r := &m.result
-	if m.surelySmall() {
-		return
-	}
 	size := 2
 	for i := range r.Interfaces {
 		size += sizeOf(&r.Interfaces[i])
@@ -63,45 +48,33 @@ func (m *merger) limitSize(entries []entry) {
 		out++
 	}
 	cut := 0
-	for _, most := range []int{8, 1} {
+	for _, limit := range []int{8, 1} {
 		for i := len(r.Interfaces) - 1; i >= 0 && size > MaxStatus; i-- {
 			e := &r.Interfaces[i]
-			if len(e.IPs) <= most {
+			if len(e.IPs) <= limit {
 				continue
 			}
-			cut += len(e.IPs) - most
+			cut += len(e.IPs) - limit
 			size -= sizeOf(e)
-			e.IPs = e.IPs[:most:most]
-			r.Explain[i].Addresses = r.Explain[i].Addresses[:most]
+			e.IPs = e.IPs[:limit:limit]
+			r.Explain[i].Addresses = r.Explain[i].Addresses[:limit]
 			size += sizeOf(e)
 		}
 	}
 	if out+cut == 0 {
-		m.warn(SizeLimit, "", "the status is too large, and interfaces of the spec are never left out")
+		m.warn(SizeLimit, "", "the status exceeds the size limit, but all its interfaces are in the spec and were kept")
 		return
 	}
-	m.warn(SizeLimit, "", "the status is too large: %d entries and %d addresses were left out", out, cut)
+	m.warn(SizeLimit, "", "omitted %d interfaces and %d addresses to keep the status within the size limit", out, cut)
 }
 
-// surelySmall looks at lengths alone.
-func (m *merger) surelySmall() bool {
-	const worst = 6 // bytes of JSON that a byte can become
-	size := 0
-	for i := range m.result.Interfaces {
-		e := &m.result.Interfaces[i]
-		size += keys + len(e.IPs)*(len("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff")+3) +
-			worst*(len(e.Name)+len(e.MAC)+len(e.PodInterfaceName)+len(e.InterfaceName)+len(e.LinkState))
-	}
-	return size < MaxStatus
-}
+// entryOverhead is an upper bound for the JSON size of an entry's keys, punctuation, infoSource,
+// queueCount and ipAddress.
+const entryOverhead = 300
 
-// keys is what all keys of an entry, their quotes, colons and commas, the sources, the queues and
-// one address take at most.
-const keys = 300
-
-// sizeOf is at least what an entry takes as JSON.
+// sizeOf returns an upper bound for the JSON size of e.
 func sizeOf(e *Interface) int {
-	size := keys + jsonLen(e.MAC) + jsonLen(e.Name) + jsonLen(e.PodInterfaceName) +
+	size := entryOverhead + jsonLen(e.MAC) + jsonLen(e.Name) + jsonLen(e.PodInterfaceName) +
 		jsonLen(e.InterfaceName) + jsonLen(e.LinkState)
 	for _, ip := range e.IPs {
 		size += len(ip) + 3
@@ -109,7 +82,7 @@ func sizeOf(e *Interface) int {
 	return size
 }
 
-// jsonLen is at least what a text takes as JSON, without quotes.
+// jsonLen returns an upper bound for the JSON size of s, without quotes.
 func jsonLen(s string) int {
 	n := len(s)
 	for i := range len(s) {

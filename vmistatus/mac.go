@@ -3,80 +3,25 @@
 
 package vmistatus
 
-import (
-	"crypto/sha256"
-	"encoding/binary"
-	"strings"
-)
+import "strings"
 
-// hwaddr is a MAC as a number, to be compared. An empty or all-zero one is 0 and names no interface.
-type hwaddr uint64
+// hwaddr is a MAC normalized for comparison. It is empty for a missing or all-zero MAC.
+type hwaddr string
 
-// parseMAC is the number of a MAC however it is spelled, or of the spelling of what is none.
+// parseMAC normalizes s. A malformed MAC is kept as it is, so it matches only itself.
 func parseMAC(s string) hwaddr {
-	if value, ok := usualMAC(s); ok {
-		return hwaddr(value)
+	digits, ok := MACDigits(s)
+	if !ok {
+		return hwaddr(s)
 	}
-	value, octets := readMAC(s)
-	switch {
-	case octets == 6 || value == 0 && octets > 0 || s == "":
-		return hwaddr(value)
-	case octets == 8:
-		return ^hwaddr(value) // 00:00:… is not the MAC of six
+	if strings.Trim(digits, "0") == "" {
+		return ""
 	}
-	sum := sha256.Sum256([]byte(s))
-	return hwaddr(binary.BigEndian.Uint64(sum[:]))
+	return hwaddr(digits)
 }
 
-// readMAC reads six or eight octets in any case, divided by colons, dashes or dots. There are 0 of
-// what is no MAC.
-func readMAC(s string) (value uint64, octets int) {
-	digits := 0
-	for i := range len(s) {
-		if v := hexValue[s[i]]; v <= 0xf {
-			value = value<<4 | uint64(v)
-			digits++
-		} else if !divides(s, i, digits) {
-			return 0, 0
-		}
-	}
-	if digits != 12 && digits != 16 {
-		return 0, 0
-	}
-	return value, digits / 2
-}
-
-// usualMAC reads six octets divided by colons, which nearly all are.
-func usualMAC(s string) (octets uint64, ok bool) {
-	if len(s) != len("52:54:00:aa:00:01") {
-		return 0, false
-	}
-	for i := 0; i < 16; i += 3 {
-		high, low := hexValue[s[i]], hexValue[s[i+1]]
-		if high|low > 0xf || i > 0 && s[i-1] != ':' {
-			return 0, false
-		}
-		octets = octets<<8 | uint64(high<<4|low)
-	}
-	return octets, true
-}
-
-// hexValue is what a digit says; 0x10 for what is none.
-var hexValue = func() (v [256]byte) { //nolint:gochecknoglobals // a table
-	for i := range v {
-		v[i] = 0x10
-	}
-	for i, c := range "0123456789abcdef" {
-		v[c] = byte(i)
-	}
-	for i, c := range "ABCDEF" {
-		v[c] = byte(10 + i)
-	}
-	return v
-}()
-
-// divides says whether the byte at i may stand behind so many digits.
-func divides(s string, i, digits int) bool {
+// isSeparator reports whether s[i] is a valid separator after that many hex digits.
+func isSeparator(s string, i, digits int) bool {
 	if digits == 0 || i+1 == len(s) || s[i-1] == s[i] {
 		return false
 	}
@@ -89,17 +34,26 @@ func divides(s string, i, digits int) bool {
 	return false
 }
 
-// SameMAC says whether two spellings are of one MAC: any case, any dividers. An empty or all-zero
-// one is the same as nothing.
+// SameMAC reports whether a and b are the same MAC, ignoring case and separators. An empty or all-zero
+// MAC matches nothing.
 func SameMAC(a, b string) bool {
 	mac := parseMAC(a)
-	return mac != 0 && mac == parseMAC(b)
+	return mac != "" && mac == parseMAC(b)
 }
 
-// MACDigits are the hex digits of what is a MAC, in lower case; false: it is none.
+// MACDigits returns the lower-case hex digits of a MAC of six or eight octets, or false if s is
+// malformed.
 func MACDigits(s string) (string, bool) {
-	if _, octets := readMAC(s); octets == 0 {
+	var digits []byte
+	for i := range len(s) {
+		if strings.IndexByte("0123456789abcdefABCDEF", s[i]) >= 0 {
+			digits = append(digits, s[i])
+		} else if !isSeparator(s, i, len(digits)) {
+			return "", false
+		}
+	}
+	if len(digits) != 12 && len(digits) != 16 {
 		return "", false
 	}
-	return strings.ToLower(strings.NewReplacer(":", "", "-", "", ".", "").Replace(s)), true
+	return strings.ToLower(string(digits)), true
 }

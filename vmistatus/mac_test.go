@@ -19,7 +19,7 @@ func TestSameMAC(t *testing.T) {
 			t.Errorf("digits of %s: %s, %v", s, digits, ok)
 		}
 	}
-	for i := range len(mac) { // another byte in each place: none of them is that MAC
+	for i := range len(mac) { // changing any byte must break the match
 		for c := range 256 {
 			if byte(c) == mac[i] || byte(c)|0x20 == mac[i] && mac[i] >= 'a' || mac[i] == ':' && (c == '-' || c == '.') {
 				continue
@@ -34,7 +34,7 @@ func TestSameMAC(t *testing.T) {
 			t.Errorf("%q names an interface", s)
 		}
 	}
-	// A colon and a digit change places: the length alone makes no MAC.
+	// Right length, misplaced colon.
 	for _, s := range []string{"5:254:00:ab:cd:ef", "52:54:00:ab:cde:f", "525:4:00:ab:cd:ef", "52:54:00:ab:cd:e:", ":2:54:00:ab:cd:ef"} {
 		if _, ok := vmistatus.MACDigits(s); ok {
 			t.Errorf("%q is a MAC", s)

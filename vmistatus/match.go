@@ -6,13 +6,12 @@ package vmistatus
 import (
 	"cmp"
 	"slices"
-	"strconv"
 )
 
 // matchGuest finds each entry's group of guest records by its MAC.
 func (m *merger) matchGuest(entries []entry) {
-	m.records = prepare(m.believed())
-	macs := make([]hwaddr, 0, few)
+	m.records = guestRecords(m.currentGuest())
+	var macs []hwaddr
 	for i := range entries {
 		macs = append(macs, m.macOf(&entries[i]))
 	}
@@ -24,10 +23,10 @@ func (m *merger) matchGuest(entries []entry) {
 	m.lintMACs(entries, macs)
 }
 
-// owner is the entry that has the guest's records of a MAC, the first of several; -1: none has.
-// What the domain has comes before what is only remembered of it.
+// owner returns the index of the first entry with mac, or -1. An entry in the domain takes precedence
+// over the restored primary.
 func owner(entries []entry, macs []hwaddr, mac hwaddr) int {
-	if mac == 0 {
+	if mac == "" {
 		return -1
 	}
 	first := slices.Index(macs, mac)
@@ -37,44 +36,43 @@ func owner(entries []entry, macs []hwaddr, mac hwaddr) int {
 	return first
 }
 
-// macOf is the MAC that an entry will have.
 func (m *merger) macOf(e *entry) hwaddr {
 	for _, s := range m.rules(e)[MAC] {
-		if v := m.ask(s, MAC, e); v != "" {
+		if v := m.valueFrom(s, MAC, e); v != "" {
 			return parseMAC(v)
 		}
 	}
-	return 0
+	return ""
 }
 
-// believed are the guest's records that count.
-func (m *merger) believed() []GuestInterface {
+// currentGuest returns the guest records to use, given the guest agent's state.
+func (m *merger) currentGuest() []GuestInterface {
 	d := m.Domain
 	guest := d.Guest
 	if d.GuestErr != nil && d.Agent != AgentDisconnected {
-		m.warn(SourceUnreadable, "", "the guest agent's answer cannot be used: %v; its last good one is kept", d.GuestErr)
+		m.warn(SourceUnreadable, "", "cannot read the guest's interfaces: %v; keeping the previous values", d.GuestErr)
 	}
-	// Who has begun to look, or looks from another node, does not know yet what the guest said.
+	// After a restart or a migration, the caller has no earlier reply to pass in.
 	if guest == nil && d.Agent != AgentDisconnected && (d.GuestErr != nil || d.Agent == AgentSilent) {
-		guest, m.recalled = m.remembered(), true
+		guest, m.guestFromPrevious = m.previousGuest(), true
 	}
 	switch {
 	case d.Agent == AgentDisconnected:
 		if len(guest) > 0 {
-			m.warn(StaleAgent, "", "the guest agent is away: what it reported was dropped")
+			m.warn(StaleAgent, "", "the guest agent is unavailable, so its data was dropped")
 		}
 		return nil
 	case d.Agent == AgentSilent && len(guest) > 0:
-		m.warn(StaleAgent, "", "the guest agent does not answer: what it reported may be old")
+		m.warn(StaleAgent, "", "the guest agent is not responding, so its data may be out of date")
 	case d.Channel == "disconnected" && len(guest) > 0:
-		m.warn(StaleAgent, "", "the guest agent's channel is disconnected: what it reported may be old")
+		m.warn(StaleAgent, "", "the guest agent is disconnected, so its data may be out of date")
 	}
 	return guest
 }
 
-// remembered is what the previous status has of the guest. A record without a name leaves no
-// mark in a status, so that it would be another one at the next merge.
-func (m *merger) remembered() []GuestInterface {
+// previousGuest rebuilds guest records from the previous status. It skips nameless ones: they leave no
+// trace in infoSource, so the next merge would give a different result.
+func (m *merger) previousGuest() []GuestInterface {
 	var guest []GuestInterface
 	for i := range m.Previous {
 		if p := &m.Previous[i]; p.InterfaceName != "" && ContainsInfoSource(p.InfoSource, SourceGuestAgent) {
@@ -84,19 +82,18 @@ func (m *merger) remembered() []GuestInterface {
 	return guest
 }
 
-// lintMACs warns of interfaces that the guest does not report, and of those that its records cannot
-// tell apart.
+// lintMACs warns about NICs that the guest does not report and about duplicate MACs.
 func (m *merger) lintMACs(entries []entry, macs []hwaddr) {
 	for i := range entries {
 		if len(m.records) == 0 || len(entries[i].guest) > 0 {
 			continue
 		}
 		if j := owner(entries, macs, macs[i]); j >= 0 && len(entries[j].guest) == 0 {
-			m.warn(UnmatchedNIC, entries[i].name, "the guest agent reports no interface with the MAC of %s", m.label(&entries[i]))
+			m.warn(UnmatchedNIC, entries[i].name, "the guest has no interface with the MAC of %s; check the guest's NIC driver and MAC settings", m.label(&entries[i]))
 		}
 	}
 	for i := range macs {
-		if macs[i] == 0 {
+		if macs[i] == "" {
 			continue
 		}
 		if j := slices.Index(macs[:i], macs[i]); j >= 0 {
@@ -106,59 +103,22 @@ func (m *merger) lintMACs(entries []entry, macs []hwaddr) {
 	}
 }
 
-// lintAddresses warns where the guest contradicts the pod.
-func (m *merger) lintAddresses(e *entry) {
-	if len(e.guest) == 0 || m.pod.count == 0 {
-		return
-	}
-	m.lintMissing(e)
-	if e.masquerade {
-		return // the guest's address is never the pod's there
-	}
-	for f := range families {
-		if m.guest.disjoint(&m.pod, f) {
-			m.warn(AddressConflict, e.name, "the guest has %s on %s, the pod has %s", m.guest.text(f), m.label(e), m.pod.text(f))
-		}
-	}
-}
-
-// lintMissing warns where the guest has no address that others can reach, or takes the pod's away.
-func (m *merger) lintMissing(e *entry) {
-	shown, then := m.Policy == PodAuthoritative, "the pod's are not shown"
-	for f := range families {
-		shown = shown || m.pod.have[f] > 0 && m.guest.have[f] > 0
-	}
-	if shown {
-		then = "the pod's are shown"
-	}
-	switch {
-	case shown && m.guest.global() || !m.pod.global():
-	case m.guest.count == 0:
-		m.warn(NoGuestAddress, e.name, "the guest has no address on %s: %s", m.label(e), then)
-	case m.guest.global():
-		m.warn(NoGuestAddress, e.name, "the guest has no address on %s of the pod's family: %s", m.label(e), then)
-	default:
-		m.warn(NoGuestAddress, e.name, "the guest has only link-local addresses on %s: %s", m.label(e), then)
-	}
-}
-
-// addGuestOnly adds the most useful of what only the guest knows.
+// addGuestOnly appends up to MaxGuestOnly guest interfaces that match no entry.
 func (m *merger) addGuestOnly(entries []entry) []entry {
-	all := make([]group, 0, few)
+	var all []group
 	for g := range groups(m.records) {
 		if !g[0].taken {
 			all = append(all, g)
 		}
 	}
 	if over := len(all) - MaxGuestOnly; over > 0 {
-		// Guests with containers have it at each merge, so it is written without fmt.
-		text := "the guest reports " + strconv.Itoa(over) + " more interfaces than the " + strconv.Itoa(MaxGuestOnly) + " that are listed"
-		m.result.Warnings = append(m.result.Warnings, Warning{GuestOnlyLimit, "", text})
+		m.warn(GuestOnlyLimit, "", "omitted %d guest-only interfaces; the limit is %d", over, MaxGuestOnly)
 	}
-	rest := useful(all)
-	if m.recalled && len(entries) == 0 && m.Policy == PodAuthoritative {
-		// The first entry has no address, so it is the one that was written without.
-		if i := slices.IndexFunc(rest, group.bare); i > 0 {
+	rest := selectGuestOnly(all)
+	if m.guestFromPrevious && len(entries) == 0 && m.Policy == PodAuthoritative {
+		// This policy stripped the addresses of the first entry. Keep that entry first, or each merge
+		// would strip another one.
+		if i := slices.IndexFunc(rest, group.hasNoAddress); i > 0 {
 			first := rest[i]
 			copy(rest[1:], rest[:i])
 			rest[0] = first
@@ -170,7 +130,7 @@ func (m *merger) addGuestOnly(entries []entry) []entry {
 	return entries
 }
 
-// label is what a warning calls an entry.
+// label names an entry in a warning.
 func (m *merger) label(e *entry) string {
 	if e.name == "" && len(e.guest) > 0 {
 		return cmp.Or(clip(e.guest.name()), clip(e.guest.mac()), "an interface without a name")

@@ -9,17 +9,17 @@ import (
 	"slices"
 )
 
-// Merge computes status.interfaces. It is pure; see the package's invariants.
+// Merge computes status.interfaces. The package comment lists its guarantees.
 func Merge(in Input) Result {
 	if in.Domain == nil {
-		return kept(in.Previous)
+		return keepPrevious(in.Previous)
 	}
-	m := &merger{Input: in, primary: -1}
-	m.tables[0] = precedence(in.Policy, false)
-	m.tables[1] = precedence(in.Policy, true)
+	m := &merger{
+		Input: in, primary: -1, names: nameIndex{},
+		defaultTable: precedence(in.Policy, false), masqueradeTable: precedence(in.Policy, true),
+	}
 	m.index()
-	entries := m.seed(make([]entry, 0, few/2)) // on the stack
-	entries = m.restore(entries)
+	entries := m.restorePrimary(m.domainEntries())
 	m.matchGuest(entries)
 	entries = m.addMultus(entries)
 	entries = m.addGuestOnly(entries)
@@ -28,39 +28,32 @@ func Merge(in Input) Result {
 	return m.result
 }
 
-// merger is one merge under way.
+// merger holds the state of one Merge call.
 type merger struct {
 	Input
-	tables   [2]table // without and with masquerade
-	primary  int      // index of the primary network's interface in the spec; -1: there is none
-	names    names
-	records  []record // the guest's
-	recalled bool     // they are what the previous status has of it
-	read     int      // of the pod interface caches
+	defaultTable, masqueradeTable table
 
-	pod      addresses
-	guest    addresses
-	over     int      // how many of those that would be chosen were left out
-	texts    []string // what the entries' addresses are cut from
-	origins  []Origin // of texts
-	rejected []Rejection
-	result   Result
+	primary           int // spec index of the primary interface, or -1
+	names             nameIndex
+	records           []record // guest records, sorted by compareRecords
+	guestFromPrevious bool     // records were rebuilt from the previous status
+	result            Result
 }
 
-// entry is an entry before its values are chosen.
+// entry links one status entry to its sources.
 type entry struct {
 	name       string
 	nic        *NIC
 	guest      group
-	spec       int // index in the spec, -1 if it is not there
-	before     int // index in the previous status, -1 if it is not there
+	spec       int // index in the spec, or -1
+	before     int // index in the previous status, or -1
 	kind       Kind
 	masquerade bool
 	multus     bool
 }
 
-// kept is the status as it was, in memory of its own.
-func kept(previous []Interface) Result {
+// keepPrevious returns a deep copy of the previous status.
+func keepPrevious(previous []Interface) Result {
 	var r Result
 	for i := range previous {
 		e := previous[i]
@@ -79,14 +72,14 @@ func kept(previous []Interface) Result {
 }
 
 func (m *merger) warn(code Code, name, format string, args ...any) {
-	const most = 512 // bytes: the reasons that parsers give quote what they read
-	m.result.Warnings = append(m.result.Warnings, Warning{code, clip(name), bound(fmt.Sprintf(format, args...), most)})
+	const limit = 512 // parser errors quote their input, which can be long
+	m.result.Warnings = append(m.result.Warnings, Warning{code, clip(name), truncate(fmt.Sprintf(format, args...), limit)})
 }
 
-// index notes where the spec and the previous status have a name.
+// index records the position of each name in the spec and the previous status.
 func (m *merger) index() {
 	for i := range m.Interfaces {
-		if n := m.names.of(m.Interfaces[i].Name); n.spec < 0 {
+		if n := m.names.get(m.Interfaces[i].Name); n.spec < 0 {
 			n.spec = i
 		}
 	}
@@ -95,122 +88,90 @@ func (m *merger) index() {
 		if name == "" {
 			continue
 		}
-		// Of several entries of one name always the same is taken, wherever it stands.
-		if n := m.names.of(name); n.before < 0 || compareInterfaces(&m.Previous[i], &m.Previous[n.before]) < 0 {
+		// Choose among duplicates by value, so that their order does not matter.
+		if n := m.names.get(name); n.before < 0 || compareInterfaces(m.Previous[i], m.Previous[n.before]) < 0 {
 			n.before = i
 		}
 	}
 	if n := LookupDefault(m.Networks); n != nil {
-		m.primary = m.names.of(n.Name).spec
+		m.primary = m.names.get(n.Name).spec
 	}
 }
 
-// names are what is known by name. The first few are looked for one by one, which costs less than a
-// map, and stand in the merger itself.
-type names struct {
-	first [few / 2]named
-	count int // of first
-	next  int // behind the one that was found last: most are asked for in the order that they stand in
-	more  map[string]*named
+type nameIndex map[string]*nameInfo
+
+type nameInfo struct {
+	spec   int  // index in the spec, or -1
+	before int  // index in the previous status, or -1
+	taken  bool // a domain entry or the restored primary uses the name
 }
 
-// named is what is known of a name.
-type named struct {
-	name   string
-	spec   int  // index in the spec, -1 if it is not there
-	before int  // index in the previous status, -1 if it is not there
-	taken  bool // by an entry that the domain has, or had
+// get returns the information for name, adding it if necessary.
+func (n nameIndex) get(name string) *nameInfo {
+	if n[name] == nil {
+		n[name] = &nameInfo{spec: -1, before: -1}
+	}
+	return n[name]
 }
 
-// of finds a name, or adds it.
-func (n *names) of(name string) *named {
-	for range n.count {
-		if n.next == n.count {
-			n.next = 0
-		}
-		n.next++
-		if found := &n.first[n.next-1]; found.name == name {
-			return found
-		}
-	}
-	if found := n.more[name]; found != nil {
-		return found
-	}
-	added := named{name: name, spec: -1, before: -1}
-	if n.count < len(n.first) {
-		n.first[n.count] = added
-		n.count++
-		return &n.first[n.count-1]
-	}
-	if n.more == nil {
-		n.more = map[string]*named{}
-	}
-	n.more[name] = new(added)
-	return n.more[name]
-}
-
-// entry makes one of a name.
-func (m *merger) entry(kind Kind, name string) entry {
-	n := m.names.of(name)
+func (m *merger) newEntry(kind Kind, name string) entry {
+	n := m.names.get(name)
 	return entry{
 		kind: kind, name: name, spec: n.spec, before: n.before,
 		masquerade: n.spec >= 0 && m.Interfaces[n.spec].Masquerade != nil,
 	}
 }
 
-// rules say whom an entry's fields are asked of.
+// rules returns the precedence of sources for each field of e.
 func (m *merger) rules(e *entry) *[NumFields]sources {
 	if e.masquerade {
-		return &m.tables[1][e.kind]
+		return &m.masqueradeTable[e.kind]
 	}
-	return &m.tables[0][e.kind]
+	return &m.defaultTable[e.kind]
 }
 
-// seed appends the entries that the domain has.
-func (m *merger) seed(entries []entry) []entry {
+// domainEntries returns one entry per NIC and SR-IOV device of the domain.
+func (m *merger) domainEntries() []entry {
+	var entries []entry
 	d := m.Domain
 	if d.Err != nil {
-		m.warn(SourceUnreadable, "", "the domain cannot be read: %v; what the status has of it is kept", d.Err)
+		m.warn(SourceUnreadable, "", "cannot read the domain: %v; keeping the previous values", d.Err)
 		for i := range m.Previous {
 			p := &m.Previous[i]
-			if p.Name != "" && m.names.of(p.Name).before == i && ContainsInfoSource(p.InfoSource, SourceDomain) {
-				entries = append(entries, m.entry(StaleEntry, p.Name))
+			if p.Name != "" && m.names.get(p.Name).before == i && ContainsInfoSource(p.InfoSource, SourceDomain) {
+				entries = append(entries, m.newEntry(StaleEntry, p.Name))
 			}
 		}
 	} else {
 		for i := range d.Interfaces {
 			if d.Interfaces[i].Name == "" {
-				m.warn(DeviceSkipped, "", "an interface with the MAC %q has no alias", clip(d.Interfaces[i].MAC))
+				m.warn(DeviceSkipped, "", "skipped the interface with MAC %q: it has no alias", clip(d.Interfaces[i].MAC))
 				continue
 			}
-			e := m.entry(NICEntry, d.Interfaces[i].Name)
+			e := m.newEntry(NICEntry, d.Interfaces[i].Name)
 			e.nic = &d.Interfaces[i]
 			entries = append(entries, e)
 		}
 		for i := range d.HostDevices {
-			entries = append(entries, m.entry(SRIOVEntry, d.HostDevices[i].Name))
+			entries = append(entries, m.newEntry(SRIOVEntry, d.HostDevices[i].Name))
 		}
 	}
-	m.skipped()
+	m.warnSkipped()
 	slices.SortFunc(entries, m.compareEntries)
-	return m.dropTwins(entries)
+	return m.dropDuplicates(entries)
 }
 
-// skipped tells what an adapter left out, in an order of its own.
-func (m *merger) skipped() {
+// warnSkipped reports the elements that FromXML skipped. Sorting makes the warnings independent of the
+// domain's order.
+func (m *merger) warnSkipped() {
 	slices.SortFunc(m.result.Warnings, compareWarnings)
-	if len(m.Domain.Skipped) == 0 {
-		return
-	}
-	texts := slices.Clone(m.Domain.Skipped)
-	slices.Sort(texts)
-	for _, text := range texts {
+	for _, text := range slices.Sorted(slices.Values(m.Domain.Skipped)) {
 		m.warn(DeviceSkipped, "", "%s", text)
 	}
 }
 
-// compareEntries orders what the domain has: the primary network, the interfaces in the order of
-// the spec, SR-IOV devices in that order; what the spec does not have comes last.
+// compareEntries puts the primary network first, then NICs, then SR-IOV devices. Within a kind it
+// follows the spec, with unknown names last.
 func (m *merger) compareEntries(a, b entry) int {
 	if first := m.isPrimary(&a); first != m.isPrimary(&b) {
 		if first {
@@ -221,10 +182,10 @@ func (m *merger) compareEntries(a, b entry) int {
 	if c := cmp.Compare(a.kind, b.kind); c != 0 {
 		return c
 	}
-	if c := cmp.Compare(uint(a.spec), uint(b.spec)); c != 0 { // -1 is the largest
+	if c := cmp.Compare(uint(a.spec), uint(b.spec)); c != 0 { // -1 sorts last
 		return c
 	}
-	if c := natural(a.name, b.name); c != 0 || a.nic == nil {
+	if c := compareNatural(a.name, b.name); c != 0 || a.nic == nil {
 		return c
 	}
 	return cmp.Or(cmp.Compare(a.nic.MAC, b.nic.MAC), cmp.Compare(a.nic.Queues, b.nic.Queues), cmp.Compare(a.nic.LinkState, b.nic.LinkState))
@@ -232,62 +193,63 @@ func (m *merger) compareEntries(a, b entry) int {
 
 func (m *merger) isPrimary(e *entry) bool { return e.spec >= 0 && e.spec == m.primary }
 
-// dropTwins keeps the first of several entries of one name, as a status may have it.
-func (m *merger) dropTwins(entries []entry) []entry {
+// dropDuplicates keeps the first entry of each name, comparing names after truncation.
+func (m *merger) dropDuplicates(entries []entry) []entry {
 	kept := entries[:0]
 	for _, e := range entries {
 		if e.spec < 0 {
-			e.name = m.cut(e.name, Name, e.name)
+			e.name = m.sanitize(e.name, Name, e.name)
 		}
-		n := m.names.of(e.name)
+		n := m.names.get(e.name)
 		if n.taken {
-			m.warn(DeviceSkipped, e.name, "%s stands in the domain twice", clip(e.name))
+			m.warn(DeviceSkipped, e.name, "the domain has two devices named %s; using the first", clip(e.name))
 			continue
 		}
 		n.taken = true
 		if n.before >= 0 {
-			e.before = n.before // the status may have a name that was cut by either
+			e.before = n.before // the previous status may hold the truncated name
 		}
 		kept = append(kept, e)
 	}
 	return kept
 }
 
-// restore puts the primary network back while the domain does not show it: the pod is still there.
-func (m *merger) restore(entries []entry) []entry {
+// restorePrimary keeps the primary network listed while the domain lacks it, because the pod still has
+// its addresses.
+func (m *merger) restorePrimary(entries []entry) []entry {
 	if m.primary < 0 || len(entries) > 0 && m.isPrimary(&entries[0]) {
 		return entries
 	}
-	e := m.entry(RestoredEntry, m.Interfaces[m.primary].Name)
-	if e.before < 0 && !m.carries(&e) {
+	e := m.newEntry(RestoredEntry, m.Interfaces[m.primary].Name)
+	if e.before < 0 && !m.hasMultusStatus(&e) {
 		return entries
 	}
-	m.names.of(e.name).taken = true
+	m.names.get(e.name).taken = true
 	return slices.Insert(entries, 0, e)
 }
 
-// carries says whether an entry's network has multus-status.
-func (m *merger) carries(e *entry) bool {
+func (m *merger) hasMultusStatus(e *entry) bool {
 	if m.Multus != nil && m.Multus.Err == nil {
 		return slices.Contains(m.Multus.Names, e.name)
 	}
 	return e.before >= 0 && ContainsInfoSource(m.Previous[e.before].InfoSource, SourceMultusStatus)
 }
 
-// addMultus marks the entries that Multus reports and adds those that only it reports.
+// addMultus marks the entries listed in network-status, and adds listed networks that the domain
+// lacks.
 func (m *merger) addMultus(entries []entry) []entry {
 	if m.Multus != nil && m.Multus.Err != nil {
-		m.warn(SourceUnreadable, "", "the pod's network-status cannot be read: %v; what the status has of it is kept", m.Multus.Err)
+		m.warn(SourceUnreadable, "", "cannot read the pod's network-status: %v; keeping the previous values", m.Multus.Err)
 	}
 	for i := range entries {
-		entries[i].multus = m.carries(&entries[i])
+		entries[i].multus = m.hasMultusStatus(&entries[i])
 	}
 	for i := range m.Interfaces {
 		name := m.Interfaces[i].Name
-		if n := m.names.of(name); n.spec != i || n.taken {
+		if n := m.names.get(name); n.spec != i || n.taken {
 			continue
 		}
-		if e := m.entry(MultusEntry, name); m.carries(&e) {
+		if e := m.newEntry(MultusEntry, name); m.hasMultusStatus(&e) {
 			e.multus = true
 			entries = append(entries, e)
 		}

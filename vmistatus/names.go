@@ -17,7 +17,7 @@ func (s Source) String() string {
 	}[min(s, FromSources+1)]
 }
 
-// String says what made the entry.
+// String is the kind's name.
 func (k Kind) String() string {
 	return [NumKinds + 1]string{
 		"interface", "sr-iov", "stale-interface", "restored-primary", "multus-only", "guest-only", "kept", "unknown",
@@ -33,26 +33,26 @@ func (r Rule) Meaning() string { return r.words()[1] }
 func (r Rule) words() [2]string {
 	return [...][2]string{
 		{"no-value", "no source has a value"},
-		{"first-source", "the first source of the table that has a value"},
-		{"pod-wins-family", "family-merge: pod and guest have addresses of the family, the pod's are used"},
-		{"guest-fills-family", "family-merge: only the guest has addresses of the family"},
-		{"guest-clears-family", "family-merge: the guest reports the interface and no address of the family"},
-		{"pod-alone", "the guest reports nothing of the interface, so the pod's addresses stay, in the pod's order"},
-		{"pod-authoritative", "pod-authoritative: the pod has an address, so the guest gives none"},
+		{"first-source", "the first source in the precedence table that has a value"},
+		{"pod-wins-family", "family-merge: both have addresses in this family, so the pod's are used"},
+		{"guest-fills-family", "family-merge: only the guest has addresses in this family"},
+		{"guest-clears-family", "family-merge: the guest reports the interface with no address in this family, so the pod's are dropped"},
+		{"pod-alone", "the guest does not report the interface, so the pod's addresses are used"},
+		{"pod-authoritative", "pod-authoritative: the pod has an address, so the guest's are ignored"},
 		{"guest-alone", "pod-authoritative: the pod has no address, so the guest's are used"},
-		{"guest-not-asked", "pod-authoritative: masquerade, a pod interface cache that cannot be read, or an interface of the guest alone that is the first entry: the guest gives no address"},
-		{"link-local-behind-masquerade", "a link-local address means nothing behind masquerade"},
-		{"not-an-address", "it is no address, or loopback, unspecified or multicast"},
-		{"later-record", "a later record of the same MAC does not rename the interface"},
-		{"kept-stale", "the source is away or cannot be read: its last good value"},
-		{"over-limit", "a limit left it out"},
-		{"made-of-sources", "lists the sources that gave the entry values"},
-		{"no-domain", "there is no domain: the status stays as it is"},
+		{"guest-not-asked", "pod-authoritative: guest addresses are ignored for masquerade, when the pod cache is unreadable, and for a guest-only interface at index 0"},
+		{"link-local-behind-masquerade", "link-local addresses are unreachable behind masquerade"},
+		{"not-an-address", "the address is malformed, loopback, unspecified or multicast"},
+		{"later-record", "another guest interface with the same MAC provides the name"},
+		{"kept-stale", "the source is unavailable, so the previous value is kept"},
+		{"over-limit", "omitted because of a size limit"},
+		{"made-of-sources", "lists the sources that contributed to the entry"},
+		{"no-domain", "there is no domain, so the status is unchanged"},
 		{"unknown", ""},
 	}[min(r, NoDomain+1)]
 }
 
-// Codes are all codes of warnings.
+// Codes returns every warning code.
 func Codes() []Code {
 	return []Code{
 		SourceUnreadable, DeviceSkipped, SharedMAC, UnmatchedNIC, StaleAgent, AddressConflict, NoGuestAddress,
@@ -60,31 +60,31 @@ func Codes() []Code {
 	}
 }
 
-// Meaning says what a warning of the code tells.
+// Meaning describes the warning code.
 func (c Code) Meaning() string {
 	switch c {
 	case SourceUnreadable:
-		return "a source is there and cannot be read, with the reason; its last good values are kept"
+		return "a source cannot be read; its previous values are kept"
 	case DeviceSkipped:
-		return "an element of the domain could not be used: it has no alias, or its name stands there twice"
+		return "a domain device was ignored because its alias is missing or duplicated"
 	case SharedMAC:
-		return "two interfaces of the domain have one MAC, so the guest's records cannot be told apart: the first has them"
+		return "two NICs have the same MAC, so guest data may be attributed to the wrong one"
 	case UnmatchedNIC:
-		return "the guest reports interfaces, and none with the MAC of this one: it has no driver, or the MAC was changed in the guest"
+		return "no guest interface has this NIC's MAC: the driver is missing, or the guest changed the MAC"
 	case StaleAgent:
-		return "what the guest agent reported is old, or was dropped because the agent is away"
+		return "guest data is out of date, or was dropped because the guest agent is unavailable"
 	case AddressConflict:
-		return "the guest has addresses of a family and none of them is the pod's (not told of masquerade, where it is so by design)"
+		return "the guest does not use the pod's address (not reported for masquerade, where that is normal)"
 	case NoGuestAddress:
-		return "the pod has an address and the guest none that others can reach, or none of the pod's family: DHCP is under way, or failed"
+		return "the pod has an address, but the guest has no usable one in that family: DHCP is pending or failed"
 	case GuestOnlyLimit:
-		return "the guest reports more interfaces of its own than are listed; those without a global address are left out first"
+		return "some guest-only interfaces were omitted, starting with those that have no usable address"
 	case AddressLimit:
-		return "an interface has more addresses than are listed"
+		return "some addresses of an interface were omitted"
 	case NameLimit:
-		return "a name or MAC from the domain or the guest was too long, or had characters that cannot be printed"
+		return "a name or MAC was too long or contained unprintable characters"
 	case SizeLimit:
-		return "the whole status would have been too large"
+		return "interfaces or addresses were omitted to limit the size of the status"
 	}
 	return ""
 }

@@ -15,41 +15,41 @@ import (
 	v1 "kubevirt.io/api/core/v1"
 )
 
-// PodCache reads what was stored of a pod's interface. Its error is one of fs.ErrNotExist when
-// there is no file, anything else when there is one that cannot be read. It is called by several
-// goroutines at once. Package podcache has the one for KubeVirt's files.
+// PodCache reads the stored addresses of a pod interface. Read must be safe for concurrent use and
+// return an error matching fs.ErrNotExist if nothing is stored. Package podcache implements it for
+// KubeVirt's files.
 type PodCache interface {
 	Read(vmi types.UID, network string) (PodRead, error)
 }
 
-// NetStat keeps status.interfaces of the machines of a node. It may be used by several goroutines
-// at once, also of several controllers, which should share one.
+// NetStat maintains status.interfaces for the VMIs of one node. It is safe for concurrent use, and all
+// controllers in a process should share one.
 //
-// What was once read of a pod is not read again until the machine has another pod, the interface
-// is absent or the machine is torn down. Only a read that gave addresses is kept, so a file that
-// comes later, or can be read later, is seen at the next call.
+// Pod addresses are cached until the VMI moves to another pod, the interface becomes absent or
+// Teardown is called. Failed and empty reads are not cached, so a file that appears later is seen by
+// the next call.
 type NetStat struct {
 	cache  PodCache
 	policy Policy
 
 	mu       sync.Mutex
-	teardown uint64 // how many there were: what is read for a status that a teardown overtook is not kept
+	teardown uint64 // counts Teardown calls, so that a read that raced with one is not cached
 	volatile map[types.UID]map[podNetwork]PodRead
 }
 
-// podNetwork is, with the machine's UID, the key of a read.
+// podNetwork is the cache key within one VMI.
 type podNetwork struct {
-	pod     string // UIDs of the machine's pods on its node
+	pod     string // see podsOf
 	network string
 }
 
-// Option changes a NetStat.
+// Option configures a NetStat.
 type Option func(*NetStat)
 
-// WithPolicy has another policy than FamilyMerge.
+// WithPolicy sets the merge policy. The default is FamilyMerge.
 func WithPolicy(p Policy) Option { return func(s *NetStat) { s.policy = p } }
 
-// NewNetStat makes a NetStat that reads pods' interfaces from cache; nil knows nothing of pods.
+// NewNetStat returns a NetStat that reads pod addresses from cache, which may be nil.
 func NewNetStat(cache PodCache, options ...Option) *NetStat {
 	s := &NetStat{cache: cache, policy: FamilyMerge, volatile: map[types.UID]map[podNetwork]PodRead{}}
 	for _, o := range options {
@@ -58,10 +58,9 @@ func NewNetStat(cache PodCache, options ...Option) *NetStat {
 	return s
 }
 
-// UpdateStatus brings vmi.Status.Interfaces up to date; a nil domain leaves them as they are.
-// They are only replaced, as a whole, when they say something else than before (see Equal).
-// An error tells which sources could not be read; the status is up to date nevertheless, with
-// their last good values.
+// UpdateStatus replaces vmi.Status.Interfaces if the merged list is not [Equal] to it. It does nothing
+// if domain is nil. An error lists the unreadable sources; the status is still updated, using their
+// previous values.
 func (s *NetStat) UpdateStatus(vmi *v1.VirtualMachineInstance, domain *Domain) error {
 	if domain == nil {
 		return nil
@@ -82,7 +81,7 @@ func (s *NetStat) UpdateStatus(vmi *v1.VirtualMachineInstance, domain *Domain) e
 	return nil
 }
 
-// Compute is UpdateStatus with the whole result, and without changing vmi. Multus may be nil.
+// Compute returns the full merge result without modifying vmi. multus may be nil.
 func (s *NetStat) Compute(vmi *v1.VirtualMachineInstance, domain *Domain, multus *MultusReport) Result {
 	in := Input{
 		Interfaces: vmi.Spec.Domain.Devices.Interfaces,
@@ -99,7 +98,7 @@ func (s *NetStat) Compute(vmi *v1.VirtualMachineInstance, domain *Domain, multus
 	return Merge(in)
 }
 
-// Teardown forgets what was read of the machine's pods.
+// Teardown drops the VMI's cached pod addresses.
 func (s *NetStat) Teardown(vmi *v1.VirtualMachineInstance) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,7 +106,7 @@ func (s *NetStat) Teardown(vmi *v1.VirtualMachineInstance) {
 	delete(s.volatile, vmi.UID)
 }
 
-// Cached says whether a network of the machine's present pod is not read again.
+// Cached reports whether the network's addresses are cached for the VMI's current pod.
 func (s *NetStat) Cached(vmi *v1.VirtualMachineInstance, network string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +114,7 @@ func (s *NetStat) Cached(vmi *v1.VirtualMachineInstance, network string) bool {
 	return ok
 }
 
-// readPods reads every interface of the spec. No lock is held over a read.
+// readPods reads every interface in the spec. It holds no lock during I/O.
 func (s *NetStat) readPods(vmi *v1.VirtualMachineInstance) map[string]PodRead {
 	if s.cache == nil {
 		return nil
@@ -134,7 +133,7 @@ func (s *NetStat) readPods(vmi *v1.VirtualMachineInstance) map[string]PodRead {
 	return reads
 }
 
-// readPod reads one interface; teardown is how many there were when the status began to be computed.
+// readPod reads one interface. teardown is the value of s.teardown when the merge began.
 func (s *NetStat) readPod(uid types.UID, key podNetwork, teardown uint64) (PodRead, bool) {
 	s.mu.Lock()
 	r, ok := s.volatile[uid][key]
@@ -155,7 +154,7 @@ func (s *NetStat) readPod(uid types.UID, key podNetwork, teardown uint64) (PodRe
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.teardown != teardown {
-		return r, true // it may be of a pod that is gone
+		return r, true // the pod may be gone, so do not cache
 	}
 	if s.volatile[uid] == nil {
 		s.volatile[uid] = map[podNetwork]PodRead{}
@@ -164,7 +163,7 @@ func (s *NetStat) readPod(uid types.UID, key podNetwork, teardown uint64) (PodRe
 	return r, true
 }
 
-// evict forgets interfaces that are absent or no longer in the spec, and other pods.
+// evict drops cache entries of earlier pods and of absent or removed interfaces.
 func (s *NetStat) evict(vmi *v1.VirtualMachineInstance) {
 	pods := podsOf(vmi)
 	keep := map[string]bool{}
@@ -184,7 +183,7 @@ func (s *NetStat) evict(vmi *v1.VirtualMachineInstance) {
 	}
 }
 
-// podsOf are the UIDs of the machine's pods on its node; one more or less is another pod.
+// podsOf joins the UIDs of the VMI's pods on its node. Any change in that set invalidates the cache.
 func podsOf(vmi *v1.VirtualMachineInstance) string {
 	var uids []string
 	for uid, node := range vmi.Status.ActivePods {

@@ -18,12 +18,11 @@ const (
 	p4, p6 = "10.244.1.120", "fd10:244::8c4c"
 	g4, g6 = "10.0.2.2", "fd10:0:2::2"
 	s4, s6 = "10.255.1.1", "fd20::1"
-	// MACs as they may come: upper case, and none at all.
+	// Test MACs.
 	m1, m2 = "1C:CE:C0:01:BE:E7", "C0:01:BE:E7:15:G0:0D"
 )
 
-// Shorthand of the tables: the spec's interfaces with their networks, and what a domain, a guest,
-// a pod and the previous status have.
+// Short names for the test tables.
 type (
 	vmi   = v1.VirtualMachineInstance
 	entry = vmistatus.Interface
@@ -130,7 +129,7 @@ const (
 	dgm          = "domain, guest-agent, multus-status"
 )
 
-// row is one id of the conformance table of NetStat.
+// row is one merge test case.
 type row struct {
 	id     string
 	spec   []spec
@@ -152,7 +151,7 @@ func (r row) input() vmistatus.Input {
 	return in
 }
 
-// compare ignores the difference between no and an empty list, which JSON does not know.
+// compare treats nil and empty lists as equal, as their JSON is.
 func compare(t *testing.T, want, got []entry) {
 	t.Helper()
 	if diff := cmp.Diff(want, got, cmpopts.EquateEmpty()); diff != "" {
@@ -160,8 +159,7 @@ func compare(t *testing.T, want, got []entry) {
 	}
 }
 
-// TestNetStatTable has every id of the table 2.1 that a merge decides; those of the cache (N2,
-// N11) are TestCache's.
+// TestNetStatTable covers the merge behaviour shared with KubeVirt.
 func TestNetStatTable(t *testing.T) {
 	prim := []spec{{"prim", "B", "pod", "", ""}}
 	both := []spec{{"prim", "B", "pod", "", ""}, {"sec", "B", "mul", "", ""}}

@@ -10,13 +10,13 @@ type Field uint8
 const (
 	Name Field = iota
 	MAC
-	Addresses // ipAddresses, and ipAddress which is the first of them
+	Addresses // ipAddresses and ipAddress
 	PodInterfaceName
 	InterfaceName
 	InfoSource
 	QueueCount
 	LinkState
-	NumFields // how many there are
+	NumFields // number of fields
 )
 
 // Source is where a value comes from.
@@ -24,70 +24,69 @@ type Source uint8
 
 // Sources.
 const (
-	NoSource    Source = iota // nobody gave a value
+	NoSource    Source = iota // the field has no value
 	FromDomain                // the domain's XML
 	FromSpec                  // the VMI's spec
 	FromPod                   // the pod interface cache
 	FromAgent                 // the guest agent
 	FromMultus                // network-status
 	FromBefore                // the previous status
-	FromSources               // made of which sources gave values
+	FromSources               // derived from the set of contributing sources
 )
 
-// Kind of a status entry: what made it.
+// Kind says why a status entry exists.
 type Kind uint8
 
 // Kinds.
 const (
 	NICEntry      Kind = iota // an <interface> of the domain
 	SRIOVEntry                // a <hostdev> of the domain
-	StaleEntry                // of the domain as the previous status has it; the domain is unreadable
-	RestoredEntry             // the primary network while the domain does not show it
+	StaleEntry                // a previous domain entry, kept because the domain is unreadable
+	RestoredEntry             // the primary network, while the domain lacks it
 	MultusEntry               // a network that only Multus reports
 	GuestEntry                // an interface that only the guest reports
-	KeptEntry                 // of the previous status, as it is; there is no domain
-	NumKinds                  // how many there are
+	KeptEntry                 // a previous entry, unchanged because there is no domain
+	NumKinds                  // number of kinds
 )
 
-// Rule is why a source's value was used, or not.
+// Rule is the reason a value was used or rejected.
 type Rule uint8
 
-// Rules.
+// Rules. [Rule.Meaning] describes each one.
 const (
-	NoRule           Rule = iota
-	FirstSource           // the first source of the table that has a value
-	PodWins               // family-merge: pod and guest have addresses of the family
-	GuestFills            // family-merge: only the guest has addresses of the family
-	GuestClears           // family-merge: the guest reports none of the family
-	PodAlone              // no guest record matches
-	PodIsAuthority        // pod-authoritative: the pod has an address
-	GuestAlone            // the pod has no address
-	GuestNotAsked         // pod-authoritative: the guest gives no address of this interface
-	LinkLocalDropped      // a link-local address means nothing behind masquerade
-	NotAnAddress          // unparsable, loopback, unspecified or multicast
-	LaterRecord           // a later record of the same MAC never renames
-	KeptStale             // the source is unreadable or away: the last good value
-	OverLimit             // a limit left it out
-	MadeOfSources         // lists the sources that gave values
-	NoDomain              // there is no domain: the status stays as it is
+	NoRule Rule = iota
+	FirstSource
+	PodWins
+	GuestFills
+	GuestClears
+	PodAlone
+	PodIsAuthority
+	GuestAlone
+	GuestNotAsked
+	LinkLocalDropped
+	NotAnAddress
+	LaterRecord
+	KeptStale
+	OverLimit
+	MadeOfSources
+	NoDomain
 )
 
-// sources are asked one after the other; NoSource ends the list.
-type sources [3]Source
+// sources lists sources in order of precedence.
+type sources []Source
 
-// table is the precedence: for each kind of entry and field, who is asked. The merge takes every
-// value by it. For addresses it says who is asked at all; which of two sources that both have
-// some wins is the policy's rule.
+// table gives the sources of each field for each kind of entry. For addresses it only lists the
+// candidates; the policy chooses between them.
 type table [NumKinds][NumFields]sources
 
-// precedence is the table of a policy, for interfaces with masquerade binding or for all others.
-// The document's table is generated from it (see Precedence).
+// precedence returns the table for a policy and binding. The reference documentation is generated from
+// it through Precedence.
 func precedence(policy Policy, masquerade bool) table {
 	made := sources{FromSources}
 	before := sources{FromBefore}
 	addresses := sources{FromPod, FromAgent}
 	if policy == PodAuthoritative && masquerade {
-		addresses = sources{FromPod} // what a guest has behind masquerade nobody else can reach
+		addresses = sources{FromPod} // guest addresses behind NAT are unreachable
 	}
 	return table{
 		NICEntry: {

@@ -8,13 +8,11 @@ func (m *merger) resolve(entries []entry) {
 	n := len(entries)
 	m.result.Interfaces = make([]Interface, n)
 	m.result.Explain = make([]Explanation, n)
-	m.texts = make([]string, 0, 2*n)
-	m.origins = make([]Origin, 0, 2*n)
 	for i := range entries {
 		e, out, why := &entries[i], &m.result.Interfaces[i], &m.result.Explain[i]
 		why.Kind = e.kind
-		m.chooseAddresses(e, out, why)
-		if out.Name = e.name; e.name != "" { // which was cut before
+		m.chooseAddresses(e, i == 0, out, why)
+		if out.Name = e.name; e.name != "" { // already truncated by dropDuplicates
 			by := m.rules(e)[Name][0]
 			why.Fields[Name] = Origin{by, ruleOf(e.kind, by, Name)}
 		}
@@ -30,41 +28,35 @@ func (m *merger) resolve(entries []entry) {
 		}
 		m.rejectNames(e, why)
 	}
-	m.unreadElsewhere()
+	m.warnUnusedCaches()
 }
 
-// text asks the sources of a field one after the other.
+// text returns the first value that the field's sources offer.
 func (m *merger) text(e *entry, f Field) (string, Origin) {
 	for _, s := range m.rules(e)[f] {
-		if s == NoSource {
-			break
-		}
-		v := m.ask(s, f, e)
+		v := m.valueFrom(s, f, e)
 		if v == "" {
 			continue
 		}
-		if len(v) > MaxName || !plain(v) {
-			v = m.cut(e.name, f, v)
-		}
-		return v, Origin{s, ruleOf(e.kind, s, f)}
+		return m.sanitize(e.name, f, v), Origin{s, ruleOf(e.kind, s, f)}
 	}
 	return "", Origin{}
 }
 
-// cut is as much of a value as a status may have.
-func (m *merger) cut(name string, f Field, v string) string {
+// sanitize clips v and warns if that changed it.
+func (m *merger) sanitize(name string, f Field, v string) string {
 	short := clip(v)
 	switch {
 	case short == v:
 	case len(v) > MaxName:
-		m.warn(NameLimit, name, "%s %s… of %d bytes was cut", f, short[:min(len(short), 16)], len(v))
+		m.warn(NameLimit, name, "%s %s… is %d bytes long and was truncated", f, short[:min(len(short), 16)], len(v))
 	default:
-		m.warn(NameLimit, name, "%s %s had characters that cannot be printed", f, short)
+		m.warn(NameLimit, name, "%s %s contained unprintable characters", f, short)
 	}
 	return short
 }
 
-// ruleOf is why the first source of the table was used.
+// ruleOf returns the rule to record for a value taken from s.
 func ruleOf(kind Kind, s Source, f Field) Rule {
 	if s == FromBefore && f != PodInterfaceName && (kind == StaleEntry || kind == RestoredEntry) {
 		return KeptStale
@@ -72,8 +64,8 @@ func ruleOf(kind Kind, s Source, f Field) Rule {
 	return FirstSource
 }
 
-// ask is the text that a source has for a field.
-func (m *merger) ask(s Source, f Field, e *entry) string {
+// valueFrom returns the value that source s has for a string field.
+func (m *merger) valueFrom(s Source, f Field, e *entry) string {
 	switch s {
 	case FromDomain:
 		return e.nic.text(f)
@@ -91,12 +83,12 @@ func (m *merger) ask(s Source, f Field, e *entry) string {
 		if e.before >= 0 {
 			return textOf(&m.Previous[e.before], f)
 		}
-	default: // the pod has no texts
+	default: // the pod cache holds only addresses
 	}
 	return ""
 }
 
-// text is what the domain has for a field; a device that is no NIC has nothing.
+// text returns a field of the NIC. n is nil for entries that are not NICs.
 func (n *NIC) text(f Field) string {
 	switch {
 	case n == nil:
@@ -108,7 +100,6 @@ func (n *NIC) text(f Field) string {
 	return ""
 }
 
-// text is what the guest has for a field.
 func (g group) text(f Field) string {
 	switch {
 	case len(g) == 0:
@@ -120,7 +111,6 @@ func (g group) text(f Field) string {
 	return ""
 }
 
-// textOf is what a status has for a field.
 func textOf(e *Interface, f Field) string {
 	switch f {
 	case MAC:
@@ -148,4 +138,23 @@ func (m *merger) queues(e *entry) (int32, Origin) {
 		}
 	}
 	return 0, Origin{}
+}
+
+// warnUnusedCaches reports unreadable pod cache files of interfaces that the domain lacks.
+func (m *merger) warnUnusedCaches() {
+	for i := range m.Interfaces {
+		name := m.Interfaces[i].Name
+		if n, err := m.names.get(name), m.PodCache[name].Err; err != nil && n.spec == i && !n.taken {
+			m.warn(SourceUnreadable, name, "cannot read the pod interface cache of %s: %v", name, err)
+		}
+	}
+}
+
+// rejectNames records the names of the other guest interfaces in e's group.
+func (m *merger) rejectNames(e *entry, why *Explanation) {
+	for _, r := range e.guest {
+		if m.Explain && r.base != e.guest.name() && len(why.Rejected) < 2*MaxAddresses {
+			why.Rejected = append(why.Rejected, Rejection{InterfaceName, clip(r.base), Origin{FromAgent, LaterRecord}})
+		}
+	}
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Both writers of a status agree on it, also on which entry is the first where there is no primary
-// network: else they would undo each other's work for ever. The guest's record of an SR-IOV device is found
-// by the MAC that the one writes and the other keeps.
+// UpdateStatus and UpdateFromPod must converge, even without a primary network, or they would
+// overwrite each other forever. UpdateFromPod supplies the SR-IOV MAC that UpdateStatus matches on.
 func TestWritersAgree(t *testing.T) {
 	all := []spec{{"sr", "S", "mul", "", ""}, {"red", "B", "mul", "", ""}, {"green", "B", "mul", "", ""}}
 	domain := nics(d("red", m1))
@@ -39,8 +38,8 @@ func TestWritersAgree(t *testing.T) {
 	}
 }
 
-// An SR-IOV interface seldom has a MAC in the spec. Then it is that of network-status, which the guest's
-// records are found by, and stays when only the domain is looked at.
+// An SR-IOV interface with no MAC in the spec takes it from network-status, and keeps it in merges
+// that have no annotation.
 func TestMACOfNetworkStatus(t *testing.T) {
 	const mac, other = "02:00:00:00:00:0b", "02:00:00:00:00:0c"
 	domain := &vmistatus.Domain{HostDevices: []vmistatus.HostDevice{{Name: "sr"}}, Guest: []guest{g("eth1", mac, "10.1.1.1")}}

@@ -1,18 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package podcache reads KubeVirt's pod interface cache: <root>/<VMI UID>/<network>, one JSON file
-// for each network of a machine's pod.
+// Package podcache reads KubeVirt's pod interface cache, which has one JSON file per network at
+// <root>/<VMI UID>/<network>.
 //
-// It owns the layout and the three outcomes of a read: there is no file (fs.ErrNotExist), there
-// is one that cannot be read (any other error), it was read, perhaps without addresses.
-//
-// Invariants: a read never leaves the root, whatever symbolic links lie below it and whatever a
-// UID or network is called; it takes only regular files and never more than 256 KiB of one; it
-// never waits for a writer. It must not know what the addresses are used for, nor keep what it
-// read: vmistatus.NetStat does.
-//
-// Implements: architecture 3, 4.7; docs/guides/kubevirt.md (the source pod-cache).
+// A read never leaves the root, whatever symbolic links or names it meets. It accepts only regular
+// files of at most 256 KiB and never blocks on a writer. Nothing is kept in memory; vmistatus.NetStat
+// does that.
 package podcache
 
 import (
@@ -39,7 +33,7 @@ const maxFile = 256 << 10
 // Dir reads and writes the files below a root.
 type Dir struct{ root string }
 
-// New is the cache below root; an empty one is DefaultRoot. The root need not exist yet.
+// New returns the cache under root, which defaults to DefaultRoot and need not exist yet.
 func New(root string) Dir {
 	if root == "" {
 		root = DefaultRoot
@@ -47,7 +41,7 @@ func New(root string) Dir {
 	return Dir{root}
 }
 
-// file is what is used of a file; the rest of it is KubeVirt's.
+// file is KubeVirt's on-disk format.
 type file struct {
 	Iface        json.RawMessage `json:"iface,omitempty"`
 	PodIP        string          `json:"podIP,omitempty"`
@@ -55,7 +49,8 @@ type file struct {
 	NetworkState int             `json:"networkState,omitempty"`
 }
 
-// Read is what was stored of a network of a machine's pod.
+// Read returns the stored addresses of a network, which may be none. If there is no file, the error
+// matches fs.ErrNotExist.
 func (d Dir) Read(vmi types.UID, network string) (vmistatus.PodRead, error) {
 	b, err := d.read(string(vmi), network)
 	if err != nil {
@@ -71,14 +66,14 @@ func (d Dir) Read(vmi types.UID, network string) (vmistatus.PodRead, error) {
 // Parse reads the text of one file.
 func Parse(text []byte) (vmistatus.PodRead, error) {
 	if len(text) > maxFile {
-		return vmistatus.PodRead{}, fmt.Errorf("it has more than %d bytes", maxFile)
+		return vmistatus.PodRead{}, fmt.Errorf("the file has more than %d bytes", maxFile)
 	}
 	var f *file
 	if err := json.Unmarshal(text, &f); err != nil {
 		return vmistatus.PodRead{}, err
 	}
 	if f == nil {
-		return vmistatus.PodRead{}, errors.New("it is null")
+		return vmistatus.PodRead{}, errors.New("expected a JSON object, got null")
 	}
 	return vmistatus.PodRead{PodIP: f.PodIP, PodIPs: f.PodIPs}, nil
 }
@@ -89,11 +84,11 @@ func (d Dir) read(vmi, network string) ([]byte, error) {
 		return nil, err
 	}
 	defer root.Close()
-	path, err := below(vmi, network)
+	path, err := relativePath(vmi, network)
 	if err != nil {
 		return nil, err
 	}
-	// Not to wait for a writer of what may be a pipe.
+	// O_NONBLOCK keeps a FIFO from blocking the open.
 	f, err := root.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -104,14 +99,14 @@ func (d Dir) read(vmi, network string) ([]byte, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, &fs.PathError{Op: "read", Path: path, Err: errors.New("no regular file")}
+		return nil, &fs.PathError{Op: "read", Path: path, Err: errors.New("not a regular file")}
 	}
 	return io.ReadAll(io.LimitReader(f, maxFile+1))
 }
 
-// Write stores what is known of a network; what KubeVirt keeps beside it in the file is lost.
+// Write replaces a network's file. KubeVirt's other fields in it are lost.
 func (d Dir) Write(vmi types.UID, network string, r vmistatus.PodRead) error {
-	path, err := below(string(vmi), network)
+	path, err := relativePath(string(vmi), network)
 	if err != nil {
 		return err
 	}
@@ -134,32 +129,32 @@ func (d Dir) Write(vmi types.UID, network string, r vmistatus.PodRead) error {
 	return root.Rename(temp, path)
 }
 
-// Remove forgets a network; one that is not there is none.
+// Remove deletes a network's file. A missing file is not an error.
 func (d Dir) Remove(vmi types.UID, network string) error {
-	path, err := below(string(vmi), network)
+	path, err := relativePath(string(vmi), network)
 	if err != nil {
 		return err
 	}
 	root, err := os.OpenRoot(d.root)
 	if err != nil {
-		return absent(err)
+		return ignoreNotExist(err)
 	}
 	defer root.Close()
-	return absent(root.Remove(path))
+	return ignoreNotExist(root.Remove(path))
 }
 
-func absent(err error) error {
+func ignoreNotExist(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-// below is the path of a file below the root.
-func below(vmi, network string) (string, error) {
+// relativePath returns a file's path under the root.
+func relativePath(vmi, network string) (string, error) {
 	for _, name := range []string{vmi, network} {
 		if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
-			return "", fmt.Errorf("%q is no name of a file", name)
+			return "", fmt.Errorf("%q is not a valid file name", name)
 		}
 	}
 	return filepath.Join(vmi, network), nil

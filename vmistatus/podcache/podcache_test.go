@@ -19,7 +19,6 @@ import (
 	"github.com/weftnet/weft/vmistatus/podcache"
 )
 
-// TestRoundTrip is the table 2.5.
 func TestRoundTrip(t *testing.T) {
 	c := podcache.New(t.TempDir())
 	missing := func(when string) {
@@ -47,7 +46,7 @@ func TestRoundTrip(t *testing.T) {
 	missing("no root")
 }
 
-// TestOutcomes are the three of a read, on what may lie there.
+// Read distinguishes missing, unreadable and valid files.
 func TestOutcomes(t *testing.T) {
 	for _, r := range []struct {
 		name, text string
@@ -58,7 +57,7 @@ func TestOutcomes(t *testing.T) {
 		{name: "no address", text: `{"networkState": 1}`},
 		{name: "torn", text: "{", err: "unexpected end"},
 		{name: "empty", text: "", err: "unexpected end"},
-		{name: "null", text: "null", err: "it is null"},
+		{name: "null", text: "null", err: "got null"},
 		{name: "a wrong type", text: `{"podIP": 5}`, err: "cannot unmarshal number"},
 		{name: "two values", text: `{}{}`, err: "after top-level value"},
 		{name: "huge", text: strings.Repeat(" ", 300<<10) + "{}", err: "more than"},
@@ -76,13 +75,13 @@ func TestOutcomes(t *testing.T) {
 			t.Errorf("%s: error %v\n%s", r.name, err, diff)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s: it is told as no file", r.name)
+			t.Errorf("%s: reported as a missing file", r.name)
 		}
 	}
 }
 
-// TestNothingLeadsOut plants what would lead a read elsewhere, or make it wait.
-func TestNothingLeadsOut(t *testing.T) {
+// Symbolic links, special files and odd names must not escape the root or block a read.
+func TestPathsStayInRoot(t *testing.T) {
 	top := t.TempDir()
 	secret := filepath.Join(top, "secret")
 	root := filepath.Join(top, "root")
@@ -125,7 +124,6 @@ func TestNothingLeadsOut(t *testing.T) {
 	}
 }
 
-// FuzzParse is for any text: it gives addresses or an error.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"podIP": "10.0.0.1", "podIPs": ["10.0.0.1"], "networkState": 2}`))
 	f.Add([]byte("null"))

@@ -13,7 +13,7 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// allocated is how many bytes a function takes, also those that it gives back.
+// allocated returns the total bytes that f allocates.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -22,10 +22,10 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// What a guest or a launcher sends costs memory by what is kept of it, and not by how many things
-// fit its bytes: a node's agent reads those of all machines.
+// One agent parses the input of every VM on its node, so many tiny elements must not multiply memory
+// use.
 func TestAdaptersTakeLittleMemory(t *testing.T) {
-	const most = 8 << 20
+	const limit = 8 << 20
 	for name, text := range map[string]string{
 		"records":              "[{}" + strings.Repeat(",{}", 1<<20/3-10) + "]",
 		"records in return":    `{"return":[{}` + strings.Repeat(",{}", 1<<20/3-20) + `]}`,
@@ -34,7 +34,7 @@ func TestAdaptersTakeLittleMemory(t *testing.T) {
 		"something unknown":    `[{"x":[{}` + strings.Repeat(",{}", 1<<20/3-40) + `]}]`,
 		"a name of a megabyte": `[{"name":"` + strings.Repeat("x", 1<<20-100) + `"}]`,
 	} {
-		if n := allocated(func() { _, _ = vmistatus.FromGuest([]byte(text)) }); n > most+uint64(len(text)) {
+		if n := allocated(func() { _, _ = vmistatus.FromGuest([]byte(text)) }); n > limit+uint64(len(text)) {
 			t.Errorf("guest, %s: %d KiB are allocated to read %d KiB", name, n>>10, len(text)>>10)
 		}
 	}
@@ -46,14 +46,14 @@ func TestAdaptersTakeLittleMemory(t *testing.T) {
 		"disks":      device(strings.Repeat("<disk/>", 100000)),
 	} {
 		var d *vmistatus.Domain
-		if n := allocated(func() { d = vmistatus.FromXML([]byte(text)) }); n > 5*most || d.Err == nil || len(d.Skipped) > 17 {
+		if n := allocated(func() { d = vmistatus.FromXML([]byte(text)) }); n > 5*limit || d.Err == nil || len(d.Skipped) > 17 {
 			t.Errorf("domain, %s: %d KiB are allocated to read %d KiB; %d skipped, error %v", name, n>>10, len(text)>>10, len(d.Skipped), d.Err)
 		}
 	}
 }
 
-// Names that are the same once they are cut are one name: a status has each once.
-func TestCutNamesAreOne(t *testing.T) {
+// Names that become equal after truncation are duplicates.
+func TestTruncatedNamesCollide(t *testing.T) {
 	long := strings.Repeat("x", 70)
 	for name, of := range map[string][2]string{
 		"too long":      {long + "1", long + "2"},
@@ -73,12 +73,12 @@ func TestCutNamesAreOne(t *testing.T) {
 		}
 		in.Previous = []entry{podIf(nic(r.Interfaces[0].Name, "", dom, ""), "pod1")}
 		if r = vmistatus.Merge(in); r.Interfaces[0].PodInterfaceName != "pod1" {
-			t.Errorf("%s: what the status has of a cut name is lost: %+v", name, r.Interfaces)
+			t.Errorf("%s: lost the previous entry of a truncated name: %+v", name, r.Interfaces)
 		}
 	}
 }
 
-// Only addresses that would be listed are told as left out, and by the rule for that.
+// The address limit warns only about addresses that would otherwise be listed.
 func TestLeftOutAddresses(t *testing.T) {
 	var many ips
 	for i := range 50 {
@@ -93,7 +93,7 @@ func TestLeftOutAddresses(t *testing.T) {
 		}
 		in.PodCache = nil
 		r := vmistatus.Merge(in)
-		if len(r.Interfaces[0].IPs) != 32 || len(r.Warnings) != 1 || !strings.HasSuffix(r.Warnings[0].Text, "18 were left out") {
+		if len(r.Interfaces[0].IPs) != 32 || len(r.Warnings) != 1 || !strings.HasPrefix(r.Warnings[0].Text, "omitted 18 addresses") {
 			t.Errorf("%s: %d addresses, warnings %v", p, len(r.Interfaces[0].IPs), r.Warnings)
 		}
 		want := vmistatus.Value{Field: "ipAddresses", Value: "10.1.0.33", Source: "guest-agent", Rule: "over-limit"}

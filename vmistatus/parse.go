@@ -17,20 +17,19 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// Limits of what the adapters read. A guest, or a launcher that a guest took over, sends what it
-// likes: whatever is beyond them costs no memory.
+// Input limits. They bound the memory that a hostile guest or a compromised launcher can consume.
 const (
 	maxText      = 8 << 20 // bytes of a domain's XML
-	maxElements  = 1 << 16 // of a domain; one of a thousand interfaces has a fifth of them
-	maxDevices   = 1024    // interfaces of a domain, and as many SR-IOV devices
-	maxGuestText = 1 << 20 // bytes of an agent's answer
+	maxElements  = 1 << 16 // XML elements; about five times what 1,000 interfaces need
+	maxDevices   = 1024    // NICs per domain, and SR-IOV devices per domain
+	maxGuestText = 1 << 20 // bytes of a guest agent's reply
 	maxRecords   = 4096    // interfaces of a guest
-	maxGuestIPs  = 2048    // addresses of a record, as with libvirt; more are not looked at
-	maxSkipped   = 16      // elements that are told one by one
-	maxDesc      = 200     // bytes of why an agent gives no answer
+	maxGuestIPs  = 2048    // addresses read per guest interface, as in libvirt
+	maxSkipped   = 16      // skipped elements that are reported individually
+	maxDesc      = 200     // bytes of a guest agent's error message
 )
 
-// Elements of which something is read of a domain; everything else may be anything.
+// Only these parts of the domain XML are decoded, so errors elsewhere in it do not matter.
 type (
 	hostDevXML struct {
 		Alias *libvirtxml.DomainAlias `xml:"alias"`
@@ -49,36 +48,36 @@ type interfaceXML struct {
 	} `xml:"driver"`
 }
 
-// FromXML reads a libvirt domain. What cannot be read is in the result's Err, one element that
-// cannot be used in its Skipped; nothing is known of the guest yet.
+// FromXML parses a libvirt domain. A parse error is returned in Domain.Err, and unusable elements in
+// Domain.Skipped. The guest fields are left unset.
 func FromXML(text []byte) *Domain {
 	if len(text) > maxText {
 		return &Domain{Err: fmt.Errorf("domain XML has %d bytes, more than %d", len(text), maxText)}
 	}
 	r := domainReader{Decoder: xml.NewDecoder(bytes.NewReader(text)), into: &Domain{}}
-	r.CharsetReader = func(string, io.Reader) (io.Reader, error) { return nil, errors.New("only UTF-8 is read") }
+	r.CharsetReader = func(string, io.Reader) (io.Reader, error) { return nil, errors.New("only UTF-8 is supported") }
 	if err := r.domain(); err != nil {
 		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("it has no element: %w", err)
+			err = fmt.Errorf("no root element: %w", err)
 		}
 		return &Domain{Err: fmt.Errorf("domain XML: %w", err)}
 	}
-	if r.untold > 0 {
-		r.into.Skipped = append(r.into.Skipped, fmt.Sprintf("%d more elements", r.untold))
+	if r.unreported > 0 {
+		r.into.Skipped = append(r.into.Skipped, fmt.Sprintf("skipped %d more elements", r.unreported))
 	}
 	return r.into
 }
 
-// domainReader reads a domain element by element, so that only what is kept of it takes memory.
+// domainReader streams the XML, so that ignored elements take no memory.
 type domainReader struct {
 	*xml.Decoder
-	into     *Domain
-	elements int
-	untold   int // elements that were skipped beyond those that are told
+	into       *Domain
+	elements   int
+	unreported int // skipped elements beyond maxSkipped
 }
 
 func (r *domainReader) domain() error {
-	var path []string // as far as it is looked at
+	var path []string // the two outermost open elements
 	for depth := 0; ; {
 		token, err := r.Token()
 		if err != nil {
@@ -111,7 +110,7 @@ func (r *domainReader) domain() error {
 	}
 }
 
-// device reads a device of a kind that matters, as a whole.
+// device consumes an interface, hostdev or channel element. For others it returns false.
 func (r *domainReader) device(start *xml.StartElement) (done bool, err error) {
 	switch start.Name.Local {
 	case "interface":
@@ -136,7 +135,7 @@ func (r *domainReader) device(start *xml.StartElement) (done bool, err error) {
 
 func (r *domainReader) skip(format string, args ...any) {
 	if len(r.into.Skipped) == maxSkipped {
-		r.untold++
+		r.unreported++
 		return
 	}
 	r.into.Skipped = append(r.into.Skipped, fmt.Sprintf(format, args...))
@@ -160,11 +159,11 @@ func (r *domainReader) addNIC(x *interfaceXML) {
 		n.Name = strings.TrimPrefix(x.Alias.Name, "ua-")
 	}
 	if n.Name == "" {
-		r.skip("an interface with the MAC %q has no alias", clip(n.MAC))
+		r.skip("skipped the interface with MAC %q: it has no alias", clip(n.MAC))
 		return
 	}
 	if len(r.into.Interfaces) == maxDevices {
-		r.skip("interface %s is beyond the first %d", clip(n.Name), maxDevices)
+		r.skip("skipped interface %s: the limit is %d", clip(n.Name), maxDevices)
 		return
 	}
 	if x.Link != nil && x.Link.State == "down" {
@@ -173,7 +172,7 @@ func (r *domainReader) addNIC(x *interfaceXML) {
 	if x.Driver != nil && x.Driver.Queues != "" {
 		q, err := strconv.ParseUint(x.Driver.Queues, 10, 31)
 		if err != nil {
-			r.skip("the queues %q of interface %s are no number", clip(x.Driver.Queues), clip(n.Name))
+			r.skip("invalid queue count %q on interface %s", clip(x.Driver.Queues), clip(n.Name))
 		}
 		n.Queues = int32(max(1, min(q, math.MaxInt32)))
 	}
@@ -187,10 +186,9 @@ type guestJSON struct {
 	IPs  guestIPs `json:"ip-addresses"`
 }
 
-// guestIPs are a record's addresses.
 type guestIPs []string
 
-// UnmarshalJSON reads the addresses one by one.
+// UnmarshalJSON decodes at most maxGuestIPs addresses.
 func (l *guestIPs) UnmarshalJSON(text []byte) error {
 	*l = nil
 	return eachJSON(text, func(dec *json.Decoder) error {
@@ -201,28 +199,28 @@ func (l *guestIPs) UnmarshalJSON(text []byte) error {
 			return err
 		}
 		if *l = append(*l, a.IP); len(*l) == maxGuestIPs {
-			return errEnough
+			return errStop
 		}
 		return nil
 	})
 }
 
-// errEnough ends the reading of a list, well.
-var errEnough = errors.New("enough is read") //nolint:gochecknoglobals // a sentinel
+// errStop ends eachJSON early without an error.
+var errStop = errors.New("stop reading") //nolint:gochecknoglobals // a sentinel
 
-// plainJSON says which value is of a wrong type, without the Go type that it was read into.
+// plainJSON removes Go type names from a JSON type error.
 func plainJSON(err error) error {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
 	case !ok:
 		return err
 	case wrong.Field == "":
-		return fmt.Errorf("cannot unmarshal %s in this place", wrong.Value)
+		return fmt.Errorf("unexpected JSON %s", wrong.Value)
 	}
 	return fmt.Errorf("%s: cannot unmarshal %s", wrong.Field, wrong.Value)
 }
 
-// eachJSON calls for each element of a list, which it decodes. Null is an empty list.
+// eachJSON calls element to decode each item of a JSON list. null counts as an empty list.
 func eachJSON(text []byte, element func(*json.Decoder) error) error {
 	if bytes.Equal(text, []byte("null")) {
 		return nil
@@ -231,10 +229,10 @@ func eachJSON(text []byte, element func(*json.Decoder) error) error {
 	if open, err := dec.Token(); err != nil {
 		return err
 	} else if open != json.Delim('[') {
-		return errors.New("it is no list")
+		return errors.New("expected a list")
 	}
 	for dec.More() {
-		if err := element(dec); errors.Is(err, errEnough) {
+		if err := element(dec); errors.Is(err, errStop) {
 			return nil
 		} else if err != nil {
 			return err
@@ -244,16 +242,16 @@ func eachJSON(text []byte, element func(*json.Decoder) error) error {
 		return err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("there is text after the list")
+		return errors.New("unexpected text after the list")
 	}
 	return nil
 }
 
-// FromGuest reads the list that the agent's guest-network-get-interfaces returns, also inside of
-// the agent's {"return": …}. It is nil for null, and never nil for a list.
+// FromGuest parses the reply to guest-network-get-interfaces, with or without its {"return": …}
+// wrapper. It returns nil for null, and a non-nil slice for any list.
 func FromGuest(text []byte) ([]GuestInterface, error) {
 	if len(text) > maxGuestText {
-		return nil, fmt.Errorf("guest interfaces have %d bytes, more than %d", len(text), maxGuestText)
+		return nil, fmt.Errorf("the guest reports too many interfaces or addresses: its reply has %d bytes, more than %d", len(text), maxGuestText)
 	}
 	text = bytes.TrimSpace(text)
 	if len(text) > 0 && text[0] == '{' {
@@ -267,10 +265,10 @@ func FromGuest(text []byte) ([]GuestInterface, error) {
 			return nil, fmt.Errorf("guest interfaces: %w", plainJSON(err))
 		}
 		if wrapped.Return == nil && wrapped.Error.Desc != "" {
-			return nil, fmt.Errorf("guest interfaces: the agent says: %s", bound(wrapped.Error.Desc, maxDesc))
+			return nil, fmt.Errorf("guest agent error: %s", truncate(wrapped.Error.Desc, maxDesc))
 		}
 		if wrapped.Return == nil {
-			return nil, errors.New("guest interfaces: an object without return")
+			return nil, errors.New("guest interfaces: the reply has no return field")
 		}
 		text = wrapped.Return
 	}
@@ -280,7 +278,7 @@ func FromGuest(text []byte) ([]GuestInterface, error) {
 	guest := []GuestInterface{}
 	err := eachJSON(text, func(dec *json.Decoder) error {
 		if len(guest) == maxRecords {
-			return fmt.Errorf("there are more than %d", maxRecords)
+			return fmt.Errorf("more than %d interfaces", maxRecords)
 		}
 		var r guestJSON
 		if err := dec.Decode(&r); err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// TestFromXML has case 30 of section 6.
 func TestFromXML(t *testing.T) {
 	want := &vmistatus.Domain{
 		Interfaces: []vmistatus.NIC{
@@ -21,7 +20,7 @@ func TestFromXML(t *testing.T) {
 			{Name: "net1", MAC: "52:54:00:aa:00:02", Queues: 1, LinkState: "down"},
 		},
 		HostDevices: []vmistatus.HostDevice{{Name: "sr"}},
-		Skipped:     []string{`an interface with the MAC "52:54:00:aa:00:04" has no alias`},
+		Skipped:     []string{`skipped the interface with MAC "52:54:00:aa:00:04": it has no alias`},
 		Channel:     "connected",
 	}
 	if diff := cmp.Diff(want, vmistatus.FromXML([]byte(someXML))); diff != "" {
@@ -60,7 +59,7 @@ func TestFromXML(t *testing.T) {
 		}
 	}
 	got := vmistatus.FromXML([]byte(device(strings.Repeat("<interface><alias name='a'/></interface>", 2000))))
-	if len(got.Interfaces) != 1024 || len(got.Skipped) != 17 || got.Skipped[16] != "960 more elements" {
+	if len(got.Interfaces) != 1024 || len(got.Skipped) != 17 || got.Skipped[16] != "skipped 960 more elements" {
 		t.Errorf("%d interfaces, %d skipped: %v", len(got.Interfaces), len(got.Skipped), got.Skipped[len(got.Skipped)-1])
 	}
 }
@@ -82,11 +81,11 @@ func TestFromGuest(t *testing.T) {
 		{name: "an empty list", text: "[]", want: []guest{}},
 		{name: "nulls", text: `[null, {"name": null, "ip-addresses": null}]`, want: []guest{{}, {}}},
 		{name: "torn", text: `[{"name": "eth0"`, err: "unexpected EOF"},
-		{name: "no list", text: `"eth0"`, err: "no list"},
+		{name: "no list", text: `"eth0"`, err: "expected a list"},
 		{name: "text after it", text: "[] x", err: "text after the list"},
-		{name: "addresses that are no list", text: `[{"ip-addresses": 5}]`, err: "no list"},
+		{name: "addresses that are no list", text: `[{"ip-addresses": 5}]`, err: "expected a list"},
 		{name: "a wrong type", text: `[{"name": 5}]`, err: "cannot unmarshal number"},
-		{name: "an error", text: `{"error": {"class": "GenericError"}}`, err: "an object without return"},
+		{name: "an error", text: `{"error": {"class": "GenericError"}}`, err: "no return field"},
 		{name: "deep", text: strings.Repeat("[", 20000), err: "exceeded max depth"},
 		{name: "huge", text: strings.Repeat(" ", 9<<20), err: "more than"},
 		{name: "many", text: "[" + strings.Repeat("{},", 5000) + "{}]", err: "more than 4096"},

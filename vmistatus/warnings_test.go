@@ -13,22 +13,21 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// A pod's address that no one sees any more, or that the guest does not have, is told: before DHCP
-// answers a guest has link-local addresses, and one that takes the address away has others.
-func TestGuestWithoutAddressIsTold(t *testing.T) {
+// A guest that lacks the pod's address, for example before DHCP completes, causes a warning.
+func TestGuestWithoutAddressWarning(t *testing.T) {
 	const mac = "52:54:00:aa:00:01"
 	for _, c := range []struct {
 		binding               string
 		pod, guest            ips
-		family, authoritative string // what is told under each policy; nothing: no such warning
+		family, authoritative string // expected warning under each policy, if any
 	}{
-		{"B", ips{p4}, nil, "no address on prim: the pod's are not shown", "no address on prim: the pod's are shown"},
-		{"B", ips{p4}, ips{"fe80::1"}, "only link-local addresses on prim: the pod's are not shown", "only link-local addresses on prim: the pod's are shown"},
-		{"B", ips{p4}, ips{"169.254.7.7"}, "only link-local addresses on prim: the pod's are shown", "only link-local addresses on prim: the pod's are shown"},
-		{"B", ips{p4}, ips{"2001:db8::66"}, "no address on prim of the pod's family: the pod's are not shown", ""},
-		{"M", ips{p4}, ips{"fe80::5"}, "no address on prim: the pod's are not shown", "no address on prim: the pod's are shown"},
+		{"B", ips{p4}, nil, "no address on prim; the pod's address is not listed", "no address on prim; the pod's address is listed anyway"},
+		{"B", ips{p4}, ips{"fe80::1"}, "only link-local addresses on prim; the pod's address is not listed", "only link-local addresses on prim; the pod's address is listed anyway"},
+		{"B", ips{p4}, ips{"169.254.7.7"}, "only link-local addresses on prim; the pod's address is listed anyway", "only link-local addresses on prim; the pod's address is listed anyway"},
+		{"B", ips{p4}, ips{"2001:db8::66"}, "no address in the pod's IP family on prim; the pod's address is not listed", ""},
+		{"M", ips{p4}, ips{"fe80::5"}, "no address on prim; the pod's address is not listed", "no address on prim; the pod's address is listed anyway"},
 		{"M", ips{p4}, ips{g4}, "", ""},
-		{"B", ips{p4, p6}, ips{p4, "fe80::1"}, "", ""}, // IPv6 seldom gets into the guest of a bridge
+		{"B", ips{p4, p6}, ips{p4, "fe80::1"}, "", ""}, // bridge binding rarely passes IPv6 to the guest
 		{"B", ips{"fe80::7"}, nil, "", ""},
 		{"B", nil, ips{"fe80::1"}, "", ""},
 	} {
@@ -39,17 +38,17 @@ func TestGuestWithoutAddressIsTold(t *testing.T) {
 			got := ""
 			for _, w := range vmistatus.Merge(in).Warnings {
 				if w.Code == vmistatus.NoGuestAddress {
-					got = strings.TrimPrefix(w.Text, "the guest has ")
+					got = strings.TrimSuffix(strings.TrimPrefix(w.Text, "the guest has "), ". Check DHCP in the guest")
 				}
 			}
 			if got != want {
-				t.Errorf("%s: %s of %v, guest %v: told %q, want %q", p, c.binding, c.pod, c.guest, got, want)
+				t.Errorf("%s: %s of %v, guest %v: got %q, want %q", p, c.binding, c.pod, c.guest, got, want)
 			}
 		}
 	}
 }
 
-// Records that have nothing take none of the few places.
+// Empty records do not count against MaxGuestOnly.
 func TestEmptyRecordsAreLeftOut(t *testing.T) {
 	in := vmistatus.Input{Domain: nics()}
 	for range 12 {
@@ -63,7 +62,7 @@ func TestEmptyRecordsAreLeftOut(t *testing.T) {
 	}
 }
 
-// However much a guest reports, the domain's interface is found in it.
+// A NIC is matched however many records the guest reports.
 func TestManyRecords(t *testing.T) {
 	in := vmistatus.Input{Domain: nics(d("prim", m1))}
 	for i := range 70_000 {
@@ -75,44 +74,41 @@ func TestManyRecords(t *testing.T) {
 	}
 }
 
-// A warning says what happened.
-func TestWarningsSayWhatHappened(t *testing.T) {
-	told := func(in vmistatus.Input, want string) {
+func TestWarningTexts(t *testing.T) {
+	wantWarning := func(in vmistatus.Input, want string) {
 		t.Helper()
 		if w := vmistatus.Merge(in).Warnings; !slices.ContainsFunc(w, func(w vmistatus.Warning) bool { return w.String() == want }) {
-			t.Errorf("told %q, want %q", w, want)
+			t.Errorf("got %q, want %q", w, want)
 		}
 	}
 	in := vmistatus.Input{Domain: nics()}
 	in.Domain.Guest = []guest{g("eth0\x1b[31m", m1)}
-	told(in, "name-limit: interfaceName eth0?[31m had characters that cannot be printed")
+	wantWarning(in, "name-limit: interfaceName eth0?[31m contained unprintable characters")
 	in.Domain.Guest = []guest{g(strings.Repeat("x", 64), m1)}
-	told(in, "name-limit: interfaceName xxxxxxxxxxxxxxxx… of 64 bytes was cut")
+	wantWarning(in, "name-limit: interfaceName xxxxxxxxxxxxxxxx… is 64 bytes long and was truncated")
 	in = vmistatus.Input{Domain: nics(d("sec", m1)), Previous: []vmistatus.Interface{{Name: "prim", MAC: m1}}, PodCache: pods{"prim": {Err: errors.New("denied")}}}
 	in.Interfaces, in.Networks = specs([]spec{{"prim", "B", "pod", "", ""}, {"sec", "B", "mul", "", ""}})
-	told(in, "shared-mac: sec has the MAC of prim: the guest's records of it go to sec")
-	told(in, "source-unreadable: the pod interface cache of prim cannot be read: denied")
+	wantWarning(in, "shared-mac: sec has the MAC of prim: the guest's records of it go to sec")
+	wantWarning(in, "source-unreadable: cannot read the pod interface cache of prim: denied")
 	in.Previous[0].IP, in.Previous[0].IPs = p4, []string{p4}
-	told(in, "source-unreadable: the pod interface cache of prim cannot be read: denied; addresses of the status are kept")
+	wantWarning(in, "source-unreadable: cannot read the pod interface cache of prim: denied; keeping the previous addresses")
 	in = vmistatus.Input{Domain: nics()}
 	for i := range 500 {
 		s := spec{fmt.Sprintf("net-%d", i), "B", "mul", "", ""}
 		in.Interfaces, in.Networks = append(in.Interfaces, s.iface()), append(in.Networks, s.net())
 		in.Domain.Interfaces = append(in.Domain.Interfaces, d(s.name, ""))
 	}
-	told(in, "size-limit: the status is too large, and interfaces of the spec are never left out")
+	wantWarning(in, "size-limit: the status exceeds the size limit, but all its interfaces are in the spec and were kept")
 }
 
-// Why a guest agent gives no answer is what it says itself.
-func TestAgentsOwnError(t *testing.T) {
+func TestGuestAgentErrorIsQuoted(t *testing.T) {
 	_, err := vmistatus.FromGuest([]byte(`{"error": {"class": "GenericError", "desc": "Command guest-network-get-interfaces\u001b has been disabled"}}`))
-	if want := "guest interfaces: the agent says: Command guest-network-get-interfaces? has been disabled"; fmt.Sprint(err) != want {
+	if want := "guest agent error: Command guest-network-get-interfaces? has been disabled"; fmt.Sprint(err) != want {
 		t.Errorf("error %v, want %s", err, want)
 	}
 }
 
-// What cannot be read is told without the Go type that it was read into.
-func TestPlainWords(t *testing.T) {
+func TestErrorsOmitGoTypes(t *testing.T) {
 	status := func(text string) error { _, err := vmistatus.ParseNetworkStatus(text); return err }
 	records := func(text string) error { _, err := vmistatus.FromGuest([]byte(text)); return err }
 	domain := func(text string) error { return vmistatus.FromXML([]byte(text)).Err }
@@ -120,12 +116,12 @@ func TestPlainWords(t *testing.T) {
 		read       func(string) error
 		text, want string
 	}{
-		{status, "{}", "cannot unmarshal object in this place"},
+		{status, "{}", "unexpected JSON object"},
 		{status, `[{"name": "x", "ips": "1.2.3.4"}]`, "ips: cannot unmarshal string"},
 		{records, `[{"name": 5}]`, "name: cannot unmarshal number"},
 		{records, `{"return": [], "error": 5}`, "error: cannot unmarshal number"},
-		{domain, "error: failed to get domain 'x'", "it has no element: EOF"},
-		{domain, `<?xml version="1.0" encoding="ISO-8859-1"?><domain/>`, "only UTF-8 is read"},
+		{domain, "error: failed to get domain 'x'", "no root element: EOF"},
+		{domain, `<?xml version="1.0" encoding="ISO-8859-1"?><domain/>`, "only UTF-8 is supported"},
 	} {
 		if err := c.read(c.text); err == nil || !strings.HasSuffix(err.Error(), ": "+c.want) {
 			t.Errorf("%s: error %v, want %s", c.text, err, c.want)
