@@ -12,34 +12,32 @@ import (
 	"github.com/weftnet/weft/internal/vm/snapshot"
 )
 
-// VMIView is what the agent shows of virtual machines. Its methods are called from several
-// goroutines.
+// VMIView gives the debug server access to the node's VMIs. It must be safe for concurrent use.
 type VMIView interface {
-	// VMIs gives those of the node, by namespace and name.
+	// VMIs lists the node's VMIs, sorted by namespace and name.
 	VMIs() []snapshot.Machine
-	// Record reads one anew, for a replay bundle: its JSON. The error says when it is
-	// not on the node.
+	// Record reads a VMI's sources again and returns a replay bundle as JSON. It fails if the VMI is
+	// not on this node.
 	Record(ctx context.Context, namespace, name string) (json.RawMessage, error)
 }
 
-// VMIsAnswer answers /v1/vmis. LeftOut counts as in PodsAnswer.
+// VMIsAnswer is the response of /v1/vmis. LeftOut counts the VMIs omitted by the size limit.
 type VMIsAnswer struct {
 	Head
 	VMIs    []snapshot.Machine `json:"vmis"`
 	LeftOut int                `json:"leftOut"`
 }
 
-// RecordAnswer answers /v1/vmis/record.
+// RecordAnswer is the response of /v1/vmis/record.
 type RecordAnswer struct {
 	Head
 	Bundle json.RawMessage `json:"bundle"`
 }
 
-// ServeVMIs has the server answer about virtual machines. It is called before Run; without it the
-// answer is that the agent does not report them.
+// ServeVMIs enables the VMI routes. Call it before Run.
 func (s *Server) ServeVMIs(v VMIView) { s.machines = v }
 
-const vmisOff = "vmi.mode is disabled on this agent: it knows no virtual machines"
+const vmisOff = "vmi.mode is disabled on this agent; set it to report or observe"
 
 func (s *Server) vmis(w http.ResponseWriter, r *http.Request) {
 	if s.machines == nil {
@@ -77,13 +75,13 @@ func (s *Server) record(w http.ResponseWriter, r *http.Request) {
 	s.answer(w, RecordAnswer{Head: s.head(s.view.Node().Name), Bundle: bundle})
 }
 
-// VMIs asks for the virtual machines of a namespace ("" = all) and of a name ("" = any).
+// VMIs lists VMIs. An empty namespace or name matches all.
 func (c *Client) VMIs(ctx context.Context, namespace, name string) (*VMIsAnswer, error) {
 	var a VMIsAnswer
 	return &a, c.get(ctx, "/v1/vmis", url.Values{"namespace": {namespace}, "name": {name}}, &a, &a.Head)
 }
 
-// RecordVMI asks for a replay bundle of a virtual machine.
+// RecordVMI fetches a replay bundle.
 func (c *Client) RecordVMI(ctx context.Context, namespace, name string) (json.RawMessage, error) {
 	var a RecordAnswer
 	err := c.get(ctx, "/v1/vmis/record", url.Values{"namespace": {namespace}, "name": {name}}, &a, &a.Head)

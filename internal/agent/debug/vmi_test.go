@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// machines are what an agent reports of virtual machines.
+// machines is a fixed VMIView.
 type machines []snapshot.Machine
 
 func (m machines) VMIs() []snapshot.Machine { return m }
@@ -41,7 +41,7 @@ func aMachine(namespace, name string) snapshot.Machine {
 	}
 }
 
-// Machines arrive as the agent has them, those that were asked for; what is recorded arrives as it is.
+// The client receives the filtered VMIs and the unmodified bundle.
 func TestVMIs(t *testing.T) {
 	all := machines{aMachine("default", "web"), aMachine("default", "db"), aMachine("other", "web")}
 	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) { s.ServeVMIs(all) })
@@ -66,7 +66,7 @@ func TestVMIs(t *testing.T) {
 	}
 }
 
-// An agent that reports no machines says so: "there are none" would be another thing.
+// With vmi.mode disabled the routes fail, rather than return an empty list.
 func TestVMIsOff(t *testing.T) {
 	client, _, _ := serve(t, &view{}, nil)
 	_, list := client.VMIs(t.Context(), "", "")
@@ -78,7 +78,7 @@ func TestVMIsOff(t *testing.T) {
 	}
 }
 
-// What does not fit into an answer is counted, and the rest arrives.
+// VMIs beyond the response size limit are counted.
 func TestManyVMIs(t *testing.T) {
 	var all machines
 	for i := range 50 {

@@ -18,13 +18,13 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Anonymize is a copy of the bundle in which every IP address and every MAC has a pseudonym, also
-// inside of the XML and of annotations, and an address of the bundle also where a name spells it in
-// another way (10-0-0-5). Loopback, unspecified, multicast and all-zero ones stay;
-// families and link-local stay what they are, and MACs keep their spelling, so a replay takes the
-// same decisions. Names and UIDs stay; of the objects only what a replay looks at does.
+// Anonymize returns a copy of b with every IP address and MAC replaced by a pseudonym, including those
+// in XML, annotations and names such as ip-10-0-0-5. Equality, address family, link-local scope and
+// MAC notation are preserved, so a replay makes the same decisions. Loopback, unspecified, multicast
+// and all-zero addresses are kept, as are other names and UIDs. Fields that a replay does not use are
+// removed.
 func Anonymize(b *Bundle) (*Bundle, error) {
-	text, err := json.Marshal(b.needed())
+	text, err := json.Marshal(b.stripped())
 	if err != nil {
 		return nil, fmt.Errorf("anonymize bundle: %w", err)
 	}
@@ -33,7 +33,7 @@ func Anonymize(b *Bundle) (*Bundle, error) {
 		return nil, fmt.Errorf("anonymize bundle: %w", err)
 	}
 	p := newPseudonyms()
-	p.value(fields) // so that every address is known before a name is looked at
+	p.value(fields) // first pass: collect all addresses, so that the second recognizes them in names
 	if text, err = json.Marshal(p.value(fields)); err != nil {
 		return nil, fmt.Errorf("anonymize bundle: %w", err)
 	}
@@ -44,9 +44,9 @@ func Anonymize(b *Bundle) (*Bundle, error) {
 	return out, nil
 }
 
-// needed is the bundle with no more of its objects than a replay looks at, and which ones they are: a whole
-// machine or pod has passwords in it, for cloud-init or in the environment.
-func (b *Bundle) needed() *Bundle {
+// stripped keeps only the objects' identity and the fields that a replay uses. A full VMI or pod can
+// contain passwords, in cloud-init data or environment variables.
+func (b *Bundle) stripped() *Bundle {
 	which := func(m *metav1.ObjectMeta) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Namespace: m.Namespace, Name: m.Name, UID: m.UID}
 	}
@@ -64,7 +64,7 @@ func (b *Bundle) needed() *Bundle {
 	return &n
 }
 
-// pseudonyms are given in the order in which addresses are seen.
+// pseudonyms numbers addresses in order of first appearance.
 type pseudonyms struct {
 	macs map[string]int
 	ips  map[netip.Addr]netip.Addr
@@ -74,7 +74,7 @@ func newPseudonyms() *pseudonyms {
 	return &pseudonyms{macs: map[string]int{}, ips: map[netip.Addr]netip.Addr{}}
 }
 
-// value is a copy of a decoded value with every text replaced, keys too.
+// value anonymizes every string and key of a decoded JSON value, and returns a copy.
 func (p *pseudonyms) value(v any) any {
 	switch v := v.(type) {
 	case string:
@@ -95,30 +95,30 @@ func (p *pseudonyms) value(v any) any {
 	return v
 }
 
-// text replaces what is an address or a MAC, wherever it stands.
+// text replaces every address and MAC in s.
 func (p *pseudonyms) text(s string) string {
 	var out strings.Builder
 	for i := 0; i < len(s); {
-		n, as := p.at(s, i)
+		n, alias := p.matchAt(s, i)
 		if n == 0 {
-			n, as = 1, s[i:i+1]
+			n, alias = 1, s[i:i+1]
 		}
-		out.WriteString(as)
+		out.WriteString(alias)
 		i += n
 	}
 	return out.String()
 }
 
-// at is the pseudonym of the longest address or MAC that begins at i, and the length of that; 0: none does.
-func (p *pseudonyms) at(s string, i int) (n int, as string) {
+// matchAt returns the length and pseudonym of the longest address or MAC at s[i:], or 0.
+func (p *pseudonyms) matchAt(s string, i int) (n int, alias string) {
 	c := s[i]
 	if !isHex(c) && c != ':' {
 		return 0, ""
 	}
 	rest, mac, six, ip := s[i:], 0, 0, netip.Addr{}
-	if begins(s, i) {
-		if n, as := p.reversed(rest); n > 0 {
-			return n, as
+	if atWordStart(s, i) {
+		if n, alias := p.reverseDNS(rest); n > 0 {
+			return n, alias
 		}
 		mac = macLength(rest, !inUUID(s, i))
 		six, ip = ipv6Length(rest)
@@ -133,29 +133,28 @@ func (p *pseudonyms) at(s string, i int) (n int, as string) {
 			return four, p.ip(ip).String()
 		}
 	}
-	return p.spelled(s, i)
+	return p.matchInName(s, i)
 }
 
-// begins says whether a word begins at i: after what is no letter or digit, or after an escape of text
-// within text.
-func begins(s string, i int) bool {
+// atWordStart reports whether s[i] follows a non-alphanumeric byte or a backslash escape.
+func atWordStart(s string, i int) bool {
 	const escaped = len(`\u0000`)
 	return i == 0 || !isHex(s[i-1]) && !isLetter(s[i-1]) ||
 		i > 1 && s[i-2] == '\\' || i >= escaped && s[i-escaped] == '\\' && s[i-escaped+1] == 'u'
 }
 
-// inUUID says whether what begins at i comes after a group of a UUID.
+// inUUID reports whether s[i] follows four hex digits and a dash.
 func inUUID(s string, i int) bool {
 	const group = 5 // with its dash
-	return i >= group && s[i-1] == '-' && run(s[i-group:i], "") == group-1
+	return i >= group && s[i-1] == '-' && hexSpan(s[i-group:i], "") == group-1
 }
 
 func isDigit(c byte) bool  { return '0' <= c && c <= '9' }
 func isHex(c byte) bool    { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
 func isLetter(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
 
-// run counts the hex digits, and bytes of others, that s begins with.
-func run(s, others string) int {
+// hexSpan returns the length of the prefix of s made of hex digits and the bytes in others.
+func hexSpan(s, others string) int {
 	for i := range len(s) {
 		if !isHex(s[i]) && strings.IndexByte(others, s[i]) < 0 {
 			return i
@@ -164,16 +163,16 @@ func run(s, others string) int {
 	return len(s)
 }
 
-// macLength is the length of the MAC that s begins with, 0 for none: octets with dividers between them, or,
-// if that may be, another spelling that vmistatus reads, as a whole.
+// macLength returns the length of the MAC at the start of s, or 0. If other is true it also accepts
+// dotted, unseparated and unpadded notations.
 func macLength(s string, other bool) int {
-	for _, divider := range []byte{':', '-'} {
-		if n := octetsLength(s, divider); n > 0 {
+	for _, sep := range []byte{':', '-'} {
+		if n := octetsLength(s, sep); n > 0 {
 			return n
 		}
 	}
 	const longer = 32 // than any MAC
-	whole := strings.TrimRight(s[:run(s[:min(len(s), longer)], ":.-")], ":.-")
+	whole := strings.TrimRight(s[:hexSpan(s[:min(len(s), longer)], ":.-")], ":.-")
 	if !other || len(whole) < len(s) && isLetter(s[len(whole)]) {
 		return 0
 	}
@@ -183,19 +182,19 @@ func macLength(s string, other bool) int {
 	return 0
 }
 
-// octetsLength is that of eight octets, or of six.
-func octetsLength(s string, divider byte) int {
+// octetsLength returns the length of eight or six separated octets at the start of s, or 0.
+func octetsLength(s string, sep byte) int {
 	const octet, few, many = 3, 6, 8
 	n := 0
-	for n < many && len(s) >= n*octet+2 && run(s[n*octet:min(len(s), n*octet+octet)], "") == 2 {
+	for n < many && len(s) >= n*octet+2 && hexSpan(s[n*octet:min(len(s), n*octet+octet)], "") == 2 {
 		n++
-		if len(s) <= n*octet || s[n*octet-1] != divider {
+		if len(s) <= n*octet || s[n*octet-1] != sep {
 			break
 		}
 	}
 	end := many*octet - 1
 	switch {
-	case n == many && (len(s) == end || s[end] != '.'): // the last one begins no IPv4 address
+	case n == many && (len(s) == end || s[end] != '.'): // the last octet must not start an IPv4 address
 		return end
 	case n >= few:
 		return few*octet - 1
@@ -203,7 +202,7 @@ func octetsLength(s string, divider byte) int {
 	return 0
 }
 
-// isShort says whether it is a MAC of octets without their leading zeros.
+// isShort reports whether s is a MAC whose octets may lack leading zeros.
 func isShort(s string) bool {
 	parts := strings.Split(s, ":")
 	return len(parts) == 6 && !slices.ContainsFunc(parts, func(p string) bool { return p == "" || len(p) > 2 })
@@ -212,7 +211,7 @@ func isShort(s string) bool {
 // ipv6Length is the length of the longest IPv6 address that s begins with.
 func ipv6Length(s string) (int, netip.Addr) {
 	const longest = 45
-	most := run(s[:min(len(s), longest)], ":.")
+	most := hexSpan(s[:min(len(s), longest)], ":.")
 	if strings.Count(s[:most], ":") < 2 {
 		return 0, netip.Addr{}
 	}
@@ -228,7 +227,7 @@ func ipv6Length(s string) (int, netip.Addr) {
 }
 
 // ipv4Length is the length of the IPv4 address that s begins with; its numbers may have leading zeros.
-func ipv4Length(s string, divider byte) (int, netip.Addr) {
+func ipv4Length(s string, sep byte) (int, netip.Addr) {
 	var b [4]byte
 	at := 0
 	for i := range b {
@@ -242,7 +241,7 @@ func ipv4Length(s string, divider byte) (int, netip.Addr) {
 		}
 		b[i] = byte(v)
 		if i < len(b)-1 {
-			if at == len(s) || s[at] != divider {
+			if at == len(s) || s[at] != sep {
 				return 0, netip.Addr{}
 			}
 			at++
@@ -251,7 +250,7 @@ func ipv4Length(s string, divider byte) (int, netip.Addr) {
 	return at, netip.AddrFrom4(b)
 }
 
-// hardware spells the pseudonym of a MAC as the MAC is spelled.
+// hardware returns the pseudonym of a MAC, in the same notation.
 func (p *pseudonyms) hardware(s string) string {
 	if isShort(s) {
 		parts := strings.Split(s, ":")
@@ -284,7 +283,7 @@ func (p *pseudonyms) hardware(s string) string {
 	return string(out)
 }
 
-// ip is of the same family and scope as the address.
+// ip returns a pseudonym of the same family and scope.
 func (p *pseudonyms) ip(ip netip.Addr) netip.Addr {
 	zone := ip.Zone()
 	ip = ip.WithZone("")
@@ -295,25 +294,25 @@ func (p *pseudonyms) ip(ip netip.Addr) netip.Addr {
 	if ip.IsLoopback() || ip.IsUnspecified() || ip.IsMulticast() || isMask(ip) {
 		return ip.WithZone(zone)
 	}
-	as, ok := p.ips[ip]
+	alias, ok := p.ips[ip]
 	if !ok {
 		n := len(p.ips) + 1
 		switch {
 		case ip.Is4() && ip.IsLinkLocalUnicast():
-			as = netip.AddrFrom4([4]byte{169, 254, byte(n >> 8), byte(n)})
+			alias = netip.AddrFrom4([4]byte{169, 254, byte(n >> 8), byte(n)})
 		case ip.Is4():
-			as = netip.AddrFrom4([4]byte{198, 18 + byte(n>>16&1), byte(n >> 8), byte(n)}) // RFC 2544
+			alias = netip.AddrFrom4([4]byte{198, 18 + byte(n>>16&1), byte(n >> 8), byte(n)}) // RFC 2544
 		case ip.IsLinkLocalUnicast():
-			as = netip.AddrFrom16([16]byte{0: 0xfe, 1: 0x80, 13: byte(n >> 16), 14: byte(n >> 8), 15: byte(n)})
+			alias = netip.AddrFrom16([16]byte{0: 0xfe, 1: 0x80, 13: byte(n >> 16), 14: byte(n >> 8), 15: byte(n)})
 		default:
-			as = netip.AddrFrom16([16]byte{0: 0x20, 1: 0x01, 2: 0x0d, 3: 0xb8, 13: byte(n >> 16), 14: byte(n >> 8), 15: byte(n)}) // RFC 3849
+			alias = netip.AddrFrom16([16]byte{0: 0x20, 1: 0x01, 2: 0x0d, 3: 0xb8, 13: byte(n >> 16), 14: byte(n >> 8), 15: byte(n)}) // RFC 3849
 		}
-		p.ips[ip] = as
+		p.ips[ip] = alias
 	}
-	return as.WithZone(zone)
+	return alias.WithZone(zone)
 }
 
-// isMask says whether it is no address but the mask of a network.
+// isMask reports whether ip looks like an IPv4 netmask.
 func isMask(ip netip.Addr) bool {
 	if !ip.Is4() {
 		return false

@@ -10,27 +10,26 @@ import (
 	"strings"
 )
 
-// spelled is the pseudonym of what begins at i and is an address of the bundle as names of hosts and pods
-// spell it: with other dividers, or in hexadecimal digits. What is no address of the bundle is only one
-// where it is called that: other names count up in dashes as well.
-func (p *pseudonyms) spelled(s string, i int) (n int, as string) {
-	for _, divider := range []string{"-", "_"} {
-		if n, ip := p.divided(s, i, divider); n > 0 {
-			return n, strings.NewReplacer(".", divider, ":", divider).Replace(p.ip(ip).String())
+// matchInName matches an address as host and pod names embed it: with dashes, underscores or hex
+// digits. To leave names like node-1-2-3-4 alone, it must appear elsewhere in the bundle or follow
+// "ip-".
+func (p *pseudonyms) matchInName(s string, i int) (n int, alias string) {
+	for _, sep := range []string{"-", "_"} {
+		if n, ip := p.separatedIP(s, i, sep); n > 0 {
+			return n, strings.NewReplacer(".", sep, ":", sep).Replace(p.ip(ip).String())
 		}
 	}
-	if n := p.named(s, i); n > 0 {
+	if n := p.macInName(s, i); n > 0 {
 		return n, p.hardware(s[i : i+n])
 	}
-	return p.digits(s, i)
+	return p.hexIPv4(s, i)
 }
 
-// named is the length of a MAC of the bundle that begins at i in the name of a link, as systemd makes it of
-// one (enx525400123456); 0: none does.
-func (p *pseudonyms) named(s string, i int) int {
+// macInName returns the length of a known MAC at s[i:] in a name such as enx525400123456, or 0.
+func (p *pseudonyms) macInName(s string, i int) int {
 	const size = 12
 	rest := s[i:]
-	if i > 0 && isHex(s[i-1]) || run(rest[:min(len(rest), size+1)], "") != size {
+	if i > 0 && isHex(s[i-1]) || hexSpan(rest[:min(len(rest), size+1)], "") != size {
 		return 0
 	}
 	if _, ok := p.macs[strings.ToLower(rest[:size])]; !ok {
@@ -39,32 +38,32 @@ func (p *pseudonyms) named(s string, i int) int {
 	return size
 }
 
-// divided is the length of the address that begins at i, with a divider of its own.
-func (p *pseudonyms) divided(s string, i int, divider string) (int, netip.Addr) {
+// separatedIP returns the length and value of an address at s[i:] written with the given separator.
+func (p *pseudonyms) separatedIP(s string, i int, sep string) (int, netip.Addr) {
 	rest := s[i:]
 	if i == 0 || !isDigit(s[i-1]) {
-		n, ip := ipv4Length(rest, divider[0])
-		if _, ok := p.ips[ip]; n > 0 && (ok || calledIP(s[:i], divider)) {
+		n, ip := ipv4Length(rest, sep[0])
+		if _, ok := p.ips[ip]; n > 0 && (ok || followsIPLabel(s[:i], sep)) {
 			return n, ip
 		}
 	}
-	if begins(s, i) || !isHex(s[i-1]) {
-		return p.dividedIPv6(rest, divider)
+	if atWordStart(s, i) || !isHex(s[i-1]) {
+		return p.separatedIPv6(rest, sep)
 	}
 	return 0, netip.Addr{}
 }
 
-func (p *pseudonyms) dividedIPv6(s, divider string) (int, netip.Addr) {
+func (p *pseudonyms) separatedIPv6(s, sep string) (int, netip.Addr) {
 	const (
 		longest = len("ffff-ffff-ffff-ffff-ffff-ffff-ffff-ffff")
 		groups  = 8
 	)
-	most := run(s[:min(len(s), longest)], divider)
-	dividers := strings.Count(s[:most], divider)
+	most := hexSpan(s[:min(len(s), longest)], sep)
+	dividers := strings.Count(s[:most], sep)
 	if dividers < 2 {
 		return 0, netip.Addr{}
 	}
-	text := strings.ReplaceAll(s[:most], divider, ":")
+	text := strings.ReplaceAll(s[:most], sep, ":")
 	for n := most; n > 1; n-- {
 		if (n == len(s) || !isHex(s[n])) && (dividers == groups-1 || strings.Contains(text[:n], "::")) {
 			ip, err := netip.ParseAddr(text[:n])
@@ -79,17 +78,17 @@ func (p *pseudonyms) dividedIPv6(s, divider string) (int, netip.Addr) {
 	return 0, netip.Addr{}
 }
 
-// calledIP says whether what stands before an address is the word for it, as in the name of a host.
-func calledIP(before, divider string) bool {
-	n := len(before) - len("ip") - len(divider)
-	return n >= 0 && strings.EqualFold(before[n:], "ip"+divider) && (n == 0 || !isLetter(before[n-1]))
+// followsIPLabel reports whether before ends with the word "ip" and the separator.
+func followsIPLabel(before, sep string) bool {
+	n := len(before) - len("ip") - len(sep)
+	return n >= 0 && strings.EqualFold(before[n:], "ip"+sep) && (n == 0 || !isLetter(before[n-1]))
 }
 
-// digits is for an IPv4 address of the bundle that begins at i as eight hexadecimal digits.
-func (p *pseudonyms) digits(s string, i int) (n int, as string) {
+// hexIPv4 matches a known IPv4 address written as eight hex digits.
+func (p *pseudonyms) hexIPv4(s string, i int) (n int, alias string) {
 	const size = 8
 	rest := s[i:]
-	if !begins(s, i) || run(rest[:min(len(rest), size+1)], "") != size || len(rest) > size && isLetter(rest[size]) || len(rest) > size && beginsGroup(rest[size:]) {
+	if !atWordStart(s, i) || hexSpan(rest[:min(len(rest), size+1)], "") != size || len(rest) > size && isLetter(rest[size]) || len(rest) > size && continuesUUID(rest[size:]) {
 		return 0, ""
 	}
 	octets, err := hex.DecodeString(rest[:size])
@@ -100,27 +99,27 @@ func (p *pseudonyms) digits(s string, i int) (n int, as string) {
 	if !ok {
 		return 0, ""
 	}
-	as = hex.EncodeToString(to.AsSlice())
+	alias = hex.EncodeToString(to.AsSlice())
 	if text := rest[:size]; strings.ToUpper(text) == text && strings.ToLower(text) != text {
-		as = strings.ToUpper(as)
+		alias = strings.ToUpper(alias)
 	}
-	return size, as
+	return size, alias
 }
 
-// beginsGroup says whether a UUID goes on.
-func beginsGroup(s string) bool { return s[0] == '-' && run(s[1:min(len(s), 1+5)], "") == 4 }
+// continuesUUID reports whether s starts with a dash and four hex digits.
+func continuesUUID(s string) bool { return s[0] == '-' && hexSpan(s[1:min(len(s), 1+5)], "") == 4 }
 
-// reversed is the pseudonym, in the same form, of the name that DNS looks an address up by.
-func (p *pseudonyms) reversed(s string) (n int, as string) {
-	if n, ip := ipv4Length(s, '.'); n > 0 && underDomain(s[n:], ".in-addr.arpa") {
+// reverseDNS matches the address in an in-addr.arpa or ip6.arpa name.
+func (p *pseudonyms) reverseDNS(s string) (n int, alias string) {
+	if n, ip := ipv4Length(s, '.'); n > 0 && hasPrefixFold(s[n:], ".in-addr.arpa") {
 		octets := ip.As4()
 		slices.Reverse(octets[:])
 		octets = p.ip(netip.AddrFrom4(octets)).As4()
 		slices.Reverse(octets[:])
 		return n, netip.AddrFrom4(octets).String()
 	}
-	const length = 2*2*16 - 1 // a digit and a dot for each half of an octet, but for the last dot
-	if len(s) < length || !underDomain(s[length:], ".ip6.arpa") {
+	const length = 2*2*16 - 1 // 32 nibbles separated by dots
+	if len(s) < length || !hasPrefixFold(s[length:], ".ip6.arpa") {
 		return 0, ""
 	}
 	digits := []byte(strings.ReplaceAll(s[:length], ".", ""))
@@ -134,7 +133,6 @@ func (p *pseudonyms) reversed(s string) (n int, as string) {
 	return length, strings.Join(strings.Split(string(digits), ""), ".")
 }
 
-// underDomain says whether s goes on with a domain.
-func underDomain(s, domain string) bool {
+func hasPrefixFold(s, domain string) bool {
 	return len(s) >= len(domain) && strings.EqualFold(s[:len(domain)], domain)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Addresses and MACs are found in whatever they stand, and nothing else is changed.
+// Addresses and MACs are replaced in any context, and other text is unchanged.
 func TestPseudonymsInText(t *testing.T) {
 	const mac, v4, v6 = "02:00:00:00:00:01", "198.18.0.1", "2001:db8::1"
 	for text, want := range map[string]string{
@@ -79,8 +79,7 @@ func TestPseudonymsInText(t *testing.T) {
 	}
 }
 
-// No address of a bundle is left in it with dots, dashes or underscores, whatever stands around it, and
-// each spelling has the address' own pseudonym.
+// Every notation of an address maps to the same pseudonym.
 func TestNoSpellingSurvives(t *testing.T) {
 	around := rapid.SampledFrom([]string{"", "-", ".", "_", "x-", "-x", "web.", " ", "-zz-", ".1z-", "/", "pod_"})
 	rapid.Check(t, func(t *rapid.T) {
@@ -97,11 +96,11 @@ func TestNoSpellingSurvives(t *testing.T) {
 		b.PodCache = map[string]PodFile{}
 		var spelled []string
 		for form, text := range map[string]string{"short": ip.String(), "long": ip.StringExpanded()} {
-			for _, divider := range []string{".", "-", "_"} {
-				if divider != "." || ip.Is4() {
-					as := strings.NewReplacer(".", divider, ":", divider).Replace(text)
-					spelled = append(spelled, as)
-					b.PodCache[form+divider] = PodFile{Error: before + as + after}
+			for _, sep := range []string{".", "-", "_"} {
+				if sep != "." || ip.Is4() {
+					alias := strings.NewReplacer(".", sep, ":", sep).Replace(text)
+					spelled = append(spelled, alias)
+					b.PodCache[form+sep] = PodFile{Error: before + alias + after}
 				}
 			}
 		}
@@ -113,9 +112,9 @@ func TestNoSpellingSurvives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, as := range append(spelled, ip.String()) {
-			if strings.Contains(string(text), as) {
-				t.Errorf("%s is left in %s", as, text)
+		for _, alias := range append(spelled, ip.String()) {
+			if strings.Contains(string(text), alias) {
+				t.Errorf("%s is left in %s", alias, text)
 			}
 		}
 		guest, err := vmistatus.FromGuest(out.GuestAgent)
@@ -126,8 +125,8 @@ func TestNoSpellingSurvives(t *testing.T) {
 			t.Errorf("%d of %d texts are left", len(out.PodCache), len(b.PodCache))
 		}
 		for name, got := range out.PodCache {
-			divider := name[len(name)-1:]
-			want := before + strings.NewReplacer(".", divider, ":", divider).Replace(guest[0].IPs[0]) + after
+			sep := name[len(name)-1:]
+			want := before + strings.NewReplacer(".", sep, ":", sep).Replace(guest[0].IPs[0]) + after
 			if got.Error != want {
 				t.Errorf("%q has become %q, want %q", b.PodCache[name].Error, got.Error, want)
 			}
@@ -135,7 +134,7 @@ func TestNoSpellingSurvives(t *testing.T) {
 	})
 }
 
-// A text that is nothing but what could begin an address is looked through in a time that grows with it.
+// Long runs of address-like characters must not take quadratic time.
 func TestLongText(t *testing.T) {
 	for _, part := range []string{"a-", "1-", "1.", "a:", "1_", "f"} {
 		text := strings.Repeat(part, 1<<18/len(part))

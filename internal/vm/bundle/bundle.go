@@ -1,21 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bundle is the file that holds everything a merge of a virtual machine's interfaces looks
-// at, so that a user's report can be replayed anywhere: the VirtualMachineInstance with its previous
-// status, the domain's XML, the pod interface cache, what the guest agent reported, the launcher pod.
+// Package bundle reads, writes, replays and anonymizes bundles. A bundle records every input of one
+// VM's merge, so that a bug report can be reproduced anywhere.
 //
-// It owns the file's format, its replay and the pseudonyms for addresses and MACs.
-//
-// Invariants: a bundle that is too large, too deep, has an unknown key or a value of the wrong type
-// is refused, with the field's name; what the domain, the guest or the pod's annotation say may be
-// anything, as it may be on a node, and is then that source's fault alone. A replay depends on the
-// bundle and nothing else. In an anonymized bundle equal addresses and MACs are still equal,
-// however and wherever they are spelled, and a replay takes the same decisions.
-//
-// It must not read files, sockets or clusters, nor decide anything of a merge: vmistatus does.
-//
-// Implements: architecture 4.6, 4.7.
+// The bundle's own structure is validated strictly. The domain XML, guest reply and annotation inside
+// it may be malformed, as they can be on a node, and then only cause warnings. The package does no I/O
+// of its own, and a replay depends on nothing but the bundle.
 package bundle
 
 import (
@@ -40,24 +31,24 @@ import (
 // Limits of a bundle.
 const (
 	MaxSize  = 16 << 20 // bytes
-	maxDepth = 128      // objects and lists within each other
+	maxDepth = 128      // nesting levels
 )
 
-// Bundle is a recorded machine.
+// Bundle holds the recorded inputs of one merge.
 type Bundle struct {
 	// VMI with its previous status.
 	VMI *v1.VirtualMachineInstance `json:"vmi"`
-	// DomainXML is the libvirt domain; nil: there is none.
+	// DomainXML is the libvirt domain, or nil if there is none.
 	DomainXML *string `json:"domainXML,omitempty"`
-	// PodCache has the files of the pod interface cache by network; a missing key: no file.
+	// PodCache holds the pod interface cache by network name. A missing key means no file.
 	PodCache map[string]PodFile `json:"podCache,omitempty"`
-	// GuestAgent is the list that guest-network-get-interfaces returned; empty: it never reported.
+	// GuestAgent is the reply to guest-network-get-interfaces, or empty if there was none.
 	GuestAgent json.RawMessage `json:"guestAgent,omitempty"`
-	// AgentConnected is true where it is nil.
+	// AgentConnected defaults to true.
 	AgentConnected *bool `json:"agentConnected,omitempty"`
-	// Pod is the launcher; nil: the previous status decides which networks carry multus-status.
+	// Pod is the launcher pod. If nil, the previous status decides which networks have multus-status.
 	Pod *corev1.Pod `json:"pod,omitempty"`
-	// Policy is family-merge where it is empty.
+	// Policy defaults to family-merge.
 	Policy vmistatus.Policy `json:"policy,omitempty"`
 }
 
@@ -72,7 +63,7 @@ type PodFile struct {
 // Parse reads a bundle as YAML or JSON. Errors name the field.
 func Parse(text []byte) (*Bundle, error) {
 	if len(text) > MaxSize {
-		return nil, fmt.Errorf("it has more than %d bytes", MaxSize)
+		return nil, fmt.Errorf("the file has more than %d bytes", MaxSize)
 	}
 	text, err := toJSON(text)
 	if err != nil {
@@ -83,33 +74,33 @@ func Parse(text []byte) (*Bundle, error) {
 	}
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(text, &fields); err != nil || fields == nil {
-		return nil, errors.New("it is no object with the keys of a bundle")
+		return nil, errors.New("expected an object with the key vmi")
 	}
 	if _, whole := fields["kind"]; whole && fields["vmi"] == nil {
-		return nil, errors.New("it is an object of Kubernetes: a bundle has the VirtualMachineInstance under its key vmi")
+		return nil, errors.New("this is a Kubernetes object, not a bundle; put the VirtualMachineInstance under the key vmi")
 	}
 	b := &Bundle{}
-	var faults []error
+	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		into := b.field(key)
 		switch {
 		case into == nil:
-			faults = append(faults, unknownKey(key, "vmi", "domainXML", "podCache", "guestAgent", "agentConnected", "pod", "policy"))
+			errs = append(errs, unknownKey(key, "vmi", "domainXML", "podCache", "guestAgent", "agentConnected", "pod", "policy"))
 		case key == "podCache":
-			faults = append(faults, b.podFiles(fields[key])...)
+			errs = append(errs, b.podFiles(fields[key])...)
 		default:
 			if err := json.Unmarshal(fields[key], into); err != nil {
-				faults = append(faults, inField(key, err))
+				errs = append(errs, inField(key, err))
 			}
 		}
 	}
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
 	}
 	return b, b.check()
 }
 
-// toJSON makes JSON of YAML. JSON is taken as it is: what it may hold, YAML may not.
+// toJSON converts YAML. It returns JSON unchanged, because the YAML parser rejects some valid JSON.
 func toJSON(text []byte) ([]byte, error) {
 	if json.Valid(text) {
 		return text, nil
@@ -118,17 +109,17 @@ func toJSON(text []byte) ([]byte, error) {
 	var first, second yamlv3.Node
 	if err := documents.Decode(&first); err == nil {
 		if err := documents.Decode(&second); !errors.Is(err, io.EOF) {
-			return nil, errors.New("it has several documents, a bundle is one")
+			return nil, errors.New("expected one YAML document, found several")
 		}
 	}
 	out, err := yaml.YAMLToJSONStrict(text)
 	if err != nil {
-		return nil, fmt.Errorf("it is neither JSON nor YAML: %w", err)
+		return nil, fmt.Errorf("the file is neither JSON nor YAML: %w", err)
 	}
 	return out, nil
 }
 
-// checkDepth refuses what only hurts who reads it.
+// checkDepth rejects deep nesting, which is expensive to decode.
 func checkDepth(text []byte) error {
 	depth, quoted := 0, false
 	for i := 0; i < len(text); i++ {
@@ -140,7 +131,7 @@ func checkDepth(text []byte) error {
 		case quoted:
 		case c == '{' || c == '[':
 			if depth++; depth > maxDepth {
-				return fmt.Errorf("it is deeper than %d levels", maxDepth)
+				return fmt.Errorf("nesting is deeper than %d levels", maxDepth)
 			}
 		case c == '}' || c == ']':
 			depth--
@@ -149,7 +140,7 @@ func checkDepth(text []byte) error {
 	return nil
 }
 
-// field is where a key's value belongs; nil for an unknown key.
+// field returns the decoding target for key, or nil if the key is unknown.
 func (b *Bundle) field(key string) any {
 	switch key {
 	case "vmi":
@@ -175,43 +166,43 @@ func (b *Bundle) podFiles(raw json.RawMessage) []error {
 	if err := json.Unmarshal(raw, &files); err != nil {
 		return []error{inField("podCache", err)}
 	}
-	var faults []error
+	var errs []error
 	b.PodCache = map[string]PodFile{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		var f *PodFile
 		switch err := json.Unmarshal(files[name], &f); {
 		case err != nil:
-			faults = append(faults, inField("podCache."+name, err))
+			errs = append(errs, inField("podCache."+name, err))
 		case f != nil:
-			faults = append(faults, unknownInFile("podCache."+name, files[name])...)
+			errs = append(errs, unknownInFile("podCache."+name, files[name])...)
 			b.PodCache[name] = *f
 		}
 	}
-	return faults
+	return errs
 }
 
-// unknownInFile: addresses under another key would be none. What else KubeVirt has in its files may stand
-// there, so that one can be pasted.
+// unknownInFile rejects misspelled keys, which would silently lose addresses. KubeVirt's other keys
+// are allowed, so that a real cache file can be pasted in.
 func unknownInFile(file string, raw json.RawMessage) []error {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &fields); err != nil {
 		return []error{inField(file, err)}
 	}
-	var faults []error
+	var errs []error
 	known := []string{"podIP", "podIPs", "error", "iface", "networkState"}
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, key) }) {
-			faults = append(faults, unknownKey(file+"."+key, known[:3]...))
+			errs = append(errs, unknownKey(file+"."+key, known[:3]...))
 		}
 	}
-	return faults
+	return errs
 }
 
 func unknownKey(key string, known ...string) error {
-	return fmt.Errorf("%s: this key is not known, only %s", key, strings.Join(known, ", "))
+	return fmt.Errorf("%s: unknown key; valid keys are %s", key, strings.Join(known, ", "))
 }
 
-// inField names the field that a value of the wrong type stands in.
+// inField prefixes a decoding error with the path of the field.
 func inField(key string, err error) error {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	if !ok {
@@ -220,17 +211,13 @@ func inField(key string, err error) error {
 	if wrong.Field != "" {
 		key += "." + wrong.Field
 	}
-	article := "a"
-	if strings.IndexByte("aeiou", wrong.Value[0]) >= 0 {
-		article = "an"
-	}
-	return fmt.Errorf("%s: %s %s cannot be its value", key, article, wrong.Value)
+	return fmt.Errorf("%s: wrong type: got %s", key, wrong.Value)
 }
 
 func (b *Bundle) check() error {
 	switch {
 	case b.VMI == nil:
-		return errors.New("vmi: it is missing")
+		return errors.New("vmi: required key is missing")
 	case b.VMI.Kind != "" && b.VMI.Kind != "VirtualMachineInstance":
 		return fmt.Errorf("vmi.kind: %q is not VirtualMachineInstance", b.VMI.Kind)
 	case b.Pod != nil && b.Pod.Kind != "" && b.Pod.Kind != "Pod":
@@ -240,10 +227,10 @@ func (b *Bundle) check() error {
 	case "", vmistatus.FamilyMerge, vmistatus.PodAuthoritative:
 		return nil
 	}
-	return fmt.Errorf("policy: %q is none of %s, %s", b.Policy, vmistatus.FamilyMerge, vmistatus.PodAuthoritative)
+	return fmt.Errorf("policy: %q is not valid; use %s or %s", b.Policy, vmistatus.FamilyMerge, vmistatus.PodAuthoritative)
 }
 
-// Marshal writes the bundle as YAML, the same bytes for the same bundle.
+// Marshal encodes the bundle as deterministic YAML.
 func (b *Bundle) Marshal() ([]byte, error) {
 	out, err := yamltext.Marshal(b)
 	if err != nil {
@@ -252,12 +239,13 @@ func (b *Bundle) Marshal() ([]byte, error) {
 	return out, nil
 }
 
-// HasDomain says whether there is anything to merge: without a domain the status stays as it is.
+// HasDomain reports whether the bundle has a domain. Without one, a replay returns the previous
+// status.
 func (b *Bundle) HasDomain() bool {
 	return b.DomainXML != nil && strings.TrimSpace(*b.DomainXML) != ""
 }
 
-// Input is what a merge of the bundle looks at.
+// Input converts the bundle to the input of vmistatus.Merge.
 func (b *Bundle) Input() vmistatus.Input {
 	in := vmistatus.Input{
 		Interfaces: b.VMI.Spec.Domain.Devices.Interfaces,

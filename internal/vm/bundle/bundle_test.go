@@ -42,10 +42,10 @@ func TestHostile(t *testing.T) {
 		{"deep JSON", `{"guestAgent": ` + strings.Repeat("[", 5000) + strings.Repeat("]", 5000) + "}", "deeper than 128 levels"},
 		{"deep YAML", "guestAgent: " + strings.Repeat("[", 5000) + strings.Repeat("]", 5000), "deeper than 128 levels"},
 		{"very deep YAML", "vmi: " + strings.Repeat("[", 200000), "neither JSON nor YAML"},
-		{"nothing", "", "no object"},
-		{"a list", "[]", "no object"},
+		{"nothing", "", "expected an object"},
+		{"a list", "[]", "expected an object"},
 		{"bytes", "\x00\xff", "neither JSON nor YAML"},
-		{"a wrong type far below", `{"vmi": {"spec": {"domain": {"devices": {"interfaces": [{"name": {}}]}}}}}`, "vmi.spec.domain.devices.interfaces.name: an object cannot be its value"},
+		{"a wrong type far below", `{"vmi": {"spec": {"domain": {"devices": {"interfaces": [{"name": {}}]}}}}}`, "vmi.spec.domain.devices.interfaces.name: wrong type: got object"},
 		{"a quantity", "vmi: {spec: {domain: {resources: {requests: {memory: much}}}}}", "vmi: "},
 	} {
 		if _, err := bundle.Parse([]byte(r.text)); err == nil || !strings.Contains(err.Error(), r.err) {
@@ -54,7 +54,7 @@ func TestHostile(t *testing.T) {
 	}
 }
 
-// TestMarshal: what is written reads as the same bundle, and is the same bytes.
+// Marshal round-trips and is deterministic.
 func TestMarshal(t *testing.T) {
 	b := parse(t, some)
 	first, err := b.Marshal()
@@ -85,7 +85,7 @@ func TestAnonymize(t *testing.T) {
 			t.Errorf("%s is still there:\n%s", s, text)
 		}
 	}
-	// Two spellings of one MAC are of one pseudonym, each in its own spelling.
+	// Two notations of one MAC share a pseudonym and keep their notation.
 	for _, s := range []string{"macAddress: 02-00-00-00-00-0", `"mac":"02:00:00:00:00:0`, "%eth0"} {
 		if !bytes.Contains(text, []byte(s)) {
 			t.Errorf("there is no %s:\n%s", s, text)
@@ -100,7 +100,7 @@ func TestAnonymize(t *testing.T) {
 	}
 }
 
-// TestAnonymizeSecrets: what a replay does not look at is in no report. The replay is the same.
+// Fields that a replay does not use are removed.
 func TestAnonymizeSecrets(t *testing.T) {
 	whole := strings.Replace(some, "vmi:\n", `vmi:
   kind: VirtualMachineInstance
@@ -131,7 +131,7 @@ func TestAnonymizeSecrets(t *testing.T) {
 	}
 }
 
-// decisions are the output without the values that have pseudonyms.
+// decisions returns the output without the anonymized values.
 func decisions(o *bundle.Output) []string {
 	var all []string
 	for i, e := range o.Explain {
@@ -143,7 +143,7 @@ func decisions(o *bundle.Output) []string {
 	return all
 }
 
-// FuzzParse replays any bundle, and what it is with pseudonyms.
+// FuzzParse replays each bundle before and after anonymizing it.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(some))
 	f.Add([]byte("vmi: {}"))

@@ -15,11 +15,11 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Output is a merged status as it is shown. Its JSON form is stable.
+// Output is the result of a replay. Its JSON form is stable.
 type Output struct {
 	Interfaces []vmistatus.Interface `json:"interfaces"`
 	Warnings   []string              `json:"warnings"`
-	Explain    []Entry               `json:"explain,omitzero"` // nil: nobody asked
+	Explain    []Entry               `json:"explain,omitzero"` // nil unless requested
 }
 
 // Entry explains one of the interfaces.
@@ -35,7 +35,7 @@ func (b *Bundle) Replay(explain bool) *Output {
 	return NewOutput(vmistatus.Merge(b.Input()), explain)
 }
 
-// NewOutput shows a result, on demand with where each value comes from.
+// NewOutput converts a merge result. With explain, it includes the origin of each value.
 func NewOutput(r vmistatus.Result, explain bool) *Output {
 	o := &Output{Interfaces: []vmistatus.Interface{}, Warnings: []string{}}
 	o.Interfaces = append(o.Interfaces, r.Interfaces...)
@@ -54,12 +54,11 @@ func NewOutput(r vmistatus.Result, explain bool) *Output {
 	return o
 }
 
-// label names an entry, which need not have a name.
 func label(e *vmistatus.Interface) string {
 	return cmp.Or(e.Name, e.InterfaceName, e.MAC, "-")
 }
 
-// WriteTable prints the interfaces, the warnings and the explanations for a person.
+// WriteTable prints the interfaces, warnings and explanations.
 func (o *Output) WriteTable(w io.Writer) error {
 	t := table{w: tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
 	t.row("NAME", "MAC", "ADDRESSES", "GUEST", "POD", "SOURCES", "QUEUES", "LINK")
@@ -115,7 +114,7 @@ func (t *table) flush() {
 	}
 }
 
-// printable has nothing that a terminal or the columns might obey.
+// printable replaces terminal escapes, tabs and other unprintable characters.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {

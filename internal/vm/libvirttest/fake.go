@@ -1,15 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package libvirttest is the other end of a connection to libvirt, for tests: it has machines that
-// are all alike, whose state, XML and guest agent are set, and which can be told to misbehave.
+// Package libvirttest provides a fake libvirt daemon for faults that a real one will not produce on
+// demand, and for tests that need hundreds of VMs or a simulated clock.
 //
-// It owns the little of libvirt's protocol that internal/vm/source asks for, written anew and not
-// shared with it, so that one checks the other.
-//
-// It is for tests alone, and holds no rule of Weft.
-//
-// Implements: the peer of internal/vm/source (architecture 3: an adapter's owner ships its fake).
+// It shares no protocol code with package source, so that each checks the other. test/lab/vmi tests
+// against a real libvirt.
 package libvirttest
 
 import (
@@ -20,31 +16,32 @@ import (
 	"sync"
 )
 
-// Fake is a libvirt. Its fields are changed by Set once it serves.
+// Fake serves domains that all have the same state. Once it is serving, change its fields only inside
+// Set.
 type Fake struct {
-	State  uint32
-	XML    string
-	Guest  func() ([]byte, uint32) // payload and status of an answer to the agent's call
-	Itself string                  // what the agent answers when it is asked itself; empty: libvirt refuses that
-	Silent bool                    // it answers nothing any more
-	Stuck  string                  // a machine of which nothing is answered
-	Mute   bool                    // an agent's question is never answered, all others are
+	State    uint32
+	XML      string
+	Guest    func() ([]byte, uint32) // returns the payload and status of a guest agent reply
+	RawReply string                  // reply to the raw guest agent command
+	Silent   bool                    // no request is answered
+	Stuck    string                  // requests for this domain are not answered
+	Mute     bool                    // guest agent requests are not answered
 
 	mu     sync.Mutex
-	asked  int // how often an agent was
-	dialed int // how often it was connected to
+	asked  int
+	dialed int
 	names  []string
 	conns  []net.Conn
 }
 
-// New makes one whose machines run, have one interface and an agent that reports an address.
+// New returns a Fake whose domains are running, each with one NIC and one guest address.
 func New(name string, more ...string) *Fake {
 	f := &Fake{State: 1, XML: XML(name, "connected"), names: append([]string{name}, more...)}
 	f.Addresses("10.0.0.5")
 	return f
 }
 
-// XML is the machine's definition, with a state of its agent's channel.
+// XML returns a domain definition with the given guest agent channel state.
 func XML(name, channel string) string {
 	return `<domain><name>` + name + `</name><devices><interface type='ethernet'><mac address='02:00:00:00:00:01'/><alias name='ua-default'/></interface>` +
 		`<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0' state='` + channel + `'/></channel></devices></domain>`
@@ -60,34 +57,34 @@ const (
 	connectOpen   = 1
 	internalError = 1
 	noSupport     = 3
-	agentCommand  = 3 // of QEMU's program
+	agentCommand  = 3 // in programQEMU
 
 	agentAddresses = 353
 )
 
-// Set changes it while it serves.
+// Set runs change under the Fake's lock.
 func (f *Fake) Set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
 }
 
-// Runs has it run other machines than before.
-func (f *Fake) Runs(names ...string) { f.Set(func() { f.names = names }) }
+// SetDomains replaces the list of active domains.
+func (f *Fake) SetDomains(names ...string) { f.Set(func() { f.names = names }) }
 
-// Asked is how often the agent was.
-func (f *Fake) Asked() (n int) {
+// AgentCalls returns the number of guest agent requests so far.
+func (f *Fake) AgentCalls() (n int) {
 	f.Set(func() { n = f.asked })
 	return n
 }
 
-// Dialed is how often it was connected to.
+// Dialed returns the number of connections so far.
 func (f *Fake) Dialed() (n int) {
 	f.Set(func() { n = f.dialed })
 	return n
 }
 
-// Addresses has the agent report addresses of the interface.
+// Addresses sets the addresses that the guest agent reports.
 func (f *Fake) Addresses(ips ...string) {
 	f.Guest = func() ([]byte, uint32) {
 		var p []byte
@@ -108,7 +105,7 @@ func (f *Fake) Addresses(ips ...string) {
 // U32 appends a number to a payload.
 func U32(p []byte, v uint32) []byte { return binary.BigEndian.AppendUint32(p, v) }
 
-// Str appends a text to a payload.
+// Str appends an XDR string to a payload.
 func Str(p []byte, s string) []byte {
 	p = U32(p, uint32(len(s)))
 	p = append(p, s...)
@@ -123,7 +120,7 @@ func Failure(code uint32, text string) []byte {
 	return U32(U32(U32(Str(U32(U32(U32(nil, code), 10), 1), text), 2), 0), 0)
 }
 
-// Packet is a packet of the protocol.
+// Packet builds a libvirt RPC packet.
 func Packet(program, procedure, kind, serial, status uint32, payload []byte) []byte {
 	p := U32(nil, uint32(headerSize+len(payload)))
 	for _, v := range []uint32{program, 1, procedure, kind, serial, status} {
@@ -132,7 +129,7 @@ func Packet(program, procedure, kind, serial, status uint32, payload []byte) []b
 	return append(p, payload...)
 }
 
-// Dial gives a connection to it.
+// Dial returns an in-memory connection to the Fake.
 func (f *Fake) Dial() net.Conn {
 	here, there := net.Pipe()
 	f.Set(func() {
@@ -153,8 +150,8 @@ func (f *Fake) Drop() {
 	})
 }
 
-// Happens sends an event.
-func (f *Fake) Happens() {
+// SendEvent sends a domain event on every connection.
+func (f *Fake) SendEvent() {
 	f.mu.Lock()
 	conns := f.conns
 	f.mu.Unlock()
@@ -163,7 +160,7 @@ func (f *Fake) Happens() {
 	}
 }
 
-// Serve answers on a connection until that ends.
+// Serve handles requests until c is closed.
 func (f *Fake) Serve(c net.Conn) {
 	defer c.Close()
 	opened := false
@@ -179,7 +176,7 @@ func (f *Fake) Serve(c net.Conn) {
 		}
 		payload, status, ok := f.answer(field(1), field(3), question)
 		if field(1) == programRemote && field(3) == connectOpen {
-			if opened { // as libvirt itself
+			if opened { // real libvirt rejects a second open too
 				payload, status = Failure(internalError, "connection is already open"), statusError
 			}
 			opened = true
@@ -196,7 +193,7 @@ func (f *Fake) Serve(c net.Conn) {
 func (f *Fake) answer(program, procedure uint32, question []byte) (payload []byte, status uint32, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	// What is asked of a machine begins with its name.
+	// A request about a domain starts with its name.
 	if f.Silent || f.Stuck != "" && bytes.HasPrefix(question, Str(nil, f.Stuck)) {
 		return nil, 0, false
 	}
@@ -208,15 +205,15 @@ func (f *Fake) answer(program, procedure uint32, question []byte) (payload []byt
 	case agents && f.Mute:
 		return nil, 0, false
 	case program == programQEMU && procedure == agentCommand:
-		if f.Itself == "" {
+		if f.RawReply == "" {
 			return Failure(noSupport, "no custom commands here"), statusError, true
 		}
-		return Str(U32(nil, 1), f.Itself), 0, true
+		return Str(U32(nil, 1), f.RawReply), 0, true
 	}
 	return f.remote(procedure)
 }
 
-// remote answers what is asked of libvirt itself, and of its machines.
+// remote handles the procedures of programRemote.
 func (f *Fake) remote(procedure uint32) (payload []byte, status uint32, ok bool) {
 	switch procedure {
 	case 66:

@@ -12,16 +12,16 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Pod is a launcher's pod of this node.
+// Pod is a virt-launcher pod on this node.
 type Pod struct {
 	Namespace, Name, UID string
-	// NetworkStatus is the annotation.
+	// NetworkStatus is the value of the network-status annotation.
 	NetworkStatus string
-	// Ended says that nothing runs in it any more; Ending that it is being deleted.
+	// Ended means that the pod is in a terminal phase, and Ending that it is being deleted.
 	Ended, Ending bool
 }
 
-// Config says what is reported.
+// Config configures a Reporter.
 type Config struct {
 	Node    string
 	Conn    *rest.Config
@@ -29,12 +29,12 @@ type Config struct {
 	Policy  vmistatus.Policy
 	// Cache is KubeVirt's pod interface cache.
 	Cache vmistatus.PodCache
-	// Proc is where the node's processes are.
+	// Proc is the path of the host's /proc.
 	Proc string
-	// Pods gives a pod of this node by its UID.
+	// Pods looks up a pod on this node by UID.
 	Pods  func(uid string) (Pod, bool)
 	Times source.Times
-	// Written is told of every attempt to write a status.
+	// Written, if set, receives the outcome of every API write.
 	Written func(err error)
 	Log     *slog.Logger
 }

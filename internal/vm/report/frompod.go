@@ -9,10 +9,8 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// addFromPod gives networks that have no file in the pod interface cache the addresses that
-// network-status has for them: without a virt-handler there are no files. What element is whose is
-// decided as for multus-status. Of an annotation that cannot be read nothing is used; the merge says
-// so of the same text.
+// addFromPod fills gaps in the pod interface cache from network-status, because only virt-handler
+// writes that cache. It ignores a malformed annotation, which Merge already warns about.
 func addFromPod(in vmistatus.Input, vmi *v1.VirtualMachineInstance, status string) {
 	listed, err := vmistatus.ParseNetworkStatus(status)
 	if err != nil {

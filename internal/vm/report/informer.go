@@ -5,12 +5,10 @@ package report
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -23,9 +21,9 @@ import (
 
 const (
 	resource = "virtualmachineinstances"
-	// absent is the pause between two looks for a resource that is not served.
-	absent = 30 * time.Second
-	// retry is the pause before following begins anew.
+	// crdPollInterval is how often a missing CRD is checked for.
+	crdPollInterval = 30 * time.Second
+	// retry is the delay before a watch is restarted.
 	retry = 5 * time.Second
 )
 
@@ -47,12 +45,12 @@ func newClient(conn *rest.Config) (rest.Interface, *runtime.Scheme, error) {
 // follow keeps the machines of this node in the store, as long as the resource is served.
 func (r *Reporter) follow(ctx context.Context) {
 	for ctx.Err() == nil {
-		pause := retry
+		pause := r.rewatchDelay
 		if served, err := r.served(ctx); err != nil || !served {
 			if err != nil {
 				r.log(ctx, "virtual machines cannot be listed", err)
 			}
-			pause = absent
+			pause = crdPollInterval
 		} else {
 			r.run(ctx)
 		}
@@ -138,14 +136,11 @@ func (r *Reporter) informer(gone func()) cache.Controller {
 	return controller
 }
 
-// trim keeps what a merge looks at: a node may have hundreds of machines with large objects.
+// trim drops unused fields, because a node may have hundreds of large VMIs.
 func trim(obj any) (any, error) {
 	vmi, ok := obj.(*v1.VirtualMachineInstance)
 	if !ok {
-		if _, err := meta.Accessor(obj); err != nil { // a tombstone
-			return obj, nil //nolint:nilerr // it is handed on
-		}
-		return nil, fmt.Errorf("%T is no virtual machine", obj)
+		return obj, nil
 	}
 	kept := &v1.VirtualMachineInstance{
 		ObjectMeta: metav1.ObjectMeta{

@@ -17,22 +17,24 @@ import (
 	"weak"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// holding is what this process has that machines' pods make it have.
-type holding struct {
-	files      []string // descriptors of files and of sockets to libvirt, as /proc names what they are
-	goroutines int      // of the packages of machines
+// resources are the descriptors and goroutines that watching a pod can leak.
+type resources struct {
+	files      []string // open files and unix sockets, as named in /proc
+	goroutines int      // running code in internal/vm
 }
 
-// holds looks. Connections to the API server are none of a pod's, and come and go.
-func holds(t *testing.T) holding {
+// openResources ignores TCP connections, which go to the API server.
+func openResources(t *testing.T) resources {
 	t.Helper()
 	sockets, err := os.ReadFile("/proc/self/net/unix")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var h holding
+	var h resources
 	links, err := filepath.Glob("/proc/self/fd/*")
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +42,7 @@ func holds(t *testing.T) holding {
 	for _, link := range links {
 		what, err := os.Readlink(link)
 		if err != nil {
-			continue // it was the one that the look itself had
+			continue // the descriptor that Glob used
 		}
 		inode, socket := strings.CutPrefix(what, "socket:[")
 		if socket && bytes.Contains(sockets, []byte(" "+strings.TrimSuffix(inode, "]"))) ||
@@ -59,11 +61,10 @@ func holds(t *testing.T) holding {
 	return h
 }
 
-// kept says what is still held of a machine, in words: nothing of what was not held before, and its
-// memory is free.
-func (h holding) kept(t *testing.T, w weak.Pointer[watched]) (all []string) {
+// leaked names the kinds of resource held now but not in h.
+func (h resources) leaked(t *testing.T, w weak.Pointer[trackedVM]) (all []string) {
 	t.Helper()
-	now := holds(t)
+	now := openResources(t)
 	if slices.ContainsFunc(now.files, func(f string) bool { return !slices.Contains(h.files, f) }) {
 		all = append(all, "descriptor")
 	}
@@ -77,19 +78,19 @@ func (h holding) kept(t *testing.T, w weak.Pointer[watched]) (all []string) {
 	return all
 }
 
-// deaf is a connection that does not end when it is told to.
-type deaf struct{ net.Conn }
+// unclosable ignores Close.
+type unclosable struct{ net.Conn }
 
-func (deaf) Close() error { return nil }
+func (unclosable) Close() error { return nil }
 
-// When a machine's pod has gone, the agent has no descriptor, no goroutine, no connection and no memory
-// of it any more. Each kind of leak is planted once: what looks for them finds it, and nothing else.
-func TestPodIsLetGo(t *testing.T) {
+// All resources are released when a pod ends. Each kind of leak is injected once, to show that the
+// check detects it.
+func TestPodResourcesAreReleased(t *testing.T) {
 	g := newRig(t, 1)
-	var undo []func() // what was planted
+	var undo []func() // releases the injected leaks
 	for name, c := range map[string]struct {
 		dialled func(*testing.T, net.Conn) net.Conn
-		watched func(*watched)
+		watched func(*trackedVM)
 		want    []string
 	}{
 		"nothing is planted": {},
@@ -121,12 +122,12 @@ func TestPodIsLetGo(t *testing.T) {
 		"connection": {
 			dialled: func(_ *testing.T, c net.Conn) net.Conn {
 				undo = append(undo, func() { c.Close() })
-				return deaf{c}
+				return unclosable{c}
 			},
-			want: []string{"descriptor", "goroutine", "memory"}, // who waits for its end
+			want: []string{"descriptor", "goroutine", "memory"}, // the reader is still blocked
 		},
 		"memory": {
-			watched: func(w *watched) { undo = append(undo, func() { w.stop() }) },
+			watched: func(w *trackedVM) { undo = append(undo, func() { w.stop() }) },
 			want:    []string{"memory"},
 		},
 	} {
@@ -144,45 +145,45 @@ func TestPodIsLetGo(t *testing.T) {
 				}
 				undo = nil
 			}()
-			until(t, "the machine is known", func() bool { return len(r.VMIs()) == 1 })
-			before := holds(t)
+			eventually.True(t, "the machine is known", func() bool { return len(r.VMIs()) == 1 })
+			before := openResources(t)
 			g.noPods.Store(false)
 			r.PodChanged(machineName(0))
 			g.readSince(t, r, time.Time{})
 			g.settled(t, r)
-			w := r.weakly(c.watched)
-			if d := cmp.Diff([]string{"descriptor", "goroutine", "memory"}, before.kept(t, w)); d != "" {
+			w := r.weakVM(c.watched)
+			if d := cmp.Diff([]string{"descriptor", "goroutine", "memory"}, before.leaked(t, w)); d != "" {
 				t.Error("held while the pod is there (-want +got):\n", d)
 			}
 			g.noPods.Store(true)
 			r.PodChanged(machineName(0))
-			until(t, "the pod is let go", func() bool { _, all := r.Differing(); return all == 0 })
+			eventually.True(t, "the pod is let go", func() bool { _, all := r.Differing(); return all == 0 })
 			var got []string
 			defer func() {
 				if t.Failed() {
 					t.Logf("kept: %v, planted: %v", got, c.want)
 				}
 			}()
-			until(t, "as much is kept as was planted", func() bool {
-				got = before.kept(t, w)
+			eventually.True(t, "as much is kept as was planted", func() bool {
+				got = before.leaked(t, w)
 				return slices.Equal(c.want, got)
 			})
 		})
 	}
 }
 
-// weakly is the one machine, which the caller does not hold.
-func (r *Reporter) weakly(plant func(*watched)) weak.Pointer[watched] {
+// weakVM returns a weak pointer to the only VM's state.
+func (r *Reporter) weakVM(plant func(*trackedVM)) weak.Pointer[trackedVM] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.machines["ns/"+machineName(0)]
+	w := r.vms["ns/"+machineName(0)]
 	if plant != nil {
 		plant(w)
 	}
 	return weak.Make(w)
 }
 
-// leaking has what is dialled changed.
+// leaking wraps each dialed connection with change.
 func leaking(dial func(string) func(context.Context) (net.Conn, error), change func(net.Conn) net.Conn) func(string) func(context.Context) (net.Conn, error) {
 	return func(pod string) func(context.Context) (net.Conn, error) {
 		return func(ctx context.Context) (net.Conn, error) {

@@ -13,17 +13,17 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// change is how much a status that is to be written says that the object's does not.
+// change classifies the difference between two statuses.
 type change uint8
 
 const (
 	unchanged change = iota
 	minor
-	major // of what others act on
+	major // affects how the VM is reached
 )
 
-// changeOf compares statuses. Which interfaces of the spec there are, their links and the address that each
-// is reached by are what others act on.
+// changeOf returns major if a named interface appeared, disappeared, or changed its link state or
+// first address.
 func changeOf(before, after []vmistatus.Interface) change {
 	if vmistatus.Equal(before, after) {
 		return unchanged
@@ -33,7 +33,7 @@ func changeOf(before, after []vmistatus.Interface) change {
 	for i := range before {
 		had[before[i].Name] = reach{before[i].LinkState, before[i].IP}
 	}
-	delete(had, "") // what only the guest knows
+	delete(had, "") // guest-only entries
 	for i := range after {
 		e := &after[i]
 		if e.Name == "" {
@@ -50,35 +50,34 @@ func changeOf(before, after []vmistatus.Interface) change {
 	return minor
 }
 
-// writes spaces the writes of a status, which a guest can cause, and notices another writer: when what
-// was written is replaced, over and over, it is given way to for longer and longer.
-type writes struct {
-	at       time.Time // of the last one
-	made     string    // the version of the object that it made
+// writeLimiter limits the API writes for one VMI, because a guest can trigger them at will. It backs
+// off further when writes are rejected or another writer keeps overwriting them.
+type writeLimiter struct {
+	at       time.Time // time of the last successful write
+	version  string    // resourceVersion after that write
 	last     []vmistatus.Interface
 	replaced int
 	pace     source.Pace
-	reserve  source.Pace // for what is major while the other has nothing left
-	refusals int         // since the last one
-	failed   time.Time   // when the last of them was
+	reserve  source.Pace // extra budget for major changes
+	refusals int         // rejected writes since the last success
+	failed   time.Time   // time of the last rejection
 }
 
-// newWrites: a few writes are done at once, as when a machine starts or has been quiet, and then one each
-// half minute. Each writes all that is known then, so the last change is never left out.
-func newWrites() writes {
+// newWriteLimiter allows a short burst, as when a VM starts, then one write every 30 seconds. A
+// delayed write uses the latest data, so the final change is never lost.
+func newWriteLimiter() writeLimiter {
 	const every, burst, reserve = 30 * time.Second, 5, 3
-	return writes{pace: source.Pace{Every: every, Burst: burst}, reserve: source.Pace{Every: every, Burst: reserve}}
+	return writeLimiter{pace: source.Pace{Every: every, Burst: burst}, reserve: source.Pace{Every: every, Burst: reserve}}
 }
 
 const (
 	firstWait = 5 * time.Second
 	lastWait  = 10 * time.Minute
-	// patience is how often a value is written again at once: the sources change, too.
-	patience = 3
+	// maxOverwrites is how often the status may be overwritten before the backoff starts.
+	maxOverwrites = 3
 )
 
-// tries notes that a write was tried.
-func (w *writes) tries(what change, now time.Time) {
+func (w *writeLimiter) attempted(what change, now time.Time) {
 	if what == major && w.pace.Wait(now) > 0 {
 		w.reserve.Done(now)
 		return
@@ -86,27 +85,25 @@ func (w *writes) tries(what change, now time.Time) {
 	w.pace.Done(now)
 }
 
-// refused notes that the API server refused one.
-func (w *writes) refused(now time.Time) {
+func (w *writeLimiter) refused(now time.Time) {
 	w.refusals++
 	w.failed = now
 }
 
-// wrote notes a write.
-func (w *writes) wrote(made string, value []vmistatus.Interface, now time.Time) {
-	w.at, w.made, w.last, w.refusals = now, made, value, 0
+func (w *writeLimiter) wrote(made string, value []vmistatus.Interface, now time.Time) {
+	w.at, w.version, w.last, w.refusals = now, made, value, 0
 }
 
-// wait is how long to wait before the status of an object may be written.
-func (w *writes) wait(vmi *v1.VirtualMachineInstance, what change, now time.Time) time.Duration {
+// wait returns the delay before the VMI's status may be written.
+func (w *writeLimiter) wait(vmi *v1.VirtualMachineInstance, what change, now time.Time) time.Duration {
 	differs := what != unchanged
-	if order, err := resourceversion.CompareResourceVersion(vmi.ResourceVersion, w.made); err == nil && order < 0 {
-		return retry // the watch is behind the write
+	if order, err := resourceversion.CompareResourceVersion(vmi.ResourceVersion, w.version); err == nil && order < 0 {
+		return retry // the cache has not seen our last write yet
 	}
 	stands := w.last != nil && vmistatus.Equal(vmi.Status.Interfaces, w.last)
 	if w.last != nil && differs && !stands {
 		w.replaced++
-		w.last = nil // it is counted once
+		w.last = nil // count each overwrite once
 	}
 	if quiet := now.Sub(w.at); quiet > 2*lastWait || stands && quiet >= lastWait {
 		w.replaced = 0
@@ -119,16 +116,16 @@ func (w *writes) wait(vmi *v1.VirtualMachineInstance, what change, now time.Time
 		wait = min(wait, w.reserve.Wait(now))
 	}
 	if w.refusals > 0 {
-		wait = max(wait, w.failed.Add(growing(w.refusals-1)).Sub(now))
+		wait = max(wait, w.failed.Add(backoff(w.refusals-1)).Sub(now))
 	}
-	if w.replaced >= patience {
-		wait = max(wait, w.at.Add(growing(w.replaced-patience)).Sub(now))
+	if w.replaced >= maxOverwrites {
+		wait = max(wait, w.at.Add(backoff(w.replaced-maxOverwrites)).Sub(now))
 	}
 	return wait
 }
 
-// growing is the pause after the nth time.
-func growing(n int) time.Duration {
+// backoff returns the delay after failure number n, counting from 0.
+func backoff(n int) time.Duration {
 	const doublings = 7
 	if n < doublings {
 		return firstWait << n

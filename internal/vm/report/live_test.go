@@ -26,6 +26,7 @@ import (
 	"go.uber.org/goleak"
 	"k8s.io/client-go/rest"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/internal/vm/source"
@@ -33,7 +34,8 @@ import (
 	"github.com/weftnet/weft/vmistatus/podcache"
 )
 
-// libvirtsVariable has a process serve libvirts instead of running tests: a directory and a number.
+// libvirtsVariable, set to "DIR COUNT", makes the test binary serve fake libvirts instead of running
+// tests.
 const libvirtsVariable = "WEFT_TEST_LIBVIRTS"
 
 func TestMain(m *testing.M) {
@@ -49,7 +51,7 @@ func TestMain(m *testing.M) {
 
 func machineName(i int) string { return fmt.Sprint("vm", i) }
 
-// serveLibvirts serves the machines of a node, each on a socket, until nobody reads what it says.
+// serveLibvirts serves one socket per VM until stdin is closed.
 func serveLibvirts(text string) error {
 	dir, number, _ := strings.Cut(text, " ")
 	n, err := strconv.Atoi(number)
@@ -59,7 +61,7 @@ func serveLibvirts(text string) error {
 	for i := range n {
 		name := "ns_" + machineName(i)
 		f := libvirttest.New(name)
-		// A launcher's XML is of this size.
+		// Pad the XML to the size of a real launcher's.
 		f.XML = strings.Replace(f.XML, "<devices>", "<metadata>"+strings.Repeat("<kubevirt/>", 800)+"</metadata><devices>", 1)
 		l, err := net.Listen("unix", filepath.Join(dir, machineName(i)))
 		if err != nil {
@@ -80,13 +82,13 @@ func serveLibvirts(text string) error {
 	return err
 }
 
-// rig is a node with machines: an API server that has their objects, and their libvirts, in a
-// process of their own.
+// rig is a fake API server with n VMIs. Their libvirts run in a child process, so that measurements
+// exclude them.
 type rig struct {
 	api    *kubetest.Server
 	dir    string
 	n      int
-	noPods atomic.Bool // are known
+	noPods atomic.Bool // hides all pods from the Reporter
 }
 
 func newRig(tb testing.TB, n int) *rig {
@@ -126,8 +128,7 @@ func newRig(tb testing.TB, n int) *rig {
 	return r
 }
 
-// machine makes a machine, or makes it anew, with one interface of a binding; interfaces is what its
-// status has of them, "" for nothing.
+// machine creates or replaces VMI i with the given binding and status.interfaces, which may be empty.
 func (g *rig) machine(i int, binding, interfaces string) {
 	if interfaces != "" {
 		interfaces = ", interfaces: " + interfaces
@@ -151,7 +152,7 @@ func (g *rig) start(tb testing.TB, publish bool, changes ...func(*Reporter)) (r 
 		Pods: func(uid string) (Pod, bool) {
 			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !g.noPods.Load()
 		},
-		Times: source.Times{Limit: 5 * time.Minute, Agent: 5 * time.Minute}, // the machine may be busy
+		Times: source.Times{Limit: 5 * time.Minute, Agent: 5 * time.Minute}, // never time out under CPU load
 		Log:   slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -170,7 +171,7 @@ func (g *rig) start(tb testing.TB, publish bool, changes ...func(*Reporter)) (r 
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = r.Run(ctx) // it ends with ctx, and with nothing else
+		_ = r.Run(ctx)
 	}()
 	return r, func() {
 		cancel()
@@ -178,29 +179,14 @@ func (g *rig) start(tb testing.TB, publish bool, changes ...func(*Reporter)) (r 
 	}
 }
 
-// until polls.
-func until(tb testing.TB, what string, ok func() bool) {
-	tb.Helper()
-	const within = 3 * time.Minute
-	ctx, cancel := context.WithTimeout(tb.Context(), within)
-	defer cancel()
-	for !ok() {
-		select {
-		case <-ctx.Done():
-			tb.Fatalf("%s: not within %s", what, within)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
-
-// readSince waits until all machines' agents answered after a time, and nothing is left to do.
+// readSince waits until every guest agent has replied after at and the queue is empty.
 func (g *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 	tb.Helper()
-	until(tb, "all machines are read", func() bool {
+	eventually.True(tb, "all machines are read", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		n := 0
-		for _, w := range r.machines {
+		for _, w := range r.vms {
 			if w.snapshot.GuestAt.After(at) {
 				n++
 			}
@@ -209,12 +195,12 @@ func (g *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 	})
 }
 
-// settled says that a reporter has all statuses as they should be.
+// settled waits until every VMI's status has the guest's address.
 func (g *rig) settled(tb testing.TB, r *Reporter) {
 	tb.Helper()
-	until(tb, "all statuses are right", func() bool {
+	eventually.True(tb, "all statuses are right", func() bool {
 		for i := range g.n {
-			if vmi := r.get("ns/" + machineName(i)); vmi == nil || len(vmi.Status.Interfaces) != 1 {
+			if vmi := r.get("ns/" + machineName(i)); vmi == nil || len(vmi.Status.Interfaces) != 1 || vmi.Status.Interfaces[0].IP != "10.0.0.5" {
 				return false
 			}
 		}
@@ -226,12 +212,13 @@ func (g *rig) settled(tb testing.TB, r *Reporter) {
 func (g *rig) pokeAll(r *Reporter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, w := range r.machines {
+	for _, w := range r.vms {
 		w.watcher.Poke()
 	}
 }
 
-// heap is the memory that is held, with what stacks take: each collection halves those that are too large.
+// heap returns live heap and stack bytes. It collects repeatedly, because each collection only halves
+// an oversized stack.
 func heap() int64 {
 	for range 6 {
 		runtime.GC()
@@ -241,9 +228,8 @@ func heap() int64 {
 	return int64(s.HeapAlloc + s.StackInuse)
 }
 
-// A node of 500 machines: nothing is written once all is written, neither after another look at
-// every machine nor by an agent that starts anew. (What memory a machine takes, BenchmarkSteady500 says.)
-func TestManyMachines(t *testing.T) {
+// With 500 idle VMs, neither polling nor an agent restart causes a write.
+func TestIdleVMsCauseNoWrites(t *testing.T) {
 	const n = 500
 	g := newRig(t, n)
 	r, stop := g.start(t, true)
@@ -268,8 +254,7 @@ func TestManyMachines(t *testing.T) {
 	}
 }
 
-// Case 49 of section 6: one machine's libvirt takes connections and never answers. The others are looked at
-// and written as ever, and that one keeps what its status has.
+// A hung libvirt delays no other VM, and its own VMI keeps its status.
 func TestStuckMachine(t *testing.T) {
 	g := newRig(t, 3)
 	var asked atomic.Int32
@@ -295,15 +280,15 @@ func TestStuckMachine(t *testing.T) {
 		}
 		return vmi.Status.Interfaces[0].IP
 	}
-	until(t, "the others are written", func() bool {
+	eventually.True(t, "the others are written", func() bool {
 		return asked.Load() > 0 && written(0) == "10.0.0.5" && written(2) == "10.0.0.5"
 	})
 	now := time.Now()
 	g.pokeAll(r)
-	until(t, "the others are read again", func() bool {
+	eventually.True(t, "the others are read again", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return r.machines["ns/"+machineName(0)].snapshot.GuestAt.After(now) && r.machines["ns/"+machineName(2)].snapshot.GuestAt.After(now)
+		return r.vms["ns/"+machineName(0)].snapshot.GuestAt.After(now) && r.vms["ns/"+machineName(2)].snapshot.GuestAt.After(now)
 	})
 	if got := written(1); got != "10.7.7.7" {
 		t.Errorf("the stuck machine has %q, want what its status had", got)
@@ -311,11 +296,10 @@ func TestStuckMachine(t *testing.T) {
 	if all := r.VMIs(); len(all) != 3 || all[1].Fault != "libvirt was not asked yet" {
 		t.Errorf("%+v", all)
 	}
-	stop() // nor does it keep the agent from ending
+	stop() // must not block on the hung connection
 }
 
-// The same where libvirt answers and only the guest's agent hangs: what libvirt says is written, and what
-// the status has of the guest stays for the time of grace.
+// While only the guest agent hangs, domain changes are written and guest data is kept.
 func TestStuckAgent(t *testing.T) {
 	g := newRig(t, 2)
 	g.machine(1, "bridge", `[{name: default, mac: "02:00:00:00:00:01", ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7],
@@ -333,7 +317,7 @@ func TestStuckAgent(t *testing.T) {
 		}
 	})
 	defer stop()
-	until(t, "the change of the domain is written", func() bool {
+	eventually.True(t, "the change of the domain is written", func() bool {
 		vmi, other := r.get("ns/"+machineName(1)), r.get("ns/"+machineName(0))
 		return vmi != nil && other != nil && len(other.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].LinkState == "down"
 	})
@@ -349,8 +333,7 @@ func TestStuckAgent(t *testing.T) {
 	}
 }
 
-// A machine whose pod is not known yet is looked at as soon as it is, and nothing is remembered of one
-// that has gone.
+// A VMI is watched as soon as its pod appears, and forgotten when it is deleted.
 func TestPodComesLater(t *testing.T) {
 	g := newRig(t, 1)
 	g.noPods.Store(true)
@@ -361,7 +344,7 @@ func TestPodComesLater(t *testing.T) {
 		defer r.mu.Unlock()
 		return len(r.byPod)
 	}
-	until(t, "the pod is expected", func() bool { return expected() == 1 })
+	eventually.True(t, "the pod is expected", func() bool { return expected() == 1 })
 	if all := r.VMIs(); len(all) != 1 || !strings.Contains(all[0].Fault, "no pod of the machine") {
 		t.Errorf("%+v", all)
 	}
@@ -370,24 +353,24 @@ func TestPodComesLater(t *testing.T) {
 	g.settled(t, r)
 	g.noPods.Store(true)
 	r.PodChanged(machineName(0))
-	until(t, "it is let go", func() bool {
+	eventually.True(t, "it is let go", func() bool {
 		_, all := r.Differing()
 		return all == 0 && expected() == 1
 	})
 	g.api.Delete("virtualmachineinstances", "ns", machineName(0))
-	until(t, "it is forgotten", func() bool { return len(r.VMIs()) == 0 && expected() == 0 })
+	eventually.True(t, "it is forgotten", func() bool { return len(r.VMIs()) == 0 && expected() == 0 })
 }
 
-// When the definition of machines goes, nothing of them is kept; when it comes back, they are followed again.
-func TestDefinitionGoes(t *testing.T) {
+// Removing the CRD stops all watchers, and reinstalling it restarts them.
+func TestCRDRemoved(t *testing.T) {
 	g := newRig(t, 1)
-	r, stop := g.start(t, true)
+	r, stop := g.start(t, true, func(r *Reporter) { r.rewatchDelay = 10 * time.Millisecond })
 	defer stop()
 	g.settled(t, r)
 	g.api.Inject(kubetest.Fault{Verb: "list", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
 	g.api.Inject(kubetest.Fault{Verb: "watch", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
 	g.api.Compact()
-	until(t, "nothing is watched", func() bool {
+	eventually.True(t, "nothing is watched", func() bool {
 		_, all := r.Differing()
 		return all == 0 && len(r.VMIs()) == 0
 	})
@@ -395,8 +378,7 @@ func TestDefinitionGoes(t *testing.T) {
 	g.settled(t, r)
 }
 
-// A list is replaced whatever it looks like: with fields of a newer KubeVirt, which stay, empty, or with
-// values that a writer of Go's would leave out.
+// The patch applies to lists that do not round-trip through Go types, and preserves unknown fields.
 func TestPatchOfAnyList(t *testing.T) {
 	for name, c := range map[string]struct{ before, newer string }{
 		"a newer field": {`[{name: default, ipAddress: 10.9.9.9, ipAddresses: [10.9.9.9], newerField: x}]`, "x"},
@@ -409,7 +391,7 @@ func TestPatchOfAnyList(t *testing.T) {
 			g.machine(0, "masquerade", c.before)
 			r, stop := g.start(t, true)
 			defer stop()
-			until(t, "the guest's address is written", func() bool {
+			eventually.True(t, "the guest's address is written", func() bool {
 				vmi := r.get("ns/" + machineName(0))
 				return vmi != nil && len(vmi.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].IP == "10.0.0.5"
 			})
@@ -423,13 +405,13 @@ func TestPatchOfAnyList(t *testing.T) {
 	}
 }
 
-// Where only is observed, nothing is written, and what differs is counted.
+// Observe mode counts differences and writes nothing.
 func TestObserve(t *testing.T) {
 	g := newRig(t, 3)
 	r, stop := g.start(t, false)
 	defer stop()
 	g.readSince(t, r, time.Time{})
-	until(t, "all differ", func() bool {
+	eventually.True(t, "all differ", func() bool {
 		differ, all := r.Differing()
 		return differ == 3 && all == 3
 	})
@@ -445,12 +427,12 @@ func TestObserve(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := r.Record(t.Context(), "ns", "none"); err == nil {
-		t.Error("a machine that there is not is recorded")
+		t.Error("Record succeeded for an unknown VMI")
 	}
 }
 
-// BenchmarkSteady500: a look at every machine of a node of 500. What of a core that takes is told for
-// the usual pause between two looks, and what memory a machine takes to an agent that writes nothing.
+// BenchmarkSteady500 polls 500 idle VMs. It reports CPU use at the default poll interval, memory per
+// VM and API writes.
 func BenchmarkSteady500(b *testing.B) {
 	const n = 500
 	g := newRig(b, n)

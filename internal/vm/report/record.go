@@ -9,9 +9,7 @@ import (
 	"errors"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	v1 "kubevirt.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/vm/bundle"
@@ -19,14 +17,13 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Limits of a record, and of the guest agent's part of it.
+// Timeouts for a whole recording and for its guest agent call.
 const recordLimit, recordAgentLimit = 20 * time.Second, 8 * time.Second
 
-// ErrNoVMI says that the machine is not one of this node.
-var ErrNoVMI = errors.New("no such virtual machine on the agent's node") //nolint:gochecknoglobals // a sentinel
+// ErrNoVMI means that the VMI is not on this node.
+var ErrNoVMI = errors.New("the VMI is not on this agent's node")
 
-// Record reads everything of a machine anew and gives it as a replay bundle. A source that cannot
-// be read is left out, as it is in a report.
+// Record reads a VMI's sources again and returns a replay bundle. Unreadable sources are omitted.
 func (r *Reporter) Record(ctx context.Context, namespace, name string) (json.RawMessage, error) {
 	vmi := r.get(namespace + "/" + name)
 	if vmi == nil {
@@ -36,7 +33,7 @@ func (r *Reporter) Record(ctx context.Context, namespace, name string) (json.Raw
 	whole.TypeMeta = metav1.TypeMeta{APIVersion: v1.GroupVersion.String(), Kind: "VirtualMachineInstance"}
 	b := bundle.Bundle{VMI: &whole, Policy: r.cfg.Policy, PodCache: map[string]bundle.PodFile{}}
 	pod, ok := r.launcher(vmi)
-	// What stands in for files that are not there belongs to it: a replay has to give what is reported.
+	// Include addresses taken from network-status, so that the replay matches the agent's result.
 	for network, read := range r.input(vmi, pod).PodCache {
 		file := bundle.PodFile{PodIP: read.PodIP, PodIPs: read.PodIPs}
 		if read.Err != nil {
@@ -44,15 +41,10 @@ func (r *Reporter) Record(ctx context.Context, namespace, name string) (json.Raw
 		}
 		b.PodCache[network] = file
 	}
-	if pod.NetworkStatus != "" { // without it the status decides, here and in a replay
-		b.Pod = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			Namespace: pod.Namespace, Name: pod.Name, UID: types.UID(pod.UID),
-			Annotations: map[string]string{vmistatus.NetworkStatusAnnotation: pod.NetworkStatus},
-		}}
-	}
+	b.Pod = pod.object()
 	if ok {
 		if err := r.recordDomain(ctx, vmi, pod, &b); err != nil {
-			r.cfg.Log.DebugContext(ctx, "a record of a virtual machine lacks a source", "vmi", namespace+"/"+name, "error", err)
+			r.cfg.Log.DebugContext(ctx, "cannot read the domain for a VMI recording", "vmi", namespace+"/"+name, "error", err)
 		}
 	}
 	return json.Marshal(&b)
@@ -74,7 +66,7 @@ func (r *Reporter) recordDomain(ctx context.Context, vmi *v1.VirtualMachineInsta
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // it always succeeds
+	defer c.Close()
 	d, err := c.Find(ctx, domainOf(vmi))
 	if err != nil {
 		return err
@@ -95,22 +87,21 @@ func (r *Reporter) recordDomain(ctx context.Context, vmi *v1.VirtualMachineInsta
 	return err
 }
 
-// guestError is as an agent says that it cannot answer, and why: what the status has of the guest stands for
-// it then.
+// guestError encodes a guest agent error reply, which makes a replay use the guest data in the status.
 func guestError(why error) ([]byte, error) {
 	type fault struct {
 		Class string `json:"class"`
 		Desc  string `json:"desc"`
 	}
-	f := fault{"GenericError", "the guest cannot be asked"}
+	f := fault{"GenericError", "the guest agent is unavailable"}
 	if why != nil {
 		f.Desc = why.Error()
 	}
 	return json.Marshal(map[string]fault{"error": f})
 }
 
-// recordGuest is what the guest's agent says now; where it says nothing, as in a paused machine, what is
-// known of it.
+// recordGuest queries the guest agent, falling back to the watcher's data if the VM is paused or the
+// call fails.
 func (r *Reporter) recordGuest(ctx context.Context, c *source.Conn, d source.Domain, vmi *v1.VirtualMachineInstance) *vmistatus.Domain {
 	if state, err := c.State(ctx, d); err == nil && state == source.Running {
 		ctx, cancel := context.WithTimeout(ctx, recordAgentLimit)
@@ -121,7 +112,7 @@ func (r *Reporter) recordGuest(ctx context.Context, c *source.Conn, d source.Dom
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.machines[vmi.Namespace+"/"+vmi.Name]
+	w := r.vms[vmi.Namespace+"/"+vmi.Name]
 	if w == nil || w.snapshot.Domain == nil {
 		return &vmistatus.Domain{Agent: vmistatus.AgentDisconnected}
 	}

@@ -13,14 +13,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/vm/bundle"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// A recorded machine gives, replayed, what is reported of it: also where the launcher's network-status
-// stands in for files that nobody writes.
+// A replay matches the agent's result, including addresses taken from network-status.
 func TestRecordReplays(t *testing.T) {
 	g := newRig(t, 1)
 	for name, publish := range map[string]bool{"observe": false, "publish": true} {
@@ -43,7 +43,7 @@ func TestRecordReplays(t *testing.T) {
 	}
 }
 
-// recorded is what the record of the only machine is replayed as, which is what is reported of it.
+// recorded records and replays the only VM, and checks the result against Reporter.VMIs.
 func recorded(t *testing.T, r *Reporter) []vmistatus.Interface {
 	t.Helper()
 	text, err := r.Record(t.Context(), "ns", machineName(0))
@@ -65,9 +65,8 @@ func recorded(t *testing.T, r *Reporter) []vmistatus.Interface {
 	return replayed
 }
 
-// What cannot be read is left out of a record, or is what was last known; a paused machine's guest is what
-// is shown of it.
-func TestRecordOfWhatCannotBeRead(t *testing.T) {
+// A recording has a paused VM's last guest data, and omits an unreachable domain.
+func TestRecordUnreadableSources(t *testing.T) {
 	g := newRig(t, 1)
 	f := libvirttest.New("ns_" + machineName(0))
 	defer f.Drop()
@@ -105,8 +104,8 @@ func TestRecordOfWhatCannotBeRead(t *testing.T) {
 		f.State = 3
 		f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(55, "domain is not running"), 1 }
 	})
-	f.Happens()
-	until(t, "it is seen to be paused", func() bool { return r.VMIs()[0].State == "paused" })
+	f.SendEvent()
+	eventually.True(t, "it is seen to be paused", func() bool { return r.VMIs()[0].State == "paused" })
 	if all := record().Replay(false).Interfaces; len(all) != 1 || all[0].IP != "10.0.0.5" {
 		t.Errorf("paused: %+v", all)
 	}
@@ -116,14 +115,13 @@ func TestRecordOfWhatCannotBeRead(t *testing.T) {
 	}
 }
 
-// What an agent that has begun to look, at a machine that is paused or whose guest cannot be asked, knows
-// from the status alone is replayed as it is reported; so is what it knows of Multus where the pod does not say.
-func TestRecordOfWhatIsRemembered(t *testing.T) {
+// A replay also matches when guest and Multus data come only from the previous status.
+func TestRecordFromPreviousStatus(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*libvirttest.Fake)
-		why    string // it is recorded
+		why    string // expected in the bundle
 	}{
-		"paused": {func(f *libvirttest.Fake) { f.State = 3 }, "the guest cannot be asked"},
+		"paused": {func(f *libvirttest.Fake) { f.State = 3 }, "the guest agent is unavailable"},
 		"the agent fails": {func(f *libvirttest.Fake) {
 			f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		}, "QEMU guest agent is not connected"},
@@ -154,12 +152,12 @@ status:
 				}
 			})
 			defer stop()
-			until(t, "libvirt is asked", func() bool {
+			eventually.True(t, "libvirt is asked", func() bool {
 				all := r.VMIs()
 				return len(all) == 1 && all[0].Agent == "silent"
 			})
-			// An agent is silent from the first question on, before its failure is known.
-			until(t, "the record says that "+c.why, func() bool {
+			// The state is already silent before the first call fails.
+			eventually.True(t, "the record says that "+c.why, func() bool {
 				text, err := r.Record(t.Context(), "ns", machineName(0))
 				if err != nil {
 					t.Fatal(err)

@@ -24,32 +24,34 @@ import (
 	"github.com/weftnet/weft/internal/vm/source"
 )
 
-// Reporter reports the machines of a node.
+// Reporter watches the VMIs of one node.
 type Reporter struct {
 	cfg    Config
 	client rest.Interface
 	params runtime.ParameterCodec
-	dial   func(pod string) func(context.Context) (net.Conn, error) // to the libvirt of a pod, by its UID
+	dial   func(pod string) func(context.Context) (net.Conn, error) // returns a libvirt dialer for a pod UID
 	queue  workqueue.TypedRateLimitingInterface[string]
 
-	mu       sync.Mutex
-	store    cache.Store // nil before anything was listed
-	machines map[string]*watched
-	byPod    map[string]string // key by the pod's UID
-	told     string            // the last fault that was logged
+	rewatchDelay time.Duration // before a watch is restarted; tests shorten it
+
+	mu         sync.Mutex
+	store      cache.Store // nil before anything was listed
+	vms        map[string]*trackedVM
+	byPod      map[string]string // VMI key by pod UID
+	lastLogged string            // suppresses repeated warnings
 }
 
-// watched is a machine that is watched. Its fields are the reporter's mutex'.
-type watched struct {
+// trackedVM is the state of one VMI in one launcher pod. Reporter.mu guards its fields.
+type trackedVM struct {
 	uid, pod string // UIDs
 	stop     context.CancelFunc
 	watcher  *source.Watcher
 	snapshot source.Snapshot
 	differs  bool
-	writes   writes
+	writes   writeLimiter
 }
 
-// New makes a reporter. Nothing is asked yet.
+// New returns a Reporter. It makes no requests until Run is called.
 func New(cfg Config) (*Reporter, error) {
 	client, scheme, err := newClient(cfg.Conn)
 	if err != nil {
@@ -61,14 +63,14 @@ func New(cfg Config) (*Reporter, error) {
 		dial: func(pod string) func(context.Context) (net.Conn, error) {
 			return source.Launcher{Processes: processes, Pod: pod}.Dial
 		},
-		queue:    workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, 5*time.Minute)),
-		machines: map[string]*watched{}, byPod: map[string]string{},
+		queue: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, 5*time.Minute)),
+		vms:   map[string]*trackedVM{}, byPod: map[string]string{}, rewatchDelay: retry,
 	}, nil
 }
 
 func (r *Reporter) String() string { return "virtual machines" }
 
-// workers merge and write; watching has goroutines of its own.
+// workers is the number of concurrent reconciles. Each VM's watcher has its own goroutine.
 const workers = 4
 
 // Run reports until ctx ends.
@@ -92,7 +94,7 @@ func (r *Reporter) work(ctx context.Context, machines *sync.WaitGroup) {
 			return
 		}
 		if err := r.reconcile(ctx, key, machines); err != nil {
-			r.log(ctx, "status of a virtual machine is not written", fmt.Errorf("%s: %w", key, err))
+			r.log(ctx, "write VMI interfaces", fmt.Errorf("%s: %w", key, err))
 			r.queue.AddRateLimited(key)
 		} else {
 			r.queue.Forget(key)
@@ -101,23 +103,23 @@ func (r *Reporter) work(ctx context.Context, machines *sync.WaitGroup) {
 	}
 }
 
-// log says the same thing once.
+// log warns about err, and logs an immediate repeat at debug level.
 func (r *Reporter) log(ctx context.Context, what string, err error) {
 	if ctx.Err() != nil {
 		return
 	}
 	r.mu.Lock()
-	known := r.told == err.Error()
-	r.told = err.Error()
+	known := r.lastLogged == err.Error()
+	r.lastLogged = err.Error()
 	r.mu.Unlock()
 	level := slog.LevelWarn
 	if known {
 		level = slog.LevelDebug
 	}
-	r.cfg.Log.Log(ctx, level, "report of virtual machines is behind", "what", what, "error", err)
+	r.cfg.Log.Log(ctx, level, "API request for VMIs failed; retrying", "what", what, "error", err)
 }
 
-// PodChanged says that something of a pod of this node has changed.
+// PodChanged reconciles the VMI that runs in the pod, if any.
 func (r *Reporter) PodChanged(uid string) {
 	r.mu.Lock()
 	key, ok := r.byPod[uid]
@@ -127,7 +129,7 @@ func (r *Reporter) PodChanged(uid string) {
 	}
 }
 
-// get is a machine's object as it is known; nil: there is none.
+// get returns the cached VMI, or nil.
 func (r *Reporter) get(key string) *v1.VirtualMachineInstance {
 	r.mu.Lock()
 	store := r.store
@@ -143,24 +145,24 @@ func (r *Reporter) get(key string) *v1.VirtualMachineInstance {
 	return vmi
 }
 
-// reconcile has the right watcher run for a machine, and its status written.
+// reconcile starts or stops the VMI's watcher, then merges and writes its interfaces.
 func (r *Reporter) reconcile(ctx context.Context, key string, machines *sync.WaitGroup) error {
 	vmi := r.get(key)
 	pod, ok := Pod{}, false
 	if vmi != nil && !vmi.IsFinal() {
 		pod, ok = r.launcher(vmi)
 	}
-	w := r.watch(ctx, key, vmi, pod, ok, machines)
+	w := r.track(ctx, key, vmi, pod, ok, machines)
 	if w == nil {
-		r.expect(key, vmi)
+		r.awaitPod(key, vmi)
 		return nil
 	}
 	return r.report(ctx, key, vmi, pod, w)
 }
 
-// expect has a machine looked at again when its pod becomes known: an agent that starts may hear of the
-// pods after the machines.
-func (r *Reporter) expect(key string, vmi *v1.VirtualMachineInstance) {
+// awaitPod arranges a reconcile for when the VMI's pod appears. At startup the VMI cache can sync
+// before the pod cache.
+func (r *Reporter) awaitPod(key string, vmi *v1.VirtualMachineInstance) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.byPod, func(_, of string) bool { return of == key })
@@ -172,12 +174,12 @@ func (r *Reporter) expect(key string, vmi *v1.VirtualMachineInstance) {
 			r.byPod[string(uid)] = key
 		}
 	}
-	r.queue.AddAfter(key, absent) // where it came between the look and this
+	r.queue.AddAfter(key, crdPollInterval) // in case the pod appeared before it was registered
 }
 
-// launcher is the pod of this node and the machine's namespace that the machine runs in: of several, as
-// after a migration to and fro, the one that still runs. Who may write a machine's status names the pods,
-// and is to be shown no others' machines.
+// launcher returns the VMI's running pod on this node. After migrating away and back there can be
+// several. Pods in other namespaces are ignored, so that a forged activePods cannot expose another
+// tenant's VM.
 func (r *Reporter) launcher(vmi *v1.VirtualMachineInstance) (Pod, bool) {
 	var found []Pod
 	for uid, node := range vmi.Status.ActivePods {
@@ -202,24 +204,24 @@ func (r *Reporter) launcher(vmi *v1.VirtualMachineInstance) (Pod, bool) {
 	}), true
 }
 
-// watch makes the watcher of a machine what it should be. Nil: there is none.
-func (r *Reporter) watch(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, run bool, machines *sync.WaitGroup) *watched {
+// track returns the VMI's state. A new VMI UID or pod gets fresh state and a new watcher.
+func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, run bool, machines *sync.WaitGroup) *trackedVM {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.machines[key]
+	w := r.vms[key]
 	if w != nil && run && w.uid == string(vmi.UID) && w.pod == pod.UID {
 		return w
 	}
 	if w != nil {
 		w.stop()
-		delete(r.machines, key)
+		delete(r.vms, key)
 		delete(r.byPod, w.pod)
 	}
 	if !run {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	n := &watched{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWrites()}
+	n := &trackedVM{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWriteLimiter()}
 	n.watcher = source.NewWatcher(source.Config{
 		Dial: r.dial(pod.UID), URIs: uris(), Domain: domainOf(vmi),
 		Changed: func(s source.Snapshot) {
@@ -230,20 +232,20 @@ func (r *Reporter) watch(ctx context.Context, key string, vmi *v1.VirtualMachine
 		},
 		Times: r.cfg.Times, Log: r.cfg.Log,
 	})
-	r.machines[key], r.byPod[pod.UID] = n, key
+	r.vms[key], r.byPod[pod.UID] = n, key
 	machines.Go(func() {
-		_ = n.watcher.Run(ctx) // it ends with ctx, and with nothing else
+		_ = n.watcher.Run(ctx) // always nil
 	})
 	return n
 }
 
-// uris: launchers run as a user, older ones as root.
+// uris lists libvirt's URIs in non-root and root launchers.
 func uris() []string { return []string{"qemu:///session", "qemu:///system"} }
 
 // domainOf is the name that KubeVirt gives a domain.
 func domainOf(vmi *v1.VirtualMachineInstance) string { return vmi.Namespace + "_" + vmi.Name }
 
-// VMIs are the node's machines, by namespace and name.
+// VMIs lists the node's VMIs, sorted by namespace and name.
 func (r *Reporter) VMIs() []snapshot.Machine {
 	r.mu.Lock()
 	store := r.store
@@ -266,7 +268,7 @@ func (r *Reporter) shown(key string, vmi *v1.VirtualMachineInstance) snapshot.Ma
 	id := snapshot.Machine{Namespace: vmi.Namespace, Name: vmi.Name, UID: string(vmi.UID)}
 	r.mu.Lock()
 	var s source.Snapshot
-	if w := r.machines[key]; w != nil {
+	if w := r.vms[key]; w != nil {
 		s, id.Written = asMigrating(vmi, w.snapshot), w.writes.at
 	}
 	r.mu.Unlock()
@@ -291,10 +293,10 @@ func (r *Reporter) shown(key string, vmi *v1.VirtualMachineInstance) snapshot.Ma
 func (r *Reporter) Differing() (differ, all int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, w := range r.machines {
+	for _, w := range r.vms {
 		if w.differs {
 			differ++
 		}
 	}
-	return differ, len(r.machines)
+	return differ, len(r.vms)
 }

@@ -20,8 +20,7 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Another writer of the status is given way to for longer and longer; the watch that is behind a
-// write is none.
+// Overwrites by another writer cause a growing backoff. A stale cache does not count as one.
 func TestWrites(t *testing.T) {
 	own := []vmistatus.Interface{{Name: "default", IP: "10.0.0.5"}}
 	other := []vmistatus.Interface{{Name: "default", IP: "10.0.0.6"}}
@@ -31,17 +30,17 @@ func TestWrites(t *testing.T) {
 		return vmi
 	}
 	now := time.Unix(1000, 0)
-	var w writes
+	var w writeLimiter
 	if d := w.wait(object("1", nil), minor, now); d != 0 {
 		t.Errorf("the first write waits %s", d)
 	}
 	w.wrote("2", own, now)
 	if d := w.wait(object("1", nil), minor, now); d != retry {
-		t.Errorf("a write before the watch tells of the last one waits %s, want %s", d, retry)
+		t.Errorf("with a stale cache the wait is %s, want %s", d, retry)
 	}
 	w.wrote("12", own, now)
 	if d := w.wait(object("9", other), minor, now); d != retry || w.replaced != 0 {
-		t.Errorf("a write while the watch tells of what was before the last one waits %s, and that is taken for another writer (%d)", d, w.replaced)
+		t.Errorf("with a stale cache the wait is %s and %d overwrites were counted", d, w.replaced)
 	}
 	if d := w.wait(object("13", own), minor, now); d != 0 || w.replaced != 0 {
 		t.Errorf("a change of the sources waits %s and is taken for another writer (%d)", d, w.replaced)
@@ -61,7 +60,7 @@ func TestWrites(t *testing.T) {
 	}
 }
 
-// A writer that does so no more is given way to no more: what was written has stood for as long as any wait.
+// The backoff resets once a write has survived for the longest wait.
 func TestOtherWriterEnds(t *testing.T) {
 	object := func(version int, ip string) *v1.VirtualMachineInstance {
 		vmi := &v1.VirtualMachineInstance{ObjectMeta: metav1.ObjectMeta{ResourceVersion: strconv.Itoa(version)}}
@@ -69,7 +68,7 @@ func TestOtherWriterEnds(t *testing.T) {
 		return vmi
 	}
 	now := time.Unix(1000, 0)
-	w := newWrites()
+	w := newWriteLimiter()
 	for i := range 10 {
 		w.wrote(strconv.Itoa(10+2*i), object(0, "10.0.0.5").Status.Interfaces, now)
 		w.wait(object(11+2*i, "10.0.0.6"), minor, now)
@@ -86,18 +85,17 @@ func TestOtherWriterEnds(t *testing.T) {
 	}
 }
 
-// A guest that changes something every second has its status written a few times at once, and seldom
-// then. A write that the API server refuses is tried again later and later.
+// A constantly changing guest is rate-limited, and rejected writes back off.
 func TestWritesArePaced(t *testing.T) {
 	now := time.Unix(1000, 0)
-	w := newWrites()
+	w := newWriteLimiter()
 	vmi := &v1.VirtualMachineInstance{}
 	n := 0
 	for i := range 600 {
 		now = now.Add(time.Second)
 		if w.wait(vmi, minor, now) == 0 {
 			vmi.ResourceVersion = strconv.Itoa(i)
-			w.tries(minor, now)
+			w.attempted(minor, now)
 			w.wrote(vmi.ResourceVersion, nil, now)
 			vmi.ResourceVersion += "x"
 			n++
@@ -114,9 +112,9 @@ func TestWritesArePaced(t *testing.T) {
 		if d := w.wait(vmi, minor, now); (d == 0) != (i < 5) {
 			t.Errorf("after an hour of quiet the write %d waits %s", i, d)
 		}
-		w.tries(minor, now)
+		w.attempted(minor, now)
 	}
-	w = newWrites()
+	w = newWriteLimiter()
 	var waits []time.Duration
 	for range 9 {
 		w.refused(now)
@@ -131,16 +129,15 @@ func TestWritesArePaced(t *testing.T) {
 	}
 }
 
-// While something that nobody acts on changes all the time, what others act on is written at once; a guest
-// that changes that all the time has no more than a few writes by it.
+// Minor changes cannot delay major ones, and major changes are rate-limited too.
 func TestMajorChangesAreNotStarved(t *testing.T) {
 	now := time.Unix(1000, 0)
-	w, vmi := newWrites(), &v1.VirtualMachineInstance{}
+	w, vmi := newWriteLimiter(), &v1.VirtualMachineInstance{}
 	try := func(what change) bool {
 		if w.wait(vmi, what, now) > 0 {
 			return false
 		}
-		w.tries(what, now)
+		w.attempted(what, now)
 		return true
 	}
 	n := 0
@@ -148,7 +145,7 @@ func TestMajorChangesAreNotStarved(t *testing.T) {
 		now = now.Add(time.Second)
 		try(minor)
 		if i%120 == 119 && !try(major) {
-			t.Errorf("after %d s a change that others act on waits", i)
+			t.Errorf("a major change was delayed after %d s", i)
 		}
 	}
 	now = now.Add(time.Hour)
@@ -196,8 +193,8 @@ func TestChangeOf(t *testing.T) {
 	}
 }
 
-// Case 21 of section 6: while a machine migrates its agent is believed though it fails, and not where its
-// channel is closed or libvirt is away.
+// During a migration guest data survives failed calls, but not a closed channel or an unreachable
+// libvirt.
 func TestMigrating(t *testing.T) {
 	fault := errors.New("it rests")
 	failing := source.Snapshot{Domain: &vmistatus.Domain{Agent: vmistatus.AgentDisconnected, GuestErr: fault}}
@@ -245,11 +242,11 @@ func TestMigrating(t *testing.T) {
 		}
 	}
 	if failing.Domain.Agent != vmistatus.AgentDisconnected {
-		t.Error("what the watcher knows was changed")
+		t.Error("asMigrating modified its input")
 	}
 }
 
-// What this version of KubeVirt's types does not know stays where it stands.
+// Fields from a newer KubeVirt stay with their entries.
 func TestWithUnknown(t *testing.T) {
 	want := []vmistatus.Interface{{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}}, {Name: "red", MAC: "02:00:00:00:00:02"}, {MAC: "02:00:00:00:00:03", InterfaceName: "br0"}}
 	const before = `[{"name":"red","mac":"x","newer":{"a":[1]},"queueCount":0},{"mac":"02:00:00:00:00:03","interfaceName":"br0","newer":2},{"name":"gone","newer":3}]`
@@ -284,7 +281,7 @@ func TestFromPod(t *testing.T) {
 	for name, c := range map[string]struct {
 		networks []v1.Network
 		status   string
-		want     map[string]vmistatus.PodRead // besides what is cached
+		want     map[string]vmistatus.PodRead // without the cached network
 	}{
 		"each of its own": {
 			[]v1.Network{multus("red", "shared"), multus("blue", "shared"), multus("green", "ns/one"), *v1.DefaultPodNetwork(), multus("cached", "one2")},
@@ -321,7 +318,7 @@ func TestFromPod(t *testing.T) {
 	}
 }
 
-// Of a machine's pods the one of this node that runs is the launcher.
+// The launcher is the VMI's running pod on this node.
 func TestLauncher(t *testing.T) {
 	r := &Reporter{cfg: Config{Node: "here", Pods: func(uid string) (Pod, bool) {
 		all := map[string]Pod{"old": {UID: "old", Ended: true}, "going": {UID: "going", Ending: true}, "new": {UID: "new"}, "away": {UID: "away"}, "other": {Namespace: "theirs", UID: "other"}}

@@ -25,17 +25,14 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// input is everything that a merge looks at, without the domain.
+// input collects all merge inputs except the domain.
 func (r *Reporter) input(vmi *v1.VirtualMachineInstance, pod Pod) vmistatus.Input {
 	in := vmistatus.Input{
 		Interfaces: vmi.Spec.Domain.Devices.Interfaces, Networks: vmi.Spec.Networks, Previous: vmi.Status.Interfaces,
 		Policy: r.cfg.Policy, PodCache: map[string]vmistatus.PodRead{},
 	}
-	if pod.NetworkStatus != "" {
-		in.Multus = vmistatus.ReportOf(vmi, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			Namespace: pod.Namespace, Name: pod.Name, UID: types.UID(pod.UID),
-			Annotations: map[string]string{vmistatus.NetworkStatusAnnotation: pod.NetworkStatus},
-		}})
+	if p := pod.object(); p != nil {
+		in.Multus = vmistatus.ReportOf(vmi, p)
 	}
 	for _, i := range vmi.Spec.Domain.Devices.Interfaces {
 		read, err := r.cfg.Cache.Read(vmi.UID, i.Name)
@@ -52,15 +49,26 @@ func (r *Reporter) input(vmi *v1.VirtualMachineInstance, pod Pod) vmistatus.Inpu
 	return in
 }
 
-// asMigrating is a snapshot as it counts while the machine moves to another node: an agent that has to rest
-// for that is believed, as that of a paused machine is, until it is asked again.
+// object returns the part of the pod that a merge uses, or nil if it has no network-status.
+func (p Pod) object() *corev1.Pod {
+	if p.NetworkStatus == "" {
+		return nil
+	}
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		Namespace: p.Namespace, Name: p.Name, UID: types.UID(p.UID),
+		Annotations: map[string]string{vmistatus.NetworkStatusAnnotation: p.NetworkStatus},
+	}}
+}
+
+// asMigrating keeps the guest data when guest agent calls fail during a live migration, as for a
+// paused VM. That lasts until the first call after the migration.
 func asMigrating(vmi *v1.VirtualMachineInstance, s source.Snapshot) source.Snapshot {
 	m := vmi.Status.MigrationState
 	if m == nil || s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || askedSince(m, s) {
 		return s
 	}
 	if m.StartTimestamp != nil && !s.Dropped.IsZero() && s.Dropped.Before(m.StartTimestamp.Time) {
-		return s // it was gone before, and what was dropped does not come back by that
+		return s // dropped before the migration began
 	}
 	d := *s.Domain
 	d.Agent = vmistatus.AgentSilent
@@ -68,13 +76,14 @@ func asMigrating(vmi *v1.VirtualMachineInstance, s source.Snapshot) source.Snaps
 	return s
 }
 
-// askedSince says that the agent was asked since a migration ended, which the object tells in whole seconds.
+// askedSince reports whether the guest agent was called after the migration ended. EndTimestamp has a
+// resolution of one second.
 func askedSince(m *v1.VirtualMachineInstanceMigrationState, s source.Snapshot) bool {
 	return (m.Completed || m.Failed) && (m.EndTimestamp == nil || s.Asked.Truncate(time.Second).After(m.EndTimestamp.Time))
 }
 
 // report compares what the status should be with what it is, and writes it where that is wanted.
-func (r *Reporter) report(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, w *watched) error {
+func (r *Reporter) report(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, w *trackedVM) error {
 	r.mu.Lock()
 	s := asMigrating(vmi, w.snapshot)
 	r.mu.Unlock()
@@ -103,13 +112,13 @@ func (r *Reporter) report(ctx context.Context, key string, vmi *v1.VirtualMachin
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w.writes.tries(what, now)
+	w.writes.attempted(what, now)
 	switch {
 	case apierrors.IsNotFound(err) || apierrors.IsInvalid(err) || apierrors.IsConflict(err):
-		w.writes.refused(now) // it has changed meanwhile, which the watch tells, or it will be so again
+		w.writes.refused(now) // usually a concurrent change, which the watch will deliver
 		r.queue.AddAfter(key, w.writes.wait(vmi, what, now))
 		return nil
-	case apierrors.IsForbidden(err) || apierrors.IsBadRequest(err): // as an admission webhook answers, too
+	case apierrors.IsForbidden(err) || apierrors.IsBadRequest(err): // RBAC or an admission webhook
 		w.writes.refused(now)
 		return err
 	case err != nil:
@@ -126,14 +135,14 @@ type op struct {
 	Value any    `json:"value"`
 }
 
-// patch changes the field of exactly this object, if it still has the value that was looked at, and gives
-// the version that this made.
+// patch replaces status.interfaces if the VMI's UID and list still match the cache. It returns the new
+// resourceVersion.
 func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, want []vmistatus.Interface) (string, error) {
 	const path = "/status/interfaces"
 	const limit = 15 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	old, err := r.written(ctx, vmi)
+	old, err := r.rawInterfaces(ctx, vmi)
 	if err != nil {
 		return "", fmt.Errorf("read status.interfaces: %w", err)
 	}
@@ -145,8 +154,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	if err != nil {
 		return "", err
 	}
-	// KubeVirt's definition has no status subresource. Where one has, a patch of the object leaves
-	// the status as it is.
+	// KubeVirt's CRD has no status subresource. A CRD that has one ignores the first patch.
 	for _, subresource := range []string{"", "status"} {
 		var now v1.VirtualMachineInstance
 		request := r.client.Patch(types.JSONPatchType).Resource(resource).Namespace(vmi.Namespace).Name(vmi.Name).Body(body)
@@ -166,9 +174,9 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	}}
 }
 
-// written is the object's list as the API server has it, byte for byte: what this version of KubeVirt's
-// types makes of it may be another value. It is the one that was looked at. Nil: there is none.
-func (r *Reporter) written(ctx context.Context, vmi *v1.VirtualMachineInstance) (json.RawMessage, error) {
+// rawInterfaces fetches status.interfaces verbatim for the patch's test operation, because decoding
+// can drop fields. It returns a conflict if the cached VMI is out of date.
+func (r *Reporter) rawInterfaces(ctx context.Context, vmi *v1.VirtualMachineInstance) (json.RawMessage, error) {
 	o := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", vmi.Name).String(), Limit: 1}
 	text, err := r.client.Get().Resource(resource).Namespace(vmi.Namespace).VersionedParams(&o, r.params).Do(ctx).Raw()
 	if err != nil {
@@ -198,13 +206,12 @@ func (r *Reporter) written(ctx context.Context, vmi *v1.VirtualMachineInstance) 
 		}
 	}
 	if !vmistatus.Equal(now, vmi.Status.Interfaces) {
-		return nil, apierrors.NewConflict(v1.Resource(resource), vmi.Name, errors.New("status.interfaces has changed since it was looked at"))
+		return nil, apierrors.NewConflict(v1.Resource(resource), vmi.Name, errors.New("status.interfaces changed concurrently"))
 	}
 	return raw, nil
 }
 
-// withUnknown is the list to write, with what entries of the old one have besides the fields of this
-// version of KubeVirt's types.
+// withUnknown encodes want, preserving fields in old that a newer KubeVirt added.
 func withUnknown(want []vmistatus.Interface, old json.RawMessage) (json.RawMessage, error) {
 	var before []map[string]json.RawMessage
 	if len(old) > 0 {
@@ -237,7 +244,7 @@ func withUnknown(want []vmistatus.Interface, old json.RawMessage) (json.RawMessa
 	return json.Marshal(all)
 }
 
-// entryKey tells entries of a list apart: those that only the guest knows have no name.
+// entryKey identifies an entry by name, or a guest-only entry by MAC and interface name.
 func entryKey(e map[string]json.RawMessage) string {
 	if name := string(e["name"]); name != "" && name != `""` {
 		return name
@@ -245,7 +252,7 @@ func entryKey(e map[string]json.RawMessage) string {
 	return string(e["mac"]) + " " + string(e["interfaceName"])
 }
 
-// knownFields are an entry's, as they are written.
+// knownFields returns the JSON keys of vmistatus.Interface.
 func knownFields() map[string]bool {
 	known := map[string]bool{}
 	for f := range reflect.TypeFor[vmistatus.Interface]().Fields() {

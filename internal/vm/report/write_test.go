@@ -13,13 +13,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	v1 "kubevirt.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// A change that comes too soon after others is written at its turn, though nothing happens any more.
-func TestPutOffChange(t *testing.T) {
+// A rate-limited change is written later, without another poll.
+func TestDelayedWrite(t *testing.T) {
 	const turn = 500 * time.Millisecond
 	g := newRig(t, 1)
 	r, stop := g.start(t, true)
@@ -30,12 +31,12 @@ func TestPutOffChange(t *testing.T) {
 	r.mu.Lock()
 	spent := source.Pace{Every: turn, Burst: 1}
 	spent.Done(now)
-	w := r.machines["ns/"+machineName(0)]
+	w := r.vms["ns/"+machineName(0)]
 	w.writes.pace, w.writes.reserve = spent, spent
 	read := w.snapshot.At
 	r.mu.Unlock()
 	g.machine(0, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
-	until(t, "the status is written again", func() bool {
+	eventually.True(t, "the status is written again", func() bool {
 		vmi := r.get("ns/" + machineName(0))
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -44,11 +45,11 @@ func TestPutOffChange(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w.writes.at.Before(now.Add(turn)) || !w.snapshot.At.Equal(read) {
-		t.Errorf("it was written after %s, what is known is %s newer; want its turn, and no other look", w.writes.at.Sub(now), w.snapshot.At.Sub(read))
+		t.Errorf("written after %s with data %s newer; want a delayed write of the same data", w.writes.at.Sub(now), w.snapshot.At.Sub(read))
 	}
 }
 
-// A patch that is refused for good, as without the right to it, is tried later and later.
+// A forbidden patch backs off.
 func TestRefusedPatch(t *testing.T) {
 	g := newRig(t, 1)
 	g.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusForbidden})
@@ -58,13 +59,13 @@ func TestRefusedPatch(t *testing.T) {
 		vmi, now := r.get("ns/"+machineName(0)), time.Now()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		w := r.machines["ns/"+machineName(0)]
+		w := r.vms["ns/"+machineName(0)]
 		if w == nil || vmi == nil {
 			return 0, 0
 		}
 		return g.api.Count("patch", ""), w.writes.wait(vmi, major, now)
 	}
-	until(t, "it is given way to", func() bool {
+	eventually.True(t, "the backoff to start", func() bool {
 		n, wait := tried()
 		if n > 2 {
 			t.Fatalf("it was tried %d times, and the next one waits %s", n, wait)
@@ -73,11 +74,11 @@ func TestRefusedPatch(t *testing.T) {
 	})
 }
 
-// The patch changes the object that was looked at, if its value is still the one that was looked at.
+// The patch tests the UID and the old value.
 func TestPatch(t *testing.T) {
 	g := newRig(t, 1)
 	other := []vmistatus.Interface{{Name: "default", IP: "10.9.9.9", IPs: []string{"10.9.9.9"}}}
-	// Between the look and the patch another writer writes.
+	// Another writer gets in between the read and the patch.
 	g.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Before: func() {
 		o := g.api.Object("virtualmachineinstances", "ns", machineName(0))
 		o["status"].(map[string]any)["interfaces"] = other
@@ -119,10 +120,10 @@ func TestPatch(t *testing.T) {
 		}
 		olds = append(olds, ops[1].Value)
 	}
-	// Who has not seen its own write yet may send it again, which the old value refuses.
+	// A stale cache can repeat a patch, which its test operation then rejects.
 	olds = slices.CompactFunc(olds, func(a, b any) bool { return cmp.Equal(a, b) })
 	old := []any{nil, []any{map[string]any{"name": "default", "ipAddress": "10.9.9.9", "ipAddresses": []any{"10.9.9.9"}}}}
-	if d := cmp.Diff(old, olds); d != "" {
+	if d := cmp.Diff(old, olds[:min(len(olds), len(old))]); d != "" { // a third patch may add the guest's data
 		t.Error("values that were tested (-want +got):\n", d)
 	}
 }

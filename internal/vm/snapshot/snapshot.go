@@ -1,18 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package snapshot is a virtual machine's interfaces as they are shown and reported: what was read
-// of the sources (internal/vm/source), merged (vmistatus), with how old it is and what stands in
-// the status.
+// Package snapshot merges a VM's sources into a Machine, the view that the agent, its debug socket and
+// the CLI share, and compares it with the VMI's status.
 //
-// It owns Machine, the form in which the agent, its debug socket and the command line speak of one.
-//
-// Invariants: it computes and holds values; nothing in it reads a file, asks libvirt or writes an
-// object. Its JSON gets new fields and never loses one, and no list in it is null.
-//
-// It must not know where the values come from, nor how they are printed.
-//
-// Implements: architecture 4.6 (weft get vmis, weft explain vmi).
+// The package does no I/O. Machine's JSON is a stable format: fields are only added, and lists are
+// never null.
 package snapshot
 
 import (
@@ -28,37 +21,37 @@ type Machine struct {
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
 	UID       string `json:"uid,omitempty"`
-	// Pod is the launcher's pod; "" when there is none on this node.
+	// Pod is the name of the launcher pod, if there is one.
 	Pod string `json:"pod,omitempty"`
-	// State is that of the machine: running, paused, off, unknown.
+	// State is running, paused, off or unknown.
 	State string `json:"state"`
-	// Agent is that of the guest's agent: connected, silent, disconnected, unknown.
+	// Agent is the guest agent's state: connected, silent, disconnected or unknown.
 	Agent string `json:"agent"`
-	// Fault is why libvirt cannot be asked; what is shown is then what it said last.
+	// Fault says why libvirt cannot be read. The other fields then hold the last known values.
 	Fault string `json:"fault,omitempty"`
-	// Read is when libvirt last answered, GuestRead when the agent did; zero: never.
+	// Read and GuestRead are the times of the last replies from libvirt and the guest agent.
 	Read      time.Time `json:"read,omitzero"`
 	GuestRead time.Time `json:"guestRead,omitzero"`
 
-	// Interfaces are what status.interfaces should be.
+	// Interfaces is the merged status.
 	Interfaces []Interface `json:"interfaces"`
-	// Warnings are what a person should know of them.
+	// Warnings come from the merge.
 	Warnings []vmistatus.Warning `json:"warnings"`
 	// Differs says in what the status that is written is not so; empty also where none is known.
 	Differs []string `json:"differs"`
-	// Written is when the status was last written by this agent; zero: never.
+	// Written is the time of this agent's last write for the VMI.
 	Written time.Time `json:"written,omitzero"`
 }
 
-// Interface is an entry of the status, with where its values come from.
+// Interface is a status entry with the origin of each value.
 type Interface struct {
 	vmistatus.Interface
 	Values   []vmistatus.Value `json:"values"`
 	Rejected []vmistatus.Value `json:"rejected"`
 }
 
-// Compute merges. Of id the names are taken; in has everything but the domain, and its Previous is
-// what the status says. The second result is what is to be written.
+// Compute merges in with the domain in s. It returns id with the result filled in, and the plain
+// status entries.
 func Compute(id Machine, in vmistatus.Input, s source.Snapshot) (Machine, []vmistatus.Interface) {
 	in.Domain, in.Explain = s.Domain, true
 	result := vmistatus.Merge(in)

@@ -17,26 +17,25 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Conn is a connection to libvirt. It asks one thing at a time.
+// Conn is a connection to libvirt. It is not safe for concurrent calls.
 type Conn struct {
 	guard   *guard
 	uri     string
 	session *session
-	lib     *libvirt.Libvirt // nil while it rests
+	lib     *libvirt.Libvirt // nil while idle; see session
 }
 
-// Dial makes a connection to whom a URI of libvirt's names ("qemu:///system"), over conn, which
-// it owns from then on. Event is called, from any goroutine, when something may have changed; nil:
-// nobody wants to know.
+// Dial opens uri over conn and takes ownership of conn. If event is not nil, it is called from another
+// goroutine for each domain event.
 func Dial(ctx context.Context, conn net.Conn, uri string, event func()) (*Conn, error) {
 	g := newGuard(conn, func() {
 		if event != nil {
 			event()
 		}
 	})
-	go g.pump()
+	go g.readLoop()
 	c := &Conn{guard: g, uri: uri}
-	err := c.ask(ctx, "connect to "+uri, func() error { return nil })
+	err := c.do(ctx, "connect to "+uri, func() error { return nil })
 	if err == nil && event != nil {
 		err = c.subscribe(ctx)
 	}
@@ -46,13 +45,13 @@ func Dial(ctx context.Context, conn net.Conn, uri string, event func()) (*Conn, 
 	return c, nil
 }
 
-// dialer gives a connection that is made already.
+// dialer hands an existing connection to go-libvirt.
 type dialer struct{ conn net.Conn }
 
-// Dial implements the library's interface.
+// Dial implements socket.Dialer.
 func (d dialer) Dial() (net.Conn, error) { return d.conn, nil }
 
-// Events that say that it is time to look. NIC MAC changes are of later versions of libvirt.
+// nicMACChange is an event ID that older libvirt versions reject.
 const nicMACChange = 27
 
 func (c *Conn) subscribe(ctx context.Context) error {
@@ -60,7 +59,7 @@ func (c *Conn) subscribe(ctx context.Context) error {
 		libvirt.DomainEventIDLifecycle, libvirt.DomainEventIDAgentLifecycle,
 		libvirt.DomainEventIDDeviceAdded, libvirt.DomainEventIDDeviceRemoved, nicMACChange,
 	} {
-		err := c.ask(ctx, "subscribe to events", func() error {
+		err := c.do(ctx, "subscribe to events", func() error {
 			_, err := c.lib.ConnectDomainEventCallbackRegisterAny(int32(id), nil)
 			return err
 		})
@@ -71,9 +70,9 @@ func (c *Conn) subscribe(ctx context.Context) error {
 	return nil
 }
 
-// ask runs one call. At the end of ctx the connection is given up, since nothing else ends a call.
-func (c *Conn) ask(ctx context.Context, what string, call func() error) error {
-	stop := context.AfterFunc(ctx, func() { c.guard.end(context.Cause(ctx)) })
+// do runs one call. When ctx ends it closes the connection, the only way to interrupt go-libvirt.
+func (c *Conn) do(ctx context.Context, what string, call func() error) error {
+	stop := context.AfterFunc(ctx, func() { c.guard.closeWith(context.Cause(ctx)) })
 	defer stop()
 	err := c.attach()
 	if err == nil {
@@ -82,13 +81,13 @@ func (c *Conn) ask(ctx context.Context, what string, call func() error) error {
 	if err == nil {
 		return nil
 	}
-	if why := c.guard.fault(); why != nil {
-		err = why // which the library does not know
+	if why := c.guard.err(); why != nil {
+		err = why // go-libvirt saw only EOF
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// attach gives the connection to the library, unless it has it.
+// attach starts a session unless one is active.
 func (c *Conn) attach() error {
 	if c.lib != nil {
 		return nil
@@ -99,8 +98,8 @@ func (c *Conn) attach() error {
 	return c.lib.ConnectToURI(libvirt.ConnectURI(c.uri))
 }
 
-// Rest gives up what is needed to ask, until it is asked again; events are told meanwhile.
-func (c *Conn) Rest() {
+// Idle frees the go-libvirt client until the next call. Events are still delivered.
+func (c *Conn) Idle() {
 	if c.lib != nil {
 		_ = c.session.Close() // it always succeeds
 		c.session, c.lib = nil, nil
@@ -110,22 +109,22 @@ func (c *Conn) Rest() {
 // Done is closed when the connection has ended.
 func (c *Conn) Done() <-chan struct{} { return c.guard.done }
 
-// Close ends the connection. It tells libvirt nothing: there is nobody who would wait for its answer.
+// Close closes the socket without notifying libvirt. It always returns nil.
 func (c *Conn) Close() error {
-	c.guard.end(net.ErrClosed)
+	c.guard.closeWith(net.ErrClosed)
 	return nil
 }
 
-// Domain names a running machine.
+// Domain identifies a libvirt domain.
 type Domain = libvirt.Domain
 
 // maxDomains is more than a node runs; a launcher's libvirt has one.
 const maxDomains = 1 << 10
 
-// Domains are the running machines.
+// Domains lists the active domains.
 func (c *Conn) Domains(ctx context.Context) ([]Domain, error) {
 	var all []Domain
-	err := c.ask(ctx, "list domains", func() (err error) {
+	err := c.do(ctx, "list domains", func() (err error) {
 		all, _, err = c.lib.ConnectListAllDomains(1, libvirt.ConnectListDomainsActive)
 		return err
 	})
@@ -135,18 +134,18 @@ func (c *Conn) Domains(ctx context.Context) ([]Domain, error) {
 	return all, err
 }
 
-// State of a machine.
+// State is the run state of a domain.
 type State uint8
 
-// States of a machine, as far as they matter here.
+// Domain states.
 const (
 	Unknown State = iota
 	Running
-	Paused // or suspended: its agent does not answer
+	Paused // includes suspended; the guest agent cannot respond
 	Off
 )
 
-// String is the state as a word.
+// String returns the state's name.
 func (s State) String() string {
 	switch s {
 	case Running:
@@ -160,10 +159,10 @@ func (s State) String() string {
 	}
 }
 
-// State says whether a machine runs.
+// State returns the run state of d.
 func (c *Conn) State(ctx context.Context, d Domain) (State, error) {
 	var state int32
-	err := c.ask(ctx, "ask for the state of "+d.Name, func() (err error) {
+	err := c.do(ctx, "get the state of "+d.Name, func() (err error) {
 		state, _, err = c.lib.DomainGetState(d, 0)
 		return err
 	})
@@ -179,27 +178,24 @@ func (c *Conn) State(ctx context.Context, d Domain) (State, error) {
 	}
 }
 
-// XML is the definition of a running machine.
+// XML returns the live definition of d.
 func (c *Conn) XML(ctx context.Context, d Domain) ([]byte, error) {
 	var text string
-	err := c.ask(ctx, "read the XML of "+d.Name, func() (err error) {
+	err := c.do(ctx, "read the XML of "+d.Name, func() (err error) {
 		text, err = c.lib.DomainGetXMLDesc(d, 0)
 		return err
 	})
 	return []byte(text), err
 }
 
-// guestCommand asks the guest's agent itself.
 const guestCommand = `{"execute":"guest-network-get-interfaces"}`
 
-// Guest asks the guest's agent for its interfaces. Libvirt has one call for exactly this, which
-// works with every agent that knows interfaces at all. Where libvirt does not know it (before
-// 1.2.14), or refuses the whole answer because of a part of it, the agent is asked itself, which
-// libvirt notes in its log as a custom command.
+// Guest returns the guest's interfaces from virDomainInterfaceAddresses. If libvirt lacks that call or
+// rejects part of the reply, it falls back to the raw command, which marks the domain as tainted.
 func (c *Conn) Guest(ctx context.Context, d Domain) ([]vmistatus.GuestInterface, error) {
-	const agent = 1 // the source
+	const agent = 1 // VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT
 	var all []libvirt.DomainInterface
-	err := c.ask(ctx, "ask the guest agent", func() (err error) {
+	err := c.do(ctx, "query the guest agent", func() (err error) {
 		all, err = c.lib.DomainInterfaceAddresses(d, agent, 0)
 		return err
 	})
@@ -209,7 +205,7 @@ func (c *Conn) Guest(ctx context.Context, d Domain) ([]vmistatus.GuestInterface,
 		}
 		answer, direct := c.command(ctx, d)
 		if direct != nil {
-			return nil, err // the first one says more
+			return nil, err // the first error is more specific
 		}
 		return vmistatus.FromGuest([]byte(answer))
 	}
@@ -227,7 +223,7 @@ func (c *Conn) Guest(ctx context.Context, d Domain) ([]vmistatus.GuestInterface,
 	return guest, nil
 }
 
-// refused says that libvirt itself, and not the agent, is why there is no answer.
+// refused reports whether err comes from libvirt rather than from the guest agent.
 func refused(err error) bool {
 	if errors.Is(err, libvirt.ErrUnsupported) {
 		return true
@@ -236,24 +232,24 @@ func refused(err error) bool {
 	if !ok {
 		return false
 	}
-	code := libvirt.ErrorNumber(e.Code) //nolint:gosec // any number
+	code := libvirt.ErrorNumber(e.Code)
 	return code == libvirt.ErrNoSupport || code == libvirt.ErrInternalError
 }
 
 func (c *Conn) command(ctx context.Context, d Domain) (string, error) {
-	const seconds = 5 // for the agent's answer
+	const seconds = 5
 	var answer libvirt.OptString
-	err := c.ask(ctx, "ask the guest agent itself", func() (err error) {
+	err := c.do(ctx, "query the guest agent", func() (err error) {
 		answer, err = c.lib.QEMUDomainAgentCommand(d, guestCommand, seconds, 0)
 		return err
 	})
 	if err != nil || len(answer) == 0 {
-		return "", cmp.Or(err, errors.New("the guest agent answers nothing"))
+		return "", cmp.Or(err, errors.New("the guest agent sent an empty reply"))
 	}
 	return answer[0], nil
 }
 
-// GuestJSON writes interfaces as the agent itself does; vmistatus.FromGuest reads them.
+// GuestJSON encodes interfaces in the guest agent's format, which vmistatus.FromGuest parses.
 func GuestJSON(guest []vmistatus.GuestInterface) ([]byte, error) {
 	type address struct {
 		IP   string `json:"ip-address"`

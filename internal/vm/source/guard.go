@@ -29,41 +29,41 @@ const (
 	authList    = 66
 	addresses   = 353
 
-	agentCommand = 3 // of QEMU's program
+	agentCommand = 3 // in programQEMU
 
 	headerSize = 7 * word
 	serialAt   = 5 * word
 )
 
-// Limits of what a packet may have, and of how many events there may be. A launcher may be its
-// guest's, and what an agent answers is the guest's.
+// Packet and event limits. The guest controls its agent's replies and may have compromised the
+// launcher.
 const (
-	maxMessage = 32<<20 + word // what libvirt itself allows: no packet is longer
-	maxPacket  = 1 << 20       // far more than the XML of a machine with hundreds of devices
-	maxAgent   = 256 << 10     // an answer that is the agent's: thousands of addresses
+	maxMessage = 32<<20 + word // libvirt's own packet limit
+	maxPacket  = 1 << 20       // ample for a domain with hundreds of devices
+	maxAgent   = 256 << 10     // a guest agent reply with thousands of addresses
 	maxSmall   = 64 << 10      // an event, or an error
-	maxEvents  = 1000          // a second; a machine that is migrated or plugged into has dozens
-	buffered   = 1 << 8        // bytes that are read ahead: some events
+	maxEvents  = 1000          // per second; a migration or hot-plug causes dozens
+	buffered   = 1 << 8        // read buffer, enough for a few events
 )
 
-// agents says whether what a call answers is the guest agent's, who may be anybody.
-func (c call) agents() bool {
+// fromGuest reports whether the guest agent produces the reply to c.
+func (c call) fromGuest() bool {
 	return c == call{programRemote, addresses} || c == call{programQEMU, agentCommand}
 }
 
-// limit is how long a packet of a header may be.
-func limit(is call, kind, status uint32) uint32 {
+// limit returns the maximum size of a packet.
+func limit(proc call, kind, status uint32) uint32 {
 	switch {
 	case kind == typeMessage || status == statusError:
 		return maxSmall
-	case is.agents():
+	case proc.fromGuest():
 		return maxAgent
 	}
 	return maxPacket
 }
 
-// shapes are those of the answers to what is asked here; others are refused.
-func shapes(program, procedure uint32) (shape, bool) {
+// replyShape returns the expected layout of a reply, or false for procedures that Conn never calls.
+func replyShape(program, procedure uint32) (shape, bool) {
 	const (
 		getXML      = 14
 		authPolkit  = 70
@@ -96,29 +96,28 @@ func shapes(program, procedure uint32) (shape, bool) {
 	return "", false
 }
 
-// guard is a connection to libvirt that hands on the answers that may be decoded, and ends with
-// the first packet that may not. Messages (events) are not handed on: the caller is told that
-// there was one.
+// guard validates packets from libvirt before go-libvirt decodes them, and closes the connection at
+// the first invalid one. It discards event payloads and only calls event.
 type guard struct {
 	conn    net.Conn
 	in      *bufio.Reader
 	event   func()
-	second  time.Time   // when the one began in which events are counted
-	events  int         // since then
-	answers chan []byte // checked packets, one a question
-	last    int32       // serial number of the last answer
+	second  time.Time   // start of the current one-second window
+	events  int         // events in that window
+	replies chan []byte // validated replies
+	last    int32       // serial number of the last reply
 
-	writing sync.Mutex
-	sent    int32 // serial number of the last question that was written as a whole
-	asked   call  // what it asks
+	writing  sync.Mutex
+	sent     int32 // serial number of the last completely written request
+	sentCall call  // its procedure
 
-	mu   sync.Mutex
-	why  error
-	once sync.Once
-	done chan struct{} // closed when nothing more can be read
+	mu    sync.Mutex
+	cause error
+	once  sync.Once
+	done  chan struct{} // closed when nothing more can be read
 }
 
-// call is what a question asks, and an answer answers.
+// call identifies a remote procedure.
 type call struct{ program, procedure uint32 }
 
 func callOf(packet []byte) call {
@@ -126,98 +125,97 @@ func callOf(packet []byte) call {
 }
 
 func newGuard(conn net.Conn, event func()) *guard {
-	return &guard{conn: conn, in: bufio.NewReaderSize(conn, buffered), event: event, answers: make(chan []byte, 1), done: make(chan struct{})}
+	return &guard{conn: conn, in: bufio.NewReaderSize(conn, buffered), event: event, replies: make(chan []byte, 1), done: make(chan struct{})}
 }
 
-// pump reads until the connection ends.
-func (g *guard) pump() {
+// readLoop reads packets until the connection ends.
+func (g *guard) readLoop() {
 	for {
-		packet, err := g.packet()
+		packet, err := g.readPacket()
 		if err != nil {
-			g.end(err)
+			g.closeWith(err)
 			return
 		}
 		if packet == nil {
 			continue
 		}
 		select {
-		case g.answers <- packet:
+		case g.replies <- packet:
 		case <-g.done:
 			return
 		}
 	}
 }
 
-// writeLimit is for a peer that does not read: what is written is small.
-const writeLimit = 10 * time.Second
+// writeTimeout only matters if the peer stops reading, because requests are small.
+const writeTimeout = 10 * time.Second
 
-// write writes a question within a time limit. Its answer is not handed on before that has ended
-// well: the library waits for ever where an answer meets a question that could not be written.
-func (g *guard) write(question []byte) error {
+// write sends a request. The lock holds back its reply until the write has succeeded: go-libvirt
+// deadlocks on a reply to a request whose write failed.
+func (g *guard) write(request []byte) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()
-	if err := g.conn.SetWriteDeadline(time.Now().Add(writeLimit)); err != nil {
+	if err := g.conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
-	_, err := g.conn.Write(question)
+	_, err := g.conn.Write(request)
 	if err == nil {
-		g.sent = int32(binary.BigEndian.Uint32(question[serialAt:])) //nolint:gosec // any bits
-		g.asked = callOf(question)
+		g.sent = int32(binary.BigEndian.Uint32(request[serialAt:]))
+		g.sentCall = callOf(request)
 	}
 	return err
 }
 
-// question is the last one that was written: one is asked at a time.
-func (g *guard) question() (int32, call) {
+// lastRequest returns the only request that can be outstanding.
+func (g *guard) lastRequest() (int32, call) {
 	g.writing.Lock()
 	defer g.writing.Unlock()
-	return g.sent, g.asked
+	return g.sent, g.sentCall
 }
 
-func (g *guard) end(why error) {
+func (g *guard) closeWith(why error) {
 	g.once.Do(func() {
 		g.mu.Lock()
-		g.why = why
+		g.cause = why
 		g.mu.Unlock()
-		_ = g.conn.Close() // there is nothing that could be lost
+		_ = g.conn.Close()
 		close(g.done)
 	})
 }
 
-// fault is why the connection ended, nil while it has not.
-func (g *guard) fault() error {
+// err returns why the connection ended, or nil while it is open.
+func (g *guard) err() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.why
+	return g.cause
 }
 
-// packet reads one that is to be handed on; nil: it was a message. No memory is taken for what is
-// longer than such a packet may be.
-func (g *guard) packet() ([]byte, error) {
+// readPacket returns the next reply, or nil for an event. It checks the size before allocating.
+func (g *guard) readPacket() ([]byte, error) {
 	var head [headerSize]byte
 	if _, err := io.ReadFull(g.in, head[:word]); err != nil {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n < headerSize || n > maxMessage {
-		return nil, fmt.Errorf("libvirt's socket sends a packet of %d bytes", n)
+		return nil, fmt.Errorf("libvirt protocol error: a packet of %d bytes", n)
 	}
 	if _, err := io.ReadFull(g.in, head[word:]); err != nil {
 		return nil, err
 	}
 	field := func(i int) uint32 { return binary.BigEndian.Uint32(head[i*word:]) }
-	is, kind := callOf(head[:]), field(4)
-	if most := limit(is, kind, field(6)); n > most {
-		if is.agents() {
-			return g.pass(head[:], n, most)
+	proc, kind := callOf(head[:]), field(4)
+	if maxSize := limit(proc, kind, field(6)); n > maxSize {
+		if proc.fromGuest() {
+			return g.skipOversized(head[:], n, maxSize)
 		}
-		return nil, fmt.Errorf("libvirt's socket sends a packet of %d bytes (program %#x, procedure %d), more than %d", n, is.program, is.procedure, most)
+		return nil, fmt.Errorf("libvirt protocol error: a packet of %d bytes (program %#x, procedure %d) exceeds the limit of %d", n, proc.program, proc.procedure, maxSize)
 	}
 	if kind == typeMessage {
 		if _, err := g.in.Discard(int(n - headerSize)); err != nil {
 			return nil, err
 		}
-		return nil, g.message()
+		return nil, g.handleEvent()
 	}
 	packet := make([]byte, n)
 	copy(packet, head[:])
@@ -227,11 +225,11 @@ func (g *guard) packet() ([]byte, error) {
 	return g.check(packet)
 }
 
-// pass passes over an agent's answer that is too long, and hands on an error in its place: a guest is
-// not to end the connection, by which other things of its machine are told.
-func (g *guard) pass(head []byte, n, most uint32) ([]byte, error) {
-	text := fmt.Sprintf("the guest agent's answer of %d bytes is larger than %d", n, most)
-	packet, err := g.check(failure(head, text))
+// skipOversized replaces an oversized guest agent reply with an error reply, so that a guest cannot
+// break the connection and hide domain events.
+func (g *guard) skipOversized(head []byte, n, maxSize uint32) ([]byte, error) {
+	text := fmt.Sprintf("the guest reports too many interfaces or addresses: its reply of %d bytes is larger than %d", n, maxSize)
+	packet, err := g.check(errorPacket(head, text))
 	if err != nil {
 		return nil, err
 	}
@@ -241,15 +239,15 @@ func (g *guard) pass(head []byte, n, most uint32) ([]byte, error) {
 	return packet, nil
 }
 
-// failure is an error of libvirt's remote calls in place of the answer that has a header.
-func failure(head []byte, text string) []byte {
+// errorPacket builds a libvirt error reply with the given header.
+func errorPacket(head []byte, text string) []byte {
 	const (
 		code, domain, level = 39, 7, 2 // VIR_ERR_RPC, VIR_FROM_RPC, VIR_ERR_ERROR
 		isThere             = 1
 	)
 	packet := bytes.Clone(head[:headerSize])
 	binary.BigEndian.PutUint32(packet[6*word:], statusError)
-	for _, v := range []uint32{code, domain, isThere, uint32(len(text))} { //nolint:gosec // it is short
+	for _, v := range []uint32{code, domain, isThere, uint32(len(text))} {
 		packet = binary.BigEndian.AppendUint32(packet, v)
 	}
 	packet = append(packet, text...)
@@ -257,45 +255,45 @@ func failure(head []byte, text string) []byte {
 		packet = append(packet, 0)
 	}
 	packet = binary.BigEndian.AppendUint32(packet, level)
-	binary.BigEndian.PutUint32(packet, uint32(len(packet))) //nolint:gosec // it is short
+	binary.BigEndian.PutUint32(packet, uint32(len(packet)))
 	return packet
 }
 
-// message tells of an event. Who sends them without end would have the agent do nothing else.
-func (g *guard) message() error {
+// handleEvent signals an event. It fails on a flood, which would otherwise use up the agent's CPU.
+func (g *guard) handleEvent() error {
 	if now := time.Now(); now.Sub(g.second) >= time.Second {
 		g.second, g.events = now, 0
 	}
 	if g.events++; g.events > maxEvents {
-		return fmt.Errorf("libvirt's socket sends more than %d events a second", maxEvents)
+		return fmt.Errorf("libvirt sent more than %d events a second", maxEvents)
 	}
 	g.event()
 	return nil
 }
 
-// check refuses what is no answer to the last question. The library decodes an answer by what it
-// asked, and whatever comes under the number of an event, also an error, as that event.
+// check accepts only a well-formed reply to the last request. go-libvirt decodes a reply according to
+// the request, and decodes any packet with an event's procedure number as that event.
 func (g *guard) check(packet []byte) ([]byte, error) {
 	field := func(i int) uint32 { return binary.BigEndian.Uint32(packet[i*word:]) }
-	is, kind, serial, status := callOf(packet), field(4), int32(field(5)), field(6) //nolint:gosec // any bits
+	proc, kind, serial, status := callOf(packet), field(4), int32(field(5)), field(6)
 	payload := packet[headerSize:]
-	sent, asked := g.question()
-	s, known := shapes(is.program, is.procedure)
+	sent, asked := g.lastRequest()
+	s, known := replyShape(proc.program, proc.procedure)
 	switch {
 	case kind != typeReply || serial <= g.last || serial != sent:
-		return nil, fmt.Errorf("libvirt's socket sends what was not asked for (program %#x, procedure %d, type %d)", is.program, is.procedure, kind)
-	case is != asked || !known:
-		return nil, fmt.Errorf("libvirt's socket answers procedure %d of program %#x, which nobody asked", is.procedure, is.program)
+		return nil, fmt.Errorf("libvirt protocol error: unexpected packet (program %#x, procedure %d, type %d)", proc.program, proc.procedure, kind)
+	case proc != asked || !known:
+		return nil, fmt.Errorf("libvirt protocol error: unrequested reply to procedure %d of program %#x", proc.procedure, proc.program)
 	case status == statusError:
-		// Code, domain, that there is a message, the message, level; the rest is not decoded.
+		// Code, domain, message presence, message and level. go-libvirt ignores the rest.
 		if _, err := shape("iiisi").cut(payload); err != nil {
-			return nil, fmt.Errorf("libvirt's socket sends an error that cannot be read: %w", err)
+			return nil, fmt.Errorf("libvirt protocol error: malformed error reply: %w", err)
 		}
 	case status != statusOK:
-		return nil, fmt.Errorf("libvirt's socket answers with status %d", status)
+		return nil, fmt.Errorf("libvirt protocol error: unexpected status %d", status)
 	default:
-		if err := s.fits(payload); err != nil {
-			return nil, fmt.Errorf("libvirt's socket answers procedure %d with what cannot be read: %w", is.procedure, err)
+		if err := s.validate(payload); err != nil {
+			return nil, fmt.Errorf("libvirt protocol error: malformed reply to procedure %d: %w", proc.procedure, err)
 		}
 	}
 	g.last = serial

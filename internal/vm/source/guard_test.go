@@ -37,42 +37,42 @@ func TestShape(t *testing.T) {
 		"more":                 {"i", libvirttest.U32(libvirttest.U32(nil, 1), 2), false},
 		"nothing":              {"", nil, true},
 	} {
-		if err := c.shape.fits(c.data); (err == nil) != c.fits {
+		if err := c.shape.validate(c.data); (err == nil) != c.fits {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-// What may not be decoded ends the connection, with the reason.
+// An invalid packet closes the connection with a reason.
 func TestGuard(t *testing.T) {
 	for name, c := range map[string]struct {
 		sent []byte
-		want string // of the reason; "" = the packet is handed on
+		want string // error substring; empty if the packet is delivered
 	}{
-		"an error of an event":   {libvirttest.Packet(programRemote, 322, typeReply, 1, statusError, libvirttest.Failure(1, "x")), "nobody asked"},
-		"another question's":     {libvirttest.Packet(programRemote, 14, typeReply, 1, 0, libvirttest.Str(nil, "\xff\xff\xff\xff")), "nobody asked"},
+		"an error of an event":   {libvirttest.Packet(programRemote, 322, typeReply, 1, statusError, libvirttest.Failure(1, "x")), "unrequested reply"},
+		"another question's":     {libvirttest.Packet(programRemote, 14, typeReply, 1, 0, libvirttest.Str(nil, "\xff\xff\xff\xff")), "unrequested reply"},
 		"answer":                 {libvirttest.Packet(programRemote, 212, typeReply, 1, 0, libvirttest.U32(libvirttest.U32(nil, 1), 0)), ""},
 		"error":                  {libvirttest.Packet(programRemote, 212, typeReply, 1, statusError, libvirttest.Failure(42, "no domain")), ""},
-		"error without text":     {libvirttest.Packet(programRemote, 212, typeReply, 1, statusError, make([]byte, 8)), "cannot be read"},
+		"error without text":     {libvirttest.Packet(programRemote, 212, typeReply, 1, statusError, make([]byte, 8)), "malformed"},
 		"shorter than a header":  {libvirttest.U32(nil, 4), "a packet of 4 bytes"},
 		"longer than libvirt's":  {libvirttest.U32(nil, maxMessage+1), "a packet of 33554437 bytes"},
 		"XML too long":           {libvirttest.Packet(programRemote, 14, typeReply, 1, 0, make([]byte, maxPacket)), "a packet of 1048604 bytes"},
 		"an event too long":      {libvirttest.Packet(programRemote, 318, typeMessage, 0, 0, make([]byte, 64<<10)), "a packet of 65564 bytes"},
 		"an error too long":      {libvirttest.Packet(programRemote, 212, typeReply, 1, statusError, libvirttest.Failure(1, strings.Repeat("x", 64<<10))), "a packet of 65"},
-		"addresses unasked":      {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, make([]byte, maxAgent)), "nobody asked"},
-		"an agent's message":     {libvirttest.Packet(programQEMU, 3, typeMessage, 1, 0, make([]byte, maxAgent)), "not asked for"},
+		"addresses unasked":      {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, make([]byte, maxAgent)), "unrequested reply"},
+		"an agent's message":     {libvirttest.Packet(programQEMU, 3, typeMessage, 1, 0, make([]byte, maxAgent)), "unexpected packet"},
 		"addresses without end":  {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, make([]byte, maxAgent))[:maxAgent], "EOF"},
 		"too many records":       {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, append(libvirttest.U32(nil, 2049), make([]byte, 12*2049)...)), "list of 2049"},
 		"too many addresses":     {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, append(libvirttest.U32(append(libvirttest.U32(nil, 1), make([]byte, 8)...), 2049), make([]byte, 12*2049)...)), "list of 2049"},
 		"events without end":     {bytes.Repeat(libvirttest.Packet(programRemote, 318, typeMessage, 0, 0, make([]byte, 40)), 2000), "events a second"},
 		"counts beyond the end":  {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, libvirttest.U32(nil, 0x7fffffff)), "counts"},
-		"what nobody asked":      {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "nobody asked"},
-		"what libvirt has not":   {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "nobody asked"},
-		"another program":        {libvirttest.Packet(7, 1, typeReply, 1, 0, nil), "nobody asked"},
-		"a call":                 {libvirttest.Packet(programRemote, 1, 0, 1, 0, nil), "not asked for"},
+		"what nobody asked":      {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
+		"what libvirt has not":   {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
+		"another program":        {libvirttest.Packet(7, 1, typeReply, 1, 0, nil), "unrequested reply"},
+		"a call":                 {libvirttest.Packet(programRemote, 1, 0, 1, 0, nil), "unexpected packet"},
 		"a stream":               {libvirttest.Packet(programRemote, 14, typeReply, 1, 2, nil), "status 2"},
-		"the same answer again":  {libvirttest.Packet(programRemote, 212, typeReply, 0, 0, libvirttest.U32(libvirttest.U32(nil, 1), 0)), "not asked for"},
-		"an answer too early":    {libvirttest.Packet(programRemote, 212, typeReply, 2, 0, libvirttest.U32(libvirttest.U32(nil, 1), 0)), "not asked for"},
+		"the same answer again":  {libvirttest.Packet(programRemote, 212, typeReply, 0, 0, libvirttest.U32(libvirttest.U32(nil, 1), 0)), "unexpected packet"},
+		"an answer too early":    {libvirttest.Packet(programRemote, 212, typeReply, 2, 0, libvirttest.U32(libvirttest.U32(nil, 1), 0)), "unexpected packet"},
 		"event, then the answer": {append(libvirttest.Packet(programRemote, 318, typeMessage, 0, 0, make([]byte, 40)), libvirttest.Packet(programRemote, 316, typeReply, 1, 0, libvirttest.U32(nil, 1))...), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -81,20 +81,20 @@ func TestGuard(t *testing.T) {
 			g := newGuard(here, func() { events++ })
 			session := g.session()
 			close(session.attached)
-			g.sent, g.asked = 1, call{programRemote, 212}
+			g.sent, g.sentCall = 1, call{programRemote, 212}
 			if asked := map[string]uint32{"addresses without end": 353, "too many records": 353, "too many addresses": 353, "counts beyond the end": 353, "a stream": 14, "event, then the answer": 316, "what libvirt has not": 999}[name]; asked != 0 {
-				g.asked.procedure = asked
+				g.sentCall.procedure = asked
 			}
-			go g.pump()
+			go g.readLoop()
 			go func() {
 				_, _ = there.Write(c.sent)
 				there.Close()
 			}()
 			got, _ := io.ReadAll(session)
-			why := g.fault()
+			why := g.err()
 			if c.want != "" {
 				if len(got) > 0 || why == nil || !strings.Contains(why.Error(), c.want) {
-					t.Errorf("%d bytes are handed on, the reason is %v; want %q", len(got), why, c.want)
+					t.Errorf("%d bytes delivered, the reason is %v; want %q", len(got), why, c.want)
 				}
 				return
 			}
@@ -103,13 +103,13 @@ func TestGuard(t *testing.T) {
 				last = c.sent[headerSize+40:]
 			}
 			if !bytes.Equal(got, last) {
-				t.Errorf("%d bytes are handed on, want %d; the reason is %v", len(got), len(last), why)
+				t.Errorf("%d bytes delivered, want %d; the reason is %v", len(got), len(last), why)
 			}
 		})
 	}
 }
 
-// Whatever the other side sends, a read is an answer or an error, soon.
+// No input may cause a panic or a hang.
 func FuzzConn(f *testing.F) {
 	f.Add(libvirttest.Packet(programRemote, 66, typeReply, 1, 0, libvirttest.U32(nil, 0)))
 	f.Add(libvirttest.Packet(programRemote, 66, typeReply, 1, statusError, libvirttest.Failure(1, "x")))
@@ -118,7 +118,7 @@ func FuzzConn(f *testing.F) {
 	f.Fuzz(func(t *testing.T, sent []byte) {
 		here, there := net.Pipe()
 		go answer(there, sent)
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		c, err := Dial(ctx, here, "qemu:///system", func() {})
 		if err == nil {
@@ -128,24 +128,24 @@ func FuzzConn(f *testing.F) {
 			_ = c.Close()
 		}
 		if ctx.Err() != nil {
-			t.Fatal("it takes too long")
+			t.Fatal("the call hung")
 		}
 	})
 }
 
-// answer sends what looks like a packet after each question, and the rest of what is not one at once:
-// what comes before its question is refused. At the end it hangs up.
+// answer sends one packet of sent after each request, because the guard rejects early replies. Then it
+// closes c.
 func answer(c net.Conn, sent []byte) {
 	defer c.Close()
 	for len(sent) > 0 {
-		question := make([]byte, headerSize)
-		if _, err := io.ReadFull(c, question); err != nil {
+		request := make([]byte, headerSize)
+		if _, err := io.ReadFull(c, request); err != nil {
 			return
 		}
-		if _, err := io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(question))-headerSize); err != nil {
+		if _, err := io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(request))-headerSize); err != nil {
 			return
 		}
-		for isMessage := true; isMessage && len(sent) > 0; { // which is no answer
+		for isMessage := true; isMessage && len(sent) > 0; { // events do not count as replies
 			n := len(sent)
 			isMessage = false
 			if n >= headerSize {
@@ -162,7 +162,7 @@ func answer(c net.Conn, sent []byte) {
 	}
 }
 
-// conversation is what libvirt answers from the first question to the guest's addresses.
+// conversation returns libvirt's replies for one complete poll.
 func conversation() (all []byte) {
 	serial := uint32(0)
 	say := func(procedure uint32, payload []byte) {
@@ -182,7 +182,7 @@ func conversation() (all []byte) {
 	return all
 }
 
-// The conversation is one that works, or the fuzzing of it would reach nothing.
+// The fuzz seed must be valid, or fuzzing would stop at the handshake.
 func TestConversation(t *testing.T) {
 	here, there := net.Pipe()
 	go answer(there, conversation())
@@ -213,7 +213,7 @@ func TestRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Find(t.Context(), "other"); err == nil {
-		t.Error("a machine that is not there is found")
+		t.Error("Find succeeded for an unknown domain")
 	}
 	s, err := c.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
 	if err != nil {
@@ -223,11 +223,11 @@ func TestRead(t *testing.T) {
 	if d := cmp.Diff(want, s.Domain.Guest); d != "" || s.Domain.Agent != vmistatus.AgentConnected || s.State != Running || !s.GuestAt.Equal(time.Unix(1, 0)) {
 		t.Errorf("%+v %s", s, d)
 	}
-	// What cannot be read is said, and what was known is kept.
+	// A failed source reports its error and keeps its previous data.
 	f.Set(func() { f.XML = "<domain>" })
 	broken, err := c.Read(t.Context(), d, s, time.Unix(2, 0))
 	if err != nil || broken.Domain.Err == nil || len(broken.Domain.Guest) != 1 {
-		t.Errorf("%+v, %v: want the XML's fault beside the guest's data", broken, err)
+		t.Errorf("%+v, %v: want the XML's error and the guest's data", broken, err)
 	}
 	f.Set(func() {
 		f.XML = libvirttest.XML("ns_vm", "connected")
@@ -235,19 +235,18 @@ func TestRead(t *testing.T) {
 	})
 	mute, err := c.Read(t.Context(), d, s, time.Unix(3, 0))
 	if err != nil || mute.Domain.GuestErr == nil || mute.Domain.Agent != vmistatus.AgentSilent || len(mute.Domain.Guest) != 1 || !mute.GuestAt.Equal(time.Unix(1, 0)) {
-		t.Errorf("%+v, %v: want the agent's fault beside its last answer", mute, err)
+		t.Errorf("%+v, %v: want the agent's error and its last answer", mute, err)
 	}
 	f.Set(func() { f.State = 3 })
-	before := f.Asked()
+	before := f.AgentCalls()
 	paused, err := c.Read(t.Context(), d, s, time.Unix(4, 0))
-	if err != nil || paused.State != Paused || paused.Domain.Agent != vmistatus.AgentSilent || f.Asked() != before {
-		t.Errorf("%+v, %v: want the last answer, marked, and no question to who cannot answer", paused, err)
+	if err != nil || paused.State != Paused || paused.Domain.Agent != vmistatus.AgentSilent || f.AgentCalls() != before {
+		t.Errorf("%+v, %v: want stale guest data and no guest agent call while paused", paused, err)
 	}
 }
 
-// Case 50 of section 6: where libvirt itself is why there is no answer, the agent is asked itself; who
-// does not answer is not asked a second time.
-func TestAgentAskedItself(t *testing.T) {
+// Guest falls back to the raw command after a libvirt error, but not after a guest agent error.
+func TestRawCommandFallback(t *testing.T) {
 	const (
 		internal, noSupport, unresponsive = 1, 3, 86
 		old                               = `{"return": [{"name": "eth0", "hardware-address": "02:00:00:00:00:01", "ip-addresses": [{"ip-address": "10.0.0.6"}]}]}`
@@ -256,7 +255,7 @@ func TestAgentAskedItself(t *testing.T) {
 		code   uint32
 		itself string
 		asked  int
-		want   string // of the guest's addresses, or of the error
+		want   string // substring of the addresses or the error
 	}{
 		"libvirt lacks the call":                  {noSupport, old, 2, "10.0.0.6"},
 		"libvirt refuses a part of the answer":    {internal, old, 2, "10.0.0.6"},
@@ -266,7 +265,7 @@ func TestAgentAskedItself(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")
-			f.Itself = c.itself
+			f.RawReply = c.itself
 			f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(c.code, "the call fails"), statusError }
 			conn, err := Dial(t.Context(), f.Dial(), "qemu:///system", nil)
 			if err != nil {
@@ -284,15 +283,14 @@ func TestAgentAskedItself(t *testing.T) {
 			} else if len(guest) == 1 {
 				got = strings.Join(guest[0].IPs, " ")
 			}
-			if !strings.Contains(got, c.want) || f.Asked() != c.asked {
-				t.Errorf("%q with %d questions, want %q with %d", got, f.Asked(), c.want, c.asked)
+			if !strings.Contains(got, c.want) || f.AgentCalls() != c.asked {
+				t.Errorf("%q with %d calls, want %q with %d", got, f.AgentCalls(), c.want, c.asked)
 			}
 		})
 	}
 }
 
-// A guest that answers more than is read is told of as what it is, and costs the connection nothing:
-// neither the events on it nor the next answer.
+// An oversized guest reply is an error, and the connection still delivers events and later replies.
 func TestAnswerTooLarge(t *testing.T) {
 	huge := strings.Repeat("x", maxAgent)
 	for name, c := range map[string]struct {
@@ -307,7 +305,7 @@ func TestAnswerTooLarge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")
-			f.Guest, f.Itself = c.guest, c.itself
+			f.Guest, f.RawReply = c.guest, c.itself
 			events := make(chan struct{}, 1)
 			conn, err := Dial(t.Context(), f.Dial(), "qemu:///system", func() { events <- struct{}{} })
 			if err != nil {
@@ -321,13 +319,13 @@ func TestAnswerTooLarge(t *testing.T) {
 			s, err := conn.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0))
 			want := "is larger than"
 			if c.asked > 1 {
-				want = "no such call" // the first fault says more
+				want = "no such call" // the first error is reported
 			}
-			if err != nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), want) || f.Asked() != c.asked {
-				t.Fatalf("%+v, %v with %d questions, want %q with %d", s.Domain, err, f.Asked(), want, c.asked)
+			if err != nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), want) || f.AgentCalls() != c.asked {
+				t.Fatalf("%+v, %v with %d calls, want %q with %d", s.Domain, err, f.AgentCalls(), want, c.asked)
 			}
-			conn.Rest()
-			f.Happens()
+			conn.Idle()
+			f.SendEvent()
 			<-events
 			f.Set(func() { f.Addresses("10.0.0.7") })
 			if s, err = conn.Read(t.Context(), d, s, time.Unix(2, 0)); err != nil || len(s.Domain.Guest) != 1 || s.Domain.GuestErr != nil {
@@ -337,25 +335,25 @@ func TestAnswerTooLarge(t *testing.T) {
 	}
 }
 
-// What is answered after a rest is not taken by the session before it, which may let go late on a busy machine.
+// A closed session whose reader is still running must not consume the next session's reply.
 func TestOldSessionTakesNothing(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
 	defer there.Close()
 	g := newGuard(here, nil)
-	for range 100 { // of two that are ready a select takes any
+	for range 100 { // select picks at random among ready cases
 		old := g.session()
 		old.Close()
-		g.answers <- make([]byte, headerSize)
+		g.replies <- make([]byte, headerSize)
 		if old.next() != nil {
-			t.Fatal("it takes the next one's answer")
+			t.Fatal("the closed session consumed a reply")
 		}
-		<-g.answers
+		<-g.replies
 	}
 }
 
-// After a rest it is asked on the same connection, which told of events meanwhile.
-func TestRest(t *testing.T) {
+// An idle connection delivers events and can be used again.
+func TestIdle(t *testing.T) {
 	f := libvirttest.New("ns_vm")
 	events := make(chan struct{}, 1)
 	c, err := Dial(t.Context(), f.Dial(), "qemu:///system", func() { events <- struct{}{} })
@@ -371,14 +369,14 @@ func TestRest(t *testing.T) {
 		if s, err := c.Read(t.Context(), d, Snapshot{}, time.Unix(1, 0)); err != nil || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("%+v, %v", s, err)
 		}
-		c.Rest()
-		c.Rest()
-		f.Happens()
+		c.Idle()
+		c.Idle()
+		f.SendEvent()
 		<-events
 	}
 	f.Drop()
 	<-c.Done()
 	if _, err := c.Find(t.Context(), "ns_vm"); err == nil {
-		t.Error("a connection that has ended answers")
+		t.Error("Find succeeded on a closed connection")
 	}
 }

@@ -18,19 +18,17 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
-// ErrNoLauncher says that no process of the pod has libvirt's socket (yet).
-var ErrNoLauncher = errors.New("no process of the pod has libvirt's socket") //nolint:gochecknoglobals // a sentinel
+// ErrNoLauncher means that the pod has no visible libvirt socket. That is normal while it starts.
+var ErrNoLauncher = errors.New("no libvirt socket found in the launcher pod")
 
-// sockets are where libvirt listens in a pod: the daemon of one driver, and the one of all.
+// sockets lists the socket paths of virtqemud and of the monolithic libvirtd.
 func sockets() []string {
 	return []string{"run/libvirt/virtqemud-sock", "run/libvirt/libvirt-sock", "var/run/libvirt/virtqemud-sock", "var/run/libvirt/libvirt-sock"}
 }
 
-// Processes are those of a node, by their pods. All machines of a node share one.
+// Processes indexes the node's processes by pod. All watchers share one.
 type Processes struct {
 	proc string
 
@@ -39,18 +37,18 @@ type Processes struct {
 	byPod map[string][]int
 }
 
-// NewProcesses looks at the host's /proc.
+// NewProcesses returns an index of proc, the host's /proc.
 func NewProcesses(proc string) *Processes { return &Processes{proc: proc} }
 
-// sharedFor is how long a look at all processes serves: when a node starts, hundreds want one.
-const sharedFor = 2 * time.Second
+// scanTTL lets hundreds of watchers share one scan of /proc at startup.
+const scanTTL = 2 * time.Second
 
-// of are the processes of a pod, the oldest first as far as numbers tell.
-func (p *Processes) of(pod string) ([]int, error) {
+// inPod returns the pod's PIDs in ascending order.
+func (p *Processes) inPod(pod string) ([]int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.at) > sharedFor || p.byPod == nil {
-		byPod, err := p.look()
+	if time.Since(p.at) > scanTTL || p.byPod == nil {
+		byPod, err := p.scan()
 		if err != nil {
 			return nil, err
 		}
@@ -59,7 +57,7 @@ func (p *Processes) of(pod string) ([]int, error) {
 	return slices.Clone(p.byPod[pod]), nil
 }
 
-func (p *Processes) look() (map[string][]int, error) {
+func (p *Processes) scan() (map[string][]int, error) {
 	entries, err := os.ReadDir(p.proc)
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
@@ -80,10 +78,10 @@ func (p *Processes) look() (map[string][]int, error) {
 	return byPod, nil
 }
 
-// maxCgroup is far more than a process' cgroup file has.
+// maxCgroup bounds a read of /proc/PID/cgroup.
 const maxCgroup = 64 << 10
 
-// podOf is the UID of a process' pod, "" for none.
+// podOf returns the UID of the process's pod, or "".
 func (p *Processes) podOf(pid int) string {
 	file, err := os.Open(filepath.Join(p.proc, strconv.Itoa(pid), "cgroup"))
 	if err != nil {
@@ -105,13 +103,12 @@ type Launcher struct {
 
 // Dial connects to libvirt in the pod.
 //
-// The pod's processes are those whose cgroup lies below the pod's: only the runtime puts a process
-// there, and of names below a pod's cgroup, which the pod could choose, none is looked at. The path
-// to the socket is the pod's own and may be made of links: it is resolved as inside of the pod's
-// root, and what it ends at is connected to by its descriptor and not by its name. The process that
-// listens there has to be one of the pod: a volume could hold another's socket.
+// Processes are identified by the pod's cgroup, which only the runtime can assign. The pod controls
+// the socket path, so symbolic links are resolved inside its root and the socket is opened by
+// descriptor. The listener must also belong to the pod, because a volume could expose another pod's
+// socket.
 func (l Launcher) Dial(ctx context.Context) (net.Conn, error) {
-	pids, err := l.Processes.of(l.Pod)
+	pids, err := l.Processes.inPod(l.Pod)
 	if err != nil {
 		return nil, err
 	}
@@ -125,17 +122,18 @@ func (l Launcher) Dial(ctx context.Context) (net.Conn, error) {
 			return conn, nil
 		}
 		if !errors.Is(dialErr, fs.ErrNotExist) {
-			err = fmt.Errorf("libvirt's socket in process %d: %w", pid, dialErr)
+			err = fmt.Errorf("open the libvirt socket through process %d: %w", pid, dialErr)
 		}
 	}
 	return nil, err
 }
 
-// podCgroup is a directory of the kubelet's for a pod, of either of its drivers. With a root of its
-// own (--cgroup-root, as in kind) the systemd driver's names begin with that.
+// podCgroup matches a pod's cgroup directory under the cgroupfs and systemd drivers. With
+// --cgroup-root, as in kind, systemd names have an extra prefix.
 var podCgroup = regexp.MustCompile(`^(?:(?:.+-)?kubepods(?:-[a-z]+)?-)?pod([0-9a-f]{8}[-_][0-9a-f_-]+?)(?:\.slice)?$`) //nolint:gochecknoglobals // a constant
 
-// podOf is the UID of the pod that a cgroup file names, "" for none: the outermost one of its path.
+// podOf returns the pod UID in a cgroup file, or "". It uses the outermost match, because a pod can
+// name the cgroups below its own.
 func podOf(cgroup string) string {
 	for line := range strings.Lines(cgroup) {
 		parts := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
@@ -149,80 +147,4 @@ func podOf(cgroup string) string {
 		}
 	}
 	return ""
-}
-
-func (l Launcher) owns(pid int) bool { return l.Pod != "" && l.Processes.podOf(pid) == l.Pod }
-
-func (l Launcher) dial(ctx context.Context, pid int) (net.Conn, error) {
-	root, err := unix.Open(filepath.Join(l.Processes.proc, strconv.Itoa(pid), "root"), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("open root: %w", err)
-	}
-	defer unix.Close(root)
-	if !l.owns(pid) { // the number is another process' by now
-		return nil, fs.ErrNotExist
-	}
-	for _, path := range sockets() {
-		conn, err := dialIn(ctx, root, path)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		if err := l.trust(conn); err != nil {
-			return nil, errors.Join(fmt.Errorf("%s: %w", path, err), conn.Close())
-		}
-		return conn, nil
-	}
-	return nil, fs.ErrNotExist
-}
-
-// dialIn connects to a socket below a root whose owner may have put links anywhere in it.
-func dialIn(ctx context.Context, root int, path string) (*net.UnixConn, error) {
-	fd, err := unix.Openat2(root, path, &unix.OpenHow{
-		Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer unix.Close(fd)
-	var stat unix.Stat_t
-	if err := unix.Fstat(fd, &stat); err != nil {
-		return nil, err
-	}
-	if stat.Mode&unix.S_IFMT != unix.S_IFSOCK {
-		return nil, errors.New("it is no socket")
-	}
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", "/proc/self/fd/"+strconv.Itoa(fd))
-	if err != nil {
-		return nil, err
-	}
-	return conn.(*net.UnixConn), nil //nolint:forcetypeassert // a connection of that network is one
-}
-
-// trust asks who listens.
-func (l Launcher) trust(conn *net.UnixConn) error {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var peer *unix.Ucred
-	var asked error
-	if err := raw.Control(func(fd uintptr) {
-		peer, asked = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	}); err != nil {
-		return err
-	}
-	if asked != nil {
-		return asked
-	}
-	if peer.Pid == 0 {
-		return errors.New("a process listens there that is not seen from here: the agent needs the host's processes (hostPID)")
-	}
-	if !l.owns(int(peer.Pid)) {
-		return fmt.Errorf("process %d listens there, which is none of the pod", peer.Pid)
-	}
-	return nil
 }

@@ -23,7 +23,7 @@ func TestPodOf(t *testing.T) {
 		"0::/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod" + under + ".slice/cri-containerd-abc.scope\n":                                     podUID,
 		"0::/../../kubepods.slice/kubepods-pod" + under + ".slice/crio-abc.scope\n":                                                                              podUID,
 		"12:pids:/kubepods/pod" + podUID + "/abc\n11:cpu:/\n":                                                                                                    podUID,
-		"0::/kubepods/pod" + podUID + "/abc/podaaaaaaaa-1111-2222-3333-444455556666\n":                                                                           podUID, // the pod's own names say nothing
+		"0::/kubepods/pod" + podUID + "/abc/podaaaaaaaa-1111-2222-3333-444455556666\n":                                                                           podUID, // nested names are ignored
 		"0::/kubepods/burstable/pod" + podUID + "/abc:pod\n":                                                                                                     podUID,
 		"0::/kubelet.slice/kubelet-kubepods.slice/kubelet-kubepods-burstable.slice/kubelet-kubepods-burstable-pod" + under + ".slice/cri-containerd-abc.scope\n": podUID,
 		"0::/kubelet/kubepods/burstable/pod" + podUID + "/abc\n":                                                                                                 podUID,
@@ -39,8 +39,7 @@ func TestPodOf(t *testing.T) {
 	}
 }
 
-// proc is a /proc with this process as one of a pod, whose root is a directory, and beside it one
-// of another pod.
+// proc builds a fake /proc in which PID 1 belongs to podUID and the test process to the pod of.
 func proc(t *testing.T, of string) (dir, root string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weft") //nolint:usetesting // a socket's path is short
@@ -73,9 +72,9 @@ func listen(t *testing.T, path string) {
 
 func TestLauncher(t *testing.T) {
 	for name, c := range map[string]struct {
-		of   string // the pod of who listens
+		of   string // the listener's pod
 		make func(t *testing.T, dir, root string)
-		want string // of the error; "" = it connects
+		want string // error substring; empty for success
 	}{
 		"there": {podUID, func(t *testing.T, _, root string) {
 			t.Helper()
@@ -87,34 +86,34 @@ func TestLauncher(t *testing.T) {
 				os.MkdirAll(root+"/data/libvirt", 0o755), os.Symlink("/data", root+"/var/run"))
 			listen(t, root+"/data/libvirt/libvirt-sock")
 		}, ""},
-		"nothing": {podUID, func(*testing.T, string, string) {}, "no process of the pod"},
+		"nothing": {podUID, func(*testing.T, string, string) {}, "no libvirt socket"},
 		"a link that leads out": {podUID, func(t *testing.T, dir, root string) {
 			t.Helper()
 			listen(t, dir+"/host.sock")
 			must(t, os.Symlink(dir+"/host.sock", root+"/run/libvirt/virtqemud-sock"))
-		}, "no process of the pod"},
+		}, "no libvirt socket"},
 		"a link that climbs out": {podUID, func(t *testing.T, dir, root string) {
 			t.Helper()
 			listen(t, dir+"/host.sock")
 			must(t, os.Symlink("../../../../../host.sock", root+"/run/libvirt/virtqemud-sock"))
-		}, "no process of the pod"},
+		}, "no libvirt socket"},
 		"a directory that leads out": {podUID, func(t *testing.T, dir, root string) {
 			t.Helper()
 			must(t, os.Mkdir(dir+"/libvirt", 0o755), os.Remove(root+"/run/libvirt"), os.Symlink(dir+"/libvirt", root+"/run/libvirt"))
 			listen(t, dir+"/libvirt/virtqemud-sock")
-		}, "no process of the pod"},
+		}, "no libvirt socket"},
 		"a magic link": {podUID, func(t *testing.T, _, root string) {
 			t.Helper()
 			must(t, os.Symlink("/proc/self/fd/0", root+"/run/libvirt/virtqemud-sock"))
-		}, "no process of the pod"},
+		}, "no libvirt socket"},
 		"no socket": {podUID, func(t *testing.T, _, root string) {
 			t.Helper()
 			must(t, os.WriteFile(root+"/run/libvirt/virtqemud-sock", nil, 0o644))
-		}, "it is no socket"},
+		}, "not a socket"},
 		"another pod listens": {"aaaaaaaa-1111-2222-3333-444455556666", func(t *testing.T, _, root string) {
 			t.Helper()
 			listen(t, root+"/run/libvirt/virtqemud-sock")
-		}, "none of the pod"},
+		}, "does not belong to the pod"},
 		"a loop": {podUID, func(t *testing.T, _, root string) {
 			t.Helper()
 			must(t, os.Symlink("virtqemud-sock", root+"/run/libvirt/virtqemud-sock"))
@@ -134,8 +133,7 @@ func TestLauncher(t *testing.T) {
 	}
 }
 
-// Who gives up is not kept waiting.
-func TestLauncherGivesUp(t *testing.T) {
+func TestLauncherHonorsContext(t *testing.T) {
 	dir, root := proc(t, podUID)
 	listen(t, root+"/run/libvirt/virtqemud-sock")
 	ctx, cancel := context.WithCancel(t.Context())

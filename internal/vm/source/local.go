@@ -13,27 +13,27 @@ import (
 	"path/filepath"
 )
 
-// Local is a libvirt of this machine.
+// Local is a libvirt daemon on this host.
 type Local struct {
-	// Name is the URI that libvirt itself is asked for.
+	// Name is the URI to open after connecting.
 	Name    string
 	sockets []string
 }
 
-// ParseLocal reads a URI of libvirt's: qemu:///system, qemu:///session (whose socket is below
-// runtimeDir), qemu+unix:///system?socket=PATH. Others lead to other machines and are refused.
+// ParseLocal accepts qemu:///system, qemu:///session (with its socket under runtimeDir) and
+// qemu+unix:///system?socket=PATH. It rejects remote URIs.
 func ParseLocal(uri, runtimeDir string) (Local, error) {
 	u, err := url.Parse(uri)
 	if err != nil {
 		return Local{}, fmt.Errorf("libvirt URI %q: %w", uri, errors.Unwrap(err))
 	}
 	if u.Scheme != "qemu" && u.Scheme != "qemu+unix" || u.Host != "" || u.Path != "/system" && u.Path != "/session" {
-		return Local{}, fmt.Errorf("libvirt URI %q is none of qemu:///system, qemu:///session, qemu+unix:///system?socket=PATH", uri)
+		return Local{}, fmt.Errorf("unsupported libvirt URI %q: use qemu:///system, qemu:///session or qemu+unix:///system?socket=PATH", uri)
 	}
 	l := Local{Name: "qemu://" + u.Path}
 	for key := range u.Query() {
 		if key != "socket" {
-			return Local{}, fmt.Errorf("libvirt URI %q: the parameter %q is not known, only socket is", uri, key)
+			return Local{}, fmt.Errorf("libvirt URI %q: unknown parameter %q; only socket is supported", uri, key)
 		}
 	}
 	switch path := u.Query().Get("socket"); {
@@ -42,14 +42,14 @@ func ParseLocal(uri, runtimeDir string) (Local, error) {
 	case u.Path == "/system":
 		l.sockets = []string{"/run/libvirt/virtqemud-sock", "/run/libvirt/libvirt-sock"}
 	case runtimeDir == "":
-		return Local{}, fmt.Errorf("libvirt URI %q: the socket of a session is below XDG_RUNTIME_DIR, which is not set", uri)
+		return Local{}, fmt.Errorf("libvirt URI %q: set XDG_RUNTIME_DIR or add ?socket=PATH", uri)
 	default:
 		l.sockets = []string{filepath.Join(runtimeDir, "libvirt/virtqemud-sock"), filepath.Join(runtimeDir, "libvirt/libvirt-sock")}
 	}
 	return l, nil
 }
 
-// Dial connects to the first of its sockets that is there.
+// Dial connects to the first socket that exists.
 func (l Local) Dial(ctx context.Context) (conn net.Conn, err error) {
 	var d net.Dialer
 	for _, path := range l.sockets {

@@ -5,19 +5,20 @@ package source
 
 import "time"
 
-// Pace spaces what others cause: a burst of it may be done at once, and then one each interval.
+// Pace is a rate limiter that allows Burst actions at once, then one per Every. The zero value has no
+// limit.
 type Pace struct {
 	Every time.Duration
 	Burst int
-	next  time.Time // when the next one would be due, had there been no burst
+	next  time.Time // when the whole burst is available again
 }
 
-// Wait is how long to wait before it may be done again.
+// Wait returns the delay until the next action is allowed.
 func (p *Pace) Wait(now time.Time) time.Duration {
 	return max(0, p.next.Add(-time.Duration(p.Burst-1)*p.Every).Sub(now))
 }
 
-// Done notes that it was done.
+// Done records an action.
 func (p *Pace) Done(now time.Time) {
 	if p.next.Before(now) {
 		p.next = now

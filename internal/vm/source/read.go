@@ -14,32 +14,33 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Snapshot is what is known of a machine at one time. Nobody changes it or what it points at.
+// Snapshot is the state of a VM at one time. It and its Domain are immutable.
 type Snapshot struct {
-	// Domain with what its guest reported; nil: nothing was ever read.
+	// Domain includes the guest data. It is nil until the first successful read.
 	Domain *vmistatus.Domain
 	State  State
-	// At is when libvirt last answered for the machine; GuestAt when its agent last did, and Asked when it
-	// was last asked.
+	// At and GuestAt are the times of the last replies from libvirt and the guest agent. Asked is the
+	// time of the last guest agent call.
 	At, GuestAt, Asked time.Time
-	// Dropped is when what the guest reported counts no more, since its agent is away; zero: it is not.
+	// Dropped is when the guest data expires or expired. It is zero while the guest agent is
+	// available.
 	Dropped time.Time
-	// Err is why libvirt cannot be asked now. Domain is then what was known before, marked as old.
+	// Err is set while libvirt is unreachable. Domain then holds the previous data.
 	Err error
 
-	asking bool // the agent is still to be asked: what is known of the guest is of before
+	guestPending bool // the guest agent has not been called yet in this poll
 }
 
-// Read asks once for a machine. Of before, what is not read well this time is kept, and marked.
-// An error is libvirt's; what is wrong with the XML or the agent is in the snapshot.
+// Read polls d once, keeping data from before for any source that fails. It returns only libvirt
+// errors; XML and guest agent errors are stored in the snapshot.
 func (c *Conn) Read(ctx context.Context, d Domain, before Snapshot, now time.Time) (Snapshot, error) {
 	s, err := c.readDomain(ctx, d, before, now)
-	if err != nil || !s.asking {
+	if err != nil || !s.guestPending {
 		return s, err
 	}
-	ctx, cancel := agentLimited(ctx, usualAgent)
+	ctx, cancel := withAgentTimeout(ctx, defaultAgent)
 	defer cancel()
-	_ = c.readGuest(ctx, d, &s) // that the connection ended by it is in the snapshot
+	_ = c.readGuest(ctx, d, &s) // the snapshot records the error
 	return s, nil
 }
 
@@ -48,7 +49,7 @@ const (
 	channelDisconnected = "disconnected"
 )
 
-// readDomain asks libvirt, without asking the agent: who does not answer hides nothing of this.
+// readDomain reads the state and XML without calling the guest agent.
 func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now time.Time) (Snapshot, error) {
 	s := Snapshot{At: now, GuestAt: before.GuestAt, Asked: before.Asked}
 	var err error
@@ -67,38 +68,37 @@ func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now ti
 	case s.State == Paused:
 		s.Domain.Agent = vmistatus.AgentSilent
 	case s.State != Running || s.Domain.Channel == channelDisconnected:
-		s.Domain.Agent = vmistatus.AgentDisconnected // the caller knows since when
+		s.Domain.Agent = vmistatus.AgentDisconnected // Watcher applies the grace period
 	case s.Domain.Channel == channelConnected || s.Domain.Err != nil:
-		s.asking, s.Domain.Agent = true, vmistatus.AgentSilent
+		s.guestPending, s.Domain.Agent = true, vmistatus.AgentSilent
 		if before.Domain != nil && before.Domain.Agent != vmistatus.AgentUnknown {
 			s.Domain.Agent, s.Domain.GuestErr = before.Domain.Agent, before.Domain.GuestErr
 		}
-	} // else there is no agent
+	} // otherwise the domain has no guest agent channel
 	return s, nil
 }
 
-// readGuest asks the agent. An error says that the connection ended by that.
+// readGuest adds the guest agent's reply to s. It returns an error only if the connection was lost.
 func (c *Conn) readGuest(ctx context.Context, d Domain, s *Snapshot) error {
 	guest, err := c.Guest(ctx, d)
-	domain := *s.Domain // of which others have been told
+	domain := *s.Domain // copy, because s.Domain is already published
 	domain.GuestErr = err
-	s.Domain, s.asking, s.Asked = &domain, false, s.At
+	s.Domain, s.guestPending, s.Asked = &domain, false, s.At
 	if err != nil {
 		domain.Agent = vmistatus.AgentSilent
-		return c.guard.fault()
+		return c.guard.err()
 	}
 	domain.Guest, domain.Agent, s.GuestAt = guest, vmistatus.AgentConnected, s.At
 	return nil
 }
 
-// agentLimited bounds a question to an agent: libvirt itself waits for its answer for ever, unless it
-// was told otherwise.
-func agentLimited(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("the guest agent does not answer within %s", limit))
+// withAgentTimeout bounds a guest agent call. By default libvirt waits forever.
+func withAgentTimeout(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("the guest agent did not respond within %s", limit))
 }
 
-// aged is the snapshot as it is once libvirt cannot be asked.
-func (s Snapshot) aged(err error) Snapshot {
+// withError marks s as stale because libvirt failed.
+func (s Snapshot) withError(err error) Snapshot {
 	s.Err = err
 	if s.Domain == nil {
 		return s
@@ -109,15 +109,14 @@ func (s Snapshot) aged(err error) Snapshot {
 	return s
 }
 
-// agentAway says that the agent says nothing, or nothing that can be used, and not because the
-// machine rests.
-func (s Snapshot) agentAway() bool {
+// agentUnavailable reports whether guest data cannot be read for a reason other than a pause.
+func (s Snapshot) agentUnavailable() bool {
 	return s.Domain != nil && s.State != Paused &&
 		(s.Err != nil || s.Domain.Agent == vmistatus.AgentDisconnected || s.State == Off || s.Domain.GuestErr != nil)
 }
 
-// agentless is the snapshot without the agent: believed still, or not any more.
-func (s Snapshot) agentless(gone bool) Snapshot {
+// withoutAgent marks the guest data as stale, or as dropped if gone is true.
+func (s Snapshot) withoutAgent(gone bool) Snapshot {
 	if s.Domain == nil {
 		return s
 	}
@@ -130,8 +129,8 @@ func (s Snapshot) agentless(gone bool) Snapshot {
 	return s
 }
 
-// hasAddress says that the guest reported an address that others can reach, on an interface that the
-// domain has: a guest has bridges of its own as well.
+// hasAddress reports whether one of the domain's NICs has a usable address. Bridges inside the guest
+// do not count.
 func (s Snapshot) hasAddress() bool {
 	if s.Domain == nil {
 		return false
@@ -139,7 +138,7 @@ func (s Snapshot) hasAddress() bool {
 	for _, g := range s.Domain.Guest {
 		own := func(n vmistatus.NIC) bool { return vmistatus.SameMAC(n.MAC, g.MAC) }
 		if len(s.Domain.HostDevices) == 0 && !slices.ContainsFunc(s.Domain.Interfaces, own) {
-			continue // of a device the domain tells no MAC
+			continue // with SR-IOV any interface may be a NIC, because the domain lacks its MAC
 		}
 		for _, text := range g.IPs {
 			if ip, err := netip.ParseAddr(text); err == nil && ip.IsGlobalUnicast() {
@@ -150,10 +149,10 @@ func (s Snapshot) hasAddress() bool {
 	return false
 }
 
-// ErrNoDomain says that libvirt runs no machine of that name (yet).
-var ErrNoDomain = errors.New("libvirt runs no such machine") //nolint:gochecknoglobals // a sentinel
+// ErrNoDomain means that the domain has not started or has stopped.
+var ErrNoDomain = errors.New("the libvirt domain is not running")
 
-// Find finds a running machine by its name.
+// Find looks up an active domain by name.
 func (c *Conn) Find(ctx context.Context, name string) (Domain, error) {
 	all, err := c.Domains(ctx)
 	if err != nil {

@@ -11,36 +11,36 @@ import (
 	"net"
 )
 
-// session is a connection as the library is given it, for as long as there are questions: the
-// library holds several times as much memory for one as all else of a machine takes. Between two
-// looks it has none. For libvirt there is one connection all the time, on which it tells of events:
-// a later session opens nothing anew, and its serial numbers go on where the last one's ended.
+// session is the net.Conn given to go-libvirt for one poll. A go-libvirt client takes several times
+// the memory of the rest of a VM's state, so it is discarded between polls. The real connection stays
+// open for events. Later sessions answer the handshake locally and offset their serial numbers, so
+// libvirt sees one client.
 type session struct {
-	net.Conn // for what the library does not call
-	guard    *guard
-	before   int32         // the last serial number of earlier sessions
-	local    chan []byte   // answers to what libvirt is not asked again
-	over     chan struct{} // closed when the library is to let go of it
-	attached chan struct{} // closed when the library has returned from connecting
-	opened   bool          // the answer that ends its connecting was handed on
-	pending  []byte        // of the packet that is being read
+	net.Conn   // supplies the methods that go-libvirt does not call
+	guard      *guard
+	serialBase int32         // the last serial number of earlier sessions
+	local      chan []byte   // locally generated handshake replies
+	closed     chan struct{} // closed by Close
+	attached   chan struct{} // closed when ConnectToURI has returned
+	opened     bool          // the last handshake reply was delivered
+	pending    []byte        // unread part of the current packet
 }
 
 func (g *guard) session() *session {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 	return &session{
-		Conn: g.conn, guard: g, before: g.sent, local: make(chan []byte, 1),
-		over: make(chan struct{}), attached: make(chan struct{}),
+		Conn: g.conn, guard: g, serialBase: g.sent, local: make(chan []byte, 1),
+		closed: make(chan struct{}), attached: make(chan struct{}),
 	}
 }
 
-// Read gives bytes of checked packets. At its end the reason is the guard's to tell.
+// Read returns validated packets, then io.EOF. guard.err has the reason for the EOF.
 func (s *session) Read(b []byte) (int, error) {
 	if len(s.pending) == 0 {
 		if s.pending = s.next(); s.pending == nil {
 			if s.opened {
-				<-s.attached // the library is not to see the end in the midst of noting that it is connected
+				<-s.attached // an EOF during ConnectToURI races with go-libvirt's connection state
 			}
 			return 0, io.EOF
 		}
@@ -54,22 +54,22 @@ func (s *session) Read(b []byte) (int, error) {
 
 func (s *session) next() []byte {
 	select {
-	case <-s.over: // what there is to read is a later one's
+	case <-s.closed: // any pending reply belongs to the next session
 		return nil
 	default:
 	}
 	select {
-	case packet := <-s.guard.answers:
-		return s.shift(packet, -s.before)
+	case packet := <-s.guard.replies:
+		return s.shift(packet, -s.serialBase)
 	case packet := <-s.local:
 		return packet
-	case <-s.over:
+	case <-s.closed:
 		return nil
 	case <-s.guard.done:
 	}
-	select { // what came before the end
-	case packet := <-s.guard.answers:
-		return s.shift(packet, -s.before)
+	select { // deliver a reply that arrived before the connection closed
+	case packet := <-s.guard.replies:
+		return s.shift(packet, -s.serialBase)
 	default:
 		return nil
 	}
@@ -78,52 +78,52 @@ func (s *session) next() []byte {
 // shift changes a packet's serial number.
 func (s *session) shift(packet []byte, by int32) []byte {
 	at := packet[serialAt:]
-	binary.BigEndian.PutUint32(at, binary.BigEndian.Uint32(at)+uint32(by)) //nolint:gosec // any bits
+	binary.BigEndian.PutUint32(at, binary.BigEndian.Uint32(at)+uint32(by))
 	return packet
 }
 
-// Write sends a question, which the library writes in one piece.
+// Write sends one request. go-libvirt always writes whole packets.
 func (s *session) Write(b []byte) (int, error) {
 	if len(b) < headerSize {
-		return 0, errors.New("a question to libvirt is no packet")
+		return 0, errors.New("libvirt request is shorter than a packet header")
 	}
-	if answer := s.known(b); answer != nil {
+	if answer := s.localReply(b); answer != nil {
 		s.local <- answer
 		return len(b), nil
 	}
-	if err := s.guard.write(s.shift(bytes.Clone(b), s.before)); err != nil {
+	if err := s.guard.write(s.shift(bytes.Clone(b), s.serialBase)); err != nil {
 		return 0, err
 	}
 	return len(b), nil
 }
 
-// known answers what a library begins with, and an earlier session has had answered by libvirt; nil
-// for anything else.
-func (s *session) known(question []byte) []byte {
-	field := func(i int) uint32 { return binary.BigEndian.Uint32(question[i*word:]) }
-	if s.before == 0 || field(1) != programRemote {
+// localReply answers a handshake request that an earlier session already completed. It returns nil for
+// other requests.
+func (s *session) localReply(request []byte) []byte {
+	field := func(i int) uint32 { return binary.BigEndian.Uint32(request[i*word:]) }
+	if s.serialBase == 0 || field(1) != programRemote {
 		return nil
 	}
-	answer := bytes.Clone(question[:headerSize])
+	answer := bytes.Clone(request[:headerSize])
 	switch field(3) {
 	case connectOpen:
 	case authList:
-		answer = binary.BigEndian.AppendUint32(answer, 0) // no kind of authentication
+		answer = binary.BigEndian.AppendUint32(answer, 0) // no authentication methods
 	default:
 		return nil
 	}
-	binary.BigEndian.PutUint32(answer, uint32(len(answer))) //nolint:gosec // it is small
+	binary.BigEndian.PutUint32(answer, uint32(len(answer)))
 	binary.BigEndian.PutUint32(answer[4*word:], typeReply)
 	binary.BigEndian.PutUint32(answer[6*word:], statusOK)
 	return answer
 }
 
-// Close has the library let go of it; the connection stays.
+// Close ends the session and leaves the connection open.
 func (s *session) Close() error {
 	select {
-	case <-s.over:
+	case <-s.closed:
 	default:
-		close(s.over)
+		close(s.closed)
 	}
 	return nil
 }

@@ -9,33 +9,33 @@ import (
 	"fmt"
 )
 
-// shape describes the XDR form of an answer, a letter an element: i = 4 bytes, U = a UUID,
-// s = a string, [...] = a counted list of what is in it.
+// shape describes the XDR layout of a reply: i is 4 bytes, U a UUID, s a string, and [...] a counted
+// list.
 type shape string
 
-// errShape: the counts in an answer do not fit its bytes. Decoding it could take any memory.
-var errShape = errors.New("its counts do not fit its bytes") //nolint:gochecknoglobals // a sentinel
+// errShape marks a length field that exceeds the data. Decoding it could allocate unbounded memory.
+var errShape = errors.New("element counts exceed the packet size")
 
 const (
 	word     = 4
 	uuidSize = 16
-	// maxList is what libvirt itself allows for interfaces, and for addresses of one.
+	// maxList is libvirt's limit on interfaces, and on addresses per interface.
 	maxList = 2048
 )
 
-// fits says whether data is of the shape. What follows it is none of its business.
-func (s shape) fits(data []byte) error {
+// validate checks that data has exactly this shape.
+func (s shape) validate(data []byte) error {
 	rest, err := s.cut(data)
 	if err != nil {
 		return err
 	}
 	if len(rest) > 0 {
-		return fmt.Errorf("it has %d bytes too many", len(rest))
+		return fmt.Errorf("%d trailing bytes", len(rest))
 	}
 	return nil
 }
 
-// cut gives what follows the shape.
+// cut consumes the shape from data and returns the rest.
 func (s shape) cut(data []byte) (rest []byte, err error) {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
@@ -60,7 +60,7 @@ func (s shape) cut(data []byte) (rest []byte, err error) {
 	return data, nil
 }
 
-// end is where the list ends that s begins with.
+// end returns the index of the bracket that closes the list at s[0].
 func (s shape) end() int {
 	depth := 0
 	for i := range len(s) {
@@ -78,12 +78,12 @@ func (s shape) end() int {
 
 func (s shape) list(data []byte) ([]byte, error) {
 	n, data, err := count(data)
-	// Every element has a word at least.
+	// Every element takes at least one word.
 	if err != nil || n > len(data)/word {
 		return nil, errShape
 	}
 	if n > maxList {
-		return nil, fmt.Errorf("it has a list of %d, more than %d", n, maxList)
+		return nil, fmt.Errorf("a list of %d elements exceeds the limit of %d", n, maxList)
 	}
 	for range n {
 		if data, err = s.cut(data); err != nil {

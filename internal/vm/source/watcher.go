@@ -15,114 +15,114 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Times say how often and how long. Those that are 0 are the usual ones.
+// Times holds polling intervals and timeouts. Zero fields take their defaults.
 type Times struct {
-	Fast  time.Duration // between two looks while the guest has no address
-	Slow  time.Duration // between two looks otherwise
-	Limit time.Duration // for libvirt's own part of one look
-	Agent time.Duration // for the guest agent's part of it
-	Grace time.Duration // for which an agent that is away is believed
+	Fast  time.Duration // poll interval while waiting for the guest's first address
+	Slow  time.Duration // poll interval otherwise
+	Limit time.Duration // timeout for the libvirt calls of one poll
+	Agent time.Duration // timeout for the guest agent call
+	Grace time.Duration // how long guest data is kept after the guest agent becomes unavailable
 }
 
 const (
-	usualFast  = 5 * time.Second
-	usualSlow  = 2 * time.Minute
-	usualLimit = 15 * time.Second
-	usualAgent = 8 * time.Second // libvirt gives an agent 5 s to wake up, and any time to answer
-	usualGrace = time.Minute
+	defaultFast  = 5 * time.Second
+	defaultSlow  = 2 * time.Minute
+	defaultLimit = 15 * time.Second
+	defaultAgent = 8 * time.Second // longer than the 5 s that libvirt waits for a guest agent's handshake
+	defaultGrace = time.Minute
 
-	// burst is how many looks events cause at once; afterwards there is one each fast interval.
+	// burst is how many polls events may trigger in a row before they are limited to one per
+	// Times.Fast.
 	burst = 5
 
-	// settle is how long events gather before they are looked at.
-	settle = 500 * time.Millisecond
-	// firstRetry and lastRetry bound the pause before libvirt is connected to again.
+	// debounce is how long events are collected before a poll.
+	debounce = 500 * time.Millisecond
+	// firstRetry and lastRetry bound the reconnect backoff.
 	firstRetry, lastRetry = time.Second, 30 * time.Second
 )
 
-func (t Times) usual() Times {
+func (t Times) WithDefaults() Times {
 	return Times{
-		Fast: cmp.Or(t.Fast, usualFast), Slow: cmp.Or(t.Slow, usualSlow),
-		Limit: cmp.Or(t.Limit, usualLimit), Agent: cmp.Or(t.Agent, usualAgent), Grace: cmp.Or(t.Grace, usualGrace),
+		Fast: cmp.Or(t.Fast, defaultFast), Slow: cmp.Or(t.Slow, defaultSlow),
+		Limit: cmp.Or(t.Limit, defaultLimit), Agent: cmp.Or(t.Agent, defaultAgent), Grace: cmp.Or(t.Grace, defaultGrace),
 	}
 }
 
-// Config says which machine is watched.
+// Config configures a Watcher.
 type Config struct {
 	// Dial connects to libvirt.
 	Dial func(ctx context.Context) (net.Conn, error)
-	// URIs are tried in their order: whether libvirt is a session's or the system's is not seen
-	// from its socket.
+	// URIs are tried in order, because a socket does not reveal whether libvirt runs in session or
+	// system mode.
 	URIs []string
-	// Domain is the machine's name.
+	// Domain is the libvirt domain name.
 	Domain string
-	// Changed is told what is known; it is not called by two goroutines at once.
+	// Changed receives each new snapshot. Calls are never concurrent.
 	Changed func(Snapshot)
 	Times   Times
 	Log     *slog.Logger
 }
 
-// Watcher keeps what is known of one machine current.
+// Watcher polls one VM and publishes snapshots of it.
 type Watcher struct {
 	cfg   Config
 	times Times
-	event wake.Signal // has one when something may have changed
-	uri   int         // of the URIs, which libvirt answered last
+	event wake.Signal // raised when the VM may have changed
+	uri   int         // index of the URI that worked last
 
-	now     Snapshot  // as it was read, which is not what is told once it is old
-	away    time.Time // since when its agent is; zero: it is not
-	dropped bool      // it was told that it is for longer than the grace
-	told    string    // the last fault that was logged
-	pace    Pace      // of looks that events cause
+	latest           Snapshot  // latest snapshot, before the grace period is applied
+	unavailableSince time.Time // zero while the guest agent is available
+	dropped          bool      // the end of the grace period has been published
+	lastLogged       string    // suppresses repeated log lines
+	pace             Pace      // limits event-triggered polls
 
-	mute    time.Duration // how long the agent is not asked, since it ended a connection
-	until   time.Time     // when it is asked again
-	failing time.Time     // since when it only answers with errors; zero: it does not
+	agentBackoff time.Duration // grows while guest agent calls hang or break the connection
+	agentRetryAt time.Time     // the guest agent is not called before this time
+	failingSince time.Time     // zero unless the last guest agent call failed
 }
 
-// NewWatcher makes a watcher. It touches nothing.
+// NewWatcher returns a Watcher. It does not connect until Run is called.
 func NewWatcher(cfg Config) *Watcher {
-	times := cfg.Times.usual()
+	times := cfg.Times.WithDefaults()
 	return &Watcher{cfg: cfg, times: times, event: wake.New(), pace: Pace{Every: times.Fast, Burst: burst}}
 }
 
-// Poke has it look soon.
+// Poke requests a poll soon.
 func (w *Watcher) Poke() { w.event.Raise() }
 
-// errAgent says that the connection ended by a question to the agent: libvirt is not to blame.
-var errAgent = errors.New("the guest agent's answer ended the connection to libvirt") //nolint:gochecknoglobals // a sentinel
+// errAgent marks a lost connection that is the guest agent's fault, not libvirt's.
+var errAgent = errors.New("a guest agent call broke the libvirt connection")
 
 // Run watches until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	for retry := firstRetry; ctx.Err() == nil; retry = min(2*retry, lastRetry) {
 		begun := time.Now()
-		err := w.follow(ctx)
+		err := w.runConnection(ctx)
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // that it was told to end is no fault
+			return nil //nolint:nilerr // cancellation is a normal exit
 		}
-		w.note(ctx, err)
-		agents := errors.Is(err, errAgent)
-		if !agents {
-			w.publish(w.now.aged(err))
+		w.logOnce(ctx, err)
+		agentFailed := errors.Is(err, errAgent)
+		if !agentFailed {
+			w.publish(w.latest.withError(err))
 		}
-		if agents || time.Since(begun) > lastRetry {
+		if agentFailed || time.Since(begun) > lastRetry {
 			retry = firstRetry
 		}
-		w.pause(ctx, retry)
+		w.waitToReconnect(ctx, retry)
 	}
 	return nil
 }
 
-// note logs a fault once.
-func (w *Watcher) note(ctx context.Context, err error) {
-	if text := err.Error(); text != w.told {
-		w.told = text
-		w.cfg.Log.DebugContext(ctx, "libvirt cannot be asked", "domain", w.cfg.Domain, "error", err)
+func (w *Watcher) logOnce(ctx context.Context, err error) {
+	if text := err.Error(); text != w.lastLogged {
+		w.lastLogged = text
+		w.cfg.Log.DebugContext(ctx, "libvirt connection failed; retrying", "domain", w.cfg.Domain, "error", err)
 	}
 }
 
-// pause waits before the next connection, and lets what is known grow old meanwhile.
-func (w *Watcher) pause(ctx context.Context, retry time.Duration) {
+// waitToReconnect sleeps for retry. It publishes a snapshot if the grace period ends meanwhile.
+func (w *Watcher) waitToReconnect(ctx context.Context, retry time.Duration) {
 	timer := time.NewTimer(retry)
 	defer timer.Stop()
 	for {
@@ -131,62 +131,63 @@ func (w *Watcher) pause(ctx context.Context, retry time.Duration) {
 			return
 		case <-timer.C:
 			return
-		case <-w.ends():
-			w.publish(w.now)
+		case <-w.graceEnd():
+			w.publish(w.latest)
 		}
 	}
 }
 
-// ends is when the time of grace ends; never while it does not run, and once that was told.
-func (w *Watcher) ends() <-chan time.Time {
-	if w.away.IsZero() || w.dropped {
+// graceEnd fires when the grace period ends. It is nil if none is running.
+func (w *Watcher) graceEnd() <-chan time.Time {
+	if w.unavailableSince.IsZero() || w.dropped {
 		return nil
 	}
-	return time.After(time.Until(w.away.Add(w.times.Grace)))
+	return time.After(time.Until(w.unavailableSince.Add(w.times.Grace)))
 }
 
-// publish tells what is known, with an agent that is away grown old. Before the agent is asked it is
-// as much away as it was, and so is one that was away for the time of grace when its machine is paused:
-// what was dropped does not come back by that.
+// publish applies the grace period to s and passes it to Config.Changed. A snapshot taken before the
+// guest agent call does not reset the period. Neither does pausing the VM after it has expired, so
+// dropped data stays dropped.
 func (w *Watcher) publish(s Snapshot) {
-	w.now = s
-	switch away := s.agentAway(); {
-	case away && w.away.IsZero():
-		w.away = time.Now()
-	case !away && !s.asking && (s.State != Paused || !w.gone()):
-		w.away = time.Time{}
+	w.latest = s
+	switch away := s.agentUnavailable(); {
+	case away && w.unavailableSince.IsZero():
+		w.unavailableSince = time.Now()
+	case !away && !s.guestPending && (s.State != Paused || !w.graceExpired()):
+		w.unavailableSince = time.Time{}
 	}
-	w.dropped = w.gone()
-	if !w.away.IsZero() {
-		s = s.agentless(w.dropped)
-		s.Dropped = w.away.Add(w.times.Grace)
+	w.dropped = w.graceExpired()
+	if !w.unavailableSince.IsZero() {
+		s = s.withoutAgent(w.dropped)
+		s.Dropped = w.unavailableSince.Add(w.times.Grace)
 	}
 	w.cfg.Changed(s)
 }
 
-// gone says that the agent was away for the time of grace.
-func (w *Watcher) gone() bool { return !w.away.IsZero() && time.Since(w.away) >= w.times.Grace }
+func (w *Watcher) graceExpired() bool {
+	return !w.unavailableSince.IsZero() && time.Since(w.unavailableSince) >= w.times.Grace
+}
 
-// follow connects and looks until the connection ends.
-func (w *Watcher) follow(ctx context.Context) error {
+// runConnection connects and polls until the connection ends.
+func (w *Watcher) runConnection(ctx context.Context) error {
 	c, err := w.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.Close() //nolint:errcheck // it always succeeds
+	defer c.Close()
 	for {
 		var wait time.Duration
 		done := make(chan error, 1)
-		go func() { // the stack that this needs is not kept while nothing happens
+		go func() { // a short-lived goroutine, so that idle watchers keep small stacks
 			var err error
-			wait, err = w.look(ctx, c)
+			wait, err = w.poll(ctx, c)
 			done <- err
 		}()
 		if err := <-done; err != nil {
 			return err
 		}
-		w.told = ""
-		c.Rest()
+		w.lastLogged = ""
+		c.Idle()
 		if err := w.wait(ctx, c, wait); err != nil {
 			return err
 		}
@@ -205,7 +206,7 @@ func (w *Watcher) connect(ctx context.Context) (c *Conn, err error) {
 }
 
 func (w *Watcher) connectTo(ctx context.Context, uri string) (*Conn, error) {
-	ctx, cancel := w.limited(ctx)
+	ctx, cancel := w.withTimeout(ctx)
 	defer cancel()
 	conn, err := w.cfg.Dial(ctx)
 	if err != nil {
@@ -214,30 +215,30 @@ func (w *Watcher) connectTo(ctx context.Context, uri string) (*Conn, error) {
 	return Dial(ctx, conn, uri, w.Poke)
 }
 
-func (w *Watcher) limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, w.times.Limit, fmt.Errorf("libvirt does not answer within %s", w.times.Limit))
+func (w *Watcher) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, w.times.Limit, fmt.Errorf("libvirt did not respond within %s", w.times.Limit))
 }
 
-// look reads everything once and says when to do so again. What libvirt says is told before the
-// agent is asked, who may take long.
-func (w *Watcher) look(ctx context.Context, c *Conn) (time.Duration, error) {
-	d, s, err := w.lookDomain(ctx, c)
-	if errors.Is(err, ErrNoDomain) { // that it starts is an event
-		w.publish(w.now.aged(err))
+// poll reads the VM once and returns the delay until the next poll. It publishes the domain before
+// calling the guest agent, which can be slow.
+func (w *Watcher) poll(ctx context.Context, c *Conn) (time.Duration, error) {
+	d, s, err := w.pollDomain(ctx, c)
+	if errors.Is(err, ErrNoDomain) { // an event will announce the domain's start
+		w.publish(w.latest.withError(err))
 		return lastRetry, nil
 	}
 	if err != nil {
 		return 0, err
 	}
 	w.publish(s)
-	if !s.asking { // who is asked next may be another agent
-		w.mute, w.until, w.failing = 0, time.Time{}, time.Time{}
+	if !s.guestPending { // the guest agent may restart before the next call, so reset its backoff
+		w.agentBackoff, w.agentRetryAt, w.failingSince = 0, time.Time{}, time.Time{}
 		return w.times.Slow, nil
 	}
-	if left := time.Until(w.until); left > 0 {
+	if left := time.Until(w.agentRetryAt); left > 0 {
 		return min(left, w.times.Slow), nil
 	}
-	guest, cancel := agentLimited(ctx, w.times.Agent)
+	guest, cancel := withAgentTimeout(ctx, w.times.Agent)
 	defer cancel()
 	ended := c.readGuest(guest, d, &s)
 	if ctx.Err() != nil {
@@ -245,24 +246,24 @@ func (w *Watcher) look(ctx context.Context, c *Conn) (time.Duration, error) {
 	}
 	w.publish(s)
 	if ended != nil {
-		w.mute = min(max(2*w.mute, w.times.Fast), w.times.Slow)
-		w.until = time.Now().Add(w.mute)
+		w.agentBackoff = min(max(2*w.agentBackoff, w.times.Fast), w.times.Slow)
+		w.agentRetryAt = time.Now().Add(w.agentBackoff)
 		return 0, fmt.Errorf("%w: %w", errAgent, ended)
 	}
-	w.mute = 0
-	return w.next(s), nil
+	w.agentBackoff = 0
+	return w.nextPoll(s), nil
 }
 
-// next is how long to wait after the agent was asked.
-func (w *Watcher) next(s Snapshot) time.Duration {
+// nextPoll returns the delay after a guest agent call.
+func (w *Watcher) nextPoll(s Snapshot) time.Duration {
 	soon := s.Domain.Channel == channelConnected && !s.hasAddress()
 	if s.Domain.GuestErr == nil {
-		w.failing = time.Time{}
+		w.failingSince = time.Time{}
 	} else {
-		if w.failing.IsZero() {
-			w.failing = time.Now()
+		if w.failingSince.IsZero() {
+			w.failingSince = time.Now()
 		}
-		soon = time.Since(w.failing) < w.times.Grace
+		soon = time.Since(w.failingSince) < w.times.Grace
 	}
 	if soon {
 		return w.times.Fast
@@ -270,18 +271,18 @@ func (w *Watcher) next(s Snapshot) time.Duration {
 	return w.times.Slow
 }
 
-func (w *Watcher) lookDomain(ctx context.Context, c *Conn) (Domain, Snapshot, error) {
-	ctx, cancel := w.limited(ctx)
+func (w *Watcher) pollDomain(ctx context.Context, c *Conn) (Domain, Snapshot, error) {
+	ctx, cancel := w.withTimeout(ctx)
 	defer cancel()
 	d, err := c.Find(ctx, w.cfg.Domain)
 	if err != nil {
 		return d, Snapshot{}, err
 	}
-	s, err := c.readDomain(ctx, d, w.now, time.Now())
+	s, err := c.readDomain(ctx, d, w.latest, time.Now())
 	return d, s, err
 }
 
-// wait waits until it is time to look again: that of d, or soon after an event.
+// wait returns after d, or shortly after an event.
 func (w *Watcher) wait(ctx context.Context, c *Conn, d time.Duration) error {
 	due := time.Now().Add(d)
 	timer := time.NewTimer(d)
@@ -290,24 +291,24 @@ func (w *Watcher) wait(ctx context.Context, c *Conn, d time.Duration) error {
 	for {
 		event := w.event
 		if byEvent {
-			event = nil // one is enough
+			event = nil // a poll is already scheduled
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-c.Done():
-			return fmt.Errorf("the connection to libvirt ended: %w", c.guard.fault())
+			return fmt.Errorf("the connection to libvirt ended: %w", c.guard.err())
 		case <-timer.C:
 			w.event.Clear()
 			if byEvent {
 				w.pace.Done(time.Now())
 			}
 			return nil
-		case <-w.ends():
-			w.publish(w.now)
+		case <-w.graceEnd():
+			w.publish(w.latest)
 		case <-event:
 			byEvent = true
-			timer.Reset(min(max(settle, w.pace.Wait(time.Now())), time.Until(due)))
+			timer.Reset(min(max(debounce, w.pace.Wait(time.Now())), time.Until(due)))
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// seen runs a watcher on a fake, in a bubble; look gives what is known.
-func watching(t *testing.T, f *libvirttest.Fake) (look func() Snapshot) {
+// startWatcher runs a Watcher inside a synctest bubble. latest returns its current snapshot.
+func startWatcher(t *testing.T, f *libvirttest.Fake) (latest func() Snapshot) {
 	t.Helper()
 	var mu sync.Mutex
 	var last Snapshot
@@ -59,96 +59,95 @@ func watching(t *testing.T, f *libvirttest.Fake) (look func() Snapshot) {
 	}
 }
 
-// A guest is asked often while it has no address, and seldom once it has one.
+// Polling is fast until the guest has an address, then slow.
 func TestPolling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
 		f.Addresses("127.0.0.1", "fe80::1")
-		look := watching(t, f)
-		look()
+		latest := startWatcher(t, f)
+		latest()
 		<-time.After(time.Minute)
-		look()
-		if f.Asked() < 12 {
-			t.Errorf("a guest without address is asked %d times a minute", f.Asked())
+		latest()
+		if f.AgentCalls() < 12 {
+			t.Errorf("a guest without address is asked %d times a minute", f.AgentCalls())
 		}
 		f.Set(func() { f.Addresses("10.0.0.5") })
-		<-time.After(usualFast)
-		if s := look(); !s.hasAddress() {
+		<-time.After(defaultFast)
+		if s := latest(); !s.hasAddress() {
 			t.Errorf("%+v: the address is not seen", s)
 		}
-		before := f.Asked()
-		<-time.After(10 * usualSlow)
-		look()
-		if n := f.Asked() - before; n < 9 || n > 11 {
+		before := f.AgentCalls()
+		<-time.After(10 * defaultSlow)
+		latest()
+		if n := f.AgentCalls() - before; n < 9 || n > 11 {
 			t.Errorf("a guest with an address is asked %d times in ten of the slow intervals", n)
 		}
-		before = f.Asked()
-		for range 100 { // a storm is one look
-			f.Happens()
+		before = f.AgentCalls()
+		for range 100 { // coalesced into one poll
+			f.SendEvent()
 		}
-		<-time.After(2 * settle)
-		look()
-		if n := f.Asked() - before; n < 1 || n > 3 {
+		<-time.After(2 * debounce)
+		latest()
+		if n := f.AgentCalls() - before; n < 1 || n > 3 {
 			t.Errorf("a hundred events have the guest asked %d times", n)
 		}
 	})
 }
 
-func TestAges(t *testing.T) {
+func TestGuestDataExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		look := watching(t, f)
-		if s := look(); s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
+		latest := startWatcher(t, f)
+		if s := latest(); s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Fatalf("%+v, want an agent", s)
 		}
-		// The agent goes: its data is old, then dropped.
+		// The guest agent disconnects: its data becomes stale, then is dropped.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
-		f.Happens()
-		<-time.After(2 * settle)
-		if s := look(); s.Domain.Agent != vmistatus.AgentSilent {
+		f.SendEvent()
+		<-time.After(2 * debounce)
+		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent {
 			t.Errorf("agent just gone: %v", s.Domain.Agent)
 		}
-		<-time.After(usualGrace)
-		if s := look(); s.Domain.Agent != vmistatus.AgentDisconnected {
+		<-time.After(defaultGrace)
+		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
 			t.Errorf("agent gone for long: %v", s.Domain.Agent)
 		}
-		// It comes back.
+		// It reconnects.
 		f.Set(func() { f.XML = libvirttest.XML("ns_vm", "connected") })
-		f.Happens()
-		<-time.After(2 * settle)
-		if s := look(); s.Domain.Agent != vmistatus.AgentConnected {
+		f.SendEvent()
+		<-time.After(2 * debounce)
+		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("agent back: %v", s.Domain.Agent)
 		}
-		// A machine that is paused keeps what it said, however long.
+		// A paused VM keeps its guest data indefinitely.
 		f.Set(func() { f.State = 3 })
-		f.Happens()
+		f.SendEvent()
 		<-time.After(time.Hour)
-		if s := look(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || time.Since(s.At) > usualSlow || time.Since(s.Asked) < time.Hour {
+		if s := latest(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || time.Since(s.At) > defaultSlow || time.Since(s.Asked) < time.Hour {
 			t.Errorf("paused: %v %v, looked at %v, asked %v", s.State, s.Domain.Agent, s.At, s.Asked)
 		}
 		f.Set(func() { f.State = 1 })
-		f.Happens()
-		<-time.After(2 * settle)
-		// Libvirt goes.
+		f.SendEvent()
+		<-time.After(2 * debounce)
+		// libvirt stops.
 		f.Set(func() { f.Silent, f.State = true, 0 })
 		f.Drop()
-		if s := look(); s.Err == nil || s.Domain.Err == nil || s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
+		if s := latest(); s.Err == nil || s.Domain.Err == nil || s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
 			t.Errorf("libvirt just gone: %+v", s)
 		}
-		<-time.After(usualGrace + time.Second)
-		if s := look(); s.Domain.Agent != vmistatus.AgentDisconnected {
+		<-time.After(defaultGrace + time.Second)
+		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected {
 			t.Errorf("libvirt gone for long: %v", s.Domain.Agent)
 		}
 		f.Set(func() { f.Silent, f.State = false, 1 })
 		<-time.After(lastRetry)
-		if s := look(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentConnected {
+		if s := latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Errorf("libvirt back: %+v", s)
 		}
 	})
 }
 
-// What was dropped of an agent that is away does not come back when the machine is paused, nor when it
-// runs again; only the agent brings it.
+// Pausing and resuming does not restore dropped guest data. Only a new reply does.
 func TestDroppedStaysDropped(t *testing.T) {
 	fails := func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 	for name, goes := range map[string]func(*libvirttest.Fake){
@@ -159,19 +158,19 @@ func TestDroppedStaysDropped(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				good, xml := f.Guest, f.XML
-				look := watching(t, f)
-				look()
+				latest := startWatcher(t, f)
+				latest()
 				gone := func(when string) {
 					t.Helper()
-					f.Happens()
-					<-time.After(usualGrace / 2)
-					if s := look(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Dropped.After(time.Now()) || s.Dropped.IsZero() {
+					f.SendEvent()
+					<-time.After(defaultGrace / 2)
+					if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Dropped.After(time.Now()) || s.Dropped.IsZero() {
 						t.Errorf("%s: agent %v, dropped %v", when, s.Domain.Agent, s.Dropped)
 					}
 				}
 				f.Set(func() { goes(f) })
-				f.Happens()
-				<-time.After(2 * usualGrace)
+				f.SendEvent()
+				<-time.After(2 * defaultGrace)
 				gone("gone for long")
 				f.Set(func() { f.State = 3 })
 				gone("paused")
@@ -180,9 +179,9 @@ func TestDroppedStaysDropped(t *testing.T) {
 				f.Set(func() { f.State = 1 })
 				gone("it runs again")
 				f.Set(func() { f.Guest, f.XML = good, xml })
-				f.Happens()
-				<-time.After(2 * usualSlow)
-				if s := look(); s.Domain.Agent != vmistatus.AgentConnected || !s.Dropped.IsZero() {
+				f.SendEvent()
+				<-time.After(2 * defaultSlow)
+				if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || !s.Dropped.IsZero() {
 					t.Errorf("it is back: agent %v, dropped %v", s.Domain.Agent, s.Dropped)
 				}
 			})
@@ -190,46 +189,46 @@ func TestDroppedStaysDropped(t *testing.T) {
 	}
 }
 
-// linkDown changes the machine's definition.
+// linkDown sets the NIC's link down in the domain.
 func linkDown(f *libvirttest.Fake) {
 	f.Set(func() { f.XML = strings.Replace(f.XML, "<alias", "<link state='down'/><alias", 1) })
-	f.Happens()
+	f.SendEvent()
 }
 
-// A guest agent that never answers hides nothing of what libvirt itself says, from the start and later,
-// and is asked less and less often: libvirt waits for it as long, for each who asks.
+// A hung guest agent does not hide domain changes. Calls to it back off, because each one blocks
+// libvirt's other users of the agent.
 func TestHungAgent(t *testing.T) {
 	for name, first := range map[string]bool{"from the start": true, "later": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				f.Mute = first
-				look := watching(t, f)
-				s := look()
+				latest := startWatcher(t, f)
+				s := latest()
 				if s.Domain == nil || len(s.Domain.Interfaces) != 1 {
 					t.Fatalf("%+v, want what libvirt says", s)
 				}
 				f.Set(func() { f.Mute = true })
 				linkDown(f)
-				<-time.After(usualAgent + 2*settle)
-				s = look()
+				<-time.After(defaultAgent + 2*debounce)
+				s = latest()
 				if s.Err != nil || s.Domain.Err != nil || s.Domain.GuestErr == nil || s.Domain.Agent != vmistatus.AgentSilent || (len(s.Domain.Guest) == 0) != first {
-					t.Errorf("%+v %+v: want libvirt's data as it is, and the agent's fault beside its last answer", s, s.Domain)
+					t.Errorf("%+v %+v: want libvirt's data as it is, and the agent's error and its last answer", s, s.Domain)
 				}
 				if s.Domain.Interfaces[0].LinkState != "down" {
 					t.Errorf("%+v, want the change of the domain", s.Domain.Interfaces)
 				}
-				before := f.Asked()
+				before := f.AgentCalls()
 				<-time.After(10 * time.Minute)
-				if s = look(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentDisconnected || s.At.Before(time.Now().Add(-usualSlow-usualLimit)) {
-					t.Errorf("%+v %+v: want libvirt's data as it is, and nothing believed of the agent's", s, s.Domain)
+				if s = latest(); s.Err != nil || s.Domain.Err != nil || s.Domain.Agent != vmistatus.AgentDisconnected || s.At.Before(time.Now().Add(-defaultSlow-defaultLimit)) {
+					t.Errorf("%+v %+v: want a current domain and dropped guest data", s, s.Domain)
 				}
-				if n := f.Asked() - before; n > 15 {
+				if n := f.AgentCalls() - before; n > 15 {
 					t.Errorf("the agent is asked %d times in ten minutes", n)
 				}
 				f.Set(func() { f.Mute = false })
-				<-time.After(usualSlow + usualAgent + lastRetry)
-				if s = look(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil || len(s.Domain.Guest) != 1 {
+				<-time.After(defaultSlow + defaultAgent + lastRetry)
+				if s = latest(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil || len(s.Domain.Guest) != 1 {
 					t.Errorf("%+v, want the agent's answer", s.Domain)
 				}
 			})
@@ -237,66 +236,66 @@ func TestHungAgent(t *testing.T) {
 	}
 }
 
-// An agent that only answers with errors is believed for the time of grace and asked often meanwhile; the
-// time that a machine is paused does not count.
+// A failing guest agent is retried quickly, and its data kept, for the grace period. Paused time does
+// not count.
 func TestFailingAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		look := watching(t, f)
-		look()
-		<-time.After(usualSlow + time.Second) // it answered, well, longer ago than the grace
+		latest := startWatcher(t, f)
+		latest()
+		<-time.After(defaultSlow + time.Second) // the last success is older than the grace period
 		good := f.Guest
 		fails := func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		f.Set(func() { f.Guest = fails })
-		f.Happens()
-		<-time.After(2 * settle)
-		before := f.Asked()
-		<-time.After(usualGrace - 6*settle) // that it is paused is seen within the grace, too
-		if s := look(); s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
+		f.SendEvent()
+		<-time.After(2 * debounce)
+		before := f.AgentCalls()
+		<-time.After(defaultGrace - 6*debounce) // leave time to notice the pause within the grace period
+		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent || len(s.Domain.Guest) != 1 {
 			t.Errorf("an agent that fails for a short time: %+v", s.Domain)
 		}
-		if n := f.Asked() - before; n < 10 {
+		if n := f.AgentCalls() - before; n < 10 {
 			t.Errorf("an agent that fails is asked %d times within the grace", n)
 		}
 		f.Set(func() { f.State = 3 })
-		f.Happens()
+		f.SendEvent()
 		<-time.After(time.Hour)
-		if s := look(); s.Domain.Agent != vmistatus.AgentSilent {
+		if s := latest(); s.Domain.Agent != vmistatus.AgentSilent {
 			t.Errorf("paused: %v", s.Domain.Agent)
 		}
 		f.Set(func() { f.State = 1 })
-		f.Happens()
-		<-time.After(usualGrace + usualSlow)
-		if s := look(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Domain.GuestErr == nil {
+		f.SendEvent()
+		<-time.After(defaultGrace + defaultSlow)
+		if s := latest(); s.Domain.Agent != vmistatus.AgentDisconnected || s.Domain.GuestErr == nil {
 			t.Errorf("an agent that fails for long: %+v", s.Domain)
 		}
 		f.Set(func() { f.Guest = good })
-		<-time.After(usualSlow)
-		if s := look(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil {
+		<-time.After(defaultSlow)
+		if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || s.Domain.GuestErr != nil {
 			t.Errorf("it answers again: %+v", s.Domain)
 		}
 	})
 }
 
-// A machine that starts long after its libvirt, or stops and starts again, is seen by its event.
+// A domain that starts or restarts later is noticed through its event.
 func TestStartsLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		f.Runs()
-		look := watching(t, f)
+		f.SetDomains()
+		latest := startWatcher(t, f)
 		for range 3 {
 			<-time.After(5*time.Minute + 7*time.Second)
-			if s := look(); !errors.Is(s.Err, ErrNoDomain) {
-				t.Errorf("%+v, want that it does not run", s)
+			if s := latest(); !errors.Is(s.Err, ErrNoDomain) {
+				t.Errorf("%+v, want ErrNoDomain", s)
 			}
-			f.Runs("ns_vm")
-			f.Happens()
-			<-time.After(2 * settle)
-			if s := look(); s.Err != nil || s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
+			f.SetDomains("ns_vm")
+			f.SendEvent()
+			<-time.After(2 * debounce)
+			if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
 				t.Errorf("%+v, want the machine", s)
 			}
-			f.Runs()
-			f.Happens()
+			f.SetDomains()
+			f.SendEvent()
 		}
 		if n := f.Dialed(); n != 1 {
 			t.Errorf("libvirt is connected to %d times", n)
@@ -304,9 +303,8 @@ func TestStartsLater(t *testing.T) {
 	})
 }
 
-// An agent that comes back after its channel was closed is another one: it is asked as soon and as often as
-// any, whatever the one before did, and however long it was away.
-func TestAnotherAgent(t *testing.T) {
+// Reconnecting the guest agent resets the backoff.
+func TestAgentRestartResetsBackoff(t *testing.T) {
 	fails := func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not responding"), 1 }
 	for name, before := range map[string]func(*libvirttest.Fake){
 		"after one that hung": func(f *libvirttest.Fake) { f.Mute = true },
@@ -317,17 +315,17 @@ func TestAnotherAgent(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				good := f.Guest
 				before(f)
-				look := watching(t, f)
+				latest := startWatcher(t, f)
 				<-time.After(10 * time.Minute)
 				f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
-				f.Happens()
-				<-time.After(usualAgent + lastRetry)
+				f.SendEvent()
+				<-time.After(defaultAgent + lastRetry)
 				f.Set(func() { f.XML, f.Mute, f.Guest = libvirttest.XML("ns_vm", "connected"), false, fails })
-				f.Happens()
-				<-time.After(2 * usualFast)
+				f.SendEvent()
+				<-time.After(2 * defaultFast)
 				f.Set(func() { f.Guest = good })
-				<-time.After(2 * usualFast)
-				if s := look(); s.Domain.Agent != vmistatus.AgentConnected || len(s.Domain.Guest) != 1 {
+				<-time.After(2 * defaultFast)
+				if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || len(s.Domain.Guest) != 1 {
 					t.Errorf("%+v, want the agent's answer", s.Domain)
 				}
 			})
@@ -335,37 +333,37 @@ func TestAnotherAgent(t *testing.T) {
 	}
 }
 
-// The end of the grace is told also when it comes between what was told last and the wait.
+// The end of the grace period is published even if it falls between a publish and the next wait.
 func TestGraceEndsUnseen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told Snapshot
-		w := NewWatcher(Config{Changed: func(s Snapshot) { told = s }})
+		var published Snapshot
+		w := NewWatcher(Config{Changed: func(s Snapshot) { published = s }})
 		w.publish(Snapshot{State: Running, Domain: &vmistatus.Domain{GuestErr: errors.New("it fails")}})
-		<-time.After(usualGrace - time.Millisecond)
-		w.publish(w.now)
+		<-time.After(defaultGrace - time.Millisecond)
+		w.publish(w.latest)
 		<-time.After(2 * time.Millisecond)
 		select {
-		case <-w.ends():
-			w.publish(w.now)
-		case <-time.After(usualSlow):
+		case <-w.graceEnd():
+			w.publish(w.latest)
+		case <-time.After(defaultSlow):
 		}
-		if told.Domain.Agent != vmistatus.AgentDisconnected {
-			t.Errorf("agent %v, want it dropped", told.Domain.Agent)
+		if published.Domain.Agent != vmistatus.AgentDisconnected {
+			t.Errorf("agent %v, want it dropped", published.Domain.Agent)
 		}
-		if w.ends() != nil {
-			t.Error("it is told without end")
+		if w.graceEnd() != nil {
+			t.Error("graceEnd still fires after the drop was published")
 		}
 	})
 }
 
-// What a guest answers does not have its agent asked without end: an answer that is too large is one
-// fault, on a connection that stays; one that ends the connection is followed by longer and longer silence.
+// Bad replies do not cause a busy loop. An oversized one keeps the connection; a malformed one closes
+// it and backs off.
 func TestUnreadableAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer []byte
-		stays  bool // the connection
+		stays  bool // the connection survives
 		want   string
-		least  int // questions in ten minutes
+		least  int // minimum calls in ten minutes
 	}{
 		"too large":   {make([]byte, maxAgent), true, "is larger than", 5},
 		"out of step": {append(libvirttest.U32(nil, maxList+1), make([]byte, 3*word*(maxList+1))...), false, "list of 2049", 3},
@@ -374,49 +372,48 @@ func TestUnreadableAnswer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				f.Guest = func() ([]byte, uint32) { return c.answer, statusOK }
-				look := watching(t, f)
-				if s := look(); s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), c.want) {
+				latest := startWatcher(t, f)
+				if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), c.want) {
 					t.Fatalf("%+v %+v, want the agent's fault alone", s, s.Domain)
 				}
-				<-time.After(2 * usualGrace)
-				before, connections := f.Asked(), f.Dialed()
+				<-time.After(2 * defaultGrace)
+				before, connections := f.AgentCalls(), f.Dialed()
 				<-time.After(10 * time.Minute)
-				if n := f.Asked() - before; n < c.least || n > 15 {
+				if n := f.AgentCalls() - before; n < c.least || n > 15 {
 					t.Errorf("the agent is asked %d times in ten minutes", n)
 				}
 				if n := f.Dialed() - connections; (n == 0) != c.stays {
 					t.Errorf("libvirt is connected to %d times more", n)
 				}
 				linkDown(f)
-				<-time.After(2 * settle)
-				if s := look(); s.Domain.Interfaces[0].LinkState != "down" {
-					t.Errorf("%+v, want the change that there was an event of", s.Domain.Interfaces)
+				<-time.After(2 * debounce)
+				if s := latest(); s.Domain.Interfaces[0].LinkState != "down" {
+					t.Errorf("%+v, want the link down", s.Domain.Interfaces)
 				}
 			})
 		})
 	}
 }
 
-// Events, which a guest can cause, have the machine looked at at once a few times, and then not more
-// often than one that has no address.
+// A guest can cause events, so event-triggered polls are rate-limited.
 func TestEventsArePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		look := watching(t, f)
-		look()
-		before := f.Asked()
+		latest := startWatcher(t, f)
+		latest()
+		before := f.AgentCalls()
 		for range 600 {
-			f.Happens()
+			f.SendEvent()
 			<-time.After(100 * time.Millisecond)
 		}
-		look()
-		if n := f.Asked() - before; n < 10 || n > 20 {
+		latest()
+		if n := f.AgentCalls() - before; n < 10 || n > 20 {
 			t.Errorf("a minute of events has the guest asked %d times", n)
 		}
 	})
 }
 
-// Addresses of the guest's own bridges are none that others can reach it by.
+// Addresses on bridges inside the guest do not count.
 func TestHasAddress(t *testing.T) {
 	nics := []vmistatus.NIC{{Name: "default", MAC: "02:00:00:00:00:0A"}}
 	bridge := vmistatus.GuestInterface{Name: "docker0", MAC: "02:42:00:00:00:01", IPs: []string{"172.17.0.1"}}
@@ -438,22 +435,22 @@ func TestHasAddress(t *testing.T) {
 	}
 }
 
-// A libvirt that takes a question and never answers costs the time limit, and no goroutine stays.
-func TestStuck(t *testing.T) {
+// A hung libvirt call times out and leaks no goroutine.
+func TestHungLibvirt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		look := watching(t, f)
-		look()
+		latest := startWatcher(t, f)
+		latest()
 		f.Set(func() { f.Silent = true })
-		f.Happens()
-		<-time.After(settle + usualLimit + time.Second)
-		s := look()
+		f.SendEvent()
+		<-time.After(debounce + defaultLimit + time.Second)
+		s := latest()
 		if s.Err == nil || len(s.Domain.Guest) != 1 {
-			t.Errorf("%+v, want the fault beside the last answer", s)
+			t.Errorf("%+v, want the error and the last answer", s)
 		}
 		f.Set(func() { f.Silent = false })
-		<-time.After(usualLimit + lastRetry)
-		if s := look(); s.Err != nil {
+		<-time.After(defaultLimit + lastRetry)
+		if s := latest(); s.Err != nil {
 			t.Errorf("%v, want it to be asked again", s.Err)
 		}
 	})
