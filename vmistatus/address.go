@@ -33,6 +33,12 @@ func usable(ip netip.Addr) bool {
 	return !ip.IsLinkLocalUnicast() && ip != netip.AddrFrom4([4]byte{255, 255, 255, 255})
 }
 
+// IsUsable reports whether s is a unicast address that is neither loopback nor link-local.
+func IsUsable(s string) bool {
+	ip, ok := parseIP(s)
+	return ok && usable(ip)
+}
+
 func isAddress(s string) bool {
 	_, ok := parseIP(s)
 	return ok
@@ -60,7 +66,32 @@ func newAddresses(source Source, ips []netip.Addr) addresses {
 			a.list = append(a.list, ip)
 		}
 	}
+	a.usableFirst()
 	return a
+}
+
+// usableFirst moves link-local addresses after the usable ones of their family. Each family keeps
+// its positions in the list, because they express the pod's preferred family.
+func (a addresses) usableFirst() {
+	ordered := addresses{list: preferring(a.list, usable)}
+	next := [...][]netip.Addr{v4: ordered.only(v4).list, v6: ordered.only(v6).list}
+	for i, ip := range a.list {
+		f := familyOf(ip)
+		a.list[i], next[f] = next[f][0], next[f][1:]
+	}
+}
+
+// preferring returns the elements that satisfy prefer, then the others, each in their original order.
+func preferring[T any](list []T, prefer func(T) bool) []T {
+	var first, rest []T
+	for _, v := range list {
+		if prefer(v) {
+			first = append(first, v)
+		} else {
+			rest = append(rest, v)
+		}
+	}
+	return append(first, rest...)
 }
 
 func (a addresses) only(f family) addresses {

@@ -164,7 +164,7 @@ func TestEdgeCases(t *testing.T) {
 		}},
 		{row: row{
 			id: "mapped", spec: sec, domain: nics(d("sec", lower)), guest: []guest{g("eth0", lower, "::ffff:10.0.0.9", "10.0.0.9", "fe80::1%eth0", "2001:0db8::0001/64", "2001:db8::1", "nonsense", "0.0.0.0", "224.0.0.1")},
-			want: []entry{nic("sec", lower, dga, "eth0", "10.0.0.9", "fe80::1", "2001:db8::1")},
+			want: []entry{nic("sec", lower, dga, "eth0", "10.0.0.9", "2001:db8::1", "fe80::1")},
 		}},
 		{
 			row: row{id: "too much", spec: sec, domain: nics(d("sec", lower)), guest: []guest{g("eth0", lower, many...), g(strings.Repeat("x", 64<<10), other, many...)}, want: []entry{
@@ -242,6 +242,24 @@ func TestEdgeCases(t *testing.T) {
 			},
 			warnings: []vmistatus.Code{vmistatus.SharedMAC},
 		},
+		{row: row{
+			id: "two NICs with one MAC pair in spec order", spec: append(sec[:1:1], prim...), domain: nics(d("sec", lower), d("prim", lower)),
+			guest: []guest{g("eth9", lower, "10.0.0.1"), g("eth10", lower, "10.0.0.2"), g("eth10:1", "", "10.0.0.3")},
+			want:  []entry{nic("prim", lower, dga, "eth10", "10.0.0.2", "10.0.0.3"), nic("sec", lower, dga, "eth9", "10.0.0.1")},
+		}, warnings: []vmistatus.Code{vmistatus.SharedMAC}},
+		{row: row{
+			id: "usable before link-local, IPv4 before IPv6", spec: sec, domain: nics(d("sec", lower)),
+			guest: []guest{g("eth0", lower, "fe80::1", "169.254.0.1"), g("br0", lower, g6, g4)},
+			want:  []entry{nic("sec", lower, dga, "eth0", g4, "169.254.0.1", g6, "fe80::1")},
+		}},
+		{row: row{
+			id: "BSD loopback", domain: nics(), guest: []guest{g("lo0", "", "::1", "fe80::1", "127.0.0.1"), g("lowpan0", "")},
+			want: []entry{guestOnly("lowpan0", "")},
+		}},
+		{row: row{
+			id: "a passed-through NIC before bridges", domain: nics(), guest: []guest{g("docker0", other, "172.17.0.1"), g("igb0", lower, g4)},
+			want: []entry{guestOnly("igb0", lower), guestOnly("docker0", other, "172.17.0.1")},
+		}, family: []entry{guestOnly("igb0", lower, g4), guestOnly("docker0", other, "172.17.0.1")}},
 		{row: row{
 			id: "veths of one MAC", domain: nics(), guest: []guest{g("cali2", "ee:ee:ee:ee:ee:ee"), g("cali10", "ee:ee:ee:ee:ee:ee")},
 			want: []entry{guestOnly("cali2", "ee:ee:ee:ee:ee:ee")},

@@ -52,7 +52,7 @@ func rankOf(name string) rank {
 	switch word {
 	case "vlan":
 		return rankVLAN
-	case "br", "virbr", "vmbr", "cbr", "lxcbr", "lxdbr", "incusbr", "bridge", "docker", "podman", "cni", "kube", "ovs":
+	case "br", "virbr", "vmbr", "cbr", "lxcbr", "lxdbr", "incusbr", "bridge", "docker", "podman", "cni", "kube", "ovs", "vEthernet":
 		return rankBridge
 	case "bond", "team":
 		return rankBond
@@ -65,8 +65,9 @@ func rankOf(name string) rank {
 	return rankUnknown
 }
 
+// isLoopback matches lo on Linux, lo0 on BSD and Solaris, and the English name on Windows.
 func isLoopback(base string) bool {
-	return base == "lo" || strings.HasPrefix(strings.ToLower(base), "loopback")
+	return strings.TrimRight(base, "0123456789") == "lo" || strings.HasPrefix(strings.ToLower(base), "loopback")
 }
 
 // onlyLoopback reports whether g has addresses and all of them are loopback.
@@ -206,14 +207,7 @@ func (g group) mac() string {
 
 // hasUsable reports whether the group has an address that is not link-local.
 func (g group) hasUsable() bool {
-	for i := range g {
-		for _, s := range g[i].IPs {
-			if ip, ok := parseIP(s); ok && usable(ip) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(g, func(r record) bool { return slices.ContainsFunc(r.IPs, IsUsable) })
 }
 
 func (g group) hasNoAddress() bool {
@@ -223,21 +217,15 @@ func (g group) hasNoAddress() bool {
 // selectGuestOnly returns up to MaxGuestOnly groups, preferring those with a usable address.
 func selectGuestOnly(all []group) []group {
 	slices.SortFunc(all, compareGroups)
-	var with, without []group
-	for _, g := range all {
-		if g.hasUsable() {
-			with = append(with, g)
-		} else {
-			without = append(without, g)
-		}
-	}
-	all = slices.Concat(with, without)
+	all = preferring(all, group.hasUsable)
 	return all[:min(len(all), MaxGuestOnly)]
 }
 
-// compareGroups orders by name.
+// compareGroups puts likely NICs before bridges and other software devices, then orders by name.
+// On a VM with only passed-through NICs, the first group provides the VM's address.
 func compareGroups(a, b group) int {
-	if c := compareNatural(a.name(), b.name()); c != 0 {
+	class := func(g group) rank { return min(rankOf(g.name()), rankBridge) }
+	if c := cmp.Or(cmp.Compare(class(a), class(b)), compareNatural(a.name(), b.name())); c != 0 {
 		return c
 	}
 	return compareRecords(a[0], b[0])

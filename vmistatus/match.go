@@ -18,9 +18,39 @@ func (m *merger) matchGuest(entries []entry) {
 	for i := range entries {
 		if owner(entries, macs, macs[i]) == i {
 			entries[i].guest = take(m.records, macs[i])
+			pairSharedMAC(entries[i:], macs[i:])
 		}
 	}
 	m.lintMACs(entries, macs)
+}
+
+// pairSharedMAC distributes the records of entries[0] among all entries with its MAC: the nth in
+// spec order gets the nth guest NIC in name order. The first also gets bridges, VLANs and bonds.
+func pairSharedMAC(entries []entry, macs []hwaddr) {
+	var sharing []*entry
+	for i := range entries {
+		if macs[i] == macs[0] {
+			sharing = append(sharing, &entries[i])
+		}
+	}
+	records := entries[0].guest
+	var nics []string
+	for _, r := range records {
+		if len(nics) < len(sharing) && rankOf(r.base) <= rankUnknown && !slices.Contains(nics, r.base) {
+			nics = append(nics, r.base)
+		}
+	}
+	if len(nics) < 2 {
+		return
+	}
+	slices.SortFunc(sharing, func(a, b *entry) int {
+		return cmp.Or(cmp.Compare(uint(a.spec), uint(b.spec)), compareNatural(a.name, b.name))
+	})
+	entries[0].guest = nil
+	for _, r := range records {
+		e := sharing[max(0, slices.Index(nics, r.base))]
+		e.guest = append(e.guest, r)
+	}
 }
 
 // owner returns the index of the first entry with mac, or -1. An entry in the domain takes precedence
@@ -49,19 +79,22 @@ func (m *merger) macOf(e *entry) hwaddr {
 func (m *merger) currentGuest() []GuestInterface {
 	d := m.Domain
 	guest := d.Guest
-	if d.GuestErr != nil && d.Agent != AgentDisconnected {
-		m.warn(SourceUnreadable, "", "cannot read the guest's interfaces: %v; keeping the previous values", d.GuestErr)
-	}
-	// After a restart or a migration, the caller has no earlier reply to pass in.
-	if guest == nil && d.Agent != AgentDisconnected && (d.GuestErr != nil || d.Agent == AgentSilent) {
-		guest, m.guestFromPrevious = m.previousGuest(), true
-	}
-	switch {
-	case d.Agent == AgentDisconnected:
-		if len(guest) > 0 {
+	if d.Agent == AgentDisconnected {
+		if d.GuestErr != nil {
+			m.warn(StaleAgent, "", "guest data is not listed: %v", d.GuestErr)
+		} else if len(guest) > 0 {
 			m.warn(StaleAgent, "", "the guest agent is unavailable, so its data was dropped")
 		}
 		return nil
+	}
+	if d.GuestErr != nil {
+		m.warn(SourceUnreadable, "", "cannot read the guest's interfaces: %v; keeping the previous values", d.GuestErr)
+	}
+	// After a restart or a migration, the caller has no earlier reply to pass in.
+	if guest == nil && (d.GuestErr != nil || d.Agent == AgentSilent) {
+		guest, m.guestFromPrevious = m.previousGuest(), true
+	}
+	switch {
 	case d.Agent == AgentSilent && len(guest) > 0:
 		m.warn(StaleAgent, "", "the guest agent is not responding, so its data may be out of date")
 	case d.Channel == "disconnected" && len(guest) > 0:
@@ -97,8 +130,7 @@ func (m *merger) lintMACs(entries []entry, macs []hwaddr) {
 			continue
 		}
 		if j := slices.Index(macs[:i], macs[i]); j >= 0 {
-			has := &entries[owner(entries, macs, macs[i])]
-			m.warn(SharedMAC, entries[i].name, "%s has the MAC of %s: the guest's records of it go to %s", m.label(&entries[i]), m.label(&entries[j]), m.label(has))
+			m.warn(SharedMAC, entries[i].name, "%s has the same MAC as %s, so guest interfaces are matched by order; give each its own MAC", m.label(&entries[i]), m.label(&entries[j]))
 		}
 	}
 }
@@ -128,6 +160,46 @@ func (m *merger) addGuestOnly(entries []entry) []entry {
 		entries = append(entries, entry{kind: GuestEntry, guest: g, spec: -1, before: -1})
 	}
 	return entries
+}
+
+// warnNoAddress explains why an interface in the spec has no address. A NIC that the guest leaves
+// unconfigured is normal, so that case is reported only if the VM has no address at all.
+func (m *merger) warnNoAddress(entries []entry) {
+	d := m.Domain
+	if d.Agent == AgentUnknown && d.Channel == "" {
+		return // the caller does not track the guest agent, so the cause is unknown
+	}
+	agentDown := len(m.records) == 0 && (d.Agent == AgentDisconnected || d.Channel == "disconnected")
+	reachable := slices.ContainsFunc(m.result.Interfaces, func(e Interface) bool {
+		return e.Name != "" && slices.ContainsFunc(e.IPs, IsUsable)
+	})
+	if reachable && !agentDown {
+		return
+	}
+	for i := range entries {
+		if cause := m.noAddressCause(&entries[i], &m.result.Interfaces[i]); cause != "" {
+			m.warn(NoAddress, entries[i].name, "%s has no usable address: %s", entries[i].name, cause)
+		}
+	}
+}
+
+// noAddressCause returns "" if e has an address, needs none, or already has a warning.
+func (m *merger) noAddressCause(e *entry, out *Interface) string {
+	warned := slices.ContainsFunc(m.result.Warnings, func(w Warning) bool { return w.Interface == e.name })
+	switch {
+	case warned, e.spec < 0, e.kind > SRIOVEntry, slices.ContainsFunc(out.IPs, IsUsable):
+		return ""
+	case e.masquerade:
+		return "the pod interface cache has none; virt-handler writes it when it sets up the pod's network"
+	case out.LinkState == "down":
+		return "its link is down"
+	case len(e.guest) > 0:
+		return "the pod has none on this network (no IPAM), and the guest agent reports none; check DHCP or the guest's network settings"
+	case len(m.records) > 0:
+		return "its MAC is unknown, so it cannot be matched to a guest interface; set macAddress in the spec"
+	default:
+		return "the pod has none on this network (no IPAM), and no guest agent is reporting; install and start qemu-guest-agent in the guest"
+	}
 }
 
 // label names an entry in a warning.

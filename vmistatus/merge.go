@@ -24,6 +24,7 @@ func Merge(in Input) Result {
 	entries = m.addMultus(entries)
 	entries = m.addGuestOnly(entries)
 	m.resolve(entries)
+	m.warnNoAddress(entries)
 	m.limitSize(entries)
 	return m.result
 }

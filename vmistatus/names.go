@@ -56,7 +56,7 @@ func (r Rule) words() [2]string {
 func Codes() []Code {
 	return []Code{
 		SourceUnreadable, DeviceSkipped, SharedMAC, UnmatchedNIC, StaleAgent, AddressConflict, NoGuestAddress,
-		GuestOnlyLimit, AddressLimit, NameLimit, SizeLimit,
+		GuestOnlyLimit, AddressLimit, NameLimit, SizeLimit, NoAddress,
 	}
 }
 
@@ -83,6 +83,8 @@ func (c Code) Meaning() string {
 		return "some addresses of an interface were omitted"
 	case NameLimit:
 		return "a name or MAC was too long or contained unprintable characters"
+	case NoAddress:
+		return "an interface in the spec has no usable address; the text gives the cause"
 	case SizeLimit:
 		return "interfaces or addresses were omitted to limit the size of the status"
 	}

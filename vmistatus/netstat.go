@@ -62,15 +62,8 @@ func NewNetStat(cache PodCache, options ...Option) *NetStat {
 // if domain is nil. An error lists the unreadable sources; the status is still updated, using their
 // previous values.
 func (s *NetStat) UpdateStatus(vmi *v1.VirtualMachineInstance, domain *Domain) error {
-	if domain == nil {
-		return nil
-	}
-	r := s.Compute(vmi, domain, nil)
-	if !Equal(vmi.Status.Interfaces, r.Interfaces) {
-		vmi.Status.Interfaces = r.Interfaces
-	}
 	var unread []error
-	for _, w := range r.Warnings {
+	for _, w := range s.Sync(vmi, domain) {
 		if w.Code == SourceUnreadable {
 			unread = append(unread, errors.New(w.Text))
 		}
@@ -79,6 +72,20 @@ func (s *NetStat) UpdateStatus(vmi *v1.VirtualMachineInstance, domain *Domain) e
 		return fmt.Errorf("vmi %s/%s: %w", vmi.Namespace, vmi.Name, errors.Join(unread...))
 	}
 	return nil
+}
+
+// Sync updates the status like UpdateStatus, but returns warnings instead of an error. Use it in
+// virt-handler, which abandons its whole status update on an error. test/kubevirt/adapter.go in
+// this repository is a complete adapter.
+func (s *NetStat) Sync(vmi *v1.VirtualMachineInstance, domain *Domain) []Warning {
+	if domain == nil {
+		return nil
+	}
+	r := s.Compute(vmi, domain, nil)
+	if !Equal(vmi.Status.Interfaces, r.Interfaces) {
+		vmi.Status.Interfaces = r.Interfaces
+	}
+	return r.Warnings
 }
 
 // Compute returns the full merge result without modifying vmi. multus may be nil.

@@ -109,6 +109,7 @@ const (
 	AddressLimit     Code = "address-limit"
 	NameLimit        Code = "name-limit"
 	SizeLimit        Code = "size-limit"
+	NoAddress        Code = "no-address"
 )
 
 // Size limits. Interfaces named in the spec are never dropped to meet them.

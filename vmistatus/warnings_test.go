@@ -88,7 +88,7 @@ func TestWarningTexts(t *testing.T) {
 	wantWarning(in, "name-limit: interfaceName xxxxxxxxxxxxxxxx… is 64 bytes long and was truncated")
 	in = vmistatus.Input{Domain: nics(d("sec", m1)), Previous: []vmistatus.Interface{{Name: "prim", MAC: m1}}, PodCache: pods{"prim": {Err: errors.New("denied")}}}
 	in.Interfaces, in.Networks = specs([]spec{{"prim", "B", "pod", "", ""}, {"sec", "B", "mul", "", ""}})
-	wantWarning(in, "shared-mac: sec has the MAC of prim: the guest's records of it go to sec")
+	wantWarning(in, "shared-mac: sec has the same MAC as prim, so guest interfaces are matched by order; give each its own MAC")
 	wantWarning(in, "source-unreadable: cannot read the pod interface cache of prim: denied")
 	in.Previous[0].IP, in.Previous[0].IPs = p4, []string{p4}
 	wantWarning(in, "source-unreadable: cannot read the pod interface cache of prim: denied; keeping the previous addresses")
@@ -125,6 +125,34 @@ func TestErrorsOmitGoTypes(t *testing.T) {
 	} {
 		if err := c.read(c.text); err == nil || !strings.HasSuffix(err.Error(), ": "+c.want) {
 			t.Errorf("%s: error %v, want %s", c.text, err, c.want)
+		}
+	}
+}
+
+func TestNoAddressGivesCause(t *testing.T) {
+	for name, c := range map[string]struct {
+		binding, channel string
+		pod              pods
+		guest            []guest
+		want             string
+	}{
+		"no guest agent":       {"B", "disconnected", pods{"other": read(p4)}, nil, "start qemu-guest-agent"},
+		"no DHCP":              {"B", "connected", nil, []guest{g("eth0", m1, "fe80::1")}, "check DHCP"},
+		"no pod cache":         {"M", "disconnected", nil, nil, "virt-handler"},
+		"IPAM":                 {"B", "disconnected", pods{"lan": read(p4)}, nil, ""},
+		"an unused second NIC": {"B", "connected", pods{"other": read(p4)}, []guest{g("eth0", m1)}, ""},
+	} {
+		in := vmistatus.Input{Domain: nics(d("lan", m1), d("other", m2)), PodCache: c.pod}
+		in.Interfaces, in.Networks = specs([]spec{{"lan", c.binding, "mul", "", ""}, {"other", "B", "mul", "", ""}})
+		in.Domain.Channel, in.Domain.Guest = c.channel, c.guest
+		got := ""
+		for _, w := range vmistatus.Merge(in).Warnings {
+			if w.Code == vmistatus.NoAddress && w.Interface == "lan" {
+				got = w.Text
+			}
+		}
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

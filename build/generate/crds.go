@@ -13,56 +13,61 @@ import (
 	"strings"
 )
 
-const (
-	apiDir   = "api/v2alpha1"
-	deepcopy = "zz_generated.deepcopy.go"
-)
+const deepcopy = "zz_generated.deepcopy.go"
 
 const crdIntro = `# Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Written by make generate from api/v2alpha1: edit the types there.
+# Written by make generate from %s: edit the types there.
 `
 
-// crds are the files that controller-gen makes of the API's types: their copying, and their
-// definitions for a cluster. The generator is a module of its own, so nothing of it is linked.
+// crds runs controller-gen for each API package. It is built from its own module, so that it is
+// not among Weft's dependencies.
 func crds(ctx context.Context) (map[string][]byte, error) {
 	tmp, err := os.MkdirTemp("", "weft-generate-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(tmp) //nolint:errcheck // what is left of it harms nobody
-	gen, out := filepath.Join(tmp, "controller-gen"), filepath.Join(tmp, "out")
-	for _, args := range [][]string{
-		{"go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-trimpath", "-o", gen, "sigs.k8s.io/controller-tools/cmd/controller-gen"},
-		{gen, "object", "crd", "paths=./" + apiDir, "output:dir=" + out},
-	} {
-		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
-		cmd.Stderr = os.Stderr
-		if err := cmd.Run(); err != nil {
-			return nil, fmt.Errorf("run %s: %w", strings.Join(args[:2], " "), err)
-		}
-	}
-	paths, err := filepath.Glob(filepath.Join(out, "*"))
-	if err != nil {
+	defer os.RemoveAll(tmp) //nolint:errcheck // leftover temporary files are harmless
+	gen := filepath.Join(tmp, "controller-gen")
+	if err := runTool(ctx, "go", "build", "-C", "build/crds", "-mod=readonly", "-buildvcs=false", "-trimpath", "-o", gen, "sigs.k8s.io/controller-tools/cmd/controller-gen"); err != nil {
 		return nil, err
 	}
 	files := map[string][]byte{}
-	for _, path := range paths {
-		data, err := os.ReadFile(path)
+	for apiDir, crdDir := range map[string]string{"api/v2alpha1": "deploy", "api/v1alpha1": "deploy/vmi/report"} {
+		out := filepath.Join(tmp, apiDir)
+		if err := runTool(ctx, gen, "object", "crd", "paths=./"+apiDir, "output:dir="+out); err != nil {
+			return nil, err
+		}
+		entries, err := os.ReadDir(out)
 		if err != nil {
 			return nil, err
 		}
-		if name := filepath.Base(path); name == deepcopy {
-			files[filepath.Join(apiDir, name)] = data
-		} else { // group_plural.yaml
-			_, plural, _ := strings.Cut(name, "_")
-			files["deploy/crd-"+plural] = append([]byte(crdIntro), bytes.TrimPrefix(data, []byte("---\n"))...)
+		for _, e := range entries {
+			data, err := os.ReadFile(filepath.Join(out, e.Name()))
+			if err != nil {
+				return nil, err
+			}
+			if e.Name() == deepcopy {
+				files[filepath.Join(apiDir, deepcopy)] = data
+			} else { // group_plural.yaml
+				_, plural, _ := strings.Cut(e.Name(), "_")
+				files[crdDir+"/crd-"+plural] = append(fmt.Appendf(nil, crdIntro, apiDir), bytes.TrimPrefix(data, []byte("---\n"))...)
+			}
 		}
 	}
-	if len(files) != 3 {
-		return nil, fmt.Errorf("controller-gen wrote %d files, not two definitions and %s", len(files), deepcopy)
+	if len(files) != 5 {
+		return nil, fmt.Errorf("controller-gen wrote %d files, want three CRDs and two %s", len(files), deepcopy)
 	}
 	return files, nil
+}
+
+func runTool(ctx context.Context, name string, args ...string) error {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
+	cmd.Stderr = os.Stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("run %s %s: %w", name, args[0], err)
+	}
+	return nil
 }

@@ -5,7 +5,7 @@
 //
 //	cmd/<name>/deps.txt      every package that the binary links
 //	docs/reference/configuration.md    the keys of the CNI configuration and of the agent
-//	docs/guides/kubevirt.md        its tables of precedence, rules and warnings
+//	docs/reference/vmi.md        its tables of precedence, rules and warnings
 //	README.md                its figures, which are those of docs/development/performance.md
 //	deploy/crd-cilium*.yaml  the definitions of the network driver's resources
 //	api/v2alpha1/zz_…        how their types are copied

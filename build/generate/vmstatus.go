@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	vmStatusFile = "docs/guides/kubevirt.md"
+	vmStatusFile = "docs/reference/vmi.md"
 	tablesBegin  = "<!-- Tables: written by make generate from vmistatus: edit them there. -->\n"
 	tablesEnd    = "<!-- End of tables. -->\n"
 )
 
-// vmStatus is docs/guides/kubevirt.md with its tables made anew; the text around them is a person's.
+// vmStatus returns vmStatusFile with its generated tables replaced.
 func vmStatus() ([]byte, error) {
 	text, err := os.ReadFile(vmStatusFile)
 	if err != nil {
@@ -28,26 +28,28 @@ func vmStatus() ([]byte, error) {
 	before, rest, ok := bytes.Cut(text, []byte(tablesBegin))
 	_, after, end := bytes.Cut(rest, []byte(tablesEnd))
 	if !ok || !end {
-		return nil, errors.New(vmStatusFile + ": the marks of the tables are gone")
+		return nil, errors.New(vmStatusFile + ": the table markers are missing")
 	}
 	return []byte(string(before) + tablesBegin + vmTables() + tablesEnd + string(after)), nil
 }
 
 func vmTables() string {
 	var b strings.Builder
-	b.WriteString("\n| entry | field | sources, the first that has a value |\n|---|---|---|\n")
-	for _, r := range vmistatus.Precedence() {
-		sources := strings.Join(r.Sources, ", ")
-		if r.Except != nil {
-			sources += "; for masquerade under `pod-authoritative`: " + strings.Join(r.Except, ", ")
+	b.WriteString("\n| Entry | Sources of each field, in order of precedence |\n|---|---|\n")
+	for kind := range vmistatus.NumKinds {
+		var fields []string
+		for _, r := range vmistatus.Precedence() {
+			if r.Kind == kind.String() && r.Field != vmistatus.InfoSource.String() {
+				fields = append(fields, fmt.Sprintf("`%s`: %s", r.Field, strings.Join(r.Sources, ", ")))
+			}
 		}
-		fmt.Fprintf(&b, "| %s | `%s` | %s |\n", r.Kind, r.Field, cell(sources))
+		fmt.Fprintf(&b, "| %s | %s |\n", kind, strings.Join(fields, "; "))
 	}
-	b.WriteString("\n| rule | what it does |\n|---|---|\n")
+	b.WriteString("\n| Rule | Meaning |\n|---|---|\n")
 	for _, r := range vmistatus.Rules() {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", r, cell(r.Meaning()))
 	}
-	b.WriteString("\n| warning | tells |\n|---|---|\n")
+	b.WriteString("\n| Warning | Meaning |\n|---|---|\n")
 	for _, c := range vmistatus.Codes() {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", c, cell(c.Meaning()))
 	}

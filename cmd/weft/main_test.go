@@ -231,7 +231,7 @@ func TestBundleIsAFIFO(t *testing.T) {
 	}
 	for _, verb := range []string{"replay", "record"} {
 		var stdout, stderr bytes.Buffer
-		if code := run(t.Context(), []string{"vmi", verb, "-f", fifo}, &stdout, &stderr); code != 2 || !strings.Contains(stderr.String(), "is not a regular file; what comes through a pipe is read with -f -") {
+		if code := run(t.Context(), []string{"vmi", verb, "-f", fifo}, &stdout, &stderr); code != 2 || !strings.Contains(stderr.String(), "not a regular file; use -f - to read from a pipe") {
 			t.Errorf("%s: exit %d: %s", verb, code, &stderr)
 		}
 	}

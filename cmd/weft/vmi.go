@@ -23,7 +23,7 @@ import (
 func newVMI() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "vmi",
-		Short: "Replay and record what the interfaces of a virtual machine are made of",
+		Short: "Record and replay the inputs of a VM's interface status",
 		Example: `  weft vmi record default/web > vm.yaml      # on its node
   weft vmi replay -f examples/virtual-machine.yaml --explain`,
 		Args: cobra.ArbitraryArgs,
@@ -38,14 +38,13 @@ func newVMIReplay() *cobra.Command {
 	var explain bool
 	cmd := &cobra.Command{
 		Use:   "replay -f BUNDLE",
-		Short: "Merge the status of a virtual machine's interfaces from a recorded bundle",
-		Long: `Replay computes status.interfaces of a VirtualMachineInstance from a bundle, a YAML or JSON file of
-the machine and what was known of it, as the agent does. It asks nobody else. The guest's data is
-used whatever its age, and dropped when the bundle says that the agent is not connected.
+		Short: "Compute a VM's interface status from a recorded bundle",
+		Long: `Replay computes status.interfaces from a bundle written by weft vmi record. It needs no cluster.
+There is no grace period: guest data is used unless the bundle sets agentConnected: false.
 
-Exit codes: 0 merged, also with warnings, 1 nothing could be merged, 2 wrong usage.`,
+Exit codes: 0 success (even with warnings), 1 invalid bundle, 2 invalid usage.`,
 		Example: "  weft vmi replay -f vm.yaml\n  weft vmi replay -f examples/virtual-machine.yaml --explain\n  weft vmi replay -f vm.yaml -o json",
-		Args:    noArgs("; the bundle is given with -f"),
+		Args:    noArgs("; pass the bundle with -f"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o := getOptions{output: output, namespace: "-"}
 			if err := o.check(); err != nil {
@@ -56,7 +55,7 @@ Exit codes: 0 merged, also with warnings, 1 nothing could be merged, 2 wrong usa
 				return err
 			}
 			if !b.HasDomain() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "weft: the bundle has no domain: the status is shown as it was")
+				fmt.Fprintln(cmd.ErrOrStderr(), "weft: the bundle has no domainXML; showing the previous status")
 			}
 			out := b.Replay(explain)
 			return o.write(cmd.OutOrStdout(), out, out.WriteTable)
@@ -65,7 +64,7 @@ Exit codes: 0 merged, also with warnings, 1 nothing could be merged, 2 wrong usa
 	flags := cmd.Flags()
 	flags.StringVarP(&file, "file", "f", "", "bundle to replay, - for standard input")
 	flags.StringVarP(&output, "output", "o", "table", "table, json or yaml")
-	flags.BoolVar(&explain, "explain", false, "say of each value which source it is from and which rule chose it")
+	flags.BoolVar(&explain, "explain", false, "show the source and rule of each value")
 	return cmd
 }
 
@@ -76,13 +75,13 @@ func newVMIRecord() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "record NAMESPACE/NAME | -f BUNDLE",
 		Short: "Write a bundle for weft vmi replay",
-		Long: `Record writes a bundle as YAML to standard output: of a virtual machine of this node, which the
-node's agent reads anew from all of its sources, or of a bundle that is there. With --anonymize its IP addresses and MACs have
-pseudonyms, the same for the same address everywhere, also in the domain's XML and in annotations;
-names stay. Of a whole VirtualMachineInstance or pod, which may hold passwords, only what a replay
-looks at is left. A replay of it takes the same decisions.
+		Long: `Record prints the inputs of a VM's interface status as a YAML bundle. Run it on the VM's node, or
+use -f to rewrite an existing bundle.
 
-Exit codes: 0 written, 1 there is nothing to write, 2 wrong usage.`,
+--anonymize replaces IP and MAC addresses consistently, and removes VMI and pod fields that a replay
+does not use, such as cloud-init passwords. Names and UIDs are kept.
+
+Exit codes: 0 success, 1 recording failed or invalid bundle, 2 invalid usage.`,
 		Example: "  weft vmi record default/web > vm.yaml      # on its node\n  weft vmi record -f vm.yaml --anonymize > report.yaml",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -94,14 +93,13 @@ Exit codes: 0 written, 1 there is nothing to write, 2 wrong usage.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&file, "file", "f", "", "bundle to write again, - for standard input")
+	flags.StringVarP(&file, "file", "f", "", "existing bundle to rewrite, - for standard input")
 	flags.StringVar(&from.socket, "socket", "", "debug socket of this node's agent (default: "+defaultSocket+")")
-	flags.DurationVar(&from.timeout, "timeout", 30*time.Second, "give up after this time")
-	flags.BoolVar(&anonymize, "anonymize", false, "give addresses and MACs pseudonyms")
+	flags.DurationVar(&from.timeout, "timeout", 30*time.Second, "time limit for the request")
+	flags.BoolVar(&anonymize, "anonymize", false, "replace IP and MAC addresses with pseudonyms")
 	return cmd
 }
 
-// writeBundle writes a bundle, on demand with pseudonyms.
 func writeBundle(w io.Writer, b *bundle.Bundle, anonymize bool) error {
 	if anonymize {
 		var err error
@@ -119,8 +117,7 @@ func writeBundle(w io.Writer, b *bundle.Bundle, anonymize bool) error {
 	return nil
 }
 
-// openRegular opens a file as explain and lint do: a FIFO or a device would be waited for, which
-// no signal ends.
+// openRegular rejects FIFOs and devices, because reading them could block indefinitely.
 func openRegular(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -136,18 +133,18 @@ func openRegular(name string) (*os.File, error) {
 	return f, nil
 }
 
-// readBundle reads no more than a bundle may have.
+// readBundle parses a file, or standard input for "-".
 func readBundle(cmd *cobra.Command, file string) (*bundle.Bundle, error) {
 	in := cmd.InOrStdin()
 	switch file {
 	case "":
-		return nil, cli.Usagef("no bundle: name one with -f")
+		return nil, cli.Usagef("no bundle given; pass one with -f")
 	case "-":
 		file = "standard input"
 	default:
 		f, err := openRegular(file)
 		if errors.Is(err, hostfiles.ErrNotRegular) {
-			return nil, cli.Usagef("read bundle: %w; what comes through a pipe is read with -f -", err)
+			return nil, cli.Usagef("read bundle: %w; use -f - to read from a pipe", err)
 		}
 		if err != nil {
 			return nil, cli.Usagef("read bundle: %w", err)

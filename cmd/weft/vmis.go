@@ -5,6 +5,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -14,79 +15,64 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/vm/bundle"
 	"github.com/weftnet/weft/internal/vm/source"
 )
 
-// vmis lists virtual machines.
+// vmis returns the get vmis command.
 func (o *getOptions) vmis() *cobra.Command {
-	var libvirt string
-	cmd := &cobra.Command{
-		Use:   "vmis",
-		Short: "List virtual machines and their interfaces, as domain, guest, pod and status have them",
-		Long: `Vmis lists virtual machines. On a node its agent (vmi.mode observe or publish) says what is known
-of them; elsewhere, and with --kubeconfig, their status is shown as it is written. With --libvirt
-the running machines of a libvirt of this machine are asked, without Kubernetes. -o wide has more
-columns, and below them what is wrong: shared MACs, an agent that is away, addresses that
-contradict the pod's, and where the written status differs.
-
-Exit codes: 0 listed, 1 who was asked gave no answer, 2 wrong usage, or there is nobody to ask: neither
-an agent nor a kubeconfig.`,
-		Example: "  weft get vmis -o wide                   # on a node\n  weft get vmis -A --kubeconfig ~/.kube/config\n  weft get vmis --libvirt qemu:///system",
-		Args:    noArgs(""),
+	r := resource{
+		names: []string{"vmis", "vmi", "virtualmachineinstances"}, kind: "virtualmachineinstance.kubevirt.io",
+		short:   "List KubeVirt VMs with their interfaces and addresses",
+		example: "  weft get vmis -A\n  weft get vmi web -o wide\n  weft get vmis --libvirt qemu:///system",
+		cluster: get.ListVMIs,
+		agent: func(ctx context.Context, a *debug.Client, r get.Request) (output.Result, error) {
+			return r.VMIResult(get.AgentVMIs(ctx, a, r.Namespace, ""))
+		},
 	}
-	cmd.Flags().StringVar(&libvirt, "libvirt", "", "ask a libvirt of this machine: qemu:///system, qemu:///session, qemu+unix:///system?socket=PATH")
-	// In place of the flag of all get commands, which knows no wide.
-	cmd.Flags().StringVarP(&o.output, "output", "o", "table", "table, wide, json or yaml")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		wide := o.output == "wide"
-		if wide {
-			o.output = "table"
+	cmd := o.command(r)
+	cmd.Long = `Lists VirtualMachineInstances with one row per interface. -o wide adds warnings, such as the
+reason for a missing address.
+
+The data comes from each VM's VMINetworkReport (vmi.mode: report), or from its status if it has no
+report. On a node it comes from the local agent. --libvirt reads a local libvirt without Kubernetes.`
+	uri := cmd.Flags().String("libvirt", "", "read this local libvirt: qemu:///system, qemu:///session or qemu+unix:///system?socket=PATH")
+	cmd.RunE = func(cmd *cobra.Command, names []string) error {
+		if *uri != "" {
+			return o.listLibvirt(cmd, r, *uri, names)
 		}
-		if err := o.check(); err != nil {
-			return err
-		}
-		if libvirt != "" && (o.socket != "" || o.kubeconfig != "") {
-			return cli.Usagef("--libvirt asks neither an agent nor an API server: which one?")
-		}
-		list, err := o.findVMIs(cmd, libvirt)
-		if err != nil {
-			return err
-		}
-		notSeen(cmd.ErrOrStderr(), list.Unseen)
-		return o.write(cmd.OutOrStdout(), list, list.Table(wide))
+		return o.list(cmd, r, names)
 	}
 	return cmd
 }
 
-func (o *getOptions) findVMIs(cmd *cobra.Command, libvirt string) (*get.VMIList, error) {
-	if libvirt != "" {
-		return o.libvirtVMIs(cmd, libvirt)
+func (o *getOptions) listLibvirt(cmd *cobra.Command, r resource, uri string, names []string) error {
+	const perDomain = 10 * time.Second
+	if o.watch || o.socket+o.kubeconfig+o.labels+o.fields != "" {
+		return cli.Usagef("--libvirt cannot be combined with --socket, --kubeconfig, --watch or selectors")
 	}
-	namespace := o.namespace
-	if o.all {
-		namespace = ""
-	}
-	return o.vmiList(cmd, namespace, "", cmd.Flags().Changed("namespace"))
-}
-
-func (o *getOptions) libvirtVMIs(cmd *cobra.Command, uri string) (*get.VMIList, error) {
-	const perMachine = 10 * time.Second
 	local, err := source.ParseLocal(uri, o.getenv("XDG_RUNTIME_DIR"))
 	if err != nil {
-		return nil, &cli.UsageError{Err: err}
+		return &cli.UsageError{Err: err}
 	}
+	printer, err := output.NewPrinter(o.output)
+	if err != nil {
+		return err
+	}
+	printer.NoHeaders = o.noHeaders
 	ctx, cancel, err := o.context(cmd)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer cancel()
-	return get.LibvirtVMIs(ctx, local.Dial, local.Name, perMachine)
+	l := &listing{cmd: cmd, resource: r, printer: printer, request: get.Request{Names: names}}
+	return l.print(l.request.VMIResult(get.LibvirtVMIs(ctx, local.Dial, local.Name, perDomain)))
 }
 
-// vmiList asks the agent, else the API server. An agent is asked for all namespaces unless one was
-// named.
-func (s *sources) vmiList(cmd *cobra.Command, namespace, name string, named bool) (*get.VMIList, error) {
+// findVMI queries the local agent if there is one, and otherwise the API server.
+func (s *sources) findVMI(cmd *cobra.Command, namespace, name string) (*get.VMIList, error) {
 	ctx, cancel, err := s.context(cmd)
 	if err != nil {
 		return nil, err
@@ -94,11 +80,7 @@ func (s *sources) vmiList(cmd *cobra.Command, namespace, name string, named bool
 	defer cancel()
 	var list *get.VMIList
 	done, err := s.instead(cmd, func(agent *debug.Client) (err error) {
-		asked := namespace
-		if !named {
-			asked = ""
-		}
-		list, err = get.AgentVMIs(ctx, agent, asked, name)
+		list, err = get.AgentVMIs(ctx, agent, namespace, name)
 		return err
 	})
 	if done || err != nil {
@@ -109,25 +91,25 @@ func (s *sources) vmiList(cmd *cobra.Command, namespace, name string, named bool
 		return nil, err
 	}
 	defer client.Close()
-	return get.VMIs(ctx, client, namespace, name)
+	return get.VMIs(ctx, get.Request{Names: []string{name}}.Select(client, rest.VMIs()), namespace, name)
 }
 
-// vmiArgument reads NAMESPACE/NAME.
+// vmiArgument parses NAMESPACE/NAME.
 func vmiArgument(arg string) (namespace, name string, err error) {
 	namespace, name, ok := strings.Cut(arg, "/")
 	if !ok || namespace == "" || name == "" || strings.Contains(name, "/") {
-		return "", "", cli.Usagef("%q is no NAMESPACE/NAME of a virtual machine", arg)
+		return "", "", cli.Usagef("invalid VMI name %q: use NAMESPACE/NAME", arg)
 	}
 	return namespace, name, nil
 }
 
-// vmi explains a virtual machine.
+// vmi runs explain vmi.
 func (o *explainOptions) vmi(cmd *cobra.Command, arg string) error {
 	namespace, name, err := vmiArgument(arg)
 	if err != nil {
 		return err
 	}
-	list, err := o.vmiList(cmd, namespace, name, true)
+	list, err := o.findVMI(cmd, namespace, name)
 	if err != nil {
 		return err
 	}
@@ -148,11 +130,11 @@ func (o *explainOptions) vmi(cmd *cobra.Command, arg string) error {
 func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundle.Bundle, error) {
 	switch {
 	case len(args) == 0 && file == "":
-		return nil, cli.Usagef("which machine? Name one of this node as NAMESPACE/NAME, or a bundle with -f")
+		return nil, cli.Usagef("specify a VMI on this node as NAMESPACE/NAME, or a bundle with -f")
 	case len(args) == 0:
 		return readBundle(cmd, file)
 	case file != "":
-		return nil, cli.Usagef("a virtual machine and a bundle are named: which one?")
+		return nil, cli.Usagef("specify either NAMESPACE/NAME or -f, not both")
 	}
 	namespace, name, err := vmiArgument(args[0])
 	if err != nil {
@@ -171,10 +153,10 @@ func (s *sources) record(cmd *cobra.Command, args []string, file string) (*bundl
 	}
 	b, err := bundle.Parse(text)
 	if err != nil {
-		return nil, fmt.Errorf("read what the agent recorded: %w", err)
+		return nil, fmt.Errorf("parse the agent's bundle: %w", err)
 	}
 	if !b.HasDomain() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "weft: the agent could not read the domain of %s, so the bundle lacks it: weft get vmis -o wide says why\n", args[0])
+		fmt.Fprintf(cmd.ErrOrStderr(), "weft: the agent could not read the domain of %s, so the bundle has no domainXML; run weft explain vmi for the cause\n", args[0])
 	}
 	return b, nil
 }

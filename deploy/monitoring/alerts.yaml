@@ -111,6 +111,24 @@ groups:
           summary: The network driver on {{ $labels.instance }} has no NRI connection to the container runtime.
           description: Only weft-cni can move devices into pods. Enable NRI in the runtime.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-with-a-claim-does-not-start
+  - name: weft-vmi
+    rules:
+      - alert: WeftVMIUnreadable
+        expr: weft_vmi_unreadable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'weft-agent on {{ $labels.instance }} cannot read {{ $value }} VMs from libvirt.'
+          description: Their interface data is out of date. The agent's log gives the cause.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-virtual-machines-interfaces-are-not-reported
+      - alert: WeftVMIStatusDiffers
+        expr: weft_vmi_differs > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VMs on {{ $labels.instance }} have a wrong status.interfaces.'
+          description: Clients may use a wrong address. "weft get vmis -A -o wide" shows the differences.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-virtual-machines-interfaces-are-not-reported
   - name: weft-operator
     rules:
       - alert: WeftOperatorWithoutLeader

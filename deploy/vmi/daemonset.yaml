@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Over ../daemonset.yaml: libvirt is found through the processes of launchers' pods.
+# Patches ../daemonset.yaml. The agent finds libvirt through the launcher pod's processes.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

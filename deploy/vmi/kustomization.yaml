@@ -1,19 +1,16 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What reporting virtual machines needs beside ../kustomization.yaml, and nobody else; vmi.mode in
-# ../config.yaml turns it on. In a file of your own:
-#
-#     resources: [./deploy]
-#     components: [./deploy/vmi]              # and ./deploy/vmi/publish for vmi.mode publish
+# Gives the agent access to KubeVirt VMs. Also set vmi.mode in the agent's configuration;
+# docs/guides/kubevirt.md has a complete example.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - rbac.yaml
 patches:
   - path: daemonset.yaml
-  # Added, not replaced: another component may have added its own. A root that another user's process
-  # has is opened by PTRACE alone.
+  # Opening /proc/PID/root of another user's process needs SYS_PTRACE. The patch appends it, so
+  # that capabilities from other components are kept.
   - target: {kind: DaemonSet, name: weft-agent}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: SYS_PTRACE}

@@ -107,7 +107,8 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	if machines, err := newMachines(a, part("vmi")); err != nil {
 		collect(err)
 	} else if machines != nil {
-		a.machines, a.view.VMIs = machines, machines.Differing
+		a.machines = machines
+		a.view.VMIs = func() (int, int) { differing, _, watched := machines.Counts(); return differing, watched }
 	}
 	a.connect()
 	return a, errors.Join(errs...)

@@ -16,24 +16,25 @@ import (
 	"github.com/weftnet/weft/vmistatus/podcache"
 )
 
-// newMachines makes the part that reports virtual machines; nil: it is off. It touches nothing.
+// newMachines returns the VMI reporter, or nil if vmi.mode is disabled.
 func newMachines(a *Agent, log *slog.Logger) (*report.Reporter, error) {
 	if a.cfg.VMI.Mode == config.VMIDisabled {
 		return nil, nil
 	}
-	var numbers *metrics.VMIs
+	var counters *metrics.VMIs
 	r, err := report.New(report.Config{
-		Node: a.cfg.NodeName, Conn: a.cluster.Conn(), Publish: a.cfg.VMI.Mode == config.VMIPublish,
+		Node: a.cfg.NodeName, Conn: a.cluster.Conn(), Mode: report.Mode(a.cfg.VMI.Mode),
 		Policy: vmistatus.Policy(a.cfg.VMI.Policy), Cache: podcache.New(a.cfg.VMI.PodCacheDir), Proc: a.cfg.VMI.ProcDir,
 		Pods:    func(uid string) (report.Pod, bool) { return launcherPod(a.cluster, uid) },
 		Times:   vmsource.Times{Slow: a.cfg.VMI.PollInterval},
-		Written: func(err error) { numbers.Written(err) },
+		Written: func(err error) { counters.Written(err) },
+		Event:   a.cluster.Events().Event,
 		Log:     log,
 	})
 	if err != nil {
 		return nil, err
 	}
-	numbers = a.metrics.VMIs(r.Differing)
+	counters = a.metrics.VMIs(r.Counts)
 	a.debug.ServeVMIs(r)
 	a.cluster.NotifyPods(func(ref informers.Ref) { r.PodChanged(ref.UID) })
 	return r, nil

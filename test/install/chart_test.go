@@ -34,6 +34,7 @@ func TestSameObjects(t *testing.T) {
 		},
 		"observed machines":   {set{"vmi.mode": "observe"}, []string{"", vmi}},
 		"published machines":  {set{"vmi.mode": "publish"}, []string{"", vmi, publish}},
+		"VM reports":          {set{"vmi.mode": "report"}, []string{"", vmi, "component:vmi/report"}},
 		"upkeep":              {set{"upkeep.enabled": true}, []string{"", upkeep}},
 		"hot-plug only":       {set{"upkeep.hotPlug": true}, []string{"", upkeep}},
 		"orphan cleanup only": {set{"upkeep.orphanCleanup": true}, []string{"", upkeep}},

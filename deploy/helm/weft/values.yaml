@@ -31,8 +31,8 @@ networkDriver:
   # Must equal driverName in the node configurations, because RBAC is limited to this name.
   driverName: networkdriver.cilium.io
 
-# Interfaces of KubeVirt's machines: disabled, observe (compare and tell) or publish (write the status,
-# where no virt-handler does).
+# KubeVirt support: disabled, report (one VMINetworkReport per VM), observe (metrics only) or
+# publish (writes the VMI's status, which an unmodified KubeVirt reverts).
 vmi:
   mode: disabled
 

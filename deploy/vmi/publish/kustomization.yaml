@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Beside ../kustomization.yaml, for vmi.mode publish: see rbac.yaml.
+# Add this component after deploy/vmi when vmi.mode is publish.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

@@ -79,6 +79,7 @@ const (
 	VMIDisabled = "disabled"
 	VMIObserve  = "observe"
 	VMIPublish  = "publish"
+	VMIReport   = "report"
 )
 
 // AgentSocket returns the path of the planner socket.

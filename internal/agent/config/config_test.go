@@ -170,7 +170,7 @@ func TestErrors(t *testing.T) {
 		"virtual machines": {
 			"networkDriver: {enabled: true}\nvmi:\n  mode: enabled\n  procDir: proc\n  pollInterval: 2h\n",
 			[]string{
-				"a.yaml:3: vmi.mode: \"enabled\" must be one of disabled, observe, publish",
+				"a.yaml:3: vmi.mode: \"enabled\" must be one of disabled, observe, publish, report",
 				"a.yaml:4: vmi.procDir: \"proc\" is not an absolute path",
 				"a.yaml:5: vmi.pollInterval: 2h0m0s is not between 1s and 1h",
 			},

@@ -105,11 +105,11 @@ func vmiFields() []field {
 	cache := func(c *Config) *string { return &c.VMI.PodCacheDir }
 	proc := func(c *Config) *string { return &c.VMI.ProcDir }
 	return []field{
-		{Key{"vmi.mode", "disabled", "interfaces of KubeVirt's virtual machines: observe compares what they are with their status, publish writes it, where no virt-handler does"}, text(mode), oneOf(mode, VMIDisabled, VMIObserve, VMIPublish)},
-		{Key{"vmi.policy", "family-merge", "family-merge or pod-authoritative"}, text(policy), oneOf(policy, "family-merge", "pod-authoritative")},
-		{Key{"vmi.podCacheDir", "/var/run/kubevirt-private/network-info-cache", "where KubeVirt keeps what it knows of pods' interfaces"}, text(cache), absolute(cache, false)},
-		{Key{"vmi.procDir", "/proc", "the host's processes, where launchers' libvirt is found"}, text(proc), absolute(proc, false)},
-		{Key{"vmi.pollInterval", "2m", "how often a guest that has an address is asked again, between 1s and 1h; domains' and agents' events are looked at at once"}, setDuration(func(c *Config) *time.Duration { return &c.VMI.PollInterval }), checkPollInterval},
+		{Key{"vmi.mode", "disabled", "KubeVirt support: report writes a VMINetworkReport per VM, observe only exports metrics, publish writes the VMI's status (an unmodified KubeVirt reverts that)"}, text(mode), oneOf(mode, VMIDisabled, VMIObserve, VMIPublish, VMIReport)},
+		{Key{"vmi.policy", "family-merge", "how pod and guest addresses are merged: family-merge or pod-authoritative"}, text(policy), oneOf(policy, "family-merge", "pod-authoritative")},
+		{Key{"vmi.podCacheDir", "/var/run/kubevirt-private/network-info-cache", "KubeVirt's pod interface cache"}, text(cache), absolute(cache, false)},
+		{Key{"vmi.procDir", "/proc", "the host's /proc, used to find libvirt in launcher pods"}, text(proc), absolute(proc, false)},
+		{Key{"vmi.pollInterval", "2m", "how often each guest is polled, from 1s to 1h; libvirt events also trigger a poll"}, setDuration(func(c *Config) *time.Duration { return &c.VMI.PollInterval }), checkPollInterval},
 	}
 }
 

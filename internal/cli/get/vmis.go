@@ -11,13 +11,16 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	v1 "kubevirt.io/api/core/v1"
 
+	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/vm/snapshot"
@@ -25,64 +28,129 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// VMIList is what get vmis shows.
+// VMIList is the output of get vmis.
 type VMIList struct {
 	VMIs []snapshot.Machine `json:"vmis"`
-	// Now is when it was so, for the age of other times.
+	// Now is the reference time for ages.
 	Now    time.Time `json:"now"`
 	Unseen []string  `json:"unseen"`
 }
 
-// vmiAgent is an agent that reports machines; *debug.Client is one.
+// vmiAgent is the part of *debug.Client that AgentVMIs uses.
 type vmiAgent interface {
 	VMIs(ctx context.Context, namespace, name string) (*debug.VMIsAnswer, error)
 }
 
-// AgentVMIs asks an agent for the machines of a namespace and of a name, "" = all.
+// AgentVMIs lists the VMIs on an agent's node. An empty namespace or name matches all.
 func AgentVMIs(ctx context.Context, a vmiAgent, namespace, name string) (*VMIList, error) {
 	answer, err := a.VMIs(ctx, namespace, name)
 	if err != nil {
 		return nil, err
 	}
-	return &VMIList{answer.VMIs, answer.Now, Truncated(answer.LeftOut, "machine")}, nil
+	return &VMIList{answer.VMIs, answer.Now, Truncated(answer.LeftOut, "VMI")}, nil
 }
 
-// VMIs lists the machines of a namespace ("" = all) as the API server's status has them.
+// ListVMIs lists VMIs from the API server.
+func ListVMIs(ctx context.Context, api cluster.Finder, r Request) (output.Result, error) {
+	return r.VMIResult(VMIs(ctx, r.Select(api, rest.VMIs()), r.Namespace, ""))
+}
+
+// VMIResult prepares the VMIs that r names for printing. It passes err through.
+func (r Request) VMIResult(l *VMIList, err error) (output.Result, error) {
+	if err != nil {
+		return output.Result{}, err
+	}
+	names := Keep(r, &l.VMIs, func(m snapshot.Machine) string { return m.Name })
+	return output.Result{Value: l, Table: l.Table(false), Wide: l.Table(true), Names: names, Notes: l.Unseen}, nil
+}
+
+// VMIs joins VMIs with their reports. A VMI without a current report shows its own status. An
+// empty namespace or name matches all.
 func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, error) {
 	objects, err := api.List(ctx, rest.VMIs(), namespace)
 	if err != nil {
 		return nil, err
 	}
-	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{
-		"domains, guest agents and what the status should be: the agent of each machine's node knows (weft get vmis there)",
-	}}
+	reports, reportErr := listReports(ctx, api, namespace)
+	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{}}
+	unreported := 0
 	for _, o := range objects {
 		if name != "" && o.Meta.Name != name {
 			continue
 		}
-		m := snapshot.Machine{
-			Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, State: "unknown", Agent: "unknown",
-			Interfaces: []snapshot.Interface{}, Warnings: []vmistatus.Warning{}, Differs: []string{},
-		}
-		var vmi v1.VirtualMachineInstance
-		if err := json.Unmarshal(o.Raw, &vmi); err != nil {
-			m.Fault = fmt.Sprintf("the object cannot be read: %v", err)
-		}
-		for _, i := range vmi.Status.Interfaces {
-			m.Interfaces = append(m.Interfaces, snapshot.Interface{Interface: i, Values: []vmistatus.Value{}, Rejected: []vmistatus.Value{}})
+		m := fromStatus(o)
+		// A report from another node predates a migration.
+		if r := reports[m.UID]; r != nil && r.Node == m.Node && r.Namespace == m.Namespace && r.Name == m.Name {
+			r.Notes = snapshot.Differences(m.Entries(), r.Entries())
+			m = *r
+		} else {
+			unreported++
 		}
 		list.VMIs = append(list.VMIs, m)
+	}
+	if unreported > 0 {
+		why := "no VMINetworkReport; check that the VMI is running and that vmi.mode is report"
+		if reportErr != nil && rest.Code(reportErr) != http.StatusNotFound {
+			why = reportErr.Error()
+		}
+		list.Unseen = append(list.Unseen, fmt.Sprintf("libvirt and guest data for %s: %s", output.Count(unreported, "VMI"), why))
 	}
 	return list, nil
 }
 
-// LibvirtVMIs lists the running machines of a libvirt, which need no Kubernetes. Limit is for one
-// machine: one that does not answer hides none of the others.
+// listReports returns the reports by the UID of their VMI.
+func listReports(ctx context.Context, api lister, namespace string) (map[string]*snapshot.Machine, error) {
+	objects, err := api.List(ctx, rest.VMIReports(), namespace)
+	reports := map[string]*snapshot.Machine{}
+	for _, o := range objects {
+		var report v1alpha1.VMINetworkReport
+		if decodeErr := json.Unmarshal(o.Raw, &report); decodeErr != nil {
+			err = fmt.Errorf("decode VMINetworkReport %s/%s: %w", o.Meta.Namespace, o.Meta.Name, decodeErr)
+			continue
+		}
+		m := snapshot.FromReport(&report)
+		reports[m.UID] = m
+	}
+	return reports, err
+}
+
+// fromStatus describes a VMI from its own status.
+func fromStatus(o rest.Object) snapshot.Machine {
+	var vmi v1.VirtualMachineInstance
+	err := json.Unmarshal(o.Raw, &vmi)
+	id := snapshot.Machine{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Node: vmi.Labels[v1.NodeNameLabel]}
+	m, entries := snapshot.Compute(id, vmistatus.Input{Previous: vmi.Status.Interfaces}, source.Snapshot{})
+	if err != nil {
+		m.Fault = fmt.Sprintf("decode the VMI: %v", err)
+	} else if cause := statusCause(&vmi); cause != "" && (len(entries) == 0 || entries[0].IP == "") {
+		m.Warnings = append(m.Warnings, vmistatus.Warning{Code: vmistatus.NoAddress, Text: cause})
+	}
+	return m
+}
+
+// statusCause returns the likely reason for a missing address, as far as the VMI shows it.
+func statusCause(vmi *v1.VirtualMachineInstance) string {
+	connected := slices.ContainsFunc(vmi.Status.Conditions, func(c v1.VirtualMachineInstanceCondition) bool {
+		return c.Type == v1.VirtualMachineInstanceAgentConnected && c.Status == "True"
+	})
+	switch {
+	case vmi.Status.Phase == "":
+		return ""
+	case !vmi.IsRunning():
+		return fmt.Sprintf("the VMI's phase is %s; see kubectl describe vmi", vmi.Status.Phase)
+	case connected:
+		return "the guest agent reports no address; check DHCP or the guest's network settings"
+	}
+	return "no guest agent is connected; on a network without IPAM, install and start qemu-guest-agent in the guest"
+}
+
+// LibvirtVMIs lists the active domains of a local libvirt. limit applies to each domain, so a hung one
+// does not hide the others.
 func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, error), uri string, limit time.Duration) (*VMIList, error) {
 	l := libvirt{dial: dial, uri: uri, limit: limit}
 	defer l.close()
 	var domains []source.Domain
-	err := l.ask(ctx, func(ctx context.Context, c *source.Conn) (err error) {
+	err := l.do(ctx, func(ctx context.Context, c *source.Conn) (err error) {
 		domains, err = c.Domains(ctx)
 		return err
 	})
@@ -92,7 +160,7 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{}}
 	for _, d := range domains {
 		var s source.Snapshot
-		err := l.ask(ctx, func(ctx context.Context, c *source.Conn) (err error) {
+		err := l.do(ctx, func(ctx context.Context, c *source.Conn) (err error) {
 			s, err = c.Read(ctx, d, source.Snapshot{}, time.Now())
 			return err
 		})
@@ -102,13 +170,12 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 		s.Err = err
 		m, _ := snapshot.Compute(snapshot.Machine{Name: d.Name, UID: fmt.Sprintf("%x-%x-%x-%x-%x", d.UUID[:4], d.UUID[4:6], d.UUID[6:8], d.UUID[8:10], d.UUID[10:])},
 			vmistatus.Input{}, s)
-		m.Differs = []string{} // there is no status
 		list.VMIs = append(list.VMIs, m)
 	}
 	return list, nil
 }
 
-// libvirt is connected to anew after a machine did not answer.
+// libvirt is a connection that is reopened after a timeout closes it.
 type libvirt struct {
 	dial  func(context.Context) (net.Conn, error)
 	uri   string
@@ -116,10 +183,10 @@ type libvirt struct {
 	conn  *source.Conn
 }
 
-var errSilent = errors.New("libvirt does not answer in time") //nolint:gochecknoglobals // a sentinel
+var errLibvirtTimeout = errors.New("timed out waiting for libvirt")
 
-func (l *libvirt) ask(ctx context.Context, what func(context.Context, *source.Conn) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, l.limit, errSilent)
+func (l *libvirt) do(ctx context.Context, what func(context.Context, *source.Conn) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, l.limit, errLibvirtTimeout)
 	defer cancel()
 	if l.conn != nil {
 		select {
@@ -143,12 +210,11 @@ func (l *libvirt) ask(ctx context.Context, what func(context.Context, *source.Co
 
 func (l *libvirt) close() {
 	if l.conn != nil {
-		_ = l.conn.Close() // it always succeeds
+		_ = l.conn.Close()
 	}
 }
 
-// Table gives the way of printing it: a line an interface; wide ones have more columns, and what
-// is wrong below them.
+// Table returns a function that prints one row per interface. wide adds columns and warnings.
 func (l *VMIList) Table(wide bool) func(io.Writer) error {
 	return func(w io.Writer) error {
 		head := []string{"NAMESPACE", "NAME", "STATE", "AGENT", "INTERFACE", "MAC", "ADDRESSES", "IN THE GUEST", "SOURCES"}
@@ -163,7 +229,7 @@ func (l *VMIList) Table(wide bool) func(io.Writer) error {
 		p.Table(rows)
 		for i := range l.VMIs {
 			if m := &l.VMIs[i]; wide {
-				writeRemarks(&p, m)
+				writeVMIProblems(&p, m)
 			}
 		}
 		return p.Err
@@ -196,10 +262,10 @@ func (l *VMIList) rows(m *snapshot.Machine, wide bool) [][]string {
 	return all
 }
 
-func writeRemarks(p *output.Page, m *snapshot.Machine) {
+func writeVMIProblems(p *output.Page, m *snapshot.Machine) {
 	name := strings.TrimPrefix(m.Namespace+"/"+m.Name, "/")
 	if m.Fault != "" {
-		p.Line("%s: libvirt: %s", name, output.OneLine(m.Fault))
+		p.Line("%s: unreadable: %s", name, output.OneLine(m.Fault))
 	}
 	for _, w := range m.Warnings {
 		p.Line("%s: %s", name, output.OneLine(w.String()))
@@ -209,36 +275,41 @@ func writeRemarks(p *output.Page, m *snapshot.Machine) {
 	}
 }
 
-// VMIExplanation is what explain vmi shows.
+// VMIExplanation is the output of explain vmi.
 type VMIExplanation struct {
 	VMI snapshot.Machine `json:"vmi"`
 	Now time.Time        `json:"now"`
-	// OK says that nothing of it needs a person.
+	// OK is false if the VM has a problem that needs attention.
 	OK     bool     `json:"ok"`
 	Unseen []string `json:"unseen"`
 }
 
-// Explain takes the one machine of a list.
+// Explain explains the only VMI in l. name is used in the error.
 func (l *VMIList) Explain(name string) (*VMIExplanation, error) {
 	if len(l.VMIs) != 1 {
-		return nil, fmt.Errorf("virtual machine %s is not known there", name)
+		return nil, fmt.Errorf("VMI %s not found", name)
 	}
 	m := l.VMIs[0]
-	return &VMIExplanation{VMI: m, Now: l.Now, OK: m.Fault == "" && len(m.Warnings) == 0 && len(m.Differs) == 0, Unseen: l.Unseen}, nil
+	return &VMIExplanation{VMI: m, Now: l.Now, OK: m.Fault == "" && len(m.Problems()) == 0 && len(m.Differs) == 0, Unseen: l.Unseen}, nil
 }
 
 // WriteTable prints the explanation: every value, its source and the rule that chose it.
 func (e *VMIExplanation) WriteTable(w io.Writer) error {
 	m, p := &e.VMI, output.Page{W: w}
-	p.Line("machine %s  %s, agent %s", strings.TrimPrefix(m.Namespace+"/"+m.Name, "/"), m.State, m.Agent)
-	p.Table([][]string{
-		{"  libvirt answered", output.Ago(e.Now, m.Read)},
-		{"  agent answered", output.Ago(e.Now, m.GuestRead)},
-		{"  status written", output.Ago(e.Now, m.Written)},
-	})
+	p.Line("VMI %s/%s: %s, guest agent %s", m.Namespace, m.Name, m.State, m.Agent)
+	if m.Node != "" {
+		p.Line("  node %s, pod %s", m.Node, output.Dash(m.Pod))
+	}
+	if !m.Read.IsZero() { // only the agent has these times
+		p.Table([][]string{
+			{"  last libvirt reply", output.Ago(e.Now, m.Read)},
+			{"  last guest agent reply", output.Ago(e.Now, m.GuestRead)},
+			{"  last API write", output.Ago(e.Now, m.Written)},
+		})
+	}
 	for i := range m.Interfaces {
 		iface := &m.Interfaces[i]
-		p.Line("  %d  %s", i, cmp.Or(output.OneLine(iface.Name), "the guest's "+output.OneLine(iface.InterfaceName)))
+		p.Line("  %d  %s", i, cmp.Or(output.OneLine(iface.Name), output.OneLine(iface.InterfaceName)+" (guest only)"))
 		var rows [][]string
 		for _, v := range iface.Values {
 			rows = append(rows, []string{"     " + v.Field, output.Dash(output.OneLine(v.Value)), v.Source, v.Rule})
@@ -248,9 +319,14 @@ func (e *VMIExplanation) WriteTable(w io.Writer) error {
 		}
 		p.Table(rows)
 	}
-	writeRemarks(&p, m)
+	writeVMIProblems(&p, m)
+	for _, note := range m.Notes {
+		if !slices.Contains(m.Differs, note) {
+			p.Line("note: %s", output.OneLine(note))
+		}
+	}
 	if len(e.Unseen) > 0 {
-		p.Line("Not seen from here:")
+		p.Line("Not checked:")
 	}
 	for _, text := range e.Unseen {
 		p.Line("  %s", text)

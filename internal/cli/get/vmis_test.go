@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -30,7 +31,7 @@ func (o oneMachine) VMIs(context.Context, string, string) (*debug.VMIsAnswer, er
 	return &debug.VMIsAnswer{VMIs: []snapshot.Machine{o.m}, LeftOut: 2}, nil
 }
 
-// What is wrong with a machine is told below the wide table and by explain, and makes it not OK.
+// Problems appear in the wide table and in explain, and make the VM not OK.
 func TestVMIRemarks(t *testing.T) {
 	m := snapshot.Machine{
 		Namespace: "ns", Name: "web", State: "running", Agent: "silent",
@@ -44,32 +45,31 @@ func TestVMIRemarks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var narrow, wide, told strings.Builder
+	var narrow, wide, explained strings.Builder
 	e, err := list.Explain("ns/web")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, err := range []error{list.Table(false)(&narrow), list.Table(true)(&wide), e.WriteTable(&told)} {
+	for _, err := range []error{list.Table(false)(&narrow), list.Table(true)(&wide), e.WriteTable(&explained)} {
 		if err != nil {
 			t.Error(err)
 		}
 	}
 	const remark = "ns/web: status differs: default: the status lacks it"
-	if strings.Contains(narrow.String(), remark) || !strings.Contains(wide.String(), remark) || !strings.Contains(told.String(), remark) {
-		t.Errorf("narrow:\n%s\nwide:\n%s\nexplained:\n%s", &narrow, &wide, &told)
+	if strings.Contains(narrow.String(), remark) || !strings.Contains(wide.String(), remark) || !strings.Contains(explained.String(), remark) {
+		t.Errorf("narrow:\n%s\nwide:\n%s\nexplained:\n%s", &narrow, &wide, &explained)
 	}
-	if e.OK || !strings.Contains(told.String(), "guest-alone") || len(list.Unseen) != 1 {
-		t.Errorf("OK %v, unseen %q, explained:\n%s", e.OK, list.Unseen, &told)
+	if e.OK || !strings.Contains(explained.String(), "guest-alone") || len(list.Unseen) != 1 {
+		t.Errorf("OK %v, unseen %q, explained:\n%s", e.OK, list.Unseen, &explained)
 	}
 }
 
-// tableOf is a way of printing, for table.
+// tableOf adapts a print function for table.
 type tableOf func(io.Writer) error
 
 func (f tableOf) WriteTable(w io.Writer) error { return f(w) }
 
-// What an API server knows is the status as it is written, and no more; an object that cannot be
-// read is shown as that.
+// Without reports the list shows each VMI's status, or why it cannot be decoded.
 func TestVMIsOfServer(t *testing.T) {
 	api := objects{"VirtualMachineInstance": {
 		`{"metadata":{"namespace":"web","name":"a","uid":"u1"},"status":{"interfaces":[
@@ -83,7 +83,7 @@ func TestVMIsOfServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(list.Unseen) != 1 || !strings.Contains(list.Unseen[0], "domains, guest agents") {
+	if len(list.Unseen) != 1 || !strings.Contains(list.Unseen[0], "no VMINetworkReport") {
 		t.Errorf("not seen: %q", list.Unseen)
 	}
 	for what, c := range map[string]struct{ got, want string }{
@@ -97,7 +97,7 @@ web a unknown unknown default 02:00:00:00:00:01 10.0.0.5,fd00::5 eth0 domain,gue
 web a unknown unknown red - - - multus-status podb1f51a511f1 - - - -
 web new unknown unknown - - - - - - - - - -
 web torn unknown unknown - - - - - - - - - -
-web/torn: libvirt: the object cannot be read: json: cannot unmarshal string into Go struct field VirtualMachineInstanceStatus.status.interfaces of type []v1.VirtualMachineInstanceNetworkInterface`},
+web/torn: unreadable: decode the VMI: json: cannot unmarshal string into Go struct field VirtualMachineInstanceStatus.status.interfaces of type []v1.VirtualMachineInstanceNetworkInterface`},
 	} {
 		if d := cmp.Diff(c.want, c.got); d != "" {
 			t.Errorf("%s (-want +got):\n%s", what, d)
@@ -116,46 +116,46 @@ web/torn: libvirt: the object cannot be read: json: cannot unmarshal string into
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := none.Explain("web/gone"); err == nil || !strings.Contains(err.Error(), "virtual machine web/gone is not known there") {
-		t.Errorf("a machine that there is not: %v", err)
+	if _, err := none.Explain("web/gone"); err == nil || !strings.Contains(err.Error(), "VMI web/gone not found") {
+		t.Errorf("unknown VMI: %v", err)
 	}
 }
 
-// The machines of a libvirt without Kubernetes: one that does not answer is shown as that, and hides
-// none of the others, which are asked over another connection.
+// A hung domain is reported, and the others are read over a new connection.
 func TestVMIsOfLibvirt(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	f := libvirttest.New("one", "stuck", "two")
-	defer f.Drop()
-	f.Set(func() { f.Stuck = "stuck" })
-	var dialled int
-	dial := func(context.Context) (net.Conn, error) {
-		dialled++
-		return f.Dial(), nil
-	}
-	const limit = 300 * time.Millisecond // all others answer at once
-	list, err := LibvirtVMIs(t.Context(), dial, "qemu:///system", limit)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if d := cmp.Diff(`NAMESPACE NAME STATE AGENT INTERFACE MAC ADDRESSES IN THE GUEST SOURCES
+	synctest.Test(t, func(t *testing.T) {
+		f := libvirttest.New("one", "stuck", "two")
+		defer f.Drop()
+		f.Set(func() { f.Stuck = "stuck" })
+		var dialled int
+		dial := func(context.Context) (net.Conn, error) {
+			dialled++
+			return f.Dial(), nil
+		}
+		const limit = 300 * time.Millisecond // all others answer at once
+		list, err := LibvirtVMIs(t.Context(), dial, "qemu:///system", limit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if d := cmp.Diff(`NAMESPACE NAME STATE AGENT INTERFACE MAC ADDRESSES IN THE GUEST SOURCES
 - one running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent
 - stuck unknown unknown - - - - -
 - two running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent`, table(t, tableOf(list.Table(false)))); d != "" {
-		t.Error("table (-want +got):\n", d)
-	}
-	if fault := list.VMIs[1].Fault; !strings.Contains(fault, errSilent.Error()) {
-		t.Errorf("fault %q", fault)
-	}
-	if dialled != 2 {
-		t.Errorf("%d connections, want another after the one that was stuck", dialled)
-	}
-	if list.VMIs[0].UID != "00000000-0000-0000-0000-000000000000" || len(list.Unseen) != 0 || len(list.VMIs[0].Differs) != 0 {
-		t.Errorf("%+v", list)
-	}
+			t.Error("table (-want +got):\n", d)
+		}
+		if fault := list.VMIs[1].Fault; !strings.Contains(fault, errLibvirtTimeout.Error()) {
+			t.Errorf("fault %q", fault)
+		}
+		if dialled != 2 {
+			t.Errorf("%d connections, want another after the one that was stuck", dialled)
+		}
+		if list.VMIs[0].UID != "00000000-0000-0000-0000-000000000000" || len(list.Unseen) != 0 || len(list.VMIs[0].Differs) != 0 {
+			t.Errorf("%+v", list)
+		}
+	})
 }
 
-// A libvirt that is not there, or says nothing, is an error that says so.
+// A missing or silent libvirt is an error.
 func TestNoLibvirt(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	path := filepath.Join(t.TempDir(), "none")
@@ -171,7 +171,7 @@ func TestNoLibvirt(t *testing.T) {
 	defer f.Drop()
 	f.Set(func() { f.Silent = true })
 	_, err = LibvirtVMIs(t.Context(), func(context.Context) (net.Conn, error) { return f.Dial(), nil }, "qemu:///system", 50*time.Millisecond)
-	if !errors.Is(err, errSilent) {
+	if !errors.Is(err, errLibvirtTimeout) {
 		t.Errorf("silent: %v", err)
 	}
 }

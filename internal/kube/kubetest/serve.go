@@ -227,7 +227,9 @@ func (s *Server) replace(req Request, o, changed map[string]any) (int, any) {
 	case "status":
 		changed["spec"] = o["spec"]
 	case "":
-		changed["status"] = o["status"]
+		if req.Resource != "vminetworkreports" { // its CRD has no status subresource
+			changed["status"] = o["status"]
+		}
 	default:
 		return statusObject(http.StatusNotFound, "no such subresource")
 	}

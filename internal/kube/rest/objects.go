@@ -102,6 +102,11 @@ func VMIs() Resource {
 	return Resource{"VirtualMachineInstance", []string{"apis", "kubevirt.io", "v1"}, "virtualmachineinstances"}
 }
 
+// VMIReports are Weft's reports on VMIs.
+func VMIReports() Resource {
+	return Resource{"VMINetworkReport", []string{"apis", "weftnet.github.io", "v1alpha1"}, "vminetworkreports"}
+}
+
 // path is the path of objects of namespace ns ("" = all, or none).
 func (r Resource) path(ns string, more ...string) []string {
 	path := append([]string{}, r.group...)

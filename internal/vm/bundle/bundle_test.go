@@ -6,6 +6,7 @@ package bundle_test
 import (
 	"bytes"
 	"encoding/json"
+	"os"
 	"strings"
 	"testing"
 
@@ -170,4 +171,23 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("%v\n%s", err, written)
 		}
 	})
+}
+
+// The first release wrote testdata/v1. Never regenerate it.
+func TestReleasedBundleReplays(t *testing.T) {
+	read := func(name string) []byte {
+		text, err := os.ReadFile("testdata/v1/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	var want bundle.Output
+	if err := json.Unmarshal(read("replay.json"), &want); err != nil {
+		t.Fatal(err)
+	}
+	got := parse(t, string(read("bundle.yaml"))).Replay(false)
+	if d := cmp.Diff(want.Interfaces, got.Interfaces); d != "" || len(got.Warnings) != len(want.Warnings) {
+		t.Errorf("warnings %q; interfaces (-released +now):\n%s", got.Warnings, d)
+	}
 }

@@ -13,7 +13,9 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"strings"
 	"sync"
+	"time"
 )
 
 // Fake serves domains that all have the same state. Once it is serving, change its fields only inside
@@ -21,11 +23,12 @@ import (
 type Fake struct {
 	State    uint32
 	XML      string
-	Guest    func() ([]byte, uint32) // returns the payload and status of a guest agent reply
-	RawReply string                  // reply to the raw guest agent command
-	Silent   bool                    // no request is answered
-	Stuck    string                  // requests for this domain are not answered
-	Mute     bool                    // guest agent requests are not answered
+	Guest    func(raw bool) ([]byte, uint32) // returns the payload and status of a guest agent reply
+	RawReply string                          // if set, overrides Guest for the raw guest agent command
+	Silent   bool                            // no request is answered
+	Stuck    string                          // requests for this domain are not answered
+	Mute     bool                            // guest agent requests are not answered
+	TimesOut bool                            // with Mute, a raw command fails after the timeout that it requested
 
 	mu     sync.Mutex
 	asked  int
@@ -56,7 +59,7 @@ const (
 	headerSize    = 28
 	connectOpen   = 1
 	internalError = 1
-	noSupport     = 3
+	unresponsive  = 86
 	agentCommand  = 3 // in programQEMU
 
 	agentAddresses = 353
@@ -86,7 +89,14 @@ func (f *Fake) Dialed() (n int) {
 
 // Addresses sets the addresses that the guest agent reports.
 func (f *Fake) Addresses(ips ...string) {
-	f.Guest = func() ([]byte, uint32) {
+	f.Guest = func(raw bool) ([]byte, uint32) {
+		if raw {
+			var list []string
+			for _, ip := range ips {
+				list = append(list, `{"ip-address":"`+ip+`"}`)
+			}
+			return Str(U32(nil, 1), `{"return":[{"name":"eth0","hardware-address":"02:00:00:00:00:01","ip-addresses":[`+strings.Join(list, ",")+`]}]}`), 0
+		}
 		var p []byte
 		p = U32(p, 1)
 		p = Str(p, "eth0")
@@ -170,16 +180,20 @@ func (f *Fake) Serve(c net.Conn) {
 			return
 		}
 		field := func(i int) uint32 { return binary.BigEndian.Uint32(head[i*4:]) }
-		question := make([]byte, max(0, int64(field(0))-headerSize))
-		if _, err := io.ReadFull(c, question); err != nil {
+		request := make([]byte, max(0, int64(field(0))-headerSize))
+		if _, err := io.ReadFull(c, request); err != nil {
 			return
 		}
-		payload, status, ok := f.answer(field(1), field(3), question)
+		payload, status, ok := f.answer(field(1), field(3), request)
 		if field(1) == programRemote && field(3) == connectOpen {
 			if opened { // real libvirt rejects a second open too
 				payload, status = Failure(internalError, "connection is already open"), statusError
 			}
 			opened = true
+		}
+		if timeout := f.commandTimeout(field(1), request); !ok && timeout > 0 {
+			<-time.After(timeout)
+			payload, status, ok = Failure(unresponsive, "Guest agent is not responding"), statusError, true
 		}
 		if !ok {
 			continue
@@ -190,11 +204,21 @@ func (f *Fake) Serve(c net.Conn) {
 	}
 }
 
-func (f *Fake) answer(program, procedure uint32, question []byte) (payload []byte, status uint32, ok bool) {
+// commandTimeout reads the timeout of a raw command, which precedes the flags at its end.
+func (f *Fake) commandTimeout(program uint32, request []byte) (timeout time.Duration) {
+	f.Set(func() {
+		if f.TimesOut && program == programQEMU {
+			timeout = time.Duration(int32(binary.BigEndian.Uint32(request[len(request)-8:]))) * time.Second
+		}
+	})
+	return timeout
+}
+
+func (f *Fake) answer(program, procedure uint32, request []byte) (payload []byte, status uint32, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// A request about a domain starts with its name.
-	if f.Silent || f.Stuck != "" && bytes.HasPrefix(question, Str(nil, f.Stuck)) {
+	if f.Silent || f.Stuck != "" && bytes.HasPrefix(request, Str(nil, f.Stuck)) {
 		return nil, 0, false
 	}
 	agents := program == programQEMU && procedure == agentCommand || program == programRemote && procedure == agentAddresses
@@ -206,7 +230,8 @@ func (f *Fake) answer(program, procedure uint32, question []byte) (payload []byt
 		return nil, 0, false
 	case program == programQEMU && procedure == agentCommand:
 		if f.RawReply == "" {
-			return Failure(noSupport, "no custom commands here"), statusError, true
+			payload, status = f.Guest(true)
+			return payload, status, true
 		}
 		return Str(U32(nil, 1), f.RawReply), 0, true
 	}
@@ -231,7 +256,7 @@ func (f *Fake) remote(procedure uint32) (payload []byte, status uint32, ok bool)
 	case 316:
 		return U32(nil, 1), 0, true
 	case agentAddresses:
-		p, s := f.Guest()
+		p, s := f.Guest(false)
 		return p, s, true
 	}
 	return nil, 0, true

@@ -6,6 +6,7 @@ package report
 import (
 	"log/slog"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/vm/source"
@@ -21,12 +22,22 @@ type Pod struct {
 	Ended, Ending bool
 }
 
+// Mode says where a Reporter writes. Its values are those of vmi.mode.
+type Mode string
+
+// Modes.
+const (
+	Observe Mode = "observe" // writes nothing
+	Report  Mode = "report"  // writes a VMINetworkReport, and events
+	Publish Mode = "publish" // writes the VMI's status.interfaces, and events
+)
+
 // Config configures a Reporter.
 type Config struct {
-	Node    string
-	Conn    *rest.Config
-	Publish bool // else it is only observed
-	Policy  vmistatus.Policy
+	Node   string
+	Conn   *rest.Config
+	Mode   Mode
+	Policy vmistatus.Policy
 	// Cache is KubeVirt's pod interface cache.
 	Cache vmistatus.PodCache
 	// Proc is the path of the host's /proc.
@@ -34,7 +45,9 @@ type Config struct {
 	// Pods looks up a pod on this node by UID.
 	Pods  func(uid string) (Pod, bool)
 	Times source.Times
-	// Written, if set, receives the outcome of every API write.
+	// Written receives the outcome of every API write.
 	Written func(err error)
-	Log     *slog.Logger
+	// Event records a Kubernetes event without blocking.
+	Event func(about corev1.ObjectReference, typ, reason, message string)
+	Log   *slog.Logger
 }

@@ -5,54 +5,73 @@ package report
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	v1 "kubevirt.io/api/core/v1"
+
+	"github.com/weftnet/weft/api/v1alpha1"
 )
 
 const (
 	resource = "virtualmachineinstances"
-	// crdPollInterval is how often a missing CRD is checked for.
-	crdPollInterval = 30 * time.Second
 	// retry is the delay before a watch is restarted.
-	retry = 5 * time.Second
+	retry          = 5 * time.Second
+	requestTimeout = 15 * time.Second
 )
 
-// newClient speaks of VirtualMachineInstances.
-func newClient(conn *rest.Config) (rest.Interface, *runtime.Scheme, error) {
-	scheme := runtime.NewScheme()
-	if err := v1.AddToScheme(scheme); err != nil {
-		return nil, nil, err
-	}
-	metav1.AddToGroupVersion(scheme, v1.GroupVersion)
-	cfg := rest.CopyConfig(conn)
-	cfg.GroupVersion, cfg.APIPath = &v1.GroupVersion, "/apis"
-	cfg.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-	cfg.ContentType, cfg.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON
-	client, err := rest.RESTClientFor(cfg)
-	return client, scheme, err
+// informer caches this node's objects of a resource whose CRD may come and go.
+type informer struct {
+	client             rest.Interface
+	resource, selector string
+	object, emptyList  runtime.Object
+	store              atomic.Pointer[cache.Store] // nil while the CRD is missing
 }
 
-// follow keeps the machines of this node in the store, as long as the resource is served.
-func (r *Reporter) follow(ctx context.Context) {
+func newInformers(conn *rest.Config, node string) (vmis, reports *informer, err error) {
+	scheme := runtime.NewScheme()
+	err = errors.Join(v1.AddToScheme(scheme), v1alpha1.AddToScheme(scheme))
+	client := func(gv schema.GroupVersion) rest.Interface {
+		metav1.AddToGroupVersion(scheme, gv)
+		cfg := rest.CopyConfig(conn)
+		cfg.GroupVersion, cfg.APIPath = &gv, "/apis"
+		cfg.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+		cfg.ContentType, cfg.AcceptContentTypes = runtime.ContentTypeJSON, runtime.ContentTypeJSON
+		c, clientErr := rest.RESTClientFor(cfg)
+		err = errors.Join(err, clientErr)
+		return c
+	}
+	vmis = &informer{
+		client: client(v1.GroupVersion), resource: resource, selector: v1.NodeNameLabel + "=" + node,
+		object: &v1.VirtualMachineInstance{}, emptyList: &v1.VirtualMachineInstanceList{},
+	}
+	reports = &informer{
+		client: client(v1alpha1.GroupVersion()), resource: v1alpha1.ReportResource, selector: v1alpha1.NodeLabel + "=" + node,
+		object: &v1alpha1.VMINetworkReport{}, emptyList: &v1alpha1.VMINetworkReportList{},
+	}
+	return vmis, reports, err
+}
+
+// watchResource runs i whenever its CRD is installed, and queues the key of every changed object.
+func (r *Reporter) watchResource(ctx context.Context, i *informer) {
 	for ctx.Err() == nil {
-		pause := r.rewatchDelay
-		if served, err := r.served(ctx); err != nil || !served {
-			if err != nil {
-				r.log(ctx, "virtual machines cannot be listed", err)
-			}
-			pause = crdPollInterval
-		} else {
-			r.run(ctx)
+		pause := 6 * r.rewatchDelay // the CRD may be missing for good
+		switch err := i.request(metav1.ListOptions{Limit: 1}).Timeout(requestTimeout).Do(ctx).Error(); {
+		case err == nil:
+			i.run(ctx, r.queue.Add)
+			pause = r.rewatchDelay
+		case !apierrors.IsNotFound(err):
+			r.log(ctx, "list "+i.resource, err)
 		}
 		select {
 		case <-ctx.Done():
@@ -61,83 +80,61 @@ func (r *Reporter) follow(ctx context.Context) {
 	}
 }
 
-// run keeps the store current until ctx ends, or the resource is not served any more: then nothing is
-// known of any machine.
-func (r *Reporter) run(ctx context.Context) {
-	ctx, gone := context.WithCancel(ctx)
-	defer gone()
-	r.informer(gone).RunWithContext(ctx)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.store == nil {
-		return
-	}
-	keys := r.store.ListKeys()
-	r.store = nil
-	for _, key := range keys {
-		r.queue.Add(key) // which is looked at once this is left
-	}
+func (i *informer) request(o metav1.ListOptions) *rest.Request {
+	o.LabelSelector = i.selector
+	return i.client.Get().Resource(i.resource).VersionedParams(&o, metav1.ParameterCodec)
 }
 
-// served says whether the API server knows the resource at all.
-func (r *Reporter) served(ctx context.Context) (bool, error) {
-	const limit = 15 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	_, err := r.list(ctx, metav1.ListOptions{Limit: 1})
-	switch {
-	case apierrors.IsNotFound(err):
-		return false, nil
-	case err != nil:
-		return false, err
-	}
-	return true, nil
-}
-
-func (r *Reporter) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	var all v1.VirtualMachineInstanceList
-	o.LabelSelector = r.selector()
-	err := r.client.Get().Resource(resource).VersionedParams(&o, r.params).Do(ctx).Into(&all)
-	return &all, err
-}
-
-// selector is that of KubeVirt for what runs on a node.
-func (r *Reporter) selector() string {
-	return labels.Set{v1.NodeNameLabel: r.cfg.Node}.String()
-}
-
-// informer calls gone when the resource is not served.
-func (r *Reporter) informer(gone func()) cache.Controller {
+// run fills the store until ctx ends or the CRD is removed. All objects then count as deleted.
+func (i *informer) run(ctx context.Context, enqueue func(key string)) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	changed := func(obj any) {
 		if key, err := cache.DeletionHandlingMetaNamespaceKeyFunc(obj); err == nil {
-			r.queue.Add(key)
+			enqueue(key)
 		}
 	}
 	lw := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-			all, err := r.list(ctx, o)
+			list := i.emptyList.DeepCopyObject()
+			err := i.request(o).Do(ctx).Into(list)
 			if apierrors.IsNotFound(err) {
-				gone()
+				stop()
 			}
-			return all, err
+			return list, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			o.LabelSelector, o.Watch = r.selector(), true
-			return r.client.Get().Resource(resource).VersionedParams(&o, r.params).Watch(ctx)
+			o.Watch = true
+			return i.request(o).Watch(ctx)
 		},
 	}
 	store, controller := cache.NewInformerWithOptions(cache.InformerOptions{
-		ListerWatcher: lw, ObjectType: &v1.VirtualMachineInstance{}, Transform: trim,
+		ListerWatcher: lw, ObjectType: i.object, Transform: trim,
 		Handler: cache.ResourceEventHandlerFuncs{AddFunc: changed, UpdateFunc: func(_, obj any) { changed(obj) }, DeleteFunc: changed},
 	})
-	r.mu.Lock()
-	r.store = store
-	r.mu.Unlock()
-	return controller
+	i.store.Store(&store)
+	controller.RunWithContext(ctx)
+	i.store.Store(nil)
+	for _, key := range store.ListKeys() {
+		enqueue(key)
+	}
+}
+
+// get returns the cached object, or nil.
+func (i *informer) get(key string) any {
+	store := i.store.Load()
+	if store == nil {
+		return nil
+	}
+	obj, _, _ := (*store).GetByKey(key) // an in-memory store cannot fail
+	return obj
 }
 
 // trim drops unused fields, because a node may have hundreds of large VMIs.
 func trim(obj any) (any, error) {
+	if report, ok := obj.(*v1alpha1.VMINetworkReport); ok {
+		report.ManagedFields = nil
+	}
 	vmi, ok := obj.(*v1.VirtualMachineInstance)
 	if !ok {
 		return obj, nil
@@ -145,12 +142,14 @@ func trim(obj any) (any, error) {
 	kept := &v1.VirtualMachineInstance{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: vmi.Namespace, Name: vmi.Name, UID: vmi.UID, ResourceVersion: vmi.ResourceVersion,
+			DeletionTimestamp: vmi.DeletionTimestamp,
 		},
 	}
 	kept.Spec.Networks = vmi.Spec.Networks
 	kept.Spec.Domain.Devices.Interfaces = vmi.Spec.Domain.Devices.Interfaces
 	kept.Status.Interfaces = vmi.Status.Interfaces
 	kept.Status.Phase = vmi.Status.Phase
+	kept.Status.FSFreezeStatus = vmi.Status.FSFreezeStatus
 	kept.Status.ActivePods = vmi.Status.ActivePods
 	if m := vmi.Status.MigrationState; m != nil {
 		kept.Status.MigrationState = &v1.VirtualMachineInstanceMigrationState{

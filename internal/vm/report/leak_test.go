@@ -93,7 +93,7 @@ func TestPodResourcesAreReleased(t *testing.T) {
 		watched func(*trackedVM)
 		want    []string
 	}{
-		"nothing is planted": {},
+		"no leak": {},
 		"descriptor": {
 			dialled: func(t *testing.T, c net.Conn) net.Conn {
 				t.Helper()
@@ -133,7 +133,7 @@ func TestPodResourcesAreReleased(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g.noPods.Store(true)
-			r, stop := g.start(t, true, func(r *Reporter) {
+			r, stop := g.start(t, Publish, func(r *Reporter) {
 				if c.dialled != nil {
 					r.dial = leaking(r.dial, func(conn net.Conn) net.Conn { return c.dialled(t, conn) })
 				}
@@ -148,7 +148,7 @@ func TestPodResourcesAreReleased(t *testing.T) {
 			eventually.True(t, "the machine is known", func() bool { return len(r.VMIs()) == 1 })
 			before := openResources(t)
 			g.noPods.Store(false)
-			r.PodChanged(machineName(0))
+			r.PodChanged(vmName(0))
 			g.readSince(t, r, time.Time{})
 			g.settled(t, r)
 			w := r.weakVM(c.watched)
@@ -156,15 +156,15 @@ func TestPodResourcesAreReleased(t *testing.T) {
 				t.Error("held while the pod is there (-want +got):\n", d)
 			}
 			g.noPods.Store(true)
-			r.PodChanged(machineName(0))
-			eventually.True(t, "the pod is let go", func() bool { _, all := r.Differing(); return all == 0 })
+			r.PodChanged(vmName(0))
+			eventually.True(t, "the watcher to stop", func() bool { _, _, all := r.Counts(); return all == 0 })
 			var got []string
 			defer func() {
 				if t.Failed() {
-					t.Logf("kept: %v, planted: %v", got, c.want)
+					t.Logf("leaked: %v, injected: %v", got, c.want)
 				}
 			}()
-			eventually.True(t, "as much is kept as was planted", func() bool {
+			eventually.True(t, "only the injected leaks to remain", func() bool {
 				got = before.leaked(t, w)
 				return slices.Equal(c.want, got)
 			})
@@ -176,7 +176,7 @@ func TestPodResourcesAreReleased(t *testing.T) {
 func (r *Reporter) weakVM(plant func(*trackedVM)) weak.Pointer[trackedVM] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.vms["ns/"+machineName(0)]
+	w := r.vms["ns/"+vmName(0)]
 	if plant != nil {
 		plant(w)
 	}

@@ -111,6 +111,11 @@ func (w *writeLimiter) wait(vmi *v1.VirtualMachineInstance, what change, now tim
 	if !differs {
 		w.refusals = 0
 	}
+	return w.delay(what, now)
+}
+
+// delay returns how long the rate limit and the backoff hold back a write.
+func (w *writeLimiter) delay(what change, now time.Time) time.Duration {
 	wait := w.pace.Wait(now)
 	if what == major {
 		wait = min(wait, w.reserve.Wait(now))

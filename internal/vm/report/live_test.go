@@ -17,6 +17,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -24,6 +25,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/eventually"
@@ -49,7 +51,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func machineName(i int) string { return fmt.Sprint("vm", i) }
+func vmName(i int) string { return fmt.Sprint("vm", i) }
 
 // serveLibvirts serves one socket per VM until stdin is closed.
 func serveLibvirts(text string) error {
@@ -59,11 +61,11 @@ func serveLibvirts(text string) error {
 		return err
 	}
 	for i := range n {
-		name := "ns_" + machineName(i)
+		name := "ns_" + vmName(i)
 		f := libvirttest.New(name)
 		// Pad the XML to the size of a real launcher's.
 		f.XML = strings.Replace(f.XML, "<devices>", "<metadata>"+strings.Repeat("<kubevirt/>", 800)+"</metadata><devices>", 1)
-		l, err := net.Listen("unix", filepath.Join(dir, machineName(i)))
+		l, err := net.Listen("unix", filepath.Join(dir, vmName(i)))
 		if err != nil {
 			return err
 		}
@@ -89,6 +91,26 @@ type rig struct {
 	dir    string
 	n      int
 	noPods atomic.Bool // hides all pods from the Reporter
+
+	log, events lines
+}
+
+// lines collects output from several goroutines.
+type lines struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *lines) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *lines) count(part string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), part)
 }
 
 func newRig(tb testing.TB, n int) *rig {
@@ -123,13 +145,13 @@ func newRig(tb testing.TB, n int) *rig {
 	}
 	r := &rig{api: kubetest.New(tb), dir: dir, n: n}
 	for i := range n {
-		r.machine(i, "masquerade", "")
+		r.applyVMI(i, "masquerade", "")
 	}
 	return r
 }
 
-// machine creates or replaces VMI i with the given binding and status.interfaces, which may be empty.
-func (g *rig) machine(i int, binding, interfaces string) {
+// applyVMI creates or replaces VMI i with the given binding and status.interfaces, which may be empty.
+func (g *rig) applyVMI(i int, binding, interfaces string) {
 	if interfaces != "" {
 		interfaces = ", interfaces: " + interfaces
 	}
@@ -141,19 +163,23 @@ spec:
   domain: {devices: {interfaces: [{name: default, %[2]s: {}}]}}
   networks: [{name: default, pod: {}}]
 status: {phase: Running, activePods: {%[1]s: here}%[3]s}
-`, machineName(i), binding, interfaces))
+`, vmName(i), binding, interfaces))
 }
 
 // start runs a reporter until stop is called.
-func (g *rig) start(tb testing.TB, publish bool, changes ...func(*Reporter)) (r *Reporter, stop func()) {
+func (g *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
 	tb.Helper()
 	r, err := New(Config{
-		Node: "here", Conn: &rest.Config{Host: g.api.URL(), QPS: -1}, Publish: publish, Cache: podcache.New(tb.TempDir()),
+		Node: "here", Conn: &rest.Config{Host: g.api.URL(), QPS: -1}, Mode: mode, Cache: podcache.New(tb.TempDir()),
 		Pods: func(uid string) (Pod, bool) {
 			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !g.noPods.Load()
 		},
-		Times: source.Times{Limit: 5 * time.Minute, Agent: 5 * time.Minute}, // never time out under CPU load
-		Log:   slog.New(slog.DiscardHandler),
+		Times:   source.Times{Limit: 5 * time.Minute, Agent: 5 * time.Minute}, // never time out under CPU load
+		Log:     slog.New(slog.NewTextHandler(&g.log, nil)),
+		Written: func(error) {},
+		Event: func(about corev1.ObjectReference, _, reason, message string) {
+			fmt.Fprintln(&g.events, about.UID, reason, message)
+		},
 	})
 	if err != nil {
 		tb.Fatal(err)
@@ -182,7 +208,7 @@ func (g *rig) start(tb testing.TB, publish bool, changes ...func(*Reporter)) (r 
 // readSince waits until every guest agent has replied after at and the queue is empty.
 func (g *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 	tb.Helper()
-	eventually.True(tb, "all machines are read", func() bool {
+	eventually.True(tb, "every guest agent to reply", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		n := 0
@@ -195,16 +221,20 @@ func (g *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 	})
 }
 
-// settled waits until every VMI's status has the guest's address.
+// settled waits until every VMI's status, or its report, has the guest's address.
 func (g *rig) settled(tb testing.TB, r *Reporter) {
 	tb.Helper()
-	eventually.True(tb, "all statuses are right", func() bool {
+	eventually.True(tb, "every address to be written", func() bool {
 		for i := range g.n {
-			if vmi := r.get("ns/" + machineName(i)); vmi == nil || len(vmi.Status.Interfaces) != 1 || vmi.Status.Interfaces[0].IP != "10.0.0.5" {
+			if r.cfg.Mode == Report {
+				if cachedReport(r, i).Status.Addresses != "default=10.0.0.5" {
+					return false
+				}
+			} else if vmi := r.get("ns/" + vmName(i)); vmi == nil || len(vmi.Status.Interfaces) != 1 || vmi.Status.Interfaces[0].IP != "10.0.0.5" {
 				return false
 			}
 		}
-		differ, all := r.Differing()
+		differ, _, all := r.Counts()
 		return differ == 0 && all == g.n
 	})
 }
@@ -228,29 +258,33 @@ func heap() int64 {
 	return int64(s.HeapAlloc + s.StackInuse)
 }
 
-// With 500 idle VMs, neither polling nor an agent restart causes a write.
-func TestIdleVMsCauseNoWrites(t *testing.T) {
-	const n = 500
-	g := newRig(t, n)
-	r, stop := g.start(t, true)
-	defer func() { stop() }()
-	g.readSince(t, r, time.Time{})
-	g.settled(t, r)
-	stop()
+func (g *rig) writes() int {
+	return g.api.Count("patch", "") + g.api.Count("create", "") + g.api.Count("update", "") + g.api.Count("delete", "")
+}
 
-	g.api.ResetRequests()
-	r, stop = g.start(t, true)
-	g.readSince(t, r, time.Time{})
-	g.settled(t, r)
-	for range 2 {
-		now := time.Now()
-		g.pokeAll(r)
-		g.readSince(t, r, now)
-	}
-	for _, q := range g.api.Requests() {
-		if q.Verb != "list" && q.Verb != "watch" {
-			t.Errorf("%s %s %s/%s: %s", q.Verb, q.Resource, q.Namespace, q.Name, q.Body)
-		}
+// Neither polling nor an agent restart causes a write. BenchmarkSteady500 checks a full node.
+func TestIdleVMsCauseNoWrites(t *testing.T) {
+	for _, mode := range []Mode{Publish, Report} {
+		t.Run(string(mode), func(t *testing.T) {
+			g := newRig(t, 25)
+			r, stop := g.start(t, mode)
+			defer func() { stop() }()
+			g.settled(t, r)
+			stop()
+
+			g.api.ResetRequests()
+			r, stop = g.start(t, mode)
+			g.readSince(t, r, time.Time{})
+			g.settled(t, r)
+			for range 2 {
+				now := time.Now()
+				g.pokeAll(r)
+				g.readSince(t, r, now)
+			}
+			if n := g.writes(); n != 0 {
+				t.Errorf("%d writes", n)
+			}
+		})
 	}
 }
 
@@ -258,11 +292,11 @@ func TestIdleVMsCauseNoWrites(t *testing.T) {
 func TestStuckMachine(t *testing.T) {
 	g := newRig(t, 3)
 	var asked atomic.Int32
-	g.machine(1, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
-	r, stop := g.start(t, true, func(r *Reporter) {
+	g.applyVMI(1, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
+	r, stop := g.start(t, Publish, func(r *Reporter) {
 		usual := r.dial
 		r.dial = func(pod string) func(context.Context) (net.Conn, error) {
-			if pod != machineName(1) {
+			if pod != vmName(1) {
 				return usual(pod)
 			}
 			return func(context.Context) (net.Conn, error) {
@@ -274,7 +308,7 @@ func TestStuckMachine(t *testing.T) {
 		}
 	})
 	written := func(i int) string {
-		vmi := r.get("ns/" + machineName(i))
+		vmi := r.get("ns/" + vmName(i))
 		if vmi == nil || len(vmi.Status.Interfaces) != 1 {
 			return ""
 		}
@@ -288,12 +322,12 @@ func TestStuckMachine(t *testing.T) {
 	eventually.True(t, "the others are read again", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return r.vms["ns/"+machineName(0)].snapshot.GuestAt.After(now) && r.vms["ns/"+machineName(2)].snapshot.GuestAt.After(now)
+		return r.vms["ns/"+vmName(0)].snapshot.GuestAt.After(now) && r.vms["ns/"+vmName(2)].snapshot.GuestAt.After(now)
 	})
 	if got := written(1); got != "10.7.7.7" {
-		t.Errorf("the stuck machine has %q, want what its status had", got)
+		t.Errorf("the hung VM has %q, want its previous address", got)
 	}
-	if all := r.VMIs(); len(all) != 3 || all[1].Fault != "libvirt was not asked yet" {
+	if all := r.VMIs(); len(all) != 3 || all[1].Fault != "waiting for the first reply from libvirt" {
 		t.Errorf("%+v", all)
 	}
 	stop() // must not block on the hung connection
@@ -302,15 +336,15 @@ func TestStuckMachine(t *testing.T) {
 // While only the guest agent hangs, domain changes are written and guest data is kept.
 func TestStuckAgent(t *testing.T) {
 	g := newRig(t, 2)
-	g.machine(1, "bridge", `[{name: default, mac: "02:00:00:00:00:01", ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7],
+	g.applyVMI(1, "bridge", `[{name: default, mac: "02:00:00:00:00:01", ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7],
   interfaceName: ens3, infoSource: "domain, guest-agent", queueCount: 1, linkState: up}]`)
-	f := libvirttest.New("ns_" + machineName(1))
+	f := libvirttest.New("ns_" + vmName(1))
 	f.Mute, f.XML = true, strings.Replace(f.XML, "<alias", "<link state='down'/><alias", 1)
 	defer f.Drop()
-	r, stop := g.start(t, true, func(r *Reporter) {
+	r, stop := g.start(t, Publish, func(r *Reporter) {
 		usual := r.dial
 		r.dial = func(pod string) func(context.Context) (net.Conn, error) {
-			if pod != machineName(1) {
+			if pod != vmName(1) {
 				return usual(pod)
 			}
 			return func(context.Context) (net.Conn, error) { return f.Dial(), nil }
@@ -318,14 +352,14 @@ func TestStuckAgent(t *testing.T) {
 	})
 	defer stop()
 	eventually.True(t, "the change of the domain is written", func() bool {
-		vmi, other := r.get("ns/"+machineName(1)), r.get("ns/"+machineName(0))
+		vmi, other := r.get("ns/"+vmName(1)), r.get("ns/"+vmName(0))
 		return vmi != nil && other != nil && len(other.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].LinkState == "down"
 	})
 	want := []vmistatus.Interface{{
 		Name: "default", MAC: "02:00:00:00:00:01", IP: "10.7.7.7", IPs: []string{"10.7.7.7"}, InterfaceName: "ens3",
 		InfoSource: "domain, guest-agent", QueueCount: 1, LinkState: "down",
 	}}
-	if d := cmp.Diff(want, r.get("ns/"+machineName(1)).Status.Interfaces); d != "" {
+	if d := cmp.Diff(want, r.get("ns/"+vmName(1)).Status.Interfaces); d != "" {
 		t.Error("status (-want +got):\n", d)
 	}
 	if all := r.VMIs(); len(all) != 2 || all[1].Fault != "" || all[1].State != "running" {
@@ -337,7 +371,7 @@ func TestStuckAgent(t *testing.T) {
 func TestPodComesLater(t *testing.T) {
 	g := newRig(t, 1)
 	g.noPods.Store(true)
-	r, stop := g.start(t, true)
+	r, stop := g.start(t, Publish)
 	defer stop()
 	expected := func() int {
 		r.mu.Lock()
@@ -345,33 +379,33 @@ func TestPodComesLater(t *testing.T) {
 		return len(r.byPod)
 	}
 	eventually.True(t, "the pod is expected", func() bool { return expected() == 1 })
-	if all := r.VMIs(); len(all) != 1 || !strings.Contains(all[0].Fault, "no pod of the machine") {
+	if all := r.VMIs(); len(all) != 1 || !strings.Contains(all[0].Fault, "no running launcher pod") {
 		t.Errorf("%+v", all)
 	}
 	g.noPods.Store(false)
-	r.PodChanged(machineName(0))
+	r.PodChanged(vmName(0))
 	g.settled(t, r)
 	g.noPods.Store(true)
-	r.PodChanged(machineName(0))
-	eventually.True(t, "it is let go", func() bool {
-		_, all := r.Differing()
+	r.PodChanged(vmName(0))
+	eventually.True(t, "the watcher to stop", func() bool {
+		_, _, all := r.Counts()
 		return all == 0 && expected() == 1
 	})
-	g.api.Delete("virtualmachineinstances", "ns", machineName(0))
-	eventually.True(t, "it is forgotten", func() bool { return len(r.VMIs()) == 0 && expected() == 0 })
+	g.api.Delete("virtualmachineinstances", "ns", vmName(0))
+	eventually.True(t, "the VMI to be forgotten", func() bool { return len(r.VMIs()) == 0 && expected() == 0 })
 }
 
 // Removing the CRD stops all watchers, and reinstalling it restarts them.
 func TestCRDRemoved(t *testing.T) {
 	g := newRig(t, 1)
-	r, stop := g.start(t, true, func(r *Reporter) { r.rewatchDelay = 10 * time.Millisecond })
+	r, stop := g.start(t, Publish, func(r *Reporter) { r.rewatchDelay = 10 * time.Millisecond })
 	defer stop()
 	g.settled(t, r)
 	g.api.Inject(kubetest.Fault{Verb: "list", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
 	g.api.Inject(kubetest.Fault{Verb: "watch", Resource: "virtualmachineinstances", Status: http.StatusNotFound})
 	g.api.Compact()
 	eventually.True(t, "nothing is watched", func() bool {
-		_, all := r.Differing()
+		_, _, all := r.Counts()
 		return all == 0 && len(r.VMIs()) == 0
 	})
 	g.api.Heal()
@@ -388,14 +422,14 @@ func TestPatchOfAnyList(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newRig(t, 1)
-			g.machine(0, "masquerade", c.before)
-			r, stop := g.start(t, true)
+			g.applyVMI(0, "masquerade", c.before)
+			r, stop := g.start(t, Publish)
 			defer stop()
 			eventually.True(t, "the guest's address is written", func() bool {
-				vmi := r.get("ns/" + machineName(0))
+				vmi := r.get("ns/" + vmName(0))
 				return vmi != nil && len(vmi.Status.Interfaces) == 1 && vmi.Status.Interfaces[0].IP == "10.0.0.5"
 			})
-			status, _ := g.api.Object("virtualmachineinstances", "ns", machineName(0))["status"].(map[string]any)
+			status, _ := g.api.Object("virtualmachineinstances", "ns", vmName(0))["status"].(map[string]any)
 			list, _ := status["interfaces"].([]any)
 			entry, _ := list[0].(map[string]any)
 			if newer, _ := entry["newerField"].(string); newer != c.newer {
@@ -408,15 +442,15 @@ func TestPatchOfAnyList(t *testing.T) {
 // Observe mode counts differences and writes nothing.
 func TestObserve(t *testing.T) {
 	g := newRig(t, 3)
-	r, stop := g.start(t, false)
+	r, stop := g.start(t, Observe, noDelay)
 	defer stop()
 	g.readSince(t, r, time.Time{})
 	eventually.True(t, "all differ", func() bool {
-		differ, all := r.Differing()
+		differ, _, all := r.Counts()
 		return differ == 3 && all == 3
 	})
-	if n := g.api.Count("patch", ""); n != 0 {
-		t.Errorf("%d patches", n)
+	if n := g.writes() + g.events.count("\n"); n != 0 {
+		t.Errorf("%d writes and events", n)
 	}
 	for _, m := range r.VMIs() {
 		if len(m.Interfaces) != 1 || m.Interfaces[0].InterfaceName != "eth0" || len(m.Differs) == 0 || m.Fault != "" {
@@ -436,13 +470,13 @@ func TestObserve(t *testing.T) {
 func BenchmarkSteady500(b *testing.B) {
 	const n = 500
 	g := newRig(b, n)
-	r, stop := g.start(b, true)
+	r, stop := g.start(b, Report)
 	g.readSince(b, r, time.Time{})
 	g.settled(b, r)
 	stop()
 	g.api.ResetRequests()
 	before := heap()
-	r, stop = g.start(b, true)
+	r, stop = g.start(b, Report)
 	defer func() { stop() }()
 	g.readSince(b, r, time.Time{})
 	g.settled(b, r)
@@ -456,11 +490,14 @@ func BenchmarkSteady500(b *testing.B) {
 		looks++
 	}
 	each := (cpu(b) - used) / time.Duration(looks)
+	if n := g.writes(); n != 0 {
+		b.Errorf("%d writes for idle VMs", n)
+	}
 	const slow = 2 * time.Minute
 	b.ReportMetric(float64(each.Microseconds())/n, "cpu-us/machine")
 	b.ReportMetric(100*each.Seconds()/slow.Seconds(), "%core")
 	b.ReportMetric(float64(kept), "B/machine")
-	b.ReportMetric(float64(g.api.Count("patch", "")), "writes")
+	b.ReportMetric(float64(g.writes()), "writes")
 }
 
 func cpu(b *testing.B) time.Duration {

@@ -103,10 +103,10 @@ func guestError(why error) ([]byte, error) {
 // recordGuest queries the guest agent, falling back to the watcher's data if the VM is paused or the
 // call fails.
 func (r *Reporter) recordGuest(ctx context.Context, c *source.Conn, d source.Domain, vmi *v1.VirtualMachineInstance) *vmistatus.Domain {
-	if state, err := c.State(ctx, d); err == nil && state == source.Running {
+	if state, err := c.State(ctx, d); err == nil && state == source.Running && !frozen(vmi) {
 		ctx, cancel := context.WithTimeout(ctx, recordAgentLimit)
 		defer cancel()
-		if guest, err := c.Guest(ctx, d); err == nil {
+		if guest, err := c.GuestWithTimeout(ctx, d); err == nil {
 			return &vmistatus.Domain{Guest: guest, Agent: vmistatus.AgentConnected}
 		}
 	}

@@ -23,9 +23,9 @@ import (
 // A replay matches the agent's result, including addresses taken from network-status.
 func TestRecordReplays(t *testing.T) {
 	g := newRig(t, 1)
-	for name, publish := range map[string]bool{"observe": false, "publish": true} {
-		t.Run(name, func(t *testing.T) {
-			r, stop := g.start(t, publish, func(r *Reporter) {
+	for mode, want := range map[Mode]string{Observe: "10.0.0.5", Publish: "10.244.0.9"} {
+		t.Run(string(mode), func(t *testing.T) {
+			r, stop := g.start(t, mode, func(r *Reporter) {
 				pods := r.cfg.Pods
 				r.cfg.Pods = func(uid string) (Pod, bool) {
 					p, ok := pods(uid)
@@ -35,7 +35,6 @@ func TestRecordReplays(t *testing.T) {
 			})
 			defer stop()
 			g.readSince(t, r, time.Time{})
-			want := map[bool]string{false: "10.0.0.5", true: "10.244.0.9"}[publish]
 			if replayed := recorded(t, r); replayed[0].IP != want {
 				t.Errorf("%s, want %s", replayed[0].IP, want)
 			}
@@ -46,7 +45,7 @@ func TestRecordReplays(t *testing.T) {
 // recorded records and replays the only VM, and checks the result against Reporter.VMIs.
 func recorded(t *testing.T, r *Reporter) []vmistatus.Interface {
 	t.Helper()
-	text, err := r.Record(t.Context(), "ns", machineName(0))
+	text, err := r.Record(t.Context(), "ns", vmName(0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,10 +67,10 @@ func recorded(t *testing.T, r *Reporter) []vmistatus.Interface {
 // A recording has a paused VM's last guest data, and omits an unreachable domain.
 func TestRecordUnreadableSources(t *testing.T) {
 	g := newRig(t, 1)
-	f := libvirttest.New("ns_" + machineName(0))
+	f := libvirttest.New("ns_" + vmName(0))
 	defer f.Drop()
 	var fails atomic.Bool
-	r, stop := g.start(t, false, func(r *Reporter) {
+	r, stop := g.start(t, Observe, func(r *Reporter) {
 		pods := r.cfg.Pods
 		r.cfg.Pods = func(uid string) (Pod, bool) {
 			p, ok := pods(uid)
@@ -90,7 +89,7 @@ func TestRecordUnreadableSources(t *testing.T) {
 	defer stop()
 	g.readSince(t, r, time.Time{})
 	record := func() *bundle.Bundle {
-		text, err := r.Record(t.Context(), "ns", machineName(0))
+		text, err := r.Record(t.Context(), "ns", vmName(0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,10 +101,10 @@ func TestRecordUnreadableSources(t *testing.T) {
 	}
 	f.Set(func() {
 		f.State = 3
-		f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(55, "domain is not running"), 1 }
+		f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(55, "domain is not running"), 1 }
 	})
 	f.SendEvent()
-	eventually.True(t, "it is seen to be paused", func() bool { return r.VMIs()[0].State == "paused" })
+	eventually.True(t, "the paused state", func() bool { return r.VMIs()[0].State == "paused" })
 	if all := record().Replay(false).Interfaces; len(all) != 1 || all[0].IP != "10.0.0.5" {
 		t.Errorf("paused: %+v", all)
 	}
@@ -123,7 +122,7 @@ func TestRecordFromPreviousStatus(t *testing.T) {
 	}{
 		"paused": {func(f *libvirttest.Fake) { f.State = 3 }, "the guest agent is unavailable"},
 		"the agent fails": {func(f *libvirttest.Fake) {
-			f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
+			f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		}, "QEMU guest agent is not connected"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -143,22 +142,22 @@ status:
   - {name: red, infoSource: multus-status, podInterfaceName: podb1f51a511f1}
   - {mac: "02:42:00:00:00:01", interfaceName: br0, ipAddress: 172.17.0.1, ipAddresses: [172.17.0.1], infoSource: guest-agent}
 `)
-			f := libvirttest.New("ns_" + machineName(0))
+			f := libvirttest.New("ns_" + vmName(0))
 			c.change(f)
 			defer f.Drop()
-			r, stop := g.start(t, false, func(r *Reporter) {
+			r, stop := g.start(t, Observe, func(r *Reporter) {
 				r.dial = func(string) func(context.Context) (net.Conn, error) {
 					return func(context.Context) (net.Conn, error) { return f.Dial(), nil }
 				}
 			})
 			defer stop()
-			eventually.True(t, "libvirt is asked", func() bool {
+			eventually.True(t, "the first poll", func() bool {
 				all := r.VMIs()
 				return len(all) == 1 && all[0].Agent == "silent"
 			})
 			// The state is already silent before the first call fails.
 			eventually.True(t, "the record says that "+c.why, func() bool {
-				text, err := r.Record(t.Context(), "ns", machineName(0))
+				text, err := r.Record(t.Context(), "ns", vmName(0))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -43,7 +43,7 @@ func TestWrites(t *testing.T) {
 		t.Errorf("with a stale cache the wait is %s and %d overwrites were counted", d, w.replaced)
 	}
 	if d := w.wait(object("13", own), minor, now); d != 0 || w.replaced != 0 {
-		t.Errorf("a change of the sources waits %s and is taken for another writer (%d)", d, w.replaced)
+		t.Errorf("a source change waits %s and counted %d overwrites", d, w.replaced)
 	}
 	var waits []time.Duration
 	for i := range 10 {
@@ -181,8 +181,8 @@ func TestChangeOf(t *testing.T) {
 		"an interface more": {func(s []vmistatus.Interface) []vmistatus.Interface {
 			return append(s, vmistatus.Interface{Name: "blue"})
 		}, major},
-		"one of the guest alone":  {func(s []vmistatus.Interface) []vmistatus.Interface { s[2].IP = "172.17.0.2"; return s }, minor},
-		"none of the guest alone": {func(s []vmistatus.Interface) []vmistatus.Interface { return s[:2] }, minor},
+		"one guest-only":  {func(s []vmistatus.Interface) []vmistatus.Interface { s[2].IP = "172.17.0.2"; return s }, minor},
+		"none guest-only": {func(s []vmistatus.Interface) []vmistatus.Interface { return s[:2] }, minor},
 		"another one of the guest": {func(s []vmistatus.Interface) []vmistatus.Interface {
 			return append(s, vmistatus.Interface{InterfaceName: "br1"})
 		}, minor},
@@ -196,7 +196,7 @@ func TestChangeOf(t *testing.T) {
 // During a migration guest data survives failed calls, but not a closed channel or an unreachable
 // libvirt.
 func TestMigrating(t *testing.T) {
-	fault := errors.New("it rests")
+	fault := errors.New("guest agent timeout")
 	failing := source.Snapshot{Domain: &vmistatus.Domain{Agent: vmistatus.AgentDisconnected, GuestErr: fault}}
 	closed := source.Snapshot{Domain: &vmistatus.Domain{Agent: vmistatus.AgentDisconnected}}
 	away := source.Snapshot{Err: fault, Domain: failing.Domain}
@@ -214,21 +214,21 @@ func TestMigrating(t *testing.T) {
 		return &v1.VirtualMachineInstanceMigrationState{StartTimestamp: new(metav1.Unix(seconds, 0))}
 	}
 	for name, c := range map[string]struct {
-		state    *v1.VirtualMachineInstanceMigrationState
-		s        source.Snapshot
-		believed bool
+		state *v1.VirtualMachineInstanceMigrationState
+		s     source.Snapshot
+		kept  bool
 	}{
 		"migrating":                  {&v1.VirtualMachineInstanceMigrationState{}, failing, true},
 		"it never migrated":          {nil, failing, false},
 		"it has migrated":            {&v1.VirtualMachineInstanceMigrationState{Completed: true}, failing, false},
 		"the migration failed":       {&v1.VirtualMachineInstanceMigrationState{Failed: true}, failing, false},
 		"its agent has gone":         {&v1.VirtualMachineInstanceMigrationState{}, closed, false},
-		"libvirt is away":            {&v1.VirtualMachineInstanceMigrationState{}, away, false},
+		"libvirt is unreachable":     {&v1.VirtualMachineInstanceMigrationState{}, away, false},
 		"it fails since it migrates": {begun(999), dropped, true},
 		"it has failed before":       {begun(1001), dropped, false},
 		"not asked since it ended":   {ended, asked(time.Unix(1100, 1)), true}, // the object has whole seconds
 		"asked since it ended":       {ended, asked(time.Unix(1101, 0)), false},
-		"nothing is known of it so":  {&v1.VirtualMachineInstanceMigrationState{}, source.Snapshot{}, false},
+		"no data yet":                {&v1.VirtualMachineInstanceMigrationState{}, source.Snapshot{}, false},
 	} {
 		whole := &v1.VirtualMachineInstance{}
 		whole.Status.MigrationState = c.state
@@ -237,8 +237,8 @@ func TestMigrating(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := asMigrating(obj.(*v1.VirtualMachineInstance), c.s)
-		if got := s.Domain != nil && s.Domain.Agent == vmistatus.AgentSilent; got != c.believed {
-			t.Errorf("%s: believed: %t", name, got)
+		if got := s.Domain != nil && s.Domain.Agent == vmistatus.AgentSilent; got != c.kept {
+			t.Errorf("%s: kept: %t", name, got)
 		}
 	}
 	if failing.Domain.Agent != vmistatus.AgentDisconnected {
@@ -292,7 +292,7 @@ func TestFromPod(t *testing.T) {
 				"red":     one("192.0.2.1"), "blue": one("192.0.2.2"), "green": one("192.0.2.3"),
 			},
 		},
-		"three hashed ones of one definition": {
+		"three hashed ones of one NAD": {
 			shared, "[" + blue + "," + red + "," + green + "]",
 			map[string]vmistatus.PodRead{"red": one("192.0.2.1"), "green": one("192.0.2.2"), "blue": one("192.0.2.3")},
 		},
@@ -329,14 +329,14 @@ func TestLauncher(t *testing.T) {
 		pods map[types.UID]string
 		want string
 	}{
-		"none":                 {nil, ""},
-		"elsewhere":            {map[types.UID]string{"away": "there"}, ""},
-		"not known yet":        {map[types.UID]string{"unknown": "here"}, ""},
-		"one":                  {map[types.UID]string{"new": "here", "away": "there"}, "new"},
-		"to and fro":           {map[types.UID]string{"old": "here", "new": "here", "away": "there"}, "new"},
-		"one is being deleted": {map[types.UID]string{"going": "here", "new": "here"}, "new"},
-		"another namespace's":  {map[types.UID]string{"other": "here"}, ""},
-		"the last one goes":    {map[types.UID]string{"going": "here"}, "going"},
+		"none":                   {nil, ""},
+		"elsewhere":              {map[types.UID]string{"away": "there"}, ""},
+		"not known yet":          {map[types.UID]string{"unknown": "here"}, ""},
+		"one":                    {map[types.UID]string{"new": "here", "away": "there"}, "new"},
+		"migrated away and back": {map[types.UID]string{"old": "here", "new": "here", "away": "there"}, "new"},
+		"one is being deleted":   {map[types.UID]string{"going": "here", "new": "here"}, "new"},
+		"another namespace's":    {map[types.UID]string{"other": "here"}, ""},
+		"the last one goes":      {map[types.UID]string{"going": "here"}, "going"},
 	} {
 		vmi := &v1.VirtualMachineInstance{}
 		vmi.Status.ActivePods = c.pods

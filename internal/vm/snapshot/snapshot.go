@@ -9,7 +9,8 @@
 package snapshot
 
 import (
-	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/weftnet/weft/internal/vm/source"
@@ -21,6 +22,8 @@ type Machine struct {
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
 	UID       string `json:"uid,omitempty"`
+	// Node is the node that runs the VM.
+	Node string `json:"node,omitempty"`
 	// Pod is the name of the launcher pod, if there is one.
 	Pod string `json:"pod,omitempty"`
 	// State is running, paused, off or unknown.
@@ -37,8 +40,10 @@ type Machine struct {
 	Interfaces []Interface `json:"interfaces"`
 	// Warnings come from the merge.
 	Warnings []vmistatus.Warning `json:"warnings"`
-	// Differs says in what the status that is written is not so; empty also where none is known.
+	// Differs lists the lasting Conflicts between the VMI's status and Interfaces.
 	Differs []string `json:"differs"`
+	// Notes lists all Differences, including recent and harmless ones.
+	Notes []string `json:"notes,omitempty"`
 	// Written is the time of this agent's last write for the VMI.
 	Written time.Time `json:"written,omitzero"`
 }
@@ -58,14 +63,16 @@ func Compute(id Machine, in vmistatus.Input, s source.Snapshot) (Machine, []vmis
 	m := id
 	m.State, m.Agent, m.Read, m.GuestRead = s.State.String(), agent(s), s.At, s.GuestAt
 	if s.Err != nil {
-		m.Fault = s.Err.Error()
+		m.Fault = clip(s.Err.Error())
+	} else if s.Domain != nil && s.Domain.Err != nil {
+		m.Fault = clip(s.Domain.Err.Error())
 	}
 	m.Interfaces = make([]Interface, len(result.Interfaces))
 	for i, e := range result.Interfaces {
 		m.Interfaces[i] = Interface{Interface: e, Values: list(result.Values(i)), Rejected: list(result.RejectedValues(i))}
 	}
 	m.Warnings = list(result.Warnings)
-	m.Differs = Differences(in.Previous, result.Interfaces)
+	m.Differs = []string{}
 	return m, result.Interfaces
 }
 
@@ -92,65 +99,27 @@ func agent(s source.Snapshot) string {
 	}
 }
 
-// maxDiffers bounds what is said of one machine.
-const maxDiffers = 16
-
-// Differences says in words in what have is not want, an entry at a time.
-func Differences(have, want []vmistatus.Interface) []string {
-	all := []string{}
-	if vmistatus.Equal(have, want) {
-		return all
-	}
-	old := map[string]*vmistatus.Interface{}
-	for i := range have {
-		old[key(&have[i])] = &have[i]
-	}
-	for i := range want {
-		k := key(&want[i])
-		if o := old[k]; o == nil {
-			all = append(all, k+": the status lacks it")
-		} else {
-			all = append(all, fields(k, o, &want[i])...)
-			delete(old, k)
-		}
-	}
-	for i := range have {
-		if k := key(&have[i]); old[k] != nil {
-			all = append(all, k+": only the status has it")
-			delete(old, k)
-		}
-	}
-	if len(all) == 0 {
-		all = append(all, "the order is another")
-	}
-	if n := len(all) - maxDiffers; n > 0 {
-		all = append(all[:maxDiffers], fmt.Sprintf("%d more", n))
-	}
-	return all
+// Entries returns the interfaces without their explanations.
+func (m *Machine) Entries() []vmistatus.Interface {
+	return convert(m.Interfaces, func(i Interface) vmistatus.Interface { return i.Interface })
 }
 
-// key names an entry: those that only the guest knows have no name of the machine's.
-func key(e *vmistatus.Interface) string {
-	if e.Name != "" {
-		return e.Name
-	}
-	return fmt.Sprintf("guest's %s (%s)", e.InterfaceName, e.MAC)
+// Problems returns the warnings that need attention. Exceeding the guest-only limit does not,
+// because any guest that runs containers does.
+func (m *Machine) Problems() []vmistatus.Warning {
+	return slices.DeleteFunc(slices.Clone(m.Warnings), func(w vmistatus.Warning) bool { return w.Code == vmistatus.GuestOnlyLimit })
 }
 
-func fields(k string, have, want *vmistatus.Interface) []string {
-	var all []string
-	say := func(field string, have, want any) {
-		if h, w := fmt.Sprint(have), fmt.Sprint(want); h != w {
-			all = append(all, fmt.Sprintf("%s: %s is %q in the status, and %q by what is known", k, field, h, w))
-		}
+// clip bounds a message that may quote untrusted input.
+func clip(s string) string {
+	const limit = 512
+	return strings.ToValidUTF8(s[:min(len(s), limit)], "")
+}
+
+func convert[From, To any](from []From, f func(From) To) []To {
+	to := make([]To, len(from))
+	for i := range from {
+		to[i] = f(from[i])
 	}
-	say("mac", have.MAC, want.MAC)
-	say("ipAddress", have.IP, want.IP)
-	say("ipAddresses", have.IPs, want.IPs)
-	say("podInterfaceName", have.PodInterfaceName, want.PodInterfaceName)
-	say("interfaceName", have.InterfaceName, want.InterfaceName)
-	say("infoSource", have.InfoSource, want.InfoSource)
-	say("queueCount", have.QueueCount, want.QueueCount)
-	say("linkState", have.LinkState, want.LinkState)
-	return all
+	return to
 }

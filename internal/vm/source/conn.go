@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"time"
 
 	libvirt "github.com/digitalocean/go-libvirt"
 
@@ -236,8 +237,23 @@ func refused(err error) bool {
 	return code == libvirt.ErrNoSupport || code == libvirt.ErrInternalError
 }
 
+// commandTimeout is how long libvirt waits for the guest agent's reply to a raw command.
+const commandTimeout = 5 * time.Second
+
+// GuestWithTimeout is Guest for a guest agent that is shared with KubeVirt. A domain runs one guest
+// agent job at a time, and closing our connection does not cancel it, so a hung call would block
+// KubeVirt's probes and freezes. Only the raw command takes a timeout. Its taint is harmless here,
+// because KubeVirt sends raw commands too.
+func (c *Conn) GuestWithTimeout(ctx context.Context, d Domain) ([]vmistatus.GuestInterface, error) {
+	reply, err := c.command(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	return vmistatus.FromGuest([]byte(reply))
+}
+
 func (c *Conn) command(ctx context.Context, d Domain) (string, error) {
-	const seconds = 5
+	const seconds = int32(commandTimeout / time.Second)
 	var answer libvirt.OptString
 	err := c.do(ctx, "query the guest agent", func() (err error) {
 		answer, err = c.lib.QEMUDomainAgentCommand(d, guestCommand, seconds, 0)

@@ -40,7 +40,7 @@ const (
 const (
 	maxMessage = 32<<20 + word // libvirt's own packet limit
 	maxPacket  = 1 << 20       // ample for a domain with hundreds of devices
-	maxAgent   = 256 << 10     // a guest agent reply with thousands of addresses
+	maxAgent   = 1 << 20       // a guest agent reply with thousands of addresses
 	maxSmall   = 64 << 10      // an event, or an error
 	maxEvents  = 1000          // per second; a migration or hot-plug causes dozens
 	buffered   = 1 << 8        // read buffer, enough for a few events

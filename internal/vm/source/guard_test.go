@@ -61,13 +61,13 @@ func TestGuard(t *testing.T) {
 		"an error too long":      {libvirttest.Packet(programRemote, 212, typeReply, 1, statusError, libvirttest.Failure(1, strings.Repeat("x", 64<<10))), "a packet of 65"},
 		"addresses unasked":      {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, make([]byte, maxAgent)), "unrequested reply"},
 		"an agent's message":     {libvirttest.Packet(programQEMU, 3, typeMessage, 1, 0, make([]byte, maxAgent)), "unexpected packet"},
-		"addresses without end":  {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, make([]byte, maxAgent))[:maxAgent], "EOF"},
+		"truncated addresses":    {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, make([]byte, maxAgent))[:maxAgent], "EOF"},
 		"too many records":       {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, append(libvirttest.U32(nil, 2049), make([]byte, 12*2049)...)), "list of 2049"},
 		"too many addresses":     {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, append(libvirttest.U32(append(libvirttest.U32(nil, 1), make([]byte, 8)...), 2049), make([]byte, 12*2049)...)), "list of 2049"},
-		"events without end":     {bytes.Repeat(libvirttest.Packet(programRemote, 318, typeMessage, 0, 0, make([]byte, 40)), 2000), "events a second"},
+		"event flood":            {bytes.Repeat(libvirttest.Packet(programRemote, 318, typeMessage, 0, 0, make([]byte, 40)), 2000), "events a second"},
 		"counts beyond the end":  {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, libvirttest.U32(nil, 0x7fffffff)), "counts"},
-		"what nobody asked":      {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
-		"what libvirt has not":   {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
+		"unrequested procedure":  {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
+		"unknown procedure":      {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
 		"another program":        {libvirttest.Packet(7, 1, typeReply, 1, 0, nil), "unrequested reply"},
 		"a call":                 {libvirttest.Packet(programRemote, 1, 0, 1, 0, nil), "unexpected packet"},
 		"a stream":               {libvirttest.Packet(programRemote, 14, typeReply, 1, 2, nil), "status 2"},
@@ -82,7 +82,7 @@ func TestGuard(t *testing.T) {
 			session := g.session()
 			close(session.attached)
 			g.sent, g.sentCall = 1, call{programRemote, 212}
-			if asked := map[string]uint32{"addresses without end": 353, "too many records": 353, "too many addresses": 353, "counts beyond the end": 353, "a stream": 14, "event, then the answer": 316, "what libvirt has not": 999}[name]; asked != 0 {
+			if asked := map[string]uint32{"truncated addresses": 353, "too many records": 353, "too many addresses": 353, "counts beyond the end": 353, "a stream": 14, "event, then the answer": 316, "unknown procedure": 999}[name]; asked != 0 {
 				g.sentCall.procedure = asked
 			}
 			go g.readLoop()
@@ -231,7 +231,7 @@ func TestRead(t *testing.T) {
 	}
 	f.Set(func() {
 		f.XML = libvirttest.XML("ns_vm", "connected")
-		f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(86, "agent not responding"), statusError }
+		f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "agent not responding"), statusError }
 	})
 	mute, err := c.Read(t.Context(), d, s, time.Unix(3, 0))
 	if err != nil || mute.Domain.GuestErr == nil || mute.Domain.Agent != vmistatus.AgentSilent || len(mute.Domain.Guest) != 1 || !mute.GuestAt.Equal(time.Unix(1, 0)) {
@@ -266,7 +266,7 @@ func TestRawCommandFallback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")
 			f.RawReply = c.itself
-			f.Guest = func() ([]byte, uint32) { return libvirttest.Failure(c.code, "the call fails"), statusError }
+			f.Guest = func(bool) ([]byte, uint32) { return libvirttest.Failure(c.code, "the call fails"), statusError }
 			conn, err := Dial(t.Context(), f.Dial(), "qemu:///system", nil)
 			if err != nil {
 				t.Fatal(err)
@@ -294,14 +294,14 @@ func TestRawCommandFallback(t *testing.T) {
 func TestAnswerTooLarge(t *testing.T) {
 	huge := strings.Repeat("x", maxAgent)
 	for name, c := range map[string]struct {
-		guest  func() ([]byte, uint32)
+		guest  func(bool) ([]byte, uint32)
 		itself string
 		asked  int
 	}{
-		"addresses":                    {func() ([]byte, uint32) { return libvirttest.Str(libvirttest.U32(nil, 1), huge), statusOK }, "", 1},
-		"as large as libvirt sends it": {func() ([]byte, uint32) { return make([]byte, maxMessage-headerSize), statusOK }, "", 1},
-		"an error":                     {func() ([]byte, uint32) { return libvirttest.Failure(1, huge), statusError }, "", 1},
-		"the agent itself":             {func() ([]byte, uint32) { return libvirttest.Failure(3, "no such call"), statusError }, huge, 2},
+		"addresses":                    {func(bool) ([]byte, uint32) { return libvirttest.Str(libvirttest.U32(nil, 1), huge), statusOK }, "", 1},
+		"as large as libvirt sends it": {func(bool) ([]byte, uint32) { return make([]byte, maxMessage-headerSize), statusOK }, "", 1},
+		"an error":                     {func(bool) ([]byte, uint32) { return libvirttest.Failure(1, huge), statusError }, "", 1},
+		"the agent itself":             {func(bool) ([]byte, uint32) { return libvirttest.Failure(3, "no such call"), statusError }, huge, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -34,14 +33,13 @@ type Snapshot struct {
 // Read polls d once, keeping data from before for any source that fails. It returns only libvirt
 // errors; XML and guest agent errors are stored in the snapshot.
 func (c *Conn) Read(ctx context.Context, d Domain, before Snapshot, now time.Time) (Snapshot, error) {
-	s, err := c.readDomain(ctx, d, before, now)
+	s, err := c.readDomain(ctx, d, before, now, false)
 	if err != nil || !s.guestPending {
 		return s, err
 	}
 	ctx, cancel := withAgentTimeout(ctx, defaultAgent)
 	defer cancel()
-	_ = c.readGuest(ctx, d, &s) // the snapshot records the error
-	return s, nil
+	return s.withGuest(c.Guest(ctx, d)), nil
 }
 
 const (
@@ -49,12 +47,16 @@ const (
 	channelDisconnected = "disconnected"
 )
 
-// readDomain reads the state and XML without calling the guest agent.
-func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now time.Time) (Snapshot, error) {
+// readDomain reads the state and XML without calling the guest agent. A frozen guest counts as
+// paused, because its agent rejects commands.
+func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now time.Time, frozen bool) (Snapshot, error) {
 	s := Snapshot{At: now, GuestAt: before.GuestAt, Asked: before.Asked}
 	var err error
 	if s.State, err = c.State(ctx, d); err != nil {
 		return before, err
+	}
+	if frozen && s.State == Running {
+		s.State = Paused
 	}
 	text, err := c.XML(ctx, d)
 	if err != nil {
@@ -78,18 +80,22 @@ func (c *Conn) readDomain(ctx context.Context, d Domain, before Snapshot, now ti
 	return s, nil
 }
 
-// readGuest adds the guest agent's reply to s. It returns an error only if the connection was lost.
-func (c *Conn) readGuest(ctx context.Context, d Domain, s *Snapshot) error {
-	guest, err := c.Guest(ctx, d)
+// withGuest adds the outcome of a guest agent call to s.
+func (s Snapshot) withGuest(guest []vmistatus.GuestInterface, err error) Snapshot {
 	domain := *s.Domain // copy, because s.Domain is already published
 	domain.GuestErr = err
 	s.Domain, s.guestPending, s.Asked = &domain, false, s.At
 	if err != nil {
 		domain.Agent = vmistatus.AgentSilent
-		return c.guard.err()
+		return s
 	}
 	domain.Guest, domain.Agent, s.GuestAt = guest, vmistatus.AgentConnected, s.At
-	return nil
+	return s
+}
+
+// Initial reports whether the first poll is still in progress.
+func (s Snapshot) Initial() bool {
+	return s.Err == nil && (s.Domain == nil || s.guestPending && s.Asked.IsZero())
 }
 
 // withAgentTimeout bounds a guest agent call. By default libvirt waits forever.
@@ -140,10 +146,8 @@ func (s Snapshot) hasAddress() bool {
 		if len(s.Domain.HostDevices) == 0 && !slices.ContainsFunc(s.Domain.Interfaces, own) {
 			continue // with SR-IOV any interface may be a NIC, because the domain lacks its MAC
 		}
-		for _, text := range g.IPs {
-			if ip, err := netip.ParseAddr(text); err == nil && ip.IsGlobalUnicast() {
-				return true
-			}
+		if slices.ContainsFunc(g.IPs, vmistatus.IsUsable) {
+			return true
 		}
 	}
 	return false

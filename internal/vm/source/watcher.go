@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/weftnet/weft/internal/wake"
@@ -35,12 +36,15 @@ const (
 	// Times.Fast.
 	burst = 5
 
+	// slowCall is the duration from which a failed guest agent call counts as a hang.
+	slowCall = 2 * time.Second
 	// debounce is how long events are collected before a poll.
 	debounce = 500 * time.Millisecond
 	// firstRetry and lastRetry bound the reconnect backoff.
 	firstRetry, lastRetry = time.Second, 30 * time.Second
 )
 
+// WithDefaults fills in the zero fields.
 func (t Times) WithDefaults() Times {
 	return Times{
 		Fast: cmp.Or(t.Fast, defaultFast), Slow: cmp.Or(t.Slow, defaultSlow),
@@ -65,10 +69,11 @@ type Config struct {
 
 // Watcher polls one VM and publishes snapshots of it.
 type Watcher struct {
-	cfg   Config
-	times Times
-	event wake.Signal // raised when the VM may have changed
-	uri   int         // index of the URI that worked last
+	cfg    Config
+	times  Times
+	event  wake.Signal // raised when the VM may have changed
+	uri    int         // index of the URI that worked last
+	frozen atomic.Bool
 
 	latest           Snapshot  // latest snapshot, before the grace period is applied
 	unavailableSince time.Time // zero while the guest agent is available
@@ -78,7 +83,7 @@ type Watcher struct {
 
 	agentBackoff time.Duration // grows while guest agent calls hang or break the connection
 	agentRetryAt time.Time     // the guest agent is not called before this time
-	failingSince time.Time     // zero unless the last guest agent call failed
+	waitingSince time.Time     // since when calls have failed or returned no address
 }
 
 // NewWatcher returns a Watcher. It does not connect until Run is called.
@@ -89,6 +94,14 @@ func NewWatcher(cfg Config) *Watcher {
 
 // Poke requests a poll soon.
 func (w *Watcher) Poke() { w.event.Raise() }
+
+// SetFrozen tells the Watcher whether the guest's file systems are frozen for a snapshot. libvirt
+// reports such a domain as running.
+func (w *Watcher) SetFrozen(frozen bool) {
+	if w.frozen.Swap(frozen) != frozen {
+		w.Poke()
+	}
+}
 
 // errAgent marks a lost connection that is the guest agent's fault, not libvirt's.
 var errAgent = errors.New("a guest agent call broke the libvirt connection")
@@ -232,7 +245,7 @@ func (w *Watcher) poll(ctx context.Context, c *Conn) (time.Duration, error) {
 	}
 	w.publish(s)
 	if !s.guestPending { // the guest agent may restart before the next call, so reset its backoff
-		w.agentBackoff, w.agentRetryAt, w.failingSince = 0, time.Time{}, time.Time{}
+		w.agentBackoff, w.agentRetryAt, w.waitingSince = 0, time.Time{}, time.Time{}
 		return w.times.Slow, nil
 	}
 	if left := time.Until(w.agentRetryAt); left > 0 {
@@ -240,35 +253,37 @@ func (w *Watcher) poll(ctx context.Context, c *Conn) (time.Duration, error) {
 	}
 	guest, cancel := withAgentTimeout(ctx, w.times.Agent)
 	defer cancel()
-	ended := c.readGuest(guest, d, &s)
+	start := time.Now()
+	s = s.withGuest(c.GuestWithTimeout(guest, d))
 	if ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
 	w.publish(s)
-	if ended != nil {
-		w.agentBackoff = min(max(2*w.agentBackoff, w.times.Fast), w.times.Slow)
-		w.agentRetryAt = time.Now().Add(w.agentBackoff)
-		return 0, fmt.Errorf("%w: %w", errAgent, ended)
+	lost := c.guard.err()
+	if s.Domain.GuestErr == nil || lost == nil && time.Since(start) < slowCall {
+		w.agentBackoff = 0
+		return w.nextPoll(s), nil
 	}
-	w.agentBackoff = 0
-	return w.nextPoll(s), nil
+	// A slow failure kept KubeVirt from using the guest agent, so even events must wait now.
+	w.agentBackoff = min(max(2*w.agentBackoff, w.times.Fast), w.times.Slow)
+	w.agentRetryAt = time.Now().Add(w.agentBackoff)
+	if lost != nil {
+		return 0, fmt.Errorf("%w: %w", errAgent, lost)
+	}
+	return w.agentBackoff, nil
 }
 
-// nextPoll returns the delay after a guest agent call.
+// nextPoll returns the delay after a guest agent call. While there is no address it is Fast for
+// the grace period, then doubles until it reaches Slow.
 func (w *Watcher) nextPoll(s Snapshot) time.Duration {
-	soon := s.Domain.Channel == channelConnected && !s.hasAddress()
-	if s.Domain.GuestErr == nil {
-		w.failingSince = time.Time{}
-	} else {
-		if w.failingSince.IsZero() {
-			w.failingSince = time.Now()
-		}
-		soon = time.Since(w.failingSince) < w.times.Grace
+	if s.Domain.GuestErr == nil && (s.hasAddress() || s.Domain.Channel != channelConnected) {
+		w.waitingSince = time.Time{}
+		return w.times.Slow
 	}
-	if soon {
-		return w.times.Fast
+	if w.waitingSince.IsZero() {
+		w.waitingSince = time.Now()
 	}
-	return w.times.Slow
+	return min(max(time.Since(w.waitingSince)-w.times.Grace, w.times.Fast), w.times.Slow)
 }
 
 func (w *Watcher) pollDomain(ctx context.Context, c *Conn) (Domain, Snapshot, error) {
@@ -278,7 +293,7 @@ func (w *Watcher) pollDomain(ctx context.Context, c *Conn) (Domain, Snapshot, er
 	if err != nil {
 		return d, Snapshot{}, err
 	}
-	s, err := c.readDomain(ctx, d, w.latest, time.Now())
+	s, err := c.readDomain(ctx, d, w.latest, time.Now(), w.frozen.Load())
 	return d, s, err
 }
 

@@ -6,6 +6,7 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
@@ -19,7 +20,7 @@ import (
 )
 
 // startWatcher runs a Watcher inside a synctest bubble. latest returns its current snapshot.
-func startWatcher(t *testing.T, f *libvirttest.Fake) (latest func() Snapshot) {
+func startWatcher(t *testing.T, f *libvirttest.Fake) (_ *Watcher, latest func() Snapshot) {
 	t.Helper()
 	var mu sync.Mutex
 	var last Snapshot
@@ -51,7 +52,7 @@ func startWatcher(t *testing.T, f *libvirttest.Fake) (latest func() Snapshot) {
 		f.Drop()
 		synctest.Wait()
 	})
-	return func() Snapshot {
+	return w, func() Snapshot {
 		synctest.Wait()
 		mu.Lock()
 		defer mu.Unlock()
@@ -64,12 +65,12 @@ func TestPolling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
 		f.Addresses("127.0.0.1", "fe80::1")
-		latest := startWatcher(t, f)
+		_, latest := startWatcher(t, f)
 		latest()
 		<-time.After(time.Minute)
 		latest()
 		if f.AgentCalls() < 12 {
-			t.Errorf("a guest without address is asked %d times a minute", f.AgentCalls())
+			t.Errorf("a guest without address was called %d times a minute", f.AgentCalls())
 		}
 		f.Set(func() { f.Addresses("10.0.0.5") })
 		<-time.After(defaultFast)
@@ -80,7 +81,7 @@ func TestPolling(t *testing.T) {
 		<-time.After(10 * defaultSlow)
 		latest()
 		if n := f.AgentCalls() - before; n < 9 || n > 11 {
-			t.Errorf("a guest with an address is asked %d times in ten of the slow intervals", n)
+			t.Errorf("a guest with an address was called %d times in ten of the slow intervals", n)
 		}
 		before = f.AgentCalls()
 		for range 100 { // coalesced into one poll
@@ -89,7 +90,7 @@ func TestPolling(t *testing.T) {
 		<-time.After(2 * debounce)
 		latest()
 		if n := f.AgentCalls() - before; n < 1 || n > 3 {
-			t.Errorf("a hundred events have the guest asked %d times", n)
+			t.Errorf("a hundred events caused %d calls", n)
 		}
 	})
 }
@@ -97,7 +98,7 @@ func TestPolling(t *testing.T) {
 func TestGuestDataExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		latest := startWatcher(t, f)
+		_, latest := startWatcher(t, f)
 		if s := latest(); s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
 			t.Fatalf("%+v, want an agent", s)
 		}
@@ -149,7 +150,7 @@ func TestGuestDataExpires(t *testing.T) {
 
 // Pausing and resuming does not restore dropped guest data. Only a new reply does.
 func TestDroppedStaysDropped(t *testing.T) {
-	fails := func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
+	fails := func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 	for name, goes := range map[string]func(*libvirttest.Fake){
 		"its channel is closed": func(f *libvirttest.Fake) { f.XML = libvirttest.XML("ns_vm", "disconnected") },
 		"it fails":              func(f *libvirttest.Fake) { f.Guest = fails },
@@ -158,7 +159,7 @@ func TestDroppedStaysDropped(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				good, xml := f.Guest, f.XML
-				latest := startWatcher(t, f)
+				_, latest := startWatcher(t, f)
 				latest()
 				gone := func(when string) {
 					t.Helper()
@@ -203,10 +204,10 @@ func TestHungAgent(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				f.Mute = first
-				latest := startWatcher(t, f)
+				_, latest := startWatcher(t, f)
 				s := latest()
 				if s.Domain == nil || len(s.Domain.Interfaces) != 1 {
-					t.Fatalf("%+v, want what libvirt says", s)
+					t.Fatalf("%+v, want the domain", s)
 				}
 				f.Set(func() { f.Mute = true })
 				linkDown(f)
@@ -224,7 +225,7 @@ func TestHungAgent(t *testing.T) {
 					t.Errorf("%+v %+v: want a current domain and dropped guest data", s, s.Domain)
 				}
 				if n := f.AgentCalls() - before; n > 15 {
-					t.Errorf("the agent is asked %d times in ten minutes", n)
+					t.Errorf("the agent was called %d times in ten minutes", n)
 				}
 				f.Set(func() { f.Mute = false })
 				<-time.After(defaultSlow + defaultAgent + lastRetry)
@@ -241,11 +242,11 @@ func TestHungAgent(t *testing.T) {
 func TestFailingAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		latest := startWatcher(t, f)
+		_, latest := startWatcher(t, f)
 		latest()
 		<-time.After(defaultSlow + time.Second) // the last success is older than the grace period
 		good := f.Guest
-		fails := func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
+		fails := func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not connected"), 1 }
 		f.Set(func() { f.Guest = fails })
 		f.SendEvent()
 		<-time.After(2 * debounce)
@@ -255,7 +256,7 @@ func TestFailingAgent(t *testing.T) {
 			t.Errorf("an agent that fails for a short time: %+v", s.Domain)
 		}
 		if n := f.AgentCalls() - before; n < 10 {
-			t.Errorf("an agent that fails is asked %d times within the grace", n)
+			t.Errorf("an agent that fails was called %d times within the grace", n)
 		}
 		f.Set(func() { f.State = 3 })
 		f.SendEvent()
@@ -282,7 +283,7 @@ func TestStartsLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
 		f.SetDomains()
-		latest := startWatcher(t, f)
+		_, latest := startWatcher(t, f)
 		for range 3 {
 			<-time.After(5*time.Minute + 7*time.Second)
 			if s := latest(); !errors.Is(s.Err, ErrNoDomain) {
@@ -292,20 +293,20 @@ func TestStartsLater(t *testing.T) {
 			f.SendEvent()
 			<-time.After(2 * debounce)
 			if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.Agent != vmistatus.AgentConnected {
-				t.Errorf("%+v, want the machine", s)
+				t.Errorf("%+v, want a running domain", s)
 			}
 			f.SetDomains()
 			f.SendEvent()
 		}
 		if n := f.Dialed(); n != 1 {
-			t.Errorf("libvirt is connected to %d times", n)
+			t.Errorf("connected %d times", n)
 		}
 	})
 }
 
 // Reconnecting the guest agent resets the backoff.
 func TestAgentRestartResetsBackoff(t *testing.T) {
-	fails := func() ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not responding"), 1 }
+	fails := func(bool) ([]byte, uint32) { return libvirttest.Failure(86, "QEMU guest agent is not responding"), 1 }
 	for name, before := range map[string]func(*libvirttest.Fake){
 		"after one that hung": func(f *libvirttest.Fake) { f.Mute = true },
 		"after a long start":  func(f *libvirttest.Fake) { f.XML = libvirttest.XML("ns_vm", "disconnected") },
@@ -315,7 +316,7 @@ func TestAgentRestartResetsBackoff(t *testing.T) {
 				f := libvirttest.New("ns_vm")
 				good := f.Guest
 				before(f)
-				latest := startWatcher(t, f)
+				_, latest := startWatcher(t, f)
 				<-time.After(10 * time.Minute)
 				f.Set(func() { f.XML = libvirttest.XML("ns_vm", "disconnected") })
 				f.SendEvent()
@@ -371,19 +372,19 @@ func TestUnreadableAnswer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := libvirttest.New("ns_vm")
-				f.Guest = func() ([]byte, uint32) { return c.answer, statusOK }
-				latest := startWatcher(t, f)
+				f.Guest = func(bool) ([]byte, uint32) { return c.answer, statusOK }
+				_, latest := startWatcher(t, f)
 				if s := latest(); s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || !strings.Contains(s.Domain.GuestErr.Error(), c.want) {
-					t.Fatalf("%+v %+v, want the agent's fault alone", s, s.Domain)
+					t.Fatalf("%+v %+v, want only a guest agent error", s, s.Domain)
 				}
 				<-time.After(2 * defaultGrace)
 				before, connections := f.AgentCalls(), f.Dialed()
 				<-time.After(10 * time.Minute)
 				if n := f.AgentCalls() - before; n < c.least || n > 15 {
-					t.Errorf("the agent is asked %d times in ten minutes", n)
+					t.Errorf("the agent was called %d times in ten minutes", n)
 				}
 				if n := f.Dialed() - connections; (n == 0) != c.stays {
-					t.Errorf("libvirt is connected to %d times more", n)
+					t.Errorf("connected %d times more", n)
 				}
 				linkDown(f)
 				<-time.After(2 * debounce)
@@ -399,7 +400,7 @@ func TestUnreadableAnswer(t *testing.T) {
 func TestEventsArePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		latest := startWatcher(t, f)
+		_, latest := startWatcher(t, f)
 		latest()
 		before := f.AgentCalls()
 		for range 600 {
@@ -408,7 +409,7 @@ func TestEventsArePaced(t *testing.T) {
 		}
 		latest()
 		if n := f.AgentCalls() - before; n < 10 || n > 20 {
-			t.Errorf("a minute of events has the guest asked %d times", n)
+			t.Errorf("a minute of events caused %d calls", n)
 		}
 	})
 }
@@ -424,10 +425,10 @@ func TestHasAddress(t *testing.T) {
 		domain vmistatus.Domain
 		want   bool
 	}{
-		"a bridge alone": {vmistatus.Domain{Interfaces: nics, Guest: []vmistatus.GuestInterface{nic("fe80::1"), bridge}}, false},
-		"the NIC":        {vmistatus.Domain{Interfaces: nics, Guest: []vmistatus.GuestInterface{bridge, nic("10.0.0.5")}}, true},
-		"empty MACs":     {vmistatus.Domain{Interfaces: []vmistatus.NIC{{Name: "default"}}, Guest: []vmistatus.GuestInterface{{Name: "sit0", IPs: []string{"10.0.0.5"}}}}, false},
-		"a device's MAC that the domain does not tell": {vmistatus.Domain{HostDevices: []vmistatus.HostDevice{{Name: "sr"}}, Guest: []vmistatus.GuestInterface{nic("10.0.0.5")}}, true},
+		"a bridge alone":             {vmistatus.Domain{Interfaces: nics, Guest: []vmistatus.GuestInterface{nic("fe80::1"), bridge}}, false},
+		"the NIC":                    {vmistatus.Domain{Interfaces: nics, Guest: []vmistatus.GuestInterface{bridge, nic("10.0.0.5")}}, true},
+		"empty MACs":                 {vmistatus.Domain{Interfaces: []vmistatus.NIC{{Name: "default"}}, Guest: []vmistatus.GuestInterface{{Name: "sit0", IPs: []string{"10.0.0.5"}}}}, false},
+		"SR-IOV with an unknown MAC": {vmistatus.Domain{HostDevices: []vmistatus.HostDevice{{Name: "sr"}}, Guest: []vmistatus.GuestInterface{nic("10.0.0.5")}}, true},
 	} {
 		if got := (Snapshot{Domain: &c.domain}).hasAddress(); got != c.want {
 			t.Errorf("%s: %v", name, got)
@@ -439,7 +440,7 @@ func TestHasAddress(t *testing.T) {
 func TestHungLibvirt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := libvirttest.New("ns_vm")
-		latest := startWatcher(t, f)
+		_, latest := startWatcher(t, f)
 		latest()
 		f.Set(func() { f.Silent = true })
 		f.SendEvent()
@@ -451,7 +452,74 @@ func TestHungLibvirt(t *testing.T) {
 		f.Set(func() { f.Silent = false })
 		<-time.After(defaultLimit + lastRetry)
 		if s := latest(); s.Err != nil {
-			t.Errorf("%v, want it to be asked again", s.Err)
+			t.Errorf("%v, want a reconnect", s.Err)
 		}
 	})
+}
+
+// Neither a guest that never gets an address nor one whose agent times out is polled quickly forever.
+func TestPollingBacksOff(t *testing.T) {
+	for name, c := range map[string]struct {
+		setup       func(*libvirttest.Fake)
+		firstMinute int // most calls
+	}{
+		"no address": {func(f *libvirttest.Fake) { f.Addresses() }, 13},
+		"timeout":    {func(f *libvirttest.Fake) { f.Mute, f.TimesOut = true, true }, 4},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := libvirttest.New("ns_vm")
+			c.setup(f)
+			startWatcher(t, f)
+			<-time.After(time.Minute)
+			if n := f.AgentCalls(); n > c.firstMinute {
+				t.Errorf("%s: %d calls in the first minute", name, n)
+			}
+			<-time.After(5 * time.Minute)
+			before := f.AgentCalls()
+			<-time.After(10 * defaultSlow)
+			if n := f.AgentCalls() - before; n < 9 || n > 11 {
+				t.Errorf("%s: %d calls in ten slow intervals", name, n)
+			}
+			if f.Dialed() != 1 {
+				t.Errorf("%s: reconnected, so libvirt was given no timeout for the call", name)
+			}
+		})
+	}
+}
+
+func TestFrozenGuest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := libvirttest.New("ns_vm")
+		w, latest := startWatcher(t, f)
+		latest()
+		w.SetFrozen(true)
+		<-time.After(time.Hour)
+		if s := latest(); s.State != Paused || s.Domain.Agent != vmistatus.AgentSilent || !s.hasAddress() || f.AgentCalls() != 1 {
+			t.Errorf("frozen: %+v after %d calls, want the first reply", s.Domain, f.AgentCalls())
+		}
+		w.SetFrozen(false)
+		<-time.After(2 * debounce)
+		if s := latest(); s.State != Running || s.Domain.Agent != vmistatus.AgentConnected {
+			t.Errorf("thawed: %+v", s.Domain)
+		}
+	})
+}
+
+// The warning must outlast the grace period, after which the guest's data is dropped.
+func TestHugeGuestIsTruncatedOrExplained(t *testing.T) {
+	for n, want := range map[int]string{20_000: "address-limit", 60_000: "too many interfaces or addresses"} {
+		synctest.Test(t, func(t *testing.T) {
+			ips := make([]string, n)
+			for i := range ips {
+				ips[i] = fmt.Sprintf("10.0.%d.%d", i>>8, i&255)
+			}
+			f := libvirttest.New("ns_vm")
+			f.Addresses(ips...)
+			_, latest := startWatcher(t, f)
+			<-time.After(defaultGrace + time.Second)
+			if got := fmt.Sprint(vmistatus.Merge(vmistatus.Input{Domain: latest().Domain}).Warnings); !strings.Contains(got, want) {
+				t.Errorf("%d addresses: got %s, want %q", n, got, want)
+			}
+		})
+	}
 }

@@ -17,6 +17,16 @@
 ---
 {{ include "weft.file" (list . "vmi/rbac.yaml") }}
 {{- end }}
+{{- if eq .Values.vmi.mode "report" }}
+---
+{{ include "weft.file" (list . "vmi/report/crd-vminetworkreports.yaml") }}
+---
+{{ include "weft.file" (list . "vmi/report/rbac.yaml") }}
+{{- if .Values.admissionPolicy.enabled }}
+---
+{{ include "weft.file" (list . "vmi/report/policy.yaml") }}
+{{- end }}
+{{- end }}
 {{- if eq .Values.vmi.mode "publish" }}
 ---
 {{ include "weft.file" (list . "vmi/publish/rbac.yaml") }}

@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What the agent may do besides when it reports virtual machines (vmi.mode observe or publish).
+# Needed in every vmi.mode except disabled.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: weft
     app.kubernetes.io/component: agent
 rules:
-  # The virtual machines of the node (a label selector; RBAC knows no such limit).
+  # The agent selects its node's VMIs by label, which RBAC cannot enforce.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances]
     verbs: [list, watch]

@@ -1,8 +1,8 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# What vmi.mode publish needs besides. KubeVirt's definition has no status subresource: who may write the
-# status may change the object. Leave it out where a virt-handler writes the status.
+# Needed only for vmi.mode publish. KubeVirt's CRD has no status subresource, so this role covers the
+# whole VMI. Do not install it beside an unmodified KubeVirt, which reverts the writes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

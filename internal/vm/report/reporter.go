@@ -5,6 +5,7 @@ package report
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -14,9 +15,6 @@ import (
 	"sync"
 	"time"
 
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/util/workqueue"
 	v1 "kubevirt.io/api/core/v1"
 
@@ -26,16 +24,16 @@ import (
 
 // Reporter watches the VMIs of one node.
 type Reporter struct {
-	cfg    Config
-	client rest.Interface
-	params runtime.ParameterCodec
-	dial   func(pod string) func(context.Context) (net.Conn, error) // returns a libvirt dialer for a pod UID
-	queue  workqueue.TypedRateLimitingInterface[string]
+	cfg           Config
+	vmis, reports *informer
+	dial          func(pod string) func(context.Context) (net.Conn, error) // returns a libvirt dialer for a pod UID
+	queue         workqueue.TypedRateLimitingInterface[string]
 
 	rewatchDelay time.Duration // before a watch is restarted; tests shorten it
+	lastingAfter time.Duration // how long a difference or warning must last to be reported
+	warnReverted sync.Once
 
 	mu         sync.Mutex
-	store      cache.Store // nil before anything was listed
 	vms        map[string]*trackedVM
 	byPod      map[string]string // VMI key by pod UID
 	lastLogged string            // suppresses repeated warnings
@@ -45,21 +43,26 @@ type Reporter struct {
 type trackedVM struct {
 	uid, pod string // UIDs
 	stop     context.CancelFunc
-	watcher  *source.Watcher
+	watcher  *source.Watcher // nil if the VMI has no running pod on this node
+	started  time.Time
 	snapshot source.Snapshot
-	differs  bool
+	problems problems
+	reverted bool // publishing has no effect on this VMI
 	writes   writeLimiter
 }
 
 // New returns a Reporter. It makes no requests until Run is called.
 func New(cfg Config) (*Reporter, error) {
-	client, scheme, err := newClient(cfg.Conn)
+	vmis, reports, err := newInformers(cfg.Conn, cfg.Node)
 	if err != nil {
-		return nil, fmt.Errorf("make a client for virtual machines: %w", err)
+		return nil, fmt.Errorf("create the API client for VMIs: %w", err)
 	}
+	cfg.Times = cfg.Times.WithDefaults()
 	processes := source.NewProcesses(cfg.Proc)
 	return &Reporter{
-		cfg: cfg, client: client, params: runtime.NewParameterCodec(scheme),
+		cfg: cfg, vmis: vmis, reports: reports,
+		// Either side may simply not have polled the guest yet.
+		lastingAfter: max(kubeVirtPollInterval, cfg.Times.Slow) + time.Minute,
 		dial: func(pod string) func(context.Context) (net.Conn, error) {
 			return source.Launcher{Processes: processes, Pod: pod}.Dial
 		},
@@ -75,25 +78,28 @@ const workers = 4
 
 // Run reports until ctx ends.
 func (r *Reporter) Run(ctx context.Context) error {
-	var parts, machines sync.WaitGroup
-	parts.Go(func() { r.follow(ctx) })
+	var parts, watchers sync.WaitGroup
+	parts.Go(func() { r.watchResource(ctx, r.vmis) })
+	if r.cfg.Mode == Report {
+		parts.Go(func() { r.watchResource(ctx, r.reports) })
+	}
 	for range workers {
-		parts.Go(func() { r.work(ctx, &machines) })
+		parts.Go(func() { r.work(ctx, &watchers) })
 	}
 	<-ctx.Done()
 	r.queue.ShutDown()
 	parts.Wait()
-	machines.Wait()
+	watchers.Wait()
 	return nil
 }
 
-func (r *Reporter) work(ctx context.Context, machines *sync.WaitGroup) {
+func (r *Reporter) work(ctx context.Context, watchers *sync.WaitGroup) {
 	for {
 		key, stopped := r.queue.Get()
 		if stopped {
 			return
 		}
-		if err := r.reconcile(ctx, key, machines); err != nil {
+		if err := r.reconcile(ctx, key, watchers); err != nil {
 			r.log(ctx, "write VMI interfaces", fmt.Errorf("%s: %w", key, err))
 			r.queue.AddRateLimited(key)
 		} else {
@@ -131,33 +137,33 @@ func (r *Reporter) PodChanged(uid string) {
 
 // get returns the cached VMI, or nil.
 func (r *Reporter) get(key string) *v1.VirtualMachineInstance {
-	r.mu.Lock()
-	store := r.store
-	r.mu.Unlock()
-	if store == nil {
-		return nil
-	}
-	obj, ok, err := store.GetByKey(key)
-	if err != nil || !ok {
-		return nil
-	}
-	vmi, _ := obj.(*v1.VirtualMachineInstance)
+	vmi, _ := r.vmis.get(key).(*v1.VirtualMachineInstance)
 	return vmi
 }
 
 // reconcile starts or stops the VMI's watcher, then merges and writes its interfaces.
-func (r *Reporter) reconcile(ctx context.Context, key string, machines *sync.WaitGroup) error {
+func (r *Reporter) reconcile(ctx context.Context, key string, watchers *sync.WaitGroup) error {
 	vmi := r.get(key)
 	pod, ok := Pod{}, false
 	if vmi != nil && !vmi.IsFinal() {
 		pod, ok = r.launcher(vmi)
 	}
-	w := r.track(ctx, key, vmi, pod, ok, machines)
-	if w == nil {
+	w := r.track(ctx, key, vmi, pod, ok, watchers)
+	if !ok {
 		r.awaitPod(key, vmi)
+	}
+	if w == nil {
 		return nil
 	}
-	return r.report(ctx, key, vmi, pod, w)
+	v := r.evaluate(vmi, pod, w)
+	r.trackProblems(ctx, key, vmi, w, &v)
+	switch {
+	case r.cfg.Mode == Publish && v.source.Domain != nil:
+		return r.publish(ctx, key, vmi, w, v.interfaces)
+	case r.cfg.Mode == Report && !v.source.Initial() && vmi.DeletionTimestamp == nil:
+		return r.syncReport(ctx, key, vmi, w, &v)
+	}
+	return nil
 }
 
 // awaitPod arranges a reconcile for when the VMI's pod appears. At startup the VMI cache can sync
@@ -174,7 +180,7 @@ func (r *Reporter) awaitPod(key string, vmi *v1.VirtualMachineInstance) {
 			r.byPod[string(uid)] = key
 		}
 	}
-	r.queue.AddAfter(key, crdPollInterval) // in case the pod appeared before it was registered
+	r.queue.AddAfter(key, 30*time.Second) // in case the pod appeared before it was registered
 }
 
 // launcher returns the VMI's running pod on this node. After migrating away and back there can be
@@ -205,11 +211,14 @@ func (r *Reporter) launcher(vmi *v1.VirtualMachineInstance) (Pod, bool) {
 }
 
 // track returns the VMI's state. A new VMI UID or pod gets fresh state and a new watcher.
-func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, run bool, machines *sync.WaitGroup) *trackedVM {
+func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, run bool, watchers *sync.WaitGroup) *trackedVM {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := r.vms[key]
-	if w != nil && run && w.uid == string(vmi.UID) && w.pod == pod.UID {
+	if w != nil && vmi != nil && w.uid == string(vmi.UID) && w.pod == pod.UID {
+		if run {
+			w.watcher.SetFrozen(frozen(vmi))
+		}
 		return w
 	}
 	if w != nil {
@@ -217,11 +226,16 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 		delete(r.vms, key)
 		delete(r.byPod, w.pod)
 	}
-	if !run {
+	if vmi == nil {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	n := &trackedVM{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWriteLimiter()}
+	n := &trackedVM{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWriteLimiter(), started: time.Now()}
+	r.vms[key] = n
+	if !run {
+		n.snapshot.Err = errNoLauncher
+		return n
+	}
 	n.watcher = source.NewWatcher(source.Config{
 		Dial: r.dial(pod.UID), URIs: uris(), Domain: domainOf(vmi),
 		Changed: func(s source.Snapshot) {
@@ -232,12 +246,17 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 		},
 		Times: r.cfg.Times, Log: r.cfg.Log,
 	})
-	r.vms[key], r.byPod[pod.UID] = n, key
-	machines.Go(func() {
+	n.watcher.SetFrozen(frozen(vmi))
+	r.byPod[pod.UID] = key
+	watchers.Go(func() {
 		_ = n.watcher.Run(ctx) // always nil
 	})
 	return n
 }
+
+var errNoLauncher = errors.New("the VMI has no running launcher pod on this node")
+
+func frozen(vmi *v1.VirtualMachineInstance) bool { return vmi.Status.FSFreezeStatus == "frozen" }
 
 // uris lists libvirt's URIs in non-root and root launchers.
 func uris() []string { return []string{"qemu:///session", "qemu:///system"} }
@@ -248,55 +267,37 @@ func domainOf(vmi *v1.VirtualMachineInstance) string { return vmi.Namespace + "_
 // VMIs lists the node's VMIs, sorted by namespace and name.
 func (r *Reporter) VMIs() []snapshot.Machine {
 	r.mu.Lock()
-	store := r.store
+	vms := maps.Clone(r.vms)
 	r.mu.Unlock()
-	if store == nil {
-		return nil
-	}
-	keys := store.ListKeys()
-	slices.Sort(keys)
-	all := make([]snapshot.Machine, 0, len(keys))
-	for _, key := range keys {
-		if vmi := r.get(key); vmi != nil {
-			all = append(all, r.shown(key, vmi))
+	var all []snapshot.Machine
+	for _, key := range slices.Sorted(maps.Keys(vms)) {
+		vmi := r.get(key)
+		if vmi == nil {
+			continue
 		}
+		pod, _ := r.launcher(vmi)
+		v := r.evaluate(vmi, pod, vms[key])
+		v.Notes = snapshot.Differences(vmi.Status.Interfaces, v.interfaces)
+		all = append(all, v.Machine)
 	}
 	return all
 }
 
-func (r *Reporter) shown(key string, vmi *v1.VirtualMachineInstance) snapshot.Machine {
-	id := snapshot.Machine{Namespace: vmi.Namespace, Name: vmi.Name, UID: string(vmi.UID)}
-	r.mu.Lock()
-	var s source.Snapshot
-	if w := r.vms[key]; w != nil {
-		s, id.Written = asMigrating(vmi, w.snapshot), w.writes.at
-	}
-	r.mu.Unlock()
-	pod, ok := r.launcher(vmi)
-	if ok {
-		id.Pod = pod.Name
-	}
-	m, _ := snapshot.Compute(id, r.input(vmi, pod), s)
-	switch {
-	case s.Domain == nil && s.Err == nil && !ok:
-		m.Fault = "no pod of the machine runs on this node, as far as the API server said"
-	case s.Domain == nil && s.Err == nil:
-		m.Fault = "libvirt was not asked yet"
-	}
-	if s.Domain == nil {
-		m.Differs = []string{}
-	}
-	return m
-}
-
-// Differing counts the machines whose status is not what it should be, and all.
-func (r *Reporter) Differing() (differ, all int) {
+// Counts returns how many VMs have a lasting status difference, how many have been unreadable for
+// the grace period, and how many are watched.
+func (r *Reporter) Counts() (differing, unreadable, watched int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, w := range r.vms {
-		if w.differs {
-			differ++
+		if w.problems.lasting(reasonDiffers) {
+			differing++
+		}
+		if w.problems.lasting(reasonUnreadable) {
+			unreadable++
+		}
+		if w.watcher != nil {
+			watched++
 		}
 	}
-	return differ, len(r.vms)
+	return differing, unreadable, watched
 }

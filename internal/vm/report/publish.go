@@ -8,112 +8,47 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/http"
 	"reflect"
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 	v1 "kubevirt.io/api/core/v1"
 
-	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// input collects all merge inputs except the domain.
-func (r *Reporter) input(vmi *v1.VirtualMachineInstance, pod Pod) vmistatus.Input {
-	in := vmistatus.Input{
-		Interfaces: vmi.Spec.Domain.Devices.Interfaces, Networks: vmi.Spec.Networks, Previous: vmi.Status.Interfaces,
-		Policy: r.cfg.Policy, PodCache: map[string]vmistatus.PodRead{},
-	}
-	if p := pod.object(); p != nil {
-		in.Multus = vmistatus.ReportOf(vmi, p)
-	}
-	for _, i := range vmi.Spec.Domain.Devices.Interfaces {
-		read, err := r.cfg.Cache.Read(vmi.UID, i.Name)
-		switch {
-		case err == nil:
-			in.PodCache[i.Name] = read
-		case !errors.Is(err, fs.ErrNotExist):
-			in.PodCache[i.Name] = vmistatus.PodRead{Err: err}
-		}
-	}
-	if r.cfg.Publish {
-		addFromPod(in, vmi, pod.NetworkStatus)
-	}
-	return in
-}
+var errReverted = errors.New("KubeVirt's webhook reverted the write to status.interfaces, so Weft has stopped writing it; set vmi.mode to report")
 
-// object returns the part of the pod that a merge uses, or nil if it has no network-status.
-func (p Pod) object() *corev1.Pod {
-	if p.NetworkStatus == "" {
-		return nil
-	}
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: p.Namespace, Name: p.Name, UID: types.UID(p.UID),
-		Annotations: map[string]string{vmistatus.NetworkStatusAnnotation: p.NetworkStatus},
-	}}
-}
-
-// asMigrating keeps the guest data when guest agent calls fail during a live migration, as for a
-// paused VM. That lasts until the first call after the migration.
-func asMigrating(vmi *v1.VirtualMachineInstance, s source.Snapshot) source.Snapshot {
-	m := vmi.Status.MigrationState
-	if m == nil || s.Err != nil || s.Domain == nil || s.Domain.GuestErr == nil || askedSince(m, s) {
-		return s
-	}
-	if m.StartTimestamp != nil && !s.Dropped.IsZero() && s.Dropped.Before(m.StartTimestamp.Time) {
-		return s // dropped before the migration began
-	}
-	d := *s.Domain
-	d.Agent = vmistatus.AgentSilent
-	s.Domain = &d
-	return s
-}
-
-// askedSince reports whether the guest agent was called after the migration ended. EndTimestamp has a
-// resolution of one second.
-func askedSince(m *v1.VirtualMachineInstanceMigrationState, s source.Snapshot) bool {
-	return (m.Completed || m.Failed) && (m.EndTimestamp == nil || s.Asked.Truncate(time.Second).After(m.EndTimestamp.Time))
-}
-
-// report compares what the status should be with what it is, and writes it where that is wanted.
-func (r *Reporter) report(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, pod Pod, w *trackedVM) error {
+// publish writes want to the VMI's status.interfaces if it differs.
+func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, want []vmistatus.Interface) error {
+	what := changeOf(vmi.Status.Interfaces, want)
 	r.mu.Lock()
-	s := asMigrating(vmi, w.snapshot)
-	r.mu.Unlock()
-	if s.Domain == nil {
-		return nil // nothing is known yet: what is written stays
-	}
-	in := r.input(vmi, pod)
-	in.Domain = s.Domain
-	want := vmistatus.Merge(in).Interfaces
-	what := changeOf(in.Previous, want)
-	r.mu.Lock()
-	w.differs = what != unchanged
+	reverted := w.reverted
 	wait := w.writes.wait(vmi, what, time.Now())
 	r.mu.Unlock()
 	switch {
-	case what == unchanged || !r.cfg.Publish:
+	case what == unchanged || reverted:
 		return nil
 	case wait > 0:
 		r.queue.AddAfter(key, wait)
 		return nil
 	}
 	made, err := r.patch(ctx, vmi, want)
-	if r.cfg.Written != nil {
-		r.cfg.Written(err)
-	}
+	r.cfg.Written(err)
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w.writes.attempted(what, now)
 	switch {
+	case errors.Is(err, errReverted):
+		w.reverted = true
+		r.event(vmi, reasonReverted, err.Error())
+		r.warnReverted.Do(func() { r.cfg.Log.WarnContext(ctx, "cannot publish VMI status", "vmi", key, "error", err) })
+		return nil
 	case apierrors.IsNotFound(err) || apierrors.IsInvalid(err) || apierrors.IsConflict(err):
 		w.writes.refused(now) // usually a concurrent change, which the watch will deliver
 		r.queue.AddAfter(key, w.writes.wait(vmi, what, now))
@@ -139,8 +74,7 @@ type op struct {
 // resourceVersion.
 func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, want []vmistatus.Interface) (string, error) {
 	const path = "/status/interfaces"
-	const limit = 15 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	old, err := r.rawInterfaces(ctx, vmi)
 	if err != nil {
@@ -157,28 +91,33 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	// KubeVirt's CRD has no status subresource. A CRD that has one ignores the first patch.
 	for _, subresource := range []string{"", "status"} {
 		var now v1.VirtualMachineInstance
-		request := r.client.Patch(types.JSONPatchType).Resource(resource).Namespace(vmi.Namespace).Name(vmi.Name).Body(body)
+		request := r.vmis.client.Patch(types.JSONPatchType).Resource(resource).Namespace(vmi.Namespace).Name(vmi.Name).Body(body)
 		if subresource != "" {
 			request = request.SubResource(subresource)
 		}
-		if err := request.Do(ctx).Into(&now); err != nil {
+		err := request.Do(ctx).Into(&now)
+		if subresource != "" && apierrors.IsNotFound(err) {
+			break
+		}
+		if err != nil {
 			return "", fmt.Errorf("patch status.interfaces: %w", err)
 		}
 		if vmistatus.Equal(now.Status.Interfaces, want) {
 			return now.ResourceVersion, nil
 		}
 	}
-	return "", &apierrors.StatusError{ErrStatus: metav1.Status{
-		Status: metav1.StatusFailure, Code: http.StatusUnprocessableEntity, Reason: metav1.StatusReasonInvalid,
-		Message: "the API server takes the patch and keeps another value",
-	}}
+	// The patch was accepted and had no effect. Rule out that the VMI was deleted meanwhile.
+	if _, err := r.rawInterfaces(ctx, vmi); apierrors.IsNotFound(err) {
+		return "", err
+	}
+	return "", errReverted
 }
 
 // rawInterfaces fetches status.interfaces verbatim for the patch's test operation, because decoding
 // can drop fields. It returns a conflict if the cached VMI is out of date.
 func (r *Reporter) rawInterfaces(ctx context.Context, vmi *v1.VirtualMachineInstance) (json.RawMessage, error) {
 	o := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", vmi.Name).String(), Limit: 1}
-	text, err := r.client.Get().Resource(resource).Namespace(vmi.Namespace).VersionedParams(&o, r.params).Do(ctx).Raw()
+	text, err := r.vmis.client.Get().Resource(resource).Namespace(vmi.Namespace).VersionedParams(&o, metav1.ParameterCodec).Do(ctx).Raw()
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ import (
 func TestDelayedWrite(t *testing.T) {
 	const turn = 500 * time.Millisecond
 	g := newRig(t, 1)
-	r, stop := g.start(t, true)
+	r, stop := g.start(t, Publish)
 	defer stop()
 	g.readSince(t, r, time.Time{})
 	g.settled(t, r)
@@ -31,13 +31,13 @@ func TestDelayedWrite(t *testing.T) {
 	r.mu.Lock()
 	spent := source.Pace{Every: turn, Burst: 1}
 	spent.Done(now)
-	w := r.vms["ns/"+machineName(0)]
+	w := r.vms["ns/"+vmName(0)]
 	w.writes.pace, w.writes.reserve = spent, spent
 	read := w.snapshot.At
 	r.mu.Unlock()
-	g.machine(0, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
+	g.applyVMI(0, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
 	eventually.True(t, "the status is written again", func() bool {
-		vmi := r.get("ns/" + machineName(0))
+		vmi := r.get("ns/" + vmName(0))
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return w.writes.at.After(now) && vmi.Status.Interfaces[0].IP == "10.0.0.5"
@@ -53,13 +53,13 @@ func TestDelayedWrite(t *testing.T) {
 func TestRefusedPatch(t *testing.T) {
 	g := newRig(t, 1)
 	g.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusForbidden})
-	r, stop := g.start(t, true)
+	r, stop := g.start(t, Publish)
 	defer stop()
 	tried := func() (n int, wait time.Duration) {
-		vmi, now := r.get("ns/"+machineName(0)), time.Now()
+		vmi, now := r.get("ns/"+vmName(0)), time.Now()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		w := r.vms["ns/"+machineName(0)]
+		w := r.vms["ns/"+vmName(0)]
 		if w == nil || vmi == nil {
 			return 0, 0
 		}
@@ -80,7 +80,7 @@ func TestPatch(t *testing.T) {
 	other := []vmistatus.Interface{{Name: "default", IP: "10.9.9.9", IPs: []string{"10.9.9.9"}}}
 	// Another writer gets in between the read and the patch.
 	g.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Before: func() {
-		o := g.api.Object("virtualmachineinstances", "ns", machineName(0))
+		o := g.api.Object("virtualmachineinstances", "ns", vmName(0))
 		o["status"].(map[string]any)["interfaces"] = other
 		text, err := json.Marshal(o)
 		if err != nil {
@@ -88,11 +88,11 @@ func TestPatch(t *testing.T) {
 		}
 		g.api.Apply(string(text))
 	}})
-	r, stop := g.start(t, true)
+	r, stop := g.start(t, Publish)
 	defer stop()
 	g.settled(t, r)
 	var vmi v1.VirtualMachineInstance
-	text, err := json.Marshal(g.api.Object("virtualmachineinstances", "ns", machineName(0)))
+	text, err := json.Marshal(g.api.Object("virtualmachineinstances", "ns", vmName(0)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestPatch(t *testing.T) {
 		if err := json.Unmarshal([]byte(q.Body), &ops); err != nil {
 			t.Fatal(err)
 		}
-		if d := cmp.Diff(op{"test", "/metadata/uid", "uid-" + machineName(0)}, ops[0]); d != "" {
+		if d := cmp.Diff(op{"test", "/metadata/uid", "uid-" + vmName(0)}, ops[0]); d != "" {
 			t.Error("the object is not tested (-want +got):\n", d)
 		}
 		olds = append(olds, ops[1].Value)

@@ -1,0 +1,229 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package report
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/util/workqueue"
+	v1 "kubevirt.io/api/core/v1"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/vm/libvirttest"
+	"github.com/weftnet/weft/vmistatus"
+)
+
+const correctStatus = `[{name: default, ipAddress: 10.0.0.5, ipAddresses: [10.0.0.5]}]`
+
+// noDelay makes every difference and warning lasting at once.
+func noDelay(r *Reporter) { r.lastingAfter = 0 }
+
+func dialing(dial func() (net.Conn, error)) func(*Reporter) {
+	return func(r *Reporter) {
+		r.dial = func(string) func(context.Context) (net.Conn, error) {
+			return func(context.Context) (net.Conn, error) { return dial() }
+		}
+	}
+}
+
+// cachedReport returns the report of VM i, or an empty one.
+func cachedReport(r *Reporter, i int) *v1alpha1.VMINetworkReport {
+	if report, ok := r.reports.get("ns/" + vmName(i)).(*v1alpha1.VMINetworkReport); ok {
+		return report
+	}
+	return &v1alpha1.VMINetworkReport{}
+}
+
+func waitCondition(t *testing.T, r *Reporter, typ string, status metav1.ConditionStatus, reason string) {
+	t.Helper()
+	eventually.NoError(t, typ+" to be "+reason, func() error {
+		if c := meta.FindStatusCondition(cachedReport(r, 0).Status.Conditions, typ); c == nil || c.Status != status || c.Reason != reason {
+			return fmt.Errorf("got %v", c)
+		}
+		return nil
+	})
+}
+
+func (g *rig) vmiJSON() string {
+	text, _ := json.Marshal(g.api.Object(resource, "ns", "vm0"))
+	return string(text)
+}
+
+// edit replaces text in the first VMI.
+func (g *rig) edit(from, to string) { g.api.Apply(strings.ReplaceAll(g.vmiJSON(), from, to)) }
+
+func TestReportConditions(t *testing.T) {
+	g := newRig(t, 1)
+	r, stop := g.start(t, Report, noDelay)
+	defer stop()
+	waitCondition(t, r, "Readable", "True", "DomainRead")
+	waitCondition(t, r, "StatusAgrees", "False", reasonDiffers)
+	if owner := metav1.GetControllerOf(cachedReport(r, 0)); owner.UID != "uid-vm0" || owner.Kind != "VirtualMachineInstance" {
+		t.Errorf("owner %+v", owner)
+	}
+	g.applyVMI(0, "masquerade", correctStatus)
+	waitCondition(t, r, "StatusAgrees", "True", "NoLastingDifference")
+	g.edit("Running", "Succeeded")
+	waitCondition(t, r, "Readable", "False", "NotRunning")
+	if events, patches := g.events.count("uid-vm0 "+reasonDiffers), g.api.Count("patch", ""); events != 1 || patches != 0 {
+		t.Errorf("%d events and %d patches, want 1 and 0", events, patches)
+	}
+}
+
+func TestReportIsRecreatedAndFollowsMigration(t *testing.T) {
+	g := newRig(t, 1)
+	r, stop := g.start(t, Report)
+	defer stop()
+	g.settled(t, r)
+	deleted := cachedReport(r, 0).UID
+	g.api.Delete(v1alpha1.ReportResource, "ns", "vm0")
+	eventually.True(t, "a new report", func() bool { uid := cachedReport(r, 0).UID; return uid != "" && uid != deleted })
+	stop()
+
+	g.api.ResetRequests()
+	g.edit(`"here"`, `"there"`)
+	target, stopTarget := g.start(t, Report, func(r *Reporter) {
+		r.cfg.Node = "there"
+		r.vmis, r.reports, _ = newInformers(r.cfg.Conn, "there")
+	})
+	defer stopTarget()
+	eventually.True(t, "the target to take over", func() bool { return cachedReport(target, 0).Status.Node == "there" })
+	if n := g.writes(); n != 1 {
+		t.Errorf("%d writes, want one update", n)
+	}
+}
+
+// A restart resets the agent's timers, which must not make the report change and change back.
+func TestRestartKeepsReport(t *testing.T) {
+	for _, channel := range []string{"connected", "disconnected"} {
+		t.Run(channel, func(t *testing.T) {
+			g := newRig(t, 1)
+			f := libvirttest.New("ns_vm0")
+			f.XML = libvirttest.XML("ns_vm0", channel)
+			defer f.Drop()
+			fake := dialing(func() (net.Conn, error) { return f.Dial(), nil })
+			r, stop := g.start(t, Report, fake, noDelay, func(r *Reporter) { r.cfg.Times.Grace = time.Millisecond })
+			defer func() { stop() }()
+			waitCondition(t, r, "StatusAgrees", "False", reasonDiffers)
+			eventually.True(t, "the guest agent's state", func() bool { return cachedReport(r, 0).Status.GuestAgent == channel })
+			if channel == "disconnected" && g.events.count(reasonWarning+" no-address") != 1 {
+				t.Error("want one event about the missing address")
+			}
+			stop()
+
+			g.api.ResetRequests()
+			r, stop = g.start(t, Report, fake)
+			for range 2 {
+				now := time.Now()
+				eventually.True(t, "a poll", func() bool { g.pokeAll(r); all := r.VMIs(); return len(all) == 1 && all[0].Read.After(now) })
+			}
+			if n := g.writes(); n != 0 {
+				t.Errorf("%d writes after a restart", n)
+			}
+		})
+	}
+}
+
+func TestUnreachableLibvirt(t *testing.T) {
+	g := newRig(t, 1)
+	f := libvirttest.New("ns_vm0")
+	defer f.Drop()
+	var attempts atomic.Int32
+	var reachable atomic.Bool
+	r, stop := g.start(t, Report, func(r *Reporter) { r.cfg.Times.Grace = time.Millisecond }, dialing(func() (net.Conn, error) {
+		if reachable.Load() {
+			return f.Dial(), nil
+		}
+		return nil, fmt.Errorf("dial /proc/self/fd/%d: permission denied", attempts.Add(1))
+	}))
+	defer stop()
+	waitCondition(t, r, "Readable", "False", reasonUnreadable)
+	waitCondition(t, r, "StatusAgrees", "Unknown", "Unreadable")
+	eventually.True(t, "the gauge and a retry", func() bool { _, n, _ := r.Counts(); return n == 1 && attempts.Load() >= 4 })
+	reachable.Store(true)
+	waitCondition(t, r, "Readable", "True", "DomainRead")
+	if _, n, _ := r.Counts(); n != 0 {
+		t.Errorf("%d VMs are still counted as unreadable", n)
+	}
+	if logs, events := g.log.count(`WARN msg="cannot read VM from libvirt`), g.events.count(reasonUnreadable); logs != 1 || events != 1 || g.writes() != 2 {
+		t.Errorf("%d warnings, %d events and %d writes, want 1, 1 and 2", logs, events, g.writes())
+	}
+}
+
+func TestOnlyLastingDifferencesCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Reporter{cfg: Config{Mode: Observe}, lastingAfter: 3 * time.Minute}
+		r.queue = workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[string]())
+		defer r.queue.ShutDown()
+		vmi, w := &v1.VirtualMachineInstance{Status: v1.VirtualMachineInstanceStatus{Phase: v1.Running}}, &trackedVM{}
+		for i, step := range []struct {
+			conflicts int
+			lasting   bool
+		}{{1, false}, {1, false}, {0, false}, {1, false}, {1, false}, {1, true}, {0, false}} {
+			r.trackProblems(t.Context(), "ns/vm", vmi, w, &evaluation{conflicts: make([]string, step.conflicts)})
+			if got := w.problems.lasting(reasonDiffers); got != step.lasting {
+				t.Errorf("poll %d: lasting is %t", i, got)
+			}
+			<-time.After(kubeVirtPollInterval)
+		}
+	})
+}
+
+// pod-authoritative hides an address that virt-handler lists, which is not an error in the status.
+func TestPolicyIsNoDifference(t *testing.T) {
+	g := newRig(t, 1)
+	g.applyVMI(0, "masquerade", correctStatus)
+	r, stop := g.start(t, Observe, func(r *Reporter) { r.cfg.Policy = vmistatus.PodAuthoritative })
+	defer stop()
+	g.readSince(t, r, time.Time{})
+	r.mu.Lock()
+	w := r.vms["ns/vm0"]
+	r.mu.Unlock()
+	if v := r.evaluate(r.get("ns/vm0"), Pod{}, w); v.interfaces[0].IP != "" || len(v.conflicts) > 0 {
+		t.Errorf("interfaces %+v, conflicts %q", v.interfaces, v.conflicts)
+	}
+}
+
+func TestFrozenVMIIsPaused(t *testing.T) {
+	g := newRig(t, 1)
+	r, stop := g.start(t, Report)
+	defer stop()
+	g.settled(t, r)
+	g.edit(`"phase"`, `"fsFreezeStatus":"frozen","phase"`)
+	eventually.True(t, "a paused VM with its address", func() bool {
+		s := cachedReport(r, 0).Status
+		return s.State == "paused" && s.Addresses == "default=10.0.0.5"
+	})
+}
+
+func TestRevertedPublishStops(t *testing.T) {
+	g := newRig(t, 1)
+	// As with KubeVirt: the patch succeeds without effect, and there is no status subresource.
+	g.api.Inject(kubetest.Fault{Verb: "patch", Times: 1, Body: g.vmiJSON()})
+	g.api.Inject(kubetest.Fault{Verb: "patch", Status: http.StatusNotFound})
+	r, stop := g.start(t, Publish)
+	defer stop()
+	eventually.True(t, "the warning", func() bool { return g.log.count("set vmi.mode to report") > 0 })
+	for range 2 {
+		now := time.Now()
+		g.pokeAll(r)
+		g.readSince(t, r, now)
+	}
+	if logs, events := g.log.count("WARN"), g.events.count(reasonReverted); logs != 1 || events != 1 || g.writes() != 2 {
+		t.Errorf("%d warnings, %d events and %d patches, want 1, 1 and 2", logs, events, g.writes())
+	}
+}
