@@ -1,25 +1,29 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command weft-cni is Weft's CNI plugin. The container runtime runs it as root in
-// the host's namespaces; internal/cni/plugin has its verbs (CNI SPEC, architecture 4.1
-// to 4.3). With the argument apply it does what the agent orders in the background (4.4). It also answers to the
-// names multus and multus-shim, so that an existing configuration keeps working.
+// Command weft-cni is Weft's CNI plugin; see package plugin. The container runtime runs it as root in
+// the host's namespaces. The agent runs "weft-cni apply" for hot-plug and orphan cleanup. It can also
+// be installed as multus or multus-shim, so existing configurations keep working.
 package main
 
 import (
 	"errors"
+	"math"
 	"os"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/weftnet/weft/internal/cni/plugin"
-	"github.com/weftnet/weft/internal/host/brief"
-	_ "github.com/weftnet/weft/internal/host/brief/start" // before the other packages
 	"github.com/weftnet/weft/internal/version"
 )
 
 func main() {
-	brief.Process()
+	// These variables are meant for the container runtime. They could make this small process
+	// spend all its time collecting garbage.
+	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
+		debug.SetGCPercent(100)
+		debug.SetMemoryLimit(math.MaxInt64)
+	}
 	os.Exit(plugin.Main(plugin.Process{
 		Args:    os.Args[1:],
 		Version: version.String,
@@ -31,8 +35,8 @@ func main() {
 	}))
 }
 
-// stderr is descriptor 2. os.Stderr ends the process when its reader is gone, as that of a
-// runtime that is restarted: a warning would leave an ADD or a DEL in the middle.
+// stderr writes to descriptor 2. Unlike os.Stderr it survives a broken pipe, so logging a warning
+// while the runtime restarts does not abort an ADD or DEL.
 type stderr struct{}
 
 func (stderr) Write(b []byte) (n int, err error) {

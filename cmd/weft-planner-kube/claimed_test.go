@@ -48,7 +48,7 @@ func TestClaimedWithoutAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := strings.ReplaceAll(string(out), " ", "")
-		if failed := cmd.ProcessState.ExitCode() != 0; failed != refused || failed && (!strings.Contains(text, `"code":11`) || !strings.Contains(string(out), "only the node's agent can hand it over")) {
+		if failed := cmd.ProcessState.ExitCode() != 0; failed != refused || failed && (!strings.Contains(text, `"code":11`) || !strings.Contains(string(out), "the pod's DRA devices require weft-agent")) {
 			t.Errorf("ADD of %s: exit %d: %s", name, cmd.ProcessState.ExitCode(), out)
 		}
 	}

@@ -19,88 +19,88 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// wanted is how many kill points a full run must have.
-const wanted = 500
+// minKillPoints is the number of kill points that a full run must reach.
+const minKillPoints = 500
 
-// freshEvery: at every so many kill points a new ADD and DEL follow.
+// After every freshEvery kill points, a new ADD and DEL must work.
 const freshEvery = 4
 
-// walk is a kill that goes over the calls of one run of weft-cni.
-type walk struct {
+// scenario kills one weft-cni command at a series of system calls.
+type scenario struct {
 	name   string
-	scene  func(t *testing.T, tl tools) *scene
-	before []string                      // calls that run to their end first
-	kill   string                        // the call that is killed
-	after  []string                      // what the runtime does then; nothing may be left
-	every  int                           // which of the calls: every one, every second, …
+	setup  func(t *testing.T, tl tools) *fixture
+	before []string                      // steps that complete first
+	kill   string                        // the command to kill
+	after  []string                      // steps that must clean up everything
+	every  int                           // distance between kill points
 	from   func(calls []ptrace.Call) int // the first call, nil = 1
-	// stall: the run does not end by itself; it is killed when it has stopped moving.
+	// stall is set for a command that hangs. It is killed after this long without a system call.
 	stall time.Duration
 }
 
-// What stands in walk.before and walk.after beside calls.
+// Steps other than CNI commands.
 const (
 	// newNetns: the sandbox gets another namespace under the old path.
 	newNetns = "new namespace"
 	// killedADD: an ADD is killed while its delegate sleeps.
 	killedADD = "killed ADD"
-	// byMultus: the ADD was Multus', before the node changed to Weft.
+	// byMultus: Multus attached the pod.
 	byMultus = "ADD by Multus"
-	// asks: the annotation of the pod that runs becomes another one.
-	asks = "the pod asks for others"
-	// asksBack: it becomes what it was before.
-	asksBack = "the pod asks for what it had"
-	// gone: the sandbox ends, and nobody says DEL.
+	// editAnnotation: the running pod's annotation changes.
+	editAnnotation = "the pod asks for others"
+	// revertAnnotation: that change is reverted.
+	revertAnnotation = "the pod asks for what it had"
+	// gone: the sandbox disappears without a DEL.
 	gone = "the sandbox is gone"
 )
 
 const stall = 300 * time.Millisecond
 
-func walks() []walk {
-	calm := func(t *testing.T, tl tools) *scene {
+func scenarios() []scenario {
+	healthy := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
 		return recording(t, tl, nil)
 	}
-	all := []walk{
-		{name: "ADD then DEL", scene: calm, kill: "ADD", after: []string{"DEL"}, every: 1},
-		{name: "ADD then GC", scene: calm, kill: "ADD", after: []string{"GC"}, every: 6},
-		{name: "ADD then ADD and DEL", scene: calm, kill: "ADD", after: []string{"ADD", "DEL"}, every: 4},
-		{name: "ADD that undoes then DEL", scene: failing, kill: "ADD", after: []string{"DEL"}, every: 4, from: secondHalf},
-		{name: "ADD over an old one then DEL", scene: calm, before: []string{"ADD", newNetns}, kill: "ADD", after: []string{"DEL"}, every: 8},
-		{name: "repeated ADD then DEL", scene: calm, before: []string{"ADD"}, kill: "ADD", after: []string{"DEL"}, every: 4},
-		{name: "DEL then DEL", scene: calm, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 2},
-		{name: "DEL then GC", scene: calm, before: []string{"ADD"}, kill: "DEL", after: []string{"GC"}, every: 6},
-		{name: "DEL then ADD and DEL", scene: calm, before: []string{"ADD"}, kill: "DEL", after: []string{"ADD", "DEL"}, every: 6},
-		{name: "DEL that takes over then DEL", scene: calm, before: []string{byMultus}, kill: "DEL", after: []string{"DEL"}, every: 3},
-		{name: "GC that takes over then GC", scene: calm, before: []string{byMultus}, kill: "GC", after: []string{"GC"}, every: 8},
-		{name: "GC that takes over then DEL", scene: calm, before: []string{byMultus}, kill: "GC", after: []string{"DEL"}, every: 8},
-		{name: "GC then GC", scene: calm, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 8},
-		{name: "GC then DEL", scene: calm, before: []string{"ADD"}, kill: "GC", after: []string{"DEL"}, every: 8},
+	all := []scenario{
+		{name: "ADD then DEL", setup: healthy, kill: "ADD", after: []string{"DEL"}, every: 1},
+		{name: "ADD then GC", setup: healthy, kill: "ADD", after: []string{"GC"}, every: 6},
+		{name: "ADD then ADD and DEL", setup: healthy, kill: "ADD", after: []string{"ADD", "DEL"}, every: 4},
+		{name: "ADD that undoes then DEL", setup: failing, kill: "ADD", after: []string{"DEL"}, every: 4, from: secondHalf},
+		{name: "ADD over an old one then DEL", setup: healthy, before: []string{"ADD", newNetns}, kill: "ADD", after: []string{"DEL"}, every: 8},
+		{name: "repeated ADD then DEL", setup: healthy, before: []string{"ADD"}, kill: "ADD", after: []string{"DEL"}, every: 4},
+		{name: "DEL then DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 2},
+		{name: "DEL then GC", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"GC"}, every: 6},
+		{name: "DEL then ADD and DEL", setup: healthy, before: []string{"ADD"}, kill: "DEL", after: []string{"ADD", "DEL"}, every: 6},
+		{name: "DEL that takes over then DEL", setup: healthy, before: []string{byMultus}, kill: "DEL", after: []string{"DEL"}, every: 3},
+		{name: "GC that takes over then GC", setup: healthy, before: []string{byMultus}, kill: "GC", after: []string{"GC"}, every: 8},
+		{name: "GC that takes over then DEL", setup: healthy, before: []string{byMultus}, kill: "GC", after: []string{"DEL"}, every: 8},
+		{name: "GC then GC", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 8},
+		{name: "GC then DEL", setup: healthy, before: []string{"ADD"}, kill: "GC", after: []string{"DEL"}, every: 8},
 	}
-	all = append(all, walk{
+	all = append(all, scenario{
 		name: "DEL after a killed ADD then DEL", kill: "DEL", before: []string{killedADD}, after: []string{"DEL"}, every: 4,
-		scene: func(t *testing.T, tl tools) *scene {
+		setup: func(t *testing.T, tl tools) *fixture {
 			t.Helper()
 			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"ADD": "1m"}}})
 		},
-	}, walk{
+	}, scenario{
 		name: "DEL while pb sleeps then DEL", kill: "DEL", before: []string{"ADD"}, after: []string{"DEL"}, every: 1,
-		scene: func(t *testing.T, tl tools) *scene {
+		setup: func(t *testing.T, tl tools) *fixture {
 			t.Helper()
 			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"DEL": "1s"}}})
 		},
 		from: lastClone, stall: stall,
 	})
 	for _, kind := range []string{"pa", "pb", "pc"} {
-		asleep := func(t *testing.T, tl tools) *scene {
+		asleep := func(t *testing.T, tl tools) *fixture {
 			t.Helper()
 			return recording(t, tl, map[string]map[string]any{kind: {
 				"sleep": map[string]any{"ADD": "1m"}, "child": map[string]any{"ADD": "1m"}, "session": kind == "pb",
 			}})
 		}
 		for i, after := range []string{"DEL", "GC"} {
-			all = append(all, walk{
-				name: "ADD while " + kind + " sleeps then " + after, scene: asleep, kill: "ADD",
+			all = append(all, scenario{
+				name: "ADD while " + kind + " sleeps then " + after, setup: asleep, kill: "ADD",
 				after: []string{after}, every: 1 + i, from: lastClone, stall: stall,
 			})
 		}
@@ -108,8 +108,8 @@ func walks() []walk {
 	return all
 }
 
-// failing: the last delegate's ADD fails, so that the run ends with undoing.
-func failing(t *testing.T, tl tools) *scene {
+// failing makes the last delegate's ADD fail, which causes a rollback.
+func failing(t *testing.T, tl tools) *fixture {
 	t.Helper()
 	s := recording(t, tl, map[string]map[string]any{
 		"pc": {"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no"}}},
@@ -120,7 +120,7 @@ func failing(t *testing.T, tl tools) *scene {
 
 func secondHalf(calls []ptrace.Call) int { return len(calls) / 2 }
 
-// lastClone is a few calls before the last start of a process.
+// lastClone returns a kill point shortly before the last process start.
 func lastClone(calls []ptrace.Call) int {
 	n := 1
 	for i, c := range calls {
@@ -132,7 +132,7 @@ func lastClone(calls []ptrace.Call) int {
 }
 
 func TestCrash(t *testing.T) {
-	runWalks(t, newTools(t), walks(), wanted)
+	runScenarios(t, newTools(t), scenarios(), minKillPoints)
 }
 
 // newTools builds the tools, and skips where they cannot be traced.
@@ -160,8 +160,8 @@ func needPtrace(t *testing.T, tl tools) {
 	t.Skip(err)
 }
 
-// runWalks runs every walk, and counts the kills.
-func runWalks(t *testing.T, tl tools, all []walk, least int64) {
+// runScenarios runs the scenarios and checks the total number of kills.
+func runScenarios(t *testing.T, tl tools, all []scenario, least int64) {
 	t.Helper()
 	var killed atomic.Int64
 	for _, w := range all {
@@ -173,16 +173,16 @@ func runWalks(t *testing.T, tl tools, all []walk, least int64) {
 	}
 }
 
-func (w walk) run(t *testing.T, tl tools, killed *atomic.Int64) {
+func (w scenario) run(t *testing.T, tl tools, killed *atomic.Int64) {
 	t.Helper()
 	s := w.prepare(t, tl)
-	// A slow machine must not look like one that waits, or the walk is too short.
+	// Wait longer here: mistaking a slow machine for a hang would lose kill points.
 	whole := s.kill(t, w.kill, ptrace.Command{Stall: 10 * w.stall})
 	if w.stall == 0 && s.plug != nil {
-		s.plug.answered(t, s, whole) // or what is walked over is not what the walk is called
+		s.plug.checkAnswer(t, s, whole) // confirm that the scenario does what its name says
 	}
 	calls := whole.Calls
-	s.complete(t, "DEL") // ends the delegate that sleeps, too
+	s.complete(t, "DEL") // also kills a sleeping delegate
 	first, step := 1, w.every
 	if w.from != nil {
 		first = w.from(calls)
@@ -195,7 +195,7 @@ func (w walk) run(t *testing.T, tl tools, killed *atomic.Int64) {
 	}
 	last := len(calls)
 	if w.stall > 0 {
-		last++ // a number that is not reached: killed while everybody waits
+		last++ // never reached, so the kill happens during the hang
 	}
 	for n := first; n <= last; n += step {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
@@ -205,10 +205,10 @@ func (w walk) run(t *testing.T, tl tools, killed *atomic.Int64) {
 	}
 }
 
-// prepare makes a scene and runs what comes before.
-func (w walk) prepare(t *testing.T, tl tools) *scene {
+// prepare creates a fixture and runs the steps in before.
+func (w scenario) prepare(t *testing.T, tl tools) *fixture {
 	t.Helper()
-	s := w.scene(t, tl)
+	s := w.setup(t, tl)
 	for _, step := range w.before {
 		switch step {
 		case newNetns:
@@ -218,10 +218,10 @@ func (w walk) prepare(t *testing.T, tl tools) *scene {
 			}
 		case killedADD:
 			s.kill(t, "ADD", ptrace.Command{Stall: stall})
-			s.delegates(t, nil) // a later ADD is not to sleep
+			s.delegates(t, nil) // later ADDs must not sleep
 		case byMultus:
 			s.byMultus(t)
-		case asks:
+		case editAnnotation:
 			s.plug.asks()
 		case gone:
 			if err := os.Remove(s.netns); err != nil {
@@ -234,12 +234,12 @@ func (w walk) prepare(t *testing.T, tl tools) *scene {
 	return s
 }
 
-// point is one kill, and everything that must be true after it.
-func (w walk) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.Int64) {
+// point kills the command at system call n and verifies the cleanup.
+func (w scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.Int64) {
 	t.Helper()
 	s := w.prepare(t, tl)
 	a := s.kill(t, w.kill, ptrace.Command{KillAt: n, Stall: w.stall})
-	// A run that had fewer calls this time ended by itself: that is no kill point.
+	// This run may have made fewer calls and exited normally.
 	if a.Status.Signaled() {
 		killed.Add(1)
 	}
@@ -257,7 +257,7 @@ func (w walk) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.In
 		s.untouched(t)
 	}
 	for _, verb := range w.after {
-		if verb == asksBack {
+		if verb == revertAnnotation {
 			s.plug.ask(s.plug.before)
 			continue
 		}
@@ -270,8 +270,7 @@ func (w walk) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.In
 		}
 	}
 	s.nothingLeft(t)
-	// A clean slate is one to start from. That costs as much as the kill point itself, so
-	// it is shown at some of them.
+	// A new ADD must work. Checking that doubles the cost, so only some kill points do.
 	if !fresh || s.plug != nil {
 		return
 	}

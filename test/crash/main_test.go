@@ -12,6 +12,5 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// TestMain gives the suite namespaces of its own: the host that weft-cni sees is one that
-// is thrown away.
+// TestMain runs the suite in its own namespaces, so it cannot affect the host.
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }

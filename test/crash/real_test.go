@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-const uplink = "uplink" // what macvlan stands on
+const uplink = "uplink" // macvlan's master
 
 // host is the namespace that weft-cni runs in.
 func host(t *testing.T) *kernel.Netns {
@@ -32,7 +32,7 @@ func host(t *testing.T) *kernel.Netns {
 	return n
 }
 
-// newReal builds the tools, and skips where the kernel lacks what the plugins make.
+// newReal builds the tools, and skips if the kernel lacks a link type.
 func newReal(t *testing.T) (tools, *kernel.Netns) {
 	t.Helper()
 	kerneltest.Need(t)
@@ -51,8 +51,7 @@ func newReal(t *testing.T) (tools, *kernel.Netns) {
 	return tl, h
 }
 
-// TestCrashOfRealPlugins is the same walk with bridge, macvlan and host-local, so that links
-// and addresses are what may be left.
+// With bridge, macvlan and host-local, a crash could leak real links and addresses.
 func TestCrashOfRealPlugins(t *testing.T) {
 	tl, h := newReal(t)
 	if err := h.AddBridge(uplink); err != nil {
@@ -63,33 +62,32 @@ func TestCrashOfRealPlugins(t *testing.T) {
 	}
 	before := linkNames(t, h)
 	var bridges atomic.Int64
-	scene := func(t *testing.T, tl tools) *scene {
+	setup := func(t *testing.T, tl tools) *fixture {
 		t.Helper()
 		return realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
 	}
-	runWalks(t, tl, []walk{
-		{name: "ADD then DEL", scene: scene, kill: "ADD", after: []string{"DEL"}, every: 5},
-		{name: "ADD then GC", scene: scene, kill: "ADD", after: []string{"GC"}, every: 10},
-		{name: "ADD then ADD and DEL", scene: scene, kill: "ADD", after: []string{"ADD", "DEL"}, every: 10},
-		{name: "DEL then DEL", scene: scene, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 8},
-		{name: "GC then GC", scene: scene, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 10},
+	runScenarios(t, tl, []scenario{
+		{name: "ADD then DEL", setup: setup, kill: "ADD", after: []string{"DEL"}, every: 5},
+		{name: "ADD then GC", setup: setup, kill: "ADD", after: []string{"GC"}, every: 10},
+		{name: "ADD then ADD and DEL", setup: setup, kill: "ADD", after: []string{"ADD", "DEL"}, every: 10},
+		{name: "DEL then DEL", setup: setup, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 8},
+		{name: "GC then GC", setup: setup, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 10},
 	}, 60)
 	if after := linkNames(t, h); !slices.Equal(after, before) {
 		t.Errorf("the host has the links %v, had %v", after, before)
 	}
 }
 
-// TestCrashOfRoutes kills orders of an agent to give a running pod a network that takes its default
-// route, to take it away, and to give it another one that takes the route over. The next order leaves the
-// pod with the default route that it asks for, DEL and GC leave nothing.
+// Kill hot-plug while it changes default routes. The next apply must leave the requested route, and
+// DEL and GC must leave nothing.
 func TestCrashOfRoutes(t *testing.T) {
 	tl, h := newReal(t)
 	before := linkNames(t, h)
 	var bridges atomic.Int64
 	const none, two, three = "", `[{"name":"neta","interface":"two","default-route":["10.78.0.1"]}]`,
 		`[{"name":"netb","interface":"three","default-route":["10.79.0.1"]}]`
-	routed := func(was, is string) func(t *testing.T, tl tools) *scene {
-		return func(t *testing.T, tl tools) *scene {
+	routed := func(was, is string) func(t *testing.T, tl tools) *fixture {
+		return func(t *testing.T, tl tools) *fixture {
 			t.Helper()
 			s := realPlugins(t, tl, h, fmt.Sprintf("weft%d", bridges.Add(1)))
 			pod, err := kernel.OpenNetns(s.netns)
@@ -98,14 +96,14 @@ func TestCrashOfRoutes(t *testing.T) {
 			}
 			t.Cleanup(func() { pod.Close() })
 			s.confs[0]["ipam"].(map[string]any)["routes"] = []any{map[string]any{"dst": "0.0.0.0/0"}}
-			// A bridge each: with every new port its MAC may be another, which the plugin's CHECK minds.
+			// Use separate bridges: a new port can change a bridge's MAC address and fail CHECK.
 			for _, conf := range s.confs[1:] {
 				conf["type"], conf["bridge"] = "bridge", fmt.Sprintf("weft%d", bridges.Add(1))
 				removeBridge(t, h, conf["bridge"].(string))
 			}
-			s.listens(t, was, is)
+			s.startAgent(t, was, is)
 			s.plug.real = true
-			s.present = func(t *testing.T, s *scene) {
+			s.present = func(t *testing.T, s *fixture) {
 				t.Helper()
 				links, route := []string{"eth0", "lo"}, "10.77.0.1 eth0"
 				switch s.plug.asked {
@@ -124,29 +122,29 @@ func TestCrashOfRoutes(t *testing.T) {
 			return s
 		}
 	}
-	change := []string{"ADD", asks}
+	change := []string{"ADD", editAnnotation}
 	again := []string{applied, "CHECK", "DEL"}
-	back := append([]string{asksBack}, again...)
-	runWalks(t, tl, []walk{
-		{name: "comes then apply", scene: routed(none, two), before: change, kill: applied, after: again, every: 8, from: firstAsked},
-		{name: "comes then goes", scene: routed(none, two), before: change, kill: applied, after: back, every: 2, from: firstAsked},
-		{name: "goes then apply", scene: routed(two, none), before: change, kill: applied, after: again, every: 3, from: firstAsked},
-		{name: "another comes then apply", scene: routed(two, three), before: change, kill: applied, after: again, every: 7, from: firstAsked},
-		{name: "another comes then goes", scene: routed(two, three), before: change, kill: applied, after: back, every: 5, from: firstAsked},
-		{name: "another comes then DEL", scene: routed(two, three), before: change, kill: applied, after: []string{"DEL"}, every: 25, from: firstAsked},
-		{name: "comes then GC", scene: routed(none, two), before: change, kill: applied, after: []string{"GC"}, every: 15, from: firstAsked},
+	back := append([]string{revertAnnotation}, again...)
+	runScenarios(t, tl, []scenario{
+		{name: "attach then apply", setup: routed(none, two), before: change, kill: applied, after: again, every: 8, from: firstNetlink},
+		{name: "attach then revert", setup: routed(none, two), before: change, kill: applied, after: back, every: 2, from: firstNetlink},
+		{name: "detach then apply", setup: routed(two, none), before: change, kill: applied, after: again, every: 3, from: firstNetlink},
+		{name: "replace then apply", setup: routed(two, three), before: change, kill: applied, after: again, every: 7, from: firstNetlink},
+		{name: "replace then revert", setup: routed(two, three), before: change, kill: applied, after: back, every: 5, from: firstNetlink},
+		{name: "replace then DEL", setup: routed(two, three), before: change, kill: applied, after: []string{"DEL"}, every: 25, from: firstNetlink},
+		{name: "attach then GC", setup: routed(none, two), before: change, kill: applied, after: []string{"GC"}, every: 15, from: firstNetlink},
 	}, 70)
 	if after := linkNames(t, h); !slices.Equal(after, before) {
 		t.Errorf("the host has the links %v, had %v", after, before)
 	}
 }
 
-// firstAsked is the first call that asks the kernel for anything by netlink, as all that is done to routes.
-func firstAsked(calls []ptrace.Call) int {
+// firstNetlink returns the first netlink request, which precedes any route change.
+func firstNetlink(calls []ptrace.Call) int {
 	return 1 + slices.IndexFunc(calls, func(c ptrace.Call) bool { return c.Name == "sendto" })
 }
 
-// defaultRoutes are those of IPv4, each "gateway link".
+// defaultRoutes formats the IPv4 default routes as "gateway link".
 func defaultRoutes(t *testing.T, n *kernel.Netns) string {
 	t.Helper()
 	routes, err := n.DefaultRoutes(kernel.IPv4)
@@ -162,10 +160,10 @@ func defaultRoutes(t *testing.T, n *kernel.Netns) string {
 	return strings.Join(out, ",")
 }
 
-// realPlugins makes a scene: two interfaces on a bridge and a macvlan, addresses of host-local.
-func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *scene {
+// realPlugins returns a fixture with two bridge networks and a macvlan network, using host-local.
+func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixture {
 	t.Helper()
-	s := newScene(t, tl)
+	s := newFixture(t, tl)
 	pod := kerneltest.Netns(t)
 	s.netns = pod.Path()
 	conf := func(name, subnet string, more map[string]any) map[string]any {
@@ -182,7 +180,7 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *scene 
 		conf("netb", "10.79.0.0/24", map[string]any{"type": "macvlan", "master": uplink}),
 	)
 	removeBridge(t, h, bridge)
-	s.present = func(t *testing.T, s *scene) {
+	s.present = func(t *testing.T, s *fixture) {
 		t.Helper()
 		if got, want := linkNames(t, pod), []string{"eth0", "lo", "net1", "net2"}; !slices.Equal(got, want) {
 			t.Errorf("after ADD the pod has the links %v, want %v", got, want)
@@ -191,9 +189,9 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *scene 
 			t.Errorf("after ADD networks %v hold an address, want %v", got, want)
 		}
 	}
-	s.clean = func(t *testing.T, s *scene) {
+	s.clean = func(t *testing.T, s *fixture) {
 		t.Helper()
-		// Every link that a plugin makes has an end in the pod, from its birth on.
+		// The plugins create every link with one end already in the pod.
 		if got := linkNames(t, pod); !slices.Equal(got, []string{"lo"}) {
 			t.Errorf("left in the pod: links %v", got)
 		}
@@ -204,8 +202,7 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *scene 
 	return s
 }
 
-// removeBridge has the bridge of a scene go with it: the plugin leaves it to the next pod. A scene may
-// have made none.
+// removeBridge removes a bridge, if it exists, after the test. The plugin never does.
 func removeBridge(t *testing.T, h *kernel.Netns, bridge string) {
 	t.Helper()
 	t.Cleanup(func() {
@@ -231,9 +228,8 @@ func linkNames(t *testing.T, n *kernel.Netns) []string {
 	return names
 }
 
-// addresses names the network of every address that host-local has given: a file each,
-// beside its lock and its memory of the last one.
-func addresses(t *testing.T, s *scene) []string {
+// addresses returns the network name of each host-local lease.
+func addresses(t *testing.T, s *fixture) []string {
 	t.Helper()
 	var out []string
 	for _, network := range files(t, s.at("data")) {

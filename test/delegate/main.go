@@ -1,13 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command delegate is a CNI plugin that records how it is called and misbehaves on
-// request. Black-box tests link it under the plugin names that they need.
+// Command delegate is a test CNI plugin that logs its calls and fails on request. Tests link it under
+// the plugin names they need.
 //
-// It touches no network and knows nothing of Weft. Its own configuration says what
-// it does (type config); every call is one JSON line at its start and one at its end
-// in the file that "log" names, each written at once, so that calls of several
-// processes never mix. It implements CNI SPEC 1.1 for every version from 0.1.0 on.
+// It does not touch the network. Its configuration (see config) selects the behaviour. It logs a JSON
+// line at the start and end of each call, each in one write so that processes can share a log.
 package main
 
 import (
@@ -33,28 +31,29 @@ type config struct {
 	Detail bool `json:"detail"`
 	// Hold is a directory in which ADD makes <containerID>-<ifName>-<type> and DEL removes it.
 	Hold string `json:"hold"`
-	// Result answers ADD. ${CNI_IFNAME}, ${CNI_NETNS} and ${CNI_CONTAINERID} in it are replaced.
-	// Without it a chained delegate passes prevResult on, a first one answers the
-	// minimal result of the configuration's version.
+	// Result is the ADD result, with ${CNI_IFNAME}, ${CNI_NETNS} and ${CNI_CONTAINERID} expanded. The
+	// default is prevResult, or an empty result.
 	Result json.RawMessage `json:"result"`
-	// ResultRaw is written to stdout as it stands, whatever it is.
+	// ResultRaw is printed verbatim instead of Result.
 	ResultRaw *string `json:"resultRaw"`
 
 	Fail   map[string]failure `json:"fail"`
 	Sleep  map[string]string  `json:"sleep"`
 	Stderr map[string]string  `json:"stderr"`
+	// Block names a file. The command waits for as long as the file exists.
+	Block map[string]string `json:"block"`
 	// Child leaves a process behind that sleeps this long with stdout, stderr and every
 	// inherited descriptor open; with Session it is in a session of its own.
 	Child   map[string]string `json:"child"`
 	Session bool              `json:"session"`
-	// Crash ends the delegate by SIGKILL instead of an answer.
+	// Crash makes the delegate kill itself.
 	Crash map[string]bool `json:"crash"`
 	// Flood writes this many bytes to stdout instead of an answer.
 	Flood map[string]int `json:"flood"`
 }
 
-// failure is the answer of a command that fails. With neither code nor msg nothing
-// goes to stdout. Exit is the exit status (0: 1; -1: status 0 with the error on stdout).
+// failure describes a command's error. Without Code and Msg nothing is printed. Exit is the exit
+// status; it defaults to 1, and -1 means 0.
 type failure struct {
 	Code    uint   `json:"code"`
 	Msg     string `json:"msg"`
@@ -130,7 +129,7 @@ func run() (status int, err error) {
 	return status, err
 }
 
-// perform does what the configuration says about one command.
+// perform runs the configured behaviour for a command.
 func (c *config) perform(command string, e event) (status, child int, err error) {
 	if d := c.Child[command]; d != "" {
 		if child, err = leaveChild(d, c.Session); err != nil {
@@ -138,6 +137,7 @@ func (c *config) perform(command string, e event) (status, child int, err error)
 		}
 	}
 	sleep(c.Sleep[command])
+	waitForRemoval(c.Block[command])
 	fmt.Fprint(os.Stderr, c.Stderr[command])
 	if c.Crash[command] {
 		return 0, child, syscall.Kill(os.Getpid(), syscall.SIGKILL)
@@ -210,8 +210,7 @@ func (f failure) answer(version string) int {
 	}
 }
 
-// seen counts the calls that the log has of this command for the same attachment,
-// this one included.
+// seen counts the logged calls of this command for this attachment, including this one.
 func (e event) seen(log string) int {
 	data, err := os.ReadFile(log)
 	if err != nil {
@@ -256,6 +255,12 @@ func readStdin() ([]byte, error) {
 
 func answer(v any) error {
 	return json.NewEncoder(os.Stdout).Encode(v)
+}
+
+func waitForRemoval(path string) {
+	for _, err := os.Stat(path); err == nil; _, err = os.Stat(path) {
+		time.Sleep(10 * time.Millisecond)
+	}
 }
 
 func sleep(d string) {

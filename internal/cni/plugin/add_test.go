@@ -18,11 +18,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/slots"
 )
 
 func TestAddRunsThePlanInOrder(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "result", result("1.0.0", "10.1.0.2/24"))}
 	r.pod(networks, "neta,other/netb@foo0,neta")
 	out := r.ok("ADD")
@@ -48,9 +50,9 @@ func TestAddRunsThePlanInOrder(t *testing.T) {
 	r.wantClean()
 }
 
-// B36: the undo reaches every attempted attachment in reverse, the delegate's code stays.
+// Rollback reaches every attempted attachment in reverse order and keeps the delegate's code.
 func TestAddFailureUndoesInReverse(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "netf", r.delegate("netf", "cniVersion", "1.0.0", "fail",
 		map[string]any{"ADD": map[string]any{"code": 11, "msg": "pool is empty", "details": "10.9.0.0/24"}}))
 	r.pod(networks, "neta,netf,other/netb")
@@ -63,7 +65,7 @@ func TestAddFailureUndoesInReverse(t *testing.T) {
 }
 
 func TestAddFailureInsideAChain(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "neta", map[string]any{"cniVersion": "1.0.0", "plugins": []any{
 		r.delegate("pb"),
 		r.delegate("netf", "fail", map[string]any{"ADD": map[string]any{"code": 5, "msg": "no"}}),
@@ -86,7 +88,7 @@ func TestAddUndoneOnABadAnswer(t *testing.T) {
 		"a flood":         {"flood": map[string]any{"ADD": 40 << 20}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			d := r.delegate("pb", "cniVersion", "1.0.0")
 			maps.Copy(d, conf)
 			r.nad("default", "neta", d)
@@ -99,7 +101,7 @@ func TestAddUndoneOnABadAnswer(t *testing.T) {
 }
 
 func TestAddUndoneWhenADelegateDies(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "crash", map[string]any{"ADD": true}))
 	r.pod(networks, "neta")
 	r.fails(104, "pb", "ADD")
@@ -107,19 +109,20 @@ func TestAddUndoneWhenADelegateDies(t *testing.T) {
 	r.wantClean()
 }
 
-// The deadline ends the delegate and its children, and the ADD is undone.
+// The timeout kills the delegate and its children, and the ADD is rolled back.
 func TestAddTimeout(t *testing.T) {
 	for _, session := range []bool{false, true} {
-		t.Run(fmt.Sprintf("child in a session of its own %v", session), func(t *testing.T) {
-			r := newRig(t)
-			r.conf["timeout"] = "3s"
+		t.Run(fmt.Sprintf("child in its own session %v", session), func(t *testing.T) {
+			t.Parallel()
+			r := newFixture(t)
+			r.conf["timeout"] = "6s"
 			r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "session", session,
 				"child", map[string]any{"ADD": "1m"}, "sleep", map[string]any{"ADD": "1m"}))
 			r.pod(networks, "neta")
 			add := r.command("ADD")
 			done := make(chan answer, 1)
 			go func() { done <- r.finish(add) }()
-			r.await("pb has a child", func() bool {
+			eventually.True(t, "pb has a child", func() bool {
 				calls := r.started()
 				return len(calls) == 2 && len(children(t, calls[1].PID)) > 0
 			})
@@ -128,7 +131,7 @@ func TestAddTimeout(t *testing.T) {
 			a := <-done
 			var e cniError
 			if err := json.Unmarshal([]byte(a.stdout), &e); err != nil || e.Code != 11 || !strings.Contains(e.Msg, "default/neta") {
-				t.Errorf("ADD answers %s", a.stdout)
+				t.Errorf("ADD returned %s", a.stdout)
 			}
 			for _, pid := range left {
 				if alive(pid) {
@@ -141,9 +144,10 @@ func TestAddTimeout(t *testing.T) {
 	}
 }
 
-// A daemon that a delegate leaves behind on purpose holds neither record nor lane.
+// A daemon started by a delegate holds neither the record's lock nor a slot.
 func TestDaemonOfADelegate(t *testing.T) {
-	r := newRig(t)
+	t.Parallel()
+	r := newFixture(t)
 	r.conf["delegateLimit"] = 2
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "session", true,
 		"child", map[string]any{"ADD": "1m"})}
@@ -175,7 +179,7 @@ func TestDaemonOfADelegate(t *testing.T) {
 }
 
 func TestAddRepeated(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod(networks, "neta")
 	first := r.ok("ADD")
 	r.wantCalls("pa ADD eth0", "pb ADD net1")
@@ -192,9 +196,9 @@ func TestAddRepeated(t *testing.T) {
 	r.wantCalls("pb DEL net1", "pa DEL eth0", "pa ADD eth0", "pb ADD net1")
 }
 
-// A warning that nobody reads ends nothing: the runtime may be restarted at any moment.
+// Logging to a broken pipe must not abort a call: the runtime may restart at any time.
 func TestStderrWithoutReader(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["unknownKey"] = true
 	r.pod(networks, "neta")
 	for _, verb := range []string{"ADD", "CHECK", "DEL"} {
@@ -214,9 +218,9 @@ func TestStderrWithoutReader(t *testing.T) {
 	r.wantClean()
 }
 
-// A record without attachments that says "done" cannot be answered from: it is replaced.
-func TestAddOnARecordOfNothing(t *testing.T) {
-	r := newRig(t)
+// A finished record without attachments has no result to return, so ADD replaces it.
+func TestAddReplacesEmptyRecord(t *testing.T) {
+	r := newFixture(t)
 	r.pod()
 	r.ok("ADD")
 	store, err := journal.Open(filepath.Join(r.state, "attachments"), "attachment")
@@ -241,7 +245,7 @@ func TestAddOnARecordOfNothing(t *testing.T) {
 }
 
 func TestAddTwoAtOnce(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "sleep", map[string]any{"ADD": "300ms"}))
 	r.pod(networks, "neta")
 	answers := make([]answer, 4)
@@ -261,7 +265,7 @@ func TestAddTwoAtOnce(t *testing.T) {
 	r.wantClean()
 }
 
-// A user's mistake is answered with code 7 before anything runs, and leaves nothing.
+// Invalid input returns code 7 before any delegate runs, and leaves no state.
 func TestAddRefusesBeforeTheFirstDelegate(t *testing.T) {
 	big := `{"cniVersion":"1.0.0","type":"pb","x":"` + strings.Repeat("x", 2<<20) + `"}`
 	for name, c := range map[string]struct {
@@ -275,8 +279,8 @@ func TestAddRefusesBeforeTheFirstDelegate(t *testing.T) {
 		"annotation null element":     {words: networks + "[0]", annotation: "[null]"},
 		"annotation control":          {words: networks, annotation: "ne\x00ta\n"},
 		"mac of 8 bytes":              {words: "[1].mac", annotation: `[{"name":"neta"},{"name":"neta","mac":"24:8a:07:03:00:8d:ae:2f"}]`},
-		"one name twice (B4)":         {words: "dup", annotation: "neta@dup,neta@dup"},
-		"eth0 (B5)":                   {words: "eth0", annotation: "neta@eth0"},
+		"one name twice":              {words: "dup", annotation: "neta@dup,neta@dup"},
+		"eth0":                        {words: "eth0", annotation: "neta@eth0"},
 		"name of 16":                  {words: "[0].interface", annotation: `[{"name":"neta","interface":"abcdefghijklmnop"}]`},
 		"missing NAD":                 {words: `NetworkAttachmentDefinition "default/nope"`, annotation: "nope"},
 		"NAD not JSON":                {words: "NetworkAttachmentDefinition default/neta", annotation: "neta", nad: `{"cniVersion":`},
@@ -298,7 +302,7 @@ func TestAddRefusesBeforeTheFirstDelegate(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			for k, v := range c.conf {
 				r.conf[k] = v
 				if v == nil {
@@ -317,7 +321,7 @@ func TestAddRefusesBeforeTheFirstDelegate(t *testing.T) {
 }
 
 func TestConfIsNotJSON(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for _, conf := range []string{"", "{", "[]", "null", `{"name":"m"}`, "\x00\xff", `{"name":"m","type":"weft-cni","stateDir":7}`} {
 		for _, verb := range []string{"ADD", "CHECK", "GC", "STATUS"} {
 			cmd := r.command(verb)
@@ -332,7 +336,7 @@ func TestConfIsNotJSON(t *testing.T) {
 }
 
 func TestMissingVariables(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod()
 	for _, c := range []struct{ verb, env, words string }{
 		{"ADD", "CNI_CONTAINERID=", "CNI_CONTAINERID"},
@@ -350,13 +354,13 @@ func TestMissingVariables(t *testing.T) {
 	r.wantClean()
 }
 
-// B42: the answer is in the version that was asked for, whatever the delegate speaks.
+// The result has the requested CNI version, whichever version the delegate uses.
 func TestAddAnswersInTheAskedVersion(t *testing.T) {
 	versions := []string{"0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"}
 	for _, asked := range versions {
 		for _, spoken := range versions {
 			t.Run(asked+" from "+spoken, func(t *testing.T) {
-				r := newRig(t)
+				r := newFixture(t)
 				r.conf["cniVersion"] = asked
 				answer := any(result(spoken, "10.1.0.2/24"))
 				switch spoken {
@@ -384,7 +388,7 @@ func TestAddAnswersInTheAskedVersion(t *testing.T) {
 
 // A NAD with bytes that a decoder would change reaches the delegate unchanged.
 func TestDelegateGetsTheBytesOfTheNAD(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	odd := `"big":123456789012345678901234567890,"f":1.0,"e":1E400,"dup":1,"u":"\u00e9\/"`
 	r.nad("default", "neta", `{"cniVersion":"1.0.0","type":"pb","log":"`+r.log+`",`+odd+`}`)
 	r.pod(networks, "neta")
@@ -397,7 +401,7 @@ func TestDelegateGetsTheBytesOfTheNAD(t *testing.T) {
 }
 
 func TestManyNetworksAndALargeNAD(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	filler := strings.Repeat("x", 1<<20)
 	r.nad("default", "big", map[string]any{"cniVersion": "1.0.0", "type": "pc", "filler": filler, "hold": r.hold})
 	r.pod(networks, strings.Repeat("neta,", 199)+"big")
@@ -418,9 +422,9 @@ func listenAt(t *testing.T, path string) *net.UnixListener {
 	return l
 }
 
-// Without anything that leads to Kubernetes the conf's own delegates are attached.
+// Without a source of pods, only the configured delegates are attached.
 func TestNoKubernetes(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	delete(r.conf, "manifests")
 	r.conf["delegates"] = append(r.conf["delegates"].([]any), r.delegate("pb", "cniVersion", "1.0.0", "name", "second"))
 	r.ok("ADD", "CNI_ARGS=")
@@ -430,9 +434,9 @@ func TestNoKubernetes(t *testing.T) {
 	r.wantClean()
 }
 
-// A plugin that is not known to run its ipam.type may mean something else by it: a warning.
+// An unknown plugin's ipam.type may not name a binary, so a missing one is only a warning.
 func TestForeignIPAM(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "ipam", map[string]any{"type": "nosuch"}))
 	r.pod(networks, "neta")
 	a := r.run("ADD")
@@ -441,14 +445,14 @@ func TestForeignIPAM(t *testing.T) {
 	}
 	r.calls()
 	r.nad("default", "netb", map[string]any{"cniVersion": "1.0.0", "type": "bridge", "ipam": map[string]any{"type": "nosuch"}})
-	r.pod(networks, "neta,netb") // the warning about the first network is no answer about the second
+	r.pod(networks, "neta,netb") // the warning for neta must not hide the error for netb
 	r.fails(7, "network default/netb: ipam.type", "ADD", "CNI_CONTAINERID=cid2")
 	r.wantCalls()
 }
 
 // An existing configuration keeps working under Multus' own binary names.
 func TestAnswersToMultusNames(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod(networks, "neta")
 	for _, name := range []string{"multus", "multus-shim"} {
 		link := filepath.Join(r.dir, name)
@@ -464,7 +468,7 @@ func TestAnswersToMultusNames(t *testing.T) {
 }
 
 func TestReadinessFile(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	file := filepath.Join(r.dir, "ready")
 	r.conf["readinessindicatorfile"], r.conf["timeout"] = file, "600ms"
 	r.pod()
@@ -479,20 +483,21 @@ func TestReadinessFile(t *testing.T) {
 			t.Errorf("ADD: %s", a.stdout)
 		}
 	})
-	r.await("the ADD waits", func() bool { return len(r.files(filepath.Join(r.state, "attachments"))) == 1 })
+	eventually.True(t, "the ADD waits", func() bool { return len(r.files(filepath.Join(r.state, "attachments"))) == 1 })
 	r.write(file, "")
 	wg.Wait()
 	r.wantCalls("pa ADD eth0")
 }
 
-// Never more delegates at once than lanes, of which DEL keeps a quarter.
-func TestLanes(t *testing.T) {
-	r := newRig(t)
+// delegateLimit bounds concurrent delegates, and a quarter of it is reserved for DEL.
+func TestDelegateLimit(t *testing.T) {
+	r := newFixture(t)
 	r.conf["delegateLimit"] = 4
-	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "sleep",
-		map[string]any{"ADD": "60ms", "DEL": "60ms"})}
+	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet", "block",
+		map[string]any{"ADD": r.blocker(), "DEL": r.blocker()})}
 	r.pod()
 	most := func(verb string) int {
+		r.block(verb)
 		var wg sync.WaitGroup
 		for i := range 12 {
 			cmd := r.command(verb, fmt.Sprintf("CNI_CONTAINERID=c%d", i))
@@ -502,6 +507,11 @@ func TestLanes(t *testing.T) {
 				}
 			})
 		}
+		eventually.True(t, "the slots to fill up", func() bool {
+			u, err := slots.Look(r.state, 4)
+			return err == nil && u.Waiting+u.WaitingUrgent > 0 && u.InUse >= 3 && len(r.started()) == u.InUse
+		})
+		r.unblock()
 		wg.Wait()
 		events := r.events()
 		slices.SortStableFunc(events, func(a, b event) int { return int(a.T - b.T) })
@@ -525,7 +535,7 @@ func TestLanes(t *testing.T) {
 		return err == nil && bytes.Contains(b, []byte(`{"phase":"attempting","item":0,"plugin":0,"waited":`))
 	}
 	if !slices.ContainsFunc(r.files(filepath.Dir(r.record())), waited) {
-		t.Error("no record says that its call waited for a lane")
+		t.Error("no record has the time spent waiting for a slot")
 	}
 	if peak := most("DEL"); peak > 4 || peak < 2 {
 		t.Errorf("%d delegates ran at once in DEL, want 2 to 4", peak)
@@ -533,9 +543,9 @@ func TestLanes(t *testing.T) {
 	r.wantClean()
 }
 
-// What the runtime's environment says of Go programs' memory is not meant for this one.
-func TestADDWithTheRuntimesCollector(t *testing.T) {
-	r := newRig(t)
+// The runtime's GOGC and GOMEMLIMIT must not break weft-cni.
+func TestAddWithInheritedGOGC(t *testing.T) {
+	r := newFixture(t)
 	r.pod(networks, "neta")
 	r.ok("ADD", "GOGC=1", "GOMEMLIMIT=1")
 	r.wantCalls("pa ADD eth0", "pb ADD net1")

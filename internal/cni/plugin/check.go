@@ -15,18 +15,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/record"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
 // check runs the CHECK of every attachment of the sandbox and reads the default
 // routes back. All that is wrong is told, not the first.
-func (h *hands) check(ctx context.Context) ([]byte, error) {
+func (h *handler) cmdCheck(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		return nil, err
 	}
-	ctx = brief.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
 	if err := h.open(); err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (h *hands) check(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer rec.Close() //nolint:errcheck // nothing was written
+	defer rec.Close()
 	if len(rec.State().Intents) == 0 {
 		return nil, h.unknownContainer()
 	}
@@ -48,21 +48,21 @@ func (h *hands) check(ctx context.Context) ([]byte, error) {
 	if !s.Finished {
 		return nil, h.unknownContainer()
 	}
-	lane, err := h.lane(ctx, false)
+	slot, err := h.acquireSlot(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	defer slots.Release(lane)
-	t := &task{hands: h, rec: rec, lane: lane}
+	defer slots.Release(slot)
+	t := &transaction{handler: h, rec: rec, slot: slot}
 	return nil, errors.Join(t.checkDelegates(ctx, s), h.checkRoutes(s))
 }
 
-func (h *hands) unknownContainer() error {
+func (h *handler) unknownContainer() error {
 	return cnierr.New(cnierr.UnknownContainer, "sandbox "+string(h.key()), "", "no finished ADD of it is recorded")
 }
 
-func (t *task) checkDelegates(ctx context.Context, s *record.Sandbox) error {
-	var faults []error
+func (t *transaction) checkDelegates(ctx context.Context, s *record.Sandbox) error {
+	var errs []error
 	for i, a := range s.Attachments {
 		if !a.Present(s.Body.Plugged) {
 			continue
@@ -70,15 +70,15 @@ func (t *task) checkDelegates(ctx context.Context, s *record.Sandbox) error {
 		call := t.call(i, a.Attachment, a.Result)
 		call.Path, call.Started = searchPath(s.Body.Sandbox.Path, t.path()), nil
 		if err := t.runner.Check(ctx, call); err != nil {
-			faults = append(faults, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
+			errs = append(errs, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// checkRoutes reads back the default routes that were asked for.
-func (h *hands) checkRoutes(s *record.Sandbox) error {
-	var faults []error
+// checkRoutes verifies that the requested default routes are still in place.
+func (h *handler) checkRoutes(s *record.Sandbox) error {
+	var errs []error
 	for i, a := range s.Attachments {
 		if !a.Present(s.Body.Plugged) {
 			continue
@@ -88,33 +88,34 @@ func (h *hands) checkRoutes(s *record.Sandbox) error {
 				continue
 			}
 			if err := h.checkRoute(a.Attachment, gw); err != nil {
-				faults = append(faults, &cnierr.Fault{
+				errs = append(errs, &cnierr.Fault{
 					Code: cnierr.Routes, Object: "network " + a.Network,
 					Field: "default-route " + gw.String(), Text: err.Error(), Err: err,
 				})
 			}
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-func (h *hands) checkRoute(a plan.Attachment, gw netip.Addr) error {
+func (h *handler) checkRoute(a plan.Attachment, gw netip.Addr) error {
 	ns, err := kernel.OpenNetns(h.req.sandbox.Netns)
 	if err != nil {
 		return err
 	}
-	defer ns.Close() //nolint:errcheck // sockets of a process about to end
+	defer ns.Close()
 	return ns.VerifyDefaultRoute(a.IfName, gw)
 }
 
 // status tells whether the node can attach pods. The runtime turns the whole node
 // NotReady on an error, so only what stops every pod is one: the readiness file, the
 // primary conf's file, and the cluster network itself. The agent being away is none.
-func (h *hands) status(ctx context.Context) ([]byte, error) {
+func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		return nil, err
 	}
-	ctx = brief.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
 	if file := h.conf.ReadinessIndicatorFile; file != "" {
 		if _, err := os.Stat(file); err != nil {
 			return nil, cnierr.New(cnierr.Unavailable, "readinessindicatorfile", "", "%s: the default network is not ready", cnierr.Quote(file))
@@ -123,7 +124,7 @@ func (h *hands) status(ctx context.Context) ([]byte, error) {
 	if err := h.checkPrimary(); err != nil {
 		return nil, err
 	}
-	p, err := h.ownNetworks(ctx)
+	p, err := h.nodeNetworks(ctx)
 	if err != nil {
 		return nil, &cnierr.Fault{Code: cnierr.Unavailable, Object: "cluster network", Text: err.Error(), Err: err}
 	}

@@ -15,33 +15,33 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
-// givesUpAt is the DEL call from which on success is answered although something is
-// left, unless retryDeleteOnError: a pod must not hang for ever on a broken plugin.
-// The record stays, and the sweep goes on.
-const givesUpAt = 3
+// maxDeletes is the number of the first DEL call that succeeds even if a delegate fails, unless
+// retryDeleteOnError is set. A broken plugin must not keep a pod terminating forever. The record
+// stays, and the sweep retries it.
+const maxDeletes = 3
 
-// del undoes what the record says. Without one it takes over what Multus left,
-// and without that it tries the conf's own delegates and succeeds.
-func (h *hands) del(ctx context.Context) ([]byte, error) {
+// cmdDel undoes the sandbox's record. Without a record it uses Multus' cache files. Without those it
+// tries the delegates named in the configuration, and succeeds.
+func (h *handler) cmdDel(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		if h.conf = netconf.Salvage(h.req.stdin); h.conf == nil {
 			return nil, err
 		}
 		h.log.configure(h.conf.Log)
-		h.log.warn("DEL goes on with what is right of the configuration: " + err.Error())
+		h.log.warn("ignoring the invalid parts of the configuration for DEL: " + err.Error())
 	}
-	ctx = brief.WithTimeout(ctx, delTimeout)
+	ctx, cancel := context.WithTimeout(ctx, delTimeout)
+	defer cancel()
 	if err := h.open(); err != nil {
 		return nil, err
 	}
-	if err := h.key().Validate(); err != nil { // no ADD could record it: it is unknown, as others are
+	if err := h.key().Validate(); err != nil { // no ADD can have recorded this key
 		h.log.warn("this sandbox was never attached by Weft: " + err.Error())
-		h.undoOwnDelegates(ctx, nil)
+		h.delConfigured(ctx, nil)
 		h.sweepSome(ctx)
 		return nil, nil
 	}
@@ -49,9 +49,9 @@ func (h *hands) del(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer rec.Close() //nolint:errcheck // an empty record is removed, another one is left
+	defer rec.Close()
 	if !corrupt {
-		if err := h.takeOver(ctx, rec); err != nil {
+		if err := h.importMultus(ctx, rec); err != nil {
 			return nil, err
 		}
 	}
@@ -64,50 +64,50 @@ func (h *hands) del(ctx context.Context) ([]byte, error) {
 	return nil, nil
 }
 
-// delRecord undoes a record for a DEL of the runtime.
-func (h *hands) delRecord(ctx context.Context, rec *journal.Record) error {
+// delRecord undoes a record for the runtime's DEL.
+func (h *handler) delRecord(ctx context.Context, rec *journal.Record) error {
 	deletes, err := h.undo(ctx, rec, true)
-	if err == nil || h.conf.RetryDeleteOnError || deletes < givesUpAt {
+	if err == nil || h.conf.RetryDeleteOnError || deletes < maxDeletes {
 		return err
 	}
-	h.log.warn(fmt.Sprintf("DEL call %d answers success, the rest is retried in the background: %v", deletes, err))
+	h.log.warn(fmt.Sprintf("DEL failed %d times; reporting success and retrying in the background: %v", deletes, err))
 	h.markForSweep(rec.Key())
 	return nil
 }
 
-// undo undoes and forgets a record in an urgent lane. It counts the DELs of the runtime
-// that were tried on it, this one (ofRuntime) included.
-func (h *hands) undo(ctx context.Context, rec *journal.Record, ofRuntime bool) (deletes int, err error) {
+// undo undoes a record and removes it. It returns the number of DEL calls the runtime has made for the
+// record, counting this call as one.
+func (h *handler) undo(ctx context.Context, rec *journal.Record, isDelete bool) (deletes int, err error) {
 	s, err := decode(rec, h.boot)
 	if err != nil {
 		return 0, err
 	}
-	lane, err := h.lane(ctx, true)
+	slot, err := h.acquireSlot(ctx, true)
 	if err != nil {
 		return 0, err
 	}
-	defer slots.Release(lane)
-	t := &task{hands: h, rec: rec, lane: lane, ofRuntime: ofRuntime}
+	defer slots.Release(slot)
+	t := &transaction{handler: h, rec: rec, slot: slot, isDelete: isDelete}
 	return s.Deletes + 1, t.undoAll(ctx, s)
 }
 
-// takeOver makes a record of a Multus scratch file, for a pod that Multus attached.
-// The file goes when the record has been undone. Of a torn one, or one that is lost, the pod
-// network may be what is not known: then the conf's own delegates are tried, too.
-func (h *hands) takeOver(ctx context.Context, rec *journal.Record) error {
+// importMultus creates a record from the cache files of a pod that Multus attached. The files are
+// removed once the record is undone. A truncated or missing file may omit the primary network; the
+// configured delegates are then tried as well.
+func (h *handler) importMultus(ctx context.Context, rec *journal.Record) error {
 	if len(rec.State().Intents) > 0 {
 		return nil
 	}
 	sb := h.req.sandbox
 	found, err := multuscache.Load(h.conf.CNIDir, sb.ContainerID, sb.IfName)
 	if err != nil {
-		h.log.warn("Multus scratch file: " + err.Error()) // what could be read of it is undone
+		h.log.warn("Multus cache file: " + err.Error()) // still undo the readable part
 	}
 	if len(found) == 0 {
 		return nil
 	}
 	if !slices.ContainsFunc(found, func(a multuscache.Attachment) bool { return a.Default }) {
-		h.undoOwnDelegates(ctx, rec)
+		h.delConfigured(ctx, rec)
 	}
 	ns := netnsAt(sb.Netns)
 	body := record.Body{
@@ -120,71 +120,71 @@ func (h *hands) takeOver(ctx context.Context, rec *journal.Record) error {
 			a.Args = sb.Args
 		}
 		if _, err := results.Parse(a.Result, a.Conf.CNIVersion); err != nil {
-			a.Result = nil // undoing without it is better than not undoing
+			a.Result = nil // a plugin would reject the DEL with an invalid prevResult
 		}
 		body.Plan.Attachments = append(body.Plan.Attachments, a.Attachment)
 		body.Taken = append(body.Taken, a.Result)
 	}
 	raw, err := json.Marshal(body)
 	if err != nil {
-		return stateFault(h.key(), err)
+		return stateError(h.key(), err)
 	}
-	return stateFault(h.key(), rec.Begin(h.intent(sb.ArgPairs()["K8S_POD_UID"], raw)))
+	return stateError(h.key(), rec.Begin(h.intent(sb.ArgPairs()["K8S_POD_UID"], raw)))
 }
 
-// removeScratch removes the Multus files that an undone record was taken over from.
-func (h *hands) removeScratch(s *record.Sandbox) {
+// removeMultusCache removes the Multus files that a record was imported from.
+func (h *handler) removeMultusCache(s *record.Sandbox) {
 	if s.Body.Scratch == "" {
 		return
 	}
 	if err := multuscache.Remove(s.Body.Scratch, s.Body.Sandbox.ContainerID); err != nil {
-		h.log.warn("Multus scratch file: " + err.Error())
+		h.log.warn("Multus cache file: " + err.Error())
 	}
 }
 
-// undoUnknown is DEL of what has no record and, but for a corrupt one, was not Multus' either: the
-// conf's own delegates are tried, and a scratch file from which nothing was learnt goes.
-func (h *hands) undoUnknown(ctx context.Context, rec *journal.Record, corrupt bool) {
-	h.undoOwnDelegates(ctx, rec)
+// undoUnknown handles a sandbox without a usable record. It tries the configured delegates and removes
+// any empty Multus cache file. If the record was corrupt, that file was not read and stays.
+func (h *handler) undoUnknown(ctx context.Context, rec *journal.Record, corrupt bool) {
+	h.delConfigured(ctx, rec)
 	if corrupt {
 		return
 	}
 	if err := multuscache.Forget(h.conf.CNIDir, h.req.sandbox.ContainerID); err != nil {
-		h.log.warn("Multus scratch file: " + err.Error())
+		h.log.warn("Multus cache file: " + err.Error())
 	}
 }
 
-// undoOwnDelegates runs the DEL of the delegates that the conf itself names, for a
-// sandbox of which nothing is known; rec is nil where there can be none. Errors are told, never answered.
-func (h *hands) undoOwnDelegates(ctx context.Context, rec *journal.Record) {
-	p, err := h.planOwn()
+// delConfigured runs DEL for the delegates named in the configuration, and only logs errors. rec is
+// nil if the sandbox cannot have a record.
+func (h *handler) delConfigured(ctx context.Context, rec *journal.Record) {
+	p, err := h.planConfigured()
 	if err != nil {
 		log := h.log.warn
-		if errors.Is(err, errMore) { // the cluster network is a NAD, which Kubernetes alone knows
+		if errors.Is(err, errNeedsPlanner) { // the primary network is a NAD, and DEL does not use the API
 			log = h.log.debug
 		}
-		log("no record, and no delegates to try: " + err.Error())
+		log("sandbox has no record, and the configured networks cannot be deleted: " + err.Error())
 		return
 	}
-	lane, err := h.lane(ctx, true)
+	slot, err := h.acquireSlot(ctx, true)
 	if err != nil {
 		h.log.warn(err.Error())
 		return
 	}
-	defer slots.Release(lane)
-	t := &task{hands: h, rec: rec, lane: lane}
+	defer slots.Release(slot)
+	t := &transaction{handler: h, rec: rec, slot: slot}
 	for i, a := range slices.Backward(p.Attachments) {
 		call := t.call(i, a, nil)
 		call.Started = nil
-		if err := h.undoOne(ctx, i+1, call); err != nil {
-			h.log.warn(fmt.Sprintf("no record; DEL of network %s: %v", a.Network, err))
+		if err := h.runDel(ctx, i+1, call); err != nil {
+			h.log.warn(fmt.Sprintf("sandbox has no record, and DEL of network %s failed: %v", a.Network, err))
 		}
 	}
 }
 
-// planOwn plans the networks that the conf names. Its defaultNetworks, mostly NADs, do not keep the
-// pod network from being known.
-func (h *hands) planOwn() (*plan.Plan, error) {
+// planConfigured plans the networks named in the configuration. If defaultNetworks cannot be resolved
+// locally (they are usually NADs), it plans without them.
+func (h *handler) planConfigured() (*plan.Plan, error) {
 	in := plan.Input{Sandbox: h.req.sandbox}
 	p, err := h.planLocally(in)
 	if err == nil || len(h.conf.DefaultNetworks) == 0 {

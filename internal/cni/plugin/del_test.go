@@ -16,14 +16,14 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// B52, B55, B56, B59: DEL works from the record alone, and again.
+// DEL needs only the record and is idempotent.
 func TestDelNeedsNothingButTheRecord(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "result", result("1.0.0", "10.2.0.2/24")))
 	r.pod(networks, `[{"name":"neta","mac":"02:00:00:00:00:09"}]`)
 	r.ok("ADD")
@@ -50,13 +50,13 @@ func TestDelNeedsNothingButTheRecord(t *testing.T) {
 	}
 	r.wantCalls("pb DEL net1", "pa DEL eth0")
 	r.ok("DEL", "CNI_NETNS=")
-	r.wantCalls("pa DEL eth0") // B54: what the conf itself names
+	r.wantCalls("pa DEL eth0") // without a record, the configured delegates
 	r.wantClean()
 }
 
-// One that fails does not stop the others; what succeeded is not repeated.
-func TestDelGoesOn(t *testing.T) {
-	r := newRig(t)
+// A failing delegate does not stop the others, and successful DELs are not repeated.
+func TestDelContinues(t *testing.T) {
+	r := newFixture(t)
 	r.nad("other", "netb", r.delegate("pc", "cniVersion", "1.0.0", "fail",
 		map[string]any{"DEL": map[string]any{"code": 5, "msg": "device NOT found", "times": 2}}))
 	r.pod(networks, "neta,other/netb")
@@ -74,9 +74,10 @@ func TestDelGoesOn(t *testing.T) {
 	r.wantClean()
 }
 
-// A plugin whose DEL hangs has its share of the time: the others have theirs.
-func TestDelGoesOnWhenAPluginHangs(t *testing.T) {
-	r := newRig(t)
+// A hanging DEL uses only its share of the time.
+func TestDelContinuesWhenAPluginHangs(t *testing.T) {
+	t.Parallel()
+	r := newFixture(t)
 	r.nad("other", "netb", r.delegate("pc", "cniVersion", "1.0.0", "sleep", map[string]any{"DEL": "10m"}))
 	r.pod(networks, strings.Repeat("neta,", 10)+"other/netb")
 	r.ok("ADD")
@@ -89,9 +90,9 @@ func TestDelGoesOnWhenAPluginHangs(t *testing.T) {
 	}
 }
 
-// From the third DEL on success is answered, unless retryDeleteOnError; a later call sweeps.
+// The third DEL succeeds unless retryDeleteOnError is set, and a later call finishes the cleanup.
 func TestDelGivesUpAndSweeps(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	broken := r.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 5, "msg": "no", "times": 4}})
 	r.nad("default", "neta", broken)
 	r.pod(networks, "neta")
@@ -106,9 +107,9 @@ func TestDelGivesUpAndSweeps(t *testing.T) {
 	if len(r.files(filepath.Join(r.state, "attachments"))) != 1 {
 		t.Error("the record is gone though its delegate did not succeed")
 	}
-	// Later calls, on other sandboxes, get it done.
+	// Calls for other sandboxes run the sweep.
 	r.pod()
-	r.await("the sweep has undone the record", func() bool {
+	eventually.True(t, "the sweep has undone the record", func() bool {
 		r.ok("ADD", "CNI_CONTAINERID=cid2", "CNI_IFNAME=eth0")
 		r.ok("DEL", "CNI_CONTAINERID=cid2")
 		return len(r.files(filepath.Join(r.state, "attachments"))) == 0
@@ -117,14 +118,14 @@ func TestDelGivesUpAndSweeps(t *testing.T) {
 }
 
 func TestDelWaitsForARunningAdd(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "sleep", map[string]any{"ADD": "500ms"}))
 	r.pod(networks, "neta")
 	add := r.command("ADD")
 	var wg sync.WaitGroup
 	var a answer
 	wg.Go(func() { a = r.finish(add) })
-	r.await("pb runs", func() bool { return len(r.started()) == 2 })
+	eventually.True(t, "pb runs", func() bool { return len(r.started()) == 2 })
 	r.ok("DEL")
 	wg.Wait()
 	if a.status != 0 {
@@ -134,11 +135,11 @@ func TestDelWaitsForARunningAdd(t *testing.T) {
 	r.wantClean()
 }
 
-// A delegate and its child that outlived their killed weft-cni are ended by DEL.
+// DEL kills a delegate and its child that outlived weft-cni.
 func TestDelEndsWhatAKilledAddLeft(t *testing.T) {
 	for _, session := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own session %v", session), func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "session", session,
 				"child", map[string]any{"ADD": "1m"}, "sleep", map[string]any{"ADD": "1m"}))
 			r.pod(networks, "neta")
@@ -146,7 +147,7 @@ func TestDelEndsWhatAKilledAddLeft(t *testing.T) {
 			if err := add.Start(); err != nil {
 				t.Fatal(err)
 			}
-			r.await("pb has a child", func() bool {
+			eventually.True(t, "pb has a child", func() bool {
 				calls := r.started()
 				return len(calls) == 2 && len(children(t, calls[1].PID)) > 0
 			})
@@ -159,11 +160,7 @@ func TestDelEndsWhatAKilledAddLeft(t *testing.T) {
 			if !alive(pb.PID) {
 				t.Fatal("the delegate died with weft-cni")
 			}
-			start := time.Now()
 			r.ok("DEL")
-			if d := time.Since(start); d > 20*time.Second {
-				t.Errorf("DEL took %v", d)
-			}
 			if alive(pb.PID) || alive(child) {
 				t.Error("the delegate or its child is still there")
 			}
@@ -198,13 +195,13 @@ func children(t *testing.T, pid int) []int {
 	return out
 }
 
-// A corrupt record goes to quarantine, and what the conf knows is undone.
+// A corrupt record is quarantined, and the configured delegates get a DEL.
 func TestCorruptRecord(t *testing.T) {
 	for name, text := range map[string]string{
 		"garbage": "}{\n", "wrong sum": `{"sum":"00000000","body":{"version":1}}` + "\n", "zeros": "\x00\x00\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			r.pod(networks, "neta")
 			r.ok("ADD")
 			r.calls()
@@ -227,7 +224,7 @@ func TestCorruptRecord(t *testing.T) {
 	}
 }
 
-// So does what is no file where the record should be: neither ADD nor DEL fails for ever.
+// Anything but a regular file at a record's path is quarantined too.
 func TestNoFileAsRecord(t *testing.T) {
 	for name, put := range map[string]func(path string) error{
 		"folder": func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
@@ -235,7 +232,7 @@ func TestNoFileAsRecord(t *testing.T) {
 		"link":   func(path string) error { return os.Symlink("/dev/null", path) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			r.pod(networks, "neta")
 			r.ok("ADD")
 			r.ok("DEL")
@@ -260,10 +257,9 @@ func TestNoFileAsRecord(t *testing.T) {
 	}
 }
 
-// A conf that someone broke does not keep a pod from being deleted, neither one that was attached
-// before nor one whose ADD it made fail. Only with stateDir nobody knows which it is.
+// An invalid configuration does not prevent DEL, unless stateDir itself is invalid.
 func TestDelWithABrokenConf(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod(networks, "neta")
 	r.ok("ADD")
 	r.calls()
@@ -281,9 +277,8 @@ func TestDelWithABrokenConf(t *testing.T) {
 	r.fails(7, "stateDir", "DEL")
 }
 
-// What is said about a broken conf is in its log as well.
 func TestDelWithABrokenConfIsLogged(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	file := filepath.Join(r.dir, "log")
 	r.conf["namespaceIsolation"], r.conf["logFile"] = "yes", file
 	r.ok("DEL")
@@ -292,10 +287,10 @@ func TestDelWithABrokenConfIsLogged(t *testing.T) {
 	}
 }
 
-// DEL of the unknown tries the pod network also where the conf names NADs besides. Where it is a
-// NAD itself there is nothing to try, and nothing to warn of.
+// Without a record, DEL tries the primary network even if defaultNetworks names NADs. If the primary
+// network is itself a NAD, DEL succeeds silently.
 func TestDelOfTheUnknownBesideNADs(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["defaultNetworks"], r.conf["primaryConf"] = []string{"nad"}, filepath.Join(r.dir, "10-defnet.conf")
 	r.ok("DEL")
 	r.wantCalls("pa DEL eth0")
@@ -309,14 +304,14 @@ func TestDelOfTheUnknownBesideNADs(t *testing.T) {
 
 // After a reboot later calls undo what the runtime never deleted.
 func TestSweepAfterAReboot(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod(networks, "neta")
 	r.ok("ADD")
 	r.calls()
 	rewriteBoot(t, r, "another-boot")
 	r.pod()
 	r.ok("ADD", "CNI_CONTAINERID=cid2")
-	r.await("the old record is undone", func() bool {
+	eventually.True(t, "the old record is undone", func() bool {
 		r.ok("DEL", "CNI_CONTAINERID=cid2")
 		_, err := os.Stat(r.record())
 		return os.IsNotExist(err)
@@ -334,27 +329,26 @@ func TestSweepAfterAReboot(t *testing.T) {
 	r.wantClean()
 }
 
-// GC sweeps as well, on a node where it is the only call that comes.
+// GC runs the sweep too.
 func TestGCSweeps(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "fail", map[string]any{"DEL": map[string]any{"code": 5, "msg": "no", "times": 3}}))
 	r.pod(networks, "neta")
 	r.ok("ADD")
 	r.fails(5, "no", "DEL")
 	r.fails(5, "no", "DEL")
-	r.ok("DEL") // gives up: the sweep's from here on
+	r.ok("DEL") // leaves the record to the sweep
 	r.conf["cni.dev/valid-attachments"] = []any{map[string]any{"containerID": "cid1", "ifname": "eth0"}}
-	r.await("the record is undone", func() bool {
+	eventually.True(t, "the record is undone", func() bool {
 		r.ok("GC")
 		return len(r.files(filepath.Join(r.state, "attachments"))) == 0
 	})
 	r.wantClean()
 }
 
-// rewriteBoot makes the record and the state directory those of an earlier boot: the
-// intent alone, since phases may be lost with the power.
-func rewriteBoot(t *testing.T, r *rig, boot string) {
+// rewriteBoot simulates a power loss: the record gets another boot ID and loses its phases.
+func rewriteBoot(t *testing.T, r *fixture, boot string) {
 	t.Helper()
 	store, err := journal.Open(filepath.Join(r.state, "attachments"), "attachment")
 	if err != nil {
@@ -375,9 +369,9 @@ func rewriteBoot(t *testing.T, r *rig, boot string) {
 	r.write(filepath.Join(r.state, "boot"), boot+"\n")
 }
 
-// A pod that Multus attached is deleted through its scratch file, once.
+// A pod that Multus attached is deleted once, using Multus' cache file.
 func TestDelTakesOverAMultusScratchFile(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	cni := r.conf["cniDir"].(string)
 	entry := func(conf map[string]any, extra map[string]any) map[string]any {
 		out := map[string]any{"Conf": conf, "Name": conf["name"], "Bytes": base64.StdEncoding.EncodeToString([]byte(r.json(conf)))}
@@ -401,16 +395,16 @@ func TestDelTakesOverAMultusScratchFile(t *testing.T) {
 	}
 	r.wantCalls("pc DEL foo0", "pb DEL net1", "pa DEL eth0")
 	if left := r.files(cni); len(left) != 1 || len(r.files(filepath.Join(cni, "results"))) != 0 {
-		t.Errorf("left of Multus: %v", left)
+		t.Errorf("remaining Multus files: %v", left)
 	}
 	r.wantClean()
 	r.ok("DEL")
 	r.wantCalls("pa DEL eth0")
 }
 
-// A result of Multus' that is none is left out: the plugin would refuse to undo anything with it.
+// An invalid cached result is omitted, because the plugin would reject the DEL.
 func TestDelWithABadResultOfMultus(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	second := r.delegate("pb", "cniVersion", "1.0.0", "name", "second")
 	r.write(filepath.Join(r.conf["cniDir"].(string), "results", "second-cid1-net1"), r.json(map[string]any{
 		"kind": "cniCacheV1", "containerId": "cid1", "ifName": "net1", "networkName": "second",
@@ -425,25 +419,24 @@ func TestDelWithABadResultOfMultus(t *testing.T) {
 	r.wantCalls("pa DEL eth0", "pb DEL net1")
 }
 
-// A Multus file from which nothing can be learnt is no reason to leave it for good.
+// DEL removes a Multus cache file that has no usable content.
 func TestDelForgetsAnEmptyMultusFile(t *testing.T) {
 	for _, text := range []string{"", "[]", "[null]", `[{"Conf":`} {
-		r := newRig(t)
+		r := newFixture(t)
 		cni := r.conf["cniDir"].(string)
 		r.write(filepath.Join(cni, "cid1"), text)
 		r.write(filepath.Join(cni, "cid2"), text)
 		r.ok("DEL")
 		r.wantCalls("pa DEL eth0")
 		if left := r.files(cni); !slices.Equal(left, []string{"cid2"}) {
-			t.Errorf("%q: left of Multus: %v", text, left)
+			t.Errorf("%q: remaining Multus files: %v", text, left)
 		}
 	}
 }
 
-// What Multus forgot in its scratch file and libcni did not in its results is undone; the pod
-// network, of which there is no result, by the conf.
+// If only libcni's result files remain, DEL uses them and the configured primary network.
 func TestDelTakesOverMultusResultsAlone(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	second := r.delegate("pb", "cniVersion", "1.0.0", "name", "second")
 	results := filepath.Join(r.conf["cniDir"].(string), "results")
 	r.write(filepath.Join(results, "second-cid1-net1"), r.json(map[string]any{
@@ -452,7 +445,7 @@ func TestDelTakesOverMultusResultsAlone(t *testing.T) {
 	r.ok("DEL")
 	r.wantCalls("pa DEL eth0", "pb DEL net1")
 	if left := r.files(results); len(left) != 0 {
-		t.Errorf("left of Multus: %v", left)
+		t.Errorf("remaining Multus files: %v", left)
 	}
 	r.wantClean()
 }

@@ -12,12 +12,12 @@ import (
 	"testing"
 )
 
-// With the least no file can be opened, with the most an ADD succeeds.
+// The range goes from no free descriptor to enough for an ADD.
 const minDescriptors, maxDescriptors = 3, 28
 
-// limited runs a call that may have so many descriptors open. What it answers must be a
-// result or a CNI error, and no fault of Weft's own.
-func (r *rig) limited(n int, verb string, env ...string) {
+// limited runs a call with a limit of n descriptors. It must print a result or a CNI error other than
+// 100.
+func (r *fixture) limited(n int, verb string, env ...string) {
 	r.t.Helper()
 	cmd := r.command(verb, env...)
 	cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", fmt.Sprintf("ulimit -n %d; exec %q", n, r.bin)}
@@ -33,20 +33,19 @@ func (r *rig) limited(n int, verb string, env ...string) {
 	}
 }
 
-// wantUndone is wantClean, but for the sweep's marks of DELs that failed, which it takes
-// away by itself.
-func (r *rig) wantUndone() {
+// wantUndone is like wantClean, but allows sweep markers, which later calls remove.
+func (r *fixture) wantUndone() {
 	r.t.Helper()
 	if left := append(r.files(r.hold), r.files(filepath.Dir(r.record()))...); len(left) > 0 {
 		r.t.Errorf("left %v", left)
 	}
 }
 
-// Running out of descriptors, wherever it happens, is nobody's bug and leaves nothing.
+// Running out of descriptors at any point causes no internal error and no leak.
 func TestFewDescriptors(t *testing.T) {
-	for name, prepare := range map[string]func(*rig){
-		"confs in the request": func(r *rig) { r.pod(networks, "neta") },
-		"confs of the host": func(r *rig) {
+	for name, prepare := range map[string]func(*fixture){
+		"confs in the request": func(r *fixture) { r.pod(networks, "neta") },
+		"confs of the host": func(r *fixture) {
 			delete(r.conf, "delegates")
 			r.conf["clusterNetwork"] = "defnet"
 			r.write(filepath.Join(r.conf["confDir"].(string), "10-defnet.conf"), r.json(r.delegate("pa", "cniVersion", "1.0.0", "name", "defnet")))
@@ -54,7 +53,7 @@ func TestFewDescriptors(t *testing.T) {
 			r.write(filepath.Join(r.conf["confDir"].(string), "20-filed.conf"), r.json(r.delegate("pb", "cniVersion", "1.0.0", "name", "filed")))
 			r.pod(networks, "filed")
 		},
-		"conf at a path": func(r *rig) {
+		"conf at a path": func(r *fixture) {
 			delete(r.conf, "delegates")
 			r.conf["clusterNetwork"] = filepath.Join(r.dir, "net.d", "10-defnet.conf")
 			r.conf["auxiliaryCNIChainName"] = "chain"
@@ -65,7 +64,7 @@ func TestFewDescriptors(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			prepare(r)
 			for n := minDescriptors; n <= maxDescriptors; n++ {
 				r.limited(n, "ADD")
@@ -82,9 +81,9 @@ func TestFewDescriptors(t *testing.T) {
 	}
 }
 
-// What Multus left is read under the same law.
+// The same holds when reading Multus' cache.
 func TestFewDescriptorsAndScratch(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	old := r.delegate("pb", "cniVersion", "1.0.0", "name", "old")
 	scratch := filepath.Join(r.conf["cniDir"].(string), "cid1")
 	for n := minDescriptors; n <= maxDescriptors; n++ {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,26 +23,26 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/selection"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/slots"
+	"github.com/weftnet/weft/internal/wake"
 )
 
-// drainTimeout is how long GC waits for running ADDs before it leaves the networks alone.
+// drainTimeout is how long GC waits for running ADDs before it skips the delegates' GC.
 const drainTimeout = 5 * time.Second
 
-// gc undoes the sandboxes that the runtime no longer lists, then has every network
-// release what no living attachment of that conf name holds. A network's list is
-// taken over all records, whatever NAD or conf version they came from, and all
-// Multus scratch files: two NADs with one conf name share their plugins' state.
-func (h *hands) gc(ctx context.Context) ([]byte, error) {
+// cmdGC undoes the sandboxes that the runtime no longer lists, then runs GC for every network. Valid
+// attachments are collected by CNI network name, across all records and Multus cache files, because
+// NADs with the same network name share their plugins' state.
+func (h *handler) cmdGC(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		return nil, err
 	}
 	if err := checkValid(h.conf.ValidAttachments); err != nil {
 		return nil, err
 	}
-	ctx = brief.WithTimeout(ctx, gcTimeout)
+	ctx, cancel := context.WithTimeout(ctx, gcTimeout)
+	defer cancel()
 	if err := h.open(); err != nil {
 		return nil, err
 	}
@@ -50,8 +51,8 @@ func (h *hands) gc(ctx context.Context) ([]byte, error) {
 		valid[v] = true
 	}
 	nets, podNetwork := networks{}, ""
-	if p, err := h.ownNetworks(ctx); err != nil {
-		h.log.warn("GC goes on without the cluster network: " + err.Error())
+	if p, err := h.nodeNetworks(ctx); err != nil {
+		h.log.warn("skipping GC of the primary network: " + err.Error())
 	} else if p != nil {
 		for _, a := range p.Attachments {
 			nets.add(a.Conf)
@@ -60,14 +61,14 @@ func (h *hands) gc(ctx context.Context) ([]byte, error) {
 			}
 		}
 	}
-	faults := []error{h.gcRecords(ctx, valid, nets), h.gcScratch(ctx)}
+	errs := []error{h.gcRecords(ctx, valid, nets), h.gcMultus(ctx)}
 	h.sweepSome(ctx)
-	faults = append(faults, h.gcNetworks(ctx, nets, podNetwork))
-	return nil, errors.Join(faults...)
+	errs = append(errs, h.gcNetworks(ctx, nets, podNetwork))
+	return nil, errors.Join(errs...)
 }
 
-// checkValid checks the runtime's list before anything is undone by it: of a list with an entry
-// that can be no attachment the others cannot be trusted either.
+// checkValid validates the runtime's list before anything is deleted. One malformed entry makes the
+// whole list untrustworthy.
 func checkValid(list []netconf.ValidAttachment) error {
 	for i, v := range list {
 		for _, f := range []struct {
@@ -85,24 +86,23 @@ func checkValid(list []netconf.ValidAttachment) error {
 	return nil
 }
 
-// gcRecords undoes the records that are not in the runtime's list, unless their ADD
-// is still running, and collects the networks of all.
-func (h *hands) gcRecords(ctx context.Context, valid map[netconf.ValidAttachment]bool, nets networks) error {
+// gcRecords calls gcRecord for every record.
+func (h *handler) gcRecords(ctx context.Context, valid map[netconf.ValidAttachment]bool, nets networks) error {
 	keys, err := h.store.Keys()
 	if err != nil {
-		return stateFault("", err)
+		return stateError("", err)
 	}
-	var faults []error
+	var errs []error
 	for i, key := range keys {
-		// The networks come after the last record.
-		ctx := delegate.Share(ctx, len(keys)-i+1, undoShare)
-		faults = append(faults, h.gcRecord(ctx, key, valid, nets))
+		ctx, cancel := delegate.Share(ctx, len(keys)-i+1, undoShare) // one extra share for gcNetworks
+		errs = append(errs, h.gcRecord(ctx, key, valid, nets))
+		cancel()
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// gcRecord undoes one record, unless it is in the runtime's list, and collects its networks.
-func (h *hands) gcRecord(ctx context.Context, key journal.Key, valid map[netconf.ValidAttachment]bool, nets networks) error {
+// gcRecord adds a record's networks to nets and undoes the record unless the runtime lists it.
+func (h *handler) gcRecord(ctx context.Context, key journal.Key, valid map[netconf.ValidAttachment]bool, nets networks) error {
 	st, err := h.store.Read(key)
 	if err != nil {
 		return h.gcUnreadable(ctx, key, err)
@@ -112,7 +112,7 @@ func (h *hands) gcRecord(ctx context.Context, key journal.Key, valid map[netconf
 	}
 	s, err := record.Decode(st, h.boot)
 	if err != nil {
-		return stateFault(key, err)
+		return stateError(key, err)
 	}
 	for _, a := range s.Attachments {
 		nets.add(a.Conf)
@@ -124,9 +124,9 @@ func (h *hands) gcRecord(ctx context.Context, key journal.Key, valid map[netconf
 	return h.gcOne(ctx, key)
 }
 
-// gcUnreadable moves a corrupt record to quarantine; one of a newer version is left alone,
-// and one that is gone since the keys were listed is fine.
-func (h *hands) gcUnreadable(ctx context.Context, key journal.Key, err error) error {
+// gcUnreadable quarantines a corrupt record. It skips one that was just deleted or that a newer
+// version wrote.
+func (h *handler) gcUnreadable(ctx context.Context, key journal.Key, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -137,41 +137,41 @@ func (h *hands) gcUnreadable(ctx context.Context, key journal.Key, err error) er
 	if _, ok := errors.AsType[*journal.CorruptError](err); ok {
 		return h.gcOne(ctx, key)
 	}
-	return stateFault(key, err)
+	return stateError(key, err)
 }
 
-// gcOne undoes and forgets one record. One that a living call holds is left to it.
-func (h *hands) gcOne(ctx context.Context, key journal.Key) error {
-	rec, err := h.takeIdle(ctx, key, h.patience(key))
+// gcOne undoes and removes a record, unless a running call holds it.
+func (h *handler) gcOne(ctx context.Context, key journal.Key) error {
+	rec, err := h.lockIfIdle(ctx, key, h.lockTimeout(key))
 	if errors.Is(err, journal.ErrBusy) {
-		h.log.debug("GC leaves sandbox " + string(key) + " to the call that holds it")
+		h.log.debug("skipping sandbox " + string(key) + ": another call is using it")
 		return nil
 	}
 	if err != nil || rec == nil {
 		return err
 	}
-	defer rec.Close() //nolint:errcheck // an empty record is removed, another one is left
+	defer rec.Close()
 	if len(rec.State().Intents) == 0 {
 		return nil
 	}
 	return h.undoRecord(ctx, rec)
 }
 
-// patience is how long GC waits for a record's lock. An ADD that lives keeps it for long
-// and is in its right. When the ADD is dead, who holds the lock is a DEL, or a delegate in
-// the moment between its fork and its exec, in which it looks like Weft itself.
-func (h *hands) patience(key journal.Key) time.Duration {
+// lockTimeout returns how long to wait for a record's lock. A running ADD may hold it for long, so
+// waiting is pointless. Otherwise the holder is a DEL, or a delegate between fork and exec, which
+// looks like weft-cni for that moment.
+func (h *handler) lockTimeout(key journal.Key) time.Duration {
 	st, err := h.store.Read(key)
 	if err == nil && len(st.Intents) > 0 && !journal.Alive(st.Intents[len(st.Intents)-1].Owner) {
-		return endTimeout
+		return killTimeout
 	}
 	return idleProbe
 }
 
-// takeIdle locks a record that no living call holds, waiting for so long; nil when there
-// is none (any more).
-func (h *hands) takeIdle(ctx context.Context, key journal.Key, wait time.Duration) (*journal.Record, error) {
-	ctx = brief.WithTimeout(ctx, wait)
+// lockIfIdle locks an existing record, waiting at most wait. It returns nil if there is no record.
+func (h *handler) lockIfIdle(ctx context.Context, key journal.Key, wait time.Duration) (*journal.Record, error) {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
 	rec, _, err := h.find(ctx, key)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -179,40 +179,40 @@ func (h *hands) takeIdle(ctx context.Context, key journal.Key, wait time.Duratio
 	return rec, err
 }
 
-// undoRecord undoes and forgets a record that the runtime did not say DEL of.
-func (h *hands) undoRecord(ctx context.Context, rec *journal.Record) error {
+// undoRecord undoes and removes a record outside a DEL call.
+func (h *handler) undoRecord(ctx context.Context, rec *journal.Record) error {
 	if _, err := h.undo(ctx, rec, false); err != nil {
 		return fmt.Errorf("sandbox %s: %w", rec.Key(), err)
 	}
 	return nil
 }
 
-// gcScratch undoes what Multus attached for sandboxes that the runtime no longer lists.
-func (h *hands) gcScratch(ctx context.Context) error {
+// gcMultus undoes Multus' attachments of sandboxes that the runtime no longer lists.
+func (h *handler) gcMultus(ctx context.Context) error {
 	ids, err := multuscache.List(h.conf.CNIDir)
 	if err != nil {
-		return stateFault("", fmt.Errorf("list Multus scratch directory: %w", err))
+		return stateError("", fmt.Errorf("list Multus cache directory: %w", err))
 	}
-	var faults []error
+	var errs []error
 	for _, id := range ids {
 		if h.listed(id) {
 			continue
 		}
 		if err := recordKey(id, defaultIfName).Validate(); err != nil {
-			h.log.warn("Multus scratch file of a container that cannot be recorded: " + err.Error())
+			h.log.warn("skipping Multus cache file with an invalid container ID: " + err.Error())
 			continue
 		}
-		faults = append(faults, h.gcOneScratch(ctx, id))
+		errs = append(errs, h.gcMultusSandbox(ctx, id))
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 // listed reports whether the runtime lists an attachment of the container.
-func (h *hands) listed(id string) bool {
+func (h *handler) listed(id string) bool {
 	return slices.ContainsFunc(h.conf.ValidAttachments, func(v netconf.ValidAttachment) bool { return v.ContainerID == id })
 }
 
-func (h *hands) gcOneScratch(ctx context.Context, id string) error {
+func (h *handler) gcMultusSandbox(ctx context.Context, id string) error {
 	asked := h.req.sandbox
 	defer func() { h.req.sandbox = asked }()
 	h.req.sandbox = plan.Sandbox{ContainerID: id, IfName: defaultIfName, Path: asked.Path}
@@ -220,8 +220,8 @@ func (h *hands) gcOneScratch(ctx context.Context, id string) error {
 	if err != nil || corrupt {
 		return err
 	}
-	defer rec.Close() //nolint:errcheck // an empty record is removed, another one is left
-	if err := h.takeOver(ctx, rec); err != nil {
+	defer rec.Close()
+	if err := h.importMultus(ctx, rec); err != nil {
 		return err
 	}
 	if len(rec.State().Intents) == 0 {
@@ -231,37 +231,37 @@ func (h *hands) gcOneScratch(ctx context.Context, id string) error {
 	return h.undoRecord(ctx, rec)
 }
 
-// defaultIfName is the pod network's interface, where only Multus' file remembers it
-// and that file does not.
+// defaultIfName is assumed for the primary interface when neither runtime nor record names it.
 const defaultIfName = "eth0"
 
-// gcNetworks gives every network the list of what lives under its conf name. No ADD
-// runs meanwhile: an address that one just took would be in no list yet.
-func (h *hands) gcNetworks(ctx context.Context, nets networks, podNetwork string) error {
-	gate, err := h.shutGate(ctx)
+// gcNetworks runs the delegates' GC. It blocks ADDs meanwhile, because a new address would be missing
+// from the valid attachments and be released.
+func (h *handler) gcNetworks(ctx context.Context, nets networks, podNetwork string) error {
+	gate, err := h.blockAdds(ctx)
 	if err != nil {
 		return err
 	}
-	defer gate.Close() //nolint:errcheck // only its lock matters
+	defer gate.Close()
 	live, err := h.liveByName(podNetwork)
 	if err != nil {
 		return err
 	}
-	lane, err := h.lane(ctx, true)
+	slot, err := h.acquireSlot(ctx, true)
 	if err != nil {
 		return err
 	}
-	defer slots.Release(lane)
+	defer slots.Release(slot)
 	all := nets.sorted()
-	var faults []error
+	var errs []error
 	for i, n := range all {
-		ctx := delegate.Share(ctx, len(all)-i, undoShare)
-		call := delegate.Call{Network: n, Path: h.path(), Inherit: []*os.File{lane}}
+		ctx, cancel := delegate.Share(ctx, len(all)-i, undoShare)
+		call := delegate.Call{Network: n, Path: h.path(), Inherit: []*os.File{slot}}
 		if err := h.runner.GC(ctx, call, live[n.Name]); err != nil {
-			faults = append(faults, fmt.Errorf("network %s: %w", n.Name, err))
+			errs = append(errs, fmt.Errorf("network %s: %w", n.Name, err))
 		}
+		cancel()
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 // networks is a set of networks by name and exact configuration.
@@ -276,11 +276,7 @@ func (n networks) add(conf netconf.Network) {
 }
 
 func (n networks) sorted() []netconf.Network {
-	keys := make([]string, 0, len(n))
-	for k := range n {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
+	keys := slices.Sorted(maps.Keys(n))
 	out := make([]netconf.Network, 0, len(keys))
 	for _, k := range keys {
 		out = append(out, n[k])
@@ -288,31 +284,32 @@ func (n networks) sorted() []netconf.Network {
 	return out
 }
 
-// The gate keeps GC's lists true: an ADD holds it shared from its intent to its
-// answer, GC alone. A second file is the turnstile in front of it, so that a steady
-// stream of ADDs cannot keep a GC out. The kernel lets go of both when a process dies.
-func (h *hands) enterGate(ctx context.Context) (*os.File, error) {
+// blockGC keeps the delegates' GC from running until the returned file is closed or the process dies.
+// ADDs share the lock and GC takes it exclusively. Both take the turnstile lock first, so a steady
+// stream of ADDs cannot starve GC.
+func (h *handler) blockGC(ctx context.Context) (*os.File, error) {
 	turnstile, err := h.flock(ctx, "gc.turnstile", syscall.LOCK_SH)
 	if err != nil {
 		return nil, err
 	}
-	defer turnstile.Close() //nolint:errcheck // only its lock matters
+	defer turnstile.Close()
 	return h.flock(ctx, "gc.gate", syscall.LOCK_SH)
 }
 
-func (h *hands) shutGate(ctx context.Context) (*os.File, error) {
-	ctx = brief.WithTimeout(ctx, drainTimeout)
+func (h *handler) blockAdds(ctx context.Context) (*os.File, error) {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
 	turnstile, err := h.flock(ctx, "gc.turnstile", syscall.LOCK_EX)
 	if err != nil {
 		return nil, err
 	}
-	defer turnstile.Close() //nolint:errcheck // only its lock matters
+	defer turnstile.Close()
 	return h.flock(ctx, "gc.gate", syscall.LOCK_EX)
 }
 
-func (h *hands) flock(ctx context.Context, name string, how int) (*os.File, error) {
+func (h *handler) flock(ctx context.Context, name string, how int) (*os.File, error) {
 	path := filepath.Join(h.conf.StateDir, name)
-	file, err := brief.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	file, err := os.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		return nil, &cnierr.Fault{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
 	}
@@ -326,9 +323,9 @@ func (h *hands) flock(ctx context.Context, name string, how int) (*os.File, erro
 			_ = file.Close()
 			return nil, &cnierr.Fault{Code: cnierr.State, Object: "file " + path, Text: err.Error(), Err: err}
 		}
-		if err := brief.Sleep(ctx, wait); err != nil {
+		if !wake.Pause(ctx, wait) {
 			_ = file.Close()
-			return nil, cnierr.New(cnierr.TryLater, "file "+path, "", "other calls hold it: %v", err)
+			return nil, cnierr.New(cnierr.TryLater, "file "+path, "", "timed out waiting for a running ADD or GC to release this lock")
 		}
 	}
 }

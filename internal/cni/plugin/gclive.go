@@ -15,24 +15,23 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 )
 
-// living is what lives, by conf name, and the containers that it is of.
-type living struct {
+// liveSet holds the attachments in use, by CNI network name, and their container IDs.
+type liveSet struct {
 	byName     map[string][]netconf.ValidAttachment
 	containers map[string]bool
 }
 
-func (l living) add(network, containerID, ifName string) {
+func (l liveSet) add(network, containerID, ifName string) {
 	l.byName[network] = append(l.byName[network], netconf.ValidAttachment{ContainerID: containerID, IfName: ifName})
 	l.containers[containerID] = true
 }
 
-// liveByName lists the attachments of every record and scratch file by conf name, and
-// those that the runtime names and nobody here knows.
-func (h *hands) liveByName(podNetwork string) (map[string][]netconf.ValidAttachment, error) {
-	live := living{map[string][]netconf.ValidAttachment{}, map[string]bool{}}
-	for _, add := range []func(living) error{
-		h.liveRecords, h.liveScratch,
-		func(live living) error { return h.liveUnknown(live, podNetwork) },
+// liveByName returns the attachments in use, by CNI network name.
+func (h *handler) liveByName(podNetwork string) (map[string][]netconf.ValidAttachment, error) {
+	live := liveSet{map[string][]netconf.ValidAttachment{}, map[string]bool{}}
+	for _, add := range []func(liveSet) error{
+		h.liveRecords, h.liveMultus,
+		func(live liveSet) error { return h.liveUnknown(live, podNetwork) },
 	} {
 		if err := add(live); err != nil {
 			return nil, err
@@ -41,12 +40,12 @@ func (h *hands) liveByName(podNetwork string) (map[string][]netconf.ValidAttachm
 	return live.byName, nil
 }
 
-// liveRecords adds what the records hold. What one that cannot be read holds is not known,
-// so nothing may be released then.
-func (h *hands) liveRecords(live living) error {
+// liveRecords adds the recorded attachments. An unreadable record is an error, because GC could
+// release addresses that it holds.
+func (h *handler) liveRecords(live liveSet) error {
 	keys, err := h.store.Keys()
 	if err != nil {
-		return stateFault("", err)
+		return stateError("", err)
 	}
 	for _, key := range keys {
 		st, err := h.store.Read(key)
@@ -54,14 +53,14 @@ func (h *hands) liveRecords(live living) error {
 			continue // deleted since the keys were listed
 		}
 		if err != nil {
-			return stateFault(key, err)
+			return stateError(key, err)
 		}
 		if len(st.Intents) == 0 {
 			continue
 		}
 		s, err := record.Decode(st, h.boot)
 		if err != nil {
-			return stateFault(key, err)
+			return stateError(key, err)
 		}
 		live.containers[s.Body.Sandbox.ContainerID] = true
 		for _, a := range s.Attachments {
@@ -73,16 +72,16 @@ func (h *hands) liveRecords(live living) error {
 	return nil
 }
 
-// liveScratch adds what Multus' scratch files hold.
-func (h *hands) liveScratch(live living) error {
+// liveMultus adds the attachments in Multus' cache files.
+func (h *handler) liveMultus(live liveSet) error {
 	ids, err := multuscache.List(h.conf.CNIDir)
 	if err != nil {
-		return stateFault("", err)
+		return stateError("", err)
 	}
 	for _, id := range ids {
 		found, err := multuscache.Load(h.conf.CNIDir, id, defaultIfName)
-		// Multus leaves torn files behind for good. One whose sandbox is gone holds nothing;
-		// gcScratch has told it.
+		// Multus never removes truncated files. One whose sandbox is gone holds nothing, and gcMultus
+		// has logged it.
 		if err != nil && h.listed(id) {
 			return &cnierr.Fault{Code: cnierr.State, Object: "Multus file " + filepath.Join(h.conf.CNIDir, id), Text: err.Error(), Err: err}
 		}
@@ -93,10 +92,10 @@ func (h *hands) liveScratch(live living) error {
 	return nil
 }
 
-// liveUnknown adds the sandboxes of the runtime's list that have neither record nor scratch
-// file: the runtime attached them by the pod network's own conf, before Weft came or while
-// its conf was away, or Multus lost their scratch file and not its results.
-func (h *hands) liveUnknown(live living, podNetwork string) error {
+// liveUnknown adds the listed sandboxes that have no record or Multus cache file. Either the runtime
+// attached them directly to the primary network while Weft's configuration was absent, or only Multus'
+// result files remain.
+func (h *handler) liveUnknown(live liveSet, podNetwork string) error {
 	for _, v := range h.conf.ValidAttachments {
 		if live.containers[v.ContainerID] {
 			continue
@@ -106,7 +105,7 @@ func (h *hands) liveUnknown(live living, podNetwork string) error {
 		}
 		found, err := multuscache.Load(h.conf.CNIDir, v.ContainerID, v.IfName)
 		if err != nil {
-			return stateFault("", fmt.Errorf("sandbox %s: %w", v.ContainerID, err))
+			return stateError("", fmt.Errorf("sandbox %s: %w", v.ContainerID, err))
 		}
 		for _, a := range found {
 			live.byName[a.Conf.Name] = append(live.byName[a.Conf.Name], netconf.ValidAttachment{ContainerID: v.ContainerID, IfName: a.IfName})

@@ -17,11 +17,11 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 
-// claimed is an agent's source with one pod, which asks for no network and claimed a device.
+// claimed is a planner source whose pod has a DRA device and no secondary network.
 type claimed struct {
-	r   *rig
+	r   *fixture
 	err error
-	got *[]string // what the delegates had been called for when the hand-over was asked for
+	got *[]string // the delegate calls before the handover, then the request's fields
 }
 
 func (c claimed) Pod(_ context.Context, namespace, name string) (*plan.Pod, error) {
@@ -49,7 +49,7 @@ type unclaimed struct{ claimed }
 
 func (unclaimed) Prepared(string) []string { return nil }
 
-// serveAgent answers as an agent does, one connection after the other.
+// serveAgent serves planner requests, one connection at a time.
 func serveAgent(l net.Listener, src planner.Source) {
 	for {
 		conn, err := l.Accept()
@@ -63,10 +63,9 @@ func serveAgent(l net.Listener, src planner.Source) {
 	}
 }
 
-// TestHandover: claimed devices are asked for after the delegates; without them the ADD fails, and
-// nothing of it is left.
+// Devices are handed over after the delegates. If that fails, the ADD is rolled back.
 func TestHandover(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	socket := filepath.Join(r.dir, "agent.sock")
 	listener, err := net.Listen("unix", socket)
 	if err != nil {

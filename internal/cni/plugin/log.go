@@ -14,23 +14,19 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// logger tells warnings and errors on stderr and in the conf's logFile. One call of
-// weft-cni writes a line or none, so that is all it is: a line is one write(2), and
-// many processes append to one file. Until the conf is read it writes to stderr,
-// so that a broken conf is told as well.
+// logger writes to stderr and, once configured, to logFile. Each line is a single write, because many
+// processes append to the same file.
 type logger struct {
 	stderr io.Writer
 	file   *os.File
 	level  int
 	prefix string
-	told   []string // warnings about what was read, which the plan has again
+	logged []string // configuration warnings already logged; the plan repeats them
 }
 
-// Warnings and errors are always told. Of Multus' logLevel words, "verbose" and
-// "debug" add the steps.
+// Warnings and errors are always logged. logLevel "verbose" or "debug" adds debug lines.
 const (
 	levelWarn = iota
 	levelDebug
@@ -62,10 +58,9 @@ func (l *logger) configure(c netconf.Log) {
 	}
 }
 
-// openLog opens a file, a terminal or the like. A FIFO is refused: nobody may read it, and
-// no call is to wait for that.
+// openLog opens a log file or device. It rejects a FIFO, which could block the call.
 func openLog(path string) (*os.File, error) {
-	file, err := brief.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
+	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -80,8 +75,8 @@ func openLog(path string) (*os.File, error) {
 	return file, nil
 }
 
-// rotate moves a log file that grew beyond maxSize MB aside, keeping maxBackups.
-// Two processes may both try: the second finds a small file and leaves it.
+// rotate renames a log file larger than maxSize MiB and keeps maxBackups old files. A process that
+// comes second finds a small file and does nothing.
 func rotate(c netconf.Log) {
 	info, err := os.Stat(c.File)
 	if err != nil || c.MaxSize <= 0 || info.Size() < int64(c.MaxSize)<<20 {
@@ -109,10 +104,10 @@ func (l *logger) warnings(ws []cnierr.Warning) {
 			text += ": " + w.Field
 		}
 		text += ": " + w.Text
-		if slices.Contains(l.told, text) {
+		if slices.Contains(l.logged, text) {
 			continue
 		}
-		l.told = append(l.told, text)
+		l.logged = append(l.logged, text)
 		l.warn(text)
 	}
 }

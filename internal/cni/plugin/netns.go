@@ -12,13 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cni/record"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// netns tells one network namespace from another.
+// netns identifies a network namespace.
 type netns struct {
 	id     string // device and inode of its file; "" when there is none
-	unique uint64 // the kernel's number of it; 0 where that does not tell
+	unique uint64 // the kernel's namespace ID; 0 if unavailable
 }
 
 func netnsAt(path string) netns {
@@ -36,19 +35,19 @@ func netnsAt(path string) netns {
 	return netns{id: fmt.Sprintf("%d:%d", st.Dev, st.Ino), unique: uniqueNetns(path, st)}
 }
 
-// uniqueNetns is the kernel's number of the namespace that was just looked at.
-func uniqueNetns(path string, looked *syscall.Stat_t) uint64 {
+// uniqueNetns returns the kernel's ID of the namespace at path, if it still matches the given stat.
+func uniqueNetns(path string, want *syscall.Stat_t) uint64 {
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(path, &fs); err != nil || fs.Type != unix.NSFS_MAGIC {
-		return 0 // opening what is no namespace may do something
+		return 0 // opening another kind of file could have side effects
 	}
-	f, err := brief.OpenFile(path, os.O_RDONLY, 0)
+	f, err := os.Open(path)
 	if err != nil {
 		return 0
 	}
-	defer f.Close() //nolint:errcheck // it is read from
+	defer f.Close()
 	var st syscall.Stat_t
-	if err := syscall.Fstat(int(f.Fd()), &st); err != nil || st.Dev != looked.Dev || st.Ino != looked.Ino {
+	if err := syscall.Fstat(int(f.Fd()), &st); err != nil || st.Dev != want.Dev || st.Ino != want.Ino {
 		return 0
 	}
 	var unique uint64
@@ -58,8 +57,8 @@ func uniqueNetns(path string, looked *syscall.Stat_t) uint64 {
 	return unique
 }
 
-// is says whether it is the namespace that a record is about, as far as can be told.
-func (n netns) is(b *record.Body) bool {
+// matches reports whether n is the recorded namespace. Without kernel IDs it relies on the inode.
+func (n netns) matches(b *record.Body) bool {
 	return n.id != "" && n.id == b.NetnsID &&
 		(n.unique == 0 || b.NetnsUnique == 0 || n.unique == b.NetnsUnique)
 }

@@ -16,12 +16,11 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// A new namespace may get the path and the inode of the one that a pod had. It is another pod's:
-// the delegates of the first one must not be sent into it.
+// A new namespace may reuse the path and inode of a deleted pod's. That pod's DEL must not enter it.
 func TestNamespaceWithAFormerInode(t *testing.T) {
 	kerneltest.Need(t)
-	r := displaced(t, kerneltest.NetnsThatGoes(t))
-	r.obeys(r.order(apply.Undo), apply.Done)
+	r := podWithReusedInode(t, kerneltest.NetnsThatGoes(t))
+	r.wantOutcome(r.applyCommand(apply.Undo), apply.Done)
 	for _, e := range r.started() {
 		if e.Netns != "" {
 			t.Errorf("%s %s was sent into the namespace of another pod", e.Type, e.Command)
@@ -31,18 +30,17 @@ func TestNamespaceWithAFormerInode(t *testing.T) {
 	r.wantClean()
 }
 
-// displaced gives a pod whose namespace is gone, while a new one has its path and its inode. Inodes are
-// the whole machine's, and any process may take the one that was freed: so every namespace gets a pod,
-// until the inode of any of them comes again.
-func displaced(t *testing.T, path string) *rig {
+// podWithReusedInode returns a pod whose namespace's path and inode now belong to a new namespace. Any
+// process on the host may take a freed inode, so it creates pods until one inode repeats.
+func podWithReusedInode(t *testing.T, path string) *fixture {
 	t.Helper()
-	pods := map[uint64]*rig{}
+	pods := map[uint64]*fixture{}
 	for range 1000 {
 		inode := namespace(t, path)
 		if r := pods[inode]; r != nil {
 			return r
 		}
-		r := newRig(t)
+		r := newFixture(t)
 		r.netns, pods[inode] = path, r
 		r.pod(networks, "neta")
 		r.ok("ADD")
@@ -62,14 +60,14 @@ func displaced(t *testing.T, path string) *rig {
 	return nil
 }
 
-// namespace is the inode of one, on a kernel that also numbers it.
+// namespace returns a namespace's inode. It skips the test if the kernel has no namespace IDs.
 func namespace(t *testing.T, path string) uint64 {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close() //nolint:errcheck // it is looked at
+	defer f.Close()
 	var st syscall.Stat_t
 	if err := syscall.Fstat(int(f.Fd()), &st); err != nil {
 		t.Fatal(err)

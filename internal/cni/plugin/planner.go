@@ -22,65 +22,63 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/protocol"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
+	"github.com/weftnet/weft/internal/wake"
 )
 
-// podAnnotations is the capability under which containerd and CRI-O hand a pod's
-// annotations to a plugin.
+// podAnnotations is the capability through which containerd and CRI-O pass pod annotations.
 const podAnnotations = "io.kubernetes.cri.pod-annotations"
 
-// The planners that are programs: of manifests, and of an API server, whose HTTP and TLS
-// would cost the other one more at every start than its work does.
+// The planners for nodes without an agent. They are separate binaries so that reading manifests does
+// not pay the startup cost of HTTP and TLS.
 const (
 	plannerBinary     = "weft-planner"
 	kubePlannerBinary = "weft-planner-kube"
 )
 
-// How long an ADD waits for an agent that does not listen, of the time that it has a quarter
-// at most, and how often it looks.
+// ADD waits agentWait, at most a quarter of its timeout, for a restarting agent.
 const (
 	agentWait = 5 * time.Second
 	agentPoll = 50 * time.Millisecond
 )
 
-// errNoKubernetes: nothing in the conf leads to pods and NADs.
+// errNoKubernetes means that the configuration names no source of pods and NADs.
 var errNoKubernetes = errors.New("no planner is configured")
 
-// plan gets the plan of this call: by the hands themselves for a pod that asks for
-// nothing extra (agent mode only), else from the planner; without one, the conf's own
-// delegates and nothing else.
-func (h *hands) plan(ctx context.Context) (*plan.Plan, error) {
+// plan returns the plan for an ADD. In agent mode it plans locally if the pod needs only the primary
+// network. Otherwise it asks the planner.
+func (h *handler) plan(ctx context.Context) (*plan.Plan, error) {
 	annotations := h.annotations()
 	if h.conf.Manifests == "" && h.conf.AgentSocketSet {
-		if p := h.planAlone(annotations); p != nil {
+		if p := h.planWithoutAgent(annotations); p != nil {
 			return p, nil
 		}
 	}
-	// An agent that is being replaced is back in a moment, and the kubelet's next try is not
-	// made in a moment.
-	wait := brief.WithTimeout(ctx, min(agentWait, h.conf.Timeout/4))
+	// A restarting agent is back sooner than the kubelet would retry.
+	wait, cancel := context.WithTimeout(ctx, min(agentWait, h.conf.Timeout/4))
+	defer cancel()
 	for {
-		p, err := h.ask(ctx, annotations)
-		if !h.away(err) || brief.Sleep(wait, agentPoll) != nil {
+		p, err := h.requestPlan(ctx, annotations)
+		if !h.agentDown(err) || !wake.Pause(wait, agentPoll) {
 			return p, err
 		}
 	}
 }
 
-// away says that the agent which the conf names is not there: not yet, or not any more.
-func (h *hands) away(err error) bool {
+// agentDown reports whether err means that the configured agent is not running.
+func (h *handler) agentDown(err error) bool {
 	return h.conf.Manifests == "" && h.conf.AgentSocketSet &&
 		(errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, protocol.ErrGone))
 }
 
-// ask asks the planner once.
-func (h *hands) ask(ctx context.Context, annotations map[string]string) (*plan.Plan, error) {
-	client, err := h.planner(ctx)
+// requestPlan asks the planner once. Without a planner, it plans the configured delegates only.
+func (h *handler) requestPlan(ctx context.Context, annotations map[string]string) (*plan.Plan, error) {
+	client, err := h.connect(ctx)
 	if errors.Is(err, errNoKubernetes) {
 		if h.req.sandbox.ArgPairs()["K8S_POD_NAME"] != "" {
-			h.log.warn("configuration " + h.conf.Name + ": names no source of pods (agentSocket, kubeconfig, manifests): " +
-				"the pod's annotations are not looked at")
+			h.log.warn("configuration " + h.conf.Name + ": ignoring the pod's network annotations; " +
+				"set agentSocket, kubeconfig or manifests to use them")
 		}
 		p, err := h.planLocally(plan.Input{Sandbox: h.req.sandbox})
 		if err == nil {
@@ -92,10 +90,9 @@ func (h *hands) ask(ctx context.Context, annotations map[string]string) (*plan.P
 		return nil, err
 	}
 	if h.client != nil {
-		_ = h.client.Close() // it is gone
+		_ = h.client.Close() // the connection of a failed attempt
 	}
 	h.client = client
-	client.Meanwhile = h.prepareRecord
 	req := protocol.PlanRequest{Conf: h.req.stdin, Sandbox: h.req.sandbox, Annotations: annotations}
 	p, err := client.Plan(ctx, req, h.files())
 	if err != nil || !client.WantsReport() && !client.WantsHandover() {
@@ -107,22 +104,20 @@ func (h *hands) ask(ctx context.Context, annotations map[string]string) (*plan.P
 	return p, err
 }
 
-// checkClaimed refuses a plan that was made without the agent for a pod that has devices of Weft's
-// network driver: nobody else moves them, and the pod must not start without. A pod of manifests has
-// none, since no kubelet prepared any.
-func (h *hands) checkClaimed(p *plan.Plan) error {
+// checkClaimed rejects a plan made without the agent if the pod has prepared DRA devices. Only the
+// agent can move them, and the pod must not start without them. Pods from manifests have none.
+func (h *handler) checkClaimed(p *plan.Plan) error {
 	args := h.req.sandbox.ArgPairs()
 	if args["K8S_POD_NAME"] == "" || !h.hasPreparedDevices(cmp.Or(p.PodUID, args["K8S_POD_UID"])) {
 		return nil
 	}
 	return cnierr.New(cnierr.TryLater, "pod "+args["K8S_POD_NAMESPACE"]+"/"+args["K8S_POD_NAME"], "",
-		"a device that it claimed is prepared, and only the node's agent can hand it over, which does not answer at %s", h.conf.AgentSocket)
+		"the pod's DRA devices require weft-agent, which is not reachable at %s; check the agent on this node", h.conf.AgentSocket)
 }
 
-// planner connects to who plans for this conf (architecture 4.1): weft-planner for
-// manifests; else the agent; else, when no agent listens, weft-planner-kube
-// for a kubeconfig. An agentSocket that was written admits no other than the agent.
-func (h *hands) planner(ctx context.Context) (*protocol.Client, error) {
+// connect selects the planner: weft-planner if manifests is set, else the agent, else
+// weft-planner-kube if kubeconfig is set. An explicit agentSocket disables that fallback.
+func (h *handler) connect(ctx context.Context) (*protocol.Client, error) {
 	if h.conf.Manifests != "" {
 		return h.spawn(ctx, plannerBinary, "manifests")
 	}
@@ -133,7 +128,7 @@ func (h *hands) planner(ctx context.Context) (*protocol.Client, error) {
 	case h.conf.AgentSocketSet:
 		return nil, &cnierr.Fault{
 			Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket,
-			Text: "the node's agent does not answer, and this pod needs it: " + err.Error(), Err: err,
+			Text: "this pod requires weft-agent, which is not reachable; check the agent on this node: " + err.Error(), Err: err,
 		}
 	case h.conf.Kubeconfig != "":
 		return h.spawn(ctx, kubePlannerBinary, "kubeconfig")
@@ -142,20 +137,21 @@ func (h *hands) planner(ctx context.Context) (*protocol.Client, error) {
 	}
 }
 
-// spawn starts the planner of that name, which the conf's key asks for.
-func (h *hands) spawn(ctx context.Context, name, key string) (*protocol.Client, error) {
+// spawn starts a planner binary. key is the configuration key that requires it.
+func (h *handler) spawn(ctx context.Context, name, key string) (*protocol.Client, error) {
 	binary, err := delegate.Find(name, h.path())
 	if err != nil {
 		return nil, &cnierr.Fault{
 			Code: cnierr.Config, Object: name,
-			Text: "needed for " + key + ", but not in CNI_PATH or binDir", Err: err,
+			Text: "binary is required when " + key + " is set; install it in CNI_PATH or binDir", Err: err,
 		}
 	}
-	return protocol.Spawn(ctx, binary, h.proc.Stderr)
+	// The planner outlives the deadline to report a timeout. Closing the client stops it.
+	return protocol.Spawn(context.WithoutCancel(ctx), binary, h.proc.Stderr)
 }
 
-// annotations are those that the runtime handed over, nil when it handed over none.
-func (h *hands) annotations() map[string]string {
+// annotations returns the pod annotations that the runtime passed, or nil.
+func (h *handler) annotations() map[string]string {
 	raw, ok := h.conf.RuntimeConfig[podAnnotations]
 	if !ok {
 		return nil
@@ -168,8 +164,9 @@ func (h *hands) annotations() map[string]string {
 	return out
 }
 
-// files reads what a planner needs, remembering where the cluster network's file is.
-func (h *hands) files() func(plan.Need) plan.File {
+// files returns a reader for the host files that a planner requests. It remembers the primary
+// network's file, because auxiliary chains are found relative to it.
+func (h *handler) files() func(plan.Need) plan.File {
 	var cluster string
 	return func(need plan.Need) plan.File {
 		f := hostfiles.Read(h.conf, need, cluster)
@@ -181,9 +178,9 @@ func (h *hands) files() func(plan.Need) plan.File {
 	}
 }
 
-// planAlone makes the plan with what the hands know, nil when that is not enough.
-// Faults are left to the agent as well: it can tell the pod's owner by an event.
-func (h *hands) planAlone(annotations map[string]string) *plan.Plan {
+// planWithoutAgent returns nil if the pod needs the agent. It also leaves errors to the agent, which
+// can report them as events.
+func (h *handler) planWithoutAgent(annotations map[string]string) *plan.Plan {
 	if annotations == nil {
 		return nil
 	}
@@ -204,10 +201,10 @@ func (h *hands) planAlone(annotations map[string]string) *plan.Plan {
 	return p
 }
 
-var errMore = errors.New("the plan needs the agent")
+var errNeedsPlanner = errors.New("the networks cannot be resolved from the node's files")
 
-// planLocally plans from the host's files alone; errMore when NADs or devices are needed.
-func (h *hands) planLocally(in plan.Input) (*plan.Plan, error) {
+// planLocally plans from the host's files. It returns errNeedsPlanner if it needs NADs or devices.
+func (h *handler) planLocally(in plan.Input) (*plan.Plan, error) {
 	in.Conf, in.Files = cmp.Or(in.Conf, h.conf), map[plan.Need]plan.File{}
 	in.LookUp = h.conf.Manifests != "" || h.conf.AgentSocketSet || h.conf.Kubeconfig != ""
 	read := h.files()
@@ -219,7 +216,7 @@ func (h *hands) planLocally(in plan.Input) (*plan.Plan, error) {
 		case out.Plan != nil:
 			return out.Plan, nil
 		case len(out.NeedNADs) > 0 || out.NeedDevices || len(out.NeedFiles) == 0:
-			return nil, errMore
+			return nil, errNeedsPlanner
 		}
 		for _, need := range out.NeedFiles {
 			in.Files[need] = read(need)
@@ -227,11 +224,10 @@ func (h *hands) planLocally(in plan.Input) (*plan.Plan, error) {
 	}
 }
 
-// hasPreparedDevices reports whether a DRA device may be prepared for the pod: a
-// record of its UID, or one without a UID (a claim that pods share). What cannot be
-// read counts as one.
-func (h *hands) hasPreparedDevices(podUID string) bool {
-	dir := filepath.Join(h.conf.StateDir, "devices")
+// hasPreparedDevices reports whether a DRA device may be prepared for the pod. Records without a pod
+// UID (shared claims) and unreadable records count as a match.
+func (h *handler) hasPreparedDevices(podUID string) bool {
+	dir := filepath.Join(h.conf.StateDir, statedir.Devices)
 	keys, err := journal.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false
@@ -248,17 +244,17 @@ func (h *hands) hasPreparedDevices(podUID string) bool {
 	return false
 }
 
-// ownNetworks is the plan of the conf's own networks, without any pod. nil: only
-// Kubernetes knows them, and what would ask it is away.
-func (h *hands) ownNetworks(ctx context.Context) (*plan.Plan, error) {
+// nodeNetworks plans the configured networks without a pod. It returns nil if that requires a planner
+// that is temporarily unavailable.
+func (h *handler) nodeNetworks(ctx context.Context) (*plan.Plan, error) {
 	in := plan.Input{Sandbox: plan.Sandbox{ContainerID: "node", IfName: defaultIfName, Path: h.req.sandbox.Path}}
 	p, err := h.planLocally(in)
-	if !errors.Is(err, errMore) {
+	if !errors.Is(err, errNeedsPlanner) {
 		return p, err
 	}
-	client, err := h.planner(ctx)
+	client, err := h.connect(ctx)
 	if err == nil {
-		defer client.Close() //nolint:errcheck // the answer is there, or its error is
+		defer client.Close()
 		p, err = client.Plan(ctx, protocol.PlanRequest{Conf: h.req.stdin, Sandbox: in.Sandbox}, h.files())
 	}
 	if f, ok := errors.AsType[*cnierr.Fault](err); ok && f.Code == cnierr.TryLater {
@@ -268,32 +264,31 @@ func (h *hands) ownNetworks(ctx context.Context) (*plan.Plan, error) {
 	return p, err
 }
 
-// checkHost is the last check before the first delegate runs: every plugin of the plan
-// is an executable of CNI_PATH, and what device plugins left about its devices is fit to
-// be handed on. All faults are named.
-func (h *hands) checkHost(p *plan.Plan) error {
-	var faults []error
+// checkHost verifies, before any delegate runs, that all plugin binaries exist and all device-info
+// files are valid. It reports every problem.
+func (h *handler) checkHost(p *plan.Plan) error {
+	var errs []error
 	for _, a := range p.Attachments {
 		if err := devices.CheckInfo(h.conf, a); err != nil {
-			faults = append(faults, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
+			errs = append(errs, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
 		}
 	}
-	seen, doubtful := map[string]bool{}, map[string]bool{}
+	seen, seenOptional := map[string]bool{}, map[string]bool{}
 	for _, a := range p.Attachments {
 		for i, plugin := range a.Conf.Plugins {
-			faults = append(faults, h.checkBinary(a, i, "type", plugin.Type, seen))
+			errs = append(errs, h.checkBinary(a, i, "type", plugin.Type, seen))
 			if netconf.RunsIPAM(plugin.Type) {
-				faults = append(faults, h.checkBinary(a, i, "ipam.type", plugin.IPAM, seen))
-			} else if err := h.checkBinary(a, i, "ipam.type", plugin.IPAM, doubtful); err != nil {
+				errs = append(errs, h.checkBinary(a, i, "ipam.type", plugin.IPAM, seen))
+			} else if err := h.checkBinary(a, i, "ipam.type", plugin.IPAM, seenOptional); err != nil {
 				h.log.warn(err.Error())
 			}
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// checkBinary looks up one plugin program, once however often it is named.
-func (h *hands) checkBinary(a plan.Attachment, i int, key, name string, seen map[string]bool) error {
+// checkBinary looks up a plugin binary unless it is in seen.
+func (h *handler) checkBinary(a plan.Attachment, i int, key, name string, seen map[string]bool) error {
 	if name == "" || seen[name] {
 		return nil
 	}

@@ -18,17 +18,17 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// real is the rig with the standard plugins, in namespaces of the test's own: the
-// process' namespace plays the host, ns is the pod's.
-type real struct {
-	*rig
+// realFixture uses the reference plugins. The test's own namespace acts as the host, and ns is the
+// pod's.
+type realFixture struct {
+	*fixture
 	host *kernel.Netns
 	ns   *kernel.Netns
 }
 
-func newReal(t *testing.T) *real {
+func newReal(t *testing.T) *realFixture {
 	t.Helper()
-	r := &real{rig: newRig(t), ns: kerneltest.Netns(t)}
+	r := &realFixture{fixture: newFixture(t), ns: kerneltest.Netns(t)}
 	host, err := kernel.OpenNetns("/proc/thread-self/ns/net")
 	if err != nil {
 		t.Fatal(err)
@@ -45,10 +45,10 @@ func newReal(t *testing.T) *real {
 	return r
 }
 
-func (r *real) leases() string { return filepath.Join(r.dir, "leases") }
+func (r *realFixture) leases() string { return filepath.Join(r.dir, "leases") }
 
 // bridge is a bridge network with host-local addresses and default routes of both families.
-func (r *real) bridge(name, bridge string, subnets ...string) map[string]any {
+func (r *realFixture) bridge(name, bridge string, subnets ...string) map[string]any {
 	r.t.Cleanup(func() { _ = r.host.RemoveLink(bridge) })
 	return map[string]any{
 		"cniVersion": "1.0.0", "name": name, "type": "bridge", "bridge": bridge, "isGateway": true,
@@ -56,7 +56,7 @@ func (r *real) bridge(name, bridge string, subnets ...string) map[string]any {
 	}
 }
 
-func (r *real) hostLocal(subnets ...string) map[string]any {
+func (r *realFixture) hostLocal(subnets ...string) map[string]any {
 	ranges, routes := []any{}, []any{}
 	for _, s := range subnets {
 		ranges = append(ranges, []any{map[string]any{"subnet": s}})
@@ -69,7 +69,7 @@ func (r *real) hostLocal(subnets ...string) map[string]any {
 	return map[string]any{"type": "host-local", "dataDir": r.leases(), "ranges": ranges, "routes": routes}
 }
 
-func (r *real) link(name string) (kernel.Link, bool) {
+func (r *realFixture) link(name string) (kernel.Link, bool) {
 	r.t.Helper()
 	links, err := r.ns.Links()
 	if err != nil {
@@ -83,7 +83,7 @@ func (r *real) link(name string) (kernel.Link, bool) {
 }
 
 // wantDefault checks that a family has that default route and no other; "" = none.
-func (r *real) wantDefault(family kernel.Family, want string) {
+func (r *realFixture) wantDefault(family kernel.Family, want string) {
 	r.t.Helper()
 	routes, err := r.ns.DefaultRoutes(family)
 	if err != nil {
@@ -100,8 +100,8 @@ func (r *real) wantDefault(family kernel.Family, want string) {
 	}
 }
 
-// wantGone checks that the pod's namespace has lo alone and no address is leased.
-func (r *real) wantGone() {
+// wantGone checks that the pod has only lo and no address is leased.
+func (r *realFixture) wantGone() {
 	r.t.Helper()
 	links, err := r.ns.Links()
 	if err != nil {
@@ -122,13 +122,13 @@ func (r *real) wantGone() {
 	r.wantClean()
 }
 
-// B48 to B50: the default route that was asked for is the one, and results say so.
+// The requested default route replaces the others, in the kernel and in the result.
 func TestDefaultRoutes(t *testing.T) {
 	for name, c := range map[string]struct{ annotation, v4, v6 string }{
-		"one family (B48)":   {`[{"name":"neta","default-route":["10.2.0.1"]}]`, "10.2.0.1 net1", "fd01::1 eth0"},
-		"two families (B49)": {`[{"name":"neta","default-route":["10.2.0.1","fd02::1"]}]`, "10.2.0.1 net1", "fd02::1 net1"},
-		"empty list (B50)":   {`[{"name":"neta","default-route":[]}]`, "10.1.0.1 eth0", "fd01::1 eth0"},
-		"not asked":          {`[{"name":"neta"}]`, "10.1.0.1 eth0", "fd01::1 eth0"},
+		"one family":   {`[{"name":"neta","default-route":["10.2.0.1"]}]`, "10.2.0.1 net1", "fd01::1 eth0"},
+		"two families": {`[{"name":"neta","default-route":["10.2.0.1","fd02::1"]}]`, "10.2.0.1 net1", "fd02::1 net1"},
+		"empty list":   {`[{"name":"neta","default-route":[]}]`, "10.1.0.1 eth0", "fd01::1 eth0"},
+		"not asked":    {`[{"name":"neta"}]`, "10.1.0.1 eth0", "fd01::1 eth0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReal(t)
@@ -155,7 +155,7 @@ func TestDefaultRoutes(t *testing.T) {
 	}
 }
 
-// CHECK sees a default route that somebody changed.
+// CHECK detects a changed default route.
 func TestCheckReadsTheDefaultRoute(t *testing.T) {
 	r := newReal(t)
 	r.nad("default", "neta", r.bridge("second", "br1", "10.2.0.0/24"))
@@ -170,7 +170,7 @@ func TestCheckReadsTheDefaultRoute(t *testing.T) {
 	r.wantGone()
 }
 
-// B38: a gateway that cannot be reached undoes everything.
+// An unreachable gateway rolls back the ADD.
 func TestUnreachableGateway(t *testing.T) {
 	r := newReal(t)
 	r.nad("default", "neta", r.bridge("second", "br1", "10.2.0.0/24"))
@@ -179,11 +179,10 @@ func TestUnreachableGateway(t *testing.T) {
 	r.wantGone()
 }
 
-// Every standard plugin that this kernel can run makes its interface, answers CHECK,
-// and leaves nothing.
+// Every reference plugin that the kernel supports passes ADD, CHECK and DEL without leaks.
 func TestStandardPlugins(t *testing.T) {
 	type env struct {
-		*real
+		*realFixture
 		t *testing.T
 	}
 	needs := func(kind string) func(env) {
@@ -270,7 +269,7 @@ func TestStandardPlugins(t *testing.T) {
 		"portmap": {
 			link: "veth", selection: `,"portMappings":[{"hostPort":8080,"containerPort":80}]`,
 			needs: func(e env) {
-				// Probed by the very thing: a table in this namespace.
+				// Probe for nftables by creating a table.
 				if out, err := exec.CommandContext(e.t.Context(), "nft", "add", "table", "ip", "weftprobe").CombinedOutput(); err != nil {
 					skip(e.t, "nft cannot make a table here: %v %s", err, out)
 				}
@@ -295,7 +294,7 @@ func TestStandardPlugins(t *testing.T) {
 			e.t.Cleanup(func() {
 				links, err := e.host.Links()
 				if err != nil || !slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Name == "hd0" }) {
-					e.t.Errorf("hd0 did not come home: %v, %v", links, err)
+					e.t.Errorf("hd0 did not return to the host: %v, %v", links, err)
 				}
 			})
 		}},
@@ -325,7 +324,7 @@ func TestStandardPlugins(t *testing.T) {
 	}
 }
 
-// skip skips for want of a tool, which is a failure where everything is installed.
+// skip skips a test that lacks a tool, or fails it in CI.
 func skip(t *testing.T, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("WEFT_CI") != "" {
@@ -334,8 +333,8 @@ func skip(t *testing.T, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// veth makes a pair of links on the host, up, for the time of the test.
-func (r *real) veth(name, peer string) {
+// veth creates a veth pair on the host for the duration of the test.
+func (r *realFixture) veth(name, peer string) {
 	r.t.Helper()
 	if err := r.host.AddVeth(name, r.host, peer); err != nil {
 		r.t.Fatal(err)

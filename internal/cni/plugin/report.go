@@ -13,30 +13,29 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/host/brief"
 )
 
-// complaintTimeout is what telling the pod's owner of a failed ADD may add to it.
-const complaintTimeout = 2 * time.Second
+// failureReportTimeout bounds the time spent on reporting a failed ADD.
+const failureReportTimeout = 2 * time.Second
 
 // report gives the results of the ADD to a planner that wants them. Its error fails the
 // ADD: without an agent nobody would repair a status that was not written. An agent
 // answers success, and repairs it; one that ended meanwhile does so from the record when
 // it is back, so that replacing it undoes no pod.
-func (t *task) report(ctx context.Context, p *plan.Plan, made []*results.Result) error {
-	req := t.reportOf(p)
+func (t *transaction) report(ctx context.Context, p *plan.Plan, added []*results.Result) error {
+	req := t.newReport(p)
 	for i, a := range p.Attachments {
 		info, err := devices.ReadInfo(t.conf, a)
 		if err != nil {
 			return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 		}
-		raw, err := made[i].Bytes()
+		raw, err := added[i].Bytes()
 		if err != nil {
-			return resultFault(&a, err)
+			return resultError(&a, err)
 		}
 		req.Attachments[i].Result, req.Attachments[i].DeviceInfo = raw, info
 	}
-	if !t.reports() {
+	if !t.wantsReport() {
 		return nil
 	}
 	err := t.client.Report(ctx, req)
@@ -47,9 +46,9 @@ func (t *task) report(ctx context.Context, p *plan.Plan, made []*results.Result)
 	return err
 }
 
-// handOver has the devices that the pod claimed moved into the sandbox, where it claimed any: an ADD
-// never succeeds without them. What fails later is undone with the record, whose end the agent sees.
-func (t *task) handOver(ctx context.Context, p *plan.Plan) error {
+// handOver asks the agent to move the pod's DRA devices into the sandbox. ADD never succeeds without
+// them. After a rollback, the agent sees the record disappear and moves them back.
+func (t *transaction) handOver(ctx context.Context, p *plan.Plan) error {
 	if t.client == nil || !t.client.WantsHandover() {
 		return nil
 	}
@@ -63,24 +62,25 @@ func (t *task) handOver(ctx context.Context, p *plan.Plan) error {
 	return t.client.Handover(ctx, req)
 }
 
-// complain tells a planner that what it planned was not made, for an event on the pod:
-// nothing of it is attached. What is wrong with the plan itself the planner tells.
-func (h *hands) complain(ctx context.Context, p *plan.Plan, cause error) {
-	if !h.reports() {
+// reportFailure asks the planner to emit a pod event for a plan that failed to execute. The planner
+// reports planning errors itself.
+func (h *handler) reportFailure(ctx context.Context, p *plan.Plan, cause error) {
+	if !h.wantsReport() {
 		return
 	}
-	ctx = brief.WithTimeout(context.WithoutCancel(ctx), complaintTimeout)
-	req := h.reportOf(p)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), failureReportTimeout)
+	defer cancel()
+	req := h.newReport(p)
 	e := cniError("ADD", cause)
 	req.Error = &protocol.Error{Code: e.Code, Msg: e.Msg, Details: e.Details}
 	if err := h.client.Report(ctx, req); err != nil {
-		h.log.warn("report: " + err.Error())
+		h.log.warn("cannot report the failed ADD as a pod event: " + err.Error())
 	}
 }
 
-func (h *hands) reports() bool { return h.client != nil && h.client.WantsReport() }
+func (h *handler) wantsReport() bool { return h.client != nil && h.client.WantsReport() }
 
-func (h *hands) reportOf(p *plan.Plan) protocol.ReportRequest {
+func (h *handler) newReport(p *plan.Plan) protocol.ReportRequest {
 	req := protocol.ReportRequest{
 		Conf: h.req.stdin, Sandbox: h.req.sandbox,
 		PodNamespace: p.PodNamespace, PodName: p.PodName, PodUID: p.PodUID,

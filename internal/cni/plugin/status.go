@@ -12,10 +12,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// checkPrimary says that the file which the published conf's delegates were taken from is
-// missing or broken: the pod network is being changed or taken away, although the
-// delegates still work as they were.
-func (h *hands) checkPrimary() error {
+// checkPrimary returns an error if the file that the published delegates were copied from is missing
+// or invalid. The copy may still work, but the primary network is being changed or removed.
+func (h *handler) checkPrimary() error {
 	path := h.conf.PrimaryConf
 	if path == "" {
 		return nil
@@ -26,7 +25,7 @@ func (h *hands) checkPrimary() error {
 	case !read.Found && len(read.Warnings) > 0:
 		return cnierr.New(cnierr.Unavailable, object, "", "%s", read.Warnings[len(read.Warnings)-1].Text)
 	case !read.Found || read.Path != filepath.Clean(path):
-		return cnierr.New(cnierr.Unavailable, object, "", "is no file")
+		return cnierr.New(cnierr.Unavailable, object, "", "the primary network's configuration file is missing; check its CNI plugin on this node")
 	}
 	if _, err := netconf.ParseFile(read.Data, read.Chained, object); err != nil {
 		return &cnierr.Fault{Code: cnierr.Unavailable, Text: err.Error(), Err: err}

@@ -9,10 +9,9 @@ import (
 	"testing"
 )
 
-// B65: STATUS is 50 while the file that the published conf was made from is missing or
-// broken, and then the primary's own answer. No other verb looks at it.
+// STATUS returns 50 while primaryConf is missing or invalid. Other commands ignore the file.
 func TestStatusOfThePrimaryConf(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	dir := filepath.Join(r.dir, "net.d")
 	primary := filepath.Join(dir, "10-primary.conflist")
 	const good = `{"cniVersion":"0.4.0","name":"defnet","plugins":[{"type":"pa"}]}`
@@ -37,7 +36,7 @@ func TestStatusOfThePrimaryConf(t *testing.T) {
 	r.fails(51, "few addresses", "STATUS")
 	r.wantCalls("pa STATUS ")
 
-	// A list may live from the plugins of its sub-directory alone.
+	// A conflist may take all its plugins from its subdirectory.
 	r.write(primary, `{"cniVersion":"1.0.0","name":"defnet"}`)
 	r.fails(50, "10-primary.conflist", "STATUS")
 	r.write(filepath.Join(dir, "defnet", "10-pa.conf"), `{"type":"pa"}`)

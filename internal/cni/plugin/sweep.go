@@ -8,21 +8,20 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/record"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// A call sweeps a few dead records after its own work, within a bound: the runtime
-// waits for it.
+// Each call cleans up only a few stale records, because the runtime is waiting for it.
 const (
 	sweepRecords = 4
 	sweepTimeout = 2 * time.Second
 )
 
-// sweepSome undoes records of an earlier boot and those that a DEL had to leave.
-// One that fails is tried again later, with growing pauses.
-func (h *hands) sweepSome(ctx context.Context) {
-	ctx = brief.WithTimeout(context.WithoutCancel(ctx), sweepTimeout)
+// sweepSome undoes records from an earlier boot and records whose DEL failed. Failures are retried by
+// later calls, with backoff.
+func (h *handler) sweepSome(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sweepTimeout)
+	defer cancel()
 	if err := h.sweep.NoteBoot(h.store, h.boot); err != nil {
 		h.log.warn("sweep: " + err.Error())
 		return
@@ -34,23 +33,22 @@ func (h *hands) sweepSome(ctx context.Context) {
 		if key == h.key() && h.req.command != "GC" {
 			continue // this call holds it
 		}
-		h.note(h.sweep.Retry(key)) // first: a crash in the work must not make it due at once
+		h.logSweepError(h.sweep.Retry(key)) // postpone first, so that a crash also backs off
 		if err := h.sweepOne(ctx, key); err != nil {
 			h.log.debug("sweep: " + err.Error())
 			continue
 		}
-		h.note(h.sweep.Done(key))
+		h.logSweepError(h.sweep.Done(key))
 	}
 }
 
-// sweepOne undoes one record. A record that lives again (same key, this boot,
-// finished) is no business of the sweep.
-func (h *hands) sweepOne(ctx context.Context, key journal.Key) error {
-	rec, err := h.takeIdle(ctx, key, idleProbe)
+// sweepOne undoes a record, unless a successful ADD in this boot has reused its key.
+func (h *handler) sweepOne(ctx context.Context, key journal.Key) error {
+	rec, err := h.lockIfIdle(ctx, key, idleProbe)
 	if err != nil || rec == nil {
 		return err
 	}
-	defer rec.Close() //nolint:errcheck // an empty record is removed, another one is left
+	defer rec.Close()
 	if len(rec.State().Intents) == 0 {
 		return nil
 	}
@@ -64,17 +62,17 @@ func (h *hands) sweepOne(ctx context.Context, key journal.Key) error {
 	return h.undoRecord(ctx, rec)
 }
 
-func (h *hands) markForSweep(key journal.Key) { h.note(h.sweep.Mark(key)) }
+func (h *handler) markForSweep(key journal.Key) { h.logSweepError(h.sweep.Mark(key)) }
 
-// note tells a fault of the sweep's own files, which never fails a call.
-func (h *hands) note(err error) {
+// logSweepError logs an error from the sweep's marker files, which never fails a call.
+func (h *handler) logSweepError(err error) {
 	if err != nil {
 		h.log.warn("sweep: " + err.Error())
 	}
 }
 
-// decode reads the record of a lock that this call holds.
+// decode decodes a locked record.
 func decode(rec *journal.Record, boot string) (*record.Sandbox, error) {
 	s, err := record.Decode(rec.State(), boot)
-	return s, stateFault(rec.Key(), err)
+	return s, stateError(rec.Key(), err)
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"strconv"
 	"time"
@@ -16,47 +17,43 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// maxRounds bounds how often a planner may ask for files. A plan needs three at
-// most: the cluster network's file, then what that file names, then the plan.
+// maxRounds limits the requests for one plan. Three suffice: one for the primary network's file, one
+// for the files it refers to, and one for the plan.
 const maxRounds = 8
 
-// ErrGone says that a planner on a socket hung up before it answered. It is an agent,
-// which is started anew and sees the records; a spawned planner that ends is none.
-var ErrGone = errors.New("planner is gone")
+// ErrGone means that the agent disconnected before responding. It is not returned for a spawned
+// planner, which nothing restarts.
+var ErrGone = errors.New("planner disconnected")
 
-// Client talks to one planner. It is for one goroutine at a time.
+// Client is a connection to a planner. It is not safe for concurrent use.
 type Client struct {
-	conn *stream
+	conn *net.UnixConn
 	name string   // "planner at /run/weft/agent.sock"
 	proc *process // nil when dialled
 
-	// Meanwhile, when it is set, is called once: when the first request is on its way, and
-	// before its answer is waited for.
-	Meanwhile func()
-
-	// Said beside the last plan.
+	// Set by the last plan response.
 	wantsReport, wantsHandover bool
 }
 
-// Spawned says that the planner is a program of this call, and not the node's agent.
+// Spawned reports whether the planner is a child process rather than the agent.
 func (c *Client) Spawned() bool { return c.proc != nil }
 
-// Plan asks for the plan of an ADD and reads the files that the planner needs
-// (read runs here, in the hands). Every error is a *fault.Fault: the planner's own
-// with its code, 11 when the planner is away, dies or is late, 7 when the request
-// is too large, 100 when what it says is not the protocol. After an error other
-// than the planner's own the client is only good for Close.
+// Plan requests the plan for an ADD, calling read for each file that the planner needs.
+//
+// Errors carry a CNI code: the planner's own, 11 if it is unavailable or times out, 7 if the request
+// is too large, or 100 for a protocol violation. Except after the planner's own error, the client must
+// then be closed.
 func (c *Client) Plan(ctx context.Context, req PlanRequest, read func(plan.Need) plan.File) (*plan.Plan, error) {
 	return c.plan(ctx, VerbPlan, req, read)
 }
 
-// Apply asks for the plan of a running pod, as Plan does for the one of an ADD.
+// Apply is like Plan, but for a running pod.
 func (c *Client) Apply(ctx context.Context, req PlanRequest, read func(plan.Need) plan.File) (*plan.Plan, error) {
 	return c.plan(ctx, VerbApply, req, read)
 }
 
 func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read func(plan.Need) plan.File) (*plan.Plan, error) {
-	stop, err := c.until(ctx)
+	stop, err := c.watchContext(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +79,7 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 		}
 		for _, need := range res.Need {
 			if have[need] {
-				return nil, c.faultf(cnierr.Internal, nil, "asks for %s again", cnierr.Quote(string(need)))
+				return nil, c.errorf(cnierr.Internal, nil, "requested file %s twice", cnierr.Quote(string(need)))
 			}
 			have[need] = true
 			f := read(need)
@@ -90,17 +87,16 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 			req.Files = append(req.Files, f)
 		}
 	}
-	return nil, c.faultf(cnierr.Internal, nil, "still asks for files after %d rounds", maxRounds)
+	return nil, c.errorf(cnierr.Internal, nil, "still requesting files after %d rounds", maxRounds)
 }
 
-// WantsReport says whether the planner that gave the last plan wants to know how the ADD went.
+// WantsReport reports whether the last plan response asked for a call to Report.
 func (c *Client) WantsReport() bool { return c.wantsReport }
 
-// Report tells the planner how the ADD went, over the connection that gave the plan, and
-// waits until that stands where users look. Errors are as those of Plan: 11 when time may
-// mend it, 7 when somebody has to. It wraps ErrGone when an agent ended meanwhile.
+// Report sends the outcome of an ADD and waits for the planner to publish it. Errors are as for Plan,
+// and wrap ErrGone if the agent disconnected.
 func (c *Client) Report(ctx context.Context, req ReportRequest) error {
-	stop, err := c.until(ctx)
+	stop, err := c.watchContext(ctx)
 	if err != nil {
 		return err
 	}
@@ -109,14 +105,13 @@ func (c *Client) Report(ctx context.Context, req ReportRequest) error {
 	return err
 }
 
-// WantsHandover says whether the pod of the last plan claimed devices, which Handover asks for.
+// WantsHandover reports whether the last planned pod has DRA devices that need Handover.
 func (c *Client) WantsHandover() bool { return c.wantsHandover }
 
-// Handover has the planner move the pod's claimed devices into the sandbox, over the connection
-// that gave the plan. Errors are as those of Plan; after any of them no device is there, or will
-// be brought home once the record of the ADD is gone.
+// Handover asks the agent to move the pod's DRA devices into the sandbox. Errors are as for Plan.
+// After an error, devices already moved return to the host once the ADD's record is removed.
 func (c *Client) Handover(ctx context.Context, req HandoverRequest) error {
-	stop, err := c.until(ctx)
+	stop, err := c.watchContext(ctx)
 	if err != nil {
 		return err
 	}
@@ -129,36 +124,40 @@ func requestID(s plan.Sandbox, what string) string {
 	return s.ContainerID + "-" + s.IfName + "/" + what
 }
 
-// until gives the connection the time of ctx, until stop is called.
-func (c *Client) until(ctx context.Context) (stop func(), err error) {
+// watchContext makes I/O fail when ctx ends, until stop is called.
+func (c *Client) watchContext(ctx context.Context) (stop func(), err error) {
 	if err := ctx.Err(); err != nil {
-		return nil, c.faultf(cnierr.TryLater, err, "deadline has passed")
+		return nil, c.errorf(cnierr.TryLater, err, "timed out before the request was sent")
 	}
-	c.conn.ctx = ctx
-	return func() { c.conn.ctx = context.Background() }, nil
+	interrupted := make(chan struct{})
+	unwatch := context.AfterFunc(ctx, func() {
+		_ = c.conn.SetDeadline(time.Now()) // fails only on a closed connection
+		close(interrupted)
+	})
+	return func() {
+		if !unwatch() {
+			<-interrupted
+			_ = c.conn.SetDeadline(time.Time{})
+		}
+	}, nil
 }
 
-// send sends one request.
 func (c *Client) send(ctx context.Context, req Request) error {
 	err := Write(c.conn, req)
 	switch {
 	case err == nil:
-		if c.Meanwhile != nil {
-			c.Meanwhile()
-			c.Meanwhile = nil
-		}
 		return nil
 	case errors.Is(err, ErrTooLarge):
-		return c.faultf(cnierr.Config, err, "request is too large: %v", err)
+		return c.errorf(cnierr.Config, err, "request is too large: %v", err)
 	}
-	// A planner that refuses a frame answers before it hangs up: read on.
+	// A planner that rejects a frame sends an error before it disconnects.
 	if res := (&Response{}); Read(c.conn, res) == nil && res.Error != nil {
-		return c.answered(res.Error)
+		return c.remoteError(res.Error)
 	}
-	return c.broken(ctx, err)
+	return c.transportError(ctx, err)
 }
 
-// exchange sends one request and returns what answers it other than an error.
+// exchange sends a request and validates the response. An error response becomes an error.
 func (c *Client) exchange(ctx context.Context, req Request) (*Response, error) {
 	req.Version = Version
 	if d, ok := ctx.Deadline(); ok {
@@ -169,24 +168,24 @@ func (c *Client) exchange(ctx context.Context, req Request) (*Response, error) {
 	}
 	var res Response
 	if err := Read(c.conn, &res); err != nil {
-		return nil, c.broken(ctx, err)
+		return nil, c.transportError(ctx, err)
 	}
 	switch {
-	// A request that could not be read has no ID to repeat.
+	// The response to an unreadable request has no ID.
 	case res.RequestID != req.RequestID && (res.RequestID != "" || res.Error == nil):
-		return nil, c.faultf(cnierr.Internal, nil, "answers request %s, asked was %s",
+		return nil, c.errorf(cnierr.Internal, nil, "response has request ID %s, expected %s",
 			cnierr.Quote(res.RequestID), cnierr.Quote(req.RequestID))
 	case res.Error != nil && res.Plan == nil && len(res.Need) == 0 && !res.Done:
-		return nil, c.answered(res.Error) // also of another version: it says which ones it knows
+		return nil, c.remoteError(res.Error) // accepted in any version: it may list the supported ones
 	case res.Version < oldestVersion || res.Version > Version:
-		return nil, c.faultf(cnierr.TryLater, nil, "answers in protocol version %d, known are %s", res.Version, KnownVersions())
+		return nil, c.errorf(cnierr.TryLater, nil, "response has protocol version %d, but weft-cni supports %s", res.Version, KnownVersions())
 	case res.Error == nil && req.answeredBy(res):
 		return &res, nil
 	}
-	return nil, c.faultf(cnierr.Internal, nil, "answers with other than %s", req.answers())
+	return nil, c.errorf(cnierr.Internal, nil, "invalid response: expected exactly %s", req.expectedFields())
 }
 
-// answeredBy says whether res, which is no error, is an answer to r.
+// answeredBy reports whether a successful response has the fields that r's verb requires.
 func (r Request) answeredBy(res Response) bool {
 	isPlan, isNeed := res.Plan != nil, len(res.Need) > 0
 	if r.Verb != VerbPlan && r.Verb != VerbApply {
@@ -195,22 +194,22 @@ func (r Request) answeredBy(res Response) bool {
 	return isPlan != isNeed && !res.Done
 }
 
-// answers names what may answer r.
-func (r Request) answers() string {
+// expectedFields describes a valid response to r.
+func (r Request) expectedFields() string {
 	if r.Verb != VerbPlan && r.Verb != VerbApply {
 		return "one of done and error"
 	}
 	return "one of plan, need and error"
 }
 
-// answered is the planner's own error as a fault.
-func (c *Client) answered(e *Error) error {
+// remoteError converts the planner's error, keeping its code.
+func (c *Client) remoteError(e *Error) error {
 	text := e.Msg
 	if e.Details != "" {
 		text += "; " + e.Details
 	}
 	if text == "" {
-		text = c.name + " gives an error without a text"
+		text = c.name + " returned an error without a message"
 	}
 	code := cnierr.Code(e.Code)
 	if code == 0 {
@@ -219,35 +218,34 @@ func (c *Client) answered(e *Error) error {
 	return &cnierr.Fault{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails)}
 }
 
-// broken says why the stream gave no answer.
-func (c *Client) broken(ctx context.Context, err error) error {
+// transportError explains why no response arrived.
+func (c *Client) transportError(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded):
-		return c.faultf(cnierr.TryLater, err, "gives no answer in time%s", c.proc.tail())
+		return c.errorf(cnierr.TryLater, err, "timed out waiting for a response%s", c.proc.tail())
 	case errors.Is(err, ErrGarbage) || errors.Is(err, ErrTooLarge):
-		return c.faultf(cnierr.Internal, err, "answers nonsense: %v", err)
+		return c.errorf(cnierr.Internal, err, "invalid response: %v", err)
 	case c.proc != nil:
-		return c.faultf(cnierr.TryLater, err, "ends without an answer (%s)%s", c.proc.end(), c.proc.tail())
+		return c.errorf(cnierr.TryLater, err, "exited without a response (%s)%s", c.proc.wait(), c.proc.tail())
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		return c.faultf(cnierr.TryLater, fmt.Errorf("%w: %w", ErrGone, err), "hangs up without an answer")
+		return c.errorf(cnierr.TryLater, fmt.Errorf("%w: %w", ErrGone, err), "closed the connection without a response")
 	}
-	return c.faultf(cnierr.TryLater, fmt.Errorf("%w: %w", ErrGone, err), "gives no answer: %v", err)
+	return c.errorf(cnierr.TryLater, fmt.Errorf("%w: %w", ErrGone, err), "connection failed: %v", err)
 }
 
-// faultf makes a fault about this planner; err is its cause.
-func (c *Client) faultf(code cnierr.Code, err error, format string, args ...any) error {
+// errorf returns a CNI error that names the planner and wraps err.
+func (c *Client) errorf(code cnierr.Code, err error, format string, args ...any) error {
 	return &cnierr.Fault{Code: code, Object: c.name, Text: cnierr.Bound(fmt.Sprintf(format, args...), maxMsg+maxDetails), Err: err}
 }
 
-// Hangup tells a planner that nothing more is asked, so that a spawned one ends while
-// its caller does something else. Only Close may follow.
-func (c *Client) Hangup() { c.conn.hangup() }
+// Hangup closes the sending side, so a spawned planner can exit early. Only Close may follow.
+func (c *Client) Hangup() { _ = c.conn.CloseWrite() }
 
-// Close hangs up. A spawned planner then ends by itself, or is killed after a second.
+// Close disconnects. A spawned planner that does not exit within a second is killed.
 func (c *Client) Close() error {
-	err := c.conn.close()
+	err := c.conn.Close()
 	if c.proc != nil {
-		c.proc.end()
+		c.proc.wait()
 	}
 	if err != nil {
 		return fmt.Errorf("close %s: %w", c.name, err)

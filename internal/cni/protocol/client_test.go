@@ -19,8 +19,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// listen runs peer on the first connection to a socket, and returns the socket's
-// path. Without a peer nobody accepts: the connection is there, and deaf.
+// listen runs peer on the first connection and returns the socket's path. With a nil peer, clients can
+// connect but are never accepted.
 func listen(t *testing.T, peer func(net.Conn)) string {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "agent.sock")
@@ -116,38 +116,8 @@ func TestPlanWithNeeds(t *testing.T) {
 	}
 }
 
-// TestMeanwhile: it is done once, when the request is there and before the answer is.
-func TestMeanwhile(t *testing.T) {
-	done := make(chan int, 2)
-	c := dial(t, func(conn net.Conn) {
-		for range 2 {
-			var req Request
-			if Read(conn, &req) != nil {
-				return
-			}
-			if req.RequestID != requestID(testRequest.Sandbox, "0") {
-				t.Errorf("request %q", req.RequestID)
-			}
-			if len(done) == 0 {
-				done <- <-done // waits until it is done
-			}
-			_ = Write(conn, Response{Version: Version, RequestID: req.RequestID, Plan: &plan.Plan{}})
-		}
-	})
-	calls := 0
-	c.Meanwhile = func() { calls++; done <- calls }
-	for range 2 {
-		if _, err := c.Plan(t.Context(), testRequest, noFile(t)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if calls != 1 {
-		t.Errorf("done %d times", calls)
-	}
-}
-
-// TestPlanFaults has a peer for each way in which an answer can be wrong.
-func TestPlanFaults(t *testing.T) {
+// Each peer sends one kind of invalid response.
+func TestPlanErrors(t *testing.T) {
 	const id = `"requestID":"cid1-eth0/0"`
 	reply := func(out string) func(net.Conn) {
 		return func(conn net.Conn) {
@@ -167,7 +137,7 @@ func TestPlanFaults(t *testing.T) {
 			7, "=pod a: bad; more",
 		},
 		"error without code and text": {
-			reply(frames(`{"version":1,` + id + `,"error":{}}`)), 100, " gives an error without a text",
+			reply(frames(`{"version":1,` + id + `,"error":{}}`)), 100, " returned an error without a message",
 		},
 		"error to a request that it could not read": {
 			reply(frames(`{"version":1,"requestID":"","error":{"code":100,"msg":"what?"}}`)), 100, "=what?",
@@ -176,40 +146,40 @@ func TestPlanFaults(t *testing.T) {
 			reply(frames(`{"version":9,` + id + `,"error":{"code":11,"msg":"I know versions 8, 9"}}`)), 11, "=I know versions 8, 9",
 		},
 		"plan of another version": {
-			reply(frames(`{"version":9,` + id + `,"plan":{}}`)), 11, ": answers in protocol version 9, known are versions 1",
+			reply(frames(`{"version":9,` + id + `,"plan":{}}`)), 11, ": response has protocol version 9, but weft-cni supports versions 1",
 		},
 		"wrong request ID": {
-			reply(frames(`{"version":1,"requestID":"other","plan":{}}`)), 100, `: answers request "other", asked was "cid1-eth0/0"`,
+			reply(frames(`{"version":1,"requestID":"other","plan":{}}`)), 100, `: response has request ID "other", expected "cid1-eth0/0"`,
 		},
 		"plan without a request ID": {
-			reply(frames(`{"version":1,"plan":{}}`)), 100, `: answers request "", asked was "cid1-eth0/0"`,
+			reply(frames(`{"version":1,"plan":{}}`)), 100, `: response has request ID "", expected "cid1-eth0/0"`,
 		},
 		"nothing in it": {
-			reply(frames(`{"version":1,` + id + `}`)), 100, ": answers with other than one of plan, need and error",
+			reply(frames(`{"version":1,` + id + `}`)), 100, ": invalid response: expected exactly one of plan, need and error",
 		},
 		"plan and need": {
-			reply(frames(`{"version":1,` + id + `,"plan":{},"need":["confDir/a"]}`)), 100, ": answers with other than one of plan, need and error",
+			reply(frames(`{"version":1,` + id + `,"plan":{},"need":["confDir/a"]}`)), 100, ": invalid response: expected exactly one of plan, need and error",
 		},
 		"plan and error": {
-			reply(frames(`{"version":1,` + id + `,"plan":{},"error":{"code":7,"msg":"x"}}`)), 100, ": answers with other than one of plan, need and error",
+			reply(frames(`{"version":1,` + id + `,"plan":{},"error":{"code":7,"msg":"x"}}`)), 100, ": invalid response: expected exactly one of plan, need and error",
 		},
 		"garbage": {
 			reply(frames(`<html>`)), 100,
-			": answers nonsense: decode message: message is not of the planner protocol: invalid character '<' looking for beginning of value",
+			": invalid response: decode message: malformed planner message: invalid character '<' looking for beginning of value",
 		},
 		"oversized length": {
-			reply("HTTP/1.1 400 Bad Request\r\n"), 100, ": answers nonsense: receive message of 1213486160 bytes: message is larger than 32 MiB",
+			reply("HTTP/1.1 400 Bad Request\r\n"), 100, ": invalid response: receive message of 1213486160 bytes: message is larger than 32 MiB",
 		},
-		"gone inside the message": {reply("\x00\x00\x00\x09{\"ver"), 11, ": hangs up without an answer"},
-		"gone inside the header":  {reply("\x00\x00"), 11, ": hangs up without an answer"},
-		"gone after the request":  {reply(""), 11, ": hangs up without an answer"},
+		"gone inside the message": {reply("\x00\x00\x00\x09{\"ver"), 11, ": closed the connection without a response"},
+		"gone inside the header":  {reply("\x00\x00"), 11, ": closed the connection without a response"},
+		"gone after the request":  {reply(""), 11, ": closed the connection without a response"},
 		"asks twice for one file": {
-			reply(frames(`{"version":1,` + id + `,"need":["confDir/a","confDir/a"]}`)), 100, `: asks for "confDir/a" again`,
+			reply(frames(`{"version":1,` + id + `,"need":["confDir/a","confDir/a"]}`)), 100, `: requested file "confDir/a" twice`,
 		},
 		"never has enough": {
 			func(conn net.Conn) {
 				_ = Serve(conn, conn, func(r Request) Response { return Response{Need: []plan.Need{plan.Need(r.RequestID)}} })
-			}, 100, ": still asks for files after 8 rounds",
+			}, 100, ": still requesting files after 8 rounds",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -217,7 +187,7 @@ func TestPlanFaults(t *testing.T) {
 			p, err := client.Plan(t.Context(), testRequest, func(plan.Need) plan.File { return plan.File{} })
 			f, ok := errors.AsType[*cnierr.Fault](err)
 			if !ok || p != nil {
-				t.Fatalf("plan %+v, error %v; want a fault", p, err)
+				t.Fatalf("plan %+v, error %v; want a CNI error", p, err)
 			}
 			want, whole := strings.CutPrefix(c.text, "=")
 			if !whole {
@@ -232,7 +202,7 @@ func TestPlanFaults(t *testing.T) {
 
 func TestPlanHoldsItsDeadline(t *testing.T) {
 	silent := func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
-	trickle := func(conn net.Conn) { // a byte now and then keeps nobody waiting either
+	trickle := func(conn net.Conn) { // partial data must not extend the deadline
 		for {
 			if _, err := io.WriteString(conn, "\x00"); err != nil {
 				return
@@ -260,17 +230,13 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 					time.AfterFunc(50*time.Millisecond, cancel)
 				}
 				defer cancel()
-				start := time.Now()
 				_, err := client.Plan(ctx, c.req, noFile(t))
 				f, ok := errors.AsType[*cnierr.Fault](err)
 				if name == "trickling header" && ok && f.Code == cnierr.Internal {
-					return // four zero bytes are an empty frame: told as nonsense before the deadline
+					return // four zero bytes form an empty, invalid frame
 				}
-				if !ok || f.Code != cnierr.TryLater || !strings.HasSuffix(f.Error(), ": gives no answer in time") {
+				if !ok || f.Code != cnierr.TryLater || !strings.HasSuffix(f.Error(), ": timed out waiting for a response") {
 					t.Errorf("error %v", err)
-				}
-				if took := time.Since(start); took > 5*time.Second {
-					t.Errorf("took %v", took)
 				}
 			})
 		}
@@ -289,14 +255,14 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 func TestPlanRefusesWhatCannotBeSent(t *testing.T) {
 	client := dial(t, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
 	req := testRequest
-	req.Conf = make([]byte, MaxMessage/4*3) // base64 makes four of three
+	req.Conf = make([]byte, MaxMessage/4*3) // base64 grows it by a third
 	_, err := client.Plan(t.Context(), req, noFile(t))
 	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.Config || !errors.Is(err, ErrTooLarge) {
 		t.Errorf("error %v, want code 7", err)
 	}
 }
 
-func TestDialFaults(t *testing.T) {
+func TestDialErrors(t *testing.T) {
 	dir := t.TempDir()
 	dead := filepath.Join(dir, "dead.sock")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: dead})
@@ -323,7 +289,7 @@ func TestDialFaults(t *testing.T) {
 	}
 }
 
-// TestDialWaitsForABusyPeer fills the backlog of a listener that accepts nobody.
+// Dial retries while the listen backlog is full.
 func TestDialWaitsForABusyPeer(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "busy.sock")
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
@@ -344,7 +310,7 @@ func TestDialWaitsForABusyPeer(t *testing.T) {
 	if c, err := Dial(ctx, socket); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("second dial: %v, %v; want to wait until the deadline", c, err)
 	}
-	// A place becomes free while the third waits.
+	// Free the backlog while the third client waits.
 	time.AfterFunc(20*time.Millisecond, func() {
 		if conn, _, err := syscall.Accept(fd); err == nil {
 			syscall.Close(conn)

@@ -6,50 +6,39 @@ package protocol
 import (
 	"context"
 	"errors"
+	"net"
 	"syscall"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/host/brief"
+	"github.com/weftnet/weft/internal/wake"
 )
 
-// Waiting for a place in the backlog of a busy agent.
+// Backoff while the agent's listen backlog is full.
 const (
 	firstWait = time.Millisecond
 	lastWait  = 50 * time.Millisecond
 )
 
-// Dial connects to the planner that listens on a unix socket. The error is a
-// *fault.Fault of code 11 when nobody listens there or ctx ends first; its cause
-// (syscall.ENOENT, syscall.ECONNREFUSED) tells an agent that is not there.
+// Dial connects to a planner's Unix socket. Errors have code 11, and wrap syscall.ENOENT or
+// syscall.ECONNREFUSED if no agent is running.
 func Dial(ctx context.Context, socket string) (*Client, error) {
 	c := &Client{name: "planner at " + socket}
-	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
-	if err != nil {
-		return nil, c.faultf(cnierr.Internal, err, "make socket: %v", err)
-	}
-	if err := connect(ctx, fd, socket); err != nil {
-		_ = syscall.Close(fd)
-		return nil, c.faultf(cnierr.TryLater, err, "connect: %v", err)
-	}
-	c.conn = &stream{fd: fd, ctx: context.Background()}
-	return c, nil
-}
-
-// connect never waits inside the kernel: a full backlog is EAGAIN.
-func connect(ctx context.Context, fd int, socket string) error {
 	for wait := firstWait; ; wait = min(2*wait, lastWait) {
-		err := syscall.Connect(fd, &syscall.SockaddrUnix{Name: socket})
-		switch {
-		case err == nil || errors.Is(err, syscall.EISCONN):
-			return nil
-		case errors.Is(err, syscall.EINTR):
-			continue
-		case !errors.Is(err, syscall.EAGAIN):
-			return err
+		// Connecting never blocks: a full backlog returns EAGAIN.
+		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
+		if err == nil {
+			c.conn = conn
+			return c, nil
 		}
-		if err := brief.Sleep(ctx, wait); err != nil {
-			return err
+		if errors.Is(err, syscall.EAGAIN) {
+			if wake.Pause(ctx, wait) {
+				continue
+			}
+			err = context.Cause(ctx)
+		} else if errno, ok := errors.AsType[syscall.Errno](err); ok {
+			err = errno // c.name already has the path
 		}
+		return nil, c.errorf(cnierr.TryLater, err, "connect: %v", err)
 	}
 }

@@ -12,25 +12,27 @@ import (
 	"io"
 )
 
-// HeaderSize is the length of what a frame begins with: the length of the rest.
+// HeaderSize is the size of a frame's length prefix.
 const HeaderSize = 4
 
-// BodySize is what a header says of the length of what follows it.
+// BodySize decodes a frame's length prefix.
 func BodySize(header [HeaderSize]byte) int64 { return int64(binary.BigEndian.Uint32(header[:])) }
 
-// Errors of frames, besides those of the stream itself.
+// Framing errors.
 var (
-	// ErrTooLarge: the message is beyond MaxMessage.
+	// ErrTooLarge means that a message exceeds MaxMessage.
 	ErrTooLarge = errors.New("message is larger than 32 MiB")
-	// ErrGarbage: the frame holds no JSON of the expected shape.
-	ErrGarbage = errors.New("message is not of the planner protocol")
+	// ErrGarbage means that a frame is not JSON of the expected shape.
+	ErrGarbage = errors.New("malformed planner message")
 )
 
 // Write sends v as one frame, in one call of w.Write.
 func Write(w io.Writer, v any) error {
 	var buf bytes.Buffer
 	buf.Write(make([]byte, HeaderSize))
-	if err := encode(&buf, v); err != nil {
+	enc := json.NewEncoder(&buf)
+	enc.SetEscapeHTML(false) // keep raw values as they were written
+	if err := enc.Encode(v); err != nil {
 		return fmt.Errorf("encode message: %w", err)
 	}
 	return writeFrame(w, buf.Bytes())
@@ -49,10 +51,8 @@ func writeFrame(w io.Writer, frame []byte) error {
 	return nil
 }
 
-// Read receives one frame into v. It returns io.EOF when the stream ended
-// between two frames, io.ErrUnexpectedEOF (wrapped) when it ended inside one,
-// ErrTooLarge (wrapped; the stream is of no use afterwards) and ErrGarbage
-// (wrapped; the next frame can be read).
+// Read decodes one frame into v. It returns io.EOF between frames and wraps io.ErrUnexpectedEOF inside
+// one. The stream remains usable after ErrGarbage, but not after ErrTooLarge.
 func Read(r io.Reader, v any) error {
 	var header [HeaderSize]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -65,7 +65,7 @@ func Read(r io.Reader, v any) error {
 	if size > MaxMessage {
 		return fmt.Errorf("receive message of %d bytes: %w", size, ErrTooLarge)
 	}
-	// The buffer grows with what really arrives: four bytes alone must not cost 32 MiB.
+	// Grow the buffer as data arrives, so that a header alone cannot allocate 32 MiB.
 	var body bytes.Buffer
 	if _, err := io.CopyN(&body, r, size); err != nil {
 		if errors.Is(err, io.EOF) {

@@ -93,7 +93,7 @@ func FuzzRead(f *testing.F) {
 			var req Request
 			err := Read(r, &req)
 			if err == nil {
-				// What was read can be sent, and reads the same.
+				// A decoded request survives a round trip.
 				var buf bytes.Buffer
 				if err := Write(&buf, req); err != nil {
 					t.Fatalf("write what was read: %v", err)

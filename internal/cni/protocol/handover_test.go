@@ -15,7 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// TestRecordedHandover: this planner reads the hand-over of version 1, and these hands send it.
+// Client and server stay compatible with the recorded version 1 handover.
 func TestRecordedHandover(t *testing.T) {
 	body := HandoverRequest{
 		Conf: []byte(recordedConf), Sandbox: recordedRequest().Sandbox,
@@ -52,7 +52,7 @@ func TestRecordedHandover(t *testing.T) {
 	}
 }
 
-// TestHandover: it is wanted only where the planner says so, and its error is the planner's.
+// WantsHandover follows the last plan, and Handover returns the planner's error.
 func TestHandover(t *testing.T) {
 	wants := true
 	c := dial(t, func(conn net.Conn) {

@@ -14,15 +14,14 @@ import (
 )
 
 const (
-	// largePlan is from how many bytes of configurations on an answer is written in parts.
+	// largePlan is the total configuration size from which a plan is encoded in parts.
 	largePlan = 256 << 10
-	// otherBytes is more than what an attachment commonly has beside its configuration.
+	// otherBytes is a generous estimate of an attachment's size without its configuration.
 	otherBytes = 1 << 10
 )
 
-// writeResponse is Write of a response. encoding/json makes a value as a whole before it hands
-// out any of it: a large plan would be in memory once for that, and again as the frame. It is
-// encoded one attachment after the other, into a frame that need not grow.
+// writeResponse is like Write, but encodes a large plan one attachment at a time into a preallocated
+// frame. encoding/json buffers a whole value, which would double the agent's memory use.
 func writeResponse(w io.Writer, res Response) error {
 	if res.Plan == nil || res.Plan.ConfBytes() < largePlan {
 		return Write(w, res)
@@ -35,13 +34,13 @@ func writeResponse(w io.Writer, res Response) error {
 	if err != nil {
 		return fmt.Errorf("encode message: %w", err)
 	}
-	// Inside a text the quotes would be escaped, and no raw JSON is left in the shell.
+	// This cannot match elsewhere: strings have their quotes escaped, and no raw JSON remains.
 	before, after, ok := bytes.Cut(outer, []byte(`"attachments":[]`))
 	if !ok {
 		return fmt.Errorf("encode message: a plan has no attachments")
 	}
 	var buf bytes.Buffer
-	buf.Grow(HeaderSize + len(outer) + base64.StdEncoding.EncodedLen(whole.ConfBytes()) + others(whole.Attachments))
+	buf.Grow(HeaderSize + len(outer) + base64.StdEncoding.EncodedLen(whole.ConfBytes()) + overhead(whole.Attachments))
 	buf.Write(make([]byte, HeaderSize))
 	buf.Write(before)
 	buf.WriteString(`"attachments":[`)
@@ -55,7 +54,7 @@ func writeResponse(w io.Writer, res Response) error {
 			return fmt.Errorf("encode message: %w", err)
 		}
 		if buf.Len() > HeaderSize+MaxMessage {
-			break // it is refused
+			break // writeFrame rejects it
 		}
 	}
 	buf.WriteByte(']')
@@ -63,8 +62,8 @@ func writeResponse(w io.Writer, res Response) error {
 	return writeFrame(w, buf.Bytes())
 }
 
-// others is about what attachments have beside their configurations.
-func others(all []plan.Attachment) int {
+// overhead estimates the encoded size of attachments without their configurations.
+func overhead(all []plan.Attachment) int {
 	size := 0
 	for i := range all {
 		size += otherBytes + len(all[i].Args) + otherBytes*len(all[i].Conf.Plugins)/4

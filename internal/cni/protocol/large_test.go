@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// largeResponse has n networks with a configuration of so many bytes, which they share.
+// largeResponse has n networks that share a configuration of size bytes.
 func largeResponse(n, size int) Response {
 	conf := bytes.Repeat([]byte("x"), size)
 	p := &plan.Plan{PodName: `"attachments":[]`, Warnings: []cnierr.Warning{{Text: `a "<b>" "attachments":[]`}}}
@@ -29,8 +29,7 @@ func largeResponse(n, size int) Response {
 	return Response{Version: 1, RequestID: "r", Plan: p, Report: true}
 }
 
-// TestLargeResponse: what is written in parts reads as what is written at once, is one call of
-// Write, and is in memory about once.
+// Encoding in parts gives the same message, in a single write and a single buffer.
 func TestLargeResponse(t *testing.T) {
 	for _, size := range []int{1 << 10, 1 << 20} {
 		res := largeResponse(4, size)
@@ -53,7 +52,7 @@ func TestLargeResponse(t *testing.T) {
 			t.Errorf("of %d bytes each: they differ", size)
 		}
 	}
-	// The frame was large enough from the beginning: a buffer that grows is there twice.
+	// Growing the buffer would briefly double its memory.
 	_ = writeResponse(writer(func(p []byte) (int, error) {
 		if cap(p) > len(p)+len(p)/8 {
 			t.Errorf("a frame of %d bytes is in a buffer of %d", len(p), cap(p))
@@ -62,13 +61,13 @@ func TestLargeResponse(t *testing.T) {
 	}), largeResponse(4, 1<<20))
 }
 
-// TestWritten: it is told once, whether or not the answer could be written.
+// Written is called once, even if the write fails.
 func TestWritten(t *testing.T) {
 	for name, fails := range map[string]bool{"written": false, "broken": true} {
-		told := 0
+		calls := 0
 		out := writer(func(p []byte) (int, error) {
-			if told > 0 {
-				t.Errorf("%s: told before", name)
+			if calls > 0 {
+				t.Errorf("%s: Written called before", name)
 			}
 			if fails {
 				return 0, io.ErrClosedPipe
@@ -77,10 +76,10 @@ func TestWritten(t *testing.T) {
 		})
 		in := frames(`{"version":1,"requestID":"r","verb":"plan","plan":{}}`)
 		err := Serve(bytes.NewReader([]byte(in)), out, func(Request) Response {
-			return Response{Plan: &plan.Plan{}, Written: func() { told++ }}
+			return Response{Plan: &plan.Plan{}, Written: func() { calls++ }}
 		})
-		if told != 1 || (err != nil) != fails {
-			t.Errorf("%s: told %d times, %v", name, told, err)
+		if calls != 1 || (err != nil) != fails {
+			t.Errorf("%s: Written called %d times, %v", name, calls, err)
 		}
 	}
 }

@@ -21,9 +21,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// The frames in testdata/wire/v1 are one conversation with the first weft-planner
-// (need, need2, plan) and one refusal (error). They are never made again: hands and
-// planners of that age are out there, and what they send must stay readable.
+// The frames in testdata/wire/v1 were recorded from the first release. Never regenerate them: its
+// binaries are still deployed.
 
 func recorded(t *testing.T, name string) []byte {
 	t.Helper()
@@ -119,7 +118,7 @@ func recordedPlan() *plan.Plan {
 	}
 }
 
-// TestRecordedRequests: this planner reads the hands of version 1.
+// The server reads version 1 requests.
 func TestRecordedRequests(t *testing.T) {
 	files := recordedFiles()
 	gone := recordedRequest()
@@ -153,8 +152,7 @@ func TestRecordedRequests(t *testing.T) {
 	}
 }
 
-// TestRecordedResponses: these hands read the planner of version 1, and ask as
-// those of version 1 did.
+// The client sends version 1 requests and reads the responses.
 func TestRecordedResponses(t *testing.T) {
 	var seen []Request
 	c := dial(t, func(conn net.Conn) {

@@ -18,7 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// recordedReport is what the recorded report says.
+// recordedReport is the content of report.request.
 func recordedReport() ReportRequest {
 	return ReportRequest{
 		Conf: []byte(recordedConf), Sandbox: recordedRequest().Sandbox,
@@ -43,8 +43,7 @@ func recordedFailure() ReportRequest {
 	return r
 }
 
-// TestRecordedReports: this planner reads the reports of version 1, and these hands send
-// those and read the answers.
+// Client and server stay compatible with the recorded version 1 reports.
 func TestRecordedReports(t *testing.T) {
 	for name, report := range map[string]ReportRequest{"report": recordedReport(), "failure": recordedFailure()} {
 		want := Request{Version: 1, RequestID: "0c6f53c1-eth0/report", Verb: "report", Report: &report}
@@ -79,8 +78,7 @@ func TestRecordedReports(t *testing.T) {
 	}
 }
 
-// TestReport: plan and report go over one connection, and the planner is told how long
-// the hands wait.
+// Plan and report share a connection, and a request carries the client's timeout.
 func TestReport(t *testing.T) {
 	var seen []Request
 	wants := true
@@ -119,15 +117,15 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// TestReportFaults has answers that are none to a report, or none to a plan.
-func TestReportFaults(t *testing.T) {
-	const nonsense = ": answers with other than one of done and error"
+// A response that does not fit the request's verb is a protocol error.
+func TestReportErrors(t *testing.T) {
+	const nonsense = ": invalid response: expected exactly one of done and error"
 	for name, c := range map[string]struct{ answer, text string }{
 		"a plan":         {`{"version":1,"requestID":"-/report","plan":{}}`, nonsense},
 		"a need":         {`{"version":1,"requestID":"-/report","need":["confDir/a"]}`, nonsense},
 		"nothing":        {`{"version":1,"requestID":"-/report"}`, nonsense},
 		"done and error": {`{"version":1,"requestID":"-/report","done":true,"error":{"code":7,"msg":"x"}}`, nonsense},
-		"another's":      {`{"version":1,"requestID":"-/0","done":true}`, `: answers request "-/0", asked was "-/report"`},
+		"another's":      {`{"version":1,"requestID":"-/0","done":true}`, `: response has request ID "-/0", expected "-/report"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cl := dial(t, func(conn net.Conn) {
@@ -149,7 +147,7 @@ func TestReportFaults(t *testing.T) {
 		}
 	})
 	_, err := cl.Plan(t.Context(), testRequest, noFile(t))
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Text != "answers with other than one of plan, need and error" {
+	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Text != "invalid response: expected exactly one of plan, need and error" {
 		t.Errorf("error %v", err)
 	}
 }

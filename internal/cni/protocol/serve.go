@@ -15,20 +15,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
-// oldestVersion is the oldest protocol version that is answered: the one before
-// Version, once there is one.
+// oldestVersion is the oldest supported protocol version.
 const oldestVersion = max(1, Version-1)
 
-// Bounds of an Error's texts, in bytes: containerd copies them into events.
+// Size limits for an Error's texts, which end up in pod events.
 const (
 	maxMsg     = 2 << 10
 	maxDetails = 2 << 10
 )
 
-// Serve answers the requests on r until it ends, one after the other. The answer
-// function sees only requests of a known version and verb that are complete; it
-// need not set Version and RequestID, and its panic becomes an Error of code 100.
-// Serve returns nil at the end of r, else why it stopped.
+// Serve handles the requests on r in order and returns nil at EOF. answer receives only complete
+// requests with a known version and verb. It need not set Version and RequestID. If it panics, the
+// client gets error 100.
 func Serve(r io.Reader, w io.Writer, answer func(Request) Response) error {
 	for {
 		var req Request
@@ -53,7 +51,7 @@ func Serve(r io.Reader, w io.Writer, answer func(Request) Response) error {
 	}
 }
 
-// respond makes the response to req, or to the bytes that were none (readErr).
+// respond builds the response to req, or to the error from reading it.
 func respond(req Request, readErr error, answer func(Request) Response) Response {
 	var res Response
 	switch {
@@ -62,17 +60,17 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 	case readErr != nil:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: cnierr.Bound("planner request: "+readErr.Error(), maxMsg)}
 	case req.Version < oldestVersion || req.Version > Version:
-		// Time mends it: an upgrade is under way, of the hands or of the planner.
+		// Temporary: one of the two sides is being upgraded.
 		res.Error = &Error{Code: uint(cnierr.TryLater), Msg: fmt.Sprintf(
-			"planner request has protocol version %d, this planner knows %s", req.Version, KnownVersions())}
+			"planner request has protocol version %d, but this planner supports %s", req.Version, KnownVersions())}
 	case !slices.Contains([]string{VerbPlan, VerbApply, VerbHandover, VerbReport}, req.Verb):
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf(
-			"planner request has verb %s, this planner knows %q, %q, %q and %q (protocol %s)",
+			"planner request has verb %s, but this planner supports %q, %q, %q and %q (protocol %s)",
 			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbHandover, VerbReport, KnownVersions())}
 	case req.Verb == VerbPlan && req.Plan == nil, req.Verb == VerbApply && req.Apply == nil, req.Verb == VerbHandover && req.Handover == nil, req.Verb == VerbReport && req.Report == nil:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf("planner request has verb %q and no body %q", req.Verb, req.Verb)}
 	default:
-		res = guard(req, answer)
+		res = recovering(req, answer)
 	}
 	res.RequestID = req.RequestID
 	res.Version = req.Version
@@ -82,8 +80,8 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 	return res
 }
 
-// guard turns a panic of answer into an Error: one bad request never ends the planner.
-func guard(req Request, answer func(Request) Response) (res Response) {
+// recovering calls answer and converts a panic into an Error, so one request cannot crash the planner.
+func recovering(req Request, answer func(Request) Response) (res Response) {
 	defer func() {
 		if p := recover(); p != nil {
 			res = Response{Error: &Error{
@@ -96,18 +94,18 @@ func guard(req Request, answer func(Request) Response) (res Response) {
 	return answer(req)
 }
 
-// write sends res, or says why it cannot be sent.
+// write sends res, or an error response if res is too large.
 func write(w io.Writer, res Response) error {
 	err := writeResponse(w, res)
 	if errors.Is(err, ErrTooLarge) {
 		return Write(w, Response{Version: res.Version, RequestID: res.RequestID, Error: &Error{
-			Code: uint(cnierr.Config), Msg: "planner answer: " + ErrTooLarge.Error(),
+			Code: uint(cnierr.Config), Msg: "planner response: " + ErrTooLarge.Error(),
 		}})
 	}
 	return err
 }
 
-// KnownVersions lists the protocol versions that are answered, for people: "versions 1".
+// KnownVersions lists the supported protocol versions for messages, as in "versions 1".
 func KnownVersions() string {
 	var known []string
 	for v := oldestVersion; v <= Version; v++ {
@@ -116,23 +114,22 @@ func KnownVersions() string {
 	return "versions " + strings.Join(known, ", ")
 }
 
-// NewError puts err on the wire: the first fault is the message, all others are
-// the details, and after them the hints: what may explain the faults. The code is 7
-// when any of them is (waiting does not mend it), else that of the first; an err
-// without any fault is 100.
+// NewError converts err for a response. The first CNI error in it becomes the message; the others and
+// the hints become the details. The code is 7 if any error has it, since retrying cannot help then.
+// Otherwise it is the first error's code, or 100 if there is none.
 func NewError(err error, hints ...string) *Error {
-	faults := cnierr.All(err)
-	if len(faults) == 0 {
-		faults = []*cnierr.Fault{{Code: cnierr.Internal, Text: err.Error()}}
+	errs := cnierr.All(err)
+	if len(errs) == 0 {
+		errs = []*cnierr.Fault{{Code: cnierr.Internal, Text: err.Error()}}
 	}
-	e := &Error{Code: uint(faults[0].Code), Msg: cnierr.Bound(faults[0].Error(), maxMsg)}
+	e := &Error{Code: uint(errs[0].Code), Msg: cnierr.Bound(errs[0].Error(), maxMsg)}
 	var rest []string
-	for _, f := range faults {
+	for _, f := range errs {
 		if f.Code == cnierr.Config {
 			e.Code = uint(cnierr.Config)
 		}
 	}
-	for _, f := range faults[1:] {
+	for _, f := range errs[1:] {
 		rest = append(rest, f.Error())
 	}
 	e.Details = cnierr.Bound(strings.Join(append(rest, hints...), "; "), maxDetails)

@@ -57,15 +57,15 @@ func TestServeRefusals(t *testing.T) {
 	}{
 		"a later version": {
 			`{"version":2,"requestID":"r","verb":"plan","plan":{}}`, "r", 11,
-			"planner request has protocol version 2, this planner knows versions 1",
+			"planner request has protocol version 2, but this planner supports versions 1",
 		},
 		"no version": {
 			`{"requestID":"r","verb":"plan","plan":{}}`, "r", 11,
-			"planner request has protocol version 0, this planner knows versions 1",
+			"planner request has protocol version 0, but this planner supports versions 1",
 		},
 		"an unknown verb": {
 			`{"version":1,"requestID":"r","verb":"dance"}`, "r", 100,
-			`planner request has verb "dance", this planner knows "plan", "apply", "handover" and "report" (protocol versions 1)`,
+			`planner request has verb "dance", but this planner supports "plan", "apply", "handover" and "report" (protocol versions 1)`,
 		},
 		"a hand-over without its body": {
 			`{"version":1,"requestID":"r","verb":"handover"}`, "r", 100, `planner request has verb "handover" and no body "handover"`,
@@ -73,7 +73,7 @@ func TestServeRefusals(t *testing.T) {
 		"a verb without its body": {
 			`{"version":1,"requestID":"r","verb":"plan"}`, "r", 100, `planner request has verb "plan" and no body "plan"`,
 		},
-		"no JSON": {`{`, "", 100, "planner request: decode message: message is not of the planner protocol: unexpected end of JSON input"},
+		"no JSON": {`{`, "", 100, "planner request: decode message: malformed planner message: unexpected end of JSON input"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
@@ -135,7 +135,7 @@ func TestServeSurvivesAnswers(t *testing.T) {
 		case "panic":
 			panic("no such door")
 		case "huge":
-			conf := make([]byte, MaxMessage/4*3) // base64 makes four of three
+			conf := make([]byte, MaxMessage/4*3) // base64 grows it by a third
 			return Response{Plan: &plan.Plan{Attachments: []plan.Attachment{{Conf: netconf.Network{Plugins: []netconf.Plugin{{Conf: conf}}}}}}}
 		}
 		return answerPlan(req)
@@ -149,10 +149,10 @@ func TestServeSurvivesAnswers(t *testing.T) {
 	if len(all) != 3 {
 		t.Fatalf("%d responses, want 3", len(all))
 	}
-	if e := all[0].Error; e == nil || e.Code != 100 || e.Msg != "planner panicked: no such door" || !strings.Contains(e.Details, "wire.TestServeSurvivesAnswers") {
+	if e := all[0].Error; e == nil || e.Code != 100 || e.Msg != "planner panicked: no such door" || !strings.Contains(e.Details, "protocol.TestServeSurvivesAnswers") {
 		t.Errorf("panic gives %+v", e)
 	}
-	if e := all[1].Error; e == nil || e.Code != 7 || e.Msg != "planner answer: message is larger than 32 MiB" {
+	if e := all[1].Error; e == nil || e.Code != 7 || e.Msg != "planner response: message is larger than 32 MiB" {
 		t.Errorf("huge answer gives %+v", e)
 	}
 	if all[2].Plan == nil || all[2].Plan.PodName != "c1" {

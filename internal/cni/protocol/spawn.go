@@ -7,140 +7,93 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
-	"sync"
+	"net"
+	"os"
+	"os/exec"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/host/proc"
 )
 
 const (
-	// endWait is how long a planner may take to end once its input has ended.
-	endWait = time.Second
-	// maxStderr bounds what is forwarded of a planner's stderr, tailSize what is quoted of it.
+	// exitTimeout is how long a planner may take to exit after its input is closed.
+	exitTimeout = time.Second
+	// maxStderr bytes of a planner's stderr are forwarded, and the last tailSize are quoted in errors.
 	maxStderr = 64 << 10
 	tailSize  = 1 << 10
 )
 
-// Spawn starts a planner program (weft-planner) that speaks the protocol on its
-// stdin and stdout; it serves until the Client is closed. It has a process group
-// of its own, which is killed when ctx ends, no environment but GOMAXPROCS, and its stderr
-// goes to stderr, bounded (nil discards it), whenever the Client waits for it. The error is
-// a *fault.Fault of code 11.
+// Spawn starts a planner that speaks the protocol on stdin and stdout until the Client is closed.
+// Its process group is killed when ctx ends. It does not inherit the environment. Another goroutine
+// forwards its stderr, unless stderr is nil. Errors have code 11.
 func Spawn(ctx context.Context, path string, stderr io.Writer) (*Client, error) {
-	c := &Client{name: "planner " + path}
+	c := &Client{name: "planner " + path, proc: &process{log: proc.NewLog(stderr, maxStderr, tailSize)}}
 	if ctx.Err() != nil {
-		return nil, c.faultf(cnierr.TryLater, ctx.Err(), "start: %v", ctx.Err())
+		return nil, c.errorf(cnierr.TryLater, ctx.Err(), "start: %v", ctx.Err())
 	}
-	// One socket pair is stdin and stdout.
-	socks, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	conn, remote, err := socketPair()
 	if err != nil {
-		return nil, c.faultf(cnierr.TryLater, err, "make socket pair: %v", err) // too many files are open
+		return nil, c.errorf(cnierr.TryLater, err, "create socket pair: %v", err)
 	}
-	defer syscall.Close(socks[1]) //nolint:errcheck // the planner has it
-	if c.conn, err = newStream(socks[0]); err != nil {
-		_ = syscall.Close(socks[0])
-		return nil, c.faultf(cnierr.Internal, err, "make socket pair: %v", err)
+	defer remote.Close()
+	cmd := &exec.Cmd{Path: path, Env: []string{"GOMAXPROCS=1"}, Stdin: remote, Stdout: remote, Stderr: c.proc.log}
+	if c.proc.child, err = proc.Start(ctx, cmd); err != nil {
+		_ = conn.Close()
+		return nil, c.errorf(cnierr.TryLater, err, "start: %v", err)
 	}
-	var ends [2]int
-	if err := syscall.Pipe2(ends[:], syscall.O_CLOEXEC); err != nil {
-		_ = c.conn.close()
-		return nil, c.faultf(cnierr.TryLater, err, "make pipe: %v", err)
-	}
-	defer syscall.Close(ends[1]) //nolint:errcheck // the planner has it
-	p := &process{ctx: ctx, log: &boundedLog{w: stderr}}
-	p.stderr = pipe{poll: unix.PollFd{Fd: int32(ends[0]), Events: unix.POLLIN}, to: p.log} //nolint:gosec // a descriptor
-	// All of it. A Go program then asks no cgroup for its share and stops no thread to take less.
-	p.child, err = proc.Start(path, []string{"GOMAXPROCS=1"}, []uintptr{uintptr(socks[1]), uintptr(socks[1]), uintptr(ends[1])})
-	if err != nil {
-		p.stderr.close()
-		_ = c.conn.close()
-		return nil, c.faultf(cnierr.TryLater, err, "start: %v", err)
-	}
-	p.free = context.AfterFunc(ctx, p.child.Kill)
-	c.proc, c.conn.beside = p, &p.stderr
+	c.conn = conn
 	return c, nil
+}
+
+// socketPair returns a connection and its other end, for a child process.
+func socketPair() (*net.UnixConn, *os.File, error) {
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	syscall.CloseOnExec(fds[1]) // macOS has no SOCK_CLOEXEC
+	local, remote := os.NewFile(uintptr(fds[0]), "client"), os.NewFile(uintptr(fds[1]), "planner")
+	defer local.Close()
+	conn, err := net.FileConn(local)
+	if err != nil {
+		return nil, nil, errors.Join(err, remote.Close())
+	}
+	return conn.(*net.UnixConn), remote, nil
 }
 
 // process is a spawned planner.
 type process struct {
-	child  *proc.Child
-	stderr pipe
-	log    *boundedLog
-	ctx    context.Context //nolint:containedctx // Spawn's, which ends it
-	free   func() bool     // lets go of ctx
-	once   sync.Once
-	exit   string // how it ended
+	child *proc.Child
+	log   *proc.Log
+	exit  string // set by wait
 }
 
-// end waits for the planner, kills it when that takes long, ends what is left of
-// its group, and says how it ended: "exit status 3". Its input has ended, or it
-// has hung up.
-func (p *process) end() string {
-	p.once.Do(func() {
-		for end := time.Now().Add(endWait); p.ctx.Err() == nil; {
-			rest := time.Until(end)
-			ended, err := p.child.Wait(max(rest, 0), p.stderr.with()...)
-			p.stderr.take()
-			if ended || err != nil || rest < 0 {
-				break
-			}
-		}
-		// Seen, but not reaped: while the leader is a zombie the group's number is ours.
-		p.child.Kill()
-		// A child that keeps stderr open does not keep us.
-		p.stderr.drain(endWait)
-		p.free()
-		exit, err := p.child.Reap()
-		p.exit = exit.Error()
-		if err != nil {
-			p.exit = err.Error()
-		}
-	})
+// wait gives a disconnected planner exitTimeout to exit, kills its process group and returns its
+// exit status as text. It may be called repeatedly.
+func (p *process) wait() string {
+	if p.exit != "" {
+		return p.exit
+	}
+	timer := time.AfterFunc(exitTimeout, p.child.Kill)
+	defer timer.Stop()
+	p.child.AwaitExit()
+	p.child.Kill()
+	p.exit = "exit status 0"
+	if err := p.child.Wait(); err != nil {
+		p.exit = err.Error()
+	}
 	return p.exit
 }
 
-// tail is the end of the planner's stderr for a message, "" when there is none.
+// tail returns the end of the planner's stderr as a suffix for an error message.
 func (p *process) tail() string {
 	if p == nil {
 		return ""
 	}
-	if text := cnierr.Bound(strings.TrimSpace(p.log.last()), tailSize); text != "" {
+	if text := cnierr.Bound(p.log.Tail(), tailSize); text != "" {
 		return ": " + text
 	}
 	return ""
-}
-
-// boundedLog forwards the first maxStderr bytes and remembers the last tailSize.
-type boundedLog struct {
-	mu   sync.Mutex
-	w    io.Writer
-	sent int
-	end  []byte
-}
-
-// Write never fails: what is too much is dropped, and the planner goes on.
-func (l *boundedLog) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if room := maxStderr - l.sent; room > 0 && l.w != nil {
-		n, err := l.w.Write(b[:min(room, len(b))])
-		l.sent += n
-		if err != nil && !errors.Is(err, io.ErrShortWrite) {
-			l.w = nil
-		}
-	}
-	l.end = append(l.end, b[max(0, len(b)-tailSize):]...)
-	l.end = l.end[max(0, len(l.end)-tailSize):]
-	return len(b), nil
-}
-
-func (l *boundedLog) last() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return string(l.end)
 }

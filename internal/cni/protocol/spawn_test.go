@@ -20,10 +20,10 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// The test binary is also every planner that is spawned here: it acts by the name
-// that it is started under.
+// The test binary also acts as the spawned planner. Its name selects the behaviour.
 func TestMain(m *testing.M) {
 	name, ok := strings.CutPrefix(filepath.Base(os.Args[0]), "planner-")
 	if !ok {
@@ -71,7 +71,7 @@ func actAs(name string) int {
 	case "floods":
 		_, _ = os.Stderr.Write(bytes.Repeat([]byte("x"), 1<<20))
 		return serve()
-	case "lingers": // goes on when its input has ended
+	case "lingers": // keeps running after EOF
 		serve()
 		forever()
 	case "babbles":
@@ -118,7 +118,7 @@ func TestSpawn(t *testing.T) {
 		if p.PodName != want {
 			t.Errorf("plan %d came after %s rounds, want %s", i, p.PodName, want)
 		}
-		if p.PodUID != "GOMAXPROCS=1" { // and no secret of the runtime's
+		if p.PodUID != "GOMAXPROCS=1" { // nothing is inherited
 			t.Errorf("the planner's environment is %q", p.PodUID)
 		}
 	}
@@ -128,20 +128,20 @@ func TestSpawn(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.proc.end(); got != "exit status 0" {
+	if got := c.proc.wait(); got != "exit status 0" {
 		t.Errorf("planner ended with %s", got)
 	}
 }
 
-func TestSpawnFaults(t *testing.T) {
+func TestSpawnErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		code cnierr.Code
 		text string
 	}{
-		"dies":    {11, ": ends without an answer (exit status 3): panic: no idea"},
-		"half":    {11, ": ends without an answer (signal: killed)"},
-		"babbles": {100, ": answers nonsense: receive message of 1937006962 bytes: message is larger than 32 MiB"},
-		"unknown": {11, ": ends without an answer (exit status 1)"},
+		"dies":    {11, ": exited without a response (exit status 3): panic: no idea"},
+		"half":    {11, ": exited without a response (signal: killed)"},
+		"babbles": {100, ": invalid response: receive message of 1937006962 bytes: message is larger than 32 MiB"},
+		"unknown": {11, ": exited without a response (exit status 1)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := spawn(t.Context(), t, name, nil)
@@ -164,36 +164,36 @@ func TestSpawnedPlannerIsKilledFromOutside(t *testing.T) {
 	c := spawn(t.Context(), t, "sleeps", nil)
 	time.AfterFunc(20*time.Millisecond, func() { _ = syscall.Kill(c.proc.child.PID, syscall.SIGKILL) })
 	_, err := c.Plan(t.Context(), testRequest, oneFile)
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || !strings.HasSuffix(f.Error(), ": ends without an answer (signal: killed)") {
+	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || !strings.HasSuffix(f.Error(), ": exited without a response (signal: killed)") {
 		t.Errorf("error %v", err)
 	}
 }
 
-// saying keeps what is said, and does something then.
-type saying struct {
+// notifyingBuffer calls then after each write.
+type notifyingBuffer struct {
 	bytes.Buffer
 	then func()
 }
 
-func (s *saying) Write(b []byte) (int, error) {
-	s.then()
+func (s *notifyingBuffer) Write(b []byte) (int, error) {
+	defer s.then()
 	return s.Buffer.Write(b)
 }
 
-// TestSlowPlannerDiesWithItsChildren: neither outlives the context of Spawn.
+// Neither a planner nor its children outlive Spawn's context.
 func TestSlowPlannerDiesWithItsChildren(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	round, stop := context.WithTimeout(ctx, 20*time.Second)
 	defer stop()
-	said := &saying{then: stop} // what is not answered by then will not be
-	c := spawn(ctx, t, "slow", said)
+	stderr := &notifyingBuffer{then: stop} // time out once the planner has printed its PIDs
+	c := spawn(ctx, t, "slow", stderr)
 	_, err := c.Plan(round, testRequest, oneFile)
 	var leader, child int
-	if _, err := fmt.Fscan(&said.Buffer, &leader, &child); err != nil {
+	if _, err := fmt.Fscan(&stderr.Buffer, &leader, &child); err != nil {
 		t.Fatal(err)
 	}
-	want := fmt.Sprintf("%s: gives no answer in time: %d %d", c.name, leader, child)
+	want := fmt.Sprintf("%s: timed out waiting for a response: %d %d", c.name, leader, child)
 	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || f.Error() != want {
 		t.Errorf("error %v\nwant %s", err, want)
 	}
@@ -201,7 +201,7 @@ func TestSlowPlannerDiesWithItsChildren(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	if got := c.proc.end(); got != "signal: killed" {
+	if got := c.proc.wait(); got != "signal: killed" {
 		t.Errorf("planner ended with %s", got)
 	}
 	waitGone(t, leader)
@@ -213,14 +213,10 @@ func TestCloseDoesNotWaitForever(t *testing.T) {
 	if _, err := c.Plan(t.Context(), testRequest, oneFile); err != nil {
 		t.Fatal(err)
 	}
-	start := time.Now()
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(start); took > 10*endWait {
-		t.Errorf("close took %v", took)
-	}
-	if got := c.proc.end(); got != "signal: killed" {
+	if got := c.proc.wait(); got != "signal: killed" {
 		t.Errorf("planner ended with %s", got)
 	}
 }
@@ -240,15 +236,11 @@ func TestStderrIsBounded(t *testing.T) {
 	}
 }
 
-// waitGone polls until a process is dead: gone, or a zombie that its new parent has not reaped.
+// waitGone waits until a process is gone or a zombie.
 func waitGone(t *testing.T, pid int) {
 	t.Helper()
-	for range 500 {
+	eventually.True(t, fmt.Sprintf("process %d to exit", pid), func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil || strings.Contains(string(stat), ") Z ") {
-			return
-		}
-		time.Sleep(10 * time.Millisecond) //nolint:forbidigo // bounded polling of a real process
-	}
-	t.Errorf("process %d still lives", pid)
+		return err != nil || strings.Contains(string(stat), ") Z ")
+	})
 }

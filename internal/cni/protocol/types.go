@@ -10,7 +10,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// Version is the newest protocol version; the one before it is answered as well.
+// Version is the current protocol version. The previous one is also supported.
 const Version = 1
 
 // MaxMessage bounds one message, in bytes.
@@ -24,12 +24,12 @@ const (
 	VerbReport   = "report"   // says how the ADD went
 )
 
-// Request is what the hands send.
+// Request is a message from weft-cni to a planner.
 type Request struct {
 	Version   int    `json:"version"`
 	RequestID string `json:"requestID"`
 	Verb      string `json:"verb"`
-	// TimeoutMS is how long the hands wait for the answer, in milliseconds; 0 = not said.
+	// TimeoutMS is how long weft-cni waits for the response, in milliseconds; 0 if unspecified.
 	TimeoutMS int64            `json:"timeoutMS,omitempty"`
 	Plan      *PlanRequest     `json:"plan,omitempty"`     // the body of VerbPlan
 	Apply     *PlanRequest     `json:"apply,omitempty"`    // the body of VerbApply
@@ -37,15 +37,15 @@ type Request struct {
 	Report    *ReportRequest   `json:"report,omitempty"`   // the body of VerbReport
 }
 
-// HandoverRequest is the body of VerbHandover: the delegates are done, and the devices that the
-// pod claimed are to be moved into its sandbox; all of them, or the ADD fails.
+// HandoverRequest asks the agent to move a pod's DRA devices into its sandbox, after the delegates
+// have run. The ADD fails unless all are moved.
 type HandoverRequest struct {
 	Conf         []byte       `json:"conf"` // Weft's conf, byte for byte
 	Sandbox      plan.Sandbox `json:"sandbox"`
 	PodNamespace string       `json:"podNamespace,omitempty"`
 	PodName      string       `json:"podName,omitempty"`
 	PodUID       string       `json:"podUID,omitempty"` // as in the plan
-	// IfNames are the interfaces that the plan gave the pod.
+	// IfNames are the interface names that the plan uses.
 	IfNames []string `json:"ifNames,omitempty"`
 }
 
@@ -53,33 +53,32 @@ type HandoverRequest struct {
 type PlanRequest struct {
 	Conf    []byte       `json:"conf"` // Weft's conf, byte for byte
 	Sandbox plan.Sandbox `json:"sandbox"`
-	// Annotations are those that the runtime gave (io.kubernetes.cri.pod-annotations); nil = none given.
+	// Annotations are the pod annotations that the runtime passed, if any.
 	Annotations map[string]string `json:"annotations,omitempty"`
 	Files       []plan.File       `json:"files,omitempty"`
-	// Attached, of VerbApply: what the pod has.
+	// Attached lists the pod's current attachments, for VerbApply.
 	Attached []plan.Attached `json:"attached,omitempty"`
 }
 
-// ReportRequest is the body of VerbReport: the results of an ADD, which the planner
-// writes down where users look (network-status), or, with Error, why it failed and was
-// undone, which the planner tells them by an event.
+// ReportRequest carries the results of an ADD, which the planner writes to network-status. If Error is
+// set, the ADD was rolled back and the planner emits an event instead.
 type ReportRequest struct {
 	Conf         []byte       `json:"conf"` // Weft's conf, byte for byte
 	Sandbox      plan.Sandbox `json:"sandbox"`
 	PodNamespace string       `json:"podNamespace,omitempty"`
 	PodName      string       `json:"podName,omitempty"`
 	PodUID       string       `json:"podUID,omitempty"` // as in the plan
-	// Attachments are those of the plan, in its order.
+	// Attachments are in plan order.
 	Attachments []ReportAttachment `json:"attachments,omitempty"`
 	Error       *Error             `json:"error,omitempty"`
 }
 
-// ReportAttachment is one attachment that was made.
+// ReportAttachment is one attachment and its result.
 type ReportAttachment struct {
 	Network    string          `json:"network"` // as in the plan
 	IfName     string          `json:"ifName"`
 	Default    bool            `json:"default,omitempty"`
-	CNIVersion string          `json:"cniVersion,omitempty"` // of the network; read when the result names none
+	CNIVersion string          `json:"cniVersion,omitempty"` // used if the result has no version
 	Result     []byte          `json:"result,omitempty"`     // the CNI result, with the routes as they are now
 	DeviceInfo json.RawMessage `json:"deviceInfo,omitempty"` // content of the device-info file
 	Auxiliary  bool            `json:"auxiliary,omitempty"`  // an auxiliary chain, which adds no network
@@ -92,20 +91,20 @@ func (r ReportRequest) HasSecondary() bool {
 	return slices.ContainsFunc(r.Attachments, func(a ReportAttachment) bool { return !a.Default && !a.Auxiliary })
 }
 
-// Response is what the planner answers. To a request for a plan: exactly one of Plan, Need
-// and Error. To a hand-over and to a report: Done or Error.
+// Response is a planner's reply. For VerbPlan and VerbApply, exactly one of Plan, Need and Error is
+// set. For the other verbs, Done or Error is set.
 type Response struct {
 	Version   int        `json:"version"`
 	RequestID string     `json:"requestID"`
 	Plan      *plan.Plan `json:"plan,omitempty"`
-	// Report, beside Plan: the planner wants a report when the ADD is over.
+	// Report accompanies Plan and asks for a VerbReport request after the ADD.
 	Report bool `json:"report,omitempty"`
-	// Handover, beside Plan: the pod claimed devices, which are to be asked for.
+	// Handover accompanies Plan if the pod has DRA devices, and asks for a VerbHandover request.
 	Handover bool        `json:"handover,omitempty"`
 	Need     []plan.Need `json:"need,omitempty"`
-	Done     bool        `json:"done,omitempty"` // the devices are there; the report has arrived where users look
+	Done     bool        `json:"done,omitempty"` // the handover or report succeeded
 	Error    *Error      `json:"error,omitempty"`
-	// Written is called once the answer was written, or could not be.
+	// Written is called after the attempt to send the response, even if it failed.
 	Written func() `json:"-"`
 }
 

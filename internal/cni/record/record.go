@@ -1,20 +1,12 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package record says what the journal's lines mean for CNI attachments: the
-// body of an intent, and the view of one sandbox that intents and phases add up to.
+// Package record interprets the journal records of CNI attachments. It does no I/O.
 //
-// It owns the JSON form of Body, which later versions must be able to read:
-// fields are added, never renamed or removed.
+// Body is an on-disk format: JSON fields may be added, but never renamed or removed.
 //
-// Invariants: a Sandbox never forgets an attachment whose delegate may have run.
-// What was planned in another boot counts as attempted, since phases are written
-// without waiting for the disk.
-//
-// It must not know files, locks or processes (internal/host/journal does), nor how
-// an attachment is made (internal/cni/plugin/delegate) or undone (internal/cni/plugin).
-//
-// Implements: architecture 4.3; docs/development/cni-rules.md rules 4 and 5.
+// A Sandbox includes every attachment whose delegate may have run. Phases are not synced to disk, so
+// everything planned before a reboot counts as attempted.
 package record
 
 import (
@@ -31,37 +23,36 @@ const Version = 1
 // Kind is the journal kind of an attachment record.
 const Kind = "attachment"
 
-// Body is the body of an intent: everything that undoing needs, so that DEL,
-// CHECK and GC work with no API server, no agent and no network namespace.
+// Body is the body of an intent. It lets DEL, CHECK and GC work without the API server, the agent or
+// the network namespace.
 type Body struct {
 	Sandbox plan.Sandbox `json:"sandbox"`
 	// NetnsID identifies the namespace (device and inode of its file), so that
 	// a repeated ADD notices a new namespace under an old path. "" = unknown.
 	NetnsID string `json:"netnsID,omitempty"`
-	// NetnsUnique is the number that the kernel gave this namespace and no other since it was
-	// booted, where it tells (Linux 6.18): it gives out inodes again. 0 = unknown.
+	// NetnsUnique is the kernel's namespace ID (Linux 6.18 and later), or 0. Unlike an inode, it is
+	// not reused until reboot.
 	NetnsUnique uint64 `json:"netnsUnique,omitempty"`
-	// Host identifies the mount and network namespaces in which the runtime ran Weft: what
-	// is not seen from there is not known to be gone. "" = unknown.
+	// Host identifies the mount and network namespaces in which the runtime ran weft-cni, if known.
+	// Only there can a sandbox be confirmed as gone.
 	Host string `json:"host,omitempty"`
-	// ConfName is the name of Weft's own conf, CNIVersion the version that was asked for.
+	// ConfName and CNIVersion come from Weft's own CNI configuration.
 	ConfName   string `json:"confName"`
 	CNIVersion string `json:"cniVersion"`
-	// Scratch is the Multus scratch directory that this record was taken over from, "" otherwise.
-	// All of such a record was attempted, by Multus: the intent says it, because a kill
-	// after it must not make Weft forget what it took over.
+	// Scratch is the Multus cache directory that the record was imported from, if any. All imported
+	// attachments count as attempted, even after a crash before the first phase.
 	Scratch string `json:"scratch,omitempty"`
-	// Taken are the results that were taken over with it, one an attachment; null = none.
+	// Taken holds each attachment's result from Multus or the previous record, or null.
 	Taken []json.RawMessage `json:"taken,omitempty"`
-	// Displaced are those of the attachments' default routes, one an attachment; null = none is known.
+	// Displaced holds each attachment's saved default routes, or null.
 	Displaced []*Displaced `json:"displaced,omitempty"`
-	// Plugged: the pod was running when this was planned. What has a result in Taken it had
-	// already, the others are added to it: the ADD is over, whatever becomes of them.
+	// Plugged marks a record written by hot-plug. Attachments with a result in Taken already existed.
+	// The ADD stays finished whether or not the others succeed.
 	Plugged bool `json:"plugged,omitempty"`
-	// Half, of a Plugged body, are the attachments that were begun to be made or undone before,
-	// and not to the end: they are to be undone.
+	// Half holds the indices of attachments that an earlier hot-plug left incomplete. They must be
+	// undone.
 	Half []int `json:"half,omitempty"`
-	// Former, of a Plugged body, are what the pod had in the past, for who reports what it has.
+	// Former lists detached attachments, so the agent can remove them from network-status.
 	Former []Former  `json:"former,omitempty"`
 	Plan   plan.Plan `json:"plan"`
 }
@@ -72,51 +63,49 @@ type Former struct {
 	IfName  string `json:"ifName"`
 }
 
-// MaxFormer bounds the former attachments that a record names.
+// MaxFormer is the maximum length of Body.Former.
 const MaxFormer = 256
 
-// Displaced is what the default routes of an attachment take the place of, to be put back
-// when it goes before the pod does.
+// Displaced holds the default routes that an attachment replaced, to restore on hot-unplug.
 type Displaced struct {
-	// Result is the attachment's own, where the phase is the first to tell it.
+	// Result is the attachment's own result, if no earlier phase recorded it.
 	Result json.RawMessage `json:"result,omitempty"`
-	// Defaults are the routes, and what results said of them, as internal/cni/plugin writes them.
-	// None: they are back, or others have inherited them.
+	// Defaults holds the routes in a format that package plugin defines. It is empty once they are
+	// restored or passed to another attachment.
 	Defaults json.RawMessage `json:"defaults,omitempty"`
 }
 
-// Attachment is one planned attachment and what has become of it.
+// Attachment is a planned attachment and its state.
 type Attachment struct {
 	plan.Attachment
-	Attempted bool   // a delegate of it may have run
-	Done      bool   // ADD answered with Result
-	Undone    bool   // every plugin answered DEL with success
+	Attempted bool   // one of its plugins may have run
+	Done      bool   // ADD succeeded with Result
+	Undone    bool   // DEL succeeded for every plugin
 	Result    []byte // the chain's last result, with route edits
-	// Displaced is what its default routes take the place of; nil when that is not known.
+	// Displaced holds the default routes it replaced, if known.
 	Displaced *Displaced
 }
 
-// Pending reports whether undoing has something to do.
+// Pending reports whether the attachment still needs a DEL.
 func (a *Attachment) Pending() bool { return a.Attempted && !a.Undone }
 
-// Present reports whether the attachment is part of a finished sandbox. What a running pod was
-// to get besides (plugged) is so only once it was made, and until it is begun to be undone.
+// Present reports whether the attachment is part of a finished sandbox. After a hot-plug, that holds
+// only from the end of its ADD to the start of its DEL.
 func (a *Attachment) Present(plugged bool) bool { return !a.Undone && (a.Done || !plugged) }
 
-// Sandbox is one record, read.
+// Sandbox is a decoded record.
 type Sandbox struct {
 	Key         journal.Key
 	Boot        string
 	Body        Body
 	Attachments []Attachment
-	// Finished: the whole ADD succeeded and was not begun to be undone.
+	// Finished means that ADD succeeded and cleanup has not started.
 	Finished bool
 	// Deletes counts the DEL calls that began on this record.
 	Deletes int
 }
 
-// Decode reads a record. boot is the running boot's ID. A state without an intent
-// is an error; callers look at State.Empty first.
+// Decode interprets a record, which must have an intent. boot is the current boot ID.
 func Decode(st journal.State, boot string) (*Sandbox, error) {
 	if len(st.Intents) == 0 {
 		return nil, fmt.Errorf("decode record: no intent")
@@ -146,13 +135,13 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 	for _, p := range st.Phases {
 		s.apply(p)
 	}
-	s.Finished = s.Finished && s.answered()
+	s.Finished = s.Finished && s.hasResults()
 	return s, nil
 }
 
-// answered reports whether every attachment that is there has a result. Of a record that
-// says "done" otherwise, lines are missing: its ADD is to be undone and done again.
-func (s *Sandbox) answered() bool {
+// hasResults reports whether every present attachment has a result. If not, a "done" record has lost
+// lines and its ADD must be redone.
+func (s *Sandbox) hasResults() bool {
 	for i := range s.Attachments {
 		if a := &s.Attachments[i]; a.Present(s.Body.Plugged) && len(a.Result) == 0 {
 			return false
@@ -187,7 +176,7 @@ func (a *Attachment) apply(p journal.Phase) {
 	case journal.Undone:
 		a.Undone = true
 	case journal.Displacing:
-		// One that cannot be read is none that is known. The line is whole, so a later version wrote it.
+		// Ignore a format from a later version. The checksum rules out corruption.
 		var d Displaced
 		if json.Unmarshal(p.Result, &d) != nil {
 			return
@@ -196,18 +185,18 @@ func (a *Attachment) apply(p journal.Phase) {
 		if len(d.Result) > 0 {
 			a.Result = d.Result
 		}
-	case journal.Started: // tells whom to end, see journal.State.LastStarted
+	case journal.Started: // used by journal.State.LastStarted
 	}
 }
 
-// deleting marks the phase that a DEL of the runtime begins with, so that those can be counted.
+// deleting marks the first phase of a runtime's DEL, so that those calls can be counted.
 const deleting = `{"command":"DEL"}`
 
-// UndoPhase is the phase that begins undoing the whole record. ofRuntime: because the
-// runtime said DEL, rather than after a failed ADD, for GC or in the sweep.
-func UndoPhase(ofRuntime bool) journal.Phase {
+// UndoPhase returns the phase that starts a cleanup attempt. isDelete distinguishes the runtime's DEL
+// from rollback, GC and the sweep.
+func UndoPhase(isDelete bool) journal.Phase {
 	p := journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall}
-	if ofRuntime {
+	if isDelete {
 		p.Result = json.RawMessage(deleting)
 	}
 	return p

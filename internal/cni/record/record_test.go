@@ -109,7 +109,7 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-// Any body gives a sandbox or an error.
+// Decode never panics and keeps every planned attachment.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"plan":{"attachments":[{"ifName":"eth0"}]}}`), 0, "done")
 	f.Add([]byte(`{"plan":{"attachments":[{}],"podName":1}}`), -1, "undoing")
@@ -127,7 +127,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// TestDecodeTakenOver: what Multus attached counts as attempted from the intent on.
+// Attachments imported from Multus count as attempted without any phase.
 func TestDecodeTakenOver(t *testing.T) {
 	body, err := json.Marshal(record.Body{
 		Scratch: "/multus", Taken: []json.RawMessage{json.RawMessage(`{"a":1}`), nil},

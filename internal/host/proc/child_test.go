@@ -4,39 +4,31 @@
 package proc_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"os/exec"
 	"syscall"
 	"testing"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/proc"
 )
 
-// shell starts a shell whose output can be read.
-func shell(t *testing.T, script string) (*proc.Child, *os.File) {
+// shell starts a script and returns a pipe with its output.
+func shell(ctx context.Context, t *testing.T, script string) (*proc.Child, *os.File) {
 	t.Helper()
-	in, err := os.Open(os.DevNull)
+	out, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer in.Close()
-	path := t.TempDir() + "/script"
-	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	var ends [2]int
-	if err := syscall.Pipe2(ends[:], syscall.O_CLOEXEC); err != nil {
-		t.Fatal(err)
-	}
-	out := os.NewFile(uintptr(ends[0]), "out")
-	t.Cleanup(func() { _ = out.Close() })
-	c, err := proc.Start(path, []string{"PATH=" + os.Getenv("PATH"), "ONE=1"}, []uintptr{in.Fd(), uintptr(ends[1]), uintptr(ends[1])})
-	_ = syscall.Close(ends[1])
+	defer w.Close()
+	t.Cleanup(func() { out.Close() })
+	cmd := exec.Command("/bin/sh", "-c", script)
+	cmd.Env, cmd.Stdout = []string{"PATH=" + os.Getenv("PATH"), "ONE=1"}, w
+	c, err := proc.Start(ctx, cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,77 +36,70 @@ func shell(t *testing.T, script string) (*proc.Child, *os.File) {
 }
 
 func TestChild(t *testing.T) {
-	for script, want := range map[string]struct{ said, end string }{
-		"echo $ONE $HOME":          {"1\n", "exit status 0"},
+	for script, want := range map[string]struct{ out, err string }{
+		"echo $ONE $HOME":          {"1\n", "<nil>"},
 		"exit 3":                   {"", "exit status 3"},
 		"kill -9 $$":               {"", "signal: killed"},
-		"ls /proc/self/fd | wc -l": {"4\n", "exit status 0"}, // 0 to 2 and that of ls itself
+		"ls /proc/self/fd | wc -l": {"4\n", "<nil>"}, // stdio and the directory
 	} {
-		c, out := shell(t, script)
-		said, err := io.ReadAll(out)
-		if err != nil || string(said) != want.said {
-			t.Errorf("%s: said %q, %v; want %q", script, said, err, want.said)
+		c, out := shell(t.Context(), t, script)
+		if got, err := io.ReadAll(out); err != nil || string(got) != want.out {
+			t.Errorf("%s: printed %q, %v; want %q", script, got, err, want.out)
 		}
-		for ended := false; !ended; {
-			if ended, err = c.Wait(20 * time.Second); err != nil {
-				t.Fatal(err)
-			}
-		}
-		// Seen, not reaped: it still has its number.
+		c.AwaitExit()
 		if err := syscall.Kill(c.PID, 0); err != nil {
-			t.Errorf("%s: after Wait: %v", script, err)
+			t.Errorf("%s: AwaitExit reaped the child: %v", script, err)
 		}
-		if exit, err := c.Reap(); err != nil || exit.Error() != want.end {
-			t.Errorf("%s: ended with %v, %v; want %s", script, exit, err, want.end)
+		if err := c.Wait(); fmt.Sprint(err) != want.err {
+			t.Errorf("%s: Wait = %v, want %s", script, err, want.err)
 		}
 		c.Kill() // does nothing
 	}
 }
 
-func TestKillEndsTheGroup(t *testing.T) {
-	c, out := shell(t, "sleep 60 & echo; sleep 60")
+func TestCancelKillsTheGroup(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	c, out := shell(ctx, t, "(echo; sleep 60; echo survived) & wait")
 	if group, err := syscall.Getpgid(c.PID); err != nil || group != c.PID {
 		t.Errorf("process group %d, %v; want its own", group, err)
 	}
 	if _, err := out.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if ended, err := c.Wait(0); ended || err != nil {
-		t.Errorf("ended: %v, %v before the kill", ended, err)
+	cancel()
+	if err := c.Wait(); fmt.Sprint(err) != "signal: killed" {
+		t.Errorf("Wait = %v", err)
 	}
-	c.Kill()
-	if exit, err := c.Reap(); err != nil || !exit.Killed() {
-		t.Errorf("ended with %v, %v", exit, err)
-	}
-	// The end of the pipe comes when nobody has it any more, the child's child included.
-	if _, err := io.ReadAll(out); err != nil {
-		t.Error(err)
+	if rest, err := io.ReadAll(out); err != nil || len(rest) > 0 {
+		t.Errorf("the grandchild printed %q, %v", rest, err)
 	}
 }
 
-func TestStartFaults(t *testing.T) {
+// A killed child's output is kept, and Wait returns although another process holds the pipe.
+func TestWaitWithOpenPipe(t *testing.T) {
+	stdin, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stdin.Close()
+	defer w.Close() // ends cat
+	log := proc.NewLog(nil, 0, 10)
+	cmd := exec.Command("/bin/sh", "-c", "cat <&3 & echo why; kill -9 $$")
+	cmd.Stdout, cmd.ExtraFiles = log, []*os.File{stdin}
+	c, err := proc.Start(t.Context(), cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Wait(); fmt.Sprint(err) != "signal: killed" || log.Tail() != "why" {
+		t.Errorf("Wait = %v, output %q", err, log.Tail())
+	}
+}
+
+func TestStartErrors(t *testing.T) {
 	for path, want := range map[string]error{t.TempDir() + "/none": fs.ErrNotExist, t.TempDir(): fs.ErrPermission} {
-		if _, err := proc.Start(path, nil, []uintptr{0, 1, 2}); !errors.Is(err, want) {
+		if _, err := proc.Start(t.Context(), exec.Command(path)); !errors.Is(err, want) {
 			t.Errorf("start %s: %v", path, err)
 		}
-	}
-}
-
-func TestPoll(t *testing.T) {
-	var ends [2]int
-	if err := syscall.Pipe2(ends[:], syscall.O_CLOEXEC); err != nil {
-		t.Fatal(err)
-	}
-	defer syscall.Close(ends[0])
-	defer syscall.Close(ends[1])
-	p := unix.PollFd{Fd: int32(ends[0]), Events: unix.POLLIN}
-	if err := proc.Poll(0, &p); err != nil || p.Revents != 0 {
-		t.Errorf("empty pipe: %#x, %v", p.Revents, err)
-	}
-	if _, err := syscall.Write(ends[1], []byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	if err := proc.Poll(-1, &p); err != nil || p.Revents != unix.POLLIN {
-		t.Errorf("full pipe: %#x, %v", p.Revents, err)
 	}
 }

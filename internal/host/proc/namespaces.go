@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// Namespaces identifies the network and mount namespaces of a process, a folder of /proc:
-// two processes of one boot with the same see the same links and the same mounts.
+// Namespaces identifies the network and mount namespaces of /proc/<process>. Within one boot,
+// processes with equal values see the same links and mounts.
 func Namespaces(process string) (string, error) {
 	net, err := os.Readlink("/proc/" + process + "/ns/net")
 	if err != nil {

@@ -1,20 +1,14 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package slots bounds how many delegates run at once on a node, over all processes of Weft.
+// Package slots limits how many CNI calls run delegates at once on a node.
 //
-// It owns <stateDir>/lanes: one file a slot, whose flock is the slot. A delegate inherits
-// the descriptor, so that a slot stays taken while one runs whose Weft was killed.
+// A slot is the flock on a file in <stateDir>/lanes. Delegates inherit the descriptor, so the slot
+// stays taken while a delegate outlives a killed weft-cni.
 //
-// Invariants: never more slots are taken than the limit; a quarter of them, at least one,
-// is for urgent calls (DEL, GC, undo) alone, so that removing never waits behind adding. Of
-// each kind of call one, which is at the gate, looks for slots, and nobody overtakes it.
-// Those behind it sleep in the kernel until the gate is theirs, in about the order in which
-// they came: a hundred calls that look again and again would leave the plugins no processor.
-//
-// It knows nothing of records, CNI or what runs in a slot.
-//
-// Implements: architecture 4.1 (delegateLimit) and 4.3; docs/development/cni-rules.md case B67.
+// A quarter of the slots, at least one, is reserved for urgent calls (DEL, GC and cleanup), so they
+// never queue behind ADDs. Each kind of call has a gate lock, and only its holder polls for a slot.
+// The others sleep in the kernel, roughly in arrival order, and use no CPU.
 package slots
 
 import (
@@ -28,42 +22,41 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
+	"github.com/weftnet/weft/internal/wake"
 )
 
-// ErrBusy says that no slot came free in time.
+// ErrBusy means that no slot became free in time.
 var ErrBusy = errors.New("all delegate slots are in use")
 
-// How often a slot is looked for. Only the waiter at the gate does so.
+// Polling intervals for the holder of a gate.
 const (
 	slotPause    = time.Millisecond
 	slotPauseMax = 4 * time.Millisecond
 )
 
-// Lanes are the slots of one state directory. Its methods may be called from several
-// goroutines.
-type Lanes struct {
+// Pool is the set of slots in a state directory. It is safe for concurrent use.
+type Pool struct {
 	dir   string
 	limit int
 	kept  int // slots [0, kept) are for urgent calls
 }
 
-// Open gives the lanes of a state directory. The limit is the number of slots; 0 stands
-// for two a CPU, at least four. A limit of 1 keeps none for urgent calls: nothing could
-// ever be added.
-func Open(stateDir string, limit int) (*Lanes, error) {
+// Open returns a pool of limit slots, or the default pool if limit is 0. A limit of 1 reserves no
+// slot, because ADD could then never run.
+func Open(stateDir string, limit int) (*Pool, error) {
 	if limit < 0 {
-		return nil, fmt.Errorf("open lanes: limit %d is negative", limit)
+		return nil, fmt.Errorf("open slots: limit %d is negative", limit)
 	}
-	dir, err := journal.PrivateDir(filepath.Join(stateDir, "lanes"))
+	dir, err := journal.PrivateDir(filepath.Join(stateDir, statedir.Slots))
 	if err != nil {
-		return nil, fmt.Errorf("open lanes: %w", err)
+		return nil, fmt.Errorf("open slots: %w", err)
 	}
-	return newLanes(dir.Name(), limit), dir.Close()
+	return newPool(dir.Name(), limit), dir.Close()
 }
 
-func newLanes(dir string, limit int) *Lanes {
+func newPool(dir string, limit int) *Pool {
 	if limit == 0 {
 		limit = max(2*runtime.NumCPU(), 4)
 	}
@@ -71,79 +64,69 @@ func newLanes(dir string, limit int) *Lanes {
 	if limit == 1 {
 		kept = 0
 	}
-	return &Lanes{dir: dir, limit: limit, kept: kept}
+	return &Pool{dir: dir, limit: limit, kept: kept}
 }
 
-// Take gives a slot, and waits for one until ctx ends; the error is ErrBusy then. The slot
-// is free again at Release, or, when the caller is killed, when every descriptor that was
-// inherited from the file is closed.
-func (l *Lanes) Take(ctx context.Context, urgent bool) (*os.File, error) {
+// Take waits for a slot, or returns ErrBusy when ctx ends. The slot is freed by Release, or when the
+// caller and all processes that inherited the file have exited.
+func (l *Pool) Take(ctx context.Context, urgent bool) (*os.File, error) {
 	gate, first := "gate", l.kept
 	if urgent {
 		gate, first = "gate-urgent", 0
 	}
-	at, err := l.pass(ctx, gate)
+	at, err := l.lockGate(ctx, gate)
 	if err != nil {
 		return nil, err
 	}
 	defer at.Close()
 	for pause := slotPause; ; pause = min(pause+slotPause, slotPauseMax) {
 		for slot := first; slot < l.limit; slot++ {
-			f, err := l.try(strconv.Itoa(slot))
+			f, err := l.tryLock(strconv.Itoa(slot))
 			if err != nil || f != nil {
 				return f, err
 			}
 		}
-		if err := sleep(ctx, pause); err != nil {
-			return nil, err
+		if !wake.Pause(ctx, pause) {
+			return nil, busyError(ctx)
 		}
 	}
 }
 
-// Release frees a slot, whoever else has inherited its descriptor: a daemon that a delegate
-// left behind on purpose must not take a slot for ever.
+// Release frees a slot even if a daemon started by a delegate still has the file open.
 func Release(slot *os.File) {
-	// Unlocking an open file of ours cannot fail, and closing it unlocks as well.
+	// Unlocking an open file cannot fail.
 	_ = syscall.Flock(int(slot.Fd()), syscall.LOCK_UN)
 	_ = slot.Close()
 }
 
-// pass waits until this call is the one of its kind that may look for a slot.
-func (l *Lanes) pass(ctx context.Context, gate string) (*os.File, error) {
-	f, err := l.try(gate)
+// lockGate waits for this call's turn to poll for a slot.
+func (l *Pool) lockGate(ctx context.Context, gate string) (*os.File, error) {
+	f, err := l.tryLock(gate)
 	if err != nil || f != nil {
 		return f, err
 	}
 	if f, err = l.open(gate); err != nil {
 		return nil, err
 	}
-	// A wait for a lock knows no end but the lock, so it has a thread, which only a call that
-	// has to wait pays for.
+	// A blocking flock cannot be cancelled, so it runs in a goroutine.
 	locked := make(chan error, 1)
 	go func() { locked <- lock(f, 0) }()
-	var over <-chan time.Time
-	if deadline, ok := ctx.Deadline(); ok && ctx.Done() == nil { // as of brief.WithTimeout
-		timer := time.NewTimer(time.Until(deadline))
-		defer timer.Stop()
-		over = timer.C
-	}
 	select {
 	case err := <-locked:
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("take slot: %w", err), f.Close())
 		}
 		return f, nil
-	case <-over:
 	case <-ctx.Done():
 	}
-	go func() { // what comes too late is for the next one
+	go func() { // release the gate as soon as the pending flock returns
 		_ = errors.Join(<-locked, f.Close())
 	}()
-	return nil, sleep(ctx, 0)
+	return nil, busyError(ctx)
 }
 
-// try locks a file of the folder; nil when another has it.
-func (l *Lanes) try(name string) (*os.File, error) {
+// tryLock locks a file in the pool. It returns nil if the file is already locked.
+func (l *Pool) tryLock(name string) (*os.File, error) {
 	f, err := l.open(name)
 	if err != nil {
 		return nil, err
@@ -158,8 +141,8 @@ func (l *Lanes) try(name string) (*os.File, error) {
 	}
 }
 
-func (l *Lanes) open(name string) (*os.File, error) {
-	f, err := brief.OpenFile(filepath.Join(l.dir, name), os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+func (l *Pool) open(name string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(l.dir, name), os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("take slot: %w", err)
 	}
@@ -174,10 +157,6 @@ func lock(f *os.File, how int) error {
 	}
 }
 
-// sleep waits for d; the error is ErrBusy and why, once ctx has ended.
-func sleep(ctx context.Context, d time.Duration) error {
-	if err := brief.Sleep(ctx, d); err != nil {
-		return fmt.Errorf("take slot: %w: %w", ErrBusy, err)
-	}
-	return nil
+func busyError(ctx context.Context) error {
+	return fmt.Errorf("take slot: %w: %w", ErrBusy, context.Cause(ctx))
 }

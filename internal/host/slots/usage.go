@@ -15,38 +15,39 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// Usage is how the lanes stand.
+// Usage is a snapshot of a pool.
 type Usage struct {
 	Limit int
-	Kept  int // of these, for urgent calls alone
+	Kept  int // slots reserved for urgent calls
 	InUse int
-	// Waiting are the calls that have no slot yet. Where the kernel does not say who waits
-	// (its list of locks names another device than the file system), it is at most one of a kind.
+	// Waiting and WaitingUrgent count queued calls. Each is at most 1 on file systems for which
+	// /proc/locks and stat report different devices.
 	Waiting, WaitingUrgent int
 }
 
-// Look says how the lanes of a state directory stand, without making anything there: of a
-// node that never had a delegate nothing is in use. A lock is tried for a moment, as a
-// shared one; who comes by then looks again a millisecond later.
+// Look returns the current usage without creating files. It briefly takes shared locks, which can
+// delay a call by one polling interval.
 func Look(stateDir string, limit int) (Usage, error) {
-	l := newLanes(filepath.Join(stateDir, "lanes"), limit)
+	l := newPool(filepath.Join(stateDir, statedir.Slots), limit)
 	u := Usage{Limit: l.limit, Kept: l.kept}
 	entries, err := os.ReadDir(l.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return u, nil
 	case err != nil:
-		return u, fmt.Errorf("look at lanes: %w", err)
+		return u, fmt.Errorf("read slot usage: %w", err)
 	}
-	var faults []error
+	var errs []error
 	for _, e := range entries {
 		taken, err := l.taken(e.Name())
 		if err != nil {
-			faults = append(faults, fmt.Errorf("look at lanes: %w", err))
+			errs = append(errs, fmt.Errorf("read slot usage: %w", err))
 		}
-		if _, err := strconv.Atoi(e.Name()); err == nil && taken { // also one beyond the limit, which was higher before
+		if _, err := strconv.Atoi(e.Name()); err == nil && taken { // includes slots above a lowered limit
 			u.InUse++
 		}
 		if !taken {
@@ -54,30 +55,30 @@ func Look(stateDir string, limit int) (Usage, error) {
 		}
 		switch e.Name() {
 		case "gate":
-			u.Waiting = 1 + l.behind(e.Name())
+			u.Waiting = 1 + l.waiters(e.Name())
 		case "gate-urgent":
-			u.WaitingUrgent = 1 + l.behind(e.Name())
+			u.WaitingUrgent = 1 + l.waiters(e.Name())
 		}
 	}
-	return u, errors.Join(faults...)
+	return u, errors.Join(errs...)
 }
 
-// taken says whether somebody has the lock of a file.
-func (l *Lanes) taken(name string) (bool, error) {
+// taken reports whether a file is locked.
+func (l *Pool) taken(name string) (bool, error) {
 	f, err := os.OpenFile(filepath.Join(l.dir, name), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) // closing lets it go
+	err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) // released by Close
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return true, nil
 	}
 	return false, err
 }
 
-// behind counts those who sleep in the kernel until a file's lock is theirs.
-func (l *Lanes) behind(name string) (n int) {
+// waiters counts the calls blocked on a file's lock.
+func (l *Pool) waiters(name string) (n int) {
 	info, err := os.Stat(filepath.Join(l.dir, name))
 	if err != nil {
 		return 0

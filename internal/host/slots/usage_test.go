@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"time"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 func TestLook(t *testing.T) {
@@ -22,15 +23,15 @@ func TestLook(t *testing.T) {
 		return u
 	}
 	if u := look(); u != (Usage{Limit: 4, Kept: 1}) {
-		t.Errorf("of a node without lanes: %+v", u)
+		t.Errorf("before first use: %+v", u)
 	}
 	if _, err := os.Stat(state); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("looking made something: %v", err)
+		t.Errorf("Look created the directory: %v", err)
 	}
 	l, err := Open(state, 4)
 	must(t, err)
 	var slots []*os.File
-	for range 3 { // all that are not kept
+	for range 3 { // all unreserved slots
 		slot, err := l.Take(t.Context(), false)
 		must(t, err)
 		slots = append(slots, slot)
@@ -49,14 +50,8 @@ func TestLook(t *testing.T) {
 			}
 		})
 	}
-	var u Usage
-	for ends := time.Now().Add(30 * time.Second); u.Waiting != 2 && time.Now().Before(ends); { // Take sleeps in between
-		u = look()
-	}
-	if u != (Usage{Limit: 4, Kept: 1, InUse: 3, Waiting: 2}) {
-		t.Errorf("two wait: %+v", u)
-	}
-	// Nobody is kept out by those who look.
+	eventually.True(t, "two waiting calls", func() bool { return look() == Usage{Limit: 4, Kept: 1, InUse: 3, Waiting: 2} })
+	// Look leaves no lock behind.
 	urgent, err := l.Take(t.Context(), true)
 	must(t, err)
 	if u := look(); u.InUse != 4 {

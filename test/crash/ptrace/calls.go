@@ -11,21 +11,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// call says how a system call counts.
+// call describes a counted system call.
 type call struct {
 	name string
 	path int                  // the argument that is a file's name, -1 = none
 	only func([6]uint64) bool // further condition on the arguments, nil = none
 }
 
-// counted are the calls that change or wait for something outside the process: files,
-// locks, processes, sockets, mounts, namespaces.
+// counted lists the system calls that affect or wait for something outside the process.
 //
-// Left out is what no kill can be told from a kill at the next call that counts: looking
-// only (stat, readlink, getdents, lseek), changing this process alone (pipe, dup, fcntl of
-// flags, memory, signals) and the runtime's own waiting (futex, epoll, nanosleep). Threads
-// are the runtime's business as well, so a clone counts when it makes a process. Reading
-// files of /proc is looking, too, and takes as many calls as the machine has processes.
+// A kill at any other call is equivalent to a kill at the next counted one. That covers queries (stat,
+// readlink), process-local changes (pipe, dup, mmap, new threads) and the Go runtime's waiting (futex,
+// epoll). Reads of /proc are skipped too, as their number depends on the host.
 var counted = all() //nolint:gochecknoglobals // a table; nothing writes to it
 
 func all() map[uint64]call {
@@ -99,7 +96,7 @@ func all() map[uint64]call {
 	return m
 }
 
-// isLock tells the locking commands of fcntl.
+// isLock reports whether an fcntl call is a locking command.
 func isLock(args [6]uint64) bool {
 	switch args[1] {
 	case unix.F_SETLK, unix.F_SETLKW, unix.F_OFD_SETLK, unix.F_OFD_SETLKW:
@@ -109,6 +106,6 @@ func isLock(args [6]uint64) bool {
 	}
 }
 
-// isProcess tells a clone that makes a process from one that makes a thread. The flags
-// come first on both architectures.
+// isProcess reports whether a clone creates a process rather than a thread. The flags are the first
+// argument on both architectures.
 func isProcess(args [6]uint64) bool { return args[0]&unix.CLONE_THREAD == 0 }

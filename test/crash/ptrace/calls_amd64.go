@@ -5,7 +5,7 @@ package ptrace
 
 import "golang.org/x/sys/unix"
 
-// older are the calls that younger architectures are spared.
+// older returns the legacy system calls that newer architectures lack.
 func older() map[uint64]call {
 	return map[uint64]call{
 		unix.SYS_OPEN:    {"open", 0, nil},

@@ -3,5 +3,5 @@
 
 package ptrace
 
-// older are the calls that this architecture was spared: none.
+// older returns the legacy system calls, of which arm64 has none.
 func older() map[uint64]call { return nil }

@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// skip makes the call that a thread is about to enter one that the kernel does not have.
+// skip replaces a thread's pending system call with an invalid one.
 func skip(id int) error {
 	return change(id, func(r *unix.PtraceRegs) { r.Orig_rax = ^uint64(0) })
 }
 
-// setResult is what a call that has been skipped gives.
+// setResult sets the error that a skipped call returns.
 func setResult(id int, errno syscall.Errno) error {
 	return change(id, func(r *unix.PtraceRegs) { r.Rax = -uint64(errno) })
 }

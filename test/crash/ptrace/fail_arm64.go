@@ -17,7 +17,7 @@ const (
 	systemCall = 0x404 // NT_ARM_SYSTEM_CALL: the number alone
 )
 
-// skip makes the call that a thread is about to enter one that the kernel does not have.
+// skip replaces a thread's pending system call with an invalid one.
 func skip(id int) error {
 	none := int32(-1)
 	part := unix.Iovec{Base: (*byte)(unsafe.Pointer(&none)), Len: uint64(unsafe.Sizeof(none))}
@@ -28,7 +28,7 @@ func skip(id int) error {
 	return nil
 }
 
-// setResult is what a call that has been skipped gives.
+// setResult sets the error that a skipped call returns.
 func setResult(id int, errno syscall.Errno) error {
 	var r unix.PtraceRegsArm64
 	if err := unix.PtraceGetRegSetArm64(id, general, &r); err != nil {

@@ -3,28 +3,17 @@
 
 //go:build linux && (amd64 || arm64)
 
-// Package ptrace runs a program, numbers the system calls that it enters and kills it at
-// the entry of a chosen one, so that this call does not happen and every call before it
-// did. The crash suite walks a kill through a whole run of weft-cni with it (architecture
-// 4.3 and 5). Or it answers a chosen call with an error instead of carrying it out, as a
-// disk does that is full.
+// Package ptrace runs a program and kills it on entry to its nth system call, or makes chosen calls
+// fail.
 //
-// It owns: the list of calls that count (calls.go), the numbering, the kill, the error. It
-// must not know what the program is about.
+// "strace --inject" counts per thread, which is not repeatable for a Go program. This package counts
+// across all threads.
 //
-// Why not "strace --inject": that numbers the calls of every thread by itself, and a Go
-// program moves between threads as it likes, so that "the 17th call" would be another one
-// in every run. Here one number runs over all threads of the process, in the order in which
-// the calls are entered. Nothing needs to be installed either.
-//
-// What holds, and how a reader checks it (ptrace_test.go runs a program with a known
-// sequence of calls under it):
-//   - Only the threads of the process are followed. The programs that it starts run
-//     untraced and outlive the kill: Go starts them by clone(CLONE_VFORK), which the kernel
-//     reports as a vfork and PTRACE_O_TRACECLONE alone does not ask for.
-//   - A call that is killed at its entry is not carried out: the kernel looks for a fatal
-//     signal after the tracer's stop and before it does anything (ptrace_report_syscall_entry).
-//   - When the tracer dies, so does the program (PTRACE_O_EXITKILL).
+//   - Child processes run untraced and survive the kill. Go starts them with CLONE_VFORK, which
+//     PTRACE_O_TRACECLONE does not follow.
+//   - The call at the kill point does not run: the kernel checks for a fatal signal right after the
+//     tracer's stop (ptrace_report_syscall_entry).
+//   - The program dies with the tracer (PTRACE_O_EXITKILL).
 package ptrace
 
 import (
@@ -41,7 +30,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Command is what to run and when to kill it.
+// Command describes the program and the failure to inject.
 type Command struct {
 	Path  string
 	Args  []string // Args[0] is the program's name
@@ -51,30 +40,28 @@ type Command struct {
 
 	// KillAt kills at the entry of the call of this number, counted from 1. 0 = never.
 	KillAt int
-	// Fail is asked about every call that counts, at its entry; the call that it gives an
-	// error for is not carried out, and gives the program that error. nil = none fails.
+	// Fail, if set, is called on entry to each counted call. A nonzero result skips the call and
+	// becomes its error.
 	Fail func(Call) syscall.Errno
-	// Stall kills when no call that counts was entered for so long. 0 = never.
+	// Stall, if set, kills the program after this long without a counted call.
 	Stall time.Duration
 }
 
 // Call is a system call that was entered.
 type Call struct {
 	Name string
-	// Path is the file that the call names, "" when it names none. Only the call that was
-	// killed has it, and those that Fail is asked about: there it is also the file of the
-	// descriptor that write, pwrite64, fsync and the like come with.
+	// Path is the call's file, if any. It is set only for the killed call and for Fail, which also
+	// gets the file behind the descriptor of a write or sync.
 	Path string
-	// Flags are those of openat, when Fail is asked about it.
+	// Flags holds openat's flags, for Fail.
 	Flags uint64
 }
 
 func (c Call) String() string { return strings.TrimSpace(c.Name + " " + c.Path) }
 
-// Outcome is what became of a run.
+// Outcome is the result of a run.
 type Outcome struct {
-	// Calls are the calls that count, in the order of their entry. The last one was not
-	// carried out when Killed.
+	// Calls lists the counted calls in order. If Killed is set, the last one did not run.
 	Calls []Call
 	// Killed: the process was killed at the call KillAt.
 	Killed bool
@@ -91,8 +78,8 @@ func Run(ctx context.Context, c Command) (Outcome, error) {
 	}
 	done := make(chan answer, 1)
 	go func() {
-		// Requests are valid only on the thread that attached. It is not unlocked, so that
-		// it ends with the goroutine, and the program with it whatever went wrong.
+		// Only the attaching thread may make ptrace requests. It stays locked, so it exits with the
+		// goroutine and takes the program with it.
 		runtime.LockOSThread() //nolint:forbidigo // see above
 		out, err := run(ctx, c)
 		done <- answer{out, err}
@@ -101,7 +88,7 @@ func Run(ctx context.Context, c Command) (Outcome, error) {
 	return a.out, a.err
 }
 
-// Probe says why there is no tracing here, nil when there is.
+// Probe returns an error if tracing is unavailable.
 func Probe(ctx context.Context, path string, args []string) error {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
@@ -156,7 +143,7 @@ func run(ctx context.Context, c Command) (Outcome, error) {
 	return t.out, nil
 }
 
-// kill goes through the process' descriptor: a process that took its number is safe.
+// kill uses a pidfd, so it is safe against PID reuse.
 func (t *tracer) kill() { _ = t.process.Kill() }
 
 // follow lets the threads run from stop to stop until the process has ended.
@@ -182,7 +169,7 @@ func (t *tracer) follow() error {
 			return err
 		}
 		if !status.Stopped() {
-			// The process' own end is told last, when all its threads are gone.
+			// The main thread's exit is reported after all others.
 			if id == t.process.Pid {
 				t.out.Status = syscall.WaitStatus(status)
 				return nil
@@ -199,8 +186,7 @@ func (t *tracer) follow() error {
 	}
 }
 
-// wait waits for any thread of the process. Its process group, which is its own, keeps the
-// caller's other children out.
+// wait waits for any traced thread. Waiting by process group excludes the caller's other children.
 func (t *tracer) wait(status *unix.WaitStatus) (int, error) {
 	for {
 		id, err := unix.Wait4(-t.process.Pid, status, unix.WALL, nil)
@@ -210,8 +196,7 @@ func (t *tracer) wait(status *unix.WaitStatus) (int, error) {
 	}
 }
 
-// resume lets a thread run to its next stop. One that has been killed meanwhile is told
-// of by a later wait.
+// resume runs a thread to its next stop. If it was killed, a later wait reports that.
 func resume(id, signal int) error {
 	if err := unix.PtraceSyscall(id, signal); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("resume: %w", err)
@@ -219,7 +204,7 @@ func resume(id, signal int) error {
 	return nil
 }
 
-// stopped handles one stop of a thread and gives the signal that it goes on with.
+// stopped handles a thread's stop and returns the signal to deliver.
 func (t *tracer) stopped(id int, status unix.WaitStatus) (signal int, err error) {
 	fresh := !t.known[id]
 	t.known[id] = true
@@ -272,11 +257,10 @@ func (t *tracer) syscall(id int) error {
 	return nil
 }
 
-// entered counts a call and, when its number has come, kills the process before the call
-// is carried out.
+// entered counts a call and injects the kill or error.
 func (t *tracer) entered(id int, info syscallInfo) error {
 	c, ok := counted[info.Number]
-	if !ok || t.out.Killed || c.only != nil && !c.only(info.Args) || t.looks(id, info) {
+	if !ok || t.out.Killed || c.only != nil && !c.only(info.Args) || t.readsProc(id, info) {
 		return nil
 	}
 	if t.stall != nil {
@@ -308,7 +292,7 @@ func (t *tracer) entered(id int, info syscallInfo) error {
 	return skip(id)
 }
 
-// file is the file that a call is about, "" when it is about none.
+// file returns the file that a call operates on, or "".
 func (t *tracer) file(id int, c call, info syscallInfo) string {
 	if c.path >= 0 {
 		return readString(id, uintptr(info.Args[c.path]))
@@ -323,9 +307,9 @@ func (t *tracer) file(id int, c call, info syscallInfo) string {
 	return ""
 }
 
-// looks tells the opening, reading and closing of files of /proc, and remembers which
-// descriptors those are.
-func (t *tracer) looks(id int, info syscallInfo) bool {
+// readsProc reports whether a call opens, reads or closes a file in /proc, and tracks those
+// descriptors.
+func (t *tracer) readsProc(id int, info syscallInfo) bool {
 	switch info.Number {
 	case unix.SYS_OPENAT:
 		t.looking[id] = strings.HasPrefix(readString(id, uintptr(info.Args[1])), "/proc/")
@@ -334,7 +318,7 @@ func (t *tracer) looks(id int, info syscallInfo) bool {
 		return t.proc[info.Args[0]]
 	case unix.SYS_CLOSE:
 		was := t.proc[info.Args[0]]
-		delete(t.proc, info.Args[0]) // the number may be another file's as soon as this is done
+		delete(t.proc, info.Args[0]) // the descriptor may be reused
 		return was
 	}
 	return false

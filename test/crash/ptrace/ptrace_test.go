@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
@@ -67,14 +68,13 @@ func runParent(dir string) error {
 	return exec.Command("/proc/self/exe", child, dir).Run()
 }
 
-// runChild shows that it outlives its parent: it goes on when its parent has changed.
+// runChild creates "orphan" if it outlives its parent.
 func runChild(dir string) error {
 	before := os.Getppid()
 	if err := os.Mkdir(filepath.Join(dir, "born"), 0o700); err != nil {
 		return err
 	}
-	// Bounded: a parent that is not killed lets the child go by closing nothing.
-	for range 200 {
+	for range 6000 { // a minute, so that a failed test leaves no process
 		if os.Getppid() != before {
 			return os.Mkdir(filepath.Join(dir, "orphan"), 0o700)
 		}
@@ -174,13 +174,11 @@ func TestCountsTheCallsOfAllThreads(t *testing.T) {
 	}
 }
 
-// TestKillsBeforeTheCall walks the kill over the whole program: whatever the n-th call is,
-// the directories of the calls that were over are there, and its own and all later ones are not.
+// At every kill point, only the directories of earlier calls exist.
 func TestKillsBeforeTheCall(t *testing.T) {
 	need(t)
 	hit := map[int]bool{}
-	// The runtime makes a call more or less than the last time now and then, so that a walk
-	// can step over one of the directories.
+	// The Go runtime's own calls vary, so one pass can miss a mkdir.
 	for range 10 {
 		for n := 1; killAt(t, n, hit); n++ {
 		}
@@ -191,8 +189,8 @@ func TestKillsBeforeTheCall(t *testing.T) {
 	t.Errorf("killed at %d different mkdir, want %d", len(hit), dirs)
 }
 
-// killAt kills at call n and notes in hit which directory that call was to make. It says
-// whether there was an n-th call.
+// killAt kills at call n and, for a mkdir, adds the directory to hit. It reports whether call n was
+// reached.
 func killAt(t *testing.T, n int, hit map[int]bool) bool {
 	t.Helper()
 	dir := t.TempDir()
@@ -217,8 +215,7 @@ func killAt(t *testing.T, n int, hit map[int]bool) bool {
 	last := out.Calls[n-1]
 	for i := range dirs {
 		if i == made-1 && !isMkdir(last) {
-			// Entered, and perhaps not over: the killed call may be one that the runtime made
-			// on another thread meanwhile. The kill at the next mkdir shows that this one was.
+			// This mkdir may still have been running when another thread reached the kill point.
 			continue
 		}
 		if path := filepath.Join(dir, strconv.Itoa(i)); exists(t, path) != (i < made) {
@@ -234,7 +231,7 @@ func killAt(t *testing.T, n int, hit map[int]bool) bool {
 	return true
 }
 
-func TestLookingAtProcessesDoesNotCount(t *testing.T) {
+func TestProcReadsAreNotCounted(t *testing.T) {
 	need(t)
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "file"), []byte("text"), 0o600); err != nil {
@@ -255,8 +252,7 @@ func TestLookingAtProcessesDoesNotCount(t *testing.T) {
 	}
 }
 
-// TestChildrenRunUntraced: the parent's run has no mkdir of the child's, and a child whose
-// parent was killed goes on.
+// A child's calls are not counted, and it survives its parent's kill.
 func TestChildrenRunUntraced(t *testing.T) {
 	need(t)
 	dir := t.TempDir()
@@ -296,17 +292,10 @@ func TestChildrenRunUntraced(t *testing.T) {
 	if !errors.Is(err, context.Canceled) || !out.Status.Signaled() || out.Status.Signal() != syscall.SIGKILL {
 		t.Errorf("error %v, status %#x, want SIGKILL", err, out.Status)
 	}
-	for range 500 {
-		if exists(t, filepath.Join(dir, "orphan")) {
-			return
-		}
-		<-time.After(10 * time.Millisecond)
-	}
-	t.Error("the child did not outlive its parent")
+	eventually.True(t, "the child to outlive its parent", func() bool { return exists(t, filepath.Join(dir, "orphan")) })
 }
 
-// TestLeavesOtherChildrenAlone: while the tracer waits, the caller's own children end, and
-// are the caller's to wait for.
+// The tracer must not reap the caller's other children.
 func TestLeavesOtherChildrenAlone(t *testing.T) {
 	need(t)
 	var all sync.WaitGroup
@@ -329,7 +318,7 @@ func TestLeavesOtherChildrenAlone(t *testing.T) {
 	all.Wait()
 }
 
-// TestFailedCallIsNotCarriedOut: the program is told the error, and goes on.
+// A failed call has no effect, and the program sees its error.
 func TestFailedCallIsNotCarriedOut(t *testing.T) {
 	need(t)
 	dir := t.TempDir()
@@ -371,7 +360,7 @@ func TestContextEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestStartErrorIsTold(t *testing.T) {
+func TestStartError(t *testing.T) {
 	c := command(t, steps, "")
 	c.Path = filepath.Join(t.TempDir(), "missing")
 	if _, err := ptrace.Run(t.Context(), c); !errors.Is(err, fs.ErrNotExist) {

@@ -36,7 +36,7 @@ func TestAgentStopped(t *testing.T) {
 	r.hasNetworks(r.running("plain"), 0)
 	r.step("a plain pod runs")
 	for _, name := range []string{"waits", "waits-in-vain"} {
-		r.kubeletEvent(name, "/run/weft/agent.sock", "the node's agent does not answer, and this pod needs it")
+		r.kubeletEvent(name, "/run/weft/agent.sock", "this pod requires weft-agent")
 	}
 	r.step("pods with secondary networks are pending")
 	r.remove("before-plain", "before-networks", "plain", "waits-in-vain")

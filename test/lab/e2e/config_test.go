@@ -184,7 +184,7 @@ func TestWrongConfigMap(t *testing.T) {
 	r.step("a plain pod runs without an agent")
 	r.nad("bridge", bridgeConfig)
 	r.create("waits", "bridge")
-	r.kubeletEvent("waits", "the node's agent does not answer")
+	r.kubeletEvent("waits", "this pod requires weft-agent")
 	restore()
 	r.running("waits")
 	r.remove("plain", "waits")

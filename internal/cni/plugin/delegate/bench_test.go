@@ -14,12 +14,11 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// BenchmarkRun compares one ADD of a delegate that does nothing with the same process
-// run by os/exec alone.
+// BenchmarkRun compares Runner.Add of a no-op plugin with plain os/exec.
 func BenchmarkRun(b *testing.B) {
 	dir := binaries.Delegate(b, "pa")
 	conf := []byte(`{"cniVersion":"1.0.0","name":"n","type":"pa"}`)
-	b.Run("floor", func(b *testing.B) {
+	b.Run("baseline", func(b *testing.B) {
 		for b.Loop() {
 			cmd := exec.Command(filepath.Join(dir, "pa"))
 			cmd.Env = []string{"CNI_COMMAND=ADD"}

@@ -9,13 +9,13 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// mistakes tells whether CHECK of a standard plugin takes another MAC of its bridge for a fault of the
-// pod: bridge does (seen with 1.10.0), and a bridge has another one as soon as a port with a lower one
-// comes. CRI-O asks for a CHECK after each ADD, which a pod with one bridge twice failed half the time.
-func mistakes(pluginType string) bool { return pluginType == "bridge" }
+// checksHostMAC reports whether a plugin's CHECK fails when a host link's MAC address changes. bridge
+// 1.10.0 does, although a bridge changes its address whenever a port with a lower one joins. CRI-O
+// runs CHECK after each ADD, so this would fail healthy pods.
+func checksHostMAC(pluginType string) bool { return pluginType == "bridge" }
 
-// withoutHostMACs is a result that has no MACs of links outside the pod. What is no result stays
-// as it is.
+// withoutHostMACs removes the MAC addresses of host links from a result. It returns invalid input
+// unchanged.
 func withoutHostMACs(result json.RawMessage) json.RawMessage {
 	o, err := netconf.ParseObject(append([]byte(nil), result...))
 	if err != nil {
@@ -28,7 +28,7 @@ func withoutHostMACs(result json.RawMessage) json.RawMessage {
 	edited := false
 	for _, link := range links {
 		var sandbox string
-		_ = json.Unmarshal(link["sandbox"], &sandbox) // absent: the host's
+		_ = json.Unmarshal(link["sandbox"], &sandbox) // absent for a host link
 		if _, ok := link["mac"]; ok && sandbox == "" {
 			delete(link, "mac")
 			edited = true

@@ -20,15 +20,15 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 )
 
-// keys are what a command adds to a plugin's configuration; nil = nothing.
-type keys struct {
+// injected holds the values that a command adds to a plugin's configuration. Nil ones are omitted.
+type injected struct {
 	prevResult    json.RawMessage
 	runtimeConfig map[string]json.RawMessage
 	valid         json.RawMessage
 }
 
-// pluginConf makes what plugin i reads on stdin.
-func pluginConf(n netconf.Network, i int, k keys) ([]byte, error) {
+// pluginConf builds the stdin of plugin i.
+func pluginConf(n netconf.Network, i int, k injected) ([]byte, error) {
 	plugin := n.Plugins[i]
 	o, err := netconf.ParseObject(slices.Clone(plugin.Conf))
 	if err != nil {
@@ -43,20 +43,20 @@ func pluginConf(n netconf.Network, i int, k keys) ([]byte, error) {
 	if k.prevResult != nil {
 		o.Set("prevResult", k.prevResult)
 	}
-	if args := declared(plugin, k.runtimeConfig); args != nil {
+	if args := capabilityArgs(plugin, k.runtimeConfig); args != nil {
 		o.Set("runtimeConfig", args)
 	}
 	if k.valid != nil {
 		o.Set("cni.dev/valid-attachments", k.valid)
-		// The CNI SPEC called the key by this name for a while, and plugins read it.
+		// Some plugins read the name that an earlier CNI specification used.
 		o.Set("cni.dev/attachments", k.valid)
 	}
 	return o.Bytes(), nil
 }
 
-// declared picks the capability arguments that a plugin declares, sorted, with their
-// bytes unchanged; nil when there is none.
-func declared(p netconf.Plugin, args map[string]json.RawMessage) json.RawMessage {
+// capabilityArgs returns the arguments for the capabilities that p declares, or nil if there are none.
+// Keys are sorted and values keep their bytes.
+func capabilityArgs(p netconf.Plugin, args map[string]json.RawMessage) json.RawMessage {
 	var b []byte
 	for _, name := range slices.Sorted(maps.Keys(args)) {
 		if !p.Capabilities[name] {
@@ -77,7 +77,7 @@ func quoted(s string) json.RawMessage {
 	return b
 }
 
-// convert writes a result in a version; nil stays nil.
+// convert converts a result to a CNI version. Nil stays nil.
 func convert(result []byte, version string) (json.RawMessage, error) {
 	if result == nil {
 		return nil, nil
@@ -85,8 +85,7 @@ func convert(result []byte, version string) (json.RawMessage, error) {
 	return results.Convert(result, version)
 }
 
-// atLeast reports whether a CNI version is major.minor or newer. What is no version
-// is older than any.
+// atLeast reports whether version is valid and is major.minor or newer.
 func atLeast(version string, major, minor int) bool {
 	first, rest, _ := strings.Cut(version, ".")
 	second, _, _ := strings.Cut(rest, ".")
@@ -101,8 +100,8 @@ func atLeast(version string, major, minor int) bool {
 	return a > major || a == major && b >= minor
 }
 
-// Find looks a plugin up in a list of directories (colon-separated, as CNI_PATH). The
-// type is a bare file name, the plugin an executable regular file or a link to one.
+// Find returns the path of a plugin's executable, following symbolic links. path is a list of
+// directories, like CNI_PATH. pluginType must be a bare file name.
 func Find(pluginType, path string) (string, error) {
 	if pluginType == "" || pluginType == "." || pluginType == ".." || strings.ContainsAny(pluginType, "/\x00") {
 		return "", fmt.Errorf("type %s is not a bare file name", cnierr.Quote(pluginType))

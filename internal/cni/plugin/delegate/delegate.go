@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/host/brief"
+	"github.com/weftnet/weft/internal/host/proc"
 )
 
 // The CNI commands that run a chain.
@@ -28,7 +28,8 @@ const (
 	cmdGC     = "GC"
 )
 
-// Call is one command on one network. STATUS and GC read Network, Path and Inherit alone.
+// Call holds the arguments of one CNI command for one network. STATUS and GC ignore the fields that
+// describe an attachment.
 type Call struct {
 	Network netconf.Network
 	// RuntimeConfig holds capability arguments; a plugin gets those that it declares.
@@ -38,15 +39,15 @@ type Call struct {
 	IfName        string
 	Args          string // CNI_ARGS
 	Path          string // CNI_PATH: directories of plugin binaries, colon-separated
-	// PrevResult is a result of any version. DEL and CHECK: what ADD answered. ADD: what
-	// the first plugin starts from, or nil.
+	// PrevResult may have any CNI version. For DEL and CHECK it is the result of ADD. For ADD it is
+	// the first plugin's prevResult, usually nil.
 	PrevResult []byte
 	// Inherit are open files that every plugin gets as descriptors 3 and up.
 	Inherit []*os.File
-	// Started is called when a plugin has been started; may be nil.
+	// Started, if set, is called after each plugin process starts.
 	Started func(plugin int, g Group)
-	// Admit is called after Started, while the plugin starts up, and before it is given its
-	// configuration; may be nil. After an error it gets none and is ended.
+	// Admit, if set, is called after Started and before the plugin receives its configuration. If it
+	// returns an error, the plugin is killed without receiving it.
 	Admit func(plugin int) error
 }
 
@@ -55,16 +56,14 @@ type Error struct {
 	Plugin  string // its type
 	Index   int    // its place in the chain
 	Command string // ADD, DEL, …
-	// Code is the CNI error code: the plugin's own, or one of fault's (Config, Result,
-	// Delegate) when the plugin gave none.
+	// Code is the plugin's CNI error code or, if it returned none, cnierr.Config, Result or Delegate.
 	Code uint
-	// Msg and Details are the plugin's own texts where it gave any, cut at 4 KiB.
+	// Msg and Details come from the plugin if it returned an error, truncated to 4 KiB.
 	Msg, Details string
 	Err          error // cause, if there is one
 }
 
-// Error is the text with the plugin that it came from. It may cite the plugin, hence
-// hold any words.
+// Error names the plugin and quotes its message, which may contain "not found".
 func (e *Error) Error() string {
 	text := fmt.Sprintf("%s by plugin %s (plugins[%d]): %s", e.Command, cnierr.Quote(e.Plugin), e.Index, e.Msg)
 	if e.Details != "" {
@@ -73,7 +72,7 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
 // Runner runs chains. It is safe for concurrent use when its stderr is.
@@ -82,18 +81,14 @@ type Runner struct {
 	env    []string
 }
 
-// New makes a Runner. Plugins' stderr goes to stderr, bounded; nil drops it. env is this
-// process's environment as "name=value"; plugins see those variables of it that a CNI
-// plugin may expect.
+// New returns a Runner that forwards a bounded amount of each plugin's stderr, or discards it if
+// stderr is nil. env is the container runtime's environment.
 func New(stderr io.Writer, env []string) *Runner {
-	if stderr == nil {
-		stderr = io.Discard
-	}
 	return &Runner{stderr: stderr, env: allowed(env)}
 }
 
-// Add runs ADD of each plugin in order and returns what the last one answered. It stops at
-// the first failure, an *Error or what Admit said, without undoing anything.
+// Add runs ADD for each plugin in order and returns the last result. It stops at the first failure and
+// undoes nothing. The error is an *Error or comes from Admit.
 func (r *Runner) Add(ctx context.Context, c Call) (*results.Result, error) {
 	if len(c.Network.Plugins) == 0 {
 		return nil, &Error{Command: cmdAdd, Code: uint(cnierr.Config), Msg: "the network has no plugins"}
@@ -105,42 +100,40 @@ func (r *Runner) Add(ctx context.Context, c Call) (*results.Result, error) {
 	}
 	var out *results.Result
 	for i := range c.Network.Plugins {
-		stdout, err := r.plugin(ctx, &c, cmdAdd, i, keys{prevResult: prev, runtimeConfig: c.RuntimeConfig})
+		stdout, err := r.runPlugin(ctx, &c, cmdAdd, i, injected{prevResult: prev, runtimeConfig: c.RuntimeConfig})
 		if err != nil {
 			return nil, err
 		}
-		if out, prev, err = c.judge(i, stdout); err != nil {
+		if out, prev, err = c.parseResult(i, stdout); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// judge checks that a plugin answered ADD with a result, and converts it for the next.
-func (c *Call) judge(i int, stdout []byte) (result *results.Result, prev []byte, err error) {
-	bad := c.failure(cmdAdd, i, cnierr.Result)
-	if e, ok := errorObject(stdout); ok {
-		// Exit status 0 with an error on stdout: what was said counts.
-		bad.Code, bad.Msg, bad.Details = e.Code, e.Msg, e.Details
-		return nil, nil, bad
+// parseResult parses a plugin's ADD output and encodes it as the next plugin's prevResult.
+func (c *Call) parseResult(i int, stdout []byte) (result *results.Result, prev []byte, err error) {
+	failed := c.failure(cmdAdd, i, cnierr.Result)
+	if e, ok := parseError(stdout); ok {
+		// An error on stdout counts even with exit status 0.
+		failed.Code, failed.Msg, failed.Details = e.Code, e.Msg, e.Details
+		return nil, nil, failed
 	}
 	result, err = results.Parse(stdout, c.Network.CNIVersion)
 	if err == nil {
 		prev, err = result.Encode(c.Network.CNIVersion)
 	}
 	if err != nil {
-		bad.Msg, bad.Err = "answered with no CNI result: "+err.Error(), err
-		return nil, nil, bad
+		failed.Msg, failed.Err = "returned an invalid CNI result: "+err.Error(), err
+		return nil, nil, failed
 	}
 	return result, prev, nil
 }
 
-// Del runs DEL of every plugin in reverse order. It never stops at a failure; its
-// error joins an *Error for each plugin that failed. From CNI 0.4.0 on plugins get
-// prevResult; one that cannot be read is left out, since undoing without it is
-// better than not undoing. Addresses that a plugin forgets are released (release).
+// Del runs DEL for every plugin in reverse order, continuing after failures, and joins their *Errors.
+// From CNI 0.4.0, plugins receive prevResult, unless it is invalid.
 func (r *Runner) Del(ctx context.Context, c Call) error {
-	k := keys{runtimeConfig: c.RuntimeConfig}
+	k := injected{runtimeConfig: c.RuntimeConfig}
 	if atLeast(c.Network.CNIVersion, 0, 4) {
 		if prev, err := convert(c.PrevResult, c.Network.CNIVersion); err == nil {
 			k.prevResult = prev
@@ -149,13 +142,13 @@ func (r *Runner) Del(ctx context.Context, c Call) error {
 	var errs []error
 	for i := range slices.Backward(c.Network.Plugins) {
 		// i+1 plugins are left, this one included.
-		errs = append(errs, r.shared(ctx, &c, cmdDel, i, i+1, k), r.release(ctx, &c, i, k))
+		errs = append(errs, r.runWithShare(ctx, &c, cmdDel, i, i+1, k), r.releaseIPAM(ctx, &c, i, k))
 	}
 	return errors.Join(errs...)
 }
 
-// Check runs CHECK of each plugin in order and stops at the first failure. A network
-// older than CNI 0.4.0 or with disableCheck has no CHECK: nil.
+// Check runs CHECK for each plugin in order and stops at the first failure. It does nothing before CNI
+// 0.4.0 or with disableCheck.
 func (r *Runner) Check(ctx context.Context, c Call) error {
 	if !atLeast(c.Network.CNIVersion, 0, 4) || c.Network.DisableCheck {
 		return nil
@@ -165,40 +158,39 @@ func (r *Runner) Check(ctx context.Context, c Call) error {
 		return fmt.Errorf("convert prevResult: %w", err)
 	}
 	for i, plugin := range c.Network.Plugins {
-		k := keys{prevResult: prev, runtimeConfig: c.RuntimeConfig}
-		if mistakes(plugin.Type) {
+		k := injected{prevResult: prev, runtimeConfig: c.RuntimeConfig}
+		if checksHostMAC(plugin.Type) {
 			k.prevResult = withoutHostMACs(prev)
 		}
-		if _, err := r.plugin(ctx, &c, cmdCheck, i, k); err != nil {
+		if _, err := r.runPlugin(ctx, &c, cmdCheck, i, k); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Status runs STATUS of each plugin in order and stops at the first failure. A network
-// older than CNI 1.1.0 has no STATUS: nil.
+// Status runs STATUS for each plugin in order and stops at the first failure. It does nothing before
+// CNI 1.1.0.
 func (r *Runner) Status(ctx context.Context, c Call) error {
 	if !atLeast(c.Network.CNIVersion, 1, 1) {
 		return nil
 	}
 	for i := range c.Network.Plugins {
-		if _, err := r.plugin(ctx, &c, cmdStatus, i, keys{}); err != nil {
+		if _, err := r.runPlugin(ctx, &c, cmdStatus, i, injected{}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// GC runs GC of every plugin with the attachments that are still in use. It never
-// stops at a failure; its error joins an *Error for each plugin that failed. A network
-// older than CNI 1.1.0 or with disableGC has no GC: nil.
+// GC passes the attachments still in use to every plugin, continuing after failures, and joins their
+// *Errors. It does nothing before CNI 1.1.0 or with disableGC.
 func (r *Runner) GC(ctx context.Context, c Call, valid []netconf.ValidAttachment) error {
 	if !atLeast(c.Network.CNIVersion, 1, 1) || c.Network.DisableGC {
 		return nil
 	}
 	if valid == nil {
-		valid = []netconf.ValidAttachment{} // "none is in use" is a list, not null
+		valid = []netconf.ValidAttachment{} // encode as [], not null
 	}
 	list, err := json.Marshal(valid)
 	if err != nil {
@@ -207,54 +199,55 @@ func (r *Runner) GC(ctx context.Context, c Call, valid []netconf.ValidAttachment
 	n := len(c.Network.Plugins)
 	var errs []error
 	for i := range c.Network.Plugins {
-		errs = append(errs, r.shared(ctx, &c, cmdGC, i, n-i, keys{valid: list}))
+		errs = append(errs, r.runWithShare(ctx, &c, cmdGC, i, n-i, injected{valid: list}))
 	}
 	return errors.Join(errs...)
 }
 
-// shared runs one plugin with its share of the time that is left for several.
-func (r *Runner) shared(ctx context.Context, c *Call, command string, i, left int, k keys) error {
-	_, err := r.plugin(Share(ctx, left, leastShare), c, command, i, k)
+// runWithShare runs plugin i with its share of the remaining time.
+func (r *Runner) runWithShare(ctx context.Context, c *Call, command string, i, left int, k injected) error {
+	ctx, cancel := Share(ctx, left, minShare)
+	defer cancel()
+	_, err := r.runPlugin(ctx, c, command, i, k)
 	return err
 }
 
-// leastShare is what a plugin needs on a busy machine. A chain so long that its plugins'
-// shares are smaller makes progress all the same.
-const leastShare = time.Second
+// minShare is the time a plugin needs on a busy node. It lets very long chains make progress.
+const minShare = time.Second
 
-// Share bounds the first of several works that are left, so that one that hangs leaves time
-// for the others: an equal part of the time until ctx's deadline, or least when that is
-// longer, but never more than half of the time.
-func Share(ctx context.Context, left int, least time.Duration) context.Context {
+// Share returns the context for the next of left steps, so that a step that hangs leaves time for the
+// others. The step gets an equal part of the remaining time, raised to least, but at most half. The
+// last step gets all of it.
+func Share(ctx context.Context, left int, least time.Duration) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
 	if !ok || left < 2 {
-		return ctx
+		return context.WithCancel(ctx)
 	}
 	rest := time.Until(deadline)
-	return brief.WithTimeout(ctx, max(rest/time.Duration(left), min(least, rest/2)))
+	return context.WithTimeout(ctx, max(rest/time.Duration(left), min(least, rest/2)))
 }
 
-// plugin runs one command of one plugin. The error is an *Error, or Admit's.
-func (r *Runner) plugin(ctx context.Context, c *Call, command string, i int, k keys) ([]byte, error) {
+// runPlugin runs one command for plugin i. The error is an *Error or comes from Admit.
+func (r *Runner) runPlugin(ctx context.Context, c *Call, command string, i int, k injected) ([]byte, error) {
 	return r.execute(ctx, c, command, i, c.Network.Plugins[i].Type, k)
 }
 
-// execute runs the plugin of a type with the configuration of plugin i.
-func (r *Runner) execute(ctx context.Context, c *Call, command string, i int, pluginType string, k keys) ([]byte, error) {
-	bad := &Error{Plugin: pluginType, Index: i, Command: command, Code: uint(cnierr.Config)}
+// execute runs the binary pluginType with the configuration of plugin i.
+func (r *Runner) execute(ctx context.Context, c *Call, command string, i int, pluginType string, k injected) ([]byte, error) {
+	failed := &Error{Plugin: pluginType, Index: i, Command: command, Code: uint(cnierr.Config)}
 	conf, err := pluginConf(c.Network, i, k)
 	if err != nil {
-		bad.Msg, bad.Err = err.Error(), err
-		return nil, bad
+		failed.Msg, failed.Err = err.Error(), err
+		return nil, failed
 	}
 	binary, err := Find(pluginType, c.Path)
 	if err != nil {
-		bad.Code, bad.Msg, bad.Err = uint(cnierr.Delegate), err.Error(), err
-		return nil, bad
+		failed.Code, failed.Msg, failed.Err = uint(cnierr.Delegate), err.Error(), err
+		return nil, failed
 	}
 	p := process{
 		path: binary, env: append(slices.Clone(r.env), c.environ(command)...), stdin: conf,
-		inherit: c.Inherit, stderr: r.stderr,
+		inherit: c.Inherit, stderr: proc.NewLog(r.stderr, maxStderr, maxText),
 	}
 	if c.Started != nil {
 		p.started = func(g Group) { c.Started(i, g) }
@@ -263,11 +256,11 @@ func (r *Runner) execute(ctx context.Context, c *Call, command string, i int, pl
 		p.admit = func() error { return c.Admit(i) }
 	}
 	stdout, err := p.run(ctx)
-	if refused, ok := errors.AsType[*refusal](err); ok {
+	if refused, ok := errors.AsType[*admitError](err); ok {
 		return nil, refused.error
 	}
 	if err != nil {
-		return nil, p.failure(bad, stdout, err)
+		return nil, p.failure(failed, stdout, err)
 	}
 	return stdout, nil
 }

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -23,8 +24,8 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// bench is a network of recording delegates and what they recorded.
-type bench struct {
+// fixture is a network of recording delegates and their log.
+type fixture struct {
 	t    *testing.T
 	dir  string
 	log  string
@@ -40,11 +41,11 @@ type record struct {
 	FDs                                                          []int
 }
 
-// newBench makes a network with one plugin for each of confs: a JSON object without the
+// newFixture creates a network with one plugin for each of confs: a JSON object without the
 // braces, starting with "type".
-func newBench(t *testing.T, version string, confs ...string) *bench {
+func newFixture(t *testing.T, version string, confs ...string) *fixture {
 	t.Helper()
-	b := &bench{t: t, log: filepath.Join(t.TempDir(), "calls.jsonl")}
+	b := &fixture{t: t, log: filepath.Join(t.TempDir(), "calls.jsonl")}
 	b.dir = binaries.Delegate(t, "pa", "pb", "pc")
 	b.call = delegate.Call{
 		Network:     netconf.Network{Name: "net", CNIVersion: version},
@@ -65,8 +66,8 @@ func newBench(t *testing.T, version string, confs ...string) *bench {
 	return b
 }
 
-// records reads the log; ends are left out unless asked for.
-func (b *bench) records(ends bool) []record {
+// records returns the log's start lines, or its end lines if ends is set.
+func (b *fixture) records(ends bool) []record {
 	b.t.Helper()
 	data, err := os.ReadFile(b.log)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -85,7 +86,7 @@ func (b *bench) records(ends bool) []record {
 	return all
 }
 
-func (b *bench) order() []string {
+func (b *fixture) order() []string {
 	var order []string
 	for _, r := range b.records(false) {
 		order = append(order, r.Type+" "+r.Command)
@@ -93,7 +94,7 @@ func (b *bench) order() []string {
 	return order
 }
 
-func (b *bench) wantOrder(want ...string) {
+func (b *fixture) wantOrder(want ...string) {
 	b.t.Helper()
 	if got := b.order(); !slices.Equal(got, want) {
 		b.t.Errorf("calls %q, want %q", got, want)
@@ -108,23 +109,22 @@ func chainError(t *testing.T, err error) *delegate.Error {
 	t.Helper()
 	e, ok := errors.AsType[*delegate.Error](err)
 	if !ok {
-		t.Fatalf("error %v (%T), want a *chain.Error", err, err)
+		t.Fatalf("error %v (%T), want a *delegate.Error", err, err)
 	}
 	return e
 }
 
-// stdin gives a recorded configuration with the log's key dropped.
-func (b *bench) stdin(r record) string {
+// stdin returns a recorded configuration without its "log" key.
+func (b *fixture) stdin(r record) string {
 	return strings.Replace(r.Stdin, fmt.Sprintf(`,"log":%q`, b.log), "", 1)
 }
 
 const full = `{"cniVersion":"1.0.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:01","sandbox":"/run/netns/x"}],` +
 	`"ips":[{"interface":0,"address":"10.1.0.2/24","gateway":"10.1.0.1"}],"routes":[{"dst":"0.0.0.0/0","gw":"10.1.0.1"}],"dns":{},"x":9007199254740993}`
 
-// Order, environment, and exactly the keys that CNI asks for, with every other byte
-// as it was written.
+// Plugins run in order, and their configuration changes only in the keys that CNI requires.
 func TestAddPassesOnWhatWasWritten(t *testing.T) {
-	b := newBench(t, "1.0.0",
+	b := newFixture(t, "1.0.0",
 		`"type":"pa","name":"other", "big":9007199254740993 ,"f":1.00,"capabilities":{"ips":true,"mac":false},"detail":true,"result":`+full,
 		`"type":"pb","cniVersion":"0.3.1","capabilities":{"ips":true,"portMappings":true},"args":{"é":"\u00e9"}`)
 	b.call.RuntimeConfig = map[string]json.RawMessage{
@@ -182,7 +182,7 @@ func TestPrevResultVersions(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			b := newBench(t, test.version, `"type":"pa","result":`+test.result, `"type":"pb"`)
+			b := newFixture(t, test.version, `"type":"pa","result":`+test.result, `"type":"pb"`)
 			if _, err := runner(nil).Add(t.Context(), b.call); err != nil {
 				t.Fatal(err)
 			}
@@ -214,7 +214,7 @@ func TestRecordedPrevResult(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.command+" "+test.version, func(t *testing.T) {
-			b := newBench(t, test.version, `"type":"pa"`)
+			b := newFixture(t, test.version, `"type":"pa"`)
 			b.call.PrevResult, b.call.Network.DisableCheck = prev, test.disable
 			run := runner(nil).Del
 			if test.command == "CHECK" {
@@ -240,7 +240,7 @@ func TestRecordedPrevResult(t *testing.T) {
 
 // A record whose result was damaged is undone without prevResult.
 func TestDelWithoutReadableResult(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`)
 	b.call.PrevResult = []byte(`{"cniVersion":"7"}`)
 	if err := runner(nil).Del(t.Context(), b.call); err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestDelWithoutReadableResult(t *testing.T) {
 
 // ADD stops at the first failure, keeps its code and texts, and undoes nothing itself.
 func TestAddStops(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`, `"type":"pb","fail":{"ADD":{"code":11,"msg":"no address left","details":"pool \"x\""}}`, `"type":"pc"`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`, `"type":"pb","fail":{"ADD":{"code":11,"msg":"no address left","details":"pool \"x\""}}`, `"type":"pc"`)
 	_, err := runner(nil).Add(t.Context(), b.call)
 	e := chainError(t, err)
 	if e.Code != 11 || e.Msg != "no address left" || e.Details != `pool "x"` || e.Plugin != "pb" || e.Index != 1 || e.Command != "ADD" {
@@ -264,10 +264,9 @@ func TestAddStops(t *testing.T) {
 	b.wantOrder("pa ADD", "pb ADD")
 }
 
-// DEL reaches every plugin: behind a failing one, an absent one and one whose
-// configuration is broken, in reverse order, and every failure is told.
+// DEL continues past failing, missing and misconfigured plugins, and reports every error.
 func TestDelReachesEveryPlugin(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`, `"type":"gone"`, `"type":"pb","fail":{"DEL":{"code":5,"msg":"stuck"}}`, `"type":"pa"`, `"type":"pc"`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`, `"type":"gone"`, `"type":"pb","fail":{"DEL":{"code":5,"msg":"stuck"}}`, `"type":"pa"`, `"type":"pc"`)
 	b.call.Network.Plugins[3].Conf = []byte("[]")
 	err := runner(nil).Del(t.Context(), b.call)
 	b.wantOrder("pc DEL", "pb DEL", "pa DEL")
@@ -288,8 +287,7 @@ func TestDelReachesEveryPlugin(t *testing.T) {
 	}
 }
 
-// host-device forgets its addresses when the namespace is gone: they are released for it, also when its
-// device is gone as well.
+// host-device skips IPAM when the namespace is gone, so Del calls IPAM, even if host-device fails.
 func TestDelReleasesAddresses(t *testing.T) {
 	for name, c := range map[string]struct {
 		conf, netns string
@@ -302,7 +300,7 @@ func TestDelReleasesAddresses(t *testing.T) {
 		"one that does not": {`"type":"pc","ipam":{"type":"pa"}`, "", []string{"pb DEL", "pc DEL"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t, "1.0.0", c.conf, `"type":"pb"`)
+			b := newFixture(t, "1.0.0", c.conf, `"type":"pb"`)
 			b.call.Path = binaries.Delegate(t, "host-device", "pa", "pb", "pc")
 			b.call.Netns = c.netns
 			err := runner(nil).Del(t.Context(), b.call)
@@ -312,7 +310,7 @@ func TestDelReleasesAddresses(t *testing.T) {
 			b.wantOrder(c.want...)
 		})
 	}
-	b := newBench(t, "1.0.0", `"type":"host-device","ipam":{"type":"gone"}`)
+	b := newFixture(t, "1.0.0", `"type":"host-device","ipam":{"type":"gone"}`)
 	b.call.Path, b.call.Netns = binaries.Delegate(t, "host-device"), ""
 	if e := chainError(t, runner(nil).Del(t.Context(), b.call)); e.Plugin != "gone" || !errors.Is(e, fs.ErrNotExist) {
 		t.Errorf("without the IPAM plugin DEL ends with %v", e)
@@ -321,7 +319,7 @@ func TestDelReleasesAddresses(t *testing.T) {
 
 // A plugin that hangs in DEL has its share of the deadline, not all of it.
 func TestDelSharesItsTime(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`, `"type":"pb","sleep":{"DEL":"1m"}`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`, `"type":"pb","sleep":{"DEL":"1m"}`)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 	defer cancel()
 	err := runner(nil).Del(ctx, b.call)
@@ -343,27 +341,30 @@ func TestShare(t *testing.T) {
 		{time.Minute, 1, time.Minute},
 		{time.Minute, 2, 30 * time.Second},
 		{time.Minute, 12, 5 * time.Second},
-		{time.Minute, 256, 5 * time.Second}, // no less, or none of many would ever end
+		{time.Minute, 256, 5 * time.Second}, // the minimum, so that long lists make progress
 		{6 * time.Second, 256, 3 * time.Second},
 	} {
-		whole, cancel := context.WithTimeout(t.Context(), tt.whole)
-		defer cancel()
-		ctx := delegate.Share(whole, tt.left, 5*time.Second)
-		deadline, _ := ctx.Deadline()
-		if got := time.Until(deadline); got > tt.want || got < tt.want-time.Second {
-			t.Errorf("the share of 1 of %d in %v is %v, want %v", tt.left, tt.whole, got, tt.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			whole, cancel := context.WithTimeout(t.Context(), tt.whole)
+			defer cancel()
+			ctx, cancel := delegate.Share(whole, tt.left, 5*time.Second)
+			defer cancel()
+			deadline, _ := ctx.Deadline()
+			if got := time.Until(deadline); got != tt.want {
+				t.Errorf("the share of 1 of %d in %v is %v, want %v", tt.left, tt.whole, got, tt.want)
+			}
+		})
 	}
-	ctx := delegate.Share(t.Context(), 9, time.Second)
+	ctx, cancel := delegate.Share(t.Context(), 9, time.Second)
+	defer cancel()
 	if _, ok := ctx.Deadline(); ok {
 		t.Error("a deadline where there was none")
 	}
 }
 
-// CHECK of bridge is told nothing of its bridge's MAC, which its other ports change; any other plugin, and
-// DEL, get all that ADD answered.
+// Only bridge's CHECK gets a prevResult without the host's MAC addresses.
 func TestCheckOfBridge(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"bridge"`, `"type":"pa"`)
+	b := newFixture(t, "1.0.0", `"type":"bridge"`, `"type":"pa"`)
 	b.dir = binaries.Delegate(t, "bridge", "pa")
 	b.call.Path = b.dir
 	b.call.PrevResult = []byte(`{"cniVersion":"1.0.0","interfaces":[{"name":"br0","mac":"02:00:00:00:00:99"},{"name":"net1","mac":"02:00:00:00:00:01","sandbox":"/run/netns/x"}]}`)
@@ -383,7 +384,7 @@ func TestCheckOfBridge(t *testing.T) {
 
 func TestStatusAndGC(t *testing.T) {
 	valid := []netconf.ValidAttachment{{ContainerID: "c1", IfName: "eth0"}}
-	b := newBench(t, "1.1.0", `"type":"pa","detail":true,"fail":{"GC":{"code":5,"msg":"x"}}`, `"type":"pb","fail":{"STATUS":{"code":50,"msg":"down"}}`, `"type":"pc"`)
+	b := newFixture(t, "1.1.0", `"type":"pa","detail":true,"fail":{"GC":{"code":5,"msg":"x"}}`, `"type":"pb","fail":{"STATUS":{"code":50,"msg":"down"}}`, `"type":"pc"`)
 	if e := chainError(t, runner(nil).Status(t.Context(), b.call)); e.Code != 50 || e.Plugin != "pb" {
 		t.Errorf("STATUS error %+v", e)
 	}
@@ -413,34 +414,34 @@ func TestStatusAndGC(t *testing.T) {
 		t.Errorf("STATUS of 1.0.0: %v", err)
 	}
 	if got := len(b.order()); got != 5 {
-		t.Errorf("%d calls, want 5: what a version does not have must not be called", got)
+		t.Errorf("%d calls, want 5: unsupported commands must be skipped", got)
 	}
 }
 
-// What a delegate may answer instead of a result, and what becomes of it.
+// Every kind of invalid output becomes an error with a code.
 func TestBadAnswers(t *testing.T) {
 	tests := []struct {
 		name, conf   string
 		code         uint
 		msg, details string
 	}{
-		{"nothing", `"resultRaw":""`, 102, "answered with no CNI result: result is empty, JSON is needed", ""},
-		{"garbage", `"resultRaw":"oops"`, 102, "answered with no CNI result: result is not JSON, at byte 1: invalid character 'o' looking for beginning of value", ""},
-		{"array", `"resultRaw":"[]"`, 102, "answered with no CNI result: result is an array, an object is needed", ""},
-		{"null", `"resultRaw":"null"`, 102, "answered with no CNI result: result is null, an object is needed", ""},
-		{"unknown version", `"result":{"cniVersion":"9.9.9"}`, 102, `answered with no CNI result: result cniVersion "9.9.9" is none of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`, ""},
-		{"null element", `"result":{"cniVersion":"0.4.0","interfaces":[null]}`, 102, "answered with no CNI result: result interfaces[0] is null", ""},
-		{"two documents", `"resultRaw":"{}{}"`, 102, "answered with no CNI result: result is not JSON, at byte 3: invalid character '{' after top-level value", ""},
+		{"nothing", `"resultRaw":""`, 102, "returned an invalid CNI result: result is empty, expected JSON", ""},
+		{"garbage", `"resultRaw":"oops"`, 102, "returned an invalid CNI result: result is not JSON, at byte 1: invalid character 'o' looking for beginning of value", ""},
+		{"array", `"resultRaw":"[]"`, 102, "returned an invalid CNI result: result is an array, expected an object", ""},
+		{"null", `"resultRaw":"null"`, 102, "returned an invalid CNI result: result is null, expected an object", ""},
+		{"unknown version", `"result":{"cniVersion":"9.9.9"}`, 102, `returned an invalid CNI result: result cniVersion "9.9.9" is none of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`, ""},
+		{"null element", `"result":{"cniVersion":"0.4.0","interfaces":[null]}`, 102, "returned an invalid CNI result: result interfaces[0] is null", ""},
+		{"two documents", `"resultRaw":"{}{}"`, 102, "returned an invalid CNI result: result is not JSON, at byte 3: invalid character '{' after top-level value", ""},
 		{"status 0 with an error", `"fail":{"ADD":{"code":7,"msg":"bad","details":"d","exit":-1}}`, 7, "bad", "d"},
 		{"error with code 0", `"fail":{"ADD":{"msg":"bad"}}`, 104, "bad", ""},
-		{"no error, stderr", `"fail":{"ADD":{"exit":3}},"stderr":{"ADD":"panic: x\n"}`, 104, "ended with exit status 3 and without a CNI error, having said on stderr: panic: x", ""},
-		{"no error, nothing", `"fail":{"ADD":{"exit":3}}`, 104, "ended with exit status 3 and without a CNI error", ""},
-		{"crash", `"crash":{"ADD":true}`, 104, "ended with signal: killed and without a CNI error", ""},
-		{"flood", `"flood":{"ADD":40000000}`, 102, "answer is longer than 32 MiB", ""},
+		{"no error, stderr", `"fail":{"ADD":{"exit":3}},"stderr":{"ADD":"panic: x\n"}`, 104, "failed without a CNI error (exit status 3); stderr: panic: x", ""},
+		{"no error, nothing", `"fail":{"ADD":{"exit":3}}`, 104, "failed without a CNI error (exit status 3)", ""},
+		{"crash", `"crash":{"ADD":true}`, 104, "failed without a CNI error (signal: killed)", ""},
+		{"flood", `"flood":{"ADD":40000000}`, 102, "output exceeds 32 MiB", ""},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			b := newBench(t, "1.0.0", `"type":"pa",`+test.conf, `"type":"pb"`)
+			b := newFixture(t, "1.0.0", `"type":"pa",`+test.conf, `"type":"pb"`)
 			out, err := runner(nil).Add(t.Context(), b.call)
 			e := chainError(t, err)
 			if e.Code != test.code || e.Msg != test.msg || e.Details != test.details || e.Plugin != "pa" || out != nil {
@@ -451,9 +452,9 @@ func TestBadAnswers(t *testing.T) {
 	}
 }
 
-// Stderr is passed on up to a limit, and an error cites its end alone.
+// Stderr is forwarded up to a limit, and an error quotes only its end.
 func TestStderrIsBounded(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa","fail":{"ADD":{"exit":1}},"stderr":{"ADD":"`+strings.Repeat("x", 400<<10)+`end"}`)
+	b := newFixture(t, "1.0.0", `"type":"pa","fail":{"ADD":{"exit":1}},"stderr":{"ADD":"`+strings.Repeat("x", 400<<10)+`end"}`)
 	var stderr bytes.Buffer
 	_, err := runner(&stderr).Add(t.Context(), b.call)
 	e := chainError(t, err)
@@ -481,11 +482,11 @@ func TestFind(t *testing.T) {
 	if got, err := delegate.Find("ok", path); err != nil || got != filepath.Join(dir, "ok") {
 		t.Errorf("Find(ok) = %q, %v; a directory of that name must be passed over", got, err)
 	}
-	for _, bad := range []string{"", ".", "..", "../ok", "/bin/sh", "a\x00b", "plain", "none", strings.Repeat("x", 300)} {
-		if got, err := delegate.Find(bad, path); err == nil {
-			t.Errorf("Find(%q) = %q, want an error", bad, got)
+	for _, failed := range []string{"", ".", "..", "../ok", "/bin/sh", "a\x00b", "plain", "none", strings.Repeat("x", 300)} {
+		if got, err := delegate.Find(failed, path); err == nil {
+			t.Errorf("Find(%q) = %q, want an error", failed, got)
 		} else if strings.Contains(err.Error(), "not found") {
-			t.Errorf("Find(%q): %q holds the words that containerd takes for success", bad, err)
+			t.Errorf("Find(%q): containerd would treat %q as success", failed, err)
 		}
 	}
 	if _, err := delegate.Find("none", path); !errors.Is(err, fs.ErrNotExist) {

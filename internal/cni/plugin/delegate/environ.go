@@ -63,11 +63,11 @@ func expected(name string) bool {
 	return strings.HasPrefix(name, "CNI_")
 }
 
-// environ is the CNI part of a plugin's environment.
+// environ returns the CNI variables for a command.
 func (c *Call) environ(command string) []string {
 	env := []string{"CNI_COMMAND=" + command, "CNI_PATH=" + c.Path}
 	if command == cmdStatus || command == cmdGC {
-		return env // they are about a network, not about an attachment
+		return env // these commands have no attachment
 	}
 	return slices.Concat(env, []string{
 		"CNI_CONTAINERID=" + c.ContainerID, "CNI_NETNS=" + c.Netns, "CNI_IFNAME=" + c.IfName, "CNI_ARGS=" + c.Args,

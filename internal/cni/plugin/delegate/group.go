@@ -8,113 +8,71 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
 
-	"github.com/weftnet/weft/internal/host/brief"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Group is the process group of one plugin.
 type Group struct {
-	ID int // number of the group, and of its leader
-	// Start is the leader's start time in clock ticks since boot (field 22 of
-	// /proc/<pid>/stat): together with ID it names one process of this boot.
+	ID int // the group ID, which is the leader's PID
+	// Start is the leader's start time in clock ticks since boot. It detects PID reuse.
 	Start uint64
 }
 
 func groupOf(pid int) Group {
-	s, _ := readStat(pid) // a child that is not reaped has one
+	s, _ := readStat(pid) // exists until the child is reaped
 	return Group{ID: pid, Start: s.start}
 }
 
-// holders gives the processes, other than this one, that have the flock of lock's file:
-// those that share the locked open file itself, not those that merely wait for the lock.
-// It maps their numbers to their start times. Each start time is read before the
-// process is looked into: a number that changes hands meanwhile shows then.
+// holders maps the PIDs of the other processes that hold the flock on lock's file to their start
+// times. Processes that are only waiting for it are not included.
 func holders(lock *os.File) (map[int]uint64, error) {
-	info, err := lock.Stat()
-	if err != nil {
-		return nil, err
-	}
-	inode, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return nil, errors.New("read inode: not a file of this system")
-	}
-	pids, err := processes()
-	if err != nil {
-		return nil, err
-	}
+	all, err := journal.Holders(lock)
 	found := map[int]uint64{}
-	for _, pid := range pids {
-		s, err := readStat(pid)
-		if err != nil || !s.alive() || pid == os.Getpid() {
-			continue
-		}
-		if holds(pid, info, fmt.Appendf(nil, ":%d ", inode.Ino)) {
-			found[pid] = s.start
+	for _, p := range all {
+		if p.PID != os.Getpid() {
+			found[p.PID] = p.Start
 		}
 	}
-	return found, nil
+	return found, err
 }
 
-// holds looks through a process's descriptors. The kernel tells in fdinfo which lock an
-// open file carries; the files themselves are looked at only when the inode's number
-// fits, because looking at a file of a dead network file system hangs.
-func holds(pid int, lock fs.FileInfo, inode []byte) bool {
-	dir := filepath.Join("/proc", strconv.Itoa(pid))
-	fds, err := os.ReadDir(filepath.Join(dir, "fdinfo"))
-	if err != nil {
-		return false // gone, or not ours to look at
-	}
-	for _, fd := range fds {
-		text, err := brief.ReadFile(filepath.Join(dir, "fdinfo", fd.Name()))
-		if err != nil || !bytes.Contains(text, []byte("FLOCK")) || !bytes.Contains(text, inode) {
-			continue
-		}
-		info, err := os.Stat(filepath.Join(dir, "fd", fd.Name()))
-		if err == nil && os.SameFile(info, lock) {
-			return true
-		}
-	}
-	return false
-}
-
-// EndGroup kills what a killed weft-cni left behind and waits until it is gone: every
-// process that has the flock of lock's file (may be nil), and the processes of g when g
-// is known to be that group still, not one that got its number later. It is known by its
-// leader's start time, or, when the leader is gone, by a member that has the lock.
+// KillGroup kills the processes that a killed weft-cni left behind and waits until they are gone.
+// These are the holders of the flock on lock's file (which may be nil) and the members of g. Group IDs
+// are reused, so g is killed only if its leader's start time matches or a member holds the lock.
 //
-// The caller makes sure that no living weft-cni has the lock.
-func EndGroup(ctx context.Context, g Group, lock *os.File) error {
-	e := ending{group: g, lock: lock, known: map[int]uint64{}}
+// The caller must make sure that no holder is a weft-cni that should keep running.
+func KillGroup(ctx context.Context, g Group, lock *os.File) error {
+	e := groupKiller{group: g, lock: lock, known: map[int]uint64{}}
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
 		left, err := e.pass()
 		if err != nil {
-			return fmt.Errorf("end process group %d: %w", g.ID, err)
+			return fmt.Errorf("kill process group %d: %w", g.ID, err)
 		}
 		if left == 0 {
 			return nil
 		}
-		if err := brief.Sleep(ctx, pause); err != nil {
-			return fmt.Errorf("end process group %d: %d processes are left: %w", g.ID, left, err)
+		if !wake.Pause(ctx, pause) {
+			return fmt.Errorf("kill process group %d: %d processes are still running: %w", g.ID, left, context.Cause(ctx))
 		}
 	}
 }
 
-// ending is an EndGroup at work.
-type ending struct {
+// groupKiller holds the state of one KillGroup call.
+type groupKiller struct {
 	group Group
 	lock  *os.File
 	known map[int]uint64 // group members seen so far: pid to start time
 }
 
-// pass kills what is to be ended and says how many processes that were.
-func (e *ending) pass() (int, error) {
+// pass kills the remaining processes and returns their number.
+func (e *groupKiller) pass() (int, error) {
 	victims := map[int]uint64{}
 	if e.lock != nil {
 		var err error
@@ -135,8 +93,8 @@ func (e *ending) pass() (int, error) {
 	return len(victims), nil
 }
 
-// members gives the living processes of the group if it is the one that is meant.
-func (e *ending) members(holders map[int]uint64) (map[int]uint64, error) {
+// members returns the group's running processes, or nil if its ID may have been reused.
+func (e *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 	if e.group.ID <= 1 || e.group.ID == syscall.Getpgrp() {
 		return nil, nil
 	}
@@ -144,34 +102,34 @@ func (e *ending) members(holders map[int]uint64) (map[int]uint64, error) {
 	if err != nil {
 		return nil, err
 	}
-	members, meant := map[int]uint64{}, false
+	members, confirmed := map[int]uint64{}, false
 	for _, pid := range pids {
 		s, err := readStat(pid)
 		if err != nil || s.group != e.group.ID || pid == os.Getpid() {
 			continue
 		}
-		// A member that was seen in the right group proves that the group lasted.
+		// A member seen in an earlier pass also proves that this is the same group.
 		_, holder := holders[pid]
-		meant = meant || holder || e.known[pid] == s.start || pid == e.group.ID && s.start == e.group.Start
+		confirmed = confirmed || holder || e.known[pid] == s.start || pid == e.group.ID && s.start == e.group.Start
 		if s.alive() {
 			members[pid] = s.start
 		}
 	}
-	if !meant {
+	if !confirmed {
 		return nil, nil
 	}
 	maps.Copy(e.known, members)
 	return members, nil
 }
 
-// kill kills one process, named by number and start time. os.FindProcess takes hold of
-// the process by a descriptor, so what is checked after it is what gets the signal.
+// kill kills a process if its start time matches. os.FindProcess opens a pidfd, so the PID cannot be
+// reused between the check and the signal.
 func kill(pid int, start uint64) error {
 	p, err := os.FindProcess(pid)
 	if err != nil {
 		return nil // gone
 	}
-	defer p.Release() //nolint:errcheck // it only lets go of the descriptor
+	defer p.Release() //nolint:errcheck // only closes the pidfd
 	if s, err := readStat(pid); err != nil || s.start != start {
 		return nil
 	}
@@ -188,11 +146,11 @@ type stat struct {
 	start uint64
 }
 
-// alive is false for a process that has ended and only waits to be reaped.
+// alive is false for a zombie.
 func (s stat) alive() bool { return s.state != 'Z' && s.state != 'X' }
 
 func readStat(pid int) (stat, error) {
-	b, err := brief.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return stat{}, err
 	}
@@ -218,11 +176,11 @@ func parseStat(b []byte) (stat, error) {
 }
 
 func processes() ([]int, error) {
-	dir, err := brief.OpenFile("/proc", os.O_RDONLY, 0)
+	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil, err
 	}
-	defer dir.Close() //nolint:errcheck // opened for reading
+	defer dir.Close()
 	names, err := dir.Readdirnames(-1)
 	if err != nil {
 		return nil, err

@@ -4,22 +4,17 @@
 package delegate
 
 import (
-	"context"
 	"maps"
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 	"unicode/utf8"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// Holders is holders for the tests outside: the numbers, sorted.
+// Holders returns the sorted PIDs from holders, for the external tests.
 func Holders(lock *os.File) ([]int, error) {
 	found, err := holders(lock)
 	return slices.Sorted(maps.Keys(found)), err
@@ -50,34 +45,6 @@ func TestAtLeast(t *testing.T) {
 	}
 }
 
-// What a plugin that was late wrote is taken, and whom it left behind with its pipes is not waited for.
-func TestDrainWhenLate(t *testing.T) {
-	var ends [2]int
-	if err := syscall.Pipe2(ends[:], syscall.O_CLOEXEC); err != nil {
-		t.Fatal(err)
-	}
-	defer syscall.Close(ends[1])
-	if _, err := syscall.Write(ends[1], []byte("why")); err != nil {
-		t.Fatal(err)
-	}
-	var out, none strings.Builder
-	pipes := newPlumbing(&out, &none)
-	defer pipes.close()
-	pipes.out = unix.PollFd{Fd: int32(ends[0]), Events: unix.POLLIN}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	done := make(chan error)
-	go func() { done <- pipes.drain(ctx, time.Hour) }()
-	select {
-	case err := <-done:
-		if err != nil || out.String() != "why" {
-			t.Errorf("took %q, %v", &out, err)
-		}
-	case <-time.After(time.Minute):
-		t.Fatal("it waits")
-	}
-}
-
 // Plugins start with one thread for Go's code, unless the runtime says otherwise.
 func TestAllowedThreads(t *testing.T) {
 	tests := []struct {
@@ -99,21 +66,20 @@ func TestAllowedThreads(t *testing.T) {
 	}
 }
 
-// The name of a process may hold anything, also what looks like the fields after it.
+// A process name may look like the fields after it.
 func TestParseStat(t *testing.T) {
 	line := "42 (a) R 1 (b) S 1 77 42 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 123456 1 1\n"
 	if got, err := parseStat([]byte(line)); err != nil || got != (stat{state: 'S', group: 77, start: 123456}) {
 		t.Errorf("parseStat = %+v, %v", got, err)
 	}
-	for _, bad := range []string{"", "42 (a) S 1", strings.Replace(line, " 77 ", " x ", 1), strings.Replace(line, "123456", "-1", 1)} {
-		if got, err := parseStat([]byte(bad)); err == nil {
-			t.Errorf("parseStat(%q) = %+v, want an error", bad, got)
+	for _, failed := range []string{"", "42 (a) S 1", strings.Replace(line, " 77 ", " x ", 1), strings.Replace(line, "123456", "-1", 1)} {
+		if got, err := parseStat([]byte(failed)); err == nil {
+			t.Errorf("parseStat(%q) = %+v, want an error", failed, got)
 		}
 	}
 }
 
-// Whatever a delegate answers to ADD becomes a result that the next plugin can be given,
-// or an *Error with a code and a bounded text.
+// Any ADD output becomes either a valid prevResult or an *Error with a code and a bounded text.
 func FuzzAnswer(f *testing.F) {
 	for _, seed := range []string{
 		``, `{}`, `{"code":0,"msg":""}`, `{"code":7}`, `{"code":-1,"msg":"x"}`, `{"code":1e99}`, `{"msg":7}`, `{"code":11,"msg":"x","details":"y"}`,
@@ -124,9 +90,9 @@ func FuzzAnswer(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, stdout []byte, version string) {
 		c := Call{Network: netconf.Network{Name: "n", CNIVersion: version, Plugins: []netconf.Plugin{{Type: "p", Conf: []byte(`{"type":"p"}`)}}}}
-		out, prev, err := c.judge(0, stdout)
+		out, prev, err := c.parseResult(0, stdout)
 		if err != nil {
-			e, ok := err.(*Error) //nolint:errorlint // the very type is promised
+			e, ok := err.(*Error) //nolint:errorlint // must not be wrapped
 			if !ok || e.Code == 0 || e.Plugin != "p" || out != nil {
 				t.Fatalf("error %#v, result %v", err, out)
 			}
@@ -135,7 +101,7 @@ func FuzzAnswer(f *testing.F) {
 			}
 			return
 		}
-		if conf, err := pluginConf(c.Network, 0, keys{prevResult: prev}); err != nil {
+		if conf, err := pluginConf(c.Network, 0, injected{prevResult: prev}); err != nil {
 			t.Fatalf("configuration of the next plugin: %v", err)
 		} else if _, err := netconf.ParseObject(conf); err != nil {
 			t.Fatalf("configuration of the next plugin %s: %v", conf, err)

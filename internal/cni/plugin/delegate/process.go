@@ -11,32 +11,29 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/proc"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
-	maxStdout = 32 << 20  // bytes of an answer; also the limit of a planner message
-	maxStderr = 256 << 10 // bytes of one plugin's stderr that are passed on
+	maxStdout = 32 << 20  // the same limit as for a planner message
+	maxStderr = 256 << 10 // bytes of one plugin's stderr that are forwarded
 	maxText   = 4 << 10   // bytes of each text of an Error
-	// drain is how long the output of a plugin that has ended is waited for: a process
-	// that it left behind may keep the pipes open for ever.
-	drain = 500 * time.Millisecond
-	// restTimeout bounds the search for what a killed plugin left behind.
-	restTimeout = 2 * time.Second
-	// busyTries with a pause that doubles from busyPause, 1.3 s in all, outlast an installer
-	// that is writing the plugin's binary at this moment.
+	// killTimeout bounds the search for processes that a killed plugin left behind.
+	killTimeout = 2 * time.Second
+	// An installer may be writing the binary (ETXTBSY). Retry with backoff, for 1.3 s in total.
 	busyTries = 8
 	busyPause = 10 * time.Millisecond
 )
 
-// errFlood is the cause of killing a plugin that writes too much.
-var errFlood = errors.New("answer is longer than 32 MiB") //nolint:gochecknoglobals // a sentinel
+// errFlood is the reason for killing a plugin that prints too much.
+var errFlood = errors.New("output exceeds 32 MiB") //nolint:gochecknoglobals // a sentinel
 
 // process is one run of one plugin.
 type process struct {
@@ -44,30 +41,22 @@ type process struct {
 	env     []string
 	stdin   []byte
 	inherit []*os.File
-	stderr  io.Writer
+	stderr  *proc.Log
 	started func(Group)
-	admit   func() error // nil: always
-
-	tail tail // the end of its stderr
+	admit   func() error
 }
 
-// refusal is what admit said.
-type refusal struct{ error }
+// admitError wraps an error from Call.Admit.
+type admitError struct{ error }
 
-// run starts the plugin and waits for its end. The error is nil when it exited with
-// status 0, and otherwise tells how it ended: what killed it, a *refusal or the context's
-// cause included, or its proc.Exit. stdout is what it wrote in either case.
-//
-// Neither goroutines nor the runtime's poller take part: each would cost a process that
-// lives for milliseconds a thread.
-func (p *process) run(ctx context.Context) (stdout []byte, err error) {
-	out := capture{limit: maxStdout}
-	p.tail.to, p.tail.left = p.stderr, maxStderr
-	pipes := newPlumbing(&out, &p.tail)
-	defer pipes.close()
-	child, err := p.start(ctx, pipes)
+// run executes the plugin. It returns the plugin's stdout even with an error.
+func (p *process) run(ctx context.Context) ([]byte, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	out := &capture{limit: maxStdout, onFull: cancel}
+	child, stdin, err := p.start(ctx, out)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("start: %w", err)
 	}
 	if p.started != nil {
 		p.started(groupOf(child.PID))
@@ -75,105 +64,92 @@ func (p *process) run(ctx context.Context) (stdout []byte, err error) {
 	if p.admit != nil {
 		if err := p.admit(); err != nil {
 			child.Kill()
-			_, reaped := child.Reap()
-			return nil, errors.Join(&refusal{err}, reaped)
+			_ = child.Wait() // reports the kill
+			return nil, &admitError{err}
 		}
 	}
-	pipes.write() // most configurations fit in the pipe
-	out.over = child.Kill
-	killed := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
+	go func() {
+		// A plugin need not read its input. Wait closes the pipe, which ends a blocked write.
+		_, _ = stdin.Write(p.stdin)
+		_ = stdin.Close()
+	}()
+	child.AwaitExit()
+	interrupted := context.Cause(ctx)
+	if interrupted != nil {
 		child.Kill()
-		close(killed)
-	})
-	failed := pipes.serve(ctx, child)
-	if !stop() {
-		<-killed
+		p.killDetached(ctx)
 	}
-	if ctx.Err() != nil || out.full {
-		p.endRest(ctx)
+	err = child.Wait()
+	if out.full {
+		return nil, errFlood
 	}
-	failed = errors.Join(failed, pipes.drain(ctx, drain))
-	exit, err := child.Reap()
-	switch {
-	case out.full:
-		return out.buf.Bytes(), errFlood
-	case exit.Killed() && ctx.Err() != nil:
-		err = fmt.Errorf("killed with its process group: %w", context.Cause(ctx))
-	case exit != 0:
-		err = exit
-	default:
-		err = errors.Join(err, failed)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() && interrupted != nil {
+		err = fmt.Errorf("killed with its process group: %w", interrupted)
 	}
 	return out.buf.Bytes(), err
 }
 
-// endRest ends what a killed plugin left in sessions of its own: it still has a
-// descriptor that the plugin inherited, and would go on behind the undo's back.
-func (p *process) endRest(ctx context.Context) {
+// killDetached kills children of a killed plugin that left its process group, so that they cannot
+// race with the rollback. They are found by the lock they inherited.
+func (p *process) killDetached(ctx context.Context) {
 	if len(p.inherit) == 0 {
 		return
 	}
-	ctx = brief.WithTimeout(context.WithoutCancel(ctx), restTimeout)
-	if err := EndGroup(ctx, Group{}, p.inherit[0]); err != nil {
-		_, _ = fmt.Fprintf(p.stderr, "%v\n", err)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancel()
+	if err := KillGroup(ctx, Group{}, p.inherit[0]); err != nil {
+		fmt.Fprintln(p.stderr, err)
 	}
 }
 
-// start starts the plugin, trying again while its binary is being written.
-func (p *process) start(ctx context.Context, pipes *plumbing) (*proc.Child, error) {
-	pause := busyPause
-	for try := 1; ; try++ {
-		if ctx.Err() != nil {
-			return nil, fmt.Errorf("start: %w", context.Cause(ctx))
+// start starts the plugin and returns its stdin. It retries while the binary is being written.
+func (p *process) start(ctx context.Context, stdout io.Writer) (*proc.Child, io.WriteCloser, error) {
+	for try := 0; ctx.Err() == nil; try++ {
+		cmd := &exec.Cmd{Path: p.path, Env: p.env, Stdout: stdout, Stderr: p.stderr, ExtraFiles: p.inherit}
+		stdin, err := cmd.StdinPipe()
+		if err != nil {
+			return nil, nil, err
 		}
-		child, err := pipes.start(p)
-		if err == nil {
-			return child, nil
+		child, err := proc.Start(ctx, cmd)
+		if !errors.Is(err, syscall.ETXTBSY) || try+1 == busyTries {
+			return child, stdin, err
 		}
-		if !errors.Is(err, syscall.ETXTBSY) || try == busyTries {
-			return nil, fmt.Errorf("start: %w", err)
-		}
-		_ = brief.Sleep(ctx, pause)
-		pause *= 2
+		wake.Pause(ctx, busyPause<<try)
 	}
+	return nil, nil, context.Cause(ctx)
 }
 
-// failure completes bad with how the plugin failed: its own error where it gave one.
-func (p *process) failure(bad *Error, stdout []byte, err error) *Error {
-	bad.Err = err
+// failure fills in how the plugin failed, preferring the CNI error that it printed.
+func (p *process) failure(failed *Error, stdout []byte, err error) *Error {
+	failed.Err = err
 	if errors.Is(err, errFlood) {
-		bad.Code, bad.Msg = uint(cnierr.Result), err.Error()
-		return bad
+		failed.Code, failed.Msg = uint(cnierr.Result), err.Error()
+		return failed
 	}
-	bad.Code = uint(cnierr.Delegate)
-	if e, ok := errorObject(stdout); ok {
-		bad.Code, bad.Msg, bad.Details = e.Code, e.Msg, e.Details
-		return bad
+	failed.Code = uint(cnierr.Delegate)
+	if e, ok := parseError(stdout); ok {
+		failed.Code, failed.Msg, failed.Details = e.Code, e.Msg, e.Details
+		return failed
 	}
-	bad.Msg = err.Error()
-	if exit, ok := errors.AsType[proc.Exit](err); ok {
-		bad.Msg = fmt.Sprintf("ended with %v and without a CNI error", exit)
+	failed.Msg = err.Error()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		failed.Msg = fmt.Sprintf("failed without a CNI error (%v)", exit)
 	}
-	if text := strings.TrimSpace(string(p.tail.last)); text != "" {
-		bad.Msg += ", having said on stderr: " + cnierr.Bound(text, maxText)
+	if text := p.stderr.Tail(); text != "" {
+		failed.Msg += "; stderr: " + cnierr.Bound(text, maxText)
 	} else if text := bytes.TrimSpace(stdout); len(text) > 0 {
-		bad.Msg += ", having said " + cnierr.Quote(string(text))
+		failed.Msg += "; stdout: " + cnierr.Quote(string(text))
 	}
-	return bad
+	return failed
 }
 
-// errorObject reads a CNI error: an object with a code or a message. A message with
-// code 0, which is none of CNI's, gets fault.Delegate.
-func errorObject(stdout []byte) (e Error, ok bool) {
+// parseError parses a CNI error: an object with a code or a message. A missing or zero code becomes
+// cnierr.Delegate.
+func parseError(stdout []byte) (e Error, ok bool) {
 	var object struct {
 		Code    *uint  `json:"code"`
 		Msg     string `json:"msg"`
 		Details string `json:"details"`
-	}
-	// Results, the rule, hold neither word and are not decoded twice.
-	if !bytes.Contains(stdout, []byte(`"code"`)) && !bytes.Contains(stdout, []byte(`"msg"`)) {
-		return e, false
 	}
 	if json.Unmarshal(stdout, &object) != nil {
 		return e, false
@@ -187,48 +163,31 @@ func errorObject(stdout []byte) (e Error, ok bool) {
 	if e.Code == 0 {
 		e.Code = uint(cnierr.Delegate)
 	}
-	e.Msg, e.Details = cut(object.Msg), cut(object.Details)
+	e.Msg, e.Details = truncate(object.Msg), truncate(object.Details)
 	return e, true
 }
 
-// cut bounds a text of a plugin's; short ones, the rule, stay as they are.
-func cut(s string) string {
+// truncate limits a plugin's text to maxText bytes.
+func truncate(s string) string {
 	if len(s) <= maxText {
 		return s
 	}
 	return strings.ToValidUTF8(s[:maxText], "") + "…"
 }
 
-// capture keeps what is written up to a limit; beyond it, it calls over and fails.
+// capture is a buffer that calls onFull and fails when its limit is exceeded.
 type capture struct {
-	buf   bytes.Buffer
-	limit int
-	full  bool
-	over  func()
+	buf    bytes.Buffer
+	limit  int
+	full   bool
+	onFull func()
 }
 
 func (c *capture) Write(b []byte) (int, error) {
 	if c.buf.Len()+len(b) > c.limit {
 		c.full = true
-		c.over()
+		c.onFull()
 		return 0, errFlood
 	}
 	return c.buf.Write(b)
-}
-
-// tail passes on what is written, up to left bytes, and keeps the last of it.
-type tail struct {
-	to   io.Writer
-	left int
-	last []byte
-}
-
-func (t *tail) Write(b []byte) (int, error) {
-	n := min(len(b), t.left)
-	t.left -= n
-	// Where the log is gone the plugin goes on all the same.
-	_, _ = t.to.Write(b[:n])
-	t.last = append(t.last, b[max(0, len(b)-maxText):]...)
-	t.last = t.last[max(0, len(t.last)-maxText):]
-	return len(b), nil
 }

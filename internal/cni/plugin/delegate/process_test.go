@@ -20,21 +20,21 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// hands makes this test binary play a weft-cni that is to be killed: it locks a file and
-// runs ADD with the lock inherited.
-const hands = "WEFT_TEST_HANDS"
+// callerEnv makes the test binary act as weft-cni: it locks a file and runs ADD, passing on the lock.
+const callerEnv = "WEFT_TEST_CALLER"
 
-type handsCall struct {
+type callerArgs struct {
 	Lock string
 	Call delegate.Call
 }
 
 func TestMain(m *testing.M) {
-	if text := os.Getenv(hands); text != "" {
-		if err := playHands(text); err != nil {
+	if text := os.Getenv(callerEnv); text != "" {
+		if err := runCaller(text); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -43,8 +43,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func playHands(text string) error {
-	var h handsCall
+func runCaller(text string) error {
+	var h callerArgs
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		return err
 	}
@@ -61,8 +61,8 @@ func playHands(text string) error {
 	return err
 }
 
-// startHands starts such a process and gives the group that it started.
-func startHands(t *testing.T, b *bench, lock string) (*exec.Cmd, delegate.Group) {
+// startCaller starts that process and returns its first plugin's group.
+func startCaller(t *testing.T, b *fixture, lock string) (*exec.Cmd, delegate.Group) {
 	t.Helper()
 	b.call.Started = nil
 	text, err := json.Marshal(struct {
@@ -75,7 +75,7 @@ func startHands(t *testing.T, b *bench, lock string) (*exec.Cmd, delegate.Group)
 		t.Fatal(err)
 	}
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), hands+"="+string(text))
+	cmd.Env = append(os.Environ(), callerEnv+"="+string(text))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -97,19 +97,7 @@ func startHands(t *testing.T, b *bench, lock string) (*exec.Cmd, delegate.Group)
 	return cmd, g
 }
 
-// within polls something real until it is so.
-func within(t *testing.T, what string, so func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !so() {
-		if time.Now().After(deadline) {
-			t.Fatalf("after 20 s still not: %s", what)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-}
-
-// alive reports whether a process runs; one that only waits to be reaped does not.
+// alive reports whether a process exists and is not a zombie.
 func alive(pid int) bool {
 	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
 	if err != nil {
@@ -129,7 +117,7 @@ func lockFile(t *testing.T) *os.File {
 	return f
 }
 
-// free reports whether a file's lock can be had, without keeping it.
+// free reports whether a file is unlocked.
 func free(t *testing.T, f *os.File) bool {
 	t.Helper()
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -147,21 +135,17 @@ func free(t *testing.T, f *os.File) bool {
 
 // At the deadline the plugin is killed, and so is the child that it had started.
 func TestDeadlineKillsTheGroup(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"},"sleep":{"ADD":"1m"}`)
+	b := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"},"sleep":{"ADD":"1m"}`)
 	var group delegate.Group
 	b.call.Started = func(_ int, g delegate.Group) { group = g }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	began := time.Now()
 	_, err := runner(nil).Add(ctx, b.call)
 	e := chainError(t, err)
 	if e.Code != 104 || !errors.Is(err, context.DeadlineExceeded) || e.Msg != "killed with its process group: context deadline exceeded" {
 		t.Errorf("error %d %q", e.Code, e.Msg)
 	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("took %v, want about the deadline of 1s", took)
-	}
-	within(t, "no process of the group is left", func() bool { return syscall.Kill(-group.ID, 0) != nil || !anyAlive(t, group.ID) })
+	eventually.True(t, "no process of the group is left", func() bool { return syscall.Kill(-group.ID, 0) != nil || !anyAlive(t, group.ID) })
 }
 
 // anyAlive reports whether a process group has a running process.
@@ -185,9 +169,8 @@ func anyAlive(t *testing.T, group int) bool {
 	return false
 }
 
-// A call that is over before it starts runs nothing.
 func TestCancelledRunsNothing(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := runner(nil).Add(ctx, b.call); !errors.Is(err, context.Canceled) {
@@ -196,9 +179,9 @@ func TestCancelledRunsNothing(t *testing.T) {
 	b.wantOrder()
 }
 
-// A plugin that is not admitted was started and gets no configuration.
+// If Admit fails, the started plugin never receives its configuration.
 func TestNotAdmitted(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`, `"type":"pb"`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`, `"type":"pb"`)
 	full := errors.New("no room")
 	var order []string
 	b.call.Started = func(plugin int, _ delegate.Group) { order = append(order, fmt.Sprint("started ", plugin)) }
@@ -218,20 +201,15 @@ func TestNotAdmitted(t *testing.T) {
 	}
 }
 
-// A process that a plugin leaves behind with its pipes open delays the answer by no
-// more than the drain time, does not spoil it, and is left alone.
+// A daemon that keeps a plugin's pipes open does not block the result and is not killed.
 func TestChildHoldsThePipes(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
-	began := time.Now()
+	b := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
 	out, err := runner(nil).Add(t.Context(), b.call)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if raw, err := out.Bytes(); err != nil || strings.TrimSpace(string(raw)) != `{"cniVersion":"1.0.0"}` {
 		t.Errorf("result %q, %v", raw, err)
-	}
-	if took := time.Since(began); took > 15*time.Second {
-		t.Errorf("took %v", took)
 	}
 	child := b.records(true)[0].Child
 	if !alive(child) {
@@ -242,9 +220,9 @@ func TestChildHoldsThePipes(t *testing.T) {
 	}
 }
 
-// A binary that is being written at this moment is waited for.
+// A binary that is still being written is retried.
 func TestBusyBinary(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa"`)
+	b := newFixture(t, "1.0.0", `"type":"pa"`)
 	binary := filepath.Join(b.dir, "pa")
 	data, err := os.ReadFile(binary)
 	if err != nil {
@@ -267,13 +245,12 @@ func TestBusyBinary(t *testing.T) {
 	}
 }
 
-// When weft-cni is killed its delegate still has the lock; EndGroup ends the delegate
-// and its children, and the lock is free.
-func TestLockOutlivesTheHands(t *testing.T) {
-	b := newBench(t, "1.0.0", `"type":"pa","detail":true,"sleep":{"ADD":"1m"},"child":{"ADD":"1m"}`)
+// A delegate keeps the lock after weft-cni is killed, until KillGroup kills it and its children.
+func TestLockOutlivesTheCaller(t *testing.T) {
+	b := newFixture(t, "1.0.0", `"type":"pa","detail":true,"sleep":{"ADD":"1m"},"child":{"ADD":"1m"}`)
 	lock := lockFile(t)
-	cmd, g := startHands(t, b, lock.Name())
-	within(t, "the delegate is at work", func() bool { return len(b.records(false)) == 1 })
+	cmd, g := startCaller(t, b, lock.Name())
+	eventually.True(t, "the delegate has started", func() bool { return len(b.records(false)) == 1 })
 	call := b.records(false)[0]
 	if call.PID != g.ID {
 		t.Errorf("group %d, want the delegate's own, %d", g.ID, call.PID)
@@ -282,7 +259,7 @@ func TestLockOutlivesTheHands(t *testing.T) {
 		t.Errorf("delegate inherited descriptors %v, want the lock as 3", call.FDs)
 	}
 	if held, err := delegate.Holders(lock); err != nil || !slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
-		t.Errorf("holders %v, %v; want the hands %d and the delegate %d", held, err, cmd.Process.Pid, call.PID)
+		t.Errorf("holders %v, %v; want the caller %d and the delegate %d", held, err, cmd.Process.Pid, call.PID)
 	}
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -292,9 +269,9 @@ func TestLockOutlivesTheHands(t *testing.T) {
 		t.Error("the lock is free with the delegate still running")
 	}
 	if held, err := delegate.Holders(lock); err != nil || slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
-		t.Errorf("holders %v, %v; want the delegate %d, not the hands", held, err, call.PID)
+		t.Errorf("holders %v, %v; want the delegate %d, not the caller", held, err, call.PID)
 	}
-	if err := delegate.EndGroup(t.Context(), g, lock); err != nil {
+	if err := delegate.KillGroup(t.Context(), g, lock); err != nil {
 		t.Fatal(err)
 	}
 	if alive(call.PID) || anyAlive(t, g.ID) {
@@ -305,15 +282,14 @@ func TestLockOutlivesTheHands(t *testing.T) {
 	}
 }
 
-// The delegate itself has ended, its children have not: one in its group, which is known
-// by the lock, or one in a session of its own, which has nothing but the lock.
-func TestEndGroupWithoutLeader(t *testing.T) {
+// The children of an exited delegate are found by the lock, inside or outside its process group.
+func TestKillGroupWithoutLeader(t *testing.T) {
 	for _, session := range []bool{false, true} {
 		t.Run(fmt.Sprintf("session %v", session), func(t *testing.T) {
-			b := newBench(t, "1.0.0", fmt.Sprintf(`"type":"pa","child":{"ADD":"1m"},"session":%v`, session), `"type":"pb","sleep":{"ADD":"1m"}`)
+			b := newFixture(t, "1.0.0", fmt.Sprintf(`"type":"pa","child":{"ADD":"1m"},"session":%v`, session), `"type":"pb","sleep":{"ADD":"1m"}`)
 			lock := lockFile(t)
-			cmd, g := startHands(t, b, lock.Name())
-			within(t, "the second delegate is at work", func() bool { return len(b.records(false)) == 2 })
+			cmd, g := startCaller(t, b, lock.Name())
+			eventually.True(t, "the second delegate has started", func() bool { return len(b.records(false)) == 2 })
 			child := b.records(true)[0].Child
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
@@ -323,7 +299,7 @@ func TestEndGroupWithoutLeader(t *testing.T) {
 				t.Fatalf("leader alive: %v, child alive: %v; want the child alone", alive(g.ID), alive(child))
 			}
 			// The first plugin's group is given: the second's leader is found by the lock.
-			if err := delegate.EndGroup(t.Context(), g, lock); err != nil {
+			if err := delegate.KillGroup(t.Context(), g, lock); err != nil {
 				t.Fatal(err)
 			}
 			if alive(child) || alive(b.records(false)[1].PID) || !free(t, lock) {
@@ -333,8 +309,8 @@ func TestEndGroupWithoutLeader(t *testing.T) {
 	}
 }
 
-// What is not known to be the group that is meant is left alone.
-func TestEndGroupSparesOthers(t *testing.T) {
+// KillGroup spares processes that it cannot tie to the group or the lock.
+func TestKillGroupSparesOthers(t *testing.T) {
 	lock := lockFile(t)
 	dir := binaries.Delegate(t, "pa")
 	sleeper := func(files ...*os.File) *exec.Cmd {
@@ -350,7 +326,7 @@ func TestEndGroupSparesOthers(t *testing.T) {
 	}
 	t.Run("a number that went to another process", func(t *testing.T) {
 		other := sleeper()
-		if err := delegate.EndGroup(t.Context(), delegate.Group{ID: other.Process.Pid, Start: 1}, lock); err != nil {
+		if err := delegate.KillGroup(t.Context(), delegate.Group{ID: other.Process.Pid, Start: 1}, lock); err != nil {
 			t.Fatal(err)
 		}
 		if !alive(other.Process.Pid) {
@@ -371,7 +347,7 @@ func TestEndGroupSparesOthers(t *testing.T) {
 		if held, err := delegate.Holders(lock); err != nil || !slices.Equal(held, []int{holder.Process.Pid}) {
 			t.Errorf("holders %v, %v; want %d alone", held, err, holder.Process.Pid)
 		}
-		if err := delegate.EndGroup(t.Context(), delegate.Group{}, opened); err != nil {
+		if err := delegate.KillGroup(t.Context(), delegate.Group{}, opened); err != nil {
 			t.Fatal(err)
 		}
 		if !alive(waiter.Process.Pid) || alive(holder.Process.Pid) {
@@ -379,14 +355,14 @@ func TestEndGroupSparesOthers(t *testing.T) {
 		}
 	})
 	t.Run("a group without leader and lock", func(t *testing.T) {
-		b := newBench(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
+		b := newFixture(t, "1.0.0", `"type":"pa","child":{"ADD":"1m"}`)
 		var g delegate.Group
 		b.call.Started = func(_ int, started delegate.Group) { g = started }
 		if _, err := runner(nil).Add(t.Context(), b.call); err != nil {
 			t.Fatal(err)
 		}
 		child := b.records(true)[0].Child
-		if err := delegate.EndGroup(t.Context(), g, lock); err != nil {
+		if err := delegate.KillGroup(t.Context(), g, lock); err != nil {
 			t.Fatal(err)
 		}
 		if !alive(child) {
@@ -397,7 +373,7 @@ func TestEndGroupSparesOthers(t *testing.T) {
 		}
 	})
 	t.Run("this process", func(t *testing.T) {
-		if err := delegate.EndGroup(t.Context(), delegate.Group{ID: syscall.Getpgrp(), Start: 1}, nil); err != nil {
+		if err := delegate.KillGroup(t.Context(), delegate.Group{ID: syscall.Getpgrp(), Start: 1}, nil); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -8,15 +8,14 @@ import (
 	"encoding/json"
 )
 
-// forgets tells whether DEL of a standard plugin ends before its IPAM plugin's when there is no
-// namespace: host-device's does (seen with 1.10.0), and nothing but DEL releases what its IPAM holds.
-func forgets(pluginType string) bool { return pluginType == "host-device" }
+// skipsIPAM reports whether a plugin's DEL returns without calling IPAM when the namespace is gone.
+// host-device 1.10.0 does, which leaks the address.
+func skipsIPAM(pluginType string) bool { return pluginType == "host-device" }
 
-// release runs DEL of the IPAM plugin of a plugin that did not, with what the plugin would have
-// given it. To repeat it does no harm.
-func (r *Runner) release(ctx context.Context, c *Call, i int, k keys) error {
+// releaseIPAM runs the IPAM DEL that plugin i skipped, with the same input. It is idempotent.
+func (r *Runner) releaseIPAM(ctx context.Context, c *Call, i int, k injected) error {
 	plugin := c.Network.Plugins[i]
-	if c.Netns != "" || !forgets(plugin.Type) {
+	if c.Netns != "" || !skipsIPAM(plugin.Type) {
 		return nil
 	}
 	var conf struct {
@@ -25,8 +24,10 @@ func (r *Runner) release(ctx context.Context, c *Call, i int, k keys) error {
 		} `json:"ipam"`
 	}
 	if err := json.Unmarshal(plugin.Conf, &conf); err != nil || conf.IPAM.Type == "" {
-		return nil //nolint:nilerr // the plugin's own DEL has told it
+		return nil //nolint:nilerr // the plugin's own DEL reported it
 	}
-	_, err := r.execute(Share(ctx, i+1, leastShare), c, cmdDel, i, conf.IPAM.Type, k)
+	ctx, cancel := Share(ctx, i+1, minShare)
+	defer cancel()
+	_, err := r.execute(ctx, c, cmdDel, i, conf.IPAM.Type, k)
 	return err
 }

@@ -1,104 +1,97 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package apply is what the agent and "weft-cni apply" say to each other: the orders that
-// the agent gives the hands in the background, on stdin, and what they answer, on stdout.
-// (The verbs of the planner, which the hands call, are internal/cni/protocol.)
+// Package apply defines the JSON messages for hot-plug and orphan cleanup. The agent writes an Order
+// to the stdin of "weft-cni apply" and reads an Answer from its stdout.
 //
-// It owns the JSON of both. An order names a record by its key and by the time of its
-// begin, so that a later sandbox of the same key is nobody's business.
-//
-// Invariants: an order is never obeyed on the word of who gave it. The hands look at the
-// record under its lock, and at the sandbox, themselves.
-//
-// It compares records with plans (Difference) and must not know files, processes or the kernel.
-//
-// Implements: architecture 4.4 (hot-plug and orphans use the same hands); docs/development/cni-rules.md rule 12.
+// The agent's view may be stale, so weft-cni checks the record and the sandbox again under the
+// record's lock. The package does no I/O.
 package apply
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// Version is the version of orders and answers. Both programs come from one image, and are
-// of two versions for the moment of an upgrade only: then an order is refused.
+// Version is the message version. Both binaries ship in one image and differ only during an upgrade,
+// so other versions are rejected.
 const Version = 1
 
-// MaxOrder bounds an order, in bytes.
+// MaxOrder is the maximum size of an Order in bytes.
 const MaxOrder = 32 << 20
 
-// Task is what is ordered. The zero value is invalid.
+// Task is the requested operation. The zero value is invalid.
 type Task string
 
 // The tasks.
 const (
-	// Undo undoes a record whose sandbox is gone, if it is.
+	// Undo cleans up a record if its sandbox is gone.
 	Undo Task = "undo"
-	// Plug attaches to a running pod what its annotation asks for and it has not, and detaches
-	// what it has and the annotation does not ask for any more.
+	// Plug attaches and detaches networks so that a running pod matches its annotation.
 	Plug Task = "plug"
 )
 
-// Order is one order.
+// Order is an apply request.
 type Order struct {
 	Version int    `json:"version"`
 	Task    Task   `json:"task"`
-	Conf    []byte `json:"conf"` // Weft's conf as the runtime would give it
-	// Key and Begun name the record: its key, and the time of its intent.
+	Conf    []byte `json:"conf"` // Weft's CNI configuration, as the runtime would pass it
+	// Key and Begun, the time of the intent, identify the record. A later sandbox with the same key
+	// does not match.
 	Key   journal.Key `json:"key"`
 	Begun time.Time   `json:"begun"`
-	// ResultsDir is where the runtime's CNI library keeps its cached results; "" = nowhere.
+	// ResultsDir is the runtime's libcni result cache. It is optional.
 	ResultsDir string `json:"resultsDir,omitempty"`
 	// KeepPCI makes Plug keep attachments that have a PCI device, even if the annotation omits them.
 	KeepPCI bool `json:"keepPCI,omitempty"`
 }
 
-// Outcome is what became of an order. The zero value is invalid.
+// Outcome is the result of a request. The zero value is invalid.
 type Outcome string
 
-// The outcomes. An order that could not be carried out is a CNI error instead.
+// The outcomes. A request that fails returns a CNI error instead.
 const (
-	Done Outcome = "done" // it was carried out
-	Gone Outcome = "gone" // there is no such record any more
-	Busy Outcome = "busy" // another call is at work on the record
-	Kept Outcome = "kept" // nothing was done, and Reason says why that is right
-	// Unsure: what would be needed to decide cannot be seen from here. Nothing was done.
+	Done Outcome = "done" // the task ran
+	Gone Outcome = "gone" // the record no longer exists
+	Busy Outcome = "busy" // another call holds the record
+	Kept Outcome = "kept" // no action is appropriate; see Reason
+	// Unsure means that nothing was done because the sandbox's state could not be determined.
 	Unsure Outcome = "unsure"
 )
 
-// Answer is the answer to an order.
+// Answer is the response to an Order.
 type Answer struct {
 	Version int     `json:"version"`
 	Outcome Outcome `json:"outcome"`
 	Reason  string  `json:"reason,omitempty"`
-	// Of Plug: what was attached and detached, what could not be and why, and what is asked
-	// for otherwise than it is there, which is left as it is. A line each.
+	// Plug returns one message for each affected attachment. Changed lists requested changes that
+	// cannot be applied to an existing attachment.
 	Attached []string `json:"attached,omitempty"`
 	Detached []string `json:"detached,omitempty"`
 	Failed   []string `json:"failed,omitempty"`
 	Changed  []string `json:"changed,omitempty"`
 }
 
-// Parse reads an order.
+// Parse decodes and validates an Order.
 func Parse(b []byte) (Order, error) {
 	var o Order
 	if err := json.Unmarshal(b, &o); err != nil {
-		return o, fmt.Errorf("order: %w", err)
+		return o, fmt.Errorf("decode apply request: %w", err)
 	}
 	switch {
 	case o.Version != Version:
-		return o, fmt.Errorf("order has version %d, this weft-cni knows %d", o.Version, Version)
+		return o, fmt.Errorf("apply request has version %d, but this weft-cni supports version %d", o.Version, Version)
 	case o.Task != Undo && o.Task != Plug:
-		return o, fmt.Errorf("order has task %.40q, which this weft-cni does not know", o.Task)
+		return o, fmt.Errorf("apply request has unknown task %.40q", o.Task)
 	case o.Begun.IsZero():
-		return o, fmt.Errorf("order names no begin")
+		return o, errors.New(`apply request lacks the field "begun"`)
 	}
 	if err := o.Key.Validate(); err != nil {
-		return o, fmt.Errorf("order names a bad key: %w", err)
+		return o, fmt.Errorf("apply request has an invalid key: %w", err)
 	}
 	return o, nil
 }

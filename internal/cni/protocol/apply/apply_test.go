@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 )
 
-// recorded are orders as an agent of version 1 gives them, by the name of the file.
+// recorded returns the recorded version 1 requests by file name.
 func recorded(tb testing.TB) map[string][]byte {
 	tb.Helper()
 	paths, err := filepath.Glob("testdata/orders/*.json")
@@ -34,7 +34,6 @@ func recorded(tb testing.TB) map[string][]byte {
 	return all
 }
 
-// What an agent of version 1 has sent is read as it was meant.
 func TestRecordedOrders(t *testing.T) {
 	for name, b := range recorded(t) {
 		o, err := apply.Parse(b)
@@ -52,8 +51,7 @@ func TestRecordedOrders(t *testing.T) {
 	}
 }
 
-// FuzzParse: whatever is on stdin, there is an error, or an order that may be obeyed: of a version
-// and task that are known, with a key that names a file of the record's directory and none elsewhere.
+// Parse accepts only a known version and task, and a key that stays inside the journal directory.
 func FuzzParse(f *testing.F) {
 	for _, b := range recorded(f) {
 		f.Add(b)
@@ -70,11 +68,11 @@ func FuzzParse(f *testing.F) {
 		key := string(o.Key)
 		switch {
 		case o.Version != apply.Version || o.Begun.IsZero():
-			t.Errorf("obeys %+v", o)
+			t.Errorf("accepted %+v", o)
 		case o.Task != apply.Undo && o.Task != apply.Plug:
-			t.Errorf("obeys task %q", o.Task)
+			t.Errorf("accepted task %q", o.Task)
 		case key == "" || key != filepath.Base(key) || key == "." || key == "..":
-			t.Errorf("obeys an order about %q", key)
+			t.Errorf("accepted %q", key)
 		}
 		again, err := json.Marshal(o)
 		if err != nil {

@@ -12,20 +12,20 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 )
 
-// Diff is the difference between what a running pod has and what it is to have.
+// Diff is the difference between a running pod's current and desired attachments.
 type Diff struct {
-	// All is what the record is to list: what the pod keeps and what it is to get, in the order
-	// of the plan, then what it is to lose. Attach and Detach are indices into it.
+	// All lists the kept and new attachments in plan order, then those to remove. Attach and Detach
+	// are indices into it.
 	All            []record.Attachment
 	Attach, Detach []int
-	// Changed says what is asked for otherwise than it is there, and stays as it is.
+	// Changed describes requested changes that cannot be applied to an existing attachment.
 	Changed []string
 }
 
-// Nothing says whether there is nothing to do.
+// Nothing reports whether there is nothing to attach or detach.
 func (d *Diff) Nothing() bool { return len(d.Attach) == 0 && len(d.Detach) == 0 }
 
-// Additions are the attachments that are to be made.
+// Additions returns the attachments to create.
 func (d *Diff) Additions() []plan.Attachment {
 	all := make([]plan.Attachment, 0, len(d.Attach))
 	for _, i := range d.Attach {
@@ -34,7 +34,7 @@ func (d *Diff) Additions() []plan.Attachment {
 	return all
 }
 
-// Attached is what a pod has, as the plan of a change starts from.
+// Attached returns a pod's current attachments as input for the planner.
 func Attached(s *record.Sandbox) []plan.Attached {
 	var all []plan.Attached
 	for i := range s.Attachments {
@@ -45,9 +45,8 @@ func Attached(s *record.Sandbox) []plan.Attached {
 	return all
 }
 
-// Difference compares the record of a running pod with a plan that was made from Attached: in
-// it, what is asked for as before has the interface that it has. The pod network and the
-// configuration's own networks are as they are; only what the annotation asks for changes.
+// Difference compares a running pod's record with a plan. The plan must be based on Attached, so that
+// unchanged selections keep their interface names. Only networks from the annotation can change.
 func Difference(s *record.Sandbox, p *plan.Plan) *Diff {
 	d := &Diff{}
 	kept := make([]bool, len(s.Attachments))
@@ -66,7 +65,7 @@ func Difference(s *record.Sandbox, p *plan.Plan) *Diff {
 		if !want.Selected {
 			continue
 		}
-		if j := has(s, want); j >= 0 {
+		if j := indexOf(s, want); j >= 0 {
 			d.compare(&s.Attachments[j].Attachment, want)
 			keep(j)
 			continue
@@ -87,23 +86,23 @@ func Difference(s *record.Sandbox, p *plan.Plan) *Diff {
 	return d
 }
 
-// has finds what is attached as it is wanted; -1: it is not.
-func has(s *record.Sandbox, want *plan.Attachment) int {
+// indexOf returns the index of the existing attachment that matches want, or -1.
+func indexOf(s *record.Sandbox, want *plan.Attachment) int {
 	return slices.IndexFunc(s.Attachments, func(a record.Attachment) bool {
 		return a.Done && !a.Undone && a.Selected && a.Network == want.Network && a.Asked == want.Asked && a.IfName == want.IfName
 	})
 }
 
-// compare notes what is asked for otherwise of an attachment that stays.
+// compare adds to Changed if a kept attachment is now requested with other settings.
 func (d *Diff) compare(had, want *plan.Attachment) {
 	if what := changed(had, want); what != "" {
 		d.Changed = append(d.Changed, "network "+want.Network+", interface "+want.IfName+": "+what+
-			" of a running pod does not change: it stays as it is until the network is removed and asked for again")
+			" cannot be changed on an attached network; remove the network from the annotation and add it again")
 	}
 }
 
-// changed names the first thing that is asked for otherwise than before, "" for none. What the
-// network itself says may have changed as well; a running pod is not asked about that.
+// changed returns the first requested setting that differs, or "". Edits to the NAD itself do not
+// affect running pods and are ignored.
 func changed(had, want *plan.Attachment) string {
 	for _, capability := range slices.Sorted(maps.Keys(want.RuntimeConfig)) {
 		if before, ok := had.RuntimeConfig[capability]; ok && !bytes.Equal(before, want.RuntimeConfig[capability]) {

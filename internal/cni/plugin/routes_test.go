@@ -22,9 +22,9 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// newRouted is a real pod with both default routes on eth0, and an agent that knows the networks
-// b2 and b3, which have none of their own.
-func newRouted(t *testing.T, asked string) (*real, *plannertest.Agent) {
+// newRouted returns a pod with IPv4 and IPv6 default routes on eth0, and an agent with the networks b2
+// and b3, which define no routes.
+func newRouted(t *testing.T, asked string) (*realFixture, *plannertest.Agent) {
 	t.Helper()
 	r := newReal(t)
 	socket := filepath.Join(r.dir, "agent.sock")
@@ -41,17 +41,17 @@ func newRouted(t *testing.T, asked string) (*real, *plannertest.Agent) {
 	return r, a
 }
 
-// plugs has the pod changed to what it asks for; so many attachments fail.
-func (r *real) plugs(a *plannertest.Agent, asked string, failed int) {
+// hotPlug applies a new annotation and checks the number of failed attachments.
+func (r *realFixture) hotPlug(a *plannertest.Agent, asked string, failed int) {
 	r.t.Helper()
 	a.Ask(asked)
-	if answer := r.obeys(r.order(apply.Plug), apply.Done); len(answer.Failed) != failed {
+	if answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done); len(answer.Failed) != failed {
 		r.t.Fatalf("%s: %+v", asked, answer)
 	}
 }
 
-// wantDefaults checks the kernel, the recorded results and what the agent makes of them.
-func (r *real) wantDefaults(v4, v6 string) {
+// wantDefaults checks the default routes in the kernel and in network-status.
+func (r *realFixture) wantDefaults(v4, v6 string) {
 	r.t.Helper()
 	r.wantDefault(kernel.IPv4, v4)
 	r.wantDefault(kernel.IPv6, v6)
@@ -79,7 +79,7 @@ func (r *real) wantDefaults(v4, v6 string) {
 		}
 	}
 	if four, six := strings.Join(got[false], ","), strings.Join(got[true], ","); four != v4 || six != v6 {
-		r.t.Errorf("results tell %q and %q, want %q and %q", four, six, v4, v6)
+		r.t.Errorf("results list %q and %q, want %q and %q", four, six, v4, v6)
 	}
 	if r.ok("CHECK"); r.t.Failed() {
 		r.t.FailNow()
@@ -97,8 +97,7 @@ const (
 	asks2then3no = `[{"name":"b2","interface":"two"},{"name":"b3","interface":"three","default-route":["10.99.0.1"]}]`
 )
 
-// Rule 8: whatever comes and goes, each family that had a default route has one, and what is
-// told of it is true.
+// Across hot-plug, each IP family keeps a default route and the results match the kernel.
 func TestPlugDefaultRoutes(t *testing.T) {
 	type step struct {
 		asked  string
@@ -121,7 +120,7 @@ func TestPlugDefaultRoutes(t *testing.T) {
 			r, a := newRouted(t, steps[0].asked)
 			r.wantDefaults(steps[0].v4, steps[0].v6)
 			for _, s := range steps[1:] {
-				r.plugs(a, s.asked, s.failed)
+				r.hotPlug(a, s.asked, s.failed)
 				r.wantDefaults(s.v4, s.v6)
 			}
 			r.ok("DEL")
@@ -130,7 +129,7 @@ func TestPlugDefaultRoutes(t *testing.T) {
 	}
 }
 
-// The routes of the pod network come back with what they had besides a gateway.
+// Restored routes keep their metric and MTU.
 func TestPlugPutsRoutesBackExactly(t *testing.T) {
 	r, a := newRouted(t, "")
 	before, err := r.ns.SaveDefaultRoutes(kernel.IPv4)
@@ -145,24 +144,24 @@ func TestPlugPutsRoutesBackExactly(t *testing.T) {
 	if err != nil || len(want) != 2 {
 		t.Fatal(want, err)
 	}
-	r.plugs(a, asks2, 0)
-	r.plugs(a, "", 0)
+	r.hotPlug(a, asks2, 0)
+	r.hotPlug(a, "", 0)
 	got, err := r.ns.SaveDefaultRoutes(kernel.IPv4)
 	if err != nil || len(got) != 2 || got[1].Metric != 77 || got[1].MTU != 1300 {
 		t.Errorf("%+v, %v: want %v", got, err, want)
 	}
 }
 
-// Records from before the routes were remembered: the pod network has its gateway again.
+// For an older record without saved routes, the primary network's gateway is restored.
 func TestPlugOfAnOlderRecord(t *testing.T) {
 	r, a := newRouted(t, asks2both)
 	r.keepLines(func(line string) bool { return !strings.Contains(line, `"phase":"displacing"`) })
-	r.plugs(a, "", 0)
+	r.hotPlug(a, "", 0)
 	r.wantDefaults(eth4, eth6)
 }
 
-// keepLines has the record lose lines.
-func (r *rig) keepLines(keep func(string) bool) {
+// keepLines filters the record's lines.
+func (r *fixture) keepLines(keep func(string) bool) {
 	r.t.Helper()
 	b, err := os.ReadFile(r.record())
 	if err != nil {
@@ -179,23 +178,22 @@ func (r *rig) keepLines(keep func(string) bool) {
 	}
 }
 
-// Killed at any line of its record after the last thing that was done, the next order brings the
-// pod to what it asks for, and DEL undoes it.
+// Whichever trailing lines a crash loses, the next request converges and DEL cleans up.
 func TestPlugWithRoutesIsKilled(t *testing.T) {
 	for name, from := range map[string]struct{ before, after, acts string }{
-		"it comes":      {"", asks2both, `"phase":"displacing"`},
-		"it goes":       {asks2both, "", `"phase":"undoing"`},
-		"another comes": {asks2, asks3, `"result":{"result":`},
+		"it comes": {"", asks2both, `"phase":"displacing"`},
+		"it goes":  {asks2both, "", `"phase":"undoing"`},
+		"replace":  {asks2, asks3, `"result":{"result":`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			thens := []struct{ asked, v4, v6 string }{{"", eth4, eth6}, {asks3, "10.3.0.1 three", eth6}, {asks2both, "10.2.0.1 two", "fd02::1 two"}}
 			tried := 0
 			for more := true; more; tried++ {
 				r, a := newRouted(t, from.before)
-				r.plugs(a, from.after, 0)
-				more = r.losesAfter(from.acts, tried)
+				r.hotPlug(a, from.after, 0)
+				more = r.truncateAfter(from.acts, tried)
 				then := thens[(tried+len(name))%len(thens)]
-				r.plugs(a, then.asked, 0)
+				r.hotPlug(a, then.asked, 0)
 				r.wantDefaults(then.v4, then.v6)
 				r.ok("DEL")
 				r.wantGone()
@@ -207,9 +205,9 @@ func TestPlugWithRoutesIsKilled(t *testing.T) {
 	}
 }
 
-// losesAfter has the record lose what comes after so many lines behind the first with a text, and
-// says whether that was anything.
-func (r *rig) losesAfter(text string, lines int) (lost bool) {
+// truncateAfter truncates the record the given number of lines after the first one containing text. It
+// reports whether anything was removed.
+func (r *fixture) truncateAfter(text string, lines int) (lost bool) {
 	r.t.Helper()
 	behind := -1
 	r.keepLines(func(line string) bool {
@@ -225,10 +223,10 @@ func (r *rig) losesAfter(text string, lines int) (lost bool) {
 	return lost
 }
 
-// While it takes routes the record says that the attachment is not made, and what it was.
+// Replaced routes are recorded before the attachment is marked done.
 func TestDisplacedIsRecorded(t *testing.T) {
 	r, a := newRouted(t, "")
-	r.plugs(a, asks2, 0)
+	r.hotPlug(a, asks2, 0)
 	b, err := os.ReadFile(r.record())
 	if err != nil {
 		t.Fatal(err)
@@ -247,6 +245,6 @@ func TestDisplacedIsRecorded(t *testing.T) {
 		t.Error(got)
 	}
 	if !bytes.Contains(b, []byte(netip.MustParseAddr("10.1.0.1").String())) {
-		t.Error("the record does not tell the gateway that was there")
+		t.Error("the record lacks the previous gateway")
 	}
 }

@@ -14,14 +14,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// rig is the fixture of docs/development/cni-rules.md section 3: the real weft-cni and weft-planner,
-// recording delegates pa, pb and pc, and a directory of manifests.
-type rig struct {
+// fixture runs the real weft-cni and weft-planner with a directory of manifests and the recording
+// delegates pa, pb and pc.
+type fixture struct {
 	t         *testing.T
 	bin       string // weft-cni
 	path      string // CNI_PATH
@@ -32,7 +31,7 @@ type rig struct {
 	manifests string
 	netns     string
 	conf      map[string]any
-	seen      int // calls that were looked at before
+	seen      int // log lines already consumed by calls
 }
 
 type answer struct {
@@ -49,11 +48,11 @@ type cniError struct {
 	Details    string `json:"details"`
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	weft := binaries.Weft(t)
 	dir := t.TempDir()
-	r := &rig{
+	r := &fixture{
 		t: t, bin: filepath.Join(weft, "weft-cni"), dir: dir,
 		path:      weft + ":" + binaries.Delegate(t, "pa", "pb", "pc", "netf"),
 		state:     filepath.Join(dir, "state"),
@@ -79,8 +78,8 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// delegate is a plugin's conf with the log and hold of the rig, and more keys as pairs.
-func (r *rig) delegate(kind string, pairs ...any) map[string]any {
+// delegate returns a recording delegate's configuration, with extra key-value pairs.
+func (r *fixture) delegate(kind string, pairs ...any) map[string]any {
 	out := map[string]any{"type": kind, "log": r.log, "hold": r.hold}
 	for i := 0; i < len(pairs); i += 2 {
 		out[pairs[i].(string)] = pairs[i+1]
@@ -88,7 +87,7 @@ func (r *rig) delegate(kind string, pairs ...any) map[string]any {
 	return out
 }
 
-func (r *rig) write(path, text string) {
+func (r *fixture) write(path, text string) {
 	r.t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		r.t.Fatal(err)
@@ -99,7 +98,7 @@ func (r *rig) write(path, text string) {
 }
 
 // nad writes a NAD manifest; config is any JSON value, or a string that is taken as it is.
-func (r *rig) nad(ns, name string, config any) {
+func (r *fixture) nad(ns, name string, config any) {
 	r.t.Helper()
 	text, ok := config.(string)
 	if !ok {
@@ -113,7 +112,7 @@ func (r *rig) nad(ns, name string, config any) {
 }
 
 // pod writes the manifest of pod default/pod-a; annotations are key, value pairs.
-func (r *rig) pod(annotations ...string) {
+func (r *fixture) pod(annotations ...string) {
 	r.t.Helper()
 	m := map[string]string{}
 	for i := 0; i < len(annotations); i += 2 {
@@ -127,7 +126,7 @@ func (r *rig) pod(annotations ...string) {
 
 const networks = "k8s.v1.cni.cncf.io/networks"
 
-func (r *rig) json(v any) string {
+func (r *fixture) json(v any) string {
 	r.t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -137,7 +136,7 @@ func (r *rig) json(v any) string {
 }
 
 // command prepares a call; env entries override the fixture's, "NAME=" clears one.
-func (r *rig) command(verb string, env ...string) *exec.Cmd {
+func (r *fixture) command(verb string, env ...string) *exec.Cmd {
 	r.t.Helper()
 	cmd := exec.CommandContext(r.t.Context(), r.bin)
 	cmd.Env = append([]string{
@@ -149,12 +148,12 @@ func (r *rig) command(verb string, env ...string) *exec.Cmd {
 	return cmd
 }
 
-func (r *rig) run(verb string, env ...string) answer {
+func (r *fixture) run(verb string, env ...string) answer {
 	r.t.Helper()
 	return r.finish(r.command(verb, env...))
 }
 
-func (r *rig) finish(cmd *exec.Cmd) answer {
+func (r *fixture) finish(cmd *exec.Cmd) answer {
 	r.t.Helper()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -166,7 +165,7 @@ func (r *rig) finish(cmd *exec.Cmd) answer {
 }
 
 // ok runs a call that must succeed and returns its stdout.
-func (r *rig) ok(verb string, env ...string) string {
+func (r *fixture) ok(verb string, env ...string) string {
 	r.t.Helper()
 	a := r.run(verb, env...)
 	if a.status != 0 {
@@ -175,8 +174,8 @@ func (r *rig) ok(verb string, env ...string) string {
 	return a.stdout
 }
 
-// fails runs a call that must answer a CNI error with that code and those words.
-func (r *rig) fails(code int, words, verb string, env ...string) cniError {
+// fails runs a call and checks the code and text of its CNI error.
+func (r *fixture) fails(code int, words, verb string, env ...string) cniError {
 	r.t.Helper()
 	a := r.run(verb, env...)
 	var e cniError
@@ -184,7 +183,7 @@ func (r *rig) fails(code int, words, verb string, env ...string) cniError {
 		r.t.Fatalf("%s: exit %d, no CNI error: %v\n%s\n%s", verb, a.status, err, a.stdout, a.stderr)
 	}
 	if e.Code != code || !strings.Contains(e.Msg+" "+e.Details, words) {
-		r.t.Fatalf("%s answers %d %q (%q), want code %d with %q", verb, e.Code, e.Msg, e.Details, code, words)
+		r.t.Fatalf("%s returned %d %q (%q), want code %d with %q", verb, e.Code, e.Msg, e.Details, code, words)
 	}
 	return e
 }
@@ -204,7 +203,7 @@ type event struct {
 	End         bool
 }
 
-func (r *rig) events() []event {
+func (r *fixture) events() []event {
 	r.t.Helper()
 	b, err := os.ReadFile(r.log)
 	if err != nil && !os.IsNotExist(err) {
@@ -221,13 +220,13 @@ func (r *rig) events() []event {
 	return out[min(r.seen, len(out)):]
 }
 
-// started are the delegates' calls since the last look, in the order in which they began.
-func (r *rig) started() []event {
+// started returns the unconsumed delegate calls in start order.
+func (r *fixture) started() []event {
 	return slices.DeleteFunc(r.events(), func(e event) bool { return e.End })
 }
 
-// calls lists the delegates' calls since the last look as "pa ADD eth0", and has looked.
-func (r *rig) calls() []string {
+// calls consumes the delegate calls and formats them as "pa ADD eth0".
+func (r *fixture) calls() []string {
 	r.t.Helper()
 	out := []string{}
 	for _, e := range r.started() {
@@ -237,15 +236,15 @@ func (r *rig) calls() []string {
 	return out
 }
 
-func (r *rig) wantCalls(want ...string) {
+func (r *fixture) wantCalls(want ...string) {
 	r.t.Helper()
 	if got := r.calls(); !slices.Equal(got, want) {
 		r.t.Errorf("delegates were called\n  %s\nwant\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
 	}
 }
 
-// files lists a directory, "" when there is none.
-func (r *rig) files(dir string) []string {
+// files lists a directory, which may be missing.
+func (r *fixture) files(dir string) []string {
 	r.t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil && !os.IsNotExist(err) {
@@ -258,10 +257,10 @@ func (r *rig) files(dir string) []string {
 	return out
 }
 
-func (r *rig) record() string { return filepath.Join(r.state, "attachments", "cid1-eth0.jsonl") }
+func (r *fixture) record() string { return filepath.Join(r.state, "attachments", "cid1-eth0.jsonl") }
 
-// wantClean checks that nothing that a delegate made, and no record, is left.
-func (r *rig) wantClean() {
+// wantClean checks that no attachment, record or sweep marker remains.
+func (r *fixture) wantClean() {
 	r.t.Helper()
 	for _, dir := range []string{r.hold, filepath.Join(r.state, "attachments"), filepath.Join(r.state, "sweep")} {
 		if left := r.files(dir); len(left) > 0 {
@@ -270,19 +269,22 @@ func (r *rig) wantClean() {
 	}
 }
 
-// await polls until ok is true.
-func (r *rig) await(what string, ok func() bool) {
+func (r *fixture) blocker() string { return filepath.Join(r.dir, "blocked") }
+
+// block returns a value for a delegate's "block" key that makes command wait for unblock.
+func (r *fixture) block(command string) map[string]any {
+	r.write(r.blocker(), "")
+	return map[string]any{command: r.blocker()}
+}
+
+func (r *fixture) unblock() {
 	r.t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("waited in vain until %s", what)
-		}
-		time.Sleep(5 * time.Millisecond) //nolint:forbidigo // waits for another process
+	if err := os.Remove(r.blocker()); err != nil {
+		r.t.Fatal(err)
 	}
 }
 
-// result is the conf of a delegate's result with one interface and address.
+// result returns a CNI result with one interface and address.
 func result(version, address string) map[string]any {
 	return map[string]any{
 		"cniVersion": version,

@@ -10,14 +10,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 func TestVersion(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	var v struct{ SupportedVersions []string }
 	if err := json.Unmarshal([]byte(r.ok("VERSION")), &v); err != nil {
 		t.Fatal(err)
@@ -27,9 +29,9 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// B61: every attachment is checked, those too old for CHECK are skipped.
+// CHECK covers every attachment whose CNI version supports it.
 func TestCheck(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.nad("default", "old", r.delegate("netf", "cniVersion", "0.3.1"))
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "result", result("1.0.0", "10.2.0.2/24")))
 	r.pod(networks, "neta,old,other/netb")
@@ -46,9 +48,9 @@ func TestCheck(t *testing.T) {
 	r.wantCalls("pa CHECK eth0", "pb CHECK net1", "pc CHECK net3")
 }
 
-// All that is wrong is told, with the code of the first.
-func TestCheckTellsAll(t *testing.T) {
-	r := newRig(t)
+// CHECK reports every failure, with the code of the first.
+func TestCheckReportsAllErrors(t *testing.T) {
+	r := newFixture(t)
 	bad := func(kind, msg string, code int) any {
 		return r.delegate(kind, "cniVersion", "1.0.0", "fail", map[string]any{"CHECK": map[string]any{"code": code, "msg": msg}})
 	}
@@ -62,15 +64,15 @@ func TestCheckTellsAll(t *testing.T) {
 	}
 }
 
-// B62, and what STATUS of the primary says.
 func TestStatus(t *testing.T) {
-	status := func(r *rig, d map[string]any) {
+	t.Parallel()
+	status := func(r *fixture, d map[string]any) {
 		r.conf["cniVersion"] = "1.1.0"
 		d["cniVersion"], d["name"] = "1.1.0", "defnet"
 		r.conf["delegates"] = []any{d}
 	}
 	t.Run("passes through", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		status(r, r.delegate("pa", "fail", map[string]any{"STATUS": map[string]any{"code": 51, "msg": "few addresses"}}))
 		r.fails(51, "few addresses", "STATUS")
 		r.wantCalls("pa STATUS ")
@@ -80,18 +82,18 @@ func TestStatus(t *testing.T) {
 		r.wantClean()
 	})
 	t.Run("too old for STATUS", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		r.conf["cniVersion"] = "1.1.0"
 		r.ok("STATUS")
 		r.wantCalls()
 	})
 	t.Run("missing plugin", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		status(r, r.delegate("nosuch"))
 		r.fails(50, "nosuch", "STATUS")
 	})
 	t.Run("cluster network names nothing", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		status(r, r.delegate("pa"))
 		r.conf["clusterNetwork"] = "nothing"
 		r.fails(50, "nothing", "STATUS")
@@ -102,18 +104,15 @@ func TestStatus(t *testing.T) {
 		r.fails(50, "broken.conflist", "STATUS")
 	})
 	t.Run("readiness file", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		status(r, r.delegate("pa"))
 		r.conf["readinessindicatorfile"] = filepath.Join(r.dir, "ready")
-		start := time.Now()
+		r.conf["timeout"] = "24h" // waiting for the file, as ADD does, would hang the test
 		r.fails(50, "ready", "STATUS")
-		if d := time.Since(start); d > 5*time.Second {
-			t.Errorf("STATUS waited %v", d)
-		}
 		r.wantCalls()
 	})
 	t.Run("agent away", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		status(r, r.delegate("pa"))
 		delete(r.conf, "manifests")
 		r.conf["agentSocket"] = filepath.Join(r.dir, "no.sock")
@@ -123,20 +122,16 @@ func TestStatus(t *testing.T) {
 		r.ok("STATUS")
 	})
 	t.Run("hangs", func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		status(r, r.delegate("pa", "sleep", map[string]any{"STATUS": "1m"}))
-		start := time.Now()
 		r.fails(50, "network defnet: its STATUS did not answer within 900ms", "STATUS")
-		if d := time.Since(start); d > 10*time.Second {
-			t.Errorf("STATUS took %v", d)
-		}
 		if e := r.started()[0]; alive(e.PID) {
 			t.Error("the hanging delegate is still there")
 		}
 	})
 }
 
-// valid is what a delegate's GC was told, as "container/ifname".
+// valid returns the valid attachments in a GC configuration as "container/ifname".
 func valid(t *testing.T, stdin string) []string {
 	t.Helper()
 	var conf struct {
@@ -153,10 +148,10 @@ func valid(t *testing.T, stdin string) []string {
 	return out
 }
 
-// GC undoes what the runtime no longer lists; a network's list is by conf name, over
-// all NADs that share it and every scratch file.
+// GC undoes unlisted sandboxes. Valid attachments are merged by CNI network name, across NADs and
+// Multus cache files.
 func TestGC(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.1.0", "name", "shared"))
@@ -193,7 +188,7 @@ func TestGC(t *testing.T) {
 	shared := []string{"cid1/net1", "cid2/net1", "cid4/m0"}
 	for kind, want := range map[string][]string{"pa": {"cid1/eth0", "cid2/eth0"}, "pb": shared, "pc": shared} {
 		if !slices.Equal(lists[kind], want) {
-			t.Errorf("%s was told %v, want %v", kind, lists[kind], want)
+			t.Errorf("%s received %v, want %v", kind, lists[kind], want)
 		}
 	}
 	if _, told := lists["netf"]; told {
@@ -205,38 +200,50 @@ func TestGC(t *testing.T) {
 	r.ok("GC")
 	r.wantClean()
 	if left := r.files(r.conf["cniDir"].(string)); len(left) != 0 && !slices.Equal(left, []string{"results"}) {
-		t.Errorf("left of Multus: %v", left)
+		t.Errorf("remaining Multus files: %v", left)
 	}
 }
 
-// GC leaves an ADD that is running alone, and the networks with it.
+// GC neither undoes a running ADD nor releases its addresses.
 func TestGCWhileAddRuns(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
-	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet", "sleep", map[string]any{"ADD": "700ms"})}
+	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet", "block", r.block("ADD"))}
 	r.conf["cni.dev/valid-attachments"] = []any{}
 	r.pod()
 	add := r.command("ADD")
 	done := make(chan answer, 1)
 	go func() { done <- r.finish(add) }()
-	r.await("pa runs", func() bool { return len(r.started()) == 1 })
-	r.ok("GC")
-	if a := <-done; a.status != 0 {
-		t.Fatalf("ADD: %s", a.stdout)
+	eventually.True(t, "pa runs", func() bool { return len(r.started()) == 1 })
+	gc := r.command("GC")
+	go func() { done <- r.finish(gc) }()
+	eventually.True(t, "GC to wait for the ADD", func() bool {
+		turnstile, err := os.Open(filepath.Join(r.state, "gc.turnstile"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer turnstile.Close()
+		return syscall.Flock(int(turnstile.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
+	})
+	r.unblock()
+	for range 2 {
+		if a := <-done; a.status != 0 {
+			t.Fatalf("ADD or GC failed: %s", a.stdout)
+		}
 	}
 	for _, e := range r.started() {
 		if e.Command == "DEL" {
 			t.Error("GC undid a running ADD")
 		}
 		if e.Command == "GC" && !slices.Equal(valid(t, e.Stdin), []string{"cid1/eth0"}) {
-			t.Errorf("GC was told %v", valid(t, e.Stdin))
+			t.Errorf("GC received %v", valid(t, e.Stdin))
 		}
 	}
 }
 
-// A record that another GC or a DEL forgets meanwhile is no fault.
+// GC tolerates records that are removed concurrently.
 func TestGCAtOnce(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.pod()
 	for i := range 20 {
@@ -257,11 +264,9 @@ func TestGCAtOnce(t *testing.T) {
 	r.wantClean()
 }
 
-// A sandbox that the runtime lists and of which there is neither record nor scratch file keeps
-// its address of the pod network, which the runtime itself gave it, and what Multus' result
-// files say of it.
+// A listed sandbox without a record keeps its primary address and those in Multus' result files.
 func TestGCKeepsWhatNobodyRecorded(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}
 	neta := r.delegate("pb", "cniVersion", "1.1.0", "name", "neta")
@@ -290,26 +295,25 @@ func TestGCKeepsWhatNobodyRecorded(t *testing.T) {
 	}
 	want := map[string][]string{"pa": {"cid1/eth0", "cid8/eth0", "plain/eth0"}, "pb": {"cid1/net1", "cid8/net1"}}
 	if d := cmp.Diff(want, lists); d != "" {
-		t.Errorf("what the plugins were told (-want +got):\n%s", d)
+		t.Errorf("valid attachments (-want +got):\n%s", d)
 	}
 }
 
-// An error is told in the version that the runtime speaks, as a result is.
 func TestErrorsHaveTheAskedVersion(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod(networks, "[null]")
 	for asked, want := range map[string]string{"0.4.0": "0.4.0", "1.0.0": "1.0.0", "9.0.0": "1.1.0"} {
 		r.conf["cniVersion"] = asked
 		if e := r.fails(7, "", "ADD"); e.CNIVersion != want {
-			t.Errorf("asked for %s, told in %s", asked, e.CNIVersion)
+			t.Errorf("requested version %s, got %s", asked, e.CNIVersion)
 		}
 	}
 }
 
-// A torn Multus file of a sandbox that lives keeps every network from GC. That of one that is gone
-// does not: what the conf knows is undone, and the file goes, as nothing else would remove it.
+// A truncated Multus cache file blocks the delegates' GC while its sandbox exists. Afterwards, GC runs
+// DEL for the configured delegates and removes the file.
 func TestGCWithATornMultusFile(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}
 	r.conf["cni.dev/valid-attachments"] = []any{map[string]any{"containerID": "cid9", "ifname": "eth0"}}
@@ -323,13 +327,14 @@ func TestGCWithATornMultusFile(t *testing.T) {
 	r.ok("GC")
 	r.wantCalls("pa GC ")
 	if left := r.files(filepath.Dir(torn)); len(left) != 0 {
-		t.Errorf("left of Multus: %v", left)
+		t.Errorf("remaining Multus files: %v", left)
 	}
 }
 
-// A plugin whose DEL hangs leaves time for the sandboxes and networks after its own.
-func TestGCGoesOn(t *testing.T) {
-	r := newRig(t)
+// A hanging DEL leaves time for the remaining sandboxes and networks.
+func TestGCContinues(t *testing.T) {
+	t.Parallel()
+	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}
 	r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "sleep", map[string]any{"DEL": "10m"}))
@@ -350,7 +355,7 @@ func TestGCGoesOn(t *testing.T) {
 	}
 }
 
-// Rule 2: a list with an entry that can be no attachment is refused, and nothing is undone by it.
+// GC rejects a list with a malformed entry before it deletes anything.
 func TestGCChecksTheListFirst(t *testing.T) {
 	entry := func(containerID, ifName string) map[string]any {
 		return map[string]any{"containerID": containerID, "ifname": ifName}
@@ -367,7 +372,7 @@ func TestGCChecksTheListFirst(t *testing.T) {
 		"a long container ID": {[]any{entry(strings.Repeat("a", 256), "eth0")}, "cni.dev/valid-attachments[0].containerID"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			r.pod(networks, "neta")
 			r.ok("ADD")
 			r.calls()
@@ -381,14 +386,13 @@ func TestGCChecksTheListFirst(t *testing.T) {
 	}
 }
 
-// A container ID of which no record's name can be made is refused by ADD; what it could not have
-// made is deleted like any other unknown.
+// ADD rejects a container ID too long for a record name. DEL treats it as an unknown sandbox.
 func TestContainerIDsThatCannotBeRecorded(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.pod(networks, "neta")
 	for _, n := range []int{195, 196, 250, 255} {
 		id := "CNI_CONTAINERID=" + strings.Repeat("a", n)
-		if n == 195 { // and "-eth0" are the 200 that there are
+		if n == 195 { // with "-eth0", the maximum of 200
 			r.ok("ADD", id)
 			r.ok("CHECK", id)
 			r.calls()

@@ -10,14 +10,16 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// nothingLeft checks that a scene is as if nothing had ever been attached.
-func (s *scene) nothingLeft(t *testing.T) {
+// nothingLeft checks that no trace of the sandbox remains.
+func (s *fixture) nothingLeft(t *testing.T) {
 	t.Helper()
 	s.clean(t, s)
 	for _, dir := range []string{"attachments", "sweep", "quarantine"} {
@@ -30,7 +32,7 @@ func (s *scene) nothingLeft(t *testing.T) {
 	s.noLock(t)
 }
 
-func (s *scene) noTemporaryFile(t *testing.T) {
+func (s *fixture) noTemporaryFile(t *testing.T) {
 	t.Helper()
 	err := filepath.WalkDir(s.at("state"), func(path string, _ fs.DirEntry, err error) error {
 		if err == nil && strings.Contains(filepath.Base(path), "tmp") {
@@ -43,8 +45,8 @@ func (s *scene) noTemporaryFile(t *testing.T) {
 	}
 }
 
-// noLock takes every lock of the state directory itself.
-func (s *scene) noLock(t *testing.T) {
+// noLock checks that no file in the state directory is locked.
+func (s *fixture) noLock(t *testing.T) {
 	t.Helper()
 	err := filepath.WalkDir(s.at("state"), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -65,31 +67,22 @@ func (s *scene) noLock(t *testing.T) {
 	}
 }
 
-// noProcess: delegates and what they left are gone when DEL or GC returns. A planner whose
-// weft-cni was killed reads the end of its input and goes by itself.
-func (s *scene) noProcess(t *testing.T) {
+// noProcess checks that delegates and their children are gone as soon as DEL or GC returns. An
+// orphaned planner is given time to exit on EOF.
+func (s *fixture) noProcess(t *testing.T) {
 	t.Helper()
 	var left []string
-	for wait := time.Millisecond; wait < 4*time.Second; wait *= 2 {
+	eventually.True(t, "the planner to exit", func() bool {
 		left = s.processes(t)
-		planners := 0
-		for _, p := range left {
-			if strings.Contains(p, "weft-planner") {
-				planners++
-			}
-		}
-		if len(left) == 0 || planners < len(left) {
-			break
-		}
-		<-time.After(wait)
-	}
+		return len(left) == 0 || slices.ContainsFunc(left, func(p string) bool { return !strings.Contains(p, "weft-planner") })
+	})
 	for _, p := range left {
 		t.Errorf("left: process %s", p)
 	}
 }
 
-// processes are those that work for the scene: they have its directory as their own.
-func (s *scene) processes(t *testing.T) []string {
+// processes lists the processes whose working directory is the fixture's.
+func (s *fixture) processes(t *testing.T) []string {
 	t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -99,7 +92,7 @@ func (s *scene) processes(t *testing.T) []string {
 	for _, p := range all {
 		cwd, err := os.Readlink(p + "/cwd")
 		if err != nil || cwd != s.dir {
-			continue // gone, a zombie, or somebody else's
+			continue // gone, a zombie, or unrelated
 		}
 		exe, _ := os.Readlink(p + "/exe")
 		env, _ := os.ReadFile(p + "/environ")

@@ -16,12 +16,13 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/planner/plannertest"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
-// newPlugged is a rig with an agent whose pod asks for these networks, and has them.
-func newPlugged(t *testing.T, asked string, broken map[string]map[string]any) (*rig, *plannertest.Agent) {
+// newPlugged returns a fixture with an agent and a pod attached to the given networks.
+func newPlugged(t *testing.T, asked string, broken map[string]map[string]any) (*fixture, *plannertest.Agent) {
 	t.Helper()
-	r := newRig(t)
+	r := newFixture(t)
 	socket := filepath.Join(r.dir, "agent.sock")
 	a := plannertest.Listen(t, socket)
 	a.Ask(asked)
@@ -74,7 +75,7 @@ func TestPlug(t *testing.T) {
 			r, a := newPlugged(t, tt.before, nil)
 			first := r.begun()
 			a.Ask(tt.after)
-			answer := r.obeys(r.order(apply.Plug), apply.Done)
+			answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 			r.wantCalls(tt.calls...)
 			got := []int{len(answer.Attached), len(answer.Detached), len(answer.Changed), len(answer.Failed)}
 			if diff := cmp.Diff([]int{tt.attached, tt.detached, tt.change, 0}, got); diff != "" {
@@ -83,12 +84,12 @@ func TestPlug(t *testing.T) {
 			if now := r.begun(); !now.Equal(first) {
 				t.Errorf("the record was begun %v, and now %v", first, now)
 			}
-			answer = r.obeys(r.order(apply.Plug), apply.Done)
+			answer = r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 			if len(answer.Attached)+len(answer.Detached)+len(answer.Failed) > 0 {
-				t.Errorf("a second order does %v", answer)
+				t.Errorf("a repeated request did %v", answer)
 			}
 			r.wantCalls()
-			r.ok("ADD") // of the runtime, once more: it is over, and answered from the record
+			r.ok("ADD") // a repeated ADD returns the recorded result
 			r.ok("CHECK")
 			if checked := r.calls(); len(checked) != len(tt.del) {
 				t.Errorf("CHECK called %v", checked)
@@ -100,7 +101,7 @@ func TestPlug(t *testing.T) {
 	}
 }
 
-// Without a plan everything stays as it is.
+// A planning error changes nothing.
 func TestPlugWithoutAPlan(t *testing.T) {
 	for name, asked := range map[string]string{
 		"invalid": "neta,,@", "no such network": "neta,none", "a taken name": "neta,netb@net1", "eth0": "netb@eth0", "no JSON": "[{]",
@@ -112,7 +113,7 @@ func TestPlugWithoutAPlan(t *testing.T) {
 				t.Fatal(err)
 			}
 			a.Ask(asked)
-			if ans := r.finish(r.order(apply.Plug)); ans.status != 1 || !strings.Contains(ans.stdout, `"code": 7`) {
+			if ans := r.finish(r.applyCommand(apply.Plug)); ans.status != 1 || !strings.Contains(ans.stdout, `"code": 7`) {
 				t.Errorf("exit %d\n%s", ans.status, ans.stdout)
 			}
 			r.wantCalls()
@@ -123,43 +124,43 @@ func TestPlugWithoutAPlan(t *testing.T) {
 	}
 }
 
-// What fails is undone, stops no other, and is tried again by the next order.
+// A failed attachment is rolled back, does not stop the others, and is retried by the next request.
 func TestPlugFails(t *testing.T) {
 	fails := map[string]any{"fail": map[string]any{"ADD": map[string]any{"code": 11, "msg": "no", "times": 1}}}
 	r, a := newPlugged(t, "neta", map[string]map[string]any{"netf": fails})
 	a.Ask("neta,netf,netb")
-	answer := r.obeys(r.order(apply.Plug), apply.Done)
+	answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 	r.wantCalls("netf ADD net2", "netf DEL net2", "pc ADD net3")
 	if len(answer.Failed) != 1 || !strings.Contains(answer.Failed[0], "default/netf") || len(answer.Attached) != 1 {
 		t.Errorf("%+v", answer)
 	}
 	r.ok("CHECK")
 	r.calls()
-	r.obeys(r.order(apply.Plug), apply.Done)
+	r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 	r.wantCalls("netf ADD net2")
 	r.ok("DEL")
 	r.wantCalls("pc DEL net3", "netf DEL net2", "pb DEL net1", "pa DEL eth0")
 	r.wantClean()
 }
 
-// What cannot be detached keeps its interface from others, and is undone by DEL.
+// An attachment that cannot be detached blocks its interface name until a retry succeeds.
 func TestPlugCannotDetach(t *testing.T) {
 	fails := map[string]any{"fail": map[string]any{"DEL": map[string]any{"code": 16, "msg": "busy", "times": 1}}}
 	r, a := newPlugged(t, "netf@foo", map[string]map[string]any{"netf": fails})
 	a.Ask("netb@foo,neta")
-	answer := r.obeys(r.order(apply.Plug), apply.Done)
+	answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 	r.wantCalls("netf DEL foo", "pb ADD net2")
 	if len(answer.Failed) != 2 {
 		t.Errorf("%+v", answer)
 	}
-	r.obeys(r.order(apply.Plug), apply.Done)
+	r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 	r.wantCalls("netf DEL foo", "pc ADD foo")
 	r.ok("DEL")
 	r.wantCalls("pb DEL net2", "pc DEL foo", "pa DEL eth0")
 	r.wantClean()
 }
 
-// Killed at any step, the record undoes all that there is, and the next order goes on.
+// After hot-plug is killed, DEL or the next request recovers from the record.
 func TestPlugIsKilled(t *testing.T) {
 	slow := func(command string) map[string]map[string]any {
 		return map[string]map[string]any{"netf": {"sleep": map[string]any{command: "30s"}}}
@@ -168,17 +169,17 @@ func TestPlugIsKilled(t *testing.T) {
 		"while it attaches": {"neta", "neta,netb,netf", "ADD", "netf ADD net3"},
 		"while it detaches": {"neta,netf", "neta,netb", "DEL", "netf DEL net2"},
 	} {
-		for _, then := range []string{"DEL", "an order and DEL", "DEL without waiting for the end"} {
+		for _, then := range []string{"DEL", "apply and DEL", "DEL without waiting for the end"} {
 			t.Run(name+", then "+then, func(t *testing.T) {
 				r, a := newPlugged(t, tt.before, slow(tt.during))
 				a.Ask(tt.after)
-				cmd := r.order(apply.Plug)
+				cmd := r.applyCommand(apply.Plug)
 				if err := cmd.Start(); err != nil {
 					t.Fatal(err)
 				}
 				ended := make(chan error, 1)
 				go func() { ended <- cmd.Wait() }()
-				r.await(tt.call, func() bool {
+				eventually.True(t, tt.call, func() bool {
 					return slices.ContainsFunc(r.started(), func(e event) bool { return e.Type+" "+e.Command+" "+e.IfName == tt.call })
 				})
 				if then != "DEL without waiting for the end" {
@@ -187,20 +188,20 @@ func TestPlugIsKilled(t *testing.T) {
 					}
 					<-ended
 				}
-				if then == "an order and DEL" {
+				if then == "apply and DEL" {
 					a.Ask("neta,netb")
 					if tt.during == "ADD" {
-						r.obeys(r.order(apply.Plug), apply.Done)
+						r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 						r.ok("CHECK")
 					}
 				}
-				// The plugin that was ended sleeps again in DEL where that is what is slow: end it.
+				// The plugin sleeps again in this DEL. Check only that it is called again.
 				if tt.during == "DEL" {
 					del := r.command("DEL")
 					if err := del.Start(); err != nil {
 						t.Fatal(err)
 					}
-					r.await("DEL of the same", func() bool {
+					eventually.True(t, "DEL of the same", func() bool {
 						n := 0
 						for _, e := range r.started() {
 							if e.Type+" "+e.Command+" "+e.IfName == tt.call {
@@ -216,7 +217,7 @@ func TestPlugIsKilled(t *testing.T) {
 				r.ok("DEL")
 				if then == "DEL without waiting for the end" {
 					if err := <-ended; err == nil {
-						t.Error("the order was carried out to its end, though the pod ended")
+						t.Error("hot-plug ran to completion; DEL should have killed it")
 					}
 				}
 				r.wantClean()
@@ -238,7 +239,7 @@ func TestPlugManyTimes(t *testing.T) {
 	var first int64
 	for i := range 6 {
 		a.Ask("neta,netb")
-		r.obeys(r.order(apply.Plug), apply.Done)
+		r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 		if i == 0 {
 			first = size()
 		}
@@ -246,33 +247,33 @@ func TestPlugManyTimes(t *testing.T) {
 			t.Fatalf("after %d changes the record has %d bytes, after the first %d", i, now, first)
 		}
 		a.Ask("neta")
-		r.obeys(r.order(apply.Plug), apply.Done)
+		r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
 	}
 	r.ok("DEL")
 	r.wantClean()
 }
 
-// A pod that runs may have made an interface itself, a tunnel for one: it stays its own, whatever is asked for.
+// Hot-plug never touches an interface that the pod created itself, such as a tunnel.
 func TestPlugLeavesThePodsOwnInterfaces(t *testing.T) {
 	r, a := newRouted(t, "")
 	if err := r.ns.AddVeth("wg0", r.ns, "wg1"); err != nil {
 		t.Fatal(err)
 	}
 	a.Ask("b2@wg0,b3@three")
-	answer := r.obeys(r.order(apply.Plug), apply.Done)
-	if len(answer.Attached) != 1 || len(answer.Failed) != 1 || !strings.Contains(answer.Failed[0], "network default/b2, interface wg0: is not attached: the pod has an interface of that name already") {
+	answer := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
+	if len(answer.Attached) != 1 || len(answer.Failed) != 1 || !strings.Contains(answer.Failed[0], "network default/b2, interface wg0: attach failed: the pod already has its own interface with this name") {
 		t.Errorf("%+v", answer)
 	}
-	r.plugs(a, "b3@three", 0) // nor is it taken with what was asked for
-	if _, there := r.link("wg0"); !there {
+	r.hotPlug(a, "b3@three", 0) // withdrawing the request must not delete it either
+	if _, present := r.link("wg0"); !present {
 		t.Error("the pod's own interface is gone")
 	}
 	if err := r.ns.RemoveLink("wg0"); err != nil {
 		t.Fatal(err)
 	}
-	r.plugs(a, "b2@wg0,b3@three", 0)
-	if _, there := r.link("wg0"); !there {
-		t.Error("once the name is free it is not attached")
+	r.hotPlug(a, "b2@wg0,b3@three", 0)
+	if _, present := r.link("wg0"); !present {
+		t.Error("the network was not attached after the name became free")
 	}
 	r.ok("DEL")
 	r.wantGone()

@@ -1,35 +1,27 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package plugin is the hands: the verbs of weft-cni (ADD, DEL, CHECK, STATUS, GC,
-// VERSION). It reads the runtime's request and the host's files, gets a plan
-// (from weft-planner, from the agent, or by itself for a pod that asks for nothing
-// extra), journals it, runs the delegates and prints the result.
+// Package plugin implements weft-cni. It reads the runtime's request, obtains a plan, records it in
+// the journal, runs the delegates and prints the result. Pods and NADs reach it only as part of a
+// plan.
 //
 // Invariants:
-//   - The intent of an ADD is on disk before the first delegate is given its configuration,
-//     which it needs to do anything; every delegate that may have run is named by the record
-//     until its DEL succeeded.
-//   - ADD is all or nothing. A failure undoes in reverse and answers the delegate's
-//     own code and text.
-//   - DEL, CHECK and GC need neither API server nor agent nor planner.
-//   - Calls on one sandbox and interface wait for each other. A delegate that outlived
-//     its killed weft-cni keeps the record locked and is ended before anything else is done.
-//   - No input panics: a panic becomes a CNI error (code 100) at the edge.
+//   - The intent of an ADD is on disk before the first delegate receives its configuration. Every
+//     delegate that may have run stays recorded until its cleanup is over.
+//   - A failed ADD is rolled back in reverse order and returns the delegate's code and message.
+//   - DEL, CHECK and GC work without the API server, the agent or a planner.
+//   - Calls for the same sandbox and interface are serialized. A delegate that outlives a killed
+//     weft-cni keeps the record locked, and the next call kills it first.
+//   - A panic becomes CNI error 100.
 //
-// Crash windows, by what the next call finds:
-//   - an empty, unlocked record: nothing was planned; it is removed;
-//   - an intent without phases: nothing was attempted; it is forgotten;
-//   - "attempting" without "done": the attachment counts as attempted and is undone;
-//   - everything done but the answer lost: ADD repeats the answer, DEL undoes;
-//   - "undoing" without "undone": DEL runs the delegate again (DEL is idempotent by CNI's rule);
-//   - everything undone but the file still there: it is forgotten.
+// After a crash, the next call finds one of these records:
+//   - Empty, without phases, or fully undone: it is removed.
+//   - "attempting" without "done": the attachment may exist and is undone.
+//   - Complete: ADD returns the recorded result, and DEL undoes it.
+//   - "undoing" without "undone": DEL runs again, which CNI requires to be safe.
 //
-// It must not know Kubernetes: pods and NADs reach it only inside a plan. The edge
-// does not use cni/pkg/skel: that checks the namespace only after ADD has run, and
-// answers an error without undoing.
-//
-// Implements: CNI SPEC 1.1 (0.1.0 to 1.1.0); docs/development/cni-rules.md rules 2, 4-8; architecture 4.1-4.3.
+// The package does not use cni/pkg/skel, which validates the namespace after ADD has run and then
+// fails without a rollback.
 package plugin
 
 import (
@@ -56,11 +48,11 @@ import (
 
 const (
 	maxErrorText = 4 << 10
-	// maxStdin bounds the conf: a conf may hold a cached prevResult besides its 2 MiB.
+	// maxStdin leaves space for a prevResult in addition to a 2 MiB configuration.
 	maxStdin = 32 << 20
 )
 
-// Process is what the edge needs of the process it runs in.
+// Process holds the arguments, environment and streams of the weft-cni process.
 type Process struct {
 	Args    []string // without the program's name
 	Version func() string
@@ -71,53 +63,55 @@ type Process struct {
 	Stderr  io.Writer
 }
 
-// request is one call of the runtime.
+// request is one call from the container runtime.
 type request struct {
 	command string
 	sandbox plan.Sandbox
 	stdin   []byte
 }
 
-// variable is one CNI_* variable: which commands need it, and what it must look like.
+// variable describes a CNI_* environment variable.
 type variable struct {
 	name     string
-	needed   string // commands, separated by blanks
+	needed   string // the commands that require it, separated by spaces
 	validate func(string) error
 }
 
 func variables() []variable {
 	return []variable{
-		{"CNI_CONTAINERID", "ADD DEL CHECK", netconf.NetworkName}, // CNI has one rule for both,
+		{"CNI_CONTAINERID", "ADD DEL CHECK", netconf.NetworkName}, // same syntax as a network name
 		{"CNI_NETNS", "ADD CHECK", nil},
 		{"CNI_IFNAME", "ADD DEL CHECK", selection.InterfaceName},
 		{"CNI_ARGS", "", nil},
-		{"CNI_PATH", "ADD CHECK GC STATUS", nil}, // DEL finds plugins where the record says
+		{"CNI_PATH", "ADD CHECK GC STATUS", nil}, // DEL uses the recorded path
 	}
 }
 
-const about = `weft-cni: gives pods their extra network interfaces (CNI plugin)
+const about = `weft-cni is the CNI plugin that attaches secondary networks to pods.
 
-The container runtime runs it; CNI_COMMAND and the other CNI_* variables and a
-configuration on stdin say what to do. Without CNI_COMMAND this text is shown,
-with --version the version.
+The container runtime runs it with the CNI_* environment variables set and a
+configuration on stdin. Without CNI_COMMAND it prints this help, or its version
+if you pass --version.
 
-Example, by hand:
+Example:
   CNI_COMMAND=VERSION weft-cni < /dev/null`
 
 // Main runs one CNI call and returns the exit status.
 func Main(p Process) int {
-	if len(p.Args) == 1 && p.Args[0] == applyCommand {
-		return finish(p, applyCommand, obey)
-	}
 	command := p.Getenv("CNI_COMMAND")
-	if command == "" {
-		return introduce(p)
+	isApply := len(p.Args) == 1 && p.Args[0] == applyCommand // a runtime's arguments are ignored
+	if isApply {
+		command = applyCommand
+	} else if command == "" {
+		return printUsage(p)
 	}
-	return finish(p, command, serve) // whatever arguments a runtime gives
+	// Signals are not handled: the journal makes it safe to be killed at any point.
+	out, err := dispatch(context.Background(), p, command, isApply)
+	return respond(p, command, out, err)
 }
 
-// introduce answers a person, who gives no CNI_COMMAND. It returns the exit status.
-func introduce(p Process) int {
+// printUsage handles a call without CNI_COMMAND and returns the exit status.
+func printUsage(p Process) int {
 	out, arg := p.Stderr, ""
 	if len(p.Args) > 0 {
 		out, arg = p.Stdout, p.Args[0]
@@ -134,11 +128,8 @@ func introduce(p Process) int {
 	return 0
 }
 
-// finish carries a command out and prints the answer.
-func finish(p Process, command string, serve func(context.Context, Process, string) ([]byte, error)) int {
-	// No signal is caught: SIGTERM ends this process as SIGKILL would, which the journal is
-	// made for, and catching one costs threads in every call.
-	out, err := guarded(context.Background(), p, command, serve)
+// respond prints a command's output or its CNI error and returns the exit status.
+func respond(p Process, command string, out []byte, err error) int {
 	if err == nil {
 		if _, err = p.Stdout.Write(out); err == nil {
 			return 0
@@ -153,36 +144,35 @@ func finish(p Process, command string, serve func(context.Context, Process, stri
 	return 1
 }
 
-// guarded makes a panic an error.
-func guarded(ctx context.Context, p Process, command string, serve func(context.Context, Process, string) ([]byte, error)) (out []byte, err error) {
+// dispatch runs a command and converts a panic into an error.
+func dispatch(ctx context.Context, p Process, command string, isApply bool) (out []byte, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			_, _ = fmt.Fprintf(p.Stderr, "weft-cni: panic: %v\n%s", r, debug.Stack())
-			out, err = nil, cnierr.New(cnierr.Internal, "weft-cni", "", "internal fault in %s: %v", command, r)
+			out, err = nil, cnierr.New(cnierr.Internal, "weft-cni", "", "internal error in %s, please report it: %v", command, r)
 		}
 	}()
 	if err := checkDescriptors(); err != nil {
 		return nil, err
 	}
-	return serve(ctx, p, command)
-}
-
-func serve(ctx context.Context, p Process, command string) (out []byte, err error) {
+	if isApply {
+		return cmdApply(ctx, p)
+	}
 	if command == "VERSION" {
 		return json.Marshal(version.All)
 	}
-	req, err := read(p, command)
+	req, err := readRequest(p, command)
 	if err != nil {
 		return nil, err
 	}
-	h := newHands(p, req)
+	h := newHandler(p, req)
 	defer h.close()
 	verbs := map[string]func(context.Context) ([]byte, error){
-		"ADD":    h.add,
-		"DEL":    h.del,
-		"CHECK":  h.check,
-		"STATUS": h.status,
-		"GC":     h.gc,
+		"ADD":    h.cmdAdd,
+		"DEL":    h.cmdDel,
+		"CHECK":  h.cmdCheck,
+		"STATUS": h.cmdStatus,
+		"GC":     h.cmdGC,
 	}
 	verb, ok := verbs[command]
 	if !ok {
@@ -191,33 +181,33 @@ func serve(ctx context.Context, p Process, command string) (out []byte, err erro
 	out, err = verb(ctx)
 	if err != nil {
 		h.log.error(err.Error())
-		return nil, &answered{err, req.stdin}
+		return nil, &versionedError{err, req.stdin}
 	}
 	return out, nil
 }
 
-// answered is the error of a call that has a configuration, which says in what version it is told.
-type answered struct {
+// versionedError carries the configuration, so the error can be printed in its CNI version.
+type versionedError struct {
 	error
 	conf []byte
 }
 
-func (a *answered) Unwrap() error { return a.error }
+func (a *versionedError) Unwrap() error { return a.error }
 
-// versionOf is the version in which an error is told: the one that was asked for, as far as it is known.
+// versionOf returns the CNI version for an error: the requested one if valid, else the newest.
 func versionOf(err error) string {
 	var conf struct {
 		CNIVersion string `json:"cniVersion"`
 	}
-	a, ok := errors.AsType[*answered](err)
+	a, ok := errors.AsType[*versionedError](err)
 	if !ok || json.Unmarshal(a.conf, &conf) != nil || !netconf.KnownVersion(conf.CNIVersion) {
 		return version.Current()
 	}
 	return conf.CNIVersion
 }
 
-// read takes the request from the environment and stdin.
-func read(p Process, command string) (request, error) {
+// readRequest reads the request from the environment and stdin.
+func readRequest(p Process, command string) (request, error) {
 	req := request{command: command}
 	into := map[string]*string{
 		"CNI_CONTAINERID": &req.sandbox.ContainerID,
@@ -231,7 +221,7 @@ func read(p Process, command string) (request, error) {
 		needed := strings.Contains(" "+v.needed+" ", " "+command+" ")
 		switch {
 		case value == "" && needed:
-			return req, cnierr.New(cnierr.Environment, v.name, "", "not set, but %s needs it", command)
+			return req, cnierr.New(cnierr.Environment, v.name, "", "must be set for %s", command)
 		case value != "" && needed && v.validate != nil:
 			if err := v.validate(value); err != nil {
 				return req, cnierr.New(cnierr.Environment, v.name, "", "%s %w", cnierr.Quote(value), err)
@@ -239,10 +229,10 @@ func read(p Process, command string) (request, error) {
 		}
 		*into[v.name] = value
 	}
-	// What has no record cannot be made, and is not known. DEL of it has less to do.
+	// The ID becomes part of a file name. DEL treats an overlong one as an unknown sandbox.
 	if sb := req.sandbox; command == "ADD" || command == "CHECK" {
 		if most := journal.MaxKey - len(recordKey("", sb.IfName)); len(sb.ContainerID) > most {
-			return req, cnierr.New(cnierr.Environment, "CNI_CONTAINERID", "", "%s is longer than the %d bytes that a record's name has for it beside CNI_IFNAME",
+			return req, cnierr.New(cnierr.Environment, "CNI_CONTAINERID", "", "%s is too long; the limit with this CNI_IFNAME is %d bytes",
 				cnierr.Quote(sb.ContainerID), most)
 		}
 	}
@@ -257,8 +247,8 @@ func read(p Process, command string) (request, error) {
 	return req, nil
 }
 
-// cniError maps any error to the CNI error that is printed. The code is that of
-// the first cause that has one; the text tells all of them.
+// cniError converts err to a CNI error. The code comes from the first failed delegate, or else from
+// the first cause that has one. The message lists all causes.
 func cniError(command string, err error) *types.Error {
 	out := &types.Error{Code: uint(cnierr.Internal)}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ") // joined errors
@@ -270,14 +260,14 @@ func cniError(command string, err error) *types.Error {
 	case isFault:
 		out.Code = uint(f.Code)
 	case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM) || errors.Is(err, syscall.EAGAIN):
-		out.Code = uint(cnierr.TryLater) // the node has too little of something
+		out.Code = uint(cnierr.TryLater) // the node is short of resources
 	}
 	out.Msg, out.Details = safeText(command, text), safeText(command, out.Details)
 	return out
 }
 
-// safeText bounds a text. containerd takes a DEL error that says "not found" for
-// success, whoever wrote it; a delegate's words are changed so that it is retried.
+// safeText truncates an error text. For DEL it also rewrites "not found", even in a delegate's
+// message, because containerd treats such an error as success.
 func safeText(command, text string) string {
 	text = cnierr.Bound(text, maxErrorText)
 	if command == "DEL" {

@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
-// An ADD that comes while the agent is being replaced waits for the next one: for one that is
-// not there yet, and for one whose predecessor left a socket, or hangs up.
+// ADD waits for a restarting agent, whether the socket is missing, stale or closed mid-request.
 func TestAgentComesBack(t *testing.T) {
 	for name, before := range map[string]func(t *testing.T, socket string){
 		"no socket": func(*testing.T, string) {},
@@ -37,7 +37,7 @@ func TestAgentComesBack(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			socket := filepath.Join(r.dir, "agent.sock")
 			delete(r.conf, "manifests")
 			r.conf["agentSocket"] = socket
@@ -45,9 +45,9 @@ func TestAgentComesBack(t *testing.T) {
 			answered := make(chan answer, 1)
 			cmd := r.command("ADD")
 			go func() { answered <- r.finish(cmd) }()
-			// It waits, since it has been seen to find nobody.
-			r.await("the call to hold its record", func() bool { _, err := os.Stat(r.record()); return err == nil })
-			r.await("the earlier socket to be left", func() bool {
+			// Start the new agent only after the call has begun.
+			eventually.True(t, "the call to hold its record", func() bool { _, err := os.Stat(r.record()); return err == nil })
+			eventually.True(t, "the earlier socket to be left", func() bool {
 				conn, err := net.Dial("unix", socket)
 				if err == nil {
 					conn.Close()
@@ -69,12 +69,11 @@ func TestAgentComesBack(t *testing.T) {
 	}
 }
 
-// The hands alone plan for a pod that asks for nothing, and say 11 for one that does.
-func TestAgentAway(t *testing.T) {
-	r := newRig(t)
+// Without the agent, a pod with only the primary network starts, and other pods get code 11.
+func TestAgentDown(t *testing.T) {
+	r := newFixture(t)
 	delete(r.conf, "manifests")
 	r.conf["agentSocket"] = filepath.Join(r.dir, "no.sock")
-	r.conf["timeout"] = "2s" // of which it waits for an agent a quarter
 	r.conf["capabilities"] = map[string]bool{"io.kubernetes.cri.pod-annotations": true}
 	given := func(a map[string]string) {
 		r.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": a}
@@ -89,6 +88,7 @@ func TestAgentAway(t *testing.T) {
 	r.ok("DEL")
 	r.calls()
 
+	r.conf["timeout"] = "400ms" // ADD waits a quarter of it for the agent
 	given(map[string]string{networks: "neta"})
 	r.fails(11, "agent", "ADD")
 	given(map[string]string{"v1.multus-cni.io/default-network": "neta"})
@@ -101,7 +101,7 @@ func TestAgentAway(t *testing.T) {
 	delete(r.conf, "runtimeConfig")
 	r.fails(11, "agent", "ADD")
 
-	// A device that is prepared for the pod is the agent's to move.
+	// Only the agent can move a prepared device.
 	given(map[string]string{})
 	r.write(filepath.Join(r.state, "devices", "claim.jsonl"), "{\n")
 	r.fails(11, "agent", "ADD")
@@ -109,10 +109,9 @@ func TestAgentAway(t *testing.T) {
 	r.wantClean()
 }
 
-// TestClaimedWithoutKubernetes: a conf that names no source of pods attaches none without its devices
-// either; other pods, and what is no pod, go on.
+// Without a source of pods, a pod with prepared devices is still rejected. Other sandboxes start.
 func TestClaimedWithoutKubernetes(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	delete(r.conf, "manifests")
 	devices := filepath.Join(r.state, "devices")
 	records, err := journal.Open(devices, "devices")
@@ -126,7 +125,7 @@ func TestClaimedWithoutKubernetes(t *testing.T) {
 	if err := errors.Join(rec.Begin(journal.Intent{PodUID: "uid-1", Body: []byte("{}")}), rec.Close(), records.Close()); err != nil {
 		t.Fatal(err)
 	}
-	r.fails(11, "only the node's agent can hand it over", "ADD")
+	r.fails(11, "the pod's DRA devices require weft-agent", "ADD")
 	r.wantCalls()
 	r.wantClean()
 	for _, args := range []string{"IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=other;K8S_POD_UID=uid-2", "IgnoreUnknown=1"} {

@@ -23,38 +23,38 @@ import (
 	"github.com/weftnet/weft/test/crash/ptrace"
 )
 
-// callLimit is far beyond what any call takes here. DEL's own deadline is 45 s.
+// callLimit ends a call that hangs. It is below DEL's own timeout of 45 s.
 const callLimit = 30 * time.Second
 
-// tools are the binaries that all scenes use.
+// tools are the binaries that all fixtures use.
 type tools struct {
 	weft string // weft-cni
 	path string // CNI_PATH
 }
 
-// scene is one sandbox with one default network and two NADs, and a state directory of its
-// own. Every process that works for it has its directory as current directory.
-type scene struct {
+// fixture is a sandbox with a primary network, two NADs and its own state directory. All its processes
+// run in dir.
+type fixture struct {
 	tools
 	dir   string
 	netns string
 	conf  map[string]any   // Weft's own
 	confs []map[string]any // the three networks'
-	// failing: ADD is meant to fail, in its last delegate.
+	// failing is set if the last delegate's ADD is expected to fail.
 	failing bool
-	// present checks that an ADD made everything, clean what is left when it was undone.
-	present func(t *testing.T, s *scene)
-	clean   func(t *testing.T, s *scene)
-	plug    *plug // what an agent changes, nil where there is none
+	// present verifies the state after ADD, and clean the state after cleanup.
+	present func(t *testing.T, s *fixture)
+	clean   func(t *testing.T, s *fixture)
+	plug    *plug // nil without an agent
 }
 
-func newScene(t *testing.T, tl tools) *scene {
+func newFixture(t *testing.T, tl tools) *fixture {
 	t.Helper()
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &scene{tools: tl, dir: dir}
+	s := &fixture{tools: tl, dir: dir}
 	s.conf = map[string]any{
 		"cniVersion": "1.1.0", "name": "crash", "type": "weft-cni",
 		"manifests": s.at("manifests"), "stateDir": s.at("state"), "cniDir": s.at("multus"),
@@ -75,10 +75,10 @@ func newScene(t *testing.T, tl tools) *scene {
 	return s
 }
 
-// at is a path in the scene's directory.
-func (s *scene) at(path string) string { return filepath.Join(s.dir, path) }
+// at is a path in the fixture's directory.
+func (s *fixture) at(path string) string { return filepath.Join(s.dir, path) }
 
-func (s *scene) write(t *testing.T, path string, v any) {
+func (s *fixture) write(t *testing.T, path string, v any) {
 	t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -90,7 +90,7 @@ func (s *scene) write(t *testing.T, path string, v any) {
 }
 
 // networks writes the default network and the two NADs. They need a name and a version.
-func (s *scene) networks(t *testing.T, def, neta, netb map[string]any) {
+func (s *fixture) networks(t *testing.T, def, neta, netb map[string]any) {
 	t.Helper()
 	s.conf["delegates"] = []any{def}
 	s.confs = []map[string]any{def, neta, netb}
@@ -110,7 +110,7 @@ func (s *scene) networks(t *testing.T, def, neta, netb map[string]any) {
 	}
 }
 
-// answer is how a call of weft-cni ended.
+// answer describes how a call of weft-cni ended.
 type answer struct {
 	ptrace.Outcome
 	verb           string
@@ -122,7 +122,7 @@ func (a answer) String() string {
 }
 
 // kill runs weft-cni under the tracer, until it is killed or has ended.
-func (s *scene) kill(t *testing.T, verb string, when ptrace.Command) answer {
+func (s *fixture) kill(t *testing.T, verb string, when ptrace.Command) answer {
 	t.Helper()
 	return s.call(t, verb, func(ctx context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
 		when.Path, when.Args, when.Dir, when.Env = c.Path, c.Args, c.Dir, c.Env
@@ -143,8 +143,8 @@ func plain(_ context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
 	return ptrace.Outcome{Status: c.ProcessState.Sys().(syscall.WaitStatus)}, nil
 }
 
-// call runs weft-cni for the scene's sandbox, GC with an empty list of what lives.
-func (s *scene) call(t *testing.T, verb string, run func(context.Context, *exec.Cmd) (ptrace.Outcome, error)) answer {
+// call runs weft-cni for the sandbox. GC gets no valid attachments.
+func (s *fixture) call(t *testing.T, verb string, run func(context.Context, *exec.Cmd) (ptrace.Outcome, error)) answer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), callLimit)
 	defer cancel()
@@ -154,7 +154,7 @@ func (s *scene) call(t *testing.T, verb string, run func(context.Context, *exec.
 	switch verb {
 	case applied, undone:
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
-		s.write(t, "stdin", s.order(t, verb))
+		s.write(t, "stdin", s.applyRequest(t, verb))
 	case "GC":
 		conf := maps.Clone(s.conf)
 		conf["cni.dev/valid-attachments"] = []any{}
@@ -171,7 +171,7 @@ func (s *scene) call(t *testing.T, verb string, run func(context.Context, *exec.
 		}
 		return f
 	}
-	// Files, so that nobody waits for a delegate that keeps a pipe open.
+	// Use files: a surviving delegate would keep a pipe open.
 	const fresh = os.O_RDWR | os.O_CREATE | os.O_TRUNC | os.O_APPEND
 	stdin, stdout, stderr := open("stdin", os.O_RDONLY), open("stdout", fresh), open("stderr", fresh)
 	defer stdin.Close()
@@ -188,11 +188,11 @@ func (s *scene) call(t *testing.T, verb string, run func(context.Context, *exec.
 
 const container = "crashed"
 
-// complete runs a call that nobody kills, and checks its answer.
-func (s *scene) complete(t *testing.T, verb string) answer {
+// complete runs a call without killing it and checks the result.
+func (s *fixture) complete(t *testing.T, verb string) answer {
 	t.Helper()
 	if verb == applied || verb == undone {
-		return s.obeyed(t, verb)
+		return s.applyWhenIdle(t, verb)
 	}
 	a := s.call(t, verb, plain)
 	want := 0
@@ -208,7 +208,7 @@ func (s *scene) complete(t *testing.T, verb string) answer {
 	return a
 }
 
-func (s *scene) read(t *testing.T, path string) string {
+func (s *fixture) read(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(s.at(path))
 	if err != nil && !os.IsNotExist(err) {
@@ -217,33 +217,33 @@ func (s *scene) read(t *testing.T, path string) string {
 	return string(b)
 }
 
-// record is the record's text, for a person.
-func (s *scene) record(t *testing.T) string {
+// record returns the record's text for failure messages.
+func (s *fixture) record(t *testing.T) string {
 	t.Helper()
 	return s.read(t, "state/attachments/"+container+"-eth0.jsonl")
 }
 
-// recording makes a scene of recording delegates; extra keys go to their plugins' confs.
-func recording(t *testing.T, tl tools, extra map[string]map[string]any) *scene {
+// recording returns a fixture with recording delegates; extra keys go to their plugins' confs.
+func recording(t *testing.T, tl tools, extra map[string]map[string]any) *fixture {
 	t.Helper()
-	s := newScene(t, tl)
+	s := newFixture(t, tl)
 	s.netns = s.at("netns")
 	s.write(t, "netns", "")
 	s.delegates(t, extra)
-	s.present = func(t *testing.T, s *scene) {
+	s.present = func(t *testing.T, s *fixture) {
 		t.Helper()
 		want := []string{container + "-eth0-pa", container + "-net1-pb", container + "-net2-pc"}
 		if got := files(t, s.at("hold")); strings.Join(got, " ") != strings.Join(want, " ") {
 			t.Errorf("after ADD the delegates hold %v, want %v", got, want)
 		}
 	}
-	s.clean = func(t *testing.T, s *scene) {
+	s.clean = func(t *testing.T, s *fixture) {
 		t.Helper()
 		if left := files(t, s.at("hold")); len(left) > 0 {
 			t.Errorf("delegates still hold %v", left)
 		}
 		if left := files(t, s.at("multus")); len(left) > 0 {
-			t.Errorf("left of Multus: %v", left)
+			t.Errorf("remaining Multus files: %v", left)
 		}
 		s.undone(t)
 	}
@@ -251,7 +251,7 @@ func recording(t *testing.T, tl tools, extra map[string]map[string]any) *scene {
 }
 
 // delegates (re)writes the confs of the recording delegates.
-func (s *scene) delegates(t *testing.T, extra map[string]map[string]any) {
+func (s *fixture) delegates(t *testing.T, extra map[string]map[string]any) {
 	t.Helper()
 	conf := func(kind, name string) map[string]any {
 		m := map[string]any{
@@ -264,8 +264,8 @@ func (s *scene) delegates(t *testing.T, extra map[string]map[string]any) {
 	s.networks(t, conf("pa", "defnet"), conf("pb", "neta"), conf("pc", "netb"))
 }
 
-// byMultus leaves what Multus leaves of an ADD: its scratch file, and what the delegates hold.
-func (s *scene) byMultus(t *testing.T) {
+// byMultus creates the cache file and hold files that an ADD by Multus would leave.
+func (s *fixture) byMultus(t *testing.T) {
 	t.Helper()
 	if err := os.Mkdir(s.at("multus"), 0o700); err != nil {
 		t.Fatal(err)
@@ -293,7 +293,7 @@ type event struct {
 	End                   bool
 }
 
-func (s *scene) events(t *testing.T) []event {
+func (s *fixture) events(t *testing.T) []event {
 	t.Helper()
 	var out []event
 	for line := range bytes.Lines([]byte(s.read(t, "calls.jsonl"))) {
@@ -306,9 +306,8 @@ func (s *scene) events(t *testing.T) []event {
 	return out
 }
 
-// undone checks the delegates' log: after the last ADD of each that began there is a DEL
-// that ended.
-func (s *scene) undone(t *testing.T) {
+// undone checks that each delegate's last ADD was followed by a completed DEL.
+func (s *fixture) undone(t *testing.T) {
 	t.Helper()
 	type key struct{ kind, ifName string }
 	open := map[key]bool{}

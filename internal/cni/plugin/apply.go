@@ -18,7 +18,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/proc"
 )
@@ -26,23 +25,23 @@ import (
 // applyCommand is the argument with which the agent runs weft-cni.
 const applyCommand = "apply"
 
-// obey carries out one order of the agent (architecture 4.4). It is one more verb of the
-// hands: the same locks, lanes, record and undoing as the runtime's calls.
-func obey(ctx context.Context, p Process, _ string) ([]byte, error) {
+// cmdApply handles a hot-plug or orphan cleanup request from the agent. It uses the same locks, slots
+// and records as the runtime's calls.
+func cmdApply(ctx context.Context, p Process) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(p.Stdin, apply.MaxOrder+1))
 	if err != nil {
-		return nil, cnierr.New(cnierr.Environment, "stdin", "", "read order: %v", err)
+		return nil, cnierr.New(cnierr.Environment, "stdin", "", "read apply request: %v", err)
 	}
 	if len(b) > apply.MaxOrder {
-		return nil, cnierr.New(cnierr.Config, "order", "", "longer than %d bytes", apply.MaxOrder)
+		return nil, cnierr.New(cnierr.Config, "apply request", "", "longer than %d bytes", apply.MaxOrder)
 	}
 	o, err := apply.Parse(b)
 	if err != nil {
 		return nil, cnierr.New(cnierr.Environment, "stdin", "", "%w", err)
 	}
-	h := newHands(p, request{command: applyCommand, stdin: o.Conf})
+	h := newHandler(p, request{command: applyCommand, stdin: o.Conf})
 	defer h.close()
-	answer, err := h.obey(ctx, o)
+	answer, err := h.applyRequest(ctx, o)
 	if err != nil {
 		h.log.error(err.Error())
 		return nil, err
@@ -51,7 +50,7 @@ func obey(ctx context.Context, p Process, _ string) ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-func (h *hands) obey(ctx context.Context, o apply.Order) (apply.Answer, error) {
+func (h *handler) applyRequest(ctx context.Context, o apply.Order) (apply.Answer, error) {
 	if err := h.configure(); err != nil {
 		return apply.Answer{}, err
 	}
@@ -59,11 +58,12 @@ func (h *hands) obey(ctx context.Context, o apply.Order) (apply.Answer, error) {
 	if o.Task == apply.Plug {
 		timeout = h.conf.Timeout
 	}
-	ctx = brief.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	if err := h.open(); err != nil {
 		return apply.Answer{}, err
 	}
-	rec, err := h.takeIdle(ctx, o.Key, h.patience(o.Key))
+	rec, err := h.lockIfIdle(ctx, o.Key, h.lockTimeout(o.Key))
 	switch {
 	case errors.Is(err, journal.ErrBusy):
 		return apply.Answer{Outcome: apply.Busy}, nil
@@ -72,13 +72,13 @@ func (h *hands) obey(ctx context.Context, o apply.Order) (apply.Answer, error) {
 	case rec == nil:
 		return apply.Answer{Outcome: apply.Gone}, nil
 	}
-	defer rec.Close() //nolint:errcheck // an empty record is removed, another one is left
+	defer rec.Close()
 	intents := rec.State().Intents
 	if len(intents) == 0 {
 		return apply.Answer{Outcome: apply.Gone}, nil
 	}
 	if !intents[0].Time.Equal(o.Begun) {
-		return apply.Answer{Outcome: apply.Gone, Reason: "the record is of another sandbox by now"}, nil
+		return apply.Answer{Outcome: apply.Gone, Reason: "the record now belongs to a newer sandbox"}, nil
 	}
 	s, err := decode(rec, h.boot)
 	if err != nil {
@@ -86,48 +86,46 @@ func (h *hands) obey(ctx context.Context, o apply.Order) (apply.Answer, error) {
 	}
 	h.req.sandbox = s.Body.Sandbox
 	if o.Task == apply.Plug {
-		return h.plug(ctx, rec, s)
+		return h.hotPlug(ctx, rec, s)
 	}
 	return h.undoOrphan(ctx, rec, s, o)
 }
 
 // undoOrphan undoes a record whose sandbox is gone without a DEL.
-func (h *hands) undoOrphan(ctx context.Context, rec *journal.Record, s *record.Sandbox, o apply.Order) (apply.Answer, error) {
+func (h *handler) undoOrphan(ctx context.Context, rec *journal.Record, s *record.Sandbox, o apply.Order) (apply.Answer, error) {
 	if outcome, reason := h.orphaned(s); outcome != apply.Done {
 		return apply.Answer{Outcome: outcome, Reason: reason}, nil
 	}
 	if _, err := h.undo(ctx, rec, false); err != nil {
 		return apply.Answer{}, fmt.Errorf("sandbox %s: %w", o.Key, err)
 	}
-	h.note(h.sweep.Done(o.Key))
-	if err := forgetResult(o.ResultsDir, s); err != nil {
-		h.log.warn(err.Error()) // a file of a container that is gone harms nobody
+	h.logSweepError(h.sweep.Done(o.Key))
+	if err := removeCachedResult(o.ResultsDir, s); err != nil {
+		h.log.warn(err.Error()) // a stale cache file is harmless
 	}
 	return apply.Answer{Outcome: apply.Done}, nil
 }
 
-// orphaned says whether a sandbox is known to be gone (Done): by the boot, else by its
-// network namespace. Both are judged only in the namespaces in which a runtime of this boot
-// has run Weft: from a container, or without mount propagation, a namespace that lives
-// looks like one that is gone, and DEL would find other address pools than ADD did.
-func (h *hands) orphaned(s *record.Sandbox) (apply.Outcome, string) {
+// orphaned returns Done if the sandbox is certainly gone: the node rebooted or the network namespace
+// was removed. It decides only in the namespaces where the runtime has run weft-cni since boot.
+// Elsewhere a live namespace can look removed, and DEL could see other IPAM state than ADD did.
+func (h *handler) orphaned(s *record.Sandbox) (apply.Outcome, string) {
 	here := hostID()
 	if here == "" || h.boot == "" {
-		return apply.Unsure, "the kernel does not say which namespaces or which boot these are"
+		return apply.Unsure, "cannot read the boot ID or this process's namespaces from /proc"
 	}
-	const outside = "this is not known to be the host as the runtime sees it"
 	if s.Boot != h.boot && s.Boot != unknownBoot {
-		if !h.witnessed(here) {
-			return apply.Unsure, outside
+		if !h.runtimeRanIn(here) {
+			return apply.Unsure, notOnHost
 		}
 		return apply.Done, ""
 	}
 	sb := s.Body.Sandbox
 	switch {
 	case s.Body.Host != here:
-		return apply.Unsure, outside
+		return apply.Unsure, notOnHost
 	case sb.Netns == "" || s.Body.NetnsID == "":
-		return apply.Unsure, "the record does not say which network namespace it was"
+		return apply.Unsure, "the record does not identify the pod's network namespace"
 	}
 	_, err := os.Stat(sb.Netns)
 	switch {
@@ -135,14 +133,17 @@ func (h *hands) orphaned(s *record.Sandbox) (apply.Outcome, string) {
 		return apply.Done, ""
 	case err != nil:
 		return apply.Unsure, err.Error()
-	case !netnsAt(sb.Netns).is(&s.Body):
-		return apply.Done, "" // another one has taken its name
+	case !netnsAt(sb.Netns).matches(&s.Body):
+		return apply.Done, "" // the path was reused
 	}
-	return apply.Kept, "network namespace " + cnierr.Quote(sb.Netns) + " is there"
+	return apply.Kept, "network namespace " + cnierr.Quote(sb.Netns) + " still exists"
 }
 
-// witnessed says whether a runtime of this boot has run Weft in these namespaces.
-func (h *hands) witnessed(here string) bool {
+// notOnHost is the reason for doing nothing outside the runtime's namespaces.
+const notOnHost = "cannot confirm that weft-cni is running in the container runtime's mount and network namespaces"
+
+// runtimeRanIn reports whether the runtime has run weft-cni in these namespaces since boot.
+func (h *handler) runtimeRanIn(here string) bool {
 	keys, err := h.store.Keys()
 	if err != nil {
 		return false
@@ -160,7 +161,7 @@ func (h *hands) witnessed(here string) bool {
 	return false
 }
 
-// hostID identifies the namespaces that this call is in, "" when the kernel does not say.
+// hostID identifies this call's mount and network namespaces. It is empty if they are unknown.
 func hostID() string {
 	id, err := proc.Namespaces("thread-self")
 	if err != nil {
@@ -169,25 +170,24 @@ func hostID() string {
 	return id
 }
 
-// forgetResult removes what the runtime's CNI library has cached of a sandbox, which it does
-// itself when it says DEL.
-func forgetResult(dir string, s *record.Sandbox) error {
+// removeCachedResult removes the runtime's libcni cache file, as the missing DEL would have.
+func removeCachedResult(dir string, s *record.Sandbox) error {
 	name := s.Body.ConfName + "-" + s.Body.Sandbox.ContainerID + "-" + s.Body.Sandbox.IfName
 	if dir == "" || strings.ContainsRune(name, '/') {
 		return nil
 	}
 	if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cached result of an orphan: %w", err)
+		return fmt.Errorf("remove the cached CNI result of an orphaned sandbox: %w", err)
 	}
 	return nil
 }
 
-// yields says whether a holder of a lock is weft-cni at work in the background and this call
-// is the runtime's DEL: a pod that ends wins. Its record undoes it, wherever it was ended.
-func (h *hands) yields(p journal.Holder) bool {
+// preempts reports whether this call may kill the lock holder p. DEL has priority over "weft-cni
+// apply", whose partial work is recorded and can be undone.
+func (h *handler) preempts(p journal.Holder) bool {
 	if h.req.command != "DEL" {
 		return false
 	}
-	b, err := brief.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/cmdline")
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/cmdline")
 	return err == nil && strings.HasSuffix(string(b), "\x00"+applyCommand+"\x00")
 }

@@ -19,19 +19,19 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// displaced is what the default route of an attachment took the place of, in one family. It is
-// recorded before the route is set, so that whoever comes after a kill can put it back.
+// displaced holds the default routes of one IP family that an attachment replaced. It is recorded
+// before the routes change, so they can be restored after a crash.
 type displaced struct {
 	V6     bool                `json:"v6,omitempty"`
 	Routes []kernel.SavedRoute `json:"routes"`
-	// Told is what the results of others said of it.
-	Told []told `json:"told,omitempty"`
-	// guessed: the record does not say, see guess.
+	// Reported holds the same routes as listed in the other attachments' results.
+	Reported []reportedRoutes `json:"told,omitempty"`
+	// guessed is set for older records, which did not save the routes.
 	guessed bool
 }
 
-// told are the default routes that one attachment's result had.
-type told struct {
+// reportedRoutes holds the default routes in one attachment's result.
+type reportedRoutes struct {
 	Network string         `json:"network"`
 	IfName  string         `json:"ifName"`
 	Routes  []*types.Route `json:"routes"`
@@ -44,31 +44,31 @@ func (d *displaced) family() kernel.Family {
 	return kernel.IPv4
 }
 
-// through reports whether a route that was displaced left by an interface.
+// through reports whether a replaced route used the interface.
 func (d *displaced) through(ifName string) bool {
 	return slices.ContainsFunc(d.Routes, func(r kernel.SavedRoute) bool { return r.Through(ifName) })
 }
 
-// result is an attachment's result among those that are there.
+// result is the parsed result of the attachment at index item.
 type result struct {
 	item int
 	a    *plan.Attachment
 	r    *results.Result
 }
 
-// setDefaults sets and verifies the default routes that attachment i asks for. What they take the
-// place of is recorded first, with the attachment's own result where that is not recorded yet.
-func (t *task) setDefaults(ns *kernel.Netns, i int, a *plan.Attachment, own []byte, there []result) (*record.Displaced, error) {
+// setDefaults sets and verifies the default routes that attachment i requests. It first records the
+// routes they replace, and own, the attachment's result if that is not recorded yet.
+func (t *transaction) setDefaults(ns *kernel.Netns, i int, a *plan.Attachment, own []byte, present []result) (*record.Displaced, error) {
 	all := make([]displaced, 0, len(a.Gateways))
 	for _, gw := range a.Gateways {
 		d := displaced{V6: kernel.FamilyOf(gw) == kernel.IPv6}
 		var err error
 		if d.Routes, err = ns.SaveDefaultRoutes(d.family()); err != nil {
-			return nil, routeFault(a, "default-route "+gw.String(), err)
+			return nil, routeError(a, "default-route "+gw.String(), err)
 		}
-		for _, x := range there {
+		for _, x := range present {
 			if routes := x.r.Defaults(!d.V6); len(routes) > 0 && x.item != i {
-				d.Told = append(d.Told, told{Network: x.a.Network, IfName: x.a.IfName, Routes: routes})
+				d.Reported = append(d.Reported, reportedRoutes{Network: x.a.Network, IfName: x.a.IfName, Routes: routes})
 			}
 		}
 		all = append(all, d)
@@ -79,33 +79,33 @@ func (t *task) setDefaults(ns *kernel.Netns, i int, a *plan.Attachment, own []by
 	}
 	for _, gw := range a.Gateways {
 		if err := ns.SetDefaultRoute(a.IfName, gw); err != nil {
-			return was, routeFault(a, "default-route "+gw.String(), err)
+			return was, routeError(a, "default-route "+gw.String(), err)
 		}
 	}
 	return was, nil
 }
 
-func (t *task) recordDisplaced(i int, own []byte, all []displaced) (*record.Displaced, error) {
+func (t *transaction) recordDisplaced(i int, own []byte, all []displaced) (*record.Displaced, error) {
 	d := &record.Displaced{Result: own}
 	var raw []byte
 	var err error
 	if len(all) > 0 {
 		if d.Defaults, err = json.Marshal(all); err != nil {
-			return nil, stateFault(t.rec.Key(), err)
+			return nil, stateError(t.rec.Key(), err)
 		}
 	}
 	if raw, err = json.Marshal(d); err != nil {
-		return nil, stateFault(t.rec.Key(), err)
+		return nil, stateError(t.rec.Key(), err)
 	}
-	d.Result = nil // the attachment has it
+	d.Result = nil // stored in the attachment
 	return d, t.append(journal.Phase{Phase: journal.Displacing, Item: i, Result: raw})
 }
 
-func routeFault(a *plan.Attachment, field string, err error) error {
+func routeError(a *plan.Attachment, field string, err error) error {
 	return &cnierr.Fault{Code: cnierr.Routes, Object: "network " + a.Network, Field: field, Text: err.Error(), Err: err}
 }
 
-// displacedBy reads what an attachment took the place of.
+// displacedBy returns the routes that an attachment replaced.
 func displacedBy(a *record.Attachment) ([]displaced, error) {
 	var all []displaced
 	switch {
@@ -115,20 +115,20 @@ func displacedBy(a *record.Attachment) ([]displaced, error) {
 		}
 	case a.Displaced != nil && len(a.Displaced.Defaults) > 0:
 		if err := json.Unmarshal(a.Displaced.Defaults, &all); err != nil {
-			return nil, fmt.Errorf("what its default routes took the place of: %w", err)
+			return nil, fmt.Errorf("decode the saved default routes: %w", err)
 		}
 	}
 	return all, nil
 }
 
-// superseded reports whether another attachment has taken the default route of one that asks for it.
+// superseded reports whether a later attachment replaced the default route of attachment i.
 func superseded(s *record.Sandbox, i int, family kernel.Family) bool {
 	for j := range s.Attachments {
 		b := &s.Attachments[j]
 		if j == i || b.Displaced == nil || !b.Present(s.Body.Plugged) {
 			continue
 		}
-		all, _ := displacedBy(b) // CHECK tells of routes, not of the record
+		all, _ := displacedBy(b) // CHECK verifies routes, not the record
 		if slices.ContainsFunc(all, func(d displaced) bool {
 			return d.family() == family && d.through(s.Attachments[i].IfName)
 		}) {
@@ -138,10 +138,9 @@ func superseded(s *record.Sandbox, i int, family kernel.Family) bool {
 	return false
 }
 
-// giveBack puts back what the default routes of attachment i took the place of, before it goes: in
-// the kernel, in the results, and as what others took the place of. It comes to the same however
-// often it is begun.
-func (c *change) giveBack(i int) error {
+// restoreRoutes restores the default routes that attachment i replaced, before it is detached. It
+// updates the kernel, the results and the other attachments' saved routes. It is idempotent.
+func (c *change) restoreRoutes(i int) error {
 	a := &c.s.Attachments[i]
 	all, err := displacedBy(a)
 	if err != nil || len(all) == 0 {
@@ -149,11 +148,11 @@ func (c *change) giveBack(i int) error {
 	}
 	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
 	if err != nil {
-		return routeFault(&a.Attachment, "default-route", err)
+		return routeError(&a.Attachment, "default-route", err)
 	}
-	defer ns.Close() //nolint:errcheck // sockets of a process about to end
+	defer ns.Close()
 	for _, d := range all {
-		if err := c.giveBackOne(ns, i, d); err != nil {
+		if err := c.restoreFamily(ns, i, d); err != nil {
 			return err
 		}
 	}
@@ -161,21 +160,21 @@ func (c *change) giveBack(i int) error {
 	return err
 }
 
-// giveBackOne does so in one family.
-func (c *change) giveBackOne(ns *kernel.Netns, i int, d displaced) error {
+// restoreFamily is restoreRoutes for one IP family.
+func (c *change) restoreFamily(ns *kernel.Netns, i int, d displaced) error {
 	a := &c.s.Attachments[i]
-	taken, err := c.inherit(i, d)
+	taken, err := c.transferSaved(i, d)
 	if err != nil {
 		return err
 	}
-	if taken = taken || c.held(ns, i, d.family()); taken {
+	if taken = taken || c.otherHasDefault(ns, i, d.family()); taken {
 		d.Routes = nil
 	}
-	if d.guessed && !taken && !c.holds(ns, i, d.family()) {
+	if d.guessed && !taken && !c.hasDefault(ns, i, d.family()) {
 		return nil
 	}
 	if err := ns.RestoreDefaultRoutes(d.family(), d.Routes, a.IfName); err != nil {
-		return routeFault(&a.Attachment, "default-route", err)
+		return routeError(&a.Attachment, "default-route", err)
 	}
 	if taken {
 		return nil
@@ -185,12 +184,12 @@ func (c *change) giveBackOne(ns *kernel.Netns, i int, d displaced) error {
 			return err
 		}
 	}
-	return c.tell(i, d)
+	return c.restoreResults(i, d)
 }
 
-// inherit makes another attachment that took the default route from i one that took it from those
-// before i.
-func (c *change) inherit(i int, d displaced) (taken bool, err error) {
+// transferSaved passes the routes that i saved to any attachment that has since replaced i's default
+// route, and reports whether there is one.
+func (c *change) transferSaved(i int, d displaced) (taken bool, err error) {
 	a := &c.s.Attachments[i]
 	for j := range c.s.Attachments {
 		b := &c.s.Attachments[j]
@@ -208,8 +207,8 @@ func (c *change) inherit(i int, d displaced) (taken bool, err error) {
 		x := &all[n]
 		x.Routes = slices.DeleteFunc(x.Routes, func(r kernel.SavedRoute) bool { return r.Through(a.IfName) })
 		x.Routes = append(x.Routes, d.Routes...)
-		x.Told = slices.DeleteFunc(x.Told, func(t told) bool { return t.IfName == a.IfName })
-		x.Told = append(x.Told, d.Told...)
+		x.Reported = slices.DeleteFunc(x.Reported, func(t reportedRoutes) bool { return t.IfName == a.IfName })
+		x.Reported = append(x.Reported, d.Reported...)
 		if b.Displaced, err = c.recordDisplaced(j, nil, all); err != nil {
 			return false, err
 		}
@@ -218,18 +217,18 @@ func (c *change) inherit(i int, d displaced) (taken bool, err error) {
 	return taken, nil
 }
 
-// held reports whether another attachment has the default route that it asks for.
-func (c *change) held(ns *kernel.Netns, i int, family kernel.Family) bool {
+// otherHasDefault reports whether hasDefault is true for an attachment other than i.
+func (c *change) otherHasDefault(ns *kernel.Netns, i int, family kernel.Family) bool {
 	for j := range c.s.Attachments {
-		if j != i && c.s.Attachments[j].Present(true) && c.holds(ns, j, family) {
+		if j != i && c.s.Attachments[j].Present(true) && c.hasDefault(ns, j, family) {
 			return true
 		}
 	}
 	return false
 }
 
-// holds reports whether attachment i has the default route of a family that it asks for.
-func (c *change) holds(ns *kernel.Netns, i int, family kernel.Family) bool {
+// hasDefault reports whether the default route that attachment i requested is in place.
+func (c *change) hasDefault(ns *kernel.Netns, i int, family kernel.Family) bool {
 	a := &c.s.Attachments[i]
 	for _, gw := range a.Gateways {
 		if kernel.FamilyOf(gw) == family && ns.VerifyDefaultRoute(a.IfName, gw) == nil {
@@ -239,8 +238,8 @@ func (c *change) holds(ns *kernel.Netns, i int, family kernel.Family) bool {
 	return false
 }
 
-// fallBack gives a family that would be left without a default route the pod network's gateway.
-// This is for records that do not say what there was, and for links that are gone.
+// fallBack routes through the primary network's gateway if the family has no default route left. That
+// happens if the record saved no routes or their link is gone.
 func (c *change) fallBack(ns *kernel.Netns, d *displaced) error {
 	routes, err := ns.DefaultRoutes(d.family())
 	if err != nil || len(routes) > 0 {
@@ -253,52 +252,52 @@ func (c *change) fallBack(ns *kernel.Netns, d *displaced) error {
 		}
 		r, err := results.Parse(a.Result, a.Conf.CNIVersion)
 		if err != nil {
-			return resultFault(&a.Attachment, err)
+			return resultError(&a.Attachment, err)
 		}
 		gw, ok := r.Gateway(!d.V6)
 		if !ok {
 			return nil
 		}
 		if err := ns.SetDefaultRoute(a.IfName, gw); err != nil {
-			return routeFault(&a.Attachment, "default-route "+gw.String(), err)
+			return routeError(&a.Attachment, "default-route "+gw.String(), err)
 		}
-		d.Told = []told{{Network: a.Network, IfName: a.IfName, Routes: []*types.Route{results.DefaultVia(gw)}}}
+		d.Reported = []reportedRoutes{{Network: a.Network, IfName: a.IfName, Routes: []*types.Route{results.DefaultVia(gw)}}}
 		return nil
 	}
 	return nil
 }
 
-// tell has the results say again what they said.
-func (c *change) tell(i int, d displaced) error {
+// restoreResults puts the restored routes back into the other attachments' results.
+func (c *change) restoreResults(i int, d displaced) error {
 	for j := range c.s.Attachments {
 		b := &c.s.Attachments[j]
-		n := slices.IndexFunc(d.Told, func(t told) bool { return t.IfName == b.IfName && t.Network == b.Network })
+		n := slices.IndexFunc(d.Reported, func(t reportedRoutes) bool { return t.IfName == b.IfName && t.Network == b.Network })
 		if j == i || n < 0 || !b.Present(true) {
 			continue
 		}
 		r, err := results.Parse(b.Result, b.Conf.CNIVersion)
 		if err != nil {
-			return resultFault(&b.Attachment, err)
+			return resultError(&b.Attachment, err)
 		}
-		r.SetDefaults(!d.V6, d.Told[n].Routes)
-		if err := c.tellOne(j, r); err != nil {
+		r.SetDefaults(!d.V6, d.Reported[n].Routes)
+		if err := c.updateResult(j, r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tellOne records the result of attachment j when it is another than before.
-func (c *change) tellOne(j int, r *results.Result) error {
+// updateResult records the result of attachment j if it changed.
+func (c *change) updateResult(j int, r *results.Result) error {
 	b := &c.s.Attachments[j]
 	raw, err := r.Bytes()
 	if err != nil {
-		return resultFault(&b.Attachment, err)
+		return resultError(&b.Attachment, err)
 	}
 	if b.Done && bytes.Equal(raw, b.Result) {
 		return nil
 	}
-	if err := c.done(j, b.Attachment, r); err != nil {
+	if err := c.recordResult(j, b.Attachment, r); err != nil {
 		return err
 	}
 	b.Result, b.Done = raw, true

@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 
-// TestSeldomBodies: they go and come as any other, and what is raw in them keeps its characters.
-func TestSeldomBodies(t *testing.T) {
+// Request bodies survive a round trip without HTML escaping.
+func TestRequestRoundTrip(t *testing.T) {
 	const raw = `{"a":"<&>"}`
 	want := Request{
 		Version:  1,

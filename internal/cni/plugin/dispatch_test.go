@@ -56,8 +56,8 @@ func TestSafeText(t *testing.T) {
 	}
 }
 
-// What a person types without CNI_COMMAND: help, the version, or that it is no argument.
-func TestIntroduce(t *testing.T) {
+// Without CNI_COMMAND, weft-cni prints help, its version or a usage error.
+func TestUsage(t *testing.T) {
 	for name, c := range map[string]struct {
 		args           []string
 		code           int
@@ -83,7 +83,7 @@ func TestIntroduce(t *testing.T) {
 			}
 		})
 	}
-	// A runtime that gives arguments is served all the same.
+	// Arguments from a runtime are ignored.
 	var stdout bytes.Buffer
 	code := Main(Process{
 		Args: []string{"bogus"}, Getenv: func(k string) string { return map[string]string{"CNI_COMMAND": "VERSION"}[k] },

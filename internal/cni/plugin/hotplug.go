@@ -19,23 +19,22 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
-	"github.com/weftnet/weft/internal/host/brief"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
-// plug brings a running pod to what its annotation asks for (docs/development/cni-rules.md rule 12). What did
-// not change is not touched; without a plan nothing is.
-func (h *hands) plug(ctx context.Context, rec *journal.Record, s *record.Sandbox) (apply.Answer, error) {
+// hotPlug attaches and detaches networks so that a running pod matches its annotation. Unchanged
+// attachments are not touched, and nothing changes if planning fails.
+func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox) (apply.Answer, error) {
 	sb := s.Body.Sandbox
 	switch here := hostID(); {
 	case here == "" || s.Body.Host != here || s.Boot != h.boot || s.Body.NetnsID == "":
-		return apply.Answer{Outcome: apply.Unsure, Reason: "this is not known to be the host as the runtime sees it"}, nil
+		return apply.Answer{Outcome: apply.Unsure, Reason: notOnHost}, nil
 	case !s.Finished:
-		return apply.Answer{Outcome: apply.Kept, Reason: "its ADD is not over, or it is being undone"}, nil
-	case !netnsAt(sb.Netns).is(&s.Body):
-		return apply.Answer{Outcome: apply.Kept, Reason: "its network namespace is gone"}, nil
+		return apply.Answer{Outcome: apply.Kept, Reason: "the sandbox is still being set up or is being deleted"}, nil
+	case !netnsAt(sb.Netns).matches(&s.Body):
+		return apply.Answer{Outcome: apply.Kept, Reason: "the pod's network namespace no longer exists"}, nil
 	}
 	p, err := h.planPlug(ctx, s)
 	if err != nil {
@@ -49,40 +48,40 @@ func (h *hands) plug(ctx context.Context, rec *journal.Record, s *record.Sandbox
 	if err := h.checkHost(&plan.Plan{Attachments: d.Additions()}); err != nil {
 		return apply.Answer{}, err
 	}
-	gate, err := h.enterGate(ctx)
+	gate, err := h.blockGC(ctx)
 	if err != nil {
 		return apply.Answer{}, err
 	}
-	defer gate.Close() //nolint:errcheck // only its lock matters
-	lane, err := h.lane(ctx, false)
+	defer gate.Close()
+	slot, err := h.acquireSlot(ctx, false)
 	if err != nil {
 		return apply.Answer{}, err
 	}
-	defer slots.Release(lane)
+	defer slots.Release(slot)
 	if s, err = h.beginPlug(rec, s, d); err != nil {
 		return apply.Answer{}, err
 	}
-	c := change{task: &task{hands: h, rec: rec, lane: lane}, s: s, answer: apply.Answer{Outcome: apply.Done, Changed: d.Changed}}
+	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot}, s: s, answer: apply.Answer{Outcome: apply.Done, Changed: d.Changed}}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
 }
 
-// planPlug asks the agent what the pod is to have.
-func (h *hands) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, error) {
+// planPlug asks the agent for the pod's desired attachments.
+func (h *handler) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, error) {
 	client, err := protocol.Dial(ctx, h.conf.AgentSocket)
 	if err != nil {
 		return nil, &cnierr.Fault{Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket, Text: err.Error(), Err: err}
 	}
-	defer client.Close() //nolint:errcheck // the answer is there, or its error is
+	defer client.Close()
 	req := protocol.PlanRequest{Conf: h.req.stdin, Sandbox: s.Body.Sandbox, Attached: apply.Attached(s)}
 	return client.Apply(ctx, req, h.files())
 }
 
-// beginPlug makes the record a new one, of what the pod has with its results and what it is to
-// get. It replaces the old one at once, by rename, so that there is always one that undoes
-// everything; what was undone before drops out, however often a pod changes.
-func (h *hands) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Diff) (*record.Sandbox, error) {
+// beginPlug replaces the record with one that lists the current and the new attachments. The
+// replacement is atomic, so everything can be undone at any time. Undone attachments are dropped,
+// which keeps the record from growing.
+func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Diff) (*record.Sandbox, error) {
 	body := s.Body
 	body.Plugged, body.Taken, body.Displaced, body.Half, body.Plan.Attachments, body.Plan.Warnings = true, nil, nil, nil, nil, nil
 	for i, a := range d.All {
@@ -105,19 +104,19 @@ func (h *hands) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Diff)
 	body.Former = body.Former[max(0, len(body.Former)-record.MaxFormer):]
 	raw, err := json.Marshal(body)
 	if err != nil {
-		return nil, stateFault(rec.Key(), err)
+		return nil, stateError(rec.Key(), err)
 	}
 	in := rec.State().Intents[0]
 	in.Body, in.Owner, in.Boot = raw, journal.Self(), h.boot
 	if err := rec.Begin(in); err != nil {
-		return nil, stateFault(rec.Key(), err)
+		return nil, stateError(rec.Key(), err)
 	}
 	return decode(rec, h.boot)
 }
 
-// change is one plug at work.
+// change is one hot-plug operation.
 type change struct {
-	*task
+	*transaction
 	s      *record.Sandbox
 	answer apply.Answer
 }
@@ -127,83 +126,83 @@ func (c *change) failed(i int, what string, err error) {
 	c.answer.Failed = append(c.answer.Failed, fmt.Sprintf("network %s, interface %s: %s: %v", a.Network, a.IfName, what, err))
 }
 
-func (c *change) line(i int) string {
+func (c *change) describe(i int) string {
 	return "network " + c.s.Attachments[i].Network + ", interface " + c.s.Attachments[i].IfName
 }
 
-// detach undoes what is not asked for any more, last first.
+// detach removes the attachments that are no longer requested, in reverse order.
 func (c *change) detach(ctx context.Context, d *apply.Diff) {
 	for n, i := range slices.Backward(d.Detach) {
-		// Half of the time is for what is to be attached.
+		// Reserve one share of the time for attach.
 		if err := c.undo(ctx, n+2, i); err != nil {
-			c.failed(i, "is not detached", err)
+			c.failed(i, "detach failed", err)
 			continue
 		}
-		c.answer.Detached = append(c.answer.Detached, c.line(i))
+		c.answer.Detached = append(c.answer.Detached, c.describe(i))
 	}
 }
 
-// attach makes what is asked for and is not there. One that fails is undone, and stops no other.
+// attach creates the new attachments. One that fails is rolled back, and the others continue.
 func (c *change) attach(ctx context.Context, d *apply.Diff) {
 	for _, i := range d.Attach {
 		a := &c.s.Attachments[i]
 		if slices.ContainsFunc(d.Detach, func(j int) bool { return c.s.Attachments[j].IfName == a.IfName && !c.s.Attachments[j].Undone }) {
-			c.failed(i, "is not attached", errors.New("what has its interface is not detached"))
+			c.failed(i, "attach failed", errors.New("the previous network on this interface could not be detached"))
 			continue
 		}
-		if err := c.free(a.IfName); err != nil {
-			c.failed(i, "is not attached", err)
+		if err := c.checkNameFree(a.IfName); err != nil {
+			c.failed(i, "attach failed", err)
 			continue
 		}
-		err := c.make(ctx, i)
+		err := c.attachOne(ctx, i)
 		if err == nil {
-			c.answer.Attached = append(c.answer.Attached, c.line(i))
+			c.answer.Attached = append(c.answer.Attached, c.describe(i))
 			continue
 		}
-		c.failed(i, "is not attached", err)
-		ctx := brief.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+		c.failed(i, "attach failed", err)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		if err := c.undo(ctx, 1, i); err != nil {
-			c.failed(i, "is not undone", err)
+			c.failed(i, "rollback failed", err)
 		}
+		cancel()
 	}
 }
 
-// free says why a name cannot be that of a new interface: the pod runs, and may have made links itself. A plugin
-// would fail at such a one, and its DEL, which goes by the name, take the link from the pod.
-func (c *change) free(ifName string) error {
+// checkNameFree returns an error if the pod created an interface with this name itself. The plugin's
+// ADD would fail, and its DEL would then delete the pod's interface.
+func (c *change) checkNameFree(ifName string) error {
 	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
 	if err != nil {
-		return nil //nolint:nilerr // no plugin can enter it either, and says so
+		return nil //nolint:nilerr // the plugin will report it
 	}
-	defer ns.Close() //nolint:errcheck // sockets of a process about to end
+	defer ns.Close()
 	links, err := ns.Links()
 	if err != nil {
-		return fmt.Errorf("look for its interface: %w", err)
+		return fmt.Errorf("list the pod's interfaces: %w", err)
 	}
 	for _, l := range links {
 		if l.Name == ifName || slices.Contains(l.AltNames, ifName) {
-			return fmt.Errorf("the pod has an interface of that name already, which no network gave it (kind %s): ask for another one", l.Kind)
+			return fmt.Errorf("the pod already has its own interface with this name (kind %s); request another name", l.Kind)
 		}
 	}
 	return nil
 }
 
-// undo undoes attachment i of a pod that goes on: what its default routes took the place of comes
-// first, so that there is a default route at every moment. Where that fails the attachment stays
-// begun to be undone, and the next order goes on with it.
+// undo detaches attachment i from a running pod. It restores replaced default routes first, so the pod
+// always has one. After a failure, the next request continues.
 func (c *change) undo(ctx context.Context, left, i int) error {
 	a := &c.s.Attachments[i]
 	if a.Done = false; len(a.Gateways) > 0 || a.Displaced != nil {
-		c.try(journal.Phase{Phase: journal.Undoing, Item: i})
-		if err := c.giveBack(i); err != nil {
+		c.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
+		if err := c.restoreRoutes(i); err != nil {
 			return err
 		}
 	}
 	return c.undoAttachment(ctx, left, i, c.s)
 }
 
-// make runs the ADD of one attachment and sets the default routes that it asks for.
-func (c *change) make(ctx context.Context, i int) error {
+// attachOne runs ADD for attachment i and sets its default routes.
+func (c *change) attachOne(ctx context.Context, i int) error {
 	a := &c.s.Attachments[i]
 	if err := c.append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
 		return err
@@ -212,24 +211,24 @@ func (c *change) make(ctx context.Context, i int) error {
 	if err := devices.CopyInfo(c.conf, a.Attachment); err != nil {
 		return err
 	}
-	r, err := c.runner.Add(ctx, c.call(i, a.Attachment, c.seed(a.Attachment)))
+	r, err := c.runner.Add(ctx, c.call(i, a.Attachment, c.initialResult(a.Attachment)))
 	if err != nil {
 		return err
 	}
 	if len(a.Gateways) == 0 {
-		return c.tellOne(i, r)
+		return c.updateResult(i, r)
 	}
 	if a.Result, err = r.Bytes(); err != nil {
-		return resultFault(&a.Attachment, err)
+		return resultError(&a.Attachment, err)
 	}
 	return c.reroute(i, r)
 }
 
-// reroute sets the default routes that attachment i asks for, and records results that say so. The
-// attachment is made when they are: a kill before that has it undone, and what it displaced put back.
+// reroute sets the default routes of attachment i and records the updated results. Only then is the
+// attachment complete. After an earlier crash it is undone and the routes are restored.
 func (c *change) reroute(i int, own *results.Result) error {
 	a := &c.s.Attachments[i]
-	there := []result{{i, &a.Attachment, own}}
+	present := []result{{i, &a.Attachment, own}}
 	for j := range c.s.Attachments {
 		b := &c.s.Attachments[j]
 		if j == i || !b.Present(true) {
@@ -237,27 +236,27 @@ func (c *change) reroute(i int, own *results.Result) error {
 		}
 		r, err := results.Parse(b.Result, b.Conf.CNIVersion)
 		if err != nil {
-			return resultFault(&b.Attachment, err)
+			return resultError(&b.Attachment, err)
 		}
-		there = append(there, result{j, &b.Attachment, r})
+		present = append(present, result{j, &b.Attachment, r})
 	}
 	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
 	if err != nil {
-		return routeFault(&a.Attachment, "default-route", err)
+		return routeError(&a.Attachment, "default-route", err)
 	}
-	defer ns.Close() //nolint:errcheck // sockets of a process about to end
-	if a.Displaced, err = c.setDefaults(ns, i, &a.Attachment, a.Result, there); err != nil {
+	defer ns.Close()
+	if a.Displaced, err = c.setDefaults(ns, i, &a.Attachment, a.Result, present); err != nil {
 		return err
 	}
-	// What others ask for is as it is: this one alone is edited for, and told last.
-	made, p := make([]*results.Result, 0, len(there)), plan.Plan{Attachments: make([]plan.Attachment, len(there))}
-	for _, x := range there {
-		made = append(made, x.r)
+	// Apply only this attachment's gateways, and record its result last.
+	added, p := make([]*results.Result, 0, len(present)), plan.Plan{Attachments: make([]plan.Attachment, len(present))}
+	for _, x := range present {
+		added = append(added, x.r)
 	}
 	p.Attachments[0].Gateways = a.Gateways
-	results.EditDefaultRoutes(made, p)
-	for _, x := range slices.Backward(there) {
-		if err := c.tellOne(x.item, x.r); err != nil {
+	results.EditDefaultRoutes(added, p)
+	for _, x := range slices.Backward(present) {
+		if err := c.updateResult(x.item, x.r); err != nil {
 			return err
 		}
 	}

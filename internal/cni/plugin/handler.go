@@ -1,0 +1,254 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plugin/delegate"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/slots"
+	"github.com/weftnet/weft/internal/host/statedir"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// Timeouts. That of ADD is configurable.
+const (
+	delTimeout    = 45 * time.Second
+	checkTimeout  = 45 * time.Second
+	gcTimeout     = 45 * time.Second
+	statusTimeout = 900 * time.Millisecond // the answer is there within 1 s, the end of the plugin included
+	// undoTimeout is the extra time for rolling back a failed ADD.
+	undoTimeout = 45 * time.Second
+	// undoShare is the minimum time for one attachment's DEL or one network's GC.
+	undoShare = 5 * time.Second
+	// busyProbe is how long to wait for a record's lock before inspecting its holders.
+	busyProbe = 100 * time.Millisecond
+	// idleProbe is how long GC and the sweep wait for a record that others may be using.
+	idleProbe = 3 * busyProbe
+	// killTimeout bounds killing the delegates of an interrupted call.
+	killTimeout = 5 * time.Second
+)
+
+// handler holds the state of one weft-cni call.
+type handler struct {
+	proc Process
+	req  request
+	conf *netconf.Conf
+	log  *logger
+
+	store  *journal.Store
+	sweep  *journal.Sweep
+	runner *delegate.Runner
+	boot   string
+	client *protocol.Client // the planner of this ADD, nil when there is none
+	waited time.Duration    // time spent waiting for a slot; recorded in the next phase
+}
+
+func newHandler(p Process, req request) *handler {
+	return &handler{
+		proc:   p,
+		req:    req,
+		log:    newLogger(p.Stderr, req),
+		runner: delegate.New(p.Stderr, p.Environ),
+		boot:   journal.BootID(),
+	}
+}
+
+func (h *handler) close() {
+	if h.client != nil {
+		_ = h.client.Close() // all requests have completed
+	}
+	h.log.close()
+}
+
+// configure parses the configuration and logs its warnings.
+func (h *handler) configure() error {
+	conf, warnings, err := netconf.Parse(h.req.stdin)
+	if conf != nil {
+		h.conf = conf
+		h.log.configure(conf.Log)
+	}
+	h.log.warnings(warnings)
+	return err
+}
+
+// open opens the journal, creating its directories.
+func (h *handler) open() error {
+	store, err := journal.Open(filepath.Join(h.conf.StateDir, statedir.Attachments), record.Kind)
+	if err != nil {
+		return &cnierr.Fault{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
+	}
+	h.store = store
+	h.sweep = journal.OpenSweep(h.conf.StateDir)
+	return nil
+}
+
+// key is the journal key of this call.
+func (h *handler) key() journal.Key {
+	return recordKey(h.req.sandbox.ContainerID, h.req.sandbox.IfName)
+}
+
+func recordKey(containerID, ifName string) journal.Key {
+	return journal.Key(containerID + "-" + ifName)
+}
+
+// path returns the search path for delegates: binDir, then CNI_PATH.
+func (h *handler) path() string { return searchPath(h.conf.BinDir, h.req.sandbox.Path) }
+
+// searchPath joins lists of directories and drops duplicates.
+func searchPath(lists ...string) string {
+	var dirs []string
+	for _, list := range lists {
+		for _, dir := range filepath.SplitList(list) {
+			if dir != "" && !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
+		}
+	}
+	return strings.Join(dirs, string(filepath.ListSeparator))
+}
+
+// acquire locks a record, creating an empty one if necessary.
+func (h *handler) acquire(ctx context.Context, key journal.Key) (rec *journal.Record, corrupt bool, err error) {
+	return h.lock(ctx, key, h.store.Acquire)
+}
+
+// find locks an existing record or returns fs.ErrNotExist.
+func (h *handler) find(ctx context.Context, key journal.Key) (rec *journal.Record, corrupt bool, err error) {
+	return h.lock(ctx, key, func(ctx context.Context, key journal.Key) (*journal.Record, error) {
+		rec, err := h.store.TryAcquire(key)
+		if errors.Is(err, journal.ErrBusy) {
+			wake.Pause(ctx, busyProbe)
+		}
+		return rec, err
+	})
+}
+
+// lock locks a record with take, first killing any delegate of an interrupted call that holds it. A
+// corrupt record is quarantined and rebuilt from its valid lines. If it has none, the record is empty
+// and corrupt is true.
+func (h *handler) lock(ctx context.Context, key journal.Key,
+	take func(context.Context, journal.Key) (*journal.Record, error),
+) (rec *journal.Record, corrupt bool, err error) {
+	for late := false; ; {
+		probe, cancel := context.WithTimeout(ctx, busyProbe)
+		rec, err = take(probe, key)
+		cancel()
+		if bad, ok := errors.AsType[*journal.CorruptError](err); ok && rec != nil {
+			h.log.warn(bad.Error())
+			corrupt, err = h.restore(rec, bad.State)
+			return rec, corrupt, err
+		}
+		if !errors.Is(err, journal.ErrBusy) {
+			return rec, false, stateError(key, err)
+		}
+		if late {
+			return nil, false, &cnierr.Fault{
+				Code: cnierr.TryLater, Object: "sandbox " + string(key),
+				Text: "timed out waiting for another CNI call for this sandbox to finish", Err: journal.ErrBusy,
+			}
+		}
+		// Inspect the holders and retry once even after the deadline. On a loaded node a single probe
+		// can use up all the time.
+		late = ctx.Err() != nil
+		if err := h.killStaleHolders(ctx, key); err != nil {
+			return nil, false, err
+		}
+	}
+}
+
+// unknownBoot is the boot ID of a rebuilt record.
+const unknownBoot = "unknown"
+
+// restore rebuilds a record from the valid lines of a corrupt one.
+func (h *handler) restore(rec *journal.Record, st journal.State) (corrupt bool, err error) {
+	if len(st.Intents) == 0 {
+		return true, nil
+	}
+	in := st.Intents[len(st.Intents)-1]
+	in.Boot = unknownBoot // with another boot ID, every attachment counts as attempted
+	if err := rec.Begin(in); err != nil {
+		return false, errors.Join(stateError(rec.Key(), err), rec.Close())
+	}
+	for _, p := range st.Phases {
+		if err := rec.Append(p); err != nil {
+			return false, errors.Join(stateError(rec.Key(), err), rec.Close())
+		}
+	}
+	return false, nil
+}
+
+func stateError(key journal.Key, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &cnierr.Fault{Code: cnierr.State, Object: "record " + string(key), Text: err.Error(), Err: err}
+}
+
+// killStaleHolders kills the holders of a record's lock, unless one is a weft-cni that this call must
+// wait for.
+func (h *handler) killStaleHolders(ctx context.Context, key journal.Key) error {
+	file, st, err := h.store.Peek(key)
+	if file == nil {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return stateError(key, err)
+	}
+	defer file.Close()
+	holders, err := journal.Holders(file)
+	if err != nil {
+		return stateError(key, err)
+	}
+	if len(holders) == 0 || slices.ContainsFunc(holders, func(p journal.Holder) bool { return !p.Inherited && !h.preempts(p) }) {
+		return nil
+	}
+	h.log.warn(fmt.Sprintf("sandbox %s: killing %d process(es) of an interrupted CNI call, hot-plug or orphan cleanup", key, len(holders)))
+	var group delegate.Group
+	if p, ok := st.LastStarted(); ok {
+		group = delegate.Group{ID: p.Group, Start: p.Start}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancel()
+	return stateError(key, delegate.KillGroup(ctx, group, file))
+}
+
+// acquireSlot waits until delegateLimit allows this call to run delegates.
+func (h *handler) acquireSlot(ctx context.Context, urgent bool) (*os.File, error) {
+	start := time.Now()
+	file, err := h.takeSlot(ctx, urgent)
+	h.waited += time.Since(start)
+	switch {
+	case err == nil:
+		return file, nil
+	case errors.Is(err, slots.ErrBusy):
+		return nil, cnierr.New(cnierr.TryLater, "delegateLimit", "", "timed out waiting for other CNI plugin calls to finish; look for slow plugins, or raise or unset the limit")
+	case urgent:
+		// A full disk must not prevent pod deletion, so proceed without a slot.
+		h.log.warn("delegateLimit: " + err.Error())
+		return os.Open(os.DevNull)
+	}
+	return nil, &cnierr.Fault{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
+}
+
+func (h *handler) takeSlot(ctx context.Context, urgent bool) (*os.File, error) {
+	l, err := slots.Open(h.conf.StateDir, h.conf.DelegateLimit)
+	if err != nil {
+		return nil, err
+	}
+	return l.Take(ctx, urgent)
+}

@@ -1,0 +1,255 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/devices"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/plugin/delegate"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// transaction runs delegates while holding a record's lock and a slot.
+type transaction struct {
+	*handler
+	rec  *journal.Record
+	slot *os.File
+	// isDelete is set if the runtime called DEL for this record.
+	isDelete bool
+}
+
+// attachAll runs ADD for every attachment in plan order, sets default routes, hands over devices and
+// reports the status. It returns the result for the runtime.
+func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, error) {
+	added := make([]*results.Result, len(p.Attachments))
+	for i, a := range p.Attachments {
+		if err := t.append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
+			return nil, err
+		}
+		if err := devices.CopyInfo(t.conf, a); err != nil {
+			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+		}
+		call := t.call(i, a, t.initialResult(a))
+		if i == 0 {
+			call.Admit = t.syncIntent
+		}
+		var err error
+		if added[i], err = t.runner.Add(ctx, call); err != nil {
+			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+		}
+		if err := t.recordResult(i, a, added[i]); err != nil {
+			return nil, err
+		}
+	}
+	if err := t.routes(p, added); err != nil {
+		return nil, err
+	}
+	if err := t.handOver(ctx, p); err != nil {
+		return nil, err
+	}
+	// report also validates the device-info files, so it runs even without a planner.
+	if err := t.report(ctx, p, added); err != nil {
+		return nil, err
+	}
+	if err := t.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
+		return nil, err
+	}
+	return t.encode(&p.Attachments[0], added[0])
+}
+
+// syncIntent flushes the intent to disk while the first plugin starts. The plugin cannot act until
+// it receives its configuration, which happens after this returns.
+func (t *transaction) syncIntent(plugin int) error {
+	if plugin > 0 {
+		return nil
+	}
+	return stateError(t.rec.Key(), t.rec.Sync())
+}
+
+// recordResult marks an attachment as done.
+func (t *transaction) recordResult(i int, a plan.Attachment, r *results.Result) error {
+	raw, err := r.Bytes()
+	if err != nil {
+		return resultError(&a, err)
+	}
+	return t.append(journal.Phase{Phase: journal.Done, Item: i, Result: raw})
+}
+
+func resultError(a *plan.Attachment, err error) error {
+	return &cnierr.Fault{Code: cnierr.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
+}
+
+// initialResult returns an empty prevResult for an auxiliary chain, whose plugins require one.
+func (t *transaction) initialResult(a plan.Attachment) []byte {
+	if !a.Auxiliary {
+		return nil
+	}
+	return results.Empty(a.Conf.CNIVersion)
+}
+
+func (t *transaction) append(p journal.Phase) error {
+	p.Waited, t.waited = t.waited.Milliseconds(), 0
+	return stateError(t.rec.Key(), t.rec.Append(p))
+}
+
+// call builds the delegate call for attachment i.
+func (t *transaction) call(i int, a plan.Attachment, prev []byte) delegate.Call {
+	inherit := []*os.File{t.slot}
+	if t.rec != nil {
+		inherit = []*os.File{t.rec.LockFile(), t.slot}
+	}
+	return delegate.Call{
+		Network:       a.Conf,
+		RuntimeConfig: a.RuntimeConfig,
+		ContainerID:   t.req.sandbox.ContainerID,
+		Netns:         t.req.sandbox.Netns,
+		IfName:        a.IfName,
+		Args:          a.Args,
+		Path:          t.path(),
+		PrevResult:    prev,
+		Inherit:       inherit,
+		Started: func(plugin int, g delegate.Group) {
+			// DEL can also find the group by its lock, and the next write reports a disk error.
+			_ = t.rec.Append(journal.Phase{Phase: journal.Started, Item: i, Plugin: plugin, Group: g.ID, Start: g.Start})
+		},
+	}
+}
+
+// routes sets and verifies the requested default routes and records the updated results.
+func (t *transaction) routes(p *plan.Plan, added []*results.Result) error {
+	asked := false
+	for _, a := range p.Attachments {
+		asked = asked || len(a.Gateways) > 0
+	}
+	if !asked {
+		return nil
+	}
+	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
+	if err != nil {
+		return &cnierr.Fault{Code: cnierr.Routes, Object: "namespace " + t.req.sandbox.Netns, Text: err.Error(), Err: err}
+	}
+	defer ns.Close()
+	present := make([]result, 0, len(added))
+	for i, r := range added {
+		present = append(present, result{i, &p.Attachments[i], r})
+	}
+	for i := range p.Attachments {
+		if a := &p.Attachments[i]; len(a.Gateways) > 0 {
+			if _, err := t.setDefaults(ns, i, a, nil, present); err != nil {
+				return err
+			}
+		}
+	}
+	results.EditDefaultRoutes(added, *p)
+	for i, r := range added {
+		if err := t.recordResult(i, p.Attachments[i], r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rollback undoes a failed ADD, with its own timeout. Attachments whose DEL fails stay recorded for
+// the runtime's DEL and the sweep.
+func (t *transaction) rollback(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+	defer cancel()
+	s, err := decode(t.rec, t.boot)
+	if err == nil {
+		err = t.undoAll(ctx, s)
+	}
+	if err != nil {
+		t.log.warn("rollback failed and will be retried: " + err.Error())
+		t.markForSweep(t.rec.Key())
+	}
+}
+
+// undoAll undoes a record and, on success, removes it.
+func (t *transaction) undoAll(ctx context.Context, s *record.Sandbox) error {
+	if err := t.undoEach(ctx, s); err != nil {
+		return err
+	}
+	if err := t.rec.Forget(); err != nil {
+		return stateError(t.rec.Key(), err)
+	}
+	t.removeMultusCache(s)
+	return nil
+}
+
+// undoEach runs DEL for every attachment that may exist, in reverse order, even if some fail or hang.
+// Journal errors are only logged, so that a full disk cannot prevent pod deletion.
+func (t *transaction) undoEach(ctx context.Context, s *record.Sandbox) error {
+	t.tryAppend(record.UndoPhase(t.isDelete))
+	left := 0
+	for i := range s.Attachments {
+		if s.Attachments[i].Pending() {
+			left++
+		}
+	}
+	var failed []error
+	for i := len(s.Attachments) - 1; i >= 0; i-- {
+		a := &s.Attachments[i]
+		if !a.Pending() {
+			continue
+		}
+		failed = append(failed, t.undoAttachment(ctx, left, i, s))
+		left--
+	}
+	return errors.Join(failed...)
+}
+
+// undoAttachment undoes attachment i. left counts the steps that share the remaining time.
+func (t *transaction) undoAttachment(ctx context.Context, left, i int, s *record.Sandbox) error {
+	a := &s.Attachments[i]
+	t.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
+	if err := t.runDel(ctx, left, t.undoCall(i, s, a)); err != nil {
+		return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+	}
+	// A leftover file is harmless, and the next ADD replaces it.
+	if err := devices.RemoveInfo(t.conf, a.Attachment); err != nil {
+		t.log.warn(err.Error())
+	}
+	a.Undone = true
+	t.tryAppend(journal.Phase{Phase: journal.Undone, Item: i})
+	return nil
+}
+
+// runDel runs DEL for one attachment with its share of the remaining time.
+func (h *handler) runDel(ctx context.Context, left int, call delegate.Call) error {
+	ctx, cancel := delegate.Share(ctx, left, undoShare)
+	defer cancel()
+	return h.runner.Del(ctx, call)
+}
+
+// tryAppend appends a phase whose loss would only cause work to be repeated.
+func (t *transaction) tryAppend(p journal.Phase) {
+	if err := t.append(p); err != nil {
+		t.log.warn(err.Error())
+	}
+}
+
+// undoCall builds a DEL from the record, since the runtime may pass another CNI_PATH or no namespace.
+// The namespace is left empty if it is gone or its path was reused.
+func (t *transaction) undoCall(i int, s *record.Sandbox, a *record.Attachment) delegate.Call {
+	call := t.call(i, a.Attachment, a.Result)
+	if a.Result == nil {
+		call.PrevResult = t.initialResult(a.Attachment)
+	}
+	call.ContainerID = s.Body.Sandbox.ContainerID
+	call.Netns = s.Body.Sandbox.Netns
+	if ns := netnsAt(call.Netns); ns.id == "" || (s.Body.NetnsID != "" && !ns.matches(&s.Body)) {
+		call.Netns = ""
+	}
+	call.Path = searchPath(s.Body.Sandbox.Path, t.path())
+	return call
+}
