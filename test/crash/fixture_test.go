@@ -162,7 +162,9 @@ func (s *fixture) call(t *testing.T, verb string, run func(context.Context, *exe
 	default:
 		c.Env = append(c.Env, "CNI_CONTAINERID="+container, "CNI_IFNAME=eth0", "CNI_NETNS="+s.netns,
 			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_UID=uid-1")
-		s.write(t, "stdin", s.conf)
+		conf := maps.Clone(s.conf)
+		conf["strict"] = verb == "CHECK" // or CHECK would ignore secondary networks
+		s.write(t, "stdin", conf)
 	}
 	open := func(name string, flags int) *os.File {
 		f, err := os.OpenFile(s.at(name), flags, 0o600)

@@ -9,24 +9,36 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
+	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
-// check runs the CHECK of every attachment of the sandbox and reads the default
-// routes back. All that is wrong is told, not the first.
+// cmdCheck verifies a sandbox's attachments. CRI-O replaces a sandbox whose CHECK fails, and healthy
+// pods do fail it: sbr moves routes, KubeVirt renames links, and pods older than Weft have no
+// record. So unless strict is set, only the primary network's failure is an error.
 func (h *handler) cmdCheck(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	primary, other := h.checkSandbox(ctx)
+	if h.conf.Strict {
+		return nil, errors.Join(primary, other)
+	}
+	if other != nil {
+		h.log.warn("ignoring a CHECK failure because strict is not set: " + strings.ReplaceAll(other.Error(), "\n", "; "))
+	}
+	return nil, primary
+}
+
+// checkSandbox returns the primary network's failure separately from all other problems.
+func (h *handler) checkSandbox(ctx context.Context) (primary, other error) {
 	if err := h.open(); err != nil {
 		return nil, err
 	}
@@ -54,45 +66,38 @@ func (h *handler) cmdCheck(ctx context.Context) ([]byte, error) {
 	}
 	defer slots.Release(slot)
 	t := &transaction{handler: h, rec: rec, slot: slot}
-	return nil, errors.Join(t.checkDelegates(ctx, s), h.checkRoutes(s))
+	for i, a := range s.Attachments {
+		if err := t.checkAttachment(ctx, s, i); a.Default {
+			primary = err
+		} else {
+			other = errors.Join(other, err)
+		}
+	}
+	return primary, other
 }
 
 func (h *handler) unknownContainer() error {
-	return cnierr.New(cnierr.UnknownContainer, "sandbox "+string(h.key()), "", "no finished ADD of it is recorded")
+	return cnierr.New(cnierr.UnknownContainer, "sandbox "+string(h.key()), "", "no completed ADD is recorded; the pod may have started before Weft was installed")
 }
 
-func (t *transaction) checkDelegates(ctx context.Context, s *record.Sandbox) error {
-	var errs []error
-	for i, a := range s.Attachments {
-		if !a.Present(s.Body.Plugged) {
-			continue
-		}
-		call := t.call(i, a.Attachment, a.Result)
-		call.Path, call.Started = searchPath(s.Body.Sandbox.Path, t.path()), nil
-		if err := t.runner.Check(ctx, call); err != nil {
-			errs = append(errs, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
-		}
+// checkAttachment runs CHECK for attachment i and verifies the default routes that it requested.
+func (t *transaction) checkAttachment(ctx context.Context, s *record.Sandbox, i int) error {
+	a := &s.Attachments[i]
+	if !a.Present(s.Body.Plugged) {
+		return nil
 	}
-	return errors.Join(errs...)
-}
-
-// checkRoutes verifies that the requested default routes are still in place.
-func (h *handler) checkRoutes(s *record.Sandbox) error {
 	var errs []error
-	for i, a := range s.Attachments {
-		if !a.Present(s.Body.Plugged) {
+	call := t.call(i, a.Attachment, a.Result)
+	call.Path, call.Started = searchPath(s.Body.Sandbox.Path, t.path()), nil
+	if err := t.runner.Check(ctx, call); err != nil {
+		errs = append(errs, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
+	}
+	for _, gw := range a.Gateways {
+		if superseded(s, i, kernel.FamilyOf(gw)) {
 			continue
 		}
-		for _, gw := range a.Gateways {
-			if superseded(s, i, kernel.FamilyOf(gw)) {
-				continue
-			}
-			if err := h.checkRoute(a.Attachment, gw); err != nil {
-				errs = append(errs, &cnierr.Fault{
-					Code: cnierr.Routes, Object: "network " + a.Network,
-					Field: "default-route " + gw.String(), Text: err.Error(), Err: err,
-				})
-			}
+		if err := t.checkRoute(a.Attachment, gw); err != nil {
+			errs = append(errs, routeError(&a.Attachment, "default-route "+gw.String(), err))
 		}
 	}
 	return errors.Join(errs...)
@@ -105,41 +110,4 @@ func (h *handler) checkRoute(a plan.Attachment, gw netip.Addr) error {
 	}
 	defer ns.Close()
 	return ns.VerifyDefaultRoute(a.IfName, gw)
-}
-
-// status tells whether the node can attach pods. The runtime turns the whole node
-// NotReady on an error, so only what stops every pod is one: the readiness file, the
-// primary conf's file, and the cluster network itself. The agent being away is none.
-func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
-	if err := h.configure(); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	if file := h.conf.ReadinessIndicatorFile; file != "" {
-		if _, err := os.Stat(file); err != nil {
-			return nil, cnierr.New(cnierr.Unavailable, "readinessindicatorfile", "", "%s: the default network is not ready", cnierr.Quote(file))
-		}
-	}
-	if err := h.checkPrimary(); err != nil {
-		return nil, err
-	}
-	p, err := h.nodeNetworks(ctx)
-	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.Unavailable, Object: "cluster network", Text: err.Error(), Err: err}
-	}
-	if p == nil || len(p.Attachments) == 0 {
-		return nil, nil
-	}
-	primary := p.Attachments[0]
-	err = h.runner.Status(ctx, delegate.Call{
-		Network: primary.Conf, RuntimeConfig: primary.RuntimeConfig, Path: h.path(),
-	})
-	if err != nil && ctx.Err() != nil {
-		return nil, cnierr.New(cnierr.Unavailable, "network "+primary.Network, "", "its STATUS did not answer within %s", statusTimeout)
-	}
-	if bad, ok := errors.AsType[*delegate.Error](err); ok && bad.Code >= uint(cnierr.Internal) {
-		return nil, &cnierr.Fault{Code: cnierr.Unavailable, Object: "network " + primary.Network, Text: bad.Error()}
-	}
-	return nil, err
 }

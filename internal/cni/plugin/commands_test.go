@@ -124,7 +124,7 @@ func TestStatus(t *testing.T) {
 	t.Run("hangs", func(t *testing.T) {
 		r := newFixture(t)
 		status(r, r.delegate("pa", "sleep", map[string]any{"STATUS": "1m"}))
-		r.fails(50, "network defnet: its STATUS did not answer within 900ms", "STATUS")
+		r.fails(50, "network defnet: STATUS timed out after 10s", "STATUS")
 		if e := r.started()[0]; alive(e.PID) {
 			t.Error("the hanging delegate is still there")
 		}

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -144,7 +145,11 @@ func (r *fixture) command(verb string, env ...string) *exec.Cmd {
 		"CNI_PATH=" + r.path,
 		"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_INFRA_CONTAINER_ID=cid1;K8S_POD_UID=uid-1",
 	}, env...)
-	cmd.Stdin = strings.NewReader(r.json(r.conf))
+	conf := maps.Clone(r.conf)
+	if _, set := conf["strict"]; !set && verb == "CHECK" {
+		conf["strict"] = true // tests use CHECK to verify secondary networks
+	}
+	cmd.Stdin = strings.NewReader(r.json(conf))
 	return cmd
 }
 
@@ -296,4 +301,21 @@ func result(version, address string) map[string]any {
 func alive(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return err == nil && !strings.Contains(string(b), ") Z ")
+}
+
+// warns runs a call that must succeed and log words.
+func (r *fixture) warns(words, verb string, env ...string) {
+	r.t.Helper()
+	if a := r.run(verb, env...); a.status != 0 || !strings.Contains(a.stderr, words) {
+		r.t.Fatalf("%s: exit %d, want 0 and a warning with %q\n%s\n%s", verb, a.status, words, a.stdout, a.stderr)
+	}
+}
+
+// failOn returns a value for a delegate's "fail" key.
+func failOn(code int, commands ...string) map[string]any {
+	out := map[string]any{}
+	for _, command := range commands {
+		out[command] = map[string]any{"code": code, "msg": "broken"}
+	}
+	return out
 }

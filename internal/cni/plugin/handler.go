@@ -30,7 +30,7 @@ const (
 	delTimeout    = 45 * time.Second
 	checkTimeout  = 45 * time.Second
 	gcTimeout     = 45 * time.Second
-	statusTimeout = 900 * time.Millisecond // the answer is there within 1 s, the end of the plugin included
+	statusTimeout = 10 * time.Second // a slow primary plugin must not make the node NotReady
 	// undoTimeout is the extra time for rolling back a failed ADD.
 	undoTimeout = 45 * time.Second
 	// undoShare is the minimum time for one attachment's DEL or one network's GC.

@@ -54,3 +54,31 @@ func TestStatusOfThePrimaryConf(t *testing.T) {
 	r.conf["primaryConf"] = "net.d/10-primary.conflist"
 	r.fails(7, "primaryConf", "STATUS")
 }
+
+func TestStatusIgnoresSecondaryNetworks(t *testing.T) {
+	r := newFixture(t)
+	primary := r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")
+	r.conf["delegates"] = []any{primary, map[string]any{"type": 7}}
+	r.ok("STATUS")
+	r.wantCalls("pa STATUS ")
+
+	delete(r.conf, "delegates")
+	file := filepath.Join(r.dir, "net.d", "10-defnet.conf")
+	r.write(file, r.json(primary))
+	r.write(filepath.Join(r.dir, "net.d", "chain", "10.conf"), "{")
+	r.nad("kube-system", "defnet", primary)
+	r.conf["defaultNetworks"], r.conf["auxiliaryCNIChainName"] = []string{"missing"}, "chain"
+	for _, name := range []string{file, "defnet"} {
+		r.conf["clusterNetwork"] = name
+		r.ok("STATUS")
+		r.wantCalls("pa STATUS ")
+	}
+}
+
+func TestStatusWaitsForASlowPrimary(t *testing.T) {
+	t.Parallel()
+	r := newFixture(t)
+	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet", "sleep", map[string]any{"STATUS": "2s"})}
+	r.ok("STATUS")
+	r.wantCalls("pa STATUS ")
+}
