@@ -84,7 +84,7 @@ type Runner struct {
 // New returns a Runner that forwards a bounded amount of each plugin's stderr, or discards it if
 // stderr is nil. env is the container runtime's environment.
 func New(stderr io.Writer, env []string) *Runner {
-	return &Runner{stderr: stderr, env: allowed(env)}
+	return &Runner{stderr: stderr, env: baseEnv(env)}
 }
 
 // Add runs ADD for each plugin in order and returns the last result. It stops at the first failure and

@@ -102,7 +102,7 @@ func (b *fixture) wantOrder(want ...string) {
 }
 
 func runner(stderr io.Writer) *delegate.Runner {
-	return delegate.New(stderr, []string{"PATH=/bin", "SECRET=x", "CNI_IFNAME=eth0", "CNI_NETNS_OVERRIDE=1", "HTTPS_PROXY=p"})
+	return delegate.New(stderr, []string{"PATH=/bin", "CILIUM_SOCK=x", "CNI_IFNAME=eth0", "CNI_NETNS_OVERRIDE=1", "HTTPS_PROXY=p"})
 }
 
 func chainError(t *testing.T, err error) *delegate.Error {
@@ -156,7 +156,7 @@ func TestAddPassesOnWhatWasWritten(t *testing.T) {
 		t.Errorf("variables %+v", c)
 	}
 	wantEnv := []string{
-		"CNI_ARGS", "CNI_COMMAND", "CNI_CONTAINERID", "CNI_IFNAME", "CNI_NETNS", "CNI_NETNS_OVERRIDE", "CNI_PATH", "GOMAXPROCS",
+		"CILIUM_SOCK", "CNI_ARGS", "CNI_COMMAND", "CNI_CONTAINERID", "CNI_IFNAME", "CNI_NETNS", "CNI_NETNS_OVERRIDE", "CNI_PATH",
 		"HTTPS_PROXY", "PATH",
 	}
 	if got := slices.Sorted(slices.Values(c.Env)); !slices.Equal(got, wantEnv) {
@@ -393,7 +393,7 @@ func TestStatusAndGC(t *testing.T) {
 	}
 	b.wantOrder("pa STATUS", "pb STATUS", "pa GC", "pb GC", "pc GC")
 	calls := b.records(false)
-	if want := []string{"CNI_COMMAND", "CNI_NETNS_OVERRIDE", "CNI_PATH", "GOMAXPROCS", "HTTPS_PROXY", "PATH"}; !slices.Equal(slices.Sorted(slices.Values(calls[0].Env)), want) {
+	if want := []string{"CILIUM_SOCK", "CNI_COMMAND", "CNI_NETNS_OVERRIDE", "CNI_PATH", "HTTPS_PROXY", "PATH"}; !slices.Equal(slices.Sorted(slices.Values(calls[0].Env)), want) {
 		t.Errorf("STATUS environment %q, want %q", calls[0].Env, want)
 	}
 	want := `{"type":"pc","name":"net","cniVersion":"1.1.0","cni.dev/valid-attachments":[{"containerID":"c1","ifname":"eth0"}],"cni.dev/attachments":[{"containerID":"c1","ifname":"eth0"}]}`

@@ -6,6 +6,7 @@ package delegate
 import (
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -45,24 +46,16 @@ func TestAtLeast(t *testing.T) {
 	}
 }
 
-// Plugins start with one thread for Go's code, unless the runtime says otherwise.
-func TestAllowedThreads(t *testing.T) {
-	tests := []struct {
-		name string
-		env  []string
-		want []string
-	}{
-		{"none", nil, []string{"PATH=" + defaultPath, "GOMAXPROCS=1"}},
-		{"the runtime's", []string{"PATH=/bin", "GOMAXPROCS=3"}, []string{"PATH=/bin", "GOMAXPROCS=3"}},
-		{"the runtime's, empty", []string{"GOMAXPROCS=", "PATH=/bin"}, []string{"GOMAXPROCS=", "PATH=/bin"}},
-		{"others of Go's", []string{"PATH=/bin", "GOMAXPROCS_X=3", "GODEBUG=x=1"}, []string{"PATH=/bin", "GOMAXPROCS=1"}},
-	}
-	for _, test := range tests {
-		t.Run(test.name, func(t *testing.T) {
-			if got := allowed(test.env); !slices.Equal(got, test.want) {
-				t.Errorf("allowed(%q) = %q, want %q", test.env, got, test.want)
-			}
-		})
+func TestBaseEnv(t *testing.T) {
+	for _, test := range []struct{ env, want []string }{
+		{nil, []string{"PATH=" + defaultPath}},
+		{[]string{"PATH=", "CNI_IFNAME=eth0"}, []string{"PATH=" + defaultPath}},
+		{[]string{"PATH=/bin", "GOMAXPROCS=3", "A=b=c"}, []string{"PATH=/bin", "GOMAXPROCS=3", "A=b=c"}},
+	} {
+		cmd := exec.Cmd{Env: baseEnv(test.env)}
+		if got := cmd.Environ(); !slices.Equal(got, test.want) {
+			t.Errorf("with %q a plugin gets %q, want %q", test.env, got, test.want)
+		}
 	}
 }
 
