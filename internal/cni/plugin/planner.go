@@ -55,13 +55,23 @@ func (h *handler) plan(ctx context.Context) (*plan.Plan, error) {
 			return p, nil
 		}
 	}
-	// A restarting agent is back sooner than the kubelet would retry.
+	var p *plan.Plan
+	err := h.retryWhileAgentDown(ctx, func() (err error) {
+		p, err = h.requestPlan(ctx, annotations)
+		return err
+	})
+	return p, err
+}
+
+// retryWhileAgentDown repeats request for a short time, because a restarting agent is back sooner
+// than the kubelet would retry.
+func (h *handler) retryWhileAgentDown(ctx context.Context, request func() error) error {
 	wait, cancel := context.WithTimeout(ctx, min(agentWait, h.conf.Timeout/4))
 	defer cancel()
 	for {
-		p, err := h.requestPlan(ctx, annotations)
+		err := request()
 		if !h.agentDown(err) || !wake.Pause(wait, agentPoll) {
-			return p, err
+			return err
 		}
 	}
 }
@@ -195,7 +205,7 @@ func (h *handler) planWithoutAgent(annotations map[string]string) *plan.Plan {
 		return nil
 	}
 	p, err := h.planLocally(plan.Input{Sandbox: h.req.sandbox, Pod: pod})
-	if err != nil {
+	if err != nil || h.newReport(p).HasSecondary() { // those must wait for network-status
 		return nil
 	}
 	return p

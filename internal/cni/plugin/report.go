@@ -18,10 +18,9 @@ import (
 // failureReportTimeout bounds the time spent on reporting a failed ADD.
 const failureReportTimeout = 2 * time.Second
 
-// report gives the results of the ADD to a planner that wants them. Its error fails the
-// ADD: without an agent nobody would repair a status that was not written. An agent
-// answers success, and repairs it; one that ended meanwhile does so from the record when
-// it is back, so that replacing it undoes no pod.
+// report sends the results to the planner, which writes network-status. Its error fails the ADD.
+// If the agent exits meanwhile, the next one writes the status from the record; only a pod with
+// secondary networks has to wait for that.
 func (t *transaction) report(ctx context.Context, p *plan.Plan, added []*results.Result) error {
 	req := t.newReport(p)
 	for i, a := range p.Attachments {
@@ -39,11 +38,33 @@ func (t *transaction) report(ctx context.Context, p *plan.Plan, added []*results
 		return nil
 	}
 	err := t.client.Report(ctx, req)
-	if errors.Is(err, protocol.ErrGone) {
-		t.log.warn("report: " + err.Error() + "; the next agent writes the status")
-		return nil
+	switch {
+	case err == nil:
+		t.client.Detach() // a spawned planner still has events to send
+	case !errors.Is(err, protocol.ErrGone):
+		return err
+	case req.HasSecondary():
+		return t.reportAgain(ctx, req)
+	default:
+		t.log.warn("network-status will be written when weft-agent is back: " + err.Error())
 	}
-	return err
+	return nil
+}
+
+// reportAgain repeats a report to a restarting agent.
+func (h *handler) reportAgain(ctx context.Context, req protocol.ReportRequest) error {
+	err := h.retryWhileAgentDown(ctx, func() error {
+		client, err := protocol.Dial(ctx, h.conf.AgentSocket)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		return client.Report(ctx, req)
+	})
+	if err != nil {
+		return fmt.Errorf("pod %s/%s: weft-agent stopped before it wrote network-status: %w", req.PodNamespace, req.PodName, err)
+	}
+	return nil
 }
 
 // handOver asks the agent to move the pod's DRA devices into the sandbox. ADD never succeeds without

@@ -31,6 +31,8 @@ type Client struct {
 	name string   // "planner at /run/weft/agent.sock"
 	proc *process // nil when dialled
 
+	detached bool
+
 	// Set by the last plan response.
 	wantsReport, wantsHandover bool
 }
@@ -241,10 +243,14 @@ func (c *Client) errorf(code cnierr.Code, err error, format string, args ...any)
 // Hangup closes the sending side, so a spawned planner can exit early. Only Close may follow.
 func (c *Client) Hangup() { _ = c.conn.CloseWrite() }
 
+// Detach makes Close leave a spawned planner running. The planner must exit by itself. The caller
+// should exit soon too, because it no longer reaps the planner.
+func (c *Client) Detach() { c.detached = true }
+
 // Close disconnects. A spawned planner that does not exit within a second is killed.
 func (c *Client) Close() error {
 	err := c.conn.Close()
-	if c.proc != nil {
+	if c.proc != nil && !c.detached {
 		c.proc.wait()
 	}
 	if err != nil {

@@ -11,6 +11,6 @@
 // Invariants:
 //   - No message larger than MaxMessage is sent or read.
 //   - A dead, slow or misbehaving peer causes a CNI error by the context's deadline.
-//   - A spawned planner and its children do not outlive the Client or its context.
+//   - A spawned planner and its children do not outlive the Client or its context, unless detached.
 //   - The recorded messages in testdata stay readable.
 package protocol

@@ -244,3 +244,15 @@ func waitGone(t *testing.T, pid int) {
 		return err != nil || strings.Contains(string(stat), ") Z ")
 	})
 }
+
+func TestDetachLeavesThePlannerRunning(t *testing.T) {
+	c := spawn(t.Context(), t, "lingers", nil)
+	defer c.proc.wait()
+	c.Detach()
+	if err := c.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Kill(c.proc.child.PID, syscall.SIGKILL); err != nil {
+		t.Errorf("the planner is gone: %v", err)
+	}
+}

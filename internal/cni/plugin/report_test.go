@@ -1,0 +1,83 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/protocol"
+)
+
+// serveReports runs an agent that replies to reports with the given responses, repeating the last.
+// For a nil response it disconnects.
+func (r *fixture) serveReports(responses []*protocol.Response) {
+	socket := filepath.Join(r.dir, "agent.sock")
+	l := listenAt(r.t, socket)
+	r.t.Cleanup(func() { l.Close() })
+	delete(r.conf, "manifests")
+	r.conf["agentSocket"] = socket
+	open := func(*netconf.Conf) (planner.Source, error) { return unclaimed{}, nil }
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			_ = protocol.Serve(conn, conn, func(req protocol.Request) protocol.Response {
+				if req.Verb == protocol.VerbPlan {
+					res := planner.Handle(r.t.Context(), req, open, nil)
+					res.Report = true
+					return res
+				}
+				res := responses[0]
+				if len(responses) > 1 {
+					responses = responses[1:]
+				}
+				if res == nil {
+					conn.Close()
+					return protocol.Response{}
+				}
+				return *res
+			})
+			conn.Close()
+		}
+	}()
+}
+
+func TestAddWaitsForNetworkStatus(t *testing.T) {
+	t.Parallel()
+	refused := &protocol.Response{Error: &protocol.Error{Code: 11, Msg: "cannot write network-status"}}
+	for name, c := range map[string]struct {
+		responses []*protocol.Response
+		starts    bool
+	}{
+		"written":                 {[]*protocol.Response{{Done: true}}, true},
+		"refused":                 {[]*protocol.Response{refused}, false},
+		"written after a restart": {[]*protocol.Response{nil, nil, {Done: true}}, true},
+		"refused after a restart": {[]*protocol.Response{nil, refused}, false},
+		"agent keeps crashing":    {[]*protocol.Response{nil}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t)
+			r.serveReports(c.responses)
+			// weft-cni could plan this pod by itself, but must not.
+			r.conf["runtimeConfig"] = map[string]any{"io.kubernetes.cri.pod-annotations": map[string]string{}}
+			r.conf["delegates"] = append(r.conf["delegates"].([]any), r.delegate("pb", "cniVersion", "1.0.0", "name", "second"))
+			if c.starts {
+				r.ok("ADD")
+				r.wantCalls("pa ADD eth0", "pb ADD net1")
+				return
+			}
+			r.fails(11, "network-status", "ADD")
+			r.wantCalls("pa ADD eth0", "pb ADD net1", "pb DEL net1", "pa DEL eth0")
+			r.wantClean()
+		})
+	}
+}
+
+func TestPlainPodStartsWithoutNetworkStatus(t *testing.T) {
+	r := newFixture(t)
+	r.serveReports([]*protocol.Response{nil})
+	r.warns("network-status will be written", "ADD")
+	r.wantCalls("pa ADD eth0")
+}
