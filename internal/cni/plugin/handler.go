@@ -39,6 +39,8 @@ const (
 	busyProbe = 100 * time.Millisecond
 	// idleProbe is how long GC and the sweep wait for a record that others may be using.
 	idleProbe = 3 * busyProbe
+	// softLimitWait is how long a call waits for a slot if delegateLimit is not set.
+	softLimitWait = time.Second
 	// killTimeout bounds killing the delegates of an interrupted call.
 	killTimeout = 5 * time.Second
 )
@@ -227,7 +229,8 @@ func (h *handler) killStaleHolders(ctx context.Context, key journal.Key) error {
 	return stateError(key, delegate.KillGroup(ctx, group, file))
 }
 
-// acquireSlot waits until delegateLimit allows this call to run delegates.
+// acquireSlot waits until delegateLimit allows this call to run delegates. The default limit
+// only smooths bursts: a call soon proceeds without a slot, so slow plugins cannot block other pods.
 func (h *handler) acquireSlot(ctx context.Context, urgent bool) (*os.File, error) {
 	start := time.Now()
 	file, err := h.takeSlot(ctx, urgent)
@@ -235,6 +238,8 @@ func (h *handler) acquireSlot(ctx context.Context, urgent bool) (*os.File, error
 	switch {
 	case err == nil:
 		return file, nil
+	case errors.Is(err, slots.ErrBusy) && h.conf.DelegateLimit == 0:
+		return os.Open(os.DevNull)
 	case errors.Is(err, slots.ErrBusy):
 		return nil, cnierr.New(cnierr.TryLater, "delegateLimit", "", "timed out waiting for other CNI plugin calls to finish; look for slow plugins, or raise or unset the limit")
 	case urgent:
@@ -249,6 +254,11 @@ func (h *handler) takeSlot(ctx context.Context, urgent bool) (*os.File, error) {
 	l, err := slots.Open(h.conf.StateDir, h.conf.DelegateLimit)
 	if err != nil {
 		return nil, err
+	}
+	if h.conf.DelegateLimit == 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, softLimitWait)
+		defer cancel()
 	}
 	return l.Take(ctx, urgent)
 }

@@ -58,7 +58,7 @@ func Open(stateDir string, limit int) (*Pool, error) {
 
 func newPool(dir string, limit int) *Pool {
 	if limit == 0 {
-		limit = max(2*runtime.NumCPU(), 4)
+		limit = max(2*runtime.NumCPU(), 64) // plugins mostly wait for the kernel or a server
 	}
 	kept := max(limit/4, 1)
 	if limit == 1 {

@@ -79,7 +79,7 @@ func wantBusy(t *testing.T, l *Pool, urgent bool) {
 }
 
 func TestLimits(t *testing.T) {
-	cpus := max(2*runtime.NumCPU(), 4)
+	cpus := max(2*runtime.NumCPU(), 64)
 	for _, tt := range []struct{ limit, slots, kept int }{
 		{1, 1, 0}, {2, 2, 1}, {3, 3, 1}, {4, 4, 1}, {8, 8, 2}, {11, 11, 2}, {0, cpus, cpus / 4},
 	} {
