@@ -103,7 +103,7 @@ func (h *handler) undoOrphan(ctx context.Context, rec *journal.Record, s *record
 	if err := removeCachedResult(o.ResultsDir, s); err != nil {
 		h.log.warn(err.Error()) // a stale cache file is harmless
 	}
-	return apply.Answer{Outcome: apply.Done}, nil
+	return apply.Answer{Outcome: apply.Done, Reason: strings.Join(h.abandoned, "; ")}, nil
 }
 
 // orphaned returns Done if the sandbox is certainly gone: the node rebooted or the network namespace

@@ -7,7 +7,7 @@
 //
 // Invariants:
 //   - The intent of an ADD is on disk before the first delegate receives its configuration. Every
-//     delegate that may have run stays recorded until its cleanup is over.
+//     delegate that may have run stays recorded until its DEL succeeds or is abandoned.
 //   - A failed ADD is rolled back in reverse order and returns the delegate's code and message.
 //   - DEL, CHECK and GC work without the API server, the agent or a planner.
 //   - Calls for the same sandbox and interface are serialized. A delegate that outlives a killed

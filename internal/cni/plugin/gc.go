@@ -115,13 +115,22 @@ func (h *handler) gcRecord(ctx context.Context, key journal.Key, valid map[netco
 		return stateError(key, err)
 	}
 	for _, a := range s.Attachments {
-		nets.add(a.Conf)
+		if !a.Rejected { // GC would fail on the same configuration
+			nets.add(a.Conf)
+		}
 	}
 	sb := s.Body.Sandbox
 	if valid[netconf.ValidAttachment{ContainerID: sb.ContainerID, IfName: sb.IfName}] {
 		return nil
 	}
-	return h.gcOne(ctx, key)
+	err = h.gcOne(ctx, key)
+	if err != nil && s.Cleanups+1 >= maxDeletes && !h.conf.RetryDeleteOnError {
+		// As with DEL, a record that keeps failing stops failing the call.
+		h.log.warn("cleanup failed again; retrying in the background: " + err.Error())
+		h.markForSweep(key)
+		return nil
+	}
+	return err
 }
 
 // gcUnreadable quarantines a corrupt record. It skips one that was just deleted or that a newer

@@ -58,6 +58,8 @@ type handler struct {
 	boot   string
 	client *protocol.Client // the planner of this ADD, nil when there is none
 	waited time.Duration    // time spent waiting for a slot; recorded in the next phase
+
+	abandoned []string // the messages of reportAbandoned
 }
 
 func newHandler(p Process, req request) *handler {

@@ -45,6 +45,9 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 		}
 		var err error
 		if added[i], err = t.runner.Add(ctx, call); err != nil {
+			if e, ok := errors.AsType[*delegate.Error](err); ok && e.Rejected() {
+				t.tryAppend(record.RejectedPhase(i, e.Index, e))
+			}
 			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 		}
 		if err := t.recordResult(i, a, added[i]); err != nil {
@@ -213,7 +216,10 @@ func (t *transaction) undoAttachment(ctx context.Context, left, i int, s *record
 	a := &s.Attachments[i]
 	t.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
 	if err := t.runDel(ctx, left, t.undoCall(i, s, a)); err != nil {
-		return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+		if !t.shouldAbandon(s, a, err) {
+			return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+		}
+		t.reportAbandoned(s, a, err)
 	}
 	// A leftover file is harmless, and the next ADD replaces it.
 	if err := devices.RemoveInfo(t.conf, a.Attachment); err != nil {

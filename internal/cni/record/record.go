@@ -12,6 +12,7 @@ package record
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -84,6 +85,9 @@ type Attachment struct {
 	Result    []byte // the chain's last result, with route edits
 	// Displaced holds the default routes it replaced, if known.
 	Displaced *Displaced
+	// Rejected is set if the plugin at index RejectedBy refused the ADD. Later plugins never ran.
+	Rejected   bool
+	RejectedBy int
 }
 
 // Pending reports whether the attachment still needs a DEL.
@@ -103,6 +107,9 @@ type Sandbox struct {
 	Finished bool
 	// Deletes counts the DEL calls that began on this record.
 	Deletes int
+	// Cleanups counts the cleanup attempts of any kind. FirstCleanup is the time of the first.
+	Cleanups     int
+	FirstCleanup time.Time
 }
 
 // Decode interprets a record, which must have an intent. boot is the current boot ID.
@@ -156,6 +163,9 @@ func (s *Sandbox) apply(p journal.Phase) {
 		s.Finished = true
 	case p.Item == journal.WholeCall && p.Phase == journal.Undoing:
 		s.Finished = false
+		if s.Cleanups++; s.Cleanups == 1 {
+			s.FirstCleanup = p.Time
+		}
 		if string(p.Result) == deleting {
 			s.Deletes++
 		}
@@ -168,7 +178,7 @@ func (s *Sandbox) apply(p journal.Phase) {
 func (a *Attachment) apply(p journal.Phase) {
 	switch p.Phase {
 	case journal.Attempting:
-		a.Attempted = true
+		a.Attempted, a.Rejected, a.RejectedBy = true, p.Error != "", p.Plugin
 	case journal.Done:
 		a.Attempted, a.Done, a.Result = true, true, p.Result
 	case journal.Undoing:
@@ -200,4 +210,10 @@ func UndoPhase(isDelete bool) journal.Phase {
 		p.Result = json.RawMessage(deleting)
 	}
 	return p
+}
+
+// RejectedPhase returns the phase that records a plugin's refusal to ADD attachment item. It is a
+// second "attempting" phase, so older versions can read it.
+func RejectedPhase(item, plugin int, err error) journal.Phase {
+	return journal.Phase{Phase: journal.Attempting, Item: item, Plugin: plugin, Error: err.Error()}
 }

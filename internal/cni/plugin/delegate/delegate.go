@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -70,6 +71,13 @@ func (e *Error) Error() string {
 		text += "; " + e.Details
 	}
 	return text
+}
+
+// Rejected reports whether the plugin ran to completion and failed, without asking for a retry.
+// It is false if the plugin could not start, was killed or printed an invalid result.
+func (e *Error) Rejected() bool {
+	exit, ok := errors.AsType[*exec.ExitError](e.Err)
+	return ok && exit.Exited() && e.Code != uint(cnierr.TryLater)
 }
 
 // Unwrap returns the cause.

@@ -55,7 +55,7 @@ type Outcome string
 
 // The outcomes. A request that fails returns a CNI error instead.
 const (
-	Done Outcome = "done" // the task ran
+	Done Outcome = "done" // the task ran; for Undo, Reason lists any abandoned cleanup
 	Gone Outcome = "gone" // the record no longer exists
 	Busy Outcome = "busy" // another call holds the record
 	Kept Outcome = "kept" // no action is appropriate; see Reason

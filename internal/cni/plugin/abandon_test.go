@@ -1,0 +1,119 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
+)
+
+// failedCleanups adds n cleanup attempts of the given age to the record.
+func (r *fixture) failedCleanups(n int, age time.Duration) {
+	r.t.Helper()
+	store, err := journal.Open(filepath.Dir(r.record()), record.Kind)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer store.Close()
+	rec, err := store.Acquire(r.t.Context(), "cid1-eth0")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer rec.Close()
+	phase := record.UndoPhase(false)
+	phase.Time = time.Now().Add(-age)
+	for range n {
+		if err := rec.Append(phase); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+}
+
+func (r *fixture) wantAbandoned(want bool, words string) {
+	r.t.Helper()
+	_, err := os.Stat(r.record())
+	log, _ := os.ReadFile(filepath.Join(r.state, "abandoned.log"))
+	if os.IsNotExist(err) != want || strings.Contains(string(log), words) != want {
+		r.t.Errorf("want abandoned = %t with %q; stat record: %v; log: %s", want, words, err, log)
+	}
+}
+
+func TestTypoInNADLeavesNoRecords(t *testing.T) {
+	r := newReal(t)
+	conf := r.bridge("second", "br1", "10.2.0.0/24")
+	conf["mtu"] = "1400"
+	r.nad("default", "neta", conf)
+	r.pod(networks, "neta")
+	r.fails(999, "mtu", "ADD")
+	r.fails(999, "mtu", "DEL")
+	r.fails(999, "mtu", "DEL")
+	r.warns("abandoning cleanup after 4 attempts", "DEL")
+	r.wantAbandoned(true, "pod default/pod-a, sandbox cid1-eth0, network default/neta, interface net1")
+	r.ok("GC")
+	r.wantGone()
+}
+
+// Cleanup ends early only if no failing plugin can be expected to hold anything.
+func TestAbandonAfterFailedAdd(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second []any // extra keys for the two plugins
+		retry, want   bool
+	}{
+		"rejected":                 {second: []any{"fail", failOn(7, "ADD", "DEL", "GC")}, want: true},
+		"later plugin fails DEL":   {first: []any{"fail", failOn(7, "ADD")}, second: []any{"fail", failOn(7, "DEL")}, want: true},
+		"earlier plugin fails DEL": {first: []any{"fail", failOn(7, "DEL")}, second: []any{"fail", failOn(7, "ADD", "DEL")}},
+		"temporary error":          {second: []any{"fail", failOn(11, "ADD", "DEL")}},
+		"killed in ADD":            {second: []any{"fail", failOn(7, "DEL"), "crash", map[string]any{"ADD": true}}},
+		"killed in DEL":            {second: []any{"fail", failOn(7, "ADD", "GC"), "crash", map[string]any{"DEL": true}}},
+		"retryDeleteOnError":       {second: []any{"fail", failOn(7, "ADD", "DEL")}, retry: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t)
+			r.conf["retryDeleteOnError"] = c.retry
+			r.nad("default", "neta", map[string]any{"cniVersion": "1.1.0", "plugins": []any{r.delegate("pb", c.first...), r.delegate("pc", c.second...)}})
+			r.pod(networks, "neta")
+			for _, verb := range []string{"ADD", "DEL", "DEL", "DEL"} {
+				r.run(verb)
+			}
+			r.wantAbandoned(c.want, "default/neta")
+			if a := r.run("GC"); (a.status != 0) != c.retry {
+				t.Errorf("GC: exit %d, %s", a.status, a.stdout)
+			}
+		})
+	}
+}
+
+func TestAbandonAfterADay(t *testing.T) {
+	for name, c := range map[string]struct {
+		earlier int
+		age     time.Duration
+		want    bool
+	}{
+		"too recent":       {20, 23 * time.Hour, false},
+		"too few attempts": {8, 25 * time.Hour, false},
+		"both limits":      {9, 25 * time.Hour, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t)
+			r.nad("default", "neta", r.delegate("pb", "cniVersion", "1.0.0", "result", result("1.0.0", "10.2.0.2/24"), "fail", failOn(5, "DEL")))
+			r.pod(networks, "neta")
+			r.ok("ADD")
+			r.failedCleanups(c.earlier, c.age)
+			if err := os.Remove(r.netns); err != nil {
+				t.Fatal(err)
+			}
+			if a := r.finish(r.applyCommand(apply.Undo)); strings.Contains(a.stdout, "abandoning cleanup") != c.want {
+				t.Errorf("the agent received %s", a.stdout)
+			}
+			r.wantAbandoned(c.want, "10.2.0.2/24")
+		})
+	}
+}
