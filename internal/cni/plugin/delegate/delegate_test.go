@@ -429,7 +429,7 @@ func TestBadAnswers(t *testing.T) {
 		{"garbage", `"resultRaw":"oops"`, 102, "returned an invalid CNI result: result is not JSON, at byte 1: invalid character 'o' looking for beginning of value", ""},
 		{"array", `"resultRaw":"[]"`, 102, "returned an invalid CNI result: result is an array, expected an object", ""},
 		{"null", `"resultRaw":"null"`, 102, "returned an invalid CNI result: result is null, expected an object", ""},
-		{"unknown version", `"result":{"cniVersion":"9.9.9"}`, 102, `returned an invalid CNI result: result cniVersion "9.9.9" is none of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`, ""},
+		{"unknown version", `"result":{"cniVersion":"9.9.9"}`, 102, `returned an invalid CNI result: result cniVersion "9.9.9" is not one of [0.1.0 0.2.0 0.3.0 0.3.1 0.4.0 1.0.0 1.1.0]`, ""},
 		{"null element", `"result":{"cniVersion":"0.4.0","interfaces":[null]}`, 102, "returned an invalid CNI result: result interfaces[0] is null", ""},
 		{"two documents", `"resultRaw":"{}{}"`, 102, "returned an invalid CNI result: result is not JSON, at byte 3: invalid character '{' after top-level value", ""},
 		{"status 0 with an error", `"fail":{"ADD":{"code":7,"msg":"bad","details":"d","exit":-1}}`, 7, "bad", "d"},
