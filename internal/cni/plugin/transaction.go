@@ -46,7 +46,7 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 		var err error
 		if added[i], err = t.runner.Add(ctx, call); err != nil {
 			if e, ok := errors.AsType[*delegate.Error](err); ok && e.Rejected() {
-				t.tryAppend(record.RejectedPhase(i, e.Index, e))
+				t.tryAppend(record.RejectedPhase(t.rec.State(), i, e.Index, e))
 			}
 			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 		}

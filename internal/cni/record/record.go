@@ -178,7 +178,7 @@ func (s *Sandbox) apply(p journal.Phase) {
 func (a *Attachment) apply(p journal.Phase) {
 	switch p.Phase {
 	case journal.Attempting:
-		a.Attempted, a.Rejected, a.RejectedBy = true, p.Error != "", p.Plugin
+		a.Attempted = true
 	case journal.Done:
 		a.Attempted, a.Done, a.Result = true, true, p.Result
 	case journal.Undoing:
@@ -195,7 +195,10 @@ func (a *Attachment) apply(p journal.Phase) {
 		if len(d.Result) > 0 {
 			a.Result = d.Result
 		}
-	case journal.Started: // used by journal.State.LastStarted
+	case journal.Started:
+		if p.Error != "" {
+			a.Rejected, a.RejectedBy = true, p.Plugin
+		}
 	}
 }
 
@@ -212,8 +215,9 @@ func UndoPhase(isDelete bool) journal.Phase {
 	return p
 }
 
-// RejectedPhase returns the phase that records a plugin's refusal to ADD attachment item. It is a
-// second "attempting" phase, so older versions can read it.
-func RejectedPhase(item, plugin int, err error) journal.Phase {
-	return journal.Phase{Phase: journal.Attempting, Item: item, Plugin: plugin, Error: err.Error()}
+// RejectedPhase returns the phase that records a plugin's refusal to ADD attachment item. It repeats
+// the last "started" phase with the error, so older versions and timing metrics are unaffected.
+func RejectedPhase(st journal.State, item, plugin int, err error) journal.Phase {
+	last, _ := st.LastStarted()
+	return journal.Phase{Phase: journal.Started, Item: item, Plugin: plugin, Group: last.Group, Start: last.Start, Error: err.Error()}
 }
