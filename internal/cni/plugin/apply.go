@@ -86,7 +86,7 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Order) (apply.Answer
 	}
 	h.req.sandbox = s.Body.Sandbox
 	if o.Task == apply.Plug {
-		return h.hotPlug(ctx, rec, s)
+		return h.hotPlug(ctx, rec, s, o.KeepPCI)
 	}
 	return h.undoOrphan(ctx, rec, s, o)
 }

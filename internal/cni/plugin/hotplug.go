@@ -26,7 +26,7 @@ import (
 
 // hotPlug attaches and detaches networks so that a running pod matches its annotation. Unchanged
 // attachments are not touched, and nothing changes if planning fails.
-func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox) (apply.Answer, error) {
+func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox, keepPCI bool) (apply.Answer, error) {
 	sb := s.Body.Sandbox
 	switch here := hostID(); {
 	case here == "" || s.Body.Host != here || s.Boot != h.boot || s.Body.NetnsID == "":
@@ -37,6 +37,9 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 		return apply.Answer{Outcome: apply.Kept, Reason: "the pod's network namespace no longer exists"}, nil
 	}
 	p, err := h.planPlug(ctx, s)
+	if err == nil && keepPCI {
+		err = apply.KeepPCI(s, p)
+	}
 	if err != nil {
 		return apply.Answer{}, err
 	}
