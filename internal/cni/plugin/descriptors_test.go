@@ -17,7 +17,7 @@ const minDescriptors, maxDescriptors = 3, 28
 
 // limited runs a call with a limit of n descriptors. It must print a result or a CNI error other than
 // 100.
-func (r *fixture) limited(n int, verb string, env ...string) {
+func (r *fixture) limited(n int, verb string, env ...string) (succeeded bool) {
 	r.t.Helper()
 	cmd := r.command(verb, env...)
 	cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", fmt.Sprintf("ulimit -n %d; exec %q", n, r.bin)}
@@ -31,6 +31,7 @@ func (r *fixture) limited(n int, verb string, env ...string) {
 	if e.Code == 100 || (a.status == 0) != (e.Code == 0) {
 		r.t.Errorf("%s with %d descriptors: exit %d, %s%s", verb, n, a.status, a.stdout, a.stderr)
 	}
+	return a.status == 0
 }
 
 // wantUndone is like wantClean, but allows sweep markers, which later calls remove.
@@ -66,13 +67,16 @@ func TestFewDescriptors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)
 			prepare(r)
-			for n := minDescriptors; n <= maxDescriptors; n++ {
-				r.limited(n, "ADD")
+			for n, enough := minDescriptors, false; !enough; n++ {
+				if n > maxDescriptors {
+					t.Fatalf("commands still fail with %d descriptors", maxDescriptors)
+				}
+				enough = r.limited(n, "ADD")
 				r.ok("DEL")
 				r.wantUndone()
 				r.ok("ADD")
 				for _, verb := range []string{"CHECK", "STATUS", "GC", "DEL"} {
-					r.limited(n, verb)
+					enough = r.limited(n, verb) && enough
 				}
 				r.ok("DEL")
 				r.wantUndone()
