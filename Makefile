@@ -191,6 +191,10 @@ vm-shell: ## open a shell in the lab VM
 test-install: ## test the Helm chart, alerts and dashboard
 	cd test/install && $(TEST) -count=1 ./...
 
+.PHONY: test-kubevirt
+test-kubevirt: ## compare the VM interface merge with KubeVirt's code
+	cd test/kubevirt && $(TEST) ./...
+
 .PHONY: generate
 generate: ## update the generated files
 	$(RUN) ./build/generate
