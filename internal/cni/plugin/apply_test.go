@@ -139,9 +139,9 @@ func TestALivingPodIsNoOrphan(t *testing.T) {
 	})
 	// In a container without mount propagation, the namespace file is missing or empty.
 	for name, script := range map[string]string{
-		"without mount propagation":  `umount "$1" && exec "$2" apply`,
-		"its folder is another one":  `mount -t tmpfs none "$(dirname "$1")" && exec "$2" apply`,
-		"the namespace is seen here": `exec "$2" apply`,
+		"without mount propagation":    `umount "$1" && exec "$2" apply`,
+		"its directory is another one": `mount -t tmpfs none "$(dirname "$1")" && exec "$2" apply`,
+		"the namespace is seen here":   `exec "$2" apply`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := r.applyCommand(apply.Undo)

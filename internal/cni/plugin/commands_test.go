@@ -191,7 +191,7 @@ func TestGC(t *testing.T) {
 			t.Errorf("%s received %v, want %v", kind, lists[kind], want)
 		}
 	}
-	if _, told := lists["netf"]; told {
+	if _, found := lists["netf"]; found {
 		t.Error("GC of a delegate that is too old for it")
 	}
 	r.calls()

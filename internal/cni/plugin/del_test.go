@@ -227,9 +227,9 @@ func TestCorruptRecord(t *testing.T) {
 // Anything but a regular file at a record's path is quarantined too.
 func TestNoFileAsRecord(t *testing.T) {
 	for name, put := range map[string]func(path string) error{
-		"folder": func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
-		"FIFO":   func(path string) error { return syscall.Mkfifo(path, 0o600) },
-		"link":   func(path string) error { return os.Symlink("/dev/null", path) },
+		"directory": func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
+		"FIFO":      func(path string) error { return syscall.Mkfifo(path, 0o600) },
+		"link":      func(path string) error { return os.Symlink("/dev/null", path) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)

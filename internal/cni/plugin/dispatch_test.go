@@ -26,7 +26,7 @@ func TestErrorMapping(t *testing.T) {
 		details string
 	}{
 		"delegate, wrapped":   {fmt.Errorf("network n: %w", delegate), 11, "10.0.0.0/8"},
-		"fault":               {f, 103, ""},
+		"CNI error":           {f, 103, ""},
 		"joined, first first": {errors.Join(fmt.Errorf("x: %w", delegate), f), 11, "10.0.0.0/8"},
 		"anything else":       {errors.New("x"), 100, ""},
 	} {

@@ -168,10 +168,10 @@ func TestNewError(t *testing.T) {
 		hints []string
 		want  Error
 	}{
-		"one fault":  {later, nil, Error{Code: 11, Msg: "pod default/a: is not known yet"}},
-		"no fault":   {errors.New("odd"), nil, Error{Code: 100, Msg: "odd"}},
-		"with hints": {later, []string{"file b: bad", "file c: bad"}, Error{Code: 11, Msg: "pod default/a: is not known yet", Details: "file b: bad; file c: bad"}},
-		"several, one to mend": {
+		"one CNI error": {later, nil, Error{Code: 11, Msg: "pod default/a: is not known yet"}},
+		"no CNI error":  {errors.New("odd"), nil, Error{Code: 100, Msg: "odd"}},
+		"with hints":    {later, []string{"file b: bad", "file c: bad"}, Error{Code: 11, Msg: "pod default/a: is not known yet", Details: "file b: bad; file c: bad"}},
+		"several, one permanent": {
 			errors.Join(later, fmt.Errorf("wrapped: %w", config)), nil,
 			Error{Code: 7, Msg: "pod default/a: is not known yet", Details: "pod default/a: annotation x[1].mac: is wrong"},
 		},

@@ -376,7 +376,7 @@ func TestCheckOfBridge(t *testing.T) {
 	}
 	b.wantOrder("bridge CHECK", "pa CHECK", "pa DEL", "bridge DEL")
 	for i, r := range b.records(false) {
-		if told := strings.Contains(r.Stdin, "02:00:00:00:00:99"); told != (i > 0) || !strings.Contains(r.Stdin, "02:00:00:00:00:01") {
+		if found := strings.Contains(r.Stdin, "02:00:00:00:00:99"); found != (i > 0) || !strings.Contains(r.Stdin, "02:00:00:00:00:01") {
 			t.Errorf("%s %s was given %s", r.Type, r.Command, r.Stdin)
 		}
 	}
