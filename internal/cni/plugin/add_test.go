@@ -425,6 +425,7 @@ func listenAt(t *testing.T, path string) *net.UnixListener {
 // Without a source of pods, only the configured delegates are attached.
 func TestNoKubernetes(t *testing.T) {
 	r := newFixture(t)
+	hideDefaultSocket(t)
 	delete(r.conf, "manifests")
 	r.conf["delegates"] = append(r.conf["delegates"].([]any), r.delegate("pb", "cniVersion", "1.0.0", "name", "second"))
 	r.ok("ADD", "CNI_ARGS=")

@@ -112,6 +112,7 @@ func TestAgentDown(t *testing.T) {
 // Without a source of pods, a pod with prepared devices is still rejected. Other sandboxes start.
 func TestClaimedWithoutKubernetes(t *testing.T) {
 	r := newFixture(t)
+	hideDefaultSocket(t)
 	delete(r.conf, "manifests")
 	devices := filepath.Join(r.state, "devices")
 	records, err := journal.Open(devices, "devices")
