@@ -129,3 +129,28 @@ func TestMakeTargets(t *testing.T) {
 		}
 	}
 }
+
+// TestArchitectureNames checks that the functions in the architecture page's call paths exist.
+func TestArchitectureNames(t *testing.T) {
+	declared := map[string]bool{}
+	function := regexp.MustCompile(`(?m)^func (?:\(.*?\) )?(\w+)`)
+	for path, text := range sources(t, ".go") {
+		for _, m := range function.FindAllStringSubmatch(text, -1) {
+			if !strings.HasSuffix(path, "_test.go") {
+				declared[filepath.Dir(path)+".`"+m[1]+"`"] = true
+			}
+		}
+	}
+	page := sources(t, ".md")["docs/development/architecture.md"]
+	rows := regexp.MustCompile("(?m)^\\| [^|]+ \\| `([a-z/]+)` \\| (`.+`) \\|$").FindAllStringSubmatch(page, -1)
+	if len(rows) == 0 {
+		t.Fatal("the page shows no call path")
+	}
+	for _, row := range rows {
+		for _, name := range code.FindAllString(row[2], -1) {
+			if !declared["internal/"+row[1]+"."+name] {
+				t.Errorf("%s has no function %s", row[1], name)
+			}
+		}
+	}
+}

@@ -16,9 +16,8 @@ import (
 	"testing"
 )
 
-// said are the constant parts of everything that the sources can say: the pieces of string constants
-// between what is put in. A constant that is made of several, joined by +, is one.
-func said(t *testing.T) []string {
+// stringConstants returns every string constant in the product, with format verbs replaced by "…".
+func stringConstants(t *testing.T) []string {
 	t.Helper()
 	verb := regexp.MustCompile(`%[+#]?[a-zA-Z]`)
 	var all []string
@@ -65,14 +64,13 @@ func constantText(e ast.Expr) (string, bool) {
 	return "", false
 }
 
-// TestTroubleshooting: each part of the page begins with a command, and what it quotes is what the
-// sources say, word for word.
+// TestTroubleshooting checks that each section starts with a command and quotes real messages.
 func TestTroubleshooting(t *testing.T) {
 	page, err := os.ReadFile("docs/operations/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	sources := said(t)
+	sources := stringConstants(t)
 	cli, err := os.ReadFile("docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
@@ -97,13 +95,13 @@ func TestTroubleshooting(t *testing.T) {
 		for line := range strings.Lines(body) {
 			row := quoted.FindStringSubmatch(strings.TrimSpace(line))
 			if row == nil {
-				if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| it says |") {
+				if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| Message |") {
 					t.Errorf("%s: a row that quotes nothing: %s", heading, line)
 				}
 				continue
 			}
 			messages++
-			if !anySays(sources, row[1]) {
+			if !containsMessage(sources, row[1]) {
 				t.Errorf("%s: no source says %q", heading, row[1])
 			}
 		}
@@ -113,10 +111,8 @@ func TestTroubleshooting(t *testing.T) {
 	}
 }
 
-// anySays says whether one constant holds the message: its constant part as it stands, and where the
-// message goes on with "…" at an end, anything may stand there. The part has to be long enough to
-// be about something.
-func anySays(sources []string, message string) bool {
+// containsMessage reports whether a constant contains message. Very short messages never match.
+func containsMessage(sources []string, message string) bool {
 	part := strings.Trim(message, "… ")
 	part = strings.TrimSuffix(part, ":")
 	if len(part) < 14 {
@@ -130,14 +126,14 @@ func anySays(sources []string, message string) bool {
 	return false
 }
 
-// TestAnySays: the test above can fail.
-func TestAnySays(t *testing.T) {
+// TestContainsMessage: the test above can fail.
+func TestContainsMessage(t *testing.T) {
 	sources := []string{"device … of pool …: there is none", "the pod is gone by now"}
 	for message, want := range map[string]bool{
 		"device … of pool …: there is none": true, "… of pool …: there is none": true, "the pod is gone by now: …": true,
 		"device … of pool …: there was none": false, "device of pool: there is none": false, "is gone": false,
 	} {
-		if got := anySays(sources, message); got != want {
+		if got := containsMessage(sources, message); got != want {
 			t.Errorf("%q: %v", message, got)
 		}
 	}

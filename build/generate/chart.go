@@ -12,9 +12,8 @@ import (
 
 const chartDir = "deploy/helm/weft"
 
-// chart copies the manifests of deploy/ into the Helm chart: the definitions where Helm looks for
-// them, everything else where the templates do. What this run makes itself is taken from files. Of
-// kustomizations the chart has its own counterpart, which test/install holds against them.
+// chart returns the chart's copies of deploy/, preferring freshly generated files. The templates
+// replace the kustomizations, and test/install compares the two.
 func chart(files map[string][]byte) (map[string][]byte, error) {
 	var paths []string
 	for _, pattern := range []string{
@@ -40,11 +39,11 @@ func chart(files map[string][]byte) (map[string][]byte, error) {
 			}
 		}
 		name := strings.TrimPrefix(path, "deploy/")
-		folder := "files"
+		dir := "files"
 		if strings.HasPrefix(name, "crd-") {
-			folder = "crds"
+			dir = "crds"
 		}
-		copies[filepath.Join(chartDir, folder, name)] = data
+		copies[filepath.Join(chartDir, dir, name)] = data
 	}
 	return copies, nil
 }

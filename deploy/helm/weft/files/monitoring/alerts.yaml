@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: Another program keeps changing Weft's conflist on {{ $labels.instance }}.
           description: The agent restored it {{ $value | humanize }} times in 30 minutes. With Cilium, set cni.exclusive=false.
-          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-get-the-pod-network-alone
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-get-only-the-primary-network
       - alert: WeftStatusLate
         expr: weft_reconcile_lag_seconds > 60
         for: 5m
