@@ -125,7 +125,7 @@ func TestWithPlugin(t *testing.T) {
 	if d := cmp.Diff(append(made, undone...), calls()); d != "" {
 		t.Error(d)
 	}
-	if events := s.Events("default")[1:]; len(events) != 1 || events[0].Reason != "FailedAddInterface" || !strings.Contains(events[0].Message, "403 Forbidden") {
+	if events := s.Events("default"); len(events) != 1 || events[0].Reason != "FailedAddInterface" || !strings.Contains(events[0].Message, "403 Forbidden") {
 		t.Errorf("events %+v", events)
 	}
 	// A failure before the first delegate runs is reported too.
@@ -135,7 +135,7 @@ func TestWithPlugin(t *testing.T) {
 	if code, out := run("ADD"); code != 1 || !strings.Contains(out, `find plugin \"pb\"`) {
 		t.Errorf("ADD: exit %d: %s", code, out)
 	}
-	if events := s.Events("default")[1:]; len(events) != 2 || events[1].Reason != "FailedAddInterface" || !strings.Contains(events[1].Message, `find plugin "pb"`) {
+	if events := s.Events("default"); len(events) != 2 || events[1].Reason != "FailedAddInterface" || !strings.Contains(events[1].Message, `find plugin "pb"`) {
 		t.Errorf("events %+v", events)
 	}
 }

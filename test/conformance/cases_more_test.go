@@ -417,7 +417,7 @@ func verbs() []testCase {
 			steps: []step{{verb: "STATUS", code: 50, words: words, calls: []string{}}},
 		}
 	}
-	nothing := status("", `"delegates":null,"clusterNetwork":"nothing"`, "cluster network", "nothing")
+	nothing := status("", `"delegates":null,"clusterNetwork":"nothing"`, "primary network", "nothing")
 	nothing.multus = "panics"
 	nothing.only = ""
 	readiness := status("readiness file absent", `"readinessindicatorfile":"$DIR/ready"`, "readinessindicatorfile", "$DIR/ready")
@@ -428,6 +428,16 @@ func verbs() []testCase {
 				add(ok1, "pb ADD net1", "pd ADD net2"), {verb: "CHECK", calls: []string{"pa CHECK eth0", "pb CHECK net1"}},
 			},
 			multus: "checks only pa, or nothing",
+		},
+		{
+			number: "B61", variant: "secondary network fails", networks: new("neta"),
+			nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","fail":{"CHECK":{"code":42,"msg":"link was renamed"}}}`},
+			steps: []step{
+				add(ok1, "pb ADD net1"),
+				{verb: "CHECK", warn: "link was renamed"},
+				{do: "strict is set", act: func(r *Rig) { r.Set(`{"strict":true}`) }, verb: "CHECK", code: 42, words: []string{"link was renamed"}},
+			},
+			multus: "never checks secondary networks",
 		},
 		nothing, readiness,
 		{

@@ -140,7 +140,13 @@ func TestInsecureStateDir(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := plain(t)
 			c.make(t, r)
-			for _, verb := range []string{"ADD", "CHECK", "DEL"} {
+			if o := r.Call("CHECK"); o.Status != 0 || !strings.Contains(o.Stderr, c.word) || len(o.Calls) > 0 {
+				t.Errorf("CHECK without strict must only warn: %+v", o)
+			}
+			for _, verb := range []string{"ADD", "DEL", "CHECK"} {
+				if verb == "CHECK" {
+					r.Set(`{"strict":true}`)
+				}
 				o := r.Call(verb)
 				if o.Error.Code != 101 || !strings.Contains(o.Error.Msg, c.word) {
 					t.Errorf("%s returned code %d %q, want 101 with %q", verb, o.Error.Code, o.Error.Msg, c.word)
