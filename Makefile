@@ -151,7 +151,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestLaptop|TestOrphan|TestTwoMachines|TestChangeOverMultus|TestHelmRemoval
+LONG := TestLaptop|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestChangeOverMultus|TestHelmRemoval
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)

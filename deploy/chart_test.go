@@ -120,7 +120,7 @@ func TestChartValues(t *testing.T) {
 func TestChartAgentConfig(t *testing.T) {
 	own := []string{
 		"nodeName", "kubeconfig", // provided by the pod
-		"stateDir", "socketDir", "networkDriver.nriSocket", "vmi.podCacheDir", "vmi.procDir", // fixed mounts
+		"stateDir", "socketDir", "networkDriver.nriSocket", "networkDriver.cdiDir", "vmi.podCacheDir", "vmi.procDir", // fixed mounts
 		"cni.confDir", "cni.binDir", "cni.kubeletDir", "networkDriver.kubeletDir", "networkDriver.sysfs", // directories
 		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir",
 	}

@@ -48,6 +48,7 @@ data:
     #  enabled: false
     #  kubeletDir: /var/lib/kubelet
     #  nriSocket: /var/run/nri/nri.sock
+    #  cdiDir: /var/run/cdi
     #  sysfs: /sys
     # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:

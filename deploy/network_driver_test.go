@@ -124,8 +124,8 @@ func TestDriverDirectories(t *testing.T) {
 	}
 	mounted := map[string]string{}
 	for _, m := range pod.Containers[0].VolumeMounts {
-		// Some runtimes use /run/netns instead of /var/run/netns.
-		if m.MountPath != hosts[m.Name] && "/var"+m.MountPath != hosts[m.Name] {
+		// Some runtimes use /run/netns instead of /var/run/netns. Runtimes refuse mounts below /proc.
+		if m.MountPath != hosts[m.Name] && "/var"+m.MountPath != hosts[m.Name] && m.MountPath != "/host"+hosts[m.Name] {
 			t.Errorf("%q is mounted at %s", hosts[m.Name], m.MountPath)
 		}
 		mounted[m.MountPath] = map[bool]string{true: "read", false: "write"}[m.ReadOnly]
@@ -138,7 +138,7 @@ func TestDriverDirectories(t *testing.T) {
 	}
 	c := config.Defaults()
 	for _, dir := range []string{
-		c.StateDir, c.NetworkDriver.Sysfs, path.Dir(c.NetworkDriver.NRISocket),
+		c.StateDir, c.NetworkDriver.Sysfs, c.NetworkDriver.CDIDir, path.Dir(c.NetworkDriver.NRISocket),
 		path.Join(c.NetworkDriver.KubeletDir, "plugins"), path.Join(c.NetworkDriver.KubeletDir, "plugins_registry"),
 	} {
 		if mounted[dir] != "write" {

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 )
 
@@ -20,6 +19,22 @@ type DeviceConfig struct {
 	PodIfName string `json:"podIfName,omitempty"`
 	// VLAN is the VF's port VLAN, 1 to 4094. 0 leaves it unchanged.
 	VLAN int32 `json:"vlan,omitempty"`
+	// MAC is the device's unicast Ethernet address.
+	MAC string `json:"mac,omitempty"`
+	// MTU is the link's MTU.
+	MTU int32 `json:"mtu,omitempty"`
+	// IPv4Addr and IPv6Addr are the link's addresses in CIDR notation.
+	IPv4Addr string `json:"ipv4Addr,omitempty"`
+	IPv6Addr string `json:"ipv6Addr,omitempty"`
+	// Routes go through the link. Collections are pointers to keep DeviceConfig comparable.
+	Routes *Routes `json:"routes,omitempty"`
+	// InterfaceSysctlIPv4 and InterfaceSysctlIPv6 are set below net.<family>.conf.<link> in the pod.
+	InterfaceSysctlIPv4 *Sysctls `json:"interfaceSysctlIPv4,omitempty"`
+	InterfaceSysctlIPv6 *Sysctls `json:"interfaceSysctlIPv6,omitempty"`
+	// Driver is DriverVFIO to bind the VF for DPDK or a VM. The pool must have AllowVFIO.
+	Driver string `json:"driver,omitempty"`
+	// VhostNet adds /dev/vhost-net and /dev/net/tun. The pool must have AllowVFIO.
+	VhostNet bool `json:"vhostNet,omitempty"`
 }
 
 // MaxVLAN is the highest valid VLAN ID.
@@ -87,8 +102,8 @@ func Merge(entries [][]byte) (DeviceConfig, error) {
 //
 // +kubebuilder:object:generate=false
 type Parameters struct {
-	podIfName *string
-	vlan      *int32
+	values  DeviceConfig
+	present uint // bit i is set if the entry has parameters()[i]
 }
 
 // MaxFaults limits the errors reported per entry, which bounds the cost of rejecting it.
@@ -118,16 +133,18 @@ func ReadParameters(raw []byte) (Parameters, error) {
 		}
 		errs = append(errs, err)
 	}
+	if len(errs) == 0 {
+		return p, p.values.checkCombination()
+	}
 	return p, errors.Join(errs...)
 }
 
 // Over overwrites the fields of c that the entry sets.
 func (p Parameters) Over(c *DeviceConfig) {
-	if p.podIfName != nil {
-		c.PodIfName = *p.podIfName
-	}
-	if p.vlan != nil {
-		c.VLAN = *p.vlan
+	for i, param := range parameters() {
+		if p.present&(1<<i) != 0 {
+			param.assign(c, &p.values)
+		}
 	}
 }
 
@@ -139,22 +156,27 @@ func ParseStored(raw []byte) (DeviceConfig, error) {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return c, nil
 	}
-	if err := json.Unmarshal(raw, &c); err != nil {
+	if json.Unmarshal(raw, &c) == nil {
+		return c, nil
+	}
+	// Cilium versions differ in the types of the other keys, which a release does not need.
+	var basic struct {
+		PodIfName string
+		VLAN      int32
+	}
+	if err := json.Unmarshal(raw, &basic); err != nil {
 		return DeviceConfig{}, fmt.Errorf("read stored device configuration: %w", err)
 	}
-	return c, nil
+	return DeviceConfig{PodIfName: basic.PodIfName, VLAN: basic.VLAN}, nil
 }
 
-// Validate checks the values and returns the same errors as ParseParameters.
+// Validate checks the values and their combination, and returns the same errors as ParseParameters.
 func (c DeviceConfig) Validate() error {
-	var errs []error
-	if reason := checkPodIfName(c.PodIfName); reason != "" {
-		errs = append(errs, &ParameterError{Key: "podIfName", Text: fmt.Sprintf("%q %s", c.PodIfName, reason)})
+	raw, err := json.Marshal(c)
+	if err == nil {
+		_, err = ReadParameters(raw)
 	}
-	if c.VLAN < 0 || c.VLAN > MaxVLAN {
-		errs = append(errs, vlanError(strconv.Itoa(int(c.VLAN))))
-	}
-	return errors.Join(errs...)
+	return err
 }
 
 // member is one key of an object and its value.
@@ -205,35 +227,20 @@ func syntaxError(err error) error {
 }
 
 func (p *Parameters) set(m member) error {
-	switch m.key {
-	case "podIfName":
-		return p.setPodIfName(m)
-	case "vlan":
-		return p.setVLAN(m)
-	case "apiVersion":
-		return constant(m, Group+"/"+Version)
-	case "kind":
-		return constant(m, "DeviceConfig")
-	}
 	text := "unknown parameter"
-	for _, known := range []string{"podIfName", "vlan", "apiVersion", "kind"} {
-		if strings.EqualFold(known, m.key) {
-			text = "unknown parameter; the correct spelling is " + known
+	for i, param := range parameters() {
+		if param.key == m.key {
+			if err := param.parse(&p.values, m.raw); err != nil {
+				return &ParameterError{Key: m.key, Text: err.Error()}
+			}
+			p.present |= 1 << i
+			return nil
+		}
+		if strings.EqualFold(param.key, m.key) {
+			text += "; the correct spelling is " + param.key
 		}
 	}
 	return &ParameterError{Key: abbreviate(m.key), Text: text}
-}
-
-func (p *Parameters) setPodIfName(m member) error {
-	name, err := text(m)
-	if err != nil {
-		return err
-	}
-	if reason := checkPodIfName(name); reason != "" {
-		return &ParameterError{Key: m.key, Text: fmt.Sprintf("%q %s", name, reason)}
-	}
-	p.podIfName = &name
-	return nil
 }
 
 // InEveryPod reports whether every pod already has an interface with this name.
@@ -259,39 +266,6 @@ func checkPodIfName(name string) string {
 		}
 	}
 	return ""
-}
-
-func (p *Parameters) setVLAN(m member) error {
-	value := string(m.raw)
-	n, err := strconv.ParseInt(value, 10, 32)
-	switch {
-	case errors.Is(err, strconv.ErrRange) || err == nil && (n < 0 || n > MaxVLAN):
-		return vlanError(value)
-	case err != nil:
-		return &ParameterError{Key: m.key, Text: abbreviate(value) + " must be an integer"}
-	}
-	p.vlan = new(int32(n))
-	return nil
-}
-
-func vlanError(value string) error {
-	return &ParameterError{Key: "vlan", Text: fmt.Sprintf("%s is out of range; use 1 to %d, or 0 to leave the VLAN unchanged", abbreviate(value), MaxVLAN)}
-}
-
-func constant(m member, want string) error {
-	value, err := text(m)
-	if err == nil && value != want {
-		return &ParameterError{Key: m.key, Text: fmt.Sprintf("%q is not supported; use %q", abbreviate(value), want)}
-	}
-	return err
-}
-
-func text(m member) (string, error) {
-	var s *string
-	if err := json.Unmarshal(m.raw, &s); err != nil || s == nil {
-		return "", &ParameterError{Key: m.key, Text: abbreviate(string(m.raw)) + " must be a string"}
-	}
-	return *s, nil
 }
 
 // abbreviate makes user input short and printable for error messages.

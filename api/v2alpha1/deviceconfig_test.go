@@ -91,8 +91,8 @@ func TestParseParametersRefuses(t *testing.T) {
 		{`{"apiVersion":"gpu.example.com/v1","kind":"Gpu"}`, []string{
 			`apiVersion: "gpu.example.com/v1" is not supported; use "cilium.io/v2alpha1"`, `kind: "Gpu" is not supported; use "DeviceConfig"`,
 		}},
-		{`{"kind":1,"vlan":4095,"ipv4Addr":"10.0.0.1/24","podIfName":"lo"}`, []string{
-			"kind: 1 must be a string", "vlan: 4095 is out of range", "ipv4Addr: unknown parameter", `podIfName: "lo" already`,
+		{`{"kind":1,"vlan":4095,"ipPool":"a","podIfName":"lo"}`, []string{
+			"kind: 1 must be a string", "vlan: 4095 is out of range", "ipPool: unknown parameter", `podIfName: "lo" already`,
 		}},
 	} {
 		got, err := v2alpha1.ParseParameters([]byte(c.raw))
@@ -182,7 +182,7 @@ func TestParseStored(t *testing.T) {
 		{``, v2alpha1.DeviceConfig{}, true},
 		{`null`, v2alpha1.DeviceConfig{}, true},
 		{`{}`, v2alpha1.DeviceConfig{}, true},
-		{`{"podIfName":"sriov0","vlan":1001,"ip-pool":"a","ipv4Addr":"10.0.0.1/24","routes":[{}]}`, v2alpha1.DeviceConfig{PodIfName: "sriov0", VLAN: 1001}, true},
+		{`{"podIfName":"sriov0","vlan":1001,"ip-pool":"a","ipv4Addr":"10.0.0.1/24","routes":["of another type"]}`, v2alpha1.DeviceConfig{PodIfName: "sriov0", VLAN: 1001}, true},
 		{`{"PodIfName":"sriov0","Vlan":7}`, v2alpha1.DeviceConfig{PodIfName: "sriov0", VLAN: 7}, true},
 		{`{"vlan":-1,"podIfName":".."}`, v2alpha1.DeviceConfig{VLAN: -1, PodIfName: ".."}, true},
 		{`{"vlan":"x"}`, v2alpha1.DeviceConfig{}, false},
@@ -213,7 +213,7 @@ func TestDeviceConfigJSON(t *testing.T) {
 // Accepted input is valid, round-trips, and is read identically by both parsers.
 func FuzzParseParameters(f *testing.F) {
 	for _, s := range []string{
-		`{"vlan":1001,"podIfName":"sriov0"}`, `{"apiVersion":"cilium.io/v2alpha1","kind":"DeviceConfig"}`, `{"vlan":4095}`,
+		linkSettings, `{"vlan":1001,"podIfName":"sriov0"}`, `{"apiVersion":"cilium.io/v2alpha1","kind":"DeviceConfig"}`, `{"vlan":4095}`,
 		`{"vlan":-0}`, `{"vlan":01}`, `{"podIfName":"\ud800"}`, `{"vlan":1,"vlan":2}`, `{"a":{"b":[1,2,{"c":null}]}}`, "{\"\xff\":1}", `{} {}`, `null`,
 	} {
 		f.Add([]byte(s), []byte(`{"vlan":3}`))
@@ -229,14 +229,14 @@ func FuzzParseParameters(f *testing.F) {
 		if err := c.Validate(); err != nil {
 			t.Errorf("%q is accepted: %v", a, err)
 		}
-		if stored, err := v2alpha1.ParseStored(a); err != nil || stored != c {
+		if stored, err := v2alpha1.ParseStored(a); err != nil || !cmp.Equal(stored, c) {
 			t.Errorf("%q is %+v, and stored %+v, %v", a, c, stored, err)
 		}
 		text, err := json.Marshal(c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again, err := v2alpha1.ParseParameters(text); err != nil || again != c {
+		if again, err := v2alpha1.ParseParameters(text); err != nil || !cmp.Equal(again, c) {
 			t.Errorf("%q becomes %s becomes %+v, %v", a, text, again, err)
 		}
 		merged, err := v2alpha1.Merge([][]byte{a, b})

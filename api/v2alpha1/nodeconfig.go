@@ -88,6 +88,26 @@ type DeviceManagerConfigs struct {
 	//
 	// +optional
 	Dummy *DummyConfig `json:"dummy,omitempty"`
+	// HostNIC advertises whole host interfaces.
+	//
+	// +optional
+	HostNIC *HostNICConfig `json:"hostNIC,omitempty"`
+}
+
+// HostNICConfig configures the device manager for whole host interfaces.
+type HostNICConfig struct {
+	// Enabled turns the manager on.
+	//
+	// +optional
+	Enabled bool `json:"enabled,omitempty"`
+	// IfNames lists the interfaces. Each is advertised only while it is down and unused.
+	//
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MinLength=1
+	// +kubebuilder:validation:items:MaxLength=15
+	IfNames []string `json:"ifNames,omitempty"`
 }
 
 // SRIOVConfig configures the SR-IOV device manager.
@@ -157,11 +177,15 @@ type DevicePool struct {
 	//
 	// +optional
 	Filter *DeviceFilter `json:"filter,omitempty"`
+	// AllowVFIO lets claims on this pool use the parameters driver and vhostNet.
+	//
+	// +optional
+	AllowVFIO bool `json:"allowVFIO,omitempty"`
 }
 
 // DeviceFilter matches a device if every non-empty field contains the device's exact value.
 type DeviceFilter struct {
-	// DeviceManagers matches the device manager: sr-iov or dummy.
+	// DeviceManagers matches the device manager: sr-iov, host-nic or dummy.
 	//
 	// +optional
 	// +listType=set

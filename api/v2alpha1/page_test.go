@@ -26,6 +26,8 @@ func TestPage(t *testing.T) {
 		v2alpha1.SRIOVConfig{},
 		v2alpha1.SRIOVInterface{},
 		v2alpha1.DummyConfig{},
+		v2alpha1.HostNICConfig{},
+		v2alpha1.Route{},
 		v2alpha1.DevicePool{},
 		v2alpha1.DeviceFilter{},
 		v2alpha1.DeviceConfig{},

@@ -107,6 +107,10 @@ func (s *CiliumNetworkDriverNodeConfigSpec) Faults(path *field.Path) field.Error
 		if m.SRIOV != nil {
 			errs = append(errs, m.SRIOV.validate(at.Child("sriov"))...)
 		}
+		if m.HostNIC != nil {
+			names := DeviceFilter{IfNames: m.HostNIC.IfNames} // the same key and rules
+			errs = append(errs, names.validate(at.Child("hostNIC"))...)
+		}
 		if m.Dummy != nil {
 			errs = append(errs, between(at.Child("dummy", "count"), int64(m.Dummy.Count), MaxDummyCount)...)
 		}
@@ -252,7 +256,7 @@ func checkLinkName(name string) string {
 
 func manager(at *field.Path, name string) field.ErrorList {
 	if name == "" || len(name) > MaxDriverName {
-		return field.ErrorList{field.Invalid(at, name, "must be the name of a device manager: sr-iov, dummy")}
+		return field.ErrorList{field.Invalid(at, name, "must be the name of a device manager: sr-iov, dummy, host-nic")}
 	}
 	return nil
 }

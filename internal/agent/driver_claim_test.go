@@ -100,7 +100,7 @@ stateDir: %[1]s/state
 socketDir: %[1]s/run
 metricsAddress: ""
 cni: {confDir: %[1]s, binDir: %[1]s, kubeletDir: %[1]s}
-networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, sysfs: %[1]s}
+networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, cdiDir: %[3]s, sysfs: %[1]s}
 `, dir, server.Kubeconfig(nil), kubelet.Dir()), config.Overrides{})
 	if err != nil {
 		t.Fatal(err)

@@ -62,6 +62,7 @@ type NetworkDriver struct {
 	Enabled    bool
 	KubeletDir string
 	NRISocket  string
+	CDIDir     string
 	Sysfs      string
 }
 
@@ -101,7 +102,7 @@ func Defaults() Config {
 			HotPlug: true, OrphanCleanup: true,
 			StatusTimeout: 10 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
 		},
-		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", Sysfs: "/sys"},
+		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", CDIDir: "/var/run/cdi", Sysfs: "/sys"},
 		VMI: VMI{
 			Mode: VMIDisabled, Policy: "family-merge",
 			PodCacheDir: "/var/run/kubevirt-private/network-info-cache", ProcDir: "/proc", PollInterval: 2 * time.Minute,

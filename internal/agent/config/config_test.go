@@ -96,7 +96,7 @@ cni:
   delegateLimit: 8
   systemNamespaces: [kube-system, x]
   logOptions: {maxAge: 1}
-networkDriver: {enabled: false, kubeletDir: /k2, nriSocket: /n, sysfs: /y}
+networkDriver: {enabled: false, kubeletDir: /k2, nriSocket: /n, cdiDir: /cdi, sysfs: /y}
 vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, pollInterval: 3s}
 `
 	want := Config{
@@ -110,7 +110,7 @@ vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, po
 				"systemNamespaces": json.RawMessage(`["kube-system","x"]`), "logOptions": json.RawMessage(`{"maxAge":1}`),
 			},
 		},
-		NetworkDriver: NetworkDriver{KubeletDir: "/k2", NRISocket: "/n", Sysfs: "/y"},
+		NetworkDriver: NetworkDriver{KubeletDir: "/k2", NRISocket: "/n", CDIDir: "/cdi", Sysfs: "/y"},
 		VMI:           VMI{"publish", "pod-authoritative", "/p", "/q", 3 * time.Second},
 	}
 	got, err := Parse("agent.yaml", []byte(text), node("other"))

@@ -90,11 +90,13 @@ func cniFields() []field {
 func driverFields() []field {
 	kubelet := func(c *Config) *string { return &c.NetworkDriver.KubeletDir }
 	nri := func(c *Config) *string { return &c.NetworkDriver.NRISocket }
+	cdi := func(c *Config) *string { return &c.NetworkDriver.CDIDir }
 	sysfs := func(c *Config) *string { return &c.NetworkDriver.Sysfs }
 	return []field{
 		{Key{"networkDriver.enabled", "false", "run the DRA driver that gives pods the network devices they claim"}, flag(func(c *Config) *bool { return &c.NetworkDriver.Enabled }), nil},
 		{Key{"networkDriver.kubeletDir", "/var/lib/kubelet", "kubelet root directory, for plugin registration"}, text(kubelet), absolute(kubelet, false)},
 		{Key{"networkDriver.nriSocket", "/var/run/nri/nri.sock", "the runtime's NRI socket"}, text(nri), absolute(nri, false)},
+		{Key{"networkDriver.cdiDir", "/var/run/cdi", "existing directory from which the runtime reads CDI specs"}, text(cdi), absolute(cdi, false)},
 		{Key{"networkDriver.sysfs", "/sys", "where sysfs is mounted"}, text(sysfs), absolute(sysfs, false)},
 	}
 }

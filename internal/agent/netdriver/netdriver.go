@@ -34,6 +34,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/dummy"
 	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/dra/handover/nri"
+	"github.com/weftnet/weft/internal/dra/hostnic"
 	"github.com/weftnet/weft/internal/dra/kubelet"
 	"github.com/weftnet/weft/internal/dra/publish"
 	"github.com/weftnet/weft/internal/dra/sriov"
@@ -65,6 +66,13 @@ type Kernel interface {
 	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
 	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
 	NamespaceID(path string) (uint64, error)
+	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
+	CheckSysctl(s kernel.Sysctl) error
+	CheckVFIO(f kernel.Function) error
+	Rebind(addr kernel.PCIAddr, driver string) error
+	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
+	MoveRDMA(name string, from, to kernel.Namespace) error
+	Unplugged(parent string) bool
 	Watch(ctx context.Context, changed func()) error
 	Close() error
 }
@@ -114,7 +122,7 @@ type Options struct {
 
 // New returns a Driver. It does not touch the node before Run.
 func New(o Options, log *slog.Logger) (*Driver, error) {
-	store, err := state.New(log, device.SRIOV, device.Dummy)
+	store, err := state.New(log, device.SRIOV, device.Dummy, device.HostNIC)
 	if err != nil {
 		return nil, fmt.Errorf("create the network driver's tables: %w", err)
 	}
@@ -207,7 +215,7 @@ func (d *Driver) build() (r *components, err error) {
 		return nil, err
 	}
 	open = append(open, r.pfRecords)
-	vfs, dummies := d.buildManagers(r)
+	kinds := d.buildManagers(r)
 	r.handover, err = handover.New(handover.Config{
 		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Known: d.recovered,
 		Ready:   func(pod types.UID) error { return r.claims.Ready(pod) },
@@ -221,13 +229,15 @@ func (d *Driver) build() (r *components, err error) {
 	r.claims, err = claim.New(claim.Config{
 		Node: d.cfg.NodeName, Driver: v2alpha1.DefaultDriverName, StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store,
 		API: claimAPI, Events: r.events, Handover: r.handover, Log: d.log,
-		Observe: func(o claim.Outcome) { d.observeCall(o.Call, o.Took, o.Err) },
+		CDIDir: d.cfg.NetworkDriver.CDIDir, CheckSysctl: r.host.CheckSysctl,
+		AllowVFIO: func(pool string) bool { return r.driver.AllowsVFIO(pool) },
+		Observe:   func(o claim.Outcome) { d.observeCall(o.Call, o.Took, o.Err) },
 	})
 	if err != nil {
 		return nil, err
 	}
 	open = append(open, r.claims)
-	r.driver = d.buildDriver(r, api, claimAPI, vfs, dummies)
+	r.driver = d.buildDriver(r, api, claimAPI, kinds)
 	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, Conn: d.cluster.Conn(), Changed: r.driver.Configure, Log: d.log})
 	if err != nil {
 		return nil, err
@@ -240,13 +250,10 @@ func (d *Driver) build() (r *components, err error) {
 }
 
 // buildDriver creates the component that registers with the kubelet and publishes ResourceSlices.
-func (d *Driver) buildDriver(r *components, api kubernetes.Interface, claimAPI *claims.Client, vfs *sriov.Manager, dummies *dummy.Manager) *driver.Driver {
+func (d *Driver) buildDriver(r *components, api kubernetes.Interface, claimAPI *claims.Client, kinds []driver.Kind) *driver.Driver {
 	return driver.New(driver.Config{
 		Node: d.cfg.NodeName, StateDir: d.cfg.StateDir, KubeletDir: d.cfg.NetworkDriver.KubeletDir, Client: api, Store: d.store,
-		Kinds: []driver.Kind{
-			{Manager: vfs, Configure: func(c v2alpha1.DeviceManagerConfigs) { vfs.Configure(valueOf(c.SRIOV)) }},
-			{Manager: dummies, Configure: func(c v2alpha1.DeviceManagerConfigs) { dummies.Configure(valueOf(c.Dummy)) }},
-		},
+		Kinds: kinds, CDIDir: d.cfg.NetworkDriver.CDIDir,
 		Plugin:    func(name string) kubeletplugin.DRAPlugin { return r.claims.Plugin(name) },
 		Recover:   func(ctx context.Context) error { return d.recover(ctx, r) },
 		Elsewhere: claimAPI.Elsewhere,
@@ -284,7 +291,7 @@ func (d *Driver) onMissingDevice(r *components) func(namespace, name, uid string
 }
 
 // buildManagers creates the device managers. Add a new kind of device here.
-func (d *Driver) buildManagers(r *components) (*sriov.Manager, *dummy.Manager) {
+func (d *Driver) buildManagers(r *components) []driver.Kind {
 	report := func(kind string) func(string, error) {
 		return func(subject string, err error) {
 			name := kind
@@ -299,8 +306,16 @@ func (d *Driver) buildManagers(r *components) (*sriov.Manager, *dummy.Manager) {
 		Observe: func(_ int, took time.Duration) { d.metrics.Scanned(string(device.SRIOV), took) },
 	})
 	dummies := dummy.New(dummy.Config{Kernel: r.host, Prepared: d.preparedDummies, Report: report("dummy"), Log: d.log})
-	r.managers = map[device.ManagerType]device.Manager{device.SRIOV: vfs, device.Dummy: dummies}
-	return vfs, dummies
+	nics := hostnic.New(hostnic.Config{
+		Kernel: r.host, Report: report("host NIC"), Log: d.log,
+		Prepared: func(name string) bool { return len(d.store.OfDevice(name)) > 0 },
+	})
+	r.managers = map[device.ManagerType]device.Manager{device.SRIOV: vfs, device.Dummy: dummies, device.HostNIC: nics}
+	return []driver.Kind{
+		{Manager: vfs, Configure: func(c v2alpha1.DeviceManagerConfigs) { vfs.Configure(valueOf(c.SRIOV)) }},
+		{Manager: dummies, Configure: func(c v2alpha1.DeviceManagerConfigs) { dummies.Configure(valueOf(c.Dummy)) }},
+		{Manager: nics, Configure: func(c v2alpha1.DeviceManagerConfigs) { nics.Configure(valueOf(c.HostNIC)) }},
+	}
 }
 
 // recover loads the state left by the previous agent: claims first, then handovers.

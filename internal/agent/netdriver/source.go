@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/sriov"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/kube/informers"
@@ -128,13 +129,24 @@ func (d *Driver) podEnded(podUID string) bool {
 }
 
 func (d *Driver) awaitExclusive(ctx context.Context, s handover.Sandbox) error {
-	check := func() error { return claimConflict(d.store.Allocations(), d.cluster.PodByUID, s.PodUID) }
+	check := func() error { return claimConflict(shareable(d.store.Allocations(), s), d.cluster.PodByUID, s.PodUID) }
 	return retryUntilCached(ctx, s, check, func() bool {
 		synced := wake.Closed(d.cluster.Synced())
 		if !synced {
 			d.log.WarnContext(ctx, "pod cache is not synced; starting the pod without checking whether another pod holds its claims", "pod_uid", s.PodUID)
 		}
 		return synced
+	})
+}
+
+// shareable keeps the allocations whose claim the sandbox's pod could share, so that other pods
+// never wait for the cache. A hostNetwork pod can share only devices without a link.
+func shareable(all []device.Allocation, s handover.Sandbox) []device.Allocation {
+	hostNetwork := s.ID != "" && s.Namespace == ""
+	return slices.DeleteFunc(all, func(a device.Allocation) bool {
+		vf, ok := a.PreparedDevice.(sriov.Device)
+		hasLink := !ok || !device.Linkless(vf.Driver)
+		return a.Unrestored || hostNetwork && hasLink || s.PodNamespace != "" && s.PodNamespace != a.Claim.Namespace
 	})
 }
 

@@ -6,6 +6,7 @@ package netdriver
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/sriov"
 	"github.com/weftnet/weft/internal/kube/informers"
 )
 
@@ -103,5 +105,19 @@ func TestRetryUntilCached(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestShareable(t *testing.T) {
+	claim := types.NamespacedName{Namespace: "a", Name: "c"}
+	rows := []device.Allocation{{Claim: claim}, {Claim: claim, PreparedDevice: sriov.Device{Driver: "vfio-pci"}}, {Claim: claim, Unrestored: true}}
+	for want, s := range []handover.Sandbox{
+		{ID: "other namespace", Namespace: "/run/netns/x", PodNamespace: "b"},
+		{ID: "hostNetwork", PodNamespace: "a"},
+		{ID: "same namespace", Namespace: "/run/netns/x", PodNamespace: "a"},
+	} {
+		if got := shareable(slices.Clone(rows), s); len(got) != want {
+			t.Errorf("%s: got %d allocations, want %d", s.ID, len(got), want)
+		}
 	}
 }

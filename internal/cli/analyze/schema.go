@@ -158,8 +158,8 @@ func (f *schemaChecker) checkPools(spec *v2alpha1.CiliumNetworkDriverNodeConfigS
 			continue
 		}
 		for j, manager := range p.Filter.DeviceManagers {
-			if manager != "sr-iov" && manager != "dummy" {
-				f.warn(at.Child("filter", "deviceManagers").Index(j), strconv.Quote(manager)+" matches no device; the device managers are sr-iov and dummy")
+			if manager != "sr-iov" && manager != "dummy" && manager != "host-nic" {
+				f.warn(at.Child("filter", "deviceManagers").Index(j), strconv.Quote(manager)+" matches no device; the device managers are sr-iov, host-nic and dummy")
 			}
 		}
 	}

@@ -68,6 +68,9 @@ func nodeConfig(c *v2alpha1.CiliumNetworkDriverNodeConfig) NodeConfig {
 		if m.SRIOV != nil && m.SRIOV.Enabled {
 			n.Managers = append(n.Managers, "sr-iov")
 		}
+		if m.HostNIC != nil && m.HostNIC.Enabled {
+			n.Managers = append(n.Managers, "host-nic")
+		}
 		if m.Dummy != nil && m.Dummy.Enabled {
 			n.Managers = append(n.Managers, "dummy")
 		}

@@ -8,11 +8,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	resourceapi "k8s.io/api/resource/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -81,7 +83,7 @@ func (c *Claims) syncClaims(ctx context.Context, driver string) error {
 // adopt creates a record for a claim that only its status shows as prepared.
 func (c *Claims) adopt(ctx context.Context, claim *resourceapi.ResourceClaim, driver string, pods map[types.UID]*corev1.Pod) error {
 	results := driverResults(claim, driver)
-	pod, err := consumer(claim)
+	pod, err := holder(claim, pods)
 	if len(results) == 0 || err == nil && pods[pod] == nil {
 		return nil //nolint:nilerr // another driver or node
 	}
@@ -147,7 +149,7 @@ func readStatus(
 			if !sameDevice(e, key) {
 				continue
 			}
-			manager, dev, config, err := readEntry(e)
+			stored, err := readEntry(e)
 			pool, ok := userPool(node, r.Pool)
 			if err == nil && !ok {
 				err = fmt.Errorf("device %s: pool %q does not belong to node %s", r.Device, r.Pool, node)
@@ -156,8 +158,8 @@ func readStatus(
 				errs = append(errs, fmt.Errorf("claim %s: %w", nameOf(body), err))
 				continue
 			}
-			d.Manager, d.Dev, d.Config, d.Pool = string(manager), dev, config, pool
-			prepared := record.Prepared{Dev: dev}
+			d.Manager, d.Dev, d.Config, d.Saved, d.Pool = stored.Manager, stored.Dev, stored.Config, stored.Saved, pool
+			prepared := record.Prepared{Dev: d.Dev}
 			if n := e.NetworkData; n != nil {
 				prepared.IfName, prepared.MAC = n.InterfaceName, n.HardwareAddress
 			}
@@ -170,18 +172,10 @@ func readStatus(
 // recordAdopted writes the record of an adopted claim. If all links are in the host namespace, the
 // node may have rebooted, so the idempotent setup runs again. Links in a pod are left alone.
 func (c *Claims) recordAdopted(ctx context.Context, rec *journal.Record, body record.Claim, prepared []record.Prepared) error {
-	uid := types.UID(body.UID)
-	for _, a := range c.cfg.Store.Allocations() {
-		for _, u := range uses(body) {
-			if err := checkConflict(u, "", []deviceUse{{claim: a.Claim, uid: a.ClaimUID, device: a.DeviceName, share: a.ShareID}}); err != nil {
-				return err
-			}
-		}
+	if err := c.beginAdopted(rec, body); err != nil {
+		return err
 	}
-	if err := begin(rec, body, c.cfg.Boot); err != nil {
-		return fmt.Errorf("record claim %s: %w: %w", nameOf(body), errNoRecord, err)
-	}
-	c.markPossibleOrphan(uid) // the kubelet may have unprepared it already and will not call again
+	c.markPossibleOrphan(types.UID(body.UID)) // the kubelet may have unprepared it already and will not call again
 	if c.allOnHost(body) {
 		l, err := decodeState(rec.State(), c.cfg.Boot)
 		if err == nil {
@@ -348,4 +342,72 @@ func (c *Claims) pendingOrphans() error {
 		return nil
 	}
 	return fmt.Errorf("%d claims may be orphaned", len(c.orphans))
+}
+
+// holder returns the consumer that has an adopted claim's devices: a running pod, if there is one.
+func holder(claim *resourceapi.ResourceClaim, pods map[types.UID]*corev1.Pod) (types.UID, error) {
+	for _, r := range claim.Status.ReservedFor {
+		if pod := pods[r.UID]; pod != nil && pod.Status.Phase == corev1.PodRunning {
+			return r.UID, nil
+		}
+	}
+	return consumer(claim)
+}
+
+// adoptForRelease rebuilds a missing record from the claim's status, so that the Unprepare
+// that follows restores the devices. A failure must not block the pod's deletion.
+func (c *Claims) adoptForRelease(ctx context.Context, name types.NamespacedName, uid types.UID, driver string) {
+	if _, err := c.records.Read(journal.Key(uid)); !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout/2)
+	defer cancel()
+	claim, err := c.cfg.API.Claim(ctx, name)
+	if err == nil && claim.UID == uid {
+		err = c.recordForRelease(ctx, claim, driver)
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		c.cfg.Log.WarnContext(ctx, "cannot restore devices from the status of a claim that has no record", "claim", name.String(), "claim_uid", uid, "error", err)
+	}
+}
+
+func (c *Claims) recordForRelease(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) error {
+	body, _, unreadable := readStatus(claim, driverResults(claim, driver), c.cfg.Node, driver)
+	// This may be a repeated Unprepare. That is harmless with saved state, but with an entry
+	// from an older Weft it would clear the VLAN that the first call restored.
+	body.Devices = slices.DeleteFunc(body.Devices, func(d record.Device) bool { return d.Slice != d.Pool && len(d.Saved) == 0 })
+	if len(body.Devices) == 0 {
+		return unreadable
+	}
+	if pod, err := consumer(claim); err == nil {
+		body.PodUIDs = []string{string(pod)}
+	}
+	rec, l, err := c.acquire(ctx, claim.UID)
+	if err != nil {
+		return err
+	}
+	defer rec.Close() //nolint:errcheck // the writes have been checked
+	if l.phase != none {
+		return nil
+	}
+	err = c.beginAdopted(rec, body)
+	for i := 0; err == nil && i < len(body.Devices); i++ {
+		err = rec.Append(journal.Phase{Phase: journal.Attempting, Item: i})
+	}
+	return errors.Join(err, unreadable)
+}
+
+// beginAdopted writes the intent, unless another claim has one of the devices.
+func (c *Claims) beginAdopted(rec *journal.Record, body record.Claim) error {
+	for _, a := range c.cfg.Store.Allocations() {
+		for _, u := range uses(body) {
+			if err := checkConflict(u, "", []deviceUse{{claim: a.Claim, uid: a.ClaimUID, device: a.DeviceName, share: a.ShareID}}); err != nil {
+				return err
+			}
+		}
+	}
+	if err := begin(rec, body, c.cfg.Boot); err != nil {
+		return fmt.Errorf("record claim %s: %w: %w", nameOf(body), errNoRecord, err)
+	}
+	return nil
 }

@@ -39,6 +39,9 @@ const (
 // kubelet call. The kubelet may still be stopping containers.
 const orphanGrace = 2 * time.Minute
 
+// releaseGrace is how long Unprepare may keep failing, and so keep a pod Terminating.
+const releaseGrace = time.Minute
+
 // store is implemented by *state.Store.
 type store interface {
 	Device(name string) (device.Device, bool)
@@ -95,9 +98,15 @@ type Config struct {
 	API      api
 	Events   events
 	Handover returner
-	Observe  func(Outcome) // optional
-	Boot     string        // boot ID; defaults to the current one
-	Log      *slog.Logger
+	// CDIDir is the runtime's directory for CDI specs. It must exist to be used.
+	CDIDir string
+	// AllowVFIO reports whether a pool permits driver and vhostNet. Nil permits none.
+	AllowVFIO func(pool string) bool
+	// CheckSysctl, if set, validates a sysctl against the running kernel.
+	CheckSysctl func(kernel.Sysctl) error
+	Observe     func(Outcome) // optional
+	Boot        string        // boot ID; defaults to the current one
+	Log         *slog.Logger
 }
 
 // Claims prepares and unprepares claims. It is safe for concurrent use.
@@ -136,7 +145,7 @@ func New(cfg Config) (*Claims, error) {
 // podName returns a device's interface name in the pod: podIfName, or else its host name.
 func (c *Claims) podName(kind device.ManagerType, dev device.Device, config v2alpha1.DeviceConfig, saved device.Saved) string {
 	m := c.cfg.Managers[kind]
-	if _, unread := dev.(unknownDevice); config.PodIfName != "" || m == nil || unread {
+	if _, unread := dev.(unknownDevice); config.PodIfName != "" || config.Driver != "" || m == nil || unread {
 		return config.PodIfName
 	}
 	return m.HostState(dev, saved).Name

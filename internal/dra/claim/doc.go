@@ -32,6 +32,8 @@
 // does not prevent release, but a device whose release cannot be recorded stays reserved until the
 // record is removed. The API server drops the status entry on deallocation.
 //
+// After releaseGrace, Unprepare succeeds regardless and the remaining devices are withheld.
+//
 // A shared claim is prepared for one pod at a time; see [Claims.PassOn].
 //
 // # Recovery

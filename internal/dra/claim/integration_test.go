@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/dummy"
 	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/hostnic"
 	"github.com/weftnet/weft/internal/dra/sriov"
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -76,12 +77,15 @@ func newTestNode(t *testing.T, m *kerneltest.Machine) *testNode {
 func (w *testNode) start(t *testing.T) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
+	nics := hostnic.New(hostnic.Config{Kernel: w.machine, Log: log, Prepared: func(string) bool { return false }})
+	nics.Configure(v2alpha1.HostNICConfig{Enabled: true, IfNames: []string{"eth1"}})
 	managers := map[device.ManagerType]device.Manager{
-		device.SRIOV: hookedManager{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: w.machine, Provisioned: noRecords{}, Log: log}), w},
-		device.Dummy: dummy.New(dummy.Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: w.machine, Log: log}),
+		device.HostNIC: nics,
+		device.SRIOV:   hookedManager{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: w.machine, Provisioned: noRecords{}, Log: log}), w},
+		device.Dummy:   dummy.New(dummy.Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: w.machine, Log: log}),
 	}
 	var err error
-	if w.rows, err = state.New(log, device.SRIOV, device.Dummy); err != nil {
+	if w.rows, err = state.New(log, device.SRIOV, device.Dummy, device.HostNIC); err != nil {
 		t.Fatal(err)
 	}
 	if w.handover, err = handover.New(handover.Config{
@@ -93,6 +97,7 @@ func (w *testNode) start(t *testing.T) {
 	if w.Claims, err = New(Config{
 		Node: node, Driver: driver, StateDir: w.dir, Boot: w.boot, Managers: managers,
 		Store: w.rows, API: w.api, Events: w.api, Handover: w.handover, Log: log,
+		CDIDir: w.dir, CheckSysctl: w.machine.CheckSysctl, AllowVFIO: func(pool string) bool { return pool == "sriov-pool" },
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -100,8 +105,9 @@ func (w *testNode) start(t *testing.T) {
 	claims := w.Claims
 	var running sync.WaitGroup
 	for kind, m := range managers {
+		report := w.rows.OnDevices(kind)
 		running.Go(func() {
-			if err := m.Run(ctx, w.rows.OnDevices(kind)); err != nil {
+			if err := m.Run(ctx, report); err != nil {
 				t.Error(err)
 			}
 		})
@@ -388,7 +394,16 @@ func (w *testNode) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns ker
 
 // An administrative MAC set while the pod runs is kept and does not block Unprepare.
 func TestFreeWithFixedMAC(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	for _, name := range []string{"igbvf", "iavf", "ixgbevf"} {
+		t.Run(name, func(t *testing.T) { freeWithFixedMAC(t, name) })
+	}
+}
+
+func freeWithFixedMAC(t *testing.T, vfDriver string) {
+	t.Helper()
+	m := newMachine(t)
+	m.ChangeFunction(vf0, func(f *kernel.Function) { f.Driver = vfDriver })
+	w := newTestNode(t, m)
 	claim, ns := w.given(t)
 	fixed := net.HardwareAddr{2, 0, 0, 0, 0, 9}
 	if err := w.machine.SetVF(pf, 0, kernel.VFChange{MAC: fixed}); err != nil {

@@ -48,7 +48,7 @@ type modelNode struct {
 func newModelNode(t *testing.T) *modelNode {
 	t.Helper()
 	n := &modelNode{
-		t: t, dir: t.TempDir(), machine: kerneltest.NewMachine(), api: newCluster(),
+		t: t, dir: stateDir(t), machine: kerneltest.NewMachine(), api: newCluster(),
 		prepared: map[types.UID]bool{}, sandboxes: map[int]string{}, attached: map[int]bool{},
 	}
 	n.machine.AddPF(nodePF, "ens1f0", vfs)

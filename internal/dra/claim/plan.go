@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type deviceUse struct {
 	share    string
 	ifName   string // name in the pod; empty if unknown
 	explicit bool   // ifName is from podIfName, not the host name
+	vfio     bool   // the claim binds the device to vfio-pci
 }
 
 // planInput is the node state that a claim is validated against.
@@ -112,7 +114,7 @@ func plan(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
 		}
 		mine := deviceUse{
 			claim: name, uid: claim.UID, pod: pod, device: d.Name, share: d.ShareID,
-			ifName: v.name(dev.Manager(), dev, d.Config, nil), explicit: d.Config.PodIfName != "",
+			ifName: v.name(dev.Manager(), dev, d.Config, nil), explicit: d.Config.PodIfName != "", vfio: d.Config.Driver != "",
 		}
 		errs = append(errs, checkConflict(mine, d.Request, v.uses), checkGroup(mine, d.Request, dev, v), checkDuplicate(p.body.Devices, d, name))
 		p.body.Devices, p.devices, p.uses = append(p.body.Devices, d), append(p.devices, dev), append(p.uses, mine)
@@ -134,26 +136,22 @@ func driverResults(claim *resourceapi.ResourceClaim, driver string) (results []r
 	return results
 }
 
-// consumer returns the pod that a claim is reserved for. A link can be in only one pod.
+// consumer returns the pod that gets a claim's devices. A link can be in only one pod, so
+// this is the first pod that the claim is reserved for; PassOn serves the others later.
 func consumer(claim *resourceapi.ResourceClaim) (types.UID, error) {
-	problem := &Error{Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, Field: "status.reservedFor"}
-	var names []string
 	for _, r := range claim.Status.ReservedFor {
-		names = append(names, r.Resource+"/"+r.Name)
+		if r.APIGroup == "" && r.Resource == "pods" {
+			return r.UID, nil
+		}
 	}
-	problem.Value = strings.Join(names, ", ")
-	switch {
-	case len(names) == 0:
-		problem.Reason = "the claim is not reserved for any pod"
-	case len(names) > 1:
-		problem.Reason = fmt.Sprintf("it is reserved for %d pods, and its devices can be in one pod only: "+
-			"give each pod a claim of its own, by a ResourceClaimTemplate", len(names))
-	case claim.Status.ReservedFor[0].APIGroup != "" || claim.Status.ReservedFor[0].Resource != "pods":
-		problem.Reason = "the consumer is not a pod"
-	default:
-		return claim.Status.ReservedFor[0].UID, nil
+	return "", &Error{
+		Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name},
+		Field: "status.reservedFor", Reason: "the claim is not reserved for any pod",
 	}
-	return "", problem
+}
+
+func isReservedFor(claim *resourceapi.ResourceClaim, pod types.UID) bool {
+	return slices.ContainsFunc(claim.Status.ReservedFor, func(r resourceapi.ResourceClaimConsumerReference) bool { return r.UID == pod })
 }
 
 // planDevice validates one result. It returns neither device nor error if the parameters are invalid,
@@ -185,9 +183,9 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 		return d, nil, nil
 	}
 	var err error
-	if err := dev.Check(d.Config); err != nil {
+	if err := cmp.Or(d.Config.Validate(), dev.Check(d.Config)); err != nil {
 		config, _ := json.Marshal(d.Config) //nolint:errcheck // the value was decoded from JSON
-		return d, nil, problem("config", string(config), "not supported by this device", err)
+		return d, nil, problem("config", string(config), "cannot be applied", err)
 	}
 	if d.Dev, err = json.Marshal(dev); err != nil {
 		return d, nil, problem("", "", "cannot encode the device", err)
@@ -262,7 +260,7 @@ func checkConflict(mine deviceUse, request string, uses []deviceUse) error {
 // come from the current inventory.
 func checkGroup(mine deviceUse, request string, dev device.Device, v planInput) error {
 	group, whole := groupOf(dev)
-	if !whole || group == "" {
+	if !whole && !mine.vfio || group == "" {
 		return nil
 	}
 	for _, u := range v.uses {

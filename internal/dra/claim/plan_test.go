@@ -145,10 +145,7 @@ func TestPlanErrors(t *testing.T) {
 		"no such device":      {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Device = "gone" }, []string{"device gone", "no longer has this device"}},
 		"Check":               {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[0].Device = vfName(3) }, []string{"it has no driver"}},
 		"twice":               {func(c *resourceapi.ResourceClaim) { c.Status.Allocation.Devices.Results[1].Device = vfName(0) }, []string{"request net1", "allocated to request net0"}},
-		"shared": {func(c *resourceapi.ResourceClaim) {
-			c.Status.ReservedFor = append(c.Status.ReservedFor, resourceapi.ResourceClaimConsumerReference{Resource: "pods", Name: "p2", UID: "uid-p2"})
-		}, []string{"pods/p1, pods/p2", "2 pods", "ResourceClaimTemplate"}},
-		"nobody's": {func(c *resourceapi.ResourceClaim) { c.Status.ReservedFor = nil }, []string{"status.reservedFor", "not reserved for any pod"}},
+		"unreserved":          {func(c *resourceapi.ResourceClaim) { c.Status.ReservedFor = nil }, []string{"status.reservedFor", "not reserved for any pod"}},
 		"one claim": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"podIfName":"a0"}`)
 		}, []string{"request net1", "device " + vfName(1), `podIfName "a0"`, "request net0", vfName(0)}},

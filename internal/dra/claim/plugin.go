@@ -77,6 +77,7 @@ func (p *Plugin) UnprepareResourceClaims(ctx context.Context, claims []kubeletpl
 	for _, claim := range claims {
 		all.Go(func() {
 			start := time.Now()
+			p.claims.adoptForRelease(ctx, claim.NamespacedName, claim.UID, p.driver)
 			n, err := p.claims.unprepare(ctx, claim.UID)
 			p.claims.cfg.Observe(Outcome{Call: "unprepare", Devices: n, Took: time.Since(start), Err: err})
 			if err = truncate(err); err != nil {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sys/unix"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
@@ -22,25 +23,25 @@ import (
 // prepare sets up a claim's devices. It is idempotent and rolls back on error.
 func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) ([]kubeletplugin.Device, error) {
 	l, err := c.prepareLocked(ctx, claim, driver)
+	if busy, ok := errors.AsType[*BusyError](err); ok && c.awaitRelease(ctx, busy.HolderUID) {
+		l, err = c.prepareLocked(ctx, claim, driver)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if len(l.body.Devices) > 0 {
 		c.writeStatus(ctx, claim, l)
 	}
-	return kubeletDevices(claim, driver), nil
+	return c.kubeletDevices(claim, driver, l)
 }
 
-// kubeletDevices builds the response to the kubelet.
-func kubeletDevices(claim *resourceapi.ResourceClaim, driver string) (devices []kubeletplugin.Device) {
-	for _, r := range claim.Status.Allocation.Devices.Results {
-		if r.Driver == driver {
-			devices = append(devices, kubeletplugin.Device{
-				Requests: []string{r.Request}, PoolName: r.Pool, DeviceName: r.Device, ShareID: r.ShareID,
-			})
-		}
-	}
-	return devices
+// awaitRelease waits for a running operation on another claim and reports whether that claim
+// is then released. The kubelet's own retry would take a minute or more.
+func (c *Claims) awaitRelease(ctx context.Context, uid types.UID) bool {
+	ctx, cancel := context.WithTimeout(ctx, undoTimeout/2)
+	defer cancel()
+	rec, l, err := c.acquire(ctx, uid)
+	return err == nil && rec.Close() == nil && l.phase == none
 }
 
 // prepareLocked is the part of prepare that holds the record lock and makes no API requests.
@@ -50,12 +51,11 @@ func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceC
 	}
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
-	pod, err := consumer(claim)
-	if err != nil && len(driverResults(claim, driver)) > 0 {
+	if _, err := consumer(claim); err != nil && len(driverResults(claim, driver)) > 0 {
 		return claimState{}, err
 	}
 	for {
-		l, again, err := c.prepareOnce(ctx, claim, driver, pod)
+		l, again, err := c.prepareOnce(ctx, claim, driver)
 		if !again {
 			return l, err
 		}
@@ -65,14 +65,14 @@ func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceC
 // prepareOnce prepares a claim, or rolls back a stale record and asks to be called again. Rolling back
 // removes the record, so its lock must be taken again.
 func (c *Claims) prepareOnce(
-	ctx context.Context, claim *resourceapi.ResourceClaim, driver string, pod types.UID,
+	ctx context.Context, claim *resourceapi.ResourceClaim, driver string,
 ) (l claimState, again bool, err error) {
 	rec, l, err := c.acquire(ctx, claim.UID)
 	if err != nil {
 		return claimState{}, false, err
 	}
 	defer rec.Close() //nolint:errcheck // the writes have been checked
-	same := pod == podOf(l.body) && sameDevices(l.body, claim, driver)
+	same := isReservedFor(claim, podOf(l.body)) && sameDevices(l.body, claim, driver)
 	switch {
 	case same && l.phase == ready && l.sameBoot:
 		c.reservations.setNotReady(claim.UID, nil) // left by an Unprepare that failed before changing anything
@@ -131,7 +131,11 @@ func sameDevices(body record.Claim, claim *resourceapi.ResourceClaim, driver str
 // setUp executes a plan and rolls back on error.
 func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) (claimState, error) {
 	uid := types.UID(p.body.UID)
-	if err := c.inspect(&p); err != nil {
+	err := c.admit(p.body)
+	if err == nil {
+		err = c.inspect(&p)
+	}
+	if err != nil {
 		c.reservations.release(uid)
 		return claimState{}, err
 	}
@@ -139,7 +143,7 @@ func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) (c
 		c.reservations.release(uid)
 		return claimState{}, fmt.Errorf("record claim %s: %w", nameOf(p.body), err)
 	}
-	err := c.setUpAll(ctx, rec, p.body, p.devices)
+	err = c.setUpAll(ctx, rec, p.body, p.devices)
 	l, stateErr := decodeState(rec.State(), c.cfg.Boot)
 	if err = errors.Join(err, stateErr); err == nil {
 		c.reservations.setNotReady(uid, nil)
@@ -227,6 +231,9 @@ func (c *Claims) setUpOne(ctx context.Context, rec *journal.Record, i int, d rec
 	if link, err := m.Link(host(), dev, d.Saved); err == nil {
 		prepared.MAC = link.MAC.String() // Setup may have just created the link
 	}
+	if link, _ := device.LinkConfig(d.Config); link.MAC != nil {
+		prepared.MAC = link.MAC.String()
+	}
 	result, err := json.Marshal(prepared)
 	if err != nil {
 		return err
@@ -257,8 +264,46 @@ func (c *Claims) putRows(l claimState) {
 		c.cfg.Store.Put(device.Allocation{
 			DeviceName: d.Name, Manager: device.ManagerType(d.Manager), PreparedDevice: dev, Pool: d.Pool,
 			PodUID: podOf(l.body), ClaimUID: types.UID(l.body.UID), Config: d.Config, ShareID: d.ShareID,
-			Claim: nameOf(l.body), Driver: l.body.Driver, Saved: d.Saved,
+			Claim: nameOf(l.body), Driver: l.body.Driver, Saved: d.Saved, Unrestored: l.overdue(),
 		})
 	}
 	c.reservations.release(types.UID(l.body.UID))
+}
+
+// admit checks a new claim's parameters against the pool's policy and the node.
+func (c *Claims) admit(body record.Claim) error {
+	var errs []error
+	for _, d := range body.Devices {
+		reject := func(field, reason string, err error) {
+			errs = append(errs, &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Field: field, Reason: reason, Err: err})
+		}
+		if field := vfioParameter(d.Config); field != "" {
+			if c.cfg.AllowVFIO == nil || !c.cfg.AllowVFIO(d.Pool) {
+				reject(field, "not allowed in pool "+d.Pool+"; an administrator must set allowVFIO on the pool", nil)
+			} else if err := unix.Access(c.cfg.CDIDir, unix.W_OK); err != nil {
+				reject(field, "the agent cannot write to the CDI directory "+c.cfg.CDIDir+" (networkDriver.cdiDir)", err)
+			}
+		}
+		link, _ := device.LinkConfig(d.Config)
+		for _, s := range link.Sysctls {
+			if c.cfg.CheckSysctl == nil {
+				break
+			}
+			if err := c.cfg.CheckSysctl(s); err != nil {
+				reject("interfaceSysctl"+s.Family.String(), s.Name+" is not a writable per-interface sysctl on this node", err)
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// vfioParameter returns the key of a parameter that needs the pool's allowVFIO, or "".
+func vfioParameter(config v2alpha1.DeviceConfig) string {
+	switch {
+	case config.Driver != "":
+		return "driver"
+	case config.VhostNet:
+		return "vhostNet"
+	}
+	return ""
 }

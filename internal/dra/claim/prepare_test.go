@@ -93,6 +93,10 @@ func TestPrepareAsSpecified(t *testing.T) {
 		t.Fatal(result.Err)
 	}
 	want := []kubeletplugin.Device{{Requests: []string{"net0"}, PoolName: "n1/sriov-pool", DeviceName: vfName(0)}}
+	want[0].Metadata = &kubeletplugin.DeviceMetadata{
+		Attributes:  map[string]resourceapi.DeviceAttribute{},
+		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0", HardwareAddress: mac(0).String()},
+	}
 	if diff := cmp.Diff(want, result.Devices); diff != "" {
 		t.Error(diff)
 	}
@@ -113,7 +117,7 @@ func TestPrepareAsSpecified(t *testing.T) {
 	}, got, cmpopts.IgnoreTypes(metav1.Time{})); diff != "" {
 		t.Error(diff)
 	}
-	const wantData = `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"},"Config":{"podIfName":"sriov0","vlan":1001}}`
+	const wantData = `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2","Driver":"mlx5_core","Vendor":"0x15b3","DeviceID":"0x101e","PFName":"ens1f0","VFID":0,"KernelIfaceName":"ens1f0v0"},"Config":{"podIfName":"sriov0","vlan":1001},"Saved":{"VLAN":0}}`
 	if string(data.Raw) != wantData {
 		t.Errorf("data\n%s\nwant\n%s", data.Raw, wantData)
 	}
@@ -495,9 +499,9 @@ func TestReadEntryOfOthers(t *testing.T) { // 1.6
 		if data != "" {
 			e.Data = rawExtension(data)
 		}
-		got, _, _, err := readEntry(e)
-		if got != want || (err == nil) != (want != "") {
-			t.Errorf("%s: %q, %v", data, got, err)
+		got, err := readEntry(e)
+		if got.Manager != string(want) || (err == nil) != (want != "") {
+			t.Errorf("%s: %q, %v", data, got.Manager, err)
 		}
 	}
 }
@@ -507,7 +511,8 @@ func FuzzReadEntry(f *testing.F) {
 	f.Add([]byte(`{"Manager":"","Dev":null}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e := resourceapi.AllocatedDeviceStatus{Device: "d", Data: rawExtension(string(data))}
-		manager, dev, _, err := readEntry(e)
+		stored, err := readEntry(e)
+		manager, dev := stored.Manager, stored.Dev
 		if err == nil && (manager == "" || !json.Valid(dev)) {
 			t.Errorf("%q, %q", manager, dev)
 		}

@@ -28,11 +28,19 @@ func (c *Claims) unprepare(ctx context.Context, uid types.UID) (int, error) {
 	}
 	defer rec.Close() //nolint:errcheck // the writes have been checked
 	if l.phase == none {
+		c.removeCDISpec(uid)
 		c.forget(uid)
 		return 0, nil
 	}
 	if err := c.undo(ctx, rec, l); err != nil {
-		return 0, err
+		if !c.withhold(rec) {
+			return 0, err
+		}
+		c.cfg.Log.ErrorContext(ctx, "cannot restore a claim's devices; withholding them and letting the pod go",
+			"claim", nameOf(l.body).String(), "claim_uid", uid, "error", err)
+		c.event(nameOf(l.body), uid, corev1.EventTypeWarning, "DeviceWithheld",
+			"The pod can be deleted, but its devices are not advertised until they can be restored: "+truncate(err).Error())
+		return len(l.body.Devices), nil
 	}
 	c.cfg.Log.InfoContext(ctx, "unprepared claim", "claim", nameOf(l.body).String(), "claim_uid", uid, "devices", len(l.body.Devices))
 	return len(l.body.Devices), nil
@@ -44,6 +52,7 @@ func (c *Claims) undo(ctx context.Context, rec *journal.Record, l claimState) er
 	uid := types.UID(l.body.UID)
 	// The rows remain until the devices are freed, so block hand-overs first.
 	c.markReleasing(l.body)
+	c.removeCDISpec(uid)
 	record.TryAppend(rec, journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall}, c.cfg.Log)
 	var err error
 	if l.phase != preparing || l.body.Kept { // the links may be in a pod
@@ -66,6 +75,17 @@ func (c *Claims) undo(ctx context.Context, rec *journal.Record, l claimState) er
 	}
 	c.local.add(releaseKey(uid), firstPause, func(ctx context.Context) error { return c.releaseAgain(ctx, uid) })
 	return err
+}
+
+// withhold takes the devices of an overdue release out of the slices, and reports whether it
+// did. The record stays, so retries continue and a restart withholds them again.
+func (c *Claims) withhold(rec *journal.Record) bool {
+	l, err := decodeState(rec.State(), c.cfg.Boot)
+	if err != nil || !l.overdue() {
+		return false
+	}
+	c.putRows(remaining(l))
+	return true
 }
 
 // markReleasing makes Ready reject a claim until it is forgotten or prepared again.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -340,7 +341,7 @@ type rig struct {
 
 func newRig(t testing.TB) *rig {
 	t.Helper()
-	r := &rig{dir: t.TempDir(), boot: "boot-1", hw: newHardware(), api: newCluster(), log: io.Discard}
+	r := &rig{dir: stateDir(t), boot: "boot-1", hw: newHardware(), api: newCluster(), log: io.Discard}
 	r.start(t)
 	return r
 }
@@ -422,4 +423,17 @@ func (a *cluster) end(c *resourceapi.ResourceClaim) {
 	for _, r := range c.Status.ReservedFor {
 		a.pods[r.UID].DeletionTimestamp = new(metav1.Now())
 	}
+}
+
+// stateDir prefers tmpfs for tests, where simulated crashes do not depend on fsync and the
+// property tests would mostly wait for it. Benchmarks use the disk.
+func stateDir(t testing.TB) string {
+	t.Helper()
+	if _, benchmark := t.(*testing.B); !benchmark {
+		if dir, err := os.MkdirTemp("/dev/shm", "weft-claim"); err == nil {
+			t.Cleanup(func() { os.RemoveAll(dir) })
+			return dir
+		}
+	}
+	return t.TempDir()
 }

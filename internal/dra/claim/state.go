@@ -4,8 +4,10 @@
 package claim
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -23,11 +25,17 @@ const (
 
 // claimState is a decoded claim record.
 type claimState struct {
-	phase    phase
-	sameBoot bool // the record was written since the last reboot
-	body     record.Claim
-	touched  map[int]bool            // devices that Setup may have changed and Free has not restored
-	prepared map[int]record.Prepared // devices whose Setup finished
+	phase        phase
+	sameBoot     bool // the record was written since the last reboot
+	body         record.Claim
+	touched      map[int]bool            // devices that Setup may have changed and Free has not restored
+	prepared     map[int]record.Prepared // devices whose Setup finished
+	releaseStart time.Time               // zero until the first attempt to release
+}
+
+// overdue reports whether the release has been failing for releaseGrace.
+func (l *claimState) overdue() bool {
+	return !l.releaseStart.IsZero() && time.Since(l.releaseStart) >= releaseGrace
 }
 
 // decodeState replays a record. After a reboot no device counts as touched, because Setup changes only
@@ -71,6 +79,7 @@ func (l *claimState) add(p journal.Phase) error {
 		}
 		l.touched[p.Item], l.prepared[p.Item] = true, prepared
 	case journal.Undoing:
+		l.releaseStart = cmp.Or(l.releaseStart, p.Time)
 		l.phase = releasing
 	case journal.Displacing: // used only in CNI records
 	case journal.Undone:

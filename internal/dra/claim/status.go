@@ -26,6 +26,7 @@ type statusData struct {
 	Manager string
 	Dev     json.RawMessage
 	Config  json.RawMessage
+	Saved   json.RawMessage `json:",omitempty"` // lets the device be restored if the record is lost
 }
 
 var errEmpty = errors.New("is missing or empty")
@@ -45,7 +46,7 @@ func entry(driver string, d record.Device, prepared record.Prepared, generation 
 	if err != nil {
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("encode the configuration of device %s: %w", d.Name, err)
 	}
-	data, err := json.Marshal(statusData{Manager: d.Manager, Dev: prepared.Dev, Config: config})
+	data, err := json.Marshal(statusData{Manager: d.Manager, Dev: prepared.Dev, Config: config, Saved: d.Saved})
 	if err != nil {
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("encode device %s: %w", d.Name, err)
 	}
@@ -63,11 +64,21 @@ func entry(driver string, d record.Device, prepared record.Prepared, generation 
 	if d.ShareID != "" {
 		e.ShareID = &d.ShareID
 	}
-	// VFIO devices have no link and therefore no network data.
-	if prepared.IfName != "" || prepared.MAC != "" {
-		e.NetworkData = &resourceapi.NetworkDeviceData{InterfaceName: prepared.IfName, HardwareAddress: prepared.MAC}
-	}
+	e.NetworkData = networkData(d.Config, prepared)
 	return e, nil
+}
+
+// networkData returns nil for a VFIO device without a requested MAC.
+func networkData(config v2alpha1.DeviceConfig, prepared record.Prepared) *resourceapi.NetworkDeviceData {
+	if prepared.IfName == "" && prepared.MAC == "" {
+		return nil
+	}
+	data := &resourceapi.NetworkDeviceData{InterfaceName: prepared.IfName, HardwareAddress: prepared.MAC}
+	link, _ := device.LinkConfig(config)
+	for _, addr := range link.Addrs {
+		data.IPs = append(data.IPs, addr.String())
+	}
+	return data
 }
 
 // merge adds or updates entries in a claim's status and reports whether it changed. Other entries keep
@@ -131,10 +142,10 @@ func sameJSON(a, b []byte) bool {
 
 // readEntry decodes a status entry written by Weft or Cilium. The manager name is case-insensitive and
 // the config is optional.
-func readEntry(e resourceapi.AllocatedDeviceStatus) (device.ManagerType, json.RawMessage, v2alpha1.DeviceConfig, error) {
+func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
 	var s statusData
-	fail := func(field string, err error) (device.ManagerType, json.RawMessage, v2alpha1.DeviceConfig, error) {
-		return "", nil, v2alpha1.DeviceConfig{}, fmt.Errorf("status entry of device %s: %s: %w", e.Device, field, err)
+	fail := func(field string, err error) (record.Device, error) {
+		return record.Device{}, fmt.Errorf("status entry of device %s: %s: %w", e.Device, field, err)
 	}
 	data := raw(e.Data)
 	if len(data) == 0 {
@@ -153,5 +164,5 @@ func readEntry(e resourceapi.AllocatedDeviceStatus) (device.ManagerType, json.Ra
 	if err != nil {
 		return fail("data.Config", err)
 	}
-	return device.ManagerType(strings.ToLower(s.Manager)), s.Dev, config, nil
+	return record.Device{Manager: strings.ToLower(s.Manager), Dev: s.Dev, Config: config, Saved: s.Saved}, nil
 }

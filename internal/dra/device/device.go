@@ -20,12 +20,16 @@ type ManagerType string
 
 // The device managers.
 const (
-	SRIOV ManagerType = "sr-iov"
-	Dummy ManagerType = "dummy"
+	SRIOV   ManagerType = "sr-iov"
+	Dummy   ManagerType = "dummy"
+	HostNIC ManagerType = "host-nic"
 )
 
 // Attributes are ResourceSlice attributes. Unqualified names are in the driver's domain.
 type Attributes map[resourceapi.QualifiedName]resourceapi.DeviceAttribute
+
+// AttributeDeviceID is the NPWG attribute for the PCI address that a NAD's plugin receives as deviceID.
+const AttributeDeviceID resourceapi.QualifiedName = "k8s.cni.cncf.io/deviceID"
 
 // Device is an immutable snapshot of one device. Its JSON is stored in records and claim statuses, and
 // decoded by Manager.RestoreDevice.
@@ -48,6 +52,12 @@ type Grouped interface {
 	// Group returns a name such as "IOMMU group 7", or "". If whole is true, no other pod may use a
 	// device of the group.
 	Group() (name string, whole bool)
+}
+
+// Conditional is implemented by devices that can be present but unusable.
+type Conditional interface {
+	// Unavailable returns why Prepare would reject the device, or "".
+	Unavailable() string
 }
 
 // Saved is a device's state before Setup, in a format private to its manager.
@@ -76,7 +86,7 @@ type Manager interface {
 	Link(ns kernel.Namespace, dev Device, saved Saved) (kernel.Link, error)
 	// HostState returns the state to restore when the link leaves a pod.
 	HostState(dev Device, saved Saved) kernel.LinkState
-	// Nodes returns the device nodes that containers need, such as /dev/vfio/N.
+	// Nodes returns the device nodes of a device that has no link, such as /dev/vfio/N.
 	Nodes(dev Device) []string
 }
 
@@ -109,6 +119,19 @@ func Repair(ctx context.Context, managers map[ManagerType]Manager, rows []Alloca
 	return errors.Join(errs...)
 }
 
+// RDMAManager is a Manager whose links can have an RDMA device.
+type RDMAManager interface {
+	RDMA(dev Device, saved Saved) kernel.RDMADevice
+}
+
+// RDMAOf returns a prepared device's RDMA device, or the zero value.
+func RDMAOf(m Manager, dev Device, saved Saved) kernel.RDMADevice {
+	if r, ok := m.(RDMAManager); ok {
+		return r.RDMA(dev, saved)
+	}
+	return kernel.RDMADevice{}
+}
+
 // ErrFreed means that a pod has ended and its claims are being, or have been, unprepared.
 var ErrFreed = errors.New("the pod's claimed devices have been released")
 
@@ -134,6 +157,8 @@ type Allocation struct {
 	Claim  types.NamespacedName `json:"-"`
 	Driver string               `json:"-"` // DRA driver name at the time of Prepare
 	Saved  Saved                `json:"-"`
+	// Unrestored means that the claim has ended but the device could not be restored.
+	Unrestored bool `json:"-"`
 }
 
 // Key is the row's primary key.

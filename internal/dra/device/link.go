@@ -4,12 +4,16 @@
 package device
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 type restorer interface {
@@ -21,10 +25,11 @@ type restorer interface {
 func Restore(k restorer, link kernel.Link, want kernel.LinkState, log *slog.Logger) error {
 	host := kernel.Namespace{}
 	_, err := k.Restore(host, link.Index, want)
-	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+	// igbvf, iavf and ixgbevf each use a different code.
+	if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EPERM) {
 		// An administrator has set the VF's MAC on the PF; keep it.
 		log.Warn("cannot restore the VF's MAC address; keeping the current one", "device", link.PCI, "mac", want.MAC.String(), "error", err)
-		want.MAC = link.MAC
+		want.MAC = nil
 		_, err = k.Restore(host, link.Index, want)
 	}
 	if onlyClashes(err) {
@@ -59,5 +64,39 @@ func Linkless(driver string) bool {
 		return true
 	default:
 		return strings.Contains(d, "vfio")
+	}
+}
+
+// UsedOnHost describes how the host uses a link, or returns "".
+// A link that has returned from a pod has none of these properties.
+func UsedOnHost(link kernel.Link) string {
+	switch {
+	case link.Master != "":
+		return fmt.Sprintf("its link %s is a port of %s", link.Name, link.Master)
+	case len(link.Uppers) > 0:
+		return fmt.Sprintf("its link %s has %s on top of it", link.Name, strings.Join(link.Uppers, ", "))
+	}
+	state := "down"
+	if link.Up {
+		state = "up"
+	}
+	for _, addr := range link.Addrs {
+		// The kernel assigns link-local addresses by itself. Any other counts, even if the link is down.
+		if !addr.Addr().IsLinkLocalUnicast() {
+			return fmt.Sprintf("its link %s is %s with address %s", link.Name, state, addr)
+		}
+	}
+	return ""
+}
+
+// AwaitLink polls find while it returns kernel.ErrNoLink, up to a timeout. Links appear
+// asynchronously after a driver is bound or their namespace is destroyed.
+func AwaitLink(ctx context.Context, timeout time.Duration, find func() (kernel.Link, error)) (kernel.Link, error) {
+	for deadline := time.Now().Add(timeout); ; {
+		late := time.Now().After(deadline)
+		link, err := find()
+		if !errors.Is(err, kernel.ErrNoLink) || late || !wake.Pause(ctx, 10*time.Millisecond) {
+			return link, err
+		}
 	}
 }

@@ -25,7 +25,7 @@ type refusing struct {
 func (r *refusing) Restore(_ kernel.Namespace, _ int, want kernel.LinkState) (kernel.Link, error) {
 	r.got = append(r.got, want)
 	var mac error
-	if want.MAC.String() != r.mac.String() {
+	if want.MAC != nil && want.MAC.String() != r.mac.String() {
 		mac = fmt.Errorf("set address: %w", syscall.EADDRNOTAVAIL)
 	}
 	if err := errors.Join(r.also, mac); err != nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +38,7 @@ type Config struct {
 	Node       string
 	StateDir   string
 	KubeletDir string
+	CDIDir     string // see kubelet.Config
 	Client     kubernetes.Interface
 	Kinds      []Kind
 	Store      *state.Store
@@ -215,4 +217,10 @@ func (d *Driver) configureKinds() {
 	for _, k := range d.cfg.Kinds {
 		k.Configure(part)
 	}
+}
+
+// AllowsVFIO reports whether the active configuration sets allowVFIO on a pool.
+func (d *Driver) AllowsVFIO(pool string) bool {
+	spec := d.activeSpec()
+	return spec != nil && slices.ContainsFunc(spec.Pools, func(p v2alpha1.DevicePool) bool { return p.Name == pool && p.AllowVFIO })
 }

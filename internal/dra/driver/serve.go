@@ -201,7 +201,7 @@ func (d *Driver) start(ctx context.Context, id identity) *session {
 	log := d.cfg.Log.With("driver", id.driver)
 	a := newDesiredSlices(d.cfg.Plugin(id.driver))
 	r := kubelet.New(kubelet.Config{
-		Driver: id.driver, Node: d.cfg.Node, Dir: d.cfg.KubeletDir, Client: d.cfg.Client,
+		Driver: id.driver, Node: d.cfg.Node, Dir: d.cfg.KubeletDir, CDIDir: d.cfg.CDIDir, Client: d.cfg.Client,
 		Plugin: a, Interval: id.interval, Timeout: id.timeout, MaxAttempts: id.attempts,
 		Report: func(s kubelet.Status) {
 			d.registered(id.driver, s)

@@ -64,12 +64,9 @@ func (d Device) Merge(prepared device.Device) device.Device {
 	return d
 }
 
-// Check rejects a VLAN, which needs a PF.
+// Check implements device.Device.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
-	if config.VLAN != 0 {
-		return fmt.Errorf("vlan %d: dummy link %s does not support VLANs; remove the parameter", config.VLAN, d.IfName)
-	}
-	return nil
+	return device.RejectVFParameters(d.IfName, config)
 }
 
 // restore decodes a device. Only the name is required to be present and well-typed.

@@ -152,7 +152,7 @@ func TestLifecycle(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(r.HostState(dev, saved), kernel.LinkState{Name: link.Name, AltNames: link.AltNames, MAC: link.MAC, MTU: link.MTU}); diff != "" {
+		if diff := cmp.Diff(r.HostState(dev, saved), kernel.StateOf(link)); diff != "" {
 			t.Error(diff)
 		}
 		// A link destroyed with its sandbox is recreated with the same MAC.

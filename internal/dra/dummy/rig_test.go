@@ -122,6 +122,9 @@ func (h *host) Restore(_ kernel.Namespace, index int, want kernel.LinkState) (li
 			return err
 		}
 		l.AltNames, l.MAC, l.MTU, l.Up = want.AltNames, want.MAC, want.MTU, want.Up
+		if want.Flags != nil {
+			l.Flags = *want.Flags
+		}
 		if l.Name != want.Name && h.taken(want.Name) {
 			return &kernel.ClashError{Name: want.Name}
 		}

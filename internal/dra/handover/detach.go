@@ -139,6 +139,12 @@ func (h *Handover) returnLink(ctx context.Context, l record.Link, ns kernel.Name
 	if err != nil {
 		return err
 	}
+	if rdma := device.RDMAOf(m, dev, l.Saved); rdma.Name != "" {
+		// The kernel returns the device by itself if the namespace is gone.
+		if err := h.cfg.Kernel.MoveRDMA(rdma.Name, ns, host()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
 	link, err := m.Link(ns, dev, l.Saved)
 	switch {
 	case err == nil:

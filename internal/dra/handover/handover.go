@@ -30,6 +30,8 @@ type machine interface {
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
 	NamespaceID(path string) (uint64, error)
+	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
+	MoveRDMA(name string, from, to kernel.Namespace) error
 }
 
 // store is implemented by *state.Store.
@@ -72,7 +74,15 @@ type Sandbox struct {
 	Yields bool
 	// Static marks a static pod, whose UID is unknown to the API server.
 	Static bool
+	// PodNamespace is the pod's Kubernetes namespace, if known.
+	PodNamespace string
 }
+
+// ErrSandboxGone means that the sandbox's network namespace no longer exists.
+var ErrSandboxGone = errors.New("the sandbox has stopped, or its namespace directory is not mounted in the agent")
+
+// ErrLinkLeft means that a link has left its sandbox after a successful hand-over.
+var ErrLinkLeft = errors.New("a claimed link has left the pod")
 
 // ErrElsewhere means that another sandbox of the pod has the devices.
 var ErrElsewhere = errors.New("another sandbox of the pod has its devices")
@@ -185,6 +195,11 @@ func podName(m device.Manager, row device.Allocation) string {
 func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []AttachedLink, err error) {
 	start := time.Now()
 	rows, err := h.rows(s.PodUID, links)
+	if err != nil { // for a stopped sandbox, that it has stopped matters more
+		if _, gone := h.namespace(s); errors.Is(gone, ErrSandboxGone) {
+			err = errors.Join(err, gone)
+		}
+	}
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
@@ -212,15 +227,21 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []AttachedLink,
 	if err := h.resolveSalvaged(rec, s, ns, rows, lost); err != nil {
 		return nil, err
 	}
-	if given, done, err := h.attached(rec.State(), ns, rows); done {
-		return given, err
+	return h.attachLocked(ctx, rec, s, ns, rows)
+}
+
+func (h *Handover) attachLocked(
+	ctx context.Context, rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation,
+) (given []AttachedLink, err error) {
+	if body := finishedIn(rec.State(), ns); body != nil {
+		return h.verify(ctx, rec, *body, rows)
 	}
 	if _, err := h.undo(ctx, rec, nil); err != nil {
 		return nil, fmt.Errorf("undo an earlier hand-over to sandbox %s: %w", s.ID, err)
 	}
-	rows, there := h.split(ns, rows)
-	if len(rows) == 0 {
-		return there, nil
+	rows, there, err := h.split(ns, rows)
+	if err != nil {
+		return nil, err
 	}
 	body, err := h.plan(ctx, s, ns, rows)
 	if err != nil {
@@ -283,6 +304,9 @@ func (h *Handover) namespace(s Sandbox) (kernel.Namespace, error) {
 		return kernel.Namespace{}, fmt.Errorf("sandbox %s uses hostNetwork, but a claimed link needs a pod network namespace", s.ID)
 	}
 	id, err := h.cfg.Kernel.NamespaceID(s.Namespace)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%w: %w", err, ErrSandboxGone)
+	}
 	if err != nil {
 		return kernel.Namespace{}, fmt.Errorf("network namespace of sandbox %s: %w", s.ID, err)
 	}
@@ -296,44 +320,25 @@ func (h *Handover) namespace(s Sandbox) (kernel.Namespace, error) {
 	return kernel.Namespace{Path: s.Namespace, ID: id}, nil
 }
 
-// attached reports whether the hand-over to this sandbox already finished, and returns its links. It
-// changes nothing, because the pod may be running.
-func (h *Handover) attached(s journal.State, ns kernel.Namespace, rows []device.Allocation) (given []AttachedLink, done bool, err error) {
-	body, err := bodyOf(s)
-	if err != nil || body == nil || body.Namespace != ns {
-		return nil, false, nil //nolint:nilerr // undo reports it
-	}
-	if moved, finished := outstanding(s, body); !finished || len(moved) == 0 {
-		return nil, false, nil
-	}
-	var errs []error
-	for _, row := range rows {
-		link, err := h.cfg.Managers[row.Manager].Link(ns, row.PreparedDevice, row.Saved)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("device %s of pool %s is no longer in sandbox %s: %w", row.DeviceName, row.Pool, body.SandboxID, err))
-			continue
-		}
-		given = append(given, attachedLink(row, link))
-	}
-	return given, true, errors.Join(errs...)
-}
-
 func attachedLink(row device.Allocation, link kernel.Link) AttachedLink {
 	return AttachedLink{Pool: row.Pool, Device: row.DeviceName, IfName: link.Name, PCI: link.PCI, MAC: link.MAC.String()}
 }
 
-// split separates out links that are already in the sandbox. A CNI plugin moved those for a NAD that
+// split configures and omits links that are already in the sandbox. A CNI plugin moved those for a NAD that
 // uses the claim, and will move them back.
-func (h *Handover) split(ns kernel.Namespace, rows []device.Allocation) (left []device.Allocation, there []AttachedLink) {
+func (h *Handover) split(ns kernel.Namespace, rows []device.Allocation) (left []device.Allocation, there []AttachedLink, _ error) {
 	for _, row := range rows {
 		link, err := h.cfg.Managers[row.Manager].Link(ns, row.PreparedDevice, row.Saved)
 		if err != nil {
 			left = append(left, row)
 			continue
 		}
+		if err := h.configure(ns, link, row); err != nil {
+			return nil, nil, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err)
+		}
 		there = append(there, attachedLink(row, link))
 	}
-	return left, there
+	return left, there, nil
 }
 
 // detachOthers takes the links back from the pod's earlier sandboxes. The kubelet runs one sandbox per

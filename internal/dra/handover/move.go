@@ -99,10 +99,14 @@ func linkOf(m device.Manager, row device.Allocation, link kernel.Link) (record.L
 	if err != nil {
 		return record.Link{}, fmt.Errorf("device %s: %w", row.DeviceName, err)
 	}
+	original := originalState(m.HostState(row.PreparedDevice, row.Saved), link)
+	if row.Config.MAC != "" && row.Manager == device.SRIOV {
+		original.MAC = nil // the PF enforces the claim's MAC until Free
+	}
 	return record.Link{
 		ClaimUID: string(row.ClaimUID), Pool: row.Pool, Device: row.DeviceName, ShareID: row.ShareID,
 		Manager: string(row.Manager), Dev: dev, Saved: row.Saved,
-		PCI: link.PCI, Index: link.Index, Home: originalState(m.HostState(row.PreparedDevice, row.Saved), link), PodName: podName(m, row),
+		PCI: link.PCI, Index: link.Index, Home: original, PodName: podName(m, row),
 	}, nil
 }
 
@@ -143,7 +147,7 @@ func (h *Handover) execute(ctx context.Context, rec *journal.Record, body record
 		return nil, err
 	}
 	for i, l := range body.Links {
-		link, err := h.move(ctx, rec, body, i)
+		link, err := h.move(ctx, rec, body, i, rows[i])
 		if err != nil {
 			err = fmt.Errorf("device %s of pool %s, interface %s: %w", l.Device, l.Pool, l.PodName, err)
 			if undone := h.rollback(ctx, rec, nil); undone != nil {
@@ -163,7 +167,7 @@ func (h *Handover) execute(ctx context.Context, rec *journal.Record, body record
 	return given, nil
 }
 
-func (h *Handover) move(ctx context.Context, rec *journal.Record, body record.Handover, i int) (kernel.Link, error) {
+func (h *Handover) move(ctx context.Context, rec *journal.Record, body record.Handover, i int, row device.Allocation) (kernel.Link, error) {
 	if err := ctx.Err(); err != nil {
 		return kernel.Link{}, context.Cause(ctx)
 	}
@@ -175,8 +179,30 @@ func (h *Handover) move(ctx context.Context, rec *journal.Record, body record.Ha
 	if err != nil {
 		return link, err
 	}
-	if err := h.cfg.Kernel.SetUp(body.Namespace, link.Index, true); err != nil {
-		return link, err
+	return link, h.finishMove(rec, body.Namespace, i, link, row)
+}
+
+// finishMove configures a link that has just entered the sandbox and brings it up.
+func (h *Handover) finishMove(rec *journal.Record, ns kernel.Namespace, i int, link kernel.Link, row device.Allocation) error {
+	if err := h.configure(ns, link, row); err != nil {
+		return err
 	}
-	return link, rec.Append(journal.Phase{Phase: journal.Done, Item: i})
+	if err := h.cfg.Kernel.SetUp(ns, link.Index, true); err != nil {
+		return err
+	}
+	return rec.Append(journal.Phase{Phase: journal.Done, Item: i})
+}
+
+// configure gives a link in the sandbox its RDMA device and the claim's settings. The kernel
+// discards addresses, routes and sysctls when the link leaves, so they need no undo.
+func (h *Handover) configure(ns kernel.Namespace, link kernel.Link, row device.Allocation) error {
+	if rdma := device.RDMAOf(h.cfg.Managers[row.Manager], row.PreparedDevice, row.Saved); rdma.Name != "" {
+		if err := h.cfg.Kernel.MoveRDMA(rdma.Name, host(), ns); err != nil {
+			return err
+		}
+	}
+	if settings, ok := device.LinkConfig(row.Config); ok {
+		return h.cfg.Kernel.Configure(ns, link.Index, settings)
+	}
+	return nil
 }

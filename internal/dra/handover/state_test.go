@@ -202,16 +202,17 @@ func TestRunningSandboxIsLeftAlone(t *testing.T) {
 	must(t, r.machine.Rename(ns, link.Index, "mine0"))
 	gone, err := r.machine.Link(ns, "sriov1")
 	must(t, err)
-	_, err = r.machine.Move(ns, gone.Index, kernel.Namespace{}, "taken0")
+	_, err = r.machine.Move(ns, gone.Index, r.machine.AddNamespace("/run/netns/inner"), "taken0")
 	must(t, err)
 	moves := r.machine.Count("Move")
 	_, err = r.h.Attach(t.Context(), s)
-	if err == nil || !strings.Contains(err.Error(), "0000-03-10-2 of pool pool is no longer in sandbox s1") || strings.Contains(err.Error(), "0000-03-10-0") {
+	if !errors.Is(err, handover.ErrLinkLeft) || !strings.Contains(err.Error(), "0000-03-10-2 of pool pool is no longer in sandbox s1") || strings.Contains(err.Error(), "0000-03-10-0") {
 		t.Errorf("error is %v", err)
 	}
 	if got := r.machine.Count("Move"); got != moves {
 		t.Errorf("%d moves", got-moves)
 	}
+	r.machine.DestroyNamespace("/run/netns/inner")
 	must(t, r.h.Detach(t.Context(), "s1"))
 	for i, name := range []string{"ens1f0v0", "ens1f0v1"} {
 		if link, err := r.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, i)); err != nil || link.Name != name {
@@ -374,4 +375,14 @@ func TestReleasedDuringAttach(t *testing.T) {
 		t.Errorf("error is %v", err)
 	}
 	r.is("interfaces", r.names(ns), nil)
+}
+
+func TestStoppedSandbox(t *testing.T) {
+	r := newRig(t)
+	r.vf(0, "c1", "p1", "sriov0")
+	s, ns := r.sandbox("s1")
+	r.machine.DestroyNamespace(ns.Path)
+	if _, err := r.h.Attach(t.Context(), s); !errors.Is(err, handover.ErrSandboxGone) {
+		t.Errorf("got %v", err)
+	}
 }

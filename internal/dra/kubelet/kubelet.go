@@ -15,7 +15,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/dynamic-resource-allocation/api/metadata/v1alpha1"
+	"k8s.io/dynamic-resource-allocation/api/metadata/v1beta1"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
@@ -26,6 +29,7 @@ type Config struct {
 	Driver string
 	Node   string
 	Dir    string // usually /var/lib/kubelet
+	CDIDir string // if it exists, containers get device metadata files
 	Client kubernetes.Interface
 	Plugin kubeletplugin.DRAPlugin
 
@@ -159,6 +163,7 @@ func (r *Registration) start(serving context.Context, statuses chan<- *registera
 		}
 		return answer, err
 	}
+	_, cdiErr := os.Stat(r.cfg.CDIDir)
 	return kubeletplugin.Start(serving, r.cfg.Plugin,
 		kubeletplugin.DriverName(r.cfg.Driver),
 		kubeletplugin.KubeClient(r.cfg.Client),
@@ -168,6 +173,9 @@ func (r *Registration) start(serving context.Context, statuses chan<- *registera
 		// The default lock could queue a call behind a slow one, past the kubelet's timeout.
 		kubeletplugin.Serialize(false),
 		kubeletplugin.HealthService(false),
+		kubeletplugin.CDIDirectory(r.cfg.CDIDir),
+		// Consumers such as KubeVirt read the first version they know.
+		kubeletplugin.EnableDeviceMetadata(cdiErr == nil, []schema.GroupVersion{v1beta1.SchemeGroupVersion, v1alpha1.SchemeGroupVersion}),
 		kubeletplugin.GRPCInterceptor(listen),
 	)
 }

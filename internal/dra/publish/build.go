@@ -48,6 +48,7 @@ const (
 	Ambiguous                        // a device's allocations contradict each other
 	PoolGone                         // a prepared device's pool was removed
 	Elsewhere                        // a device is allocated under another driver or pool name
+	Unavailable                      // Prepare would reject the device
 )
 
 func (k Kind) String() string {
@@ -68,6 +69,8 @@ func (k Kind) String() string {
 		return "pool_gone"
 	case Elsewhere:
 		return "elsewhere"
+	case Unavailable:
+		return "unavailable"
 	}
 	return fmt.Sprintf("kind %d", int(k))
 }
@@ -110,14 +113,14 @@ func build(c Config, devices []device.Device, allocations []device.Allocation, b
 	}
 	assigned := pool.Assign(devices, allocations, c.Pools)
 	problems := assignmentProblems(assigned)
-	limits, held := newLimits(c.Driver), heldElsewhere(c, allocations)
+	limits, held, unusable := newLimits(c.Driver), heldElsewhere(c, allocations), unavailable(devices, allocations)
 	for _, name := range slices.Sorted(maps.Keys(assigned.Pools)) {
 		slicePool := device.SlicePool(c.Node, name)
 		if reason := checkPool(name, slicePool); reason != "" {
 			problems = append(problems, Problem{Kind: PoolInvalid, Pool: name, Reason: reason})
 			continue
 		}
-		p := poolBuilder{config: c, name: name, limits: limits, held: held, before: attributesOf(before.Pools[slicePool])}
+		p := poolBuilder{config: c, name: name, limits: limits, held: held, unusable: unusable, before: attributesOf(before.Pools[slicePool])}
 		out.Pools[slicePool] = resourceslice.Pool{Slices: split(p.devices(assigned.Pools[name]))}
 		problems = append(problems, p.problems...)
 	}
@@ -133,6 +136,7 @@ type poolBuilder struct {
 	name     string
 	limits   limits
 	held     map[string]string            // see heldElsewhere
+	unusable map[string]string            // see unavailable
 	before   map[string]device.Attributes // already validated attributes, by device
 	problems []Problem
 }
@@ -149,6 +153,10 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 			p.problem(Elsewhere, name, "already allocated "+how)
 			continue
 		}
+		if why := p.unusable[name]; why != "" {
+			p.problem(Unavailable, name, "not advertised: "+why)
+			continue
+		}
 		of, manager := d.Attributes(), string(d.Manager())
 		own[AttributeManager] = resourceapi.DeviceAttribute{StringValue: &manager}
 		if before, ok := p.before[name]; ok && isMerged(before, of, own) {
@@ -163,6 +171,24 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 		offered = append(offered, entry)
 	}
 	return offered
+}
+
+// unavailable returns why Prepare would reject each device. The scheduler never learns of a
+// failed Prepare, so a pod that was allocated one would wait forever.
+func unavailable(devices []device.Device, allocations []device.Allocation) map[string]string {
+	why := map[string]string{}
+	for _, d := range devices {
+		if c, ok := d.(device.Conditional); ok && c.Unavailable() != "" {
+			why[d.Name()] = c.Unavailable()
+		}
+	}
+	for _, a := range allocations {
+		delete(why, a.DeviceName) // its link is expected to be in a pod
+		if a.Unrestored {
+			why[a.DeviceName] = "it could not be restored after claim " + a.Claim.String() + "; see the agent's log"
+		}
+	}
+	return why
 }
 
 // heldElsewhere returns devices allocated under another pool or driver name, which the scheduler would

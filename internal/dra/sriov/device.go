@@ -19,10 +19,6 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// attributeDeviceID is the NPWG attribute for the PCI address that a NAD's plugin receives as
-// deviceID.
-const attributeDeviceID resourceapi.QualifiedName = "k8s.cni.cncf.io/deviceID"
-
 var _ device.Grouped = Device{}
 
 // Device is a virtual function. The exported field names are the stored JSON keys.
@@ -36,10 +32,12 @@ type Device struct {
 	KernelIfaceName string // "" while it has no link in the host's network namespace
 
 	// The remaining fields are not stored.
-	pf         kernel.PCIAddr
-	pcieRoot   string
-	numaNode   int // -1 if unknown
-	iommuGroup string
+	pf          kernel.PCIAddr
+	pcieRoot    string
+	numaNode    int // -1 if unknown
+	iommuGroup  string
+	rdma        bool
+	unavailable string
 }
 
 // fromFunction builds a Device. pf may be the zero value.
@@ -47,7 +45,7 @@ func fromFunction(vf, pf kernel.Function) Device {
 	return Device{
 		Addr: vf.Addr, Driver: vf.Driver, Vendor: vf.Vendor, DeviceID: vf.Device,
 		PFName: first(pf.Netdevs), VFID: vf.VFID, KernelIfaceName: first(vf.Netdevs),
-		pf: vf.PF, pcieRoot: vf.PCIeRoot, numaNode: vf.NUMANode, iommuGroup: vf.IOMMUGroup,
+		pf: vf.PF, pcieRoot: vf.PCIeRoot, numaNode: vf.NUMANode, iommuGroup: vf.IOMMUGroup, rdma: vf.RDMA != "",
 	}
 }
 
@@ -79,10 +77,13 @@ func (d Device) Attributes() device.Attributes {
 	text("deviceID", d.DeviceID)
 	text("pfName", d.PFName)
 	text("kernelIfName", d.KernelIfaceName)
-	text(attributeDeviceID, string(d.Addr))
+	text(device.AttributeDeviceID, string(d.Addr))
 	// The standard attribute cannot express PCI domains above 16 bits.
 	if a, err := deviceattribute.GetPCIBusIDAttribute(string(d.Addr)); err == nil {
 		all[a.Name] = a.Value
+	}
+	if d.rdma {
+		all["rdma"] = resourceapi.DeviceAttribute{BoolValue: new(true)}
 	}
 	if d.pcieRoot != "" {
 		text(deviceattribute.StandardDeviceAttributePCIeRoot, d.pcieRoot)
@@ -100,14 +101,11 @@ func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 	if filter == nil {
 		return false
 	}
-	passes := func(allowed []string, value string) bool {
-		return len(allowed) == 0 || value != "" && slices.Contains(allowed, value)
-	}
-	return passes(filter.IfNames, d.KernelIfaceName) &&
-		passes(filter.PFNames, d.PFName) &&
-		passes(filter.PCIAddrs, string(d.Addr)) &&
-		passes(filter.VendorIDs, d.Vendor) &&
-		passes(filter.DeviceIDs, d.DeviceID) &&
+	return device.Passes(filter.IfNames, d.KernelIfaceName) &&
+		device.Passes(filter.PFNames, d.PFName) &&
+		device.Passes(filter.PCIAddrs, string(d.Addr)) &&
+		device.Passes(filter.VendorIDs, d.Vendor) &&
+		device.Passes(filter.DeviceIDs, d.DeviceID) &&
 		(len(filter.Drivers) == 0 || slices.Contains(filter.Drivers, d.Driver)) // "" matches an unbound VF
 }
 
@@ -135,14 +133,17 @@ func (d Device) Group() (name string, whole bool) {
 	return "IOMMU group " + d.iommuGroup, isVFIO(d.Driver)
 }
 
+// Unavailable implements device.Conditional.
+func (d Device) Unavailable() string { return d.unavailable }
+
 // Check rejects drivers that a pod cannot use and link settings for a VF without a link.
 func (d Device) Check(config v2alpha1.DeviceConfig) error {
 	switch {
 	case d.Driver == "":
 		return fmt.Errorf("VF %s has no driver; bind it to its network driver or to vfio-pci", d.Addr)
-	case isVFIO(d.Driver) && config.PodIfName != "":
-		return fmt.Errorf("podIfName %q: VF %s is bound to %s and has no network interface",
-			config.PodIfName, d.Addr, d.Driver)
+	case isVFIO(d.Driver) && config.LinkParameter() != "":
+		return fmt.Errorf("%s: VF %s is bound to %s and has no network interface",
+			config.LinkParameter(), d.Addr, d.Driver)
 	case slices.Contains([]string{"uio_pci_generic", "igb_uio", "pci-stub"}, d.Driver):
 		return fmt.Errorf("VF %s is bound to unsupported driver %s; bind it to its network driver or to vfio-pci",
 			d.Addr, d.Driver)
@@ -165,7 +166,7 @@ func restore(data json.RawMessage) (Device, error) {
 	}
 	addr, err := kernel.ParsePCIAddr(strings.ToLower(string(d.Addr)))
 	if err != nil {
-		return Device{}, fmt.Errorf("read VF: %w", err)
+		return Device{}, fmt.Errorf("read VF %q: %w", d.Addr, err)
 	}
 	d.Addr = addr
 	return d, nil

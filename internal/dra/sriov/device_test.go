@@ -135,7 +135,7 @@ func TestCheck(t *testing.T) {
 	}{
 		{"link", "mlx5_core", v2alpha1.DeviceConfig{PodIfName: "net1", VLAN: 5}, ""},
 		{"vfio", "vfio-pci", v2alpha1.DeviceConfig{VLAN: 5}, ""},
-		{"vfio with a name", "vfio-pci", v2alpha1.DeviceConfig{PodIfName: "net1"}, `podIfName "net1"`},
+		{"vfio with a name", "vfio-pci", v2alpha1.DeviceConfig{PodIfName: "net1"}, "podIfName: VF"},
 		{"vfio of the vendor with a name", "mlx5_vfio_pci", v2alpha1.DeviceConfig{PodIfName: "net1"}, "mlx5_vfio_pci"},
 		{"no driver", "", v2alpha1.DeviceConfig{}, "0000:03:00.2 has no driver"},
 		{"uio", "uio_pci_generic", v2alpha1.DeviceConfig{}, "uio_pci_generic"},
@@ -190,7 +190,7 @@ func TestRestoreDevice(t *testing.T) {
 		{name: "no JSON", text: `{"Addr":`, says: "read VF"},
 		{name: "empty", text: ``, says: "read VF"},
 	}
-	m := New(Config{})
+	m := new(Manager)
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			got, err := m.RestoreDevice(json.RawMessage(test.text))

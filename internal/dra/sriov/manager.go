@@ -28,6 +28,10 @@ type machine interface {
 	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
 	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
 	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
+	Links(ns kernel.Namespace) ([]kernel.Link, error)
+	CheckVFIO(f kernel.Function) error
+	Rebind(addr kernel.PCIAddr, driver string) error
+	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
 	Watch(ctx context.Context, changed func()) error
 }
 
@@ -59,7 +63,8 @@ type Config struct {
 type Manager struct {
 	*rescan.Loop[v2alpha1.SRIOVConfig]
 
-	conf Config
+	conf    Config
+	binding sync.Map // PCI addresses with a Rebind in progress
 
 	mu       sync.Mutex
 	resizing map[kernel.PCIAddr]bool      // PFs whose VF count is changing
@@ -102,16 +107,29 @@ func (m *Manager) Link(ns kernel.Namespace, dev device.Device, _ device.Saved) (
 	return m.conf.Kernel.LinkOf(ns, d.Addr)
 }
 
-// HostState returns the link's state before Setup. For an adopted claim only the name is known.
+// HostState returns the link's state before Setup. Without saved state only the name is known.
 func (m *Manager) HostState(dev device.Device, saved device.Saved) kernel.LinkState {
-	if s, err := parseSaved(saved); err == nil && s.Link != nil {
+	d, s, err := decode(dev, saved)
+	switch {
+	case err != nil || isVFIO(d.Driver):
+		return kernel.LinkState{}
+	case s.Link != nil:
 		return *s.Link
 	}
-	d, err := asVF(dev)
-	if err != nil {
-		return kernel.LinkState{}
-	}
 	return kernel.LinkState{Name: d.KernelIfaceName}
+}
+
+// RDMA implements device.RDMAManager.
+func (m *Manager) RDMA(dev device.Device, saved device.Saved) kernel.RDMADevice {
+	d, s, err := decode(dev, saved)
+	if err != nil || s.RDMA.Name == "" || isVFIO(d.Driver) {
+		return kernel.RDMADevice{}
+	}
+	// A VF reset can renumber the device. In exclusive mode it is invisible while in a pod.
+	if now, err := m.conf.Kernel.RDMA(d.Addr); err == nil && now.Name != "" {
+		return now
+	}
+	return s.RDMA
 }
 
 // Nodes returns the device nodes of a VF bound to vfio-pci.
@@ -123,7 +141,9 @@ func (m *Manager) Nodes(dev device.Device) []string {
 	group := d.iommuGroup
 	// Records do not store the group, and a reboot may renumber it.
 	if f, err := m.conf.Kernel.Function(d.Addr); err == nil {
-		group = f.IOMMUGroup
+		if group = f.IOMMUGroup; f.NoIOMMU {
+			group = "noiommu-" + group
+		}
 	}
 	if group == "" {
 		return nil

@@ -4,18 +4,17 @@
 package sriov
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"syscall"
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/wake"
 )
 
 // reserveFor is how long a VF counts as used after Inspect. By then Prepare, which the kubelet limits
@@ -24,20 +23,21 @@ const reserveFor = 2 * time.Minute
 
 // saved is a VF's state before Setup.
 type saved struct {
-	PF   kernel.PCIAddr    `json:"pf"`
-	VF   *kernel.VF        `json:"vf,omitempty"`   // settings on the PF; nil if not saved
-	Link *kernel.LinkState `json:"link,omitempty"` // nil with vfio
+	PF     kernel.PCIAddr    `json:"pf"`
+	VF     *kernel.VF        `json:"vf,omitempty"`     // settings on the PF; nil if not saved
+	Link   *kernel.LinkState `json:"link,omitempty"`   // nil with vfio
+	Driver string            `json:"driver,omitempty"` // set only if Setup replaces it
+	RDMA   kernel.RDMADevice `json:"rdma,omitzero"`
 }
 
-func parseSaved(data device.Saved) (saved, error) {
-	var s saved
-	if len(data) == 0 {
-		return s, nil
+func decode(dev device.Device, data device.Saved) (d Device, s saved, err error) {
+	if d, err = asVF(dev); err != nil || len(data) == 0 {
+		return d, s, err
 	}
 	if err := json.Unmarshal(data, &s); err != nil {
-		return saved{}, fmt.Errorf("read the saved state of a VF: %w", err)
+		return d, s, fmt.Errorf("read the saved state of VF %s: %w", d.Addr, err)
 	}
-	return s, nil
+	return d, s, nil
 }
 
 // Inspect saves the VF's settings and protects it from a resize. The link must be in the host
@@ -50,6 +50,9 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 	f, err := m.function(d.Addr)
 	if err != nil {
 		return nil, err
+	}
+	if isVFIO(d.Driver) && !isVFIO(f.Driver) && config.Driver == "" { // typically after a reboot
+		return nil, fmt.Errorf("VF %s is no longer bound to %s; bind it again, or set the claim parameter driver", d.Addr, d.Driver)
 	}
 	if err := m.reserve(f); err != nil {
 		return nil, err
@@ -64,48 +67,55 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 
 func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (saved, error) {
 	s := saved{PF: f.PF}
-	// The driver may have changed since the scan.
-	if err := fromFunction(f, kernel.Function{}).Check(config); err != nil {
-		return saved{}, err
+	link, err := m.conf.Kernel.LinkOf(kernel.Namespace{}, f.Addr)
+	if err != nil && !errors.Is(err, kernel.ErrNoLink) {
+		return s, fmt.Errorf("find the link of VF %s: %w", f.Addr, err)
 	}
-	if config.VLAN != 0 {
-		vf, err := m.conf.Kernel.VF(f.PF, f.VFID)
-		if err != nil {
-			return saved{}, fmt.Errorf("read VF %s: %w", f.Addr, err)
-		}
+	// The VF may have changed since the scan.
+	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link)); err != nil {
+		return s, err
+	}
+	if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil {
 		s.VF = &vf
+	} else if needsPF(config) {
+		return s, fmt.Errorf("read VF %s: %w", f.Addr, err)
 	}
 	if isVFIO(f.Driver) {
-		if f.IOMMUGroup == "" {
-			return saved{}, fmt.Errorf("VF %s is bound to %s but has no IOMMU group; enable the IOMMU",
-				f.Addr, f.Driver)
-		}
 		return s, nil
 	}
-	link, err := m.conf.Kernel.LinkOf(kernel.Namespace{}, f.Addr)
-	if errors.Is(err, kernel.ErrNoLink) {
-		return saved{}, fmt.Errorf("VF %s (driver %s) has no link in the host's network namespace: "+
-			"it is in a pod or still initializing: %w", f.Addr, f.Driver, err)
-	}
-	if err != nil {
-		return saved{}, fmt.Errorf("find the link of VF %s: %w", f.Addr, err)
-	}
-	if why := usedOnHost(link); why != "" {
-		return saved{}, fmt.Errorf("VF %s is used by the host: %s; stop using it or exclude it with the pool's filter", f.Addr, why)
-	}
 	s.Link = new(kernel.StateOf(link))
-	return s, nil
+	if config.Driver != "" {
+		if err := m.conf.Kernel.CheckVFIO(f); err != nil {
+			return s, fmt.Errorf("driver %s: %w", config.Driver, err)
+		}
+		s.Driver = f.Driver
+	} else if f.RDMA != "" {
+		s.RDMA, err = m.conf.Kernel.RDMA(f.Addr)
+	}
+	return s, err
 }
 
-// Setup sets the VF's VLAN on its PF.
-func (m *Manager) Setup(
-	_ context.Context, dev device.Device, config v2alpha1.DeviceConfig, data device.Saved,
-) (device.Device, error) {
-	d, err := asVF(dev)
-	if err != nil {
-		return nil, err
+// checkUsable is the test that both discovery and Inspect apply. link is zero if the host has none.
+func checkUsable(f kernel.Function, link kernel.Link) error {
+	if err := fromFunction(f, kernel.Function{}).Check(v2alpha1.DeviceConfig{}); err != nil {
+		return err
 	}
-	s, err := parseSaved(data)
+	switch use := device.UsedOnHost(link); {
+	case isVFIO(f.Driver) && f.IOMMUGroup == "":
+		return fmt.Errorf("VF %s is bound to %s but has no IOMMU group; enable the IOMMU", f.Addr, f.Driver)
+	case !isVFIO(f.Driver) && link.Name == "":
+		return fmt.Errorf("VF %s (driver %s) has no link in the host's network namespace; it is in a pod or still initializing", f.Addr, f.Driver)
+	case use != "":
+		return fmt.Errorf("VF %s is used by the host: %s; stop using it or exclude it with the pool's filter", f.Addr, use)
+	}
+	return nil
+}
+
+func needsPF(config v2alpha1.DeviceConfig) bool { return config.VLAN != 0 || config.MAC != "" }
+
+// Setup sets the VF's VLAN and MAC on its PF and binds the requested driver.
+func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.DeviceConfig, data device.Saved) (device.Device, error) {
+	d, s, err := decode(dev, data)
 	if err != nil {
 		return nil, err
 	}
@@ -113,11 +123,8 @@ func (m *Manager) Setup(
 	if err != nil {
 		return nil, err
 	}
-	if config.VLAN != 0 {
-		// An existing priority belongs to the previous VLAN.
-		if err := m.setVLAN(f, int(config.VLAN), 0); err != nil {
-			return nil, err
-		}
+	if f, err = m.apply(ctx, f, config); err != nil {
+		return nil, err
 	}
 	pf, err := m.conf.Kernel.Function(f.PF)
 	if err != nil {
@@ -125,6 +132,7 @@ func (m *Manager) Setup(
 	}
 	prepared := fromFunction(f, pf)
 	switch { // the link may be in a pod, or on the host under its pod name
+	case isVFIO(f.Driver):
 	case s.Link != nil:
 		prepared.KernelIfaceName = s.Link.Name
 	case len(data) == 0 && d.Driver == prepared.Driver && d.KernelIfaceName != "":
@@ -133,12 +141,31 @@ func (m *Manager) Setup(
 	return prepared.Merge(d), nil
 }
 
-// Repair reapplies VLANs that were lost, for example when the VFs were recreated. It reads each PF
-// once and writes only differences.
-func (m *Manager) Repair(_ context.Context, rows []device.Allocation) error {
+// apply configures a VF and returns its new state.
+func (m *Manager) apply(ctx context.Context, f kernel.Function, config v2alpha1.DeviceConfig) (kernel.Function, error) {
+	if config.VLAN != 0 {
+		// An existing priority and protocol belong to the previous VLAN.
+		if err := m.setVLAN(ctx, f, kernel.VF{VLAN: int(config.VLAN)}); err != nil {
+			return f, err
+		}
+	}
+	if link, _ := device.LinkConfig(config); link.MAC != nil {
+		if err := m.setVF(ctx, f, kernel.VFChange{MAC: link.MAC}); err != nil {
+			return f, fmt.Errorf("mac %s: %w", link.MAC, err)
+		}
+	}
+	if config.Driver == "" || isVFIO(f.Driver) {
+		return f, nil
+	}
+	return m.rebind(ctx, f.Addr, v2alpha1.DriverVFIO)
+}
+
+// Repair reapplies settings that were lost, for example when the VFs were recreated.
+// It reads each PF once and leaves intact VFs alone.
+func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
 	read := map[kernel.PCIAddr]map[int]kernel.VF{}
 	for _, row := range rows {
-		if row.Config.VLAN == 0 {
+		if !needsPF(row.Config) && row.Config.Driver == "" {
 			continue
 		}
 		d, err := asVF(row.PreparedDevice)
@@ -149,135 +176,28 @@ func (m *Manager) Repair(_ context.Context, rows []device.Allocation) error {
 		if err != nil {
 			return err
 		}
-		if read[f.PF] == nil {
+		if needsPF(row.Config) && read[f.PF] == nil {
 			if read[f.PF], err = m.conf.Kernel.VFs(f.PF); err != nil {
-				return fmt.Errorf("check the VLAN of VF %s: %w", f.Addr, err)
+				return fmt.Errorf("check the settings of VF %s: %w", f.Addr, err)
 			}
 		}
-		vf, ok := read[f.PF][f.VFID]
-		if ok && vf.VLAN == int(row.Config.VLAN) && vf.QoS == 0 {
+		vf := read[f.PF][f.VFID]
+		if intact(f, vf, row.Config) {
 			continue
 		}
-		if err := m.setVLAN(f, int(row.Config.VLAN), 0); err != nil {
+		if _, err := m.apply(ctx, f, row.Config); err != nil {
 			return err
 		}
-		m.conf.Log.Warn("reapplied a VF's lost VLAN", "device", f.Addr, "pf", f.PF, "vlan", row.Config.VLAN, "found", vf.VLAN)
+		m.conf.Log.WarnContext(ctx, "reapplied a VF's lost settings", "device", f.Addr, "pf", f.PF, "vlan", row.Config.VLAN, "found", vf.VLAN)
 	}
 	return nil
 }
 
-// Free restores the VF's saved settings. For an adopted claim it clears the requested VLAN. It fails
-// while the link is outside the host namespace, where it may still be in use.
-func (m *Manager) Free(
-	ctx context.Context, dev device.Device, config v2alpha1.DeviceConfig, data device.Saved,
-) error {
-	d, err := asVF(dev)
-	if err != nil {
-		return err
-	}
-	s, err := parseSaved(data)
-	if err != nil {
-		return err
-	}
-	f, link, err := m.awaitHostLink(ctx, d, s)
-	if err != nil {
-		return err
-	}
-	if f.PF == "" {
-		m.unreserve(d.Addr) // the VF and its settings no longer exist
-		return nil
-	}
-	if config.VLAN != 0 {
-		err = m.restoreVLAN(f, s)
-	}
-	if link != nil {
-		err = errors.Join(err, m.restoreLink(f, s, d.KernelIfaceName, *link))
-	}
-	if err == nil {
-		m.unreserve(d.Addr)
-	}
-	return err
-}
-
-// The kernel returns physical links asynchronously when their namespace is destroyed.
-const (
-	returnTimeout = time.Second
-	returnPoll    = 10 * time.Millisecond
-)
-
-// awaitHostLink waits for the VF's link to be on the host. The Function is zero if the VF is gone, and
-// the link is nil if none is expected.
-func (m *Manager) awaitHostLink(ctx context.Context, d Device, s saved) (kernel.Function, *kernel.Link, error) {
-	for deadline := time.Now().Add(returnTimeout); ; {
-		f, err := m.conf.Kernel.Function(d.Addr)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			return kernel.Function{}, nil, nil
-		case err != nil:
-			return f, nil, fmt.Errorf("find VF %s: %w", d.Addr, err)
-		case f.PF == "" || s.Link == nil && d.KernelIfaceName == "" || device.Linkless(f.Driver):
-			return f, nil, nil
-		}
-		link, err := m.conf.Kernel.LinkOf(kernel.Namespace{}, d.Addr)
-		switch {
-		case err == nil:
-			return f, &link, nil
-		case !errors.Is(err, kernel.ErrNoLink):
-			return f, nil, fmt.Errorf("find the link of VF %s: %w", d.Addr, err)
-		case time.Now().After(deadline):
-			return f, nil, fmt.Errorf("the link of VF %s is not in the host's network namespace; "+
-				"stop any process that holds the pod's namespace, or rebind the VF's driver: %w", d.Addr, err)
-		}
-		if !wake.Pause(ctx, returnPoll) {
-			return f, nil, fmt.Errorf("wait for the link of VF %s: %w", d.Addr, context.Cause(ctx))
-		}
-	}
-}
-
-// restoreVLAN writes only on a difference, because a PF that rejected the claim's VLAN would reject
-// this write too.
-func (m *Manager) restoreVLAN(f kernel.Function, s saved) error {
-	now, err := m.conf.Kernel.VF(f.PF, f.VFID)
-	if err != nil {
-		return fmt.Errorf("read VF %s from PF %s: %w", f.Addr, f.PF, err)
-	}
-	var before kernel.VF
-	if s.VF != nil {
-		before = *s.VF
-	}
-	if now.VLAN == before.VLAN && now.QoS == before.QoS {
-		return nil
-	}
-	return m.setVLAN(f, before.VLAN, before.QoS)
-}
-
-// restoreLink resets a link that the kernel or a CNI plugin returned. It compares first, because
-// restoring drops addresses and a link that never left may have some.
-func (m *Manager) restoreLink(f kernel.Function, s saved, name string, link kernel.Link) error {
-	want := kernel.StateOf(link)
-	if want.Name = name; s.Link != nil {
-		want = *s.Link
-	}
-	if link.Name == want.Name && link.MTU == want.MTU && link.MAC.String() == want.MAC.String() {
-		return nil
-	}
-	err := device.Restore(m.conf.Kernel, link, want, m.conf.Log)
-	if err != nil {
-		return fmt.Errorf("restore the link of VF %s: %w", f.Addr, err)
-	}
-	return nil
-}
-
-func (m *Manager) setVLAN(f kernel.Function, vlan, qos int) error {
-	err := m.conf.Kernel.SetVF(f.PF, f.VFID, kernel.VFChange{VLAN: &vlan, QoS: &qos})
-	if errors.Is(err, syscall.EOPNOTSUPP) {
-		return fmt.Errorf("set VLAN %d of VF %s: PF %s does not support VF VLANs, as in switchdev mode; "+
-			"remove the vlan parameter or put the PF in legacy mode: %w", vlan, f.Addr, f.PF, err)
-	}
-	if err != nil {
-		return fmt.Errorf("set VLAN %d of VF %s on PF %s: %w", vlan, f.Addr, f.PF, err)
-	}
-	return nil
+func intact(f kernel.Function, vf kernel.VF, config v2alpha1.DeviceConfig) bool {
+	link, _ := device.LinkConfig(config)
+	return (config.VLAN == 0 || sameVLAN(vf, kernel.VF{VLAN: int(config.VLAN)})) &&
+		(link.MAC == nil || bytes.Equal(vf.MAC, link.MAC)) &&
+		(config.Driver == "" || isVFIO(f.Driver))
 }
 
 // function reads a VF that must exist.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -198,30 +199,7 @@ func (m *Manager) inUse(vf kernel.Function) string {
 	if err != nil {
 		return "cannot read its link: " + err.Error()
 	}
-	return usedOnHost(link)
-}
-
-// usedOnHost describes how the host uses a link, or returns "". A link returned from a pod has none of
-// these properties.
-func usedOnHost(link kernel.Link) string {
-	switch {
-	case link.Master != "":
-		return fmt.Sprintf("its link %s is a port of %s", link.Name, link.Master)
-	case len(link.Uppers) > 0:
-		return fmt.Sprintf("its link %s has %s on top of it", link.Name, strings.Join(link.Uppers, ", "))
-	}
-	state := "down"
-	if link.Up {
-		state = "up"
-	}
-	for _, addr := range link.Addrs {
-		// The kernel assigns link-local addresses by itself. Any other address counts, even on a link
-		// that is down.
-		if !addr.Addr().IsLinkLocalUnicast() {
-			return fmt.Sprintf("its link %s is %s with address %s", link.Name, state, addr)
-		}
-	}
-	return ""
+	return device.UsedOnHost(link)
 }
 
 // settle returns newly created VFs that have no link yet and must be withheld. After settleFor, they

@@ -31,6 +31,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // node is a minimal fake of PCI functions and links, with delays and fault injection.
 type node struct {
+	machine // VFIO and RDMA are tested on kerneltest.Machine, in package claim
+
 	mu        sync.Mutex
 	functions map[kernel.PCIAddr]kernel.Function
 	links     map[kernel.PCIAddr]kernel.Link // those in the host's network namespace
@@ -228,6 +230,9 @@ func (n *node) Restore(_ kernel.Namespace, index int, want kernel.LinkState) (ke
 		if l.Index != index {
 			continue
 		}
+		if want.MAC == nil {
+			want.MAC = l.MAC
+		}
 		if n.noMAC != nil && l.MAC.String() != want.MAC.String() {
 			return l, n.noMAC
 		}
@@ -244,6 +249,12 @@ func (n *node) Restore(_ kernel.Namespace, index int, want kernel.LinkState) (ke
 		return l, clash
 	}
 	return kernel.Link{}, kernel.ErrNoLink
+}
+
+func (n *node) Links(kernel.Namespace) ([]kernel.Link, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Collect(maps.Values(n.links)), nil
 }
 
 func (n *node) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {

@@ -5,6 +5,7 @@ package sriov
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -76,6 +77,14 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 		if len(functions) == 0 && r.devices != nil {
 			// An unreadable sysfs is no reason to withdraw all devices.
 			return rescan.Result{Devices: r.devices, Problems: problems}
+		}
+	}
+	if links, err := r.conf.Kernel.Links(kernel.Namespace{}); err != nil {
+		problems[""] = errors.Join(problems[""], err)
+	} else {
+		inv.links = make(map[kernel.PCIAddr]kernel.Link, len(links))
+		for _, link := range links {
+			inv.links[link.PCI] = link
 		}
 	}
 	r.provision(spec, inv, now, problems)

@@ -20,6 +20,7 @@ type inventory struct {
 	functions map[kernel.PCIAddr]kernel.Function
 	vfs       map[kernel.PCIAddr][]kernel.Function // the Ethernet VFs of each PF
 	count     int                                  // total number of Ethernet VFs
+	links     map[kernel.PCIAddr]kernel.Link       // on the host; nil if unknown
 }
 
 func newInventory(functions []kernel.Function) inventory {
@@ -53,7 +54,13 @@ func (inv inventory) devices(held map[kernel.PCIAddr]bool) []device.Device {
 	for pf, vfs := range inv.vfs {
 		for _, vf := range vfs {
 			if !held[vf.Addr] {
-				devices = append(devices, fromFunction(vf, inv.functions[pf]))
+				d := fromFunction(vf, inv.functions[pf])
+				if inv.links != nil {
+					if err := checkUsable(vf, inv.links[vf.Addr]); err != nil {
+						d.unavailable = err.Error()
+					}
+				}
+				devices = append(devices, d)
 			}
 		}
 	}

@@ -27,6 +27,8 @@ type Function struct {
 	NUMANode   int     // -1 if unknown
 	PCIeRoot   string  // "pci0000:00"
 	IOMMUGroup string  // "" without an IOMMU
+	NoIOMMU    bool    // the group is VFIO's unprotected substitute
+	RDMA       string  // name of its RDMA device, if one is visible on the host
 	// Netdevs are the names of its links in the network namespace that sysfs was mounted in,
 	// the uplink first where there are representors.
 	Netdevs []string
@@ -47,6 +49,16 @@ type LinkState struct {
 	MAC      net.HardwareAddr `json:"mac,omitempty"`
 	MTU      int              `json:"mtu,omitempty"`
 	Up       bool             `json:"up,omitempty"`
+	Flags    *LinkFlags       `json:"flags,omitempty"` // nil leaves them unchanged
+}
+
+// LinkFlags are the flags that a link keeps when it changes namespace.
+// The zero value is an Ethernet NIC's default.
+type LinkFlags struct {
+	Promisc     bool `json:"promisc,omitempty"`
+	AllMulti    bool `json:"allMulti,omitempty"`
+	NoARP       bool `json:"noARP,omitempty"`
+	NoMulticast bool `json:"noMulticast,omitempty"`
 }
 
 // VF holds the settings that a PF stores for one virtual function.
@@ -55,6 +67,7 @@ type VF struct {
 	MAC   net.HardwareAddr `json:"mac,omitempty"` // all zero or empty: the PF set none
 	VLAN  int              `json:"vlan"`          // 0: none
 	QoS   int              `json:"qos"`
+	QinQ  bool             `json:"qinq,omitempty"`  // the VLAN protocol is 802.1ad, not 802.1Q
 	Trust *bool            `json:"trust,omitempty"` // nil if the driver does not report it
 	Spoof *bool            `json:"spoof,omitempty"` // nil if the driver does not report it
 }
@@ -65,13 +78,14 @@ type VFChange struct {
 	MAC   net.HardwareAddr // all zero clears the administrative MAC
 	VLAN  *int             // 0 to 4094; 0 clears it
 	QoS   *int             // 0 to 7
+	QinQ  bool             // use 802.1ad; applies only together with VLAN
 	Trust *bool
 	Spoof *bool
 }
 
 // StateOf captures a link's state for Restore.
 func StateOf(l Link) LinkState {
-	return LinkState{Name: l.Name, AltNames: l.AltNames, MAC: l.MAC, MTU: l.MTU, Up: l.Up}
+	return LinkState{Name: l.Name, AltNames: l.AltNames, MAC: l.MAC, MTU: l.MTU, Up: l.Up, Flags: &l.Flags}
 }
 
 // Validate rejects out-of-range values.

@@ -25,6 +25,9 @@ type Link struct {
 	Kind     string  // "veth", "bridge", …; "device" for one without a kind (lo, a physical one)
 	PCI      PCIAddr // empty if not a PCI device
 	Addrs    []netip.Prefix
+	Flags    LinkFlags
+	PermMAC  net.HardwareAddr // the hardware's own address, if it has one
+	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 
 	// Only Links and Machine.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
@@ -82,6 +85,12 @@ func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 		Name: attrs.Name, AltNames: attrs.AltNames, Index: attrs.Index, MAC: attrs.HardwareAddr, MTU: attrs.MTU,
 		Up: attrs.Flags&net.FlagUp != 0, Kind: l.Type(), PCI: n.pciOf(l),
 		Running: attrs.RawFlags&(unix.IFF_UP|unix.IFF_LOWER_UP) == unix.IFF_UP|unix.IFF_LOWER_UP,
+	}
+	link.PermMAC, link.Flags = attrs.PermHWAddr, decodeFlags(attrs.RawFlags)
+	if link.PCI != "" {
+		link.Parent = "pci/" + string(link.PCI)
+	} else if attrs.ParentDevBus != "" {
+		link.Parent = attrs.ParentDevBus + "/" + attrs.ParentDev
 	}
 	slices.Sort(link.AltNames)
 	for _, a := range addrs {

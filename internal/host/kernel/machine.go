@@ -4,12 +4,14 @@
 package kernel
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -97,7 +99,7 @@ func (m *Machine) Links(ns Namespace) ([]Link, error) {
 
 // Link finds a link by name or alternative name, or returns ErrNoLink.
 func (m *Machine) Link(ns Namespace, name string) (Link, error) {
-	return find(ns, "link "+name, func(n *Netns) (netlink.Link, error) { return n.handle.LinkByName(name) })
+	return find(ns, "link "+name, func(n *Netns) (netlink.Link, error) { return n.linkWithoutVFs(name) })
 }
 
 // LinkByIndex finds a link by index, or returns ErrNoLink.
@@ -182,4 +184,23 @@ func (m *Machine) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
 		return Link{}, fmt.Errorf("find the link of %s: %w", addr, ErrNoLink)
 	}
 	return found[0], nil
+}
+
+// linkWithoutVFs finds a link by name. The library's lookup also requests every VF's
+// statistics, which overflow its receive buffer on a PF with hundreds of VFs.
+func (n *Netns) linkWithoutVFs(name string) (netlink.Link, error) {
+	request, err := n.request(unix.RTM_GETLINK, unix.NLM_F_ACK, 0)
+	if err != nil {
+		return nil, err
+	}
+	attr := unix.IFLA_IFNAME
+	if len(name) >= unix.IFNAMSIZ {
+		attr = unix.IFLA_ALT_IFNAME
+	}
+	request.AddData(nl.NewRtAttr(attr, nl.ZeroTerminated(name)))
+	answers, err := request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWLINK)
+	if err != nil || len(answers) == 0 {
+		return nil, cmp.Or(err, ErrNoLink)
+	}
+	return netlink.LinkDeserialize(nil, answers[0])
 }

@@ -4,12 +4,14 @@
 package kernel
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -107,7 +109,7 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 	if err != nil {
 		return err
 	}
-	errs := []error{n.dropAddrs(l), n.dropAltNames(l, want.AltNames)}
+	errs := []error{n.dropAddrs(l), n.dropAltNames(l, want.AltNames), wrap("set flags", n.setFlags(l, want.Flags))}
 	name := want.Name != "" && want.Name != got.Name
 	mac := want.MAC != nil && want.MAC.String() != got.MAC.String()
 	if (name || mac) && got.Up { // some drivers, and Linux before 6.2, need the link down
@@ -118,7 +120,7 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 		errs = append(errs, n.rename(l, want.Name))
 	}
 	if mac {
-		errs = append(errs, wrap("set address "+want.MAC.String(), n.handle.LinkSetHardwareAddr(l, want.MAC)))
+		errs = append(errs, wrap("set address "+want.MAC.String(), n.setMAC(l, want.MAC)))
 	}
 	if want.MTU != 0 && want.MTU != got.MTU {
 		errs = append(errs, wrap(fmt.Sprintf("set MTU %d", want.MTU), n.handle.LinkSetMTU(l, want.MTU)))
@@ -137,6 +139,18 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 		errs = append(errs, n.setUp(l, want.Up))
 	}
 	return errors.Join(errs...)
+}
+
+// setMAC sets the address of a link that is down. An igb PF rejects even the address that it
+// assigned itself. The VF adopts that one at its next reset, which bringing it up and down causes.
+func (n *Netns) setMAC(l netlink.Link, mac net.HardwareAddr) error {
+	err := n.handle.LinkSetHardwareAddr(l, mac)
+	if errors.Is(err, unix.EADDRNOTAVAIL) && n.setUp(l, true) == nil && n.setUp(l, false) == nil {
+		if now, readErr := n.handle.LinkByIndex(l.Attrs().Index); readErr == nil && bytes.Equal(now.Attrs().HardwareAddr, mac) {
+			return nil
+		}
+	}
+	return err
 }
 
 func wrap(what string, err error) error {
@@ -215,4 +229,32 @@ func (m *Machine) Remove(ns Namespace, index int) error {
 		}
 		return nil
 	})
+}
+
+func decodeFlags(raw uint32) LinkFlags {
+	return LinkFlags{
+		Promisc: raw&unix.IFF_PROMISC != 0, AllMulti: raw&unix.IFF_ALLMULTI != 0,
+		NoARP: raw&unix.IFF_NOARP != 0, NoMulticast: raw&unix.IFF_MULTICAST == 0,
+	}
+}
+
+func (n *Netns) setFlags(l netlink.Link, want *LinkFlags) error {
+	if want == nil || *want == decodeFlags(l.Attrs().RawFlags) {
+		return nil
+	}
+	request, err := n.request(unix.RTM_SETLINK, unix.NLM_F_ACK, l.Attrs().Index)
+	if err != nil {
+		return err
+	}
+	msg := request.Data[0].(*nl.IfInfomsg)
+	for bit, on := range map[uint32]bool{
+		unix.IFF_PROMISC: want.Promisc, unix.IFF_ALLMULTI: want.AllMulti, unix.IFF_NOARP: want.NoARP, unix.IFF_MULTICAST: !want.NoMulticast,
+	} {
+		msg.Change |= bit
+		if on {
+			msg.Flags |= bit
+		}
+	}
+	_, err = request.Execute(unix.NETLINK_ROUTE, 0)
+	return err
 }

@@ -141,7 +141,8 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 			f.VFID = id
 		}
 	}
-	f.Netdevs = r.netdevs()
+	f.Netdevs, f.RDMA = r.netdevs(), cmp.Or(r.entries("infiniband")...)
+	f.NoIOMMU = r.noIOMMU(f)
 	if err := errors.Join(r.errs...); err != nil {
 		// If the function was removed during the read, report only that.
 		if _, gone := r.class(); gone != nil {
@@ -399,13 +400,8 @@ func (m *Machine) SetNumVFs(pf PCIAddr, n int) error {
 	if _, err := ParsePCIAddr(string(pf)); err != nil {
 		return err
 	}
-	// No O_CREATE: a wrong path must not look like success.
-	file, err := m.sysfs.OpenFile(path.Join(devices, string(pf), "sriov_numvfs"), os.O_WRONLY, 0)
+	err := writeAttr(m.sysfs, path.Join(devices, string(pf), "sriov_numvfs"), strconv.Itoa(n))
 	if err != nil {
-		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
-	}
-	_, err = file.WriteString(strconv.Itoa(n))
-	if err := errors.Join(err, file.Close()); err != nil {
 		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
 	}
 	err = m.withFunction(pf, func(r *reader) error {
@@ -419,4 +415,35 @@ func (m *Machine) SetNumVFs(pf PCIAddr, n int) error {
 		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
 	}
 	return nil
+}
+
+// writeAttr writes a sysfs or sysctl file. It never creates one, so a wrong path fails.
+func writeAttr(root *os.Root, name, value string) error {
+	file, err := root.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(value)
+	return errors.Join(err, file.Close())
+}
+
+// entries lists an optional subdirectory of the function.
+func (r *reader) entries(name string) []string {
+	dir, err := r.dir.openDir(name)
+	if err != nil {
+		r.fail(err)
+		return nil
+	}
+	defer dir.close()
+	names, err := dir.names()
+	r.fail(err)
+	slices.Sort(names)
+	return names
+}
+
+// Unplugged reports whether the device named by a Link.Parent is known to be gone.
+func (m *Machine) Unplugged(parent string) bool {
+	bus, name, _ := strings.Cut(parent, "/")
+	_, err := m.sysfs.Lstat(path.Join("bus", bus, "devices", name))
+	return errors.Is(err, fs.ErrNotExist)
 }

@@ -77,7 +77,7 @@ func (m *Machine) uplink(pf PCIAddr, f func(*Netns, netlink.Link) error) error {
 			if len(names) == 0 {
 				break
 			}
-			l, err := n.handle.LinkByName(names[0])
+			l, err := n.linkWithoutVFs(names[0])
 			if err == nil && n.pciOf(l) == pf {
 				return f(n, l)
 			}
@@ -180,6 +180,8 @@ func (v *VF) decode(kind uint16, data []byte) {
 		v.ID, v.MAC = int(word(0)), net.HardwareAddr(slices.Clone(data[macAt:macAt+macLen]))
 	case kind == nl.IFLA_VF_VLAN && len(data) >= 12:
 		v.ID, v.VLAN, v.QoS = int(word(0)), int(word(1)), int(word(2))
+	case kind == nl.IFLA_VF_VLAN_LIST && len(data) >= 18: // attribute header, VF, VLAN, QoS, protocol
+		v.QinQ = word(2) != 0 && binary.BigEndian.Uint16(data[16:]) == unix.ETH_P_8021AD
 	case kind == nl.IFLA_VF_SPOOFCHK && len(data) >= 8:
 		v.Spoof = flag()
 	case kind == nl.IFLA_VF_TRUST && len(data) >= 8:
@@ -198,8 +200,8 @@ func (n *Netns) setVF(l netlink.Link, id int, change VFChange) error {
 			return fmt.Errorf("address %s: %w", change.MAC, err)
 		}
 	}
-	if want.VLAN != got.VLAN || want.QoS != got.QoS {
-		if err := n.handle.LinkSetVfVlanQos(l, id, want.VLAN, want.QoS); err != nil {
+	if want.VLAN != got.VLAN || want.QoS != got.QoS || want.QinQ != got.QinQ {
+		if err := n.setVLAN(l, id, want); err != nil {
 			return fmt.Errorf("VLAN %d, QoS %d: %w", want.VLAN, want.QoS, err)
 		}
 	}
@@ -243,6 +245,7 @@ func differ(got, want *bool) bool { return want != nil && (got == nil || *got !=
 // applyTo returns a VF with the changed VLAN and QoS.
 func (c VFChange) applyTo(got VF) VF {
 	if c.VLAN != nil {
+		got.QinQ = c.QinQ
 		if got.VLAN = *c.VLAN; got.VLAN == 0 {
 			got.QoS = 0
 		}
@@ -251,4 +254,11 @@ func (c VFChange) applyTo(got VF) VF {
 		got.QoS = *c.QoS
 	}
 	return got
+}
+
+func (n *Netns) setVLAN(pf netlink.Link, id int, want VF) error {
+	if want.QinQ {
+		return n.handle.LinkSetVfVlanQosProto(pf, id, want.VLAN, want.QoS, unix.ETH_P_8021AD)
+	}
+	return n.handle.LinkSetVfVlanQos(pf, id, want.VLAN, want.QoS)
 }

@@ -209,7 +209,7 @@ stateDir: %[1]s/state
 socketDir: %[3]s/run
 metricsAddress: ""
 cni: {confDir: %[1]s, binDir: %[1]s, kubeletDir: %[1]s}
-networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, sysfs: %[1]s}
+networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdiDir: %[3]s, sysfs: %[1]s}
 `, n.dir, kubeconfig, n.kubelet.Dir(), n.name), config.Overrides{})
 	if err != nil {
 		n.t.Fatal(err)

@@ -147,10 +147,11 @@ func wantSeedStatus(t *testing.T, n *draNode, claim *resourceapi.ResourceClaim, 
 			`"PFName":"ens1f0","VFID":` + index + `,"KernelIfaceName":"ens1f0v` + index + `"},"Config":{"podIfName":"sriov0","vlan":1001}}`)},
 		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0", HardwareAddress: mac},
 	}}
-	sameJSON := cmp.Transformer("json", func(r runtime.RawExtension) (v any) {
+	sameJSON := cmp.Transformer("json", func(r runtime.RawExtension) (v map[string]any) {
 		if err := json.Unmarshal(r.Raw, &v); err != nil {
 			t.Error(err)
 		}
+		delete(v, "Saved") // Weft's addition to Cilium's format; TestDRARestart restores from it
 		return v
 	})
 	if d := cmp.Diff(want, claim.Status.Devices, sameJSON, cmpopts.IgnoreFields(metav1.Condition{}, "LastTransitionTime")); d != "" {

@@ -183,7 +183,7 @@ func (o Options) initrd(path string, base baseImage) error {
 // it when the buffer fills.
 func (o Options) arguments(kernel, initrd string) []string {
 	args := []string{
-		"-M", "q35,sata=off,smbus=off,usb=off,hpet=off,vmport=off,i8042=off", "-cpu", "qemu64,+rdrand",
+		"-M", "q35,sata=off,smbus=off,usb=off,hpet=off,vmport=off,i8042=off", "-cpu", "qemu64,+rdrand,+ssse3,+sse4.1,+sse4.2,+popcnt", // DPDK needs SSE4.2
 		"-accel", "tcg,thread=multi,tb-size=1024", "-smp", "2", "-m", fmt.Sprint(o.Memory),
 		"-nodefaults", "-no-reboot", "-display", "none",
 		"-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console", // pass Ctrl-C to the guest

@@ -38,8 +38,8 @@ spec:
     name: v2alpha1
     schema:
       openAPIV3Schema:
-        description: CiliumNetworkDriverClusterConfig gives the nodes that it selects
-          their node configuration.
+        description: CiliumNetworkDriverClusterConfig configures the network driver
+          on all nodes that it selects.
         properties:
           apiVersion:
             description: |-
@@ -59,12 +59,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: CiliumNetworkDriverClusterConfigSpec is a selector and what
-              the selected nodes get.
+            description: CiliumNetworkDriverClusterConfigSpec selects nodes and gives
+              their configuration.
             properties:
               nodeSelector:
-                description: NodeSelector selects by the nodes' labels; absent or
-                  empty selects every node.
+                description: NodeSelector selects nodes by label. If absent or empty,
+                  it selects all nodes.
                 properties:
                   matchExpressions:
                     description: matchExpressions is a list of label selector requirements.
@@ -119,18 +119,19 @@ spec:
                   rule: '!has(self.matchExpressions) || self.matchExpressions.all(e,
                     (has(e.values) && size(e.values) > 0) == (e.operator.endsWith(''In'')))'
               spec:
-                description: Spec is the spec of each selected node's configuration.
+                description: Spec is copied to each selected node's CiliumNetworkDriverNodeConfig.
                 properties:
                   deviceManagerConfigs:
-                    description: DeviceManagerConfigs says where devices come from.
+                    description: DeviceManagerConfigs enables and configures device
+                      discovery.
                     properties:
                       dummy:
-                        description: Dummy offers links of the kernel's dummy driver,
-                          for trying the driver without hardware.
+                        description: Dummy advertises dummy links, for trying the
+                          driver without hardware.
                         properties:
                           count:
-                            description: 'Count is how many dummy links are offered:
-                              dummy0 to dummy<count-1>.'
+                            description: Count is the number of links, named dummy0
+                              to dummy<count-1>.
                             maximum: 4096
                             minimum: 0
                             type: integer
@@ -138,22 +139,39 @@ spec:
                             description: Enabled turns the manager on.
                             type: boolean
                         type: object
+                      hostNIC:
+                        description: HostNIC advertises whole host interfaces.
+                        properties:
+                          enabled:
+                            description: Enabled turns the manager on.
+                            type: boolean
+                          ifNames:
+                            description: IfNames lists the interfaces. Each is advertised
+                              only while it is down and unused.
+                            items:
+                              maxLength: 15
+                              minLength: 1
+                              type: string
+                            maxItems: 256
+                            type: array
+                            x-kubernetes-list-type: set
+                        type: object
                       sriov:
-                        description: SRIOV offers virtual functions of network cards.
+                        description: SRIOV advertises SR-IOV virtual functions (VFs).
                         properties:
                           enabled:
                             description: Enabled turns the manager on.
                             type: boolean
                           ifaces:
                             description: |-
-                              Ifaces are the physical functions whose virtual functions are to be made. Virtual functions
-                              of others are offered as well, when a pool's filter matches them.
+                              Ifaces lists the physical functions (PFs) on which to create VFs. Existing VFs of other PFs are
+                              also advertised if a pool matches them.
                             items:
                               description: SRIOVInterface is a physical function.
                               properties:
                                 ifName:
-                                  description: IfName is its interface name in the
-                                    host's network namespace.
+                                  description: IfName is the PF's interface name on
+                                    the host.
                                   maxLength: 15
                                   minLength: 1
                                   type: string
@@ -162,8 +180,8 @@ spec:
                                       . nor .., without slash, colon and white space'
                                     rule: '!(self in [''.'', ''..'']) && !self.matches(''[/:[:space:]]'')'
                                 vfCount:
-                                  description: VFCount is how many virtual functions
-                                    it is to have; 0 leaves it alone. It may change.
+                                  description: VFCount is the number of VFs to create.
+                                    0 leaves the PF unchanged.
                                   maximum: 65535
                                   minimum: 0
                                   type: integer
@@ -177,8 +195,8 @@ spec:
                             x-kubernetes-list-type: map
                           sysBusPCIDevPath:
                             description: |-
-                              SysBusPCIDevPath is the root of sysfs as the agent sees it, below which bus/pci/devices lies;
-                              empty stands for the agent's own.
+                              SysBusPCIDevPath is accepted for compatibility and ignored. Set networkDriver.sysfs in the agent
+                              configuration instead.
                             maxLength: 1024
                             pattern: ^(/.*)?$
                             type: string
@@ -187,8 +205,8 @@ spec:
                   draRegistrationMaxAttempts:
                     default: 10
                     description: |-
-                      DRARegistrationMaxAttempts is how often it is tried before the driver counts as degraded and
-                      goes on slowly; 0 stands for the default.
+                      DRARegistrationMaxAttempts is the number of attempts before the driver reports itself degraded
+                      and retries every 30 seconds. 0 selects the default.
                     format: int64
                     maximum: 1000000
                     minimum: 0
@@ -196,17 +214,16 @@ spec:
                   draRegistrationRetryInterval:
                     default: 1
                     description: |-
-                      DRARegistrationRetryInterval is the pause between attempts to register with the kubelet, in
-                      seconds; 0 stands for the default.
+                      DRARegistrationRetryInterval is the delay between kubelet registration attempts, in seconds. 0
+                      selects the default.
                     format: int64
                     maximum: 3600
                     minimum: 0
                     type: integer
                   draRegistrationTimeout:
                     default: 5
-                    description: |-
-                      DRARegistrationTimeout is how long one attempt waits for the kubelet, in seconds; 0 stands
-                      for the default.
+                    description: DRARegistrationTimeout is the timeout of one attempt,
+                      in seconds. 0 selects the default.
                     format: int64
                     maximum: 3600
                     minimum: 0
@@ -222,19 +239,23 @@ spec:
                         as networkdriver.cilium.io
                       rule: self == '' || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   pools:
-                    description: Pools are the pools that devices are offered in.
-                      Their order does not matter.
+                    description: Pools groups the devices to advertise. Order does
+                      not matter.
                     items:
-                      description: DevicePool is a set of devices with one purpose.
+                      description: DevicePool is a named set of devices.
                       properties:
+                        allowVFIO:
+                          description: AllowVFIO lets claims on this pool use the
+                            parameters driver and vhostNet.
+                          type: boolean
                         filter:
                           description: |-
-                            Filter says which devices belong to the pool: when it is absent none, and the pool is not
-                            published; when it is empty ({}), all.
+                            Filter selects the pool's devices. An empty filter ({}) selects all. A pool without a filter is
+                            not published.
                           properties:
                             deviceIDs:
-                              description: 'DeviceIDs are PCI devices as sysfs has
-                                them: 0x101e.'
+                              description: DeviceIDs matches the PCI device ID, such
+                                as 0x101e.
                               items:
                                 maxLength: 6
                                 type: string
@@ -246,8 +267,8 @@ spec:
                                   digits in lower case, such as 0x101e
                                 rule: self.all(i, i.matches('^0x[0-9a-f]{4}$'))
                             deviceManagers:
-                              description: 'DeviceManagers are the managers of the
-                                devices: sr-iov, dummy.'
+                              description: 'DeviceManagers matches the device manager:
+                                sr-iov, host-nic or dummy.'
                               items:
                                 maxLength: 63
                                 minLength: 1
@@ -256,8 +277,8 @@ spec:
                               type: array
                               x-kubernetes-list-type: set
                             drivers:
-                              description: 'Drivers are kernel drivers: mlx5_core,
-                                vfio-pci; "" is a device without one.'
+                              description: Drivers matches the kernel driver, such
+                                as mlx5_core or vfio-pci.
                               items:
                                 maxLength: 64
                                 type: string
@@ -265,8 +286,8 @@ spec:
                               type: array
                               x-kubernetes-list-type: set
                             ifNames:
-                              description: IfNames are the devices' own interface
-                                names. No two pools may have one in common.
+                              description: IfNames matches the device's interface
+                                name. A name may appear in only one pool.
                               items:
                                 maxLength: 15
                                 minLength: 1
@@ -279,9 +300,8 @@ spec:
                                   . nor .., without slash, colon and white space'
                                 rule: self.all(n, !(n in ['.', '..']) && !n.matches('[/:[:space:]]'))
                             parentIfNames:
-                              description: |-
-                                ParentIfNames are the interface names of the links that the devices are made on. SR-IOV
-                                passes it over, and no dummy matches it.
+                              description: ParentIfNames is accepted for compatibility.
+                                VFs ignore it, and other devices never match it.
                               items:
                                 maxLength: 15
                                 minLength: 1
@@ -307,8 +327,8 @@ spec:
                                   in lower case, such as 0000:03:00.2
                                 rule: self.all(a, a.matches('^[0-9a-f]{4,8}:[0-9a-f]{2}:[01][0-9a-f][.][0-7]$'))
                             pfNames:
-                              description: PFNames are the interface names of the
-                                physical functions that the devices belong to.
+                              description: PFNames matches the interface name of a
+                                VF's physical function.
                               items:
                                 maxLength: 15
                                 minLength: 1
@@ -321,8 +341,8 @@ spec:
                                   . nor .., without slash, colon and white space'
                                 rule: self.all(n, !(n in ['.', '..']) && !n.matches('[/:[:space:]]'))
                             vendorIDs:
-                              description: 'VendorIDs are PCI vendors as sysfs has
-                                them: 0x15b3.'
+                              description: VendorIDs matches the PCI vendor ID, such
+                                as 0x15b3.
                               items:
                                 maxLength: 6
                                 type: string
@@ -358,8 +378,8 @@ spec:
             - spec
             type: object
           status:
-            description: CiliumNetworkDriverClusterConfigStatus says what became of
-              a cluster configuration.
+            description: CiliumNetworkDriverClusterConfigStatus is the state observed
+              by the operator.
             properties:
               conditions:
                 description: Conditions are of the types Accepted and cilium.io/ConflictingClusterConfiguration.
@@ -422,18 +442,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               nodeCount:
-                description: NodeCount is how many nodes this configuration governs.
+                description: NodeCount is the number of nodes that use this configuration.
                 format: int32
                 type: integer
               nodes:
-                description: Nodes are the names of the first of them.
+                description: Nodes lists those nodes. Long lists are truncated.
                 items:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
               observedGeneration:
-                description: ObservedGeneration is the generation of the spec that
-                  the rest is about.
+                description: ObservedGeneration is the generation that this status
+                  describes.
                 format: int64
                 type: integer
             type: object

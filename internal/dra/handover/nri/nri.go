@@ -4,6 +4,7 @@
 package nri
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,7 @@ type Config struct {
 	Without func(podNamespace, podName, podUID string, err error)
 	// Connected, if set, is called on connect and disconnect.
 	Connected func(bool)
-	// Limit is the time limit of a hook. The default is 1.5 s, below the runtime's 2 s.
+	// Limit is the time limit of a hook. The default is three quarters of the runtime's timeout.
 	Limit time.Duration
 	// Pause is the delay between connection attempts. The default is 1 s.
 	Pause time.Duration
@@ -56,7 +57,6 @@ type Config struct {
 
 const (
 	index        = "00" // before other plugins
-	limit        = 1500 * time.Millisecond
 	pause        = time.Second
 	firstBackoff = 5 * time.Second
 	maxBackoff   = 5 * time.Minute
@@ -69,6 +69,7 @@ type Plugin struct {
 	background context.Context //nolint:containedctx // Run's context without cancellation: work can outlive its hook
 	stopping   <-chan struct{} // closed when Run must stop
 	hooks      sync.RWMutex    // read-locked by each running hook
+	timeout    atomic.Int64    // the runtime's request timeout; 0 if it did not send one
 
 	mu         sync.Mutex
 	generation int             // number of Synchronize calls
@@ -78,9 +79,6 @@ type Plugin struct {
 
 // New returns a Plugin that does nothing until Run.
 func New(cfg Config) *Plugin {
-	if cfg.Limit == 0 {
-		cfg.Limit = limit
-	}
 	if cfg.Pause == 0 {
 		cfg.Pause = pause
 	}
@@ -139,6 +137,7 @@ func (p *Plugin) connect(ctx context.Context) error {
 		return err
 	}
 	defer s.Stop()
+	p.timeout.Store(int64(s.RequestTimeout()))
 	p.cfg.Log.InfoContext(ctx, "connected to the container runtime over NRI", "socket", p.cfg.Socket, "version", s.RuntimeNRIVersion())
 	p.cfg.Connected(true)
 	defer p.cfg.Connected(false)
@@ -197,14 +196,15 @@ func (p *Plugin) withTimeout(ctx context.Context, f func(context.Context) error,
 		return errors.New("the agent is shutting down")
 	default:
 	}
+	limit := cmp.Or(p.cfg.Limit, cmp.Or(time.Duration(p.timeout.Load()), stub.DefaultRequestTimeout)*3/4)
 	const reserve = 10 // a tenth of the time is kept for rollback
-	hook, cancel := context.WithTimeoutCause(ctx, p.cfg.Limit, fmt.Errorf("timed out after %s", p.cfg.Limit))
+	hook, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
 	done := make(chan error, 1)
 	var decided atomic.Bool // set by the first of f finishing and the hook timing out
 	p.workers.Go(func() {   //nolint:contextcheck // the work must finish even after the hook returns
 		defer cancel()
 		// f notices the deadline between links, but not during a system call.
-		ctx, cancel := context.WithTimeoutCause(p.background, p.cfg.Limit-p.cfg.Limit/reserve, fmt.Errorf("timed out after %s", p.cfg.Limit))
+		ctx, cancel := context.WithTimeoutCause(p.background, limit-limit/reserve, fmt.Errorf("timed out after %s", limit))
 		defer cancel()
 		err := f(ctx)
 		if decided.CompareAndSwap(false, true) {
@@ -241,7 +241,11 @@ func (h hooks) RunPodSandbox(ctx context.Context, pod *api.PodSandbox) error {
 // attach moves a pod's links and then calls rest, under one time limit.
 func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, late func(error), rest func(context.Context) error) error {
 	err := h.p.withTimeout(ctx, func(ctx context.Context) error {
-		if _, err := h.p.cfg.Handover.Attach(ctx, sandbox(pod)); err != nil {
+		if _, err := h.p.cfg.Handover.Attach(ctx, sandbox(pod)); errors.Is(err, handover.ErrLinkLeft) {
+			// The pod may have moved or rebound the link on purpose. Failing would block its
+			// containers forever, because the kubelet keeps the sandbox.
+			h.p.cfg.Without(pod.GetNamespace(), pod.GetName(), pod.GetUid(), err)
+		} else if err != nil {
 			return err
 		}
 		return rest(ctx)
@@ -253,7 +257,7 @@ func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, late func(error)
 }
 
 func sandbox(pod *api.PodSandbox) handover.Sandbox {
-	s := handover.Sandbox{PodUID: pod.GetUid(), ID: pod.GetId()}
+	s := handover.Sandbox{PodUID: pod.GetUid(), ID: pod.GetId(), PodNamespace: pod.GetNamespace()}
 	source, reported := pod.GetAnnotations()["kubernetes.io/config.source"]
 	s.Static = reported && source != "api"
 	for _, ns := range pod.GetLinux().GetNamespaces() {
@@ -429,8 +433,8 @@ func (h hooks) reconcile(generation int, pod *api.PodSandbox, reported bool) (do
 	s.Yields = true
 	_, err := p.cfg.Handover.Attach(p.background, s)
 	switch last, ended := p.syncState(generation, s.ID); {
-	case ended:
-		h.release(pod) // it stopped during Attach
+	case ended, errors.Is(err, handover.ErrSandboxGone):
+		h.release(pod) // some runtimes list stopped sandboxes with their old namespace path
 	case err == nil || !last || errors.Is(err, handover.ErrElsewhere) || errors.Is(err, device.ErrFreed):
 	case reported:
 		return false

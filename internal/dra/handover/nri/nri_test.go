@@ -33,13 +33,14 @@ import (
 
 // fakeHandover records its calls.
 type fakeHandover struct {
-	mu     sync.Mutex
-	calls  []string
-	errs   map[string]error         // by sandbox, of Attach
-	blocks map[string]chan struct{} // by sandbox, of Attach
-	inside chan string              // optional; receives sandboxes that Attach blocks on
-	nodes  []string
-	noNode error
+	mu       sync.Mutex
+	calls    []string
+	errs     map[string]error         // by sandbox, of Attach
+	blocks   map[string]chan struct{} // by sandbox, of Attach
+	inside   chan string              // optional; receives sandboxes that Attach blocks on
+	nodes    []string
+	noNode   error
+	deadline time.Time // of the last Attach
 }
 
 func (h *fakeHandover) Nodes(context.Context, string) ([]string, error) {
@@ -66,8 +67,9 @@ func (h *fakeHandover) seen() []string {
 	return append([]string(nil), h.calls...)
 }
 
-func (h *fakeHandover) Attach(_ context.Context, s handover.Sandbox) ([]handover.AttachedLink, error) {
+func (h *fakeHandover) Attach(ctx context.Context, s handover.Sandbox) ([]handover.AttachedLink, error) {
 	h.mu.Lock()
+	h.deadline, _ = ctx.Deadline()
 	block, err := h.blocks[s.ID], h.errs[s.ID]
 	h.mu.Unlock()
 	if block != nil {
@@ -92,7 +94,15 @@ func (h *fakeHandover) Detach(_ context.Context, id string) error {
 	return nil
 }
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// runtimeTimeout is long so that a busy host cannot make a hook late.
+const runtimeTimeout = 4 * time.Minute
+
+func TestMain(m *testing.M) {
+	adaptation.SetPluginRequestTimeout(runtimeTimeout)
+	goleak.VerifyTestMain(m)
+}
+
+func shortLimit(cfg *nri.Config) { cfg.Limit = time.Second }
 
 type rig struct {
 	t         *testing.T
@@ -125,7 +135,7 @@ func newRig(t *testing.T, edit ...func(*nri.Config)) *rig {
 			r.without = append(r.without, ns+"/"+name+": "+err.Error())
 		},
 		Connected: func(is bool) { r.connected <- is },
-		Limit:     300 * time.Millisecond, Pause: 5 * time.Millisecond, Log: slog.New(slog.DiscardHandler),
+		Pause:     5 * time.Millisecond, Log: slog.New(slog.DiscardHandler),
 	}
 	for _, f := range edit {
 		f(&cfg)
@@ -312,12 +322,12 @@ func TestRefused(t *testing.T) {
 // A blocked kernel fails the sandbox in time, the late result is undone, and the plugin stays
 // connected.
 func TestLate(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, shortLimit)
 	rt, _ := r.runtime()
 	block := make(chan struct{})
 	r.handover.blocks["s1"] = block
 	err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})
-	if err == nil || !strings.Contains(err.Error(), "timed out after 300ms") {
+	if err == nil || !strings.Contains(err.Error(), "timed out after 1s") {
 		t.Errorf("error is %v", err)
 	}
 	if err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s2", "/run/netns/b")}); err != nil {
@@ -329,12 +339,12 @@ func TestLate(t *testing.T) {
 
 // A late CreateContainer does not take devices from the pod's other containers.
 func TestLateContainer(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, shortLimit)
 	rt, _ := r.runtime()
 	block := make(chan struct{})
 	r.handover.blocks["s1"] = block
 	_, err := rt.CreateContainer(t.Context(), &api.CreateContainerRequest{Pod: pod("s1", "/run/netns/a"), Container: &api.Container{Id: "c1", PodSandboxId: "s1"}})
-	if err == nil || !strings.Contains(err.Error(), "timed out after 300ms") {
+	if err == nil || !strings.Contains(err.Error(), "timed out after 1s") {
 		t.Errorf("error is %v", err)
 	}
 	close(block)
@@ -542,7 +552,7 @@ func TestSynchronizeRetries(t *testing.T) {
 
 // Shutdown waits for running hooks, or the runtime would continue without the devices.
 func TestEndDuringHook(t *testing.T) {
-	r := newRig(t, func(cfg *nri.Config) { cfg.Limit = 1500 * time.Millisecond })
+	r := newRig(t)
 	rt, _ := r.runtime()
 	block := make(chan struct{})
 	r.handover.blocks["s1"], r.handover.inside = block, make(chan string)

@@ -60,8 +60,10 @@ func (m *Machine) Calls() []string {
 func (m *Machine) call(method string, args ...string) error {
 	m.mu.Lock()
 	m.counts[method]++
+	var step func(string)
 	switch method {
-	case "SetNumVFs", "Move", "SetUp", "Rename", "Restore", "AddDummy", "Remove", "SetVF":
+	case "SetNumVFs", "Move", "SetUp", "Rename", "Restore", "AddDummy", "Remove", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA":
+		step = m.step
 		m.calls = append(m.calls, strings.Join(append([]string{method}, args...), " "))
 	}
 	var waits []<-chan struct{}
@@ -72,6 +74,9 @@ func (m *Machine) call(method string, args ...string) error {
 		}
 	}
 	m.mu.Unlock()
+	if step != nil {
+		step(method)
+	}
 	for _, until := range waits {
 		<-until
 	}
@@ -84,4 +89,11 @@ func (m *Machine) call(method string, args ...string) error {
 		}
 	}
 	return nil
+}
+
+// OnStep calls f before each mutating call, for example to simulate a crash. Nil removes it.
+func (m *Machine) OnStep(f func(method string)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.step = f
 }

@@ -4,6 +4,7 @@
 package kerneltest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,7 +18,7 @@ import (
 const vfio = "vfio-pci"
 
 func (f *function) newLink(name string) *link {
-	return &link{Link: kernel.Link{Name: name, MAC: slices.Clone(f.mac), MTU: 1500, Kind: "device", PCI: f.Addr}}
+	return &link{Link: kernel.Link{Name: name, MAC: slices.Clone(f.mac), MTU: 1500, Kind: "device", PCI: f.Addr, Parent: "pci/" + string(f.Addr), PermMAC: f.mac}}
 }
 
 // probe creates a function's link on the host, if its driver has one.
@@ -116,6 +117,9 @@ func (m *Machine) numVFs(pf *function) int {
 func (m *Machine) sysfsView(f *function) kernel.Function {
 	s := f.Function
 	s.NumVFs, s.Netdevs = m.numVFs(f), nil
+	if m.rdmaNamespace(f) != m.host() {
+		s.RDMA = ""
+	}
 	if l := m.host().of(f.Addr); l != nil {
 		s.Netdevs = []string{l.Name}
 	}
@@ -263,12 +267,13 @@ func (m *Machine) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
 	defer m.mu.Unlock()
 	f, err := m.vf(pf, vf)
 	if err == nil {
-		err = errors.Join(change.Validate(), err)
+		err = cmp.Or(change.Validate(), m.functions[pf].vlanError(change))
 	}
 	if err != nil {
 		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
 	}
 	if change.VLAN != nil {
+		f.vf.QinQ = change.QinQ
 		if f.vf.VLAN = *change.VLAN; f.vf.VLAN == 0 {
 			f.vf.QoS = 0
 		}

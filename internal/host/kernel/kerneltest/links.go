@@ -250,6 +250,9 @@ func (m *Machine) Restore(ns kernel.Namespace, index int, want kernel.LinkState)
 		if want.MAC != nil && want.MAC.String() != l.MAC.String() {
 			errs = append(errs, m.setMAC(l, want))
 		}
+		if want.Flags != nil {
+			l.Flags = *want.Flags
+		}
 		if want.MTU != 0 {
 			l.MTU = want.MTU
 		}
@@ -286,9 +289,9 @@ func (n *namespace) restoreNames(l *link, want kernel.LinkState) error {
 // setMAC fails for an untrusted VF that has a different administrative MAC.
 func (m *Machine) setMAC(l *link, want kernel.LinkState) error {
 	f := m.functions[l.PCI]
-	if f != nil && f.PF != "" {
+	if f != nil && f.PF != "" && f.Driver != "mlx5_core" { // mlx5 does not ask its PF
 		if len(f.adminMAC) != 0 && !*f.vf.Trust && f.adminMAC.String() != want.MAC.String() {
-			return fmt.Errorf("set address %s of %s: %w", want.MAC, l.Name, syscall.EADDRNOTAVAIL)
+			return fmt.Errorf("set address %s of %s: %w", want.MAC, l.Name, f.macError())
 		}
 		f.vf.MAC = slices.Clone(want.MAC)
 	}
@@ -349,3 +352,28 @@ func (m *Machine) NamespaceID(path string) (uint64, error) {
 }
 
 func byAddr(a, b kernel.Function) int { return cmp.Compare(a.Addr, b.Addr) }
+
+// Configure fakes the kernel.Machine method. It does not model routes and sysctls.
+func (m *Machine) Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error {
+	if err := m.call("Configure", ns.Path); err != nil {
+		return err
+	}
+	return m.with(ns, index, func(_ *namespace, l *link) error {
+		if c.MAC != nil {
+			if err := m.setMAC(l, kernel.LinkState{MAC: c.MAC}); err != nil {
+				return err
+			}
+		}
+		l.MTU = cmp.Or(c.MTU, l.MTU)
+		m.setUp(l, true)
+		for _, addr := range c.Addrs {
+			if !slices.Contains(l.Addrs, addr) {
+				l.Addrs = append(l.Addrs, addr)
+			}
+		}
+		return nil
+	})
+}
+
+// CheckSysctl accepts every name that Fail does not reject.
+func (m *Machine) CheckSysctl(s kernel.Sysctl) error { return m.call("CheckSysctl", s.Name) }

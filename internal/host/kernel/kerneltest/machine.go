@@ -29,6 +29,9 @@ type Machine struct {
 	blocks     map[string]<-chan struct{}
 	counts     map[string]int
 	calls      []string
+
+	exclusiveRDMA bool
+	step          func(method string)
 }
 
 // function is a PCI function. Netdevs and NumVFs are computed by sysfsView.
@@ -38,6 +41,9 @@ type function struct {
 	mac   net.HardwareAddr
 	late  bool // see Late
 	awake bool // see Appear
+
+	switchdev bool
+	rdmaIn    string // path of the namespace that its RDMA device was moved to
 
 	vf       kernel.VF        // settings on the PF; the MAC is the last one set by either side
 	adminMAC net.HardwareAddr // administrative MAC, set through the PF
@@ -154,7 +160,7 @@ func (m *Machine) DestroyNamespace(path string) {
 		host := m.host()
 		for _, index := range slices.Sorted(maps.Keys(ns.links)) {
 			l := ns.links[index]
-			if l.PCI == "" {
+			if l.PCI == "" && l.Parent == "" {
 				continue
 			}
 			l.AltNames = slices.DeleteFunc(l.AltNames, func(n string) bool { return host.named(n) != nil })
@@ -188,8 +194,8 @@ func (m *Machine) Snapshot() map[string]string {
 	for addr, f := range m.functions {
 		all["function "+string(addr)] = fmt.Sprintf("driver=%q numvfs=%d", f.Driver, m.numVFs(f))
 		if f.PF != "" {
-			all["vf "+string(addr)] = fmt.Sprintf("mac=%s vlan=%d qos=%d trust=%t spoof=%t",
-				f.vf.MAC, f.vf.VLAN, f.vf.QoS, *f.vf.Trust, *f.vf.Spoof)
+			all["vf "+string(addr)] = fmt.Sprintf("mac=%s vlan=%d qos=%d trust=%t spoof=%t qinq=%t",
+				f.vf.MAC, f.vf.VLAN, f.vf.QoS, *f.vf.Trust, *f.vf.Spoof, f.vf.QinQ)
 		}
 	}
 	for path, ns := range m.namespaces {
@@ -199,8 +205,8 @@ func (m *Machine) Snapshot() map[string]string {
 		all["namespace "+path] = "live"
 		for _, l := range ns.links {
 			slices.Sort(l.AltNames)
-			all["link "+path+" "+l.Name] = fmt.Sprintf("alt=%s mac=%s mtu=%d up=%t pci=%q addrs=%v",
-				strings.Join(l.AltNames, ","), l.MAC, l.MTU, l.Up, l.PCI, l.Addrs)
+			all["link "+path+" "+l.Name] = fmt.Sprintf("alt=%s mac=%s mtu=%d up=%t pci=%q addrs=%v flags=%v",
+				strings.Join(l.AltNames, ","), l.MAC, l.MTU, l.Up, l.PCI, l.Addrs, l.Flags)
 		}
 	}
 	return all

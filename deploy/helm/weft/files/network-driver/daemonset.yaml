@@ -33,6 +33,9 @@ spec:
             - {name: namespaces, mountPath: /run/netns, readOnly: true, mountPropagation: HostToContainer}
             - {name: sysfs, mountPath: /sys}
             - {name: vfio, mountPath: /dev/vfio, readOnly: true}
+            - {name: cdi, mountPath: /var/run/cdi}
+            # For the sysctls of claimed links. The container's own /proc/sys is read-only.
+            - {name: net-sysctls, mountPath: /host/proc/sys/net}
       volumes:
         # Must exist. If they do not, the kubelet uses another directory and would not find the driver.
         - name: kubelet-plugins
@@ -47,3 +50,7 @@ spec:
           hostPath: {path: /sys, type: Directory}
         - name: vfio
           hostPath: {path: /dev/vfio, type: DirectoryOrCreate}
+        - name: cdi
+          hostPath: {path: /var/run/cdi, type: DirectoryOrCreate}
+        - name: net-sysctls
+          hostPath: {path: /proc/sys/net, type: Directory}

@@ -1,0 +1,153 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/google/renameio/v2"
+	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/dynamic-resource-allocation/kubeletplugin"
+	cdi "tags.cncf.io/container-device-interface/specs-go"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/record"
+)
+
+const (
+	cdiKind    = v2alpha1.DefaultDriverName + "/net"
+	cdiVersion = "0.5.0" // the oldest that allows a device name to start with a digit
+)
+
+// kubeletDevices builds the response to Prepare and writes the claim's CDI spec. The runtime
+// applies the spec by itself, so containers restart correctly while the agent is down.
+// A reboot removes the spec, and the kubelet then calls Prepare again.
+func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string, l claimState) ([]kubeletplugin.Device, error) {
+	var devices []kubeletplugin.Device
+	spec := cdi.Spec{Version: cdiVersion, Kind: cdiKind}
+	env, required := c.environment(claim, l.body), false
+	for _, r := range claim.Status.Allocation.Devices.Results {
+		if r.Driver != driver {
+			continue
+		}
+		out := kubeletplugin.Device{Requests: []string{r.Request}, PoolName: r.Pool, DeviceName: r.Device, ShareID: r.ShareID}
+		// adminAccess results are not in the record and get nothing.
+		if i := slices.IndexFunc(l.body.Devices, func(d record.Device) bool { return d.Request == r.Request && d.Name == r.Device }); i >= 0 {
+			d := l.body.Devices[i]
+			row, _ := c.row(claim.UID, d)
+			out.Metadata = metadata(row, l.prepared[i])
+			required = required || vfioParameter(d.Config) != ""
+			if edits := (cdi.ContainerEdits{Env: env[i], DeviceNodes: c.deviceNodes(row)}); len(edits.Env)+len(edits.DeviceNodes) > 0 {
+				name := fmt.Sprintf("%s-%d", claim.UID, i)
+				spec.Devices = append(spec.Devices, cdi.Device{Name: name, ContainerEdits: edits})
+				out.CDIDeviceIDs = []string{cdiKind + "=" + name}
+			}
+		}
+		devices = append(devices, out)
+	}
+	if err := c.writeCDISpec(claim.UID, spec); err != nil {
+		if required {
+			return nil, &Error{Claim: nameOf(l.body), Reason: "cannot write the CDI spec", Err: err}
+		}
+		// Links, and VFIO nodes through NRI, work without CDI.
+		c.cfg.Log.Warn("cannot write the CDI spec, so containers get no PCIDEVICE variables or RDMA nodes; check networkDriver.cdiDir",
+			"claim", nameOf(l.body).String(), "error", err)
+		for i := range devices {
+			devices[i].CDIDeviceIDs = nil
+		}
+	}
+	return devices, nil
+}
+
+// environment returns each device's variables, which list the PCI addresses of its pool and
+// of its request in the format of the SR-IOV device plugin.
+func (c *Claims) environment(claim *resourceapi.ResourceClaim, body record.Claim) [][]string {
+	claimName := cmp.Or(claim.Annotations[resourceapi.PodResourceClaimAnnotation], claim.Name)
+	env, addresses := make([][]string, len(body.Devices)), map[string][]string{}
+	for i, d := range body.Devices {
+		row, ok := c.row(claim.UID, d)
+		if !ok {
+			continue
+		}
+		if addr := row.PreparedDevice.Attributes()[device.AttributeDeviceID].StringValue; addr != nil {
+			request, _, _ := strings.Cut(d.Request, "/")
+			env[i] = []string{envName(body.Driver, d.Pool), envName(claimName, request)}
+			for _, name := range env[i] {
+				addresses[name] = append(addresses[name], *addr)
+			}
+		}
+	}
+	for _, names := range env {
+		for i, name := range names {
+			names[i] += "=" + strings.Join(addresses[name], ",")
+		}
+	}
+	return env
+}
+
+func envName(prefix, name string) string {
+	return strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace("PCIDEVICE_" + prefix + "_" + name))
+}
+
+func (c *Claims) deviceNodes(row device.Allocation) (nodes []*cdi.DeviceNode) {
+	m := c.cfg.Managers[row.Manager]
+	if m == nil {
+		return nil
+	}
+	paths := slices.Concat(m.Nodes(row.PreparedDevice), device.RDMAOf(m, row.PreparedDevice, row.Saved).Nodes)
+	if row.Config.VhostNet {
+		paths = append(paths, "/dev/vhost-net", "/dev/net/tun")
+	}
+	for _, path := range paths {
+		nodes = append(nodes, &cdi.DeviceNode{Path: path, Permissions: "rw"})
+	}
+	return nodes
+}
+
+// metadata is the content of a device's DRA metadata file, where KubeVirt reads pciBusID.
+func metadata(row device.Allocation, prepared record.Prepared) *kubeletplugin.DeviceMetadata {
+	if row.PreparedDevice == nil {
+		return nil
+	}
+	out := &kubeletplugin.DeviceMetadata{Attributes: map[string]resourceapi.DeviceAttribute{}, NetworkData: networkData(row.Config, prepared)}
+	for name, value := range row.PreparedDevice.Attributes() {
+		out.Attributes[string(name)] = value
+	}
+	return out
+}
+
+func (c *Claims) cdiPath(uid types.UID) string {
+	return filepath.Join(c.cfg.CDIDir, "weft-"+string(uid)+".json")
+}
+
+func (c *Claims) writeCDISpec(uid types.UID, spec cdi.Spec) error {
+	if len(spec.Devices) == 0 {
+		return nil
+	}
+	if _, err := os.Stat(c.cfg.CDIDir); err != nil {
+		return err
+	}
+	data, err := json.Marshal(spec)
+	if err != nil {
+		return err
+	}
+	return renameio.WriteFile(c.cdiPath(uid), data, 0o644, renameio.WithTempDir(c.cfg.CDIDir))
+}
+
+// removeCDISpec only logs a failure, because nothing refers to a released claim's spec.
+func (c *Claims) removeCDISpec(uid types.UID) {
+	if err := os.Remove(c.cdiPath(uid)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.cfg.Log.Warn("cannot remove a released claim's CDI spec", "claim_uid", uid, "error", err)
+	}
+}

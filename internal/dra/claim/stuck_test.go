@@ -1,0 +1,151 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+func TestUnusableVFsAreWithheld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestNode(t, newMachine(t))
+		w.given(t)
+		wait(time.Second)
+		expect(t, "problems with a VF in its pod", "[]", w.withheld(t))
+		w.machine.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "br0" })
+		must(t, w.machine.Unbind(kerneltest.VFAddr(pf, 2)))
+		wait(time.Second)
+		expectText(t, w.withheld(t), "is a port of br0")
+		expectText(t, w.withheld(t), "has no driver")
+		w.machine.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "" })
+		must(t, w.machine.Bind(kerneltest.VFAddr(pf, 2), "igbvf"))
+		wait(time.Second)
+		expect(t, "problems", "[]", w.withheld(t))
+	})
+}
+
+func TestUnprepareEndsInBoundedTime(t *testing.T) {
+	for _, parameters := range []string{linkParameters, vfioParameters} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestNode(t, equippedMachine(t))
+			before, c := w.machine.Snapshot(), w.claim(deviceName(0), parameters)
+			w.mustPrepare(t, c)
+			held, closed := w.machine.AddNamespace("/run/netns/held"), make(chan struct{})
+			if parameters == vfioParameters {
+				w.machine.Block("Unbind", closed) // a process has the device open
+			} else {
+				w.moveVF(t, host(), held)
+			}
+			expectText(t, w.unprepare(t, c), "stop any process")
+			wait(releaseGrace)
+			must(t, w.unprepare(t, c))
+			expectText(t, w.api.texts(), "DeviceWithheld")
+			expectText(t, w.withheld(t), "could not be restored after claim default/c1")
+			if parameters == linkParameters {
+				w.start(t)
+				expectText(t, w.withheld(t), "could not be restored")
+			}
+			close(closed)
+			w.machine.DestroyNamespace(held.Path)
+			w.api.remove(c)
+			go w.Run(t.Context()) //nolint:errcheck // always nil
+			wait(lastPause)
+			expect(t, "problems", "[]", w.withheld(t))
+			expect(t, "host", before, w.machine.Snapshot())
+			w.expectClean(t)
+		})
+	}
+}
+
+// A VF that was recreated under a running pod returns to it, also if the agent dies meanwhile.
+func TestRecreatedVFReturnsToPod(t *testing.T) {
+	for n, killed := 0, true; killed; n++ {
+		w := newTestNode(t, newMachine(t))
+		ns := w.machine.AddNamespace("/run/netns/s1")
+		w.mustPrepare(t, w.claim(deviceName(0), linkParameters))
+		must(t, w.attach(t, ns))
+		running := w.machine.Snapshot()
+		must(t, errors.Join(w.machine.SetNumVFs(pf, 0), w.machine.SetNumVFs(pf, vfs)))
+		killed = w.killAt(t, n, func() { _ = w.attach(t, ns) })
+		must(t, w.attach(t, ns))
+		expect(t, fmt.Sprint("after a kill at step ", n), running, w.machine.Snapshot())
+	}
+}
+
+func TestFirstPodOfSharedClaimRuns(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
+	c := w.claim(deviceName(0), "")
+	for _, step := range []struct {
+		pods []string
+		want types.UID
+	}{{[]string{"p1", "p2"}, "uid-p1"}, {[]string{"p2", "p1"}, "uid-p1"}, {[]string{"p2", "p3"}, "uid-p2"}} {
+		w.api.share(c, step.pods...)
+		w.mustPrepare(t, c)
+		expect(t, fmt.Sprint("holder among ", step.pods), step.want, w.rows.OfClaim(c.UID)[0].PodUID)
+	}
+}
+
+func TestPrepareWaitsForResetAndRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestNode(t, newMachine(t))
+		w.machine.Fail("SetVF", syscall.EAGAIN, 3)
+		first, _ := w.given(t)
+		next := vfClaim()
+		next.Name, next.UID = "c2", "uid-c2"
+		w.api.add(next)
+		w.freeing = func() { wait(time.Second) }
+		done := make(chan error, 1)
+		go func() { done <- w.unprepare(t, first) }()
+		synctest.Wait()
+		w.mustPrepare(t, next)
+		must(t, <-done)
+	})
+}
+
+func TestVLANInSwitchdevMode(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
+	w.machine.Switchdev(pf)
+	c := w.claim(deviceName(0), `{"vlan":5}`)
+	expectText(t, w.prepare(t, c)[c.UID].Err, "put the PF in legacy mode")
+	w.expectClean(t)
+}
+
+func TestNothingPassesToTheNextPod(t *testing.T) {
+	for _, source := range []string{"journal", "status", "Cilium's status"} {
+		t.Run(source, func(t *testing.T) {
+			m := equippedMachine(t)
+			if source == "Cilium's status" { // which does not save the previous VLAN
+				m = newMachine(t)
+			}
+			w, before := newTestNode(t, m), m.Snapshot()
+			c, ns := w.given(t)
+			m.ChangeLink(ns, "sriov0", func(l *kernel.Link) { l.MAC, l.Flags = mac(9), kernel.LinkFlags{Promisc: true, NoARP: true} })
+			m.DestroyNamespace(ns.Path)
+			if source == "Cilium's status" {
+				c = preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0)
+				w.api.add(c)
+			}
+			if source != "journal" {
+				w.api.set(func() { clear(w.api.pods) })
+				w.dir = t.TempDir()
+				w.start(t)
+			}
+			for range 2 {
+				must(t, w.unprepare(t, c))
+				expect(t, "host", before, m.Snapshot())
+			}
+			w.expectClean(t)
+		})
+	}
+}

@@ -1,0 +1,279 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	resourceapi "k8s.io/api/resource/v1"
+	cdi "tags.cncf.io/container-device-interface/specs-go"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/publish"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+var vf0 = kerneltest.VFAddr(pf, 0)
+
+const (
+	linkParameters = `{"podIfName":"net1","mac":"02:00:00:00:00:07","mtu":1400,"ipv4Addr":"192.0.2.10/24","ipv6Addr":"2001:DB8::10/64"}`
+	vfioParameters = `{"driver":"vfio-pci","vhostNet":true,"vlan":5,"mac":"02:00:00:00:00:07"}`
+)
+
+// equippedMachine gives the first VF an IOMMU group, an RDMA device and an 802.1ad VLAN, and has a spare NIC.
+func equippedMachine(t *testing.T) *kerneltest.Machine {
+	t.Helper()
+	m := newMachine(t)
+	m.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.RDMA = "7", "mlx5_1" })
+	must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(77), QinQ: true}))
+	m.AddLink(host(), kernel.Link{Name: "eth1", Kind: "device", Parent: "virtio/virtio1", MAC: mac(1)})
+	return m
+}
+
+// claim allocates a device to pod p1.
+func (w *testNode) claim(name, parameters string) *resourceapi.ResourceClaim {
+	c := newClaim("c1", "p1", map[string]string{"net0": parameters}, 0)
+	c.Status.Allocation.Devices.Results[0].Device = name
+	w.api.add(c)
+	return c
+}
+
+func (w *testNode) attach(t *testing.T, ns kernel.Namespace) error {
+	t.Helper()
+	_, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path})
+	return err
+}
+
+// withheld returns the publisher's problems for a pool of all devices.
+func (w *testNode) withheld(t *testing.T) string {
+	t.Helper()
+	var devices []device.Device
+	for _, row := range w.rows.Devices() {
+		devices = append(devices, row.Dev)
+	}
+	pools := []v2alpha1.DevicePool{{Name: "sriov-pool", Filter: &v2alpha1.DeviceFilter{}}}
+	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, w.rows.Allocations())
+	if n := len(built.Pools["n1/sriov-pool"].Slices[0].Devices); n != len(devices)-len(problems) {
+		t.Errorf("published %d of %d devices with problems %v", n, len(devices), problems)
+	}
+	return fmt.Sprint(problems)
+}
+
+// edits prepares a claim and resolves its first device's CDI ID.
+func (w *testNode) edits(t *testing.T, c *resourceapi.ResourceClaim) (env, nodes []string) {
+	t.Helper()
+	result := w.prepare(t, c)[c.UID]
+	must(t, result.Err)
+	data, err := os.ReadFile(w.cdiPath(c.UID))
+	must(t, err)
+	var spec cdi.Spec
+	must(t, json.Unmarshal(data, &spec))
+	must(t, cdi.ValidateVersion(&spec))
+	expect(t, "CDI IDs", []string{spec.Kind + "=" + spec.Devices[0].Name}, result.Devices[0].CDIDeviceIDs)
+	expect(t, "metadata", new(string(vf0)), result.Devices[0].Metadata.Attributes["resource.kubernetes.io/pciBusID"].StringValue)
+	for _, n := range spec.Devices[0].ContainerEdits.DeviceNodes {
+		nodes = append(nodes, n.Path)
+	}
+	return spec.Devices[0].ContainerEdits.Env, nodes
+}
+
+func expect[T any](t *testing.T, what string, want, got T) {
+	t.Helper()
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("%s (-want +got):\n%s", what, diff)
+	}
+}
+
+func expectText(t *testing.T, got any, want string) {
+	t.Helper()
+	if !strings.Contains(fmt.Sprint(got), want) {
+		t.Errorf("got %v, want it to contain %q", got, want)
+	}
+}
+
+// killAt runs f as if the agent died before its nth kernel change: later changes fail, and the
+// next agent starts from the journal as it was at that moment. It reports whether f got that far.
+func (w *testNode) killAt(t *testing.T, n int, f func()) (killed bool) {
+	t.Helper()
+	failAll := func(err error) {
+		for _, method := range []string{"Move", "SetUp", "Rename", "Restore", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA"} {
+			w.machine.Fail(method, err)
+		}
+	}
+	dir := t.TempDir()
+	w.machine.OnStep(func(method string) {
+		if method == "AddDummy" || method == "Remove" { // discovery's probe
+			return
+		}
+		if n--; n == -1 {
+			if err := os.CopyFS(dir, os.DirFS(w.dir)); err != nil {
+				t.Error(err)
+			}
+			failAll(errors.New("killed"))
+		}
+	})
+	f()
+	w.machine.OnStep(nil)
+	if n < 0 {
+		failAll(nil)
+		w.dir = dir
+		w.start(t)
+	}
+	return n < 0
+}
+
+// After a kill at any step, the kubelet's repeated calls give the pod its device and restore the host.
+func TestKillAtEveryKernelStep(t *testing.T) {
+	const inPod = "mac=02:00:00:00:00:07 mtu=1400 up=true"
+	for name, c := range map[string]struct{ device, parameters, object, want string }{
+		"VF with RDMA": {deviceName(0), linkParameters, "link /run/netns/s1 net1", inPod},
+		"whole NIC":    {"nic-eth1", linkParameters, "link /run/netns/s1 net1", inPod},
+		"VFIO":         {deviceName(0), vfioParameters, "function " + string(vf0), "vfio-pci"},
+	} {
+		for stage := range 3 {
+			bubble(t, fmt.Sprint(name, " ", []string{"prepare", "attach", "unprepare"}[stage]), func(t *testing.T) {
+				for n, killed := 0, true; killed; n++ {
+					w := newTestNode(t, equippedMachine(t))
+					w.machine.ExclusiveRDMA()
+					ns := w.machine.AddNamespace("/run/netns/s1")
+					before, claim := w.machine.Snapshot(), w.claim(c.device, c.parameters)
+					for i, call := range []func() error{
+						func() error { return w.prepare(t, claim)[claim.UID].Err },
+						func() error { return w.attach(t, ns) },
+						func() error { return w.unprepare(t, claim) },
+					} {
+						if i == stage {
+							killed = w.killAt(t, n, func() { _ = call() })
+							wait(time.Second) // for discovery
+						}
+						must(t, call())
+						if i == 1 {
+							expectText(t, w.machine.Snapshot()[c.object], c.want)
+						}
+					}
+					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
+					rdma, _ := w.machine.RDMA(vf0)
+					expect(t, "RDMA device on the host", "mlx5_1", rdma.Name)
+					w.expectClean(t)
+				}
+			})
+		}
+	}
+}
+
+func TestAddresses(t *testing.T) {
+	for _, byCNI := range []bool{false, true} {
+		w := newTestNode(t, newMachine(t))
+		c, ns := w.claim(deviceName(0), linkParameters), w.machine.AddNamespace("/run/netns/s1")
+		w.mustPrepare(t, c)
+		if byCNI {
+			w.moveVF(t, host(), ns)
+		}
+		must(t, w.attach(t, ns))
+		expectText(t, w.machine.Snapshot()["link /run/netns/s1 net1"], "addrs=[192.0.2.10/24 2001:db8::10/64]")
+		expect(t, "networkData", &resourceapi.NetworkDeviceData{
+			InterfaceName: "net1", HardwareAddress: "02:00:00:00:00:07", IPs: []string{"192.0.2.10/24", "2001:db8::10/64"},
+		}, w.api.devices(c)[0].NetworkData)
+		w.moveVF(t, ns, w.machine.AddNamespace("/run/netns/inner"))
+		if err := w.attach(t, ns); !errors.Is(err, handover.ErrLinkLeft) {
+			t.Errorf("after the pod moved its link: %v", err)
+		}
+	}
+}
+
+func (w *testNode) moveVF(t *testing.T, from, to kernel.Namespace) {
+	t.Helper()
+	link, err := w.machine.LinkOf(from, vf0)
+	must(t, err)
+	_, err = w.machine.Move(from, link.Index, to, "net1")
+	must(t, err)
+}
+
+func TestRejectedBeforeAnyChange(t *testing.T) {
+	for want, c := range map[string]struct{ device, pool, class, parameters string }{
+		"driver: not allowed in pool other":         {deviceName(0), "other", `{}`, vfioParameters},
+		"vhostNet: not allowed in pool other":       {deviceName(0), "other", `{}`, `{"vhostNet":true}`},
+		"has no IOMMU group":                        {deviceName(1), "sriov-pool", `{}`, vfioParameters},
+		"driver vfio-pci: eth1 is not an SR-IOV VF": {"nic-eth1", "sriov-pool", `{}`, `{"driver":"vfio-pci"}`},
+		"mtu: cannot be used with driver":           {deviceName(0), "sriov-pool", `{"mtu":1400}`, vfioParameters},
+		"interfaceSysctlIPv4: typo is not":          {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"interfaceSysctlIPv4":{"typo":"1"}}`},
+	} {
+		w := newTestNode(t, equippedMachine(t))
+		w.machine.Fail("CheckSysctl typo", fs.ErrNotExist)
+		claim, calls := w.claim(c.device, c.parameters), w.machine.Calls()
+		claim.Status.Allocation.Devices.Results[0].Pool = "n1/" + c.pool
+		addConfig(claim, fromClass, driver, c.class)
+		w.api.add(claim)
+		expectText(t, w.prepare(t, claim)[claim.UID].Err, want)
+		expect(t, "kernel calls", calls, w.machine.Calls())
+		w.expectClean(t)
+	}
+}
+
+func TestVFIOClaim(t *testing.T) {
+	w := newTestNode(t, equippedMachine(t))
+	c := w.claim(deviceName(0), vfioParameters)
+	env, nodes := w.edits(t, c)
+	expect(t, "environment", []string{"PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL=0000:03:10.0", "PCIDEVICE_C1_NET0=0000:03:10.0"}, env)
+	expect(t, "nodes", []string{"/dev/vfio/vfio", "/dev/vfio/7", "/dev/vhost-net", "/dev/net/tun"}, nodes)
+
+	w.machine, w.boot = equippedMachine(t), "boot-2"
+	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.NoIOMMU = "0", true })
+	before := w.machine.Snapshot()
+	w.start(t)
+	expectText(t, w.machine.Snapshot()["function "+string(vf0)], "vfio-pci")
+	_, nodes = w.edits(t, c)
+	expect(t, "group after the reboot", "/dev/vfio/noiommu-0", nodes[1])
+	must(t, w.unprepare(t, c))
+	expect(t, "host", before, w.machine.Snapshot())
+	if _, err := os.Stat(w.cdiPath(c.UID)); err == nil {
+		t.Error("the CDI spec was not removed")
+	}
+}
+
+// For a VF that the administrator bound, a reboot blocks the pod until it is bound again,
+// and the MAC that the application left on the PF is reset.
+func TestPreboundVFIO(t *testing.T) {
+	m := equippedMachine(t)
+	must(t, m.Rebind(vf0, "vfio-pci"))
+	w, before := newTestNode(t, m), m.Snapshot()
+	c := w.claim(deviceName(0), "")
+	w.mustPrepare(t, c)
+	w.machine, w.boot = equippedMachine(t), "boot-2"
+	w.start(t)
+	expectText(t, w.Ready("uid-p1"), "no longer bound to vfio-pci")
+	must(t, w.machine.Rebind(vf0, "vfio-pci"))
+	w.mustPrepare(t, c)
+	must(t, w.machine.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
+	must(t, w.unprepare(t, c))
+	expect(t, "host", before, w.machine.Snapshot())
+}
+
+func TestRDMA(t *testing.T) {
+	for _, exclusive := range []bool{false, true} {
+		w := newTestNode(t, equippedMachine(t))
+		if exclusive {
+			w.machine.ExclusiveRDMA()
+		}
+		dev, _ := w.rows.Device(deviceName(0))
+		expect(t, "attribute", new(true), dev.Attributes()["rdma"].BoolValue)
+		c, _ := w.given(t)
+		_, nodes := w.edits(t, c) // a repeated Prepare, while the pod has the device
+		expect(t, "nodes", []string{"/dev/infiniband/uverbs1", "/dev/infiniband/rdma_cm"}, nodes)
+		expectText(t, w.machine.Snapshot()["link /run/netns/s1 sriov0"], "up=true")
+		onHost, _ := w.machine.RDMA(vf0)
+		expect(t, "moved into the pod", exclusive, onHost.Name == "")
+	}
+}

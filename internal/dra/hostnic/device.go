@@ -1,0 +1,71 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package hostnic
+
+import (
+	"fmt"
+	"hash/crc32"
+	"strings"
+
+	"k8s.io/dynamic-resource-allocation/deviceattribute"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// Device is a host interface. The exported field names are the stored JSON keys.
+type Device struct {
+	IfName string
+	Parent string // its identity; see kernel.Link
+	// The remaining fields are empty unless the interface sits directly on a PCI function.
+	Addr     kernel.PCIAddr
+	Driver   string
+	Vendor   string
+	DeviceID string
+}
+
+// Name is nic-<interface>. A name that had to be changed into a DNS label gets a checksum to stay unique.
+func (d Device) Name() string {
+	label := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '-'
+	}, d.IfName)
+	if label != d.IfName || strings.HasSuffix(label, "-") {
+		label += fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(d.IfName)))
+	}
+	return "nic-" + label
+}
+
+// Manager is device.HostNIC.
+func (d Device) Manager() device.ManagerType { return device.HostNIC }
+
+// Attributes uses the same names as VFs do.
+func (d Device) Attributes() device.Attributes {
+	all := device.Attributes{
+		"kernelIfName": {StringValue: &d.IfName}, "driver": {StringValue: &d.Driver},
+		"vendor": {StringValue: &d.Vendor}, "deviceID": {StringValue: &d.DeviceID},
+	}
+	if a, err := deviceattribute.GetPCIBusIDAttribute(string(d.Addr)); err == nil {
+		all[a.Name], all[device.AttributeDeviceID] = a.Value, a.Value
+	}
+	return all
+}
+
+// Matches fails every PF or parent filter.
+func (d Device) Matches(f *v2alpha1.DeviceFilter) bool {
+	return f != nil && len(f.PFNames)+len(f.ParentIfNames) == 0 &&
+		device.Passes(f.IfNames, d.IfName) && device.Passes(f.PCIAddrs, string(d.Addr)) && device.Passes(f.Drivers, d.Driver) &&
+		device.Passes(f.VendorIDs, d.Vendor) && device.Passes(f.DeviceIDs, d.DeviceID)
+}
+
+// Merge returns d, because an interface is discovered either completely or not at all.
+func (d Device) Merge(device.Device) device.Device { return d }
+
+// Check implements device.Device.
+func (d Device) Check(config v2alpha1.DeviceConfig) error {
+	return device.RejectVFParameters(d.IfName, config)
+}

@@ -1,0 +1,190 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hostnic manages whole host interfaces that the administrator lists, such as the
+// additional NICs of a cloud VM.
+//
+// An interface must be down to be advertised or prepared. Addresses and upper links do not
+// reveal every use: unnumbered routing, raw sockets and macvlans in other namespaces need
+// none. A link is identified by its parent device, which a pod cannot change.
+package hostnic
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/rescan"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// machine is the subset of kernel.Machine that the manager uses.
+type machine interface {
+	Links(ns kernel.Namespace) ([]kernel.Link, error)
+	Function(addr kernel.PCIAddr) (kernel.Function, error)
+	Unplugged(parent string) bool
+	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
+	Watch(ctx context.Context, changed func()) error
+}
+
+// Config configures a Manager. Only Report is optional.
+type Config struct {
+	Kernel   machine
+	Prepared func(name string) bool         // whether a claim holds the device
+	Report   func(ifName string, err error) // see rescan.Config
+	Log      *slog.Logger
+}
+
+// Manager is the device.Manager of host interfaces.
+type Manager struct {
+	*rescan.Loop[v2alpha1.HostNICConfig]
+
+	conf Config
+}
+
+// New returns a Manager that is disabled until Configure.
+func New(conf Config) *Manager {
+	return &Manager{conf: conf, Loop: rescan.New(v2alpha1.HostNICConfig{}, rescan.Config{
+		Watch: conf.Kernel.Watch, Report: conf.Report, Log: conf.Log, LogKey: "device",
+	})}
+}
+
+// Type is device.HostNIC.
+func (m *Manager) Type() device.ManagerType { return device.HostNIC }
+
+// Run implements device.Manager.
+func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error {
+	m.Scan(ctx, m.scan, publish)
+	return nil
+}
+
+func (m *Manager) scan(spec v2alpha1.HostNICConfig) rescan.Result {
+	result := rescan.Result{Problems: map[string]error{}}
+	if !spec.Enabled {
+		return result
+	}
+	links, err := m.conf.Kernel.Links(kernel.Namespace{})
+	if err != nil {
+		result.Problems[""] = err
+		return result
+	}
+	for _, name := range spec.IfNames {
+		if d, _, err := m.usable(name, links); err == nil {
+			result.Devices = append(result.Devices, d)
+		} else if !m.conf.Prepared(d.Name()) {
+			result.Problems[name] = fmt.Errorf("not advertised: %w", err)
+		}
+	}
+	return result
+}
+
+// usable finds an interface among the host's links and checks that a pod may take it.
+func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kernel.Link, err error) {
+	d.IfName = name
+	i := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == name })
+	if i < 0 {
+		return d, link, fmt.Errorf("the host has no interface %s", name)
+	}
+	link = links[i]
+	var f kernel.Function
+	if link.PCI != "" {
+		if f, err = m.conf.Kernel.Function(link.PCI); err != nil {
+			return d, link, err
+		}
+	}
+	switch use := device.UsedOnHost(link); {
+	case link.Parent == "":
+		err = fmt.Errorf("%s is a virtual link, which would be destroyed with the pod", name)
+	case f.PF != "" || f.NumVFs > 0:
+		err = fmt.Errorf("%s is a VF or has VFs; use the sriov device manager", name)
+	case slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Parent == link.Parent && l.Index != link.Index }):
+		err = fmt.Errorf("%s shares device %s with another interface", name, link.Parent)
+	case use != "":
+		err = fmt.Errorf("%s is used by the host: %s", name, use)
+	case link.Up:
+		err = fmt.Errorf("%s is up, so the host may be using it; if it is not, run: ip link set %[1]s down", name)
+	}
+	return Device{IfName: name, Parent: link.Parent, Addr: f.Addr, Driver: f.Driver, Vendor: f.Vendor, DeviceID: f.Device}, link, err
+}
+
+// RestoreDevice implements device.Manager.
+func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
+	var d Device
+	if err := json.Unmarshal(data, &d); err != nil {
+		return nil, fmt.Errorf("read host interface: %w", err)
+	}
+	if d.IfName == "" || d.Parent == "" {
+		return nil, errors.New("read host interface: IfName or Parent is missing")
+	}
+	return d, nil
+}
+
+// Inspect checks again that the interface is unused, and saves its state.
+func (m *Manager) Inspect(dev device.Device, _ v2alpha1.DeviceConfig) (device.Saved, error) {
+	links, err := m.conf.Kernel.Links(kernel.Namespace{})
+	if err != nil {
+		return nil, err
+	}
+	d, _ := dev.(Device)
+	_, link, err := m.usable(d.IfName, links)
+	if err != nil {
+		return nil, err
+	}
+	if link.Parent != d.Parent {
+		return nil, fmt.Errorf("%s is now device %s instead of %s; recreate the pod", d.IfName, link.Parent, d.Parent)
+	}
+	return json.Marshal(kernel.StateOf(link))
+}
+
+// Setup changes nothing: all settings are applied inside the pod.
+func (m *Manager) Setup(_ context.Context, dev device.Device, _ v2alpha1.DeviceConfig, _ device.Saved) (device.Device, error) {
+	return dev, nil
+}
+
+// Free waits for the link to be on the host and restores it.
+func (m *Manager) Free(ctx context.Context, dev device.Device, _ v2alpha1.DeviceConfig, saved device.Saved) error {
+	defer m.Rescan()
+	d, _ := dev.(Device)
+	if m.conf.Kernel.Unplugged(d.Parent) {
+		return nil
+	}
+	link, err := device.AwaitLink(ctx, time.Second, func() (kernel.Link, error) { return m.Link(kernel.Namespace{}, dev, saved) })
+	if err != nil {
+		return fmt.Errorf("%s is not in the host's network namespace; stop any process that holds the pod's namespace: %w", d.IfName, err)
+	}
+	if device.UsedOnHost(link) != "" {
+		return nil // the host has started using it; restoring would disconnect it
+	}
+	return device.Restore(m.conf.Kernel, link, m.HostState(dev, saved), m.conf.Log)
+}
+
+// Link finds the interface by its parent device.
+func (m *Manager) Link(ns kernel.Namespace, dev device.Device, _ device.Saved) (kernel.Link, error) {
+	links, err := m.conf.Kernel.Links(ns)
+	d, ok := dev.(Device)
+	for _, link := range links {
+		if ok && link.Parent == d.Parent {
+			return link, nil
+		}
+	}
+	return kernel.Link{}, fmt.Errorf("find the link of %s: %w", dev.Name(), cmp.Or(err, kernel.ErrNoLink))
+}
+
+// HostState returns the state that Inspect saved, or only the name if that is unreadable.
+func (m *Manager) HostState(dev device.Device, saved device.Saved) (state kernel.LinkState) {
+	if json.Unmarshal(saved, &state) != nil {
+		d, _ := dev.(Device)
+		return kernel.LinkState{Name: d.IfName}
+	}
+	return state
+}
+
+// Nodes returns nil.
+func (m *Manager) Nodes(device.Device) []string { return nil }

@@ -1,0 +1,103 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sriov
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"time"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// Free restores the VF's driver, its settings on the PF and its link, in that order. It fails
+// while the link is outside the host namespace or a process has the VFIO device open, so
+// that a VF in use never leaves its VLAN.
+func (m *Manager) Free(ctx context.Context, dev device.Device, config v2alpha1.DeviceConfig, data device.Saved) (err error) {
+	d, s, err := decode(dev, data)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err == nil {
+			m.unreserve(d.Addr)
+			m.Rescan()
+		}
+	}()
+	f, err := m.conf.Kernel.Function(d.Addr)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && f.PF == "" {
+		return nil // the VF and its settings no longer exist
+	}
+	if err != nil {
+		return fmt.Errorf("find VF %s: %w", d.Addr, err)
+	}
+	timeout := time.Second // for the kernel to return the link from a destroyed namespace
+	if s.Driver != "" {
+		if f, err = m.rebind(ctx, f.Addr, s.Driver); err != nil {
+			return err
+		}
+		timeout = driverTimeout
+	}
+	if device.Linkless(f.Driver) || s.Link == nil && d.KernelIfaceName == "" {
+		return m.restorePF(ctx, f, s, config)
+	}
+	link, err := device.AwaitLink(ctx, timeout, func() (kernel.Link, error) { return m.conf.Kernel.LinkOf(kernel.Namespace{}, d.Addr) })
+	if err != nil {
+		return fmt.Errorf("the link of VF %s is not in the host's network namespace; "+
+			"stop any process that holds the pod's namespace, or rebind the VF's driver: %w", d.Addr, err)
+	}
+	return errors.Join(m.restorePF(ctx, f, s, config), m.restoreLink(s, d.KernelIfaceName, link))
+}
+
+// restorePF writes only differences, because a PF that rejected the claim's settings would
+// reject these writes too. Without saved state it clears what the claim set.
+func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, config v2alpha1.DeviceConfig) error {
+	// A user-space driver can leave its MAC on the PF. With a kernel driver restoreLink resets
+	// the MAC, and a remaining difference is the administrator's.
+	mac := config.MAC != "" || s.VF != nil && (config.Driver != "" || device.Linkless(f.Driver))
+	if !mac && config.VLAN == 0 {
+		return nil
+	}
+	now, err := m.conf.Kernel.VF(f.PF, f.VFID)
+	if err != nil {
+		return fmt.Errorf("read VF %s from PF %s: %w", f.Addr, f.PF, err)
+	}
+	before := *cmp.Or(s.VF, &kernel.VF{})
+	if config.VLAN != 0 && !sameVLAN(now, before) {
+		err = m.setVLAN(ctx, f, before)
+	}
+	if mac && !bytes.Equal(now.MAC, before.MAC) {
+		want := make(net.HardwareAddr, 6) // all zero clears it
+		copy(want, before.MAC)
+		err = errors.Join(err, m.setVF(ctx, f, kernel.VFChange{MAC: want}))
+	}
+	return err
+}
+
+// restoreLink compares first, because restoring drops addresses and a link that never left may
+// have some. State that was not saved is reset to the hardware's MAC and the default flags.
+func (m *Manager) restoreLink(s saved, name string, link kernel.Link) error {
+	want := kernel.LinkState{Name: name, AltNames: link.AltNames, MAC: link.PermMAC, MTU: link.MTU, Up: link.Up}
+	if s.Link != nil {
+		want = *s.Link
+	}
+	if len(want.MAC) == 0 {
+		want.MAC = link.MAC
+	}
+	want.Flags = cmp.Or(want.Flags, &kernel.LinkFlags{})
+	if link.Name == want.Name && link.MTU == want.MTU && bytes.Equal(link.MAC, want.MAC) && link.Flags == *want.Flags {
+		return nil
+	}
+	if err := device.Restore(m.conf.Kernel, link, want, m.conf.Log); err != nil {
+		return fmt.Errorf("restore the link of VF %s: %w", link.PCI, err)
+	}
+	return nil
+}

@@ -1,0 +1,67 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sriov
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// driverTimeout limits waits for a NIC driver: a VF reset, a bind, or a new link.
+const driverTimeout = 10 * time.Second
+
+func sameVLAN(a, b kernel.VF) bool { return a.VLAN == b.VLAN && a.QoS == b.QoS && a.QinQ == b.QinQ }
+
+func (m *Manager) setVLAN(ctx context.Context, f kernel.Function, want kernel.VF) error {
+	err := m.setVF(ctx, f, kernel.VFChange{VLAN: &want.VLAN, QoS: &want.QoS, QinQ: want.QinQ})
+	if errors.Is(err, syscall.EOPNOTSUPP) {
+		return fmt.Errorf("set VLAN %d of VF %s: PF %s does not support VF VLANs, as in switchdev mode; "+
+			"remove the vlan parameter or put the PF in legacy mode: %w", want.VLAN, f.Addr, f.PF, err)
+	}
+	if err != nil {
+		return fmt.Errorf("set VLAN %d of VF %s on PF %s: %w", want.VLAN, f.Addr, f.PF, err)
+	}
+	return nil
+}
+
+// setVF retries while the VF is resetting. The kubelet's own retry would take a minute or more.
+func (m *Manager) setVF(ctx context.Context, f kernel.Function, change kernel.VFChange) error {
+	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	defer cancel()
+	for {
+		err := m.conf.Kernel.SetVF(f.PF, f.VFID, change)
+		if resetting := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EBUSY); !resetting || !wake.Pause(ctx, 100*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// rebind changes a VF's driver and returns its new state. The kernel call cannot be
+// cancelled, so it may outlive rebind; further attempts fail until it has returned.
+func (m *Manager) rebind(ctx context.Context, addr kernel.PCIAddr, driver string) (kernel.Function, error) {
+	if _, running := m.binding.LoadOrStore(addr, true); !running {
+		done := make(chan error, 1)
+		go func() {
+			err := m.conf.Kernel.Rebind(addr, driver)
+			m.binding.Delete(addr)
+			done <- err
+		}()
+		select {
+		case err := <-done:
+			if err != nil {
+				return kernel.Function{}, err
+			}
+			return m.function(addr)
+		case <-time.After(driverTimeout):
+		case <-ctx.Done():
+		}
+	}
+	return kernel.Function{}, fmt.Errorf("timed out binding VF %s to %s; stop any process that has its /dev/vfio node open", addr, driver)
+}

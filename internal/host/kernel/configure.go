@@ -1,0 +1,118 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kernel
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// LinkConfig holds the settings that Configure applies. Zero fields change nothing.
+type LinkConfig struct {
+	MAC     net.HardwareAddr
+	MTU     int
+	Sysctls []Sysctl
+	Addrs   []netip.Prefix
+	Routes  []StaticRoute
+}
+
+// Sysctl is the setting net.<family>.conf.<link>.<name>.
+type Sysctl struct {
+	Family      Family
+	Name, Value string
+}
+
+// StaticRoute is a route through a link. The gateway is optional.
+type StaticRoute struct {
+	Destination netip.Prefix
+	Gateway     netip.Addr
+}
+
+// Configure applies settings to a link and brings it up. It is idempotent.
+func (m *Machine) Configure(ns Namespace, index int, c LinkConfig) error {
+	return change(ns, index, func(n *Netns, l netlink.Link) error {
+		if err := n.configureLink(l, c); err != nil {
+			return err
+		}
+		for _, prefix := range c.Addrs {
+			if err := n.AddAddr(l.Attrs().Name, prefix); err != nil && !errors.Is(err, unix.EEXIST) {
+				return err
+			}
+		}
+		for _, r := range c.Routes {
+			if err := n.handle.RouteReplace(r.through(index, c.Addrs)); err != nil {
+				return fmt.Errorf("add route to %s: %w", r.Destination, err)
+			}
+		}
+		return nil
+	})
+}
+
+// configureLink brings the link up last, so that sysctls such as accept_ra apply from the start.
+func (n *Netns) configureLink(l netlink.Link, c LinkConfig) error {
+	if c.MAC != nil && !bytes.Equal(c.MAC, l.Attrs().HardwareAddr) {
+		if err := errors.Join(n.setUp(l, false), n.setMAC(l, c.MAC)); err != nil {
+			return fmt.Errorf("set mac %s: %w", c.MAC, err)
+		}
+	}
+	if c.MTU != 0 {
+		if err := n.handle.LinkSetMTU(l, c.MTU); err != nil {
+			return fmt.Errorf("set mtu %d (check the limits of the NIC and its PF): %w", c.MTU, err)
+		}
+	}
+	for _, s := range c.Sysctls {
+		if err := n.do(func() error { return s.write(l.Attrs().Name) }); err != nil {
+			return fmt.Errorf("set %s sysctl %s=%s: %w", s.Family, s.Name, s.Value, err)
+		}
+	}
+	return n.setUp(l, true)
+}
+
+func (r StaticRoute) through(index int, subnets []netip.Prefix) *netlink.Route {
+	to := r.Destination.Addr()
+	route := &netlink.Route{
+		LinkIndex: index, Gw: r.Gateway.AsSlice(),
+		Dst: &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(r.Destination.Bits(), to.BitLen())},
+	}
+	if !r.Gateway.IsValid() {
+		route.Scope = netlink.SCOPE_LINK
+	} else if !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(r.Gateway) }) {
+		route.Flags = unix.RTNH_F_ONLINK
+	}
+	return route
+}
+
+// CheckSysctl returns an error unless the kernel has the per-interface sysctl and it is writable.
+func (m *Machine) CheckSysctl(s Sysctl) error {
+	return unix.Access(path.Join(s.dir("lo"), s.Name), unix.W_OK)
+}
+
+// dir returns a link's sysctl directory in the calling thread's namespace. A container's own
+// /proc/sys is read-only, so the agent's manifest mounts a writable one.
+func (s Sysctl) dir(link string) string {
+	root := "/host/proc/sys/net"
+	if _, err := os.Stat(root); err != nil {
+		root = "/proc/sys/net"
+	}
+	return path.Join(root, strings.ToLower(s.Family.String()), "conf", link)
+}
+
+func (s Sysctl) write(link string) error {
+	dir, err := os.OpenRoot(s.dir(link)) // confines the name to this link
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return writeAttr(dir, s.Name, s.Value)
+}

@@ -1,0 +1,128 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kernel_test
+
+import (
+	"encoding/binary"
+	"net"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+func TestConfigure(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	before, err := m.Link(ns, "net1")
+	must(t, err)
+	prefix, addr := netip.MustParsePrefix, netip.MustParseAddr
+	config := kernel.LinkConfig{
+		MAC: net.HardwareAddr{2, 0, 0, 0, 0, 7}, MTU: 1400,
+		Addrs:   []netip.Prefix{prefix("192.0.2.10/24"), prefix("2001:db8::10/64")},
+		Sysctls: []kernel.Sysctl{{Family: kernel.IPv4, Name: "tag", Value: "77"}, {Family: kernel.IPv6, Name: "hop_limit", Value: "77"}},
+		Routes: []kernel.StaticRoute{
+			{Destination: prefix("10.7.0.0/16"), Gateway: addr("192.0.2.1")},
+			{Destination: prefix("10.8.0.0/16"), Gateway: addr("203.0.113.1")},
+			{Destination: prefix("10.9.0.0/16")},
+			{Destination: prefix("fd07::/64"), Gateway: addr("fe80::1")},
+			{Destination: prefix("fd08::/64")},
+		},
+	}
+	for range 2 {
+		must(t, m.Configure(ns, before.Index, config))
+	}
+	got := ip(t, n, "address show net1") + ip(t, n, "route show dev net1") + ip(t, n, "-6 route show dev net1")
+	for _, want := range []string{
+		",UP", "mtu 1400", "02:00:00:00:00:07", "192.0.2.10/24", "2001:db8::10/64",
+		"10.7.0.0/16 via 192.0.2.1", "10.8.0.0/16 via 203.0.113.1", "10.9.0.0/16 scope link", "fd07::/64 via fe80::1", "fd08::/64",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("missing %q in:\n%s", want, got)
+		}
+	}
+	if m.Configure(ns, before.Index, kernel.LinkConfig{Sysctls: []kernel.Sysctl{{Family: kernel.IPv4, Name: "../eth0/tag", Value: "77"}}}) == nil {
+		t.Error("set another interface's sysctl")
+	}
+	out, err := exec.Command("nsenter", "--net="+n.Path(), "sh", "-c", "cd /proc/sys/net && grep -l 77 ipv4/conf/*/tag ipv6/conf/*/hop_limit").Output()
+	if string(out) != "ipv4/conf/net1/tag\nipv6/conf/net1/hop_limit\n" {
+		t.Errorf("changed sysctls: %q, %v", out, err)
+	}
+	must(t, m.CheckSysctl(config.Sysctls[0]))
+	if m.CheckSysctl(kernel.Sysctl{Family: kernel.IPv4, Name: "hop_limit"}) == nil {
+		t.Error("accepted an unknown sysctl")
+	}
+}
+
+func TestRestoreFlags(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	before, err := m.Link(ns, "net1")
+	must(t, err)
+	ip(t, n, "link set net1 promisc on allmulticast on arp off multicast off")
+	_, err = m.Restore(ns, before.Index, kernel.StateOf(before))
+	must(t, err)
+	if got := ip(t, n, "link show net1"); !strings.Contains(got, "BROADCAST,MULTICAST,UP") {
+		t.Errorf("flags were not restored: %s", got)
+	}
+}
+
+func TestRDMANodes(t *testing.T) {
+	files := card()
+	for _, name := range []string{"infiniband/mlx5_2", "infiniband_verbs/uverbs2", "infiniband_mad/umad2", "infiniband_mad/issm2"} {
+		files[root+"0000:03:00.2/"+name+"/x"] = ""
+	}
+	files["class/misc/rdma_cm/dev"] = ""
+	m := tree(t, files)
+	for addr, want := range map[kernel.PCIAddr]kernel.RDMADevice{
+		"0000:03:00.2": {Name: "mlx5_2", Nodes: []string{"/dev/infiniband/uverbs2", "/dev/infiniband/umad2", "/dev/infiniband/rdma_cm"}},
+		"0000:03:00.3": {},
+	} {
+		got, err := m.RDMA(addr)
+		must(t, err)
+		f, err := m.Function(addr)
+		must(t, err)
+		if diff := cmp.Diff(want, got); diff != "" || f.RDMA != want.Name {
+			t.Errorf("%s has RDMA device %q (-want +got):\n%s", addr, f.RDMA, diff)
+		}
+	}
+}
+
+func TestNoIOMMU(t *testing.T) {
+	files := card()
+	for _, step := range []struct{ want, fix string }{
+		{"module is not loaded", "bus/pci/drivers/vfio-pci/bind"},
+		{"no IOMMU group", "module/vfio/parameters/enable_unsafe_noiommu_mode"},
+	} {
+		if err := tree(t, files).CheckVFIO(kernel.Function{}); err == nil || !strings.Contains(err.Error(), step.want) {
+			t.Errorf("got %v, want %q", err, step.want)
+		}
+		files[step.fix] = "Y\n"
+	}
+	files[root+"0000:03:00.2/driver"] = "-> ../../../../bus/pci/drivers/vfio-pci"
+	files["kernel/iommu_groups/17/name"] = "vfio-noiommu\n"
+	m := tree(t, files)
+	must(t, m.CheckVFIO(kernel.Function{}))
+	if f, err := m.Function("0000:03:00.2"); err != nil || !f.NoIOMMU {
+		t.Errorf("got %+v, %v", f, err)
+	}
+}
+
+func TestParseVLANProtocol(t *testing.T) {
+	for protocol, want := range map[uint16]bool{unix.ETH_P_8021Q: false, unix.ETH_P_8021AD: true} {
+		list := nl.NewRtAttr(unix.IFLA_VFINFO_LIST, nil)
+		info := binary.BigEndian.AppendUint16(slices.Concat(nl.Uint32Attr(0), nl.Uint32Attr(100), nl.Uint32Attr(0)), protocol)
+		list.AddRtAttr(nl.IFLA_VF_INFO, nil).AddRtAttr(nl.IFLA_VF_VLAN_LIST, nil).AddRtAttr(nl.IFLA_VF_VLAN_INFO, info)
+		if vfs, err := kernel.ParseVFs(list.Serialize()); err != nil || len(vfs) != 1 || vfs[0].QinQ != want {
+			t.Errorf("protocol %#x: got %+v, %v", protocol, vfs, err)
+		}
+	}
+}
