@@ -82,13 +82,18 @@ func (h *host) add(pod string, secondary ...string) {
 	o.Set("name", netconf.String("weft"))
 	o.Set("cniVersion", netconf.String("1.1.0"))
 	o.Set("runtimeConfig", json.RawMessage(`{"io.kubernetes.cri.pod-annotations":{}}`))
+	if len(secondary) > 0 { // there is no agent, so weft-planner plans the pod
+		dir := h.TempDir()
+		must(h.T, os.WriteFile(dir+"/pod.yaml", []byte("{apiVersion: v1, kind: Pod, metadata: {name: "+pod+"}}"), 0o600))
+		o.Set("manifests", netconf.String(dir))
+	}
 	for _, conf := range secondary {
 		delegates, _ := o.Get("delegates")
 		o.Set("delegates", json.RawMessage(strings.TrimSuffix(string(delegates), "]")+","+conf+"]"))
 	}
 	cmd := exec.CommandContext(h.Context(), h.BinDir+"/weft-cni")
 	cmd.Env = []string{
-		"CNI_COMMAND=ADD", "CNI_CONTAINERID=c-" + pod, "CNI_IFNAME=eth0", "CNI_NETNS=" + h.netns, "CNI_PATH=" + h.BinDir,
+		"CNI_COMMAND=ADD", "CNI_CONTAINERID=c-" + pod, "CNI_IFNAME=eth0", "CNI_NETNS=" + h.netns, "CNI_PATH=" + h.BinDir + ":" + filepath.Dir(h.Source),
 		"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=" + pod + ";K8S_POD_UID=uid-" + pod,
 	}
 	cmd.Stdin = bytes.NewReader(o.Bytes())
