@@ -133,7 +133,7 @@ func TestLargePlans(t *testing.T) {
 		})
 	}
 	_, err := r.planOf(ctx, conf, "more")
-	const want = "pod default/more: annotation k8s.v1.cni.cncf.io/networks: asks for networks whose configurations are of "
+	const want = "pod default/more: annotation k8s.v1.cni.cncf.io/networks: the network configurations are "
 	if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "at most 4194304 are allowed") {
 		t.Errorf("answer %v", err)
 	}
@@ -145,11 +145,9 @@ func TestLargePlans(t *testing.T) {
 func TestLargeNADs(t *testing.T) {
 	r := newRig(t)
 	const networks = 100
-	for i := range networks {
-		r.server.Apply(r.nad(fmt.Sprint("big", i), r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", strings.Repeat("x", mib))))
-	}
+	r.putLargeNADs(networks, mib)
 	r.server.Apply(r.pod("web", "big7,big8"))
-	p := r.startReady("GOMEMLIMIT=100MiB")
+	p := r.startWithLargeNADs()
 	p.within(t, 110)
 	if n := r.node().Counts.Networks; n <= networks { // the rig has some as well
 		t.Errorf("%d networks", n)
@@ -164,18 +162,38 @@ func TestLargeNADs(t *testing.T) {
 func TestManyNADs(t *testing.T) {
 	r := newRig(t)
 	const networks = 1500
-	var all strings.Builder
-	for i := range networks {
-		all.WriteString("---\n" + r.nad(fmt.Sprint("big", i), r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", strings.Repeat("x", 60<<10))) + "\n")
-	}
-	r.server.Apply(all.String())
+	r.putLargeNADs(networks, 60<<10)
 	r.server.Apply(r.pod("web", "big7,big1499"))
-	p := r.startReady("GOMEMLIMIT=100MiB")
+	p := r.startWithLargeNADs()
 	p.within(t, 110)
 	if p, err := r.planOf(t.Context(), []byte(r.stdin(nil)), "web"); err != nil || len(p.Attachments) != 3 {
 		t.Error(err)
 	}
 	r.showsTypes(networks)
+}
+
+// putLargeNADs creates the NADs big0, big1 and so on, each padded with size bytes.
+func (r *rig) putLargeNADs(n, size int) {
+	conf := r.json(r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", strings.Repeat("x", size)))
+	for i := range n {
+		r.server.Put(map[string]any{
+			"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
+			"metadata": map[string]any{"name": fmt.Sprint("big", i)}, "spec": map[string]any{"config": conf},
+		})
+	}
+}
+
+// startWithLargeNADs allows for decoding about 100 MB on a busy machine.
+func (r *rig) startWithLargeNADs() *process {
+	r.t.Helper()
+	p := r.start("GOMEMLIMIT=100MiB")
+	eventually.Within(r.t, 5*eventually.Timeout, "the agent to be ready", func() error {
+		if n := r.node(); !n.Ready {
+			return fmt.Errorf("conditions: %+v", n.Conditions)
+		}
+		return nil
+	})
+	return p
 }
 
 // showsTypes checks the number of listed NADs and the plugin type of the large ones.

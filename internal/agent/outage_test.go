@@ -165,7 +165,7 @@ func TestTwoAgents(t *testing.T) {
 	r.startReady()
 	cmd := r.command()
 	out, err := cmd.CombinedOutput()
-	if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != 1 || !strings.Contains(string(out), "another server does") { //nolint:errorlint // it is that very one
+	if exit, ok := err.(*exec.ExitError); !ok || exit.ExitCode() != 1 || !strings.Contains(string(out), "another agent is already using") { //nolint:errorlint // it is that very one
 		t.Errorf("%v\n%s", err, out)
 	}
 	if !r.node().Ready {

@@ -31,11 +31,12 @@ func (s *Server) Apply(text string) {
 		if o == nil {
 			continue
 		}
-		s.put(o)
+		s.Put(o)
 	}
 }
 
-func (s *Server) put(o map[string]any) {
+// Put creates or replaces one object. For large objects it is cheaper than Apply, which parses YAML.
+func (s *Server) Put(o map[string]any) {
 	s.tb.Helper()
 	b, err := json.Marshal(o) // normalizes numbers
 	if err != nil {
