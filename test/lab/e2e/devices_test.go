@@ -142,7 +142,7 @@ func (r *rig) reportedDevices(name string) map[string]string {
 func (r *rig) tooFew(p *nics) {
 	r.t.Helper()
 	r.create("few", "left, right", wantsNICs(1))
-	e := r.event("few", fmt.Sprintf("needs a device of %q, and the pod has 1 for 2 networks", nicResource))
+	e := r.event("few", fmt.Sprintf("not enough devices of %q: the pod has 1 for 2 networks", nicResource))
 	r.step("the pod with too few devices is pending: %s", e.Message)
 	if calls := r.glob(nicCalls + "/few.*"); calls != "" {
 		r.t.Errorf("delegates were called: %s", calls)
