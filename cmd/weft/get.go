@@ -254,7 +254,6 @@ func (o *getOptions) addresses() *cobra.Command {
 }
 
 func (o *getOptions) check() error {
-	o.namespace = cmp.Or(o.namespace, o.config().Namespace())
 	if o.output != "table" && o.output != "json" && o.output != "yaml" {
 		return cli.Usagef("unknown output %q: table, json or yaml", o.output)
 	}

@@ -261,6 +261,6 @@ func (d *doctor) checkNetnsDir() {
 	const path, key = "/etc/containerd/config.toml", "netns_mounts_under_state_dir"
 	if b, err := d.readFile(path); err == nil && regexp.MustCompile(`(?m)^\s*`+key+`\s*=\s*true`).Match(b) {
 		d.addAt(ResultWarn, "mounts", "file "+path, key, "is true, so pod network namespaces are not in /run/netns",
-			"if you use the network driver, mount /run/containerd/io.containerd.grpc.v1.cri/netns in the agent with HostToContainer propagation")
+			"if you use the network driver, set the Helm value directories.netns=/run/containerd/io.containerd.grpc.v1.cri/netns")
 	}
 }

@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/build"
@@ -78,9 +81,11 @@ func newLaptop(t *testing.T) *laptop {
 func (l *laptop) reportIsRestricted() {
 	pod := l.kubectl("", "-n", agentNamespace, "get", "pods", "--field-selector=spec.nodeName=n1", "-o", "jsonpath={.items[0].metadata.name}")
 	for caller, allowed := range map[string]bool{pod: true, "another-pod": false} {
-		_, err := l.cp.Kubectl(l.t.Context(), "", "-n", agentNamespace, "patch", "pod", pod, "--subresource=status", "--dry-run=server",
-			"--as=system:serviceaccount:kube-system:weft-agent", "--as-user-extra=authentication.kubernetes.io/node-name=n1",
-			"--as-user-extra=authentication.kubernetes.io/pod-name="+caller, "-p", `{"metadata":{"annotations":{"weftnet.github.io/node-report":"{}"}}}`)
+		config := l.cp.Config() // kubectl patch would also need get on pods/status
+		config.Impersonate.UserName = "system:serviceaccount:kube-system:weft-agent"
+		config.Impersonate.Extra = map[string][]string{"authentication.kubernetes.io/node-name": {"n1"}, "authentication.kubernetes.io/pod-name": {caller}}
+		_, err := kubernetes.NewForConfigOrDie(config).CoreV1().Pods(agentNamespace).Patch(l.t.Context(), pod, "application/merge-patch+json",
+			[]byte(`{"metadata":{"annotations":{"weftnet.github.io/node-report":"{}"}}}`), metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, "status")
 		if (err == nil) != allowed {
 			l.t.Errorf("writing the report of %s as %s: error = %v", pod, caller, err)
 		}
@@ -200,6 +205,7 @@ func (l *laptop) run(code int, pattern, args string) error {
 	if got := cmd.ProcessState.ExitCode(); got != code || !regexp.MustCompile("(?s)"+pattern).Match(out) {
 		return fmt.Errorf("weft %s: exit code %d, want %d and %q:\n%s", args, got, code, pattern, out)
 	}
+	l.t.Helper()
 	l.t.Logf("weft %s\n%s", args, out)
 	return nil
 }
