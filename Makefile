@@ -115,8 +115,9 @@ lint: export GOFLAGS := -trimpath -buildvcs=false
 lint: $(LINTER) ## run the linters and vet, and check that generated files are current
 	$(RUN) ./build/generate -check
 	$(LINTER) run ./...
-	cd $(LAB) && $(CURDIR)/$(LINTER) run ./...
-	cd test/install && $(CURDIR)/$(LINTER) run ./...
+	for module in $(LAB) test/install test/kubevirt test/runtimes/*/; do \
+		(cd $$module && $(CURDIR)/$(LINTER) run ./...) || exit; \
+	done
 
 .PHONY: format
 format: $(LINTER) ## format the sources

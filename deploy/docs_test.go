@@ -28,13 +28,13 @@ func pages(t *testing.T) map[string][]string {
 	return all
 }
 
-// TestRightsAreTold: each right that deploy/ gives to anybody is in a line of a page, with its verbs.
-func TestRightsAreTold(t *testing.T) {
+// TestPermissionsAreDocumented checks that a table lists every RBAC rule in deploy/.
+func TestPermissionsAreDocumented(t *testing.T) {
 	var lines []string
 	for _, page := range pages(t) {
 		lines = append(lines, page...)
 	}
-	told := func(resource string, verbs []string) bool {
+	listed := func(resource string, verbs []string) bool {
 		for _, line := range lines {
 			all := strings.HasPrefix(line, "| ") && strings.Contains(line, "`"+resource+"`")
 			for _, verb := range verbs {
@@ -64,7 +64,7 @@ func TestRightsAreTold(t *testing.T) {
 			for _, rule := range strict[rbacv1.ClusterRole](t, path, doc).Rules { // a Role has the same form
 				for _, resource := range rule.Resources {
 					rules++
-					if !told(resource, rule.Verbs) {
+					if !listed(resource, rule.Verbs) {
 						t.Errorf("%s: no page tells of %q on %s", path, rule.Verbs, resource)
 					}
 				}
@@ -77,8 +77,8 @@ func TestRightsAreTold(t *testing.T) {
 	}
 }
 
-// TestKustomizationsNameTheImage: a kustomization that a page shows would otherwise set an agent that came
-// from a registry back to the image that nobody can pull.
+// TestKustomizationsNameTheImage checks that documented kustomizations override the default image,
+// which cannot be pulled.
 func TestKustomizationsNameTheImage(t *testing.T) {
 	seen := 0
 	for name, page := range pages(t) {

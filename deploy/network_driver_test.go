@@ -90,7 +90,7 @@ func TestDriverRBAC(t *testing.T) {
 			t.Errorf("rule %+v: its names", rule)
 		}
 	}
-	if d := cmp.Diff(got, toldRights(t, withDriver)); d != "" {
+	if d := cmp.Diff(got, pagePermissions(t, withDriver)); d != "" {
 		t.Errorf("rights (-granted +the security page):\n%s", d)
 	}
 	writable := []string{

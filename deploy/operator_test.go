@@ -168,7 +168,7 @@ func TestOperatorRBAC(t *testing.T) {
 			}
 		}
 	}
-	documented := toldRights(t, operatorPart)
+	documented := pagePermissions(t, operatorPart)
 	if diff := cmp.Diff(got, documented); diff != "" {
 		t.Errorf("rights (-granted +the security page):\n%s", diff)
 	}

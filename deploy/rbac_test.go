@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
-// granted is what the role allows: "group/resource" (the core group is "") and its verbs.
+// granted returns the agent role's verbs by "group/resource".
 func granted(t *testing.T) map[string][]string {
 	t.Helper()
 	all := map[string][]string{}
@@ -39,8 +39,8 @@ func granted(t *testing.T) map[string][]string {
 	return all
 }
 
-// TestNoWayUp: nothing in the role helps to get more than is in it.
-func TestNoWayUp(t *testing.T) {
+// TestNoEscalation checks that the role offers no way to gain more permissions.
+func TestNoEscalation(t *testing.T) {
 	verbs := []string{"get", "list", "watch", "create", "patch"}
 	writable := map[string][]string{"/pods/status": {"patch"}, "/events": {"create"}}
 	resources := []string{"/pods", "/pods/status", "/events", "k8s.cni.cncf.io/network-attachment-definitions", "resource.k8s.io/resourceclaims", "resource.k8s.io/resourceslices"}
@@ -59,31 +59,30 @@ func TestNoWayUp(t *testing.T) {
 	}
 }
 
-// TestRoleIsWhatTheCodeNeeds: the package that speaks to the API server says what it needs,
-// and the role allows that and no more.
-func TestRoleIsWhatTheCodeNeeds(t *testing.T) {
+// TestRoleMatchesCode compares the role with the permissions that package informers documents.
+func TestRoleMatchesCode(t *testing.T) {
 	if d := cmp.Diff(documented(t), granted(t)); d != "" {
 		t.Errorf("rights (-documented +granted):\n%s", d)
 	}
 }
 
-// TestPageTellsTheRole: the security page explains every right.
-func TestPageTellsTheRole(t *testing.T) {
-	if d := cmp.Diff(granted(t), toldRights(t, base)); d != "" {
+// TestRoleIsDocumented compares the role with the security page.
+func TestRoleIsDocumented(t *testing.T) {
+	if d := cmp.Diff(granted(t), pagePermissions(t, base)); d != "" {
 		t.Errorf("rights (-granted +the security page):\n%s", d)
 	}
 }
 
-// toldRights are those of the page.
-func toldRights(t *testing.T, p part) map[string][]string {
+// pagePermissions parses the RBAC table of a section.
+func pagePermissions(t *testing.T, p part) map[string][]string {
 	t.Helper()
-	told := map[string][]string{}
+	listed := map[string][]string{}
 	row := regexp.MustCompile("(?m)^\\| `([a-z/-]+)`(?: of `([a-z0-9.]+)`)? \\| ((?:`[a-z:-]+`(?:, )?)+) \\| [^|]+ \\|$")
 	for _, m := range row.FindAllStringSubmatch(page(t, p), -1) {
 		verbs := strings.Split(strings.ReplaceAll(m[3], "`", ""), ", ")
-		told[m[2]+"/"+m[1]] = slices.Sorted(slices.Values(verbs))
+		listed[m[2]+"/"+m[1]] = slices.Sorted(slices.Values(verbs))
 	}
-	return told
+	return listed
 }
 
 // part is a heading of the security page.
@@ -106,7 +105,7 @@ func page(t *testing.T, p part) string {
 	return section
 }
 
-// TestPolicy: it is about the agent's own account and annotation, and it denies.
+// TestPolicy checks that the admission policy matches the agent's account and denies other writes.
 func TestPolicy(t *testing.T) {
 	m := load(t)
 	policy, bound, account := m.policies[0], m.bound[0], m.accounts[0]
@@ -150,15 +149,15 @@ func documented(t *testing.T) map[string][]string {
 			t.Fatal(err)
 		}
 		if m := sentence.FindStringSubmatch(f.Doc.Text()); m != nil {
-			return rights(m[1])
+			return parsePermissions(m[1])
 		}
 	}
 	t.Fatal("internal/kube/informers does not say what it needs")
 	return nil
 }
 
-// rights takes the sentence apart, word by word: verbs, then "on" before each resource.
-func rights(sentence string) map[string][]string {
+// parsePermissions parses lists of verbs followed by "on" and a resource.
+func parsePermissions(sentence string) map[string][]string {
 	verbs := []string{"get", "list", "watch", "create", "update", "patch", "delete"}
 	groups := map[string]string{
 		"network-attachment-definitions": "k8s.cni.cncf.io",
@@ -166,7 +165,7 @@ func rights(sentence string) map[string][]string {
 	}
 	all := map[string][]string{}
 	var current []string
-	complete := false // a resource was named: the next verb begins anew
+	complete := false // the next verb starts a new list
 	words := strings.Fields(sentence)
 	for i, word := range words {
 		word = strings.Trim(word, ",;")

@@ -1,14 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package binaries builds what black-box tests execute: Weft's own commands, the
-// standard CNI plugins and the recording delegate.
+// Package binaries builds Weft's commands, the reference CNI plugins and the recording delegate for
+// black-box tests.
 //
-// Binaries are built once per test process into <repository>/.cache/test, under a
-// file lock, because the tests of several packages run side by side and linking the
-// plugins takes longer than most tests; the go command relinks only what changed.
-// Where there is no Go (test/lab/vm) they are given, in the directory of givenEnv.
-// Nothing but tests may import it.
+// Test processes share the results in .cache/test under a file lock, because linking takes longer than
+// most tests. The lab VM has no Go, so it provides prebuilt binaries through givenEnv.
 package binaries
 
 import (

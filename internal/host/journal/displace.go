@@ -17,7 +17,7 @@ import (
 func notAFile(key Key, path string) *CorruptError {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode().IsRegular() {
-		return nil //nolint:nilerr // who opens it says what is wrong with it
+		return nil //nolint:nilerr // the open that follows reports the error
 	}
 	return &CorruptError{Key: key, Path: path, Reason: kindOf(info) + ", not a regular file"}
 }
