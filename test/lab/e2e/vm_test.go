@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,12 +28,12 @@ import (
 	"github.com/weftnet/weft/test/lab/guest"
 	"github.com/weftnet/weft/test/lab/held"
 	"github.com/weftnet/weft/test/lab/vm"
+	"github.com/weftnet/weft/test/lab/vmi"
 )
 
-// vmName is the machine of these tests.
 const vmName = "web"
 
-// publishes is what an administrator changes for virtual machines, beside the components.
+// publishes is the kustomize patch that sets vmi.mode.
 const publishes = `patches:
   - patch: |
       apiVersion: v1
@@ -41,7 +42,7 @@ const publishes = `patches:
       data: {agent.yaml: "vmi: {mode: publish}"}
 `
 
-// vmObject is a machine on a node, in a pod.
+// vmObject is a VMI template that takes a namespace, node and pod UID.
 const vmObject = `
 apiVersion: kubevirt.io/v1
 kind: VirtualMachineInstance
@@ -55,7 +56,7 @@ spec:
 status: {phase: Running, nodeName: %[2]s, activePods: {%[3]s: %[2]s}}
 `
 
-// vmEntry is an entry of status.interfaces, as far as it is the same each time.
+// vmEntry holds the deterministic fields of a status entry.
 type vmEntry struct {
 	Name          string `json:"name"`
 	MAC           string `json:"mac"`
@@ -65,18 +66,22 @@ type vmEntry struct {
 	LinkState     string `json:"linkState"`
 }
 
-// A machine in a pod like KubeVirt's, on a node with Weft as it is shipped: the agent finds libvirt
-// by itself and writes what domain, guest and network-status say; another agent finds the same and
-// writes nothing; and the pod ends as any other.
+// With the shipped manifests, the agent attaches the networks that KubeVirt requests, finds libvirt
+// and publishes the status. A restarted agent writes nothing, and the pod can still terminate.
 func TestVirtualMachine(t *testing.T) {
 	r := newRig(t)
 	r.servesVMIs()
 	r.nad("red", bridgeConfig)
 	nics := []guest.NIC{{Name: "default", MAC: "02:00:00:00:00:01"}, {Name: "red", MAC: "02:00:00:00:00:02"}}
-	pod := r.launcher(nics...)
+	starting := fmt.Sprintf(vmObject, r.ns, r.node.Name, "none")
+	pod := r.launcherWith(vmi.Annotations(t, starting, nil), nics...)
 	r.overlaid(publishes, "vmi", "vmi/publish") // libvirt starts meanwhile
 	r.agentReady()
 	pod = r.running(pod.Name)
+	// virt-controller revises the annotations of a ready launcher before it fills in the status.
+	for key, value := range vmi.Annotations(t, starting, pod) {
+		r.kubectl("annotate", "--overwrite", "pod", pod.Name, key+"="+value)
+	}
 	r.boot(pod)
 	lab.Apply(t, fmt.Sprintf(vmObject, r.ns, r.node.Name, pod.UID))
 	r.step("the machine boots")
@@ -107,15 +112,15 @@ func TestVirtualMachine(t *testing.T) {
 
 	version := r.vm().GetResourceVersion()
 	r.replaceAgent()
-	r.agentShows(func(m vmShown) bool { return m.State == "running" && m.Agent == "connected" && len(m.Differs) == 0 })
+	r.agentShows(func(m vmShown) bool { return m.State == "running" && m.Agent == "connected" && len(m.Notes) == 0 })
 	if now := r.vm().GetResourceVersion(); now != version {
 		t.Errorf("another agent changed the object from version %s to %s: %+v", version, now, r.vmStatus())
 	}
 	r.step("another agent says the same")
 
-	r.endsByItself(pod)
+	r.deleteGracefully(pod)
 	r.step("the pod has ended")
-	r.letGo(pod)
+	r.waitPodReleased(pod)
 	r.agentShows(func(m vmShown) bool { return m.Pod == "" && m.State == "unknown" && m.Fault != "" })
 	r.kubectl("delete", "vmi", vmName)
 	r.wait("the machine to be forgotten", func() error {
@@ -126,7 +131,7 @@ func TestVirtualMachine(t *testing.T) {
 	})
 }
 
-// servesVMIs has the API server know virtual machines, until the test's end.
+// servesVMIs installs the VMI CRD for the duration of the test.
 func (r *rig) servesVMIs() {
 	r.t.Helper()
 	const file = "../vmi/testdata/crd.yaml"
@@ -143,9 +148,15 @@ func (r *rig) servesVMIs() {
 	})
 }
 
-// launcher makes a pod with libvirt in it that has what is needed for a machine with such NICs. It
-// does not wait. Its programs are the node's, which are the machine's: no image has their size.
+// launcher creates a launcher pod on the network red, without waiting for it.
 func (r *rig) launcher(nics ...guest.NIC) *corev1.Pod {
+	r.t.Helper()
+	return r.launcherWith(nil, nics...)
+}
+
+// launcherWith overrides the pod's annotations. libvirt runs as root, as in older launchers, and is
+// mounted from the node because it is too large for a test image.
+func (r *rig) launcherWith(annotations map[string]string, nics ...guest.NIC) *corev1.Pod {
 	r.t.Helper()
 	dir := r.guestFiles()
 	domain := guest.Domain(r.ns+"_"+vmName, nics...)
@@ -155,6 +166,7 @@ func (r *rig) launcher(nics ...guest.NIC) *corev1.Pod {
 	return r.create("virt-launcher-"+vmName, "red", func(p *corev1.Pod) {
 		p.Labels = map[string]string{"kubevirt.io": "virt-launcher"}
 		p.Annotations["kubevirt.io/domain"] = vmName
+		maps.Copy(p.Annotations, annotations)
 		p.Spec.TerminationGracePeriodSeconds = new(int64(grace / time.Second))
 		c := &p.Spec.Containers[0]
 		c.Name = "compute"
@@ -176,15 +188,15 @@ func (r *rig) launcher(nics ...guest.NIC) *corev1.Pod {
 		} {
 			mount(fmt.Sprint("files", i), m[1], corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir + "/" + m[0]}})
 		}
-		// As KubeVirt does. In memory it is a mount, which the pod's end has to undo.
+		// KubeVirt uses an emptyDir too. A memory-backed one is a mount, which must be released when
+		// the pod ends.
 		memory := corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}
 		mount("libvirt-runtime", "/run/libvirt", memory)
 		mount("orders", "/run/weft", memory)
 	})
 }
 
-// monitor is a launcher's first process. It takes the place of KubeVirt's: what QEMU leaves becomes
-// its child, and libvirt waits long for one that nobody has waited for.
+// monitor is the launcher's PID 1. It must reap QEMU's orphans, or libvirt waits a long time for them.
 const monitor = `mkdir -p /var/lib/libvirt/qemu /var/log/libvirt/qemu /var/cache/libvirt/qemu
 /bin/busybox ln -s /run /var/run
 /usr/sbin/libvirtd &
@@ -192,8 +204,8 @@ trap "kill $!" TERM
 wait $!
 wait $!`
 
-// guestFiles puts libvirt's files and those that a guest boots where the node sees them, and returns
-// where. They are links: nothing is copied, and nobody writes to them.
+// guestFiles hard-links libvirt and the guest's boot files into the node, and returns their path
+// there.
 func (r *rig) guestFiles() string {
 	r.t.Helper()
 	cache, err := lab.Cache()
@@ -224,7 +236,7 @@ func (r *rig) guestFiles() string {
 	return "/lab/images/guest"
 }
 
-// boot starts the machine once libvirt is there.
+// boot waits for libvirt and starts the VM.
 func (r *rig) boot(pod *corev1.Pod) {
 	r.t.Helper()
 	r.wait("libvirt", func() error {
@@ -234,7 +246,7 @@ func (r *rig) boot(pod *corev1.Pod) {
 	r.exec(pod.Name, "/usr/bin/virsh", "-q", "create", "/weft/domain.xml")
 }
 
-// vm is the machine's object.
+// vm fetches the VMI.
 func (r *rig) vm() *unstructured.Unstructured {
 	r.t.Helper()
 	client, err := dynamic.NewForConfig(r.cp.Config())
@@ -249,7 +261,7 @@ func (r *rig) vm() *unstructured.Unstructured {
 	return object
 }
 
-// vmStatus is what stands in it.
+// vmStatus returns the VMI's status.interfaces.
 func (r *rig) vmStatus() (all []vmEntry) {
 	r.t.Helper()
 	interfaces, _, err := unstructured.NestedSlice(r.vm().Object, "status", "interfaces")
@@ -263,13 +275,13 @@ func (r *rig) vmStatus() (all []vmEntry) {
 	return all
 }
 
-// vmShown is a machine as weft get vmis shows it.
+// vmShown is one VM in the output of weft get vmis.
 type vmShown struct {
 	Namespace, Name, Pod, State, Agent, Fault string
-	Differs                                   []string
+	Notes                                     []string
 }
 
-// shownVMs are those that weft shows in the agent's pod.
+// shownVMs runs weft get vmis in the agent's pod.
 func (r *rig) shownVMs() []vmShown {
 	r.t.Helper()
 	pod, err := r.agentPod()
@@ -286,7 +298,7 @@ func (r *rig) shownVMs() []vmShown {
 	return list.VMIs
 }
 
-// agentShows waits until it shows the one machine, as wanted.
+// agentShows waits until the agent lists exactly one VM, and it satisfies wanted.
 func (r *rig) agentShows(wanted func(vmShown) bool) {
 	r.t.Helper()
 	r.wait("weft get vmis", func() error {
@@ -298,12 +310,11 @@ func (r *rig) agentShows(wanted func(vmShown) bool) {
 	})
 }
 
-// grace is the time that a launcher's pod is given to end.
+// grace is the launcher's termination grace period.
 const grace = time.Minute
 
-// endsByItself deletes the pod, which is gone within its time, and whose program was not killed at
-// the end of it.
-func (r *rig) endsByItself(pod *corev1.Pod) {
+// deleteGracefully deletes the pod and checks that it exits without being killed.
+func (r *rig) deleteGracefully(pod *corev1.Pod) {
 	r.t.Helper()
 	pods := r.kube.CoreV1().Pods(r.ns)
 	changes, err := pods.Watch(r.t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + pod.Name})
@@ -338,9 +349,9 @@ func (r *rig) endsByItself(pod *corev1.Pod) {
 	}
 }
 
-// letGo waits until nothing of a pod's is in use: no process has its mounts, and the agent has no
-// thread and no file in namespaces that are not its own.
-func (r *rig) letGo(pod *corev1.Pod) {
+// waitPodReleased waits until no process holds the pod's mounts, and the agent has no thread or file
+// in another namespace.
+func (r *rig) waitPodReleased(pod *corev1.Pod) {
 	r.t.Helper()
 	r.wait("the pod to be let go", func() error {
 		if err := held.Mounts(string(pod.UID)); err != nil {

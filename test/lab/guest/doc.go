@@ -1,19 +1,13 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package guest starts a virtual machine of libvirt's with a real guest agent, in a place laid out
-// like a virt-launcher's pod.
+// Package guest runs a libvirt VM with a real guest agent, in an environment laid out like a
+// virt-launcher pod.
 //
-// It owns <repository>/.cache/lab/libvirt: a root directory of Debian packages (libvirtd, QEMU, the
-// guest agent and all that they need), downloaded and unpacked, never installed. A pod is a box
-// (package box) with that root, its processes in a cgroup that is named as the kubelet names a
-// pod's; what it writes is in memory, and nothing is left of it when it ends.
+// The pod's root is a set of Debian packages unpacked, but not installed, in .cache/lab/libvirt. Its
+// processes run in a box (see package box) and in a cgroup named as the kubelet would name it. libvirt
+// runs as uid 107 in session mode, as in KubeVirt. All writes go to memory.
 //
-// The guest is emulated. It boots a kernel of package vm; its root holds the agent, ip and busybox,
-// and it does what it is told through a serial port of its own (Guest.Do), so that its agent can be
-// stopped.
-//
-// It knows nothing of Weft.
-//
-// Implements: architecture 5 (VM).
+// The guest is emulated. It takes shell commands on its own serial port (see Guest.Do), so tests can
+// stop the guest agent.
 package guest

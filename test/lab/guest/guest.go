@@ -25,7 +25,7 @@ import (
 //go:embed guest.sh
 var script []byte
 
-// Boot makes, below dir, the kernel and the initrd that guests boot.
+// Boot writes the guest's kernel and initrd to dir.
 func Boot(ctx context.Context, store vm.Store, root, dir string) error {
 	files := map[string]string{"/test/guest.sh": filepath.Join(dir, "guest.sh")}
 	if err := os.WriteFile(files["/test/guest.sh"], script, 0o755); err != nil {
@@ -48,7 +48,7 @@ func Boot(ctx context.Context, store vm.Store, root, dir string) error {
 	}
 	at := slices.Index(args, "-kernel")
 	if at < 0 || at+1 >= len(args) {
-		return errors.New("find the kernel among QEMU's arguments: there is none")
+		return errors.New("QEMU's arguments have no -kernel")
 	}
 	return os.Link(args[at+1], filepath.Join(dir, "kernel"))
 }
@@ -56,21 +56,21 @@ func Boot(ctx context.Context, store vm.Store, root, dir string) error {
 // NIC is a network interface of a guest.
 type NIC struct{ Name, MAC string }
 
-// XML is the NIC as libvirt wants it: as KubeVirt names it, on QEMU's own network.
+// XML returns the NIC's libvirt definition, with KubeVirt's alias and QEMU user networking.
 func (n NIC) XML() string {
 	return fmt.Sprintf("<interface type='user'><mac address='%s'/><model type='virtio'/><alias name='ua-%s'/></interface>", n.MAC, n.Name)
 }
 
 // Guest is a running virtual machine.
 type Guest struct {
-	Name string // of the domain
+	Name string // domain name
 
 	pod    *Pod
 	orders net.Conn
 	lines  *bufio.Reader
 }
 
-// cmdline is that of package vm's machines.
+// cmdline matches the kernel command line in package vm.
 const cmdline = "console=ttyS0 quiet loglevel=2 mitigations=off nokaslr no_timer_check tsc=reliable cryptomgr.notests" +
 	" random.trust_cpu=on apparmor=0 audit=0 nowatchdog mce=off pci=noaer panic=-1" +
 	" initcall_blacklist=jent_mod_init,load_system_certificate_list,bpf_tcp_ca_kfunc_init,init_encrypted"
@@ -88,18 +88,17 @@ const domain = `<domain type='qemu'><name>%[1]s</name><memory unit='MiB'>384</me
 <channel type='unix'><source mode='bind' path='/run/weft/orders'/><target type='virtio' name='weft.orders'/></channel>
 </devices></domain>`
 
-// Domain is a machine as libvirt wants it, in a place where Boot's files are in /weft, and /run/weft
-// is there to write to.
+// Domain returns a libvirt definition. It expects Boot's files in /weft and a writable /run/weft.
 func Domain(name string, nics ...NIC) string {
 	var devices strings.Builder
 	for _, n := range nics {
 		devices.WriteString(n.XML())
 	}
-	const ports = 12 // room for what is plugged in
+	const ports = 12 // for hot-plugged NICs
 	return fmt.Sprintf(domain, escape(name), cmdline, devices.String(), strings.Repeat("<controller type='pci' model='pcie-root-port'/>", ports))
 }
 
-// Start starts a guest in a pod and waits until it does what it is told. Its first NIC is up.
+// Start boots a guest and waits until it accepts commands. Its NICs are then up.
 func (p *Pod) Start(ctx context.Context, name string, nics ...NIC) (*Guest, error) {
 	if err := os.WriteFile(p.Path("run/weft/domain.xml"), []byte(Domain(name, nics...)), 0o644); err != nil {
 		return nil, err
@@ -118,18 +117,18 @@ func (p *Pod) Start(ctx context.Context, name string, nics ...NIC) (*Guest, erro
 	g.lines = bufio.NewReader(g.orders)
 	if _, err := g.Do(ctx, "true"); err != nil {
 		console, _ := os.ReadFile(p.Path("run/weft/console"))
-		return nil, fmt.Errorf("%w; its console says:\n%s", err, console)
+		return nil, fmt.Errorf("%w; console output:\n%s", err, console)
 	}
 	return g, nil
 }
 
 func escape(text string) string {
 	var b strings.Builder
-	_ = xml.EscapeText(&b, []byte(text)) // a Builder takes everything
+	_ = xml.EscapeText(&b, []byte(text)) // writing to a Builder cannot fail
 	return b.String()
 }
 
-// Do runs a line of shell in the guest and gives its output.
+// Do runs a shell command in the guest and returns its output.
 func (g *Guest) Do(ctx context.Context, line string) (string, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -139,11 +138,11 @@ func (g *Guest) Do(ctx context.Context, line string) (string, error) {
 		return "", err
 	}
 	if _, err := fmt.Fprintln(g.orders, line); err != nil {
-		return "", fmt.Errorf("tell the guest %q: %w", line, err)
+		return "", fmt.Errorf("send %q to the guest: %w", line, err)
 	}
 	answer, err := g.lines.ReadString('\n')
 	if err != nil {
-		return "", fmt.Errorf("tell the guest %q: %w", line, err)
+		return "", fmt.Errorf("read the output of %q: %w", line, err)
 	}
 	status, encoded, _ := strings.Cut(strings.TrimSpace(answer), " ")
 	out, err := base64.StdEncoding.DecodeString(encoded)
@@ -153,10 +152,10 @@ func (g *Guest) Do(ctx context.Context, line string) (string, error) {
 	return string(out), err
 }
 
-// Plug gives the guest a NIC.
+// Plug hot-plugs a NIC.
 func (g *Guest) Plug(ctx context.Context, n NIC) error { return g.device(ctx, "attach-device", n) }
 
-// Unplug takes a NIC from the guest, which has to agree.
+// Unplug requests the removal of a NIC. The guest completes it asynchronously.
 func (g *Guest) Unplug(ctx context.Context, n NIC) error { return g.device(ctx, "detach-device", n) }
 
 func (g *Guest) device(ctx context.Context, verb string, n NIC) error {
@@ -178,7 +177,7 @@ func (g *Guest) SetLink(ctx context.Context, n NIC, up bool) error {
 	return err
 }
 
-// Pause stops the machine's processors, or lets them go on.
+// Pause suspends or resumes the VM.
 func (g *Guest) Pause(ctx context.Context, paused bool) error {
 	verb := "resume"
 	if paused {

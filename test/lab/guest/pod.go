@@ -19,18 +19,18 @@ import (
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// Pod is what a virt-launcher's pod is to who looks at it from the node: processes in a cgroup with
-// its name, and libvirt's socket in their root.
+// Pod imitates a virt-launcher pod as seen from the node: processes in the pod's cgroup, with
+// libvirt's socket under their root.
 type Pod struct {
 	UID string
 
 	box    *box.Box
 	log    *os.File
 	cgroup string
-	n      int // of daemons that were started
+	n      int // number of libvirtd starts
 }
 
-// layout makes the pod's root, above which everything is written in memory, and stays in it.
+// layout mounts the pod's root with an in-memory overlay, and adds KubeVirt's qemu user.
 const layout = `set -e
 mount --make-rprivate /
 mount -t tmpfs tmpfs /mnt
@@ -41,11 +41,23 @@ mount -t proc proc proc
 mount --rbind /dev dev
 mount -t sysfs sysfs sys
 mount -t tmpfs tmpfs run
-mkdir -p run/libvirt run/weft
+mkdir -p run/libvirt run/weft run/home/.config/libvirt
 cp "$2/kernel" "$2/initrd" weft/
+echo qemu:x:107:107::/run/home:/bin/false >>etc/passwd
+grep -v root etc/libvirt/qemu.conf >run/home/.config/libvirt/qemu.conf
+chown -R 107:107 run weft tmp
 `
 
-// StartPod starts a pod with libvirt in it. boot holds kernel and initrd, which its machines boot.
+// asQEMU returns a command line that runs args in the pod as uid 107. XDG_RUNTIME_DIR puts the
+// session's socket in /run/libvirt, where KubeVirt has it.
+func asQEMU(args ...string) []string {
+	return append([]string{
+		"/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin", "HOME=/run/home", "XDG_RUNTIME_DIR=/run", "LIBVIRT_AUTOSTART=0",
+		"/usr/sbin/chroot", "--userspec=107:107", "/mnt/root",
+	}, args...)
+}
+
+// StartPod starts a pod that runs libvirt. boot is the directory that Boot filled.
 func StartPod(ctx context.Context, root, boot, uid string, log *os.File) (_ *Pod, err error) {
 	cgroup, err := makeCgroup(uid)
 	if err != nil {
@@ -56,7 +68,7 @@ func StartPod(ctx context.Context, root, boot, uid string, log *os.File) (_ *Pod
 		return nil, errors.Join(err, os.Remove(cgroup))
 	}
 	p := &Pod{UID: uid, box: b, log: log, cgroup: cgroup}
-	defer func() { //nolint:contextcheck // what is cleaned up is so when ctx has ended, too
+	defer func() { //nolint:contextcheck // cleanup must run even after ctx ends
 		if err != nil {
 			err = errors.Join(err, p.Close())
 		}
@@ -69,7 +81,7 @@ func StartPod(ctx context.Context, root, boot, uid string, log *os.File) (_ *Pod
 	return p, p.StartLibvirt(ctx)
 }
 
-// makeCgroup makes one as the kubelet does for a container of a pod, in one of the hierarchies.
+// makeCgroup creates a container cgroup with the kubelet's naming.
 func makeCgroup(uid string) (string, error) {
 	top := "/sys/fs/cgroup"
 	if _, err := os.Stat(top + "/pids"); err == nil { // cgroup v1
@@ -79,12 +91,13 @@ func makeCgroup(uid string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// StartLibvirt starts libvirt, after KillLibvirt, and waits for its socket.
+// StartLibvirt starts libvirtd and waits until it responds.
 func (p *Pod) StartLibvirt(ctx context.Context) error {
 	p.n++
-	const start = `echo 0 > "$1/cgroup.procs"; exec chroot /mnt/root /usr/sbin/libvirtd`
+	const start = `echo 0 > "$1/cgroup.procs"; shift; exec "$@"`
 	run, err := p.box.Start(box.Process{
-		Name: fmt.Sprint("libvirtd", p.n), Args: []string{"/bin/sh", "-c", start, "start", p.cgroup}, Env: os.Environ(), Log: p.log.Name(),
+		Name: fmt.Sprint("libvirtd", p.n), Env: os.Environ(), Log: p.log.Name(),
+		Args: append([]string{"/bin/sh", "-c", start, "start", p.cgroup}, asQEMU("/usr/sbin/libvirtd")...),
 	})
 	if err != nil {
 		return err
@@ -100,19 +113,20 @@ func (p *Pod) StartLibvirt(ctx context.Context) error {
 	})
 }
 
-// KillLibvirt kills libvirt; its machines go on.
+// KillLibvirt kills libvirtd. Its VMs keep running.
 func (p *Pod) KillLibvirt(ctx context.Context) error {
 	return p.box.End(ctx, fmt.Sprint("libvirtd", p.n), syscall.SIGKILL)
 }
 
-// Path is a path of the pod as the machine sees it.
+// Path translates a path in the pod to one on the host.
 func (p *Pod) Path(path string) string {
 	return filepath.Join("/proc", fmt.Sprint(p.box.PID()), "root/mnt/root", path)
 }
 
 // Virsh runs libvirt's client in the pod.
 func (p *Pod) Virsh(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, "/usr/sbin/chroot", append([]string{"/mnt/root", "/usr/bin/virsh", "-q"}, args...)...)
+	line := append(asQEMU("/usr/bin/virsh", "-q", "-c", "qemu:///session"), args...)
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	var out strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := p.box.StartInside(cmd); err != nil {
@@ -127,7 +141,7 @@ func (p *Pod) Virsh(ctx context.Context, args ...string) (string, error) {
 // Close ends the pod.
 func (p *Pod) Close() error {
 	err := p.box.Close()
-	// Its processes are gone; the kernel takes them out of the cgroup in its own time.
+	// The kernel removes dead processes from a cgroup asynchronously.
 	for _, dir := range []string{p.cgroup, filepath.Dir(p.cgroup)} {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		err = errors.Join(err, poll(ctx, "empty cgroup "+dir, func() error {
@@ -141,7 +155,7 @@ func (p *Pod) Close() error {
 	return err
 }
 
-// poll tries until it works; ctx ends it.
+// poll retries until try succeeds or ctx ends. Unlike package eventually, it returns an error.
 func poll(ctx context.Context, what string, try func() error) error {
 	const pause = 100 * time.Millisecond
 	for {

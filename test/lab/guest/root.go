@@ -16,15 +16,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// packages are what a pod and its guest run; apt adds what they need.
+// packages lists the Debian packages for the pod and the guest.
 func packages() []string {
 	return []string{"libvirt-daemon", "libvirt-daemon-driver-qemu", "libvirt-clients", "qemu-system-x86", "qemu-guest-agent", "iproute2"}
 }
 
-// unwanted are drivers of libvirt's that look for what no pod has, and say so at length.
+// unwanted lists libvirt drivers that only log errors in a pod.
 const unwanted = "usr/lib/x86_64-linux-gnu/libvirt/connection-driver/libvirt_driver_{interface,network,nodedev,nwfilter,secret,storage}.so"
 
-// Root is the directory of the unpacked packages below cache; the first time it is made.
+// Root returns the directory of unpacked packages under cache, creating it on first use.
 func Root(ctx context.Context, cache string, progress io.Writer) (string, error) {
 	dir := filepath.Join(cache, "libvirt")
 	root := filepath.Join(dir, "root")
@@ -53,8 +53,8 @@ func Root(ctx context.Context, cache string, progress io.Writer) (string, error)
 	return root, os.Rename(tmp, root)
 }
 
-// fetch downloads the packages and all that they need, as on a machine that has none, from where
-// this machine gets its own, with lists of its own.
+// fetch downloads the packages with all dependencies. It uses the host's apt sources but none of its
+// apt state.
 func fetch(ctx context.Context, dir string, progress io.Writer) ([]string, error) {
 	for _, d := range []string{"state/lists/partial", "cache/archives/partial"} {
 		if err := os.MkdirAll(filepath.Join(dir, d), 0o755); err != nil {
@@ -89,12 +89,12 @@ func fetch(ctx context.Context, dir string, progress io.Writer) ([]string, error
 	return filepath.Glob(filepath.Join(dir, "cache/archives/*.deb"))
 }
 
-// unpack makes a root out of packages, whose scripts are not run.
+// unpack extracts the packages without running their scripts.
 func unpack(ctx context.Context, debs []string, root string) error {
 	if err := os.RemoveAll(root); err != nil {
 		return err
 	}
-	for _, d := range []string{"bin", "sbin", "lib", "lib64"} { // as any Debian of today has them
+	for _, d := range []string{"bin", "sbin", "lib", "lib64"} { // merged /usr
 		if err := os.MkdirAll(filepath.Join(root, "usr", d), 0o755); err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func unpack(ctx context.Context, debs []string, root string) error {
 	return configure(root)
 }
 
-// configure makes of unpacked packages what a pod needs.
+// configure adds the directories and files that the package scripts would have created.
 func configure(root string) error {
 	if err := os.RemoveAll(filepath.Join(root, "var/run")); err != nil {
 		return err
@@ -141,8 +141,8 @@ func configure(root string) error {
 	return nil
 }
 
-// files are configuration: libvirt runs everything as root and touches no owners, security labels,
-// cgroups or namespaces, which are the pod's.
+// files returns configuration that stops libvirt from managing owners, security labels, cgroups and
+// namespaces. The root settings serve the launcher in test/lab/e2e.
 func files() map[string]string {
 	return map[string]string{
 		"etc/passwd": "root:x:0:0:root:/root:/bin/sh\nlibvirt-qemu:x:64055:64055::/var/lib/libvirt:/bin/false\n",
@@ -163,8 +163,7 @@ stdio_handler = "file"
 	}
 }
 
-// program gives the files of a program of the root and of the libraries that it is linked to, as
-// vm.Options.Files wants them.
+// program lists a binary and its shared libraries, in the form of vm.Options.Files.
 func program(ctx context.Context, root, path string) (map[string]string, error) {
 	out, err := exec.CommandContext(ctx, "chroot", root, "/lib64/ld-linux-x86-64.so.2", "--list", path).CombinedOutput()
 	if err != nil {

@@ -41,7 +41,7 @@ func kubectl(t *testing.T, input string, args ...string) string {
 	return strings.TrimSpace(out)
 }
 
-// launcherPod makes the launcher's pod, on a node that nobody runs; its UID.
+// launcherPod creates the launcher's Pod object on a node with no kubelet, and returns its UID.
 func launcherPod(t *testing.T, namespace string) string {
 	t.Helper()
 	const status = `[{"name":"kindnet","interface":"eth0","ips":["10.244.0.9"],"default":true},{"name":"NS/red","interface":"podb1f51a511f1","ips":["192.0.2.7"]}]`
@@ -63,8 +63,8 @@ spec:
 	return kubectl(t, "", "get", "pod", "-n", namespace, "virt-launcher-"+name, "-o", "jsonpath={.metadata.uid}")
 }
 
-// vmi makes a VirtualMachineInstance that runs in a pod of a node.
-func vmi(t *testing.T, namespace, pod string) {
+// createVMI installs the CRD and creates a VMI that runs in pod.
+func createVMI(t *testing.T, namespace, pod string) {
 	t.Helper()
 	crd, err := os.ReadFile("testdata/crd.yaml")
 	if err != nil {
@@ -100,7 +100,7 @@ type agent struct {
 	socket, metrics string
 }
 
-// startAgent runs the agent with the rights that deploy/ gives it for a mode.
+// startAgent runs the agent with the RBAC rules that deploy/ grants for mode.
 func startAgent(t *testing.T, mode string) agent {
 	t.Helper()
 	dir := t.TempDir()
@@ -146,8 +146,8 @@ vmi: {mode: %s, podCacheDir: %[3]s/cache, pollInterval: 1s}
 	return a
 }
 
-// run starts a program that ends with this process, and waits for it. The kernel ends it with the
-// thread that started it, and threads that entered a pod end: it has one for itself.
+// run starts a process that dies with the test. Pdeathsig fires when the starting thread exits, and
+// threads that entered a pod do exit, so it gets a thread of its own.
 func run(cmd *exec.Cmd) (ended <-chan error, err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started, result := make(chan error), make(chan error, 1)
@@ -173,17 +173,18 @@ func freePort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// agentKubeconfig is the agent's account, with the shipped rights.
+// agentKubeconfig applies the shipped RBAC rules and returns a kubeconfig for the agent's account on
+// node.
 func agentKubeconfig(t *testing.T, dir, mode string) string {
 	t.Helper()
-	for _, file := range append([]string{"rbac.yaml"}, map[string][]string{"observe": {"vmi/rbac.yaml"}, "publish": {"vmi/rbac.yaml", "vmi/publish/rbac.yaml"}}[mode]...) {
+	for _, file := range append([]string{"rbac.yaml", "vmi/rbac.yaml"}, map[string][]string{"publish": {"vmi/publish/rbac.yaml"}}[mode]...) {
 		text, err := os.ReadFile(filepath.Join("../../../deploy", file))
 		if err != nil {
 			t.Fatal(err)
 		}
 		lab.Apply(t, string(text))
 	}
-	if mode == "observe" {
+	if mode != "publish" {
 		kubectl(t, "", "delete", "clusterrolebinding", "weft-agent-vmi-publish", "--ignore-not-found")
 	}
 	conf, err := clientcmd.LoadFromFile(lab.Cluster(t).Kubeconfig)
@@ -193,6 +194,7 @@ func agentKubeconfig(t *testing.T, dir, mode string) string {
 	for _, user := range conf.AuthInfos {
 		user.Impersonate = "system:serviceaccount:kube-system:weft-agent"
 		user.ImpersonateGroups = []string{"system:serviceaccounts", "system:authenticated"}
+		user.ImpersonateUserExtra = map[string][]string{nodeClaim: {node}}
 	}
 	path := filepath.Join(dir, "kubeconfig")
 	if err := clientcmd.WriteToFile(*conf, path); err != nil {
@@ -201,7 +203,7 @@ func agentKubeconfig(t *testing.T, dir, mode string) string {
 	return path
 }
 
-// get is what the agent says of the machine.
+// get returns a function that queries the agent for the VM.
 func (a agent) get(t *testing.T) func() (machine, error) {
 	t.Helper()
 	return func() (machine, error) {
@@ -218,7 +220,7 @@ func (a agent) get(t *testing.T) func() (machine, error) {
 	}
 }
 
-// metric is a number of the agent's.
+// metric returns the value of one of the agent's metrics.
 func (a agent) metric(t *testing.T, want string) string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+a.metrics+"/metrics", nil)
@@ -242,7 +244,8 @@ func (a agent) metric(t *testing.T, want string) string {
 	return ""
 }
 
-// status is what stands in the object. It is asked for often, while a guest wants the processors.
+// status returns a function that reads the VMI's status. It avoids kubectl, which would take CPU from
+// the guest.
 func status(t *testing.T, namespace string) func() (machine, error) {
 	t.Helper()
 	client, err := dynamic.NewForConfig(lab.Cluster(t).Config())
@@ -263,7 +266,7 @@ func status(t *testing.T, namespace string) func() (machine, error) {
 	}
 }
 
-// version is the object's.
+// version returns the VMI's resourceVersion.
 func version(t *testing.T, namespace string) string {
 	t.Helper()
 	return kubectl(t, "", "get", "vmi", "-n", namespace, name, "-o", "jsonpath={.metadata.resourceVersion}")

@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package vmi holds the tests of what Weft reports of virtual machines, on a real libvirt with a
-// real guest and its agent, and on the lab's API server.
+// Package vmi tests VM reporting against a real libvirt, guest and API server.
 //
-// Implements: architecture 5 (VM).
+// KubeVirt itself does not run. The package provides its annotation generator and a webhook with its
+// update rules.
 package vmi

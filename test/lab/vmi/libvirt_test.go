@@ -11,10 +11,10 @@ import (
 	"github.com/weftnet/weft/test/lab/guest"
 )
 
-// plainLibvirt: what is shown of a libvirt's machine without Kubernetes.
+// plainLibvirt checks get vmis --libvirt.
 func plainLibvirt(t *testing.T, p *guest.Pod, g *guest.Guest) {
 	t.Helper()
-	all, err := getVMIs(t, "--libvirt", "qemu+unix:///system?socket="+p.Path("run/libvirt/libvirt-sock"))
+	all, err := getVMIs(t, "--libvirt", "qemu+unix:///session?socket="+p.Path("run/libvirt/libvirt-sock"))
 	if err != nil {
 		t.Fatal(err)
 	}

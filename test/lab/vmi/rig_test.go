@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/box"
 	"github.com/weftnet/weft/test/lab/guest"
@@ -28,13 +29,13 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	// within bounds one thing that a guest does, which is emulated, on a machine that has other work.
+	// within bounds one operation of an emulated guest on a busy host.
 	within = 2 * time.Minute
 	// booting bounds its start.
 	booting = 5 * time.Minute
 )
 
-// launcher starts a pod with libvirt, whose log is the test's when it fails.
+// launcher starts a pod with libvirt. Its log is printed if the test fails.
 func launcher(t *testing.T, uid string) *guest.Pod {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -77,7 +78,7 @@ func launcher(t *testing.T, uid string) *guest.Pod {
 	return p
 }
 
-// start starts a guest in it, beside what else there is to do, and gives what waits for that.
+// start boots a guest in the background. started waits for it.
 func start(t *testing.T, p *guest.Pod, name string, nics ...guest.NIC) (started func() *guest.Guest) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), booting)
@@ -98,10 +99,9 @@ func start(t *testing.T, p *guest.Pod, name string, nics ...guest.NIC) (started 
 	}
 }
 
-// programs are Weft's that were built: building what is there already takes a poll its time, too.
+// programs caches binary paths, because even a no-op build is too slow for polling.
 var programs sync.Map
 
-// program is one of Weft's, built once.
 func program(t *testing.T, name string) string {
 	t.Helper()
 	if path, ok := programs.Load(name); ok {
@@ -124,7 +124,7 @@ func do(t *testing.T, g *guest.Guest, line string) string {
 	return out
 }
 
-// must fails the test with an error of something that is done to a guest.
+// must runs a guest operation with a timeout and fails the test on error.
 func must(t *testing.T, what func(ctx context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), within)
@@ -149,7 +149,7 @@ func (e entry) String() string {
 	return strings.Join([]string{e.Name, e.MAC, strings.Join(e.IPs, "+"), e.InterfaceName, e.InfoSource, e.LinkState}, " ")
 }
 
-// machine is what weft get vmis says of one.
+// machine is one VM in the output of weft get vmis.
 type machine struct {
 	Namespace  string  `json:"namespace"`
 	Name       string  `json:"name"`
@@ -161,7 +161,7 @@ type machine struct {
 	Warnings   []struct {
 		Code string `json:"code"`
 	} `json:"warnings"`
-	Differs []string `json:"differs"`
+	Notes []string `json:"notes"`
 }
 
 func (m machine) entry(name string) (entry, bool) {
@@ -198,23 +198,16 @@ func getVMIs(t *testing.T, args ...string) ([]machine, error) {
 	return list.VMIs, json.Unmarshal(out, &list)
 }
 
-// eventually polls until a machine is as wanted; the test fails with what it was last.
-func eventually(t *testing.T, what string, look func() (machine, error), wanted func(machine) bool) machine {
+// waitVM waits until get returns a VM that satisfies wanted.
+func waitVM(t *testing.T, what string, get func() (machine, error), wanted func(machine) bool) (m machine) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), within)
-	defer cancel()
-	for {
-		m, err := look()
-		if err == nil && wanted(m) {
-			return m
+	eventually.Within(t, within, what, func() (err error) {
+		if m, err = get(); err == nil && !wanted(m) {
+			err = fmt.Errorf("got %+v", m)
 		}
-		select {
-		case <-ctx.Done():
-			text, _ := json.MarshalIndent(m, "", " ")
-			t.Fatalf("%s: not within %s; last: %v\n%s", what, within, err, text)
-		case <-time.After(500 * time.Millisecond): // a look takes the guest's processor away
-		}
-	}
+		return err
+	})
+	return m
 }
 
-var errNone = errors.New("there is no such machine")
+var errNone = errors.New("the VM is not listed")

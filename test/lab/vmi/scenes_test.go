@@ -19,8 +19,7 @@ import (
 	"github.com/weftnet/weft/test/lab/guest"
 )
 
-// One machine, since a guest takes its time to start: as a libvirt alone shows it, where a
-// virt-handler writes the status, and where the agent does.
+// All modes share one guest, because booting it is slow.
 func TestMachine(t *testing.T) {
 	namespace := lab.Namespace(t)
 	uid := launcherPod(t, namespace)
@@ -28,23 +27,21 @@ func TestMachine(t *testing.T) {
 	first := guest.NIC{Name: "default", MAC: "02:00:00:00:00:01"}
 	second := guest.NIC{Name: "red", MAC: "02:00:00:00:00:02"}
 	started := start(t, p, namespace+"_"+name, first, second)
-	vmi(t, namespace, uid)
+	createVMI(t, namespace, uid)
 	program(t, "weft")
 	program(t, "weft-agent")
 	g := started()
 	t.Run("without Kubernetes", func(t *testing.T) { plainLibvirt(t, p, g) })
 	t.Run("observe", func(t *testing.T) { observe(t, namespace) })
+	t.Run("beside KubeVirt", func(t *testing.T) { besideKubeVirt(t, namespace, p, g) })
 	t.Run("publish", func(t *testing.T) { publish(t, namespace, p, g, second) })
 }
 
-// atOnce does in a guest what it is told a line each, so that the agent, which looks every second, seldom
-// sees a part of it, which would be written.
+// atOnce batches ip commands, so that the agent rarely sees and writes an intermediate state.
 const atOnce = "ip -batch -"
 
-// publish: what happens to a machine, one thing after the other, as the agent sees it that finds
-// libvirt in the launcher's pod by itself and writes the status. Writes are paced: after the first few
-// each waits for its turn, so what has nothing written comes where one would be waited for, and what can
-// be seen in one write is one change.
+// publish changes the VM step by step and checks its status. Writes are rate-limited, so steps that
+// write nothing sit between those that do.
 func publish(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest, second guest.NIC) {
 	t.Helper()
 	a := startAgent(t, "publish")
@@ -85,7 +82,7 @@ func publish(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest, secon
 	})
 	t.Run("paused", func(t *testing.T) { s.pause(t) })
 	t.Run("record and replay", func(t *testing.T) { s.record(t, namespace) })
-	t.Run("bridge and VLAN over the NIC", func(t *testing.T) { // once they are there the pairs go
+	t.Run("bridge and VLAN over the NIC", func(t *testing.T) { // also deletes the veth pairs
 		do(t, g, "{ echo link add br0 type bridge; echo link set br0 address 02:00:00:00:00:02; echo addr del 10.0.16.15/24 dev eth1; echo link set eth1 master br0; echo addr add 10.0.16.15/24 dev br0; "+
 			"echo link set br0 up; echo link add link br0 name br0.100 type vlan id 100; echo addr add 172.16.0.5/24 dev br0.100; echo link set br0.100 up; "+
 			"for i in $(seq 15); do echo link del va$i; done; } | "+atOnce)
@@ -106,7 +103,7 @@ func publish(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest, secon
 	t.Run("libvirtd killed", func(t *testing.T) { s.libvirtKilled(t) })
 }
 
-// scenes are what the subtests share.
+// scenes holds the state that the subtests share.
 type scenes struct {
 	t      *testing.T
 	agent  agent
@@ -115,10 +112,10 @@ type scenes struct {
 	status func() (machine, error)
 }
 
-// expect waits until the status that is written is as wanted.
+// expect waits until the VMI's status satisfies wanted.
 func (s scenes) expect(t *testing.T, what string, wanted func(machine) bool) machine {
 	t.Helper()
-	return eventually(t, what, s.status, wanted)
+	return waitVM(t, what, s.status, wanted)
 }
 
 func hasGuestOnly(m machine, link, ip string) bool {
@@ -160,7 +157,7 @@ func (s scenes) pause(t *testing.T) {
 	t.Helper()
 	before := s.expect(t, "there is a status", func(m machine) bool { return len(m.Interfaces) > 0 })
 	must(t, func(ctx context.Context) error { return s.guest.Pause(ctx, true) })
-	m := eventually(t, "the machine is paused", s.agent.get(t), func(m machine) bool { return m.State == "paused" && m.Agent == "silent" })
+	m := waitVM(t, "the machine is paused", s.agent.get(t), func(m machine) bool { return m.State == "paused" && m.Agent == "silent" })
 	if !m.warned("stale-agent") {
 		t.Errorf("nothing says that the guest's data is old: %+v", m.Warnings)
 	}
@@ -168,7 +165,7 @@ func (s scenes) pause(t *testing.T) {
 		t.Errorf("%v, want what the guest said last", e)
 	}
 	must(t, func(ctx context.Context) error { return s.guest.Pause(ctx, false) })
-	eventually(t, "it runs again", s.agent.get(t), func(m machine) bool { return m.State == "running" && m.Agent == "connected" })
+	waitVM(t, "it runs again", s.agent.get(t), func(m machine) bool { return m.State == "running" && m.Agent == "connected" })
 	s.expect(t, "the status is the same", func(m machine) bool { return len(m.Interfaces) == len(before.Interfaces) })
 }
 
@@ -204,7 +201,7 @@ func (s scenes) record(t *testing.T, namespace string) {
 	}
 }
 
-// replayed is the status that a bundle gives.
+// replayed returns the result of weft vmi replay.
 func replayed(t *testing.T, bundle string) []entry {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "bundle.yaml")
@@ -221,8 +218,7 @@ func replayed(t *testing.T, bundle string) []entry {
 	return status.Interfaces
 }
 
-// agentAway stops the guest's agent until its data is dropped, which takes a minute. What libvirt
-// itself knows is seen meanwhile.
+// agentAway stops the guest agent for the one-minute grace period, and calls meanwhile during it.
 func (s scenes) agentAway(t *testing.T, meanwhile func()) {
 	t.Helper()
 	do(t, s.guest, "agent_stop")
@@ -241,27 +237,27 @@ func (s scenes) agentAway(t *testing.T, meanwhile func()) {
 func (s scenes) libvirtKilled(t *testing.T) {
 	t.Helper()
 	must(t, s.pod.KillLibvirt)
-	m := eventually(t, "the agent says so", s.agent.get(t), func(m machine) bool { return m.Fault != "" })
+	m := waitVM(t, "the agent says so", s.agent.get(t), func(m machine) bool { return m.Fault != "" })
 	if e, _ := m.entry("default"); !m.warned("source-unreadable") || e.IP != "10.244.0.9" {
 		t.Errorf("%+v, want the last good values and a warning", m)
 	}
 	must(t, s.pod.StartLibvirt)
-	eventually(t, "it is asked again", s.agent.get(t), func(m machine) bool { return m.Fault == "" && m.Agent == "connected" })
+	waitVM(t, "it is asked again", s.agent.get(t), func(m machine) bool { return m.Fault == "" && m.Agent == "connected" })
 }
 
-// observe: where a virt-handler writes the status nothing is written, and what differs is told.
+// observe checks that nothing is written, and that a new difference is noted but not yet counted.
 func observe(t *testing.T, namespace string) {
 	t.Helper()
 	before := version(t, namespace)
 	a := startAgent(t, "observe")
-	m := eventually(t, "the machine is known and differs", a.get(t), func(m machine) bool {
-		return m.State == "running" && len(m.Interfaces) == 2 && m.Interfaces[0].InterfaceName == "eth0" && len(m.Differs) == 2
+	m := waitVM(t, "the machine is known and differs", a.get(t), func(m machine) bool {
+		return m.State == "running" && len(m.Interfaces) == 2 && m.Interfaces[0].InterfaceName == "eth0" && len(m.Notes) == 2
 	})
 	if m.Pod != "virt-launcher-"+name {
 		t.Errorf("its pod is %q", m.Pod)
 	}
-	if n := a.metric(t, "weft_vmi_differs"); n != "1" {
-		t.Errorf("weft_vmi_differs is %q, want 1", n)
+	if n := a.metric(t, "weft_vmi_differs"); n != "0" {
+		t.Errorf("weft_vmi_differs is %q, want 0", n)
 	}
 	if now := version(t, namespace); now != before {
 		t.Errorf("the object went from version %s to %s", before, now)

@@ -1,4 +1,4 @@
-# KubeVirt's definition, as far as the API server acts on it: no status subresource, and its columns.
+# The parts of KubeVirt's CRD that affect the API server: its columns, and no status subresource.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
