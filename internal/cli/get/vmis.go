@@ -78,10 +78,16 @@ func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, er
 		if name != "" && o.Meta.Name != name {
 			continue
 		}
-		m := fromStatus(o)
+		m, spec := fromStatus(o)
 		// A report from another node predates a migration.
 		if r := reports[m.UID]; r != nil && r.Node == m.Node && r.Namespace == m.Namespace && r.Name == m.Name {
 			r.Notes = snapshot.Differences(m.Entries(), r.Entries())
+			// Reports have no heartbeat, so an unacknowledged conflict may mean that nobody updates this one.
+			if c := snapshot.Conflicts(spec, m.Entries(), r.Entries()); len(c) > 0 && len(r.Differs) == 0 {
+				list.Unseen = append(list.Unseen, output.OneLine(fmt.Sprintf(
+					"the status of VMI %s/%s, which disagrees with its report (%s); the report is stale unless the agent on %s is running with vmi.mode report",
+					m.Namespace, m.Name, c[0], m.Node)))
+			}
 			m = *r
 		} else {
 			unreported++
@@ -114,8 +120,8 @@ func listReports(ctx context.Context, api lister, namespace string) (map[string]
 	return reports, err
 }
 
-// fromStatus describes a VMI from its own status.
-func fromStatus(o rest.Object) snapshot.Machine {
+// fromStatus describes a VMI from its own status. It also returns the interfaces in the spec.
+func fromStatus(o rest.Object) (snapshot.Machine, []v1.Interface) {
 	var vmi v1.VirtualMachineInstance
 	err := json.Unmarshal(o.Raw, &vmi)
 	id := snapshot.Machine{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Node: vmi.Labels[v1.NodeNameLabel]}
@@ -125,7 +131,7 @@ func fromStatus(o rest.Object) snapshot.Machine {
 	} else if cause := statusCause(&vmi); cause != "" && (len(entries) == 0 || entries[0].IP == "") {
 		m.Warnings = append(m.Warnings, vmistatus.Warning{Code: vmistatus.NoAddress, Text: cause})
 	}
-	return m
+	return m, vmi.Spec.Domain.Devices.Interfaces
 }
 
 // statusCause returns the likely reason for a missing address, as far as the VMI shows it.

@@ -175,3 +175,24 @@ func TestNoLibvirt(t *testing.T) {
 		t.Errorf("silent: %v", err)
 	}
 }
+
+func TestVMIReportMayBeStale(t *testing.T) {
+	for _, c := range []struct {
+		ip, differences string
+		warns           bool
+	}{{"10.0.0.5", "", false}, {"10.0.0.6", "", true}, {"10.0.0.6", `"known"`, false}} {
+		list, err := VMIs(t.Context(), objects{
+			"VirtualMachineInstance": {`{"metadata":{"name":"a","uid":"u"},"spec":{"domain":{"devices":{"interfaces":[{"name":"lan"}]}}},
+				"status":{"interfaces":[{"name":"lan","ipAddresses":["10.0.0.5"]}]}}`},
+			"VMINetworkReport": {`{"metadata":{"name":"a","ownerReferences":[{"uid":"u","controller":true}]},
+				"status":{"differences":[` + c.differences + `],"interfaces":[{"name":"lan","ipAddresses":["` + c.ip + `"]}]}}`},
+		}, "", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := strings.Join(list.Unseen, "\n")
+		if (got != "") != c.warns || c.warns && (!strings.Contains(got, `"10.0.0.5" in the VMI status`) || !strings.Contains(got, "stale")) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
