@@ -20,14 +20,14 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// Where Multus' things are on a node.
+// Multus' paths on a node.
 const (
 	multusConf       = confDir + "/00-multus.conf"
 	multusDir        = "/var/lib/cni/multus"
 	multusKubeconfig = confDir + "/multus.d/multus.kubeconfig"
 )
 
-// multusAccount is what Multus may do.
+// multusAccount is the RBAC for thin Multus.
 const multusAccount = `
 apiVersion: v1
 kind: ServiceAccount
@@ -50,9 +50,8 @@ subjects:
 - {kind: ServiceAccount, name: multus, namespace: NAMESPACE}
 `
 
-// multusPlugin stands in for Multus: it attaches each pod to the pod network and to a second one by
-// the real plugins, keeps of both what Multus and libcni keep, in their formats, and deletes
-// a pod by that alone. Which networks these are stands in files beside its records.
+// multusPlugin is a fake Multus that saves building the real one. It attaches two fixed networks with
+// the real plugins and writes cache files in the formats of Multus and libcni.
 const multusPlugin = `#!/bin/sh
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
 dir=/var/lib/cni/multus conf=/var/lib/cni/multus-of-test
@@ -80,29 +79,28 @@ DEL)
 esac
 `
 
-// gcPlugin attaches nothing and writes down what GC tells it.
+// gcPlugin attaches nothing and saves the input of GC.
 const gcPlugin = `#!/bin/sh
 case $CNI_COMMAND in
 VERSION) echo '{"cniVersion":"1.1.0","supportedVersions":["1.0.0","1.1.0"]}' ;;
 ADD) echo '{"cniVersion":"1.1.0"}' ;;
-GC) cat > /var/lib/cni/told ;;
+GC) cat > /var/lib/cni/gclog ;;
 esac
 `
 
-// A node changes from Multus to Weft as docs/migrate/multus.md says, and back, while pods run:
-// those that Multus attached go on, keep their addresses through GC, and are deleted without a
-// trace, by Weft and by Multus; new ones are Weft's; it does not go before these have.
-func TestChangeOver(t *testing.T) { changesOver(t, false) }
+// A node migrates from Multus to Weft and back while pods run. Pods that Multus attached keep their
+// addresses through GC, and either plugin deletes them cleanly.
+func TestMigration(t *testing.T) { testMigration(t, false) }
 
-// TestChangeOverMultus is the same with the real Multus, which writes what it writes.
-func TestChangeOverMultus(t *testing.T) { changesOver(t, true) }
+// TestMigrationThinMultus is TestMigration with the real thin Multus.
+func TestMigrationThinMultus(t *testing.T) { testMigration(t, true) }
 
-func changesOver(t *testing.T, realOne bool) {
+func testMigration(t *testing.T, realMultus bool) {
 	t.Helper()
 	r := newRig(t)
-	m := changeOver{rig: r, weft: r.mountImage(), real: realOne}
-	defer m.undo()
-	m.multus()
+	m := migration{rig: r, weft: r.mountImage(), real: realMultus}
+	defer m.tearDown()
+	m.setUp()
 	r.create("old-a", "bridge")
 	r.create("old-b", "bridge")
 	oldB := r.running("old-a", "old-b")
@@ -119,16 +117,16 @@ func changesOver(t *testing.T, realOne bool) {
 	m.doctor("before")
 
 	before := r.leases()
-	m.change()
+	m.migrate()
 	for _, pod := range []*corev1.Pod{oldA, oldB} {
 		r.hasNetworks(pod, 1)
 	}
 	if err := r.sendTCP(oldA, oldB, r.address(oldB, "net1", "10.93.0."), 10); err != nil {
-		t.Error("pods of Multus, with Weft: ", err)
+		t.Error("traffic between Multus pods after the migration: ", err)
 	}
 	m.doctor("after")
-	r.nad("told", `{"cniVersion":"1.1.0","name":"bridge","type":"told"}`)
-	r.create("new", "bridge,told")
+	r.nad("gclog", `{"cniVersion":"1.1.0","name":"bridge","type":"gclog"}`)
+	r.create("new", "bridge,gclog")
 	fresh := r.running("new")
 	r.wait("network-status of the new pod", func() error {
 		if all := r.status(r.get("new")); len(all) != 3 || len(all[1].IPs) == 0 {
@@ -137,38 +135,38 @@ func changesOver(t *testing.T, realOne bool) {
 		return nil
 	})
 	if address := r.address(fresh, "net1", "10.93.0."); slices.Contains(before, "bridge/"+address) {
-		t.Errorf("the new pod has %s, which is another's", address)
+		t.Errorf("the new pod got %s, which was already leased", address)
 	}
 	if err := r.sendTCP(fresh, oldA, r.address(oldA, "net1", "10.93.0."), 10); err != nil {
-		t.Error("from a pod of Weft to one of Multus: ", err)
+		t.Error("traffic from a Weft pod to a Multus pod: ", err)
 	}
-	r.step("a pod of Weft's runs beside them")
-	m.collect()
+	r.step("Weft has attached a pod")
+	m.gc()
 	m.keepsStatus(oldA)
 
 	id := r.containers()["old-a"]
 	r.remove("old-a")
-	r.wait("nothing to be left of a pod of Multus that Weft deleted", func() error { return r.leftovers(r.get("bare"), r.get("old-b"), r.get("new")) })
+	r.wait("Weft to clean up the Multus pod", func() error { return r.leftovers(r.get("bare"), r.get("old-b"), r.get("new")) })
 	if left := r.glob(multusDir + "/" + id + " " + multusDir + "/results/*" + id + "*"); left != "" {
-		t.Errorf("left of Multus' records: %s", left)
+		t.Errorf("leftover Multus cache files: %s", left)
 	}
-	r.step("Weft has deleted a pod of Multus'")
-	m.back()
+	r.step("Weft has deleted a Multus pod")
+	m.rollBack()
 	r.hasNetworks(oldB, 1)
 	r.remove("old-b", "new")
-	r.wait("nothing to be left of a pod of Multus that Multus deleted", func() error { return r.leftovers(r.get("bare")) })
+	r.wait("Multus to clean up its pod", func() error { return r.leftovers(r.get("bare")) })
 	r.step("Multus has deleted its own")
 }
 
-// changeOver is the test's node.
-type changeOver struct {
+// migration is the fixture for migrating from thin Multus.
+type migration struct {
 	*rig
 	weft string // where Weft's image is mounted
-	real bool   // no stand-in
+	real bool   // use the real Multus
 }
 
-// multus makes the node one that has Multus and never had Weft. A pod is there from before both.
-func (m *changeOver) multus() {
+// setUp replaces Weft with Multus. In between it starts a pod that neither of them attached.
+func (m *migration) setUp() {
 	m.t.Helper()
 	m.noAgents()
 	m.wait("nothing is attached", func() error { // the runtime may still repeat a DEL of the test before
@@ -192,20 +190,19 @@ func (m *changeOver) multus() {
 	m.shell("mkdir -p " + multusDir + "-of-test")
 	for path, content := range map[string]string{
 		multusDir + "-of-test/list": list, multusDir + "-of-test/first": m.json(first), multusDir + "-of-test/second": second,
-		multusDir + "-of-test/name": m.ns + "/bridge", "/opt/cni/bin/multus": multusPlugin, "/opt/cni/bin/told": gcPlugin,
+		multusDir + "-of-test/name": m.ns + "/bridge", "/opt/cni/bin/multus": multusPlugin, "/opt/cni/bin/gclog": gcPlugin,
 	} {
 		m.write(path, content)
 	}
-	m.shell("chmod 755 /opt/cni/bin/multus /opt/cni/bin/told")
+	m.shell("chmod 755 /opt/cni/bin/multus /opt/cni/bin/gclog")
 	if m.real {
 		m.installMultus()
 	}
-	m.callMultus(list)
+	m.enableMultus(list)
 }
 
-// installMultus puts the real Multus in the stand-in's place, with an account that may read pods
-// and networks and write statuses.
-func (m *changeOver) installMultus() {
+// installMultus replaces the fake with the real Multus and gives it a kubeconfig.
+func (m *migration) installMultus() {
 	m.t.Helper()
 	program, err := m.cp.Multus(m.t.Context())
 	if err != nil {
@@ -230,8 +227,8 @@ func (m *changeOver) installMultus() {
 	m.write(multusKubeconfig, string(kubeconfig))
 }
 
-// callMultus writes the configuration that thin Multus has for the pod network.
-func (m *changeOver) callMultus(list string) {
+// enableMultus writes thin Multus' CNI config.
+func (m *migration) enableMultus(list string) {
 	m.t.Helper()
 	m.write(multusConf, m.json(map[string]any{
 		"cniVersion": "1.0.0", "name": "multus-cni-network", "type": "multus", "cniDir": multusDir, "binDir": "/opt/cni/bin",
@@ -241,7 +238,7 @@ func (m *changeOver) callMultus(list string) {
 	m.nodeReady(true)
 }
 
-func (m *changeOver) json(v any) string {
+func (m *migration) json(v any) string {
 	m.t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -250,8 +247,8 @@ func (m *changeOver) json(v any) string {
 	return string(b)
 }
 
-// status writes network-status as Multus does, where it does not.
-func (m *changeOver) status(pod *corev1.Pod) {
+// status writes network-status on behalf of the fake.
+func (m *migration) status(pod *corev1.Pod) {
 	m.t.Helper()
 	if m.real {
 		return
@@ -262,8 +259,8 @@ func (m *changeOver) status(pod *corev1.Pod) {
 	}))
 }
 
-// keepsStatus checks that what Multus wrote of a pod stands.
-func (m *changeOver) keepsStatus(pod *corev1.Pod) {
+// keepsStatus verifies that the network-status from Multus is intact.
+func (m *migration) keepsStatus(pod *corev1.Pod) {
 	m.t.Helper()
 	all := m.rig.status(m.get(pod.Name))
 	if len(all) != 2 || all[1].Name != m.ns+"/bridge" || !slices.Equal(all[1].IPs, []string{m.address(pod, "net1", "10.93.0.")}) {
@@ -271,8 +268,8 @@ func (m *changeOver) keepsStatus(pod *corev1.Pod) {
 	}
 }
 
-// doctor checks that nothing stands in the way, and that it sees both pods of Multus.
-func (m *changeOver) doctor(when string) {
+// doctor verifies that weft doctor --migrate finds both cache files and no problems.
+func (m *migration) doctor(when string) {
 	m.t.Helper()
 	var all struct {
 		Checks []struct{ Check, Result, Text string }
@@ -290,9 +287,9 @@ func (m *changeOver) doctor(when string) {
 	}
 }
 
-// change installs Weft and takes Multus' configuration away as soon as Weft's is there, so that
-// no pod is attached by the pod network alone.
-func (m *changeOver) change() {
+// migrate installs Weft and removes Multus' config only once Weft's exists, so that no pod starts
+// without its secondary networks.
+func (m *migration) migrate() {
 	m.t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- m.cp.InstallWeft(m.ctx()) }()
@@ -309,8 +306,8 @@ func (m *changeOver) change() {
 	m.step("Weft is installed, and Multus' configuration is gone")
 }
 
-// collect has the runtime call GC, with the list that it has.
-func (m *changeOver) collect() {
+// gc verifies that GC treats the attachments of Multus pods as valid.
+func (m *migration) gc() {
 	m.t.Helper()
 	leases, ids := m.leases(), m.containers()
 	names := []string{"bare", "new", "old-a", "old-b"}
@@ -330,25 +327,25 @@ func (m *changeOver) collect() {
 	var reported struct {
 		Valid []struct{ ContainerID, IfName string } `json:"cni.dev/valid-attachments"`
 	}
-	if err := json.Unmarshal([]byte(m.file("/var/lib/cni/told")), &reported); err != nil {
+	if err := json.Unmarshal([]byte(m.file("/var/lib/cni/gclog")), &reported); err != nil {
 		m.t.Fatal(err)
 	}
 	got := fmt.Sprint(reported.Valid)
 	for _, name := range names[1:] {
 		if !strings.Contains(got, "{"+ids[name]+" net1}") {
-			m.t.Errorf("GC told the network's plugin %s, without net1 of pod %s (%s)", got, name, ids[name])
+			m.t.Errorf("valid attachments %s lack net1 of pod %s (%s)", got, name, ids[name])
 		}
 	}
-	m.step("GC keeps what is of Multus' pods")
+	m.step("GC keeps the Multus pods' addresses")
 }
 
-// back is the way back: Weft does not go while it has a pod, and takes that pod's networks by force.
-func (m *changeOver) back() {
+// rollBack returns to Multus. uninstall refuses while a Weft pod exists, and detaches it with --force.
+func (m *migration) rollBack() {
 	m.t.Helper()
 	m.noAgents()
 	out, status := m.try(m.weft+"/weft-agent", "uninstall")
 	if status != 1 || strings.Contains(out, "/old-b") {
-		m.t.Errorf("uninstall with a pod of Weft's: status %d: %s", status, out)
+		m.t.Errorf("uninstall with a Weft pod running: status %d: %s", status, out)
 	}
 	has(m.t, out, m.ns+"/new", "1 sandbox is still attached by Weft")
 	fresh := m.get("new")
@@ -357,19 +354,18 @@ func (m *changeOver) back() {
 		m.t.Fatalf("uninstall --force: status %d: %s", status, out)
 	}
 	if links := m.links(fresh); len(links) > 0 {
-		m.t.Errorf("the pod of Weft's still has %v", links)
+		m.t.Errorf("the Weft pod still has %v", links)
 	}
-	m.callMultus(m.file(lab.PrimaryConf))
+	m.enableMultus(m.file(lab.PrimaryConf))
 	m.step("Weft is off the node, and Multus is back")
 }
 
-// undo makes the node what other tests expect. A pod that was attached by the pod network alone is
-// deleted so.
-func (m *changeOver) undo() {
+// tearDown restores the node for other tests.
+func (m *migration) tearDown() {
 	m.t.Helper()
 	m.shell("rm -f " + multusConf)
 	m.nodeReady(true)
 	m.remove("bare", "old-a", "old-b", "new")
-	m.shell("rm -rf /opt/cni/bin/multus /opt/cni/bin/told /var/lib/cni/told " + filepath.Dir(multusKubeconfig) + " " + multusDir + " " + multusDir + "-of-test")
+	m.shell("rm -rf /opt/cni/bin/multus /opt/cni/bin/gclog /var/lib/cni/gclog " + filepath.Dir(multusKubeconfig) + " " + multusDir + " " + multusDir + "-of-test")
 	m.reinstall()
 }
