@@ -84,7 +84,7 @@ func TestKinds(t *testing.T) {
 			if !k.isolated {
 				exchangePackets(t, "net1", pods...)
 			}
-			if n.ok("CHECK", pods[0]); !k.unchecked {
+			if must(t, n.strictCheck(pods[0])); !k.unchecked {
 				n.checkDetectsLostAddress(pods[0], "net1")
 			}
 			for _, p := range pods {
@@ -125,7 +125,7 @@ func (n *node) add(p pod, ifName, network, link string) kernel.Link {
 func (n *node) checkDetectsLostAddress(p pod, ifName string) {
 	n.t.Helper()
 	ip(n.t, p, fmt.Sprintf("addr del %s dev %s", address(n.t, p, ifName), ifName))
-	n.wantError("CHECK", p, ifName)
+	n.wantCheckFailure(p, ifName)
 }
 
 // The vrf plugin's CHECK works when the preceding plugin assigns no addresses.
@@ -137,9 +137,9 @@ func TestVRFCheck(t *testing.T) {
 	}}), "")
 	p := n.pod("a", "blue")
 	n.ok("ADD", p)
-	n.ok("CHECK", p)
+	must(t, n.strictCheck(p))
 	ip(t, p, "link set net1 nomaster")
-	n.wantError("CHECK", p, "vrf")
+	n.wantCheckFailure(p, "vrf")
 	n.ok("DEL", p)
 	n.wantClean(p)
 }
@@ -175,9 +175,9 @@ func TestBond(t *testing.T) {
 	ip(t, pods[0], "link set net1 down") // force a failover
 	exchangePackets(t, "net3", pods...)
 	ip(t, pods[0], "link set net1 up")
-	n.ok("CHECK", pods[0])
+	must(t, n.strictCheck(pods[0]))
 	ip(t, pods[0], "link set net2 nomaster")
-	n.wantError("CHECK", pods[0], "net2")
+	n.wantCheckFailure(pods[0], "net2")
 	for _, p := range pods {
 		n.ok("DEL", p)
 	}

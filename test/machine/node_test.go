@@ -203,6 +203,24 @@ func (n *node) wantError(verb string, p pod, words string) {
 	}
 }
 
+// strictCheck calls CHECK with strict set. Without it, a broken secondary network is only a warning.
+func (n *node) strictCheck(p pod) error {
+	n.t.Helper()
+	n.conf["strict"] = true
+	defer delete(n.conf, "strict")
+	_, err := n.call("CHECK", p)
+	return err
+}
+
+// wantCheckFailure verifies that CHECK passes by default and fails with words under strict.
+func (n *node) wantCheckFailure(p pod, words string) {
+	n.t.Helper()
+	n.ok("CHECK", p)
+	if err := n.strictCheck(p); err == nil || !strings.Contains(err.Error(), words) {
+		n.t.Errorf("strict CHECK of %s returned %v, want an error containing %q", p.name, err, words)
+	}
+}
+
 // status computes the pod's network-status from its record, as the agent does.
 func (n *node) status(p pod) []netstatus.Entry {
 	n.t.Helper()

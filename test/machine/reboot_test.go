@@ -155,7 +155,7 @@ func afterReboot(t *testing.T) {
 	n.ok("GC", pod{name: "any"}, live...)
 	for i, p := range live {
 		unchanged(t, p, links[i])
-		n.ok("CHECK", p)
+		must(t, n.strictCheck(p))
 	}
 	for _, p := range live {
 		n.ok("DEL", p)

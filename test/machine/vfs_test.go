@@ -55,7 +55,7 @@ func TestVirtualFunctions(t *testing.T) {
 				}
 			}
 			exchangePackets(t, "net1", pods...)
-			n.ok("CHECK", pods[0])
+			must(t, n.strictCheck(pods[0]))
 			n.checkDetectsLostAddress(pods[0], "net1")
 			for _, p := range pods {
 				n.ok("DEL", p)

@@ -262,6 +262,11 @@ func (r *machineRig) withoutNRI() {
 func (r *machineRig) replaceVMAgent() {
 	r.t.Helper()
 	r.deleteAgent()
+	r.vmAgentReady()
+}
+
+func (r *machineRig) vmAgentReady() {
+	r.t.Helper()
 	r.wait("the VM's agent to be ready", func() error {
 		pod, err := r.agentPod()
 		if err != nil {
@@ -349,16 +354,7 @@ func (r *machineRig) apiServerOutage() {
 	r.create("before", "", claiming("sriov-claim"))
 	r.has("before", "sriov0")
 	r.create("during", "", claiming("fast"))
-	if err := r.cp.End(r.t.Context(), lab.APIServer, syscall.SIGKILL); err != nil {
-		r.t.Fatal(err)
-	}
-	<-time.After(time.Minute)
-	if err := r.cp.Start(lab.APIServer); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := r.cp.Ready(r.t.Context()); err != nil {
-		r.t.Fatal(err)
-	}
+	r.withoutAPIServer(func() { <-time.After(time.Minute) })
 	r.has("before", "sriov0")
 	r.has("during", "fast0")
 	r.remove("before", "during")

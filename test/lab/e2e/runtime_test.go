@@ -4,6 +4,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -13,67 +14,85 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// With the API server gone in the middle of ADDs, pods that the node knows start all the same,
-// planned from what the agent knows; their network-status follows when it is back.
+// gatedPlugin logs its calls and blocks ADD until /tmp/gate exists.
+const gatedPlugin = `#!/bin/sh
+echo $CNI_COMMAND >> /tmp/gate.log
+[ $CNI_COMMAND = ADD ] || exit 0
+until [ -e /tmp/gate ]; do sleep 0.1; done
+echo '{"cniVersion":"1.0.0"}'
+`
+
+// During an API server outage, plain pods that the kubelet knows still start. An ADD with secondary
+// networks is rolled back, because its network-status cannot be written. Afterwards all pods run
+// and have their status, and the agent has not restarted.
 func TestAPIServerOutage(t *testing.T) {
-	const away = 30 * time.Second
+	const outage = 30 * time.Second
 	r := newRig(t)
 	r.bridgeNAD("bridge", "srv0", "10.84.0.0/24")
-	r.create("first", "bridge")
-	r.running("first")
+	r.nad("gated", `{"cniVersion":"1.0.0","type":"gated"}`)
+	r.write("/opt/cni/bin/gated", gatedPlugin)
+	r.shell("chmod 755 /opt/cni/bin/gated; rm -f /tmp/gate; : > /tmp/gate.log")
+	called := func(command string) func() error {
+		return func() error {
+			_, err := r.node.Exec(r.ctx(), "grep", command, "/tmp/gate.log")
+			return err
+		}
+	}
 	agent := r.agentPID()
-	back := func() {
-		if err := r.cp.Start(lab.APIServer); err != nil {
-			t.Fatal(err)
-		}
-		if err := r.cp.Ready(r.ctx()); err != nil {
-			t.Fatal(err)
+	var names, plainUIDs []string
+	for n := range 6 {
+		pod := r.create(fmt.Sprintf("pod-%d", n), []string{"bridge", ""}[n%2])
+		if names = append(names, pod.Name); n%2 == 1 {
+			plainUIDs = append(plainUIDs, string(pod.UID))
 		}
 	}
-	var names []string
-	uids := map[string]string{}
-	for n := range 10 {
-		name := fmt.Sprintf("pod-%d", n)
-		pod := r.create(name, []string{"bridge", "bridge", ""}[n%3])
-		names, uids[name] = append(names, name), string(pod.UID)
-	}
-	r.wait("the first sandbox", func() error {
-		for _, uid := range uids {
-			if len(processes(uid)) > 0 {
-				return nil
-			}
-		}
-		return fmt.Errorf("no pod has a process")
-	})
-	began := time.Now()
-	if err := r.cp.End(t.Context(), lab.APIServer, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
-	r.step("the API server is gone")
-	func() {
-		defer back() // also on failure, for the following tests
-		r.wait("all pods to start", func() error {
-			for name, uid := range uids {
+	gated := r.create("gated", "bridge, gated", withGracePeriod)
+	r.wait("the last pod's ADD to start", called("ADD"))
+
+	r.withoutAPIServer(func() {
+		over := time.After(outage)
+		r.shell("touch /tmp/gate")
+		r.wait("the ADD to be rolled back", called("DEL"))
+		r.wait("the plain pods to start", func() error {
+			for _, uid := range plainUIDs {
 				if n := len(processes(uid)); n < 2 { // the sandbox and its container
-					return fmt.Errorf("pod %s has %d processes", name, n)
+					return fmt.Errorf("pod %s has %d processes", uid, n)
 				}
 			}
 			return nil
 		})
-		<-time.After(away - time.Since(began))
-	}()
-	r.running(names...)
-	r.step("it knows that they run")
-	for _, name := range names {
-		pod := r.get(name)
-		r.hasNetworks(pod, 1)
-		r.hasStatus(name, 1+len(pod.Annotations[networksAnnotation])/len("bridge"))
+		<-over
+		if pids := processes(string(gated.UID)); len(pids) > 1 {
+			t.Errorf("a pod started without network-status: processes %v", pids)
+		}
+	})
+	if status := r.status(r.running("gated")); len(status) != 3 {
+		t.Errorf("network-status = %+v, want three entries", status)
 	}
-	r.step("it has their network-status")
+	for n, name := range names {
+		r.hasNetworks(r.running(name), 1)
+		r.hasStatus(name, 2-n%2)
+	}
 	if now := r.agentPID(); now != agent {
-		t.Errorf("the agent's process was %d and is %d: it did not live through this", agent, now)
+		t.Errorf("the agent restarted: its PID changed from %d to %d", agent, now)
 	}
-	r.remove(append(names, "first")...)
+	r.remove(append(names, "gated")...)
+	r.shell("rm /opt/cni/bin/gated")
+}
+
+// withoutAPIServer kills the API server, calls f, and restarts the server even if f fails the test.
+func (r *rig) withoutAPIServer(f func()) {
+	r.t.Helper()
+	if err := r.cp.End(r.ctx(), lab.APIServer, syscall.SIGKILL); err != nil {
+		r.t.Fatal(err)
+	}
+	defer func() {
+		if err := errors.Join(r.cp.Start(lab.APIServer), r.cp.Ready(r.ctx())); err != nil {
+			r.t.Fatal(err)
+		}
+		r.step("the API server is back")
+	}()
+	f()
 }
 
 // After containerd or the kubelet restarts, pods created in the meantime start and older pods are

@@ -4,6 +4,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,21 +16,23 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 )
 
-// network-status matches the kernel and costs one API write. ADD reads nothing from the API server,
-// and DEL makes no request at all.
+// network-status matches the kernel. ADD costs one status write, one event per interface and no
+// reads. DEL makes no API request at all.
 func TestStatus(t *testing.T) {
 	r := newRig(t)
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
 	r.create("first", "bridge, data")
 	r.running("first") // the NADs are now cached
+	r.addedInterfaces("first", "eth0", "net1", "net2")
 	r.settled()
 	before := r.requests()
 	written := r.writes("counted")
 	r.create("counted", "bridge, data@cable")
 	pod := r.running("counted")
+	r.addedInterfaces("counted", "eth0", "net1", "cable")
 	r.settled()
-	if d := cmp.Diff(map[string]float64{patchStatus: 1}, requestDelta(before, r.requests())); d != "" {
+	if d := cmp.Diff(map[string]float64{patchStatus: 1, createEvent: 3}, requestDelta(before, r.requests())); d != "" {
 		t.Errorf("requests of an ADD (-want +got):\n%s", d)
 	}
 	if got := written(); len(got) != 1 {
@@ -61,8 +64,27 @@ func TestStatus(t *testing.T) {
 	r.step("no request for a DEL")
 }
 
-// patchStatus is the metric that counts network-status writes.
-const patchStatus = `weft_apiserver_requests_total{resource="pods/status",verb="patch"}`
+// Metrics that count the agent's API writes.
+const (
+	patchStatus = `weft_apiserver_requests_total{resource="pods/status",verb="patch"}`
+	createEvent = `weft_apiserver_requests_total{resource="events",verb="create"}`
+)
+
+// addedInterfaces waits for an AddedInterface event for each of a pod's interfaces.
+func (r *rig) addedInterfaces(pod string, names ...string) {
+	r.t.Helper()
+	for _, name := range names {
+		r.wait("the AddedInterface event for "+name, func() error {
+			events, err := r.events(pod)
+			if err == nil && !slices.ContainsFunc(events, func(e corev1.Event) bool {
+				return e.Reason == "AddedInterface" && strings.Contains(e.Message, " "+name+" ")
+			}) {
+				err = errors.New("last event: " + r.lastEvent(pod))
+			}
+			return err
+		})
+	}
+}
 
 // requestDelta returns the API requests between two snapshots. It ignores watches, which are renewed
 // periodically.
@@ -202,7 +224,7 @@ func TestInvalidNetworksRecover(t *testing.T) {
 		"gone":       {r.ns + "/gone", "k8s.v1.cni.cncf.io/networks[0]"},
 		"broken":     {r.ns + "/broken", "spec.config"},
 		"pluginless": {r.ns + "/pluginless", "e2e-nobody"},
-		"annotated":  {"k8s.v1.cni.cncf.io/networks[0].ips", "an array is needed"},
+		"annotated":  {"k8s.v1.cni.cncf.io/networks[0].ips", "expected an array"},
 	}
 	for name, parts := range want {
 		e := r.event(name, parts...)

@@ -34,6 +34,7 @@ type runtimeCall struct {
 	NetNS       string
 	Pod         [3]string // for ADD: namespace, name, UID
 	Valid       []string  // container IDs, for GC
+	Strict      bool      // set strict in the config
 }
 
 // callRuntime makes the call with the node's first conflist and containerd's result cache.
@@ -53,6 +54,11 @@ func callRuntime(call string) error {
 	list, err := libcni.ConfListFromFile(files[0])
 	if err != nil {
 		return err
+	}
+	if c.Strict {
+		if list.Plugins[0], err = libcni.InjectConf(list.Plugins[0], map[string]any{"strict": true}); err != nil {
+			return err
+		}
 	}
 	ctx, cni := context.Background(), libcni.NewCNIConfig([]string{"/opt/cni/bin"}, nil)
 	switch c.Verb {
@@ -146,14 +152,15 @@ func (r *rig) containers() map[string]string {
 	return byPod
 }
 
-// CHECK finds what is wrong with a running pod and nothing else.
+// A broken secondary network fails CHECK only under strict; a broken primary network always does.
+// STATUS fails while the primary config is missing.
 func TestCheckAndStatus(t *testing.T) {
 	r := newRig(t)
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
 	r.create("one", "bridge, data")
 	pod := r.running("one")
-	check := runtimeCall{Verb: "CHECK", ContainerID: r.containers()["one"]}
+	check := runtimeCall{Verb: "CHECK", Strict: true, ContainerID: r.containers()["one"]}
 	if _, err := r.runtime(check); err != nil {
 		t.Fatal("CHECK of a healthy pod: ", err)
 	}
@@ -169,6 +176,14 @@ func TestCheckAndStatus(t *testing.T) {
 	r.inNetwork(pod, "ip", "link", "delete", "net2")
 	if _, err := r.runtime(check); err == nil || !containsAll(err.Error(), []string{r.ns + "/data", "net2"}) {
 		t.Errorf("without an interface: %v", err)
+	}
+	check.Strict = false
+	if _, err := r.runtime(check); err != nil {
+		t.Error("without a secondary interface, not strict: ", err)
+	}
+	r.inNetwork(pod, "ip", "address", "flush", "dev", "eth0")
+	if _, err := r.runtime(check); err == nil || !strings.Contains(err.Error(), "eth0") {
+		t.Errorf("without the primary address: %v", err)
 	}
 	r.step("CHECK detects the changes")
 
@@ -238,7 +253,7 @@ func TestGC(t *testing.T) {
 	if d := cmp.Diff(links, r.links(pod)); d != "" {
 		t.Errorf("links of the listed pod (-before +after):\n%s", d)
 	}
-	if _, err := r.runtime(runtimeCall{Verb: "CHECK", ContainerID: id}); err != nil {
+	if _, err := r.runtime(runtimeCall{Verb: "CHECK", Strict: true, ContainerID: id}); err != nil {
 		t.Error("CHECK of the listed pod: ", err)
 	}
 	r.remove("one")
