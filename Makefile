@@ -15,7 +15,7 @@ LAB       := test/lab
 VERSION   ?=
 
 # The lab's Kubernetes version: K8S_VERSION=1.34 (newest patch) or 1.34.2.
-export K8S_VERSION NODES
+export K8S_VERSION CONTAINERD_VERSION NODES
 
 # A go.work file above the checkout must not change what is built.
 export GOWORK := off
@@ -152,7 +152,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestLaptop|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestChangeOverMultus|TestHelmRemoval
+LONG := TestLaptop|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -168,6 +168,7 @@ e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 .PHONY: e2e-full
 e2e-full: ## run all scenarios, including the slow ones
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -timeout 120m ./e2e/...
+	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^TestOperatorFlips$$' ./api/...
 
 .PHONY: e2e-vmi

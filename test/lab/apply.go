@@ -120,15 +120,6 @@ func (cp *ControlPlane) Helm(ctx context.Context, args ...string) (string, error
 	return string(out), nil
 }
 
-// Multus builds Multus and returns its path on the nodes.
-func (cp *ControlPlane) Multus(ctx context.Context) (string, error) {
-	set, err := cp.builder.Multus(ctx)
-	if err != nil {
-		return "", err
-	}
-	return cp.Give(set.Path("multus"))
-}
-
 // Give copies a host file to a directory shared with all nodes and returns its path there. The
 // original path may be hidden by a node's own mounts.
 func (cp *ControlPlane) Give(file string) (string, error) {

@@ -45,6 +45,7 @@ const (
 // Options configures a cluster.
 type Options struct {
 	Kubernetes    string    // "1.34" or "1.34.2"; empty for the version in kube/go.mod
+	Containerd    string    // "1.7", or "2" (the default)
 	Controllers   bool      // run kube-controller-manager and kube-scheduler; nodes need them
 	APIServerArgs []string  // extra flags, such as --feature-gates
 	Progress      io.Writer // receives progress messages; may be nil

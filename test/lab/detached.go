@@ -4,6 +4,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -12,16 +13,17 @@ import (
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// Build compiles all cluster binaries ahead of time. See Options for the version format.
-func Build(ctx context.Context, kubernetes string, progress io.Writer) error {
-	b, err := builder(progress)
+// Build compiles all cluster binaries ahead of time.
+func Build(ctx context.Context, o Options) error {
+	b, err := builder(cmp.Or(o.Progress, io.Discard))
 	if err != nil {
 		return err
 	}
-	_, _, err = b.Kubernetes(ctx, kubernetes)
+	_, _, err = b.Kubernetes(ctx, o.Kubernetes)
+	_, errContainerd := b.Containerd(ctx, o.Containerd)
 	_, errRuntime := b.Runtime(ctx)
 	_, errPlugins := b.Plugins(ctx)
-	return errors.Join(err, errRuntime, errPlugins)
+	return errors.Join(err, errContainerd, errRuntime, errPlugins)
 }
 
 // Cache returns the directory that holds the lab's binaries, workspaces and logs.

@@ -27,11 +27,13 @@ import (
 	"github.com/weftnet/weft/test/lab/box"
 )
 
-// Environment variables that Main reads.
-const (
-	kubernetesVariable = "K8S_VERSION" // Options.Kubernetes
-	nodesVariable      = "NODES"       // overrides the node count of tests that use nodes
-)
+// nodesVariable overrides the node count of tests that use nodes.
+const nodesVariable = "NODES"
+
+// OptionsFromEnv selects versions by K8S_VERSION and CONTAINERD_VERSION and reports progress on stderr.
+func OptionsFromEnv() Options {
+	return Options{Kubernetes: os.Getenv("K8S_VERSION"), Containerd: os.Getenv("CONTAINERD_VERSION"), Progress: os.Stderr}
+}
 
 // shared is the test binary's cluster.
 var shared atomic.Pointer[ControlPlane] //nolint:gochecknoglobals // one per test process is the point
@@ -50,7 +52,7 @@ func mainStatus(m *testing.M, nodes int) int {
 	if n, err := strconv.Atoi(os.Getenv(nodesVariable)); err == nil && nodes > 0 {
 		nodes = max(n, 1)
 	}
-	cp, err := Up(ctx, Options{Kubernetes: os.Getenv(kubernetesVariable), Progress: os.Stderr}, nodes)
+	cp, err := Up(ctx, OptionsFromEnv(), nodes)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "lab:", err)
 		return 1

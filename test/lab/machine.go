@@ -40,7 +40,7 @@ const PF = "ens1f0"
 const share = "/share"
 
 // StartMachine adds a VM node and waits until it is Ready, which takes about a minute. Its NIC, PF,
-// supports seven VFs and starts with none.
+// supports seven VFs and starts with none. Containers run under containerd's AppArmor profile.
 func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, error) {
 	if !cp.options.Controllers || os.Geteuid() != 0 {
 		return nil, errors.New("start VM node: must run as root, with Options.Controllers")
@@ -205,7 +205,8 @@ func (n *Node) preloadImages(ctx context.Context, p programs, store string) (err
 	}
 	defer os.RemoveAll(scratch)
 	socket := filepath.Join(scratch, "s")
-	config := fmt.Sprintf("version = 3\nroot = %q\nstate = %q\n"+
+	// containerd 1.7 and 2.x both read config version 2.
+	config := fmt.Sprintf("version = 2\nroot = %q\nstate = %q\n"+
 		"disabled_plugins = ['io.containerd.grpc.v1.cri', 'io.containerd.cri.v1.images', 'io.containerd.cri.v1.runtime', 'io.containerd.nri.v1.nri']\n"+
 		"[grpc]\n  address = %q\n", store, filepath.Join(scratch, "state"), socket)
 	if err := writeFile(filepath.Join(scratch, "config.toml"), []byte(config)); err != nil {
@@ -216,7 +217,7 @@ func (n *Node) preloadImages(ctx context.Context, p programs, store string) (err
 		return err
 	}
 	defer log.Close()
-	runtime := exec.CommandContext(ctx, p.runtime.Path("containerd"), "--config", filepath.Join(scratch, "config.toml"))
+	runtime := exec.CommandContext(ctx, p.containerd.Path("containerd"), "--config", filepath.Join(scratch, "config.toml"))
 	runtime.Stdout, runtime.Stderr = log, log
 	runtime.Cancel = func() error { return runtime.Process.Signal(syscall.SIGTERM) }
 	if err := runtime.Start(); err != nil {
@@ -227,7 +228,7 @@ func (n *Node) preloadImages(ctx context.Context, p programs, store string) (err
 		err = errors.Join(err, runtime.Wait())
 	}()
 	ctr := func(args ...string) error {
-		out, err := exec.CommandContext(ctx, p.runtime.Path("ctr"), append([]string{"--address=" + socket, "--namespace=k8s.io"}, args...)...).CombinedOutput()
+		out, err := exec.CommandContext(ctx, p.containerd.Path("ctr"), append([]string{"--address=" + socket, "--namespace=k8s.io"}, args...)...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("ctr %s: %w: %s", strings.Join(args, " "), err, out)
 		}
@@ -249,8 +250,9 @@ func (n *Node) preloadImages(ctx context.Context, p programs, store string) (err
 // machineFiles maps the paths of binaries and libraries in the VM to their paths on the host.
 func (n *Node) machineFiles(ctx context.Context, p programs) (map[string]string, error) {
 	files := map[string]string{"/bin/busybox": vm.Busybox, path.Join(nodeBin, "kube"): p.kube.Path("kube")}
-	for _, name := range []string{"containerd", "containerd-shim-runc-v2", "ctr", "runc"} {
-		files[path.Join(nodeBin, name)] = p.runtime.Path(name)
+	files[path.Join(nodeBin, "runc")] = p.runtime.Path("runc")
+	for _, name := range []string{"containerd", "containerd-shim-runc-v2", "ctr"} {
+		files[path.Join(nodeBin, name)] = p.containerd.Path(name)
 	}
 	plugins, err := os.ReadDir(p.plugins.Dir)
 	if err != nil {
@@ -267,6 +269,11 @@ func (n *Node) machineFiles(ctx context.Context, p programs) (map[string]string,
 	if err != nil {
 		return nil, err
 	}
+	appArmor, err := n.vmStore().AppArmor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(files, appArmor)
 	maps.Copy(files, libraries)
 	maps.Copy(files, tool)
 	return files, nil
@@ -302,6 +309,10 @@ func machineModules() []string {
 	}
 }
 
+func (n *Node) vmStore() vm.Store {
+	return vm.Store{Dir: filepath.Join(n.cp.builder.Cache(), "vm"), Progress: n.cp.options.Progress}
+}
+
 // boot starts the VM and configures its network.
 func (n *Node) boot(ctx context.Context) error {
 	dir := n.cp.workspace.path("machine")
@@ -309,8 +320,7 @@ func (n *Node) boot(ctx context.Context) error {
 	if err := os.RemoveAll(socket); err != nil {
 		return err
 	}
-	store := vm.Store{Dir: filepath.Join(n.cp.builder.Cache(), "vm"), Progress: n.cp.options.Progress}
-	args, err := store.Served(ctx, vm.Options{
+	args, err := n.vmStore().Served(ctx, vm.Options{
 		Modules: machineModules(), Memory: 2048, IOMMU: true, Share: n.cp.workspace.dir, Disk: n.machine.disk,
 		Socket: socket, Taps: []string{n.tap(dataLink)}, Link: n.tap(managementLink),
 	}, dir)

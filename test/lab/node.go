@@ -104,15 +104,19 @@ func (n *Node) runSteps(ctx context.Context, steps ...func(context.Context) erro
 }
 
 // programs holds the binaries to install on a node.
-type programs struct{ kube, runtime, plugins build.Set }
+type programs struct{ kube, containerd, runtime, plugins build.Set }
 
 func (cp *ControlPlane) nodePrograms(ctx context.Context) (programs, error) {
-	runtime, err := cp.builder.Runtime(ctx)
+	containerd, err := cp.builder.Containerd(ctx, cp.options.Containerd)
+	if err != nil {
+		return programs{}, err
+	}
+	runtime, err := cp.builder.Runtime(ctx) // for runc
 	if err != nil {
 		return programs{}, err
 	}
 	plugins, err := cp.builder.Plugins(ctx)
-	return programs{kube: cp.kube, runtime: runtime, plugins: plugins}, err
+	return programs{kube: cp.kube, containerd: containerd, runtime: runtime, plugins: plugins}, err
 }
 
 // newNode registers a node without starting it, so that Stop cleans up after a failed start. An empty
@@ -225,7 +229,7 @@ func (n *Node) makeRoot(p programs) error {
 		Copy: map[string]string{path.Join(nodeBin, "runc"): p.runtime.Path("runc")},
 	}
 	for _, name := range []string{"containerd", "containerd-shim-runc-v2", "ctr"} {
-		root.Bind[path.Join(nodeBin, name)] = p.runtime.Path(name)
+		root.Bind[path.Join(nodeBin, name)] = p.containerd.Path(name)
 	}
 	plugins, err := os.ReadDir(p.plugins.Dir)
 	if err != nil {

@@ -6,6 +6,8 @@ package lab
 import (
 	"encoding/json"
 	"fmt"
+
+	"github.com/weftnet/weft/test/lab/build"
 )
 
 // pauseImage is containerd's sandbox image.
@@ -39,7 +41,7 @@ func (n *Node) files() (map[string][]byte, error) {
 		nodeEtc + "/kubelet.crt":        serving.cert,
 		nodeEtc + "/kubelet.key":        serving.key,
 		nodeEtc + "/kubelet.yaml":       kubelet,
-		nodeEtc + "/containerd.toml":    []byte(containerdConfig()),
+		nodeEtc + "/containerd.toml":    []byte(containerdConfig(n.cp.options.Containerd)),
 		PrimaryConf:                     network,
 		// Lets kubectl work in an interactive shell on the node.
 		"/root/.bashrc": []byte("export KUBECONFIG=" + nodeEtc + "/kubelet.kubeconfig\n"),
@@ -48,7 +50,18 @@ func (n *Node) files() (map[string][]byte, error) {
 
 // containerdConfig enables NRI. It sets restrict_oom_score_adj because runc cannot lower an OOM score
 // on hosts without CAP_SYS_RESOURCE.
-func containerdConfig() string {
+func containerdConfig(version string) string {
+	if version == build.Containerd17 {
+		return fmt.Sprintf(`version = 2
+[grpc]
+  address = %q
+[plugins."io.containerd.grpc.v1.cri"]
+  sandbox_image = %q
+  restrict_oom_score_adj = true
+[plugins."io.containerd.nri.v1.nri"]
+  disable = false
+`, runtimeSocket, pauseImage)
+	}
 	return fmt.Sprintf(`version = 3
 root = "/var/lib/containerd"
 state = "/run/containerd"

@@ -67,7 +67,25 @@ type recipe struct {
 	jobs   []job
 }
 
-// Runtime builds containerd, its shim, ctr and runc.
+// Containerd17 selects containerd 1.7, which supports only CNI 1.0 and an older config format.
+const Containerd17 = "1.7"
+
+// Containerd builds containerd, its shim and ctr. version is Containerd17, or "2" or empty for 2.x.
+func (b Builder) Containerd(ctx context.Context, version string) (Set, error) {
+	switch version {
+	case "", "2":
+		return b.Runtime(ctx)
+	case Containerd17:
+		return b.set(ctx, recipe{
+			name: "containerd-1.7", module: filepath.Join(b.Root, "test/lab/containerd-1.7"),
+			jobs: []job{{flags: []string{"-tags=no_btrfs no_devmapper no_zfs no_aufs", "-ldflags=-s -w"}, targets: []string{"tool"}}},
+		})
+	default:
+		return Set{}, fmt.Errorf("unsupported containerd version %q: use 1.7 or 2", version)
+	}
+}
+
+// Runtime builds containerd 2.x, its shim, ctr and runc.
 func (b Builder) Runtime(ctx context.Context) (Set, error) {
 	const containerd = "github.com/containerd/containerd/v2/cmd/"
 	return b.set(ctx, recipe{name: "runtime", module: filepath.Join(b.Root, "test/lab/runtime"), jobs: []job{
@@ -99,12 +117,22 @@ func (b Builder) Helm(ctx context.Context) (Set, error) {
 	})
 }
 
-// Multus builds the thin Multus plugin.
+// Multus builds thin and thick Multus and the whereabouts plugin.
 func (b Builder) Multus(ctx context.Context) (Set, error) {
 	return b.set(ctx, recipe{
 		name: "multus", module: filepath.Join(b.Root, "test/lab/multus"),
 		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}},
 	})
+}
+
+// MultusSource returns the directory of a module that the Multus set is built from.
+func (b Builder) MultusSource(ctx context.Context, module string) (string, error) {
+	dir := filepath.Join(b.Root, "test/lab/multus")
+	if _, err := b.goCommand(ctx, dir, nil, "mod", "download", module); err != nil {
+		return "", err
+	}
+	out, err := b.goCommand(ctx, dir, nil, "list", "-m", "-f={{.Dir}}", module)
+	return strings.TrimSpace(out), err
 }
 
 // set builds a recipe unless it is already cached.

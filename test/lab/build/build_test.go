@@ -6,6 +6,7 @@ package build
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -87,6 +88,13 @@ func TestHash(t *testing.T) {
 	write("main.go", "package main\n")
 	check("a source", r, true)
 	check("a flag", recipe{name: "set", module: dir, jobs: []job{{cgo: true}}}, true)
+}
+
+func TestUnsupportedContainerd(t *testing.T) {
+	_, err := Builder{}.Containerd(t.Context(), "1.6")
+	if err == nil || !strings.Contains(err.Error(), `"1.6": use 1.7 or 2`) {
+		t.Errorf("got %v, want an error that lists the supported versions", err)
+	}
 }
 
 // A cached set is not rebuilt. The recipe is invalid, so a rebuild would fail.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/build"
 )
 
 // The runtime's CNI config directory and the agent's file in it.
@@ -23,6 +24,9 @@ const (
 // NotReady, as it would be without Weft. Pods keep running and can be deleted. Pending pods start once
 // it is restored.
 func TestPrimaryConf(t *testing.T) {
+	if lab.OptionsFromEnv().Containerd == build.Containerd17 {
+		t.Skip("containerd 1.7 does not call STATUS, so the node stays Ready")
+	}
 	r := newRig(t)
 	r.bridgeNAD("bridge", "conf0", "10.86.0.0/24")
 	good, published := r.file(lab.PrimaryConf), r.file(publishedConf)

@@ -10,10 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 // setNetworks sets the networks annotation of a running pod.
@@ -117,25 +120,54 @@ func TestOrphan(t *testing.T) {
 	r.create("lives", "bridge")
 	r.create("lost", "bridge")
 	r.running("lives", "lost")
-	lost := r.get("lost")
-	id := r.sandboxOf(lost)
-	r.shell("cp -a /var/lib/weft/attachments/" + id + "-eth0.jsonl /tmp/kept")
-	lease := r.shell(fmt.Sprintf("grep -l %s /var/lib/cni/networks/*/* | head -n1", id))
-	r.remove("lost")
-	// Simulate a restored disk: the record and lease exist, but the pod and namespace do not.
-	r.shell(fmt.Sprintf("cp -a /tmp/kept /var/lib/weft/attachments/%s-eth0.jsonl && printf '%%s\\r\\nnet1' %s > %s", id, id, strings.TrimSpace(lease)))
-	r.step("restored the record of a deleted pod")
-	r.wait("the orphan to be removed", func() error {
-		if out := r.shell("ls /var/lib/weft/attachments"); strings.Contains(out, id) {
-			return errors.New(out)
+	r.createOrphan(r.get("lost"))
+	r.orphanRemoved()
+	r.hasLinks("lives", "net1")
+	r.remove("lives")
+}
+
+// orphanID is the ID of the sandbox from createOrphan.
+const orphanID = "e2e-orphan"
+
+// createOrphan attaches a second sandbox to a pod, then deletes the sandbox's namespace and the pod.
+// The runtime does not know that sandbox, so only the agent can clean it up.
+func (r *rig) createOrphan(pod *corev1.Pod) {
+	r.t.Helper()
+	var list struct {
+		Name, CNIVersion string
+		Plugins          []map[string]any
+	}
+	if err := json.Unmarshal([]byte(r.file(publishedConf)), &list); err != nil {
+		r.t.Fatal(err)
+	}
+	conf := list.Plugins[0]
+	conf["name"], conf["cniVersion"] = list.Name, list.CNIVersion
+	r.write("/tmp/orphan.json", r.json(conf))
+	r.shell(fmt.Sprintf(`set -e
+/usr/bin/ip netns add %[1]s
+trap '/usr/bin/ip netns delete %[1]s' EXIT
+export CNI_COMMAND=ADD CNI_CONTAINERID=%[1]s CNI_NETNS=/var/run/netns/%[1]s CNI_IFNAME=eth0 CNI_PATH=/opt/cni/bin
+export CNI_ARGS='IgnoreUnknown=1;K8S_POD_NAMESPACE=%[2]s;K8S_POD_NAME=%[3]s;K8S_POD_UID=%[4]s'
+/opt/cni/bin/weft-cni </tmp/orphan.json >&2`, orphanID, r.ns, pod.Name, pod.UID))
+	has(r.t, r.orphanFiles(), "/var/lib/weft/attachments/", "/var/lib/cni/networks/lab/")
+	r.remove(pod.Name)
+	r.step("created an orphan")
+}
+
+// orphanFiles lists the orphan's record and leases.
+func (r *rig) orphanFiles() string {
+	return r.shell("grep -ls " + orphanID + " /var/lib/weft/attachments/* /var/lib/cni/networks/*/* || true")
+}
+
+// orphanRemoved waits for the cleanup, which starts two minutes after the pod was deleted.
+func (r *rig) orphanRemoved() {
+	r.t.Helper()
+	eventually.Within(r.t, 2*time.Minute+r.timeout, "the orphan to be removed", func() error {
+		if left := r.orphanFiles(); left != "" {
+			return errors.New(left)
 		}
 		return nil
 	})
-	if out := r.shell(fmt.Sprintf("grep -l %s /var/lib/cni/networks/*/* || true", id)); strings.TrimSpace(out) != "" {
-		t.Errorf("the orphan's address is still leased: %s", out)
-	}
-	r.hasLinks("lives", "net1")
-	r.remove("lives")
 }
 
 // sandboxOf returns the sandbox ID in a pod's record.

@@ -5,6 +5,7 @@ package e2e_test
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -37,6 +38,16 @@ func TestPlainPod(t *testing.T) {
 	if out, err := cp.Kubectl(t.Context(), "", "logs", "--namespace="+namespace, "plain"); err != nil || out != "hello\n" {
 		t.Errorf("logs: %q, %v", out, err)
 	}
+}
+
+// The node runs the containerd version that CONTAINERD_VERSION selects.
+func TestContainerdVersion(t *testing.T) {
+	cp := lab.Cluster(t)
+	got, err := cp.Kubectl(t.Context(), "", "get", "node", cp.Nodes()[0].Name, "--output=jsonpath={.status.nodeInfo.containerRuntimeVersion}")
+	if want := "containerd://" + cmp.Or(lab.OptionsFromEnv().Containerd, "2") + "."; err != nil || !strings.HasPrefix(got, want) {
+		t.Errorf("the node runs %q (%v), want %sx", got, err, want)
+	}
+	t.Log(got)
 }
 
 // Pods on different nodes reach each other. Run with NODES=2.

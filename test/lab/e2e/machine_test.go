@@ -294,6 +294,7 @@ func (r *machineRig) walkThrough(pod string) {
 	lab.Apply(r.t, pod, "--namespace="+r.ns)
 	r.running("dpdk-app")
 	r.step("the pod runs")
+	has(r.t, r.exec("dpdk-app", "cat", "/proc/self/attr/current"), defaultProfile)
 	if out := r.exec("dpdk-app", "ip", "link", "show", "dev", "sriov0"); !strings.Contains(out, "UP") {
 		r.t.Errorf("in the pod: %s", out)
 	}

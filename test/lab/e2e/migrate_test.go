@@ -14,8 +14,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/tools/clientcmd"
-	"k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/weftnet/weft/test/lab"
 )
@@ -169,13 +167,7 @@ type migration struct {
 func (m *migration) setUp() {
 	m.t.Helper()
 	m.noAgents()
-	m.wait("nothing is attached", func() error { // the runtime may still repeat a DEL of the test before
-		if out, status := m.try(m.weft+"/weft-agent", "uninstall"); status != 0 {
-			return fmt.Errorf("uninstall: status %d: %s", status, out)
-		}
-		return nil
-	})
-	m.nodeReady(true)
+	m.uninstallFromNode(m.weft)
 	m.create("bare", "")
 	m.running("bare")
 	list := m.file(lab.PrimaryConf)
@@ -204,27 +196,14 @@ func (m *migration) setUp() {
 // installMultus replaces the fake with the real Multus and gives it a kubeconfig.
 func (m *migration) installMultus() {
 	m.t.Helper()
-	program, err := m.cp.Multus(m.t.Context())
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.installPlugin(m.multusBinaries().Path("multus"), "multus")
 	lab.Apply(m.t, strings.ReplaceAll(multusAccount, "NAMESPACE", m.ns))
 	m.t.Cleanup(func() {
 		if _, err := m.cp.Kubectl(m.ctx(), "", "delete", "--ignore-not-found", "clusterrole/multus", "clusterrolebinding/multus"); err != nil {
 			m.t.Error(err)
 		}
 	})
-	account := api.NewConfig()
-	account.Clusters["lab"] = &api.Cluster{Server: m.cp.InsideURL(), CertificateAuthorityData: m.cp.Config().CAData}
-	account.AuthInfos["multus"] = &api.AuthInfo{Token: strings.TrimSpace(m.kubectl("create", "token", "multus"))}
-	account.Contexts["multus"] = &api.Context{Cluster: "lab", AuthInfo: "multus"}
-	account.CurrentContext = "multus"
-	kubeconfig, err := clientcmd.Write(*account)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.shell("cp " + program + " /opt/cni/bin/multus && chmod 755 /opt/cni/bin/multus && mkdir -p " + filepath.Dir(multusKubeconfig))
-	m.write(multusKubeconfig, string(kubeconfig))
+	m.writeKubeconfig(multusKubeconfig, "multus")
 }
 
 // enableMultus writes thin Multus' CNI config.
@@ -238,11 +217,11 @@ func (m *migration) enableMultus(list string) {
 	m.nodeReady(true)
 }
 
-func (m *migration) json(v any) string {
-	m.t.Helper()
+func (r *rig) json(v any) string {
+	r.t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
-		m.t.Fatal(err)
+		r.t.Fatal(err)
 	}
 	return string(b)
 }

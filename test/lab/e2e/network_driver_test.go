@@ -39,25 +39,11 @@ func (r *rig) with(components ...string) { r.t.Helper(); r.overlaid("", componen
 // overlaid is like with, and appends change to the kustomization.
 func (r *rig) overlaid(change string, components ...string) {
 	r.t.Helper()
-	wd, err := os.Getwd()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	deploy := filepath.Join(wd, "../../../deploy")
-	from, err := filepath.Rel(r.cp.Dir, deploy)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	var dirs, rbacFiles []string
+	var rbacFiles []string
 	for _, c := range components {
-		dirs = append(dirs, from+"/"+c)
-		if file := filepath.Join(deploy, c, "rbac.yaml"); exists(file) {
+		if file := filepath.Join(r.cp.Root(), "deploy", c, "rbac.yaml"); exists(file) {
 			rbacFiles = append(rbacFiles, "--filename="+file)
 		}
-	}
-	own := filepath.Join(r.cp.Dir, "kustomization.yaml") // the paths above are relative to this directory
-	if err := os.WriteFile(own, append(fmt.Appendf(nil, overlay, from, strings.Join(dirs, ", ")), change...), 0o600); err != nil {
-		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() {
 		if err := r.cp.InstallWeft(r.ctx()); err != nil {
@@ -70,9 +56,27 @@ func (r *rig) overlaid(change string, components ...string) {
 			r.t.Error(err)
 		}
 	})
+	r.applyOverlay(change, components...)
+}
+
+// applyOverlay is overlaid without the cleanup.
+func (r *rig) applyOverlay(change string, components ...string) {
+	r.t.Helper()
+	deploy, err := filepath.Rel(r.cp.Dir, filepath.Join(r.cp.Root(), "deploy"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	var dirs []string
+	for _, c := range components {
+		dirs = append(dirs, deploy+"/"+c)
+	}
+	content := fmt.Sprintf(overlay, deploy, strings.Join(dirs, ", ")) + change
+	if err := os.WriteFile(filepath.Join(r.cp.Dir, "kustomization.yaml"), []byte(content), 0o600); err != nil {
+		r.t.Fatal(err)
+	}
 	for _, args := range [][]string{
 		{"apply", "--kustomize=" + r.cp.Dir},
-		{"--namespace=" + agentNamespace, "rollout", "status", "daemonset/" + agentName, "--timeout=180s"},
+		{"--namespace=" + agentNamespace, "rollout", "status", "daemonset/" + agentName, "--timeout=" + r.timeout.String()},
 	} {
 		if _, err := r.cp.Kubectl(r.t.Context(), "", args...); err != nil {
 			r.t.Fatal(err)

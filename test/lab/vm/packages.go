@@ -149,11 +149,17 @@ func CheckQEMU(ctx context.Context) error {
 
 // unpacked returns the directory of an unpacked kernel package, downloading it on first use.
 func (s Store) unpacked(ctx context.Context, k Kernel) (string, error) {
-	done := filepath.Join(s.Dir, "linux-"+string(k))
+	return s.unpackOnce(ctx, "linux-"+string(k), func() (string, error) { return s.find(ctx, k) }, writeELF)
+}
+
+// unpackOnce returns the cache directory dir. On first use it fills it from the package that
+// resolve names, and then calls finish on it.
+func (s Store) unpackOnce(ctx context.Context, dir string, resolve func() (string, error), finish func(dir string) error) (string, error) {
+	done := filepath.Join(s.Dir, dir)
 	if _, err := os.Stat(done); err == nil {
 		return done, nil
 	}
-	unlock, err := s.lock(ctx, filepath.Base(done))
+	unlock, err := s.lock(ctx, "packages") // they share apt's lists
 	if err != nil {
 		return "", err
 	}
@@ -161,7 +167,7 @@ func (s Store) unpacked(ctx context.Context, k Kernel) (string, error) {
 	if _, err := os.Stat(done); err == nil { // another process unpacked it while we waited
 		return done, nil
 	}
-	file, err := s.fetch(ctx, k)
+	file, err := s.fetch(ctx, resolve)
 	if err != nil {
 		return "", err
 	}
@@ -173,25 +179,25 @@ func (s Store) unpacked(ctx context.Context, k Kernel) (string, error) {
 	if out, err := exec.CommandContext(ctx, "dpkg-deb", "-x", file, tmp).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("unpack %s: %w\n%s", file, err, out)
 	}
-	if err := writeELF(tmp); err != nil {
+	if err := finish(tmp); err != nil {
 		return "", err
 	}
 	return done, os.Rename(tmp, done)
 }
 
-// fetch downloads the newest package of a kernel.
-func (s Store) fetch(ctx context.Context, k Kernel) (file string, err error) {
-	name, err := s.find(ctx, k)
+// fetch downloads the package that resolve names.
+func (s Store) fetch(ctx context.Context, resolve func() (string, error)) (file string, err error) {
+	name, err := resolve()
 	if err != nil {
 		return "", err
 	}
 	fmt.Fprintf(s.Progress, "vm: fetching %s (once)\n", name)
 	if _, err := s.apt(ctx, "apt-get", "download", name); err != nil {
-		// Stale lists can name versions that the mirror has dropped.
+		// The lists may be missing, or name versions that the mirror has dropped.
 		if err := s.update(ctx); err != nil {
 			return "", err
 		}
-		if name, err = s.find(ctx, k); err != nil {
+		if name, err = resolve(); err != nil {
 			return "", err
 		}
 		if _, err := s.apt(ctx, "apt-get", "download", name); err != nil {

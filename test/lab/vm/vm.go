@@ -192,7 +192,7 @@ func (o Options) arguments(kernel, initrd string) []string {
 		"-kernel", kernel, "-initrd", initrd,
 	}
 	boot := "console=ttyS0 quiet loglevel=2 mitigations=off nokaslr no_timer_check tsc=reliable cryptomgr.notests" +
-		" random.trust_cpu=on apparmor=0 audit=0 nowatchdog mce=off pci=noaer panic=-1" +
+		" random.trust_cpu=on audit=0 nowatchdog mce=off pci=noaer panic=-1" +
 		" initcall_blacklist=jent_mod_init,load_system_certificate_list,bpf_tcp_ca_kfunc_init,init_encrypted"
 	if o.IOMMU {
 		args = append(args, "-device", "intel-iommu")

@@ -31,7 +31,7 @@ const usage = `Usage: lab COMMAND
   kubectl ARGUMENTS…    run kubectl
   down                  stop and delete the cluster
 
-Set K8S_VERSION (for example 1.34) to use another Kubernetes version.
+Set K8S_VERSION (for example 1.34) or CONTAINERD_VERSION (1.7 or 2) to use other versions.
 `
 
 func main() {
@@ -54,20 +54,19 @@ func run(ctx context.Context, args []string) error {
 		fmt.Fprint(os.Stderr, usage)
 		os.Exit(2)
 	}
-	version := os.Getenv("K8S_VERSION")
 	flags := flag.NewFlagSet("lab "+args[0], flag.ExitOnError)
 	nodes := flags.Int("nodes", 1, "number of nodes")
 	switch args[0] {
 	case "build":
-		return lab.Build(ctx, version, os.Stderr)
+		return lab.Build(ctx, lab.OptionsFromEnv())
 	case "up", ownerCommand:
 		flags.Parse(args[1:]) //nolint:errcheck // ExitOnError
 		if args[0] == ownerCommand {
-			return own(ctx, version, *nodes)
+			return own(ctx, *nodes)
 		}
-		return up(ctx, version, *nodes)
+		return up(ctx, *nodes)
 	case "api":
-		return up(ctx, version, 0)
+		return up(ctx, 0)
 	case "weft":
 		return request(ctx, installCommand)
 	case "exec":

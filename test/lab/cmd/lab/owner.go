@@ -47,11 +47,11 @@ func cachePath(name string) (string, error) {
 }
 
 // up starts the owner, detached, and shows its progress until the cluster is up.
-func up(ctx context.Context, version string, nodes int) error {
+func up(ctx context.Context, nodes int) error {
 	if _, err := roundTrip("ping"); err == nil {
 		return errors.New("a cluster is already running; stop it with \"lab down\"")
 	}
-	if err := lab.Build(ctx, version, os.Stderr); err != nil {
+	if err := lab.Build(ctx, lab.OptionsFromEnv()); err != nil {
 		return err
 	}
 	logPath, err := cachePath("up.log")
@@ -69,7 +69,6 @@ func up(ctx context.Context, version string, nodes int) error {
 	}
 	defer progress.Close()
 	owner := exec.Command("/proc/self/exe", ownerCommand, "--nodes="+strconv.Itoa(nodes))
-	owner.Env = append(os.Environ(), "K8S_VERSION="+version)
 	owner.Stdout, owner.Stderr, owner.ExtraFiles = log, log, []*os.File{theirs}
 	owner.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := owner.Start(); err != nil {
@@ -89,7 +88,7 @@ func up(ctx context.Context, version string, nodes int) error {
 }
 
 // own starts a cluster and keeps it running until "lab down" or a signal.
-func own(ctx context.Context, version string, nodes int) error {
+func own(ctx context.Context, nodes int) error {
 	progress := os.NewFile(progressFD, "progress")
 	syscall.CloseOnExec(progressFD)
 	// Keep logging if "lab up" exits early and closes the pipe.
@@ -101,7 +100,9 @@ func own(ctx context.Context, version string, nodes int) error {
 		return err
 	}
 	defer socket.Close()
-	cp, err := lab.Up(ctx, lab.Options{Kubernetes: version, Progress: out}, nodes)
+	options := lab.OptionsFromEnv()
+	options.Progress = out
+	cp, err := lab.Up(ctx, options, nodes)
 	if err != nil {
 		fmt.Fprintln(out, "lab:", err)
 		return err

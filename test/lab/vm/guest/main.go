@@ -48,6 +48,7 @@ var mounts = []struct{ kind, at, data string }{ //nolint:gochecknoglobals // a t
 	{"tmpfs", "/run", "mode=755"},
 	{"tmpfs", "/tmp", ""},
 	{"cgroup2", "/sys/fs/cgroup", ""},
+	{"securityfs", "/sys/kernel/security", ""},
 	{"bpf", "/sys/fs/bpf", ""},
 }
 

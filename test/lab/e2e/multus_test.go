@@ -1,0 +1,181 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/tools/clientcmd/api"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/build"
+	"github.com/weftnet/weft/test/lab/image"
+)
+
+func (r *rig) builder() build.Builder { return build.Builder{Root: r.cp.Root(), Progress: os.Stderr} }
+
+// multusBinaries builds Multus and whereabouts.
+func (r *rig) multusBinaries() build.Set {
+	r.t.Helper()
+	set, err := r.builder().Multus(r.ctx())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return set
+}
+
+// upstreamFile reads a file from the Multus or whereabouts module.
+func (r *rig) upstreamFile(module, name string) string {
+	r.t.Helper()
+	dir, err := r.builder().MultusSource(r.ctx(), module)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	content, err := os.ReadFile(filepath.Join(dir, name))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return string(content)
+}
+
+// copyToNode copies a host file to the node.
+func (r *rig) copyToNode(from, to string) {
+	r.t.Helper()
+	shared, err := r.cp.Give(from)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.shell("cp " + shared + " " + to)
+}
+
+// installPlugin installs a host binary as a CNI plugin.
+func (r *rig) installPlugin(binary, name string) {
+	r.t.Helper()
+	r.copyToNode(binary, "/opt/cni/bin/"+name)
+	r.shell("chmod 755 /opt/cni/bin/" + name)
+}
+
+// writeKubeconfig writes a kubeconfig to the node for a service account in the test's namespace.
+func (r *rig) writeKubeconfig(path, account string) {
+	r.t.Helper()
+	config := api.NewConfig()
+	config.Clusters["lab"] = &api.Cluster{Server: r.cp.InsideURL(), CertificateAuthorityData: r.cp.Config().CAData}
+	config.AuthInfos[account] = &api.AuthInfo{Token: strings.TrimSpace(r.kubectl("create", "token", account))}
+	config.Contexts[account] = &api.Context{Cluster: "lab", AuthInfo: account, Namespace: r.ns}
+	config.CurrentContext = account
+	content, err := clientcmd.Write(*config)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.shell("mkdir -p " + filepath.Dir(path))
+	r.write(path, string(content))
+}
+
+// uninstallFromNode removes Weft's files from an idle node, using the image mounted at dir.
+func (r *rig) uninstallFromNode(dir string) {
+	r.t.Helper()
+	r.wait("uninstall to succeed", func() error { // the runtime may be repeating a DEL from an earlier test
+		_, err := r.node.Exec(r.ctx(), dir+"/weft-agent", "uninstall")
+		return err
+	})
+	r.nodeReady(true)
+}
+
+// applyWithout applies a manifest except for the objects of one kind, and deletes it when the test ends.
+func (r *rig) applyWithout(kind, manifest string) {
+	r.t.Helper()
+	documents := slices.DeleteFunc(strings.Split(manifest, "\n---"), func(doc string) bool {
+		return strings.Contains(doc, "\nkind: "+kind+"\n")
+	})
+	manifest = strings.Join(documents, "\n---")
+	lab.Apply(r.t, manifest)
+	r.t.Cleanup(func() {
+		if _, err := r.cp.Kubectl(r.ctx(), manifest, "delete", "--ignore-not-found", "--filename=-"); err != nil {
+			r.t.Error(err)
+		}
+	})
+}
+
+// installThickMultus applies Multus' own manifest with a locally built image.
+func (r *rig) installThickMultus() {
+	r.t.Helper()
+	const bin = "usr/src/multus-cni/bin/"
+	set := r.multusBinaries()
+	multus := image.Image{Name: "localhost/lab/multus:1", Files: map[string]string{bin + "passthru": set.Path("passthru-cni")}}
+	for _, name := range []string{"install_multus", "multus-daemon", "multus-shim"} {
+		multus.Files[bin+name] = set.Path(name)
+	}
+	// The daemon mounts /run/netns, and containerd passes paths under /var/run/netns.
+	multus.Links = map[string]string{"var/run": "../run"}
+	passwd := filepath.Join(r.t.TempDir(), "passwd") // the daemon looks up its user
+	if err := os.WriteFile(passwd, []byte("root:x:0:0::/:\n"), 0o644); err != nil {
+		r.t.Fatal(err)
+	}
+	multus.Files["etc/passwd"] = passwd
+	archive := filepath.Join(r.t.TempDir(), "multus.tar")
+	if err := errors.Join(image.Write(archive, multus), r.cp.LoadImage(r.ctx(), archive)); err != nil {
+		r.t.Fatal(err)
+	}
+	manifest := r.upstreamFile("gopkg.in/k8snetworkplumbingwg/multus-cni.v4", "deployments/multus-daemonset-thick.yml")
+	manifest = regexp.MustCompile(`image: \S+`).ReplaceAllString(manifest, "image: "+multus.Name)
+	// Delegates run in the daemon's cgroup, so leave room for several whereabouts processes.
+	manifest = strings.NewReplacer(`"50Mi"`, `"500Mi"`, `"100m"`, `"500m"`).Replace(manifest)
+	r.t.Cleanup(func() {
+		r.multusActive(false)
+		r.shell("rm -rf /opt/cni/bin/multus-shim /opt/cni/bin/passthru /run/multus /etc/cni/multus " + multusDir)
+	})
+	r.applyWithout("CustomResourceDefinition", manifest) // the NAD CRD must outlive the test
+	r.multusActive(true)
+}
+
+// multusActive waits until the Multus daemon has written or removed its CNI config.
+func (r *rig) multusActive(want bool) {
+	r.t.Helper()
+	r.wait("the Multus daemon", func() error {
+		if exists := r.glob(multusConf) != ""; exists != want {
+			return fmt.Errorf("%s exists: %t, want %t", multusConf, exists, want)
+		}
+		return nil
+	})
+}
+
+// installWhereabouts installs the plugin with its own CRDs and RBAC. It leaves out the DaemonSet,
+// whose reconciler would free leaked addresses and so hide them from the test.
+func (r *rig) installWhereabouts() {
+	r.t.Helper()
+	const module, dir = "github.com/k8snetworkplumbingwg/whereabouts", confDir + "/whereabouts.d"
+	var documents []string
+	for _, name := range []string{"whereabouts.cni.cncf.io_ippools", "whereabouts.cni.cncf.io_overlappingrangeipreservations", "daemonset-install"} {
+		documents = append(documents, r.upstreamFile(module, "doc/crds/"+name+".yaml"))
+	}
+	r.applyWithout("DaemonSet", strings.ReplaceAll(strings.Join(documents, "\n---\n"), "kube-system", r.ns))
+	r.t.Cleanup(func() { r.shell("rm -rf /opt/cni/bin/whereabouts " + dir) })
+	r.installPlugin(r.multusBinaries().Path("cmd"), "whereabouts") // its main package is named cmd
+	r.writeKubeconfig(dir+"/whereabouts.kubeconfig", "whereabouts")
+	r.write(dir+"/whereabouts.conf", `{"datastore":"kubernetes","kubernetes":{"kubeconfig":"`+dir+`/whereabouts.kubeconfig"}}`)
+}
+
+// wantReservations waits until whereabouts holds exactly one address for each of the pods, both in
+// its pool and in its cluster-wide reservations.
+func (r *rig) wantReservations(pods ...string) {
+	r.t.Helper()
+	slices.Sort(pods)
+	for kind, path := range map[string]string{"ippools": "allocations.*.podref", "overlappingrangeipreservations": "podref"} {
+		r.wait("whereabouts' "+kind, func() error {
+			refs := r.kubectl("get", kind, "--output=jsonpath={.items[*].spec."+path+"}")
+			got := slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(refs, r.ns+"/", "")))
+			if !slices.Equal(got, pods) {
+				return fmt.Errorf("addresses are held by %q, want %q", got, pods)
+			}
+			return nil
+		})
+	}
+}
