@@ -22,7 +22,7 @@ func TestMigrateFromMultus(t *testing.T) {
 	if len(commands) == 0 || len(paths) == 0 {
 		t.Fatalf("the guide has %d weft commands and %d paths, want some of each", len(commands), len(paths))
 	}
-	literals := said(t)
+	literals := stringConstants(t)
 	for _, command := range commands {
 		for _, flag := range regexp.MustCompile(` --([a-z-]+)`).FindAllStringSubmatch(command, -1) {
 			if !slices.Contains(literals, flag[1]) {

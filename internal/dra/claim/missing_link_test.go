@@ -42,6 +42,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 		},
 	} {
 		bubble(t, name, func(t *testing.T) {
+			t.Helper()
 			w := newTestNode(t, newMachine(t))
 			before := w.machine.Snapshot()
 			claim, ns := w.given(t)

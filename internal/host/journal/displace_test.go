@@ -21,7 +21,7 @@ func TestNotAFile(t *testing.T) {
 	for kind, put := range map[string]func(path string) error{
 		"a symbolic link": func(path string) error { return os.Symlink("target.jsonl", path) },
 		"a FIFO":          func(path string) error { return syscall.Mkfifo(path, 0o600) },
-		"a directory":        func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
+		"a directory":     func(path string) error { return os.MkdirAll(filepath.Join(path, "in it"), 0o700) },
 		"a socket": func(path string) error {
 			l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 			if err == nil {

@@ -35,7 +35,7 @@ func (c *Controller) lead(ctx context.Context, l *store, kind nodeKind) error {
 	q := workqueue.NewTypedRateLimitingQueueWithConfig(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[key](firstRetry, lastRetry),
 		workqueue.TypedRateLimitingQueueConfig[key]{Name: "weft-operator"})
-	c.cfg.Log.InfoContext(ctx, "lead", "became leader", c.cfg.Workers)
+	c.cfg.Log.InfoContext(ctx, "became leader", "workers", c.cfg.Workers)
 	w := &leader{Controller: c, store: l, queue: q, kind: kind}
 	l.begin(q)
 	var g errgroup.Group

@@ -226,7 +226,7 @@ func (l *loop) list() ([]journal.Key, error) {
 // setErr stores the result of a scan and logs an error if it has changed.
 func (l *loop) setErr(err error) {
 	l.mu.Lock()
-	l.Observer.err = err
+	l.err = err
 	l.mu.Unlock()
 	text := ""
 	if err != nil {
