@@ -177,7 +177,11 @@ func parseSysctls(raw []byte) (*Sysctls, error) {
 		if name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" {
 			return nil, fmt.Errorf("%q must be the last part of a per-interface sysctl name, such as forwarding", abbreviate(name))
 		}
-		if _, err := strconv.ParseInt(all[name], 10, 64); err != nil && name != "stable_secret" { // an IPv6 address
+		if name == "stable_secret" {
+			if secret, err := netip.ParseAddr(all[name]); err != nil || !secret.Is6() {
+				return nil, errors.New("the value of stable_secret must have the form of an IPv6 address")
+			}
+		} else if _, err := strconv.ParseInt(all[name], 10, 64); err != nil {
 			return nil, fmt.Errorf("value %q of %s must be an integer", abbreviate(all[name]), abbreviate(name))
 		}
 	}
@@ -227,14 +231,19 @@ func (c DeviceConfig) checkCombination() error {
 	switch {
 	case c.Driver != "" && c.LinkParameter() != "":
 		return &ParameterError{Key: c.LinkParameter(), Text: "cannot be used with driver vfio-pci, which has no network interface"}
-	case c.IPv6Addr != "" && c.MTU != 0 && c.MTU < minIPv6MTU:
-		return &ParameterError{Key: "mtu", Text: "must be at least 1280 with ipv6Addr"}
+	case c.usesIPv6() && c.MTU != 0 && c.MTU < minIPv6MTU:
+		return &ParameterError{Key: "mtu", Text: "must be at least 1280 with an IPv6 address, route or sysctl"}
 	case c.IPv6Addr != "" && c.InterfaceSysctlIPv6.Items()["disable_ipv6"] == "1":
 		return &ParameterError{Key: "ipv6Addr", Text: "cannot be used with the sysctl disable_ipv6"}
 	case sysctls > 0 && (c.PodIfName == "all" || c.PodIfName == "default"):
 		return &ParameterError{Key: "podIfName", Text: "must not be all or default, whose sysctls affect other interfaces"}
 	}
 	return cmp.Or(c.checkGateways(c.IPv4Addr), c.checkGateways(c.IPv6Addr))
+}
+
+func (c DeviceConfig) usesIPv6() bool {
+	return c.IPv6Addr != "" || len(c.InterfaceSysctlIPv6.Items()) > 0 ||
+		slices.ContainsFunc(c.Routes.Items(), func(r Route) bool { return strings.Contains(r.Destination, ":") })
 }
 
 // checkGateways requires the gateways of an address's family to be its neighbours.

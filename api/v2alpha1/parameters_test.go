@@ -33,8 +33,11 @@ func TestMergeLinkSettings(t *testing.T) {
 
 func TestInvalidSettingsNameTheKey(t *testing.T) {
 	for key, values := range map[string][]string{
-		"mac":      {`"01:00:00:00:00:01"`, `"00:00:00:00:00:00"`, `"02:00:00:00:00:00:00:01"`, `2`},
-		"mtu":      {`67`, `65536`, `"1500"`, `1000,"ipv6Addr":"fd00::1/64"`, `1500,"driver":"vfio-pci"`},
+		"mac": {`"01:00:00:00:00:01"`, `"00:00:00:00:00:00"`, `"02:00:00:00:00:00:00:01"`, `2`},
+		"mtu": {
+			`1000,"routes":[{"destination":"::/0"}]`, `1000,"interfaceSysctlIPv6":{"accept_ra":"0"}`,
+			`67`, `65536`, `"1500"`, `1000,"ipv6Addr":"fd00::1/64"`, `1500,"driver":"vfio-pci"`,
+		},
 		"ipv4Addr": {`"192.0.2.1"`, `"fd00::1/64"`, `"224.0.0.1/4"`, `"127.0.0.1/8"`, `"192.0.2.1/24","driver":"vfio-pci"`},
 		"ipv6Addr": {`"192.0.2.1/24"`, `"::ffff:192.0.2.1/120"`, `"fd00::1/64","interfaceSysctlIPv6":{"disable_ipv6":"1"}`},
 		"routes": {
@@ -42,6 +45,7 @@ func TestInvalidSettingsNameTheKey(t *testing.T) {
 			`[{"destination":"10.0.0.0/8","gateway":"192.0.3.1"}],"ipv4Addr":"192.0.2.1/24"`,
 		},
 		"interfaceSysctlIPv4": {`{"../all/forwarding":"1"}`, `{"all.forwarding":"1"}`, `{"forwarding":1}`, `{"forwarding":"on"}`},
+		"interfaceSysctlIPv6": {`{"stable_secret":"abc"}`},
 		"podIfName":           {`"all","interfaceSysctlIPv4":{"forwarding":"1"}`},
 		"driver":              {`"igb_uio"`},
 		"vhostNet":            {`"true"`},

@@ -219,6 +219,7 @@ func (d *Driver) build() (r *components, err error) {
 	r.handover, err = handover.New(handover.Config{
 		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Known: d.recovered,
 		Ready:   func(pod types.UID) error { return r.claims.Ready(pod) },
+		Refresh: func(rows []device.Allocation) error { return r.claims.RefreshCDI(rows) },
 		Observe: func(operation string, _ int, took time.Duration, err error) { d.observeCall(operation, took, err) }, Log: d.log,
 	})
 	if err != nil {

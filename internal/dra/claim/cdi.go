@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -49,7 +50,7 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 			out.Metadata = metadata(row, l.prepared[i])
 			required = required || vfioParameter(d.Config) != ""
 			if edits := (cdi.ContainerEdits{Env: env[i], DeviceNodes: c.deviceNodes(row)}); len(edits.Env)+len(edits.DeviceNodes) > 0 {
-				name := fmt.Sprintf("%s-%d", claim.UID, i)
+				name := cdiName(row)
 				spec.Devices = append(spec.Devices, cdi.Device{Name: name, ContainerEdits: edits})
 				out.CDIDeviceIDs = []string{cdiKind + "=" + name}
 			}
@@ -125,6 +126,35 @@ func metadata(row device.Allocation, prepared record.Prepared) *kubeletplugin.De
 		out.Attributes[string(name)] = value
 	}
 	return out
+}
+
+func cdiName(row device.Allocation) string {
+	return string(row.ClaimUID) + "-" + row.DeviceName + row.ShareID
+}
+
+// RefreshCDI updates the device nodes in a pod's CDI specs. Recreating a VF can renumber them.
+func (c *Claims) RefreshCDI(rows []device.Allocation) error {
+	for _, row := range rows {
+		nodes := c.deviceNodes(row)
+		if len(nodes) == 0 {
+			continue
+		}
+		var spec cdi.Spec
+		data, err := os.ReadFile(c.cdiPath(row.ClaimUID))
+		if err == nil {
+			err = json.Unmarshal(data, &spec)
+		}
+		for i, d := range spec.Devices {
+			if d.Name == cdiName(row) && !reflect.DeepEqual(d.ContainerEdits.DeviceNodes, nodes) {
+				spec.Devices[i].ContainerEdits.DeviceNodes = nodes
+				err = c.writeCDISpec(row.ClaimUID, spec)
+			}
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("update the CDI spec of claim %s: %w", row.Claim, err)
+		}
+	}
+	return nil
 }
 
 func (c *Claims) cdiPath(uid types.UID) string {

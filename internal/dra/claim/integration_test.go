@@ -90,7 +90,8 @@ func (w *testNode) start(t *testing.T) {
 	}
 	if w.handover, err = handover.New(handover.Config{
 		StateDir: w.dir, Managers: managers, Store: w.rows, Kernel: w.machine, Log: log,
-		Ready: func(pod types.UID) error { return w.Ready(pod) },
+		Ready:   func(pod types.UID) error { return w.Ready(pod) },
+		Refresh: func(rows []device.Allocation) error { return w.RefreshCDI(rows) },
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -428,7 +429,7 @@ func freeWithFixedMAC(t *testing.T, vfDriver string) {
 	w.expectClean(t)
 }
 
-// A VF rebound to a driver without a link can still be released.
+// A VF rebound to a driver without a link gets its original driver back.
 func TestFreeOfReboundVF(t *testing.T) {
 	for _, driver := range []string{"vfio-pci", "mlx5_vfio_pci", "uio_pci_generic", "igb_uio", "pci-stub"} {
 		t.Run(driver, func(t *testing.T) {
@@ -443,6 +444,7 @@ func TestFreeOfReboundVF(t *testing.T) {
 			if err := w.unprepare(t, claim); err != nil {
 				t.Fatal(err)
 			}
+			expectText(t, w.machine.Snapshot()["function "+string(addr)], "igbvf")
 			w.expectClean(t)
 		})
 	}

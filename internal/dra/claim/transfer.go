@@ -47,6 +47,9 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID) error {
 		if err := c.cfg.Handover.Return(ctx, l.body.UID, string(from)); err != nil {
 			return fmt.Errorf("move the links of claim %s to the host namespace: %w", nameOf(l.body), err)
 		}
+		if err := c.reset(ctx, l); err != nil {
+			return err
+		}
 		l.body.PodUIDs, l.body.Kept = []string{string(to)}, true
 		if err := begin(rec, l.body, c.cfg.Boot); err != nil {
 			return fmt.Errorf("record claim %s: %w", nameOf(l.body), err)
@@ -57,6 +60,21 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID) error {
 	}
 	_, err = c.setUpAgain(ctx, rec, l)
 	return err
+}
+
+// reset discards the previous pod's changes to a claim's devices. It needs no journal entry:
+// until the new intent is written, the next pod's sandbox triggers the transfer again.
+func (c *Claims) reset(ctx context.Context, l claimState) error {
+	for _, d := range remaining(l).body.Devices {
+		m, dev, err := c.restore(d, d.Dev)
+		if err == nil {
+			err = m.Free(ctx, dev, d.Config, d.Saved)
+		}
+		if err != nil {
+			return fmt.Errorf("reset device %s: %w", d.Name, err)
+		}
+	}
+	return nil
 }
 
 // reservedFor returns a claim's consumers, or none if the claim was deleted.

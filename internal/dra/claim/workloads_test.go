@@ -277,3 +277,46 @@ func TestRDMA(t *testing.T) {
 		expect(t, "moved into the pod", exclusive, onHost.Name == "")
 	}
 }
+
+func TestCDISpecFollowsRenumbering(t *testing.T) {
+	w := newTestNode(t, equippedMachine(t))
+	c := w.claim(deviceName(0), `{"driver":"vfio-pci"}`)
+	w.mustPrepare(t, c)
+	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+	_, err := w.handover.Nodes(t.Context(), "uid-p1")
+	must(t, err)
+	spec, _ := os.ReadFile(w.cdiPath(c.UID))
+	expectText(t, string(spec), "/dev/vfio/8")
+}
+
+func TestPassOnResetsTheDevice(t *testing.T) {
+	w := newTestNode(t, equippedMachine(t))
+	c := w.claim(deviceName(0), `{"driver":"vfio-pci","vlan":5}`)
+	w.mustPrepare(t, c)
+	prepared := w.machine.Snapshot()
+	must(t, w.machine.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
+	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+	must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
+	expect(t, "host", prepared, w.machine.Snapshot())
+	spec, _ := os.ReadFile(w.cdiPath(c.UID))
+	expectText(t, string(spec), "/dev/vfio/8")
+}
+
+func TestNICTakenBackByTheHost(t *testing.T) {
+	w := newTestNode(t, equippedMachine(t))
+	c, ns := w.claim("nic-eth1", ""), w.machine.AddNamespace("/run/netns/s1")
+	w.mustPrepare(t, c)
+	must(t, w.attach(t, ns))
+	link, err := w.machine.Link(ns, "eth1")
+	must(t, err)
+	_, err = w.machine.Move(ns, link.Index, host(), "eth1")
+	must(t, err)
+	w.machine.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up, l.Master = true, "br0" })
+	inUse := w.machine.Snapshot()
+	for range 2 { // in the running sandbox, then as a new hand-over
+		expectText(t, w.attach(t, ns), "the host is using the NIC")
+		must(t, w.handover.Detach(t.Context(), "s1"))
+	}
+	must(t, w.unprepare(t, c))
+	expect(t, "host", inUse, w.machine.Snapshot())
+}

@@ -139,11 +139,8 @@ func (h *Handover) returnLink(ctx context.Context, l record.Link, ns kernel.Name
 	if err != nil {
 		return err
 	}
-	if rdma := device.RDMAOf(m, dev, l.Saved); rdma.Name != "" {
-		// The kernel returns the device by itself if the namespace is gone.
-		if err := h.cfg.Kernel.MoveRDMA(rdma.Name, ns, host()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	if err := h.returnRDMA(device.RDMAOf(m, dev, l.Saved).Name, ns); err != nil {
+		return err
 	}
 	link, err := m.Link(ns, dev, l.Saved)
 	switch {
@@ -156,13 +153,23 @@ func (h *Handover) returnLink(ctx context.Context, l record.Link, ns kernel.Name
 		if link, err = h.await(ctx, m, dev, l); errors.Is(err, kernel.ErrNoLink) {
 			return nil
 		}
-		if err != nil {
-			return err
+		if err != nil || checkUnused(m.Type(), link) != nil {
+			return err // nil for a NIC in use, which restoring would disconnect
 		}
 	default:
 		return err
 	}
 	return device.Restore(h.cfg.Kernel, link, l.Home, h.cfg.Log)
+}
+
+func (h *Handover) returnRDMA(name string, ns kernel.Namespace) error {
+	if name == "" {
+		return nil
+	}
+	if err := h.cfg.Kernel.MoveRDMA(name, ns, host()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil // the kernel returns the device by itself if the namespace is gone
 }
 
 // moveToHost moves a link out of a sandbox, under a temporary name if its own is taken. Alternative

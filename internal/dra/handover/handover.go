@@ -50,6 +50,8 @@ type Config struct {
 	Known <-chan struct{}
 	// Ready, if set, can veto a hand-over; see claim.Claims.Ready. It must not block.
 	Ready func(pod types.UID) error
+	// Refresh, if set, runs before devices are handed over; see claim.Claims.RefreshCDI.
+	Refresh func(rows []device.Allocation) error
 	// Observe, if set, is called after each "attach", "detach" and "return".
 	Observe func(operation string, links int, took time.Duration, err error)
 	Log     *slog.Logger
@@ -143,7 +145,7 @@ func (h *Handover) Nodes(ctx context.Context, podUID string) (paths []string, er
 	if rows, err = h.recheckRows(podUID, files); err != nil {
 		return nil, err
 	}
-	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil {
+	if err := h.repair(ctx, rows); err != nil {
 		return nil, fmt.Errorf("reapply device settings: %w", err)
 	}
 	for _, row := range rows {
@@ -247,7 +249,7 @@ func (h *Handover) attachLocked(
 	if err != nil {
 		return nil, err
 	}
-	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil {
+	if err := h.repair(ctx, rows); err != nil {
 		return nil, fmt.Errorf("reapply device settings: %w", err)
 	}
 	if given, err = h.execute(ctx, rec, body, rows); err != nil {

@@ -4,6 +4,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -42,7 +43,7 @@ func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, row
 		}
 		taken[name] = "device " + row.DeviceName
 		link, err := h.find(ctx, m, row)
-		if err != nil {
+		if err = cmp.Or(err, checkUnused(row.Manager, link)); err != nil {
 			errs = append(errs, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err))
 			continue
 		}

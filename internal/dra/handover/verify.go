@@ -4,6 +4,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,12 +58,27 @@ func (h *Handover) verify(ctx context.Context, rec *journal.Record, body record.
 
 func (h *Handover) moveAgain(ctx context.Context, rec *journal.Record, body record.Handover, i int, row device.Allocation) (kernel.Link, error) {
 	link, err := h.cfg.Managers[row.Manager].Link(host(), row.PreparedDevice, row.Saved)
-	if err != nil {
+	if err = cmp.Or(err, checkUnused(row.Manager, link)); err != nil {
 		return link, err
 	}
-	if err := device.Repair(ctx, h.cfg.Managers, []device.Allocation{row}); err != nil {
+	if err := h.repair(ctx, []device.Allocation{row}); err != nil {
 		return link, err
 	}
 	body.Links[i].Index = link.Index
 	return h.move(ctx, rec, body, i, row)
+}
+
+func (h *Handover) repair(ctx context.Context, rows []device.Allocation) error {
+	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil || h.cfg.Refresh == nil {
+		return err
+	}
+	return h.cfg.Refresh(rows)
+}
+
+// checkUnused protects a whole NIC that the host has started using since Prepare.
+func checkUnused(manager device.ManagerType, link kernel.Link) error {
+	if use := device.UsedOnHost(link); manager == device.HostNIC && use != "" {
+		return errors.New("the host is using the NIC: " + use)
+	}
+	return nil
 }

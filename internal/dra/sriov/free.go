@@ -39,30 +39,35 @@ func (m *Manager) Free(ctx context.Context, dev device.Device, config v2alpha1.D
 	if err != nil {
 		return fmt.Errorf("find VF %s: %w", d.Addr, err)
 	}
-	timeout := time.Second // for the kernel to return the link from a destroyed namespace
-	if s.Driver != "" {
+	return m.restore(ctx, f, d, s, config)
+}
+
+func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s saved, config v2alpha1.DeviceConfig) (err error) {
+	userSpace := config.Driver != "" || device.Linkless(f.Driver)
+	timeout := time.Second                                               // for the kernel to return the link from a destroyed namespace
+	if s.Driver != "" && (s.Driver != f.Driver || config.Driver != "") { // or finish an interrupted rebind
 		if f, err = m.rebind(ctx, f.Addr, s.Driver); err != nil {
 			return err
 		}
 		timeout = driverTimeout
 	}
 	if device.Linkless(f.Driver) || s.Link == nil && d.KernelIfaceName == "" {
-		return m.restorePF(ctx, f, s, config)
+		return m.restorePF(ctx, f, s, config, userSpace)
 	}
 	link, err := device.AwaitLink(ctx, timeout, func() (kernel.Link, error) { return m.conf.Kernel.LinkOf(kernel.Namespace{}, d.Addr) })
 	if err != nil {
 		return fmt.Errorf("the link of VF %s is not in the host's network namespace; "+
 			"stop any process that holds the pod's namespace, or rebind the VF's driver: %w", d.Addr, err)
 	}
-	return errors.Join(m.restorePF(ctx, f, s, config), m.restoreLink(s, d.KernelIfaceName, link))
+	return errors.Join(m.restorePF(ctx, f, s, config, userSpace), m.restoreLink(s, d.KernelIfaceName, link))
 }
 
 // restorePF writes only differences, because a PF that rejected the claim's settings would
 // reject these writes too. Without saved state it clears what the claim set.
-func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, config v2alpha1.DeviceConfig) error {
+func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, config v2alpha1.DeviceConfig, userSpace bool) error {
 	// A user-space driver can leave its MAC on the PF. With a kernel driver restoreLink resets
 	// the MAC, and a remaining difference is the administrator's.
-	mac := config.MAC != "" || s.VF != nil && (config.Driver != "" || device.Linkless(f.Driver))
+	mac := config.MAC != "" || s.VF != nil && userSpace
 	if !mac && config.VLAN == 0 {
 		return nil
 	}

@@ -26,7 +26,7 @@ type saved struct {
 	PF     kernel.PCIAddr    `json:"pf"`
 	VF     *kernel.VF        `json:"vf,omitempty"`     // settings on the PF; nil if not saved
 	Link   *kernel.LinkState `json:"link,omitempty"`   // nil with vfio
-	Driver string            `json:"driver,omitempty"` // set only if Setup replaces it
+	Driver string            `json:"driver,omitempty"` // Setup or a privileged pod may replace it
 	RDMA   kernel.RDMADevice `json:"rdma,omitzero"`
 }
 
@@ -66,7 +66,7 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 }
 
 func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (saved, error) {
-	s := saved{PF: f.PF}
+	s := saved{PF: f.PF, Driver: f.Driver}
 	link, err := m.conf.Kernel.LinkOf(kernel.Namespace{}, f.Addr)
 	if err != nil && !errors.Is(err, kernel.ErrNoLink) {
 		return s, fmt.Errorf("find the link of VF %s: %w", f.Addr, err)
@@ -88,7 +88,6 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 		if err := m.conf.Kernel.CheckVFIO(f); err != nil {
 			return s, fmt.Errorf("driver %s: %w", config.Driver, err)
 		}
-		s.Driver = f.Driver
 	} else if f.RDMA != "" {
 		s.RDMA, err = m.conf.Kernel.RDMA(f.Addr)
 	}

@@ -126,3 +126,16 @@ func TestParseVLANProtocol(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedIOMMUGroup(t *testing.T) {
+	for other, viable := range map[string]bool{"0000:03:00.0": false, "0000:03:00.3": true} { // bound and unbound
+		files := card()
+		files["bus/pci/drivers/vfio-pci/bind"] = ""
+		for _, addr := range []string{"0000:03:00.2", other} {
+			files["kernel/iommu_groups/17/devices/"+addr] = "-> ../../../../" + root + addr
+		}
+		if err := tree(t, files).CheckVFIO(kernel.Function{Addr: "0000:03:00.2", IOMMUGroup: "17"}); (err == nil) != viable {
+			t.Errorf("group with %s: %v", other, err)
+		}
+	}
+}

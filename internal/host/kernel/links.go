@@ -26,7 +26,7 @@ type Link struct {
 	PCI      PCIAddr // empty if not a PCI device
 	Addrs    []netip.Prefix
 	Flags    LinkFlags
-	PermMAC  net.HardwareAddr // the hardware's own address, if it has one
+	PermMAC  net.HardwareAddr // the hardware's own address, if it has one; igbvf overwrites it with one in use
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 
 	// Only Links and Machine.LinkOf fill in these fields.

@@ -186,13 +186,14 @@ func find(t *testing.T, b bench, ns kernel.Namespace, index int) kernel.Link {
 	return l
 }
 
-// alike compares links, ignoring carrier and kernel-assigned addresses.
+// alike compares links, ignoring carrier, kernel-assigned addresses and the permanent MAC,
+// which igbvf overwrites by itself.
 func alike(t *testing.T, what string, got, want kernel.Link) {
 	t.Helper()
 	isOwn := func(p netip.Prefix) bool { return p.Addr().IsLinkLocalUnicast() }
 	got.Addrs, want.Addrs = slices.DeleteFunc(got.Addrs, isOwn), slices.DeleteFunc(want.Addrs, isOwn)
 	options := cmp.Options{
-		cmpopts.IgnoreFields(kernel.Link{}, "Running"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{}),
+		cmpopts.IgnoreFields(kernel.Link{}, "Running", "PermMAC"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{}),
 	}
 	if diff := cmp.Diff(want, got, options); diff != "" {
 		t.Errorf("%s changed (-want +got):\n%s", what, diff)

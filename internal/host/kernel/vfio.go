@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -17,13 +18,26 @@ func (m *Machine) CheckVFIO(f Function) error {
 		return errors.New("the vfio-pci module is not loaded; load it on the node and add it to /etc/modules-load.d")
 	}
 	if f.IOMMUGroup != "" {
-		return nil
+		return m.checkGroup(f)
 	}
 	mode, err := m.sysfs.ReadFile("module/vfio/parameters/enable_unsafe_noiommu_mode")
 	if err != nil || !bytes.HasPrefix(mode, []byte("Y")) {
 		return fmt.Errorf("%s has no IOMMU group; enable the IOMMU, for example with intel_iommu=on", f.Addr)
 	}
 	return nil
+}
+
+// checkGroup fails if another member of the IOMMU group has a driver that keeps VFIO from opening it.
+func (m *Machine) checkGroup(f Function) error {
+	members, err := m.list(path.Join("kernel/iommu_groups", f.IOMMUGroup, "devices"))
+	for _, addr := range members {
+		target, _ := m.sysfs.Readlink(path.Join(devices, addr, "driver")) // missing if unbound
+		_, driver := path.Split(target)
+		if addr != string(f.Addr) && !strings.Contains(driver, "vfio") && !slices.Contains([]string{"", "pci-stub", "pcieport"}, driver) {
+			return fmt.Errorf("%s shares IOMMU group %s with %s, which is bound to %s; enable ACS or use another slot", f.Addr, f.IOMMUGroup, addr, driver)
+		}
+	}
+	return err
 }
 
 // Rebind binds a function to a driver, and completes an interrupted Rebind.
