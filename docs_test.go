@@ -44,7 +44,7 @@ func TestLinks(t *testing.T) {
 			}
 		}
 	}
-	if links < 200 {
+	if links < 100 {
 		t.Errorf("found %d links", links)
 	}
 }

@@ -3,6 +3,8 @@
 
 // Command weft-planner plans attachments from a directory of manifests, without an agent or API
 // server. weft-cni starts it and speaks the planner protocol on its stdin and stdout.
+//
+// It links no HTTP client, so it starts faster than weft-planner-kube.
 package main
 
 import (

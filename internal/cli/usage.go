@@ -3,6 +3,8 @@
 
 // Package cli holds the error type shared by all weft commands. The commands
 // are implemented in its subpackages; cmd/weft parses their flags.
+//
+// A UsageError makes weft exit with code 2.
 package cli
 
 import (

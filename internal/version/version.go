@@ -2,6 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package version reports which version and commit of Weft a binary was built from.
+//
+// The Makefile sets both with the linker's -X flag.
 package version
 
 import (

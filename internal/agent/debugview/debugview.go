@@ -2,6 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package debugview turns the state of the agent's components into the responses of the debug socket.
+//
+// The response types are in package debug, so the CLI can use them without linking the agent.
 package debugview
 
 import (

@@ -3,4 +3,6 @@
 
 // Package get lists networks, pods, devices, claims and VMs, using either the
 // API server or a node's agent. Lists in JSON output are never null.
+//
+// The JSON keys are public: add new ones, but never rename or remove one.
 package get

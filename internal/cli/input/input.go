@@ -2,6 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package input resolves the -f, -R and -k flags of lint, explain and sandbox as kubectl does.
+//
+// It only finds and reads the input. Package manifests parses it.
 package input
 
 import (

@@ -28,7 +28,7 @@ import (
 type Place struct{ pid int }
 
 // ErrNotFound means that neither this process nor PID 1 is in the requested namespaces.
-var ErrNotFound = errors.New("cannot reach the host's namespaces; the agent needs hostPID")
+var ErrNotFound = errors.New("cannot reach the host's namespaces; the agent needs hostPID, SYS_PTRACE and an unconfined AppArmor profile")
 
 // Find locates the namespaces identified by a result of proc.Namespaces.
 func Find(namespaces string) (Place, error) { return find(namespaces, 1) }

@@ -3,6 +3,8 @@
 
 // Package kubepods adapts the agent's pod cache to podstatus and applier, which do not depend on
 // the Kubernetes client.
+//
+// It also translates API errors into the errors that podstatus expects.
 package kubepods
 
 import (

@@ -6,7 +6,6 @@ package manifests
 import (
 	"bytes"
 	"iter"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -63,8 +62,8 @@ func (p *parser) yamlList(doc []byte) bool {
 				if !yield(n.Content[0]) {
 					return
 				}
-			case strings.Contains(err.Error(), "unknown anchor"):
-				// The items share anchors, which only a parse of the whole document resolves.
+			case bytes.ContainsRune(item.text, '*'):
+				// The item may use an alias, which only a parse of the whole document resolves.
 				p.offset = start
 				p.yieldFrom(doc, i, yield)
 				return

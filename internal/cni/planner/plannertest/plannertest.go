@@ -3,6 +3,8 @@
 
 // Package plannertest provides a stand-in agent for tests of weft-cni. It runs the real planner on a
 // Unix socket, with one pod whose annotation a test can change.
+//
+// Only tests import it.
 package plannertest
 
 import (

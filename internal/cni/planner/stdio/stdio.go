@@ -3,6 +3,8 @@
 
 // Package stdio runs a one-shot planner that serves requests from stdin until it is closed. Only
 // responses, help and the version go to stdout.
+//
+// weft-planner and weft-planner-kube share it.
 package stdio
 
 import (

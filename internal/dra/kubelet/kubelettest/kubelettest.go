@@ -3,6 +3,8 @@
 
 // Package kubelettest provides a fake kubelet. Like the real plugin watcher, it registers drivers
 // whose sockets appear in its directory and calls them over gRPC.
+//
+// The scenarios in test/lab use a real kubelet.
 package kubelettest
 
 import (
