@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/test/binaries"
 )
@@ -25,6 +26,7 @@ import (
 // With the real weft-cni, ADD waits for three API requests and DEL for none. An ADD whose status
 // cannot be written is rolled back.
 func TestWithPlugin(t *testing.T) {
+	kerneltest.PrivateRun(t)
 	dir := t.TempDir()
 	delegates := binaries.Delegate(t, "pa", "pb")
 	path := binaries.Weft(t) + ":" + delegates

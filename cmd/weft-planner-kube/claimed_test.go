@@ -14,12 +14,14 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/test/binaries"
 )
 
 // Without the agent, ADD fails for a pod that has a prepared DRA device and succeeds for other pods.
 func TestClaimedWithoutAgent(t *testing.T) {
+	kerneltest.PrivateRun(t)
 	dir := t.TempDir()
 	netns, log := filepath.Join(dir, "netns"), filepath.Join(dir, "calls.jsonl")
 	if err := os.WriteFile(netns, nil, 0o600); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "weft-planner-kube" {
 		main()
 	}
-	os.Exit(m.Run())
+	os.Exit(kerneltest.Main(m))
 }
 
 const nads = `

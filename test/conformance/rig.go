@@ -24,6 +24,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/test/binaries"
 )
@@ -69,6 +70,7 @@ func Delegates() []string { return []string{"pa", "pb", "pc", "pd", "pk", "netf"
 // New returns a Rig that is removed when the test ends.
 func New(tb testing.TB, mode Mode) *Rig {
 	tb.Helper()
+	kerneltest.PrivateRun(tb)
 	weft := binaries.Weft(tb)
 	r := &Rig{
 		T: tb, Mode: mode, Dir: shortDir(tb), Bin: filepath.Join(weft, "weft-cni"),

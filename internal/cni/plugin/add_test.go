@@ -20,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/host/slots"
 )
 
@@ -425,7 +426,7 @@ func listenAt(t *testing.T, path string) *net.UnixListener {
 // Without a source of pods, only the configured delegates are attached.
 func TestNoKubernetes(t *testing.T) {
 	r := newFixture(t)
-	hideDefaultSocket(t)
+	kerneltest.PrivateRun(t)
 	delete(r.conf, "manifests")
 	r.conf["delegates"] = append(r.conf["delegates"].([]any), r.delegate("pb", "cniVersion", "1.0.0", "name", "second"))
 	r.ok("ADD", "CNI_ARGS=")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
 // ADD waits for a restarting agent, whether the socket is missing, stale or closed mid-request.
@@ -112,7 +113,7 @@ func TestAgentDown(t *testing.T) {
 // Without a source of pods, a pod with prepared devices is still rejected. Other sandboxes start.
 func TestClaimedWithoutKubernetes(t *testing.T) {
 	r := newFixture(t)
-	hideDefaultSocket(t)
+	kerneltest.PrivateRun(t)
 	delete(r.conf, "manifests")
 	devices := filepath.Join(r.state, "devices")
 	records, err := journal.Open(devices, "devices")

@@ -24,10 +24,16 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/host/proc"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(inNamespaces{m}) }
+
+// inNamespaces lets goleak run the tests through kerneltest.Main.
+type inNamespaces struct{ m *testing.M }
+
+func (n inNamespaces) Run() int { return kerneltest.Main(n.m) }
 
 // node fakes the records, the pod cache and the Runner.
 type node struct {

@@ -23,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"
 )
 
@@ -164,6 +165,7 @@ func (n *realNode) startCleanup() *applier.Applier {
 
 // Orphans whose plugin hangs are cleaned up one at a time and do not block new pods.
 func TestHangingCleanupDoesNotBlockPods(t *testing.T) {
+	kerneltest.PrivateRun(t)
 	n := newRealNode(t)
 	names := []string{"orphan1", "orphan2", "orphan3"}
 	for _, pod := range names {

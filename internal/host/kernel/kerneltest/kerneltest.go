@@ -127,3 +127,20 @@ func NetnsThatGoes(t testing.TB) (path string) {
 	})
 	return path
 }
+
+// PrivateRun replaces /run with an empty directory for the rest of the test process, so that a CNI
+// configuration without agentSocket cannot reach an agent on the host. The lab VM keeps its /run.
+func PrivateRun(t testing.TB) {
+	t.Helper()
+	Need(t)
+	const marker = "/run/weft-test-private"
+	if _, err := os.Stat(marker); err == nil || InMachine() {
+		return
+	}
+	if err := syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""); err != nil {
+		t.Fatalf("mount a private /run: %v", err)
+	}
+	if err := os.WriteFile(marker, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
