@@ -55,6 +55,7 @@ func (h host) run(ctx context.Context, args []string) int {
 		return 0
 	}
 	o.overrides.FallbackNodeName = h.defaultNodeName()
+	o.overrides.Getenv = os.Getenv
 	cfg, err := config.Load(o.config, o.overrides)
 	if err != nil {
 		return h.configErrors(err)

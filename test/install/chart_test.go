@@ -59,6 +59,7 @@ func TestSameObjects(t *testing.T) {
 			if strings.HasPrefix(data["agent.yaml"].(string), plain) {
 				data["agent.yaml"] = plain
 			}
+			takeSettings(t, got)
 			delete(annotations(got), "checksum/config")
 			delete(got, "Pod kube-system/weft-test")
 			delete(got, "NetworkAttachmentDefinition kube-system/weft-test")
@@ -136,6 +137,21 @@ func agentConfig(t *testing.T, all objects) (config object) {
 		t.Fatal(err)
 	}
 	return config
+}
+
+// takeSettings removes the WEFT_ variables from the agent's environment and returns them.
+func takeSettings(t *testing.T, all objects) object {
+	t.Helper()
+	agent, settings := at(t, all[agentKey], "spec", "template", "spec", "containers", "agent").(object), object{}
+	agent["env"] = slices.DeleteFunc(agent["env"].([]any), func(v any) bool {
+		name := v.(object)["name"].(string)
+		if !strings.HasPrefix(name, "WEFT_") {
+			return false
+		}
+		settings[name] = v.(object)["value"]
+		return true
+	})
+	return settings
 }
 
 func annotations(all objects) object {
@@ -229,13 +245,20 @@ func TestAgentConfig(t *testing.T) {
 		"log": object{"level": "debug"},
 		"cni": object{
 			"namespaceIsolation": true, "confDir": "/srv/net.d", "kubeletDir": "/srv/kubelet",
-			"devicePluginDir": "/var/lib/kubelet/device-plugins", "hotPlug": false, "orphanCleanup": true,
 		},
 		"networkDriver": object{"kubeletDir": "/srv/kubelet", "sysfs": "/srv/sys"},
 		"vmi":           object{"mode": "observe", "policy": "pod-authoritative"},
 	}
 	if d := gocmp.Diff(want, got); d != "" {
 		t.Errorf("agent.yaml (-want +got):\n%s", d)
+	}
+	// Older agents would reject these settings in agent.yaml.
+	env := object{"WEFT_HOT_PLUG": "false", "WEFT_ORPHAN_CLEANUP": "true", "WEFT_DEVICE_PLUGIN_DIR": "/var/lib/kubelet/device-plugins"}
+	if d := gocmp.Diff(env, takeSettings(t, all)); d != "" {
+		t.Errorf("environment (-want +got):\n%s", d)
+	}
+	if got := agentConfig(t, rendered(t, defaultCluster, nil)); len(got) > 0 {
+		t.Errorf("the default agent.yaml sets %v", got)
 	}
 	if other := rendered(t, defaultCluster, set{"agent.config.log.level": "info"}); annotations(all)["checksum/config"] == annotations(other)["checksum/config"] {
 		t.Error("another configuration has the same checksum")

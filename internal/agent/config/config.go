@@ -118,6 +118,8 @@ type Overrides struct {
 	EnableNetworkDriver *bool
 	// FallbackNodeName is $NODE_NAME or the hostname.
 	FallbackNodeName string
+	// Getenv, if set, reads the environment variables that override keys.
+	Getenv func(string) string
 }
 
 // Error is one problem in the configuration.
@@ -156,6 +158,9 @@ func Load(path string, o Overrides) (Config, error) {
 func Parse(name string, data []byte, o Overrides) (Config, error) {
 	c, errs := decode(name, data)
 	c.override(o)
+	if o.Getenv != nil {
+		errs = append(errs, c.applyEnv(o.Getenv)...)
+	}
 	return c, errors.Join(append(errs, c.validate()...)...)
 }
 

@@ -275,3 +275,19 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestEnvironment(t *testing.T) {
+	env := map[string]string{"WEFT_HOT_PLUG": "false", "WEFT_ORPHAN_CLEANUP": "true", "WEFT_DEVICE_PLUGIN_DIR": "/dp"}
+	o := node("n1")
+	o.Getenv = func(name string) string { return env[name] }
+	got, err := Parse("a.yaml", []byte("cni: {orphanCleanup: false}"), o)
+	if err != nil || got.CNI.HotPlug || !got.CNI.OrphanCleanup || got.CNI.DevicePluginDir != "/dp" {
+		t.Errorf("got %+v, %v", got.CNI, err)
+	}
+	for name := range env {
+		env[name] = "invalid"
+		if _, err := Parse("a.yaml", nil, o); err == nil || !strings.Contains(err.Error(), "$"+name+": cni.") {
+			t.Errorf("error = %v, want it to name %s", err, name)
+		}
+	}
+}

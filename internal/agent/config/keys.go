@@ -79,10 +79,10 @@ func cniFields() []field {
 		{Key{"cni.binDir", "/opt/cni/bin", "directory of the CNI plugins on the host"}, text(binDir), absolute(binDir, false)},
 		{Key{"cni.statusTimeout", "10s", "how long an ADD waits for network-status to be written, at most 30s. After that a pod with secondary networks fails and is retried. Other pods wait at most 2s and then start. With 0s they do not wait, and pods with secondary networks wait 10s"}, setDuration(func(c *Config) *time.Duration { return &c.CNI.StatusTimeout }), checkStatusTimeout},
 		{Key{"cni.kubeletDir", "/var/lib/kubelet", "kubelet root directory, for the pod-resources socket"}, text(kubelet), absolute(kubelet, false)},
-		{Key{"cni.devicePluginDir", "(device-plugins in cni.kubeletDir)", "directory with the kubelet's device checkpoint. It stays at /var/lib/kubelet/device-plugins when the kubelet has another root, as on k0s"}, text(devicePlugins), absolute(devicePlugins, true)},
+		{Key{"cni.devicePluginDir", "(device-plugins in cni.kubeletDir)", "directory with the kubelet's device checkpoint. It stays at /var/lib/kubelet/device-plugins when the kubelet has another root, as on k0s. `WEFT_DEVICE_PLUGIN_DIR` overrides it"}, text(devicePlugins), absolute(devicePlugins, true)},
 		{Key{"cni.networkConfDir", "(the default of weft-cni's confDir)", "host directory with configuration files for NADs without spec.config. Multus calls it confDir"}, text(networks), absolute(networks, true)},
-		{Key{"cni.hotPlug", "true", "apply changes of the networks annotation to running pods. Needs access to the host's namespaces. If false, a change causes a HotPlugDisabled event"}, flag(func(c *Config) *bool { return &c.CNI.HotPlug }), nil},
-		{Key{"cni.orphanCleanup", "true", "delete the attachments of sandboxes that never received a CNI DEL. Needs access to the host's namespaces"}, flag(func(c *Config) *bool { return &c.CNI.OrphanCleanup }), nil},
+		{Key{"cni.hotPlug", "true", "apply changes of the networks annotation to running pods. Needs access to the host's namespaces. If false, a change causes a HotPlugDisabled event. `WEFT_HOT_PLUG` overrides it"}, flag(func(c *Config) *bool { return &c.CNI.HotPlug }), nil},
+		{Key{"cni.orphanCleanup", "true", "delete the attachments of sandboxes that never received a CNI DEL. Needs access to the host's namespaces. `WEFT_ORPHAN_CLEANUP` overrides it"}, flag(func(c *Config) *bool { return &c.CNI.OrphanCleanup }), nil},
 		{Key{"cni.criSocket", "(none)", "must be empty: Weft never queries the container runtime"}, text(func(c *Config) *string { return &c.CNI.CRISocket }), checkCRISocket},
 	}
 }

@@ -153,27 +153,33 @@ limit. (dict "template" podTemplate "values" .Values.agent "resources" overrides
 {{- end -}}
 {{- end -}}
 
+{{/* Settings that older agents do not know, as a YAML list of environment variables. Such an agent
+rejects them in agent.yaml, which it reads if its image is pinned or it restarts during a rollout. */}}
+{{- define "weft.agentEnv" -}}
+- {name: WEFT_HOT_PLUG, value: "{{ include "weft.upkeep" (list . "hotPlug") | default "false" }}"}
+- {name: WEFT_ORPHAN_CLEANUP, value: "{{ include "weft.upkeep" (list . "orphanCleanup") | default "false" }}"}
+- {name: WEFT_DEVICE_PLUGIN_DIR, value: /var/lib/kubelet/device-plugins}
+{{- end -}}
+
 {{/* The keys of agent.yaml that follow from the values. */}}
 {{- define "weft.agentConfig" -}}
 {{- $config := deepCopy .Values.agent.config -}}
 {{- $cni := $config.cni | default dict -}}
 {{- $driver := dict -}}
-{{- range list "hotPlug" "orphanCleanup" -}}{{- $_ := set $cni . (eq (include "weft.upkeep" (list $ .)) "true") -}}{{- end -}}
 {{- with include "weft.metricsAddress" . -}}{{- $_ := set $config "metricsAddress" . -}}{{- end -}}
 {{- with include "weft.directories" . | fromYaml -}}
   {{- if ne .cniConf "/etc/cni/net.d" -}}{{- $_ := set $cni "confDir" .cniConf -}}{{- end -}}
   {{- if ne .cniBin "/opt/cni/bin" -}}{{- $_ := set $cni "binDir" .cniBin -}}{{- end -}}
   {{- if ne .kubelet "/var/lib/kubelet" -}}
     {{- $_ := set $cni "kubeletDir" .kubelet -}}
-    {{- $_ := set $cni "devicePluginDir" "/var/lib/kubelet/device-plugins" -}}
     {{- $_ := set $driver "kubeletDir" .kubelet -}}
   {{- end -}}
   {{- if ne .sysfs "/sys" -}}{{- $_ := set $driver "sysfs" .sysfs -}}{{- end -}}
 {{- end -}}
-{{- $_ := set $config "cni" $cni -}}
+{{- if $cni -}}{{- $_ := set $config "cni" $cni -}}{{- end -}}
 {{- if $driver -}}{{- $_ := set $config "networkDriver" $driver -}}{{- end -}}
 {{- if ne .Values.vmi.mode "disabled" -}}
   {{- $_ := set $config "vmi" (set ($config.vmi | default dict) "mode" .Values.vmi.mode) -}}
 {{- end -}}
-{{- toYaml $config -}}
+{{- if $config -}}{{- toYaml $config -}}{{- end -}}
 {{- end -}}

@@ -67,6 +67,7 @@
   {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "NET_RAW" "SYS_ADMIN" "SYS_CHROOT" "SYS_PTRACE")) }}
 {{- end }}
 {{- include "weft.pod" (list . $pod) }}
+{{- include "weft.merge" (dict "into" $container "field" "env" "key" "name" "items" (include "weft.agentEnv" . | fromYamlArray)) }}
 {{- with .Values.agent }}
   {{- $_ := set $container.resources.requests "cpu" .cpuRequest }}
   {{- $resources := deepCopy (.resources | default dict) }}

@@ -1,0 +1,29 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import "go.yaml.in/yaml/v3"
+
+// applyEnv overrides keys from the environment. The chart sets these keys this way because older
+// agents share its ConfigMap and reject keys they do not know.
+func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
+	variables := map[string]string{
+		"cni.hotPlug":         "WEFT_HOT_PLUG",
+		"cni.orphanCleanup":   "WEFT_ORPHAN_CLEANUP",
+		"cni.devicePluginDir": "WEFT_DEVICE_PLUGIN_DIR",
+	}
+	for _, f := range fields() {
+		name, ok := variables[f.Name]
+		if !ok || getenv(name) == "" {
+			continue
+		}
+		value := &yaml.Node{Kind: yaml.ScalarNode, Value: getenv(name)}
+		value.Tag = value.ShortTag()
+		c.origins[f.Name] = "$" + name
+		if err := f.set(c, value); err != nil {
+			errs = append(errs, &Error{c.origins[f.Name], f.Name, err.Error()})
+		}
+	}
+	return errs
+}
