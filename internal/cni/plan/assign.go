@@ -125,8 +125,10 @@ func (p *planner) assignDevices() {
 		case s.resource == "", p.in.Pod == nil: // STATUS and GC need no device
 			s.DeviceID = asked
 			p.explainRequestedDevice(s)
-		case !provided && (asked != "" || !needsDevice(&s.Conf)):
-			s.DeviceID = asked
+		case !provided && asked != "": // otherwise the pod could take any of the host's devices
+			p.slotErrorf(s, ".deviceID", "is not allowed, because network %s takes its devices from %s and the pod has none; request one in the pod's resources or claims",
+				s.Network, cnierr.Quote(s.resource))
+		case !provided && !needsDevice(&s.Conf):
 			p.attachWithoutDevice(s)
 		case next[s.resource] == len(pool):
 			p.slotErrorf(s, "", "not enough devices of %s: the pod has %d for %d networks; request one per network in the pod's resources or claims",
@@ -153,7 +155,6 @@ func (p *planner) assignDevices() {
 // attaches such networks, and some projects rely on that to control scheduling.
 func (p *planner) attachWithoutDevice(s *slot) {
 	p.explainNoDevice(s)
-	p.explainRequestedDevice(s)
 	const text = "network %s gets no device, because no device plugin or claim provides its resourceName %s; check that name if it needs a device"
 	switch {
 	case IsMarkerResource(s.resource):

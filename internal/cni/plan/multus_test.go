@@ -54,6 +54,20 @@ func TestResourceWithoutDevices(t *testing.T) {
 	}
 }
 
+func TestPodCannotChooseUnallocatedDevice(t *testing.T) {
+	for _, plugin := range []string{`"host-device"`, `"host-device","device":"eth3"`, `"sriov"`, `"ovs"`} {
+		for _, resource := range []string{"ex.com/nic", "ovs-cni.network.kubevirt.io/br1"} {
+			w := fixture{
+				networks:  `[{"name":"neta","deviceID":"0000:03:00.0"}]`,
+				nads:      map[string]string{"default/neta": `{"capabilities":{"deviceID":true},"type":` + plugin + `}`},
+				resources: map[string]string{"default/neta": resource},
+			}
+			_, err := w.make(t)
+			wantError(t, err, cnierr.Config, networks+"[0].deviceID", resource, "is not allowed")
+		}
+	}
+}
+
 // STATUS and GC plan the primary network without a pod.
 func TestResourceWithoutPod(t *testing.T) {
 	in := (&fixture{conf: `"clusterNetwork":"cn"`, noPod: true}).input(t)
