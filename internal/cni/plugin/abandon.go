@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/host/journal"
 )
 
 const (
@@ -29,14 +30,15 @@ const (
 // shouldAbandon reports whether to stop retrying an attachment whose DEL just failed with err.
 //
 // A typo in a NAD makes its plugin reject both ADD and DEL, for every sandbox that the kubelet
-// tries. Such a plugin is unlikely to hold anything, so it gets only the rollback and maxDeletes
-// more attempts. Any other attachment may hold an address and is retried for much longer.
+// tries. Such an attachment gets only the rollback and maxDeletes more attempts. Most plugins report
+// a typo and an IPAM outage with the same code, though, so unless the code blames the configuration,
+// the pod's first failed attachment is retried as long as any other that may hold an address.
 func (h *handler) shouldAbandon(s *record.Sandbox, a *record.Attachment, err error) bool {
 	switch {
 	case h.conf.RetryDeleteOnError:
 		return false
-	case a.Rejected && rejectedFrom(a.RejectedBy, err):
-		return s.Cleanups >= maxDeletes
+	case a.Rejected && s.Cleanups >= maxDeletes && rejectedFrom(a.RejectedBy, err) && (blamesConfig(err) || h.rejectedBefore(s, a)):
+		return true
 	default:
 		return s.Cleanups+1 >= abandonAttempts && time.Since(s.FirstCleanup) >= abandonAfter
 	}
@@ -50,6 +52,40 @@ func rejectedFrom(first int, err error) bool {
 	}
 	e, ok := errors.AsType[*delegate.Error](err)
 	return ok && e.Rejected() && e.Index >= first
+}
+
+// blamesConfig reports whether every error joined in err has a code that no retry can change.
+func blamesConfig(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !blamesConfig(err) })
+	}
+	const badVersion, badField, undecodable, invalid = 1, 2, 6, 7 // from the CNI specification
+	e, ok := errors.AsType[*delegate.Error](err)
+	return ok && slices.Contains([]uint{badVersion, badField, undecodable, invalid}, e.Code)
+}
+
+// rejectedBefore reports whether an earlier sandbox of the same pod still awaits cleanup of the same
+// rejected attachment.
+func (h *handler) rejectedBefore(s *record.Sandbox, a *record.Attachment) bool {
+	keys, err := h.store.Keys()
+	return err == nil && slices.ContainsFunc(keys, func(key journal.Key) bool {
+		st, err := h.store.Read(key)
+		if err != nil {
+			return false
+		}
+		other, err := record.Decode(st, h.boot)
+		if err != nil || podIdentity(other) != podIdentity(s) || !other.FirstCleanup.Before(s.FirstCleanup) {
+			return false
+		}
+		return slices.ContainsFunc(other.Attachments, func(b record.Attachment) bool {
+			return b.Rejected && b.Pending() && b.Network == a.Network && b.IfName == a.IfName
+		})
+	})
+}
+
+func podIdentity(s *record.Sandbox) [3]string {
+	args := s.Body.Sandbox.ArgPairs()
+	return [3]string{args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], args["K8S_POD_UID"]}
 }
 
 // reportAbandoned logs what an operator needs to clean up by hand. It also writes to abandonedLog,

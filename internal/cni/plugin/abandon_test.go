@@ -46,18 +46,27 @@ func (r *fixture) wantAbandoned(want bool, words string) {
 	}
 }
 
-func TestTypoInNADLeavesNoRecords(t *testing.T) {
+func TestTypoInNADLeavesOneRecord(t *testing.T) {
 	r := newReal(t)
 	conf := r.bridge("second", "br1", "10.2.0.0/24")
 	conf["mtu"] = "1400"
 	r.nad("default", "neta", conf)
 	r.pod(networks, "neta")
-	r.fails(999, "mtu", "ADD")
-	r.fails(999, "mtu", "DEL")
-	r.fails(999, "mtu", "DEL")
-	r.warns("abandoning cleanup after 4 attempts", "DEL")
-	r.wantAbandoned(true, "pod default/pod-a, sandbox cid1-eth0, network default/neta, interface net1")
+	for _, c := range []struct{ id, warning string }{
+		{"cid1", "retrying in the background"},
+		{"cid0", "pod default/pod-a, sandbox cid0-eth0, network default/neta, interface net1: abandoning cleanup after 4 attempts"},
+	} {
+		id := "CNI_CONTAINERID=" + c.id
+		r.fails(999, "mtu", "ADD", id)
+		r.fails(999, "mtu", "DEL", id)
+		r.fails(999, "mtu", "DEL", id)
+		r.warns(c.warning, "DEL", id)
+	}
 	r.ok("GC")
+	r.wantAbandoned(false, "cid1-eth0")
+	if err := os.Remove(r.record()); err != nil {
+		t.Fatal(err)
+	}
 	r.wantGone()
 }
 
@@ -70,6 +79,7 @@ func TestAbandonAfterFailedAdd(t *testing.T) {
 		"rejected":                 {second: []any{"fail", failOn(7, "ADD", "DEL", "GC")}, want: true},
 		"later plugin fails DEL":   {first: []any{"fail", failOn(7, "ADD")}, second: []any{"fail", failOn(7, "DEL")}, want: true},
 		"earlier plugin fails DEL": {first: []any{"fail", failOn(7, "DEL")}, second: []any{"fail", failOn(7, "ADD", "DEL")}},
+		"IPAM outage":              {second: []any{"fail", failOn(999, "ADD", "DEL")}},
 		"temporary error":          {second: []any{"fail", failOn(11, "ADD", "DEL")}},
 		"killed in ADD":            {second: []any{"fail", failOn(7, "DEL"), "crash", map[string]any{"ADD": true}}},
 		"killed in DEL":            {second: []any{"fail", failOn(7, "ADD", "GC"), "crash", map[string]any{"DEL": true}}},
