@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -19,7 +18,14 @@ import (
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/nsexec"
-	"github.com/weftnet/weft/internal/host/statedir"
+)
+
+const (
+	// A failing DEL delays the withdrawal until both of these limits are reached.
+	waitAttempts = 10
+	waitTime     = 10 * time.Minute
+	// Records that do not delay the withdrawal are checked once in this many intervals.
+	idleIntervals = 12
 )
 
 // Withdrawal removes Weft from a node whose pods keep running.
@@ -38,7 +44,8 @@ type Withdrawal struct {
 	// Interval is the time between checks for deleted pods.
 	Interval time.Duration
 
-	pending atomic.Pointer[[]string] // nil until the first check has finished
+	pending   atomic.Pointer[[]string]  // nil until the first check has finished
+	nextCheck map[journal.Key]time.Time // for records that do not delay the withdrawal
 }
 
 // Done reports whether the node no longer needs Weft, and otherwise why it does.
@@ -51,14 +58,20 @@ func (w *Withdrawal) Done() (bool, []string) {
 	return len(*pending) == 0, *pending
 }
 
-// Run hides the conflist and releases deleted pods until ctx is cancelled. If nothing is
-// attached by then, it deletes the hidden conflist and the state. Otherwise a later Run
-// continues the work.
+// Run hides the conflist and releases deleted pods until ctx is cancelled. If nothing needs
+// Weft by then, it deletes the hidden conflist and the state. Otherwise a later Run continues
+// the work. Running pods' records always stay: the removal may have been cancelled, and the
+// agent derives network-status from them.
 func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 	u, err := newUninstall(ctx, w.Options, progress)
 	if err != nil {
 		return err
 	}
+	if err := w.checkHost(ctx, u); err != nil {
+		return fmt.Errorf("cannot withdraw, so nothing was changed: %w; grant the privileges of deploy/upkeep, "+
+			"or set uninstall.enabled=false and remove Weft from a node shell with weft-agent uninstall", err)
+	}
+	w.nextCheck = map[journal.Key]time.Time{}
 	if err := u.hideConfs(); err != nil {
 		return err
 	}
@@ -74,13 +87,44 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 		select {
 		case <-time.After(w.Interval):
 		case <-ctx.Done():
-			if err := u.checkUnused(false); err != nil {
+			if u.stillNeeded() {
 				u.logf("stopped while pods still use Weft; their addresses leak if they are deleted and this command never runs again")
-				return nil //nolint:nilerr // being stopped is not a failure
+				return nil
 			}
 			return u.remove()
 		}
 	}
+}
+
+// checkHost verifies that weft-cni can run in the namespaces where the pods must be released.
+func (w *Withdrawal) checkHost(ctx context.Context, u *uninstall) error {
+	records, err := u.attached()
+	if err != nil {
+		return err
+	}
+	owners := map[string]string{w.Host: "the host's namespaces"}
+	for _, a := range records {
+		if a.Err == nil && !rebootedSince(a.record) {
+			owners[a.record.Body.Host] = "the namespaces where the container runtime attached pod " + a.String()
+		}
+	}
+	for namespaces, owner := range owners {
+		host, err := nsexec.Find(namespaces)
+		if err == nil && !host.Here() {
+			_, err = runPlugin(ctx, host, []string{u.plugin()}, u.delConf(), "CNI_COMMAND=VERSION")
+		}
+		if err != nil {
+			return fmt.Errorf("run weft-cni in %s: %w", owner, err)
+		}
+	}
+	return nil
+}
+
+// stillNeeded reports whether the node may have a pod or claim that only Weft can release.
+func (u *uninstall) stillNeeded() bool {
+	records, err := u.attached()
+	return err != nil || u.checkUnused(true) != nil ||
+		slices.ContainsFunc(records, func(a Attached) bool { return a.Err != nil || !primaryOnly(a.record) })
 }
 
 // report publishes the result of a check and logs what changed.
@@ -104,6 +148,9 @@ func (w *Withdrawal) releaseAll(ctx context.Context, u *uninstall) (pending []st
 		return nil, err
 	}
 	for _, a := range records {
+		if time.Now().Before(w.nextCheck[a.Key]) {
+			continue
+		}
 		if err := w.release(ctx, u, a); err != nil {
 			pending = append(pending, fmt.Sprintf("pod %s: %v", a, err))
 		}
@@ -126,11 +173,11 @@ func (w *Withdrawal) release(ctx context.Context, u *uninstall, a Attached) erro
 		if err != nil {
 			return err
 		}
-		return u.undo(ctx, host, u.plugin(), a)
+		return w.unlessStuck(u, a, u.undo(ctx, host, u.plugin(), a))
 	}
 	answer, err := w.undoIfDeleted(ctx, u, a)
 	if err != nil {
-		return err
+		return w.unlessStuck(u, a, err)
 	}
 	switch answer.Outcome {
 	case apply.Done, apply.Gone:
@@ -138,7 +185,8 @@ func (w *Withdrawal) release(ctx context.Context, u *uninstall, a Attached) erro
 		return nil
 	case apply.Kept:
 		if primaryOnly(a.record) {
-			return u.forget(a.Key)
+			w.postpone(a)
+			return nil
 		}
 		return errors.New("it still has secondary networks; delete or restart it")
 	case apply.Busy:
@@ -146,6 +194,23 @@ func (w *Withdrawal) release(ctx context.Context, u *uninstall, a Attached) erro
 	default:
 		return fmt.Errorf("cannot tell whether it was deleted: %s", answer.Reason)
 	}
+}
+
+func (w *Withdrawal) postpone(a Attached) {
+	w.nextCheck[a.Key] = time.Now().Add(idleIntervals * w.Interval)
+}
+
+// unlessStuck returns the error of a DEL, or only logs it once waiting longer is pointless. waitTime
+// does not apply if the ADD was rejected too, as with a typo in a NAD.
+func (w *Withdrawal) unlessStuck(u *uninstall, a Attached, err error) error {
+	s := a.record
+	accepted := slices.ContainsFunc(s.Attachments, func(a record.Attachment) bool { return a.Pending() && !a.Rejected })
+	if err == nil || s.Cleanups < waitAttempts || accepted && time.Since(s.FirstCleanup) < waitTime {
+		return err
+	}
+	u.logf("DEL keeps failing for pod %s, which no longer delays the removal; check for leaked addresses: %v", a, err)
+	w.postpone(a)
+	return nil
 }
 
 // undoIfDeleted has weft-cni run DEL if the pod's network namespace is gone. The plugin
@@ -181,19 +246,4 @@ func primaryOnly(s *record.Sandbox) bool {
 	return s.Finished && !slices.ContainsFunc(s.Attachments, func(a record.Attachment) bool {
 		return a.Pending() && (!a.Default || strings.Contains(a.Network, "/"))
 	})
-}
-
-// forget deletes a record without running DEL.
-func (u *uninstall) forget(key journal.Key) error {
-	store, err := journal.Open(filepath.Join(u.StateDir, statedir.Attachments), record.Kind)
-	if err != nil {
-		return err
-	}
-	defer store.Close()
-	rec, err := store.TryAcquire(key)
-	if err != nil {
-		return err
-	}
-	defer rec.Close()
-	return rec.Forget()
 }
