@@ -125,6 +125,15 @@ func TestAppendedPluginRunsOnce(t *testing.T) {
 	}
 }
 
+// A mesh that is upgrading looks like one that was uninstalled, and pods must not bypass it.
+func TestMissingMeshPluginStaysUntilRemovedFromPrimary(t *testing.T) {
+	n := publishedNode(t, confA)
+	n.must(appendPlugin(n.at("10-a.conflist"), `{"type":"istio-cni"}`))
+	n.wantChain("pa istio-cni weft-cni")
+	n.must(editPlugins(n.at("10-a.conflist"), func(plugins []any) []any { return plugins[:1] }))
+	n.wantChain("pa weft-cni")
+}
+
 func (n *node) wantVersions(want string) {
 	n.Helper()
 	var list struct {
