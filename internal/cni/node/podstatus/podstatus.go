@@ -94,8 +94,8 @@ type Records interface {
 
 // Options configure a Reconciler.
 type Options struct {
-	// StatusTimeout is how long Report waits for the write. If it is zero, only pods with secondary
-	// networks wait, for DefaultStatusTimeout.
+	// StatusTimeout is how long Report waits for the write. Pods with secondary networks fail
+	// when it expires, so they wait at least DefaultStatusTimeout.
 	StatusTimeout time.Duration
 	// DeviceInfoDir is the CNI configuration's deviceInfoDir, or empty for the default. The agent must
 	// see it at the same path as the host.

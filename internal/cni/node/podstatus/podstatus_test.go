@@ -289,7 +289,7 @@ func TestAnnotateFails(t *testing.T) {
 		s := sandbox("c1", "a", "uid-a", "10.0.0.2/24")
 		r.put(s)
 		start := time.Now()
-		if res := r.Report(r.t.Context(), reportOf(s)); !retryLater(res, errAPI.Error()) || time.Since(start) != 2*time.Second {
+		if res := r.Report(r.t.Context(), reportOf(s)); !retryLater(res, errAPI.Error()) || time.Since(start) != DefaultStatusTimeout {
 			t.Errorf("answer %+v after %v", res, time.Since(start))
 		}
 		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)

@@ -49,7 +49,7 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 	}
 	if !req.HasSecondary() {
 		_ = r.awaitStatus(ctx, s, min(r.opts.StatusTimeout, optionalWait)) // reconcile logs errors
-	} else if err := r.awaitStatus(ctx, s, cmp.Or(r.opts.StatusTimeout, DefaultStatusTimeout)); err != nil {
+	} else if err := r.awaitStatus(ctx, s, max(r.opts.StatusTimeout, DefaultStatusTimeout)); err != nil {
 		return notWritten(pod, err)
 	}
 	return protocol.Response{Done: true}

@@ -28,12 +28,13 @@ func TestStatusBeforeStart(t *testing.T) {
 		err           error
 		timeout, wait time.Duration
 	}{
-		"secondary":               {2, errAPI, 5 * time.Second, 5 * time.Second},
-		"secondary, zero timeout": {2, errAPI, 0, DefaultStatusTimeout},
-		"secondary, forbidden":    {2, ErrForbidden, 5 * time.Second, 0},
-		"plain":                   {1, errAPI, 5 * time.Second, optionalWait},
-		"plain, zero timeout":     {1, errAPI, 0, 0},
-		"plain, forbidden":        {1, ErrForbidden, 5 * time.Second, 0},
+		"secondary":                {2, errAPI, 15 * time.Second, 15 * time.Second},
+		"secondary, short timeout": {2, errAPI, time.Second, DefaultStatusTimeout},
+		"secondary, zero timeout":  {2, errAPI, 0, DefaultStatusTimeout},
+		"secondary, forbidden":     {2, ErrForbidden, 5 * time.Second, 0},
+		"plain":                    {1, errAPI, 5 * time.Second, optionalWait},
+		"plain, zero timeout":      {1, errAPI, 0, 0},
+		"plain, forbidden":         {1, ErrForbidden, 5 * time.Second, 0},
 	} {
 		bubble(t, func(r *rig) {
 			r.opts.StatusTimeout = c.timeout
