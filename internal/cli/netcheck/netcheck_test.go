@@ -130,3 +130,18 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 }
+
+func TestHostDeviceNeedsNodes(t *testing.T) {
+	for _, plugin := range []string{"host-device", "sriov"} {
+		server, api, o := newCluster(t, "{}")
+		server.Apply(`{kind: NetworkAttachmentDefinition, metadata: {name: nic}, spec: {config: '{"type":"` + plugin + `"}'}}`)
+		o.Network, o.Timeout = "nic", time.Millisecond
+		if _, err := Run(t.Context(), api, o); err == nil || !strings.Contains(err.Error(), "use --node") || server.Count("create", "") > 0 {
+			t.Errorf("%s: error = %v, want a refusal and no pods", plugin, err)
+		}
+		o.Nodes = []string{"n1", "n2"}
+		if _, err := Run(t.Context(), api, o); err != nil || server.Count("create", "") != 2 {
+			t.Errorf("%s with --node: error = %v, want two pods", plugin, err)
+		}
+	}
+}

@@ -31,6 +31,8 @@ func (c *check) readNetwork(ctx context.Context) error {
 	switch {
 	case n.Problem != "":
 		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)
+	case n.Resource == "" && len(c.Nodes) == 0 && (slices.Contains(n.Types, "host-device") || slices.Contains(n.Types, "sriov")):
+		return cli.Usagef("network %s has no resourceName, so probe pods would take its host device from every node; use --node to name nodes where the device is unused", n.Name)
 	case slices.Contains(n.IPAM, "static") && strings.Contains(strings.ToLower(n.Config), `"address"`):
 		return cli.Usagef("network %s has a fixed static address, which probe pods would take from its user; check a copy without ipam instead", n.Name)
 	case slices.Contains(n.IPAM, "static") && len(c.IPs) == 0:
