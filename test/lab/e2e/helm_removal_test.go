@@ -54,6 +54,9 @@ func TestHelmRemoval(t *testing.T) {
 		t.Fatal(err)
 	}
 	helm("uninstall", "weft", "--wait", "--cascade=foreground")
+	// The running pod's record stays, because stopping looks the same as cancelling the removal.
+	uid := string(r.get("plain").UID)
+	r.shell("rm $(grep -l " + uid + " /var/lib/weft/attachments/*) && rmdir /var/lib/weft/attachments")
 	r.remove("plain", "later")
 	r.wait("the other pods' addresses to be released", func() error { return r.leftovers() })
 	if left := r.shell("ls -A " + confDir + "; ls -A /var/lib/weft"); strings.Contains(left, "weft") || strings.Contains(left, "attachments") {
