@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "weft-planner-kube" {
 		main()
 	}
-	os.Exit(kerneltest.Main(m))
+	os.Exit(kerneltest.MountMain(m))
 }
 
 const nads = `

@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
 // TestSample runs one sample in each order and checks request counts and the agent's memory.
 func TestSample(t *testing.T) {
+	kerneltest.PrivateRun(t)
 	t.Chdir("../..")
 	built, err := build(t.Context(), t.TempDir())
 	if err != nil {

@@ -13,13 +13,15 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
 // TestMain plays the measured plugin when it is started as one: ADD holds heldBytes.
 func TestMain(m *testing.M) {
 	switch os.Getenv("CNI_COMMAND") {
 	case "":
-		os.Exit(m.Run())
+		os.Exit(kerneltest.MountMain(m))
 	case "ADD":
 		// Filled by the kernel: writing here would make the race detector hold as much again.
 		_, err := syscall.Mmap(-1, 0, heldBytes, syscall.PROT_READ|syscall.PROT_WRITE,

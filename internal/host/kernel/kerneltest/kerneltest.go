@@ -32,7 +32,16 @@ const inside = "WEFT_TEST_NAMESPACES"
 
 // Main runs a package's tests in private namespaces, except in the lab VM, and returns the exit code.
 // If the kernel forbids namespaces, tests that need them skip, or fail when WEFT_CI is set.
-func Main(m *testing.M) int {
+func Main(m *testing.M) int { return runIn(m, Namespaces()) }
+
+// MountMain is Main without a network namespace, for packages that need only PrivateRun.
+func MountMain(m *testing.M) int {
+	attr := Namespaces()
+	attr.Cloneflags &^= syscall.CLONE_NEWNET
+	return runIn(m, attr)
+}
+
+func runIn(m *testing.M, attr *syscall.SysProcAttr) int {
 	if os.Getenv(inside) != "" {
 		return m.Run()
 	}
@@ -45,7 +54,7 @@ func Main(m *testing.M) int {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), inside+"=1")
-	cmd.SysProcAttr = Namespaces()
+	cmd.SysProcAttr = attr
 	if err := cmd.Start(); err != nil {
 		if err := os.Setenv(inside, err.Error()); err != nil {
 			panic(err)
