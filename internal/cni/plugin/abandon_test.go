@@ -64,8 +64,11 @@ func TestTypoInNADLeavesOneRecord(t *testing.T) {
 	}
 	r.ok("GC")
 	r.wantAbandoned(false, "cid1-eth0")
-	if err := os.Remove(r.record()); err != nil {
-		t.Fatal(err)
+	// Only the first record and its retry marker remain.
+	for _, path := range []string{r.record(), filepath.Join(r.state, "sweep", "cid1-eth0")} {
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
 	}
 	r.wantGone()
 }
