@@ -116,7 +116,7 @@ func TestGuided(t *testing.T) {
 		}
 	}
 	f, program := build(time.Second)
-	if _, err := goOutput(t.Context(), dir, "test", "-c", "-o", program, "./a"); err != nil {
+	if _, err := goOutput(t.Context(), dir, "test", "-trimpath", "-vet=off", "-c", "-o", program, "./a"); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := f.run(t.Context(), target{"./a", "FuzzGood"}, program, "p"); err != nil || !strings.Contains(string(out), blind) {

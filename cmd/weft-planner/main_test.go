@@ -162,7 +162,7 @@ func TestRefusals(t *testing.T) {
 		text string // substring of the error
 	}{
 		"pod absent": {
-			request(t, "gone", podYAML("web", "")), cnierr.TryLater, "pod default/gone: is not known yet: no file in the manifests directory defines it",
+			request(t, "gone", podYAML("web", "")), cnierr.TryLater, "pod default/gone: is unknown: add it to a file in the manifests directory",
 		},
 		"kubeconfig": {
 			protocol.PlanRequest{Conf: conf(t, map[string]any{"kubeconfig": "/etc/k"}), Sandbox: sandbox("web")},

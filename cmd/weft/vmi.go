@@ -93,7 +93,7 @@ Exit codes: 0 success, 1 recording failed or invalid bundle, 2 invalid usage.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&file, "file", "f", "", "existing bundle to rewrite, - for standard input")
+	flags.StringVarP(&file, "file", "f", "", "existing VMI replay bundle to read instead of a VM, - for standard input")
 	flags.StringVar(&from.socket, "socket", "", "debug socket of this node's agent (default: "+defaultSocket+")")
 	flags.DurationVar(&from.timeout, "timeout", 30*time.Second, "time limit for the request")
 	flags.BoolVar(&anonymize, "anonymize", false, "replace IP and MAC addresses with pseudonyms")

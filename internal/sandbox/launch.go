@@ -169,7 +169,7 @@ func (c *child) await(ctx context.Context, opts Options, keepDir *keepDir) (*Rep
 	}
 	switch {
 	case got.err != nil:
-		return nil, errors.Join(fmt.Errorf("run sandbox: its process ended without a report: %w", got.err), c.kill())
+		return nil, errors.Join(fmt.Errorf("run sandbox: the child process exited without a result: %w", got.err), c.kill())
 	case got.answer.Forbidden:
 		return nil, errors.Join(&ForbiddenError{Err: errors.New(got.answer.Error), Hint: hint(os.Geteuid(), os.ReadFile)}, c.kill())
 	case got.answer.Report == nil:

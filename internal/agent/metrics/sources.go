@@ -53,7 +53,7 @@ func newReader(src Sources) *reader {
 		{"weft_reconcile_lag_seconds", "Longest current wait for a network-status update.", nil},
 		{"weft_status_writes_total", "Writes of network-status.", []string{"outcome"}},
 		{"weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", []string{"outcome"}},
-		{"weft_hotplug_total", "Attempts to apply a changed networks annotation to a running pod.", []string{"outcome"}},
+		{"weft_hotplug_total", "Number of attempts to apply a changed networks annotation to a running pod.", []string{"outcome"}},
 		{"weft_apiserver_requests_total", "Requests to the API server.", []string{"verb", "resource"}},
 		{"weft_conf_published", "1 when the node's CNI configuration is published.", nil},
 		{"weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.", nil},

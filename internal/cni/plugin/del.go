@@ -163,7 +163,7 @@ func (h *handler) delConfigured(ctx context.Context, rec *journal.Record) {
 		if errors.Is(err, errNeedsPlanner) { // the primary network is a NAD, and DEL does not use the API
 			log = h.log.debug
 		}
-		log("sandbox has no record, and the configured networks cannot be deleted: " + err.Error())
+		log("sandbox has no record in the journal, and the configured networks cannot be deleted: " + err.Error())
 		return
 	}
 	slot, err := h.acquireSlot(ctx, true)
@@ -177,7 +177,7 @@ func (h *handler) delConfigured(ctx context.Context, rec *journal.Record) {
 		call := t.call(i, a, nil)
 		call.Started = nil
 		if err := h.runDel(ctx, i+1, call); err != nil {
-			h.log.warn(fmt.Sprintf("sandbox has no record, and DEL of network %s failed: %v", a.Network, err))
+			h.log.warn(fmt.Sprintf("sandbox has no record in the journal, and DEL of network %s failed: %v", a.Network, err))
 		}
 	}
 }

@@ -47,12 +47,12 @@ func decodeState(s journal.State, boot string) (claimState, error) {
 	}
 	intent := s.Intents[len(s.Intents)-1]
 	if err := json.Unmarshal(intent.Body, &l.body); err != nil {
-		return l, fmt.Errorf("read the record of claim %s: %w", intent.Key, err)
+		return l, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
 	}
 	l.phase, l.sameBoot = preparing, boot == "" || intent.Boot == "" || intent.Boot == boot
 	for _, p := range s.Phases {
 		if err := l.add(p); err != nil {
-			return l, fmt.Errorf("read the record of claim %s: %w", intent.Key, err)
+			return l, fmt.Errorf("read the journal record of claim %s: %w", intent.Key, err)
 		}
 	}
 	if !l.sameBoot {

@@ -36,7 +36,7 @@ func (r Reason) String() string {
 	case Ambiguous:
 		return "its allocations name several pools"
 	case Unnamed:
-		return "one of its allocations has no pool"
+		return "a claim holds it, but the claim's device pool is unknown"
 	case Gone:
 		return "it is prepared from a pool that has been removed"
 	}

@@ -197,7 +197,7 @@ func TestBuild(t *testing.T) {
 			want: map[string][]int{"n1/a": {1}},
 			problems: []string{
 				`ambiguous: device dummy2: its allocations name several pools: ["a" "b"]`,
-				`ambiguous: device dummy3: one of its allocations has no pool: [""]`,
+				`ambiguous: device dummy3: a claim holds it, but the claim's device pool is unknown: [""]`,
 				`pool_gone: pool old, device dummy1: it is prepared from a pool that has been removed`,
 			},
 		},

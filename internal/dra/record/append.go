@@ -29,7 +29,7 @@ func AppendOnce(rec *journal.Record, p journal.Phase) error {
 // disk must not block pod deletion.
 func TryAppend(rec *journal.Record, p journal.Phase, log *slog.Logger) {
 	if err := AppendOnce(rec, p); err != nil {
-		log.Warn("cannot write to the record; continuing cleanup", "key", string(rec.Key()), "error", err)
+		log.Warn("cannot write to the journal record; continuing cleanup", "key", string(rec.Key()), "error", err)
 	}
 }
 

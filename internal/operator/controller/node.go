@@ -32,7 +32,7 @@ func (w *leader) node(ctx context.Context, name string) error {
 	}
 	step, err := ownership.Plan(decision, spec, existing)
 	if err != nil { // a retry cannot help
-		w.cfg.Log.WarnContext(ctx, "cannot restore the original node config; leaving it unchanged", "node", name, "error", err)
+		w.cfg.Log.WarnContext(ctx, "cannot restore the original CiliumNetworkDriverNodeConfig; leaving it unchanged", "node", name, "error", err)
 		w.event(existing, corev1.EventTypeWarning, "AdoptedSpecInvalid", "Restore", err.Error())
 		return nil
 	}

@@ -215,7 +215,7 @@ func (s *Set) addNAD(n NAD) {
 func (s *Set) Pod(namespace, name string) (*plan.Pod, error) {
 	i, ok := s.pods[plan.NADRef{Namespace: namespace, Name: name}]
 	if !ok {
-		return nil, cnierr.New(cnierr.TryLater, "pod "+namespace+"/"+name, "", "is not known yet: no file in the manifests directory defines it")
+		return nil, cnierr.New(cnierr.TryLater, "pod "+namespace+"/"+name, "", "is unknown: add it to a file in the manifests directory")
 	}
 	pod := s.Pods[i].Pod
 	pod.Annotations = maps.Clone(pod.Annotations)

@@ -249,7 +249,7 @@ func TestRead(t *testing.T) {
 		t.Errorf("the set was changed: %+v, %v", again, err)
 	}
 	_, err = s.Pod("default", "d")
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || f.Error() != "pod default/d: is not known yet: no file in the manifests directory defines it" {
+	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || f.Error() != "pod default/d: is unknown: add it to a file in the manifests directory" {
 		t.Errorf("error %v", err)
 	}
 	if n := s.NAD(plan.NADRef{Namespace: "default", Name: "a"}); n.Found {
