@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,10 +63,16 @@ func commandSurface(t *testing.T, bin string) (items []string) {
 		out, err := exec.CommandContext(t.Context(), filepath.Join(bin, args[0]), args[1:]...).Output()
 		must(t, err)
 		_, flags, _ := strings.Cut(string(out), "Flags:\n")
-		items = append(items, "command "+command)
 		items = append(items, matches("command weft-agent ", `(?m)^  weft-agent \[?([a-z][a-z-]+)`, string(out))...)
-		items = append(items, matches("flag "+command+" ", `(?m)(?:^ {2,6}(?:-\w, )?|\(al\w+: )(--[a-z-]+)`, flags)...)
-		items = append(items, matches("flag "+command+" ", `(?m)^  (-\w), `, flags)...)
+		names := []string{command}
+		for _, aliases := range matches("", `Aliases:\n(.*)`, string(out)) {
+			names = matches(command[:strings.LastIndex(command, " ")+1], `([^, ]+)`, aliases)
+		}
+		for _, name := range names {
+			items = slices.Concat(items, []string{"command " + name},
+				matches("flag "+name+" ", `(?m)(?:^ {2,6}(?:-\w, )?|\(al\w+: )(--[a-z-]+)`, flags),
+				matches("flag "+name+" ", `(?m)^  (-\w), `, flags))
+		}
 		_, list, _ := strings.Cut(string(out), "Available Commands:\n")
 		list, _, _ = strings.Cut(list, "\n\n")
 		queue = append(queue, matches(command+" ", `(?m)^  (\S+)`, list)...)

@@ -45,7 +45,7 @@ func sourceSurface(t *testing.T) (items []string) {
 			return nil
 		}))
 	}
-	return items
+	return slices.DeleteFunc(items, func(item string) bool { return item == "reason Warning" }) // an event type
 }
 
 // jsonKeys returns one item per struct with JSON tags.

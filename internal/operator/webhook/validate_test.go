@@ -73,7 +73,7 @@ func TestValidate(t *testing.T) {
 		{name: "a pod", kind: pods, now: `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c@data'}}}`},
 		{name: "a pod whose name is still to come", kind: pods, now: `{metadata: {generateName: p-, annotations: {k8s.v1.cni.cncf.io/networks: a}}}`},
 		{name: "an annotation that cannot be read", kind: pods, now: badPod, faults: []string{"annotation k8s.v1.cni.cncf.io/networks[1]"}},
-		{name: "two default networks", kind: pods, now: `{metadata: {name: p, annotations: {v1.multus-cni.io/default-network: 'a,b'}}}`, faults: []string{"annotation v1.multus-cni.io/default-network: names 2"}},
+		{name: "two default networks", kind: pods, now: `{metadata: {name: p, annotations: {v1.multus-cni.io/default-network: 'a,b'}}}`, faults: []string{"annotation v1.multus-cni.io/default-network: lists 2"}},
 		{name: "a bad pod's labels", kind: pods, now: strings.Replace(badPod, "name: p", "name: p, labels: {a: b}", 1), before: badPod},
 		{name: "a pod with the node's network", kind: pods, now: strings.Replace(badPod, "{metadata", "{spec: {hostNetwork: true}, metadata", 1), warnings: 1},
 		{name: "a key that nothing reads", kind: pods, now: `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: '[{"name": "a", "frob": 1}]'}}}`, warnings: 1},
