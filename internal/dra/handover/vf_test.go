@@ -124,7 +124,7 @@ func TestVFs(t *testing.T) {
 			t.Errorf("the pod has %+v, given are %+v", there, given)
 		}
 		if end == "gone" {
-			check(t, kernel.RemoveNetns(path))
+			r.destroyNetns(t, path, addrs)
 		}
 		check(t, r.h.Detach(t.Context(), end))
 		if diff := cmp.Diff(before, r.homes(t, addrs)); diff != "" {
@@ -140,7 +140,7 @@ func TestVFsOfLostSandbox(t *testing.T) {
 	first, second := kerneltest.NetnsThatGoes(t), kerneltest.NetnsThatGoes(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", first))
 	check(t, err)
-	check(t, kernel.RemoveNetns(first))
+	r.destroyNetns(t, first, addrs)
 	_, err = r.h.Attach(t.Context(), sandboxAt("s2", second))
 	check(t, err)
 	check(t, r.h.Detach(t.Context(), "s1"))
@@ -167,5 +167,18 @@ func TestVFsDestroyed(t *testing.T) {
 	check(t, r.h.Detach(t.Context(), "s1"))
 	if _, err := r.machine.LinkOf(kernel.Namespace{}, addrs[0]); !errors.Is(err, kernel.ErrNoLink) {
 		t.Errorf("error is %v", err)
+	}
+}
+
+// destroyNetns removes a namespace and waits for the kernel to return its VFs. In a busy VM that can
+// exceed returnTimeout, after which a real caller would retry.
+func (r *real) destroyNetns(t *testing.T, path string, addrs []string) {
+	t.Helper()
+	check(t, kernel.RemoveNetns(path))
+	for _, addr := range addrs {
+		eventually.NoError(t, "VF "+addr+" on the host", func() error {
+			_, err := r.machine.LinkOf(kernel.Namespace{}, addr)
+			return err
+		})
 	}
 }
