@@ -172,11 +172,11 @@ func TestVFsDestroyed(t *testing.T) {
 
 // destroyNetns removes a namespace and waits for the kernel to return its VFs. In a busy VM that can
 // exceed returnTimeout, after which a real caller would retry.
-func (r *real) destroyNetns(t *testing.T, path string, addrs []string) {
+func (r *real) destroyNetns(t *testing.T, path string, addrs []kernel.PCIAddr) {
 	t.Helper()
 	check(t, kernel.RemoveNetns(path))
 	for _, addr := range addrs {
-		eventually.NoError(t, "VF "+addr+" on the host", func() error {
+		eventually.NoError(t, "VF "+string(addr)+" on the host", func() error {
 			_, err := r.machine.LinkOf(kernel.Namespace{}, addr)
 			return err
 		})
