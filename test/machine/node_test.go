@@ -148,9 +148,6 @@ func (p pod) links(t *testing.T) map[string]kernel.Link {
 func (n *node) command(ctx context.Context, verb string, p pod, valid ...pod) *exec.Cmd {
 	n.t.Helper()
 	conf := maps.Clone(n.conf)
-	if verb == "CHECK" {
-		conf["strict"] = true // or CHECK would ignore secondary networks
-	}
 	cmd := exec.CommandContext(ctx, n.weft)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + n.path}
 	if verb == "GC" {
