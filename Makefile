@@ -115,9 +115,11 @@ lint: export GOFLAGS := -trimpath -buildvcs=false
 lint: $(LINTER) ## run the linters and vet, and check that generated files are current
 	$(RUN) ./build/generate -check
 	$(LINTER) run ./...
-	for module in $(LAB) test/install test/kubevirt test/runtimes/*/; do \
+	for module in $(LAB) test/install test/runtimes/*/; do \
 		(cd $$module && $(CURDIR)/$(LINTER) run ./...) || exit; \
 	done
+	@# A full analysis would cover a second version of Kubernetes. make test-kubevirt checks the types.
+	cd test/kubevirt && $(CURDIR)/$(LINTER) run --fast-only ./...
 
 .PHONY: format
 format: $(LINTER) ## format the sources
