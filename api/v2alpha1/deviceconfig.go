@@ -237,7 +237,7 @@ func (p *Parameters) set(m member) error {
 			return nil
 		}
 		if strings.EqualFold(param.key, m.key) {
-			text += "; the correct spelling is " + param.key
+			text = "unknown parameter; the correct spelling is " + param.key
 		}
 	}
 	return &ParameterError{Key: abbreviate(m.key), Text: text}

@@ -67,3 +67,15 @@ func stableLines(text string) (all []string) {
 	}
 	return all
 }
+
+func TestReadmeExample(t *testing.T) {
+	needNamespaces(t, false)
+	text, err := os.ReadFile("../../README.md")
+	must(t, err)
+	_, example, _ := strings.Cut(string(text), "```yaml\n")
+	example, _, _ = strings.Cut(example, "```")
+	got := rows(report(t, false, 0, "-f", manifestDir(t, map[string]string{"example.yaml": example})))
+	if !slices.Contains(got, "default/web net1 default/storage [10.11.0.2/24]") {
+		t.Errorf("got interfaces %q", got)
+	}
+}

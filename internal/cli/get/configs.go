@@ -59,21 +59,27 @@ func Configs(ctx context.Context, api lister) (*ConfigList, error) {
 	return list, nil
 }
 
+func enabledManagers(m *v2alpha1.DeviceManagerConfigs) []string {
+	names := []string{}
+	if m == nil {
+		return names
+	}
+	if m.SRIOV != nil && m.SRIOV.Enabled {
+		names = append(names, "sr-iov")
+	}
+	if m.HostNIC != nil && m.HostNIC.Enabled {
+		names = append(names, "host-nic")
+	}
+	if m.Dummy != nil && m.Dummy.Enabled {
+		names = append(names, "dummy")
+	}
+	return names
+}
+
 func nodeConfig(c *v2alpha1.CiliumNetworkDriverNodeConfig) NodeConfig {
-	n := NodeConfig{Node: c.Name, Pools: []string{}, Managers: []string{}, Accepted: "Unknown", Ready: "Unknown"}
+	n := NodeConfig{Node: c.Name, Pools: []string{}, Managers: enabledManagers(c.Spec.DeviceManagerConfigs), Accepted: "Unknown", Ready: "Unknown"}
 	for _, p := range c.Spec.Pools {
 		n.Pools = append(n.Pools, p.Name)
-	}
-	if m := c.Spec.DeviceManagerConfigs; m != nil {
-		if m.SRIOV != nil && m.SRIOV.Enabled {
-			n.Managers = append(n.Managers, "sr-iov")
-		}
-		if m.HostNIC != nil && m.HostNIC.Enabled {
-			n.Managers = append(n.Managers, "host-nic")
-		}
-		if m.Dummy != nil && m.Dummy.Enabled {
-			n.Managers = append(n.Managers, "dummy")
-		}
 	}
 	for _, cond := range c.Status.Conditions {
 		switch cond.Type {

@@ -430,7 +430,7 @@ func (a *cluster) end(c *resourceapi.ResourceClaim) {
 func stateDir(t testing.TB) string {
 	t.Helper()
 	if _, benchmark := t.(*testing.B); !benchmark {
-		if dir, err := os.MkdirTemp("/dev/shm", "weft-claim"); err == nil {
+		if dir, err := os.MkdirTemp("/dev/shm", "weft-claim"); err == nil { //nolint:usetesting // t.TempDir cannot choose the file system
 			t.Cleanup(func() { os.RemoveAll(dir) })
 			return dir
 		}

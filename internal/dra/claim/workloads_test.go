@@ -144,6 +144,7 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 	} {
 		for stage := range 3 {
 			bubble(t, fmt.Sprint(name, " ", []string{"prepare", "attach", "unprepare"}[stage]), func(t *testing.T) {
+				t.Helper()
 				for n, killed := 0, true; killed; n++ {
 					w := newTestNode(t, equippedMachine(t))
 					w.machine.ExclusiveRDMA()

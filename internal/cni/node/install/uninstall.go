@@ -181,7 +181,7 @@ func (u *uninstall) checkPaths() error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return fmt.Errorf("Weft's conflist on this node names other directories than this command uses; pass the agent's configuration with --config: %w", errors.Join(errs...))
+	return fmt.Errorf("the Weft conflist on this node names other directories than this command uses; pass the agent's configuration with --config: %w", errors.Join(errs...))
 }
 
 func (u *uninstall) pathMismatches(name string, conf *netconf.Object) (errs []error) {
