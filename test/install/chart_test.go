@@ -337,7 +337,8 @@ func TestPlatforms(t *testing.T) {
 			}
 		}
 		cni := object{"confDir": conf, "binDir": bin, "kubeletDir": kubelet}
-		maps.Copy(cni, agentConfig(t, all)["cni"].(object))
+		overrides, _ := agentConfig(t, all)["cni"].(object) // absent when all paths are the defaults
+		maps.Copy(cni, overrides)
 		if cni["confDir"] != want.conf || cni["binDir"] != want.bin || cni["kubeletDir"] != want.kubelet {
 			t.Errorf("%s: agent.yaml has %v, want %v", platform, cni, want)
 		}
