@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	if !ok {
 		os.Exit(m.Run())
 	}
-	os.Exit(actAs(name))
+	syscall.Exit(actAs(name)) // under the race detector, os.Exit sleeps for as long as exitTimeout
 }
 
 func actAs(name string) int {
