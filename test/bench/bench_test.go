@@ -5,7 +5,6 @@ package main
 
 import (
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -199,27 +198,6 @@ func TestMedians(t *testing.T) {
 	}
 	if d := cmp.Diff(want, medians(runs), cmp.AllowUnexported(micro{})); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
-	}
-}
-
-func TestPackagesWithBenchmarks(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for path, text := range map[string]string{
-		"in/a/x_test.go": "package a\n\nfunc BenchmarkOne() {}\n\nfunc BenchmarkTwo() {}\n",
-		"in/a/y_test.go": "package a\n\nfunc BenchmarkThree() {}\n",
-		"in/b/x_test.go": "package b\n\n// BenchmarkNone is only spoken of.\nfunc Test() {}\n",
-		"in/c/x.go":      "package c\n\nfunc BenchmarkNot() {}\n",
-	} {
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := packagesWithBenchmarks("in")
-	if err != nil || !slices.Equal(got, []string{"./in/a"}) {
-		t.Errorf("got %v, %v", got, err)
 	}
 }
 

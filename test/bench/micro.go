@@ -8,10 +8,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,17 +29,14 @@ type micro struct {
 	own map[string]float64
 }
 
-// microBenchmarks runs every benchmark below internal/ and vmistatus/.
+// microBenchmarks runs the package benchmarks that have a limit.
 func microBenchmarks(ctx context.Context) ([]micro, error) {
-	var pkgs []string
-	for _, root := range []string{"internal", "vmistatus"} {
-		found, err := packagesWithBenchmarks(root)
-		if err != nil {
-			return nil, err
-		}
-		pkgs = append(pkgs, found...)
+	var pkgs, names []string
+	for _, limit := range packageLimits() {
+		pkgs, names = append(pkgs, "./"+limit.pkg), append(names, limit.name)
 	}
-	args := []string{"test", "-mod=readonly", "-trimpath", "-vet=off", "-run", "^$", "-bench", ".", "-benchmem", "-benchtime", "100ms", "-count", strconv.Itoa(microRuns)}
+	pattern := "^Benchmark(" + strings.Join(names, "|") + ")$"
+	args := []string{"test", "-mod=readonly", "-trimpath", "-vet=off", "-run", "^$", "-bench", pattern, "-benchmem", "-benchtime", "100ms", "-count", strconv.Itoa(microRuns)}
 	cmd := exec.CommandContext(ctx, "go", append(args, pkgs...)...)
 	cmd.Env = append(os.Environ(), "GOFLAGS=", "GOWORK=off")
 	var out, errs bytes.Buffer
@@ -50,23 +45,6 @@ func microBenchmarks(ctx context.Context) ([]micro, error) {
 		return nil, fmt.Errorf("run the packages' benchmarks: %w\n%s%s", err, out.Bytes(), errs.Bytes())
 	}
 	return medians(parseMicro(out.String())), nil
-}
-
-// packagesWithBenchmarks avoids linking the test binaries of packages without benchmarks.
-func packagesWithBenchmarks(root string) ([]string, error) {
-	var pkgs []string
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		b, err := os.ReadFile(path)
-		pkg := "./" + filepath.Dir(path)
-		if bytes.Contains(b, []byte("\nfunc Benchmark")) && !slices.Contains(pkgs, pkg) {
-			pkgs = append(pkgs, pkg)
-		}
-		return err
-	})
-	return pkgs, err
 }
 
 // medians reduces the runs of each benchmark to the median of each metric.
