@@ -19,8 +19,7 @@ const (
 	figuresEnd      = "<!-- End of figures. -->\n"
 )
 
-// headlines are the figures that README.md shows: what it calls each, and the row and cell of
-// docs/development/performance.md that it stands in.
+// headlines maps the README's figures to their row and column in the performance page.
 func headlines() []struct {
 	what, row string
 	cell      int
@@ -29,15 +28,14 @@ func headlines() []struct {
 		what, row string
 		cell      int
 	}{
-		{"attaching a pod to its network and one more, with plugins that do nothing (median)", "agent subject: ADD", 2},
-		{"the same for a pod that asks for nothing extra", "plain subject: ADD", 2},
-		{"requests to the API server when a pod is deleted", "API requests of one DEL with weft-agent, the most of any sample", 2},
-		{"`weft-cni` on the disk", "weft-cni, stripped", 2},
-		{"the agent's memory with 250 pods and 1000 networks", "weft-agent's memory with 250 pods and 1000 networks (RssAnon)", 2},
+		{"Median ADD of a pod with one secondary network, with no-op plugins", "ADD with the agent", 1},
+		{"API requests when a pod is deleted", "API requests per DEL", 2},
+		{"Size of `weft-cni`", "weft-cni binary size", 2},
+		{"Agent memory (total RSS) with 250 pods and 1,000 NADs", "250 pods, 1000 NADs", 1},
 	}
 }
 
-// readme is README.md with its figures made anew; the text around them is a person's.
+// readme returns README.md with current figures.
 func readme() ([]byte, error) {
 	text, err := os.ReadFile(readmeFile)
 	if err != nil {
@@ -50,7 +48,7 @@ func readme() ([]byte, error) {
 	before, rest, ok := bytes.Cut(text, []byte(figuresBegin))
 	_, after, end := bytes.Cut(rest, []byte(figuresEnd))
 	if !ok || !end {
-		return nil, errors.New(readmeFile + ": the marks of the figures are gone")
+		return nil, errors.New(readmeFile + ": the markers around the figures are missing")
 	}
 	figures, err := figures(string(page))
 	if err != nil {
@@ -61,19 +59,12 @@ func readme() ([]byte, error) {
 
 func figures(page string) (string, error) {
 	rows := map[string][]string{}
-	kept, missed := 0, 0
 	for line := range strings.Lines(page) {
 		cells := strings.Split(strings.TrimSpace(line), " | ")
 		rows[strings.TrimPrefix(cells[0], "| ")] = cells
-		switch strings.TrimSuffix(cells[len(cells)-1], " |") {
-		case "reached":
-			kept++
-		case "**missed**":
-			missed++
-		}
 	}
 	var b strings.Builder
-	b.WriteString("\n| what | measured |\n|---|---|\n")
+	b.WriteString("\n| Measurement | Result |\n|---|---|\n")
 	for _, h := range headlines() {
 		cells := rows[h.row]
 		if len(cells) <= h.cell {
@@ -82,10 +73,9 @@ func figures(page string) (string, error) {
 		fmt.Fprintf(&b, "| %s | %s |\n", h.what, strings.TrimSuffix(cells[h.cell], " |"))
 	}
 	machine := regexp.MustCompile(`(?m)^\d+ cores .+, Linux [^, ]+`).FindString(page)
-	if machine == "" || kept == 0 {
-		return "", fmt.Errorf("%s says neither on which machine it was measured nor what was reached", performanceFile)
+	if machine == "" {
+		return "", fmt.Errorf("%s does not describe the host", performanceFile)
 	}
-	fmt.Fprintf(&b, "\nOn %s. Of the %d limits that Weft sets itself %d are kept: [performance](%s) has each, and how it was measured.\n\n",
-		machine, kept+missed, kept, performanceFile)
+	fmt.Fprintf(&b, "\nMeasured with `make bench` on %s. See [Performance](%s) for the method.\n\n", machine, performanceFile)
 	return b.String(), nil
 }
