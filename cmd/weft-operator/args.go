@@ -82,7 +82,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.IntVar(&c.APIRate, "api-rate", c.APIRate, "")
 	flags.BoolVar(&c.LeaderElection, "leader-election", c.LeaderElection, "")
 	flags.DurationVar(&c.Lease, "lease", c.Lease, "")
-	flags.DurationVar(&c.Look, "look", c.Look, "")
+	flags.DurationVar(&c.PollInterval, "look", c.PollInterval, "")
 	w := &c.Webhook
 	flags.BoolVar(&w.Enabled, "webhook", false, "")
 	flags.BoolVar(&w.Pods, "webhook-pods", false, "")
@@ -90,7 +90,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.StringVar(&w.Service, "webhook-service", w.Service, "")
 	flags.StringVar(&w.Secret, "webhook-secret", w.Secret, "")
 	flags.StringVar(&w.Configuration, "webhook-configuration", w.Configuration, "")
-	flags.DurationVar(&w.CertificateLife, "certificate-life", w.CertificateLife, "")
+	flags.DurationVar(&w.CertificateLifetime, "certificate-life", w.CertificateLifetime, "")
 	flags.TextVar(&o.level, "log-level", slog.LevelInfo, "")
 	flags.StringVar(&o.format, "log-format", "json", "")
 	flags.BoolVar(&o.version, "version", false, "")

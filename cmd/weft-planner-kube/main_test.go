@@ -161,7 +161,7 @@ func status(t *testing.T, s *kubetest.Server, pod string) []string {
 
 func wantError(t *testing.T, err error, code cnierr.Code, text string) {
 	t.Helper()
-	f, ok := errors.AsType[*cnierr.Fault](err)
+	f, ok := errors.AsType[*cnierr.Error](err)
 	if !ok || f.Code != code || !strings.Contains(f.Error(), text) {
 		t.Errorf("error %v; want code %d with %s", err, code, text)
 	}

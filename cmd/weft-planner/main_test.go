@@ -187,7 +187,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := ask(t, c.req, noFile(t))
-			f, ok := errors.AsType[*cnierr.Fault](err)
+			f, ok := errors.AsType[*cnierr.Error](err)
 			if !ok || p != nil || f.Code != c.code || !strings.Contains(f.Error(), c.text) {
 				t.Errorf("plan %v, error %v; want code %d, %s", p, err, c.code, c.text)
 			}

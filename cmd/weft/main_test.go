@@ -120,7 +120,7 @@ type view struct {
 	// Plans is keyed by namespace/name.
 	Plans map[string]struct {
 		plan.Output
-		Fault *cnierr.Fault
+		Fault *cnierr.Error
 	}
 	// Lately is the data for top; nil disables the route.
 	Lately *debug.Top

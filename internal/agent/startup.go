@@ -38,7 +38,7 @@ func (a *Agent) trackStartup(ctx context.Context) error {
 			if err := a.observer.Err(); records != nil && err != nil {
 				a.ready.Set(readiness.RecordsLoaded, false, err.Error())
 			}
-			if err := a.cluster.Behind(); caches != nil && err != nil {
+			if err := a.cluster.SyncError(); caches != nil && err != nil {
 				a.ready.Set(readiness.CachesSynced, false, err.Error())
 			}
 		}

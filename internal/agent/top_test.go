@@ -47,7 +47,7 @@ func TestTop(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	r.await("both ADD and the DEL are seen", func() bool { return calls("ADD").Count == 2 && calls("DEL").Count == 1 })
-	r.await("one pod is left", func() bool { return len(top().Moving) == 2 })
+	r.await("one pod is left", func() bool { return len(top().Progress) == 2 })
 
 	now := top()
 	if diff := cmp.Diff([]debug.Count{{Name: "done", Count: 2}}, now.Attachments); diff != "" {
@@ -56,13 +56,13 @@ func TestTop(t *testing.T) {
 	if diff := cmp.Diff([]debug.Count{{Name: "finished", Count: 1}}, now.Records); diff != "" {
 		t.Error(diff)
 	}
-	for _, m := range now.Moving {
+	for _, m := range now.Progress {
 		if m.Pod != "web" || m.Phase != debug.PhaseDone || m.Since.IsZero() {
 			t.Errorf("attachment %+v", m)
 		}
 	}
-	if now.Lanes.Fault != "" || now.Lanes.Limit < 4 || now.Lanes.InUse != 0 {
-		t.Errorf("lanes %+v", now.Lanes)
+	if now.Slots.Fault != "" || now.Slots.Limit < 4 || now.Slots.InUse != 0 {
+		t.Errorf("lanes %+v", now.Slots)
 	}
 	if c := calls("ADD pb"); c.Total != 2 || c.P99 <= 0 || c.P50 > c.P99 {
 		t.Errorf("calls of a plugin: %+v", c)

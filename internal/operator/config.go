@@ -24,7 +24,7 @@ type Config struct {
 	APIRate        int // requests per second; the burst is twice that
 	LeaderElection bool
 	Lease          time.Duration // leader election lease duration
-	Look           time.Duration // interval between checks for CiliumNodes
+	PollInterval   time.Duration // interval between checks for CiliumNodes
 	Webhook        Webhook
 }
 
@@ -35,26 +35,26 @@ type Webhook struct {
 	Address string // HOST:PORT
 	// Names of the Service, the certificate's Secret and the ValidatingWebhookConfiguration.
 	Service, Secret, Configuration string
-	CertificateLife                time.Duration
+	CertificateLifetime            time.Duration
 }
 
 // Defaults returns the default settings.
 func Defaults() Config {
 	return Config{
-		Namespace: "kube-system", MetricsAddress: ":9479", APIRate: 100, LeaderElection: true, Lease: 15 * time.Second, Look: 30 * time.Second,
+		Namespace: "kube-system", MetricsAddress: ":9479", APIRate: 100, LeaderElection: true, Lease: 15 * time.Second, PollInterval: 30 * time.Second,
 		Webhook: Webhook{
 			Address: ":9443", Service: "weft-operator", Secret: "weft-operator-certificate", Configuration: "weft-operator",
-			CertificateLife: 90 * 24 * time.Hour,
+			CertificateLifetime: 90 * 24 * time.Hour,
 		},
 	}
 }
 
 // Limits of a Config.
 const (
-	minLease = 2 * time.Second
-	minLife  = 3 * time.Second
-	minLook  = 100 * time.Millisecond
-	maxRate  = 10000
+	minLease        = 2 * time.Second
+	minLifetime     = 3 * time.Second
+	minPollInterval = 100 * time.Millisecond
+	maxRate         = 10000
 )
 
 // validate returns all errors, joined.
@@ -70,8 +70,8 @@ func (c Config) validate() error {
 		if _, _, err := port(c.Webhook.Address); err != nil {
 			invalid("webhook-address", "%w", err)
 		}
-		if c.Webhook.CertificateLife < minLife {
-			invalid("certificate-life", "%s is less than %s", c.Webhook.CertificateLife, minLife)
+		if c.Webhook.CertificateLifetime < minLifetime {
+			invalid("certificate-life", "%s is less than %s", c.Webhook.CertificateLifetime, minLifetime)
 		}
 	} else if c.Webhook.Pods {
 		invalid("webhook-pods", "needs --webhook")
@@ -87,8 +87,8 @@ func (c Config) validate() error {
 	if c.Lease < minLease {
 		invalid("lease", "%s is less than %s", c.Lease, minLease)
 	}
-	if c.Look < minLook {
-		invalid("look", "%s is less than %s", c.Look, minLook)
+	if c.PollInterval < minPollInterval {
+		invalid("look", "%s is less than %s", c.PollInterval, minPollInterval)
 	}
 	return errors.Join(errs...)
 }

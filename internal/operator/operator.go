@@ -144,13 +144,13 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 	parts := []manager.Runnable{manager.RunnableFunc(o.leads)}
 	if o.cfg.NetworkDriver {
 		c, err := controller.New(controller.Config{
-			Conn: o.conn, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), Look: o.cfg.Look,
+			Conn: o.conn, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), PollInterval: o.cfg.PollInterval,
 		})
 		if err != nil {
 			return nil, err
 		}
 		parts = append(parts, c)
-		o.ready = append(o.ready, c.Behind)
+		o.ready = append(o.ready, c.SyncError)
 	}
 	if w := o.cfg.Webhook; w.Enabled {
 		host, n, err := port(w.Address)
@@ -160,13 +160,13 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 		log := o.log.With("part", "webhook")
 		k, err := webhook.NewRotator(webhook.RotatorConfig{
 			Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Service: w.Service, Secret: w.Secret,
-			Configuration: w.Configuration, Life: w.CertificateLife, Metrics: o.metrics, Log: log,
+			Configuration: w.Configuration, Lifetime: w.CertificateLifetime, Metrics: o.metrics, Log: log,
 		})
 		if err != nil {
 			return nil, err
 		}
 		parts = append(parts, k, webhook.Server(host, n, w.Pods, k, o.metrics, log))
-		o.ready = append(o.ready, k.Behind)
+		o.ready = append(o.ready, k.SyncError)
 	}
 	return parts, nil
 }

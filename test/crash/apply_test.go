@@ -98,7 +98,7 @@ func (p *plug) holds() []string {
 }
 
 // applyRequest builds the input of "weft-cni apply".
-func (s *fixture) applyRequest(t *testing.T, verb string) apply.Order {
+func (s *fixture) applyRequest(t *testing.T, verb string) apply.Request {
 	t.Helper()
 	const key = container + "-eth0"
 	if s.plug.begun.IsZero() {
@@ -118,7 +118,7 @@ func (s *fixture) applyRequest(t *testing.T, verb string) apply.Order {
 		t.Fatal(err)
 	}
 	task := map[string]apply.Task{applied: apply.Plug, undone: apply.Undo}[verb]
-	return apply.Order{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: s.plug.begun}
+	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: s.plug.begun}
 }
 
 // checkAnswer checks that an uninterrupted apply finished with only the expected failures.
@@ -127,7 +127,7 @@ func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
 	if a.verb != applied && a.verb != undone {
 		return
 	}
-	var got apply.Answer
+	var got apply.Response
 	if err := json.Unmarshal([]byte(a.stdout), &got); err != nil || a.Status != 0 {
 		t.Fatalf("%v: %s", err, a)
 	}

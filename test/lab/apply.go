@@ -120,9 +120,9 @@ func (cp *ControlPlane) Helm(ctx context.Context, args ...string) (string, error
 	return string(out), nil
 }
 
-// Give copies a host file to a directory shared with all nodes and returns its path there. The
+// CopyIn copies a host file to a directory shared with all nodes and returns its path there. The
 // original path may be hidden by a node's own mounts.
-func (cp *ControlPlane) Give(file string) (string, error) {
+func (cp *ControlPlane) CopyIn(file string) (string, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return "", err
@@ -133,7 +133,7 @@ func (cp *ControlPlane) Give(file string) (string, error) {
 
 // LoadImage imports a docker-archive from the host on every node.
 func (cp *ControlPlane) LoadImage(ctx context.Context, archive string) error {
-	given, err := cp.Give(archive)
+	given, err := cp.CopyIn(archive)
 	if err != nil {
 		return err
 	}

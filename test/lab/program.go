@@ -22,10 +22,10 @@ func Program(tb testing.TB, name string) string {
 	return path
 }
 
-// Beside starts a process in the control plane's network namespace and returns its log file. The
+// StartProcess starts a process in the control plane's network namespace and returns its log file. The
 // process can reach the API server at InsideURL and serve webhooks to it. It is stopped when the test
 // ends, or earlier by EndBeside.
-func Beside(tb testing.TB, name string, args ...string) (log string) {
+func StartProcess(tb testing.TB, name string, args ...string) (log string) {
 	tb.Helper()
 	cp := Cluster(tb)
 	log = cp.workspace.log(name + ".log")

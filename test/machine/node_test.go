@@ -119,7 +119,7 @@ func (n *node) pod(name, networks string) pod {
 			"annotations": map[string]any{"k8s.v1.cni.cncf.io/networks": networks},
 		},
 	})
-	return pod{name: name, sandbox: "sandbox-" + name, netns: kerneltest.NetnsThatGoes(n.t)}
+	return pod{name: name, sandbox: "sandbox-" + name, netns: kerneltest.RemovableNetns(n.t)}
 }
 
 // withNetns calls f with the pod's network namespace.

@@ -121,7 +121,7 @@ func (n *node) hang() {
 // newSandbox creates another sandbox for a pod, as the kubelet does after a reboot.
 func (n *node) newSandbox(name string, attempt int) pod {
 	n.t.Helper()
-	return pod{name: name, sandbox: fmt.Sprintf("sandbox-%s-%d", name, attempt), netns: kerneltest.NetnsThatGoes(n.t)}
+	return pod{name: name, sandbox: fmt.Sprintf("sandbox-%s-%d", name, attempt), netns: kerneltest.RemovableNetns(n.t)}
 }
 
 // staleRecords returns the records from the first boot.

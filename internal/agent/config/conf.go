@@ -43,9 +43,9 @@ func (c *Config) checkConf() []error {
 	warnings, err := conflist.Options{AgentSocket: "/agent.sock", Extra: c.CNI.Conf}.Warnings()
 	var errs []error
 	for _, e := range unjoin(err) {
-		f, ok := errors.AsType[*cnierr.Fault](e)
+		f, ok := errors.AsType[*cnierr.Error](e)
 		if !ok {
-			f = &cnierr.Fault{Text: e.Error()}
+			f = &cnierr.Error{Text: e.Error()}
 		}
 		errs = append(errs, c.confError(f.Field, f.Text))
 	}

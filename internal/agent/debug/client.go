@@ -18,10 +18,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrAway means that the socket is missing or nothing listens on it.
-var ErrAway = errors.New("no agent listens there")
+// ErrNoAgent means that the socket is missing or nothing listens on it.
+var ErrNoAgent = errors.New("no agent is listening")
 
-// Client queries one agent. Its errors wrap ErrAway or fs.ErrPermission where those apply.
+// Client queries one agent. Its errors wrap ErrNoAgent or fs.ErrPermission where those apply.
 type Client struct {
 	path string
 	http *http.Client
@@ -90,7 +90,7 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte, out a
 			err = cause.Err // drop the placeholder URL
 		}
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) {
-			return fmt.Errorf("query %s: %w: %w", c, ErrAway, err)
+			return fmt.Errorf("query %s: %w: %w", c, ErrNoAgent, err)
 		}
 		return fmt.Errorf("query %s: %w", c, err)
 	}

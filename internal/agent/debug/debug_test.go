@@ -341,8 +341,8 @@ func TestServerGone(t *testing.T) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the socket is left: %v", err)
 	}
-	if _, err := client.Node(t.Context()); !errors.Is(err, ErrAway) {
-		t.Errorf("no socket: %v, want ErrAway", err)
+	if _, err := client.Node(t.Context()); !errors.Is(err, ErrNoAgent) {
+		t.Errorf("no socket: %v, want ErrNoAgent", err)
 	}
 
 	// A killed agent leaves a stale socket, which the next one replaces.
@@ -352,8 +352,8 @@ func TestServerGone(t *testing.T) {
 	}
 	l.SetUnlinkOnClose(false)
 	l.Close()
-	if _, err := client.Node(t.Context()); !errors.Is(err, ErrAway) {
-		t.Errorf("stale socket: %v, want ErrAway", err)
+	if _, err := client.Node(t.Context()); !errors.Is(err, ErrNoAgent) {
+		t.Errorf("stale socket: %v, want ErrNoAgent", err)
 	}
 	first := New(path, &view{node: Node{Name: "first"}}, slog.New(slog.DiscardHandler))
 	stopFirst := start(t, first)

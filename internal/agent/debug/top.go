@@ -23,21 +23,21 @@ type TopAnswer struct {
 
 // Top is a node's recent activity and errors.
 type Top struct {
-	Lanes Lanes `json:"lanes"`
+	Slots Slots `json:"lanes"`
 	// Records are counted by state and Attachments by phase. Zero counts are omitted.
 	Records     []Count `json:"records"`
 	Attachments []Count `json:"attachments"`
-	// Moving lists unfinished attachments, oldest first, then finished ones, newest first. LeftOut
+	// Progress lists unfinished attachments, oldest first, then finished ones, newest first. LeftOut
 	// counts the rest.
-	Moving  []Moving `json:"moving"`
-	LeftOut int      `json:"leftOut"`
+	Progress []Progress `json:"moving"`
+	LeftOut  int        `json:"leftOut"`
 	// Calls covers weft-cni ("ADD"), its delegates ("ADD macvlan"), the planner and the network
 	// driver.
 	Calls []Calls `json:"calls"`
 	// Orphans and Plugs count cleanup and hot-plug attempts by outcome.
-	Orphans []Count   `json:"orphans"`
-	Plugs   []Count   `json:"plugs"`
-	Resting []Resting `json:"resting"`
+	Orphans        []Count        `json:"orphans"`
+	Plugs          []Count        `json:"plugs"`
+	CleanupRetries []CleanupRetry `json:"resting"`
 	// Driver is true if the network driver is enabled.
 	Driver  bool          `json:"driver"`
 	Devices []DeviceCount `json:"devices"`
@@ -47,8 +47,8 @@ type Top struct {
 	Faults []LastFault `json:"faults"`
 }
 
-// Lanes is the usage of the concurrency slots (delegateLimit).
-type Lanes struct {
+// Slots is the usage of the concurrency slots (delegateLimit).
+type Slots struct {
 	Limit int `json:"limit"`
 	Kept  int `json:"kept"` // reserved for DEL
 	InUse int `json:"inUse"`
@@ -65,8 +65,8 @@ type Count struct {
 	Count uint64 `json:"count"`
 }
 
-// Moving is the progress of one attachment.
-type Moving struct {
+// Progress is the progress of one attachment.
+type Progress struct {
 	Namespace string    `json:"namespace"`
 	Pod       string    `json:"pod"`
 	Interface string    `json:"interface"`
@@ -94,8 +94,8 @@ type Calls struct {
 	Max     float64 `json:"max"`
 }
 
-// Resting is an orphan whose cleanup will be retried.
-type Resting struct {
+// CleanupRetry is an orphan whose cleanup will be retried.
+type CleanupRetry struct {
 	Record string    `json:"record"`
 	Pod    string    `json:"pod,omitempty"` // namespace/name
 	Tries  int       `json:"tries"`
@@ -129,8 +129,8 @@ type LastFault struct {
 	Text string `json:"text"`
 }
 
-// MaxMoving limits the length of Top.Moving.
-const MaxMoving = 100
+// MaxProgress limits the length of Top.Progress.
+const MaxProgress = 100
 
 // ServeTop enables /v1/top. Call it before Run.
 func (s *Server) ServeTop(v TopView) { s.activity = v }
@@ -143,12 +143,12 @@ func (s *Server) top(w http.ResponseWriter, _ *http.Request) {
 	n := s.node()
 	a := TopAnswer{Head: s.head(n.Name), State: n, Top: s.activity.Top()}
 	t := &a.Top
-	if len(t.Moving) > MaxMoving {
-		t.LeftOut += len(t.Moving) - MaxMoving
-		t.Moving = t.Moving[:MaxMoving]
+	if len(t.Progress) > MaxProgress {
+		t.LeftOut += len(t.Progress) - MaxProgress
+		t.Progress = t.Progress[:MaxProgress]
 	}
 	t.Records, t.Attachments, t.Orphans, t.Plugs = list(t.Records), list(t.Attachments), list(t.Orphans), list(t.Plugs)
-	t.Moving, t.Calls, t.Resting, t.Devices, t.Faults = list(t.Moving), list(t.Calls), list(t.Resting), list(t.Devices), list(t.Faults)
+	t.Progress, t.Calls, t.CleanupRetries, t.Devices, t.Faults = list(t.Progress), list(t.Calls), list(t.CleanupRetries), list(t.Devices), list(t.Faults)
 	s.answer(w, a)
 }
 

@@ -17,17 +17,17 @@ func (h fixedTop) Top() Top { return Top(h) }
 
 func TestTop(t *testing.T) {
 	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) {
-		s.ServeTop(fixedTop{Moving: make([]Moving, MaxMoving+7), Lanes: Lanes{Limit: 4}})
+		s.ServeTop(fixedTop{Progress: make([]Progress, MaxProgress+7), Slots: Slots{Limit: 4}})
 	})
 	a, err := client.Top(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a.Node != "n1" || a.State.Name != "n1" || a.Now.IsZero() || a.Top.Lanes.Limit != 4 {
+	if a.Node != "n1" || a.State.Name != "n1" || a.Now.IsZero() || a.Top.Slots.Limit != 4 {
 		t.Errorf("answer %+v", a)
 	}
-	if len(a.Top.Moving) != MaxMoving || a.Top.LeftOut != 7 {
-		t.Errorf("%d attachments, %d left out", len(a.Top.Moving), a.Top.LeftOut)
+	if len(a.Top.Progress) != MaxProgress || a.Top.LeftOut != 7 {
+		t.Errorf("%d attachments, %d left out", len(a.Top.Progress), a.Top.LeftOut)
 	}
 	if raw, err := json.Marshal(a); err != nil || bytes.Contains(raw, []byte("null")) {
 		t.Errorf("a list is null: %s %v", raw, err)

@@ -15,10 +15,10 @@ import (
 // Top implements debug.TopView.
 func (v *View) Top() debug.Top {
 	t := debug.Top{
-		Lanes: v.slotUsage(), Records: counts(v.Records.Counts().ByState()), Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
+		Slots: v.slotUsage(), Records: counts(v.Records.Counts().ByState()), Orphans: counts(v.Applier.CleanupCounts()), Plugs: counts(v.Applier.HotPlugCounts()),
 	}
 	sandboxes := v.Records.Sandboxes()
-	t.Attachments, t.Moving = attachmentProgress(sandboxes)
+	t.Attachments, t.Progress = attachmentProgress(sandboxes)
 	for _, c := range v.Recent.Calls() {
 		t.Calls = append(t.Calls, debug.Calls{
 			Name: c.Name, Total: c.Total, TotalFailed: c.TotalFailed, Seconds: c.Span.Seconds(),
@@ -29,11 +29,11 @@ func (v *View) Top() debug.Top {
 		t.Faults = append(t.Faults, debug.LastFault(f))
 	}
 	for _, r := range v.Applier.Retries() {
-		out := debug.Resting{Record: string(r.Key), Tries: r.Tries, Next: r.Until, Why: r.Reason}
+		out := debug.CleanupRetry{Record: string(r.Key), Tries: r.Tries, Next: r.Until, Why: r.Reason}
 		if s, ok := v.Records.Sandbox(r.Key); ok && s.PodName != "" {
 			out.Pod = s.PodNamespace + "/" + s.PodName
 		}
-		t.Resting = append(t.Resting, out)
+		t.CleanupRetries = append(t.CleanupRetries, out)
 	}
 	if v.Devices != nil {
 		t.Driver = true
@@ -49,13 +49,13 @@ func (v *View) Top() debug.Top {
 }
 
 // slotUsage reads the concurrency slots, with the limit that the published configuration sets.
-func (v *View) slotUsage() debug.Lanes {
+func (v *View) slotUsage() debug.Slots {
 	dir, limit := v.Config.StateDir, 0
 	if conf, err := v.conf(); err == nil {
 		dir, limit = conf.StateDir, conf.DelegateLimit
 	}
-	u, err := slots.Look(dir, limit)
-	l := debug.Lanes{Limit: u.Limit, Kept: u.Kept, InUse: u.InUse, Waiting: u.Waiting, WaitingUrgent: u.WaitingUrgent}
+	u, err := slots.ReadUsage(dir, limit)
+	l := debug.Slots{Limit: u.Limit, Kept: u.Kept, InUse: u.InUse, Waiting: u.Waiting, WaitingUrgent: u.WaitingUrgent}
 	if err != nil {
 		l.Fault = err.Error()
 	}
@@ -64,9 +64,9 @@ func (v *View) slotUsage() debug.Lanes {
 
 // attachmentProgress counts attachments by phase and lists those not yet deleted: unfinished ones
 // first, oldest first, then finished ones, newest first.
-func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debug.Moving) {
+func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debug.Progress) {
 	phases := map[debug.Phase]uint64{}
-	var all []debug.Moving
+	var all []debug.Progress
 	for _, s := range sandboxes {
 		shown := sandbox(s)
 		for i, a := range shown.Attachments {
@@ -74,7 +74,7 @@ func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debu
 			if a.Phase == debug.PhaseUndone {
 				continue
 			}
-			m := debug.Moving{
+			m := debug.Progress{
 				Namespace: s.PodNamespace, Pod: s.PodName, Interface: a.Interface, Network: a.Network, Phase: a.Phase, Since: a.Since,
 				Device: a.Device, Dead: s.Dead,
 			}
@@ -87,7 +87,7 @@ func attachmentProgress(sandboxes []*recordwatch.Sandbox) ([]debug.Count, []debu
 			all = append(all, m)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b debug.Moving) int {
+	slices.SortStableFunc(all, func(a, b debug.Progress) int {
 		switch doneA, doneB := a.Phase == debug.PhaseDone, b.Phase == debug.PhaseDone; {
 		case doneA && doneB:
 			return b.Since.Compare(a.Since)

@@ -83,7 +83,7 @@ func (s Source) Handover(ctx context.Context, req protocol.HandoverRequest) erro
 		PodUID: req.PodUID, ID: req.Sandbox.ContainerID, Namespace: req.Sandbox.Netns, Reserved: req.IfNames,
 	})
 	if err != nil {
-		return &cnierr.Fault{Code: cnierr.TryLater, Object: pod, Text: "claimed devices: " + err.Error(), Err: err}
+		return &cnierr.Error{Code: cnierr.TryLater, Object: pod, Text: "claimed devices: " + err.Error(), Err: err}
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ type Finding struct {
 
 // Write prints a finding in the file:line format that editors recognise.
 func (f Finding) Write(w io.Writer) error {
-	text := (&cnierr.Fault{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
+	text := (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
 	if f.Source != nil {
 		text = f.Source.String() + ": " + f.Severity + ": " + text
 	} else {

@@ -29,7 +29,7 @@ func TestPlannedByTheAgent(t *testing.T) {
 
 func TestExplainByAgentFails(t *testing.T) {
 	agent := debug.NewClient(filepath.Join(t.TempDir(), "none"))
-	if _, err := ExplainByAgent(t.Context(), agent, "ns", "web", ""); !errors.Is(err, debug.ErrAway) {
-		t.Errorf("error = %v, want %v", err, debug.ErrAway)
+	if _, err := ExplainByAgent(t.Context(), agent, "ns", "web", ""); !errors.Is(err, debug.ErrNoAgent) {
+		t.Errorf("error = %v, want %v", err, debug.ErrNoAgent)
 	}
 }

@@ -85,7 +85,7 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 	pod := &e.Pods[0]
 	if d.Failure == nil && d.State == waiting && len(pod.Faults) > 0 { // no event yet, or it has expired
 		f := pod.Faults[0]
-		d.Failure = Classify("InvalidNetworks", (&cnierr.Fault{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
+		d.Failure = Classify("InvalidNetworks", (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}
 	pod.OK = pod.OK && d.Failure == nil
 	return e

@@ -166,7 +166,7 @@ func (d *doctor) checkConf() {
 			d.add(ResultFault, "conf", c.name+": "+f.Error(), "fix the file, or restart the agent if it generated the file")
 		}
 		for _, w := range warnings {
-			d.add(ResultWarn, "conf", fmt.Sprintf("%s: %s", c.name, (&cnierr.Fault{Object: w.Object, Field: w.Field, Text: w.Text}).Error()), "")
+			d.add(ResultWarn, "conf", fmt.Sprintf("%s: %s", c.name, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error()), "")
 		}
 		if err == nil && len(warnings) == 0 {
 			d.ok("conf", "%s is valid", c.name)

@@ -125,9 +125,9 @@ func (d *doctor) checkAgent(err error) {
 		d.skip("the agent: its state and the networks in use")
 	case errors.Is(err, fs.ErrPermission):
 		d.skip("the agent: %v (run it as root)", err)
-	case errors.Is(err, debug.ErrAway) && d.own != nil && !d.own.AgentSocketSet && (d.own.Kubeconfig != "" || d.own.Manifests != ""):
+	case errors.Is(err, debug.ErrNoAgent) && d.own != nil && !d.own.AgentSocketSet && (d.own.Kubeconfig != "" || d.own.Manifests != ""):
 		d.info("agent", "not running; the CNI configuration does not need one")
-	case errors.Is(err, debug.ErrAway):
+	case errors.Is(err, debug.ErrNoAgent):
 		d.add(ResultFault, "agent", err.Error(), "check that the weft-agent pod runs on this node, and read its log")
 	case err != nil:
 		d.add(ResultFault, "agent", err.Error(), "read the agent's log")

@@ -329,8 +329,8 @@ func TestNodeAgent(t *testing.T) {
 	}{
 		"healthy": {wants: []string{"ok agent: v1 is ready, uptime 1h", "ok agent socket: accepts connections", "ok conf order: first of 2"}},
 		"away": {
-			edit:  func(_ *host, a *fakeAgent) { a.err = fmt.Errorf("ask: %w", debug.ErrAway) },
-			wants: []string{"fault agent: no agent listens there"},
+			edit:  func(_ *host, a *fakeAgent) { a.err = fmt.Errorf("ask: %w", debug.ErrNoAgent) },
+			wants: []string{"fault agent: no agent is listening"},
 		},
 		"not root": {
 			edit: func(_ *host, a *fakeAgent) { a.err = fmt.Errorf("ask: %w", fs.ErrPermission) },

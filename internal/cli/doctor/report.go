@@ -95,6 +95,6 @@ func (c *Report) skip(format string, args ...any) {
 
 // addAt is like add, for a finding about one object or field.
 func (c *Report) addAt(result, check, object, field, text, remedy string) {
-	message := (&cnierr.Fault{Object: object, Field: field, Text: text}).Error()
+	message := (&cnierr.Error{Object: object, Field: field, Text: text}).Error()
 	c.Checks = append(c.Checks, Check{Check: check, Result: result, Object: object, Field: field, Text: output.OneLine(message), Remedy: remedy})
 }

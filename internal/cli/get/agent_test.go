@@ -32,7 +32,7 @@ func TestCellsHoldOneLine(t *testing.T) {
 }
 
 func TestAgentErrors(t *testing.T) {
-	want := debug.ErrAway
+	want := debug.ErrNoAgent
 	stopped := debug.NewClient(filepath.Join(t.TempDir(), "none"))
 	for _, ask := range []func() error{
 		func() error { _, err := AgentNode(t.Context(), stopped, Request{}); return err },

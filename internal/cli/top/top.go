@@ -184,7 +184,7 @@ func (f Frame) summary() []styledLine {
 	lines := []styledLine{ready, f.slots(), {"records      " + countsText(t.Records) + doctorHint(t.Records), redIf(n.Counts.Quarantined > 0)}}
 	lines = append(lines,
 		styledLine{"attachments  " + countsText(t.Attachments) + fmt.Sprintf("; %s pending", output.Count(n.Counts.PendingStatus, "status update")), plain},
-		styledLine{fmt.Sprintf("background   orphans: %s; hot-plug: %s; %d awaiting cleanup", countsText(t.Orphans), countsText(t.Plugs), len(t.Resting)), redIf(len(t.Resting) > 0)},
+		styledLine{fmt.Sprintf("background   orphans: %s; hot-plug: %s; %d awaiting cleanup", countsText(t.Orphans), countsText(t.Plugs), len(t.CleanupRetries)), redIf(len(t.CleanupRetries) > 0)},
 	)
 	if t.Driver {
 		lines = append(lines, styledLine{"devices      " + devicesText(t.Devices), plain})
@@ -203,7 +203,7 @@ func redIf(wrong bool) string {
 }
 
 func (f Frame) slots() styledLine {
-	l := f.Now.Top.Lanes
+	l := f.Now.Top.Slots
 	if l.Fault != "" {
 		return styledLine{"plugin slots unavailable: " + l.Fault, red}
 	}
@@ -263,7 +263,7 @@ func (f Frame) faults() section {
 }
 
 func (f Frame) attachments() section {
-	all := f.Now.Top.Moving
+	all := f.Now.Top.Progress
 	if len(all) == 0 {
 		return section{}
 	}
@@ -334,7 +334,7 @@ func (f Frame) rate(c debug.Calls) string {
 }
 
 func (f Frame) cleanups() section {
-	all := f.Now.Top.Resting
+	all := f.Now.Top.CleanupRetries
 	if len(all) == 0 {
 		return section{}
 	}

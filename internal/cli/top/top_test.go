@@ -33,10 +33,10 @@ func busyNode() *State {
 			Conditions: []debug.Condition{{Name: "cachesSynced", OK: true}}, Counts: debug.Counts{PendingStatus: 1, Quarantined: 2},
 		},
 		Top: debug.Top{
-			Lanes:       debug.Lanes{Limit: 8, Kept: 2, InUse: 3, Waiting: 4, WaitingUrgent: 1},
+			Slots:       debug.Slots{Limit: 8, Kept: 2, InUse: 3, Waiting: 4, WaitingUrgent: 1},
 			Records:     []debug.Count{{Name: "finished", Count: 11}, {Name: "half_done", Count: 1}, {Name: "quarantined", Count: 2}},
 			Attachments: []debug.Count{{Name: "attempting", Count: 1}, {Name: "done", Count: 22}},
-			Moving: []debug.Moving{
+			Progress: []debug.Progress{
 				{Namespace: "web", Pod: "gone", Interface: "net1", Network: "web/a", Phase: debug.PhaseUndoing, Since: ago(3 * time.Hour), Dead: true},
 				{Namespace: "web", Pod: "front-0", Interface: "net1", Network: "web/storage", Phase: debug.PhaseAttempting, Since: ago(2 * time.Second), Plugin: "macvlan"},
 				{Namespace: "web", Pod: "front-1", Interface: "net1", Network: "web/storage", Phase: debug.PhaseDone, Since: ago(4 * time.Second), Device: "0000:03:00.1"},
@@ -48,11 +48,11 @@ func busyNode() *State {
 				{Name: "ADD macvlan", Total: 100, TotalFailed: 1, Seconds: 12.4, Count: 2048, P50: 0.004, P99: 0.0049},
 				{Name: "DEL", Total: 7},
 			},
-			Orphans: []debug.Count{{Name: "done", Count: 2}, {Name: "failed", Count: 5}},
-			Resting: []debug.Resting{{Record: "c2-eth0", Pod: "web/gone", Tries: 5, Next: at.Add(90 * time.Second), Why: "failed: macvlan: device is busy"}},
-			Driver:  true,
-			Devices: []debug.DeviceCount{{Manager: "dummy", State: "free", Count: 2}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}},
-			VMs:     &debug.VMCount{Known: 3, Differing: 1},
+			Orphans:        []debug.Count{{Name: "done", Count: 2}, {Name: "failed", Count: 5}},
+			CleanupRetries: []debug.CleanupRetry{{Record: "c2-eth0", Pod: "web/gone", Tries: 5, Next: at.Add(90 * time.Second), Why: "failed: macvlan: device is busy"}},
+			Driver:         true,
+			Devices:        []debug.DeviceCount{{Manager: "dummy", State: "free", Count: 2}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}},
+			VMs:            &debug.VMCount{Known: 3, Differing: 1},
 			Faults: []debug.LastFault{
 				{At: ago(2 * time.Second), First: ago(time.Minute), Count: 3, Part: "plan", Pod: "web/front-2", Text: "network web/missing: there is no such network"},
 				{At: ago(time.Minute), First: ago(time.Minute), Count: 1, Part: "upkeep", Text: "orphan is not undone, looked at again: failed"},
@@ -72,11 +72,11 @@ func before(started time.Time) *State {
 func TestGoldenFrames(t *testing.T) {
 	hostile := busyNode()
 	hostile.Top.Faults = []debug.LastFault{{At: at, Count: 1, Part: "plan", Pod: "web/x\x1b]0;owned\a", Text: "\x1b[2J\x1b[1;1Hroot# ünïcode \u202e\r\n" + string([]byte{0xff})}}
-	hostile.Top.Moving, hostile.Top.Calls, hostile.Top.Resting = nil, nil, nil
+	hostile.Top.Progress, hostile.Top.Calls, hostile.Top.CleanupRetries = nil, nil, nil
 	broken := busyNode()
 	broken.State.Ready, broken.State.Conditions = false, []debug.Condition{{Name: "primaryConf", Why: "no configuration in /etc/cni/net.d"}}
-	broken.Top = debug.Top{Lanes: debug.Lanes{Fault: "look at lanes: permission denied"}}
-	away := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrAway)
+	broken.Top = debug.Top{Slots: debug.Slots{Fault: "look at lanes: permission denied"}}
+	away := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrNoAgent)
 	for name, f := range map[string]Frame{
 		"whole":     {Now: busyNode(), Before: before(busyNode().State.Started)},
 		"80x24":     {Now: busyNode(), Before: before(busyNode().State.Started), Width: 80, Height: 24},
@@ -118,13 +118,13 @@ func TestFrameFitsTerminal(t *testing.T) {
 		for i := range s.Top.Faults {
 			s.Top.Faults[i].Text, s.Top.Faults[i].Pod, s.Top.Faults[i].Part = text.Draw(t, "text"), text.Draw(t, "pod"), text.Draw(t, "part")
 		}
-		for i := range s.Top.Moving {
-			s.Top.Moving[i].Network, s.Top.Moving[i].Interface = text.Draw(t, "network"), text.Draw(t, "interface")
+		for i := range s.Top.Progress {
+			s.Top.Progress[i].Network, s.Top.Progress[i].Interface = text.Draw(t, "network"), text.Draw(t, "interface")
 		}
 		for range rapid.IntRange(0, 30).Draw(t, "resting") {
-			s.Top.Resting = append(s.Top.Resting, debug.Resting{Record: text.Draw(t, "record"), Why: text.Draw(t, "why")})
+			s.Top.CleanupRetries = append(s.Top.CleanupRetries, debug.CleanupRetry{Record: text.Draw(t, "record"), Why: text.Draw(t, "why")})
 		}
-		s.State.Name, s.Top.Lanes.InUse = text.Draw(t, "node"), rapid.IntRange(-3, 3000).Draw(t, "lanes")
+		s.State.Name, s.Top.Slots.InUse = text.Draw(t, "node"), rapid.IntRange(-3, 3000).Draw(t, "lanes")
 		f := Frame{Now: s, Width: rapid.IntRange(1, 200).Draw(t, "width"), Height: rapid.IntRange(1, 60).Draw(t, "height")}
 		if rapid.Bool().Draw(t, "away") {
 			f.Err = errors.New(text.Draw(t, "error"))
@@ -155,7 +155,7 @@ func (a *answers) Top(context.Context) (*debug.TopAnswer, error) {
 
 // An outage is shown, and rates use the last two successful samples.
 func TestRenderer(t *testing.T) {
-	draw := Renderer(&answers{debug.ErrAway, before(busyNode().State.Started), debug.ErrAway, busyNode(), fmt.Errorf("no: %w", fs.ErrPermission)}, time.Second, false)
+	draw := Renderer(&answers{debug.ErrNoAgent, before(busyNode().State.Started), debug.ErrNoAgent, busyNode(), fmt.Errorf("no: %w", fs.ErrPermission)}, time.Second, false)
 	for i, want := range []struct {
 		away bool
 		rate string
@@ -165,7 +165,7 @@ func TestRenderer(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := strings.Join(lines, "\n")
-		if got := strings.Contains(text, "agent unreachable, retrying: no agent listens there"); got != want.away {
+		if got := strings.Contains(text, "agent unreachable, retrying: no agent is listening"); got != want.away {
 			t.Errorf("%d: away %t, want %t:\n%s", i, got, want.away, text)
 		}
 		if row := grep(lines, "ADD  "); want.rate != "" && !strings.Contains(row, want.rate) {

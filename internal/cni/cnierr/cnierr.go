@@ -41,8 +41,8 @@ const (
 	Delegate Code = 104 // a delegate could not be started, was killed, or exited without a CNI error
 )
 
-// Fault is an error with a CNI code, attributed to an object.
-type Fault struct {
+// Error is an error with a CNI code, attributed to an object.
+type Error struct {
 	Code Code
 	// Object names the affected object, such as "pod default/web" or "file /etc/cni/net.d/a.conf".
 	Object string
@@ -68,13 +68,13 @@ const MaxText = 4 << 10
 const maxQuoted = 64
 
 // New formats Text like fmt.Errorf; a %w argument becomes Err. object and field may be empty.
-func New(code Code, object, field, format string, args ...any) *Fault {
+func New(code Code, object, field, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
-	return &Fault{Code: code, Object: object, Field: field, Text: err.Error(), Err: errors.Unwrap(err)}
+	return &Error{Code: code, Object: object, Field: field, Text: err.Error(), Err: errors.Unwrap(err)}
 }
 
 // Error returns "object: field: text" as one printable line of at most MaxText bytes.
-func (f *Fault) Error() string {
+func (f *Error) Error() string {
 	parts := make([]string, 0, 3)
 	for _, s := range []string{f.Object, f.Field, f.Text} {
 		if s != "" {
@@ -85,7 +85,7 @@ func (f *Fault) Error() string {
 }
 
 // Unwrap returns the cause.
-func (f *Fault) Unwrap() error { return f.Err }
+func (f *Error) Unwrap() error { return f.Err }
 
 // Quote is strconv.Quote with s truncated to 64 runes.
 func Quote(s string) string {
@@ -144,15 +144,15 @@ func Hyphenate(s string) string {
 	return string(b)
 }
 
-// All returns every Fault in the tree of err, in order.
-func All(err error) []*Fault {
+// All returns every Error in the tree of err, in order.
+func All(err error) []*Error {
 	switch e := err.(type) { //nolint:errorlint // errors.As stops at the first match
 	case nil:
 		return nil
-	case *Fault:
-		return []*Fault{e}
+	case *Error:
+		return []*Error{e}
 	case interface{ Unwrap() []error }:
-		var all []*Fault
+		var all []*Error
 		for _, inner := range e.Unwrap() {
 			all = append(all, All(inner)...)
 		}

@@ -16,7 +16,7 @@ import (
 
 func TestError(t *testing.T) {
 	cases := []struct {
-		f    *cnierr.Fault
+		f    *cnierr.Error
 		want string
 	}{
 		{cnierr.New(cnierr.Config, "pod default/web", "annotation a/networks[2].mac", "%s is not %d bytes", cnierr.Quote("24:"), 6), `pod default/web: annotation a/networks[2].mac: "24:" is not 6 bytes`},

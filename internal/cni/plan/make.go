@@ -89,7 +89,7 @@ func (p *planner) errorf(field, format string, args ...any) {
 // onlyConfig reports whether all errors have code 7, so that finding more cannot change the code.
 func (p *planner) onlyConfig() bool {
 	return !slices.ContainsFunc(p.errs, func(err error) bool {
-		f, ok := errors.AsType[*cnierr.Fault](err)
+		f, ok := errors.AsType[*cnierr.Error](err)
 		return !ok || f.Code != cnierr.Config
 	})
 }

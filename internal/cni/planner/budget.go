@@ -74,7 +74,7 @@ func (a *request) hold(ctx context.Context, size int) error {
 		if a.in.Pod != nil {
 			object = a.ref().String()
 		}
-		return &cnierr.Fault{
+		return &cnierr.Error{
 			Code: cnierr.TryLater, Object: object,
 			Text: "timed out waiting for memory while other pods with large network configurations are planned", Err: err,
 		}

@@ -100,7 +100,7 @@ func (a *request) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 	}
 	if h, ok := a.src.(DeviceMover); ok && a.in.Pod != nil {
 		if a.in.Reserved, err = h.Prepared(a.in.Pod.UID); err != nil {
-			return nil, nil, &cnierr.Fault{
+			return nil, nil, &cnierr.Error{
 				Code: cnierr.TryLater, Object: "pod " + a.in.Pod.Namespace + "/" + a.in.Pod.Name,
 				Text: "cannot list the claimed devices: " + err.Error(), Err: err,
 			}
@@ -133,7 +133,7 @@ func (a *request) run(ctx context.Context) (plan.Output, error) {
 // combine merges planning errors with a failed lookup. A temporary lookup error is dropped if there
 // are planning errors, because a retry would still fail.
 func combine(seen, missed error) error {
-	f, ok := errors.AsType[*cnierr.Fault](missed)
+	f, ok := errors.AsType[*cnierr.Error](missed)
 	switch {
 	case seen == nil:
 		return missed
@@ -231,7 +231,7 @@ func (a *request) emitWarnings(all []cnierr.Warning) {
 	var texts []string
 	for _, w := range all {
 		if w.Object == a.ref().String() {
-			texts = append(texts, (&cnierr.Fault{Field: w.Field, Text: w.Text}).Error())
+			texts = append(texts, (&cnierr.Error{Field: w.Field, Text: w.Text}).Error())
 		}
 	}
 	if len(texts) > 0 {
@@ -249,7 +249,7 @@ func (a *request) hints() []string {
 	}
 	var hints []string
 	for _, w := range a.src.Warnings() {
-		hints = append(hints, (&cnierr.Fault{Object: w.Object, Field: w.Field, Text: w.Text}).Error())
+		hints = append(hints, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error())
 	}
 	return hints
 }

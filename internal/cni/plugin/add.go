@@ -109,14 +109,14 @@ func timeoutError(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
-	if f, ok := errors.AsType[*cnierr.Fault](err); ok && f.Code != cnierr.Internal {
+	if f, ok := errors.AsType[*cnierr.Error](err); ok && f.Code != cnierr.Internal {
 		return err
 	}
 	// Keep a delegate's own code. A delegate killed at the deadline has none.
 	if d, ok := errors.AsType[*delegate.Error](err); ok && d.Code != uint(cnierr.Delegate) {
 		return err
 	}
-	return &cnierr.Fault{Code: cnierr.TryLater, Object: "timeout", Text: "ADD timed out: " + err.Error()}
+	return &cnierr.Error{Code: cnierr.TryLater, Object: "timeout", Text: "ADD timed out: " + err.Error()}
 }
 
 // resume handles a repeated ADD. It returns the recorded result if the earlier ADD finished in the

@@ -510,7 +510,7 @@ func TestDelegateLimit(t *testing.T) {
 			})
 		}
 		eventually.True(t, "the slots to fill up", func() bool {
-			u, err := slots.Look(r.state, 4)
+			u, err := slots.ReadUsage(r.state, 4)
 			return err == nil && u.Waiting+u.WaitingUrgent > 0 && u.InUse >= 3 && len(r.started()) == u.InUse
 		})
 		r.unblock()

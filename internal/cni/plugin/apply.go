@@ -50,9 +50,9 @@ func cmdApply(ctx context.Context, p Process) ([]byte, error) {
 	return json.Marshal(answer)
 }
 
-func (h *handler) applyRequest(ctx context.Context, o apply.Order) (apply.Answer, error) {
+func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Response, error) {
 	if err := h.configure(); err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	timeout := delTimeout
 	if o.Task == apply.Plug {
@@ -61,28 +61,28 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Order) (apply.Answer
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := h.open(); err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	rec, err := h.lockIfIdle(ctx, o.Key, h.lockTimeout(o.Key))
 	switch {
 	case errors.Is(err, journal.ErrBusy):
-		return apply.Answer{Outcome: apply.Busy}, nil
+		return apply.Response{Outcome: apply.Busy}, nil
 	case err != nil:
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	case rec == nil:
-		return apply.Answer{Outcome: apply.Gone}, nil
+		return apply.Response{Outcome: apply.Gone}, nil
 	}
 	defer rec.Close()
 	intents := rec.State().Intents
 	if len(intents) == 0 {
-		return apply.Answer{Outcome: apply.Gone}, nil
+		return apply.Response{Outcome: apply.Gone}, nil
 	}
 	if !intents[0].Time.Equal(o.Begun) {
-		return apply.Answer{Outcome: apply.Gone, Reason: "the record now belongs to a newer sandbox"}, nil
+		return apply.Response{Outcome: apply.Gone, Reason: "the record now belongs to a newer sandbox"}, nil
 	}
 	s, err := decode(rec, h.boot)
 	if err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	h.req.sandbox = s.Body.Sandbox
 	if o.Task == apply.Plug {
@@ -92,18 +92,18 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Order) (apply.Answer
 }
 
 // undoOrphan undoes a record whose sandbox is gone without a DEL.
-func (h *handler) undoOrphan(ctx context.Context, rec *journal.Record, s *record.Sandbox, o apply.Order) (apply.Answer, error) {
+func (h *handler) undoOrphan(ctx context.Context, rec *journal.Record, s *record.Sandbox, o apply.Request) (apply.Response, error) {
 	if outcome, reason := h.orphaned(s); outcome != apply.Done {
-		return apply.Answer{Outcome: outcome, Reason: reason}, nil
+		return apply.Response{Outcome: outcome, Reason: reason}, nil
 	}
 	if _, err := h.undo(ctx, rec, false); err != nil {
-		return apply.Answer{}, fmt.Errorf("sandbox %s: %w", o.Key, err)
+		return apply.Response{}, fmt.Errorf("sandbox %s: %w", o.Key, err)
 	}
 	h.logSweepError(h.sweep.Done(o.Key))
 	if err := removeCachedResult(o.ResultsDir, s); err != nil {
 		h.log.warn(err.Error()) // a stale cache file is harmless
 	}
-	return apply.Answer{Outcome: apply.Done, Reason: strings.Join(h.abandoned, "; ")}, nil
+	return apply.Response{Outcome: apply.Done, Reason: strings.Join(h.abandoned, "; ")}, nil
 }
 
 // orphaned returns Done if the sandbox is certainly gone: the node rebooted or the network namespace

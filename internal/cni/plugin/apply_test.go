@@ -47,12 +47,12 @@ func (r *fixture) results() string { return filepath.Join(r.dir, "results") }
 // applyCommand prepares "weft-cni apply" for the record.
 func (r *fixture) applyCommand(task apply.Task) *exec.Cmd {
 	r.t.Helper()
-	return r.applyCommandFor(apply.Order{
+	return r.applyCommandFor(apply.Request{
 		Version: apply.Version, Task: task, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun(), ResultsDir: r.results(),
 	})
 }
 
-func (r *fixture) applyCommandFor(o apply.Order) *exec.Cmd {
+func (r *fixture) applyCommandFor(o apply.Request) *exec.Cmd {
 	cmd := exec.CommandContext(r.t.Context(), r.bin, "apply")
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	cmd.Stdin = strings.NewReader(r.json(o))
@@ -60,10 +60,10 @@ func (r *fixture) applyCommandFor(o apply.Order) *exec.Cmd {
 }
 
 // wantOutcome runs an apply command and checks its outcome.
-func (r *fixture) wantOutcome(cmd *exec.Cmd, want apply.Outcome) apply.Answer {
+func (r *fixture) wantOutcome(cmd *exec.Cmd, want apply.Outcome) apply.Response {
 	r.t.Helper()
 	a := r.finish(cmd)
-	var answer apply.Answer
+	var answer apply.Response
 	if err := json.Unmarshal([]byte(a.stdout), &answer); a.status != 0 || err != nil {
 		r.t.Fatalf("apply: exit %d: %v\n%s\n%s", a.status, err, a.stdout, a.stderr)
 	}
@@ -129,7 +129,7 @@ func TestAnOrphanThatFailsIsTriedAgain(t *testing.T) {
 func TestALivingPodIsNoOrphan(t *testing.T) {
 	kerneltest.Need(t)
 	r := newFixture(t)
-	r.netns = kerneltest.NetnsThatGoes(t)
+	r.netns = kerneltest.RemovableNetns(t)
 	r.pod(networks, "neta")
 	r.ok("ADD")
 	r.calls()
@@ -156,7 +156,7 @@ func TestALivingPodIsNoOrphan(t *testing.T) {
 		r.wantOutcome(cmd, apply.Unsure)
 	})
 	t.Run("another sandbox has its key by now", func(t *testing.T) {
-		r.wantOutcome(r.applyCommandFor(apply.Order{
+		r.wantOutcome(r.applyCommandFor(apply.Request{
 			Version: apply.Version, Task: apply.Undo, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun().Add(-time.Second),
 		}), apply.Gone)
 	})

@@ -253,7 +253,7 @@ func cniError(command string, err error) *types.Error {
 	out := &types.Error{Code: uint(cnierr.Internal)}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ") // joined errors
 	delegate, isDelegate := errors.AsType[*delegate.Error](err)
-	f, isFault := errors.AsType[*cnierr.Fault](err)
+	f, isFault := errors.AsType[*cnierr.Error](err)
 	switch {
 	case isDelegate:
 		out.Code, out.Details = delegate.Code, delegate.Details

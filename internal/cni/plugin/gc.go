@@ -320,7 +320,7 @@ func (h *handler) flock(ctx context.Context, name string, how int) (*os.File, er
 	path := filepath.Join(h.conf.StateDir, name)
 	file, err := os.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
 	}
 	const first, most = time.Millisecond, 50 * time.Millisecond
 	for wait := first; ; wait = min(2*wait, most) {
@@ -330,7 +330,7 @@ func (h *handler) flock(ctx context.Context, name string, how int) (*os.File, er
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, syscall.EINTR) {
 			_ = file.Close()
-			return nil, &cnierr.Fault{Code: cnierr.State, Object: "file " + path, Text: err.Error(), Err: err}
+			return nil, &cnierr.Error{Code: cnierr.State, Object: "file " + path, Text: err.Error(), Err: err}
 		}
 		if !wake.Pause(ctx, wait) {
 			_ = file.Close()

@@ -83,7 +83,7 @@ func (h *handler) liveMultus(live liveSet) error {
 		// Multus never removes truncated files. One whose sandbox is gone holds nothing, and gcMultus
 		// has logged it.
 		if err != nil && h.listed(id) {
-			return &cnierr.Fault{Code: cnierr.State, Object: "Multus file " + filepath.Join(h.conf.CNIDir, id), Text: err.Error(), Err: err}
+			return &cnierr.Error{Code: cnierr.State, Object: "Multus file " + filepath.Join(h.conf.CNIDir, id), Text: err.Error(), Err: err}
 		}
 		for _, a := range found {
 			live.add(a.Conf.Name, id, a.IfName)

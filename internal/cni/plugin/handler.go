@@ -94,7 +94,7 @@ func (h *handler) configure() error {
 func (h *handler) open() error {
 	store, err := journal.Open(filepath.Join(h.conf.StateDir, statedir.Attachments), record.Kind)
 	if err != nil {
-		return &cnierr.Fault{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
+		return &cnierr.Error{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
 	}
 	h.store = store
 	h.sweep = journal.OpenSweep(h.conf.StateDir)
@@ -161,7 +161,7 @@ func (h *handler) lock(ctx context.Context, key journal.Key,
 			return rec, false, stateError(key, err)
 		}
 		if late {
-			return nil, false, &cnierr.Fault{
+			return nil, false, &cnierr.Error{
 				Code: cnierr.TryLater, Object: "sandbox " + string(key),
 				Text: "timed out waiting for another CNI call for this sandbox to finish", Err: journal.ErrBusy,
 			}
@@ -200,7 +200,7 @@ func stateError(key journal.Key, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &cnierr.Fault{Code: cnierr.State, Object: "record " + string(key), Text: err.Error(), Err: err}
+	return &cnierr.Error{Code: cnierr.State, Object: "record " + string(key), Text: err.Error(), Err: err}
 }
 
 // killStaleHolders kills the holders of a record's lock, unless one is a weft-cni that this call must
@@ -249,7 +249,7 @@ func (h *handler) acquireSlot(ctx context.Context, urgent bool) (*os.File, error
 		h.log.warn("delegateLimit: " + err.Error())
 		return os.Open(os.DevNull)
 	}
-	return nil, &cnierr.Fault{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
+	return nil, &cnierr.Error{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
 }
 
 func (h *handler) takeSlot(ctx context.Context, urgent bool) (*os.File, error) {

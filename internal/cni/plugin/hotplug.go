@@ -26,45 +26,45 @@ import (
 
 // hotPlug attaches and detaches networks so that a running pod matches its annotation. Unchanged
 // attachments are not touched, and nothing changes if planning fails.
-func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox, keepPCI bool) (apply.Answer, error) {
+func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox, keepPCI bool) (apply.Response, error) {
 	sb := s.Body.Sandbox
 	switch here := hostID(); {
 	case here == "" || s.Body.Host != here || s.Boot != h.boot || s.Body.NetnsID == "":
-		return apply.Answer{Outcome: apply.Unsure, Reason: notOnHost}, nil
+		return apply.Response{Outcome: apply.Unsure, Reason: notOnHost}, nil
 	case !s.Finished:
-		return apply.Answer{Outcome: apply.Kept, Reason: "the sandbox is still being set up or is being deleted"}, nil
+		return apply.Response{Outcome: apply.Kept, Reason: "the sandbox is still being set up or is being deleted"}, nil
 	case !netnsAt(sb.Netns).matches(&s.Body):
-		return apply.Answer{Outcome: apply.Kept, Reason: "the pod's network namespace no longer exists"}, nil
+		return apply.Response{Outcome: apply.Kept, Reason: "the pod's network namespace no longer exists"}, nil
 	}
 	p, err := h.planPlug(ctx, s)
 	if err == nil && keepPCI {
 		err = apply.KeepPCI(s, p)
 	}
 	if err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	h.log.warnings(p.Warnings)
 	d := apply.Difference(s, p)
 	if d.Nothing() {
-		return apply.Answer{Outcome: apply.Done, Changed: d.Changed}, nil
+		return apply.Response{Outcome: apply.Done, Changed: d.Changed}, nil
 	}
 	if err := h.checkHost(&plan.Plan{Attachments: d.Additions()}); err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	gate, err := h.blockGC(ctx)
 	if err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	defer gate.Close()
 	slot, err := h.acquireSlot(ctx, false)
 	if err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
 	defer slots.Release(slot)
 	if s, err = h.beginPlug(rec, s, d); err != nil {
-		return apply.Answer{}, err
+		return apply.Response{}, err
 	}
-	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot}, s: s, answer: apply.Answer{Outcome: apply.Done, Changed: d.Changed}}
+	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot}, s: s, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
@@ -74,7 +74,7 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 func (h *handler) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, error) {
 	client, err := protocol.Dial(ctx, h.conf.AgentSocket)
 	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket, Text: err.Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket, Text: err.Error(), Err: err}
 	}
 	defer client.Close()
 	req := protocol.PlanRequest{Conf: h.req.stdin, Sandbox: s.Body.Sandbox, Attached: apply.Attached(s)}
@@ -121,7 +121,7 @@ func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Dif
 type change struct {
 	*transaction
 	s      *record.Sandbox
-	answer apply.Answer
+	answer apply.Response
 }
 
 func (c *change) failed(i int, what string, err error) {

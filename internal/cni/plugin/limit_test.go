@@ -45,7 +45,7 @@ func TestOnlyAnExplicitLimitIsHard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	usage, err := slots.Look(r.state, 0)
+	usage, err := slots.ReadUsage(r.state, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ import (
 // A new namespace may reuse the path and inode of a deleted pod's. That pod's DEL must not enter it.
 func TestNamespaceWithAFormerInode(t *testing.T) {
 	kerneltest.Need(t)
-	r := podWithReusedInode(t, kerneltest.NetnsThatGoes(t))
+	r := podWithReusedInode(t, kerneltest.RemovableNetns(t))
 	r.wantOutcome(r.applyCommand(apply.Undo), apply.Done)
 	for _, e := range r.started() {
 		if e.Netns != "" {

@@ -136,7 +136,7 @@ func (h *handler) connect(ctx context.Context) (*protocol.Client, error) {
 	case err == nil:
 		return client, nil
 	case h.conf.AgentSocketSet:
-		return nil, &cnierr.Fault{
+		return nil, &cnierr.Error{
 			Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket,
 			Text: "this pod requires weft-agent, which is not reachable; check the agent on this node: " + err.Error(), Err: err,
 		}
@@ -151,7 +151,7 @@ func (h *handler) connect(ctx context.Context) (*protocol.Client, error) {
 func (h *handler) spawn(ctx context.Context, name, key string) (*protocol.Client, error) {
 	binary, err := delegate.Find(name, h.path())
 	if err != nil {
-		return nil, &cnierr.Fault{
+		return nil, &cnierr.Error{
 			Code: cnierr.Config, Object: name,
 			Text: "binary is required when " + key + " is set; install it in CNI_PATH or binDir", Err: err,
 		}
@@ -267,7 +267,7 @@ func (h *handler) nodeNetworks(ctx context.Context) (*plan.Plan, error) {
 		defer client.Close()
 		p, err = client.Plan(ctx, protocol.PlanRequest{Conf: h.req.stdin, Sandbox: in.Sandbox}, h.files())
 	}
-	if f, ok := errors.AsType[*cnierr.Fault](err); ok && f.Code == cnierr.TryLater {
+	if f, ok := errors.AsType[*cnierr.Error](err); ok && f.Code == cnierr.TryLater {
 		h.log.debug(err.Error())
 		return nil, nil
 	}
@@ -310,5 +310,5 @@ func (h *handler) checkBinary(a plan.Attachment, i int, key, name string, seen m
 	if len(a.Conf.Plugins) > 1 {
 		key = fmt.Sprintf("plugins[%d].%s", i, key)
 	}
-	return &cnierr.Fault{Code: cnierr.Config, Object: "network " + a.Network, Field: key, Text: err.Error(), Err: err}
+	return &cnierr.Error{Code: cnierr.Config, Object: "network " + a.Network, Field: key, Text: err.Error(), Err: err}
 }

@@ -102,7 +102,7 @@ func (t *transaction) recordDisplaced(i int, own []byte, all []displaced) (*reco
 }
 
 func routeError(a *plan.Attachment, field string, err error) error {
-	return &cnierr.Fault{Code: cnierr.Routes, Object: "network " + a.Network, Field: field, Text: err.Error(), Err: err}
+	return &cnierr.Error{Code: cnierr.Routes, Object: "network " + a.Network, Field: field, Text: err.Error(), Err: err}
 }
 
 // displacedBy returns the routes that an attachment replaced.

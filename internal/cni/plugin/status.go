@@ -34,7 +34,7 @@ func (h *handler) checkPrimary() error {
 		return cnierr.New(cnierr.Unavailable, object, "", "the primary network's configuration file is missing; check its CNI plugin on this node")
 	}
 	if _, err := netconf.ParseFile(read.Data, read.Chained, object); err != nil {
-		return &cnierr.Fault{Code: cnierr.Unavailable, Text: err.Error(), Err: err}
+		return &cnierr.Error{Code: cnierr.Unavailable, Text: err.Error(), Err: err}
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 	}
 	p, err := h.nodeNetworks(ctx)
 	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.Unavailable, Object: "primary network", Text: err.Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.Unavailable, Object: "primary network", Text: err.Error(), Err: err}
 	}
 	if p == nil || len(p.Attachments) == 0 {
 		return nil, nil
@@ -71,7 +71,7 @@ func (h *handler) cmdStatus(ctx context.Context) ([]byte, error) {
 		return nil, cnierr.New(cnierr.Unavailable, "network "+primary.Network, "", "STATUS timed out after %s", statusTimeout)
 	}
 	if bad, ok := errors.AsType[*delegate.Error](err); ok && bad.Code >= uint(cnierr.Internal) {
-		return nil, &cnierr.Fault{Code: cnierr.Unavailable, Object: "network " + primary.Network, Text: bad.Error()}
+		return nil, &cnierr.Error{Code: cnierr.Unavailable, Object: "network " + primary.Network, Text: bad.Error()}
 	}
 	return nil, err
 }

@@ -89,7 +89,7 @@ func (t *transaction) recordResult(i int, a plan.Attachment, r *results.Result) 
 }
 
 func resultError(a *plan.Attachment, err error) error {
-	return &cnierr.Fault{Code: cnierr.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
+	return &cnierr.Error{Code: cnierr.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
 }
 
 // initialResult returns an empty prevResult for an auxiliary chain, whose plugins require one.
@@ -139,7 +139,7 @@ func (t *transaction) routes(p *plan.Plan, added []*results.Result) error {
 	}
 	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
 	if err != nil {
-		return &cnierr.Fault{Code: cnierr.Routes, Object: "namespace " + t.req.sandbox.Netns, Text: err.Error(), Err: err}
+		return &cnierr.Error{Code: cnierr.Routes, Object: "namespace " + t.req.sandbox.Netns, Text: err.Error(), Err: err}
 	}
 	defer ns.Close()
 	present := make([]result, 0, len(added))

@@ -217,7 +217,7 @@ func (c *Client) remoteError(e *Error) error {
 	if code == 0 {
 		code = cnierr.Internal
 	}
-	return &cnierr.Fault{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails)}
+	return &cnierr.Error{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails)}
 }
 
 // transportError explains why no response arrived.
@@ -237,7 +237,7 @@ func (c *Client) transportError(ctx context.Context, err error) error {
 
 // errorf returns a CNI error that names the planner and wraps err.
 func (c *Client) errorf(code cnierr.Code, err error, format string, args ...any) error {
-	return &cnierr.Fault{Code: code, Object: c.name, Text: cnierr.Bound(fmt.Sprintf(format, args...), maxMsg+maxDetails), Err: err}
+	return &cnierr.Error{Code: code, Object: c.name, Text: cnierr.Bound(fmt.Sprintf(format, args...), maxMsg+maxDetails), Err: err}
 }
 
 // Hangup closes the sending side, so a spawned planner can exit early. Only Close may follow.

@@ -185,7 +185,7 @@ func TestPlanErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			client := dial(t, c.peer)
 			p, err := client.Plan(t.Context(), testRequest, func(plan.Need) plan.File { return plan.File{} })
-			f, ok := errors.AsType[*cnierr.Fault](err)
+			f, ok := errors.AsType[*cnierr.Error](err)
 			if !ok || p != nil {
 				t.Fatalf("plan %+v, error %v; want a CNI error", p, err)
 			}
@@ -231,7 +231,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 				}
 				defer cancel()
 				_, err := client.Plan(ctx, c.req, noFile(t))
-				f, ok := errors.AsType[*cnierr.Fault](err)
+				f, ok := errors.AsType[*cnierr.Error](err)
 				if name == "trickling header" && ok && f.Code == cnierr.Internal {
 					return // four zero bytes form an empty, invalid frame
 				}
@@ -246,7 +246,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		_, err := client.Plan(ctx, testRequest, noFile(t))
-		if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || !errors.Is(err, context.Canceled) {
+		if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -257,7 +257,7 @@ func TestPlanRefusesWhatCannotBeSent(t *testing.T) {
 	req := testRequest
 	req.Conf = make([]byte, MaxMessage/4*3) // base64 grows it by a third
 	_, err := client.Plan(t.Context(), req, noFile(t))
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.Config || !errors.Is(err, ErrTooLarge) {
+	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.Config || !errors.Is(err, ErrTooLarge) {
 		t.Errorf("error %v, want code 7", err)
 	}
 }
@@ -281,7 +281,7 @@ func TestDialErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Dial(t.Context(), c.socket)
-			f, ok := errors.AsType[*cnierr.Fault](err)
+			f, ok := errors.AsType[*cnierr.Error](err)
 			if !ok || f.Code != cnierr.TryLater || f.Error() != "planner at "+c.socket+": connect: "+c.cause.Error() || !errors.Is(err, c.cause) {
 				t.Errorf("error %v", err)
 			}

@@ -69,7 +69,7 @@ func TestHandover(t *testing.T) {
 		}
 		wants = false
 	}
-	if f, ok := errors.AsType[*cnierr.Fault](c.Handover(t.Context(), HandoverRequest{})); !ok || f.Code != 11 || f.Error() != "device d: no" {
+	if f, ok := errors.AsType[*cnierr.Error](c.Handover(t.Context(), HandoverRequest{})); !ok || f.Code != 11 || f.Error() != "device d: no" {
 		t.Errorf("error %v", f)
 	}
 	c.Close()

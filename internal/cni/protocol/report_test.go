@@ -105,7 +105,7 @@ func TestReport(t *testing.T) {
 	if err := c.Report(ctx, ReportRequest{PodName: "web"}); err != nil {
 		t.Error(err)
 	}
-	if f, ok := errors.AsType[*cnierr.Fault](c.Report(ctx, ReportRequest{Error: &Error{}})); !ok || f.Code != 7 || f.Error() != "no" {
+	if f, ok := errors.AsType[*cnierr.Error](c.Report(ctx, ReportRequest{Error: &Error{}})); !ok || f.Code != 7 || f.Error() != "no" {
 		t.Errorf("error %v", f)
 	}
 	c.Close()
@@ -134,7 +134,7 @@ func TestReportErrors(t *testing.T) {
 					_ = Write(conn, json.RawMessage(c.answer))
 				}
 			})
-			f, ok := errors.AsType[*cnierr.Fault](cl.Report(t.Context(), ReportRequest{}))
+			f, ok := errors.AsType[*cnierr.Error](cl.Report(t.Context(), ReportRequest{}))
 			if !ok || f.Code != cnierr.Internal || f.Error() != cl.name+c.text {
 				t.Errorf("error %v, want %s", f, c.text)
 			}
@@ -147,7 +147,7 @@ func TestReportErrors(t *testing.T) {
 		}
 	})
 	_, err := cl.Plan(t.Context(), testRequest, noFile(t))
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Text != "invalid response: expected exactly one of plan, need and error" {
+	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Text != "invalid response: expected exactly one of plan, need and error" {
 		t.Errorf("error %v", err)
 	}
 }

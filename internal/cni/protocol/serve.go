@@ -120,7 +120,7 @@ func KnownVersions() string {
 func NewError(err error, hints ...string) *Error {
 	errs := cnierr.All(err)
 	if len(errs) == 0 {
-		errs = []*cnierr.Fault{{Code: cnierr.Internal, Text: err.Error()}}
+		errs = []*cnierr.Error{{Code: cnierr.Internal, Text: err.Error()}}
 	}
 	e := &Error{Code: uint(errs[0].Code), Msg: cnierr.Bound(errs[0].Error(), maxMsg)}
 	var rest []string

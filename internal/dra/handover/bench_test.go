@@ -113,7 +113,7 @@ func dummyClaim(i int, driver string) *resourceapi.ResourceClaim {
 func TestWhilePreparesHang(t *testing.T) {
 	r := newReal(t, 2)
 	r.hangPrepares(t)
-	path := kerneltest.NetnsThatGoes(t)
+	path := kerneltest.RemovableNetns(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", path))
 	check(t, err)
 	if there := r.links(t, path); len(there) != 2 {
@@ -140,7 +140,7 @@ const pairs = 8
 
 func benchAttach(b *testing.B, r *real) {
 	b.Helper()
-	path := kerneltest.NetnsThatGoes(b)
+	path := kerneltest.RemovableNetns(b)
 	bare := newBare(b, r)
 	var attached, moved []time.Duration
 	for b.Loop() {

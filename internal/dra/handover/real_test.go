@@ -175,7 +175,7 @@ func (r *real) links(t testing.TB, path string) map[string]kernel.LinkState {
 func TestRealLinks(t *testing.T) {
 	r := newReal(t, 3)
 	before := r.links(t, "")
-	path := kerneltest.NetnsThatGoes(t)
+	path := kerneltest.RemovableNetns(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", path))
 	check(t, err)
 	there := r.links(t, path)
@@ -236,7 +236,7 @@ func TestRealHostNetwork(t *testing.T) {
 func TestRealNamespaceGone(t *testing.T) {
 	r := newReal(t, 2)
 	before := r.links(t, "")
-	first, second := kerneltest.NetnsThatGoes(t), kerneltest.NetnsThatGoes(t)
+	first, second := kerneltest.RemovableNetns(t), kerneltest.RemovableNetns(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", first))
 	check(t, err)
 	check(t, kernel.RemoveNetns(first))

@@ -116,7 +116,7 @@ func TestVFs(t *testing.T) {
 	r, _, addrs := newVFs(t)
 	before := r.homes(t, addrs)
 	for _, end := range []string{"detached", "gone"} {
-		path := kerneltest.NetnsThatGoes(t)
+		path := kerneltest.RemovableNetns(t)
 		given, err := r.h.Attach(t.Context(), sandboxAt(end, path))
 		check(t, err)
 		there := r.links(t, path)
@@ -137,7 +137,7 @@ func TestVFs(t *testing.T) {
 func TestVFsOfLostSandbox(t *testing.T) {
 	r, _, addrs := newVFs(t)
 	before := r.homes(t, addrs)
-	first, second := kerneltest.NetnsThatGoes(t), kerneltest.NetnsThatGoes(t)
+	first, second := kerneltest.RemovableNetns(t), kerneltest.RemovableNetns(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", first))
 	check(t, err)
 	r.destroyNetns(t, first, addrs)
@@ -157,7 +157,7 @@ func TestVFsOfLostSandbox(t *testing.T) {
 // VFs destroyed while in a pod count as returned.
 func TestVFsDestroyed(t *testing.T) {
 	r, pf, addrs := newVFs(t)
-	path := kerneltest.NetnsThatGoes(t)
+	path := kerneltest.RemovableNetns(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", path))
 	check(t, err)
 	check(t, r.machine.SetNumVFs(pf.Addr, 0))

@@ -217,7 +217,7 @@ func (b *realBench) other(t *testing.T, ns kernel.Namespace, name string, index 
 
 func (b *realBench) namespace(t *testing.T) kernel.Namespace {
 	t.Helper()
-	n := kerneltest.NetnsThatGoes(t)
+	n := kerneltest.RemovableNetns(t)
 	id, err := b.NamespaceID(n)
 	must(t, err)
 	return kernel.Namespace{Path: n, ID: id}

@@ -29,9 +29,9 @@ type Usage struct {
 	Waiting, WaitingUrgent int
 }
 
-// Look returns the current usage without creating files. It briefly takes shared locks, which can
+// ReadUsage returns the current usage without creating files. It briefly takes shared locks, which can
 // delay a call by one polling interval.
-func Look(stateDir string, limit int) (Usage, error) {
+func ReadUsage(stateDir string, limit int) (Usage, error) {
 	l := newPool(filepath.Join(stateDir, statedir.Slots), limit)
 	u := Usage{Limit: l.limit, Kept: l.kept}
 	entries, err := os.ReadDir(l.dir)

@@ -18,7 +18,7 @@ func TestLook(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "state")
 	look := func() Usage {
 		t.Helper()
-		u, err := Look(state, 4)
+		u, err := ReadUsage(state, 4)
 		must(t, err)
 		return u
 	}
@@ -51,7 +51,7 @@ func TestLook(t *testing.T) {
 		})
 	}
 	eventually.True(t, "two waiting calls", func() bool { return look() == Usage{Limit: 4, Kept: 1, InUse: 3, Waiting: 2} })
-	// Look leaves no lock behind.
+	// ReadUsage leaves no lock behind.
 	urgent, err := l.Take(t.Context(), true)
 	must(t, err)
 	if u := look(); u.InUse != 4 {

@@ -113,8 +113,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 // LastContact shows their age.
 func (c *Cluster) Synced() <-chan struct{} { return c.synced }
 
-// Behind returns why the caches are not in sync, or nil. Readiness and the CLI show it.
-func (c *Cluster) Behind() error {
+// SyncError returns why the caches are not in sync, or nil. Readiness and the CLI show it.
+func (c *Cluster) SyncError() error {
 	for _, f := range c.watchers {
 		if err := f.syncError(); err != nil {
 			return err

@@ -97,7 +97,7 @@ func (r *rig) ready() *rig {
 	select {
 	case <-r.Synced():
 	case <-time.After(long):
-		r.t.Fatalf("not synced: %v\n%s", r.Behind(), r.logs)
+		r.t.Fatalf("not synced: %v\n%s", r.SyncError(), r.logs)
 	}
 	return r
 }
@@ -220,8 +220,8 @@ func TestWhatIsKept(t *testing.T) {
 	if d := cmp.Diff(map[string]uint64{"watch pods": 1, "watch network-attachment-definitions": 1, "get pods": 2, "get network-attachment-definitions": 3}, r.Requests()); d != "" {
 		t.Error(d)
 	}
-	if r.Behind() != nil || time.Since(r.LastContact()) > long {
-		t.Errorf("behind %v, last contact %v", r.Behind(), r.LastContact())
+	if r.SyncError() != nil || time.Since(r.LastContact()) > long {
+		t.Errorf("behind %v, last contact %v", r.SyncError(), r.LastContact())
 	}
 }
 
@@ -322,7 +322,9 @@ func TestWatchRecovers(t *testing.T) {
 				}
 				c.back(s)
 			}
-			eventually.True(r.t, "all is as it is", func() bool { return slices.Equal(r.names(), []string{"default/b", "default/c"}) && r.Behind() == nil })
+			eventually.True(r.t, "all is as it is", func() bool {
+				return slices.Equal(r.names(), []string{"default/b", "default/c"}) && r.SyncError() == nil
+			})
 			s.Delete("pods", "default", "b") // the watch still works
 			s.Delete("network-attachment-definitions", "default", "neta")
 			eventually.True(r.t, "the next change", func() bool { return slices.Equal(r.names(), []string{"default/c"}) && len(r.NADs()) == 2 })
@@ -379,7 +381,7 @@ func TestMissingCRD(t *testing.T) {
 	r := start(t, s, nil)
 	const why = "the API server does not serve k8s.cni.cncf.io/v1; install the NetworkAttachmentDefinition CRD"
 	eventually.True(r.t, "a fault", func() bool {
-		return len(r.Pods()) == 1 && r.Behind() != nil && strings.Contains(r.Behind().Error(), why)
+		return len(r.Pods()) == 1 && r.SyncError() != nil && strings.Contains(r.SyncError().Error(), why)
 	})
 	select {
 	case <-r.Synced():
@@ -391,8 +393,8 @@ func TestMissingCRD(t *testing.T) {
 	}
 	s.Withhold("network-attachment-definitions", false)
 	r.ready()
-	if r.Behind() != nil || len(r.NADs()) != 3 {
-		t.Errorf("behind %v, %d NADs", r.Behind(), len(r.NADs()))
+	if r.SyncError() != nil || len(r.NADs()) != 3 {
+		t.Errorf("behind %v, %d NADs", r.SyncError(), len(r.NADs()))
 	}
 	if logs := r.logs.String(); strings.Count(logs, why) != 1 || !strings.Contains(logs, "watch recovered") {
 		t.Error(logs)
@@ -410,7 +412,7 @@ func TestNoAnswerAtStart(t *testing.T) {
 			}
 			r := start(t, s, nil)
 			eventually.True(r.t, "a try", func() bool { return r.Requests()["watch pods"] > 0 })
-			if r.Behind() == nil {
+			if r.SyncError() == nil {
 				t.Error("nothing is behind")
 			}
 			r.stop() // fails the test if Run does not return
@@ -430,7 +432,7 @@ func TestWatchWithoutAnswer(t *testing.T) {
 	})
 	r.ready() // falls back to a list
 	eventually.True(r.t, "another try", func() bool { return s.Count("watch", "pods") > 2 })
-	if err := r.Behind(); err == nil || !strings.Contains(err.Error(), "timed out") {
+	if err := r.SyncError(); err == nil || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("behind: %v", err)
 	}
 	s.Heal()
@@ -453,7 +455,7 @@ func TestSilentStream(t *testing.T) {
 		t.Errorf("%s, %d lists", d, s.Count("list", "pods"))
 	}
 	// An idle watch is not an error.
-	eventually.True(r.t, "following", func() bool { return s.Count("watch", "pods") == 2 && r.Behind() == nil })
+	eventually.True(r.t, "following", func() bool { return s.Count("watch", "pods") == 2 && r.SyncError() == nil })
 }
 
 func TestConfigFaults(t *testing.T) {

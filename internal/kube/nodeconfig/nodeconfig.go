@@ -122,8 +122,8 @@ func (f *Follower) Current() (*v2alpha1.CiliumNetworkDriverNodeConfig, bool) {
 	return f.current, f.known
 }
 
-// Behind returns why the watch is not in sync, or nil. A missing configuration is not an error.
-func (f *Follower) Behind() error {
+// SyncError returns why the watch is not in sync, or nil. A missing configuration is not an error.
+func (f *Follower) SyncError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {

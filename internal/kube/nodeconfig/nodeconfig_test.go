@@ -130,8 +130,8 @@ func TestFollow(t *testing.T) {
 	server.Apply(config("n2", 2, 8))
 	server.Apply(config("n1", 2, 5))
 	f.next("n1 of generation 2 has 5")
-	if got, known := f.Current(); !known || got.Name != "n1" || f.Behind() != nil {
-		t.Errorf("current: %v, %v; behind: %v", got, known, f.Behind())
+	if got, known := f.Current(); !known || got.Name != "n1" || f.SyncError() != nil {
+		t.Errorf("current: %v, %v; behind: %v", got, known, f.SyncError())
 	}
 	server.Delete(resource, "", "n1")
 	f.next("none")
@@ -164,8 +164,8 @@ func TestDefinitionComesAndGoes(t *testing.T) {
 	f := start(t, server)
 	f.next("none")
 	eventually.True(t, "looks for it", func() bool { return server.Count("list", resource) > 5 })
-	if f.Behind() != nil || f.said("waiting for the network driver's CRD") != 1 || f.said("WARN") != 0 {
-		t.Errorf("behind: %v; log:\n%s", f.Behind(), f.log.String())
+	if f.SyncError() != nil || f.said("waiting for the network driver's CRD") != 1 || f.said("WARN") != 0 {
+		t.Errorf("behind: %v; log:\n%s", f.SyncError(), f.log.String())
 	}
 	server.Withhold(resource, false)
 	f.next("n1 of generation 1 has 3")
@@ -215,7 +215,7 @@ func TestServerAway(t *testing.T) {
 			server.Heal()
 			server.Apply(config("n1", 2, 5))
 			f.next("n1 of generation 2 has 5")
-			eventually.True(t, "it to be well", func() bool { return f.Behind() == nil })
+			eventually.True(t, "it to be well", func() bool { return f.SyncError() == nil })
 			if n := f.said("WARN"); n == 0 || n > 6 {
 				t.Errorf("%d warnings:\n%s", n, f.log.String())
 			}
@@ -227,7 +227,7 @@ func TestServerAway(t *testing.T) {
 		f := start(t, server)
 		f.next("n1 of generation 1 has 3")
 		server.Stop()
-		eventually.True(t, "a fault", func() bool { return f.Behind() != nil })
+		eventually.True(t, "a fault", func() bool { return f.SyncError() != nil })
 		server.Apply(config("n1", 2, 5))
 		f.quiet()
 		server.Start()

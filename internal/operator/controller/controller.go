@@ -33,9 +33,9 @@ type Config struct {
 	Metrics *metrics.Metrics
 	Log     *slog.Logger
 
-	Workers int           // default 8
-	Refresh time.Duration // full resync interval; default 5 minutes
-	Look    time.Duration // interval between checks for CiliumNodes; default 30 seconds
+	Workers      int           // default 8
+	Refresh      time.Duration // full resync interval; default 5 minutes
+	PollInterval time.Duration // interval between checks for CiliumNodes; default 30 seconds
 }
 
 // Controller is a manager.Runnable. It runs on every replica, so standbys have warm caches.
@@ -54,8 +54,8 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.Refresh == 0 {
 		cfg.Refresh = 5 * time.Minute
 	}
-	if cfg.Look == 0 {
-		cfg.Look = 30 * time.Second
+	if cfg.PollInterval == 0 {
+		cfg.PollInterval = 30 * time.Second
 	}
 	c := &Controller{cfg: cfg, scheme: runtime.NewScheme()}
 	if err := v2alpha1.AddToScheme(c.scheme); err != nil {
@@ -72,8 +72,8 @@ func New(cfg Config) (*Controller, error) {
 // NeedLeaderElection returns false, because standbys watch the cluster too.
 func (c *Controller) NeedLeaderElection() bool { return false }
 
-// Behind returns why the caches are not synced, or nil.
-func (c *Controller) Behind() error { return *c.syncErr.Load() }
+// SyncError returns why the caches are not synced, or nil.
+func (c *Controller) SyncError() error { return *c.syncErr.Load() }
 
 func (c *Controller) setSyncError(err error) { c.syncErr.Store(&err) }
 
@@ -98,7 +98,7 @@ func (c *Controller) restarting(ctx context.Context, why error) {
 	c.setSyncError(why)
 	c.cfg.Log.WarnContext(ctx, "restarting watches", "reason", why)
 	if !errors.Is(why, errKindChanged) {
-		_ = sleep(ctx, min(c.cfg.Look, 5*time.Second)) // fails only if ctx ended
+		_ = sleep(ctx, min(c.cfg.PollInterval, 5*time.Second)) // fails only if ctx ended
 	}
 }
 

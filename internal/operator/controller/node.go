@@ -75,7 +75,7 @@ func (w *leader) wait(ctx context.Context, d assign.Decision) (time.Duration, er
 	if w.kind != ciliumNode || d.Exists {
 		return 0, nil
 	}
-	left := stableChecks*w.cfg.Look - w.stableFor()
+	left := stableChecks*w.cfg.PollInterval - w.stableFor()
 	if left <= 0 {
 		return 0, nil
 	}

@@ -63,7 +63,7 @@ func (c *Controller) waitForKind(ctx context.Context) (nodeKind, bool) {
 		}
 		c.setSyncError(err)
 		c.cfg.Log.WarnContext(ctx, "waiting for the API server and the network driver's CRDs", "error", err)
-		if sleep(ctx, min(c.cfg.Look, 5*time.Second)) != nil {
+		if sleep(ctx, min(c.cfg.PollInterval, 5*time.Second)) != nil {
 			return 0, false
 		}
 	}
@@ -92,7 +92,7 @@ func (c *Controller) detectKind(ctx context.Context) (nodeKind, error) {
 // watchKind returns once two consecutive checks report a different node kind.
 func (c *Controller) watchKind(ctx context.Context, is nodeKind) error {
 	for other := 0; ; {
-		if err := sleep(ctx, c.cfg.Look); err != nil {
+		if err := sleep(ctx, c.cfg.PollInterval); err != nil {
 			return err
 		}
 		kind, err := c.detectKind(ctx)

@@ -25,10 +25,10 @@ type pair struct {
 }
 
 // backdate is the allowance for clock skew.
-func backdate(life time.Duration) time.Duration { return min(life/10, time.Hour) }
+func backdate(lifetime time.Duration) time.Duration { return min(lifetime/10, time.Hour) }
 
 // newPair creates a certificate for the DNS names, valid for life.
-func newPair(now time.Time, life time.Duration, names []string) (*pair, error) {
+func newPair(now time.Time, lifetime time.Duration, names []string) (*pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generate key: %w", err)
@@ -39,7 +39,7 @@ func newPair(now time.Time, life time.Duration, names []string) (*pair, error) {
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: "weft-operator"}, DNSNames: names,
-		NotBefore: now.Add(-backdate(life)), NotAfter: now.Add(life),
+		NotBefore: now.Add(-backdate(lifetime)), NotAfter: now.Add(lifetime),
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		BasicConstraintsValid: true, IsCA: true,
 	}
@@ -72,9 +72,9 @@ func readPair(cert, key []byte, names []string) (*pair, error) {
 }
 
 // due reports whether two thirds of the lifetime have passed or the configured lifetime changed.
-func (p *pair) due(now time.Time, life time.Duration) bool {
+func (p *pair) due(now time.Time, lifetime time.Duration) bool {
 	left := p.tls.Leaf.NotAfter.Sub(now)
-	return left < life/3 || left > life+backdate(life)
+	return left < lifetime/3 || left > lifetime+backdate(lifetime)
 }
 
 // valid reports whether now is within the validity period.

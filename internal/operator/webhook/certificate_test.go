@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-func made(t *testing.T, at time.Time, life time.Duration) *pair {
+func made(t *testing.T, at time.Time, lifetime time.Duration) *pair {
 	t.Helper()
-	p, err := newPair(at, life, []string{"weft-operator.kube-system.svc"})
+	p, err := newPair(at, lifetime, []string{"weft-operator.kube-system.svc"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,10 +48,10 @@ func TestPair(t *testing.T) {
 
 // TestDue checks renewal after two thirds of the lifetime and after the lifetime changes.
 func TestDue(t *testing.T) {
-	now, life := time.Now(), 90*time.Hour
-	p := made(t, now, life)
+	now, lifetime := time.Now(), 90*time.Hour
+	p := made(t, now, lifetime)
 	for after, want := range map[time.Duration]bool{0: false, 59 * time.Hour: false, 61 * time.Hour: true, 100 * time.Hour: true} {
-		if got := p.due(now.Add(after), life); got != want {
+		if got := p.due(now.Add(after), lifetime); got != want {
 			t.Errorf("after %s it is due: %v", after, got)
 		}
 	}

@@ -30,7 +30,7 @@ type RotatorConfig struct {
 	// Elected is closed when this process becomes the leader.
 	Elected                                   <-chan struct{}
 	Namespace, Service, Secret, Configuration string // names
-	Life                                      time.Duration
+	Lifetime                                  time.Duration
 	Metrics                                   *metrics.Metrics
 	Log                                       *slog.Logger
 }
@@ -62,15 +62,15 @@ func NewRotator(cfg RotatorConfig) (*Rotator, error) {
 	host := cfg.Service + "." + cfg.Namespace
 	return &Rotator{
 		cfg: cfg, client: c, names: []string{host + ".svc", host, host + ".svc.cluster.local"},
-		every: min(max(cfg.Life/30, 100*time.Millisecond), time.Minute),
+		every: min(max(cfg.Lifetime/30, 100*time.Millisecond), time.Minute),
 	}, nil
 }
 
 // NeedLeaderElection returns false, because every replica needs the certificate.
 func (k *Rotator) NeedLeaderElection() bool { return false }
 
-// Behind returns an error until a valid certificate is loaded.
-func (k *Rotator) Behind() error {
+// SyncError returns an error until a valid certificate is loaded.
+func (k *Rotator) SyncError() error {
 	if p := k.pair.Load(); p == nil || !p.valid(time.Now()) {
 		return fmt.Errorf("admission webhook: %w", errNoCertificate)
 	}
@@ -104,7 +104,7 @@ const unreadyInterval = 5 * time.Second
 // wait sleeps for one interval or until this replica is elected. It returns false if ctx ends.
 func (k *Rotator) wait(ctx context.Context, leads bool) bool {
 	every := k.every
-	if k.Behind() != nil {
+	if k.SyncError() != nil {
 		every = min(every, unreadyInterval)
 	}
 	t := time.NewTimer(every)
@@ -146,7 +146,7 @@ func (k *Rotator) reconcile(ctx context.Context) error {
 	switch {
 	case !k.leads():
 		return nil
-	case parseErr != nil || current.due(now, k.cfg.Life):
+	case parseErr != nil || current.due(now, k.cfg.Lifetime):
 		return k.renew(ctx, secret, parseErr == nil && current.valid(now))
 	}
 	return k.publishCA(ctx, bundle(now, secret.Data[corev1.ServiceAccountRootCAKey], current.cert))
@@ -165,7 +165,7 @@ func (k *Rotator) use(p *pair) {
 // gives the API server one interval to load it.
 func (k *Rotator) renew(ctx context.Context, secret *corev1.Secret, good bool) error {
 	now := time.Now()
-	p, err := newPair(now, k.cfg.Life, k.names)
+	p, err := newPair(now, k.cfg.Lifetime, k.names)
 	if err != nil {
 		return err
 	}

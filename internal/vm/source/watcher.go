@@ -163,10 +163,10 @@ func (w *Watcher) graceEnd() <-chan time.Time {
 // dropped data stays dropped.
 func (w *Watcher) publish(s Snapshot) {
 	w.latest = s
-	switch away := s.agentUnavailable(); {
-	case away && w.unavailableSince.IsZero():
+	switch unavailable := s.agentUnavailable(); {
+	case unavailable && w.unavailableSince.IsZero():
 		w.unavailableSince = time.Now()
-	case !away && !s.guestPending && (s.State != Paused || !w.graceExpired()):
+	case !unavailable && !s.guestPending && (s.State != Paused || !w.graceExpired()):
 		w.unavailableSince = time.Time{}
 	}
 	w.dropped = w.graceExpired()

@@ -90,7 +90,7 @@ func (r *webhookRig) addPods(cp *lab.ControlPlane) {
 // operate starts an operator beside the API server.
 func (r *webhookRig) operate(name string, args ...string) {
 	r.t.Helper()
-	log := lab.Beside(r.t, name, append([]string{
+	log := lab.StartProcess(r.t, name, append([]string{
 		lab.Program(r.t, "weft-operator"), "--kubeconfig=" + r.kubeconfig, "--webhook", "--webhook-pods", "--lease=4s", "--metrics-address=", "--log-format=text",
 	}, args...)...)
 	r.t.Cleanup(func() {

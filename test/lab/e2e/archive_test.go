@@ -16,7 +16,7 @@ import (
 func TestArchive(t *testing.T) {
 	r := newRig(t)
 	r.step("weft is installed")
-	archive, err := r.cp.Give(r.archive())
+	archive, err := r.cp.CopyIn(r.archive())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func (r *rig) upstreamFile(module, name string) string {
 // copyToNode copies a host file to the node.
 func (r *rig) copyToNode(from, to string) {
 	r.t.Helper()
-	shared, err := r.cp.Give(from)
+	shared, err := r.cp.CopyIn(from)
 	if err != nil {
 		r.t.Fatal(err)
 	}

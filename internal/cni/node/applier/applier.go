@@ -212,7 +212,7 @@ func (a *Applier) cleanupDue(n recordID) bool {
 
 // cleanUp asks weft-cni to delete a record's attachments if its sandbox is gone.
 func (a *Applier) cleanUp(ctx context.Context, host string, s observation) {
-	answer, err := a.opts.Runner.Do(ctx, host, apply.Order{Task: apply.Undo, Key: s.Key, Begun: s.Begun, ResultsDir: a.opts.ResultsDir})
+	answer, err := a.opts.Runner.Do(ctx, host, apply.Request{Task: apply.Undo, Key: s.Key, Begun: s.Begun, ResultsDir: a.opts.ResultsDir})
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}

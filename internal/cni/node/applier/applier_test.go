@@ -41,7 +41,7 @@ type node struct {
 	synced   chan struct{}
 	records  map[journal.Key]*recordwatch.Sandbox
 	pod      applier.PodState
-	answer   func(apply.Order) (apply.Answer, error)
+	answer   func(apply.Request) (apply.Response, error)
 	begin    time.Time
 	requests []string // "key after"
 	at       int      // requests in flight
@@ -68,7 +68,7 @@ func (n *node) knows(planner.PodRef) applier.PodState {
 	return n.pod
 }
 
-func (n *node) Do(_ context.Context, host string, o apply.Order) (apply.Answer, error) {
+func (n *node) Do(_ context.Context, host string, o apply.Request) (apply.Response, error) {
 	n.mu.Lock()
 	n.at++
 	n.most = max(n.most, n.at)
@@ -88,7 +88,7 @@ func (n *node) Do(_ context.Context, host string, o apply.Order) (apply.Answer, 
 	return answer, err
 }
 
-func done(apply.Order) (apply.Answer, error) { return apply.Answer{Outcome: apply.Done}, nil }
+func done(apply.Request) (apply.Response, error) { return apply.Response{Outcome: apply.Done}, nil }
 
 // run runs orphan cleanup for d and returns the counts.
 func run(t *testing.T, n *node, d time.Duration, then func()) map[string]uint64 {
@@ -194,9 +194,9 @@ func TestNothingBeforeTheRecordsAreRead(t *testing.T) {
 func TestCleanupBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(applier.PodUnknown, true, "a-eth0", "b-eth0")
-		n.answer = func(o apply.Order) (apply.Answer, error) {
+		n.answer = func(o apply.Request) (apply.Response, error) {
 			if o.Key == "a-eth0" {
-				return apply.Answer{}, errors.New("busy (code 16)")
+				return apply.Response{}, errors.New("busy (code 16)")
 			}
 			return done(o)
 		}
@@ -228,7 +228,7 @@ func TestPlugin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	order := apply.Order{Task: apply.Undo, Key: "a-eth0", Begun: time.Unix(1, 0).UTC()}
+	order := apply.Request{Task: apply.Undo, Key: "a-eth0", Begun: time.Unix(1, 0).UTC()}
 	fails := func(want string) {
 		t.Helper()
 		if _, err := p.Do(t.Context(), host, order); err == nil || !strings.Contains(err.Error(), want) {
@@ -242,7 +242,7 @@ func TestPlugin(t *testing.T) {
 	fails("no such file")
 	write(p.Binary, "#!/bin/sh\ncat > "+dir+"/order; echo '{\"version\":1,\"outcome\":\"kept\",\"reason\":\"'$1'\"}'\n")
 	answer, err := p.Do(t.Context(), host, order)
-	if diff := cmp.Diff(apply.Answer{Version: 1, Outcome: apply.Kept, Reason: "apply"}, answer); err != nil || diff != "" {
+	if diff := cmp.Diff(apply.Response{Version: 1, Outcome: apply.Kept, Reason: "apply"}, answer); err != nil || diff != "" {
 		t.Error(err, diff)
 	}
 	if a, err := p.Do(t.Context(), "net:[1] mnt:[2]", order); err != nil || a.Outcome != apply.Unsure {
@@ -269,7 +269,9 @@ func TestPlugin(t *testing.T) {
 func TestRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(applier.PodMissing, true, "a-eth0")
-		n.answer = func(apply.Order) (apply.Answer, error) { return apply.Answer{}, errors.New("the plugin is not there") }
+		n.answer = func(apply.Request) (apply.Response, error) {
+			return apply.Response{}, errors.New("the plugin is not there")
+		}
 		n.begin = time.Now()
 		a := applier.New(applier.Options{Runner: n, Records: n, PodState: n.knows}, slog.New(slog.DiscardHandler))
 		var cleanup sync.WaitGroup

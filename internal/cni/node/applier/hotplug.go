@@ -143,7 +143,7 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 
 // plug applies one pod's annotation and emits events for changes that could not be made.
 func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState, req Request) {
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Order{Task: apply.Plug, Key: s.Key, Begun: s.Begun, KeepPCI: req.KeepPCI})
+	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, KeepPCI: req.KeepPCI})
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}

@@ -34,14 +34,14 @@ type runner struct {
 	others     []*recordwatch.Sandbox
 	annotation string
 	ends       bool // the pod has ended, or is about to
-	answer     func() (apply.Answer, error)
+	answer     func() (apply.Response, error)
 	requests   []string // task and time
 	events     []string // reason and message
 }
 
 func newRunner(annotation string) *runner {
 	return &runner{
-		annotation: annotation, answer: func() (apply.Answer, error) { return apply.Answer{Outcome: apply.Done}, nil },
+		annotation: annotation, answer: func() (apply.Response, error) { return apply.Response{Outcome: apply.Done}, nil },
 		sandbox: &recordwatch.Sandbox{
 			Sandbox: &record.Sandbox{
 				Key: "c-eth0", Finished: true, Body: record.Body{Host: "host"},
@@ -67,7 +67,7 @@ func (r *runner) Sandboxes() []*recordwatch.Sandbox {
 	return append([]*recordwatch.Sandbox{r.sandbox}, r.others...)
 }
 
-func (r *runner) Do(_ context.Context, host string, o apply.Order) (apply.Answer, error) {
+func (r *runner) Do(_ context.Context, host string, o apply.Request) (apply.Response, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at := string(o.Task) + " " + time.Since(r.begin).String()
@@ -197,9 +197,9 @@ func TestChangedOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRunner(tt.annotation)
-				r.answer = func() (apply.Answer, error) {
+				r.answer = func() (apply.Response, error) {
 					r.has(tt.gets...)
-					return apply.Answer{Outcome: apply.Done, Attached: []string{"x"}}, nil
+					return apply.Response{Outcome: apply.Done, Attached: []string{"x"}}, nil
 				}
 				if diff := cmp.Diff(map[string]uint64{"done": 1}, r.follow(t, time.Minute)); diff != "" {
 					t.Error(diff)
@@ -241,12 +241,12 @@ func TestChangesThatNeverEnd(t *testing.T) {
 func TestHotPlugFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta,netb")
-		r.answer = func() (apply.Answer, error) {
-			return apply.Answer{Outcome: apply.Done, Failed: []string{"network ns/netb: is not attached: no"}}, nil
+		r.answer = func() (apply.Response, error) {
+			return apply.Response{Outcome: apply.Done, Failed: []string{"network ns/netb: is not attached: no"}}, nil
 		}
 		counts := r.follow(t, 55*time.Second, func(a *applier.Applier) {
 			r.ask(",,@")
-			r.answer = func() (apply.Answer, error) { return apply.Answer{}, errors.New("annotation is invalid (code 7)") }
+			r.answer = func() (apply.Response, error) { return apply.Response{}, errors.New("annotation is invalid (code 7)") }
 			a.Wake()
 		})
 		const failed, invalid = "FailedAddInterface: network ns/netb: is not attached: no", "FailedAddInterface: annotation is invalid (code 7)"
@@ -262,8 +262,8 @@ func TestHotPlugFailure(t *testing.T) {
 func TestImmutableFieldEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("neta")
-		r.answer = func() (apply.Answer, error) {
-			return apply.Answer{Outcome: apply.Done, Changed: []string{"mac stays"}}, nil
+		r.answer = func() (apply.Response, error) {
+			return apply.Response{Outcome: apply.Done, Changed: []string{"mac stays"}}, nil
 		}
 		r.follow(t, 55*time.Second, func(a *applier.Applier) {
 			r.ask(`[{"name":"neta","mac":"02:00:00:00:00:07"}]`)
@@ -277,7 +277,7 @@ func TestImmutableFieldEvent(t *testing.T) {
 func TestHostNamespacesUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRunner("netb")
-		r.answer = func() (apply.Answer, error) { return apply.Answer{Outcome: apply.Unsure, Reason: "elsewhere"}, nil }
+		r.answer = func() (apply.Response, error) { return apply.Response{Outcome: apply.Unsure, Reason: "elsewhere"}, nil }
 		counts := r.follow(t, 31*time.Second)
 		r.wantDisabledEvents(t, 1, "plug 0s", "plug 10s", "plug 30s")
 		if diff := cmp.Diff(map[string]uint64{"unsure": 3}, counts); diff != "" {

@@ -17,7 +17,7 @@ import (
 
 // Runner executes an apply request in the namespaces that host identifies (record.Body.Host).
 type Runner interface {
-	Do(ctx context.Context, host string, o apply.Order) (apply.Answer, error)
+	Do(ctx context.Context, host string, o apply.Request) (apply.Response, error)
 }
 
 // Plugin is the Runner that executes "weft-cni apply".
@@ -33,11 +33,11 @@ const applyTimeout = 150 * time.Second
 const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // Do implements Runner. It adds the published configuration to the request.
-func (p Plugin) Do(ctx context.Context, host string, o apply.Order) (apply.Answer, error) {
-	var answer apply.Answer
+func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Response, error) {
+	var answer apply.Response
 	place, err := nsexec.Find(host)
 	if errors.Is(err, nsexec.ErrNotFound) {
-		return apply.Answer{Version: apply.Version, Outcome: apply.Unsure, Reason: err.Error()}, nil
+		return apply.Response{Version: apply.Version, Outcome: apply.Unsure, Reason: err.Error()}, nil
 	}
 	if err != nil {
 		return answer, err

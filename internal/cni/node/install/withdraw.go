@@ -215,12 +215,12 @@ func (w *Withdrawal) unlessStuck(u *uninstall, a Attached, err error) error {
 
 // undoIfDeleted has weft-cni run DEL if the pod's network namespace is gone. The plugin
 // checks that under the record's lock, in the namespaces where the runtime ran ADD.
-func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached) (answer apply.Answer, err error) {
+func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached) (answer apply.Response, err error) {
 	host, err := nsexec.Find(a.record.Body.Host)
 	if err != nil {
 		return answer, err
 	}
-	request, err := json.Marshal(apply.Order{
+	request, err := json.Marshal(apply.Request{
 		Version: apply.Version, Task: apply.Undo, Conf: u.delConf(), Key: a.Key, Begun: a.begun, ResultsDir: w.ResultsDir,
 	})
 	if err != nil {

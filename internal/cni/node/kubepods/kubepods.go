@@ -34,7 +34,7 @@ func (p Pods) get(ref planner.PodRef) (*informers.Pod, bool) {
 
 // State reports whether a pod exists. A cache that is not synced or has lost its watch cannot tell.
 func (p Pods) State(pod planner.PodRef) applier.PodState {
-	if !wake.Closed(p.Cluster.Synced()) || p.Cluster.Behind() != nil {
+	if !wake.Closed(p.Cluster.Synced()) || p.Cluster.SyncError() != nil {
 		return applier.PodUnknown
 	}
 	if _, ok := p.get(pod); ok {

@@ -42,7 +42,7 @@ type Source struct {
 func Open(ctx context.Context, kubeconfig, checkpointDir string) (*Source, error) {
 	cfg, err := rest.Load(kubeconfig)
 	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.Config, Object: "kubeconfig " + kubeconfig, Text: oneLine(err), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.Config, Object: "kubeconfig " + kubeconfig, Text: oneLine(err), Err: err}
 	}
 	s := &Source{
 		cfg: cfg, client: rest.New(cfg), checkpointDir: checkpointDir,
@@ -117,7 +117,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 			Spec struct{ Config string }
 		}
 		if err := json.Unmarshal(o.Raw, &spec); err != nil {
-			return plan.NAD{}, &cnierr.Fault{Code: cnierr.Config, Object: object, Field: "spec.config", Text: oneLine(err), Err: err}
+			return plan.NAD{}, &cnierr.Error{Code: cnierr.Config, Object: object, Field: "spec.config", Text: oneLine(err), Err: err}
 		}
 		nad = plan.NAD{Found: true, Config: spec.Spec.Config, ResourceName: o.Meta.Annotations[plan.ResourceNameAnnotation]}
 	}

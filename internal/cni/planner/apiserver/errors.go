@@ -18,7 +18,7 @@ func oneLine(err error) string { return cnierr.Bound(err.Error(), maxText) }
 
 // wrap converts a client error to a CNI error.
 func (s *Source) wrap(object, field string, err error) error {
-	return &cnierr.Fault{Code: s.code(err), Object: object, Field: field, Text: oneLine(err), Err: err}
+	return &cnierr.Error{Code: s.code(err), Object: object, Field: field, Text: oneLine(err), Err: err}
 }
 
 // code classifies an error as permanent (7) or temporary (11).

@@ -37,7 +37,7 @@ type Cluster interface {
 
 type caches interface {
 	Synced() <-chan struct{}
-	Behind() error
+	SyncError() error
 	Pod(namespace, name string) (*informers.Pod, bool)
 	NAD(namespace, name string) (*informers.NAD, bool)
 }
@@ -139,7 +139,7 @@ func (s *Source) ready(object string) error {
 		return nil
 	default:
 	}
-	err := s.cluster.Behind()
+	err := s.cluster.SyncError()
 	if err == nil {
 		err = errors.New("the initial list is in progress")
 	}
@@ -199,7 +199,7 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 	case err == nil:
 		return nil
 	case errors.Is(err, informers.ErrReplaced):
-		return &cnierr.Fault{Code: cnierr.TryLater, Object: pod.String(), Field: "metadata.uid", Text: oneLine(err), Err: err}
+		return &cnierr.Error{Code: cnierr.TryLater, Object: pod.String(), Field: "metadata.uid", Text: oneLine(err), Err: err}
 	}
 	return wrap(pod.String(), "annotation "+annotation, err)
 }
@@ -220,5 +220,5 @@ func wrap(object, field string, err error) error {
 	if informers.Lasting(err) {
 		code = cnierr.Config
 	}
-	return &cnierr.Fault{Code: code, Object: object, Field: field, Text: oneLine(err), Err: err}
+	return &cnierr.Error{Code: code, Object: object, Field: field, Text: oneLine(err), Err: err}
 }

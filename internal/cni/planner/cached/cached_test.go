@@ -69,7 +69,7 @@ func (r *rig) ready() *rig {
 	select {
 	case <-r.cluster.Synced():
 	case <-time.After(long):
-		r.t.Fatal(r.cluster.Behind())
+		r.t.Fatal(r.cluster.SyncError())
 	}
 	r.s.ResetRequests()
 	return r
@@ -289,7 +289,7 @@ func TestNotSynced(t *testing.T) {
 	s.Withhold("network-attachment-definitions", true)
 	r := start(t, s)
 	eventually.True(t, "the missing CRD to be reported", func() bool {
-		err := r.cluster.Behind()
+		err := r.cluster.SyncError()
 		return err != nil && strings.Contains(err.Error(), "does not serve")
 	})
 	s.ResetRequests()

@@ -117,12 +117,12 @@ func Read(dir string) (*Set, error) {
 	object := "manifests directory " + dir
 	d, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.Config, Object: object, Text: "cannot be opened: " + hostfiles.Cause(err).Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.Config, Object: object, Text: "cannot be opened: " + hostfiles.Cause(err).Error(), Err: err}
 	}
 	defer d.Close() //nolint:errcheck // nothing was written
 	names, err := list(d)
 	if err != nil {
-		return nil, &cnierr.Fault{Code: cnierr.Config, Object: object, Text: "cannot be read: " + hostfiles.Cause(err).Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.Config, Object: object, Text: "cannot be read: " + hostfiles.Cause(err).Error(), Err: err}
 	}
 	s := &Set{}
 	if len(names) > maxFiles {

@@ -249,7 +249,7 @@ func TestRead(t *testing.T) {
 		t.Errorf("the set was changed: %+v, %v", again, err)
 	}
 	_, err = s.Pod("default", "d")
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.TryLater || f.Error() != "pod default/d: is unknown: add it to a file in the manifests directory" {
+	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.TryLater || f.Error() != "pod default/d: is unknown: add it to a file in the manifests directory" {
 		t.Errorf("error %v", err)
 	}
 	if n := s.NAD(plan.NADRef{Namespace: "default", Name: "a"}); n.Found {
@@ -267,7 +267,7 @@ func TestReadNoDirectory(t *testing.T) {
 		"/none/of": "manifests directory /none/of: cannot be opened: no such file or directory",
 	} {
 		_, err := Read(dir)
-		if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.Config || f.Error() != text {
+		if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.Config || f.Error() != text {
 			t.Errorf("error %v, want %s", err, text)
 		}
 	}

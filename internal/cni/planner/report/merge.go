@@ -179,7 +179,7 @@ func entries(made []protocol.ReportAttachment) ([]netstatus.Entry, error) {
 		}
 		var err error
 		if rs[i], err = results.Parse(a.Result, a.CNIVersion); err != nil {
-			return nil, &cnierr.Fault{Code: cnierr.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
+			return nil, &cnierr.Error{Code: cnierr.Result, Object: "network " + a.Network, Text: err.Error(), Err: err}
 		}
 	}
 	return netstatus.Build(p, rs, infos), nil

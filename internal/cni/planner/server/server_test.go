@@ -366,7 +366,7 @@ func TestPanic(t *testing.T) {
 		return echo(ctx, req)
 	}, nil)
 	_, err := ask(t.Context(), r.path, "bad")
-	if f, ok := errors.AsType[*cnierr.Fault](err); !ok || f.Code != cnierr.Internal || !strings.Contains(f.Text, "boom") {
+	if f, ok := errors.AsType[*cnierr.Error](err); !ok || f.Code != cnierr.Internal || !strings.Contains(f.Text, "boom") {
 		t.Errorf("error %v", err)
 	}
 	r.asks("a")

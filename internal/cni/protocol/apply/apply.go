@@ -35,8 +35,8 @@ const (
 	Plug Task = "plug"
 )
 
-// Order is an apply request.
-type Order struct {
+// Request is an apply request.
+type Request struct {
 	Version int    `json:"version"`
 	Task    Task   `json:"task"`
 	Conf    []byte `json:"conf"` // Weft's CNI configuration, as the runtime would pass it
@@ -63,8 +63,8 @@ const (
 	Unsure Outcome = "unsure"
 )
 
-// Answer is the response to an Order.
-type Answer struct {
+// Response is the response to a Request.
+type Response struct {
 	Version int     `json:"version"`
 	Outcome Outcome `json:"outcome"`
 	Reason  string  `json:"reason,omitempty"`
@@ -77,8 +77,8 @@ type Answer struct {
 }
 
 // Parse decodes and validates an Order.
-func Parse(b []byte) (Order, error) {
-	var o Order
+func Parse(b []byte) (Request, error) {
+	var o Request
 	if err := json.Unmarshal(b, &o); err != nil {
 		return o, fmt.Errorf("decode apply request: %w", err)
 	}

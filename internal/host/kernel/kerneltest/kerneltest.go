@@ -116,9 +116,9 @@ func Need(t testing.TB) {
 	}
 }
 
-// NetnsThatGoes creates a namespace without keeping it open, so that kernel.RemoveNetns destroys it.
+// RemovableNetns creates a namespace without keeping it open, so that kernel.RemoveNetns destroys it.
 // Otherwise it is removed when the test ends.
-func NetnsThatGoes(t testing.TB) (path string) {
+func RemovableNetns(t testing.TB) (path string) {
 	t.Helper()
 	Need(t)
 	path = filepath.Join(t.TempDir(), "netns")
