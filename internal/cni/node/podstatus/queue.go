@@ -34,6 +34,7 @@ type item struct {
 	dirty     bool // added since a worker last took it
 	failures  int
 	notBefore time.Time
+	retry     *time.Timer // queues the pod at notBefore
 }
 
 // requeue is the result of a reconcile. The zero value means that the pod is done.
@@ -82,6 +83,9 @@ func (q *queue) take(uid string) bool {
 	if it == nil || !it.urgent && time.Now().Before(it.notBefore) {
 		return false
 	}
+	if it.retry != nil {
+		it.retry.Stop()
+	}
 	it.dirty, it.urgent = false, false
 	return true
 }
@@ -96,7 +100,7 @@ func (q *queue) done(uid string, v requeue) {
 		it.failures++
 		delay := min(max(v.after, backoff(it.failures)), maxBackoff)
 		it.notBefore = time.Now().Add(delay)
-		time.AfterFunc(delay, func() { q.work.Add(uid) })
+		it.retry = time.AfterFunc(delay, func() { q.work.Add(uid) })
 	case it.dirty:
 		*it = item{since: time.Now(), dirty: true, urgent: it.urgent}
 	default:
