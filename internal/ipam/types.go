@@ -1,0 +1,90 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"encoding/json"
+	"net/netip"
+)
+
+// Interval is a non-empty, inclusive run of addresses of one family.
+type Interval struct {
+	First netip.Addr `json:"first"`
+	Last  netip.Addr `json:"last"`
+}
+
+// Range provides one address of an interface.
+type Range struct {
+	// Subnet has no host bits. Its length is the prefix length of the address.
+	Subnet netip.Prefix `json:"subnet"`
+	// Usable lists the addresses that may be picked, in ascending order and without overlaps.
+	Usable  []Interval `json:"usable"`
+	Gateway netip.Addr `json:"gateway,omitzero"`
+	// Requested, if valid, is leased instead of a picked address.
+	Requested netip.Addr `json:"requested,omitzero"`
+}
+
+// Order says which free address is picked.
+type Order string
+
+// Orders. The empty Order is OrderRandom.
+const (
+	OrderRandom Order = "random"
+	OrderLowest Order = "lowest"
+)
+
+// Request asks for the addresses of one interface, one from each range.
+type Request struct {
+	// Network is the NAD as namespace/name.
+	Network string `json:"network"`
+	// CNIName is the name in the CNI configuration. An IPAMClaim's spec.network must equal it.
+	CNIName   string `json:"cniName,omitempty"`
+	Interface string `json:"interface"`
+	// Space is the network_name. An address is unique within its space.
+	Space  string  `json:"space,omitempty"`
+	Ranges []Range `json:"ranges"`
+	Order  Order   `json:"order,omitempty"`
+	// Claim names an IPAMClaim in the pod's namespace that keeps the addresses.
+	Claim string `json:"claim,omitempty"`
+	// Sticky keeps the addresses of a StatefulSet's pod for its successors.
+	Sticky bool `json:"sticky,omitempty"`
+	// Whereabouts is set if the NAD has ipam.type whereabouts.
+	Whereabouts bool `json:"whereabouts,omitempty"`
+	// Tokens has one random string per range, and is empty in a plan. A token must be in a synced
+	// record before it is sent, and is sent only once.
+	Tokens []string `json:"tokens,omitempty"`
+
+	// Static, Routes and DNS are copied to the CNI result. The allocator ignores them.
+	Static []Address       `json:"static,omitempty"`
+	Routes json.RawMessage `json:"routes,omitempty"`
+	DNS    json.RawMessage `json:"dns,omitempty"`
+}
+
+// Address is an entry of a CNI result's ips.
+type Address struct {
+	Address netip.Prefix `json:"address"`
+	Gateway netip.Addr   `json:"gateway,omitzero"`
+}
+
+// Result answers a Request.
+type Result struct {
+	// Addresses has the leased address of each range, in the order of Ranges and Tokens.
+	Addresses []Address `json:"addresses"`
+}
+
+// TokenState is what a node's records say about a token and an address that was leased with it.
+type TokenState int
+
+// Token states. The zero value keeps the lease.
+const (
+	// TokenLive means that the token is not undone, and is unanswered or answered with this address.
+	TokenLive TokenState = iota
+	// TokenDead means that the token is undone, answered with another address, or belongs to an
+	// attachment from an earlier boot.
+	TokenDead
+	// TokenAbsent means that the record does not exist or lacks the token.
+	TokenAbsent
+	// TokenLost means that the token is absent, but its record may have been quarantined.
+	TokenLost
+)
