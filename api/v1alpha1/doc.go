@@ -3,8 +3,8 @@
 
 // Package v1alpha1 defines the weftnet.github.io/v1alpha1 API.
 //
-// Its only kind is VMINetworkReport, which weft-agent writes when vmi.mode is report.
-// docs/reference/vmi.md describes the object.
+// weft-agent writes a VMINetworkReport per VM when vmi.mode is report (docs/reference/vmi.md), and an
+// AddressLease per IP address when IPAM is enabled (docs/development/ipam.md).
 //
 // +groupName=weftnet.github.io
 // +kubebuilder:object:generate=true

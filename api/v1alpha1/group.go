@@ -15,6 +15,8 @@ const (
 	Version        = "v1alpha1"
 	ReportKind     = "VMINetworkReport"
 	ReportResource = "vminetworkreports"
+	LeaseKind      = "AddressLease"
+	LeaseResource  = "addressleases"
 )
 
 // GroupVersion returns the API group and version.
@@ -22,7 +24,7 @@ func GroupVersion() schema.GroupVersion { return schema.GroupVersion{Group: Grou
 
 // AddToScheme registers this package's kinds.
 func AddToScheme(s *runtime.Scheme) error {
-	s.AddKnownTypes(GroupVersion(), &VMINetworkReport{}, &VMINetworkReportList{})
+	s.AddKnownTypes(GroupVersion(), &VMINetworkReport{}, &VMINetworkReportList{}, &AddressLease{}, &AddressLeaseList{})
 	metav1.AddToGroupVersion(s, GroupVersion())
 	return nil
 }
