@@ -1,0 +1,236 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+)
+
+// Values of ipam.type.
+const (
+	Type            = "weft-ipam"
+	TypeWhereabouts = "whereabouts"
+)
+
+// Limits that bound the size of a request and of an error.
+const (
+	maxAddresses = 64 // for ranges, static addresses and requested addresses each
+	maxExcludes  = 4096
+	maxSpace     = 253
+	maxProblems  = 50
+)
+
+// Config is the validated IPAM configuration of one plugin.
+type Config struct {
+	Type  string
+	Space string // network_name
+	// Ranges has the top-level range first, and Fields the key of each, such as "ipam.range".
+	Ranges []Range
+	Fields []string
+	Static []Address
+	Routes json.RawMessage
+	DNS    json.RawMessage
+	// Order is empty if the configuration leaves the choice to the agent.
+	Order  Order
+	Sticky bool
+	// NodeSliceSize and Overlapping only affect how whereabouts stores its allocations.
+	NodeSliceSize string
+	Overlapping   bool
+	Path          string // configuration_path
+	Warnings      []Problem
+}
+
+// Problem is an error or a warning about one key.
+type Problem struct {
+	Field string // such as "ipam.ipRanges[1].exclude[0]"
+	Text  string
+}
+
+// Error returns the field and the text.
+func (p *Problem) Error() string { return strings.TrimPrefix(p.Field+": "+p.Text, ": ") }
+
+// Problems returns the problems in an error of this package.
+func Problems(err error) []Problem {
+	var all []Problem
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, inner := range joined.Unwrap() {
+			all = append(all, Problems(inner)...)
+		}
+	} else if p, ok := errors.AsType[*Problem](err); ok {
+		all = append(all, *p)
+	}
+	return all
+}
+
+// ParseNetwork parses the plugins of a configuration or conflist whose ipam.type is Type or
+// TypeWhereabouts. flat is as for Parse.
+func ParseNetwork(network, flat []byte) ([]*Config, error) {
+	if strings.TrimSpace(string(network)) == "" {
+		return nil, nil // the configuration is in a file on the nodes
+	}
+	var list struct {
+		Type    string            `json:"type"`
+		Plugins []json.RawMessage `json:"plugins"`
+	}
+	if problem := decode("", network, &list); problem != nil {
+		return nil, problem
+	}
+	if list.Type != "" || len(list.Plugins) == 0 {
+		list.Plugins = []json.RawMessage{network}
+	}
+	var all []*Config
+	for _, plugin := range list.Plugins {
+		var conf struct{ IPAM struct{ Type string } }
+		_ = json.Unmarshal(plugin, &conf) // other plugins may use the key differently
+		if conf.IPAM.Type != Type && conf.IPAM.Type != TypeWhereabouts {
+			continue
+		}
+		c, err := Parse(plugin, flat)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, c)
+	}
+	return all, nil
+}
+
+// Parse validates the "ipam" object in a plugin's configuration. flat, which may be empty, is the
+// content of a file with defaults for empty keys. The error joins one *Problem per mistake.
+func Parse(plugin, flat []byte) (*Config, error) {
+	conf := struct{ IPAM json.RawMessage }{IPAM: json.RawMessage("{}")}
+	var k, defaults keys
+	if len(flat) == 0 {
+		flat = []byte("{}")
+	}
+	if problem := decode("", plugin, &conf); problem != nil {
+		return nil, problem
+	}
+	if problem := decode("ipam", conf.IPAM, &k); problem != nil {
+		return nil, problem
+	}
+	if problem := decode("", flat, &defaults); problem != nil {
+		return nil, &Problem{"ipam.configuration_path", "flat file: " + problem.Error()}
+	}
+	k.fill(&defaults)
+	p := &parser{Config: Config{
+		Type: k.Type, Space: k.Space, Order: k.Order, Sticky: k.Sticky, Path: k.Path,
+		NodeSliceSize: k.SliceSize, Overlapping: k.Overlapping == nil || *k.Overlapping,
+	}}
+	p.unknownKeys("ipam", conf.IPAM, ipamNames)
+	p.options()
+	p.static(k.Addresses)
+	p.ranges(&k)
+	p.routes(k.Routes)
+	if dns, _ := json.Marshal(k.DNS); string(dns) != "{}" { // cannot fail for strings
+		p.DNS = dns
+	}
+	if len(p.errs) > 0 {
+		return nil, errors.Join(p.errs...)
+	}
+	return &p.Config, nil
+}
+
+// parser collects a Config and its errors.
+type parser struct {
+	Config
+	errs []error
+}
+
+func (p *parser) errorf(field, format string, args ...any) {
+	if len(p.errs) < maxProblems {
+		p.errs = append(p.errs, &Problem{field, fmt.Sprintf(format, args...)})
+	}
+}
+
+func (p *parser) warnf(field, format string, args ...any) {
+	if len(p.Warnings) < maxProblems {
+		p.Warnings = append(p.Warnings, Problem{field, fmt.Sprintf(format, args...)})
+	}
+}
+
+// tolerated records a mistake that whereabouts accepts. It is an error only for Type.
+func (p *parser) tolerated(field, format string, args ...any) {
+	if p.Type == TypeWhereabouts {
+		p.warnf(field, format, args...)
+	} else {
+		p.errorf(field, format, args...)
+	}
+}
+
+// fits records an error if a list has more than limit entries.
+func (p *parser) fits(field string, n, limit int) bool {
+	if n > limit {
+		p.errorf(field, "has %d entries, at most %d are allowed", n, limit)
+	}
+	return n <= limit
+}
+
+func (p *parser) options() {
+	if p.Type == TypeWhereabouts {
+		p.Order = cmp.Or(p.Order, OrderLowest)
+	}
+	if p.Order != "" && p.Order != OrderRandom && p.Order != OrderLowest {
+		p.errorf("ipam.order", "is %s, expected %s or %s", quote(string(p.Order)), OrderRandom, OrderLowest)
+	}
+	if len(p.Space) > maxSpace {
+		p.errorf("ipam.network_name", "is %d bytes long, at most %d are allowed", len(p.Space), maxSpace)
+	}
+	if p.NodeSliceSize != "" {
+		p.warnf("ipam.node_slice_size", "is ignored; every node allocates from the whole range")
+	}
+	if !p.Overlapping {
+		p.warnf("ipam.enable_overlapping_ranges", "false is ignored; to use an address on two networks, give them different values of network_name")
+	}
+}
+
+func (p *parser) static(all []staticKeys) {
+	if !p.fits("ipam.addresses", len(all), maxAddresses) {
+		return
+	}
+	for i, a := range all {
+		at := fmt.Sprintf("ipam.addresses[%d].", i)
+		prefix := parsePrefix(a.Address)
+		if !prefix.IsValid() {
+			p.errorf(at+"address", notCIDR, quote(a.Address))
+		}
+		p.Static = append(p.Static, Address{prefix, p.optionalAddr(at+"gateway", a.Gateway)})
+	}
+}
+
+// routes validates the routes. Plugins parse them again, and reject leading zeros.
+func (p *parser) routes(all []json.RawMessage) {
+	for i, raw := range all {
+		at := fmt.Sprintf("ipam.routes[%d]", i)
+		var route struct {
+			Dst string `json:"dst"`
+			GW  string `json:"gw"`
+		}
+		if problem := decode(at, raw, &route); problem != nil {
+			p.errorf(problem.Field, "%s", problem.Text)
+			continue
+		}
+		if _, err := netip.ParsePrefix(route.Dst); err != nil {
+			p.errorf(at+".dst", notCIDR, quote(route.Dst))
+		}
+		if gw, err := netip.ParseAddr(route.GW); route.GW != "" && (err != nil || gw.Zone() != "") {
+			p.errorf(at+".gw", notAddr, quote(route.GW))
+		}
+	}
+	if len(all) > 0 {
+		p.Routes, _ = json.Marshal(all) // cannot fail for decoded JSON
+	}
+}
+
+func (p *parser) optionalAddr(field, text string) netip.Addr {
+	a := parseAddr(text)
+	if text != "" && !a.IsValid() {
+		p.errorf(field, notAddr, quote(text))
+	}
+	return a
+}

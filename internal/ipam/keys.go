@@ -1,0 +1,144 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// keys is the "ipam" object as written. As in whereabouts, letter case does not matter.
+type keys struct {
+	rangeKeys
+	Type        string            `json:"type,omitempty"`
+	IPRanges    []json.RawMessage `json:"ipRanges,omitempty"`
+	Gateway     string            `json:"gateway,omitempty"`
+	Addresses   []staticKeys      `json:"addresses,omitempty"`
+	Routes      []json.RawMessage `json:"routes,omitempty"`
+	DNS         dnsKeys           `json:"dns,omitzero"`
+	Space       string            `json:"network_name,omitempty"`
+	Overlapping *bool             `json:"enable_overlapping_ranges,omitempty"`
+	SliceSize   string            `json:"node_slice_size,omitempty"`
+	Path        string            `json:"configuration_path,omitempty"`
+	Order       Order             `json:"order,omitempty"`
+	Sticky      bool              `json:"sticky,omitempty"`
+}
+
+type rangeKeys struct {
+	Range   string   `json:"range,omitempty"`
+	Start   string   `json:"range_start,omitempty"`
+	End     string   `json:"range_end,omitempty"`
+	Exclude []string `json:"exclude,omitempty"`
+}
+
+type staticKeys struct {
+	Address string `json:"address"`
+	Gateway string `json:"gateway,omitempty"`
+}
+
+type dnsKeys struct {
+	Nameservers []string `json:"nameservers,omitempty"`
+	Domain      string   `json:"domain,omitempty"`
+	Search      []string `json:"search,omitempty"`
+	Options     []string `json:"options,omitempty"`
+}
+
+// The names that cause no warning. One that ends in _ is a prefix.
+const (
+	rangeNames = "range range_start range_end exclude"
+	ipamNames  = rangeNames + " type ipRanges gateway addresses routes dns network_name enable_overlapping_ranges" +
+		" node_slice_size configuration_path order sticky" +
+		" kubernetes datastore etcd_ leader_ log_ reconciler_cron_expression sleep_for_race"
+)
+
+// fill sets the empty keys from the flat file.
+func (k *keys) fill(flat *keys) {
+	k.Range, k.Start, k.End = cmp.Or(k.Range, flat.Range), cmp.Or(k.Start, flat.Start), cmp.Or(k.End, flat.End)
+	k.Gateway, k.Space = cmp.Or(k.Gateway, flat.Gateway), cmp.Or(k.Space, flat.Space)
+	k.SliceSize, k.Order = cmp.Or(k.SliceSize, flat.SliceSize), cmp.Or(k.Order, flat.Order)
+	k.Sticky, k.DNS.Domain = k.Sticky || flat.Sticky, cmp.Or(k.DNS.Domain, flat.DNS.Domain)
+	fillList(&k.Exclude, flat.Exclude)
+	fillList(&k.IPRanges, flat.IPRanges)
+	fillList(&k.Addresses, flat.Addresses)
+	fillList(&k.Routes, flat.Routes)
+	fillList(&k.DNS.Nameservers, flat.DNS.Nameservers)
+	fillList(&k.DNS.Search, flat.DNS.Search)
+	fillList(&k.DNS.Options, flat.DNS.Options)
+}
+
+func fillList[T any](list *[]T, from []T) {
+	if len(*list) == 0 {
+		*list = from
+	}
+}
+
+// FlatFiles returns the paths at which whereabouts looks for defaults, after configuration_path.
+func FlatFiles() []string {
+	const file = "/cni/net.d/whereabouts.d/whereabouts.conf"
+	return []string{"/etc/kubernetes" + file, "/etc" + file, "/host/etc" + file}
+}
+
+// FlatPath returns the configuration_path of a plugin's configuration, or "".
+func FlatPath(plugin []byte) string {
+	var conf struct {
+		IPAM struct {
+			Path string `json:"configuration_path"`
+		}
+	}
+	_ = json.Unmarshal(plugin, &conf) // Parse reports errors
+	return conf.IPAM.Path
+}
+
+// TrimFlatFile reduces a flat file to the keys that Parse reads. The rest may hold passwords. The
+// error quotes nothing from the file.
+func TrimFlatFile(data []byte) ([]byte, error) {
+	var k keys
+	if problem := decode("", data, &k); problem != nil {
+		return nil, problem
+	}
+	return json.Marshal(k)
+}
+
+// decode unmarshals the value of field.
+func decode[T any](field string, data []byte, into *T) *Problem {
+	err := json.Unmarshal(data, into)
+	if err == nil {
+		return nil
+	}
+	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
+		return &Problem{field, "is not valid JSON"}
+	}
+	want := map[reflect.Kind]string{reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array"}
+	return &Problem{
+		Field: strings.Trim(field+"."+strings.TrimPrefix(wrong.Field, "rangeKeys."), "."),
+		Text:  "contains a JSON " + wrong.Value + ", expected " + cmp.Or(want[wrong.Type.Kind()], "an object"),
+	}
+}
+
+// unknownKeys warns about the keys of an object that are not among names.
+func (p *parser) unknownKeys(field string, object []byte, names string) {
+	var members map[string]json.RawMessage
+	_ = json.Unmarshal(object, &members) // already decoded once
+	known := strings.Fields(names)
+	for _, key := range slices.Sorted(maps.Keys(members)) {
+		if slices.ContainsFunc(known, func(name string) bool {
+			return strings.EqualFold(name, key) || strings.HasSuffix(name, "_") && strings.HasPrefix(key, name)
+		}) {
+			continue
+		}
+		text := "is an unknown key and has no effect"
+		if want, ok := map[string]string{
+			"subnet": "range", "ranges": "ipRanges", "rangeStart": "range_start", "rangeEnd": "range_end", "excludes": "exclude",
+		}[key]; ok {
+			text += "; did you mean " + want + "?"
+		}
+		p.warnf(field+"."+strings.Trim(quote(key), `"`), "%s", text)
+	}
+}

@@ -1,0 +1,89 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Request returns the request for one interface, without names, claim and tokens.
+//
+// ips are the addresses that the pod asks for. One that is usable in a range is leased instead of a
+// picked address; any other is added without a lease. Each of gateways applies to the requested and
+// static addresses in its subnet.
+func (c *Config) Request(ips, gateways []string) (Request, error) {
+	r := Request{
+		Space: c.Space, Ranges: slices.Clone(c.Ranges), Order: c.Order, Sticky: c.Sticky, Whereabouts: c.Type == TypeWhereabouts,
+		Static: slices.Clone(c.Static), Routes: c.Routes, DNS: c.DNS,
+	}
+	if len(ips) > maxAddresses {
+		return Request{}, fmt.Errorf("requests %d addresses, at most %d are allowed", len(ips), maxAddresses)
+	}
+	for _, text := range ips {
+		if err := r.addRequested(strings.TrimSpace(text)); err != nil {
+			return Request{}, err
+		}
+	}
+	for _, text := range gateways {
+		gateway := parseAddr(strings.TrimSpace(text))
+		if !gateway.IsValid() {
+			return Request{}, fmt.Errorf("gateway "+notAddr, quote(text))
+		}
+		for i, a := range r.Static {
+			if a.Address.Contains(gateway) {
+				r.Static[i].Gateway = gateway
+			}
+		}
+		for i, v := range r.Ranges {
+			if v.Requested.IsValid() && v.Subnet.Contains(gateway) {
+				r.Ranges[i].Gateway = gateway
+			}
+		}
+	}
+	r.reserveRequested()
+	return r, nil
+}
+
+func (r *Request) addRequested(text string) error {
+	a, prefix := parseAddr(text), parsePrefix(text)
+	if prefix.IsValid() {
+		a = prefix.Addr()
+	}
+	if !a.IsValid() {
+		return fmt.Errorf(notAddr, quote(text))
+	}
+	free := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) && !v.Requested.IsValid() })
+	taken := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) })
+	switch {
+	case slices.ContainsFunc(r.Ranges, func(v Range) bool { return v.Requested == a }),
+		slices.ContainsFunc(r.Static, func(s Address) bool { return s.Address.Addr() == a }):
+	case free >= 0:
+		r.Ranges[free].Requested = a
+	case taken >= 0: // a second address from one range needs a lease too
+		v := r.Ranges[taken]
+		v.Usable, v.Requested = Set{only(a)}, a
+		r.Ranges = append(r.Ranges, v)
+	case prefix.IsValid():
+		r.Static = append(r.Static, Address{Address: prefix})
+	default:
+		return fmt.Errorf("%s is not a usable address of any range; choose one that is, or write %[1]s/LENGTH to add it without a lease", a)
+	}
+	return nil
+}
+
+// reserveRequested keeps an overlapping range from picking an address that another one requests.
+func (r *Request) reserveRequested() {
+	var requested []Interval
+	for _, v := range r.Ranges {
+		requested = append(requested, only(v.Requested))
+	}
+	reserved := NewSet(requested...)
+	for i, v := range r.Ranges {
+		if !v.Requested.IsValid() {
+			r.Ranges[i].Usable = Set(v.Usable).Subtract(reserved)
+		}
+	}
+}
