@@ -6,6 +6,7 @@
 //
 // It reads only paths that Weft's configuration names, whatever a planner requests. It opens only
 // regular files, limits their size and number, and rejects symbolic links that leave the directory.
+// The exception is a file of IPAM defaults, which a NAD names: only its IPAM keys are returned.
 //
 // An unusable file yields a warning and does not affect its neighbours. A network is never returned
 // without one of its chained plugins, which could be a firewall.
@@ -22,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // maxFiles limits the files examined in one directory.
@@ -42,6 +44,10 @@ func Read(conf *netconf.Conf, need plan.Need, clusterFile string) plan.File {
 			clusterFile = conf.PrimaryConf
 		}
 		r.chain(clusterFile, rest)
+	case ipam.Type:
+		r.flatFile(rest)
+	case ipam.TypeWhereabouts:
+		r.flatFile(append([]string{rest}, ipam.FlatFiles()...)...)
 	default:
 		r.warn("need "+cnierr.Quote(string(need)), "", "this version of weft-cni cannot read the requested kind of file")
 	}

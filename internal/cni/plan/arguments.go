@@ -119,6 +119,9 @@ func (p *planner) undeclared(s *slot, r request) {
 	if r.capability == capDeviceID && s.allocated {
 		return // edit writes the allocated device into every plugin's configuration
 	}
+	if r.capability == "ips" && s.addressing != nil {
+		return // they are in the address request
+	}
 	if plugin := appliedWithoutCapability(s, r.capability); plugin != "" && !p.conf.Strict {
 		p.explainRequest(s, r, plugin+", which applies it without the capability")
 		return

@@ -30,6 +30,7 @@ const (
 	SubjectInterface     Subject = "interface"
 	SubjectDefaultRoute  Subject = "default-route"
 	SubjectDevice        Subject = "device"
+	SubjectAddress       Subject = "address"
 	SubjectRuntimeConfig Subject = "runtimeConfig" // the runtime's capability arguments
 	SubjectCapability    Subject = "capability"    // the pod's capability arguments
 	SubjectArgs          Subject = "CNI_ARGS"      // the legacy MAC and IP pairs

@@ -28,6 +28,8 @@ type resolved struct {
 	file     string // source file, if any
 	ok       bool
 	why      []decision // with Explain
+
+	addressing *addressing
 }
 
 // resolve creates the slots in attachment order: the primary network, the configuration's other
@@ -125,7 +127,7 @@ func (p *planner) add(from string, r *resolved, e *selection.Element) {
 	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per slot
 	p.slots = append(p.slots, slot{
 		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.slots) == 0},
-		from:       from, request: e, ok: r.ok, resource: r.resource,
+		from:       from, request: e, ok: r.ok, resource: r.resource, addressing: r.addressing,
 	})
 	p.explainNetwork(&p.slots[len(p.slots)-1], r)
 }
@@ -260,7 +262,8 @@ func (p *planner) decodeNAD(r *resolved, nad NAD) {
 	}
 }
 
-// applyDefaults fills in a missing name and cniVersion. prefix is the network's path in object.
+// applyDefaults fills in a missing name and cniVersion, and resolves the IPAM configuration. prefix is
+// the network's path in object.
 func (p *planner) applyDefaults(r *resolved, name, object, prefix string) {
 	n := &r.network
 	p.explainConf(r, name, object, prefix)
@@ -273,6 +276,7 @@ func (p *planner) applyDefaults(r *resolved, name, object, prefix string) {
 	if n.CNIVersion == "" {
 		n.CNIVersion = defaultVersion
 	}
+	p.resolveIPAM(r, object, prefix)
 	if n.PluginsIgnored {
 		p.warnings = append(p.warnings, cnierr.Warning{
 			Object: object, Field: prefix + "plugins", Text: `is ignored, because "type" is also set; remove "type" to run the list`,

@@ -10,6 +10,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Annotations of pods and NADs.
@@ -51,6 +52,8 @@ type Input struct {
 	Attached []Attached
 	// Reserved lists the interface names of the pod's DRA devices.
 	Reserved []string
+	// IPAM selects the networks whose addresses Weft allocates.
+	IPAM IPAMMode
 	// Explain records Decisions and continues through all stages after an error. It does not change
 	// the Plan.
 	Explain bool
@@ -91,6 +94,11 @@ type NAD struct {
 //	confDir/<name>   the configuration in confDir whose "name" is <name>
 //	path/<path>      that file, or the first usable configuration in that directory
 //	chain/<name>     the files in directory <name> next to the primary network's file
+//
+// and, for IPAM defaults:
+//
+//	weft-ipam/<path>     that file
+//	whereabouts/<path>   that file, or else the first of whereabouts' own; <path> may be empty
 type Need string
 
 // File answers a Need.
@@ -139,6 +147,10 @@ func confBytes(a *Attachment) int {
 	for i := range a.Conf.Plugins {
 		size += len(a.Conf.Plugins[i].Conf)
 	}
+	if a.IPAM != nil {
+		request, _ := json.Marshal(a.IPAM) // cannot fail for a parsed configuration
+		size += len(request)
+	}
 	return size
 }
 
@@ -164,6 +176,10 @@ type Attachment struct {
 	ResourceName string `json:"resourceName,omitempty"`
 	// Auxiliary marks the auxiliary chain, whose first plugin receives an empty prevResult.
 	Auxiliary bool `json:"auxiliary,omitempty"`
+	// IPAM is set if Weft allocates the addresses of Conf.Plugins[IPAMPlugin]. That plugin's ipam
+	// object then holds only the type weft-ipam.
+	IPAM       *ipam.Request `json:"ipam,omitempty"`
+	IPAMPlugin int           `json:"ipamPlugin,omitempty"`
 }
 
 // Attached describes an existing attachment of a running pod.

@@ -42,7 +42,7 @@ type Element struct {
 	CNIArgs json.RawMessage
 	// DefaultRoute lists gateways. It is nil if the key is absent and empty for [].
 	DefaultRoute []netip.Addr
-	// IPAMClaimReference names an IPAMClaim. Plugins that support it read it from the pod.
+	// IPAMClaimReference names an IPAMClaim. Weft's IPAM uses it; other plugins read it from the pod.
 	IPAMClaimReference string
 }
 

@@ -1,0 +1,219 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plan
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// IPAMMode says which values of ipam.type the planner's process allocates addresses for.
+type IPAMMode int
+
+// IPAM modes. The first two reject weft-ipam.
+const (
+	IPAMNoAgent  IPAMMode = iota // the planner is not the agent
+	IPAMDisabled                 // the agent runs without ipam.enabled
+	IPAMEnabled                  // weft-ipam
+	IPAMTakeOver                 // weft-ipam and whereabouts
+)
+
+// addressing is the IPAM configuration of a network whose addresses Weft allocates.
+type addressing struct {
+	conf   *ipam.Config
+	plugin int
+	// object and prefix locate the plugin, as in errors.
+	object, prefix string
+}
+
+// resolveIPAM validates the ranges of a network. prefix is the network's path in object.
+func (p *planner) resolveIPAM(r *resolved, object, prefix string) {
+	if p.in.Pod == nil {
+		return // STATUS, GC and DEL need no address
+	}
+	seen := false
+	for i, plugin := range r.network.Plugins {
+		if plugin.IPAM != ipam.Type && (plugin.IPAM != ipam.TypeWhereabouts || p.in.IPAM != IPAMTakeOver) {
+			continue
+		}
+		a := &addressing{plugin: i, object: object, prefix: prefix}
+		if len(r.network.Plugins) > 1 {
+			a.prefix += fmt.Sprintf("plugins[%d].", i)
+		}
+		switch {
+		case p.in.IPAM == IPAMNoAgent:
+			p.ipamErrorf(a, "ipam.type", "weft-ipam requires weft-agent, and this node is not using one; install the agent with ipam.enabled, or use another IPAM plugin")
+		case p.in.IPAM == IPAMDisabled:
+			p.ipamErrorf(a, "ipam.type", "weft-ipam is disabled on this node; set ipam.enabled in the Helm values or the agent's configuration")
+		case seen:
+			p.ipamErrorf(a, "ipam", "Weft allocates addresses for only one plugin of a network; use ipRanges for several addresses")
+		default:
+			if a.conf = p.parseIPAM(a, plugin); a.conf != nil {
+				r.addressing = a
+			}
+		}
+		seen = true
+	}
+}
+
+func (p *planner) ipamErrorf(a *addressing, field, format string, args ...any) {
+	p.errs = append(p.errs, cnierr.New(cnierr.Config, a.object, a.prefix+field, format, args...))
+}
+
+// parseIPAM returns nil after recording an error or requesting the flat file.
+func (p *planner) parseIPAM(a *addressing, plugin netconf.Plugin) *ipam.Config {
+	flat, ok := p.flatFile(a, plugin)
+	if !ok {
+		return nil
+	}
+	conf, err := ipam.Parse(plugin.Conf, flat)
+	if err != nil {
+		for _, problem := range ipam.Problems(err) {
+			p.ipamErrorf(a, problem.Field, "%s", problem.Text)
+		}
+		return nil
+	}
+	for _, w := range conf.Warnings {
+		p.warnings = append(p.warnings, cnierr.Warning{Object: a.object, Field: a.prefix + w.Field, Text: w.Text})
+	}
+	return conf
+}
+
+// flatFile returns the host's defaults for the ipam object. Only whereabouts has default paths, so
+// that a weft-ipam network means the same on every node unless it names a file.
+func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, ok bool) {
+	const field = "ipam.configuration_path"
+	path := ipam.FlatPath(plugin.Conf)
+	if path == "" && plugin.IPAM == ipam.Type {
+		return nil, true
+	}
+	file, ok := p.file(Need(plugin.IPAM + "/" + path))
+	switch {
+	case !ok || file.Found:
+	case len(file.Warnings) > 0: // the file might exclude addresses
+		p.ipamErrorf(a, field, "cannot read the IPAM defaults%s", likelyCause(file))
+		return nil, false
+	case path != "":
+		p.warnings = append(p.warnings, cnierr.Warning{
+			Object: a.object, Field: a.prefix + field, Text: cnierr.Quote(path) + " does not exist, so no defaults apply",
+		})
+	}
+	return file.Data, ok
+}
+
+// requestAddresses gives every slot with addressing its request.
+func (p *planner) requestAddresses() {
+	size := 0
+	for i := range p.slots {
+		s := &p.slots[i]
+		if s.addressing == nil {
+			continue
+		}
+		ips, field := p.argList("IP"), ""
+		if s.request != nil && len(s.request.IPs) > 0 {
+			ips, field = s.request.IPs, ".ips"
+		}
+		request, err := s.addressing.conf.Request(ips, p.argList("GATEWAY"))
+		if err != nil {
+			p.slotErrorf(s, field, "network %s: %w", s.Network, err)
+			continue
+		}
+		request.Network, request.CNIName, request.Interface, request.Claim = s.Network, s.Conf.Name, s.IfName, p.claim(i)
+		s.IPAM, s.IPAMPlugin = &request, s.addressing.plugin
+		p.clearIPAM(s)
+		p.explainAddresses(s)
+		if size += confBytes(&s.Attachment); size > MaxConfs {
+			return // checkSize reports it
+		}
+	}
+}
+
+func (p *planner) argList(name string) []string {
+	value, _ := p.arg(name)
+	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
+}
+
+// claim returns the IPAMClaim of slot i, or "". The network must allow claims, because they keep
+// addresses after the pod is gone.
+func (p *planner) claim(i int) string {
+	const key = ".ipam-claim-reference"
+	s := &p.slots[i]
+	if s.request == nil || s.request.IPAMClaimReference == "" {
+		return ""
+	}
+	name := s.request.IPAMClaimReference
+	nad := p.in.NADs[ref(s.request)]
+	if !allowsClaims([]byte(nad.Config)) && !allowsClaims(s.Conf.Plugins[s.addressing.plugin].Conf) {
+		const text = "has no effect, because network %s does not set allowPersistentIPs"
+		if p.conf.Strict {
+			p.slotErrorf(s, key, text, s.Network)
+		} else {
+			p.warn(s.from+key, text, s.Network)
+		}
+		return ""
+	}
+	if err := selection.ObjectName(name); err != nil {
+		p.slotErrorf(s, key, "%s %w", cnierr.Quote(name), err)
+	}
+	if j := slices.IndexFunc(p.slots[:i], func(o slot) bool { return o.IPAM != nil && o.IPAM.Claim == name }); j >= 0 {
+		p.slotErrorf(s, key, "IPAMClaim %s is already used by %s; give each interface its own", cnierr.Quote(name), p.slots[j].from)
+	}
+	return name
+}
+
+func allowsClaims(conf []byte) bool {
+	var keys struct{ AllowPersistentIPs bool }
+	return json.Unmarshal(conf, &keys) == nil && keys.AllowPersistentIPs
+}
+
+// clearIPAM reduces the plugin's ipam object to its type; weft-cni adds the addresses. A weft-cni
+// that does not know Attachment.IPAM then fails instead of running whereabouts beside Weft.
+func (p *planner) clearIPAM(s *slot) {
+	plugin := &s.Conf.Plugins[s.IPAMPlugin]
+	conf, err := netconf.ParseObject(plugin.Conf)
+	if err != nil {
+		p.errs = append(p.errs, cnierr.New(cnierr.Internal, p.object, s.from, "edit plugin %d: %w", s.IPAMPlugin, err))
+		return
+	}
+	for _, key := range conf.Keys() {
+		if key != "ipam" && strings.EqualFold(key, "ipam") { // plugins ignore letter case
+			conf.Delete(key)
+		}
+	}
+	conf.Set("ipam", json.RawMessage(`{"type":"`+ipam.Type+`"}`))
+	plugin.Conf, plugin.IPAM = conf.Bytes(), ipam.Type
+}
+
+func (p *planner) explainAddresses(s *slot) {
+	if !p.in.Explain {
+		return
+	}
+	a, lease := s.addressing, "leased by Weft"
+	if s.IPAM.Space != "" {
+		lease += " in address space " + cnierr.Quote(s.IPAM.Space)
+	}
+	if s.IPAM.Claim != "" {
+		lease += " and kept by IPAMClaim " + s.IPAM.Claim
+	} else if s.IPAM.Sticky {
+		lease += " and kept for a StatefulSet's next pod"
+	}
+	for i, r := range s.IPAM.Ranges {
+		d := Decision{Subject: SubjectAddress, Value: r.Requested.String(), Reason: "requested by the pod; " + lease, Object: p.requester(s), Field: s.from}
+		if !r.Requested.IsValid() {
+			d.Value, d.Reason = "one of "+cnierr.Bound(ipam.Set(r.Usable).String(), 256), lease
+			d.Object, d.Field = a.object, a.prefix+a.conf.Fields[i]
+		}
+		p.decide(s.from, d)
+	}
+	for _, static := range s.IPAM.Static {
+		p.decide(s.from, Decision{Subject: SubjectAddress, Value: static.Address.String(), Reason: "a fixed address without a lease"})
+	}
+}
