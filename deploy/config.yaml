@@ -50,6 +50,11 @@ data:
     #  nriSocket: /var/run/nri/nri.sock
     #  cdiDir: /var/run/cdi
     #  sysfs: /sys
+    # The component deploy/ipam enables address management and grants its permissions.
+    #ipam:
+    #  enabled: false
+    #  order: ""
+    #  takeOverWhereabouts: false
     # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:
     #  mode: disabled

@@ -34,7 +34,8 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 		return nil, err
 	}
 	files := map[string][]byte{}
-	for apiDir, crdDir := range map[string]string{"api/v2alpha1": "deploy", "api/v1alpha1": "deploy/vmi/report"} {
+	component := map[string]string{"vminetworkreports.yaml": "vmi/report", "addressleases.yaml": "ipam"}
+	for _, apiDir := range []string{"api/v2alpha1", "api/v1alpha1"} {
 		out := filepath.Join(tmp, apiDir)
 		if err := runTool(ctx, gen, "object", "crd", "paths=./"+apiDir, "output:dir="+out); err != nil {
 			return nil, err
@@ -52,12 +53,12 @@ func crds(ctx context.Context) (map[string][]byte, error) {
 				files[filepath.Join(apiDir, deepcopy)] = data
 			} else { // group_plural.yaml
 				_, plural, _ := strings.Cut(e.Name(), "_")
-				files[crdDir+"/crd-"+plural] = append(fmt.Appendf(nil, crdIntro, apiDir), bytes.TrimPrefix(data, []byte("---\n"))...)
+				files[filepath.Join("deploy", component[plural], "crd-"+plural)] = append(fmt.Appendf(nil, crdIntro, apiDir), bytes.TrimPrefix(data, []byte("---\n"))...)
 			}
 		}
 	}
-	if len(files) != 5 {
-		return nil, fmt.Errorf("controller-gen wrote %d files, want three CRDs and two %s", len(files), deepcopy)
+	if len(files) != 6 {
+		return nil, fmt.Errorf("controller-gen wrote %d files, want four CRDs and two %s", len(files), deepcopy)
 	}
 	return files, nil
 }

@@ -31,6 +31,16 @@ networkDriver:
   # Must equal driverName in the node configurations, because RBAC is limited to this name.
   driverName: networkdriver.cilium.io
 
+# Cluster-wide addresses for networks with ipam.type weft-ipam; see docs/guides/ipam.md.
+ipam:
+  enabled: false
+  # For networks that set no order: random or lowest. "" is random, or lowest for whereabouts networks.
+  order: ""
+  # Also serves ipam.type whereabouts, after "weft ipam import".
+  takeOverWhereabouts: false
+  # Installs the IPAMClaim CRD unless it exists. "helm template" cannot check that; set this to false.
+  installClaimCRD: true
+
 # KubeVirt support: disabled, report (one VMINetworkReport per VM), observe (metrics only) or
 # publish (writes the VMI's status, which an unmodified KubeVirt reverts).
 vmi:
@@ -55,7 +65,7 @@ directories:
   # With containerd's netns_mounts_under_state_dir, set /run/containerd/io.containerd.grpc.v1.cri/netns.
   netns: ""
 
-# Restricts the agent's pod writes to its own annotations on its own node. Requires Kubernetes 1.32.
+# Restricts the agent's writes to pods and leases to its own node. Requires Kubernetes 1.32.
 admissionPolicy:
   enabled: true
 
@@ -86,7 +96,7 @@ agent:
     port: 443
 
 operator:
-  # auto follows networkDriver.enabled. Without the driver, the operator runs only the webhook.
+  # auto follows networkDriver.enabled and ipam.enabled. Without these, the operator runs only the webhook.
   enabled: auto
   replicas: 2
   # Memory limit in MiB.

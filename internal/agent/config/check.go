@@ -110,3 +110,10 @@ func checkPollInterval(c *Config) error {
 	}
 	return nil
 }
+
+func checkTakeOver(c *Config) error {
+	if c.IPAM.TakeOverWhereabouts && !c.IPAM.Enabled {
+		return errors.New("needs ipam.enabled")
+	}
+	return nil
+}

@@ -25,6 +25,7 @@ type Config struct {
 	Log            Log
 	CNI            CNI
 	NetworkDriver  NetworkDriver
+	IPAM           IPAM
 	VMI            VMI
 
 	// The agent's own pod, from POD_NAMESPACE and POD_NAME; empty outside a pod.
@@ -64,6 +65,13 @@ type NetworkDriver struct {
 	NRISocket  string
 	CDIDir     string
 	Sysfs      string
+}
+
+// IPAM configures cluster-wide address management.
+type IPAM struct {
+	Enabled             bool
+	Order               string // random or lowest; empty for the default of the network's ipam.type
+	TakeOverWhereabouts bool
 }
 
 // VMI configures interface reporting for KubeVirt VMIs.

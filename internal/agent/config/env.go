@@ -12,6 +12,10 @@ func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
 		"cni.hotPlug":         "WEFT_HOT_PLUG",
 		"cni.orphanCleanup":   "WEFT_ORPHAN_CLEANUP",
 		"cni.devicePluginDir": "WEFT_DEVICE_PLUGIN_DIR",
+
+		"ipam.enabled":             "WEFT_IPAM",
+		"ipam.order":               "WEFT_IPAM_ORDER",
+		"ipam.takeOverWhereabouts": "WEFT_IPAM_TAKE_OVER_WHEREABOUTS",
 	}
 	for _, f := range fields() {
 		name, ok := variables[f.Name]

@@ -42,7 +42,7 @@ type field struct {
 
 // fields returns the table of all keys.
 func fields() []field {
-	return slices.Concat(nodeFields(), cniFields(), driverFields(), vmiFields())
+	return slices.Concat(nodeFields(), cniFields(), driverFields(), ipamFields(), vmiFields())
 }
 
 func nodeFields() []field {
@@ -98,6 +98,21 @@ func driverFields() []field {
 		{Key{"networkDriver.nriSocket", "/var/run/nri/nri.sock", "the runtime's NRI socket"}, text(nri), absolute(nri, false)},
 		{Key{"networkDriver.cdiDir", "/var/run/cdi", "existing directory from which the runtime reads CDI specs"}, text(cdi), absolute(cdi, false)},
 		{Key{"networkDriver.sysfs", "/sys", "where sysfs is mounted"}, text(sysfs), absolute(sysfs, false)},
+	}
+}
+
+func ipamFields() []field {
+	order := func(c *Config) *string { return &c.IPAM.Order }
+	checkOrder := func(c *Config) error {
+		if c.IPAM.Order == "" {
+			return nil
+		}
+		return oneOf(order, "random", "lowest")(c)
+	}
+	return []field{
+		{Key{"ipam.enabled", "false", "lease addresses for networks with ipam.type weft-ipam. `WEFT_IPAM` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.Enabled }), nil},
+		{Key{"ipam.order", "(random, or lowest for whereabouts networks)", "which free address is picked if the network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, text(order), checkOrder},
+		{Key{"ipam.takeOverWhereabouts", "false", "also serve networks with ipam.type whereabouts, once `weft ipam import` has finished. `WEFT_IPAM_TAKE_OVER_WHEREABOUTS` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.TakeOverWhereabouts }), checkTakeOver},
 	}
 }
 

@@ -29,6 +29,19 @@ device-plugins, so it does not move with the kubelet's root. (list $ "rbac.yaml"
   | replace (printf "%s/device-plugins" $dirs.kubelet) "/var/lib/kubelet/device-plugins" -}}
 {{- end -}}
 
+{{/* A CRD that Helm upgrades but never deletes, or nothing if the cluster has it from another source.
+It cannot be in crds/, which "helm upgrade" ignores. (list $ "ipam/crd-ipamclaims.yaml") */}}
+{{- define "weft.keptCRD" -}}
+{{- $release := (index . 0).Release -}}
+{{- $crd := include "weft.file" . | fromYaml -}}
+{{- $found := lookup $crd.apiVersion $crd.kind "" $crd.metadata.name -}}
+{{- $owner := ($found.metadata).annotations | default dict -}}
+{{- if or (not $found) (and (eq (get $owner "meta.helm.sh/release-name") $release.Name) (eq (get $owner "meta.helm.sh/release-namespace") $release.Namespace)) -}}
+---
+{{ merge $crd (dict "metadata" (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) | toYaml }}
+{{- end -}}
+{{- end -}}
+
 {{/* Whether an upkeep feature is on: "true" or "". (list $ "hotPlug") */}}
 {{- define "weft.upkeep" -}}
 {{- $upkeep := (index . 0).Values.upkeep -}}
@@ -56,7 +69,7 @@ device-plugins, so it does not move with the kubelet's root. (list $ "rbac.yaml"
 
 {{/* Whether the operator is installed: "true" or "". */}}
 {{- define "weft.operator" -}}
-{{- if or (eq (toString .Values.operator.enabled) "true") (and (eq (toString .Values.operator.enabled) "auto") .Values.networkDriver.enabled) -}}
+{{- if or (eq (toString .Values.operator.enabled) "true") (and (eq (toString .Values.operator.enabled) "auto") (or .Values.networkDriver.enabled (.Values.ipam).enabled)) -}}
 true
 {{- end -}}
 {{- end -}}
@@ -88,8 +101,8 @@ true
 {{- range $field, $value := .patch.spec.template.spec -}}
   {{- if eq $field "volumes" -}}
     {{- include "weft.merge" (dict "into" $pod "field" "volumes" "key" "name" "items" $value) -}}
-  {{- else if eq $field "containers" -}}
-    {{- range $container := $pod.containers -}}
+  {{- else if eq $field "containers" "initContainers" -}}
+    {{- range $container := index $pod $field -}}
       {{- range $change := $value -}}
         {{- if eq $change.name $container.name -}}{{- include "weft.patchContainer" (dict "onto" $container "patch" $change) -}}{{- end -}}
       {{- end -}}
@@ -159,6 +172,12 @@ rejects them in agent.yaml, which it reads if its image is pinned or it restarts
 - {name: WEFT_HOT_PLUG, value: "{{ include "weft.upkeep" (list . "hotPlug") | default "false" }}"}
 - {name: WEFT_ORPHAN_CLEANUP, value: "{{ include "weft.upkeep" (list . "orphanCleanup") | default "false" }}"}
 - {name: WEFT_DEVICE_PLUGIN_DIR, value: /var/lib/kubelet/device-plugins}
+{{- with (.Values.ipam).order }}
+- {name: WEFT_IPAM_ORDER, value: {{ . }}}
+{{- end }}
+{{- if (.Values.ipam).takeOverWhereabouts }}
+- {name: WEFT_IPAM_TAKE_OVER_WHEREABOUTS, value: "true"}
+{{- end }}
 {{- end -}}
 
 {{/* The keys of agent.yaml that follow from the values. */}}

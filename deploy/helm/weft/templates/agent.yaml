@@ -41,6 +41,9 @@
 {{- if .Values.networkDriver.enabled }}
   {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "network-driver/daemonset.yaml") | fromYaml)) }}
 {{- end }}
+{{- if (.Values.ipam).enabled }}
+  {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "ipam/daemonset.yaml") | fromYaml)) }}
+{{- end }}
 {{- $template := $agent.spec.template }}
 {{- $pod := $template.spec }}
 {{- $container := index $pod.containers 0 }}

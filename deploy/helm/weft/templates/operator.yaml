@@ -10,6 +10,9 @@
     {{- if not $.Values.networkDriver.enabled }}
       {{- $_ := set $container "command" (without $container.command "--enable-network-driver") }}
     {{- end }}
+    {{- if ($.Values.ipam).enabled }}
+      {{- $_ := set $container "command" (concat (list (first $container.command) "--enable-ipam") (rest $container.command)) }}
+    {{- end }}
     {{- with $.Values.operator }}
       {{- if not .webhook.enabled }}
         {{- $_ := set $container "command" (without $container.command "--webhook") }}

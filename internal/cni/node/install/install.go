@@ -22,6 +22,10 @@ import (
 // Plugin is the file name of Weft's CNI plugin.
 const Plugin = "weft-cni"
 
+// IPAMPlugin is the name under which delegates run Plugin to get leased addresses. It is a copy and
+// not a symlink, so that DEL still works after a downgrade to a weft-cni without IPAM.
+const IPAMPlugin = "weft-ipam"
+
 // Options locates Weft's files on the node. Empty fields take the defaults shown.
 type Options struct {
 	ConfDir  string // /etc/cni/net.d
@@ -32,6 +36,8 @@ type Options struct {
 	Source string
 	// AgentSocket is the agent's planner socket. It defaults to the one in the published conflist.
 	AgentSocket string
+	// IPAM makes Install add weft-ipam too.
+	IPAM bool
 	// Force makes Uninstall detach the pods that are still attached.
 	Force bool
 }
@@ -64,6 +70,8 @@ func (o Options) withDefaults() (Options, error) {
 }
 
 func (o Options) plugin() string { return filepath.Join(o.BinDir, Plugin) }
+
+func (o Options) ipamPlugin() string { return filepath.Join(o.BinDir, IPAMPlugin) }
 
 func (o Options) source() (string, error) {
 	if o.Source != "" {
@@ -98,18 +106,29 @@ func Install(ctx context.Context, o Options) (changed bool, err error) {
 	} else if !info.IsDir() {
 		return false, fmt.Errorf("binDir: %s is not a directory", o.BinDir)
 	}
-	if _, err := atomicfile.Leftovers(o.plugin()); err != nil {
+	if o.IPAM {
+		if changed, err = replace(ctx, o.ipamPlugin(), content); err != nil {
+			return changed, err
+		}
+	}
+	replaced, err := replace(ctx, o.plugin(), content)
+	return changed || replaced, err
+}
+
+// replace writes a binary atomically unless an identical file is there.
+func replace(ctx context.Context, target string, content []byte) (changed bool, err error) {
+	if _, err := atomicfile.Leftovers(target); err != nil {
 		return false, binDirError(err)
 	}
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
-	if info, err := os.Lstat(o.plugin()); err == nil && info.Mode() == pluginMode {
-		if current, err := readRegular(o.plugin()); err == nil && bytes.Equal(current, content) {
+	if info, err := os.Lstat(target); err == nil && info.Mode() == pluginMode {
+		if current, err := readRegular(target); err == nil && bytes.Equal(current, content) {
 			return false, nil
 		}
 	}
-	return true, binDirError(atomicfile.File(o.plugin(), pluginMode, bytes.NewReader(content)))
+	return true, binDirError(atomicfile.File(target, pluginMode, bytes.NewReader(content)))
 }
 
 const pluginMode fs.FileMode = 0o755

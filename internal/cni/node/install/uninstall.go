@@ -50,7 +50,7 @@ func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
 	if err != nil {
 		return errors.Join(err, u.restoreConfs())
 	}
-	return u.remove(u.plugin())
+	return u.remove(u.ipamPlugin(), u.plugin())
 }
 
 // newUninstall loads the conflists and runs the checks that every removal needs.
@@ -326,7 +326,7 @@ func (u *uninstall) removeState() error {
 	defer root.Close()
 	var errs []error
 	// Locks and markers have no use once the records are gone.
-	for _, name := range []string{statedir.Slots, statedir.Sweep, "boot", "gc.gate", "gc.turnstile"} {
+	for _, name := range []string{statedir.Slots, statedir.Sweep, "boot", "gc.gate", "gc.turnstile", "journal-id"} {
 		errs = append(errs, root.RemoveAll(name))
 	}
 	for _, name := range []string{statedir.Attachments, statedir.Devices, statedir.Handovers, statedir.PFs, statedir.Quarantine} {

@@ -1,0 +1,86 @@
+# Copyright The Weft Authors.
+# SPDX-License-Identifier: Apache-2.0
+
+# docs/operations/security.md explains each rule. policy.yaml limits each agent to its own node.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weft-agent-ipam
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+rules:
+  - apiGroups: [weftnet.github.io]
+    resources: [addressleases]
+    verbs: [get, list, create, update, delete]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [get, create]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims/status]
+    verbs: [update]
+  # These two say whether whereabouts can still allocate. Read only with ipam.takeOverWhereabouts.
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingadmissionpolicybindings]
+    resourceNames: [weft-stop-whereabouts]
+    verbs: [get]
+  - apiGroups: [apiextensions.k8s.io]
+    resources: [customresourcedefinitions]
+    resourceNames: [ippools.whereabouts.cni.cncf.io]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: weft-agent-ipam
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: weft-agent-ipam
+subjects:
+  - kind: ServiceAccount
+    name: weft-agent
+    namespace: kube-system
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weft-operator-ipam
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: operator
+rules:
+  - apiGroups: [weftnet.github.io]
+    resources: [addressleases]
+    verbs: [get, list, watch, update, delete]
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [get, list]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: weft-operator-ipam
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: operator
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: weft-operator-ipam
+subjects:
+  - kind: ServiceAccount
+    name: weft-operator
+    namespace: kube-system
