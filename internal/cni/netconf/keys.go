@@ -123,6 +123,7 @@ func weftFields() []field {
 		{Key{"stateDir", DefaultStateDir, "directory for the journal and lock files"}, path(func(c *Conf) *string { return &c.StateDir })},
 		{Key{"timeout", "90s", "ADD timeout, as a Go duration"}, setTimeout},
 		{Key{"delegateLimit", "(soft limit: 64, or 2 × CPUs if more)", "CNI calls that may run plugins at once on the node. By default a call proceeds anyway after waiting 1 s; an explicit value is a hard limit. A quarter of the slots, at least one, is reserved for DEL"}, setDelegateLimit},
+		{Key{"concurrentPlugins", "", "plugin types that may run at the same time for one pod's secondary networks, which the CNI specification does not allow"}, setConcurrentPlugins},
 		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification, a resourceName without devices, and CHECK of a secondary network or an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
 		{Key{"kubeletDir", defaultKubeletDir, "the kubelet's root directory"}, setKubeletDir},
 		{Key{"devicePluginDir", "(device-plugins in kubeletDir)", "directory with the kubelet's device checkpoint"}, path(func(c *Conf) *string { return &c.DevicePluginDir })},
@@ -363,6 +364,20 @@ func setTimeout(c *Conf, raw json.RawMessage) error {
 }
 
 func setDelegateLimit(c *Conf, raw json.RawMessage) error { return nonNegative(raw, &c.DelegateLimit) }
+
+func setConcurrentPlugins(c *Conf, raw json.RawMessage) error {
+	types, err := Strings(raw)
+	if err != nil {
+		return err
+	}
+	for i, name := range types {
+		if err := PluginType(name); err != nil {
+			return fmt.Errorf("element %d, %s, %w", i, cnierr.Quote(name), err)
+		}
+	}
+	c.ConcurrentPlugins = types
+	return nil
+}
 
 // nonNegative decodes an integer that is zero or greater.
 func nonNegative(raw json.RawMessage, to *int) error {

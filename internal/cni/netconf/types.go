@@ -45,6 +45,8 @@ type Conf struct {
 	DeviceInfoDir   string
 	PrimaryConf     string
 
+	ConcurrentPlugins []string
+
 	PrevResult       json.RawMessage   // CHECK, DEL
 	ValidAttachments []ValidAttachment // GC: cni.dev/valid-attachments
 	Raw              []byte            // the input of Parse

@@ -10,11 +10,13 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // maxRounds limits the requests for one plan. Three suffice: one for the primary network's file, one
@@ -90,6 +92,30 @@ func (c *Client) plan(ctx context.Context, verb string, req PlanRequest, read fu
 		}
 	}
 	return nil, c.errorf(cnierr.Internal, nil, "still requesting files after %d rounds", maxRounds)
+}
+
+// Allocate returns one result per request. Errors are as for Plan. Leases may exist after an error,
+// so the caller must undo the tokens and never send them again.
+func (c *Client) Allocate(ctx context.Context, req AllocateRequest) ([]ipam.Result, error) {
+	stop, err := c.watchContext(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer stop()
+	res, err := c.exchange(ctx, Request{RequestID: requestID(req.Sandbox, VerbAllocate), Verb: VerbAllocate, Allocate: &req})
+	if err != nil {
+		return nil, err
+	}
+	if !slices.EqualFunc(req.Requests, res.Allocated, fulfils) {
+		return nil, c.errorf(cnierr.Internal, nil, "invalid response: expected one address in each requested range")
+	}
+	return res.Allocated, nil
+}
+
+func fulfils(req ipam.Request, res ipam.Result) bool {
+	return slices.EqualFunc(req.Ranges, res.Addresses, func(r ipam.Range, a ipam.Address) bool {
+		return r.Subnet.Contains(a.Address.Addr())
+	})
 }
 
 // WantsReport reports whether the last plan response asked for a call to Report.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -53,6 +52,13 @@ func Serve(r io.Reader, w io.Writer, answer func(Request) Response) error {
 
 // respond builds the response to req, or to the error from reading it.
 func respond(req Request, readErr error, answer func(Request) Response) Response {
+	hasBody, known := map[string]bool{
+		VerbPlan:     req.Plan != nil,
+		VerbApply:    req.Apply != nil,
+		VerbAllocate: req.Allocate != nil,
+		VerbHandover: req.Handover != nil,
+		VerbReport:   req.Report != nil,
+	}[req.Verb]
 	var res Response
 	switch {
 	case errors.Is(readErr, ErrTooLarge):
@@ -63,11 +69,11 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 		// Temporary: one of the two sides is being upgraded.
 		res.Error = &Error{Code: uint(cnierr.TryLater), Msg: fmt.Sprintf(
 			"planner request has protocol version %d, but this planner supports %s", req.Version, KnownVersions())}
-	case !slices.Contains([]string{VerbPlan, VerbApply, VerbHandover, VerbReport}, req.Verb):
+	case !known:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf(
-			"planner request has verb %s, but this planner supports %q, %q, %q and %q (protocol %s)",
-			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbHandover, VerbReport, KnownVersions())}
-	case req.Verb == VerbPlan && req.Plan == nil, req.Verb == VerbApply && req.Apply == nil, req.Verb == VerbHandover && req.Handover == nil, req.Verb == VerbReport && req.Report == nil:
+			"planner request has verb %s, but this planner supports %q, %q, %q, %q and %q (protocol %s)",
+			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbAllocate, VerbHandover, VerbReport, KnownVersions())}
+	case !hasBody:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf("planner request has verb %q and no body %q", req.Verb, req.Verb)}
 	default:
 		res = recovering(req, answer)

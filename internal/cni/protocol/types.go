@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Version is the current protocol version. The previous one is also supported.
@@ -20,6 +21,7 @@ const MaxMessage = 32 << 20
 const (
 	VerbPlan     = "plan"     // asks for the plan of an ADD
 	VerbApply    = "apply"    // asks for the plan of a running pod whose networks may have changed
+	VerbAllocate = "allocate" // asks for IP addresses, before the delegates
 	VerbHandover = "handover" // asks for the pod's claimed devices, after the delegates
 	VerbReport   = "report"   // says how the ADD went
 )
@@ -33,8 +35,22 @@ type Request struct {
 	TimeoutMS int64            `json:"timeoutMS,omitempty"`
 	Plan      *PlanRequest     `json:"plan,omitempty"`     // the body of VerbPlan
 	Apply     *PlanRequest     `json:"apply,omitempty"`    // the body of VerbApply
+	Allocate  *AllocateRequest `json:"allocate,omitempty"` // the body of VerbAllocate
 	Handover  *HandoverRequest `json:"handover,omitempty"` // the body of VerbHandover
 	Report    *ReportRequest   `json:"report,omitempty"`   // the body of VerbReport
+}
+
+// AllocateRequest asks the agent to lease the addresses of a pod's interfaces, all or none. There is
+// no request to release them: the agent reads from the record when a token is no longer in use.
+type AllocateRequest struct {
+	Conf         []byte       `json:"conf"` // Weft's conf, byte for byte
+	Sandbox      plan.Sandbox `json:"sandbox"`
+	PodNamespace string       `json:"podNamespace,omitempty"`
+	PodName      string       `json:"podName,omitempty"`
+	PodUID       string       `json:"podUID,omitempty"` // as in the plan
+	// Record is the key of the synced attachment record that holds the tokens.
+	Record   string         `json:"record"`
+	Requests []ipam.Request `json:"requests"`
 }
 
 // HandoverRequest asks the agent to move a pod's DRA devices into its sandbox, after the delegates
@@ -102,8 +118,10 @@ type Response struct {
 	// Handover accompanies Plan if the pod has DRA devices, and asks for a VerbHandover request.
 	Handover bool        `json:"handover,omitempty"`
 	Need     []plan.Need `json:"need,omitempty"`
-	Done     bool        `json:"done,omitempty"` // the handover or report succeeded
+	Done     bool        `json:"done,omitempty"` // the allocation, handover or report succeeded
 	Error    *Error      `json:"error,omitempty"`
+	// Allocated accompanies Done for VerbAllocate, in the order of the requests.
+	Allocated []ipam.Result `json:"allocated,omitempty"`
 	// Written is called after the attempt to send the response, even if it failed.
 	Written func() `json:"-"`
 }

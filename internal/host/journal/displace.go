@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 )
 
@@ -45,10 +44,7 @@ func (s *Store) displace(key Key, path string) (*CorruptError, error) {
 		return nil, fmt.Errorf("quarantine record %s: %w", key, err)
 	}
 	defer directory.Close() //nolint:errcheck // opened for its lock
-	for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
-		err = syscall.Flock(int(directory.Fd()), syscall.LOCK_EX) // held only for a rename
-	}
-	if err != nil {
+	if err := awaitLock(directory); err != nil {
 		return nil, fmt.Errorf("quarantine record %s: lock directory: %w", key, err)
 	}
 	bad := notAFile(key, path)

@@ -93,24 +93,17 @@ func encode(st State) (content []byte, err error) {
 // PruneQuarantine removes records older than 7 days and the oldest beyond 100. It keeps foreign files
 // and non-empty directories.
 func (s *Store) PruneQuarantine(now time.Time) error {
-	entries, err := os.ReadDir(s.QuarantineDir())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	names, err := s.quarantined()
 	if err != nil {
 		return fmt.Errorf("prune quarantine: %w", err)
 	}
-	var names []string // oldest first
-	for _, e := range entries {
-		if _, err := quarantinedAt(e.Name()); err == nil && strings.HasSuffix(e.Name(), recordSuffix) {
-			names = append(names, e.Name())
-		}
-	}
-	slices.Sort(names)
 	var errs []error
 	for i, name := range names {
 		if at, err := quarantinedAt(name); err == nil && now.Sub(at) <= quarantineAge && len(names)-i <= quarantineFiles {
 			break
+		}
+		if err := s.resetID(); err != nil {
+			return fmt.Errorf("prune quarantine: %w", err)
 		}
 		path := filepath.Join(s.QuarantineDir(), name)
 		for _, path := range []string{path + reasonSuffix, path} {
@@ -121,6 +114,32 @@ func (s *Store) PruneQuarantine(now time.Time) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// Quarantined reports whether the quarantine holds a record with this key.
+func (s *Store) Quarantined(key Key) (bool, error) {
+	names, err := s.quarantined()
+	if err != nil {
+		return false, fmt.Errorf("list quarantine: %w", err)
+	}
+	return slices.ContainsFunc(names, func(name string) bool {
+		return name[len(quarantineTime):] == "-"+string(key)+recordSuffix
+	}), nil
+}
+
+// quarantined returns the file names of the quarantined records, oldest first.
+func (s *Store) quarantined() ([]string, error) {
+	entries, err := os.ReadDir(s.QuarantineDir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var names []string
+	for _, e := range entries {
+		if _, err := quarantinedAt(e.Name()); err == nil && strings.HasSuffix(e.Name(), recordSuffix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
 }
 
 func quarantinedAt(name string) (time.Time, error) {

@@ -305,3 +305,12 @@ func flock(f *os.File) error {
 		}
 	}
 }
+
+// awaitLock waits for an exclusive lock that others hold only briefly.
+func awaitLock(f *os.File) error {
+	for {
+		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); !errors.Is(err, syscall.EINTR) {
+			return err
+		}
+	}
+}
