@@ -3,13 +3,15 @@
 
 // Command weft-cni is Weft's CNI plugin; see package plugin. The container runtime runs it as root in
 // the host's namespaces. The agent runs "weft-cni apply" for hot-plug and orphan cleanup. It can also
-// be installed as multus or multus-shim, so existing configurations keep working.
+// be installed as multus or multus-shim, so existing configurations keep working. Under the name
+// weft-ipam it is the IPAM plugin that gives delegates the addresses that the agent leased.
 package main
 
 import (
 	"errors"
 	"math"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"syscall"
 
@@ -25,6 +27,7 @@ func main() {
 		debug.SetMemoryLimit(math.MaxInt64)
 	}
 	os.Exit(plugin.Main(plugin.Process{
+		Name:    filepath.Base(os.Args[0]),
 		Args:    os.Args[1:],
 		Version: version.String,
 		Getenv:  os.Getenv,

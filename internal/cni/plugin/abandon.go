@@ -37,6 +37,8 @@ func (h *handler) shouldAbandon(s *record.Sandbox, a *record.Attachment, err err
 	switch {
 	case h.conf.RetryDeleteOnError:
 		return false
+	case needsLeases(a.Attachment) && !s.EarlierBoot(h.boot) && recordedNetns(s) != "":
+		return false // the agent would release an address that the interface may still have
 	case a.Rejected && s.Cleanups >= maxDeletes && rejectedFrom(a.RejectedBy, err) && (blamesConfig(err) || h.rejectedBefore(s, a)):
 		return true
 	default:

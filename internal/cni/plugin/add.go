@@ -90,6 +90,7 @@ func (h *handler) execute(ctx context.Context, rec *journal.Record, p *plan.Plan
 		return nil, err
 	}
 	defer slots.Release(slot)
+	addTokens(p.Attachments)
 	if err := h.writeIntent(rec, p); err != nil {
 		return nil, err
 	}

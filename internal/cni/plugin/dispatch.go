@@ -8,6 +8,8 @@
 // Invariants:
 //   - The intent of an ADD is on disk before the first delegate receives its configuration. Every
 //     delegate that may have run stays recorded until its DEL succeeds or is abandoned.
+//   - A lease's token is on disk before the agent receives it, and stays in the record for as long as
+//     an interface may have the address.
 //   - A failed ADD is rolled back in reverse order and returns the delegate's code and message.
 //   - DEL, CHECK and GC work without the API server, the agent or a planner.
 //   - Calls for the same sandbox and interface are serialized. A delegate that outlives a killed
@@ -44,6 +46,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 const (
@@ -54,6 +57,7 @@ const (
 
 // Process holds the arguments, environment and streams of the weft-cni process.
 type Process struct {
+	Name    string   // the file name by which the binary was called
 	Args    []string // without the program's name
 	Version func() string
 	Getenv  func(string) string
@@ -165,6 +169,12 @@ func dispatch(ctx context.Context, p Process, command string, isApply bool) (out
 	if err != nil {
 		return nil, err
 	}
+	if p.Name == ipam.Type {
+		if out, err = runAlias(req); err != nil {
+			return nil, &versionedError{err, req.stdin}
+		}
+		return out, nil
+	}
 	h := newHandler(p, req)
 	defer h.close()
 	verbs := map[string]func(context.Context) ([]byte, error){
@@ -176,7 +186,7 @@ func dispatch(ctx context.Context, p Process, command string, isApply bool) (out
 	}
 	verb, ok := verbs[command]
 	if !ok {
-		return nil, cnierr.New(cnierr.Environment, "CNI_COMMAND", "", "unknown command %s", cnierr.Quote(command))
+		return nil, unknownCommand(command)
 	}
 	out, err = verb(ctx)
 	if err != nil {
@@ -184,6 +194,10 @@ func dispatch(ctx context.Context, p Process, command string, isApply bool) (out
 		return nil, &versionedError{err, req.stdin}
 	}
 	return out, nil
+}
+
+func unknownCommand(command string) error {
+	return cnierr.New(cnierr.Environment, "CNI_COMMAND", "", "unknown command %s", cnierr.Quote(command))
 }
 
 // versionedError carries the configuration, so the error can be printed in its CNI version.

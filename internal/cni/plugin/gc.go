@@ -264,7 +264,7 @@ func (h *handler) gcNetworks(ctx context.Context, nets networks, podNetwork stri
 	var errs []error
 	for i, n := range all {
 		ctx, cancel := delegate.Share(ctx, len(all)-i, undoShare)
-		call := delegate.Call{Network: n, Path: h.path(), Inherit: []*os.File{slot}}
+		call := delegate.Call{Network: h.withoutWhereabouts(n), Path: h.path(), Inherit: []*os.File{slot}}
 		if err := h.runner.GC(ctx, call, live[n.Name]); err != nil {
 			errs = append(errs, fmt.Errorf("network %s: %w", n.Name, err))
 		}

@@ -56,7 +56,7 @@ type handler struct {
 	sweep  *journal.Sweep
 	runner *delegate.Runner
 	boot   string
-	client *protocol.Client // the planner of this ADD, nil when there is none
+	client *protocol.Client // the planner of this ADD or hot-plug, nil when there is none
 	waited time.Duration    // time spent waiting for a slot; recorded in the next phase
 
 	abandoned []string // the messages of reportAbandoned
@@ -175,16 +175,13 @@ func (h *handler) lock(ctx context.Context, key journal.Key,
 	}
 }
 
-// unknownBoot is the boot ID of a rebuilt record.
-const unknownBoot = "unknown"
-
 // restore rebuilds a record from the valid lines of a corrupt one.
 func (h *handler) restore(rec *journal.Record, st journal.State) (corrupt bool, err error) {
 	if len(st.Intents) == 0 {
 		return true, nil
 	}
 	in := st.Intents[len(st.Intents)-1]
-	in.Boot = unknownBoot // with another boot ID, every attachment counts as attempted
+	in.Boot = record.UnknownBoot // with another boot ID, every attachment counts as attempted
 	if err := rec.Begin(in); err != nil {
 		return false, errors.Join(stateError(rec.Key(), err), rec.Close())
 	}

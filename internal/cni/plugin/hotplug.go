@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -22,6 +21,7 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // hotPlug attaches and detaches networks so that a running pod matches its annotation. Unchanged
@@ -61,10 +61,11 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 		return apply.Response{}, err
 	}
 	defer slots.Release(slot)
+	addTokens(d.Additions())
 	if s, err = h.beginPlug(rec, s, d); err != nil {
 		return apply.Response{}, err
 	}
-	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot}, s: s, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
+	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, s: s, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
@@ -76,7 +77,7 @@ func (h *handler) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, 
 	if err != nil {
 		return nil, &cnierr.Error{Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket, Text: err.Error(), Err: err}
 	}
-	defer client.Close()
+	h.client = client
 	req := protocol.PlanRequest{Conf: h.req.stdin, Sandbox: s.Body.Sandbox, Attached: apply.Attached(s)}
 	return client.Apply(ctx, req, h.files())
 }
@@ -87,7 +88,11 @@ func (h *handler) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, 
 func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Diff) (*record.Sandbox, error) {
 	body := s.Body
 	body.Plugged, body.Taken, body.Displaced, body.Half, body.Plan.Attachments, body.Plan.Warnings = true, nil, nil, nil, nil, nil
+	body.Leased = map[int]*ipam.Result{}
 	for i, a := range d.All {
+		if a.Leased != nil {
+			body.Leased[i] = a.Leased
+		}
 		if a.Pending() && !a.Done {
 			body.Half = append(body.Half, i)
 		}
@@ -211,10 +216,12 @@ func (c *change) attachOne(ctx context.Context, i int) error {
 		return err
 	}
 	a.Attempted = true
-	if err := devices.CopyInfo(c.conf, a.Attachment); err != nil {
+	// The attempt is recorded first, so that undoing it also ends the tokens of a failed request.
+	leased, err := c.allocate(ctx, &c.s.Body.Plan, i, i+1)
+	if err != nil {
 		return err
 	}
-	r, err := c.runner.Add(ctx, c.call(i, a.Attachment, c.initialResult(a.Attachment)))
+	r, err := c.runAdd(ctx, i, a.Attachment, leased[i])
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -105,7 +106,7 @@ func (h *handler) requestPlan(ctx context.Context, annotations map[string]string
 	h.client = client
 	req := protocol.PlanRequest{Conf: h.req.stdin, Sandbox: h.req.sandbox, Annotations: annotations}
 	p, err := client.Plan(ctx, req, h.files())
-	if err != nil || !client.WantsReport() && !client.WantsHandover() {
+	if err != nil || !client.WantsReport() && !client.WantsHandover() && !slices.ContainsFunc(p.Attachments, needsLeases) {
 		client.Hangup()
 	}
 	if err == nil && client.Spawned() && h.conf.Manifests == "" {
@@ -207,6 +208,11 @@ func (h *handler) planWithoutAgent(annotations map[string]string) *plan.Plan {
 	p, err := h.planLocally(plan.Input{Sandbox: h.req.sandbox, Pod: pod})
 	if err != nil || h.newReport(p).HasSecondary() { // those must wait for network-status
 		return nil
+	}
+	for _, a := range p.Attachments {
+		if slices.ContainsFunc(a.Conf.Plugins, h.takenOver) {
+			return nil
+		}
 	}
 	return p
 }

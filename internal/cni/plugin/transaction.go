@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // transaction runs delegates while holding a record's lock and a slot.
@@ -26,31 +27,19 @@ type transaction struct {
 	slot *os.File
 	// isDelete is set if the runtime called DEL for this record.
 	isDelete bool
+	synced   bool // the intent is on disk
 }
 
-// attachAll runs ADD for every attachment in plan order, sets default routes, hands over devices and
-// reports the status. It returns the result for the runtime.
+// attachAll leases addresses, runs ADD for every attachment, sets default routes, hands over devices
+// and reports the status. It returns the result for the runtime.
 func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, error) {
+	leased, err := t.allocate(ctx, p, 0, len(p.Attachments))
+	if err != nil {
+		return nil, err
+	}
 	added := make([]*results.Result, len(p.Attachments))
 	for i, a := range p.Attachments {
-		if err := t.append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
-			return nil, err
-		}
-		if err := devices.CopyInfo(t.conf, a); err != nil {
-			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
-		}
-		call := t.call(i, a, t.initialResult(a))
-		if i == 0 {
-			call.Admit = t.syncIntent
-		}
-		var err error
-		if added[i], err = t.runner.Add(ctx, call); err != nil {
-			if e, ok := errors.AsType[*delegate.Error](err); ok && e.Rejected() {
-				t.tryAppend(record.RejectedPhase(t.rec.State(), i, e.Index, e))
-			}
-			return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
-		}
-		if err := t.recordResult(i, a, added[i]); err != nil {
+		if added[i], err = t.addAttachment(ctx, i, a, leased[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -70,13 +59,44 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 	return t.encode(&p.Attachments[0], added[0])
 }
 
-// syncIntent flushes the intent to disk while the first plugin starts. The plugin cannot act until
-// it receives its configuration, which happens after this returns.
-func (t *transaction) syncIntent(plugin int) error {
-	if plugin > 0 {
+// addAttachment runs ADD for attachment i and records the outcome.
+func (t *transaction) addAttachment(ctx context.Context, i int, a plan.Attachment, leased *ipam.Result) (*results.Result, error) {
+	if err := t.append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
+		return nil, err
+	}
+	r, err := t.runAdd(ctx, i, a, leased)
+	if err != nil {
+		if e, ok := errors.AsType[*delegate.Error](err); ok && e.Rejected() {
+			t.tryAppend(record.RejectedPhase(t.rec.State(), i, e.Index, e))
+		}
+		return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+	}
+	return r, t.recordResult(i, a, r)
+}
+
+// runAdd runs the plugins of attachment i, which must be recorded as attempted.
+func (t *transaction) runAdd(ctx context.Context, i int, a plan.Attachment, leased *ipam.Result) (*results.Result, error) {
+	if err := devices.CopyInfo(t.conf, a); err != nil {
+		return nil, err
+	}
+	conf, err := withAddresses(a, leased)
+	if err != nil {
+		return nil, err
+	}
+	call := t.call(i, a, t.initialResult(a))
+	call.Network, call.Admit = conf, func(int) error { return t.syncIntent() }
+	return t.runner.Add(ctx, call)
+}
+
+// syncIntent flushes the intent to disk before the first side effect. Without leases, it runs while
+// the first plugin starts: the plugin cannot act until it receives its configuration.
+func (t *transaction) syncIntent() error {
+	if t.synced {
 		return nil
 	}
-	return stateError(t.rec.Key(), t.rec.Sync())
+	err := t.rec.Sync()
+	t.synced = err == nil
+	return stateError(t.rec.Key(), err)
 }
 
 // recordResult marks an attachment as done.
@@ -112,7 +132,7 @@ func (t *transaction) call(i int, a plan.Attachment, prev []byte) delegate.Call 
 		inherit = []*os.File{t.rec.LockFile(), t.slot}
 	}
 	return delegate.Call{
-		Network:       a.Conf,
+		Network:       t.withoutWhereabouts(a.Conf),
 		RuntimeConfig: a.RuntimeConfig,
 		ContainerID:   t.req.sandbox.ContainerID,
 		Netns:         t.req.sandbox.Netns,
@@ -245,17 +265,22 @@ func (t *transaction) tryAppend(p journal.Phase) {
 }
 
 // undoCall builds a DEL from the record, since the runtime may pass another CNI_PATH or no namespace.
-// The namespace is left empty if it is gone or its path was reused.
 func (t *transaction) undoCall(i int, s *record.Sandbox, a *record.Attachment) delegate.Call {
 	call := t.call(i, a.Attachment, a.Result)
 	if a.Result == nil {
 		call.PrevResult = t.initialResult(a.Attachment)
 	}
 	call.ContainerID = s.Body.Sandbox.ContainerID
-	call.Netns = s.Body.Sandbox.Netns
-	if ns := netnsAt(call.Netns); ns.id == "" || (s.Body.NetnsID != "" && !ns.matches(&s.Body)) {
-		call.Netns = ""
-	}
+	call.Netns = recordedNetns(s)
 	call.Path = searchPath(s.Body.Sandbox.Path, t.path())
 	return call
+}
+
+// recordedNetns returns the path of the sandbox's namespace, or "" if it is gone or the path was reused.
+func recordedNetns(s *record.Sandbox) string {
+	path := s.Body.Sandbox.Netns
+	if ns := netnsAt(path); ns.id == "" || (s.Body.NetnsID != "" && !ns.matches(&s.Body)) {
+		return ""
+	}
+	return path
 }

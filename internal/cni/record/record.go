@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package record interprets the journal records of CNI attachments. It does no I/O.
+// Package record interprets the journal records of CNI attachments. It never writes them.
 //
 // Body is an on-disk format: JSON fields may be added, but never renamed or removed.
 //
@@ -16,6 +16,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Version is the version of the intent that this package writes.
@@ -47,6 +48,8 @@ type Body struct {
 	Taken []json.RawMessage `json:"taken,omitempty"`
 	// Displaced holds each attachment's saved default routes, or null.
 	Displaced []*Displaced `json:"displaced,omitempty"`
+	// Leased holds the addresses that attachments leased before a hot-plug, by index.
+	Leased map[int]*ipam.Result `json:"leased,omitempty"`
 	// Plugged marks a record written by hot-plug. Attachments with a result in Taken already existed.
 	// The ADD stays finished whether or not the others succeed.
 	Plugged bool `json:"plugged,omitempty"`
@@ -85,6 +88,8 @@ type Attachment struct {
 	Result    []byte // the chain's last result, with route edits
 	// Displaced holds the default routes it replaced, if known.
 	Displaced *Displaced
+	// Leased answers the tokens in IPAM. It is nil until the answer is recorded.
+	Leased *ipam.Result
 	// Rejected is set if the plugin at index RejectedBy refused the ADD. Later plugins never ran.
 	Rejected   bool
 	RejectedBy int
@@ -124,7 +129,7 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 	}
 	s.Attachments = make([]Attachment, len(s.Body.Plan.Attachments))
 	for i, a := range s.Body.Plan.Attachments {
-		s.Attachments[i] = Attachment{Attachment: a, Attempted: in.Boot != boot || s.Body.Scratch != ""}
+		s.Attachments[i] = Attachment{Attachment: a, Attempted: in.Boot != boot || s.Body.Scratch != "", Leased: s.Body.Leased[i]}
 		if i < len(s.Body.Taken) && len(s.Body.Taken[i]) > 0 && string(s.Body.Taken[i]) != "null" {
 			a := &s.Attachments[i]
 			a.Attempted, a.Done, a.Result = true, true, s.Body.Taken[i]
@@ -194,6 +199,10 @@ func (a *Attachment) apply(p journal.Phase) {
 		a.Attempted, a.Displaced = true, &d
 		if len(d.Result) > 0 {
 			a.Result = d.Result
+		}
+	case Allocated:
+		if r := new(ipam.Result); json.Unmarshal(p.Result, r) == nil {
+			a.Leased = r
 		}
 	case journal.Started:
 		if p.Error != "" {

@@ -1,0 +1,120 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"cmp"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/host/statedir"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// aliasConf is the ipam section through which a delegate passes a finished result to weft-ipam.
+type aliasConf struct {
+	Type   string       `json:"type"`
+	Result *aliasResult `json:"result,omitempty"`
+}
+
+// aliasResult is a CNI IPAM result.
+type aliasResult struct {
+	CNIVersion string          `json:"cniVersion"`
+	IPs        []ipam.Address  `json:"ips,omitempty"`
+	Routes     json.RawMessage `json:"routes,omitempty"`
+	DNS        json.RawMessage `json:"dns,omitempty"`
+}
+
+// runAlias handles a call under the name weft-ipam. ADD prints the result that weft-cni prepared.
+// The other commands have nothing to do, because the agent releases addresses.
+func runAlias(req request) ([]byte, error) {
+	switch req.command {
+	case "ADD":
+	case "DEL", "CHECK", "GC", "STATUS":
+		return nil, nil
+	default:
+		return nil, unknownCommand(req.command)
+	}
+	var conf struct {
+		CNIVersion string    `json:"cniVersion"`
+		Name       string    `json:"name"`
+		IPAM       aliasConf `json:"ipam"`
+	}
+	if err := json.Unmarshal(req.stdin, &conf); err != nil {
+		return nil, cnierr.New(cnierr.Config, ipam.Type+" configuration", "", "%w", err)
+	}
+	object := "network " + cnierr.Quote(conf.Name)
+	if conf.IPAM.Result == nil {
+		return nil, cnierr.New(cnierr.Config, object, "ipam.type",
+			"%s received no addresses; it works only for pods that Weft attaches, with ipam.enabled set for weft-agent", ipam.Type)
+	}
+	out, err := json.Marshal(conf.IPAM.Result)
+	if err == nil {
+		out, err = results.Convert(out, cmp.Or(conf.CNIVersion, "0.1.0"))
+	}
+	if err != nil {
+		return nil, cnierr.New(cnierr.Config, object, "ipam.result", "%w", err)
+	}
+	return out, nil
+}
+
+// withAddresses returns the configuration for the attachment's ADD. leased is nil if it has no ranges.
+func withAddresses(a plan.Attachment, leased *ipam.Result) (netconf.Network, error) {
+	if a.IPAM == nil {
+		return a.Conf, nil
+	}
+	r := &aliasResult{CNIVersion: "1.1.0", IPs: a.IPAM.Static, Routes: a.IPAM.Routes, DNS: a.IPAM.DNS}
+	if leased != nil {
+		r.IPs = slices.Concat(leased.Addresses, r.IPs)
+	}
+	return withAlias(a.Conf, a.IPAMPlugin, r)
+}
+
+// withAlias returns a copy of n in which plugin i calls weft-ipam.
+func withAlias(n netconf.Network, i int, r *aliasResult) (netconf.Network, error) {
+	section, err := json.Marshal(aliasConf{Type: ipam.Type, Result: r})
+	if err != nil {
+		return n, err
+	}
+	o, err := netconf.ParseObject(n.Plugins[i].Conf)
+	if err != nil {
+		return n, err
+	}
+	for _, key := range o.Keys() {
+		if strings.EqualFold(key, "ipam") { // plugins ignore the case of keys
+			o.Delete(key)
+		}
+	}
+	o.Set("ipam", section)
+	n.Plugins = slices.Clone(n.Plugins)
+	n.Plugins[i].IPAM, n.Plugins[i].Conf = ipam.Type, o.Bytes()
+	return n, nil
+}
+
+// takenOver reports whether the plugin names whereabouts, but the agent has replaced whereabouts.
+func (h *handler) takenOver(p netconf.Plugin) bool {
+	if p.IPAM != ipam.TypeWhereabouts {
+		return false
+	}
+	_, err := os.Stat(filepath.Join(h.conf.StateDir, statedir.TakenOver))
+	return err == nil
+}
+
+// withoutWhereabouts returns the configuration for commands other than ADD. After a takeover,
+// whereabouts may be uninstalled, and the agent releases the addresses of older pods.
+func (h *handler) withoutWhereabouts(n netconf.Network) netconf.Network {
+	for i, p := range n.Plugins {
+		if h.takenOver(p) {
+			n, _ = withAlias(n, i, nil) // running the plugin reports an invalid configuration
+		}
+	}
+	return n
+}

@@ -1,0 +1,73 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// needsLeases reports whether the agent must allocate addresses for the attachment.
+func needsLeases(a plan.Attachment) bool { return a.IPAM != nil && len(a.IPAM.Ranges) > 0 }
+
+// addTokens gives each address that the attachments request a fresh token.
+func addTokens(all []plan.Attachment) {
+	for _, a := range all {
+		if !needsLeases(a) {
+			continue
+		}
+		a.IPAM.Tokens = make([]string, len(a.IPAM.Ranges))
+		for i := range a.IPAM.Tokens {
+			a.IPAM.Tokens[i] = journal.NewToken()
+		}
+	}
+}
+
+// allocate leases the addresses of p.Attachments[from:to] in one request, and records them. It returns
+// them by index in p. The request is never repeated, because a second answer could differ.
+func (t *transaction) allocate(ctx context.Context, p *plan.Plan, from, to int) (map[int]*ipam.Result, error) {
+	req := protocol.AllocateRequest{
+		Conf: t.req.stdin, Sandbox: t.req.sandbox, Record: string(t.rec.Key()),
+		PodNamespace: p.PodNamespace, PodName: p.PodName, PodUID: p.PodUID,
+	}
+	var items []int
+	for i := from; i < to; i++ {
+		if a := p.Attachments[i]; needsLeases(a) {
+			items, req.Requests = append(items, i), append(req.Requests, *a.IPAM)
+		}
+	}
+	if len(items) == 0 {
+		return nil, nil
+	}
+	if t.client == nil {
+		return nil, cnierr.New(cnierr.Config, "network "+req.Requests[0].Network, "ipam.type", "%s requires weft-agent; set agentSocket", ipam.Type)
+	}
+	if err := t.syncIntent(); err != nil {
+		return nil, err
+	}
+	answers, err := t.client.Allocate(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("allocate IP addresses: %w", err)
+	}
+	leased := map[int]*ipam.Result{}
+	for n, i := range items {
+		raw, err := json.Marshal(answers[n])
+		if err != nil {
+			return nil, stateError(t.rec.Key(), err)
+		}
+		if err := t.append(journal.Phase{Phase: record.Allocated, Item: i, Result: raw}); err != nil {
+			return nil, err
+		}
+		leased[i] = &answers[n]
+	}
+	return leased, nil
+}

@@ -1,0 +1,87 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package record
+
+import (
+	"errors"
+	"io/fs"
+	"net/netip"
+	"slices"
+
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// Allocated is the phase whose Result is an attachment's ipam.Result. It precedes the first plugin.
+const Allocated journal.Op = "allocated"
+
+// UnknownBoot is the boot ID of a record that was rebuilt from a corrupt one.
+const UnknownBoot = "unknown"
+
+// EarlierBoot reports whether the node has certainly rebooted since the record was written. boot is
+// the current boot ID.
+func (s *Sandbox) EarlierBoot(boot string) bool {
+	return s.Boot != boot && s.Boot != UnknownBoot && s.Boot != "" && boot != ""
+}
+
+// ReadToken reads a record from disk and returns the state of a token that addr was leased with. After
+// an error, the lease must be kept.
+func ReadToken(store *journal.Store, key journal.Key, boot, token string, addr netip.Addr) (ipam.TokenState, error) {
+	st, err := store.Read(key)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return ipam.TokenLive, err
+	}
+	if len(st.Intents) > 0 {
+		s, err := Decode(st, boot)
+		if err != nil {
+			return ipam.TokenLive, err
+		}
+		if state := s.TokenState(boot, token, addr); state != ipam.TokenAbsent {
+			return state, nil
+		}
+	}
+	// A record appears in the quarantine before it leaves the store, so this order cannot miss it.
+	switch lost, err := store.Quarantined(key); {
+	case err != nil:
+		return ipam.TokenLive, err
+	case lost:
+		return ipam.TokenLost, nil
+	}
+	return ipam.TokenAbsent, nil
+}
+
+// TokenState returns the state of a token that addr was leased with.
+func (s *Sandbox) TokenState(boot, token string, addr netip.Addr) ipam.TokenState {
+	for i := range s.Attachments {
+		a := &s.Attachments[i]
+		if a.IPAM == nil {
+			continue
+		}
+		switch n := slices.Index(a.IPAM.Tokens, token); {
+		case n < 0:
+		case s.ended(a, boot), a.Leased != nil && n < len(a.Leased.Addresses) && a.Leased.Addresses[n].Address.Addr() != addr:
+			return ipam.TokenDead
+		default:
+			return ipam.TokenLive
+		}
+	}
+	return ipam.TokenAbsent
+}
+
+// Leased returns the attachments whose tokens are answered and live.
+func (s *Sandbox) Leased(boot string) []*Attachment {
+	var all []*Attachment
+	for i := range s.Attachments {
+		if a := &s.Attachments[i]; a.IPAM != nil && a.Leased != nil && !s.ended(a, boot) {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// ended reports whether the attachment has no interface and will never get one. Once cleanup has
+// begun, no further attachment is attempted.
+func (s *Sandbox) ended(a *Attachment, boot string) bool {
+	return a.Undone || !a.Attempted && s.Cleanups > 0 || s.EarlierBoot(boot)
+}
