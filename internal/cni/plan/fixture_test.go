@@ -33,6 +33,7 @@ type fixture struct {
 	devices   map[string][]string
 	reserved  []string
 	noPod     bool
+	ipam      plan.IPAMMode
 
 	rounds int // number of calls to Make
 }
@@ -55,6 +56,7 @@ func (w *fixture) input(t testing.TB) plan.Input {
 		NADs:     map[plan.NADRef]plan.NAD{},
 		Files:    map[plan.Need]plan.File{},
 		Reserved: w.reserved,
+		IPAM:     w.ipam,
 	}
 	if w.args == "" {
 		in.Sandbox.Args = "IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_INFRA_CONTAINER_ID=cid1;K8S_POD_UID=uid-1"

@@ -1,0 +1,101 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plan_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+)
+
+const (
+	leasedPlugin      = `{"type":"macvlan","IPAM":{"type":"weft-ipam","range":"10.0.0.0/24","network_name":"s","order":"lowest"}}`
+	persistentNetwork = `{"name":"cni","allowPersistentIPs":true,"plugins":[{"type":"pa"},` + leasedPlugin + `]}`
+	whereaboutsPlugin = `{"type":"macvlan","ipam":{"type":"whereabouts","range":"10.0.0.0/24"}}`
+	clearedPlugin     = `{"type":"macvlan","ipam":{"type":"weft-ipam"}}`
+	withClaim         = `{"name":"lan","ipam-claim-reference":"vm.lan"}`
+)
+
+func onLAN(mode plan.IPAMMode, config, networks string) fixture {
+	return fixture{ipam: mode, networks: networks, nads: map[string]string{"default/lan": config}}
+}
+
+func TestAddressRequest(t *testing.T) {
+	w := onLAN(plan.IPAMEnabled, persistentNetwork, `[{"name":"lan","ips":["10.0.0.7"]},`+withClaim+`]`)
+	w.conf = `"strict":true,` + delegatesPA
+	p := mustPlan(t, w)
+	fixed, claimed := p.Attachments[1], p.Attachments[2]
+	if r := fixed.IPAM; r.Network != "default/lan" || r.CNIName != "cni" || r.Interface != "net1" || r.Space != "s" || r.Order != "lowest" ||
+		r.Claim != "" || r.Ranges[0].Requested.String() != "10.0.0.7" {
+		t.Errorf("first request: %+v", r)
+	}
+	if r := claimed.IPAM; r.Claim != "vm.lan" || r.Interface != "net2" || r.Ranges[0].Requested.IsValid() {
+		t.Errorf("second request: %+v", r)
+	}
+	if p.Attachments[0].IPAM != nil || len(p.Warnings) > 0 {
+		t.Errorf("plan: %+v", p)
+	}
+	sameJSON(t, "plugin", fixed.Conf.Plugins[fixed.IPAMPlugin].Conf, clearedPlugin)
+
+	w = onLAN(plan.IPAMEnabled, leasedPlugin, "["+withClaim+"]")
+	w.args = "IP=10.0.0.8/24;GATEWAY=10.0.0.1"
+	p = mustPlan(t, w)
+	if r := p.Attachments[1].IPAM; r.Claim != "" || r.Ranges[0].Requested.String() != "10.0.0.8" || r.Ranges[0].Gateway.String() != "10.0.0.1" {
+		t.Errorf("request from CNI_ARGS: %+v", r)
+	}
+	wantWarning(t, p, "does not set allowPersistentIPs")
+}
+
+func TestAddressErrors(t *testing.T) {
+	routes := `"routes":[` + strings.Repeat(`{"dst":"10.1.0.0/16"},`, 1000) + `{"dst":"::/0"}],"order"`
+	for want, w := range map[string]fixture{
+		"ipam.type: weft-ipam requires weft-agent":       onLAN(plan.IPAMNoAgent, leasedPlugin, "lan"),
+		"set ipam.enabled":                               onLAN(plan.IPAMDisabled, leasedPlugin, "lan"),
+		"default/lan: spec.config plugins[1].ipam.range": onLAN(plan.IPAMEnabled, strings.Replace(persistentNetwork, "/24", "/32", 1), "lan,lan"),
+		"only one plugin":                                onLAN(plan.IPAMEnabled, `{"plugins":[`+leasedPlugin+`,`+leasedPlugin+`]}`, "lan"),
+		"[0].ips: network default/lan: 10.9.0.1":         onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","ips":["10.9.0.1"]}]`),
+		"[1].ipam-claim-reference: IPAMClaim":            onLAN(plan.IPAMEnabled, persistentNetwork, "["+withClaim+","+withClaim+"]"),
+		`[0].ipam-claim-reference: "a/b"`:                onLAN(plan.IPAMEnabled, persistentNetwork, `[{"name":"lan","ipam-claim-reference":"a/b"}]`),
+		"bytes together":                                 onLAN(plan.IPAMEnabled, strings.Replace(leasedPlugin, `"order"`, routes, 1), strings.Repeat("lan,", 250)+"lan"),
+	} {
+		t.Run(want, func(t *testing.T) {
+			_, err := w.make(t)
+			wantError(t, err, cnierr.Config, want)
+		})
+	}
+}
+
+func TestWhereaboutsIsUntouchedWithoutTakeover(t *testing.T) {
+	invalid := strings.Replace(whereaboutsPlugin, "/24", "/99", 1)
+	for _, mode := range []plan.IPAMMode{plan.IPAMNoAgent, plan.IPAMDisabled, plan.IPAMEnabled} {
+		p := mustPlan(t, onLAN(mode, invalid, "lan"))
+		if a := p.Attachments[1]; a.IPAM != nil || string(a.Conf.Plugins[0].Conf) != invalid || len(p.Warnings) > 0 {
+			t.Errorf("mode %d: %+v", mode, p)
+		}
+	}
+}
+
+func TestTakeoverReadsTheFlatFile(t *testing.T) {
+	w := onLAN(plan.IPAMTakeOver, whereaboutsPlugin, "lan")
+	w.files = map[plan.Need]plan.File{"whereabouts/": {Found: true, Data: []byte(`{"network_name":"flat"}`)}}
+	a := mustPlan(t, w).Attachments[1]
+	if a.IPAM.Space != "flat" || !a.IPAM.Whereabouts || a.Conf.Plugins[0].IPAM != "weft-ipam" {
+		t.Errorf("attachment %+v with request %+v", a, a.IPAM)
+	}
+	sameJSON(t, "plugin", a.Conf.Plugins[0].Conf, clearedPlugin)
+
+	// An older weft-cni answers like this.
+	w.files["whereabouts/"] = plan.File{Warnings: []cnierr.Warning{{Object: "need", Text: "this version of weft-cni cannot read the requested kind of file"}}}
+	_, err := w.make(t)
+	wantError(t, err, cnierr.Config, "this version of weft-cni")
+}
+
+// STATUS, GC and DEL without a record plan the configured networks without the agent.
+func TestNoAddressRequestWithoutPod(t *testing.T) {
+	if a := mustPlan(t, fixture{noPod: true, conf: `"delegates":[` + leasedPlugin + `]`}).Attachments[0]; a.IPAM != nil {
+		t.Errorf("request: %+v", a.IPAM)
+	}
+}

@@ -1,0 +1,162 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func parseMembers(members, flat string) (*Config, error) {
+	return Parse([]byte(`{"ipam":{"type":"weft-ipam",`+members+`}}`), []byte(flat))
+}
+
+func problemFields(all []Problem) string {
+	var fields []string
+	for _, p := range all {
+		fields = append(fields, strings.TrimPrefix(p.Field, "ipam."))
+	}
+	return strings.Join(fields, " ")
+}
+
+func showRanges(ranges []Range, static []Address) string {
+	var all []string
+	for _, r := range ranges {
+		if r.Requested.IsValid() {
+			r.Usable = Set{only(r.Requested)}
+		}
+		all = append(all, fmt.Sprintf("%s/%d via %s", Set(r.Usable), r.Subnet.Bits(), r.Gateway))
+	}
+	for _, a := range static {
+		all = append(all, fmt.Sprintf("static %s via %s", a.Address, a.Gateway))
+	}
+	return strings.ReplaceAll(strings.Join(all, "; "), " via invalid IP", "")
+}
+
+const (
+	lan    = `"range":"10.0.0.0/24"`
+	allLAN = "10.0.0.1-10.0.0.254/24"
+)
+
+var validConfigs = []struct{ members, want, warnings string }{
+	{`"Range":"10.0.0.77/24"`, allLAN, ""},
+	{`"range":"010.000.00.010-10.0.0.020/024"`, "10.0.0.10-10.0.0.20/24", ""},
+	{`"range":"10.0.0.0-10.0.0.255/24","range_start":"10.0.0.9"`, allLAN, "range"},
+	{`"range":"::ffff:10.0.0.0/120"`, allLAN, ""},
+	{`"range":"255.255.255.252/30"`, "255.255.255.253-255.255.255.254/30", ""},
+	{`"range":"fd00:0000::/64","exclude":["fd00::/65"]`, "fd00::8000:0:0:0-fd00::ffff:ffff:ffff:fffe/64", ""},
+	{lan + `,"range_start":"10.0.0.9","range_end":"10.0.0.9"`, "10.0.0.9/24", ""},
+	{lan + `,"range_start":"10.0.1.9","range_end":"fd00::1"`, allLAN, "range_start range_end"},
+	{lan + `,"range_start":"10.0.0.9","range_end":"10.0.0.8"`, "10.0.0.9-10.0.0.254/24", "range_end"},
+	{lan + `,"type":"whereabouts","range_start":"x"`, allLAN, "range_start"},
+	{lan + `,"exclude":["10.0.0.200/25","10.0.0.2","::/0"]`, "10.0.0.1,10.0.0.3-10.0.0.127/24", "exclude[2]"},
+	{`"ipRanges":[{"range":"fd00::/126"}],"gateway":"10.0.0.1",` + lan, "10.0.0.2-10.0.0.254/24 via 10.0.0.1; fd00::1-fd00::2/126", ""},
+	{`"ipRanges":[{` + lan + `,"gateway":"10.0.0.1"}],"exclude":["10.0.0.1"]`, allLAN, "ipam ipRanges[0].gateway"},
+	{`"ipRanges":[{` + lan + `}],` + lan, allLAN + "; " + allLAN, "ipRanges[0].range"},
+	{lan + `,"gateway":"10.9.0.1"`, allLAN + " via 10.9.0.1", "gateway"},
+	{lan + `,"addresses":[{"address":"10.0.0.2/24","gateway":"10.0.0.1"}]`, "10.0.0.3-10.0.0.254/24; static 10.0.0.2/24 via 10.0.0.1", ""},
+	{lan + `,"node_slice_size":"/28","enable_overlapping_ranges":false,"rangeEnd":""`, allLAN, "rangeEnd node_slice_size enable_overlapping_ranges"},
+	{lan + `,"kubernetes":{},"datastore":"","etcd_host":"","leader_retry_period":1,"log_file":"","reconciler_cron_expression":"","sleep_for_race":1,"dns":null`, allLAN, ""},
+}
+
+func TestParseRanges(t *testing.T) {
+	for _, test := range validConfigs {
+		c, err := parseMembers(test.members, "")
+		if err != nil {
+			t.Errorf("%s: %v", test.members, err)
+		} else if got := showRanges(c.Ranges, c.Static); got != test.want || problemFields(c.Warnings) != test.warnings {
+			t.Errorf("%s:\ngot  %s, %v\nwant %s, %s", test.members, got, c.Warnings, test.want, test.warnings)
+		}
+	}
+}
+
+func TestErrorsNameTheField(t *testing.T) {
+	for _, test := range [][2]string{
+		{`"subnet":"10.0.0.0/24"`, "range"},
+		{`"range":24`, "range"},
+		{`"range":"10.0.0.0"`, "range"},
+		{`"range":"10.0.0.0/31"`, "range"},
+		{`"range":"10.0.0.0/33"`, "range"},
+		{`"range":"fd00::/127"`, "range"},
+		{`"range":"fe80::%eth0/64"`, "range"},
+		{`"range":"10.0.1.1-10.0.0.9/24"`, "range"},
+		{lan + `,"exclude":["10.0.0.0/8"]`, "range"},
+		{lan + `,"exclude":"10.0.0.1"`, "exclude"},
+		{lan + `,"exclude":[` + strings.Repeat(`"",`, maxExcludes) + `""]`, "exclude"},
+		{lan + `,"order":"highest","gateway":"x","range_end":"10.0.0.256"`, "order gateway range_end"},
+		{lan + `,"sticky":"true"`, "sticky"},
+		{lan + `,"dns":{"search":"x"}`, "dns.search"},
+		{lan + `,"network_name":"` + strings.Repeat("x", maxSpace+1) + `"`, "network_name"},
+		{lan + `,"routes":[{"dst":"::/0","gw":"x"},null,1]`, "routes[0].gw routes[1].dst routes[2]"},
+		{lan + `,"addresses":[{"address":"10.0.0.1"}]`, "addresses[0].address"},
+		{`"ipRanges":[{"range":1},{` + lan + `,"exclude":["10.0.0.1-10.0.0.5"]},null]`, "ipRanges[0].range ipRanges[1].exclude[0] ipRanges[2].range"},
+	} {
+		if _, err := parseMembers(test[0], ""); problemFields(Problems(err)) != test[1] {
+			t.Errorf("%.100s: got %v, want errors in %s", test[0], err, test[1])
+		}
+	}
+}
+
+func TestFlatFileFillsEmptyKeys(t *testing.T) {
+	flat, err := TrimFlatFile([]byte(`{"range":"10.9.0.0/24","exclude":["10.0.0.0/25"],"network_name":"n","sticky":true,
+		"routes":[{"dst":"::/0","mtu":1300}],"dns":{"domain":"flat","search":["s"]},"enable_overlapping_ranges":false}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := parseMembers(lan+`,"type":"whereabouts","exclude":[],"dns":{"domain":"own"}`, string(flat))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := c.Request(nil, nil)
+	got := fmt.Sprintf("%s %s %s %s %s", showRanges(r.Ranges, nil), r.Space, r.Order, r.Routes, r.DNS)
+	const want = `10.0.0.128-10.0.0.254/24 n lowest [{"dst":"::/0","mtu":1300}] {"domain":"own","search":["s"]}`
+	if err != nil || got != want || !c.Overlapping || !r.Sticky || !r.Whereabouts {
+		t.Errorf("got %s, %+v, %v", got, c, err)
+	}
+}
+
+func TestRequestedAddresses(t *testing.T) {
+	c, err := parseMembers(lan+`,"ipRanges":[{"range":"10.0.0.0/29"}]`, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const second = "; 10.0.0.1-10.0.0.6/29"
+	for _, test := range []struct{ ips, gateways, want string }{
+		{"10.0.0.1 10.0.0.1/24", "", "10.0.0.1/24; 10.0.0.2-10.0.0.6/29"},
+		{"10.0.0.50/24 10.0.0.51", "", "10.0.0.50/24" + second + "; 10.0.0.51/24"},
+		{"10.0.0.50", "10.0.0.99", "10.0.0.50/24 via 10.0.0.99" + second},
+		{"10.9.0.5/16", "10.9.0.1", allLAN + second + "; static 10.9.0.5/16 via 10.9.0.1"},
+		{"10.9.0.5", "", ""},
+		{"x", "", ""},
+		{"", "x", ""},
+		{"", "", allLAN + second},
+	} {
+		r, err := c.Request(strings.Fields(test.ips), strings.Fields(test.gateways))
+		if got := showRanges(r.Ranges, r.Static); got != test.want || (err != nil) != (test.want == "") {
+			t.Errorf("%+v: got %s, %v", test, got, err)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	for _, test := range validConfigs {
+		f.Add(test.members)
+	}
+	f.Fuzz(func(t *testing.T, members string) {
+		c, err := parseMembers(members, "")
+		if err != nil {
+			if len(Problems(err)) == 0 {
+				t.Errorf("error without a problem: %v", err)
+			}
+			return
+		}
+		for _, r := range c.Ranges {
+			all := Span(r.Subnet)
+			if r.Size() == 0 || r.Contains(r.Gateway) || len(Set(r.Usable).Subtract(Set{{all.First.Next(), all.Last.Prev()}})) > 0 {
+				t.Errorf("unsafe range %+v", r)
+			}
+		}
+	})
+}
