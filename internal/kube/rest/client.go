@@ -5,6 +5,7 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,6 +59,7 @@ type call struct {
 	path         []string // segments; checked and escaped
 	query        url.Values
 	contentType  string
+	accept       string // "" is JSON
 	body         []byte
 	once         bool // do not retry transient errors
 }
@@ -133,7 +135,7 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 	if err != nil {
 		return c.failed(r, nil, err)
 	}
-	req.Header.Set("Accept", "application/json")
+	req.Header.Set("Accept", cmp.Or(r.accept, "application/json"))
 	req.Header.Set("User-Agent", "weft")
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)

@@ -1,0 +1,64 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package rest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+)
+
+// NewResource describes a resource of the API group/version, or of the core API for "v1".
+func NewResource(kind, apiVersion, plural string) Resource {
+	if group, version, ok := strings.Cut(apiVersion, "/"); ok {
+		return Resource{kind, []string{"apis", group, version}, plural}
+	}
+	return Resource{kind, []string{"api", apiVersion}, plural}
+}
+
+// Request is a request for which Client has no method.
+type Request struct {
+	Method    string // GET, POST, PUT or DELETE
+	Resource  Resource
+	Namespace string
+	// Name is empty for a list. For a POST it appears only in errors.
+	Name        string
+	Subresource string
+	Query       url.Values
+	Body        any // encoded as JSON
+	// MetadataOnly asks for a list of the objects' metadata.
+	MetadataOnly bool
+}
+
+// Do sends r and decodes the response into out, unless out is nil. Only a GET is retried.
+func (c *Client) Do(ctx context.Context, r Request, out any) error {
+	verbs := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodPut: "update", http.MethodDelete: "delete"}
+	req := call{
+		verb: verbs[r.Method], object: strings.TrimSpace(r.Resource.Kind + " " + path.Join(r.Namespace, r.Name)),
+		method: r.Method, path: r.Resource.path(r.Namespace), query: r.Query, once: r.Method != http.MethodGet,
+	}
+	if r.Method == http.MethodGet && r.Name == "" {
+		req.verb, req.object = "list", r.Resource.name
+	} else if r.Method != http.MethodPost {
+		req.path = append(req.path, r.Name) // an empty name is refused, so no collection is deleted
+	}
+	if r.Subresource != "" {
+		req.path = append(req.path, r.Subresource)
+	}
+	if r.MetadataOnly {
+		req.accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
+	}
+	if r.Body != nil {
+		body, err := json.Marshal(r.Body)
+		if err != nil {
+			return c.failed(req, nil, fmt.Errorf("encode request: %w", err))
+		}
+		req.contentType, req.body = "application/json", body
+	}
+	return c.do(ctx, req, out)
+}
