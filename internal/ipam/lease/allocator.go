@@ -1,0 +1,266 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// Errors of Allocate. Only ErrInvalid is permanent.
+var (
+	ErrInvalid = errors.New("invalid address request")
+	ErrFull    = errors.New("no free address")
+	ErrInUse   = errors.New("address is in use")
+	ErrClaim   = errors.New("cannot use IPAMClaim")
+)
+
+// FullError names a range without a free address. It wraps ErrFull.
+type FullError struct {
+	Network, Space string
+	Subnet         netip.Prefix
+}
+
+func (e *FullError) Error() string {
+	pool := e.Subnet.String()
+	if e.Space != "" {
+		pool += fmt.Sprintf(" (network_name %q)", e.Space)
+	}
+	return fmt.Sprintf(`%v in range %s; enlarge the range, or run "weft get addresses -A" to see the holders`, ErrFull, pool)
+}
+
+// Unwrap returns ErrFull.
+func (e *FullError) Unwrap() error { return ErrFull }
+
+// Config configures an Allocator. Its functions are called concurrently.
+type Config struct {
+	Store Store
+	Node  string
+	// Journal reads the ID of the node's state directory. The ID must change when records are lost.
+	Journal func() (string, error)
+	// Check reads h.Record from disk, without a cache. An error keeps the lease. For a holder without
+	// a token, it returns TokenLive if any record names h.Container, and otherwise TokenAbsent.
+	Check func(h Holder, addr netip.Addr) (ipam.TokenState, error)
+	// InUse, if set, lists the answered and live requests, so that lost leases are recreated. It may
+	// return a partial list with an error.
+	InUse func() ([]Use, error)
+	// Conflict, if set, is called when an address from InUse is leased to another interface.
+	Conflict func(Use, error)
+	// Running, if set, reports whether a cache shows that a pod exists and has not finished. It saves
+	// polling the pods of imported leases.
+	Running func(pod Reference) bool
+	Log     *slog.Logger
+}
+
+// Owner identifies the record that has a request's tokens.
+type Owner struct {
+	Record    string // passed back to Config.Check
+	Container string
+	Pod       Reference
+}
+
+// Use is an answered request.
+type Use struct {
+	Owner
+
+	Request ipam.Request
+	Result  ipam.Result
+}
+
+// Stats counts a node's addresses.
+type Stats struct {
+	Held int
+	// Waiting counts the held addresses whose check or release failed, or that have neither record nor pod.
+	Waiting                        int
+	Allocated, Released, Conflicts uint64
+}
+
+// Allocator leases and releases the addresses of one node. It is safe for concurrent use.
+type Allocator struct {
+	cfg    Config
+	sched  scheduler
+	picker *picker
+	wake   wake.Signal
+
+	mu          sync.Mutex
+	held        map[holdKey]*hold
+	listAt      time.Time // of the next list
+	listBackoff time.Duration
+	settledAt   time.Time // when the last unanswered write can no longer be applied
+	stats       Stats
+}
+
+// New returns an Allocator. Addresses are released only by Run or Resync.
+func New(cfg Config) *Allocator { return newAllocator(cfg, goroutines{}) }
+
+func newAllocator(cfg Config, sched scheduler) *Allocator {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	return &Allocator{
+		cfg: cfg, sched: sched, picker: newPicker(cfg.Store, sched), wake: wake.New(), held: map[holdKey]*hold{},
+		listAt: sched.now(), settledAt: sched.now().Add(settleTime), // the previous process may have left writes
+	}
+}
+
+// Stats returns the current counts.
+func (a *Allocator) Stats() Stats {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	s := a.stats
+	s.Held = len(a.held)
+	for _, h := range a.held {
+		if h.waiting {
+			s.Waiting++
+		}
+	}
+	return s
+}
+
+// Allocate leases one address per range, in parallel. If one fails, it releases the others. The tokens
+// must be in the owner's synced record, and must not be passed again.
+func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.Request) ([]ipam.Result, error) {
+	if err := validate(owner, requests); err != nil {
+		return nil, err
+	}
+	journal, err := a.journal()
+	if err != nil {
+		return nil, err
+	}
+	defer a.Changed(owner.Record) // DEL may have run in the meantime
+	slots := make([][]*slot, len(requests))
+	err = cmp.Or(a.sched.each(len(requests), func(i int) error {
+		r := &requests[i]
+		slots[i] = a.slots(journal, owner, r)
+		if err := a.fill(ctx, owner, r, slots[i]); err != nil {
+			return fmt.Errorf("lease an address for %s on network %s: %w", r.Interface, r.Network, err)
+		}
+		return nil
+	})...)
+	if err != nil {
+		a.rollBack(ctx, slices.Concat(slots...))
+		return nil, err
+	}
+	results := make([]ipam.Result, len(requests))
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range requests {
+		for _, s := range slots[i] {
+			results[i].Addresses = append(results[i].Addresses, ipam.Address{Address: s.prefix(), Gateway: s.from.Gateway})
+			a.stats.Allocated++
+		}
+	}
+	return results, nil
+}
+
+func validate(owner Owner, requests []ipam.Request) error {
+	if owner.Record == "" {
+		return fmt.Errorf("%w: it names no record", ErrInvalid)
+	}
+	seen := map[string]bool{"": true}
+	for _, r := range requests {
+		if len(r.Tokens) != len(r.Ranges) {
+			return fmt.Errorf("%w: network %s has %d ranges and %d tokens", ErrInvalid, r.Network, len(r.Ranges), len(r.Tokens))
+		}
+		for i, from := range r.Ranges {
+			if seen[r.Tokens[i]] {
+				return fmt.Errorf("%w: network %s: tokens[%d] is empty or repeated", ErrInvalid, r.Network, i)
+			}
+			seen[r.Tokens[i]] = true
+			if !wellFormed(from) {
+				return fmt.Errorf("%w: network %s: the addresses of ranges[%d] are unordered or outside %s", ErrInvalid, r.Network, i, from.Subnet)
+			}
+		}
+	}
+	return nil
+}
+
+func wellFormed(r ipam.Range) bool {
+	var last netip.Addr
+	for _, in := range r.Usable {
+		if !r.Subnet.Contains(in.First) || !r.Subnet.Contains(in.Last) || !last.Less(in.First) || in.Last.Less(in.First) {
+			return false
+		}
+		last = in.Last
+	}
+	return r.Subnet.IsValid() && (!r.Requested.IsValid() || r.Subnet.Contains(r.Requested))
+}
+
+func (a *Allocator) journal() (string, error) {
+	id, err := a.cfg.Journal()
+	if err != nil {
+		return "", fmt.Errorf("read the ID of the state directory: %w", err)
+	}
+	return id, nil
+}
+
+// slot is the allocation of one address.
+type slot struct {
+	request *ipam.Request
+	from    ipam.Range
+	holder  Holder
+	claim   *Reference
+	hold    *hold // nil until an address is leased
+}
+
+func (a *Allocator) slots(journal string, owner Owner, r *ipam.Request) []*slot {
+	slots := make([]*slot, len(r.Ranges))
+	for i, from := range r.Ranges {
+		slots[i] = &slot{request: r, from: from, holder: Holder{
+			Node: a.cfg.Node, Journal: journal, Record: owner.Record, Token: r.Tokens[i],
+			Container: owner.Container, Pod: owner.Pod, Interface: r.Interface,
+		}}
+	}
+	return slots
+}
+
+func (s *slot) prefix() netip.Prefix { return netip.PrefixFrom(s.hold.addr, s.from.Subnet.Bits()) }
+
+// fill leases the addresses of one interface.
+func (a *Allocator) fill(ctx context.Context, owner Owner, r *ipam.Request, slots []*slot) error {
+	if len(slots) == 0 {
+		return nil
+	}
+	claim, ok, err := a.claimFor(ctx, owner.Pod, r)
+	switch {
+	case err != nil:
+		return err
+	case ok:
+		return a.fillFromClaim(ctx, claim, slots)
+	}
+	return cmp.Or(a.sched.each(len(slots), func(i int) error { return a.leaseNew(ctx, slots[i]) })...)
+}
+
+// leaseNew leases the slot's requested address, or else a free one.
+func (a *Allocator) leaseNew(ctx context.Context, s *slot) error {
+	addr := s.from.Requested
+	if !addr.IsValid() {
+		return a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error { return a.create(ctx, s, addr) })
+	}
+	if err := a.create(ctx, s, addr); !errors.Is(err, ErrExists) {
+		return err
+	}
+	return a.join(ctx, s, addr)
+}
+
+// rollBack releases addresses that no caller has seen.
+func (a *Allocator) rollBack(ctx context.Context, slots []*slot) {
+	a.sched.each(len(slots), func(i int) error {
+		if h := slots[i].hold; h != nil {
+			slots[i].hold = nil
+			return a.drop(ctx, h) // on failure, Run releases it once the record has the outcome
+		}
+		return nil
+	})
+}

@@ -1,0 +1,183 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	clientrest "k8s.io/client-go/rest"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+const (
+	requestTimeout = 10 * time.Second
+	claimVersion   = "k8s.cni.cncf.io/v1alpha1"
+	claimKind      = "IPAMClaim"
+)
+
+// Resource returns the AddressLease resource.
+func Resource() rest.Resource {
+	return rest.NewResource(v1alpha1.LeaseKind, v1alpha1.GroupVersion().String(), v1alpha1.LeaseResource)
+}
+
+// ClaimResource returns the IPAMClaim resource.
+func ClaimResource() rest.Resource { return rest.NewResource(claimKind, claimVersion, "ipamclaims") }
+
+// API is the Store in a Kubernetes API server.
+type API struct {
+	reader
+
+	client *rest.Client
+}
+
+// NewAPI returns a Store that uses client.
+func NewAPI(client *rest.Client) *API {
+	s := &API{client: client}
+	s.reader = s.get
+	return s
+}
+
+// Connect returns a Store for a client-go configuration. It ignores the configuration's rate limit,
+// which would only delay pods. Nothing is sent yet.
+func Connect(conn *clientrest.Config) (*API, error) {
+	server, _, err := clientrest.DefaultServerUrlFor(conn)
+	if err != nil {
+		return nil, fmt.Errorf("create the AddressLease client: %w", err)
+	}
+	transport, err := clientrest.TransportFor(conn)
+	if err != nil {
+		return nil, fmt.Errorf("create the AddressLease client: %w", err)
+	}
+	return NewAPI(rest.NewInteractive(server, transport)), nil
+}
+
+// Client returns the underlying client.
+func (s *API) Client() *rest.Client { return s.client }
+
+func (s *API) do(ctx context.Context, r rest.Request, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return translate(r, s.client.Do(ctx, r, out))
+}
+
+// translate maps a response to the errors of a Store.
+func translate(r rest.Request, err error) error {
+	e, ok := errors.AsType[*rest.Error](err)
+	if !ok || e.Status == nil {
+		return err
+	}
+	switch code := e.Status.Code; {
+	case code == http.StatusConflict && e.Status.Reason == string(metav1.StatusReasonAlreadyExists):
+		err = ErrExists
+	case code == http.StatusConflict && r.Method != http.MethodPost:
+		err = ErrConflict
+	case rest.NotFound(err) && r.Name != "" && r.Method != http.MethodPost:
+		err = ErrMissing
+	case code == http.StatusNotFound:
+		return fmt.Errorf("%w; check that the %s CRD is installed", err, r.Resource.Kind)
+	default:
+		return err
+	}
+	return fmt.Errorf("%s %s: %w", e.Verb, e.Object, err)
+}
+
+func (s *API) exchange(ctx context.Context, method, name string, body any) (*Lease, error) {
+	var l Lease
+	if err := s.do(ctx, rest.Request{Method: method, Resource: Resource(), Name: name, Body: body}, &l); err != nil {
+		return nil, err
+	}
+	if l.Name != name || l.UID == "" {
+		return nil, fmt.Errorf("read AddressLease %s: %w", name, rest.ErrGarbage)
+	}
+	l.ManagedFields = nil // saves memory; an update without them keeps them
+	return &l, nil
+}
+
+// Create implements Store.
+func (s *API) Create(ctx context.Context, l *Lease) (*Lease, error) {
+	return s.exchange(ctx, http.MethodPost, l.Name, l)
+}
+
+// Get implements Store.
+func (s *API) Get(ctx context.Context, name string) (*Lease, error) {
+	return s.exchange(ctx, http.MethodGet, name, nil)
+}
+
+// Update implements Store. The server treats the body's UID and resource version as preconditions.
+func (s *API) Update(ctx context.Context, l *Lease) (*Lease, error) {
+	body := *l
+	body.APIVersion, body.Kind = v1alpha1.GroupVersion().String(), v1alpha1.LeaseKind // informers clear them
+	return s.exchange(ctx, http.MethodPut, l.Name, &body)
+}
+
+// Delete implements Store.
+func (s *API) Delete(ctx context.Context, l *Lease) error {
+	options := metav1.DeleteOptions{
+		TypeMeta:      metav1.TypeMeta{APIVersion: "v1", Kind: "DeleteOptions"},
+		Preconditions: &metav1.Preconditions{UID: &l.UID, ResourceVersion: &l.ResourceVersion},
+	}
+	return s.do(ctx, rest.Request{Method: http.MethodDelete, Resource: Resource(), Name: l.Name, Body: options}, nil)
+}
+
+// List implements Store.
+func (s *API) List(ctx context.Context, node string) ([]*Lease, error) {
+	q := rest.Query{Resource: Resource()}
+	if node != "" {
+		q.Labels = NodeLabel(node)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 3*requestTimeout)
+		defer cancel()
+	}
+	objects, err := s.client.Find(ctx, q)
+	if err != nil {
+		return nil, translate(rest.Request{Resource: q.Resource}, err)
+	}
+	leases := make([]*Lease, len(objects))
+	for i, o := range objects {
+		if err := json.Unmarshal(o.Raw, &leases[i]); err != nil {
+			return nil, fmt.Errorf("decode AddressLease %s: %w", o.Meta.Name, err)
+		}
+		leases[i].ManagedFields = nil
+	}
+	return leases, nil
+}
+
+// Block implements Store with one request.
+func (s *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
+	var list struct {
+		Items []struct{ Metadata struct{ Name string } }
+	}
+	query := url.Values{"labelSelector": {v1alpha1.BlockLabel + "=" + blockName(space, addr)}}
+	if err := s.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query, MetadataOnly: true}, &list); err != nil {
+		return nil, err
+	}
+	addrs := make([]netip.Addr, len(list.Items))
+	for i, item := range list.Items {
+		addrs[i] = addressOf(item.Metadata.Name)
+	}
+	return addrs, nil
+}
+
+// CreateClaim implements Store.
+func (s *API) CreateClaim(ctx context.Context, c Claim) (Claim, error) {
+	c.APIVersion, c.Kind = claimVersion, claimKind
+	var created Claim
+	err := s.do(ctx, rest.Request{Method: http.MethodPost, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &created)
+	return created, err
+}
+
+// UpdateClaim implements Store.
+func (s *API) UpdateClaim(ctx context.Context, c Claim) error {
+	return s.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Subresource: "status", Body: c}, nil)
+}

@@ -1,0 +1,163 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// claimName returns the name of the IPAMClaim that a request may use, or "".
+func claimName(pod Reference, r *ipam.Request) string {
+	if r.Claim != "" || !r.Sticky || pod.Name == "" {
+		return r.Claim
+	}
+	name := pod.Name + "." + r.Interface
+	if len(validation.IsDNS1123Subdomain(name)) > 0 {
+		return pod.Name + "." + digest(r.Interface)
+	}
+	return name
+}
+
+// claimFor returns the IPAMClaim of a request, if it has one.
+func (a *Allocator) claimFor(ctx context.Context, pod Reference, r *ipam.Request) (Claim, bool, error) {
+	name := claimName(pod, r)
+	if name == "" {
+		return Claim{}, false, nil
+	}
+	c, err := a.cfg.Store.Claim(ctx, pod.Namespace, name)
+	switch {
+	case !errors.Is(err, ErrMissing):
+		return c, true, err
+	case r.Claim != "":
+		return c, false, fmt.Errorf("%w %s/%s: it does not exist; create it, or remove ipam-claim-reference from the pod", ErrClaim, pod.Namespace, name)
+	}
+	p, err := findPod(ctx, a.cfg.Store, pod)
+	set := p.Controller
+	if err != nil || set.Kind != "StatefulSet" {
+		return c, false, err
+	}
+	// blockOwnerDeletion would need a permission on the StatefulSet.
+	owner := metav1.OwnerReference{APIVersion: set.APIVersion, Kind: set.Kind, Name: set.Name, UID: set.UID}
+	_, err = a.retry(ctx, func() (err error) {
+		c, err = a.cfg.Store.CreateClaim(ctx, Claim{
+			ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: name, OwnerReferences: []metav1.OwnerReference{owner}},
+			Spec:       ClaimSpec{Network: r.CNIName, Interface: r.Interface},
+		})
+		return err
+	})
+	if errors.Is(err, ErrExists) {
+		c, err = a.cfg.Store.Claim(ctx, pod.Namespace, name)
+	}
+	return c, true, err
+}
+
+// fillFromClaim joins the claim's addresses, and adds one for each range that has none. The status is
+// written last and conditionally, so of two concurrent pods the loser takes the winner's addresses.
+func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, slots []*slot) error {
+	for round := 1; ; round++ {
+		listed, err := match(c, slots)
+		if err != nil {
+			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
+		}
+		err = cmp.Or(a.sched.each(len(slots), func(i int) error { return a.leaseFor(ctx, c.reference(), slots[i], listed[i]) })...)
+		if err != nil || !slices.Contains(listed, netip.Addr{}) {
+			return err
+		}
+		c.Status.IPs = make([]string, len(slots))
+		for i, s := range slots {
+			c.Status.IPs[i] = s.prefix().String()
+		}
+		_, err = a.retry(ctx, func() error { return a.cfg.Store.UpdateClaim(ctx, c) })
+		if !outdated(err) || round == maxRounds {
+			return err
+		}
+		if c, err = a.cfg.Store.Claim(ctx, c.Namespace, c.Name); err != nil {
+			return err
+		}
+	}
+}
+
+// leaseFor fills a slot with the address that the claim lists, or with a new one if listed is invalid.
+func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *slot, listed netip.Addr) error {
+	if s.hold != nil { // from an earlier round
+		if s.claim.UID != claim.UID {
+			return fmt.Errorf("%w %s: it was replaced during the allocation", ErrClaim, claim)
+		}
+		if !listed.IsValid() || listed == s.hold.addr {
+			return nil
+		}
+		if err := a.drop(ctx, s.hold); err != nil {
+			return err
+		}
+	}
+	s.hold, s.claim = nil, claim
+	if listed.IsValid() {
+		return a.join(ctx, s, listed)
+	}
+	return a.leaseNew(ctx, s)
+}
+
+// match returns the claim's address for each slot, or the zero Addr if it has none.
+func match(c Claim, slots []*slot) ([]netip.Addr, error) {
+	if name := slots[0].request.CNIName; c.Spec.Network != name {
+		return nil, fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, name)
+	}
+	left, listed := c.addresses(), make([]netip.Addr, len(slots))
+	// The second pass keeps an address that has since been excluded.
+	for _, fits := range []func(*slot, netip.Addr) bool{(*slot).allows, (*slot).inSubnet} {
+		for i, s := range slots {
+			j := slices.IndexFunc(left, func(addr netip.Addr) bool { return fits(s, addr) })
+			if j >= 0 && !listed[i].IsValid() {
+				listed[i] = left[j]
+				left = slices.Delete(left, j, j+1)
+			}
+		}
+	}
+	for i, s := range slots {
+		switch want := s.from.Requested; {
+		case !listed[i].IsValid() && len(left) > 0:
+			return nil, fmt.Errorf("status.ips %q has no address in range %s; delete the claim to get a new address", c.Status.IPs, s.from.Subnet)
+		case listed[i].IsValid() && want.IsValid() && want != listed[i]:
+			return nil, fmt.Errorf("it has address %s, but the pod requests %s; remove the request or delete the claim", listed[i], want)
+		}
+	}
+	return listed, nil
+}
+
+func (s *slot) inSubnet(addr netip.Addr) bool { return s.from.Subnet.Contains(addr) }
+
+// allows reports whether the slot could get addr as a new address.
+func (s *slot) allows(addr netip.Addr) bool {
+	return addr.IsValid() && (addr == s.from.Requested || ipam.Set(s.from.Usable).Contains(addr))
+}
+
+// migrating reports whether the slot's pod and the other holders are different pods of one VMI.
+func (a *Allocator) migrating(ctx context.Context, s *slot, others []Holder) (bool, error) {
+	if s.claim == nil || slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
+		return false, nil
+	}
+	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
+	if err != nil || own.Controller.Kind != "VirtualMachineInstance" {
+		return false, err
+	}
+	// One match is enough, because the others passed this check with each other. The target pod of a
+	// failed migration may already be deleted.
+	for _, h := range others {
+		p, err := findPod(ctx, a.cfg.Store, h.Pod)
+		if err != nil || p.Controller.UID == own.Controller.UID {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,127 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// nodeGrace is how long a Node must be absent to count as dead.
+const nodeGrace = 10 * time.Minute
+
+// Cause says why a Collector changed a lease.
+type Cause string
+
+// Causes, as they appear in metrics.
+const (
+	CauseDeadNode  Cause = "dead_node"
+	CauseUnclaimed Cause = "unclaimed"
+)
+
+// Collector releases the addresses that no agent will: those of dead nodes, and those that neither a
+// holder nor an IPAMClaim keeps. It is for one goroutine, but several Collectors may share a Store.
+type Collector struct {
+	store     Store
+	sched     scheduler
+	reclaimed func(*Lease, Cause)
+	absent    map[string]time.Time // since when, by node
+}
+
+// NewCollector returns a Collector that calls reclaimed with the old version of each lease it changes.
+func NewCollector(store Store, reclaimed func(*Lease, Cause)) *Collector {
+	return &Collector{store: store, sched: goroutines{}, reclaimed: reclaimed}
+}
+
+// Sweep checks all leases and returns the first error. leases and cached may be stale: they only select
+// candidates, which are confirmed by live reads and changed conditionally.
+func (c *Collector) Sweep(ctx context.Context, leases []*Lease, cached Cluster) error {
+	suspects, first := c.suspects(ctx, leases, cached)
+	for _, l := range leases {
+		if err := c.collect(ctx, l, cached, suspects); err != nil && !outdated(err) && first == nil {
+			first = fmt.Errorf("reclaim address %s: %w", l.Spec.Address, err)
+		}
+	}
+	return first
+}
+
+// suspects returns the nodes that seem dead, and notes which are absent.
+func (c *Collector) suspects(ctx context.Context, leases []*Lease, cached Cluster) (map[string]bool, error) {
+	var first error
+	suspects, absent, now := map[string]bool{}, map[string]time.Time{}, c.sched.now()
+	for _, l := range leases {
+		for _, h := range l.Spec.Holders {
+			if _, seen := suspects[h.Node]; seen {
+				continue
+			}
+			n, err := cached.Node(ctx, h.Node)
+			if errors.Is(err, ErrMissing) {
+				absent[h.Node] = cmp.Or(c.absent[h.Node], now)
+				suspects[h.Node] = now.Sub(absent[h.Node]) >= nodeGrace
+			} else {
+				suspects[h.Node], first = n.OutOfService, cmp.Or(first, err)
+			}
+		}
+	}
+	c.absent = absent
+	return suspects, first
+}
+
+func (c *Collector) collect(ctx context.Context, l *Lease, cached Cluster, suspects map[string]bool) error {
+	var alive []Holder
+	for _, h := range l.Spec.Holders {
+		if suspects[h.Node] {
+			if dead, err := c.dead(ctx, h); err != nil {
+				return err
+			} else if dead {
+				continue
+			}
+		}
+		alive = append(alive, h)
+	}
+	cause := CauseDeadNode
+	if len(l.Spec.Holders) == 0 {
+		cause = CauseUnclaimed
+		if ok, err := claimed(ctx, cached, l); ok || err != nil {
+			return err
+		}
+	}
+	changed, err := c.shrink(ctx, l, alive)
+	if changed && err == nil {
+		c.reclaimed(l, cause)
+	}
+	return err
+}
+
+// shrink reduces a lease to the given holders, and deletes it if nothing keeps it.
+func (c *Collector) shrink(ctx context.Context, l *Lease, holders []Holder) (changed bool, err error) {
+	if len(holders) == 0 {
+		if ok, err := claimed(ctx, c.store, l); err != nil {
+			return false, err
+		} else if !ok {
+			return true, c.store.Delete(ctx, l)
+		}
+	}
+	if len(holders) == len(l.Spec.Holders) {
+		return false, nil
+	}
+	_, err = c.store.Update(ctx, withHolders(l, holders))
+	return true, err
+}
+
+// dead reports whether live reads show that the holder's pod has ended and its node is declared dead.
+func (c *Collector) dead(ctx context.Context, h Holder) (bool, error) {
+	if ended, err := podEnded(ctx, c.store, h.Pod); !ended {
+		return false, err
+	}
+	n, err := c.store.Node(ctx, h.Node)
+	if errors.Is(err, ErrMissing) {
+		since, ok := c.absent[h.Node]
+		return ok && c.sched.now().Sub(since) >= nodeGrace, nil
+	}
+	return n.OutOfService, err
+}

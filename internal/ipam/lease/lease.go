@@ -1,0 +1,102 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package lease allocates cluster-wide IP addresses, with one AddressLease object per address.
+//
+// An atomic create decides who gets an address, and every update and delete is conditional, so there is
+// no lock. An Allocator serves one node and releases an address when the node's records show that it is
+// unused. A Collector, in the operator, releases the addresses of dead nodes and deleted IPAMClaims.
+// docs/development/ipam.md lists the races.
+package lease
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"net/netip"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+)
+
+// Short names for the API types.
+type (
+	Lease     = v1alpha1.AddressLease
+	Holder    = v1alpha1.Holder
+	Reference = v1alpha1.Reference
+)
+
+const (
+	blockBits    = 10
+	maxLabelName = 63
+)
+
+// Name returns the name of an address's lease. All versions of Weft must agree on it.
+func Name(space string, addr netip.Addr) string {
+	if addr.Is4() {
+		return digest(space) + "." + addr.String()
+	}
+	return digest(space) + "." + hex.EncodeToString(addr.AsSlice())
+}
+
+// addressOf returns the address in a lease's name, or the zero Addr.
+func addressOf(name string) netip.Addr {
+	_, text, _ := strings.Cut(name, ".")
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return addr
+	}
+	if b, err := hex.DecodeString(text); err == nil && len(b) == 16 {
+		return netip.AddrFrom16([16]byte(b))
+	}
+	return netip.Addr{}
+}
+
+func digest(s string) string {
+	sum := sha256.Sum256([]byte(s))
+	return hex.EncodeToString(sum[:8])
+}
+
+func blockOf(addr netip.Addr) netip.Prefix {
+	return netip.PrefixFrom(addr, addr.BitLen()-blockBits).Masked()
+}
+
+// blockName returns the value of the block label.
+func blockName(space string, addr netip.Addr) string { return Name(space, blockOf(addr).Addr()) }
+
+// NodeLabel returns the key of the label on the leases that a node holds.
+func NodeLabel(node string) string {
+	if len(node) > maxLabelName {
+		node = digest(node)
+	}
+	return v1alpha1.HolderLabelPrefix + node
+}
+
+// Object returns a new lease with its name and labels.
+func Object(space, network string, addr netip.Addr, holders ...Holder) *Lease {
+	l := &Lease{
+		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion().String(), Kind: v1alpha1.LeaseKind},
+		ObjectMeta: metav1.ObjectMeta{Name: Name(space, addr), Labels: map[string]string{v1alpha1.BlockLabel: blockName(space, addr)}},
+		Spec:       v1alpha1.LeaseSpec{Space: space, Address: addr.String(), Network: network, Holders: holders},
+	}
+	for _, h := range holders {
+		l.Labels[NodeLabel(h.Node)] = ""
+	}
+	return l
+}
+
+// withHolders returns a copy of l with other holders and matching labels.
+func withHolders(l *Lease, holders []Holder) *Lease {
+	next := *l
+	next.Labels = map[string]string{}
+	maps.Copy(next.Labels, l.Labels)
+	for _, h := range l.Spec.Holders {
+		delete(next.Labels, NodeLabel(h.Node))
+	}
+	for _, h := range holders {
+		next.Labels[NodeLabel(h.Node)] = ""
+	}
+	next.Spec.Holders = holders
+	return &next
+}

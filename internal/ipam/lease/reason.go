@@ -1,0 +1,61 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// Reason explains why a lease is still held and what releases it. It returns "" if all holders are
+// running pods. It needs only the API server.
+func Reason(ctx context.Context, c Cluster, l *Lease) (string, error) {
+	if len(l.Spec.Holders) == 0 {
+		switch ok, err := claimed(ctx, c, l); {
+		case err != nil:
+			return "", err
+		case ok:
+			return fmt.Sprintf("kept by IPAMClaim %s until the claim is deleted", l.Spec.Claim), nil
+		}
+		return "no pod or IPAMClaim uses it; waiting for weft-operator", nil
+	}
+	var reasons []string
+	for _, h := range l.Spec.Holders {
+		p, err := findPod(ctx, c, h.Pod)
+		if err != nil {
+			return "", err
+		}
+		state := "was deleted"
+		if p.Finished {
+			state = "has finished"
+		} else if p.UID != "" {
+			continue
+		}
+		next, err := awaited(ctx, c, h)
+		if err != nil {
+			return "", err
+		}
+		reasons = append(reasons, fmt.Sprintf("pod %s %s; %s", h.Pod, state, next))
+	}
+	return strings.Join(reasons, "; "), nil
+}
+
+// awaited says what will release the holder of an ended pod.
+func awaited(ctx context.Context, c Cluster, h Holder) (string, error) {
+	switch n, err := c.Node(ctx, h.Node); {
+	case errors.Is(err, ErrMissing):
+		return fmt.Sprintf("weft-operator releases it when node %s has been absent for %.0f minutes", h.Node, nodeGrace.Minutes()), nil
+	case err != nil:
+		return "", err
+	case n.OutOfService:
+		return fmt.Sprintf("node %s is out of service; waiting for weft-operator", h.Node), nil
+	case !n.Ready:
+		return fmt.Sprintf("node %s is not ready and may still use it; if the node is powered off, taint it %s", h.Node, outOfServiceTaint), nil
+	case h.Token == "":
+		return fmt.Sprintf("node %s releases an imported address after %.0f minutes", h.Node, podGrace.Minutes()), nil
+	}
+	return fmt.Sprintf("node %s has not confirmed that the interface is removed; if this lasts, check weft-agent there", h.Node), nil
+}

@@ -1,0 +1,185 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+const (
+	// podGrace is how long the pod of a holder without a record must have been gone.
+	podGrace     = 2 * time.Minute
+	pollInterval = 15 * time.Second // for such pods, and for unreadable records
+	releaseRetry = 2 * time.Second
+)
+
+type holdKey struct {
+	name   string
+	holder Holder
+}
+
+// hold is a holder of this node, with a version of the lease that has it.
+type hold struct {
+	holdKey
+
+	lease *Lease
+	addr  netip.Addr
+
+	// Allocator.mu guards these.
+	due     time.Time // of the next check; zero if only a changed record can release it
+	ended   time.Time // when the pod was first seen to be gone
+	waiting bool
+	failing bool
+}
+
+// remember records that l has a holder of this node. The caller must arrange for a check.
+func (a *Allocator) remember(l *Lease, holder Holder) *hold {
+	h := &hold{holdKey: holdKey{l.Name, holder}, lease: l, addr: addressOf(l.Name)}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if old := a.held[h.holdKey]; old != nil {
+		h.due, h.ended, h.waiting, h.failing = old.due, old.ended, old.waiting, old.failing
+	}
+	a.held[h.holdKey] = h
+	return h
+}
+
+func (a *Allocator) forget(h *hold) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.held[h.holdKey] == h { // otherwise the lease was seen again in the meantime
+		delete(a.held, h.holdKey)
+	}
+}
+
+// Changed makes Run check the leases of a record that was changed or removed, or all leases for "".
+func (a *Allocator) Changed(record string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := a.sched.now()
+	for _, h := range a.held {
+		if record == "" || h.holder.Record == record {
+			h.due = now
+			a.wake.Raise()
+		}
+	}
+}
+
+// release checks the holders that are due.
+func (a *Allocator) release(ctx context.Context) error {
+	var due []*hold
+	a.mu.Lock()
+	now := a.sched.now()
+	for _, h := range a.held {
+		if !h.due.IsZero() && !h.due.After(now) {
+			h.due = time.Time{}
+			due = append(due, h)
+		}
+	}
+	a.mu.Unlock()
+	slices.SortFunc(due, func(x, y *hold) int {
+		return cmp.Or(strings.Compare(x.name, y.name), strings.Compare(x.holder.Token, y.holder.Token), strings.Compare(x.holder.Pod.UID, y.holder.Pod.UID))
+	})
+	return cmp.Or(a.sched.each(len(due), func(i int) error { return a.releaseIfUnused(ctx, due[i]) })...)
+}
+
+// releaseIfUnused reads the record after the lease. A token is written before its lease, so a token that
+// is absent now has been removed.
+func (a *Allocator) releaseIfUnused(ctx context.Context, h *hold) error {
+	v, err := a.check(h.holder, h.addr)
+	if err == nil && v == unproven {
+		v, err = a.checkPod(ctx, h)
+	}
+	delay := pollInterval
+	if err == nil && v == unused {
+		delay, err = releaseRetry, a.drop(ctx, h)
+	}
+	if a.reschedule(h, v, err != nil, delay) && ctx.Err() == nil {
+		a.cfg.Log.WarnContext(ctx, "cannot check or release an address; keeping it and retrying", "address", h.addr, "pod", h.holder.Pod.String(), "error", err)
+	}
+	if err != nil {
+		return fmt.Errorf("release address %s of pod %s: %w", h.addr, h.holder.Pod, err)
+	}
+	return nil
+}
+
+// reschedule records the outcome of a check, and reports whether it is the first of a series of failures.
+func (a *Allocator) reschedule(h *hold, v verdict, failed bool, delay time.Duration) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	first := failed && !h.failing
+	h.failing, h.waiting = failed, failed || v == unproven && !h.ended.IsZero()
+	switch {
+	case !failed && v == unused:
+		a.stats.Released++
+	case h.due.IsZero() && (failed || v == unproven):
+		h.due = a.sched.now().Add(delay)
+	}
+	return first
+}
+
+// verdict is what the node's records show about a holder.
+type verdict int
+
+const (
+	used verdict = iota
+	unused
+	unproven // the holder has no record, but its interface may exist
+)
+
+func (a *Allocator) check(h Holder, addr netip.Addr) (verdict, error) {
+	if h.Token == "" {
+		return unproven, nil
+	}
+	state, err := a.cfg.Check(h, addr)
+	switch {
+	case err != nil || state == ipam.TokenLive:
+		return used, err
+	case state == ipam.TokenDead:
+		return unused, nil
+	}
+	// The ID is read last, in case the directory was wiped just before the record was read.
+	journal, err := a.journal()
+	if err == nil && state == ipam.TokenAbsent && journal == h.Journal {
+		return unused, nil
+	}
+	return unproven, err
+}
+
+// checkPod decides about a holder without a record. It is unused when its pod has been gone for
+// podGrace and no record names its container.
+func (a *Allocator) checkPod(ctx context.Context, h *hold) (verdict, error) {
+	ended := a.cfg.Running == nil || !a.cfg.Running(h.holder.Pod)
+	if ended {
+		var err error
+		if ended, err = podEnded(ctx, a.cfg.Store, h.holder.Pod); err != nil {
+			return unproven, err
+		}
+	}
+	a.mu.Lock()
+	now := a.sched.now()
+	if !ended {
+		h.ended = time.Time{}
+	} else if h.ended.IsZero() {
+		h.ended = now
+	}
+	expired := ended && now.Sub(h.ended) >= podGrace
+	a.mu.Unlock()
+	if !expired {
+		return unproven, nil
+	}
+	state, err := a.cfg.Check(Holder{Node: h.holder.Node, Container: h.holder.Container, Pod: h.holder.Pod, Interface: h.holder.Interface}, h.addr)
+	if err != nil || state == ipam.TokenLive {
+		return unproven, err
+	}
+	return unused, nil
+}

@@ -1,0 +1,131 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Errors of a Store. After most other errors, a write may have been applied or may still be.
+var (
+	ErrExists   = errors.New("object already exists")
+	ErrMissing  = errors.New("object does not exist")
+	ErrConflict = errors.New("object was changed by another writer")
+)
+
+// Store holds leases and IPAMClaims. Its reads are never stale. Its updates and deletes fail with
+// ErrConflict unless the argument has the stored UID and resource version.
+type Store interface {
+	Cluster
+
+	Create(ctx context.Context, l *Lease) (*Lease, error)
+	Get(ctx context.Context, name string) (*Lease, error)
+	Update(ctx context.Context, l *Lease) (*Lease, error)
+	Delete(ctx context.Context, l *Lease) error
+	// List returns the leases that a node holds, or all leases for "".
+	List(ctx context.Context, node string) ([]*Lease, error)
+	// Block returns the leased addresses in the block that contains addr.
+	Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error)
+
+	CreateClaim(ctx context.Context, c Claim) (Claim, error)
+	// UpdateClaim writes the claim's status.
+	UpdateClaim(ctx context.Context, c Claim) error
+}
+
+// Cluster reads the objects that leases refer to. An absent object gives ErrMissing.
+type Cluster interface {
+	Pod(ctx context.Context, namespace, name string) (Pod, error)
+	Node(ctx context.Context, name string) (Node, error)
+	Claim(ctx context.Context, namespace, name string) (Claim, error)
+}
+
+// Pod is the part of a pod that affects its leases.
+type Pod struct {
+	UID        string
+	StaticUID  string // of a mirror pod: the UID that the kubelet gives to the runtime
+	Finished   bool
+	Controller metav1.OwnerReference
+}
+
+// Node is the part of a Node that affects its leases.
+type Node struct{ Ready, OutOfService bool }
+
+// Claim is an IPAMClaim of k8s.cni.cncf.io/v1alpha1.
+type Claim struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata"`
+
+	Spec   ClaimSpec   `json:"spec"`
+	Status ClaimStatus `json:"status,omitzero"`
+}
+
+// ClaimSpec names the interface of a Claim.
+type ClaimSpec struct {
+	Network   string `json:"network"`
+	Interface string `json:"interface"`
+}
+
+// ClaimStatus lists the addresses of a Claim in CIDR notation. Weft preserves the other fields.
+type ClaimStatus struct {
+	IPs        []string        `json:"ips"`
+	OwnerPod   json.RawMessage `json:"ownerPod,omitempty"`
+	Conditions json.RawMessage `json:"conditions,omitempty"`
+}
+
+func (c Claim) reference() *Reference {
+	return &Reference{Namespace: c.Namespace, Name: c.Name, UID: string(c.UID)}
+}
+
+// addresses parses status.ips. An invalid entry gives the zero Addr.
+func (c Claim) addresses() []netip.Addr {
+	addrs := make([]netip.Addr, len(c.Status.IPs))
+	for i, ip := range c.Status.IPs {
+		text, _, _ := strings.Cut(ip, "/")
+		addrs[i], _ = netip.ParseAddr(text)
+	}
+	return addrs
+}
+
+// findPod returns the pod that ref names, or the zero Pod if it was deleted or replaced.
+func findPod(ctx context.Context, c Cluster, ref Reference) (Pod, error) {
+	if ref.Namespace == "" || ref.Name == "" {
+		return Pod{}, nil
+	}
+	p, err := c.Pod(ctx, ref.Namespace, ref.Name)
+	if errors.Is(err, ErrMissing) || err == nil && ref.UID != "" && ref.UID != p.UID && ref.UID != p.StaticUID {
+		return Pod{}, nil
+	}
+	return p, err
+}
+
+// podEnded reports whether a pod is known to be deleted or finished.
+func podEnded(ctx context.Context, c Cluster, ref Reference) (bool, error) {
+	p, err := findPod(ctx, c, ref)
+	return err == nil && (p.UID == "" || p.Finished), err
+}
+
+// claimed reports whether the lease's IPAMClaim exists and lists its address.
+func claimed(ctx context.Context, c Cluster, l *Lease) (bool, error) {
+	ref := l.Spec.Claim
+	if ref == nil {
+		return false, nil
+	}
+	claim, err := c.Claim(ctx, ref.Namespace, ref.Name)
+	if errors.Is(err, ErrMissing) {
+		return false, nil
+	}
+	return string(claim.UID) == ref.UID && slices.Contains(claim.addresses(), addressOf(l.Name)), err
+}
+
+// outdated reports whether a write was refused because another write came first.
+func outdated(err error) bool {
+	return errors.Is(err, ErrConflict) || errors.Is(err, ErrMissing) || errors.Is(err, ErrExists)
+}

@@ -1,0 +1,193 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+const (
+	writeAttempts = 5
+	writeBackoff  = 50 * time.Millisecond
+	// maxRounds limits how often a write is recomputed after another write came first.
+	maxRounds = 8
+)
+
+// transient reports whether repeating a failed write may help. Such a write may have been applied.
+func transient(err error) bool {
+	code := rest.Code(err)
+	if code == 0 {
+		return err != nil && !outdated(err)
+	}
+	return code >= http.StatusInternalServerError ||
+		slices.Contains([]int{http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusTooManyRequests}, code)
+}
+
+// retry repeats a write until it is answered, and reports whether any attempt was not.
+func (a *Allocator) retry(ctx context.Context, write func() error) (unanswered bool, err error) {
+	for attempt := range writeAttempts {
+		if err = write(); !transient(err) {
+			return attempt > 0, err
+		}
+		pause := writeBackoff << attempt
+		if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil {
+			pause = max(pause, e.Status.RetryAfter)
+		}
+		if attempt == writeAttempts-1 || !a.sched.pause(ctx, pause+a.jitter(pause/4)) {
+			break
+		}
+	}
+	return true, err
+}
+
+func (a *Allocator) jitter(limit time.Duration) time.Duration {
+	return time.Duration(a.sched.random(uint64(limit)))
+}
+
+// put writes a lease that has the slot's holder, and fills the slot if the write was applied.
+func (a *Allocator) put(ctx context.Context, s *slot, l *Lease, write func(context.Context, *Lease) (*Lease, error)) error {
+	var stored *Lease
+	unanswered, err := a.retry(ctx, func() (err error) {
+		stored, err = write(ctx, l)
+		return err
+	})
+	if unanswered {
+		a.expectLateWrite()
+	}
+	switch {
+	case err == nil:
+		s.hold = a.remember(stored, s.holder)
+	case unanswered && outdated(err): // possibly by an earlier attempt
+		stored, getErr := a.cfg.Store.Get(ctx, l.Name)
+		if getErr == nil && a.adopt(s, stored) {
+			return nil
+		}
+	}
+	return err
+}
+
+// adopt fills the slot if l has its token.
+func (a *Allocator) adopt(s *slot, l *Lease) bool {
+	for _, h := range l.Spec.Holders {
+		if h.Node == s.holder.Node && h.Token == s.holder.Token {
+			s.hold = a.remember(l, h)
+			return true
+		}
+	}
+	return false
+}
+
+// create leases a free address. It returns ErrExists if the address is taken.
+func (a *Allocator) create(ctx context.Context, s *slot, addr netip.Addr) error {
+	l := Object(s.request.Space, s.request.Network, addr, s.holder)
+	l.Spec.Claim = s.claim
+	return a.put(ctx, s, l, a.cfg.Store.Create)
+}
+
+// join makes the slot a holder of a given address, whose lease may exist.
+func (a *Allocator) join(ctx context.Context, s *slot, addr netip.Addr) (err error) {
+	for range maxRounds {
+		if err = a.tryJoin(ctx, s, addr); !outdated(err) {
+			break
+		}
+	}
+	return err
+}
+
+func (a *Allocator) tryJoin(ctx context.Context, s *slot, addr netip.Addr) error {
+	l, err := a.cfg.Store.Get(ctx, Name(s.request.Space, addr))
+	switch {
+	case errors.Is(err, ErrMissing) && s.claim != nil && !s.allows(addr):
+		return fmt.Errorf("%w %s: its address %s has no lease and is excluded from range %s; delete the claim to get a new address",
+			ErrClaim, s.claim, addr, s.from.Subnet)
+	case errors.Is(err, ErrMissing):
+		return a.create(ctx, s, addr)
+	case err != nil || a.adopt(s, l):
+		return err
+	case claimUID(l.Spec.Claim) != claimUID(s.claim):
+		return inUse(s, l, l.Spec.Holders)
+	}
+	// A restarted sandbox need not wait until Run has released its predecessor.
+	others := slices.DeleteFunc(slices.Clone(l.Spec.Holders), func(h Holder) bool {
+		if h.Node != a.cfg.Node {
+			return false
+		}
+		v, err := a.check(h, addr)
+		return err == nil && v == unused
+	})
+	if len(others) > 0 {
+		if ok, err := a.migrating(ctx, s, others); err != nil {
+			return err
+		} else if !ok {
+			return inUse(s, l, others)
+		}
+	}
+	return a.put(ctx, s, withHolders(l, append(others, s.holder)), a.cfg.Store.Update)
+}
+
+func claimUID(claim *Reference) string {
+	if claim == nil {
+		return ""
+	}
+	return claim.UID
+}
+
+// inUse names the user of a lease. The message goes to a pod's events, so it names no object in another
+// namespace.
+func inUse(s *slot, l *Lease, holders []Holder) error {
+	describe := func(kind string, ref Reference) string {
+		if ref.Namespace != s.holder.Pod.Namespace {
+			return "another namespace's " + kind
+		}
+		return kind + " " + ref.String()
+	}
+	user := "no pod"
+	if len(holders) > 0 {
+		user = describe("pod", holders[0].Pod) + " on node " + holders[0].Node
+	} else if l.Spec.Claim != nil {
+		user = describe(claimKind, *l.Spec.Claim)
+	}
+	return fmt.Errorf(`%w: %s is leased to %s (AddressLease %s); "weft get addresses -A" shows why`, ErrInUse, l.Spec.Address, user, l.Name)
+}
+
+// drop removes a holder from its lease, and deletes the lease if nothing else keeps it.
+func (a *Allocator) drop(ctx context.Context, h *hold) error {
+	l := h.lease
+	for round := 1; ; round++ {
+		err := a.tryDrop(ctx, l, h.holder)
+		if errors.Is(err, ErrConflict) && round < maxRounds {
+			if l, err = a.cfg.Store.Get(ctx, l.Name); err == nil {
+				continue
+			}
+		}
+		if err != nil && !errors.Is(err, ErrMissing) {
+			return err
+		}
+		a.forget(h)
+		if h.lease.Spec.Claim == nil {
+			a.picker.freed(h.lease.Spec.Space, h.addr)
+		}
+		return nil
+	}
+}
+
+func (a *Allocator) tryDrop(ctx context.Context, l *Lease, holder Holder) error {
+	others := slices.DeleteFunc(slices.Clone(l.Spec.Holders), func(h Holder) bool { return h == holder })
+	switch {
+	case len(others) == len(l.Spec.Holders):
+		return nil
+	case len(others) == 0 && l.Spec.Claim == nil:
+		return a.cfg.Store.Delete(ctx, l)
+	}
+	_, err := a.cfg.Store.Update(ctx, withHolders(l, others))
+	return err
+}
