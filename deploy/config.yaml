@@ -53,7 +53,7 @@ data:
     # The component deploy/ipam enables address management and grants its permissions.
     #ipam:
     #  enabled: false
-    #  order: ""
+    #  order: random
     #  takeOverWhereabouts: false
     # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:

@@ -29,7 +29,8 @@ func TestEveryDocumentedKey(t *testing.T) {
 		"defaultNetworks": []string{"neta"}, "multusNamespace": "default", "systemNamespaces": []string{"infra"},
 		"namespaceIsolation": true, "globalNamespaces": "a,b", "readinessindicatorfile": r.dir + "/agent.yaml",
 		"retryDeleteOnError": true, "auxiliaryCNIChainName": "vendor", "timeout": "80s", "delegateLimit": 8, "strict": true,
-		"logFile": r.dir + "/cni.log", "logLevel": "debug", "logToStderr": false, "logOptions": map[string]any{"maxAge": 1},
+		"concurrentPlugins": []string{"pb"},
+		"logFile":           r.dir + "/cni.log", "logLevel": "debug", "logToStderr": false, "logOptions": map[string]any{"maxAge": 1},
 	})
 	for _, k := range config.Keys() {
 		section, name := r.config, k.Name

@@ -34,8 +34,8 @@ networkDriver:
 # Cluster-wide addresses for networks with ipam.type weft-ipam; see docs/guides/ipam.md.
 ipam:
   enabled: false
-  # For networks that set no order: random or lowest. "" is random, or lowest for whereabouts networks.
-  order: ""
+  # For weft-ipam networks that set no order: random or lowest.
+  order: random
   # Also serves ipam.type whereabouts, after "weft ipam import".
   takeOverWhereabouts: false
   # Installs the IPAMClaim CRD unless it exists. "helm template" cannot check that; set this to false.

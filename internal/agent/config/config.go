@@ -70,7 +70,7 @@ type NetworkDriver struct {
 // IPAM configures cluster-wide address management.
 type IPAM struct {
 	Enabled             bool
-	Order               string // random or lowest; empty for the default of the network's ipam.type
+	Order               string // random or lowest
 	TakeOverWhereabouts bool
 }
 
@@ -111,6 +111,7 @@ func Defaults() Config {
 			StatusTimeout: 10 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", CDIDir: "/var/run/cdi", Sysfs: "/sys"},
+		IPAM:          IPAM{Order: "random"},
 		VMI: VMI{
 			Mode: VMIDisabled, Policy: "family-merge",
 			PodCacheDir: "/var/run/kubevirt-private/network-info-cache", ProcDir: "/proc", PollInterval: 2 * time.Minute,

@@ -103,15 +103,9 @@ func driverFields() []field {
 
 func ipamFields() []field {
 	order := func(c *Config) *string { return &c.IPAM.Order }
-	checkOrder := func(c *Config) error {
-		if c.IPAM.Order == "" {
-			return nil
-		}
-		return oneOf(order, "random", "lowest")(c)
-	}
 	return []field{
 		{Key{"ipam.enabled", "false", "lease addresses for networks with ipam.type weft-ipam. `WEFT_IPAM` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.Enabled }), nil},
-		{Key{"ipam.order", "(random, or lowest for whereabouts networks)", "which free address is picked if the network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, text(order), checkOrder},
+		{Key{"ipam.order", "random", "which free address is picked if a weft-ipam network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, text(order), oneOf(order, "random", "lowest")},
 		{Key{"ipam.takeOverWhereabouts", "false", "also serve networks with ipam.type whereabouts, once `weft ipam import` has finished. `WEFT_IPAM_TAKE_OVER_WHEREABOUTS` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.TakeOverWhereabouts }), checkTakeOver},
 	}
 }

@@ -82,6 +82,8 @@ type Node struct {
 	Counts     Counts      `json:"counts"`
 	Versions   Versions    `json:"versions"`
 	Paths      Paths       `json:"paths"`
+	// IPAM lists the values of ipam.type that the agent allocates addresses for.
+	IPAM []string `json:"ipam,omitempty"`
 }
 
 // Condition is one readiness condition.

@@ -15,9 +15,17 @@ import (
 // Open returns the Source for a configuration. All requests of one ADD must get the same Source.
 type Open = func(*netconf.Conf) (Source, error)
 
-// timeout returns the time allowed for a request. Planning gets half of the plugin's remaining time,
-// because the delegates still have to run. Later steps get nearly all of it, leaving enough to deliver
-// an error.
+func openConf(raw []byte, open Open) (Source, error) {
+	conf, _, err := netconf.Parse(raw)
+	if err != nil {
+		return nil, err
+	}
+	return open(conf)
+}
+
+// timeout returns the time allowed for a request. Planning and allocation get half of the plugin's
+// remaining time, because the delegates still have to run. Later steps get nearly all of it, leaving
+// enough to deliver an error.
 func timeout(req *protocol.Request) time.Duration {
 	left := time.Duration(req.TimeoutMS) * time.Millisecond
 	if left <= 0 {
@@ -43,6 +51,12 @@ func Handle(ctx context.Context, req protocol.Request, open Open, report func(co
 		return report(ctx, *req.Report, open)
 	case protocol.VerbHandover:
 		return handOver(ctx, *req.Handover, open)
+	case protocol.VerbAllocate:
+		results, err := allocate(ctx, *req.Allocate, open)
+		if err != nil {
+			return protocol.Response{Error: protocol.NewError(err)}
+		}
+		return protocol.Response{Done: true, Allocated: results}
 	case protocol.VerbApply:
 		// Bypass the cache. A stale pod would detach networks that were added since.
 		return answerTo(ctx, *req.Apply, open, true)
@@ -61,11 +75,7 @@ type DeviceMover interface {
 }
 
 func handOver(ctx context.Context, req protocol.HandoverRequest, open Open) protocol.Response {
-	conf, _, err := netconf.Parse(req.Conf)
-	if err != nil {
-		return protocol.Response{Error: protocol.NewError(err)}
-	}
-	src, err := open(conf)
+	src, err := openConf(req.Conf, open)
 	if err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}
 	}

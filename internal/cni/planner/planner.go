@@ -116,7 +116,7 @@ func (a *request) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 // run calls plan.Make until it needs nothing more from the Source.
 func (a *request) run(ctx context.Context) (plan.Output, error) {
 	for {
-		out, err := plan.Make(a.in)
+		out, err := a.makePlan(ctx)
 		switch {
 		case len(out.NeedNADs) > 0 || out.NeedDevices:
 			if missed := a.resolve(ctx, out); missed != nil {

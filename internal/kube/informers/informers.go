@@ -144,6 +144,12 @@ func (c *Cluster) NADs() []*NAD { return c.nads.all() }
 // Run. f must not block or call the Cluster.
 func (c *Cluster) NotifyPods(f func(Ref)) { c.pods.notify = append(c.pods.notify, f) }
 
+// NotifyReconnect registers f to be called when the pod watch recovers from an error. Call it before
+// Run. f must not block or call the Cluster.
+func (c *Cluster) NotifyReconnect(f func()) {
+	c.watchers[0].recovered = append(c.watchers[0].recovered, f)
+}
+
 // LastContact returns when data last arrived from the API server, or the zero time. An idle watch
 // delivers a bookmark about once a minute.
 func (c *Cluster) LastContact() time.Time { return c.contact.last() }

@@ -99,21 +99,28 @@ func describe(r *http.Request) string {
 	if len(segments) > 2 {
 		resource += "/" + segments[2]
 	}
-	verb := "other"
+	return verbOf(r, len(segments) > 1) + " " + resource
+}
+
+func verbOf(r *http.Request, named bool) string {
 	switch r.Method {
 	case http.MethodGet:
 		switch {
 		case r.URL.Query().Get("watch") != "":
-			verb = "watch"
-		case len(segments) > 1:
-			verb = "get"
+			return "watch"
+		case named:
+			return "get"
 		default:
-			verb = "list"
+			return "list"
 		}
 	case http.MethodPost:
-		verb = "create"
+		return "create"
 	case http.MethodPatch:
-		verb = "patch"
+		return "patch"
+	case http.MethodPut:
+		return "update"
+	case http.MethodDelete:
+		return "delete"
 	}
-	return verb + " " + resource
+	return "other"
 }

@@ -42,15 +42,16 @@ const (
 
 // watcher keeps one table in sync.
 type watcher struct {
-	what     string // for messages
-	resource string
-	client   *clientrest.RESTClient
-	fields   fields.Selector
-	log      *slog.Logger
-	failed   func(verb string, err error) error
-	complete <-chan struct{} // closed after the first full list
-	start    func(klog.Logger) *cache.Reflector
-	timeout  time.Duration // shorter in tests
+	what      string // for messages
+	resource  string
+	client    *clientrest.RESTClient
+	fields    fields.Selector
+	log       *slog.Logger
+	failed    func(verb string, err error) error
+	complete  <-chan struct{} // closed after the first full list
+	start     func(klog.Logger) *cache.Reflector
+	timeout   time.Duration // shorter in tests
+	recovered []func()
 
 	mu       sync.Mutex
 	lastErr  error  // result of the last request
@@ -269,6 +270,9 @@ func (f *watcher) recordResult(ctx context.Context, verb string, err error) {
 		f.lastErr = nil
 		if before != nil {
 			f.log.InfoContext(ctx, "watch recovered", "what", f.what)
+			for _, notify := range f.recovered {
+				notify()
+			}
 		}
 		return
 	}

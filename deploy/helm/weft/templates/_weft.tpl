@@ -172,7 +172,7 @@ rejects them in agent.yaml, which it reads if its image is pinned or it restarts
 - {name: WEFT_HOT_PLUG, value: "{{ include "weft.upkeep" (list . "hotPlug") | default "false" }}"}
 - {name: WEFT_ORPHAN_CLEANUP, value: "{{ include "weft.upkeep" (list . "orphanCleanup") | default "false" }}"}
 - {name: WEFT_DEVICE_PLUGIN_DIR, value: /var/lib/kubelet/device-plugins}
-{{- with (.Values.ipam).order }}
+{{- with and (.Values.ipam).enabled (.Values.ipam).order }}
 - {name: WEFT_IPAM_ORDER, value: {{ . }}}
 {{- end }}
 {{- if (.Values.ipam).takeOverWhereabouts }}

@@ -326,7 +326,7 @@ func (u *uninstall) removeState() error {
 	defer root.Close()
 	var errs []error
 	// Locks and markers have no use once the records are gone.
-	for _, name := range []string{statedir.Slots, statedir.Sweep, "boot", "gc.gate", "gc.turnstile", "journal-id"} {
+	for _, name := range []string{statedir.Slots, statedir.Sweep, "boot", "gc.gate", "gc.turnstile", statedir.JournalID, statedir.TakenOver} {
 		errs = append(errs, root.RemoveAll(name))
 	}
 	for _, name := range []string{statedir.Attachments, statedir.Devices, statedir.Handovers, statedir.PFs, statedir.Quarantine} {

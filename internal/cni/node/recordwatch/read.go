@@ -26,6 +26,7 @@ var errLarge = errors.New("is too large for the agent to read")
 
 // read updates the view of key from its file.
 func (l *loop) read(key journal.Key) {
+	defer l.notifyKey(key)
 	delete(l.due, key)
 	if l.store == nil {
 		if _, err := l.list(); err != nil {

@@ -41,6 +41,7 @@ type Observer struct {
 	ended    chan struct{}
 	refresh  chan refreshRequest
 	notify   []func(podUID string)
+	touched  []func(journal.Key)
 	timings  []func(Timing)
 	reads    atomic.Int64 // number of file reads, for tests
 
@@ -103,6 +104,16 @@ func New(stateDir string, log *slog.Logger) (*Observer, error) {
 // Notify registers f to be called when a pod's record is added, changed or removed. f must not block.
 // Call Notify before Run.
 func (o *Observer) Notify(f func(podUID string)) { o.notify = append(o.notify, f) }
+
+// NotifyKeys registers f to be called when a record may have changed, even if it was removed before it
+// could be read. The empty key stands for any record. f must not block. Call NotifyKeys before Run.
+func (o *Observer) NotifyKeys(f func(journal.Key)) { o.touched = append(o.touched, f) }
+
+func (o *Observer) notifyKey(key journal.Key) {
+	for _, f := range o.touched {
+		f(key)
+	}
+}
 
 // Timings registers f to receive call durations, except those recorded before the first scan, which an
 // earlier agent counted. f must not block. Call Timings before Run.

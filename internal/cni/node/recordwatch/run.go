@@ -195,6 +195,7 @@ func (l *loop) scan() time.Duration {
 	for key := range left {
 		l.read(key)
 	}
+	l.notifyKey("") // a record may have come and gone since the last scan
 	if !l.loaded {
 		l.loaded = true
 		close(l.synced)

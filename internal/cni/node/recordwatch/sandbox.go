@@ -100,6 +100,7 @@ func (s *Sandbox) follow(p journal.Phase) {
 	case p.Phase == journal.Started:
 		s.Steps[p.Item].Plugin = s.pluginType(p.Item, p.Plugin)
 	case p.Phase == journal.Displacing: // a route change within this or another attachment's step
+	case p.Phase == record.Allocated: // precedes the first step
 	default:
 		s.Steps[p.Item] = Step{Op: p.Phase, Since: p.Time}
 	}
@@ -112,7 +113,7 @@ func (s *Sandbox) trim() {
 	b.Sandbox.Args, b.Sandbox.Path, b.Taken = "", "", nil
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
-		a.Args = ""
+		a.Args, a.IPAM = "", nil
 		info, ok := a.RuntimeConfig[devices.InfoCapability]
 		a.RuntimeConfig = nil
 		if ok {

@@ -62,6 +62,8 @@ type Options struct {
 	// Own, if set, returns the devices that this agent's DRA driver prepared for a pod, by resource
 	// name, and the driver's name. They are not looked up in ResourceSlices.
 	Own func(podUID string) (drawn map[string][]string, driver string)
+	// IPAM is nil unless ipam.enabled is set.
+	IPAM IPAM
 	// Late is how long to wait for a pod to appear in the cache; the default is 200 ms. On a busy node
 	// the agent's watch can lag behind the kubelet's, and waiting avoids one request per pod.
 	Late time.Duration

@@ -1,0 +1,48 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package cached
+
+import (
+	"context"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// IPAM is the agent's address management.
+type IPAM interface {
+	planner.TakeoverGate
+	AllocateSandbox(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error)
+}
+
+// IPAM implements planner.IPAMSource.
+func (s *Source) IPAM() plan.IPAMMode {
+	if s.opts.IPAM == nil {
+		return plan.IPAMDisabled
+	}
+	return plan.IPAMEnabled
+}
+
+// TakenOver implements planner.TakeoverGate.
+func (s *Source) TakenOver(ctx context.Context) (bool, error) {
+	if s.opts.IPAM == nil {
+		return false, nil
+	}
+	return s.opts.IPAM.TakenOver(ctx)
+}
+
+// Allocate implements planner.Allocator.
+func (s *Source) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error) {
+	if s.opts.IPAM == nil {
+		return nil, cnierr.New(cnierr.TryLater, "weft-agent", "ipam.enabled", "was turned off while the pod was starting")
+	}
+	// A lease must name a pod that the API server knows. For a static pod, that is its mirror pod.
+	if p, ok := s.cluster.Pod(req.PodNamespace, req.PodName); ok && (&plan.Pod{UID: p.UID, Annotations: p.Annotations}).Is(req.PodUID) {
+		req.PodUID = p.UID
+	}
+	return s.opts.IPAM.AllocateSandbox(ctx, req)
+}

@@ -1,0 +1,68 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// IPAMSource is implemented by a Source whose plans may request addresses.
+type IPAMSource interface {
+	IPAM() plan.IPAMMode
+}
+
+// TakeoverGate is implemented by an IPAMSource that may be serving whereabouts networks too.
+type TakeoverGate interface {
+	// TakenOver is called only for pods on such a network, because it may need the API server.
+	TakenOver(ctx context.Context) (bool, error)
+}
+
+// Allocator is implemented by a Source that leases addresses.
+type Allocator interface {
+	// Allocate returns one result per request, or an error with a CNI code.
+	Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error)
+}
+
+// makePlan is plan.Make in the Source's IPAM mode.
+func (a *request) makePlan(ctx context.Context) (plan.Output, error) {
+	if s, ok := a.src.(IPAMSource); ok && a.in.IPAM == plan.IPAMNoAgent {
+		a.in.IPAM = s.IPAM()
+	}
+	out, err := plan.Make(a.in)
+	gate, ok := a.src.(TakeoverGate)
+	if !ok || a.in.IPAM != plan.IPAMEnabled || a.in.Pod == nil || out.Plan == nil || !slices.ContainsFunc(out.Plan.Attachments, usesWhereabouts) {
+		return out, err
+	}
+	switch open, gateErr := gate.TakenOver(ctx); {
+	case gateErr != nil:
+		return plan.Output{}, cnierr.New(cnierr.TryLater, a.ref().String(), "", "%w", gateErr)
+	case open:
+		a.in.IPAM = plan.IPAMTakeOver
+		return plan.Make(a.in)
+	}
+	return out, err
+}
+
+func usesWhereabouts(a plan.Attachment) bool {
+	return slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool { return p.IPAM == ipam.TypeWhereabouts })
+}
+
+func allocate(ctx context.Context, req protocol.AllocateRequest, open Open) ([]ipam.Result, error) {
+	src, err := openConf(req.Conf, open)
+	if err != nil {
+		return nil, err
+	}
+	a, ok := src.(Allocator)
+	if !ok {
+		return nil, cnierr.New(cnierr.Internal, "planner", "", "verb %s is not supported without weft-agent", cnierr.Quote(protocol.VerbAllocate))
+	}
+	return a.Allocate(ctx, req)
+}
