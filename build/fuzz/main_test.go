@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// module writes a module with the files given and returns its folder.
+// module writes a module with the given files and returns its directory.
 func module(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -71,7 +71,16 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestRunReportsTheCrashAndGoesOn(t *testing.T) {
+// onlyInCI skips a test that fuzzes, because instrumenting the standard library takes a minute.
+func onlyInCI(t *testing.T) {
+	t.Helper()
+	if os.Getenv("WEFT_CI") != "1" {
+		t.Skip("runs the fuzzer; set WEFT_CI=1 to include it")
+	}
+}
+
+func TestRunContinuesAfterCrash(t *testing.T) {
+	onlyInCI(t)
 	dir := module(t, map[string]string{"a/a_test.go": strings.ReplaceAll(bad, "package b", "package a"), "b/b_test.go": strings.ReplaceAll(good, "package a", "package b")})
 	var out strings.Builder
 	err := run(t.Context(), dir, time.Second, &out)
@@ -83,7 +92,8 @@ func TestRunReportsTheCrashAndGoesOn(t *testing.T) {
 	}
 }
 
-func TestRunReportsWhatIsNotBuilt(t *testing.T) {
+func TestRunContinuesAfterBuildError(t *testing.T) {
+	onlyInCI(t)
 	dir := module(t, map[string]string{"a/a_test.go": good + "\nvar _ = missing\n", "b/b_test.go": strings.ReplaceAll(good, "package a", "package b")})
 	var out strings.Builder
 	err := run(t.Context(), dir, time.Second, &out)
@@ -95,8 +105,9 @@ func TestRunReportsWhatIsNotBuilt(t *testing.T) {
 	}
 }
 
-// The testing package says of a program that counts nothing that it fuzzes blindly.
+// The testing package warns when a binary has no coverage instrumentation.
 func TestGuided(t *testing.T) {
+	onlyInCI(t)
 	const blind = "without coverage guidance"
 	dir := module(t, map[string]string{"a/a_test.go": good})
 	build := func(each time.Duration) (*fuzzer, string) {
@@ -120,7 +131,7 @@ func TestGuided(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := f.run(t.Context(), target{"./a", "FuzzGood"}, program, "p"); err != nil || !strings.Contains(string(out), blind) {
-		t.Errorf("a program that counts nothing: %v\n%s", err, out)
+		t.Errorf("an uninstrumented binary: %v\n%s", err, out)
 	}
 }
 
