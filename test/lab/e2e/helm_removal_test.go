@@ -7,33 +7,40 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/weftnet/weft/test/lab"
 )
 
-// TestHelmRemoval installs a missing plugin, runs helm test, and follows "Remove" in docs/install.md.
+// TestHelmRemoval runs the Helm commands of docs/install.md, from installation to removal.
 func TestHelmRemoval(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm1", "10.92.0.0/24")
-	helm := func(args ...string) {
+	documented := func(prefix string) []string {
+		const chart = "deploy/helm/weft"
+		return lab.Documented(t, "install.md", prefix, "dist/weft-0.1.0.tgz", chart, "dist/weft-VERSION.tgz", chart)
+	}
+	helm := func(prefix string, more ...string) {
 		t.Helper()
-		if _, err := r.cp.Helm(t.Context(), append(args, "--namespace="+agentNamespace)...); err != nil {
+		if _, err := r.cp.Helm(t.Context(), append(documented(prefix), more...)...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r.withoutManifests()
 	defer r.reinstall()
 	r.shell("rm /opt/cni/bin/vrf")
-	r.helm("install", "--set=referencePlugins.enabled=true")
+	helm("helm install", "--set=referencePlugins.enabled=true")
 	has(t, r.shell("CNI_COMMAND=VERSION /opt/cni/bin/vrf"), "supportedVersions")
-	helm("test", "weft")
+	helm("helm upgrade weft dist/weft-VERSION")
+	helm("helm test")
 	r.step("the missing plugin is installed and helm test passes")
 
 	r.create("plain", "")
 	r.create("attached", "bridge")
 	attached := r.running("plain", "attached")
 	links := r.links(attached)
-	helm("upgrade", "weft", "deploy/helm/weft", "--reuse-values", "--set=uninstall.enabled=true")
+	helm("helm upgrade weft dist/weft-0.1.0") // withdraws Weft
 	r.wait("the log to name the attached pod", func() error {
-		out, err := r.cp.Kubectl(t.Context(), "", "logs", "--namespace="+agentNamespace, "--selector="+agentSelector, "--tail=-1")
+		out, err := r.cp.Kubectl(t.Context(), "", documented("kubectl -n kube-system logs")...)
 		if err == nil && !strings.Contains(out, "waiting for pod "+r.ns+"/attached") {
 			err = fmt.Errorf("log: %s", out)
 		}
@@ -50,10 +57,10 @@ func TestHelmRemoval(t *testing.T) {
 
 	r.remove("attached")
 	r.wait("the deleted pod's address to be released", func() error { return r.leftovers(r.get("plain"), later) })
-	if _, err := r.cp.Kubectl(t.Context(), "", "rollout", "status", "--namespace="+agentNamespace, "--timeout=2m", "daemonset/"+agentName); err != nil {
+	if _, err := r.cp.Kubectl(t.Context(), "", append(documented("kubectl -n kube-system rollout"), "--timeout=2m")...); err != nil {
 		t.Fatal(err)
 	}
-	helm("uninstall", "weft", "--wait", "--cascade=foreground")
+	helm("helm uninstall", "--wait", "--cascade=foreground")
 	// The running pod's record stays, because stopping looks the same as cancelling the removal.
 	uid := string(r.get("plain").UID)
 	r.shell("rm $(grep -l " + uid + " /var/lib/weft/attachments/*) && rmdir /var/lib/weft/attachments")

@@ -62,10 +62,13 @@ func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest
 	})
 	t.Run("report", func(t *testing.T) {
 		startAgent(t, "report")
-		waitKubectl(t, `web +10.0.15.15 +default=10.0.15.15,red=10.0.16.15 +connected +True +True`, "", "get", "vminr", ns)
+		documented := func(prefix string) []string {
+			return append(lab.Documented(t, "guides/kubevirt.md", prefix, "default/web", namespace+"/"+name), ns)
+		}
+		waitKubectl(t, `web +10.0.15.15 +default=10.0.15.15,red=10.0.16.15 +connected +True +True`, "", documented("kubectl get vminr")...)
 		t.Log("\n" + kubectl(t, "", "get", "vminr", ns))
 		written := kubectl(t, "", "get", "vminr", name, ns, "-o=jsonpath={.metadata.resourceVersion}")
-		for _, args := range [][]string{{"get", "vmis", ns, "-o=wide"}, {"explain", "vmi", namespace + "/" + name}} {
+		for _, args := range [][]string{documented("weft get vmis"), documented("weft explain vmi")} {
 			out, err := weft(t, append(args, "--kubeconfig="+lab.Cluster(t).Kubeconfig)...)
 			if err != nil || !strings.Contains(out, "10.0.16.15") {
 				t.Errorf("weft %s: %v\n%s", args, err, out)
