@@ -400,7 +400,7 @@ func TestNoMachinePaths(t *testing.T) {
 			}
 		}
 		if found := people.FindString(strings.ReplaceAll(text, gkeBinDir, "")); found != "" && path != "repo_test.go" {
-			t.Errorf("%s names somebody's home: %s", path, strconv.Quote(found))
+			t.Errorf("%s contains a home directory: %s", path, strconv.Quote(found))
 		}
 	}
 }

@@ -126,7 +126,7 @@ func (r *report) pass(e event, key string) {
 	delete(r.output, key)
 }
 
-// reason is what the test said when it gave up: its output without the runner's own lines.
+// reason returns a skipped test's output without the test runner's own lines.
 func reason(output []string) string {
 	var said []string
 	for line := range strings.Lines(strings.Join(output, "")) {

@@ -40,7 +40,7 @@ func TestSignal(t *testing.T) {
 		s.Clear() // never blocks, either
 		start = time.Now()
 		if !s.Await(t.Context(), time.Minute, 0) || time.Since(start) != time.Minute {
-			t.Errorf("what was cleared is seen after %s", time.Since(start))
+			t.Errorf("a cleared signal fired after %s", time.Since(start))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/test/binaries"
 )
 
-// The delegate answers to each name, records what it was given and fails as told.
+// The delegate runs under each name, records its input and fails as configured.
 func TestDelegateRecords(t *testing.T) {
 	dir := binaries.Delegate(t, "pa", "pb")
 	log := filepath.Join(t.TempDir(), "calls.jsonl")

@@ -25,12 +25,12 @@ import (
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
 // elsewhere starts a process in new namespaces, with a private mount that holds the file "there".
-func elsewhere(t *testing.T) (pid int, folder string) {
+func elsewhere(t *testing.T) (pid int, mountPoint string) {
 	t.Helper()
 	kerneltest.Need(t)
-	folder = t.TempDir()
+	mountPoint = t.TempDir()
 	ready := filepath.Join(t.TempDir(), "ready")
-	cmd := exec.Command("/bin/sh", "-c", `mount -t tmpfs none "$1" && echo yes > "$1/there" && touch "$2" && exec sleep 1000`, "sh", folder, ready)
+	cmd := exec.Command("/bin/sh", "-c", `mount -t tmpfs none "$1" && echo yes > "$1/there" && touch "$2" && exec sleep 1000`, "sh", mountPoint, ready)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func elsewhere(t *testing.T) (pid int, folder string) {
 	})
 	for deadline := time.Now().Add(20 * time.Second); ; {
 		if _, err := os.Stat(ready); err == nil {
-			return cmd.Process.Pid, folder
+			return cmd.Process.Pid, mountPoint
 		}
 		if time.Now().After(deadline) {
 			t.Fatal("the other namespaces do not come")
@@ -52,13 +52,13 @@ func elsewhere(t *testing.T) (pid int, folder string) {
 
 func TestRunElsewhere(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	pid, folder := elsewhere(t)
+	pid, mountPoint := elsewhere(t)
 	place, err := nsexec.FindAt(namespaces(t, strconv.Itoa(pid)), pid)
 	if err != nil || place.Here() {
 		t.Fatalf("another process' namespaces are taken for these: %v", err)
 	}
 	script := `cat "$1/there"; readlink /proc/self/ns/net; echo "$HOME$ONLY"; cat; echo complaint >&2`
-	out, errOut, err := place.Run(t.Context(), []string{"/bin/sh", "-c", script, "sh", folder}, []string{"ONLY=this", "PATH=/usr/bin:/bin"}, []byte("input"))
+	out, errOut, err := place.Run(t.Context(), []string{"/bin/sh", "-c", script, "sh", mountPoint}, []string{"ONLY=this", "PATH=/usr/bin:/bin"}, []byte("input"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestRunElsewhere(t *testing.T) {
 		t.Errorf("the program wrote %q and %q, want %q", out, errOut, want)
 	}
 	// This process stayed in its own namespaces.
-	if _, err := os.Stat(filepath.Join(folder, "there")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(mountPoint, "there")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the file is seen here: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ func TestFolderOfOthers(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode os.FileMode
 		uid  int
-		want string // in the error; "" is none
+		want string // part of the error, or "" for success
 	}{
 		"private":             {0o700, 0, ""},
 		"readable":            {0o755, 0, ""},
@@ -35,7 +35,7 @@ func TestFolderOfOthers(t *testing.T) {
 			}
 			if c.uid != 0 {
 				if err := os.Chown(dir, c.uid, -1); err != nil {
-					t.Skip("only root can give a folder away: ", err)
+					t.Skip("changing a directory's owner needs root: ", err)
 				}
 			}
 			s, err := socket.Listen(filepath.Join(dir, "a.sock"), 0o600)

@@ -54,7 +54,7 @@ func (f *follower) Write(b []byte) (int, error) {
 	return f.log.Write(b)
 }
 
-func (f *follower) said(text string) int {
+func (f *follower) logged(text string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return strings.Count(f.log.String(), text)
@@ -102,10 +102,10 @@ func (f *follower) next(want string) {
 	select {
 	case got := <-f.changed:
 		if got != want {
-			f.t.Fatalf("told %q, want %q", got, want)
+			f.t.Fatalf("got update %q, want %q", got, want)
 		}
 	case <-time.After(20 * time.Second):
-		f.t.Fatalf("not told %q; log:\n%s", want, f.log.String())
+		f.t.Fatalf("no update %q; log:\n%s", want, f.log.String())
 	}
 }
 
@@ -114,7 +114,7 @@ func (f *follower) quiet() {
 	f.t.Helper()
 	select {
 	case got := <-f.changed:
-		f.t.Fatalf("told %q, want nothing", got)
+		f.t.Fatalf("got update %q, want none", got)
 	default:
 	}
 }
@@ -142,7 +142,7 @@ func TestFollow(t *testing.T) {
 	server.Apply(config("n1", 2, 2))
 	f.next("n1 of generation 2 has 2")
 	f.quiet()
-	if n := f.said("WARN"); n > 2 { // two watches were cut off at once
+	if n := f.logged("WARN"); n > 2 { // two watches were cut off at once
 		t.Errorf("%d warnings:\n%s", n, f.log.String())
 	}
 }
@@ -164,7 +164,7 @@ func TestDefinitionComesAndGoes(t *testing.T) {
 	f := start(t, server)
 	f.next("none")
 	eventually.True(t, "looks for it", func() bool { return server.Count("list", resource) > 5 })
-	if f.SyncError() != nil || f.said("waiting for the network driver's CRD") != 1 || f.said("WARN") != 0 {
+	if f.SyncError() != nil || f.logged("waiting for the network driver's CRD") != 1 || f.logged("WARN") != 0 {
 		t.Errorf("behind: %v; log:\n%s", f.SyncError(), f.log.String())
 	}
 	server.Withhold(resource, false)
@@ -216,7 +216,7 @@ func TestServerAway(t *testing.T) {
 			server.Apply(config("n1", 2, 5))
 			f.next("n1 of generation 2 has 5")
 			eventually.True(t, "it to be well", func() bool { return f.SyncError() == nil })
-			if n := f.said("WARN"); n == 0 || n > 6 {
+			if n := f.logged("WARN"); n == 0 || n > 6 {
 				t.Errorf("%d warnings:\n%s", n, f.log.String())
 			}
 		})

@@ -113,7 +113,7 @@ status:
 		t.Errorf("conditions: %+v", got)
 	}
 	if events := reasons(server); events != nil {
-		t.Errorf("events of what was told before: %q", events)
+		t.Errorf("repeated events: %q", events)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestSetStatusOfOldDefinition(t *testing.T) {
 			if d := cmp.Diff([]string{"Warning Invalid n1: a", "Warning Invalid n1: b"}, reasons(server)); d != "" {
 				t.Errorf("events (-want +got):\n%s", d)
 			}
-			if f.said("has no status.conditions") != 1 {
+			if f.logged("has no status.conditions") != 1 {
 				t.Errorf("log:\n%s", f.log.String())
 			}
 		})
@@ -214,7 +214,7 @@ func TestSetStatusFails(t *testing.T) {
 				t.Errorf("error: %v", err)
 			}
 			if got := reasons(server); got != nil {
-				t.Errorf("told already: %q", got)
+				t.Errorf("repeated events: %q", got)
 			}
 			server.Heal()
 			if err := f.SetStatus(t.Context(), c, accepted("False", "Invalid", "x")); err != nil {

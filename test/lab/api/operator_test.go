@@ -247,7 +247,7 @@ func TestOperatorWrong(t *testing.T) {
 	w.want("n1", "wrong wrong", "n2", "good good")
 	// The CRD accepts this selector although its key is invalid.
 	w.patch(w.configs, "wrong", `{"spec":{"nodeSelector":{"matchLabels":null,"matchExpressions":[{"key":"no key!","operator":"Exists"}]}}}`)
-	inTime(t, "it is said", func() error {
+	inTime(t, "the status to report it", func() error {
 		if s := w.status("wrong"); !strings.Contains(s, "Accepted False Invalid") || !strings.Contains(s, "nodeSelector") {
 			return errors.New(s)
 		}

@@ -242,7 +242,7 @@ func TestOperatorCertificate(t *testing.T) {
 	})
 	lab.EndBeside(t, "operator-2", syscall.SIGTERM)
 	if err := r.refuses(); err == nil || apierrors.IsInvalid(err) {
-		t.Errorf("nobody answers, and a bad network is not let in: %v", err)
+		t.Errorf("an invalid network was rejected while the webhook is down: %v", err)
 	}
 	r.operate("operator-3", "--webhook-address=:9443", life)
 	inTime(t, "a bad network is refused", r.refuses)

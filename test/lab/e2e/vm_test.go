@@ -116,7 +116,7 @@ func TestVirtualMachine(t *testing.T) {
 	if now := r.vm().GetResourceVersion(); now != version {
 		t.Errorf("another agent changed the object from version %s to %s: %+v", version, now, r.vmStatus())
 	}
-	r.step("another agent says the same")
+	r.step("a restarted agent reports the same status")
 
 	r.deleteGracefully(pod)
 	r.step("the pod has ended")

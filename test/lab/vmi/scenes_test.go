@@ -159,10 +159,10 @@ func (s scenes) pause(t *testing.T) {
 	must(t, func(ctx context.Context) error { return s.guest.Pause(ctx, true) })
 	m := waitVM(t, "the machine is paused", s.agent.get(t), func(m machine) bool { return m.State == "paused" && m.Agent == "silent" })
 	if !m.warned("stale-agent") {
-		t.Errorf("nothing says that the guest's data is old: %+v", m.Warnings)
+		t.Errorf("no warning about stale guest data: %+v", m.Warnings)
 	}
 	if e, _ := m.entry("default"); e.InterfaceName != "eth0" {
-		t.Errorf("%v, want what the guest said last", e)
+		t.Errorf("got %v, want the guest's last report", e)
 	}
 	must(t, func(ctx context.Context) error { return s.guest.Pause(ctx, false) })
 	waitVM(t, "it runs again", s.agent.get(t), func(m machine) bool { return m.State == "running" && m.Agent == "connected" })
@@ -185,7 +185,7 @@ func (s scenes) record(t *testing.T, namespace string) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(shown.Interfaces, replayed(t, out)); d != "" {
-		t.Errorf("what was recorded gives another status (-shown +replayed):\n%s", d)
+		t.Errorf("the replayed status differs (-shown +replayed):\n%s", d)
 	}
 	out, err = weft(t, "vmi", "record", namespace+"/"+name, "--socket", s.agent.socket, "--anonymize")
 	if err != nil || strings.Contains(out, "10.244.0.9") {
@@ -223,7 +223,7 @@ func (s scenes) agentAway(t *testing.T, meanwhile func()) {
 	t.Helper()
 	do(t, s.guest, "agent_stop")
 	meanwhile()
-	s.expect(t, "what the guest said is dropped", func(m machine) bool {
+	s.expect(t, "the guest's data to be dropped", func(m machine) bool {
 		e, _ := m.entry("default")
 		return e.InterfaceName == "" && e.InfoSource == "domain" && e.IP == "10.244.0.9"
 	})
@@ -237,7 +237,7 @@ func (s scenes) agentAway(t *testing.T, meanwhile func()) {
 func (s scenes) libvirtKilled(t *testing.T) {
 	t.Helper()
 	must(t, s.pod.KillLibvirt)
-	m := waitVM(t, "the agent says so", s.agent.get(t), func(m machine) bool { return m.Fault != "" })
+	m := waitVM(t, "the agent to report the error", s.agent.get(t), func(m machine) bool { return m.Fault != "" })
 	if e, _ := m.entry("default"); !m.warned("source-unreadable") || e.IP != "10.244.0.9" {
 		t.Errorf("%+v, want the last good values and a warning", m)
 	}

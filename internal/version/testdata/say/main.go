@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Command say says its version.
+// Command say prints its version.
 package main
 
 import (
