@@ -111,6 +111,32 @@ groups:
           summary: The network driver on {{ $labels.instance }} has no NRI connection to the container runtime.
           description: Only weft-cni can move devices into pods. Enable NRI in the runtime.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-with-a-claim-does-not-start
+  - name: weft-ipam
+    rules:
+      - alert: WeftAddressPoolNearlyFull
+        expr: max by (network, range) (weft_operator_ipam_pool_used / weft_operator_ipam_pool_size) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Range {{ $labels.range }} of network {{ $labels.network }} is {{ $value | humanizePercentage }} full.
+          description: New pods cannot start once it is full. Enlarge the range, or find the holders with "weft get addresses -A".
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
+      - alert: WeftAddressConflict
+        # Agents check hourly.
+        expr: increase(weft_ipam_conflicts_total[90m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A pod on {{ $labels.instance }} uses an address that is leased to another pod.
+          description: The pod has an AddressConflict event. Delete it.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-cannot-reach-each-other
+      - alert: WeftAddressNotReleased
+        expr: weft_ipam_leases_waiting > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: weft-agent on {{ $labels.instance }} cannot release {{ $value }} addresses.
+          description: The agent's log and "weft get addresses -A" give the cause.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#something-is-left-behind
   - name: weft-vmi
     rules:
       - alert: WeftVMIUnreadable

@@ -11,6 +11,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/weftnet/weft/internal/agent/addresses"
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/agent/debugview"
@@ -51,8 +52,9 @@ type Agent struct {
 	health     *health.Server // nil if metricsAddress is empty
 	debug      *debug.Server
 	view       *debugview.View
-	driver     *netdriver.Driver // nil if the network driver is disabled
-	machines   component         // nil if VMI reporting is disabled
+	driver     *netdriver.Driver  // nil if the network driver is disabled
+	addresses  *addresses.Manager // nil if IPAM is disabled
+	machines   component          // nil if VMI reporting is disabled
 	recent     *recent.Recent
 }
 
@@ -83,7 +85,6 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.kubelet = podresources.New(podresources.Config{
 		KubeletDir: cfg.CNI.KubeletDir, DevicePluginDir: cfg.CNI.DevicePluginDir, Observe: a.observeKubelet, Log: part("devices"),
 	})
-	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices})
 	pods := kubepods.Pods{Cluster: a.cluster}
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
@@ -104,6 +105,10 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	if cfg.NetworkDriver.Enabled {
 		collect(a.addDriver(part("network-driver")))
 	}
+	if cfg.IPAM.Enabled {
+		collect(a.addIPAM(part("ipam")))
+	}
+	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices, IPAM: a.view.IPAM})
 	if machines, err := newMachines(a, part("vmi")); err != nil {
 		collect(err)
 	} else if machines != nil {
@@ -124,6 +129,15 @@ func (a *Agent) addDriver(log *slog.Logger) (err error) {
 	a.debug.ServeTables(a.driver.DumpTables)
 	a.debug.ServeDriver(a.driver)
 	a.view.Devices = a.driver.DeviceCounts
+	return nil
+}
+
+func (a *Agent) addIPAM(log *slog.Logger) (err error) {
+	a.addresses, err = addresses.New(addresses.Options{Config: a.cfg, Cluster: a.cluster, Records: a.observer, Metrics: a.metrics}, log)
+	if err != nil {
+		return err
+	}
+	a.view.IPAM = a.addresses
 	return nil
 }
 
@@ -181,6 +195,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	if a.driver != nil {
 		g.goBack(a.driver)
+	}
+	if a.addresses != nil {
+		g.goBack(task{"ipam", a.addresses.Run})
 	}
 	if a.machines != nil {
 		g.goBack(a.machines)

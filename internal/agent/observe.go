@@ -73,6 +73,8 @@ func podOf(req *protocol.Request) string {
 		namespace, name = args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"]
 	case req.Handover != nil:
 		namespace, name = req.Handover.PodNamespace, req.Handover.PodName
+	case req.Allocate != nil:
+		namespace, name = req.Allocate.PodNamespace, req.Allocate.PodName
 	case req.Report != nil:
 		namespace, name = req.Report.PodNamespace, req.Report.PodName
 	}

@@ -51,9 +51,17 @@ type View struct {
 	Recent    *recent.Recent
 	Kubelet   *podresources.Source
 
+	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
 	Devices func() []metrics.Devices    // nil if the network driver is disabled
 	VMIs    func() (differing, all int) // nil if VMI reporting is disabled
+}
+
+// IPAM is the agent's address management.
+type IPAM interface {
+	cached.IPAM
+	// Types returns the values of ipam.type that are served.
+	Types() []string
 }
 
 // Node implements debug.View.
@@ -75,6 +83,9 @@ func (v *View) Node() debug.Node {
 	n.Conf = debug.Conf{Path: v.Config.ConfPath(), Published: published, Primary: primary}
 	if err != nil {
 		n.Conf.Fault = err.Error()
+	}
+	if v.IPAM != nil {
+		n.IPAM = v.IPAM.Types()
 	}
 	c := v.Records.Counts()
 	pending, _ := v.Status.Lag()
@@ -248,7 +259,7 @@ func (v *View) Explain(ctx context.Context, namespace, name string) (plan.Output
 
 // explainSource returns a planner source that also records where a pod's devices were looked up.
 func (v *View) explainSource(record func(plan.Decision)) *cached.Source {
-	return cached.New(v.Cluster, cached.Options{Own: v.Claimed, Kubelet: func(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
+	return cached.New(v.Cluster, cached.Options{Own: v.Claimed, IPAM: v.IPAM, Kubelet: func(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
 		answer, err := v.Kubelet.Devices(ctx, podresources.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
 		if err != nil {
 			return nil, err

@@ -18,6 +18,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
+	"github.com/weftnet/weft/internal/ipam/lease"
 )
 
 func pedantic(src Sources) *Metrics { return newIn(prometheus.NewPedanticRegistry(), "v0", src) }
@@ -143,6 +145,7 @@ func TestDocumented(t *testing.T) {
 	d.Published(map[string]int{"fast": 1}, true, time.Second, nil)
 	d.Scanned("sr-iov", time.Second)
 	m.VMIs(func() (int, int, int) { return 1, 1, 2 }).Written(nil)
+	m.IPAM(func() lease.Stats { return lease.Stats{} }).Allocated(time.Second, nil)
 	families, err := m.registry.Gather()
 	if err != nil {
 		t.Fatal(err)

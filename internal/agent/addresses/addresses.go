@@ -1,0 +1,180 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package addresses gives the agent one address allocator for CNI attachments and DRA claims.
+//
+// It tells the allocator which subsystem's records to read for a lease, and adds what both share: the
+// default order, the whereabouts takeover, events and metrics.
+package addresses
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/agent/config"
+	"github.com/weftnet/weft/internal/agent/metrics"
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/node/leases"
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/ipam/takeover"
+	"github.com/weftnet/weft/internal/kube/informers"
+)
+
+// Reasons of events on pods.
+const (
+	ReasonFull     = "AddressPoolFull"
+	ReasonConflict = "AddressConflict" // a running pod's address is leased to another pod
+)
+
+// Options holds the parts of the agent that a Manager uses.
+type Options struct {
+	Config  config.Config
+	Cluster *informers.Cluster
+	Records *recordwatch.Observer
+	Metrics *metrics.Metrics
+}
+
+// Manager is the node's allocator. It is safe for concurrent use.
+type Manager struct {
+	*lease.Allocator
+	order   ipam.Order
+	records leases.Records
+	cluster *informers.Cluster
+	gate    *takeover.Gate // nil without ipam.takeOverWhereabouts
+	metrics *metrics.IPAM
+}
+
+// New subscribes to the cluster and the records, which must not be running yet.
+func New(o Options, log *slog.Logger) (*Manager, error) {
+	store, err := lease.Connect(o.Cluster.Conn())
+	if err != nil {
+		return nil, err
+	}
+	m := &Manager{
+		order: ipam.Order(o.Config.IPAM.Order), cluster: o.Cluster,
+		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID()},
+	}
+	m.Allocator = lease.New(lease.Config{
+		Store: store, Node: o.Config.NodeName, Journal: m.records.Journal, Check: m.check, InUse: m.inUse, Running: m.running, Log: log,
+		Conflict: func(u lease.Use, err error) { m.warn(u.Pod, ReasonConflict, err) },
+	})
+	if o.Config.IPAM.TakeOverWhereabouts {
+		if m.gate, err = takeover.NewGate(o.Cluster.Conn(), m.markFile(), log); err != nil {
+			return nil, err
+		}
+		m.gate.OnOpen = m.Reconnected // lists the imported leases
+	}
+	m.metrics = o.Metrics.IPAM(m.Stats)
+	o.Cluster.NotifyReconnect(m.Reconnected)
+	o.Records.NotifyKeys(func(key journal.Key) { m.Changed(leases.RecordName(key)) })
+	return m, nil
+}
+
+// Run releases unused leases until ctx ends, and once more before it returns.
+func (m *Manager) Run(ctx context.Context) error {
+	if _, err := m.records.Journal(); err != nil {
+		return fmt.Errorf("%w; ipam.enabled needs write access to stateDir, as in deploy/ipam", err)
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if m.gate != nil {
+		wg.Go(func() { m.gate.Run(ctx) })
+	} else if err := os.RemoveAll(m.markFile()); err != nil {
+		return err
+	}
+	return m.Allocator.Run(ctx)
+}
+
+func (m *Manager) markFile() string { return filepath.Join(m.records.StateDir, statedir.TakenOver) }
+
+// marked reports whether the gate was open when it was last read.
+func (m *Manager) marked() bool {
+	_, err := os.Stat(m.markFile())
+	return err == nil
+}
+
+// TakenOver reports whether Weft serves whereabouts networks.
+func (m *Manager) TakenOver(ctx context.Context) (bool, error) {
+	if m.gate == nil {
+		return false, nil
+	}
+	return m.gate.Open(ctx)
+}
+
+// Types returns the values of ipam.type that are served, without asking the API server.
+func (m *Manager) Types() []string {
+	if m.marked() {
+		return []string{ipam.Type, ipam.TypeWhereabouts}
+	}
+	return []string{ipam.Type}
+}
+
+// AllocateSandbox answers weft-cni's allocate request.
+func (m *Manager) AllocateSandbox(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error) {
+	return m.records.Allocate(ctx, m, req)
+}
+
+// Allocate leases the addresses of all requests or of none.
+func (m *Manager) Allocate(ctx context.Context, owner lease.Owner, requests []ipam.Request) (results []ipam.Result, err error) {
+	defer func(start time.Time) { m.metrics.Allocated(time.Since(start), err) }(time.Now())
+	requests = slices.Clone(requests)
+	for i, r := range requests {
+		requests[i].Order = cmp.Or(r.Order, m.order)
+		if !r.Whereabouts {
+			continue
+		}
+		if open, err := m.TakenOver(ctx); !open {
+			return nil, cmp.Or(err, fmt.Errorf("network %s gets its addresses from whereabouts; set ipam.takeOverWhereabouts and run weft ipam import", r.Network))
+		}
+	}
+	results, err = m.Allocator.Allocate(ctx, owner, requests)
+	if errors.Is(err, lease.ErrFull) {
+		m.warn(owner.Pod, ReasonFull, err)
+	}
+	return results, err
+}
+
+func (m *Manager) warn(pod lease.Reference, reason string, err error) {
+	m.cluster.Event(informers.Ref(pod), corev1.EventTypeWarning, reason, cnierr.Bound(err.Error(), planner.MaxMessage))
+}
+
+// check reads claim records even if the network driver is off, because their pods may still run.
+func (m *Manager) check(h lease.Holder, addr netip.Addr) (ipam.TokenState, error) {
+	if strings.HasPrefix(h.Record, statedir.Devices+"/") {
+		return ipam.TokenLive, nil
+	}
+	return m.records.Check(h, addr)
+}
+
+func (m *Manager) inUse() ([]lease.Use, error) {
+	all, err := m.records.InUse()
+	if !m.marked() { // "weft ipam export" has returned these addresses to whereabouts
+		all = slices.DeleteFunc(all, func(u lease.Use) bool { return u.Request.Whereabouts })
+	}
+	return all, err
+}
+
+func (m *Manager) running(pod lease.Reference) bool {
+	p, ok := m.cluster.Pod(pod.Namespace, pod.Name)
+	return ok && p.UID == pod.UID && !p.Terminal
+}
