@@ -92,7 +92,9 @@ func podIdentity(s *record.Sandbox) [3]string {
 
 // reportAbandoned logs what an operator needs to clean up by hand. It also writes to abandonedLog,
 // because logFile is optional and this call may belong to another pod.
-func (h *handler) reportAbandoned(s *record.Sandbox, a *record.Attachment, cause error) {
+func (t *transaction) reportAbandoned(s *record.Sandbox, a *record.Attachment, cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	var addresses []string
 	if r, err := results.Parse(a.Result, a.Conf.CNIVersion); err == nil {
 		for _, ip := range r.Current.IPs {
@@ -102,11 +104,11 @@ func (h *handler) reportAbandoned(s *record.Sandbox, a *record.Attachment, cause
 	args := s.Body.Sandbox.ArgPairs()
 	text := fmt.Sprintf("pod %s/%s, sandbox %s, network %s, interface %s: abandoning cleanup after %d attempts; check for leaked links and addresses (recorded: %s): %v",
 		args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], s.Key, a.Network, a.IfName, s.Cleanups+1, cmp.Or(strings.Join(addresses, ", "), "none"), cause)
-	h.log.warn(text)
-	h.abandoned = append(h.abandoned, text)
+	t.log.warn(text)
+	t.abandoned = append(t.abandoned, text)
 
-	file := newLogger(h.proc.Stderr, request{command: h.req.command})
+	file := newLogger(t.proc.Stderr, request{command: t.req.command})
 	defer file.close()
-	file.configure(netconf.Log{File: filepath.Join(h.conf.StateDir, abandonedLog), MaxSize: 1, MaxBackups: 1})
+	file.configure(netconf.Log{File: filepath.Join(t.conf.StateDir, abandonedLog), MaxSize: 1, MaxBackups: 1})
 	file.warn(text)
 }

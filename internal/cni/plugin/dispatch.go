@@ -64,7 +64,7 @@ type Process struct {
 	Environ []string
 	Stdin   io.Reader
 	Stdout  io.Writer
-	Stderr  io.Writer
+	Stderr  io.Writer // must be safe for concurrent use
 }
 
 // request is one call from the container runtime.
@@ -150,12 +150,7 @@ func respond(p Process, command string, out []byte, err error) int {
 
 // dispatch runs a command and converts a panic into an error.
 func dispatch(ctx context.Context, p Process, command string, isApply bool) (out []byte, err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			_, _ = fmt.Fprintf(p.Stderr, "weft-cni: panic: %v\n%s", r, debug.Stack())
-			out, err = nil, cnierr.New(cnierr.Internal, "weft-cni", "", "internal error in %s, please report it: %v", command, r)
-		}
-	}()
+	defer recoverAsError(p, command, &err)
 	if err := checkDescriptors(); err != nil {
 		return nil, err
 	}
@@ -194,6 +189,14 @@ func dispatch(ctx context.Context, p Process, command string, isApply bool) (out
 		return nil, &versionedError{err, req.stdin}
 	}
 	return out, nil
+}
+
+// recoverAsError, when deferred, stores a panic in err.
+func recoverAsError(p Process, command string, err *error) {
+	if r := recover(); r != nil {
+		_, _ = fmt.Fprintf(p.Stderr, "weft-cni: panic: %v\n%s", r, debug.Stack())
+		*err = cnierr.New(cnierr.Internal, "weft-cni", "", "internal error in %s, please report it: %v", command, r)
+	}
 }
 
 func unknownCommand(command string) error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -157,6 +158,11 @@ func (h *handler) lock(ctx context.Context, key journal.Key,
 			corrupt, err = h.restore(rec, bad.State)
 			return rec, corrupt, err
 		}
+		if err == nil {
+			if err := h.killUnfinished(ctx, rec); err != nil {
+				return nil, false, errors.Join(err, rec.Close())
+			}
+		}
 		if !errors.Is(err, journal.ErrBusy) {
 			return rec, false, stateError(key, err)
 		}
@@ -219,13 +225,33 @@ func (h *handler) killStaleHolders(ctx context.Context, key journal.Key) error {
 		return nil
 	}
 	h.log.warn(fmt.Sprintf("sandbox %s: killing %d process(es) of an interrupted CNI call, hot-plug or orphan cleanup", key, len(holders)))
-	var group delegate.Group
-	if p, ok := st.LastStarted(); ok {
-		group = delegate.Group{ID: p.Group, Start: p.Start}
+	return killStarted(ctx, key, st.LastStarts(), file)
+}
+
+// killUnfinished kills the delegates of an interrupted call that closed the lock they inherited.
+func (h *handler) killUnfinished(ctx context.Context, rec *journal.Record) error {
+	st := rec.State()
+	if len(st.Intents) == 0 || st.Intents[0].Boot != h.boot {
+		return nil
+	}
+	running := map[int]bool{}
+	for _, p := range st.Phases {
+		running[p.Item] = p.Phase == journal.Started && p.Error == ""
+	}
+	started := st.LastStarts()
+	maps.DeleteFunc(started, func(item int, _ journal.Phase) bool { return !running[item] })
+	return killStarted(ctx, rec.Key(), started, nil)
+}
+
+// killStarted kills recorded process groups and the holders of lock, which may be nil.
+func killStarted(ctx context.Context, key journal.Key, started map[int]journal.Phase, lock *os.File) error {
+	var groups []delegate.Group
+	for _, p := range started {
+		groups = append(groups, delegate.Group{ID: p.Group, Start: p.Start})
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
-	return stateError(key, delegate.KillGroup(ctx, group, file))
+	return stateError(key, delegate.KillGroups(ctx, lock, groups...))
 }
 
 // acquireSlot waits until delegateLimit allows this call to run delegates. The default limit

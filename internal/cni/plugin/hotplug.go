@@ -206,7 +206,7 @@ func (c *change) undo(ctx context.Context, left, i int) error {
 			return err
 		}
 	}
-	return c.undoAttachment(ctx, left, i, c.s)
+	return c.undoBatch(ctx, left, []int{i}, c.s)
 }
 
 // attachOne runs ADD for attachment i and sets its default routes.

@@ -4,10 +4,13 @@
 package plugin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"sync"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
@@ -28,6 +31,11 @@ type transaction struct {
 	// isDelete is set if the runtime called DEL for this record.
 	isDelete bool
 	synced   bool // the intent is on disk
+
+	// mu guards rec and the handler's mutable fields while a batch runs.
+	mu sync.Mutex
+	// killed is the delegate.Call.Killed of the running batch, if any.
+	killed func()
 }
 
 // attachAll leases addresses, runs ADD for every attachment, sets default routes, hands over devices
@@ -38,8 +46,12 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 		return nil, err
 	}
 	added := make([]*results.Result, len(p.Attachments))
-	for i, a := range p.Attachments {
-		if added[i], err = t.addAttachment(ctx, i, a, leased[i]); err != nil {
+	for _, batch := range batches(p.Attachments, t.conf.ConcurrentPlugins) {
+		errs := t.runBatch(ctx, batch, func(i int) (err error) {
+			added[i], err = t.addAttachment(ctx, i, p.Attachments[i], leased[i])
+			return err
+		})
+		if err := cmp.Or(errs...); err != nil {
 			return nil, err
 		}
 	}
@@ -67,7 +79,7 @@ func (t *transaction) addAttachment(ctx context.Context, i int, a plan.Attachmen
 	r, err := t.runAdd(ctx, i, a, leased)
 	if err != nil {
 		if e, ok := errors.AsType[*delegate.Error](err); ok && e.Rejected() {
-			t.tryAppend(record.RejectedPhase(t.rec.State(), i, e.Index, e))
+			t.tryAppend(record.RejectedPhase(t.state(), i, e.Index, e))
 		}
 		return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 	}
@@ -120,7 +132,15 @@ func (t *transaction) initialResult(a plan.Attachment) []byte {
 	return results.Empty(a.Conf.CNIVersion)
 }
 
+func (t *transaction) state() journal.State {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.rec.State()
+}
+
 func (t *transaction) append(p journal.Phase) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	p.Waited, t.waited = t.waited.Milliseconds(), 0
 	return stateError(t.rec.Key(), t.rec.Append(p))
 }
@@ -141,9 +161,10 @@ func (t *transaction) call(i int, a plan.Attachment, prev []byte) delegate.Call 
 		Path:          t.path(),
 		PrevResult:    prev,
 		Inherit:       inherit,
+		Killed:        t.killed,
 		Started: func(plugin int, g delegate.Group) {
 			// DEL can also find the group by its lock, and the next write reports a disk error.
-			_ = t.rec.Append(journal.Phase{Phase: journal.Started, Item: i, Plugin: plugin, Group: g.ID, Start: g.Start})
+			_ = t.append(journal.Phase{Phase: journal.Started, Item: i, Plugin: plugin, Group: g.ID, Start: g.Start})
 		},
 	}
 }
@@ -213,28 +234,36 @@ func (t *transaction) undoAll(ctx context.Context, s *record.Sandbox) error {
 // Journal errors are only logged, so that a full disk cannot prevent pod deletion.
 func (t *transaction) undoEach(ctx context.Context, s *record.Sandbox) error {
 	t.tryAppend(record.UndoPhase(t.isDelete))
-	left := 0
-	for i := range s.Attachments {
-		if s.Attachments[i].Pending() {
-			left++
+	var types []string
+	if t.isDelete { // rollback and background cleanup stay sequential
+		types = t.conf.ConcurrentPlugins
+	}
+	var pending [][]int
+	for _, batch := range batches(s.Body.Plan.Attachments, types) {
+		if batch = slices.DeleteFunc(batch, func(i int) bool { return !s.Attachments[i].Pending() }); len(batch) > 0 {
+			slices.Reverse(batch)
+			pending = append(pending, batch)
 		}
 	}
 	var failed []error
-	for i := len(s.Attachments) - 1; i >= 0; i-- {
-		a := &s.Attachments[i]
-		if !a.Pending() {
-			continue
-		}
-		failed = append(failed, t.undoAttachment(ctx, left, i, s))
-		left--
+	for n, batch := range slices.Backward(pending) {
+		failed = append(failed, t.undoBatch(ctx, n+1, batch, s))
 	}
 	return errors.Join(failed...)
 }
 
-// undoAttachment undoes attachment i. left counts the steps that share the remaining time.
+// undoBatch undoes attachments at the same time. left counts the steps that share the remaining time.
+func (t *transaction) undoBatch(ctx context.Context, left int, batch []int, s *record.Sandbox) error {
+	// These phases come first, because one that follows a started plugin implies that plugin's failure.
+	for _, i := range batch {
+		t.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
+	}
+	return errors.Join(t.runBatch(ctx, batch, func(i int) error { return t.undoAttachment(ctx, left, i, s) })...)
+}
+
+// undoAttachment runs DEL for attachment i and records the outcome.
 func (t *transaction) undoAttachment(ctx context.Context, left, i int, s *record.Sandbox) error {
 	a := &s.Attachments[i]
-	t.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
 	if err := t.runDel(ctx, left, t.undoCall(i, s, a)); err != nil {
 		if !t.shouldAbandon(s, a, err) {
 			return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)

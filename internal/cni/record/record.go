@@ -225,8 +225,8 @@ func UndoPhase(isDelete bool) journal.Phase {
 }
 
 // RejectedPhase returns the phase that records a plugin's refusal to ADD attachment item. It repeats
-// the last "started" phase with the error, so older versions and timing metrics are unaffected.
+// its last "started" phase with the error, so older versions and timing metrics are unaffected.
 func RejectedPhase(st journal.State, item, plugin int, err error) journal.Phase {
-	last, _ := st.LastStarted()
+	last := st.LastStarts()[item]
 	return journal.Phase{Phase: journal.Started, Item: item, Plugin: plugin, Group: last.Group, Start: last.Start, Error: err.Error()}
 }

@@ -178,15 +178,16 @@ func TestKeyValidate(t *testing.T) {
 	}
 }
 
-func TestLastStarted(t *testing.T) {
-	st := State{Phases: []Phase{
-		{Phase: Started, Group: 1}, {Phase: Done}, {Phase: Started, Group: 2, Start: 5}, {Phase: Undoing},
-	}}
-	if p, ok := st.LastStarted(); !ok || p.Group != 2 || p.Start != 5 {
-		t.Errorf("got %+v, %t", p, ok)
-	}
-	if p, ok := (State{Phases: []Phase{{Phase: Done}}}).LastStarted(); ok {
-		t.Errorf("got %+v of a record without delegates", p)
+func TestLastStarts(t *testing.T) {
+	got := State{Phases: []Phase{
+		{Phase: Started, Group: 1},
+		{Phase: Started, Item: 1, Group: 3},
+		{Phase: Started, Group: 2, Start: 5},
+		{Phase: Done},
+		{Phase: Done, Item: 2},
+	}}.LastStarts()
+	if len(got) != 2 || got[0].Group != 2 || got[0].Start != 5 || got[1].Group != 3 {
+		t.Errorf("got %+v", got)
 	}
 }
 

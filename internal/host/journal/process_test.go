@@ -149,7 +149,7 @@ func TestHolderIsKilled(t *testing.T) {
 		if diff := cmp.Diff(want, got, byPID, cmpopts.IgnoreFields(Process{}, "Start")); diff != "" {
 			t.Error(diff)
 		}
-		p, ok := st.LastStarted()
+		p, ok := st.LastStarts()[0]
 		if !ok || p.Group != child || !Alive(Process{PID: p.Group, Start: p.Start}) {
 			t.Errorf("last started: %+v, %t", p, ok)
 		}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -129,13 +128,14 @@ type State struct {
 	Empty   bool     // a placeholder: no bytes at all
 }
 
-// LastStarted returns the last Started phase. That delegate may still hold the lock of a record whose
-// owner is dead.
-func (s State) LastStarted() (Phase, bool) {
-	for _, p := range slices.Backward(s.Phases) {
+// LastStarts returns the last Started phase of each item. Those delegates may still be running if the
+// record's owner is dead.
+func (s State) LastStarts() map[int]Phase {
+	last := map[int]Phase{}
+	for _, p := range s.Phases {
 		if p.Phase == Started {
-			return p, true
+			last[p.Item] = p
 		}
 	}
-	return Phase{}, false
+	return last
 }

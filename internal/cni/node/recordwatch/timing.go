@@ -9,7 +9,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/record"
@@ -36,22 +38,26 @@ type Timing struct {
 	Waited time.Duration
 }
 
-// stopwatch derives Timings from one record's phases. Only one plugin runs at a time.
+// stopwatch derives Timings from one record's phases.
 type stopwatch struct {
 	adding  bool // the ADD is in progress
 	deleted bool // a DEL from the runtime is in progress
 	begun   time.Time
-	verb    string // verb of the running plugin, or empty
-	item    int
-	plugin  int
-	started bool // the record confirms that the plugin started
-	since   time.Time
-	last    time.Time // time of the last line
+	running map[int]*pluginRun // by attachment
+	last    time.Time          // time of the last line
 	waited  time.Duration
 }
 
+// pluginRun is the plugin that an attachment is running.
+type pluginRun struct {
+	verb    string
+	plugin  int
+	started bool // the record confirms that the plugin started
+	since   time.Time
+}
+
 func newStopwatch(begun time.Time) *stopwatch {
-	return &stopwatch{adding: true, begun: begun, last: begun}
+	return &stopwatch{adding: true, begun: begun, last: begun, running: map[int]*pluginRun{}}
 }
 
 // lap consumes a phase and returns the Timings that it completes.
@@ -64,22 +70,22 @@ func (w *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 	var out []Timing
 	switch p.Phase {
 	case journal.Attempting:
-		w.run(VerbAdd, p, 0)
+		w.running[p.Item] = &pluginRun{verb: VerbAdd, since: p.Time}
 	case journal.Undoing:
-		out = w.stop(s, p.Time, true) // the previous attachment never reached Undone
-		w.run(VerbDel, p, s.lastPlugin(p.Item))
+		out = w.failRunning(s, p.Time) // earlier attachments that never reached Undone
+		w.running[p.Item] = &pluginRun{verb: VerbDel, plugin: s.lastPlugin(p.Item), since: p.Time}
 	case journal.Started:
-		if w.verb == "" || p.Item != w.item {
+		run := w.running[p.Item]
+		if run == nil {
 			return nil
 		}
-		if w.started && p.Plugin != w.plugin {
-			verb := w.verb
-			out = w.stop(s, p.Time, false)
-			w.run(verb, p, p.Plugin)
+		if run.started && p.Plugin != run.plugin {
+			out = w.stop(s, p.Item, p.Time, false)
+			w.running[p.Item], run.since = run, p.Time
 		}
-		w.plugin, w.started = p.Plugin, true
+		run.plugin, run.started = p.Plugin, true
 	case journal.Done, journal.Undone:
-		out = w.stop(s, p.Time, false)
+		out = w.stop(s, p.Item, p.Time, false)
 	case journal.Displacing: // route changes count toward the attachment
 	}
 	return out
@@ -89,7 +95,8 @@ func (w *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
 func (w *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 	switch {
 	case p.Phase == journal.Done && w.adding:
-		w.adding, w.verb = false, ""
+		w.adding = false
+		clear(w.running)
 		return []Timing{w.call(VerbAdd, p.Time, false)}
 	case p.Phase != journal.Undoing:
 		return nil
@@ -97,19 +104,20 @@ func (w *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 	var out []Timing
 	switch {
 	case w.adding:
-		out = append(w.stop(s, p.Time, true), w.call(VerbAdd, p.Time, true))
+		out = append(w.failRunning(s, p.Time), w.call(VerbAdd, p.Time, true))
 	case w.deleted:
 		// The previous DEL failed without a final line, so use its last timestamp.
 		out = []Timing{w.call(VerbDel, w.last, true)}
 	}
-	w.adding, w.verb, w.waited = false, "", waited(p)
+	clear(w.running)
+	w.adding, w.waited = false, waited(p)
 	w.deleted, w.begun = bytes.Equal(p.Result, record.UndoPhase(true).Result), p.Time
 	return out
 }
 
 // gone handles the removal of the record, which completes a DEL.
 func (w *stopwatch) gone() []Timing {
-	if !w.deleted || w.verb != "" {
+	if !w.deleted || len(w.running) > 0 {
 		return nil
 	}
 	w.deleted = false
@@ -126,21 +134,30 @@ func between(begun, ended time.Time) time.Duration { return max(ended.Sub(begun)
 
 func waited(p journal.Phase) time.Duration { return max(time.Duration(p.Waited)*time.Millisecond, 0) }
 
-// run starts timing a plugin.
-func (w *stopwatch) run(verb string, p journal.Phase, plugin int) {
-	w.verb, w.item, w.plugin, w.since, w.started = verb, p.Item, plugin, p.Time, false
+// failRunning stops the running plugins as failed. It keeps DELs that have not started, because
+// weft-cni announces all concurrent ones before it starts the first.
+func (w *stopwatch) failRunning(s *Sandbox, at time.Time) (out []Timing) {
+	for _, item := range slices.Sorted(maps.Keys(w.running)) {
+		if run := w.running[item]; run.started || run.verb == VerbAdd {
+			out = append(out, w.stop(s, item, at, true)...)
+		}
+	}
+	return out
 }
 
-// stop finishes timing the running plugin. A DEL that never started, because the binary is missing,
+// stop finishes timing an attachment's plugin. A DEL that never started, because the binary is missing,
 // yields nothing.
-func (w *stopwatch) stop(s *Sandbox, at time.Time, failed bool) []Timing {
-	verb := w.verb
-	w.verb = ""
-	plugin := s.pluginType(w.item, w.plugin)
-	if verb == "" || plugin == "" || verb == VerbDel && !w.started {
+func (w *stopwatch) stop(s *Sandbox, item int, at time.Time, failed bool) []Timing {
+	run := w.running[item]
+	delete(w.running, item)
+	if run == nil || run.verb == VerbDel && !run.started {
 		return nil
 	}
-	return []Timing{{Verb: verb, Plugin: plugin, Duration: between(w.since, at), Failed: failed}}
+	plugin := s.pluginType(item, run.plugin)
+	if plugin == "" {
+		return nil
+	}
+	return []Timing{{Verb: run.verb, Plugin: plugin, Duration: between(run.since, at), Failed: failed}}
 }
 
 // remaining returns the phases after the given number of lines in an unlinked file. It skips

@@ -88,6 +88,17 @@ func TestTimings(t *testing.T) {
 			{Verb: "ADD", Duration: ms(10), Failed: true},
 			{Verb: "DEL", Plugin: "pa", Duration: ms(2)},
 		}},
+		"concurrent attachments, of which one fails its DEL": {func(w *writer) {
+			w.begin("p", nil, []string{"pa"}, []string{"pb"}, []string{"pc"}).
+				after(ms(1), attempting(1), started(1, 0), attempting(2), started(2, 0), done(2), done(1), done(journal.WholeCall)).
+				after(ms(1), record.UndoPhase(true), undoing(2), undoing(1), started(1, 0), started(2, 0), undone(2), undoing(0)).forget()
+		}, []Timing{
+			{Verb: "ADD", Plugin: "pc", Duration: ms(2)},
+			{Verb: "ADD", Plugin: "pb", Duration: ms(5)},
+			{Verb: "ADD", Duration: ms(7)},
+			{Verb: "DEL", Plugin: "pc", Duration: ms(4)},
+			{Verb: "DEL", Plugin: "pb", Duration: ms(4), Failed: true},
+		}},
 		"an interrupted DEL, swept": {func(w *writer) {
 			add(w).after(ms(1), record.UndoPhase(true), undoing(0), started(0, 0)).forget()
 		}, added},

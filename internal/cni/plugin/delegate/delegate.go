@@ -50,6 +50,9 @@ type Call struct {
 	// Admit, if set, is called after Started and before the plugin receives its configuration. If it
 	// returns an error, the plugin is killed without receiving it.
 	Admit func(plugin int) error
+	// Killed, if set, is called in place of KillDetached after a plugin was killed. Calls that share a
+	// lock need it, because KillDetached would kill each other's plugins.
+	Killed func()
 }
 
 // Error is the failure of one plugin.
@@ -255,7 +258,7 @@ func (r *Runner) execute(ctx context.Context, c *Call, command string, i int, pl
 	}
 	p := process{
 		path: binary, env: append(slices.Clone(r.env), c.environ(command)...), stdin: conf,
-		inherit: c.Inherit, stderr: proc.NewLog(r.stderr, maxStderr, maxText),
+		inherit: c.Inherit, killed: c.Killed, stderr: proc.NewLog(r.stderr, maxStderr, maxText),
 	}
 	if c.Started != nil {
 		p.started = func(g Group) { c.Started(i, g) }

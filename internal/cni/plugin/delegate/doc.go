@@ -14,5 +14,5 @@
 //
 // Some plugins start a daemon, so processes that remain after a plugin exits are not killed. They keep
 // Call.Inherit open: unlock those files explicitly, because closing them is not enough. If the caller
-// is killed while a plugin runs, the next caller cleans up with KillGroup.
+// is killed while a plugin runs, the next caller cleans up with KillGroups.
 package delegate

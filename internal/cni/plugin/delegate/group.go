@@ -43,32 +43,45 @@ func holders(lock *os.File) (map[int]uint64, error) {
 	return found, err
 }
 
-// KillGroup kills the processes that a killed weft-cni left behind and waits until they are gone.
-// These are the holders of the flock on lock's file (which may be nil) and the members of g. Group IDs
-// are reused, so g is killed only if its leader's start time matches or a member holds the lock.
+// KillDetached kills the children of a killed plugin that left its process group, so that they cannot
+// race with the rollback. They are found by the lock they inherited. It works even if ctx has ended.
+func KillDetached(ctx context.Context, lock *os.File) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancel()
+	return KillGroups(ctx, lock)
+}
+
+// KillGroups kills the processes that a killed weft-cni left behind and waits until they are gone.
+// These are the holders of the flock on lock's file (which may be nil) and the members of groups. Group
+// IDs are reused, so a group is killed only if its leader's start time matches or a member holds the lock.
 //
 // The caller must make sure that no holder is a weft-cni that should keep running.
-func KillGroup(ctx context.Context, g Group, lock *os.File) error {
-	e := groupKiller{group: g, lock: lock, known: map[int]uint64{}}
+func KillGroups(ctx context.Context, lock *os.File, groups ...Group) error {
+	e := groupKiller{groups: map[int]uint64{}, lock: lock, known: map[int]uint64{}}
+	for _, g := range groups {
+		if g.ID > 1 && g.ID != syscall.Getpgrp() {
+			e.groups[g.ID] = max(e.groups[g.ID], g.Start)
+		}
+	}
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
 		left, err := e.pass()
 		if err != nil {
-			return fmt.Errorf("kill process group %d: %w", g.ID, err)
+			return fmt.Errorf("kill leftover plugins: %w", err)
 		}
 		if left == 0 {
 			return nil
 		}
 		if !wake.Pause(ctx, pause) {
-			return fmt.Errorf("kill process group %d: %d processes are still running: %w", g.ID, left, context.Cause(ctx))
+			return fmt.Errorf("kill leftover plugins: %d processes are still running: %w", left, context.Cause(ctx))
 		}
 	}
 }
 
-// groupKiller holds the state of one KillGroup call.
+// groupKiller holds the state of one KillGroups call.
 type groupKiller struct {
-	group Group
-	lock  *os.File
-	known map[int]uint64 // group members seen so far: pid to start time
+	groups map[int]uint64 // group ID to its leader's start time
+	lock   *os.File
+	known  map[int]uint64 // group members seen so far: pid to start time
 }
 
 // pass kills the remaining processes and returns their number.
@@ -93,30 +106,33 @@ func (e *groupKiller) pass() (int, error) {
 	return len(victims), nil
 }
 
-// members returns the group's running processes, or nil if its ID may have been reused.
+// members returns the groups' running processes. It omits a group whose ID may have been reused.
 func (e *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
-	if e.group.ID <= 1 || e.group.ID == syscall.Getpgrp() {
+	if len(e.groups) == 0 {
 		return nil, nil
 	}
 	pids, err := processes()
 	if err != nil {
 		return nil, err
 	}
-	members, confirmed := map[int]uint64{}, false
+	found, confirmed := map[int]stat{}, map[int]bool{}
 	for _, pid := range pids {
 		s, err := readStat(pid)
-		if err != nil || s.group != e.group.ID || pid == os.Getpid() {
+		leaderStart, wanted := e.groups[s.group]
+		if err != nil || !wanted {
 			continue
 		}
+		found[pid] = s
 		// A member seen in an earlier pass also proves that this is the same group.
-		_, holder := holders[pid]
-		confirmed = confirmed || holder || e.known[pid] == s.start || pid == e.group.ID && s.start == e.group.Start
-		if s.alive() {
-			members[pid] = s.start
+		if _, holder := holders[pid]; holder || e.known[pid] == s.start || pid == s.group && s.start == leaderStart {
+			confirmed[s.group] = true
 		}
 	}
-	if !confirmed {
-		return nil, nil
+	members := map[int]uint64{}
+	for pid, s := range found {
+		if confirmed[s.group] && s.alive() {
+			members[pid] = s.start
+		}
 	}
 	maps.Copy(e.known, members)
 	return members, nil

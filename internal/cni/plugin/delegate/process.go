@@ -44,6 +44,7 @@ type process struct {
 	stderr  *proc.Log
 	started func(Group)
 	admit   func() error
+	killed  func()
 }
 
 // admitError wraps an error from Call.Admit.
@@ -89,16 +90,14 @@ func (p *process) run(ctx context.Context) ([]byte, error) {
 	return out.buf.Bytes(), err
 }
 
-// killDetached kills children of a killed plugin that left its process group, so that they cannot
-// race with the rollback. They are found by the lock they inherited.
+// killDetached calls KillDetached, unless the caller takes care of that.
 func (p *process) killDetached(ctx context.Context) {
-	if len(p.inherit) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
-	defer cancel()
-	if err := KillGroup(ctx, Group{}, p.inherit[0]); err != nil {
-		fmt.Fprintln(p.stderr, err)
+	if p.killed != nil {
+		p.killed()
+	} else if len(p.inherit) > 0 {
+		if err := KillDetached(ctx, p.inherit[0]); err != nil {
+			fmt.Fprintln(p.stderr, err)
+		}
 	}
 }
 

@@ -245,7 +245,7 @@ func TestBusyBinary(t *testing.T) {
 	}
 }
 
-// A delegate keeps the lock after weft-cni is killed, until KillGroup kills it and its children.
+// A delegate keeps the lock after weft-cni is killed, until KillGroups kills it and its children.
 func TestLockOutlivesTheCaller(t *testing.T) {
 	b := newFixture(t, "1.0.0", `"type":"pa","detail":true,"sleep":{"ADD":"1m"},"child":{"ADD":"1m"}`)
 	lock := lockFile(t)
@@ -271,7 +271,7 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 	if held, err := delegate.Holders(lock); err != nil || slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
 		t.Errorf("holders %v, %v; want the delegate %d, not the caller", held, err, call.PID)
 	}
-	if err := delegate.KillGroup(t.Context(), g, lock); err != nil {
+	if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 		t.Fatal(err)
 	}
 	if alive(call.PID) || anyAlive(t, g.ID) {
@@ -299,7 +299,7 @@ func TestKillGroupWithoutLeader(t *testing.T) {
 				t.Fatalf("leader alive: %v, child alive: %v; want the child alone", alive(g.ID), alive(child))
 			}
 			// The first plugin's group is given: the second's leader is found by the lock.
-			if err := delegate.KillGroup(t.Context(), g, lock); err != nil {
+			if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 				t.Fatal(err)
 			}
 			if alive(child) || alive(b.records(false)[1].PID) || !free(t, lock) {
@@ -309,7 +309,7 @@ func TestKillGroupWithoutLeader(t *testing.T) {
 	}
 }
 
-// KillGroup spares processes that it cannot tie to the group or the lock.
+// KillGroups spares processes that it cannot tie to the group or the lock.
 func TestKillGroupSparesOthers(t *testing.T) {
 	lock := lockFile(t)
 	dir := binaries.Delegate(t, "pa")
@@ -326,7 +326,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 	}
 	t.Run("a number that went to another process", func(t *testing.T) {
 		other := sleeper()
-		if err := delegate.KillGroup(t.Context(), delegate.Group{ID: other.Process.Pid, Start: 1}, lock); err != nil {
+		if err := delegate.KillGroups(t.Context(), lock, delegate.Group{ID: other.Process.Pid, Start: 1}); err != nil {
 			t.Fatal(err)
 		}
 		if !alive(other.Process.Pid) {
@@ -347,7 +347,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 		if held, err := delegate.Holders(lock); err != nil || !slices.Equal(held, []int{holder.Process.Pid}) {
 			t.Errorf("holders %v, %v; want %d alone", held, err, holder.Process.Pid)
 		}
-		if err := delegate.KillGroup(t.Context(), delegate.Group{}, opened); err != nil {
+		if err := delegate.KillGroups(t.Context(), opened, delegate.Group{}); err != nil {
 			t.Fatal(err)
 		}
 		if !alive(waiter.Process.Pid) || alive(holder.Process.Pid) {
@@ -362,7 +362,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 		child := b.records(true)[0].Child
-		if err := delegate.KillGroup(t.Context(), g, lock); err != nil {
+		if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
 			t.Fatal(err)
 		}
 		if !alive(child) {
@@ -373,7 +373,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 		}
 	})
 	t.Run("this process", func(t *testing.T) {
-		if err := delegate.KillGroup(t.Context(), delegate.Group{ID: syscall.Getpgrp(), Start: 1}, nil); err != nil {
+		if err := delegate.KillGroups(t.Context(), nil, delegate.Group{ID: syscall.Getpgrp(), Start: 1}); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -1,0 +1,105 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// maxBatch bounds the processes and descriptors of one call.
+const maxBatch = 16
+
+// batches splits the attachments into runs of indices whose plugins may run at the same time. types is
+// concurrentPlugins. The kernel prefers the earlier of two routes to one destination, so attachments
+// that share a destination are never in one batch. Nor are those that share a network name, under
+// which plugins keep their state.
+func batches(all []plan.Attachment, types []string) [][]int {
+	var out [][]int
+	var routed map[netip.Prefix]bool // destinations of the last batch; nil if nothing may join it
+	for i, a := range all {
+		if i == 0 || !independent(a, types) {
+			out, routed = append(out, []int{i}), nil
+			continue
+		}
+		own, last := destinations(a), out[len(out)-1]
+		if routed == nil || len(last) == maxBatch ||
+			slices.ContainsFunc(own, func(p netip.Prefix) bool { return routed[p] }) ||
+			slices.ContainsFunc(last, func(j int) bool { return all[j].Conf.Name == a.Conf.Name }) {
+			out, routed = append(out, nil), map[netip.Prefix]bool{}
+		}
+		out[len(out)-1] = append(out[len(out)-1], i)
+		for _, p := range own {
+			routed[p] = true
+		}
+	}
+	return out
+}
+
+// orderKeys are the keys of the reference plugins that make the order of attachments matter.
+type orderKeys struct {
+	LinkInContainer  bool `json:"linkInContainer"`
+	IsDefaultGateway bool `json:"isDefaultGateway"`
+}
+
+func orderKeysOf(p netconf.Plugin) (k orderKeys) {
+	_ = json.Unmarshal(p.Conf, &k) // the plugin reports a value of the wrong type
+	return k
+}
+
+// independent reports whether all of an attachment's plugins are listed in types, leave the pod's other
+// interfaces alone, and take their routes from the configuration.
+func independent(a plan.Attachment, types []string) bool {
+	ordered := []string{"bond", "vrf", "sbr", "route-override"}
+	predictable := []string{"", "host-local", "static", ipam.Type, ipam.TypeWhereabouts}
+	return !a.Default && !a.Auxiliary && !slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool {
+		return !slices.Contains(types, p.Type) || slices.Contains(ordered, p.Type) || orderKeysOf(p).LinkInContainer ||
+			!slices.Contains(predictable, p.IPAM) && !slices.Contains(types, p.IPAM)
+	})
+}
+
+// destinations returns every subnet that an attachment's input mentions. That is a superset of its
+// routes' destinations, and needs no knowledge of each IPAM plugin's keys.
+func destinations(a plan.Attachment) []netip.Prefix {
+	request, _ := json.Marshal(a.IPAM) // cannot fail: it was decoded from JSON
+	all := append(prefixesInText(a.Args), prefixesInJSON(request)...)
+	for _, value := range a.RuntimeConfig {
+		all = append(all, prefixesInJSON(value)...)
+	}
+	for _, p := range a.Conf.Plugins {
+		all = append(all, prefixesInJSON(p.Conf)...)
+		if orderKeysOf(p).IsDefaultGateway {
+			all = append(all, prefixesInText("0.0.0.0/0,::/0")...)
+		}
+	}
+	return all
+}
+
+func prefixesInJSON(b []byte) (all []netip.Prefix) {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.UseNumber()
+	for token, err := d.Token(); err == nil; token, err = d.Token() {
+		if text, ok := token.(string); ok {
+			all = append(all, prefixesInText(text)...)
+		}
+	}
+	return all
+}
+
+// prefixesInText also understands CNI_ARGS and ranges of the form first-last/length.
+func prefixesInText(text string) (all []netip.Prefix) {
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(";=,- ", r) }) {
+		if p, err := netip.ParsePrefix(word); err == nil {
+			all = append(all, p.Masked())
+		}
+	}
+	return all
+}
