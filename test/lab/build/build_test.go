@@ -118,3 +118,14 @@ func TestCached(t *testing.T) {
 		t.Errorf("set is %q, %v, want %q", got.Dir, err, want)
 	}
 }
+
+// A checkout that lacks the commit gets advice, and the failure is not cached as a build.
+func TestReleaseWithoutHistory(t *testing.T) {
+	b := Builder{Root: t.TempDir(), Progress: t.Output()}
+	for range 2 {
+		_, err := b.Release(t.Context(), strings.Repeat("1", 40))
+		if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+			t.Errorf("got %v, want advice to fetch the history", err)
+		}
+	}
+}
