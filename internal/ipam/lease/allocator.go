@@ -51,6 +51,7 @@ type Config struct {
 	Journal func() (string, error)
 	// Check reads h.Record from disk, without a cache. An error keeps the lease. For a holder without
 	// a token, it returns TokenLive if any record names h.Container, and otherwise TokenAbsent.
+	// addr is zero before the allocation.
 	Check func(h Holder, addr netip.Addr) (ipam.TokenState, error)
 	// InUse, if set, lists the answered and live requests, so that lost leases are recreated. It may
 	// return a partial list with an error.
@@ -138,6 +139,9 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	if err != nil {
 		return nil, err
 	}
+	if err := a.recorded(journal, owner, requests); err != nil {
+		return nil, err
+	}
 	defer a.Changed(owner.Record) // DEL may have run in the meantime
 	slots := make([][]*slot, len(requests))
 	err = cmp.Or(a.sched.each(len(requests), func(i int) error {
@@ -205,6 +209,22 @@ func (a *Allocator) journal() (string, error) {
 	return id, nil
 }
 
+// recorded checks, after the journal's ID was read, that the record exists. A lease for a record that
+// was never in this journal would be released at once.
+func (a *Allocator) recorded(journal string, owner Owner, requests []ipam.Request) error {
+	i := slices.IndexFunc(requests, func(r ipam.Request) bool { return len(r.Tokens) > 0 })
+	if i < 0 {
+		return nil
+	}
+	switch state, err := a.cfg.Check(a.holder(journal, owner, &requests[i], 0), netip.Addr{}); {
+	case err != nil:
+		return fmt.Errorf("read record %s before leasing addresses: %w", owner.Record, err)
+	case state != ipam.TokenLive:
+		return fmt.Errorf("record %s does not have this address request; if this repeats, check that weft-cni and weft-agent have the same stateDir", owner.Record)
+	}
+	return nil
+}
+
 // slot is the allocation of one address.
 type slot struct {
 	request *ipam.Request
@@ -217,12 +237,16 @@ type slot struct {
 func (a *Allocator) slots(journal string, owner Owner, r *ipam.Request) []*slot {
 	slots := make([]*slot, len(r.Ranges))
 	for i, from := range r.Ranges {
-		slots[i] = &slot{request: r, from: from, holder: Holder{
-			Node: a.cfg.Node, Journal: journal, Record: owner.Record, Token: r.Tokens[i],
-			Container: owner.Container, Pod: owner.Pod, Interface: r.Interface,
-		}}
+		slots[i] = &slot{request: r, from: from, holder: a.holder(journal, owner, r, i)}
 	}
 	return slots
+}
+
+func (a *Allocator) holder(journal string, owner Owner, r *ipam.Request, token int) Holder {
+	return Holder{
+		Node: a.cfg.Node, Journal: journal, Record: owner.Record, Token: r.Tokens[token],
+		Container: owner.Container, Pod: owner.Pod, Interface: r.Interface,
+	}
 }
 
 func (s *slot) prefix() netip.Prefix { return netip.PrefixFrom(s.hold.addr, s.from.Subnet.Bits()) }

@@ -74,9 +74,10 @@ func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, slots []*slot) e
 		if err != nil || !slices.Contains(listed, netip.Addr{}) {
 			return err
 		}
-		c.Status.IPs = make([]string, len(slots))
 		for i, s := range slots {
-			c.Status.IPs[i] = s.prefix().String()
+			if !listed[i].IsValid() {
+				c.Status.IPs = append(c.Status.IPs, s.prefix().String())
+			}
 		}
 		_, err = a.retry(ctx, func() error { return a.cfg.Store.UpdateClaim(ctx, c) })
 		if !outdated(err) || round == maxRounds {
@@ -139,7 +140,7 @@ func (s *slot) inSubnet(addr netip.Addr) bool { return s.from.Subnet.Contains(ad
 
 // allows reports whether the slot could get addr as a new address.
 func (s *slot) allows(addr netip.Addr) bool {
-	return addr.IsValid() && (addr == s.from.Requested || ipam.Set(s.from.Usable).Contains(addr))
+	return addr.IsValid() && (addr == s.from.Requested || s.from.Contains(addr))
 }
 
 // migrating reports whether the slot's pod and the other holders are different pods of one VMI.

@@ -82,17 +82,17 @@ func (s *API) get(ctx context.Context, res rest.Resource, namespace, name string
 }
 
 // Snapshot returns a Cluster that lists each kind once, when it is first needed. It is for one goroutine.
-func (s *API) Snapshot() Cluster {
-	type list struct {
+func Snapshot(list func(ctx context.Context, res rest.Resource, namespace string) ([]rest.Object, error)) Cluster {
+	type listed struct {
 		objects map[Reference]json.RawMessage
 		err     error
 	}
-	lists := map[string]list{}
+	lists := map[string]listed{}
 	return reader(func(ctx context.Context, res rest.Resource, namespace, name string, out any) error {
 		l, ok := lists[res.Kind]
 		if !ok {
-			objects, err := s.client.List(ctx, res, "")
-			l = list{map[Reference]json.RawMessage{}, translate(rest.Request{Resource: res}, err)}
+			objects, err := list(ctx, res, "")
+			l = listed{map[Reference]json.RawMessage{}, translate(rest.Request{Resource: res}, err)}
 			for _, o := range objects {
 				l.objects[Reference{Namespace: o.Meta.Namespace, Name: o.Meta.Name}] = o.Raw
 			}

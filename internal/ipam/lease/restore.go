@@ -46,7 +46,13 @@ func (a *Allocator) list(ctx context.Context) error {
 
 // restore recreates the leases of an interface, or reports that it has a duplicate address.
 func (a *Allocator) restore(ctx context.Context, u Use) error {
+	if !a.live(u) {
+		return nil
+	}
 	err := a.Verify(ctx, u)
+	if !a.live(u) {
+		return nil
+	}
 	if err == nil {
 		a.cfg.Log.WarnContext(ctx, "recreated the missing lease of an address in use", "pod", u.Pod.String(), "interface", u.Request.Interface)
 	}
@@ -61,6 +67,15 @@ func (a *Allocator) restore(ctx context.Context, u Use) error {
 		a.cfg.Conflict(u, err)
 	}
 	return nil
+}
+
+// live reports whether the record still has a use. A successor may have replaced its holder otherwise.
+func (a *Allocator) live(u Use) bool {
+	if len(u.Request.Tokens) == 0 || len(u.Result.Addresses) == 0 {
+		return false
+	}
+	state, err := a.cfg.Check(a.holder("", u.Owner, &u.Request, 0), u.Result.Addresses[0].Address.Addr())
+	return err == nil && state == ipam.TokenLive
 }
 
 // Verify ensures that an answered request still has its leases, and recreates those that are missing.

@@ -6,7 +6,10 @@ package lease
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
+
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 const (
@@ -74,7 +77,11 @@ func (a *Allocator) endList(err error) {
 		a.listBackoff = 0
 		return
 	}
-	a.listBackoff = min(max(2*a.listBackoff, time.Second), maxListBackoff)
+	limit := maxListBackoff
+	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status == nil && !e.Late {
+		limit = 2 * releaseRetry // an unreachable server gets no load from retries
+	}
+	a.listBackoff = min(max(2*a.listBackoff, time.Second), limit)
 	a.listWithin(a.listBackoff)
 }
 

@@ -1,0 +1,274 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"errors"
+	"flag"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+var (
+	operations = flag.Int("operations", 5000, "number of operations in TestSimulation")
+	firstSeed  = flag.Uint64("seed", 1, "first seed of TestSimulation")
+)
+
+const operationsPerSeed = 250
+
+// The ranges are small, so addresses are reused and run out. The IPv4 range spans two blocks.
+var (
+	single = request("10.0.3.246-10.0.4.9/16")
+	dual   = request("10.0.3.246-10.0.4.9/16", "fd00::1-fd00::c/64")
+)
+
+// A safeguard can be removed from the store or the records, to show that the simulation notices.
+type safeguard string
+
+const (
+	claimVersionCheck safeguard = "resource version on a claim"
+	liveClaimRead     safeguard = "live read of the claim"
+	liveNodeRead      safeguard = "live read of the node"
+	vmiCheck          safeguard = "comparison of VMIs"
+	journalID         safeguard = "journal ID"
+	quarantineMark    safeguard = "knowledge of the quarantine"
+	readErrors        safeguard = "errors for unreadable records"
+	recordedAnswer    safeguard = "answer in the record"
+	settleList        safeguard = "list after late writes"
+	operator          safeguard = "operator"
+)
+
+func simulate(seed uint64, without safeguard) *world {
+	w := newWorld(seed, 3)
+	defer w.close()
+	w.faulty, w.without = true, without
+	if without != operator {
+		w.startOperator()
+	}
+	w.newClaim("vm0")
+	w.newClaim("vm1")
+	for range operationsPerSeed {
+		if w.operate(); w.violation != nil {
+			return w
+		}
+		// The promise does not cover a sandbox without record and pod that lives for over podGrace.
+		for _, s := range w.sandboxes {
+			if s.node.records[s.Record] == nil && !w.exists(s.Pod) {
+				w.after(podGrace-time.Second, func() { w.del(s) })
+			}
+		}
+		w.run(w.upTo([]time.Duration{latency, time.Second, 10 * time.Second}[w.rng.IntN(3)]))
+	}
+	w.finish()
+	return w
+}
+
+// finish ends the faults and looks for leaks, with the remaining pods and then without any.
+func (w *world) finish() {
+	w.faulty = false
+	maps.DeleteFunc(w.pods, func(_ string, p Pod) bool {
+		return !slices.ContainsFunc(w.sandboxes, func(s *sandbox) bool { return s.Pod.UID == p.UID })
+	})
+	w.run(nodeGrace + 3*time.Minute)
+	w.checkAtRest()
+	for len(w.sandboxes) > 0 {
+		w.del(w.sandboxes[0])
+	}
+	clear(w.pods)
+	clear(w.mem.state.Claims)
+	w.run(podGrace + 2*time.Minute)
+	if n := len(w.mem.state.Leases); n > 0 {
+		w.violate(errLeak, "%d leases remain in an empty cluster", n)
+	}
+	for _, n := range w.nodes {
+		if n.agent != nil && n.agent.Stats().Held+len(n.agent.picker.pending) > 0 {
+			w.violate(errLeak, "%s remembers addresses in an empty cluster", n.name)
+		}
+	}
+	if len(w.conflicts) > 0 {
+		w.violate(errUnsafe, "reported %v", w.conflicts[0])
+	}
+}
+
+// operate starts one random operation.
+func (w *world) operate() {
+	n := w.nodes[w.rng.IntN(len(w.nodes))]
+	switch {
+	case w.oneIn(30) && !n.off && w.elapsed >= n.busyUntil:
+		w.disturbNode(n)
+	case w.oneIn(20):
+		w.newClaim("vm" + strconv.Itoa(w.rng.IntN(2)))
+		delete(w.mem.state.Claims, "ns/web-"+strconv.Itoa(w.rng.IntN(2))+".net1")
+	case w.rng.IntN(16) < len(w.sandboxes):
+		w.disturbSandbox(w.sandboxes[w.rng.IntN(len(w.sandboxes))])
+	case n.agent != nil:
+		w.startPod(n)
+	default:
+		w.run(latency)
+		w.operate()
+	}
+}
+
+func (w *world) startPod(n *simNode) {
+	which, addr := strconv.Itoa(w.rng.IntN(2)), ipam.Set(single.Ranges[0].Usable).At(w.random(4))
+	switch i := w.rng.IntN(20); {
+	case i < 6: // a migration, or a restart: the VMI changes every 3 minutes
+		w.startAdd(n, w.launcher(which+w.elapsed.Truncate(3*time.Minute).String()), withClaim(dual, "vm"+which))
+	case i < 9:
+		w.startAdd(n, w.replica("web-"+which), sticky(single))
+	case i < 11:
+		w.startAdd(n, w.barePod(), asking(single, addr))
+	case i < 14:
+		w.startAdd(n, w.barePod(), lowest(single))
+	case i < 16:
+		w.startAdd(n, w.barePod(), single, dual)
+	case i < 19 || w.importPod(n, addr) == nil:
+		w.startAdd(n, w.barePod(), single)
+	}
+}
+
+func (w *world) disturbSandbox(s *sandbox) {
+	switch i := w.rng.IntN(30); {
+	case i < 1:
+		s.quarantine()
+	case i < 2:
+		s.unreadable = true
+		s.node.changed(s.Record)
+		w.after(w.upTo(time.Minute), func() { s.unreadable = false })
+	case i < 6: // forced, without DEL
+		w.deletePod(s.Pod)
+	case i < 10 && s.node.agent != nil && s.requests != nil: // a new sandbox, sometimes without DEL
+		if i < 9 {
+			w.del(s)
+		}
+		w.startAdd(s.node, s.Pod, s.requests...)
+	default:
+		w.del(s)
+		w.deletePod(s.Pod)
+	}
+}
+
+func (w *world) disturbNode(n *simNode) {
+	d := w.upTo(time.Minute)
+	n.busyUntil = w.elapsed + d + time.Minute
+	switch i := w.rng.IntN(10); {
+	case i < 2:
+		w.wipe(n)
+	case i < 5:
+		n.partitioned = true
+		w.after(d, n.reconnect)
+	case i < 6: // the Node is deleted and registers again
+		n.absent = true
+		w.after(d, func() { n.absent = false })
+	case i < 8 || n == w.nodes[0]:
+		w.powerOff(n)
+		w.after(d, func() { w.powerOn(n) })
+	default: // declared dead; it may return
+		for _, s := range w.sandboxes {
+			if s.node == n {
+				w.deletePod(s.Pod)
+			}
+		}
+		w.powerOff(n)
+		n.absent, n.OutOfService = i == 8, i == 9
+		if w.oneIn(2) {
+			w.after(3*d, func() { w.powerOn(n) })
+		}
+	}
+}
+
+func TestSimulation(t *testing.T) {
+	var done, succeeded, requests, faults int
+	for seed := *firstSeed; done < *operations; seed++ {
+		w := simulate(seed, "")
+		if w.violation != nil {
+			t.Fatalf("%v\nrepeat with -seed=%d -operations=1", w.violation, seed)
+		}
+		done, succeeded, requests = done+operationsPerSeed, succeeded+w.succeeded, requests+w.requests
+		for i, n := range w.injected {
+			if i.fault != noFault {
+				faults += n
+			}
+		}
+	}
+	t.Logf("%d operations, %d successful ADDs, %d requests, %d faults", done, succeeded, requests, faults)
+	if succeeded < done/8 {
+		t.Error("too few ADDs succeeded for the run to show anything")
+	}
+}
+
+func TestSimulationIsRepeatable(t *testing.T) {
+	if a, b := simulate(1, ""), simulate(1, ""); a.elapsed != b.elapsed || !maps.Equal(a.injected, b.injected) {
+		t.Errorf("two runs of one seed differ: %d and %d requests", a.requests, b.requests)
+	}
+}
+
+func TestSimulationFailsWithout(t *testing.T) {
+	for without, want := range map[safeguard]error{
+		"atomic create": errUnsafe, "preconditions on update": errUnsafe, "preconditions on delete": errUnsafe,
+		"resource version on update": errUnsafe, "resource version on delete": errUnsafe,
+		liveNodeRead: errUnsafe, vmiCheck: errUnsafe, journalID: errUnsafe, quarantineMark: errUnsafe, readErrors: errUnsafe,
+		claimVersionCheck: errUnstable, liveClaimRead: errUnstable,
+		recordedAnswer: errLeak, settleList: errLeak, operator: errLeak,
+	} {
+		t.Run(string(without), func(t *testing.T) {
+			for seed := range uint64(300) {
+				if err := simulate(seed, without).violation; errors.Is(err, want) {
+					t.Logf("seed %d: %v", seed, err)
+					return
+				}
+			}
+			t.Errorf("no seed found: %v", want)
+		})
+	}
+}
+
+// TestEveryStep injects each fault at each request of a scenario that sends every kind of request.
+func TestEveryStep(t *testing.T) {
+	injected := map[injection]bool{}
+	for step, reached := 1, true; reached; step++ {
+		for f := loseRequest; f < faultKinds; f++ {
+			w := newWorld(1, 2)
+			reached = false
+			w.script = func(verb string) fault {
+				if w.requests != step {
+					return noFault
+				}
+				reached, injected[injection{verb, f}] = true, true
+				return f
+			}
+			a, b := w.nodes[0], w.nodes[1]
+			add := func(n *simNode, pod Reference, r ipam.Request) *sandbox {
+				w.run(6 * time.Second)
+				w.startAgent(n)
+				defer w.run(time.Second)
+				return w.startAdd(n, pod, r)
+			}
+			w.startOperator()
+			w.newClaim("vm")
+			w.del(add(a, w.barePod(), lowest(dual)))
+			add(b, w.barePod(), lowest(single))
+			source := add(a, w.launcher("vmi"), withClaim(single, "vm"))
+			add(b, w.launcher("vmi"), withClaim(single, "vm"))
+			w.del(source)
+			add(a, w.replica("web-0"), sticky(single))
+			w.powerOff(b)
+			b.OutOfService = true
+			w.finish()
+			w.close()
+			if w.violation != nil {
+				t.Fatalf("fault %d at request %d: %v", f, step, w.violation)
+			}
+		}
+	}
+	if want := reflect.TypeFor[Store]().NumMethod() * int(faultKinds-1); len(injected) != want {
+		t.Errorf("injected %d combinations of request and fault, want %d", len(injected), want)
+	}
+}

@@ -1,0 +1,472 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+const latency = 20 * time.Millisecond // of a request, at least
+
+// Violations.
+var (
+	errUnsafe   = errors.New("duplicate or unprotected address")
+	errLeak     = errors.New("leaked address")
+	errUnstable = errors.New("a claim lost its address")
+	errPolicy   = errors.New("write that the admission policy forbids")
+)
+
+// world models pods, nodes and their records around real Allocators and a real Collector.
+type world struct {
+	simClock
+
+	mem       *Memory
+	nodes     []*simNode
+	pods      map[string]Pod
+	sandboxes []*sandbox
+	delivered map[string]Reference // by lease name: the claim through which a pod got the address
+	serial    int
+
+	faulty  bool
+	script  func(verb string) fault
+	without safeguard
+
+	closed              bool
+	violation           error
+	requests, succeeded int
+	injected            map[injection]int
+	conflicts           []error
+}
+
+type simNode struct {
+	Node
+
+	name, journal            string
+	absent, off, partitioned bool
+	busyUntil                time.Duration // with an outage
+	records                  map[string]*sandbox
+	quarantined              map[string]bool
+	agent                    *simAgent // nil while it is down
+}
+
+type simAgent struct {
+	*Allocator
+
+	ctx      context.Context
+	cancel   func()
+	stepping bool
+	next     time.Time
+}
+
+// sandbox is one ADD and its record.
+type sandbox struct {
+	Owner
+
+	node               *simNode
+	vmi                types.UID
+	requests           []ipam.Request
+	results            []ipam.Result
+	addrs              []netip.Addr // that its interfaces were given
+	err                error
+	undone, unreadable bool
+}
+
+func newWorld(seed uint64, nodes int) *world {
+	w := &world{mem: NewMemory(), pods: map[string]Pod{}, delivered: map[string]Reference{}, injected: map[injection]int{}}
+	w.rng = rand.New(rand.NewPCG(seed, 0))
+	for i := range nodes {
+		n := &simNode{Node: Node{Ready: true}, name: "node" + strconv.Itoa(i)}
+		w.nodes = append(w.nodes, n)
+		w.wipe(n)
+		w.startAgent(n)
+	}
+	return w
+}
+
+func (w *world) id() string { w.serial++; return strconv.Itoa(w.serial) }
+
+func (w *world) violate(kind error, format string, args ...any) {
+	if w.violation == nil {
+		w.violation = fmt.Errorf("%w after %s: %s", kind, w.elapsed, fmt.Sprintf(format, args...))
+	}
+}
+
+func (w *world) close() { w.closed, w.faulty = true, false; w.simClock.close() }
+
+func (w *world) Pod(_ context.Context, _, name string) (Pod, error) {
+	if p, ok := w.pods[name]; ok {
+		return p, nil
+	}
+	return Pod{}, ErrMissing
+}
+
+func (w *world) nodeNamed(name string) *simNode {
+	return w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.name == name })]
+}
+
+func (w *world) Node(_ context.Context, name string) (Node, error) {
+	if n := w.nodeNamed(name); !n.absent {
+		return n.Node, nil
+	}
+	return Node{}, ErrMissing
+}
+
+func (w *world) Claim(ctx context.Context, namespace, name string) (Claim, error) {
+	return w.mem.Claim(ctx, namespace, name)
+}
+
+// run advances the time. It calls each agent's step when Allocator.Run would.
+func (w *world) run(d time.Duration) {
+	for limit, more := w.elapsed+d, true; more; more = w.next(limit) {
+		now := w.now()
+		for _, n := range w.nodes {
+			a := n.agent
+			if a == nil || a.stepping || len(a.wake) == 0 && now.Before(a.next) {
+				continue
+			}
+			a.wake.Clear()
+			a.stepping = true
+			w.spawn(func() {
+				if w.without == settleList {
+					a.settledAt = time.Time{}
+				}
+				if next := a.step(a.ctx); !next.Equal(a.next) {
+					a.next = next
+					w.after(next.Sub(w.now()), func() {})
+				}
+				a.stepping = false
+			})
+		}
+	}
+}
+
+func (w *world) startAgent(n *simNode) {
+	if n.agent != nil || n.off {
+		return
+	}
+	a := &simAgent{}
+	a.ctx, a.cancel = context.WithCancel(context.Background())
+	crash := func() {
+		if n.agent == a {
+			n.stopAgent()
+			w.after(w.upTo(5*time.Second), func() { w.startAgent(n) })
+		}
+	}
+	a.Allocator = newAllocator(Config{
+		Store: simStore{w, n, crash}, Node: n.name,
+		Journal: func() (string, error) { w.readDisk(); return n.journal, nil },
+		Check: func(h Holder, addr netip.Addr) (ipam.TokenState, error) {
+			w.readDisk()
+			return w.tokenState(n, h, addr)
+		},
+		InUse:    func() ([]Use, error) { return w.uses(n), nil },
+		Conflict: func(_ Use, err error) { w.conflicts = append(w.conflicts, err) },
+	}, w)
+	n.agent = a
+}
+
+func (n *simNode) stopAgent() {
+	if n.agent != nil {
+		n.agent.cancel()
+		n.agent = nil
+	}
+}
+
+func (w *world) startOperator() {
+	ctx, cancel := context.WithCancel(context.Background())
+	c := NewCollector(simStore{w, nil, cancel}, func(*Lease, Cause) {})
+	c.sched = w
+	w.spawn(func() {
+		for ctx.Err() == nil && !w.closed {
+			leases, _ := w.mem.List(ctx, "")
+			w.sleep(w.upTo(30 * time.Second)) // so the leases are stale
+			c.Sweep(ctx, leases, staleCache{w})
+		}
+		if !w.closed {
+			w.startOperator()
+		}
+	})
+}
+
+func (w *world) readDisk() {
+	if w.faulty && w.oneIn(20) {
+		w.sleep(w.upTo(3 * time.Second))
+	}
+}
+
+func (w *world) tokenState(n *simNode, h Holder, addr netip.Addr) (ipam.TokenState, error) {
+	s := n.records[h.Container]
+	switch {
+	case s == nil && n.quarantined[h.Record] && w.without != quarantineMark:
+		return ipam.TokenLost, nil
+	case s == nil, s.unreadable && w.without == readErrors:
+		return ipam.TokenAbsent, nil
+	case s.unreadable:
+		return ipam.TokenAbsent, errors.New("unreadable record")
+	case s.undone:
+		return ipam.TokenDead, nil
+	case h.Token == "" || s.results == nil || s.answered(h.Token, addr) || w.without == recordedAnswer:
+		return ipam.TokenLive, nil
+	}
+	return ipam.TokenDead, nil
+}
+
+func (s *sandbox) answered(token string, addr netip.Addr) bool {
+	for i, result := range s.results {
+		if j := slices.Index(s.requests[i].Tokens, token); j >= 0 {
+			return result.Addresses[j].Address.Addr() == addr
+		}
+	}
+	return token == "" && slices.Contains(s.addrs, addr)
+}
+
+func (w *world) uses(n *simNode) (uses []Use) {
+	for _, s := range w.sandboxes {
+		if s.node == n && n.records[s.Record] != nil && !s.unreadable {
+			for i, result := range s.results {
+				uses = append(uses, Use{s.Owner, s.requests[i], result})
+			}
+		}
+	}
+	return uses
+}
+
+// newPod creates or replaces a pod. An empty name is generated.
+func (w *world) newPod(name string, controller metav1.OwnerReference) Reference {
+	uid := w.id()
+	if name == "" {
+		name = "pod" + uid
+	}
+	w.pods[name] = Pod{UID: uid, Controller: controller}
+	return Reference{Namespace: "ns", Name: name, UID: uid}
+}
+
+func (w *world) barePod() Reference { return w.newPod("", metav1.OwnerReference{}) }
+
+func (w *world) launcher(vmi string) Reference {
+	return w.newPod("", metav1.OwnerReference{Kind: "VirtualMachineInstance", UID: types.UID(vmi)})
+}
+
+func (w *world) replica(name string) Reference {
+	return w.newPod(name, metav1.OwnerReference{Kind: "StatefulSet", Name: "web", UID: "set"})
+}
+
+func (w *world) exists(pod Reference) bool { return w.pods[pod.Name].UID == pod.UID }
+
+func (w *world) deletePod(pod Reference) {
+	if w.exists(pod) {
+		delete(w.pods, pod.Name)
+	}
+}
+
+// newClaim creates or replaces a claim.
+func (w *world) newClaim(name string, ips ...string) {
+	c := Claim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name}, Spec: ClaimSpec{Network: "net"}, Status: ClaimStatus{IPs: ips}}
+	w.mem.stamp(&c.ObjectMeta, true)
+	w.mem.state.Claims["ns/"+name] = c
+}
+
+func (w *world) newSandbox(n *simNode, pod Reference) *sandbox {
+	id := w.id()
+	s := &sandbox{Owner: Owner{Record: id, Container: id, Pod: pod}, node: n}
+	if owner := w.pods[pod.Name].Controller; owner.Kind == "VirtualMachineInstance" {
+		s.vmi = owner.UID
+	}
+	w.sandboxes = append(w.sandboxes, s)
+	return s
+}
+
+// startAdd writes the intent and starts the allocation. The node's agent must be running.
+func (w *world) startAdd(n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
+	s, a := w.newSandbox(n, pod), n.agent
+	for i, r := range requests {
+		r.Interface, r.Tokens = "net"+strconv.Itoa(i+1), nil
+		for range r.Ranges {
+			r.Tokens = append(r.Tokens, w.id())
+		}
+		s.requests = append(s.requests, r)
+	}
+	n.records[s.Record] = s
+	w.spawn(func() {
+		ctx, cancel := context.WithCancel(a.ctx)
+		w.after(20*time.Second, cancel)
+		results, err := a.Allocate(ctx, s.Owner, s.requests)
+		w.readDisk()
+		if s.err = errors.Join(err, ctx.Err()); s.err != nil || s.undone {
+			w.del(s)
+			return
+		}
+		s.results = results
+		for _, result := range results {
+			for _, got := range result.Addresses {
+				w.configure(s, got.Address.Addr())
+			}
+		}
+		w.succeeded++
+		n.changed(s.Record)
+	})
+	return s
+}
+
+// importPod adds a running pod that has a lease but no record, unless the address is taken.
+func (w *world) importPod(n *simNode, addr netip.Addr) *sandbox {
+	if w.lease(addr) != nil {
+		return nil
+	}
+	s := w.newSandbox(n, w.barePod())
+	w.mem.put(Object("", "", addr, Holder{Node: n.name, Container: s.Container, Pod: s.Pod}), true)
+	w.configure(s, addr)
+	n.reconnect()
+	return s
+}
+
+// del removes the interfaces and then the record. It needs neither agent nor API server.
+func (w *world) del(s *sandbox) {
+	s.undone = true
+	w.sandboxes = slices.DeleteFunc(w.sandboxes, func(o *sandbox) bool { return o == s })
+	if !w.faulty || !w.oneIn(4) { // a hot-unplug keeps the record
+		delete(s.node.records, s.Record)
+	}
+	s.node.changed(s.Record)
+}
+
+func (n *simNode) changed(record string) {
+	if n.agent != nil {
+		n.agent.Changed(record)
+	}
+}
+
+func (n *simNode) reconnect() {
+	if n.partitioned = false; n.agent != nil {
+		n.agent.Reconnected()
+	}
+}
+
+func (w *world) wipe(n *simNode) {
+	n.records, n.quarantined = map[string]*sandbox{}, map[string]bool{}
+	if w.without != journalID {
+		n.journal = w.id()
+	}
+	n.changed("")
+}
+
+func (s *sandbox) quarantine() {
+	delete(s.node.records, s.Record)
+	s.node.quarantined[s.Record] = true
+	s.node.changed(s.Record)
+}
+
+// powerOff ends a node's sandboxes. Their records stay, from an earlier boot.
+func (w *world) powerOff(n *simNode) {
+	n.stopAgent()
+	n.off, n.Ready = true, false
+	w.sandboxes = slices.DeleteFunc(w.sandboxes, func(s *sandbox) bool {
+		s.undone = s.undone || s.node == n
+		return s.undone
+	})
+}
+
+func (w *world) powerOn(n *simNode) {
+	n.off, n.absent, n.Node = false, false, Node{Ready: true}
+	w.startAgent(n)
+}
+
+func (w *world) lease(addr netip.Addr) *Lease { return w.mem.state.Leases[Name("", addr)] }
+
+// configure puts an address on an interface.
+func (w *world) configure(s *sandbox, addr netip.Addr) {
+	for _, o := range w.sandboxes {
+		if migration := s.vmi != "" && s.vmi == o.vmi && s.Pod != o.Pod; !migration && slices.Contains(o.addrs, addr) {
+			w.violate(errUnsafe, "pods %s and %s have %s", s.Pod, o.Pod, addr)
+		}
+	}
+	s.addrs = append(s.addrs, addr)
+	l := w.lease(addr)
+	w.checkProtected(addr, l)
+	if l != nil && l.Spec.Claim != nil {
+		w.delivered[l.Name] = *l.Spec.Claim
+	}
+}
+
+// checkProtected checks that every interface with an address is a holder of its lease.
+func (w *world) checkProtected(addr netip.Addr, l *Lease) {
+	for _, s := range w.sandboxes {
+		if slices.Contains(s.addrs, addr) && (l == nil || !slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Container == s.Container })) {
+			w.violate(errUnsafe, "pod %s has %s without a lease", s.Pod, addr)
+		}
+	}
+}
+
+func (w *world) checkWrite(by *simNode, before, after *Lease) {
+	if before == nil {
+		return
+	}
+	w.checkProtected(addressOf(before.Name), after)
+	if ref, ok := w.delivered[before.Name]; ok && after == nil && string(w.mem.state.Claims[ref.String()].UID) == ref.UID {
+		w.violate(errUnstable, "deleted %s of claim %s", before.Spec.Address, ref)
+	}
+	if by == nil || w.without != "" {
+		return
+	}
+	dropsOther := func(h Holder) bool {
+		return h.Node != by.name && (after == nil || !slices.Contains(after.Spec.Holders, h))
+	}
+	if after == nil && before.Spec.Claim != nil || slices.ContainsFunc(before.Spec.Holders, dropsOther) {
+		w.violate(errPolicy, "%s changed %+v", by.name, before.Spec)
+	}
+}
+
+// checkAtRest checks that an interface or a claim accounts for every lease.
+func (w *world) checkAtRest() {
+	leases, _ := w.mem.List(context.Background(), "")
+	for _, l := range leases {
+		addr := netip.MustParseAddr(l.Spec.Address)
+		if ref := l.Spec.Claim; len(l.Spec.Holders) == 0 {
+			if c := w.mem.state.Claims[ref.String()]; string(c.UID) != ref.UID || !slices.Contains(c.addresses(), addr) {
+				w.violate(errLeak, "%s has neither holder nor claim", addr)
+			}
+		}
+		for _, h := range l.Spec.Holders {
+			n := w.nodeNamed(h.Node)
+			inDoubt := w.exists(h.Pod) && (n.off || h.Journal != n.journal || n.quarantined[h.Record])
+			if !inDoubt && !slices.ContainsFunc(w.sandboxes, func(s *sandbox) bool { return s.Container == h.Container && s.answered(h.Token, addr) }) {
+				w.violate(errLeak, "%s is held by %+v", addr, h)
+			}
+		}
+	}
+}
+
+// request asks for one address from each "first-last/length".
+func request(ranges ...string) ipam.Request {
+	r := ipam.Request{Network: "ns/net", CNIName: "net"}
+	for _, text := range ranges {
+		first, rest, _ := strings.Cut(text, "-")
+		last := netip.MustParsePrefix(rest)
+		r.Ranges = append(r.Ranges, ipam.Range{Subnet: last.Masked(), Usable: []ipam.Interval{{First: netip.MustParseAddr(first), Last: last.Addr()}}})
+	}
+	return r
+}
+
+func withClaim(r ipam.Request, name string) ipam.Request { r.Claim = name; return r }
+func sticky(r ipam.Request) ipam.Request                 { r.Sticky = true; return r }
+func lowest(r ipam.Request) ipam.Request                 { r.Order = ipam.OrderLowest; return r }
+
+func asking(r ipam.Request, addr netip.Addr) ipam.Request {
+	r.Ranges = slices.Clone(r.Ranges)
+	r.Ranges[0].Requested = addr
+	return r
+}
