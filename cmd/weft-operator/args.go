@@ -14,8 +14,8 @@ import (
 )
 
 const usage = `weft-operator creates each node's network driver configuration from the cluster configurations
-that select it. It can also run an admission webhook that rejects invalid NADs and
-configurations. Replicas elect one leader.
+that select it. It can also reclaim IP addresses, and run an admission webhook that rejects
+invalid NADs and configurations. Replicas elect one leader.
 
   weft-operator [flags]           run until SIGTERM
 
@@ -27,6 +27,8 @@ Examples:
 Flags:
   --enable-network-driver  create node configurations from cluster configurations
                            (alias: --enable-cilium-network-driver)
+  --enable-ipam            reclaim the addresses of dead nodes and deleted IPAMClaims, and
+                           export the usage of address pools
   --kubeconfig FILE        use this kubeconfig instead of the pod's service account
   --namespace NAME         namespace of the Lease and of the webhook's Secret and Service
                            (POD_NAMESPACE, else kube-system)
@@ -35,7 +37,7 @@ Flags:
   --api-rate N             API requests per second; the burst is twice that (100)
   --leader-election=BOOL   set to false only with a single replica (true)
   --lease TIME             leader election lease duration (15s)
-  --look TIME              interval between checks for CiliumNode objects (30s)
+  --look TIME              interval between checks of CiliumNodes and address leases (30s)
 
   --webhook                validate NADs, node configurations and cluster configurations
   --webhook-pods           also validate the network annotations of pods
@@ -72,6 +74,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags := flag.NewFlagSet("weft-operator", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	flags.Usage = func() {}
+	flags.BoolVar(&c.IPAM, "enable-ipam", false, "")
 	for _, name := range []string{"enable-network-driver", "enable-cilium-network-driver"} {
 		flags.BoolVar(&c.NetworkDriver, name, false, "")
 	}

@@ -19,12 +19,13 @@ type Config struct {
 	Kubeconfig     string // path; "" uses the pod's service account
 	Namespace      string // of the lease, and of the webhook's Secret and Service
 	NetworkDriver  bool
+	IPAM           bool
 	MetricsAddress string // serves metrics and health; "" disables them
 	PProf          bool
 	APIRate        int // requests per second; the burst is twice that
 	LeaderElection bool
 	Lease          time.Duration // leader election lease duration
-	PollInterval   time.Duration // interval between checks for CiliumNodes
+	PollInterval   time.Duration // interval between checks of CiliumNodes and address leases
 	Webhook        Webhook
 }
 

@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package operator wires up weft-operator: leader election, the config controller, the admission
-// webhook and the metrics server.
+// Package operator wires up weft-operator: leader election, the config controller, address
+// reclamation, the admission webhook and the metrics server.
 //
 // A disabled component is not started and needs no RBAC permissions. The process exits when it loses
 // the lease. On shutdown it releases the lease after its last request.
@@ -30,6 +30,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/health"
+	"github.com/weftnet/weft/internal/operator/addresses"
 	"github.com/weftnet/weft/internal/operator/controller"
 	"github.com/weftnet/weft/internal/operator/metrics"
 	"github.com/weftnet/weft/internal/operator/webhook"
@@ -80,14 +81,14 @@ func connect(kubeconfig string) (*rest.Config, error) {
 func (o *Operator) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(context.Context) error { <-ctx.Done(); return nil }
-	if o.cfg.NetworkDriver || o.cfg.Webhook.Enabled {
+	if o.cfg.NetworkDriver || o.cfg.IPAM || o.cfg.Webhook.Enabled {
 		m, err := o.manager()
 		if err != nil {
 			return err
 		}
 		run = m.Start
 	} else {
-		o.log.InfoContext(ctx, "nothing to do; pass --enable-network-driver or --webhook")
+		o.log.InfoContext(ctx, "nothing to do; pass --enable-network-driver, --enable-ipam or --webhook")
 	}
 	if o.cfg.MetricsAddress != "" {
 		server := health.New(health.Options{Address: o.cfg.MetricsAddress, Metrics: o.metrics.Handler(), Ready: o.isReady, PProf: o.cfg.PProf}, o.log.With("part", "health"))
@@ -145,6 +146,16 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 	if o.cfg.NetworkDriver {
 		c, err := controller.New(controller.Config{
 			Conn: o.conn, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), PollInterval: o.cfg.PollInterval,
+		})
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, c)
+		o.ready = append(o.ready, c.SyncError)
+	}
+	if o.cfg.IPAM {
+		c, err := addresses.New(addresses.Config{
+			Conn: o.conn, Elected: m.Elected(), Interval: o.cfg.PollInterval, Metrics: o.metrics, Log: o.log.With("part", "ipam"),
 		})
 		if err != nil {
 			return nil, err

@@ -3,7 +3,7 @@
 
 // Package metrics defines the operator's Prometheus metrics; see docs/reference/metrics.md.
 //
-// Names and labels are stable. The only user-controlled label value is a cluster config's name.
+// Names and labels are stable. User-controlled label values name a cluster config or an address pool.
 // Controller state is read at scrape time.
 package metrics
 
@@ -32,6 +32,7 @@ type Metrics struct {
 	reviews    *prometheus.CounterVec
 	leader     prometheus.Gauge
 	expiry     prometheus.Gauge
+	ipam       *ipamMetrics
 
 	nodes, configs, pending *prometheus.Desc
 
@@ -43,6 +44,7 @@ type Metrics struct {
 func New(version string) *Metrics {
 	m := &Metrics{
 		registry: prometheus.NewRegistry(),
+		ipam:     newIPAMMetrics(),
 		reconciles: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "weft_operator_reconcile_duration_seconds", Help: "Time from observing a change to finishing its reconcile.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120},
@@ -63,7 +65,7 @@ func New(version string) *Metrics {
 		Name: "weft_operator_build_info", Help: "Always 1.", ConstLabels: prometheus.Labels{"version": version},
 	})
 	info.Set(1)
-	m.registry.MustRegister(m.reconciles, m.writes, m.reviews, m.leader, m.expiry, info, m,
+	m.registry.MustRegister(m.reconciles, m.writes, m.reviews, m.leader, m.expiry, m.ipam, m.ipam.reclaimed, info, m,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

@@ -28,6 +28,8 @@ func full() *Metrics {
 	m.Wrote("apply", errors.New("x"))
 	m.Reviewed("Pod", "allowed")
 	m.SetLeader()
+	m.Reclaimed("dead_node")
+	m.SetPools([]Pool{{Network: "ns/a", Range: "10.0.0.0/24", Size: 254, Used: 3}})
 	m.SetCertificateExpiry(time.Unix(7, 0))
 	m.SetSource(summaries{
 		{Verdict: assign.Verdict{Config: "a", State: assign.Governed}, Nodes: []string{"n1", "n2"}},
@@ -39,6 +41,8 @@ func full() *Metrics {
 func TestNumbers(t *testing.T) {
 	m := full()
 	want := []string{
+		`weft_operator_ipam_pool_size{network="ns/a",range="10.0.0.0/24",space=""} 254`,
+		`weft_operator_ipam_pool_used{network="ns/a",range="10.0.0.0/24",space=""} 3`, `weft_operator_ipam_reclaimed_total{reason="dead_node"} 1`,
 		`weft_operator_configs{state="conflicting"} 1`, `weft_operator_configs{state="governed"} 1`, `weft_operator_configs{state="wrong"} 0`,
 		`weft_operator_nodes{config="a"} 2`, `weft_operator_nodes{config="b"} 0`, `weft_operator_pending 3`,
 		`weft_operator_writes_total{outcome="failed",verb="apply"} 1`, `weft_operator_leader 1`, `weft_operator_certificate_expiry_seconds 7`,

@@ -1,0 +1,74 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package addresses
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/operator/metrics"
+)
+
+// pools returns the usage of each range in the NADs. It skips invalid NADs, which lint and pod events
+// report, and whereabouts ranges without leases, which Weft may not be serving.
+func pools(nads []rest.Object, leases []*lease.Lease) []metrics.Pool {
+	leased := map[string][]netip.Addr{}
+	for _, l := range leases {
+		if addr, err := netip.ParseAddr(l.Spec.Address); err == nil {
+			leased[l.Spec.Space] = append(leased[l.Spec.Space], addr)
+		}
+	}
+	for _, addrs := range leased {
+		slices.SortFunc(addrs, netip.Addr.Compare)
+	}
+	var all []metrics.Pool
+	for _, nad := range nads {
+		seen := map[netip.Prefix]int{}
+		for _, c := range configs(nad) {
+			for _, r := range c.Ranges {
+				p := metrics.Pool{
+					Network: nad.Meta.Namespace + "/" + nad.Meta.Name, Space: c.Space, Range: r.Subnet.String(),
+					Size: r.Size(), Used: count(leased[c.Space], r),
+				}
+				if seen[r.Subnet]++; seen[r.Subnet] > 1 { // labels must be unique
+					p.Range += fmt.Sprintf(" (%d)", seen[r.Subnet])
+				}
+				if c.Type == ipam.Type || p.Used > 0 {
+					all = append(all, p)
+				}
+			}
+		}
+	}
+	return all
+}
+
+func configs(nad rest.Object) []*ipam.Config {
+	var o struct{ Spec struct{ Config string } }
+	if json.Unmarshal(nad.Raw, &o) != nil {
+		return nil
+	}
+	all, err := ipam.ParseNetwork([]byte(o.Spec.Config), nil)
+	if err != nil {
+		return nil
+	}
+	return all
+}
+
+// count returns how many of the sorted addresses are usable in r.
+func count(sorted []netip.Addr, r ipam.Range) (n uint64) {
+	for _, in := range r.Usable {
+		first, _ := slices.BinarySearchFunc(sorted, in.First, netip.Addr.Compare)
+		end, found := slices.BinarySearchFunc(sorted, in.Last, netip.Addr.Compare)
+		if found {
+			end++
+		}
+		n += uint64(end - first)
+	}
+	return n
+}
