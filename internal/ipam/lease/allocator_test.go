@@ -1,0 +1,266 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+var (
+	one      = request("10.0.0.1-10.0.0.1/24")
+	onlyAddr = netip.MustParseAddr("10.0.0.1")
+	sparse   = request("10.1.0.1-10.1.255.254/16")
+)
+
+// scene is a world without random faults, in which a test plays one case.
+type scene struct {
+	*world
+
+	t    *testing.T
+	a, b *simNode
+}
+
+func newScene(t *testing.T) scene {
+	t.Helper()
+	w := newWorld(1, 10)
+	w.run(2 * settleTime) // past the lists that follow a start
+	w.requests = 0
+	t.Cleanup(func() {
+		if w.close(); w.violation != nil {
+			t.Error(w.violation)
+		}
+	})
+	return scene{w, t, w.nodes[0], w.nodes[1]}
+}
+
+func (s *sandbox) finished() bool { return s.err != nil || s.results != nil }
+
+func (w scene) wait(s *sandbox) *sandbox {
+	for !s.finished() {
+		w.run(time.Millisecond)
+	}
+	return s
+}
+
+func (w scene) add(n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
+	w.t.Helper()
+	return w.addWants(nil, n, pod, requests...)
+}
+
+func (w scene) addWants(want error, n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
+	w.t.Helper()
+	s := w.wait(w.startAdd(n, pod, requests...))
+	if !errors.Is(s.err, want) {
+		w.t.Fatalf("ADD of %s: %v, want %v", pod, s.err, want)
+	}
+	return s
+}
+
+func (w scene) leasesAfter(d time.Duration, want int) {
+	w.t.Helper()
+	if w.run(d); len(w.mem.state.Leases) != want {
+		w.t.Fatalf("%d leases after %s, want %d", len(w.mem.state.Leases), d, want)
+	}
+}
+
+// sent checks the number of requests since its last call.
+func (w scene) sent(what string, least, most int) {
+	w.t.Helper()
+	w.t.Logf("%s: %d requests", what, w.requests)
+	if w.requests < least || w.requests > most {
+		w.t.Errorf("%s: want %d to %d", what, least, most)
+	}
+	w.requests = 0
+}
+
+// inject makes the next n requests of a kind fail.
+func (w scene) inject(verb string, f fault, n int) {
+	w.script = func(v string) fault {
+		if v != verb || n == 0 {
+			return noFault
+		}
+		n--
+		return f
+	}
+}
+
+// occupy leases the n lowest addresses to a node outside the world.
+func (w scene) occupy(r ipam.Request, n uint64) {
+	for i := range n {
+		w.mem.put(Object("", "", ipam.Set(r.Ranges[0].Usable).At(i), Holder{Node: "other"}), true)
+	}
+}
+
+func TestRequestsInSparseRange(t *testing.T) {
+	w := newScene(t)
+	for _, r := range []ipam.Request{sparse, request("fd00::1-fd00::ffff:ffff:ffff:fffe/64")} {
+		s := w.add(w.a, w.barePod(), r)
+		w.leasesAfter(time.Minute, 1)
+		w.sent("ADD", 1, 1)
+		w.del(s)
+		w.leasesAfter(2*latency, 0)
+		w.sent("DEL", 1, 1)
+	}
+	w.run(listInterval * 11 / 10)
+	w.sent("an idle hour", len(w.nodes), len(w.nodes))
+}
+
+func TestRequestsInHalfFullRange(t *testing.T) {
+	w, r := newScene(t), request("10.0.0.1-10.0.0.254/24")
+	w.occupy(r, 127)
+	for i := range 1000 {
+		w.del(w.add(w.nodes[i%10], w.barePod(), r))
+		w.run(time.Second) // each node's list expires before its next ADD
+	}
+	w.requests -= w.injected[injection{"delete", noFault}]
+	w.sent("1,000 ADDs", 1000, 2200)
+}
+
+func TestRequestsForLastAddress(t *testing.T) {
+	w, r := newScene(t), request("10.0.0.1-10.0.3.254/22")
+	w.occupy(r, 1021)
+	w.add(w.a, w.barePod(), r)
+	w.sent("last address of a /22", 1, 5)
+}
+
+func TestRequestsInBurst(t *testing.T) {
+	exact := request("10.0.0.1-10.0.3.232/22")
+	for name, tt := range map[string]struct {
+		request     ipam.Request
+		nodes, most int
+	}{
+		"a /16":             {sparse, 10, 1015},
+		"1,000 addresses":   {exact, 10, 3000},
+		"lowest, one node":  {lowest(exact), 1, 1001},
+		"lowest, ten nodes": {lowest(exact), 10, 8000},
+	} {
+		w := newScene(t)
+		var running []*sandbox
+		for i := range 1000 {
+			for running = append(running, w.startAdd(w.nodes[i%tt.nodes], w.barePod(), tt.request)); len(running) == 50; {
+				w.run(time.Millisecond)
+				running = slices.DeleteFunc(running, (*sandbox).finished)
+			}
+		}
+		w.leasesAfter(time.Minute, 1000)
+		w.sent(name, 1000, tt.most)
+	}
+}
+
+func TestNetworksAreLeasedInParallel(t *testing.T) {
+	w := newScene(t)
+	start := w.elapsed
+	w.add(w.a, w.barePod(), slices.Repeat([]ipam.Request{sparse}, 16)...)
+	w.sent("16 networks", 16, 16)
+	if took := w.elapsed - start; took >= 2*latency {
+		t.Errorf("took %s of simulated time, want one round trip", took)
+	}
+}
+
+func TestLowestSkipsFullBlocksAndGaps(t *testing.T) {
+	w, r := newScene(t), lowest(request("10.0.3.254-10.0.4.0/16"))
+	r.Ranges[0].Usable = append(r.Ranges[0].Usable, request("10.0.9.7-10.0.9.200/16").Ranges[0].Usable...)
+	r.Ranges[0].Gateway = onlyAddr
+	for i, want := range []string{"10.0.3.254/16", "10.0.3.255/16", "10.0.4.0/16", "10.0.9.7/16", "10.0.9.8/16"} {
+		if got := w.add(w.nodes[i%2], w.barePod(), r).results[0].Addresses[0]; got.Address.String() != want || got.Gateway != onlyAddr {
+			t.Errorf("got %v, want %s and the gateway", got, want)
+		}
+	}
+}
+
+func TestAllOrNone(t *testing.T) {
+	w := newScene(t)
+	w.occupy(one, 1)
+	s := w.addWants(ErrFull, w.a, w.barePod(), sparse, request("fd00::1-fd00::9/64", "10.0.0.1-10.0.0.1/24"))
+	w.leasesAfter(0, 1)
+	want := `lease an address for net2 on network ns/net: no free address in range 10.0.0.0/24; enlarge the range, or run "weft get addresses -A" to see the holders`
+	if s.err.Error() != want {
+		t.Errorf("got %q, want %q", s.err, want)
+	}
+}
+
+func TestFullRangeIsRemembered(t *testing.T) {
+	w := newScene(t)
+	holder := w.add(w.a, w.barePod(), one)
+	w.requests = 0
+	for _, seconds := range []time.Duration{5, 10, 20, 40, 60, 60} {
+		w.addWants(ErrFull, w.a, w.barePod(), one)
+		w.sent("search", 1, 2)
+		w.run((seconds - 1) * time.Second)
+		w.addWants(ErrFull, w.a, w.barePod(), one)
+		w.sent("remembered", 0, 0)
+		w.run(time.Second)
+	}
+	w.addWants(ErrFull, w.a, w.barePod(), one)
+	w.del(holder) // a release on the same node ends the wait
+	w.run(time.Second)
+	w.add(w.a, w.barePod(), one)
+}
+
+func TestOldListDoesNotMakeRangeFull(t *testing.T) {
+	w, r := newScene(t), lowest(request("10.0.0.1-10.0.0.2/24"))
+	first := w.add(w.a, w.barePod(), r)
+	w.add(w.b, w.barePod(), r)
+	w.del(first)
+	w.run(time.Second)
+	w.add(w.b, w.barePod(), r)
+}
+
+func TestLeaseWithoutLabelsEndsSearch(t *testing.T) {
+	w := newScene(t)
+	w.occupy(single, 20)
+	for _, l := range w.mem.state.Leases {
+		l.Labels = nil
+	}
+	w.addWants(ErrFull, w.a, w.barePod(), single)
+}
+
+func TestRequestedAddress(t *testing.T) {
+	w, addr := newScene(t), netip.MustParseAddr("10.1.2.3")
+	r := asking(sparse, addr)
+	first := w.add(w.a, w.replica("first"), r)
+	w.sent("ADD", 1, 1)
+	for namespace, user := range map[string]string{"ns": "pod ns/first", "other": "another namespace's pod"} {
+		want := "lease an address for net1 on network ns/net: address is in use: 10.1.2.3 is leased to " + user +
+			` on node node0 (AddressLease e3b0c44298fc1c14.10.1.2.3); "weft get addresses -A" shows why`
+		if err := w.addWants(ErrInUse, w.b, Reference{Namespace: namespace, Name: "second"}, r).err; err.Error() != want {
+			t.Errorf("got %q, want %q", err, want)
+		}
+	}
+	w.inject("delete", loseRequest, 1) // a new sandbox does not wait for the release
+	w.del(first)
+	w.add(w.a, first.Pod, r)
+	w.leasesAfter(time.Minute, 1)
+}
+
+func TestInvalidRequests(t *testing.T) {
+	for name, change := range map[string]func(*ipam.Request){
+		"missing token":  func(r *ipam.Request) { r.Tokens = r.Tokens[:1] },
+		"empty token":    func(r *ipam.Request) { r.Tokens[0] = "" },
+		"repeated token": func(r *ipam.Request) { r.Tokens[0] = "b" },
+		"no subnet":      func(r *ipam.Request) { r.Ranges[0] = ipam.Range{} },
+		"reversed":       func(r *ipam.Request) { r.Ranges[0].Usable[0].Last = onlyAddr },
+		"overlapping":    func(r *ipam.Request) { r.Ranges[0].Usable = slices.Repeat(r.Ranges[0].Usable, 2) },
+		"other family":   func(r *ipam.Request) { r.Ranges[1].Requested = onlyAddr },
+	} {
+		r := request("10.0.0.5-10.0.0.9/24", "fd00::1-fd00::9/64")
+		r.Tokens = []string{"a", "b"}
+		change(&r)
+		if _, err := New(Config{}).Allocate(t.Context(), Owner{Record: "r"}, []ipam.Request{r}); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%s: %v, want ErrInvalid", name, err)
+		}
+	}
+}
+
+func TestRequestWithoutRanges(t *testing.T) {
+	w := newScene(t)
+	w.add(w.a, w.replica("web-0"), sticky(request()))
+	w.sent("ADD", 0, 0)
+}

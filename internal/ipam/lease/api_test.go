@@ -1,0 +1,84 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// brokenServer gives the responses that a real API server does not give on demand. test/lab/api has the
+// other tests of API.
+type brokenServer struct {
+	code     int // 0 refuses the connection
+	body     string
+	requests atomic.Int32
+}
+
+func (s *brokenServer) RoundTrip(*http.Request) (*http.Response, error) {
+	if s.requests.Add(1); s.code == 0 {
+		return nil, errNoAnswer
+	}
+	return &http.Response{StatusCode: s.code, Body: io.NopCloser(strings.NewReader(s.body))}, nil
+}
+
+func (s *brokenServer) allocator() *Allocator {
+	return New(Config{
+		Store: NewAPI(rest.NewInteractive(&url.URL{Scheme: "http", Host: "127.0.0.1"}, s)), Node: "a",
+		Journal: func() (string, error) { return "j", nil },
+		Check:   func(Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
+	})
+}
+
+func TestBrokenServer(t *testing.T) {
+	for name, tt := range map[string]struct {
+		server   *brokenServer
+		attempts int32
+		waits    time.Duration
+	}{
+		"no CRD":     {&brokenServer{code: 404, body: "404 page not found"}, 1, 0},
+		"forbidden":  {&brokenServer{code: 403}, 1, 0},
+		"overloaded": {&brokenServer{code: 429, body: `{"kind":"Status","details":{"retryAfterSeconds":2}}`}, writeAttempts, 8 * time.Second},
+		"timeout":    {&brokenServer{code: 504}, writeAttempts, 0},
+		"a proxy":    {&brokenServer{code: 200, body: `{"metadata":{}}`}, writeAttempts, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, r, start := tt.server.allocator(), one, time.Now()
+			r.Tokens = []string{"t"}
+			_, err := a.Allocate(t.Context(), Owner{Record: "r"}, []ipam.Request{r})
+			if n := tt.server.requests.Load(); err == nil || errors.Is(err, ErrFull) || n != tt.attempts || time.Since(start) < tt.waits {
+				t.Errorf("%s: %d attempts in %s: %v", name, n, time.Since(start), err)
+			}
+			if ended, err := podEnded(t.Context(), a.cfg.Store, Reference{Namespace: "ns", Name: "p", UID: "u"}); ended || err == nil {
+				t.Errorf("%s: pod ended = %v, %v; want an error", name, ended, err)
+			}
+		})
+	}
+}
+
+func TestListBackoff(t *testing.T) {
+	for code, want := range map[int][2]int32{0: {150, 310}, 403: {10, 30}} {
+		synctest.Test(t, func(t *testing.T) {
+			server := &brokenServer{code: code}
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+			defer cancel()
+			server.allocator().Run(ctx)
+			if n := server.requests.Load(); n < want[0] || n > want[1] {
+				t.Errorf("status %d: %d lists in 10 minutes, want %d to %d", code, n, want[0], want[1])
+			}
+		})
+	}
+}

@@ -1,0 +1,187 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+// reason checks that the explanation of onlyAddr's lease contains want, or is empty for "".
+func (w scene) reason(want string) {
+	w.t.Helper()
+	got, err := Reason(w.t.Context(), w, w.lease(onlyAddr))
+	if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+		w.t.Errorf("reason %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestCreateTimesOut(t *testing.T) {
+	w := newScene(t)
+	w.inject("create", loseAnswer, 1)
+	w.add(w.a, w.barePod(), one)
+	w.inject("create", loseAnswer, 1) // this time the lease has another token
+	w.addWants(ErrFull, w.a, w.barePod(), one)
+}
+
+func TestCreateLandsAfterDel(t *testing.T) {
+	w := newScene(t)
+	w.inject("create", loseRequest, writeAttempts)
+	s := w.wait(w.startAdd(w.a, w.barePod(), one))
+	w.leasesAfter(time.Minute, 0)
+	w.mem.put(Object("", "", onlyAddr, w.a.agent.holder(w.a.journal, s.Owner, &s.requests[0], 0)), true)
+	w.leasesAfter(settleTime, 0)
+}
+
+func TestLateDeleteMeetsReuse(t *testing.T) {
+	w := newScene(t)
+	first := w.add(w.a, w.barePod(), one)
+	w.inject("delete", loseAnswer, 1)
+	w.del(first)
+	w.leasesAfter(time.Second, 0)
+	w.add(w.b, w.barePod(), one)
+	w.leasesAfter(time.Minute, 1)
+	if got := w.injected[injection{"delete", noFault}]; got != 1 {
+		t.Errorf("the delete was repeated %d times, want 1", got)
+	}
+}
+
+func TestDelNeverComes(t *testing.T) {
+	w := newScene(t)
+	w.startOperator()
+	s := w.add(w.a, w.barePod(), one)
+	w.reason("")
+	w.pods[s.Pod.Name] = Pod{UID: s.Pod.UID, Finished: true}
+	w.reason("has finished")
+	w.deletePod(s.Pod)
+	w.leasesAfter(2*listInterval, 1)
+	w.reason("was deleted; node node0 has not confirmed")
+	w.powerOff(w.a)
+	w.powerOn(w.a)
+	w.leasesAfter(time.Second, 0)
+}
+
+func TestDelDuringOutage(t *testing.T) {
+	w := newScene(t)
+	first, second := w.add(w.a, w.barePod(), sparse), w.add(w.b, w.barePod(), sparse)
+	w.a.stopAgent()
+	w.b.partitioned = true
+	w.del(first)
+	w.del(second)
+	w.leasesAfter(10*time.Minute, 2)
+	w.startAgent(w.a)
+	w.leasesAfter(time.Second, 1)
+	w.b.partitioned = false
+	w.leasesAfter(requestTimeout+releaseRetry, 0)
+}
+
+func TestPartitionedNode(t *testing.T) {
+	w := newScene(t)
+	w.startOperator()
+	w.add(w.a, w.replica("web-0"), sticky(one))
+	w.a.partitioned, w.a.Ready = true, false
+	successor := w.replica("web-0")
+	w.run(2 * nodeGrace)
+	w.addWants(ErrInUse, w.b, successor, sticky(one))
+	w.reason("node node0 is not ready")
+	w.powerOff(w.a)
+	w.a.OutOfService = true
+	w.reason("node node0 is out of service")
+	w.run(time.Minute)
+	w.add(w.b, successor, sticky(one))
+}
+
+func TestAbsentNode(t *testing.T) {
+	w := newScene(t)
+	w.startOperator()
+	w.deletePod(w.add(w.a, w.barePod(), one).Pod)
+	remaining := w.add(w.a, w.barePod(), sparse)
+	w.powerOff(w.a)
+	for _, absent := range []bool{true, false, true} { // a return restarts the wait
+		w.a.absent = absent
+		w.leasesAfter(nodeGrace-time.Second, 2)
+	}
+	w.reason("absent for 10 minutes")
+	w.leasesAfter(2*time.Minute, 1)
+	w.deletePod(remaining.Pod)
+	w.leasesAfter(time.Minute, 0)
+}
+
+func TestHolderWithoutRecord(t *testing.T) {
+	for name, start := range map[string]func(scene) *sandbox{
+		"imported":    func(w scene) *sandbox { return w.importPod(w.a, onlyAddr) },
+		"wiped":       func(w scene) *sandbox { defer w.wipe(w.a); return w.add(w.a, w.barePod(), one) },
+		"quarantined": func(w scene) *sandbox { s := w.add(w.a, w.barePod(), one); s.quarantine(); return s },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newScene(t)
+			s := start(w)
+			w.pods[s.Pod.Name] = Pod{UID: "mirror", StaticUID: s.Pod.UID}
+			w.leasesAfter(10*time.Minute, 1)
+			w.del(s)
+			w.replica(s.Pod.Name) // another pod with that name
+			w.leasesAfter(podGrace-time.Second, 1)
+			if got := w.a.agent.Stats().Waiting; got != 1 {
+				t.Errorf("%d addresses are waiting, want 1", got)
+			}
+			w.leasesAfter(3*pollInterval, 0)
+		})
+	}
+}
+
+func TestImportedContainerWithRecord(t *testing.T) {
+	w := newScene(t)
+	w.a.agent.cfg.Running = w.exists
+	s := w.importPod(w.a, onlyAddr)
+	w.a.records[s.Container] = s
+	w.run(10 * time.Minute)
+	w.sent("a running pod", 1, 1)
+	w.deletePod(s.Pod)
+	w.leasesAfter(10*time.Minute, 1)
+	w.reason("imported address")
+	w.del(s)
+	w.leasesAfter(2*pollInterval, 0)
+}
+
+func TestWipeBeforeAllocation(t *testing.T) {
+	w := newScene(t)
+	s := w.startAdd(w.a, w.barePod(), one)
+	w.wipe(w.a)
+	if w.wait(s).err == nil {
+		t.Error("leased an address without a record")
+	}
+}
+
+func TestUnreadableRecord(t *testing.T) {
+	w := newScene(t)
+	s := w.add(w.a, w.barePod(), one)
+	w.del(s)
+	w.deletePod(s.Pod)
+	s.unreadable, w.a.records[s.Record] = true, s
+	w.leasesAfter(10*time.Minute, 1)
+	s.unreadable = false
+	w.leasesAfter(2*pollInterval, 0)
+}
+
+func TestLostLease(t *testing.T) {
+	w := newScene(t)
+	w.newClaim("vm")
+	w.add(w.a, w.launcher("vmi"), withClaim(one, "vm"))
+	clear(w.mem.state.Leases)
+	w.leasesAfter(2*listInterval, 1)
+	if w.lease(onlyAddr).Spec.Claim == nil || len(w.conflicts) > 0 {
+		t.Errorf("recreated %+v with conflicts %v; want the claim and no conflict", w.lease(onlyAddr).Spec, w.conflicts)
+	}
+
+	w.occupy(one, 1)
+	w.a.reconnect()
+	w.run(time.Minute)
+	if len(w.conflicts) != 1 || !errors.Is(w.conflicts[0], ErrInUse) || w.a.agent.Stats().Conflicts != 1 {
+		t.Errorf("conflicts %v, want one ErrInUse", w.conflicts)
+	}
+	w.del(w.sandboxes[0])
+	w.leasesAfter(time.Minute, 1) // the other node's
+}
