@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +23,8 @@ import (
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"github.com/weftnet/weft/internal/host/journal"
 )
 
 // Config configures a Registration.
@@ -30,6 +33,7 @@ type Config struct {
 	Node   string
 	Dir    string // usually /var/lib/kubelet
 	CDIDir string // if it exists, containers get device metadata files
+	Boot   string // boot ID; defaults to the current one
 	Client kubernetes.Interface
 	Plugin kubeletplugin.DRAPlugin
 
@@ -71,6 +75,9 @@ type Registration struct {
 
 // New returns a Registration that does nothing until Run.
 func New(cfg Config, log *slog.Logger) *Registration {
+	if cfg.Boot == "" {
+		cfg.Boot = journal.BootID()
+	}
 	if cfg.Slow == 0 {
 		cfg.Slow = slow
 	}
@@ -91,9 +98,30 @@ func (r *Registration) pluginDir() string {
 	return filepath.Join(r.cfg.Dir, "plugins", r.cfg.Driver)
 }
 
+// socketName differs between boots. The kubelet backs off for up to two minutes on the path of a
+// socket that a reboot left behind, even after a new socket replaces it. The suffix is short
+// because the longest driver name must still fit in a socket address.
+func (r *Registration) socketName() string {
+	return fmt.Sprintf("%s_%.3s.sock", r.cfg.Driver, r.cfg.Boot)
+}
+
+// removeStaleSockets removes the driver's registration sockets of other boots and versions.
+func (r *Registration) removeStaleSockets() error {
+	entries, err := os.ReadDir(r.registryDir())
+	if err != nil {
+		return fmt.Errorf("find the kubelet's plugin registry (check networkDriver.kubeletDir): %w", err)
+	}
+	for _, e := range entries {
+		if name := e.Name(); name == r.cfg.Driver+"-reg.sock" || strings.HasPrefix(name, r.cfg.Driver+"_") { // no driver name has an underscore
+			err = errors.Join(err, os.Remove(filepath.Join(r.registryDir(), name)))
+		}
+	}
+	return err
+}
+
 func (r *Registration) sockets() []string {
 	return []string{
-		filepath.Join(r.registryDir(), r.cfg.Driver+"-reg.sock"),
+		filepath.Join(r.registryDir(), r.socketName()),
 		filepath.Join(r.pluginDir(), "dra.sock"),
 	}
 }
@@ -132,8 +160,8 @@ func (r *Registration) attempt(ctx context.Context, attempt int) (registered boo
 		return false, err
 	}
 	// Check first: the helper leaks its first socket if it cannot create the second.
-	if _, err := os.Stat(r.registryDir()); err != nil {
-		return false, fmt.Errorf("find the kubelet's plugin registry (check networkDriver.kubeletDir): %w", err)
+	if err := r.removeStaleSockets(); err != nil {
+		return false, err
 	}
 	statuses := make(chan *registerapi.RegistrationStatus)
 	// Calls in progress end with the sockets, not with ctx.
@@ -169,6 +197,7 @@ func (r *Registration) start(serving context.Context, statuses chan<- *registera
 		kubeletplugin.KubeClient(r.cfg.Client),
 		kubeletplugin.NodeName(r.cfg.Node),
 		kubeletplugin.RegistrarDirectoryPath(r.registryDir()),
+		kubeletplugin.RegistrarSocketFilename(r.socketName()),
 		kubeletplugin.PluginDataDirectoryPath(r.pluginDir()),
 		// The default lock could queue a call behind a slow one, past the kubelet's timeout.
 		kubeletplugin.Serialize(false),

@@ -87,7 +87,7 @@ func start(t *testing.T, edit func(*kubelet.Config)) *rig {
 		client: kubelettest.API(node),
 	}
 	cfg := kubelet.Config{
-		Driver: driver, Node: node, Dir: dir, Client: rig.client, Plugin: rig.plugin,
+		Driver: driver, Node: node, Dir: dir, Boot: "b02c5a1e", Client: rig.client, Plugin: rig.plugin,
 		Interval: time.Millisecond, Timeout: time.Minute, MaxAttempts: 3, Slow: 10 * time.Millisecond, Check: 5 * time.Millisecond,
 		Report: func(s kubelet.Status) { rig.statuses <- s },
 	}
@@ -114,7 +114,7 @@ func start(t *testing.T, edit func(*kubelet.Config)) *rig {
 
 func (r *rig) sockets() []string {
 	return []string{
-		filepath.Join(r.dir, "plugins_registry", driver+"-reg.sock"),
+		filepath.Join(r.dir, "plugins_registry", driver+"_b02.sock"),
 		filepath.Join(r.dir, "plugins", driver, "dra.sock"),
 	}
 }
@@ -366,4 +366,23 @@ func TestEndWithoutServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-r.plugin.unprepared
+}
+
+// After a reboot the driver registers on a new path, on which the kubelet is not backing off.
+func TestSocketsOfEarlierBoots(t *testing.T) {
+	t.Parallel()
+	kept := map[string]bool{driver + "-reg.sock": false, driver + "_b01.sock": false, driver + "-other_b01.sock": true}
+	r := start(t, func(c *kubelet.Config) {
+		for name := range kept {
+			if err := os.WriteFile(filepath.Join(c.Dir, "plugins_registry", name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+	r.register(&registerapi.RegistrationStatus{PluginRegistered: true})
+	for name, want := range kept {
+		if _, err := os.Lstat(filepath.Join(r.dir, "plugins_registry", name)); (err == nil) != want {
+			t.Errorf("%s: want kept=%t, got error %v", name, want, err)
+		}
+	}
 }

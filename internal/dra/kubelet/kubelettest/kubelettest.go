@@ -14,7 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -40,10 +39,12 @@ type Kubelet struct {
 	dir string
 
 	mu     sync.Mutex
-	known  map[string]string      // driver: endpoint
+	known  map[string]sockets     // by driver
 	seen   map[string]os.FileInfo // registration sockets already handled
 	refuse string
 }
+
+type sockets struct{ registration, endpoint string }
 
 const pollInterval = 2 * time.Millisecond
 
@@ -58,7 +59,7 @@ func Start(t testing.TB) *Kubelet {
 	if err := os.Mkdir(filepath.Join(dir, "plugins_registry"), mode); err != nil {
 		t.Fatal(err)
 	}
-	k := &Kubelet{t: t, dir: dir, known: map[string]string{}, seen: map[string]os.FileInfo{}}
+	k := &Kubelet{t: t, dir: dir, known: map[string]sockets{}, seen: map[string]os.FileInfo{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() { k.watch(ctx) })
@@ -94,8 +95,8 @@ func (k *Kubelet) Restart() {
 func (k *Kubelet) Drivers() (names []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for name := range k.known {
-		if _, err := os.Lstat(k.registry(name)); err == nil {
+	for name, s := range k.known {
+		if _, err := os.Lstat(s.registration); err == nil {
 			names = append(names, name)
 		}
 	}
@@ -120,21 +121,13 @@ func API(node string) *fake.Clientset {
 	return client
 }
 
-const suffix = "-reg.sock"
-
-func (k *Kubelet) registry(driver string) string {
-	return filepath.Join(k.dir, "plugins_registry", driver+suffix)
-}
-
 func (k *Kubelet) watch(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		entries, _ := os.ReadDir(filepath.Join(k.dir, "plugins_registry"))
 		for _, e := range entries {
-			if driver, ok := strings.CutSuffix(e.Name(), suffix); ok {
-				k.register(ctx, driver)
-			}
+			k.register(ctx, filepath.Join(k.dir, "plugins_registry", e.Name()))
 		}
 		select {
 		case <-ticker.C:
@@ -144,8 +137,7 @@ func (k *Kubelet) watch(ctx context.Context) {
 	}
 }
 
-func (k *Kubelet) register(ctx context.Context, driver string) {
-	path := k.registry(driver)
+func (k *Kubelet) register(ctx context.Context, path string) {
 	info, err := os.Lstat(path)
 	if err != nil {
 		return
@@ -178,7 +170,7 @@ func (k *Kubelet) register(ctx context.Context, driver string) {
 	defer k.mu.Unlock()
 	k.seen[path] = info
 	if refuse == "" {
-		k.known[plugin.Name] = plugin.Endpoint
+		k.known[plugin.Name] = sockets{registration: path, endpoint: plugin.Endpoint}
 	}
 }
 
@@ -225,7 +217,7 @@ func (k *Kubelet) Unprepare(ctx context.Context, driver string, claims ...*drapb
 
 func (k *Kubelet) call(driver string, f func(drapb.DRAPluginClient) error) error {
 	k.mu.Lock()
-	endpoint := k.known[driver]
+	endpoint := k.known[driver].endpoint
 	k.mu.Unlock()
 	conn, err := dial(endpoint)
 	if err != nil {
