@@ -60,7 +60,10 @@ const (
 	pause        = time.Second
 	firstBackoff = 5 * time.Second
 	maxBackoff   = 5 * time.Minute
+	overtime     = time.Minute // how long work may continue after its hook has answered
 )
+
+var errTimeout = errors.New("timed out")
 
 // Plugin is the NRI plugin.
 type Plugin struct {
@@ -70,6 +73,7 @@ type Plugin struct {
 	stopping   <-chan struct{} // closed when Run must stop
 	hooks      sync.RWMutex    // read-locked by each running hook
 	timeout    atomic.Int64    // the runtime's request timeout; 0 if it did not send one
+	attaching  sync.Map        // *context.CancelFunc of each running hand-over, to its sandbox ID
 
 	mu         sync.Mutex
 	generation int             // number of Synchronize calls
@@ -197,14 +201,13 @@ func (p *Plugin) withTimeout(ctx context.Context, f func(context.Context) error,
 	default:
 	}
 	limit := cmp.Or(p.cfg.Limit, cmp.Or(time.Duration(p.timeout.Load()), stub.DefaultRequestTimeout)*3/4)
-	const reserve = 10 // a tenth of the time is kept for rollback
-	hook, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
+	hook, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w after %s; continuing in the background", errTimeout, limit))
 	done := make(chan error, 1)
 	var decided atomic.Bool // set by the first of f finishing and the hook timing out
 	p.workers.Go(func() {   //nolint:contextcheck // the work must finish even after the hook returns
 		defer cancel()
 		// f notices the deadline between links, but not during a system call.
-		ctx, cancel := context.WithTimeoutCause(p.background, limit-limit/reserve, fmt.Errorf("timed out after %s", limit))
+		ctx, cancel := context.WithTimeout(p.background, limit+overtime)
 		defer cancel()
 		err := f(ctx)
 		if decided.CompareAndSwap(false, true) {
@@ -227,20 +230,22 @@ func (p *Plugin) withTimeout(ctx context.Context, f func(context.Context) error,
 // hooks implements the NRI callbacks.
 type hooks struct{ p *Plugin }
 
-// RunPodSandbox attaches the pod's devices. An error fails the sandbox.
+// RunPodSandbox attaches the pod's devices. An error fails the sandbox. A slow hand-over does not,
+// because the next sandbox would be as slow; CreateContainer fails until it has finished.
 func (h hooks) RunPodSandbox(ctx context.Context, pod *api.PodSandbox) error {
-	p := h.p
-	return h.attach(ctx, pod, func(err error) {
-		if err == nil { // the sandbox has already been rejected
-			err = p.cfg.Handover.Detach(p.background, pod.GetId())
-		}
-		p.cfg.Log.Warn("device hand-over exceeded the NRI timeout", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "undo_error", err)
-	}, func(context.Context) error { return nil })
+	if err := h.attach(ctx, pod, func(context.Context) error { return nil }); !errors.Is(err, errTimeout) {
+		return err
+	}
+	return nil
 }
 
 // attach moves a pod's links and then calls rest, under one time limit.
-func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, late func(error), rest func(context.Context) error) error {
+func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, rest func(context.Context) error) error {
 	err := h.p.withTimeout(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		h.p.attaching.Store(&cancel, pod.GetId())
+		defer h.p.attaching.Delete(&cancel)
 		if _, err := h.p.cfg.Handover.Attach(ctx, sandbox(pod)); errors.Is(err, handover.ErrLinkLeft) {
 			// The pod may have moved or rebound the link on purpose. Failing would block its
 			// containers forever, because the kubelet keeps the sandbox.
@@ -249,7 +254,9 @@ func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, late func(error)
 			return err
 		}
 		return rest(ctx)
-	}, late)
+	}, func(err error) {
+		h.p.cfg.Log.Warn("device hand-over exceeded the NRI timeout", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
+	})
 	if err != nil {
 		return fmt.Errorf("attach claimed devices to pod %s/%s: %w", pod.GetNamespace(), pod.GetName(), err)
 	}
@@ -283,6 +290,11 @@ func (h hooks) RemovePodSandbox(ctx context.Context, pod *api.PodSandbox) error 
 func (h hooks) detach(ctx context.Context, pod *api.PodSandbox) {
 	p := h.p
 	p.noteEnd(pod.GetId())
+	for cancel, id := range p.attaching.Range {
+		if id == pod.GetId() { // or it could take the links from the pod's next sandbox
+			(*cancel.(*context.CancelFunc))()
+		}
+	}
 	logError := func(err error) {
 		if err != nil {
 			p.cfg.Log.Warn("cannot return the pod's devices to the host; will retry", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "sandbox", pod.GetId(), "error", err)
@@ -295,8 +307,7 @@ func (h hooks) detach(ctx context.Context, pod *api.PodSandbox) {
 // after a late RunPodSandbox.
 func (h hooks) CreateContainer(ctx context.Context, pod *api.PodSandbox, _ *api.Container) (*api.ContainerAdjustment, []*api.ContainerUpdate, error) {
 	var paths []string
-	// A late hand-over is not undone: other containers may be running.
-	err := h.attach(ctx, pod, func(error) {}, func(ctx context.Context) (err error) {
+	err := h.attach(ctx, pod, func(ctx context.Context) (err error) {
 		paths, err = h.p.cfg.Handover.Nodes(ctx, pod.GetUid())
 		return err
 	})

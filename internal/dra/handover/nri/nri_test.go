@@ -82,6 +82,9 @@ func (h *fakeHandover) Attach(ctx context.Context, s handover.Sandbox) ([]handov
 	if s.Yields {
 		call += " yields"
 	}
+	if ctx.Err() != nil {
+		call += " canceled"
+	}
 	if s.Static {
 		call += " static"
 	}
@@ -319,22 +322,28 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// A blocked kernel fails the sandbox in time, the late result is undone, and the plugin stays
-// connected.
+// With a blocked kernel the hook answers in time, and the hand-over continues unless its sandbox stops.
 func TestLate(t *testing.T) {
-	r := newRig(t, shortLimit)
+	r := newRig(t, func(cfg *nri.Config) { cfg.Limit = 50 * time.Millisecond })
 	rt, _ := r.runtime()
-	block := make(chan struct{})
-	r.handover.blocks["s1"] = block
-	err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s1", "/run/netns/a")})
-	if err == nil || !strings.Contains(err.Error(), "timed out after 1s") {
-		t.Errorf("error is %v", err)
+	slow, stops := make(chan struct{}), make(chan struct{})
+	r.handover.blocks["slow"], r.handover.blocks["stops"], r.handover.inside = slow, stops, make(chan string)
+	for _, id := range []string{"slow", "stops"} {
+		if err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod(id, "/run/netns/a")}); err != nil {
+			t.Error(err)
+		}
+		r.blockedIn(id)
 	}
-	if err := rt.RunPodSandbox(t.Context(), &api.RunPodSandboxRequest{Pod: pod("s2", "/run/netns/b")}); err != nil {
+	if err := rt.StopPodSandbox(t.Context(), &api.StopPodSandboxRequest{Pod: pod("stops", "")}); err != nil {
 		t.Error(err)
 	}
-	close(block)
-	r.until("attach p1 s2 /run/netns/b", "attach p1 s1 /run/netns/a", "detach s1")
+	want := []string{"detach stops", "attach p1 stops /run/netns/a canceled", "attach p1 slow /run/netns/a"}
+	r.until(want[:1]...)
+	close(stops)
+	r.until(want[:2]...)
+	close(slow)
+	r.stop() // waits for the hand-over
+	r.until(want...)
 }
 
 // A late CreateContainer does not take devices from the pod's other containers.

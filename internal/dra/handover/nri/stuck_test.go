@@ -21,7 +21,8 @@ func TestFollowsRuntimeTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.until("attach p1 s1 /run/netns/a")
-	if deadline := r.handover.deadline; deadline.Before(start.Add(runtimeTimeout/2)) || time.Until(deadline) > runtimeTimeout*3/4 {
+	const overtime = time.Minute
+	if deadline := r.handover.deadline.Add(-overtime); deadline.Before(start.Add(runtimeTimeout/2)) || time.Until(deadline) > runtimeTimeout*3/4 {
 		t.Errorf("Attach had %s of the runtime's %s", deadline.Sub(start), runtimeTimeout)
 	}
 }
