@@ -68,6 +68,7 @@ type Kernel interface {
 	NamespaceID(path string) (uint64, error)
 	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
 	CheckSysctl(s kernel.Sysctl) error
+	MACWasSet(name string) bool
 	CheckVFIO(f kernel.Function) error
 	Rebind(addr kernel.PCIAddr, driver string) error
 	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)

@@ -119,6 +119,37 @@ func (c *Claims) adopt(ctx context.Context, claim *resourceapi.ResourceClaim, dr
 	return errors.Join(c.recordAdopted(ctx, rec, body, prepared), unreadable)
 }
 
+// AdoptAbandoned asynchronously adopts a claim that a previous driver prepared on this node for a pod
+// that no longer exists. syncClaims cannot find it, and its status, the only description of what to
+// restore, is about to be deleted. It is then released like any orphan.
+func (c *Claims) AdoptAbandoned(claim *resourceapi.ResourceClaim, driver string) {
+	body, prepared, _ := readStatus(claim, driverResults(claim, driver), c.cfg.Node, driver) // unreadable entries cannot be restored
+	if len(body.Devices) == 0 || len(c.cfg.Store.OfClaim(claim.UID)) > 0 {
+		return
+	}
+	consumers := claim.Status.ReservedFor
+	c.remote.add("adopt "+body.UID, 0, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+		defer cancel()
+		_, pods, err := c.cfg.API.OfNode(ctx)
+		if pods == nil || slices.ContainsFunc(consumers, func(r resourceapi.ResourceClaimConsumerReference) bool { return pods[r.UID] != nil }) {
+			return err
+		}
+		rec, l, err := c.acquire(ctx, types.UID(body.UID))
+		if err != nil {
+			return err
+		}
+		defer rec.Close() //nolint:errcheck // the writes have been checked
+		if l.phase != none {
+			return nil
+		}
+		if err := c.recordAdopted(ctx, rec, body, prepared); err != nil {
+			c.cfg.Log.WarnContext(ctx, "cannot adopt claim; skipping it", "claim", nameOf(body).String(), "claim_uid", body.UID, "error", err)
+		}
+		return nil
+	})
+}
+
 // alreadyUnprepared distinguishes a claim that Weft has unprepared from one that another driver
 // prepared. Neither has a record, and both keep their status entry until deallocation. A claim from a
 // Weft pool once had a record, and the kubelet only unprepares claims of pods that are ending.

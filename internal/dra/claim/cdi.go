@@ -5,6 +5,7 @@ package claim
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/renameio/v2"
 	resourceapi "k8s.io/api/resource/v1"
@@ -24,11 +26,14 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
 	cdiKind    = v2alpha1.DefaultDriverName + "/net"
 	cdiVersion = "0.5.0" // the oldest that allows a device name to start with a digit
+
+	refreshPause = 5 * time.Second // batches inventory changes
 )
 
 // kubeletDevices builds the response to Prepare and writes the claim's CDI spec. The runtime
@@ -155,6 +160,43 @@ func (c *Claims) RefreshCDI(rows []device.Allocation) error {
 		}
 	}
 	return nil
+}
+
+// watchDeviceNodes refreshes the claims that have device nodes after each inventory change. Without
+// NRI, nothing calls the agent before a container restarts.
+func (c *Claims) watchDeviceNodes(ctx context.Context) {
+	for {
+		changed := c.cfg.Store.Changed()
+		for _, row := range c.cfg.Store.Allocations() {
+			if len(c.deviceNodes(row)) > 0 {
+				c.local.add("refresh "+string(row.ClaimUID), 0, func(ctx context.Context) error { return c.refresh(ctx, row.ClaimUID) })
+			}
+		}
+		wake.Pause(ctx, refreshPause)
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// refresh binds a prepared claim's recreated VFs again and updates its CDI spec.
+func (c *Claims) refresh(ctx context.Context, uid types.UID) error {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	rec, l, err := c.acquire(ctx, uid)
+	if err != nil {
+		return err
+	}
+	defer rec.Close() //nolint:errcheck // nothing is written
+	if l.phase != ready || c.reservations.notReadyError(uid) != nil {
+		return nil
+	}
+	if err = errors.Join(c.repair(ctx, l), c.RefreshCDI(c.cfg.Store.OfClaim(uid))); err != nil {
+		c.cfg.Log.WarnContext(ctx, "cannot update a claim's device nodes; retrying", "claim", nameOf(l.body).String(), "error", err)
+	}
+	return err
 }
 
 func (c *Claims) cdiPath(uid types.UID) string {

@@ -47,6 +47,7 @@ type store interface {
 	Device(name string) (device.Device, bool)
 	Allocations() []device.Allocation
 	OfClaim(uid types.UID) []device.Allocation
+	Changed() <-chan struct{}
 	rows
 }
 
@@ -153,12 +154,13 @@ func (c *Claims) podName(kind device.ManagerType, dev device.Device, config v2al
 
 func (c *Claims) String() string { return "claims" }
 
-// Run retries failed releases, setups and status writes until ctx is done.
+// Run retries failed releases, setups and status writes, and keeps CDI specs current, until ctx is done.
 func (c *Claims) Run(ctx context.Context) error {
-	var both sync.WaitGroup
-	both.Go(func() { c.local.run(ctx) })
-	both.Go(func() { c.remote.run(ctx) })
-	both.Wait()
+	var all sync.WaitGroup
+	all.Go(func() { c.local.run(ctx) })
+	all.Go(func() { c.remote.run(ctx) })
+	all.Go(func() { c.watchDeviceNodes(ctx) })
+	all.Wait()
 	return nil
 }
 

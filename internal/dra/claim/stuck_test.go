@@ -149,3 +149,19 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 		})
 	}
 }
+
+// Neither a pod nor an Unprepare leads to this claim, and its status disappears.
+func TestAbandonedClaimIsRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestNode(t, newMachine(t))
+		before := w.machine.Snapshot()
+		must(t, w.machine.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
+		w.AdoptAbandoned(preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0), driver)
+		go w.Run(t.Context()) //nolint:errcheck // always nil
+		wait(time.Second)
+		expect(t, "reserved devices", 1, len(w.rows.Allocations()))
+		wait(2 * orphanGrace)
+		expect(t, "host", before, w.machine.Snapshot())
+		w.expectClean(t)
+	})
+}

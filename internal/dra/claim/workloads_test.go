@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -38,7 +39,8 @@ func equippedMachine(t *testing.T) *kerneltest.Machine {
 	m := newMachine(t)
 	m.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.RDMA = "7", "mlx5_1" })
 	must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(77), QinQ: true}))
-	m.AddLink(host(), kernel.Link{Name: "eth1", Kind: "device", Parent: "virtio/virtio1", MAC: mac(1)})
+	m.AddLink(host(), kernel.Link{Name: "eth1", Kind: "device", Parent: "virtio/virtio1", MAC: mac(1), MinMTU: 128, MaxMTU: 1500})
+	m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MinMTU, l.MaxMTU = 68, 9216 })
 	return m
 }
 
@@ -204,12 +206,14 @@ func (w *testNode) moveVF(t *testing.T, from, to kernel.Namespace) {
 
 func TestRejectedBeforeAnyChange(t *testing.T) {
 	for want, c := range map[string]struct{ device, pool, class, parameters string }{
-		"driver: not allowed in pool other":         {deviceName(0), "other", `{}`, vfioParameters},
-		"vhostNet: not allowed in pool other":       {deviceName(0), "other", `{}`, `{"vhostNet":true}`},
-		"has no IOMMU group":                        {deviceName(1), "sriov-pool", `{}`, vfioParameters},
-		"driver vfio-pci: eth1 is not an SR-IOV VF": {"nic-eth1", "sriov-pool", `{}`, `{"driver":"vfio-pci"}`},
-		"mtu: cannot be used with driver":           {deviceName(0), "sriov-pool", `{"mtu":1400}`, vfioParameters},
-		"interfaceSysctlIPv4: typo is not":          {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"interfaceSysctlIPv4":{"typo":"1"}}`},
+		"driver: not allowed in pool other":           {deviceName(0), "other", `{}`, vfioParameters},
+		"vhostNet: not allowed in pool other":         {deviceName(0), "other", `{}`, `{"vhostNet":true}`},
+		"has no IOMMU group":                          {deviceName(1), "sriov-pool", `{}`, vfioParameters},
+		"driver vfio-pci: eth1 is not an SR-IOV VF":   {"nic-eth1", "sriov-pool", `{}`, `{"driver":"vfio-pci"}`},
+		"mtu: cannot be used with driver":             {deviceName(0), "sriov-pool", `{"mtu":1400}`, vfioParameters},
+		"mtu 9217: ens1f0v0 supports only 68 to 9216": {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"mtu":9217}`},
+		"mtu 127: eth1 supports only 128 to 1500":     {"nic-eth1", "sriov-pool", `{}`, `{"mtu":127}`},
+		"interfaceSysctlIPv4: typo is not":            {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"interfaceSysctlIPv4":{"typo":"1"}}`},
 	} {
 		w := newTestNode(t, equippedMachine(t))
 		w.machine.Fail("CheckSysctl typo", fs.ErrNotExist)
@@ -288,6 +292,22 @@ func TestCDISpecFollowsRenumbering(t *testing.T) {
 	must(t, err)
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/vfio/8")
+}
+
+func TestCDISpecFollowsRecreatedVFWithoutHandOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestNode(t, equippedMachine(t))
+		c := w.claim(deviceName(0), vfioParameters)
+		w.mustPrepare(t, c)
+		go w.Run(t.Context()) //nolint:errcheck // always nil
+		wait(time.Minute)
+		must(t, errors.Join(w.machine.SetNumVFs(pf, 0), w.machine.SetNumVFs(pf, vfs)))
+		w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+		wait(time.Minute)
+		spec, _ := os.ReadFile(w.cdiPath(c.UID))
+		expectText(t, string(spec), "/dev/vfio/8")
+		expectText(t, w.machine.Snapshot()["function "+string(vf0)], "vfio-pci")
+	})
 }
 
 func TestPassOnResetsTheDevice(t *testing.T) {

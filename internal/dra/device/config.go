@@ -57,3 +57,11 @@ func RejectVFParameters(name string, c v2alpha1.DeviceConfig) error {
 func Passes(allowed []string, value string) bool {
 	return len(allowed) == 0 || value != "" && slices.Contains(allowed, value)
 }
+
+// CheckMTU rejects an MTU that the link's driver does not support.
+func CheckMTU(link kernel.Link, c v2alpha1.DeviceConfig) error {
+	if mtu := int(c.MTU); mtu != 0 && link.MaxMTU != 0 && (mtu < link.MinMTU || mtu > link.MaxMTU) {
+		return fmt.Errorf("mtu %d: %s supports only %d to %d", mtu, link.Name, link.MinMTU, link.MaxMTU)
+	}
+	return nil
+}

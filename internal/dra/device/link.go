@@ -5,9 +5,11 @@ package device
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"syscall"
 	"time"
@@ -99,4 +101,12 @@ func AwaitLink(ctx context.Context, timeout time.Duration, find func() (kernel.L
 			return link, err
 		}
 	}
+}
+
+// RandomMAC returns a locally administered unicast address.
+func RandomMAC() net.HardwareAddr {
+	mac := make(net.HardwareAddr, 6)
+	_, _ = rand.Read(mac) // never fails
+	mac[0] = mac[0]&^1 | 2
+	return mac
 }

@@ -34,12 +34,11 @@ type saved struct {
 	MAC  net.HardwareAddr `json:"mac,omitempty"`
 }
 
-// newSaved chooses a mark and a MAC address: locally administered, unicast.
+// newSaved chooses a mark and a MAC address.
 func newSaved() saved {
-	b := make([]byte, 10)
+	b := make([]byte, 4)
 	_, _ = rand.Read(b) // never fails
-	b[0] = b[0]&^1 | 2
-	return saved{MAC: b[:6], Mark: markPrefix + hex.EncodeToString(b[6:])}
+	return saved{MAC: device.RandomMAC(), Mark: markPrefix + hex.EncodeToString(b)}
 }
 
 func parseSaved(data device.Saved) (saved, error) {

@@ -107,7 +107,8 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 	case slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Parent == link.Parent && l.Index != link.Index }):
 		err = fmt.Errorf("%s shares device %s with another interface", name, link.Parent)
 	case use != "":
-		err = fmt.Errorf("%s is used by the host: %s", name, use)
+		err = fmt.Errorf("%s is used by the host: %s; if the host does not need it, "+
+			"make it unmanaged in NetworkManager or systemd-networkd, remove its addresses and set it down", name, use)
 	case link.Up:
 		err = fmt.Errorf("%s is up, so the host may be using it; if it is not, run: ip link set %[1]s down", name)
 	}
@@ -127,14 +128,14 @@ func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
 }
 
 // Inspect checks again that the interface is unused, and saves its state.
-func (m *Manager) Inspect(dev device.Device, _ v2alpha1.DeviceConfig) (device.Saved, error) {
+func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (device.Saved, error) {
 	links, err := m.conf.Kernel.Links(kernel.Namespace{})
 	if err != nil {
 		return nil, err
 	}
 	d, _ := dev.(Device)
 	_, link, err := m.usable(d.IfName, links)
-	if err != nil {
+	if err = cmp.Or(err, device.CheckMTU(link, config)); err != nil {
 		return nil, err
 	}
 	if link.Parent != d.Parent {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -59,7 +60,7 @@ func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s sa
 		return fmt.Errorf("the link of VF %s is not in the host's network namespace; "+
 			"stop any process that holds the pod's namespace, or rebind the VF's driver: %w", d.Addr, err)
 	}
-	return errors.Join(m.restorePF(ctx, f, s, config, userSpace), m.restoreLink(s, d.KernelIfaceName, link))
+	return errors.Join(m.restorePF(ctx, f, s, config, userSpace), m.restoreLink(s, d.KernelIfaceName, f.Driver, link))
 }
 
 // restorePF writes only differences, because a PF that rejected the claim's settings would
@@ -89,10 +90,12 @@ func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, con
 
 // restoreLink compares first, because restoring drops addresses and a link that never left may
 // have some. State that was not saved is reset to the hardware's MAC and the default flags.
-func (m *Manager) restoreLink(s saved, name string, link kernel.Link) error {
+func (m *Manager) restoreLink(s saved, name, driver string, link kernel.Link) error {
 	want := kernel.LinkState{Name: name, AltNames: link.AltNames, MAC: link.PermMAC, MTU: link.MTU, Up: link.Up}
 	if s.Link != nil {
 		want = *s.Link
+	} else if lostOwnMAC(driver, link) && m.conf.Kernel.MACWasSet(link.Name) {
+		want.MAC = device.RandomMAC() // a PF that has assigned one rejects this, which keeps its own
 	}
 	if len(want.MAC) == 0 {
 		want.MAC = link.MAC
@@ -105,4 +108,10 @@ func (m *Manager) restoreLink(s saved, name string, link kernel.Link) error {
 		return fmt.Errorf("restore the link of VF %s: %w", link.PCI, err)
 	}
 	return nil
+}
+
+// lostOwnMAC reports whether the permanent address cannot replace one that a pod may have set. At a
+// reset, Intel's VF drivers can make the current address the permanent one.
+func lostOwnMAC(driver string, link kernel.Link) bool {
+	return len(link.PermMAC) == 0 || bytes.Equal(link.PermMAC, link.MAC) && slices.Contains([]string{"igbvf", "ixgbevf", "iavf"}, driver)
 }

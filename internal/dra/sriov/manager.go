@@ -29,6 +29,7 @@ type machine interface {
 	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
 	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
+	MACWasSet(name string) bool
 	CheckVFIO(f kernel.Function) error
 	Rebind(addr kernel.PCIAddr, driver string) error
 	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)

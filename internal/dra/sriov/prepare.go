@@ -72,7 +72,7 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 		return s, fmt.Errorf("find the link of VF %s: %w", f.Addr, err)
 	}
 	// The VF may have changed since the scan.
-	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link)); err != nil {
+	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link), device.CheckMTU(link, config)); err != nil {
 		return s, err
 	}
 	if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil {

@@ -432,3 +432,5 @@ func withAddr(s string) func(*kernel.Link) {
 }
 
 var errRefused = errors.New("refused")
+
+func (n *node) MACWasSet(string) bool { return false }

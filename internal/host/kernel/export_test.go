@@ -6,6 +6,7 @@ package kernel
 import (
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 )
@@ -56,4 +57,15 @@ func SocketIn(ns Namespace, open func() (int, error)) (fd int, err error) {
 		})
 	})
 	return fd, err
+}
+
+// VFAnswers returns the number of VFs in the answer that finds a PF's link, and the size of the
+// answer that lists their settings.
+func (m *Machine) VFAnswers(pf PCIAddr) (inLookup, size int, err error) {
+	err = m.uplink(pf, func(n *Netns, l netlink.Link) error {
+		answers, err := n.requestVFs(l)
+		inLookup, size = len(l.Attrs().Vfs), len(slices.Concat(answers...))
+		return err
+	})
+	return inLookup, size, err
 }

@@ -32,6 +32,9 @@ type Link struct {
 	// Only Links and Machine.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
+
+	// MinMTU and MaxMTU are the driver's limits, or 0. Only Machine.Links and Machine.LinkOf fill them in.
+	MinMTU, MaxMTU int
 }
 
 // Links lists the namespace's interfaces in the order of their index, with the addresses of

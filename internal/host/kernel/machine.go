@@ -5,6 +5,7 @@ package kernel
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -91,7 +92,11 @@ func inside(ns Namespace, f func(*Netns) error) error {
 func (m *Machine) Links(ns Namespace) ([]Link, error) {
 	var all []Link
 	err := inside(ns, func(n *Netns) (err error) {
-		all, err = n.links(n.listWithoutVFs)
+		limits := map[int]mtuRange{}
+		all, err = n.links(func() ([]netlink.Link, error) { return n.listWithLimits(limits) })
+		for i, l := range all {
+			all[i].MinMTU, all[i].MaxMTU = limits[l.Index].min, limits[l.Index].max
+		}
 		return err
 	})
 	return all, err
@@ -108,7 +113,10 @@ func (m *Machine) LinkByIndex(ns Namespace, index int) (Link, error) {
 }
 
 // listWithoutVFs lists links without VF details, which can require slow firmware calls.
-func (n *Netns) listWithoutVFs() ([]netlink.Link, error) {
+func (n *Netns) listWithoutVFs() ([]netlink.Link, error) { return n.listWithLimits(map[int]mtuRange{}) }
+
+// listWithLimits is listWithoutVFs, and adds each link's MTU limits by index.
+func (n *Netns) listWithLimits(limits map[int]mtuRange) ([]netlink.Link, error) {
 	request, err := n.request(unix.RTM_GETLINK, unix.NLM_F_DUMP, 0)
 	if err != nil {
 		return nil, err
@@ -122,8 +130,35 @@ func (n *Netns) listWithoutVFs() ([]netlink.Link, error) {
 		if all[i], err = netlink.LinkDeserialize(nil, a); err != nil {
 			return nil, err
 		}
+		if limits[all[i].Attrs().Index], err = parseMTURange(a[unix.SizeofIfInfomsg:]); err != nil {
+			return nil, err
+		}
 	}
 	return all, nil
+}
+
+type mtuRange struct{ min, max int }
+
+// parseMTURange decodes two attributes that the netlink library skips.
+func parseMTURange(attrs []byte) (r mtuRange, err error) {
+	err = eachAttr(attrs, func(kind uint16, value []byte) error {
+		switch {
+		case len(value) != 4:
+		case kind == unix.IFLA_MIN_MTU:
+			r.min = int(binary.NativeEndian.Uint32(value))
+		case kind == unix.IFLA_MAX_MTU:
+			r.max = int(binary.NativeEndian.Uint32(value))
+		}
+		return nil
+	})
+	return r, err
+}
+
+// MACWasSet reports whether a program has set the MAC address of a host link since it was created.
+func (m *Machine) MACWasSet(name string) bool {
+	const netAddrSet = "3\n"
+	kind, err := m.sysfs.ReadFile("class/net/" + name + "/addr_assign_type")
+	return err == nil && string(kind) == netAddrSet
 }
 
 func find(ns Namespace, what string, f func(*Netns) (netlink.Link, error)) (Link, error) {

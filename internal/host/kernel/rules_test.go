@@ -193,7 +193,7 @@ func alike(t *testing.T, what string, got, want kernel.Link) {
 	isOwn := func(p netip.Prefix) bool { return p.Addr().IsLinkLocalUnicast() }
 	got.Addrs, want.Addrs = slices.DeleteFunc(got.Addrs, isOwn), slices.DeleteFunc(want.Addrs, isOwn)
 	options := cmp.Options{
-		cmpopts.IgnoreFields(kernel.Link{}, "Running", "PermMAC"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{}),
+		cmpopts.IgnoreFields(kernel.Link{}, "Running", "PermMAC", "MinMTU", "MaxMTU"), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{}),
 	}
 	if diff := cmp.Diff(want, got, options); diff != "" {
 		t.Errorf("%s changed (-want +got):\n%s", what, diff)

@@ -100,14 +100,19 @@ func (n *Netns) vf(l netlink.Link, id int) (VF, error) {
 	return VF{}, fs.ErrNotExist
 }
 
-func (n *Netns) vfs(l netlink.Link) (all []VF, err error) {
+// requestVFs omits statistics, so that the answer for 256 VFs fits in the library's receive buffer.
+func (n *Netns) requestVFs(l netlink.Link) ([][]byte, error) {
 	request, err := n.request(unix.RTM_GETLINK, unix.NLM_F_ACK, l.Attrs().Index)
 	if err != nil {
 		return nil, err
 	}
 	const skipStats = 1 << 3 // RTEXT_FILTER_SKIP_STATS
 	request.AddData(nl.NewRtAttr(unix.IFLA_EXT_MASK, nl.Uint32Attr(nl.RTEXT_FILTER_VF|skipStats)))
-	answers, err := request.Execute(unix.NETLINK_ROUTE, 0)
+	return request.Execute(unix.NETLINK_ROUTE, 0)
+}
+
+func (n *Netns) vfs(l netlink.Link) (all []VF, err error) {
+	answers, err := n.requestVFs(l)
 	if err != nil {
 		return nil, noLink(err)
 	}

@@ -74,3 +74,9 @@ func (m *Machine) Unplugged(parent string) bool {
 	}
 	return true
 }
+
+// MACWasSet fakes the kernel.Machine method. It does not model drivers that overwrite PermMAC.
+func (m *Machine) MACWasSet(name string) bool {
+	l, err := m.Link(kernel.Namespace{}, name)
+	return err == nil && l.MAC.String() != l.PermMAC.String()
+}
