@@ -1,0 +1,176 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sriov
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/vishvananda/netlink"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// realVF is a manager and one VF of the lab VM.
+type realVF struct {
+	*Manager
+	machine *kernel.Machine
+	dev     Device
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRealWorkloads(t *testing.T) {
+	machine, pf := realPF(t)
+	noError(t, machine.SetNumVFs(pf.Addr, 1))
+	defer machine.SetNumVFs(pf.Addr, 0)
+	functions, err := machine.Functions()
+	noError(t, err)
+	r := realVF{
+		Manager: New(Config{Kernel: machine, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}),
+		machine: machine, dev: fromFunction(newInventory(functions).vfs[pf.Addr][0], pf),
+	}
+	r.dev.KernelIfaceName = r.link(t).Name
+	t.Run("MTU", r.mtu)
+	t.Run("adopted MAC", r.adoptedMAC)
+	t.Run("VFIO", r.vfio)
+	t.Run("soft-RoCE", r.softRoCE)
+}
+
+func (r realVF) link(t *testing.T) (link kernel.Link) {
+	t.Helper()
+	eventually.NoError(t, "the VF's link", func() (err error) {
+		link, err = r.Link(kernel.Namespace{}, r.dev, nil)
+		return err
+	})
+	return link
+}
+
+// free retries like the kubelet, because a busy VM can exceed driverTimeout.
+func (r realVF) free(t *testing.T, config v2alpha1.DeviceConfig, saved device.Saved) {
+	t.Helper()
+	eventually.NoError(t, "Free", func() error { return r.Free(t.Context(), r.dev, config, saved) })
+}
+
+// Inspect and the kernel agree on the largest MTU.
+func (r realVF) mtu(t *testing.T) {
+	link := r.link(t)
+	for mtu, valid := range map[int]bool{link.MaxMTU: true, link.MaxMTU + 1: false} {
+		_, inspected := r.Inspect(r.dev, v2alpha1.DeviceConfig{MTU: int32(mtu)})
+		_, set := r.machine.Restore(kernel.Namespace{}, link.Index, kernel.LinkState{MTU: mtu})
+		if (inspected == nil) != valid || (set == nil) != valid {
+			t.Errorf("MTU %d: Inspect: %v; kernel: %v", mtu, inspected, set)
+		}
+	}
+	_, err := r.machine.Restore(kernel.Namespace{}, link.Index, kernel.StateOf(link))
+	noError(t, err)
+}
+
+// Without saved state, an untouched MAC stays and a pod's goes, although igbvf made it the permanent one.
+func (r realVF) adoptedMAC(t *testing.T) {
+	before := r.link(t)
+	r.free(t, v2alpha1.DeviceConfig{}, nil)
+	if got := r.link(t).MAC; !cmp.Equal(got, before.MAC) {
+		t.Errorf("the untouched MAC %s became %s", before.MAC, got)
+	}
+	pods := net.HardwareAddr{2, 9, 9, 9, 9, 9}
+	noError(t, r.machine.Configure(kernel.Namespace{}, before.Index, kernel.LinkConfig{MAC: pods}))
+	noError(t, r.machine.SetUp(kernel.Namespace{}, before.Index, false))
+	if got := r.link(t).PermMAC; !cmp.Equal(got, pods) {
+		t.Fatalf("igbvf kept the permanent MAC %s", got)
+	}
+	r.free(t, v2alpha1.DeviceConfig{}, nil)
+	if cmp.Equal(r.link(t).MAC, pods) {
+		t.Error("the VF still has the pod's MAC")
+	}
+}
+
+// The VF is bound, bound again after it was recreated, and restored, also after a kill during Rebind.
+func (r realVF) vfio(t *testing.T) {
+	before := kernel.StateOf(r.link(t))
+	config := v2alpha1.DeviceConfig{Driver: v2alpha1.DriverVFIO, VLAN: 100}
+	saved, err := r.Inspect(r.dev, config)
+	noError(t, err)
+	expectRestored := func() {
+		t.Helper()
+		r.free(t, config, saved)
+		vf, err := r.machine.VF(r.dev.pf, 0)
+		if diff := cmp.Diff(before, kernel.StateOf(r.link(t))); diff != "" || err != nil || vf.VLAN != 0 {
+			t.Errorf("VLAN %d, error %v, link (-want +got):\n%s", vf.VLAN, err, diff)
+		}
+	}
+	dir := "/sys/bus/pci/devices/" + string(r.dev.Addr)
+	noError(t, os.WriteFile(dir+"/driver_override", []byte(config.Driver), 0))
+	noError(t, os.WriteFile(dir+"/driver/unbind", []byte(r.dev.Addr), 0))
+	expectRestored()
+
+	var bound device.Device
+	eventually.NoError(t, "Setup", func() (err error) {
+		bound, err = r.Setup(t.Context(), r.dev, config, saved)
+		return err
+	})
+	expectNodes(t, r.Nodes(bound), "/dev/vfio/vfio /dev/vfio/")
+	noError(t, errors.Join(r.machine.SetNumVFs(r.dev.pf, 0), r.machine.SetNumVFs(r.dev.pf, 1)))
+	eventually.NoError(t, "Repair", func() error {
+		return r.Repair(t.Context(), []device.Allocation{{PreparedDevice: bound, Config: config}})
+	})
+	expectNodes(t, r.Nodes(bound), "/dev/vfio/vfio /dev/vfio/")
+	expectRestored()
+}
+
+func expectNodes(t *testing.T, nodes []string, prefix string) {
+	t.Helper()
+	if !strings.HasPrefix(strings.Join(nodes, " "), prefix) {
+		t.Errorf("got nodes %q, want %q", nodes, prefix)
+	}
+	for _, path := range nodes {
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		noError(t, err)
+		f.Close()
+	}
+}
+
+// In shared mode a pod already sees the RDMA device. In exclusive mode the kernel's refusal to move
+// soft-RoCE is reported.
+func (r realVF) softRoCE(t *testing.T) {
+	noError(t, netlink.RdmaLinkAdd("rxe0", "rxe", r.link(t).Name))
+	defer netlink.RdmaLinkDel("rxe0")
+	x, _ := filepath.EvalSymlinks("/sys/class/infiniband/rxe0")
+	y, _ := r.machine.RDMA(r.dev.Addr)
+	fmt.Println("PROBE", x, y)
+	for _, step := range []struct {
+		mode string
+		want error
+	}{{"exclusive", syscall.EOPNOTSUPP}, {"shared", nil}} {
+		// The mode can change only once the kernel has destroyed all other namespaces.
+		eventually.NoError(t, step.mode+" mode", func() error { return netlink.RdmaSystemSetNetnsMode(step.mode) })
+		host, pod := kernel.Namespace{}, kernel.Namespace{Path: filepath.Join(t.TempDir(), "netns")}
+		n, err := kernel.CreateNetns(pod.Path)
+		noError(t, err)
+		if err := r.machine.MoveRDMA("rxe0", host, pod); !errors.Is(err, step.want) {
+			t.Errorf("%s mode: got %v, want %v", step.mode, err, step.want)
+		}
+		if err := r.machine.MoveRDMA("missing0", host, pod); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s mode: missing device: %v", step.mode, err)
+		}
+		noError(t, errors.Join(r.machine.MoveRDMA("rxe0", pod, host), n.Close(), kernel.RemoveNetns(pod.Path)))
+	}
+}
