@@ -26,6 +26,9 @@ type DeviceConfig struct {
 	// IPv4Addr and IPv6Addr are the link's addresses in CIDR notation.
 	IPv4Addr string `json:"ipv4Addr,omitempty"`
 	IPv6Addr string `json:"ipv6Addr,omitempty"`
+	// IPAMNetwork names a NetworkAttachmentDefinition, as name or namespace/name, whose ipam section
+	// provides further addresses and routes.
+	IPAMNetwork string `json:"ipamNetwork,omitempty"`
 	// Routes go through the link. Collections are pointers to keep DeviceConfig comparable.
 	Routes *Routes `json:"routes,omitempty"`
 	// InterfaceSysctlIPv4 and InterfaceSysctlIPv6 are set below net.<family>.conf.<link> in the pod.

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // DriverVFIO is the only supported value of DeviceConfig.Driver.
@@ -57,6 +59,7 @@ func parameters() []parameter {
 		define("mtu", func(c *DeviceConfig) *int32 { return &c.MTU }, parseInt("MTU", minMTU, maxMTU)),
 		define("ipv4Addr", func(c *DeviceConfig) *string { return &c.IPv4Addr }, parseString(addressLike("192.0.2.10/24"))),
 		define("ipv6Addr", func(c *DeviceConfig) *string { return &c.IPv6Addr }, parseString(addressLike("2001:db8::10/64"))),
+		define("ipamNetwork", func(c *DeviceConfig) *string { return &c.IPAMNetwork }, parseString(checkNetworkName)),
 		define("routes", func(c *DeviceConfig) **Routes { return &c.Routes }, parseRoutes),
 		define("interfaceSysctlIPv4", func(c *DeviceConfig) **Sysctls { return &c.InterfaceSysctlIPv4 }, parseSysctls),
 		define("interfaceSysctlIPv6", func(c *DeviceConfig) **Sysctls { return &c.InterfaceSysctlIPv6 }, parseSysctls),
@@ -127,6 +130,17 @@ func checkMAC(s string) string {
 		return ""
 	}
 	return "must be a unicast Ethernet address, such as 02:00:00:00:00:01"
+}
+
+func checkNetworkName(s string) string {
+	namespace, name, qualified := strings.Cut(s, "/")
+	if !qualified {
+		namespace, name = "default", s
+	}
+	if s == "" || len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) == 0 {
+		return ""
+	}
+	return "must be the name or namespace/name of a NetworkAttachmentDefinition"
 }
 
 // addressLike accepts interface addresses of the example's family.
@@ -215,6 +229,8 @@ func (c DeviceConfig) LinkParameter() string {
 		return "ipv4Addr"
 	case c.IPv6Addr != "":
 		return "ipv6Addr"
+	case c.IPAMNetwork != "":
+		return "ipamNetwork"
 	case len(c.Routes.Items()) > 0:
 		return "routes"
 	case len(c.InterfaceSysctlIPv4.Items()) > 0:
@@ -237,6 +253,9 @@ func (c DeviceConfig) checkCombination() error {
 		return &ParameterError{Key: "ipv6Addr", Text: "cannot be used with the sysctl disable_ipv6"}
 	case sysctls > 0 && (c.PodIfName == "all" || c.PodIfName == "default"):
 		return &ParameterError{Key: "podIfName", Text: "must not be all or default, whose sysctls affect other interfaces"}
+	}
+	if c.IPAMNetwork != "" { // a gateway may be in one of its subnets
+		return nil
 	}
 	return cmp.Or(c.checkGateways(c.IPv4Addr), c.checkGateways(c.IPv6Addr))
 }

@@ -47,6 +47,7 @@ func TestInvalidSettingsNameTheKey(t *testing.T) {
 		"interfaceSysctlIPv4": {`{"../all/forwarding":"1"}`, `{"all.forwarding":"1"}`, `{"forwarding":1}`, `{"forwarding":"on"}`},
 		"interfaceSysctlIPv6": {`{"stable_secret":"abc"}`},
 		"podIfName":           {`"all","interfaceSysctlIPv4":{"forwarding":"1"}`},
+		"ipamNetwork":         {`"a/b/c"`, `"/a"`, `"a/"`, `"A"`, `"a@net1"`, `["a"]`, `"a","driver":"vfio-pci"`},
 		"driver":              {`"igb_uio"`},
 		"vhostNet":            {`"true"`},
 	} {

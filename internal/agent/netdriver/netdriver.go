@@ -89,6 +89,7 @@ type Driver struct {
 	log      *slog.Logger
 	store    *state.Store
 	teardown *teardown
+	ipam     claim.IPAM
 	open     func(sysfs string) (Kernel, error)
 
 	recovered chan struct{} // closed once the claims prepared before this start are loaded
@@ -131,6 +132,10 @@ func New(o Options, log *slog.Logger) (*Driver, error) {
 		cfg: o.Config, cluster: o.Cluster, records: o.Records, ready: o.Ready, recent: o.Recent, log: log, store: store,
 		teardown: newTeardown(o.Records), recovered: make(chan struct{}),
 		open: func(sysfs string) (Kernel, error) { return kernel.Open(sysfs) },
+	}
+	d.ipam.Network = d.networkConfig
+	if d.ipam.Isolation, err = isolation(o.Config.CNI); err != nil {
+		return nil, err
 	}
 	d.metrics = o.Metrics.Driver(metrics.DriverSources{Devices: d.DeviceCounts})
 	return d, nil
@@ -230,7 +235,7 @@ func (d *Driver) build() (r *components, err error) {
 	claimAPI := claims.New(api, d.cfg.NodeName)
 	r.claims, err = claim.New(claim.Config{
 		Node: d.cfg.NodeName, Driver: v2alpha1.DefaultDriverName, StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store,
-		API: claimAPI, Events: r.events, Handover: r.handover, Log: d.log,
+		API: claimAPI, Events: r.events, Handover: r.handover, IPAM: d.ipam, Log: d.log,
 		CDIDir: d.cfg.NetworkDriver.CDIDir, CheckSysctl: r.host.CheckSysctl,
 		AllowVFIO: func(pool string) bool { return r.driver.AllowsVFIO(pool) },
 		Observe:   func(o claim.Outcome) { d.observeCall(o.Call, o.Took, o.Err) },

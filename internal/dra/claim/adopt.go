@@ -190,6 +190,7 @@ func readStatus(
 				continue
 			}
 			d.Manager, d.Dev, d.Config, d.Saved, d.Pool = stored.Manager, stored.Dev, stored.Config, stored.Saved, pool
+			d.Addressing = stored.Addressing
 			prepared := record.Prepared{Dev: d.Dev}
 			if n := e.NetworkData; n != nil {
 				prepared.IfName, prepared.MAC = n.InterfaceName, n.HardwareAddress
@@ -203,11 +204,15 @@ func readStatus(
 // recordAdopted writes the record of an adopted claim. If all links are in the host namespace, the
 // node may have rebooted, so the idempotent setup runs again. Links in a pod are left alone.
 func (c *Claims) recordAdopted(ctx context.Context, rec *journal.Record, body record.Claim, prepared []record.Prepared) error {
+	onHost := c.allOnHost(body)
+	if onHost {
+		dropAddresses(&body) // they cannot be verified without their tokens
+	}
 	if err := c.beginAdopted(rec, body); err != nil {
 		return err
 	}
 	c.markPossibleOrphan(types.UID(body.UID)) // the kubelet may have unprepared it already and will not call again
-	if c.allOnHost(body) {
+	if onHost {
 		l, err := decodeState(rec.State(), c.cfg.Boot)
 		if err == nil {
 			_, err = c.setUpAgain(ctx, rec, l)

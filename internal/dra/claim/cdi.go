@@ -121,12 +121,13 @@ func (c *Claims) deviceNodes(row device.Allocation) (nodes []*cdi.DeviceNode) {
 	return nodes
 }
 
-// metadata is the content of a device's DRA metadata file, where KubeVirt reads pciBusID.
+// metadata is the content of a device's DRA metadata file, where KubeVirt reads pciBusID. It omits
+// leased addresses, because the file is not rewritten for the next pod of a shared claim.
 func metadata(row device.Allocation, prepared record.Prepared) *kubeletplugin.DeviceMetadata {
 	if row.PreparedDevice == nil {
 		return nil
 	}
-	out := &kubeletplugin.DeviceMetadata{Attributes: map[string]resourceapi.DeviceAttribute{}, NetworkData: networkData(row.Config, prepared)}
+	out := &kubeletplugin.DeviceMetadata{Attributes: map[string]resourceapi.DeviceAttribute{}, NetworkData: networkData(row.Config, prepared, nil)}
 	for name, value := range row.PreparedDevice.Attributes() {
 		out.Attributes[string(name)] = value
 	}

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -22,7 +21,6 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
-	"github.com/weftnet/weft/internal/host/statedir"
 )
 
 // Timeouts for the stages of a kubelet call. A call's stages add up to less than the kubelet's 45 s
@@ -99,6 +97,7 @@ type Config struct {
 	API      api
 	Events   events
 	Handover returner
+	IPAM     IPAM
 	// CDIDir is the runtime's directory for CDI specs. It must exist to be used.
 	CDIDir string
 	// AllowVFIO reports whether a pool permits driver and vhostNet. Nil permits none.
@@ -131,7 +130,7 @@ func New(cfg Config) (*Claims, error) {
 	if cfg.Boot == "" {
 		cfg.Boot = journal.BootID()
 	}
-	records, err := journal.Open(filepath.Join(cfg.StateDir, statedir.Devices), statedir.Devices)
+	records, err := openRecords(cfg.StateDir)
 	if err != nil {
 		return nil, fmt.Errorf("open claim records: %w", err)
 	}

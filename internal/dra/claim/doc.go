@@ -7,8 +7,9 @@
 //
 // The package owns <stateDir>/devices (one record per claim), the allocation rows and the driver's
 // entries in status.devices. The record's lock serializes operations on a claim. A device is reserved
-// in memory from validation until its row exists, so two claims never get the same device. No lock is
-// held during API requests. A prepared claim keeps its configuration.
+// in memory from validation until its row exists, so two claims never get the same device. Only the
+// requests for ipamNetwork reach the API server under the record's lock.
+// A prepared claim keeps its configuration.
 //
 // # Prepare
 //
@@ -16,6 +17,7 @@
 //
 //	validate, Inspect all devices   nothing
 //	write the intent                removes the record
+//	lease and record addresses      removes the record, which releases the leases
 //	Setup each device               rolls back in reverse order
 //	mark the record done            rebuilds the rows
 //	insert the rows                 rebuilds the rows, writes the status

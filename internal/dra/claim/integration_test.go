@@ -41,7 +41,8 @@ type testNode struct {
 	*rig
 	machine  *kerneltest.Machine
 	handover *handover.Handover
-	freeing  func() // optional; called before a VF is freed
+	ipam     func() IPAM // optional; called at each start
+	freeing  func()      // optional; called before a VF is freed
 }
 
 // hookedManager calls testNode.freeing before Free.
@@ -101,6 +102,9 @@ func (w *testNode) start(t *testing.T) {
 		CDIDir: w.dir, CheckSysctl: w.machine.CheckSysctl, AllowVFIO: func(pool string) bool { return pool == "sriov-pool" },
 	}); err != nil {
 		t.Fatal(err)
+	}
+	if w.ipam != nil {
+		w.cfg.IPAM = w.ipam()
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	claims := w.Claims

@@ -44,7 +44,8 @@ func (c *Claims) awaitRelease(ctx context.Context, uid types.UID) bool {
 	return err == nil && rec.Close() == nil && l.phase == none
 }
 
-// prepareLocked is the part of prepare that holds the record lock and makes no API requests.
+// prepareLocked is the part of prepare that holds the record lock. Only ipamNetwork makes API
+// requests here.
 func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
 	if claim.Status.Allocation == nil {
 		return claimState{}, &Error{Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, Field: "status.allocation", Reason: "the claim is not allocated"}
@@ -133,6 +134,9 @@ func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) (c
 	uid := types.UID(p.body.UID)
 	err := c.admit(p.body)
 	if err == nil {
+		err = c.planAddresses(ctx, &p)
+	}
+	if err == nil {
 		err = c.inspect(&p)
 	}
 	if err != nil {
@@ -194,8 +198,11 @@ func begin(rec *journal.Record, body record.Claim, boot string) error {
 	return rec.Begin(journal.Intent{PodUID: string(podOf(body)), Boot: boot, Body: data})
 }
 
-// setUpAll sets up the devices in order and marks the record done.
+// setUpAll leases addresses, sets up the devices in order and marks the record done.
 func (c *Claims) setUpAll(ctx context.Context, rec *journal.Record, body record.Claim, devices []device.Device) error {
+	if err := c.leaseAddresses(ctx, rec, &body); err != nil {
+		return err
+	}
 	for i, d := range body.Devices {
 		if err := c.setUpOne(ctx, rec, i, d, devices[i]); err != nil {
 			return &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Reason: "setup failed", Err: err}
@@ -265,6 +272,7 @@ func (c *Claims) putRows(l claimState) {
 			DeviceName: d.Name, Manager: device.ManagerType(d.Manager), PreparedDevice: dev, Pool: d.Pool,
 			PodUID: podOf(l.body), ClaimUID: types.UID(l.body.UID), Config: d.Config, ShareID: d.ShareID,
 			Claim: nameOf(l.body), Driver: l.body.Driver, Saved: d.Saved, Unrestored: l.overdue(),
+			Addrs: d.Addressing.Addrs, Routes: d.Addressing.Routes,
 		})
 	}
 	c.reservations.release(types.UID(l.body.UID))

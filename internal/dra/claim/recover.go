@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -89,6 +90,9 @@ func (c *Claims) recoverRecord(ctx context.Context, key journal.Key, held map[de
 	case l.phase == ready && l.sameBoot:
 		c.putRows(l)
 		return c.repair(ctx, l) // the hand-over checks again
+	case usesIPAM(l.body): // recovery must not wait for the API server
+		c.setUpLater(l, fmt.Errorf("the addresses of claim %s have not been verified since the restart", nameOf(l.body)), 0)
+		return nil
 	}
 	if _, err := c.setUpAgain(ctx, rec, l); err != nil {
 		c.notReady(l, err)
@@ -164,13 +168,8 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimSta
 		}
 		p.body.Devices[i].Saved = nil
 	}
-	if !l.sameBoot {
-		if err := c.inspect(&p); err != nil {
-			return l, err
-		}
-		if err := begin(rec, p.body, c.cfg.Boot); err != nil {
-			return l, err
-		}
+	if err := c.renewIntent(ctx, rec, &p, !l.sameBoot); err != nil {
+		return l, err
 	}
 	if err := c.setUpAll(ctx, rec, p.body, p.devices); err != nil {
 		return l, err
@@ -189,16 +188,44 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimSta
 	return l, nil
 }
 
+// renewIntent replaces the record after a reboot, or if addresses must be requested. In both cases no
+// device has changes to undo.
+func (c *Claims) renewIntent(ctx context.Context, rec *journal.Record, p *claimPlan, rebooted bool) error {
+	if rebooted {
+		if err := c.inspect(p); err != nil {
+			return err
+		}
+		if err := c.verifyAddresses(ctx, &p.body); err != nil {
+			return err
+		}
+	} else if !slices.ContainsFunc(p.body.Devices, needsAddresses) {
+		return nil
+	}
+	if err := c.planAddresses(ctx, p); err != nil {
+		return err
+	}
+	return begin(rec, p.body, c.cfg.Boot)
+}
+
 // notReady handles a failed setUpAgain: the claim keeps its devices, Ready rejects its pod, and Run
 // retries.
 func (c *Claims) notReady(l claimState, err error) {
 	uid := types.UID(l.body.UID)
 	err = fmt.Errorf("cannot set up claim %s again after a restart: %w", nameOf(l.body), err)
-	c.reservations.setNotReady(uid, err)
-	c.putRows(l)
+	c.setUpLater(l, err, firstPause)
 	c.cfg.Log.Warn("claim setup failed; retrying", "claim", nameOf(l.body).String(), "claim_uid", uid, "error", err)
 	c.event(nameOf(l.body), uid, corev1.EventTypeWarning, "NotSetUp", err.Error())
-	c.local.add(setupKey(uid), firstPause, func(ctx context.Context) error {
+}
+
+// setUpLater makes Ready return reason until a background setUpAgain has succeeded.
+func (c *Claims) setUpLater(l claimState, reason error, after time.Duration) {
+	uid, queue := types.UID(l.body.UID), c.local
+	if usesIPAM(l.body) {
+		queue = c.remote
+	}
+	c.reservations.setNotReady(uid, reason)
+	c.putRows(l)
+	queue.add(setupKey(uid), after, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 		defer cancel()
 		rec, l, err := c.acquire(ctx, uid)

@@ -165,6 +165,8 @@ func (c *Claims) forget(uid types.UID) {
 	}
 	c.remote.drop(statusKey(uid))
 	c.remote.drop(passKey(uid))
+	c.remote.drop(setupKey(uid))
+	c.tokensChanged(uid)
 	c.unmarkOrphan(uid)
 }
 

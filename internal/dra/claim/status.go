@@ -8,7 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,10 +25,11 @@ import (
 
 // statusData is the data field of a status entry. The field names are the stored JSON keys.
 type statusData struct {
-	Manager string
-	Dev     json.RawMessage
-	Config  json.RawMessage
-	Saved   json.RawMessage `json:",omitempty"` // lets the device be restored if the record is lost
+	Manager    string
+	Dev        json.RawMessage
+	Config     json.RawMessage
+	Saved      json.RawMessage   `json:",omitempty"` // lets the device be restored if the record is lost
+	Addressing record.Addressing `json:",omitzero"`
 }
 
 var errEmpty = errors.New("is missing or empty")
@@ -46,7 +49,7 @@ func entry(driver string, d record.Device, prepared record.Prepared, generation 
 	if err != nil {
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("encode the configuration of device %s: %w", d.Name, err)
 	}
-	data, err := json.Marshal(statusData{Manager: d.Manager, Dev: prepared.Dev, Config: config, Saved: d.Saved})
+	data, err := json.Marshal(statusData{Manager: d.Manager, Dev: prepared.Dev, Config: config, Saved: d.Saved, Addressing: d.Addressing})
 	if err != nil {
 		return resourceapi.AllocatedDeviceStatus{}, fmt.Errorf("encode device %s: %w", d.Name, err)
 	}
@@ -64,19 +67,21 @@ func entry(driver string, d record.Device, prepared record.Prepared, generation 
 	if d.ShareID != "" {
 		e.ShareID = &d.ShareID
 	}
-	e.NetworkData = networkData(d.Config, prepared)
+	e.NetworkData = networkData(d.Config, prepared, d.Addressing.Addrs)
 	return e, nil
 }
 
 // networkData returns nil for a VFIO device without a requested MAC.
-func networkData(config v2alpha1.DeviceConfig, prepared record.Prepared) *resourceapi.NetworkDeviceData {
+func networkData(config v2alpha1.DeviceConfig, prepared record.Prepared, leased []netip.Prefix) *resourceapi.NetworkDeviceData {
 	if prepared.IfName == "" && prepared.MAC == "" {
 		return nil
 	}
 	data := &resourceapi.NetworkDeviceData{InterfaceName: prepared.IfName, HardwareAddress: prepared.MAC}
 	link, _ := device.LinkConfig(config)
-	for _, addr := range link.Addrs {
-		data.IPs = append(data.IPs, addr.String())
+	for _, addr := range slices.Concat(link.Addrs, leased) {
+		if len(data.IPs) < resourceapi.NetworkDeviceDataMaxIPs && !slices.Contains(data.IPs, addr.String()) { // or the API server rejects the status
+			data.IPs = append(data.IPs, addr.String())
+		}
 	}
 	return data
 }
@@ -164,5 +169,5 @@ func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
 	if err != nil {
 		return fail("data.Config", err)
 	}
-	return record.Device{Manager: strings.ToLower(s.Manager), Dev: s.Dev, Config: config, Saved: s.Saved}, nil
+	return record.Device{Manager: strings.ToLower(s.Manager), Dev: s.Dev, Config: config, Saved: s.Saved, Addressing: s.Addressing}, nil
 }

@@ -51,9 +51,11 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID) error {
 			return err
 		}
 		l.body.PodUIDs, l.body.Kept = []string{string(to)}, true
+		dropAddresses(&l.body) // a lease names its pod
 		if err := begin(rec, l.body, c.cfg.Boot); err != nil {
 			return fmt.Errorf("record claim %s: %w", nameOf(l.body), err)
 		}
+		c.tokensChanged(uid)
 	case l.phase == preparing && l.body.Kept && pod == to: // resume an earlier attempt
 	default:
 		return nil

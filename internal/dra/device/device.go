@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/netip"
 
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -157,6 +158,9 @@ type Allocation struct {
 	Claim  types.NamespacedName `json:"-"`
 	Driver string               `json:"-"` // DRA driver name at the time of Prepare
 	Saved  Saved                `json:"-"`
+	// Addrs and Routes come from Config.IPAMNetwork.
+	Addrs  []netip.Prefix       `json:"-"`
+	Routes []kernel.StaticRoute `json:"-"`
 	// Unrestored means that the claim has ended but the device could not be restored.
 	Unrestored bool `json:"-"`
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
@@ -202,7 +203,9 @@ func (h *Handover) configure(ns kernel.Namespace, link kernel.Link, row device.A
 			return err
 		}
 	}
-	if settings, ok := device.LinkConfig(row.Config); ok {
+	if settings, ok := device.LinkConfig(row.Config); ok || len(row.Addrs) > 0 {
+		// The claim's own routes come last, so that they replace the network's.
+		settings.Addrs, settings.Routes = slices.Concat(settings.Addrs, row.Addrs), slices.Concat(row.Routes, settings.Routes)
 		return h.cfg.Kernel.Configure(ns, link.Index, settings)
 	}
 	return nil

@@ -5,9 +5,11 @@ package record
 
 import (
 	"encoding/json"
+	"net/netip"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Claim is the intent to prepare a claim. Its phases index Devices.
@@ -15,7 +17,8 @@ type Claim struct {
 	Namespace string   `json:"namespace"`
 	Name      string   `json:"name"`
 	UID       string   `json:"uid"`
-	PodUIDs   []string `json:"podUIDs"` // the pod that the claim is prepared for
+	PodUIDs   []string `json:"podUIDs"`           // the pod that the claim is prepared for
+	PodName   string   `json:"podName,omitempty"` // set if a device has a Lease
 	Driver    string   `json:"driver"`
 	Devices   []Device `json:"devices"`
 	// Kept means that the kubelet may consider the claim prepared, before a reboot or by another
@@ -41,6 +44,21 @@ type Device struct {
 	Dev     json.RawMessage       `json:"dev"` // the device before Setup
 	Config  v2alpha1.DeviceConfig `json:"config"`
 	Saved   json.RawMessage       `json:"saved,omitempty"` // result of Manager.Inspect
+	// Lease and Addressing belong to Config.IPAMNetwork. An adopted device has no Lease.
+	Lease      *Lease     `json:"lease,omitempty"`
+	Addressing Addressing `json:"addressing,omitzero"`
+}
+
+// Lease is a request for addresses, with its tokens.
+type Lease struct {
+	Request ipam.Request `json:"request"`
+	Result  *ipam.Result `json:"result,omitempty"` // nil until it is answered
+}
+
+// Addressing holds the settings that a link gets from a network. Addrs is empty until they are leased.
+type Addressing struct {
+	Addrs  []netip.Prefix       `json:"addrs,omitempty"`
+	Routes []kernel.StaticRoute `json:"routes,omitempty"`
 }
 
 // Handover is the intent to move links into a sandbox. Its phases index Links.

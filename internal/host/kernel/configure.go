@@ -33,10 +33,14 @@ type Sysctl struct {
 	Name, Value string
 }
 
-// StaticRoute is a route through a link. The gateway is optional.
+// StaticRoute is a route through a link. Its JSON is that of a CNI route; only dst is required.
 type StaticRoute struct {
-	Destination netip.Prefix
-	Gateway     netip.Addr
+	Destination netip.Prefix `json:"dst"`
+	Gateway     netip.Addr   `json:"gw,omitzero"`
+	Priority    int          `json:"priority,omitempty"`
+	Table       int          `json:"table,omitempty"`
+	MTU         int          `json:"mtu,omitempty"`
+	AdvMSS      int          `json:"advmss,omitempty"`
 }
 
 // Configure applies settings to a link and brings it up. It is idempotent.
@@ -80,13 +84,13 @@ func (n *Netns) configureLink(l netlink.Link, c LinkConfig) error {
 }
 
 func (r StaticRoute) through(index int, subnets []netip.Prefix) *netlink.Route {
-	to := r.Destination.Addr()
+	to := r.Destination.Masked().Addr()
 	route := &netlink.Route{
-		LinkIndex: index, Gw: r.Gateway.AsSlice(),
+		LinkIndex: index, Gw: r.Gateway.AsSlice(), Priority: r.Priority, Table: r.Table, MTU: r.MTU, AdvMSS: r.AdvMSS,
 		Dst: &net.IPNet{IP: to.AsSlice(), Mask: net.CIDRMask(r.Destination.Bits(), to.BitLen())},
 	}
-	if !r.Gateway.IsValid() {
-		route.Scope = netlink.SCOPE_LINK
+	if !r.Gateway.IsValid() || r.Gateway.IsUnspecified() {
+		route.Gw, route.Scope = nil, netlink.SCOPE_LINK
 	} else if !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return p.Contains(r.Gateway) }) {
 		route.Flags = unix.RTNH_F_ONLINK
 	}

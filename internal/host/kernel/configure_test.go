@@ -34,16 +34,18 @@ func TestConfigure(t *testing.T) {
 			{Destination: prefix("10.8.0.0/16"), Gateway: addr("203.0.113.1")},
 			{Destination: prefix("10.9.0.0/16")},
 			{Destination: prefix("fd07::/64"), Gateway: addr("fe80::1")},
+			{Destination: prefix("10.6.0.1/16"), Gateway: addr("0.0.0.0"), Priority: 7, Table: 100, MTU: 1300, AdvMSS: 1200},
 			{Destination: prefix("fd08::/64")},
 		},
 	}
 	for range 2 {
 		must(t, m.Configure(ns, before.Index, config))
 	}
-	got := ip(t, n, "address show net1") + ip(t, n, "route show dev net1") + ip(t, n, "-6 route show dev net1")
+	got := ip(t, n, "address show net1") + ip(t, n, "route show dev net1") + ip(t, n, "-6 route show dev net1") + ip(t, n, "route show table 100")
 	for _, want := range []string{
 		",UP", "mtu 1400", "02:00:00:00:00:07", "192.0.2.10/24", "2001:db8::10/64",
 		"10.7.0.0/16 via 192.0.2.1", "10.8.0.0/16 via 203.0.113.1", "10.9.0.0/16 scope link", "fd07::/64 via fe80::1", "fd08::/64",
+		"10.6.0.0/16 dev net1 scope link metric 7 mtu 1300 advmss 1200",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("missing %q in:\n%s", want, got)

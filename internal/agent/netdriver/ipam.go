@@ -1,0 +1,57 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netdriver
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/weftnet/weft/internal/agent/config"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/dra/claim"
+	"github.com/weftnet/weft/internal/dra/ipamnet"
+)
+
+// Leases allocates the addresses of claims.
+type Leases = claim.Leases
+
+// UseIPAM enables the claim parameter ipamNetwork. Call it before Run.
+func (d *Driver) UseIPAM(leases Leases) { d.ipam.Leases = leases }
+
+// networkConfig reads a NAD from the API server, because the kubelet can call before the cache has synced.
+func (d *Driver) networkConfig(ctx context.Context, namespace, name string) (string, error) {
+	nad, found, err := d.cluster.LiveNAD(ctx, namespace, name)
+	switch {
+	case err != nil:
+		return "", err
+	case !found:
+		return "", fmt.Errorf("NetworkAttachmentDefinition %s/%s does not exist; create it or correct the name", namespace, name)
+	case nad.Broken != "":
+		return "", fmt.Errorf("NetworkAttachmentDefinition %s/%s: spec.config: %s", namespace, name, nad.Broken)
+	}
+	return nad.Config, nil
+}
+
+// isolation interprets the agent's namespace keys as weft-cni does.
+func isolation(cni config.CNI) (ipamnet.Isolation, error) {
+	keys := map[string]json.RawMessage{
+		"cniVersion": netconf.String("1.0.0"), "name": netconf.String("weft"), "type": netconf.String("weft-cni"),
+		"delegates": json.RawMessage(`[{"cniVersion":"1.0.0","name":"unused","type":"unused"}]`),
+	}
+	for _, key := range []string{"namespaceIsolation", "globalNamespaces"} {
+		if value, ok := cni.Conf[key]; ok {
+			keys[key] = value
+		}
+	}
+	data, err := json.Marshal(keys)
+	if err != nil {
+		return ipamnet.Isolation{}, err
+	}
+	conf, _, err := netconf.Parse(data)
+	if err != nil {
+		return ipamnet.Isolation{}, err
+	}
+	return ipamnet.Isolation{Enabled: conf.NamespaceIsolation, Global: conf.GlobalNamespaces}, nil
+}

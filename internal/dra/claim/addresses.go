@@ -1,0 +1,206 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/internal/dra/ipamnet"
+	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
+)
+
+// Leases is implemented by *lease.Allocator.
+type Leases interface {
+	Allocate(ctx context.Context, owner lease.Owner, requests []ipam.Request) ([]ipam.Result, error)
+	Verify(ctx context.Context, u lease.Use) error
+	Changed(record string)
+}
+
+// IPAM holds the dependencies of the parameter ipamNetwork.
+type IPAM struct {
+	Leases    Leases // nil if IPAM is disabled
+	Isolation ipamnet.Isolation
+	// Network returns a NetworkAttachmentDefinition's spec.config.
+	Network func(ctx context.Context, namespace, name string) (string, error)
+}
+
+var errIPAMDisabled = errors.New("IPAM is disabled on this node; set ipam.enabled")
+
+func usesIPAM(body record.Claim) bool {
+	return slices.ContainsFunc(body.Devices, func(d record.Device) bool { return d.Config.IPAMNetwork != "" })
+}
+
+func needsAddresses(d record.Device) bool {
+	return d.Config.IPAMNetwork != "" && len(d.Addressing.Addrs) == 0
+}
+
+// dropAddresses makes the next setup lease new addresses. No link may still have the old ones.
+func dropAddresses(body *record.Claim) {
+	body.PodName = ""
+	for i := range body.Devices {
+		body.Devices[i].Lease, body.Devices[i].Addressing = nil, record.Addressing{}
+	}
+}
+
+func networkError(body record.Claim, d record.Device, err error) error {
+	return &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Field: "ipamNetwork", Value: d.Config.IPAMNetwork, Err: err}
+}
+
+// planAddresses gives each device that needs addresses a request with new tokens. It only reads.
+func (c *Claims) planAddresses(ctx context.Context, p *claimPlan) error {
+	for i := range p.body.Devices {
+		d := &p.body.Devices[i]
+		if !needsAddresses(*d) {
+			continue
+		}
+		request, err := c.addressRequest(ctx, p.body.Namespace, *d)
+		if err == nil {
+			d.Addressing.Routes, err = routesOf(request)
+		}
+		if err == nil && p.body.PodName == "" {
+			p.body.PodName, err = c.consumerName(ctx, p.body)
+		}
+		if err != nil {
+			return networkError(p.body, *d, err)
+		}
+		request.Interface = c.podName(p.devices[i].Manager(), p.devices[i], d.Config, d.Saved)
+		for range request.Ranges {
+			request.Tokens = append(request.Tokens, journal.NewToken())
+		}
+		d.Lease = &record.Lease{Request: request}
+	}
+	return nil
+}
+
+func (c *Claims) addressRequest(ctx context.Context, claimNamespace string, d record.Device) (ipam.Request, error) {
+	if c.cfg.IPAM.Leases == nil {
+		return ipam.Request{}, errIPAMDisabled
+	}
+	namespace, name, err := c.cfg.IPAM.Isolation.Resolve(claimNamespace, d.Config.IPAMNetwork)
+	if err != nil {
+		return ipam.Request{}, err
+	}
+	config, err := c.cfg.IPAM.Network(ctx, namespace, name)
+	if err != nil {
+		return ipam.Request{}, err
+	}
+	request, err := ipamnet.Request(namespace+"/"+name, config, d.Config)
+	if err == nil && request.Sticky && d.Config.PodIfName == "" {
+		err = errors.New("the network has sticky addresses, which belong to an interface name; set podIfName")
+	}
+	return request, err
+}
+
+// routesOf decodes a network's routes. As with CNI plugins, the gateway defaults to that of the first
+// address of the same family.
+func routesOf(r ipam.Request) (routes []kernel.StaticRoute, _ error) {
+	if len(r.Routes) == 0 {
+		return nil, nil
+	}
+	if err := json.Unmarshal(r.Routes, &routes); err != nil {
+		return nil, fmt.Errorf("NetworkAttachmentDefinition %s: ipam.routes: %w", r.Network, err)
+	}
+	var gateways []netip.Addr
+	for _, from := range r.Ranges {
+		gateways = append(gateways, from.Gateway)
+	}
+	for _, static := range r.Static {
+		gateways = append(gateways, static.Gateway)
+	}
+	for i, route := range routes {
+		n := slices.IndexFunc(gateways, func(a netip.Addr) bool { return a.BitLen() == route.Destination.Addr().BitLen() })
+		if n >= 0 && !route.Gateway.IsValid() {
+			routes[i].Gateway = gateways[n]
+		}
+	}
+	return routes, nil
+}
+
+// consumerName returns the name of the pod that a claim is prepared for.
+func (c *Claims) consumerName(ctx context.Context, body record.Claim) (string, error) {
+	claim, err := c.cfg.API.Claim(ctx, nameOf(body))
+	if err != nil {
+		return "", err
+	}
+	for _, r := range claim.Status.ReservedFor {
+		if r.UID == podOf(body) {
+			return r.Name, nil
+		}
+	}
+	return "", fmt.Errorf("the claim is no longer reserved for the pod with UID %s", podOf(body))
+}
+
+// leaseAddresses sends the requests of planAddresses, which must be in the record. The answer is
+// synced too, so that the pod keeps its addresses after a power loss.
+func (c *Claims) leaseAddresses(ctx context.Context, rec *journal.Record, body *record.Claim) error {
+	var devices []*record.Device
+	var requests []ipam.Request
+	for i, d := range body.Devices {
+		if needsAddresses(d) {
+			devices, requests = append(devices, &body.Devices[i]), append(requests, d.Lease.Request)
+		}
+	}
+	if len(requests) == 0 {
+		return nil
+	}
+	defer c.tokensChanged(types.UID(body.UID))
+	results, err := c.cfg.IPAM.Leases.Allocate(ctx, ownerOf(*body), requests)
+	if err != nil {
+		return &Error{Claim: nameOf(*body), Field: "ipamNetwork", Err: err}
+	}
+	for i, d := range devices {
+		d.Lease.Result = &results[i]
+		for _, a := range slices.Concat(results[i].Addresses, requests[i].Static) {
+			d.Addressing.Addrs = append(d.Addressing.Addrs, a.Address)
+		}
+	}
+	data, err := json.Marshal(body)
+	if err == nil {
+		err = rec.Extend(journal.Intent{PodUID: string(podOf(*body)), Boot: c.cfg.Boot, Body: data})
+	}
+	if err != nil {
+		return fmt.Errorf("record the addresses of claim %s: %w", nameOf(*body), err)
+	}
+	return nil
+}
+
+// verifyAddresses checks a claim's leases after a reboot, when no link has the addresses. A device
+// whose address went to another pod, or that was adopted without its tokens, needs new ones.
+func (c *Claims) verifyAddresses(ctx context.Context, body *record.Claim) error {
+	for i, d := range body.Devices {
+		if use, answered := useOf(*body, d); answered {
+			if c.cfg.IPAM.Leases == nil {
+				return networkError(*body, d, errIPAMDisabled)
+			}
+			err := c.cfg.IPAM.Leases.Verify(ctx, use)
+			if err == nil {
+				continue
+			}
+			if !errors.Is(err, lease.ErrInUse) {
+				return networkError(*body, d, err)
+			}
+			c.cfg.Log.WarnContext(ctx, "a claim's address was reassigned while the node was down; leasing another", "claim", nameOf(*body).String(), "error", err)
+		}
+		body.Devices[i].Addressing = record.Addressing{}
+	}
+	return nil
+}
+
+// tokensChanged makes the allocator release, in the background, the leases that a record no longer has.
+func (c *Claims) tokensChanged(uid types.UID) {
+	if c.cfg.IPAM.Leases != nil {
+		c.cfg.IPAM.Leases.Changed(RecordPrefix + string(uid))
+	}
+}

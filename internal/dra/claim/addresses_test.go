@@ -1,0 +1,334 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	resourceapi "k8s.io/api/resource/v1"
+
+	"github.com/weftnet/weft/internal/dra/handover"
+	"github.com/weftnet/weft/internal/dra/ipamnet"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
+)
+
+const leasedParameters = `{"podIfName":"net1","vlan":5,"ipamNetwork":"two"}`
+
+// networks holds ipam keys by NAD.
+var networks = map[string]string{
+	"default/two": `"range":"192.0.2.10-192.0.2.11/24"`,
+	"global/dual": `"ipRanges":[{"range":"192.0.2.0/24"},{"range":"2001:db8::/64"}],"gateway":"192.0.2.1","addresses":[{"address":"10.9.0.1/24"}],
+"routes":[{"dst":"10.1.0.0/16","priority":7},{"dst":"10.2.0.0/16","gw":"192.0.2.254"},{"dst":"fd00::/64"}]`,
+	"private/two":    `"range":"192.0.2.0/24"`,
+	"default/bad":    `"range":"192.0.2.0/33"`,
+	"default/flat":   `"range":"192.0.2.0/24","configuration_path":"/flat.conf"`,
+	"default/sticky": `"range":"192.0.2.0/24","sticky":true`,
+	"default/other":  `"range":"192.0.2.0/24","type":"whereabouts"`,
+}
+
+// leaseNode is a testNode with the real allocator on an in-memory store.
+type leaseNode struct {
+	*testNode
+	store     *hookedStore
+	allocator *lease.Allocator
+}
+
+// hookedStore calls step before and after each create, and shares the fake API server's outages.
+type hookedStore struct {
+	*lease.Memory
+	api  *cluster
+	step func()
+}
+
+func (s *hookedStore) Create(ctx context.Context, l *lease.Lease) (*lease.Lease, error) {
+	if err := s.api.wait(ctx); err != nil {
+		return nil, err
+	}
+	s.step()
+	defer s.step()
+	return s.Memory.Create(ctx, l)
+}
+
+func (s *hookedStore) Get(ctx context.Context, name string) (*lease.Lease, error) {
+	if err := s.api.wait(ctx); err != nil {
+		return nil, err
+	}
+	return s.Memory.Get(ctx, name)
+}
+
+func newLeaseNode(t *testing.T) *leaseNode {
+	t.Helper()
+	w := &leaseNode{testNode: &testNode{rig: &rig{dir: stateDir(t), boot: journal.BootID(), api: newCluster()}, machine: newMachine(t)}}
+	w.store = &hookedStore{Memory: lease.NewMemory(), api: w.api, step: func() {}}
+	w.ipam = func() IPAM {
+		dir := w.dir
+		w.allocator = lease.New(lease.Config{
+			Store: w.store, Node: node, Journal: func() (string, error) { return journal.ID(dir) },
+			Check: func(h lease.Holder, addr netip.Addr) (ipam.TokenState, error) {
+				return TokenState(dir, h.Record, h.Token, addr)
+			},
+			InUse: func() ([]lease.Use, error) { return InUse(dir) },
+		})
+		return IPAM{
+			Leases: w.allocator, Isolation: ipamnet.Isolation{Enabled: true, Global: []string{"global"}},
+			Network: func(ctx context.Context, namespace, name string) (string, error) {
+				return `{"type":"macvlan","ipam":{"type":"weft-ipam","order":"lowest",` + networks[namespace+"/"+name] + `}}`, w.api.wait(ctx)
+			},
+		}
+	}
+	w.start(t)
+	return w
+}
+
+// leases lets the allocator reconcile, and returns the node's leases as "address pod".
+func (w *leaseNode) leases(t *testing.T) (all []string) {
+	t.Helper()
+	must(t, w.allocator.Resync(t.Context()))
+	list, err := w.store.List(t.Context(), node)
+	must(t, err)
+	for _, l := range list {
+		all = append(all, l.Spec.Address+" "+l.Spec.Holders[0].Pod.Name)
+	}
+	slices.Sort(all)
+	return all
+}
+
+// expectAddress starts a sandbox and checks that its link has exactly the pod's one leased address.
+func (w *leaseNode) expectAddress(t *testing.T, pod, sandbox string) string {
+	t.Helper()
+	ns := w.machine.AddNamespace("/run/netns/" + sandbox)
+	_, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-" + pod, ID: sandbox, Namespace: ns.Path})
+	must(t, err)
+	link, err := w.machine.Link(ns, "net1")
+	if err != nil || len(link.Addrs) != 1 {
+		t.Fatalf("the link has addresses %v: %v", link.Addrs, err)
+	}
+	addr := link.Addrs[0].Addr().String()
+	expect(t, "leases", []string{addr + " " + pod}, w.leases(t))
+	return addr
+}
+
+// reassign deletes an address's lease, and gives it to the holders if there are any.
+func (w *leaseNode) reassign(t *testing.T, address string, holders ...lease.Holder) {
+	t.Helper()
+	l := lease.Object("", "default/two", netip.MustParseAddr(address), holders...)
+	if old, err := w.store.Get(t.Context(), l.Name); err == nil {
+		must(t, w.store.Delete(t.Context(), old))
+	}
+	if len(holders) > 0 {
+		_, err := w.store.Create(t.Context(), l)
+		must(t, err)
+	}
+}
+
+var otherNode = lease.Holder{Node: "n2", Token: "other", Pod: lease.Reference{Namespace: "default", Name: "other", UID: "uid-other"}}
+
+func TestLeasedAddresses(t *testing.T) {
+	w := newLeaseNode(t)
+	c := w.claim(deviceName(0), `{"podIfName":"net1","ipamNetwork":"global/dual","ipv4Addr":"10.9.0.1/24"}`)
+	w.mustPrepare(t, c)
+	w.reassign(t, "192.0.2.2") // the allocator recreates it from InUse
+	w.start(t)
+	w.mustPrepare(t, c)
+	must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
+	want := []string{"10.9.0.1/24", "192.0.2.2/24", "2001:db8::1/64"}
+	expectText(t, w.machine.Snapshot()["link /run/netns/s1 net1"], fmt.Sprint("addrs=", want))
+	expect(t, "networkData.ips", want, w.api.devices(c)[0].NetworkData.IPs)
+	routes, _ := json.Marshal(w.rows.OfClaim(c.UID)[0].Routes)
+	expect(t, "routes", `[{"dst":"10.1.0.0/16","gw":"192.0.2.1","priority":7},{"dst":"10.2.0.0/16","gw":"192.0.2.254"},{"dst":"fd00::/64"}]`, string(routes))
+	expect(t, "leases", []string{"192.0.2.2 p1", "2001:db8::1 p1"}, w.leases(t))
+	must(t, w.unprepare(t, c))
+	expect(t, "leases", nil, w.leases(t))
+}
+
+func TestUnusableNetworkChangesNothing(t *testing.T) {
+	w := newLeaseNode(t)
+	w.reassign(t, "192.0.2.10", otherNode)
+	w.reassign(t, "192.0.2.11", otherNode)
+	before := w.machine.Snapshot()
+	for network, want := range map[string]string{
+		`"private/two"`:            `ipamNetwork "private/two": namespaceIsolation forbids`,
+		`"bad"`:                    "NetworkAttachmentDefinition default/bad: ipam.range",
+		`"flat"`:                   "ipam.configuration_path is not supported",
+		`"other"`:                  "ipam.type weft-ipam",
+		`"sticky"`:                 "set podIfName",
+		`"global/dual","mtu":1000`: "mtu below 1280",
+		`"two"`:                    "no free address in range 192.0.2.0/24",
+	} {
+		c := w.claim(deviceName(0), `{"vlan":5,"ipamNetwork":`+network+`}`)
+		expectText(t, w.prepare(t, c)[c.UID].Err, want)
+		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "leases", nil, w.leases(t))
+		w.expectClean(t)
+	}
+	w.cfg.IPAM.Leases = nil
+	c := w.claim(deviceName(0), leasedParameters)
+	expectText(t, w.prepare(t, c)[c.UID].Err, "set ipam.enabled")
+}
+
+// The agent dies just before or after a lease is created, in each operation that creates one.
+func TestKillWhileLeasing(t *testing.T) {
+	for _, operation := range []string{"prepare", "reboot", "transfer"} {
+		for step := range 2 {
+			bubble(t, fmt.Sprint(operation, step), func(t *testing.T) {
+				t.Helper()
+				w, pod := newLeaseNode(t), "p1"
+				c := w.claim(deviceName(0), `{"podIfName":"net1","ipamNetwork":"two"}`)
+				call := func() { w.mustPrepare(t, c) }
+				switch operation {
+				case "reboot":
+					call()
+					w.reassign(t, "192.0.2.10", otherNode)
+					w.machine, w.boot = newMachine(t), "boot-2"
+					w.start(t)
+				case "transfer":
+					call()
+					w.api.share(c, "p2")
+					pod, call = "p2", func() { must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2")) }
+				}
+				var stored []byte
+				dir := stateDir(t)
+				w.store.step = func() {
+					if step--; step == -1 {
+						stored, _ = w.store.MarshalJSON()
+						if err := os.CopyFS(dir, os.DirFS(w.dir)); err != nil {
+							t.Error(err)
+						}
+					}
+				}
+				call()
+				w.dir, w.store.Memory = dir, lease.NewMemory()
+				must(t, w.store.UnmarshalJSON(stored))
+				w.start(t)
+				if operation == "reboot" { // the range can be full until an attempt has replaced the unanswered token
+					w.prepare(t, c)
+				}
+				w.leases(t)
+				wait(lastPause)
+				call()
+				w.expectAddress(t, pod, "s1")
+				must(t, w.unprepare(t, c))
+				expect(t, "leases", nil, w.leases(t))
+			})
+		}
+	}
+}
+
+func TestKillWithLeaseAtEveryKernelStep(t *testing.T) {
+	for stage := range 3 {
+		for n, killed := 0, true; killed; n++ {
+			w := newLeaseNode(t)
+			c, ns := w.claim(deviceName(0), leasedParameters), w.machine.AddNamespace("/run/netns/s0")
+			for i, call := range []func() error{
+				func() error { return w.prepare(t, c)[c.UID].Err },
+				func() error { return w.attach(t, ns) },
+				func() error { return w.unprepare(t, c) },
+			} {
+				if i == stage {
+					killed = w.killAt(t, n, func() { _ = call() })
+				}
+				must(t, call())
+				if i == 1 {
+					w.expectAddress(t, "p1", "s2")
+				}
+			}
+			expect(t, fmt.Sprint("leases after a kill in call ", stage, ", step ", n), nil, w.leases(t))
+		}
+	}
+}
+
+func TestLeaseIsVerifiedAfterReboot(t *testing.T) {
+	for fate, want := range map[string]string{"kept": "192.0.2.10", "deleted": "192.0.2.10", "reassigned": "192.0.2.11"} {
+		bubble(t, fate, func(t *testing.T) {
+			t.Helper()
+			w := newLeaseNode(t)
+			c := w.claim(deviceName(0), leasedParameters)
+			w.mustPrepare(t, c)
+			switch fate {
+			case "deleted":
+				w.reassign(t, "192.0.2.10")
+			case "reassigned":
+				w.reassign(t, "192.0.2.10", otherNode)
+			}
+			w.machine, w.boot = newMachine(t), "boot-2"
+			w.api.set(func() { w.api.err = errors.New("outage") })
+			w.start(t)
+			ns := w.machine.AddNamespace("/run/netns/s1")
+			expectText(t, w.attach(t, ns), "have not been verified")
+			go w.Run(t.Context()) //nolint:errcheck // always nil
+			wait(time.Minute)
+			expectText(t, w.attach(t, ns), "outage")
+			w.api.set(func() { w.api.err = nil })
+			wait(3 * lastPause)
+			expect(t, "address", want, w.expectAddress(t, "p1", "s2"))
+			expect(t, "networkData.ips", []string{want + "/24"}, w.api.devices(c)[0].NetworkData.IPs)
+		})
+	}
+}
+
+// The pod can go, but a link that is still in some namespace keeps its address leased.
+func TestWithheldDeviceKeepsItsLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newLeaseNode(t)
+		c, held := w.claim(deviceName(0), leasedParameters), w.machine.AddNamespace("/run/netns/held")
+		w.mustPrepare(t, c)
+		w.moveVF(t, host(), held)
+		expectText(t, w.unprepare(t, c), "stop any process")
+		wait(releaseGrace)
+		must(t, w.unprepare(t, c))
+		expect(t, "leases", []string{"192.0.2.10 p1"}, w.leases(t))
+		w.machine.DestroyNamespace(held.Path)
+		must(t, w.releaseAgain(t.Context(), c.UID))
+		expect(t, "leases", nil, w.leases(t))
+	})
+}
+
+func TestAddressSurvivesACorruptRecord(t *testing.T) {
+	w := newLeaseNode(t)
+	c := w.claim(deviceName(0), leasedParameters)
+	w.mustPrepare(t, c)
+	before := w.expectAddress(t, "p1", "s1")
+	must(t, os.WriteFile(w.records.Path("uid-c1"), []byte(strings.Repeat("damaged\n", 2)), 0o600))
+	state := func() (ipam.TokenState, error) {
+		return TokenState(w.dir, "devices/uid-c1", "any", netip.MustParseAddr("192.0.2.11"))
+	}
+	if _, err := state(); err == nil {
+		t.Error("a corrupt record gave a token state")
+	}
+	w.start(t)
+	got, err := state()
+	must(t, err)
+	expect(t, "unknown token", ipam.TokenLost, got)
+	expect(t, "address", before, w.expectAddress(t, "p1", "s2"))
+}
+
+// testdata/leases/v1 is the first format of a claim with a lease. Never regenerate it.
+func TestLeasedClaimSample(t *testing.T) {
+	const sample = "testdata/leases/v1"
+	w := newLeaseNode(t)
+	must(t, os.CopyFS(w.dir, os.DirFS(sample)))
+	w.start(t)
+	w.mustPrepare(t, w.claim(deviceName(0), leasedParameters))
+	expect(t, "address", "192.0.2.11", w.expectAddress(t, "p1", "s1"))
+
+	data, err := os.ReadFile(filepath.Join(sample, "status.json"))
+	var status resourceapi.AllocatedDeviceStatus
+	must(t, errors.Join(err, json.Unmarshal(data, &status)))
+	d, err := readEntry(status)
+	must(t, err)
+	expectText(t, d.Addressing.Addrs, "[192.0.2.11/24]")
+}
