@@ -1,0 +1,197 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/test/lab"
+)
+
+// policyRig has deploy/ipam installed, and the stores of an administrator and of two nodes' agents.
+type policyRig struct {
+	t           *testing.T
+	admin, a, b *lease.API
+	last        netip.Addr
+}
+
+// The label of the second node is a hash, because of its length.
+const (
+	policyNodeA = "policy-a"
+	policyNodeB = "policy-b.a-name-that-is-longer-than-the-limit-of-a-label.example.com"
+)
+
+func newPolicyRig(t *testing.T) *policyRig {
+	t.Helper()
+	r := &policyRig{t: t, last: netip.MustParseAddr("10.99.0.0")}
+	const dir = "--filename=../../../deploy/"
+	r.kubectl("apply", dir+"rbac.yaml", dir+"ipam/rbac.yaml", dir+"ipam/policy.yaml", dir+"ipam/crd-addressleases.yaml", dir+"ipam/crd-ipamclaims.yaml")
+	r.kubectl("wait", "--for=condition=Established", "crd", "--all")
+	t.Cleanup(func() { r.kubectl("delete", "addressleases", "--all") })
+	r.admin, r.a, r.b = r.connect(lab.Cluster(t).Config()), r.agentOn(policyNodeA), r.agentOn(policyNodeB)
+	unbound := r.agent()
+	eventually.NoError(t, "the policy to refuse a token without a node", func() error {
+		_, err := unbound.Create(t.Context(), r.object(policyNodeA))
+		return deniedWith(err, "needs a token that is bound")
+	})
+	return r
+}
+
+func (r *policyRig) kubectl(args ...string) string {
+	r.t.Helper()
+	out, err := lab.Cluster(r.t).Kubectl(context.WithoutCancel(r.t.Context()), "", args...)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return strings.TrimSpace(out)
+}
+
+func (r *policyRig) connect(config *rest.Config) *lease.API {
+	r.t.Helper()
+	api, err := lease.Connect(config)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return api
+}
+
+func (r *policyRig) agent(tokenFlags ...string) *lease.API {
+	r.t.Helper()
+	config := rest.AnonymousClientConfig(lab.Cluster(r.t).Config())
+	config.BearerToken = r.kubectl(append([]string{"create", "token", agentAccount, "--namespace=" + agentNamespace}, tokenFlags...)...)
+	return r.connect(config)
+}
+
+// agentOn uses the kind of token that the kubelet gives the agent's pod.
+func (r *policyRig) agentOn(node string) *lease.API {
+	r.t.Helper()
+	lab.Apply(r.t, lab.PodManifest(agentNamespace, node, nil, "nodeName: "+node, "serviceAccountName: "+agentAccount))
+	r.t.Cleanup(func() { r.kubectl("delete", "pod", node, "--namespace="+agentNamespace, "--force") })
+	return r.agent("--bound-object-kind=Pod", "--bound-object-name="+node)
+}
+
+// object returns a lease for a new address.
+func (r *policyRig) object(nodes ...string) *lease.Lease {
+	r.last = r.last.Next()
+	l := lease.Object("policy", "default/data", r.last)
+	heldByNodes(nodes...)(l)
+	return l
+}
+
+func heldByNodes(nodes ...string) func(*lease.Lease) {
+	return func(l *lease.Lease) {
+		l.Spec.Holders = nil
+		for _, node := range nodes {
+			l.Spec.Holders = append(l.Spec.Holders, lease.Holder{Node: node, Token: node, Pod: lease.Reference{Namespace: "default", Name: "web"}})
+		}
+		l.Labels = lease.Object(l.Spec.Space, "", netip.MustParseAddr(l.Spec.Address), l.Spec.Holders...).Labels
+	}
+}
+
+// deniedWith returns nil if err has the policy's message, or if both are empty.
+func deniedWith(err error, message string) error {
+	if message == "" {
+		return err
+	}
+	if got := fmt.Sprint(err); !strings.Contains(got, message) {
+		return fmt.Errorf("got %s, want a denial with %q", got, message)
+	}
+	return nil
+}
+
+func TestLeasePolicy(t *testing.T) {
+	r := newPolicyRig(t)
+	t.Run("create", r.creates)
+	t.Run("update and delete", r.changes)
+	t.Run("claim status", r.claimStatus)
+}
+
+func (r *policyRig) creates(t *testing.T) {
+	pinned := r.object(policyNodeA)
+	pinned.Finalizers = []string{"example.com/keep"}
+	for denial, l := range map[string]*lease.Lease{"": r.object(policyNodeA), "only the holders": r.object(policyNodeB), "finalizers": pinned} {
+		_, err := r.a.Create(t.Context(), l)
+		if err := deniedWith(err, denial); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func (r *policyRig) changes(t *testing.T) {
+	const a, b, holders = policyNodeA, policyNodeB, "only the holders of its own node"
+	unlabel := func(key string) func(*lease.Lease) { return func(l *lease.Lease) { delete(l.Labels, key) } }
+	owners := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: "gone", UID: "gone"}}
+	for name, c := range map[string]struct {
+		writer  *lease.API
+		nodes   []string
+		claimed bool
+		change  func(*lease.Lease) // nil deletes the lease
+		denial  string
+	}{
+		"A deletes its lease":       {r.a, []string{a}, false, nil, ""},
+		"A deletes B's lease":       {r.a, []string{b}, false, nil, holders},
+		"A deletes a shared lease":  {r.a, []string{a, b}, false, nil, holders},
+		"A deletes a claimed lease": {r.a, nil, true, nil, "may not delete the lease of an IPAMClaim"},
+		"an administrator deletes":  {r.admin, []string{b}, true, nil, ""},
+		"A joins an idle claim":     {r.a, nil, true, heldByNodes(a), ""},
+		"A joins B's claim":         {r.a, []string{b}, true, heldByNodes(b, a), ""},
+		"A joins without a claim":   {r.a, []string{b}, false, heldByNodes(b, a), "only if it has an IPAMClaim"},
+		"A leaves":                  {r.a, []string{a, b}, true, heldByNodes(b), ""},
+		"B leaves":                  {r.b, []string{a, b}, true, heldByNodes(a), ""},
+		"A leaves last":             {r.a, []string{a}, true, heldByNodes(), ""},
+		"A drops B's holder":        {r.a, []string{a, b}, true, heldByNodes(a), holders},
+		"A changes B's token":       {r.a, []string{b}, true, func(l *lease.Lease) { l.Spec.Holders[0].Token = "x" }, holders},
+		"A removes the claim":       {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Claim = nil }, "may not change"},
+		"A replaces the claim":      {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Claim.UID = "x" }, "may not change"},
+		"A changes the address":     {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Address = "10.0.0.1" }, "may not change"},
+		"A adds an owner":           {r.a, []string{b}, true, func(l *lease.Lease) { l.OwnerReferences = owners }, "owners"},
+		"A removes B's label":       {r.a, []string{a, b}, true, unlabel(lease.NodeLabel(b)), "only the label"},
+		"B removes A's label":       {r.b, []string{a, b}, true, unlabel(lease.NodeLabel(a)), "only the label"},
+		"B removes the block":       {r.b, []string{b}, true, unlabel(v1alpha1.BlockLabel), "only the label"},
+	} {
+		l := r.object(c.nodes...)
+		if c.claimed {
+			l.Spec.Claim = &lease.Reference{Namespace: "default", Name: "vm", UID: "1"}
+		}
+		l, err := r.admin.Create(t.Context(), l)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.change == nil {
+			err = c.writer.Delete(t.Context(), l)
+		} else {
+			c.change(l)
+			_, err = c.writer.Update(t.Context(), l)
+		}
+		if err := deniedWith(err, c.denial); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func (r *policyRig) claimStatus(t *testing.T) {
+	meta := metav1.ObjectMeta{Namespace: lab.Namespace(t), Name: "vm"}
+	if _, err := r.a.CreateClaim(t.Context(), lease.Claim{ObjectMeta: meta, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}}); err != nil {
+		t.Fatal(err)
+	}
+	set := func(ips ...string) error {
+		c, err := r.a.Claim(t.Context(), meta.Namespace, meta.Name)
+		c.Status.IPs = ips
+		return errors.Join(err, r.a.UpdateClaim(t.Context(), c))
+	}
+	eventually.NoError(t, "addresses to be added but not removed", func() error { // this policy may load later
+		return errors.Join(set("10.0.0.1/24", "fd00::1/64"), deniedWith(set("10.0.0.1/24"), "may not remove an address"))
+	})
+}
