@@ -138,6 +138,9 @@ func (a *Agent) addIPAM(log *slog.Logger) (err error) {
 		return err
 	}
 	a.view.IPAM = a.addresses
+	if a.driver != nil {
+		a.driver.UseIPAM(a.addresses)
+	}
 	return nil
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/ipam"
@@ -160,18 +161,20 @@ func (m *Manager) warn(pod lease.Reference, reason string, err error) {
 
 // check reads claim records even if the network driver is off, because their pods may still run.
 func (m *Manager) check(h lease.Holder, addr netip.Addr) (ipam.TokenState, error) {
-	if strings.HasPrefix(h.Record, statedir.Devices+"/") {
-		return ipam.TokenLive, nil
+	if strings.HasPrefix(h.Record, claim.RecordPrefix) {
+		return claim.TokenState(m.records.StateDir, h.Record, h.Token, addr)
 	}
 	return m.records.Check(h, addr)
 }
 
 func (m *Manager) inUse() ([]lease.Use, error) {
-	all, err := m.records.InUse()
+	attached, errAttached := m.records.InUse()
+	claimed, errClaimed := claim.InUse(m.records.StateDir)
+	all := slices.Concat(attached, claimed)
 	if !m.marked() { // "weft ipam export" has returned these addresses to whereabouts
 		all = slices.DeleteFunc(all, func(u lease.Use) bool { return u.Request.Whereabouts })
 	}
-	return all, err
+	return all, errors.Join(errAttached, errClaimed)
 }
 
 func (m *Manager) running(pod lease.Reference) bool {
