@@ -64,6 +64,7 @@ type draNode struct {
 	token   string
 	server  string // optional API server override and its CA
 	ca      []byte
+	ipam    bool // enables IPAM and namespaceIsolation
 	stop    func()
 }
 
@@ -208,9 +209,10 @@ kubeconfig: %[2]s
 stateDir: %[1]s/state
 socketDir: %[3]s/run
 metricsAddress: ""
-cni: {confDir: %[1]s, binDir: %[1]s, kubeletDir: %[1]s}
+cni: {confDir: %[1]s, binDir: %[1]s, kubeletDir: %[1]s, namespaceIsolation: %[5]t}
+ipam: {enabled: %[5]t}
 networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdiDir: %[3]s, sysfs: %[1]s}
-`, n.dir, kubeconfig, n.kubelet.Dir(), n.name), config.Overrides{})
+`, n.dir, kubeconfig, n.kubelet.Dir(), n.name, n.ipam), config.Overrides{})
 	if err != nil {
 		n.t.Fatal(err)
 	}

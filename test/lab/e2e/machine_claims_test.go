@@ -22,7 +22,7 @@ import (
 
 // Addresses, DPDK and whole NICs on a VM node, with the parameters that docs/guides/dra.md shows.
 func TestWorkloadClaims(t *testing.T) {
-	r := newMachineRig(t)
+	r := newMachineRig(t, "ipam")
 	config, objects, _ := seed(t)
 	own := r.node
 	defer func() { r.node = own }()
@@ -38,6 +38,7 @@ func TestWorkloadClaims(t *testing.T) {
 	lab.Apply(t, objects+"---\n"+template("static", sriovClass, guideParameters(t, "Addresses"))+template("dpdk", sriovClass, guideParameters(t, "DPDK"))+
 		template("peer", sriovClass, `{podIfName: net1, ipv4Addr: 192.0.2.1/24, ipv6Addr: "2001:db8::1/64"}`), "--namespace="+r.ns)
 	r.part("addresses", r.staticAddresses)
+	r.part("leased addresses", func() { r.leasedAddresses(sriovClass) })
 	r.part("DPDK", r.dpdk)
 	r.part("whole NIC", r.wholeNIC)
 }

@@ -33,11 +33,11 @@ type machineRig struct {
 	links   []string // the VM's links when no device is allocated
 }
 
-// newMachineRig enables the network driver and starts a VM node.
-func newMachineRig(t *testing.T) *machineRig {
+// newMachineRig enables the network driver and further components, and starts a VM node.
+func newMachineRig(t *testing.T, components ...string) *machineRig {
 	t.Helper()
 	r := newRig(t)
-	r.withDriver()
+	r.withDriver(components...)
 	return r.startMachine(seedNode)
 }
 

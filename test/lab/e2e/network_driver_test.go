@@ -26,11 +26,11 @@ resources: [%[1]s]
 components: [%[2]s]
 `
 
-// withDriver installs deploy/ with deploy/network-driver.
-func (r *rig) withDriver() {
+// withDriver installs deploy/ with deploy/network-driver and any further components.
+func (r *rig) withDriver(more ...string) {
 	r.t.Helper()
 	lab.InstallCRDs(r.t)
-	r.with("network-driver")
+	r.with(append(more, "network-driver")...)
 }
 
 // with installs deploy/ with the given components. Cleanup restores the plain install and its RBAC.
@@ -43,6 +43,11 @@ func (r *rig) overlaid(change string, components ...string) {
 	for _, c := range components {
 		if file := filepath.Join(r.cp.Root(), "deploy", c, "rbac.yaml"); exists(file) {
 			rbacFiles = append(rbacFiles, "--filename="+file)
+		}
+		if c == "ipam" { // Helm refuses to install over these
+			for _, name := range []string{"policy.yaml", "crd-addressleases.yaml"} {
+				rbacFiles = append(rbacFiles, "--filename="+filepath.Join(r.cp.Root(), "deploy", c, name))
+			}
 		}
 	}
 	r.t.Cleanup(func() {
