@@ -15,7 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/dra/ipamnet"
 )
 
 // driver validates the network driver's configurations and the parameters passed to it.
@@ -25,7 +27,7 @@ func (l *linter) driver() {
 		l.add(o.configuration(drivers)...)
 	}
 	for _, o := range l.driverObjects { // needs all driver names
-		l.add(o.claim(drivers)...)
+		l.add(o.claim(l.World, drivers)...)
 	}
 }
 
@@ -136,7 +138,7 @@ func fieldErrors(err error) []*field.Error {
 }
 
 // claim validates the opaque parameters in a ResourceClaim, ResourceClaimTemplate or DeviceClass.
-func (o driverObject) claim(drivers map[string]bool) []Finding {
+func (o driverObject) claim(w *World, drivers map[string]bool) []Finding {
 	at := map[string][]string{"ResourceClaim": {"spec", "devices", "config"}, "ResourceClaimTemplate": {"spec", "spec", "devices", "config"}, "DeviceClass": {"spec", "config"}}[o.kind]
 	if at == nil {
 		return nil
@@ -150,13 +152,13 @@ func (o driverObject) claim(drivers map[string]bool) []Finding {
 		opaque := child(entry, "opaque")
 		if driver := scalar(child(opaque, "driver")); drivers[driver] {
 			path := strings.Join(at, ".") + "[" + strconv.Itoa(i) + "].opaque.parameters"
-			found = append(found, o.parameters(child(opaque, "parameters"), path, lineOf(opaque, o.node.Line))...)
+			found = append(found, o.parameters(w, child(opaque, "parameters"), path, lineOf(opaque, o.node.Line))...)
 		}
 	}
 	return found
 }
 
-func (o driverObject) parameters(n *yaml.Node, path string, line int) []Finding {
+func (o driverObject) parameters(w *World, n *yaml.Node, path string, line int) []Finding {
 	if n == nil {
 		return []Finding{o.finding(SeverityFault, line, path, "is missing")}
 	}
@@ -180,8 +182,33 @@ func (o driverObject) parameters(n *yaml.Node, path string, line int) []Finding 
 		}
 		raw = []byte("{" + strings.Join(members, ",") + "}")
 	}
-	_, err := v2alpha1.ParseParameters(raw)
+	config, err := v2alpha1.ParseParameters(raw)
+	if config.IPAMNetwork != "" {
+		return o.ipamNetwork(w, config, path+".ipamNetwork", lines["ipamNetwork"])
+	}
 	return o.parameterFaults(err, path, lines)
+}
+
+// ipamNetwork checks the NAD that valid parameters name.
+func (o driverObject) ipamNetwork(w *World, config v2alpha1.DeviceConfig, path string, line int) []Finding {
+	own, _, namespaced := strings.Cut(o.name, "/")
+	if !namespaced && !strings.Contains(config.IPAMNetwork, "/") {
+		return nil // a class's NAD is in the namespace of each claim
+	}
+	isolation := ipamnet.Isolation{Enabled: namespaced && w.conf.NamespaceIsolation, Global: w.conf.GlobalNamespaces}
+	namespace, name, err := isolation.Resolve(own, config.IPAMNetwork)
+	if err == nil {
+		ref := plan.NADRef{Namespace: namespace, Name: name}
+		nad := w.Set.NAD(ref)
+		if !nad.Found {
+			return []Finding{o.finding(SeverityWarning, line, path, nadObject(ref)+" is not in the input, so it was not checked")}
+		}
+		_, err = ipamnet.Request(namespace+"/"+name, nad.Config, config)
+	}
+	if err != nil {
+		return []Finding{o.finding(SeverityFault, line, path, strings.ReplaceAll(err.Error(), "\n", "; "))}
+	}
+	return nil
 }
 
 func (o driverObject) parameterFaults(err error, path string, lines map[string]int) []Finding {

@@ -4,6 +4,7 @@
 package analyze_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -215,4 +216,41 @@ func FuzzLintDriver(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestLintIPAMNetwork(t *testing.T) {
+	const manifests = `{apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: c, namespace: own},
+ spec: {devices: {config: [{opaque: {driver: networkdriver.cilium.io, parameters: {ipamNetwork: %s}}}]}}}
+---
+{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: good},
+ spec: {config: '{"cniVersion":"1.0.0","type":"macvlan","ipam":{"type":"weft-ipam","range":"192.0.2.0/24"}}'}}
+---
+{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: plain, namespace: own},
+ spec: {config: '{"cniVersion":"1.0.0","type":"macvlan"}'}}
+`
+	const conf = `{"cniVersion":"1.0.0","name":"weft","type":"weft-cni","namespaceIsolation":true,"delegates":[{"cniVersion":"1.0.0","name":"a","type":"bridge"}]}`
+	for ref, want := range map[string]string{
+		"default/good": "", "good": "own/good is not in the input", "plain": "ipam.type weft-ipam",
+		"other/good": "namespaceIsolation forbids", "a/b/c": "must be the name or namespace/name",
+	} {
+		dir := t.TempDir()
+		for name, text := range map[string]string{"c.yaml": "---\n" + fmt.Sprintf(manifests, ref), "weft.conf": conf} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w, err := analyze.Load(t.Context(), input.Options{Paths: []string{dir}}, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, got := w.Lint(t.Context()), ""
+		for _, f := range append(r.Faults, r.Warnings...) {
+			if strings.HasSuffix(f.Field, ".ipamNetwork") {
+				got = f.Text
+			}
+		}
+		if !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", ref, got, want)
+		}
+	}
 }
