@@ -244,6 +244,7 @@ func (d *Driver) build() (r *components, err error) {
 		return nil, err
 	}
 	open = append(open, r.claims)
+	claimAPI.FoundElsewhere = r.claims.AdoptAbandoned
 	r.driver = d.buildDriver(r, api, claimAPI, kinds)
 	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, Conn: d.cluster.Conn(), Changed: r.driver.Configure, Log: d.log})
 	if err != nil {

@@ -35,6 +35,9 @@ const requestTimeout = 5 * time.Second
 
 // Client accesses the ResourceClaims of one node.
 type Client struct {
+	// FoundElsewhere, if set, receives each claim that Elsewhere finds. It must not block.
+	FoundElsewhere func(claim *resourceapi.ResourceClaim, driver string)
+
 	api  kubernetes.Interface
 	node string
 }
@@ -196,6 +199,9 @@ func (c *Client) Elsewhere(ctx context.Context, driver string) (
 			claim := &list.Items[i]
 			if c.elsewhere(claim, driver, found) {
 				holders[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}] = true
+				if c.FoundElsewhere != nil {
+					c.FoundElsewhere(claim, driver)
+				}
 			}
 		}
 		if options.Continue = list.Continue; options.Continue == "" {
