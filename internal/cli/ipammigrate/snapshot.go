@@ -1,0 +1,243 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipammigrate
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netstatus"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+const statusAnnotation = "k8s.v1.cni.cncf.io/network-status"
+
+// address is an IP address in a space.
+type address struct {
+	space string
+	ip    netip.Addr
+}
+
+func (a address) String() string {
+	if a.space == "" {
+		return a.ip.String()
+	}
+	return fmt.Sprintf("%s (network_name %s)", a.ip, a.space)
+}
+
+func leased(l *v1alpha1.AddressLease) address {
+	ip, _ := netip.ParseAddr(l.Spec.Address) // an invalid address is in no range
+	return address{l.Spec.Space, ip}
+}
+
+// use says that an interface has an address.
+type use struct {
+	address
+	holder  v1alpha1.Holder
+	network string // namespace/name of the NAD, if known
+	// leaving means that the pod is being deleted, and may have released the address already.
+	leaving bool
+}
+
+// subnet is one range of a NAD.
+type subnet struct {
+	ipam.Range
+	config           *ipam.Config
+	network, cniName string
+}
+
+func (n subnet) has(a address) bool { return n.config.Space == a.space && n.Subnet.Contains(a.ip) }
+
+func (n subnet) sliced() bool { return n.config.NodeSliceSize != "" }
+
+type nad struct {
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              struct{ Config string }
+}
+
+type pod struct {
+	Metadata rest.Meta
+	Spec     struct{ NodeName string }
+	Status   struct{ Phase corev1.PodPhase }
+}
+
+func (p pod) holder(container, ifName string) v1alpha1.Holder {
+	return v1alpha1.Holder{
+		Node: p.Spec.NodeName, Container: container, Interface: ifName,
+		Pod: v1alpha1.Reference{Namespace: p.Metadata.Namespace, Name: p.Metadata.Name, UID: p.Metadata.UID},
+	}
+}
+
+// snapshot holds the objects that a plan is made from, and the problems found in them.
+type snapshot struct {
+	pools        []*pool
+	reservations []*reservation
+	slices       []slicePool
+	leases       []*v1alpha1.AddressLease
+	pods         map[string]pod // by namespace/name; scheduled and not finished
+	subnets      []subnet       // with ipam.type whereabouts
+	native       []subnet       // with ipam.type weft-ipam
+	problems     []string
+}
+
+func (s *snapshot) problemf(format string, args ...any) {
+	s.problems = append(s.problems, fmt.Sprintf(format, args...))
+}
+
+func (s *snapshot) err() error {
+	if len(s.problems) == 0 {
+		return nil
+	}
+	return Problems(s.problems)
+}
+
+// readSnapshot reads pods last, so that the pod of a new entry is never missing.
+func readSnapshot(ctx context.Context, api cluster.Finder, flatFile []byte) (*snapshot, error) {
+	s := &snapshot{}
+	var nads []nad
+	err := cmp.Or(
+		list(ctx, api, rest.NADs(), &nads), list(ctx, api, slicePools(), &s.slices), list(ctx, api, pools(), &s.pools),
+		list(ctx, api, reservations(), &s.reservations), list(ctx, api, lease.Resource(), &s.leases),
+	)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range nads {
+		s.addNetwork(n, flatFile)
+	}
+	s.pods, err = readPods(ctx, api)
+	return s, err
+}
+
+// list treats a missing CRD as an empty list.
+func list[T any](ctx context.Context, api cluster.Finder, resource rest.Resource, into *[]T) (err error) {
+	if *into, err = cluster.List[T](ctx, api, rest.Query{Resource: resource}); cluster.NotServed(err) {
+		return nil
+	}
+	return err
+}
+
+func readPods(ctx context.Context, api cluster.Finder) (map[string]pod, error) {
+	all, err := cluster.List[pod](ctx, api, rest.Query{Resource: rest.Pods()})
+	live := map[string]pod{}
+	for _, p := range all {
+		if p.Spec.NodeName != "" && p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed {
+			live[p.Metadata.Namespace+"/"+p.Metadata.Name] = p
+		}
+	}
+	return live, err
+}
+
+func (s *snapshot) addNetwork(n nad, flatFile []byte) {
+	name, text := n.Namespace+"/"+n.Name, []byte(n.Spec.Config)
+	migrates := strings.Contains(n.Spec.Config, `"`+ipam.TypeWhereabouts+`"`)
+	if !migrates {
+		flatFile = nil
+	}
+	configs, err := ipam.ParseNetwork(text, flatFile)
+	if err != nil && migrates {
+		s.problemf("network %s: %s; fix or delete it, or pass whereabouts.conf with --flat-file", name, output.FirstError(err))
+	}
+	var conf struct{ Name string }
+	_ = json.Unmarshal(text, &conf) // invalid JSON has no configs
+	for _, c := range configs {
+		if len(c.Ranges)+len(c.Static) == 0 && flatFile == nil {
+			s.problemf("network %s has no ipam.range; pass whereabouts.conf with --flat-file, or delete the network", name)
+		}
+		into := &s.native
+		if c.Type == ipam.TypeWhereabouts {
+			into = &s.subnets
+		}
+		for _, r := range c.Ranges {
+			*into = append(*into, subnet{r, c, name, cmp.Or(conf.Name, n.Name)})
+		}
+	}
+}
+
+// reported returns the dynamic addresses of whereabouts networks in the pods' network-status.
+func (s *snapshot) reported() []use {
+	byNetwork := map[string][]subnet{}
+	for _, n := range s.subnets {
+		byNetwork[n.network] = append(byNetwork[n.network], n)
+	}
+	var all []use
+	for _, name := range slices.Sorted(maps.Keys(s.pods)) {
+		p := s.pods[name]
+		var entries []netstatus.Entry
+		_ = json.Unmarshal([]byte(p.Metadata.Annotations[statusAnnotation]), &entries) // it only adds to the stored entries
+		for _, e := range entries {
+			if !strings.Contains(e.Name, "/") {
+				e.Name = p.Metadata.Namespace + "/" + e.Name
+			}
+			for _, text := range e.IPs {
+				ip, _ := netip.ParseAddr(text)
+				for _, n := range byNetwork[e.Name] {
+					if n.Contains(ip) {
+						all = append(all, use{address{n.config.Space, ip}, p.holder("", e.Interface), n.network, p.Metadata.DeletionTimestamp != ""})
+					}
+				}
+			}
+		}
+	}
+	return all
+}
+
+// checkSpaces finds networks whose addresses are stored under another network_name than the NAD's.
+func (s *snapshot) checkSpaces(stored, reported []use) {
+	type key struct {
+		pod, ifName string
+		ip          netip.Addr
+	}
+	spaces := map[key][]string{}
+	for _, u := range stored {
+		k := key{u.holder.Pod.UID, u.holder.Interface, u.ip}
+		spaces[k] = append(spaces[k], u.space)
+	}
+	for _, u := range reported {
+		if got := spaces[key{u.holder.Pod.UID, u.holder.Interface, u.ip}]; len(got) > 0 && !slices.Contains(got, u.space) {
+			s.problemf("network %s has network_name %q, but the address of pod %s is stored under %q; pass whereabouts.conf with --flat-file, or recreate the pod",
+				u.network, u.space, u.holder.Pod, got[0])
+		}
+	}
+}
+
+func (s *snapshot) subnetsOf(a address) []subnet {
+	var all []subnet
+	for _, n := range s.subnets {
+		if n.has(a) {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// poolsOf finds ranges that no NAD shows, because it was deleted or its configuration is on the nodes.
+func (s *snapshot) poolsOf(a address) []*pool {
+	var all []*pool
+	for _, p := range s.pools {
+		if p.Spec.Range.Contains(a.ip) && p.prefix() == a.space {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// staysWithWeft reports whether a weft-ipam network can allocate the address.
+func (s *snapshot) staysWithWeft(a address) bool {
+	return slices.ContainsFunc(s.native, func(n subnet) bool { return n.has(a) && n.Contains(a.ip) })
+}
