@@ -22,6 +22,20 @@ import (
 // minKillPoints is the number of kill points that a full run must reach.
 const minKillPoints = 500
 
+// A kill point starts 10 to 30 processes, so the default run takes only every spread-th point of each
+// scenario.
+const spread = 7
+
+// stride returns 1 if all kill points are to run: in CI, and when -run selects a scenario.
+func stride() int {
+	if os.Getenv("WEFT_CI") == "1" && !testing.Short() || selected() {
+		return 1
+	}
+	return spread
+}
+
+func selected() bool { return strings.Contains(flag.Lookup("test.run").Value.String(), "/") }
+
 // After every freshEvery kill points, a new ADD and DEL must work.
 const freshEvery = 4
 
@@ -164,16 +178,17 @@ func needPtrace(t *testing.T, tl tools) {
 func runScenarios(t *testing.T, tl tools, all []scenario, least int64) {
 	t.Helper()
 	var killed atomic.Int64
-	for _, w := range all {
-		t.Run(w.name, func(t *testing.T) { w.run(t, tl, &killed) })
+	for i, w := range all {
+		t.Run(w.name, func(t *testing.T) { w.run(t, tl, i, &killed) })
 	}
 	t.Logf("%d kill points", killed.Load())
-	if only := flag.Lookup("test.run").Value.String(); !testing.Short() && !strings.Contains(only, "/") && killed.Load() < least {
+	if least /= int64(stride()); !selected() && killed.Load() < least {
 		t.Errorf("%d kill points, want at least %d", killed.Load(), least)
 	}
 }
 
-func (w scenario) run(t *testing.T, tl tools, killed *atomic.Int64) {
+// run tests the kill points. shift makes scenarios that kill the same command take different ones.
+func (w scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) {
 	t.Helper()
 	s := w.prepare(t, tl)
 	// Wait longer here: mistaking a slow machine for a hang would lose kill points.
@@ -187,9 +202,6 @@ func (w scenario) run(t *testing.T, tl tools, killed *atomic.Int64) {
 	if w.from != nil {
 		first = w.from(calls)
 	}
-	if testing.Short() {
-		step *= 5
-	}
 	if len(calls) < 10 {
 		t.Fatalf("a whole %s makes only %d calls: %v", w.kill, len(calls), calls)
 	}
@@ -197,10 +209,15 @@ func (w scenario) run(t *testing.T, tl tools, killed *atomic.Int64) {
 	if w.stall > 0 {
 		last++ // never reached, so the kill happens during the hang
 	}
-	for n := first; n <= last; n += step {
+	points := (last-first)/step + 1
+	if w.stall > 0 {
+		shift = points - 1 // include the last point, when the delegate is running
+	}
+	for i := shift % min(stride(), points); i < points; i += stride() {
+		n := first + i*step
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			t.Parallel()
-			w.point(t, tl, n, (n-first)/step%freshEvery == 0, killed)
+			w.point(t, tl, n, i%freshEvery == 0, killed)
 		})
 	}
 }
@@ -253,6 +270,7 @@ func (w scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomi
 			t.Logf("killed %s at call %d: %s\nrecord then:\n%sdelegates: %+v\n%s", w.kill, n, at, record, s.events(t), a)
 		}
 	}()
+	s.leasesHeld(t)
 	if w.kill == applied {
 		s.untouched(t)
 	}
@@ -265,6 +283,7 @@ func (w scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomi
 			s.delegates(t, nil)
 		}
 		s.complete(t, verb)
+		s.leasesHeld(t)
 		if verb == applied {
 			s.untouched(t)
 		}

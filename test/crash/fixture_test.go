@@ -46,6 +46,8 @@ type fixture struct {
 	present func(t *testing.T, s *fixture)
 	clean   func(t *testing.T, s *fixture)
 	plug    *plug // nil without an agent
+	// attached lists the secondary interfaces. It is set only if they have leased addresses.
+	attached func() []string
 }
 
 func newFixture(t *testing.T, tl tools) *fixture {

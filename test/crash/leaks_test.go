@@ -27,6 +27,7 @@ func (s *fixture) nothingLeft(t *testing.T) {
 			t.Errorf("left in %s: %v", dir, left)
 		}
 	}
+	s.noLease(t)
 	s.noTemporaryFile(t)
 	s.noProcess(t)
 	s.noLock(t)

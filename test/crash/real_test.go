@@ -72,6 +72,8 @@ func TestCrashOfRealPlugins(t *testing.T) {
 		{name: "ADD then ADD and DEL", setup: setup, kill: "ADD", after: []string{"ADD", "DEL"}, every: 10},
 		{name: "DEL then DEL", setup: setup, before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 8},
 		{name: "GC then GC", setup: setup, before: []string{"ADD"}, kill: "GC", after: []string{"GC"}, every: 10},
+		{name: "concurrent ADD then DEL", setup: concurrent(setup), kill: "ADD", after: []string{"DEL"}, every: 10, from: secondHalf},
+		{name: "concurrent DEL then DEL", setup: concurrent(setup), before: []string{"ADD"}, kill: "DEL", after: []string{"DEL"}, every: 16},
 	}, 60)
 	if after := linkNames(t, h); !slices.Equal(after, before) {
 		t.Errorf("the host has the links %v, had %v", after, before)

@@ -44,7 +44,7 @@ const everyKey = `{"cniVersion":"1.1.0","cniVersions":["1.0.0","1.1.0"],"name":"
 	"namespaceIsolation":true,"globalNamespaces":"x, y,","systemNamespaces":[],"multusNamespace":"mns","readinessindicatorfile":"/r",
 	"retryDeleteOnError":true,"auxiliaryCNIChainName":"aux","logFile":"/l","logLevel":"DEBUG","logToStderr":false,
 	"logOptions":{"maxAge":1,"maxSize":2,"maxBackups":3,"compress":false},"agentSocket":"/a","manifests":"/m","stateDir":"/s",
-	"timeout":"1m30.5s","delegateLimit":3,"strict":true,"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
+	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"strict":true,"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
 
 func TestEveryKey(t *testing.T) {
 	got, warnings, err := netconf.Parse([]byte(everyKey))
@@ -59,7 +59,7 @@ func TestEveryKey(t *testing.T) {
 		RuntimeConfig: map[string]json.RawMessage{"portMappings": json.RawMessage(`[{"hostPort":1.0}]`)},
 		Log:           netconf.Log{File: "/l", Level: "debug", MaxAge: 1, MaxSize: 2, MaxBackups: 3},
 		AgentSocket:   "/a", AgentSocketSet: true, Manifests: "/m", StateDir: "/s", Timeout: 90*time.Second + 500*time.Millisecond,
-		DelegateLimit: 3, Strict: true, KubeletDir: "/kl", KubeletDirSet: true, DevicePluginDir: "/dp", DeviceInfoDir: "/di", PrimaryConf: "/p",
+		DelegateLimit: 3, ConcurrentPlugins: []string{"macvlan"}, Strict: true, KubeletDir: "/kl", KubeletDirSet: true, DevicePluginDir: "/dp", DeviceInfoDir: "/di", PrimaryConf: "/p",
 		PrevResult:       json.RawMessage(`{"cniVersion":"1.1.0"}`),
 		ValidAttachments: []netconf.ValidAttachment{{ContainerID: "c", IfName: "eth0"}},
 		Raw:              []byte(everyKey),
@@ -129,6 +129,7 @@ func TestConfErrors(t *testing.T) {
 		{"timeout", `{"clusterNetwork":"x","timeout":"90"}`, []string{"timeout", `"90"`, "duration"}},
 		{"no time", `{"clusterNetwork":"x","timeout":"0s"}`, []string{"timeout", `"0s"`}},
 		{"limit", `{"clusterNetwork":"x","delegateLimit":-1}`, []string{"delegateLimit", "-1"}},
+		{"concurrent path", `{"clusterNetwork":"x","concurrentPlugins":["a","/b"]}`, []string{"concurrentPlugins", `[1] "/b" contains a slash`}},
 		{"null network", `{"clusterNetwork":"x","defaultNetworks":["a",null]}`, []string{"defaultNetworks", "[1] is null"}},
 		{"empty network", `{"clusterNetwork":"x","defaultNetworks":[""]}`, []string{"defaultNetworks[0]", "is empty"}},
 		{"auxiliary", `{"clusterNetwork":"x","auxiliaryCNIChainName":"a/b"}`, []string{"auxiliaryCNIChainName", `"a/b"`}},

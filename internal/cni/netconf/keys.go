@@ -372,7 +372,7 @@ func setConcurrentPlugins(c *Conf, raw json.RawMessage) error {
 	}
 	for i, name := range types {
 		if err := PluginType(name); err != nil {
-			return fmt.Errorf("element %d, %s, %w", i, cnierr.Quote(name), err)
+			return fmt.Errorf("[%d] %s %w", i, cnierr.Quote(name), err)
 		}
 	}
 	c.ConcurrentPlugins = types

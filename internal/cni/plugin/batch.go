@@ -19,7 +19,7 @@ import (
 const maxBatch = 16
 
 // batches splits the attachments into runs of indices whose plugins may run at the same time. types is
-// concurrentPlugins. The kernel prefers the earlier of two routes to one destination, so attachments
+// concurrentPlugins. Order decides which of two routes to one destination wins, so attachments
 // that share a destination are never in one batch. Nor are those that share a network name, under
 // which plugins keep their state.
 func batches(all []plan.Attachment, types []string) [][]int {

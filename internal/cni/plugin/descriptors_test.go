@@ -67,10 +67,7 @@ func TestFewDescriptors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t)
 			prepare(r)
-			for n, enough := minDescriptors, false; !enough; n++ {
-				if n > maxDescriptors {
-					t.Fatalf("commands still fail with %d descriptors", maxDescriptors)
-				}
+			for n, enough := minDescriptors, false; !enough; n = min(n+stride(3), maxDescriptors) {
 				enough = r.limited(n, "ADD")
 				r.ok("DEL")
 				r.wantUndone()
@@ -80,6 +77,9 @@ func TestFewDescriptors(t *testing.T) {
 				}
 				r.ok("DEL")
 				r.wantUndone()
+				if !enough && n == maxDescriptors {
+					t.Fatalf("commands still fail with %d descriptors", maxDescriptors)
+				}
 			}
 		})
 	}

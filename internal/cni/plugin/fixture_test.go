@@ -319,3 +319,11 @@ func failOn(code int, commands ...string) map[string]any {
 	}
 	return out
 }
+
+// stride returns the distance between the failure points that a test tries: n by default, and 1 in CI.
+func stride(n int) int {
+	if os.Getenv("WEFT_CI") == "1" {
+		return 1
+	}
+	return n
+}

@@ -188,7 +188,7 @@ func TestPlugWithRoutesIsKilled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			thens := []struct{ asked, v4, v6 string }{{"", eth4, eth6}, {asks3, "10.3.0.1 three", eth6}, {asks2both, "10.2.0.1 two", "fd02::1 two"}}
 			tried := 0
-			for more := true; more; tried++ {
+			for more := true; more; tried += stride(2) {
 				r, a := newRouted(t, from.before)
 				r.hotPlug(a, from.after, 0)
 				more = r.truncateAfter(from.acts, tried)

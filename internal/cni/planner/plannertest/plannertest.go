@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/ipam/lease"
 )
 
 // Agent answers every request with pod default/pod-a, UID uid-1.
@@ -25,6 +26,10 @@ type Agent struct {
 	mu    sync.Mutex
 	asked string
 	nads  map[string]string
+
+	// Set by EnableIPAM.
+	allocator *lease.Allocator
+	leases    *lease.Memory
 }
 
 // Listen starts an Agent that serves socket until the test ends.

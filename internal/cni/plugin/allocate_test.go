@@ -1,0 +1,214 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/cni/planner/plannertest"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/statedir"
+)
+
+// startIPAM replaces the manifests with an agent that leases addresses. The ranges of its networks neta
+// and netb have one address each. extra holds further keys for neta.
+func (r *fixture) startIPAM(asked string, extra ...any) *plannertest.Agent {
+	r.t.Helper()
+	socket := filepath.Join(r.dir, "agent.sock")
+	a := plannertest.Listen(r.t, socket)
+	delete(r.conf, "manifests")
+	r.conf["agentSocket"], r.conf["binDir"] = socket, a.EnableIPAM(r.t, r.state, r.bin)
+	only := func(addr string) []any {
+		return []any{"cniVersion", "1.1.0", "ipam", map[string]any{"type": "weft-ipam", "range": addr + "-" + addr + "/24"}}
+	}
+	a.Network("neta", r.json(r.delegate("pb", append(only("10.2.0.7"), extra...)...)))
+	a.Network("netb", r.json(r.delegate("pc", only("10.3.0.7")...)))
+	a.Ask(asked)
+	return a
+}
+
+func (r *fixture) wantLeased(a *plannertest.Agent, want ...string) {
+	r.t.Helper()
+	if got := a.Leased(r.t); !slices.Equal(got, want) {
+		r.t.Errorf("interfaces %v have leases, want %v", got, want)
+	}
+}
+
+func (r *fixture) decoded() *record.Sandbox {
+	r.t.Helper()
+	s, err := record.Decode(r.journaled(), journal.BootID())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return s
+}
+
+// The bridge plugin applies leased and static addresses. Only the first ADD needs the agent.
+func TestLeasesWithRealPlugins(t *testing.T) {
+	r := newReal(t)
+	r.conf["delegates"] = []any{r.bridge("defnet", "br0", "10.1.0.0/24")}
+	a := r.startIPAM("neta")
+	conf := r.bridge("second", "br1")
+	conf["isGateway"] = false
+	conf["ipam"] = json.RawMessage(`{"type":"weft-ipam","range":"10.2.0.7-10.2.0.7/24","gateway":"10.2.0.1",
+		"ipRanges":[{"range":"fd02::7-fd02::7/64"}],"addresses":[{"address":"10.4.0.7/24"}],
+		"routes":[{"dst":"10.9.0.0/16"}],"dns":{"nameservers":["10.2.0.53"]}}`)
+	a.Network("neta", r.json(conf))
+	r.ok("ADD")
+	got := string(r.decoded().Attachments[1].Result)
+	for _, want := range []string{`"10.2.0.7/24"`, `"gateway":"10.2.0.1"`, `"fd02::7/64"`, `"10.4.0.7/24"`, `"10.9.0.0/16"`, `"10.2.0.53"`} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the result lacks %s: %s", want, got)
+		}
+	}
+	r.conf["agentSocket"] = filepath.Join(r.dir, "no.sock")
+	r.ok("ADD")
+	r.ok("CHECK") // compares the result with the kernel
+	r.wantLeased(a, "net1", "net1")
+	r.ok("DEL")
+	r.wantLeased(a)
+	r.wantGone()
+}
+
+func TestFullRangeRunsNoPlugin(t *testing.T) {
+	r := newFixture(t)
+	a := r.startIPAM("neta")
+	r.ok("ADD")
+	r.calls()
+	a.Ask("netb@b,neta@a")
+	r.fails(11, "10.2.0.0/24", "ADD", "CNI_CONTAINERID=cid2")
+	r.wantCalls()
+	r.wantLeased(a, "net1")
+	r.ok("GC")
+	r.wantLeased(a)
+	r.wantClean()
+}
+
+// A failed cleanup keeps only its own lease, and is not abandoned while the interface may exist.
+func TestLeaseOutlivesFailedCleanup(t *testing.T) {
+	r := newFixture(t)
+	a := r.startIPAM("neta,netb", "fail", failOn(7, "ADD", "DEL"))
+	r.fails(7, "broken", "ADD")
+	r.wantLeased(a, "net1")
+	r.failedCleanups(10, 25*time.Hour)
+	r.fails(7, "broken", "DEL")
+	r.wantLeased(a, "net1")
+	if err := os.Remove(r.netns); err != nil {
+		t.Fatal(err)
+	}
+	r.warns("abandoning cleanup", "DEL")
+	r.wantLeased(a)
+}
+
+func TestPlugKeepsLeases(t *testing.T) {
+	r := newFixture(t)
+	a := r.startIPAM("neta@a")
+	r.ok("ADD")
+	for _, step := range []struct {
+		asked    string
+		failed   int
+		leased   []string
+		recorded string
+	}{
+		{"netb@b,neta@a", 0, []string{"a", "b"}, "b 10.3.0.7/24;a 10.2.0.7/24;"},
+		{"netb@full,neta@a,netb@b", 1, []string{"a", "b"}, "a 10.2.0.7/24;b 10.3.0.7/24;"},
+		{"netb@b", 0, []string{"b"}, "b 10.3.0.7/24;"},
+	} {
+		a.Ask(step.asked)
+		if got := r.wantOutcome(r.applyCommand(apply.Plug), apply.Done); len(got.Failed) != step.failed {
+			t.Errorf("%s: %+v", step.asked, got)
+		}
+		r.wantLeased(a, step.leased...)
+		var got strings.Builder
+		for _, x := range r.decoded().Leased(journal.BootID()) {
+			fmt.Fprintf(&got, "%s %s;", x.IfName, x.Leased.Addresses[0].Address)
+		}
+		if got.String() != step.recorded {
+			t.Errorf("%s: the record has %q, want %q", step.asked, &got, step.recorded)
+		}
+	}
+	if plugged := r.started()[2]; !strings.Contains(plugged.Stdin, `"10.3.0.7/24"`) {
+		t.Errorf("the hot-plugged delegate got no address: %+v", plugged)
+	}
+	r.ok("DEL")
+	r.wantLeased(a)
+}
+
+// Damage to a record does not free the addresses of a running pod.
+func TestCorruptRecordKeepsLeases(t *testing.T) {
+	r := newFixture(t)
+	a := r.startIPAM("neta")
+	r.ok("ADD")
+	b, err := os.ReadFile(r.record())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.write(r.record(), string(bytes.Replace(b, []byte(record.Allocated), []byte("damaged"), 1)))
+	r.run("CHECK")
+	if boot := r.decoded().Boot; boot != record.UnknownBoot {
+		t.Fatalf("the record was not rebuilt: boot %s", boot)
+	}
+	r.wantLeased(a, "net1")
+}
+
+func TestAlias(t *testing.T) {
+	r := newFixture(t)
+	r.startIPAM("")
+	r.bin = filepath.Join(r.conf["binDir"].(string), "weft-ipam")
+	r.conf = map[string]any{"cniVersion": "1.1.0", "name": "blue", "stateDir": r.state, "ipam": map[string]any{"type": "weft-ipam"}}
+	r.fails(7, `network "blue": ipam.type: weft-ipam received no addresses`, "ADD")
+	for _, verb := range []string{"DEL", "CHECK", "GC", "STATUS"} {
+		if got := r.run(verb); got != (answer{}) {
+			t.Errorf("%s: %+v", verb, got)
+		}
+	}
+	r.conf["ipam"] = 7
+	r.fails(7, "ipam", "ADD")
+	r.conf["ipam"] = json.RawMessage(`{"result":{"cniVersion":"1.1.0","ips":[{"address":"10.2.0.7/24"}]}}`)
+	for version, want := range map[string]string{"": `"ip4"`, "0.3.1": `"version"`, "1.0.0": `"1.0.0"`} {
+		r.conf["cniVersion"] = version
+		if got := r.ok("ADD"); !strings.Contains(got, want) || !strings.Contains(got, "10.2.0.7/24") {
+			t.Errorf("version %q: %s", version, got)
+		}
+	}
+}
+
+// After a takeover, no command makes the delegates of older pods call whereabouts.
+func TestOldPodsAfterTakeover(t *testing.T) {
+	r := newFixture(t)
+	old := r.delegate("pb", "cniVersion", "1.1.0", "name", "old", "IPAM", map[string]any{"type": "whereabouts"})
+	r.nad("default", "neta", old)
+	r.pod(networks, "neta")
+	r.ok("ADD")
+	r.ok("CHECK")
+	r.write(filepath.Join(r.state, statedir.TakenOver), "")
+	r.ok("CHECK")
+	r.ok("GC")
+	r.write(filepath.Join(r.conf["cniDir"].(string), "cid1"), r.json([]any{map[string]any{"Name": "old", "Bytes": []byte(r.json(old))}}))
+	r.ok("DEL")
+	var got []string
+	for _, e := range r.started() {
+		var conf struct{ IPAM struct{ Type string } }
+		if e.Type == "pb" && json.Unmarshal([]byte(e.Stdin), &conf) == nil {
+			got = append(got, e.Command+" "+conf.IPAM.Type)
+		}
+	}
+	want := []string{"ADD whereabouts", "CHECK whereabouts", "CHECK weft-ipam", "DEL weft-ipam", "GC weft-ipam", "DEL weft-ipam"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+	r.wantClean()
+}

@@ -1,0 +1,187 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/cni/plugin"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// concurrently requests two networks whose delegates pb and pc may overlap, with these extra keys.
+func (r *fixture) concurrently(pb, pc []any) {
+	r.conf["concurrentPlugins"] = []string{"pa", "pb", "pc"}
+	r.nad("default", "neta", r.delegate("pb", append(pb, "cniVersion", "1.0.0", "result", result("1.0.0", "10.2.0.2/24"))...))
+	r.nad("default", "netb", r.delegate("pc", append(pc, "cniVersion", "1.0.0", "result", result("1.0.0", "10.3.0.2/24"))...))
+	r.pod(networks, "neta,netb")
+}
+
+// runBlocked starts a call, unblocks its delegates once ready is true, and returns its outcome. It runs
+// in this process, so that the race detector sees it.
+func (r *fixture) runBlocked(verb, what string, ready func() bool) answer {
+	r.t.Helper()
+	r.block(verb)
+	cmd, env := r.command(verb), map[string]string{}
+	for _, pair := range cmd.Env {
+		name, value, _ := strings.Cut(pair, "=")
+		env[name] = value
+	}
+	var stdout bytes.Buffer
+	status := make(chan int, 1)
+	go func() {
+		status <- plugin.Main(plugin.Process{Getenv: func(name string) string { return env[name] }, Stdin: cmd.Stdin, Stdout: &stdout, Stderr: io.Discard})
+	}()
+	eventually.True(r.t, what, ready)
+	r.unblock()
+	return answer{status: <-status, stdout: stdout.String()}
+}
+
+// recorded returns a condition that holds once the record contains text.
+func (r *fixture) recorded(text string) func() bool {
+	return func() bool {
+		b, _ := os.ReadFile(r.record())
+		return bytes.Contains(b, []byte(text))
+	}
+}
+
+// The networks finish in the opposite order, which would deadlock in sequence.
+func TestConcurrentAddAndDel(t *testing.T) {
+	r := newFixture(t)
+	r.concurrently([]any{"block", r.block("ADD")}, []any{"block", r.block("DEL")})
+	r.nad("default", "last", r.delegate("netf", "cniVersion", "1.0.0"))
+	r.pod(networks, "neta,netb,last")
+	wantAlone := func(a answer, first, last string) {
+		t.Helper()
+		e := r.events() // a start and an end per delegate
+		if a.status != 0 || len(e) != 8 || e[0].Type != first || e[1].Type != first || e[6].Type != last || e[7].Type != last {
+			t.Fatalf("want %s before and %s after the others: %+v\n%+v", first, last, a, e)
+		}
+		r.calls()
+	}
+	wantAlone(r.runBlocked("ADD", "net2 to be attached", r.recorded(`"done","item":2`)), "pa", "netf")
+	for i, a := range r.decoded().Attachments[1:3] {
+		if a.IfName != fmt.Sprint("net", i+1) || !strings.Contains(string(a.Result), fmt.Sprintf("10.%d.0.2/24", i+2)) {
+			t.Errorf("attachment %d is %s with %s", i+1, a.IfName, a.Result)
+		}
+	}
+	wantAlone(r.runBlocked("DEL", "net1 to be detached", r.recorded(`"undone","item":1`)), "netf", "pa")
+	r.wantClean()
+}
+
+// The error is that of the first network, even if it fails last. The rollback is sequential.
+func TestConcurrentRollback(t *testing.T) {
+	r := newFixture(t)
+	r.concurrently([]any{"block", r.block("ADD"), "fail", failOn(7, "ADD")}, []any{"fail", failOn(5, "ADD")})
+	a := r.runBlocked("ADD", "net2 to fail", r.recorded(`"error":`))
+	if !strings.Contains(a.stdout, `"code": 7`) || strings.Contains(a.stdout, "net2") {
+		t.Errorf("got %+v", a)
+	}
+	r.seen = 6
+	r.wantCalls("pc DEL net2", "pb DEL net1", "pa DEL eth0")
+	r.wantClean()
+}
+
+// Killing one plugin spares the others, which hold the same lock. Its detached child dies afterwards.
+func TestConcurrentKillSparesOthers(t *testing.T) {
+	r := newFixture(t)
+	r.concurrently([]any{"block", r.block("DEL")}, nil)
+	r.nad("default", "netb", map[string]any{"cniVersion": "1.0.0", "plugins": []any{r.delegate("pc"), map[string]any{"type": "flood"}}})
+	r.conf["concurrentPlugins"] = []string{"pb", "pc", "flood"}
+	r.script("flood", `[ $CNI_COMMAND = ADD ] && exec echo '{"cniVersion":"1.0.0"}'
+setsid sh -c 'echo $$ >pids; exec sleep 600' >/dev/null 2>&1 &
+until [ -s pids ] && grep -q '"DEL".*"pb"' calls.jsonl; do sleep 0.01; done
+exec cat /dev/zero`)
+	r.ok("ADD")
+	r.calls()
+	a := r.runBlocked("DEL", "the plugin after the killed one", func() bool { return len(r.started()) >= 2 })
+	if !strings.Contains(a.stdout, "output exceeds") || strings.Contains(a.stdout, "net1") {
+		t.Errorf("got %+v", a)
+	}
+	if alive(r.pids()[0]) {
+		t.Error("the detached child is still running")
+	}
+}
+
+// script installs a shell script as a plugin that runs in the fixture's directory.
+func (r *fixture) script(name, text string) {
+	r.t.Helper()
+	path := filepath.Join(r.conf["binDir"].(string), name)
+	r.write(path, fmt.Sprintf("#!/bin/sh\nexport PATH=%q\ncd %q\ncat >/dev/null\n%s\n", os.Getenv("PATH"), r.dir, text))
+	if err := os.Chmod(path, 0o755); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// pids returns the process IDs that scripts wrote to the file "pids".
+func (r *fixture) pids() (all []int) {
+	b, _ := os.ReadFile(filepath.Join(r.dir, "pids"))
+	for word := range strings.FieldsSeq(string(b)) {
+		if pid, err := strconv.Atoi(word); err == nil {
+			all = append(all, pid)
+		}
+	}
+	return all
+}
+
+// Processes that closed the inherited lock can be found only by their recorded groups.
+func TestDelKillsAllRecordedGroups(t *testing.T) {
+	const child = `sh -c 'echo $$ >>pids; exec sleep 600'`
+	for name, text := range map[string]string{
+		"the plugins hold the lock": child + " 3<&- & wait",
+		"nothing holds the lock":    "exec 3<&-; " + child + " & wait",
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t)
+			r.concurrently(nil, nil)
+			for _, kind := range []string{"pb", "pc"} {
+				r.script(kind, "[ $CNI_COMMAND = DEL ] && exit\n"+text)
+			}
+			add := r.command("ADD")
+			if err := add.Start(); err != nil {
+				t.Fatal(err)
+			}
+			eventually.True(t, "both plugins to have a child", func() bool { return len(r.pids()) == 2 })
+			_ = add.Process.Kill()
+			_ = add.Wait()
+			r.ok("DEL")
+			if slices.ContainsFunc(r.pids(), alive) {
+				t.Errorf("one of the processes %v is still running", r.pids())
+			}
+			r.wantClean()
+		})
+	}
+}
+
+// Networks that each install a default route keep their order.
+func TestCompetingRoutesKeepTheirOrder(t *testing.T) {
+	r := newReal(t)
+	r.conf["delegates"] = []any{r.bridge("defnet", "br0", "10.1.0.0/24")}
+	r.nad("default", "neta", r.bridge("second", "br1", "10.2.0.0/24"))
+	r.nad("default", "netb", r.bridge("third", "br2", "10.3.0.0/24"))
+	r.pod(networks, "neta,netb")
+	const order = "10.3.0.1 net2,10.2.0.1 net1,10.1.0.1 eth0"
+	r.ok("ADD")
+	r.wantDefault(kernel.IPv4, order)
+	r.ok("DEL")
+	r.conf["concurrentPlugins"] = []string{"bridge"}
+	r.ok("ADD")
+	r.wantDefault(kernel.IPv4, order)
+	phases := r.journaled().Phases
+	if !slices.IsSortedFunc(phases[:len(phases)-1], func(a, b journal.Phase) int { return a.Item - b.Item }) {
+		t.Errorf("the attachments overlapped: %+v", phases)
+	}
+	r.ok("DEL")
+	r.wantGone()
+}
