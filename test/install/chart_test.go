@@ -42,6 +42,10 @@ func TestSameObjects(t *testing.T) {
 			set{"uninstall.enabled": true, "networkDriver.enabled": true, "agent.updateStrategy.type": "OnDelete"},
 			[]string{"", "operator", driver, upkeep, "component:withdraw"},
 		},
+		"IPAM": {
+			set{"ipam.enabled": true, "ipam.installClaimCRD": false, "networkDriver.enabled": true, "operator.webhook.pods": true},
+			[]string{"", "operator", pods, "component:ipam", driver},
+		},
 		"everything": {
 			set{"networkDriver.enabled": true, "vmi.mode": "publish", "operator.webhook.pods": true, "upkeep.enabled": true},
 			[]string{"", "operator", driver, vmi, publish, pods, upkeep},
@@ -59,7 +63,12 @@ func TestSameObjects(t *testing.T) {
 			if strings.HasPrefix(data["agent.yaml"].(string), plain) {
 				data["agent.yaml"] = plain
 			}
-			takeSettings(t, got)
+			if takeSettings(t, got)["WEFT_IPAM"] != takeSettings(t, want)["WEFT_IPAM"] {
+				t.Error("WEFT_IPAM differs")
+			}
+			if crd := got[leaseCRDKey]; crd != nil {
+				delete(at(t, crd, "metadata", "annotations").(object), keepAnnotation)
+			}
 			delete(annotations(got), "checksum/config")
 			delete(got, "Pod kube-system/weft-test")
 			delete(got, "NetworkAttachmentDefinition kube-system/weft-test")

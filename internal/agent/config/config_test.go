@@ -291,3 +291,20 @@ func TestEnvironment(t *testing.T) {
 		}
 	}
 }
+
+func TestIPAM(t *testing.T) {
+	env := map[string]string{"WEFT_IPAM": "true", "WEFT_IPAM_ORDER": "lowest", "WEFT_IPAM_TAKE_OVER_WHEREABOUTS": "true"}
+	o := node("n1")
+	o.Getenv = func(name string) string { return env[name] }
+	if got, err := Parse("a.yaml", nil, o); err != nil || got.IPAM != (IPAM{true, "lowest", true}) {
+		t.Errorf("got %+v, %v", got.IPAM, err)
+	}
+	for text, want := range map[string]string{
+		"ipam: {order: highest}":            `a.yaml:1: ipam.order: "highest" must be one of random, lowest`,
+		"ipam: {takeOverWhereabouts: true}": "a.yaml:1: ipam.takeOverWhereabouts: needs ipam.enabled",
+	} {
+		if _, err := Parse("a.yaml", []byte(text), node("n1")); err == nil || err.Error() != want {
+			t.Errorf("error = %v, want %s", err, want)
+		}
+	}
+}

@@ -203,3 +203,21 @@ func gone(t *testing.T, path string) {
 		t.Errorf("%s still exists: %v", path, err)
 	}
 }
+
+// weft-ipam is installed on request and outlives a downgrade, because running pods need it for DEL.
+func TestInstallIPAM(t *testing.T) {
+	o := newHost(t)
+	for _, c := range []struct {
+		version string
+		ipam    bool
+		want    string
+	}{{"v2", false, ""}, {"v2", true, "v2"}, {"v3", true, "v3"}, {"v1", false, "v3"}} {
+		o.IPAM = c.ipam
+		must(t, os.WriteFile(o.Source, []byte(c.version), 0o755))
+		changed, err := install.Install(t.Context(), o)
+		must(t, err)
+		if got, _ := os.ReadFile(o.BinDir + "/weft-ipam"); string(got) != c.want || !changed {
+			t.Errorf("%+v: weft-ipam is %q, changed is %t", c, got, changed)
+		}
+	}
+}

@@ -163,6 +163,10 @@ func (h *host) untouched(before []byte) {
 
 func TestUninstall(t *testing.T) {
 	h := installed(t)
+	must(t, os.MkdirAll(h.StateDir, 0o700))
+	for _, path := range []string{h.BinDir + "/weft-ipam", h.StateDir + "/journal-id", h.StateDir + "/whereabouts-taken-over"} {
+		must(t, os.WriteFile(path, nil, 0o600))
+	}
 	must(t, os.WriteFile(h.ConfDir+"/.00-weft.conflist.1.tmp", nil, 0o600))
 	must(t, os.WriteFile(h.BinDir+"/.weft-cni.1.tmp", nil, 0o600))
 	must(t, h.uninstall(false))
