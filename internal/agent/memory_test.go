@@ -30,14 +30,12 @@ func TestMemory(t *testing.T) {
 	for _, c := range []struct{ pods, nads, limit int }{{100, 100, 25 * mib}, {250, 1000, 45 * mib}} {
 		t.Run(fmt.Sprintf("%d pods %d networks", c.pods, c.nads), func(t *testing.T) {
 			r := newRig(t)
-			var all strings.Builder
 			for i := range c.nads {
-				fmt.Fprintf(&all, "---\n%s\n", r.nad(fmt.Sprintf("net%d", i), r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0")))
+				r.putNAD(fmt.Sprint("net", i))
 			}
 			for i := range c.pods {
-				fmt.Fprintf(&all, "---\n%s\n", r.bigPod(fmt.Sprintf("pod%d", i), fmt.Sprintf("net%d", i)))
+				r.server.Put(bigPod(fmt.Sprintf("pod%d", i), fmt.Sprintf("net%d", i)))
 			}
-			r.server.Apply(all.String())
 			p := r.startReady()
 			rest := p.settled(t)
 			t.Logf("RssAnon %.1f MiB", float64(rest)/mib)
@@ -54,19 +52,19 @@ func TestMemory(t *testing.T) {
 }
 
 // bigPod is a pod of about 6 KiB.
-func (r *rig) bigPod(name, networks string) string {
+func bigPod(name, networks string) map[string]any {
 	env := []any{}
 	for i := range 80 {
 		env = append(env, map[string]any{"name": fmt.Sprintf("VARIABLE_%d", i), "value": strings.Repeat("x", 30)})
 	}
-	return r.json(map[string]any{
+	return map[string]any{
 		"apiVersion": "v1", "kind": "Pod",
 		"metadata": map[string]any{
 			"name": name, "uid": "uid-" + name, "labels": map[string]any{"app": name},
 			"annotations": map[string]any{networksKey: networks, "last": strings.Repeat("y", 1500)},
 		},
 		"spec": map[string]any{"nodeName": "n1", "containers": []any{map[string]any{"name": "c", "image": "i", "env": env}}},
-	})
+	}
 }
 
 // settled returns the agent's memory once it has stopped falling.
@@ -114,7 +112,7 @@ func (r *rig) burst(n int) int {
 // refused.
 func TestLargePlans(t *testing.T) {
 	r := newRig(t)
-	r.server.Apply(r.nad("big", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", strings.Repeat("x", mib))))
+	r.server.Apply(r.nad("big", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", r.server.Padding(mib))))
 	const pods = 12
 	for i := range pods {
 		r.server.Apply(r.pod(fmt.Sprint("pod", i), "big@n0,big@n1,big@n2"))
@@ -174,13 +172,18 @@ func TestManyNADs(t *testing.T) {
 
 // putLargeNADs creates the NADs big0, big1 and so on, each padded with size bytes.
 func (r *rig) putLargeNADs(n, size int) {
-	conf := r.json(r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0", "pad", strings.Repeat("x", size)))
+	padding := r.server.Padding(size)
 	for i := range n {
-		r.server.Put(map[string]any{
-			"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
-			"metadata": map[string]any{"name": fmt.Sprint("big", i)}, "spec": map[string]any{"config": conf},
-		})
+		r.putNAD(fmt.Sprint("big", i), "pad", padding)
 	}
+}
+
+func (r *rig) putNAD(name string, pairs ...any) {
+	conf := r.json(r.delegate("pb", "10.2.0.7/24", append(pairs, "cniVersion", "1.0.0")...))
+	r.server.Put(map[string]any{
+		"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
+		"metadata": map[string]any{"name": name}, "spec": map[string]any{"config": conf},
+	})
 }
 
 // startWithLargeNADs allows for decoding about 100 MB on a busy machine.

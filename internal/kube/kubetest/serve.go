@@ -76,6 +76,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	s.changed = make(chan struct{})
 	allowed := s.tokens == nil || slices.Contains(s.tokens, strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
 	ok = ok && !s.withheld[req.Resource]
+	w = paddingWriter{w, s.padding}
 	s.mu.Unlock()
 
 	f := s.fault(req)
@@ -187,7 +188,7 @@ func (s *Server) create(req Request) (int, any) {
 	}
 	meta, _ := o["metadata"].(map[string]any)
 	name, _ := meta["name"].(string)
-	if name == "" || meta["namespace"] != req.Namespace {
+	if namespace, _ := meta["namespace"].(string); name == "" || namespace != req.Namespace {
 		return statusObject(http.StatusUnprocessableEntity, "metadata.name and namespace are needed")
 	}
 	if _, exists := s.objects[key{req.Resource, req.Namespace, name}]; exists {

@@ -45,6 +45,7 @@ type Server struct {
 	epoch     int             // incremented to end all watches
 	watches   map[string]int  // open ones, by resource
 	withheld  map[string]bool // resources that are not served
+	padding   []byte          // replaces paddingMark in responses
 }
 
 // key identifies an object.
