@@ -56,6 +56,8 @@ type Agent struct {
 	addresses  *addresses.Manager // nil if IPAM is disabled
 	machines   component          // nil if VMI reporting is disabled
 	recent     *recent.Recent
+
+	takeoverErr error // why a whereabouts takeover could not be ended at startup
 }
 
 // New builds an agent without touching the node. It returns all configuration errors, joined.
@@ -182,6 +184,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.log.Info("starting agent", "version", a.version, "node", a.cfg.NodeName, "state_dir", a.cfg.StateDir, "conf", a.cfg.ConfPath())
 	if err := os.MkdirAll(a.cfg.SocketDir, socketDirMode); err != nil {
 		return fmt.Errorf("create socketDir: %w", err)
+	}
+	if a.takeoverErr = addresses.EndTakeover(a.cfg); a.takeoverErr != nil {
+		a.log.Warn("cannot end the whereabouts takeover", "error", a.takeoverErr)
 	}
 	g := newGroup(ctx, a.log)
 	if a.health != nil {

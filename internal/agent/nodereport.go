@@ -36,5 +36,8 @@ func (a *Agent) nodeReport() nodereport.Report {
 	if state.Counts.Newer > 0 {
 		r.Warnings = append(r.Warnings, "some attachment records were written by a newer version of Weft")
 	}
+	if a.takeoverErr != nil {
+		r.Warnings = append(r.Warnings, a.takeoverErr.Error())
+	}
 	return r
 }

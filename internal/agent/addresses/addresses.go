@@ -100,19 +100,32 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer cancel()
 	if m.gate != nil {
 		wg.Go(func() { m.gate.Run(ctx) })
-	} else if err := os.RemoveAll(m.markFile()); err != nil {
-		return err
 	}
 	return m.Allocator.Run(ctx)
+}
+
+// EndTakeover removes the file that makes weft-cni skip whereabouts on DEL, unless the takeover is on.
+// Without ipam.enabled, the state directory may be read-only.
+func EndTakeover(cfg config.Config) error {
+	path := filepath.Join(cfg.StateDir, statedir.TakenOver)
+	if cfg.IPAM.TakeOverWhereabouts || !exists(path) {
+		return nil
+	}
+	if err := os.Remove(path); err != nil {
+		return fmt.Errorf("deleted pods do not release their whereabouts addresses: %w; delete that file on the node and restart the agent", err)
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
 }
 
 func (m *Manager) markFile() string { return filepath.Join(m.records.StateDir, statedir.TakenOver) }
 
 // marked reports whether the gate was open when it was last read.
-func (m *Manager) marked() bool {
-	_, err := os.Stat(m.markFile())
-	return err == nil
-}
+func (m *Manager) marked() bool { return exists(m.markFile()) }
 
 // TakenOver reports whether Weft serves whereabouts networks.
 func (m *Manager) TakenOver(ctx context.Context) (bool, error) {

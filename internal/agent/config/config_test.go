@@ -111,6 +111,7 @@ vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, po
 			},
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/k2", NRISocket: "/n", CDIDir: "/cdi", Sysfs: "/y"},
+		IPAM:          IPAM{Order: "random"},
 		VMI:           VMI{"publish", "pod-authoritative", "/p", "/q", 3 * time.Second},
 	}
 	got, err := Parse("agent.yaml", []byte(text), node("other"))

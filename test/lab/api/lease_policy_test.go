@@ -195,3 +195,17 @@ func (r *policyRig) claimStatus(t *testing.T) {
 		return errors.Join(set("10.0.0.1/24", "fd00::1/64"), deniedWith(set("10.0.0.1/24"), "may not remove an address"))
 	})
 }
+
+// Helm refuses to install an object that exists, so the chart must omit another installer's CRD.
+func TestChartOmitsForeignClaimCRD(t *testing.T) {
+	cp := lab.Cluster(t)
+	if _, err := cp.Kubectl(t.Context(), "", "apply", "--filename=../../../deploy/ipam/crd-ipamclaims.yaml"); err != nil {
+		t.Fatal(err)
+	}
+	for mode, want := range map[string]bool{"client": true, "server": false} {
+		out, err := cp.Helm(t.Context(), "template", "weft", "deploy/helm/weft", "--set=ipam.enabled=true", "--kube-version=1.34.0", "--take-ownership", "--dry-run="+mode)
+		if err != nil || strings.Contains(out, "name: ipamclaims.k8s.cni.cncf.io") != want {
+			t.Errorf("--dry-run=%s: want the CRD: %t; error: %v", mode, want, err)
+		}
+	}
+}
