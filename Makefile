@@ -154,7 +154,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestLaptop|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover
+LONG := TestIPAM|TestLaptop|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -170,6 +170,7 @@ e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 .PHONY: e2e-full
 e2e-full: images ## run all scenarios, including the slow ones
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -timeout 120m ./e2e/...
+	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^TestIPAM$$' ./e2e/...
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^Test(OperatorFlips|WhereaboutsComparison)$$' ./api/...
 
