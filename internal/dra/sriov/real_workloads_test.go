@@ -5,7 +5,6 @@ package sriov
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -149,13 +148,10 @@ func expectNodes(t *testing.T, nodes []string, prefix string) {
 }
 
 // In shared mode a pod already sees the RDMA device. In exclusive mode the kernel's refusal to move
-// soft-RoCE is reported.
+// soft-RoCE is reported. Discovery cannot be tested, because soft-RoCE has no PCI parent in sysfs.
 func (r realVF) softRoCE(t *testing.T) {
 	noError(t, netlink.RdmaLinkAdd("rxe0", "rxe", r.link(t).Name))
 	defer netlink.RdmaLinkDel("rxe0")
-	x, _ := filepath.EvalSymlinks("/sys/class/infiniband/rxe0")
-	y, _ := r.machine.RDMA(r.dev.Addr)
-	fmt.Println("PROBE", x, y)
 	for _, step := range []struct {
 		mode string
 		want error
