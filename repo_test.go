@@ -115,7 +115,7 @@ func parse(t *testing.T, path string, mode parser.Mode) *ast.File {
 var core = []string{
 	"internal/cni/cnierr", "internal/cni/netconf", "internal/cni/selection",
 	"internal/cni/plan", "internal/cni/netstatus", "internal/cni/results",
-	"internal/dra/pool",
+	"internal/dra/pool", "internal/ipam",
 }
 
 // vocabulary lists packages whose types the pure packages may use.

@@ -105,7 +105,8 @@ func ParseNetwork(network, flat []byte) ([]*Config, error) {
 func Parse(plugin, flat []byte) (*Config, error) {
 	conf := struct{ IPAM json.RawMessage }{IPAM: json.RawMessage("{}")}
 	var k, defaults keys
-	if len(flat) == 0 {
+	unread := len(flat) == 0
+	if unread {
 		flat = []byte("{}")
 	}
 	if problem := decode("", plugin, &conf); problem != nil {
@@ -122,6 +123,7 @@ func Parse(plugin, flat []byte) (*Config, error) {
 		Type: k.Type, Space: k.Space, Order: k.Order, Sticky: k.Sticky, Path: k.Path,
 		NodeSliceSize: k.SliceSize, Overlapping: k.Overlapping == nil || *k.Overlapping,
 	}}
+	p.incomplete = unread && k.Path != ""
 	p.unknownKeys("ipam", conf.IPAM, ipamNames)
 	p.options()
 	p.static(k.Addresses)
@@ -139,7 +141,8 @@ func Parse(plugin, flat []byte) (*Config, error) {
 // parser collects a Config and its errors.
 type parser struct {
 	Config
-	errs []error
+	errs       []error
+	incomplete bool // configuration_path is set, but its content is unknown
 }
 
 func (p *parser) errorf(field, format string, args ...any) {

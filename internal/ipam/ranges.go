@@ -22,6 +22,7 @@ func (p *parser) ranges(k *keys) {
 	switch {
 	case k.Range != "":
 		p.addRange("ipam.", k.rangeKeys, gateway)
+	case p.incomplete: // the range may be in the flat file
 	case len(k.IPRanges)+len(k.Addresses) == 0:
 		p.tolerated("ipam.range", "is missing; set it to a subnet such as 192.0.2.0/24, or set ipRanges")
 	case k.Start+k.End != "" || len(k.Exclude) > 0:

@@ -101,6 +101,9 @@ func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, o
 	case len(file.Warnings) > 0: // the file might exclude addresses
 		p.ipamErrorf(a, field, "cannot read the IPAM defaults%s", likelyCause(file))
 		return nil, false
+	case plugin.IPAM == ipam.Type:
+		p.ipamErrorf(a, field, "%s does not exist on this node; create it or remove the key", cnierr.Quote(path))
+		return nil, false
 	case path != "":
 		p.warnings = append(p.warnings, cnierr.Warning{
 			Object: a.object, Field: a.prefix + field, Text: cnierr.Quote(path) + " does not exist, so no defaults apply",

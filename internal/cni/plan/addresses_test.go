@@ -59,6 +59,7 @@ func TestAddressErrors(t *testing.T) {
 		"[0].ips: network default/lan: 10.9.0.1":         onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","ips":["10.9.0.1"]}]`),
 		"[1].ipam-claim-reference: IPAMClaim":            onLAN(plan.IPAMEnabled, persistentNetwork, "["+withClaim+","+withClaim+"]"),
 		`[0].ipam-claim-reference: "a/b"`:                onLAN(plan.IPAMEnabled, persistentNetwork, `[{"name":"lan","ipam-claim-reference":"a/b"}]`),
+		`configuration_path: "/flat" does not exist`:     onLAN(plan.IPAMEnabled, `{"type":"pa","ipam":{"type":"weft-ipam","configuration_path":"/flat"}}`, "lan"),
 		"bytes together":                                 onLAN(plan.IPAMEnabled, strings.Replace(leasedPlugin, `"order"`, routes, 1), strings.Repeat("lan,", 250)+"lan"),
 	} {
 		t.Run(want, func(t *testing.T) {
