@@ -101,10 +101,12 @@ type inside struct {
 	answers *json.Encoder
 
 	runtime   *runtime
+	agent     *localAgent // nil unless a network uses weft-ipam
 	host      *host
 	hostNeeds hostNeeds
 	missing   []string // link types that the kernel lacks
 	report    *Report
+	set       *manifests.Set
 	pods      []podSandbox
 }
 
@@ -116,6 +118,12 @@ func (i *inside) run(ctx context.Context, kept <-chan struct{}) error {
 	i.report = newReport()
 	if err := i.prepare(); err != nil {
 		return err
+	}
+	if i.hostNeeds.leases {
+		var err error
+		if i.agent, err = startLocalAgent(ctx, i.set, i.runtime, i.stderr); err != nil {
+			return fmt.Errorf("start the address allocator: %w", err)
+		}
 	}
 	work, cancel := context.WithTimeout(ctx, i.Timeout)
 	defer cancel()
@@ -155,7 +163,7 @@ func (i *inside) prepare() error {
 	for _, err := range i.runtime.errs {
 		i.addError(err)
 	}
-	i.hostNeeds = findHostNeeds(set.NADs, i.runtime.networks)
+	i.set, i.hostNeeds = set, findHostNeeds(set.NADs, i.runtime.networks)
 	if i.missing, err = missingKinds(i.hostNeeds.allKinds()); err != nil {
 		return err
 	}
@@ -227,6 +235,7 @@ func (i *inside) attach(ctx context.Context, s podSandbox) error {
 	if err == nil {
 		return nil
 	}
+	err = errors.Join(err, i.agent.release(ctx))
 	if remark := i.hostNeeds.lacking(networksOf(s.pod), i.missing); remark != "" {
 		return fmt.Errorf("%w (%s)", err, remark)
 	}
@@ -330,6 +339,7 @@ func (i *inside) tearDown(ctx context.Context) {
 		i.addError(fmt.Errorf("CNI GC after deleting all pods: %w", err))
 	}
 	i.addLeaks(i.host.leaks(i.hostNeeds))
+	i.addLeaks(i.agent.leaks(ctx))
 	i.addLeaks(weftLeaks())
 	i.report.TakenDown = true
 }

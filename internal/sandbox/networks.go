@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // clusterBridge is the bridge of the generated pod network.
@@ -22,6 +23,7 @@ type hostNeeds struct {
 	masters  []string // links that must exist, sorted, without duplicates
 	bridges  []string // created by the bridge plugin, which never deletes them
 	dataDirs []string // where host-local keeps addresses
+	leases   bool     // a network uses weft-ipam
 	// kinds holds the link types that each network creates, by NAD namespace/name or configuration
 	// name.
 	kinds map[string][]string
@@ -54,6 +56,7 @@ func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
 	dataDirs := map[string]bool{"/var/lib/cni/networks": true}
 	note := func(network netconf.Network) (kinds []string) {
 		for _, p := range network.Plugins {
+			w.leases = w.leases || p.IPAM == ipam.Type
 			var conf pluginConf
 			if json.Unmarshal(p.Conf, &conf) != nil {
 				continue

@@ -1,0 +1,45 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sandbox_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestLeasedAddresses(t *testing.T) {
+	t.Parallel()
+	nad := func(name, mode, ipam string) string {
+		return fmt.Sprintf(`---
+{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: %s}, spec: {config:
+  '{"cniVersion":"1.0.0","type":"macvlan","master":"eth1","mode":%q,"ipam":{"type":"weft-ipam",%s}}'}}
+`, name, mode, ipam)
+	}
+	const two = `"range":"10.5.0.0/30","sticky":true`
+	files := map[string]string{"networks.yaml": nad("two", "bridge", two) + nad("broken", "unknown", two) +
+		nad("invalid", "bridge", `"range":"10.6.0.0/32"`) + nad("fixed", "bridge", `"addresses":[{"address":"10.7.0.1/24"}]`)}
+	pods := []struct{ networks, want string }{
+		{"broken", "unknown macvlan mode"}, // its address must be free again
+		{"invalid", "(CNI error code 7)"},
+		{"fixed,two", ""},
+		{"two", ""},
+		{"two", "no free address in range 10.5.0.0/30"},
+	}
+	for i, p := range pods {
+		files[fmt.Sprintf("pod%d.yaml", i)] = podYAML(fmt.Sprint("pod", i), p.networks)
+	}
+	r := report(t, false, 1, "-f", manifestDir(t, files))
+	if len(r.Pods) != len(pods) || len(r.Left)+len(r.Faults) > 0 {
+		t.Fatalf("report: %+v", r)
+	}
+	for i, p := range r.Pods {
+		if want := pods[i].want; !strings.Contains(p.Error, want) || want == "" && p.Error != "" {
+			t.Errorf("%s: error %q, want %q", p.Name, p.Error, want)
+		}
+	}
+	if len(r.Probes) != 2 || r.Probes[0].Error != "" || r.Probes[0].From.Address == r.Probes[0].To.Address {
+		t.Errorf("probes: %+v", r.Probes)
+	}
+}
