@@ -55,6 +55,10 @@ func resources() []resource {
 		short:   "List pods with their requested networks and addresses",
 		example: "  weft get pods -l app=web -w\n  weft get pod/web -o jsonpath='{.pods[0].status[*].ips}'",
 	}, {
+		names: []string{"pools", "pool"}, kind: "pool", cluster: get.ListPools,
+		short:   "List the ranges that Weft allocates addresses from, with their size and usage",
+		example: "  weft get pools -A\n  weft get pool lan -n web -o wide",
+	}, {
 		names: []string{"devices", "device", "dev"}, kind: "device", clusterScoped: true, cluster: get.ListDevices, agent: get.AgentDevices,
 		short:   "List the network driver's devices with their pools and claims",
 		example: "  weft get devices",
@@ -73,7 +77,7 @@ func newGet(getenv func(string) string) *cobra.Command {
 	o := &getOptions{sources: sources{getenv: getenv}}
 	cmd := &cobra.Command{
 		Use:   "get",
-		Short: "List networks, pods, addresses, nodes, devices, claims or VMs",
+		Short: "List networks, pods, addresses, pools, nodes, devices, claims or VMs",
 		Long: `Get lists objects from the API server, using your kubeconfig as kubectl does.
 
 On a node it queries the local agent instead, and shows all namespaces unless -n is set.
@@ -241,7 +245,7 @@ func (o *getOptions) nodes() *cobra.Command {
 func (o *getOptions) addresses() *cobra.Command {
 	r := resource{
 		names: []string{"addresses", "address", "addr", "ips", "ip"}, kind: "address", cluster: get.ListAddresses,
-		short:   "List the addresses of pods, claims and VMs; exits with 1 if one is a duplicate",
+		short:   "List the addresses of pods, claims, VMs and leases; exits with 1 if one is a duplicate",
 		example: "  weft get addresses -A\n  weft get addresses 192.0.2.7\n  weft get addresses 02:00:00:00:00:07",
 	}
 	cmd := o.command(r)

@@ -94,7 +94,7 @@ func TestScripts(t *testing.T) {
 					case "-no-nads":
 						server.Inject(kubetest.Fault{Resource: "network-attachment-definitions", Status: 403})
 					case "-no-crds":
-						for _, resource := range []string{"ciliumnodes", "virtualmachineinstances", "resourceclaims"} {
+						for _, resource := range []string{"ciliumnodes", "virtualmachineinstances", "resourceclaims", "addressleases"} {
 							server.Withhold(resource, true)
 						}
 					case "-hang":

@@ -20,7 +20,7 @@ func (a *Agent) publishNodeReport(ctx context.Context) error {
 
 func (a *Agent) nodeReport() nodereport.Report {
 	state := a.view.Node()
-	r := nodereport.Report{Version: a.version}
+	r := nodereport.Report{Version: a.version, IPAM: state.IPAM, IPAMOrder: a.cfg.IPAM.Order}
 	for _, c := range state.Conditions {
 		if !c.OK { // later conditions usually wait for this one
 			r.Problems = append(r.Problems, cnierr.Bound("weft-agent is not ready: "+c.Name+": "+cmp.Or(c.Why, "starting"), cnierr.MaxText))

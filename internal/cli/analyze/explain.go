@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Explanation is the result of Explain.
@@ -134,6 +135,9 @@ func (w *World) run(ctx context.Context, pod *manifests.Pod) (plan.Output, []str
 		in.Pod = &n.pod.Pod
 	}
 	out, err := planner.Explain(ctx, in, n, n.read)
+	if slices.ContainsFunc(out.Decisions, func(d plan.Decision) bool { return d.Subject == plan.SubjectAddress }) {
+		n.note("whether ipam.enabled is set and addresses are free (weft get pools)")
+	}
 	return out, n.unseen, err
 }
 
@@ -213,7 +217,7 @@ func (p *PodPlan) findPlugins(path string) {
 	for i := range p.Attachments {
 		a := &p.Attachments[i]
 		for j, plugin := range slices.Concat(a.Plugins, a.ipam) {
-			if plugin == unseen || plugin == "" {
+			if plugin == unseen || plugin == "" || plugin == ipam.Type { // the agent installs weft-ipam
 				continue
 			}
 			_, err := delegate.Find(plugin, path)

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // addressChecker finds address conflicts between networks and between pods.
@@ -32,10 +33,14 @@ type networkAddress struct {
 
 func (l *linter) addresses() {
 	c := addressChecker{l, map[plan.NADRef]addressing{}, map[networkAddress]string{}}
-	byLink := map[string][]addressing{}
+	byLink, bySpace := map[string][]addressing{}, map[string][]addressing{}
 	for _, nad := range l.Set.NADs {
 		a := l.checkPlugins(nad)
 		c.byNAD[nad.Ref] = a
+		if a.ipam == ipam.Type {
+			c.sharedSpace(a, bySpace[a.pool])
+			bySpace[a.pool] = append(bySpace[a.pool], a)
+		}
 		if a.link != "" {
 			c.overlap(a, byLink[a.link])
 			byLink[a.link] = append(byLink[a.link], a)
@@ -75,12 +80,14 @@ func (c addressChecker) request(pod *manifests.Pod, e selection.Element) {
 		switch {
 		case network.ipam == "static" && !hasLength:
 			c.warn(object, field, "the static IPAM plugin needs a prefix length; write %s/LENGTH", ip)
-		case network.ipam == "host-local" && len(network.ranges) > 0 && !slices.ContainsFunc(network.ranges, func(r addrRange) bool { return r.contains(addr) }):
+		case network.ipam == "host-local" && len(network.ranges) > 0 && !network.allocates(addr):
 			c.warn(object, field, "%s is outside the ranges %s of %s, so host-local will reject it", addr, network.ranges, network.object)
+		case network.ipam == ipam.Type && hasLength && len(network.ranges) > 0 && !network.allocates(addr):
+			c.warn(object, field, "%s is not a usable address of %s, so the pod gets it without a lease, in addition to an allocated one", addr, network.object)
 		}
 		c.use(pod, field, networkAddress{ref, addr.String()})
 	}
-	if len(e.IPs) == 0 {
+	if len(e.IPs) == 0 || network.ipam == ipam.Type {
 		for _, addr := range network.static {
 			c.use(pod, at, networkAddress{ref, addr.String()})
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // The checks in this file read configuration that belongs to other projects' plugins. They only
@@ -47,15 +48,11 @@ type whereaboutsRange struct {
 
 // addrRange is a range that an IPAM plugin allocates from.
 type addrRange struct {
-	field       string
-	first, last netip.Addr
+	field string
+	ipam.Interval
 }
 
-func (r addrRange) String() string { return r.first.String() + "-" + r.last.String() }
-
-func (r addrRange) contains(a netip.Addr) bool { return !a.Less(r.first) && !r.last.Less(a) }
-
-func (r addrRange) overlaps(o addrRange) bool { return r.contains(o.first) || o.contains(r.first) }
+func (r addrRange) overlaps(o addrRange) bool { return r.Contains(o.First) || o.Contains(r.First) }
 
 // addressing describes how a NAD assigns addresses.
 type addressing struct {
@@ -65,6 +62,8 @@ type addressing struct {
 	link   string // the host interface and VLAN, or "" if unknown
 	ranges []addrRange
 	static []netip.Addr
+
+	gateways []netip.Addr // only for weft-ipam
 }
 
 // ipamChecker checks one plugin of a NAD.
@@ -98,7 +97,7 @@ func (l *linter) checkPlugins(nad manifests.NAD) (result addressing) {
 			c.pool += "/" + cmp.Or(network.Name, nad.Ref.Name)
 		}
 		c.keys(p)
-		if slices.Contains([]string{"host-local", "whereabouts", "static"}, p.IPAM) {
+		if slices.Contains([]string{"host-local", "whereabouts", "static", ipam.Type}, p.IPAM) {
 			c.settings(p)
 			result = c.addressing
 		}
@@ -119,19 +118,19 @@ func (c *ipamChecker) keys(p netconf.Plugin) {
 		}
 	}
 	raw, _ := plugin.Get("ipam")
-	ipam, err := netconf.ParseObject(raw)
+	settings, err := netconf.ParseObject(raw)
 	if err != nil {
 		return
 	}
-	if p.IPAM == "" && len(ipam.Keys()) > 0 {
+	if p.IPAM == "" && len(settings.Keys()) > 0 {
 		c.warnf("ipam", "has no type, so pods get no address; set ipam.type")
 	}
-	c.spelling(ipam, "ipam.", map[string]string{
+	c.spelling(settings, "ipam.", map[string]string{
 		"host-local":  "subnet ranges rangeStart rangeEnd gateway routes dataDir",
 		"whereabouts": "range ipRanges range_start range_end exclude gateway routes",
 		"static":      "addresses routes",
 	}[p.IPAM])
-	if p.IPAM == "static" && has(ipam, "address") {
+	if p.IPAM == "static" && has(settings, "address") {
 		c.warnf("ipam.address", "has no effect here; move it into an element of ipam.addresses")
 	}
 }
@@ -149,6 +148,9 @@ func (c *ipamChecker) settings(p netconf.Plugin) {
 	if bad, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(p.Conf, &conf)); ok {
 		key := strings.ToLower(bad.Field[strings.LastIndex(bad.Field, ".")+1:])
 		if strings.HasPrefix(bad.Field, "IPAM.") {
+			if p.IPAM == ipam.Type {
+				return // planning reports it
+			}
 			key = "ipam." + key
 		}
 		c.warnf(key, "contains a JSON %s where the plugin expects another type", bad.Value)
@@ -156,6 +158,10 @@ func (c *ipamChecker) settings(p netconf.Plugin) {
 	}
 	if link := cmp.Or(conf.Master, conf.Bridge); link != "" {
 		c.link = fmt.Sprint(link, " ", cmp.Or(conf.VLAN, conf.VLANID))
+	}
+	if p.IPAM == ipam.Type {
+		c.weftIPAM(p)
+		return
 	}
 	for i, r := range conf.IPAM.Routes {
 		c.cidr(fmt.Sprintf("ipam.routes[%d].dst", i), r.Dst)
@@ -166,7 +172,7 @@ func (c *ipamChecker) settings(p netconf.Plugin) {
 		c.hostLocal(conf.IPAM, p.Capabilities["ipRanges"])
 		// A bridge is often local to its node. With a VLAN tag it rarely is.
 		if slices.Contains([]string{"macvlan", "ipvlan", "vlan", "host-device", "sriov", "ib-sriov", "ipoib"}, p.Type) || conf.VLAN != 0 {
-			c.warnf("ipam.type", "host-local allocates separately on each node, so pods on different nodes of this %s network can get the same address; use whereabouts or dhcp unless the cluster has one node", p.Type)
+			c.warnf("ipam.type", "host-local allocates separately on each node, so pods on different nodes of this %s network can get the same address; use weft-ipam unless the cluster has one node", p.Type)
 		}
 	case "whereabouts":
 		c.whereabouts(conf.IPAM)
@@ -235,13 +241,9 @@ func (c *ipamChecker) whereabouts(conf ipamConf) {
 
 // addRange records a range. An unset first or last address defaults to that of the subnet.
 func (c *ipamChecker) addRange(field string, subnet netip.Prefix, first, last netip.Addr) {
-	end := subnet.Addr().AsSlice()
-	for bit := subnet.Bits(); bit < 8*len(end); bit++ {
-		end[bit/8] |= 0x80 >> (bit % 8)
-	}
-	broadcast, _ := netip.AddrFromSlice(end)
-	r := addrRange{c.prefix + field, cmp.Or(first, subnet.Masked().Addr()), cmp.Or(last, broadcast)}
-	if r.last.Less(r.first) {
+	all := ipam.Span(subnet)
+	r := addrRange{c.prefix + field, ipam.Interval{First: cmp.Or(first, all.First), Last: cmp.Or(last, all.Last)}}
+	if r.Last.Less(r.First) {
 		c.warnf(field, "the range %s ends before it starts", r)
 		return
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // node is the planner.Source for one pod. It takes host files from the inputs or, failing that, from
@@ -70,6 +71,9 @@ func (n *node) Devices(context.Context, *plan.Pod) (map[string][]string, error) 
 // Warnings returns nil, because manifest problems are reported once and not per pod.
 func (n *node) Warnings() []cnierr.Warning { return nil }
 
+// IPAM assumes that the node allocates addresses for weft-ipam.
+func (n *node) IPAM() plan.IPAMMode { return plan.IPAMEnabled }
+
 // read returns a host file that the planner needs.
 func (n *node) read(need plan.Need) plan.File {
 	kind, name, _ := strings.Cut(string(need), "/")
@@ -80,6 +84,11 @@ func (n *node) read(need plan.Need) plan.File {
 		f = n.inConfDir(&conf, need, name)
 	case "path":
 		f = n.atPath(&conf, need)
+	case ipam.Type:
+		if f = n.w.flatFile(name); f.Path == placeholderPath {
+			n.note("the IPAM defaults in %s: assumed to be empty", name)
+		}
+		return f
 	default:
 		if n.file == "" {
 			n.note("the directory of the auxiliary chain %s beside the cluster network's file", name)
@@ -129,6 +138,15 @@ func (n *node) atPath(conf *netconf.Conf, need plan.Need) plan.File {
 	}
 	n.note("the file %s: assumed to be a valid configuration", path)
 	return placeholderFile(need, unseen)
+}
+
+// flatFile reads IPAM defaults from the local host. A missing file is assumed to be on the nodes.
+func (w *World) flatFile(path string) plan.File {
+	need := plan.Need(ipam.Type + "/" + path)
+	if _, err := os.Stat(path); err == nil && w.live == nil {
+		return hostfiles.Read(w.conf, need, "")
+	}
+	return plan.File{Need: need, Found: true, Path: placeholderPath}
 }
 
 func isDir(path string) bool {

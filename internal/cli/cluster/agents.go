@@ -49,6 +49,11 @@ func (a *Agent) Ready() bool {
 	return a != nil && a.DeletionTimestamp == nil && PodCondition(&a.Pod, corev1.PodReady).Status == corev1.ConditionTrue
 }
 
+// Allocates reports whether the agent is known to allocate addresses for an ipam.type.
+func (a *Agent) Allocates(ipamType string) bool {
+	return a.Report != nil && slices.Contains(a.Report.IPAM, ipamType)
+}
+
 // Problem returns why the agent cannot serve pods and what to do, or empty strings. a may be nil.
 func (a *Agent) Problem() (problem, remedy string) {
 	if a == nil {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
@@ -15,25 +16,31 @@ type Cause string
 
 // The causes.
 const (
-	MasterMissing    Cause = "MasterMissing"
-	PluginMissing    Cause = "PluginMissing"
-	RangeFull        Cause = "RangeFull"
-	AddressInUse     Cause = "AddressInUse"
-	DHCPFailed       Cause = "DHCPFailed"
-	MTUTooLarge      Cause = "MTUTooLarge"
-	NetworkMissing   Cause = "NetworkMissing"
-	InvalidNetworks  Cause = "InvalidNetworks"
-	ClaimNotPrepared Cause = "ClaimNotPrepared"
-	AgentDown        Cause = "AgentDown"
-	NodeNotReady     Cause = "NodeNotReady"
-	NotScheduled     Cause = "NotScheduled"
-	NotAttached      Cause = "NotAttached"
-	Other            Cause = "Other"
+	MasterMissing     Cause = "MasterMissing"
+	PluginMissing     Cause = "PluginMissing"
+	RangeFull         Cause = "RangeFull"
+	AddressInUse      Cause = "AddressInUse"
+	IPAMDisabled      Cause = "IPAMDisabled"
+	IPAMClaimUnusable Cause = "IPAMClaimUnusable"
+	DHCPFailed        Cause = "DHCPFailed"
+	MTUTooLarge       Cause = "MTUTooLarge"
+	NetworkMissing    Cause = "NetworkMissing"
+	InvalidNetworks   Cause = "InvalidNetworks"
+	ClaimNotPrepared  Cause = "ClaimNotPrepared"
+	AgentDown         Cause = "AgentDown"
+	NodeNotReady      Cause = "NodeNotReady"
+	NotScheduled      Cause = "NotScheduled"
+	NotAttached       Cause = "NotAttached"
+	Other             Cause = "Other"
 )
 
 // InstallPlugins is the remedy for a missing CNI plugin.
 const InstallPlugins = "correct the type in the NetworkAttachmentDefinition, or install the plugin on the node; " +
 	"the Helm value referencePlugins.enabled=true installs macvlan, bridge and the other reference plugins"
+
+// FreeAddresses is the remedy for a full weft-ipam range.
+const FreeAddresses = "enlarge the range or delete pods that use it; weft get pools -A shows its usage, " +
+	"and weft get addresses -A why each address is held"
 
 // A rule recognises a cause in "Reason: message". CNI plugins use the same error code
 // for nearly everything, so the text is all there is to go by.
@@ -53,6 +60,9 @@ func rules() []rule {
 			NetworkMissing, `^NoNetworkFound:|NetworkAttachmentDefinition \S+ (which )?(does not exist|not found)`,
 			"create the NetworkAttachmentDefinition or correct its name in the pod's annotation; weft get networks -A lists the existing ones",
 		},
+		{IPAMDisabled, `weft-ipam (is disabled|requires weft-agent)|AddressLease CRD`, get.EnableIPAM},
+		{IPAMClaimUnusable, `cannot use IPAMClaim|IPAMClaim CRD`, "follow the advice in the error; kubectl get ipamclaims -o yaml shows each claim's network and addresses"},
+		{RangeFull, `no free address in range`, FreeAddresses},
 		{PluginMissing, `find plugin|plugin \S+ is not installed`, InstallPlugins},
 		{
 			MasterMissing, `link not found|failed to lookup master|no default route interface`,
@@ -63,7 +73,7 @@ func rules() []rule {
 			"enlarge the network's IPAM range or delete pods that use it; weft get addresses shows who has the addresses",
 		},
 		{
-			AddressInUse, `requested IP address .* is not available|address already in use`,
+			AddressInUse, `requested IP address .* is not available|address (already|is) in use`,
 			"request another address, or find its holder with weft get addresses ADDRESS",
 		},
 		{DHCPFailed, `DHCP daemon|DHCP\.Allocate`, "check that the dhcp plugin's daemon runs on the node and that a DHCP server serves the network"},

@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -50,6 +51,7 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	d.checkNetworks(ctx)
 	d.checkPods(ctx)
 	d.checkPlugins()
+	d.checkIPAM(ctx)
 	d.checkAddresses(ctx)
 	return d.Report, nil
 }
@@ -132,6 +134,7 @@ func needsNoNetworks(o rest.Object) bool {
 // checkPlugins compares the plugins that NADs name with those that the agents report.
 func (d *clusterDoctor) checkPlugins() {
 	needed := get.NeededPlugins(d.nads)
+	delete(needed, ipam.Type) // checkIPAM covers it
 	if len(needed) == 0 {
 		return
 	}
@@ -192,7 +195,7 @@ func (d *clusterDoctor) checkAddresses(ctx context.Context) {
 			result, text = ResultWarn, text+" (harmless between nodes that this network does not connect)"
 		}
 		d.addAt(result, "addresses", "network "+a.Network, "", text,
-			"list all duplicates with weft get addresses -A; host-local allocates per node, so use whereabouts or dhcp across nodes")
+			"list all duplicates with weft get addresses -A; host-local allocates per node, so use weft-ipam across nodes")
 	}
 	if len(reported) == 0 {
 		d.ok("addresses", "no duplicates among %s", output.Count(len(list.Addresses), "address"))

@@ -42,7 +42,7 @@ func (n needs) add(by string, inUse bool, types, ipam []string) {
 			n[t] = &need{}
 		}
 		n[t].by = append(n[t].by, by)
-		n[t].maybeBuiltIn = i >= len(types) && !slices.Contains([]string{"host-local", "static", "dhcp", "whereabouts", "calico-ipam"}, t)
+		n[t].maybeBuiltIn = i >= len(types) && !slices.Contains([]string{"host-local", "static", "dhcp", "whereabouts", "calico-ipam", "weft-ipam"}, t)
 		n[t].fault = n[t].fault || inUse && !n[t].maybeBuiltIn
 	}
 }
@@ -63,6 +63,7 @@ func (d *doctor) checkPlugins(ctx context.Context) {
 
 // findPlugins reports the plugins that are missing from binDir.
 func (d *doctor) findPlugins(needs needs) {
+	d.checkBuiltInIPAM(needs)
 	found := 0
 	for _, name := range slices.Sorted(maps.Keys(needs)) {
 		n := needs[name]

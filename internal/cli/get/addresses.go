@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -27,6 +28,8 @@ import (
 type AddressList struct {
 	Addresses []Address `json:"addresses"`
 	Unseen    []string  `json:"unseen"`
+
+	expectLeases bool // a network uses weft-ipam
 }
 
 // An Address is one IP address of an interface, or an interface that has only a MAC.
@@ -36,13 +39,16 @@ type Address struct {
 	// Network is a NAD's namespace/name, the name of the default network, or pool:NAME for
 	// a claim. It is empty if unknown, as for an interface created inside a guest.
 	Network   string `json:"network,omitempty"`
-	Kind      string `json:"kind"` // pod, resourceclaim or vmi
+	Kind      string `json:"kind"` // pod, resourceclaim, vmi, ipamclaim or addresslease
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	Interface string `json:"interface,omitempty"`
 	Node      string `json:"node,omitempty"`
 	// Duplicate names another holder of the IP or MAC on the same network.
 	Duplicate string `json:"duplicate,omitempty"`
+	// Lease names the AddressLease. Held says why it exists if the holder does not report the address.
+	Lease string `json:"lease,omitempty"`
+	Held  string `json:"held,omitempty"`
 
 	// workload is the same for objects that legitimately report the same address:
 	// a VMI and its launcher pods, or a pod and its claims.
@@ -75,6 +81,7 @@ func ListAddresses(ctx context.Context, api cluster.Finder, r Request) (output.R
 	if err != nil {
 		return output.Result{}, err
 	}
+	l.addLeases(ctx, api)
 	l.Addresses = slices.DeleteFunc(l.Addresses, func(a Address) bool {
 		return r.Namespace != "" && a.Namespace != r.Namespace || !selector.Matches(a.labels) ||
 			len(matchers) > 0 && !slices.ContainsFunc(matchers, func(match func(Address) bool) bool { return match(a) })
@@ -144,11 +151,16 @@ func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*Addr
 	}
 	nads, err := api.Find(ctx, rest.Query{Resource: rest.NADs(), Namespace: namespace})
 	optional("duplicates between copies of a network", err)
+	l.expectLeases = len(NeededPlugins(nads)[ipam.Type]) > 0
+	l.sort()
+	l.markDuplicates(nads)
+	return l, nil
+}
+
+func (l *AddressList) sort() {
 	slices.SortStableFunc(l.Addresses, func(a, b Address) int {
 		return cmp.Or(cmp.Compare(a.Network, b.Network), parseIP(a.IP).Compare(parseIP(b.IP)))
 	})
-	l.markDuplicates(nads)
-	return l, nil
 }
 
 func (l *AddressList) markDuplicates(nads []rest.Object) {
@@ -194,10 +206,11 @@ func (l *AddressList) result() output.Result {
 	for _, a := range l.Addresses {
 		r.Names, r.Failed = append(r.Names, cmp.Or(a.IP, a.MAC)), r.Failed || a.Duplicate != ""
 		rows = append(rows, []string{
-			output.Dash(a.IP), output.Dash(a.MAC), output.Dash(a.Network), a.Namespace, a.Kind + "/" + a.Name,
+			output.Dash(a.IP), output.Dash(a.MAC), output.Dash(a.Network), output.Dash(a.Namespace), a.Kind + "/" + a.Name,
 			output.Dash(a.Interface), output.Dash(a.Node), a.Duplicate,
 		})
 	}
+	rows = l.withLeases(rows)
 	r.Table = func(w io.Writer) error { return output.Table(w, rows) }
 	return r
 }

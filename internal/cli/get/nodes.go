@@ -15,6 +15,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -98,7 +99,7 @@ func NodeHealth(node *corev1.Node, agent *cluster.Agent, needed map[string][]str
 		n.Version, n.Warnings, n.Plugins = r.Version, r.Warnings, append(n.Plugins, r.Plugins...)
 	}
 	for _, plugin := range slices.Sorted(maps.Keys(needed)) {
-		if agent.Report.Lacks(plugin) {
+		if plugin != ipam.Type && !agent.Allocates(plugin) && agent.Report.Lacks(plugin) { // weft-ipam is part of Weft
 			n.MissingPlugins = append(n.MissingPlugins, plugin)
 		}
 	}

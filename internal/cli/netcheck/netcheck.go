@@ -24,6 +24,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -51,6 +52,7 @@ type check struct {
 	Options
 	api      *rest.Client
 	id       string
+	pools    *get.PoolList
 	resource string // the NAD's resourceName
 	members  []*member
 }

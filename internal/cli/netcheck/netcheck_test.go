@@ -58,7 +58,7 @@ func TestReport(t *testing.T) {
 		"n2: cannot pull":                {status(a, 1500, ""), `{"containerStatuses":[{"state":{"waiting":{"reason":"ErrImagePull"}}}]}`},
 	} {
 		t.Run(want, func(t *testing.T) {
-			server, api, o := newCluster(t, "{}")
+			server, api, o := newCluster(t, `{"type":"weft-ipam","range":"192.0.2.0/30"}`)
 			server.Inject(kubetest.Fault{Verb: "list", Resource: "pods", Times: 1, Before: func() {
 				pods, _ := api.List(t.Context(), rest.Pods(), "")
 				for i, pod := range pods {
@@ -115,13 +115,16 @@ func TestRefusals(t *testing.T) {
 		ipam       string
 		nodes, ips []string
 	}{
-		"fixed static address":  {ipam: `{"type":"static","addresses":[{"address":"192.0.2.1/24"}]}`},
-		"with --ip":             {ipam: `{"type":"static"}`},
-		"1 address for 2 nodes": {ips: []string{"192.0.2.1/24"}},
-		"prefix length":         {ips: []string{"192.0.2.1"}},
-		"at least 2":            {nodes: []string{"n1"}},
-		"repeated":              {nodes: []string{"n1", "n1"}},
-		"no weft-agent pod":     {},
+		"fixed static address":   {ipam: `{"type":"static","addresses":[{"address":"192.0.2.1/24"}]}`},
+		"take from its user":     {ipam: `{"type":"weft-ipam","range":"192.0.2.0/24","addresses":[{"address":"192.0.2.1/24"}]}`},
+		"ipam.range":             {ipam: `{"type":"weft-ipam","range":"192.0.2.0"}`},
+		"needs 2 free addresses": {ipam: `{"type":"weft-ipam","range":"192.0.2.0/30","gateway":"192.0.2.1"}`},
+		"with --ip":              {ipam: `{"type":"static"}`},
+		"1 address for 2 nodes":  {ips: []string{"192.0.2.1/24"}},
+		"prefix length":          {ips: []string{"192.0.2.1"}},
+		"at least 2":             {nodes: []string{"n1"}},
+		"repeated":               {nodes: []string{"n1", "n1"}},
+		"no weft-agent pod":      {},
 	} {
 		server, api, o := newCluster(t, cmp.Or(c.ipam, "{}"))
 		o.Nodes, o.IPs, o.Image = c.nodes, c.ips, ""

@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -27,18 +28,43 @@ func (c *check) readNetwork(ctx context.Context) error {
 		return err
 	}
 	n := get.ParseNetwork(*nad)
-	c.resource = n.Resource
+	c.resource, c.pools = n.Resource, get.Pools([]rest.Object{*nad}, nil)
 	switch {
 	case n.Problem != "":
 		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)
 	case n.Resource == "" && len(c.Nodes) == 0 && (slices.Contains(n.Types, "host-device") || slices.Contains(n.Types, "sriov")):
 		return cli.Usagef("network %s has no resourceName, so probe pods would take its host device from every node; use --node to name nodes where the device is unused", n.Name)
-	case slices.Contains(n.IPAM, "static") && strings.Contains(strings.ToLower(n.Config), `"address"`):
+	case hasFixedAddress(n):
 		return cli.Usagef("network %s has a fixed static address, which probe pods would take from its user; check a copy without ipam instead", n.Name)
 	case slices.Contains(n.IPAM, "static") && len(c.IPs) == 0:
 		return cli.Usagef("network %s uses static IPAM; pass one unused address per node with --ip", n.Name)
 	case slices.Contains(n.IPAM, "host-local") && len(c.IPs) == 0:
 		c.progress("warning: host-local allocates per node, so a probe pod may get an address that is in use on another node")
+	}
+	return nil
+}
+
+// hasFixedAddress reports whether the network gives the same address to every pod.
+func hasFixedAddress(n get.Network) bool {
+	return strings.Contains(strings.ToLower(n.Config), `"address"`) &&
+		slices.ContainsFunc(n.IPAM, func(t string) bool { return t == "static" || t == ipam.Type || t == ipam.TypeWhereabouts })
+}
+
+// checkPools keeps probe pods from exhausting a weft-ipam range that is too small for them.
+func (c *check) checkPools(ctx context.Context, pods int) error {
+	if len(c.pools.Pools) == 0 {
+		return nil
+	}
+	if err := c.pools.CountLeases(ctx, c.api); err != nil {
+		c.progress("warning: cannot count the free addresses: %v", err)
+	}
+	for _, p := range c.pools.Pools {
+		if p.Problem != "" {
+			return fmt.Errorf("network %s/%s is invalid: %s", p.Namespace, p.Name, p.Problem)
+		}
+		if p.Usable.Size() < uint64(p.Used+pods) {
+			return fmt.Errorf("network %s/%s needs %d free addresses for the probe pods, but range %s has %s; enlarge it or check fewer nodes", p.Namespace, p.Name, pods, p.Range, p.Free)
+		}
 	}
 	return nil
 }
@@ -113,6 +139,9 @@ func (c *check) prepare(ctx context.Context) error {
 		return cli.Usagef("a check needs at least 2 usable nodes, found %d", len(nodes))
 	case len(c.IPs) > 0 && len(c.IPs) < len(nodes):
 		return cli.Usagef("--ip gives %s for %d nodes", output.Count(len(c.IPs), "address"), len(nodes))
+	}
+	if err := c.checkPools(ctx, len(nodes)); err != nil {
+		return err
 	}
 	image, err := c.selectImage(ctx)
 	for i, node := range nodes {

@@ -49,7 +49,7 @@ func (c *check) report() *Report {
 		}
 		for _, ip := range m.IPs {
 			if other := holders[ip]; other != "" {
-				r.problem("the pods on %s and %s both got %s; use a cluster-wide IPAM plugin, such as whereabouts", other, m.Name, ip)
+				r.problem("the pods on %s and %s both got %s; use a cluster-wide IPAM plugin, such as weft-ipam", other, m.Name, ip)
 			}
 			holders[ip] = m.Name
 		}

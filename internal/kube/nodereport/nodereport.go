@@ -38,6 +38,9 @@ type Report struct {
 	// Plugins lists the binaries in BinDir. It is empty if they are unknown.
 	Plugins []string `json:"plugins,omitempty"`
 	BinDir  string   `json:"binDir,omitempty"`
+	// IPAM lists the values of ipam.type that the agent serves, and IPAMOrder is its ipam.order.
+	IPAM      []string `json:"ipam,omitempty"`
+	IPAMOrder string   `json:"ipamOrder,omitempty"`
 }
 
 // Parse returns the report in a pod's annotations, or nil if there is no valid one.

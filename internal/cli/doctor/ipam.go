@@ -1,0 +1,121 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+const ipamCheck = "ipam"
+
+// checkIPAM checks that Weft can allocate addresses for the networks that need it.
+func (d *clusterDoctor) checkIPAM(ctx context.Context) {
+	pools, networks := get.Pools(d.nads, d.agents), get.NeededPlugins(d.nads)[ipam.Type]
+	if len(pools.Pools)+len(networks) == 0 {
+		return
+	}
+	if len(d.agents) == 0 {
+		d.add(ResultWarn, ipamCheck, "weft-ipam requires weft-agent; needed by "+output.Some(networks), "when you install Weft, "+get.EnableIPAM)
+		return
+	}
+	d.Unseen = append(d.Unseen, pools.Unseen...)
+	before := len(d.Checks)
+	d.checkIPAMEnabled(networks)
+	err := pools.CountLeases(ctx, d.api)
+	if cluster.NotServed(err) {
+		d.add(ResultFault, ipamCheck, "the AddressLease CRD is not installed, so Weft cannot allocate addresses", "apply deploy/ipam/crd-addressleases.yaml")
+	} else if err != nil {
+		d.skip("free addresses: %v", err)
+	}
+	for _, p := range pools.Pools {
+		d.checkPool(p)
+	}
+	if err == nil && len(d.Checks) == before {
+		d.ok(ipamCheck, "%s with free addresses", output.Count(len(pools.Pools), "pool"))
+	}
+	d.checkRandomPicks(pools.Pools)
+}
+
+func (d *clusterDoctor) checkIPAMEnabled(networks []string) {
+	var disabled []string
+	for _, node := range d.nodes {
+		if a := d.agents[node.Name]; a != nil && a.Report != nil && !a.Allocates(ipam.Type) {
+			disabled = append(disabled, node.Name)
+		}
+	}
+	if len(disabled) > 0 && len(networks) > 0 {
+		d.ipamDisabled(output.Some(disabled), need{by: networks, fault: d.podWaits(disabled, networks)})
+	}
+}
+
+func (c *Report) ipamDisabled(nodes string, n need) {
+	result := ResultWarn
+	if n.fault {
+		result = ResultFault
+	}
+	c.add(result, ipamCheck, "weft-ipam is disabled on "+nodes+"; needed by "+output.Some(n.by), get.EnableIPAM)
+}
+
+func (d *clusterDoctor) checkPool(p get.Pool) {
+	object := "NetworkAttachmentDefinition " + p.Namespace + "/" + p.Name
+	switch {
+	case p.Problem != "":
+		d.addAt(ResultFault, ipamCheck, object, "", p.Problem, "correct spec.config; weft lint -f FILE shows the line")
+	case float64(p.Used) >= 0.9*float64(p.Usable.Size()):
+		d.addAt(ResultWarn, ipamCheck, object, "", fmt.Sprintf("range %s has %s of %s addresses free", p.Range, p.Free, p.Size), diagnose.FreeAddresses)
+	}
+}
+
+// checkRandomPicks warns about IPv4 pools that cover a whole subnet but for its gateway. With
+// plugins that count upwards, such a range can work for years beside hosts at high addresses.
+func (d *clusterDoctor) checkRandomPicks(pools []get.Pool) {
+	byDefault := false
+	for _, a := range d.agents {
+		byDefault = byDefault || a.Allocates(ipam.Type) && ipam.Order(a.Report.IPAMOrder) != ipam.OrderLowest
+	}
+	var networks []string
+	for _, p := range pools {
+		const unusable = 3 // the first and last address, and the gateway
+		if p.Order == "" && byDefault && p.Range.Addr().Is4() && p.Usable.Size()+unusable >= ipam.NewSet(ipam.Span(p.Range)).Size() {
+			networks = append(networks, p.Namespace+"/"+p.Name)
+		}
+	}
+	if len(networks) > 0 {
+		d.add(ResultWarn, ipamCheck, "addresses are picked at random from the whole subnet of "+output.Some(slices.Compact(networks))+", so a pod can get the address of a router or another host",
+			`set exclude, or range_start and range_end; if only pods use the subnet, confirm with "order": "random" in ipam`)
+	}
+}
+
+// checkBuiltInIPAM reports why weft-ipam is unavailable, and edits needs so that no IPAM type that
+// Weft provides is reported as a missing plugin.
+func (d *doctor) checkBuiltInIPAM(needs needs) {
+	var served []string
+	if d.state != nil {
+		served = d.state.State.IPAM
+	}
+	if slices.Contains(served, ipam.TypeWhereabouts) {
+		delete(needs, ipam.TypeWhereabouts)
+	}
+	n := needs[ipam.Type]
+	if n == nil {
+		return
+	}
+	switch _, err := d.root.findPlugin(ipam.Type, d.BinDir); {
+	case len(served) == 0 && (d.state != nil || err != nil):
+		d.ipamDisabled("this node", *n)
+	case err != nil:
+		d.add(ResultFault, ipamCheck, err.Error(), "restart the agent's pod, which installs weft-ipam")
+	default:
+		return
+	}
+	delete(needs, ipam.Type)
+}

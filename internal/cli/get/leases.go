@@ -1,0 +1,93 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package get
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+func listLeases(ctx context.Context, api cluster.Finder) ([]lease.Lease, error) {
+	return cluster.List[lease.Lease](ctx, api, rest.Query{Resource: lease.Resource()})
+}
+
+// podAddress is an IP address of the pod "pod NAMESPACE/NAME".
+type podAddress struct{ pod, ip string }
+
+// addLeases marks the leased addresses and adds those that no object reports.
+func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
+	leases, err := listLeases(ctx, api)
+	if err != nil && l.expectLeases && !cluster.NotServed(err) {
+		l.Unseen = append(l.Unseen, "address leases: "+err.Error())
+	}
+	reported := map[podAddress][]int{}
+	for i, a := range l.Addresses {
+		key := podAddress{a.Holder(), a.IP}
+		if a.Kind == claimKind {
+			key.pod = a.workload
+		}
+		reported[key] = append(reported[key], i)
+	}
+	objects := lease.Snapshot(cluster.Selection{API: api}.List)
+	var unexplained error
+	for i := range leases {
+		reason, err := lease.Reason(ctx, objects, &leases[i])
+		if err != nil {
+			reason, unexplained = "unknown", err
+		}
+		for _, a := range leaseUsers(&leases[i]) {
+			found := false
+			for _, at := range reported[podAddress{a.Holder(), a.IP}] {
+				// A pod can have the same address in two spaces.
+				if known := &l.Addresses[at]; known.Interface == a.Interface || known.Kind == claimKind {
+					known.Lease, found = a.Lease, true
+				}
+			}
+			if !found {
+				a.Held = cmp.Or(reason, "the pod exists but does not report this address; it may be starting")
+				l.Addresses = append(l.Addresses, a)
+			}
+		}
+	}
+	if unexplained != nil {
+		l.Unseen = append(l.Unseen, "why leases are held: "+unexplained.Error())
+	}
+	l.sort()
+}
+
+// leaseUsers returns one Address per holder, or a single one for a lease without holders.
+func leaseUsers(l *lease.Lease) []Address {
+	a := Address{IP: l.Spec.Address, Network: l.Spec.Network, Kind: "addresslease", Name: l.Name, Lease: l.Name}
+	if claim := l.Spec.Claim; claim != nil {
+		a.Kind, a.Namespace, a.Name = "ipamclaim", claim.Namespace, claim.Name
+	}
+	all := slices.Repeat([]Address{a}, max(1, len(l.Spec.Holders)))
+	for i, h := range l.Spec.Holders {
+		a := &all[i]
+		a.Kind, a.Namespace, a.Name, a.Interface, a.Node = "pod", h.Pod.Namespace, h.Pod.Name, h.Interface, h.Node
+	}
+	return all
+}
+
+// withLeases inserts the LEASE column before the last one, if any address has a lease.
+func (l *AddressList) withLeases(rows [][]string) [][]string {
+	if !slices.ContainsFunc(l.Addresses, func(a Address) bool { return a.Lease != "" }) {
+		return rows
+	}
+	at := len(rows[0]) - 1
+	rows[0] = slices.Insert(rows[0], at, "LEASE")
+	for i, a := range l.Addresses {
+		cell := "-"
+		if a.Lease != "" {
+			cell = cmp.Or(a.Held, "in use")
+		}
+		rows[i+1] = slices.Insert(rows[i+1], at, cell)
+	}
+	return rows
+}
