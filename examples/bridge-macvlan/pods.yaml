@@ -1,5 +1,5 @@
 # Two pods on a bridge and on macvlan over eth1. "@data0" sets an interface name. host-local suits
-# one node only: on a cluster, use whereabouts or dhcp for "lan" to avoid duplicate addresses.
+# a bridge within one node. "lan" spans nodes, so it uses weft-ipam (Helm value ipam.enabled).
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:
@@ -27,7 +27,7 @@ spec:
       "type": "macvlan",
       "master": "eth1",
       "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.12.0.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.12.0.2-10.12.0.254/24", "order": "lowest"}
     }
 ---
 apiVersion: v1

@@ -30,7 +30,7 @@ spec:
       "type": "macvlan",
       "master": "eth1",
       "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.20.0.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.20.0.2-10.20.0.254/24", "order": "lowest"}
     }
 ---
 apiVersion: v1

@@ -13,8 +13,8 @@ spec:
       "master": "eth0",
       "mode": "bridge",
       "ipam": {
-        "type": "host-local",
-        "subnet": "192.168.1.0/24"
+        "type": "weft-ipam", "order": "lowest",
+        "range": "192.168.1.0/24", "gateway": "192.168.1.1"
       }
     }
 ---

@@ -28,8 +28,12 @@ spec:
       "mode": "bridge",
       "capabilities": {"ips": true},
       "ipam": {
-        "type": "host-local",
-        "ranges": [[{"subnet": "10.52.0.0/24"}], [{"subnet": "fd00:10:52::/64"}]]
+        "type": "weft-ipam",
+        "order": "lowest",
+        "ipRanges": [
+          {"range": "10.52.0.0/24", "exclude": ["10.52.0.1"]},
+          {"range": "fd00:10:52::/64", "exclude": ["fd00:10:52::1"]}
+        ]
       }
     }
 ---

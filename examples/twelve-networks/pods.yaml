@@ -74,7 +74,7 @@ spec:
   config: |
     {
       "cniVersion": "1.0.0", "name": "n7", "type": "macvlan", "master": "eth1", "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.90.7.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.90.7.2-10.90.7.254/24", "order": "lowest"}
     }
 ---
 apiVersion: k8s.cni.cncf.io/v1
@@ -85,7 +85,7 @@ spec:
   config: |
     {
       "cniVersion": "1.0.0", "name": "n8", "type": "macvlan", "master": "eth2", "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.90.8.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.90.8.2-10.90.8.254/24", "order": "lowest"}
     }
 ---
 apiVersion: k8s.cni.cncf.io/v1
@@ -96,7 +96,7 @@ spec:
   config: |
     {
       "cniVersion": "1.0.0", "name": "n9", "type": "macvlan", "master": "eth3", "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.90.9.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.90.9.2-10.90.9.254/24", "order": "lowest"}
     }
 ---
 apiVersion: k8s.cni.cncf.io/v1
@@ -107,7 +107,7 @@ spec:
   config: |
     {
       "cniVersion": "1.0.0", "name": "n10", "type": "macvlan", "master": "eth4", "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.90.10.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.90.10.2-10.90.10.254/24", "order": "lowest"}
     }
 ---
 apiVersion: k8s.cni.cncf.io/v1
@@ -118,7 +118,7 @@ spec:
   config: |
     {
       "cniVersion": "1.0.0", "name": "n11", "type": "macvlan", "master": "eth5", "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.90.11.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.90.11.2-10.90.11.254/24", "order": "lowest"}
     }
 ---
 apiVersion: k8s.cni.cncf.io/v1
@@ -129,7 +129,7 @@ spec:
   config: |
     {
       "cniVersion": "1.0.0", "name": "n12", "type": "macvlan", "master": "eth6", "mode": "bridge",
-      "ipam": {"type": "host-local", "subnet": "10.90.12.0/24"}
+      "ipam": {"type": "weft-ipam", "range": "10.90.12.2-10.90.12.254/24", "order": "lowest"}
     }
 ---
 apiVersion: v1
