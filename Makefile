@@ -174,6 +174,13 @@ e2e-full: images ## run all scenarios, including the slow ones
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^Test(OperatorFlips|WhereaboutsComparison)$$' ./api/...
 
+CYCLES ?= 20000
+SEED   ?= 1
+
+.PHONY: soak
+soak: ## look for leaks in ADD/DEL cycles with kills and API outages (CYCLES=20000, SEED=1)
+	cd $(LAB) && $(TEST) $(E2E) -timeout 6h ./soak -cycles $(CYCLES) -seed $(SEED)
+
 .PHONY: e2e-vmi
 e2e-vmi: ## test VM status against real libvirt and a guest
 	cd $(LAB) && $(TEST) $(E2E) ./vmi/...
