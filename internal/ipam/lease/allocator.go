@@ -266,16 +266,39 @@ func (a *Allocator) fill(ctx context.Context, owner Owner, r *ipam.Request, slot
 	return cmp.Or(a.sched.each(len(slots), func(i int) error { return a.leaseNew(ctx, slots[i]) })...)
 }
 
-// leaseNew leases the slot's requested address, or else a free one.
+// leaseNew leases the slot's requested address, the one imported for its interface, or a free one.
 func (a *Allocator) leaseNew(ctx context.Context, s *slot) error {
 	addr := s.from.Requested
 	if !addr.IsValid() {
+		if imported := a.imported(s); imported.IsValid() {
+			if err := a.join(ctx, s, imported); !errors.Is(err, ErrInUse) {
+				return err
+			}
+		}
 		return a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error { return a.create(ctx, s, addr) })
 	}
 	if err := a.create(ctx, s, addr); !errors.Is(err, ErrExists) {
 		return err
 	}
 	return a.join(ctx, s, addr)
+}
+
+// imported returns an address in the slot's range that was imported for its interface, if any.
+func (a *Allocator) imported(s *slot) netip.Addr {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, h := range a.held {
+		if s.replaces(h.holder) && h.lease.Spec.Space == s.request.Space && s.from.Contains(h.addr) {
+			return h.addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// replaces reports whether h was imported for the same interface of the same pod. That interface is
+// gone, because the kubelet stops a pod's sandbox before it starts the next.
+func (s *slot) replaces(h Holder) bool {
+	return h.Token == "" && h.Pod.UID != "" && h.Pod == s.holder.Pod && h.Interface == s.holder.Interface
 }
 
 // rollBack releases addresses that no caller has seen.

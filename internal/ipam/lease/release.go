@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -49,6 +50,9 @@ func (a *Allocator) remember(l *Lease, holder Holder) *hold {
 	if old := a.held[h.holdKey]; old != nil {
 		h.due, h.ended, h.waiting, h.failing = old.due, old.ended, old.waiting, old.failing
 	}
+	maps.DeleteFunc(a.held, func(k holdKey, _ *hold) bool { // imported holders that were replaced
+		return k.name == l.Name && k.holder.Token == "" && !slices.Contains(l.Spec.Holders, k.holder)
+	})
 	a.held[h.holdKey] = h
 	return h
 }

@@ -146,6 +146,22 @@ func TestImportedContainerWithRecord(t *testing.T) {
 	w.leasesAfter(2*pollInterval, 0)
 }
 
+func TestNewSandboxReusesImportedAddress(t *testing.T) {
+	w := newScene(t)
+	old := w.importPod(w.a, onlyAddr)
+	w.run(time.Minute)
+	w.del(old)
+	if w.wait(w.startAdd(w.a, w.barePod(), one)).err == nil {
+		t.Error("another pod got the imported address")
+	}
+	s := w.add(w.a, old.Pod, one)
+	if held := w.a.agent.Stats().Held; held != 1 {
+		t.Errorf("%d addresses are held, want 1", held)
+	}
+	w.del(s)
+	w.leasesAfter(time.Second, 0)
+}
+
 func TestWipeBeforeAllocation(t *testing.T) {
 	w := newScene(t)
 	s := w.startAdd(w.a, w.barePod(), one)

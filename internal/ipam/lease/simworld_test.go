@@ -328,7 +328,7 @@ func (w *world) importPod(n *simNode, addr netip.Addr) *sandbox {
 		return nil
 	}
 	s := w.newSandbox(n, w.barePod())
-	w.mem.put(Object("", "", addr, Holder{Node: n.name, Container: s.Container, Pod: s.Pod}), true)
+	w.mem.put(Object("", "", addr, Holder{Node: n.name, Container: s.Container, Pod: s.Pod, Interface: "net1"}), true)
 	w.configure(s, addr)
 	n.reconnect()
 	return s

@@ -122,7 +122,7 @@ func (a *Allocator) tryJoin(ctx context.Context, s *slot, addr netip.Addr) error
 			return false
 		}
 		v, err := a.check(h, addr)
-		return err == nil && v == unused
+		return err == nil && v == unused || s.replaces(h)
 	})
 	if len(others) > 0 {
 		if ok, err := a.migrating(ctx, s, others); err != nil {
