@@ -33,13 +33,14 @@ const (
 // tries. Such an attachment gets only the rollback and maxDeletes more attempts. Most plugins report
 // a typo and an IPAM outage with the same code, though, so unless the code blames the configuration,
 // the pod's first failed attachment is retried as long as any other that may hold an address.
+// Weft's own leases need no DEL, so they are no reason to wait.
 func (h *handler) shouldAbandon(s *record.Sandbox, a *record.Attachment, err error) bool {
 	switch {
 	case h.conf.RetryDeleteOnError:
 		return false
 	case needsLeases(a.Attachment) && !s.EarlierBoot(h.boot) && recordedNetns(s) != "":
 		return false // the agent would release an address that the interface may still have
-	case a.Rejected && s.Cleanups >= maxDeletes && rejectedFrom(a.RejectedBy, err) && (blamesConfig(err) || h.rejectedBefore(s, a)):
+	case a.Rejected && s.Cleanups >= maxDeletes && rejectedFrom(a.RejectedBy, err) && (blamesConfig(err) || needsLeases(a.Attachment) || h.rejectedBefore(s, a)):
 		return true
 	default:
 		return s.Cleanups+1 >= abandonAttempts && time.Since(s.FirstCleanup) >= abandonAfter

@@ -113,6 +113,19 @@ func TestLeaseOutlivesFailedCleanup(t *testing.T) {
 	r.wantLeased(a)
 }
 
+// A typo in a NAD must not keep a fixed or sticky address from the pod's next sandbox for a day.
+func TestRejectedAttachmentFreesItsLease(t *testing.T) {
+	r := newFixture(t)
+	a := r.startIPAM("neta", "fail", failOn(999, "ADD", "DEL"))
+	r.fails(999, "broken", "ADD")
+	r.failedCleanups(3, time.Minute)
+	if err := os.Remove(r.netns); err != nil {
+		t.Fatal(err)
+	}
+	r.warns("abandoning cleanup", "DEL")
+	r.wantLeased(a)
+}
+
 func TestPlugKeepsLeases(t *testing.T) {
 	r := newFixture(t)
 	a := r.startIPAM("neta@a")

@@ -216,6 +216,9 @@ func (r *fixture) events() []event {
 	}
 	var out []event
 	for line := range strings.Lines(string(b)) {
+		if !strings.HasSuffix(line, "\n") {
+			break // a running delegate is still writing it
+		}
 		var e event
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
 			r.t.Fatalf("log line %q: %v", line, err)
