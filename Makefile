@@ -132,7 +132,7 @@ $(LINTER): build/lint/go.mod build/lint/go.sum
 
 .PHONY: bench
 bench: ## run the benchmarks and update the performance page
-	$(RUN) ./test/bench $(BENCHFLAGS); status=$$?; $(RUN) ./build/generate && exit $$status
+	(cd $(LAB) && $(RUN) ./bench $(BENCHFLAGS)); status=$$?; $(RUN) ./build/generate && exit $$status
 
 .PHONY: lab
 lab: ## build the lab's Kubernetes, containerd, runc and CNI plugins

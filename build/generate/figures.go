@@ -19,19 +19,15 @@ const (
 	figuresEnd      = "<!-- End of figures. -->\n"
 )
 
-// headlines maps the README's figures to their row and column in the performance page.
-func headlines() []struct {
-	what, row string
-	cell      int
-} {
-	return []struct {
-		what, row string
-		cell      int
-	}{
-		{"Median ADD of a pod with one secondary network, with no-op plugins", "ADD with the agent", 1},
-		{"API requests when a pod is deleted", "API requests per DEL", 2},
-		{"Size of `weft-cni`", "weft-cni binary size", 2},
-		{"Agent memory (total RSS) with 250 pods and 1,000 NADs", "250 pods, 1000 NADs", 1},
+// headlines returns patterns for the names of the performance page's rows that the README shows.
+func headlines() []string {
+	return []string{
+		`1 pod, 1 network: ADD`,
+		`\d+ pods at once, 2 networks: ADD`,
+		`\d+ pods at once, 2 networks: DEL`,
+		`\d+ pods, 2 networks: time until all are Running`,
+		`[\d,]+ NADs: daemon's peak RSS`,
+		`\d+ ADDs at once: addresses per second`,
 	}
 }
 
@@ -58,24 +54,23 @@ func readme() ([]byte, error) {
 }
 
 func figures(page string) (string, error) {
-	rows := map[string][]string{}
-	for line := range strings.Lines(page) {
-		cells := strings.Split(strings.TrimSpace(line), " | ")
-		rows[strings.TrimPrefix(cells[0], "| ")] = cells
-	}
 	var b strings.Builder
-	b.WriteString("\n| Measurement | Result |\n|---|---|\n")
-	for _, h := range headlines() {
-		cells := rows[h.row]
-		if len(cells) <= h.cell {
-			return "", fmt.Errorf("%s has no row %q, which %s shows", performanceFile, h.row, readmeFile)
+	b.WriteString("\n")
+	for _, name := range append([]string{"Measurement", "---"}, headlines()...) {
+		// The four columns after the name are Weft and its alternatives.
+		row := regexp.MustCompile(`(?m)^\| ?` + name + ` ?\|([^|\n]*\|){4}`).FindString(page)
+		if row == "" && strings.Contains(page, "failed or did not run") {
+			continue
 		}
-		fmt.Fprintf(&b, "| %s | %s |\n", h.what, strings.TrimSuffix(cells[h.cell], " |"))
+		if row == "" {
+			return "", fmt.Errorf("%s has no row %#q, which %s shows: run make bench", performanceFile, name, readmeFile)
+		}
+		b.WriteString(row + "\n")
 	}
 	machine := regexp.MustCompile(`(?m)^\d+ cores .+, Linux [^, ]+`).FindString(page)
 	if machine == "" {
 		return "", fmt.Errorf("%s does not describe the host", performanceFile)
 	}
-	fmt.Fprintf(&b, "\nMeasured with `make bench` on %s. See [Performance](%s) for the method.\n\n", machine, performanceFile)
+	fmt.Fprintf(&b, "\nMeasured with `make bench` on %s. [Performance](%s) has all results, the targets and the method.\n\n", machine, performanceFile)
 	return b.String(), nil
 }

@@ -1,0 +1,146 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// samples holds each contender's times.
+type samples map[column]cycles
+
+// interleave runs cycle on every node in each run. The order is random, so that no contender always
+// follows the same one.
+func interleave(nodes []*node, warmup, runs int, cycle func(*node) (cycles, error)) (samples, error) {
+	all := samples{}
+	for run := -warmup; run < runs; run++ {
+		for _, i := range rand.Perm(len(nodes)) {
+			n := nodes[i]
+			c, err := cycle(n)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", n.column, err)
+			}
+			if run >= 0 {
+				sum := all[n.column]
+				sum.add.merge(c.add)
+				sum.del.merge(c.del)
+				all[n.column] = sum
+			}
+		}
+	}
+	return all, nil
+}
+
+// row reduces each contender's times to one figure.
+func (s samples) row(name string, figure func(cycles) float64) row {
+	r := newRow(name, "ms")
+	for who, c := range s {
+		r.Values[who] = figure(c)
+	}
+	return r
+}
+
+func (c cycles) medianAdd() float64 { return quantile(c.add.batches, 0.5) }
+func (c cycles) medianDel() float64 { return quantile(c.del.batches, 0.5) }
+
+// rows returns the medians and the 99th percentiles. The limits are for the medians' ratios.
+func (s samples) rows(work string, addLimit, delLimit float64) []row {
+	p99 := fmt.Sprintf(", p99 of %d calls", len(s[weft].add.calls))
+	return []row{
+		s.row(work+": ADD", cycles.medianAdd).ratioLimit(addLimit).charted(),
+		s.row(work+": DEL", cycles.medianDel).ratioLimit(delLimit).charted(),
+		s.row(work+": ADD"+p99, func(c cycles) float64 { return quantile(c.add.calls, 0.99) }),
+		s.row(work+": DEL"+p99, func(c cycles) float64 { return quantile(c.del.calls, 0.99) }),
+	}
+}
+
+// quantile returns the nearest-rank quantile q (0 to 1) in milliseconds.
+func quantile(times []time.Duration, q float64) float64 {
+	rank := max(int(math.Ceil(q*float64(len(times)))), 1)
+	return float64(slices.Sorted(slices.Values(times))[rank-1]) / float64(time.Millisecond)
+}
+
+// single measures one pod at a time.
+func (b *bench) single(ctx context.Context) error {
+	return b.withCluster(ctx, false, func(c *cluster) error {
+		nodes, err := c.startNodes(ctx, contenders()...)
+		if err != nil {
+			return err
+		}
+		s, err := interleave(nodes, b.warmup, b.runs, func(n *node) (cycles, error) { return n.cycle(ctx, 1, macvlans(1)) })
+		if err != nil {
+			return err
+		}
+		b.add(s.rows("1 pod, 1 network", 0.9, 0.9)...)
+
+		adds, dels := newRow("1 pod, 1 network: API requests per ADD", ""), newRow("1 pod, 1 network: API requests per DEL", "")
+		for _, n := range nodes {
+			add, del, err := n.requests(ctx, macvlans(1))
+			if err != nil {
+				return fmt.Errorf("%s: %w", n.column, err)
+			}
+			adds.Values[n.column], dels.Values[n.column] = float64(add.all)/countedPods, float64(del.all)/countedPods
+		}
+		b.add(adds, dels.limit(0))
+
+		optedIn, err := c.startNodes(ctx, weftWith(concurrent, "cni: {concurrentPlugins: [macvlan]}"))
+		if err != nil {
+			return err
+		}
+		s, err = interleave(append(nodes, optedIn...), min(b.warmup, 1), max(b.runs/5, 1),
+			func(n *node) (cycles, error) { return n.cycle(ctx, 1, macvlans(8)) })
+		if err != nil {
+			return err
+		}
+		b.add(s.rows("1 pod, 8 networks", 1, 1)...)
+		s[weft] = s[concurrent]
+		b.add(s.row("1 pod, 8 networks, `cni.concurrentPlugins`: ADD + DEL",
+			func(c cycles) float64 { return c.medianAdd() + c.medianDel() }).ratioLimit(0.5).charted())
+		return nil
+	})
+}
+
+// burst measures many pods at once.
+func (b *bench) burst(ctx context.Context) error {
+	work := fmt.Sprintf("%d pods at once, 2 networks", b.width)
+	cycle := func(n *node) (cycles, error) { return n.cycle(ctx, b.width, macvlans(2)) }
+	return b.withCluster(ctx, false, func(c *cluster) error {
+		nodes, err := c.startNodes(ctx, contenders()...)
+		if err != nil {
+			return err
+		}
+		// Sampling takes CPU time, so memory is measured in the warm-up run.
+		total := newRow(work+": total peak RSS", "MiB").charted()
+		for _, n := range nodes {
+			peak := n.sampleRSS(ctx)
+			_, err := cycle(n)
+			if total.Values[n.column] = peak(); err != nil {
+				return fmt.Errorf("%s: %w", n.column, err)
+			}
+			n.retries.Store(0)
+		}
+		s, err := interleave(nodes, 0, b.bursts, cycle)
+		if err != nil {
+			return err
+		}
+		b.add(s.rows(work, 0.6, 0.8)...)
+		retries, daemons := newRow(work+": failed ADDs", ""), newRow(work+": daemon's peak RSS", "MiB")
+		for _, n := range nodes {
+			retries.Values[n.column] = float64(n.retries.Load())
+			if n.daemon == nil {
+				continue
+			}
+			if daemons.Values[n.column], err = peakRSS(n.daemon.Pid); err != nil {
+				return err
+			}
+		}
+		b.add(retries.limit(0), total, daemons)
+		return nil
+	})
+}

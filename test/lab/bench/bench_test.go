@@ -1,0 +1,170 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+func TestQuantile(t *testing.T) {
+	var times []time.Duration
+	for i := range 200 {
+		times = append(times, time.Duration(200-i)*time.Millisecond)
+	}
+	for q, want := range map[float64]float64{0: 1, 0.5: 100, 0.99: 198, 1: 200} {
+		if got := quantile(times, q); got != want {
+			t.Errorf("quantile %v is %v, want %v", q, got, want)
+		}
+	}
+}
+
+func TestTableShowsLossesAndMissedTargets(t *testing.T) {
+	type values = map[column]float64
+	for want, r := range map[string]row{
+		"| 8 | 10 |  |  | 1 | 0.80 | ratio ≤ 0.8 | met |":           row{Values: values{weft: 8, thick: 10, alone: 1}}.ratioLimit(0.8),
+		"| 0.90 | ratio ≤ 0.8 | **missed**, **Thin Multus wins** |": row{Values: values{weft: 9, thick: 10, thin: 8}}.ratioLimit(0.8),
+		"| 1.20 |  | **Thick Multus wins** |":                       {Values: values{weft: 12, thick: 10}},
+		"| 9.00 | ratio ≥ 10 | **missed** |":                        row{Values: values{weft: 9, whereabouts: 1}}.higherIsBetter().ratioLimit(10),
+		"|  | ratio ≥ 10 | **missed** |":                            weftRow("", "", 99).higherIsBetter().ratioLimit(10),
+		"| ≤ 1,024 MiB | **missed** |":                              newRow("", "MiB").limit(1024),
+		"| 0 | **missed** |":                                        weftRow("", "", 0.1).limit(0),
+	} {
+		if got := table([]row{r}); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("the table does not end in %q:\n%s", want, got)
+		}
+	}
+}
+
+func TestFailedPartKeepsOtherResults(t *testing.T) {
+	dir := t.TempDir()
+	reports := func(name string, err error) part {
+		return part{name, func(b *bench, _ context.Context) error {
+			b.add(weftRow("<"+name+">", "ms", 1).charted())
+			return err
+		}}
+	}
+	all := []part{reports("single", nil), reports("burst", errors.New("broken")), reports("pods", nil)}
+	for _, c := range []struct {
+		host, parts, rows, incomplete string
+		fails                         bool
+	}{
+		{"a", "single", "single", "`burst` `pods`", false},
+		{"a", "burst,pods", "single burst pods", "`burst` `nads`", true},
+		{"b", "pods", "pods", "`single` `burst` `nads`", false},
+	} {
+		o, errFlags := parseFlags([]string{"-docs", dir, "-parts", c.parts})
+		r, err := loadReport(dir, c.host)
+		if err := errors.Join(errFlags, err); err != nil {
+			t.Fatal(err)
+		}
+		if err := (&bench{options: o}).measure(t.Context(), r, all); (err != nil) != c.fails {
+			t.Errorf("%+v: error %v", c, err)
+		}
+		page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
+		for _, p := range all {
+			if strings.Contains(string(page), "<"+p.name+">") != strings.Contains(c.rows, p.name) || !strings.Contains(string(page), ":** "+c.incomplete) {
+				t.Fatalf("%+v: wrong page:\n%s", c, page)
+			}
+		}
+		var svg struct {
+			Rects []struct{} `xml:"rect"`
+		}
+		content, _ := os.ReadFile(filepath.Join(dir, "performance.svg"))
+		if err := xml.Unmarshal(content, &svg); err != nil || len(svg.Rects) != 1+len(strings.Fields(c.rows)) {
+			t.Errorf("%+v: wrong chart (error %v):\n%s", c, err, content)
+		}
+	}
+}
+
+func TestBadFlags(t *testing.T) {
+	for _, arg := range []string{"-parts=single,other", "-runs=0", "-warmup=-1", "-window=0"} {
+		if _, err := parseFlags([]string{arg}); err == nil {
+			t.Errorf("%s was accepted", arg)
+		}
+	}
+}
+
+func TestCountRequests(t *testing.T) {
+	line := func(user, node, resource string) string {
+		return fmt.Sprintf(`{"user":{"username":%q,"extra":{"authentication.kubernetes.io/node-name":[%q]}},"objectRef":{"resource":%q}}`+"\n",
+			"system:serviceaccount:kube-system:"+user, node, resource)
+	}
+	log := line("weft-agent", "n1", "pods") + line("weft-agent", "n1", "addressleases") + line("whereabouts", "n1", "leases") +
+		line("weft-agent", "n2", "addressleases") + `{"user":`
+	if got, err := countRequests([]byte(log), "n1"); err != nil || got != (requestCount{all: 3, ipam: 2}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestCountAttached(t *testing.T) {
+	pods := make([]corev1.Pod, 4)
+	for i, status := range []string{"", `[{"default":true,"ips":["10.0.0.1"]},{}]`, `[{"ips":["10.1.0.1"]}]`, `[{"ips":["10.1.0.1"]}]`} {
+		pods[i].Name, pods[i].Annotations = fmt.Sprint(i), map[string]string{"k8s.v1.cni.cncf.io/network-status": status}
+	}
+	if got, err := countAttached(pods[:3], 1, true); got != 1 || err != nil {
+		t.Errorf("got %d, %v; want 1 attached pod", got, err)
+	}
+	if _, err := countAttached(pods, 1, true); err == nil {
+		t.Error("a duplicate address was accepted")
+	}
+}
+
+func TestResidentPages(t *testing.T) {
+	for flags, want := range map[int]int{0x400000: 321, 0x400040: 0} {
+		if got := residentPages(fmt.Sprintf("7 (a) b) R 1 7 7 0 -1 %d 90 0 0 0 0 0 0 0 20 0 1 0 5000 3000000 321 99", flags)); got != want {
+			t.Errorf("flags %#x: %d pages, want %d", flags, got, want)
+		}
+	}
+}
+
+func TestMetric(t *testing.T) {
+	const output = "BenchmarkA-2 \t1\t9 ns/op\t1.5 x/moves\n    log: 7 x/moves\nBenchmarkA-2 \t1\t8 ns/op\t1.25 x/moves\nPASS\n"
+	if got := metric(output, "x/moves"); !slices.Equal(got, []float64{1.5, 1.25}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestFileSystem(t *testing.T) {
+	const mounts = `21 1 254:0 / / rw,relatime - ext4 /dev/vda rw
+22 21 0:20 / /tmp rw - tmpfs tmpfs rw
+23 21 254:1 / /data rw shared:5 master:2 - xfs /dev/vdb rw
+24 23 0:21 / /data rw - btrfs /dev/vdc rw
+garbage
+`
+	for dir, want := range map[string]string{
+		"/":           "ext4",
+		"/srv/x":      "ext4",
+		"/tmp":        "tmpfs",
+		"/tmp/a/b":    "tmpfs",
+		"/tmpfile":    "ext4",
+		"/data/state": "btrfs",
+	} {
+		if got := fileSystem(mounts, dir); got != want {
+			t.Errorf("%s is on %q, want %q", dir, got, want)
+		}
+	}
+	if got := fileSystem("", "/"); got != "" {
+		t.Errorf("no mounts: %q", got)
+	}
+}
+
+func TestCPUModel(t *testing.T) {
+	if got := cpuModel([]byte("processor\t: 0\nmodel name\t: Some CPU: fast\nmodel name\t: other\n")); got != "Some CPU: fast" {
+		t.Errorf("got %q", got)
+	}
+	if got := cpuModel([]byte("processor\t: 0\n")); got != "" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -1,0 +1,210 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Command bench compares Weft with Multus and whereabouts on a real API server, and writes
+// docs/development/performance.md, which also describes the method.
+//
+// The results depend on the host, so CI does not run it. Use "make bench" as root.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/weftnet/weft/test/lab/box"
+	"github.com/weftnet/weft/test/lab/build"
+)
+
+// options is the command line. parseFlags describes the fields.
+type options struct {
+	parts                         []string
+	runs, warmup, bursts, width   int
+	pods, nads, addresses, leases int
+	window, timeout               time.Duration
+	state, docs                   string
+	check                         bool
+}
+
+// part is a group of measurements that succeeds or fails independently of the others.
+type part struct {
+	name    string
+	measure func(*bench, context.Context) error
+}
+
+func parts() []part {
+	return []part{
+		{"single", (*bench).single},
+		{"burst", (*bench).burst},
+		{"pods", (*bench).runningPods},
+		{"nads", (*bench).manyNADs},
+		{"ipam", (*bench).allocation},
+		{"leases", (*bench).manyLeases},
+		{"micro", (*bench).packages},
+	}
+}
+
+func main() {
+	box.Init()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	o, err := parseFlags(os.Args[1:])
+	if err == nil {
+		err = run(ctx, o)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+func parseFlags(args []string) (o options, err error) {
+	var names []string
+	for _, p := range parts() {
+		names = append(names, p.name)
+	}
+	f := flag.NewFlagSet("bench", flag.ExitOnError)
+	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; the page keeps this host's earlier results for the others")
+	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks")
+	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
+	f.IntVar(&o.bursts, "bursts", 3, "measured `runs` with many pods at once")
+	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
+	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet")
+	f.IntVar(&o.nads, "nads", 10000, "`number` of NADs in the large cluster")
+	f.IntVar(&o.addresses, "addresses", 300, "maximum `number` of ADDs for an allocation rate")
+	f.DurationVar(&o.window, "window", 15*time.Second, "maximum `time` for an allocation rate")
+	f.IntVar(&o.leases, "leases", 50000, "`number` of other nodes' address leases")
+	f.DurationVar(&o.timeout, "timeout", 8*time.Minute, "`time` after which a part fails")
+	f.StringVar(&o.state, "state", ".cache", "`directory` for state, on a real disk")
+	f.StringVar(&o.docs, "docs", "docs/development", "`directory` for performance.md; empty only prints the results")
+	micro := f.Bool("micro", true, "run the packages' benchmarks as well")
+	f.BoolVar(&o.check, "check", true, "exit 1 when a target is missed")
+	if err := f.Parse(args); err != nil {
+		return o, err
+	}
+	for _, name := range strings.FieldsFunc(*selected, func(r rune) bool { return r == ',' }) {
+		if !slices.Contains(names, name) {
+			return o, fmt.Errorf("-parts: unknown part %q; choose from %s", name, strings.Join(names, ", "))
+		}
+		if name != "micro" || *micro {
+			o.parts = append(o.parts, name)
+		}
+	}
+	if min(o.runs, o.bursts, o.width, o.pods, o.nads, o.addresses, o.leases) < 1 || min(o.window, o.timeout) <= 0 || o.warmup < 0 {
+		return o, errors.New("sizes and times must be positive, and -warmup must not be negative")
+	}
+	return o, nil
+}
+
+// bench is the state of one invocation.
+type bench struct {
+	options
+	builder      build.Builder
+	weft, multus build.Set
+	dir          string // on a real disk
+	rows         []row  // of the current part
+}
+
+// newBench changes to the repository's root, creates the state directory and builds the binaries.
+func newBench(ctx context.Context, o options) (*bench, error) {
+	here, err := os.Getwd()
+	if err != nil {
+		return nil, err
+	}
+	root, err := build.Root(here)
+	if err != nil {
+		return nil, err
+	}
+	b := &bench{options: o, builder: build.Builder{Root: root, Progress: os.Stderr}}
+	if err := errors.Join(os.Chdir(root), os.MkdirAll(o.state, 0o755), b.build(ctx)); err != nil {
+		return nil, err
+	}
+	state, err := filepath.Abs(o.state)
+	if err != nil {
+		return nil, err
+	}
+	b.dir, err = os.MkdirTemp(state, "bench-")
+	return b, err
+}
+
+// build compiles everything in advance, because a first build takes longer than a part's timeout.
+func (b *bench) build(ctx context.Context) (err error) {
+	for _, name := range []string{"weft-agent", "weft-cni"} {
+		path, err := b.builder.WeftProgram(ctx, name)
+		if err != nil {
+			return err
+		}
+		b.weft.Dir = filepath.Dir(path)
+	}
+	if _, _, err := b.builder.Kubernetes(ctx, ""); err != nil {
+		return err
+	}
+	if slices.Contains(b.parts, "pods") {
+		if _, err := b.builder.Runtime(ctx); err != nil {
+			return err
+		}
+	}
+	b.multus, err = b.builder.Multus(ctx)
+	return err
+}
+
+func run(ctx context.Context, o options) error {
+	b, err := newBench(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(b.dir)
+	host, err := describeHost(b.dir)
+	if err != nil {
+		return err
+	}
+	r, err := loadReport(o.docs, host)
+	if err != nil {
+		return err
+	}
+	return b.measure(ctx, r, parts())
+}
+
+// measure runs the selected parts and saves the report after each.
+func (b *bench) measure(ctx context.Context, r *report, all []part) error {
+	var errs []error
+	load := loadAverage()
+	for _, p := range all {
+		if !slices.Contains(b.parts, p.name) {
+			continue
+		}
+		fmt.Println("bench: measuring", p.name)
+		start := time.Now()
+		b.rows = nil
+		limited, cancel := context.WithTimeout(ctx, b.timeout)
+		err := p.measure(b, limited)
+		if err != nil && limited.Err() != nil {
+			err = fmt.Errorf("exceeded -timeout %v: %w", b.timeout, err)
+		}
+		cancel()
+		if ctx.Err() != nil {
+			return errors.Join(append(errs, context.Cause(ctx))...)
+		}
+		r.Parts[p.name] = results{Load: load, Rows: b.rows, Failed: err != nil}
+		if err != nil {
+			fmt.Printf("bench: %s failed: %v\n", p.name, err)
+			errs = append(errs, fmt.Errorf("part %s failed; repeat it with -parts %[1]s", p.name))
+		}
+		if b.check && slices.ContainsFunc(b.rows, row.missed) {
+			errs = append(errs, fmt.Errorf("part %s missed a target", p.name))
+		}
+		fmt.Printf("%sbench: %s took %.0f s\n", table(b.rows), p.name, time.Since(start).Seconds())
+		errs = append(errs, r.save(b.docs))
+	}
+	return errors.Join(append(errs, r.save(b.docs))...) // without parts, this only rewrites the page
+}
+
+func (b *bench) add(rows ...row) { b.rows = append(b.rows, rows...) }

@@ -1,0 +1,81 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"text/template"
+)
+
+//go:embed performance.md.tmpl
+var pageTemplate string
+
+// report holds the latest results of each part on one host. It is stored next to the page, so that one
+// part can be repeated alone.
+type report struct {
+	Host  string             `json:"host"`
+	Parts map[string]results `json:"parts"`
+}
+
+type results struct {
+	Load   float64 `json:"load"` // load average before the invocation's first part
+	Failed bool    `json:"failed,omitempty"`
+	Rows   []row   `json:"rows"`
+}
+
+// loadReport returns the report in dir, or an empty one unless it is from the same host.
+func loadReport(dir, host string) (*report, error) {
+	empty := &report{Host: host, Parts: map[string]results{}}
+	file := filepath.Join(dir, "performance.json")
+	content, err := os.ReadFile(file)
+	if dir == "" || errors.Is(err, fs.ErrNotExist) {
+		return empty, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var r report
+	if err := json.Unmarshal(content, &r); err != nil {
+		return nil, fmt.Errorf("parse %s (delete it to start over): %w", file, err)
+	}
+	if r.Host != host || r.Parts == nil {
+		return empty, nil
+	}
+	return &r, nil
+}
+
+// save writes the results, the page and the chart, unless dir is empty.
+func (r *report) save(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	var fields struct {
+		Host, Table string
+		Load        float64
+		Incomplete  []string
+	}
+	var rows []row
+	for _, p := range parts() {
+		measured, ok := r.Parts[p.name]
+		if !ok || measured.Failed {
+			fields.Incomplete = append(fields.Incomplete, p.name)
+		}
+		rows, fields.Load = append(rows, measured.Rows...), max(fields.Load, measured.Load)
+	}
+	fields.Host, fields.Table = r.Host, table(rows)
+	var page strings.Builder
+	stored, err := json.MarshalIndent(r, "", "  ")
+	if err := errors.Join(err, template.Must(template.New("").Parse(pageTemplate)).Execute(&page, fields), os.MkdirAll(dir, 0o755)); err != nil {
+		return err
+	}
+	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644) }
+	return errors.Join(write("performance.json", string(stored)+"\n"), write("performance.md", page.String()), write("performance.svg", chart(rows)))
+}
