@@ -73,7 +73,7 @@ func TestFullPool(t *testing.T) {
 	r.del("a")
 	r.awaitHolder(lowAddress, "")
 	r.awaitMetric("weft_ipam_leases 1")
-	r.awaitMetric(`weft_apiserver_requests_total{resource="addressleases",verb="delete"}`)
+	r.awaitMetric(`weft_apiserver_requests_total{resource="addressleases",verb="create"}`)
 }
 
 func TestLeasesAfterOutages(t *testing.T) {

@@ -99,28 +99,21 @@ func describe(r *http.Request) string {
 	if len(segments) > 2 {
 		resource += "/" + segments[2]
 	}
-	return verbOf(r, len(segments) > 1) + " " + resource
-}
-
-func verbOf(r *http.Request, named bool) string {
+	verb := "other"
 	switch r.Method {
 	case http.MethodGet:
 		switch {
 		case r.URL.Query().Get("watch") != "":
-			return "watch"
-		case named:
-			return "get"
+			verb = "watch"
+		case len(segments) > 1:
+			verb = "get"
 		default:
-			return "list"
+			verb = "list"
 		}
 	case http.MethodPost:
-		return "create"
+		verb = "create"
 	case http.MethodPatch:
-		return "patch"
-	case http.MethodPut:
-		return "update"
-	case http.MethodDelete:
-		return "delete"
+		verb = "patch"
 	}
-	return "other"
+	return verb + " " + resource
 }
