@@ -25,7 +25,7 @@ import (
 // check, and queries it while pods are added and deleted.
 func TestInProcess(t *testing.T) {
 	const pods = 8
-	r := newRig(t)
+	r := newIPAMRig(t, "weft-ipam")
 	path := filepath.Join(r.dir, "agent.yaml")
 	r.write(path, r.json(r.config))
 	cfg, err := config.Load(path, config.Overrides{})
@@ -68,16 +68,22 @@ func TestInProcess(t *testing.T) {
 	}
 	for i := range pods {
 		pod := fmt.Sprintf("pod%d", i)
-		r.server.Apply(r.pod(pod, "neta"))
+		network := "neta"
+		if i < 2 {
+			network = "pool" // has two addresses
+		}
+		r.server.Apply(r.pod(pod, network))
 		work.Go(func() {
 			for _, verb := range []string{"ADD", "DEL"} {
-				if err := r.call(verb, pod, podAnnotations("neta")).Run(); err != nil {
+				if err := r.call(verb, pod, podAnnotations(network)).Run(); err != nil {
 					t.Errorf("%s of %s: %v", verb, pod, err)
 				}
 			}
 		})
 	}
 	work.Wait()
+	r.awaitHolder(lowAddress, "")
+	r.awaitHolder(highAddress, "")
 	close(over)
 	look.Wait()
 	r.wantClean()
