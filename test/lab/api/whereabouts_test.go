@@ -5,6 +5,7 @@ package api_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,7 @@ import (
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/cli/ipammigrate"
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/ipam/takeover"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -263,4 +265,30 @@ spec: {range: 10.71.0.0/24, allocations: {"1": {id: a, podref: %s/a}, "2": {id: 
 	if !r.admitsLease("", "native", "10.71.0.100") || !r.admitsLease("other", "new", "10.71.0.9") || !r.admitsLease("", "new", "fd00::1") {
 		t.Error("the export stopped a network that stays with Weft")
 	}
+}
+
+// An import in a cluster without whereabouts stops one that is installed later.
+func TestWhereaboutsInstalledLater(t *testing.T) {
+	crd := schemalessCRD("IPPool")
+	r := newTakeoverRig(t, crd)
+	r.kubectl(crd, "delete", "-f", "-")
+	if !r.gateOpen() {
+		t.Error("the gate is closed without whereabouts' CRDs")
+	}
+	r.run(ipammigrate.Import)
+	r.kubectl(crd, "create", "-f", "-")
+	if !r.gateOpen() {
+		t.Error("installing whereabouts closed the gate")
+	}
+	eventually.Within(t, time.Minute, "a new pool to be denied", func() error {
+		err := r.api.Do(t.Context(), rest.Request{
+			Method: http.MethodPost, Resource: rest.NewResource("IPPool", "whereabouts.cni.cncf.io/v1alpha1", "ippools"), Namespace: r.ns,
+			Query: url.Values{"dryRun": {"All"}},
+			Body:  json.RawMessage(`{"apiVersion":"whereabouts.cni.cncf.io/v1alpha1","kind":"IPPool","metadata":{"name":"new"}}`),
+		}, nil)
+		if rest.Code(err) != http.StatusForbidden {
+			return errors.Join(errors.New("not denied"), err)
+		}
+		return nil
+	})
 }

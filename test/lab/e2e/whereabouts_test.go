@@ -112,10 +112,10 @@ func newTakeoverRig(t *testing.T) *takeoverRig {
 	r.must(r.cp.LoadImage(r.ctx(), archive))
 	r.startReconciler("@every 24h")
 
+	r.slicedNetwork() // first: the controller makes no slices once the space has another range
 	r.nad("wide", takeoverConfig("wide", `"range":"10.75.0.0/24"`))
 	r.nad("narrow", takeoverConfig("narrow", `"range":"10.75.0.0/25"`))
 	r.nad("named", takeoverConfig("named", `"network_name":"a-b","ipRanges":[{"range":"10.76.0.0/24"},{"range":"fd76::/64"}]`))
-	r.slicedNetwork()
 	return r
 }
 
