@@ -190,7 +190,7 @@ func (m *merger) noAddressCause(e *entry, out *Interface) string {
 	case warned, e.spec < 0, e.kind > SRIOVEntry, slices.ContainsFunc(out.IPs, IsUsable):
 		return ""
 	case e.masquerade:
-		return "the pod interface cache has none; virt-handler writes it when it sets up the pod's network"
+		return "the pod interface cache has no address; virt-handler writes the cache when it sets up the pod's network"
 	case out.LinkState == "down":
 		return "its link is down"
 	case len(e.guest) > 0:

@@ -47,7 +47,7 @@ func (r Rule) words() [2]string {
 		{"kept-stale", "the source is unavailable, so the previous value is kept"},
 		{"over-limit", "omitted because of a size limit"},
 		{"made-of-sources", "lists the sources that contributed to the entry"},
-		{"no-domain", "there is no domain, so the status is unchanged"},
+		{"no-domain", "there is no libvirt domain, so the status is unchanged"},
 		{"unknown", ""},
 	}[min(r, NoDomain+1)]
 }

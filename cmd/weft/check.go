@@ -32,7 +32,7 @@ func newCheck() *cobra.Command {
 	flags.IntVar(&o.MaxNodes, "max-nodes", 20, "check at most this many nodes; each takes one address from the network")
 	flags.StringSliceVar(&o.IPs, "ip", nil, "for static IPAM: one unused address per node, such as 192.0.2.10/24")
 	flags.StringVar(&o.Image, "image", "", "Weft image for the probe pods (default: the agent's image)")
-	flags.DurationVar(&o.Timeout, "timeout", 2*time.Minute, "time allowed for starting the pods, and again for measuring")
+	flags.DurationVar(&o.Timeout, "timeout", 2*time.Minute, "timeout for each of the two phases: starting the probe pods, and measuring")
 	flags.StringVarP(&format, "output", "o", "table", "table or json")
 	completeFlag(cmd, "node", func(cmd *cobra.Command) []string { return s.objectNames(cmd, rest.Nodes(), "") })
 	cmd.AddCommand(&cobra.Command{

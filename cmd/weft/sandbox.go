@@ -90,7 +90,7 @@ Exit codes: 0 success, 1 a pod or probe failed, 2 invalid usage.`,
 	flags.StringVarP(&output, "output", "o", "table", "table or json")
 	flags.BoolVar(&opts.Keep, "keep", false, "leave the pods running in the background, until weft sandbox down")
 	flags.StringVar(&opts.Cut, "cut", "", "set this link of the simulated host down before the probes")
-	flags.DurationVar(&opts.Timeout, "timeout", 5*time.Minute, "stop and take down after this time")
+	flags.DurationVar(&opts.Timeout, "timeout", 5*time.Minute, "abort the run and delete the sandbox after this time")
 	flags.StringVar(&binDir, "bin-dir", "", "colon-separated plugin directories (default: next to weft, $CNI_PATH, system directories)")
 	stateFlag(cmd, &opts.StateDir)
 	return cmd
@@ -100,7 +100,7 @@ func newSandboxDown() *cobra.Command {
 	var state string
 	cmd := &cobra.Command{
 		Use:     "down",
-		Short:   "Take down the sandbox that was kept",
+		Short:   "Delete the sandbox that weft sandbox run --keep left running",
 		Example: "  weft sandbox run -f examples/demo --keep\n  weft sandbox down",
 		Args:    noArgs(""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -119,7 +119,7 @@ func newSandboxDown() *cobra.Command {
 }
 
 func stateFlag(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "state-dir", "", "directory that records a kept sandbox (default: in the user's cache)")
+	cmd.Flags().StringVar(dir, "state-dir", "", "state directory of a sandbox started with --keep (default: in the user's cache)")
 }
 
 // newSandboxInside is the hidden command that the sandbox's child process runs.
@@ -130,7 +130,7 @@ func newSandboxInside() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if os.Getpid() != 1 {
-				return cli.Usagef("inside is started by weft sandbox run only")
+				return cli.Usagef("weft sandbox inside is an internal command; use weft sandbox run")
 			}
 			if code := sandbox.Inside(cmd.Context(), cmd.ErrOrStderr()); code != 0 {
 				return errFound // the parent prints the error

@@ -17,7 +17,7 @@ func newStateDB(getenv func(string) string) *cobra.Command {
 	s := &sources{getenv: getenv}
 	cmd := &cobra.Command{
 		Use:   "statedb",
-		Short: "Print the network driver's tables on this node, as JSON",
+		Short: "Print this node's network devices and their allocations as JSON",
 		Long: `Statedb prints the network driver's tables from this node's agent as one JSON object.
 networkdriver-dra-devices lists the devices that are present. networkdriver-dra-allocations lists
 those that are prepared for a claim or could not be released yet.

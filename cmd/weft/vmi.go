@@ -74,7 +74,7 @@ func newVMIRecord() *cobra.Command {
 	from := &sources{}
 	cmd := &cobra.Command{
 		Use:   "record NAMESPACE/NAME | -f BUNDLE",
-		Short: "Write a bundle for weft vmi replay",
+		Short: "Save the inputs of a VM's interface status for weft vmi replay",
 		Long: `Record prints the inputs of a VM's interface status as a YAML bundle. Run it on the VM's node, or
 use -f to rewrite an existing bundle.
 

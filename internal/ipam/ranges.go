@@ -91,7 +91,7 @@ func (p *parser) bounds(at string, k rangeKeys) (netip.Prefix, Interval) {
 	first, rest, dashed := strings.Cut(k.Range, "-")
 	if dashed {
 		if k.Start+k.End != "" {
-			p.warnf(at+"range", "names its first and last address, so range_start and range_end are ignored")
+			p.warnf(at+"range", "is written as first-last/length, so range_start and range_end are ignored")
 		}
 		cidr, k.Start, startField, endField = rest, first, at+"range", at+"range"
 		k.End, _, _ = strings.Cut(rest, "/")

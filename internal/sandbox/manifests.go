@@ -37,7 +37,7 @@ func (r *request) readInput(ctx context.Context, o input.Options, stderr io.Writ
 		case f.Format != input.CNIConfig:
 			fmt.Fprintf(stderr, "warning: %s %s\n", f.Name, f.SkipReason())
 		case !f.InDir:
-			return fmt.Errorf("%s is a CNI configuration; name the directory that it is in", f.Name)
+			return fmt.Errorf("%s is a CNI configuration; pass its directory with -f", f.Name)
 		}
 	}
 	if i := slices.IndexFunc(o.Paths, isDir); i >= 0 {

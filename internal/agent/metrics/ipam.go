@@ -25,7 +25,7 @@ func (m *Metrics) IPAM(stats func() lease.Stats) *IPAM {
 			Name: "weft_ipam_leases", Help: "Address leases that this node holds.",
 		}, func() float64 { return float64(stats().Held) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "weft_ipam_leases_waiting", Help: "Leases that this node cannot release or match with a record yet.",
+			Name: "weft_ipam_leases_waiting", Help: "Address leases that this node cannot yet release or match with a journal record.",
 		}, func() float64 { return float64(stats().Waiting) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "weft_ipam_released_total", Help: "Leases that this node has released.",

@@ -101,7 +101,7 @@ func (d *Driver) Claims() []debug.Claim {
 // InUse reports whether a claim or a CNI attachment uses a VF, and which. sysfs does not show this.
 func (d *Driver) InUse(addr kernel.PCIAddr) (bool, string) {
 	if !wake.Closed(d.recovered) || !wake.Closed(d.records.Synced()) {
-		return true, "unknown users (the agent is still loading its records)"
+		return true, "possibly a claim (the agent is still loading its records)"
 	}
 	for _, row := range d.store.Allocations() {
 		if vf, ok := row.PreparedDevice.(sriov.Device); ok && vf.Addr == addr {

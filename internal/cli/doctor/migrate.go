@@ -264,7 +264,7 @@ func (m *migration) checkBinaries() {
 			m.addAt(ResultWarn, check, "file "+at, "", "is the Multus binary, which CRI-O still calls to delete existing pods",
 				"once Multus' DaemonSet is gone from the node, put weft-cni in its place: docs/migrate/multus.md")
 		default:
-			m.info(check, "%s belongs to Multus and is unused once its configuration is removed", at)
+			m.info(check, "%s belongs to Multus and is unused once Multus' CNI configuration is removed", at)
 		}
 	}
 }
@@ -406,7 +406,7 @@ func (m *migration) compareDelegates(check, name string) (other string, ok bool)
 	}
 	if len(delegates) > 1 {
 		m.addAt(ResultWarn, check, object, "delegates", fmt.Sprintf("has %d networks, but the agent uses only the primary network", len(delegates)),
-			"create NetworkAttachmentDefinitions for the others and list them in cni.defaultNetworks of the agent")
+			"create NetworkAttachmentDefinitions for the other networks and list them in cni.defaultNetworks of the agent")
 	}
 	if err == nil && stringField(o, "name") != name {
 		return "that of delegates[0], " + cnierr.Quote(stringField(o, "name")), true

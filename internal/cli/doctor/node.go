@@ -191,7 +191,7 @@ func (d *doctor) checkSocket() {
 		return // the node runs without an agent
 	}
 	if d.own != nil && d.own.AgentSocket != path {
-		d.add(ResultFault, "agent socket", fmt.Sprintf("the configuration names %s, the agent listens at %s", d.own.AgentSocket, path), "remove cni.agentSocket from the agent's configuration")
+		d.add(ResultFault, "agent socket", fmt.Sprintf("Weft's CNI configuration sets agentSocket to %s, but the agent listens at %s", d.own.AgentSocket, path), "remove cni.agentSocket from the agent's configuration")
 	}
 	c, err := net.DialTimeout("unix", path, time.Second)
 	switch {

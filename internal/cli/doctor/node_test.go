@@ -364,7 +364,7 @@ func TestNodeAgent(t *testing.T) {
 		},
 		"another socket": {
 			edit:  func(h *host, a *fakeAgent) { a.node.Paths.AgentSocket = h.path("run/other.sock") },
-			wants: []string{"fault agent socket: the configuration names", "fault agent socket: no such file"},
+			wants: []string{"fault agent socket: Weft's CNI configuration sets agentSocket", "fault agent socket: no such file"},
 		},
 		"from the agent's container": {
 			edit: func(h *host, a *fakeAgent) {

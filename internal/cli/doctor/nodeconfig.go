@@ -80,7 +80,7 @@ func (c *Report) decision(table *assign.Table, d assign.Decision, exists bool, o
 		s, _ := table.Config(v.Config)
 		switch {
 		case v.State == assign.Conflicting:
-			c.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message, "change its selector, or delete one of the two")
+			c.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message, "change its nodeSelector, or delete one of the two cluster configurations")
 		case v.Err != nil:
 			c.add(ResultFault, what, v.Config+" selects the node and is invalid: "+v.Err.Error(), "fix it; until then the node keeps its current configuration")
 		case v.Config == d.Config:

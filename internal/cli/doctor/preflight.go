@@ -132,7 +132,7 @@ func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
 		case strings.Contains(name, "multus"):
 			d.addAt(ResultWarn, "multus", object, "", "Multus is installed, and Weft replaces it", "follow docs/migrate/multus.md")
 		case strings.HasPrefix(name, "istio-cni"), name == "linkerd-cni":
-			d.info("mesh", "%s appends its plugin to Weft's CNI configuration, where Weft keeps it", object)
+			d.info("mesh", "%s appends its plugin to Weft's CNI configuration; Weft preserves that entry", object)
 		case name == "cilium":
 			d.checkCilium(ctx, set.Meta.Namespace)
 		}

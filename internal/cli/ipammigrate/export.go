@@ -29,7 +29,7 @@ func (m *migration) runExport(ctx context.Context) error {
 		}
 	}
 	if m.phase() == "" || m.phase() == takeover.Importing {
-		fmt.Fprintln(m.Out, "There is no complete import, so whereabouts' entries are current.")
+		fmt.Fprintln(m.Out, "No import has completed, so whereabouts' IPPools are still current and need no export.")
 		if m.DryRun {
 			return nil
 		}

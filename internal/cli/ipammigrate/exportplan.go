@@ -62,7 +62,7 @@ func (p *exportPlan) emptyPools() {
 	}
 	if p.namespace == "" {
 		// Entries in the wrong namespace would protect nothing, so there is no default.
-		p.problemf("no IPPool shows the namespace of whereabouts; pass --whereabouts-namespace, usually %s", metav1.NamespaceSystem)
+		p.problemf("cannot determine whereabouts' namespace, because no IPPool exists; pass --whereabouts-namespace, usually %s", metav1.NamespaceSystem)
 	}
 }
 

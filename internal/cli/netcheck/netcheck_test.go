@@ -116,7 +116,7 @@ func TestRefusals(t *testing.T) {
 		nodes, ips []string
 	}{
 		"fixed static address":   {ipam: `{"type":"static","addresses":[{"address":"192.0.2.1/24"}]}`},
-		"take from its user":     {ipam: `{"type":"weft-ipam","range":"192.0.2.0/24","addresses":[{"address":"192.0.2.1/24"}]}`},
+		"pod that uses it":       {ipam: `{"type":"weft-ipam","range":"192.0.2.0/24","addresses":[{"address":"192.0.2.1/24"}]}`},
 		"ipam.range":             {ipam: `{"type":"weft-ipam","range":"192.0.2.0"}`},
 		"needs 2 free addresses": {ipam: `{"type":"weft-ipam","range":"192.0.2.0/30","gateway":"192.0.2.1"}`},
 		"with --ip":              {ipam: `{"type":"static"}`},

@@ -35,7 +35,7 @@ func (c *check) readNetwork(ctx context.Context) error {
 	case n.Resource == "" && len(c.Nodes) == 0 && (slices.Contains(n.Types, "host-device") || slices.Contains(n.Types, "sriov")):
 		return cli.Usagef("network %s has no resourceName, so probe pods would take its host device from every node; use --node to name nodes where the device is unused", n.Name)
 	case hasFixedAddress(n):
-		return cli.Usagef("network %s has a fixed static address, which probe pods would take from its user; check a copy without ipam instead", n.Name)
+		return cli.Usagef("network %s has a fixed static address, so probe pods would conflict with the pod that uses it; check a copy without ipam instead", n.Name)
 	case slices.Contains(n.IPAM, "static") && len(c.IPs) == 0:
 		return cli.Usagef("network %s uses static IPAM; pass one unused address per node with --ip", n.Name)
 	case slices.Contains(n.IPAM, "host-local") && len(c.IPs) == 0:

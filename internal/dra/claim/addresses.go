@@ -98,7 +98,7 @@ func (c *Claims) addressRequest(ctx context.Context, claimNamespace string, d re
 	}
 	request, err := ipamnet.Request(namespace+"/"+name, config, d.Config)
 	if err == nil && request.Sticky && d.Config.PodIfName == "" {
-		err = errors.New("the network has sticky addresses, which belong to an interface name; set podIfName")
+		err = errors.New("the network sets ipam.sticky, which needs a fixed interface name in the pod; set podIfName")
 	}
 	return request, err
 }

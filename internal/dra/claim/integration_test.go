@@ -555,7 +555,7 @@ func TestVFsOfOneIOMMUGroup(t *testing.T) {
 	refused := func(holder string, i int) {
 		t.Helper()
 		want := "claim default/c1: request net0: device " + deviceName(1) + ": IOMMU group 7: device " + deviceName(i) +
-			" of the same group is prepared for claim default/" + holder
+			" of the same IOMMU group is prepared for claim default/" + holder
 		if err := w.prepare(t, other)[other.UID].Err; err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("got %v", err)
 		}
@@ -584,7 +584,7 @@ func TestVFNamedEth0(t *testing.T) {
 	named, c := vfClaim(), newClaim("c2", "p2", nil, 0)
 	c.Status.Allocation.Devices.Results[0].Device = named.Status.Allocation.Devices.Results[0].Device
 	w.api.add(c, named)
-	if err := w.prepare(t, c)[c.UID].Err; err == nil || !strings.Contains(err.Error(), `name in the pod "eth0": every pod already has an interface`) {
+	if err := w.prepare(t, c)[c.UID].Err; err == nil || !strings.Contains(err.Error(), `name in the pod "eth0": the device would keep its name from the host, but every pod already has an interface`) {
 		t.Errorf("prepared: %v", err)
 	}
 	w.mustPrepare(t, named)

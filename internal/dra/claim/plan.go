@@ -271,7 +271,7 @@ func checkGroup(mine deviceUse, request string, dev device.Device, v planInput) 
 			if its, _ := groupOf(other); its == group {
 				return &Error{
 					Claim: mine.claim, Request: request, Device: mine.device, Field: group,
-					Reason: "device " + u.device + " of the same group is prepared for claim " + u.claim.String() +
+					Reason: "device " + u.device + " of the same IOMMU group is prepared for claim " + u.claim.String() +
 						"; VFIO gives a whole group to one pod, so that claim must be unprepared first",
 				}
 			}

@@ -182,7 +182,7 @@ func (c *Claims) inspect(p *claimPlan) error {
 			problem.Reason = "also used by device " + other + " of the same claim"
 			errs = append(errs, problem)
 		} else if v2alpha1.InEveryPod(name) { // a VF that udev has not renamed can be eth0
-			problem.Reason = "every pod already has an interface with the device's host name; set podIfName"
+			problem.Reason = "the device would keep its name from the host, but every pod already has an interface with that name; set podIfName"
 			errs = append(errs, problem)
 		}
 		names[name] = d.Name

@@ -181,7 +181,7 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimSta
 	c.putRows(l)
 	c.reservations.setNotReady(types.UID(l.body.UID), nil)
 	if err := c.RefreshCDI(c.cfg.Store.OfClaim(types.UID(l.body.UID))); err != nil {
-		c.cfg.Log.WarnContext(ctx, "cannot update the CDI spec; the next hand-over retries", "error", err)
+		c.cfg.Log.WarnContext(ctx, "cannot update the CDI spec; retrying when the devices are next given to a pod", "error", err)
 	}
 	c.writeLater(nameOf(l.body), types.UID(l.body.UID), firstPause) // status writes were skipped during the setup
 	c.cfg.Log.InfoContext(ctx, "repeated the setup of a prepared claim", "claim", nameOf(l.body).String(), "claim_uid", l.body.UID, "reboot", p.body.Kept)

@@ -36,7 +36,7 @@ func (c *Claims) unprepare(ctx context.Context, uid types.UID) (int, error) {
 		if !c.withhold(rec) {
 			return 0, err
 		}
-		c.cfg.Log.ErrorContext(ctx, "cannot restore a claim's devices; withholding them and letting the pod go",
+		c.cfg.Log.ErrorContext(ctx, "cannot restore a claim's devices; the pod can be deleted, but the devices are not advertised until they are restored",
 			"claim", nameOf(l.body).String(), "claim_uid", uid, "error", err)
 		c.event(nameOf(l.body), uid, corev1.EventTypeWarning, "DeviceWithheld",
 			"The pod can be deleted, but its devices are not advertised until they can be restored: "+truncate(err).Error())

@@ -247,7 +247,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 		return err
 	}, func(err error, pause time.Duration) {
 		log.Warn("cannot list existing allocations, so no devices are published; retrying", "error", err, "next", pause)
-		d.Report(allocationsSubject(s.id.driver), fmt.Errorf("no devices are published until they can be listed: %w", err))
+		d.Report(allocationsSubject(s.id.driver), fmt.Errorf("no devices are published until existing allocations can be listed: %w", err))
 	})
 	d.Report(allocationsSubject(s.id.driver), nil)
 	if !ok {
@@ -255,7 +255,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 	}
 	d.setElsewhere(s, elsewhere)
 	if len(elsewhere) > 0 {
-		log.Info("withholding devices that are allocated under a previous driver's pools", "devices", elsewhere)
+		log.Info("not advertising devices that are still allocated under a previous driver's pools", "devices", elsewhere)
 	}
 	for pause := firstPause; len(elsewhere) > 0; pause = min(2*pause, lastPause) {
 		select {

@@ -84,7 +84,7 @@ type Sandbox struct {
 var ErrSandboxGone = errors.New("the sandbox has stopped, or its namespace directory is not mounted in the agent")
 
 // ErrLinkLeft means that a link has left its sandbox after a successful hand-over.
-var ErrLinkLeft = errors.New("a claimed link has left the pod")
+var ErrLinkLeft = errors.New("a claimed interface is missing from the pod")
 
 // ErrElsewhere means that another sandbox of the pod has the devices.
 var ErrElsewhere = errors.New("another sandbox of the pod has its devices")

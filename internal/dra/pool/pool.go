@@ -38,7 +38,7 @@ func (r Reason) String() string {
 	case Unnamed:
 		return "a claim holds it, but the claim's device pool is unknown"
 	case Gone:
-		return "it is prepared from a pool that has been removed"
+		return "a claim still holds it, but its pool has been removed or has no filter"
 	}
 	return fmt.Sprintf("reason %d", int(r))
 }

@@ -198,7 +198,7 @@ func TestBuild(t *testing.T) {
 			problems: []string{
 				`ambiguous: device dummy2: its allocations name several pools: ["a" "b"]`,
 				`ambiguous: device dummy3: a claim holds it, but the claim's device pool is unknown: [""]`,
-				`pool_gone: pool old, device dummy1: it is prepared from a pool that has been removed`,
+				`pool_gone: pool old, device dummy1: a claim still holds it, but its pool has been removed or has no filter`,
 			},
 		},
 	} {

@@ -287,7 +287,7 @@ func TestProblemsAreLoggedOnce(t *testing.T) {
 		store.Put(device.Allocation{DeviceName: "dummy0", Manager: device.Dummy, Pool: "old", PreparedDevice: dummies(1)[0]})
 		logged("of a pool that is gone: no fault",
 			`ERROR msg="device or pool is not published as configured" kind=conflict pool="" device=dummy0 reason="it matches the filters of several pools: [\"a\" \"b\"]"`,
-			`INFO msg="device or pool is not published as configured" kind=pool_gone pool=old device=dummy0 reason="it is prepared from a pool that has been removed"`)
+			`INFO msg="device or pool is not published as configured" kind=pool_gone pool=old device=dummy0 reason="a claim still holds it, but its pool has been removed or has no filter"`)
 	})
 }
 

@@ -407,7 +407,7 @@ func (m *Machine) SetNumVFs(pf PCIAddr, n int) error {
 	err = m.withFunction(pf, func(r *reader) error {
 		got, err := r.parsed("sriov_numvfs", 0)
 		if err == nil && int(got) != n {
-			err = fmt.Errorf("the count is %d after the write", got)
+			err = fmt.Errorf("sriov_numvfs is %d after the write", got)
 		}
 		return err
 	})

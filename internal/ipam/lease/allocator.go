@@ -220,7 +220,7 @@ func (a *Allocator) recorded(journal string, owner Owner, requests []ipam.Reques
 	case err != nil:
 		return fmt.Errorf("read record %s before leasing addresses: %w", owner.Record, err)
 	case state != ipam.TokenLive:
-		return fmt.Errorf("record %s does not have this address request; if this repeats, check that weft-cni and weft-agent have the same stateDir", owner.Record)
+		return fmt.Errorf("journal record %s does not have this address request; if this repeats, check that weft-cni and weft-agent have the same stateDir", owner.Record)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func Reason(ctx context.Context, c Cluster, l *Lease) (string, error) {
 		case ok:
 			return fmt.Sprintf("kept by IPAMClaim %s until the claim is deleted", l.Spec.Claim), nil
 		}
-		return "no pod or IPAMClaim uses it; waiting for weft-operator", nil
+		return "no pod or IPAMClaim uses it; waiting for weft-operator to release it", nil
 	}
 	var reasons []string
 	for _, h := range l.Spec.Holders {
@@ -51,11 +51,11 @@ func awaited(ctx context.Context, c Cluster, h Holder) (string, error) {
 	case err != nil:
 		return "", err
 	case n.OutOfService:
-		return fmt.Sprintf("node %s is out of service; waiting for weft-operator", h.Node), nil
+		return fmt.Sprintf("node %s is out of service; waiting for weft-operator to release the address", h.Node), nil
 	case !n.Ready:
 		return fmt.Sprintf("node %s is not ready and may still use it; if the node is powered off, taint it %s", h.Node, outOfServiceTaint), nil
 	case h.Token == "":
-		return fmt.Sprintf("node %s releases an imported address after %.0f minutes", h.Node, podGrace.Minutes()), nil
+		return fmt.Sprintf("imported from whereabouts; node %s releases it %.0f minutes after the pod is gone", h.Node, podGrace.Minutes()), nil
 	}
 	return fmt.Sprintf("node %s has not confirmed that the interface is removed; if this lasts, check weft-agent there", h.Node), nil
 }

@@ -141,7 +141,7 @@ func TestImportedContainerWithRecord(t *testing.T) {
 	w.sent("a running pod", 1, 1)
 	w.deletePod(s.Pod)
 	w.leasesAfter(10*time.Minute, 1)
-	w.reason("imported address")
+	w.reason("imported from whereabouts")
 	w.del(s)
 	w.leasesAfter(2*pollInterval, 0)
 }

@@ -27,7 +27,7 @@ func newIPAMMetrics() *ipamMetrics {
 		size: prometheus.NewDesc("weft_operator_ipam_pool_size", "Usable addresses in a range.", labels, nil),
 		used: prometheus.NewDesc("weft_operator_ipam_pool_used", "Leased addresses in a range.", labels, nil),
 		reclaimed: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_operator_ipam_reclaimed_total", Help: "Leases that the operator deleted or took from a dead node.",
+			Name: "weft_operator_ipam_reclaimed_total", Help: "Address leases that the operator deleted, or from which it removed a dead node's holder.",
 		}, []string{"reason"}),
 	}
 }

@@ -83,10 +83,10 @@ func (l Launcher) verifyPeer(conn *net.UnixConn) error {
 		return asked
 	}
 	if peer.Pid == 0 {
-		return errors.New("the listening process is not visible; run weft-agent with hostPID")
+		return errors.New("the process that listens on the libvirt socket is not visible; run weft-agent with hostPID")
 	}
 	if !l.owns(int(peer.Pid)) {
-		return fmt.Errorf("the listening process %d does not belong to the pod", peer.Pid)
+		return fmt.Errorf("process %d listens on the libvirt socket but does not belong to the pod", peer.Pid)
 	}
 	return nil
 }

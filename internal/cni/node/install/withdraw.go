@@ -88,7 +88,7 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 		case <-time.After(w.Interval):
 		case <-ctx.Done():
 			if u.stillNeeded() {
-				u.logf("stopped while pods still use Weft; their addresses leak if they are deleted and this command never runs again")
+				u.logf("stopped while pods still use Weft; run weft-agent withdraw again, or their addresses leak when they are deleted")
 				return nil
 			}
 			return u.remove()
@@ -208,7 +208,7 @@ func (w *Withdrawal) unlessStuck(u *uninstall, a Attached, err error) error {
 	if err == nil || s.Cleanups < waitAttempts || accepted && time.Since(s.FirstCleanup) < waitTime {
 		return err
 	}
-	u.logf("DEL keeps failing for pod %s, which no longer delays the removal; check for leaked addresses: %v", a, err)
+	u.logf("DEL keeps failing for pod %s, so Weft's removal no longer waits for it; check for leaked addresses: %v", a, err)
 	w.postpone(a)
 	return nil
 }
