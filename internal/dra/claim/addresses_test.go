@@ -332,3 +332,28 @@ func TestLeasedClaimSample(t *testing.T) {
 	must(t, err)
 	expectText(t, d.Addressing.Addrs, "[192.0.2.11/24]")
 }
+
+// A transfer that failed on a full range goes to a third pod only once the second has ended.
+func TestUnfinishedTransferPassesOn(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newLeaseNode(t)
+			c := w.claim(deviceName(0), leasedParameters)
+			w.mustPrepare(t, c)
+			w.reassign(t, "192.0.2.11", otherNode)
+			w.api.share(c, "p2", "p3")
+			expectText(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"), "no free address")
+			if restart {
+				w.start(t)
+			}
+			for _, consumers := range [][]string{{"p2", "p3"}, {"p3"}} {
+				expect(t, "leases", nil, w.leases(t))
+				wait(lastPause)
+				w.api.share(c, consumers...)
+				w.PassOn(nameOfClaim(c), c.UID, w.rows.OfClaim(c.UID)[0].PodUID, "uid-p3")
+				w.remote.process(t.Context(), passKey(c.UID))
+			}
+			w.expectAddress(t, "p3", "s1")
+		})
+	}
+}

@@ -26,7 +26,7 @@ func (c *Claims) PassOn(name types.NamespacedName, uid, from, to types.UID) {
 		case slices.Contains(pods, from): // the caller's pod cache was wrong
 			err = fmt.Errorf("claim is still reserved for pod UID %s", from)
 		default:
-			err = c.passOn(ctx, uid, from, to)
+			err = c.passOn(ctx, uid, from, to, pods...)
 		}
 		if err != nil {
 			c.cfg.Log.WarnContext(ctx, "cannot transfer shared claim to the next pod; retrying", "claim", name.String(), "claim_uid", uid, "pod_uid", to, "error", err)
@@ -35,14 +35,17 @@ func (c *Claims) PassOn(name types.NamespacedName, uid, from, to types.UID) {
 	})
 }
 
-func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID) error {
+// passOn also takes over an unfinished transfer to a pod that is no longer among the consumers.
+func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers ...types.UID) error {
 	rec, l, err := c.acquire(ctx, uid)
 	if err != nil {
 		return err
 	}
 	defer rec.Close() //nolint:errcheck // the writes have been checked
+	unfinished := l.phase == preparing && l.body.Kept
 	switch pod := podOf(l.body); {
-	case l.phase == ready && l.sameBoot && pod == from:
+	case unfinished && pod == to: // resume an earlier attempt
+	case l.sameBoot && (l.phase == ready && pod == from || unfinished && !slices.Contains(consumers, pod)):
 		c.markReleasing(l.body) // blocks hand-overs to the previous pod
 		if err := c.cfg.Handover.Return(ctx, l.body.UID, string(from)); err != nil {
 			return fmt.Errorf("move the links of claim %s to the host namespace: %w", nameOf(l.body), err)
@@ -56,7 +59,6 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID) error {
 			return fmt.Errorf("record claim %s: %w", nameOf(l.body), err)
 		}
 		c.tokensChanged(uid)
-	case l.phase == preparing && l.body.Kept && pod == to: // resume an earlier attempt
 	default:
 		return nil
 	}
