@@ -75,7 +75,7 @@ func cniFields() []field {
 		{Key{"cni.enabled", "true", "attach the networks that pods request by annotation. If false, no CNI configuration is published, and claimed devices reach pods through NRI"}, flag(func(c *Config) *bool { return &c.CNI.Enabled }), checkEnabled},
 		{Key{"cni.confDir", "/etc/cni/net.d", "the runtime's CNI configuration directory, where the agent finds the primary configuration and publishes its own"}, text(confDir), absolute(confDir, false)},
 		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must sort first in cni.confDir"}, text(func(c *Config) *string { return &c.CNI.ConfName }), checkConfName},
-		{Key{"cni.primaryConf", "(found by content)", "path of the pod network's CNI configuration"}, text(primary), absolute(primary, true)},
+		{Key{"cni.primaryConf", "(found by content)", "path of the primary network's CNI configuration"}, text(primary), absolute(primary, true)},
 		{Key{"cni.binDir", "/opt/cni/bin", "directory of the CNI plugins on the host"}, text(binDir), absolute(binDir, false)},
 		{Key{"cni.statusTimeout", "10s", "how long an ADD waits for network-status to be written, at most 30s. A pod with secondary networks waits at least 10s, then fails and is retried. Other pods wait at most 2s and then start"}, setDuration(func(c *Config) *time.Duration { return &c.CNI.StatusTimeout }), checkStatusTimeout},
 		{Key{"cni.kubeletDir", "/var/lib/kubelet", "kubelet root directory, for the pod-resources socket"}, text(kubelet), absolute(kubelet, false)},

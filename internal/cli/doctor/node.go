@@ -124,7 +124,7 @@ func (d *doctor) checkAgent(err error) {
 	case d.Agent == nil:
 		d.skip("the agent: its state and the networks in use")
 	case errors.Is(err, fs.ErrPermission):
-		d.skip("the agent: %v (run it as root)", err)
+		d.skip("the agent: %v (run weft doctor as root)", err)
 	case errors.Is(err, debug.ErrNoAgent) && d.own != nil && !d.own.AgentSocketSet && (d.own.Kubeconfig != "" || d.own.Manifests != ""):
 		d.info("agent", "not running; the CNI configuration does not need one")
 	case errors.Is(err, debug.ErrNoAgent):
@@ -196,7 +196,7 @@ func (d *doctor) checkSocket() {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		d.skip("the agent's socket: %v (run it as root)", err)
+		d.skip("the agent's socket: %v (run weft doctor as root)", err)
 	case err != nil:
 		d.add(ResultFault, "agent socket", err.Error(), "check that the weft-agent pod runs on this node; pods with secondary networks cannot start without it")
 	default:

@@ -21,10 +21,12 @@ import (
 	"github.com/weftnet/weft/api/v1alpha1"
 )
 
-// Short names for the API types.
 type (
-	Lease     = v1alpha1.AddressLease
-	Holder    = v1alpha1.Holder
+	// Lease reserves one address.
+	Lease = v1alpha1.AddressLease
+	// Holder is an interface that uses a lease.
+	Holder = v1alpha1.Holder
+	// Reference names a pod or an IPAMClaim.
 	Reference = v1alpha1.Reference
 )
 

@@ -94,12 +94,12 @@ func (s simStore) write(ctx context.Context, verb string, l *Lease, apply func(c
 	return send(ctx, s, verb, func() (*Lease, error) {
 		sent, before := *l, w.mem.state.Leases[l.Name]
 		if before != nil {
-			switch w.without {
-			case "atomic " + safeguard(verb):
+			switch string(w.without) {
+			case "atomic " + verb:
 				delete(w.mem.state.Leases, l.Name)
-			case "preconditions on " + safeguard(verb):
+			case "preconditions on " + verb:
 				sent.UID, sent.ResourceVersion = before.UID, before.ResourceVersion
-			case "resource version on " + safeguard(verb):
+			case "resource version on " + verb:
 				sent.ResourceVersion = before.ResourceVersion
 			}
 		}

@@ -90,7 +90,7 @@ func (g *Gate) Run(ctx context.Context) {
 // Open reports whether Weft serves whereabouts networks: the import is complete, or the cluster has
 // neither an import nor whereabouts' CRDs.
 func (g *Gate) Open(ctx context.Context) (bool, error) {
-	const failed = "check whether Weft has taken over from whereabouts: %w"
+	const failed = "cannot determine whether Weft has taken over from whereabouts: %w"
 	select {
 	case g.lock <- struct{}{}:
 		defer func() { <-g.lock }()

@@ -123,7 +123,7 @@ func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string
 		err = json.Unmarshal(out, &result)
 	}
 	if err != nil {
-		p.log.Warn("cannot query the CNI versions of an appended plugin; publishing the primary network's version, at most 1.0.0", "plugin", kind, "error", err)
+		p.log.Warn("cannot query the CNI versions of an appended plugin; Weft's conflist uses the primary network's cniVersion, at most 1.0.0", "plugin", kind, "error", err)
 	}
 	current.versions = result.SupportedVersions
 	p.probes[kind] = current
