@@ -15,7 +15,7 @@ import (
 	"text/template"
 )
 
-//go:embed performance.md.tmpl
+//go:embed page.tmpl
 var pageTemplate string
 
 // report holds the latest results of each part on one host. It is stored next to the page, so that one
