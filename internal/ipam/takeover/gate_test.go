@@ -26,7 +26,9 @@ type answers struct {
 func (a *answers) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(map[string]int{bindingPath: a.binding, crdPath: a.crd}[r.URL.Path])
+	// Clusters store this name, the annotation and its values, so they must never change.
+	const stored = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/weft-stop-whereabouts"
+	w.WriteHeader(map[string]int{stored: a.binding, crdPath: a.crd}[r.URL.Path])
 	fmt.Fprintf(w, `{"metadata":{"annotations":{"weftnet.github.io/takeover":%q}}}`, a.phase)
 	return w.Result(), nil
 }
