@@ -27,6 +27,13 @@ func TestDelayedWrite(t *testing.T) {
 	defer stop()
 	g.readSince(t, r, time.Time{})
 	g.settled(t, r)
+	// The watch can deliver the first write before its response arrives.
+	eventually.True(t, "the first write to be recorded", func() bool {
+		vmi := r.get("ns/" + vmName(0))
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.vms["ns/"+vmName(0)].writes.version == vmi.ResourceVersion
+	})
 	now := time.Now()
 	r.mu.Lock()
 	spent := source.Pace{Every: turn, Burst: 1}
