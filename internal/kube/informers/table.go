@@ -5,6 +5,7 @@ package informers
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -243,7 +244,7 @@ func (t *table[T]) Replace(list []any, _ string) error {
 	}
 	t.mu.Lock()
 	old := t.rows
-	t.rows, t.size = rows, size
+	t.rows, t.size = maps.Clone(rows), size // rows is read below without the lock
 	first := !t.filled
 	t.filled = true
 	t.mu.Unlock()
