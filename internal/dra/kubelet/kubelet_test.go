@@ -288,16 +288,19 @@ func TestRegisteredLate(t *testing.T) {
 	t.Parallel()
 	r := start(t, func(c *kubelet.Config) { c.Timeout = 200 * time.Millisecond })
 	r.until("degraded", func(s kubelet.Status) bool { return s.Degraded })
-	for ok := false; !ok; {
-		ok = func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			_, err := registerapi.NewRegistrationClient(r.dial(r.sockets()[0])).
-				NotifyRegistrationStatus(ctx, &registerapi.RegistrationStatus{PluginRegistered: true})
-			return err == nil
-		}()
-	}
-	r.until("registered", registered)
+	eventually.True(t, "the registration", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		// An attempt that is timing out can acknowledge the call without registering.
+		_, _ = registerapi.NewRegistrationClient(r.dial(r.sockets()[0])).
+			NotifyRegistrationStatus(ctx, &registerapi.RegistrationStatus{PluginRegistered: true})
+		for len(r.statuses) > 0 {
+			if registered(<-r.statuses) {
+				return true
+			}
+		}
+		return false
+	})
 }
 
 func TestRefused(t *testing.T) {

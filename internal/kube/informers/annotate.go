@@ -51,17 +51,18 @@ func (c *Cluster) Annotate(ctx context.Context, ref Ref, annotation string, valu
 		}
 	}
 	unchanged := 0 // consecutive rejections with the same old value
+	var conflict error
 	for wait := minConflictBackoff; ; wait = min(2*wait, maxConflictBackoff) {
 		refused, err := c.patch(ctx, p, annotation, value)
 		if err != nil || refused == nil {
-			return err
+			return retryError(ctx, err, conflict)
 		}
-		if !pause(ctx, wait) {
+		if conflict = refused; !pause(ctx, wait) {
 			return refused
 		}
 		next, err := c.getByRef(ctx, ref)
 		if err != nil {
-			return err
+			return retryError(ctx, err, conflict)
 		}
 		if unchanged++; !equal(p, next, annotation) {
 			unchanged = 0
@@ -71,6 +72,14 @@ func (c *Cluster) Annotate(ctx context.Context, ref Ref, annotation string, valu
 		}
 		p = next
 	}
+}
+
+// retryError returns the conflict that caused a retry if the retry ran out of time, and otherwise err.
+func retryError(ctx context.Context, err, conflict error) error {
+	if err != nil && conflict != nil && ctx.Err() != nil {
+		return conflict
+	}
+	return err
 }
 
 // getByRef gets the pod from the API server and verifies its UID.

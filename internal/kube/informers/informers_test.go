@@ -503,7 +503,11 @@ func TestLiveErrors(t *testing.T) {
 			c.fault.Verb = "get"
 			s.Inject(c.fault)
 			r := start(t, s, nil).ready()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			limit := long
+			if c.fault.Hang {
+				limit = time.Second
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
 			_, err := r.LivePod(ctx, "default", "web")
 			if _, typed := errors.AsType[*rest.Error](err); !typed || rest.Code(err) != c.code || !strings.Contains(err.Error(), strings.Replace(c.text, "URL", s.URL(), 1)) {

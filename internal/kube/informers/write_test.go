@@ -64,7 +64,7 @@ func TestAnnotate(t *testing.T) {
 			s.Inject(c.fault)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
-			if c.want != "" || c.patches == 3 {
+			if !c.fault.Hang && c.patches >= 0 {
 				ctx = t.Context()
 			}
 			err := r.Annotate(ctx, web, statusKey, func(old string) string {
@@ -135,6 +135,10 @@ func TestAnnotateUncached(t *testing.T) {
 }
 
 func TestEvents(t *testing.T) {
+	const window = 10 * time.Minute // event names change at each multiple
+	eventually.True(t, "enough time before event names change", func() bool {
+		return time.Until(time.Now().Truncate(window).Add(window)) > 10*time.Second
+	})
 	s := kubetest.New(t)
 	r := start(t, s, nil).ready()
 	web, db := Ref{"default", "web", "u-web"}, Ref{"default", "db", "u-db"}

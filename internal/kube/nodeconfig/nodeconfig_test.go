@@ -182,6 +182,7 @@ func TestOneNotServedIsNotBelieved(t *testing.T) {
 	server.Apply(config("n1", 1, 3))
 	f := start(t, server)
 	f.next("n1 of generation 1 has 3")
+	eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
 	server.Inject(kubetest.Fault{Verb: "watch", Resource: resource, Times: 1, Status: 404, Plain: true})
 	lists := server.Count("list", resource)
 	server.EndWatches()
@@ -210,7 +211,7 @@ func TestServerAway(t *testing.T) {
 			server.Inject(fault)
 			server.Compact() // forces a new list
 			n := server.Count("", resource)
-			eventually.True(t, "more tries", func() bool { return server.Count("", resource) > n+3 })
+			eventually.True(t, "more tries and a warning", func() bool { return server.Count("", resource) > n+3 && f.logged("WARN") > 0 })
 			f.quiet()
 			server.Heal()
 			server.Apply(config("n1", 2, 5))

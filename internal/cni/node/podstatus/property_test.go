@@ -133,6 +133,7 @@ func (m *model) reported(s *recordwatch.Sandbox) {
 }
 
 func (m *model) otherAdds(name string) {
+	synctest.Wait() // a correct writer does not overwrite a concurrent write
 	p, ok := m.known(name)
 	if !ok {
 		return

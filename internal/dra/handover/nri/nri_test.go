@@ -381,7 +381,7 @@ func TestSynchronizeTwo(t *testing.T) {
 
 // Each connection attaches running sandboxes, detaches stopped ones and reports missing devices.
 func TestSynchronize(t *testing.T) {
-	r := newRig(t)
+	r := newRig(t, func(cfg *nri.Config) { cfg.Backoff = time.Hour })
 	r.handover.errs["s2"] = errors.New("no such device")
 	stopped := pod("s3", "")
 	stopped.Pid = 0
