@@ -124,6 +124,7 @@ func Parse(plugin, flat []byte) (*Config, error) {
 		NodeSliceSize: k.SliceSize, Overlapping: k.Overlapping == nil || *k.Overlapping,
 	}}
 	p.incomplete = unread && k.Path != ""
+	p.bridgeGateway = isBridgeGateway(plugin)
 	p.unknownKeys("ipam", conf.IPAM, ipamNames)
 	p.options()
 	p.static(k.Addresses)
@@ -141,8 +142,19 @@ func Parse(plugin, flat []byte) (*Config, error) {
 // parser collects a Config and its errors.
 type parser struct {
 	Config
-	errs       []error
-	incomplete bool // configuration_path is set, but its content is unknown
+	errs          []error
+	incomplete    bool // configuration_path is set, but its content is unknown
+	bridgeGateway bool
+}
+
+// isBridgeGateway reports whether the plugin assigns the gateway's address to a bridge.
+func isBridgeGateway(plugin []byte) bool {
+	var conf struct {
+		Type                        string
+		IsGateway, IsDefaultGateway bool
+	}
+	_ = json.Unmarshal(plugin, &conf) // other plugins may use the keys differently
+	return conf.Type == "bridge" && (conf.IsGateway || conf.IsDefaultGateway)
 }
 
 func (p *parser) errorf(field, format string, args ...any) {

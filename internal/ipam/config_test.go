@@ -58,6 +58,7 @@ var validConfigs = []struct{ members, want, warnings string }{
 	{lan + `,"gateway":"10.9.0.1"`, allLAN + " via 10.9.0.1", "gateway"},
 	{lan + `,"addresses":[{"address":"10.0.0.2/24","gateway":"10.0.0.1"}]`, "10.0.0.3-10.0.0.254/24; static 10.0.0.2/24 via 10.0.0.1", ""},
 	{lan + `,"node_slice_size":"/28","enable_overlapping_ranges":false,"rangeEnd":""`, allLAN, "rangeEnd node_slice_size enable_overlapping_ranges"},
+	{lan + `,"type":"whereabouts","node_slice_size":"28","exclude":["10.0.0.0/25"]`, "10.0.0.128-10.0.0.254/24", "node_slice_size"},
 	{lan + `,"kubernetes":{},"datastore":"","etcd_host":"","leader_retry_period":1,"log_file":"","reconciler_cron_expression":"","sleep_for_race":1,"dns":null`, allLAN, ""},
 }
 
@@ -68,6 +69,24 @@ func TestParseRanges(t *testing.T) {
 			t.Errorf("%s: %v", test.members, err)
 		} else if got := showRanges(c.Ranges, c.Static); got != test.want || problemFields(c.Warnings) != test.warnings {
 			t.Errorf("%s:\ngot  %s, %v\nwant %s, %s", test.members, got, c.Warnings, test.want, test.warnings)
+		}
+	}
+}
+
+// Without a gateway from IPAM, the bridge plugin gives the subnet's first address to the bridge.
+func TestBridgeAddressIsNotAllocated(t *testing.T) {
+	const dual = lan + `,"gateway":"10.0.0.254","ipRanges":[{"range":"fd00::/126"}]`
+	for _, test := range [][3]string{
+		{`"type":"bridge","isGateway":true`, lan, "10.0.0.2-10.0.0.254/24 via 10.0.0.1"},
+		{`"type":"bridge","isDefaultGateway":true`, dual, "10.0.0.1-10.0.0.253/24 via 10.0.0.254; fd00::2/126 via fd00::1"},
+		{`"type":"bridge"`, lan, allLAN},
+		{`"type":"other","isGateway":"yes"`, lan, allLAN},
+	} {
+		c, err := Parse([]byte(`{`+test[0]+`,"ipam":{"type":"weft-ipam",`+test[1]+`}}`), nil)
+		if err != nil {
+			t.Errorf("%s: %v", test[0], err)
+		} else if got := showRanges(c.Ranges, nil); got != test[2] {
+			t.Errorf("%s:\ngot  %s\nwant %s", test[0], got, test[2])
 		}
 	}
 }

@@ -52,6 +52,9 @@ func (p *parser) addRange(at string, k rangeKeys, gateway netip.Addr) {
 	if !subnet.IsValid() || !p.fits(at+"exclude", len(k.Exclude), maxExcludes) {
 		return
 	}
+	if p.bridgeGateway && gateway.BitLen() != subnet.Addr().BitLen() {
+		gateway = subnet.Addr().Next() // the bridge plugin's default
+	}
 	reserved := []Interval{only(gateway)}
 	for _, a := range p.Static {
 		reserved = append(reserved, only(a.Address.Addr()), only(a.Gateway))
