@@ -200,19 +200,25 @@ func TestKillWhileLeasing(t *testing.T) {
 					w.api.share(c, "p2")
 					pod, call = "p2", func() { must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2")) }
 				}
-				var stored []byte
+				var stored []*lease.Lease
 				dir := stateDir(t)
 				w.store.step = func() {
 					if step--; step == -1 {
-						stored, _ = w.store.MarshalJSON()
+						stored, _ = w.store.Memory.List(t.Context(), "")
 						if err := os.CopyFS(dir, os.DirFS(w.dir)); err != nil {
 							t.Error(err)
 						}
 					}
 				}
 				call()
+				if step >= 0 {
+					t.Fatal("the call ended before the step to kill it at")
+				}
 				w.dir, w.store.Memory = dir, lease.NewMemory()
-				must(t, w.store.UnmarshalJSON(stored))
+				for _, l := range stored {
+					_, err := w.store.Memory.Create(t.Context(), l)
+					must(t, err)
+				}
 				w.start(t)
 				if operation == "reboot" { // the range can be full until an attempt has replaced the unanswered token
 					w.prepare(t, c)

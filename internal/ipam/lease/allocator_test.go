@@ -65,8 +65,8 @@ func (w scene) addWants(want error, n *simNode, pod Reference, requests ...ipam.
 
 func (w scene) leasesAfter(d time.Duration, want int) {
 	w.t.Helper()
-	if w.run(d); len(w.mem.state.Leases) != want {
-		w.t.Fatalf("%d leases after %s, want %d", len(w.mem.state.Leases), d, want)
+	if w.run(d); len(w.mem.leases) != want {
+		w.t.Fatalf("%d leases after %s, want %d", len(w.mem.leases), d, want)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestOldListDoesNotMakeRangeFull(t *testing.T) {
 func TestLeaseWithoutLabelsEndsSearch(t *testing.T) {
 	w := newScene(t)
 	w.occupy(single, 20)
-	for _, l := range w.mem.state.Leases {
+	for _, l := range w.mem.leases {
 		l.Labels = nil
 	}
 	w.addWants(ErrFull, w.a, w.barePod(), single)

@@ -111,8 +111,12 @@ func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *slot, lis
 
 // match returns the claim's address for each slot, or the zero Addr if it has none.
 func match(c Claim, slots []*slot) ([]netip.Addr, error) {
-	if name := slots[0].request.CNIName; c.Spec.Network != name {
-		return nil, fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, name)
+	switch r := slots[0].request; c.Spec.Network {
+	case r.CNIName:
+	case "": // KubeVirt's ipam-extensions does not default to the NAD's name
+		return nil, fmt.Errorf(`spec.network is empty; set "name": %q in spec.config of network %s, and the same value in the claim`, r.CNIName, r.Network)
+	default:
+		return nil, fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, r.CNIName)
 	}
 	left, listed := c.addresses(), make([]netip.Addr, len(slots))
 	// The second pass keeps an address that has since been excluded.

@@ -6,6 +6,7 @@ package lease
 import (
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -108,10 +109,23 @@ func TestClaimStatus(t *testing.T) {
 			w.addWants(ErrClaim, w.a, w.launcher("vmi"), r)
 			w.newClaim("vm", tt.ip)
 			s := w.addWants(tt.want, w.a, w.launcher("vmi"), r)
-			if ips := w.mem.state.Claims["ns/vm"].Status.IPs; tt.want == nil && (!slices.Contains(s.addrs, onlyAddr) || len(ips) != len(r.Ranges)) {
+			if ips := w.mem.claims["ns/vm"].Status.IPs; tt.want == nil && (!slices.Contains(s.addrs, onlyAddr) || len(ips) != len(r.Ranges)) {
 				t.Errorf("the pod has %v and the claim %v", s.addrs, ips)
 			}
 		})
+	}
+}
+
+// KubeVirt's ipam-extensions copies name from spec.config, even if it is absent.
+func TestClaimOfUnnamedNetwork(t *testing.T) {
+	w := newScene(t)
+	w.newClaim("vm")
+	c := w.mem.claims["ns/vm"]
+	c.Spec.Network = ""
+	w.mem.claims["ns/vm"] = c
+	const want = `IPAMClaim ns/vm: spec.network is empty; set "name": "net" in spec.config of network ns/net, and the same value in the claim`
+	if err := w.addWants(ErrClaim, w.a, w.launcher("vmi"), withClaim(one, "vm")).err; !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %q, want %q", err, want)
 	}
 }
 
@@ -128,7 +142,8 @@ func TestSticky(t *testing.T) {
 	w.add(w.b, w.replica("web-0"), sticky(one))
 
 	name := claimName(Reference{Name: "web-0"}, &ipam.Request{Sticky: true, Interface: "Data_0"})
-	if errs := validation.IsDNS1123Subdomain(name); len(errs) > 0 {
-		t.Errorf("claim name %q: %v", name, errs)
+	const stored = "web-0.08eac10c4e5d5d8a" // with another name, the pod would get new addresses after an upgrade
+	if errs := validation.IsDNS1123Subdomain(name); len(errs) > 0 || name != stored {
+		t.Errorf("claim name %q, want %q: %v", name, stored, errs)
 	}
 }

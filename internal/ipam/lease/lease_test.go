@@ -44,23 +44,15 @@ func TestRecordedLease(t *testing.T) {
 	}
 }
 
-func TestSavedMemory(t *testing.T) {
-	recorded, m := NewMemory(), NewMemory()
-	load(t, "testdata/v1/memory.json", recorded)
-	data, err := json.Marshal(recorded)
-	if err := errors.Join(err, json.Unmarshal(data, m)); err != nil {
-		t.Fatal(err)
-	}
-	for _, bad := range []string{`{}`, `[]`, `null`, `{"leases":{"a":null}}`, `{"leases":{"a":{}}}`, `{"leases":{},"claims":null}`} {
-		if m.UnmarshalJSON([]byte(bad)) == nil {
-			t.Errorf("loaded %s", bad)
-		}
-	}
-	if _, err := m.Create(t.Context(), sample()); !errors.Is(err, ErrExists) {
-		t.Errorf("create the saved lease: %v, want ErrExists", err)
-	}
-	if l, err := m.Create(t.Context(), Object("", "", onlyAddr)); err != nil || l.UID != "2" {
-		t.Errorf("create another lease: %v, %v; want a new UID", l, err)
+// An imported lease has no record or token, and a long node name is hashed in its label.
+func TestRecordedImportedLease(t *testing.T) {
+	var recorded *Lease
+	load(t, "testdata/v1/imported.json", &recorded)
+	current := Object("", "", netip.MustParseAddr("10.0.7.9"), Holder{
+		Node: strings.Repeat("n", 64), Container: "c1", Pod: Reference{Namespace: "default", Name: "web-0", UID: "pod-uid"}, Interface: "net1",
+	})
+	if diff := cmp.Diff(recorded, current); diff != "" {
+		t.Errorf("lease (-recorded +current):\n%s", diff)
 	}
 }
 

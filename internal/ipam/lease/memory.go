@@ -5,8 +5,6 @@ package lease
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -19,54 +17,23 @@ import (
 	"github.com/weftnet/weft/api/v1alpha1"
 )
 
-// Memory is a Store without a cluster, so it has no pods or nodes. It can be saved and loaded as JSON.
+// Memory is a Store without a cluster, so it has no pods or nodes.
 type Memory struct {
-	mu    sync.Mutex
-	state memoryState
-}
-
-type memoryState struct {
-	Revision uint64            `json:"revision"`
-	Leases   map[string]*Lease `json:"leases"`
-	Claims   map[string]Claim  `json:"claims,omitempty"` // by namespace/name
+	mu       sync.Mutex
+	revision uint64
+	leases   map[string]*Lease
+	claims   map[string]Claim // by namespace/name
 }
 
 // NewMemory returns an empty Store.
 func NewMemory() *Memory {
-	return &Memory{state: memoryState{Leases: map[string]*Lease{}, Claims: map[string]Claim{}}}
-}
-
-// MarshalJSON saves the store.
-func (m *Memory) MarshalJSON() ([]byte, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return json.Marshal(m.state)
-}
-
-// UnmarshalJSON replaces the store's contents.
-func (m *Memory) UnmarshalJSON(data []byte) error {
-	state := memoryState{Claims: map[string]Claim{}}
-	if err := json.Unmarshal(data, &state); err != nil {
-		return err
-	}
-	if state.Leases == nil || state.Claims == nil {
-		return fmt.Errorf("leases and claims must be objects")
-	}
-	for name, l := range state.Leases {
-		if l == nil || l.Name != name {
-			return fmt.Errorf("leases[%.64q] is not a lease with that name", name)
-		}
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.state = state
-	return nil
+	return &Memory{leases: map[string]*Lease{}, claims: map[string]Claim{}}
 }
 
 // stamp gives an object the next resource version, and a UID if it is new.
 func (m *Memory) stamp(meta *metav1.ObjectMeta, created bool) {
-	m.state.Revision++
-	meta.ResourceVersion = strconv.FormatUint(m.state.Revision, 10)
+	m.revision++
+	meta.ResourceVersion = strconv.FormatUint(m.revision, 10)
 	if created {
 		meta.UID, meta.CreationTimestamp = types.UID(meta.ResourceVersion), metav1.Now()
 	}
@@ -75,12 +42,12 @@ func (m *Memory) stamp(meta *metav1.ObjectMeta, created bool) {
 func (m *Memory) put(l *Lease, created bool) *Lease {
 	l = l.DeepCopy()
 	m.stamp(&l.ObjectMeta, created)
-	m.state.Leases[l.Name] = l
+	m.leases[l.Name] = l
 	return l.DeepCopy()
 }
 
 func (m *Memory) checkVersion(l *Lease) error {
-	switch stored := m.state.Leases[l.Name]; {
+	switch stored := m.leases[l.Name]; {
 	case stored == nil:
 		return ErrMissing
 	case stored.UID != l.UID || stored.ResourceVersion != l.ResourceVersion:
@@ -93,7 +60,7 @@ func (m *Memory) checkVersion(l *Lease) error {
 func (m *Memory) Create(_ context.Context, l *Lease) (*Lease, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.state.Leases[l.Name] != nil {
+	if m.leases[l.Name] != nil {
 		return nil, ErrExists
 	}
 	return m.put(l, true), nil
@@ -103,7 +70,7 @@ func (m *Memory) Create(_ context.Context, l *Lease) (*Lease, error) {
 func (m *Memory) Get(_ context.Context, name string) (*Lease, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if l := m.state.Leases[name]; l != nil {
+	if l := m.leases[name]; l != nil {
 		return l.DeepCopy(), nil
 	}
 	return nil, ErrMissing
@@ -126,7 +93,7 @@ func (m *Memory) Delete(_ context.Context, l *Lease) error {
 	if err := m.checkVersion(l); err != nil {
 		return err
 	}
-	delete(m.state.Leases, l.Name)
+	delete(m.leases, l.Name)
 	return nil
 }
 
@@ -136,7 +103,7 @@ func (m *Memory) List(_ context.Context, node string) ([]*Lease, error) {
 	defer m.mu.Unlock()
 	var leases []*Lease
 	label := NodeLabel(node)
-	for _, l := range m.state.Leases {
+	for _, l := range m.leases {
 		if _, ok := l.Labels[label]; ok || node == "" {
 			leases = append(leases, l.DeepCopy())
 		}
@@ -151,7 +118,7 @@ func (m *Memory) Block(_ context.Context, space string, addr netip.Addr) ([]neti
 	defer m.mu.Unlock()
 	var addrs []netip.Addr
 	block := blockName(space, addr)
-	for name, l := range m.state.Leases {
+	for name, l := range m.leases {
 		if l.Labels[v1alpha1.BlockLabel] == block {
 			addrs = append(addrs, addressOf(name))
 		}
@@ -169,7 +136,7 @@ func (*Memory) Node(context.Context, string) (Node, error) { return Node{}, ErrM
 func (m *Memory) Claim(_ context.Context, namespace, name string) (Claim, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c, ok := m.state.Claims[namespace+"/"+name]; ok {
+	if c, ok := m.claims[namespace+"/"+name]; ok {
 		c.Status.IPs = slices.Clone(c.Status.IPs)
 		return c, nil
 	}
@@ -181,12 +148,12 @@ func (m *Memory) CreateClaim(_ context.Context, c Claim) (Claim, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	key := c.reference().String()
-	if _, ok := m.state.Claims[key]; ok {
+	if _, ok := m.claims[key]; ok {
 		return Claim{}, ErrExists
 	}
 	c.Status = ClaimStatus{}
 	m.stamp(&c.ObjectMeta, true)
-	m.state.Claims[key] = c
+	m.claims[key] = c
 	return c, nil
 }
 
@@ -195,7 +162,7 @@ func (m *Memory) UpdateClaim(_ context.Context, c Claim) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	key := c.reference().String()
-	stored, ok := m.state.Claims[key]
+	stored, ok := m.claims[key]
 	switch {
 	case !ok:
 		return ErrMissing
@@ -204,6 +171,6 @@ func (m *Memory) UpdateClaim(_ context.Context, c Claim) error {
 	}
 	stored.Status.IPs = slices.Clone(c.Status.IPs)
 	m.stamp(&stored.ObjectMeta, false)
-	m.state.Claims[key] = stored
+	m.claims[key] = stored
 	return nil
 }

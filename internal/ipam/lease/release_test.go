@@ -78,6 +78,23 @@ func TestDelDuringOutage(t *testing.T) {
 	w.leasesAfter(requestTimeout+releaseRetry, 0)
 }
 
+func TestScaleDown(t *testing.T) {
+	w := newScene(t)
+	for i := range 500 {
+		w.add(w.nodes[i%10], w.barePod(), sparse)
+	}
+	w.a.reconnect()
+	w.run(time.Minute)
+	if held := w.a.agent.Stats().Held; held != 50 {
+		t.Errorf("after a list, a node remembers %d leases, want its own 50", held)
+	}
+	w.inject("delete", loseRequest, 1000)
+	for len(w.sandboxes) > 1 {
+		w.del(w.sandboxes[0])
+	}
+	w.leasesAfter(2*time.Minute, 1) // long before the hourly list
+}
+
 func TestPartitionedNode(t *testing.T) {
 	w := newScene(t)
 	w.startOperator()
@@ -186,7 +203,7 @@ func TestLostLease(t *testing.T) {
 	w := newScene(t)
 	w.newClaim("vm")
 	w.add(w.a, w.launcher("vmi"), withClaim(one, "vm"))
-	clear(w.mem.state.Leases)
+	clear(w.mem.leases)
 	w.leasesAfter(2*listInterval, 1)
 	if w.lease(onlyAddr).Spec.Claim == nil || len(w.conflicts) > 0 {
 		t.Errorf("recreated %+v with conflicts %v; want the claim and no conflict", w.lease(onlyAddr).Spec, w.conflicts)

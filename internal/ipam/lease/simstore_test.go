@@ -92,11 +92,11 @@ func send[T any](ctx context.Context, s simStore, verb string, apply func() (T, 
 func (s simStore) write(ctx context.Context, verb string, l *Lease, apply func(context.Context, *Lease) (*Lease, error)) (*Lease, error) {
 	w := s.w
 	return send(ctx, s, verb, func() (*Lease, error) {
-		sent, before := *l, w.mem.state.Leases[l.Name]
+		sent, before := *l, w.mem.leases[l.Name]
 		if before != nil {
 			switch string(w.without) {
 			case "atomic " + verb:
-				delete(w.mem.state.Leases, l.Name)
+				delete(w.mem.leases, l.Name)
 			case "preconditions on " + verb:
 				sent.UID, sent.ResourceVersion = before.UID, before.ResourceVersion
 			case "resource version on " + verb:

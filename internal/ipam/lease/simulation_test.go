@@ -82,9 +82,9 @@ func (w *world) finish() {
 		w.del(w.sandboxes[0])
 	}
 	clear(w.pods)
-	clear(w.mem.state.Claims)
+	clear(w.mem.claims)
 	w.run(podGrace + 2*time.Minute)
-	if n := len(w.mem.state.Leases); n > 0 {
+	if n := len(w.mem.leases); n > 0 {
 		w.violate(errLeak, "%d leases remain in an empty cluster", n)
 	}
 	for _, n := range w.nodes {
@@ -105,7 +105,7 @@ func (w *world) operate() {
 		w.disturbNode(n)
 	case w.oneIn(20):
 		w.newClaim("vm" + strconv.Itoa(w.rng.IntN(2)))
-		delete(w.mem.state.Claims, "ns/web-"+strconv.Itoa(w.rng.IntN(2))+".net1")
+		delete(w.mem.claims, "ns/web-"+strconv.Itoa(w.rng.IntN(2))+".net1")
 	case w.rng.IntN(16) < len(w.sandboxes):
 		w.disturbSandbox(w.sandboxes[w.rng.IntN(len(w.sandboxes))])
 	case n.agent != nil:

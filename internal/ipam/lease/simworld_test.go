@@ -277,7 +277,7 @@ func (w *world) deletePod(pod Reference) {
 func (w *world) newClaim(name string, ips ...string) {
 	c := Claim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name}, Spec: ClaimSpec{Network: "net"}, Status: ClaimStatus{IPs: ips}}
 	w.mem.stamp(&c.ObjectMeta, true)
-	w.mem.state.Claims["ns/"+name] = c
+	w.mem.claims["ns/"+name] = c
 }
 
 func (w *world) newSandbox(n *simNode, pod Reference) *sandbox {
@@ -385,7 +385,7 @@ func (w *world) powerOn(n *simNode) {
 	w.startAgent(n)
 }
 
-func (w *world) lease(addr netip.Addr) *Lease { return w.mem.state.Leases[Name("", addr)] }
+func (w *world) lease(addr netip.Addr) *Lease { return w.mem.leases[Name("", addr)] }
 
 // configure puts an address on an interface.
 func (w *world) configure(s *sandbox, addr netip.Addr) {
@@ -416,7 +416,7 @@ func (w *world) checkWrite(by *simNode, before, after *Lease) {
 		return
 	}
 	w.checkProtected(addressOf(before.Name), after)
-	if ref, ok := w.delivered[before.Name]; ok && after == nil && string(w.mem.state.Claims[ref.String()].UID) == ref.UID {
+	if ref, ok := w.delivered[before.Name]; ok && after == nil && string(w.mem.claims[ref.String()].UID) == ref.UID {
 		w.violate(errUnstable, "deleted %s of claim %s", before.Spec.Address, ref)
 	}
 	if by == nil || w.without != "" {
@@ -436,7 +436,7 @@ func (w *world) checkAtRest() {
 	for _, l := range leases {
 		addr := netip.MustParseAddr(l.Spec.Address)
 		if ref := l.Spec.Claim; len(l.Spec.Holders) == 0 {
-			if c := w.mem.state.Claims[ref.String()]; string(c.UID) != ref.UID || !slices.Contains(c.addresses(), addr) {
+			if c := w.mem.claims[ref.String()]; string(c.UID) != ref.UID || !slices.Contains(c.addresses(), addr) {
 				w.violate(errLeak, "%s has neither holder nor claim", addr)
 			}
 		}
