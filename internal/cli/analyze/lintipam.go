@@ -63,7 +63,7 @@ type addressing struct {
 	ranges []addrRange
 	static []netip.Addr
 
-	gateways []netip.Addr // only for weft-ipam
+	gateways []netip.Addr // compared only for weft-ipam
 }
 
 // ipamChecker checks one plugin of a NAD.
@@ -100,6 +100,9 @@ func (l *linter) checkPlugins(nad manifests.NAD) (result addressing) {
 		if slices.Contains([]string{"host-local", "whereabouts", "static", ipam.Type}, p.IPAM) {
 			c.settings(p)
 			result = c.addressing
+		}
+		if p.IPAM == ipam.Type {
+			c.persistentIPs(nad.Config, network.Name, p)
 		}
 	}
 	return result
@@ -160,7 +163,7 @@ func (c *ipamChecker) settings(p netconf.Plugin) {
 		c.link = fmt.Sprint(link, " ", cmp.Or(conf.VLAN, conf.VLANID))
 	}
 	if p.IPAM == ipam.Type {
-		c.weftIPAM(p)
+		c.usable(p)
 		return
 	}
 	for i, r := range conf.IPAM.Routes {
@@ -176,6 +179,8 @@ func (c *ipamChecker) settings(p netconf.Plugin) {
 		}
 	case "whereabouts":
 		c.whereabouts(conf.IPAM)
+		c.ranges = nil // they ignore exclude
+		c.usable(p)
 	default:
 		for i, a := range conf.IPAM.Addresses {
 			if prefix := c.cidr(fmt.Sprintf("ipam.addresses[%d].address", i), a.Address); prefix.IsValid() {

@@ -4,6 +4,7 @@
 package analyze
 
 import (
+	"encoding/json"
 	"net/netip"
 	"slices"
 
@@ -11,8 +12,8 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-// weftIPAM records the addresses of a weft-ipam plugin. Planning reports its errors and warnings.
-func (c *ipamChecker) weftIPAM(p netconf.Plugin) {
+// usable records the addresses of a weft-ipam or whereabouts plugin. It reports no problems.
+func (c *ipamChecker) usable(p netconf.Plugin) {
 	conf, err := ipam.Parse(p.Conf, c.flatFile(ipam.FlatPath(p.Conf)).Data)
 	if err != nil {
 		return
@@ -26,6 +27,18 @@ func (c *ipamChecker) weftIPAM(p netconf.Plugin) {
 	}
 	for _, a := range conf.Static {
 		c.static, c.gateways = append(c.static, a.Address.Addr()), append(c.gateways, a.Gateway)
+	}
+}
+
+// persistentIPs checks the keys from which KubeVirt's ipam-extensions makes an IPAMClaim.
+func (c *ipamChecker) persistentIPs(config, name string, p netconf.Plugin) {
+	var top, plugin struct{ AllowPersistentIPs bool }
+	_, _ = json.Unmarshal([]byte(config), &top), json.Unmarshal(p.Conf, &plugin) // a wrong type counts as false
+	switch {
+	case top.AllowPersistentIPs && name == "":
+		c.warn(c.object, "spec.config name", "is missing, so KubeVirt's ipam-extensions creates IPAMClaims without spec.network, and VMs cannot start; set it")
+	case plugin.AllowPersistentIPs && !top.AllowPersistentIPs:
+		c.warnf("allowPersistentIPs", "is not read here by KubeVirt's ipam-extensions, so VMs do not keep their addresses; move it next to plugins")
 	}
 }
 
