@@ -5,12 +5,12 @@ package publish
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	resourceapi "k8s.io/api/resource/v1"
@@ -20,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
+	"github.com/weftnet/weft/internal/eventually"
 )
 
 // written returns the device counts of each pool's slices, and describes any inconsistency.
@@ -105,21 +106,12 @@ func TestThroughTheController(t *testing.T) {
 	expect := func(what string, want map[string][]int) {
 		t.Helper()
 		<-handedOn
-		deadline := time.NewTimer(30 * time.Second)
-		defer deadline.Stop()
-		look := time.NewTicker(10 * time.Millisecond)
-		defer look.Stop()
-		for {
-			got, bad := written(t, client)
-			if bad == "" && maps.EqualFunc(want, got, slices.Equal) {
-				return
+		eventually.NoError(t, what, func() error {
+			if got, bad := written(t, client); bad != "" || !maps.EqualFunc(want, got, slices.Equal) {
+				return fmt.Errorf("%s; slices (-want +got):\n%s", bad, cmp.Diff(want, got))
 			}
-			select {
-			case <-look.C:
-			case <-deadline.C:
-				t.Fatalf("%s: %s; slices (-want +got):\n%s", what, bad, cmp.Diff(want, got))
-			}
-		}
+			return nil
+		})
 	}
 	p.Set(Config{Driver: driver, Node: "n1", Pools: everything("fast")})
 	expect("T-11", map[string][]int{"n1/fast": {128, 128, 44}})
@@ -131,9 +123,9 @@ func TestThroughTheController(t *testing.T) {
 	store.Put(row)
 	store.Remove(row.Key())
 	report(dummies(299)) // remove the last device of one slice
-	expect("one less", map[string][]int{"n1/fast": {128, 128, 43}})
+	expect("device removed", map[string][]int{"n1/fast": {128, 128, 43}})
 	if n := writes(client) - before; n > 3 {
-		t.Errorf("%d writes for one device less in three slices", n)
+		t.Errorf("%d writes to remove one device from three slices", n)
 	}
 
 	p.Set(Config{Driver: driver, Node: "n1", Pools: everything("other")})

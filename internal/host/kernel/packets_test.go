@@ -87,12 +87,12 @@ func (p *port) send(text string, vlan uint16) {
 func (p *port) until(text string, send func()) []frame {
 	p.t.Helper()
 	var all []frame
-	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); {
+	eventually.NoError(p.t, fmt.Sprintf("%s to receive %q", p.name, text), func() error {
 		send()
 		for {
 			f, ok, err := p.receive()
 			if errors.Is(err, unix.EAGAIN) {
-				break
+				return fmt.Errorf("received only %v", all)
 			}
 			if errors.Is(err, unix.EINTR) {
 				continue
@@ -102,12 +102,11 @@ func (p *port) until(text string, send func()) []frame {
 				continue
 			}
 			if all = append(all, f); f.text == text {
-				return all
+				return nil
 			}
 		}
-	}
-	p.t.Fatalf("%s does not receive %q, only %v", p.name, text, all)
-	return nil
+	})
+	return all
 }
 
 // receive reads one frame. The kernel passes the VLAN tag as ancillary data.

@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/host/nsexec"
 	"github.com/weftnet/weft/internal/host/proc"
@@ -39,15 +40,11 @@ func elsewhere(t *testing.T) (pid int, mountPoint string) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	for deadline := time.Now().Add(20 * time.Second); ; {
-		if _, err := os.Stat(ready); err == nil {
-			return cmd.Process.Pid, mountPoint
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the other namespaces do not come")
-		}
-		time.Sleep(5 * time.Millisecond) //nolint:forbidigo // waits for another process
-	}
+	eventually.NoError(t, "the helper to set up its namespaces", func() error {
+		_, err := os.Stat(ready)
+		return err
+	})
+	return cmd.Process.Pid, mountPoint
 }
 
 func TestRunElsewhere(t *testing.T) {
@@ -55,7 +52,7 @@ func TestRunElsewhere(t *testing.T) {
 	pid, mountPoint := elsewhere(t)
 	place, err := nsexec.FindAt(namespaces(t, strconv.Itoa(pid)), pid)
 	if err != nil || place.Here() {
-		t.Fatalf("another process' namespaces are taken for these: %v", err)
+		t.Fatalf("another process's namespaces were mistaken for ours: %v", err)
 	}
 	script := `cat "$1/there"; readlink /proc/self/ns/net; echo "$HOME$ONLY"; cat; echo complaint >&2`
 	out, errOut, err := place.Run(t.Context(), []string{"/bin/sh", "-c", script, "sh", mountPoint}, []string{"ONLY=this", "PATH=/usr/bin:/bin"}, []byte("input"))
@@ -67,7 +64,7 @@ func TestRunElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := "yes\n" + net + "\nthis\ninput"; string(out) != want || string(errOut) != "complaint\n" {
-		t.Errorf("the program wrote %q and %q, want %q", out, errOut, want)
+		t.Errorf("the command wrote %q and %q, want %q", out, errOut, want)
 	}
 	// This process stayed in its own namespaces.
 	if _, err := os.Stat(filepath.Join(mountPoint, "there")); !errors.Is(err, os.ErrNotExist) {
@@ -106,19 +103,19 @@ func namespaces(t *testing.T, process string) string {
 func TestRunFails(t *testing.T) {
 	here := nsexec.Place{}
 	if _, _, err := here.Run(t.Context(), []string{filepath.Join(t.TempDir(), "none")}, nil, nil); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a program that is not there: %v", err)
+		t.Errorf("missing binary: %v", err)
 	}
 	out, _, err := here.Run(t.Context(), []string{"/bin/sh", "-c", "echo said; exit 3"}, nil, nil)
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 3 || string(out) != "said\n" {
-		t.Errorf("a program that fails: %q, %v", out, err)
+		t.Errorf("failing command: %q, %v", out, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, _, err := here.Run(ctx, []string{"/bin/sleep", "1000"}, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a program that hangs: %v", err)
+		t.Errorf("hanging command: %v", err)
 	}
 	out, _, err = here.Run(t.Context(), []string{"/bin/sh", "-c", "head -c 3000000 /dev/zero"}, []string{"PATH=/usr/bin:/bin"}, nil)
 	if err != nil || len(out) != 1<<20 || strings.Trim(string(out), "\x00") != "" {
-		t.Errorf("a program that talks: %d bytes, %v", len(out), err)
+		t.Errorf("command with large output: %d bytes, %v", len(out), err)
 	}
 }

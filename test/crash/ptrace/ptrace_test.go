@@ -277,18 +277,17 @@ func TestChildrenRunUntraced(t *testing.T) {
 	}
 
 	dir = t.TempDir()
-	ctx, kill := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, kill := context.WithCancel(t.Context())
 	defer kill()
-	go func() { // kills the parent as soon as it has a child
-		for ctx.Err() == nil {
-			if _, err := os.Stat(filepath.Join(dir, "born")); err == nil {
-				kill()
-				return
-			}
-			<-time.After(10 * time.Millisecond)
-		}
+	var err error
+	cmd, done := command(t, parent, dir), make(chan struct{})
+	go func() {
+		defer close(done)
+		out, err = ptrace.Run(ctx, cmd)
 	}()
-	out, err := ptrace.Run(ctx, command(t, parent, dir))
+	eventually.True(t, "the child to start", func() bool { return exists(t, filepath.Join(dir, "born")) })
+	kill()
+	<-done
 	if !errors.Is(err, context.Canceled) || !out.Status.Signaled() || out.Status.Signal() != syscall.SIGKILL {
 		t.Errorf("error %v, status %#x, want SIGKILL", err, out.Status)
 	}
@@ -338,7 +337,7 @@ func TestFailedCallIsNotCarriedOut(t *testing.T) {
 	}
 	out := run(t, c)
 	if out.Killed || !out.Status.Exited() || out.Status.ExitStatus() == 0 {
-		t.Errorf("status %#x, want an exit status of the program's own that is not 0", uint32(out.Status))
+		t.Errorf("status %#x, want a normal exit with a non-zero status", uint32(out.Status))
 	}
 	for i := range dirs {
 		if got := exists(t, filepath.Join(dir, strconv.Itoa(i))); got != (i != 2) {
@@ -364,6 +363,6 @@ func TestStartError(t *testing.T) {
 	c := command(t, steps, "")
 	c.Path = filepath.Join(t.TempDir(), "missing")
 	if _, err := ptrace.Run(t.Context(), c); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("error %v, want that the program is missing", err)
+		t.Errorf("got error %v, want a missing-binary error", err)
 	}
 }
