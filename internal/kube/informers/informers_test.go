@@ -84,7 +84,7 @@ func startWith(t *testing.T, s *kubetest.Server, edit func(cluster, user map[str
 				t.Errorf("Run: %v", err)
 			}
 		case <-time.After(long):
-			t.Error("Run does not end")
+			t.Error("Run did not return")
 		}
 	})
 	t.Cleanup(r.stop)
@@ -170,7 +170,8 @@ metadata: {name: elsewhere}
 spec: {nodeName: n2}
 `
 
-func TestWhatIsKept(t *testing.T) {
+func TestCachedFields(t *testing.T) {
+	began := time.Now()
 	s := kubetest.New(t)
 	s.Apply(full + "---\n" + nads)
 	r := start(t, s, nil).ready()
@@ -220,8 +221,8 @@ func TestWhatIsKept(t *testing.T) {
 	if d := cmp.Diff(map[string]uint64{"watch pods": 1, "watch network-attachment-definitions": 1, "get pods": 2, "get network-attachment-definitions": 3}, r.Requests()); d != "" {
 		t.Error(d)
 	}
-	if r.SyncError() != nil || time.Since(r.LastContact()) > long {
-		t.Errorf("behind %v, last contact %v", r.SyncError(), r.LastContact())
+	if r.SyncError() != nil || r.LastContact().Before(began) {
+		t.Errorf("sync error %v, last contact %v", r.SyncError(), r.LastContact())
 	}
 }
 
@@ -299,7 +300,7 @@ func TestWatchRecovers(t *testing.T) {
 		"the watch ends":   {end: (*kubetest.Server).EndWatches},
 		"410 Gone":         {end: (*kubetest.Server).Compact},
 		"a server stopped": {(*kubetest.Server).Stop, (*kubetest.Server).Start},
-		"stopped, and what was is too old": {
+		"stopped, resource version expired": {
 			func(s *kubetest.Server) { s.Compact(); s.Stop() }, (*kubetest.Server).Start,
 		},
 		"no answers":    {func(s *kubetest.Server) { s.Inject(kubetest.Fault{Status: 503}); s.EndWatches() }, (*kubetest.Server).Heal},
@@ -322,7 +323,7 @@ func TestWatchRecovers(t *testing.T) {
 				}
 				c.back(s)
 			}
-			eventually.True(r.t, "all is as it is", func() bool {
+			eventually.True(r.t, "the cache to match the server", func() bool {
 				return slices.Equal(r.names(), []string{"default/b", "default/c"}) && r.SyncError() == nil
 			})
 			s.Delete("pods", "default", "b") // the watch still works
@@ -380,7 +381,7 @@ func TestMissingCRD(t *testing.T) {
 	s.Withhold("network-attachment-definitions", true)
 	r := start(t, s, nil)
 	const why = "the API server does not serve k8s.cni.cncf.io/v1; install the NetworkAttachmentDefinition CRD"
-	eventually.True(r.t, "a fault", func() bool {
+	eventually.True(r.t, "an error", func() bool {
 		return len(r.Pods()) == 1 && r.SyncError() != nil && strings.Contains(r.SyncError().Error(), why)
 	})
 	select {
@@ -403,7 +404,7 @@ func TestMissingCRD(t *testing.T) {
 
 // TestNoAnswerAtStart checks that Run stops promptly while the server hangs.
 func TestNoAnswerAtStart(t *testing.T) {
-	for name, f := range map[string]kubetest.Fault{"refused": {}, "hang": {Hang: true}, "away": {Status: 503}, "busy": {Status: 429, RetryAfter: 100}} {
+	for name, f := range map[string]kubetest.Fault{"refused": {}, "hang": {Hang: true}, "unavailable": {Status: 503}, "busy": {Status: 429, RetryAfter: 100}} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
 			s.Inject(f)
@@ -458,7 +459,7 @@ func TestSilentStream(t *testing.T) {
 	eventually.True(r.t, "following", func() bool { return s.Count("watch", "pods") == 2 && r.SyncError() == nil })
 }
 
-func TestConfigFaults(t *testing.T) {
+func TestConfigErrors(t *testing.T) {
 	none := filepath.Join(t.TempDir(), "none")
 	bad := filepath.Join(t.TempDir(), "bad")
 	if err := os.WriteFile(bad, []byte("kind: [\n"), 0o600); err != nil {
@@ -490,13 +491,13 @@ func TestLiveErrors(t *testing.T) {
 		code  int
 		text  string
 	}{
-		"none":      {kubetest.Fault{}, 404, "get pod default/web at URL: server returned 404 Not Found"},
-		"forbidden": {kubetest.Fault{Status: 403}, 403, "get pod default/web at URL: server returned 403 Forbidden: injected failure"},
-		"away":      {kubetest.Fault{Status: 503}, 503, "server returned 503 Service Unavailable"},
-		"busy":      {kubetest.Fault{Status: 429, RetryAfter: 7}, 429, "server returned 429 Too Many Requests"},
-		"dropped":   {kubetest.Fault{Drop: true}, 0, "EOF"},
-		"nonsense":  {kubetest.Fault{Body: "<html>"}, 0, "get pod default/web at URL: "},
-		"hang":      {kubetest.Fault{Hang: true}, 0, "timed out"},
+		"none":        {kubetest.Fault{}, 404, "get pod default/web at URL: server returned 404 Not Found"},
+		"forbidden":   {kubetest.Fault{Status: 403}, 403, "get pod default/web at URL: server returned 403 Forbidden: injected failure"},
+		"unavailable": {kubetest.Fault{Status: 503}, 503, "server returned 503 Service Unavailable"},
+		"busy":        {kubetest.Fault{Status: 429, RetryAfter: 7}, 429, "server returned 429 Too Many Requests"},
+		"dropped":     {kubetest.Fault{Drop: true}, 0, "EOF"},
+		"nonsense":    {kubetest.Fault{Body: "<html>"}, 0, "get pod default/web at URL: "},
+		"hang":        {kubetest.Fault{Hang: true}, 0, "timed out"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)

@@ -45,11 +45,12 @@ func inTime(t testing.TB, what string, f func() error) {
 	eventually.Within(t, operatorBound, what, f)
 }
 
-// world is a cluster with nodes and configurations that end with the test.
+// operatorWorld is a cluster whose nodes and configurations are deleted when the test ends.
 type operatorWorld struct {
 	t              testing.TB
 	kube           kubernetes.Interface
 	nodes, configs dynamic.ResourceInterface // configurations
+	created        time.Time                 // earlier events belong to other tests
 }
 
 func newOperatorWorld(t testing.TB) *operatorWorld {
@@ -66,13 +67,13 @@ func newOperatorWorld(t testing.TB) *operatorWorld {
 	of := func(resource string) dynamic.ResourceInterface {
 		return client.Resource(schema.GroupVersionResource{Group: "cilium.io", Version: "v2alpha1", Resource: resource})
 	}
-	w := &operatorWorld{t: t, kube: kube, nodes: of(nodeConfigs), configs: of(clusterConfigs)}
+	w := &operatorWorld{t: t, kube: kube, nodes: of(nodeConfigs), configs: of(clusterConfigs), created: time.Now()}
 	w.clear(t.Context())
 	t.Cleanup(func() { w.clear(context.Background()) }) //nolint:usetesting // the test's own is over
 	return w
 }
 
-// clear takes all nodes and configurations away.
+// clear deletes all nodes and configurations.
 func (w *operatorWorld) clear(ctx context.Context) {
 	w.t.Helper()
 	for _, r := range []dynamic.ResourceInterface{w.configs, w.nodes} {

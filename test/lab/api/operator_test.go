@@ -304,8 +304,8 @@ func TestOperatorReplicas(t *testing.T) {
 	}
 }
 
-// TestOperatorServerAway checks that an API outage loses and deletes nothing.
-func TestOperatorServerAway(t *testing.T) {
+// TestOperatorAPIOutage checks that an API outage loses and deletes nothing.
+func TestOperatorAPIOutage(t *testing.T) {
 	w := newOperatorWorld(t)
 	w.node("n1", map[string]string{"role": "x"})
 	w.config("c", "{matchLabels: {role: x}}")
@@ -374,7 +374,7 @@ func TestOperatorFlips(t *testing.T) {
 		}
 		w.want(name, want)
 	}
-	t.Logf("%d flips, one after the other, until all is right: %s; %v writes", flips, time.Since(start).Round(time.Second), o.metric("weft_operator_writes_total", ""))
+	t.Logf("%d consecutive flips converged in %s; %v writes", flips, time.Since(start).Round(time.Second), o.metric("weft_operator_writes_total", ""))
 	after, err := w.nodes.Get(t.Context(), still, metav1.GetOptions{})
 	if err != nil || after.GetResourceVersion() != before.GetResourceVersion() {
 		t.Errorf("%s was written: %v", still, err)
@@ -449,7 +449,7 @@ func (w *operatorWorld) quiet(o *operatorProcess) {
 			return
 		}
 	}
-	w.t.Errorf("it has not ceased to write after %d seconds in which nothing changed", most)
+	w.t.Errorf("the operator is still writing after %d seconds without changes", most)
 }
 
 // wantEvent waits for an event about a configuration.
@@ -461,7 +461,7 @@ func (w *operatorWorld) wantEvent(name, reason string) {
 			return err
 		}
 		for _, e := range list.Items {
-			if e.Regarding.Name == name && e.Reason == reason && time.Since(e.EventTime.Time) < 2*operatorBound {
+			if e.Regarding.Name == name && e.Reason == reason && e.EventTime.After(w.created) {
 				return nil
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -78,31 +79,33 @@ func report1(errorOf *protocol.Error, attachments ...protocol.ReportAttachment) 
 }
 
 func TestReport(t *testing.T) {
-	r := newReporter()
-	if d := cmp.Diff(protocol.Response{Done: true}, planner.Handle(t.Context(), report1(nil, made...), r.open, Answer)); d != "" {
-		t.Fatal(d)
-	}
-	if d := cmp.Diff(ownStatus, *r.annotation); d != "" {
-		t.Error(d)
-	}
-	added := planner.Event{Reason: "AddedInterface", Message: "Add eth0 [10.1.0.2/24] from defnet"}
-	if *r.deadline < 5*time.Second || *r.deadline > 9500*time.Millisecond || !cmp.Equal(*r.events, []planner.Event{added}) {
-		t.Errorf("timeout %v, events %+v", *r.deadline, *r.events)
-	}
-	*r.events = nil
-	if res := planner.Handle(t.Context(), report1(&protocol.Error{Code: 7, Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
-		t.Errorf("answer %+v", res.Error)
-	}
-	if d := cmp.Diff([]planner.Event{{Reason: "FailedAddInterface", Message: "a b; c"}}, *r.events); d != "" {
-		t.Error(d)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newReporter()
+		if d := cmp.Diff(protocol.Response{Done: true}, planner.Handle(t.Context(), report1(nil, made...), r.open, Answer)); d != "" {
+			t.Fatal(d)
+		}
+		if d := cmp.Diff(ownStatus, *r.annotation); d != "" {
+			t.Error(d)
+		}
+		added := planner.Event{Reason: "AddedInterface", Message: "Add eth0 [10.1.0.2/24] from defnet"}
+		if *r.deadline < 5*time.Second || *r.deadline > 9500*time.Millisecond || !cmp.Equal(*r.events, []planner.Event{added}) {
+			t.Errorf("timeout %v, events %+v", *r.deadline, *r.events)
+		}
+		*r.events = nil
+		if res := planner.Handle(t.Context(), report1(&protocol.Error{Code: 7, Msg: "a\nb", Details: "c"}), r.open, Answer); !res.Done {
+			t.Errorf("answer %+v", res.Error)
+		}
+		if d := cmp.Diff([]planner.Event{{Reason: "FailedAddInterface", Message: "a b; c"}}, *r.events); d != "" {
+			t.Error(d)
+		}
+	})
 }
 
 func TestReportRefusals(t *testing.T) {
 	broken := made[0]
 	broken.Result = []byte(`{"cniVersion":"9.9"}`)
-	nobody := report1(nil)
-	nobody.Report.PodName = ""
+	noPod := report1(nil)
+	noPod.Report.PodName = ""
 	noConf := report1(nil)
 	noConf.Report.Conf = nil
 	later := newReporter()
@@ -114,7 +117,7 @@ func TestReportRefusals(t *testing.T) {
 		msg  string // empty matches any message
 	}{
 		"unknown result version": {report1(nil, broken), newReporter(), cnierr.Result, ""},
-		"no pod":                 {nobody, newReporter(), cnierr.Internal, "report: pod name or namespace is missing"},
+		"no pod":                 {noPod, newReporter(), cnierr.Internal, "report: pod name or namespace is missing"},
 		"no conf":                {noConf, newReporter(), cnierr.Config, ""},
 		"a source of plans only": {report1(nil), plansOnly{}, cnierr.Internal, "configuration m: cannot report pod status without an API server"},
 		"a write that fails":     {report1(nil, made...), later, cnierr.TryLater, "cannot write network-status: pod default/web: is gone"},
