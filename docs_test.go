@@ -117,7 +117,7 @@ func TestMakeTargets(t *testing.T) {
 			}
 			for _, m := range regexp.MustCompile("(?:^ +|`|&& )make ([a-z][a-z0-9-]*)").FindAllStringSubmatch(strings.Join(shown, "\n"), -1) {
 				if !slices.Contains(targets, m[1]) {
-					t.Errorf("%s: there is no make %s", page, m[1])
+					t.Errorf("%s: make target %s does not exist", page, m[1])
 				}
 			}
 		}

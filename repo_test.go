@@ -294,7 +294,7 @@ func TestBinarySize(t *testing.T) {
 	}
 }
 
-// TestMainsAreThin: a main reads flags and hands over.
+// TestMainsAreThin: a main only parses flags and delegates.
 func TestMainsAreThin(t *testing.T) {
 	mains, err := filepath.Glob("cmd/*/main.go")
 	if err != nil || len(mains) == 0 {

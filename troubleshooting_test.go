@@ -102,7 +102,7 @@ func TestTroubleshooting(t *testing.T) {
 			}
 			messages++
 			if !containsMessage(sources, row[1]) {
-				t.Errorf("%s: no source says %q", heading, row[1])
+				t.Errorf("%s: no source file contains %q", heading, row[1])
 			}
 		}
 	}

@@ -30,7 +30,7 @@ func container(t *testing.T, agent *appsv1.DaemonSet, name string) corev1.Contai
 	all := containers(agent)
 	i := slices.IndexFunc(all, func(c corev1.Container) bool { return c.Name == name })
 	if i < 0 {
-		t.Fatalf("there is no container %s", name)
+		t.Fatalf("container %s is missing", name)
 	}
 	return all[i]
 }

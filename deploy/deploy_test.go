@@ -199,7 +199,7 @@ func TestNADCRD(t *testing.T) {
 	crd := load(t).crds[0]
 	spec := crd["spec"].(map[string]any)
 	if _, set := spec["preserveUnknownFields"]; set {
-		t.Error("preserveUnknownFields is set: applied over an old definition it would change what is kept of old objects")
+		t.Error("preserveUnknownFields is set: applying it over an older CRD would change how existing objects are pruned")
 	}
 	if d := cmp.Diff(map[string]any{
 		"kind": "NetworkAttachmentDefinition", "listKind": "NetworkAttachmentDefinitionList",

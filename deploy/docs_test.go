@@ -65,7 +65,7 @@ func TestPermissionsAreDocumented(t *testing.T) {
 				for _, resource := range rule.Resources {
 					rules++
 					if !listed(resource, rule.Verbs) {
-						t.Errorf("%s: no page tells of %q on %s", path, rule.Verbs, resource)
+						t.Errorf("%s: no page documents %q on %s", path, rule.Verbs, resource)
 					}
 				}
 			}

@@ -87,7 +87,7 @@ func TestDriverCRDs(t *testing.T) {
 		}
 		for _, word := range []string{"oldSelf", "x-kubernetes-preserve-unknown-fields"} {
 			if strings.Contains(string(text), word) {
-				t.Errorf("%s has %s: every field may change, and what is not known is dropped", file, word)
+				t.Errorf("%s has %s: all fields must stay mutable, and unknown fields must be pruned", file, word)
 			}
 		}
 	}

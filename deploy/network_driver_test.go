@@ -91,7 +91,7 @@ func TestDriverRBAC(t *testing.T) {
 		}
 	}
 	if d := cmp.Diff(got, pagePermissions(t, withDriver)); d != "" {
-		t.Errorf("rights (-granted +the security page):\n%s", d)
+		t.Errorf("RBAC permissions (-granted +the security page):\n%s", d)
 	}
 	writable := []string{
 		"resource.k8s.io/resourceslices", "resource.k8s.io/resourceclaims/status", "resource.k8s.io/resourceclaims/driver",

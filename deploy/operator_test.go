@@ -170,7 +170,7 @@ func TestOperatorRBAC(t *testing.T) {
 	}
 	documented := pagePermissions(t, operatorPart)
 	if diff := cmp.Diff(got, documented); diff != "" {
-		t.Errorf("rights (-granted +the security page):\n%s", diff)
+		t.Errorf("RBAC permissions (-granted +the security page):\n%s", diff)
 	}
 }
 

@@ -62,14 +62,14 @@ func TestNoEscalation(t *testing.T) {
 // TestRoleMatchesCode compares the role with the permissions that package informers documents.
 func TestRoleMatchesCode(t *testing.T) {
 	if d := cmp.Diff(documented(t), granted(t)); d != "" {
-		t.Errorf("rights (-documented +granted):\n%s", d)
+		t.Errorf("RBAC permissions (-documented +granted):\n%s", d)
 	}
 }
 
 // TestRoleIsDocumented compares the role with the security page.
 func TestRoleIsDocumented(t *testing.T) {
 	if d := cmp.Diff(granted(t), pagePermissions(t, base)); d != "" {
-		t.Errorf("rights (-granted +the security page):\n%s", d)
+		t.Errorf("RBAC permissions (-granted +the security page):\n%s", d)
 	}
 }
 
@@ -152,7 +152,7 @@ func documented(t *testing.T) map[string][]string {
 			return parsePermissions(m[1])
 		}
 	}
-	t.Fatal("internal/kube/informers does not say what it needs")
+	t.Fatal("internal/kube/informers does not document its RBAC permissions")
 	return nil
 }
 

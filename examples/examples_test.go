@@ -177,7 +177,7 @@ func TestExamples(t *testing.T) {
 			}
 			r := run(t, code, "-f", e.name)
 			if !r.TakenDown || len(r.Left) > 0 || len(r.Faults) > 0 {
-				t.Errorf("taken down: %t, left: %q, faults: %q", r.TakenDown, r.Left, r.Faults)
+				t.Errorf("torn down: %t, leftovers: %q, errors: %q", r.TakenDown, r.Left, r.Faults)
 			}
 			for _, p := range r.Pods {
 				want := e.refused[p.Namespace+"/"+p.Name]
@@ -307,7 +307,7 @@ func run(t *testing.T, code int, args ...string) *sandbox.Report {
 	}
 	for _, p := range r.Pods {
 		if strings.Contains(p.Error, "which this kernel does not support") {
-			t.Skipf("this kernel lacks what the example needs: %s", p.Error)
+			t.Skipf("this kernel lacks a feature that the example needs: %s", p.Error)
 		}
 	}
 	if got := cmd.ProcessState.ExitCode(); got != code {
@@ -385,7 +385,7 @@ func TestExamplesAreShown(t *testing.T) {
 			dirs = append(dirs, dir)
 		}
 		if head, _, _ := strings.Cut(read(t, file), "\n"); !strings.HasPrefix(head, "# ") {
-			t.Errorf("%s does not begin with a comment that says what it shows", file)
+			t.Errorf("%s does not begin with a comment that describes the example", file)
 		}
 	}
 	if !slices.Equal(dirs, tested) {
@@ -399,7 +399,7 @@ func TestExamplesAreShown(t *testing.T) {
 			piece = append(piece, strings.TrimPrefix(line, "    "))
 		}
 		if !strings.Contains(text, strings.Join(piece, "\n")) {
-			t.Errorf("docs/guides/pod-networks.md shows what examples/%s does not hold:\n%s", m[1], strings.Join(piece, "\n"))
+			t.Errorf("docs/guides/pod-networks.md quotes text that is not in examples/%s:\n%s", m[1], strings.Join(piece, "\n"))
 		}
 	}
 	for _, dir := range dirs {

@@ -124,12 +124,12 @@ func TestCache(t *testing.T) {
 		write(t, c, m.UID, "sec", s4)
 		update(t, s, m, domain)
 		if !s.Cached(m, "sec") {
-			t.Error("it is not cached before")
+			t.Error("the interface is not cached initially")
 		}
 		m.Spec.Domain.Devices.Interfaces[1].State = "absent"
 		update(t, s, m, domain)
 		if s.Cached(m, "sec") || !slices.Equal(m.Status.Interfaces[1].IPs, ips{s4}) {
-			t.Errorf("it is cached, or not shown while it is there: %v", m.Status.Interfaces[1])
+			t.Errorf("want the interface reported live, not cached: %v", m.Status.Interfaces[1])
 		}
 		m.Spec.Domain.Devices.Interfaces = m.Spec.Domain.Devices.Interfaces[:1]
 		update(t, s, m, domain)

@@ -124,7 +124,7 @@ func TestControllerTable(t *testing.T) {
 			want: []entry{bare("green", mul, "net2")},
 		},
 		{
-			id: "a definition without a link", spec: redGreen, ns: list(`{"name":"ns/green-net"}`),
+			id: "a NAD without a link", spec: redGreen, ns: list(`{"name":"ns/green-net"}`),
 			want: []entry{bare("green", mul, greenHash)},
 		},
 		{
@@ -140,7 +140,7 @@ func TestControllerTable(t *testing.T) {
 		{id: "39 an object", spec: prim, ns: "{}", err: true, want: []entry{bare("default", "", "eth0")}},
 		{id: "39 null elements", spec: both, ns: list("null", hashed1NS, "null"), want: []entry{bare("default", "", "eth0"), bare("iface1", mul, hashed1)}},
 		{id: "39 duplicates", spec: iface1, ns: list(hashed1NS, hashed1NS), want: []entry{bare("iface1", mul, hashed1)}},
-		{id: "text after it", spec: iface1, ns: list(hashed1NS) + "x", err: true},
+		{id: "trailing text", spec: iface1, ns: list(hashed1NS) + "x", err: true},
 		{id: "not in the spec", spec: prim, before: []entry{bare("ghost", dom, "")}, want: []entry{bare("default", "", "eth0"), bare("ghost", dom, "")}},
 		{
 			id: "43 a claim's network", spec: claims, ns: list(eth0NS), before: []entry{podIf(red, "pod-red")},

@@ -182,7 +182,7 @@ func TestEdgeCases(t *testing.T) {
 			id: "no alias, no MAC", spec: prim, domain: nics(d("", lower), d("prim", "")), want: []entry{nic("prim", "", dom, "")},
 		}, warnings: []vmistatus.Code{vmistatus.DeviceSkipped}},
 		{row: row{
-			id: "the primary is away", spec: both, domain: nics(d("sec", other)), pods: pods{"prim": read(p4)},
+			id: "the primary is missing", spec: both, domain: nics(d("sec", other)), pods: pods{"prim": read(p4)},
 			before: []entry{podIf(nic("prim", lower, dga, "eth0", p4), "eth0"), nic("sec", other, dom, "")},
 			want: []entry{func() entry {
 				e := with(bare("prim", "", "eth0"), p4)

@@ -67,7 +67,7 @@ func TestMACOfNetworkStatus(t *testing.T) {
 				multus = vmistatus.ReportOf(m, unread)
 			}
 			if got := vmistatus.NewNetStat(nil).Compute(m, domain, multus).Interfaces; len(got) == 0 {
-				t.Error("there is no entry")
+				t.Error("the entry is missing")
 			} else {
 				compare(t, []entry{c.want}, got[:1])
 			}

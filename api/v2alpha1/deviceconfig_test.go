@@ -98,12 +98,12 @@ func TestParseParametersRefuses(t *testing.T) {
 		got, err := v2alpha1.ParseParameters([]byte(c.raw))
 		errs := split(err)
 		if len(errs) != len(c.want) {
-			t.Errorf("%s: %d faults, want %d: %v", c.raw, len(errs), len(c.want), err)
+			t.Errorf("%s: %d errors, want %d: %v", c.raw, len(errs), len(c.want), err)
 			continue
 		}
 		for i, want := range c.want {
 			if _, ok := errors.AsType[*v2alpha1.ParameterError](errs[i]); !ok {
-				t.Errorf("%s: %T is no ParameterError", c.raw, errs[i])
+				t.Errorf("%s: got %T, want a ParameterError", c.raw, errs[i])
 			}
 			if !strings.HasPrefix(errs[i].Error(), want) {
 				t.Errorf("%s\n got %v\nwant %s…", c.raw, errs[i], want)
@@ -259,11 +259,11 @@ func FuzzParseStored(f *testing.F) {
 	})
 }
 
-func TestParseParametersStopsAtMaxFaults(t *testing.T) {
+func TestParseParametersLimitsErrors(t *testing.T) {
 	raw := `{"podIfName":"a"` + strings.Repeat(`,"x":1`, 1000) + `}`
 	_, err := v2alpha1.ParseParameters([]byte(raw))
 	errs := split(err)
 	if len(errs) != v2alpha1.MaxFaults+1 || !strings.Contains(errs[v2alpha1.MaxFaults].Error(), "further errors") {
-		t.Errorf("%d faults: %v", len(errs), err)
+		t.Errorf("got %d errors: %v", len(errs), err)
 	}
 }

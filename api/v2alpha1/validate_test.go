@@ -140,7 +140,7 @@ func TestValidateLists(t *testing.T) {
 		"spec.pools[64].filter.drivers: Too many: 257: must have at most 256 items",
 	}
 	if d := cmp.Diff(want, messages(s.Validate())); d != "" {
-		t.Errorf("faults (-want +got):\n%s", d)
+		t.Errorf("errors (-want +got):\n%s", d)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestValidateFor(t *testing.T) {
 	long := fits + "n"
 	want := []string{`spec.pools[0].name: Invalid value: "` + strings.Repeat("b", 64) + `": with the node prefix "` + long + `" it is 254 bytes, the ResourceSlice limit is 253`}
 	if d := cmp.Diff(want, messages(s.ValidateFor(long))); d != "" {
-		t.Errorf("faults (-want +got):\n%s", d)
+		t.Errorf("errors (-want +got):\n%s", d)
 	}
 	if got := messages((&v2alpha1.CiliumNetworkDriverNodeConfigSpec{}).ValidateFor("Node_1")); len(got) != 1 || !strings.HasPrefix(got[0], `metadata.name: Invalid value: "Node_1": `) {
 		t.Errorf("node name: %q", got)

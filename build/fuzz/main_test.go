@@ -98,7 +98,7 @@ func TestRunContinuesAfterBuildError(t *testing.T) {
 	var out strings.Builder
 	err := run(t.Context(), dir, time.Second, &out)
 	if err == nil || !strings.Contains(err.Error(), "undefined: missing") {
-		t.Errorf("error %v does not say what cannot be built", err)
+		t.Errorf("error %v does not include the compiler error", err)
 	}
 	if !strings.Contains(out.String(), "fuzz ./b FuzzGood") {
 		t.Errorf("the package after it did not run:\n%s", out.String())

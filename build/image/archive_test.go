@@ -87,7 +87,7 @@ func TestCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := "linux/amd64, static: program, other -> program\nlinux/arm64, static: program, other -> program\n"; said.String() != want {
-		t.Errorf("said %q, want %q", said.String(), want)
+		t.Errorf("output is %q, want %q", said.String(), want)
 	}
 	whole := read(t, path)
 	for _, word := range []string{"rootfs", "\x7fELF", `"layers"`} {
@@ -131,7 +131,7 @@ func TestCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := checkLayer(files, manifest.Layers[0], "amd64", io.Discard); err == nil || !strings.Contains(err.Error(), "built for arm64") {
-		t.Errorf("an arm64 program in an image for amd64: %v", err)
+		t.Errorf("an arm64 binary in an amd64 image: %v", err)
 	}
 }
 
@@ -151,6 +151,6 @@ func TestDockerfile(t *testing.T) {
 		t.Errorf("no %s", want)
 	}
 	if !strings.Contains(makefile, "IMAGE_PROGRAMS := weft-agent weft-cni weft weft-operator\n") || !strings.Contains(file, "make programs") {
-		t.Error("Dockerfile and make name other programs")
+		t.Error("the Dockerfile and the Makefile list different binaries")
 	}
 }

@@ -189,7 +189,7 @@ func TestReadBack(t *testing.T) {
 
 	root := unpack(t, files[layer], 0o755)
 	if d := cmp.Diff(map[string][]byte{"first": read(t, first), "second": read(t, second)}, root); d != "" {
-		t.Error("the layer holds other bytes than the programs do")
+		t.Error("the layer's contents differ from the binaries")
 	}
 }
 
@@ -205,14 +205,14 @@ func TestReproducible(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(archive, pack(t, reference, elsewhere)) {
-		t.Error("the same program gave another archive")
+		t.Error("the same binary produced a different archive")
 	}
 	if bytes.Equal(archive, pack(t, "localhost/weft/test:2", path)) {
 		t.Error("another name gave the same archive")
 	}
 	index := decode[struct{ Manifests []descriptor }](t, unpack(t, archive, 0o644), "index.json")
 	if got := index.Manifests[0].Platform.Architecture; got != "arm64" {
-		t.Errorf("architecture %q of an arm64 program", got)
+		t.Errorf("architecture is %q for an arm64 binary", got)
 	}
 }
 
@@ -231,13 +231,13 @@ func TestRefused(t *testing.T) {
 		"a script":       {reference, []string{script}, []string{script}},
 		"no such file":   {reference, []string{script + "x"}, []string{script + "x"}},
 		"one name twice": {reference, []string{amd, amd}, []string{"would both be /program"}},
-		"one architecture lacks a program": {
+		"one architecture lacks a binary": {
 			reference,
 			[]string{amd, compile(t, "second", "amd64"), arm},
 			[]string{"second is built for amd64, and there is no second for arm64"},
 		},
-		"every fault at once": {reference, []string{script, amd, compile(t, "second", "arm64")}, []string{script, "no program for arm64", "no second for amd64"}},
-		"name without tag":    {"localhost/weft", []string{amd}, []string{`"localhost/weft"`}},
+		"all errors at once": {reference, []string{script, amd, compile(t, "second", "arm64")}, []string{script, "no program for arm64", "no second for amd64"}},
+		"name without tag":   {"localhost/weft", []string{amd}, []string{`"localhost/weft"`}},
 		"name without registry": {
 			"weft/weft:dev",
 			[]string{amd},
@@ -254,7 +254,7 @@ func TestRefused(t *testing.T) {
 			}
 			for _, word := range c.words {
 				if !strings.Contains(err.Error(), word) {
-					t.Errorf("%q does not say %q", err, word)
+					t.Errorf("%q does not contain %q", err, word)
 				}
 			}
 			if left, _ := os.ReadDir(filepath.Dir(out)); len(left) > 0 {
@@ -294,7 +294,7 @@ func TestProgramChangesWhilePacked(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := img.write(io.Discard); err == nil {
-		t.Error("an archive with another program than announced was written")
+		t.Error("write accepted a binary that does not match its digest")
 	}
 }
 
@@ -305,7 +305,7 @@ func TestNothingHalfWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := run(out, reference, []string{out}, io.Discard); err == nil {
-		t.Fatal("packed something that is no program")
+		t.Fatal("packed a file that is not an executable")
 	}
 	if got := string(read(t, out)); got != "old" {
 		t.Errorf("the archive is now %q", got)

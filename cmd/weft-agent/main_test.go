@@ -64,7 +64,7 @@ func TestRun(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(dir, "run")); err == nil {
-		t.Error("socketDir was made")
+		t.Error("socketDir was created")
 	}
 }
 

@@ -29,7 +29,7 @@ func TestRun(t *testing.T) {
 		"unknown flag": {[]string{"--frob"}, 2, "", "weft-operator: flag provided but not defined: -frob\nSee weft-operator --help.\n"},
 		"an argument":  {[]string{"run"}, 2, "", "weft-operator: unexpected argument \"run\"\nSee weft-operator --help.\n"},
 		"a format":     {[]string{"--log-format=xml"}, 2, "", "…--log-format"},
-		"every fault": {
+		"all errors at once": {
 			[]string{"--api-rate=0", "--webhook", "--webhook-address=x", "--webhook-secret=A", "--lease=1s", "--certificate-life=1s"},
 			2, "",
 			"weft-operator: webhook-address: address x: missing port in address\nweft-operator: certificate-life: 1s is less than 3s\n" +

@@ -57,9 +57,9 @@ func TestClaimedWithoutAgent(t *testing.T) {
 }
 
 // prepared writes a claim record for the pod.
-func prepared(t *testing.T, folder, podUID string) {
+func prepared(t *testing.T, stateDir, podUID string) {
 	t.Helper()
-	records, err := journal.Open(folder, "devices")
+	records, err := journal.Open(stateDir, "devices")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -222,20 +222,20 @@ func TestPlanErrors(t *testing.T) {
 			long, 7,
 			"NetworkAttachmentDefinition default/neta: get NetworkAttachmentDefinition default/neta at URL: server returned 403 Forbidden",
 		},
-		"no pod":           {kubetest.Fault{Status: 404, Resource: "pods"}, long, 11, "pod default/web: get pod default/web at URL: server returned 404 Not-Found"},
-		"no definition":    {kubetest.Fault{Status: 404, Plain: true, Resource: "network-attachment-definitions"}, long, 7, "server returned 404 Not-Found: 404 page"},
-		"conflict":         {kubetest.Fault{Status: 409}, long, 11, "server returned 409 Conflict"},
-		"too many once":    {kubetest.Fault{Status: 429, Times: 1}, long, 0, ""},
-		"too many":         {kubetest.Fault{Status: 429}, short, 11, "timed out; last response: 429 Too Many Requests"},
-		"away":             {kubetest.Fault{Status: 503}, short, 11, "timed out; last response: 503 Service Unavailable"},
-		"away for NADs":    {kubetest.Fault{Status: 503, Resource: "network-attachment-definitions"}, short, 11, "NetworkAttachmentDefinition default/neta: "},
-		"away once":        {kubetest.Fault{Status: 503, Times: 1}, long, 0, ""},
-		"hang":             {kubetest.Fault{Hang: true}, short, 11, "pod default/web: get pod default/web at URL: timed out"},
-		"a slow network":   {kubetest.Fault{Delay: 700 * time.Millisecond}, long, 0, ""},
-		"redirect":         {kubetest.Fault{Redirect: "http://127.0.0.1:1"}, long, 7, `refusing to follow a redirect: 307 to "http://127.0.0.1:1"`},
-		"garbage":          {kubetest.Fault{Body: "<html>"}, long, 11, "unexpected response; check that the address is a Kubernetes API server"},
-		"hung up on once":  {kubetest.Fault{Drop: true, Times: 1}, long, 0, ""},
-		"half a body once": {kubetest.Fault{Truncate: true, Times: 1}, long, 0, ""},
+		"no pod":               {kubetest.Fault{Status: 404, Resource: "pods"}, long, 11, "pod default/web: get pod default/web at URL: server returned 404 Not-Found"},
+		"CRD missing":          {kubetest.Fault{Status: 404, Plain: true, Resource: "network-attachment-definitions"}, long, 7, "server returned 404 Not-Found: 404 page"},
+		"conflict":             {kubetest.Fault{Status: 409}, long, 11, "server returned 409 Conflict"},
+		"too many once":        {kubetest.Fault{Status: 429, Times: 1}, long, 0, ""},
+		"too many":             {kubetest.Fault{Status: 429}, short, 11, "timed out; last response: 429 Too Many Requests"},
+		"unavailable":          {kubetest.Fault{Status: 503}, short, 11, "timed out; last response: 503 Service Unavailable"},
+		"unavailable for NADs": {kubetest.Fault{Status: 503, Resource: "network-attachment-definitions"}, short, 11, "NetworkAttachmentDefinition default/neta: "},
+		"unavailable once":     {kubetest.Fault{Status: 503, Times: 1}, long, 0, ""},
+		"hang":                 {kubetest.Fault{Hang: true}, short, 11, "pod default/web: get pod default/web at URL: timed out"},
+		"a slow network":       {kubetest.Fault{Delay: 700 * time.Millisecond}, long, 0, ""},
+		"redirect":             {kubetest.Fault{Redirect: "http://127.0.0.1:1"}, long, 7, `refusing to follow a redirect: 307 to "http://127.0.0.1:1"`},
+		"garbage":              {kubetest.Fault{Body: "<html>"}, long, 11, "unexpected response; check that the address is a Kubernetes API server"},
+		"hung up on once":      {kubetest.Fault{Drop: true, Times: 1}, long, 0, ""},
+		"half a body once":     {kubetest.Fault{Truncate: true, Times: 1}, long, 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -270,7 +270,7 @@ func TestKubeconfigErrors(t *testing.T) {
 			"tls: failed to verify certificate: x509: certificate signed by unknown authority",
 		},
 		"no token file": {func(_, user map[string]any) { user["tokenFile"] = "/none/of" }, 11, "credentials cannot be read: open /none/of: no such file or directory"},
-		"nobody there":  {func(cluster, _ map[string]any) { cluster["server"] = gone.URL() }, 11, "connect: connection refused"},
+		"no listener":   {func(cluster, _ map[string]any) { cluster["server"] = gone.URL() }, 11, "connect: connection refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := start(t, s, s.Kubeconfig(c.edit), nil).plan("web", short)
@@ -299,7 +299,7 @@ func TestPodUID(t *testing.T) {
 		"another mirror pod": {
 			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: file, kubernetes.io/config.hash: u2}}\n", "", 11, 2,
 		},
-		"one that only says so": {
+		"pod that only claims to be a mirror pod": {
 			"kind: Pod\nmetadata: {name: web, uid: m1, annotations: {kubernetes.io/config.source: api, kubernetes.io/config.hash: u1}}\n", "", 11, 2,
 		},
 	} {

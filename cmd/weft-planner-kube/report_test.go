@@ -33,7 +33,7 @@ func TestStatus(t *testing.T) {
 		"nothing":        {status: own, patches: 1},
 		"a conflict":     {fault: kubetest.Fault{Status: 409, Times: 3}, status: own, patches: 4},
 		"a lost race":    {fault: kubetest.Fault{Status: 422, Times: 2}, status: own, patches: 3},
-		"a server away":  {fault: kubetest.Fault{Status: 503, Times: 2}, status: own, patches: 3},
+		"unavailable":    {fault: kubetest.Fault{Status: 503, Times: 2}, status: own, patches: 3},
 		"a busy server":  {fault: kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, status: own, patches: 2},
 		"a lost answer":  {fault: kubetest.Fault{DropAfter: true, Times: 1}, status: own},
 		"conflicts only": {fault: kubetest.Fault{Status: 409}, timeout: short, code: 11, text: "pod default/web: annotation k8s.v1.cni.cncf.io/network-status: timed out retrying the patch; last error: patch pod default/web at "},
@@ -196,7 +196,7 @@ func TestAnnotationEvents(t *testing.T) {
 
 // The response must not wait for its event: short is less than the event timeout.
 func TestEventFailuresDoNotBlock(t *testing.T) {
-	for name, f := range map[string]kubetest.Fault{"hang": {Hang: true}, "forbidden": {Status: 403}, "away": {Status: 503}} {
+	for name, f := range map[string]kubetest.Fault{"hang": {Hang: true}, "forbidden": {Status: 403}, "unavailable": {Status: 503}} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
 			s.Apply(pod("web", "nowhere"))

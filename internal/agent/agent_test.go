@@ -117,7 +117,7 @@ func TestInvalidConfiguration(t *testing.T) {
 	}
 	for _, name := range []string{"run", "state", "net.d/00-weft.conflist"} {
 		if _, err := os.Lstat(filepath.Join(r.dir, name)); err == nil {
-			t.Errorf("%s was made", name)
+			t.Errorf("%s was created", name)
 		}
 	}
 	if n := r.server.Count("", ""); n != 0 {

@@ -62,7 +62,7 @@ func TestTop(t *testing.T) {
 		}
 	}
 	if now.Slots.Fault != "" || now.Slots.Limit < 4 || now.Slots.InUse != 0 {
-		t.Errorf("lanes %+v", now.Slots)
+		t.Errorf("slots %+v", now.Slots)
 	}
 	if c := calls("ADD pb"); c.Total != 2 || c.P99 <= 0 || c.P50 > c.P99 {
 		t.Errorf("calls of a plugin: %+v", c)
@@ -71,7 +71,7 @@ func TestTop(t *testing.T) {
 		t.Errorf("calls of the planner: %+v", c)
 	}
 	if len(now.Faults) == 0 || now.Faults[0].Pod != "default/bad" || now.Faults[0].Part != "plan" || !strings.Contains(now.Faults[0].Text, "missing") {
-		t.Errorf("faults %+v", now.Faults)
+		t.Errorf("errors %+v", now.Faults)
 	}
 	if now.Driver || now.VMs != nil {
 		t.Errorf("disabled features are shown: %+v", now)

@@ -63,7 +63,7 @@ func (broken) Write([]byte) (int, error) { return 0, errors.New("gone") }
 
 // TestReaderGone checks that a write error reaches the handler and stops nothing.
 func TestReaderGone(t *testing.T) {
-	New(broken{}, slog.LevelInfo, "json").Info("said to nobody")
+	New(broken{}, slog.LevelInfo, "json").Info("discarded")
 }
 
 func TestRedact(t *testing.T) {

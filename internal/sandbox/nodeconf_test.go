@@ -94,7 +94,7 @@ func TestNodeWithDelegates(t *testing.T) {
 	}
 }
 
-func TestFindFilesFaults(t *testing.T) {
+func TestFindFilesErrors(t *testing.T) {
 	dir := nodeDir(t, map[string]string{"20-pods.conf": macvlanConf, "big.conf": strings.Repeat(" ", netconf.MaxBytes+1), "x.conf/y": "", "net.d": ""})
 	if err := errors.Join(unix.Mkfifo(filepath.Join(dir, "10-fifo.conf"), 0o644), os.Symlink("/etc/passwd", filepath.Join(dir, "out.conf"))); err != nil {
 		t.Fatal(err)

@@ -250,7 +250,7 @@ func TestOK(t *testing.T) {
 			t.Fatal("an empty report is not fine")
 		}
 		if change(r); r.OK() {
-			t.Errorf("%s: a fault counts as fine", name)
+			t.Errorf("%s: a failed check counts as success", name)
 		}
 	}
 }

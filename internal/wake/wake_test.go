@@ -25,7 +25,7 @@ func TestSignal(t *testing.T) {
 		}
 		start = time.Now()
 		if !s.Await(t.Context(), time.Minute, 0) || time.Since(start) != time.Minute {
-			t.Errorf("without another one the next look is after %s", time.Since(start))
+			t.Errorf("without another signal Await returned after %s", time.Since(start))
 		}
 		go func() {
 			time.Sleep(time.Second) //nolint:forbidigo // of the bubble's own clock
@@ -45,7 +45,7 @@ func TestSignal(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if s.Await(ctx, time.Minute, 0) {
-			t.Error("there is a look after the end")
+			t.Error("Await returned true after cancellation")
 		}
 	})
 }

@@ -50,7 +50,7 @@ func Delegate(tb testing.TB, names ...string) string {
 	return dir
 }
 
-// done holds what this process has built: directory name to the error of building it.
+// done maps each directory that this process has built to its build error.
 var done sync.Map //nolint:gochecknoglobals // one build per test process is the point
 
 // givenEnv names a directory of directories of binaries that were built for this run.

@@ -156,7 +156,7 @@ func TestInsecureStateDir(t *testing.T) {
 				}
 			}
 			if entries, err := os.ReadDir(r.At("elsewhere")); err == nil && len(entries) > 0 {
-				t.Errorf("something was made behind the link: %v", entries)
+				t.Errorf("files were created in the symlink's target: %v", entries)
 			}
 		})
 	}
@@ -224,7 +224,7 @@ func TestNoFileInPlaceOfRecord(t *testing.T) {
 				info, err := os.Lstat(path)
 				return err == nil && info.Mode().Type() == c.mode
 			}) {
-				t.Errorf("it is not in quarantine: %q", kept)
+				t.Errorf("the record is not in quarantine: %q", kept)
 			}
 			if o := r.Call("DEL"); o.Error.Code != 0 {
 				t.Errorf("DEL returned code %d %q", o.Error.Code, o.Error.Msg)

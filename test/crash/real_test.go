@@ -42,7 +42,7 @@ func newReal(t *testing.T) (tools, *kernel.Netns) {
 		case err != nil:
 			t.Fatal(err)
 		case !can:
-			t.Skipf("kernel: it has no links of kind %s", kind)
+			t.Skipf("kernel: links of kind %s are not supported", kind)
 		}
 	}
 	weft := binaries.Weft(t)

@@ -92,7 +92,7 @@ func TestPathsStayInRoot(t *testing.T) {
 		}
 	}
 	must(os.WriteFile(secret, []byte(`{"podIP": "10.6.6.6"}`), 0o644))
-	must(os.MkdirAll(filepath.Join(root, "uid", "folder"), 0o755))
+	must(os.MkdirAll(filepath.Join(root, "uid", "dir"), 0o755))
 	must(os.Symlink("../../secret", filepath.Join(root, "uid", "link")))
 	must(os.Symlink(secret, filepath.Join(root, "uid", "absolute")))
 	must(os.Symlink("..", filepath.Join(root, "up")))
@@ -102,7 +102,7 @@ func TestPathsStayInRoot(t *testing.T) {
 		{"uid", "link"},
 		{"uid", "absolute"},
 		{"uid", "pipe"},
-		{"uid", "folder"},
+		{"uid", "dir"},
 		{"up", "secret"},
 		{"..", "secret"},
 		{"uid", "../../secret"},

@@ -73,7 +73,7 @@ func TestVMIsOff(t *testing.T) {
 	_, record := client.RecordVMI(t.Context(), "default", "web")
 	for what, err := range map[string]error{"list": list, "record": record} {
 		if err == nil || !strings.Contains(err.Error(), vmisOff) {
-			t.Errorf("%s: %v, want that it is off", what, err)
+			t.Errorf("%s: got %v, want an error that the feature is disabled", what, err)
 		}
 	}
 }

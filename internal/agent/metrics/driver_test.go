@@ -20,12 +20,12 @@ func TestDriverScrape(t *testing.T) {
 	d := m.Driver(DriverSources{Devices: func() []Devices {
 		return []Devices{{Manager: "sr-iov", State: "free", Count: 3}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}}
 	}})
-	fault := errors.New("x")
+	failure := errors.New("x")
 	d.Call("prepare", 20*time.Millisecond, nil)
-	d.Call("prepare", 10*time.Millisecond, fault)
+	d.Call("prepare", 10*time.Millisecond, failure)
 	d.Published(map[string]int{"gone": 1}, true, time.Millisecond, nil)
 	d.Published(map[string]int{"fast": 4, "none": 0}, true, time.Millisecond, nil)
-	d.Published(nil, true, time.Millisecond, fault) // a failure keeps the previous counts
+	d.Published(nil, true, time.Millisecond, failure) // a failure keeps the previous counts
 	d.Published(map[string]int{"fast": 4, "none": 0}, false, time.Millisecond, nil)
 	d.Scanned("sr-iov", 2*time.Millisecond)
 	d.Registered(false)

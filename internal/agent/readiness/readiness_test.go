@@ -47,7 +47,7 @@ func TestSequences(t *testing.T) {
 			{records, true, "", true, false, []string{"caches_synced: still starting"}},
 			{caches, true, "", true, true, nil},
 		},
-		"the primary conf goes and comes back": up(
+		"the primary conf is removed and restored": up(
 			step{primary, false, "file is gone", true, false, []string{"primary_conf: file is gone"}},
 			step{primary, false, "file is gone", false, false, []string{"primary_conf: file is gone"}},
 			step{primary, false, "file is broken", true, false, []string{"primary_conf: file is broken"}},
@@ -59,7 +59,7 @@ func TestSequences(t *testing.T) {
 			step{published, false, "", true, true, []string{"conf_published: pending"}},
 			step{published, true, "", true, true, nil},
 		),
-		"stop is for good": up(
+		"stopping is permanent": up(
 			step{"", false, "terminated", true, false, []string{"stopping: terminated"}},
 			step{"", false, "killed", false, false, []string{"stopping: terminated"}},
 			step{caches, false, "stopped", true, false, []string{"stopping: terminated", "caches_synced: stopped"}},

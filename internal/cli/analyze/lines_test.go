@@ -112,7 +112,7 @@ func FuzzFiles(f *testing.F) {
 			}
 		}
 		if e.Faulty() != (len(r.Faults) > 0) && e.Faulty() {
-			t.Errorf("explain finds what lint does not: %+v", e)
+			t.Errorf("explain reports a problem that lint misses: %+v", e)
 		}
 	})
 }

@@ -20,17 +20,17 @@ const nadKind = "NetworkAttachmentDefinition"
 // keyChecker finds keys that are silently ignored because of their spelling or position.
 type keyChecker struct {
 	manifests.Object
-	name  string
-	home  []string // path of the annotations that Weft reads
-	known []string // the annotations that belong there
-	found []Finding
+	name     string
+	metaPath []string // path of the annotations that Weft reads
+	known    []string // the annotations that belong there
+	found    []Finding
 }
 
 // checkKeys checks a pod, workload or NAD.
 func checkKeys(o manifests.Object) []Finding {
 	c := keyChecker{
 		Object: o, name: podObject(o.Ref.Namespace, o.Ref.Name),
-		home: slices.Concat(o.Template, []string{"metadata", "annotations"}),
+		metaPath: slices.Concat(o.Template, []string{"metadata", "annotations"}),
 		// Old versions of Multus wrote networks-status.
 		known: []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation, "k8s.v1.cni.cncf.io/networks-status"},
 	}
@@ -39,7 +39,7 @@ func checkKeys(o manifests.Object) []Finding {
 		c.nadFields(o.Node, "", "apiVersion", "kind", "metadata", "spec", "status")
 		c.nadFields(child(o.Node, "spec"), "spec.", "config")
 	}
-	for key := range pairs(child(o.Node, c.home...)) {
+	for key := range pairs(child(o.Node, c.metaPath...)) {
 		c.spelling(key)
 	}
 	c.placement(o.Node, nil)
@@ -78,14 +78,14 @@ func (c *keyChecker) spelling(key *yaml.Node) {
 	}
 }
 
-// placement searches nested mappings for a known annotation that is absent from c.home. It
+// placement searches nested mappings for a known annotation missing at c.metaPath. It
 // does not follow aliases, and the depth limit ends cycles made by merge keys.
 func (c *keyChecker) placement(n *yaml.Node, path []string) {
 	for key, value := range pairs(n) {
-		if slices.Contains(c.known, key.Value) && child(child(c.Node, c.home...), key.Value) == nil {
-			c.warn(key, strings.Join(path, "."), fmt.Sprintf("%s has no effect here; move it to %s", key.Value, strings.Join(c.home, ".")))
+		if slices.Contains(c.known, key.Value) && child(child(c.Node, c.metaPath...), key.Value) == nil {
+			c.warn(key, strings.Join(path, "."), fmt.Sprintf("%s has no effect here; move it to %s", key.Value, strings.Join(c.metaPath, ".")))
 		}
-		if len(path) <= len(c.home) {
+		if len(path) <= len(c.metaPath) {
 			c.placement(value, append(path, key.Value))
 		}
 	}

@@ -128,7 +128,7 @@ func lintDump(t testing.TB, pods, env int) {
 		t.Fatal(err)
 	}
 	if r := w.Lint(t.Context()); len(r.Faults) != pods || r.Faults[pods-1].Source.Line != 2+pods*(6+2*env) {
-		t.Errorf("want one fault at the last line of each pod: %s", r.Summary())
+		t.Errorf("want one error at the last line of each pod: %s", r.Summary())
 	}
 }
 

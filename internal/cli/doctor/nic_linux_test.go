@@ -101,7 +101,7 @@ func TestDescribeNICErrors(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	c.Fail("VF", errors.New("the card does not answer"))
+	c.Fail("VF", errors.New("the NIC does not answer"))
 	c.mode, c.err = "switchdev", nil
 	n, err := doctor.DescribeNIC(c, t.TempDir(), "ens1f0")
 	if err != nil {

@@ -151,7 +151,7 @@ func expect(t *testing.T, c *Report, wants ...string) {
 			t.Errorf("unexpected: %s", got)
 		}
 		if (check.Result == ResultFault) && check.Remedy == "" {
-			t.Errorf("fault without a remedy: %s", got)
+			t.Errorf("failed check has no remedy: %s", got)
 		}
 	}
 	for i, want := range wants {
@@ -175,11 +175,11 @@ func TestNodeFiles(t *testing.T) {
 			"ok primary: /etc/cni/net.d/10-pods.conflist, network pods", "ok plugins: 3 of 3 required plugins are in /opt/cni/bin",
 			"ok weft-cni: has version (devel)", "ok state: /var/lib/weft is writable only by root", "ok records: 0 records",
 		}},
-		"another comes first": {
+		"another conf sorts first": {
 			edit:  func(h *host) { h.write("etc/cni/net.d/00-a.conf", `{"cniVersion":"1.0.0","name":"a","type":"a-cni"}`) },
 			wants: []string{"fault conf order: the runtime uses 00-a.conf (a-cni), not 00-weft.conflist"},
 		},
-		"a broken one comes first": {
+		"an invalid conf sorts first": {
 			edit:  func(h *host) { h.write("etc/cni/net.d/00-a.conf", `{"cniVersion":`) },
 			wants: []string{"fault conf order: 00-a.conf sorts first and is invalid"},
 		},
@@ -250,7 +250,7 @@ func TestNodeFiles(t *testing.T) {
 			edit:  func(h *host) { h.chmod("var/lib/weft/attachments", 0o755) },
 			wants: []string{"fault state: /var/lib/weft/attachments is accessible to other users (mode 0755)"},
 		},
-		"a state directory that the kubelet made": {
+		"state directory created by the kubelet": {
 			edit:  func(h *host) { h.chmod("var/lib/weft", 0o755) },
 			wants: []string{"ok state: /var/lib/weft is writable only by root"},
 		},
@@ -328,7 +328,7 @@ func TestNodeAgent(t *testing.T) {
 		wants []string
 	}{
 		"healthy": {wants: []string{"ok agent: v1 is ready, uptime 1h", "ok agent socket: accepts connections", "ok conf order: first of 2"}},
-		"away": {
+		"down": {
 			edit:  func(_ *host, a *fakeAgent) { a.err = fmt.Errorf("ask: %w", debug.ErrNoAgent) },
 			wants: []string{"fault agent: no agent is listening"},
 		},
@@ -369,7 +369,7 @@ func TestNodeAgent(t *testing.T) {
 		"from the agent's container": {
 			edit: func(h *host, a *fakeAgent) {
 				h.remove("opt")
-				h.record("fine", at, h.path("no-folder/netns"), true)
+				h.record("fine", at, h.path("no-dir/netns"), true)
 				a.networks = []debug.Network{{Namespace: "a", Name: "used", Types: []string{"macvlan"}, Pods: 1}}
 			},
 			wants: []string{"ok records: 1 record, 1 fully attached"},

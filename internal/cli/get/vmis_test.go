@@ -143,8 +143,8 @@ func TestVMIsOfLibvirt(t *testing.T) {
 - two running connected default 02:00:00:00:00:01 10.0.0.5 eth0 domain,guest-agent`, table(t, tableOf(list.Table(false)))); d != "" {
 			t.Error("table (-want +got):\n", d)
 		}
-		if fault := list.VMIs[1].Fault; !strings.Contains(fault, errLibvirtTimeout.Error()) {
-			t.Errorf("fault %q", fault)
+		if errText := list.VMIs[1].Fault; !strings.Contains(errText, errLibvirtTimeout.Error()) {
+			t.Errorf("error is %q", errText)
 		}
 		if dialled != 2 {
 			t.Errorf("%d connections, want another after the one that was stuck", dialled)

@@ -76,7 +76,7 @@ func TestGoldenFrames(t *testing.T) {
 	broken := busyNode()
 	broken.State.Ready, broken.State.Conditions = false, []debug.Condition{{Name: "primaryConf", Why: "no configuration in /etc/cni/net.d"}}
 	broken.Top = debug.Top{Slots: debug.Slots{Fault: "look at lanes: permission denied"}}
-	away := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrNoAgent)
+	unreachable := fmt.Errorf("ask agent at /run/weft/debug.sock: %w", debug.ErrNoAgent)
 	for name, f := range map[string]Frame{
 		"whole":     {Now: busyNode(), Before: before(busyNode().State.Started)},
 		"80x24":     {Now: busyNode(), Before: before(busyNode().State.Started), Width: 80, Height: 24},
@@ -85,8 +85,8 @@ func TestGoldenFrames(t *testing.T) {
 		"colour":    {Now: busyNode(), Width: 60, Height: 20, Colour: true},
 		"hostile":   {Now: hostile, Width: 200, Height: 40, Colour: true},
 		"broken":    {Now: broken, Width: 80, Height: 24},
-		"away":      {Now: busyNode(), Err: away, Width: 80, Height: 8},
-		"nobody":    {Err: away, Width: 80, Height: 24},
+		"away":      {Now: busyNode(), Err: unreachable, Width: 80, Height: 8},
+		"nobody":    {Err: unreachable, Width: 80, Height: 24},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
@@ -126,7 +126,7 @@ func TestFrameFitsTerminal(t *testing.T) {
 		}
 		s.State.Name, s.Top.Slots.InUse = text.Draw(t, "node"), rapid.IntRange(-3, 3000).Draw(t, "lanes")
 		f := Frame{Now: s, Width: rapid.IntRange(1, 200).Draw(t, "width"), Height: rapid.IntRange(1, 60).Draw(t, "height")}
-		if rapid.Bool().Draw(t, "away") {
+		if rapid.Bool().Draw(t, "unreachable") {
 			f.Err = errors.New(text.Draw(t, "error"))
 		}
 		lines := f.Lines()
@@ -157,16 +157,16 @@ func (a *answers) Top(context.Context) (*debug.TopAnswer, error) {
 func TestRenderer(t *testing.T) {
 	draw := Renderer(&answers{debug.ErrNoAgent, before(busyNode().State.Started), debug.ErrNoAgent, busyNode(), fmt.Errorf("no: %w", fs.ErrPermission)}, time.Second, false)
 	for i, want := range []struct {
-		away bool
-		rate string
+		unreachable bool
+		rate        string
 	}{{true, ""}, {false, " - "}, {true, " - "}, {false, " 2.5 "}} {
 		lines, err := draw(t.Context(), 120, 40)
 		if err != nil {
 			t.Fatal(err)
 		}
 		text := strings.Join(lines, "\n")
-		if got := strings.Contains(text, "agent unreachable, retrying: no agent is listening"); got != want.away {
-			t.Errorf("%d: away %t, want %t:\n%s", i, got, want.away, text)
+		if got := strings.Contains(text, "agent unreachable, retrying: no agent is listening"); got != want.unreachable {
+			t.Errorf("%d: unreachable is %t, want %t:\n%s", i, got, want.unreachable, text)
 		}
 		if row := grep(lines, "ADD  "); want.rate != "" && !strings.Contains(row, want.rate) {
 			t.Errorf("%d: rate in %q, want %q", i, row, want.rate)

@@ -40,7 +40,7 @@ func TestCauseAndAll(t *testing.T) {
 	err := fmt.Errorf("plan: %w", errors.Join(a, errors.New("other"), fmt.Errorf("in: %w", errors.Join(b))))
 	all := cnierr.All(err)
 	if len(all) != 2 || all[0] != a || all[1] != b {
-		t.Errorf("faults %v", all)
+		t.Errorf("errors %v", all)
 	}
 	if cnierr.All(nil) != nil || cnierr.All(errors.New("x")) != nil {
 		t.Error("All returned errors for input that has none")

@@ -163,7 +163,7 @@ func wantError(t testing.TB, err error, code cnierr.Code, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) != 1 {
-		t.Fatalf("want one fault with %q, got %d: %v", words, len(all), err)
+		t.Fatalf("want one error with %q, got %d: %v", words, len(all), err)
 	}
 	text := all[0].Error()
 	if all[0].Code != code {
@@ -202,7 +202,7 @@ func FuzzCheckpoint(f *testing.F) {
 			return
 		}
 		if all := cnierr.All(err); len(all) != 1 || all[0].Code != cnierr.TryLater || strings.ContainsAny(all[0].Error(), "\r\n") {
-			t.Errorf("malformed fault: %v", err)
+			t.Errorf("malformed error: %v", err)
 		}
 	})
 }

@@ -235,7 +235,7 @@ func FuzzFromClaims(f *testing.F) {
 		}
 		for _, fa := range cnierr.All(err) {
 			if fa.Code != cnierr.TryLater && fa.Code != cnierr.Config || strings.ContainsAny(fa.Error(), "\r\n") {
-				t.Errorf("malformed fault: code %d, %v", fa.Code, err)
+				t.Errorf("malformed error: code %d, %v", fa.Code, err)
 			}
 		}
 	})

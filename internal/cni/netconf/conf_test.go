@@ -141,7 +141,7 @@ func TestConfErrors(t *testing.T) {
 			conf, _, err := netconf.Parse([]byte(c.conf))
 			all := cnierr.All(err)
 			if conf != nil || len(all) != 1 || all[0].Code != cnierr.Config {
-				t.Fatalf("configuration %v, faults %v", conf, err)
+				t.Fatalf("configuration %v, errors %v", conf, err)
 			}
 			for _, word := range c.want {
 				if !strings.Contains(all[0].Error(), word) {
@@ -291,11 +291,11 @@ func FuzzNetwork(f *testing.F) {
 func checkErrors(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && len(cnierr.All(err)) == 0 {
-		t.Errorf("an error without a fault: %v", err)
+		t.Errorf("the error contains no CNI error: %v", err)
 	}
 	for _, f := range cnierr.All(err) {
 		if f.Code != cnierr.Config || f.Object == "" || strings.Contains(strings.ToLower(f.Error()), "not found") || strings.Contains(f.Error(), "\n") {
-			t.Errorf("malformed fault %+v", f)
+			t.Errorf("malformed error %+v", f)
 		}
 	}
 }

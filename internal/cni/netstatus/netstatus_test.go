@@ -84,7 +84,7 @@ func TestEntries(t *testing.T) {
 				`{"dst":"0.0.0.0/0","gw":"10.1.0.7","table":100},{"dst":"::/0"},{"dst":"::/0","gw":"fe80::1","table":254},{"dst":"::/0","gw":"fe80::1","priority":9}]}`, false, "null",
 			`[{"name":"default/n","interface":"net1","ips":["10.1.0.2"],"gateway":["fe80::1"]}]`,
 		},
-		{"device info that is no JSON", `{}`, false, "{", `[{"name":"default/n"}]`},
+		{"device info is not JSON", `{}`, false, "{", `[{"name":"default/n"}]`},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -165,7 +165,7 @@ func TestEnvironment(t *testing.T) {
 	_, err = plan.Make(in)
 	all := cnierr.All(err)
 	if len(all) != 2 || all[0].Field != "CNI_CONTAINERID" || all[1].Field != "CNI_IFNAME" || all[0].Code != cnierr.Environment {
-		t.Errorf("faults %v", err)
+		t.Errorf("errors %v", err)
 	}
 }
 
@@ -295,7 +295,7 @@ func TestClusterNetwork(t *testing.T) {
 		w       fixture
 		network string
 		plugins string
-		fault   []string
+		errs    []string
 	}{
 		{name: "NAD", value: "cn", w: fixture{nads: map[string]string{"kube-system/cn": `{"type":"pn"}`}}, network: "kube-system/cn", plugins: "pn"},
 		{name: "confDir", value: "cn", w: fixture{files: map[plan.Need]plan.File{"confDir/cn": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
@@ -303,20 +303,20 @@ func TestClusterNetwork(t *testing.T) {
 		{name: "path", value: "/c/x.conflist", w: fixture{files: map[plan.Need]plan.File{"path//c/x.conflist": file("/c/x.conflist", "")}}, network: "cn", plugins: "pa p1 p2"},
 		{name: "only inlined", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": file("/c/x.conflist", `,"loadOnlyInlinedPlugins":true`)}}, network: "cn", plugins: "pa"},
 		{name: "only a sub-directory", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`), Chained: [][]byte{[]byte(`{"type":"p1"}`)}}}}, network: "cn", plugins: "p1"},
-		{name: "no plugins at all", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`)}}}, fault: []string{"file /c/x.conflist", "neither type nor plugins"}},
-		{name: "broken sub-directory", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(strings.Replace(list, "%s", "", 1)), Chained: [][]byte{[]byte(`{bad`)}}}}, fault: []string{"file /c/x.conflist", "chained plugins[0]", "is not JSON"}},
+		{name: "no plugins at all", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(`{"name":"cn"}`)}}}, errs: []string{"file /c/x.conflist", "neither type nor plugins"}},
+		{name: "broken sub-directory", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conflist", Data: []byte(strings.Replace(list, "%s", "", 1)), Chained: [][]byte{[]byte(`{bad`)}}}}, errs: []string{"file /c/x.conflist", "chained plugins[0]", "is not JSON"}},
 		{name: "conf has no sub-directory", value: "/c/x.conf", w: fixture{files: map[plan.Need]plan.File{"path//c/x.conf": {Found: true, Path: "/c/x.conf", Data: []byte(`{"name":"cn","type":"pa"}`), Chained: [][]byte{[]byte(`{"type":"p1"}`)}}}}, network: "cn", plugins: "pa"},
-		{name: "nothing", value: "cn", fault: []string{"configuration m", "clusterNetwork", `"cn"`, `"kube-system"`, "/etc/cni/multus/net.d"}},
-		{name: "no such path", value: "/c", fault: []string{"configuration m", "clusterNetwork", `"/c"`}},
-		{name: "relative path", value: "c/d", fault: []string{"configuration m", "clusterNetwork", "absolute"}},
-		{name: "no name", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conf", Data: []byte(`{"type":"pa"}`)}}}, fault: []string{"file /c/x.conf", "name", "is missing"}},
+		{name: "nothing", value: "cn", errs: []string{"configuration m", "clusterNetwork", `"cn"`, `"kube-system"`, "/etc/cni/multus/net.d"}},
+		{name: "no such path", value: "/c", errs: []string{"configuration m", "clusterNetwork", `"/c"`}},
+		{name: "relative path", value: "c/d", errs: []string{"configuration m", "clusterNetwork", "absolute"}},
+		{name: "no name", value: "/c", w: fixture{files: map[plan.Need]plan.File{"path//c": {Found: true, Path: "/c/x.conf", Data: []byte(`{"type":"pa"}`)}}}, errs: []string{"file /c/x.conf", "name", "is missing"}},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			c.w.conf = `"clusterNetwork":"` + c.value + `"`
 			p, err := c.w.make(t)
-			if c.fault != nil {
-				wantError(t, err, cnierr.Config, c.fault...)
+			if c.errs != nil {
+				wantError(t, err, cnierr.Config, c.errs...)
 				return
 			}
 			if err != nil {

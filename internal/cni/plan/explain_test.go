@@ -109,7 +109,7 @@ func TestExplainReportsEveryError(t *testing.T) {
 		networks + "[0].ips", // strict: no such capability
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("faults (-want +got):\n%s", diff)
+		t.Errorf("errors (-want +got):\n%s", diff)
 	}
 	_, err = w.make(t)
 	got = nil
@@ -118,7 +118,7 @@ func TestExplainReportsEveryError(t *testing.T) {
 	}
 	want = slices.Delete(slices.Clone(want[:len(want)-1]), 6, 7)
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("faults without Explain (-want +got):\n%s", diff)
+		t.Errorf("errors without Explain (-want +got):\n%s", diff)
 	}
 }
 

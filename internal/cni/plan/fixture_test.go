@@ -152,13 +152,13 @@ func checkErrors(t testing.TB, err error) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) == 0 {
-		t.Errorf("error without a fault: %v", err)
+		t.Errorf("the error contains no CNI error: %v", err)
 	}
 	for _, f := range all {
 		text := f.Error()
 		if f.Code == 0 || f.Object == "" || f.Text == "" || strings.ContainsAny(text, "\n\r") || len(text) > cnierr.MaxText ||
 			strings.Contains(strings.ToLower(text), "not found") {
-			t.Errorf("malformed fault: code %d, object %q, %q", f.Code, f.Object, text)
+			t.Errorf("malformed error: code %d, object %q, %q", f.Code, f.Object, text)
 		}
 		if f.Code == cnierr.Internal {
 			t.Errorf("internal error: %q", text)
@@ -189,7 +189,7 @@ func wantError(t *testing.T, err error, code cnierr.Code, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) != 1 {
-		t.Fatalf("want one fault with %q, got %d: %v", words, len(all), err)
+		t.Fatalf("want one error with %q, got %d: %v", words, len(all), err)
 	}
 	if all[0].Code != code {
 		t.Errorf("code %d, want %d", all[0].Code, code)

@@ -90,7 +90,7 @@ func TestBudget(t *testing.T) {
 			"one":             {asked: "big0", held: 1 << 10, reads: 1},
 			"the same thrice": {asked: "big0,big0,big0", held: 3 << 10, reads: 1},
 			"a few of some":   {asked: "some,some,some", held: 30, reads: 1},
-			"a fault":         {asked: "big0,none", err: "does not exist", reads: 2},
+			"an error":        {asked: "big0,none", err: "does not exist", reads: 2},
 			"too often":       {asked: "big0,big0,big0,big0", err: "pod default/web: annotation k8s.v1.cni.cncf.io/networks: the network configurations are 4194526 bytes together, at most 4194304 are allowed", reads: 1},
 			"too many":        {asked: "big0,big1,big2,big3,big4,big5", err: "at most 4194304 are allowed", reads: map[bool]int{true: 0, false: 4}[known]},
 		} {

@@ -164,12 +164,12 @@ func TestExplainMatchesAnswer(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = Explain(t.Context(), in, src, func(n plan.Need) plan.File { return plan.File{Need: n} })
-		faults := cnierr.All(err)
-		if res.Error == nil || len(faults) == 0 {
+		errs := cnierr.All(err)
+		if res.Error == nil || len(errs) == 0 {
 			t.Fatalf("%s: answer %+v, explained %v", asked, res, err)
 		}
-		if !strings.HasPrefix(res.Error.Msg, first) || res.Error.Code != 7 || faults[0].Error() != res.Error.Msg {
-			t.Errorf("%s: answered %d %s\nexplained %s\nwant %s", asked, res.Error.Code, res.Error.Msg, faults[0], first)
+		if !strings.HasPrefix(res.Error.Msg, first) || res.Error.Code != 7 || errs[0].Error() != res.Error.Msg {
+			t.Errorf("%s: answered %d %s\nexplained %s\nwant %s", asked, res.Error.Code, res.Error.Msg, errs[0], first)
 		}
 		if strings.Contains(asked, "nope") && !strings.Contains(res.Error.Msg+res.Error.Details, "nope") {
 			t.Errorf("%s: the error does not mention nope: %+v", asked, res.Error)
@@ -177,7 +177,7 @@ func TestExplainMatchesAnswer(t *testing.T) {
 		src.nadErr = cnierr.New(cnierr.TryLater, "API server", "", "gives no answer")
 		res = Answer(t.Context(), planRequest(webArgs), func(*netconf.Conf) (Source, error) { return src, nil })
 		if known := strings.Contains(asked, "x0") || strings.Contains(asked, "mac"); known && res.Error.Code != 7 {
-			t.Errorf("%s, source away: %+v", asked, res.Error)
+			t.Errorf("%s, source unavailable: %+v", asked, res.Error)
 		}
 	}
 }

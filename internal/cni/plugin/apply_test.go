@@ -155,7 +155,7 @@ func TestALivingPodIsNoOrphan(t *testing.T) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET}
 		r.wantOutcome(cmd, apply.Unsure)
 	})
-	t.Run("another sandbox has its key by now", func(t *testing.T) {
+	t.Run("another sandbox has reused the key", func(t *testing.T) {
 		r.wantOutcome(r.applyCommandFor(apply.Request{
 			Version: apply.Version, Task: apply.Undo, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun().Add(-time.Second),
 		}), apply.Gone)

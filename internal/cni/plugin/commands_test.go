@@ -111,7 +111,7 @@ func TestStatus(t *testing.T) {
 		r.fails(50, "ready", "STATUS")
 		r.wantCalls()
 	})
-	t.Run("agent away", func(t *testing.T) {
+	t.Run("agent down", func(t *testing.T) {
 		r := newFixture(t)
 		status(r, r.delegate("pa"))
 		delete(r.conf, "manifests")
@@ -265,7 +265,7 @@ func TestGCAtOnce(t *testing.T) {
 }
 
 // A listed sandbox without a record keeps its primary address and those in Multus' result files.
-func TestGCKeepsWhatNobodyRecorded(t *testing.T) {
+func TestGCKeepsUnrecordedState(t *testing.T) {
 	r := newFixture(t)
 	r.conf["cniVersion"] = "1.1.0"
 	r.conf["delegates"] = []any{r.delegate("pa", "cniVersion", "1.1.0", "name", "defnet")}

@@ -136,7 +136,7 @@ func TestDelWaitsForARunningAdd(t *testing.T) {
 }
 
 // DEL kills a delegate and its child that outlived weft-cni.
-func TestDelEndsWhatAKilledAddLeft(t *testing.T) {
+func TestDelCleansUpAfterKilledAdd(t *testing.T) {
 	for _, session := range []bool{false, true} {
 		t.Run(fmt.Sprintf("own session %v", session), func(t *testing.T) {
 			r := newFixture(t)
@@ -215,7 +215,7 @@ func TestCorruptRecord(t *testing.T) {
 				t.Fatalf("quarantine holds %v", kept)
 			}
 			if b, _ := os.ReadFile(filepath.Join(r.state, "quarantine", kept[0])); string(b) != text {
-				t.Errorf("quarantine holds %q, want %q as it was", b, text)
+				t.Errorf("quarantine holds %q, want the original %q", b, text)
 			}
 			r.write(r.record(), text)
 			r.ok("ADD")
@@ -302,7 +302,7 @@ func TestDelOfTheUnknownBesideNADs(t *testing.T) {
 	r.wantCalls()
 }
 
-// After a reboot later calls undo what the runtime never deleted.
+// After a reboot, later calls clean up attachments that never received a DEL.
 func TestSweepAfterAReboot(t *testing.T) {
 	r := newFixture(t)
 	r.pod(networks, "neta")

@@ -105,16 +105,16 @@ func TestPlugDefaultRoutes(t *testing.T) {
 		v4, v6 string
 	}
 	for name, steps := range map[string][]step{
-		"it comes and goes":                {{"", 0, eth4, eth6}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
-		"both families come and go":        {{"", 0, eth4, eth6}, {asks2both, 0, "10.2.0.1 two", "fd02::1 two"}, {"", 0, eth4, eth6}},
-		"set at ADD, it goes":              {{asks2both, 0, "10.2.0.1 two", "fd02::1 two"}, {"", 0, eth4, eth6}, {asks2, 0, "10.2.0.1 two", eth6}},
-		"half of it fails":                 {{"", 0, eth4, eth6}, {asks2bad6, 1, eth4, eth6}, {asks2, 0, "10.2.0.1 two", eth6}},
-		"another takes over":               {{asks2, 0, "10.2.0.1 two", eth6}, {asks3, 0, "10.3.0.1 three", eth6}, {"", 0, eth4, eth6}},
-		"another takes it, and goes first": {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3, 0, "10.3.0.1 three", eth6}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
-		"another takes it, and goes last":  {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3, 0, "10.3.0.1 three", eth6}, {asks3, 0, "10.3.0.1 three", eth6}, {"", 0, eth4, eth6}},
-		"another takes it, and both go":    {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3, 0, "10.3.0.1 three", eth6}, {"", 0, eth4, eth6}},
-		"another cannot take it":           {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3no, 1, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
-		"a family each":                    {{asks2then36, 0, "10.2.0.1 two", "fd03::1 three"}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
+		"added, then removed":               {{"", 0, eth4, eth6}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
+		"both families added, then removed": {{"", 0, eth4, eth6}, {asks2both, 0, "10.2.0.1 two", "fd02::1 two"}, {"", 0, eth4, eth6}},
+		"set at ADD, it goes":               {{asks2both, 0, "10.2.0.1 two", "fd02::1 two"}, {"", 0, eth4, eth6}, {asks2, 0, "10.2.0.1 two", eth6}},
+		"half of it fails":                  {{"", 0, eth4, eth6}, {asks2bad6, 1, eth4, eth6}, {asks2, 0, "10.2.0.1 two", eth6}},
+		"another takes over":                {{asks2, 0, "10.2.0.1 two", eth6}, {asks3, 0, "10.3.0.1 three", eth6}, {"", 0, eth4, eth6}},
+		"another takes it, and goes first":  {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3, 0, "10.3.0.1 three", eth6}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
+		"another takes it, and goes last":   {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3, 0, "10.3.0.1 three", eth6}, {asks3, 0, "10.3.0.1 three", eth6}, {"", 0, eth4, eth6}},
+		"another takes it, and both go":     {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3, 0, "10.3.0.1 three", eth6}, {"", 0, eth4, eth6}},
+		"another cannot take it":            {{asks2, 0, "10.2.0.1 two", eth6}, {asks2then3no, 1, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
+		"a family each":                     {{asks2then36, 0, "10.2.0.1 two", "fd03::1 three"}, {asks2, 0, "10.2.0.1 two", eth6}, {"", 0, eth4, eth6}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, a := newRouted(t, steps[0].asked)
@@ -181,8 +181,8 @@ func (r *fixture) keepLines(keep func(string) bool) {
 // Whichever trailing lines a crash loses, the next request converges and DEL cleans up.
 func TestPlugWithRoutesIsKilled(t *testing.T) {
 	for name, from := range map[string]struct{ before, after, acts string }{
-		"it comes": {"", asks2both, `"phase":"displacing"`},
-		"it goes":  {asks2both, "", `"phase":"undoing"`},
+		"adding":   {"", asks2both, `"phase":"displacing"`},
+		"removing": {asks2both, "", `"phase":"undoing"`},
 		"replace":  {asks2, asks3, `"result":{"result":`},
 	} {
 		t.Run(name, func(t *testing.T) {

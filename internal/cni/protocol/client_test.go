@@ -252,7 +252,7 @@ func TestPlanHoldsItsDeadline(t *testing.T) {
 	})
 }
 
-func TestPlanRefusesWhatCannotBeSent(t *testing.T) {
+func TestPlanRejectsUnsendableRequest(t *testing.T) {
 	client := dial(t, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
 	req := testRequest
 	req.Conf = make([]byte, MaxMessage/4*3) // base64 grows it by a third
@@ -275,9 +275,9 @@ func TestDialErrors(t *testing.T) {
 		socket string
 		cause  error
 	}{
-		"no socket":      {filepath.Join(dir, "none.sock"), syscall.ENOENT},
-		"nobody listens": {dead, syscall.ECONNREFUSED},
-		"name too long":  {"/" + strings.Repeat("a", 200), syscall.EINVAL},
+		"no socket":     {filepath.Join(dir, "none.sock"), syscall.ENOENT},
+		"no listener":   {dead, syscall.ECONNREFUSED},
+		"name too long": {"/" + strings.Repeat("a", 200), syscall.EINVAL},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Dial(t.Context(), c.socket)

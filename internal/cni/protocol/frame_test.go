@@ -96,7 +96,7 @@ func FuzzRead(f *testing.F) {
 				// A decoded request survives a round trip.
 				var buf bytes.Buffer
 				if err := Write(&buf, req); err != nil {
-					t.Fatalf("write what was read: %v", err)
+					t.Fatalf("re-encode the decoded frame: %v", err)
 				}
 				var again Request
 				if err := Read(&buf, &again); err != nil || again.RequestID != req.RequestID || again.Version != req.Version {

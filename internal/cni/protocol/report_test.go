@@ -113,7 +113,7 @@ func TestReport(t *testing.T) {
 		t.Fatalf("requests %+v", seen)
 	}
 	if ms := seen[2].TimeoutMS; ms < 30_000 || ms > 60_000 {
-		t.Errorf("says that it waits %d ms", ms)
+		t.Errorf("request timeout is %d ms", ms)
 	}
 }
 

@@ -64,7 +64,7 @@ func TestDecode(t *testing.T) {
 			boot: boot, phases: []journal.Phase{done, {Phase: journal.Done, Item: 0, Result: json.RawMessage(`{"a":2}`)}},
 			want: view{Pending: [2]bool{true, false}, Result0: `{"a":2}`},
 		},
-		"about to take what was there": {
+		"about to displace existing routes": {
 			boot: boot, phases: []journal.Phase{
 				done, phase(journal.Attempting, 1),
 				{Phase: journal.Displacing, Item: 0, Result: json.RawMessage(`{"result":{"a":3},"defaults":[]}`)},

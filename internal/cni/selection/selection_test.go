@@ -160,7 +160,7 @@ func TestErrors(t *testing.T) {
 		all := cnierr.All(err)
 		if want == "" {
 			if len(all) != 2 {
-				t.Errorf("%s: %v, want two faults", text, err)
+				t.Errorf("%s: %v, want two errors", text, err)
 			}
 			continue
 		}
@@ -257,7 +257,7 @@ func FuzzParse(f *testing.F) {
 			}
 			for _, f := range cnierr.All(err) {
 				if f.Code != cnierr.Config || f.Text == "" || strings.ContainsAny(f.Error(), "\n\r\x00") {
-					t.Errorf("malformed fault %+v", f)
+					t.Errorf("malformed error %+v", f)
 				}
 			}
 			return

@@ -118,12 +118,12 @@ func TestAdoptReleasedClaim(t *testing.T) {
 		r.api.end(claim)
 		r.start(t)
 		if len(r.rows.Allocations()) != 1 {
-			t.Fatal("it was not taken over")
+			t.Fatal("the claim was not adopted")
 		}
 		go r.Run(t.Context()) //nolint:errcheck // always nil
 		wait(2 * orphanGrace)
 		if len(r.rows.Allocations()) != 1 {
-			t.Fatal("it was freed while its pod ended")
+			t.Fatal("the device was released while its pod was terminating")
 		}
 		r.api.set(func() {
 			delete(r.api.pods, "uid-p1")

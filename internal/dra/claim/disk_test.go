@@ -66,7 +66,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 	if !unlogged(t) {
 		return
 	}
-	for name, told := range map[string]bool{"the end of the sandbox is told": true, "it is not": false} {
+	for name, stopReported := range map[string]bool{"sandbox stop reported": true, "not reported": false} {
 		t.Run(name, func(t *testing.T) {
 			w := newTestNode(t, newMachine(t))
 			before := w.machine.Snapshot()
@@ -78,7 +78,7 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 				t.Fatal(given, err)
 			}
 			done := fullDisk(t)
-			if told {
+			if stopReported {
 				if err := w.handover.Detach(t.Context(), "s1"); err != nil {
 					t.Error(err)
 				}

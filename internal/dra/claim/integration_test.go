@@ -173,7 +173,7 @@ func TestClaimLifecycle(t *testing.T) {
 	calls := len(w.machine.Calls())
 	w.mustPrepare(t, claim, link)
 	if more := w.machine.Calls()[calls:]; len(more) > 0 || w.api.writes != 2 {
-		t.Errorf("a repeat did %v, and there were %d writes", more, w.api.writes)
+		t.Errorf("repeating the call did %v and %d writes", more, w.api.writes)
 	}
 
 	ns := w.machine.AddNamespace("/run/netns/s1")
@@ -374,7 +374,7 @@ func TestVLANLostWithVFIO(t *testing.T) {
 	m.Fail("SetVF", nil)
 	w.freeing = func() {
 		if paths, err := w.handover.Nodes(t.Context(), "uid-p1"); err == nil {
-			t.Errorf("while it is freed: %q", paths)
+			t.Errorf("device nodes returned during release: %q", paths)
 		}
 		vlan(0)
 	}
@@ -457,9 +457,9 @@ func TestFreeOfReboundVF(t *testing.T) {
 // Conflicting alternative names do not block a VF's return.
 func TestAlternativeNamesOfAPod(t *testing.T) {
 	for name, c := range map[string]struct{ before, inPod []string }{
-		"a pod's own":           {nil, []string{"mine"}},
-		"a link's of the host":  {nil, []string{"mine", "ens1f0"}},
-		"its own, taken by now": {[]string{"uplink"}, []string{"uplink"}},
+		"added by the pod":                {nil, []string{"mine"}},
+		"name of a host link":             {nil, []string{"mine", "ens1f0"}},
+		"original, now taken on the host": {[]string{"uplink"}, []string{"uplink"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t)

@@ -34,7 +34,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 				t.Fatal(err)
 			}
 		},
-		"there is none": func(t *testing.T, _ *testNode, path string) {
+		"no link": func(t *testing.T, _ *testNode, path string) {
 			t.Helper()
 			if err := os.Remove(path); err != nil {
 				t.Fatal(err)
@@ -48,7 +48,7 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 			claim, ns := w.given(t)
 			lose(t, w, filepath.Join(w.dir, "handovers", "s1.jsonl"))
 			if err := w.unprepare(t, claim); err == nil {
-				t.Error("it is freed while its link is in the pod")
+				t.Error("Unprepare succeeded while the link is in the pod")
 			}
 			if vf, err := w.machine.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 				t.Errorf("the pod's VF is in VLAN %d, %v", vf.VLAN, err)

@@ -194,14 +194,14 @@ func (n *modelNode) end(rt *rapid.T, i int) {
 	if id == "" {
 		return
 	}
-	told := rapid.SampledFrom([]string{"before", "after", "never"}).Draw(rt, "told")
-	if told == "before" {
+	notified := rapid.SampledFrom([]string{"before", "after", "never"}).Draw(rt, "notified")
+	if notified == "before" {
 		_ = n.handover.Detach(n.t.Context(), id) // later steps must recover from a failure
 	}
 	n.machine.DestroyNamespace("/run/netns/" + id)
 	delete(n.sandboxes, i)
 	n.attached[i] = false
-	if told == "after" {
+	if notified == "after" {
 		_ = n.handover.Detach(n.t.Context(), id)
 	}
 }
@@ -319,7 +319,7 @@ func TestRandomNodeOperations(t *testing.T) {
 			"dies":     func(rt *rapid.T) { n.dies(rt, pod.Draw(rt, "pod")) },
 			"share":    func(rt *rapid.T) { n.share(pod.Draw(rt, "pod")) },
 			"stranger": n.stranger,
-			"mend":     func(*rapid.T) { n.clearFaults() },
+			"repair":   func(*rapid.T) { n.clearFaults() },
 			"":         n.check,
 		})
 		n.clearFaults()

@@ -60,7 +60,7 @@ func TestPlanConfigurations(t *testing.T) {
 		want []v2alpha1.DeviceConfig
 	}{
 		"none": {func(*resourceapi.ResourceClaim) {}, []v2alpha1.DeviceConfig{{}, {}}},
-		"without requests it is for all": {func(c *resourceapi.ResourceClaim) {
+		"config without requests applies to all": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"vlan":5}`)
 		}, []v2alpha1.DeviceConfig{{VLAN: 5}, {VLAN: 5}}},
 		"another driver's is not read": {func(c *resourceapi.ResourceClaim) {
@@ -149,7 +149,7 @@ func TestPlanErrors(t *testing.T) {
 		"one claim": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"podIfName":"a0"}`)
 		}, []string{"request net1", "device " + vfName(1), `podIfName "a0"`, "request net0", vfName(0)}},
-		"every fault": {func(c *resourceapi.ResourceClaim) {
+		"all errors at once": {func(c *resourceapi.ResourceClaim) {
 			addConfig(c, fromClaim, driver, `{"vlan":4095}`, "net0")
 			c.Status.Allocation.Devices.Results[1].Device = "gone"
 		}, []string{"4095", "device gone"}},
@@ -159,7 +159,7 @@ func TestPlanErrors(t *testing.T) {
 			c.edit(claim)
 			_, err := planOf(claim, viewOf(other))
 			if err == nil {
-				t.Fatal("no fault")
+				t.Fatal("got no error")
 			}
 			for _, part := range append(c.want, "claim default/c1") {
 				if !strings.Contains(err.Error(), part) {

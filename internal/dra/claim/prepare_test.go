@@ -207,7 +207,7 @@ func TestPrepareNamesOfTwoClaims(t *testing.T) {
 		first, second *resourceapi.ResourceClaim
 		want          string
 	}{
-		{"asked for second", keeps, asks("p1"), `claim default/asks: request net0: device 0000-03-00-2: podIfName "ens1f0v1": claim default/keeps (device 0000-03-00-3) of the same pod keeps the same name from the host`},
+		{"requested second", keeps, asks("p1"), `claim default/asks: request net0: device 0000-03-00-2: podIfName "ens1f0v1": claim default/keeps (device 0000-03-00-3) of the same pod keeps the same name from the host`},
 		{"kept second", asks("p1"), keeps, `claim default/keeps: request net0: device 0000-03-00-3: name in the pod "ens1f0v1": claim default/asks (device 0000-03-00-2) of the same pod requests the same name; set a different podIfName on one of them`},
 		{"of two pods", keeps, asks("p2"), ""},
 	} {
@@ -335,7 +335,7 @@ func TestPrepareWithoutStatus(t *testing.T) {
 				start := time.Now()
 				r.mustPrepare(t, claim)
 				if took := time.Since(start); took > statusTimeout {
-					t.Errorf("it took %s", took)
+					t.Errorf("the call took %s", took)
 				}
 				if len(r.hw.vlans()) != 1 || len(r.rows.Allocations()) != 1 || len(r.api.devices(claim)) != 0 {
 					t.Errorf("VLANs %v, rows %v, status %v", r.hw.vlans(), r.rows.Allocations(), r.api.devices(claim))
@@ -343,8 +343,8 @@ func TestPrepareWithoutStatus(t *testing.T) {
 				if !strings.Contains(r.api.texts(), "ResourceClaim c1: StatusNotWritten") {
 					t.Errorf("events: %s", r.api.texts())
 				}
-				if told := strings.Contains(r.api.texts(), hint); told != (name != "hang") {
-					t.Errorf("RBAC hint present: %t, in %s", told, r.api.texts())
+				if hinted := strings.Contains(r.api.texts(), hint); hinted != (name != "hang") {
+					t.Errorf("RBAC hint present: %t, in %s", hinted, r.api.texts())
 				}
 				go r.Run(t.Context()) //nolint:errcheck // always nil
 				wait(time.Minute)
@@ -365,7 +365,7 @@ func TestStatusOfAFreedClaim(t *testing.T) {
 		r := newRig(t)
 		claim := basicClaim()
 		r.api.add(claim)
-		r.api.set(func() { r.api.err = errors.New("away") })
+		r.api.set(func() { r.api.err = errors.New("unavailable") })
 		r.mustPrepare(t, claim)
 		if err := r.unprepare(t, claim); err != nil {
 			t.Fatal(err)

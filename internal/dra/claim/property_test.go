@@ -108,9 +108,9 @@ func TestRandomClaimOperations(t *testing.T) {
 				}
 				r.hw.fault[call+" "+on] = errors.New("no")
 			},
-			"mend": func(*rapid.T) { clear(r.hw.fault); r.api.err = nil },
-			"away": func(*rapid.T) { r.api.err = errors.New("away") },
-			"":     func(rt *rapid.T) { m.check(rt, r, before) },
+			"repair": func(*rapid.T) { clear(r.hw.fault); r.api.err = nil },
+			"outage": func(*rapid.T) { r.api.err = errors.New("unavailable") },
+			"":       func(rt *rapid.T) { m.check(rt, r, before) },
 		})
 		clear(r.hw.fault)
 		r.api.err = nil
@@ -175,7 +175,7 @@ func (m *model) check(rt *rapid.T, r *rig, before map[string]int32) {
 	must, may := m.wanted()
 	for name, was := range before {
 		got := r.hw.vlan[name]
-		if want, ok := must[name]; ok && got != want && m.fault(r, name) == nil {
+		if want, ok := must[name]; ok && got != want && m.podError(r, name) == nil {
 			rt.Fatalf("device %s: VLAN %d, want %d", name, got, want)
 		}
 		_, mustSet := must[name]
@@ -201,8 +201,8 @@ func (m *model) check(rt *rapid.T, r *rig, before map[string]int32) {
 	}
 }
 
-// fault returns the error that blocks the claim's pod.
-func (m *model) fault(r *rig, name string) error {
+// podError returns the error that blocks the claim's pod.
+func (m *model) podError(r *rig, name string) error {
 	for _, a := range r.rows.OfDevice(name) {
 		if err := r.Ready(a.PodUID); err != nil {
 			return err

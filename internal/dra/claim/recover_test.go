@@ -140,7 +140,7 @@ func TestRestartWritesTheStatus(t *testing.T) {
 		r := newRig(t)
 		claim := basicClaim()
 		r.api.add(claim)
-		r.api.set(func() { r.api.err = errors.New("away") })
+		r.api.set(func() { r.api.err = errors.New("unavailable") })
 		r.mustPrepare(t, claim)
 		r.start(t) // the API server is also down during recovery
 		if len(r.rows.Allocations()) != 1 {
@@ -357,7 +357,7 @@ func TestCorruptRecordOfAHalfFreedClaim(t *testing.T) {
 	r.open(t)
 	rec, l, err := r.acquire(t.Context(), "uid-c1")
 	if err != nil || l.phase != releasing || !cmp.Equal(l.touched, map[int]bool{0: true}) {
-		t.Fatalf("it is %+v, %v", l, err)
+		t.Fatalf("record is %+v, %v", l, err)
 	}
 	if err := rec.Close(); err != nil { // killed
 		t.Fatal(err)

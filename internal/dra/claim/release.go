@@ -56,8 +56,8 @@ func (c *Claims) undo(ctx context.Context, rec *journal.Record, l claimState) er
 	record.TryAppend(rec, journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall}, c.cfg.Log)
 	var err error
 	if l.phase != preparing || l.body.Kept { // the links may be in a pod
-		if home := c.cfg.Handover.Return(ctx, l.body.UID, string(podOf(l.body))); home != nil {
-			err = fmt.Errorf("move the links of claim %s to the host namespace: %w", nameOf(l.body), home)
+		if returnErr := c.cfg.Handover.Return(ctx, l.body.UID, string(podOf(l.body))); returnErr != nil {
+			err = fmt.Errorf("move the links of claim %s to the host namespace: %w", nameOf(l.body), returnErr)
 		}
 	}
 	if err == nil {

@@ -93,7 +93,7 @@ func TestAdoptedSharedClaim(t *testing.T) {
 		wait(2 * orphanGrace)
 		synctest.Wait()
 		if len(r.rows.Allocations()) != 1 {
-			t.Error("it is freed, and the second pod would start without its device")
+			t.Error("the device was released, so the second pod would start without it")
 		}
 	})
 }

@@ -43,7 +43,7 @@ func TestRestore(t *testing.T) {
 		calls int
 		fails bool
 	}{
-		"all of it":             {own, nil, 1, false},
+		"all settings":          {own, nil, 1, false},
 		"a MAC that is refused": {other, nil, 2, false},
 		"a name that is taken":  {own, clash, 1, false},
 		"both":                  {other, clash, 2, false},

@@ -88,7 +88,7 @@ func TestElsewhereAndPrepared(t *testing.T) {
 	r.gone = true
 	r.mu.Unlock()
 	if asked > 0 {
-		t.Errorf("asked %d times", asked)
+		t.Errorf("called %d times", asked)
 	}
 	r.store.Remove(held.Key())
 	r.offered("networkdriver.cilium.io n1/fast: dummy0 dummy1 dummy2")
@@ -173,10 +173,10 @@ func TestTornFile(t *testing.T) {
 func TestRecoveryFirst(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.recover = errors.New("the API server is away")
+	r.recover = errors.New("the API server is down")
 	r.run()
 	r.driver.Configure(config(1, "", 1, "fast"))
-	r.condition("Ready", metav1.ConditionFalse, "Recovering", "the API server is away")
+	r.condition("Ready", metav1.ConditionFalse, "Recovering", "the API server is down")
 	r.kubelet.WaitFor()
 	r.mu.Lock()
 	r.recover = nil

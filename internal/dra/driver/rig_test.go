@@ -202,7 +202,7 @@ func waitFor[T any](t *testing.T, what string, got func() T, want func(T) bool) 
 // offered waits until the API has these devices of these pools: "driver n1/pool: dummy0".
 func (r *rig) offered(want ...string) {
 	r.t.Helper()
-	waitFor(r.t, "what is offered", func() (all []string) {
+	waitFor(r.t, "the published devices", func() (all []string) {
 		list, err := r.client.ResourceV1().ResourceSlices().List(r.t.Context(), metav1.ListOptions{})
 		if err != nil {
 			r.t.Fatal(err)

@@ -69,7 +69,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 			time.Sleep(verifyDelay / 4) //nolint:forbidigo // of the bubble's clock
 		}
 		if text := shows(); !strings.Contains(text, "is missing 1 of 1 devices, including n1/fast/dummy0") || !strings.Contains(text, "admission says no") {
-			t.Errorf("it says %q", text)
+			t.Errorf("status is %q", text)
 		}
 		if _, err := all.Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)

@@ -307,7 +307,7 @@ func TestMatches(t *testing.T) {
 		{"none", nil, false},
 		{"empty", &v2alpha1.DeviceFilter{}, true},
 		{"ifNames", &v2alpha1.DeviceFilter{IfNames: []string{"x", "dummy10"}}, true},
-		{"ifNames is no prefix", &v2alpha1.DeviceFilter{IfNames: []string{"dummy1"}}, false},
+		{"ifNames does not match a prefix", &v2alpha1.DeviceFilter{IfNames: []string{"dummy1"}}, false},
 		{"pfNames", &v2alpha1.DeviceFilter{PFNames: x}, true},
 		{"parentIfNames", &v2alpha1.DeviceFilter{ParentIfNames: x}, false},
 		{"pciAddrs", &v2alpha1.DeviceFilter{PCIAddrs: x}, false},

@@ -75,7 +75,7 @@ func TestRealLifecycle(t *testing.T) {
 		t.Fatal(err)
 	}
 	if link, err := m.Link(kernel.Namespace{}, dev, saved); !errors.Is(err, kernel.ErrNoLink) {
-		t.Errorf("still there: %v, %v", link, err)
+		t.Errorf("the link still exists: %v, %v", link, err)
 	}
 	// A foreign link.
 	foreign, err := machine.AddDummy(kernel.Namespace{}, dev.Name())

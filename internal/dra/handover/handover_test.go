@@ -222,17 +222,17 @@ func TestRefused(t *testing.T) {
 		{"a link has the name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
 			r.machine.AddLink(ns, kernel.Link{Name: "sriov0"})
 		}, `podIfName "sriov0" is taken by an existing interface in the pod`},
-		{"a link has it as alternative name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
+		{"taken as an alternative name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
 			r.machine.AddLink(ns, kernel.Link{Name: "eth0", AltNames: []string{"sriov0"}})
 		}, `podIfName "sriov0" is taken by an alternative name of interface eth0`},
-		{"another network has it", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) {
+		{"taken by another network", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) {
 			s.Reserved = []string{"net1", "sriov0"}
 		}, `podIfName "sriov0" is taken by another network of the pod`},
 		{"two devices", func(r *rig, _ *handover.Sandbox, _ kernel.Namespace) {
 			r.vf(2, "c3", "p1", "sriov0")
 		}, `podIfName "sriov0" is taken by device 0000-03-10-0`},
 		{"no namespace", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) { s.Namespace = "" }, "hostNetwork"},
-		{"a namespace that is gone", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) { s.Namespace = "/run/netns/none" }, "/run/netns/none"},
+		{"deleted namespace", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) { s.Namespace = "/run/netns/none" }, "/run/netns/none"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t)

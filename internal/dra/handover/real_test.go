@@ -51,17 +51,17 @@ func (w *wires) RestoreDevice(data json.RawMessage) (device.Device, error) {
 	return d, err
 }
 
-func (w *wires) home(d device.Device) kernel.LinkState {
+func (w *wires) original(d device.Device) kernel.LinkState {
 	name := d.(devicetest.Device).KernelIfaceName
 	mac := net.HardwareAddr{2, 0xfe, 0, 0, 0, 0}
 	copy(mac[3:], name[len(name)-3:])
 	return kernel.LinkState{Name: name, MAC: mac, MTU: 1400, AltNames: []string{"alt-" + name}}
 }
 
-func (w *wires) HostState(d device.Device, _ device.Saved) kernel.LinkState { return w.home(d) }
+func (w *wires) HostState(d device.Device, _ device.Saved) kernel.LinkState { return w.original(d) }
 
 func (w *wires) Setup(_ context.Context, d device.Device, _ v2alpha1.DeviceConfig, _ device.Saved) (device.Device, error) {
-	want := w.home(d)
+	want := w.original(d)
 	if err := w.make(want.Name); err != nil {
 		return d, err
 	}
@@ -78,7 +78,7 @@ func (w *wires) Link(ns kernel.Namespace, d device.Device, _ device.Saved) (kern
 	if err != nil {
 		return kernel.Link{}, err
 	}
-	mac := w.home(d).MAC
+	mac := w.original(d).MAC
 	if i := slices.IndexFunc(links, func(l kernel.Link) bool { return slices.Equal(l.MAC, mac) }); i >= 0 {
 		return links[i], nil
 	}
@@ -247,7 +247,7 @@ func TestRealNamespaceGone(t *testing.T) {
 	}
 	check(t, r.h.Detach(t.Context(), "s1"))
 	if there := r.links(t, second); len(there) != 2 {
-		t.Errorf("after a late end of the first sandbox the pod has %v", there)
+		t.Errorf("after a late stop of the first sandbox the pod has %v", there)
 	}
 	for _, row := range r.rows {
 		check(t, r.h.Return(t.Context(), string(row.ClaimUID), string(row.PodUID)))

@@ -58,14 +58,14 @@ func TestDuringRecovery(t *testing.T) {
 		write   func(dir string)
 		refused bool
 	}{
-		"no folder":          {func(string) {}, false},
-		"another pod's":      {func(dir string) { begin(t, dir, "c1", "p2") }, false},
-		"the pod's":          {func(dir string) { begin(t, dir, "c1", "p1") }, true},
-		"one that is shared": {func(dir string) { begin(t, dir, "c1", "") }, true},
-		"one that is broken": {func(dir string) {
+		"no directory":  {func(string) {}, false},
+		"another pod's": {func(dir string) { begin(t, dir, "c1", "p2") }, false},
+		"the pod's":     {func(dir string) { begin(t, dir, "c1", "p1") }, true},
+		"shared claim":  {func(dir string) { begin(t, dir, "c1", "") }, true},
+		"corrupt record": {func(dir string) {
 			must(t, os.WriteFile(filepath.Join(dir, "c1.jsonl"), []byte("nonsense\n"), 0o600))
 		}, true},
-		"no folder, but a file": {func(dir string) {
+		"file instead of directory": {func(dir string) {
 			must(t, os.RemoveAll(dir))
 			must(t, os.WriteFile(dir, nil, 0o600))
 		}, true},
@@ -73,7 +73,7 @@ func TestDuringRecovery(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			dir := filepath.Join(r.dir, statedir.Devices)
-			if name != "no folder" {
+			if name != "no directory" {
 				must(t, os.Mkdir(dir, 0o700))
 			}
 			c.write(dir)
@@ -82,7 +82,7 @@ func TestDuringRecovery(t *testing.T) {
 			s, ns := r.sandbox("s1")
 			if c.refused {
 				want := "has not recovered claim c1 yet"
-				if name == "no folder, but a file" {
+				if name == "file instead of directory" {
 					want = "list prepared claims"
 				}
 				r.refused(s, want)
@@ -280,13 +280,13 @@ func TestPodWithoutDevice(t *testing.T) {
 	r.with(func(cfg *handover.Config) {
 		cfg.Known, cfg.Store = known, rows
 		cfg.Ready = func(types.UID) error { ready++; return unready }
-		cfg.Observe = func(string, int, time.Duration, error) { t.Error("it is counted as a hand-over") }
+		cfg.Observe = func(string, int, time.Duration, error) { t.Error("the call was counted as a hand-over") }
 	})
 	s, _ := r.sandbox("s1")
 	// Any disk access would fail from here on.
-	for _, folder := range []string{statedir.Devices, statedir.Handovers} {
-		must(t, os.RemoveAll(filepath.Join(r.dir, folder)))
-		must(t, os.WriteFile(filepath.Join(r.dir, folder), nil, 0o600))
+	for _, subdir := range []string{statedir.Devices, statedir.Handovers} {
+		must(t, os.RemoveAll(filepath.Join(r.dir, subdir)))
+		must(t, os.WriteFile(filepath.Join(r.dir, subdir), nil, 0o600))
 	}
 	count := func() (n int) {
 		for _, method := range []string{"Links", "LinkOf", "Link", "LinkByIndex", "NamespaceID", "Function", "Move"} {
@@ -302,10 +302,10 @@ func TestPodWithoutDevice(t *testing.T) {
 		must(t, errors.Join(attach, prepared, nodes))
 	}
 	if now := count(); now != before {
-		t.Errorf("the kernel was asked %d times", now-before)
+		t.Errorf("the kernel was queried %d times", now-before)
 	}
 	if rows.asked != 9 || ready != 9 {
-		t.Errorf("the table was asked %d times by nine calls, and readiness %d", rows.asked, ready)
+		t.Errorf("nine calls queried the table %d times, and readiness %d times", rows.asked, ready)
 	}
 	unready = errors.New("a record cannot be had")
 	if _, err := r.h.Attach(t.Context(), s); !errors.Is(err, unready) {

@@ -316,7 +316,7 @@ func TestRefused(t *testing.T) {
 }
 
 // Deleted and stale sockets are recreated.
-func TestSocketTakenAway(t *testing.T) {
+func TestSocketRemoved(t *testing.T) {
 	t.Parallel()
 	r := start(t, nil)
 	r.register(&registerapi.RegistrationStatus{PluginRegistered: true})

@@ -70,7 +70,7 @@ func TestAssign(t *testing.T) {
 			want:  map[string][]string{"b": {"2", "dummy0"}},
 		},
 		{
-			name: "a pool that nothing matches is offered all the same", devices: []device.Device{vf("2")},
+			name: "a pool that matches no device is still published", devices: []device.Device{vf("2")},
 			pools: pools(filtered("a", none)), want: map[string][]string{"a": {}},
 		},
 		{
@@ -80,7 +80,7 @@ func TestAssign(t *testing.T) {
 			want: map[string][]string{"s": {"2"}, "d": {"dummy0"}},
 		},
 		{
-			name: "several match, the first of the alphabet has it", devices: []device.Device{vf("3"), vf("2")},
+			name: "several pools match, the first by name wins", devices: []device.Device{vf("3"), vf("2")},
 			pools: pools(filtered("b", ens), filtered("a", mlx)),
 			want:  map[string][]string{"a": {"2", "3"}, "b": {}},
 			conflicts: []pool.Conflict{
@@ -148,7 +148,7 @@ func TestAssign(t *testing.T) {
 			pools:       pools(filtered("d", every)), want: map[string][]string{"d": {}},
 		},
 		{
-			name: "what validation refuses never offers a device twice", devices: []device.Device{vf("2"), nil, vf("2")},
+			name: "invalid input never publishes a device twice", devices: []device.Device{vf("2"), nil, vf("2")},
 			pools: pools(filtered("a", none), filtered("a", every)), want: map[string][]string{"a": {}},
 		},
 	} {

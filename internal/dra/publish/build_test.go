@@ -120,11 +120,11 @@ func TestBuild(t *testing.T) {
 	}{
 		{name: "no pools: everything is withdrawn", devices: dummies(2), want: map[string][]int{}},
 		{
-			name:   "a pool without devices is one empty slice, one without filter is nothing",
+			name:   "a pool without devices has one empty slice, a pool without a filter has none",
 			config: Config{Pools: append(everything("a"), v2alpha1.DevicePool{Name: "b"})}, want: map[string][]int{"n1/a": {0}},
 		},
 		{name: "as many as fit", config: Config{Pools: everything("a")}, devices: dummies(128), want: map[string][]int{"n1/a": {128}}},
-		{name: "one more", config: Config{Pools: everything("a")}, devices: dummies(129), want: map[string][]int{"n1/a": {128, 1}}},
+		{name: "device added", config: Config{Pools: everything("a")}, devices: dummies(129), want: map[string][]int{"n1/a": {128, 1}}},
 		{name: "T-11", config: Config{Pools: everything("a")}, devices: dummies(300), want: map[string][]int{"n1/a": {128, 128, 44}}},
 		{
 			name: "lists halve a slice", config: Config{Pools: everything("a")}, devices: append(dummies(128), list),
@@ -172,7 +172,7 @@ func TestBuild(t *testing.T) {
 			},
 		},
 		{
-			name:    "already allocated by the name that the driver had, which the allocator does not look at",
+			name:    "allocated under the old driver name, which the allocator ignores",
 			config:  Config{Driver: "new.example.com", Pools: everything("a")},
 			devices: dummies(4),
 			allocations: []device.Allocation{
@@ -187,7 +187,7 @@ func TestBuild(t *testing.T) {
 			},
 		},
 		{
-			name: "what allocations say", config: Config{Pools: everything("a")}, devices: dummies(4),
+			name: "allocations that name other pools", config: Config{Pools: everything("a")}, devices: dummies(4),
 			allocations: []device.Allocation{
 				{DeviceName: "dummy1", Pool: "old"},
 				{DeviceName: "dummy2", Pool: "a", ShareID: "1"},
@@ -360,16 +360,16 @@ func TestBuildFromBefore(t *testing.T) {
 	}
 	config := Config{Driver: driver, Node: "n1", Pools: everything("p")}
 	for name, change := range map[string]func(*Config, *devicetest.Device){
-		"nothing":           func(*Config, *devicetest.Device) {},
-		"a value":           func(_ *Config, d *devicetest.Device) { d.Attrs["a"] = text("9") },
-		"one more":          func(_ *Config, d *devicetest.Device) { d.Attrs["c"] = text("3") },
-		"one less":          func(_ *Config, d *devicetest.Device) { delete(d.Attrs, "a") },
-		"another":           func(_ *Config, d *devicetest.Device) { delete(d.Attrs, "a"); d.Attrs["c"] = text("1") },
-		"a reserved one":    func(_ *Config, d *devicetest.Device) { delete(d.Attrs, "pool"); d.Attrs["deviceManager"] = text("x") },
-		"an impossible one": func(_ *Config, d *devicetest.Device) { d.Attrs["a"] = text(strings.Repeat("x", 65)) },
-		"the manager":       func(_ *Config, d *devicetest.Device) { d.Kind = device.Dummy },
-		"the pool":          func(c *Config, _ *devicetest.Device) { c.Pools = everything("q") },
-		"the name":          func(_ *Config, d *devicetest.Device) { d.ID = "w" },
+		"nothing":            func(*Config, *devicetest.Device) {},
+		"a value":            func(_ *Config, d *devicetest.Device) { d.Attrs["a"] = text("9") },
+		"device added":       func(_ *Config, d *devicetest.Device) { d.Attrs["c"] = text("3") },
+		"device removed":     func(_ *Config, d *devicetest.Device) { delete(d.Attrs, "a") },
+		"another":            func(_ *Config, d *devicetest.Device) { delete(d.Attrs, "a"); d.Attrs["c"] = text("1") },
+		"reserved attribute": func(_ *Config, d *devicetest.Device) { delete(d.Attrs, "pool"); d.Attrs["deviceManager"] = text("x") },
+		"invalid attribute":  func(_ *Config, d *devicetest.Device) { d.Attrs["a"] = text(strings.Repeat("x", 65)) },
+		"the manager":        func(_ *Config, d *devicetest.Device) { d.Kind = device.Dummy },
+		"the pool":           func(c *Config, _ *devicetest.Device) { c.Pools = everything("q") },
+		"the name":           func(_ *Config, d *devicetest.Device) { d.ID = "w" },
 	} {
 		before, _ := Build(config, []device.Device{vf("u", base()), vf("v", base())}, nil)
 		c, d := config, vf("v", base())
@@ -378,12 +378,12 @@ func TestBuildFromBefore(t *testing.T) {
 		got, gotProblems := build(c, devices, nil, before)
 		want, wantProblems := Build(c, devices, nil)
 		if d := cmp.Diff(want, got); d != "" {
-			t.Errorf("%s (-anew +from before):\n%s", name, d)
+			t.Errorf("%s (-fresh +incremental):\n%s", name, d)
 		}
 		if d := cmp.Diff(wantProblems, gotProblems); d != "" {
-			t.Errorf("%s: problems (-anew +from before):\n%s", name, d)
+			t.Errorf("%s: problems (-fresh +incremental):\n%s", name, d)
 		}
-		if same := equal(before, got); same != (name == "nothing" || name == "a reserved one") {
+		if same := equal(before, got); same != (name == "nothing" || name == "reserved attribute") {
 			t.Errorf("%s changed: equal is %t", name, same)
 		}
 	}

@@ -205,7 +205,7 @@ func TestAnyDevices(t *testing.T) {
 		validate(t, c, got)
 
 		type subject struct{ pool, device string }
-		offered, told := map[subject]bool{}, map[subject]bool{}
+		offered, reported := map[subject]bool{}, map[subject]bool{}
 		for name, pool := range got.Pools {
 			for _, s := range pool.Slices {
 				for _, d := range s.Devices {
@@ -218,14 +218,14 @@ func TestAnyDevices(t *testing.T) {
 				return
 			}
 			if p.Kind == PoolInvalid || p.Kind == DeviceInvalid || p.Kind == Elsewhere {
-				told[subject{p.Pool, p.Device}] = true
+				reported[subject{p.Pool, p.Device}] = true
 			}
 		}
 		for name, devices := range pool.Assign(devices, rows, c.Pools).Pools {
 			for _, d := range devices {
 				s := subject{name, d.Name()}
-				if !told[subject{name, ""}] && offered[s] == told[s] {
-					t.Fatalf("device %q of pool %q: published %t, reported %t: %q", d.Name(), name, offered[s], told[s], problemTexts(problems))
+				if !reported[subject{name, ""}] && offered[s] == reported[s] {
+					t.Fatalf("device %q of pool %q: published %t, reported %t: %q", d.Name(), name, offered[s], reported[s], problemTexts(problems))
 				}
 			}
 		}

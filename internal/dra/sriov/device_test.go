@@ -77,7 +77,7 @@ func TestMatches(t *testing.T) {
 		{"none", vf2(), nil, false},
 		{"empty", vf2(), &v2alpha1.DeviceFilter{}, true},
 		{"ifNames", vf2(), &v2alpha1.DeviceFilter{IfNames: one("ens1f0v0")}, true},
-		{"ifNames is no prefix", vf2(), &v2alpha1.DeviceFilter{IfNames: one("ens1f0v")}, false},
+		{"ifNames does not match a prefix", vf2(), &v2alpha1.DeviceFilter{IfNames: one("ens1f0v")}, false},
 		{"ifNames of a VF without link", vfio, &v2alpha1.DeviceFilter{IfNames: one("")}, false},
 		{"pfNames", vf2(), &v2alpha1.DeviceFilter{PFNames: one("ens1f0")}, true},
 		{"other pfNames", vf2(), &v2alpha1.DeviceFilter{PFNames: one("ens1f1")}, false},
@@ -109,12 +109,12 @@ func TestMatches(t *testing.T) {
 }
 
 func TestMerge(t *testing.T) {
-	away := vf2()
-	away.KernelIfaceName, away.PFName = "", ""
-	if diff := cmp.Diff(device.Device(vf2()), away.Merge(vf2()), cmp.AllowUnexported(Device{})); diff != "" {
+	inPod := vf2()
+	inPod.KernelIfaceName, inPod.PFName = "", ""
+	if diff := cmp.Diff(device.Device(vf2()), inPod.Merge(vf2()), cmp.AllowUnexported(Device{})); diff != "" {
 		t.Error(diff)
 	}
-	rebound := away
+	rebound := inPod
 	rebound.Driver = "vfio-pci"
 	if got := rebound.Merge(vf2()); got != rebound {
 		t.Errorf("a VF with another driver took over %v", got)

@@ -56,7 +56,7 @@ func newMachineRig(t *testing.T) *machineRig {
 func TestFakeKernelLifecycle(t *testing.T) {
 	config := v2alpha1.DeviceConfig{VLAN: 1001, PodIfName: "net1"}
 	host := kernel.Namespace{}
-	comesHome := map[string]func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved){
+	returns := map[string]func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved){
 		"never left": func(*testing.T, *machineRig, kernel.Namespace, device.Saved) {},
 		"given back": func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved) {
 			t.Helper()
@@ -78,7 +78,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 			r.machine.RenamePF(pf0, "ens1f0")
 		},
 	}
-	for name, home := range comesHome {
+	for name, returnToHost := range returns {
 		t.Run(name, func(t *testing.T) {
 			r := newMachineRig(t)
 			vf := r.dev.(Device).VFID
@@ -102,7 +102,7 @@ func TestFakeKernelLifecycle(t *testing.T) {
 			if got, err := r.machine.VF(pf0, vf); err != nil || got.VLAN != 1001 || got.QoS != 0 {
 				t.Errorf("%+v, %v", got, err)
 			}
-			home(t, r, pod, saved)
+			returnToHost(t, r, pod, saved)
 			if name != "never left" && name != "given back" {
 				r.machine.AddNamespace(pod.Path) // as it was before, for the comparison
 			}

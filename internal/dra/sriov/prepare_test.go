@@ -131,8 +131,8 @@ func TestUsedOnHost(t *testing.T) {
 		{"address", withAddr("192.0.2.1/24"), "ens1f0v0 is up with address 192.0.2.1/24"},
 		{"up", withAddr("fe80::1/64"), ""},
 		{"down with an address", func(l *kernel.Link) { withAddr("192.0.2.1/24")(l); l.Up = false }, "ens1f0v0 is down with address 192.0.2.1/24"},
-		{"down with one of IPv6", func(l *kernel.Link) { withAddr("2001:db8::1/64")(l); l.Up = false }, "ens1f0v0 is down with address 2001:db8::1/64"},
-		{"down with what every link has", func(l *kernel.Link) { withAddr("fe80::1/64")(l); l.Up = false }, ""},
+		{"down with an IPv6 address", func(l *kernel.Link) { withAddr("2001:db8::1/64")(l); l.Up = false }, "ens1f0v0 is down with address 2001:db8::1/64"},
+		{"down with only a link-local address", func(l *kernel.Link) { withAddr("fe80::1/64")(l); l.Up = false }, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := fixture()
@@ -205,9 +205,9 @@ func TestLinkIsRestored(t *testing.T) {
 	if got := n.snapshot(); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	home := s.HostState(s.dev, s.saved)
-	if home.Name != "ens1f0v0" || home.MTU != 1500 || home.MAC.String() != "02:00:00:00:00:00" {
-		t.Errorf("host link is %v", home)
+	onHost := s.HostState(s.dev, s.saved)
+	if onHost.Name != "ens1f0v0" || onHost.MTU != 1500 || onHost.MAC.String() != "02:00:00:00:00:00" {
+		t.Errorf("host link is %v", onHost)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestInspectRefuses(t *testing.T) {
 		config v2alpha1.DeviceConfig
 		says   string
 	}{
-		{"away", func(n *node) { n.away(addr) }, v2alpha1.DeviceConfig{}, "no link in the host's network namespace"},
+		{"in a pod", func(n *node) { n.moveOut(addr) }, v2alpha1.DeviceConfig{}, "no link in the host's network namespace"},
 		{"gone", func(n *node) { n.removeVFs(pf0) }, v2alpha1.DeviceConfig{}, "find VF 0000:03:00.2"},
 		{
 			"unbound since", func(n *node) { n.update(addr, func(f *kernel.Function) { f.Driver = "" }) },
@@ -297,7 +297,7 @@ func TestVLANUnsupported(t *testing.T) {
 func TestVFIO(t *testing.T) {
 	n := fixture()
 	addr := vfAddr(pf0, 0)
-	n.away(addr)
+	n.moveOut(addr)
 	n.update(addr, func(f *kernel.Function) { f.Driver, f.IOMMUGroup = "vfio-pci", "17" })
 	s := inspected(t, n, v2alpha1.DeviceConfig{VLAN: 5})
 	s.setup()
@@ -323,7 +323,7 @@ func TestVFIO(t *testing.T) {
 func TestSetupWithLinkInPod(t *testing.T) {
 	n := fixture()
 	s := inspected(t, n, v2alpha1.DeviceConfig{VLAN: 5})
-	n.away(vfAddr(pf0, 0))
+	n.moveOut(vfAddr(pf0, 0))
 	s.setup()
 	if got := s.dev.(Device); got.KernelIfaceName != "ens1f0v0" || got.PFName != "ens1f0" {
 		t.Errorf("%+v", got)

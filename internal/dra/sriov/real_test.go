@@ -110,7 +110,7 @@ func TestRealVFs(t *testing.T) {
 	m.Configure(spec(2))
 	until(t, published, 2)
 	if n, err := records.Created(pf.Addr); err != nil || n != 2 {
-		t.Errorf("made %d, %v", n, err)
+		t.Errorf("Created = %d, %v", n, err)
 	}
 }
 
@@ -158,13 +158,13 @@ func realClaim(t *testing.T, machine *kernel.Machine, m *Manager, dev Device) {
 			t.Fatal(err)
 		}
 	}
-	vf, home := state()
+	vf, linkAfter := state()
 	// Without an administrative MAC the PF shows the link's, which is compared separately.
 	vf.MAC, vfBefore.MAC = nil, nil
 	if diff := cmp.Diff(vfBefore, vf); diff != "" {
 		t.Error(diff)
 	}
-	if diff := cmp.Diff(linkBefore, home); diff != "" {
+	if diff := cmp.Diff(linkBefore, linkAfter); diff != "" {
 		t.Error(diff)
 	}
 }

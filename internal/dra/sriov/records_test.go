@@ -22,7 +22,7 @@ func openRecords(t *testing.T, dir string) *Records {
 func expectCreated(t *testing.T, r *Records, want int) {
 	t.Helper()
 	if got, err := r.Created(pf0); err != nil || got != want {
-		t.Errorf("made %d, %v; want %d", got, err, want)
+		t.Errorf("Created = %d, %v; want %d", got, err, want)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestCorruptRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := r.Created(pf0); err == nil || n != 0 {
-		t.Errorf("made %d, %v", n, err)
+		t.Errorf("Created = %d, %v", n, err)
 	}
 	if err := r.SetCreated(pf0, 4); err != nil {
 		t.Fatal(err)

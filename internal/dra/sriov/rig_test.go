@@ -116,8 +116,8 @@ func (n *node) addLink(addr kernel.PCIAddr) {
 	}
 }
 
-// away takes a link out of the host's network namespace.
-func (n *node) away(addr kernel.PCIAddr) {
+// moveOut takes a link out of the host's network namespace.
+func (n *node) moveOut(addr kernel.PCIAddr) {
 	n.update(addr, func(f *kernel.Function) { f.Netdevs = nil })
 	delete(n.links, addr)
 }

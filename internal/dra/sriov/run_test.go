@@ -56,7 +56,7 @@ func (r *rig) expectProblem(pf string, parts ...string) {
 	}
 	for _, part := range parts {
 		if !strings.Contains(got, part) {
-			r.t.Errorf("problem of %q is %q, want %q in it", pf, got, part)
+			r.t.Errorf("problem of %q is %q, want it to contain %q", pf, got, part)
 		}
 	}
 }
@@ -180,7 +180,7 @@ func TestHangingPF(t *testing.T) {
 		r.Configure(v2alpha1.SRIOVConfig{Enabled: true, Ifaces: []v2alpha1.SRIOVInterface{iface("ens2f0", 1)}})
 		later(time.Hour)
 		r.expect(fourVFs)
-		n.change(func() { n.away(vfAddr(pf0, 3)) })
+		n.change(func() { n.moveOut(vfAddr(pf0, 3)) })
 		later(time.Second)
 		r.expect(strings.TrimSuffix(fourVFs, "ens1f0v3"))
 		close(release)
@@ -284,14 +284,14 @@ func TestVFCountChanges(t *testing.T) {
 			"claim a/b has it",
 		},
 		{
-			"away", func(r *rig) { r.node.change(func() { r.node.away(first) }) },
+			"in a pod", func(r *rig) { r.node.change(func() { r.node.moveOut(first) }) },
 			func(r *rig) { r.node.change(func() { r.node.addLink(first) }) },
 			"not in the host's network namespace",
 		},
 		{
 			"vfio", func(r *rig) {
 				r.node.change(func() {
-					r.node.away(first)
+					r.node.moveOut(first)
 					r.node.update(first, func(f *kernel.Function) { f.Driver = "vfio-pci" })
 				})
 			}, func(r *rig) {
@@ -305,7 +305,7 @@ func TestVFCountChanges(t *testing.T) {
 			"up with address 192.0.2.1/24",
 		},
 		{
-			"address of one that is down", func(r *rig) {
+			"address on a link that is down", func(r *rig) {
 				r.node.change(func() {
 					r.node.updateLink(first, withAddr("192.0.2.1/24"))
 					r.node.updateLink(first, func(l *kernel.Link) { l.Up = false })

@@ -185,7 +185,7 @@ func TestChanged(t *testing.T) {
 		do   func()
 		want bool
 	}{
-		{"first report, empty: it is initialized", func() { s.OnDevices(device.SRIOV)(nil) }, true},
+		{"an empty first report initializes the state", func() { s.OnDevices(device.SRIOV)(nil) }, true},
 		{"empty again", func() { s.OnDevices(device.SRIOV)(nil) }, false},
 		{"device", func() { s.OnDevices(device.SRIOV)([]device.Device{vf("v", "x")}) }, true},
 		{"same device", func() { s.OnDevices(device.SRIOV)([]device.Device{vf("v", "x")}) }, false},

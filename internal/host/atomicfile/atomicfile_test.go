@@ -74,7 +74,7 @@ func TestFileFails(t *testing.T) {
 		t.Error("a directory was replaced")
 	}
 	if err := atomicfile.File(filepath.Join(dir, "nowhere", "name"), 0o600, strings.NewReader("x")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a directory that is not there: %v", err)
+		t.Errorf("missing directory: %v", err)
 	}
 	if err := atomicfile.File(filepath.Join(dir, "other"), 0o600, failing{}); !errors.Is(err, syscall.EIO) {
 		t.Errorf("a source that fails: %v", err)

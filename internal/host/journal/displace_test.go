@@ -54,7 +54,7 @@ func TestNotAFile(t *testing.T) {
 					t.Errorf("%s: %v", corrupt.Path, err)
 				}
 				if why, err := os.ReadFile(corrupt.Path + reasonSuffix); err != nil || string(why) != corrupt.Reason+"\n" {
-					t.Errorf("its reason is %q, %v", why, err)
+					t.Errorf("reason is %q, %v", why, err)
 				}
 				in := testIntent("k")
 				must(t, r.Begin(in))
@@ -62,7 +62,7 @@ func TestNotAFile(t *testing.T) {
 				must(t, r.Close())
 				must(t, s.PruneQuarantine(time.Now().Add(2*quarantineAge)))
 				if _, err := os.Lstat(corrupt.Path); (err == nil) != kept.IsDir() {
-					t.Errorf("pruned, a folder with something in it excepted: %v", err)
+					t.Errorf("want the entry pruned unless it is a non-empty directory: %v", err)
 				}
 			})
 		}
@@ -74,13 +74,13 @@ func TestNotAFileForMany(t *testing.T) {
 	s := newStore(t)
 	must(t, os.Mkdir(s.Path("k"), 0o700))
 	must(t, os.MkdirAll(filepath.Join(s.Path("k")+".tmp", "in it"), 0o700))
-	var told atomic.Int64
+	var reports atomic.Int64
 	var all sync.WaitGroup
 	for range 16 {
 		all.Go(func() {
 			r, err := s.Acquire(t.Context(), "k")
 			if _, ok := errors.AsType[*CorruptError](err); ok {
-				told.Add(1)
+				reports.Add(1)
 				err = nil
 			}
 			if err != nil || r == nil {
@@ -93,8 +93,8 @@ func TestNotAFileForMany(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if told.Load() > 1 {
-		t.Errorf("it was told %d times", told.Load())
+	if reports.Load() > 1 {
+		t.Errorf("corruption was reported %d times", reports.Load())
 	}
 	wantFiles(t, s.dir)
 	if kept, err := filepath.Glob(filepath.Join(s.QuarantineDir(), "*"+recordSuffix)); err != nil || len(kept) != 2 {

@@ -96,7 +96,7 @@ func TestParse(t *testing.T) {
 			want: State{Intents: []Intent{in}, Phases: []Phase{phase}}, whole: len(first) + len(second),
 		},
 		{
-			name: "zeros of a power loss", data: cat(first, make([]byte, 100)),
+			name: "zeros after a power loss", data: cat(first, make([]byte, 100)),
 			want: State{Intents: []Intent{in}}, whole: len(first),
 		},
 		{
@@ -120,17 +120,17 @@ func TestParse(t *testing.T) {
 			want: State{Intents: []Intent{in}}, whole: len(first), line: 2, text: "neither",
 		},
 		{
-			name: "phase of wrong types", data: cat(first, framed(`{"phase":1}`)),
+			name: "phase with wrong field types", data: cat(first, framed(`{"phase":1}`)),
 			want: State{Intents: []Intent{in}}, whole: len(first), line: 2, text: "invalid phase",
 		},
-		{name: "intent of wrong types", data: framed(`{"version":1,"kind":"attachment","key":"k","boot":1}`), line: 1, text: "invalid intent"},
-		{name: "intent is no JSON", data: framed(`{"version":`), line: 1, text: "invalid intent"},
+		{name: "intent with wrong field types", data: framed(`{"version":1,"kind":"attachment","key":"k","boot":1}`), line: 1, text: "invalid intent"},
+		{name: "intent is not JSON", data: framed(`{"version":`), line: 1, text: "invalid intent"},
 		{name: "version 0", data: framed(`{"version":0,"kind":"attachment","key":"k"}`), line: 1, text: "version is 0"},
 		{name: "version is text", data: framed(`{"version":"2"}`), line: 1, text: "invalid intent"},
-		{name: "other kind", data: framed(`{"version":1,"kind":"device","key":"k"}`), line: 1, text: "kind"},
-		{name: "other key", data: framed(`{"version":1,"kind":"attachment","key":"z"}`), line: 1, text: "key"},
+		{name: "wrong kind", data: framed(`{"version":1,"kind":"device","key":"k"}`), line: 1, text: "kind"},
+		{name: "wrong key", data: framed(`{"version":1,"kind":"attachment","key":"z"}`), line: 1, text: "key"},
 		{
-			name: "newer version, whatever follows", data: cat(framed(`{"version":2,"kind":"other","key":"else","podUID":"u","boot":1}`), []byte("?\n?")),
+			name: "newer version with any content", data: cat(framed(`{"version":2,"kind":"other","key":"else","podUID":"u","boot":1}`), []byte("?\n?")),
 			want: State{Intents: []Intent{frozen}}, newer: true,
 		},
 		{
@@ -145,7 +145,7 @@ func TestParse(t *testing.T) {
 				t.Error(diff)
 			}
 			if whole != tt.whole {
-				t.Errorf("whole lines take %d bytes, want %d", whole, tt.whole)
+				t.Errorf("complete lines take %d bytes, want %d", whole, tt.whole)
 			}
 			if errors.Is(err, ErrNewer) != tt.newer {
 				t.Errorf("error is %v, newer wanted: %t", err, tt.newer)
@@ -203,7 +203,7 @@ func TestParseNoticesChanges(t *testing.T) {
 		}
 		last := len(want.Phases) - 1
 		if at != len(data)-1 || last < 0 {
-			t.Fatalf("byte %d of %d is other, and that is no error", at, len(data))
+			t.Fatalf("changing byte %d of %d caused no error", at, len(data))
 		}
 		want.Phases = want.Phases[:last]
 		if len(want.Phases) == 0 {
@@ -233,7 +233,7 @@ func TestParseOfCutRecord(t *testing.T) {
 			t.Fatal(diff)
 		}
 		if end := bytes.LastIndexByte(data[:cut], '\n') + 1; whole != end {
-			t.Fatalf("whole lines end at %d, want %d", whole, end)
+			t.Fatalf("complete lines end at %d, want %d", whole, end)
 		}
 	})
 }
@@ -284,7 +284,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		st, whole, err := parse(data, testKind, "k")
 		if whole > len(data) || st.Empty != (len(data) == 0) {
-			t.Fatalf("whole is %d of %d bytes, empty: %t", whole, len(data), st.Empty)
+			t.Fatalf("complete lines take %d of %d bytes, empty: %t", whole, len(data), st.Empty)
 		}
 		if _, corrupt := errors.AsType[*CorruptError](err); err != nil && !corrupt && !errors.Is(err, ErrNewer) {
 			t.Fatalf("neither corrupt nor newer: %v", err)
@@ -296,7 +296,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil || n != whole || !cmp.Equal(st, again) {
 			t.Fatalf("without the torn line: %d bytes, %v, %s", n, err, cmp.Diff(st, again))
 		}
-		// What was read can be written, and then reads the same.
+		// A decoded record survives being encoded and decoded again.
 		var lines []byte
 		for _, in := range st.Intents {
 			lines = append(lines, lineOf(t, in)...)

@@ -54,7 +54,7 @@ func startHelper(t *testing.T, name, dir string) (*exec.Cmd, string) {
 	must(t, cmd.Start())
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil || strings.HasPrefix(line, "error:") {
-		t.Fatalf("helper %s says %q, %v", name, line, err)
+		t.Fatalf("helper %s printed %q, %v", name, line, err)
 	}
 	return cmd, strings.TrimSpace(line)
 }
@@ -98,7 +98,7 @@ func helperHold(dir string) error {
 
 // helperWait simulates a hung delegate.
 func helperWait(string) error {
-	time.Sleep(time.Minute) //nolint:forbidigo // what a delegate does that hangs
+	time.Sleep(time.Minute) //nolint:forbidigo // simulates a hanging delegate
 	return nil
 }
 
@@ -171,7 +171,7 @@ func TestHolderIsKilled(t *testing.T) {
 	r, err := s.Acquire(ctx, "k")
 	must(t, err)
 	if st := r.State(); len(st.Intents) != 1 || st.Intents[0].PodUID != "u" || len(st.Phases) != 1 {
-		t.Errorf("the record says %+v", st)
+		t.Errorf("record is %+v", st)
 	}
 	// Holders finds this process through a separately opened file.
 	got, err := Holders(r.LockFile())
@@ -239,7 +239,7 @@ func wantWholeOrNone(t *testing.T, s *Store, kill int) {
 	switch {
 	case st.Empty:
 	case len(st.Intents) != 1 || len(st.Phases) > 3:
-		t.Fatalf("kill %d: record says %d intents, %d phases", kill, len(st.Intents), len(st.Phases))
+		t.Fatalf("kill %d: record has %d intents, %d phases", kill, len(st.Intents), len(st.Phases))
 	default:
 		must(t, r.Append(Phase{Phase: Undone}))
 		again, err := s.Read("k")
@@ -265,7 +265,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Logf("no file system of one's own (%v): %s", err, out)
+		t.Logf("cannot mount a private file system (%v): %s", err, out)
 		cmd = exec.CommandContext(t.Context(), os.Args[0], dir) //nolint:gosec // this test itself
 		cmd.Env = append(os.Environ(), helperEnv+"=full")
 		out, err = cmd.CombinedOutput()
@@ -359,7 +359,7 @@ func TestAlive(t *testing.T) {
 		t.Errorf("this process, %+v, is not alive", self)
 	}
 	if Alive(Process{PID: self.PID, Start: self.Start + 1}) {
-		t.Error("a process that had this PID before is alive")
+		t.Error("an earlier process with the same PID is reported alive")
 	}
 	cmd := exec.CommandContext(t.Context(), "sleep", "60")
 	must(t, cmd.Start())

@@ -49,10 +49,10 @@ func TestCorruptRecordGoesToQuarantine(t *testing.T) {
 		}
 		// The replacement is locked, empty and ready for Begin.
 		if !r.State().Empty {
-			t.Errorf("%s: the record in its place says %+v", name, r.State())
+			t.Errorf("%s: the replacement record is %+v", name, r.State())
 		}
 		if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
-			t.Errorf("%s: its lock is free: %v", name, err)
+			t.Errorf("%s: the record is not locked: %v", name, err)
 		}
 		must(t, r.Begin(in))
 		wantState(t, s, "k", State{Intents: []Intent{in}})
@@ -82,16 +82,16 @@ func TestSalvaging(t *testing.T) {
 	if bad, ok := errors.AsType[*CorruptError](err); !ok || r != nil || bad.Path != s.Path("k") {
 		t.Fatalf("got %v, %v", r, err)
 	}
-	must(t, os.Mkdir(s.Path("folder"), 0o700))
-	_, err = s.TryAcquire("folder")
-	if bad, ok := errors.AsType[*CorruptError](err); !ok || bad.Path != s.Path("folder") {
-		t.Fatalf("a folder: %v", err)
+	must(t, os.Mkdir(s.Path("dir"), 0o700))
+	_, err = s.TryAcquire("dir")
+	if bad, ok := errors.AsType[*CorruptError](err); !ok || bad.Path != s.Path("dir") {
+		t.Fatalf("record is a directory: %v", err)
 	}
-	must(t, os.Remove(s.Path("folder")))
+	must(t, os.Remove(s.Path("dir")))
 	left, err := os.ReadFile(s.Path("k"))
 	must(t, err)
 	if !bytes.Equal(left, data) {
-		t.Errorf("left is %q", left)
+		t.Errorf("remaining content is %q", left)
 	}
 	must(t, os.Remove(s.QuarantineDir()))
 	r, err = s.TryAcquire("k")
@@ -130,10 +130,10 @@ func TestQuarantineByCaller(t *testing.T) {
 	must(t, r.Begin(testIntent("k")))
 	must(t, r.Quarantine("its body is of no use"))
 	if !r.State().Empty {
-		t.Errorf("it says %+v", r.State())
+		t.Errorf("record is %+v", r.State())
 	}
 	if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
-		t.Errorf("its lock is free: %v", err)
+		t.Errorf("the record is not locked: %v", err)
 	}
 	must(t, r.Close())
 	wantFiles(t, s.dir)

@@ -66,7 +66,7 @@ func wantFiles(t testing.TB, dir string, want ...string) {
 		got = append(got, e.Name())
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("%s holds other files: %s", dir, diff)
+		t.Errorf("%s holds unexpected files: %s", dir, diff)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestLifeOfARecord(t *testing.T) {
 	r, err := s.Acquire(t.Context(), in.Key)
 	must(t, err)
 	if st := r.State(); !cmp.Equal(st, State{Empty: true}) {
-		t.Errorf("a new record says %+v", st)
+		t.Errorf("new record is %+v", st)
 	}
 	if err := r.Append(Phase{Phase: Done}); err == nil {
 		t.Error("a placeholder took a phase")
@@ -124,7 +124,7 @@ func TestLifeOfARecord(t *testing.T) {
 		t.Error("a forgotten record took a phase")
 	}
 	if _, err := s.Read(in.Key); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("reading it: %v", err)
+		t.Errorf("read: %v", err)
 	}
 }
 
@@ -163,7 +163,7 @@ func TestFirstLine(t *testing.T) {
 		after, err := os.Stat(s.Path("k"))
 		must(t, err)
 		if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
-			t.Errorf("its lock is free: %v", err)
+			t.Errorf("the record is not locked: %v", err)
 		}
 		return os.SameFile(before, after)
 	}
@@ -209,7 +209,7 @@ func TestPlaceholderIsRemoved(t *testing.T) {
 	}
 }
 
-// What a kill leaves: a placeholder, and a half-written temporary file beside it.
+// A killed process leaves a placeholder and a half-written temporary file.
 func TestLeftoversAreCleared(t *testing.T) {
 	s := newStore(t)
 	must(t, os.WriteFile(s.Path("a"), nil, 0o600))
@@ -269,13 +269,13 @@ func TestNewerRecordIsLeftAlone(t *testing.T) {
 	got, err := os.ReadFile(s.Path("k"))
 	must(t, err)
 	if !bytes.Equal(got, data) {
-		t.Errorf("it holds %q now", got)
+		t.Errorf("content changed to %q", got)
 	}
 	wantFiles(t, s.QuarantineDir())
 	w := OpenSweep(filepath.Dir(s.dir))
 	must(t, w.NoteBoot(s, "boot-2"))
 	if due := w.Due(time.Now(), 9); len(due) > 0 {
-		t.Errorf("it is due to be swept: %v", due)
+		t.Errorf("unexpectedly due for a sweep: %v", due)
 	}
 }
 
@@ -283,7 +283,7 @@ func TestModes(t *testing.T) {
 	s := newStore(t)
 	r := acquire(t, s, "k")
 	must(t, r.Begin(testIntent("k")))
-	must(t, r.Quarantine("to make the folder"))
+	must(t, r.Quarantine("to create the directory"))
 	must(t, r.Begin(testIntent("k")))
 	must(t, OpenSweep(filepath.Dir(s.dir)).Mark("k"))
 	state := filepath.Dir(s.dir)
@@ -325,20 +325,20 @@ func TestOpenRefuses(t *testing.T) {
 	s, err := Open(filepath.Join(state, "real"), testKind)
 	must(t, err)
 	must(t, s.Close())
-	must(t, os.Chmod(state, 0o777)) //nolint:gosec // that is what is to be refused
+	must(t, os.Chmod(state, 0o777)) //nolint:gosec // Open must reject this mode
 	if _, err := Open(filepath.Join(state, "real"), testKind); err == nil {
-		t.Error("a folder was opened that others may replace")
+		t.Error("opened a directory that other users can replace")
 	}
 }
 
 func TestOpenRefusesForeignOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give a folder away")
+		t.Skip("only root can chown a directory")
 	}
 	dir := filepath.Join(t.TempDir(), "state", "attachments")
 	must(t, os.MkdirAll(dir, 0o700))
 	if err := os.Chown(dir, 12345, -1); err != nil {
-		t.Skipf("giving a folder away: %v", err)
+		t.Skipf("chown the directory: %v", err)
 	}
 	if _, err := Open(dir, testKind); err == nil || !strings.Contains(err.Error(), "12345") {
 		t.Errorf("got %v", err)
@@ -347,7 +347,7 @@ func TestOpenRefusesForeignOwner(t *testing.T) {
 
 func TestKeyLeadsNowhereElse(t *testing.T) {
 	if _, err := newStore(t).Acquire(t.Context(), "../x"); err == nil {
-		t.Error("a key led out of the folder")
+		t.Error("a key escaped the directory")
 	}
 }
 
@@ -467,7 +467,7 @@ func TestRecordTooLarge(t *testing.T) {
 	must(t, r.Begin(testIntent("k")))
 	r.size = MaxRecord - 10
 	if err := r.Append(Phase{Phase: Done}); err == nil {
-		t.Error("a phase went beyond the limit")
+		t.Error("a phase exceeded the size limit")
 	}
 	must(t, r.Close())
 }

@@ -92,7 +92,7 @@ func TestRecordsOfVersion1(t *testing.T) {
 			}
 			for i, p := range got.Phases {
 				if p.Time.Before(began) || p.Time.After(began.Add(time.Second)) || i > 0 && !p.Time.After(got.Phases[i-1].Time) {
-					t.Errorf("phase %d is of %v", i, p.Time)
+					t.Errorf("phase %d has time %v", i, p.Time)
 				}
 			}
 			wantBody(t, got, key)

@@ -28,7 +28,7 @@ func TestSweep(t *testing.T) {
 	must(t, w.Done("a"))
 	must(t, w.Retry("a"))
 	if _, err := os.Stat(state); !os.IsNotExist(err) {
-		t.Errorf("looking for work made something: %v", err)
+		t.Errorf("checking for work created the state directory: %v", err)
 	}
 	for i, key := range []Key{"c", "a", "b"} {
 		must(t, w.Mark(key))
@@ -57,7 +57,7 @@ func TestSweep(t *testing.T) {
 
 	for _, bad := range []Key{"", "..", "a/b"} {
 		if w.Mark(bad) == nil || w.Done(bad) == nil || w.Retry(bad) == nil {
-			t.Errorf("key %q was taken", bad)
+			t.Errorf("invalid key %q was accepted", bad)
 		}
 	}
 }
@@ -105,6 +105,6 @@ func TestNoteBootInNoFile(t *testing.T) {
 		t.Error("a boot was noted through a link")
 	}
 	if _, err := os.Lstat(elsewhere); err == nil {
-		t.Error("a file was made outside the state directory")
+		t.Error("a file was created outside the state directory")
 	}
 }

@@ -78,7 +78,7 @@ func TestRestoreFlags(t *testing.T) {
 }
 
 func TestRDMANodes(t *testing.T) {
-	files := card()
+	files := nicFiles()
 	for _, name := range []string{"infiniband/mlx5_2", "infiniband_verbs/uverbs2", "infiniband_mad/umad2", "infiniband_mad/issm2"} {
 		files[root+"0000:03:00.2/"+name+"/x"] = ""
 	}
@@ -99,7 +99,7 @@ func TestRDMANodes(t *testing.T) {
 }
 
 func TestNoIOMMU(t *testing.T) {
-	files := card()
+	files := nicFiles()
 	for _, step := range []struct{ want, fix string }{
 		{"module is not loaded", "bus/pci/drivers/vfio-pci/bind"},
 		{"no IOMMU group", "module/vfio/parameters/enable_unsafe_noiommu_mode"},
@@ -131,7 +131,7 @@ func TestParseVLANProtocol(t *testing.T) {
 
 func TestSharedIOMMUGroup(t *testing.T) {
 	for other, viable := range map[string]bool{"0000:03:00.0": false, "0000:03:00.3": true} { // bound and unbound
-		files := card()
+		files := nicFiles()
 		files["bus/pci/drivers/vfio-pci/bind"] = ""
 		for _, addr := range []string{"0000:03:00.2", other} {
 			files["kernel/iommu_groups/17/devices/"+addr] = "-> ../../../../" + root + addr

@@ -26,8 +26,8 @@ func TestDump(t *testing.T) {
 		{"the third time", 2, nil, nil, 3},
 		{"the last time", maxDumps - 1, nil, nil, maxDumps},
 		{"never", maxDumps, nil, netlink.ErrDumpInterrupted, maxDumps},
-		{"another fault", 0, other, other, 1},
-		{"another fault after an interruption", 1, other, other, 2},
+		{"another error", 0, other, other, 1},
+		{"another error after an interruption", 1, other, other, 2},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -86,16 +86,16 @@ func (n *Netns) request(kind, flags, index int) (*nl.NetlinkRequest, error) {
 // do runs f on a thread inside the namespace. The thread is discarded if it cannot switch back.
 func (n *Netns) do(f func() error) error {
 	return onThread(func() (bool, error) {
-		home, err := os.Open("/proc/thread-self/ns/net")
+		original, err := os.Open("/proc/thread-self/ns/net")
 		if err != nil {
 			return true, fmt.Errorf("open own network namespace: %w", err)
 		}
-		defer home.Close()
+		defer original.Close()
 		if err := unix.Setns(int(n.file.Fd()), unix.CLONE_NEWNET); err != nil {
 			return true, fmt.Errorf("enter %s: %w", n.path, err)
 		}
 		err = f()
-		return unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil, err
+		return unix.Setns(int(original.Fd()), unix.CLONE_NEWNET) == nil, err
 	})
 }
 

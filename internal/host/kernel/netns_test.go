@@ -56,7 +56,7 @@ func TestOpenNetnsRefuses(t *testing.T) {
 		t.Errorf("fifo: got %v", err)
 	}
 	if _, err := kernel.CreateNetns(file); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("path that is taken: got %v", err)
+		t.Errorf("path already exists: got %v", err)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestListenUDP(t *testing.T) {
 		}
 	}
 	if _, err := a.ListenUDP(context.Background(), "none", netip.MustParseAddrPort("10.0.0.1:0")); !errors.Is(err, unix.ENODEV) {
-		t.Errorf("link that is not there: got %v", err)
+		t.Errorf("missing link: got %v", err)
 	}
 }
 

@@ -84,12 +84,12 @@ func TestSetDefaultRoute(t *testing.T) {
 		gws    []string // set through net1
 		want   []string
 	}{
-		"nothing asked (B50)":  {nil, nil, []string{eth4, eth6}},
-		"IPv4 alone (B48)":     {nil, []string{"10.2.0.1"}, []string{net4, eth6}},
-		"IPv6 alone":           {nil, []string{"fd02::1"}, []string{eth4, net6}},
-		"both (B49)":           {nil, []string{"10.2.0.1", "fd02::1"}, []string{net4, net6}},
-		"repeated":             {nil, []string{"10.2.0.1", "10.2.0.1", "fd02::1", "fd02::1"}, []string{net4, net6}},
-		"IPv4 written as IPv6": {nil, []string{"::ffff:10.2.0.1"}, []string{net4, eth6}},
+		"no gateway requested (B50)": {nil, nil, []string{eth4, eth6}},
+		"IPv4 alone (B48)":           {nil, []string{"10.2.0.1"}, []string{net4, eth6}},
+		"IPv6 alone":                 {nil, []string{"fd02::1"}, []string{eth4, net6}},
+		"both (B49)":                 {nil, []string{"10.2.0.1", "fd02::1"}, []string{net4, net6}},
+		"repeated":                   {nil, []string{"10.2.0.1", "10.2.0.1", "fd02::1", "fd02::1"}, []string{net4, net6}},
+		"IPv4 written as IPv6":       {nil, []string{"::ffff:10.2.0.1"}, []string{net4, eth6}},
 		"several metrics": {
 			[]string{
 				"route add default via 10.1.0.9 dev eth0 metric 100", "route add default dev net1 metric 200",
@@ -114,12 +114,12 @@ func TestSetDefaultRoute(t *testing.T) {
 			[]string{"10.2.0.1", "fd02::1"},
 			[]string{net4, net6},
 		},
-		"the asked one is second of its metric": {
+		"requested gateway is second at its metric": {
 			[]string{"route append default via 10.2.0.1 dev net1"},
 			[]string{"10.2.0.1"},
 			[]string{net4, eth6},
 		},
-		"asked gateway with another metric": {
+		"requested gateway with another metric": {
 			[]string{"route add default via 10.2.0.1 dev net1 metric 7", "-6 route add default via fd02::1 dev net1 metric 7"},
 			[]string{"10.2.0.1", "fd02::1"},
 			[]string{net4, net6},
@@ -186,7 +186,7 @@ func TestSetDefaultRouteLeavesAdvertisedOnes(t *testing.T) {
 				t.Errorf("advertised route is gone: %s", all)
 			}
 			if got := ip(t, n, "-6 route get 2001:db8::1"); !strings.Contains(got, "via fd02::1 dev net1") {
-				t.Errorf("the asked route is not preferred: %s", got)
+				t.Errorf("the requested route is not preferred: %s", got)
 			}
 		})
 	}
@@ -202,7 +202,7 @@ func TestSetDefaultRouteRefused(t *testing.T) {
 		"IPv6 out of reach":          {"net1", "fd09::1", unix.EHOSTUNREACH},
 		"own address":                {"net1", "10.2.0.2", nil},
 		"own IPv6 address":           {"net1", "fd02::2", nil},
-		"link that is not there":     {"net7", "10.2.0.1", nil},
+		"missing link":               {"net7", "10.2.0.1", nil},
 		"unspecified":                {"net1", "0.0.0.0", nil},
 		"multicast":                  {"net1", "ff02::1", nil},
 	}

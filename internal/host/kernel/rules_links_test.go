@@ -36,13 +36,13 @@ func clashes(t *testing.T, b bench, pod kernel.Namespace, want kernel.ClashError
 	all, err := b.Links(pod)
 	must(t, err)
 	if slices.ContainsFunc(all, func(o kernel.Link) bool { return o.Name == l.Name || o.MAC.String() == l.MAC.String() && l.MAC != nil }) {
-		t.Errorf("it is in the pod: %v", all)
+		t.Errorf("the link is in the pod: %v", all)
 	}
 }
 
 func moveRules() []rule {
 	return []rule{
-		{name: "a moved link is down and has no addresses; MTU, own address, alternative names and index stay", on: links, vfs: 2, run: func(on trial) {
+		{name: "a moved link is down and has no IP addresses, but keeps its MTU, MAC, alternative names and index", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			b.addAltName(t, host, l.Name, "an-alternative-name")
@@ -58,7 +58,7 @@ func moveRules() []rule {
 			alike(t, "moved", moved, before)
 			alike(t, "found", find(t, b, pod, l.Index), before)
 			if _, err := b.LinkByIndex(host, l.Index); !errors.Is(err, kernel.ErrNoLink) {
-				t.Errorf("still there: %v", err)
+				t.Errorf("the link is still on the host: %v", err)
 			}
 		}},
 		{name: "the index changes when it is taken", on: links, vfs: 2, run: func(on trial) {
@@ -71,14 +71,14 @@ func moveRules() []rule {
 				t.Errorf("%+v became %+v", l, moved)
 			}
 		}},
-		{name: "an old name that is taken over there is no obstacle", on: links, vfs: 2, run: func(on trial) {
+		{name: "move: the old name may be taken in the target namespace", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			b.other(t, pod, l.Name, 0)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
 			must(t, err)
 			if moved.Name != fakePod {
-				t.Errorf("it is %+v", moved)
+				t.Errorf("link is %+v", moved)
 			}
 		}},
 		{name: "move: the new name is taken", on: links, vfs: 2, run: func(on trial) {
@@ -87,7 +87,7 @@ func moveRules() []rule {
 			b.other(t, pod, fakePod, 0)
 			clashes(t, b, pod, kernel.ClashError{Name: fakePod}, b.Move)
 		}},
-		{name: "move: the new name is taken as an alternative one", on: links, vfs: 2, run: func(on trial) {
+		{name: "move: the new name is another link's alternative name", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pod := b.namespace(t)
 			b.other(t, pod, "other", 0)
@@ -102,13 +102,13 @@ func moveRules() []rule {
 			b.addAltName(t, host, l.Name, "other")
 			clashes(t, &same{bench: b, link: l}, pod, kernel.ClashError{Name: "other"}, b.Move)
 		}},
-		{name: "move: the new name is taken after it was looked for", on: links, vfs: 2, run: func(on trial) {
+		{name: "move: the new name is taken after the conflict check", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pod := b.namespace(t)
 			b.other(t, pod, fakePod, 0)
 			clashes(t, b, pod, kernel.ClashError{Name: fakePod}, b.moveUnchecked)
 		}},
-		{name: "move: an alternative name is taken after it was looked for", on: links, vfs: 2, run: func(on trial) {
+		{name: "move: an alternative name is taken after the conflict check", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pod := b.namespace(t)
 			b.other(t, pod, "other", 0)
@@ -116,7 +116,7 @@ func moveRules() []rule {
 			b.addAltName(t, host, l.Name, "other")
 			clashes(t, &same{bench: b, link: l}, pod, kernel.ClashError{Name: "other"}, b.moveUnchecked)
 		}},
-		{name: "there and back", on: links, vfs: 2, run: func(on trial) {
+		{name: "move to a pod and back", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
@@ -127,7 +127,7 @@ func moveRules() []rule {
 			must(t, err)
 			alike(t, "back", back, l)
 		}},
-		{name: "a link that is not there", on: links, vfs: 2, run: func(on trial) {
+		{name: "operations on a missing link", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pod := b.namespace(t)
 			const none = 4711
@@ -142,7 +142,7 @@ func moveRules() []rule {
 				}
 			}
 		}},
-		{name: "a link has its alternative names, too", on: links, vfs: 2, run: func(on trial) {
+		{name: "a link is also found by its alternative names", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			b.addAltName(t, host, l.Name, "short")
@@ -154,7 +154,7 @@ func moveRules() []rule {
 				}
 			}
 		}},
-		{name: "rename, also while it is up", on: links, vfs: 2, run: func(on trial) {
+		{name: "rename works while the link is up", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			must(t, b.SetUp(host, l.Index, true))
@@ -164,7 +164,7 @@ func moveRules() []rule {
 			alike(t, "renamed", find(t, b, host, l.Index), want)
 			must(t, b.Rename(host, l.Index, l.Name))
 		}},
-		{name: "rename: the name is taken, by name and by alternative name", on: links, vfs: 2, run: func(on trial) {
+		{name: "rename: the name is another link's name or alternative name", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			b.other(t, host, "other", 0)
@@ -173,7 +173,7 @@ func moveRules() []rule {
 			wantClash(t, b.Rename(host, l.Index, "an-alt"), kernel.ClashError{Name: "an-alt", AltName: true})
 			alike(t, "the link", find(t, b, host, l.Index), l)
 		}},
-		{name: "names that no link can have", on: links, vfs: 2, run: func(on trial) {
+		{name: "invalid link names", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			for _, name := range []string{"..", "a/b", "a b", "a:b"} {
@@ -186,7 +186,7 @@ func moveRules() []rule {
 			}
 			alike(t, "the link", find(t, b, host, l.Index), l)
 		}},
-		{name: "a link that goes down keeps its IPv4 addresses and loses those of IPv6", on: links, vfs: 2, run: func(on trial) {
+		{name: "a link that goes down keeps its IPv4 addresses and loses its IPv6 addresses", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			must(t, b.SetUp(host, l.Index, true))
@@ -194,7 +194,7 @@ func moveRules() []rule {
 			b.addAddr(t, host, l.Name, "fd09::1/64")
 			must(t, b.SetUp(host, l.Index, false))
 			if got := find(t, b, host, l.Index); len(got.Addrs) != 1 || got.Addrs[0].String() != "10.9.0.1/24" {
-				t.Errorf("it has %v", got.Addrs)
+				t.Errorf("addresses are %v", got.Addrs)
 			}
 		}},
 	}
@@ -210,7 +210,7 @@ func (s *same) subject(*testing.T) kernel.Link { return s.link }
 
 func restoreRules() []rule {
 	return []rule{
-		{name: "restore: name, alternative names, own address, MTU, up, no addresses", on: links, vfs: 2, run: func(on trial) {
+		{name: "restore: sets name, alternative names, MAC, MTU and up, and removes IP addresses", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			b.addAltName(t, host, l.Name, "to-stay")
@@ -228,14 +228,14 @@ func restoreRules() []rule {
 				alike(t, "found", find(t, b, host, l.Index), l)
 			}
 		}},
-		{name: "restore: what is left empty stays", on: links, vfs: 2, run: func(on trial) {
+		{name: "restore: unset fields are left unchanged", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			restored, err := b.Restore(host, l.Index, kernel.LinkState{})
 			must(t, err)
 			alike(t, "restored", restored, l)
 		}},
-		{name: "restore: the name is taken, the rest is done", on: links, vfs: 2, run: func(on trial) {
+		{name: "restore: the name is taken, other settings are still applied", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			b.other(t, host, "other", 0)
@@ -244,7 +244,7 @@ func restoreRules() []rule {
 			l.MTU, l.Up = 1400, true
 			alike(t, "restored", restored, l)
 		}},
-		{name: "restore: an alternative name is taken, the rest is done", on: links, vfs: 2, run: func(on trial) {
+		{name: "restore: an alternative name is taken, other settings are still applied", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			b.other(t, host, "other", 0)
@@ -272,11 +272,11 @@ func namespaceRules() []rule {
 			}
 			wrong := kernel.Namespace{Path: first.Path, ID: second.ID}
 			if _, err := b.Links(wrong); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("another one at the path: %v", err)
+				t.Errorf("different namespace at the same path: %v", err)
 			}
 			b.destroy(t, first)
 			if _, err := b.NamespaceID(first.Path); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("gone: %v", err)
+				t.Errorf("deleted namespace: %v", err)
 			}
 			l := b.subject(t)
 			for _, ns := range []kernel.Namespace{first, wrong} {
@@ -286,7 +286,7 @@ func namespaceRules() []rule {
 			}
 			alike(t, "the link", find(t, b, host, l.Index), l)
 		}},
-		{name: "a virtual link ends with its namespace", on: virtual, vfs: 2, run: func(on trial) {
+		{name: "a virtual link is deleted with its namespace", on: virtual, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pod := b.namespace(t)
 			b.other(t, pod, "other", 0)
@@ -300,7 +300,7 @@ func namespaceRules() []rule {
 				t.Errorf("%v became %v", before, after)
 			}
 		}},
-		{name: "a VF comes home from a namespace that ends: down, without addresses, by the name that it had there", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a VF returns to the host when its namespace is deleted: down, without addresses, under its pod name", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			b.addAltName(t, host, l.Name, "an-alternative-name")
@@ -310,9 +310,9 @@ func namespaceRules() []rule {
 			b.addAddr(t, pod, fakePod, "10.9.0.1/24")
 			b.destroy(t, pod)
 			l.Name, l.AltNames = fakePod, []string{"an-alternative-name"}
-			alike(t, "home", linkOf(t, b, host, l.PCI), l)
+			alike(t, "returned link", linkOf(t, b, host, l.PCI), l)
 		}},
-		{name: "a second VF comes home as devN when its name is taken", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a second VF returns to the host as devN when its name is taken", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			first, second := b.namespace(t), b.namespace(t)
 			addrs := vfAddrs(t, b, b.pf(0))
@@ -327,10 +327,10 @@ func namespaceRules() []rule {
 			index := must1(b.LinkOf(second, addrs[1]))(t).Index
 			b.destroy(t, second)
 			if l := linkOf(t, b, host, addrs[1]); l.Name != devName(index) {
-				t.Errorf("the second is %+v, and had the index %d", l, index)
+				t.Errorf("second VF is %+v, its index was %d", l, index)
 			}
 		}},
-		{name: "an alternative name that is taken at home is lost", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "an alternative name that is taken on the host is dropped", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			moved, err := b.Move(host, l.Index, pod, fakePod)
@@ -339,18 +339,18 @@ func namespaceRules() []rule {
 			b.addAltName(t, pod, fakePod, "free")
 			b.other(t, host, "other", 0)
 			b.destroy(t, pod)
-			home := linkOf(t, b, host, moved.PCI)
-			if home.Name != fakePod || !slices.Equal(home.AltNames, []string{"free"}) {
-				t.Errorf("it came as %+v", home)
+			onHost := linkOf(t, b, host, moved.PCI)
+			if onHost.Name != fakePod || !slices.Equal(onHost.AltNames, []string{"free"}) {
+				t.Errorf("returned link is %+v", onHost)
 			}
 		}},
-		{name: "a dummy is made once, and removed", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a dummy link can be created only once, and removed", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pod := b.namespace(t)
 			d, err := b.AddDummy(pod, "dummy0")
 			must(t, err)
 			if d.Name != "dummy0" || d.Kind != "dummy" || d.Up || d.PCI != "" || d.MTU != 1500 {
-				t.Errorf("made %+v", d)
+				t.Errorf("created %+v", d)
 			}
 			b.addAltName(t, pod, "dummy0", "an-alt")
 			for _, name := range []string{"dummy0", "an-alt"} {
@@ -363,7 +363,7 @@ func namespaceRules() []rule {
 				t.Errorf("removed: %v", err)
 			}
 		}},
-		{name: "a link that is no virtual one is not removed", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a physical link cannot be removed", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l := b.subject(t)
 			lo, err := b.Link(host, "lo")

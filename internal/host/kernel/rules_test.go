@@ -51,7 +51,7 @@ const (
 	vfs           // needs the lab VM's VFs
 )
 
-// machine is what the fake and the real one have in common.
+// machine is the interface shared by kernel.Machine and its fake.
 type machine interface {
 	Functions() ([]kernel.Function, error)
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
@@ -154,7 +154,7 @@ func linkOf(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) ker
 // gone waits until a function has no link in a namespace.
 func gone(t *testing.T, b bench, ns kernel.Namespace, addr kernel.PCIAddr) {
 	t.Helper()
-	eventually.True(t, "end of the link of "+string(addr), func() bool {
+	eventually.True(t, "removal of the link of "+string(addr), func() bool {
 		_, err := b.LinkOf(ns, addr)
 		return err != nil
 	})

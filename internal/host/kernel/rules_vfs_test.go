@@ -48,7 +48,7 @@ func wantNumVFs(t *testing.T, b bench, pf kernel.PCIAddr, n int) {
 	f, err := b.Function(pf)
 	must(t, err)
 	if addrs := vfAddrs(t, b, pf); f.NumVFs != n || len(addrs) != n {
-		t.Errorf("%s says %d VFs and has %v, not %d", pf, f.NumVFs, addrs, n)
+		t.Errorf("%s reports %d VFs and has %v, want %d", pf, f.NumVFs, addrs, n)
 	}
 }
 
@@ -83,7 +83,7 @@ func numberRules() []rule {
 				t.Error(diff)
 			}
 		}},
-		{name: "numvfs 4→2 is refused, 4→4 is nothing, more than there can be is refused", on: vfs, vfs: 4, run: func(on trial) {
+		{name: "numvfs 4→2 is refused, 4→4 is a no-op, more than the maximum is refused", on: vfs, vfs: 4, run: func(on trial) {
 			t, b := on.t, on.bench
 			before := must1(b.LinkOf(host, vfAddrs(t, b, b.pf(0))[3]))(t)
 			for n, want := range map[int]error{2: syscall.EBUSY, 5: syscall.EBUSY, 4: nil, 8: syscall.ERANGE, -1: syscall.EINVAL} {
@@ -115,7 +115,7 @@ func numberRules() []rule {
 				t.Errorf("VF: %v", err)
 			}
 		}},
-		{name: "numvfs of what is no PF, and of none", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "numvfs of a VF or a missing function fails", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			for _, addr := range []kernel.PCIAddr{b.subject(t).PCI, "0000:ff:1f.7"} {
 				if err := b.SetNumVFs(addr, 1); !errors.Is(err, fs.ErrNotExist) {
@@ -123,7 +123,7 @@ func numberRules() []rule {
 				}
 			}
 		}},
-		{name: "links of VFs come late", on: vfs, run: func(on trial) {
+		{name: "VF links appear after a delay", on: vfs, run: func(on trial) {
 			t, b := on.t, on.bench
 			appear := b.late(t, b.pf(0), 2)
 			wantNumVFs(t, b, b.pf(0), 2)
@@ -140,7 +140,7 @@ func numberRules() []rule {
 				}
 			}
 		}},
-		{name: "two PFs have VFs of their own", on: vfs, vfs: 2, twoPFs: true, run: func(on trial) {
+		{name: "the VFs of two PFs are independent", on: vfs, vfs: 2, twoPFs: true, run: func(on trial) {
 			t, b := on.t, on.bench
 			must(t, b.SetVF(b.pf(0), 1, kernel.VFChange{VLAN: new(100)}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 1, VLAN: 100})
@@ -158,7 +158,7 @@ func numberRules() []rule {
 
 func vfRules() []rule {
 	return []rule{
-		{name: "VLAN and QoS of a VF with values from before, and back", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "VLAN and QoS of a VF can be changed separately and restored", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pf := b.pf(0)
 			wantVF(t, b, pf, kernel.VF{ID: 0, Trust: new(false), Spoof: new(true)})
@@ -176,7 +176,7 @@ func vfRules() []rule {
 			must(t, b.SetVF(pf, 0, kernel.VFChange{VLAN: new(0)}))
 			wantVF(t, b, pf, kernel.VF{ID: 0})
 		}},
-		{name: "values that no VF can have", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "invalid VF settings are refused", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			for _, c := range []kernel.VFChange{{VLAN: new(-1)}, {VLAN: new(4095)}, {QoS: new(8)}, {QoS: new(-1)}, {MAC: mac("02:00:00:00:00:00:00:01")}} {
 				if err := b.SetVF(b.pf(0), 0, c); !errors.Is(err, syscall.EINVAL) {
@@ -196,22 +196,22 @@ func vfRules() []rule {
 			must(t, b.SetVF(b.pf(0), 1, kernel.VFChange{Trust: new(false), Spoof: new(true)}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 1, Trust: new(false), Spoof: new(true)})
 		}},
-		{name: "the own address that the PF sets while the VF is up is taken when it comes up again", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a MAC set through the PF while the VF is up applies when the VF next comes up", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, fixed := b.subject(t), mac("02:aa:00:00:00:01")
 			must(t, b.SetUp(host, l.Index, true))
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: fixed})
 			if got := find(t, b, host, l.Index); got.MAC.String() != l.MAC.String() {
-				t.Errorf("it has %s at once", got.MAC)
+				t.Errorf("MAC changed immediately to %s", got.MAC)
 			}
 			must(t, b.SetUp(host, l.Index, false))
 			must(t, b.SetUp(host, l.Index, true))
 			if got := find(t, b, host, l.Index); got.MAC.String() != fixed.String() {
-				t.Errorf("it has %s", got.MAC)
+				t.Errorf("MAC is %s", got.MAC)
 			}
 		}},
-		{name: "the own address that the PF sets is taken when the driver is bound again, and when it comes up", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a MAC set through the PF applies after the VF is rebound and brought up", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, fixed := b.subject(t), mac("02:aa:00:00:00:02")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
@@ -220,10 +220,10 @@ func vfRules() []rule {
 			l = linkOf(t, b, host, l.PCI)
 			must(t, b.SetUp(host, l.Index, true))
 			if got := find(t, b, host, l.Index); got.MAC.String() != fixed.String() {
-				t.Errorf("it has %s", got.MAC)
+				t.Errorf("MAC is %s", got.MAC)
 			}
 		}},
-		{name: "a VF's own address is refused when its PF fixed one, until the PF takes that back", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a VF cannot change a MAC set through the PF until the PF clears it", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, fixed, mine := b.subject(t), mac("02:aa:00:00:00:03"), mac("02:bb:00:00:00:03")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed}))
@@ -235,16 +235,16 @@ func vfRules() []rule {
 				t.Errorf("error is %v", err)
 			}
 			if got.MAC.String() != fixed.String() || got.MTU != 1400 || !got.Up {
-				t.Errorf("it is %+v", got)
+				t.Errorf("link is %+v", got)
 			}
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: mac("00:00:00:00:00:00")}))
 			got, err = b.Restore(host, l.Index, want)
 			if err != nil || got.MAC.String() != mine.String() {
-				t.Errorf("it is %+v, %v", got, err)
+				t.Errorf("link is %+v, %v", got, err)
 			}
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: mine})
 		}},
-		{name: "a trusted VF may set its own address all the same", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a trusted VF can change a MAC set through the PF", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, fixed, mine := b.subject(t), mac("02:aa:00:00:00:05"), mac("02:bb:00:00:00:05")
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{MAC: fixed, Trust: new(true)}))
@@ -252,11 +252,11 @@ func vfRules() []rule {
 			want.MAC, want.Up = mine, true
 			got, err := b.Restore(host, l.Index, want)
 			if err != nil || got.MAC.String() != mine.String() {
-				t.Errorf("it is %+v, %v", got, err)
+				t.Errorf("link is %+v, %v", got, err)
 			}
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, MAC: mine})
 		}},
-		{name: "what the PF keeps of a VF stays when the VF's namespace ends", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "VF settings on the PF survive deletion of the VF's namespace", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			l, pod := b.subject(t), b.namespace(t)
 			kept := kernel.VF{ID: 0, MAC: mac("02:aa:00:00:00:04"), VLAN: 100, QoS: 3, Trust: new(false), Spoof: new(false)}
@@ -269,14 +269,14 @@ func vfRules() []rule {
 			linkOf(t, b, host, l.PCI)
 			wantVF(t, b, b.pf(0), kept)
 		}},
-		{name: "VFs that are made anew have nothing of the old ones", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "recreated VFs have default settings", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(100), QoS: new(3), Trust: new(true), Spoof: new(false)}))
 			must(t, b.SetNumVFs(b.pf(0), 0))
 			must(t, b.SetNumVFs(b.pf(0), 1))
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, Trust: new(false), Spoof: new(true)})
 		}},
-		{name: "a PF that refuses VLANs (switchdev) changes nothing", injected: "no NIC at hand has that mode", vfs: 2, run: func(on trial) {
+		{name: "a PF that refuses VLANs (switchdev) changes nothing", injected: "no available NIC supports switchdev", vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			b.(*fakeBench).Fail("SetVF", syscall.EOPNOTSUPP)
 			if err := b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(1)}); !errors.Is(err, syscall.EOPNOTSUPP) {
@@ -300,7 +300,7 @@ func driverRules() []rule {
 			}
 			must(t, b.Rename(host, pf.Index, pf.Name))
 		}},
-		{name: "a PF that is in another namespace has VFs, and tells nothing of them", on: vfs, vfs: 2, run: func(on trial) {
+		{name: "a PF in another namespace keeps its VFs, but their settings cannot be read", on: vfs, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			pf, pod := linkOf(t, b, host, b.pf(0)), b.namespace(t)
 			moved, err := b.Move(host, pf.Index, pod, "pf")
@@ -352,11 +352,11 @@ func driverRules() []rule {
 			}
 			wantVF(t, b, b.pf(0), kernel.VF{ID: 0, VLAN: 100})
 			b.bind(t, l.PCI, "igbvf")
-			if home := linkOf(t, b, host, l.PCI); home.Up || home.Name == fakePod || len(home.AltNames) != 0 {
-				t.Errorf("%+v", home)
+			if onHost := linkOf(t, b, host, l.PCI); onHost.Up || onHost.Name == fakePod || len(onHost.AltNames) != 0 {
+				t.Errorf("%+v", onHost)
 			}
 		}},
-		{name: "the VFs' driver is loaded again", on: vfs, run: func(on trial) {
+		{name: "the VF driver is reloaded", on: vfs, run: func(on trial) {
 			t, b := on.t, on.bench
 			appear := b.late(t, b.pf(0), 1)
 			must(t, b.SetVF(b.pf(0), 0, kernel.VFChange{VLAN: new(100)}))
@@ -382,13 +382,13 @@ func driverRules() []rule {
 			b.bind(t, l.PCI, "igbvf")
 			linkOf(t, b, host, l.PCI)
 		}},
-		{name: "changes are told: at the start, of links, of numbers of VFs", on: vfs, run: func(on trial) {
+		{name: "Watch reports once at startup, then on link and VF count changes", on: vfs, run: func(on trial) {
 			t, b := on.t, on.bench
 			var fromUevent atomic.Int64
 			next := func(what string, change func()) {
 				before := fromUevent.Load()
 				change()
-				eventually.True(t, "to be told of "+what, func() bool { return fromUevent.Load() > before })
+				eventually.True(t, "a notification for "+what, func() bool { return fromUevent.Load() > before })
 			}
 			watch(t, b, &fromUevent, func() {
 				pf := linkOf(t, b, host, b.pf(0))
@@ -401,17 +401,17 @@ func driverRules() []rule {
 				next("no VFs", func() { must(t, b.SetNumVFs(b.pf(0), 0)) })
 			})
 		}},
-		{name: "changes are told: of ordinary links", on: links, vfs: 2, run: func(on trial) {
+		{name: "Watch reports changes to ordinary links", on: links, vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			var fromUevent atomic.Int64
 			l := b.subject(t)
 			watch(t, b, &fromUevent, func() {
 				before := fromUevent.Load()
 				must(t, b.SetUp(host, l.Index, true))
-				eventually.True(t, "to be told", func() bool { return fromUevent.Load() > before })
+				eventually.True(t, "a notification", func() bool { return fromUevent.Load() > before })
 			})
 		}},
-		{name: "functions that cannot be read are named, the others are listed", injected: "no sysfs at hand refuses to be read", vfs: 2, run: func(on trial) {
+		{name: "Functions reports unreadable functions and lists the others", injected: "a real sysfs cannot be made to fail reads", vfs: 2, run: func(on trial) {
 			t, b := on.t, on.bench
 			b.(*fakeBench).Fail("Functions", syscall.EIO)
 			all, err := b.Functions()
@@ -428,7 +428,7 @@ func watch(t *testing.T, b bench, fromUevent *atomic.Int64, f func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- b.Watch(ctx, func() { fromUevent.Add(1) }) }()
-	eventually.True(t, "to be told at the start", func() bool { return fromUevent.Load() > 0 })
+	eventually.True(t, "the initial notification", func() bool { return fromUevent.Load() > 0 })
 	f()
 	cancel()
 	if err := <-done; err != nil {

@@ -42,8 +42,8 @@ const (
 	root   = "devices/pci0000:00/0000:00:02.0/"
 )
 
-// card is a PF with two VFs behind a bridge, and a disk beside it.
-func card() map[string]string {
+// nicFiles describes a PF with two VFs behind a bridge, and a disk beside it.
+func nicFiles() map[string]string {
 	files := map[string]string{
 		"devices/pci0000:00/0000:00:03.0/class": "0x010000\n",
 		listed + "0000:00:03.0":                 "-> ../../../devices/pci0000:00/0000:00:03.0",
@@ -70,7 +70,7 @@ func card() map[string]string {
 	return files
 }
 
-func cardFunctions() []kernel.Function {
+func nicFunctions() []kernel.Function {
 	f := kernel.Function{
 		Class: 0x020000, Vendor: "0x15b3", Device: "0x101d", Driver: "mlx5_core", VFID: -1, NUMANode: 1, PCIeRoot: "pci0000:00",
 	}
@@ -87,7 +87,7 @@ func TestFunctions(t *testing.T) {
 		want    func(all []kernel.Function) []kernel.Function
 		wantErr string
 	}{
-		"a card": {},
+		"a NIC": {},
 		"representors": {
 			change: func(files map[string]string) {
 				delete(files, root+"0000:03:00.0/net/ens1f0/x")
@@ -100,7 +100,7 @@ func TestFunctions(t *testing.T) {
 				return all
 			},
 		},
-		"told by uevent": {
+		"read from uevent": {
 			change: func(files map[string]string) {
 				for _, addr := range []string{"0000:03:00.0", "0000:03:00.2", "0000:03:00.3"} {
 					for _, attr := range []string{"class", "vendor", "device"} {
@@ -114,21 +114,21 @@ func TestFunctions(t *testing.T) {
 				files["devices/pci0000:00/0000:00:03.0/uevent"] = "DRIVER=nvme\nPCI_CLASS=10802\nPCI_ID=8086:0001\n"
 			},
 		},
-		"uevents that tell too little": {
+		"incomplete uevents": {
 			change: func(files map[string]string) {
 				files[root+"0000:03:00.0/uevent"] = "DRIVER=other\nPCI_CLASS=20000\nPCI_ID=15B3\n"
 				files[root+"0000:03:00.2/uevent"] = "DRIVER=other\nPCI_CLASS=0x20000\nPCI_ID=15B3:101D\n"
 				files[root+"0000:03:00.3/uevent"] = "-> /etc/passwd"
 			},
 		},
-		"one without uevent beside others": {
+		"one function without a uevent file": {
 			change: func(files map[string]string) {
 				for _, addr := range []string{"0000:03:00.0", "0000:03:00.3"} {
 					files[root+addr+"/uevent"] = "PCI_CLASS=20000\nPCI_ID=15B3:101D\n"
 				}
 			},
 		},
-		"an attribute that is no number": {
+		"non-numeric attribute": {
 			change: func(files map[string]string) { files[root+"0000:03:00.2/numa_node"] = "all\n" },
 			want: func(all []kernel.Function) []kernel.Function {
 				all[1].NUMANode = -1
@@ -136,12 +136,12 @@ func TestFunctions(t *testing.T) {
 			},
 			wantErr: "read PCI function 0000:03:00.2: read numa_node",
 		},
-		"a class that is no number": {
+		"non-numeric class": {
 			change:  func(files map[string]string) { files[root+"0000:03:00.3/class"] = "network\n" },
 			want:    func(all []kernel.Function) []kernel.Function { return all[:2] },
 			wantErr: "read class of 0000:03:00.3",
 		},
-		"a VF that its PF does not know": {
+		"a VF that its PF does not list": {
 			change: func(files map[string]string) { delete(files, root+"0000:03:00.0/virtfn1") },
 			want: func(all []kernel.Function) []kernel.Function {
 				all[2].VFID = -1
@@ -149,11 +149,11 @@ func TestFunctions(t *testing.T) {
 			},
 			wantErr: "PF 0000:03:00.0 has no virtfn link to 0000:03:00.3",
 		},
-		"one that goes while it is read": {
+		"function removed while it is read": {
 			change: func(files map[string]string) { delete(files, root+"0000:03:00.3/class") },
 			want:   func(all []kernel.Function) []kernel.Function { return all[:2] },
 		},
-		"a name that is no address": {
+		"name is not a PCI address": {
 			change:  func(files map[string]string) { files[listed+"nonsense/class"] = "0x020000\n" },
 			wantErr: `"nonsense" is not a PCI address`,
 		},
@@ -167,7 +167,7 @@ func TestFunctions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			files, want := card(), cardFunctions()
+			files, want := nicFiles(), nicFunctions()
 			if test.change != nil {
 				test.change(files)
 			}
@@ -186,8 +186,8 @@ func TestFunctions(t *testing.T) {
 }
 
 func TestFunction(t *testing.T) {
-	m := tree(t, card())
-	for _, want := range cardFunctions() {
+	m := tree(t, nicFiles())
+	for _, want := range nicFunctions() {
 		if got, err := m.Function(want.Addr); err != nil || cmp.Diff(want, got) != "" {
 			t.Errorf("%s: %v\n%s", want.Addr, err, cmp.Diff(want, got))
 		}
@@ -196,10 +196,10 @@ func TestFunction(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := m.Function("../0000:03:00.2"); err == nil {
-		t.Error("a path was taken for an address")
+		t.Error("a path was accepted as a PCI address")
 	}
 	if _, err := m.VF("0000:03:00.0", 0); !errors.Is(err, kernel.ErrNoLink) {
-		t.Errorf("VF of a PF whose link is not there: %v", err)
+		t.Errorf("VF of a PF without a link: %v", err)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestOpenWithoutSysfs(t *testing.T) {
 }
 
 func TestSetNumVFsWrites(t *testing.T) {
-	m := tree(t, card())
+	m := tree(t, nicFiles())
 	must(t, m.SetNumVFs("0000:03:00.0", 4))
 	if f, err := m.Function("0000:03:00.0"); err != nil || f.NumVFs != 4 {
 		t.Errorf("%+v, %v", f, err)
@@ -225,7 +225,7 @@ func TestSetNumVFsWrites(t *testing.T) {
 		t.Error(err)
 	}
 	if err := m.SetNumVFs("../x", 4); err == nil {
-		t.Error("a path was taken for an address")
+		t.Error("a path was accepted as a PCI address")
 	}
 }
 

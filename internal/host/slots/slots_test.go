@@ -291,7 +291,7 @@ func TestDelegateKeepsTheSlot(t *testing.T) {
 	must(t, err)
 	var delegate int
 	if _, err := fmt.Sscan(line, &delegate); err != nil {
-		t.Fatalf("helper says %q", line)
+		t.Fatalf("helper printed %q", line)
 	}
 	l, err := Open(state, 2)
 	must(t, err)

@@ -55,7 +55,7 @@ func TestLook(t *testing.T) {
 	urgent, err := l.Take(t.Context(), true)
 	must(t, err)
 	if u := look(); u.InUse != 4 {
-		t.Errorf("an urgent one more: %+v", u)
+		t.Errorf("with another urgent call: %+v", u)
 	}
 	cancel()
 	waiters.Wait()

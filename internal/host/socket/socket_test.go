@@ -12,18 +12,18 @@ import (
 	"github.com/weftnet/weft/internal/host/socket"
 )
 
-func TestFolderOfOthers(t *testing.T) {
+func TestUnsafeDirectory(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode os.FileMode
 		uid  int
 		want string // part of the error, or "" for success
 	}{
-		"private":             {0o700, 0, ""},
-		"readable":            {0o755, 0, ""},
-		"of the group":        {0o775, 0, "other users can write to directory"},
-		"of all":              {0o777, 0, "(mode 0777)"},
-		"of all, with sticky": {0o777 | os.ModeSticky, 0, "(mode 1777)"},
-		"of another user":     {0o700, 4711, "belongs to user 4711"},
+		"private":        {0o700, 0, ""},
+		"readable":       {0o755, 0, ""},
+		"group-writable": {0o775, 0, "other users can write to directory"},
+		"world-writable": {0o777, 0, "(mode 0777)"},
+		"sticky":         {0o777 | os.ModeSticky, 0, "(mode 1777)"},
+		"other owner":    {0o700, 4711, "belongs to user 4711"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "run")

@@ -40,13 +40,13 @@ func TestAnnotate(t *testing.T) {
 		"a conflict":        {fault: kubetest.Fault{Status: 409, Times: 3}, patches: 4, gets: 3, want: "new(was )"},
 		"conflicts only":    {fault: kubetest.Fault{Status: 409}, code: 409, patches: -1, gets: -1},
 		"a refusal":         {fault: kubetest.Fault{Status: 422}, code: 422, patches: 3, gets: 3},
-		"a server away":     {fault: kubetest.Fault{Status: 503}, code: 503, patches: 1, text: "patch pods/status of pod default/web at "},
+		"unavailable":       {fault: kubetest.Fault{Status: 503}, code: 503, patches: 1, text: "patch pods/status of pod default/web at "},
 		"busy":              {fault: kubetest.Fault{Status: 429, RetryAfter: 1}, code: 429, patches: 1},
 		"no permission":     {fault: kubetest.Fault{Status: 403}, code: 403, patches: 1, text: "the agent lacks the RBAC permission patch on pods/status: "},
 		"a hang":            {fault: kubetest.Fault{Hang: true}, patches: 1, text: "timed out"},
 		"another writer":    {fault: kubetest.Fault{Before: nil, Times: 1}, change: func(s *kubetest.Server) { s.Annotate("default", "web", statusKey, "theirs") }, patches: 2, gets: 1, want: "new(was theirs)"},
 		"gone":              {change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, err: ErrNotFound, code: 404, patches: 1},
-		"made anew":         {change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u-web", "u-2", 1)) }, err: ErrReplaced, patches: 1, gets: 1},
+		"pod recreated":     {change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u-web", "u-2", 1)) }, err: ErrReplaced, patches: 1, gets: 1},
 		"an answer is lost": {fault: kubetest.Fault{DropAfter: true, Times: 1}, patches: 1, text: "EOF", want: "new(was )"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -157,13 +157,13 @@ func TestOtherNodes(t *testing.T) {
 }
 
 // A missing CRD means no configuration. It causes no warning and is picked up once installed.
-func TestDefinitionComesAndGoes(t *testing.T) {
+func TestCRDAddedAndRemoved(t *testing.T) {
 	server := kubetest.New(t)
 	server.Apply(config("n1", 1, 3))
 	server.Withhold(resource, true)
 	f := start(t, server)
 	f.next("none")
-	eventually.True(t, "looks for it", func() bool { return server.Count("list", resource) > 5 })
+	eventually.True(t, "repeated list requests", func() bool { return server.Count("list", resource) > 5 })
 	if f.SyncError() != nil || f.logged("waiting for the network driver's CRD") != 1 || f.logged("WARN") != 0 {
 		t.Errorf("behind: %v; log:\n%s", f.SyncError(), f.log.String())
 	}
@@ -191,7 +191,7 @@ func TestOneNotServedIsNotBelieved(t *testing.T) {
 }
 
 // The last known configuration survives an outage.
-func TestServerAway(t *testing.T) {
+func TestServerUnavailable(t *testing.T) {
 	for name, fault := range map[string]kubetest.Fault{
 		"refuses":           {Resource: resource, Status: 403},
 		"is overloaded":     {Resource: resource, Status: 429, RetryAfter: 1},
@@ -216,7 +216,7 @@ func TestServerAway(t *testing.T) {
 			server.Heal()
 			server.Apply(config("n1", 2, 5))
 			f.next("n1 of generation 2 has 5")
-			eventually.True(t, "it to be well", func() bool { return f.SyncError() == nil })
+			eventually.True(t, "the watch to recover", func() bool { return f.SyncError() == nil })
 			if n := f.logged("WARN"); n == 0 || n > 6 {
 				t.Errorf("%d warnings:\n%s", n, f.log.String())
 			}
@@ -228,7 +228,7 @@ func TestServerAway(t *testing.T) {
 		f := start(t, server)
 		f.next("n1 of generation 1 has 3")
 		server.Stop()
-		eventually.True(t, "a fault", func() bool { return f.SyncError() != nil })
+		eventually.True(t, "an error", func() bool { return f.SyncError() != nil })
 		server.Apply(config("n1", 2, 5))
 		f.quiet()
 		server.Start()
@@ -242,6 +242,6 @@ func TestNewNamesFaults(t *testing.T) {
 		t.Fatal("nothing at all is accepted")
 	}
 	if d := cmp.Diff("node: is missing\nconn: is missing", err.Error()); d != "" {
-		t.Errorf("faults (-want +got):\n%s", d)
+		t.Errorf("errors (-want +got):\n%s", d)
 	}
 }

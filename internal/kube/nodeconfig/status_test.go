@@ -52,7 +52,7 @@ func reasons(server *kubetest.Server) (all []string) {
 	return all
 }
 
-// set sets a status, and waits until the follower has seen what it wrote.
+// set sets a status and waits until the watch delivers the write.
 func set(t *testing.T, server *kubetest.Server, f *follower, c *v2alpha1.CiliumNetworkDriverNodeConfig, want []metav1.Condition) {
 	t.Helper()
 	if err := f.SetStatus(t.Context(), c, want); err != nil {
@@ -74,7 +74,7 @@ func TestSetStatus(t *testing.T) {
 	}
 	set(t, server, f, c, accepted("True", "Valid", ""))
 	if n := server.Count("patch", resource); n != 1 {
-		t.Errorf("%d patches for one and the same status", n)
+		t.Errorf("%d patches for the same status", n)
 	}
 	set(t, server, f, c, accepted("False", "Invalid", "spec.pools[0].name: …"))
 	set(t, server, f, c, accepted("False", "Invalid", "spec.pools[1].name: …"))
@@ -163,12 +163,12 @@ func TestSetStatusOfAnother(t *testing.T) {
 }
 
 // If the CRD has no conditions, they become events and the write is not retried.
-func TestSetStatusOfOldDefinition(t *testing.T) {
+func TestSetStatusWithOldCRD(t *testing.T) {
 	bare := `{"apiVersion":"cilium.io/v2alpha1","kind":"CiliumNetworkDriverNodeConfig","metadata":{"name":"n1","uid":"uid-n1","generation":1},"spec":{}}`
 	for name, errs := range map[string][]kubetest.Fault{
-		"has no status":         {{Verb: "patch", Resource: resource, Times: 1, Status: 404}},
-		"has another status":    {{Verb: "patch", Resource: resource, Times: 1, Status: 500}, {Verb: "patch", Resource: resource, Times: 1, Body: bare}},
-		"drops what it has not": {{Verb: "patch", Resource: resource, Times: 1, Body: bare}},
+		"has no status":        {{Verb: "patch", Resource: resource, Times: 1, Status: 404}},
+		"has another status":   {{Verb: "patch", Resource: resource, Times: 1, Status: 500}, {Verb: "patch", Resource: resource, Times: 1, Body: bare}},
+		"drops unknown fields": {{Verb: "patch", Resource: resource, Times: 1, Body: bare}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := kubetest.New(t)

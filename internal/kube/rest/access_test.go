@@ -62,7 +62,7 @@ func TestAllowed(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d := cmp.Diff(test.spec, body.Spec); d != "" || r.Resource != test.resource || r.Verb != "create" {
-				t.Errorf("asked %s %s (-want +got):\n%s", r.Verb, r.Resource, d)
+				t.Errorf("request %s %s (-want +got):\n%s", r.Verb, r.Resource, d)
 			}
 		})
 	}

@@ -131,24 +131,24 @@ func TestFaults(t *testing.T) {
 		err      string        // after "get pod default/web at URL: "; "" = success
 		requests int           // exactly; 0 = more than one
 	}{
-		"forbidden":                {kubetest.Fault{Status: 403}, 0, "server returned 403 Forbidden: injected failure", 1},
-		"unauthorized":             {kubetest.Fault{Status: 401}, 0, "server returned 401 Unauthorized: injected failure", 1},
-		"conflict":                 {kubetest.Fault{Status: 409}, 0, "server returned 409 Conflict: injected failure", 1},
-		"a page that is not there": {kubetest.Fault{Status: 404, Plain: true}, 0, "server returned 404 Not Found: 404 page", 1},
-		"too many":                 {kubetest.Fault{Status: 429, Times: 2}, 0, "", 3},
-		"too many, come back":      {kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, 0, "", 2},
-		"too many for long":        {kubetest.Fault{Status: 429, RetryAfter: 60}, time.Second, "timed out; last response: 429 Too Many Requests: injected failure", 1},
-		"away for a moment":        {kubetest.Fault{Status: 503, Times: 3}, 0, "", 4},
-		"away for good":            {kubetest.Fault{Status: 503}, 400 * time.Millisecond, "timed out; last response: 503 Service Unavailable: injected failure", 0},
-		"broken":                   {kubetest.Fault{Status: 500, Times: 1}, 0, "", 2},
-		"hang":                     {kubetest.Fault{Hang: true}, 200 * time.Millisecond, "timed out", 1},
-		"slow":                     {kubetest.Fault{Delay: 300 * time.Millisecond}, 0, "", 1},
-		"hangs up once":            {kubetest.Fault{Drop: true, Times: 1}, 0, "", 0},
-		"redirect":                 {kubetest.Fault{Redirect: "https://elsewhere.example/x"}, 0, `refusing to follow a redirect: 307 to "https://elsewhere.example/x"`, 1},
-		"half a body once":         {kubetest.Fault{Truncate: true, Times: 1}, 0, "", 2},
-		"garbage":                  {kubetest.Fault{Body: "<html>"}, 0, "unexpected response; check that the address is a Kubernetes API server: invalid character '<' looking for beginning of value", 1},
-		"another object":           {kubetest.Fault{Body: `{"kind":"Pod","metadata":{"name":"db","namespace":"default"}}`}, 0, `unexpected response; check that the address is a Kubernetes API server: got "Pod" "default/db"`, 1},
-		"no metadata":              {kubetest.Fault{Body: `{"kind":"Pod"}`}, 0, "unexpected response; check that the address is a Kubernetes API server: object has no metadata", 1},
+		"forbidden":           {kubetest.Fault{Status: 403}, 0, "server returned 403 Forbidden: injected failure", 1},
+		"unauthorized":        {kubetest.Fault{Status: 401}, 0, "server returned 401 Unauthorized: injected failure", 1},
+		"conflict":            {kubetest.Fault{Status: 409}, 0, "server returned 409 Conflict: injected failure", 1},
+		"missing page":        {kubetest.Fault{Status: 404, Plain: true}, 0, "server returned 404 Not Found: 404 page", 1},
+		"too many":            {kubetest.Fault{Status: 429, Times: 2}, 0, "", 3},
+		"429, then success":   {kubetest.Fault{Status: 429, RetryAfter: 1, Times: 1}, 0, "", 2},
+		"too many for long":   {kubetest.Fault{Status: 429, RetryAfter: 60}, time.Second, "timed out; last response: 429 Too Many Requests: injected failure", 1},
+		"briefly unavailable": {kubetest.Fault{Status: 503, Times: 3}, 0, "", 4},
+		"always unavailable":  {kubetest.Fault{Status: 503}, 400 * time.Millisecond, "timed out; last response: 503 Service Unavailable: injected failure", 0},
+		"broken":              {kubetest.Fault{Status: 500, Times: 1}, 0, "", 2},
+		"hang":                {kubetest.Fault{Hang: true}, 200 * time.Millisecond, "timed out", 1},
+		"slow":                {kubetest.Fault{Delay: 300 * time.Millisecond}, 0, "", 1},
+		"hangs up once":       {kubetest.Fault{Drop: true, Times: 1}, 0, "", 0},
+		"redirect":            {kubetest.Fault{Redirect: "https://elsewhere.example/x"}, 0, `refusing to follow a redirect: 307 to "https://elsewhere.example/x"`, 1},
+		"half a body once":    {kubetest.Fault{Truncate: true, Times: 1}, 0, "", 2},
+		"garbage":             {kubetest.Fault{Body: "<html>"}, 0, "unexpected response; check that the address is a Kubernetes API server: invalid character '<' looking for beginning of value", 1},
+		"another object":      {kubetest.Fault{Body: `{"kind":"Pod","metadata":{"name":"db","namespace":"default"}}`}, 0, `unexpected response; check that the address is a Kubernetes API server: got "Pod" "default/db"`, 1},
+		"no metadata":         {kubetest.Fault{Body: `{"kind":"Pod"}`}, 0, "unexpected response; check that the address is a Kubernetes API server: object has no metadata", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := kubetest.New(t)
@@ -171,7 +171,7 @@ func TestFaults(t *testing.T) {
 				t.Errorf("%d requests, want %d", n, c.requests)
 			}
 			if c.fault.RetryAfter == 1 && time.Since(start) < time.Second {
-				t.Errorf("asked again after %v", time.Since(start))
+				t.Errorf("retried after %v", time.Since(start))
 			}
 		})
 	}

@@ -91,7 +91,7 @@ func TestTable(t *testing.T) {
 			configs: map[string]string{"c": "governed [n2]"},
 		},
 		{
-			name: "a conflicting one keeps what it had",
+			name: "a conflicting config keeps its nodes",
 			world: world{nodes: two, owners: map[string]string{"n1": "b", "n2": "b"}, configs: map[string]assign.Config{
 				"a": {Name: "a", Created: at(0), Selector: role("x")},
 				"b": {Name: "b", Created: at(1)},
@@ -299,7 +299,7 @@ func compare(t *rapid.T, what string, want, before map[string]string, dirty []st
 			t.Fatalf("%s %s is %q, not %q", what, name, got, state)
 		}
 		if state != before[name] && !slices.Contains(dirty, name) {
-			t.Fatalf("%s %s went from %q to %q and is not called changed", what, name, before[name], state)
+			t.Fatalf("%s %s changed from %q to %q but is not reported as changed", what, name, before[name], state)
 		}
 	}
 }
@@ -345,14 +345,14 @@ func TestClockSkew(t *testing.T) {
 	table.SetConfig(assign.Config{Name: "behind", Created: time.Time{}})
 	nodes, configs := table.Changed()
 	if d := table.Node("n1"); d.Config != "behind" || !slices.Equal(nodes, []string{"n1"}) || !slices.Equal(configs, []string{"ahead", "behind"}) {
-		t.Errorf("the older one came: %+v, changed are %q, %q", d, nodes, configs)
+		t.Errorf("after adding the older config: %+v, changed %q, %q", d, nodes, configs)
 	}
 	if s, _ := table.Config("ahead"); s.State != assign.Conflicting || s.With != "behind" {
 		t.Errorf("the other one is %+v", s)
 	}
 	table.DeleteConfig("behind")
 	if d := table.Node("n1"); d.Config != "ahead" {
-		t.Errorf("the older one went: %+v", d)
+		t.Errorf("after removing the older config: %+v", d)
 	}
 }
 

@@ -62,7 +62,7 @@ func TestStore(t *testing.T) {
 		want []string
 	}{
 		{"a heartbeat", func() { nodes.OnUpdate(nil, nodeObject("n1", map[string]string{"role": "x"})) }, nil},
-		{"a label that nobody selects by", func() { nodes.OnUpdate(nil, nodeObject("n2", map[string]string{"role": "z", "a": "b"})) }, []string{"node n2"}},
+		{"a label that no selector uses", func() { nodes.OnUpdate(nil, nodeObject("n2", map[string]string{"role": "z", "a": "b"})) }, []string{"node n2"}},
 		{"a label that counts", func() { nodes.OnUpdate(nil, nodeObject("n2", map[string]string{"role": "x"})) }, []string{"node n2"}},
 		{"a status", func() { clusters.OnUpdate(nil, cluster("c", "x", 1)) }, nil},
 		{"a spec", func() { clusters.OnUpdate(nil, cluster("c", "x", 2)) }, []string{"node n1", "node n2"}},
@@ -111,7 +111,7 @@ func TestStatus(t *testing.T) {
 		again := c.DeepCopy()
 		again.Status = s
 		if d := cmp.Diff(s, statusOf(tc.in, again)); d != "" {
-			t.Errorf("%s: said again (-before +now):\n%s", tc.name, d)
+			t.Errorf("%s: status changed on recomputation (-before +now):\n%s", tc.name, d)
 		}
 	}
 }

@@ -50,12 +50,12 @@ func TestNumbers(t *testing.T) {
 	got := scrape(t, m)
 	for _, line := range want {
 		if !slices.Contains(got, line) {
-			t.Errorf("%s is not told", line)
+			t.Errorf("%s is missing from the metrics", line)
 		}
 	}
 	m.SetSource(nil) // caches not synced
 	if slices.ContainsFunc(scrape(t, m), func(line string) bool { return strings.HasPrefix(line, "weft_operator_nodes") }) {
-		t.Error("nodes are told that nobody knows")
+		t.Error("node metrics are exported although the counts are unknown")
 	}
 }
 

@@ -52,7 +52,7 @@ func TestDue(t *testing.T) {
 	p := made(t, now, lifetime)
 	for after, want := range map[time.Duration]bool{0: false, 59 * time.Hour: false, 61 * time.Hour: true, 100 * time.Hour: true} {
 		if got := p.due(now.Add(after), lifetime); got != want {
-			t.Errorf("after %s it is due: %v", after, got)
+			t.Errorf("due after %s = %v", after, got)
 		}
 	}
 	if !p.due(now, 10*time.Hour) {

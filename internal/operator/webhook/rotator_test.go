@@ -21,11 +21,11 @@ func TestWait(t *testing.T) {
 			return time.Since(start)
 		}
 		if got := waits(); got > unreadyInterval {
-			t.Errorf("without a certificate it looks again after %s", got)
+			t.Errorf("without a certificate the next check is after %s", got)
 		}
 		k.pair.Store(made(t, time.Now(), time.Hour))
 		if got := waits(); got != k.every {
-			t.Errorf("with one it looks again after %s", got)
+			t.Errorf("with a certificate the next check is after %s", got)
 		}
 	})
 }

@@ -46,39 +46,39 @@ const (
 func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		name, kind, now, before string
-		faults                  []string // prefixes
+		errs                    []string // prefixes
 		warnings                int
 	}{
 		{name: "a network", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"cniVersion": "1.0.0", "type": "macvlan", "master": "eth1"}'}}`},
 		{name: "a network in a file of the node", kind: nad, now: `{metadata: {name: a}}`},
-		{name: "no JSON", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"type": }'}}`, faults: []string{"spec.config: "}},
-		{name: "no plugin", kind: nad, now: badNAD, faults: []string{"spec.config plugins[0].type: "}},
-		{name: "a spec of another shape", kind: nad, now: `{metadata: {name: a}, spec: {config: 1}}`, faults: []string{"spec: "}},
+		{name: "no JSON", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"type": }'}}`, errs: []string{"spec.config: "}},
+		{name: "no plugin", kind: nad, now: badNAD, errs: []string{"spec.config plugins[0].type: "}},
+		{name: "a spec of another shape", kind: nad, now: `{metadata: {name: a}, spec: {config: 1}}`, errs: []string{"spec: "}},
 		{name: "a bad network's labels", kind: nad, now: strings.Replace(badNAD, "name: a", "name: a, labels: {a: b}", 1), before: badNAD},
 		{name: "a bad network that goes", kind: nad, now: strings.Replace(badNAD, "name: a", "name: a, deletionTimestamp: '2026-01-02T03:04:05Z'", 1), before: `{metadata: {name: a}}`},
-		{name: "a network that turns bad", kind: nad, now: badNAD, before: `{metadata: {name: a}, spec: {config: ''}}`, faults: []string{"spec.config plugins[0].type: "}},
+		{name: "a network that turns bad", kind: nad, now: badNAD, before: `{metadata: {name: a}, spec: {config: ''}}`, errs: []string{"spec.config plugins[0].type: "}},
 
 		{name: "a node's configuration", kind: node, now: `{metadata: {name: n1}, spec: {pools: [{name: a, filter: {}}]}}`},
-		{name: "every fault of it", kind: node, now: badNode, faults: []string{"spec.pools[0].name: Invalid value", "spec.pools[2].name: Duplicate value"}},
+		{name: "all errors at once", kind: node, now: badNode, errs: []string{"spec.pools[0].name: Invalid value", "spec.pools[2].name: Duplicate value"}},
 		{name: "a bad one's labels", kind: node, now: strings.Replace(badNode, "name: n1", "name: n1, labels: {a: b}", 1), before: badNode},
-		{name: "its number is no number", kind: node, now: `{metadata: {name: n1}, spec: {deviceManagerConfigs: {dummy: {count: x}}}}`, faults: []string{"spec: "}},
+		{name: "count is not a number", kind: node, now: `{metadata: {name: n1}, spec: {deviceManagerConfigs: {dummy: {count: x}}}}`, errs: []string{"spec: "}},
 
 		{name: "a cluster configuration", kind: cluster, now: `{metadata: {name: a}, spec: {spec: {}}}`},
-		{name: "without a spec", kind: cluster, now: `{metadata: {name: a}, spec: {}}`, faults: []string{"spec.spec: Required value"}},
+		{name: "without a spec", kind: cluster, now: `{metadata: {name: a}, spec: {}}`, errs: []string{"spec.spec: Required value"}},
 		{
 			name: "T-65: a selector that cannot be read", kind: cluster, now: `{metadata: {name: a}, spec: {spec: {}, nodeSelector: {matchExpressions: [{key: a, operator: Foo}]}}}`,
-			faults: []string{`spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo"`},
+			errs: []string{`spec.nodeSelector.matchExpressions[0].operator: Invalid value: "Foo"`},
 		},
 
 		{name: "a pod", kind: pods, now: `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c@data'}}}`},
-		{name: "a pod whose name is still to come", kind: pods, now: `{metadata: {generateName: p-, annotations: {k8s.v1.cni.cncf.io/networks: a}}}`},
-		{name: "an annotation that cannot be read", kind: pods, now: badPod, faults: []string{"annotation k8s.v1.cni.cncf.io/networks[1]"}},
-		{name: "two default networks", kind: pods, now: `{metadata: {name: p, annotations: {v1.multus-cni.io/default-network: 'a,b'}}}`, faults: []string{"annotation v1.multus-cni.io/default-network: lists 2"}},
+		{name: "a pod without a name yet", kind: pods, now: `{metadata: {generateName: p-, annotations: {k8s.v1.cni.cncf.io/networks: a}}}`},
+		{name: "an annotation that cannot be read", kind: pods, now: badPod, errs: []string{"annotation k8s.v1.cni.cncf.io/networks[1]"}},
+		{name: "two default networks", kind: pods, now: `{metadata: {name: p, annotations: {v1.multus-cni.io/default-network: 'a,b'}}}`, errs: []string{"annotation v1.multus-cni.io/default-network: lists 2"}},
 		{name: "a bad pod's labels", kind: pods, now: strings.Replace(badPod, "name: p", "name: p, labels: {a: b}", 1), before: badPod},
 		{name: "a pod with the node's network", kind: pods, now: strings.Replace(badPod, "{metadata", "{spec: {hostNetwork: true}, metadata", 1), warnings: 1},
 		{name: "a key that nothing reads", kind: pods, now: `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: '[{"name": "a", "frob": 1}]'}}}`, warnings: 1},
 
-		{name: "what nobody asked about", kind: "apps/Deployment", now: `{metadata: {name: p}, spec: {config: 1}}`},
+		{name: "an unrelated kind", kind: "apps/Deployment", now: `{metadata: {name: p}, spec: {config: 1}}`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			group, kind, _ := strings.Cut(c.kind, "/")
@@ -92,12 +92,12 @@ func TestValidate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			begins := len(v.Errors) == len(c.faults)
+			begins := len(v.Errors) == len(c.errs)
 			for i := 0; begins && i < len(v.Errors); i++ {
-				begins = strings.HasPrefix(v.Errors[i], c.faults[i])
+				begins = strings.HasPrefix(v.Errors[i], c.errs[i])
 			}
 			if !begins || len(v.Warnings) != c.warnings {
-				t.Errorf("verdict %+v; want faults %q and %d warnings", v, c.faults, c.warnings)
+				t.Errorf("verdict %+v; want errors %q and %d warnings", v, c.errs, c.warnings)
 			}
 		})
 	}
@@ -141,7 +141,7 @@ func TestValidateAnyInput(t *testing.T) {
 			}
 			req.OldObject.Raw = now
 			if v, err := webhook.Validate(req, true); err == nil && len(v.Errors) > 0 && json.Valid(now) {
-				t.Errorf("%s %q, unchanged, has faults %q", kind, now, v.Errors)
+				t.Errorf("%s %q, unchanged, has errors %q", kind, now, v.Errors)
 			}
 		}
 	}
@@ -151,7 +151,7 @@ func TestValidateAnyInput(t *testing.T) {
 func TestValidateHugeInvalidNAD(t *testing.T) {
 	for name, plugins := range map[string]string{
 		"a plugin too many": strings.Repeat("{},", 300_000) + "{}",
-		"faults in each":    strings.Repeat(`{"type":"/","ipam":{"type":"/"}},`, netconf.MaxPlugins-1) + "{}",
+		"errors in each":    strings.Repeat(`{"type":"/","ipam":{"type":"/"}},`, netconf.MaxPlugins-1) + "{}",
 	} {
 		t.Run(name, func(t *testing.T) {
 			object, err := json.Marshal(map[string]any{"spec": map[string]string{"config": `{"cniVersion":"1.0.0","name":"x","plugins":[` + plugins + `]}`}})
@@ -170,7 +170,7 @@ func TestValidateHugeInvalidNAD(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n := len(v.Errors); n == 0 || n > netconf.MaxFaults+1 {
-				t.Errorf("%d faults", n)
+				t.Errorf("got %d errors", n)
 			}
 			if took, limit := after.TotalAlloc-before.TotalAlloc, uint64(8*len(object)+1<<20); took > limit {
 				t.Errorf("%d KiB were taken for %d", took>>10, len(object)>>10)

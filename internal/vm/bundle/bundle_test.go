@@ -89,7 +89,7 @@ func TestAnonymize(t *testing.T) {
 	// Two notations of one MAC share a pseudonym and keep their notation.
 	for _, s := range []string{"macAddress: 02-00-00-00-00-0", `"mac":"02:00:00:00:00:0`, "%eth0"} {
 		if !bytes.Contains(text, []byte(s)) {
-			t.Errorf("there is no %s:\n%s", s, text)
+			t.Errorf("%s is missing:\n%s", s, text)
 		}
 	}
 	if _, err := b.Marshal(); err != nil || strings.Contains(b.VMI.Name, "198.18") {

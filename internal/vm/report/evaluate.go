@@ -44,7 +44,7 @@ func (r *Reporter) evaluate(vmi *v1.VirtualMachineInstance, pod Pod, w *trackedV
 	}
 	expected := v.interfaces
 	if r.cfg.Mode != Publish && in.Policy == vmistatus.PodAuthoritative {
-		// virt-handler writes the status, so judge it by virt-handler's policy.
+		// virt-handler writes the status, so evaluate it with virt-handler's policy.
 		in.Policy, in.Domain = vmistatus.FamilyMerge, v.source.Domain
 		expected = vmistatus.Merge(in).Interfaces
 	}

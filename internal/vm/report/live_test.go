@@ -141,7 +141,7 @@ func newRig(tb testing.TB, n int) *rig {
 		}
 	})
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
-		tb.Fatalf("libvirts say %q, %v", line, err)
+		tb.Fatalf("libvirt states are %q, %v", line, err)
 	}
 	r := &rig{api: kubetest.New(tb), dir: dir, n: n}
 	for i := range n {

@@ -75,7 +75,7 @@ func TestRefusedPatch(t *testing.T) {
 	eventually.True(t, "the backoff to start", func() bool {
 		n, wait := tried()
 		if n > 2 {
-			t.Fatalf("it was tried %d times, and the next one waits %s", n, wait)
+			t.Fatalf("%d attempts, next retry in %s", n, wait)
 		}
 		return wait > 0
 	})

@@ -156,7 +156,7 @@ status:
 				return len(all) == 1 && all[0].Agent == "silent"
 			})
 			// The state is already silent before the first call fails.
-			eventually.True(t, "the record says that "+c.why, func() bool {
+			eventually.True(t, "the record to contain "+c.why, func() bool {
 				text, err := r.Record(t.Context(), "ns", vmName(0))
 				if err != nil {
 					t.Fatal(err)

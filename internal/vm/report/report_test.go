@@ -196,10 +196,10 @@ func TestChangeOf(t *testing.T) {
 // During a migration guest data survives failed calls, but not a closed channel or an unreachable
 // libvirt.
 func TestMigrating(t *testing.T) {
-	fault := errors.New("guest agent timeout")
-	failing := source.Snapshot{Domain: &vmistatus.Domain{Agent: vmistatus.AgentDisconnected, GuestErr: fault}}
+	agentErr := errors.New("guest agent timeout")
+	failing := source.Snapshot{Domain: &vmistatus.Domain{Agent: vmistatus.AgentDisconnected, GuestErr: agentErr}}
 	closed := source.Snapshot{Domain: &vmistatus.Domain{Agent: vmistatus.AgentDisconnected}}
-	away := source.Snapshot{Err: fault, Domain: failing.Domain}
+	unreachable := source.Snapshot{Err: agentErr, Domain: failing.Domain}
 	dropped := failing
 	dropped.Dropped = time.Unix(1000, 0)
 	asked := func(at time.Time) source.Snapshot {
@@ -218,17 +218,17 @@ func TestMigrating(t *testing.T) {
 		s     source.Snapshot
 		kept  bool
 	}{
-		"migrating":                  {&v1.VirtualMachineInstanceMigrationState{}, failing, true},
-		"it never migrated":          {nil, failing, false},
-		"it has migrated":            {&v1.VirtualMachineInstanceMigrationState{Completed: true}, failing, false},
-		"the migration failed":       {&v1.VirtualMachineInstanceMigrationState{Failed: true}, failing, false},
-		"its agent has gone":         {&v1.VirtualMachineInstanceMigrationState{}, closed, false},
-		"libvirt is unreachable":     {&v1.VirtualMachineInstanceMigrationState{}, away, false},
-		"it fails since it migrates": {begun(999), dropped, true},
-		"it has failed before":       {begun(1001), dropped, false},
-		"not asked since it ended":   {ended, asked(time.Unix(1100, 1)), true}, // the object has whole seconds
-		"asked since it ended":       {ended, asked(time.Unix(1101, 0)), false},
-		"no data yet":                {&v1.VirtualMachineInstanceMigrationState{}, source.Snapshot{}, false},
+		"migrating":                   {&v1.VirtualMachineInstanceMigrationState{}, failing, true},
+		"it never migrated":           {nil, failing, false},
+		"migration completed":         {&v1.VirtualMachineInstanceMigrationState{Completed: true}, failing, false},
+		"the migration failed":        {&v1.VirtualMachineInstanceMigrationState{Failed: true}, failing, false},
+		"its agent has gone":          {&v1.VirtualMachineInstanceMigrationState{}, closed, false},
+		"libvirt is unreachable":      {&v1.VirtualMachineInstanceMigrationState{}, unreachable, false},
+		"it fails since it migrates":  {begun(999), dropped, true},
+		"failed before the migration": {begun(1001), dropped, false},
+		"not asked since it ended":    {ended, asked(time.Unix(1100, 1)), true}, // the object has whole seconds
+		"asked since it ended":        {ended, asked(time.Unix(1101, 0)), false},
+		"no data yet":                 {&v1.VirtualMachineInstanceMigrationState{}, source.Snapshot{}, false},
 	} {
 		whole := &v1.VirtualMachineInstance{}
 		whole.Status.MigrationState = c.state

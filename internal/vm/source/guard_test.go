@@ -68,7 +68,7 @@ func TestGuard(t *testing.T) {
 		"counts beyond the end":  {libvirttest.Packet(programRemote, 353, typeReply, 1, 0, libvirttest.U32(nil, 0x7fffffff)), "counts"},
 		"unrequested procedure":  {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
 		"unknown procedure":      {libvirttest.Packet(programRemote, 999, typeReply, 1, 0, nil), "unrequested reply"},
-		"another program":        {libvirttest.Packet(7, 1, typeReply, 1, 0, nil), "unrequested reply"},
+		"another RPC program":    {libvirttest.Packet(7, 1, typeReply, 1, 0, nil), "unrequested reply"},
 		"a call":                 {libvirttest.Packet(programRemote, 1, 0, 1, 0, nil), "unexpected packet"},
 		"a stream":               {libvirttest.Packet(programRemote, 14, typeReply, 1, 2, nil), "status 2"},
 		"the same answer again":  {libvirttest.Packet(programRemote, 212, typeReply, 0, 0, libvirttest.U32(libvirttest.U32(nil, 1), 0)), "unexpected packet"},
@@ -257,11 +257,11 @@ func TestRawCommandFallback(t *testing.T) {
 		asked  int
 		want   string // substring of the addresses or the error
 	}{
-		"libvirt lacks the call":                  {noSupport, old, 2, "10.0.0.6"},
-		"libvirt refuses a part of the answer":    {internal, old, 2, "10.0.0.6"},
-		"libvirt refuses commands too":            {noSupport, "", 2, "the call fails"},
-		"the agent's own answer is broken":        {noSupport, `{"return": [`, 2, "guest interfaces: "},
-		"the agent does not answer, as it is off": {unresponsive, old, 1, "the call fails"},
+		"libvirt lacks the call":               {noSupport, old, 2, "10.0.0.6"},
+		"libvirt refuses a part of the answer": {internal, old, 2, "10.0.0.6"},
+		"libvirt refuses commands too":         {noSupport, "", 2, "the call fails"},
+		"the agent's own answer is broken":     {noSupport, `{"return": [`, 2, "guest interfaces: "},
+		"the agent is off and does not answer": {unresponsive, old, 1, "the call fails"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := libvirttest.New("ns_vm")

@@ -29,7 +29,7 @@ func startWatcher(t *testing.T, f *libvirttest.Fake) (_ *Watcher, latest func() 
 			silent := false
 			f.Set(func() { silent = f.Silent && f.State == 0 })
 			if silent {
-				return nil, errors.New("nobody listens")
+				return nil, errors.New("no listener")
 			}
 			return f.Dial(), nil
 		},
@@ -183,7 +183,7 @@ func TestDroppedStaysDropped(t *testing.T) {
 				f.SendEvent()
 				<-time.After(2 * defaultSlow)
 				if s := latest(); s.Domain.Agent != vmistatus.AgentConnected || !s.Dropped.IsZero() {
-					t.Errorf("it is back: agent %v, dropped %v", s.Domain.Agent, s.Dropped)
+					t.Errorf("after reconnecting: agent %v, dropped %v", s.Domain.Agent, s.Dropped)
 				}
 			})
 		})
@@ -214,7 +214,7 @@ func TestHungAgent(t *testing.T) {
 				<-time.After(defaultAgent + 2*debounce)
 				s = latest()
 				if s.Err != nil || s.Domain.Err != nil || s.Domain.GuestErr == nil || s.Domain.Agent != vmistatus.AgentSilent || (len(s.Domain.Guest) == 0) != first {
-					t.Errorf("%+v %+v: want libvirt's data as it is, and the agent's error and its last answer", s, s.Domain)
+					t.Errorf("%+v %+v: want libvirt's data unchanged, and the agent's error and its last answer", s, s.Domain)
 				}
 				if s.Domain.Interfaces[0].LinkState != "down" {
 					t.Errorf("%+v, want the change of the domain", s.Domain.Interfaces)

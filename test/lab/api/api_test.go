@@ -101,9 +101,9 @@ func TestDefaultRoles(t *testing.T) {
 	if err := cp.DefaultRoles(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	somebody := cp.Config()
-	somebody.Impersonate = rest.ImpersonationConfig{UserName: "somebody", Groups: []string{"system:authenticated"}}
-	client, err := discovery.NewDiscoveryClientForConfig(somebody)
+	unprivileged := cp.Config()
+	unprivileged.Impersonate = rest.ImpersonationConfig{UserName: "somebody", Groups: []string{"system:authenticated"}}
+	client, err := discovery.NewDiscoveryClientForConfig(unprivileged)
 	if err != nil {
 		t.Fatal(err)
 	}

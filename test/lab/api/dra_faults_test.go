@@ -78,7 +78,7 @@ func TestDRAStatusFaults(t *testing.T) {
 	n := newNode(t, kube, "worker-node-1")
 	ns := lab.Namespace(t)
 	var interfere atomic.Pointer[func()]
-	var away atomic.Bool
+	var outage atomic.Bool
 	conflicts := n.between(func(r *http.Request) bool {
 		if !ofStatus(r) {
 			return true
@@ -86,7 +86,7 @@ func TestDRAStatusFaults(t *testing.T) {
 		if f := interfere.Swap(nil); f != nil {
 			(*f)()
 		}
-		return !away.Load()
+		return !outage.Load()
 	})
 	n.start()
 	n.configure(trialConfig)
@@ -120,7 +120,7 @@ func TestDRAStatusFaults(t *testing.T) {
 
 	trialPods(t, ns, "away")
 	claim, _ = bound(t, kube, ns, "away")
-	away.Store(true)
+	outage.Store(true)
 	if err := n.prepare(claim); err != nil {
 		t.Fatalf("prepare while no status can be written: %v", err)
 	}
@@ -128,7 +128,7 @@ func TestDRAStatusFaults(t *testing.T) {
 	if got := claimOf(t, kube, ns, claim.Name); len(got.Status.Devices) != 0 {
 		t.Errorf("status is %+v", got.Status.Devices)
 	}
-	away.Store(false)
+	outage.Store(false)
 	inTime(t, "the status is written", func() error {
 		if got := claimOf(t, kube, ns, claim.Name); len(got.Status.Devices) != 1 {
 			return fmt.Errorf("it is %+v", got.Status)

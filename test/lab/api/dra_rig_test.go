@@ -187,7 +187,7 @@ func (n *draNode) atEnd(what string, f func(context.Context) error) {
 	})
 }
 
-// start starts the agent with what is in its state directory. It ends with the test, or by stop.
+// start runs the agent on its existing state directory until stop is called or the test ends.
 func (n *draNode) start() {
 	n.t.Helper()
 	cluster := lab.Cluster(n.t).Config()
@@ -222,7 +222,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdi
 		n.t.Fatal(err)
 	}
 	a.OnMachine(memory{n.host})
-	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // it ends before what it uses does
+	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // the agent must stop before its dependencies
 	ended := make(chan error, 1)
 	go func() { ended <- a.Run(ctx) }()
 	var once sync.Once

@@ -155,7 +155,7 @@ func (n *draNode) withoutRule(resource string) (giveBack func()) {
 		_, err := roles.Update(ctx, role, metav1.UpdateOptions{})
 		return err
 	}
-	n.atEnd("what a rule is missing for", back)
+	n.atEnd("restore the removed RBAC rule", back)
 	if _, err := roles.Update(n.t.Context(), role.DeepCopy(), metav1.UpdateOptions{}); err != nil {
 		n.t.Fatal(err)
 	}
@@ -175,15 +175,15 @@ func (n *draNode) event(claim *resourceapi.ResourceClaim, reason string, parts .
 		if err != nil {
 			return err
 		}
-		var told []string
+		var got []string
 		for _, e := range list.Items {
-			told = append(told, e.Reason+": "+e.Message)
+			got = append(got, e.Reason+": "+e.Message)
 			missing := func(part string) bool { return !strings.Contains(e.Message, part) }
 			if e.Reason == reason && e.Type == corev1.EventTypeWarning && !slices.ContainsFunc(parts, missing) {
 				return nil
 			}
 		}
-		return fmt.Errorf("told were %q", told)
+		return fmt.Errorf("got events %q", got)
 	})
 }
 
@@ -245,7 +245,7 @@ func foreign(t *testing.T, n *draNode, own, others *resourceapi.ResourceClaim) {
 		return err
 	}
 	if err := write(own); err != nil {
-		t.Errorf("a claim of the own node: %v", err)
+		t.Errorf("a claim on the agent's own node: %v", err)
 	}
 	if err := write(others); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "cannot arbitrary-node:update") {
 		t.Errorf("a claim of another node: %v, want it refused", err)

@@ -28,8 +28,8 @@ func seedObjects(t *testing.T) (nodeConfig, rest string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mended := strings.Replace(string(content), "resourceClaimTemplateName: sriov-claim-direct", "resourceClaimTemplateName: sriov-claim", 1)
-	nodeConfig, rest, _ = strings.Cut(mended, "---\n")
+	fixed := strings.Replace(string(content), "resourceClaimTemplateName: sriov-claim-direct", "resourceClaimTemplateName: sriov-claim", 1)
+	nodeConfig, rest, _ = strings.Cut(fixed, "---\n")
 	return nodeConfig, rest
 }
 

@@ -116,7 +116,7 @@ func refused(t *testing.T, resource dynamic.ResourceInterface, object *unstructu
 	}
 	for _, part := range want {
 		if !strings.Contains(err.Error(), part) {
-			t.Errorf("%v\n got %v\nwant %s in it", object.Object["spec"], err, part)
+			t.Errorf("%v\n got %v\nwant it to contain %s", object.Object["spec"], err, part)
 		}
 	}
 }

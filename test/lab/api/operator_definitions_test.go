@@ -29,7 +29,7 @@ func kubectl(t *testing.T, args ...string) string {
 // TestOperatorNewerDefinition checks that fields of a newer CRD survive adoption and restoration.
 func TestOperatorNewerDefinition(t *testing.T) {
 	w := newOperatorWorld(t)
-	const definition = nodeConfigs + ".cilium.io"
+	const crdName = nodeConfigs + ".cilium.io"
 	const spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/"
 	field := func(op string) string {
 		const value = `, "value": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}`
@@ -37,9 +37,9 @@ func TestOperatorNewerDefinition(t *testing.T) {
 			{"op": "%[1]s", "path": "` + spec + `deviceManagerConfigs/properties/frob"%[2]s}]`
 		return fmt.Sprintf(patch, op, map[string]string{"add": value}[op])
 	}
-	kubectl(t, "patch", "crd", definition, "--type=json", "--patch="+field("add"))
+	kubectl(t, "patch", "crd", crdName, "--type=json", "--patch="+field("add"))
 	t.Cleanup(func() {
-		if _, err := lab.Cluster(t).Kubectl(context0(), "", "patch", "crd", definition, "--type=json", "--patch="+field("remove")); err != nil {
+		if _, err := lab.Cluster(t).Kubectl(context0(), "", "patch", "crd", crdName, "--type=json", "--patch="+field("remove")); err != nil {
 			t.Error(err)
 		}
 	})
@@ -69,7 +69,7 @@ func TestOperatorNewerDefinition(t *testing.T) {
 		text := specText(t, object)
 		for _, part := range []string{`"frob":{"a":1234567890123456}`, `"deviceManagerConfigs":{"frob":{"b":true}`} {
 			if strings.Contains(text, part) != want {
-				t.Errorf("%s is there: %t; the spec is %s", part, !want, text)
+				t.Errorf("%s is present: %t; the spec is %s", part, !want, text)
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func TestOperatorDefinitionGone(t *testing.T) {
 	after := uids()
 	for name, uid := range before {
 		if name != "alone" && after[name] != uid {
-			t.Errorf("the configuration of %s is another one", name)
+			t.Errorf("the configuration of %s was replaced", name)
 		}
 	}
 	if n := o.metric("weft_operator_writes_total", `"delete"`) - deleted; n != 1 {

@@ -121,7 +121,7 @@ func (r *webhookRig) refuses() error {
 	return nil
 }
 
-// certificate is what the Secret holds.
+// certificate returns the certificate stored in the Secret.
 func (r *webhookRig) certificate() string {
 	r.t.Helper()
 	s, err := r.kube.CoreV1().Secrets("kube-system").Get(r.t.Context(), "weft-operator-certificate", metav1.GetOptions{})
@@ -150,13 +150,13 @@ func TestOperatorWebhook(t *testing.T) {
 		t.Error(err)
 	}
 	if err := change(`{"spec":{"config":"{"}}`); !apierrors.IsInvalid(err) {
-		t.Errorf("another fault: %v", err)
+		t.Errorf("unexpected error: %v", err)
 	}
 	if err := r.networks.Delete(t.Context(), "old", metav1.DeleteOptions{}); err != nil {
 		t.Error(err)
 	}
 	if err := change(`{"metadata":{"finalizers":null}}`); err != nil {
-		t.Errorf("take the finalizer away: %v", err)
+		t.Errorf("remove the finalizer: %v", err)
 	}
 
 	dry := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}

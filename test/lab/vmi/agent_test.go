@@ -139,7 +139,7 @@ vmi: {mode: %s, podCacheDir: %[3]s/cache, pollInterval: 1s}
 			}
 		}
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("agent says:\n%s", text)
+			t.Logf("agent output:\n%s", text)
 		}
 		log.Close()
 	})

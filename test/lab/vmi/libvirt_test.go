@@ -19,7 +19,7 @@ func plainLibvirt(t *testing.T, p *guest.Pod, g *guest.Guest) {
 		t.Fatal(err)
 	}
 	if len(all) != 1 || all[0].Name != g.Name || all[0].State != "running" || all[0].Agent != "connected" {
-		t.Fatalf("%+v, want one machine that runs and whose agent is connected", all)
+		t.Fatalf("%+v, want one running VM with a connected agent", all)
 	}
 	want := []entry{
 		{Name: "default", MAC: "02:00:00:00:00:01", IP: "10.0.15.15", IPs: []string{"10.0.15.15", "fe80::ff:fe00:1"}, InterfaceName: "eth0", InfoSource: "domain, guest-agent", LinkState: "up"},

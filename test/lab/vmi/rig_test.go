@@ -60,7 +60,7 @@ func launcher(t *testing.T, uid string) *guest.Pod {
 	t.Cleanup(func() {
 		if t.Failed() {
 			text, _ := os.ReadFile(log.Name())
-			t.Logf("libvirt says:\n%s", text)
+			t.Logf("libvirt output:\n%s", text)
 		}
 		log.Close()
 	})

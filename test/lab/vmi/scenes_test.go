@@ -67,13 +67,13 @@ func publish(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest, secon
 	})
 	t.Run("address added and removed", func(t *testing.T) {
 		do(t, g, "ip link add extra type veth peer name extra2; ip addr add 198.51.100.7/24 dev extra")
-		s.expect(t, "the new address is there", func(m machine) bool { return hasGuestOnly(m, "extra", "198.51.100.7") })
+		s.expect(t, "the new address to appear", func(m machine) bool { return hasGuestOnly(m, "extra", "198.51.100.7") })
 		do(t, g, "ip addr del 198.51.100.7/24 dev extra")
-		s.expect(t, "the address has gone", func(m machine) bool { return !hasGuestOnly(m, "extra", "198.51.100.7") })
+		s.expect(t, "the address to disappear", func(m machine) bool { return !hasGuestOnly(m, "extra", "198.51.100.7") })
 	})
 	t.Run("15 veth pairs", func(t *testing.T) {
 		do(t, g, "{ echo link del extra; for i in $(seq 15); do echo link add va$i type veth peer name vb$i; done; echo addr add 203.0.113.9/24 dev vb15; } | "+atOnce)
-		m := s.expect(t, "ten of them are shown, the one with an address first of all", func(m machine) bool {
+		m := s.expect(t, "ten interfaces are reported, starting with the one that has an address", func(m machine) bool {
 			return len(m.Interfaces) == 12 && hasGuestOnly(m, "vb15", "203.0.113.9")
 		})
 		if seen, err := a.get(t)(); err != nil || !seen.warned("guest-only-limit") {
@@ -90,13 +90,13 @@ func publish(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest, secon
 			r, _ := m.entry("red")
 			return len(m.Interfaces) == 2 && r.InterfaceName == "eth1" && r.IP == "192.0.2.7"
 		}
-		s.expect(t, "the pairs have gone, and the NIC keeps its name", look)
+		s.expect(t, "the veth pairs are removed, and the NIC keeps its name", look)
 		do(t, g, "ip link del br0; ip addr add 10.0.16.15/24 dev eth1")
 		s.expect(t, "all is as before", look)
 	})
 	t.Run("NIC unplugged and plugged", func(t *testing.T) { s.plug(t, second) })
 	t.Run("agent stopped and started", func(t *testing.T) {
-		s.agentAway(t, func() {
+		s.withoutAgent(t, func() {
 			t.Run("link", func(t *testing.T) { s.link(t, second) })
 		})
 	})
@@ -142,12 +142,12 @@ func (s scenes) link(t *testing.T, nic guest.NIC) {
 func (s scenes) plug(t *testing.T, nic guest.NIC) {
 	t.Helper()
 	must(t, func(ctx context.Context) error { return s.guest.Unplug(ctx, nic) })
-	s.expect(t, "it is Multus' alone", func(m machine) bool {
+	s.expect(t, "only Multus reports the interface", func(m machine) bool {
 		e, ok := m.entry(nic.Name)
 		return ok && e.InfoSource == "multus-status" && e.InterfaceName == ""
 	})
 	must(t, func(ctx context.Context) error { return s.guest.Plug(ctx, nic) })
-	s.expect(t, "it is back", func(m machine) bool {
+	s.expect(t, "the interface is reported again", func(m machine) bool {
 		e, _ := m.entry(nic.Name)
 		return e.MAC == nic.MAC && strings.Contains(e.InfoSource, "domain, guest-agent")
 	})
@@ -155,7 +155,7 @@ func (s scenes) plug(t *testing.T, nic guest.NIC) {
 
 func (s scenes) pause(t *testing.T) {
 	t.Helper()
-	before := s.expect(t, "there is a status", func(m machine) bool { return len(m.Interfaces) > 0 })
+	before := s.expect(t, "a status to be written", func(m machine) bool { return len(m.Interfaces) > 0 })
 	must(t, func(ctx context.Context) error { return s.guest.Pause(ctx, true) })
 	m := waitVM(t, "the machine is paused", s.agent.get(t), func(m machine) bool { return m.State == "paused" && m.Agent == "silent" })
 	if !m.warned("stale-agent") {
@@ -197,7 +197,7 @@ func (s scenes) record(t *testing.T, namespace string) {
 	}
 	out, err = weft(t, "explain", "vmi", namespace+"/"+name, "--socket", s.agent.socket)
 	if !strings.Contains(out, "eth0") {
-		t.Errorf("explain says (%v):\n%s", err, out)
+		t.Errorf("explain output (%v):\n%s", err, out)
 	}
 }
 
@@ -218,8 +218,8 @@ func replayed(t *testing.T, bundle string) []entry {
 	return status.Interfaces
 }
 
-// agentAway stops the guest agent for the one-minute grace period, and calls meanwhile during it.
-func (s scenes) agentAway(t *testing.T, meanwhile func()) {
+// withoutAgent stops the guest agent for the one-minute grace period, and calls meanwhile during it.
+func (s scenes) withoutAgent(t *testing.T, meanwhile func()) {
 	t.Helper()
 	do(t, s.guest, "agent_stop")
 	meanwhile()

@@ -29,7 +29,7 @@ type runner struct {
 	begin              time.Time
 	disabled, launcher bool
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	sandbox    *recordwatch.Sandbox
 	others     []*recordwatch.Sandbox
 	annotation string
@@ -144,8 +144,8 @@ func (r *runner) want(t *testing.T, requests, events []string) {
 // A pod is left alone if it matches its annotation or cannot be changed now.
 func TestNoHotPlugNeeded(t *testing.T) {
 	for name, edit := range map[string]func(*runner){
-		"has what it asks for": func(*runner) {},
-		"asks by another form": func(r *runner) { r.annotation = `[{"name":"neta","namespace":"ns","mac":"02:00:00:00:00:07"}]` },
+		"already has the requested networks": func(*runner) {},
+		"asks by another form":               func(r *runner) { r.annotation = `[{"name":"neta","namespace":"ns","mac":"02:00:00:00:00:07"}]` },
 		"launcher lost a PCI network": func(r *runner) {
 			r.annotation, r.launcher, r.sandbox.Attachments[1].DeviceID = "", true, "0000:65:00.2"
 		},

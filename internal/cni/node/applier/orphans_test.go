@@ -36,22 +36,22 @@ func TestOrphanDetector(t *testing.T) {
 		passes []pass
 		want   []journal.Key
 	}{
-		"a pod that is known":               {[]pass{{0, one(PodExists)}, {time.Hour, one(PodExists)}}, nil},
-		"cache not synced":                  {[]pass{{0, one(PodUnknown)}, {time.Hour, one(PodUnknown)}}, nil},
-		"unknown at first":                  {[]pass{{0, one(PodMissing)}}, nil},
-		"unknown for too short":             {[]pass{{0, one(PodMissing)}, {orphanGrace - 1, one(PodMissing)}}, nil},
-		"unknown for long enough":           {[]pass{{0, one(PodMissing)}, {orphanGrace, one(PodMissing)}}, []journal.Key{"a-eth0"}},
-		"unknown, and known in between":     {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodExists)}, {orphanGrace, one(PodMissing)}}, nil},
-		"unknown, and briefly unsynced":     {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodUnknown)}, {orphanGrace, one(PodMissing)}}, nil},
-		"unknown, and gone in between":      {[]pass{{0, one(PodMissing)}, {time.Minute, nil}, {orphanGrace, one(PodMissing)}}, nil},
-		"another sandbox under its key":     {[]pass{{0, one(PodMissing)}, {orphanGrace, recreated}}, nil},
-		"the clock was put back":            {[]pass{{time.Hour, one(PodMissing)}, {0, one(PodMissing)}, {time.Minute, one(PodMissing)}}, nil},
-		"of another boot":                   {[]pass{{0, dead}}, []journal.Key{"a-eth0"}},
-		"the pod has a later sandbox":       {[]pass{{0, two(true, false)}, {orphanGrace, two(true, false)}}, []journal.Key{"a-eth0"}},
-		"the later one is not made yet":     {[]pass{{0, two(false, false)}, {orphanGrace, two(false, false)}}, nil},
-		"the later one is of another boot":  {[]pass{{0, two(true, true)}, {orphanGrace, two(true, true)}}, []journal.Key{"b-eth0"}},
-		"the later one came only just now":  {[]pass{{0, one(PodExists)}, {orphanGrace, two(true, false)}}, nil},
-		"unknown from the second look only": {[]pass{{0, one(PodExists)}, {time.Minute, one(PodMissing)}, {orphanGrace, one(PodMissing)}}, nil},
+		"a pod that is known":                      {[]pass{{0, one(PodExists)}, {time.Hour, one(PodExists)}}, nil},
+		"cache not synced":                         {[]pass{{0, one(PodUnknown)}, {time.Hour, one(PodUnknown)}}, nil},
+		"unknown at first":                         {[]pass{{0, one(PodMissing)}}, nil},
+		"unknown for too short":                    {[]pass{{0, one(PodMissing)}, {orphanGrace - 1, one(PodMissing)}}, nil},
+		"unknown for long enough":                  {[]pass{{0, one(PodMissing)}, {orphanGrace, one(PodMissing)}}, []journal.Key{"a-eth0"}},
+		"unknown, and known in between":            {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodExists)}, {orphanGrace, one(PodMissing)}}, nil},
+		"unknown, and briefly unsynced":            {[]pass{{0, one(PodMissing)}, {time.Minute, one(PodUnknown)}, {orphanGrace, one(PodMissing)}}, nil},
+		"unknown, and gone in between":             {[]pass{{0, one(PodMissing)}, {time.Minute, nil}, {orphanGrace, one(PodMissing)}}, nil},
+		"another sandbox under its key":            {[]pass{{0, one(PodMissing)}, {orphanGrace, recreated}}, nil},
+		"the clock was put back":                   {[]pass{{time.Hour, one(PodMissing)}, {0, one(PodMissing)}, {time.Minute, one(PodMissing)}}, nil},
+		"of another boot":                          {[]pass{{0, dead}}, []journal.Key{"a-eth0"}},
+		"the pod has a later sandbox":              {[]pass{{0, two(true, false)}, {orphanGrace, two(true, false)}}, []journal.Key{"a-eth0"}},
+		"the newer sandbox is not set up yet":      {[]pass{{0, two(false, false)}, {orphanGrace, two(false, false)}}, nil},
+		"the later one is of another boot":         {[]pass{{0, two(true, true)}, {orphanGrace, two(true, true)}}, []journal.Key{"b-eth0"}},
+		"the newer sandbox has only just appeared": {[]pass{{0, one(PodExists)}, {orphanGrace, two(true, false)}}, nil},
+		"pod missing only since the second pass":   {[]pass{{0, one(PodExists)}, {time.Minute, one(PodMissing)}, {orphanGrace, one(PodMissing)}}, nil},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -47,7 +47,7 @@ type realNode struct {
 	t    *testing.T
 	dir  string
 	bin  string
-	conf string // what is published
+	conf string // the published CNI config
 }
 
 func newRealNode(t *testing.T) *realNode {

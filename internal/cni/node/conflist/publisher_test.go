@@ -106,7 +106,7 @@ func (n *node) want(st conflist.Status, file, primary string, primaryErr error) 
 		n.Errorf("published %q of %s, want %q of %s", p.Primary, p.PrimaryConf, primary, file)
 	}
 	if !st.Published || st.Err != nil || !errors.Is(st.PrimaryErr, primaryErr) || primaryErr == nil && st.PrimaryErr != nil {
-		n.Errorf("status %+v, want primary fault %v", st, primaryErr)
+		n.Errorf("status %+v, want primary error %v", st, primaryErr)
 	}
 }
 
@@ -520,8 +520,8 @@ func TestNotify(t *testing.T) {
 			t.Errorf("step %d: notified %d times, want %d", i, notified, step.notified)
 		}
 	}
-	published, primary, fault := n.pub.State()
-	if !published || primary != n.at("10-a.conflist") || !errors.Is(fault, conflist.ErrBroken) {
-		t.Errorf("state %v %s %v", published, primary, fault)
+	published, primary, stateErr := n.pub.State()
+	if !published || primary != n.at("10-a.conflist") || !errors.Is(stateErr, conflist.ErrBroken) {
+		t.Errorf("state %v %s %v", published, primary, stateErr)
 	}
 }

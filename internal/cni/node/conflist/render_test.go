@@ -129,7 +129,7 @@ func TestValidate(t *testing.T) {
 	o.Extra["strict"] = json.RawMessage(`tru`)
 	err := o.Validate()
 	if err == nil {
-		t.Fatal("no fault")
+		t.Fatal("got no error")
 	}
 	lines := strings.Split(err.Error(), "\n")
 	keys := append([]string{"confDir", "confName", "stateDir", "binDir"}, "nosuch", "strict")
@@ -142,7 +142,7 @@ func TestValidate(t *testing.T) {
 			found = found || strings.HasPrefix(l, k+": ")
 		}
 		if !found {
-			t.Errorf("no fault names %s:\n%s", k, err)
+			t.Errorf("no error names %s:\n%s", k, err)
 		}
 	}
 	for name, change := range map[string]func(*conflist.Options){
@@ -161,7 +161,7 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-type verdict struct{ path, primary, fault string }
+type verdict struct{ path, primary, errText string }
 
 func TestFind(t *testing.T) {
 	file := func(name, data string) conflist.File { return conflist.File{Path: "/d/" + name, Data: []byte(data)} }
@@ -209,8 +209,8 @@ func TestFind(t *testing.T) {
 			if c.Path != test.want.path || string(c.Primary) != test.want.primary {
 				t.Errorf("found %q %q, want %q %q", c.Path, c.Primary, test.want.path, test.want.primary)
 			}
-			if (c.Fault == nil) != (test.want.fault == "") || c.Fault != nil && !strings.Contains(c.Fault.Error(), test.want.fault) {
-				t.Errorf("fault %v, want %q", c.Fault, test.want.fault)
+			if (c.Fault == nil) != (test.want.errText == "") || c.Fault != nil && !strings.Contains(c.Fault.Error(), test.want.errText) {
+				t.Errorf("error %v, want %q", c.Fault, test.want.errText)
 			}
 			if len(c.Skipped) != test.skipped || len(c.Own) != test.own {
 				t.Errorf("skipped %v, own %v", c.Skipped, c.Own)
@@ -233,7 +233,7 @@ func FuzzFind(f *testing.F) {
 		}
 		c := conflist.Find([]conflist.File{file}, "")
 		if (c.Primary == nil) == (c.Fault == nil) {
-			t.Fatalf("primary %q, fault %v", c.Primary, c.Fault)
+			t.Fatalf("primary %q, error %v", c.Primary, c.Fault)
 		}
 		if c.Primary == nil {
 			return
@@ -247,7 +247,7 @@ func FuzzFind(f *testing.F) {
 		}
 		p, err := conflist.Read(b)
 		if err != nil || !bytes.Equal(p.Primary, c.Primary) {
-			t.Fatalf("%q comes back as %q, %v", c.Primary, p.Primary, err)
+			t.Fatalf("%q round-trips to %q, %v", c.Primary, p.Primary, err)
 		}
 		if again := conflist.Find([]conflist.File{{Path: "/d/05-y.conf", Data: b}}, ""); again.Primary != nil {
 			t.Fatalf("own output taken for a primary: %q", b)

@@ -58,7 +58,7 @@ func TestRunSeesChanges(t *testing.T) {
 	n.pub.Quick(time.Hour)
 	stop := run(t, n.pub)
 	n.pub.Allow()
-	eventually.True(t, "the first look", func() bool { return n.pub.Status().PrimaryErr != nil })
+	eventually.True(t, "the first scan", func() bool { return n.pub.Status().PrimaryErr != nil })
 	n.write("10-a.conflist", confA)
 	eventually.True(t, "published", n.holds(confA))
 	n.write("10-a.conflist", confB)

@@ -204,7 +204,7 @@ func TestUninstallRefuses(t *testing.T) {
 // Force runs DEL, never GC, for each record and reports progress.
 func TestUninstallForce(t *testing.T) {
 	for name, breakNode := range map[string]func(h *host){
-		"as it is":            func(*host) {},
+		"unchanged":           func(*host) {},
 		"the conf is gone":    func(h *host) { must(h.T, os.Remove(h.published())) },
 		"the conf is broken":  func(h *host) { must(h.T, os.Truncate(h.published(), 30)) },
 		"the plugin is gone":  func(h *host) { must(h.T, os.Remove(h.BinDir+"/weft-cni")) },

@@ -230,7 +230,7 @@ func TestRealAdd(t *testing.T) {
 	}, parsed(t, annotation)); d != "" {
 		t.Error(d)
 	}
-	// The record says what the report says.
+	// The record and the report agree.
 	status, err := report.StatusOf(n.reports[0].Attachments)
 	if err != nil || len(n.reports) != 1 || !status.In(annotation) {
 		t.Errorf("%d reports, %v", len(n.reports), err)

@@ -60,7 +60,7 @@ func TestViewOfARecord(t *testing.T) {
 		t.Errorf("attachment %+v", a)
 	}
 	if a.Conf.Plugins[0].Conf != nil || a.Conf.Plugins[0].Type != "pb" || a.Args != "" || len(a.RuntimeConfig) != 1 || s.Body.Plan.Attachments != nil {
-		t.Errorf("what is large was kept: %+v", a)
+		t.Errorf("large fields were kept: %+v", a)
 	}
 	if got := r.ByPod("uid-a"); len(got) != 1 || got[0] != s {
 		t.Errorf("by pod %v", got)
@@ -112,7 +112,7 @@ func TestCreatesNothing(t *testing.T) {
 	}
 	r.stop()
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("made %v, %v", left, err)
+		t.Errorf("unexpected files: %v, %v", left, err)
 	}
 	if _, err := r.Refresh(t.Context(), "a-eth0"); err == nil {
 		t.Error("an observer that has ended answered")
@@ -252,9 +252,9 @@ func TestBadRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	write("good-eth0.jsonl", bytes.Replace(good, []byte(`"done"`), []byte(`"gone"`), 1))
-	eventually.True(r.t, "it is broken", func() bool { _, ok := r.Sandbox("good-eth0"); return !ok })
+	eventually.True(r.t, "the corrupt record to be dropped", func() bool { _, ok := r.Sandbox("good-eth0"); return !ok })
 	write("good-eth0.jsonl", good)
-	eventually.True(r.t, "it is whole again", func() bool { s, ok := r.Sandbox("good-eth0"); return ok && s.Finished })
+	eventually.True(r.t, "the repaired record to be read", func() bool { s, ok := r.Sandbox("good-eth0"); return ok && s.Finished })
 }
 
 // newer returns a record from a future version, in the stable framing.

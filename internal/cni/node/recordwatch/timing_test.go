@@ -102,7 +102,7 @@ func TestTimings(t *testing.T) {
 		"an interrupted DEL, swept": {func(w *writer) {
 			add(w).after(ms(1), record.UndoPhase(true), undoing(0), started(0, 0)).forget()
 		}, added},
-		"calls that waited for a lane": {func(w *writer) {
+		"calls that waited for a slot": {func(w *writer) {
 			w.begin("p", nil, []string{"pa"}).after(ms(1), waits(attempting(0), 40), started(0, 0), done(0), done(journal.WholeCall)).
 				after(ms(100), waits(record.UndoPhase(true), 7)).after(ms(1), undoing(0)).after(ms(100), waits(record.UndoPhase(true), 9)).
 				after(ms(1), undoing(0), started(0, 0), undone(0)).forget()

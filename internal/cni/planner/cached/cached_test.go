@@ -316,10 +316,10 @@ func TestErrors(t *testing.T) {
 		text  string
 	}{
 		"forbidden":        {kubetest.Fault{Status: 403}, 7, "server returned 403 Forbidden"},
-		"away":             {kubetest.Fault{Status: 503}, 11, "server returned 503 Service Unavailable"},
+		"unavailable":      {kubetest.Fault{Status: 503}, 11, "server returned 503 Service Unavailable"},
 		"busy":             {kubetest.Fault{Status: 429}, 11, "server returned 429 Too Many Requests"},
 		"unauthorized":     {kubetest.Fault{Status: 401}, 11, "server returned 401 Unauthorized"},
-		"no definition":    {kubetest.Fault{Status: 404, Plain: true}, 7, "server returned 404 Not-Found"},
+		"CRD missing":      {kubetest.Fault{Status: 404, Plain: true}, 7, "server returned 404 Not-Found"},
 		"nonsense":         {kubetest.Fault{Body: "<html>"}, 11, "get NetworkAttachmentDefinition default/neta at "},
 		"connection drops": {kubetest.Fault{Drop: true}, 11, "EOF"},
 		"another object":   {kubetest.Fault{Body: "{}"}, 11, "unexpected response; check that the address is a Kubernetes API server"},

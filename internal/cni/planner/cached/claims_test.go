@@ -75,7 +75,7 @@ func TestOldCopyOfClaims(t *testing.T) {
 	}
 	s.ResetRequests()
 	if _, err := r.Devices(t.Context(), web); code(err) != cnierr.TryLater {
-		t.Errorf("a claim that is still to be made: %v", err)
+		t.Errorf("claim not created yet: %v", err)
 	}
 	r.reads("pods web")
 	s.Apply(claiming + "status: {resourceClaimStatuses: [{name: nic, resourceClaimName: web-nic-1}]}\n")

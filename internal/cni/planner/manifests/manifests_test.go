@@ -114,7 +114,7 @@ func TestAdd(t *testing.T) {
 				warning(28, "document", "must be an object; the object is skipped"),
 			},
 		},
-		"what YAML reads as a date stays text": {
+		"a YAML date stays a string": {
 			in:   "apiVersion: v1\nkind: Pod\nmetadata: {name: a, annotations: {day: 2026-01-02, no: ~}}\n",
 			pods: []Pod{pod(1, "default", "a", map[string]string{"day": "2026-01-02", "no": ""})},
 		},

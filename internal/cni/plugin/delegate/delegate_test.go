@@ -283,7 +283,7 @@ func TestDelReachesEveryPlugin(t *testing.T) {
 		t.Errorf("errors %q, want %q", got, want)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("error %v does not say that a binary is absent", err)
+		t.Errorf("error %v does not report a missing binary", err)
 	}
 }
 

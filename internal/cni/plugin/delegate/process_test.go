@@ -324,7 +324,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 		t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 		return cmd
 	}
-	t.Run("a number that went to another process", func(t *testing.T) {
+	t.Run("PID reused by another process", func(t *testing.T) {
 		other := sleeper()
 		if err := delegate.KillGroups(t.Context(), lock, delegate.Group{ID: other.Process.Pid, Start: 1}); err != nil {
 			t.Fatal(err)

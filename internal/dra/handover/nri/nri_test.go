@@ -574,7 +574,7 @@ func TestEndDuringHook(t *testing.T) {
 	go func() { defer close(ended); r.stop() }()
 	select {
 	case err := <-answer:
-		t.Errorf("answered before it is done: %v", err)
+		t.Errorf("the hook returned before it finished: %v", err)
 		close(block)
 	case <-time.After(100 * time.Millisecond):
 		close(block)

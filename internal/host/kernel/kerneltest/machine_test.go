@@ -42,11 +42,11 @@ func TestThereAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.DestroyNamespace(pod.Path)
-	home, err := m.LinkOf(kernel.Namespace{}, l.PCI)
-	if err != nil || home.Name != "net1" {
-		t.Fatal(home, err)
+	onHost, err := m.LinkOf(kernel.Namespace{}, l.PCI)
+	if err != nil || onHost.Name != "net1" {
+		t.Fatal(onHost, err)
 	}
-	if _, err := m.Restore(kernel.Namespace{}, home.Index, kernel.StateOf(l)); err != nil {
+	if _, err := m.Restore(kernel.Namespace{}, onHost.Index, kernel.StateOf(l)); err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(before, m.Snapshot()); diff != "" {
