@@ -44,7 +44,7 @@ func (r Rule) words() [2]string {
 		{"link-local-behind-masquerade", "link-local addresses are unreachable behind masquerade"},
 		{"not-an-address", "the address is malformed, loopback, unspecified or multicast"},
 		{"later-record", "another guest interface with the same MAC provides the name"},
-		{"kept-stale", "the source is unavailable, so the previous value is kept"},
+		{"kept-stale", "the value's source (libvirt, the guest agent or the pod cache) cannot be read, so the previous value is kept"},
 		{"over-limit", "omitted because of a size limit"},
 		{"made-of-sources", "lists the sources that contributed to the entry"},
 		{"no-domain", "there is no libvirt domain, so the status is unchanged"},

@@ -151,7 +151,7 @@ func TestTwoHundredNetworksAndAHugeOne(t *testing.T) {
 		t.Fatalf("%d attachments", n)
 	}
 	if got := string(p.Attachments[1].Conf.Plugins[0].Conf); got != huge {
-		t.Errorf("the huge conf came with %d bytes, want %d", len(got), len(huge))
+		t.Errorf("the large config arrived with %d bytes, want %d", len(got), len(huge))
 	}
 }
 
@@ -244,7 +244,7 @@ func TestOneSnapshot(t *testing.T) {
 
 func TestReportIsRefused(t *testing.T) {
 	res := newAnswerer()(t.Context(), protocol.Request{Verb: protocol.VerbReport, Report: &protocol.ReportRequest{}})
-	want := protocol.Error{Code: 100, Msg: `planner: verb "report" is not supported without an API server`}
+	want := protocol.Error{Code: 100, Msg: `planner: cannot write network-status without an API server; this is a bug in Weft, please report it`}
 	if res.Error == nil || *res.Error != want {
 		t.Errorf("answer %+v, want %+v", res.Error, want)
 	}

@@ -57,19 +57,19 @@ func checkMetricsAddress(c *Config) error {
 		return nil
 	}
 	host, port, err := net.SplitHostPort(c.MetricsAddress)
-	if err == nil && host != "" && net.ParseIP(host) == nil && host != "localhost" {
-		err = errors.New("the host must be an IP address or localhost")
+	n, portErr := strconv.ParseUint(port, 10, 16)
+	var reason string
+	switch {
+	case err != nil:
+		reason = "it needs the form HOST:PORT or :PORT, with an IPv6 host in brackets"
+	case host != "" && net.ParseIP(host) == nil && host != "localhost":
+		reason = "the host must be an IP address or localhost"
+	case portErr != nil || n == 0 && port != "0":
+		reason = "the port must be a number from 0 to 65535"
+	default:
+		return nil
 	}
-	if n, perr := strconv.ParseUint(port, 10, 16); err == nil && (perr != nil || n == 0 && port != "0") {
-		err = errors.New("the port must be a number from 0 to 65535")
-	}
-	if err != nil {
-		if e, ok := errors.AsType[*net.AddrError](err); ok {
-			err = errors.New(e.Err)
-		}
-		return fmt.Errorf("%s is not a listen address such as 127.0.0.1:9479: %w", cnierr.Quote(c.MetricsAddress), err)
-	}
-	return nil
+	return fmt.Errorf("%s is not a listen address such as 127.0.0.1:9479: %s", cnierr.Quote(c.MetricsAddress), reason)
 }
 
 func checkEnabled(c *Config) error {

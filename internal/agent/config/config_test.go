@@ -181,7 +181,7 @@ func TestErrors(t *testing.T) {
 		"a hidden conf":     {"cni: {confName: .w.conflist}", []string{"a.yaml:1: cni.confName: \".w.conflist\" must be a file name without a directory or a leading dot"}},
 		"an address":        {"metricsAddress: somewhere:80", []string{"a.yaml:1: metricsAddress: \"somewhere:80\" is not a listen address such as 127.0.0.1:9479: the host must be an IP address or localhost"}},
 		"an address's port": {"metricsAddress: 127.0.0.1:99999", []string{"a.yaml:1: metricsAddress: \"127.0.0.1:99999\" is not a listen address such as 127.0.0.1:9479: the port must be a number from 0 to 65535"}},
-		"no port":           {"metricsAddress: 127.0.0.1", []string{"a.yaml:1: metricsAddress: \"127.0.0.1\" is not a listen address such as 127.0.0.1:9479: missing port in address"}},
+		"no port":           {"metricsAddress: 127.0.0.1", []string{"a.yaml:1: metricsAddress: \"127.0.0.1\" is not a listen address such as 127.0.0.1:9479: it needs the form HOST:PORT or :PORT, with an IPv6 host in brackets"}},
 		"the agent's own":   {"cni: {kubeconfig: /x, type: y}", []string{"a.yaml:1: cni.kubeconfig: applies only when running without the agent; remove it", "a.yaml:1: cni.type: is set by the agent; remove it"}},
 		"conf values": {
 			"cni:\n  namespaceIsolation: maybe\n  delegateLimit: -1\n  logLevel: loud\n  logOptions: {x: 1}\n  timeout: .inf\n",

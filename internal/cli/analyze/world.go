@@ -256,7 +256,7 @@ func (w *World) configure() {
 	if w.conf != nil {
 		return
 	}
-	w.unseen = append(w.unseen, "Weft's configuration (pass it with --conf): defaults are assumed, and pod-network is a placeholder for the primary network")
+	w.unseen = append(w.unseen, `the node's CNI configuration (pass its 00-weft.conflist with --conf): defaults are assumed, and the primary network is shown as "pod-network"`)
 	conf, _, err := netconf.Parse([]byte(placeholderConf))
 	if err != nil { // cannot happen for a constant
 		conf = netconf.Defaults()

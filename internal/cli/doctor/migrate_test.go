@@ -204,7 +204,7 @@ func TestMigrateFiles(t *testing.T) {
 				h.write("var/lib/cni/results/torn", `{"kind":`)
 			},
 			wants: []string{
-				"warn multus records: file /var/lib/cni/multus/c2: is corrupt", "warn multus records: /c3: is corrupt: read scratch file: unexpected end of JSON input; deleting its pod will clean up 0 attachments",
+				"warn multus records: file /var/lib/cni/multus/c2: is corrupt", "warn multus records: /c3: is corrupt: read cache file: unexpected end of JSON input; deleting its pod will clean up 0 attachments",
 				"ok multus records: 3 files in /var/lib/cni/multus, 1 of them",
 			},
 		},

@@ -91,7 +91,7 @@ func (d *doctor) networkNeeds(ctx context.Context, add func(by string, inUse boo
 	if d.state != nil {
 		answer, err := d.Agent.Networks(ctx, "")
 		if err != nil {
-			d.skip("the plugins of the networks: %v", err)
+			d.skip("whether the CNI plugins that the NADs use are installed: %v", err)
 			return
 		}
 		for _, n := range answer.Networks {
@@ -101,12 +101,12 @@ func (d *doctor) networkNeeds(ctx context.Context, add func(by string, inUse boo
 		return
 	}
 	if d.API == nil {
-		d.skip("the plugins of the networks (needs a running agent or --kubeconfig)")
+		d.skip("whether the CNI plugins that the NADs use are installed (needs a running agent or --kubeconfig)")
 		return
 	}
 	nads, err := d.API.List(ctx, rest.NADs(), "")
 	if err != nil {
-		d.skip("the plugins of the networks: %v", err)
+		d.skip("whether the CNI plugins that the NADs use are installed: %v", err)
 		return
 	}
 	for _, nad := range nads {

@@ -150,7 +150,7 @@ func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*Addr
 		l.addVMI(&vmis[i])
 	}
 	nads, err := api.Find(ctx, rest.Query{Resource: rest.NADs(), Namespace: namespace})
-	optional("duplicates between copies of a network", err)
+	optional("duplicate addresses across NADs with identical configurations", err)
 	l.expectLeases = len(NeededPlugins(nads)[ipam.Type]) > 0
 	l.sort()
 	l.markDuplicates(nads)

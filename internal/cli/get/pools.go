@@ -57,7 +57,7 @@ func ListPools(ctx context.Context, api cluster.Finder, r Request) (output.Resul
 	}
 	switch err := l.CountLeases(ctx, api); {
 	case cluster.NotServed(err):
-		return output.Result{}, fmt.Errorf("the AddressLease CRD is not installed; %s", EnableIPAM)
+		return output.Result{}, fmt.Errorf("no IP address pools: the AddressLease CRD is not installed; %s", EnableIPAM)
 	case err != nil:
 		return output.Result{}, err
 	}

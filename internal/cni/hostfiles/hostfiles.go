@@ -227,7 +227,7 @@ func (r *reader) chained(root *os.Root, dir string) []chainedFile {
 		path := filepath.Join(root.Name(), dir, base)
 		data, err := ReadRegular(root, filepath.Join(dir, base), plan.MaxConfBytes)
 		if size += len(data); err == nil && size > plan.MaxConfBytes {
-			data, err = nil, fmt.Errorf("the chain %w (more than %d bytes)", ErrTooLarge, plan.MaxConfBytes)
+			data, err = nil, fmt.Errorf("%w: the .conf files in its directory may have %d bytes in total", ErrTooLarge, plan.MaxConfBytes)
 		}
 		if err == nil {
 			_, err = netconf.ParseChained([][]byte{data}, "")

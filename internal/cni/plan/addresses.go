@@ -217,6 +217,6 @@ func (p *planner) explainAddresses(s *slot) {
 		p.decide(s.from, d)
 	}
 	for _, static := range s.IPAM.Static {
-		p.decide(s.from, Decision{Subject: SubjectAddress, Value: static.Address.String(), Reason: "a fixed address without a lease"})
+		p.decide(s.from, Decision{Subject: SubjectAddress, Value: static.Address.String(), Reason: "set in ipam.addresses; Weft does not check it for duplicates"})
 	}
 }

@@ -76,7 +76,7 @@ func (a *request) hold(ctx context.Context, size int) error {
 		}
 		return &cnierr.Error{
 			Code: cnierr.TryLater, Object: object,
-			Text: "timed out waiting for memory: other pods' large network configurations fill the agent's planning budget", Err: err,
+			Text: "timed out waiting for memory: the agent is busy with other pods' large network configurations; the kubelet will retry", Err: err,
 		}
 	}
 	a.held = size

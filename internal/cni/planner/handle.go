@@ -45,8 +45,7 @@ func Handle(ctx context.Context, req protocol.Request, open Open, report func(co
 	switch req.Verb {
 	case protocol.VerbReport:
 		if report == nil {
-			return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "planner", "",
-				"verb %s is not supported without an API server", cnierr.Quote(req.Verb)))}
+			return protocol.Response{Error: protocol.NewError(unsupported("write network-status", "an API server"))}
 		}
 		return report(ctx, *req.Report, open)
 	case protocol.VerbHandover:
@@ -62,6 +61,11 @@ func Handle(ctx context.Context, req protocol.Request, open Open, report func(co
 		return answerTo(ctx, *req.Apply, open, true)
 	}
 	return Answer(ctx, *req.Plan, open)
+}
+
+// unsupported is the error for a request that weft-cni sends only if the plan asked for it.
+func unsupported(action, missing string) *cnierr.Error {
+	return cnierr.New(cnierr.Internal, "planner", "", "cannot %s without %s; this is a bug in Weft, please report it", action, missing)
 }
 
 // DeviceMover is implemented by a Source that moves DRA devices into the sandbox after the delegates
@@ -81,8 +85,7 @@ func handOver(ctx context.Context, req protocol.HandoverRequest, open Open) prot
 	}
 	h, ok := src.(DeviceMover)
 	if !ok {
-		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "planner", "",
-			"verb %s is not supported without the network driver", cnierr.Quote(protocol.VerbHandover)))}
+		return protocol.Response{Error: protocol.NewError(unsupported("move claimed devices", "the network driver"))}
 	}
 	if err := h.Handover(ctx, req); err != nil {
 		return protocol.Response{Error: protocol.NewError(err)}

@@ -6,6 +6,7 @@ package planner
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -32,21 +33,23 @@ func (r reporter) open(*netconf.Conf) (Source, error) { return r, nil }
 
 // A report gets nearly all of the remaining time, and fails if the planner has no report handler.
 func TestHandleReports(t *testing.T) {
-	req := protocol.Request{Verb: protocol.VerbReport, TimeoutMS: 10_000, Report: &protocol.ReportRequest{PodName: "web"}}
-	var left time.Duration
-	res := Handle(t.Context(), req, nil, func(ctx context.Context, r protocol.ReportRequest, _ Open) protocol.Response {
-		d, _ := ctx.Deadline()
-		left = time.Until(d)
-		return protocol.Response{Done: r.PodName == "web"}
+	synctest.Test(t, func(t *testing.T) {
+		req := protocol.Request{Verb: protocol.VerbReport, TimeoutMS: 10_000, Report: &protocol.ReportRequest{PodName: "web"}}
+		var left time.Duration
+		res := Handle(t.Context(), req, nil, func(ctx context.Context, r protocol.ReportRequest, _ Open) protocol.Response {
+			d, _ := ctx.Deadline()
+			left = time.Until(d)
+			return protocol.Response{Done: r.PodName == "web"}
+		})
+		if !res.Done || left < 5*time.Second || left > 9500*time.Millisecond {
+			t.Errorf("answer %+v with %v left", res, left)
+		}
+		res = Handle(t.Context(), req, nil, nil)
+		want := protocol.Error{Code: 100, Msg: `planner: cannot write network-status without an API server; this is a bug in Weft, please report it`}
+		if res.Done || res.Error == nil || *res.Error != want {
+			t.Errorf("answer %+v", res.Error)
+		}
 	})
-	if !res.Done || left < 5*time.Second || left > 9500*time.Millisecond {
-		t.Errorf("answer %+v with %v left", res, left)
-	}
-	res = Handle(t.Context(), req, nil, nil)
-	want := protocol.Error{Code: 100, Msg: `planner: verb "report" is not supported without an API server`}
-	if res.Done || res.Error == nil || *res.Error != want {
-		t.Errorf("answer %+v", res.Error)
-	}
 }
 
 // Only errors and warnings about the pod become events.
@@ -56,13 +59,13 @@ func TestAnswerEvents(t *testing.T) {
 		src    source
 		reason string // empty if no event is expected
 	}{
-		"all is well":   {source{pods: networks("u1", "neta"), nads: neta}, ""},
-		"no NAD":        {source{pods: networks("u1", "netz")}, "NoNetworkFound"},
-		"no annotation": {source{pods: networks("u1", "{}")}, "InvalidNetworks"},
-		"odd":           {source{pods: networks("u1", `[{"name":"neta","x":1}]`), nads: neta}, "QuestionableNetworks"},
-		"another pod":   {source{pods: networks("u2", "neta"), nads: neta}, ""},
-		"no pod":        {source{}, ""},
-		"a source away": {source{pods: networks("u1", "neta"), nadErr: cnierr.New(cnierr.TryLater, "x", "", "y")}, ""},
+		"all is well":    {source{pods: networks("u1", "neta"), nads: neta}, ""},
+		"no NAD":         {source{pods: networks("u1", "netz")}, "NoNetworkFound"},
+		"no annotation":  {source{pods: networks("u1", "{}")}, "InvalidNetworks"},
+		"odd":            {source{pods: networks("u1", `[{"name":"neta","x":1}]`), nads: neta}, "QuestionableNetworks"},
+		"another pod":    {source{pods: networks("u2", "neta"), nads: neta}, ""},
+		"no pod":         {source{}, ""},
+		"source is down": {source{pods: networks("u1", "neta"), nadErr: cnierr.New(cnierr.TryLater, "x", "", "y")}, ""},
 	} {
 		r := newReporter(c.src)
 		req := planRequest(webArgs)

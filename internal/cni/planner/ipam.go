@@ -62,7 +62,7 @@ func allocate(ctx context.Context, req protocol.AllocateRequest, open Open) ([]i
 	}
 	a, ok := src.(Allocator)
 	if !ok {
-		return nil, cnierr.New(cnierr.Internal, "planner", "", "verb %s is not supported without weft-agent", cnierr.Quote(protocol.VerbAllocate))
+		return nil, unsupported("allocate addresses", "weft-agent")
 	}
 	return a.Allocate(ctx, req)
 }

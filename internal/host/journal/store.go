@@ -265,7 +265,7 @@ func readAll(f *os.File, key Key) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read record: %w", err)
 	case info.Size() > MaxRecord:
-		return nil, &CorruptError{Key: key, Path: f.Name(), Reason: "it is larger than any record"}
+		return nil, &CorruptError{Key: key, Path: f.Name(), Reason: fmt.Sprintf("it exceeds the size limit of %d bytes", MaxRecord)}
 	}
 	b := make([]byte, info.Size())
 	n, err := f.ReadAt(b, 0)

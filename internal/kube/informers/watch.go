@@ -283,5 +283,5 @@ func (f *watcher) recordResult(ctx context.Context, verb string, err error) {
 	} else {
 		f.warnedAt = time.Now()
 	}
-	f.log.Log(ctx, level, "cannot list or watch; retrying", "what", f.what, "error", f.lastErr)
+	f.log.Log(ctx, level, "cannot list or watch objects in the API server; retrying", "what", f.what, "error", f.lastErr)
 }

@@ -204,6 +204,6 @@ func (f *Follower) recordResult(ctx context.Context, err error) {
 		} else {
 			f.warnedAt = time.Now()
 		}
-		f.cfg.Log.Log(ctx, level, "cannot list or watch; retrying", "what", f.object(), "error", err)
+		f.cfg.Log.Log(ctx, level, "cannot list or watch objects in the API server; retrying", "what", f.object(), "error", err)
 	}
 }

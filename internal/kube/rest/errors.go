@@ -20,7 +20,7 @@ var (
 	// ErrGarbage means that the response is not the requested object.
 	ErrGarbage = errors.New("unexpected response; check that the address is a Kubernetes API server")
 	// ErrTooLarge means that the response exceeds the size limit.
-	ErrTooLarge = errors.New("response is larger than 32 MiB")
+	ErrTooLarge = errors.New("the API server's response exceeds Weft's limit of 32 MiB")
 	// ErrName means that a name is not a valid path segment. No request was sent.
 	ErrName = errors.New("invalid object name")
 	// ErrCredentials means that the token file is unusable. No request was sent.

@@ -198,7 +198,7 @@ func (g *guard) readPacket() ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n < headerSize || n > maxMessage {
-		return nil, fmt.Errorf("libvirt protocol error: a packet of %d bytes", n)
+		return nil, protocolError("a packet of %d bytes", n)
 	}
 	if _, err := io.ReadFull(g.in, head[word:]); err != nil {
 		return nil, err
@@ -209,7 +209,7 @@ func (g *guard) readPacket() ([]byte, error) {
 		if proc.fromGuest() {
 			return g.skipOversized(head[:], n, maxSize)
 		}
-		return nil, fmt.Errorf("libvirt protocol error: a packet of %d bytes (program %#x, procedure %d) exceeds the limit of %d", n, proc.program, proc.procedure, maxSize)
+		return nil, protocolError("a packet of %d bytes (program %#x, procedure %d) exceeds the limit of %d", n, proc.program, proc.procedure, maxSize)
 	}
 	if kind == typeMessage {
 		if _, err := g.in.Discard(int(n - headerSize)); err != nil {
@@ -281,21 +281,26 @@ func (g *guard) check(packet []byte) ([]byte, error) {
 	s, known := replyShape(proc.program, proc.procedure)
 	switch {
 	case kind != typeReply || serial <= g.last || serial != sent:
-		return nil, fmt.Errorf("libvirt protocol error: unexpected packet (program %#x, procedure %d, type %d)", proc.program, proc.procedure, kind)
+		return nil, protocolError("unexpected packet (program %#x, procedure %d, type %d)", proc.program, proc.procedure, kind)
 	case proc != asked || !known:
-		return nil, fmt.Errorf("libvirt protocol error: unrequested reply to procedure %d of program %#x", proc.procedure, proc.program)
+		return nil, protocolError("unrequested reply to procedure %d of program %#x", proc.procedure, proc.program)
 	case status == statusError:
 		// Code, domain, message presence, message and level. go-libvirt ignores the rest.
 		if _, err := shape("iiisi").cut(payload); err != nil {
-			return nil, fmt.Errorf("libvirt protocol error: malformed error reply: %w", err)
+			return nil, protocolError("malformed error reply: %w", err)
 		}
 	case status != statusOK:
-		return nil, fmt.Errorf("libvirt protocol error: unexpected status %d", status)
+		return nil, protocolError("unexpected status %d", status)
 	default:
 		if err := s.validate(payload); err != nil {
-			return nil, fmt.Errorf("libvirt protocol error: malformed reply to procedure %d: %w", proc.procedure, err)
+			return nil, protocolError("malformed reply to procedure %d: %w", proc.procedure, err)
 		}
 	}
 	g.last = serial
 	return packet, nil
+}
+
+// protocolError describes a packet that libvirt should never send. It ends the connection.
+func protocolError(format string, args ...any) error {
+	return fmt.Errorf("invalid data from libvirt: %w; if it persists, report it with the libvirt version", fmt.Errorf(format, args...))
 }

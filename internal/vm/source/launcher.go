@@ -122,7 +122,7 @@ func (l Launcher) Dial(ctx context.Context) (net.Conn, error) {
 			return conn, nil
 		}
 		if !errors.Is(dialErr, fs.ErrNotExist) {
-			err = fmt.Errorf("open the libvirt socket through process %d: %w", pid, dialErr)
+			err = fmt.Errorf("cannot open the libvirt socket below /proc/%d/root, the launcher pod's file system: %w", pid, dialErr)
 		}
 	}
 	return nil, err

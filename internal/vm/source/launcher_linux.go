@@ -86,7 +86,7 @@ func (l Launcher) verifyPeer(conn *net.UnixConn) error {
 		return errors.New("the process that listens on the libvirt socket is not visible; run weft-agent with hostPID")
 	}
 	if !l.owns(int(peer.Pid)) {
-		return fmt.Errorf("process %d listens on the libvirt socket but does not belong to the pod", peer.Pid)
+		return fmt.Errorf("refusing the libvirt socket: process %d listens on it but does not belong to the launcher pod; check the pod's volumes", peer.Pid)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func TestLauncher(t *testing.T) {
 		"another pod listens": {"aaaaaaaa-1111-2222-3333-444455556666", func(t *testing.T, _, root string) {
 			t.Helper()
 			listen(t, root+"/run/libvirt/virtqemud-sock")
-		}, "does not belong to the pod"},
+		}, "does not belong to the launcher pod"},
 		"a loop": {podUID, func(t *testing.T, _, root string) {
 			t.Helper()
 			must(t, os.Symlink("virtqemud-sock", root+"/run/libvirt/virtqemud-sock"))

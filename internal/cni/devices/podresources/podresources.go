@@ -102,7 +102,7 @@ func (a Answer) Origin() string {
 		all = append(all, words[m])
 	}
 	if len(all) == 0 {
-		return "the kubelet's pod-resources socket and checkpoint are both missing"
+		return "none; kubeletDir has neither the pod-resources socket nor the device checkpoint"
 	}
 	return strings.Join(all, " and ")
 }

@@ -306,20 +306,20 @@ func TestNoAnswer(t *testing.T) {
 			k.pods["default/web"] = &podresourcesv1.PodResources{Namespace: "default", Name: "other"}
 		},
 		"failure": func(k *kubelet) { k.getFails = status.Error(codes.Internal, "x") },
-		"away":    func(k *kubelet) {}, // see below
+		"down":    func(k *kubelet) {}, // see below
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKubelet(t)
 			k.pod("web", "ex.com/vf a")
 			k.set(func() { breaks(k) })
-			if name == "away" {
+			if name == "down" {
 				k.end()
 				k.end = func() {}
 				l, err := net.ListenUnix("unix", &net.UnixAddr{Name: Socket(k.dir)})
 				if err != nil {
 					t.Fatal(err)
 				}
-				l.SetUnlinkOnClose(false) // the file stays, and nobody listens
+				l.SetUnlinkOnClose(false) // leave a socket file without a listener
 				l.Close()
 			}
 			s := k.source()
@@ -346,7 +346,7 @@ func wantError(t testing.TB, err error, words ...string) {
 	t.Helper()
 	all := cnierr.All(err)
 	if len(all) != 1 || all[0].Code != cnierr.TryLater {
-		t.Fatalf("want one fault of code 11: %v", err)
+		t.Fatalf("want one error with code 11: %v", err)
 	}
 	for _, w := range words {
 		if !strings.Contains(all[0].Error(), w) {
@@ -478,9 +478,9 @@ func TestPredecessor(t *testing.T) {
 
 func TestOrigin(t *testing.T) {
 	for want, from := range map[string][]Method{
-		"the kubelet's pod-resources socket (Get) and the kubelet's checkpoint": {Get, Checkpoint},
-		"the kubelet's pod-resources socket (List)":                             {List},
-		"the kubelet's pod-resources socket and checkpoint are both missing":    nil,
+		"the kubelet's pod-resources socket (Get) and the kubelet's checkpoint":           {Get, Checkpoint},
+		"the kubelet's pod-resources socket (List)":                                       {List},
+		"none; kubeletDir has neither the pod-resources socket nor the device checkpoint": nil,
 	} {
 		if got := (Answer{From: from}).Origin(); got != want {
 			t.Errorf("%q, want %q", got, want)

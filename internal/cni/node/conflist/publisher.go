@@ -88,7 +88,7 @@ func New(opts Options, log *slog.Logger) (*Publisher, error) {
 		return nil, err
 	}
 	for _, w := range warnings {
-		log.Warn("questionable setting in the cni section of the agent configuration", "field", w.Field, "reason", w.Text)
+		log.Warn("a setting in the cni section of the agent configuration may not work as intended", "field", w.Field, "reason", w.Text)
 	}
 	return &Publisher{
 		opts: opts, log: log.With("conf", opts.path()), times: defaultTimes(), wake: wake.New(),

@@ -78,7 +78,7 @@ func (e *dirWatcher) watch(dirs ...string) {
 		}
 		_ = e.watcher.Remove(dir) // the watch on the old directory, if any
 		if err := e.watcher.Add(dir); err != nil {
-			e.log.Warn("cannot watch a CNI configuration directory; polling instead", "directory", dir, "error", err)
+			e.log.Warn("cannot watch a CNI configuration directory with inotify; polling instead, which delays repairs (check fs.inotify.max_user_watches)", "directory", dir, "error", err)
 			continue
 		}
 		e.watched[dir] = info

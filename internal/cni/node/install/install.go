@@ -96,10 +96,10 @@ func Install(ctx context.Context, o Options) (changed bool, err error) {
 	}
 	content, err := readRegular(source)
 	if err != nil {
-		return false, fmt.Errorf("read the plugin to install: %w", err)
+		return false, fmt.Errorf("cannot read weft-cni to install it on the node: %w", err)
 	}
 	if len(content) == 0 {
-		return false, fmt.Errorf("read the plugin to install: %s is empty", source)
+		return false, fmt.Errorf("cannot read weft-cni to install it on the node: %s is empty", source)
 	}
 	if info, err := os.Stat(o.BinDir); err != nil {
 		return false, fmt.Errorf("binDir: %w; set it to the runtime's CNI plugin directory and mount that at the same path", err)

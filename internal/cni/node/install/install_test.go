@@ -113,7 +113,7 @@ func TestInstallFails(t *testing.T) {
 		"binDir is missing":     {func(o fixture) { must(o.T, os.Remove(o.BinDir)) }, "mount that at the same path"},
 		"binDir is a file":      {func(o fixture) { o.BinDir = o.Source }, "is not a directory"},
 		"binDir is not a path":  {func(o fixture) { o.BinDir = "bin" }, "binDir"},
-		"source is missing":     {func(o fixture) { must(o.T, os.Remove(o.Source)) }, "read the plugin to install"},
+		"source is missing":     {func(o fixture) { must(o.T, os.Remove(o.Source)) }, "cannot read weft-cni"},
 		"source is empty":       {func(o fixture) { must(o.T, os.Truncate(o.Source, 0)) }, "is empty"},
 		"source is a directory": {func(o fixture) { o.Source = o.BinDir }, "not a regular file"},
 		"no source beside us":   {func(o fixture) { o.Source = "" }, "weft-cni"},

@@ -63,7 +63,7 @@ func Load(cniDir, containerID, ifName string) ([]Attachment, error) {
 		return addResults(nil, root, containerID, ifName)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read scratch file: %w", err)
+		return nil, fmt.Errorf("read cache file: %w", err)
 	}
 	entries, err := Parse(data)
 	errs := []error{err}
@@ -104,7 +104,7 @@ func List(cniDir string) ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list scratch files: %w", err)
+		return nil, fmt.Errorf("list cache files: %w", err)
 	}
 	var ids []string
 	for _, e := range entries {
@@ -127,7 +127,7 @@ func Forget(cniDir, containerID string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("read scratch file: %w", err)
+		return fmt.Errorf("read cache file: %w", err)
 	}
 	return Remove(cniDir, containerID)
 }
@@ -144,7 +144,7 @@ func Remove(cniDir, containerID string) error {
 	errs := []error{err}
 	for _, name := range append(names, containerID) {
 		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, fmt.Errorf("remove scratch file: %w", err))
+			errs = append(errs, fmt.Errorf("remove cache file: %w", err))
 		}
 	}
 	return errors.Join(errs...)
@@ -153,7 +153,7 @@ func Remove(cniDir, containerID string) error {
 // open returns nil if cniDir is unset or does not exist.
 func open(cniDir, containerID string) (*os.Root, error) {
 	if err := checkID(containerID); err != nil {
-		return nil, fmt.Errorf("read scratch file: container ID %w", err)
+		return nil, fmt.Errorf("read cache file: container ID %w", err)
 	}
 	if cniDir == "" {
 		return nil, nil
@@ -163,7 +163,7 @@ func open(cniDir, containerID string) (*os.Root, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read scratch file: %w", err)
+		return nil, fmt.Errorf("read cache file: %w", err)
 	}
 	return root, nil
 }

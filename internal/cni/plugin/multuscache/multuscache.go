@@ -75,7 +75,7 @@ func (e *element) pluginConfs() [][]byte {
 func Parse(data []byte) ([]Entry, error) {
 	var raws []json.RawMessage
 	if err := json.Unmarshal(data, &raws); err != nil {
-		return nil, fmt.Errorf("read scratch file: %w", err)
+		return nil, fmt.Errorf("read cache file: %w", err)
 	}
 	var entries []Entry
 	var errs []error
@@ -89,7 +89,7 @@ func Parse(data []byte) ([]Entry, error) {
 			err = selection.InterfaceName(e.IfName)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("read scratch file: element %d: %w", i, err))
+			errs = append(errs, fmt.Errorf("read cache file: element %d: %w", i, err))
 			continue
 		}
 		e.Gateways = slices.DeleteFunc(e.Gateways, func(a netip.Addr) bool { return !a.IsValid() }) // "" decodes to the zero Addr
@@ -115,7 +115,7 @@ func (e *Entry) ifName(podNetwork string) string {
 
 // attachment converts the entry without consulting its result file.
 func (e *Entry) attachment(podNetwork string) (Attachment, error) {
-	object := fmt.Sprintf("scratch file element %d", e.Index)
+	object := fmt.Sprintf("cache file element %d", e.Index)
 	network, err := netconf.ParseNetwork(e.Conf, object)
 	if e.IsList {
 		network, err = netconf.ParseFile(e.Conf, nil, object)

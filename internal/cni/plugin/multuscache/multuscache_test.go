@@ -103,10 +103,10 @@ func TestParse(t *testing.T) {
 			want: []Entry{{Index: 2, Name: "a", Conf: []byte(confA)}, {Index: 6, Name: "d", Conf: []byte(confB)}},
 			errs: []string{"element 0", "element 1", "element 3", "element 4", "element 5", "element 7"},
 		},
-		{name: "empty file", data: "", errs: []string{"read scratch file"}},
-		{name: "truncated", data: list(scratchEntry("a", confA, ""))[:60], errs: []string{"read scratch file"}},
-		{name: "no array", data: `{"Name":"a"}`, errs: []string{"read scratch file"}},
-		{name: "deep", data: strings.Repeat("[", 20000), errs: []string{"read scratch file"}},
+		{name: "empty file", data: "", errs: []string{"read cache file"}},
+		{name: "truncated", data: list(scratchEntry("a", confA, ""))[:60], errs: []string{"read cache file"}},
+		{name: "no array", data: `{"Name":"a"}`, errs: []string{"read cache file"}},
+		{name: "deep", data: strings.Repeat("[", 20000), errs: []string{"read cache file"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := Parse([]byte(tt.data))
