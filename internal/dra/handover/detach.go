@@ -249,7 +249,7 @@ func (h *Handover) Recover(ctx context.Context) error {
 	})
 }
 
-// namespaceExists faults on the side of true, because the namespace may belong to a running pod.
+// namespaceExists errs on the side of true, because the namespace may belong to a running pod.
 func (h *Handover) namespaceExists(ns kernel.Namespace) bool {
 	id, err := h.cfg.Kernel.NamespaceID(ns.Path)
 	return err == nil && id == ns.ID || err != nil && !errors.Is(err, fs.ErrNotExist)

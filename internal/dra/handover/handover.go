@@ -197,13 +197,11 @@ func podName(m device.Manager, row device.Allocation) string {
 func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []AttachedLink, err error) {
 	start := time.Now()
 	rows, err := h.rows(s.PodUID, links)
-	if err != nil { // for a stopped sandbox, that it has stopped matters more
-		if _, gone := h.namespace(s); errors.Is(gone, ErrSandboxGone) {
-			err = errors.Join(err, gone)
-		}
+	if err != nil {
+		return nil, errors.Join(err, h.Stopped(s))
 	}
-	if err != nil || len(rows) == 0 {
-		return nil, err
+	if len(rows) == 0 {
+		return nil, nil
 	}
 	defer func() { h.cfg.Observe("attach", len(rows), time.Since(start), err) }()
 	ns, err := h.namespace(s)
@@ -230,6 +228,15 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []AttachedLink,
 		return nil, err
 	}
 	return h.attachLocked(ctx, rec, s, ns, rows)
+}
+
+// Stopped returns ErrSandboxGone for a sandbox whose namespace no longer exists, or else nil. Join it
+// with any other reason to refuse a sandbox, so that a stopped one is not reported as lacking devices.
+func (h *Handover) Stopped(s Sandbox) error {
+	if _, err := h.namespace(s); errors.Is(err, ErrSandboxGone) {
+		return err
+	}
+	return nil
 }
 
 func (h *Handover) attachLocked(
