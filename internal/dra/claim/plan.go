@@ -108,14 +108,13 @@ func plan(claim *resourceapi.ResourceClaim, v planInput) (claimPlan, error) {
 	errs := entryErrors(v.entries, name, results)
 	for _, result := range results {
 		d, dev, err := planDevice(claim, result, v)
+		mine := deviceUse{claim: name, uid: claim.UID, pod: pod, device: d.Name, share: d.ShareID}
 		if err != nil || dev == nil {
-			errs = append(errs, err)
+			// Another claim's driver or pod can make the device look unusable until it is released.
+			errs = append(errs, err, checkConflict(mine, d.Request, v.uses))
 			continue
 		}
-		mine := deviceUse{
-			claim: name, uid: claim.UID, pod: pod, device: d.Name, share: d.ShareID,
-			ifName: v.name(dev.Manager(), dev, d.Config, nil), explicit: d.Config.PodIfName != "", vfio: d.Config.Driver != "",
-		}
+		mine.ifName, mine.explicit, mine.vfio = v.name(dev.Manager(), dev, d.Config, nil), d.Config.PodIfName != "", d.Config.Driver != ""
 		errs = append(errs, checkConflict(mine, d.Request, v.uses), checkGroup(mine, d.Request, dev, v), checkDuplicate(p.body.Devices, d, name))
 		p.body.Devices, p.devices, p.uses = append(p.body.Devices, d), append(p.devices, dev), append(p.uses, mine)
 	}

@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -103,9 +104,20 @@ func (c *Claims) prepareNew(ctx context.Context, rec *journal.Record, claim *res
 }
 
 func (c *Claims) plan(claim *resourceapi.ResourceClaim, driver string) (claimPlan, error) {
+	current := map[string]device.Device{} // read now, because planning holds a lock that hooks need
+	for _, r := range driverResults(claim, driver) {
+		if dev, ok := c.cfg.Store.Device(r.Device); ok {
+			if m, ok := c.cfg.Managers[dev.Manager()].(device.Rereader); ok {
+				current[r.Device] = m.Reread(dev)
+			}
+		}
+	}
 	return c.reservations.plan(claim, planInput{
 		node: c.cfg.Node, driver: driver,
-		device:  c.cfg.Store.Device,
+		device: func(name string) (device.Device, bool) {
+			dev, ok := c.cfg.Store.Device(name)
+			return cmp.Or(current[name], dev), ok
+		},
 		managed: func(t device.ManagerType) bool { return c.cfg.Managers[t] != nil },
 		entries: entriesOf(claim, driver),
 	}, c.cfg.Store.Allocations)
@@ -230,11 +242,11 @@ func (c *Claims) setUpOne(ctx context.Context, rec *journal.Record, i int, d rec
 	if prepared.Dev, err = json.Marshal(dev); err != nil {
 		return err
 	}
-	home := m.HostState(dev, d.Saved)
+	onHost := m.HostState(dev, d.Saved)
 	if prepared.IfName == "" {
-		prepared.IfName = home.Name
+		prepared.IfName = onHost.Name
 	}
-	prepared.MAC = home.MAC.String()
+	prepared.MAC = onHost.MAC.String()
 	if link, err := m.Link(host(), dev, d.Saved); err == nil {
 		prepared.MAC = link.MAC.String() // Setup may have just created the link
 	}

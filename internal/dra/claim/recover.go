@@ -155,7 +155,7 @@ func remaining(l claimState) claimState {
 // setUpAgain repeats the setup of a claim that the kubelet may consider prepared. After a reboot it
 // first records the devices' original state again.
 func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimState) (claimState, error) {
-	p := claimPlan{body: l.body}
+	p, rebooted := claimPlan{body: l.body}, !l.sameBoot
 	p.body.Kept = true
 	for i, d := range p.body.Devices {
 		_, dev, err := c.restore(d, d.Dev)
@@ -163,12 +163,11 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimSta
 			return l, err
 		}
 		p.devices = append(p.devices, dev)
-		if l.sameBoot {
-			continue
+		if rebooted {
+			p.body.Devices[i].Saved = nil
 		}
-		p.body.Devices[i].Saved = nil
 	}
-	if err := c.renewIntent(ctx, rec, &p, !l.sameBoot); err != nil {
+	if err := c.renewIntent(ctx, rec, &p, rebooted); err != nil {
 		return l, err
 	}
 	if err := c.setUpAll(ctx, rec, p.body, p.devices); err != nil {
@@ -184,7 +183,7 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimSta
 		c.cfg.Log.WarnContext(ctx, "cannot update the CDI spec; retrying when the devices are next given to a pod", "error", err)
 	}
 	c.writeLater(nameOf(l.body), types.UID(l.body.UID), firstPause) // status writes were skipped during the setup
-	c.cfg.Log.InfoContext(ctx, "repeated the setup of a prepared claim", "claim", nameOf(l.body).String(), "claim_uid", l.body.UID, "reboot", p.body.Kept)
+	c.cfg.Log.InfoContext(ctx, "repeated the setup of a prepared claim", "claim", nameOf(l.body).String(), "claim_uid", l.body.UID, "reboot", rebooted)
 	return l, nil
 }
 

@@ -120,6 +120,12 @@ func Repair(ctx context.Context, managers map[ManagerType]Manager, rows []Alloca
 	return errors.Join(errs...)
 }
 
+// Rereader is a Manager whose Setup and Free change devices faster than discovery publishes them.
+type Rereader interface {
+	// Reread returns a device's current snapshot, or dev if that cannot be read.
+	Reread(dev Device) Device
+}
+
 // RDMAManager is a Manager whose links can have an RDMA device.
 type RDMAManager interface {
 	RDMA(dev Device, saved Saved) kernel.RDMADevice

@@ -144,7 +144,7 @@ func (d Device) Check(config v2alpha1.DeviceConfig) error {
 	case isVFIO(d.Driver) && config.LinkParameter() != "":
 		return fmt.Errorf("%s: VF %s is bound to %s and has no network interface",
 			config.LinkParameter(), d.Addr, d.Driver)
-	case slices.Contains([]string{"uio_pci_generic", "igb_uio", "pci-stub"}, d.Driver):
+	case device.Linkless(d.Driver) && !isVFIO(d.Driver):
 		return fmt.Errorf("VF %s is bound to unsupported driver %s; bind it to its network driver or to vfio-pci",
 			d.Addr, d.Driver)
 	}

@@ -72,7 +72,7 @@ func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, con
 	if !mac && config.VLAN == 0 {
 		return nil
 	}
-	now, err := m.conf.Kernel.VF(f.PF, f.VFID)
+	now, err := m.readVF(ctx, f)
 	if err != nil {
 		return fmt.Errorf("read VF %s from PF %s: %w", f.Addr, f.PF, err)
 	}

@@ -75,6 +75,7 @@ type Manager struct {
 var (
 	_ device.Manager  = (*Manager)(nil)
 	_ device.Repairer = (*Manager)(nil)
+	_ device.Rereader = (*Manager)(nil)
 )
 
 // New returns a Manager that does nothing until Run.
@@ -98,6 +99,16 @@ func (m *Manager) Type() device.ManagerType { return device.SRIOV }
 
 // RestoreDevice implements device.Manager.
 func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) { return restore(data) }
+
+// Reread implements device.Rereader. The previous claim may have just returned the VF from vfio-pci.
+func (m *Manager) Reread(dev device.Device) device.Device {
+	d, _ := dev.(Device)
+	f, err := m.function(d.Addr)
+	if err != nil || f.Driver == d.Driver {
+		return dev
+	}
+	return fromFunction(f, kernel.Function{Netdevs: []string{d.PFName}})
+}
 
 // Link finds the VF's link by PCI address.
 func (m *Manager) Link(ns kernel.Namespace, dev device.Device, _ device.Saved) (kernel.Link, error) {
@@ -123,10 +134,11 @@ func (m *Manager) HostState(dev device.Device, saved device.Saved) kernel.LinkSt
 // RDMA implements device.RDMAManager.
 func (m *Manager) RDMA(dev device.Device, saved device.Saved) kernel.RDMADevice {
 	d, s, err := decode(dev, saved)
-	if err != nil || s.RDMA.Name == "" || isVFIO(d.Driver) {
+	if err != nil || s.Link == nil || isVFIO(d.Driver) {
 		return kernel.RDMADevice{}
 	}
-	// A VF reset can renumber the device. In exclusive mode it is invisible while in a pod.
+	// The device appears later than a new VF's link, and a reset can renumber it. In exclusive mode
+	// it is invisible while in a pod.
 	if now, err := m.conf.Kernel.RDMA(d.Addr); err == nil && now.Name != "" {
 		return now
 	}

@@ -21,6 +21,9 @@ import (
 // to 45 s, has failed or is visible through InUse.
 const reserveFor = 2 * time.Minute
 
+// inspectTimeout limits Inspect's wait for a VF reset. A claim's VFs are inspected one after another.
+const inspectTimeout = 3 * time.Second
+
 // saved is a VF's state before Setup.
 type saved struct {
 	PF     kernel.PCIAddr    `json:"pf"`
@@ -51,13 +54,13 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 	if err != nil {
 		return nil, err
 	}
-	if isVFIO(d.Driver) && !isVFIO(f.Driver) && config.Driver == "" { // typically after a reboot
-		return nil, fmt.Errorf("VF %s is no longer bound to %s; bind it again, or set the claim parameter driver", d.Addr, d.Driver)
-	}
 	if err := m.reserve(f); err != nil {
 		return nil, err
 	}
 	s, err := m.inspect(f, config)
+	if err == nil && config.Driver == "" && d.Driver != "" && isVFIO(d.Driver) != isVFIO(f.Driver) { // typically after a reboot
+		err = fmt.Errorf("VF %s is no longer bound to %s; bind it again, or set the claim parameter driver", d.Addr, d.Driver)
+	}
 	if err != nil {
 		m.unreserve(f.Addr)
 		return nil, err
@@ -75,10 +78,16 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link), device.CheckMTU(link, config)); err != nil {
 		return s, err
 	}
-	if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil {
+	if needsPF(config) {
+		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
+		defer cancel()
+		vf, err := m.readVF(ctx, f)
+		if err != nil {
+			return s, fmt.Errorf("read VF %s: %w", f.Addr, err)
+		}
 		s.VF = &vf
-	} else if needsPF(config) {
-		return s, fmt.Errorf("read VF %s: %w", f.Addr, err)
+	} else if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil { // some PFs never report their VFs
+		s.VF = &vf
 	}
 	if isVFIO(f.Driver) {
 		return s, nil

@@ -28,6 +28,7 @@ type step struct {
 func inspected(t *testing.T, n *node, config v2alpha1.DeviceConfig) *step {
 	t.Helper()
 	s := &step{rig: newRig(t, n), dev: vf2(), config: config}
+	s.dev = s.Reread(s.dev)
 	var err error
 	if s.saved, err = s.Inspect(s.dev, config); err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"syscall"
 	"time"
 
@@ -31,13 +32,28 @@ func (m *Manager) setVLAN(ctx context.Context, f kernel.Function, want kernel.VF
 	return nil
 }
 
-// setVF retries while the VF is resetting. The kubelet's own retry would take a minute or more.
 func (m *Manager) setVF(ctx context.Context, f kernel.Function, change kernel.VFChange) error {
+	return retryDuringReset(ctx, func() error { return m.conf.Kernel.SetVF(f.PF, f.VFID, change) })
+}
+
+func (m *Manager) readVF(ctx context.Context, f kernel.Function) (vf kernel.VF, err error) {
+	err = retryDuringReset(ctx, func() error {
+		vf, err = m.conf.Kernel.VF(f.PF, f.VFID)
+		return err
+	})
+	return vf, err
+}
+
+// retryDuringReset repeats a call for an existing VF while it is resetting. The kubelet's own retry
+// would take a minute or more. Linux omits a VF from its PF's list while the PF's driver cannot
+// report it, as ice does during a reset.
+func retryDuringReset(ctx context.Context, call func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
 	defer cancel()
 	for {
-		err := m.conf.Kernel.SetVF(f.PF, f.VFID, change)
-		if resetting := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EBUSY); !resetting || !wake.Pause(ctx, 100*time.Millisecond) {
+		err := call()
+		resetting := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EBUSY) || errors.Is(err, fs.ErrNotExist)
+		if !resetting || !wake.Pause(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}

@@ -1,0 +1,174 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	resourceapi "k8s.io/api/resource/v1"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+// Linux omits a resetting VF from its PF's list, so reading and writing it both fail as if it did not exist.
+func TestResettingVFIsMissingFromItsPF(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestNode(t, newMachine(t))
+		before, c := w.machine.Snapshot(), w.claim(deviceName(0), `{"vlan":5}`)
+		reset := func() {
+			w.machine.Fail("VF", fs.ErrNotExist, 3)
+			w.machine.Fail("SetVF", fs.ErrNotExist, 3)
+		}
+		reset()
+		w.mustPrepare(t, c)
+		reset()
+		must(t, w.unprepare(t, c))
+		expect(t, "host", before, w.machine.Snapshot())
+	})
+}
+
+// The next claim needs a link, and arrives before discovery has seen the VF leave vfio-pci.
+func TestLinkClaimFollowsVFIOClaim(t *testing.T) {
+	for name, overlap := range map[string]bool{"after Unprepare": false, "during Unprepare": true} {
+		bubble(t, name, func(t *testing.T) {
+			t.Helper()
+			w := newTestNode(t, equippedMachine(t))
+			first := w.claim(deviceName(0), vfioParameters)
+			w.mustPrepare(t, first)
+			wait(time.Second) // for discovery
+			next := vfClaim()
+			next.Name, next.UID = "c2", "uid-c2"
+			w.api.add(next)
+			if overlap {
+				w.freeing = func() { wait(time.Second) }
+			}
+			done := make(chan error, 1)
+			go func() { done <- w.unprepare(t, first) }()
+			synctest.Wait()
+			err := w.prepare(t, next)[next.UID].Err
+			must(t, <-done)
+			must(t, err)
+
+			w.machine, w.boot = equippedMachine(t), "boot-2"
+			w.start(t)
+			must(t, w.Ready("uid-p1")) // the record must not expect vfio-pci
+		})
+	}
+}
+
+// A pod that had a link does not silently get VFIO device nodes instead.
+func TestVFBoundToVFIOAfterReboot(t *testing.T) {
+	w := newTestNode(t, equippedMachine(t))
+	c := w.claim(deviceName(0), `{"vlan":5}`)
+	w.mustPrepare(t, c)
+	w.machine, w.boot = equippedMachine(t), "boot-2"
+	must(t, w.machine.Rebind(vf0, "vfio-pci"))
+	w.start(t)
+	expectText(t, w.Ready("uid-p1"), "no longer bound to igbvf")
+	must(t, w.machine.Rebind(vf0, "igbvf"))
+	w.mustPrepare(t, c)
+}
+
+// A new VF gets its link before its RDMA device, and the setup after a reboot can run in between.
+func TestRDMADeviceAppearsAfterSetup(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
+	w.machine.ExclusiveRDMA()
+	c := w.claim(deviceName(0), "")
+	w.mustPrepare(t, c)
+	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
+	must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
+	spec, _ := os.ReadFile(w.cdiPath(c.UID))
+	expectText(t, string(spec), "/dev/infiniband/uverbs1")
+	onHost, _ := w.machine.RDMA(vf0)
+	expect(t, "RDMA device on the host", "", onHost.Name)
+}
+
+// After a kill at any step of a transfer or of the setup after a reboot, the pod gets the claim's
+// settings and Unprepare restores the host.
+func TestKillWhileSettingUpAgain(t *testing.T) {
+	for kind, parameters := range map[string]string{"link": linkParameters, "VFIO": vfioParameters} {
+		for _, cause := range []string{"transfer", "reboot"} {
+			bubble(t, kind+" "+cause, func(t *testing.T) {
+				t.Helper()
+				for n, killed := 0, true; killed; n++ {
+					w := newTestNode(t, equippedMachine(t))
+					before, c := w.machine.Snapshot(), w.claim(deviceName(0), parameters)
+					w.mustPrepare(t, c)
+					prepared := w.machine.Snapshot()
+					if cause == "reboot" {
+						w.machine, w.boot = equippedMachine(t), "boot-2"
+						killed = w.killAt(t, n, func() { w.start(t) })
+					} else {
+						ns := w.machine.AddNamespace("/run/netns/s1")
+						must(t, w.attach(t, ns))
+						killed = w.killAt(t, n, func() { _ = w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2") })
+						must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
+						expect(t, "devices of the next pod", 1, len(w.rows.OfPod("uid-p2")))
+						w.machine.DestroyNamespace(ns.Path)
+					}
+					for _, object := range []string{"function " + string(vf0), "vf " + string(vf0)} {
+						expect(t, fmt.Sprint(object, " after a kill at step ", n), prepared[object], w.machine.Snapshot()[object])
+					}
+					must(t, w.unprepare(t, c))
+					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
+					w.expectClean(t)
+				}
+			})
+		}
+	}
+}
+
+// With the journal lost, the claim's status restores every kind of device, also after a kill.
+func TestKillWhileRestoringFromStatus(t *testing.T) {
+	for name, c := range map[string]struct{ device, parameters string }{
+		"VF":        {deviceName(0), linkParameters},
+		"whole NIC": {"nic-eth1", linkParameters},
+		"VFIO":      {deviceName(0), vfioParameters},
+	} {
+		bubble(t, name, func(t *testing.T) {
+			t.Helper()
+			for n, killed := 0, true; killed; n++ {
+				w := newTestNode(t, equippedMachine(t))
+				before, claim := w.machine.Snapshot(), w.claim(c.device, c.parameters)
+				w.mustPrepare(t, claim)
+				ns := w.machine.AddNamespace("/run/netns/s1")
+				must(t, w.attach(t, ns))
+				if c.parameters == linkParameters {
+					w.machine.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags.Promisc = true })
+				}
+				w.machine.DestroyNamespace(ns.Path)
+				w.api.end(claim)
+				w.dir = t.TempDir()
+				w.start(t)
+				killed = w.killAt(t, n, func() { _ = w.unprepare(t, claim) })
+				must(t, w.unprepare(t, claim))
+				expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
+				w.expectClean(t)
+			}
+		})
+	}
+}
+
+// A pod with several VFs can tell which request each belongs to.
+func TestEnvironmentOfSeveralVFs(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
+	c := newClaim("web-data-x7k2p", "p1", nil, 0, 1, 2)
+	c.Annotations = map[string]string{resourceapi.PodResourceClaimAnnotation: "data"}
+	for i, request := range []string{"up-link/fast", "up-link/fast", "down"} {
+		r := &c.Status.Allocation.Devices.Results[i]
+		r.Request, r.Device = request, deviceName(i)
+	}
+	w.api.add(c)
+	env, _ := w.edits(t, c)
+	two := string(vf0 + "," + kerneltest.VFAddr(pf, 1))
+	expect(t, "environment", []string{
+		"PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL=" + two + "," + string(kerneltest.VFAddr(pf, 2)), "PCIDEVICE_DATA_UP_LINK=" + two,
+	}, env)
+}
