@@ -15,6 +15,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -30,10 +31,13 @@ import (
 // ErrBusy means that no slot became free in time.
 var ErrBusy = errors.New("all delegate slots are in use")
 
+// defaultLimit is high because plugins mostly wait for the kernel or a server.
+const defaultLimit = 64
+
 // Polling intervals for the holder of a gate.
 const (
 	slotPause    = time.Millisecond
-	slotPauseMax = 4 * time.Millisecond
+	slotPauseMax = 20 * time.Millisecond
 )
 
 // Pool is the set of slots in a state directory. It is safe for concurrent use.
@@ -58,7 +62,7 @@ func Open(stateDir string, limit int) (*Pool, error) {
 
 func newPool(dir string, limit int) *Pool {
 	if limit == 0 {
-		limit = max(2*runtime.NumCPU(), 64) // plugins mostly wait for the kernel or a server
+		limit = max(2*runtime.NumCPU(), defaultLimit)
 	}
 	kept := max(limit/4, 1)
 	if limit == 1 {
@@ -70,9 +74,9 @@ func newPool(dir string, limit int) *Pool {
 // Take waits for a slot, or returns ErrBusy when ctx ends. The slot is freed by Release, or when the
 // caller and all processes that inherited the file have exited.
 func (l *Pool) Take(ctx context.Context, urgent bool) (*os.File, error) {
-	gate, first := "gate", l.kept
+	gate, reserved := "gate", 0
 	if urgent {
-		gate, first = "gate-urgent", 0
+		gate, reserved = "gate-urgent", l.kept
 	}
 	at, err := l.lockGate(ctx, gate)
 	if err != nil {
@@ -80,16 +84,28 @@ func (l *Pool) Take(ctx context.Context, urgent bool) (*os.File, error) {
 	}
 	defer at.Close()
 	for pause := slotPause; ; pause = min(pause+slotPause, slotPauseMax) {
-		for slot := first; slot < l.limit; slot++ {
-			f, err := l.tryLock(strconv.Itoa(slot))
-			if err != nil || f != nil {
-				return f, err
-			}
+		if f, err := l.tryAny(0, reserved); err != nil || f != nil {
+			return f, err
+		}
+		if f, err := l.tryAny(l.kept, l.limit-l.kept); err != nil || f != nil {
+			return f, err
 		}
 		if !wake.Pause(ctx, pause) {
 			return nil, busyError(ctx)
 		}
 	}
+}
+
+// tryAny locks one of count slots, beginning with first, or returns nil. It starts at a random one,
+// so that a call need not try every slot that is in use.
+func (l *Pool) tryAny(first, count int) (*os.File, error) {
+	offset := rand.IntN(defaultLimit)
+	for i := range count {
+		if f, err := l.tryLock(strconv.Itoa(first + (offset+i)%count)); err != nil || f != nil {
+			return f, err
+		}
+	}
+	return nil, nil
 }
 
 // Release frees a slot even if a daemon started by a delegate still has the file open.

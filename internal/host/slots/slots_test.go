@@ -326,3 +326,18 @@ func BenchmarkTake(b *testing.B) {
 		must(b, f.Close())
 	}
 }
+
+// Calls start at different slots, but even a huge limit creates only a few lock files.
+func TestCallsSpreadOverFewSlots(t *testing.T) {
+	l := open(t, 1<<30)
+	used := map[string]bool{}
+	for range 1000 {
+		f, err := l.Take(t.Context(), false)
+		must(t, err)
+		used[f.Name()] = true
+		Release(f)
+	}
+	if len(used) < 2 || len(used) > defaultLimit {
+		t.Errorf("1000 calls in sequence used %d slots, want 2 to %d", len(used), defaultLimit)
+	}
+}
