@@ -23,8 +23,9 @@ import (
 )
 
 const (
-	// coalesce is the delay between a write and the read, so that a burst causes one read.
-	coalesce = 75 * time.Millisecond
+	// coalesce is the delay between a write and the read. It spans most CNI calls, which write once
+	// or twice per plugin. ADD does not wait for it, and a removed record is noticed at once.
+	coalesce = 500 * time.Millisecond
 	// scanEvery is the interval of full scans.
 	scanEvery = 3 * time.Minute
 	// pollEvery replaces scanEvery while the directory cannot be watched or read.
