@@ -75,7 +75,7 @@ func parseFlags(args []string) (o options, err error) {
 	selected := f.String("parts", strings.Join(names, ","), "`parts` to measure; the page keeps this host's earlier results for the others")
 	f.IntVar(&o.runs, "runs", 100, "measured `runs` with one pod; half as many for IPAM, a fifth with 8 networks")
 	f.IntVar(&o.warmup, "warmup", 2, "discarded `runs` before them")
-	f.IntVar(&o.bursts, "bursts", 3, "measured `runs` with many pods at once")
+	f.IntVar(&o.bursts, "bursts", 7, "measured `runs` with many pods at once")
 	f.IntVar(&o.width, "width", 50, "`number` of concurrent ADDs or DELs")
 	f.IntVar(&o.pods, "pods", 100, "`number` of pods to start with a kubelet")
 	f.IntVar(&o.nads, "nads", 10000, "`number` of NADs in the large cluster")
