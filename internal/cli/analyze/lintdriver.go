@@ -15,9 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/weftnet/weft/api/v2alpha1"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
-	"github.com/weftnet/weft/internal/dra/ipamnet"
 )
 
 // driver validates the network driver's configurations and the parameters passed to it.
@@ -26,9 +24,7 @@ func (l *linter) driver() {
 	for _, o := range l.driverObjects {
 		l.add(o.configuration(drivers)...)
 	}
-	for _, o := range l.driverObjects { // needs all driver names
-		l.add(o.claim(l.World, drivers)...)
-	}
+	l.claims(drivers)
 }
 
 // driverObject is a driver configuration, claim, claim template or device class.
@@ -135,101 +131,4 @@ func fieldErrors(err error) []*field.Error {
 		}
 	}
 	return all
-}
-
-// claim validates the opaque parameters in a ResourceClaim, ResourceClaimTemplate or DeviceClass.
-func (o driverObject) claim(w *World, drivers map[string]bool) []Finding {
-	at := map[string][]string{"ResourceClaim": {"spec", "devices", "config"}, "ResourceClaimTemplate": {"spec", "spec", "devices", "config"}, "DeviceClass": {"spec", "config"}}[o.kind]
-	if at == nil {
-		return nil
-	}
-	config := child(o.node, at...)
-	if config == nil || config.Kind != yaml.SequenceNode {
-		return nil
-	}
-	var found []Finding
-	for i, entry := range config.Content {
-		opaque := child(entry, "opaque")
-		if driver := scalar(child(opaque, "driver")); drivers[driver] {
-			path := strings.Join(at, ".") + "[" + strconv.Itoa(i) + "].opaque.parameters"
-			found = append(found, o.parameters(w, child(opaque, "parameters"), path, lineOf(opaque, o.node.Line))...)
-		}
-	}
-	return found
-}
-
-func (o driverObject) parameters(w *World, n *yaml.Node, path string, line int) []Finding {
-	if n == nil {
-		return []Finding{o.finding(SeverityFault, line, path, "is missing")}
-	}
-	lines := map[string]int{"": n.Line}
-	raw := []byte("null")
-	if n.Kind == yaml.MappingNode {
-		// Convert each member separately, so that ParseParameters sees duplicate keys.
-		var members []string
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			var value any
-			if err := n.Content[i+1].Decode(&value); err != nil {
-				return []Finding{o.finding(SeverityFault, n.Content[i].Line, path, err.Error())}
-			}
-			text, err := json.Marshal(value)
-			if err != nil {
-				return []Finding{o.finding(SeverityFault, n.Content[i].Line, path, err.Error())}
-			}
-			key, _ := json.Marshal(n.Content[i].Value) //nolint:errchkjson // a string
-			members = append(members, string(key)+":"+string(text))
-			lines[n.Content[i].Value] = n.Content[i].Line
-		}
-		raw = []byte("{" + strings.Join(members, ",") + "}")
-	}
-	config, err := v2alpha1.ParseParameters(raw)
-	if config.IPAMNetwork != "" {
-		return o.ipamNetwork(w, config, path+".ipamNetwork", lines["ipamNetwork"])
-	}
-	return o.parameterFaults(err, path, lines)
-}
-
-// ipamNetwork checks the NAD that valid parameters name.
-func (o driverObject) ipamNetwork(w *World, config v2alpha1.DeviceConfig, path string, line int) []Finding {
-	own, _, namespaced := strings.Cut(o.name, "/")
-	if !namespaced && !strings.Contains(config.IPAMNetwork, "/") {
-		return nil // a class's NAD is in the namespace of each claim
-	}
-	isolation := ipamnet.Isolation{Enabled: namespaced && w.conf.NamespaceIsolation, Global: w.conf.GlobalNamespaces}
-	namespace, name, err := isolation.Resolve(own, config.IPAMNetwork)
-	if err == nil {
-		ref := plan.NADRef{Namespace: namespace, Name: name}
-		nad := w.Set.NAD(ref)
-		if !nad.Found {
-			return []Finding{o.finding(SeverityWarning, line, path, nadObject(ref)+" is not in the input, so it was not checked")}
-		}
-		_, err = ipamnet.Request(namespace+"/"+name, nad.Config, config)
-	}
-	if err != nil {
-		return []Finding{o.finding(SeverityFault, line, path, strings.ReplaceAll(err.Error(), "\n", "; "))}
-	}
-	return nil
-}
-
-func (o driverObject) parameterFaults(err error, path string, lines map[string]int) []Finding {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // unpacks errors.Join
-		var all []Finding
-		for _, one := range joined.Unwrap() {
-			all = append(all, o.parameterFaults(one, path, lines)...)
-		}
-		return all
-	}
-	fault, ok := errors.AsType[*v2alpha1.ParameterError](err)
-	if !ok {
-		return nil
-	}
-	at := path
-	if fault.Key != "" {
-		at += "." + fault.Key
-	}
-	line, ok := lines[fault.Key]
-	if !ok {
-		line = lines[""]
-	}
-	return []Finding{o.finding(SeverityFault, line, at, fault.Text)}
 }

@@ -181,6 +181,37 @@ spec: {driverName: other.example.com}
 	}, got)
 }
 
+// Entries that are valid by themselves are also checked as Prepare merges them.
+func TestLintMergedParameters(t *testing.T) {
+	got := lintText(t, "claims.yaml", `
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaim
+metadata: {name: c}
+spec:
+  devices:
+    requests:
+    - {name: plain, exactly: {deviceClassName: dpdk}}
+    - {name: cancelled, exactly: {deviceClassName: dpdk}}
+    - {name: small, exactly: {deviceClassName: link}}
+    - {name: either, firstAvailable: [{name: a, deviceClassName: link}, {name: b, deviceClassName: dpdk}]}
+    config:
+    - opaque: {driver: networkdriver.cilium.io, parameters: {mtu: 1000}}
+    - {requests: [cancelled], opaque: {driver: networkdriver.cilium.io, parameters: {mtu: 0}}}
+    - {requests: [small], opaque: {driver: networkdriver.cilium.io, parameters: {ipv6Addr: "2001:db8::1/64"}}}
+---
+apiVersion: resource.k8s.io/v1
+kind: DeviceClass
+metadata: {name: dpdk}
+spec: {config: [{opaque: {driver: networkdriver.cilium.io, parameters: {driver: vfio-pci}}}]}
+`)
+	const request, vfio = ": fault: ResourceClaim default/c: spec.devices.requests", "mtu: cannot be used with driver vfio-pci, which has no network interface"
+	compareFindings(t, []string{
+		"claims.yaml:8" + request + "[0]: the config entries for request plain conflict: " + vfio,
+		"claims.yaml:10" + request + "[2]: the config entries for request small conflict: mtu: must be at least 1280 with an IPv6 address, route or sysctl",
+		"claims.yaml:11" + request + "[3]: the config entries for request either/b conflict: " + vfio,
+	}, got)
+}
+
 // Valid and unrelated objects produce no findings.
 func TestLintDriverQuiet(t *testing.T) {
 	for _, text := range []string{
