@@ -141,7 +141,7 @@ func TestCache(t *testing.T) {
 		s.Teardown(m)
 		s = vmistatus.NewNetStat(brokenCache{})
 		err := s.UpdateStatus(m, domain)
-		if err == nil || !strings.Contains(err.Error(), "vmi ns/vm: cannot read the pod interface cache of prim: broken") {
+		if err == nil || !strings.Contains(err.Error(), "vmi ns/vm: cannot read KubeVirt's pod interface cache for network prim: broken") {
 			t.Errorf("error: %v", err)
 		}
 		shown(t, m, p4)

@@ -74,7 +74,7 @@ func (c *addressChoice) readPod() bool {
 	if !c.pod.empty() {
 		suffix = "; keeping the previous addresses"
 	}
-	c.warn(SourceUnreadable, c.e.name, "cannot read the pod interface cache of %s: %v%s", c.e.name, read.Err, suffix)
+	c.warn(SourceUnreadable, c.e.name, "cannot read KubeVirt's pod interface cache for network %s: %v%s", c.e.name, read.Err, suffix)
 	return !c.pod.empty()
 }
 

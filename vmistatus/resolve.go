@@ -145,7 +145,7 @@ func (m *merger) warnUnusedCaches() {
 	for i := range m.Interfaces {
 		name := m.Interfaces[i].Name
 		if n, err := m.names.get(name), m.PodCache[name].Err; err != nil && n.spec == i && !n.taken {
-			m.warn(SourceUnreadable, name, "cannot read the pod interface cache of %s: %v", name, err)
+			m.warn(SourceUnreadable, name, "cannot read KubeVirt's pod interface cache for network %s: %v", name, err)
 		}
 	}
 }

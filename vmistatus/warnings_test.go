@@ -89,9 +89,9 @@ func TestWarningTexts(t *testing.T) {
 	in = vmistatus.Input{Domain: nics(d("sec", m1)), Previous: []vmistatus.Interface{{Name: "prim", MAC: m1}}, PodCache: pods{"prim": {Err: errors.New("denied")}}}
 	in.Interfaces, in.Networks = specs([]spec{{"prim", "B", "pod", "", ""}, {"sec", "B", "mul", "", ""}})
 	wantWarning(in, "shared-mac: sec has the same MAC as prim, so guest interfaces are matched by order; give each its own MAC")
-	wantWarning(in, "source-unreadable: cannot read the pod interface cache of prim: denied")
+	wantWarning(in, "source-unreadable: cannot read KubeVirt's pod interface cache for network prim: denied")
 	in.Previous[0].IP, in.Previous[0].IPs = p4, []string{p4}
-	wantWarning(in, "source-unreadable: cannot read the pod interface cache of prim: denied; keeping the previous addresses")
+	wantWarning(in, "source-unreadable: cannot read KubeVirt's pod interface cache for network prim: denied; keeping the previous addresses")
 	in = vmistatus.Input{Domain: nics()}
 	for i := range 500 {
 		s := spec{fmt.Sprintf("net-%d", i), "B", "mul", "", ""}

@@ -39,7 +39,7 @@ func newCheck() *cobra.Command {
 		Use:     "network NAME",
 		Aliases: slices.DeleteFunc(networkNames(), func(name string) bool { return name == "network" }),
 		Short:   "Measure reachability and MTU between nodes on a network",
-		Long: `Check network starts one unprivileged probe pod per node, attached to a NetworkAttachmentDefinition,
+		Long: `This command starts one unprivileged probe pod per node, attached to a NetworkAttachmentDefinition,
 and measures the largest UDP packet that gets from each pod to each other pod. The pods run in the
 network's namespace and are deleted afterwards, also on Ctrl-C.
 

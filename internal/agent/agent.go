@@ -186,7 +186,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		return fmt.Errorf("create socketDir: %w", err)
 	}
 	if a.takeoverErr = addresses.EndTakeover(a.cfg); a.takeoverErr != nil {
-		a.log.Warn("cannot end the whereabouts takeover", "error", a.takeoverErr)
+		a.log.Warn("cannot turn off the takeover of whereabouts networks", "error", a.takeoverErr)
 	}
 	g := newGroup(ctx, a.log)
 	if a.health != nil {

@@ -243,7 +243,7 @@ func waitEnd(ctx context.Context, fd int, limit time.Duration) (bool, error) {
 func lastReport(file string) (*Report, error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, fmt.Errorf("read log of the sandbox: %w", err)
+		return nil, fmt.Errorf("the sandbox has stopped, but its teardown report cannot be read: %w", err)
 	}
 	defer f.Close()
 	var last *Report
@@ -257,7 +257,7 @@ func lastReport(file string) (*Report, error) {
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("read log of the sandbox: %w", err)
+		return nil, fmt.Errorf("the sandbox has stopped, but its teardown report cannot be read: %w", err)
 	}
 	if last == nil {
 		return nil, fmt.Errorf("the sandbox exited without a teardown report; see %s", file)

@@ -54,11 +54,11 @@ type file struct {
 func (d Dir) Read(vmi types.UID, network string) (vmistatus.PodRead, error) {
 	b, err := d.read(string(vmi), network)
 	if err != nil {
-		return vmistatus.PodRead{}, fmt.Errorf("read pod interface cache: %w", err)
+		return vmistatus.PodRead{}, fmt.Errorf("read cache file: %w", err)
 	}
 	r, err := Parse(b)
 	if err != nil {
-		return r, fmt.Errorf("read pod interface cache: %s/%s: %w", vmi, network, err)
+		return r, fmt.Errorf("read cache file %s/%s: %w", vmi, network, err)
 	}
 	return r, nil
 }

@@ -53,7 +53,7 @@ func (c addressChecker) sharedSpace(a addressing, others []addressing) {
 		}
 		for _, r := range a.ranges {
 			if slices.ContainsFunc(other.ranges, r.overlaps) {
-				c.warn(a.object, r.field, "the range %s overlaps that of %s on another host interface or VLAN, so they share these addresses; if they are separate networks, give each its own network_name", r, other.object)
+				c.warn(a.object, r.field, "the range %s overlaps that of %s on another host interface or VLAN, so both allocate from one pool; if they are separate networks, give each its own network_name", r, other.object)
 				return
 			}
 		}

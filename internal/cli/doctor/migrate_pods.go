@@ -103,8 +103,8 @@ func (m *migration) checkSandboxes() {
 			m.info(check, "pod %s (%s) has no file in %s; %s can be recovered from Multus' result files", s.pod(), s.ContainerID, m.cniDir, output.Count(len(found), "attachment"))
 			continue
 		}
-		m.addAt(ResultWarn, check, "pod "+s.pod(), "", fmt.Sprintf("(%s) was attached by Multus, which has no record of it in %s: only its default network will be cleaned up", s.ContainerID, m.cniDir),
-			"if the pod has secondary networks, delete it before removing Multus")
+		m.addAt(ResultWarn, check, "pod "+s.pod(), "", fmt.Sprintf("sandbox %s was attached by Multus, which has no record of it in %s: only its default network will be cleaned up", s.ContainerID, m.cniDir),
+			"if the pod has secondary networks, delete it before removing Multus, which looks them up in the API server")
 	}
 	m.ok(check, "%s of Multus in the runtime's CNI cache", output.Count(of, "pod"))
 }

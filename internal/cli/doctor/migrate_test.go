@@ -129,7 +129,7 @@ func TestMigrateFiles(t *testing.T) {
 			},
 			wants: []string{
 				"ok multus keys: the same values for cniDir, namespaceIsolation", "ok multus records: 0 files in /data/multus",
-				"warn pods from before: pod ns/old: (c1) was attached by Multus, which has no record of it",
+				"warn pods from before: pod ns/old: sandbox c1 was attached by Multus, which has no record of it",
 			},
 		},
 		"differing keys": {
@@ -217,7 +217,7 @@ func TestMigrateFiles(t *testing.T) {
 					base64.StdEncoding.EncodeToString([]byte(`{"name":"neta","type":"bridge"}`))+`"}`)
 			},
 			wants: []string{
-				"warn pods from before: pod ns/old: (c2) was attached by Multus, which has no record", "ok pods from before: 3 pods of Multus",
+				"warn pods from before: pod ns/old: sandbox c2 was attached by Multus, which has no record", "ok pods from before: 3 pods of Multus",
 				"info pods from before: (c4) has no file in /var/lib/cni/multus; 1 attachment",
 			},
 		},

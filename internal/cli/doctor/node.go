@@ -210,8 +210,8 @@ func (d *doctor) checkOptionalSockets() {
 	for _, n := range []struct{ check, path, what string }{
 		{"kubelet", filepath.Join(d.KubeletDir, "device-plugins", "kubelet_internal_checkpoint"), "device plugin allocations"},
 		{"kubelet", filepath.Join(d.KubeletDir, "pod-resources", "kubelet.sock"), "pod device lookups"},
-		{"kubelet", filepath.Join(d.KubeletDir, "plugins_registry"), "network driver"},
-		{"nri", nriSocket, "network driver"},
+		{"kubelet", filepath.Join(d.KubeletDir, "plugins_registry"), "the optional DRA network driver"},
+		{"nri", nriSocket, "the optional DRA network driver"},
 	} {
 		if _, err := os.Stat(d.root.path(n.path)); err != nil {
 			d.info(n.check, "%s is not accessible (used for: %s): %v", n.path, n.what, cause(err))

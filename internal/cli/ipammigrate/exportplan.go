@@ -114,7 +114,7 @@ func (p *exportPlan) add(u use) {
 		} else if slice := p.slice(n, u.holder.Node); slice.Contains(u.ip) {
 			p.enter(p.pool(poolName(u.space, u.holder.Node, slice), slice), u, n.config.Overlapping)
 		} else {
-			p.problemf("%s of pod %s is outside the slice of node %s; delete the pod, or remove node_slice_size from network %s", u.address, u.holder.Pod, u.holder.Node, n.network)
+			p.problemf("%s of pod %s is outside the slice that whereabouts gives node %s; delete the pod, or remove node_slice_size from network %s", u.address, u.holder.Pod, u.holder.Node, n.network)
 		}
 	}
 	if len(subnets) == 0 {

@@ -184,7 +184,7 @@ func TestPlanExport(t *testing.T) {
 		},
 		"offset beyond 2^63": {cluster: objects{aNAD("lan", `"range":"fd00::/64"`), aLease("", "fd00::8000:0:0:0", "b")}, options: wb, problem: "2^63"},
 		"in the slice":       {cluster: objects{sliced, slice, aLease("x", "10.0.3.7", "b")}, options: wb, want: []string{"wb/x-10.0.3.7 ns/b", "wb/x-node-1-10.0.3.0-24[7] c ns/b"}},
-		"outside the slice":  {cluster: objects{sliced, slice, aLease("x", "10.0.0.7", "b")}, options: wb, problem: "outside the slice of node node-1"},
+		"outside the slice":  {cluster: objects{sliced, slice, aLease("x", "10.0.0.7", "b")}, options: wb, problem: "outside the slice that whereabouts gives node node-1"},
 		"IPAMClaim":          {cluster: objects{lan, lanPool, leaseB.with(`"holders"`, `"claim":{"namespace":"ns","name":"vm"},"holders"`)}, problem: "IPAMClaim ns/vm"},
 		"ResourceClaim":      {cluster: objects{lan, lanPool, leaseB.with(`"node"`, `"record":"devices/1","node"`)}, problem: "ResourceClaim of pod ns/b"},
 		"no namespace":       {cluster: objects{lan, leaseB}, problem: "--whereabouts-namespace"},

@@ -86,14 +86,14 @@ func multusFields() []field {
 		{Key{"confDir", defaultConfDir, "directory with the configurations of NetworkAttachmentDefinitions that have no spec.config"}, path(func(c *Conf) *string { return &c.ConfDir })},
 		{Key{"binDir", defaultBinDir, "directory searched for plugins before CNI_PATH"}, path(func(c *Conf) *string { return &c.BinDir })},
 		{Key{"cniDir", DefaultCNIDir, "Multus' cache directory; DEL and GC clean up the attachments recorded there"}, path(func(c *Conf) *string { return &c.CNIDir })},
-		{Key{"kubeconfig", "", "kubeconfig file, used when no agent runs"}, path(func(c *Conf) *string { return &c.Kubeconfig })},
+		{Key{"kubeconfig", "", "kubeconfig file, for installations without the agent"}, path(func(c *Conf) *string { return &c.Kubeconfig })},
 		{
 			Key{"clusterNetwork", "", "the primary network: an absolute path to a file or directory, or a name that is looked up as a NetworkAttachmentDefinition in multusNamespace and then in confDir"},
 			text(func(c *Conf) *string { return &c.ClusterNetwork }),
 		},
 		{Key{"delegates", "", "inline network configurations, of which the first is the primary network; ignored when clusterNetwork is set"}, nil},
 		{
-			Key{"defaultNetworks", "", "networks added to every pod outside systemNamespaces, looked up like clusterNetwork; requires clusterNetwork or the agent"},
+			Key{"defaultNetworks", "", "networks added to every pod outside systemNamespaces, each a path or name as in clusterNetwork; without the agent, ignored unless clusterNetwork is set"},
 			texts(func(c *Conf) *[]string { return &c.DefaultNetworks }),
 		},
 		{Key{"namespaceIsolation", "false", "restrict pods to networks in their own namespace and in globalNamespaces"}, flag(func(c *Conf) *bool { return &c.NamespaceIsolation })},
@@ -104,7 +104,7 @@ func multusFields() []field {
 			text(func(c *Conf) *string { return &c.MultusNamespace }),
 		},
 		{Key{"readinessindicatorfile", "", "ADD waits and STATUS fails until this file exists"}, path(func(c *Conf) *string { return &c.ReadinessIndicatorFile })},
-		{Key{"retryDeleteOnError", "false", "keep failing DEL until every attachment is deleted, and never abandon a failing cleanup"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
+		{Key{"retryDeleteOnError", "false", "return an error from every DEL until all attachments are deleted. By default the third failed DEL reports success, and Weft retries in the background for a limited time"}, flag(func(c *Conf) *bool { return &c.RetryDeleteOnError })},
 		{
 			Key{"auxiliaryCNIChainName", "", "directory next to the primary network's file; its plugins run as an extra chain after all networks"},
 			name(func(c *Conf) *string { return &c.AuxiliaryCNIChainName }),

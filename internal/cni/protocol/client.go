@@ -176,7 +176,7 @@ func (c *Client) send(ctx context.Context, req Request) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, ErrTooLarge):
-		return c.errorf(cnierr.Config, err, "request is too large: %v", err)
+		return c.errorf(cnierr.Config, err, "the CNI configuration and the files it names are too large: %v", err)
 	}
 	// A planner that rejects a frame sends an error before it disconnects.
 	if res := (&Response{}); Read(c.conn, res) == nil && res.Error != nil {

@@ -67,7 +67,7 @@ func (c *Claims) syncClaims(ctx context.Context, driver string) error {
 		known[claim.UID] = true
 		if problem := c.adopt(ctx, claim, driver, pods); problem != nil {
 			name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
-			c.cfg.Log.Warn("cannot adopt claim; skipping it", "claim", name.String(), "claim_uid", claim.UID, "error", problem)
+			c.cfg.Log.Warn("cannot take over a claim that another driver prepared; skipping it", "claim", name.String(), "claim_uid", claim.UID, "error", problem)
 			c.event(name, claim.UID, corev1.EventTypeWarning, "NotRecovered", problem.Error())
 			if errors.Is(problem, errNoRecord) {
 				later = append(later, problem)
@@ -144,7 +144,7 @@ func (c *Claims) AdoptAbandoned(claim *resourceapi.ResourceClaim, driver string)
 			return nil
 		}
 		if err := c.recordAdopted(ctx, rec, body, prepared); err != nil {
-			c.cfg.Log.WarnContext(ctx, "cannot adopt claim; skipping it", "claim", nameOf(body).String(), "claim_uid", body.UID, "error", err)
+			c.cfg.Log.WarnContext(ctx, "cannot take over a claim that another driver prepared; skipping it", "claim", nameOf(body).String(), "claim_uid", body.UID, "error", err)
 		}
 		return nil
 	})
@@ -377,7 +377,7 @@ func (c *Claims) pendingOrphans() error {
 	if len(c.orphans) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d claims may be orphaned", len(c.orphans))
+	return fmt.Errorf("%d claims may belong to deleted pods", len(c.orphans))
 }
 
 // holder returns the consumer that has an adopted claim's devices: a running pod, if there is one.
@@ -403,7 +403,7 @@ func (c *Claims) adoptForRelease(ctx context.Context, name types.NamespacedName,
 		err = c.recordForRelease(ctx, claim, driver)
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
-		c.cfg.Log.WarnContext(ctx, "cannot restore devices from the status of a claim that has no record", "claim", name.String(), "claim_uid", uid, "error", err)
+		c.cfg.Log.WarnContext(ctx, "cannot reset the devices of a released claim that Weft has no record of; check their VLAN, MAC and driver, because this is not retried", "claim", name.String(), "claim_uid", uid, "error", err)
 	}
 }
 

@@ -184,7 +184,7 @@ func planDevice(claim *resourceapi.ResourceClaim, r resourceapi.DeviceRequestAll
 	var err error
 	if err := cmp.Or(d.Config.Validate(), dev.Check(d.Config)); err != nil {
 		config, _ := json.Marshal(d.Config) //nolint:errcheck // the value was decoded from JSON
-		return d, nil, problem("config", string(config), "cannot be applied", err)
+		return d, nil, problem("config", string(config), "the device cannot be prepared with these parameters", err)
 	}
 	if d.Dev, err = json.Marshal(dev); err != nil {
 		return d, nil, problem("", "", "cannot encode the device", err)

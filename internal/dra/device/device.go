@@ -140,7 +140,7 @@ func RDMAOf(m Manager, dev Device, saved Saved) kernel.RDMADevice {
 }
 
 // ErrFreed means that a pod has ended and its claims are being, or have been, unprepared.
-var ErrFreed = errors.New("the pod's claimed devices have been released")
+var ErrFreed = errors.New("the pod's claimed devices are no longer available to it; if it should keep running, recreate it")
 
 // Key identifies an allocation.
 type Key struct {

@@ -255,7 +255,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 	}
 	d.setElsewhere(s, elsewhere)
 	if len(elsewhere) > 0 {
-		log.Info("not advertising devices that are still allocated under a previous driver's pools", "devices", elsewhere)
+		log.Info("not publishing these devices until the claims that the previous DRA driver allocated them to are deleted", "devices", elsewhere)
 	}
 	for pause := firstPause; len(elsewhere) > 0; pause = min(2*pause, lastPause) {
 		select {
@@ -274,7 +274,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 		}
 		elsewhere = left
 		d.setElsewhere(s, left)
-		log.Info("publishing devices released from a previous driver's pools", "left", left)
+		log.Info("publishing devices whose claims from the previous DRA driver were deleted", "still_allocated", left)
 	}
 }
 

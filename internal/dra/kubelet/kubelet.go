@@ -144,7 +144,7 @@ func (r *Registration) Run(ctx context.Context) error {
 		if degraded {
 			pause = r.cfg.Slow
 		}
-		r.log.Warn("driver is not registered with the kubelet; retrying", "attempts", attempts, "next", pause, "error", err)
+		r.log.Warn("the DRA network driver is not registered with the kubelet; retrying (if this persists, check networkDriver.kubeletDir)", "attempts", attempts, "next", pause, "error", err)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -113,7 +113,7 @@ func (l *Loop[S]) watch(ctx context.Context) {
 func (l *Loop[S]) report(before, now map[string]error) {
 	for subject, err := range now {
 		if old := before[subject]; old == nil || old.Error() != err.Error() {
-			l.cfg.Log.Warn("devices are not available as configured", l.cfg.LogKey, subject, "error", err)
+			l.cfg.Log.Warn("some configured devices are missing or unusable", l.cfg.LogKey, subject, "error", err)
 			l.cfg.Report(subject, err)
 		}
 	}

@@ -74,7 +74,7 @@ func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, con
 	}
 	now, err := m.readVF(ctx, f)
 	if err != nil {
-		return fmt.Errorf("read VF %s from PF %s: %w", f.Addr, f.PF, err)
+		return fmt.Errorf("cannot restore VF %s, because its settings cannot be read from the interface of PF %s: %w", f.Addr, f.PF, err)
 	}
 	before := *cmp.Or(s.VF, &kernel.VF{})
 	if config.VLAN != 0 && !sameVLAN(now, before) {

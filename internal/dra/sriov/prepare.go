@@ -112,7 +112,7 @@ func checkUsable(f kernel.Function, link kernel.Link) error {
 	case isVFIO(f.Driver) && f.IOMMUGroup == "":
 		return fmt.Errorf("VF %s is bound to %s but has no IOMMU group; enable the IOMMU", f.Addr, f.Driver)
 	case !isVFIO(f.Driver) && link.Name == "":
-		return fmt.Errorf("VF %s (driver %s) has no link in the host's network namespace; it is in a pod or still initializing", f.Addr, f.Driver)
+		return fmt.Errorf("VF %s (driver %s) has no interface in the host's network namespace; it is in a pod or still initializing", f.Addr, f.Driver)
 	case use != "":
 		return fmt.Errorf("VF %s is used by the host: %s; stop using it or exclude it with the pool's filter", f.Addr, use)
 	}

@@ -247,7 +247,7 @@ func TestInspectRefuses(t *testing.T) {
 		config v2alpha1.DeviceConfig
 		says   string
 	}{
-		{"in a pod", func(n *node) { n.moveOut(addr) }, v2alpha1.DeviceConfig{}, "no link in the host's network namespace"},
+		{"in a pod", func(n *node) { n.moveOut(addr) }, v2alpha1.DeviceConfig{}, "no interface in the host's network namespace"},
 		{"gone", func(n *node) { n.removeVFs(pf0) }, v2alpha1.DeviceConfig{}, "find VF 0000:03:00.2"},
 		{
 			"unbound since", func(n *node) { n.update(addr, func(f *kernel.Function) { f.Driver = "" }) },

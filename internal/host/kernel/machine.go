@@ -216,7 +216,7 @@ func (m *Machine) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
 		}
 	}
 	if len(found) == 0 {
-		return Link{}, fmt.Errorf("find the link of %s: %w", addr, ErrNoLink)
+		return Link{}, fmt.Errorf("PCI device %s has no network interface in this namespace: %w", addr, ErrNoLink)
 	}
 	return found[0], nil
 }

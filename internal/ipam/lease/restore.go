@@ -20,7 +20,7 @@ func (a *Allocator) list(ctx context.Context) error {
 	if a.cfg.InUse != nil { // before the list, which must then contain all of them
 		var err error
 		if uses, err = a.cfg.InUse(); err != nil {
-			a.cfg.Log.WarnContext(ctx, "cannot read all records; their address leases are not verified", "error", err)
+			a.cfg.Log.WarnContext(ctx, "cannot read some journal records, so missing leases of their addresses are not recreated", "error", err)
 		}
 	}
 	leases, err := a.cfg.Store.List(ctx, a.cfg.Node)
@@ -62,7 +62,7 @@ func (a *Allocator) restore(ctx context.Context, u Use) error {
 	a.mu.Lock()
 	a.stats.Conflicts++
 	a.mu.Unlock()
-	a.cfg.Log.ErrorContext(ctx, "a pod's address is leased to another interface; delete one of the pods", "pod", u.Pod.String(), "error", err)
+	a.cfg.Log.ErrorContext(ctx, "a pod's address is leased to another interface; delete this pod to end the conflict", "pod", u.Pod.String(), "error", err)
 	if a.cfg.Conflict != nil {
 		a.cfg.Conflict(u, err)
 	}

@@ -96,7 +96,7 @@ func (r *Reconciler) refresh(ctx context.Context, key journal.Key) (*recordwatch
 // writeOnce writes the status of an ADD whose record the agent cannot read, because of another
 // stateDir or a newer format. No retry is possible, so a failed write fails the ADD.
 func (r *Reconciler) writeOnce(ctx context.Context, pod planner.PodRef, req protocol.ReportRequest, why error) protocol.Response {
-	r.log.Warn("cannot read the pod's attachment record; network-status is written once and not maintained",
+	r.log.Warn("cannot read the pod's attachment record; network-status is written once and will not be repaired if it is changed",
 		"pod", pod.Namespace+"/"+pod.Name, "container_id", req.Sandbox.ContainerID, "error", why)
 	status, err := report.StatusOf(req.Attachments)
 	if err != nil {
