@@ -26,6 +26,7 @@ func headlines() []string {
 		`\d+ pods at once, 2 networks: ADD`,
 		`\d+ pods at once, 2 networks: DEL`,
 		`\d+ pods, 2 networks: time until all are Running`,
+		`Small cluster: daemon's peak RSS`,
 		`[\d,]+ NADs: daemon's peak RSS`,
 		`\d+ ADDs at once: addresses per second`,
 	}

@@ -158,7 +158,7 @@ func (b *bench) manyLeases(ctx context.Context) error {
 		if err := nodes[0].stop(); err != nil {
 			return err
 		}
-		_, without, err := coldStarts(ctx, nodes, "No leases of other nodes", ipamType(weft))
+		_, without, err := coldStarts(ctx, nodes, "Small cluster", ipamType(weft))
 		if err != nil {
 			return err
 		}
