@@ -204,7 +204,7 @@ func TestKillWhileLeasing(t *testing.T) {
 				dir := stateDir(t)
 				w.store.step = func() {
 					if step--; step == -1 {
-						stored, _ = w.store.Memory.List(t.Context(), "")
+						stored, _ = w.store.List(t.Context(), "")
 						if err := os.CopyFS(dir, os.DirFS(w.dir)); err != nil {
 							t.Error(err)
 						}
