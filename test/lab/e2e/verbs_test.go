@@ -143,6 +143,10 @@ func (r *rig) containers() map[string]string {
 	}
 	byPod := map[string]string{}
 	for _, a := range all {
+		// An entry outlives its pod if the CNI configuration changed in between, as in an earlier test.
+		if !slices.Contains(a.CniArgs, [2]string{"K8S_POD_NAMESPACE", r.ns}) {
+			continue
+		}
 		for _, arg := range a.CniArgs {
 			if arg[0] == "K8S_POD_NAME" {
 				byPod[arg[1]] = a.ContainerID
