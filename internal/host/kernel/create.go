@@ -22,12 +22,11 @@ func CreateNetns(path string) (*Netns, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create network namespace: %w", err)
 	}
-	err = errors.Join(file.Close(), onThread(func() (bool, error) {
+	err = errors.Join(file.Close(), onThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return true, err
+			return err
 		}
-		// The thread stays in the new namespace and must be discarded.
-		return false, unix.Mount("/proc/thread-self/ns/net", path, "", unix.MS_BIND, "")
+		return unix.Mount("/proc/thread-self/ns/net", path, "", unix.MS_BIND, "")
 	}))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("create network namespace %s: %w", path, err), os.Remove(path))

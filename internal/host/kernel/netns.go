@@ -85,29 +85,32 @@ func (n *Netns) request(kind, flags, index int) (*nl.NetlinkRequest, error) {
 
 // do runs f on a thread inside the namespace. The thread is discarded if it cannot switch back.
 func (n *Netns) do(f func() error) error {
-	return onThread(func() (bool, error) {
-		original, err := os.Open("/proc/thread-self/ns/net")
-		if err != nil {
-			return true, fmt.Errorf("open own network namespace: %w", err)
-		}
-		defer original.Close()
+	return onThread(func() error {
 		if err := unix.Setns(int(n.file.Fd()), unix.CLONE_NEWNET); err != nil {
-			return true, fmt.Errorf("enter %s: %w", n.path, err)
+			return fmt.Errorf("enter %s: %w", n.path, err)
 		}
-		err = f()
-		return unix.Setns(int(original.Fd()), unix.CLONE_NEWNET) == nil, err
+		return f()
 	})
 }
 
-// onThread runs f on a locked thread, which is reused only if f reports it clean.
-func onThread(f func() (clean bool, err error)) error {
+// onThread runs f, which may change its network namespace, on a locked thread. It then returns the
+// thread to its namespace, and discards it only if that fails. Always discarding it would leak the
+// namespace on the main thread, which Go never ends.
+func onThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		clean, err := f()
-		if clean {
+		original, err := os.Open("/proc/thread-self/ns/net")
+		if err != nil {
+			runtime.UnlockOSThread()
+			done <- fmt.Errorf("open own network namespace: %w", err)
+			return
+		}
+		err = f()
+		if unix.Setns(int(original.Fd()), unix.CLONE_NEWNET) == nil {
 			runtime.UnlockOSThread()
 		}
+		_ = original.Close() // read-only
 		done <- err
 	}()
 	return <-done

@@ -133,3 +133,17 @@ func TestRemoveNetns(t *testing.T) {
 		t.Errorf("again: got %v", err)
 	}
 }
+
+// A thread that stayed in a new namespace would keep it alive. /proc/self shows the main thread, which
+// is the only one that cannot exit.
+func TestCreateNetnsLeavesNoThreadInside(t *testing.T) {
+	kerneltest.Need(t)
+	before, err := os.Readlink("/proc/thread-self/ns/net")
+	must(t, err)
+	for range 50 {
+		kerneltest.Netns(t)
+	}
+	if after, err := os.Readlink("/proc/self/ns/net"); after != before {
+		t.Errorf("the main thread is in %s instead of %s (%v)", after, before, err)
+	}
+}
