@@ -143,9 +143,13 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 
 // setMAC sets the address of a link that is down. An igb PF rejects even the address that it
 // assigned itself. The VF adopts that one at its next reset, which bringing it up and down causes.
+// A reset can fail without an error while the PF is busy, so there are several attempts.
 func (n *Netns) setMAC(l netlink.Link, mac net.HardwareAddr) error {
 	err := n.handle.LinkSetHardwareAddr(l, mac)
-	if errors.Is(err, unix.EADDRNOTAVAIL) && n.setUp(l, true) == nil && n.setUp(l, false) == nil {
+	for range 3 {
+		if !errors.Is(err, unix.EADDRNOTAVAIL) || n.setUp(l, true) != nil || n.setUp(l, false) != nil {
+			break
+		}
 		if now, readErr := n.handle.LinkByIndex(l.Attrs().Index); readErr == nil && bytes.Equal(now.Attrs().HardwareAddr, mac) {
 			return nil
 		}
