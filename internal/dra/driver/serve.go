@@ -274,7 +274,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 		}
 		elsewhere = left
 		d.setElsewhere(s, left)
-		log.Info("publishing devices whose claims from the previous DRA driver were deleted", "still_allocated", left)
+		log.Info("publishing devices whose claims from the previous DRA driver were deleted; those in left are still allocated", "left", left)
 	}
 }
 

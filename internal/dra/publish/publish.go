@@ -145,7 +145,7 @@ func (p *Publisher) reconcile(ctx context.Context, c Config, l *lastPublished) b
 			p.opts.Log.InfoContext(ctx, "published devices", "pools", len(resources.Pools), "devices", total(out.Devices))
 		} else {
 			l.done = false // the published state is now unknown
-			p.opts.Log.WarnContext(ctx, "cannot publish devices; retrying", "error", out.Err)
+			p.opts.Log.WarnContext(ctx, "cannot publish devices; retrying", "err", out.Err)
 		}
 	}
 	out.Took = time.Since(start)
