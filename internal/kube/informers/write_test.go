@@ -135,10 +135,6 @@ func TestAnnotateUncached(t *testing.T) {
 }
 
 func TestEvents(t *testing.T) {
-	const window = 10 * time.Minute // event names change at each multiple
-	eventually.True(t, "enough time before event names change", func() bool {
-		return time.Until(time.Now().Truncate(window).Add(window)) > 10*time.Second
-	})
 	s := kubetest.New(t)
 	r := start(t, s, nil).ready()
 	web, db := Ref{"default", "web", "u-web"}, Ref{"default", "db", "u-db"}

@@ -4,6 +4,7 @@
 package kubetest_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -94,5 +95,27 @@ func TestFaultsAreCounted(t *testing.T) {
 	s.Heal()
 	if code, _ := send(t, s, http.MethodGet, "/nowhere", ""); code != 404 {
 		t.Errorf("answer %d", code)
+	}
+}
+
+func TestEventsOmitsOnlyTheRepeatInANewWindow(t *testing.T) {
+	s := kubetest.New(t)
+	for i, c := range []struct {
+		at, message string
+		want        int
+	}{
+		{"12:09:58", "a", 1},
+		{"12:09:59", "a", 2},
+		{"12:10:00", "a", 2},
+		{"12:10:00", "b", 3},
+		{"12:19:59", "a", 4},
+	} {
+		body := fmt.Sprintf(`{"metadata":{"namespace":"default","name":"e%d"},"message":%q,"firstTimestamp":"2026-01-02T%sZ"}`, i, c.message, c.at)
+		if code, text := send(t, s, http.MethodPost, "/api/v1/namespaces/default/events", body); code != http.StatusCreated {
+			t.Fatalf("status %d: %s", code, text)
+		}
+		if got := s.Events("default"); len(got) != c.want {
+			t.Errorf("after %q at %s: events %+v, want %d", c.message, c.at, got, c.want)
+		}
 	}
 }

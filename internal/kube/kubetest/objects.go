@@ -144,30 +144,6 @@ func (s *Server) Delete(resource, namespace, name string) {
 	s.drop(key{resource, namespace, name})
 }
 
-// Event is an event that a client created.
-type Event struct {
-	Type, Reason, Message, Pod, UID, Component string
-}
-
-// Events are the events of a namespace, in order of arrival.
-func (s *Server) Events(namespace string) []Event {
-	var events []Event
-	for _, r := range s.Requests() {
-		if r.Verb != "create" || r.Resource != "events" || r.Namespace != namespace || r.Code != 201 {
-			continue
-		}
-		var e struct {
-			Type, Reason, Message string
-			InvolvedObject        struct{ Name, UID string }
-			Source                struct{ Component string }
-		}
-		if json.Unmarshal([]byte(r.Body), &e) == nil {
-			events = append(events, Event{e.Type, e.Reason, e.Message, e.InvolvedObject.Name, e.InvolvedObject.UID, e.Source.Component})
-		}
-	}
-	return events
-}
-
 func decode(b []byte) (map[string]any, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
