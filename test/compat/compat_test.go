@@ -3,8 +3,8 @@
 
 // Package compat_test checks that nothing a release exposed has been removed or renamed.
 //
-// Each file in testdata lists the public surface of one release, one item per line. Never edit
-// those files. To record a new release, run: go test ./test/compat -record NAME
+// The files in testdata list the public surface of each release, one item per line. Never edit
+// them. To record a new release, run: go test ./test/compat -record NAME
 package compat_test
 
 import (

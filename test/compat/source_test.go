@@ -11,13 +11,14 @@ import (
 	"io/fs"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// sourceSurface lists the exported API, JSON keys, metric names, event reasons and socket routes.
+// sourceSurface lists the exported API, JSON keys, log keys, metrics, event reasons and socket routes.
 func sourceSurface(t *testing.T) (items []string) {
 	t.Helper()
 	for _, root := range []string{"api", "vmistatus", "internal", "cmd"} {
@@ -31,7 +32,7 @@ func sourceSurface(t *testing.T) (items []string) {
 			if err != nil {
 				return err
 			}
-			items = slices.Concat(items,
+			items = slices.Concat(items, logKeys(file),
 				matches("metric ", `"(weft_[a-z0-9_]+)"`, text),
 				matches("route ", `"((?:GET|POST) /[^"]*)"`, text),
 				matches("reason ", `(?i:reason|event|warn)[^"\n]*(?:"Warning", )?"([A-Z][a-z]+[A-Za-z]*)"`, text))
@@ -46,6 +47,26 @@ func sourceSurface(t *testing.T) (items []string) {
 		}))
 	}
 	return slices.DeleteFunc(items, func(item string) bool { return item == "reason Warning" }) // an event type
+}
+
+var logMethod = regexp.MustCompile(`^(With|Log|(Debug|Info|Warn|Error)(Context)?)$`)
+
+// logKeys returns the literal attribute keys of slog calls. Keys and values alternate, and end the
+// argument list.
+func logKeys(file *ast.File) (items []string) {
+	for n := range ast.Preorder(file) {
+		call, ok := n.(*ast.CallExpr)
+		if !ok || call.Ellipsis.IsValid() {
+			continue
+		}
+		if method, ok := call.Fun.(*ast.SelectorExpr); !ok || !logMethod.MatchString(method.Sel.Name) {
+			continue
+		}
+		for i := len(call.Args) - 2; i >= 0; i -= 2 {
+			items = append(items, matches("log-key ", `^"(\w+)"$`, types.ExprString(call.Args[i]))...)
+		}
+	}
+	return items
 }
 
 // jsonKeys returns one item per struct with JSON tags.
