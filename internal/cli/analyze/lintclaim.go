@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -19,6 +20,7 @@ import (
 
 // configEntry is one element of config in a claim or DeviceClass.
 type configEntry struct {
+	driver   string
 	requests []string // empty for all
 	raw      []byte   // the parameters as JSON
 }
@@ -39,8 +41,10 @@ func (l *linter) claims(drivers map[string]bool) {
 			name, path := scalar(child(request, "name")), fmt.Sprintf("%s.requests[%d]", strings.Join(at, "."), j)
 			check := func(name string, n *yaml.Node) {
 				all := slices.Concat(classes[scalar(child(n, "deviceClassName"))], entries[i])
-				if err := conflict(all, name); err != nil {
-					l.add(o.finding(SeverityFault, request.Line, path, fmt.Sprintf("the config entries for request %s conflict: %v", name, err)))
+				for _, driver := range slices.Sorted(maps.Keys(drivers)) {
+					if err := conflict(all, driver, name); err != nil {
+						l.add(o.finding(SeverityFault, request.Line, path, fmt.Sprintf("the config entries for request %s conflict: %v", name, err)))
+					}
 				}
 			}
 			if exactly := child(request, "exactly"); exactly != nil {
@@ -71,13 +75,13 @@ func elements(n *yaml.Node) []*yaml.Node {
 	return n.Content
 }
 
-// conflict checks the parameters that Prepare would merge for a request. An entry that is invalid by
-// itself has already been reported.
-func conflict(entries []configEntry, request string) error {
+// conflict checks the parameters that a driver's Prepare would merge for a request. An entry that is
+// invalid by itself has already been reported.
+func conflict(entries []configEntry, driver, request string) error {
 	main, _, _ := strings.Cut(request, "/")
 	var raws [][]byte
 	for _, e := range entries {
-		if len(e.requests) == 0 || slices.Contains(e.requests, request) || slices.Contains(e.requests, main) {
+		if e.driver == driver && (len(e.requests) == 0 || slices.Contains(e.requests, request) || slices.Contains(e.requests, main)) {
 			raws = append(raws, e.raw)
 		}
 	}
@@ -92,10 +96,10 @@ func (l *linter) configEntries(o driverObject, drivers map[string]bool) (all []c
 	at := append(o.devicesPath(), "config")
 	for i, n := range elements(child(o.node, at...)) {
 		opaque := child(n, "opaque")
-		if !drivers[scalar(child(opaque, "driver"))] {
+		e := configEntry{driver: scalar(child(opaque, "driver"))}
+		if !drivers[e.driver] {
 			continue
 		}
-		var e configEntry
 		for _, request := range elements(child(n, "requests")) {
 			e.requests = append(e.requests, scalar(resolved(request)))
 		}

@@ -212,6 +212,25 @@ spec: {config: [{opaque: {driver: networkdriver.cilium.io, parameters: {driver: 
 	}, got)
 }
 
+func TestLintMergesParametersPerDriver(t *testing.T) {
+	compareFindings(t, nil, lintText(t, "claims.yaml", `
+apiVersion: cilium.io/v2alpha1
+kind: CiliumNetworkDriverNodeConfig
+metadata: {name: n1}
+spec: {driverName: dpdk.example.com}
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaim
+metadata: {name: c}
+spec:
+  devices:
+    requests: [{name: nic, exactly: {deviceClassName: any}}]
+    config:
+    - opaque: {driver: networkdriver.cilium.io, parameters: {mtu: 1000}}
+    - opaque: {driver: dpdk.example.com, parameters: {driver: vfio-pci}}
+`))
+}
+
 // Valid and unrelated objects produce no findings.
 func TestLintDriverQuiet(t *testing.T) {
 	for _, text := range []string{
