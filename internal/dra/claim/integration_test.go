@@ -397,20 +397,28 @@ func (w *testNode) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns ker
 	return claim, ns
 }
 
-// An administrative MAC set while the pod runs is kept and does not block Unprepare.
+// An administrative MAC set while the pod runs does not block Unprepare. The link keeps it if the PF
+// enforces it, and gets its own MAC back otherwise.
 func TestFreeWithFixedMAC(t *testing.T) {
-	for _, name := range []string{"igbvf", "iavf", "ixgbevf"} {
-		t.Run(name, func(t *testing.T) { freeWithFixedMAC(t, name) })
+	for name, enforced := range map[string]bool{"igbvf": true, "iavf": true, "ixgbevf": true, "mlx5_core": false} {
+		t.Run(name, func(t *testing.T) { freeWithFixedMAC(t, name, enforced) })
 	}
 }
 
-func freeWithFixedMAC(t *testing.T, vfDriver string) {
+func freeWithFixedMAC(t *testing.T, vfDriver string, enforced bool) {
 	t.Helper()
 	m := newMachine(t)
 	m.ChangeFunction(vf0, func(f *kernel.Function) { f.Driver = vfDriver })
+	before, err := m.LinkOf(kernel.Namespace{}, vf0)
+	if err != nil {
+		t.Fatal(err)
+	}
 	w := newTestNode(t, m)
 	claim, ns := w.given(t)
-	fixed := net.HardwareAddr{2, 0, 0, 0, 0, 9}
+	fixed, want := net.HardwareAddr{2, 0, 0, 0, 0, 9}, before.MAC
+	if enforced {
+		want = fixed
+	}
 	if err := w.machine.SetVF(pf, 0, kernel.VFChange{MAC: fixed}); err != nil {
 		t.Fatal(err)
 	}
@@ -427,8 +435,8 @@ func freeWithFixedMAC(t *testing.T, vfDriver string) {
 		t.Fatal(err)
 	}
 	link, err = w.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0))
-	if err != nil || link.Name != "ens1f0v0" || link.MAC.String() != fixed.String() {
-		t.Errorf("host link is %+v, %v", link, err)
+	if err != nil || link.Name != "ens1f0v0" || link.MAC.String() != want.String() {
+		t.Errorf("host link is %+v, %v; want MAC %s", link, err, want)
 	}
 	w.expectClean(t)
 }
