@@ -6,6 +6,8 @@ package netconf_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -33,6 +35,31 @@ func TestDefaults(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("configuration (-want +got):\n%s", diff)
+	}
+}
+
+// Setting a key to its documented default changes nothing.
+func TestDocumentedDefaults(t *testing.T) {
+	parse := func(member string) *netconf.Conf {
+		t.Helper()
+		conf, warnings, err := netconf.Parse([]byte(`{"name":"m","type":"weft-cni","clusterNetwork":"cn"` + member + "}"))
+		if err != nil || len(warnings) > 0 {
+			t.Fatalf("%s: %v, warnings %v", member, err, warnings)
+		}
+		conf.Raw, conf.AgentSocketSet, conf.KubeletDirSet = nil, false, false
+		return conf
+	}
+	for _, k := range netconf.Keys() {
+		value := k.Default
+		if value == "" || strings.HasPrefix(value, "(") {
+			continue
+		}
+		if !json.Valid([]byte(value)) {
+			value = strconv.Quote(value)
+		}
+		if diff := cmp.Diff(parse(""), parse(fmt.Sprintf(",%q:%s", k.Name, value))); diff != "" {
+			t.Errorf("%s (-real +documented):\n%s", k.Name, diff)
+		}
 	}
 }
 

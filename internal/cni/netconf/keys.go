@@ -112,7 +112,7 @@ func multusFields() []field {
 		{Key{"logFile", "", "log file"}, path(func(c *Conf) *string { return &c.Log.File })},
 		{Key{"logLevel", defaultLogLevel, "panic, error, verbose or debug"}, setLogLevel},
 		{Key{"logToStderr", "true", "also log to stderr"}, flag(func(c *Conf) *bool { return &c.Log.ToStderr })},
-		{Key{"logOptions", "logFile rotation: maxAge in days, maxSize in megabytes, maxBackups in files", "rotation of logFile: days, megabytes, files, compression"}, setLogOptions},
+		{Key{"logOptions", `{"maxSize":100,"maxBackups":5}`, "rotate logFile at maxSize MiB and keep maxBackups old files; Multus' maxAge and compress are accepted but have no effect"}, setLogOptions},
 	}
 }
 
