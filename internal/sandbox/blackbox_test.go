@@ -538,7 +538,7 @@ func checkKeep(t *testing.T, user bool, state string) {
 	if !gone(all)() {
 		t.Error("processes are left")
 	}
-	if _, stderr, code := run(t, command(t, user, down...)); code != 1 || !strings.Contains(stderr, "no sandbox is kept") {
+	if _, stderr, code := run(t, command(t, user, down...)); code != 1 || !strings.Contains(stderr, "no sandbox started with --keep is running") {
 		t.Errorf("down again: exit code %d, stderr %s", code, stderr)
 	}
 }

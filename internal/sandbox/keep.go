@@ -63,10 +63,10 @@ const (
 )
 
 // ErrKept means that a kept sandbox is already running.
-var ErrKept = errors.New("a kept sandbox is already running")
+var ErrKept = errors.New("a sandbox started with --keep is already running")
 
 // ErrNotKept means that no kept sandbox is running.
-var ErrNotKept = errors.New("no sandbox is kept")
+var ErrNotKept = errors.New("no sandbox started with --keep is running")
 
 // openKeepDir locks the directory and fails if it records a running sandbox.
 func openKeepDir(dir string) (*keepDir, error) {
@@ -80,7 +80,7 @@ func openKeepDir(dir string) (*keepDir, error) {
 		return nil, err
 	}
 	if h, err := loadHolder(dir); err == nil && journal.Alive(h.process()) {
-		return nil, errors.Join(fmt.Errorf("%w (process %d); take it down first: %s", ErrKept, h.PID, downCommand(given)), p.lock.Close())
+		return nil, errors.Join(fmt.Errorf("%w (process %d); delete it first with: %s", ErrKept, h.PID, downCommand(given)), p.lock.Close())
 	}
 	p.log, err = os.OpenFile(filepath.Join(dir, logFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {

@@ -91,7 +91,7 @@ func (n *node) read(need plan.Need) plan.File {
 		return f
 	default:
 		if n.file == "" {
-			n.note("the directory of the auxiliary chain %s beside the cluster network's file", name)
+			n.note("the plugins of auxiliaryCNIChainName %s, which are in a directory on the node", name)
 			return plan.File{Need: need}
 		}
 		return hostfiles.Read(&conf, need, n.file)

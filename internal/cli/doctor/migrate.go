@@ -70,7 +70,7 @@ func (m *migration) readMultus() {
 			m.addAt(ResultFault, check, "file "+path, "", output.FirstError(c.err), "fix the file, or delete it if it is no longer used")
 		case !c.multus() || c.alias:
 		case m.file != "":
-			m.addAt(ResultWarn, check, "file "+path, "", "is a second configuration of Multus, after "+m.file, "delete it with the first one")
+			m.addAt(ResultWarn, check, "file "+path, "", "is a second Multus configuration, in addition to "+m.file, "delete both files when you remove Multus")
 		default:
 			m.file = path
 			if o, err := netconf.ParseObject(c.own.Bytes()); err == nil { // a copy, because readDaemon modifies it
@@ -145,7 +145,7 @@ func (m *migration) checkKeys() {
 		m.ok(check, "Weft has the same values for %s", strings.Join(carried, ", "))
 	}
 	if len(idle) > 0 {
-		m.info(check, "no need to copy %s", strings.Join(idle, ", "))
+		m.info(check, "these Multus settings do not need to be copied to Weft: %s", strings.Join(idle, ", "))
 	}
 }
 
@@ -283,12 +283,12 @@ func (m *migration) checkMultusRunning(socket string) {
 	}
 	if running == "" && m.root.isLocal() {
 		if name := findProcess("multus-daemon", "thin_entrypoint"); name != "" {
-			running = "a process " + name + " exists"
+			running = "the Multus process " + name + " is running"
 		}
 	}
 	switch {
 	case running == "":
-		m.ok(check, "no daemon of Multus is running")
+		m.ok(check, "the Multus daemon is not running")
 	case m.weftKeys() != nil:
 		m.addAt(ResultWarn, check, "Multus' DaemonSet", "", running+", and Weft's configuration is published: if Multus restarts now, it may select Weft as its default network",
 			"remove Multus from this node now: docs/migrate/multus.md")
@@ -383,10 +383,10 @@ func (m *migration) compareDefault(check, path, name string) {
 	switch {
 	case !ok:
 	case other != "":
-		m.addAt(ResultWarn, check, "file "+m.file, "", fmt.Sprintf("Multus' default network is %s, Weft uses %s, network %s", other, path, name),
+		m.addAt(ResultWarn, check, "file "+m.file, "", fmt.Sprintf("Multus' default network is %s, but Weft uses %s (network %s)", other, path, name),
 			"set the agent's cni.primaryConf to the primary CNI plugin's file")
 	default:
-		m.ok(check, "Weft uses %s, network %s", path, name)
+		m.ok(check, "Weft uses %s (network %s)", path, name)
 	}
 }
 
@@ -409,7 +409,7 @@ func (m *migration) compareDelegates(check, name string) (other string, ok bool)
 			"create NetworkAttachmentDefinitions for the other networks and list them in cni.defaultNetworks of the agent")
 	}
 	if err == nil && stringField(o, "name") != name {
-		return "that of delegates[0], " + cnierr.Quote(stringField(o, "name")), true
+		return "its delegates[0], named " + cnierr.Quote(stringField(o, "name")), true
 	}
 	return "", true
 }

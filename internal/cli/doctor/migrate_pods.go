@@ -106,7 +106,7 @@ func (m *migration) checkSandboxes() {
 		m.addAt(ResultWarn, check, "pod "+s.pod(), "", fmt.Sprintf("sandbox %s was attached by Multus, which has no record of it in %s: only its default network will be cleaned up", s.ContainerID, m.cniDir),
 			"if the pod has secondary networks, delete it before removing Multus, which looks them up in the API server")
 	}
-	m.ok(check, "%s of Multus in the runtime's CNI cache", output.Count(of, "pod"))
+	m.ok(check, "the runtime's CNI cache lists %s attached by Multus", output.Count(of, "pod"))
 }
 
 // netnsGone reports whether a network namespace was removed. A cache entry outlives a sandbox that was

@@ -85,15 +85,15 @@ func TestMigrateFiles(t *testing.T) {
 	}{
 		"ready to migrate": {wants: []string{
 			"ok multus conf: /etc/cni/net.d/00-multus.conf calls multus-shim", "ok multus daemon: daemon-config.json was loaded",
-			"info multus keys: no need to copy cniVersion, name, type, clusterNetwork, capabilities, daemonSocketDir",
-			"ok default network: Weft uses /etc/cni/net.d/10-pods.conflist, network pods",
+			"info multus keys: these Multus settings do not need to be copied to Weft: cniVersion, name, type, clusterNetwork, capabilities, daemonSocketDir",
+			"ok default network: Weft uses /etc/cni/net.d/10-pods.conflist (network pods)",
 			"info conf name: 00-multus.conf sorts before 00-weft.conflist", "ok multus records: 1 file in /var/lib/cni/multus, 1 of them readable",
-			"ok pods from before: 1 pod of", "ok plugins: 3 of 3", "info multus programs: multus-shim belongs to Multus", "ok multus runs: no daemon",
+			"ok pods from before: the runtime's CNI cache lists 1 pod attached by Multus", "ok plugins: 3 of 3", "info multus programs: multus-shim belongs to Multus", "ok multus runs: the Multus daemon is not running",
 		}},
 		"already migrated": {
 			edit: func(h *host) { h.remove(etc + "00-multus.conf"); h.remove(etc + "multus.d"); h.published("") },
 			wants: []string{
-				"info multus conf: /etc/cni/net.d has no Multus configuration", "ok multus records: 1 file", "ok pods from before: 1 pod of",
+				"info multus conf: /etc/cni/net.d has no Multus configuration", "ok multus records: 1 file", "ok pods from before: the runtime's CNI cache lists 1 pod attached by Multus",
 			},
 		},
 		"Multus' configuration is broken": {
@@ -102,7 +102,7 @@ func TestMigrateFiles(t *testing.T) {
 		},
 		"two of them": {
 			edit:  func(h *host) { h.write(etc+"01-multus.conf", multusConf) },
-			wants: []string{"warn multus conf: file /etc/cni/net.d/01-multus.conf: is a second configuration of Multus"},
+			wants: []string{"warn multus conf: file /etc/cni/net.d/01-multus.conf: is a second Multus configuration"},
 		},
 		"the daemon's configuration is broken": {
 			edit:  func(h *host) { h.write(etc+"multus.d/daemon-config.json", `{`) },
@@ -156,13 +156,13 @@ func TestMigrateFiles(t *testing.T) {
 			edit: func(h *host) {
 				h.write(etc+"05-other.conflist", `{"cniVersion":"1.0.0","name":"o","plugins":[{"type":"bridge"},{"type":"multus"}]}`)
 			},
-			wants: []string{"fault default network: 05-other.conflist", "warn multus conf: 05-other.conflist: is a second configuration"},
+			wants: []string{"fault default network: 05-other.conflist", "warn multus conf: 05-other.conflist: is a second Multus configuration"},
 		},
 		"another primary": {
 			edit: func(h *host) {
 				h.write(etc+"05-other.conflist", `{"cniVersion":"1.0.0","name":"other","plugins":[{"type":"bridge"}]}`)
 			},
-			wants: []string{"warn default network: Multus' default network is /host/etc/cni/net.d/10-pods.conflist, Weft uses /etc/cni/net.d/05-other.conflist"},
+			wants: []string{"warn default network: Multus' default network is /host/etc/cni/net.d/10-pods.conflist, but Weft uses /etc/cni/net.d/05-other.conflist"},
 		},
 		"a primary by name": {
 			edit:  func(h *host) { h.setMultusKeys("clusterNetwork", `"somewhere"`) },
@@ -217,7 +217,7 @@ func TestMigrateFiles(t *testing.T) {
 					base64.StdEncoding.EncodeToString([]byte(`{"name":"neta","type":"bridge"}`))+`"}`)
 			},
 			wants: []string{
-				"warn pods from before: pod ns/old: sandbox c2 was attached by Multus, which has no record", "ok pods from before: 3 pods of Multus",
+				"warn pods from before: pod ns/old: sandbox c2 was attached by Multus, which has no record", "ok pods from before: the runtime's CNI cache lists 3 pods attached by Multus",
 				"info pods from before: (c4) has no file in /var/lib/cni/multus; 1 attachment",
 			},
 		},
@@ -227,7 +227,7 @@ func TestMigrateFiles(t *testing.T) {
 				h.link("../run", "var/run")
 				h.cachedIn("c2", "multus-cni-network", "/var/run/netns/c2")
 			},
-			wants: []string{"ok pods from before: 1 pod of"},
+			wants: []string{"ok pods from before: the runtime's CNI cache lists 1 pod attached by Multus"},
 		},
 		"plugins are missing": {
 			edit:  func(h *host) { h.remove("opt/cni/bin/portmap") },

@@ -224,7 +224,7 @@ func (d *doctor) checkMounts() {
 		d.ok(check, "%s (mounted at %s) is shared: containers see new namespaces", dir, point)
 		return
 	}
-	d.add(ResultWarn, check, fmt.Sprintf("%s (mounted at %s) is not shared: a container that mounts it does not see namespaces made later", dir, point),
+	d.add(ResultWarn, check, fmt.Sprintf("%s (mounted at %s) has no shared mount propagation, so the agent's container does not see the namespaces of new pods", dir, point),
 		"mount --make-rshared "+point)
 }
 

@@ -156,7 +156,7 @@ func missingFromStatus(requested []NetworkRequest, status []netstatus.Entry) str
 }
 
 // HostNetworkText explains why a hostNetwork pod has no attachments.
-const HostNetworkText = "the pod has the interfaces of its node, and no CNI plugin is called for it"
+const HostNetworkText = "the pod shares its node's network, so no CNI plugin runs for it"
 
 // WriteTable prints one row per pod.
 func (l *PodList) WriteTable(w io.Writer) error { return output.Table(w, narrow(l.rows(), 2)) }

@@ -64,7 +64,7 @@ func (p *parser) place() string {
 // list parses the comma-separated form. It allows a trailing comma, which templates often produce.
 func (p *parser) list(text string) {
 	if text == "null" {
-		p.warn("", "null is read as the name of a NetworkAttachmentDefinition")
+		p.warn("", "null is read as the name of a NetworkAttachmentDefinition; for no networks, remove the annotation")
 	}
 	items := strings.Split(text, ",")
 	if n := len(items); n > 1 && strings.TrimSpace(items[n-1]) == "" {

@@ -377,7 +377,7 @@ func (c *Claims) pendingOrphans() error {
 	if len(c.orphans) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d claims may belong to deleted pods", len(c.orphans))
+	return fmt.Errorf("%d prepared claims may belong to deleted pods and have not been released yet", len(c.orphans))
 }
 
 // holder returns the consumer that has an adopted claim's devices: a running pod, if there is one.

@@ -231,7 +231,7 @@ func (d *Driver) start(ctx context.Context, id identity) *session {
 	})
 	s.done.Go(func() {
 		if err := s.publisher.Run(ctx); err != nil {
-			log.Error("publishing of ResourceSlices stopped", "error", err)
+			log.Error("stopped publishing ResourceSlices after an error", "error", err)
 		}
 	})
 	return s
@@ -274,7 +274,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 		}
 		elsewhere = left
 		d.setElsewhere(s, left)
-		log.Info("publishing devices whose claims from the previous DRA driver were deleted; those in left are still allocated", "left", left)
+		log.Info("publishing devices whose claims from the previous DRA driver were deleted; the field left lists the devices that are still allocated", "left", left)
 	}
 }
 

@@ -26,7 +26,7 @@ type Reason int
 
 // Reasons.
 const (
-	Ambiguous Reason = iota + 1 // its allocations name several pools
+	Ambiguous Reason = iota + 1 // the claims that hold it name different pools
 	Unnamed                     // an allocation names no pool
 	Gone                        // its pool was removed
 )
@@ -34,7 +34,7 @@ const (
 func (r Reason) String() string {
 	switch r {
 	case Ambiguous:
-		return "its allocations name several pools"
+		return "the claims that hold it name different pools"
 	case Unnamed:
 		return "a claim holds it, but the claim's device pool is unknown"
 	case Gone:

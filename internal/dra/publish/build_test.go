@@ -196,7 +196,7 @@ func TestBuild(t *testing.T) {
 			},
 			want: map[string][]int{"n1/a": {1}},
 			problems: []string{
-				`ambiguous: device dummy2: its allocations name several pools: ["a" "b"]`,
+				`ambiguous: device dummy2: the claims that hold it name different pools: ["a" "b"]`,
 				`ambiguous: device dummy3: a claim holds it, but the claim's device pool is unknown: [""]`,
 				`pool_gone: pool old, device dummy1: a claim still holds it, but its pool has been removed or has no filter`,
 			},

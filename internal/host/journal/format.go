@@ -99,7 +99,7 @@ func (s *State) add(line []byte, kind string, key Key) (reason string, newer boo
 		s.Phases = append(s.Phases, p)
 		return "", false
 	case len(s.Intents) == 0:
-		return "it is not an intent", false
+		return "it is not an intent (the line that describes the planned change)", false
 	}
 	return "it is neither an intent nor a phase", false
 }

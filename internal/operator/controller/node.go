@@ -128,7 +128,7 @@ func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeC
 	}
 	if err == nil && step.Adopts {
 		w.event(existing, corev1.EventTypeNormal, "Adopted", "Adopt",
-			want.Annotations[ownership.Cluster]+" now governs this node; the original spec is saved in the annotation "+ownership.Adopted)
+			want.Annotations[ownership.Cluster]+" now applies to this node; the original spec is saved in the annotation "+ownership.Adopted)
 	}
 	return err
 }
@@ -198,7 +198,7 @@ func (w *leader) restore(ctx context.Context, want, existing *nodeConfig) error 
 	case apierrors.IsNotFound(err):
 		return nil // the watch will report the deletion
 	case err == nil:
-		w.event(existing, corev1.EventTypeNormal, "Restored", "Restore", "no cluster configuration governs this node; restored its original spec")
+		w.event(existing, corev1.EventTypeNormal, "Restored", "Restore", "no cluster configuration applies to this node; restored its original spec")
 	}
 	return err
 }

@@ -86,7 +86,7 @@ func (w *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDri
 	case conflict != nil && old == nil: // only once: the node list in the message changes often
 		w.event(before, corev1.EventTypeWarning, "Conflicting", "Assign", conflict.Message)
 	case conflict == nil && old != nil:
-		w.event(before, corev1.EventTypeNormal, "Resolved", "Assign", "no other configuration governs nodes that this one selects")
+		w.event(before, corev1.EventTypeNormal, "Resolved", "Assign", "no other configuration applies to the nodes that this one selects")
 	}
 	was, wrong := is(before.Status.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse), is(now.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse)
 	switch {

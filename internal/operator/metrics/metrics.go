@@ -57,7 +57,7 @@ func New(version string) *Metrics {
 		}, []string{"kind", "outcome"}),
 		leader:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_leader", Help: "1 if this replica is the leader."}),
 		expiry:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_certificate_expiry_seconds", Help: "Expiry time of the webhook certificate, in Unix seconds."}),
-		nodes:   prometheus.NewDesc("weft_operator_nodes", "Nodes that a cluster configuration governs.", []string{"config"}, nil),
+		nodes:   prometheus.NewDesc("weft_operator_nodes", "Nodes that a cluster configuration applies to.", []string{"config"}, nil),
 		configs: prometheus.NewDesc("weft_operator_configs", "Cluster configurations by state.", []string{"state"}, nil),
 		pending: prometheus.NewDesc("weft_operator_pending", "Nodes and cluster configurations waiting to be reconciled.", nil, nil),
 	}

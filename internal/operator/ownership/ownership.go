@@ -92,7 +92,7 @@ func govern(d assign.Decision, spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec,
 		},
 		Spec: *spec,
 	}
-	why := fmt.Sprintf("%s governs the node", d.Config)
+	why := fmt.Sprintf("%s applies to the node", d.Config)
 	switch {
 	case existing == nil:
 		return Step{Do: Apply, Want: want, Why: why}
@@ -124,11 +124,11 @@ func Same(a, b *v2alpha1.CiliumNetworkDriverNodeConfigSpec) bool {
 // release plans for a node that no cluster config governs.
 func release(existing *v2alpha1.CiliumNetworkDriverNodeConfig) (Step, error) {
 	if existing == nil || Owner(existing) == "" {
-		return Step{Do: Nothing, Why: "no cluster configuration governs the node"}, nil
+		return Step{Do: Nothing, Why: "no cluster configuration applies to the node"}, nil
 	}
 	adopted, ok := existing.Annotations[Adopted]
 	if !ok {
-		return Step{Do: Delete, Why: fmt.Sprintf("%s no longer governs the node", Owner(existing))}, nil
+		return Step{Do: Delete, Why: fmt.Sprintf("%s no longer applies to the node", Owner(existing))}, nil
 	}
 	want := &v2alpha1.CiliumNetworkDriverNodeConfig{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v2alpha1.Group + "/" + v2alpha1.Version, Kind: v2alpha1.NodeConfigKind},
@@ -142,5 +142,5 @@ func release(existing *v2alpha1.CiliumNetworkDriverNodeConfig) (Step, error) {
 	}
 	delete(want.Annotations, Cluster)
 	delete(want.Annotations, Adopted)
-	return Step{Do: Restore, Want: want, Why: fmt.Sprintf("%s no longer governs the node; restoring the manually created spec", Owner(existing))}, nil
+	return Step{Do: Restore, Want: want, Why: fmt.Sprintf("%s no longer applies to the node; restoring the manually created spec", Owner(existing))}, nil
 }

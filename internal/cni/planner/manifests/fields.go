@@ -65,7 +65,7 @@ func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field stri
 		v.failAt(n, field, "must be an object")
 		return
 	case depth > maxListDepth || v.seen > maxFields:
-		v.fail(field, "merges too many objects")
+		v.fail(field, "has too many YAML merge keys (<<)")
 		return
 	}
 	own := make(map[string]bool, len(n.Content)/2)

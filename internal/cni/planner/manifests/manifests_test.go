@@ -193,7 +193,7 @@ func TestAliasBombsEnd(t *testing.T) {
 	}
 	s = &Set{}
 	s.Add("f.yaml", []byte(merges.String()))
-	want := []cnierr.Warning{warning(1, "metadata", "merges too many objects; the object is skipped")}
+	want := []cnierr.Warning{warning(1, "metadata", "has too many YAML merge keys (<<); the object is skipped")}
 	if d := cmp.Diff(want, s.Warnings); d != "" || len(s.Pods) != 0 {
 		t.Errorf("%d pods, %s", len(s.Pods), d)
 	}
