@@ -8,12 +8,14 @@
 package kubelettest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -104,17 +106,20 @@ func (k *Kubelet) Drivers() (names []string) {
 	return names
 }
 
-// API returns a fake clientset with one node and generateName support for slices.
+// API returns a fake clientset with one node. Like an API server, it gives ResourceSlices a generated
+// name and increasing resource versions. Without those versions, the slice controller mistakes a
+// stale cache entry for its own latest write, and recreates slices.
 func API(node string) *fake.Clientset {
 	client := fake.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, UID: "node-uid"}})
-	var made atomic.Int64
-	client.PrependReactor("create", "resourceslices", func(a clienttesting.Action) (bool, runtime.Object, error) {
-		create, ok := a.(clienttesting.CreateAction)
+	var writes atomic.Int64
+	client.PrependReactor("*", "resourceslices", func(a clienttesting.Action) (bool, runtime.Object, error) {
+		write, ok := a.(clienttesting.CreateAction) // also matches updates
 		if !ok {
 			return false, nil, nil
 		}
-		if slice, ok := create.GetObject().(*resourceapi.ResourceSlice); ok && slice.Name == "" {
-			slice.Name = fmt.Sprint(slice.GenerateName, made.Add(1))
+		if slice, ok := write.GetObject().(*resourceapi.ResourceSlice); ok {
+			slice.ResourceVersion = strconv.FormatInt(writes.Add(1), 10)
+			slice.Name = cmp.Or(slice.Name, slice.GenerateName+slice.ResourceVersion)
 		}
 		return false, nil, nil
 	})
