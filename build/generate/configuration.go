@@ -18,7 +18,7 @@ const configurationIntro = `# Configuration
 ## CNI configuration
 
 The agent writes this configuration for you. Write it yourself only on nodes without an agent. Multus keys keep their
-meaning, and the binary also works under the names ` + "`multus` and `multus-shim`" + `. A value of the wrong type is error 7.
+meaning, and the binary also works under the names ` + "`multus` and `multus-shim`" + `. A value of the wrong type fails the ADD with [CNI error 7](errors.md).
 An unknown key is a warning.
 
     {
@@ -42,7 +42,7 @@ The first matching rule decides who plans an ADD:
 ` + "1. `manifests` is set: `weft-planner`.\n" +
 	"2. `agentSocket` is set and the pod needs only the primary network: `weft-cni` itself.\n" +
 	"3. An agent is listening: the agent.\n" +
-	"4. `agentSocket` is set: the ADD waits up to 5 s for the agent, then fails with error 11.\n" +
+	"4. `agentSocket` is set: the ADD waits up to 5 s for the agent, then fails with CNI error 11 (try again later).\n" +
 	"5. `kubeconfig` is set: `weft-planner-kube`. It supports tokens and client certificates.\n" +
 	"6. Otherwise only the configuration's own networks are attached.\n" + `
 ## The agent

@@ -32,10 +32,10 @@ func TestRun(t *testing.T) {
 		"all errors at once": {
 			[]string{"--api-rate=0", "--webhook", "--webhook-address=x", "--webhook-secret=A", "--lease=1s", "--certificate-life=1s"},
 			2, "",
-			"weft-operator: webhook-address: address x: missing port in address\nweft-operator: certificate-life: 1s is less than 3s\n" +
-				"weft-operator: webhook-secret: \"A\" is not a valid Kubernetes object name\nweft-operator: api-rate: 0 is not between 1 and 10000\nweft-operator: lease: 1s is less than 2s\n",
+			"weft-operator: flag --webhook-address: address x: missing port in address\nweft-operator: flag --certificate-life: 1s is too short; the minimum is 3s\n" +
+				"weft-operator: flag --webhook-secret: \"A\" is not a valid Kubernetes object name\nweft-operator: flag --api-rate: 0 is not between 1 and 10000\nweft-operator: flag --lease: 1s is too short; the minimum is 2s\n",
 		},
-		"pods alone":    {[]string{"--webhook-pods"}, 2, "", "weft-operator: webhook-pods: needs --webhook\n"},
+		"pods alone":    {[]string{"--webhook-pods"}, 2, "", "weft-operator: flag --webhook-pods: needs --webhook\n"},
 		"no kubeconfig": {[]string{"--kubeconfig=" + kubeconfig + "x"}, 2, "", "…kubeconfig: "},
 		"no address":    {[]string{"--kubeconfig=" + kubeconfig, "--metrics-address=nowhere"}, 1, "", "…listen for metrics and health"},
 	} {

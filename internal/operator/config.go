@@ -62,7 +62,7 @@ const (
 func (c Config) validate() error {
 	var errs []error
 	invalid := func(field, text string, args ...any) {
-		errs = append(errs, fmt.Errorf(field+": "+text, args...))
+		errs = append(errs, fmt.Errorf("flag --"+field+": "+text, args...))
 	}
 	names := map[string]string{"namespace": c.Namespace}
 	if c.Webhook.Enabled {
@@ -72,7 +72,7 @@ func (c Config) validate() error {
 			invalid("webhook-address", "%w", err)
 		}
 		if c.Webhook.CertificateLifetime < minLifetime {
-			invalid("certificate-life", "%s is less than %s", c.Webhook.CertificateLifetime, minLifetime)
+			invalid("certificate-life", "%s is too short; the minimum is %s", c.Webhook.CertificateLifetime, minLifetime)
 		}
 	} else if c.Webhook.Pods {
 		invalid("webhook-pods", "needs --webhook")
@@ -86,10 +86,10 @@ func (c Config) validate() error {
 		invalid("api-rate", "%d is not between 1 and %d", c.APIRate, maxRate)
 	}
 	if c.Lease < minLease {
-		invalid("lease", "%s is less than %s", c.Lease, minLease)
+		invalid("lease", "%s is too short; the minimum is %s", c.Lease, minLease)
 	}
 	if c.PollInterval < minPollInterval {
-		invalid("look", "%s is less than %s", c.PollInterval, minPollInterval)
+		invalid("look", "%s is too short; the minimum is %s", c.PollInterval, minPollInterval)
 	}
 	return errors.Join(errs...)
 }

@@ -117,7 +117,7 @@ func (r *Report) OK() bool {
 // WriteTable prints the interfaces, probes, errors and teardown result.
 func (r *Report) WriteTable(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "POD\tINTERFACE\tNETWORK\tMAC\tADDRESSES\tPLUGINS")
+	fmt.Fprintln(t, "POD\tINTERFACE\tNETWORK\tMAC\tADDRESSES\tSETUP TIME")
 	for _, p := range r.Pods {
 		for _, i := range p.Interfaces {
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", p.id(), i.Name, i.Network, i.MAC, joinAddrs(i.Addresses), milliseconds(i.PluginMilliseconds))

@@ -61,7 +61,7 @@ func (m *Metrics) Driver(src DriverSources) *Driver {
 			"Times a pod was found running without a device that it claimed."),
 	}
 	m.registry.MustRegister(d.calls, d.publish, d.offered, d.scans, d.registered, d.attempts, d.runtime, d.withoutDevice, deviceReader{
-		src, prometheus.NewDesc("weft_driver_devices", "Network devices on this node, by device manager, pool and state.", []string{"manager", "pool", "state"}, nil),
+		src, prometheus.NewDesc("weft_driver_devices", "Network devices on this node that are free (the pool label is then empty) or prepared for a claim.", []string{"manager", "pool", "state"}, nil),
 	})
 	return d
 }

@@ -359,7 +359,7 @@ func TestMigrateDetectsSocket(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	wantFinding("ok: no daemon")
+	wantFinding("ok: the Multus daemon is not running")
 	h.write("run/multus/x", "")
 	l, err := net.Listen("unix", h.path("run/multus/multus.sock"))
 	if err != nil {
@@ -372,7 +372,7 @@ func TestMigrateDetectsSocket(t *testing.T) {
 	l.Close() // leaves a stale socket
 	wantFinding("warn: Multus' DaemonSet: /run/multus/multus.sock exists, and Weft's configuration is published")
 	h.remove("run/multus")
-	wantFinding("ok: no daemon")
+	wantFinding("ok: the Multus daemon is not running")
 }
 
 // The kernel names a script's process after the script.
@@ -418,7 +418,7 @@ func TestMigrateDetectsProcess(t *testing.T) {
 	start("multus-daemon")
 	m := &migration{doctor: &doctor{Report: newReport()}}
 	m.checkMultusRunning(h.path("no.sock"))
-	if got := m.Checks[0].Text; !strings.Contains(got, "exists: remove Multus") {
+	if got := m.Checks[0].Text; !strings.Contains(got, "is running: remove Multus") {
 		t.Errorf("beside a process multus-daemon: %q", got)
 	}
 }

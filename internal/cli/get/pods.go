@@ -101,7 +101,7 @@ func ParsePod(o rest.Object) Pod {
 	if strings.TrimSpace(status) != "" {
 		if json.Unmarshal([]byte(status), &p.Status) != nil || p.Status == nil {
 			p.Status = []netstatus.Entry{}
-			p.Problem = cmp.Or(p.Problem, "annotation "+plan.StatusAnnotation+" is not a JSON list of status entries")
+			p.Problem = cmp.Or(p.Problem, "annotation "+plan.StatusAnnotation+" is malformed, so the attached networks are unknown; expected a JSON list of status entries")
 		}
 	}
 	var body struct {

@@ -93,7 +93,7 @@ func multusFields() []field {
 		},
 		{Key{"delegates", "", "inline network configurations, of which the first is the primary network; ignored when clusterNetwork is set"}, nil},
 		{
-			Key{"defaultNetworks", "", "networks added to every pod outside systemNamespaces, each a path or name as in clusterNetwork; without the agent, ignored unless clusterNetwork is set"},
+			Key{"defaultNetworks", "", "networks added to every pod outside systemNamespaces, each a path or name as in clusterNetwork; installations without weft-agent ignore it unless clusterNetwork is set"},
 			texts(func(c *Conf) *[]string { return &c.DefaultNetworks }),
 		},
 		{Key{"namespaceIsolation", "false", "restrict pods to networks in their own namespace and in globalNamespaces"}, flag(func(c *Conf) *bool { return &c.NamespaceIsolation })},

@@ -184,7 +184,7 @@ func (c *Claims) inspect(p *claimPlan) error {
 			d.Saved, err = m.Inspect(p.devices[i], d.Config)
 		}
 		if err != nil {
-			problem.Reason, problem.Err = "preflight check failed", err
+			problem.Reason, problem.Err = "cannot be prepared", err
 			errs = append(errs, problem)
 			continue
 		}

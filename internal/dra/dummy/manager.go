@@ -93,7 +93,7 @@ func (m *Manager) Nodes(device.Device) []string { return nil }
 func read(dev device.Device, data device.Saved) (Device, saved, error) {
 	d, ok := dev.(Device)
 	if !ok {
-		return Device{}, saved{}, fmt.Errorf("device %v of type %T is not a dummy link", dev, dev)
+		return Device{}, saved{}, fmt.Errorf("the dummy device manager received a %T; this is a bug in Weft, please report it", dev)
 	}
 	s, err := parseSaved(data)
 	return d, s, err

@@ -231,7 +231,7 @@ func assignmentProblems(a pool.Assignment) []Problem {
 		problems = append(problems, p)
 	}
 	for _, c := range a.Conflicts {
-		problems = append(problems, Problem{Kind: Conflict, Pool: c.Pool, Device: c.Device, Reason: fmt.Sprintf("it matches the filters of several pools: %q", c.Pools)})
+		problems = append(problems, Problem{Kind: Conflict, Pool: c.Pool, Device: c.Device, Reason: fmt.Sprintf("it matches the filters of several pools: %q; make the filters disjoint", c.Pools)})
 	}
 	return problems
 }

@@ -135,7 +135,7 @@ func TestBuild(t *testing.T) {
 			want: map[string][]int{"n1/fast-net": {0}},
 			problems: []string{
 				"pool_invalid: pool Fast_Net: invalid name: a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')",
-				`conflict: pool Fast_Net, device dummy0: it matches the filters of several pools: ["Fast_Net" "fast-net"]`,
+				`conflict: pool Fast_Net, device dummy0: it matches the filters of several pools: ["Fast_Net" "fast-net"]; make the filters disjoint`,
 			},
 		},
 		{

@@ -272,7 +272,7 @@ func TestProblemsAreLoggedOnce(t *testing.T) {
 		}
 		conflict := func(name string) string {
 			return `ERROR msg="device or pool is not published as configured" kind=conflict pool=a device=` + name +
-				` reason="it matches the filters of several pools: [\"a\" \"b\"]"`
+				` reason="it matches the filters of several pools: [\"a\" \"b\"]; make the filters disjoint"`
 		}
 		logged("no devices")
 		report(dummies(1))
@@ -286,7 +286,7 @@ func TestProblemsAreLoggedOnce(t *testing.T) {
 		}
 		store.Put(device.Allocation{DeviceName: "dummy0", Manager: device.Dummy, Pool: "old", PreparedDevice: dummies(1)[0]})
 		logged("of a pool that is gone: no fault",
-			`ERROR msg="device or pool is not published as configured" kind=conflict pool="" device=dummy0 reason="it matches the filters of several pools: [\"a\" \"b\"]"`,
+			`ERROR msg="device or pool is not published as configured" kind=conflict pool="" device=dummy0 reason="it matches the filters of several pools: [\"a\" \"b\"]; make the filters disjoint"`,
 			`INFO msg="device or pool is not published as configured" kind=pool_gone pool=old device=dummy0 reason="a claim still holds it, but its pool has been removed or has no filter"`)
 	})
 }

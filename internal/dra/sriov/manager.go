@@ -167,7 +167,7 @@ func (m *Manager) Nodes(dev device.Device) []string {
 func asVF(dev device.Device) (Device, error) {
 	d, ok := dev.(Device)
 	if !ok {
-		return Device{}, fmt.Errorf("device %v of type %T is not a VF", dev, dev)
+		return Device{}, fmt.Errorf("the SR-IOV device manager received a %T; this is a bug in Weft, please report it", dev)
 	}
 	return d, nil
 }

@@ -41,11 +41,11 @@ func kindOf(info fs.FileInfo) string {
 func (s *Store) displace(key Key, path string) (*CorruptError, error) {
 	directory, err := openDir(s.dir)
 	if err != nil {
-		return nil, fmt.Errorf("quarantine record %s: %w", key, err)
+		return nil, fmt.Errorf("cannot move the damaged record %s to quarantine: %w", key, err)
 	}
 	defer directory.Close() //nolint:errcheck // opened for its lock
 	if err := awaitLock(directory); err != nil {
-		return nil, fmt.Errorf("quarantine record %s: lock directory: %w", key, err)
+		return nil, fmt.Errorf("cannot move the damaged record %s to quarantine: lock the journal directory: %w", key, err)
 	}
 	bad := notAFile(key, path)
 	if bad == nil {
@@ -64,13 +64,13 @@ func (s *Store) displace(key Key, path string) (*CorruptError, error) {
 func (s *Store) moveToQuarantine(key Key, reason string, move func(to string) error) (string, error) {
 	dir, err := PrivateDir(s.QuarantineDir())
 	if err != nil {
-		return "", fmt.Errorf("quarantine record %s: %w", key, err)
+		return "", fmt.Errorf("cannot move the damaged record %s to quarantine: %w", key, err)
 	}
 	defer dir.Close() //nolint:errcheck // opened for reading
 	now := time.Now().UTC()
 	path := filepath.Join(dir.Name(), now.Format(quarantineTime)+"-"+string(key)+recordSuffix)
 	if err := move(path); err != nil {
-		return "", fmt.Errorf("quarantine record %s: %w", key, err)
+		return "", fmt.Errorf("cannot move the damaged record %s to quarantine: %w", key, err)
 	}
 	// The record is saved. The reason file and pruning are best effort.
 	if note, err := os.OpenFile(path+reasonSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err == nil {

@@ -39,7 +39,7 @@ func (s *Store) QuarantineDir() string {
 // The key is never unlocked, and the old bytes always have a name.
 func (r *Record) quarantine(reason string, st State) (string, error) {
 	if r.gone {
-		return "", fmt.Errorf("quarantine record %s: %w", r.key, errGone)
+		return "", fmt.Errorf("cannot move the damaged record %s to quarantine: %w", r.key, errGone)
 	}
 	content, err := encode(st)
 	if err != nil {

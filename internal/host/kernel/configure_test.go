@@ -64,6 +64,21 @@ func TestConfigure(t *testing.T) {
 	}
 }
 
+// The kernel's own error, "permission denied", suggests missing privileges.
+func TestConfigureNamesDisabledIPv6(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	link, err := m.Link(ns, "net1")
+	must(t, err)
+	err = m.Configure(ns, link.Index, kernel.LinkConfig{
+		Sysctls: []kernel.Sysctl{{Family: kernel.IPv6, Name: "disable_ipv6", Value: "1"}},
+		Addrs:   []netip.Prefix{netip.MustParsePrefix("2001:db8::10/64")},
+	})
+	if err == nil || !strings.Contains(err.Error(), "IPv6 is disabled") {
+		t.Errorf("error %v", err)
+	}
+}
+
 func TestRestoreFlags(t *testing.T) {
 	n, m := pod(t), tree(t, nil)
 	ns := kernel.Namespace{Path: n.Path()}

@@ -42,7 +42,7 @@ func CreateNetns(path string) (*Netns, error) {
 func RemoveNetns(path string) error {
 	// EINVAL: not bound, so only the file is left.
 	if err := unix.Unmount(path, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("unbind network namespace %s: %w", path, err)
+		return fmt.Errorf("unmount network namespace %s: %w", path, err)
 	}
 	if err := os.Remove(path); err != nil {
 		return fmt.Errorf("remove network namespace: %w", err)
@@ -111,6 +111,9 @@ func (n *Netns) AddAddr(name string, prefix netip.Prefix) error {
 		addr.Flags = unix.IFA_F_NODAD
 	}
 	if err := n.handle.AddrAdd(link, addr); err != nil {
+		if prefix.Addr().Is6() && errors.Is(err, unix.EACCES) { // missing privileges are EPERM
+			return fmt.Errorf("add address %s to %s: IPv6 is disabled on the interface (sysctl disable_ipv6): %w", prefix, name, err)
+		}
 		return fmt.Errorf("add address %s to %s: %w", prefix, name, err)
 	}
 	return nil

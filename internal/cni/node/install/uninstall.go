@@ -203,7 +203,7 @@ func (u *uninstall) pathMismatches(name string, conf *netconf.Object) (errs []er
 			current = cmp.Or(s, p.def)
 		}
 		if p.asked != "" && filepath.Clean(p.asked) != filepath.Clean(current) {
-			errs = append(errs, fmt.Errorf("%s%s is %q, not %q", where, p.key, current, p.asked))
+			errs = append(errs, fmt.Errorf("%s%s is %q in the conflist, but this command uses %q", where, p.key, current, p.asked))
 		}
 	}
 	return errs

@@ -309,19 +309,19 @@ func TestUninstallWithWrongPaths(t *testing.T) {
 		change func(h *host)
 		want   []string
 	}{
-		"stateDir":    {func(h *host) { h.StateDir += "-2" }, []string{`stateDir is "DIR/state", not "DIR/state-2"`}},
-		"agentSocket": {func(h *host) { h.AgentSocket += "-2" }, []string{`agentSocket is "DIR/agent.sock", not "DIR/agent.sock-2"`}},
-		"binDir":      {func(h *host) { h.BinDir += "-2" }, []string{`binDir is "DIR/bin", not "DIR/bin-2"`}},
+		"stateDir":    {func(h *host) { h.StateDir += "-2" }, []string{`stateDir is "DIR/state" in the conflist, but this command uses "DIR/state-2"`}},
+		"agentSocket": {func(h *host) { h.AgentSocket += "-2" }, []string{`agentSocket is "DIR/agent.sock" in the conflist, but this command uses "DIR/agent.sock-2"`}},
+		"binDir":      {func(h *host) { h.BinDir += "-2" }, []string{`binDir is "DIR/bin" in the conflist, but this command uses "DIR/bin-2"`}},
 		"the conf has none": {func(h *host) {
 			at := h.Options
 			h.StateDir, h.BinDir = "", ""
 			h.primary(nil)
 			h.StateDir, h.BinDir = at.StateDir, at.BinDir
-		}, []string{`stateDir is "/var/lib/weft", not "DIR/state"`, `binDir is "/opt/cni/bin", not "DIR/bin"`}},
+		}, []string{`stateDir is "/var/lib/weft" in the conflist, but this command uses "DIR/state"`, `binDir is "/opt/cni/bin" in the conflist, but this command uses "DIR/bin"`}},
 		"the conf is aside": {func(h *host) {
 			must(h.T, os.Rename(h.published(), h.ConfDir+"/.00-weft.conflist.uninstall"))
 			h.StateDir += "-2"
-		}, []string{`stateDir is "DIR/state", not "DIR/state-2"`}},
+		}, []string{`stateDir is "DIR/state" in the conflist, but this command uses "DIR/state-2"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := installed(t)

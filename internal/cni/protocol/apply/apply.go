@@ -76,7 +76,7 @@ type Response struct {
 	Changed  []string `json:"changed,omitempty"`
 }
 
-// Parse decodes and validates an Order.
+// Parse decodes and validates a Request.
 func Parse(b []byte) (Request, error) {
 	var o Request
 	if err := json.Unmarshal(b, &o); err != nil {
@@ -84,14 +84,14 @@ func Parse(b []byte) (Request, error) {
 	}
 	switch {
 	case o.Version != Version:
-		return o, fmt.Errorf("apply request has version %d, but this weft-cni supports version %d", o.Version, Version)
+		return o, fmt.Errorf("the agent's request has version %d, but this weft-cni supports version %d; restart the agent pod to reinstall the plugin", o.Version, Version)
 	case o.Task != Undo && o.Task != Plug:
-		return o, fmt.Errorf("apply request has unknown task %.40q", o.Task)
+		return o, fmt.Errorf("the agent's request has the unknown task %.40q; restart the agent pod to reinstall the plugin", o.Task)
 	case o.Begun.IsZero():
-		return o, errors.New(`apply request lacks the field "begun"`)
+		return o, errors.New(`the agent's request lacks the field "begun"; this is a bug in Weft, please report it`)
 	}
 	if err := o.Key.Validate(); err != nil {
-		return o, fmt.Errorf("apply request has an invalid key: %w", err)
+		return o, fmt.Errorf("the agent's request has an invalid record key: %w; this is a bug in Weft, please report it", err)
 	}
 	return o, nil
 }
