@@ -104,6 +104,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	}
 	a.debug = debug.New(cfg.DebugSocket(), a.view, part("debug"))
 	a.debug.ServeTop(a.view)
+	a.debug.FlushWith(a.observer.Flush)
 	if cfg.NetworkDriver.Enabled {
 		collect(a.addDriver(part("network-driver")))
 	}

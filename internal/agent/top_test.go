@@ -80,3 +80,14 @@ func TestTop(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The agent delays reading a record that is being written. The debug socket must not show that delay.
+func TestFinishedADDIsShownAtOnce(t *testing.T) {
+	r := newRig(t)
+	r.server.Apply(r.pod("web", "neta"))
+	r.startReady()
+	r.add("web", "neta")
+	if got := r.node().Counts; got.Records != 1 || got.HalfDone != 0 {
+		t.Errorf("counts %+v, want one finished record", got)
+	}
+}

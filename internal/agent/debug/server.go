@@ -31,8 +31,10 @@ const (
 	// answerTimeout limits slow readers, and explainTimeout live API reads.
 	answerTimeout  = 30 * time.Second
 	explainTimeout = 10 * time.Second
-	idleTimeout    = time.Minute
-	drainTimeout   = 2 * time.Second
+	// flushTimeout keeps a hung state directory from blocking responses.
+	flushTimeout = time.Second
+	idleTimeout  = time.Minute
+	drainTimeout = 2 * time.Second
 	// checkEvery is how often the server checks that its socket file still exists.
 	checkEvery = 5 * time.Second
 )
@@ -48,6 +50,7 @@ type Server struct {
 	now           func() time.Time
 	checkInterval time.Duration
 	dump          func(io.Writer) error // nil if the network driver is disabled
+	flush         func(context.Context)
 
 	driver   DriverView // nil if the network driver is disabled
 	machines VMIView    // nil if VMI reporting is disabled
@@ -58,9 +61,12 @@ type Server struct {
 func New(path string, view View, log *slog.Logger) *Server {
 	return &Server{
 		path: path, view: view, log: log, ready: make(chan struct{}), limit: MaxAnswer,
-		uid: uint32(os.Geteuid()), now: time.Now, checkInterval: checkEvery,
+		uid: uint32(os.Geteuid()), now: time.Now, checkInterval: checkEvery, flush: func(context.Context) {},
 	}
 }
+
+// FlushWith sets a function that brings the view up to date before each response. Call it before Run.
+func (s *Server) FlushWith(flush func(context.Context)) { s.flush = flush }
 
 func (s *Server) String() string { return "debug socket " + s.path }
 
@@ -166,6 +172,9 @@ func (s *Server) handler() http.Handler {
 			s.refuse(w, http.StatusForbidden, fmt.Sprintf("user %d is neither root nor the agent's user; run as root", id.uid))
 			return
 		}
+		ctx, cancel := context.WithTimeout(r.Context(), flushTimeout)
+		defer cancel()
+		s.flush(ctx)
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
 		mux.ServeHTTP(w, r)
 	})

@@ -7,7 +7,8 @@
 // Invariants:
 //   - It takes no file locks and changes nothing in the state directory.
 //   - A Sandbox is immutable. It omits the raw network configurations, which can be a MiB each.
-//   - A record is read when it appears, then at most once per coalesce interval, or on Refresh.
+//   - A record is read when it appears, then at most once per coalesce interval, or on Refresh
+//     and Flush.
 //   - An unreadable record is listed and counted, and does not hide the others.
 //   - A record's file stays open until it is removed, so that a DEL, which ends by removing it, can
 //     still be timed.
@@ -40,6 +41,7 @@ type Observer struct {
 	synced   chan struct{}
 	ended    chan struct{}
 	refresh  chan refreshRequest
+	flush    chan chan struct{}
 	notify   []func(podUID string)
 	touched  []func(journal.Key)
 	timings  []func(Timing)
@@ -96,6 +98,7 @@ func New(stateDir string, log *slog.Logger) (*Observer, error) {
 		synced:   make(chan struct{}),
 		ended:    make(chan struct{}),
 		refresh:  make(chan refreshRequest),
+		flush:    make(chan chan struct{}),
 		views:    map[journal.Key]fileView{},
 		pods:     map[string][]*Sandbox{},
 	}, nil
@@ -195,6 +198,23 @@ func (o *Observer) Refresh(ctx context.Context, key journal.Key) (*Sandbox, erro
 		return nil, errStopped
 	case <-ctx.Done():
 		return nil, fmt.Errorf("read record %s: %w", key, context.Cause(ctx))
+	}
+}
+
+// Flush reads the known records that have changed, without waiting for the coalesce interval. It
+// gives up when ctx ends.
+func (o *Observer) Flush(ctx context.Context) {
+	done := make(chan struct{})
+	select {
+	case o.flush <- done:
+	case <-o.ended:
+		return
+	case <-ctx.Done():
+		return
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
 	}
 }
 

@@ -317,6 +317,19 @@ func TestReadsAreFew(t *testing.T) {
 	}
 }
 
+func TestFlush(t *testing.T) {
+	r := observe(t)
+	w := r.acquire(r.store(), "a").begin("a", nil, []string{"pa"})
+	r.awaitCounts(Counts{Records: 1, HalfDone: 1})
+	w.made(0).after(time.Millisecond, done(journal.WholeCall))
+	r.Flush(t.Context())
+	if got, want := r.Counts(), (Counts{Records: 1, Finished: 1}); got != want {
+		t.Errorf("counts %+v, want %+v", got, want)
+	}
+	r.stop()
+	r.Flush(t.Context()) // must not block
+}
+
 // The view stays small however large the configurations are.
 func TestMemory(t *testing.T) {
 	r := newRig(t, filepath.Join(t.TempDir(), "state"))

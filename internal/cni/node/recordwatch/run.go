@@ -95,6 +95,11 @@ func (o *Observer) Run(ctx context.Context) error {
 			o.mu.RLock()
 			q.answer <- o.views[q.key]
 			o.mu.RUnlock()
+		case done := <-o.flush:
+			for key := range l.records {
+				l.readIfChanged(key)
+			}
+			close(done)
 		}
 	}
 }
@@ -170,6 +175,13 @@ func (l *loop) readDue() {
 	}
 }
 
+func (l *loop) readIfChanged(key journal.Key) {
+	at, err := os.Lstat(l.store.Path(key))
+	if e := l.records[key]; e == nil || err != nil || e.stamp != stampOf(at) {
+		l.read(key)
+	}
+}
+
 // scan reads all changed records and returns the delay until the next scan.
 func (l *loop) scan() time.Duration {
 	errs := []error{l.watch()}
@@ -187,11 +199,7 @@ func (l *loop) scan() time.Duration {
 	}
 	for _, key := range keys {
 		delete(left, key)
-		at, err := os.Lstat(l.store.Path(key))
-		if e := l.records[key]; e != nil && err == nil && e.stamp == stampOf(at) {
-			continue
-		}
-		l.read(key)
+		l.readIfChanged(key)
 	}
 	for key := range left {
 		l.read(key)
