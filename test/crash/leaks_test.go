@@ -61,7 +61,8 @@ func (s *fixture) noLock(t *testing.T) {
 		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 			t.Errorf("lock of %s: %v", path, err)
 		}
-		return nil
+		// Close alone keeps the lock while a parallel test's child, between fork and exec, shares f.
+		return syscall.Flock(int(f.Fd()), syscall.LOCK_UN)
 	})
 	if err != nil && !os.IsNotExist(err) {
 		t.Error(err)
