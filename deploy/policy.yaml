@@ -20,9 +20,10 @@ spec:
         apiVersions: [v1]
         operations: [UPDATE]
         resources: [pods/status]
+  # Any namespace matches, because kustomize does not rewrite a namespace inside an expression.
   matchConditions:
     - name: agent
-      expression: request.userInfo.username == 'system:serviceaccount:kube-system:weft-agent'
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$')
   variables:
     - name: node
       expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')

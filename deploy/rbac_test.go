@@ -109,7 +109,7 @@ func page(t *testing.T, p part) string {
 func TestPolicy(t *testing.T) {
 	m := load(t)
 	policy, bound, account := m.policies[0], m.bound[0], m.accounts[0]
-	user := "request.userInfo.username == 'system:serviceaccount:" + account.Namespace + ":" + account.Name + "'"
+	user := "request.userInfo.username.matches('^system:serviceaccount:[^:]+:" + account.Name + "$')"
 	if c := policy.Spec.MatchConditions; len(c) != 1 || c[0].Expression != user {
 		t.Errorf("match conditions: %+v", c)
 	}
