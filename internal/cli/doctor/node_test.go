@@ -525,7 +525,8 @@ func TestReportedVersion(t *testing.T) {
 		}
 	}
 	at := filepath.Join(t.TempDir(), "weft-cni")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-X github.com/weftnet/weft/internal/version.release=v1.2.3", "-o", at, "../../../cmd/weft-cni")
+	// As the Makefile builds it: with -buildvcs, the version would also name the commit.
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-X github.com/weftnet/weft/internal/version.release=v1.2.3", "-o", at, "../../../cmd/weft-cni")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // share the build cache with make build
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
