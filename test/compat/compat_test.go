@@ -10,6 +10,7 @@ package compat_test
 import (
 	"errors"
 	"flag"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,7 +25,7 @@ var record = flag.String("record", "", "record the current surface as testdata/`
 func TestReleasedSurface(t *testing.T) {
 	bin := binaries.Weft(t)
 	t.Chdir("../..")
-	current := slices.Concat(sourceSurface(t), commandSurface(t, bin), configSurface(t))
+	current := slices.Concat(sourceSurface(t), commandSurface(t, bin), configSurface(t), metricSurface(t))
 	if *record != "" {
 		slices.Sort(current)
 		f, err := os.OpenFile("test/compat/testdata/"+*record+".txt", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
@@ -43,25 +44,43 @@ func TestReleasedSurface(t *testing.T) {
 	}
 }
 
-// missing returns the released items that current lacks. A "json" item lists the keys of one
-// struct. Any struct with at least those keys satisfies it, so internal types can move and grow.
+// missing returns the released items that current lacks.
+//
+// A "struct" item lists a type's name and its JSON keys. While a type of that name exists, it must have
+// them all. Otherwise, as for the nameless "json" items, any type with those keys will do, so that
+// internal types can be moved, renamed and merged.
 func missing(released, current []string) []string {
+	structs := map[string][]string{}
+	for _, item := range current {
+		if words := strings.Fields(item); words[0] == "struct" {
+			structs[words[1]] = append(structs[words[1]], words[2:]...)
+		}
+	}
 	return slices.DeleteFunc(slices.Clone(released), func(item string) bool {
-		if !strings.HasPrefix(item, "json ") {
+		words := strings.Fields(item)
+		candidates, keys := slices.Collect(maps.Values(structs)), words[1:]
+		if words[0] == "struct" {
+			keys = words[2:]
+			if same, ok := structs[words[1]]; ok {
+				candidates = [][]string{same}
+			}
+		} else if words[0] != "json" {
 			return slices.Contains(current, item)
 		}
-		return slices.ContainsFunc(current, func(candidate string) bool {
-			keys := strings.Fields(candidate)
-			return !slices.ContainsFunc(strings.Fields(item), func(key string) bool { return !slices.Contains(keys, key) })
+		return slices.ContainsFunc(candidates, func(have []string) bool {
+			return !slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(have, key) })
 		})
 	})
 }
 
-func TestMissing(t *testing.T) {
+func TestMissingFindsRemovedItems(t *testing.T) {
 	got := missing(
-		[]string{"flag weft --old", "flag weft --kept", "json a b", "json a c"},
-		[]string{"flag weft --kept", "flag weft --older", "json a b new", "json c d"})
-	if want := []string{"flag weft --old", "json a c"}; !slices.Equal(got, want) {
+		[]string{
+			"flag weft --old", "flag weft --kept", "json a b", "json a c",
+			"struct grown a", "struct renamedKey a b", "struct moved c d", "struct deleted a d",
+		},
+		[]string{"flag weft --kept", "flag weft --older", "struct grown a b new", "struct renamedKey a e", "struct other c d"})
+	if want := []string{"flag weft --old", "json a c", "struct renamedKey a b", "struct deleted a d"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -18,7 +18,8 @@ import (
 	"testing"
 )
 
-// sourceSurface lists the exported API, JSON keys, log keys, metrics, event reasons and socket routes.
+// sourceSurface lists the exported API, JSON keys, log keys, metrics, event reasons, socket routes,
+// annotation and label keys, field managers, environment variables and CNI error codes.
 func sourceSurface(t *testing.T) (items []string) {
 	t.Helper()
 	for _, root := range []string{"api", "vmistatus", "internal", "cmd"} {
@@ -32,12 +33,16 @@ func sourceSurface(t *testing.T) (items []string) {
 			if err != nil {
 				return err
 			}
-			items = slices.Concat(items, logKeys(file),
+			items = slices.Concat(items, logKeys(file), jsonKeys(dir, file),
+				matches("key ", `"((?:[a-z0-9.]+\.(?:cncf|cilium)|weftnet\.github|v1\.multus-cni)\.io/[a-z][\w-]+)"`, text),
+				matches("key weftnet.github.io/", `\bGroup \+ "/([\w-]+)"`, text),
+				matches("field-manager ", `Manager += "(weft[a-z-]*)"`, text),
+				matches("env ", `(?:[gG]etenv\(|: +)"([A-Z]+_[A-Z_]+|KUBECONFIG)"`, text),
+				matches("cni-code ", `(?m)^\t\w+ +Code = (\d+)`, text),
 				matches("metric ", `"(weft_[a-z0-9_]+)"`, text),
 				matches("route ", `"((?:GET|POST) /[^"]*)"`, text),
 				matches("reason ", `(?i:reason|event|warn)[^"\n]*(?:"Warning", )?"([A-Z][a-z]+[A-Za-z]*)"`, text))
 			ast.FileExports(file)
-			items = append(items, jsonKeys(file)...)
 			if root == "api" || root == "vmistatus" {
 				for _, item := range exported(file) {
 					items = append(items, "api "+dir+" "+strings.TrimSpace(item))
@@ -69,18 +74,19 @@ func logKeys(file *ast.File) (items []string) {
 	return items
 }
 
-// jsonKeys returns one item per struct with JSON tags.
-func jsonKeys(file *ast.File) (items []string) {
+// jsonKeys returns one item for each package-level type with JSON tags. The keys of anonymous structs
+// count for the type that contains them.
+func jsonKeys(dir string, file *ast.File) (items []string) {
 	ast.Inspect(file, func(n ast.Node) bool {
-		if s, ok := n.(*ast.StructType); ok {
+		if spec, ok := n.(*ast.TypeSpec); ok {
 			var keys []string
-			for _, field := range s.Fields.List {
-				if key := jsonKey(field); key != "" && key != "-" {
-					keys = append(keys, key)
+			for n := range ast.Preorder(spec) {
+				if field, ok := n.(*ast.Field); ok && jsonKey(field) != "" && jsonKey(field) != "-" {
+					keys = append(keys, jsonKey(field))
 				}
 			}
 			if len(keys) > 0 {
-				items = append(items, "json "+strings.Join(keys, " "))
+				items = append(items, "struct "+dir+"."+spec.Name.Name+" "+strings.Join(keys, " "))
 			}
 		}
 		_, isFunc := n.(*ast.FuncDecl)

@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/test/metricsdoc"
 )
 
 func pedantic(src Sources) *Metrics { return newIn(prometheus.NewPedanticRegistry(), "v0", src) }
@@ -132,10 +130,6 @@ func TestLabelsAreBounded(t *testing.T) {
 
 // docs/reference/metrics.md lists exactly the existing metrics.
 func TestDocumented(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "metrics.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	m := pedantic(sources())
 	m.Call("ADD", "bridge", time.Second, true)
 	m.Planned("plan", 0, time.Second)
@@ -146,24 +140,7 @@ func TestDocumented(t *testing.T) {
 	d.Scanned("sr-iov", time.Second)
 	m.VMIs(func() (int, int, int) { return 1, 1, 2 }).Written(nil)
 	m.IPAM(func() lease.Stats { return lease.Stats{} }).Allocated(time.Second, nil)
-	families, err := m.registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	there := map[string]bool{}
-	for _, f := range families {
-		if strings.HasPrefix(f.GetName(), "weft_") {
-			there[f.GetName()] = true
-			if !strings.Contains(string(b), "`"+f.GetName()) {
-				t.Errorf("%s is not in docs/reference/metrics.md", f.GetName())
-			}
-		}
-	}
-	for _, name := range regexp.MustCompile("`(weft_[a-z_]+)").FindAllStringSubmatch(string(b), -1) {
-		if !there[name[1]] && !strings.HasPrefix(name[1], "weft_operator_") { // which has a test of its own
-			t.Errorf("docs/reference/metrics.md lists %s, which does not exist", name[1])
-		}
-	}
+	metricsdoc.Check(t, m.registry, false)
 }
 
 // A negative duration does not lower a sum.

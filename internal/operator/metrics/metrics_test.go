@@ -7,15 +7,13 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/weftnet/weft/internal/operator/assign"
+	"github.com/weftnet/weft/test/metricsdoc"
 )
 
 type summaries []assign.Summary
@@ -69,26 +67,5 @@ func scrape(t *testing.T, m *Metrics) []string {
 
 // TestDocumented compares the metrics with docs/reference/metrics.md.
 func TestDocumented(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "metrics.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	families, err := full().registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	there := map[string]bool{}
-	for _, f := range families {
-		if strings.HasPrefix(f.GetName(), "weft_") {
-			there[f.GetName()] = true
-			if !strings.Contains(string(b), "`"+f.GetName()) {
-				t.Errorf("%s is not in docs/reference/metrics.md", f.GetName())
-			}
-		}
-	}
-	for _, name := range regexp.MustCompile("`(weft_operator_[a-z_]+)").FindAllStringSubmatch(string(b), -1) {
-		if !there[name[1]] {
-			t.Errorf("docs/reference/metrics.md has %s, which there is not", name[1])
-		}
-	}
+	metricsdoc.Check(t, full().registry, true)
 }
