@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/proc"
 )
 
 // Holder is the process that keeps a sandbox.
@@ -32,11 +33,11 @@ type Holder struct {
 
 // newHolder identifies a running process.
 func newHolder(pid int, user bool) (*Holder, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	stat, err := proc.ReadStat(pid)
 	if err != nil {
 		return nil, fmt.Errorf("read process: %w", err)
 	}
-	return &Holder{PID: pid, Start: parseStat(string(stat)).start, User: user}, nil
+	return &Holder{PID: pid, Start: stat.Start, User: user}, nil
 }
 
 func (h *Holder) process() journal.Process { return journal.Process{PID: h.PID, Start: h.Start} }

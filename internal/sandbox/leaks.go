@@ -10,12 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/proc"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -127,19 +127,14 @@ func ownProcesses() ([]string, error) {
 			break
 		}
 	}
-	entries, err := os.ReadDir("/proc")
+	pids, err := proc.PIDs()
 	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
+		return nil, err
 	}
 	parents, names := map[int]int{}, map[int]string{}
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if stat, err := os.ReadFile(filepath.Join("/proc", e.Name(), "stat")); err == nil {
-			p := parseStat(string(stat))
-			names[pid], parents[pid] = p.name, p.parent
+	for _, pid := range pids {
+		if p, err := proc.ReadStat(pid); err == nil {
+			names[pid], parents[pid] = p.Name, p.Parent
 		}
 	}
 	var all []string
@@ -150,27 +145,6 @@ func ownProcesses() ([]string, error) {
 	}
 	slices.Sort(all)
 	return all, nil
-}
-
-// procStat holds fields of /proc/<pid>/stat.
-type procStat struct {
-	name   string
-	parent int
-	start  uint64 // clock ticks since boot
-}
-
-// parseStat parses /proc/<pid>/stat. The name may contain parentheses, so it ends at the last one.
-func parseStat(stat string) procStat {
-	open, end := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
-	if open < 0 || end < open {
-		return procStat{}
-	}
-	p := procStat{name: stat[open+1 : end]}
-	if fields := strings.Fields(stat[end+1:]); len(fields) > 19 { // fields 3 to 22
-		p.parent, _ = strconv.Atoi(fields[1])
-		p.start, _ = strconv.ParseUint(fields[19], 10, 64)
-	}
-	return p
 }
 
 func descends(pid, from int, parents map[int]int) bool {

@@ -148,21 +148,6 @@ func TestPluginTimes(t *testing.T) {
 	}
 }
 
-func TestParseStat(t *testing.T) {
-	rest := " S 7 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 4711 0"
-	for stat, want := range map[string]procStat{
-		"42 (sleep)" + rest:     {"sleep", 7, 4711},
-		"42 (a) S 9 (b)" + rest: {"a) S 9 (b", 7, 4711},
-		"42 (short) S 7":        {"short", 0, 0},
-		"":                      {},
-		")(":                    {},
-	} {
-		if got := parseStat(stat); got != want {
-			t.Errorf("%q: got %+v, want %+v", stat, got, want)
-		}
-	}
-}
-
 func TestDescends(t *testing.T) {
 	parents := map[int]int{1: 0, 5: 1, 6: 5, 8: 0, 9: 8, 20: 21, 21: 20}
 	for pid, want := range map[int]bool{5: true, 6: true, 8: false, 9: false, 20: false} {

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wake provides a coalescing signal that wakes a polling loop.
+// Package wake decides when a loop runs again: after a signal, a pause or a backoff.
 //
 // Signals raised before an iteration cause one iteration. A signal raised during an iteration causes
 // another.

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // ConfKeys returns the weft-cni keys that the cni section passes through to the published conflist.
@@ -42,7 +43,7 @@ func isConfKey(name string) bool {
 func (c *Config) checkConf() []error {
 	warnings, err := conflist.Options{AgentSocket: "/agent.sock", Extra: c.CNI.Conf}.Warnings()
 	var errs []error
-	for _, e := range unjoin(err) {
+	for _, e := range errtext.Unjoin(err) {
 		f, ok := errors.AsType[*cnierr.Error](e)
 		if !ok {
 			f = &cnierr.Error{Text: e.Error()}
@@ -62,17 +63,6 @@ func (c *Config) confError(field, text string) error {
 		key = key[:i]
 	}
 	return &Error{c.origins["cni."+key], strings.TrimSuffix("cni."+field, "."), text}
-}
-
-// unjoin splits a joined error.
-func unjoin(err error) []error {
-	if err == nil {
-		return nil
-	}
-	if all, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // the joined error itself is meant
-		return all.Unwrap()
-	}
-	return []error{err}
 }
 
 // maxDepth limits the nesting of pass-through values.

@@ -16,6 +16,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 func node(name string) Overrides { return Overrides{FallbackNodeName: name} }
@@ -196,7 +198,7 @@ func TestErrors(t *testing.T) {
 	} {
 		_, err := Parse("a.yaml", []byte(c.text), node("n1"))
 		var got []string
-		for _, e := range unjoin(err) {
+		for _, e := range errtext.Unjoin(err) {
 			if _, ok := errors.AsType[*Error](e); !ok {
 				t.Errorf("%s: %T is not an *Error", name, e)
 			}
@@ -261,7 +263,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("log: {level: debug}\n---\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := Parse("a.yaml", []byte(text), node("n1"))
-		for _, e := range unjoin(err) {
+		for _, e := range errtext.Unjoin(err) {
 			if strings.ContainsAny(e.Error(), "\n\x00") {
 				t.Errorf("%q is more than one line", e)
 			}

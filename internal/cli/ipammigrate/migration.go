@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/ipam/takeover"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Options holds the flags of both commands.
@@ -102,21 +103,13 @@ func (m *migration) check(ctx context.Context, plan func(*snapshot)) error {
 			return s.err()
 		}
 		first = slices.Sorted(slices.Values(s.problems))
-		pause(ctx, m.Settle/2)
+		wake.Pause(ctx, m.Settle/2)
 	}
 }
 
 // settledSnapshot reads the cluster once the stopped allocator can no longer write.
 func (m *migration) settledSnapshot(ctx context.Context, stopped string) (*snapshot, error) {
 	fmt.Fprintf(m.Progress, "%s has stopped allocating; waiting %s for requests in flight\n", stopped, m.Settle)
-	pause(ctx, m.Settle)
+	wake.Pause(ctx, m.Settle)
 	return readSnapshot(ctx, m.api, m.FlatFile)
-}
-
-// pause returns early if ctx ends, which the next request reports.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

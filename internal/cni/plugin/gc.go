@@ -322,8 +322,8 @@ func (h *handler) flock(ctx context.Context, name string, how int) (*os.File, er
 	if err != nil {
 		return nil, &cnierr.Error{Code: cnierr.State, Object: "stateDir " + h.conf.StateDir, Text: err.Error(), Err: err}
 	}
-	const first, most = time.Millisecond, 50 * time.Millisecond
-	for wait := first; ; wait = min(2*wait, most) {
+	backoff := wake.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for {
 		err := syscall.Flock(int(file.Fd()), how|syscall.LOCK_NB)
 		if err == nil {
 			return file, nil
@@ -332,7 +332,7 @@ func (h *handler) flock(ctx context.Context, name string, how int) (*os.File, er
 			_ = file.Close()
 			return nil, &cnierr.Error{Code: cnierr.State, Object: "file " + path, Text: err.Error(), Err: err}
 		}
-		if !wake.Pause(ctx, wait) {
+		if !backoff.Wait(ctx) {
 			_ = file.Close()
 			return nil, cnierr.New(cnierr.TryLater, "file "+path, "", "timed out waiting for a running ADD or GC to release this lock")
 		}

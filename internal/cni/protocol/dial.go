@@ -14,17 +14,12 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Backoff while the agent's listen backlog is full.
-const (
-	firstWait = time.Millisecond
-	lastWait  = 50 * time.Millisecond
-)
-
 // Dial connects to a planner's Unix socket. Errors have code 11, and wrap syscall.ENOENT or
 // syscall.ECONNREFUSED if no agent is running.
 func Dial(ctx context.Context, socket string) (*Client, error) {
 	c := &Client{name: "planner at " + socket}
-	for wait := firstWait; ; wait = min(2*wait, lastWait) {
+	backoff := wake.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for {
 		// Connecting never blocks: a full backlog returns EAGAIN.
 		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
 		if err == nil {
@@ -32,7 +27,7 @@ func Dial(ctx context.Context, socket string) (*Client, error) {
 			return c, nil
 		}
 		if errors.Is(err, syscall.EAGAIN) {
-			if wake.Pause(ctx, wait) {
+			if backoff.Wait(ctx) {
 				continue
 			}
 			err = context.Cause(ctx)

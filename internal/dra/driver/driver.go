@@ -140,24 +140,19 @@ func (d *Driver) activeSpec() *v2alpha1.CiliumNetworkDriverNodeConfigSpec {
 	return d.active
 }
 
-// Backoff for API server and disk errors.
-const (
-	firstPause = time.Second
-	lastPause  = time.Minute
-)
+// newBackoff returns the backoff for API server and disk errors.
+func newBackoff() wake.Backoff { return wake.Backoff{Min: time.Second, Max: time.Minute} }
 
 // retry calls f with backoff until it succeeds. It returns false if ctx is done first.
 func retry(ctx context.Context, f func() error, failed func(error, time.Duration)) bool {
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, lastPause) {
+	for backoff := newBackoff(); ctx.Err() == nil; {
 		err := f()
 		if err == nil {
 			return true
 		}
+		pause := backoff.Next()
 		failed(err, pause)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		wake.Pause(ctx, pause)
 	}
 	return false
 }

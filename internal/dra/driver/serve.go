@@ -257,11 +257,11 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 	if len(elsewhere) > 0 {
 		log.Info("not publishing these devices until the claims that the previous DRA driver allocated them to are deleted", "devices", elsewhere)
 	}
-	for pause := firstPause; len(elsewhere) > 0; pause = min(2*pause, lastPause) {
+	for backoff := newBackoff(); len(elsewhere) > 0; {
 		select {
 		case <-d.cfg.Store.Changed(): // a claim may have been unprepared and will soon be deleted
-			pause = firstPause
-		case <-time.After(pause):
+			backoff.Reset()
+		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
 			return
 		}

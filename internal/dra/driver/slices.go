@@ -116,15 +116,15 @@ func slicesSubject(driver string) string { return "slices of " + driver }
 func (d *Driver) verifySlices(ctx context.Context, driver string, a *desiredSlices) {
 	defer d.Report(slicesSubject(driver), nil)
 	var again <-chan time.Time
-	pause := verifyDelay
+	backoff := wake.Backoff{Min: verifyDelay, Max: maxVerifyDelay}
 	for {
 		select {
 		case <-a.changed:
-			again, pause = time.After(verifyDelay), verifyDelay
+			again, backoff.Last = time.After(verifyDelay), 0
 			continue
 		case <-a.failed:
 			if again == nil { // repeated errors must not postpone a pending check
-				again, pause = time.After(verifyDelay), verifyDelay
+				again, backoff.Last = time.After(verifyDelay), 0
 			}
 			continue
 		case <-again:
@@ -143,7 +143,7 @@ func (d *Driver) verifySlices(ctx context.Context, driver string, a *desiredSlic
 			}
 			d.Report(slicesSubject(driver), err)
 		}
-		again, pause = time.After(pause), min(2*pause, maxVerifyDelay)
+		again = time.After(backoff.Next())
 	}
 }
 

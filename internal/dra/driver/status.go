@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/kubelet"
 	"github.com/weftnet/weft/internal/dra/publish"
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // Reasons of the conditions.
@@ -74,7 +75,7 @@ func conditions(v statusInput) []metav1.Condition {
 	}
 	all := []metav1.Condition{accepted, ready}
 	for i := range all {
-		all[i].Message = truncate(all[i].Message)
+		all[i].Message = errtext.Truncate(all[i].Message, maxMessage, " … (more in the agent's log)")
 	}
 	return all
 }
@@ -96,28 +97,21 @@ func (v statusInput) list() (all []string) {
 	return all
 }
 
-func truncate(text string) string {
-	if len(text) <= maxMessage {
-		return text
-	}
-	const more = " … (more in the agent's log)"
-	return strings.ToValidUTF8(text[:maxMessage-len(more)], "") + more
-}
-
 // writeStatus writes the conditions whenever they change.
 func (d *Driver) writeStatus(ctx context.Context) {
 	var last []metav1.Condition
 	var of *v2alpha1.CiliumNetworkDriverNodeConfig
-	var pause time.Duration
+	backoff := newBackoff()
 	for {
 		var retry <-chan time.Time
 		if config, v := d.statusInput(); config != nil {
 			now := conditions(v)
 			if of == nil || of.UID != config.UID || !equality.Semantic.DeepEqual(last, now) {
 				if err := d.cfg.SetStatus(ctx, config, now); err == nil {
-					pause, last, of = 0, now, config
+					last, of = now, config
+					backoff.Reset()
 				} else {
-					pause = min(max(2*pause, firstPause), lastPause)
+					pause := backoff.Next()
 					retry = time.After(pause)
 					d.cfg.Log.WarnContext(ctx, "cannot update the node configuration's status; retrying", "config", config.Name, "error", err, "next", pause)
 				}

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Detach returns a sandbox's links to the host. An unknown sandbox is not an error.
@@ -223,9 +224,7 @@ func (h *Handover) await(ctx context.Context, m device.Manager, dev device.Devic
 		case time.Now().After(deadline):
 			return link, fmt.Errorf("link of %s is neither in its pod nor on the host; stop any process that holds the pod's network namespace, or rebind the device's driver", l.PCI)
 		}
-		select {
-		case <-time.After(returnPoll):
-		case <-ctx.Done():
+		if !wake.Pause(ctx, returnPoll) {
 			return link, context.Cause(ctx)
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Config configures a Registration.
@@ -145,10 +146,7 @@ func (r *Registration) Run(ctx context.Context) error {
 			pause = r.cfg.Slow
 		}
 		r.log.Warn("the DRA network driver is not registered with the kubelet; retrying (if this persists, check networkDriver.kubeletDir)", "attempts", attempts, "next", pause, "error", err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		wake.Pause(ctx, pause)
 	}
 	return nil //nolint:nilerr // the attempts' errors were reported
 }

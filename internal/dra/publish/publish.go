@@ -16,12 +16,6 @@ import (
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Backoff for failed publications.
-const (
-	firstPause = time.Second
-	maxPause   = time.Minute
-)
-
 // store is implemented by *state.Store.
 type store interface {
 	Initialized() <-chan struct{}
@@ -91,17 +85,16 @@ func (p *Publisher) Run(ctx context.Context) error {
 		return nil
 	}
 	var l lastPublished
-	pause := firstPause
+	backoff := wake.Backoff{Min: time.Second, Max: time.Minute}
 	for {
 		// Get the channel before reading, so that no change is missed.
 		changed := p.opts.Store.Changed()
 		var retry <-chan time.Time
 		if c := p.take(); c != nil {
 			if p.reconcile(ctx, *c, &l) {
-				pause = firstPause
+				backoff.Reset()
 			} else {
-				retry = time.After(pause)
-				pause = min(2*pause, maxPause)
+				retry = time.After(backoff.Next())
 			}
 		}
 		select {

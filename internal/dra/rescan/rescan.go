@@ -97,13 +97,14 @@ func (l *Loop[S]) Scan(ctx context.Context, scan func(S) Result, publish func([]
 
 // watch subscribes to kernel notifications and resubscribes with backoff.
 func (l *Loop[S]) watch(ctx context.Context) {
-	for delay := time.Second; ; delay = min(2*delay, time.Minute) {
+	backoff := wake.Backoff{Min: time.Second, Max: time.Minute}
+	for {
 		err := l.cfg.Watch(ctx, l.Rescan)
 		if ctx.Err() != nil {
 			return
 		}
 		l.cfg.Log.WarnContext(ctx, "cannot watch network devices; relying on periodic scans", "interval", l.cfg.Interval, "error", err)
-		if !wake.Pause(ctx, delay) {
+		if !backoff.Wait(ctx) {
 			return
 		}
 		l.Rescan() // notifications may have been missed

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // provision starts adjusting each configured PF's VF count and records problems per PF.
@@ -122,10 +123,11 @@ func (r *runner) collect(now time.Time) {
 			continue
 		}
 		delete(r.pending, addr)
-		pause := firstRetry
-		if last, ok := r.retries[addr]; ok && last.want == want {
-			pause = min(2*last.pause, lastRetry)
+		backoff := wake.Backoff{Min: time.Second, Max: time.Minute}
+		if last := r.retries[addr]; last.want == want {
+			backoff.Last = last.pause
 		}
+		pause := backoff.Next()
 		r.retries[addr] = retry{want: want, at: now.Add(pause), pause: pause, err: err}
 	}
 }

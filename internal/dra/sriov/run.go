@@ -16,13 +16,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-const (
-	// settleFor is how long new VFs may take to get their drivers and links.
-	settleFor = 10 * time.Second
-	// Backoff for failed changes of the VF count.
-	firstRetry = time.Second
-	lastRetry  = time.Minute
-)
+// settleFor is how long new VFs may take to get their drivers and links.
+const settleFor = 10 * time.Second
 
 // runner holds the state of one Run.
 type runner struct {

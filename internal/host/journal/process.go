@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/weftnet/weft/internal/host/proc"
 )
 
 // BootID returns the kernel's boot ID, or "" if it is unavailable.
@@ -24,37 +26,15 @@ func BootID() string {
 
 // Self is the calling process. Its Start is 0 when /proc cannot be read.
 func Self() Process {
-	_, start, err := processStat(os.Getpid())
-	if err != nil {
-		return Process{PID: os.Getpid()}
-	}
-	return Process{PID: os.Getpid(), Start: start}
+	s, _ := proc.ReadStat(os.Getpid())
+	return Process{PID: os.Getpid(), Start: s.Start}
 }
 
 // Alive reports whether p is running. A reused PID does not count, nor does a zombie, which holds no
 // descriptors.
 func Alive(p Process) bool {
-	state, start, err := processStat(p.PID)
-	return err == nil && start == p.Start && state != 'Z' && state != 'X'
-}
-
-// processStat reads two fields of /proc/<pid>/stat. The second field, the command in
-// parentheses, may hold any bytes, so the others are counted from its end.
-func processStat(pid int) (state byte, start uint64, err error) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
-		return 0, 0, fmt.Errorf("read process %d: %w", pid, err)
-	}
-	const afterCommand = 3 // fields are counted from 1; this is the first after the command
-	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(fields) <= 22-afterCommand {
-		return 0, 0, fmt.Errorf("read process %d: its stat has %d fields", pid, len(fields))
-	}
-	start, err = strconv.ParseUint(string(fields[22-afterCommand]), 10, 64)
-	if err != nil {
-		return 0, 0, fmt.Errorf("read process %d: %w", pid, err)
-	}
-	return fields[0][0], start, nil
+	s, err := proc.ReadStat(p.PID)
+	return err == nil && s.Start == p.Start && s.Alive
 }
 
 // Holder is a process with a descriptor that carries a lock.
@@ -71,24 +51,20 @@ func Holders(lock *os.File) ([]Holder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find holders: %w", err)
 	}
-	dirs, err := filepath.Glob("/proc/[0-9]*")
+	pids, err := proc.PIDs()
 	if err != nil {
 		return nil, fmt.Errorf("find holders: %w", err)
 	}
 	// A descriptor from Begin was opened under the temporary name.
 	name := strings.TrimSuffix(filepath.Base(lock.Name()), ".tmp")
 	var out []Holder
-	for _, dir := range dirs {
-		pid, err := strconv.Atoi(filepath.Base(dir))
-		if err != nil {
-			continue
-		}
-		holds, inherited := holds(dir, name, want)
+	for _, pid := range pids {
+		holds, inherited := holds("/proc/"+strconv.Itoa(pid), name, want)
 		if !holds {
 			continue
 		}
-		if _, start, err := processStat(pid); err == nil {
-			out = append(out, Holder{Process: Process{PID: pid, Start: start}, Inherited: inherited})
+		if s, err := proc.ReadStat(pid); err == nil {
+			out = append(out, Holder{Process: Process{PID: pid, Start: s.Start}, Inherited: inherited})
 		}
 	}
 	return out, nil

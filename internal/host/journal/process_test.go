@@ -24,6 +24,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/proc"
 )
 
 // The test binary doubles as the helper processes.
@@ -85,11 +86,11 @@ func helperHold(dir string) error {
 	if err := child.Start(); err != nil {
 		return err
 	}
-	_, start, err := processStat(child.Process.Pid)
+	stat, err := proc.ReadStat(child.Process.Pid)
 	if err != nil {
 		return err
 	}
-	if err := r.Append(Phase{Phase: Started, Group: child.Process.Pid, Start: start}); err != nil {
+	if err := r.Append(Phase{Phase: Started, Group: child.Process.Pid, Start: stat.Start}); err != nil {
 		return err
 	}
 	fmt.Println(child.Process.Pid)
@@ -363,9 +364,9 @@ func TestAlive(t *testing.T) {
 	}
 	cmd := exec.CommandContext(t.Context(), "sleep", "60")
 	must(t, cmd.Start())
-	_, start, err := processStat(cmd.Process.Pid)
+	stat, err := proc.ReadStat(cmd.Process.Pid)
 	must(t, err)
-	child := Process{PID: cmd.Process.Pid, Start: start}
+	child := Process{PID: cmd.Process.Pid, Start: stat.Start}
 	if !Alive(child) {
 		t.Error("a running child is not alive")
 	}

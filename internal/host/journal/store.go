@@ -26,12 +26,6 @@ const (
 	tempSuffix   = ".jsonl.tmp"
 )
 
-// Backoff while polling for a lock.
-const (
-	firstWait = time.Millisecond
-	lastWait  = 50 * time.Millisecond
-)
-
 // Store is a directory of records. It is safe for concurrent use.
 type Store struct {
 	dir  string
@@ -144,12 +138,13 @@ func (s *Store) Peek(key Key) (*os.File, State, error) {
 // If it quarantined a corrupt record, it returns both the replacement and a *CorruptError. With any
 // other failure the record is nil.
 func (s *Store) Acquire(ctx context.Context, key Key) (*Record, error) {
-	for pause := firstWait; ; pause = min(2*pause, lastWait) {
+	backoff := wake.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for {
 		r, err := s.try(key, os.O_CREATE)
 		if !errors.Is(err, ErrBusy) {
 			return r, err
 		}
-		if !wake.Pause(ctx, pause) {
+		if !backoff.Wait(ctx) {
 			return nil, fmt.Errorf("%w: %w", err, context.Cause(ctx))
 		}
 	}

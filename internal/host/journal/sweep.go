@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/host/statedir"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Backoff between cleanup attempts for one key.
@@ -115,9 +116,9 @@ func (w *Sweep) Retry(key Key) error {
 	if err != nil {
 		return fmt.Errorf("postpone %s: %w", key, err)
 	}
-	backoff := min(max(2*info.ModTime().Sub(accessTime(info)), minBackoff), maxBackoff)
+	backoff := wake.Backoff{Min: minBackoff, Max: maxBackoff, Last: info.ModTime().Sub(accessTime(info))}
 	now := time.Now()
-	if err := os.Chtimes(w.path(key), now, now.Add(backoff)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Chtimes(w.path(key), now, now.Add(backoff.Next())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("postpone %s: %w", key, err)
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -63,7 +64,7 @@ type fullRange struct {
 	space  string
 	usable ipam.Set
 	until  time.Time
-	period time.Duration
+	period wake.Backoff
 }
 
 func newPicker(store Store, sched scheduler) *picker {
@@ -131,10 +132,9 @@ func (s *search) rememberFull() {
 	now := s.sched.now()
 	i := slices.IndexFunc(s.full, s.sameRange)
 	if i < 0 {
-		s.full = append(s.full, &fullRange{s.space, s.usable, now.Add(minFullTime), minFullTime})
+		s.full = append(s.full, &fullRange{s.space, s.usable, now.Add(minFullTime), wake.Backoff{Max: maxFullTime, Last: minFullTime}})
 	} else if f := s.full[i]; !now.Before(f.until) { // concurrent searches count once
-		f.period = min(2*f.period, maxFullTime)
-		f.until = now.Add(f.period)
+		f.until = now.Add(f.period.Next())
 	}
 }
 

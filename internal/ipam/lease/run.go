@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -77,11 +78,11 @@ func (a *Allocator) endList(err error) {
 		a.listBackoff = 0
 		return
 	}
-	limit := maxListBackoff
+	backoff := wake.Backoff{Min: time.Second, Max: maxListBackoff, Last: a.listBackoff}
 	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status == nil && !e.Late {
-		limit = 2 * releaseRetry // an unreachable server gets no load from retries
+		backoff.Max = 2 * releaseRetry // an unreachable server gets no load from retries
 	}
-	a.listBackoff = min(max(2*a.listBackoff, time.Second), limit)
+	a.listBackoff = backoff.Next()
 	a.listWithin(a.listBackoff)
 }
 

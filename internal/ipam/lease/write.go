@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
 	writeAttempts = 5
-	writeBackoff  = 50 * time.Millisecond
 	// maxRounds limits how often a write is recomputed after another write came first.
 	maxRounds = 8
 )
@@ -38,7 +38,7 @@ func (a *Allocator) retry(ctx context.Context, write func() error) (unanswered b
 		if err = write(); !transient(err) {
 			return attempt > 0, err
 		}
-		pause := writeBackoff << attempt
+		pause := wake.Backoff{Min: 50 * time.Millisecond, Max: time.Second}.Delay(attempt)
 		if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil {
 			pause = max(pause, e.Status.RetryAfter)
 		}

@@ -18,6 +18,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Annotation is the key under which the JSON form of a Report is stored.
@@ -93,21 +95,22 @@ func listPlugins(binDir string) []string {
 // until ctx ends. Failed writes are logged and retried with backoff.
 func Publish(ctx context.Context, log *slog.Logger, collect func() Report, write func(ctx context.Context, value string) error) error {
 	written := ""
-	for wait := interval; ; {
+	backoff := wake.Backoff{Min: 2 * interval, Max: maxBackoff}
+	for {
+		wait := interval
 		b, err := json.Marshal(collect())
 		if err == nil && string(b) != written {
 			err = write(ctx, string(b))
 		}
 		if err == nil {
-			written, wait = string(b), interval
+			written = string(b)
+			backoff.Reset()
 		} else if ctx.Err() == nil {
-			written, wait = "", min(2*wait, maxBackoff) // the write may or may not have been applied
+			written, wait = "", backoff.Next() // the write may or may not have been applied
 			log.WarnContext(ctx, "cannot publish the node report for weft get nodes; retrying", "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Pause(ctx, wait) {
 			return nil
-		case <-time.After(wait):
 		}
 	}
 }

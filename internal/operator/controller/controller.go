@@ -21,6 +21,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/metrics"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Config configures a Controller.
@@ -98,7 +99,7 @@ func (c *Controller) restarting(ctx context.Context, why error) {
 	c.setSyncError(why)
 	c.cfg.Log.WarnContext(ctx, "restarting watches", "reason", why)
 	if !errors.Is(why, errKindChanged) {
-		_ = sleep(ctx, min(c.cfg.PollInterval, 5*time.Second)) // fails only if ctx ended
+		wake.Pause(ctx, min(c.cfg.PollInterval, 5*time.Second))
 	}
 }
 

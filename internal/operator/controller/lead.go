@@ -12,6 +12,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/util/workqueue"
+
+	"github.com/weftnet/weft/internal/errtext"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Retry backoff.
@@ -40,7 +43,7 @@ func (c *Controller) lead(ctx context.Context, l *store, kind nodeKind) error {
 	l.begin(q)
 	var g errgroup.Group
 	g.Go(func() error {
-		for sleep(ctx, c.cfg.Refresh) == nil {
+		for wake.Pause(ctx, c.cfg.Refresh) {
 			l.all()
 		}
 		q.ShutDown()
@@ -106,5 +109,5 @@ func (w *leader) failed(ctx context.Context, k key, err error) {
 const maxNote = 1024
 
 func (c *Controller) event(about runtime.Object, typ, reason, action, text string) {
-	c.cfg.Events.Eventf(about, nil, typ, reason, action, "%s", truncate(text, maxNote))
+	c.cfg.Events.Eventf(about, nil, typ, reason, action, "%s", errtext.Truncate(text, maxNote, ""))
 }

@@ -5,7 +5,6 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // nodeKind is the API kind that represents nodes. The zero value is invalid.
@@ -63,7 +63,7 @@ func (c *Controller) waitForKind(ctx context.Context) (nodeKind, bool) {
 		}
 		c.setSyncError(err)
 		c.cfg.Log.WarnContext(ctx, "waiting for the API server and the network driver's CRDs", "error", err)
-		if sleep(ctx, min(c.cfg.PollInterval, 5*time.Second)) != nil {
+		if !wake.Pause(ctx, min(c.cfg.PollInterval, 5*time.Second)) {
 			return 0, false
 		}
 	}
@@ -92,8 +92,8 @@ func (c *Controller) detectKind(ctx context.Context) (nodeKind, error) {
 // watchKind returns once two consecutive checks report a different node kind.
 func (c *Controller) watchKind(ctx context.Context, is nodeKind) error {
 	for other := 0; ; {
-		if err := sleep(ctx, c.cfg.PollInterval); err != nil {
-			return err
+		if !wake.Pause(ctx, c.cfg.PollInterval) {
+			return context.Cause(ctx)
 		}
 		kind, err := c.detectKind(ctx)
 		switch {
@@ -105,18 +105,6 @@ func (c *Controller) watchKind(ctx context.Context, is nodeKind) error {
 				return errKindChanged
 			}
 		}
-	}
-}
-
-// sleep returns an error if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return errors.Join(context.Cause(ctx), ctx.Err())
 	}
 }
 

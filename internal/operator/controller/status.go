@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -16,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/operator/assign"
 	"github.com/weftnet/weft/internal/operator/ownership"
 )
@@ -59,13 +59,13 @@ func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverCl
 	}
 	if s.Err != nil {
 		accepted.Status, accepted.Reason = metav1.ConditionFalse, reasonInvalid
-		accepted.Message = truncate(s.Err.Error(), maxMessage)
+		accepted.Message = errtext.Truncate(s.Err.Error(), maxMessage, "")
 	}
 	meta.SetStatusCondition(&status.Conditions, accepted)
 	if s.State == assign.Conflicting {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 			Type: v2alpha1.ConditionConflicting, Status: metav1.ConditionTrue, Reason: v2alpha1.ReasonConflict,
-			Message: truncate(s.Message, maxMessage), ObservedGeneration: c.Generation,
+			Message: errtext.Truncate(s.Message, maxMessage, ""), ObservedGeneration: c.Generation,
 		})
 	} else {
 		meta.RemoveStatusCondition(&status.Conditions, v2alpha1.ConditionConflicting)
@@ -95,9 +95,4 @@ func (w *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDri
 	case wrong == nil && was != nil:
 		w.event(before, corev1.EventTypeNormal, "Accepted", "Validate", "the configuration is valid")
 	}
-}
-
-// truncate shortens text and keeps it valid UTF-8.
-func truncate(text string, limit int) string {
-	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }

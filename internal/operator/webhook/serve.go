@@ -14,6 +14,7 @@ import (
 	ctrlwebhook "sigs.k8s.io/controller-runtime/pkg/webhook"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
@@ -54,18 +55,14 @@ func (h handler) Handle(ctx context.Context, req admission.Request) admission.Re
 	case len(v.Errors) > 0:
 		h.m.Reviewed(kind, "denied")
 		h.log.InfoContext(ctx, "rejected invalid object", "kind", kind, "namespace", req.Namespace, "name", req.Name, "dry_run", req.DryRun != nil && *req.DryRun, "faults", len(v.Errors))
-		r := admission.Denied(truncate(strings.Join(v.Errors, "; "), maxAnswer))
+		r := admission.Denied(errtext.Truncate(strings.Join(v.Errors, "; "), maxAnswer, ""))
 		r.Result.Code, r.Result.Reason = http.StatusUnprocessableEntity, metav1.StatusReasonInvalid
 		return r
 	}
 	h.m.Reviewed(kind, "allowed")
 	r := admission.Allowed("")
 	for _, w := range v.Warnings[:min(len(v.Warnings), maxWarnings)] {
-		r.Warnings = append(r.Warnings, truncate(w, maxWarning))
+		r.Warnings = append(r.Warnings, errtext.Truncate(w, maxWarning, ""))
 	}
 	return r
-}
-
-func truncate(text string, limit int) string {
-	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }

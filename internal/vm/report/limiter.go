@@ -10,6 +10,7 @@ import (
 	v1 "kubevirt.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/vm/source"
+	"github.com/weftnet/weft/internal/wake"
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -131,9 +132,5 @@ func (w *writeLimiter) delay(what change, now time.Time) time.Duration {
 
 // backoff returns the delay after failure number n, counting from 0.
 func backoff(n int) time.Duration {
-	const doublings = 7
-	if n < doublings {
-		return firstWait << n
-	}
-	return lastWait
+	return wake.Backoff{Min: firstWait, Max: lastWait}.Delay(n)
 }

@@ -10,9 +10,9 @@ package snapshot
 
 import (
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
@@ -111,10 +111,7 @@ func (m *Machine) Problems() []vmistatus.Warning {
 }
 
 // clip bounds a message that may quote untrusted input.
-func clip(s string) string {
-	const limit = 512
-	return strings.ToValidUTF8(s[:min(len(s), limit)], "")
-}
+func clip(s string) string { return errtext.Truncate(s, 512, "") }
 
 func convert[From, To any](from []From, f func(From) To) []To {
 	to := make([]To, len(from))

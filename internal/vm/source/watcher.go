@@ -108,7 +108,8 @@ var errAgent = errors.New("a guest agent call broke the libvirt connection")
 
 // Run watches until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
-	for retry := firstRetry; ctx.Err() == nil; retry = min(2*retry, lastRetry) {
+	backoff := wake.Backoff{Min: firstRetry, Max: lastRetry}
+	for ctx.Err() == nil {
 		begun := time.Now()
 		err := w.runConnection(ctx)
 		if ctx.Err() != nil {
@@ -120,9 +121,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 			w.publish(w.latest.withError(err))
 		}
 		if agentFailed || time.Since(begun) > lastRetry {
-			retry = firstRetry
+			backoff.Reset()
 		}
-		w.waitToReconnect(ctx, retry)
+		w.waitToReconnect(ctx, backoff.Next())
 	}
 	return nil
 }
@@ -265,7 +266,8 @@ func (w *Watcher) poll(ctx context.Context, c *Conn) (time.Duration, error) {
 		return w.nextPoll(s), nil
 	}
 	// A slow failure kept KubeVirt from using the guest agent, so even events must wait now.
-	w.agentBackoff = min(max(2*w.agentBackoff, w.times.Fast), w.times.Slow)
+	backoff := wake.Backoff{Min: w.times.Fast, Max: w.times.Slow, Last: w.agentBackoff}
+	w.agentBackoff = backoff.Next()
 	w.agentRetryAt = time.Now().Add(w.agentBackoff)
 	if lost != nil {
 		return 0, fmt.Errorf("%w: %w", errAgent, lost)

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -32,8 +32,6 @@ const (
 	lookupTimeout = 5 * time.Second
 	// callTime limits one gRPC call.
 	callTime = 3 * time.Second
-	// Backoff after ResourceExhausted.
-	firstPause, longestPause = 20 * time.Millisecond, 500 * time.Millisecond
 	// listTTL is how long later requests may reuse a List response.
 	listTTL = time.Second
 	// noGetTTL is how long Get is skipped after the kubelet rejected it. A restarted kubelet has a new
@@ -197,7 +195,9 @@ func (c *client) listNow(ctx context.Context) *listed {
 
 // callWithRetry retries while the kubelet returns ResourceExhausted.
 func callWithRetry[T any](ctx context.Context, c *client, method Method, call func(context.Context, podresourcesv1.PodResourcesListerClient) (T, error)) (answer T, err error) {
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	// Jitter keeps rejected requests from retrying together.
+	backoff := wake.Backoff{Min: 10 * time.Millisecond, Max: 250 * time.Millisecond, Jitter: 2}
+	for {
 		begun := time.Now()
 		answer, err = callOnce(ctx, c, call)
 		outcome := outcomeOf(err)
@@ -206,15 +206,7 @@ func callWithRetry[T any](ctx context.Context, c *client, method Method, call fu
 			return answer, nil
 		}
 		err = fmt.Errorf("%s: %w", method, err)
-		if outcome != Exhausted {
-			return answer, err
-		}
-		// Jitter keeps rejected requests from retrying together.
-		timer := time.NewTimer(pause/2 + rand.N(pause))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if outcome != Exhausted || !backoff.Wait(ctx) {
 			return answer, err
 		}
 	}

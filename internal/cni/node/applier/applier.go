@@ -94,7 +94,7 @@ type backoff struct {
 
 // fail schedules the next attempt and reports whether the failure differs from the previous one.
 func (b *backoff) fail(outcome, reason string) (isNew bool) {
-	b.until = time.Now().Add(min(minBackoff<<min(b.tries, 16), maxBackoff))
+	b.until = time.Now().Add(wake.Backoff{Min: minBackoff, Max: maxBackoff}.Delay(b.tries))
 	b.tries++
 	previous := b.reason
 	b.reason = outcome + ": " + reason

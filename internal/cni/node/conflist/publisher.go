@@ -330,10 +330,10 @@ func withoutPath(err error) error {
 func (p *Publisher) recordRestore(s snapshot, now time.Time, st *Status) {
 	st.Restored++
 	if now.Sub(p.restored) > 2*p.times.maxRestore {
-		p.pause = p.times.restore
-	} else {
-		p.pause = min(2*p.pause, p.times.maxRestore)
+		p.pause = 0
 	}
+	backoff := wake.Backoff{Min: p.times.restore, Max: p.times.maxRestore, Last: p.pause}
+	p.pause = backoff.Next()
 	p.restored = now
 	p.log.Warn("restored the CNI configuration", "reason", s.interference(), "count", st.Restored)
 }

@@ -4,12 +4,13 @@
 package podstatus
 
 import (
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"k8s.io/client-go/util/workqueue"
+
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // The retry delay doubles from minBackoff to maxBackoff. Jitter shortens it by up to half.
@@ -112,8 +113,7 @@ func (q *queue) done(uid string, v requeue) {
 }
 
 func backoff(failures int) time.Duration {
-	d := min(minBackoff<<min(failures-1, 16), maxBackoff)
-	return d/2 + rand.N(d/2)
+	return wake.Backoff{Min: minBackoff, Max: maxBackoff, Jitter: -0.5}.Delay(failures - 1)
 }
 
 func (q *queue) lag() (pending int, oldest time.Duration) {

@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Outcomes of a write, as counted by Writes.
@@ -66,7 +67,7 @@ func (p rewrites) delay(desired string, now time.Time) time.Duration {
 	if p.desired != desired || p.times <= immediateRestores || now.Sub(p.at) > 2*maxBackoff {
 		return 0
 	}
-	return min(minBackoff<<min(p.times-immediateRestores, 16), maxBackoff) - now.Sub(p.at)
+	return wake.Backoff{Min: minBackoff, Max: maxBackoff}.Delay(p.times-immediateRestores) - now.Sub(p.at)
 }
 
 // add counts a write.

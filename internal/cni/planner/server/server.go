@@ -29,6 +29,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/host/socket"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -189,10 +190,7 @@ func (s *Server) accept(ctx, handling context.Context, l *net.UnixListener, slot
 			return fmt.Errorf("accept: %w", err)
 		}
 		s.log.WarnContext(ctx, "cannot accept a connection; retrying", "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		wake.Pause(ctx, time.Second)
 		<-slots
 	}
 }

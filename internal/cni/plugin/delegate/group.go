@@ -4,17 +4,16 @@
 package delegate
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"strconv"
 	"syscall"
 	"time"
 
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/proc"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -26,8 +25,8 @@ type Group struct {
 }
 
 func groupOf(pid int) Group {
-	s, _ := readStat(pid) // exists until the child is reaped
-	return Group{ID: pid, Start: s.start}
+	s, _ := proc.ReadStat(pid) // exists until the child is reaped
+	return Group{ID: pid, Start: s.Start}
 }
 
 // holders maps the PIDs of the other processes that hold the flock on lock's file to their start
@@ -63,7 +62,8 @@ func KillGroups(ctx context.Context, lock *os.File, groups ...Group) error {
 			e.groups[g.ID] = max(e.groups[g.ID], g.Start)
 		}
 	}
-	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+	backoff := wake.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for {
 		left, err := e.pass()
 		if err != nil {
 			return fmt.Errorf("kill leftover plugins: %w", err)
@@ -71,7 +71,7 @@ func KillGroups(ctx context.Context, lock *os.File, groups ...Group) error {
 		if left == 0 {
 			return nil
 		}
-		if !wake.Pause(ctx, pause) {
+		if !backoff.Wait(ctx) {
 			return fmt.Errorf("kill leftover plugins: %d processes are still running: %w", left, context.Cause(ctx))
 		}
 	}
@@ -111,27 +111,27 @@ func (e *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 	if len(e.groups) == 0 {
 		return nil, nil
 	}
-	pids, err := processes()
+	pids, err := proc.PIDs()
 	if err != nil {
 		return nil, err
 	}
-	found, confirmed := map[int]stat{}, map[int]bool{}
+	found, confirmed := map[int]proc.Stat{}, map[int]bool{}
 	for _, pid := range pids {
-		s, err := readStat(pid)
-		leaderStart, wanted := e.groups[s.group]
+		s, err := proc.ReadStat(pid)
+		leaderStart, wanted := e.groups[s.Group]
 		if err != nil || !wanted {
 			continue
 		}
 		found[pid] = s
 		// A member seen in an earlier pass also proves that this is the same group.
-		if _, holder := holders[pid]; holder || e.known[pid] == s.start || pid == s.group && s.start == leaderStart {
-			confirmed[s.group] = true
+		if _, holder := holders[pid]; holder || e.known[pid] == s.Start || pid == s.Group && s.Start == leaderStart {
+			confirmed[s.Group] = true
 		}
 	}
 	members := map[int]uint64{}
 	for pid, s := range found {
-		if confirmed[s.group] && s.alive() {
-			members[pid] = s.start
+		if confirmed[s.Group] && s.Alive {
+			members[pid] = s.Start
 		}
 	}
 	maps.Copy(e.known, members)
@@ -146,66 +146,11 @@ func kill(pid int, start uint64) error {
 		return nil // gone
 	}
 	defer p.Release() //nolint:errcheck // only closes the pidfd
-	if s, err := readStat(pid); err != nil || s.start != start {
+	if s, err := proc.ReadStat(pid); err != nil || s.Start != start {
 		return nil
 	}
 	if err := p.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("kill process %d: %w", pid, err)
 	}
 	return nil
-}
-
-// stat is the part of /proc/<pid>/stat that matters here.
-type stat struct {
-	state byte
-	group int
-	start uint64
-}
-
-// alive is false for a zombie.
-func (s stat) alive() bool { return s.state != 'Z' && s.state != 'X' }
-
-func readStat(pid int) (stat, error) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
-		return stat{}, err
-	}
-	return parseStat(b)
-}
-
-// parseStat reads field 3 (state), 5 (process group) and 22 (start time). Field 2, the
-// name in parentheses, may hold spaces and parentheses.
-func parseStat(b []byte) (stat, error) {
-	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(fields) < 20 {
-		return stat{}, fmt.Errorf("parse process stat: %d fields after the name", len(fields))
-	}
-	group, err := strconv.Atoi(string(fields[2]))
-	if err != nil {
-		return stat{}, fmt.Errorf("parse process group: %w", err)
-	}
-	start, err := strconv.ParseUint(string(fields[19]), 10, 64)
-	if err != nil {
-		return stat{}, fmt.Errorf("parse start time: %w", err)
-	}
-	return stat{state: fields[0][0], group: group, start: start}, nil
-}
-
-func processes() ([]int, error) {
-	dir, err := os.Open("/proc")
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	names, err := dir.Readdirnames(-1)
-	if err != nil {
-		return nil, err
-	}
-	var pids []int
-	for _, name := range names {
-		if pid, err := strconv.Atoi(name); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	return pids, nil
 }

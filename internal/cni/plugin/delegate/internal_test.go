@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -55,19 +54,6 @@ func TestBaseEnv(t *testing.T) {
 		cmd := exec.Cmd{Env: baseEnv(test.env)}
 		if got := cmd.Environ(); !slices.Equal(got, test.want) {
 			t.Errorf("with %q a plugin gets %q, want %q", test.env, got, test.want)
-		}
-	}
-}
-
-// A process name may look like the fields after it.
-func TestParseStat(t *testing.T) {
-	line := "42 (a) R 1 (b) S 1 77 42 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 123456 1 1\n"
-	if got, err := parseStat([]byte(line)); err != nil || got != (stat{state: 'S', group: 77, start: 123456}) {
-		t.Errorf("parseStat = %+v, %v", got, err)
-	}
-	for _, failed := range []string{"", "42 (a) S 1", strings.Replace(line, " 77 ", " x ", 1), strings.Replace(line, "123456", "-1", 1)} {
-		if got, err := parseStat([]byte(failed)); err == nil {
-			t.Errorf("parseStat(%q) = %+v, want an error", failed, got)
 		}
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/host/proc"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -29,7 +29,6 @@ const (
 	killTimeout = 2 * time.Second
 	// An installer may be writing the binary (ETXTBSY). Retry with backoff, for 1.3 s in total.
 	busyTries = 8
-	busyPause = 10 * time.Millisecond
 )
 
 // errFlood is the reason for killing a plugin that prints too much.
@@ -103,6 +102,7 @@ func (p *process) killDetached(ctx context.Context) {
 
 // start starts the plugin and returns its stdin. It retries while the binary is being written.
 func (p *process) start(ctx context.Context, stdout io.Writer) (*proc.Child, io.WriteCloser, error) {
+	backoff := wake.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for try := 0; ctx.Err() == nil; try++ {
 		cmd := &exec.Cmd{Path: p.path, Env: p.env, Stdout: stdout, Stderr: p.stderr, ExtraFiles: p.inherit}
 		stdin, err := cmd.StdinPipe()
@@ -113,7 +113,7 @@ func (p *process) start(ctx context.Context, stdout io.Writer) (*proc.Child, io.
 		if !errors.Is(err, syscall.ETXTBSY) || try+1 == busyTries {
 			return child, stdin, err
 		}
-		wake.Pause(ctx, busyPause<<try)
+		backoff.Wait(ctx)
 	}
 	return nil, nil, context.Cause(ctx)
 }
@@ -162,16 +162,8 @@ func parseError(stdout []byte) (e Error, ok bool) {
 	if e.Code == 0 {
 		e.Code = uint(cnierr.Delegate)
 	}
-	e.Msg, e.Details = truncate(object.Msg), truncate(object.Details)
+	e.Msg, e.Details = errtext.Truncate(object.Msg, maxText, "…"), errtext.Truncate(object.Details, maxText, "…")
 	return e, true
-}
-
-// truncate limits a plugin's text to maxText bytes.
-func truncate(s string) string {
-	if len(s) <= maxText {
-		return s
-	}
-	return strings.ToValidUTF8(s[:maxText], "") + "…"
 }
 
 // capture is a buffer that calls onFull and fails when its limit is exceeded.

@@ -114,10 +114,7 @@ func (p *Plugin) Run(ctx context.Context) error {
 			reported = text
 			p.cfg.Log.WarnContext(ctx, "cannot connect to the container runtime's NRI socket; retrying", "socket", p.cfg.Socket, "error", err)
 		}
-		select {
-		case <-time.After(p.cfg.Pause):
-		case <-ctx.Done():
-		}
+		wake.Pause(ctx, p.cfg.Pause)
 	}
 	return nil
 }
@@ -368,7 +365,8 @@ func (h hooks) Synchronize(_ context.Context, pods []*api.PodSandbox, _ []*api.C
 // their VFs exist.
 func (h hooks) reconcileAll(generation int, pods []*api.PodSandbox) {
 	reported := false
-	for wait := h.p.cfg.Backoff; ; wait = min(2*wait, maxBackoff) {
+	backoff := wake.Backoff{Min: h.p.cfg.Backoff, Max: maxBackoff}
+	for {
 		pods = slices.DeleteFunc(pods, func(pod *api.PodSandbox) bool {
 			last, ended := h.p.syncState(generation, pod.GetId())
 			return !last || ended || h.reconcile(generation, pod, reported)
@@ -378,7 +376,7 @@ func (h hooks) reconcileAll(generation int, pods []*api.PodSandbox) {
 		}
 		reported = true
 		select {
-		case <-time.After(wait):
+		case <-time.After(backoff.Next()):
 		case <-h.p.stopping:
 			return
 		}

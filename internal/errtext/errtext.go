@@ -1,0 +1,33 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package errtext splits joined errors and truncates text for messages.
+//
+// It does not sanitize: cnierr.Bound also replaces unprintable characters.
+package errtext
+
+import "strings"
+
+// Unjoin returns the errors that errors.Join combined in err, at any depth. It returns any other error
+// alone, and nothing for nil.
+func Unjoin(err error) []error {
+	switch e := err.(type) { //nolint:errorlint // a wrapped join is one error
+	case nil:
+		return nil
+	case interface{ Unwrap() []error }:
+		var all []error
+		for _, inner := range e.Unwrap() {
+			all = append(all, Unjoin(inner)...)
+		}
+		return all
+	}
+	return []error{err}
+}
+
+// Truncate returns s as valid UTF-8 of at most limit bytes. If s is longer, the result ends in suffix.
+func Truncate(s string, limit int, suffix string) string {
+	if len(s) <= limit {
+		return strings.ToValidUTF8(s, "")
+	}
+	return strings.ToValidUTF8(s[:max(limit-len(suffix), 0)], "") + suffix
+}

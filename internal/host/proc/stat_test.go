@@ -1,0 +1,31 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package proc
+
+import (
+	"strings"
+	"testing"
+)
+
+const statFields = " 7 77 42 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 123456 1 1\n"
+
+func TestStatNameMayLookLikeFields(t *testing.T) {
+	for line, want := range map[string]Stat{
+		"42 (sleep) S" + statFields:     {"sleep", true, 7, 77, 123456},
+		"42 (a) R 1 (b) Z" + statFields: {"a) R 1 (b", false, 7, 77, 123456},
+	} {
+		if got, err := parseStat(line); err != nil || got != want {
+			t.Errorf("parseStat(%q) = %+v, %v; want %+v", line, got, err, want)
+		}
+	}
+}
+
+func TestMalformedStatIsAnError(t *testing.T) {
+	line := "42 (a) S" + statFields
+	for _, bad := range []string{"", ")(", ") S" + statFields, "42 (a) S 1", strings.Replace(line, " 77 ", " x ", 1), strings.Replace(line, "123456", "-1", 1)} {
+		if got, err := parseStat(bad); err == nil {
+			t.Errorf("parseStat(%q) = %+v, want an error", bad, got)
+		}
+	}
+}
