@@ -34,16 +34,26 @@ type Config struct {
 	Ranges []Range
 	Fields []string
 	Static []Address
-	Routes json.RawMessage
-	DNS    json.RawMessage
+	// Routers holds the gateways and next hops. No pod gets one of them.
+	Routers []Router
+	Routes  json.RawMessage
+	DNS     json.RawMessage
 	// Order is empty if the configuration leaves the choice to the agent.
 	Order  Order
 	Sticky bool
+	// Probe is nil if the configuration leaves the choice to the agent.
+	Probe *bool
 	// NodeSliceSize and Overlapping only affect how whereabouts stores its allocations.
 	NodeSliceSize string
 	Overlapping   bool
 	Path          string // configuration_path
 	Warnings      []Problem
+}
+
+// Router is an address that a key names as a gateway or next hop.
+type Router struct {
+	Field string
+	Addr  netip.Addr
 }
 
 // Problem is an error or a warning about one key.
@@ -101,7 +111,8 @@ func ParseNetwork(network, flat []byte) ([]*Config, error) {
 }
 
 // Parse validates the "ipam" object in a plugin's configuration. flat, which may be empty, is the
-// content of a file with defaults for empty keys. The error joins one *Problem per mistake.
+// content of a file with defaults for empty keys. The error joins one *Problem per mistake, and
+// then one per unknown key, which may explain them.
 func Parse(plugin, flat []byte) (*Config, error) {
 	conf := struct{ IPAM json.RawMessage }{IPAM: json.RawMessage("{}")}
 	var k, defaults keys
@@ -112,49 +123,70 @@ func Parse(plugin, flat []byte) (*Config, error) {
 	if problem := decode("", plugin, &conf); problem != nil {
 		return nil, problem
 	}
-	if problem := decode("ipam", conf.IPAM, &k); problem != nil {
-		return nil, problem
-	}
+	wrongType := decode("ipam", conf.IPAM, &k)
 	if problem := decode("", flat, &defaults); problem != nil {
 		return nil, &Problem{"ipam.configuration_path", "flat file: " + problem.Error()}
 	}
 	k.fill(&defaults)
 	p := &parser{Config: Config{
-		Type: k.Type, Space: k.Space, Order: k.Order, Sticky: k.Sticky, Path: k.Path,
+		Type: k.Type, Space: k.Space, Order: k.Order, Sticky: k.Sticky, Probe: k.Probe, Path: k.Path,
 		NodeSliceSize: k.SliceSize, Overlapping: k.Overlapping == nil || *k.Overlapping,
 	}}
 	p.incomplete = unread && k.Path != ""
-	p.bridgeGateway = isBridgeGateway(plugin)
-	p.unknownKeys("ipam", conf.IPAM, ipamNames)
+	p.checkKeys("ipam", conf.IPAM, ipamNames, hostLocalNames+" ranges dataDir")
+	p.misplacedLimits(plugin)
+	if wrongType != nil {
+		p.errorf(wrongType.Field, "%s", wrongType.Text)
+		return p.result()
+	}
+	p.pluginKeys(plugin)
 	p.options()
 	p.static(k.Addresses)
-	p.ranges(&k)
 	p.routes(k.Routes)
+	p.ranges(&k)
 	if dns, _ := json.Marshal(k.DNS); string(dns) != "{}" { // cannot fail for strings
 		p.DNS = dns
 	}
-	if len(p.errs) > 0 {
-		return nil, errors.Join(p.errs...)
-	}
-	return &p.Config, nil
+	return p.result()
 }
 
 // parser collects a Config and its errors.
 type parser struct {
 	Config
-	errs          []error
-	incomplete    bool // configuration_path is set, but its content is unknown
-	bridgeGateway bool
+	errs         []error
+	unknown      []Problem // harmless unknown keys
+	incomplete   bool      // configuration_path is set, but its content is unknown
+	needsGateway bool      // the plugin assigns the gateway's address to the host
 }
 
-// isBridgeGateway reports whether the plugin assigns the gateway's address to a bridge.
-func isBridgeGateway(plugin []byte) bool {
+func (p *parser) result() (*Config, error) {
+	if len(p.errs) == 0 {
+		p.Warnings = append(p.unknown, p.Warnings...)
+		return &p.Config, nil
+	}
+	for _, key := range p.unknown {
+		p.errorf(key.Field, "%s", key.Text)
+	}
+	return nil, errors.Join(p.errs...)
+}
+
+// pluginKeys reads the keys next to the ipam object that concern gateways.
+func (p *parser) pluginKeys(plugin []byte) {
 	var conf struct {
-		Type                        string
+		Type, Gateway               string
 		IsGateway, IsDefaultGateway bool
 	}
 	_ = json.Unmarshal(plugin, &conf) // other plugins may use the keys differently
-	return conf.Type == "bridge" && (conf.IsGateway || conf.IsDefaultGateway)
+	p.needsGateway = conf.Type == "ptp" || conf.Type == "bridge" && (conf.IsGateway || conf.IsDefaultGateway)
+	p.reserve("gateway", parseAddr(conf.Gateway))
+}
+
+// reserve records a gateway or next hop, if it is valid, and returns it.
+func (p *parser) reserve(field string, a netip.Addr) netip.Addr {
+	if a.IsValid() {
+		p.Routers = append(p.Routers, Router{field, a})
+	}
+	return a
 }
 
 func (p *parser) errorf(field, format string, args ...any) {
@@ -214,7 +246,7 @@ func (p *parser) static(all []staticKeys) {
 		if !prefix.IsValid() {
 			p.errorf(at+"address", notCIDR, quote(a.Address))
 		}
-		p.Static = append(p.Static, Address{prefix, p.optionalAddr(at+"gateway", a.Gateway)})
+		p.Static = append(p.Static, Address{prefix, p.gateway(at+"gateway", a.Gateway)})
 	}
 }
 
@@ -236,16 +268,18 @@ func (p *parser) routes(all []json.RawMessage) {
 		if gw, err := netip.ParseAddr(route.GW); route.GW != "" && (err != nil || gw.Zone() != "") {
 			p.errorf(at+".gw", notAddr, quote(route.GW))
 		}
+		p.reserve(at+".gw", parseAddr(route.GW))
 	}
 	if len(all) > 0 {
 		p.Routes, _ = json.Marshal(all) // cannot fail for decoded JSON
 	}
 }
 
-func (p *parser) optionalAddr(field, text string) netip.Addr {
+// gateway parses and reserves an optional gateway.
+func (p *parser) gateway(field, text string) netip.Addr {
 	a := parseAddr(text)
 	if text != "" && !a.IsValid() {
 		p.errorf(field, notAddr, quote(text))
 	}
-	return a
+	return p.reserve(field, a)
 }

@@ -5,6 +5,7 @@ package ipam
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -36,28 +37,41 @@ func showRanges(ranges []Range, static []Address) string {
 }
 
 const (
-	lan    = `"range":"10.0.0.0/24"`
-	allLAN = "10.0.0.1-10.0.0.254/24"
+	lan         = `"range":"10.0.0.0/24"`
+	whereabouts = `,"type":"whereabouts"`
+	allLAN      = "10.0.0.1-10.0.0.254/24"
 )
 
 var validConfigs = []struct{ members, want, warnings string }{
 	{`"Range":"10.0.0.77/24"`, allLAN, ""},
 	{`"range":"010.000.00.010-10.0.0.020/024"`, "10.0.0.10-10.0.0.20/24", ""},
-	{`"range":"10.0.0.0-10.0.0.255/24","range_start":"10.0.0.9"`, allLAN, "range"},
+	{`"range":"10.0.0.0-10.0.0.255/24","range_start":"10.0.0.9"` + whereabouts, allLAN, "range"},
 	{`"range":"::ffff:10.0.0.0/120"`, allLAN, ""},
 	{`"range":"255.255.255.252/30"`, "255.255.255.253-255.255.255.254/30", ""},
 	{`"range":"fd00:0000::/64","exclude":["fd00::/65"]`, "fd00::8000:0:0:0-fd00::ffff:ffff:ffff:fffe/64", ""},
 	{lan + `,"range_start":"10.0.0.9","range_end":"10.0.0.9"`, "10.0.0.9/24", ""},
-	{lan + `,"range_start":"10.0.1.9","range_end":"fd00::1"`, allLAN, "range_start range_end"},
-	{lan + `,"range_start":"10.0.0.9","range_end":"10.0.0.8"`, "10.0.0.9-10.0.0.254/24", "range_end"},
+	{lan + `,"range_start":"10.0.1.9","range_end":"fd00::1"` + whereabouts, allLAN, "range_start range_end"},
+	{lan + `,"range_start":"10.0.0.9","range_end":"10.0.0.8"` + whereabouts, "10.0.0.9-10.0.0.254/24", "range_end"},
 	{lan + `,"type":"whereabouts","range_start":"x"`, allLAN, "range_start"},
 	{lan + `,"exclude":["10.0.0.200/25","10.0.0.2","::/0"]`, "10.0.0.1,10.0.0.3-10.0.0.127/24", "exclude[2]"},
 	{`"ipRanges":[{"range":"fd00::/126"}],"gateway":"10.0.0.1",` + lan, "10.0.0.2-10.0.0.254/24 via 10.0.0.1; fd00::1-fd00::2/126", ""},
-	{`"ipRanges":[{` + lan + `,"gateway":"10.0.0.1"}],"exclude":["10.0.0.1"]`, allLAN, "ipam ipRanges[0].gateway"},
+	// Gateways and next hops
+	{`"ipRanges":[{` + lan + `,"gateway":"10.0.0.1"},{"range":"fd00::/126","gateway":"fd00::2"}]`, "10.0.0.2-10.0.0.254/24 via 10.0.0.1; fd00::1/126 via fd00::2", ""},
+	{`"ipRanges":[{` + lan + `,"gateway":"10.0.0.1"}],"gateway":"10.0.0.2"`, "10.0.0.3-10.0.0.254/24 via 10.0.0.1", ""},
+	{`"ipRanges":[{` + lan + `,"gateway":"10.0.0.1"}]` + whereabouts, "10.0.0.2-10.0.0.254/24", "ipRanges[0].gateway"},
+	{lan + `,"ipRanges":[{"range":"fd00::/126"}],"routes":[{"dst":"::/0","gw":"fd00::1"},{"dst":"10.9.0.0/16","gw":"10.0.0.254"}]`, "10.0.0.1-10.0.0.253/24; fd00::2/126", ""},
+	{`"ranges":[[{"subnet":"10.0.0.0/24"}]],"gateway":"10.0.0.254"`, "10.0.0.2-10.0.0.253/24 via 10.0.0.1", "gateway"},
+	// Limits apply wherever they are written
+	{`"ipRanges":[{` + lan + `},{"range":"fd00::/126"}],"exclude":["10.0.0.0/25"]`, "10.0.0.128-10.0.0.254/24; fd00::1-fd00::2/126", ""},
+	{lan + `,"ipRanges":[{"range":"fd00::/126","exclude":["10.0.0.1"]}],"exclude":["fd00::1"]`, "10.0.0.2-10.0.0.254/24; fd00::2/126", ""},
+	{`"ranges":[[{"subnet":"10.0.0.0/24","exclude":["10.0.0.2"]}]],"exclude":["10.0.0.254"]`, "10.0.0.3-10.0.0.253/24 via 10.0.0.1", ""},
+	{`"ipRanges":[{` + lan + `},{"range":"fd00::/126"}],"range_end":"10.0.0.9"`, "10.0.0.1-10.0.0.9/24; fd00::1-fd00::2/126", ""},
+	{lan + `,"rangeStart":"10.0.0.200","range_end":"10.0.0.216","rangeEnd":"10.0.0.216"`, "10.0.0.200-10.0.0.216/24", ""},
+	{lan + `,"rangeStart":"10.0.0.200"` + whereabouts, allLAN, "rangeStart"},
 	{`"ipRanges":[{` + lan + `}],` + lan, allLAN + "; " + allLAN, "ipRanges[0].range"},
 	{lan + `,"gateway":"10.9.0.1"`, allLAN + " via 10.9.0.1", "gateway"},
 	{lan + `,"addresses":[{"address":"10.0.0.2/24","gateway":"10.0.0.1"}]`, "10.0.0.3-10.0.0.254/24; static 10.0.0.2/24 via 10.0.0.1", ""},
-	{lan + `,"node_slice_size":"/28","enable_overlapping_ranges":false,"rangeEnd":""`, allLAN, "rangeEnd node_slice_size enable_overlapping_ranges"},
+	{lan + `,"node_slice_size":"/28","enable_overlapping_ranges":false,"name":""`, allLAN, "name node_slice_size enable_overlapping_ranges"},
 	{lan + `,"type":"whereabouts","node_slice_size":"28","exclude":["10.0.0.0/25"]`, "10.0.0.128-10.0.0.254/24", "node_slice_size"},
 	{lan + `,"kubernetes":{},"datastore":"","etcd_host":"","leader_retry_period":1,"log_file":"","reconciler_cron_expression":"","sleep_for_race":1,"dns":null`, allLAN, ""},
 }
@@ -73,12 +87,15 @@ func TestParseRanges(t *testing.T) {
 	}
 }
 
-// Without a gateway from IPAM, the bridge plugin gives the subnet's first address to the bridge.
-func TestBridgeAddressIsNotAllocated(t *testing.T) {
+// Without a gateway from IPAM, the bridge plugin gives the subnet's first address to the bridge, and
+// ptp fails.
+func TestHostAddressIsNotAllocated(t *testing.T) {
 	const dual = lan + `,"gateway":"10.0.0.254","ipRanges":[{"range":"fd00::/126"}]`
 	for _, test := range [][3]string{
 		{`"type":"bridge","isGateway":true`, lan, "10.0.0.2-10.0.0.254/24 via 10.0.0.1"},
 		{`"type":"bridge","isDefaultGateway":true`, dual, "10.0.0.1-10.0.0.253/24 via 10.0.0.254; fd00::2/126 via fd00::1"},
+		{`"type":"ptp"`, lan, "10.0.0.2-10.0.0.254/24 via 10.0.0.1"},
+		{`"type":"other","gateway":"10.0.0.1"`, lan, "10.0.0.2-10.0.0.254/24"},
 		{`"type":"bridge"`, lan, allLAN},
 		{`"type":"other","isGateway":"yes"`, lan, allLAN},
 	} {
@@ -93,7 +110,26 @@ func TestBridgeAddressIsNotAllocated(t *testing.T) {
 
 func TestErrorsNameTheField(t *testing.T) {
 	for _, test := range [][2]string{
-		{`"subnet":"10.0.0.0/24"`, "range"},
+		{`"cidr":"10.0.0.0/24"`, "range cidr"},
+		{`"range":24,"cidr":""`, "range cidr"},
+		{`"subnet":"10.0.0.128/24"`, "subnet"},
+		{`"ranges":[{"subnet":"10.0.0.0/24"},[]]`, "ranges[0] ranges[1]"},
+		{`"ranges":[[{"subnet":"10.0.0.0/24"},{"subnet":"fd00::/64"}]]`, "ranges[0][1].subnet"},
+		{`"ranges":[[{"subnet":"10.0.0.0/24"},{"subnet":"10.0.0.0/25"}]]`, "ranges[0][1].subnet"},
+		{`"ipRanges":[{` + lan + `,"gateway":"fd00::1"}]`, "ipRanges[0].gateway"},
+		// Each of these would otherwise enlarge the range.
+		{lan + `,"range_start":"10.0.1.9","rangeEnd":"fd00::1"`, "range_start rangeEnd"},
+		{lan + `,"range_start":"10.0.0.9","range_end":"10.0.0.8"`, "range_end"},
+		{lan + `,"range_start":"10.0.0.255"`, "range_start"},
+		{lan + `,"range_start":"10.0.0.9","rangeStart":"10.0.0.10"`, "rangeStart"},
+		{lan + `,"subnet":"10.0.0.0/25"`, "subnet"},
+		{`"range":"10.0.0.120-10.0.0.100/24"`, "range"},
+		{`"range":"10.0.0.1-10.0.0.99/24","range_start":"10.0.0.9"`, "range_start"},
+		{`"ipRanges":[{` + lan + `}],"range_start":"10.0.1.9"`, "range_start"},
+		{lan + `,"excludes":[],"exlude":[],"range-start":"","rangeEdn":"","gw":"","gatway":""`, "excludes exlude range-start rangeEdn gw gatway"},
+		{`"ipRanges":[{` + lan + `,"end":"10.0.0.9"}]`, "ipRanges[0].end"},
+		{lan + `,"exclude":["10.0.0.1"],"Exclude":["10.0.0.2"]`, "Exclude"},
+		{lan + `},"exclude":["10.0.0.1"],"other":{"a":1`, "exclude"},
 		{`"range":24`, "range"},
 		{`"range":"10.0.0.0"`, "range"},
 		{`"range":"10.0.0.0/31"`, "range"},
@@ -110,7 +146,7 @@ func TestErrorsNameTheField(t *testing.T) {
 		{lan + `,"network_name":"` + strings.Repeat("x", maxSpace+1) + `"`, "network_name"},
 		{lan + `,"routes":[{"dst":"::/0","gw":"x"},null,1]`, "routes[0].gw routes[1].dst routes[2]"},
 		{lan + `,"addresses":[{"address":"10.0.0.1"}]`, "addresses[0].address"},
-		{`"ipRanges":[{"range":1},{` + lan + `,"exclude":["10.0.0.1-10.0.0.5"]},null]`, "ipRanges[0].range ipRanges[1].exclude[0] ipRanges[2].range"},
+		{`"ipRanges":[{"range":1},{` + lan + `,"exclude":["10.0.0.1-10.0.0.5"]},null]`, "ipRanges[0].range ipRanges[2].range ipRanges[1].exclude[0]"},
 	} {
 		if _, err := parseMembers(test[0], ""); problemFields(Problems(err)) != test[1] {
 			t.Errorf("%.100s: got %v, want errors in %s", test[0], err, test[1])
@@ -147,6 +183,8 @@ func TestRequestedAddresses(t *testing.T) {
 		{"10.0.0.50/24 10.0.0.51", "", "10.0.0.50/24" + second + "; 10.0.0.51/24"},
 		{"10.0.0.50", "10.0.0.99", "10.0.0.50/24 via 10.0.0.99" + second},
 		{"10.9.0.5/16", "10.9.0.1", allLAN + second + "; static 10.9.0.5/16 via 10.9.0.1"},
+		{"", "10.0.0.1", "10.0.0.2-10.0.0.254/24; 10.0.0.2-10.0.0.6/29"},
+		{"10.0.0.1/24", "10.0.0.1", ""},
 		{"10.9.0.5", "", ""},
 		{"x", "", ""},
 		{"", "x", ""},
@@ -173,7 +211,11 @@ func FuzzParse(f *testing.F) {
 		}
 		for _, r := range c.Ranges {
 			all := Span(r.Subnet)
-			if r.Size() == 0 || r.Contains(r.Gateway) || len(Set(r.Usable).Subtract(Set{{all.First.Next(), all.Last.Prev()}})) > 0 {
+			if all.Last.Is4() {
+				all.Last = all.Last.Prev()
+			}
+			isRouter := slices.ContainsFunc(c.Routers, func(o Router) bool { return r.Contains(o.Addr) })
+			if r.Size() == 0 || r.Contains(r.Gateway) || isRouter || len(Set(r.Usable).Subtract(Set{{all.First.Next(), all.Last}})) > 0 {
 				t.Errorf("unsafe range %+v", r)
 			}
 		}

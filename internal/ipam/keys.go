@@ -7,9 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"maps"
 	"reflect"
-	"slices"
 	"strings"
 )
 
@@ -18,7 +16,7 @@ type keys struct {
 	rangeKeys
 	Type        string            `json:"type,omitempty"`
 	IPRanges    []json.RawMessage `json:"ipRanges,omitempty"`
-	Gateway     string            `json:"gateway,omitempty"`
+	RangeSets   []json.RawMessage `json:"ranges,omitempty"`
 	Addresses   []staticKeys      `json:"addresses,omitempty"`
 	Routes      []json.RawMessage `json:"routes,omitempty"`
 	DNS         dnsKeys           `json:"dns,omitzero"`
@@ -28,6 +26,7 @@ type keys struct {
 	Path        string            `json:"configuration_path,omitempty"`
 	Order       Order             `json:"order,omitempty"`
 	Sticky      bool              `json:"sticky,omitempty"`
+	Probe       *bool             `json:"probe,omitempty"`
 }
 
 type rangeKeys struct {
@@ -35,6 +34,12 @@ type rangeKeys struct {
 	Start   string   `json:"range_start,omitempty"`
 	End     string   `json:"range_end,omitempty"`
 	Exclude []string `json:"exclude,omitempty"`
+	Gateway string   `json:"gateway,omitempty"`
+
+	// host-local's names
+	Subnet     string `json:"subnet,omitempty"`
+	RangeStart string `json:"rangeStart,omitempty"`
+	RangeEnd   string `json:"rangeEnd,omitempty"`
 }
 
 type staticKeys struct {
@@ -49,28 +54,33 @@ type dnsKeys struct {
 	Options     []string `json:"options,omitempty"`
 }
 
-// The names that cause no warning. One that ends in _ is a prefix.
-const (
-	rangeNames = "range range_start range_end exclude"
-	ipamNames  = rangeNames + " type ipRanges gateway addresses routes dns network_name enable_overlapping_ranges" +
-		" node_slice_size configuration_path order sticky" +
-		" kubernetes datastore etcd_ leader_ log_ reconciler_cron_expression sleep_for_race"
-)
-
 // fill sets the empty keys from the flat file.
 func (k *keys) fill(flat *keys) {
-	k.Range, k.Start, k.End = cmp.Or(k.Range, flat.Range), cmp.Or(k.Start, flat.Start), cmp.Or(k.End, flat.End)
+	if k.Range+k.Subnet == "" {
+		k.Range, k.Subnet = flat.Range, flat.Subnet
+	}
+	if k.Start+k.RangeStart == "" {
+		k.Start, k.RangeStart = flat.Start, flat.RangeStart
+	}
+	if k.End+k.RangeEnd == "" {
+		k.End, k.RangeEnd = flat.End, flat.RangeEnd
+	}
+	k.Probe = cmp.Or(k.Probe, flat.Probe)
 	k.Gateway, k.Space = cmp.Or(k.Gateway, flat.Gateway), cmp.Or(k.Space, flat.Space)
 	k.SliceSize, k.Order = cmp.Or(k.SliceSize, flat.SliceSize), cmp.Or(k.Order, flat.Order)
 	k.Sticky, k.DNS.Domain = k.Sticky || flat.Sticky, cmp.Or(k.DNS.Domain, flat.DNS.Domain)
 	fillList(&k.Exclude, flat.Exclude)
 	fillList(&k.IPRanges, flat.IPRanges)
+	fillList(&k.RangeSets, flat.RangeSets)
 	fillList(&k.Addresses, flat.Addresses)
 	fillList(&k.Routes, flat.Routes)
 	fillList(&k.DNS.Nameservers, flat.DNS.Nameservers)
 	fillList(&k.DNS.Search, flat.DNS.Search)
 	fillList(&k.DNS.Options, flat.DNS.Options)
 }
+
+// forWhereabouts clears the keys that whereabouts does not have, so that a takeover changes no range.
+func (k *rangeKeys) forWhereabouts() { k.Subnet, k.RangeStart, k.RangeEnd = "", "", "" }
 
 func fillList[T any](list *[]T, from []T) {
 	if len(*list) == 0 {
@@ -119,26 +129,5 @@ func decode[T any](field string, data []byte, into *T) *Problem {
 	return &Problem{
 		Field: strings.Trim(field+"."+strings.TrimPrefix(wrong.Field, "rangeKeys."), "."),
 		Text:  "contains a JSON " + wrong.Value + ", expected " + cmp.Or(want[wrong.Type.Kind()], "an object"),
-	}
-}
-
-// unknownKeys warns about the keys of an object that are not among names.
-func (p *parser) unknownKeys(field string, object []byte, names string) {
-	var members map[string]json.RawMessage
-	_ = json.Unmarshal(object, &members) // already decoded once
-	known := strings.Fields(names)
-	for _, key := range slices.Sorted(maps.Keys(members)) {
-		if slices.ContainsFunc(known, func(name string) bool {
-			return strings.EqualFold(name, key) || strings.HasSuffix(name, "_") && strings.HasPrefix(key, name)
-		}) {
-			continue
-		}
-		text := "is an unknown key and has no effect"
-		if want, ok := map[string]string{
-			"subnet": "range", "ranges": "ipRanges", "rangeStart": "range_start", "rangeEnd": "range_end", "excludes": "exclude",
-		}[key]; ok {
-			text += "; did you mean " + want + "?"
-		}
-		p.warnf(field+"."+strings.Trim(quote(key), `"`), "%s", text)
 	}
 }

@@ -4,10 +4,11 @@
 package ipam
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 )
 
 // Size returns the number of usable addresses, but at most math.MaxUint64.
@@ -16,117 +17,226 @@ func (r Range) Size() uint64 { return Set(r.Usable).Size() }
 // Contains reports whether a is a usable address.
 func (r Range) Contains(a netip.Addr) bool { return Set(r.Usable).Contains(a) }
 
-// ranges parses the top-level range and ipRanges. The static addresses must be known.
-func (p *parser) ranges(k *keys) {
-	gateway := p.optionalAddr("ipam.gateway", k.Gateway)
-	switch {
-	case k.Range != "":
-		p.addRange("ipam.", k.rangeKeys, gateway)
-	case p.incomplete: // the range may be in the flat file
-	case len(k.IPRanges)+len(k.Addresses) == 0:
-		p.tolerated("ipam.range", "is missing; set it to a subnet such as 192.0.2.0/24, or set ipRanges")
-	case k.Start+k.End != "" || len(k.Exclude) > 0:
-		p.warnf("ipam", "range_start, range_end and exclude have no effect without range; move them into an element of ipRanges")
-	}
-	if !p.fits("ipam.ipRanges", len(k.IPRanges), maxAddresses) {
-		return
-	}
-	for i, raw := range k.IPRanges {
-		at := fmt.Sprintf("ipam.ipRanges[%d]", i)
-		var r rangeKeys
-		if problem := decode(at, raw, &r); problem != nil {
-			p.errorf(problem.Field, "%s", problem.Text)
-			continue
-		}
-		p.unknownKeys(at, raw, rangeNames)
-		p.addRange(at+".", r, gateway)
-	}
-	if gateway.IsGlobalUnicast() && !slices.ContainsFunc(p.Ranges, func(r Range) bool { return r.Subnet.Contains(gateway) }) {
-		p.warnf("ipam.gateway", "%s is outside the subnet of every range", gateway)
-	}
+// InSubnet reports whether a is in the range's subnet, or in that of one of its parts.
+func (r Range) InSubnet(a netip.Addr) bool {
+	return r.Subnet.Contains(a) && (len(r.Parts) == 0 || r.part(a) >= 0)
 }
 
-// addRange parses one range. at is the prefix of its fields.
-func (p *parser) addRange(at string, k rangeKeys, gateway netip.Addr) {
-	subnet, bounds := p.bounds(at, k)
-	if !subnet.IsValid() || !p.fits(at+"exclude", len(k.Exclude), maxExcludes) {
-		return
+// Address adds the prefix length and the gateway to an address in the range's subnet.
+func (r Range) Address(a netip.Addr) Address {
+	if i := r.part(a); i >= 0 {
+		return Address{netip.PrefixFrom(a, r.Parts[i].Subnet.Bits()), cmp.Or(r.Gateway, r.Parts[i].Gateway)}
 	}
-	if p.bridgeGateway && gateway.BitLen() != subnet.Addr().BitLen() {
-		gateway = subnet.Addr().Next() // the bridge plugin's default
+	return Address{netip.PrefixFrom(a, r.Subnet.Bits()), r.Gateway}
+}
+
+// part returns the index of the part that has a, or else of the first whose subnet has it, or -1.
+func (r Range) part(a netip.Addr) int {
+	if i := slices.IndexFunc(r.Parts, func(p Part) bool { return p.Contains(a) }); i >= 0 {
+		return i
 	}
-	reserved := []Interval{only(gateway)}
-	for _, a := range p.Static {
-		reserved = append(reserved, only(a.Address.Addr()), only(a.Gateway))
-	}
-	for i, text := range k.Exclude {
-		field, prefix := fmt.Sprintf("%sexclude[%d]", at, i), parsePrefix(text)
-		if a := parseAddr(text); a.IsValid() {
-			prefix = netip.PrefixFrom(a, a.BitLen())
-		}
-		switch {
-		case !prefix.IsValid():
-			p.errorf(field, "%s is neither an IP address nor in CIDR notation", quote(text))
-		case !prefix.Overlaps(subnet):
-			p.warnf(field, "%s has no effect, because it is outside the subnet %s", quote(text), subnet)
-		default:
-			reserved = append(reserved, Span(prefix))
-		}
-	}
-	r := Range{Subnet: subnet, Usable: NewSet(bounds).Subtract(NewSet(reserved...))}
-	if len(r.Usable) == 0 {
-		p.errorf(at+"range", "has no usable address: exclude, gateway and addresses cover all of %s", bounds)
-	}
-	if gateway.BitLen() == subnet.Addr().BitLen() {
-		r.Gateway = gateway
-	}
-	if i := slices.IndexFunc(p.Ranges, func(o Range) bool { return len(Set(o.Usable).Intersect(r.Usable)) > 0 }); i >= 0 {
-		p.warnf(at+"range", "overlaps %s; an interface gets one address from each range", p.Fields[i])
-	}
-	p.Ranges, p.Fields = append(p.Ranges, r), append(p.Fields, at+"range")
+	return slices.IndexFunc(r.Parts, func(p Part) bool { return p.Subnet.Contains(a) })
 }
 
 func only(a netip.Addr) Interval { return Interval{a, a} }
 
-// bounds returns a range's subnet and its first and last address. The subnet is invalid after an error.
-func (p *parser) bounds(at string, k rangeKeys) (netip.Prefix, Interval) {
-	cidr, startField, endField := k.Range, at+"range_start", at+"range_end"
-	first, rest, dashed := strings.Cut(k.Range, "-")
-	if dashed {
-		if k.Start+k.End != "" {
-			p.warnf(at+"range", "is written as first-last/length, so range_start and range_end are ignored")
-		}
-		cidr, k.Start, startField, endField = rest, first, at+"range", at+"range"
-		k.End, _, _ = strings.Cut(rest, "/")
-	}
-	switch subnet := parsePrefix(cidr).Masked(); {
-	case !subnet.IsValid():
-		p.errorf(at+"range", "%s is not a range such as 192.0.2.0/24 or 192.0.2.10-192.0.2.99/24", quote(k.Range))
-	case subnet.Bits() > subnet.Addr().BitLen()-2:
-		p.errorf(at+"range", "%s is too small, because a subnet's first and last address are not used; use at least 4 addresses", subnet)
-	case dashed && !subnet.Contains(parseAddr(first)):
-		p.errorf(at+"range", "starts at %s, which is not an address in %s", quote(first), subnet)
-	default:
-		all := Span(subnet)
-		v := Interval{all.First.Next(), all.Last.Prev()}
-		v.First = p.limit(startField, k.Start, v, v.First, all.First)
-		v.Last = p.limit(endField, k.End, v, v.Last, all.Last)
-		return subnet, v
-	}
-	return netip.Prefix{}, Interval{}
+// element is an object that describes a range: ipam itself, or one in ipRanges or ranges.
+type element struct {
+	rangeKeys
+	Part Part // the zero value after an error
+
+	at string // the prefix of its fields
 }
 
-// limit returns the address in text if it is within v, and otherwise fallback. Naming edge, the
-// subnet's own first or last address, is not a mistake.
-func (p *parser) limit(field, text string, v Interval, fallback, edge netip.Addr) netip.Addr {
-	switch a := parseAddr(text); {
-	case text == "" || a == edge:
-	case !a.IsValid():
-		p.tolerated(field, notAddr, quote(text))
-	case !v.Contains(a):
-		p.warnf(field, "%s is outside %s, so %s is used instead", a, v, fallback)
-	default:
-		return a
+// field names the key that has the element's subnet.
+func (e *element) field() string {
+	if e.Subnet != "" {
+		return e.at + "subnet"
 	}
-	return fallback
+	return e.at + "range"
+}
+
+// ranges parses all ranges. The static addresses and routes must be known.
+func (p *parser) ranges(k *keys) {
+	if p.Type == TypeWhereabouts {
+		k.forWhereabouts()
+		k.RangeSets = nil
+	}
+	top, gateway := &element{rangeKeys: k.rangeKeys, at: "ipam."}, p.gateway("ipam.gateway", k.Gateway)
+	if !p.fits("ipam.ipRanges", len(k.IPRanges), maxAddresses) || !p.fits("ipam.ranges", len(k.RangeSets), maxAddresses) {
+		return
+	}
+	sets := p.nestedSets(k)
+	var shared limits
+	switch {
+	case k.Range+k.Subnet != "":
+		sets = slices.Insert(sets, 0, []*element{top})
+	case p.incomplete: // the range may be in the flat file
+	case len(k.IPRanges)+len(k.RangeSets)+len(k.Addresses) == 0:
+		p.tolerated("ipam.range", "is missing; set it to a subnet such as 192.0.2.0/24, or set ipRanges")
+	default:
+		shared = p.sharedLimits(top)
+	}
+	all := slices.Concat(sets...)
+	for _, e := range all {
+		if e.Part = p.bounds(e, shared); e.Part.Subnet.IsValid() {
+			e.Part.Gateway = p.gatewayOf(e, e == top, gateway)
+		}
+	}
+	p.checkShared(shared, gateway, all)
+	unusable := p.unusable(top, all)
+	for _, set := range sets {
+		p.addRange(set, unusable)
+	}
+}
+
+// nestedSets decodes ipRanges and ranges. An interface gets one address from each set.
+func (p *parser) nestedSets(k *keys) (sets [][]*element) {
+	for i, raw := range k.IPRanges {
+		sets = append(sets, p.appendElement(nil, fmt.Sprintf("ipam.ipRanges[%d]", i), raw))
+	}
+	for i, raw := range k.RangeSets {
+		at := fmt.Sprintf("ipam.ranges[%d]", i)
+		var members []json.RawMessage
+		if decode(at, raw, &members) != nil || len(members) == 0 {
+			p.errorf(at, `must be a list of ranges, as in "ranges": [[{"subnet": "192.0.2.0/24"}]]`)
+			continue
+		}
+		var set []*element
+		for j := 0; j < len(members) && p.fits(at, len(members), maxAddresses); j++ {
+			set = p.appendElement(set, fmt.Sprintf("%s[%d]", at, j), members[j])
+		}
+		sets = append(sets, set)
+	}
+	return sets
+}
+
+func (p *parser) appendElement(set []*element, at string, raw json.RawMessage) []*element {
+	e := &element{at: at + "."}
+	p.checkKeys(at, raw, rangeNames, hostLocalNames+" gateway")
+	if problem := decode(at, raw, &e.rangeKeys); problem != nil {
+		p.errorf(problem.Field, "%s", problem.Text)
+		return set
+	}
+	if p.Type == TypeWhereabouts {
+		p.reserve(e.at+"gateway", parseAddr(e.Gateway))
+		e.Gateway = ""
+		e.forWhereabouts()
+	}
+	return append(set, e)
+}
+
+// gatewayOf returns an element's gateway. As in host-local, one with the key subnet does not inherit
+// ipam.gateway, and defaults to the subnet's first host.
+func (p *parser) gatewayOf(e *element, isTop bool, top netip.Addr) netip.Addr {
+	subnet := e.Part.Subnet
+	switch {
+	case !isTop && e.Gateway != "":
+		own := p.gateway(e.at+"gateway", e.Gateway)
+		if own.IsValid() && own.BitLen() != subnet.Addr().BitLen() {
+			p.errorf(e.at+"gateway", "%s is not in the IP family of %s", own, subnet)
+		} else if own.IsGlobalUnicast() && !subnet.Contains(own) {
+			p.warnf(e.at+"gateway", "%s is outside the subnet %s", own, subnet)
+		}
+		return own
+	case (isTop || e.Subnet == "") && top.BitLen() == subnet.Addr().BitLen():
+		return top
+	case e.Subnet == "" && !p.needsGateway:
+		return netip.Addr{}
+	}
+	first := subnet.Addr().Next()
+	if subnet.Contains(top) && top != first {
+		p.warnf("ipam.gateway", "does not apply to %s, whose gateway defaults to %s; move it next to that key", e.field(), first)
+	}
+	return p.reserve("the default of "+e.at+"gateway", first)
+}
+
+// checkShared reports the keys of the ipam object that fit no range.
+func (p *parser) checkShared(shared limits, gateway netip.Addr, all []*element) {
+	outside := func(a netip.Addr) bool {
+		return !slices.ContainsFunc(all, func(e *element) bool { return e.Part.Subnet.Contains(a) })
+	}
+	for _, l := range slices.Concat(shared.starts, shared.ends) {
+		if outside(l.addr) {
+			p.errorf(l.field, "%s is outside the subnet of every range; correct or remove it", l.addr)
+		}
+	}
+	if gateway.IsGlobalUnicast() && outside(gateway) {
+		p.warnf("ipam.gateway", "%s is outside the subnet of every range", gateway)
+	}
+}
+
+// unusable returns the addresses that no range may use. Every exclude applies to all ranges.
+func (p *parser) unusable(top *element, all []*element) Set {
+	var out []Interval
+	for _, r := range p.Routers {
+		out = append(out, only(r.Addr))
+	}
+	for _, a := range p.Static {
+		out = append(out, only(a.Address.Addr()))
+	}
+	lists := all
+	if !slices.Contains(all, top) {
+		lists = append([]*element{top}, all...)
+	}
+	var spans []Interval
+	for _, e := range all {
+		if e.Part.Subnet.IsValid() {
+			spans = append(spans, Span(e.Part.Subnet))
+		}
+	}
+	subnets := NewSet(spans...)
+	for _, e := range lists {
+		for i := 0; i < len(e.Exclude) && p.fits(e.at+"exclude", len(e.Exclude), maxExcludes); i++ {
+			text := e.Exclude[i]
+			field, prefix := fmt.Sprintf("%sexclude[%d]", e.at, i), parsePrefix(text)
+			if a := parseAddr(text); a.IsValid() {
+				prefix = netip.PrefixFrom(a, a.BitLen())
+			}
+			switch {
+			case !prefix.IsValid():
+				p.errorf(field, "%s is neither an IP address nor in CIDR notation", quote(text))
+			case len(Set{Span(prefix)}.Intersect(subnets)) > 0:
+				out = append(out, Span(prefix))
+			case !p.incomplete:
+				p.warnf(field, "%s has no effect, because it is outside the subnet of every range", quote(text))
+			}
+		}
+	}
+	return NewSet(out...)
+}
+
+// addRange joins a set of elements into the range that provides one address.
+func (p *parser) addRange(set []*element, unusable Set) {
+	if len(set) == 0 || slices.ContainsFunc(set, func(e *element) bool { return !e.Part.Subnet.IsValid() }) {
+		return // already reported
+	}
+	field, first := set[0].field(), set[0].Part
+	r := Range{Subnet: first.Subnet, Gateway: first.Gateway}
+	var bounds Set
+	for _, e := range set {
+		if e.Part.First.BitLen() != first.First.BitLen() {
+			p.errorf(e.field(), "is not in the IP family of %s; for an address of each family, put them in separate lists", field)
+			return
+		}
+		if len(bounds.Intersect(Set{e.Part.Interval})) > 0 {
+			p.errorf(e.field(), "overlaps an earlier range in its list")
+		}
+		for r.Subnet.Bits() > e.Part.Subnet.Bits() || !r.Subnet.Contains(e.Part.First) {
+			r.Subnet = netip.PrefixFrom(r.Subnet.Addr(), r.Subnet.Bits()-1).Masked()
+		}
+		bounds, r.Parts = NewSet(append(bounds, e.Part.Interval)...), append(r.Parts, e.Part)
+	}
+	if slices.ContainsFunc(r.Parts, func(o Part) bool { return o.Subnet != first.Subnet || o.Gateway != first.Gateway }) {
+		r.Gateway = netip.Addr{}
+	} else {
+		r.Parts = nil
+	}
+	if r.Usable = bounds.Subtract(unusable); len(r.Usable) == 0 {
+		p.errorf(field, "has no usable address: exclude, addresses, gateways and next hops cover all of %s", bounds)
+	}
+	if i := slices.IndexFunc(p.Ranges, func(o Range) bool { return len(Set(o.Usable).Intersect(r.Usable)) > 0 }); i >= 0 {
+		p.warnf(field, "overlaps %s; an interface gets one address from each range", p.Fields[i])
+	}
+	p.Ranges, p.Fields = append(p.Ranges, r), append(p.Fields, field)
 }

@@ -5,6 +5,7 @@ package ipam
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -13,47 +14,72 @@ import (
 //
 // ips are the addresses that the pod asks for. One that is usable in a range is leased instead of a
 // picked address; any other is added without a lease. Each of gateways applies to the requested and
-// static addresses in its subnet.
-func (c *Config) Request(ips, gateways []string) (Request, error) {
+// static addresses in its subnet. routers are further next hops of the pod. Like the gateways, they are
+// never picked and cannot be requested.
+func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, error) {
 	r := Request{
 		Space: c.Space, Ranges: slices.Clone(c.Ranges), Order: c.Order, Sticky: c.Sticky, Whereabouts: c.Type == TypeWhereabouts,
-		Static: slices.Clone(c.Static), Routes: c.Routes, DNS: c.DNS,
+		Probe: c.Probe, Static: slices.Clone(c.Static), Routes: c.Routes, DNS: c.DNS,
 	}
 	if len(ips) > maxAddresses {
 		return Request{}, fmt.Errorf("requests %d addresses, at most %d are allowed", len(ips), maxAddresses)
 	}
-	for _, text := range ips {
-		if err := r.addRequested(strings.TrimSpace(text)); err != nil {
-			return Request{}, err
-		}
-	}
+	var named []Router
 	for _, text := range gateways {
 		gateway := parseAddr(strings.TrimSpace(text))
 		if !gateway.IsValid() {
 			return Request{}, fmt.Errorf("gateway "+notAddr, quote(text))
 		}
-		for i, a := range r.Static {
-			if a.Address.Contains(gateway) {
-				r.Static[i].Gateway = gateway
-			}
+		named = append(named, Router{"GATEWAY in CNI_ARGS", gateway})
+	}
+	routers = slices.Concat(named, routers)
+	r.avoid(routers)
+	for _, text := range ips {
+		if err := r.addRequested(strings.TrimSpace(text), slices.Concat(c.Routers, routers)); err != nil {
+			return Request{}, err
 		}
-		for i, v := range r.Ranges {
-			if v.Requested.IsValid() && v.Subnet.Contains(gateway) {
-				r.Ranges[i].Gateway = gateway
-			}
-		}
+	}
+	for _, gateway := range named {
+		r.setGateway(gateway.Addr)
 	}
 	r.reserveRequested()
 	return r, nil
 }
 
-func (r *Request) addRequested(text string) error {
+// avoid removes the routers from the ranges.
+func (r *Request) avoid(routers []Router) {
+	var all []Interval
+	for _, router := range routers {
+		all = append(all, only(router.Addr.Unmap()))
+	}
+	for i, v := range r.Ranges {
+		r.Ranges[i].Usable = Set(v.Usable).Subtract(NewSet(all...))
+	}
+}
+
+func (r *Request) setGateway(gateway netip.Addr) {
+	for i, a := range r.Static {
+		if a.Address.Contains(gateway) {
+			r.Static[i].Gateway = gateway
+		}
+	}
+	for i, v := range r.Ranges {
+		if v.Requested.IsValid() && v.Address(v.Requested).Address.Contains(gateway) {
+			r.Ranges[i].Gateway = gateway
+		}
+	}
+}
+
+func (r *Request) addRequested(text string, routers []Router) error {
 	a, prefix := parseAddr(text), parsePrefix(text)
 	if prefix.IsValid() {
 		a = prefix.Addr()
 	}
 	if !a.IsValid() {
 		return fmt.Errorf(notAddr, quote(text))
+	}
+	if i := slices.IndexFunc(routers, func(o Router) bool { return o.Addr.Unmap() == a }); i >= 0 {
+		return fmt.Errorf("%s belongs to a router (%s); request another address, or, if this pod is that router, attach it to a copy of the network that does not name the address", a, routers[i].Field)
 	}
 	free := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) && !v.Requested.IsValid() })
 	taken := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) })

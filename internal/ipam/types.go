@@ -16,13 +16,24 @@ type Interval struct {
 
 // Range provides one address of an interface.
 type Range struct {
-	// Subnet has no host bits. Its length is the prefix length of the address.
+	// Subnet has no host bits. Its length is the prefix length of the address, unless there are Parts.
 	Subnet netip.Prefix `json:"subnet"`
 	// Usable lists the addresses that may be picked, in ascending order and without overlaps.
 	Usable  []Interval `json:"usable"`
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	// Requested, if valid, is leased instead of a picked address.
 	Requested netip.Addr `json:"requested,omitzero"`
+	// Parts is set if the addresses differ in subnet or gateway, which host-local's ranges allow.
+	// Subnet then only encloses the parts. Use Address to complete an address.
+	Parts []Part `json:"parts,omitempty"`
+}
+
+// Part is a run of addresses with one subnet and gateway.
+type Part struct {
+	Interval
+
+	Subnet  netip.Prefix `json:"subnet"`
+	Gateway netip.Addr   `json:"gateway,omitzero"`
 }
 
 // Order says which free address is picked.
@@ -51,6 +62,8 @@ type Request struct {
 	Sticky bool `json:"sticky,omitempty"`
 	// Whereabouts is set if the NAD has ipam.type whereabouts.
 	Whereabouts bool `json:"whereabouts,omitempty"`
+	// Probe says whether to ask the segment for other users of the addresses. nil leaves it to the agent.
+	Probe *bool `json:"probe,omitempty"`
 	// Tokens has one random string per range, and is empty in a plan. A token must be in a synced
 	// record before it is sent, and is sent only once.
 	Tokens []string `json:"tokens,omitempty"`
@@ -71,6 +84,8 @@ type Address struct {
 type Result struct {
 	// Addresses has the leased address of each range, in the order of Ranges and Tokens.
 	Addresses []Address `json:"addresses"`
+	// Probe is Request.Probe, or else the agent's default.
+	Probe bool `json:"probe,omitempty"`
 }
 
 // TokenState is what a node's records say about a token and an address that was leased with it.

@@ -114,6 +114,12 @@ func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, o
 
 // requestAddresses gives every slot with addressing its request.
 func (p *planner) requestAddresses() {
+	var routers []ipam.Router // of all slots: no interface may have the address of the pod's gateway
+	for i := range p.slots {
+		for _, gateway := range p.slots[i].Gateways {
+			routers = append(routers, ipam.Router{Field: "the pod's default-route", Addr: gateway})
+		}
+	}
 	size := 0
 	for i := range p.slots {
 		s := &p.slots[i]
@@ -124,7 +130,7 @@ func (p *planner) requestAddresses() {
 		if s.request != nil && len(s.request.IPs) > 0 {
 			ips, field = s.request.IPs, ".ips"
 		}
-		request, err := s.addressing.conf.Request(ips, p.argList("GATEWAY"))
+		request, err := s.addressing.conf.Request(ips, p.argList("GATEWAY"), routers...)
 		if err != nil {
 			p.slotErrorf(s, field, "network %s: %w", s.Network, err)
 			continue

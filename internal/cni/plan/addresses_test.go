@@ -49,6 +49,21 @@ func TestAddressRequest(t *testing.T) {
 	wantWarning(t, p, "does not set allowPersistentIPs")
 }
 
+func TestPodGetsNoRouterAddress(t *testing.T) {
+	p := mustPlan(t, onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan"},{"name":"lan","default-route":["10.0.0.1"]}]`))
+	for _, a := range p.Attachments[1:] {
+		if got := a.IPAM.Ranges[0].Usable[0].First.String(); got != "10.0.0.2" {
+			t.Errorf("the range of %s starts at %s, want 10.0.0.2", a.IfName, got)
+		}
+	}
+	routed := strings.Replace(leasedPlugin, `"order"`, `"gateway":"10.0.0.2","routes":[{"dst":"10.9.0.0/16","gw":"10.0.0.3"}],"order"`, 1)
+	for ip, want := range map[string]string{"10.0.0.1": "the pod's default-route", "10.0.0.2/24": "ipam.gateway", "10.0.0.3/24": "ipam.routes[0].gw"} {
+		w := onLAN(plan.IPAMEnabled, routed, `[{"name":"lan","default-route":["10.0.0.1"],"ips":["`+ip+`"]}]`)
+		_, err := w.make(t)
+		wantError(t, err, cnierr.Config, "belongs to a router ("+want+")")
+	}
+}
+
 func TestAddressErrors(t *testing.T) {
 	routes := `"routes":[` + strings.Repeat(`{"dst":"10.1.0.0/16"},`, 1000) + `{"dst":"::/0"}],"order"`
 	for want, w := range map[string]fixture{

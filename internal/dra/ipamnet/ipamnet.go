@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -40,7 +41,7 @@ func (i Isolation) Resolve(own, ref string) (namespace, name string, err error) 
 // Request returns the request, without interface and tokens, for a device with the given parameters.
 // network is the NAD's namespace/name and config its spec.config.
 func Request(network, config string, device v2alpha1.DeviceConfig) (ipam.Request, error) {
-	r, err := parse([]byte(config))
+	r, err := parse([]byte(config), nextHops(device))
 	if err == nil {
 		err = checkIPv6(r, device)
 	}
@@ -57,7 +58,7 @@ func Request(network, config string, device v2alpha1.DeviceConfig) (ipam.Request
 
 // parse rejects configurations that can depend on a flat file, which only the CNI plugin can read.
 // Ignoring its network_name would lease an address twice.
-func parse(config []byte) (ipam.Request, error) {
+func parse(config []byte, routers []ipam.Router) (ipam.Request, error) {
 	all, err := ipam.ParseNetwork(config, nil)
 	switch {
 	case err != nil:
@@ -67,10 +68,30 @@ func parse(config []byte) (ipam.Request, error) {
 		err = errors.New("ipam.configuration_path is not supported for claims; move the file's keys into spec.config")
 	case len(all[0].Ranges) == 0:
 		err = errors.New("ipam.range is missing; for a fixed address, use the claim parameter ipv4Addr or ipv6Addr")
+	case ambiguousRoute(all[0]):
+		err = errors.New("ipam.ranges has a list with several gateways, so for claims each of ipam.routes needs a gw")
 	default:
-		return all[0].Request(nil, nil)
+		return all[0].Request(nil, nil, routers...)
 	}
 	return ipam.Request{}, err
+}
+
+// ambiguousRoute reports whether a route's next hop depends on the address, which a claim gets only
+// after its routes are recorded.
+func ambiguousRoute(c *ipam.Config) bool {
+	type route struct{ GW string }
+	var routes []route
+	_ = json.Unmarshal(c.Routes, &routes) // validated, or empty
+	return slices.Contains(routes, route{}) && slices.ContainsFunc(c.Ranges, func(r ipam.Range) bool { return len(r.Parts) > 0 })
+}
+
+func nextHops(device v2alpha1.DeviceConfig) (all []ipam.Router) {
+	for _, r := range device.Routes.Items() {
+		if via, err := netip.ParseAddr(r.Gateway); err == nil {
+			all = append(all, ipam.Router{Field: "routes", Addr: via})
+		}
+	}
+	return all
 }
 
 func checkIPv6(r ipam.Request, device v2alpha1.DeviceConfig) error {

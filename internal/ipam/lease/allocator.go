@@ -161,7 +161,7 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	defer a.mu.Unlock()
 	for i := range requests {
 		for _, s := range slots[i] {
-			results[i].Addresses = append(results[i].Addresses, ipam.Address{Address: s.prefix(), Gateway: s.from.Gateway})
+			results[i].Addresses = append(results[i].Addresses, s.from.Address(s.hold.addr))
 			a.stats.Allocated++
 		}
 	}
@@ -249,7 +249,7 @@ func (a *Allocator) holder(journal string, owner Owner, r *ipam.Request, token i
 	}
 }
 
-func (s *slot) prefix() netip.Prefix { return netip.PrefixFrom(s.hold.addr, s.from.Subnet.Bits()) }
+func (s *slot) prefix() netip.Prefix { return s.from.Address(s.hold.addr).Address }
 
 // fill leases the addresses of one interface.
 func (a *Allocator) fill(ctx context.Context, owner Owner, r *ipam.Request, slots []*slot) error {

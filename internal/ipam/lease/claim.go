@@ -140,7 +140,7 @@ func match(c Claim, slots []*slot) ([]netip.Addr, error) {
 	return listed, nil
 }
 
-func (s *slot) inSubnet(addr netip.Addr) bool { return s.from.Subnet.Contains(addr) }
+func (s *slot) inSubnet(addr netip.Addr) bool { return s.from.InSubnet(addr) }
 
 // allows reports whether the slot could get addr as a new address.
 func (s *slot) allows(addr netip.Addr) bool {
