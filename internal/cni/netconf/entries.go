@@ -47,7 +47,7 @@ func attachments(raw json.RawMessage) ([]ValidAttachment, error) {
 		case errors.As(err, &wrong) && wrong.Field != "":
 			return nil, fmt.Errorf("[%d].%s is a %s, expected a string", i, wrong.Field, wrong.Value)
 		case err != nil:
-			return nil, fmt.Errorf("[%d] is %s, expected an object", i, describe(entry))
+			return nil, ElementErrorf(i, "is %s, expected an object", describe(entry))
 		}
 	}
 	return all, nil

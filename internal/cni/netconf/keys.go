@@ -231,7 +231,7 @@ func Strings(raw json.RawMessage) ([]string, error) {
 			err = typeError(e, "a string")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("[%d] %w", i, err)
+			return nil, ElementErrorf(i, "%w", err)
 		}
 	}
 	return list, nil
@@ -372,7 +372,7 @@ func setConcurrentPlugins(c *Conf, raw json.RawMessage) error {
 	}
 	for i, name := range types {
 		if err := PluginType(name); err != nil {
-			return fmt.Errorf("[%d] %s %w", i, cnierr.Quote(name), err)
+			return ElementErrorf(i, "%s %w", cnierr.Quote(name), err)
 		}
 	}
 	c.ConcurrentPlugins = types

@@ -113,9 +113,9 @@ func setIPs(e *Element, raw json.RawMessage) error {
 		}
 		switch {
 		case err != nil || strings.Contains(s, "%"):
-			return fmt.Errorf("[%d] %s is not an IP address or CIDR", i, cnierr.Quote(s))
+			return netconf.ElementErrorf(i, "%s is not an IP address or CIDR", cnierr.Quote(s))
 		case addr.IsUnspecified() || addr.IsMulticast():
-			return fmt.Errorf("[%d] %s is not a unicast address", i, cnierr.Quote(s))
+			return netconf.ElementErrorf(i, "%s is not a unicast address", cnierr.Quote(s))
 		}
 	}
 	e.IPs = list
@@ -180,10 +180,10 @@ func setDefaultRoute(e *Element, raw json.RawMessage) error {
 	for i, s := range list {
 		addr, err := netip.ParseAddr(s)
 		if err != nil || addr.Zone() != "" {
-			return fmt.Errorf("[%d] %s is not an IP address", i, cnierr.Quote(s))
+			return netconf.ElementErrorf(i, "%s is not an IP address", cnierr.Quote(s))
 		}
 		if addr = addr.Unmap(); addr.IsUnspecified() || addr.IsMulticast() || addr.IsLoopback() {
-			return fmt.Errorf("[%d] %s cannot be a gateway", i, cnierr.Quote(s))
+			return netconf.ElementErrorf(i, "%s cannot be a gateway", cnierr.Quote(s))
 		}
 		gateways = append(gateways, addr)
 	}
