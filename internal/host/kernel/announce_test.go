@@ -1,0 +1,185 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kernel_test
+
+import (
+	"errors"
+	"net/netip"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+const (
+	podMAC   = "02:00:00:00:00:01"
+	otherMAC = "02:00:00:00:00:02"
+	oldMAC   = "02:00:00:00:00:99"
+)
+
+// segment is a bridge in the test's own namespace, with a pod and another host on it. Both call their
+// link net1. The pod's is down and has no address.
+type segment struct {
+	t                *testing.T
+	host, pod, other *kernel.Netns
+}
+
+func newSegment(t *testing.T) *segment {
+	t.Helper()
+	if _, err := exec.LookPath("nsenter"); err != nil && kerneltest.InMachine() {
+		t.Skip("this kernel's image has no nsenter")
+	}
+	s := &segment{t: t, pod: kerneltest.Netns(t), other: kerneltest.Netns(t)}
+	var err error
+	if s.host, err = kernel.OpenNetns("/proc/thread-self/ns/net"); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(s.host.RemoveLink("podport"), s.host.RemoveLink("otherport"), s.host.RemoveLink("segment"), s.host.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := errors.Join(s.host.AddBridge("segment"), s.host.AddVeth("podport", s.pod, "net1"), s.host.AddVeth("otherport", s.other, "net1")); err != nil {
+		t.Fatal(err)
+	}
+	s.ip(s.host, "link set segment up", "link set podport master segment up", "link set otherport master segment up")
+	s.ip(s.pod, "link set net1 address "+podMAC)
+	s.ip(s.other, "link set net1 address "+otherMAC+" up", "address add 10.0.0.1/24 dev net1", "address add fd00::1/64 dev net1 nodad")
+	eventually.True(t, "the other host's link to forward", func() bool { return s.other.Announce("net1") == nil })
+	return s
+}
+
+// ip runs commands of ip(8) in a namespace and returns their output.
+func (s *segment) ip(ns *kernel.Netns, commands ...string) string {
+	s.t.Helper()
+	cmd := exec.Command("nsenter", "--net="+ns.Path(), "ip", "-batch", "-")
+	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		s.t.Fatalf("ip %q: %v: %s", commands, err, out)
+	}
+	return string(out)
+}
+
+// reuse gives the pod addresses that the other host knows under an old MAC.
+func (s *segment) reuse(prefixes ...string) {
+	s.t.Helper()
+	for _, p := range prefixes {
+		addr, _, _ := strings.Cut(p, "/")
+		s.ip(s.other, "neighbour replace "+addr+" dev net1 nud stale lladdr "+oldMAC)
+		if err := s.pod.AddAddr("net1", netip.MustParsePrefix(p)); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// cached counts the other host's neighbours with a MAC.
+func (s *segment) cached(mac string) (n int) {
+	s.t.Helper()
+	for line := range strings.Lines(s.ip(s.other, "neighbour show dev net1")) {
+		if strings.Contains(line, mac) && !strings.HasPrefix(line, "fe80") {
+			n++
+		}
+	}
+	return n
+}
+
+func (s *segment) announce() {
+	s.t.Helper()
+	if err := s.pod.AnnounceWhenForwarding(s.t.Context(), "net1"); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestAnnounceUpdatesNeighbours(t *testing.T) {
+	s := newSegment(t)
+	s.ip(s.pod, "link set net1 up")
+	addrs := []string{"10.0.0.7/24", "10.0.0.8/24", "10.0.0.9/25", "10.1.0.7/24", "fd00::7/64", "fd00::8/64"}
+	s.reuse(addrs...)
+	if got := s.cached(oldMAC); got != len(addrs) {
+		t.Fatalf("%d addresses have the old MAC before the announcement, want %d", got, len(addrs))
+	}
+	s.announce()
+	eventually.True(t, "every address to have the new MAC", func() bool { return s.cached(podMAC) == len(addrs) })
+}
+
+func TestAnnounceWaitsUntilLinkForwards(t *testing.T) {
+	for name, c := range map[string]struct{ block, unblock string }{
+		"no carrier":   {"link set podport down", "link set podport up"},
+		"blocked port": {"link set podport type bridge_slave state 1", "link set podport type bridge_slave state 3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSegment(t)
+			s.ip(s.pod, "link set net1 up")
+			s.reuse("10.0.0.7/24", "fd00::7/64")
+			eventually.True(t, "the port to forward", func() bool {
+				return strings.Contains(s.ip(s.host, "link show podport"), "state UP")
+			})
+			s.ip(s.host, c.block)
+			eventually.True(t, "the pod's link to notice", func() bool {
+				return name != "no carrier" || strings.Contains(s.ip(s.pod, "link show net1"), "NO-CARRIER")
+			})
+			if err := s.pod.Announce("net1"); !errors.Is(err, kernel.ErrNotForwarding) {
+				t.Fatalf("got %v, want ErrNotForwarding", err)
+			}
+			done := make(chan error, 1)
+			go func() { done <- s.pod.AnnounceWhenForwarding(t.Context(), "net1") }()
+			s.ip(s.host, c.unblock)
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
+			eventually.True(t, "both addresses to have the new MAC", func() bool { return s.cached(podMAC) == 2 })
+		})
+	}
+}
+
+func TestNothingToAnnounceIsNoError(t *testing.T) {
+	s := newSegment(t)
+	s.reuse("10.0.0.7/24")
+	for _, name := range []string{"net1", "lo", "missing"} {
+		if err := s.pod.Announce(name); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func (s *segment) probe(addrs ...string) ([]kernel.Conflict, error) {
+	var all []netip.Addr
+	for _, a := range addrs {
+		all = append(all, netip.MustParseAddr(a))
+	}
+	return s.pod.Probe(s.t.Context(), "net1", all)
+}
+
+func TestProbeFindsOtherHost(t *testing.T) {
+	s := newSegment(t)
+	s.ip(s.host, "link set podport type bridge_slave hairpin on")
+	s.ip(s.other, "neighbour replace 10.0.0.7 dev net1 nud stale lladdr "+oldMAC, "neighbour replace fd00::7 dev net1 nud stale lladdr "+oldMAC)
+	for _, used := range []string{"10.0.0.1", "fd00::1"} {
+		found, err := s.probe("10.0.0.7", used, "fd00::7")
+		if err != nil || len(found) != 1 || found[0].Addr.String() != used || found[0].MAC.String() != otherMAC {
+			t.Errorf("got %v, %v; want only %s at %s", found, err, used, otherMAC)
+		}
+	}
+	if found, err := s.probe("10.0.0.7", "fd00::7"); len(found) > 0 || err != nil {
+		t.Errorf("free addresses: got %v, %v", found, err)
+	}
+	if got := s.cached(podMAC); got != 0 {
+		t.Errorf("the probes changed %d entries in the other host's cache", got)
+	}
+	if got := s.ip(s.pod, "link show net1 up"); got != "" {
+		t.Errorf("the link is still up: %s", got)
+	}
+}
+
+func TestProbeWithoutCarrierIsAnError(t *testing.T) {
+	s := newSegment(t)
+	s.ip(s.host, "link set podport down")
+	if found, err := s.probe("10.0.0.1"); len(found) > 0 || !errors.Is(err, kernel.ErrNotForwarding) {
+		t.Errorf("got %v, %v; want ErrNotForwarding", found, err)
+	}
+}
