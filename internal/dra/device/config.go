@@ -42,17 +42,6 @@ func LinkConfig(c v2alpha1.DeviceConfig) (kernel.LinkConfig, bool) {
 	return out, out.MTU+len(out.MAC)+len(out.Addrs)+len(out.Routes)+len(out.Sysctls) > 0
 }
 
-// RejectVFParameters is the Check of devices that are not VFs.
-func RejectVFParameters(name string, c v2alpha1.DeviceConfig) error {
-	switch {
-	case c.VLAN != 0:
-		return fmt.Errorf("vlan %d: %s is not an SR-IOV VF; remove the parameter", c.VLAN, name)
-	case c.Driver != "":
-		return fmt.Errorf("driver %s: %s is not an SR-IOV VF; remove the parameter", c.Driver, name)
-	}
-	return nil
-}
-
 // Passes reports whether a filter field is empty or lists a non-empty value.
 func Passes(allowed []string, value string) bool {
 	return len(allowed) == 0 || value != "" && slices.Contains(allowed, value)

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 	"time"
 
@@ -68,22 +67,18 @@ func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s sa
 func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, config v2alpha1.DeviceConfig, userSpace bool) error {
 	// A user-space driver can leave its MAC on the PF. With a kernel driver restoreLink resets
 	// the MAC, and a remaining difference is the administrator's.
-	mac := config.MAC != "" || s.VF != nil && userSpace
-	if !mac && config.VLAN == 0 {
+	settings := device.VFSettings(config, s.VF != nil && userSpace)
+	if len(settings) == 0 {
 		return nil
 	}
 	now, err := m.readVF(ctx, f)
 	if err != nil {
 		return fmt.Errorf("cannot restore VF %s, because its settings cannot be read from the interface of PF %s: %w", f.Addr, f.PF, err)
 	}
-	before := *cmp.Or(s.VF, &kernel.VF{})
-	if config.VLAN != 0 && !sameVLAN(now, before) {
-		err = m.setVLAN(ctx, f, before)
-	}
-	if mac && !bytes.Equal(now.MAC, before.MAC) {
-		want := make(net.HardwareAddr, 6) // all zero clears it
-		copy(want, before.MAC)
-		err = errors.Join(err, m.setVF(ctx, f, kernel.VFChange{MAC: want}))
+	for _, setting := range settings {
+		if before := setting.Read(*cmp.Or(s.VF, &kernel.VF{})); !setting.Equal(now, before) {
+			err = errors.Join(err, m.setVF(ctx, f, before))
+		}
 	}
 	return err
 }

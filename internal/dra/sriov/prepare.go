@@ -4,12 +4,12 @@
 package sriov
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -78,7 +78,7 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link), device.CheckMTU(link, config)); err != nil {
 		return s, err
 	}
-	if needsPF(config) {
+	if len(device.VFSettings(config, false)) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
 		defer cancel()
 		vf, err := m.readVF(ctx, f)
@@ -119,9 +119,7 @@ func checkUsable(f kernel.Function, link kernel.Link) error {
 	return nil
 }
 
-func needsPF(config v2alpha1.DeviceConfig) bool { return config.VLAN != 0 || config.MAC != "" }
-
-// Setup sets the VF's VLAN and MAC on its PF and binds the requested driver.
+// Setup writes the VF's settings to its PF and binds the requested driver.
 func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.DeviceConfig, data device.Saved) (device.Device, error) {
 	d, s, err := decode(dev, data)
 	if err != nil {
@@ -151,15 +149,9 @@ func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.
 
 // apply configures a VF and returns its new state.
 func (m *Manager) apply(ctx context.Context, f kernel.Function, config v2alpha1.DeviceConfig) (kernel.Function, error) {
-	if config.VLAN != 0 {
-		// An existing priority and protocol belong to the previous VLAN.
-		if err := m.setVLAN(ctx, f, kernel.VF{VLAN: int(config.VLAN)}); err != nil {
-			return f, err
-		}
-	}
-	if link, _ := device.LinkConfig(config); link.MAC != nil {
-		if err := m.setVF(ctx, f, kernel.VFChange{MAC: link.MAC}); err != nil {
-			return f, fmt.Errorf("mac %s: %w", link.MAC, err)
+	for _, setting := range device.VFSettings(config, false) {
+		if err := m.setVF(ctx, f, setting.Write); err != nil {
+			return f, fmt.Errorf("%s: %w", setting.Name, err)
 		}
 	}
 	if config.Driver == "" || isVFIO(f.Driver) {
@@ -173,7 +165,8 @@ func (m *Manager) apply(ctx context.Context, f kernel.Function, config v2alpha1.
 func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
 	read := map[kernel.PCIAddr]map[int]kernel.VF{}
 	for _, row := range rows {
-		if !needsPF(row.Config) && row.Config.Driver == "" {
+		settings := device.VFSettings(row.Config, false)
+		if len(settings) == 0 && row.Config.Driver == "" {
 			continue
 		}
 		d, err := asVF(row.PreparedDevice)
@@ -184,13 +177,14 @@ func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
 		if err != nil {
 			return err
 		}
-		if needsPF(row.Config) && read[f.PF] == nil {
+		if len(settings) > 0 && read[f.PF] == nil {
 			if read[f.PF], err = m.conf.Kernel.VFs(f.PF); err != nil {
 				return fmt.Errorf("check the settings of VF %s: %w", f.Addr, err)
 			}
 		}
 		vf := read[f.PF][f.VFID]
-		if intact(f, vf, row.Config) {
+		lost := slices.ContainsFunc(settings, func(s device.VFSetting) bool { return !s.Equal(vf, s.Write) })
+		if !lost && (row.Config.Driver == "" || isVFIO(f.Driver)) {
 			continue
 		}
 		if _, err := m.apply(ctx, f, row.Config); err != nil {
@@ -199,13 +193,6 @@ func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
 		m.conf.Log.WarnContext(ctx, "reapplied a VF's lost settings", "device", f.Addr, "pf", f.PF, "vlan", row.Config.VLAN, "found", vf.VLAN)
 	}
 	return nil
-}
-
-func intact(f kernel.Function, vf kernel.VF, config v2alpha1.DeviceConfig) bool {
-	link, _ := device.LinkConfig(config)
-	return (config.VLAN == 0 || sameVLAN(vf, kernel.VF{VLAN: int(config.VLAN)})) &&
-		(link.MAC == nil || bytes.Equal(vf.MAC, link.MAC)) &&
-		(config.Driver == "" || isVFIO(f.Driver))
 }
 
 // function reads a VF that must exist.

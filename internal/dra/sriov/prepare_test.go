@@ -288,7 +288,7 @@ func TestVLANUnsupported(t *testing.T) {
 	n.noVLAN = syscall.EOPNOTSUPP
 	s := inspected(t, n, v2alpha1.DeviceConfig{VLAN: 5})
 	_, err := s.Setup(t.Context(), s.dev, s.config, s.saved)
-	if err == nil || !strings.Contains(err.Error(), "switchdev") || !strings.Contains(err.Error(), "VLAN 5") {
+	if err == nil || !strings.Contains(err.Error(), "switchdev") || !strings.Contains(err.Error(), "vlan 5") {
 		t.Errorf("%v", err)
 	}
 	s.free()

@@ -18,22 +18,12 @@ import (
 // driverTimeout limits waits for a NIC driver: a VF reset, a bind, or a new link.
 const driverTimeout = 10 * time.Second
 
-func sameVLAN(a, b kernel.VF) bool { return a.VLAN == b.VLAN && a.QoS == b.QoS && a.QinQ == b.QinQ }
-
-func (m *Manager) setVLAN(ctx context.Context, f kernel.Function, want kernel.VF) error {
-	err := m.setVF(ctx, f, kernel.VFChange{VLAN: &want.VLAN, QoS: &want.QoS, QinQ: want.QinQ})
-	if errors.Is(err, syscall.EOPNOTSUPP) {
-		return fmt.Errorf("set VLAN %d of VF %s: PF %s does not support VF VLANs, as in switchdev mode; "+
-			"remove the vlan parameter or put the PF in legacy mode: %w", want.VLAN, f.Addr, f.PF, err)
-	}
-	if err != nil {
-		return fmt.Errorf("set VLAN %d of VF %s on PF %s: %w", want.VLAN, f.Addr, f.PF, err)
-	}
-	return nil
-}
-
 func (m *Manager) setVF(ctx context.Context, f kernel.Function, change kernel.VFChange) error {
-	return retryDuringReset(ctx, func() error { return m.conf.Kernel.SetVF(f.PF, f.VFID, change) })
+	err := retryDuringReset(ctx, func() error { return m.conf.Kernel.SetVF(f.PF, f.VFID, change) })
+	if errors.Is(err, syscall.EOPNOTSUPP) {
+		return fmt.Errorf("PF %s does not support this setting, or not in switchdev mode; remove the parameter or put the PF in legacy mode: %w", f.PF, err)
+	}
+	return err
 }
 
 func (m *Manager) readVF(ctx context.Context, f kernel.Function) (vf kernel.VF, err error) {

@@ -4,6 +4,7 @@
 package kernel
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 
@@ -81,6 +82,21 @@ type VFChange struct {
 	QinQ  bool             // use 802.1ad; applies only together with VLAN
 	Trust *bool
 	Spoof *bool
+}
+
+// Apply returns a VF's settings after the change.
+func (c VFChange) Apply(vf VF) VF {
+	if c.MAC != nil {
+		vf.MAC = c.MAC
+	}
+	if c.VLAN != nil {
+		if vf.VLAN, vf.QinQ = *c.VLAN, c.QinQ; vf.VLAN == 0 {
+			vf.QoS, vf.QinQ = 0, false
+		}
+	}
+	vf.QoS = *cmp.Or(c.QoS, &vf.QoS)
+	vf.Trust, vf.Spoof = cmp.Or(c.Trust, vf.Trust), cmp.Or(c.Spoof, vf.Spoof)
+	return vf
 }
 
 // StateOf captures a link's state for Restore.

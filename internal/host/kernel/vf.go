@@ -4,6 +4,7 @@
 package kernel
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -194,76 +195,61 @@ func (v *VF) decode(kind uint16, data []byte) {
 	}
 }
 
-func (n *Netns) setVF(l netlink.Link, id int, change VFChange) error {
-	got, err := n.vf(l, id)
+// vfAttribute is a setting that the kernel writes in one request.
+type vfAttribute struct {
+	read  func(VF) string // describes the value; "" if the driver does not report it
+	write func() error
+}
+
+func (n *Netns) vfAttributes(pf netlink.Link, want VF) []vfAttribute {
+	h, id := n.handle, want.ID
+	flag := func(name string, on *bool) string {
+		if on == nil {
+			return ""
+		}
+		return fmt.Sprint(name, " ", *on)
+	}
+	return []vfAttribute{
+		{func(v VF) string { return "address " + v.MAC.String() }, func() error { return h.LinkSetVfHardwareAddr(pf, id, want.MAC) }},
+		{func(v VF) string { return fmt.Sprintf("VLAN %d, QoS %d, 802.1ad %t", v.VLAN, v.QoS, v.QinQ) }, func() error {
+			if want.QinQ {
+				return h.LinkSetVfVlanQosProto(pf, id, want.VLAN, want.QoS, unix.ETH_P_8021AD)
+			}
+			return h.LinkSetVfVlanQos(pf, id, want.VLAN, want.QoS)
+		}},
+		{func(v VF) string { return flag("spoof check", v.Spoof) }, func() error { return h.LinkSetVfSpoofchk(pf, id, *want.Spoof) }},
+		{func(v VF) string { return flag("trust", v.Trust) }, func() error { return h.LinkSetVfTrust(pf, id, *want.Trust) }},
+	}
+}
+
+// setVF reads each change back, because some drivers accept one without applying it.
+func (n *Netns) setVF(pf netlink.Link, id int, change VFChange) error {
+	before, err := n.vf(pf, id)
 	if err != nil {
 		return err
 	}
-	want := change.applyTo(got)
 	if change.MAC != nil {
-		if err := n.handle.LinkSetVfHardwareAddr(l, id, change.MAC); err != nil {
-			return fmt.Errorf("address %s: %w", change.MAC, err)
-		}
+		before.MAC = nil // always write it
 	}
-	if want.VLAN != got.VLAN || want.QoS != got.QoS || want.QinQ != got.QinQ {
-		if err := n.setVLAN(l, id, want); err != nil {
-			return fmt.Errorf("VLAN %d, QoS %d: %w", want.VLAN, want.QoS, err)
+	want := change.Apply(before)
+	for _, a := range n.vfAttributes(pf, want) {
+		value := a.read(want)
+		if value == a.read(before) {
+			continue
 		}
-	}
-	if differ(got.Spoof, change.Spoof) {
-		if err := n.handle.LinkSetVfSpoofchk(l, id, *change.Spoof); err != nil {
-			return fmt.Errorf("spoof check %t: %w", *change.Spoof, err)
+		if err := a.write(); err != nil {
+			return fmt.Errorf("%s: %w", value, err)
 		}
-	}
-	if differ(got.Trust, change.Trust) {
-		if err := n.handle.LinkSetVfTrust(l, id, *change.Trust); err != nil {
-			return fmt.Errorf("trust %t: %w", *change.Trust, err)
+		got, err := n.vf(pf, id)
+		if err != nil {
+			return fmt.Errorf("read back %s: %w", value, err)
 		}
-	}
-	return n.verifyVF(l, id, want, change)
-}
-
-// verifyVF detects drivers that accept a change without applying it.
-func (n *Netns) verifyVF(l netlink.Link, id int, want VF, change VFChange) error {
-	got, err := n.vf(l, id)
-	switch {
-	case err != nil:
-		return fmt.Errorf("read back: %w", err)
-	case got.VLAN != want.VLAN || got.QoS != want.QoS:
-		return fmt.Errorf("driver accepted VLAN %d, QoS %d but reports VLAN %d, QoS %d", want.VLAN, want.QoS, got.VLAN, got.QoS)
-	case nonZeroMAC(change.MAC) && got.MAC.String() != change.MAC.String():
-		return fmt.Errorf("driver accepted address %s but reports %s", change.MAC, got.MAC)
-	case got.Spoof != nil && differ(got.Spoof, change.Spoof):
-		return fmt.Errorf("driver accepted spoof check %t but reports %t", *change.Spoof, *got.Spoof)
-	case got.Trust != nil && differ(got.Trust, change.Trust):
-		return fmt.Errorf("driver accepted trust %t but reports %t", *change.Trust, *got.Trust)
+		if bytes.Equal(want.MAC, make([]byte, 6)) {
+			got.MAC = want.MAC // the PF may now report the VF's own address
+		}
+		if now := a.read(got); now != value && now != "" {
+			return fmt.Errorf("driver accepted %s but reports %s", value, now)
+		}
 	}
 	return nil
-}
-
-func nonZeroMAC(mac net.HardwareAddr) bool {
-	return slices.ContainsFunc(mac, func(b byte) bool { return b != 0 })
-}
-
-func differ(got, want *bool) bool { return want != nil && (got == nil || *got != *want) }
-
-// applyTo returns a VF with the changed VLAN and QoS.
-func (c VFChange) applyTo(got VF) VF {
-	if c.VLAN != nil {
-		got.QinQ = c.QinQ
-		if got.VLAN = *c.VLAN; got.VLAN == 0 {
-			got.QoS = 0
-		}
-	}
-	if c.QoS != nil {
-		got.QoS = *c.QoS
-	}
-	return got
-}
-
-func (n *Netns) setVLAN(pf netlink.Link, id int, want VF) error {
-	if want.QinQ {
-		return n.handle.LinkSetVfVlanQosProto(pf, id, want.VLAN, want.QoS, unix.ETH_P_8021AD)
-	}
-	return n.handle.LinkSetVfVlanQos(pf, id, want.VLAN, want.QoS)
 }

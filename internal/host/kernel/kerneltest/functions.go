@@ -272,21 +272,7 @@ func (m *Machine) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
 	if err != nil {
 		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
 	}
-	if change.VLAN != nil {
-		f.vf.QinQ = change.QinQ
-		if f.vf.VLAN = *change.VLAN; f.vf.VLAN == 0 {
-			f.vf.QoS = 0
-		}
-	}
-	if change.QoS != nil {
-		f.vf.QoS = *change.QoS
-	}
-	if change.Trust != nil {
-		f.vf.Trust = new(*change.Trust)
-	}
-	if change.Spoof != nil {
-		f.vf.Spoof = new(*change.Spoof)
-	}
+	f.vf = change.Apply(f.vf)
 	if change.MAC != nil {
 		f.vf.MAC, f.adminMAC = slices.Clone(change.MAC), nil
 		if strings.Trim(change.MAC.String(), "0:") != "" {
