@@ -443,7 +443,7 @@ func (c *Claims) beginAdopted(rec *journal.Record, body record.Claim) error {
 		}
 	}
 	if err := begin(rec, body, c.cfg.Boot); err != nil {
-		return fmt.Errorf("record claim %s: %w: %w", nameOf(body), errNoRecord, err)
+		return fmt.Errorf("%w: %w", errNoRecord, err)
 	}
 	return nil
 }

@@ -23,9 +23,15 @@ import (
 
 // prepare sets up a claim's devices. It is idempotent and rolls back on error.
 func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) ([]kubeletplugin.Device, error) {
-	l, err := c.prepareLocked(ctx, claim, driver)
+	if claim.Status.Allocation == nil {
+		return nil, &Error{Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, Field: "status.allocation", Reason: "the claim is not allocated"}
+	}
+	if _, err := consumer(claim); err != nil && len(driverResults(claim, driver)) > 0 {
+		return nil, err
+	}
+	l, err := c.reconcile(ctx, claim, driver)
 	if busy, ok := errors.AsType[*BusyError](err); ok && c.awaitRelease(ctx, busy.HolderUID) {
-		l, err = c.prepareLocked(ctx, claim, driver)
+		l, err = c.reconcile(ctx, claim, driver)
 	}
 	if err != nil {
 		return nil, err
@@ -36,6 +42,34 @@ func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, 
 	return c.kubeletDevices(claim, driver, l)
 }
 
+// reconcile makes a claim's record and devices match its allocation. It holds the record's lock, so
+// only ipamNetwork makes API requests here.
+func (c *Claims) reconcile(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	rec, l, err := c.acquire(ctx, claim.UID)
+	if err != nil {
+		return claimState{}, err
+	}
+	defer rec.Close() //nolint:errcheck // the writes have been checked
+	same := isReservedFor(claim, podOf(l.body)) && sameDevices(l.body, claim, driver)
+	switch {
+	case l.phase == none:
+		return c.create(ctx, rec, claim, driver)
+	case same && l.phase == ready && l.sameBoot:
+		c.reservations.setNotReady(claim.UID, nil) // left by an Unprepare that failed before changing anything
+		c.putRows(l)
+		return l, c.repair(ctx, l)
+	case same && (l.phase == ready || l.phase == preparing && l.body.Kept):
+		return c.setUpAgain(ctx, rec, l)
+	}
+	// The record is incomplete or describes an earlier allocation. Undoing removes it and its lock.
+	if err := errors.Join(c.undo(ctx, rec, l), rec.Close()); err != nil {
+		return claimState{}, fmt.Errorf("clean up after an earlier attempt: %w", err)
+	}
+	return c.reconcile(ctx, claim, driver)
+}
+
 // awaitRelease waits for a running operation on another claim and reports whether that claim
 // is then released. The kubelet's own retry would take a minute or more.
 func (c *Claims) awaitRelease(ctx context.Context, uid types.UID) bool {
@@ -43,64 +77,6 @@ func (c *Claims) awaitRelease(ctx context.Context, uid types.UID) bool {
 	defer cancel()
 	rec, l, err := c.acquire(ctx, uid)
 	return err == nil && rec.Close() == nil && l.phase == none
-}
-
-// prepareLocked is the part of prepare that holds the record lock. Only ipamNetwork makes API
-// requests here.
-func (c *Claims) prepareLocked(ctx context.Context, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
-	if claim.Status.Allocation == nil {
-		return claimState{}, &Error{Claim: types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, Field: "status.allocation", Reason: "the claim is not allocated"}
-	}
-	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
-	defer cancel()
-	if _, err := consumer(claim); err != nil && len(driverResults(claim, driver)) > 0 {
-		return claimState{}, err
-	}
-	for {
-		l, again, err := c.prepareOnce(ctx, claim, driver)
-		if !again {
-			return l, err
-		}
-	}
-}
-
-// prepareOnce prepares a claim, or rolls back a stale record and asks to be called again. Rolling back
-// removes the record, so its lock must be taken again.
-func (c *Claims) prepareOnce(
-	ctx context.Context, claim *resourceapi.ResourceClaim, driver string,
-) (l claimState, again bool, err error) {
-	rec, l, err := c.acquire(ctx, claim.UID)
-	if err != nil {
-		return claimState{}, false, err
-	}
-	defer rec.Close() //nolint:errcheck // the writes have been checked
-	same := isReservedFor(claim, podOf(l.body)) && sameDevices(l.body, claim, driver)
-	switch {
-	case same && l.phase == ready && l.sameBoot:
-		c.reservations.setNotReady(claim.UID, nil) // left by an Unprepare that failed before changing anything
-		c.putRows(l)
-		return l, false, c.repair(ctx, l)
-	case same && (l.phase == ready || l.phase == preparing && l.body.Kept):
-		l, err = c.setUpAgain(ctx, rec, l)
-		return l, false, err
-	case l.phase == none:
-		l, err = c.prepareNew(ctx, rec, claim, driver)
-		return l, false, err
-	}
-	// The record is incomplete or describes an earlier allocation.
-	if err := c.undo(ctx, rec, l); err != nil {
-		return claimState{}, false, fmt.Errorf("clean up after an earlier attempt: %w", err)
-	}
-	return claimState{}, true, nil
-}
-
-// prepareNew prepares a claim that has no record.
-func (c *Claims) prepareNew(ctx context.Context, rec *journal.Record, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
-	p, err := c.plan(claim, driver)
-	if err != nil || len(p.body.Devices) == 0 {
-		return claimState{body: p.body}, err
-	}
-	return c.setUp(ctx, rec, p)
 }
 
 func (c *Claims) plan(claim *resourceapi.ResourceClaim, driver string) (claimPlan, error) {
@@ -141,35 +117,36 @@ func sameDevices(body record.Claim, claim *resourceapi.ResourceClaim, driver str
 	return true
 }
 
-// setUp executes a plan and rolls back on error.
-func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) (claimState, error) {
-	uid := types.UID(p.body.UID)
-	err := c.admit(p.body)
-	if err == nil {
+// create prepares a claim that has no record, and rolls back on error.
+func (c *Claims) create(ctx context.Context, rec *journal.Record, claim *resourceapi.ResourceClaim, driver string) (claimState, error) {
+	p, err := c.plan(claim, driver)
+	if err != nil || len(p.body.Devices) == 0 {
+		return claimState{body: p.body}, err
+	}
+	if err = c.admit(p.body); err == nil {
 		err = c.planAddresses(ctx, &p)
 	}
 	if err == nil {
 		err = c.inspect(&p)
 	}
+	if err == nil {
+		err = begin(rec, p.body, c.cfg.Boot)
+	}
 	if err != nil {
-		c.reservations.release(uid)
+		c.reservations.release(claim.UID)
 		return claimState{}, err
 	}
-	if err := begin(rec, p.body, c.cfg.Boot); err != nil {
-		c.reservations.release(uid)
-		return claimState{}, fmt.Errorf("record claim %s: %w", nameOf(p.body), err)
-	}
-	err = c.setUpAll(ctx, rec, p.body, p.devices)
+	err = c.setUp(ctx, rec, p)
 	l, stateErr := decodeState(rec.State(), c.cfg.Boot)
-	if err = errors.Join(err, stateErr); err == nil {
-		c.reservations.setNotReady(uid, nil)
-		c.putRows(l)
-		c.cfg.Log.InfoContext(ctx, "prepared claim", "claim", nameOf(p.body).String(), "claim_uid", uid, "devices", len(p.devices))
-		return l, nil
+	if err = errors.Join(err, stateErr); err != nil {
+		undoing, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+		defer cancel()
+		return claimState{}, errors.Join(err, c.undo(undoing, rec, l))
 	}
-	undoing, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
-	defer cancel()
-	return claimState{}, errors.Join(err, c.undo(undoing, rec, l))
+	c.reservations.setNotReady(claim.UID, nil)
+	c.putRows(l)
+	c.cfg.Log.InfoContext(ctx, "prepared claim", "claim", nameOf(p.body).String(), "claim_uid", claim.UID, "devices", len(p.devices))
+	return l, nil
 }
 
 // inspect saves each device's original state and rejects conflicting interface names.
@@ -204,60 +181,57 @@ func (c *Claims) inspect(p *claimPlan) error {
 
 func begin(rec *journal.Record, body record.Claim, boot string) error {
 	data, err := json.Marshal(body)
+	if err == nil {
+		err = rec.Begin(journal.Intent{PodUID: string(podOf(body)), Boot: boot, Body: data})
+	}
 	if err != nil {
-		return err
-	}
-	return rec.Begin(journal.Intent{PodUID: string(podOf(body)), Boot: boot, Body: data})
-}
-
-// setUpAll leases addresses, sets up the devices in order and marks the record done.
-func (c *Claims) setUpAll(ctx context.Context, rec *journal.Record, body record.Claim, devices []device.Device) error {
-	if err := c.leaseAddresses(ctx, rec, &body); err != nil {
-		return err
-	}
-	for i, d := range body.Devices {
-		if err := c.setUpOne(ctx, rec, i, d, devices[i]); err != nil {
-			return &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Reason: "setup failed", Err: err}
-		}
-	}
-	if err := rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
-		return fmt.Errorf("record that claim %s is prepared: %w", nameOf(body), err)
+		return fmt.Errorf("record claim %s: %w", nameOf(body), err)
 	}
 	return nil
 }
 
-func (c *Claims) setUpOne(ctx context.Context, rec *journal.Record, i int, d record.Device, dev device.Device) error {
-	m, err := c.manager(d)
+// setUp leases addresses, sets up the devices in order and marks the record done.
+func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) error {
+	if err := c.leaseAddresses(ctx, rec, &p.body); err != nil {
+		return err
+	}
+	for i, d := range p.body.Devices {
+		var result []byte
+		err := record.AppendOnce(rec, journal.Phase{Phase: journal.Attempting, Item: i})
+		if err == nil {
+			result, err = c.configure(ctx, d, p.devices[i])
+		}
+		if err == nil {
+			err = record.AppendOnce(rec, journal.Phase{Phase: journal.Done, Item: i, Result: result})
+		}
+		if err != nil {
+			return &Error{Claim: nameOf(p.body), Request: d.Request, Device: d.Name, Reason: "setup failed", Err: err}
+		}
+	}
+	if err := rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
+		return fmt.Errorf("record that claim %s is prepared: %w", nameOf(p.body), err)
+	}
+	return nil
+}
+
+// configure calls a device's manager and returns the encoded record.Prepared.
+func (c *Claims) configure(ctx context.Context, d record.Device, dev device.Device) ([]byte, error) {
+	m := c.cfg.Managers[dev.Manager()]
+	dev, err := m.Setup(ctx, dev, d.Config, d.Saved)
 	if err != nil {
-		return err
-	}
-	if err := record.AppendOnce(rec, journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
-		return err
-	}
-	dev, err = m.Setup(ctx, dev, d.Config, d.Saved)
-	if err != nil {
-		return err
-	}
-	prepared := record.Prepared{IfName: d.Config.PodIfName}
-	if prepared.Dev, err = json.Marshal(dev); err != nil {
-		return err
+		return nil, err
 	}
 	onHost := m.HostState(dev, d.Saved)
-	if prepared.IfName == "" {
-		prepared.IfName = onHost.Name
-	}
-	prepared.MAC = onHost.MAC.String()
-	if link, err := m.Link(host(), dev, d.Saved); err == nil {
-		prepared.MAC = link.MAC.String() // Setup may have just created the link
-	}
+	prepared := record.Prepared{IfName: cmp.Or(d.Config.PodIfName, onHost.Name), MAC: onHost.MAC.String()}
 	if link, _ := device.LinkConfig(d.Config); link.MAC != nil {
 		prepared.MAC = link.MAC.String()
+	} else if link, err := m.Link(host(), dev, d.Saved); err == nil {
+		prepared.MAC = link.MAC.String() // Setup may have just created the link
 	}
-	result, err := json.Marshal(prepared)
-	if err != nil {
-		return err
+	if prepared.Dev, err = json.Marshal(dev); err != nil {
+		return nil, err
 	}
-	return record.AppendOnce(rec, journal.Phase{Phase: journal.Done, Item: i, Result: result})
+	return json.Marshal(prepared)
 }
 
 // repair reapplies settings that a prepared claim's devices have lost.
@@ -271,10 +245,7 @@ func (c *Claims) repair(ctx context.Context, l claimState) error {
 // putRows replaces a claim's reservation with allocation rows.
 func (c *Claims) putRows(l claimState) {
 	for i, d := range l.body.Devices {
-		data := d.Dev
-		if p, ok := l.prepared[i]; ok {
-			data = p.Dev
-		}
+		data := l.device(i)
 		_, dev, err := c.restore(d, data)
 		if err != nil {
 			c.reportUnreadable(l.body, err)

@@ -143,9 +143,7 @@ func remaining(l claimState) claimState {
 	left.body.Devices, left.prepared = nil, nil
 	for i, d := range l.body.Devices {
 		if l.touched[i] {
-			if p, ok := l.prepared[i]; ok {
-				d.Dev = p.Dev
-			}
+			d.Dev = l.device(i)
 			left.body.Devices = append(left.body.Devices, d)
 		}
 	}
@@ -170,7 +168,7 @@ func (c *Claims) setUpAgain(ctx context.Context, rec *journal.Record, l claimSta
 	if err := c.renewIntent(ctx, rec, &p, rebooted); err != nil {
 		return l, err
 	}
-	if err := c.setUpAll(ctx, rec, p.body, p.devices); err != nil {
+	if err := c.setUp(ctx, rec, p); err != nil {
 		return l, err
 	}
 	l, err := decodeState(rec.State(), c.cfg.Boot)

@@ -104,7 +104,10 @@ func (c *Claims) free(ctx context.Context, rec *journal.Record, l claimState) er
 		if !l.touched[i] {
 			continue
 		}
-		if err := c.freeOne(ctx, rec, i, d, l); err != nil {
+		record.TryAppend(rec, journal.Phase{Phase: journal.Undoing, Item: i}, c.cfg.Log)
+		if m, dev, err := c.restore(d, l.device(i)); err != nil { // retrying cannot help and would block pod deletion
+			c.reportUnreadable(l.body, fmt.Errorf("released without restoring its settings: %w", err))
+		} else if err := m.Free(ctx, dev, d.Config, d.Saved); err != nil {
 			errs = append(errs, &Error{Claim: nameOf(l.body), Request: d.Request, Device: d.Name, Reason: "release failed", Err: err})
 			continue
 		}
@@ -122,20 +125,6 @@ func (c *Claims) free(ctx context.Context, rec *journal.Record, l claimState) er
 		return errors.Join(append(errs, unrecorded...)...)
 	}
 	return nil
-}
-
-func (c *Claims) freeOne(ctx context.Context, rec *journal.Record, i int, d record.Device, l claimState) error {
-	data := d.Dev
-	if p, ok := l.prepared[i]; ok {
-		data = p.Dev
-	}
-	m, dev, err := c.restore(d, data)
-	if err != nil { // retrying cannot help and would block pod deletion
-		c.reportUnreadable(l.body, fmt.Errorf("released without restoring its settings: %w", err))
-		return nil
-	}
-	record.TryAppend(rec, journal.Phase{Phase: journal.Undoing, Item: i}, c.cfg.Log)
-	return m.Free(ctx, dev, d.Config, d.Saved)
 }
 
 // reportUnreadable reports a recorded device that no manager can decode.

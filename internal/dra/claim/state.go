@@ -33,6 +33,14 @@ type claimState struct {
 	releaseStart time.Time               // zero until the first attempt to release
 }
 
+// device returns the JSON of a device, as prepared if its Setup has finished.
+func (l *claimState) device(i int) json.RawMessage {
+	if p, ok := l.prepared[i]; ok {
+		return p.Dev
+	}
+	return l.body.Devices[i].Dev
+}
+
 // overdue reports whether the release has been failing for releaseGrace.
 func (l *claimState) overdue() bool {
 	return !l.releaseStart.IsZero() && time.Since(l.releaseStart) >= releaseGrace

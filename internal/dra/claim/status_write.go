@@ -25,7 +25,7 @@ import (
 func (c *Claims) writeStatus(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) {
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	err := c.writeOnce(limited, claim, l)
+	err := c.putEntries(limited, claim, l)
 	if err == nil {
 		return
 	}
@@ -55,8 +55,8 @@ func isForbidden(err error) bool {
 	})
 }
 
-// writeOnce adds the driver's entries to the status with at most one successful write.
-func (c *Claims) writeOnce(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) error {
+// putEntries adds the driver's entries to the status with at most one successful write.
+func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClaim, l claimState) error {
 	var entries []resourceapi.AllocatedDeviceStatus
 	var errs []error
 	for i, d := range l.body.Devices {
@@ -104,7 +104,7 @@ func (c *Claims) writeAgain(ctx context.Context, name types.NamespacedName, uid 
 		return nil
 	}
 	if err == nil {
-		err = c.writeOnce(ctx, claim, l)
+		err = c.putEntries(ctx, claim, l)
 	}
 	if err != nil {
 		err = fmt.Errorf("write the status of claim %s: %w", name, err)

@@ -56,7 +56,7 @@ func (c *Claims) passOn(ctx context.Context, uid, from, to types.UID, consumers 
 		l.body.PodUIDs, l.body.Kept = []string{string(to)}, true
 		dropAddresses(&l.body) // a lease names its pod
 		if err := begin(rec, l.body, c.cfg.Boot); err != nil {
-			return fmt.Errorf("record claim %s: %w", nameOf(l.body), err)
+			return err
 		}
 		c.tokensChanged(uid)
 	default:

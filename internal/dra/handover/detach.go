@@ -32,7 +32,7 @@ func (h *Handover) DetachIf(ctx context.Context, sandboxID string, ended func() 
 		return nil
 	}
 	if _, broken := errors.AsType[*journal.CorruptError](err); broken {
-		return h.detachLocked(ctx, journal.Key(sandboxID), nil) // reports and quarantines the record
+		return h.returnLinks(ctx, journal.Key(sandboxID), nil) // reports and quarantines the record
 	}
 	if err != nil || body == nil {
 		return err
@@ -46,7 +46,7 @@ func (h *Handover) DetachIf(ctx context.Context, sandboxID string, ended func() 
 	if !ended() {
 		return nil
 	}
-	return h.detachLocked(ctx, journal.Key(sandboxID), nil)
+	return h.returnLinks(ctx, journal.Key(sandboxID), nil)
 }
 
 // Return moves a claim's links to the host from whichever sandbox has them. If Config.Ready already
@@ -70,12 +70,12 @@ func (h *Handover) Return(ctx context.Context, claimUID, podUID string) error {
 			return err
 		}
 		defer unlock()
-		return h.detachLocked(ctx, key, of)
+		return h.returnLinks(ctx, key, of)
 	})
 }
 
-// detachLocked opens a record and calls rollback. The caller holds the pod's lock.
-func (h *Handover) detachLocked(ctx context.Context, key journal.Key, chosen func(record.Link) bool) (err error) {
+// returnLinks opens a record and calls rollback. The caller holds the pod's lock.
+func (h *Handover) returnLinks(ctx context.Context, key journal.Key, chosen func(record.Link) bool) (err error) {
 	rec, _, err := h.openRecord(ctx, func() (*journal.Record, error) { return h.records.TryAcquire(key) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -244,7 +244,7 @@ func (h *Handover) Recover(ctx context.Context) error {
 			return err
 		}
 		defer unlock()
-		return h.detachLocked(ctx, key, nil)
+		return h.returnLinks(ctx, key, nil)
 	})
 }
 

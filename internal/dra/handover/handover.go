@@ -227,7 +227,10 @@ func (h *Handover) Attach(ctx context.Context, s Sandbox) (given []AttachedLink,
 	if err := h.resolveSalvaged(rec, s, ns, rows, lost); err != nil {
 		return nil, err
 	}
-	return h.attachLocked(ctx, rec, s, ns, rows)
+	if body := finishedIn(rec.State(), ns); body != nil {
+		return h.verify(ctx, rec, *body, rows)
+	}
+	return h.moveLinks(ctx, rec, s, ns, rows)
 }
 
 // Stopped returns ErrSandboxGone for a sandbox whose namespace no longer exists, or else nil. Join it
@@ -239,12 +242,8 @@ func (h *Handover) Stopped(s Sandbox) error {
 	return nil
 }
 
-func (h *Handover) attachLocked(
-	ctx context.Context, rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation,
-) (given []AttachedLink, err error) {
-	if body := finishedIn(rec.State(), ns); body != nil {
-		return h.verify(ctx, rec, *body, rows)
-	}
+// moveLinks undoes an unfinished hand-over to the sandbox and makes a new one.
+func (h *Handover) moveLinks(ctx context.Context, rec *journal.Record, s Sandbox, ns kernel.Namespace, rows []device.Allocation) (given []AttachedLink, err error) {
 	if _, err := h.undo(ctx, rec, nil); err != nil {
 		return nil, fmt.Errorf("undo an earlier hand-over to sandbox %s: %w", s.ID, err)
 	}
@@ -360,7 +359,7 @@ func (h *Handover) detachOthers(ctx context.Context, s Sandbox) error {
 		if s.Yields && h.namespaceExists(body.Namespace) {
 			return fmt.Errorf("sandbox %s: %w", key, ErrElsewhere)
 		}
-		if err := h.detachLocked(ctx, key, nil); err != nil {
+		if err := h.returnLinks(ctx, key, nil); err != nil {
 			return fmt.Errorf("take devices back from sandbox %s of the same pod: %w", key, err)
 		}
 		return nil
