@@ -17,10 +17,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/agent/config"
@@ -49,33 +47,12 @@ import (
 
 // Kernel is the part of package kernel that the driver uses. Tests substitute a fake.
 type Kernel interface {
-	Functions() ([]kernel.Function, error)
-	Function(addr kernel.PCIAddr) (kernel.Function, error)
-	SetNumVFs(pf kernel.PCIAddr, n int) error
-	Links(ns kernel.Namespace) ([]kernel.Link, error)
-	Link(ns kernel.Namespace, name string) (kernel.Link, error)
-	LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error)
-	LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error)
-	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
-	SetUp(ns kernel.Namespace, index int, up bool) error
-	Rename(ns kernel.Namespace, index int, name string) error
-	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
-	AddDummy(ns kernel.Namespace, name string) (kernel.Link, error)
-	Remove(ns kernel.Namespace, index int) error
-	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
-	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
-	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
-	NamespaceID(path string) (uint64, error)
-	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
+	sriov.Kernel
+	dummy.Kernel
+	hostnic.Kernel
+	handover.Kernel
 	CheckSysctl(s kernel.Sysctl) error
-	MACWasSet(name string) bool
-	CheckVFIO(f kernel.Function) error
-	Rebind(addr kernel.PCIAddr, driver string) error
-	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
-	MoveRDMA(name string, from, to kernel.Namespace) error
-	Unplugged(parent string) bool
-	Watch(ctx context.Context, changed func()) error
-	Close() error
+	io.Closer
 }
 
 // Driver serves the ResourceClaims of one node.
@@ -171,6 +148,7 @@ func (d *Driver) run(ctx context.Context, r *components) {
 	d.mu.Lock()
 	d.components = r
 	d.mu.Unlock()
+	d.onNRIConnection(false)
 	var parts sync.WaitGroup
 	parts.Go(func() { d.teardown.run(ctx, r.handover, d.log) })
 	for _, part := range []interface {
@@ -221,81 +199,60 @@ func (d *Driver) build() (r *components, err error) {
 		return nil, err
 	}
 	open = append(open, r.pfRecords)
+	claimAPI := claims.New(api, d.cfg.NodeName)
+	r.driver = driver.New(driver.Config{
+		Node: d.cfg.NodeName, StateDir: d.cfg.StateDir, KubeletDir: d.cfg.NetworkDriver.KubeletDir, CDIDir: d.cfg.NetworkDriver.CDIDir,
+		Client: api, Store: d.store, Allocations: claimAPI, Agent: d, Log: d.log,
+	})
 	kinds := d.buildManagers(r)
 	r.handover, err = handover.New(handover.Config{
 		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Known: d.recovered,
-		Ready:   func(pod types.UID) error { return r.claims.Ready(pod) },
-		Refresh: func(rows []device.Allocation) error { return r.claims.RefreshCDI(rows) },
 		Observe: func(operation string, _ int, took time.Duration, err error) { d.observeCall(operation, took, err) }, Log: d.log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	open = append(open, r.handover)
-	claimAPI := claims.New(api, d.cfg.NodeName)
 	r.claims, err = claim.New(claim.Config{
 		Node: d.cfg.NodeName, Driver: v2alpha1.DefaultDriverName, StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store,
 		API: claimAPI, Events: r.events, Handover: r.handover, IPAM: d.ipam, Log: d.log,
-		CDIDir: d.cfg.NetworkDriver.CDIDir, CheckSysctl: r.host.CheckSysctl,
-		AllowVFIO: func(pool string) bool { return r.driver.AllowsVFIO(pool) },
-		Observe:   func(o claim.Outcome) { d.observeCall(o.Call, o.Took, o.Err) },
+		CDIDir: d.cfg.NetworkDriver.CDIDir, CheckSysctl: r.host.CheckSysctl, Pools: r.driver,
+		Observe: func(o claim.Outcome) { d.observeCall(o.Call, o.Took, o.Err) },
 	})
 	if err != nil {
 		return nil, err
 	}
 	open = append(open, r.claims)
 	claimAPI.FoundElsewhere = r.claims.AdoptAbandoned
-	r.driver = d.buildDriver(r, api, claimAPI, kinds)
+	r.handover.Connect(r.claims)
 	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, Conn: d.cluster.Conn(), Changed: r.driver.Configure, Log: d.log})
 	if err != nil {
 		return nil, err
 	}
+	r.driver.Connect(kinds, r.claims, r.follower)
 	r.nri = nri.New(nri.Config{
 		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Handover: guardedHandover{r.handover, d}, Known: d.recovered,
-		Without: d.onMissingDevice(r), Connected: d.onNRIConnection(r), Log: d.log,
+		Without: d.onMissingDevice, Connected: d.onNRIConnection, Log: d.log,
 	})
 	return r, nil
 }
 
-// buildDriver creates the component that registers with the kubelet and publishes ResourceSlices.
-func (d *Driver) buildDriver(r *components, api kubernetes.Interface, claimAPI *claims.Client, kinds []driver.Kind) *driver.Driver {
-	return driver.New(driver.Config{
-		Node: d.cfg.NodeName, StateDir: d.cfg.StateDir, KubeletDir: d.cfg.NetworkDriver.KubeletDir, Client: api, Store: d.store,
-		Kinds: kinds, CDIDir: d.cfg.NetworkDriver.CDIDir,
-		Plugin:    func(name string) kubeletplugin.DRAPlugin { return r.claims.Plugin(name) },
-		Recover:   func(ctx context.Context) error { return d.recover(ctx, r) },
-		Elsewhere: claimAPI.Elsewhere,
-		SetStatus: func(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, all []metav1.Condition) error {
-			return r.follower.SetStatus(ctx, of, all)
-		},
-		Observe:    func(o publish.Outcome) { d.metrics.Published(o.Devices, o.Published, o.Took, o.Err) },
-		Registered: d.onRegistration,
-		Log:        d.log,
-	})
-}
-
 // onNRIConnection tracks the NRI connection. With CNI disabled, NRI is the only way to move devices
 // into pods, so a missing connection is reported in the node config's status.
-func (d *Driver) onNRIConnection(r *components) func(bool) {
-	note := func(ok bool) {
-		d.metrics.Runtime(ok)
-		var err error
-		if !ok && !d.cfg.CNI.Enabled {
-			err = fmt.Errorf("not connected, so pods would start without their devices; enable NRI in the container runtime, with socket %s", d.cfg.NetworkDriver.NRISocket)
-		}
-		r.driver.Report("the runtime's NRI", err)
+func (d *Driver) onNRIConnection(connected bool) {
+	d.metrics.Runtime(connected)
+	var err error
+	if !connected && !d.cfg.CNI.Enabled {
+		err = fmt.Errorf("not connected, so pods would start without their devices; enable NRI in the container runtime, with socket %s", d.cfg.NetworkDriver.NRISocket)
 	}
-	note(false)
-	return note
+	d.running().driver.Report("the runtime's NRI", err)
 }
 
 // onMissingDevice reports a pod that is running without a claimed device.
-func (d *Driver) onMissingDevice(r *components) func(namespace, name, uid string, err error) {
-	return func(namespace, name, uid string, err error) {
-		d.metrics.WithoutDevice()
-		r.events.Event(corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: namespace, Name: name, UID: types.UID(uid)},
-			corev1.EventTypeWarning, "WithoutDevice", "The pod runs without a device that it claimed; recreate the pod. Cause: "+err.Error())
-	}
+func (d *Driver) onMissingDevice(namespace, name, uid string, err error) {
+	d.metrics.WithoutDevice()
+	d.running().events.Event(corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: namespace, Name: name, UID: types.UID(uid)},
+		corev1.EventTypeWarning, "WithoutDevice", "The pod runs without a device that it claimed; recreate the pod. Cause: "+err.Error())
 }
 
 // buildManagers creates the device managers. Add a new kind of device here.
@@ -326,8 +283,9 @@ func (d *Driver) buildManagers(r *components) []driver.Kind {
 	}
 }
 
-// recover loads the state left by the previous agent: claims first, then handovers.
-func (d *Driver) recover(ctx context.Context, r *components) error {
+// Recover loads the state left by the previous agent: claims first, then handovers.
+func (d *Driver) Recover(ctx context.Context) error {
+	r := d.running()
 	if err := r.claims.Recover(ctx); err != nil {
 		d.ready.Set(readiness.NetworkDriver, false, err.Error())
 		return err
@@ -340,8 +298,13 @@ func (d *Driver) recover(ctx context.Context, r *components) error {
 	return nil
 }
 
-// onRegistration updates readiness. Early failures are ignored because the kubelet may be restarting.
-func (d *Driver) onRegistration(s kubelet.Status) {
+// Published records a publication of ResourceSlices in the metrics.
+func (d *Driver) Published(o publish.Outcome) {
+	d.metrics.Published(o.Devices, o.Published, o.Took, o.Err)
+}
+
+// Registered updates readiness. Early failures are ignored because the kubelet may be restarting.
+func (d *Driver) Registered(s kubelet.Status) {
 	d.metrics.Registered(s.Registered)
 	switch {
 	case s.Registered:

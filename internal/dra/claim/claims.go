@@ -78,6 +78,11 @@ type returner interface {
 	Return(ctx context.Context, claimUID, podUID string) error
 }
 
+// pools is implemented by *driver.Driver.
+type pools interface {
+	Pool(name string) v2alpha1.DevicePool
+}
+
 // Outcome describes one operation on one claim, for metrics.
 type Outcome struct {
 	Call    string // "prepare", "unprepare", "status"
@@ -100,8 +105,7 @@ type Config struct {
 	IPAM     IPAM
 	// CDIDir is the runtime's directory for CDI specs. It must exist to be used.
 	CDIDir string
-	// AllowVFIO reports whether a pool permits driver and vhostNet. Nil permits none.
-	AllowVFIO func(pool string) bool
+	Pools  pools
 	// CheckSysctl, if set, validates a sysctl against the running kernel.
 	CheckSysctl func(kernel.Sysctl) error
 	Observe     func(Outcome) // optional

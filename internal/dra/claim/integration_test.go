@@ -15,7 +15,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	resourceapi "k8s.io/api/resource/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -91,18 +90,17 @@ func (w *testNode) start(t *testing.T) {
 	}
 	if w.handover, err = handover.New(handover.Config{
 		StateDir: w.dir, Managers: managers, Store: w.rows, Kernel: w.machine, Log: log,
-		Ready:   func(pod types.UID) error { return w.Ready(pod) },
-		Refresh: func(rows []device.Allocation) error { return w.RefreshCDI(rows) },
 	}); err != nil {
 		t.Fatal(err)
 	}
 	if w.Claims, err = New(Config{
 		Node: node, Driver: driver, StateDir: w.dir, Boot: w.boot, Managers: managers,
 		Store: w.rows, API: w.api, Events: w.api, Handover: w.handover, Log: log,
-		CDIDir: w.dir, CheckSysctl: w.machine.CheckSysctl, AllowVFIO: func(pool string) bool { return pool == "sriov-pool" },
+		CDIDir: w.dir, CheckSysctl: w.machine.CheckSysctl, Pools: w,
 	}); err != nil {
 		t.Fatal(err)
 	}
+	w.handover.Connect(w.Claims)
 	if w.ipam != nil {
 		w.cfg.IPAM = w.ipam()
 	}
@@ -131,6 +129,11 @@ func (w *testNode) start(t *testing.T) {
 	}
 	<-w.rows.Initialized()
 	w.plugin = w.Plugin(driver)
+}
+
+// Pool gives only sriov-pool the administrator's permissions.
+func (w *testNode) Pool(name string) v2alpha1.DevicePool {
+	return v2alpha1.DevicePool{AllowVFIO: name == "sriov-pool"}
 }
 
 // vfClaim is basicClaim for the fake kernel's first VF.

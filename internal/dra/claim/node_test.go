@@ -92,7 +92,6 @@ func (n *modelNode) start() {
 	n.managers = map[device.ManagerType]device.Manager{device.SRIOV: sriov.New(sriov.Config{Kernel: n.machine, Log: log})}
 	n.handover, err = handover.New(handover.Config{
 		StateDir: n.dir, Managers: n.managers, Store: n.rows, Kernel: n.machine, Log: log,
-		Ready: func(pod types.UID) error { return n.claims.Ready(pod) },
 	})
 	if err != nil {
 		n.t.Fatal(err)
@@ -104,6 +103,7 @@ func (n *modelNode) start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	n.handover.Connect(n.claims)
 	n.scan()
 	// Injected failures are retried later.
 	if err := errors.Join(n.claims.Recover(n.t.Context()), n.handover.Recover(n.t.Context())); err != nil && !strings.Contains(err.Error(), injected) {

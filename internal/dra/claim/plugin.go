@@ -22,10 +22,8 @@ type Plugin struct {
 	driver string
 }
 
-var _ kubeletplugin.DRAPlugin = (*Plugin)(nil)
-
 // Plugin returns the kubelet plugin for a driver name.
-func (c *Claims) Plugin(driver string) *Plugin {
+func (c *Claims) Plugin(driver string) kubeletplugin.DRAPlugin {
 	c.scheduleFirstSync(driver, 0)
 	return &Plugin{claims: c, driver: driver}
 }

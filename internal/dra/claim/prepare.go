@@ -269,7 +269,7 @@ func (c *Claims) admit(body record.Claim) error {
 			errs = append(errs, &Error{Claim: nameOf(body), Request: d.Request, Device: d.Name, Field: field, Reason: reason, Err: err})
 		}
 		if field := vfioParameter(d.Config); field != "" {
-			if c.cfg.AllowVFIO == nil || !c.cfg.AllowVFIO(d.Pool) {
+			if !c.cfg.Pools.Pool(d.Pool).AllowVFIO {
 				reject(field, "not allowed in pool "+d.Pool+"; an administrator must set allowVFIO on the pool", nil)
 			} else if err := unix.Access(c.cfg.CDIDir, unix.W_OK); err != nil {
 				reject(field, "the agent cannot write to the CDI directory "+c.cfg.CDIDir+" (networkDriver.cdiDir)", err)

@@ -25,6 +25,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -330,7 +331,7 @@ func (a *cluster) devices(c *resourceapi.ResourceClaim) []resourceapi.AllocatedD
 // rig is an agent with fake hardware. start restarts it.
 type rig struct {
 	*Claims
-	plugin *Plugin
+	plugin kubeletplugin.DRAPlugin
 	dir    string
 	boot   string
 	hw     *hardware

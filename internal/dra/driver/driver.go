@@ -4,10 +4,10 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -30,41 +30,54 @@ type Kind struct {
 	Configure func(v2alpha1.DeviceManagerConfigs)
 }
 
-// Still rechecks the claims that Config.Elsewhere found, and returns the devices they still hold.
+// Still rechecks the claims that Elsewhere found, and returns the devices they still hold.
 type Still = func(context.Context) (map[string]string, error)
+
+// allocations is implemented by *claims.Client.
+type allocations interface {
+	// Elsewhere returns the node's devices that are allocated under a previous driver's pools; see
+	// publish.Config. It runs once per registration, and still is polled while any remain.
+	Elsewhere(ctx context.Context, driver string) (devices map[string]string, still Still, err error)
+}
+
+// agent is implemented by *netdriver.Driver.
+type agent interface {
+	Recover(ctx context.Context) error // restores prepared claims; retried until it succeeds
+	Published(publish.Outcome)
+	Registered(kubelet.Status)
+}
+
+// claims is implemented by *claim.Claims.
+type claims interface {
+	Plugin(driver string) kubeletplugin.DRAPlugin
+}
+
+// nodeConfig is implemented by *nodeconfig.Follower.
+type nodeConfig interface {
+	SetStatus(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) error
+}
 
 // Config holds the dependencies of a Driver.
 type Config struct {
-	Node       string
-	StateDir   string
-	KubeletDir string
-	CDIDir     string // see kubelet.Config
-	Client     kubernetes.Interface
-	Kinds      []Kind
-	Store      *state.Store
-
-	// Plugin returns the kubelet plugin for a driver name.
-	Plugin func(driver string) kubeletplugin.DRAPlugin
-	// Recover restores prepared claims. It is retried with backoff until it succeeds.
-	Recover func(ctx context.Context) error
-	// Elsewhere returns the node's devices that are allocated under a previous driver's pools; see
-	// publish.Config. It runs once per registration, and still is polled while any remain.
-	Elsewhere func(ctx context.Context, driver string) (devices map[string]string, still Still, err error)
-	// SetStatus writes a configuration's conditions. It is retried with backoff.
-	SetStatus func(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) error
-	// Observe receives each publisher result and Registered each registration change. Both are
-	// optional.
-	Observe    func(publish.Outcome)
-	Registered func(kubelet.Status)
-
-	Log *slog.Logger
+	Node        string
+	StateDir    string
+	KubeletDir  string
+	CDIDir      string // see kubelet.Config
+	Client      kubernetes.Interface
+	Store       *state.Store
+	Allocations allocations
+	Agent       agent
+	Log         *slog.Logger
 }
 
 // Driver is the network driver of a node.
 type Driver struct {
-	cfg   Config
-	wake  wake.Signal // the configuration changed
-	dirty wake.Signal // the configuration must be saved
+	cfg        Config
+	kinds      []Kind
+	claims     claims
+	nodeConfig nodeConfig
+	wake       wake.Signal // the configuration changed
+	dirty      wake.Signal // the configuration must be saved
 
 	mu            sync.Mutex
 	configured    bool                                    // Configure was called
@@ -81,16 +94,15 @@ type Driver struct {
 
 // New returns a Driver that does nothing until Run.
 func New(cfg Config) *Driver {
-	if cfg.Observe == nil {
-		cfg.Observe = func(publish.Outcome) {}
-	}
-	if cfg.Registered == nil {
-		cfg.Registered = func(kubelet.Status) {}
-	}
 	return &Driver{
 		cfg: cfg, wake: wake.New(), dirty: wake.New(), status: wake.New(),
 		problems: map[string]error{}, registrations: map[string]kubelet.Status{},
 	}
+}
+
+// Connect adds the parts that themselves depend on the driver. Call it before Run.
+func (d *Driver) Connect(kinds []Kind, c claims, n nodeConfig) {
+	d.kinds, d.claims, d.nodeConfig = kinds, c, n
 }
 
 func (d *Driver) String() string { return "network driver" }
@@ -167,7 +179,7 @@ func (d *Driver) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { d.writeStatus(ctx) })
-	for _, k := range d.cfg.Kinds {
+	for _, k := range d.kinds {
 		parts.Go(func() { d.manage(ctx, k) })
 	}
 	d.configureKinds()
@@ -185,7 +197,7 @@ func (d *Driver) recover(ctx context.Context) bool {
 		d.mu.Unlock()
 		d.status.Raise()
 	}
-	ok := retry(ctx, func() error { return d.cfg.Recover(ctx) }, func(err error, pause time.Duration) {
+	ok := retry(ctx, func() error { return d.cfg.Agent.Recover(ctx) }, func(err error, pause time.Duration) {
 		d.cfg.Log.Warn("cannot recover prepared claims; retrying", "error", err, "next", pause)
 		set(fmt.Errorf("recover prepared claims: %w", err))
 	})
@@ -209,13 +221,17 @@ func (d *Driver) configureKinds() {
 	if spec := d.activeSpec(); spec != nil && spec.DeviceManagerConfigs != nil {
 		part = *spec.DeviceManagerConfigs
 	}
-	for _, k := range d.cfg.Kinds {
+	for _, k := range d.kinds {
 		k.Configure(part)
 	}
 }
 
-// AllowsVFIO reports whether the active configuration sets allowVFIO on a pool.
-func (d *Driver) AllowsVFIO(pool string) bool {
-	spec := d.activeSpec()
-	return spec != nil && slices.ContainsFunc(spec.Pools, func(p v2alpha1.DevicePool) bool { return p.Name == pool && p.AllowVFIO })
+// Pool returns a pool of the active configuration, or the zero value.
+func (d *Driver) Pool(name string) v2alpha1.DevicePool {
+	for _, p := range cmp.Or(d.activeSpec(), defaults()).Pools {
+		if p.Name == name {
+			return p
+		}
+	}
+	return v2alpha1.DevicePool{}
 }

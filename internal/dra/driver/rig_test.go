@@ -24,7 +24,9 @@ import (
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/device/devicetest"
 	"github.com/weftnet/weft/internal/dra/driver"
+	"github.com/weftnet/weft/internal/dra/kubelet"
 	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
+	"github.com/weftnet/weft/internal/dra/publish"
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/eventually"
 )
@@ -132,32 +134,9 @@ func (r *rig) run() {
 	r.store = store
 	r.driver = driver.New(driver.Config{
 		Node: node, StateDir: r.dir, KubeletDir: r.kubelet.Dir(), Client: r.client, Store: store,
-		Kinds:  []driver.Kind{{Manager: m, Configure: m.configure}},
-		Plugin: func(string) kubeletplugin.DRAPlugin { return plugin{} },
-		Recover: func(context.Context) error {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.recovered++
-			if r.recover == nil {
-				store.Restored()
-			}
-			return r.recover
-		},
-		Elsewhere: func(context.Context, string) (map[string]string, driver.Still, error) {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return map[string]string{"dummy1": "old"}, r.still, r.elsewhere
-		},
-		SetStatus: func(_ context.Context, _ *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) error {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			if r.statusErr == nil {
-				r.conditions = conditions
-			}
-			return r.statusErr
-		},
-		Log: slog.New(slog.DiscardHandler),
+		Allocations: r, Agent: r, Log: slog.New(slog.DiscardHandler),
 	})
+	r.driver.Connect([]driver.Kind{{Manager: m, Configure: m.configure}}, r, r)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- r.driver.Run(ctx) }()
@@ -171,6 +150,35 @@ func (r *rig) run() {
 		})
 	}
 	r.t.Cleanup(r.stop)
+}
+
+func (r *rig) Plugin(string) kubeletplugin.DRAPlugin { return plugin{} }
+func (r *rig) Published(publish.Outcome)             {}
+func (r *rig) Registered(kubelet.Status)             {}
+
+func (r *rig) Recover(context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.recovered++
+	if r.recover == nil {
+		r.store.Restored()
+	}
+	return r.recover
+}
+
+func (r *rig) Elsewhere(context.Context, string) (map[string]string, driver.Still, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return map[string]string{"dummy1": "old"}, r.still, r.elsewhere
+}
+
+func (r *rig) SetStatus(_ context.Context, _ *v2alpha1.CiliumNetworkDriverNodeConfig, conditions []metav1.Condition) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.statusErr == nil {
+		r.conditions = conditions
+	}
+	return r.statusErr
 }
 
 // config returns a configuration with count dummy devices.

@@ -183,7 +183,7 @@ func (d *Driver) setActiveName(name string) {
 	now := d.registrations[name]
 	d.mu.Unlock()
 	if before != "" && before != name {
-		d.cfg.Registered(now)
+		d.cfg.Agent.Registered(now)
 		d.status.Raise()
 	}
 }
@@ -199,7 +199,7 @@ func (d *Driver) start(ctx context.Context, id identity) *session {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &session{id: id, cancel: cancel}
 	log := d.cfg.Log.With("driver", id.driver)
-	a := newDesiredSlices(d.cfg.Plugin(id.driver))
+	a := newDesiredSlices(d.claims.Plugin(id.driver))
 	r := kubelet.New(kubelet.Config{
 		Driver: id.driver, Node: d.cfg.Node, Dir: d.cfg.KubeletDir, CDIDir: d.cfg.CDIDir, Client: d.cfg.Client,
 		Plugin: a, Interval: id.interval, Timeout: id.timeout, MaxAttempts: id.attempts,
@@ -243,7 +243,7 @@ func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *s
 	var elsewhere map[string]string
 	var still Still
 	ok := retry(ctx, func() (err error) {
-		elsewhere, still, err = d.cfg.Elsewhere(ctx, s.id.driver)
+		elsewhere, still, err = d.cfg.Allocations.Elsewhere(ctx, s.id.driver)
 		return err
 	}, func(err error, pause time.Duration) {
 		log.Warn("cannot list existing allocations, so no devices are published; retrying", "error", err, "next", pause)
@@ -301,7 +301,7 @@ func (d *Driver) registered(driver string, s kubelet.Status) {
 	active := driver == d.activeName
 	d.mu.Unlock()
 	if active {
-		d.cfg.Registered(s)
+		d.cfg.Agent.Registered(s)
 		d.status.Raise()
 	}
 }
@@ -314,7 +314,7 @@ func (d *Driver) observed(driver string, o publish.Outcome) {
 	}
 	d.mu.Unlock()
 	if active {
-		d.cfg.Observe(o)
+		d.cfg.Agent.Published(o)
 		d.status.Raise()
 	}
 }

@@ -107,7 +107,7 @@ func (d *Driver) writeStatus(ctx context.Context) {
 		if config, v := d.statusInput(); config != nil {
 			now := conditions(v)
 			if of == nil || of.UID != config.UID || !equality.Semantic.DeepEqual(last, now) {
-				if err := d.cfg.SetStatus(ctx, config, now); err == nil {
+				if err := d.nodeConfig.SetStatus(ctx, config, now); err == nil {
 					last, of = now, config
 					backoff.Reset()
 				} else {

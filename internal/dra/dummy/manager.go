@@ -16,8 +16,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// machine is the subset of kernel.Machine that the manager uses.
-type machine interface {
+// Kernel is the subset of kernel.Machine that the manager uses.
+type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	AddDummy(ns kernel.Namespace, name string) (kernel.Link, error)
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
@@ -29,7 +29,7 @@ type machine interface {
 // Config configures a Manager. Kernel and Log are required.
 type Config struct {
 	Spec   v2alpha1.DummyConfig // Configure replaces it
-	Kernel machine
+	Kernel Kernel
 	// Prepared optionally returns the claimed devices, which stay in the inventory when the count is
 	// lowered.
 	Prepared func() []string

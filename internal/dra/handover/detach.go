@@ -49,7 +49,7 @@ func (h *Handover) DetachIf(ctx context.Context, sandboxID string, ended func() 
 	return h.returnLinks(ctx, journal.Key(sandboxID), nil)
 }
 
-// Return moves a claim's links to the host from whichever sandbox has them. If Config.Ready already
+// Return moves a claim's links to the host from whichever sandbox has them. If claims.Ready already
 // rejects the pod, no link enters it afterwards.
 func (h *Handover) Return(ctx context.Context, claimUID, podUID string) error {
 	// Wait for an Attach that passed Ready but has not written its record yet.

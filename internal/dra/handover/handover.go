@@ -22,8 +22,8 @@ import (
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// machine is the subset of kernel.Machine that the package uses.
-type machine interface {
+// Kernel is the subset of kernel.Machine that the package uses.
+type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
 	SetUp(ns kernel.Namespace, index int, up bool) error
@@ -39,19 +39,21 @@ type store interface {
 	OfPod(uid types.UID) []device.Allocation
 }
 
+// claims is implemented by *claim.Claims.
+type claims interface {
+	Ready(pod types.UID) error // can veto a hand-over; must not block
+	RefreshCDI(rows []device.Allocation) error
+}
+
 // Config holds the dependencies of a Handover.
 type Config struct {
 	StateDir string
 	Managers map[device.ManagerType]device.Manager
 	Store    store
-	Kernel   machine
+	Kernel   Kernel
 	// Known, if set, is closed when claim recovery has finished. Until then, pods with a claim record
 	// are rejected.
 	Known <-chan struct{}
-	// Ready, if set, can veto a hand-over; see claim.Claims.Ready. It must not block.
-	Ready func(pod types.UID) error
-	// Refresh, if set, runs before devices are handed over; see claim.Claims.RefreshCDI.
-	Refresh func(rows []device.Allocation) error
 	// Observe, if set, is called after each "attach", "detach" and "return".
 	Observe func(operation string, links int, took time.Duration, err error)
 	Log     *slog.Logger
@@ -60,6 +62,7 @@ type Config struct {
 // Handover moves links between the host and sandboxes. It is safe for concurrent use.
 type Handover struct {
 	cfg     Config
+	claims  claims // optional
 	records *journal.Store
 	pods    keyedMutex // serializes operations per pod
 }
@@ -110,6 +113,9 @@ func New(cfg Config) (*Handover, error) {
 	records.Salvaging(salvage)
 	return &Handover{cfg: cfg, records: records}, nil
 }
+
+// Connect adds the claims, which themselves depend on the Handover. Call it before any other method.
+func (h *Handover) Connect(c claims) { h.claims = c }
 
 // Close closes the journal.
 func (h *Handover) Close() error { return h.records.Close() }
@@ -284,8 +290,8 @@ func (h *Handover) rows(podUID string, filed bool) (rows []device.Allocation, er
 			rows = append(rows, row)
 		}
 	}
-	if h.cfg.Ready != nil { // even without rows, because a record may be unreadable
-		return rows, h.cfg.Ready(types.UID(podUID))
+	if h.claims != nil { // even without rows, because a record may be unreadable
+		return rows, h.claims.Ready(types.UID(podUID))
 	}
 	return rows, nil
 }
@@ -293,8 +299,8 @@ func (h *Handover) rows(podUID string, filed bool) (rows []device.Allocation, er
 // recheckRows repeats rows under the pod's lock. Ready is also checked first: a release that starts
 // later waits for the lock in Return, and a finished one has left no rows.
 func (h *Handover) recheckRows(podUID string, filed bool) ([]device.Allocation, error) {
-	if h.cfg.Ready != nil {
-		if err := h.cfg.Ready(types.UID(podUID)); err != nil {
+	if h.claims != nil {
+		if err := h.claims.Ready(types.UID(podUID)); err != nil {
 			return nil, err
 		}
 	}

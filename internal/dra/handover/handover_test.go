@@ -35,6 +35,7 @@ const pf kernel.PCIAddr = "0000:03:00.0"
 type rig struct {
 	t        *testing.T
 	machine  *kerneltest.Machine
+	ready    readyFunc // optional; see with
 	store    *state.Store
 	managers map[device.ManagerType]device.Manager
 	dir      string
@@ -390,7 +391,7 @@ func TestReturnMeetsAttach(t *testing.T) {
 					synctest.Wait() // finished or blocked
 				})
 				r.with(func(cfg *handover.Config) {
-					cfg.Ready = func(types.UID) error {
+					r.ready = func(types.UID) error {
 						now := freed
 						if when == "before its turn" {
 							free()

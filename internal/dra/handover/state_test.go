@@ -36,8 +36,17 @@ func (r *rig) with(edit func(*handover.Config)) {
 	h, err := handover.New(cfg)
 	must(r.t, err)
 	r.t.Cleanup(func() { h.Close() })
+	if r.ready != nil {
+		h.Connect(r.ready)
+	}
 	r.h = h
 }
+
+// readyFunc stands in for the claims.
+type readyFunc func(types.UID) error
+
+func (f readyFunc) Ready(pod types.UID) error            { return f(pod) }
+func (f readyFunc) RefreshCDI([]device.Allocation) error { return nil }
 
 // refused checks that all calls for the pod fail, instead of reporting no devices.
 func (r *rig) refused(s handover.Sandbox, want string) {
@@ -121,7 +130,7 @@ func TestNotReady(t *testing.T) {
 	r.nodes(1, "c2", "p1")
 	notYet := errors.New("VLAN not set yet")
 	r.with(func(cfg *handover.Config) {
-		cfg.Ready = func(pod types.UID) error {
+		r.ready = func(pod types.UID) error {
 			if pod == "p1" {
 				return notYet
 			}
@@ -279,7 +288,7 @@ func TestPodWithoutDevice(t *testing.T) {
 	close(known)
 	r.with(func(cfg *handover.Config) {
 		cfg.Known, cfg.Store = known, rows
-		cfg.Ready = func(types.UID) error { ready++; return unready }
+		r.ready = func(types.UID) error { ready++; return unready }
 		cfg.Observe = func(string, int, time.Duration, error) { t.Error("the call was counted as a hand-over") }
 	})
 	s, _ := r.sandbox("s1")
@@ -364,7 +373,7 @@ func TestReleasedDuringAttach(t *testing.T) {
 			freeing = nil
 		}}
 		asked := 0
-		cfg.Ready = func(types.UID) error {
+		r.ready = func(types.UID) error {
 			if asked++; asked == 1 {
 				defer func() { freeing = device.ErrFreed }()
 			}

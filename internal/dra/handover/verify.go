@@ -69,10 +69,10 @@ func (h *Handover) moveAgain(ctx context.Context, rec *journal.Record, body reco
 }
 
 func (h *Handover) repair(ctx context.Context, rows []device.Allocation) error {
-	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil || h.cfg.Refresh == nil {
+	if err := device.Repair(ctx, h.cfg.Managers, rows); err != nil || h.claims == nil {
 		return err
 	}
-	return h.cfg.Refresh(rows)
+	return h.claims.RefreshCDI(rows)
 }
 
 // checkUnused protects a whole NIC that the host has started using since Prepare.

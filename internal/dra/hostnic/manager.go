@@ -25,8 +25,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// machine is the subset of kernel.Machine that the manager uses.
-type machine interface {
+// Kernel is the subset of kernel.Machine that the manager uses.
+type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
 	Unplugged(parent string) bool
@@ -36,7 +36,7 @@ type machine interface {
 
 // Config configures a Manager. Only Report is optional.
 type Config struct {
-	Kernel   machine
+	Kernel   Kernel
 	Prepared func(name string) bool         // whether a claim holds the device
 	Report   func(ifName string, err error) // see rescan.Config
 	Log      *slog.Logger

@@ -17,8 +17,8 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// machine is the subset of kernel.Machine that the manager uses.
-type machine interface {
+// Kernel is the subset of kernel.Machine that the manager uses.
+type Kernel interface {
 	Functions() ([]kernel.Function, error)
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
 	SetNumVFs(pf kernel.PCIAddr, n int) error
@@ -47,7 +47,7 @@ type Provisioned interface {
 // Config configures a Manager. Kernel, Provisioned and Log are required.
 type Config struct {
 	Spec        v2alpha1.SRIOVConfig // Configure replaces it
-	Kernel      machine
+	Kernel      Kernel
 	Provisioned Provisioned
 	// InUse optionally reports whether a claim or CNI attachment holds a VF, and which.
 	InUse func(addr kernel.PCIAddr) (bool, string)
