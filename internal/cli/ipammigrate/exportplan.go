@@ -34,7 +34,8 @@ func planExport(s *snapshot, o Options) *exportPlan {
 	}
 	p.emptyPools()
 	p.checkNative()
-	stored, reported := p.readLeases(), s.reported()
+	stored := p.readLeases()
+	reported := s.reported(stored)
 	s.checkSpaces(stored, reported)
 	for _, u := range slices.Concat(stored, reported) {
 		if !p.exported[u.address] && !u.leaving {

@@ -35,7 +35,7 @@ func planImport(s *snapshot, earlier map[string]pod, o Options) *importPlan {
 	}
 	p.readPools()
 	p.readReservations()
-	reported := s.reported()
+	reported := s.reported(p.stored)
 	s.checkSpaces(p.stored, reported)
 	for _, u := range p.merge(slices.Concat(p.stored, reported)) {
 		delete(p.orphans, u.address)
@@ -122,6 +122,8 @@ func (p *importPlan) merge(all []use) []use {
 			merged[u.address] = first
 		case !ok, first.leaving:
 			merged[u.address] = u
+		case !u.leaving && u.unconfirmed && !first.unconfirmed:
+			p.problemf("%s belongs to pod %s, as whereabouts confirms, but the network-status of pod %s also lists it; delete pod %[3]s", u.address, first.holder.Pod, u.holder.Pod)
 		case !u.leaving:
 			p.problemf("%s is assigned to both pod %s and pod %s; delete one of them", u.address, first.holder.Pod, u.holder.Pod)
 		}

@@ -100,6 +100,9 @@ func (m *migration) check(ctx context.Context, plan func(*snapshot)) error {
 			})
 		}
 		if first != nil || len(s.problems) == 0 {
+			for _, warning := range s.warnings {
+				fmt.Fprintln(m.Out, "warning:", warning)
+			}
 			return s.err()
 		}
 		first = slices.Sorted(slices.Values(s.problems))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -54,11 +55,11 @@ func aNAD(name, keys string) object {
 	return object{rest.NADs(), fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q},"spec":{"config":%q}}`, name, config)}
 }
 
-// aPod reports ip on the network lan.
+// aPod requests the network lan and reports ip on it.
 func aPod(name, ip string) object {
 	status := fmt.Sprintf(`[{"name":"ns/lan","interface":"net1","ips":[%q]}]`, ip)
-	return object{rest.Pods(), fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q,"uid":"uid-%[1]s","annotations":{%q:%q}},
-		"spec":{"nodeName":"node-1"},"status":{"phase":"Running"}}`, name, statusAnnotation, status)}
+	return object{rest.Pods(), fmt.Sprintf(`{"metadata":{"namespace":"ns","name":%q,"uid":"uid-%[1]s","annotations":{%q:"lan",%q:%q}},
+		"spec":{"nodeName":"node-1"},"status":{"phase":"Running"}}`, name, plan.NetworksAnnotation, plan.StatusAnnotation, status)}
 }
 
 func aPool(name, subnet, offset, pod string) object {
@@ -88,11 +89,15 @@ type planCase struct {
 	options          Options
 	want             []string
 	problem          string
+	warnings         int
 }
 
 func (c planCase) check(t *testing.T, s *snapshot, got []string) {
 	t.Helper()
 	slices.Sort(got)
+	if len(s.warnings) != c.warnings {
+		t.Errorf("warnings are %q, want %d", s.warnings, c.warnings)
+	}
 	if c.problem != "" {
 		if len(s.problems) != 1 || !strings.Contains(s.problems[0], c.problem) {
 			t.Errorf("problems are %q, want one with %q", s.problems, c.problem)
@@ -118,9 +123,19 @@ func TestPlanImport(t *testing.T) {
 			cluster: objects{lanPool, namedPool.with("ns/a", "ns/b"), podA, aPod("b", "")},
 			want:    []string{"10.0.0.1 (network_name x) uid-b c", "10.0.0.1 uid-a c"},
 		},
-		"shared static address": {cluster: objects{aNAD("lan", `"range":"10.0.0.0/24","addresses":[{"address":"10.0.0.1/24"}]`), podA, aPod("b", "10.0.0.1")}},
-		"duplicate in status":   {cluster: objects{lan, lanPool, podA, aPod("b", "10.0.0.1")}, problem: "10.0.0.1 is assigned to both pod ns/a and pod ns/b"},
-		"duplicate in pools":    {cluster: objects{lanPool, aPool("10.0.0.0-25", "10.0.0.0/25", "1", "b"), podA, aPod("b", "")}, problem: "both pod ns/a and pod ns/b"},
+		"shared static address":    {cluster: objects{aNAD("lan", `"range":"10.0.0.0/24","addresses":[{"address":"10.0.0.1/24"}]`), podA, aPod("b", "10.0.0.1")}},
+		"duplicate in status":      {cluster: objects{lan, lanPool, podA, aPod("b", "10.0.0.1")}, problem: "10.0.0.1 belongs to pod ns/a, as whereabouts confirms, but the network-status of pod ns/b"},
+		"duplicate only in status": {cluster: objects{lan, podA, aPod("b", "10.0.0.1")}, problem: "10.0.0.1 is assigned to both pod ns/a and pod ns/b"},
+		"status of a network that the pod does not request": {
+			cluster: objects{lan, lanPool, podA, aPod("b", "10.0.0.1").with(`:"lan"`, `:"other"`), aPod("c", "10.0.0.3").with(`:"lan"`, `:""`)},
+			want:    []string{"10.0.0.1 uid-a c ns/lan"}, warnings: 2,
+		},
+		"more addresses than requests": {
+			cluster: objects{lan, podA.with(`10.0.0.1`, `10.0.0.1\",\"10.0.0.2\",\"10.0.0.3`)},
+			want:    []string{"10.0.0.1 uid-a ns/lan"}, warnings: 1,
+		},
+		"confirmed without a request": {cluster: objects{lan, lanPool, podA.with(`:"lan"`, `:""`)}, want: []string{"10.0.0.1 uid-a c ns/lan"}},
+		"duplicate in pools":          {cluster: objects{lanPool, aPool("10.0.0.0-25", "10.0.0.0/25", "1", "b"), podA, aPod("b", "")}, problem: "both pod ns/a and pod ns/b"},
 		"reused from a terminating pod": {
 			cluster: objects{lan, lanPool, podA, aPod("b", "10.0.0.1").with(`"uid"`, `"deletionTimestamp":"now","uid"`)},
 			want:    []string{"10.0.0.1 uid-a c ns/lan"},

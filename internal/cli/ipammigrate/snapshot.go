@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -19,13 +18,10 @@ import (
 	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
-
-const statusAnnotation = "k8s.v1.cni.cncf.io/network-status"
 
 // address is an IP address in a space.
 type address struct {
@@ -52,6 +48,8 @@ type use struct {
 	network string // namespace/name of the NAD, if known
 	// leaving means that the pod is being deleted, and may have released the address already.
 	leaving bool
+	// unconfirmed means that only the pod's annotation says so.
+	unconfirmed bool
 }
 
 // subnet is one range of a NAD.
@@ -93,6 +91,7 @@ type snapshot struct {
 	subnets      []subnet       // with ipam.type whereabouts
 	native       []subnet       // with ipam.type weft-ipam
 	problems     []string
+	warnings     []string
 }
 
 func (s *snapshot) problemf(format string, args ...any) {
@@ -165,53 +164,6 @@ func (s *snapshot) addNetwork(n nad, flatFile []byte) {
 		}
 		for _, r := range c.Ranges {
 			*into = append(*into, subnet{r, c, name, cmp.Or(conf.Name, n.Name)})
-		}
-	}
-}
-
-// reported returns the dynamic addresses of whereabouts networks in the pods' network-status.
-func (s *snapshot) reported() []use {
-	byNetwork := map[string][]subnet{}
-	for _, n := range s.subnets {
-		byNetwork[n.network] = append(byNetwork[n.network], n)
-	}
-	var all []use
-	for _, name := range slices.Sorted(maps.Keys(s.pods)) {
-		p := s.pods[name]
-		var entries []netstatus.Entry
-		_ = json.Unmarshal([]byte(p.Metadata.Annotations[statusAnnotation]), &entries) // it only adds to the stored entries
-		for _, e := range entries {
-			if !strings.Contains(e.Name, "/") {
-				e.Name = p.Metadata.Namespace + "/" + e.Name
-			}
-			for _, text := range e.IPs {
-				ip, _ := netip.ParseAddr(text)
-				for _, n := range byNetwork[e.Name] {
-					if n.Contains(ip) {
-						all = append(all, use{address{n.config.Space, ip}, p.holder("", e.Interface), n.network, p.Metadata.DeletionTimestamp != ""})
-					}
-				}
-			}
-		}
-	}
-	return all
-}
-
-// checkSpaces finds networks whose addresses are stored under another network_name than the NAD's.
-func (s *snapshot) checkSpaces(stored, reported []use) {
-	type key struct {
-		pod, ifName string
-		ip          netip.Addr
-	}
-	spaces := map[key][]string{}
-	for _, u := range stored {
-		k := key{u.holder.Pod.UID, u.holder.Interface, u.ip}
-		spaces[k] = append(spaces[k], u.space)
-	}
-	for _, u := range reported {
-		if got := spaces[key{u.holder.Pod.UID, u.holder.Interface, u.ip}]; len(got) > 0 && !slices.Contains(got, u.space) {
-			s.problemf("network %s has network_name %q, but the address of pod %s is stored under %q; pass whereabouts.conf with --flat-file, or recreate the pod",
-				u.network, u.space, u.holder.Pod, got[0])
 		}
 	}
 }
