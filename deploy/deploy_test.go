@@ -166,10 +166,10 @@ func TestLicence(t *testing.T) {
 	}
 }
 
-// There is one object of each kind, and their references match.
+// There is one object of each kind, besides the role for users, and their references match.
 func TestObjects(t *testing.T) {
 	m := load(t)
-	if len(m.accounts) != 1 || len(m.configs) != 1 || len(m.roles) != 1 || len(m.bindings) != 1 || len(m.agents) != 1 || len(m.crds) != 1 ||
+	if len(m.accounts) != 1 || len(m.configs) != 1 || len(m.roles) != 2 || len(m.bindings) != 1 || len(m.agents) != 1 || len(m.crds) != 1 ||
 		len(m.policies) != 1 || len(m.bound) != 1 {
 		t.Fatalf("manifests: %+v", m)
 	}
@@ -191,6 +191,9 @@ func TestObjects(t *testing.T) {
 	role := rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: m.roles[0].Name}
 	if d := cmp.Diff(role, binding.RoleRef); d != "" {
 		t.Errorf("role (-want +got):\n%s", d)
+	}
+	if users := m.roles[1]; users.Labels["rbac.authorization.k8s.io/aggregate-to-view"] != "true" {
+		t.Errorf("role %s has the labels %v, want it aggregated to view", users.Name, users.Labels)
 	}
 }
 

@@ -84,3 +84,31 @@ subjects:
   - kind: ServiceAccount
     name: weft-operator
     namespace: kube-system
+---
+# Lets users with the view, edit or admin role read the IPAMClaims in their namespaces.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weft-ipam-view
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [get, list, watch]
+---
+# Lets users with the edit or admin role give up an address. Writing a claim would let them choose one.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weft-ipam-edit
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+rules:
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [delete]

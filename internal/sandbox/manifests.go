@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cli/input"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
@@ -71,7 +70,7 @@ func writeManifests(set *manifests.Set) error {
 	for _, n := range set.NADs {
 		list.Items = append(list.Items, object{
 			APIVersion: "k8s.cni.cncf.io/v1", Kind: "NetworkAttachmentDefinition", Spec: spec{n.Config},
-			Metadata: metadata{n.Ref.Namespace, n.Ref.Name, "", map[string]string{plan.ResourceNameAnnotation: n.ResourceName}},
+			Metadata: metadata{n.Ref.Namespace, n.Ref.Name, "", n.NAD.Annotations()},
 		})
 	}
 	data, err := json.Marshal(list)

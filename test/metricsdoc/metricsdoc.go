@@ -2,6 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package metricsdoc compares the reference page of the metrics with a registry.
+//
+// test/compat records the page's rows for each release, so a changed label fails one of the two.
 package metricsdoc
 
 import (

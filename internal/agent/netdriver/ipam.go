@@ -12,6 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/dra/ipamnet"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Leases allocates the addresses of claims.
@@ -21,17 +22,17 @@ type Leases = claim.Leases
 func (d *Driver) UseIPAM(leases Leases) { d.ipam.Leases = leases }
 
 // networkConfig reads a NAD from the API server, because the kubelet can call before the cache has synced.
-func (d *Driver) networkConfig(ctx context.Context, namespace, name string) (string, error) {
+func (d *Driver) networkConfig(ctx context.Context, namespace, name string) (string, tenant.Rules, error) {
 	nad, found, err := d.cluster.LiveNAD(ctx, namespace, name)
 	switch {
 	case err != nil:
-		return "", err
+		return "", tenant.Rules{}, err
 	case !found:
-		return "", fmt.Errorf("NetworkAttachmentDefinition %s/%s does not exist; create it or correct the name", namespace, name)
+		return "", tenant.Rules{}, fmt.Errorf("NetworkAttachmentDefinition %s/%s does not exist; create it or correct the name", namespace, name)
 	case nad.Broken != "":
-		return "", fmt.Errorf("NetworkAttachmentDefinition %s/%s: spec.config: %s", namespace, name, nad.Broken)
+		return "", tenant.Rules{}, fmt.Errorf("NetworkAttachmentDefinition %s/%s: spec.config: %s", namespace, name, nad.Broken)
 	}
-	return nad.Config, nil
+	return nad.Config, tenant.RulesOf(nad.Annotations), nil
 }
 
 // isolation interprets the agent's namespace keys as weft-cni does.

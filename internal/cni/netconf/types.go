@@ -6,6 +6,8 @@ package netconf
 import (
 	"encoding/json"
 	"time"
+
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Conf is Weft's own CNI configuration with defaults applied. Keys describes the fields.
@@ -32,18 +34,20 @@ type Conf struct {
 	RuntimeConfig          map[string]json.RawMessage // the runtime's capability arguments, unmodified
 	Log                    Log
 
-	AgentSocket     string
-	AgentSocketSet  bool // agentSocket was set explicitly
-	Manifests       string
-	StateDir        string
-	Timeout         time.Duration
-	DelegateLimit   int // 0 selects the default policy
-	Strict          bool
-	KubeletDir      string
-	KubeletDirSet   bool   // kubeletDir was set explicitly
-	DevicePluginDir string // empty unless set explicitly
-	DeviceInfoDir   string
-	PrimaryConf     string
+	AgentSocket    string
+	AgentSocketSet bool // agentSocket was set explicitly
+	Manifests      string
+	StateDir       string
+	Timeout        time.Duration
+	DelegateLimit  int // 0 selects the default policy
+	Strict         bool
+	// ForbiddenRequests applies to every network that a pod requests.
+	ForbiddenRequests []tenant.Request
+	KubeletDir        string
+	KubeletDirSet     bool   // kubeletDir was set explicitly
+	DevicePluginDir   string // empty unless set explicitly
+	DeviceInfoDir     string
+	PrimaryConf       string
 
 	ConcurrentPlugins []string
 

@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // fixture describes the inputs of Make. Zero fields have the defaults of test/conformance.
@@ -29,6 +30,7 @@ type fixture struct {
 	args      string
 	nads      map[string]string // in addition to default/neta and other/netb
 	resources map[string]string // resourceName annotations
+	rules     map[string]string // annotations of every NAD
 	files     map[plan.Need]plan.File
 	devices   map[string][]string
 	reserved  []string
@@ -90,7 +92,7 @@ func (w *fixture) lookUp(at plan.NADRef) plan.NAD {
 			"other/netb":   `{"cniVersion":"1.0.0","type":"pc"}`,
 		}[key]
 	}
-	return plan.NAD{Found: ok, Config: config, ResourceName: w.resources[key]}
+	return plan.NAD{Found: ok, Config: config, ResourceName: w.resources[key], Rules: tenant.RulesOf(w.rules)}
 }
 
 // make supplies the inputs that Make requests until it returns a plan or an error.

@@ -24,9 +24,9 @@ func Make(in Input) (Output, error) {
 		p.object = "pod " + in.Pod.Namespace + "/" + in.Pod.Name
 	}
 	stages := [][]func(){
-		{p.checkSandbox, p.readAnnotations},                                // needs no lookups
-		{p.resolve, p.matchAttached, p.assignNames, p.assignGateways},      // may request NADs, files and devices
-		{p.assignDevices, p.requestAddresses, p.checkSize, p.setArguments}, // needs all of them
+		{p.checkSandbox, p.readAnnotations},                                          // needs no lookups
+		{p.resolve, p.matchAttached, p.checkTenant, p.assignNames, p.assignGateways}, // may request NADs, files and devices
+		{p.assignDevices, p.requestAddresses, p.checkSize, p.setArguments},           // needs all of them
 	}
 	for i, stage := range stages {
 		for _, step := range stage {

@@ -13,6 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // defaultVersion is used for networks without cniVersion. Old and new plugins accept it, and
@@ -237,6 +238,9 @@ func (p *planner) noNAD(from string, at NADRef) {
 
 func (p *planner) decodeNAD(r *resolved, nad NAD) {
 	object := "NetworkAttachmentDefinition " + r.label
+	if _, err := nad.Rules.Forbidden(); err != nil {
+		p.errs = append(p.errs, cnierr.New(cnierr.Config, object, "annotation "+tenant.ForbiddenAnnotation, "%w", err))
+	}
 	if strings.TrimSpace(nad.Config) != "" {
 		network, err := netconf.ParseNetwork([]byte(nad.Config), object)
 		r.network = network

@@ -11,6 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Annotations of pods and NADs.
@@ -87,6 +88,19 @@ type NAD struct {
 	Found        bool
 	Config       string // spec.config, "" when absent
 	ResourceName string // the resourceName annotation
+	Rules        tenant.Rules
+}
+
+// NewNAD returns a NAD that exists.
+func NewNAD(config string, annotations map[string]string) NAD {
+	return NAD{Found: true, Config: config, ResourceName: annotations[ResourceNameAnnotation], Rules: tenant.RulesOf(annotations)}
+}
+
+// Annotations returns the annotations that NewNAD reads.
+func (n NAD) Annotations() map[string]string {
+	annotations := n.Rules.Annotations()
+	annotations[ResourceNameAnnotation] = n.ResourceName
+	return annotations
 }
 
 // Need identifies host files that weft-cni must read for the plan:

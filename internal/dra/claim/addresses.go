@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Leases is implemented by *lease.Allocator.
@@ -32,8 +33,8 @@ type Leases interface {
 type IPAM struct {
 	Leases    Leases // nil if IPAM is disabled
 	Isolation ipamnet.Isolation
-	// Network returns a NetworkAttachmentDefinition's spec.config.
-	Network func(ctx context.Context, namespace, name string) (string, error)
+	// Network returns a NetworkAttachmentDefinition's spec.config and tenant rules.
+	Network func(ctx context.Context, namespace, name string) (string, tenant.Rules, error)
 }
 
 var errIPAMDisabled = errors.New("IPAM is disabled on this node; set ipam.enabled")
@@ -92,9 +93,12 @@ func (c *Claims) addressRequest(ctx context.Context, claimNamespace string, d re
 	if err != nil {
 		return ipam.Request{}, err
 	}
-	config, err := c.cfg.IPAM.Network(ctx, namespace, name)
+	config, rules, err := c.cfg.IPAM.Network(ctx, namespace, name)
 	if err != nil {
 		return ipam.Request{}, err
+	}
+	if err := rules.Admit(claimNamespace); err != nil {
+		return ipam.Request{}, fmt.Errorf("cannot use network %s/%s: %w", namespace, name, err)
 	}
 	request, err := ipamnet.Request(namespace+"/"+name, config, d.Config)
 	if err == nil && request.Sticky && d.Config.PodIfName == "" {

@@ -24,6 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 const leasedParameters = `{"podIfName":"net1","vlan":5,"ipamNetwork":"two"}`
@@ -33,11 +34,12 @@ var networks = map[string]string{
 	"default/two": `"range":"192.0.2.10-192.0.2.11/24"`,
 	"global/dual": `"ipRanges":[{"range":"192.0.2.0/24"},{"range":"2001:db8::/64"}],"gateway":"192.0.2.1","addresses":[{"address":"10.9.0.1/24"}],
 "routes":[{"dst":"10.1.0.0/16","priority":7},{"dst":"10.2.0.0/16","gw":"192.0.2.254"},{"dst":"fd00::/64"}]`,
-	"private/two":    `"range":"192.0.2.0/24"`,
-	"default/bad":    `"range":"192.0.2.0/33"`,
-	"default/flat":   `"range":"192.0.2.0/24","configuration_path":"/flat.conf"`,
-	"default/sticky": `"range":"192.0.2.0/24","sticky":true`,
-	"default/other":  `"range":"192.0.2.0/24","type":"whereabouts"`,
+	"private/two":     `"range":"192.0.2.0/24"`,
+	"global/reserved": `"range":"192.0.2.0/24"`,
+	"default/bad":     `"range":"192.0.2.0/33"`,
+	"default/flat":    `"range":"192.0.2.0/24","configuration_path":"/flat.conf"`,
+	"default/sticky":  `"range":"192.0.2.0/24","sticky":true`,
+	"default/other":   `"range":"192.0.2.0/24","type":"whereabouts"`,
 }
 
 // leaseNode is a testNode with the real allocator on an in-memory store.
@@ -85,8 +87,12 @@ func newLeaseNode(t *testing.T) *leaseNode {
 		})
 		return IPAM{
 			Leases: w.allocator, Isolation: ipamnet.Isolation{Enabled: true, Global: []string{"global"}},
-			Network: func(ctx context.Context, namespace, name string) (string, error) {
-				return `{"type":"macvlan","ipam":{"type":"weft-ipam","order":"lowest",` + networks[namespace+"/"+name] + `}}`, w.api.wait(ctx)
+			Network: func(ctx context.Context, namespace, name string) (string, tenant.Rules, error) {
+				var rules tenant.Rules
+				if name == "reserved" {
+					rules = tenant.RulesOf(map[string]string{tenant.NamespacesAnnotation: "global"})
+				}
+				return `{"type":"macvlan","ipam":{"type":"weft-ipam","order":"lowest",` + networks[namespace+"/"+name] + `}}`, rules, w.api.wait(ctx)
 			},
 		}
 	}
@@ -162,6 +168,7 @@ func TestUnusableNetworkChangesNothing(t *testing.T) {
 	before := w.machine.Snapshot()
 	for network, want := range map[string]string{
 		`"private/two"`:            `ipamNetwork "private/two": namespaceIsolation forbids`,
+		`"global/reserved"`:        `allowed-namespaces does not list namespace "default"`,
 		`"bad"`:                    "NetworkAttachmentDefinition default/bad: ipam.range",
 		`"flat"`:                   "ipam.configuration_path is not supported",
 		`"other"`:                  "ipam.type weft-ipam",

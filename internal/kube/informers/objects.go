@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
+
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Pod is the cached part of a pod. Callers must not modify it.
@@ -48,7 +50,7 @@ type NAD struct {
 	ResourceVersion      string
 	Config               string            // spec.config, "" when absent
 	Broken               string            // why spec.config is unreadable, or ""
-	Annotations          map[string]string // only resourceName
+	Annotations          map[string]string // only resourceName and the tenant rules
 	Deleting             bool
 	// Large is the size in bytes of Config and Annotations if they exceed the cache limits. The cached
 	// NAD then omits Config and oversized Annotations; use LiveNAD to read them.
@@ -70,7 +72,13 @@ const (
 	maxResource = 512
 )
 
-func (n *NAD) size() int { return len(n.Config) + len(n.Annotations[resourceName]) }
+func (n *NAD) size() int {
+	size := len(n.Config)
+	for _, value := range n.Annotations {
+		size += len(value)
+	}
+	return size
+}
 
 func (n *NAD) id() (Ref, string) { return Ref{n.Namespace, n.Name, n.UID}, n.ResourceVersion }
 
@@ -147,8 +155,8 @@ func trimNAD(o any) (*NAD, error) {
 	}
 	row := &NAD{
 		Namespace: unique.Make(n.Namespace).Value(), Name: n.Name, UID: string(n.UID), ResourceVersion: n.ResourceVersion,
-		Config: n.Spec.Config.text, Broken: n.Spec.Config.broken, Annotations: pick(n.Annotations, resourceName),
-		Deleting: n.DeletionTimestamp != nil,
+		Config: n.Spec.Config.text, Broken: n.Spec.Config.broken, Deleting: n.DeletionTimestamp != nil,
+		Annotations: pick(n.Annotations, resourceName, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation),
 	}
 	if size := row.size(); size > MaxKept {
 		row.Large = size
@@ -170,13 +178,12 @@ func (t trimmer) trim(o any) (*NAD, error) {
 
 // shrink drops the fields that LiveNAD can read on demand.
 func (t trimmer) shrink(row *NAD) *NAD {
-	resource := len(row.Annotations[resourceName])
-	if row.Config == "" && resource <= maxResource {
+	if row.Config == "" && row.size() <= maxResource {
 		return row
 	}
 	small := *row
-	small.Large, small.Config = row.size(), ""
-	if resource > maxResource {
+	small.Large, small.Config, small.Annotations = row.size(), "", pick(row.Annotations, resourceName)
+	if small.size() > maxResource {
 		small.Annotations = nil
 	}
 	if t.outline != nil {

@@ -57,3 +57,18 @@ subjects:
   - kind: ServiceAccount
     name: weft-agent
     namespace: kube-system
+---
+# Lets users with the view, edit or admin role read the NADs in their namespaces. No role may write
+# them, because a NAD runs plugins as root.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: weft-view
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: agent
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [get, list, watch]

@@ -119,7 +119,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 		if err := json.Unmarshal(o.Raw, &spec); err != nil {
 			return plan.NAD{}, &cnierr.Error{Code: cnierr.Config, Object: object, Field: "spec.config", Text: oneLine(err), Err: err}
 		}
-		nad = plan.NAD{Found: true, Config: spec.Spec.Config, ResourceName: o.Meta.Annotations[plan.ResourceNameAnnotation]}
+		nad = plan.NewNAD(spec.Spec.Config, o.Meta.Annotations)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -167,7 +167,7 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	case n.Broken != "":
 		return plan.NAD{}, cnierr.New(cnierr.Config, object, "spec.config", "%s", n.Broken)
 	}
-	return plan.NAD{Found: true, Config: n.Config, ResourceName: n.Annotations[plan.ResourceNameAnnotation]}, nil
+	return plan.NewNAD(n.Config, n.Annotations), nil
 }
 
 // Devices merges the pod's device plugin devices with those of its claims.

@@ -268,7 +268,7 @@ func (p *parser) nad(v *fieldReader, top map[string]*yaml.Node, place Place) {
 		v.added = plan.NADRef{Namespace: m.namespace, Name: m.name}
 		p.set.addNAD(NAD{
 			Place: place, Marks: v.marks, Ref: v.added,
-			NAD: plan.NAD{Found: true, Config: config, ResourceName: m.annotations[plan.ResourceNameAnnotation]},
+			NAD: plan.NewNAD(config, m.annotations),
 		})
 	}
 }

@@ -1,0 +1,73 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plan_test
+
+import (
+	"testing"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/tenant"
+)
+
+func TestOnlyAllowedNamespacesUseANetwork(t *testing.T) {
+	for list, allowed := range map[string]bool{"default": true, "a, default,b": true, "a,defaults": false, "other": false, "": false} {
+		for _, w := range []fixture{{networks: "neta"}, {networks: "other/netb"}, {def: "other/netb"}} {
+			w.rules = map[string]string{tenant.NamespacesAnnotation: list}
+			if allowed {
+				mustPlan(t, w)
+				continue
+			}
+			_, err := w.make(t)
+			wantError(t, err, cnierr.Config, "pod default/pod-a", tenant.NamespacesAnnotation, `does not list namespace "default"`)
+		}
+	}
+	// The administrator's own networks are not requests.
+	mustPlan(t, fixture{conf: `"clusterNetwork":"neta","multusNamespace":"default"`, rules: map[string]string{tenant.NamespacesAnnotation: ""}})
+}
+
+func TestForbiddenRequestsAreRefused(t *testing.T) {
+	element := func(member string) fixture { return fixture{networks: `[{"name":"neta",` + member + `}]`} }
+	for _, c := range []struct {
+		forbidden, field string
+		pod              fixture
+	}{
+		{"ips", "[0].ips", element(`"ips":["10.0.0.1/24"]`)},
+		{"ips", "[0].cni-args.ips", element(`"cni-args":{"IPs":["10.0.0.1/24"]}`)},
+		{"mac", "[0].mac", element(`"mac":"02:00:00:00:00:01"`)},
+		{"mac", "[0].cni-args.mac", element(`"cni-args":{"mac":"02:00:00:00:00:01"}`)},
+		{"mac", "[0].infiniband-guid", element(`"infiniband-guid":"02:00:00:00:00:00:00:01"`)},
+		{"cni-args", "[0].cni-args", element(`"cni-args":{"mtu":1400}`)},
+		{"default-route", "[0].default-route", element(`"default-route":["10.0.0.1"]`)},
+		{"default-network", "default-network[0]", fixture{def: "default/neta"}},
+	} {
+		t.Run(c.field, func(t *testing.T) {
+			mustPlan(t, c.pod)
+			byNAD := c.pod
+			byNAD.rules = map[string]string{tenant.ForbiddenAnnotation: c.forbidden}
+			_, err := byNAD.make(t)
+			wantError(t, err, cnierr.Config, c.field+":", "default/neta forbids "+c.forbidden)
+		})
+	}
+	plain := element(`"interface":"data","cni-args":{}`)
+	plain.rules = map[string]string{tenant.ForbiddenAnnotation: "ips, mac,cni-args,default-route,default-network"}
+	mustPlan(t, plain)
+}
+
+func TestMisspeltRuleClosesTheNetwork(t *testing.T) {
+	w := fixture{networks: "neta", rules: map[string]string{tenant.ForbiddenAnnotation: "ip"}}
+	_, err := w.make(t)
+	wantError(t, err, cnierr.Config, "NetworkAttachmentDefinition default/neta", tenant.ForbiddenAnnotation, `"ip" is not one of`)
+}
+
+func TestNewRuleAffectsOnlyNewAttachments(t *testing.T) {
+	w := fixture{networks: "neta,other/netb", rules: map[string]string{tenant.NamespacesAnnotation: "nobody"}}
+	in := w.input(t)
+	for _, at := range []plan.NADRef{{Namespace: "default", Name: "neta"}, {Namespace: "other", Name: "netb"}} {
+		in.NADs[at] = w.lookUp(at)
+	}
+	in.Attached = []plan.Attached{{Network: "defnet", IfName: "eth0"}, {Network: "default/neta", IfName: "net1", Selected: true}}
+	_, err := plan.Make(in)
+	wantError(t, err, cnierr.Config, "cannot use network other/netb")
+}
