@@ -22,8 +22,8 @@ func newMachines(a *Agent, log *slog.Logger) (*report.Reporter, error) {
 		return nil, nil
 	}
 	var counters *metrics.VMIs
-	r, err := report.New(report.Config{
-		Node: a.cfg.NodeName, Conn: a.cluster.Conn(), Mode: report.Mode(a.cfg.VMI.Mode),
+	r := report.New(report.Config{
+		Node: a.cfg.NodeName, API: a.cluster.API(), Mode: report.Mode(a.cfg.VMI.Mode),
 		Policy: vmistatus.Policy(a.cfg.VMI.Policy), Cache: podcache.New(a.cfg.VMI.PodCacheDir), Proc: a.cfg.VMI.ProcDir,
 		Pods:    func(uid string) (report.Pod, bool) { return launcherPod(a.cluster, uid) },
 		Times:   vmsource.Times{Slow: a.cfg.VMI.PollInterval},
@@ -31,9 +31,6 @@ func newMachines(a *Agent, log *slog.Logger) (*report.Reporter, error) {
 		Event:   a.cluster.Events().Event,
 		Log:     log,
 	})
-	if err != nil {
-		return nil, err
-	}
 	counters = a.metrics.VMIs(r.Counts)
 	a.debug.ServeVMIs(r)
 	a.cluster.NotifyPods(func(ref informers.Ref) { r.PodChanged(ref.UID) })

@@ -180,7 +180,7 @@ func (d *Driver) close(all ...io.Closer) {
 
 // build creates the components. On error it closes the ones already opened.
 func (d *Driver) build() (r *components, err error) {
-	api, err := kubernetes.NewForConfig(d.cluster.Conn())
+	api, err := kubernetes.NewForConfigAndClient(d.cluster.API().Connection())
 	if err != nil {
 		return nil, fmt.Errorf("create API client: %w", err)
 	}
@@ -225,7 +225,7 @@ func (d *Driver) build() (r *components, err error) {
 	open = append(open, r.claims)
 	claimAPI.FoundElsewhere = r.claims.AdoptAbandoned
 	r.handover.Connect(r.claims)
-	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, Conn: d.cluster.Conn(), Changed: r.driver.Configure, Log: d.log})
+	r.follower, err = nodeconfig.New(nodeconfig.Config{Node: d.cfg.NodeName, API: d.cluster.API(), Changed: r.driver.Configure, Log: d.log})
 	if err != nil {
 		return nil, err
 	}

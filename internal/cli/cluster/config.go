@@ -15,10 +15,10 @@ import (
 	"slices"
 
 	_ "k8s.io/client-go/plugin/pkg/client/auth" // the auth providers that kubectl supports
-	clientrest "k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -64,13 +64,9 @@ func (c Config) Client() (*rest.Client, error) {
 	if err != nil {
 		return nil, cli.Usagef("load kubeconfig: %w", err)
 	}
-	server, _, err := clientrest.DefaultServerUrlFor(cfg)
+	api, err := client.New(cfg)
 	if err != nil {
 		return nil, cli.Usagef("load kubeconfig: %w", err)
 	}
-	transport, err := clientrest.TransportFor(cfg)
-	if err != nil {
-		return nil, cli.Usagef("load kubeconfig: %w", err)
-	}
-	return rest.NewInteractive(server, transport), nil
+	return api.JSON(), nil
 }

@@ -37,7 +37,7 @@ func (s *brokenServer) RoundTrip(*http.Request) (*http.Response, error) {
 
 func (s *brokenServer) allocator() *Allocator {
 	return New(Config{
-		Store: NewAPI(rest.NewInteractive(&url.URL{Scheme: "http", Host: "127.0.0.1"}, s)), Node: "a",
+		Store: NewAPI(rest.NewWithTransport(&url.URL{Scheme: "http", Host: "127.0.0.1"}, s)), Node: "a",
 		Journal: func() (string, error) { return "j", nil },
 		Check:   func(Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
 	})

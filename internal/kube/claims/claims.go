@@ -19,13 +19,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/weftnet/weft/internal/kube/client"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
 )
 
-// Retry backoff for status writes, and limits for reads.
+// Limits for reads.
 const (
-	minBackoff         = 50 * time.Millisecond
-	maxBackoff         = 2 * time.Second
 	maxConcurrentReads = 8
 	pageSize           = 500
 )
@@ -62,7 +62,8 @@ func (c *Client) Claim(ctx context.Context, name types.NamespacedName) (*resourc
 func (c *Client) WriteStatus(ctx context.Context, claim *resourceapi.ResourceClaim, change func(*resourceapi.ResourceClaim) bool) error {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	last := error(nil)
-	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+	backoff := wake.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
+	for {
 		err := c.write(ctx, claim.DeepCopy(), change)
 		if err == nil {
 			return nil
@@ -73,11 +74,11 @@ func (c *Client) WriteStatus(ctx context.Context, claim *resourceapi.ResourceCla
 			}
 			return fmt.Errorf("write the status of claim %s: %w", name, last)
 		}
-		if !transient(err) {
+		if client.Classify(err) != rest.Temporary && !apierrors.IsConflict(err) {
 			return fmt.Errorf("write the status of claim %s: %w", name, err)
 		}
 		last = err
-		if !apierrors.IsConflict(err) || pause > minBackoff {
+		if pause := backoff.Next(); !apierrors.IsConflict(err) || pause > backoff.Min {
 			wake.Pause(ctx, pause)
 		}
 		// The write may have succeeded even if its response was lost.
@@ -85,7 +86,7 @@ func (c *Client) WriteStatus(ctx context.Context, claim *resourceapi.ResourceCla
 		switch {
 		case err == nil:
 			claim = fresh
-		case !transient(err):
+		case client.Classify(err) != rest.Temporary:
 			return err
 		}
 	}
@@ -99,16 +100,6 @@ func (c *Client) write(ctx context.Context, claim *resourceapi.ResourceClaim, ch
 	defer cancel()
 	_, err := c.api.ResourceV1().ResourceClaims(claim.Namespace).UpdateStatus(ctx, claim, metav1.UpdateOptions{})
 	return err
-}
-
-// transient reports whether a retry may succeed.
-func transient(err error) bool {
-	var status apierrors.APIStatus // not an error type, so errors.AsType cannot be used
-	if !errors.As(err, &status) {
-		return true // no response
-	}
-	const serverError = 500
-	return apierrors.IsConflict(err) || apierrors.IsTooManyRequests(err) || status.Status().Code >= serverError
 }
 
 // OfNode returns the node's pods and their claims. If some claims cannot be read, it returns the

@@ -10,23 +10,21 @@ package events
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"hash/fnv"
 	"log/slog"
-	"strings"
+	"net/http"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/flowcontrol"
+
+	"github.com/weftnet/weft/internal/errtext"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 const (
-	// dedupWindow suppresses the repeats that the kubelet's retries cause.
-	dedupWindow = 10 * time.Minute
-	maxSeen     = 4096
+	maxSeen = 4096
 
 	// Normal events fill only part of the queue, so that a burst of them cannot displace warnings.
 	maxQueued       = 1024
@@ -37,28 +35,32 @@ const (
 	requestTimeout  = 5 * time.Second
 	flushTimeout    = 2 * time.Second
 
-	maxObjectName = 200 // keeps the event's name within 253 bytes
-	maxMessage    = 1 << 10
+	maxMessage = 1 << 10
 )
 
-// New builds an event. Identical events within one dedupWindow get the same name, so the API
-// server deduplicates them even across agent restarts.
+// New builds an event. Identical events within one rest.EventWindow get the same name.
 func New(node string, about corev1.ObjectReference, typ, reason, message string) *corev1.Event {
 	now := metav1.Now()
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%s\x00%s\x00%s\x00%d", about.UID, reason, message, now.Truncate(dedupWindow).Unix())
-	prefix := strings.TrimRight(about.Name[:min(len(about.Name), maxObjectName)], "-.")
 	return &corev1.Event{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Event"},
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: cmp.Or(about.Namespace, metav1.NamespaceDefault),
-			Name:      fmt.Sprintf("%s.weft-%x", prefix, h.Sum(nil)),
+			Name:      rest.EventName(about.Name, string(about.UID), reason, message, now.Time),
 		},
 		InvolvedObject: about, Type: typ, Reason: reason,
-		Message:        strings.ToValidUTF8(message[:min(len(message), maxMessage)], ""),
+		Message:        errtext.Truncate(message, maxMessage, ""),
 		Source:         corev1.EventSource{Component: "weft", Host: node},
 		FirstTimestamp: now, LastTimestamp: now, Count: 1,
 	}
+}
+
+// Create sends an event once. An event that already exists is not an error.
+func Create(ctx context.Context, api *rest.Client, e *corev1.Event) error {
+	err := api.Do(ctx, rest.Request{Method: http.MethodPost, Resource: rest.Events(), Namespace: e.Namespace, Name: e.Name, Body: e}, nil)
+	if rest.Code(err) == http.StatusConflict {
+		return nil
+	}
+	return err
 }
 
 // Recorder queues events and sends them in order, at a limited rate.
@@ -121,7 +123,7 @@ func (r *Recorder) send(ctx context.Context, event *corev1.Event) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	err := r.create(ctx, event)
-	if err == nil || apierrors.IsAlreadyExists(err) {
+	if err == nil {
 		return
 	}
 	r.log.DebugContext(ctx, "cannot create event", "object", event.Namespace+"/"+event.InvolvedObject.Name, "reason", event.Reason, "error", err)

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 var claim = corev1.ObjectReference{Kind: "ResourceClaim", Namespace: "team", Name: "c1", UID: "uid-c1"}
@@ -63,7 +65,7 @@ func TestRepeats(t *testing.T) {
 		err = nil
 		expect("after a failure", "a", "b")
 		expect("after a success")
-		<-time.After(dedupWindow)
+		<-time.After(rest.EventWindow)
 		expect("in the next window", "a", "b")
 	})
 }

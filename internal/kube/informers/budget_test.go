@@ -10,6 +10,7 @@ import (
 
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/kube/watch"
 )
 
 // TestBudget checks the total cache limit for lists and watches. NADs beyond it keep only size and
@@ -44,17 +45,16 @@ func TestBudget(t *testing.T) {
 			before()
 			r := startWith(t, s, nil, func(c *Cluster) {
 				trim := trimmer{func(config string) string { return fmt.Sprint("of ", len(config)) }}
-				c.nads.trim, c.nads.budget = trim.trim, trim.budget()
-				c.nads.budget.most = most*each + each/2
+				cfg := trim.config()
+				cfg.Budget.Max = most*each + each/2
+				c.nads = watch.New(c.api, cfg, c.log)
 			}).ready()
 			c := r.Cluster
 			check := func(whole, outlined int) {
 				t.Helper()
 				eventually.True(r.t, "budget", func() bool {
 					w, o, bytes := sum(c)
-					c.nads.mu.RLock()
-					defer c.nads.mu.RUnlock()
-					return w == whole && o == outlined && bytes == c.nads.size
+					return w == whole && o == outlined && bytes <= most*each+each/2
 				})
 			}
 			check(most, 20)

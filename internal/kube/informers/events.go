@@ -4,10 +4,6 @@
 package informers
 
 import (
-	"context"
-	"encoding/json"
-	"fmt"
-
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -21,13 +17,4 @@ func (c *Cluster) Events() *events.Recorder { return c.events }
 func (c *Cluster) Event(ref Ref, typ, reason, message string) {
 	pod := corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: ref.Namespace, Name: ref.Name, UID: types.UID(ref.UID)}
 	c.events.Event(pod, typ, reason, message)
-}
-
-func (c *Cluster) createEvent(ctx context.Context, e *corev1.Event) error {
-	body, err := json.Marshal(e)
-	if err != nil {
-		return fmt.Errorf("encode event: %w", err)
-	}
-	return c.core.Post().Namespace(e.Namespace).Resource("events").Body(body).SetHeader("Content-Type", typeJSON).
-		MaxRetries(0).Do(ctx).Error()
 }

@@ -9,24 +9,26 @@
 //
 // Cached objects are immutable and trimmed to the fields in use. NADs beyond MaxKept or MaxAllKept
 // keep only their size and a summary. Besides the watch, the response to a request updates the cache
-// if it is newer. No API error stops Run. Every request is counted, and every request error is a
-// *rest.Error.
+// if it is newer. No API error stops Run. Every request error is a *rest.Error.
 package informers
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"log/slog"
-	"net/http"
+	"reflect"
 	"sync"
 	"time"
 
-	"github.com/go-logr/logr"
-	utilnet "k8s.io/apimachinery/pkg/util/net"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
 	clientrest "k8s.io/client-go/rest"
-	"k8s.io/klog/v2"
 
+	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/events"
+	"github.com/weftnet/weft/internal/kube/watch"
 )
 
 // Config configures a Cluster.
@@ -47,63 +49,65 @@ func (r Ref) String() string { return "pod " + r.Namespace + "/" + r.Name }
 // Run is called.
 type Cluster struct {
 	log    *slog.Logger
-	server string // for messages
+	api    *client.Client
+	pods   *watch.Cache[*corev1.Pod, Pod]
+	nads   *watch.Cache[*nadObject, NAD]
+	events *events.Recorder
+	synced chan struct{}
 
-	conn  *clientrest.Config
-	http  *http.Client
-	core  *clientrest.RESTClient // core/v1
-	nad   *clientrest.RESTClient // k8s.cni.cncf.io/v1
-	plain *clientrest.RESTClient // resource.k8s.io/v1, undecoded JSON
-
-	contact  *contact
-	pods     *table[Pod]
-	nads     *table[NAD]
-	watchers [2]*watcher
-	events   *events.Recorder
-	synced   chan struct{}
+	onPod       []func(Ref)
+	onReconnect []func()
 }
 
 // New returns a Cluster without contacting the server.
 func New(cfg Config, log *slog.Logger) (*Cluster, error) {
-	c := &Cluster{log: log, contact: &contact{requests: map[string]uint64{}}, synced: make(chan struct{})}
-	conn, err := connection(cfg, c.contact)
+	conn, err := client.Load(cfg.Kubeconfig)
+	if cfg.NodeName == "" {
+		err = errors.Join(errors.New("nodeName is not set"), err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	c.server, c.conn = conn.Host, conn
-	if err := c.connect(conn); err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
+	conn.UserAgent = cmp.Or(cfg.UserAgent, "weft-agent")
+	c := &Cluster{log: log, synced: make(chan struct{})}
+	if c.api, err = client.New(conn); err != nil {
+		return nil, err
 	}
-	c.pods = newTable(trimPod, (*Pod).id, Pod.unversioned)
-	t := trimmer{cfg.Outline}
-	c.nads = newTable(t.trim, (*NAD).id, NAD.unversioned)
-	c.nads.budget = t.budget()
-	c.watchers = [2]*watcher{c.watchPods(cfg.NodeName), c.watchNADs()}
-	c.events = events.NewRecorder(cfg.NodeName, c.createEvent, log)
+	c.pods = watch.New(c.api, watch.Config[*corev1.Pod, Pod]{
+		What: "pods of this node", Kind: corev1.SchemeGroupVersion.WithKind("Pod"), Resource: "pods",
+		Object: &corev1.Pod{}, List: &corev1.PodList{}, Fields: fields.OneTermEqualSelector("spec.nodeName", cfg.NodeName).String(),
+		Trim: trimPod, Changed: c.podChanged, Recovered: c.reconnected,
+	}, log)
+	c.nads = watch.New(c.api, trimmer{cfg.Outline}.config(), log)
+	c.events = events.NewRecorder(cfg.NodeName, func(ctx context.Context, e *corev1.Event) error { return events.Create(ctx, c.api.JSON(), e) }, log)
 	return c, nil
 }
 
-// Conn returns the configuration for further clients. Their requests are counted in Requests.
-func (c *Cluster) Conn() *clientrest.Config { return clientrest.CopyConfig(c.conn) }
+// API returns the agent's connection, for further requests and watches.
+func (c *Cluster) API() *client.Client { return c.api }
+
+// Conn returns the configuration of API.
+func (c *Cluster) Conn() *clientrest.Config {
+	conn, _ := c.api.Connection()
+	return conn
+}
 
 // Run watches the cluster and sends events until ctx ends. Call it once.
 func (c *Cluster) Run(ctx context.Context) error {
-	defer utilnet.CloseIdleConnectionsFor(c.http.Transport)
-	ctx = klog.NewContext(ctx, logr.FromSlogHandler(c.log.Handler())) // for client-go's logs
+	defer c.api.Close()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, f := range c.watchers {
-		wg.Go(func() { f.run(ctx) })
-	}
+	wg.Go(func() { c.pods.Run(ctx) })
+	wg.Go(func() { c.nads.Run(ctx) })
 	wg.Go(func() { c.events.Run(ctx) })
-	for _, complete := range []<-chan struct{}{c.pods.complete, c.nads.complete} {
+	for _, complete := range []<-chan struct{}{c.pods.Synced(), c.nads.Synced()} {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-complete:
 		}
 	}
-	c.log.Info("caches synced", "pods", c.pods.len(), "networks", c.nads.len())
+	c.log.Info("caches synced", "pods", len(c.Pods()), "networks", len(c.NADs()))
 	close(c.synced)
 	<-ctx.Done()
 	return nil
@@ -114,45 +118,54 @@ func (c *Cluster) Run(ctx context.Context) error {
 func (c *Cluster) Synced() <-chan struct{} { return c.synced }
 
 // SyncError returns why the caches are not in sync, or nil. Readiness and the CLI show it.
-func (c *Cluster) SyncError() error {
-	for _, f := range c.watchers {
-		if err := f.syncError(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (c *Cluster) SyncError() error { return cmp.Or(c.pods.SyncError(), c.nads.SyncError()) }
+
+// found adds whether a row exists.
+func found[T any](row *T) (*T, bool) { return row, row != nil }
 
 // Pod returns a cached pod.
-func (c *Cluster) Pod(namespace, name string) (*Pod, bool) { return c.pods.row(key{namespace, name}) }
+func (c *Cluster) Pod(namespace, name string) (*Pod, bool) { return found(c.pods.Get(namespace, name)) }
 
 // PodByUID returns the cached pod with the given UID.
-func (c *Cluster) PodByUID(uid string) (*Pod, bool) {
-	return c.pods.find(func(p *Pod) bool { return p.UID == uid })
-}
+func (c *Cluster) PodByUID(uid string) (*Pod, bool) { return found(c.pods.GetByUID(types.UID(uid))) }
 
 // Pods returns the cached pods, sorted by namespace and name.
-func (c *Cluster) Pods() []*Pod { return c.pods.all() }
+func (c *Cluster) Pods() []*Pod { return c.pods.All() }
 
 // NAD returns a cached NAD.
-func (c *Cluster) NAD(namespace, name string) (*NAD, bool) { return c.nads.row(key{namespace, name}) }
+func (c *Cluster) NAD(namespace, name string) (*NAD, bool) { return found(c.nads.Get(namespace, name)) }
 
 // NADs returns the cached NADs, sorted by namespace and name.
-func (c *Cluster) NADs() []*NAD { return c.nads.all() }
+func (c *Cluster) NADs() []*NAD { return c.nads.All() }
 
 // NotifyPods registers f to be called after a cached pod is added, changed or deleted. Call it before
 // Run. f must not block or call the Cluster.
-func (c *Cluster) NotifyPods(f func(Ref)) { c.pods.notify = append(c.pods.notify, f) }
+func (c *Cluster) NotifyPods(f func(Ref)) { c.onPod = append(c.onPod, f) }
+
+func (c *Cluster) podChanged(_ types.NamespacedName, old, now *Pod) {
+	for _, notify := range c.onPod {
+		if old != nil && (now == nil || old.UID != now.UID) {
+			notify(old.Ref())
+		}
+		// Most updates touch no cached field.
+		if now != nil && (old == nil || !reflect.DeepEqual(old.unversioned(), now.unversioned())) {
+			notify(now.Ref())
+		}
+	}
+}
 
 // NotifyReconnect registers f to be called when the pod watch recovers from an error. Call it before
 // Run. f must not block or call the Cluster.
-func (c *Cluster) NotifyReconnect(f func()) {
-	c.watchers[0].recovered = append(c.watchers[0].recovered, f)
+func (c *Cluster) NotifyReconnect(f func()) { c.onReconnect = append(c.onReconnect, f) }
+
+func (c *Cluster) reconnected() {
+	for _, notify := range c.onReconnect {
+		notify()
+	}
 }
 
-// LastContact returns when data last arrived from the API server, or the zero time. An idle watch
-// delivers a bookmark about once a minute.
-func (c *Cluster) LastContact() time.Time { return c.contact.last() }
+// LastContact returns when data last arrived from the API server, or the zero time.
+func (c *Cluster) LastContact() time.Time { return c.api.LastContact() }
 
 // Requests returns request counts by verb and resource, such as "patch pods/status".
-func (c *Cluster) Requests() map[string]uint64 { return c.contact.counts() }
+func (c *Cluster) Requests() map[string]uint64 { return c.api.Requests() }

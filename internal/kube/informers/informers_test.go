@@ -389,7 +389,7 @@ func TestMissingCRD(t *testing.T) {
 		t.Error("pods alone are synced")
 	default:
 	}
-	if _, ok, err := r.LiveNAD(t.Context(), "default", "neta"); ok || err == nil || rest.NotFound(err) || errors.Is(err, ErrNotFound) {
+	if _, ok, err := r.LiveNAD(t.Context(), "default", "neta"); ok || err == nil || rest.NotFound(err) {
 		t.Errorf("live %v %v", ok, err)
 	}
 	s.Withhold("network-attachment-definitions", false)
@@ -427,9 +427,8 @@ func TestWatchWithoutAnswer(t *testing.T) {
 	s.Apply(pod("web", ""))
 	s.Inject(kubetest.Fault{Verb: "watch", Hang: true})
 	r := startWith(t, s, nil, func(c *Cluster) {
-		for _, f := range c.watchers {
-			f.timeout = 20 * time.Millisecond
-		}
+		c.pods.Timing.Start = 20 * time.Millisecond
+		c.nads.Timing = c.pods.Timing
 	})
 	r.ready() // falls back to a list
 	eventually.True(r.t, "another try", func() bool { return s.Count("watch", "pods") > 2 })
@@ -447,9 +446,8 @@ func TestSilentStream(t *testing.T) {
 	s.Apply(pod("web", ""))
 	s.Inject(kubetest.Fault{Verb: "watch", Silent: true})
 	r := startWith(t, s, nil, func(c *Cluster) {
-		for _, f := range c.watchers {
-			f.timeout = time.Second // the second watch must start within this time
-		}
+		c.pods.Timing.Start = time.Second // the second watch must start within this time
+		c.nads.Timing = c.pods.Timing
 	})
 	r.ready()
 	if d := cmp.Diff([]string{"default/web"}, r.names()); d != "" || s.Count("list", "pods") != 1 {
@@ -514,7 +512,7 @@ func TestLiveErrors(t *testing.T) {
 			if _, typed := errors.AsType[*rest.Error](err); !typed || rest.Code(err) != c.code || !strings.Contains(err.Error(), strings.Replace(c.text, "URL", s.URL(), 1)) {
 				t.Errorf("error %v", err)
 			}
-			if errors.Is(err, ErrNotFound) != (c.code == 404) || rest.NotFound(err) != (c.code == 404) {
+			if rest.NotFound(err) != (c.code == 404) {
 				t.Errorf("error %v is not found", err)
 			}
 			if s.Count("get", "pods") > 1 && !c.fault.Drop { // net/http tries a reused connection again
@@ -546,7 +544,7 @@ func TestWrongObject(t *testing.T) {
 				s.Inject(kubetest.Fault{Verb: "get", Body: strings.NewReplacer("KIND", kind, "API", api).Replace(body)})
 				err := live()
 				s.Heal()
-				if _, typed := errors.AsType[*rest.Error](err); !typed || !errors.Is(err, rest.ErrGarbage) || Lasting(err) || errors.Is(err, ErrNotFound) {
+				if _, typed := errors.AsType[*rest.Error](err); !typed || !errors.Is(err, rest.ErrGarbage) || rest.Classify(err) != rest.Temporary {
 					t.Errorf("%s: error %v", kind, err)
 				}
 			}

@@ -5,7 +5,6 @@ package informers
 
 import (
 	"encoding/json"
-	"fmt"
 	"unique"
 
 	corev1 "k8s.io/api/core/v1"
@@ -14,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 
+	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/internal/tenant"
 )
 
@@ -36,8 +36,6 @@ type Pod struct {
 
 // Ref identifies the pod.
 func (p *Pod) Ref() Ref { return Ref{p.Namespace, p.Name, p.UID} }
-
-func (p *Pod) id() (Ref, string) { return p.Ref(), p.ResourceVersion }
 
 func (p Pod) unversioned() Pod {
 	p.ResourceVersion = ""
@@ -80,13 +78,6 @@ func (n *NAD) size() int {
 	return size
 }
 
-func (n *NAD) id() (Ref, string) { return Ref{n.Namespace, n.Name, n.UID}, n.ResourceVersion }
-
-func (n NAD) unversioned() NAD {
-	n.ResourceVersion = ""
-	return n
-}
-
 const resourceName = "k8s.v1.cni.cncf.io/resourceName"
 
 // KeptAnnotations returns the pod annotations that are cached: network requests, network-status and
@@ -115,12 +106,7 @@ func pick(all map[string]string, keys ...string) map[string]string {
 	return picked
 }
 
-// trimPod converts a *corev1.Pod.
-func trimPod(o any) (*Pod, error) {
-	p, ok := o.(*corev1.Pod)
-	if !ok {
-		return nil, fmt.Errorf("trim pod: unexpected type %T", o)
-	}
+func trimPod(p *corev1.Pod) *Pod {
 	return &Pod{
 		Namespace: unique.Make(p.Namespace).Value(), Name: p.Name, UID: string(p.UID), ResourceVersion: p.ResourceVersion,
 		Annotations: pick(p.Annotations, KeptAnnotations()...), annotated: len(p.Annotations) > 0,
@@ -129,7 +115,7 @@ func trimPod(o any) (*Pod, error) {
 		Deleting:    p.DeletionTimestamp != nil,
 		Launcher:    p.Labels["kubevirt.io"] == "virt-launcher",
 		Claims:      claims(p),
-	}, nil
+	}
 }
 
 func claims(p *corev1.Pod) []byte {
@@ -147,12 +133,7 @@ func claims(p *corev1.Pod) []byte {
 	return b
 }
 
-// trimNAD converts a *nadObject.
-func trimNAD(o any) (*NAD, error) {
-	n, ok := o.(*nadObject)
-	if !ok {
-		return nil, fmt.Errorf("trim NetworkAttachmentDefinition: unexpected type %T", o)
-	}
+func trimNAD(n *nadObject) *NAD {
 	row := &NAD{
 		Namespace: unique.Make(n.Namespace).Value(), Name: n.Name, UID: string(n.UID), ResourceVersion: n.ResourceVersion,
 		Config: n.Spec.Config.text, Broken: n.Spec.Config.broken, Deleting: n.DeletionTimestamp != nil,
@@ -161,19 +142,19 @@ func trimNAD(o any) (*NAD, error) {
 	if size := row.size(); size > MaxKept {
 		row.Large = size
 	}
-	return row, nil
+	return row
 }
 
 // trimmer applies the cache limits to NADs.
 type trimmer struct{ outline func(config string) string }
 
 // trim is trimNAD with the per-NAD limit.
-func (t trimmer) trim(o any) (*NAD, error) {
-	row, err := trimNAD(o)
-	if err == nil && row.Large > 0 {
-		row = t.shrink(row)
+func (t trimmer) trim(n *nadObject) *NAD {
+	row := trimNAD(n)
+	if row.Large > 0 {
+		return t.shrink(row)
 	}
-	return row, err
+	return row
 }
 
 // shrink drops the fields that LiveNAD can read on demand.
@@ -194,28 +175,16 @@ func (t trimmer) shrink(row *NAD) *NAD {
 	return &small
 }
 
-func (t trimmer) budget() budget[NAD] { return budget[NAD]{MaxAllKept, (*NAD).size, t.shrink} }
-
-// API versions in use.
-//
-//nolint:gochecknoglobals // constant structs
-var (
-	coreV1     = schema.GroupVersion{Version: "v1"}
-	nadV1      = schema.GroupVersion{Group: "k8s.cni.cncf.io", Version: "v1"}
-	resourceV1 = schema.GroupVersion{Group: "resource.k8s.io", Version: "v1"}
-)
-
-// newScheme registers only the types in use. client-go's full scheme costs megabytes.
-func newScheme() *runtime.Scheme {
-	s := runtime.NewScheme()
-	s.AddKnownTypes(coreV1, &corev1.Pod{}, &corev1.PodList{})
-	s.AddKnownTypeWithName(nadV1.WithKind("NetworkAttachmentDefinition"), &nadObject{})
-	s.AddKnownTypeWithName(nadV1.WithKind("NetworkAttachmentDefinitionList"), &nadList{})
-	for _, gv := range []schema.GroupVersion{coreV1, nadV1} {
-		metav1.AddToGroupVersion(s, gv)
+// config describes the watch of all NADs.
+func (t trimmer) config() watch.Config[*nadObject, NAD] {
+	return watch.Config[*nadObject, NAD]{
+		What: nadKind + "s", Kind: schema.GroupVersionKind{Group: "k8s.cni.cncf.io", Version: "v1", Kind: nadKind}, Resource: nadResource,
+		Object: &nadObject{}, List: &nadList{},
+		Trim: t.trim, Budget: watch.Budget[NAD]{Max: MaxAllKept, Size: (*NAD).size, Shrink: t.shrink},
 	}
-	return s
 }
+
+const nadKind, nadResource = "NetworkAttachmentDefinition", "network-attachment-definitions"
 
 // nadObject is the decoded part of a NetworkAttachmentDefinition.
 type nadObject struct {

@@ -45,7 +45,7 @@ func TestAnnotate(t *testing.T) {
 		"no permission":     {fault: kubetest.Fault{Status: 403}, code: 403, patches: 1, text: "the agent lacks the RBAC permission patch on pods/status: "},
 		"a hang":            {fault: kubetest.Fault{Hang: true}, patches: 1, text: "timed out"},
 		"another writer":    {fault: kubetest.Fault{Before: nil, Times: 1}, change: func(s *kubetest.Server) { s.Annotate("default", "web", statusKey, "theirs") }, patches: 2, gets: 1, want: "new(was theirs)"},
-		"gone":              {change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, err: ErrNotFound, code: 404, patches: 1},
+		"gone":              {change: func(s *kubetest.Server) { s.Delete("pods", "default", "web") }, code: 404, patches: 1},
 		"pod recreated":     {change: func(s *kubetest.Server) { s.Apply(strings.Replace(pod("web", ""), "u-web", "u-2", 1)) }, err: ErrReplaced, patches: 1, gets: 1},
 		"an answer is lost": {fault: kubetest.Fault{DropAfter: true, Times: 1}, patches: 1, text: "EOF", want: "new(was )"},
 	} {
@@ -183,7 +183,7 @@ spec: {driver: d, nodeName: n2}
 	if err != nil || !strings.Contains(string(b), `"c-a"`) {
 		t.Errorf("claim %s %v", b, err)
 	}
-	if _, err := r.ResourceClaim(t.Context(), "default", "none"); !errors.Is(err, ErrNotFound) {
+	if _, err := r.ResourceClaim(t.Context(), "default", "none"); !rest.NotFound(err) {
 		t.Errorf("error %v", err)
 	}
 	slices, err := r.ResourceSlices(t.Context(), "d", "n1")

@@ -7,11 +7,9 @@ import (
 	"encoding/json"
 	"net/http"
 	"time"
-)
 
-// eventWindow is the interval in which Weft creates an identical event only once. The intervals
-// follow the wall clock, so a new one can begin during any test.
-const eventWindow = 10 * time.Minute
+	"github.com/weftnet/weft/internal/kube/rest"
+)
 
 // Event is an event that a client created.
 type Event struct {
@@ -19,7 +17,7 @@ type Event struct {
 }
 
 // Events returns the events of a namespace, in order of arrival. It omits the one repeat that each
-// new eventWindow allows, so that results do not depend on the time of day. Other repeats remain.
+// new rest.EventWindow allows, so that results do not depend on the time of day. Other repeats remain.
 func (s *Server) Events(namespace string) []Event {
 	var events []Event
 	lastWindow := map[Event]time.Time{}
@@ -37,7 +35,7 @@ func (s *Server) Events(namespace string) []Event {
 			continue
 		}
 		e := Event{body.Type, body.Reason, body.Message, body.InvolvedObject.Name, body.InvolvedObject.UID, body.Source.Component}
-		window := body.FirstTimestamp.Truncate(eventWindow)
+		window := body.FirstTimestamp.Truncate(rest.EventWindow)
 		if last, repeat := lastWindow[e]; !repeat || last.Equal(window) {
 			events = append(events, e)
 		}

@@ -5,8 +5,6 @@ package nodeconfig
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -40,12 +38,7 @@ func (f *Follower) event(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 	about := corev1.ObjectReference{
 		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Name: of.Name, UID: of.UID, ResourceVersion: of.ResourceVersion,
 	}
-	event := events.New(f.cfg.Node, about, typ, c.Reason, c.Message)
-	body, err := json.Marshal(event)
-	if err == nil {
-		err = f.client.Post().AbsPath("/api/v1/namespaces", event.Namespace, "events").Body(body).MaxRetries(0).Do(ctx).Error()
-	}
-	if err != nil && codeOf(err) != http.StatusConflict { // a conflict means that the event exists
+	if err := events.Create(ctx, f.cfg.API.JSON(), events.New(f.cfg.Node, about, typ, c.Reason, c.Message)); err != nil {
 		f.cfg.Log.DebugContext(ctx, "cannot create event", "reason", c.Reason, "error", err)
 	}
 }

@@ -3,9 +3,16 @@
 
 package nodeconfig
 
-import "time"
+import (
+	"time"
+
+	"github.com/weftnet/weft/internal/kube/watch"
+	"github.com/weftnet/weft/internal/wake"
+)
 
 // ShortenWaits shortens a Follower's intervals.
 func (f *Follower) ShortenWaits(answer time.Duration) {
-	f.waits = waits{first: 5 * time.Millisecond, last: 20 * time.Millisecond, absent: 10 * time.Millisecond, answer: answer, steady: time.Minute}
+	f.cache.Timing = watch.Timing{
+		Backoff: wake.Backoff{Min: 5 * time.Millisecond, Max: 20 * time.Millisecond}, Poll: 10 * time.Millisecond, Start: answer, List: answer,
+	}
 }

@@ -6,30 +6,25 @@ package nodeconfig
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net/http"
 	"sync"
 	"time"
 
-	"github.com/go-logr/logr"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
-	utilnet "k8s.io/apimachinery/pkg/util/net"
-	clientrest "k8s.io/client-go/rest"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/util/flowcontrol"
-	"k8s.io/klog/v2"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/kube/client"
+	"github.com/weftnet/weft/internal/kube/watch"
 )
 
 // Config configures a Follower.
 type Config struct {
-	Node string             // node name, which is also the object's name
-	Conn *clientrest.Config // how to reach the API server
+	Node string // node name, which is also the object's name
+	API  *client.Client
 	// Changed receives the initial configuration and every spec change, or nil if there is no
 	// configuration. It must not block or modify the object.
 	Changed func(*v2alpha1.CiliumNetworkDriverNodeConfig)
@@ -38,20 +33,17 @@ type Config struct {
 	Log     *slog.Logger
 }
 
+type nodeConfig = v2alpha1.CiliumNetworkDriverNodeConfig
+
 // Follower watches the configuration of one node.
 type Follower struct {
 	cfg    Config
-	http   *http.Client
-	client *clientrest.RESTClient // cilium.io/v2alpha1
+	cache  *watch.Cache[*nodeConfig, nodeConfig]
 	events flowcontrol.RateLimiter
-	waits  waits
 
 	mu           sync.Mutex
 	known        bool // Changed was called
 	current      *v2alpha1.CiliumNetworkDriverNodeConfig
-	lastErr      error // result of the last attempt
-	warnedAt     time.Time
-	absent       int  // consecutive 404s for the resource
 	noConditions bool // the installed CRD has no conditions field
 
 	writing     sync.Mutex // one status at a time
@@ -71,8 +63,8 @@ func New(cfg Config) (*Follower, error) {
 	if cfg.Node == "" {
 		errs = append(errs, errors.New("node: is missing"))
 	}
-	if cfg.Conn == nil {
-		errs = append(errs, errors.New("conn: is missing"))
+	if cfg.API == nil {
+		errs = append(errs, errors.New("api: is missing"))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -83,31 +75,17 @@ func New(cfg Config) (*Follower, error) {
 	if cfg.Manager == "" {
 		cfg.Manager = "weft-agent"
 	}
-	f := &Follower{cfg: cfg, events: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventBurst), waits: defaultWaits()}
-	scheme := runtime.NewScheme()
-	if err := v2alpha1.AddToScheme(scheme); err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
-	}
-	metav1.AddToGroupVersion(scheme, coreV1())
-	conn := clientrest.CopyConfig(cfg.Conn)
-	gv := v2alpha1.GroupVersion()
-	conn.APIPath, conn.GroupVersion = "/apis", &gv
-	conn.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-	conn.AcceptContentTypes, conn.ContentType = typeJSON, typeJSON
-	conn.QPS = -1 // requests are rare and latency matters
-	var err error
-	if f.http, err = clientrest.HTTPClientFor(conn); err == nil {
-		f.client, err = clientrest.RESTClientForConfigAndClient(conn, f.http)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
-	}
+	f := &Follower{cfg: cfg, events: flowcontrol.NewTokenBucketRateLimiter(eventsPerSecond, eventBurst)}
+	f.cache = watch.New(cfg.API, watch.Config[*nodeConfig, nodeConfig]{
+		What: f.object(), Kind: v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind), Resource: v2alpha1.NodeConfigResource,
+		Object: &nodeConfig{}, List: &v2alpha1.CiliumNetworkDriverNodeConfigList{}, Optional: 10 * time.Second,
+		Fields:  fields.OneTermEqualSelector("metadata.name", cfg.Node).String(),
+		Trim:    func(c *nodeConfig) *nodeConfig { return c },
+		Changed: func(types.NamespacedName, *nodeConfig, *nodeConfig) { f.update() },
+		Listed:  f.listed,
+	}, cfg.Log)
 	return f, nil
 }
-
-const typeJSON = "application/json"
-
-func coreV1() schema.GroupVersion { return schema.GroupVersion{Version: "v1"} }
 
 func (f *Follower) String() string { return "configuration of node " + f.cfg.Node }
 
@@ -123,27 +101,24 @@ func (f *Follower) Current() (*v2alpha1.CiliumNetworkDriverNodeConfig, bool) {
 }
 
 // SyncError returns why the watch is not in sync, or nil. A missing configuration is not an error.
-func (f *Follower) SyncError() error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case f.lastErr != nil:
-		return f.lastErr
-	case !f.known:
-		return fmt.Errorf("%s has not been read yet", f.object())
-	}
-	return nil
-}
+func (f *Follower) SyncError() error { return f.cache.SyncError() }
 
 // Run watches the configuration until ctx ends. Call it once.
 func (f *Follower) Run(ctx context.Context) error {
-	defer utilnet.CloseIdleConnectionsFor(f.http.Transport)
-	f.run(klog.NewContext(ctx, logr.FromSlogHandler(f.cfg.Log.Handler()))) // for client-go's logs
+	f.cache.Run(ctx)
 	return nil
 }
 
-// set stores c and calls Changed if it differs. Only Run calls it.
-func (f *Follower) set(c *v2alpha1.CiliumNetworkDriverNodeConfig) {
+func (f *Follower) listed() {
+	f.mu.Lock()
+	f.noConditions = false // the CRD may have been replaced
+	f.mu.Unlock()
+	f.update()
+}
+
+// update takes the cached configuration and calls Changed if it differs. Only the watch calls it.
+func (f *Follower) update() {
+	c := f.cache.Get("", f.cfg.Node)
 	f.mu.Lock()
 	changed := !f.known || different(f.current, c)
 	f.known, f.current = true, c

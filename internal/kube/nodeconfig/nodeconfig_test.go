@@ -19,6 +19,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/nodeconfig"
 )
@@ -69,9 +70,13 @@ func start(t *testing.T, server *kubetest.Server) *follower {
 func startWith(t *testing.T, server *kubetest.Server, answer time.Duration) *follower {
 	t.Helper()
 	f := &follower{t: t, changed: make(chan string, 100)}
-	var err error
+	api, err := client.New(&clientrest.Config{Host: server.URL()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(api.Close)
 	f.Follower, err = nodeconfig.New(nodeconfig.Config{
-		Node: "n1", Conn: &clientrest.Config{Host: server.URL()}, Log: slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelInfo})),
+		Node: "n1", API: api, Log: slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelInfo})),
 		Changed: func(c *v2alpha1.CiliumNetworkDriverNodeConfig) {
 			if c == nil {
 				f.changed <- "none"
@@ -150,6 +155,7 @@ func TestFollow(t *testing.T) {
 // Other nodes' objects are ignored even if the server ignores the selector.
 func TestOtherNodes(t *testing.T) {
 	server := kubetest.New(t)
+	server.Inject(kubetest.Fault{Verb: "watch", Resource: resource, Times: 1, Status: 422}) // forces a list
 	server.Inject(kubetest.Fault{Verb: "list", Resource: resource, Times: 1, Body: `{"apiVersion":"cilium.io/v2alpha1","kind":"CiliumNetworkDriverNodeConfigList",
 		"metadata":{"resourceVersion":"1"},"items":[{"metadata":{"name":"n2"},"spec":{}},{"metadata":{"name":"n1","generation":4},"spec":{"deviceManagerConfigs":{"dummy":{"count":7}}}}]}`})
 	f := start(t, server)
@@ -164,7 +170,7 @@ func TestCRDAddedAndRemoved(t *testing.T) {
 	f := start(t, server)
 	f.next("none")
 	eventually.True(t, "repeated list requests", func() bool { return server.Count("list", resource) > 5 })
-	if f.SyncError() != nil || f.logged("waiting for the network driver's CRD") != 1 || f.logged("WARN") != 0 {
+	if f.SyncError() != nil || f.logged("waiting for a CRD") != 1 || f.logged("WARN") != 0 {
 		t.Errorf("behind: %v; log:\n%s", f.SyncError(), f.log.String())
 	}
 	server.Withhold(resource, false)
@@ -208,6 +214,9 @@ func TestServerUnavailable(t *testing.T) {
 			f := startWith(t, server, 200*time.Millisecond)
 			f.next("n1 of generation 1 has 3")
 			eventually.True(t, "a watch", func() bool { return server.Watches(resource) == 1 })
+			if fault.Verb == "list" {
+				server.Inject(kubetest.Fault{Verb: "watch", Resource: resource, Status: 422}) // streams no lists
+			}
 			server.Inject(fault)
 			server.Compact() // forces a new list
 			n := server.Count("", resource)
@@ -241,7 +250,7 @@ func TestNewNamesFaults(t *testing.T) {
 	if err == nil {
 		t.Fatal("nothing at all is accepted")
 	}
-	if d := cmp.Diff("node: is missing\nconn: is missing", err.Error()); d != "" {
+	if d := cmp.Diff("node: is missing\napi: is missing", err.Error()); d != "" {
 		t.Errorf("errors (-want +got):\n%s", d)
 	}
 }

@@ -6,7 +6,6 @@ package nodeconfig
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // statusTimeout bounds one SetStatus call.
@@ -105,7 +105,7 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 		Status: v2alpha1.CiliumNetworkDriverNodeConfigStatus{Conditions: conditions},
 	}
 	got, err := f.patch(ctx, types.ApplyPatchType, p, map[string]string{"fieldManager": f.cfg.Manager, "force": "true"})
-	switch code := codeOf(err); {
+	switch code := rest.Code(err); {
 	case err == nil && containsAll(got.Status.Conditions, conditions):
 		return false, nil
 	case err == nil: // pruned
@@ -113,7 +113,7 @@ func (f *Follower) write(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 		return true, nil
 	case code == http.StatusNotFound: // either the object or the status subresource is missing
 		now := &v2alpha1.CiliumNetworkDriverNodeConfig{}
-		probeErr := f.client.Get().Resource(v2alpha1.NodeConfigResource).Name(of.Name).MaxRetries(0).Do(ctx).Into(now)
+		probeErr := f.cache.Client.Get().Resource(v2alpha1.NodeConfigResource).Name(of.Name).MaxRetries(0).Do(ctx).Into(now)
 		if apierrors.IsNotFound(probeErr) || probeErr == nil && now.UID != of.UID {
 			return true, nil
 		}
@@ -142,18 +142,10 @@ func (f *Follower) patch(ctx context.Context, kind types.PatchType, p statusPatc
 	if err != nil {
 		return nil, fmt.Errorf("encode status: %w", err)
 	}
-	req := f.client.Patch(kind).Resource(v2alpha1.NodeConfigResource).Name(p.Metadata.Name).SubResource("status").Body(body).MaxRetries(0)
+	req := f.cache.Client.Patch(kind).Resource(v2alpha1.NodeConfigResource).Name(p.Metadata.Name).SubResource("status").Body(body).MaxRetries(0)
 	for name, value := range params {
 		req.Param(name, value)
 	}
 	got := &v2alpha1.CiliumNetworkDriverNodeConfig{}
-	return got, req.Do(ctx).Into(got)
-}
-
-// codeOf returns the HTTP status code in err, or 0.
-func codeOf(err error) int32 {
-	if status, ok := errors.AsType[*apierrors.StatusError](err); ok {
-		return status.Status().Code
-	}
-	return 0
+	return got, f.cfg.API.Error("patch", "status", req.Do(ctx).Into(got))
 }

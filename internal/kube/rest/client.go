@@ -11,20 +11,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weftnet/weft/internal/errtext"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
 	maxBody    = 32 << 20
 	maxMessage = 1 << 10 // of a Status, in bytes
-	// Retry backoff, before jitter.
-	minBackoff = 50 * time.Millisecond
-	maxBackoff = 2 * time.Second
 )
 
 // Client talks to one API server. It may be used by several goroutines.
@@ -32,7 +31,8 @@ type Client struct {
 	cfg  *Config
 	http *http.Client
 
-	interactive bool // report connection errors without retrying
+	shared bool // the transport belongs to the caller and adds the credentials
+	once   bool // never retry
 }
 
 // New makes a client. Nothing is sent yet.
@@ -47,6 +47,27 @@ func New(cfg *Config) *Client {
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
+}
+
+// NewWithTransport returns a client whose transport adds the credentials. Connection errors are not
+// retried, because each attempt may run a credential plugin.
+func NewWithTransport(server *url.URL, transport http.RoundTripper) *Client {
+	c := New(&Config{Server: server})
+	c.http.Transport, c.shared = transport, true
+	return c
+}
+
+// NewInteractive is NewWithTransport.
+func NewInteractive(server *url.URL, transport http.RoundTripper) *Client {
+	return NewWithTransport(server, transport)
+}
+
+// WithoutRetries returns a client that sends each request once, for callers that schedule their own
+// retries.
+func (c *Client) WithoutRetries() *Client {
+	once := *c
+	once.once = true
+	return &once
 }
 
 // Close closes idle connections.
@@ -72,7 +93,8 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 	}
 	var last *Error
 	renewed := false
-	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
+	backoff := wake.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.25}
+	for {
 		err := c.try(ctx, u, r, out)
 		if err == nil {
 			return nil
@@ -85,48 +107,32 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 			return last
 		}
 		last = err
-		pause, again := c.retryAfter(r, err, wait, &renewed)
-		if !again {
+		if !c.retries(r, err, &renewed) {
 			return err
+		}
+		pause := backoff.Next()
+		if err.Status != nil {
+			pause = max(pause, err.Status.RetryAfter)
 		}
 		if d, ok := ctx.Deadline(); ok && time.Until(d) < pause {
 			err.Late = true // no time for a retry, so return the real error
 			return err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		wake.Pause(ctx, pause)
 	}
 }
 
-// retryAfter returns the delay before a retry and whether to retry.
-func (c *Client) retryAfter(r call, err *Error, wait time.Duration, renewed *bool) (time.Duration, bool) {
-	pause := wait + rand.N(wait/4)
-	if err.Status != nil {
-		pause = max(pause, err.Status.RetryAfter)
+// retries reports whether to repeat r after err, within the same call.
+func (c *Client) retries(r call, err *Error, renewed *bool) bool {
+	switch {
+	case Code(err) == http.StatusUnauthorized:
+		again := c.cfg.TokenFile != "" && !*renewed // the next try reads the file again
+		*renewed = true
+		return again
+	case r.once, c.once, c.shared && err.Status == nil, errors.Is(err, ErrGarbage), errors.Is(err, ErrCredentials):
+		return false
 	}
-	if Code(err) == http.StatusUnauthorized && c.cfg.TokenFile != "" && !*renewed {
-		*renewed = true // the next try reads the file again
-		return pause, true
-	}
-	if c.interactive && err.Status == nil {
-		return 0, false
-	}
-	return pause, !r.once && transient(err)
-}
-
-// transient reports whether a retry may succeed.
-func transient(e *Error) bool {
-	if e.Status != nil {
-		return e.Status.Code == http.StatusTooManyRequests || e.Status.Code >= 500 && e.Status.Code != http.StatusNotImplemented
-	}
-	for _, final := range []error{ErrRedirect, ErrGarbage, ErrTooLarge, ErrName, ErrCredentials} {
-		if errors.Is(e.Err, final) {
-			return false
-		}
-	}
-	return !Untrusted(e.Err)
+	return Classify(err) == Temporary
 }
 
 // try sends the request once.
@@ -175,7 +181,10 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 }
 
 func (c *Client) failed(r call, s *Status, err error) *Error {
-	return &Error{Verb: r.verb, Object: r.object, Server: c.cfg.Server.Scheme + "://" + c.cfg.Server.Host, Status: s, Err: err}
+	return &Error{
+		Verb: r.verb, Object: r.object, Server: c.cfg.Server.Scheme + "://" + c.cfg.Server.Host, Status: s, Err: err,
+		fixedCredentials: !c.shared && c.cfg.TokenFile == "",
+	}
 }
 
 // token returns the current bearer token, or "".
@@ -229,7 +238,7 @@ func status(res *http.Response, body []byte) *Status {
 	} else {
 		s.Message = strings.TrimSpace(string(body[:min(len(body), maxMessage)]))
 	}
-	s.Message = strings.ToValidUTF8(s.Message[:min(len(s.Message), maxMessage)], "")
+	s.Message = errtext.Truncate(s.Message, maxMessage, "")
 	if seconds, err := strconv.Atoi(res.Header.Get("Retry-After")); err == nil && seconds >= 0 && seconds < 1<<20 {
 		s.RetryAfter = time.Duration(seconds) * time.Second
 	}

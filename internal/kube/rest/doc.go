@@ -4,7 +4,7 @@
 // Package rest is a minimal Kubernetes API client without client-go, for processes that start once per
 // pod. It caches nothing.
 //
-// Unsupported kubeconfig keys are rejected by name. Requests end with their context. 429, 5xx and
+// Unsupported kubeconfig keys are rejected by name. Requests end with their context. 408, 429, 5xx and
 // broken connections are retried with backoff, honoring Retry-After. Responses are limited in size.
 // Redirects are not followed, because the credentials are for one server. Errors name the request,
 // object and response, and never contain credentials.

@@ -37,6 +37,8 @@ type Error struct {
 	// Late means that the context ended. Err and Status describe the last attempt.
 	Late bool
 	Err  error
+
+	fixedCredentials bool // a 401 will not go away
 }
 
 // Status is an error response.
@@ -87,6 +89,38 @@ func Code(err error) int {
 func NotFound(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Status != nil && e.Status.Code == http.StatusNotFound && e.Status.Reason == "NotFound"
+}
+
+// Class says what can make a failed request succeed.
+type Class int
+
+// The classes.
+const (
+	Succeeded Class = iota
+	// Temporary means that the same request may succeed later. A write may have been applied.
+	Temporary
+	// Outdated means that the object is missing or has changed.
+	Outdated
+	// Permanent means that an administrator must act, for example to grant a permission or install a CRD.
+	Permanent
+)
+
+// Classify returns the class of a request's error. An error of unknown origin is Temporary.
+func Classify(err error) Class {
+	e, _ := errors.AsType[*Error](err)
+	switch code := Code(err); {
+	case err == nil:
+		return Succeeded
+	case errors.Is(err, ErrRedirect), errors.Is(err, ErrName), errors.Is(err, ErrTooLarge), Untrusted(err):
+		return Permanent
+	case code < http.StatusBadRequest, code >= http.StatusInternalServerError, e.Late,
+		code == http.StatusRequestTimeout, code == http.StatusTooManyRequests,
+		code == http.StatusUnauthorized && !e.fixedCredentials:
+		return Temporary
+	case NotFound(err), code == http.StatusConflict, code == http.StatusGone:
+		return Outdated
+	}
+	return Permanent
 }
 
 // Untrusted reports whether err is a TLS failure that a retry cannot fix.

@@ -7,9 +7,24 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"hash/fnv"
 	"net/http"
+	"strings"
 	"time"
 )
+
+// EventWindow is the interval in which identical events, such as those from the kubelet's retries, are
+// created only once. The intervals follow the wall clock.
+const EventWindow = 10 * time.Minute
+
+// EventName returns the same name for identical events about an object within one EventWindow, so that
+// the API server deduplicates them even across processes.
+func EventName(object, uid, reason, message string, at time.Time) string {
+	const maxObjectName = 200 // keeps the event's name within 253 bytes
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%s\x00%s\x00%s\x00%d", uid, reason, message, at.Truncate(EventWindow).Unix())
+	return fmt.Sprintf("%s.weft-%x", strings.TrimRight(object[:min(len(object), maxObjectName)], "-."), h.Sum(nil))
+}
 
 // Event is a core/v1 event about a pod.
 type Event struct {

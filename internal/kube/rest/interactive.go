@@ -11,15 +11,6 @@ import (
 	"net/url"
 )
 
-// NewInteractive returns a client for the command line. transport must add the
-// credentials. Connection errors are not retried, because a user is waiting and
-// each attempt may run a credential plugin.
-func NewInteractive(server *url.URL, transport http.RoundTripper) *Client {
-	c := New(&Config{Server: server})
-	c.http.Transport, c.interactive = transport, true
-	return c
-}
-
 // Events are core/v1 events.
 func Events() Resource { return Resource{"event", []string{"api", "v1"}, "events"} }
 
@@ -57,7 +48,7 @@ func (c *Client) Snapshot(ctx context.Context, q Query) (objects []Object, versi
 
 // Watch calls changed for each change after version. It returns nil when the stream
 // ends or version has expired; the caller must then take a new Snapshot. It requires
-// a client from NewInteractive.
+// a client from NewWithTransport.
 func (c *Client) Watch(ctx context.Context, q Query, version string, changed func(o Object, deleted bool)) error {
 	r := call{verb: "watch", object: q.Resource.name, path: q.Resource.path(q.Namespace), query: q.values()}
 	r.query.Set("watch", "true")

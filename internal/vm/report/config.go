@@ -7,8 +7,8 @@ import (
 	"log/slog"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/rest"
 
+	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
 )
@@ -35,7 +35,7 @@ const (
 // Config configures a Reporter.
 type Config struct {
 	Node   string
-	Conn   *rest.Config
+	API    *client.Client
 	Mode   Mode
 	Policy vmistatus.Policy
 	// Cache is KubeVirt's pod interface cache.

@@ -99,7 +99,7 @@ func (w *writeLimiter) wrote(made string, value []vmistatus.Interface, now time.
 func (w *writeLimiter) wait(vmi *v1.VirtualMachineInstance, what change, now time.Time) time.Duration {
 	differs := what != unchanged
 	if order, err := resourceversion.CompareResourceVersion(vmi.ResourceVersion, w.version); err == nil && order < 0 {
-		return retry // the cache has not seen our last write yet
+		return firstWait // the cache has not seen our last write yet
 	}
 	stands := w.last != nil && vmistatus.Equal(vmi.Status.Interfaces, w.last)
 	if w.last != nil && differs && !stands {

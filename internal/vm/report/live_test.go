@@ -29,6 +29,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/internal/vm/source"
@@ -169,8 +170,12 @@ status: {phase: Running, activePods: {%[1]s: here}%[3]s}
 // start runs a reporter until stop is called.
 func (g *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
 	tb.Helper()
-	r, err := New(Config{
-		Node: "here", Conn: &rest.Config{Host: g.api.URL(), QPS: -1}, Mode: mode, Cache: podcache.New(tb.TempDir()),
+	api, err := client.New(&rest.Config{Host: g.api.URL()})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	r = New(Config{
+		Node: "here", API: api, Mode: mode, Cache: podcache.New(tb.TempDir()),
 		Pods: func(uid string) (Pod, bool) {
 			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !g.noPods.Load()
 		},
@@ -181,9 +186,6 @@ func (g *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Re
 			fmt.Fprintln(&g.events, about.UID, reason, message)
 		},
 	})
-	if err != nil {
-		tb.Fatal(err)
-	}
 	r.dial = func(pod string) func(context.Context) (net.Conn, error) {
 		return func(ctx context.Context) (net.Conn, error) {
 			var d net.Dialer
@@ -398,7 +400,7 @@ func TestPodComesLater(t *testing.T) {
 // Removing the CRD stops all watchers, and reinstalling it restarts them.
 func TestCRDRemoved(t *testing.T) {
 	g := newRig(t, 1)
-	r, stop := g.start(t, Publish, func(r *Reporter) { r.rewatchDelay = 10 * time.Millisecond })
+	r, stop := g.start(t, Publish, func(r *Reporter) { r.vmis.Timing.Poll = 10 * time.Millisecond })
 	defer stop()
 	g.settled(t, r)
 	g.api.Inject(kubetest.Fault{Verb: "list", Resource: "virtualmachineinstances", Status: http.StatusNotFound})

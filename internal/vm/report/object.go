@@ -4,6 +4,7 @@
 package report
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,10 +25,7 @@ import (
 
 // syncReport creates or updates the VMI's VMINetworkReport if it is out of date.
 func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation) error {
-	old, ok := r.reports.get(key).(*v1alpha1.VMINetworkReport)
-	if !ok {
-		old = &v1alpha1.VMINetworkReport{}
-	}
+	old := cmp.Or(r.reports.Get(vmi.Namespace, vmi.Name), &v1alpha1.VMINetworkReport{})
 	if r.dueChange(key, vmi, w, v, old) == unchanged {
 		return nil
 	}
@@ -36,10 +34,10 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	old = &v1alpha1.VMINetworkReport{}
-	request := r.reports.client.Put().Name(vmi.Name)
-	err := r.reports.client.Get().Namespace(vmi.Namespace).Resource(v1alpha1.ReportResource).Name(vmi.Name).Do(ctx).Into(old)
+	request := r.reports.Client.Put().Name(vmi.Name)
+	err := r.reports.Client.Get().Namespace(vmi.Namespace).Resource(v1alpha1.ReportResource).Name(vmi.Name).Do(ctx).Into(old)
 	if apierrors.IsNotFound(err) {
-		request = r.reports.client.Post()
+		request = r.reports.Client.Post()
 	} else if err != nil {
 		r.cfg.Written(err)
 		return fmt.Errorf("read VMINetworkReport: %w", err)

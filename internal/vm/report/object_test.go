@@ -42,7 +42,7 @@ func dialing(dial func() (net.Conn, error)) func(*Reporter) {
 
 // cachedReport returns the report of VM i, or an empty one.
 func cachedReport(r *Reporter, i int) *v1alpha1.VMINetworkReport {
-	if report, ok := r.reports.get("ns/" + vmName(i)).(*v1alpha1.VMINetworkReport); ok {
+	if report := r.reports.Get("ns", vmName(i)); report != nil {
 		return report
 	}
 	return &v1alpha1.VMINetworkReport{}
@@ -98,7 +98,7 @@ func TestReportIsRecreatedAndFollowsMigration(t *testing.T) {
 	g.edit(`"here"`, `"there"`)
 	target, stopTarget := g.start(t, Report, func(r *Reporter) {
 		r.cfg.Node = "there"
-		r.vmis, r.reports, _ = newInformers(r.cfg.Conn, "there")
+		r.newCaches()
 	})
 	defer stopTarget()
 	eventually.True(t, "the target to take over", func() bool { return cachedReport(target, 0).Status.Node == "there" })

@@ -91,7 +91,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	// KubeVirt's CRD has no status subresource. A CRD that has one ignores the first patch.
 	for _, subresource := range []string{"", "status"} {
 		var now v1.VirtualMachineInstance
-		request := r.vmis.client.Patch(types.JSONPatchType).Resource(resource).Namespace(vmi.Namespace).Name(vmi.Name).Body(body)
+		request := r.vmis.Client.Patch(types.JSONPatchType).Resource(resource).Namespace(vmi.Namespace).Name(vmi.Name).Body(body)
 		if subresource != "" {
 			request = request.SubResource(subresource)
 		}
@@ -117,7 +117,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 // can drop fields. It returns a conflict if the cached VMI is out of date.
 func (r *Reporter) rawInterfaces(ctx context.Context, vmi *v1.VirtualMachineInstance) (json.RawMessage, error) {
 	o := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", vmi.Name).String(), Limit: 1}
-	text, err := r.vmis.client.Get().Resource(resource).Namespace(vmi.Namespace).VersionedParams(&o, metav1.ParameterCodec).Do(ctx).Raw()
+	text, err := r.vmis.Client.Get().Resource(resource).Namespace(vmi.Namespace).VersionedParams(&o, metav1.ParameterCodec).Do(ctx).Raw()
 	if err != nil {
 		return nil, err
 	}

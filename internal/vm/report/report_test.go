@@ -35,11 +35,11 @@ func TestWrites(t *testing.T) {
 		t.Errorf("the first write waits %s", d)
 	}
 	w.wrote("2", own, now)
-	if d := w.wait(object("1", nil), minor, now); d != retry {
-		t.Errorf("with a stale cache the wait is %s, want %s", d, retry)
+	if d := w.wait(object("1", nil), minor, now); d != firstWait {
+		t.Errorf("with a stale cache the wait is %s, want %s", d, firstWait)
 	}
 	w.wrote("12", own, now)
-	if d := w.wait(object("9", other), minor, now); d != retry || w.replaced != 0 {
+	if d := w.wait(object("9", other), minor, now); d != firstWait || w.replaced != 0 {
 		t.Errorf("with a stale cache the wait is %s and %d overwrites were counted", d, w.replaced)
 	}
 	if d := w.wait(object("13", own), minor, now); d != 0 || w.replaced != 0 {
@@ -232,11 +232,7 @@ func TestMigrating(t *testing.T) {
 	} {
 		whole := &v1.VirtualMachineInstance{}
 		whole.Status.MigrationState = c.state
-		obj, err := trim(whole)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s := asMigrating(obj.(*v1.VirtualMachineInstance), c.s)
+		s := asMigrating(trim(whole), c.s)
 		if got := s.Domain != nil && s.Domain.Agent == vmistatus.AgentSilent; got != c.kept {
 			t.Errorf("%s: kept: %t", name, got)
 		}

@@ -18,18 +18,20 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	v1 "kubevirt.io/api/core/v1"
 
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
 )
 
 // Reporter watches the VMIs of one node.
 type Reporter struct {
-	cfg           Config
-	vmis, reports *informer
-	dial          func(pod string) func(context.Context) (net.Conn, error) // returns a libvirt dialer for a pod UID
-	queue         workqueue.TypedRateLimitingInterface[string]
+	cfg     Config
+	vmis    *watch.Cache[*v1.VirtualMachineInstance, v1.VirtualMachineInstance]
+	reports *watch.Cache[*v1alpha1.VMINetworkReport, v1alpha1.VMINetworkReport]
+	dial    func(pod string) func(context.Context) (net.Conn, error) // returns a libvirt dialer for a pod UID
+	queue   workqueue.TypedRateLimitingInterface[string]
 
-	rewatchDelay time.Duration // before a watch is restarted; tests shorten it
 	lastingAfter time.Duration // how long a difference or warning must last to be reported
 	warnReverted sync.Once
 
@@ -52,23 +54,21 @@ type trackedVM struct {
 }
 
 // New returns a Reporter. It makes no requests until Run is called.
-func New(cfg Config) (*Reporter, error) {
-	vmis, reports, err := newInformers(cfg.Conn, cfg.Node)
-	if err != nil {
-		return nil, fmt.Errorf("create the API client for VMIs: %w", err)
-	}
+func New(cfg Config) *Reporter {
 	cfg.Times = cfg.Times.WithDefaults()
 	processes := source.NewProcesses(cfg.Proc)
-	return &Reporter{
-		cfg: cfg, vmis: vmis, reports: reports,
+	r := &Reporter{
+		cfg: cfg,
 		// Either side may simply not have polled the guest yet.
 		lastingAfter: max(kubeVirtPollInterval, cfg.Times.Slow) + time.Minute,
 		dial: func(pod string) func(context.Context) (net.Conn, error) {
 			return source.Launcher{Processes: processes, Pod: pod}.Dial
 		},
 		queue: workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Second, 5*time.Minute)),
-		vms:   map[string]*trackedVM{}, byPod: map[string]string{}, rewatchDelay: retry,
-	}, nil
+		vms:   map[string]*trackedVM{}, byPod: map[string]string{},
+	}
+	r.newCaches()
+	return r
 }
 
 func (r *Reporter) String() string { return "virtual machines" }
@@ -79,9 +79,9 @@ const workers = 4
 // Run reports until ctx ends.
 func (r *Reporter) Run(ctx context.Context) error {
 	var parts, watchers sync.WaitGroup
-	parts.Go(func() { r.watchResource(ctx, r.vmis) })
+	parts.Go(func() { r.vmis.Run(ctx) })
 	if r.cfg.Mode == Report {
-		parts.Go(func() { r.watchResource(ctx, r.reports) })
+		parts.Go(func() { r.reports.Run(ctx) })
 	}
 	for range workers {
 		parts.Go(func() { r.work(ctx, &watchers) })
@@ -137,8 +137,8 @@ func (r *Reporter) PodChanged(uid string) {
 
 // get returns the cached VMI, or nil.
 func (r *Reporter) get(key string) *v1.VirtualMachineInstance {
-	vmi, _ := r.vmis.get(key).(*v1.VirtualMachineInstance)
-	return vmi
+	namespace, name, _ := strings.Cut(key, "/")
+	return r.vmis.Get(namespace, name)
 }
 
 // reconcile starts or stops the VMI's watcher, then merges and writes its interfaces.

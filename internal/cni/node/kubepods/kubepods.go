@@ -75,7 +75,7 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, informers.ErrNotFound), errors.Is(err, informers.ErrReplaced):
+	case rest.NotFound(err), errors.Is(err, informers.ErrReplaced):
 		return fmt.Errorf("%w: %w", podstatus.ErrGone, err)
 	case rest.Code(err) == http.StatusForbidden:
 		return fmt.Errorf("%w: %w", podstatus.ErrForbidden, err)

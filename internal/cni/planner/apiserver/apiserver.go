@@ -25,7 +25,6 @@ import (
 
 // Source reads from an API server and caches the objects for one ADD.
 type Source struct {
-	cfg           *rest.Config
 	client        *rest.Client
 	checkpointDir string
 
@@ -45,7 +44,7 @@ func Open(ctx context.Context, kubeconfig, checkpointDir string) (*Source, error
 		return nil, &cnierr.Error{Code: cnierr.Config, Object: "kubeconfig " + kubeconfig, Text: oneLine(err), Err: err}
 	}
 	s := &Source{
-		cfg: cfg, client: rest.New(cfg), checkpointDir: checkpointDir,
+		client: rest.New(cfg), checkpointDir: checkpointDir,
 		pods: map[plan.NADRef]*rest.Object{}, nads: map[plan.NADRef]plan.NAD{},
 	}
 	s.eventCtx = context.WithoutCancel(ctx)

@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -219,7 +220,7 @@ func oneLine(err error) string { return cnierr.Bound(err.Error(), maxText) }
 // wrap converts an API error to a CNI error.
 func wrap(object, field string, err error) error {
 	code := cnierr.TryLater
-	if informers.Lasting(err) {
+	if rest.Classify(err) == rest.Permanent {
 		code = cnierr.Config
 	}
 	return &cnierr.Error{Code: code, Object: object, Field: field, Text: oneLine(err), Err: err}

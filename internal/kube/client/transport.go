@@ -1,11 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package informers
+package client
 
 import (
 	"io"
-	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -22,19 +21,6 @@ type contact struct {
 }
 
 func (c *contact) touch() { c.lastSeen.Store(time.Now().UnixNano()) }
-
-func (c *contact) last() time.Time {
-	if at := c.lastSeen.Load(); at != 0 {
-		return time.Unix(0, at)
-	}
-	return time.Time{}
-}
-
-func (c *contact) counts() map[string]uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return maps.Clone(c.requests)
-}
 
 func (c *contact) count(what string) {
 	c.mu.Lock()

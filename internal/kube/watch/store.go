@@ -1,0 +1,211 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package watch
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"unique"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// Get returns a row, or nil. Callers must not modify rows.
+func (c *Cache[O, T]) Get(namespace, name string) *T {
+	c.store.mu.RLock()
+	defer c.store.mu.RUnlock()
+	return c.store.entries[types.NamespacedName{Namespace: namespace, Name: name}].row
+}
+
+// GetByUID returns the row of the object with the given UID, or nil.
+func (c *Cache[O, T]) GetByUID(uid types.UID) *T {
+	c.store.mu.RLock()
+	defer c.store.mu.RUnlock()
+	for _, e := range c.store.entries {
+		if e.uid == uid {
+			return e.row
+		}
+	}
+	return nil
+}
+
+// All returns the rows, sorted by namespace and name.
+func (c *Cache[O, T]) All() []*T {
+	c.store.mu.RLock()
+	defer c.store.mu.RUnlock()
+	rows := make([]*T, 0, len(c.store.entries))
+	for _, name := range slices.SortedFunc(maps.Keys(c.store.entries), func(a, b types.NamespacedName) int {
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	}) {
+		rows = append(rows, c.store.entries[name].row)
+	}
+	return rows
+}
+
+// Refresh stores the response to a request if it is newer than the cached object. It never restores a
+// deleted object.
+func (c *Cache[O, T]) Refresh(o O) { c.store.put(o, true) }
+
+// Budget limits the total size of cached data that can be read again. The zero value has no limit.
+type Budget[T any] struct {
+	Max    int
+	Size   func(*T) int
+	Shrink func(*T) *T // drops that data
+}
+
+// fit shrinks row if adding it to total would exceed the limit. It returns the row and the new total.
+func (b Budget[T]) fit(row *T, total int) (*T, int) {
+	if total+b.size(row) > b.Max {
+		row = b.Shrink(row)
+	}
+	return row, total + b.size(row)
+}
+
+func (b Budget[T]) size(row *T) int {
+	if b.Size == nil || row == nil {
+		return 0
+	}
+	return b.Size(row)
+}
+
+// store holds immutable rows. It implements cache.TransformingStore.
+type store[O Object, T any] struct {
+	cfg    Config[O, T]
+	synced chan struct{} // closed after the first full list
+
+	mu      sync.RWMutex
+	entries map[types.NamespacedName]entry[T]
+	size    int // total for the budget
+}
+
+type entry[T any] struct {
+	uid     types.UID
+	version string
+	row     *T
+}
+
+func newStore[O Object, T any](cfg Config[O, T]) *store[O, T] {
+	if cfg.Changed == nil {
+		cfg.Changed = func(types.NamespacedName, *T, *T) {}
+	}
+	return &store[O, T]{cfg: cfg, synced: make(chan struct{}), entries: map[types.NamespacedName]entry[T]{}}
+}
+
+// trimmed wraps a row for the Reflector's temporary store, which needs metadata.
+type trimmed[T any] struct {
+	metav1.ObjectMeta
+	row *T
+}
+
+// trim converts an O or a *trimmed[T]. The Reflector passes no other type.
+func (s *store[O, T]) trim(o any) (types.NamespacedName, entry[T]) {
+	m := o.(metav1.Object)
+	name := types.NamespacedName{Namespace: unique.Make(m.GetNamespace()).Value(), Name: m.GetName()}
+	e := entry[T]{uid: m.GetUID(), version: m.GetResourceVersion()}
+	if done, ok := o.(*trimmed[T]); ok {
+		e.row = done.row
+	} else {
+		e.row = s.cfg.Trim(o.(O))
+	}
+	return name, e
+}
+
+// Transformer implements cache.TransformingStore, so that objects are trimmed while a list is
+// streamed. The Reflector calls it once per list.
+func (s *store[O, T]) Transformer() cache.TransformFunc {
+	size := 0
+	return func(o any) (any, error) {
+		if _, done := o.(*trimmed[T]); done {
+			return o, nil
+		}
+		name, e := s.trim(o)
+		e.row, size = s.cfg.Budget.fit(e.row, size)
+		return &trimmed[T]{metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name, UID: e.uid, ResourceVersion: e.version}, e.row}, nil
+	}
+}
+
+// put stores o unless the cached object is at least as new. If known is set, it only updates an object
+// with the same UID.
+func (s *store[O, T]) put(o any, known bool) {
+	name, e := s.trim(o)
+	s.mu.Lock()
+	old, exists := s.entries[name]
+	same := exists && old.uid == e.uid
+	if known && !same || same && !newer(e.version, old.version) {
+		s.mu.Unlock()
+		return
+	}
+	e.row, s.size = s.cfg.Budget.fit(e.row, s.size-s.cfg.Budget.size(old.row))
+	s.entries[name] = e
+	s.mu.Unlock()
+	s.cfg.Changed(name, old.row, e.row)
+}
+
+// newer compares resourceVersions. An unparsable version counts as newer.
+func newer(version, than string) bool {
+	c, err := resourceversion.CompareResourceVersion(version, than)
+	return err != nil || c > 0
+}
+
+// Add implements cache.ReflectorStore.
+func (s *store[O, T]) Add(o any) error {
+	s.put(o, false)
+	return nil
+}
+
+// Update implements cache.ReflectorStore.
+func (s *store[O, T]) Update(o any) error { return s.Add(o) }
+
+// Delete implements cache.ReflectorStore.
+func (s *store[O, T]) Delete(o any) error {
+	name, _ := s.trim(o)
+	s.mu.Lock()
+	old, exists := s.entries[name]
+	delete(s.entries, name)
+	s.size -= s.cfg.Budget.size(old.row)
+	s.mu.Unlock()
+	if exists {
+		s.cfg.Changed(name, old.row, nil)
+	}
+	return nil
+}
+
+// Replace implements cache.ReflectorStore.
+func (s *store[O, T]) Replace(list []any, _ string) error {
+	entries, size := make(map[types.NamespacedName]entry[T], len(list)), 0
+	for _, o := range list {
+		name, e := s.trim(o)
+		e.row, size = s.cfg.Budget.fit(e.row, size)
+		entries[name] = e
+	}
+	s.mu.Lock()
+	old := s.entries
+	s.entries, s.size = maps.Clone(entries), size // entries is read below without the lock
+	s.mu.Unlock()
+	for name, e := range old {
+		if _, kept := entries[name]; !kept {
+			s.cfg.Changed(name, e.row, nil)
+		}
+	}
+	for name, e := range entries {
+		s.cfg.Changed(name, old[name].row, e.row)
+	}
+	if s.cfg.Listed != nil {
+		s.cfg.Listed()
+	}
+	if !wake.Closed(s.synced) {
+		close(s.synced)
+	}
+	return nil
+}
+
+// Resync implements cache.ReflectorStore; there is nothing to do.
+func (s *store[O, T]) Resync() error { return nil }

@@ -1,0 +1,199 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package watch keeps a local cache of one API resource. Every watch of the agent is one call of New.
+//
+// A Cache retries with backoff, abandons requests that stall, and keeps its content during an outage. It
+// waits for a missing CRD. Objects are trimmed while they arrive, so memory follows what is kept.
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/go-logr/logr"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
+	clientrest "k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/klog/v2"
+
+	"github.com/weftnet/weft/internal/kube/client"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	// A watch that lasts for resetBackoffAfter resets the backoff.
+	resetBackoffAfter = time.Minute
+	// warnEvery is how often a repeated error is logged as a warning.
+	warnEvery = 5 * time.Minute
+	// missingAfter is the number of consecutive 404s after which an optional CRD counts as missing. A load
+	// balancer in front of a starting API server can return a single one.
+	missingAfter = 2
+)
+
+// Object is an API object.
+type Object interface {
+	runtime.Object
+	metav1.Object
+}
+
+// Config describes a watch of objects of type O, which are cached as rows of type T. Its callbacks are
+// optional, and must neither block nor modify rows.
+type Config[O Object, T any] struct {
+	What           string // for messages: "pods of this node"
+	Kind           schema.GroupVersionKind
+	Resource       string // the plural name
+	Object         O      // an empty object
+	List           runtime.Object
+	Labels, Fields string // selectors
+	// Trim returns the part of an object to cache. It is required.
+	Trim   func(O) *T
+	Budget Budget[T]
+	// Optional makes a missing CRD an empty list rather than an error, and is the interval at which to
+	// check for the CRD.
+	Optional time.Duration
+
+	// Changed is called for each added, updated or deleted object, and for all objects of each full list.
+	// Either row may be nil.
+	Changed func(name types.NamespacedName, old, now *T)
+	// Listed is called after each full list.
+	Listed func()
+	// Recovered is called when the watch works again after an error.
+	Recovered func()
+}
+
+// Timing holds a Cache's delays.
+type Timing struct {
+	Backoff wake.Backoff // between attempts; jittered because all nodes reconnect together
+	// Start bounds the wait for a watch's headers, or for the first event of a streamed list. Without it, a
+	// load balancer in front of a dead API server could stall a watch for minutes.
+	Start time.Duration
+	List  time.Duration // bounds a list that is not streamed
+	Poll  time.Duration // Config.Optional
+}
+
+// Cache follows one resource. It is safe for concurrent use, and empty until Run is called.
+type Cache[O Object, T any] struct {
+	// Client sends other requests for the resource.
+	Client *clientrest.RESTClient
+	// Timing may be changed before Run.
+	Timing Timing
+
+	cfg   Config[O, T]
+	api   *client.Client
+	log   *slog.Logger
+	store *store[O, T]
+
+	mu       sync.Mutex
+	lastErr  error  // result of the last request
+	verb     string // verb of the last failed request
+	warnedAt time.Time
+	notFound int // consecutive 404s of an optional resource
+}
+
+// New returns a Cache without contacting the server.
+func New[O Object, T any](api *client.Client, cfg Config[O, T], log *slog.Logger) *Cache[O, T] {
+	return &Cache[O, T]{
+		Client: api.Typed(cfg.Kind, cfg.Object, cfg.List), cfg: cfg, api: api, log: log, store: newStore(cfg),
+		Timing: Timing{
+			Backoff: wake.Backoff{Min: 250 * time.Millisecond, Max: 10 * time.Second, Jitter: 1},
+			Start:   15 * time.Second, List: time.Minute, Poll: cfg.Optional,
+		},
+	}
+}
+
+// Run lists and watches until ctx ends. No API error stops it.
+func (c *Cache[O, T]) Run(ctx context.Context) {
+	log := logr.FromSlogHandler(c.log.Handler()) // for client-go's logs
+	ctx = klog.NewContext(ctx, log)
+	backoff := c.Timing.Backoff
+	reflector := cache.NewReflectorWithOptions(&cache.ListWatch{ListWithContextFunc: c.list, WatchFuncWithContext: c.watch},
+		c.cfg.Object, c.store, cache.ReflectorOptions{
+			Logger: &log, Name: c.cfg.Resource, TypeDescription: c.cfg.What,
+			Backoff: &wait.Backoff{Duration: backoff.Min, Cap: backoff.Max, Steps: 10, Factor: 2, Jitter: backoff.Jitter},
+		})
+	for ctx.Err() == nil {
+		started := time.Now()
+		// list and watch record their own errors. A watch that ends without one, for example with 410
+		// Gone, also needs a new list.
+		_ = reflector.ListAndWatchWithContext(ctx)
+		if time.Since(started) > resetBackoffAfter {
+			backoff.Reset()
+		}
+		n := c.notFoundCount()
+		if n == 0 {
+			backoff.Wait(ctx)
+			continue
+		}
+		if n == missingAfter {
+			_ = c.store.Replace(nil, "") // cannot fail
+		}
+		wake.Pause(ctx, wake.Backoff{Min: c.Timing.Poll, Max: c.Timing.Poll, Jitter: 0.5}.Delay(0))
+	}
+}
+
+func (c *Cache[O, T]) notFoundCount() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.notFound
+}
+
+// Synced is closed once the cache holds a full list.
+func (c *Cache[O, T]) Synced() <-chan struct{} { return c.store.synced }
+
+// SyncError returns why the cache is not in sync, or nil.
+func (c *Cache[O, T]) SyncError() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lastErr == nil && !wake.Closed(c.store.synced) {
+		return fmt.Errorf("%s: the initial list has not finished", c.cfg.What)
+	}
+	return c.lastErr
+}
+
+// record stores the result of a request and logs changes.
+func (c *Cache[O, T]) record(ctx context.Context, verb string, err error) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return // shutting down
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.lastErr
+	if c.cfg.Optional > 0 && apierrors.IsNotFound(err) {
+		c.lastErr = nil
+		if c.notFound++; c.notFound == 1 {
+			c.log.InfoContext(ctx, "waiting for a CRD to be installed", "resource", c.cfg.Resource+"."+c.cfg.Kind.Group)
+		}
+		return
+	}
+	c.notFound = 0
+	if err == nil {
+		// A successful list does not clear a watch error, such as a missing permission.
+		if before != nil && (verb == "watch" || c.verb == "list") {
+			c.lastErr = nil
+			c.log.InfoContext(ctx, "watch recovered", "what", c.cfg.What)
+			if c.cfg.Recovered != nil {
+				c.cfg.Recovered()
+			}
+		}
+		return
+	}
+	c.lastErr, c.verb = c.api.Error(verb, c.cfg.What, err), verb
+	if apierrors.IsNotFound(err) && c.cfg.Kind.Group != "" {
+		c.lastErr = fmt.Errorf("the API server does not serve %s; install the %s CRD: %w", c.cfg.Kind.GroupVersion(), c.cfg.Kind.Kind, c.lastErr)
+	}
+	level := slog.LevelDebug
+	if before == nil || before.Error() != c.lastErr.Error() || time.Since(c.warnedAt) >= warnEvery {
+		level, c.warnedAt = slog.LevelWarn, time.Now()
+	}
+	c.log.Log(ctx, level, "cannot list or watch objects in the API server; retrying", "what", c.cfg.What, "error", c.lastErr)
+}
