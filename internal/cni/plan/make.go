@@ -124,6 +124,7 @@ const maxWarnings = 64
 func (p *planner) plan() *Plan {
 	plan := &Plan{Warnings: p.warnings}
 	for _, s := range p.slots {
+		s.Quiet = p.in.Pod != nil && p.in.Pod.MigrationTarget
 		plan.Attachments = append(plan.Attachments, s.Attachment)
 	}
 	if pod := p.in.Pod; pod != nil {

@@ -22,6 +22,9 @@ const (
 	StatusAnnotation         = "k8s.v1.cni.cncf.io/network-status"
 )
 
+// MigrationLabel marks a pod that KubeVirt created as the target of a live migration.
+const MigrationLabel = "kubevirt.io/migrationJobUID"
+
 // Limits. A plan that exceeds one fails with code 7.
 const (
 	MaxNetworks  = selection.MaxElements
@@ -75,6 +78,8 @@ type Pod struct {
 	Name        string            `json:"name"`
 	UID         string            `json:"uid,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
+	// MigrationTarget is set if the pod has MigrationLabel.
+	MigrationTarget bool `json:"migrationTarget,omitempty"`
 }
 
 // NADRef names a NetworkAttachmentDefinition.
@@ -190,6 +195,8 @@ type Attachment struct {
 	ResourceName string `json:"resourceName,omitempty"`
 	// Auxiliary marks the auxiliary chain, whose first plugin receives an empty prevResult.
 	Auxiliary bool `json:"auxiliary,omitempty"`
+	// Quiet forbids announcing and probing, because a migrating VM still uses the addresses elsewhere.
+	Quiet bool `json:"quiet,omitempty"`
 	// IPAM is set if Weft allocates the addresses of Conf.Plugins[IPAMPlugin]. That plugin's ipam
 	// object then holds only the type weft-ipam.
 	IPAM       *ipam.Request `json:"ipam,omitempty"`

@@ -24,15 +24,12 @@ const (
 // segment is a bridge in the test's own namespace, with a pod and another host on it. Both call their
 // link net1. The pod's is down and has no address.
 type segment struct {
-	t                *testing.T
+	t                testing.TB
 	host, pod, other *kernel.Netns
 }
 
-func newSegment(t *testing.T) *segment {
+func newSegment(t testing.TB) *segment {
 	t.Helper()
-	if _, err := exec.LookPath("nsenter"); err != nil && kerneltest.InMachine() {
-		t.Skip("this kernel's image has no nsenter")
-	}
 	s := &segment{t: t, pod: kerneltest.Netns(t), other: kerneltest.Netns(t)}
 	var err error
 	if s.host, err = kernel.OpenNetns("/proc/thread-self/ns/net"); err != nil {

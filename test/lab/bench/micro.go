@@ -24,6 +24,7 @@ func (b *bench) packages(ctx context.Context) error {
 		name, pkg, benchmark, unit string
 		limit                      float64
 	}{
+		{"Announcing a dual-stack interface: percent of the bridge plugin's ADD", "host/kernel", "Announce", "%ADD", 5},
 		{"DRA hand-over of 8 links: ratio to the kernel's link moves", "dra/handover", "Attach", "x/moves", 1.25},
 		{"DRA hand-over while 50 Prepare calls hang: the same ratio", "dra/handover", "AttachWhilePreparesHang", "x/moves", 1.25},
 		{"DRA claim of 8 devices: status writes", "dra/claim", "PrepareEightDevices", "writes/claim", 1},
