@@ -5,7 +5,7 @@ package rest
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -31,7 +31,7 @@ type AnnotationUpdate struct {
 // it has none at all. Nothing is sent if the value is unchanged. Conflicts are retried until ctx ends.
 func (u AnnotationUpdate) Apply(ctx context.Context, pod Meta) error {
 	backoff := wake.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.25}
-	var conflict *Error
+	var conflict error
 	for unchanged := 0; ; {
 		old, existed := pod.Annotations[u.Name]
 		value := u.Value(old)
@@ -43,7 +43,7 @@ func (u AnnotationUpdate) Apply(ctx context.Context, pod Meta) error {
 		if code != http.StatusConflict && code != http.StatusUnprocessableEntity { // 422 is a failed test
 			return lateConflict(ctx, err, conflict)
 		}
-		conflict, _ = errors.AsType[*Error](err)
+		conflict = err
 		if !backoff.Wait(ctx) {
 			return lateConflict(ctx, err, conflict)
 		}
@@ -61,12 +61,11 @@ func (u AnnotationUpdate) Apply(ctx context.Context, pod Meta) error {
 }
 
 // lateConflict returns the conflict that caused a retry if the retry ran out of time, and otherwise err.
-func lateConflict(ctx context.Context, err error, conflict *Error) error {
+func lateConflict(ctx context.Context, err, conflict error) error {
 	if err == nil || conflict == nil || ctx.Err() == nil {
 		return err
 	}
-	conflict.Late = true
-	return conflict
+	return fmt.Errorf("timed out retrying the patch; last error: %w", conflict)
 }
 
 // annotationPatch returns a patch that applies only if the pod's UID and the annotation are unchanged.

@@ -113,7 +113,7 @@ func Classify(err error) Class {
 		return Succeeded
 	case errors.Is(err, ErrRedirect), errors.Is(err, ErrName), errors.Is(err, ErrTooLarge), Untrusted(err):
 		return Permanent
-	case code < http.StatusBadRequest, code >= http.StatusInternalServerError, e.Late,
+	case code < http.StatusBadRequest, code >= http.StatusInternalServerError,
 		code == http.StatusRequestTimeout, code == http.StatusTooManyRequests,
 		code == http.StatusUnauthorized && !e.fixedCredentials:
 		return Temporary

@@ -19,7 +19,7 @@ func TestClassifySaysWhatAnErrorNeeds(t *testing.T) {
 	for want, errs := range map[rest.Class][]error{
 		rest.Succeeded: {nil},
 		rest.Temporary: {
-			io.EOF, &rest.Error{Err: rest.ErrGarbage}, &rest.Error{Late: true, Status: &rest.Status{Code: 422}},
+			io.EOF, &rest.Error{Err: rest.ErrGarbage},
 			status(401, ""), status(408, ""), status(429, ""), status(500, ""), status(503, ""),
 		},
 		rest.Outdated: {status(404, "NotFound"), status(409, "Conflict"), status(410, "Expired")},
