@@ -46,8 +46,8 @@ func ParseRequests(names []string) ([]Request, error) {
 
 // Rules holds a NAD's annotations as written. The zero value allows everything.
 type Rules struct {
-	limited               bool // NamespacesAnnotation is present; if it is empty, it allows no namespace
-	namespaces, forbidden string
+	Limited              bool // NamespacesAnnotation is present; if it is empty, it allows no namespace
+	Namespaces, Requests string
 }
 
 // RulesOf returns the rules in a NAD's annotations.
@@ -59,18 +59,18 @@ func RulesOf(annotations map[string]string) Rules {
 // Annotations is the inverse of RulesOf. The result is never nil.
 func (r Rules) Annotations() map[string]string {
 	annotations := map[string]string{}
-	if r.limited {
-		annotations[NamespacesAnnotation] = r.namespaces
+	if r.Limited {
+		annotations[NamespacesAnnotation] = r.Namespaces
 	}
-	if r.forbidden != "" {
-		annotations[ForbiddenAnnotation] = r.forbidden
+	if r.Requests != "" {
+		annotations[ForbiddenAnnotation] = r.Requests
 	}
 	return annotations
 }
 
 // Admit returns an error unless workloads in namespace may use the network.
 func (r Rules) Admit(namespace string) error {
-	if !r.limited || slices.Contains(split(r.namespaces), namespace) {
+	if !r.Limited || slices.Contains(split(r.Namespaces), namespace) {
 		return nil
 	}
 	return fmt.Errorf("its annotation %s does not list namespace %.64q; ask the network's administrator to add it",
@@ -78,7 +78,7 @@ func (r Rules) Admit(namespace string) error {
 }
 
 // Forbidden returns the requests that the NAD forbids.
-func (r Rules) Forbidden() ([]Request, error) { return ParseRequests(split(r.forbidden)) }
+func (r Rules) Forbidden() ([]Request, error) { return ParseRequests(split(r.Requests)) }
 
 func split(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
