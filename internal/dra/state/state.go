@@ -195,7 +195,7 @@ func (s *Store) update(change func(statedb.WriteTxn) bool) {
 // must panics on a write error, which occurs only if the transaction did not lock the table.
 func must[T any](_ T, _ bool, err error) {
 	if err != nil {
-		panic(fmt.Sprintf("write of a locked table: %v", err))
+		panic(fmt.Sprintf("internal error: a StateDB transaction wrote to a table that it had not locked: %v", err))
 	}
 }
 

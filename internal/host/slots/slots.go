@@ -29,7 +29,7 @@ import (
 )
 
 // ErrBusy means that no slot became free in time.
-var ErrBusy = errors.New("all delegate slots are in use")
+var ErrBusy = errors.New("the limit of concurrent CNI plugin calls (delegateLimit) is reached")
 
 // defaultLimit is high because plugins mostly wait for the kernel or a server.
 const defaultLimit = 64
@@ -174,5 +174,5 @@ func lock(f *os.File, how int) error {
 }
 
 func busyError(ctx context.Context) error {
-	return fmt.Errorf("take slot: %w: %w", ErrBusy, context.Cause(ctx))
+	return fmt.Errorf("%w: %w", ErrBusy, context.Cause(ctx))
 }
