@@ -184,6 +184,11 @@ spec:
                 items:
                   description: DevicePool is a named set of devices.
                   properties:
+                    allowTrust:
+                      description: |-
+                        AllowTrust lets claims on this pool turn trust on and spoofchk off. Their pods can then impersonate
+                        other hosts and receive their traffic.
+                      type: boolean
                     allowVFIO:
                       description: AllowVFIO lets claims on this pool use the parameters
                         driver and vhostNet.

@@ -5,6 +5,7 @@ package v2alpha1
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,7 +39,35 @@ type DeviceConfig struct {
 	Driver string `json:"driver,omitempty"`
 	// VhostNet adds /dev/vhost-net and /dev/net/tun. The pool must have AllowVFIO.
 	VhostNet bool `json:"vhostNet,omitempty"`
+	// VLANQoS is the 802.1p priority of VLAN, 0 to 7.
+	VLANQoS int32 `json:"vlanQoS,omitempty"`
+	// VLANProto is the protocol of VLAN: VLANProto8021Q, the default, or VLANProto8021AD.
+	VLANProto string `json:"vlanProto,omitempty"`
+	// Trust lets the VF change its MAC and become promiscuous. On needs AllowTrust on the pool.
+	Trust Switch `json:"trust,omitempty"`
+	// SpoofCheck drops frames with another source MAC. Off needs AllowTrust on the pool.
+	SpoofCheck Switch `json:"spoofchk,omitempty"`
+	// LinkState is the VF's carrier: "auto" follows the PF, "enable" and "disable" do not.
+	LinkState string `json:"linkState,omitempty"`
+	// MinTxRate and MaxTxRate are the VF's guaranteed and highest transmit rates, in Mbit/s.
+	MinTxRate int32 `json:"minTxRate,omitempty"`
+	MaxTxRate int32 `json:"maxTxRate,omitempty"`
 }
+
+// Switch is On, Off, or empty to leave a setting unchanged.
+type Switch string
+
+// The values of a Switch. Parameters also accept true and false, which is how YAML reads them unquoted.
+const (
+	On  Switch = "on"
+	Off Switch = "off"
+)
+
+// The values of DeviceConfig.VLANProto.
+const (
+	VLANProto8021Q  = "802.1q"
+	VLANProto8021AD = "802.1ad"
+)
 
 // MaxVLAN is the highest valid VLAN ID.
 const MaxVLAN = 4094
@@ -173,11 +202,19 @@ func ParseStored(raw []byte) (DeviceConfig, error) {
 	return DeviceConfig{PodIfName: basic.PodIfName, VLAN: basic.VLAN}, nil
 }
 
-// Validate checks the values and their combination, and returns the same errors as ParseParameters.
+// Validate checks merged parameters. It returns the errors of ParseParameters, and also requires keys
+// that a single entry may leave to another.
 func (c DeviceConfig) Validate() error {
 	raw, err := json.Marshal(c)
 	if err == nil {
 		_, err = ReadParameters(raw)
+	}
+	switch {
+	case err != nil || c.VLAN != 0:
+	case c.VLANQoS != 0:
+		err = &ParameterError{Key: "vlanQoS", Text: "needs the parameter vlan"}
+	case c.VLANProto == VLANProto8021AD:
+		err = &ParameterError{Key: "vlanProto", Text: "needs the parameter vlan"}
 	}
 	return err
 }
@@ -230,7 +267,7 @@ func syntaxError(err error) error {
 }
 
 func (p *Parameters) set(m member) error {
-	text := "unknown parameter"
+	text := cmp.Or(replacement(m.key), "unknown parameter")
 	for i, param := range parameters() {
 		if param.key == m.key {
 			if err := param.parse(&p.values, m.raw); err != nil {

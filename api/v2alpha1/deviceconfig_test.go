@@ -92,7 +92,7 @@ func TestParseParametersRefuses(t *testing.T) {
 			`apiVersion: "gpu.example.com/v1" is not supported; use "cilium.io/v2alpha1"`, `kind: "Gpu" is not supported; use "DeviceConfig"`,
 		}},
 		{`{"kind":1,"vlan":4095,"ipPool":"a","podIfName":"lo"}`, []string{
-			"kind: 1 must be a string", "vlan: 4095 is out of range", "ipPool: unknown parameter", `podIfName: "lo" already`,
+			"kind: 1 must be a string", "vlan: 4095 is out of range", "ipPool: not supported; use ipamNetwork", `podIfName: "lo" already`,
 		}},
 	} {
 		got, err := v2alpha1.ParseParameters([]byte(c.raw))

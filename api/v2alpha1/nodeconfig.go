@@ -181,6 +181,11 @@ type DevicePool struct {
 	//
 	// +optional
 	AllowVFIO bool `json:"allowVFIO,omitempty"`
+	// AllowTrust lets claims on this pool turn trust on and spoofchk off. Their pods can then impersonate
+	// other hosts and receive their traffic.
+	//
+	// +optional
+	AllowTrust bool `json:"allowTrust,omitempty"`
 }
 
 // DeviceFilter matches a device if every non-empty field contains the device's exact value.

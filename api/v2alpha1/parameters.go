@@ -38,7 +38,8 @@ type Route struct {
 
 const (
 	minMTU, minIPv6MTU, maxMTU = 68, 1280, 65535
-	maxItems                   = 32 // per collection, so that the claim's status entry stays within the API limit
+	maxRate                    = 10_000_000 // Mbit/s
+	maxItems                   = 32         // per collection, so that the claim's status entry stays within the API limit
 )
 
 // parameter describes one key of the opaque parameters.
@@ -67,7 +68,49 @@ func parameters() []parameter {
 		define("vhostNet", func(c *DeviceConfig) *bool { return &c.VhostNet }, func(raw []byte) (bool, error) {
 			return decode[bool](raw, "true or false")
 		}),
+		define("vlanQoS", func(c *DeviceConfig) *int32 { return &c.VLANQoS }, parseInt("priority", 1, 7)),
+		define("vlanProto", func(c *DeviceConfig) *string { return &c.VLANProto }, parseChoice(VLANProto8021Q, VLANProto8021AD)),
+		define("trust", func(c *DeviceConfig) *Switch { return &c.Trust }, parseSwitch),
+		define("spoofchk", func(c *DeviceConfig) *Switch { return &c.SpoofCheck }, parseSwitch),
+		define("linkState", func(c *DeviceConfig) *string { return &c.LinkState }, parseChoice("auto", "enable", "disable")),
+		define("minTxRate", func(c *DeviceConfig) *int32 { return &c.MinTxRate }, parseInt("rate", 1, maxRate)),
+		define("maxTxRate", func(c *DeviceConfig) *int32 { return &c.MaxTxRate }, parseInt("rate", 1, maxRate)),
 	}
+}
+
+// replacement explains what to use for a key of Cilium's driver or of sriov-cni, or returns "".
+func replacement(key string) string {
+	advice := map[string]string{
+		"ippool":        "use ipamNetwork, which names a NetworkAttachmentDefinition with the address range",
+		"networkconfig": "use ipamNetwork for the addresses and routes, and vlan, interfaceSysctlIPv4 and interfaceSysctlIPv6 for the rest",
+		"rxqueue":       "a pod cannot share a NIC's queues; claim a VF or a whole NIC",
+		"linkstate":     "use linkState",
+		"mintxrate":     "use minTxRate",
+		"maxtxrate":     "use maxTxRate",
+	}[strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(key))]
+	if advice == "" {
+		return ""
+	}
+	return "not supported; " + advice
+}
+
+// parseChoice accepts one of the values in any case, or "".
+func parseChoice(values ...string) func([]byte) (string, error) {
+	return func(raw []byte) (string, error) {
+		s, err := decode[string](raw, "a string")
+		if s = strings.ToLower(s); err != nil || s != "" && !slices.Contains(values, s) {
+			return "", fmt.Errorf("%s must be one of %q", abbreviate(string(raw)), values)
+		}
+		return s, nil
+	}
+}
+
+func parseSwitch(raw []byte) (Switch, error) {
+	if s, ok := map[string]Switch{"true": On, "false": Off}[string(raw)]; ok {
+		return s, nil
+	}
+	s, err := parseChoice(string(On), string(Off))(raw)
+	return Switch(s), err
 }
 
 func define[T any](key string, field func(*DeviceConfig) *T, parse func([]byte) (T, error)) parameter {
@@ -251,7 +294,9 @@ func (c DeviceConfig) checkCombination() error {
 		return &ParameterError{Key: "mtu", Text: "must be at least 1280 with an IPv6 address, route or sysctl"}
 	case c.IPv6Addr != "" && c.InterfaceSysctlIPv6.Items()["disable_ipv6"] == "1":
 		return &ParameterError{Key: "ipv6Addr", Text: "cannot be used with the sysctl disable_ipv6"}
-	case sysctls > 0 && (c.PodIfName == "all" || c.PodIfName == "default"):
+	case c.MaxTxRate != 0 && c.MinTxRate > c.MaxTxRate:
+		return &ParameterError{Key: "minTxRate", Text: "must not exceed maxTxRate"}
+	case sysctls > 0 && slices.Contains([]string{"all", "default"}, c.PodIfName):
 		return &ParameterError{Key: "podIfName", Text: "must not be all or default, whose sysctls affect other interfaces"}
 	}
 	if c.IPAMNetwork != "" { // a gateway may be in one of its subnets

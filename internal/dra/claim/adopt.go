@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -189,7 +190,7 @@ func readStatus(
 				errs = append(errs, fmt.Errorf("claim %s: %w", nameOf(body), err))
 				continue
 			}
-			d.Manager, d.Dev, d.Config, d.Saved, d.Pool = stored.Manager, stored.Dev, stored.Config, stored.Saved, pool
+			d.Manager, d.Dev, d.Config, d.Saved, d.Pool = stored.Manager, stored.Dev, stored.Config, stored.Saved, cmp.Or(stored.Pool, pool)
 			d.Addressing = stored.Addressing
 			prepared := record.Prepared{Dev: d.Dev}
 			if n := e.NetworkData; n != nil {

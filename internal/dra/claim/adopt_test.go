@@ -221,3 +221,17 @@ func TestAdoptRetries(t *testing.T) {
 		}
 	})
 }
+
+func TestAdoptedClaimKeepsCiliumsLogicalPool(t *testing.T) {
+	r, claim := newRig(t), basicClaim()
+	claim.Status.Allocation.Devices.Results[0].Pool = node
+	claim.Status.Devices = []resourceapi.AllocatedDeviceStatus{{
+		Driver: driver, Pool: node, Device: vfName(0),
+		Data: rawExtension(`{"Manager":"sr-iov","Dev":{"Addr":"0000:03:00.2"},"Config":{"vlan":1001},"LogicalPool":"fast","ConsumedCapacity":null}`),
+	}}
+	r.api.add(claim)
+	r.start(t)
+	if rows := r.rows.Allocations(); len(rows) != 1 || rows[0].Pool != "fast" {
+		t.Errorf("got %+v, want one allocation in pool fast", rows)
+	}
+}

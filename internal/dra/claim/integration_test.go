@@ -133,7 +133,7 @@ func (w *testNode) start(t *testing.T) {
 
 // Pool gives only sriov-pool the administrator's permissions.
 func (w *testNode) Pool(name string) v2alpha1.DevicePool {
-	return v2alpha1.DevicePool{AllowVFIO: name == "sriov-pool"}
+	return v2alpha1.DevicePool{AllowVFIO: name == "sriov-pool", AllowTrust: name == "sriov-pool"}
 }
 
 // vfClaim is basicClaim for the fake kernel's first VF.

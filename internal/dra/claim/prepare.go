@@ -275,6 +275,11 @@ func (c *Claims) admit(body record.Claim) error {
 				reject(field, "the agent cannot write to the CDI directory "+c.cfg.CDIDir+" (networkDriver.cdiDir)", err)
 			}
 		}
+		for _, s := range device.VFSettings(d.Config, false) {
+			if s.Restricted && !c.cfg.Pools.Pool(d.Pool).AllowTrust {
+				reject(s.Name, "not allowed in pool "+d.Pool+"; an administrator must set allowTrust on the pool", nil)
+			}
+		}
 		link, _ := device.LinkConfig(d.Config)
 		for _, s := range link.Sysctls {
 			if c.cfg.CheckSysctl == nil {

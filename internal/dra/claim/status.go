@@ -30,6 +30,8 @@ type statusData struct {
 	Config     json.RawMessage
 	Saved      json.RawMessage   `json:",omitempty"` // lets the device be restored if the record is lost
 	Addressing record.Addressing `json:",omitzero"`
+	// LogicalPool is the configured pool. Cilium writes it when it names its slices' pool after the node.
+	LogicalPool string `json:",omitempty"`
 }
 
 var errEmpty = errors.New("is missing or empty")
@@ -169,5 +171,5 @@ func readEntry(e resourceapi.AllocatedDeviceStatus) (record.Device, error) {
 	if err != nil {
 		return fail("data.Config", err)
 	}
-	return record.Device{Manager: strings.ToLower(s.Manager), Dev: s.Dev, Config: config, Saved: s.Saved, Addressing: s.Addressing}, nil
+	return record.Device{Manager: strings.ToLower(s.Manager), Dev: s.Dev, Config: config, Saved: s.Saved, Addressing: s.Addressing, Pool: s.LogicalPool}, nil
 }

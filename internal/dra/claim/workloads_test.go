@@ -30,6 +30,7 @@ var vf0 = kerneltest.VFAddr(pf, 0)
 
 const (
 	linkParameters = `{"podIfName":"net1","mac":"02:00:00:00:00:07","mtu":1400,"ipv4Addr":"192.0.2.10/24","ipv6Addr":"2001:DB8::10/64"}`
+	vfSettings     = `{"vlan":5,"vlanQoS":3,"vlanProto":"802.1ad","trust":"on","spoofchk":"off","linkState":"enable","minTxRate":10,"maxTxRate":100}`
 	vfioParameters = `{"driver":"vfio-pci","vhostNet":true,"vlan":5,"mac":"02:00:00:00:00:07"}`
 )
 
@@ -142,6 +143,7 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 	for name, c := range map[string]struct{ device, parameters, object, want string }{
 		"VF with RDMA": {deviceName(0), linkParameters, "link /run/netns/s1 net1", inPod},
 		"whole NIC":    {"nic-eth1", linkParameters, "link /run/netns/s1 net1", inPod},
+		"VF settings":  {deviceName(0), vfSettings, "vf " + string(vf0), "vlan=5 qos=3 trust=true spoof=false qinq=true link=1 rate=10-100"},
 		"VFIO":         {deviceName(0), vfioParameters, "function " + string(vf0), "vfio-pci"},
 	} {
 		for stage := range 3 {
@@ -208,6 +210,10 @@ func TestRejectedBeforeAnyChange(t *testing.T) {
 	for want, c := range map[string]struct{ device, pool, class, parameters string }{
 		"driver: not allowed in pool other":           {deviceName(0), "other", `{}`, vfioParameters},
 		"vhostNet: not allowed in pool other":         {deviceName(0), "other", `{}`, `{"vhostNet":true}`},
+		"trust on: not allowed in pool other":         {deviceName(0), "other", `{"trust":"on"}`, `{}`},
+		"spoofchk off: not allowed in pool other":     {deviceName(0), "other", `{}`, `{"spoofchk":false}`},
+		"maxTxRate 10: eth1 is not an SR-IOV VF":      {"nic-eth1", "sriov-pool", `{}`, `{"maxTxRate":10}`},
+		"vlanQoS: needs the parameter vlan":           {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"vlan":0,"vlanQoS":3}`},
 		"has no IOMMU group":                          {deviceName(1), "sriov-pool", `{}`, vfioParameters},
 		"driver vfio-pci: eth1 is not an SR-IOV VF":   {"nic-eth1", "sriov-pool", `{}`, `{"driver":"vfio-pci"}`},
 		"mtu: cannot be used with driver":             {deviceName(0), "sriov-pool", `{"mtu":1400}`, vfioParameters},
@@ -225,6 +231,16 @@ func TestRejectedBeforeAnyChange(t *testing.T) {
 		expect(t, "kernel calls", calls, w.machine.Calls())
 		w.expectClean(t)
 	}
+}
+
+func TestSafeValuesNeedNoPermission(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
+	must(t, w.machine.SetVF(pf, 0, kernel.VFChange{Trust: new(true), Spoof: new(false)}))
+	claim := w.claim(deviceName(0), `{"trust":"off","spoofchk":"on"}`)
+	claim.Status.Allocation.Devices.Results[0].Pool = "n1/other"
+	w.api.add(claim)
+	w.mustPrepare(t, claim)
+	expectText(t, w.machine.Snapshot()["vf "+string(vf0)], "trust=false spoof=true")
 }
 
 func TestVFIOClaim(t *testing.T) {

@@ -65,9 +65,9 @@ func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s sa
 // restorePF writes only differences, because a PF that rejected the claim's settings would
 // reject these writes too. Without saved state it clears what the claim set.
 func (m *Manager) restorePF(ctx context.Context, f kernel.Function, s saved, config v2alpha1.DeviceConfig, userSpace bool) error {
-	// A user-space driver can leave its MAC on the PF. With a kernel driver restoreLink resets
+	// A user-space driver or a trusted VF can leave its MAC on the PF. Otherwise restoreLink resets
 	// the MAC, and a remaining difference is the administrator's.
-	settings := device.VFSettings(config, s.VF != nil && userSpace)
+	settings := device.VFSettings(config, s.VF != nil && (userSpace || config.Trust == v2alpha1.On))
 	if len(settings) == 0 {
 		return nil
 	}

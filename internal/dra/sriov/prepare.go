@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -78,16 +79,8 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 	if err := cmp.Or(fromFunction(f, kernel.Function{}).Check(config), checkUsable(f, link), device.CheckMTU(link, config)); err != nil {
 		return s, err
 	}
-	if len(device.VFSettings(config, false)) > 0 {
-		ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
-		defer cancel()
-		vf, err := m.readVF(ctx, f)
-		if err != nil {
-			return s, fmt.Errorf("read VF %s: %w", f.Addr, err)
-		}
-		s.VF = &vf
-	} else if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil { // some PFs never report their VFs
-		s.VF = &vf
+	if s.VF, err = m.saveSettings(f, config); err != nil {
+		return s, err
 	}
 	if isVFIO(f.Driver) {
 		return s, nil
@@ -101,6 +94,29 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 		s.RDMA, err = m.conf.Kernel.RDMA(f.Addr)
 	}
 	return s, err
+}
+
+// saveSettings reads a VF's settings from its PF, which must report those that the claim changes.
+func (m *Manager) saveSettings(f kernel.Function, config v2alpha1.DeviceConfig) (*kernel.VF, error) {
+	settings := device.VFSettings(config, false)
+	if len(settings) == 0 {
+		if vf, err := m.conf.Kernel.VF(f.PF, f.VFID); err == nil {
+			return &vf, nil
+		}
+		return nil, nil //nolint:nilnil // some PFs never report their VFs
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), inspectTimeout)
+	defer cancel()
+	vf, err := m.readVF(ctx, f)
+	if err != nil {
+		return nil, fmt.Errorf("read VF %s: %w", f.Addr, err)
+	}
+	for _, s := range settings {
+		if reflect.ValueOf(s.Read(vf)).IsZero() {
+			return nil, fmt.Errorf("%s: the driver of PF %s does not report this setting, so it could not be restored; remove the parameter", s.Name, f.PF)
+		}
+	}
+	return &vf, nil
 }
 
 // checkUsable is the test that both discovery and Inspect apply. link is zero if the host has none.

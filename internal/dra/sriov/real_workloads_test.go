@@ -50,6 +50,7 @@ func TestRealWorkloads(t *testing.T) {
 	r.dev.KernelIfaceName = r.link(t).Name
 	t.Run("MTU", r.mtu)
 	t.Run("adopted MAC", r.adoptedMAC)
+	t.Run("settings", r.settings)
 	t.Run("VFIO", r.vfio)
 	t.Run("soft-RoCE", r.softRoCE)
 }
@@ -81,6 +82,36 @@ func (r realVF) mtu(t *testing.T) {
 	}
 	_, err := r.machine.Restore(kernel.Namespace{}, link.Index, kernel.StateOf(link))
 	noError(t, err)
+}
+
+// igb applies or rejects each setting, and the VF is restored in both cases.
+func (r realVF) settings(t *testing.T) {
+	read := func() kernel.VF {
+		vf, err := r.machine.VF(r.dev.pf, r.dev.VFID)
+		noError(t, err)
+		return vf
+	}
+	eventually.True(t, "the PF has carrier, without which igb rejects a rate", func() bool {
+		pf, err := r.machine.LinkOf(kernel.Namespace{}, r.dev.pf)
+		return err == nil && pf.Running
+	})
+	for config, supported := range map[v2alpha1.DeviceConfig]bool{
+		{Trust: v2alpha1.On}: true, {SpoofCheck: v2alpha1.Off}: true, {VLAN: 5, VLANQoS: 3}: true, {MaxTxRate: 100}: true,
+		{VLAN: 5, VLANProto: v2alpha1.VLANProto8021AD}: false, {LinkState: "disable"}: false, {MinTxRate: 10, MaxTxRate: 100}: false,
+	} {
+		before, setting := read(), device.VFSettings(config, false)[0]
+		saved, err := r.Inspect(r.dev, config)
+		noError(t, err)
+		_, err = r.Setup(t.Context(), r.dev, config, saved)
+		t.Logf("%s: %v", setting.Name, err)
+		if (err == nil) != supported || setting.Equal(read(), setting.Write) != supported {
+			t.Errorf("%s: the VF is %+v, %v; want applied=%t", setting.Name, read(), err, supported)
+		}
+		r.free(t, config, saved)
+		if diff := cmp.Diff(before, read()); diff != "" {
+			t.Errorf("VF after %s (-want +got):\n%s", setting.Name, diff)
+		}
+	}
 }
 
 // Without saved state, an untouched MAC stays and a pod's goes, although igbvf made it the permanent one.

@@ -4,8 +4,12 @@
 package sriov
 
 import (
+	"bytes"
+	"fmt"
+	"net"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -13,17 +17,14 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
 // everySetting gives each VF setting a value that a new VF does not have.
 func everySetting() v2alpha1.DeviceConfig {
-	return v2alpha1.DeviceConfig{VLAN: 5, MAC: "02:00:00:00:00:07"}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
+	return v2alpha1.DeviceConfig{
+		VLAN: 5, VLANQoS: 2, VLANProto: v2alpha1.VLANProto8021AD, MAC: "02:00:00:00:00:07", Trust: v2alpha1.On, SpoofCheck: v2alpha1.Off,
+		LinkState: "disable", MinTxRate: 10, MaxTxRate: 100,
 	}
 }
 
@@ -44,28 +45,74 @@ func TestEverySettingIsAppliedRepairedAndRestored(t *testing.T) {
 	id := r.dev.(Device).VFID
 	read := func() kernel.VF {
 		vf, err := r.machine.VF(pf0, id)
-		must(t, err)
+		noError(t, err)
 		return vf
 	}
-	must(t, r.machine.SetVF(pf0, id, kernel.VFChange{VLAN: new(77), QoS: new(3)}))
+	noError(t, r.machine.SetVF(pf0, id, kernel.VFChange{VLAN: new(77), QoS: new(3), MaxTxRate: new(5)}))
 	before := read()
 	saved, err := r.Inspect(r.dev, config)
-	must(t, err)
+	noError(t, err)
 	dev, err := r.Setup(t.Context(), r.dev, config, saved)
-	must(t, err)
+	noError(t, err)
 	prepared := read()
 	for _, s := range device.VFSettings(config, false) {
 		if s.Equal(before, s.Write) || !s.Equal(prepared, s.Write) {
 			t.Errorf("want %s to be set only after Setup; the VF was %+v and is %+v", s.Name, before, prepared)
 		}
-		must(t, r.machine.SetVF(pf0, id, s.Read(before)))
-		must(t, r.Repair(t.Context(), []device.Allocation{{PreparedDevice: dev, Config: config, Saved: saved}}))
+		noError(t, r.machine.SetVF(pf0, id, s.Read(before)))
+		noError(t, r.Repair(t.Context(), []device.Allocation{{PreparedDevice: dev, Config: config, Saved: saved}}))
 		if diff := cmp.Diff(prepared, read()); diff != "" {
 			t.Errorf("VF after it lost %s and was repaired (-want +got):\n%s", s.Name, diff)
 		}
 	}
-	must(t, r.Free(t.Context(), dev, config, saved))
+	noError(t, r.Free(t.Context(), dev, config, saved))
 	if diff := cmp.Diff(before, read()); diff != "" {
 		t.Errorf("released VF (-want +got):\n%s", diff)
+	}
+}
+
+// Once trust is off, the PF would refuse to let the link take the administrator's MAC back.
+func TestMACOfATrustedVFIsRestored(t *testing.T) {
+	r, config := newMachineRig(t), v2alpha1.DeviceConfig{Trust: v2alpha1.On}
+	before := r.machine.Snapshot()
+	saved, err := r.Inspect(r.dev, config)
+	noError(t, err)
+	_, err = r.Setup(t.Context(), r.dev, config, saved)
+	noError(t, err)
+	noError(t, r.machine.SetVF(pf0, r.dev.(Device).VFID, kernel.VFChange{MAC: net.HardwareAddr{2, 9, 9, 9, 9, 9}}))
+	noError(t, r.Free(t.Context(), r.dev, config, saved))
+	if diff := cmp.Diff(before, r.machine.Snapshot()); diff != "" {
+		t.Errorf("host (-want +got):\n%s", diff)
+	}
+}
+
+// noTrust is a PF whose driver does not report trust.
+type noTrust struct{ *kerneltest.Machine }
+
+func (m noTrust) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {
+	vf, err := m.Machine.VF(pf, id)
+	vf.Trust = nil
+	return vf, err
+}
+
+func TestUnreportedSettingIsRefused(t *testing.T) {
+	r := newMachineRig(t)
+	r.conf.Kernel = noTrust{r.machine}
+	_, err := r.Inspect(r.dev, v2alpha1.DeviceConfig{Trust: v2alpha1.On})
+	if want := "trust on: the driver of PF 0000:03:00.0 does not report"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}
+
+func TestSavedConnectX3VLANIsRestoredAsNone(t *testing.T) {
+	r, config := newMachineRig(t), v2alpha1.DeviceConfig{VLAN: 5}
+	saved, err := r.Inspect(r.dev, config)
+	noError(t, err)
+	saved = bytes.Replace(saved, []byte(`"vlan":0`), []byte(`"vlan":4095`), 1)
+	_, err = r.Setup(t.Context(), r.dev, config, saved)
+	noError(t, err)
+	noError(t, r.Free(t.Context(), r.dev, config, saved))
+	if vf, err := r.machine.VF(pf0, r.dev.(Device).VFID); err != nil || vf.VLAN != 0 {
+		t.Errorf("got VLAN %d, %v; want 0", vf.VLAN, err)
 	}
 }

@@ -71,7 +71,24 @@ type VF struct {
 	QinQ  bool             `json:"qinq,omitempty"`  // the VLAN protocol is 802.1ad, not 802.1Q
 	Trust *bool            `json:"trust,omitempty"` // nil if the driver does not report it
 	Spoof *bool            `json:"spoof,omitempty"` // nil if the driver does not report it
+
+	LinkState VFLinkState `json:"linkState,omitempty"`
+	MinTxRate int         `json:"minTxRate,omitempty"` // Mbit/s; 0: none
+	MaxTxRate int         `json:"maxTxRate,omitempty"`
 }
+
+// VFLinkState is IFLA_VF_LINK_STATE.
+type VFLinkState uint32
+
+// The link states of a VF.
+const (
+	VFLinkAuto VFLinkState = iota // follows the PF
+	VFLinkEnable
+	VFLinkDisable
+)
+
+// NoVLAN is how ConnectX-3 reports VLAN 0. It rejects this value as input.
+const NoVLAN = 4095
 
 // VFChange is a partial update of a VF. Nil fields are unchanged, except that VLAN 0 also clears the
 // QoS.
@@ -82,6 +99,9 @@ type VFChange struct {
 	QinQ  bool             // use 802.1ad; applies only together with VLAN
 	Trust *bool
 	Spoof *bool
+
+	LinkState            *VFLinkState
+	MinTxRate, MaxTxRate *int
 }
 
 // Apply returns a VF's settings after the change.
@@ -96,6 +116,8 @@ func (c VFChange) Apply(vf VF) VF {
 	}
 	vf.QoS = *cmp.Or(c.QoS, &vf.QoS)
 	vf.Trust, vf.Spoof = cmp.Or(c.Trust, vf.Trust), cmp.Or(c.Spoof, vf.Spoof)
+	vf.LinkState = *cmp.Or(c.LinkState, &vf.LinkState)
+	vf.MinTxRate, vf.MaxTxRate = *cmp.Or(c.MinTxRate, &vf.MinTxRate), *cmp.Or(c.MaxTxRate, &vf.MaxTxRate)
 	return vf
 }
 

@@ -173,26 +173,45 @@ func eachAttr(data []byte, f func(kind uint16, value []byte) error) error {
 
 // decode applies one VF attribute. Each starts with the VF number.
 func (v *VF) decode(kind uint16, data []byte) {
-	const macAt, macLen = 4, 6
-	word := func(i int) uint32 { return binary.NativeEndian.Uint32(data[4*i:]) }
+	if len(data) < minVFAttribute(kind) {
+		return
+	}
+	word := func(i int) int { return int(binary.NativeEndian.Uint32(data[4*i:])) }
 	flag := func() *bool {
-		if w := word(1); w <= 1 {
+		if w := uint32(word(1)); w <= 1 {
 			return new(w == 1)
 		}
 		return nil
 	}
-	switch {
-	case kind == nl.IFLA_VF_MAC && len(data) >= macAt+macLen:
-		v.ID, v.MAC = int(word(0)), net.HardwareAddr(slices.Clone(data[macAt:macAt+macLen]))
-	case kind == nl.IFLA_VF_VLAN && len(data) >= 12:
-		v.ID, v.VLAN, v.QoS = int(word(0)), int(word(1)), int(word(2))
-	case kind == nl.IFLA_VF_VLAN_LIST && len(data) >= 18: // attribute header, VF, VLAN, QoS, protocol
-		v.QinQ = word(2) != 0 && binary.BigEndian.Uint16(data[16:]) == unix.ETH_P_8021AD
-	case kind == nl.IFLA_VF_SPOOFCHK && len(data) >= 8:
+	switch kind {
+	case nl.IFLA_VF_MAC:
+		v.ID, v.MAC = word(0), net.HardwareAddr(slices.Clone(data[4:10]))
+	case nl.IFLA_VF_VLAN:
+		v.ID, v.VLAN, v.QoS = word(0), word(1)%NoVLAN, word(2)
+	case nl.IFLA_VF_VLAN_LIST: // attribute header, VF, VLAN, QoS, protocol
+		v.QinQ = word(2)%NoVLAN != 0 && binary.BigEndian.Uint16(data[16:]) == unix.ETH_P_8021AD
+	case nl.IFLA_VF_SPOOFCHK:
 		v.Spoof = flag()
-	case kind == nl.IFLA_VF_TRUST && len(data) >= 8:
+	case nl.IFLA_VF_TRUST:
 		v.Trust = flag()
+	case nl.IFLA_VF_LINK_STATE:
+		v.LinkState = VFLinkState(word(1))
+	case nl.IFLA_VF_RATE:
+		v.MinTxRate, v.MaxTxRate = word(1), word(2)
 	}
+}
+
+// minVFAttribute returns the number of bytes that decode reads.
+func minVFAttribute(kind uint16) int {
+	switch kind {
+	case nl.IFLA_VF_MAC:
+		return 10
+	case nl.IFLA_VF_VLAN, nl.IFLA_VF_RATE:
+		return 12
+	case nl.IFLA_VF_VLAN_LIST:
+		return 18
+	}
+	return 8
 }
 
 // vfAttribute is a setting that the kernel writes in one request.
@@ -219,6 +238,10 @@ func (n *Netns) vfAttributes(pf netlink.Link, want VF) []vfAttribute {
 		}},
 		{func(v VF) string { return flag("spoof check", v.Spoof) }, func() error { return h.LinkSetVfSpoofchk(pf, id, *want.Spoof) }},
 		{func(v VF) string { return flag("trust", v.Trust) }, func() error { return h.LinkSetVfTrust(pf, id, *want.Trust) }},
+		{func(v VF) string { return fmt.Sprint("link state ", v.LinkState) }, func() error { return h.LinkSetVfState(pf, id, uint32(want.LinkState)) }},
+		{func(v VF) string { return fmt.Sprintf("rate %d to %d Mbit/s", v.MinTxRate, v.MaxTxRate) }, func() error {
+			return h.LinkSetVfRate(pf, id, want.MinTxRate, want.MaxTxRate)
+		}},
 	}
 }
 

@@ -194,8 +194,8 @@ func (m *Machine) Snapshot() map[string]string {
 	for addr, f := range m.functions {
 		all["function "+string(addr)] = fmt.Sprintf("driver=%q numvfs=%d", f.Driver, m.numVFs(f))
 		if f.PF != "" {
-			all["vf "+string(addr)] = fmt.Sprintf("mac=%s vlan=%d qos=%d trust=%t spoof=%t qinq=%t",
-				f.vf.MAC, f.vf.VLAN, f.vf.QoS, *f.vf.Trust, *f.vf.Spoof, f.vf.QinQ)
+			all["vf "+string(addr)] = fmt.Sprintf("mac=%s vlan=%d qos=%d trust=%t spoof=%t qinq=%t link=%d rate=%d-%d",
+				f.vf.MAC, f.vf.VLAN, f.vf.QoS, *f.vf.Trust, *f.vf.Spoof, f.vf.QinQ, f.vf.LinkState, f.vf.MinTxRate, f.vf.MaxTxRate)
 		}
 	}
 	for path, ns := range m.namespaces {
