@@ -113,6 +113,11 @@ func (a *localAgent) Allocate(ctx context.Context, req protocol.AllocateRequest)
 	return a.records.Allocate(ctx, a.allocator, req)
 }
 
+// Decline implements planner.Allocator.
+func (a *localAgent) Decline(ctx context.Context, req protocol.DeclineRequest) error {
+	return a.allocator.Decline(ctx, &req.Request, req.Conflicts)
+}
+
 // release frees the leases that no record needs. a may be nil.
 func (a *localAgent) release(ctx context.Context) error {
 	if a == nil {

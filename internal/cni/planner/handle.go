@@ -56,6 +56,11 @@ func Handle(ctx context.Context, req protocol.Request, open Open, report func(co
 			return protocol.Response{Error: protocol.NewError(err)}
 		}
 		return protocol.Response{Done: true, Allocated: results}
+	case protocol.VerbDecline:
+		if err := decline(ctx, *req.Decline, open); err != nil {
+			return protocol.Response{Error: protocol.NewError(err)}
+		}
+		return protocol.Response{Done: true}
 	case protocol.VerbApply:
 		// Bypass the cache. A stale pod would detach networks that were added since.
 		return answerTo(ctx, *req.Apply, open, true)

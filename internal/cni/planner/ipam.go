@@ -29,6 +29,8 @@ type TakeoverGate interface {
 type Allocator interface {
 	// Allocate returns one result per request, or an error with a CNI code.
 	Allocate(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error)
+	// Decline keeps addresses that other hosts use from being allocated again.
+	Decline(ctx context.Context, req protocol.DeclineRequest) error
 }
 
 // makePlan is plan.Make in the Source's IPAM mode.
@@ -65,4 +67,19 @@ func allocate(ctx context.Context, req protocol.AllocateRequest, open Open) ([]i
 		return nil, unsupported("allocate addresses", "weft-agent")
 	}
 	return a.Allocate(ctx, req)
+}
+
+func decline(ctx context.Context, req protocol.DeclineRequest, open Open) error {
+	src, err := openConf(req.Conf, open)
+	if err != nil {
+		return err
+	}
+	a, ok := src.(Allocator)
+	if !ok {
+		return unsupported("decline addresses", "weft-agent")
+	}
+	if err := a.Decline(ctx, req); err != nil {
+		return cnierr.New(cnierr.TryLater, "", "", "%w", err)
+	}
+	return nil
 }

@@ -5,7 +5,9 @@ package plugin
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,6 +25,7 @@ import (
 type aliasConf struct {
 	Type   string       `json:"type"`
 	Result *aliasResult `json:"result,omitempty"`
+	Probe  bool         `json:"probe,omitempty"`
 }
 
 // aliasResult is a CNI IPAM result.
@@ -33,9 +36,10 @@ type aliasResult struct {
 	DNS        json.RawMessage `json:"dns,omitempty"`
 }
 
-// runAlias handles a call under the name weft-ipam. ADD prints the result that weft-cni prepared.
-// The other commands have nothing to do, because the agent releases addresses.
-func runAlias(req request) ([]byte, error) {
+// runAlias handles a call under the name weft-ipam. ADD prints the result that weft-cni prepared,
+// after a probe if it asked for one. The other commands have nothing to do, because the agent
+// releases addresses.
+func runAlias(ctx context.Context, req request, stderr io.Writer) ([]byte, error) {
 	switch req.command {
 	case "ADD":
 	case "DEL", "CHECK", "GC", "STATUS":
@@ -63,7 +67,10 @@ func runAlias(req request) ([]byte, error) {
 	if err != nil {
 		return nil, cnierr.New(cnierr.Config, object, "ipam.result", "%w", err)
 	}
-	return out, nil
+	if conf.IPAM.Probe {
+		err = probe(ctx, req.sandbox, conf.IPAM.Result.IPs, stderr)
+	}
+	return out, err
 }
 
 // withAddresses returns the configuration for the attachment's ADD. leased is nil if it has no ranges.
@@ -71,16 +78,13 @@ func withAddresses(a plan.Attachment, leased *ipam.Result) (netconf.Network, err
 	if a.IPAM == nil {
 		return a.Conf, nil
 	}
-	r := &aliasResult{CNIVersion: "1.1.0", IPs: a.IPAM.Static, Routes: a.IPAM.Routes, DNS: a.IPAM.DNS}
-	if leased != nil {
-		r.IPs = slices.Concat(leased.Addresses, r.IPs)
-	}
-	return withAlias(a.Conf, a.IPAMPlugin, r)
+	r := &aliasResult{CNIVersion: "1.1.0", IPs: addressesOf(&a, leased), Routes: a.IPAM.Routes, DNS: a.IPAM.DNS}
+	return withAlias(a.Conf, a.IPAMPlugin, aliasConf{Type: ipam.Type, Result: r, Probe: wantsProbe(&a, leased)})
 }
 
 // withAlias returns a copy of n in which plugin i calls weft-ipam.
-func withAlias(n netconf.Network, i int, r *aliasResult) (netconf.Network, error) {
-	section, err := json.Marshal(aliasConf{Type: ipam.Type, Result: r})
+func withAlias(n netconf.Network, i int, conf aliasConf) (netconf.Network, error) {
+	section, err := json.Marshal(conf)
 	if err != nil {
 		return n, err
 	}
@@ -113,7 +117,7 @@ func (h *handler) takenOver(p netconf.Plugin) bool {
 func (h *handler) withoutWhereabouts(n netconf.Network) netconf.Network {
 	for i, p := range n.Plugins {
 		if h.takenOver(p) {
-			n, _ = withAlias(n, i, nil) // running the plugin reports an invalid configuration
+			n, _ = withAlias(n, i, aliasConf{Type: ipam.Type}) // running the plugin reports an invalid configuration
 		}
 	}
 	return n

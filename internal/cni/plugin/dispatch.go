@@ -104,9 +104,12 @@ Example:
 func Main(p Process) int {
 	command := p.Getenv("CNI_COMMAND")
 	isApply := len(p.Args) == 1 && p.Args[0] == applyCommand // a runtime's arguments are ignored
-	if isApply {
+	switch {
+	case isApply:
 		command = applyCommand
-	} else if command == "" {
+	case command == "" && len(p.Args) == 3 && p.Args[0] == announceCommand:
+		return respond(p, announceCommand, nil, cmdAnnounce(p.Args[1], p.Args[2]))
+	case command == "":
 		return printUsage(p)
 	}
 	// Signals are not handled: the journal makes it safe to be killed at any point.
@@ -165,7 +168,7 @@ func dispatch(ctx context.Context, p Process, command string, isApply bool) (out
 		return nil, err
 	}
 	if p.Name == ipam.Type {
-		if out, err = runAlias(req); err != nil {
+		if out, err = runAlias(ctx, req, p.Stderr); err != nil {
 			return nil, &versionedError{err, req.stdin}
 		}
 		return out, nil

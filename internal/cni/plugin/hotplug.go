@@ -225,6 +225,7 @@ func (c *change) attachOne(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
+	c.announce(&a.Attachment, r)
 	if len(a.Gateways) == 0 {
 		return c.updateResult(i, r)
 	}

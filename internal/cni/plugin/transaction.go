@@ -38,8 +38,8 @@ type transaction struct {
 	killed func()
 }
 
-// attachAll leases addresses, runs ADD for every attachment, sets default routes, hands over devices
-// and reports the status. It returns the result for the runtime.
+// attachAll leases addresses, runs ADD for every attachment, sets default routes, hands over devices,
+// reports the status and announces the addresses. It returns the result for the runtime.
 func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, error) {
 	leased, err := t.allocate(ctx, p, 0, len(p.Attachments))
 	if err != nil {
@@ -64,6 +64,9 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 	// report also validates the device-info files, so it runs even without a planner.
 	if err := t.report(ctx, p, added); err != nil {
 		return nil, err
+	}
+	for i, r := range added {
+		t.announce(&p.Attachments[i], r)
 	}
 	if err := t.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
 		return nil, err
@@ -97,7 +100,11 @@ func (t *transaction) runAdd(ctx context.Context, i int, a plan.Attachment, leas
 	}
 	call := t.call(i, a, t.initialResult(a))
 	call.Network, call.Admit = conf, func(int) error { return t.syncIntent() }
-	return t.runner.Add(ctx, call)
+	r, err := t.runner.Add(ctx, call)
+	if err != nil && wantsProbe(&a, leased) {
+		err = t.decline(ctx, &a, leased, err)
+	}
+	return r, err
 }
 
 // syncIntent flushes the intent to disk before the first side effect. Without leases, it runs while

@@ -118,6 +118,17 @@ func fulfils(req ipam.Request, res ipam.Result) bool {
 	})
 }
 
+// Decline asks the agent not to allocate addresses that other hosts use. Errors are as for Plan.
+func (c *Client) Decline(ctx context.Context, req DeclineRequest) error {
+	stop, err := c.watchContext(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	_, err = c.exchange(ctx, Request{RequestID: requestID(req.Sandbox, VerbDecline), Verb: VerbDecline, Decline: &req})
+	return err
+}
+
 // WantsReport reports whether the last plan response asked for a call to Report.
 func (c *Client) WantsReport() bool { return c.wantsReport }
 

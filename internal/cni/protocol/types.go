@@ -22,6 +22,7 @@ const (
 	VerbPlan     = "plan"     // asks for the plan of an ADD
 	VerbApply    = "apply"    // asks for the plan of a running pod whose networks may have changed
 	VerbAllocate = "allocate" // asks for IP addresses, before the delegates
+	VerbDecline  = "decline"  // says that other hosts use allocated addresses
 	VerbHandover = "handover" // asks for the pod's claimed devices, after the delegates
 	VerbReport   = "report"   // says how the ADD went
 )
@@ -36,6 +37,7 @@ type Request struct {
 	Plan      *PlanRequest     `json:"plan,omitempty"`     // the body of VerbPlan
 	Apply     *PlanRequest     `json:"apply,omitempty"`    // the body of VerbApply
 	Allocate  *AllocateRequest `json:"allocate,omitempty"` // the body of VerbAllocate
+	Decline   *DeclineRequest  `json:"decline,omitempty"`  // the body of VerbDecline
 	Handover  *HandoverRequest `json:"handover,omitempty"` // the body of VerbHandover
 	Report    *ReportRequest   `json:"report,omitempty"`   // the body of VerbReport
 }
@@ -51,6 +53,15 @@ type AllocateRequest struct {
 	// Record is the key of the synced attachment record that holds the tokens.
 	Record   string         `json:"record"`
 	Requests []ipam.Request `json:"requests"`
+}
+
+// DeclineRequest reports the conflicts that a probe found, before the attachment is rolled back. The
+// interface never had the addresses. An error says why the next attempt may get the same ones.
+type DeclineRequest struct {
+	Conf      []byte          `json:"conf"` // Weft's conf, byte for byte
+	Sandbox   plan.Sandbox    `json:"sandbox"`
+	Request   ipam.Request    `json:"request"` // as in the AllocateRequest
+	Conflicts []ipam.Conflict `json:"conflicts"`
 }
 
 // HandoverRequest asks the agent to move a pod's DRA devices into its sandbox, after the delegates
@@ -118,7 +129,7 @@ type Response struct {
 	// Handover accompanies Plan if the pod has DRA devices, and asks for a VerbHandover request.
 	Handover bool        `json:"handover,omitempty"`
 	Need     []plan.Need `json:"need,omitempty"`
-	Done     bool        `json:"done,omitempty"` // the allocation, handover or report succeeded
+	Done     bool        `json:"done,omitempty"` // a request other than a plan succeeded
 	Error    *Error      `json:"error,omitempty"`
 	// Allocated accompanies Done for VerbAllocate, in the order of the requests.
 	Allocated []ipam.Result `json:"allocated,omitempty"`

@@ -86,7 +86,7 @@ func (n *Netns) sendProbes(l *netlink.LinkAttrs, addrs []netip.Addr) (found []Co
 	); err != nil {
 		return nil, err
 	}
-	for i := 0; i < probes && len(found) == 0 && err == nil; i++ {
+	for i := 0; i < probes && len(found) < len(addrs) && err == nil; i++ {
 		for _, addr := range addrs {
 			if addr.Is4() {
 				err = errors.Join(err, sendARP(fd, l, netip.IPv4Unspecified(), addr))

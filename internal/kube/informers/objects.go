@@ -27,6 +27,8 @@ type Pod struct {
 	Terminal    bool // Succeeded or Failed
 	Deleting    bool
 	Launcher    bool // a KubeVirt virt-launcher pod
+	// MigrationTarget is set if KubeVirt created the pod for a live migration.
+	MigrationTarget bool
 	// Claims is the pod as JSON, reduced to its name, node, resource claims and their statuses. It is
 	// nil for a pod without claims.
 	Claims []byte
@@ -115,6 +117,8 @@ func trimPod(p *corev1.Pod) *Pod {
 		Deleting:    p.DeletionTimestamp != nil,
 		Launcher:    p.Labels["kubevirt.io"] == "virt-launcher",
 		Claims:      claims(p),
+
+		MigrationTarget: metav1.HasLabel(p.ObjectMeta, "kubevirt.io/migrationJobUID"),
 	}
 }
 

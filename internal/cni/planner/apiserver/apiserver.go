@@ -94,7 +94,12 @@ func (s *Source) keep(o *rest.Object) {
 }
 
 func planPod(o *rest.Object) *plan.Pod {
-	return &plan.Pod{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Annotations: o.Meta.Annotations}
+	var pod struct {
+		Metadata struct{ Labels map[string]string }
+	}
+	_ = json.Unmarshal(o.Raw, &pod) // the API server has validated the labels
+	_, target := pod.Metadata.Labels[plan.MigrationLabel]
+	return &plan.Pod{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Annotations: o.Meta.Annotations, MigrationTarget: target}
 }
 
 // NAD implements planner.Source.

@@ -17,6 +17,7 @@ import (
 type IPAM interface {
 	planner.TakeoverGate
 	AllocateSandbox(ctx context.Context, req protocol.AllocateRequest) ([]ipam.Result, error)
+	Decline(ctx context.Context, r *ipam.Request, conflicts []ipam.Conflict) error
 }
 
 // IPAM implements planner.IPAMSource.
@@ -45,4 +46,12 @@ func (s *Source) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]
 		req.PodUID = p.UID
 	}
 	return s.opts.IPAM.AllocateSandbox(ctx, req)
+}
+
+// Decline implements planner.Allocator.
+func (s *Source) Decline(ctx context.Context, req protocol.DeclineRequest) error {
+	if s.opts.IPAM == nil {
+		return nil // the next attempt gets no address at all
+	}
+	return s.opts.IPAM.Decline(ctx, &req.Request, req.Conflicts)
 }

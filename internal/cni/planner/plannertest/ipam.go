@@ -73,6 +73,13 @@ func (a *Agent) Allocate(ctx context.Context, req protocol.AllocateRequest) ([]i
 	return results, nil
 }
 
+// Decline implements planner.Allocator.
+func (a *Agent) Decline(ctx context.Context, req protocol.DeclineRequest) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.allocator.Decline(ctx, &req.Request, req.Conflicts)
+}
+
 // Allocated returns the number of addresses handed out so far.
 func (a *Agent) Allocated() uint64 { return a.allocator.Stats().Allocated }
 

@@ -23,9 +23,10 @@ import (
 
 // Agent answers every request with pod default/pod-a, UID uid-1.
 type Agent struct {
-	mu    sync.Mutex
-	asked string
-	nads  map[string]string
+	mu        sync.Mutex
+	asked     string
+	nads      map[string]string
+	migrating bool
 
 	// Set by EnableIPAM.
 	allocator *lease.Allocator
@@ -69,6 +70,13 @@ func (a *Agent) Ask(annotation string) {
 	a.asked = annotation
 }
 
+// Migrate makes the pod the target of a live migration.
+func (a *Agent) Migrate() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.migrating = true
+}
+
 // Network creates or updates a NAD.
 func (a *Agent) Network(name, config string) {
 	a.mu.Lock()
@@ -80,7 +88,9 @@ func (a *Agent) Network(name, config string) {
 func (a *Agent) Pod(context.Context, string, string) (*plan.Pod, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{plan.NetworksAnnotation: a.asked}}, nil
+	return &plan.Pod{
+		Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{plan.NetworksAnnotation: a.asked}, MigrationTarget: a.migrating,
+	}, nil
 }
 
 // NAD implements planner.Source.

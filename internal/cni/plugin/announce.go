@@ -1,0 +1,63 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"syscall"
+
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// announceCommand is followed by a namespace's path and a link's name. Only weft-cni runs it.
+const announceCommand = "announce"
+
+// announce tells the neighbours about a secondary interface's addresses, which may have belonged to
+// another MAC. Many plugins announce no IPv6 address, or announce before the link forwards.
+func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
+	if a.Default || a.Auxiliary || a.Quiet || len(r.Current.IPs) == 0 {
+		return
+	}
+	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
+	if err != nil {
+		return // some runtimes have no namespace
+	}
+	defer ns.Close()
+	if err = ns.Announce(a.IfName); errors.Is(err, kernel.ErrNotForwarding) {
+		err = announceLater(ns.Path(), a.IfName)
+	}
+	if err != nil {
+		t.log.warn(fmt.Sprintf("network %s, interface %s: neighbours may use an old MAC until their caches expire: %v", a.Network, a.IfName, err))
+	}
+}
+
+// announceLater leaves the wait to a detached process, so that it does not delay the pod. That process
+// holds no lock or stream of this one, and ends when the link is removed.
+func announceLater(netns, ifName string) error {
+	cmd := &exec.Cmd{
+		Path: "/proc/self/exe", Args: []string{"weft-cni", announceCommand, netns, ifName}, Env: []string{},
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	return cmd.Process.Release()
+}
+
+// cmdAnnounce runs in the process that announceLater starts.
+func cmdAnnounce(netns, ifName string) error {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), kernel.MaxForwardDelay)
+	defer cancel()
+	return ns.AnnounceWhenForwarding(ctx, ifName)
+}

@@ -1,0 +1,83 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// wantsProbe reports whether to probe for an attachment's addresses. leased is nil if it has no ranges,
+// and then the agent's default does not apply.
+func wantsProbe(a *plan.Attachment, leased *ipam.Result) bool {
+	return a.IPAM != nil && !a.Quiet && (leased != nil && leased.Probe || a.IPAM.Probe != nil && *a.IPAM.Probe)
+}
+
+// probe fails if another host uses one of the addresses. It runs in the delegate's IPAM call, the only
+// time at which the link exists and has no address. Being unable to probe does not stop the pod.
+func probe(ctx context.Context, sb plan.Sandbox, ips []ipam.Address, stderr io.Writer) error {
+	var addrs []netip.Addr
+	for _, ip := range ips {
+		addrs = append(addrs, ip.Address.Addr())
+	}
+	var found []kernel.Conflict
+	ns, err := kernel.OpenNetns(sb.Netns)
+	if err == nil {
+		defer ns.Close()
+		found, err = ns.Probe(ctx, sb.IfName, addrs)
+	}
+	if err != nil {
+		_, _ = fmt.Fprintf(stderr, "%s: warning: the addresses of %s were not checked for conflicts: %v\n", ipam.Type, sb.IfName, err)
+	}
+	var errs []error
+	for _, c := range found {
+		errs = append(errs, cnierr.New(cnierr.TryLater, "", "", "%w", ipam.Conflict{Address: c.Addr, MAC: c.MAC.String()}))
+	}
+	return errors.Join(errs...)
+}
+
+// decline handles a failed attachment that probed. If the cause is a conflict, it asks the agent to keep
+// the address from the next attempt, and returns code 11 whatever the delegate made of it.
+func (t *transaction) decline(ctx context.Context, a *plan.Attachment, leased *ipam.Result, cause error) error {
+	var conflicts []ipam.Conflict
+	var texts []string
+	for _, ip := range addressesOf(a, leased) {
+		if c, ok := ipam.FindConflict(cause.Error(), ip.Address.Addr()); ok {
+			conflicts, texts = append(conflicts, c), append(texts, c.Error())
+		}
+	}
+	if len(conflicts) == 0 {
+		return cause
+	}
+	outcome := "add it to ipam.exclude; the next attempt gets another address"
+	if leased == nil {
+		outcome = "free it there, or change ipam.addresses"
+	} else {
+		t.mu.Lock() // concurrent attachments share the client
+		defer t.mu.Unlock()
+		if err := t.client.Decline(ctx, protocol.DeclineRequest{Conf: t.req.stdin, Sandbox: t.req.sandbox, Request: *a.IPAM, Conflicts: conflicts}); err != nil {
+			outcome = err.Error()
+		}
+	}
+	return cnierr.New(cnierr.TryLater, "", "", "%s; %s", strings.Join(texts, ", "), outcome)
+}
+
+// addressesOf returns the leased and the static addresses of an attachment with IPAM.
+func addressesOf(a *plan.Attachment, leased *ipam.Result) []ipam.Address {
+	if leased == nil {
+		return a.IPAM.Static
+	}
+	return slices.Concat(leased.Addresses, a.IPAM.Static)
+}

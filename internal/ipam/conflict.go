@@ -1,0 +1,29 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package ipam
+
+import (
+	"net"
+	"net/netip"
+	"strings"
+)
+
+// Conflict is an address for which another host answered a probe.
+type Conflict struct {
+	Address netip.Addr `json:"address"`
+	MAC     string     `json:"mac"`
+}
+
+const usedBy = " is already used by the host with MAC "
+
+// Error names the address and its user.
+func (c Conflict) Error() string { return "address " + c.Address.String() + usedBy + c.MAC }
+
+// FindConflict returns the Conflict for addr that an error message quotes. The message is all that
+// delegates reliably pass on from their IPAM plugin.
+func FindConflict(message string, addr netip.Addr) (Conflict, bool) {
+	_, rest, _ := strings.Cut(message, Conflict{Address: addr}.Error())
+	mac, err := net.ParseMAC(rest[:min(len(rest), len("00:00:00:00:00:00"))])
+	return Conflict{addr, mac.String()}, err == nil
+}

@@ -1,0 +1,86 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// prober allocates the lowest address of a range and declines it.
+type prober struct {
+	t      *testing.T
+	store  *Memory
+	subnet string
+	serial int
+}
+
+// decline uses a new Allocator each time, so only the store remembers earlier conflicts.
+func (p *prober) decline(mac string, edit ...func(*ipam.Request)) (netip.Addr, error) {
+	p.t.Helper()
+	a := New(Config{
+		Store: p.store, Node: "node",
+		Journal: func() (string, error) { return "journal", nil },
+		Check:   func(Holder, netip.Addr) (ipam.TokenState, error) { return ipam.TokenLive, nil },
+	})
+	c, err := ipam.Parse([]byte(`{"ipam":{"order":"lowest","range":"`+p.subnet+`"}}`), nil)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	r, _ := c.Request(nil, nil)
+	p.serial++
+	r.Tokens = []string{fmt.Sprint(p.serial)}
+	for _, f := range edit {
+		f(&r)
+	}
+	got, err := a.Allocate(p.t.Context(), Owner{Record: r.Tokens[0], Pod: Reference{Namespace: "ns", Name: "pod"}}, []ipam.Request{r})
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	addr := got[0].Addresses[0].Address.Addr()
+	return addr, a.Decline(p.t.Context(), &r, []ipam.Conflict{{Address: addr, MAC: mac}})
+}
+
+func TestForeignLeasesAreBounded(t *testing.T) {
+	for name, c := range map[string]struct {
+		subnet      string
+		hosts, want int
+		message     string
+	}{
+		"one host":                {"10.0.0.0/24", 1, maxForeignPerMAC, "proxy ARP"},
+		"one host, small range":   {"10.0.0.0/29", 1, 3, "proxy ARP"},
+		"many hosts":              {"10.0.0.0/22", 1000, maxForeign, "ipam.exclude"},
+		"many hosts, small range": {"10.0.0.0/28", 1000, 7, "ipam.exclude"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := &prober{t: t, store: NewMemory(), subnet: c.subnet}
+			for i := range c.want {
+				if _, err := p.decline(fmt.Sprint(i % c.hosts)); err != nil {
+					t.Fatalf("conflict %d: %v", i+1, err)
+				}
+			}
+			_, err := p.decline("0")
+			if all, _ := p.store.List(t.Context(), foreignHost); err == nil || !strings.Contains(err.Error(), c.message) || len(all) != c.want {
+				t.Errorf("got %d foreign leases and %v; want %d and %q", len(all), err, c.want, c.message)
+			}
+		})
+	}
+}
+
+func TestClaimedAddressIsNotDeclined(t *testing.T) {
+	p := &prober{t: t, store: NewMemory(), subnet: "10.0.0.0/24"}
+	var claim Claim
+	claim.Namespace, claim.Name = "ns", "vm"
+	if _, err := p.store.CreateClaim(t.Context(), claim); err != nil {
+		t.Fatal(err)
+	}
+	_, err := p.decline("02:00:00:00:00:01", func(r *ipam.Request) { r.Claim = "vm" })
+	if all, _ := p.store.List(t.Context(), foreignHost); err == nil || !strings.Contains(err.Error(), "IPAMClaim ns/vm keeps") || len(all) > 0 {
+		t.Errorf("got %d foreign leases and %v; want none, and the claim's name", len(all), err)
+	}
+}
