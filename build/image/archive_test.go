@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/build/image/oci"
 )
 
 // Several architectures produce an index and no Docker manifest.
@@ -27,22 +29,22 @@ func TestMultiArch(t *testing.T) {
 	if _, ok := files["manifest.json"]; ok {
 		t.Error("Docker's manifest is there")
 	}
-	heads := decode[struct{ Manifests []descriptor }](t, files, "index.json").Manifests
-	if len(heads) != 1 || heads[0].MediaType != typeIndex || heads[0].Annotations[annotationName] != reference {
+	heads := decode[struct{ Manifests []oci.Descriptor }](t, files, "index.json").Manifests
+	if len(heads) != 1 || heads[0].MediaType != oci.TypeIndex || heads[0].Annotations[oci.AnnotationName] != reference {
 		t.Fatalf("index.json: %+v", heads)
 	}
 	machines := map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
-	for _, d := range decode[struct{ Manifests []descriptor }](t, files, blobOf(t, files, heads[0])).Manifests {
+	for _, d := range decode[struct{ Manifests []oci.Descriptor }](t, files, blobOf(t, files, heads[0])).Manifests {
 		want, known := machines[d.Platform.Architecture]
 		if !known || d.Platform.OS != "linux" {
 			t.Fatalf("platform %+v", d.Platform)
 		}
 		delete(machines, d.Platform.Architecture)
 		manifest := decode[struct {
-			Config descriptor
-			Layers []descriptor
+			Config oci.Descriptor
+			Layers []oci.Descriptor
 		}](t, files, blobOf(t, files, d))
-		if got := decode[platform](t, files, blobOf(t, files, manifest.Config)); got != *d.Platform {
+		if got := decode[oci.Platform](t, files, blobOf(t, files, manifest.Config)); got != *d.Platform {
 			t.Errorf("config of %+v: %+v", d.Platform, got)
 		}
 		got := map[string]string{}
@@ -104,11 +106,11 @@ func TestCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var index struct{ Manifests []descriptor }
+	var index struct{ Manifests []oci.Descriptor }
 	if err := json.Unmarshal(files["index.json"], &index); err != nil {
 		t.Fatal(err)
 	}
-	var images struct{ Manifests []descriptor }
+	var images struct{ Manifests []oci.Descriptor }
 	text, err := content(files, index.Manifests[0])
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +128,7 @@ func TestCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var manifest struct{ Layers []descriptor }
+	var manifest struct{ Layers []oci.Descriptor }
 	if err := json.Unmarshal(text, &manifest); err != nil {
 		t.Fatal(err)
 	}

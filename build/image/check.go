@@ -6,6 +6,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"crypto/sha256"
 	"debug/elf"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"os"
 	"path"
 	"strings"
+
+	"github.com/weftnet/weft/build/image/oci"
 )
 
 // checkArchive verifies every digest, and that each binary is static and matches its platform. It
@@ -27,7 +30,7 @@ func checkArchive(name string, progress io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("check %s: %w", name, err)
 	}
-	var index struct{ Manifests []descriptor }
+	var index struct{ Manifests []oci.Descriptor }
 	if err := json.Unmarshal(files["index.json"], &index); err != nil {
 		return fmt.Errorf("check %s: index.json: %w", name, err)
 	}
@@ -56,14 +59,14 @@ func members(archive []byte) (map[string][]byte, error) {
 }
 
 // checkImage verifies an index or an image manifest.
-func checkImage(files map[string][]byte, d descriptor, progress io.Writer) error {
+func checkImage(files map[string][]byte, d oci.Descriptor, progress io.Writer) error {
 	text, err := content(files, d)
 	if err != nil {
 		return err
 	}
 	var v struct {
-		Manifests, Layers []descriptor
-		Config            descriptor
+		Manifests, Layers []oci.Descriptor
+		Config            oci.Descriptor
 	}
 	if err := json.Unmarshal(text, &v); err != nil {
 		return fmt.Errorf("read %s: %w", d.Digest, err)
@@ -73,7 +76,7 @@ func checkImage(files map[string][]byte, d descriptor, progress io.Writer) error
 			return err
 		}
 	}
-	if d.MediaType == typeIndex {
+	if d.MediaType == oci.TypeIndex {
 		return nil
 	}
 	if d.Platform == nil || len(v.Layers) == 0 {
@@ -83,7 +86,7 @@ func checkImage(files map[string][]byte, d descriptor, progress io.Writer) error
 	if err != nil {
 		return err
 	}
-	var config platform
+	var config oci.Platform
 	if err := json.Unmarshal(text, &config); err != nil || config != *d.Platform {
 		return fmt.Errorf("the configuration of %s is for %+v, the index says %+v", d.Digest, config, *d.Platform)
 	}
@@ -96,17 +99,15 @@ func checkImage(files map[string][]byte, d descriptor, progress io.Writer) error
 }
 
 // content returns a blob after verifying its size and digest.
-func content(files map[string][]byte, d descriptor) ([]byte, error) {
-	b, ok := files[blob{digest: d.Digest}.path()]
-	m := newMeter(io.Discard)
-	_, _ = m.Write(b) // cannot fail
-	if !ok || m.size != d.Size || m.digest() != d.Digest {
+func content(files map[string][]byte, d oci.Descriptor) ([]byte, error) {
+	b, ok := files[d.Path()]
+	if !ok || int64(len(b)) != d.Size || fmt.Sprintf("sha256:%x", sha256.Sum256(b)) != d.Digest {
 		return nil, fmt.Errorf("%s is missing or corrupt", d.Digest)
 	}
 	return b, nil
 }
 
-func checkLayer(files map[string][]byte, d descriptor, arch string, progress io.Writer) error {
+func checkLayer(files map[string][]byte, d oci.Descriptor, arch string, progress io.Writer) error {
 	b, err := content(files, d)
 	if err != nil {
 		return err

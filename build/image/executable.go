@@ -4,12 +4,9 @@
 package main
 
 import (
-	"archive/tar"
 	"debug/elf"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -128,24 +125,4 @@ func elfArch(path string, f *elf.File) (arch string, err error) {
 		return "s390x", nil
 	}
 	return "", fmt.Errorf("%s is built for %s, an unsupported architecture", path, f.Machine)
-}
-
-// writeTo adds the binary to a layer, executable and owned by root.
-func (p executable) writeTo(layer *tar.Writer) error {
-	f, err := os.Open(p.path)
-	if err != nil {
-		return fmt.Errorf("read program: %w", err)
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return fmt.Errorf("read program: %w", err)
-	}
-	if err := layer.WriteHeader(header(p.name, info.Size(), 0o755)); err != nil {
-		return fmt.Errorf("pack %s: %w", p.path, err)
-	}
-	if _, err := io.Copy(layer, f); err != nil {
-		return fmt.Errorf("pack %s: %w", p.path, err)
-	}
-	return nil
 }

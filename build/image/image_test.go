@@ -24,6 +24,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/build/image/oci"
 )
 
 const reference = "localhost/weft/test:1"
@@ -120,7 +122,7 @@ func decode[T any](t *testing.T, files map[string][]byte, name string) T {
 }
 
 // blobOf resolves a descriptor and checks its size.
-func blobOf(t *testing.T, files map[string][]byte, d descriptor) string {
+func blobOf(t *testing.T, files map[string][]byte, d oci.Descriptor) string {
 	t.Helper()
 	path := "blobs/sha256/" + strings.TrimPrefix(d.Digest, "sha256:")
 	if got := int64(len(files[path])); got != d.Size {
@@ -144,21 +146,21 @@ func TestReadBack(t *testing.T) {
 	if v := decode[map[string]string](t, files, "oci-layout"); v["imageLayoutVersion"] != "1.0.0" {
 		t.Errorf("oci-layout: %v", v)
 	}
-	index := decode[struct{ Manifests []descriptor }](t, files, "index.json")
+	index := decode[struct{ Manifests []oci.Descriptor }](t, files, "index.json")
 	if len(index.Manifests) != 1 {
 		t.Fatalf("index.json has %d manifests", len(index.Manifests))
 	}
 	head := index.Manifests[0]
-	want := map[string]string{annotationName: reference, annotationTag: "1"}
+	want := map[string]string{oci.AnnotationName: reference, oci.AnnotationTag: "1"}
 	if d := cmp.Diff(want, head.Annotations); d != "" {
 		t.Errorf("annotations (-want +got):\n%s", d)
 	}
-	if d := cmp.Diff(&platform{Architecture: "amd64", OS: "linux"}, head.Platform); d != "" {
+	if d := cmp.Diff(&oci.Platform{Architecture: "amd64", OS: "linux"}, head.Platform); d != "" {
 		t.Errorf("platform (-want +got):\n%s", d)
 	}
 	manifest := decode[struct {
-		Config descriptor
-		Layers []descriptor
+		Config oci.Descriptor
+		Layers []oci.Descriptor
 	}](t, files, blobOf(t, files, head))
 	if len(manifest.Layers) != 1 {
 		t.Fatalf("manifest has %d layers", len(manifest.Layers))
@@ -210,7 +212,7 @@ func TestReproducible(t *testing.T) {
 	if bytes.Equal(archive, pack(t, "localhost/weft/test:2", path)) {
 		t.Error("another name gave the same archive")
 	}
-	index := decode[struct{ Manifests []descriptor }](t, unpack(t, archive, 0o644), "index.json")
+	index := decode[struct{ Manifests []oci.Descriptor }](t, unpack(t, archive, 0o644), "index.json")
 	if got := index.Manifests[0].Platform.Architecture; got != "arm64" {
 		t.Errorf("architecture is %q for an arm64 binary", got)
 	}
@@ -284,7 +286,7 @@ func dynamic(t *testing.T) string {
 // A binary that changes between hashing and writing is detected.
 func TestProgramChangesWhilePacked(t *testing.T) {
 	path := compile(t, "program", "amd64")
-	img, err := newArchive(reference, []string{path})
+	img, err := oci.New(oci.Image{Name: reference, Arch: "amd64", Files: []oci.File{{Name: "program", Source: path}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,7 +295,7 @@ func TestProgramChangesWhilePacked(t *testing.T) {
 	if err := os.WriteFile(path, b, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := img.write(io.Discard); err == nil {
+	if err := img.Write(io.Discard); err == nil {
 		t.Error("write accepted a binary that does not match its digest")
 	}
 }
@@ -319,7 +321,7 @@ func TestNothingHalfWritten(t *testing.T) {
 func TestAlias(t *testing.T) {
 	first := compile(t, "first", "amd64")
 	files := unpack(t, pack(t, reference, first, "other=first"), 0o644)
-	manifest := decode[struct{ Layers []descriptor }](t, files, blobOf(t, files, decode[struct{ Manifests []descriptor }](t, files, "index.json").Manifests[0]))
+	manifest := decode[struct{ Layers []oci.Descriptor }](t, files, blobOf(t, files, decode[struct{ Manifests []oci.Descriptor }](t, files, "index.json").Manifests[0]))
 	links := map[string]string{}
 	for r := tar.NewReader(bytes.NewReader(files[blobOf(t, files, manifest.Layers[0])])); ; {
 		h, err := r.Next()

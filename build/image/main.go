@@ -20,6 +20,8 @@ import (
 	"strings"
 
 	"github.com/google/renameio/v2"
+
+	"github.com/weftnet/weft/build/image/oci"
 )
 
 func main() {
@@ -49,7 +51,11 @@ func main() {
 
 // run writes the archive and prints a summary.
 func run(out, name string, paths []string, progress io.Writer) (err error) {
-	a, err := newArchive(name, paths)
+	images, err := newImages(name, paths)
+	if err != nil {
+		return err
+	}
+	a, err := oci.New(images...)
 	if err != nil {
 		return err
 	}
@@ -58,12 +64,16 @@ func run(out, name string, paths []string, progress io.Writer) (err error) {
 		return fmt.Errorf("make %s: %w", out, err)
 	}
 	defer func() { err = errors.Join(err, f.Cleanup()) }()
-	if err := a.write(f); err != nil {
+	if err := a.Write(f); err != nil {
 		return fmt.Errorf("write %s: %w", out, err)
 	}
 	if err := f.CloseAtomicallyReplace(); err != nil {
 		return fmt.Errorf("write %s: %w", out, err)
 	}
-	fmt.Fprintf(progress, "wrote %s: %s (%s) %s\n", out, name, strings.Join(a.platforms(), ", "), a.head.Digest)
+	var platforms []string
+	for _, image := range images {
+		platforms = append(platforms, "linux/"+image.Arch)
+	}
+	fmt.Fprintf(progress, "wrote %s: %s (%s) %s\n", out, name, strings.Join(platforms, ", "), a.Heads[0].Digest)
 	return nil
 }

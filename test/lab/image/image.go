@@ -1,24 +1,22 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package image packs static binaries into container images in the "docker save" format. Each image
-// has a single layer, the output is reproducible, and no registry is involved.
+// Package image describes the lab's container images.
+//
+// It adds the directories that runtimes expect, and writes the images with package oci.
 package image
 
 import (
-	"archive/tar"
 	"bytes"
-	"crypto/sha256"
 	"debug/elf"
-	"encoding/hex"
-	"encoding/json"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/weftnet/weft/build/image/oci"
 )
 
 // Image is one image of an archive.
@@ -53,135 +51,38 @@ func Busybox() (Image, error) {
 	}, nil
 }
 
-// manifest is one entry of the archive's manifest.json.
-type manifest struct {
-	Config   string
-	RepoTags []string
-	Layers   []string
-}
-
-// config is the subset of an image configuration that runtimes need.
-type config struct {
-	Architecture string     `json:"architecture"`
-	OS           string     `json:"os"`
-	Config       execution  `json:"config"`
-	RootFS       filesystem `json:"rootfs"`
-}
-
-type execution struct {
-	Entrypoint []string          `json:"Entrypoint,omitempty"`
-	Env        []string          `json:"Env"`
-	Labels     map[string]string `json:"Labels"`
-}
-
-type filesystem struct {
-	Type    string   `json:"type"`
-	DiffIDs []string `json:"diff_ids"`
-}
-
 // Write writes an archive of images.
 func Write(file string, images ...Image) error {
-	content := map[string][]byte{}
-	var manifests []manifest
+	var all []oci.Image
 	for _, i := range images {
-		layer, err := i.layer()
-		if err != nil {
-			return fmt.Errorf("make layer of %s: %w", i.Name, err)
-		}
-		sum := digest(layer)
-		// The name label gives images with identical content different IDs.
-		c, err := json.Marshal(config{
-			Architecture: "amd64", OS: "linux",
-			Config: execution{
-				Entrypoint: i.Entrypoint, Env: []string{"PATH=/bin"},
-				Labels: map[string]string{"name": i.Name},
-			},
-			RootFS: filesystem{Type: "layers", DiffIDs: []string{"sha256:" + sum}},
-		})
-		if err != nil {
-			return err
-		}
-		m := manifest{Config: digest(c) + ".json", RepoTags: []string{i.Name}, Layers: []string{sum + ".tar"}}
-		content[m.Config], content[m.Layers[0]] = c, layer
-		manifests = append(manifests, m)
+		// The variable gives images with identical content different IDs.
+		all = append(all, oci.Image{Name: i.Name, Arch: "amd64", Entrypoint: i.Entrypoint, Env: []string{"PATH=/bin", "LAB_IMAGE=" + i.Name}, Files: i.files()})
 	}
-	index, err := json.Marshal(manifests)
+	archive, err := oci.New(all...)
 	if err != nil {
 		return err
 	}
-	content["manifest.json"] = index
-	archive, err := pack(content)
-	if err != nil {
+	var content bytes.Buffer
+	if err := archive.Write(&content); err != nil {
 		return err
 	}
-	return os.WriteFile(file, archive, 0o644)
+	return os.WriteFile(file, content.Bytes(), 0o644)
 }
 
-func digest(b []byte) string {
-	sum := sha256.Sum256(b)
-	return hex.EncodeToString(sum[:])
-}
-
-func pack(content map[string][]byte) ([]byte, error) {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	for _, name := range slices.Sorted(maps.Keys(content)) {
-		if err := add(w, &tar.Header{Name: name, Mode: 0o644}, content[name]); err != nil {
-			return nil, err
+// files returns the standard mount points, and the files and symlinks with their directories.
+func (i Image) files() []oci.File {
+	files := map[string]oci.File{}
+	for _, name := range []string{"dev", "etc", "proc", "sys", "tmp"} {
+		files[name] = oci.File{Name: name}
+	}
+	for name, source := range i.Files {
+		files[name] = oci.File{Name: name, Source: source}
+		for d := path.Dir(name); d != "."; d = path.Dir(d) {
+			files[d] = oci.File{Name: d}
 		}
 	}
-	err := w.Close()
-	return b.Bytes(), err
-}
-
-func add(w *tar.Writer, h *tar.Header, content []byte) error {
-	h.Size = int64(len(content))
-	if err := w.WriteHeader(h); err != nil {
-		return err
+	for name, target := range i.Links {
+		files[name] = oci.File{Name: name, Link: target}
 	}
-	_, err := w.Write(content)
-	return err
-}
-
-// layer returns a tar archive of the standard mount points, files and symlinks.
-func (i Image) layer() ([]byte, error) {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	directories := []string{"dev", "etc", "proc", "sys", "tmp"}
-	for name := range i.Files {
-		directories = append(directories, parents(name)...)
-	}
-	slices.Sort(directories)
-	for _, d := range slices.Compact(directories) {
-		if err := add(w, &tar.Header{Name: d + "/", Typeflag: tar.TypeDir, Mode: 0o755}, nil); err != nil {
-			return nil, err
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(i.Files)) {
-		content, err := os.ReadFile(i.Files[name])
-		if err != nil {
-			return nil, err
-		}
-		if err := add(w, &tar.Header{Name: name, Mode: 0o755}, content); err != nil {
-			return nil, err
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(i.Links)) {
-		h := &tar.Header{Name: name, Typeflag: tar.TypeSymlink, Linkname: i.Links[name], Mode: int64(fs.ModePerm)}
-		if err := add(w, h, nil); err != nil {
-			return nil, err
-		}
-	}
-	err := w.Close()
-	return b.Bytes(), err
-}
-
-// parents returns the ancestors of a relative path, outermost first.
-func parents(name string) []string {
-	var all []string
-	for d := path.Dir(name); d != "."; d = path.Dir(d) {
-		all = append(all, d)
-	}
-	slices.Reverse(all)
-	return all
+	return slices.SortedFunc(maps.Values(files), func(a, b oci.File) int { return strings.Compare(a.Name, b.Name) })
 }

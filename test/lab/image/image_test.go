@@ -6,8 +6,10 @@ package image
 import (
 	"archive/tar"
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -54,7 +56,10 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := read(t, first)
-	var manifests []manifest
+	var manifests []struct {
+		Config           string
+		RepoTags, Layers []string
+	}
 	if err := json.Unmarshal([]byte(files["manifest.json"]), &manifests); err != nil {
 		t.Fatal(err)
 	}
@@ -63,11 +68,15 @@ func TestWrite(t *testing.T) {
 	}
 	for _, m := range manifests {
 		layer := files[m.Layers[0]]
-		var c config
+		var c struct {
+			RootFS struct {
+				DiffIDs []string `json:"diff_ids"`
+			}
+		}
 		if err := json.Unmarshal([]byte(files[m.Config]), &c); err != nil {
 			t.Fatal(err)
 		}
-		if want := []string{"sha256:" + digest([]byte(layer))}; !cmp.Equal(want, c.RootFS.DiffIDs) {
+		if want := []string{fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(layer)))}; !cmp.Equal(want, c.RootFS.DiffIDs) {
 			t.Errorf("%v: layers %v, want %v", m.RepoTags, c.RootFS.DiffIDs, want)
 		}
 		want := map[string]string{

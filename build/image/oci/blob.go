@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package oci
 
 import (
 	"archive/tar"
@@ -16,30 +16,31 @@ import (
 )
 
 // Media types and annotations from the OCI image specification. containerd reads the image's full name
-// from annotationName.
+// from AnnotationName.
 const (
-	typeIndex    = "application/vnd.oci.image.index.v1+json"
+	TypeIndex    = "application/vnd.oci.image.index.v1+json"
 	typeManifest = "application/vnd.oci.image.manifest.v1+json"
 	typeConfig   = "application/vnd.oci.image.config.v1+json"
 	typeLayer    = "application/vnd.oci.image.layer.v1.tar"
 
-	annotationTag  = "org.opencontainers.image.ref.name"
-	annotationName = "io.containerd.image.name"
+	AnnotationTag  = "org.opencontainers.image.ref.name"
+	AnnotationName = "io.containerd.image.name"
 )
 
 // epoch is the timestamp of all files, which keeps the archive reproducible.
 func epoch() time.Time { return time.Unix(0, 0).UTC() }
 
-// descriptor is an OCI content descriptor.
-type descriptor struct {
+// Descriptor is an OCI content descriptor.
+type Descriptor struct {
 	MediaType   string            `json:"mediaType"`
 	Digest      string            `json:"digest"`
 	Size        int64             `json:"size"`
-	Platform    *platform         `json:"platform,omitempty"`
+	Platform    *Platform         `json:"platform,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-type platform struct {
+// Platform is what an image runs on.
+type Platform struct {
 	Architecture string `json:"architecture"`
 	OS           string `json:"os"`
 }
@@ -68,10 +69,13 @@ func jsonBlob(v any) (blob, error) {
 	return newBlob(func(w io.Writer) error { _, err := w.Write(text); return err })
 }
 
-func (b blob) path() string { return "blobs/sha256/" + strings.TrimPrefix(b.digest, "sha256:") }
+// Path returns the name of the content in an archive.
+func (d Descriptor) Path() string { return "blobs/sha256/" + strings.TrimPrefix(d.Digest, "sha256:") }
 
-func (b blob) descriptor(mediaType string) descriptor {
-	return descriptor{MediaType: mediaType, Digest: b.digest, Size: b.size}
+func (b blob) path() string { return b.descriptor("").Path() }
+
+func (b blob) descriptor(mediaType string) Descriptor {
+	return Descriptor{MediaType: mediaType, Digest: b.digest, Size: b.size}
 }
 
 // meter counts and hashes the bytes written to it.
@@ -96,36 +100,6 @@ func (m *meter) Write(p []byte) (int, error) {
 
 func (m *meter) digest() string { return "sha256:" + hex.EncodeToString(m.hash()) }
 
-// image holds the blobs for one architecture.
-type image struct {
-	arch                    string
-	layer, config, manifest blob
-}
-
-func newImage(binaries []executable, aliases []alias) (img *image, err error) {
-	img = &image{arch: binaries[0].arch}
-	if img.layer, err = newBlob(func(w io.Writer) error { return writeLayer(w, binaries, aliases) }); err != nil {
-		return nil, err
-	}
-	img.config, err = jsonBlob(map[string]any{
-		"created":      epoch(),
-		"architecture": img.arch,
-		"os":           "linux",
-		"config":       map[string]any{"Entrypoint": []string{"/" + binaries[0].name}, "WorkingDir": "/", "Env": []string{"PATH=/"}},
-		"rootfs":       map[string]any{"type": "layers", "diff_ids": []string{img.layer.digest}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	img.manifest, err = jsonBlob(map[string]any{
-		"schemaVersion": 2,
-		"mediaType":     typeManifest,
-		"config":        img.config.descriptor(typeConfig),
-		"layers":        []descriptor{img.layer.descriptor(typeLayer)},
-	})
-	return img, err
-}
-
 // writeBlob writes a blob and verifies that its digest has not changed.
 func writeBlob(archive *tar.Writer, name string, b blob) error {
 	if err := archive.WriteHeader(header(name, b.size, 0o644)); err != nil {
@@ -139,24 +113,6 @@ func writeBlob(archive *tar.Writer, name string, b blob) error {
 		return errors.New("a program changed while it was read")
 	}
 	return nil
-}
-
-// writeLayer writes the root file system: the binaries and their aliases.
-func writeLayer(w io.Writer, binaries []executable, aliases []alias) error {
-	layer := tar.NewWriter(w)
-	for _, p := range binaries {
-		if err := p.writeTo(layer); err != nil {
-			return err
-		}
-	}
-	for _, a := range aliases {
-		h := header(a.name, 0, 0o777)
-		h.Typeflag, h.Linkname = tar.TypeSymlink, a.of
-		if err := layer.WriteHeader(h); err != nil {
-			return fmt.Errorf("write alias %s: %w", a.name, err)
-		}
-	}
-	return layer.Close()
 }
 
 // header returns a reproducible tar header.
