@@ -54,6 +54,9 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 	if err := h.configure(); err != nil {
 		return apply.Response{}, err
 	}
+	if o.Task == apply.Adopt {
+		return h.adopt(ctx, o)
+	}
 	timeout := delTimeout
 	if o.Task == apply.Plug {
 		timeout = h.conf.Timeout

@@ -53,6 +53,9 @@ type Body struct {
 	// Plugged marks a record written by hot-plug. Attachments with a result in Taken already existed.
 	// The ADD stays finished whether or not the others succeed.
 	Plugged bool `json:"plugged,omitempty"`
+	// Adopted marks a sandbox that the runtime attached to the primary network without Weft. A runtime
+	// that deletes with its cached configuration, as CRI-O does, sends Weft no DEL for it.
+	Adopted bool `json:"adopted,omitempty"`
 	// Half holds the indices of attachments that an earlier hot-plug left incomplete. They must be
 	// undone.
 	Half []int `json:"half,omitempty"`

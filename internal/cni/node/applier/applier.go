@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package applier changes attachments between the runtime's CNI calls: it hot-plugs networks when a
-// pod's annotation changes, and cleans up orphans, which are sandboxes that never received a DEL.
+// pod's annotation changes or the pod started before Weft, and cleans up orphans, which are sandboxes
+// that never received a DEL.
 //
 // Invariants:
 //   - It only decides when to run "weft-cni apply". The plugin checks the record and the sandbox
@@ -20,6 +21,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
@@ -58,11 +60,15 @@ type Options struct {
 	// Requested returns what a pod asks for. ok is false if the pod is unknown, terminated or being
 	// deleted.
 	Requested func(planner.PodRef) (req Request, ok bool)
+	// Unreported lists the pods that may have started without Weft.
+	Unreported func() []UnreportedPod
 	// Emit records an event on a pod.
 	Emit       func(planner.PodRef, planner.Event)
 	ResultsDir string // libcni's result cache, as a host path
 	// DisableHotPlug makes an annotation change cause only an event.
 	DisableHotPlug bool
+	// CleanOnlyAdopted limits orphan cleanup to the sandboxes that started without Weft.
+	CleanOnlyAdopted bool
 }
 
 // Applier runs hot-plug and orphan cleanup.
@@ -72,6 +78,9 @@ type Applier struct {
 	orphans orphanDetector
 	pods    map[recordID]*plugState
 	wake    wake.Signal
+
+	unattached      map[UnreportedPod]*unattachedPod
+	unattachedCount atomic.Int64
 
 	mu       sync.Mutex // guards the fields below
 	backoffs map[recordID]*backoff
@@ -181,7 +190,7 @@ func (a *Applier) cleanUpOrphans(ctx context.Context) {
 		if !s.Dead && s.Body.Host != "" {
 			hosts[recordID{s.Key, s.Begun}], latest = s.Body.Host, s.Body.Host
 		}
-		o := observation{Key: s.Key, Begun: s.Begun, PodUID: s.PodUID, Dead: s.Dead, Finished: s.Finished}
+		o := observation{Key: s.Key, Begun: s.Begun, PodUID: s.PodUID, Dead: s.Dead, Finished: s.Finished, Adopted: s.Body.Adopted}
 		if s.PodName != "" {
 			o.Pod = a.opts.PodState(planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID})
 		}
@@ -195,7 +204,7 @@ func (a *Applier) cleanUpOrphans(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if a.cleanupDue(recordID{s.Key, s.Begun}) {
+		if (s.Adopted || !a.opts.CleanOnlyAdopted) && a.cleanupDue(recordID{s.Key, s.Begun}) {
 			// A record from a previous boot uses the namespaces of any record from this boot.
 			a.cleanUp(ctx, cmp.Or(hosts[recordID{s.Key, s.Begun}], latest), s)
 		}

@@ -47,7 +47,12 @@ func (a *Applier) HotPlugCounts() map[string]uint64 {
 
 // RunHotPlug applies annotation changes to running pods until ctx is canceled. With
 // Options.DisableHotPlug it only reports them.
-func (a *Applier) RunHotPlug(ctx context.Context) error { return a.loop(ctx, a.wake, a.reconcilePods) }
+func (a *Applier) RunHotPlug(ctx context.Context) error {
+	return a.loop(ctx, a.wake, func(ctx context.Context) {
+		a.reconcileUnattached(ctx)
+		a.reconcilePods(ctx)
+	})
+}
 
 // reconcilePods hot-plugs each pod whose newest sandbox does not match its annotation.
 func (a *Applier) reconcilePods(ctx context.Context) {

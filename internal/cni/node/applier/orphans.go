@@ -29,6 +29,7 @@ type observation struct {
 	PodUID   string
 	Dead     bool // from a previous boot
 	Finished bool // ADD completed and no deletion started
+	Adopted  bool // see record.Body
 	Pod      PodState
 }
 

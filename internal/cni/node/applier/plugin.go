@@ -13,6 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/host/nsexec"
+	"github.com/weftnet/weft/internal/host/proc"
 )
 
 // Runner executes an apply request in the namespaces that host identifies (record.Body.Host).
@@ -35,6 +36,12 @@ const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 // Do implements Runner. It adds the published configuration to the request.
 func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Response, error) {
 	var answer apply.Response
+	if host == "" && o.Task == apply.Adopt { // a new node has no record that names the runtime's namespaces
+		var err error
+		if host, err = proc.Namespaces("1"); err != nil {
+			return answer, fmt.Errorf("%w: %w", nsexec.ErrNotFound, err)
+		}
+	}
 	place, err := nsexec.Find(host)
 	if errors.Is(err, nsexec.ErrNotFound) {
 		return apply.Response{Version: apply.Version, Outcome: apply.Unsure, Reason: err.Error()}, nil

@@ -40,6 +40,7 @@ type resultFile struct {
 	ContainerID string                     `json:"containerId"`
 	Config      []byte                     `json:"config"` // in JSON: base64
 	IfName      string                     `json:"ifName"`
+	Netns       string                     `json:"netns"` // since libcni 1.2
 	Args        [][2]string                `json:"cniArgs"`
 	Capability  map[string]json.RawMessage `json:"capabilityArgs"`
 	Result      json.RawMessage            `json:"result"`

@@ -33,6 +33,9 @@ const (
 	Undo Task = "undo"
 	// Plug attaches and detaches networks so that a running pod matches its annotation.
 	Plug Task = "plug"
+	// Adopt writes a record for a pod that the runtime attached directly to the primary network, so
+	// that Plug can add the other networks. It returns Kept if Multus attached the pod.
+	Adopt Task = "adopt"
 )
 
 // Request is an apply request.
@@ -44,7 +47,9 @@ type Request struct {
 	// does not match.
 	Key   journal.Key `json:"key"`
 	Begun time.Time   `json:"begun"`
-	// ResultsDir is the runtime's libcni result cache. It is optional.
+	// PodUID replaces Key and Begun for Adopt. It is the UID that the runtime knows.
+	PodUID string `json:"podUID,omitempty"`
+	// ResultsDir is the runtime's libcni result cache. Only Adopt requires it.
 	ResultsDir string `json:"resultsDir,omitempty"`
 	// KeepPCI makes Plug keep attachments that have a PCI device, even if the annotation omits them.
 	KeepPCI bool `json:"keepPCI,omitempty"`
@@ -85,6 +90,10 @@ func Parse(b []byte) (Request, error) {
 	switch {
 	case o.Version != Version:
 		return o, fmt.Errorf("the agent's request has version %d, but this weft-cni supports version %d; restart the agent pod to reinstall the plugin", o.Version, Version)
+	case o.Task == Adopt && (o.PodUID == "" || o.ResultsDir == ""):
+		return o, errors.New(`the agent's request lacks the field "podUID" or "resultsDir"; this is a bug in Weft, please report it`)
+	case o.Task == Adopt:
+		return o, nil
 	case o.Task != Undo && o.Task != Plug:
 		return o, fmt.Errorf("the agent's request has the unknown task %.40q; restart the agent pod to reinstall the plugin", o.Task)
 	case o.Begun.IsZero():

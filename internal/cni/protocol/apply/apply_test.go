@@ -60,6 +60,8 @@ func FuzzParse(f *testing.F) {
 		f.Add(b[:len(b)/2])
 	}
 	f.Add([]byte(`{"version":1,"task":"undo","key":"a-b","begun":"0001-01-01T00:00:00Z"}`))
+	f.Add([]byte(`{"version":1,"task":"adopt","resultsDir":"/results"}`))
+	f.Add([]byte(`{"version":1,"task":"adopt","resultsDir":"/results","podUID":"u"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		o, err := apply.Parse(b)
 		if err != nil {
@@ -67,7 +69,13 @@ func FuzzParse(f *testing.F) {
 		}
 		key := string(o.Key)
 		switch {
-		case o.Version != apply.Version || o.Begun.IsZero():
+		case o.Version != apply.Version:
+			t.Errorf("accepted %+v", o)
+		case o.Task == apply.Adopt:
+			if o.PodUID == "" || o.ResultsDir == "" {
+				t.Errorf("accepted %+v", o)
+			}
+		case o.Begun.IsZero():
 			t.Errorf("accepted %+v", o)
 		case o.Task != apply.Undo && o.Task != apply.Plug:
 			t.Errorf("accepted task %q", o.Task)

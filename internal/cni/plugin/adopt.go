@@ -1,0 +1,64 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/cni/record"
+)
+
+// adopt records a running sandbox that the runtime attached without Weft. It runs no plugin. Outside
+// the runtime's mount namespace it finds no such sandbox.
+func (h *handler) adopt(ctx context.Context, o apply.Request) (apply.Response, error) {
+	adds, err := multuscache.RuntimeAdds(o.ResultsDir, o.PodUID)
+	if err != nil {
+		return apply.Response{Outcome: apply.Unsure, Reason: err.Error()}, nil //nolint:nilerr // the reason carries it
+	}
+	adds = slices.DeleteFunc(adds, func(a multuscache.RuntimeAdd) bool { return netnsAt(a.Sandbox.Netns).id == "" })
+	if len(adds) != 1 {
+		return apply.Response{Outcome: apply.Unsure, Reason: o.ResultsDir + " does not identify the pod's network namespace"}, nil
+	}
+	add := adds[0]
+	if found, err := multuscache.Load(h.conf.CNIDir, add.Sandbox.ContainerID, add.IfName); err == nil && len(found) > 0 {
+		return apply.Response{Outcome: apply.Kept, Reason: "Multus attached the pod"}, nil
+	}
+	if add.Err != nil {
+		return apply.Response{Outcome: apply.Unsure, Reason: add.Err.Error()}, nil //nolint:nilerr // the reason carries it
+	}
+	if err := h.open(); err != nil {
+		return apply.Response{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, delTimeout)
+	defer cancel()
+	h.req.sandbox = add.Sandbox
+	rec, _, err := h.acquire(ctx, h.key())
+	if err != nil {
+		return apply.Response{}, err
+	}
+	defer rec.Close()
+	if len(rec.State().Intents) > 0 {
+		return apply.Response{Outcome: apply.Done}, nil
+	}
+	ns, args := netnsAt(add.Sandbox.Netns), add.Sandbox.ArgPairs()
+	add.Sandbox.Path = h.path()
+	body, err := json.Marshal(record.Body{
+		Sandbox: add.Sandbox, NetnsID: ns.id, NetnsUnique: ns.unique, Host: hostID(),
+		ConfName: add.Conf.Name, CNIVersion: h.conf.CNIVersion,
+		Plugged: true, Adopted: true, Taken: []json.RawMessage{add.Result},
+		Plan: plan.Plan{
+			PodNamespace: args["K8S_POD_NAMESPACE"], PodName: args["K8S_POD_NAME"], PodUID: o.PodUID,
+			Attachments: []plan.Attachment{add.Attachment.Attachment},
+		},
+	})
+	if err != nil {
+		return apply.Response{}, stateError(h.key(), err)
+	}
+	return apply.Response{Outcome: apply.Done}, stateError(h.key(), rec.Begin(h.intent(o.PodUID, body)))
+}

@@ -1,0 +1,100 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/containernetworking/cni/libcni"
+
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+)
+
+// startWithoutWeft attaches the fixture's sandbox through libcni, as a runtime does, and returns the
+// path of the cached result.
+func (r *fixture) startWithoutWeft() string {
+	r.t.Helper()
+	r.ok("DEL")
+	list, err := libcni.ConfListFromBytes([]byte(r.json(map[string]any{
+		"cniVersion": "1.0.0", "name": "early", "plugins": []any{r.delegate("pa", "result", result("1.0.0", "10.1.0.5/24"))},
+	})))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	_, err = libcni.NewCNIConfigWithCacheDir(filepath.SplitList(r.path), r.dir, nil).AddNetworkList(r.t.Context(), list, &libcni.RuntimeConf{
+		ContainerID: "cid1", IfName: "eth0", NetNS: r.netns,
+		Args: [][2]string{{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", "pod-a"}, {"K8S_POD_UID", "uid-1"}},
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.calls()
+	r.conf["binDir"] = filepath.SplitList(r.path)[1] // apply has no CNI_PATH
+	return filepath.Join(r.results(), "early-cid1-eth0")
+}
+
+func (r *fixture) adoptCommand() *exec.Cmd {
+	return r.applyCommandFor(apply.Request{Version: apply.Version, Task: apply.Adopt, Conf: []byte(r.json(r.conf)), PodUID: "uid-1", ResultsDir: r.results()})
+}
+
+// edit replaces text in a file.
+func (r *fixture) edit(path, old, now string) {
+	r.t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil || !strings.Contains(string(b), old) {
+		r.t.Fatalf("want %q in %s: %v\n%s", old, path, err, b)
+	}
+	r.write(path, strings.ReplaceAll(string(b), old, now))
+}
+
+func TestAdoptedPodGetsItsNetworksAndLeavesNothing(t *testing.T) {
+	for _, library := range []string{"libcni 1.3", "libcni 1.1"} {
+		t.Run(library, func(t *testing.T) {
+			r, _ := newPlugged(t, "neta", nil)
+			if cached := r.startWithoutWeft(); library == "libcni 1.1" {
+				r.edit(cached, `"netns":`, `"unknown":`)
+			}
+			r.wantOutcome(r.adoptCommand(), apply.Done)
+			r.wantCalls()
+			r.wantOutcome(r.applyCommand(apply.Plug), apply.Done)
+			r.wantCalls("pb ADD net1")
+			r.wantOutcome(r.adoptCommand(), apply.Done) // must keep the record
+			r.ok("DEL")
+			r.wantCalls("pb DEL net1", "pa DEL eth0")
+			r.wantClean()
+		})
+	}
+}
+
+func TestPodIsNotAdopted(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(r *fixture, cached string)
+		want   apply.Outcome
+	}{
+		"its namespace is gone":    {func(r *fixture, cached string) { r.edit(cached, r.netns, r.netns+"-gone") }, apply.Unsure},
+		"another pod has its name": {func(r *fixture, cached string) { r.edit(cached, "uid-1", "uid-2") }, apply.Unsure},
+		"the cache is cut short":   {func(r *fixture, cached string) { r.write(cached, `{"kind":"cniCa`) }, apply.Unsure},
+		"the cache has no result":  {func(r *fixture, cached string) { r.edit(cached, `"result":`, `"unknown":`) }, apply.Unsure},
+		"Multus attached it": {func(r *fixture, _ string) {
+			r.write(filepath.Join(r.dir, "multus", "cid1"), r.json([]any{map[string]any{"Bytes": []byte(`{"name":"early","type":"pa"}`)}}))
+		}, apply.Kept},
+		"Multus attached it and keeps its cache elsewhere": {func(r *fixture, cached string) {
+			r.edit(cached, `"config":`, `"config":`+r.json([]byte(`{"name":"early","plugins":[{"type":"multus-shim"}]}`))+`,"unknown":`)
+		}, apply.Unsure},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, _ := newPlugged(t, "neta", nil)
+			tt.change(r, r.startWithoutWeft())
+			r.wantOutcome(r.adoptCommand(), tt.want)
+			r.wantCalls()
+			if records := r.files(filepath.Join(r.state, "attachments")); len(records) > 0 {
+				t.Errorf("records %q, want none", records)
+			}
+		})
+	}
+}
