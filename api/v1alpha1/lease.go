@@ -12,6 +12,10 @@ const (
 	// HolderLabelPrefix is followed by the name of a holder's node, or by its hash if the name has
 	// more than 63 characters. The label's value is empty.
 	HolderLabelPrefix = "holder." + Group + "/"
+	// SharedLabel marks an address that Weft did not choose: a pod requested it outside the ranges, or
+	// had it from another IPAM plugin. Its lease can have several holders without a claim. The label's
+	// value is empty.
+	SharedLabel = Group + "/shared"
 )
 
 // AddressLease reserves one IP address. Its name is derived from the space and the address, so the
@@ -19,6 +23,8 @@ const (
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:scope=Cluster
+// +kubebuilder:selectablefield:JSONPath=`.spec.network`
+// +kubebuilder:selectablefield:JSONPath=`.spec.space`
 // +kubebuilder:printcolumn:name="Address",type=string,JSONPath=`.spec.address`
 // +kubebuilder:printcolumn:name="Space",type=string,JSONPath=`.spec.space`
 // +kubebuilder:printcolumn:name="Namespace",type=string,JSONPath=`.spec.holders[0].pod.namespace`
@@ -46,7 +52,7 @@ type LeaseSpec struct {
 	// Claim is the IPAMClaim that keeps the address while it has no holder.
 	Claim *Reference `json:"claim,omitempty"`
 	// Holders lists the interfaces that may have the address. A live migration has two.
-	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:MaxItems=256
 	// +listType=atomic
 	Holders []Holder `json:"holders,omitempty"`
 }

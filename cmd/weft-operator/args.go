@@ -29,6 +29,8 @@ Flags:
                            (alias: --enable-cilium-network-driver)
   --enable-ipam            reclaim the addresses of dead nodes and deleted IPAMClaims, and
                            export the usage of address pools
+  --deleted-node-delay TIME
+                           how long a Node must be deleted before its addresses are reclaimed (10m)
   --kubeconfig FILE        use this kubeconfig instead of the pod's service account
   --namespace NAME         namespace of the Lease and of the webhook's Secret and Service
                            (POD_NAMESPACE, else kube-system)
@@ -86,6 +88,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.BoolVar(&c.LeaderElection, "leader-election", c.LeaderElection, "")
 	flags.DurationVar(&c.Lease, "lease", c.Lease, "")
 	flags.DurationVar(&c.PollInterval, "look", c.PollInterval, "")
+	flags.DurationVar(&c.DeletedNodeDelay, "deleted-node-delay", c.DeletedNodeDelay, "")
 	w := &c.Webhook
 	flags.BoolVar(&w.Enabled, "webhook", false, "")
 	flags.BoolVar(&w.Pods, "webhook-pods", false, "")

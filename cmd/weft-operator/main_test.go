@@ -36,6 +36,7 @@ func TestRun(t *testing.T) {
 				"weft-operator: flag --webhook-secret: \"A\" is not a valid Kubernetes object name\nweft-operator: flag --api-rate: 0 is not between 1 and 10000\nweft-operator: flag --lease: 1s is too short; the minimum is 2s\n",
 		},
 		"pods alone":    {[]string{"--webhook-pods"}, 2, "", "weft-operator: flag --webhook-pods: needs --webhook\n"},
+		"a delay":       {[]string{"--deleted-node-delay=-1m"}, 2, "", "weft-operator: flag --deleted-node-delay: -1m0s is negative\n"},
 		"no kubeconfig": {[]string{"--kubeconfig=" + kubeconfig + "x"}, 2, "", "…kubeconfig: "},
 		"no address":    {[]string{"--kubeconfig=" + kubeconfig, "--metrics-address=nowhere"}, 1, "", "…listen for metrics and health"},
 	} {

@@ -11,9 +11,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/ipammigrate"
+	"github.com/weftnet/weft/internal/cli/ipamrelease"
+	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -33,7 +36,7 @@ If it is interrupted, run it again. It needs cluster-admin permissions.
 Exit codes: 0 done, 1 a problem was found or a request failed, 2 invalid usage.`
 	var f ipamFlags
 	cmd := &cobra.Command{
-		Use: "ipam", Short: "Move address allocations between whereabouts and Weft", Example: "  weft ipam import --dry-run",
+		Use: "ipam", Short: "Migrate addresses from or to whereabouts, or release those of a dead node", Example: "  weft ipam import --dry-run",
 		Args: cobra.ArbitraryArgs, RunE: group,
 	}
 	f.clusterFlags(cmd)
@@ -61,7 +64,41 @@ allocate again. It also cancels an incomplete import.` + common,
 		Args:    noArgs(""), RunE: f.run(ipammigrate.Export),
 	}
 	exportCmd.Flags().StringVar(&f.options.Namespace, "whereabouts-namespace", "", "namespace in whereabouts' kubeconfig (default: that of the existing IPPools)")
-	cmd.AddCommand(importCmd, exportCmd)
+	cmd.AddCommand(importCmd, exportCmd, f.newReleaseNode())
+	return cmd
+}
+
+func (f *ipamFlags) newReleaseNode() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "release-node NODE", Short: "Release the addresses of a node that is powered off",
+		Long: `Release-node lists the addresses that a node holds, asks for confirmation, and releases them at once.
+The Node must be deleted or not ready. An IPAMClaim keeps its addresses for its next pod.
+
+Make sure that the machine is off. If its pods are still running, other pods get duplicate addresses.
+
+Exit codes: 0 done, 1 the node is ready, the release was not confirmed or a request failed, 2 invalid usage.`,
+		Example: "  weft ipam release-node worker-3 --dry-run\n  weft ipam release-node worker-3",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 || len(validation.IsDNS1123Subdomain(args[0])) > 0 {
+				return cli.Usagef("expected the name of one node, got %q", args)
+			}
+			ctx, cancel, err := f.context(cmd)
+			if err != nil {
+				return err
+			}
+			defer cancel()
+			client, err := f.client()
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			return ipamrelease.Run(ctx, lease.NewAPI(client), ipamrelease.Options{
+				Node: args[0], DryRun: f.options.DryRun, Yes: yes, In: cmd.InOrStdin(), Out: cmd.OutOrStdout(), Prompt: cmd.ErrOrStderr(),
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 

@@ -136,7 +136,7 @@ spec:
                   - node
                   - pod
                   type: object
-                maxItems: 16
+                maxItems: 256
                 type: array
                 x-kubernetes-list-type: atomic
               network:
@@ -153,6 +153,9 @@ spec:
         required:
         - spec
         type: object
+    selectableFields:
+    - jsonPath: .spec.network
+    - jsonPath: .spec.space
     served: true
     storage: true
     subresources: {}

@@ -29,6 +29,11 @@ spec:
       expression: "oldObject == null ? [] : oldObject.spec.?holders.orValue([]).filter(h, h.node != variables.node)"
     - name: othersAfter
       expression: "object == null ? [] : object.spec.?holders.orValue([]).filter(h, h.node != variables.node)"
+    # Weft did not choose the address, or the lease was imported. Several pods may have it.
+    - name: shared
+      expression: >-
+        oldObject != null && ('weftnet.github.io/shared' in oldObject.metadata.?labels.orValue({}) ||
+          oldObject.spec.?holders.orValue([]).all(h, !has(h.token)))
   validations:
     - expression: variables.node != ''
       message: weft-agent needs a token that is bound to its pod or node to write an AddressLease
@@ -47,8 +52,13 @@ spec:
       reason: Forbidden
     - expression: >-
         request.operation != 'UPDATE' || has(oldObject.spec.claim) || size(variables.othersBefore) == 0 ||
-        oldObject.spec.holders.exists(h, h.node == variables.node)
-      message: weft-agent may join another node's lease only if it has an IPAMClaim
+        variables.shared || oldObject.spec.holders.exists(h, h.node == variables.node)
+      message: weft-agent may join another node's lease only if it has an IPAMClaim or is shared
+      reason: Forbidden
+    - expression: >-
+        request.operation != 'UPDATE' || size(variables.othersBefore) == 0 || variables.shared ||
+        !('weftnet.github.io/shared' in object.metadata.?labels.orValue({}))
+      message: weft-agent may not mark another node's lease as shared
       reason: Forbidden
     # An owner would let the garbage collector delete the lease, and a finalizer would block its release.
     - expression: >-
@@ -93,7 +103,7 @@ spec:
       - apiGroups: [k8s.cni.cncf.io]
         apiVersions: ["*"]
         operations: [UPDATE]
-        resources: [ipamclaims/status]
+        resources: [ipamclaims, ipamclaims/status]
   matchConditions:
     - name: agent
       expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:weft-agent$')
@@ -101,6 +111,14 @@ spec:
     # The operator frees an address that its claim no longer lists.
     - expression: oldObject.?status.?ips.orValue([]).all(ip, ip in object.?status.?ips.orValue([]))
       message: weft-agent may not remove an address from an IPAMClaim
+      reason: Forbidden
+    - expression: >-
+        request.?subResource.orValue('') == 'status' ||
+        object.spec == oldObject.spec && object.metadata.?labels == oldObject.metadata.?labels &&
+        object.metadata.?annotations == oldObject.metadata.?annotations &&
+        object.metadata.?finalizers == oldObject.metadata.?finalizers && !has(oldObject.metadata.ownerReferences) &&
+        object.metadata.?ownerReferences.orValue([]).all(o, o.kind == 'StatefulSet' && object.metadata.name.startsWith(o.name + '-'))
+      message: weft-agent may only give an IPAMClaim without an owner to the StatefulSet that it is named after
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

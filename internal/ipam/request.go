@@ -13,7 +13,7 @@ import (
 // Request returns the request for one interface, without names, claim and tokens.
 //
 // ips are the addresses that the pod asks for. One that is usable in a range is leased instead of a
-// picked address; any other is added without a lease. Each of gateways applies to the requested and
+// picked address; any other is leased in addition. Each of gateways applies to the requested and
 // static addresses in its subnet. routers are further next hops of the pod. Like the gateways, they are
 // never picked and cannot be requested.
 func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, error) {
@@ -93,11 +93,16 @@ func (r *Request) addRequested(text string, routers []Router) error {
 		v.Usable, v.Requested = Set{only(a)}, a
 		r.Ranges = append(r.Ranges, v)
 	case prefix.IsValid():
-		r.Static = append(r.Static, Address{Address: prefix})
+		r.Ranges = append(r.Ranges, OutsideRange(prefix))
 	default:
-		return fmt.Errorf("%s is not a usable address of any range; choose one that is, or write %[1]s/LENGTH to add it without a lease", a)
+		return fmt.Errorf("%s is not a usable address of any range; choose one that is, or write %[1]s/LENGTH to add an address outside the ranges", a)
 	}
 	return nil
+}
+
+// OutsideRange returns the Range for an address that is in none of a network's ranges.
+func OutsideRange(address netip.Prefix) Range {
+	return Range{Subnet: address.Masked(), Usable: Set{only(address.Addr())}, Requested: address.Addr(), Outside: true}
 }
 
 // reserveRequested keeps an overlapping range from picking an address that another one requests.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/weftnet/weft/internal/ipam/lease"
 )
 
 type httpClient = http.Client
@@ -26,7 +28,9 @@ type Config struct {
 	LeaderElection bool
 	Lease          time.Duration // leader election lease duration
 	PollInterval   time.Duration // interval between checks of CiliumNodes and address leases
-	Webhook        Webhook
+	// DeletedNodeDelay is how long a Node must be absent before its addresses are released.
+	DeletedNodeDelay time.Duration
+	Webhook          Webhook
 }
 
 // Webhook configures the admission webhook.
@@ -43,6 +47,7 @@ type Webhook struct {
 func Defaults() Config {
 	return Config{
 		Namespace: "kube-system", MetricsAddress: ":9479", APIRate: 100, LeaderElection: true, Lease: 15 * time.Second, PollInterval: 30 * time.Second,
+		DeletedNodeDelay: lease.DefaultNodeGrace,
 		Webhook: Webhook{
 			Address: ":9443", Service: "weft-operator", Secret: "weft-operator-certificate", Configuration: "weft-operator",
 			CertificateLifetime: 90 * 24 * time.Hour,
@@ -90,6 +95,9 @@ func (c Config) validate() error {
 	}
 	if c.PollInterval < minPollInterval {
 		invalid("look", "%s is too short; the minimum is %s", c.PollInterval, minPollInterval)
+	}
+	if c.DeletedNodeDelay < 0 {
+		invalid("deleted-node-delay", "%s is negative", c.DeletedNodeDelay)
 	}
 	return errors.Join(errs...)
 }

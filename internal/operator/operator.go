@@ -155,7 +155,8 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 	}
 	if o.cfg.IPAM {
 		c, err := addresses.New(addresses.Config{
-			Conn: o.conn, Elected: m.Elected(), Interval: o.cfg.PollInterval, Metrics: o.metrics, Log: o.log.With("part", "ipam"),
+			Conn: o.conn, Elected: m.Elected(), Interval: o.cfg.PollInterval, NodeGrace: o.cfg.DeletedNodeDelay,
+			Metrics: o.metrics, Log: o.log.With("part", "ipam"),
 		})
 		if err != nil {
 			return nil, err

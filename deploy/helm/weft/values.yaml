@@ -40,6 +40,9 @@ ipam:
   takeOverWhereabouts: false
   # Installs the IPAMClaim CRD unless it exists. "helm template" cannot check that; set this to false.
   installClaimCRD: true
+  # How long a Node must be deleted before its addresses are released. Shorten it only if a deleted
+  # Node's machine is always off, as with a cloud provider's node controller.
+  deletedNodeDelay: 10m
 
 # KubeVirt support: disabled, report (one VMINetworkReport per VM), observe (metrics only) or
 # publish (writes the VMI's status, which an unmodified KubeVirt reverts).

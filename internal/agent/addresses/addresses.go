@@ -85,6 +85,7 @@ func New(o Options, log *slog.Logger) (*Manager, error) {
 	}
 	m.metrics = o.Metrics.IPAM(m.Stats)
 	o.Cluster.NotifyReconnect(m.Reconnected)
+	o.Cluster.NotifyNADs(m.setNAD)
 	o.Records.NotifyKeys(func(key journal.Key) { m.Changed(leases.RecordName(key)) })
 	return m, nil
 }
@@ -161,11 +162,42 @@ func (m *Manager) Allocate(ctx context.Context, owner lease.Owner, requests []ip
 			return nil, cmp.Or(err, fmt.Errorf("network %s gets its addresses from whereabouts; set ipam.takeOverWhereabouts and run weft ipam import", r.Network))
 		}
 	}
+	if err := m.refreshNADs(ctx, requests); err != nil {
+		return nil, err
+	}
 	results, err = m.Allocator.Allocate(ctx, owner, requests)
 	if errors.Is(err, lease.ErrFull) {
 		m.warn(owner.Pod, ReasonFull, err)
 	}
 	return results, err
+}
+
+// setNAD passes a NAD to the allocator. nad is nil if it was deleted.
+func (m *Manager) setNAD(namespace, name string, nad *informers.NAD) {
+	if nad == nil {
+		m.DeleteNetwork(namespace + "/" + name)
+		return
+	}
+	m.SetNetwork(lease.ParseNetwork(namespace+"/"+name, nad.Config))
+}
+
+// refreshNADs reads the requests' NADs while a watch is failing, because the node may have missed an edit.
+func (m *Manager) refreshNADs(ctx context.Context, requests []ipam.Request) error {
+	if m.cluster.SyncError() == nil {
+		return nil
+	}
+	for _, r := range requests {
+		namespace, name, ok := strings.Cut(r.Network, "/")
+		if !ok {
+			continue // the network is a file on the node
+		}
+		nad, _, err := m.cluster.LiveNAD(ctx, namespace, name)
+		if err != nil {
+			return err
+		}
+		m.setNAD(namespace, name, nad)
+	}
+	return nil
 }
 
 func (m *Manager) warn(pod lease.Reference, reason string, err error) {

@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"net/netip"
 	"slices"
+	"strings"
 
+	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -66,7 +68,49 @@ func (s *Sandbox) TokenState(boot, token string, addr netip.Addr) ipam.TokenStat
 			return ipam.TokenLive
 		}
 	}
+	if strings.HasPrefix(token, string(s.Key)+"/") && slices.ContainsFunc(s.Unleased(boot), func(u Unleased) bool { return u.Token == token }) {
+		return ipam.TokenLive
+	}
 	return ipam.TokenAbsent
+}
+
+// Unleased is an address that an attachment got without a token: from another IPAM plugin, or as a
+// static address.
+type Unleased struct {
+	Network, IfName string
+	Address         netip.Prefix
+	// Token is derived from the record. It is live as long as the interface may have the address.
+	Token string
+}
+
+// Unleased returns the addresses without a token that the sandbox's interfaces may have.
+func (s *Sandbox) Unleased(boot string) []Unleased {
+	var all []Unleased
+	for i := range s.Attachments {
+		a := &s.Attachments[i]
+		if s.ended(a, boot) {
+			continue
+		}
+		for _, address := range a.unleased() {
+			all = append(all, Unleased{a.Network, a.IfName, address, string(s.Key) + "/" + a.IfName + "/" + address.Addr().String()})
+		}
+	}
+	return all
+}
+
+func (a *Attachment) unleased() (addresses []netip.Prefix) {
+	if a.IPAM != nil {
+		for _, static := range a.IPAM.Static {
+			addresses = append(addresses, static.Address)
+		}
+	} else if r, err := results.Parse(a.Result, a.Conf.CNIVersion); err == nil {
+		for _, ip := range r.Current.IPs {
+			if address, err := netip.ParsePrefix(ip.Address.String()); err == nil {
+				addresses = append(addresses, address)
+			}
+		}
+	}
+	return addresses
 }
 
 // Leased returns the attachments whose tokens are answered and live.

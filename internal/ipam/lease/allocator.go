@@ -53,8 +53,8 @@ type Config struct {
 	// a token, it returns TokenLive if any record names h.Container, and otherwise TokenAbsent.
 	// addr is zero before the allocation.
 	Check func(h Holder, addr netip.Addr) (ipam.TokenState, error)
-	// InUse, if set, lists the answered and live requests, so that lost leases are recreated. It may
-	// return a partial list with an error.
+	// InUse, if set, lists the addresses of running interfaces, so that missing leases are created. It
+	// may return a partial list with an error.
 	InUse func() ([]Use, error)
 	// Conflict, if set, is called when an address from InUse is leased to another interface.
 	Conflict func(Use, error)
@@ -77,6 +77,9 @@ type Use struct {
 
 	Request ipam.Request
 	Result  ipam.Result
+	// Unleased marks one address that was given out without a lease, as by another IPAM plugin. Its
+	// request is derived from the record. It gets a lease if its network now uses weft-ipam.
+	Unleased bool
 }
 
 // Stats counts a node's addresses.
@@ -100,6 +103,13 @@ type Allocator struct {
 	listBackoff time.Duration
 	settledAt   time.Time // when the last unanswered write can no longer be applied
 	stats       Stats
+
+	networks      map[string]watchedNetwork
+	spaces        map[string]*spaceList // by network
+	recordedUsers map[netip.Addr][]user // nil until the records are read
+	listed        bool                  // held has been filled from a list
+	editedAt      time.Time             // of any network
+	protectAt     time.Time             // zero if no edit is waiting for protect
 }
 
 // New returns an Allocator. Addresses are released only by Run or Resync.
@@ -111,6 +121,7 @@ func newAllocator(cfg Config, sched scheduler) *Allocator {
 	}
 	return &Allocator{
 		cfg: cfg, sched: sched, picker: newPicker(cfg.Store, sched), wake: wake.New(), held: map[holdKey]*hold{},
+		networks: map[string]watchedNetwork{}, spaces: map[string]*spaceList{},
 		listAt: sched.now(), settledAt: sched.now().Add(settleTime), // the previous process may have left writes
 	}
 }
@@ -135,6 +146,16 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	if err := validate(owner, requests); err != nil {
 		return nil, err
 	}
+	requests, edited, err := a.awaitEdits(ctx, requests)
+	if err != nil {
+		return nil, err
+	}
+	a.mu.Lock()
+	starting := a.recordedUsers == nil
+	a.mu.Unlock()
+	if starting {
+		a.readUses(ctx)
+	}
 	journal, err := a.journal()
 	if err != nil {
 		return nil, err
@@ -142,17 +163,21 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	if err := a.recorded(journal, owner, requests); err != nil {
 		return nil, err
 	}
-	defer a.Changed(owner.Record) // DEL may have run in the meantime
+	claims, err := a.stickyClaims(ctx, owner.Pod, requests)
+	if err != nil {
+		return nil, fmt.Errorf("find the IPAMClaims of the sticky networks: %w", err)
+	}
+	defer a.recheck(owner.Record) // DEL may have run in the meantime
 	slots := make([][]*slot, len(requests))
 	err = cmp.Or(a.sched.each(len(requests), func(i int) error {
 		r := &requests[i]
 		slots[i] = a.slots(journal, owner, r)
-		if err := a.fill(ctx, owner, r, slots[i]); err != nil {
+		if err := a.fill(ctx, r, claims[i], slots[i]); err != nil {
 			return fmt.Errorf("lease an address for %s on network %s: %w", r.Interface, r.Network, err)
 		}
 		return nil
 	})...)
-	if err != nil {
+	if err = cmp.Or(err, a.checkEdits(requests, edited)); err != nil {
 		a.rollBack(ctx, slices.Concat(slots...))
 		return nil, err
 	}
@@ -232,6 +257,8 @@ type slot struct {
 	holder  Holder
 	claim   *Reference
 	hold    *hold // nil until an address is leased
+	// running means that the interface has the address already, and unleased is Use.Unleased.
+	running, unleased bool
 }
 
 func (a *Allocator) slots(journal string, owner Owner, r *ipam.Request) []*slot {
@@ -251,19 +278,24 @@ func (a *Allocator) holder(journal string, owner Owner, r *ipam.Request, token i
 
 func (s *slot) prefix() netip.Prefix { return s.from.Address(s.hold.addr).Address }
 
-// fill leases the addresses of one interface.
-func (a *Allocator) fill(ctx context.Context, owner Owner, r *ipam.Request, slots []*slot) error {
-	if len(slots) == 0 {
-		return nil
+// fill leases the addresses of one interface. claim is its sticky claim, if any.
+func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, slots []*slot) error {
+	// A claim does not keep an address outside the ranges: the pod's request does.
+	kept := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return s.from.Outside })
+	if r.Claim != "" && len(kept) > 0 {
+		c, err := a.referencedClaim(ctx, kept[0].holder.Pod.Namespace, r.Claim)
+		if err != nil {
+			return err
+		}
+		claim = &c
 	}
-	claim, ok, err := a.claimFor(ctx, owner.Pod, r)
-	switch {
-	case err != nil:
-		return err
-	case ok:
-		return a.fillFromClaim(ctx, claim, slots)
+	if claim != nil {
+		if err := a.fillFromClaim(ctx, *claim, kept); err != nil {
+			return err
+		}
 	}
-	return cmp.Or(a.sched.each(len(slots), func(i int) error { return a.leaseNew(ctx, slots[i]) })...)
+	left := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return s.hold != nil })
+	return cmp.Or(a.sched.each(len(left), func(i int) error { return a.leaseNew(ctx, left[i]) })...)
 }
 
 // leaseNew leases the slot's requested address, the one imported for its interface, or a free one.
@@ -275,7 +307,12 @@ func (a *Allocator) leaseNew(ctx context.Context, s *slot) error {
 				return err
 			}
 		}
-		return a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error { return a.create(ctx, s, addr) })
+		return a.picker.pick(ctx, s.request, s.from, func(addr netip.Addr) error {
+			if err := a.create(ctx, s, addr); !errors.Is(err, ErrInUse) {
+				return err
+			}
+			return ErrExists
+		})
 	}
 	if err := a.create(ctx, s, addr); !errors.Is(err, ErrExists) {
 		return err
@@ -299,6 +336,18 @@ func (a *Allocator) imported(s *slot) netip.Addr {
 // gone, because the kubelet stops a pod's sandbox before it starts the next.
 func (s *slot) replaces(h Holder) bool {
 	return h.Token == "" && h.Pod.UID != "" && h.Pod == s.holder.Pod && h.Interface == s.holder.Interface
+}
+
+// yields reports whether h is a holder of this node that does not keep the slot from having addr.
+func (a *Allocator) yields(h Holder, s *slot, addr netip.Addr) bool {
+	if h.Node != a.cfg.Node {
+		return false
+	}
+	if h.Token == s.holder.Token || s.replaces(h) {
+		return true
+	}
+	v, err := a.check(h, addr)
+	return err == nil && v == unused
 }
 
 // rollBack releases addresses that no caller has seen.

@@ -30,7 +30,11 @@ type scene struct {
 func newScene(t *testing.T) scene {
 	t.Helper()
 	w := newWorld(1, 10)
-	w.run(2 * settleTime) // past the lists that follow a start
+	w.run(2 * settleTime)       // past the lists that follow a start
+	for _, n := range w.nodes { // and past the list of spaces that precedes a network's first address
+		w.spawn(func() { n.agent.otherSpaces(t.Context(), &one) })
+	}
+	w.run(time.Second)
 	w.requests = 0
 	t.Cleanup(func() {
 		if w.close(); w.violation != nil {
@@ -202,6 +206,20 @@ func TestFullRangeIsRemembered(t *testing.T) {
 	w.del(holder) // a release on the same node ends the wait
 	w.run(time.Second)
 	w.add(w.a, w.barePod(), one)
+}
+
+func TestFailedListKeepsBackoffOfFullRange(t *testing.T) {
+	w, r := newScene(t), lowest(one)
+	w.occupy(r, 1)
+	w.addWants(ErrFull, w.a, w.barePod(), r)
+	w.run(minFullTime + time.Second)
+	w.inject("list block", loseRequest, 1)
+	w.addWants(errNoAnswer, w.a, w.barePod(), r)
+	w.addWants(ErrFull, w.a, w.barePod(), r)
+	w.run(minFullTime + time.Second)
+	w.requests = 0
+	w.addWants(ErrFull, w.a, w.barePod(), r)
+	w.sent("within the doubled period", 0, 0)
 }
 
 func TestOldListDoesNotMakeRangeFull(t *testing.T) {

@@ -11,9 +11,11 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
@@ -169,6 +171,49 @@ func (s *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip
 	return addrs, nil
 }
 
+// Spaces implements Store with one request per space, each for a single lease.
+func (s *API) Spaces(ctx context.Context, network, current string) ([]string, error) {
+	for spaces := []string{current}; ; {
+		selector := fields.OneTermEqualSelector("spec.network", network)
+		for _, space := range spaces {
+			selector = fields.AndSelectors(selector, fields.OneTermNotEqualSelector("spec.space", space))
+		}
+		var list struct {
+			Kind  string
+			Items []*Lease
+		}
+		query := url.Values{"fieldSelector": {selector.String()}, "limit": {"1"}}
+		err := s.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query}, &list)
+		if rest.Code(err) == http.StatusBadRequest { // the CRD or the server is too old for these selectors
+			list.Items, err = s.List(ctx, "")
+		} else if err == nil && !strings.HasSuffix(list.Kind, "List") {
+			err = fmt.Errorf("list addressleases: %w", rest.ErrGarbage)
+		}
+		known := len(spaces)
+		if spaces = appendSpaces(spaces, list.Items, network); err != nil || len(spaces) == known {
+			return spaces[1:], err
+		}
+	}
+}
+
+// Claims implements Store.
+func (s *API) Claims(ctx context.Context, namespace string) ([]Claim, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
+	defer cancel()
+	objects, err := s.client.List(ctx, ClaimResource(), namespace)
+	if err != nil {
+		return nil, translate(rest.Request{Resource: ClaimResource()}, err)
+	}
+	claims := make([]Claim, len(objects))
+	for i, o := range objects {
+		if err := json.Unmarshal(o.Raw, &claims[i]); err != nil {
+			return nil, fmt.Errorf("decode IPAMClaim %s/%s: %w", o.Meta.Namespace, o.Meta.Name, err)
+		}
+		claims[i].ManagedFields = nil
+	}
+	return claims, nil
+}
+
 // CreateClaim implements Store.
 func (s *API) CreateClaim(ctx context.Context, c Claim) (Claim, error) {
 	c.APIVersion, c.Kind = claimVersion, claimKind
@@ -180,4 +225,11 @@ func (s *API) CreateClaim(ctx context.Context, c Claim) (Claim, error) {
 // UpdateClaim implements Store.
 func (s *API) UpdateClaim(ctx context.Context, c Claim) error {
 	return s.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Subresource: "status", Body: c}, nil)
+}
+
+// SetClaimOwner implements Store.
+func (s *API) SetClaimOwner(ctx context.Context, c Claim) (Claim, error) {
+	var stored Claim
+	err := s.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &stored)
+	return stored, err
 }

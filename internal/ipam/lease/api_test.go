@@ -58,12 +58,17 @@ func TestBrokenServer(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			a, r, start := tt.server.allocator(), one, time.Now()
 			r.Tokens = []string{"t"}
+			a.spaces[r.Network] = &spaceList{loaded: make(chan struct{})}
+			close(a.spaces[r.Network].loaded)
 			_, err := a.Allocate(t.Context(), Owner{Record: "r"}, []ipam.Request{r})
 			if n := tt.server.requests.Load(); err == nil || errors.Is(err, ErrFull) || n != tt.attempts || time.Since(start) < tt.waits {
 				t.Errorf("%s: %d attempts in %s: %v", name, n, time.Since(start), err)
 			}
 			if ended, err := podEnded(t.Context(), a.cfg.Store, Reference{Namespace: "ns", Name: "p", UID: "u"}); ended || err == nil {
 				t.Errorf("%s: pod ended = %v, %v; want an error", name, ended, err)
+			}
+			if spaces, err := a.cfg.Store.Spaces(t.Context(), r.Network, ""); err == nil {
+				t.Errorf("%s: spaces %q, want an error", name, spaces)
 			}
 		})
 	}

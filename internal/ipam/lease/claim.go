@@ -10,56 +10,15 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
-
-	"github.com/weftnet/weft/internal/ipam"
 )
 
-// claimName returns the name of the IPAMClaim that a request may use, or "".
-func claimName(pod Reference, r *ipam.Request) string {
-	if r.Claim != "" || !r.Sticky || pod.Name == "" {
-		return r.Claim
+// referencedClaim returns the IPAMClaim that a pod names in ipam-claim-reference.
+func (a *Allocator) referencedClaim(ctx context.Context, namespace, name string) (Claim, error) {
+	c, err := a.cfg.Store.Claim(ctx, namespace, name)
+	if errors.Is(err, ErrMissing) {
+		err = fmt.Errorf("%w %s/%s: it does not exist; create it, or remove ipam-claim-reference from the pod", ErrClaim, namespace, name)
 	}
-	name := pod.Name + "." + r.Interface
-	if len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return pod.Name + "." + digest(r.Interface)
-	}
-	return name
-}
-
-// claimFor returns the IPAMClaim of a request, if it has one.
-func (a *Allocator) claimFor(ctx context.Context, pod Reference, r *ipam.Request) (Claim, bool, error) {
-	name := claimName(pod, r)
-	if name == "" {
-		return Claim{}, false, nil
-	}
-	c, err := a.cfg.Store.Claim(ctx, pod.Namespace, name)
-	switch {
-	case !errors.Is(err, ErrMissing):
-		return c, true, err
-	case r.Claim != "":
-		return c, false, fmt.Errorf("%w %s/%s: it does not exist; create it, or remove ipam-claim-reference from the pod", ErrClaim, pod.Namespace, name)
-	}
-	p, err := findPod(ctx, a.cfg.Store, pod)
-	set := p.Controller
-	if err != nil || set.Kind != "StatefulSet" {
-		return c, false, err
-	}
-	// blockOwnerDeletion would need a permission on the StatefulSet.
-	owner := metav1.OwnerReference{APIVersion: set.APIVersion, Kind: set.Kind, Name: set.Name, UID: set.UID}
-	_, err = a.retry(ctx, func() (err error) {
-		c, err = a.cfg.Store.CreateClaim(ctx, Claim{
-			ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: name, OwnerReferences: []metav1.OwnerReference{owner}},
-			Spec:       ClaimSpec{Network: r.CNIName, Interface: r.Interface},
-		})
-		return err
-	})
-	if errors.Is(err, ErrExists) {
-		c, err = a.cfg.Store.Claim(ctx, pod.Namespace, name)
-	}
-	return c, true, err
+	return c, err
 }
 
 // fillFromClaim joins the claim's addresses, and adds one for each range that has none. The status is
@@ -145,24 +104,4 @@ func (s *slot) inSubnet(addr netip.Addr) bool { return s.from.InSubnet(addr) }
 // allows reports whether the slot could get addr as a new address.
 func (s *slot) allows(addr netip.Addr) bool {
 	return addr.IsValid() && (addr == s.from.Requested || s.from.Contains(addr))
-}
-
-// migrating reports whether the slot's pod and the other holders are different pods of one VMI.
-func (a *Allocator) migrating(ctx context.Context, s *slot, others []Holder) (bool, error) {
-	if s.claim == nil || slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
-		return false, nil
-	}
-	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
-	if err != nil || own.Controller.Kind != "VirtualMachineInstance" {
-		return false, err
-	}
-	// One match is enough, because the others passed this check with each other. The target pod of a
-	// failed migration may already be deleted.
-	for _, h := range others {
-		p, err := findPod(ctx, a.cfg.Store, h.Pod)
-		if err != nil || p.Controller.UID == own.Controller.UID {
-			return err == nil, err
-		}
-	}
-	return false, nil
 }

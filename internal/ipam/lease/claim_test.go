@@ -80,9 +80,9 @@ func TestClaimDeletedUnderPod(t *testing.T) {
 	w.startOperator()
 	w.newClaim("vm")
 	s := w.add(w.a, w.launcher("vmi"), withClaim(one, "vm"))
-	w.newClaim("vm", "10.0.0.1/24") // the same name and address, but another UID
+	w.newClaim("vm") // the same name, without the address
 	w.leasesAfter(time.Hour, 1)
-	w.addWants(ErrInUse, w.b, w.launcher("vmi"), withClaim(one, "vm"))
+	w.addWants(ErrFull, w.b, w.launcher("vmi"), withClaim(one, "vm"))
 	w.del(s)
 	w.leasesAfter(2*time.Minute, 0)
 }
@@ -141,7 +141,7 @@ func TestSticky(t *testing.T) {
 	w.addWants(ErrFull, w.b, w.replica("web-1"), sticky(one))
 	w.add(w.b, w.replica("web-0"), sticky(one))
 
-	name := claimName(Reference{Name: "web-0"}, &ipam.Request{Sticky: true, Interface: "Data_0"})
+	name := stickyName("web-0", "Data_0")
 	const stored = "web-0.08eac10c4e5d5d8a" // with another name, the pod would get new addresses after an upgrade
 	if errs := validation.IsDNS1123Subdomain(name); len(errs) > 0 || name != stored {
 		t.Errorf("claim name %q, want %q: %v", name, stored, errs)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -37,7 +38,12 @@ func (read reader) Pod(ctx context.Context, namespace, name string) (Pod, error)
 		Finished: o.Status.Phase == "Succeeded" || o.Status.Phase == "Failed",
 	}
 	if owner := metav1.GetControllerOf(&o.Metadata); owner != nil {
-		p.Controller = *owner
+		p.Controller, p.Workload = *owner, owner.Kind+"/"+owner.Name
+		for key, hash := range o.Metadata.Labels {
+			if strings.HasSuffix(key, "pod-template-hash") { // Argo Rollouts adds a prefix
+				p.Workload = strings.TrimSuffix(p.Workload, "-"+hash)
+			}
+		}
 	}
 	return p, nil
 }

@@ -8,11 +8,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
-// nodeGrace is how long a Node must be absent to count as dead.
-const nodeGrace = 10 * time.Minute
+// DefaultNodeGrace is the default for how long a Node must be absent to count as dead.
+const DefaultNodeGrace = 10 * time.Minute
 
 // Cause says why a Collector changed a lease.
 type Cause string
@@ -28,13 +29,14 @@ const (
 type Collector struct {
 	store     Store
 	sched     scheduler
+	nodeGrace time.Duration
 	reclaimed func(*Lease, Cause)
 	absent    map[string]time.Time // since when, by node
 }
 
 // NewCollector returns a Collector that calls reclaimed with the old version of each lease it changes.
-func NewCollector(store Store, reclaimed func(*Lease, Cause)) *Collector {
-	return &Collector{store: store, sched: goroutines{}, reclaimed: reclaimed}
+func NewCollector(store Store, nodeGrace time.Duration, reclaimed func(*Lease, Cause)) *Collector {
+	return &Collector{store: store, sched: goroutines{}, nodeGrace: nodeGrace, reclaimed: reclaimed}
 }
 
 // Sweep checks all leases and returns the first error. leases and cached may be stale: they only select
@@ -61,7 +63,7 @@ func (c *Collector) suspects(ctx context.Context, leases []*Lease, cached Cluste
 			n, err := cached.Node(ctx, h.Node)
 			if errors.Is(err, ErrMissing) {
 				absent[h.Node] = cmp.Or(c.absent[h.Node], now)
-				suspects[h.Node] = now.Sub(absent[h.Node]) >= nodeGrace
+				suspects[h.Node] = now.Sub(absent[h.Node]) >= c.nodeGrace
 			} else {
 				suspects[h.Node], first = n.OutOfService, cmp.Or(first, err)
 			}
@@ -121,7 +123,28 @@ func (c *Collector) dead(ctx context.Context, h Holder) (bool, error) {
 	n, err := c.store.Node(ctx, h.Node)
 	if errors.Is(err, ErrMissing) {
 		since, ok := c.absent[h.Node]
-		return ok && c.sched.now().Sub(since) >= nodeGrace, nil
+		return ok && c.sched.now().Sub(since) >= c.nodeGrace, nil
 	}
 	return n.OutOfService, err
+}
+
+// ReleaseNode removes a node's holders from a lease, for an administrator who knows that the machine is
+// off. It deletes the lease unless another holder or a claim keeps it. If the lease has changed, the
+// holders that were added since are kept.
+func ReleaseNode(ctx context.Context, store Store, l *Lease, node string) (err error) {
+	c, confirmed := &Collector{store: store}, l.Spec.Holders
+	for range maxRounds {
+		left := slices.DeleteFunc(slices.Clone(l.Spec.Holders), func(h Holder) bool { return h.Node == node && slices.Contains(confirmed, h) })
+		if _, err = c.shrink(ctx, l, left); !errors.Is(err, ErrConflict) {
+			break
+		}
+		if l, err = store.Get(ctx, l.Name); err != nil {
+			break
+		}
+		err = ErrConflict
+	}
+	if errors.Is(err, ErrMissing) {
+		return nil
+	}
+	return err
 }

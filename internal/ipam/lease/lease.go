@@ -14,6 +14,7 @@ import (
 	"encoding/hex"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -86,6 +87,16 @@ func Object(space, network string, addr netip.Addr, holders ...Holder) *Lease {
 		l.Labels[NodeLabel(h.Node)] = ""
 	}
 	return l
+}
+
+// appendSpaces adds the spaces of a network's leases that are not yet in spaces.
+func appendSpaces(spaces []string, leases []*Lease, network string) []string {
+	for _, l := range leases {
+		if l.Spec.Network == network && !slices.Contains(spaces, l.Spec.Space) {
+			spaces = append(spaces, l.Spec.Space)
+		}
+	}
+	return spaces
 }
 
 // withHolders returns a copy of l with other holders and matching labels.

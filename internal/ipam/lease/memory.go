@@ -5,6 +5,7 @@ package lease
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -126,6 +127,12 @@ func (m *Memory) Block(_ context.Context, space string, addr netip.Addr) ([]neti
 	return addrs, nil
 }
 
+// Spaces implements Store.
+func (m *Memory) Spaces(ctx context.Context, network, current string) ([]string, error) {
+	leases, err := m.List(ctx, "")
+	return appendSpaces([]string{current}, leases, network)[1:], err
+}
+
 // Pod implements Cluster.
 func (*Memory) Pod(context.Context, string, string) (Pod, error) { return Pod{}, ErrMissing }
 
@@ -141,6 +148,20 @@ func (m *Memory) Claim(_ context.Context, namespace, name string) (Claim, error)
 		return c, nil
 	}
 	return Claim{}, ErrMissing
+}
+
+// Claims implements Store. The result is sorted by namespace and name.
+func (m *Memory) Claims(_ context.Context, namespace string) ([]Claim, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var claims []Claim
+	for _, key := range slices.Sorted(maps.Keys(m.claims)) {
+		if c := m.claims[key]; namespace == "" || c.Namespace == namespace {
+			c.Status.IPs = slices.Clone(c.Status.IPs)
+			claims = append(claims, c)
+		}
+	}
+	return claims, nil
 }
 
 // CreateClaim implements Store.
@@ -159,18 +180,29 @@ func (m *Memory) CreateClaim(_ context.Context, c Claim) (Claim, error) {
 
 // UpdateClaim implements Store.
 func (m *Memory) UpdateClaim(_ context.Context, c Claim) error {
+	_, err := m.changeClaim(c, func(stored *Claim) { stored.Status.IPs = slices.Clone(c.Status.IPs) })
+	return err
+}
+
+// SetClaimOwner implements Store.
+func (m *Memory) SetClaimOwner(_ context.Context, c Claim) (Claim, error) {
+	return m.changeClaim(c, func(stored *Claim) { stored.OwnerReferences = c.OwnerReferences })
+}
+
+func (m *Memory) changeClaim(c Claim, change func(stored *Claim)) (Claim, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	key := c.reference().String()
 	stored, ok := m.claims[key]
 	switch {
 	case !ok:
-		return ErrMissing
+		return Claim{}, ErrMissing
 	case stored.UID != c.UID || stored.ResourceVersion != c.ResourceVersion:
-		return ErrConflict
+		return Claim{}, ErrConflict
 	}
-	stored.Status.IPs = slices.Clone(c.Status.IPs)
+	change(&stored)
 	m.stamp(&stored.ObjectMeta, false)
 	m.claims[key] = stored
-	return nil
+	stored.Status.IPs = slices.Clone(stored.Status.IPs)
+	return stored, nil
 }

@@ -107,7 +107,9 @@ func (p *picker) pick(ctx context.Context, r *ipam.Request, from ipam.Range, cre
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !errors.Is(err, ErrExists) {
-		p.full = slices.DeleteFunc(p.full, s.sameRange)
+		if err == nil { // a failed request says nothing about the range
+			p.full = slices.DeleteFunc(p.full, s.sameRange)
+		}
 		return err
 	}
 	if p.frees == frees {

@@ -65,8 +65,33 @@ func (a *Allocator) forget(h *hold) {
 	}
 }
 
-// Changed makes Run check the leases of a record that was changed or removed, or all leases for "".
+// holds returns the holds that match, in a fixed order. It calls match with mu held.
+func (a *Allocator) holds(match func(*hold) bool) (all []*hold) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, h := range a.held {
+		if match(h) {
+			all = append(all, h)
+		}
+	}
+	slices.SortFunc(all, func(x, y *hold) int {
+		return cmp.Or(strings.Compare(x.name, y.name), strings.Compare(x.holder.Token, y.holder.Token), strings.Compare(x.holder.Pod.UID, y.holder.Pod.UID))
+	})
+	return all
+}
+
+// Changed reports that a record was changed or removed, or any record for "".
 func (a *Allocator) Changed(record string) {
+	a.recheck(record)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.sched.now().Sub(a.editedAt) < settleTime { // an ADD that was planned before the edit may have ended
+		a.protectSoon()
+	}
+}
+
+// recheck makes Run check the leases of a record, or all leases for "".
+func (a *Allocator) recheck(record string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.sched.now()
@@ -80,18 +105,13 @@ func (a *Allocator) Changed(record string) {
 
 // release checks the holders that are due.
 func (a *Allocator) release(ctx context.Context) error {
-	var due []*hold
-	a.mu.Lock()
 	now := a.sched.now()
-	for _, h := range a.held {
-		if !h.due.IsZero() && !h.due.After(now) {
-			h.due = time.Time{}
-			due = append(due, h)
+	due := a.holds(func(h *hold) bool {
+		if h.due.IsZero() || h.due.After(now) {
+			return false
 		}
-	}
-	a.mu.Unlock()
-	slices.SortFunc(due, func(x, y *hold) int {
-		return cmp.Or(strings.Compare(x.name, y.name), strings.Compare(x.holder.Token, y.holder.Token), strings.Compare(x.holder.Pod.UID, y.holder.Pod.UID))
+		h.due = time.Time{}
+		return true
 	})
 	return cmp.Or(a.sched.each(len(due), func(i int) error { return a.releaseIfUnused(ctx, due[i]) })...)
 }

@@ -5,6 +5,7 @@ package lease
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -83,7 +84,7 @@ func TestScaleDown(t *testing.T) {
 	for i := range 500 {
 		w.add(w.nodes[i%10], w.barePod(), sparse)
 	}
-	w.a.reconnect()
+	w.reconnect(w.a)
 	w.run(time.Minute)
 	if held := w.a.agent.Stats().Held; held != 50 {
 		t.Errorf("after a list, a node remembers %d leases, want its own 50", held)
@@ -125,6 +126,30 @@ func TestAbsentNode(t *testing.T) {
 	w.leasesAfter(2*time.Minute, 1)
 	w.deletePod(remaining.Pod)
 	w.leasesAfter(time.Minute, 0)
+}
+
+func TestDelayForDeletedNodeIsConfigurable(t *testing.T) {
+	w := newScene(t)
+	w.deletePod(w.add(w.a, w.barePod(), one).Pod)
+	w.powerOff(w.a)
+	w.a.absent = true
+	c := NewCollector(simStore{w: w.world}, time.Minute, func(*Lease, Cause) {})
+	c.sched = w
+	for _, want := range []int{1, 1, 0} {
+		w.spawn(func() { c.Sweep(t.Context(), []*Lease{w.lease(onlyAddr)}, w) })
+		w.leasesAfter(40*time.Second, want)
+	}
+}
+
+func TestReleaseNodeKeepsLaterHolders(t *testing.T) {
+	store, ctx := NewMemory(), t.Context()
+	dead, other, later := Holder{Node: "dead", Token: "1"}, Holder{Node: "other", Token: "2"}, Holder{Node: "dead", Token: "3"}
+	confirmed, _ := store.Create(ctx, Object("", "", onlyAddr, dead, other))
+	store.Update(ctx, withHolders(confirmed, []Holder{dead, other, later}))
+	err := ReleaseNode(ctx, store, confirmed, "dead")
+	if l, _ := store.Get(ctx, confirmed.Name); err != nil || !slices.Equal(l.Spec.Holders, []Holder{other, later}) {
+		t.Errorf("holders %v, %v; want %v and %v", l.Spec.Holders, err, other, later)
+	}
 }
 
 func TestHolderWithoutRecord(t *testing.T) {
@@ -210,7 +235,7 @@ func TestLostLease(t *testing.T) {
 	}
 
 	w.occupy(one, 1)
-	w.a.reconnect()
+	w.reconnect(w.a)
 	w.run(time.Minute)
 	if len(w.conflicts) != 1 || !errors.Is(w.conflicts[0], ErrInUse) || w.a.agent.Stats().Conflicts != 1 {
 		t.Errorf("conflicts %v, want one ErrInUse", w.conflicts)

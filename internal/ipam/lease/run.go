@@ -28,7 +28,7 @@ func (a *Allocator) Run(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 	defer cancel()
-	a.Changed("")
+	a.recheck("")
 	if err := a.release(ctx); err != nil {
 		a.cfg.Log.WarnContext(ctx, "some addresses stay leased until the agent starts again", "error", err)
 	}
@@ -45,15 +45,43 @@ func (a *Allocator) step(ctx context.Context) time.Time {
 		}
 		a.endList(err)
 	}
+	if a.startProtect() {
+		if err := a.protect(ctx); err != nil && ctx.Err() == nil {
+			a.cfg.Log.WarnContext(ctx, "cannot lease the addresses of running pods; retrying", "error", err)
+			a.endList(err)
+		}
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	next := a.listAt
+	if !a.protectAt.IsZero() && a.protectAt.Before(next) {
+		next = a.protectAt
+	}
 	for _, h := range a.held {
 		if !h.due.IsZero() && h.due.Before(next) {
 			next = h.due
 		}
 	}
 	return next
+}
+
+// protectSoon schedules protect. The caller holds mu.
+func (a *Allocator) protectSoon() {
+	if a.protectAt.IsZero() {
+		a.protectAt = a.sched.now().Add(protectDelay)
+		a.wake.Raise()
+	}
+}
+
+// startProtect reports whether protect is due. Until a list has succeeded, the next list does its work.
+func (a *Allocator) startProtect() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.protectAt.IsZero() || a.sched.now().Before(a.protectAt) {
+		return false
+	}
+	a.protectAt = time.Time{}
+	return a.listed
 }
 
 // startList reports whether a list is due, and if so schedules the one after it.

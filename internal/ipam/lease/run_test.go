@@ -41,7 +41,7 @@ func TestRun(t *testing.T) {
 		for i := range 20 {
 			go func() { // both spaces fill up with the same addresses
 				id, red, blue := strconv.Itoa(i), single, lowest(single)
-				red.Tokens, blue.Tokens, blue.Space = []string{"red" + id}, []string{"blue" + id}, "blue"
+				red.Tokens, blue.Tokens, blue.Space, blue.Network = []string{"red" + id}, []string{"blue" + id}, "blue", "ns/blue"
 				if _, err := a.Allocate(ctx, Owner{Record: id}, []ipam.Request{red, blue}); err != nil {
 					t.Error(err)
 				}

@@ -49,6 +49,7 @@ func (s simStore) nextFault(verb string) fault {
 		return loseRequest
 	case w.script != nil:
 		f = w.script(verb)
+	case w.reliable:
 	case w.faulty && w.oneIn(10):
 		f = loseRequest + fault(w.rng.IntN(4))
 	case w.faulty && w.oneIn(100):
@@ -125,7 +126,13 @@ func (s simStore) Delete(ctx context.Context, l *Lease) error {
 }
 
 func (s simStore) Get(ctx context.Context, name string) (*Lease, error) {
-	return send(ctx, s, "get", func() (*Lease, error) { return s.w.mem.Get(ctx, name) })
+	return send(ctx, s, "get", func() (*Lease, error) {
+		l, err := s.w.mem.Get(ctx, name)
+		if err == nil && s.w.without == claimComparison && len(l.Spec.Holders) == 0 {
+			l.Spec.Claim = nil
+		}
+		return l, err
+	})
 }
 
 func (s simStore) List(ctx context.Context, node string) ([]*Lease, error) {
@@ -134,6 +141,23 @@ func (s simStore) List(ctx context.Context, node string) ([]*Lease, error) {
 
 func (s simStore) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
 	return send(ctx, s, "list block", func() ([]netip.Addr, error) { return s.w.mem.Block(ctx, space, addr) })
+}
+
+func (s simStore) Spaces(ctx context.Context, network, current string) ([]string, error) {
+	return send(ctx, s, "list spaces", func() ([]string, error) {
+		if s.w.without == otherSpaces {
+			return nil, nil
+		}
+		return s.w.mem.Spaces(ctx, network, current)
+	})
+}
+
+func (s simStore) Claims(ctx context.Context, namespace string) ([]Claim, error) {
+	return send(ctx, s, "list claims", func() ([]Claim, error) { return s.w.mem.Claims(ctx, namespace) })
+}
+
+func (s simStore) SetClaimOwner(ctx context.Context, c Claim) (Claim, error) {
+	return send(ctx, s, "set claim owner", func() (Claim, error) { return s.w.mem.SetClaimOwner(ctx, c) })
 }
 
 func (s simStore) CreateClaim(ctx context.Context, c Claim) (Claim, error) {
@@ -168,7 +192,13 @@ func (s simStore) Claim(ctx context.Context, namespace, name string) (Claim, err
 
 func (s simStore) Pod(ctx context.Context, namespace, name string) (Pod, error) {
 	return send(ctx, s, "get pod", func() (Pod, error) {
+		if s.node == nil && s.w.without == livePodRead {
+			return Pod{}, ErrMissing
+		}
 		p, err := s.w.Pod(ctx, namespace, name)
+		if s.w.without == workloadCheck {
+			p.Workload = "any"
+		}
 		if s.w.without == vmiCheck {
 			p.Controller.UID = "any"
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"maps"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -26,6 +27,7 @@ const operationsPerSeed = 250
 // The ranges are small, so addresses are reused and run out. The IPv4 range spans two blocks.
 var (
 	single = request("10.0.3.246-10.0.4.9/16")
+	moved  = request("10.0.3.252-10.0.4.15/16")
 	dual   = request("10.0.3.246-10.0.4.9/16", "fd00::1-fd00::c/64")
 )
 
@@ -43,12 +45,24 @@ const (
 	recordedAnswer    safeguard = "answer in the record"
 	settleList        safeguard = "list after late writes"
 	operator          safeguard = "operator"
+	claimComparison   safeguard = "comparison of claims"
+	livePodRead       safeguard = "live read of the pod"
+	recordCheck       safeguard = "check of the record before an allocation"
+	checkAfterAdd     safeguard = "check of the record after an allocation"
+	workloadCheck     safeguard = "comparison of workloads"
+	otherSpaces       safeguard = "leases in other spaces"
+	editWait          safeguard = "wait after an edit"
+	reservation       safeguard = "leases for restored claims"
 )
 
 func simulate(seed uint64, without safeguard) *world {
 	w := newWorld(seed, 3)
 	defer w.close()
-	w.faulty, w.without = true, without
+	w.without, w.reliable = without, seed%4 == 0
+	if seed%3 == 0 {
+		w.leaveHostLocal()
+	}
+	w.faulty = true
 	if without != operator {
 		w.startOperator()
 	}
@@ -92,7 +106,8 @@ func (w *world) finish() {
 			w.violate(errLeak, "%s remembers addresses in an empty cluster", n.name)
 		}
 	}
-	if len(w.conflicts) > 0 {
+	// After an edit, a lease that a restore has lost may be another's in the new space.
+	if len(w.conflicts) > 0 && w.edits == 0 {
 		w.violate(errUnsafe, "reported %v", w.conflicts[0])
 	}
 }
@@ -101,8 +116,14 @@ func (w *world) finish() {
 func (w *world) operate() {
 	n := w.nodes[w.rng.IntN(len(w.nodes))]
 	switch {
-	case w.oneIn(30) && !n.off && w.elapsed >= n.busyUntil:
+	case w.oneIn(30) && !n.off && w.elapsed >= n.busyUntil && !w.reliable:
 		w.disturbNode(n)
+	case w.oneIn(100):
+		w.rename(spaces[w.rng.IntN(len(spaces))])
+	case w.oneIn(100):
+		w.ranges = []ipam.Request{single, moved}[w.rng.IntN(2)]
+	case w.oneIn(100):
+		w.restoreClaims(w.oneIn(2))
 	case w.oneIn(20):
 		w.newClaim("vm" + strconv.Itoa(w.rng.IntN(2)))
 		delete(w.mem.claims, "ns/web-"+strconv.Itoa(w.rng.IntN(2))+".net1")
@@ -118,19 +139,32 @@ func (w *world) operate() {
 
 func (w *world) startPod(n *simNode) {
 	which, addr := strconv.Itoa(w.rng.IntN(2)), ipam.Set(single.Ranges[0].Usable).At(w.random(4))
-	switch i := w.rng.IntN(20); {
+	var s *sandbox
+	switch i := w.rng.IntN(24); {
 	case i < 6: // a migration, or a restart: the VMI changes every 3 minutes
-		w.startAdd(n, w.launcher(which+w.elapsed.Truncate(3*time.Minute).String()), withClaim(dual, "vm"+which))
+		s = w.startAdd(n, w.launcher(which+w.elapsed.Truncate(3*time.Minute).String()), withClaim(dual, "vm"+which))
 	case i < 9:
-		w.startAdd(n, w.replica("web-"+which), sticky(single))
-	case i < 11:
-		w.startAdd(n, w.barePod(), asking(single, addr))
-	case i < 14:
-		w.startAdd(n, w.barePod(), lowest(single))
-	case i < 16:
-		w.startAdd(n, w.barePod(), single, dual)
-	case i < 19 || w.importPod(n, addr) == nil:
-		w.startAdd(n, w.barePod(), single)
+		s = w.startAdd(n, w.replica("web-"+which), sticky(w.ranges))
+	case i < 12:
+		if claimed := w.mem.claims["ns/vm"+which].addresses(); len(claimed) > 0 && claimed[0].Is4() && w.oneIn(2) {
+			addr = claimed[0]
+		}
+		s = w.startAdd(n, w.barePod(), asking(single, addr))
+	case i < 15: // the address may be in another network's range
+		s = w.startAdd(n, w.deployed("app"+which), outside(request(), []netip.Addr{addr, onlyAddr}[w.rng.IntN(2)]))
+	case i < 18:
+		s = w.startAdd(n, w.barePod(), lowest(w.ranges))
+	case i < 20:
+		s = w.startAdd(n, w.barePod(), single, dual)
+	case i < 23 || w.edits > 0 || w.importPod(n, addr) == nil:
+		s = w.startAdd(n, w.barePod(), w.ranges)
+	}
+	switch {
+	case s == nil:
+	case w.oneIn(20): // the runtime gives up while the agent allocates
+		w.after(w.upTo(2*latency), func() { w.del(s) })
+	case w.oneIn(50) && !w.reliable:
+		w.wipe(n)
 	}
 }
 
@@ -144,11 +178,11 @@ func (w *world) disturbSandbox(s *sandbox) {
 		w.after(w.upTo(time.Minute), func() { s.unreadable = false })
 	case i < 6: // forced, without DEL
 		w.deletePod(s.Pod)
-	case i < 10 && s.node.agent != nil && s.requests != nil: // a new sandbox, sometimes without DEL
+	case i < 10 && s.node.agent != nil && s.requests != nil && !s.foreign: // a new sandbox, sometimes without DEL
 		if i < 9 {
 			w.del(s)
 		}
-		w.startAdd(s.node, s.Pod, s.requests...)
+		w.startAdd(s.node, s.Pod, s.requests...).workload = s.workload
 	default:
 		w.del(s)
 		w.deletePod(s.Pod)
@@ -158,12 +192,15 @@ func (w *world) disturbSandbox(s *sandbox) {
 func (w *world) disturbNode(n *simNode) {
 	d := w.upTo(time.Minute)
 	n.busyUntil = w.elapsed + d + time.Minute
-	switch i := w.rng.IntN(10); {
+	switch i := w.rng.IntN(11); {
 	case i < 2:
 		w.wipe(n)
 	case i < 5:
 		n.partitioned = true
-		w.after(d, n.reconnect)
+		w.after(d, func() { w.reconnect(n) })
+	case i == 10: // tainted by mistake
+		n.OutOfService, n.wronglyDeadUntil = true, w.elapsed+d+2*time.Minute
+		w.after(d, func() { n.OutOfService = false })
 	case i < 6: // the Node is deleted and registers again
 		n.absent = true
 		w.after(d, func() { n.absent = false })
@@ -217,6 +254,8 @@ func TestSimulationFailsWithout(t *testing.T) {
 		liveNodeRead: errUnsafe, vmiCheck: errUnsafe, journalID: errUnsafe, quarantineMark: errUnsafe, readErrors: errUnsafe,
 		claimVersionCheck: errUnstable, liveClaimRead: errUnstable,
 		recordedAnswer: errLeak, settleList: errLeak, operator: errLeak,
+		claimComparison: errUnstable, livePodRead: errUnsafe, recordCheck: errUnsafe, checkAfterAdd: errLeak,
+		workloadCheck: errUnsafe, otherSpaces: errUnsafe, editWait: errUnsafe, reservation: errUnstable,
 	} {
 		t.Run(string(without), func(t *testing.T) {
 			for seed := range uint64(300) {
@@ -258,6 +297,8 @@ func TestEveryStep(t *testing.T) {
 			source := add(a, w.launcher("vmi"), withClaim(single, "vm"))
 			add(b, w.launcher("vmi"), withClaim(single, "vm"))
 			w.del(source)
+			w.del(add(a, w.replica("web-0"), sticky(single)))
+			w.restoreClaims(true)
 			add(a, w.replica("web-0"), sticky(single))
 			w.powerOff(b)
 			b.OutOfService = true

@@ -4,6 +4,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,14 +21,9 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-const latency = 20 * time.Millisecond // of a request, at least
-
-// Violations.
-var (
-	errUnsafe   = errors.New("duplicate or unprotected address")
-	errLeak     = errors.New("leaked address")
-	errUnstable = errors.New("a claim lost its address")
-	errPolicy   = errors.New("write that the admission policy forbids")
+const (
+	latency   = 20 * time.Millisecond // of a request, at least
+	nodeGrace = DefaultNodeGrace
 )
 
 // world models pods, nodes and their records around real Allocators and a real Collector.
@@ -41,9 +37,15 @@ type world struct {
 	delivered map[string]Reference // by lease name: the claim through which a pod got the address
 	serial    int
 
-	faulty  bool
-	script  func(verb string) fault
-	without safeguard
+	network Network // the current version of the NAD ns/net
+	edits   int
+	ranges  ipam.Request // its current IPv4 range
+
+	faulty bool
+	// reliable turns off the faults of requests and nodes, after which agents list their leases.
+	reliable bool
+	script   func(verb string) fault
+	without  safeguard
 
 	closed              bool
 	violation           error
@@ -58,6 +60,8 @@ type simNode struct {
 	name, journal            string
 	absent, off, partitioned bool
 	busyUntil                time.Duration // with an outage
+	wronglyDeadUntil         time.Duration // the operator may still act on a mistaken taint
+	network                  Network       // as its agent last saw it
 	records                  map[string]*sandbox
 	quarantined              map[string]bool
 	agent                    *simAgent // nil while it is down
@@ -78,6 +82,8 @@ type sandbox struct {
 
 	node               *simNode
 	vmi                types.UID
+	workload           string
+	foreign            bool // its addresses are from host-local
 	requests           []ipam.Request
 	results            []ipam.Result
 	addrs              []netip.Addr // that its interfaces were given
@@ -87,6 +93,7 @@ type sandbox struct {
 
 func newWorld(seed uint64, nodes int) *world {
 	w := &world{mem: NewMemory(), pods: map[string]Pod{}, delivered: map[string]Reference{}, injected: map[injection]int{}}
+	w.network, w.ranges = Network{Name: "ns/net", CNIName: "net", Type: ipam.Type}, single
 	w.rng = rand.New(rand.NewPCG(seed, 0))
 	for i := range nodes {
 		n := &simNode{Node: Node{Ready: true}, name: "node" + strconv.Itoa(i)}
@@ -177,6 +184,11 @@ func (w *world) startAgent(n *simNode) {
 		Conflict: func(_ Use, err error) { w.conflicts = append(w.conflicts, err) },
 	}, w)
 	n.agent = a
+	for _, other := range w.nodes { // an edit reaches the other agents in less time than a start takes
+		w.showNetwork(other)
+	}
+	n.network = w.network
+	a.SetNetwork(n.network)
 }
 
 func (n *simNode) stopAgent() {
@@ -188,13 +200,19 @@ func (n *simNode) stopAgent() {
 
 func (w *world) startOperator() {
 	ctx, cancel := context.WithCancel(context.Background())
-	c := NewCollector(simStore{w, nil, cancel}, func(*Lease, Cause) {})
+	c := NewCollector(simStore{w, nil, cancel}, nodeGrace, func(*Lease, Cause) {})
 	c.sched = w
 	w.spawn(func() {
 		for ctx.Err() == nil && !w.closed {
 			leases, _ := w.mem.List(ctx, "")
-			w.sleep(w.upTo(30 * time.Second)) // so the leases are stale
+			claims, _ := w.mem.Claims(ctx, "")
+			network := w.network
+			network.Ranges = []ipam.Range{w.ranges.Ranges[0], dual.Ranges[1]}
+			w.sleep(w.upTo(30 * time.Second)) // so all of these are stale
 			c.Sweep(ctx, leases, staleCache{w})
+			if w.without != reservation && network.Type != "" {
+				c.Reserve(ctx, leases, claims, []Network{network})
+			}
 		}
 		if !w.closed {
 			w.startOperator()
@@ -211,6 +229,8 @@ func (w *world) readDisk() {
 func (w *world) tokenState(n *simNode, h Holder, addr netip.Addr) (ipam.TokenState, error) {
 	s := n.records[h.Container]
 	switch {
+	case !addr.IsValid() && w.without == recordCheck:
+		return ipam.TokenLive, nil
 	case s == nil && n.quarantined[h.Record] && w.without != quarantineMark:
 		return ipam.TokenLost, nil
 	case s == nil, s.unreadable && w.without == readErrors:
@@ -238,7 +258,7 @@ func (w *world) uses(n *simNode) (uses []Use) {
 	for _, s := range w.sandboxes {
 		if s.node == n && n.records[s.Record] != nil && !s.unreadable {
 			for i, result := range s.results {
-				uses = append(uses, Use{s.Owner, s.requests[i], result})
+				uses = append(uses, Use{s.Owner, s.requests[i], result, s.foreign})
 			}
 		}
 	}
@@ -251,7 +271,7 @@ func (w *world) newPod(name string, controller metav1.OwnerReference) Reference 
 	if name == "" {
 		name = "pod" + uid
 	}
-	w.pods[name] = Pod{UID: uid, Controller: controller}
+	w.pods[name] = Pod{UID: uid, Controller: controller, Workload: controller.Name}
 	return Reference{Namespace: "ns", Name: name, UID: uid}
 }
 
@@ -282,7 +302,7 @@ func (w *world) newClaim(name string, ips ...string) {
 
 func (w *world) newSandbox(n *simNode, pod Reference) *sandbox {
 	id := w.id()
-	s := &sandbox{Owner: Owner{Record: id, Container: id, Pod: pod}, node: n}
+	s := &sandbox{Owner: Owner{Record: id, Container: id, Pod: pod}, node: n, workload: w.pods[pod.Name].Workload}
 	if owner := w.pods[pod.Name].Controller; owner.Kind == "VirtualMachineInstance" {
 		s.vmi = owner.UID
 	}
@@ -294,7 +314,10 @@ func (w *world) newSandbox(n *simNode, pod Reference) *sandbox {
 func (w *world) startAdd(n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
 	s, a := w.newSandbox(n, pod), n.agent
 	for i, r := range requests {
-		r.Interface, r.Tokens = "net"+strconv.Itoa(i+1), nil
+		r.Interface, r.Tokens = cmp.Or(r.Interface, "net"+strconv.Itoa(i+1)), nil
+		if r.Network == n.network.Name {
+			r.Space = n.network.Space
+		}
 		for range r.Ranges {
 			r.Tokens = append(r.Tokens, w.id())
 		}
@@ -305,15 +328,21 @@ func (w *world) startAdd(n *simNode, pod Reference, requests ...ipam.Request) *s
 		ctx, cancel := context.WithCancel(a.ctx)
 		w.after(20*time.Second, cancel)
 		results, err := a.Allocate(ctx, s.Owner, s.requests)
+		if w.without == checkAfterAdd {
+			a.holds(func(h *hold) bool { h.due = time.Time{}; return false })
+		}
 		w.readDisk()
-		if s.err = errors.Join(err, ctx.Err()); s.err != nil || s.undone {
+		if s.err = errors.Join(err, ctx.Err()); s.undone {
+			return // the agent has already seen the DEL
+		} else if s.err != nil {
 			w.del(s)
 			return
 		}
 		s.results = results
-		for _, result := range results {
+		for i, result := range results {
 			for _, got := range result.Addresses {
 				w.configure(s, got.Address.Addr())
+				w.checkClaim(s, &s.requests[i], got.Address.Addr())
 			}
 		}
 		w.succeeded++
@@ -328,9 +357,9 @@ func (w *world) importPod(n *simNode, addr netip.Addr) *sandbox {
 		return nil
 	}
 	s := w.newSandbox(n, w.barePod())
-	w.mem.put(Object("", "", addr, Holder{Node: n.name, Container: s.Container, Pod: s.Pod, Interface: "net1"}), true)
+	w.mem.put(Object("", w.network.Name, addr, Holder{Node: n.name, Container: s.Container, Pod: s.Pod, Interface: "net1"}), true)
 	w.configure(s, addr)
-	n.reconnect()
+	w.reconnect(n)
 	return s
 }
 
@@ -342,6 +371,9 @@ func (w *world) del(s *sandbox) {
 		delete(s.node.records, s.Record)
 	}
 	s.node.changed(s.Record)
+	if w.reliable && s.requests != nil && !s.unreadable && !s.node.quarantined[s.Record] {
+		w.after(30*time.Second, func() { w.checkReleased(s) })
+	}
 }
 
 func (n *simNode) changed(record string) {
@@ -350,8 +382,9 @@ func (n *simNode) changed(record string) {
 	}
 }
 
-func (n *simNode) reconnect() {
+func (w *world) reconnect(n *simNode) {
 	if n.partitioned = false; n.agent != nil {
+		w.showNetwork(n)
 		n.agent.Reconnected()
 	}
 }
@@ -386,69 +419,6 @@ func (w *world) powerOn(n *simNode) {
 }
 
 func (w *world) lease(addr netip.Addr) *Lease { return w.mem.leases[Name("", addr)] }
-
-// configure puts an address on an interface.
-func (w *world) configure(s *sandbox, addr netip.Addr) {
-	for _, o := range w.sandboxes {
-		if migration := s.vmi != "" && s.vmi == o.vmi && s.Pod != o.Pod; !migration && slices.Contains(o.addrs, addr) {
-			w.violate(errUnsafe, "pods %s and %s have %s", s.Pod, o.Pod, addr)
-		}
-	}
-	s.addrs = append(s.addrs, addr)
-	l := w.lease(addr)
-	w.checkProtected(addr, l)
-	if l != nil && l.Spec.Claim != nil {
-		w.delivered[l.Name] = *l.Spec.Claim
-	}
-}
-
-// checkProtected checks that every interface with an address is a holder of its lease.
-func (w *world) checkProtected(addr netip.Addr, l *Lease) {
-	for _, s := range w.sandboxes {
-		if slices.Contains(s.addrs, addr) && (l == nil || !slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Container == s.Container })) {
-			w.violate(errUnsafe, "pod %s has %s without a lease", s.Pod, addr)
-		}
-	}
-}
-
-func (w *world) checkWrite(by *simNode, before, after *Lease) {
-	if before == nil {
-		return
-	}
-	w.checkProtected(addressOf(before.Name), after)
-	if ref, ok := w.delivered[before.Name]; ok && after == nil && string(w.mem.claims[ref.String()].UID) == ref.UID {
-		w.violate(errUnstable, "deleted %s of claim %s", before.Spec.Address, ref)
-	}
-	if by == nil || w.without != "" {
-		return
-	}
-	dropsOther := func(h Holder) bool {
-		return h.Node != by.name && (after == nil || !slices.Contains(after.Spec.Holders, h))
-	}
-	if after == nil && before.Spec.Claim != nil || slices.ContainsFunc(before.Spec.Holders, dropsOther) {
-		w.violate(errPolicy, "%s changed %+v", by.name, before.Spec)
-	}
-}
-
-// checkAtRest checks that an interface or a claim accounts for every lease.
-func (w *world) checkAtRest() {
-	leases, _ := w.mem.List(context.Background(), "")
-	for _, l := range leases {
-		addr := netip.MustParseAddr(l.Spec.Address)
-		if ref := l.Spec.Claim; len(l.Spec.Holders) == 0 {
-			if c := w.mem.claims[ref.String()]; string(c.UID) != ref.UID || !slices.Contains(c.addresses(), addr) {
-				w.violate(errLeak, "%s has neither holder nor claim", addr)
-			}
-		}
-		for _, h := range l.Spec.Holders {
-			n := w.nodeNamed(h.Node)
-			inDoubt := w.exists(h.Pod) && (n.off || h.Journal != n.journal || n.quarantined[h.Record])
-			if !inDoubt && !slices.ContainsFunc(w.sandboxes, func(s *sandbox) bool { return s.Container == h.Container && s.answered(h.Token, addr) }) {
-				w.violate(errLeak, "%s is held by %+v", addr, h)
-			}
-		}
-	}
-}
 
 // request asks for one address from each "first-last/length".
 func request(ranges ...string) ipam.Request {

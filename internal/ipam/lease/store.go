@@ -34,10 +34,16 @@ type Store interface {
 	List(ctx context.Context, node string) ([]*Lease, error)
 	// Block returns the leased addresses in the block that contains addr.
 	Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error)
+	// Spaces returns the spaces, other than current, in which a network has leases.
+	Spaces(ctx context.Context, network, current string) ([]string, error)
 
+	// Claims returns the claims in a namespace, or all claims for "".
+	Claims(ctx context.Context, namespace string) ([]Claim, error)
 	CreateClaim(ctx context.Context, c Claim) (Claim, error)
 	// UpdateClaim writes the claim's status.
 	UpdateClaim(ctx context.Context, c Claim) error
+	// SetClaimOwner writes the claim's owner references.
+	SetClaimOwner(ctx context.Context, c Claim) (Claim, error)
 }
 
 // Cluster reads the objects that leases refer to. An absent object gives ErrMissing.
@@ -53,6 +59,8 @@ type Pod struct {
 	StaticUID  string // of a mirror pod: the UID that the kubelet gives to the runtime
 	Finished   bool
 	Controller metav1.OwnerReference
+	// Workload is the controller's kind and name. All ReplicaSets of a Deployment give the same value.
+	Workload string
 }
 
 // Node is the part of a Node that affects its leases.
@@ -112,7 +120,8 @@ func podEnded(ctx context.Context, c Cluster, ref Reference) (bool, error) {
 	return err == nil && (p.UID == "" || p.Finished), err
 }
 
-// claimed reports whether the lease's IPAMClaim exists and lists its address.
+// claimed reports whether the lease's IPAMClaim exists and lists its address. The claim may have
+// been restored from a backup, with another UID.
 func claimed(ctx context.Context, c Cluster, l *Lease) (bool, error) {
 	ref := l.Spec.Claim
 	if ref == nil {
@@ -122,7 +131,7 @@ func claimed(ctx context.Context, c Cluster, l *Lease) (bool, error) {
 	if errors.Is(err, ErrMissing) {
 		return false, nil
 	}
-	return string(claim.UID) == ref.UID && slices.Contains(claim.addresses(), addressOf(l.Name)), err
+	return slices.Contains(claim.addresses(), addressOf(l.Name)), err
 }
 
 // outdated reports whether a write was refused because another write came first.

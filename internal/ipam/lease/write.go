@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -55,6 +56,14 @@ func (a *Allocator) jitter(limit time.Duration) time.Duration {
 
 // put writes a lease that has the slot's holder, and fills the slot if the write was applied.
 func (a *Allocator) put(ctx context.Context, s *slot, l *Lease, write func(context.Context, *Lease) (*Lease, error)) error {
+	if !s.running {
+		if err := a.checkOtherSpaces(ctx, s, addressOf(l.Name)); err != nil {
+			return err
+		}
+	}
+	if s.from.Outside {
+		l.Labels[v1alpha1.SharedLabel] = ""
+	}
 	var stored *Lease
 	unanswered, err := a.retry(ctx, func() (err error) {
 		stored, err = write(ctx, l)
@@ -86,8 +95,14 @@ func (a *Allocator) adopt(s *slot, l *Lease) bool {
 	return false
 }
 
-// create leases a free address. It returns ErrExists if the address is taken.
+// create leases a free address. It returns ErrExists if the address has a lease, and ErrInUse if it is
+// taken without one in this space.
 func (a *Allocator) create(ctx context.Context, s *slot, addr netip.Addr) error {
+	if !s.running {
+		if err := a.checkOwn(ctx, s, addr); err != nil {
+			return err
+		}
+	}
 	l := Object(s.request.Space, s.request.Network, addr, s.holder)
 	l.Spec.Claim = s.claim
 	return a.put(ctx, s, l, a.cfg.Store.Create)
@@ -113,32 +128,12 @@ func (a *Allocator) tryJoin(ctx context.Context, s *slot, addr netip.Addr) error
 		return a.create(ctx, s, addr)
 	case err != nil || a.adopt(s, l):
 		return err
-	case claimUID(l.Spec.Claim) != claimUID(s.claim):
-		return inUse(s, l, l.Spec.Holders)
 	}
-	// A restarted sandbox need not wait until Run has released its predecessor.
-	others := slices.DeleteFunc(slices.Clone(l.Spec.Holders), func(h Holder) bool {
-		if h.Node != a.cfg.Node {
-			return false
-		}
-		v, err := a.check(h, addr)
-		return err == nil && v == unused || s.replaces(h)
-	})
-	if len(others) > 0 {
-		if ok, err := a.migrating(ctx, s, others); err != nil {
-			return err
-		} else if !ok {
-			return inUse(s, l, others)
-		}
+	others, err := a.admit(ctx, s, l)
+	if err != nil {
+		return err
 	}
 	return a.put(ctx, s, withHolders(l, append(others, s.holder)), a.cfg.Store.Update)
-}
-
-func claimUID(claim *Reference) string {
-	if claim == nil {
-		return ""
-	}
-	return claim.UID
 }
 
 // inUse names the user of a lease. The message goes to a pod's events, so it names no object in another

@@ -56,6 +56,7 @@ type Cluster struct {
 	synced chan struct{}
 
 	onPod       []func(Ref)
+	onNAD       []func(namespace, name string, nad *NAD)
 	onReconnect []func()
 }
 
@@ -78,7 +79,9 @@ func New(cfg Config, log *slog.Logger) (*Cluster, error) {
 		Object: &corev1.Pod{}, List: &corev1.PodList{}, Fields: fields.OneTermEqualSelector("spec.nodeName", cfg.NodeName).String(),
 		Trim: trimPod, Changed: c.podChanged, Recovered: c.reconnected,
 	}, log)
-	c.nads = watch.New(c.api, trimmer{cfg.Outline}.config(), log)
+	nads := trimmer{cfg.Outline}.config()
+	nads.Changed = c.nadChanged
+	c.nads = watch.New(c.api, nads, log)
 	c.events = events.NewRecorder(cfg.NodeName, func(ctx context.Context, e *corev1.Event) error { return events.Create(ctx, c.api.JSON(), e) }, log)
 	return c, nil
 }
@@ -151,6 +154,16 @@ func (c *Cluster) podChanged(_ types.NamespacedName, old, now *Pod) {
 		if now != nil && (old == nil || !reflect.DeepEqual(old.unversioned(), now.unversioned())) {
 			notify(now.Ref())
 		}
+	}
+}
+
+// NotifyNADs registers f to be called after a NAD is listed, added, changed or deleted. nad is nil for
+// a deleted one. Call it before Run. f must not block or call the Cluster.
+func (c *Cluster) NotifyNADs(f func(namespace, name string, nad *NAD)) { c.onNAD = append(c.onNAD, f) }
+
+func (c *Cluster) nadChanged(name types.NamespacedName, _, now *NAD) {
+	for _, notify := range c.onNAD {
+		notify(name.Namespace, name.Name, now)
 	}
 }
 

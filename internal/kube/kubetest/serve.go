@@ -162,19 +162,20 @@ func (s *Server) selectedObjects(req Request, q url.Values) []map[string]any {
 	return all
 }
 
-// selected matches a field selector of the form a.b=c,d.e=f.
+// selected matches a field selector of the form a.b=c,d.e!=f.
 func selected(o map[string]any, selector string) bool {
 	if selector == "" {
 		return true
 	}
 	for pair := range strings.SplitSeq(selector, ",") {
 		path, want, _ := strings.Cut(pair, "=")
+		path, negated := strings.CutSuffix(path, "!")
 		var at any = o
 		for name := range strings.SplitSeq(path, ".") {
 			m, _ := at.(map[string]any)
 			at = m[name]
 		}
-		if got, _ := at.(string); got != want {
+		if got, _ := at.(string); (got == want) == negated {
 			return false
 		}
 	}

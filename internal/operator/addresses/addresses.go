@@ -1,10 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package addresses runs the operator's part of IPAM: a lease.Collector, and the pool metrics.
+// Package addresses runs the operator's part of IPAM: a lease.Collector, the upkeep of IPAMClaims, and
+// the pool metrics.
 //
 // Every replica watches leases and Nodes. The leader checks its caches periodically, which costs one
-// list of NADs, and one of IPAMClaims if a lease has no holder. No allocation waits for it.
+// list of NADs and one of IPAMClaims, and a second one of those if a lease has no holder. No allocation waits for it.
 package addresses
 
 import (
@@ -40,8 +41,10 @@ type Config struct {
 	Conn     *clientrest.Config
 	Elected  <-chan struct{} // closed when this process becomes the leader
 	Interval time.Duration
-	Metrics  *metrics.Metrics
-	Log      *slog.Logger
+	// NodeGrace is how long a Node must be absent to count as dead.
+	NodeGrace time.Duration
+	Metrics   *metrics.Metrics
+	Log       *slog.Logger
 }
 
 // Controller is a manager.Runnable.
@@ -116,7 +119,7 @@ func (c *Controller) Start(ctx context.Context) error {
 }
 
 func (c *Controller) lead(ctx context.Context) {
-	collector := lease.NewCollector(c.store, func(l *lease.Lease, cause lease.Cause) {
+	collector := lease.NewCollector(c.store, c.cfg.NodeGrace, func(l *lease.Lease, cause lease.Cause) {
 		c.cfg.Metrics.Reclaimed(string(cause))
 		c.cfg.Log.InfoContext(ctx, "reclaimed an address", "address", l.Spec.Address, "network", l.Spec.Network, "reason", cause)
 	})
@@ -142,6 +145,7 @@ func (c *Controller) sweep(ctx context.Context, collector *lease.Collector) erro
 	nads, err := c.store.Client().List(ctx, rest.NADs(), "")
 	if err == nil {
 		c.cfg.Metrics.SetPools(pools(nads, leases))
+		err = c.maintainClaims(ctx, collector, leases, nads)
 	}
 	return errors.Join(swept, err)
 }

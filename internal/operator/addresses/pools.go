@@ -48,12 +48,14 @@ func pools(nads []rest.Object, leases []*lease.Lease) []metrics.Pool {
 	return all
 }
 
-func configs(nad rest.Object) []*ipam.Config {
+func specConfig(nad rest.Object) string {
 	var o struct{ Spec struct{ Config string } }
-	if json.Unmarshal(nad.Raw, &o) != nil {
-		return nil
-	}
-	all, err := ipam.ParseNetwork([]byte(o.Spec.Config), nil)
+	_ = json.Unmarshal(nad.Raw, &o) // a malformed NAD has no ranges
+	return o.Spec.Config
+}
+
+func configs(nad rest.Object) []*ipam.Config {
+	all, err := ipam.ParseNetwork([]byte(specConfig(nad)), nil)
 	if err != nil {
 		return nil
 	}

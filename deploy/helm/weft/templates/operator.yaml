@@ -12,6 +12,10 @@
     {{- end }}
     {{- if ($.Values.ipam).enabled }}
       {{- $_ := set $container "command" (concat (list (first $container.command) "--enable-ipam") (rest $container.command)) }}
+      {{- $delay := $.Values.ipam.deletedNodeDelay | default "10m" }}
+      {{- if ne $delay "10m" }}
+        {{- $_ := set $container "command" (append $container.command (print "--deleted-node-delay=" $delay)) }}
+      {{- end }}
     {{- end }}
     {{- with $.Values.operator }}
       {{- if not .webhook.enabled }}

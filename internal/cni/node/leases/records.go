@@ -109,6 +109,12 @@ func (r Records) InUse() ([]lease.Use, error) {
 		for _, a := range s.Leased(r.Boot) {
 			all = append(all, lease.Use{Owner: owner, Request: *a.IPAM, Result: *a.Leased})
 		}
+		for _, u := range s.Unleased(r.Boot) {
+			all = append(all, lease.Use{
+				Owner: owner, Unleased: true, Result: ipam.Result{Addresses: []ipam.Address{{Address: u.Address}}},
+				Request: ipam.Request{Network: u.Network, Interface: u.IfName, Ranges: []ipam.Range{ipam.OutsideRange(u.Address)}, Tokens: []string{u.Token}},
+			})
+		}
 	}
 	return all, err
 }

@@ -1,0 +1,161 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// settle waits until every agent has seen an edit and gives out addresses again.
+func (w scene) settle() { w.run(watchLag + editDelay) }
+
+func (w scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sandbox {
+	w.t.Helper()
+	s := w.add(n, pod, r)
+	if s.addrs[0].String() != want {
+		w.t.Fatalf("pod %s has %s, want %s", pod, s.addrs, want)
+	}
+	return s
+}
+
+func TestRunningPodsFollowNetworkName(t *testing.T) {
+	w, r := newScene(t), lowest(sparse)
+	old := w.gets("10.1.0.1", w.a, w.barePod(), r)
+	w.rename("red")
+	w.settle()
+	// Another NAD in the new space knows nothing of the old one.
+	neighbour := r
+	neighbour.Network, neighbour.Space = "other/net", "red"
+	w.gets("10.1.0.2", w.b, w.barePod(), neighbour)
+	w.del(old)
+	w.leasesAfter(time.Second, 1)
+}
+
+func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
+	w, r := newScene(t), lowest(sparse)
+	old := w.gets("10.1.0.1", w.a, w.barePod(), r)
+	w.a.stopAgent()
+	w.b.stopAgent()
+	w.rename("red")
+	w.startAgent(w.b)
+	w.gets("10.1.0.2", w.b, w.barePod(), r)
+	w.addWants(ErrInUse, w.b, w.barePod(), asking(r, old.addrs[0]))
+
+	// A separate segment may use the address, which is the purpose of network_name.
+	separate := r
+	separate.Network, separate.Space = "ns/separate", "blue"
+	w.sandboxes = w.sandboxes[1:]
+	w.gets("10.1.0.1", w.b, w.barePod(), separate)
+}
+
+func TestEditDuringAllocationFailsIt(t *testing.T) {
+	w := newScene(t)
+	s := w.startAdd(w.a, w.barePod(), one)
+	w.run(latency / 4)
+	w.network.Space = "red"
+	w.showNetwork(w.a)
+	if w.wait(s).err == nil {
+		t.Error("the pod got an address in a space that other nodes may no longer check")
+	}
+	w.leasesAfter(time.Second, 0)
+}
+
+func TestRecreatedNADCountsAsEdited(t *testing.T) {
+	w := newScene(t)
+	for space, wait := range map[string]time.Duration{"": 0, "red": editDelay} {
+		a := newAllocator(Config{}, w)
+		a.SetNetwork(w.network)
+		a.DeleteNetwork(w.network.Name)
+		a.SetNetwork(Network{Name: w.network.Name, Type: ipam.Type, Space: space})
+		if got := max(0, a.lastEdit([]ipam.Request{one}).Add(editDelay).Sub(w.now())); got != wait {
+			t.Errorf("recreated in space %q: pods wait %s, want %s", space, got, wait)
+		}
+	}
+}
+
+func TestSwitchFromHostLocal(t *testing.T) {
+	w, r := newScene(t), lowest(sparse)
+	w.ranges = sparse
+	w.useHostLocal()
+	first, twin := w.hostLocalPod(w.a, w.barePod()), w.hostLocalPod(w.b, w.barePod()) // both have 10.1.0.1
+	w.leasesAfter(2*listInterval, 0)
+	w.edit(func(n *Network) { n.Type = ipam.Type })
+	w.run(watchLag)
+	w.hostLocalPod(w.b, w.barePod()) // planned before the edit
+	w.gets("10.1.0.3", w.nodes[2], w.barePod(), r)
+	w.del(first)
+	w.run(time.Minute)
+	w.gets("10.1.0.4", w.a, w.barePod(), r)
+	w.del(twin)
+	w.run(time.Minute)
+	w.gets("10.1.0.1", w.a, w.barePod(), r)
+	if len(w.conflicts) > 0 {
+		t.Errorf("conflicts %v, want none", w.conflicts)
+	}
+}
+
+func TestStartingAgentAvoidsItsPodsAddresses(t *testing.T) {
+	w := newScene(t)
+	w.ranges = sparse
+	w.useHostLocal()
+	w.hostLocalPod(w.a, w.barePod())
+	w.a.stopAgent()
+	w.edit(func(n *Network) { n.Type = ipam.Type })
+	w.inject("list", loseRequest, 3)
+	w.startAgent(w.a)
+	w.gets("10.1.0.2", w.a, w.barePod(), lowest(sparse))
+}
+
+func TestAddressesOfEveryPodGetNoLease(t *testing.T) {
+	w := newScene(t)
+	w.ranges = one
+	w.useHostLocal()
+	w.hostLocalPod(w.a, w.barePod())
+	w.edit(func(n *Network) {
+		n.Type, n.Static = ipam.Type, []ipam.Address{{Address: netip.PrefixFrom(onlyAddr, 16)}}
+	})
+	w.leasesAfter(time.Minute, 0)
+}
+
+func TestNodeNeverPicksAddressThatItHolds(t *testing.T) {
+	w, r := newScene(t), lowest(sparse)
+	first := w.gets("10.1.0.1", w.a, w.barePod(), r)
+	w.add(w.a, w.barePod(), request("fd00::1-fd00::9/64"))
+	w.run(time.Minute)
+	clear(w.mem.leases)
+	w.gets("10.1.0.2", w.a, w.barePod(), r)
+	w.addWants(ErrInUse, w.a, w.barePod(), asking(r, first.addrs[0]))
+	w.leasesAfter(2*time.Second, 3) // long before the hourly list
+}
+
+func TestFirstAddressesOfNetworkShareOneList(t *testing.T) {
+	w, r := newScene(t), sparse
+	r.Network = "ns/new"
+	w.add(w.a, w.barePod(), r, r, r)
+	w.sent("the first three addresses", 4, 4)
+	w.add(w.a, w.barePod(), r)
+	w.sent("the next", 1, 1)
+}
+
+func TestParseNetwork(t *testing.T) {
+	type result struct{ kind, space, cniName string }
+	for keys, want := range map[string]result{
+		`"ipam":{"type":"weft-ipam","range":"10.0.0.0/24"}`:                                              {ipam.Type, "", "data"},
+		`"name":"lan","ipam":{"type":"weft-ipam","range":"10.0.0.0/24","network_name":"red"}`:            {ipam.Type, "red", "lan"},
+		`"ipam":{"type":"whereabouts","range":"10.0.0.0/24","network_name":"red"}`:                       {ipam.TypeWhereabouts, "red", "data"},
+		`"ipam":{"type":"whereabouts","range":"10.0.0.0/24"}`:                                            {},
+		`"ipam":{"type":"weft-ipam","range":"10.0.0.0/24","configuration_path":"/etc/may-name-a-space"}`: {},
+		`"ipam":{"type":"weft-ipam","range":"10.0.0.0/33"}`:                                              {},
+		`"ipam":{"type":"host-local","subnet":"10.0.0.0/24"}`:                                            {},
+	} {
+		n := ParseNetwork("ns/data", `{"type":"macvlan",`+keys+`}`)
+		if got := (result{n.Type, n.Space, n.CNIName}); got != want {
+			t.Errorf("%s: got %q, want %q", keys, got, want)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+)
+
+// admit returns the holders that stay if the slot joins l. It returns ErrInUse if the slot may not.
+func (a *Allocator) admit(ctx context.Context, s *slot, l *Lease) ([]Holder, error) {
+	if !sameClaim(l.Spec.Claim, s.claim) {
+		return nil, inUse(s, l, l.Spec.Holders)
+	}
+	// A restarted sandbox need not wait until Run has released its predecessor.
+	others := slices.DeleteFunc(slices.Clone(l.Spec.Holders), func(h Holder) bool { return a.yields(h, s, addressOf(l.Name)) })
+	var ok bool
+	var err error
+	switch {
+	case len(others) == 0:
+		return nil, nil
+	case s.claim != nil:
+		ok, err = a.migrating(ctx, s, others)
+	case s.from.Outside && shared(l) && s.unleased:
+		ok = true // the duplicate exists already; the address must stay leased until its last user is gone
+	case s.from.Outside && shared(l):
+		ok, err = a.sameWorkload(ctx, s, others)
+	}
+	if err == nil && !ok {
+		err = inUse(s, l, others)
+	}
+	return others, err
+}
+
+// sameClaim ignores the UID, which a restore from backup changes.
+func sameClaim(x, y *Reference) bool {
+	if x == nil || y == nil {
+		return x == y
+	}
+	return x.Namespace == y.Namespace && x.Name == y.Name
+}
+
+// shared reports whether Weft did not choose the address, so that a lease without a claim can have
+// several holders. The admission policy makes the same test.
+func shared(l *Lease) bool {
+	_, labelled := l.Labels[v1alpha1.SharedLabel]
+	return labelled || !slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Token != "" })
+}
+
+// migrating reports whether the slot's pod and the other holders are different pods of one VMI.
+func (a *Allocator) migrating(ctx context.Context, s *slot, others []Holder) (bool, error) {
+	if slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
+		return false, nil
+	}
+	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
+	if err != nil || own.Controller.Kind != "VirtualMachineInstance" {
+		return false, err
+	}
+	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Controller.UID == own.Controller.UID })
+}
+
+// sameWorkload reports whether the slot's pod is another holder, or belongs to the workload of one. A
+// rolling update starts the new pod before it stops the old one.
+func (a *Allocator) sameWorkload(ctx context.Context, s *slot, others []Holder) (bool, error) {
+	if slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
+		return true, nil
+	}
+	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
+	if err != nil || own.Workload == "" {
+		return false, err
+	}
+	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Workload == own.Workload })
+}
+
+// anyPod reports whether a holder's pod is in the slot's namespace and matches. One is enough, because
+// the holders passed the same check with each other, and some of their pods may already be deleted.
+func (a *Allocator) anyPod(ctx context.Context, s *slot, holders []Holder, matches func(Pod) bool) (bool, error) {
+	for _, h := range holders {
+		if h.Pod.Namespace != s.holder.Pod.Namespace {
+			continue
+		}
+		p, err := findPod(ctx, a.cfg.Store, h.Pod)
+		if err != nil || matches(p) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}

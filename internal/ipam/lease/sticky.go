@@ -1,0 +1,197 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+const statefulSet = "StatefulSet"
+
+// stickyName returns the name of the IPAMClaim that is created for an interface, unless it is taken.
+func stickyName(pod, ifName string) string {
+	name := pod + "." + ifName
+	if len(validation.IsDNS1123Subdomain(name)) > 0 {
+		return pod + "." + digest(ifName)
+	}
+	return name
+}
+
+// Sticky reports whether the claim has the name that an agent gives to a claim of this pod.
+func (c Claim) Sticky(pod string) bool {
+	suffix, ok := strings.CutPrefix(c.Name, stickyName(pod, c.Spec.Interface))
+	return ok && (suffix == "" || suffix[0] == '.' && len(suffix) == 1+len(digest("")))
+}
+
+// OwnedBy returns the claim with a StatefulSet as its only owner. It does not set blockOwnerDeletion,
+// which would need a permission on the StatefulSet.
+func (c Claim) OwnedBy(set metav1.OwnerReference) Claim {
+	c.OwnerReferences = []metav1.OwnerReference{{APIVersion: set.APIVersion, Kind: set.Kind, Name: set.Name, UID: set.UID}}
+	return c
+}
+
+func wantsSticky(pod Reference, r *ipam.Request) bool {
+	return r.Sticky && r.Claim == "" && pod.Name != "" && slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return !from.Outside })
+}
+
+// stickyClaims returns the claim of each sticky request, or nil. A claim is named after the interface
+// that first used it, and follows its network when the pod's list of networks changes.
+func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []ipam.Request) ([]*Claim, error) {
+	m := &claimMatcher{pod: pod, requests: requests, claims: make([]*Claim, len(requests))}
+	if m.complete() {
+		return m.claims, nil
+	}
+	var err error
+	if m.found, err = a.namedClaims(ctx, pod, requests); err != nil {
+		return nil, err
+	}
+	m.busy = a.claimsInUse(pod)
+	m.assign(true, fitsRange)
+	if m.complete() && !slices.ContainsFunc(m.claims, func(c *Claim) bool { return c != nil && len(c.OwnerReferences) == 0 }) {
+		return m.claims, nil
+	}
+	p, err := findPod(ctx, a.cfg.Store, pod)
+	if err != nil {
+		return nil, err
+	}
+	// An orphaned pod has no controller.
+	if kind := p.Controller.Kind; !m.complete() && (kind == statefulSet || kind == "") {
+		if m.found, err = a.cfg.Store.Claims(ctx, pod.Namespace); err != nil {
+			return nil, err
+		}
+	}
+	m.assign(false, fitsRange)
+	m.assign(true, ipam.Range.InSubnet)
+	m.assign(false, ipam.Range.InSubnet)
+	m.assign(true, nil)
+	if p.Controller.Kind != statefulSet {
+		return m.claims, nil
+	}
+	return m.claims, cmp.Or(a.sched.each(len(requests), func(i int) error { return a.ensureClaim(ctx, m, i, p.Controller) })...)
+}
+
+// namedClaims returns the claims that are named after the interfaces of the sticky requests.
+func (a *Allocator) namedClaims(ctx context.Context, pod Reference, requests []ipam.Request) ([]Claim, error) {
+	claims := make([]Claim, len(requests))
+	err := cmp.Or(a.sched.each(len(requests), func(i int) (err error) {
+		if wantsSticky(pod, &requests[i]) {
+			claims[i], err = a.cfg.Store.Claim(ctx, pod.Namespace, stickyName(pod.Name, requests[i].Interface))
+		}
+		if errors.Is(err, ErrMissing) {
+			return nil
+		}
+		return err
+	})...)
+	return slices.DeleteFunc(claims, func(c Claim) bool { return c.UID == "" }), err
+}
+
+// claimsInUse returns, by claim name, the interfaces that a running pod already has.
+func (a *Allocator) claimsInUse(pod Reference) map[string]string {
+	busy := map[string]string{}
+	for _, h := range a.holds(func(h *hold) bool { return h.holder.Pod == pod && h.lease.Spec.Claim != nil }) {
+		if v, _ := a.check(h.holder, h.addr); v == used {
+			busy[h.lease.Spec.Claim.Name] = h.holder.Interface
+		}
+	}
+	return busy
+}
+
+// ensureClaim creates the claim of request i, or gives it an owner if it has lost its own to a restore
+// or to --cascade=orphan.
+func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, set metav1.OwnerReference) error {
+	r := &m.requests[i]
+	if c := m.claims[i]; c != nil && len(c.OwnerReferences) == 0 {
+		if owned, err := a.cfg.Store.SetClaimOwner(ctx, c.OwnedBy(set)); err == nil { // otherwise the operator does it
+			m.claims[i] = &owned
+		}
+	}
+	if m.claims[i] != nil || !wantsSticky(m.pod, r) {
+		return nil
+	}
+	name := stickyName(m.pod.Name, r.Interface)
+	if slices.ContainsFunc(m.found, func(c Claim) bool { return c.Name == name }) {
+		name += "." + digest(r.Network+"/"+r.CNIName)
+	}
+	want := Claim{ObjectMeta: metav1.ObjectMeta{Namespace: m.pod.Namespace, Name: name}, Spec: ClaimSpec{Network: r.CNIName, Interface: r.Interface}}
+	var c Claim
+	_, err := a.retry(ctx, func() (err error) {
+		c, err = a.cfg.Store.CreateClaim(ctx, want.OwnedBy(set))
+		return err
+	})
+	if errors.Is(err, ErrExists) {
+		c, err = a.cfg.Store.Claim(ctx, m.pod.Namespace, name)
+	}
+	m.claims[i] = &c
+	return err
+}
+
+// claimMatcher gives each of a pod's claims to at most one request. Several NADs can have one CNI name,
+// and a pod can attach one NAD twice, so it also compares addresses and interfaces.
+type claimMatcher struct {
+	pod      Reference
+	requests []ipam.Request
+	found    []Claim
+	busy     map[string]string
+	claims   []*Claim // by request
+}
+
+func (m *claimMatcher) open(i int) bool {
+	return m.claims[i] == nil && wantsSticky(m.pod, &m.requests[i])
+}
+
+func (m *claimMatcher) complete() bool {
+	for i := range m.requests {
+		if m.open(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// assign gives each open request a free claim of its network. fits, if set, must accept one of the
+// claim's addresses.
+func (m *claimMatcher) assign(sameInterface bool, fits func(ipam.Range, netip.Addr) bool) {
+	for i := range m.requests {
+		r := &m.requests[i]
+		if !m.open(i) {
+			continue
+		}
+		if j := slices.IndexFunc(m.found, func(c Claim) bool { return m.belongs(c, r, sameInterface) && m.free(c, r) && c.fits(r, fits) }); j >= 0 {
+			m.claims[i] = &m.found[j]
+		}
+	}
+}
+
+func (m *claimMatcher) belongs(c Claim, r *ipam.Request, sameInterface bool) bool {
+	return c.Spec.Network == r.CNIName &&
+		(c.Name == stickyName(m.pod.Name, r.Interface) || c.Sticky(m.pod.Name) && (!sameInterface || c.Spec.Interface == r.Interface))
+}
+
+func (m *claimMatcher) free(c Claim, r *ipam.Request) bool {
+	user, busy := m.busy[c.Name]
+	return (!busy || user == r.Interface) && !slices.ContainsFunc(m.claims, func(o *Claim) bool { return o != nil && o.Name == c.Name })
+}
+
+func (c Claim) fits(r *ipam.Request, fits func(ipam.Range, netip.Addr) bool) bool {
+	return fits == nil || slices.ContainsFunc(c.addresses(), func(addr netip.Addr) bool {
+		return slices.ContainsFunc(r.Ranges, func(from ipam.Range) bool { return !from.Outside && fits(from, addr) })
+	})
+}
+
+func fitsRange(from ipam.Range, addr netip.Addr) bool {
+	if from.Requested.IsValid() {
+		return addr == from.Requested
+	}
+	return from.Contains(addr)
+}

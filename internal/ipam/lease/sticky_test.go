@@ -1,0 +1,104 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+func stickyNetworks(list string) (requests []ipam.Request) {
+	for name := range strings.SplitSeq(list, ",") {
+		r := sticky(request(map[string]string{
+			"data": "10.1.0.1-10.1.255.254/16", "backup": "10.2.0.1-10.2.255.254/16", "copy": "10.3.0.1-10.3.255.254/16", "plain": "10.4.0.1-10.4.255.254/16",
+		}[name]))
+		r.Network, r.CNIName, r.Sticky = "ns/"+name, name, name != "plain"
+		if name == "copy" { // a copied NAD that has kept the CNI name
+			r.CNIName = "data"
+		}
+		requests = append(requests, r)
+	}
+	return requests
+}
+
+func TestStickyAddressesFollowTheirNetworks(t *testing.T) {
+	w, first := newScene(t), map[string]netip.Addr{}
+	w.startOperator()
+	for i, list := range []string{"data", "plain,data", "backup,data", "data,backup", "copy,backup,data", "backup", "data,copy", "copy,data,backup"} {
+		s := w.add(w.nodes[i%2], w.replica("web-0"), stickyNetworks(list)...)
+		for j, name := range strings.Split(list, ",") {
+			if want, seen := first[name]; seen && s.addrs[j] != want {
+				t.Errorf("with networks %s, %s has %s; want %s", list, name, s.addrs[j], want)
+			}
+			first[name] = s.addrs[j]
+		}
+		w.del(s)
+		w.run(time.Minute)
+	}
+	w.leasesAfter(0, 3)
+	if c := w.mem.claims["ns/web-0.net1"]; len(w.mem.claims) != 3 || c.addresses()[0] != first["data"] {
+		t.Errorf("claims %s; want three, and web-0.net1 with %s", slices.Sorted(maps.Keys(w.mem.claims)), first["data"])
+	}
+}
+
+func TestNetworkAttachedTwiceHasTwoClaims(t *testing.T) {
+	w := newScene(t)
+	first := w.add(w.a, w.replica("web-0"), stickyNetworks("data")...)
+	plugged := stickyNetworks("data")[0]
+	plugged.Interface = "net2"
+	second := w.add(w.a, first.Pod, plugged)
+	w.del(first)
+	w.del(second)
+	w.run(time.Second)
+	if got, want := w.add(w.b, w.replica("web-0"), stickyNetworks("data,data")...).addrs, slices.Concat(first.addrs, second.addrs); !slices.Equal(got, want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestStickyPodIgnoresClaimsOfOtherPods(t *testing.T) {
+	w := newScene(t)
+	other := w.add(w.a, w.replica("web-0.x-1"), sticky(sparse))
+	w.del(other)
+	w.run(time.Second)
+	if got := w.add(w.a, w.replica("web-0"), sticky(sparse)).addrs; slices.Equal(got, other.addrs) {
+		t.Errorf("web-0 has %s of pod web-0.x-1", got)
+	}
+}
+
+func TestLostLeaseOfMovedClaimIsRecreatedWithIt(t *testing.T) {
+	w := newScene(t)
+	w.del(w.add(w.a, w.replica("web-0"), stickyNetworks("data")...))
+	s := w.add(w.a, w.replica("web-0"), stickyNetworks("plain,data")...)
+	clear(w.mem.leases)
+	w.leasesAfter(2*listInterval, 2)
+	if claim := w.lease(s.addrs[1]).Spec.Claim; claim == nil || claim.Name != "web-0.net1" {
+		t.Errorf("the lease has the claim %v, want web-0.net1", claim)
+	}
+}
+
+func TestOrphanedClaimGetsNewOwner(t *testing.T) {
+	w := newScene(t)
+	first := w.add(w.a, w.replica("web-0"), stickyNetworks("data")...)
+	c := w.mem.claims["ns/web-0.net1"]
+	c.OwnerReferences = nil
+	w.mem.claims["ns/web-0.net1"] = c
+	for _, owner := range []metav1.OwnerReference{{}, {Kind: "StatefulSet", Name: "web", UID: "recreated"}} {
+		w.del(w.sandboxes[0])
+		w.run(time.Second)
+		if got := w.add(w.b, w.newPod("web-0", owner), stickyNetworks("plain,data")...).addrs[1]; got != first.addrs[0] {
+			t.Errorf("the pod of %q has %s, want %s", owner.UID, got, first.addrs[0])
+		}
+	}
+	if owners := w.mem.claims["ns/web-0.net1"].OwnerReferences; len(owners) != 1 || owners[0].UID != "recreated" {
+		t.Errorf("owners %v, want the recreated StatefulSet", owners)
+	}
+}
