@@ -84,6 +84,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
+	a.observer.SocketDir = cfg.SocketDir
 	a.kubelet = podresources.New(podresources.Config{
 		KubeletDir: cfg.CNI.KubeletDir, DevicePluginDir: cfg.CNI.DevicePluginDir, Observe: a.observeKubelet, Log: part("devices"),
 	})

@@ -4,6 +4,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -167,7 +168,7 @@ func (d *doctor) count(t *tally, store *journal.Store, key journal.Key) {
 		name = s.Body.Plan.PodNamespace + "/" + pod
 	}
 	switch {
-	case d.root.isLocal() && sandboxGone(s):
+	case d.root.isLocal() && d.sandboxGone(s):
 		t.dead = append(t.dead, name)
 	case !s.Finished && d.Now.Sub(lastChange(st)) > stuckAfter:
 		t.stuck = append(t.stuck, name)
@@ -179,8 +180,12 @@ func (d *doctor) count(t *tally, store *journal.Store, key journal.Key) {
 }
 
 // sandboxGone reports whether the node has rebooted or the network namespace was removed.
-func sandboxGone(s *record.Sandbox) bool {
-	if boot := journal.BootID(); boot != "" && s.Boot != "" && s.Boot != boot {
+func (d *doctor) sandboxGone(s *record.Sandbox) bool {
+	boot := journal.BootID()
+	if d.own != nil {
+		boot = cmp.Or(journal.SharedBootID(filepath.Dir(d.own.AgentSocket)), boot)
+	}
+	if boot != "" && s.Boot != "" && s.Boot != boot {
 		return true
 	}
 	if s.Body.Sandbox.Netns == "" {

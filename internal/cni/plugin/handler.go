@@ -99,6 +99,11 @@ func (h *handler) open() error {
 	}
 	h.store = store
 	h.sweep = journal.OpenSweep(h.conf.StateDir)
+	if h.conf.AgentSocketSet {
+		if err := journal.ShareBootID(filepath.Dir(h.conf.AgentSocket)); err != nil {
+			h.log.warn(err.Error())
+		}
+	}
 	return nil
 }
 

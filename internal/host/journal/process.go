@@ -15,15 +15,6 @@ import (
 	"github.com/weftnet/weft/internal/host/proc"
 )
 
-// BootID returns the kernel's boot ID, or "" if it is unavailable.
-func BootID() string {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return ""
-	}
-	return string(bytes.TrimSpace(b))
-}
-
 // Self is the calling process. Its Start is 0 when /proc cannot be read.
 func Self() Process {
 	s, _ := proc.ReadStat(os.Getpid())

@@ -4,6 +4,7 @@
 package recordwatch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -70,7 +71,7 @@ func (l *loop) read(key journal.Key) {
 
 // update publishes a record that was read successfully.
 func (l *loop) update(key journal.Key, file *os.File, st journal.State, before stamp) {
-	now, err := newSandbox(st, l.boot)
+	now, err := newSandbox(st, cmp.Or(journal.SharedBootID(l.SocketDir), l.boot))
 	if err != nil {
 		l.unreadable(key, file, st, err)
 		return

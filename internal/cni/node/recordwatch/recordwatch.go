@@ -34,6 +34,9 @@ var errStopped = errors.New("the record observer has stopped")
 
 // Observer watches the records of one state directory.
 type Observer struct {
+	// SocketDir is where to look for journal.SharedBootID. Set it before Run.
+	SocketDir string
+
 	stateDir string
 	dir      string // <stateDir>/attachments
 	boot     string
