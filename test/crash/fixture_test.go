@@ -46,6 +46,8 @@ type fixture struct {
 	present func(t *testing.T, s *fixture)
 	clean   func(t *testing.T, s *fixture)
 	plug    *plug // nil without an agent
+	// removeNetns removes a real network namespace, whose sandbox GC would keep. It may be nil.
+	removeNetns func()
 	// attached lists the secondary interfaces. It is set only if they have leased addresses.
 	attached func() []string
 }
@@ -158,6 +160,9 @@ func (s *fixture) call(t *testing.T, verb string, run func(context.Context, *exe
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
 		s.write(t, "stdin", s.applyRequest(t, verb))
 	case "GC":
+		if s.removeNetns != nil {
+			s.removeNetns()
+		}
 		conf := maps.Clone(s.conf)
 		conf["cni.dev/valid-attachments"] = []any{}
 		s.write(t, "stdin", conf)

@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -168,6 +170,20 @@ func realPlugins(t *testing.T, tl tools, h *kernel.Netns, bridge string) *fixtur
 	s := newFixture(t, tl)
 	pod := kerneltest.Netns(t)
 	s.netns = pod.Path()
+	s.removeNetns = sync.OnceFunc(func() {
+		old := pod
+		if err := syscall.Unmount(old.Path(), syscall.MNT_DETACH); err != nil {
+			t.Fatal(err)
+		}
+		// The kernel would remove these links too, but after the test has looked for them.
+		t.Cleanup(func() {
+			for _, name := range linkNames(t, old) {
+				_ = old.RemoveLink(name) // fails for lo
+			}
+		})
+		pod = kerneltest.Netns(t)
+		s.netns = pod.Path()
+	})
 	conf := func(name, subnet string, more map[string]any) map[string]any {
 		more["cniVersion"], more["name"] = "1.1.0", name
 		more["ipam"] = map[string]any{

@@ -209,6 +209,7 @@ func TestOldPodsAfterTakeover(t *testing.T) {
 	r.ok("CHECK")
 	r.write(filepath.Join(r.state, statedir.TakenOver), "")
 	r.ok("CHECK")
+	r.conf["cni.dev/valid-attachments"] = []any{}
 	r.ok("GC")
 	r.write(filepath.Join(r.conf["cniDir"].(string), "cid1"), r.json([]any{map[string]any{"Name": "old", "Bytes": []byte(r.json(old))}}))
 	r.ok("DEL")

@@ -64,14 +64,19 @@ func (h *handler) cmdDel(ctx context.Context) ([]byte, error) {
 	return nil, nil
 }
 
-// delRecord undoes a record for the runtime's DEL.
+// delRecord undoes a record for the runtime's DEL. The sweep takes over from the first failure, because
+// CRI-O sends no second DEL.
 func (h *handler) delRecord(ctx context.Context, rec *journal.Record) error {
 	deletes, err := h.undo(ctx, rec, true)
-	if err == nil || h.conf.RetryDeleteOnError || deletes < maxDeletes {
+	if err == nil {
+		h.logSweepError(h.sweep.Done(rec.Key()))
+		return nil
+	}
+	h.markForSweep(rec.Key())
+	if h.conf.RetryDeleteOnError || deletes < maxDeletes {
 		return err
 	}
 	h.log.warn(fmt.Sprintf("DEL failed %d times; reporting success and retrying in the background: %v", deletes, err))
-	h.markForSweep(rec.Key())
 	return nil
 }
 

@@ -31,9 +31,9 @@ import (
 // drainTimeout is how long GC waits for running ADDs before it skips the delegates' GC.
 const drainTimeout = 5 * time.Second
 
-// cmdGC undoes the sandboxes that the runtime no longer lists, then runs GC for every network. Valid
-// attachments are collected by CNI network name, across all records and Multus cache files, because
-// NADs with the same network name share their plugins' state.
+// cmdGC undoes the sandboxes that the runtime no longer lists and whose network namespace is gone,
+// then runs GC for every network. Valid attachments are collected by CNI network name, across all
+// records and Multus cache files, because NADs with the same network name share their plugins' state.
 func (h *handler) cmdGC(ctx context.Context) ([]byte, error) {
 	if err := h.configure(); err != nil {
 		return nil, err
@@ -46,11 +46,15 @@ func (h *handler) cmdGC(ctx context.Context) ([]byte, error) {
 	if err := h.open(); err != nil {
 		return nil, err
 	}
-	valid := map[netconf.ValidAttachment]bool{}
-	for _, v := range h.conf.ValidAttachments {
-		valid[v] = true
-	}
 	nets, podNetwork := networks{}, ""
+	if h.conf.ValidAttachments == nil {
+		// CRI-O sends no list to the networks other than its default one. Pods that Weft has no record
+		// of may then be running.
+		err := h.gcRecords(ctx, nets)
+		h.sweepSome(ctx)
+		return nil, err
+	}
+	h.listRunning()
 	if p, err := h.nodeNetworks(ctx); err != nil {
 		h.log.warn("skipping GC of the primary network: " + err.Error())
 	} else if p != nil {
@@ -61,7 +65,7 @@ func (h *handler) cmdGC(ctx context.Context) ([]byte, error) {
 			}
 		}
 	}
-	errs := []error{h.gcRecords(ctx, valid, nets), h.gcMultus(ctx)}
+	errs := []error{h.gcRecords(ctx, nets), h.gcMultus(ctx)}
 	h.sweepSome(ctx)
 	errs = append(errs, h.gcNetworks(ctx, nets, podNetwork))
 	return nil, errors.Join(errs...)
@@ -87,7 +91,7 @@ func checkValid(list []netconf.ValidAttachment) error {
 }
 
 // gcRecords calls gcRecord for every record.
-func (h *handler) gcRecords(ctx context.Context, valid map[netconf.ValidAttachment]bool, nets networks) error {
+func (h *handler) gcRecords(ctx context.Context, nets networks) error {
 	keys, err := h.store.Keys()
 	if err != nil {
 		return stateError("", err)
@@ -95,14 +99,14 @@ func (h *handler) gcRecords(ctx context.Context, valid map[netconf.ValidAttachme
 	var errs []error
 	for i, key := range keys {
 		ctx, cancel := delegate.Share(ctx, len(keys)-i+1, undoShare) // one extra share for gcNetworks
-		errs = append(errs, h.gcRecord(ctx, key, valid, nets))
+		errs = append(errs, h.gcRecord(ctx, key, nets))
 		cancel()
 	}
 	return errors.Join(errs...)
 }
 
-// gcRecord adds a record's networks to nets and undoes the record unless the runtime lists it.
-func (h *handler) gcRecord(ctx context.Context, key journal.Key, valid map[netconf.ValidAttachment]bool, nets networks) error {
+// gcRecord adds a record's networks to nets and undoes the record unless it is in use.
+func (h *handler) gcRecord(ctx context.Context, key journal.Key, nets networks) error {
 	st, err := h.store.Read(key)
 	if err != nil {
 		return h.gcUnreadable(ctx, key, err)
@@ -119,15 +123,13 @@ func (h *handler) gcRecord(ctx context.Context, key journal.Key, valid map[netco
 			nets.add(a.Conf)
 		}
 	}
-	sb := s.Body.Sandbox
-	if valid[netconf.ValidAttachment{ContainerID: sb.ContainerID, IfName: sb.IfName}] {
+	if h.inUse(s) {
 		return nil
 	}
 	err = h.gcOne(ctx, key)
 	if err != nil && s.Cleanups+1 >= maxDeletes && !h.conf.RetryDeleteOnError {
 		// As with DEL, a record that keeps failing stops failing the call.
 		h.log.warn("cleanup failed again; retrying in the background: " + err.Error())
-		h.markForSweep(key)
 		return nil
 	}
 	return err
@@ -149,7 +151,7 @@ func (h *handler) gcUnreadable(ctx context.Context, key journal.Key, err error) 
 	return stateError(key, err)
 }
 
-// gcOne undoes and removes a record, unless a running call holds it.
+// gcOne undoes and removes a record, unless it is in use or a running call holds it.
 func (h *handler) gcOne(ctx context.Context, key journal.Key) error {
 	rec, err := h.lockIfIdle(ctx, key, h.lockTimeout(key))
 	if errors.Is(err, journal.ErrBusy) {
@@ -163,7 +165,14 @@ func (h *handler) gcOne(ctx context.Context, key journal.Key) error {
 	if len(rec.State().Intents) == 0 {
 		return nil
 	}
-	return h.undoRecord(ctx, rec)
+	// Locking has rebuilt a corrupt record, which could not be checked before.
+	if s, err := decode(rec, h.boot); err != nil || h.inUse(s) {
+		return err
+	}
+	if err = h.undoRecord(ctx, rec); err != nil {
+		h.markForSweep(key)
+	}
+	return err
 }
 
 // lockTimeout returns how long to wait for a record's lock. A running ADD may hold it for long, so

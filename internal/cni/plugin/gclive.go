@@ -8,12 +8,35 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/cni/record"
 )
+
+// runtimeCache is where containerd and CRI-O let libcni cache their CNI calls.
+const runtimeCache = "/var/lib/cni"
+
+// inUse reports whether the runtime lists a sandbox or its network namespace still exists.
+func (h *handler) inUse(s *record.Sandbox) bool {
+	sb := s.Body.Sandbox
+	return slices.Contains(h.conf.ValidAttachments, netconf.ValidAttachment{ContainerID: sb.ContainerID, IfName: sb.IfName}) ||
+		!s.EarlierBoot(h.boot) && isNamespace(recordedNetns(s))
+}
+
+// listRunning completes the runtime's list with the sandboxes that it or Multus attached without Weft
+// and whose network namespace still exists.
+func (h *handler) listRunning() {
+	for _, dir := range []string{runtimeCache, h.conf.CNIDir} {
+		for id, path := range multuscache.Namespaces(dir) {
+			if !h.listed(id) && isNamespace(path) {
+				h.conf.ValidAttachments = append(h.conf.ValidAttachments, netconf.ValidAttachment{ContainerID: id, IfName: defaultIfName})
+			}
+		}
+	}
+}
 
 // liveSet holds the attachments in use, by CNI network name, and their container IDs.
 type liveSet struct {

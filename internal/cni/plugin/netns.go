@@ -35,10 +35,15 @@ func netnsAt(path string) netns {
 	return netns{id: fmt.Sprintf("%d:%d", st.Dev, st.Ino), unique: uniqueNetns(path, st)}
 }
 
+// isNamespace reports whether path is a namespace, and not just the file that one was mounted on.
+func isNamespace(path string) bool {
+	var fs syscall.Statfs_t
+	return syscall.Statfs(path, &fs) == nil && fs.Type == unix.NSFS_MAGIC
+}
+
 // uniqueNetns returns the kernel's ID of the namespace at path, if it still matches the given stat.
 func uniqueNetns(path string, want *syscall.Stat_t) uint64 {
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(path, &fs); err != nil || fs.Type != unix.NSFS_MAGIC {
+	if !isNamespace(path) {
 		return 0 // opening another kind of file could have side effects
 	}
 	f, err := os.Open(path)
