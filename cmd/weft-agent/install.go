@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/install"
 	"github.com/weftnet/weft/internal/health"
+	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/proc"
 	"github.com/weftnet/weft/internal/logs"
 )
@@ -46,7 +47,9 @@ func (h host) withdraw(ctx context.Context, cfg config.Config, o options) error 
 	if err != nil {
 		return fmt.Errorf("withdraw needs access to the host's PID 1; grant the privileges of deploy/upkeep: %w", err)
 	}
-	w := &install.Withdrawal{Options: installOptions(cfg, o), Host: namespaces, ResultsDir: applier.DefaultResultsDir, Interval: 5 * time.Second}
+	w := &install.Withdrawal{
+		Options: installOptions(cfg, o), Host: namespaces, Boot: journal.InitBootID(), ResultsDir: applier.DefaultResultsDir, Interval: 5 * time.Second,
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.Run(ctx, h.stderr) })
 	if cfg.MetricsAddress != "" {

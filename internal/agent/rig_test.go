@@ -103,6 +103,7 @@ func loopback(t *testing.T) {
 	}
 }
 
+func (r *rig) binDir() string    { return r.config["cni"].(map[string]any)["binDir"].(string) }
 func (r *rig) confDir() string   { return filepath.Join(r.dir, "net.d") }
 func (r *rig) published() string { return filepath.Join(r.confDir(), "00-weft.conflist") }
 

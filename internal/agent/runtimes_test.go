@@ -24,13 +24,25 @@ type runtimeLibrary struct {
 var runtimeLibraries = []runtimeLibrary{
 	{"containerd1", "gocni", "old.mod", "1.0.0"},
 	{"containerd2", "gocni", "go.mod", "1.1.0"},
-	{"crio", "ocicni", "go.mod", "1.1.0"},
+	crio,
 }
+
+var crio = runtimeLibrary{"crio", "ocicni", "go.mod", "1.1.0"}
 
 func (l runtimeLibrary) goCommand(args ...string) *exec.Cmd {
 	cmd := exec.Command("go", append(args, "-modfile="+l.modfile)...)
 	cmd.Dir = filepath.Join("..", "..", "test", "runtimes", l.dir)
 	return cmd
+}
+
+// build compiles the command and returns its path.
+func (l runtimeLibrary) build(t *testing.T) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), l.dir)
+	if out, err := l.goCommand("build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", binary).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return binary
 }
 
 // downloadRuntimeLibraries must run before the tests enter their network namespace, which cannot
@@ -50,10 +62,7 @@ func TestRuntimeLibraries(t *testing.T) {
 			}
 			r := newRig(t)
 			r.installPlugin()
-			binary, binDir := filepath.Join(r.dir, "runtime"), r.config["cni"].(map[string]any)["binDir"].(string)
-			if out, err := l.goCommand("build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", binary).CombinedOutput(); err != nil {
-				t.Fatalf("%v\n%s", err, out)
-			}
+			binary, binDir := l.build(t), r.binDir()
 			r.server.Apply(r.pod("web", "neta"))
 			r.startReady()
 			run := func(version string, calls ...string) {

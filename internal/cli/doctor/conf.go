@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 )
 
@@ -51,7 +52,7 @@ func (d *doctor) readConfs() {
 		return
 	}
 	for _, e := range entries {
-		if e.IsDir() || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
+		if e.IsDir() || e.Name() == conflist.AliasFile || !slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(e.Name())) {
 			continue
 		}
 		c := d.readNodeConf(filepath.Join(d.ConfDir, e.Name()))

@@ -13,6 +13,7 @@
 package hostfiles
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -80,6 +81,7 @@ func (r *reader) inDir(dir, name string) {
 		}
 		network, err := netconf.ParseFile(data, nil, "file "+path)
 		switch {
+		case name != "" && err != nil && runsWeft(data): // it has the name of the primary network
 		case name != "" && (network.Name == name || err != nil && named(data, name)):
 			// Return it even if invalid, so that plan reports the error.
 			if r.use(root, path, data, network, err) {
@@ -270,4 +272,10 @@ func named(data []byte, name string) bool {
 	}
 	raw, ok := o.Get("name")
 	return ok && string(raw) == `"`+name+`"`
+}
+
+// runsWeft reports whether data is a conflist that starts with weft-cni.
+func runsWeft(data []byte) bool {
+	var list struct{ Plugins []struct{ Type string } }
+	return json.Unmarshal(data, &list) == nil && len(list.Plugins) > 0 && list.Plugins[0].Type == "weft-cni"
 }

@@ -329,3 +329,8 @@ func TestReadRegularErrors(t *testing.T) {
 		t.Errorf("a name leads out of the directory: %q", b)
 	}
 }
+
+func TestLookupByNameSkipsWeftsConflist(t *testing.T) {
+	dir := tree(t, map[string]string{"00-weft.conflist": `{"name":"a","plugins":[{"type":"weft-cni"}]}`, "10-a.conf": conf("a")})
+	check(t, Read(&netconf.Conf{ConfDir: dir}, "confDir/a", ""), dir, "DIR/10-a.conf", conf("a"), nil, nil)
+}

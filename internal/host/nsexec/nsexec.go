@@ -25,7 +25,11 @@ import (
 )
 
 // Place is a pair of namespaces. The zero value is the current process's.
-type Place struct{ pid int }
+type Place struct {
+	pid int
+	// Lock, if set, is a locked file that programs inherit, so that it stays locked while they run.
+	Lock *os.File
+}
 
 // ErrNotFound means that neither this process nor PID 1 is in the requested namespaces.
 var ErrNotFound = errors.New("cannot reach the host's namespaces; the agent needs hostPID, SYS_PTRACE and an unconfined AppArmor profile")
@@ -48,7 +52,7 @@ func find(namespaces string, pid int) (Place, error) {
 	if theirs != namespaces {
 		return Place{}, ErrNotFound
 	}
-	return Place{pid}, nil
+	return Place{pid: pid}, nil
 }
 
 // Here reports whether p is the current process's namespaces.
@@ -75,6 +79,9 @@ const maxOutput = 1 << 20
 func (p Place) Run(ctx context.Context, argv, env []string, stdin []byte) (stdout, stderr []byte, err error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Stdin, cmd.WaitDelay = env, bytes.NewReader(stdin), waitDelay
+	if p.Lock != nil {
+		cmd.ExtraFiles = []*os.File{p.Lock}
+	}
 	var out, errOut bounded
 	cmd.Stdout, cmd.Stderr = &out, &errOut
 	if err := p.start(cmd); err != nil {

@@ -14,10 +14,11 @@ import (
 	"github.com/weftnet/weft/test/lab/build"
 )
 
-// The runtime's CNI config directory and the agent's file in it.
+// The runtime's CNI config directory and the agent's files in it.
 const (
 	confDir       = "/etc/cni/net.d"
 	publishedConf = confDir + "/00-weft.conflist"
+	aliasConf     = confDir + "/zz-weft.conflist"
 )
 
 // While the primary config is broken or missing, the published conflist is unchanged and the node is
@@ -130,8 +131,8 @@ func TestConflistRestored(t *testing.T) {
 		r.hasNetworks(r.running(name), 1)
 		r.remove(name)
 	}
-	if got := strings.Fields(r.shell("ls -A " + confDir)); len(got) != 3 {
-		t.Errorf("%s contains %q, want the primary config, the conflist and its renamed copy", confDir, got)
+	if got := strings.Fields(r.shell("ls -A " + confDir)); len(got) != 4 {
+		t.Errorf("%s contains %q, want the primary config, the conflist, its alias and its renamed copy", confDir, got)
 	}
 }
 

@@ -125,7 +125,7 @@ func (r *rig) installRelease(old build.Release, values ...string) {
 		r.reinstall()
 	})
 	r.withoutManifests()
-	r.shell("rm -rf " + publishedConf + " /opt/cni/bin/weft-* /var/lib/weft/*")
+	r.shell("rm -rf " + publishedConf + " " + aliasConf + " /opt/cni/bin/weft-* /var/lib/weft/*")
 	r.applyChartCRDs(old.Chart)
 	args := []string{
 		"install", "weft", old.Chart, "--set=image.tag=" + previousRelease,

@@ -225,7 +225,7 @@ func TestGC(t *testing.T) {
 	const forgotten = "e2e-forgotten"
 	for _, args := range [][]string{
 		{"ip", "netns", "add", forgotten},
-		{"rm", "/var/lib/cni/results/weft-" + forgotten + "-eth0"},
+		{"rm", "/var/lib/cni/results/lab-" + forgotten + "-eth0"},
 		{"ip", "netns", "delete", forgotten},
 	} {
 		if args[0] == "rm" {

@@ -5,7 +5,6 @@ package conflist
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -57,27 +56,38 @@ func withoutDuplicates(primary []byte, appended []*netconf.Object) []byte {
 // list itself if none match.
 func withoutChained(list []byte, match func(*netconf.Object) bool) []byte {
 	_, plugins := outline(list)
-	var kept [][]byte
+	var kept []*netconf.Object
 	for i, p := range plugins {
 		if i == 0 || !match(p) {
-			kept = append(kept, p.Bytes())
+			kept = append(kept, p)
 		}
 	}
 	o, err := netconf.ParseObject(list)
 	if err != nil || len(kept) == len(plugins) {
 		return list
 	}
-	o.Set("plugins", fmt.Appendf(nil, "[%s]", bytes.Join(kept, []byte(","))))
+	o.Set("plugins", array(kept))
 	return o.Bytes()
 }
+
+// array formats objects as a JSON array.
+func array(objects []*netconf.Object) json.RawMessage {
+	var all [][]byte
+	for _, o := range objects {
+		all = append(all, o.Bytes())
+	}
+	return fmt.Appendf(nil, "[%s]", bytes.Join(all, []byte(",")))
+}
+
+// oldestChaining is the oldest CNI version that Weft uses for a chain of plugins.
+const oldestChaining = "0.3.1"
 
 // commonVersions returns the CNI versions to publish with the appended plugins, oldest first.
 //
 // If a plugin cannot be queried, it returns the primary's version, which the plugin would get
 // without Weft, within the range that supports chaining and that every runtime can read.
 func (p *Publisher) commonVersions(ctx context.Context, appended []*netconf.Object) []string {
-	const oldest = "0.3.1"
-	common := append([]string{oldest, "0.4.0"}, defaultVersions()...)
+	common := append([]string{oldestChaining, "0.4.0"}, defaultVersions()...)
 	for _, plugin := range appended {
 		supported := p.supportedVersions(ctx, stringField(plugin, "type"))
 		common = slices.DeleteFunc(common, func(v string) bool { return !slices.Contains(supported, v) })
@@ -88,8 +98,8 @@ func (p *Publisher) commonVersions(ctx context.Context, appended []*netconf.Obje
 	if len(common) > 0 {
 		return common[len(common)-1:]
 	}
-	primary, _ := netconf.ParseFile(p.primary, nil, "")            // validated by choose
-	return []string{min(max(primary.CNIVersion, oldest), Version)} // CNI versions sort as strings
+	primary, _ := netconf.ParseFile(p.primary, nil, "")                    // validated by choose
+	return []string{min(max(primary.CNIVersion, oldestChaining), Version)} // CNI versions sort as strings
 }
 
 // probe is the cached result of a plugin's VERSION command.
@@ -102,7 +112,7 @@ const probeTimeout = 10 * time.Second
 
 // supportedVersions queries a plugin once per binary. It returns nil if that fails.
 func (p *Publisher) supportedVersions(ctx context.Context, kind string) []string {
-	path := filepath.Join(cmp.Or(p.opts.BinDir, netconf.Defaults().BinDir), kind)
+	path := filepath.Join(p.opts.binDir(), kind)
 	var current probe
 	if info, err := os.Stat(path); err == nil {
 		current.size, current.modTime = info.Size(), info.ModTime().UnixNano()

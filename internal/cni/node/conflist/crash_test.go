@@ -29,8 +29,10 @@ func publishOnce(dir string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := atomicfile.Leftovers(filepath.Join(dir, "00-weft.conflist")); err != nil {
-		return err
+	for _, name := range []string{ownFile, conflist.AliasFile} {
+		if _, err := atomicfile.Leftovers(filepath.Join(dir, name)); err != nil {
+			return err
+		}
 	}
 	pub.Allow()
 	pub.Pass(time.Now())

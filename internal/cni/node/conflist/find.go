@@ -77,7 +77,7 @@ func parsePrimary(f File) ([]byte, error) {
 	}
 	name, plugins := outline(f.Data)
 	// Check this first, so that an invalid Weft file is still recognized.
-	if name == Name || len(plugins) > 0 && isMetaPlugin(stringField(plugins[0], "type")) {
+	if name == aliasName || len(plugins) > 0 && isMetaPlugin(stringField(plugins[0], "type")) {
 		return nil, fmt.Errorf("%s %w", object, errOwn)
 	}
 	for _, raw := range f.Chained {

@@ -68,13 +68,14 @@ type Publisher struct {
 	// candidates records since when each file has been waiting to become the primary, so that a
 	// flapping file does not reset the wait of a stable one.
 	candidates map[string]time.Time
-	restored   time.Time     // time of the last restore
-	pause      time.Duration // backoff before the next restore
-	failed     error         // error of the last write
-	retryAt    time.Time
+	restored   time.Time               // time of the last restore
+	pause      time.Duration           // backoff before the next restore
+	failed     error                   // error of the last write
+	retryAt    time.Time               // earliest time to repeat the last write
 	logged     map[string]string       // last logged error, by kind
 	loggedAt   map[[2]string]time.Time // by kind and text
 	probes     map[string]probe        // by plugin type
+	copies     map[string]Published    // other installers' copies of the conflist, by path
 }
 
 // New validates opts and returns a Publisher. It does not touch the disk.
@@ -125,8 +126,10 @@ func (p *Publisher) Notify(f func()) { p.notify = append(p.notify, f) }
 
 // Run maintains the conflist until ctx is canceled, and leaves it in place.
 func (p *Publisher) Run(ctx context.Context) error {
-	if n, err := atomicfile.Leftovers(p.opts.path()); n > 0 || err != nil {
-		p.log.Info("removed leftover temporary files", "count", n, "error", err)
+	for _, path := range []string{p.opts.path(), p.opts.aliasPath()} {
+		if n, err := atomicfile.Leftovers(path); n > 0 || err != nil {
+			p.log.Info("removed leftover temporary files", "count", n, "error", err)
+		}
 	}
 	events := newDirWatcher(p.log)
 	defer events.close()
@@ -221,6 +224,7 @@ func (p *Publisher) choose(s snapshot, now time.Time) (wait time.Duration, err e
 	clear(p.candidates)
 	o := p.opts
 	o.PrimaryConf = c.Path
+	c.Primary = p.withCopiedPlugins(c, s)
 	if _, err := Render(o, c.Primary); err != nil {
 		return 0, fmt.Errorf("%w: %s: %w", ErrBroken, c.Path, err)
 	}
@@ -262,6 +266,13 @@ func (p *Publisher) desired(ctx context.Context, s snapshot) ([]byte, error) {
 	}
 	o := p.opts
 	o.PrimaryConf = p.current
+	// While another file is first, CRI-O's GC would delete every pod that it cached under this name.
+	o.disableGC = s.earlier != ""
+	if o.CheckPlugins && p.last == nil && s.own == nil {
+		if err := o.checkPlugins(p.current, p.primary); err != nil {
+			return nil, err
+		}
+	}
 	// Appended plugins come from the file only. Their installers add them again to a restored file,
 	// whereas restoring a plugin that was just uninstalled would fail every pod.
 	if onDisk, err := Read(s.own); err == nil && len(onDisk.appended) > 0 {
@@ -277,11 +288,13 @@ func (p *Publisher) publish(ctx context.Context, s snapshot, now time.Time, st *
 	}
 	want, err := p.desired(ctx, s)
 	switch {
-	case err != nil || want == nil:
-		return 0, err
+	case err != nil:
+		return p.times.retry, err // the plugin directory is not watched
+	case want == nil:
+		return 0, nil
 	case s.mode.IsRegular() && sameJSON(s.own, want):
 		p.last, st.Published = s.own, true
-		return 0, p.opts.fixMode(s)
+		return p.repair(s, now)
 	case !bytes.Equal(p.opts.scan().own, s.own):
 		return p.times.retry, nil // edited while its plugins were queried; do not overwrite that
 	}
@@ -289,7 +302,7 @@ func (p *Publisher) publish(ctx context.Context, s snapshot, now time.Time, st *
 	if wait := p.pause - now.Sub(p.restored); restoring && wait > 0 {
 		return wait, fmt.Errorf("waiting to restore %s again: %s", p.opts.ConfName, s.interference())
 	}
-	if wait, err := p.write(want, now); err != nil {
+	if wait, err := p.replace(s, want, now); err != nil {
 		return wait, err
 	}
 	p.last, st.Published = want, true
@@ -301,14 +314,39 @@ func (p *Publisher) publish(ctx context.Context, s snapshot, now time.Time, st *
 	return 0, nil
 }
 
-// write replaces the file. It enforces the retry delay itself, because the temporary file of a failed
+// replace writes the alias and then the conflist, so that the alias's network name never disappears
+// during an upgrade.
+func (p *Publisher) replace(s snapshot, want []byte, now time.Time) (wait time.Duration, err error) {
+	if alias := s.aliasUpdate(want); alias != nil {
+		if wait, err := p.write(p.opts.aliasPath(), alias, now); err != nil {
+			return wait, err
+		}
+	}
+	return p.write(p.opts.path(), want, now)
+}
+
+// repair fixes the mode and the alias of a conflist whose content is right. It writes at most once
+// per retry delay, because another program may keep reverting the alias.
+func (p *Publisher) repair(s snapshot, now time.Time) (wait time.Duration, err error) {
+	alias := s.aliasUpdate(s.own)
+	if err := p.opts.fixMode(s); err != nil || alias == nil {
+		return 0, err
+	}
+	if wait := p.retryAt.Sub(now); wait > 0 {
+		return min(wait, p.times.retry), p.failed
+	}
+	return p.write(p.opts.aliasPath(), alias, now)
+}
+
+// write replaces a file. It enforces the retry delay itself, because the temporary file of a failed
 // write triggers another reconcile at once.
-func (p *Publisher) write(want []byte, now time.Time) (wait time.Duration, err error) {
+func (p *Publisher) write(path string, want []byte, now time.Time) (wait time.Duration, err error) {
 	if wait := p.retryAt.Sub(now); p.failed != nil && wait > 0 {
 		return min(wait, p.times.retry), p.failed
 	}
-	if err := atomicfile.File(p.opts.path(), confMode, bytes.NewReader(want)); err != nil {
-		p.failed, p.retryAt = fmt.Errorf("write the CNI configuration: %w", withoutPath(err)), now.Add(p.times.retry)
+	p.retryAt = now.Add(p.times.retry)
+	if err := atomicfile.File(path, confMode, bytes.NewReader(want)); err != nil {
+		p.failed = fmt.Errorf("write the CNI configuration %s: %w", filepath.Base(path), withoutPath(err))
 		return p.times.retry, p.failed
 	}
 	p.failed = nil

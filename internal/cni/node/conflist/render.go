@@ -18,9 +18,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// The network name, plugin type and default cniVersion of the published conflist.
+// The plugin type and default cniVersion of the published conflist.
 const (
-	Name    = "weft"
 	Type    = "weft-cni"
 	Version = "1.0.0"
 )
@@ -39,9 +38,15 @@ type Options struct {
 	AgentSocket string
 	StateDir    string // optional
 	BinDir      string // optional
+	// CheckPlugins delays the first publication until BinDir has weft-cni and the primary's plugins.
+	CheckPlugins bool
+
+	disableGC bool
 }
 
 func (o Options) path() string { return filepath.Join(o.ConfDir, o.ConfName) }
+
+func (o Options) binDir() string { return cmp.Or(o.BinDir, netconf.Defaults().BinDir) }
 
 // Validate returns all errors in the options, each with its key.
 func (o Options) Validate() error {
@@ -153,12 +158,17 @@ func render(o Options, primary []byte, appended []*netconf.Object, versions []st
 	for _, p := range appended {
 		inner = slices.Concat(inner, []byte(",\n    "), p.Bytes())
 	}
-	out := object([]member{
+	list := []member{
 		{"cniVersion", netconf.String(versions[0])},
 		{"cniVersions", netconf.StringList(versions)},
-		{"name", netconf.String(Name)},
-		{"plugins", slices.Concat([]byte("[\n    "), inner, []byte("\n  ]"))},
-	}, "  ")
+		{"name", netconf.String(n.Name)},
+		// The plugins in the subdirectory of that name are already part of the primary.
+		{"loadOnlyInlinedPlugins", json.RawMessage("true")},
+	}
+	if o.disableGC {
+		list = append(list, member{"disableGC", json.RawMessage("true")})
+	}
+	out := object(append(list, member{"plugins", slices.Concat([]byte("[\n    "), inner, []byte("\n  ]"))}), "  ")
 	out = append(out, '\n')
 	_, err = Read(out)
 	return out, err
@@ -220,7 +230,7 @@ func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
 	}
 	raw, _ := outer.Get("plugins")
 	plugins := objects(raw)
-	if stringField(outer, "name") != Name || len(plugins) == 0 || stringField(plugins[0], "type") != Type {
+	if len(plugins) == 0 || stringField(plugins[0], "type") != Type {
 		return p, nil, cnierr.New(cnierr.Config, object, "", "was not published by Weft")
 	}
 	for i, plugin := range plugins[1:] {
@@ -235,7 +245,7 @@ func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
 		return p, nil, cnierr.New(cnierr.Config, object, "plugins[0].delegates", "must contain exactly one network")
 	}
 	// Inject the keys that the runtime adds.
-	o.Set("name", netconf.String(Name))
+	o.Set("name", netconf.String(stringField(outer, "name")))
 	o.Set("cniVersion", netconf.String(Version))
 	conf, warnings, err := netconf.Parse(o.Bytes())
 	if err != nil {

@@ -42,7 +42,8 @@ func TestRender(t *testing.T) {
 	want := `{
   "cniVersion": "1.0.0",
   "cniVersions": ["1.0.0","1.1.0"],
-  "name": "weft",
+  "name": "cbr0",
+  "loadOnlyInlinedPlugins": true,
   "plugins": [
     {
       "type": "weft-cni",
@@ -77,7 +78,7 @@ func TestRenderKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if list.Name != "weft" || list.CNIVersion != "1.1.0" || len(list.Plugins) != 1 || !list.Plugins[0].Network.Capabilities["mac"] {
+	if list.Name != "p" || list.CNIVersion != "1.1.0" || len(list.Plugins) != 1 || !list.Plugins[0].Network.Capabilities["mac"] {
 		t.Errorf("libcni reads %+v", list)
 	}
 	var got map[string]any

@@ -23,9 +23,11 @@ const confMode fs.FileMode = 0o600
 type snapshot struct {
 	own     []byte // the published file; nil if missing or unreadable
 	mode    fs.FileMode
+	alias   []byte // AliasFile, likewise
 	earlier string // a file that the runtime prefers to the published one, if any
-	files   []File
-	err     error // from reading the directory
+	others  []File // the directory's other files, sorted by name
+	files   []File // the candidates for the primary
+	err     error  // from reading the directory
 
 	ciliumBackup bool // Cilium has renamed the published file at some point
 }
@@ -66,6 +68,7 @@ func (o Options) scan() snapshot {
 		// An unreadable file is useless to the runtime and gets replaced.
 		s.own, _ = hostfiles.ReadRegular(root, o.ConfName, 2*netconf.MaxBytes)
 	}
+	s.alias, _ = hostfiles.ReadRegular(root, AliasFile, 2*netconf.MaxBytes)
 	_, err = root.Lstat(o.ConfName + ".cilium_bak")
 	s.ciliumBackup = err == nil
 	names, err := confNames(root)
@@ -75,15 +78,35 @@ func (o Options) scan() snapshot {
 		if name < o.ConfName && s.earlier == "" {
 			s.earlier = name
 		}
-		if name != o.ConfName {
+		if name != o.ConfName && name != AliasFile {
 			paths = append(paths, filepath.Join(o.ConfDir, name))
 		}
 	}
+	s.others = candidates(paths...)
+	s.files = s.others
 	if o.PrimaryConf != "" {
-		paths = []string{o.PrimaryConf}
+		s.files = candidates(o.PrimaryConf)
 	}
-	s.files = candidates(paths...)
 	return s
+}
+
+// checkPlugins returns an error unless BinDir has the plugins that the runtime runs without and with
+// Weft. A symbolic link counts, because its target may not be mounted here.
+func (o Options) checkPlugins(primaryConf string, primary []byte) error {
+	if _, err := os.Lstat(filepath.Join(o.binDir(), Type)); err != nil {
+		return fmt.Errorf("not publishing %s: %w; run weft-agent install, or restart the agent's pod", o.ConfName, err)
+	}
+	_, plugins := outline(primary)
+	for _, plugin := range plugins {
+		kind := stringField(plugin, "type")
+		if _, err := os.Lstat(filepath.Join(o.binDir(), kind)); err != nil {
+			return fmt.Errorf("not publishing %s: plugin %s of %s is missing from %s; "+
+				"if that file is a leftover, remove it or set cni.primaryConf; "+
+				"if the runtime uses another plugin directory, set cni.binDir (in the chart, directories.cniBin); "+
+				"if it uses several, set cni.checkPlugins to false", o.ConfName, kind, primaryConf, o.binDir())
+		}
+	}
+	return nil
 }
 
 // confNames lists the configuration files in the order in which libcni does.

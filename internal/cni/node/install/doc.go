@@ -12,7 +12,8 @@
 //  1. Stop if the options disagree with the published conflist or an agent is running.
 //  2. Stop if pods are attached, unless Force is set. Without Weft's conflist the runtime
 //     deletes only their primary network, and their secondary addresses would leak.
-//  3. Hide the conflist, so that new pods stop creating records.
+//  3. Hide the conflist, so that new pods stop creating records. Plugins that others appended to
+//     it move to the file that the runtime uses next.
 //  4. Run DEL for each record. GC is not an option: it would also release the addresses
 //     of pods that were attached without Weft.
 //  5. If records remain or an agent has started, restore the conflist and fail.

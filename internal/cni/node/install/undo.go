@@ -12,12 +12,14 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/host/nsexec"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -28,6 +30,28 @@ const (
 	// searchPath lets plugins find host binaries such as iptables.
 	searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 )
+
+// lockState locks the state directory, if it exists. The DEL calls of undoAll inherit the lock: they
+// outlive a killed Uninstall, and would recreate the directory after the next one has removed it.
+func (u *uninstall) lockState(ctx context.Context) (unlock func()) {
+	dir, err := os.OpenFile(u.StateDir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return func() {} // listing the records reports any error
+	}
+	busy := func() bool {
+		return errors.Is(syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+	}
+	if busy() {
+		u.logf("waiting for the CNI calls of an earlier run")
+		// After this time, the holder can only be a daemon that a plugin started.
+		ctx, cancel := context.WithTimeout(ctx, delTimeout)
+		defer cancel()
+		for backoff := (wake.Backoff{Min: time.Millisecond, Max: time.Second}); busy() && backoff.Wait(ctx); {
+		}
+	}
+	u.lock = dir
+	return func() { _ = dir.Close() }
+}
 
 // undoAll runs DEL for every record if Force is set. Records whose DEL fails are kept.
 func (u *uninstall) undoAll(ctx context.Context) error {
@@ -77,7 +101,7 @@ func (u *uninstall) undoEach(ctx context.Context, binary string, records []Attac
 	group.SetLimit(maxParallelDels)
 	for _, l := range records {
 		group.Go(func() error {
-			err := u.undo(ctx, nsexec.Place{}, binary, l)
+			err := u.undo(ctx, nsexec.Place{Lock: u.lock}, binary, l)
 			mu.Lock()
 			defer mu.Unlock()
 			done++

@@ -34,10 +34,11 @@ func Uninstall(ctx context.Context, o Options, progress io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := u.checkUnused(o.Force); err != nil {
+	defer u.lockState(ctx)()
+	if err := errors.Join(ctx.Err(), u.checkUnused(o.Force)); err != nil {
 		return err
 	}
-	if err := u.hideConfs(); err != nil {
+	if err := u.withdrawConfs(); err != nil {
 		return err
 	}
 	err = u.undoAll(ctx)
@@ -75,10 +76,12 @@ type uninstall struct {
 	out io.Writer
 	// confs holds the conflist named ConfName and any that the agent published under earlier names.
 	confs   []published
-	foreign bool // the file named ConfName belongs to another program
+	foreign bool     // the file named ConfName belongs to another program
+	lock    *os.File // see lockState
 }
 
-// published is one of Weft's conflists, either active or hidden by an earlier run.
+// published is one of Weft's conflists, either active or hidden by an earlier run. Without data, it is
+// a primary network's .conf file that handBack has replaced with a .conflist.
 type published struct {
 	name string
 	data []byte
@@ -116,8 +119,8 @@ func (u *uninstall) readConfs() error {
 	return u.readFormer()
 }
 
-// readFormer loads conflists published under other names. If one stayed, the runtime would use it and
-// fail to find weft-cni.
+// readFormer loads the alias and conflists published under other names. If one stayed, the runtime
+// would use it and fail to find weft-cni.
 func (u *uninstall) readFormer() error {
 	entries, err := os.ReadDir(u.ConfDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -139,7 +142,7 @@ func (u *uninstall) readFormer() error {
 			return fmt.Errorf("confDir: %w", err)
 		}
 		// Hand-written conflists have no primaryConf.
-		if p, err := conflist.Read(b); err == nil && p.PrimaryConf != "" {
+		if p, _ := conflist.Read(b); name == conflist.AliasFile || p.PrimaryConf != "" && !p.IsCopy(name) {
 			known[name] = true
 			u.confs = append(u.confs, published{name, b})
 		}
@@ -256,7 +259,9 @@ func (u *uninstall) hideConfs() error {
 		if err != nil {
 			return errors.Join(fmt.Errorf("confDir: %w", err), u.restoreConfs())
 		}
-		u.logf("withdrew %s; new pods get only the primary network", u.confPath(c.name))
+		if c.name != conflist.AliasFile && c.data != nil {
+			u.logf("withdrew %s; new pods get only the primary network", u.confPath(c.name))
+		}
 	}
 	if len(u.confs) == 0 {
 		return nil
@@ -304,6 +309,9 @@ func (u *uninstall) remove(binaries ...string) error {
 	}
 	for _, c := range u.confs {
 		_, err := atomicfile.Leftovers(u.confPath(c.name))
+		errs = append(errs, err)
+	}
+	if _, err := atomicfile.Leftovers(u.confPath(conflist.AliasFile)); err != nil {
 		errs = append(errs, err)
 	}
 	if !u.foreign {

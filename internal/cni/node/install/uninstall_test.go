@@ -34,6 +34,7 @@ type host struct {
 	*testing.T
 	install.Options
 	dir, log, netns string
+	boot            string // the runtime's boot ID, if it is not the kernel's
 	out             bytes.Buffer
 }
 

@@ -39,6 +39,8 @@ type Withdrawal struct {
 	// Host identifies the host's namespaces (see proc.Namespaces). Records from before a
 	// reboot are released there.
 	Host string
+	// Boot is the boot ID that the container runtime sees.
+	Boot string
 	// ResultsDir is the runtime's CNI result cache.
 	ResultsDir string
 	// Interval is the time between checks for deleted pods.
@@ -72,7 +74,7 @@ func (w *Withdrawal) Run(ctx context.Context, progress io.Writer) error {
 			"or set uninstall.enabled=false and remove Weft from a node shell with weft-agent uninstall", err)
 	}
 	w.nextCheck = map[journal.Key]time.Time{}
-	if err := u.hideConfs(); err != nil {
+	if err := u.withdrawConfs(); err != nil {
 		return err
 	}
 	// Keep checking after the last record is gone: an ADD may still be in flight.
@@ -104,7 +106,7 @@ func (w *Withdrawal) checkHost(ctx context.Context, u *uninstall) error {
 	}
 	owners := map[string]string{w.Host: "the host's namespaces"}
 	for _, a := range records {
-		if a.Err == nil && !rebootedSince(a.record) {
+		if a.Err == nil && !a.record.EarlierBoot(w.Boot) {
 			owners[a.record.Body.Host] = "the namespaces where the container runtime attached pod " + a.String()
 		}
 	}
@@ -167,7 +169,7 @@ func (w *Withdrawal) release(ctx context.Context, u *uninstall, a Attached) erro
 	if a.Err != nil {
 		return errors.New("its record cannot be read")
 	}
-	if rebootedSince(a.record) {
+	if a.record.EarlierBoot(w.Boot) {
 		// "weft-cni apply" would wait for an ADD in this boot, and none will come.
 		host, err := nsexec.Find(w.Host)
 		if err != nil {
@@ -231,13 +233,6 @@ func (w *Withdrawal) undoIfDeleted(ctx context.Context, u *uninstall, a Attached
 		err = json.Unmarshal(out, &answer)
 	}
 	return answer, err
-}
-
-// rebootedSince reports whether the record is certainly from an earlier boot. The plugin
-// records "unknown" if it cannot read the boot ID.
-func rebootedSince(s *record.Sandbox) bool {
-	boot := journal.BootID()
-	return boot != "" && s.Boot != "unknown" && s.Boot != boot
 }
 
 // primaryOnly reports whether the runtime can delete the sandbox without Weft. That excludes

@@ -4,6 +4,7 @@
 package install_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -26,7 +27,7 @@ func (h *host) withdrawUntil(want string) {
 	h.Helper()
 	self, err := proc.Namespaces("self")
 	must(h.T, err)
-	w := &install.Withdrawal{Options: h.Options, Host: self, Interval: 20 * time.Millisecond}
+	w := &install.Withdrawal{Options: h.Options, Host: self, Boot: cmp.Or(h.boot, journal.BootID()), Interval: 20 * time.Millisecond}
 	ctx, cancel := context.WithCancel(h.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -153,6 +154,16 @@ func TestWithdrawAfterReboot(t *testing.T) {
 	h.rewrite(func(in *journal.Intent) { in.Boot = "an-earlier-boot" })
 	h.withdrawUntil("")
 	h.wantDels("DEL c-multi eth0", "DEL c-multi net1")
+}
+
+// On LXC, the runtime sees another boot ID than the withdrawal's pod.
+func TestWithdrawUsesTheRuntimesBootID(t *testing.T) {
+	h := installed(t)
+	h.add("multi", h.secondary(""))
+	h.boot = "the-nodes"
+	h.rewrite(func(in *journal.Intent) { in.Boot = h.boot })
+	h.withdrawUntil("default/multi")
+	h.wantDels()
 }
 
 func TestWithdrawReportsFailedDel(t *testing.T) {
