@@ -6,6 +6,26 @@
 groups:
   - name: weft-agent
     rules:
+      - alert: WeftAgentDown
+        # The average covers a crash loop, which answers some scrapes. An agent's target is known by its
+        # pod label, or by having been scraped before.
+        expr: >-
+          (up == 0 or up and avg_over_time(up[3m]) < 0.5)
+          and on (job, instance) (up{pod=~"weft-agent-.+"} or last_over_time(weft_build_info[6h]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The Weft agent on {{ $labels.instance }} is down or keeps crashing.
+          description: Pods with secondary networks cannot start on this node. Check the agent's pod, and its log with --previous.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#the-agent-is-not-ready
+      - alert: WeftAgentsAbsent
+        expr: absent(weft_build_info)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus reaches no Weft agent.
+          description: Either no agent runs, or none is scraped. Check the DaemonSet weft-agent and monitoring.podMonitor.enabled.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#the-agent-is-not-ready
       - alert: WeftNotReady
         expr: weft_ready == 0
         for: 5m
@@ -76,6 +96,19 @@ groups:
           summary: A pod on {{ $labels.instance }} requests a missing or invalid network.
           description: Retrying will not help. The pod's events name the annotation or network to fix.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
+      - alert: WeftAttachFails
+        # The kubelet retries, so one pod is enough. Pods without secondary networks appear only in
+        # weft_cni_failures_total.
+        expr: >-
+          sum by (instance) (rate(weft_attach_failures_total[5m])) > 0
+          or sum by (instance) (rate(weft_cni_failures_total{verb="ADD",plugin=""}[5m])) > 0
+          or sum by (instance) (rate(weft_planner_requests_total{verb="plan",code!~"0|7"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Pods on {{ $labels.instance }} keep failing to get their networks.
+          description: They stay in ContainerCreating. Run "weft explain pod" on one of them.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
       - alert: WeftLanesFull
         expr: >-
           1 - sum by (instance) (rate(weft_lane_wait_seconds_bucket{le="0.5"}[10m]))
@@ -94,6 +127,14 @@ groups:
         annotations:
           summary: A pod on {{ $labels.instance }} runs without a device that it claimed.
           description: The event on the pod says why. Delete the pod.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-with-a-claim-does-not-start
+      - alert: WeftPrepareFails
+        expr: sum by (instance) (rate(weft_driver_call_duration_seconds_count{call="prepare",outcome="failed"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The network driver on {{ $labels.instance }} keeps failing to prepare a claim.
+          description: The claim's pod cannot start. Its events say why.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-with-a-claim-does-not-start
       - alert: WeftDriverNotRegistered
         expr: weft_driver_registered == 0 and on (instance) sum by (instance) (weft_driver_devices) > 0
@@ -120,6 +161,14 @@ groups:
         annotations:
           summary: Range {{ $labels.range }} of network {{ $labels.network }} is {{ $value | humanizePercentage }} full.
           description: New pods cannot start once it is full. Enlarge the range, or find the holders with "weft get addresses -A".
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
+      - alert: WeftAllocationFails
+        expr: sum by (instance, outcome) (rate(weft_ipam_allocation_duration_seconds_count{outcome!="done"}[4m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Pods on {{ $labels.instance }} keep failing to get an address ({{ $labels.outcome }}).
+          description: A range is full, another pod holds the requested address, or the API server refuses the lease. The pod's events say which.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-stays-in-containercreating
       - alert: WeftAddressConflict
         # Agents check hourly.
@@ -157,6 +206,17 @@ groups:
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-virtual-machines-interfaces-are-not-reported
   - name: weft-operator
     rules:
+      - alert: WeftOperatorAbsent
+        # The operator is optional, so it is expected only if it has a target or was scraped within a day.
+        expr: >-
+          absent(weft_operator_leader)
+          and on () (up{pod=~"weft-operator-.+"} or last_over_time(weft_operator_leader[1d]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No weft-operator is running.
+          description: Networks are not validated, dead nodes keep their addresses, and cluster configurations do not reach the nodes. Check the Deployment weft-operator.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-cluster-configuration-does-not-reach-its-nodes
       - alert: WeftOperatorWithoutLeader
         expr: sum(weft_operator_leader) == 0
         for: 5m

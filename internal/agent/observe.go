@@ -51,12 +51,13 @@ func (a *Agent) observeTiming(t recordwatch.Timing) {
 	a.recent.Call(name, t.Duration, t.Failed)
 }
 
-// observeRequest records a planner request for weft top, including ADD failures that it reports.
+// observeRequest records a planner request for weft top, and counts the ADD failures that it reports.
 func (a *Agent) observeRequest(req *protocol.Request, failed *protocol.Error, took time.Duration) {
 	a.recent.Call("planner "+req.Verb, took, failed != nil)
 	part := req.Verb
 	if failed == nil && req.Report != nil && req.Report.Error != nil {
 		part, failed = "ADD", req.Report.Error
+		a.metrics.AttachFailed()
 	}
 	if failed != nil {
 		a.recent.Fail(part, podOf(req), failed.Msg)

@@ -27,7 +27,7 @@ type metric struct {
 func metrics(t *testing.T) map[string]metric {
 	t.Helper()
 	row := regexp.MustCompile("(?m)^\\| `(weft_[a-z_]+)(?:[{]([a-z,]+)[}])?` \\| (histogram|counter|gauge) \\|")
-	all := map[string]metric{}
+	all := map[string]metric{"up": {"gauge", []string{"instance", "pod"}}} // Prometheus' own
 	for _, m := range row.FindAllStringSubmatch(text(t, "../../docs/reference/metrics.md"), -1) {
 		name, kind, has := m[1], m[3], []string{"instance"}
 		if m[2] != "" {

@@ -24,6 +24,7 @@ type Metrics struct {
 
 	durations *prometheus.HistogramVec
 	failures  *prometheus.CounterVec
+	attaches  prometheus.Counter
 	slotWait  prometheus.Histogram
 	requests  *prometheus.CounterVec
 	planning  *prometheus.HistogramVec
@@ -56,6 +57,9 @@ func newIn(registry *prometheus.Registry, version string, src Sources) *Metrics 
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "weft_cni_failures_total", Help: "Failed delegate plugin calls, or failed weft-cni calls if the plugin label is empty.",
 		}, []string{"verb", "plugin"}),
+		attaches: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "weft_attach_failures_total", Help: "Planned ADDs that weft-cni reported to the agent as failed.",
+		}),
 		slotWait: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "weft_lane_wait_seconds", Buckets: calls, Help: "Time that a weft-cni call waited for concurrency slots (delegateLimit).",
 		}),
@@ -73,7 +77,7 @@ func newIn(registry *prometheus.Registry, version string, src Sources) *Metrics 
 		Name: "weft_build_info", Help: "Always 1; the label holds the agent's version.", ConstLabels: prometheus.Labels{"version": version},
 	})
 	info.Set(1)
-	registry.MustRegister(m.durations, m.failures, m.slotWait, m.requests, m.planning, m.devices, info, newReader(src),
+	registry.MustRegister(m.durations, m.failures, m.attaches, m.slotWait, m.requests, m.planning, m.devices, info, newReader(src),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -86,6 +90,10 @@ func (m *Metrics) Call(verb, plugin string, d time.Duration, failed bool) {
 		m.failures.WithLabelValues(verb, plugin).Inc()
 	}
 }
+
+// AttachFailed records a failed ADD that weft-cni reported. Unlike Call, it includes those that left no
+// record, for example because a plugin is not installed.
+func (m *Metrics) AttachFailed() { m.attaches.Inc() }
 
 // SlotWait records how long a weft-cni call waited for concurrency slots.
 func (m *Metrics) SlotWait(d time.Duration) { m.slotWait.Observe(seconds(d)) }

@@ -59,6 +59,7 @@ func TestScrape(t *testing.T) {
 	m := pedantic(sources())
 	m.Call("ADD", "", 30*time.Millisecond, false)
 	m.Call("ADD", "bridge", 20*time.Millisecond, true)
+	m.AttachFailed()
 	m.SlotWait(time.Second)
 	m.Planned("plan", 0, time.Millisecond)
 	m.Planned("plan", 11, time.Millisecond)
@@ -66,6 +67,7 @@ func TestScrape(t *testing.T) {
 	want := strings.Split(strings.TrimSpace(`
 weft_apiserver_requests_total{resource="pods",verb="watch"} 1
 weft_apiserver_requests_total{resource="pods/status",verb="patch"} 6
+weft_attach_failures_total 1
 weft_build_info{version="v0"} 1
 weft_cache_age_seconds 1.5
 weft_cni_duration_seconds_sum{plugin="",verb="ADD"} 0.03
@@ -109,7 +111,7 @@ weft_status_writes_total{outcome="written"} 5`), "\n")
 func TestNothingKnownYet(t *testing.T) {
 	never := Sources{CacheAge: func() (time.Duration, bool) { return 0, false }}
 	for _, line := range append(own(t, pedantic(Sources{})), own(t, pedantic(never))...) {
-		if !strings.HasPrefix(line, "weft_lane_wait_seconds") && !strings.HasPrefix(line, "weft_build_info") {
+		if !strings.HasPrefix(line, "weft_lane_wait_seconds") && !strings.HasPrefix(line, "weft_build_info") && line != "weft_attach_failures_total 0" {
 			t.Error(line)
 		}
 	}
