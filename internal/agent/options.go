@@ -22,9 +22,12 @@ func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {
 		Records:        a.observer,
 		PodState:       pods.State,
 		Requested:      pods.Requested,
+		Unreported:     pods.Unreported,
 		Emit:           pods.Emit,
 		ResultsDir:     applier.DefaultResultsDir,
 		DisableHotPlug: !a.cfg.CNI.HotPlug,
+
+		CleanOnlyAdopted: !a.cfg.CNI.OrphanCleanup,
 	}
 }
 

@@ -79,6 +79,7 @@ func rules() []rule {
 		{DHCPFailed, `DHCP daemon|DHCP\.Allocate`, "check that the dhcp plugin's daemon runs on the node and that a DHCP server serves the network"},
 		{MTUTooLarge, `invalid MTU`, `lower "mtu" in the NetworkAttachmentDefinition, or raise the MTU of the node's interface`},
 		{InvalidNetworks, `^InvalidNetworks:`, "correct the annotation or NetworkAttachmentDefinition that the error names; weft lint -f FILE shows the line"},
+		{NotAttached, `^NetworksNotAttached:`, "recreate the pod; on new nodes, the Helm value startupTaint.enabled=true and its taint prevent this"},
 		{NotAttached, `^HotPlugDisabled:`, "recreate the pod, or enable hot-plug with the Helm value upkeep.hotPlug=true"},
 	}
 }

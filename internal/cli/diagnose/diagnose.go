@@ -74,7 +74,7 @@ func Pod(ctx context.Context, api cluster.Finder, object rest.Object) (*Diagnosi
 		d.State = "has all the networks it requests"
 	default:
 		d.State = "has started without some of its networks"
-		d.Failure = cmp.Or(d.lastFailure(ctx, api, &pod, "HotPlugDisabled", "NoNetworkFound", "InvalidNetworks", "FailedAddInterface", "AddressPoolFull"), &Failure{
+		d.Failure = cmp.Or(d.lastFailure(ctx, api, &pod, "HotPlugDisabled", "NetworksNotAttached", "NoNetworkFound", "InvalidNetworks", "FailedAddInterface", "AddressPoolFull"), &Failure{
 			Cause: NotAttached, Message: networks.Problem,
 			Remedy: "recreate the pod; it may have started before Weft was active on the node, or its annotation was changed later",
 		})

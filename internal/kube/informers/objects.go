@@ -23,6 +23,7 @@ type Pod struct {
 	ResourceVersion      string
 	// Annotations holds only KeptAnnotations.
 	Annotations map[string]string
+	IP          string // the primary address; empty while the pod has no sandbox
 	HostNetwork bool
 	Terminal    bool // Succeeded or Failed
 	Deleting    bool
@@ -112,6 +113,7 @@ func trimPod(p *corev1.Pod) *Pod {
 	return &Pod{
 		Namespace: unique.Make(p.Namespace).Value(), Name: p.Name, UID: string(p.UID), ResourceVersion: p.ResourceVersion,
 		Annotations: pick(p.Annotations, KeptAnnotations()...), annotated: len(p.Annotations) > 0,
+		IP:          sandboxIP(p),
 		HostNetwork: p.Spec.HostNetwork,
 		Terminal:    p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed,
 		Deleting:    p.DeletionTimestamp != nil,
@@ -120,6 +122,16 @@ func trimPod(p *corev1.Pod) *Pod {
 
 		MigrationTarget: metav1.HasLabel(p.ObjectMeta, "kubevirt.io/migrationJobUID"),
 	}
+}
+
+// sandboxIP ignores an address that remains from an earlier sandbox.
+func sandboxIP(p *corev1.Pod) string {
+	for _, c := range p.Status.Conditions {
+		if c.Type == corev1.PodReadyToStartContainers && c.Status == corev1.ConditionFalse {
+			return ""
+		}
+	}
+	return p.Status.PodIP
 }
 
 func claims(p *corev1.Pod) []byte {

@@ -12,12 +12,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
@@ -51,6 +53,22 @@ func (p Pods) Requested(pod planner.PodRef) (applier.Request, bool) {
 	}
 	// virt-controller can drop SR-IOV networks from a launcher's annotation while the VM uses them.
 	return applier.Request{Networks: row.Annotations[plan.NetworksAnnotation], KeepPCI: row.Launcher}, true
+}
+
+// Unreported implements applier.Options.Unreported. A network-status without the pod's address remains
+// from an earlier sandbox, or was copied from another pod.
+func (p Pods) Unreported() []applier.UnreportedPod {
+	var all []applier.UnreportedPod
+	for _, row := range p.Cluster.Pods() {
+		if row.IP == "" || row.HostNetwork || row.Terminal || row.Deleting || strings.Contains(row.Annotations[plan.StatusAnnotation], `"`+row.IP+`"`) {
+			continue
+		}
+		ownPrimary := row.Annotations[plan.DefaultNetworkAnnotation] != ""
+		if elements, _, err := selection.Lenient(row.Annotations[plan.NetworksAnnotation]); ownPrimary || err != nil || len(elements) > 0 {
+			all = append(all, applier.UnreportedPod{PodRef: planner.PodRef(row.Ref()), RuntimeUID: ForPlan(row).RuntimeUID(), OwnPrimary: ownPrimary})
+		}
+	}
+	return all
 }
 
 // Status implements podstatus.Pods.
