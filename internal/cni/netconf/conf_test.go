@@ -16,6 +16,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 func TestDefaults(t *testing.T) {
@@ -71,7 +72,7 @@ const everyKey = `{"cniVersion":"1.1.0","cniVersions":["1.0.0","1.1.0"],"name":"
 	"namespaceIsolation":true,"globalNamespaces":"x, y,","systemNamespaces":[],"multusNamespace":"mns","readinessindicatorfile":"/r",
 	"retryDeleteOnError":true,"auxiliaryCNIChainName":"aux","logFile":"/l","logLevel":"DEBUG","logToStderr":false,
 	"logOptions":{"maxAge":1,"maxSize":2,"maxBackups":3,"compress":false},"agentSocket":"/a","manifests":"/m","stateDir":"/s",
-	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"strict":true,"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
+	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"strict":true,"forbiddenRequests":["mac"],"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
 
 func TestEveryKey(t *testing.T) {
 	got, warnings, err := netconf.Parse([]byte(everyKey))
@@ -86,7 +87,7 @@ func TestEveryKey(t *testing.T) {
 		RuntimeConfig: map[string]json.RawMessage{"portMappings": json.RawMessage(`[{"hostPort":1.0}]`)},
 		Log:           netconf.Log{File: "/l", Level: "debug", MaxAge: 1, MaxSize: 2, MaxBackups: 3},
 		AgentSocket:   "/a", AgentSocketSet: true, Manifests: "/m", StateDir: "/s", Timeout: 90*time.Second + 500*time.Millisecond,
-		DelegateLimit: 3, ConcurrentPlugins: []string{"macvlan"}, Strict: true, KubeletDir: "/kl", KubeletDirSet: true, DevicePluginDir: "/dp", DeviceInfoDir: "/di", PrimaryConf: "/p",
+		DelegateLimit: 3, ConcurrentPlugins: []string{"macvlan"}, Strict: true, ForbiddenRequests: []tenant.Request{tenant.MAC}, KubeletDir: "/kl", KubeletDirSet: true, DevicePluginDir: "/dp", DeviceInfoDir: "/di", PrimaryConf: "/p",
 		PrevResult:       json.RawMessage(`{"cniVersion":"1.1.0"}`),
 		ValidAttachments: []netconf.ValidAttachment{{ContainerID: "c", IfName: "eth0"}},
 		Raw:              []byte(everyKey),

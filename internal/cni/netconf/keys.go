@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 // Key documents one key of Weft's CNI configuration.
@@ -125,6 +126,7 @@ func weftFields() []field {
 		{Key{"delegateLimit", "(soft limit: 64, or 2 × CPUs if more)", "CNI calls that may run plugins at once on the node. By default a call proceeds anyway after waiting 1 s; an explicit value is a hard limit. A quarter of the slots, at least one, is reserved for DEL"}, setDelegateLimit},
 		{Key{"concurrentPlugins", "", "plugin types that may run at the same time for one pod's secondary networks, which the CNI specification does not allow"}, setConcurrentPlugins},
 		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification, a resourceName without devices, and CHECK of a secondary network or an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
+		{Key{"forbiddenRequests", "", "what no pod may request: a list of ips, mac, cni-args, default-route and default-network"}, setForbiddenRequests},
 		{Key{"kubeletDir", defaultKubeletDir, "the kubelet's root directory"}, setKubeletDir},
 		{Key{"devicePluginDir", "(device-plugins in kubeletDir)", "directory with the kubelet's device checkpoint"}, path(func(c *Conf) *string { return &c.DevicePluginDir })},
 		{Key{"deviceInfoDir", defaultDeviceInfoDir, "directory for device-info files"}, path(func(c *Conf) *string { return &c.DeviceInfoDir })},
@@ -377,6 +379,14 @@ func setConcurrentPlugins(c *Conf, raw json.RawMessage) error {
 	}
 	c.ConcurrentPlugins = types
 	return nil
+}
+
+func setForbiddenRequests(c *Conf, raw json.RawMessage) error {
+	names, err := Strings(raw)
+	if err == nil {
+		c.ForbiddenRequests, err = tenant.ParseRequests(names)
+	}
+	return err
 }
 
 // nonNegative decodes an integer that is zero or greater.

@@ -44,10 +44,13 @@ func TestForbiddenRequestsAreRefused(t *testing.T) {
 	} {
 		t.Run(c.field, func(t *testing.T) {
 			mustPlan(t, c.pod)
-			byNAD := c.pod
+			byNAD, byCluster := c.pod, c.pod
 			byNAD.rules = map[string]string{tenant.ForbiddenAnnotation: c.forbidden}
 			_, err := byNAD.make(t)
 			wantError(t, err, cnierr.Config, c.field+":", "default/neta forbids "+c.forbidden)
+			byCluster.conf = `"forbiddenRequests":["` + c.forbidden + `"],` + delegatesPA
+			_, err = byCluster.make(t)
+			wantError(t, err, cnierr.Config, c.field+":", "forbiddenRequests forbids "+c.forbidden)
 		})
 	}
 	plain := element(`"interface":"data","cni-args":{}`)
