@@ -14,8 +14,8 @@ import (
 )
 
 const usage = `weft-operator creates each node's network driver configuration from the cluster configurations
-that select it. It can also reclaim IP addresses, and run an admission webhook that rejects
-invalid NADs and configurations. Replicas elect one leader.
+that select it. It can also reclaim IP addresses, publish secondary addresses in Services, and run
+an admission webhook that rejects invalid NADs and configurations. Replicas elect one leader.
 
   weft-operator [flags]           run until SIGTERM
 
@@ -31,6 +31,7 @@ Flags:
                            export the usage of address pools
   --deleted-node-delay TIME
                            how long a Node must be deleted before its addresses are reclaimed (10m)
+  --enable-services        write the EndpointSlices of Services on secondary networks
   --kubeconfig FILE        use this kubeconfig instead of the pod's service account
   --namespace NAME         namespace of the Lease and of the webhook's Secret and Service
                            (POD_NAMESPACE, else kube-system)
@@ -77,6 +78,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.SetOutput(io.Discard)
 	flags.Usage = func() {}
 	flags.BoolVar(&c.IPAM, "enable-ipam", false, "")
+	flags.BoolVar(&c.Services, "enable-services", false, "")
 	for _, name := range []string{"enable-network-driver", "enable-cilium-network-driver"} {
 		flags.BoolVar(&c.NetworkDriver, name, false, "")
 	}

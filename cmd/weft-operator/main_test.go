@@ -68,7 +68,7 @@ func TestUsage(t *testing.T) {
 		switch f.DefValue {
 		case "", "false", "here":
 		default:
-			if want := strings.TrimSuffix(strings.ToLower(f.DefValue), "0m0s"); !strings.Contains(usage, "("+want+")") {
+			if want := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(strings.ToLower(f.DefValue)); !strings.Contains(usage, "("+want+")") {
 				t.Errorf("--%s: the help has no (%s)", f.Name, want)
 			}
 		}

@@ -21,6 +21,7 @@ type Config struct {
 	Kubeconfig     string // path; "" uses the pod's service account
 	Namespace      string // of the lease, and of the webhook's Secret and Service
 	NetworkDriver  bool
+	Services       bool
 	IPAM           bool
 	MetricsAddress string // serves metrics and health; "" disables them
 	PProf          bool

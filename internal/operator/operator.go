@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package operator wires up weft-operator: leader election, the config controller, address
-// reclamation, the admission webhook and the metrics server.
+// reclamation, Service endpoints, the admission webhook and the metrics server.
 //
 // A disabled component is not started and needs no RBAC permissions. The process exits when it loses
 // the lease. On shutdown it releases the lease after its last request.
@@ -32,6 +32,7 @@ import (
 	"github.com/weftnet/weft/internal/health"
 	"github.com/weftnet/weft/internal/operator/addresses"
 	"github.com/weftnet/weft/internal/operator/controller"
+	"github.com/weftnet/weft/internal/operator/endpoints"
 	"github.com/weftnet/weft/internal/operator/metrics"
 	"github.com/weftnet/weft/internal/operator/webhook"
 )
@@ -81,14 +82,14 @@ func connect(kubeconfig string) (*rest.Config, error) {
 func (o *Operator) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(context.Context) error { <-ctx.Done(); return nil }
-	if o.cfg.NetworkDriver || o.cfg.IPAM || o.cfg.Webhook.Enabled {
+	if o.cfg.NetworkDriver || o.cfg.IPAM || o.cfg.Services || o.cfg.Webhook.Enabled {
 		m, err := o.manager()
 		if err != nil {
 			return err
 		}
 		run = m.Start
 	} else {
-		o.log.InfoContext(ctx, "nothing to do; pass --enable-network-driver, --enable-ipam or --webhook")
+		o.log.InfoContext(ctx, "nothing to do; pass --enable-network-driver, --enable-ipam, --enable-services or --webhook")
 	}
 	if o.cfg.MetricsAddress != "" {
 		server := health.New(health.Options{Address: o.cfg.MetricsAddress, Metrics: o.metrics.Handler(), Ready: o.isReady, PProf: o.cfg.PProf}, o.log.With("part", "health"))
@@ -158,6 +159,14 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 			Conn: o.conn, Elected: m.Elected(), Interval: o.cfg.PollInterval, NodeGrace: o.cfg.DeletedNodeDelay,
 			Metrics: o.metrics, Log: o.log.With("part", "ipam"),
 		})
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, c)
+		o.ready = append(o.ready, c.SyncError)
+	}
+	if o.cfg.Services {
+		c, err := endpoints.New(endpoints.Config{Conn: o.conn, Elected: m.Elected(), Leases: o.cfg.IPAM, Log: o.log.With("part", "services")})
 		if err != nil {
 			return nil, err
 		}

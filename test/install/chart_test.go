@@ -42,6 +42,10 @@ func TestSameObjects(t *testing.T) {
 			set{"uninstall.enabled": true, "networkDriver.enabled": true, "agent.updateStrategy.type": "OnDelete"},
 			[]string{"", "operator", driver, upkeep, "component:withdraw"},
 		},
+		"Services": {
+			set{"services.enabled": true, "networkDriver.enabled": true},
+			[]string{"", "operator", "component:services", driver},
+		},
 		"IPAM": {
 			set{"ipam.enabled": true, "ipam.installClaimCRD": false, "networkDriver.enabled": true, "operator.webhook.pods": true},
 			[]string{"", "operator", pods, "component:ipam", driver},

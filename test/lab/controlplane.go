@@ -271,6 +271,13 @@ func (cp *ControlPlane) startControllers(context.Context) error {
 	})...)
 }
 
+// StartEndpointSlices starts Kubernetes' EndpointSlice controller, and no other, in a control plane
+// without nodes. Its request rate is the operator's default.
+func (cp *ControlPlane) StartEndpointSlices() error {
+	return cp.start(ControllerManager, "--kubeconfig="+cp.pki("inside.kubeconfig"), "--leader-elect=false", "--secure-port=0",
+		"--controllers=endpointslice-controller", "--kube-api-qps=100", "--kube-api-burst=200")
+}
+
 // StartScheduling starts the scheduler and the ResourceClaim controller, and no other controller, in a
 // control plane without nodes. It does nothing if they are already running.
 func (cp *ControlPlane) StartScheduling() error {

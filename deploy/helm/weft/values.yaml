@@ -44,6 +44,10 @@ ipam:
   # Node's machine is always off, as with a cloud provider's node controller.
   deletedNodeDelay: 10m
 
+# DNS names and Services on secondary networks; see docs/guides/services.md.
+services:
+  enabled: false
+
 # KubeVirt support: disabled, report (one VMINetworkReport per VM), observe (metrics only) or
 # publish (writes the VMI's status, which an unmodified KubeVirt reverts).
 vmi:
@@ -99,7 +103,8 @@ agent:
     port: 443
 
 operator:
-  # auto follows networkDriver.enabled and ipam.enabled. Without these, the operator runs only the webhook.
+  # auto follows networkDriver.enabled, ipam.enabled and services.enabled. Without these, the
+  # operator runs only the webhook.
   enabled: auto
   replicas: 2
   # Memory limit in MiB.

@@ -1,5 +1,13 @@
 {{- if include "weft.operator" . -}}
 {{ include "weft.file" (list . "operator/rbac.yaml") }}
+{{- if (.Values.services).enabled }}
+---
+{{ include "weft.file" (list . "services/rbac.yaml") }}
+{{- if .Values.admissionPolicy.enabled }}
+---
+{{ include "weft.file" (list . "services/policy.yaml") }}
+{{- end }}
+{{- end }}
 {{- range $text := splitList "\n---\n" (include "weft.file" (list $ "operator/deployment.yaml")) }}
 ---
   {{- $object := fromYaml $text }}
@@ -16,6 +24,9 @@
       {{- if ne $delay "10m" }}
         {{- $_ := set $container "command" (append $container.command (print "--deleted-node-delay=" $delay)) }}
       {{- end }}
+    {{- end }}
+    {{- if ($.Values.services).enabled }}
+      {{- $_ := set $container "command" (concat (list (first $container.command) "--enable-services") (rest $container.command)) }}
     {{- end }}
     {{- with $.Values.operator }}
       {{- if not .webhook.enabled }}

@@ -1,0 +1,114 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/test/lab"
+)
+
+// BenchmarkServices grows one namespace to 1,000 and then 10,000 pods, with a Service for each 20. At
+// both sizes it counts the writes of a restart, of idling and of a readiness change, and times that
+// change beside kube-controller-manager's for an ordinary Service with the same pods.
+func BenchmarkServices(b *testing.B) {
+	const podsPerService, changes = 20, 50
+	r := newServicesRig(b)
+	r.must(lab.Cluster(b).StartEndpointSlices())
+	twin := r.service("twin")
+	twin.Annotations, twin.Spec.Selector = nil, map[string]string{"app": "app-0"}
+	r.create(twin)
+	subject := r.pod("app-0", "subject", "10.1.255.1", "True")
+	for b.Loop() {
+		have := 0
+		for _, pods := range []int{1000, 10000} {
+			everyNode(pods-have, func(i int) {
+				i += have
+				app := fmt.Sprint("app-", i/podsPerService)
+				r.pod(app, fmt.Sprint("pod-", i), fmt.Sprintf("10.1.%d.%d", i/250, 1+i%250), "True")
+				if i%podsPerService == 0 {
+					r.create(r.service(app))
+				}
+			})
+			have = pods
+			report := func(value float64, unit string) { b.ReportMetric(value, fmt.Sprint(unit, "@", pods)) }
+
+			o := operate(b, "--enable-services", "--leader-election=false")
+			o.ready()
+			for last := -1.0; last != r.sliceWrites(); pause(b, 5*time.Second) {
+				last = r.sliceWrites()
+			}
+			report(float64(o.anonymous())/1024, "first-RssAnon-MiB")
+			o.end(syscall.SIGTERM)
+			before := r.sliceWrites()
+			o = operate(b, "--enable-services", "--leader-election=false")
+			o.ready()
+			pause(b, 10*time.Second)
+			report(r.sliceWrites()-before, "steady-writes")
+
+			before = r.sliceWrites()
+			took := r.timeReadiness(subject, changes)
+			report((r.sliceWrites()-before)/(2*changes), "writes-per-change") // both controllers write
+			for service, unit := range map[string]string{"app-0": "weft-p50-ms", "twin": "kube-p50-ms"} {
+				slices.Sort(took[service])
+				report(float64(took[service][changes/2].Microseconds())/1000, unit)
+			}
+			report(float64(o.anonymous())/1024, "RssAnon-MiB")
+			o.end(syscall.SIGTERM)
+		}
+	}
+}
+
+// sliceWrites returns the API server's count of requests that write EndpointSlices.
+func (r *servicesRig) sliceWrites() (sum float64) {
+	r.t.Helper()
+	text, err := r.kube.CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(r.t.Context())
+	r.must(err)
+	for line := range strings.Lines(string(text)) {
+		write := strings.Contains(line, `verb="POST"`) || strings.Contains(line, `verb="PUT"`) || strings.Contains(line, `verb="DELETE"`)
+		if write && strings.HasPrefix(line, "apiserver_request_total{") && strings.Contains(line, `resource="endpointslices"`) {
+			n, err := strconv.ParseFloat(strings.Fields(line)[1], 64)
+			r.must(err)
+			sum += n
+		}
+	}
+	return sum
+}
+
+// timeReadiness flips a ready pod's readiness an even number of times, and returns how long each
+// Service's slice took to follow.
+func (r *servicesRig) timeReadiness(pod *corev1.Pod, changes int) map[string][]time.Duration {
+	r.t.Helper()
+	options := metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + " in (app-0,twin)"}
+	list, err := r.kube.DiscoveryV1().EndpointSlices(r.ns).List(r.t.Context(), options)
+	r.must(err)
+	options.ResourceVersion = list.ResourceVersion
+	watcher, err := r.kube.DiscoveryV1().EndpointSlices(r.ns).Watch(r.t.Context(), options)
+	r.must(err)
+	defer watcher.Stop()
+	took := map[string][]time.Duration{}
+	for i := range changes {
+		began := time.Now()
+		pod = r.setStatus(pod, corev1.PodRunning, []corev1.ConditionStatus{"False", "True"}[i%2])
+		for len(took["app-0"]) == i || len(took["twin"]) == i {
+			slice, ok := (<-watcher.ResultChan()).Object.(*discoveryv1.EndpointSlice)
+			if !ok {
+				r.t.Fatal("the watch ended")
+			}
+			service := slice.Labels[discoveryv1.LabelServiceName]
+			took[service] = append(took[service], time.Since(began))
+		}
+	}
+	return took
+}
