@@ -49,6 +49,14 @@ groups:
           summary: Another program keeps changing Weft's conflist on {{ $labels.instance }}.
           description: The agent restored it {{ $value | humanize }} times in 30 minutes. With Cilium, set cni.exclusive=false.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-get-only-the-primary-network
+      - alert: WeftPodsUnattached
+        expr: weft_unattached_pods > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} pods on {{ $labels.instance }} run without their networks.'
+          description: They started before Weft and have a NetworksNotAttached event. Recreate them.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-get-only-the-primary-network
       - alert: WeftStatusLate
         expr: weft_reconcile_lag_seconds > 60
         for: 5m

@@ -213,7 +213,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		g.goBack(a.machines)
 	}
 	if a.cfg.CNI.Enabled {
-		if a.cfg.CNI.OrphanCleanup {
+		if a.cfg.CNI.OrphanCleanup || a.cfg.CNI.HotPlug {
 			g.goFront(task{"orphans", a.applier.RunCleanup})
 		}
 		g.goFront(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together

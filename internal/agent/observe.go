@@ -25,6 +25,7 @@ func (a *Agent) metricSources() metrics.Sources {
 		StatusWrites: a.reconciler.Writes,
 		Orphans:      a.applier.CleanupCounts,
 		Plugs:        a.applier.HotPlugCounts,
+		Unattached:   a.applier.UnattachedPods,
 		APIRequests:  a.cluster.Requests,
 		Published:    func() bool { return a.publisher.Status().Published },
 		Restored:     func() uint64 { return a.publisher.Status().Restored },

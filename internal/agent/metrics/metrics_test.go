@@ -29,6 +29,7 @@ func sources() Sources {
 		Reconcile:    func() (int, time.Duration) { return 2, 7 * time.Second },
 		Orphans:      func() map[string]uint64 { return map[string]uint64{"done": 2} },
 		Plugs:        func() map[string]uint64 { return map[string]uint64{"failed": 3} },
+		Unattached:   func() int { return 6 },
 		StatusWrites: func() map[string]uint64 { return map[string]uint64{"written": 5, "failed": 1} },
 		APIRequests:  func() map[string]uint64 { return map[string]uint64{"patch pods/status": 6, "watch pods": 1} },
 		Published:    func() bool { return true },
@@ -93,7 +94,8 @@ weft_reconcile_pending 2
 weft_records{state="done"} 3
 weft_records{state="half-done"} 1
 weft_status_writes_total{outcome="failed"} 1
-weft_status_writes_total{outcome="written"} 5`), "\n")
+weft_status_writes_total{outcome="written"} 5
+weft_unattached_pods 6`), "\n")
 	if d := cmp.Diff(want, own(t, m)); d != "" {
 		t.Error(d)
 	}

@@ -27,6 +27,8 @@ type Sources struct {
 	Orphans func() map[string]uint64
 	// Plugs counts hot-plug attempts by outcome.
 	Plugs func() map[string]uint64
+	// Unattached counts the pods that run without the networks they request.
+	Unattached func() int
 	// APIRequests counts API requests by "verb resource".
 	APIRequests func() map[string]uint64
 	// Published reports whether the conflist is in place, and Restored how often it was restored.
@@ -54,6 +56,7 @@ func newReader(src Sources) *reader {
 		{"weft_status_writes_total", "Writes of network-status.", []string{"outcome"}},
 		{"weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", []string{"outcome"}},
 		{"weft_hotplug_total", "Number of attempts to apply a changed networks annotation to a running pod.", []string{"outcome"}},
+		{"weft_unattached_pods", "Running pods that request networks and that neither Weft nor Multus attached.", nil},
 		{"weft_apiserver_requests_total", "Requests to the API server.", []string{"verb", "resource"}},
 		{"weft_conf_published", "1 when the node's CNI configuration is published.", nil},
 		{"weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.", nil},
@@ -100,6 +103,9 @@ func (r *reader) Collect(ch chan<- prometheus.Metric) {
 	}
 	if r.src.Plugs != nil {
 		each(r.src.Plugs(), func(outcome string, n uint64) { counter("weft_hotplug_total", n, outcome) })
+	}
+	if r.src.Unattached != nil {
+		gauge("weft_unattached_pods", float64(r.src.Unattached()))
 	}
 	if r.src.APIRequests != nil {
 		each(r.src.APIRequests(), func(request string, n uint64) {
