@@ -71,6 +71,7 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 		return nil, err
 	}
 	files["docs/reference/configuration.md"] = configuration()
+	files["docs/reference/lint-rules.md"] = rules()
 	if files[vmStatusFile], err = vmStatus(); err != nil {
 		return nil, err
 	}

@@ -35,7 +35,8 @@ func newExplain(getenv func(string) string) *cobra.Command {
 shows the plan: each interface, with the reason for its network, name, configuration, device and routes.
 On the pod's node it queries the agent; elsewhere, or with --kubeconfig or --conf, the API server.
 
-With -f it plans the pods in manifests, without a cluster. A Deployment's pod is named deployment.NAME.
+With -f it plans the pods in manifests, without a cluster. A Deployment's pod is named deployment.NAME,
+and -n is also the namespace of objects that name none.
 
 Explain node shows what prevents a node from attaching pods.
 Explain vmi shows the source of each value in a VM's status.interfaces.
@@ -54,6 +55,7 @@ Exit codes: 0 no failure, 1 a failure was found, 2 invalid usage.`,
 	o.flags(cmd)
 	o.namespaceFlag(cmd, &o.namespace)
 	inspectFlags(cmd, &o.files, &o.conf, &o.output)
+	cmd.Flags().Lookup("output").Usage = "table, wide, json, yaml, jsonpath=TEMPLATE or go-template=TEMPLATE"
 	cmd.Flags().StringVar(&o.binDir, "bin-dir", "", "check that the plugins exist in these directories, separated by colons")
 	return cmd
 }
@@ -82,6 +84,12 @@ func (o *explainOptions) complete(cmd *cobra.Command, args []string, prefix stri
 }
 
 func (o *explainOptions) run(cmd *cobra.Command, args []string) error {
+	if _, err := output.NewPrinter(o.output); err != nil {
+		return err
+	}
+	if o.output == "name" {
+		return cli.Usagef("explain does not support -o name")
+	}
 	if len(args) == 0 {
 		return o.explainFiles(cmd, "")
 	}
@@ -105,12 +113,6 @@ func (o *explainOptions) run(cmd *cobra.Command, args []string) error {
 
 // live explains an object of the cluster.
 func (o *explainOptions) live(cmd *cobra.Command, kind, target string) error {
-	if _, err := output.NewPrinter(o.output); err != nil {
-		return err
-	}
-	if o.output == "name" {
-		return cli.Usagef("explain does not support -o name")
-	}
 	if kind == "node" {
 		return o.node(cmd, target)
 	}
@@ -169,7 +171,7 @@ func (o *explainOptions) node(cmd *cobra.Command, name string) error {
 		defer agent.Close()
 		if state, err = agent.Node(ctx); err != nil {
 			state = nil
-			fmt.Fprintf(cmd.ErrOrStderr(), "weft: %v\n", err)
+			fmt.Fprintf(output.Text(cmd.ErrOrStderr()), "weft: %v\n", err)
 		}
 	}
 	c := doctor.ExplainNode(ctx, name, state, nil)

@@ -4,24 +4,29 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 func newLint() *cobra.Command {
-	var files []string
+	var files, ignore []string
 	var conf, output string
 	cmd := &cobra.Command{
 		Use:   "lint -f FILE…",
 		Short: "Check manifests and CNI configurations for mistakes",
 		Long: `Lint checks pods, workloads, NetworkAttachmentDefinitions, CNI configurations (*.conf,
 *.conflist), network driver configurations and claim parameters. It reports each finding with
-its file and line, and counts the objects it skipped.
+its file, line and rule, and counts the objects it skipped. To suppress a warning for one object,
+list the rule in its annotation ` + rule.IgnoreAnnotation + `.
 
 Pass pods together with the networks they request. A workload is checked as one pod named
 KIND.NAME, such as deployment.web. Each file or stream may be up to 1 GiB.
@@ -29,20 +34,49 @@ KIND.NAME, such as deployment.web. Each file or stream may be up to 1 GiB.
 Exit codes: 0 no errors (warnings are allowed), 1 errors found, 2 invalid usage or unreadable input.`,
 		Example: `  weft lint -f examples/demo
   weft lint -f networks.yaml -f pods.yaml --conf 00-multus.conf
+  weft lint -f examples/demo -n shop --ignore node-local-ipam
   weft lint -f examples/demo -o json`,
 		Args: noArgs(": files and directories are named with -f"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			w, err := load(cmd, files, conf, output)
+			ids, err := ruleIDs(ignore)
+			if err = cmp.Or(outputs(output), err); err != nil {
+				return err
+			}
+			w, err := load(cmd, files, conf)
 			if err != nil {
 				return err
 			}
-			r := w.Lint(cmd.Context())
+			r := w.Lint(cmd.Context(), ids...)
 			fmt.Fprintf(cmd.ErrOrStderr(), "weft: %s\n", r.Summary())
 			return unread(w, write(cmd.OutOrStdout(), output, r, r.WriteTable, len(r.Faults) > 0))
 		},
 	}
 	inspectFlags(cmd, &files, &conf, &output)
+	manifestNamespaceFlag(cmd)
+	cmd.Flags().StringSliceVar(&ignore, "ignore", nil, "omit the findings of this `rule`; may be repeated or a comma-separated list")
+	completeFlag(cmd, "ignore", func(*cobra.Command) (ids []string) {
+		for _, r := range rule.All() {
+			ids = append(ids, string(r.ID))
+		}
+		return ids
+	})
 	return cmd
+}
+
+func ruleIDs(names []string) (ids []rule.ID, err error) {
+	for _, name := range names {
+		r, ok := rule.Lookup(rule.ID(strings.TrimSpace(name)))
+		if !ok {
+			return nil, cli.Usagef("--ignore: %q is not a rule; a finding ends with its rule in brackets", name)
+		}
+		ids = append(ids, r.ID)
+	}
+	return ids, nil
+}
+
+// manifestNamespaceFlag adds -n to a command that reads only files.
+func manifestNamespaceFlag(cmd *cobra.Command) {
+	cmd.Flags().StringP("namespace", "n", "", `namespace of objects that name none (default "default")`)
 }
 
 func inspectFlags(cmd *cobra.Command, files *[]string, conf, output *string) {
@@ -61,11 +95,14 @@ func inputFlags(cmd *cobra.Command, paths *[]string) {
 	})
 }
 
-// inputOptions returns the values of inputFlags.
+// inputOptions returns the values of inputFlags and -n.
 func inputOptions(cmd *cobra.Command, paths []string) (input.Options, error) {
 	recursive, err := cmd.Flags().GetBool("recursive")
 	o := input.Options{Paths: paths, Recursive: recursive, Kustomize: cmd.Flags().Changed("kustomize"), Stdin: cmd.InOrStdin()}
-	switch {
+	o.Namespace = cmd.Flag("namespace").Value.String()
+	switch invalid := selection.Namespace(o.Namespace); {
+	case o.Namespace != "" && invalid != nil:
+		err = cli.Usagef("-n %q %w", o.Namespace, invalid)
 	case len(paths) == 0:
 		err = cli.Usagef("no input; name files or directories with -f, or a kustomization with -k")
 	case o.Kustomize && (recursive || cmd.Flags().Changed("filename")):
@@ -74,12 +111,9 @@ func inputOptions(cmd *cobra.Command, paths []string) (input.Options, error) {
 	return o, err
 }
 
-func load(cmd *cobra.Command, files []string, conf, output string) (*analyze.World, error) {
+func load(cmd *cobra.Command, files []string, conf string) (*analyze.World, error) {
 	in, err := inputOptions(cmd, files)
 	if err != nil {
-		return nil, err
-	}
-	if err := outputs(output); err != nil {
 		return nil, err
 	}
 	w, err := analyze.Load(cmd.Context(), in, conf)
@@ -99,7 +133,7 @@ func unread(w *analyze.World, err error) error {
 
 // explainFiles explains one pod (namespace/name) of the manifests, or all if pod is empty.
 func (o *explainOptions) explainFiles(cmd *cobra.Command, pod string) error {
-	w, err := load(cmd, o.files, o.conf, o.output)
+	w, err := load(cmd, o.files, o.conf)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/sandbox"
 )
 
@@ -87,6 +88,7 @@ Exit codes: 0 success, 1 a pod or probe failed, 2 invalid usage.`,
 	}
 	flags := cmd.Flags()
 	inputFlags(cmd, &paths)
+	manifestNamespaceFlag(cmd)
 	flags.StringVarP(&output, "output", "o", "table", "table or json")
 	flags.BoolVar(&opts.Keep, "keep", false, "leave the pods running in the background, until weft sandbox down")
 	flags.StringVar(&opts.Cut, "cut", "", "set this link of the simulated host down before the probes")
@@ -140,9 +142,9 @@ func newSandboxInside() *cobra.Command {
 	}
 }
 
-func show(w io.Writer, output string, r *sandbox.Report) error {
-	if output == "json" {
-		encoder := json.NewEncoder(w)
+func show(w io.Writer, format string, r *sandbox.Report) error {
+	if format == "json" {
+		encoder := json.NewEncoder(output.JSON(w))
 		encoder.SetIndent("", "  ")
 		if err := encoder.Encode(r); err != nil {
 			return fmt.Errorf("write report: %w", err)

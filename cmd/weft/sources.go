@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -104,7 +105,7 @@ func (s *sources) instead(cmd *cobra.Command, query func(*debug.Client) error) (
 		return true, err
 	}
 	if s.socket == "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "weft: %v; using the API server instead\n", err)
+		fmt.Fprintf(output.Text(cmd.ErrOrStderr()), "weft: %v; using the API server instead\n", err)
 		return false, nil
 	}
 	return true, err

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -32,6 +33,7 @@ const teardownTimeout = time.Minute
 // request is the parent's message to the child.
 type request struct {
 	Dir       string        `json:"dir"` // holds the CNI configurations; may be empty
+	Namespace string        `json:"namespace,omitempty"`
 	Manifests []input.File  `json:"manifests"`
 	Errors    []string      `json:"errors"` // from reading the input
 	BinDirs   []string      `json:"binDirs"`
@@ -58,6 +60,7 @@ const (
 // Inside is the main function of the child that Run starts. It tears the sandbox down when ctx is
 // cancelled, and returns the exit code.
 func Inside(ctx context.Context, stderr io.Writer) int {
+	stderr = output.Text(stderr) // messages and plugins' logs quote the manifests
 	for fd := requestFD; fd <= logFD; fd++ {
 		unix.CloseOnExec(fd) // plugins must not inherit them
 	}

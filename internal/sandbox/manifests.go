@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
 
@@ -26,6 +27,7 @@ func (r *request) readInput(ctx context.Context, o input.Options, stderr io.Writ
 	if err != nil {
 		return err
 	}
+	r.Namespace = o.Namespace
 	if read.Unread != nil {
 		r.Errors = append(r.Errors, read.Unread.Error())
 	}
@@ -34,7 +36,7 @@ func (r *request) readInput(ctx context.Context, o input.Options, stderr io.Writ
 		case f.Format == input.Manifests:
 			r.Manifests = append(r.Manifests, f)
 		case f.Format != input.CNIConfig:
-			fmt.Fprintf(stderr, "warning: %s %s\n", f.Name, f.SkipReason())
+			fmt.Fprintf(output.Text(stderr), "warning: %s %s\n", f.Name, f.SkipReason())
 		case !f.InDir:
 			return fmt.Errorf("%s is a CNI configuration; pass its directory with -f", f.Name)
 		}
@@ -82,7 +84,7 @@ func writeManifests(set *manifests.Set) error {
 
 // loadManifests parses the request's manifests, reports their errors and stores the objects.
 func (i *inside) loadManifests() (*manifests.Set, error) {
-	set := &manifests.Set{}
+	set := &manifests.Set{Namespace: i.Namespace}
 	for _, f := range i.Manifests {
 		set.Add(f.Name, f.Data)
 	}

@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 )
 
@@ -116,6 +117,7 @@ func (r *Report) OK() bool {
 
 // WriteTable prints the interfaces, probes, errors and teardown result.
 func (r *Report) WriteTable(w io.Writer) error {
+	w = output.Text(w)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "POD\tINTERFACE\tNETWORK\tMAC\tADDRESSES\tSETUP TIME")
 	for _, p := range r.Pods {
@@ -176,7 +178,7 @@ func (r *Report) Kept() string {
 		}
 	}
 	fmt.Fprintf(&b, "Take it down with:\n  %s\n", r.Holder.down)
-	return b.String()
+	return output.Printable(b.String())
 }
 
 // writeRoutes prints the default routes on secondary interfaces.
@@ -201,7 +203,7 @@ func (r *Report) writeRoutes(b *strings.Builder) {
 func (r *Report) WriteEnd(w io.Writer) error {
 	var b strings.Builder
 	r.writeEnd(&b)
-	if _, err := io.WriteString(w, b.String()); err != nil {
+	if _, err := io.WriteString(output.Text(w), b.String()); err != nil {
 		return fmt.Errorf("write report: %w", err)
 	}
 	return nil

@@ -48,3 +48,24 @@ func TestStdinAndWarnings(t *testing.T) {
 		t.Errorf("exit code %d, stdout:\n%s", code, stdout)
 	}
 }
+
+func TestNamespaceFlagAppliesToObjectsWithoutOne(t *testing.T) {
+	needNamespaces(t, false)
+	dir := manifestDir(t, map[string]string{"a.yaml": bridgeNAD + podYAML("a", "core/net")})
+	if r := report(t, false, 0, "-f", dir, "-n", "core"); len(r.Pods) != 1 || r.Pods[0].Namespace != "core" {
+		t.Errorf("got %+v, want one pod in the namespace core", r.Pods)
+	}
+}
+
+func TestControlCharactersAreNotPrinted(t *testing.T) {
+	needNamespaces(t, false)
+	dir := manifestDir(t, map[string]string{"a.yaml": podYAML("a", "lan") + podYAML(`"b\e[2J"`, "lan") +
+		"---\napiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: lan}\n" +
+		`spec: {config: '{"cniVersion":"1.0.0","type":"macvlan","master":"e\u001b[2J\u009b"}'}`})
+	for _, format := range []string{"table", "json"} {
+		stdout, stderr, _ := run(t, command(t, false, "sandbox", "run", "-f", dir, "-o", format))
+		if strings.ContainsAny(stdout+stderr, "\x1b\u009b") || !strings.Contains(stderr, "e\ufffd[2J") {
+			t.Errorf("-o %s printed %q and %q, want the link's name without control characters", format, stdout, stderr)
+		}
+	}
+}

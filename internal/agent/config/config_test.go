@@ -135,16 +135,18 @@ func TestErrors(t *testing.T) {
 		text string
 		want []string
 	}{
-		"no YAML":          {"a: [", []string{"a.yaml: invalid YAML: line 1: did not find expected node content"}},
-		"a list":           {"- a", []string{"a.yaml:1: is a list; expected a mapping"}},
-		"two documents":    {"pprof: true\n---\npprof: false\n", []string{"a.yaml:2: must contain only one YAML document"}},
-		"an unknown key":   {"x: 1\ncni:\n  confdir: /x\n  \"a\\nb\": 1\n", []string{"a.yaml:1: x: unknown key", "a.yaml:3: cni.confdir: unknown key; did you mean cni.confDir?", "a.yaml:4: cni.a b: unknown key"}},
-		"a misplaced key":  {"confDir: /x\nlog: {Level: info}\nNamespaceIsolation: true", []string{"a.yaml:1: confDir: unknown key; did you mean cni.confDir?", "a.yaml:2: log.Level: unknown key; did you mean log.level?", "a.yaml:3: NamespaceIsolation: unknown key; did you mean cni.namespaceIsolation?"}},
-		"dotted":           {"cni.confDir: /x", []string{"a.yaml:1: cni.confDir: unknown key"}},
-		"twice":            {"pprof: true\npprof: false\n", []string{"a.yaml:2: pprof: duplicate key, first set on line 1"}},
-		"a numeric key":    {"1: 2", []string{"a.yaml:1: has a key that is the number 1; expected a string"}},
-		"an alias":         {"stateDir: &a /x\nsocketDir: *a", []string{"a.yaml:2: socketDir: is a YAML alias (not supported); expected a string"}},
-		"an endless alias": {"cni: &a\n  logOptions: *a", []string{"a.yaml:2: cni.logOptions: is a YAML alias (not supported)"}},
+		"no YAML":                 {"a: [", []string{"a.yaml: invalid YAML: line 1: did not find expected node content"}},
+		"a list":                  {"- a", []string{"a.yaml:1: is a list; expected a mapping"}},
+		"two documents":           {"pprof: true\n---\npprof: false\n", []string{"a.yaml:2: must contain only one YAML document"}},
+		"an unknown key":          {"x: 1\ncni:\n  confdir: /x\n  \"a\\nb\": 1\n", []string{"a.yaml:1: x: unknown key", "a.yaml:3: cni.confdir: unknown key; did you mean cni.confDir?", "a.yaml:4: cni.a b: unknown key"}},
+		"a misplaced key":         {"confDir: /x\nlog: {Level: info}\nNamespaceIsolation: true", []string{"a.yaml:1: confDir: unknown key; did you mean cni.confDir?", "a.yaml:2: log.Level: unknown key; did you mean log.level?", "a.yaml:3: NamespaceIsolation: unknown key; did you mean cni.namespaceIsolation?"}},
+		"dotted":                  {"cni.confDir: /x", []string{"a.yaml:1: cni.confDir: unknown key; write it nested, as cni: {confDir: …}"}},
+		"dotted, with a namesake": {"ipam.enabled: true", []string{"a.yaml:1: ipam.enabled: unknown key; write it nested, as ipam: {enabled: …}"}},
+		"wrong case":              {"ipam: {Enabled: true}", []string{"a.yaml:1: ipam.Enabled: unknown key; did you mean ipam.enabled?"}},
+		"twice":                   {"pprof: true\npprof: false\n", []string{"a.yaml:2: pprof: duplicate key, first set on line 1"}},
+		"a numeric key":           {"1: 2", []string{"a.yaml:1: has a key that is the number 1; expected a string"}},
+		"an alias":                {"stateDir: &a /x\nsocketDir: *a", []string{"a.yaml:2: socketDir: is a YAML alias (not supported); expected a string"}},
+		"an endless alias":        {"cni: &a\n  logOptions: *a", []string{"a.yaml:2: cni.logOptions: is a YAML alias (not supported)"}},
 		"wrong types": {
 			"nodeName: 7\npprof: \"true\"\nlog: info\ncni: {statusTimeout: 2, enabled: yes please, binDir: [/x]}",
 			[]string{

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -119,7 +120,7 @@ func (d *decoder) member(path string, key, value *yaml.Node) {
 		}
 		d.confMember(name, value)
 	default:
-		d.fail(key.Line, printable(path), "unknown key%s", d.hint(path))
+		d.fail(key.Line, printable(path), "unknown key%s", hint(path, strings.Contains(key.Value, ".")))
 	}
 }
 
@@ -141,24 +142,31 @@ func (d *decoder) confMember(name string, value *yaml.Node) {
 	d.config.origins["cni."+name] = d.place(value.Line)
 }
 
-// hint suggests a key for a misspelled or misplaced one.
-func (d *decoder) hint(path string) string {
-	section, name, nested := strings.Cut(path, ".")
-	if !nested {
-		section, name = "", path
-	}
+// hint suggests a key for a misspelled or misplaced one. dotted is set if the key was written with dots.
+func hint(path string, dotted bool) string {
+	var names []string
 	for _, k := range Keys() {
-		last := k.Name[strings.LastIndexByte(k.Name, '.')+1:]
-		if k.Name != path && (strings.EqualFold(k.Name, path) || strings.EqualFold(last, name)) {
-			return "; did you mean " + k.Name + "?"
-		}
+		names = append(names, k.Name)
 	}
+	agentKeys := len(names)
 	for _, k := range ConfKeys() {
-		if name := "cni." + k; strings.EqualFold(name, path) || !nested && section == "" && strings.EqualFold(k, path) {
-			return "; did you mean " + name + "?"
-		}
+		names = append(names, "cni."+k)
 	}
-	return ""
+	last := func(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
+	i := slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(name, path) })
+	if i < 0 && strings.Contains(path, ".") {
+		names = names[:agentKeys] // a CNI key in another section is more likely a mistake of its own
+	}
+	if i < 0 {
+		i = slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(last(name), last(path)) })
+	}
+	switch {
+	case i < 0:
+		return ""
+	case dotted:
+		return "; write it nested, as " + strings.ReplaceAll(names[i], ".", ": {") + ": …" + strings.Repeat("}", strings.Count(names[i], "."))
+	}
+	return "; did you mean " + names[i] + "?"
 }
 
 // printable shortens and sanitizes a key for an error message.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Plan is a pod's plan with the decisions that led to it.
@@ -44,10 +45,11 @@ type Planned struct {
 
 // Fault is a planning error with its CNI error code.
 type Fault struct {
-	Code   uint   `json:"code"`
-	Object string `json:"object,omitempty"`
-	Field  string `json:"field,omitempty"`
-	Text   string `json:"text"`
+	Code   uint    `json:"code"`
+	Object string  `json:"object,omitempty"`
+	Field  string  `json:"field,omitempty"`
+	Text   string  `json:"text"`
+	Rule   rule.ID `json:"rule,omitempty"`
 }
 
 // newPlan converts the result of planner.Explain.
@@ -59,7 +61,7 @@ func newPlan(out plan.Output, err error) Plan {
 		})
 	}
 	for _, f := range cnierr.All(err) {
-		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: cnierr.Bound(f.Text, cnierr.MaxText)})
+		p.Faults = append(p.Faults, Fault{Code: uint(f.Code), Object: f.Object, Field: f.Field, Text: cnierr.Bound(f.Text, cnierr.MaxText), Rule: f.Rule})
 	}
 	if err != nil && len(p.Faults) == 0 { // an error without a code is a bug in Weft
 		p.Faults = append(p.Faults, Fault{Code: uint(cnierr.Internal), Text: cnierr.Bound(err.Error(), cnierr.MaxText)})

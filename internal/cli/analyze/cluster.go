@@ -7,26 +7,47 @@ import (
 	"context"
 	"encoding/json"
 
+	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/dra/validate"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
-// LintCluster lints NADs and pods read from an API server. It takes the namespace
-// rules from settings, a Multus or Weft configuration, and looks in confDir for the
-// configuration of NADs that have no spec.config.
-func LintCluster(ctx context.Context, settings *netconf.Object, confDir string, nads, pods []rest.Object) *Report {
-	w := clusterWorld(ctx, settings, confDir)
-	for _, nad := range nads {
-		w.Set.Add("networks.json", withKind(nad.Raw, "k8s.cni.cncf.io/v1", "NetworkAttachmentDefinition"))
-	}
-	for _, pod := range pods {
-		w.Set.Add("pods.json", withKind(pod.Raw, "v1", "Pod"))
-	}
-	w.problems = nil // the API server has accepted these objects
-	w.index()
+// Objects holds the lists that were read from an API server.
+type Objects struct {
+	NADs, Pods                              []rest.Object
+	Claims, Templates, Classes, NodeConfigs []rest.Object
+}
+
+// LintCluster lints objects with default settings. It reads no local files.
+func LintCluster(ctx context.Context, objects Objects) *Report {
+	w := newWorld()
+	w.offNode = true
+	return w.lintStored(ctx, objects)
+}
+
+// LintOnNode is like LintCluster, but takes the namespace rules from settings, a Multus or Weft
+// configuration, and looks in confDir for the configuration of NADs that have no spec.config.
+func LintOnNode(ctx context.Context, settings *netconf.Object, confDir string, objects Objects) *Report {
+	return clusterWorld(ctx, settings, confDir).lintStored(ctx, objects)
+}
+
+func (w *World) lintStored(ctx context.Context, objects Objects) *Report {
 	w.configure()
-	w.findings = nil // the caller checks the configuration
+	w.found, w.stored = nil, true // the caller checks the configuration
+	add := func(version, kind string, all []rest.Object) {
+		for _, o := range all {
+			w.Set.Add(kind+".json", withKind(o.Raw, version, kind))
+		}
+	}
+	const resource = "resource.k8s.io/v1"
+	add("k8s.cni.cncf.io/v1", nadKind, objects.NADs)
+	add("v1", "Pod", objects.Pods)
+	add(resource, validate.KindClaim, objects.Claims)
+	add(resource, validate.KindTemplate, objects.Templates)
+	add(resource, validate.KindClass, objects.Classes)
+	add(v2alpha1.GroupVersion().String(), v2alpha1.NodeConfigKind, objects.NodeConfigs)
 	return w.Lint(ctx)
 }
 
@@ -50,7 +71,7 @@ func clusterWorld(ctx context.Context, settings *netconf.Object, dir string) *Wo
 	if err != nil { // cannot happen for a constant
 		return w
 	}
-	for _, key := range []string{"namespaceIsolation", "globalNamespaces", "systemNamespaces", "multusNamespace"} {
+	for _, key := range []string{"namespaceIsolation", "globalNamespaces", "systemNamespaces", "multusNamespace", "forbiddenRequests"} {
 		if raw, ok := settings.Get(key); ok {
 			conf.Set(key, raw)
 		}

@@ -3,7 +3,8 @@
 
 // Package analyze lints manifests and explains attachment plans.
 //
-// It runs the same planner as a node and adds file positions to the results.
+// It runs the planner and the validators, adds the checks that compare objects or need their YAML, and
+// gives each finding its file position.
 // Inputs that exist only on a node are reported as unchecked, not as errors.
 // Output is deterministic, and lists in JSON output are never null.
 package analyze

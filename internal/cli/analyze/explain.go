@@ -19,7 +19,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Explanation is the result of Explain.
@@ -27,8 +29,8 @@ type Explanation struct {
 	// Node is set if that node's agent made the plan.
 	Node string    `json:"node,omitempty"`
 	Pods []PodPlan `json:"pods"`
-	// Problems holds findings from outside planning: malformed documents and Weft's
-	// configuration.
+	// Problems holds findings from outside planning: malformed documents, Weft's configuration and
+	// the pods' claims.
 	Problems []Finding `json:"problems"`
 	// Unseen lists what could not be checked, and what was assumed instead.
 	Unseen []string `json:"unseen"`
@@ -79,19 +81,15 @@ type Decision struct {
 // Faulty reports whether the explanation contains an error.
 func (e *Explanation) Faulty() bool {
 	return slices.ContainsFunc(e.Pods, func(p PodPlan) bool { return !p.OK }) ||
-		slices.ContainsFunc(e.Problems, func(f Finding) bool { return f.Severity == SeverityFault })
+		slices.ContainsFunc(e.Problems, func(f Finding) bool { return f.Severity == rule.Fault })
 }
 
 // Explain plans the pod "namespace/name", or all pods if pod is empty. If binPath is not empty, it
 // also looks for the plugins in those colon-separated directories. An unknown pod yields ErrNoPod.
 func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation, error) {
-	e := &Explanation{Pods: []PodPlan{}, Problems: slices.Concat(w.findings, w.mistakes), Unseen: append([]string{}, w.unseen...)}
-	for _, p := range w.problems {
-		e.Problems = append(e.Problems, w.problem(p))
-	}
-	if e.Problems == nil {
-		e.Problems = []Finding{}
-	}
+	e := &Explanation{Pods: []PodPlan{}, Problems: append([]Finding{}, w.found...), Unseen: append([]string{}, w.unseen...)}
+	noted := map[string]bool{}
+	var pods []*plan.Pod
 	for _, p := range w.Set.Pods {
 		if pod != "" && p.Namespace+"/"+p.Name != pod {
 			continue
@@ -100,13 +98,14 @@ func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation,
 		if w.live != nil && w.live.err != nil {
 			return nil, w.live.err
 		}
-		e.Pods = append(e.Pods, planned)
+		e.Pods, pods = append(e.Pods, planned), append(pods, &p.Pod)
 		for _, text := range unseen {
-			if !slices.Contains(e.Unseen, text) {
-				e.Unseen = append(e.Unseen, text)
+			if !noted[text] {
+				noted[text], e.Unseen = true, append(e.Unseen, text)
 			}
 		}
 	}
+	w.addComparisons(e, pods)
 	if binPath == "" {
 		e.Unseen = append(e.Unseen, "whether the node has the plugins, and whether they will succeed")
 	} else {
@@ -116,6 +115,31 @@ func (w *World) Explain(ctx context.Context, pod, binPath string) (*Explanation,
 		return nil, fmt.Errorf("explain pod %s: %w", pod, ErrNoPod)
 	}
 	return e, nil
+}
+
+// addComparisons adds lint's remaining findings about the explained pods, their networks and their
+// claims.
+func (w *World) addComparisons(e *Explanation, pods []*plan.Pod) {
+	about := map[string][]Finding{}
+	for _, f := range w.compare() {
+		about[f.Object] = append(about[f.Object], f)
+	}
+	for i, pod := range pods {
+		p, object := &e.Pods[i], validate.PodObject(pod.Namespace, pod.Name)
+		p.Warnings = append(p.Warnings, about[object]...)
+		seen := map[plan.NADRef]bool{}
+		for _, r := range validate.Requests(pod, w.conf.MultusNamespace) {
+			if !seen[r.Network] {
+				seen[r.Network], p.Warnings = true, append(p.Warnings, about[validate.NADObject(r.Network)]...)
+			}
+		}
+		p.Warnings = w.unsuppressed(p.Warnings)
+		for _, claim := range w.workloads[object].claims {
+			e.Problems = append(e.Problems, about[claim.object()]...)
+			delete(about, claim.object())
+		}
+	}
+	e.Problems = w.unsuppressed(e.Problems)
 }
 
 // Placeholders for values that the runtime supplies.
@@ -151,27 +175,36 @@ func (w *World) explainPod(ctx context.Context, pod manifests.Pod, binPath strin
 	}
 	if pod.HostNetwork {
 		p.OK, p.Decisions = true, append(p.Decisions, Decision{Subject: "hostNetwork", Value: "true", Reason: get.HostNetworkText})
-		p.Warnings = append(p.Warnings, w.hostNetworkWarnings(&pod)...)
+		for _, f := range validate.Pod(&pod.Pod, true) {
+			p.add(w.locate(f))
+		}
 		return p, nil
 	}
 	out, notSeen, err := w.run(ctx, &pod)
 	for _, d := range out.Decisions {
-		p.decide(d, w.source(d.Object, d.Field, "", -1))
+		p.decide(d, w.source(d.Object, d.Field, -1))
 	}
-	p.Faults = append(p.Faults, w.faults(err)...)
 	if out.Plan != nil {
 		for i := range out.Plan.Attachments {
 			p.Attachments[i].fill(&out.Plan.Attachments[i])
 		}
 	}
-	for _, v := range out.Warnings {
-		p.Warnings = append(p.Warnings, w.warning(v))
+	for _, f := range validate.Findings(out.Warnings, err) {
+		p.add(w.locate(f))
 	}
 	if binPath != "" {
 		p.findPlugins(binPath)
 	}
 	p.OK = len(p.Faults) == 0
 	return p, notSeen
+}
+
+func (p *PodPlan) add(f Finding) {
+	if f.Severity == rule.Fault {
+		p.Faults = append(p.Faults, f)
+	} else {
+		p.Warnings = append(p.Warnings, f)
+	}
 }
 
 // decide adds a decision to the pod or to its attachment.
@@ -217,16 +250,16 @@ func (p *PodPlan) findPlugins(path string) {
 	for i := range p.Attachments {
 		a := &p.Attachments[i]
 		for j, plugin := range slices.Concat(a.Plugins, a.ipam) {
-			if plugin == unseen || plugin == "" || plugin == ipam.Type { // the agent installs weft-ipam
+			if plugin == validate.PlaceholderType || plugin == "" || plugin == ipam.Type { // the agent installs weft-ipam
 				continue
 			}
 			_, err := delegate.Find(plugin, path)
 			switch {
 			case err == nil:
 			case j >= len(a.Plugins) && !slices.ContainsFunc(a.Plugins, netconf.RunsIPAM):
-				p.Warnings = append(p.Warnings, Finding{Severity: SeverityWarning, Object: "network " + a.Network, Field: "ipam.type", Text: err.Error()})
+				p.add(newFinding(rule.MissingIPAMPlugin.At("network "+a.Network, "ipam.type", err.Error()), nil))
 			default:
-				p.Faults = append(p.Faults, Finding{Severity: SeverityFault, Object: "network " + a.Network, Text: err.Error(), Code: uint(cnierr.Config)})
+				p.add(Finding{Severity: rule.Fault, Rule: rule.MissingPlugin, Object: "network " + a.Network, Text: err.Error(), Code: uint(cnierr.Config)})
 			}
 		}
 	}

@@ -5,8 +5,6 @@ package analyze
 
 import (
 	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,6 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Source is a position in a file.
@@ -32,64 +31,44 @@ func (s *Source) String() string {
 	return fmt.Sprintf("%s:%d", s.File, s.Line)
 }
 
-// Severities of a Finding.
-const (
-	SeverityFault   = "fault"
-	SeverityWarning = "warning"
-)
+func sourceAt(p manifests.Place) *Source { return &Source{File: p.File, Line: p.Line} }
 
 // Finding is one error or warning.
 type Finding struct {
-	Severity string  `json:"severity"`
-	Source   *Source `json:"source,omitempty"` // nil if the object is not from a file
-	Object   string  `json:"object"`
-	Field    string  `json:"field,omitempty"`
-	Text     string  `json:"text"`
-	Code     uint    `json:"code,omitempty"` // CNI error code with which an ADD would fail
+	Severity rule.Severity `json:"severity"`
+	Rule     rule.ID       `json:"rule,omitempty"`   // empty for a failure that the agent observed
+	Source   *Source       `json:"source,omitempty"` // nil if the object is not from a file
+	Object   string        `json:"object"`
+	Field    string        `json:"field,omitempty"`
+	Text     string        `json:"text"`
+	Code     uint          `json:"code,omitempty"` // CNI error code with which an ADD would fail
+}
+
+func newFinding(f rule.Finding, source *Source) Finding {
+	return Finding{Severity: f.Severity, Rule: f.Rule, Source: source, Object: f.Object, Field: f.Field, Text: f.Text, Code: f.Code}
 }
 
 // Write prints a finding in the file:line format that editors recognise.
 func (f Finding) Write(w io.Writer) error {
-	text := (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error()
+	text := string(f.Severity) + ": " + (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error() + f.Rule.Suffix()
 	if f.Source != nil {
-		text = f.Source.String() + ": " + f.Severity + ": " + text
-	} else {
-		text = f.Severity + ": " + text
+		text = f.Source.String() + ": " + text
 	}
-	_, err := fmt.Fprintln(w, output.Printable(text))
+	_, err := fmt.Fprintln(w, output.Cell(text))
 	return err
 }
 
-// faults converts the planner errors in err to findings.
-func (w *World) faults(err error) []Finding {
-	var all []Finding
-	for _, f := range cnierr.All(err) {
-		at := -1
-		if syntax, ok := errors.AsType[*json.SyntaxError](f.Err); ok {
-			at = int(syntax.Offset) - 1
-		}
-		all = append(all, Finding{
-			Severity: SeverityFault, Source: w.source(f.Object, f.Field, f.Text, at),
-			Object: f.Object, Field: f.Field, Text: f.Text, Code: uint(f.Code),
-		})
-	}
-	return all
+// locate adds the position to a finding about a pod, NAD or CNI configuration.
+func (w *World) locate(f rule.Finding) Finding {
+	return newFinding(f, w.source(f.Object, f.Field+f.Element, f.Offset-1))
 }
 
-func (w *World) warning(v cnierr.Warning) Finding {
-	return Finding{Severity: SeverityWarning, Source: w.source(v.Object, v.Field, v.Text, -1), Object: v.Object, Field: v.Field, Text: v.Text}
-}
-
-// source returns the position of an object's field, or nil if the object is not from a file. If text
-// starts with an index such as "[2]", it selects that element of the field. If at is not -1, it is a
-// byte offset into the value.
-func (w *World) source(object, field, text string, at int) *Source {
+// source returns the position of an object's field, or nil if the object is not from a file. If at is
+// not -1, it is a byte offset into the value.
+func (w *World) source(object, field string, at int) *Source {
 	s, ok := w.subjects[object]
 	if !ok {
 		return nil
-	}
-	if _, rest, ok := index(text + " "); ok && field != "" && strings.HasPrefix(rest, " ") {
-		field += text[:len(text)-len(rest)+1]
 	}
 	if s.marks == nil {
 		return s.inConf(field, at)
@@ -156,19 +135,15 @@ func (s subject) inConf(field string, at int) *Source {
 	return &Source{File: s.file, Line: 1 + strings.Count(s.text[:at], "\n")}
 }
 
-// problem converts a reader problem. Skipped objects are errors, because the API server would reject
-// them too.
-func (w *World) problem(p manifests.Problem) Finding {
-	severity := SeverityWarning
+// problemFinding converts a reader problem. A skipped object is a fault, because the API server would
+// reject it too.
+func problemFinding(p manifests.Problem) Finding {
+	id := rule.DuplicateObject
 	if p.Skipped {
-		severity = SeverityFault
+		id = rule.InvalidManifest
 	}
-	f := Finding{
-		Severity: severity, Source: &Source{File: p.Place.File, Line: p.Place.Line},
-		Object: "document", Field: p.Field, Text: strings.TrimPrefix(p.Text, "document "), // avoids repeating Object
+	if p.Field == "document" {
+		p.Field = ""
 	}
-	if f.Field == f.Object {
-		f.Field = ""
-	}
-	return f
+	return newFinding(id.At("document", p.Field, strings.TrimPrefix(p.Text, "document ")), sourceAt(p.Place)) // avoids repeating the object
 }

@@ -4,6 +4,7 @@
 package analyze
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -104,7 +105,7 @@ func FuzzFiles(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		lines := map[string]int{"m.yaml": 1 + strings.Count(string(manifest), "\n"), "w.conf": 1 + strings.Count(string(conf), "\n")}
+		lines := map[string]int{"m.yaml": len(regexp.MustCompile("[\r\n\u0085\u2028\u2029]").Split(string(manifest), -1)), "w.conf": 1 + strings.Count(string(conf), "\n")}
 		for _, finding := range append(r.Faults, r.Warnings...) {
 			s := finding.Source
 			if finding.Text == "" || s != nil && lines[s.File] > 0 && (s.Line < 0 || s.Line > lines[s.File]) {

@@ -8,123 +8,115 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/planner/manifests"
-	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/cni/validate"
+	dravalidate "github.com/weftnet/weft/internal/dra/validate"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/rule"
 )
 
-// addressChecker finds address conflicts between networks and between pods.
-type addressChecker struct {
-	*linter
-	byNAD  map[plan.NADRef]addressing
-	owners map[networkAddress]string // the first pod that uses each fixed address
+// podChecker finds fixed addresses and names that more than one pod or device would get.
+type podChecker struct {
+	*World
+	networks map[plan.NADRef]*validate.Addressing
+	devices  map[string][]dravalidate.Device // by claim
+	owners   map[networkAddress]string       // the first pod that uses each fixed address
+	warnings []rule.Finding
 }
 
-// networkAddress is an IP or MAC address on one network.
+// networkAddress is an IP or MAC address on one network. The network of a claimed device is unknown.
 type networkAddress struct {
 	network plan.NADRef
 	address string
 }
 
-func (l *linter) addresses() {
-	c := addressChecker{l, map[plan.NADRef]addressing{}, map[networkAddress]string{}}
-	byLink, bySpace := map[string][]addressing{}, map[string][]addressing{}
-	for _, nad := range l.Set.NADs {
-		a := l.checkPlugins(nad)
-		c.byNAD[nad.Ref] = a
-		if a.ipam == ipam.Type {
-			c.sharedSpace(a, bySpace[a.pool])
-			bySpace[a.pool] = append(bySpace[a.pool], a)
-		}
-		if a.link != "" {
-			c.overlap(a, byLink[a.link])
-			byLink[a.link] = append(byLink[a.link], a)
-		}
+// checkAddresses finds conflicts between networks and between pods.
+func (w *World) checkAddresses(devices map[string][]dravalidate.Device) []rule.Finding {
+	c := podChecker{World: w, networks: map[plan.NADRef]*validate.Addressing{}, devices: devices, owners: map[networkAddress]string{}}
+	var networks []*validate.Addressing
+	for _, nad := range w.Set.NADs {
+		a := validate.Addresses(nad.Ref, nad.Config, (&node{w: w}).read)
+		c.networks[nad.Ref], networks = &a, append(networks, &a)
 	}
-	for i := range l.Set.Pods {
-		if pod := &l.Set.Pods[i]; !pod.HostNetwork {
-			elements, _, _ := selection.Parse(pod.Annotations[plan.NetworksAnnotation]) // planning reports errors
-			for _, e := range elements {
-				c.request(pod, e)
+	c.warnings = checkOverlaps(networks)
+	for i := range w.Set.Pods {
+		if pod := &w.Set.Pods[i]; !pod.HostNetwork {
+			object := validate.PodObject(pod.Namespace, pod.Name)
+			for _, r := range validate.Requests(&pod.Pod, w.conf.MultusNamespace) {
+				c.request(object, r)
 			}
+			c.claims(object)
 		}
 	}
+	return c.warnings
 }
 
-// overlap warns once if a allocates the same addresses as another network on its link.
-func (c addressChecker) overlap(a addressing, others []addressing) {
-	for _, other := range others {
-		for _, r := range a.ranges {
-			if other.pool != a.pool && slices.ContainsFunc(other.ranges, r.overlaps) {
-				c.warn(a.object, r.field, "the range %s overlaps that of %s on the same host interface, so pods can get the same address; use disjoint ranges", r, other.object)
-				return
-			}
-		}
-	}
+func (c *podChecker) warn(id rule.ID, pod, field, format string, args ...any) {
+	c.warnings = append(c.warnings, id.At(pod, field, fmt.Sprintf(format, args...)))
 }
 
 // request checks the fixed addresses that one element of a pod's annotation leads to.
-func (c addressChecker) request(pod *manifests.Pod, e selection.Element) {
-	ref := plan.NADRef{Namespace: cmp.Or(e.Namespace, pod.Namespace), Name: e.Name}
-	network, object := c.byNAD[ref], podObject(pod.Namespace, pod.Name)
-	at := fmt.Sprintf("annotation %s[%d]", plan.NetworksAnnotation, e.Index)
-	for i, ip := range e.IPs {
-		field := fmt.Sprintf("%s.ips[%d]", at, i)
-		host, _, hasLength := strings.Cut(ip, "/")
+func (c *podChecker) request(pod string, r validate.Request) {
+	network := cmp.Or(c.networks[r.Network], &validate.Addressing{})
+	for i, ip := range r.IPs {
+		host, _, _ := strings.Cut(ip, "/")
 		addr, _ := netip.ParseAddr(host) // selection has validated it
-		switch {
-		case network.ipam == "static" && !hasLength:
-			c.warn(object, field, "the static IPAM plugin needs a prefix length; write %s/LENGTH", ip)
-		case network.ipam == "host-local" && len(network.ranges) > 0 && !network.allocates(addr):
-			c.warn(object, field, "%s is outside the ranges %s of %s, so host-local will reject it", addr, network.ranges, network.object)
-		case network.ipam == ipam.Type && hasLength && len(network.ranges) > 0 && !network.allocates(addr):
-			c.warn(object, field, "%s is not a usable address of %s, so the pod gets it without a lease, in addition to an allocated one", addr, network.object)
-		}
-		c.use(pod, field, networkAddress{ref, addr.String()})
+		c.use(pod, fmt.Sprintf("%s.ips[%d]", r.Field, i), networkAddress{r.Network, addr.String()})
 	}
-	if len(e.IPs) == 0 || network.ipam == ipam.Type {
-		for _, addr := range network.static {
-			c.use(pod, at, networkAddress{ref, addr.String()})
+	if len(r.IPs) == 0 || network.IPAM == ipam.Type {
+		for _, addr := range network.Static {
+			c.use(pod, r.Field, networkAddress{r.Network, addr.String()})
 		}
 	}
-	if mac, err := net.ParseMAC(e.MAC); err == nil {
-		c.use(pod, at+".mac", networkAddress{ref, mac.String()})
+	if mac, err := net.ParseMAC(r.MAC); err == nil {
+		c.use(pod, r.Field+".mac", networkAddress{r.Network, mac.String()})
+	} else if mac, err := net.ParseMAC(network.MAC); err == nil {
+		c.use(pod, r.Field, networkAddress{r.Network, mac.String()})
+	}
+}
+
+// claims checks the names and fixed addresses that a pod's claims give its devices.
+func (c *podChecker) claims(pod string) {
+	const field = "spec.resourceClaims"
+	claims := c.workloads[pod].claims
+	named := map[string]int{} // index in claims by podIfName
+	for i, claim := range claims {
+		for _, d := range c.devices[claim.object()] {
+			if !d.Certain {
+				continue
+			}
+			if j, taken := named[d.Config.PodIfName]; taken && j != i && (claim.kind == dravalidate.KindTemplate || claims[j] != claim) {
+				c.warn(rule.DuplicatePodIfName, pod, field, "podIfName %q applies to devices of both %s and %s; give each device its own", d.Config.PodIfName, claims[j].object(), claim.object())
+			} else if d.Config.PodIfName != "" {
+				named[d.Config.PodIfName] = i
+			}
+			// Pods that name one ResourceClaim share a device, which they get in turn.
+			if address := cmp.Or(d.Config.IPv4Addr, d.Config.IPv6Addr, d.Config.MAC); address != "" && claim.kind == dravalidate.KindTemplate {
+				c.use(pod, field, networkAddress{address: address})
+			}
+		}
 	}
 }
 
 // use records that pod has a fixed address, and warns if it is not the only user.
-func (c addressChecker) use(pod *manifests.Pod, field string, a networkAddress) {
-	object := podObject(pod.Namespace, pod.Name)
-	switch n := c.instances[plan.NADRef{Namespace: pod.Namespace, Name: pod.Name}]; {
-	case n == 0:
-	case n > 1:
-		c.warn(object, field, "every replica gets the address %s; run one replica or allocate addresses dynamically", a.address)
+func (c *podChecker) use(pod, field string, a networkAddress) {
+	workload := c.workloads[pod]
+	if workload.replicas > 1 {
+		c.warn(rule.FixedAddressReplicas, pod, field, "every replica gets the address %s; run one replica or allocate addresses dynamically", a.address)
+	}
+	if workload.replicas != 1 {
+		return
+	}
+	if workload.surges {
+		c.warn(rule.FixedAddressRollout, pod, field, "a rolling update starts the new pod while the old one still has the address %s; set spec.strategy.type to Recreate", a.address)
+	}
+	switch {
+	case workload.stored || a.network.Name == "":
 	case c.owners[a] != "":
-		c.warn(object, field, "%s also uses %s on network %s/%s; give each pod its own address", c.owners[a], a.address, a.network.Namespace, a.network.Name)
+		c.warn(rule.DuplicateAddress, pod, field, "%s also uses %s on network %s/%s; give each pod its own address", c.owners[a], a.address, a.network.Namespace, a.network.Name)
 	default:
-		c.owners[a] = object
+		c.owners[a] = pod
 	}
-}
-
-// instances returns how many pods of an object run at once, to tell none, one and several apart.
-func instances(o manifests.Object) int {
-	switch phase := scalar(child(o.Node, "status", "phase")); {
-	case phase == "Succeeded" || phase == "Failed":
-		return 0
-	case o.Kind == "DaemonSet":
-		return 2
-	}
-	n, err := strconv.Atoi(scalar(cmp.Or(child(o.Node, "spec", "replicas"), child(o.Node, "spec", "parallelism"))))
-	if err != nil {
-		n = 1
-	}
-	if n == 1 && o.Template != nil && child(o.Node, "metadata", "uid") != nil {
-		return 0 // a workload in a cluster dump must not conflict with its own pod
-	}
-	return n
 }

@@ -6,129 +6,138 @@ package analyze
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/dra/ipamnet"
+	"github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/rule"
 )
 
-// driver validates the network driver's configurations and the parameters passed to it.
-func (l *linter) driver() {
-	drivers := map[string]bool{v2alpha1.DefaultDriverName: true}
-	for _, o := range l.driverObjects {
-		l.add(o.configuration(drivers)...)
+// checkDriver validates the network driver's configurations and the parameters passed to it. It also
+// returns the devices of each claim.
+func (w *World) checkDriver() (found []Finding, devices map[string][]validate.Device) {
+	cluster := validate.Cluster{
+		Drivers: []string{v2alpha1.DefaultDriverName}, Classes: map[string]validate.Spec{},
+		Isolation: ipamnet.Isolation{Enabled: w.conf.NamespaceIsolation, Global: w.conf.GlobalNamespaces},
 	}
-	l.claims(drivers)
+	if w.live == nil {
+		cluster.Network = func(namespace, name string) (validate.Network, bool) {
+			nad := w.Set.NAD(plan.NADRef{Namespace: namespace, Name: name})
+			return validate.Network{Config: nad.Config, Rules: nad.Rules}, nad.Found
+		}
+	}
+	claims := make([]*validate.Claim, len(w.driverObjects))
+	for i, o := range w.driverObjects {
+		if o.kind == v2alpha1.NodeConfigKind || o.kind == v2alpha1.ClusterConfigKind {
+			findings, driver := o.configuration()
+			if found = append(found, findings...); driver != "" && !slices.Contains(cluster.Drivers, driver) {
+				cluster.Drivers = append(cluster.Drivers, driver)
+			}
+		} else if claims[i] = o.claim(); o.kind == validate.KindClass {
+			cluster.Classes[o.name] = claims[i].Spec
+		}
+	}
+	devices = map[string][]validate.Device{}
+	for i, o := range w.driverObjects {
+		if claims[i] == nil {
+			continue
+		}
+		devices[o.object()] = cluster.Devices(claims[i])
+		for _, f := range cluster.Check(claims[i]) {
+			found = append(found, o.locate(f, fieldLine(o.node, f.Field)))
+		}
+	}
+	return found, devices
 }
 
 // driverObject is a driver configuration, claim, claim template or device class.
 type driverObject struct {
-	file       string
-	from       int // converts the node's line numbers to the file's
-	node       *yaml.Node
-	kind, name string
+	file                  string
+	from                  int // converts the node's line numbers to the file's
+	node                  *yaml.Node
+	kind, namespace, name string
 }
 
 func isDriverObject(o manifests.Object) bool {
 	switch o.Kind {
 	case v2alpha1.NodeConfigKind, v2alpha1.ClusterConfigKind:
 		return o.APIVersion == v2alpha1.GroupVersion().String()
-	case "ResourceClaim", "ResourceClaimTemplate", "DeviceClass":
+	case validate.KindClaim, validate.KindTemplate, validate.KindClass:
 		return o.APIVersion == "" || strings.HasPrefix(o.APIVersion, "resource.k8s.io/") // typed lists omit it
 	}
 	return false
 }
 
-func newDriverObject(o manifests.Object) driverObject {
+// newDriverObject takes the namespace for a claim that names none.
+func newDriverObject(o manifests.Object, namespace string) driverObject {
 	meta := child(o.Node, "metadata")
-	name := scalar(child(meta, "name"))
-	if prefix := scalar(child(meta, "generateName")); name == "" && prefix != "" {
-		name = prefix + strconv.Itoa(o.Place.Line)
+	d := driverObject{file: o.Place.File, from: o.Offset, node: o.Node, kind: o.Kind, name: scalar(child(meta, "name"))}
+	if prefix := scalar(child(meta, "generateName")); d.name == "" && prefix != "" {
+		d.name = prefix + strconv.Itoa(o.Place.Line)
 	}
-	if strings.HasPrefix(o.Kind, "ResourceClaim") {
-		name = cmp.Or(scalar(child(meta, "namespace")), "default") + "/" + name
+	if o.Kind == validate.KindClaim || o.Kind == validate.KindTemplate {
+		d.namespace = cmp.Or(scalar(child(meta, "namespace")), namespace, "default")
 	}
-	return driverObject{file: o.Place.File, from: o.Offset, node: o.Node, kind: o.Kind, name: name}
+	return d
 }
 
-func (o driverObject) finding(severity string, line int, field, text string) Finding {
-	return Finding{Severity: severity, Source: &Source{File: o.file, Line: o.from + line}, Object: o.kind + " " + o.name, Field: field, Text: text}
+func (o driverObject) object() string { return claimRef{o.kind, o.namespace, o.name}.object() }
+
+func (o driverObject) locate(f rule.Finding, line int) Finding {
+	return newFinding(f, &Source{File: o.file, Line: o.from + line})
 }
 
-// configuration validates a node or cluster configuration and adds its driver name to drivers.
-func (o driverObject) configuration(drivers map[string]bool) []Finding {
-	switch o.kind {
-	case v2alpha1.NodeConfigKind:
-		var c v2alpha1.CiliumNetworkDriverNodeConfigSpec
-		return o.spec(&c, drivers, func() (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, *field.Path, error) {
-			return &c, field.NewPath("spec"), c.ValidateFor(o.name)
-		})
-	case v2alpha1.ClusterConfigKind:
-		var c v2alpha1.CiliumNetworkDriverClusterConfigSpec
-		return o.spec(&c, drivers, func() (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, *field.Path, error) {
-			return c.Spec, field.NewPath("spec", "spec"), c.Validate()
-		})
+// configuration validates a node or cluster configuration and returns its driver name.
+func (o driverObject) configuration() (found []Finding, driver string) {
+	c := schemaChecker{object: o, lines: map[string]int{"metadata.name": fieldLine(o.node, "metadata.name")}}
+	var findings []rule.Finding
+	if o.kind == v2alpha1.NodeConfigKind {
+		if spec, ok := decodeSpec[v2alpha1.CiliumNetworkDriverNodeConfigSpec](&c); ok {
+			findings, driver = validate.NodeConfig(o.name, spec), spec.DriverName
+		}
+	} else if spec, ok := decodeSpec[v2alpha1.CiliumNetworkDriverClusterConfigSpec](&c); ok {
+		if findings = validate.ClusterConfig(o.name, spec); spec.Spec != nil {
+			driver = spec.Spec.DriverName
+		}
 	}
-	return nil
+	for _, f := range findings {
+		if !c.mistyped(f.Field) {
+			c.found = append(c.found, o.locate(f, c.line(f.Field)))
+		}
+	}
+	return c.found, driver
 }
 
-// spec decodes the object's spec into a Go value and calls validate.
-func (o driverObject) spec(into any, drivers map[string]bool, validate func() (*v2alpha1.CiliumNetworkDriverNodeConfigSpec, *field.Path, error)) []Finding {
-	spec := child(o.node, "spec")
+// decodeSpec decodes the part of an object's spec that matches T, and reports the rest.
+func decodeSpec[T any](c *schemaChecker) (*T, bool) {
+	spec, into := child(c.object.node, "spec"), new(T)
 	if spec == nil {
-		return []Finding{o.finding(SeverityFault, o.node.Line, "spec", "is missing")}
+		c.report(rule.InvalidDriverConfig, c.object.node.Line, "spec", "is missing")
+		return nil, false
 	}
-	f := schemaChecker{object: o, lines: map[string]int{"metadata.name": lineOf(child(child(o.node, "metadata"), "name"), o.node.Line)}}
-	data := []byte("{}")
-	if clean := f.prune(spec, reflect.TypeOf(into).Elem(), "spec", spec.Line); clean != nil {
-		var plain any
-		err := clean.Decode(&plain)
-		if err == nil {
-			data, err = json.Marshal(plain)
-		}
-		if err != nil {
-			return append(f.found, o.finding(SeverityFault, spec.Line, "spec", err.Error()))
-		}
+	clean := c.prune(spec, reflect.TypeFor[T](), "spec", spec.Line)
+	if clean == nil {
+		return into, true
 	}
-	if err := json.Unmarshal(data, into); err != nil { // such as a number that is too large
-		return append(f.found, o.finding(SeverityFault, spec.Line, "spec", err.Error()))
+	var plain any
+	var data []byte
+	err := clean.Decode(&plain)
+	if err == nil {
+		data, err = json.Marshal(plain)
 	}
-	node, path, err := validate()
-	for _, fault := range fieldErrors(err) {
-		if !f.mistyped(fault.Field) {
-			f.found = append(f.found, o.finding(SeverityFault, f.line(fault.Field), fault.Field, fault.ErrorBody()))
-		}
+	if err == nil {
+		err = json.Unmarshal(data, into) // fails for a number that is too large
 	}
-	if node != nil {
-		if node.DriverName != "" {
-			drivers[node.DriverName] = true
-		}
-		f.checkPools(node, path)
+	if err != nil {
+		c.report(rule.InvalidDriverConfig, spec.Line, "spec", err.Error())
 	}
-	return f.found
-}
-
-func lineOf(n *yaml.Node, otherwise int) int {
-	if n == nil {
-		return otherwise
-	}
-	return n.Line
-}
-
-func fieldErrors(err error) []*field.Error {
-	var all []*field.Error
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // unpacks errors.Join
-		for _, one := range joined.Unwrap() {
-			if f, ok := errors.AsType[*field.Error](one); ok {
-				all = append(all, f)
-			}
-		}
-	}
-	return all
+	return into, err == nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -261,7 +262,7 @@ func FuzzLintDriver(f *testing.F) {
 			return
 		}
 		for _, finding := range w.Lint(t.Context()).Faults {
-			if finding.Source != nil && finding.Source.Line > strings.Count(string(data), "\n")+2 {
+			if finding.Source != nil && finding.Source.Line > len(regexp.MustCompile("[\r\n\u0085\u2028\u2029]").FindAll(data, -1))+2 {
 				t.Errorf("%+v is beyond the file", finding)
 			}
 		}

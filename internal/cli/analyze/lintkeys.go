@@ -13,6 +13,9 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/rule"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 const nadKind = "NetworkAttachmentDefinition"
@@ -29,13 +32,13 @@ type keyChecker struct {
 // checkKeys checks a pod, workload or NAD.
 func checkKeys(o manifests.Object) []Finding {
 	c := keyChecker{
-		Object: o, name: podObject(o.Ref.Namespace, o.Ref.Name),
+		Object: o, name: validate.PodObject(o.Ref.Namespace, o.Ref.Name),
 		metaPath: slices.Concat(o.Template, []string{"metadata", "annotations"}),
 		// Old versions of Multus wrote networks-status.
 		known: []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation, "k8s.v1.cni.cncf.io/networks-status"},
 	}
 	if o.Kind == nadKind {
-		c.name, c.known = nadObject(o.Ref), []string{plan.ResourceNameAnnotation}
+		c.name, c.known = validate.NADObject(o.Ref), []string{plan.ResourceNameAnnotation, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation}
 		c.nadFields(o.Node, "", "apiVersion", "kind", "metadata", "spec", "status")
 		c.nadFields(child(o.Node, "spec"), "spec.", "config")
 	}
@@ -46,16 +49,14 @@ func checkKeys(o manifests.Object) []Finding {
 	return c.found
 }
 
-func (c *keyChecker) warn(key *yaml.Node, field, text string) {
-	c.found = append(c.found, Finding{
-		Severity: SeverityWarning, Source: &Source{File: c.Place.File, Line: c.Offset + key.Line}, Object: c.name, Field: field, Text: text,
-	})
+func (c *keyChecker) warn(id rule.ID, key *yaml.Node, field, text string) {
+	c.found = append(c.found, newFinding(id.At(c.name, field, text), &Source{File: c.Place.File, Line: c.Offset + key.Line}))
 }
 
 func (c *keyChecker) nadFields(n *yaml.Node, prefix string, known ...string) {
 	for key := range pairs(resolved(n)) {
 		if !slices.Contains(known, key.Value) {
-			c.warn(key, prefix+key.Value, "is an unknown field and has no effect; the CNI configuration belongs in spec.config")
+			c.warn(rule.UnknownKey, key, prefix+key.Value, "is an unknown field and has no effect; the CNI configuration belongs in spec.config")
 		}
 	}
 }
@@ -63,18 +64,18 @@ func (c *keyChecker) nadFields(n *yaml.Node, prefix string, known ...string) {
 func (c *keyChecker) spelling(key *yaml.Node) {
 	field := "annotation " + key.Value
 	prefix, _, _ := strings.Cut(key.Value, "/")
-	switch want := closest(key.Value, c.known...); {
+	switch want := validate.Closest(key.Value, append(slices.Clip(c.known), rule.IgnoreAnnotation)...); {
 	case want == key.Value:
 	case want != "":
-		c.warn(key, field, fmt.Sprintf("has no effect; did you mean %s?", want))
+		c.warn(rule.UnknownKey, key, field, fmt.Sprintf("has no effect; did you mean %s?", want))
 	case c.Kind == nadKind: // other projects annotate NADs under the same prefix
 		if key.Value == plan.NetworksAnnotation {
-			c.warn(key, field, "has no effect here; move it to the pod")
+			c.warn(rule.MisplacedKey, key, field, "has no effect here; move it to the pod")
 		}
 	case key.Value == plan.ResourceNameAnnotation:
-		c.warn(key, field, "has no effect here; move it to the "+nadKind)
+		c.warn(rule.MisplacedKey, key, field, "has no effect here; move it to the "+nadKind)
 	case prefix == "k8s.v1.cni.cncf.io" || prefix == "v1.multus-cni.io":
-		c.warn(key, field, fmt.Sprintf("has no effect; Weft reads %s and %s", plan.NetworksAnnotation, plan.DefaultNetworkAnnotation))
+		c.warn(rule.UnknownKey, key, field, fmt.Sprintf("has no effect; Weft reads %s and %s", plan.NetworksAnnotation, plan.DefaultNetworkAnnotation))
 	}
 }
 
@@ -83,7 +84,7 @@ func (c *keyChecker) spelling(key *yaml.Node) {
 func (c *keyChecker) placement(n *yaml.Node, path []string) {
 	for key, value := range pairs(n) {
 		if slices.Contains(c.known, key.Value) && child(child(c.Node, c.metaPath...), key.Value) == nil {
-			c.warn(key, strings.Join(path, "."), fmt.Sprintf("%s has no effect here; move it to %s", key.Value, strings.Join(c.metaPath, ".")))
+			c.warn(rule.MisplacedKey, key, strings.Join(path, "."), fmt.Sprintf("%s has no effect here; move it to %s", key.Value, strings.Join(c.metaPath, ".")))
 		}
 		if len(path) <= len(c.metaPath) {
 			c.placement(value, append(path, key.Value))
@@ -93,49 +94,15 @@ func (c *keyChecker) placement(n *yaml.Node, path []string) {
 
 // checkKind warns if an object was skipped because its kind is misspelt.
 func checkKind(o manifests.Object) []Finding {
-	want := closest(o.Kind, nadKind, v2alpha1.NodeConfigKind, v2alpha1.ClusterConfigKind,
+	want := validate.Closest(o.Kind, nadKind, v2alpha1.NodeConfigKind, v2alpha1.ClusterConfigKind,
 		"Pod", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob", "ResourceClaim", "ResourceClaimTemplate", "DeviceClass")
-	if want == "" || want == o.Kind {
+	if want == "" || want == o.Kind || rule.Ignored(ignoreAnnotation(o.Node), rule.UncheckedInput) {
 		return nil
 	}
-	return []Finding{{
-		Severity: SeverityWarning, Source: &Source{File: o.Place.File, Line: o.Place.Line}, Object: "document", Field: "kind",
-		Text: fmt.Sprintf("%q is not checked; did you mean %s?", o.Kind, want),
-	}}
+	return []Finding{newFinding(rule.UncheckedInput.At("document", "kind", fmt.Sprintf("%q is not checked; did you mean %s?", o.Kind, want)), sourceAt(o.Place))}
 }
 
-// closest returns the known word that word equals or is probably a misspelling of, or "".
-// It ignores case and tolerates one edit, plus one for every nine characters.
-func closest(word string, known ...string) (best string) {
-	limit := 1 + len(word)/9
-	for _, k := range known {
-		if max(len(k)-len(word), len(word)-len(k)) > limit {
-			continue
-		}
-		if d := editDistance(strings.ToLower(word), strings.ToLower(k)); d <= limit {
-			best, limit = k, d-1
-		}
-	}
-	return best
-}
-
-// editDistance counts insertions, deletions, substitutions and swaps of adjacent bytes.
-func editDistance(a, b string) int {
-	older, previous, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		older, previous, row = previous, row, older
-		row[0] = i + 1
-		for j := range len(b) {
-			row[j+1] = 1 + min(row[j], previous[j], previous[j+1])
-			if a[i] == b[j] {
-				row[j+1] = previous[j]
-			} else if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				row[j+1] = min(row[j+1], older[j-1]+1)
-			}
-		}
-	}
-	return row[len(b)]
+// ignoreAnnotation returns the rules that an object or pod template suppresses.
+func ignoreAnnotation(n *yaml.Node) string {
+	return scalar(child(n, "metadata", "annotations", rule.IgnoreAnnotation))
 }

@@ -13,13 +13,17 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
+	dravalidate "github.com/weftnet/weft/internal/dra/validate"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // reader gets single objects from an API server. *rest.Client implements it.
 type reader interface {
 	Pod(ctx context.Context, namespace, name string) (*rest.Object, error)
 	NAD(ctx context.Context, namespace, name string) (*rest.Object, error)
+	ResourceClaim(ctx context.Context, namespace, name string) (*rest.Object, error)
 }
 
 // live reads NADs from an API server. It keeps request errors apart, so that the user's missing
@@ -38,20 +42,29 @@ func Live(api reader, conf string) (*World, error) {
 	}
 	w.index()
 	w.configure()
-	w.live = &live{api: api}
+	w.live, w.stored, w.offNode = &live{api: api}, true, true
 	return w, nil
 }
 
-// Fetch gets a pod from the API server and adds it.
+// Fetch gets a pod and its claims from the API server and adds them.
 func (w *World) Fetch(ctx context.Context, namespace, name string) error {
 	pod, err := w.live.api.Pod(ctx, namespace, name)
 	if err != nil {
 		return err
 	}
 	w.Set.Add("answer.json", pod.Raw)
-	w.problems = nil // the API server has accepted the object
 	if _, err := w.Set.Pod(namespace, name); err != nil {
 		return fmt.Errorf("read pod %s/%s: the API server's response is not a Pod", namespace, name)
+	}
+	for _, ref := range w.workloads[validate.PodObject(namespace, name)].claims {
+		if ref.kind != dravalidate.KindClaim {
+			continue // not generated yet
+		}
+		if claim, err := w.live.api.ResourceClaim(ctx, namespace, ref.name); err == nil {
+			w.Set.Add("answer.json", claim.Raw)
+		} else {
+			w.unseen = append(w.unseen, "the parameters of "+ref.object()+": "+output.FirstError(err))
+		}
 	}
 	return nil
 }
@@ -68,10 +81,9 @@ func (w *World) nad(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 		return known, nil
 	case err != nil:
 		w.live.err = errors.Join(w.live.err, err)
-		return known, cnierr.New(cnierr.TryLater, nadObject(ref), "", "%w", err)
+		return known, cnierr.New(cnierr.TryLater, validate.NADObject(ref), "", "%w", err)
 	}
 	w.Set.Add("answer.json", o.Raw)
-	w.problems = nil
 	return w.Set.NAD(ref), nil
 }
 
@@ -130,11 +142,12 @@ func planned(namespace, name string, answer *debug.Plan) PodPlan {
 		to.RuntimeConfig, to.Args, to.Gateways, to.Device = a.RuntimeConfig, a.Args, a.Gateways, a.Device
 		to.ipam = a.IPAM
 	}
+	var errs []error
 	for _, f := range answer.Faults {
-		p.Faults = append(p.Faults, Finding{Severity: SeverityFault, Object: f.Object, Field: f.Field, Text: f.Text, Code: f.Code})
+		errs = append(errs, &cnierr.Error{Code: cnierr.Code(f.Code), Rule: f.Rule, Object: f.Object, Field: f.Field, Text: f.Text})
 	}
-	for _, v := range answer.Warnings {
-		p.Warnings = append(p.Warnings, Finding{Severity: SeverityWarning, Object: v.Object, Field: v.Field, Text: v.Text})
+	for _, f := range validate.Findings(answer.Warnings, errors.Join(errs...)) {
+		p.add(newFinding(f, nil))
 	}
 	return p
 }
@@ -149,7 +162,7 @@ func (p *PodPlan) attached(answer *debug.PodsAnswer, pod *debug.Pod) {
 		}
 		warn := func(object, text string) {
 			if text != "" {
-				p.Warnings = append(p.Warnings, Finding{Severity: SeverityWarning, Object: object, Text: output.OneLine(text)})
+				p.Warnings = append(p.Warnings, Finding{Severity: rule.Warning, Object: object, Text: output.OneLine(text)})
 			}
 		}
 		warn("sandbox "+s.ContainerID, s.Fault)
@@ -161,6 +174,6 @@ func (p *PodPlan) attached(answer *debug.PodsAnswer, pod *debug.Pod) {
 		}
 	}
 	if f := pod.NetworkStatus.Fault; f != "" {
-		p.Warnings = append(p.Warnings, Finding{Severity: SeverityWarning, Object: podObject(pod.Namespace, pod.Name), Text: "network-status was not written: " + f})
+		p.Warnings = append(p.Warnings, Finding{Severity: rule.Warning, Object: validate.PodObject(pod.Namespace, pod.Name), Text: "network-status was not written: " + f})
 	}
 }

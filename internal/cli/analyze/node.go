@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -26,6 +27,8 @@ type node struct {
 	pod    manifests.Pod
 	file   string // the cluster network's file, or "" for a placeholder
 	unseen []string
+
+	resources []string // the resourceName of each NAD that the pod uses
 }
 
 func (n *node) note(format string, args ...any) {
@@ -39,7 +42,9 @@ func (n *node) Pod(context.Context, string, string) (*plan.Pod, error) { return 
 
 // NAD returns a NAD from the manifests or the API server.
 func (n *node) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
-	return n.w.nad(ctx, ref)
+	nad, err := n.w.nad(ctx, ref)
+	n.resources = append(n.resources, strings.TrimSpace(nad.ResourceName))
+	return nad, err
 }
 
 // Devices returns placeholder devices for the pod's limits. Claims are assumed to supply enough.
@@ -57,8 +62,8 @@ func (n *node) Devices(context.Context, *plan.Pod) (map[string][]string, error) 
 		give(resource, count-len(devices[resource]))
 	}
 	if n.pod.Claims {
-		for _, nad := range n.w.Set.NADs {
-			if resource := strings.TrimSpace(nad.ResourceName); resource != "" && devices[resource] == nil {
+		for _, resource := range n.resources {
+			if resource != "" && devices[resource] == nil {
 				give(resource, plan.MaxNetworks)
 			}
 		}
@@ -85,7 +90,7 @@ func (n *node) read(need plan.Need) plan.File {
 	case "path":
 		f = n.atPath(&conf, need)
 	case ipam.Type:
-		if f = n.w.flatFile(name); f.Path == placeholderPath {
+		if f = n.w.flatFile(name); f.Path == validate.PlaceholderPath {
 			n.note("the IPAM defaults in %s: assumed to be empty", name)
 		}
 		return f
@@ -96,13 +101,13 @@ func (n *node) read(need plan.Need) plan.File {
 		}
 		return hostfiles.Read(&conf, need, n.file)
 	}
-	if f.Found && f.Path != placeholderPath {
+	if f.Found && f.Path != validate.PlaceholderPath {
 		if _, given := n.w.subjects["file "+f.Path]; !given {
 			n.w.subjects["file "+f.Path] = subject{file: f.Path, text: string(f.Data)}
 		}
 	}
 	cluster := n.w.conf.ClusterNetwork
-	if f.Found && f.Path != placeholderPath && (name == cluster || strings.HasPrefix(cluster, "/") && string(need) == "path/"+cluster) {
+	if f.Found && f.Path != validate.PlaceholderPath && (name == cluster || strings.HasPrefix(cluster, "/") && string(need) == "path/"+cluster) {
 		n.file = f.Path
 	}
 	return f
@@ -114,11 +119,11 @@ func (n *node) inConfDir(conf *netconf.Conf, need plan.Need, name string) plan.F
 		conf.ConfDir = filepath.Dir(n.w.networks[i].file)
 		return hostfiles.Read(conf, need, "")
 	}
-	if n.w.live == nil && isDir(conf.ConfDir) {
+	if !n.w.offNode && isDir(conf.ConfDir) {
 		return hostfiles.Read(conf, need, "")
 	}
 	n.note("confDir %s: assumed to contain the configuration %s", conf.ConfDir, name)
-	return placeholderFile(need, name)
+	return validate.Placeholder(need)
 }
 
 // atPath looks for a given file of the same name, then at the path itself.
@@ -133,32 +138,23 @@ func (n *node) atPath(conf *netconf.Conf, need plan.Need) plan.File {
 			return f
 		}
 	}
-	if _, err := os.Stat(path); n.w.live == nil && (err == nil || isDir(filepath.Dir(path))) {
+	if _, err := os.Stat(path); !n.w.offNode && (err == nil || isDir(filepath.Dir(path))) {
 		return hostfiles.Read(conf, need, "")
 	}
 	n.note("the file %s: assumed to be a valid configuration", path)
-	return placeholderFile(need, unseen)
+	return validate.Placeholder(need)
 }
 
 // flatFile reads IPAM defaults from the local host. A missing file is assumed to be on the nodes.
 func (w *World) flatFile(path string) plan.File {
 	need := plan.Need(ipam.Type + "/" + path)
-	if _, err := os.Stat(path); err == nil && w.live == nil {
+	if _, err := os.Stat(path); err == nil && !w.offNode {
 		return hostfiles.Read(w.conf, need, "")
 	}
-	return plan.File{Need: need, Found: true, Path: placeholderPath}
+	return validate.Placeholder(need)
 }
 
 func isDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
-}
-
-const placeholderPath = "(" + unseen + ")"
-
-// placeholderFile returns a configuration that declares every capability, so it causes no warnings.
-func placeholderFile(need plan.Need, name string) plan.File {
-	data := fmt.Appendf(nil, `{"name":%s,"type":%q,"capabilities":{"portMappings":true,"bandwidth":true,"ips":true,"mac":true,"infinibandGUID":true,"deviceID":true}}`,
-		netconf.String(name), unseen)
-	return plan.File{Need: need, Found: true, Path: placeholderPath, Data: data}
 }

@@ -10,9 +10,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // schemaChecker compares YAML nodes with a Go type.
@@ -28,31 +27,31 @@ const maxFields = 1 << 18
 
 // mistyped reports whether a field or one of its parents has the wrong type. Validating its value
 // would only repeat that error.
-func (f *schemaChecker) mistyped(path string) bool {
-	return slices.ContainsFunc(f.bad, func(bad string) bool {
+func (c *schemaChecker) mistyped(path string) bool {
+	return slices.ContainsFunc(c.bad, func(bad string) bool {
 		rest, ok := strings.CutPrefix(path, bad)
 		return ok && (rest == "" || rest[0] == '.' || rest[0] == '[')
 	})
 }
 
 // line returns the line of a field or of its nearest existing parent.
-func (f *schemaChecker) line(path string) int {
+func (c *schemaChecker) line(path string) int {
 	for path != "" {
-		if line, ok := f.lines[path]; ok {
+		if line, ok := c.lines[path]; ok {
 			return line
 		}
 		path = path[:max(strings.LastIndexAny(path, ".["), 0)]
 	}
-	return f.object.node.Line
+	return c.object.node.Line
 }
 
 // prune returns the part of n that matches t, or nil, and records each field's line. Unknown fields
 // are warnings, because the API server drops them. Wrong types are errors. A mistyped list element
 // becomes null, so that the other indexes do not change.
-func (f *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line int) *yaml.Node {
+func (c *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line int) *yaml.Node {
 	n = resolved(n)
-	f.lines[path] = line
-	if n.Tag == "!!null" || len(f.lines) > maxFields {
+	c.lines[path] = line
+	if n.Tag == "!!null" || len(c.lines) > maxFields {
 		return nil
 	}
 	for t.Kind() == reflect.Pointer {
@@ -65,22 +64,22 @@ func (f *schemaChecker) prune(n *yaml.Node, t reflect.Type, path string, line in
 	}
 	wants := map[reflect.Kind]string{reflect.String: "!!str", reflect.Int: "!!int", reflect.Int64: "!!int", reflect.Bool: "!!bool", reflect.Slice: "!!seq", reflect.Struct: "!!map", reflect.Map: "!!map"}
 	if want := wants[t.Kind()]; out.ShortTag() != want {
-		f.found = append(f.found, f.object.finding(SeverityFault, line, path, "is "+typeNames(out.ShortTag())+", must be "+typeNames(want)+quoting(want, n)))
-		f.bad = append(f.bad, path)
+		c.report(rule.InvalidDriverConfig, line, path, "is "+typeNames(out.ShortTag())+", must be "+typeNames(want)+quoting(want, n))
+		c.bad = append(c.bad, path)
 		return nil
 	}
 	switch t.Kind() { //nolint:exhaustive // others are scalars
 	case reflect.Slice:
 		out.Content = nil
 		for i, item := range n.Content {
-			pruned := f.prune(item, t.Elem(), path+"["+strconv.Itoa(i)+"]", item.Line)
+			pruned := c.prune(item, t.Elem(), path+"["+strconv.Itoa(i)+"]", item.Line)
 			if pruned == nil {
 				pruned = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
 			}
 			out.Content = append(out.Content, pruned)
 		}
 	case reflect.Map, reflect.Struct:
-		out.Content = f.members(n, t, path)
+		out.Content = c.members(n, t, path)
 	}
 	return &out
 }
@@ -94,7 +93,7 @@ func boolean(n *yaml.Node) (value, is bool) {
 	return value, value || slices.Contains([]string{"n", "N", "no", "No", "NO", "off", "Off", "OFF"}, n.Value)
 }
 
-func (f *schemaChecker) members(n *yaml.Node, t reflect.Type, path string) []*yaml.Node {
+func (c *schemaChecker) members(n *yaml.Node, t reflect.Type, path string) []*yaml.Node {
 	var content []*yaml.Node
 	seen := map[string]bool{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -103,14 +102,14 @@ func (f *schemaChecker) members(n *yaml.Node, t reflect.Type, path string) []*ya
 		of, known := memberType(t, key.Value)
 		switch {
 		case seen[key.Value]:
-			f.found = append(f.found, f.object.finding(SeverityFault, key.Line, at, "is defined twice"))
+			c.report(rule.InvalidDriverConfig, key.Line, at, "is defined twice")
 			continue
 		case !known:
-			f.found = append(f.found, f.object.finding(SeverityWarning, key.Line, at, "is an unknown field and has no effect"))
+			c.report(rule.UnknownKey, key.Line, at, "is an unknown field and has no effect")
 			continue
 		}
 		seen[key.Value] = true
-		if pruned := f.prune(value, of, at, key.Line); pruned != nil {
+		if pruned := c.prune(value, of, at, key.Line); pruned != nil {
 			content = append(content, key, pruned)
 		}
 	}
@@ -146,25 +145,6 @@ func quoting(want string, n *yaml.Node) string {
 	return ": write " + strconv.Quote(n.Value)
 }
 
-// checkPools warns about valid pools that can never contain a device.
-func (f *schemaChecker) checkPools(spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec, path *field.Path) {
-	for i, p := range spec.Pools {
-		at := path.Child("pools").Index(i)
-		if f.mistyped(at.String()) {
-			continue
-		}
-		if p.Filter == nil {
-			f.warn(at, "has no filter, so it is empty and not published; use filter: {} to select all devices")
-			continue
-		}
-		for j, manager := range p.Filter.DeviceManagers {
-			if manager != "sr-iov" && manager != "dummy" && manager != "host-nic" {
-				f.warn(at.Child("filter", "deviceManagers").Index(j), strconv.Quote(manager)+" matches no device; the device managers are sr-iov, host-nic and dummy")
-			}
-		}
-	}
-}
-
-func (f *schemaChecker) warn(at *field.Path, text string) {
-	f.found = append(f.found, f.object.finding(SeverityWarning, f.line(at.String()), at.String(), text))
+func (c *schemaChecker) report(id rule.ID, line int, field, text string) {
+	c.found = append(c.found, c.object.locate(id.At(c.object.object(), field, text), line))
 }

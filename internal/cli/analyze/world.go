@@ -16,8 +16,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // World holds the manifests and CNI configurations to analyze.
@@ -25,23 +26,26 @@ type World struct {
 	Set *manifests.Set
 
 	text     map[string][]byte // contents by file name
-	problems []manifests.Problem
-	own      []confFile // Weft and Multus configurations
-	networks []confFile // all other CNI configurations
-	subjects map[string]subject
+	own      []confFile        // Weft and Multus configurations
+	networks []confFile        // all other CNI configurations
+	found    []Finding         // what reading the inputs revealed
+
+	// These maps are keyed by the object names that findings use.
+	subjects  map[string]subject
+	workloads map[string]workload
+	ignores   map[string]string // values of rule.IgnoreAnnotation
 
 	lineStarts    map[string][]int // byte offset of each line, by file; filled on demand
 	driverObjects []driverObject
-	mistakes      []Finding           // misspelt and misplaced keys
-	instances     map[plan.NADRef]int // how many pods run at once for each entry of Set.Pods
-	skipped       map[string]int      // see Report.Skipped
+	skipped       map[string]int // see Report.Skipped
 
-	conf     *netconf.Conf // the first valid entry of own, or placeholderConf
-	findings []Finding     // findings about own
-	unread   error         // errors from reading files in directories
-	unseen   []string      // assumptions made for missing configuration
+	conf   *netconf.Conf // the first valid entry of own, or placeholderConf
+	unread error         // errors from reading files in directories
+	unseen []string      // assumptions made for missing configuration
 
-	live *live // nil unless pods and NADs come from an API server
+	stored  bool  // the objects come from an API server, which has accepted their form
+	offNode bool  // the local host's files say nothing about the nodes
+	live    *live // set if NADs are fetched on demand
 }
 
 // confFile is one CNI configuration.
@@ -66,6 +70,7 @@ type subject struct {
 // Load reads the inputs. conf optionally names the Weft or Multus configuration to plan with.
 func Load(ctx context.Context, o input.Options, conf string) (*World, error) {
 	w := newWorld()
+	w.Set.Namespace = o.Namespace
 	if err := w.readConf(conf); err != nil {
 		return nil, err
 	}
@@ -108,10 +113,13 @@ func (w *World) readConf(conf string) error {
 func newWorld() *World {
 	w := &World{
 		text: map[string][]byte{}, lineStarts: map[string][]int{}, subjects: map[string]subject{},
-		skipped: map[string]int{}, instances: map[plan.NADRef]int{},
+		skipped: map[string]int{}, workloads: map[string]workload{}, ignores: map[string]string{},
 	}
 	w.Set = &manifests.Set{Visit: w.visit, Inspect: func(p manifests.Problem) {
-		w.problems = append(w.problems, p)
+		if w.stored {
+			return
+		}
+		w.found = append(w.found, problemFinding(p))
 		if p.Skipped {
 			w.skipped["malformed"]++
 		}
@@ -136,25 +144,39 @@ func (w *World) add(f input.File) {
 	case input.CNIConfig:
 		w.addConf(confFile{file: f.Name, data: f.Data, inDir: f.InDir})
 	default:
-		w.problems = append(w.problems, manifests.Problem{Place: manifests.Place{File: f.Name, Line: 1}, Text: f.SkipReason()})
+		w.found = append(w.found, newFinding(rule.UncheckedInput.At("document", "", f.SkipReason()), &Source{File: f.Name, Line: 1}))
 		w.skipped["non-manifest file"]++
 	}
 }
 
 // visit receives every Kubernetes object of the manifests.
 func (w *World) visit(o manifests.Object) {
+	var object string
 	switch {
+	case o.Kind == nadKind:
+		object = validate.NADObject(o.Ref)
+		w.found = append(w.found, checkKeys(o)...)
 	case o.Ref.Name != "":
-		w.mistakes = append(w.mistakes, checkKeys(o)...)
-		if o.Kind != nadKind {
-			w.instances[o.Ref] = instances(o)
-		}
+		object = validate.PodObject(o.Ref.Namespace, o.Ref.Name)
+		w.found, w.workloads[object] = append(w.found, checkKeys(o)...), newWorkload(o)
 	case isDriverObject(o):
-		w.driverObjects = append(w.driverObjects, newDriverObject(o))
+		d := newDriverObject(o, w.Set.Namespace)
+		object, w.driverObjects = d.object(), append(w.driverObjects, d)
 	default:
-		w.mistakes = append(w.mistakes, checkKind(o)...)
+		w.found = append(w.found, checkKind(o)...)
 		w.skipped[o.Kind]++
+		return
 	}
+	ignore := ignoreAnnotation(o.Node)
+	if o.Kind != nadKind && o.Kind != "Pod" { // the validator checks these
+		for _, f := range rule.CheckIgnore(object, ignore) {
+			w.found = append(w.found, newFinding(f, &Source{File: o.Place.File, Line: o.Offset + fieldLine(o.Node, "metadata.annotations."+rule.IgnoreAnnotation)}))
+		}
+	}
+	if o.Template != nil {
+		ignore += "," + ignoreAnnotation(child(o.Node, o.Template...))
+	}
+	w.ignores[object] = ignore
 }
 
 func (w *World) addConf(c confFile) {
@@ -220,11 +242,11 @@ func (w *World) index() {
 		for key, value := range p.Annotations {
 			s.values["metadata.annotations."+key] = value
 		}
-		w.subjects[podObject(p.Namespace, p.Name)] = s
+		w.subjects[validate.PodObject(p.Namespace, p.Name)] = s
 	}
 	for i := range w.Set.NADs {
 		n := &w.Set.NADs[i]
-		w.subjects[nadObject(n.Ref)] = subject{
+		w.subjects[validate.NADObject(n.Ref)] = subject{
 			file: n.Place.File, line: n.Place.Line, marks: n.Marks, values: map[string]string{"spec.config": n.Config},
 		}
 	}
@@ -233,18 +255,9 @@ func (w *World) index() {
 	}
 }
 
-func podObject(namespace, name string) string { return "pod " + namespace + "/" + name }
-
-func nadObject(ref plan.NADRef) string {
-	return "NetworkAttachmentDefinition " + ref.Namespace + "/" + ref.Name
-}
-
-// unseen is the plugin type of placeholder configurations.
-const unseen = "unseen"
-
 // Placeholders for a missing default network and a missing Weft configuration.
 const (
-	placeholderDelegates = `[{"name":"pod-network","type":"` + unseen + `"}]`
+	placeholderDelegates = `[{"name":"pod-network","type":"` + validate.PlaceholderType + `"}]`
 	placeholderConf      = `{"cniVersion":"1.1.0","name":"weft","type":"weft-cni","delegates":` + placeholderDelegates + `}`
 )
 
@@ -273,28 +286,28 @@ func (w *World) configureFrom(c confFile) {
 	if conf != nil {
 		object = confObject(conf)
 	}
-	if _, taken := w.subjects[object]; !taken {
-		w.subjects[object] = subject{file: c.file, text: string(w.text[c.file]), prefix: c.prefix}
+	file := subject{file: c.file, text: string(w.text[c.file]), prefix: c.prefix}
+	if w.conf == nil { // planning refers to the selected configuration
+		w.subjects[object] = file
 	}
-	findings := w.faults(err)
-	for _, warning := range warnings {
-		findings = append(findings, w.warning(warning))
+	var findings []Finding
+	for _, f := range validate.Findings(warnings, err) {
+		findings = append(findings, newFinding(f, file.inConf(f.Field+f.Element, f.Offset-1)))
 	}
 	completed := false
 	if conf == nil {
 		if conf = withDefault(c.data); conf != nil {
 			completed = true
 			if c.inDir { // weft sandbox supplies the default network
-				findings[0].Severity = SeverityWarning
+				findings[0].Severity, findings[0].Rule = rule.Warning, rule.QuestionableCNIConfig
 			}
 		}
 	}
-	w.findings = append(w.findings, findings...)
-	w.findings = append(w.findings, checkPodSource(c, conf)...)
+	w.found = append(append(w.found, findings...), checkPodSource(c, conf)...)
 	if w.conf == nil && conf != nil {
 		w.conf = conf
 		if completed {
-			w.unseen = append(w.unseen, "the default network (the configuration names none): pod-network is a placeholder")
+			w.unseen = append(w.unseen, "the default network, because the configuration names none; the output calls it pod-network")
 		}
 	}
 }
@@ -309,10 +322,8 @@ func checkPodSource(c confFile, conf *netconf.Conf) []Finding {
 	if c.inDir && (err != nil || text(o, "type") == "weft-cni") {
 		return nil
 	}
-	return []Finding{{
-		Severity: SeverityWarning, Source: &Source{File: c.file, Line: 1}, Object: confObject(conf),
-		Text: "sets neither kubeconfig nor manifests, so pods get only the primary network on nodes without an agent",
-	}}
+	const text = "sets neither kubeconfig nor manifests, so pods get only the primary network on nodes without an agent"
+	return []Finding{newFinding(rule.QuestionableCNIConfig.At(confObject(conf), "", text), &Source{File: c.file, Line: 1})}
 }
 
 // withDefault parses a configuration with a placeholder default network. It returns nil unless that

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // hostile is a name with terminal escape sequences.
@@ -120,7 +121,11 @@ func TestExplainMissingIPAM(t *testing.T) {
 		}
 		e, err := w.Explain(t.Context(), "", bin)
 		if err != nil || len(e.Pods) != 1 || e.Pods[0].OK == faulty || len(e.Pods[0].Faults)+len(e.Pods[0].Warnings) != 1 {
-			t.Errorf("%s: %+v, %v", kind, e, err)
+			t.Fatalf("%s: %+v, %v", kind, e, err)
+		}
+		want := map[bool]rule.ID{true: "missing-plugin", false: "missing-ipam-plugin"}[faulty]
+		if got := append(e.Pods[0].Faults, e.Pods[0].Warnings...)[0].Rule; got != want {
+			t.Errorf("%s: got the rule %s, want %s", kind, got, want)
 		}
 	}
 }

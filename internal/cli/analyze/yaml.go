@@ -6,6 +6,7 @@ package analyze
 import (
 	"iter"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -71,4 +72,31 @@ func scalar(n *yaml.Node) string {
 		return ""
 	}
 	return n.Value
+}
+
+func elements(n *yaml.Node) []*yaml.Node {
+	if n == nil || n.Kind != yaml.SequenceNode {
+		return nil
+	}
+	return n.Content
+}
+
+// fieldLine returns the line of a field such as "spec.config[0].opaque", or of its nearest existing
+// parent. The longest key wins, because keys may contain dots, and among duplicates the last.
+func fieldLine(n *yaml.Node, field string) int {
+	line := n.Line
+	for n != nil && field != "" {
+		parent, path := resolved(n), strings.TrimPrefix(field, ".")
+		n = nil
+		if i, rest, ok := index(path); ok && i >= 0 && i < len(elements(parent)) {
+			n, field, line = parent.Content[i], rest, parent.Content[i].Line
+		}
+		for key, value := range pairs(parent) {
+			rest, ok := strings.CutPrefix(path, key.Value)
+			if ok && key.Value != "" && (n == nil || len(rest) <= len(field)) && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+				n, field, line = value, rest, key.Line
+			}
+		}
+	}
+	return line
 }

@@ -5,6 +5,7 @@ package diagnose
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -91,10 +92,11 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 	return e
 }
 
-// WriteTable is like WriteWide, but omits a valid plan when the pod failed for another reason.
+// WriteTable is like WriteWide, but when the pod failed despite a valid plan it prints only the plan's
+// warnings, which may name the cause.
 func (e *Explanation) WriteTable(w io.Writer) error {
 	if e.Faulty() && !e.plan.Faulty() {
-		return e.Diagnosis.WriteTable(w)
+		return errors.Join(e.Diagnosis.WriteTable(w), e.plan.WriteWarnings(w))
 	}
 	return e.WriteWide(w)
 }

@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/get"
@@ -29,6 +30,8 @@ type clusterDoctor struct {
 	agents map[string]*cluster.Agent // by node; empty before installation
 	nads   []rest.Object
 	pods   []get.Pod // unfinished pods that request networks
+
+	invalid map[string]bool // objects in which lint found a fault
 }
 
 // Cluster checks all nodes, networks and addresses. If Weft is not installed, it
@@ -48,8 +51,10 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	} else {
 		d.checkAgents()
 	}
-	d.checkNetworks(ctx)
-	d.checkPods(ctx)
+	listed := d.listNetworks(ctx)
+	if pods := d.checkPods(ctx); listed {
+		d.lintObjects(ctx, analyze.Objects{NADs: d.nads, Pods: pods})
+	}
 	d.checkPlugins()
 	d.checkIPAM(ctx)
 	d.checkAddresses(ctx)
@@ -81,7 +86,8 @@ func (d *clusterDoctor) checkAgents() {
 	}
 }
 
-func (d *clusterDoctor) checkNetworks(ctx context.Context) {
+// listNetworks reports whether the NADs could be read.
+func (d *clusterDoctor) listNetworks(ctx context.Context) bool {
 	const check = "networks"
 	var err error
 	d.nads, err = d.api.List(ctx, rest.NADs(), "")
@@ -93,25 +99,21 @@ func (d *clusterDoctor) checkNetworks(ctx context.Context) {
 	case err != nil:
 		d.skip("networks and their plugins: %v", err)
 	default:
-		valid := len(d.nads)
-		for _, nad := range d.nads {
-			if n := get.ParseNetwork(nad); n.Problem != "" {
-				valid--
-				d.addAt(ResultFault, check, "NetworkAttachmentDefinition "+n.Namespace+"/"+n.Name, "", n.Problem, "correct spec.config; weft lint -f FILE shows the line")
-			}
-		}
-		d.ok(check, "valid NetworkAttachmentDefinitions: %d of %d", valid, len(d.nads))
+		return true
 	}
+	return false
 }
 
-func (d *clusterDoctor) checkPods(ctx context.Context) {
+// checkPods returns the unfinished pods that request networks.
+func (d *clusterDoctor) checkPods(ctx context.Context) []rest.Object {
 	objects, err := d.api.List(ctx, rest.Pods(), "")
 	if err != nil {
 		d.skip("pods: %v", err)
-		return
+		return nil
 	}
+	objects = slices.DeleteFunc(objects, needsNoNetworks)
 	var incomplete []string
-	for _, o := range slices.DeleteFunc(objects, needsNoNetworks) {
+	for _, o := range objects {
 		p := get.ParsePod(o)
 		if d.pods = append(d.pods, p); !p.Complete {
 			incomplete = append(incomplete, p.Namespace+"/"+p.Name)
@@ -122,6 +124,7 @@ func (d *clusterDoctor) checkPods(ctx context.Context) {
 	} else if len(d.pods) > 0 {
 		d.ok("pods", "%s with secondary networks, all attached", output.Count(len(d.pods), "pod"))
 	}
+	return objects
 }
 
 // needsNoNetworks reports whether a pod has finished or has no network annotation.

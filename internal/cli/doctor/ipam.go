@@ -68,6 +68,7 @@ func (c *Report) ipamDisabled(nodes string, n need) {
 func (d *clusterDoctor) checkPool(p get.Pool) {
 	object := "NetworkAttachmentDefinition " + p.Namespace + "/" + p.Name
 	switch {
+	case d.invalid[object]: // reported by lintObjects
 	case p.Problem != "":
 		d.addAt(ResultFault, ipamCheck, object, "", p.Problem, "correct spec.config; weft lint -f FILE shows the line")
 	case float64(p.Used) >= 0.9*float64(p.Usable.Size()):

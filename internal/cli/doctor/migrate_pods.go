@@ -169,7 +169,7 @@ func (m *migration) checkObjects(ctx context.Context) {
 	m.checkDHCP(dhcp)
 	pods := m.pods(ctx)
 	dir := m.root.path(cmp.Or(stringField(m.keys, "confDir"), netconf.Defaults().ConfDir))
-	m.lint(analyze.LintCluster(ctx, m.keys, dir, nads, pods), len(nads), len(pods))
+	m.lint(analyze.LintOnNode(ctx, m.keys, dir, analyze.Objects{NADs: nads, Pods: pods}), len(nads), len(pods))
 }
 
 // pods returns the pods that request networks on this node, or on all nodes if its name is unknown.

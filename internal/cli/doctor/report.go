@@ -10,6 +10,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Results of a Check.
@@ -22,12 +23,13 @@ const (
 
 // A Check is one finding.
 type Check struct {
-	Check  string `json:"check"` // stable name, such as "conf order"
-	Result string `json:"result"`
-	Object string `json:"object,omitempty"`
-	Field  string `json:"field,omitempty"`
-	Text   string `json:"text"`
-	Remedy string `json:"do,omitempty"` // the remedy, if any
+	Check  string  `json:"check"` // stable name, such as "conf order"
+	Result string  `json:"result"`
+	Object string  `json:"object,omitempty"`
+	Field  string  `json:"field,omitempty"`
+	Text   string  `json:"text"`
+	Remedy string  `json:"do,omitempty"`   // the remedy, if any
+	Rule   rule.ID `json:"rule,omitempty"` // set for a lint finding
 }
 
 // A Report is the output of doctor and explain node.

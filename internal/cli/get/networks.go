@@ -14,7 +14,9 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // NetworkList is the output of get networks.
@@ -65,6 +67,9 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 	empty := false
 	for _, nad := range nads {
 		n := ParseNetwork(nad)
+		if n.Problem == "" {
+			n.Problem = firstFault(nad, n.Config)
+		}
 		n.Pods = used[n.Namespace+"/"+n.Name]
 		empty = empty || len(n.Types) == 0 && n.Problem == ""
 		list.Networks = append(list.Networks, n)
@@ -73,6 +78,15 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 		list.Unseen = append(list.Unseen, "the configurations of networks without spec.config: they are files on each node")
 	}
 	return list, nil
+}
+
+// firstFault returns the first reason why pods cannot use a NAD, or "".
+func firstFault(nad rest.Object, config string) string {
+	found := validate.Network(plan.NADRef{Namespace: nad.Meta.Namespace, Name: nad.Meta.Name}, plan.NewNAD(config, nad.Meta.Annotations), validate.Node{})
+	if len(found) == 0 || found[0].Severity != rule.Fault {
+		return ""
+	}
+	return found[0].Field + ": " + found[0].Text
 }
 
 // ParseNetwork summarises a NAD. It leaves Pods at zero.

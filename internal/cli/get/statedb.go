@@ -11,6 +11,7 @@ import (
 	"io"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cli/output"
 )
 
 // tables is implemented by *debug.Client.
@@ -29,7 +30,7 @@ func StateDB(ctx context.Context, a tables, w io.Writer) error {
 		return fmt.Errorf("read the agent's tables: %w", err)
 	}
 	b.WriteByte('\n')
-	if _, err := b.WriteTo(w); err != nil {
+	if _, err := b.WriteTo(output.JSON(w)); err != nil {
 		return fmt.Errorf("write output: %w", err)
 	}
 	return nil

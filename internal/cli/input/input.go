@@ -37,6 +37,8 @@ type Options struct {
 	// Kustomize means that Paths are kustomizations to build.
 	Kustomize bool
 	Stdin     io.Reader
+	// Namespace is for objects that name none. The caller applies it when it parses them.
+	Namespace string
 }
 
 // Result holds the inputs in the order given. A directory's files are sorted by name.

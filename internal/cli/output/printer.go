@@ -127,9 +127,9 @@ func (p *Printer) render(w io.Writer, r Result) error {
 		if err := kjson.Unmarshal(b, &object.Object); err != nil {
 			return err
 		}
-		return p.template.PrintObj(&object, w)
+		return p.template.PrintObj(&object, Text(w))
 	case p.format == "json":
-		encoder := json.NewEncoder(w)
+		encoder := json.NewEncoder(JSON(w))
 		encoder.SetEscapeHTML(false)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(r.Value)

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Code is a CNI error code. The zero value is invalid.
@@ -52,13 +54,16 @@ type Error struct {
 	Text string
 	// Err is the cause, if there is one.
 	Err error
+	// Rule is set if the error has a lint rule of its own. Otherwise its object determines the rule.
+	Rule rule.ID
 }
 
 // Warning is a problem that does not fail the operation.
 type Warning struct {
-	Object string `json:"object"`
-	Field  string `json:"field,omitempty"`
-	Text   string `json:"text"`
+	Object string  `json:"object"`
+	Field  string  `json:"field,omitempty"`
+	Text   string  `json:"text"`
+	Rule   rule.ID `json:"rule,omitempty"` // as in Error
 }
 
 // MaxText is the maximum length of an error text in bytes.

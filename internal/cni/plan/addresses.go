@@ -13,6 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // IPAMMode says which values of ipam.type the planner's process allocates addresses for.
@@ -65,7 +66,9 @@ func (p *planner) resolveIPAM(r *resolved, object, prefix string) {
 }
 
 func (p *planner) ipamErrorf(a *addressing, field, format string, args ...any) {
-	p.errs = append(p.errs, cnierr.New(cnierr.Config, a.object, a.prefix+field, format, args...))
+	err := cnierr.New(cnierr.Config, a.object, a.prefix+field, format, args...)
+	err.Rule = rule.InvalidIPAM
+	p.errs = append(p.errs, err)
 }
 
 // parseIPAM returns nil after recording an error or requesting the flat file.

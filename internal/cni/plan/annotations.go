@@ -9,6 +9,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // readAnnotations parses the pod's annotations and runs the checks that need no lookup.
@@ -78,7 +79,7 @@ func (p *planner) isolate(annotation string, e *selection.Element) {
 	if !p.conf.NamespaceIsolation || e.Namespace == own || slices.Contains(p.conf.GlobalNamespaces, e.Namespace) {
 		return
 	}
-	p.errorf(elementField(annotation, e.Index),
+	p.ruleErrorf(rule.ForbiddenNetwork, elementField(annotation, e.Index),
 		"namespaceIsolation forbids pods in namespace %s to use networks in %s; add that namespace to globalNamespaces (now %s) or use a network in the pod's namespace",
 		cnierr.Quote(own), cnierr.Quote(e.Namespace), cnierr.Quote(strings.Join(p.conf.GlobalNamespaces, ",")))
 	e.Broken = !p.in.Explain // skip the lookup, so the error does not reveal whether the NAD exists

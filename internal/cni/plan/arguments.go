@@ -11,6 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Capabilities whose arguments Weft supplies.
@@ -131,7 +132,7 @@ func (p *planner) undeclared(s *slot, r request) {
 	if p.conf.Strict {
 		p.slotErrorf(s, "."+r.key, text, s.Network, r.capability)
 	} else {
-		p.warn(s.from+"."+r.key, text, s.Network, r.capability)
+		p.ruleWarn(rule.UndeclaredCapability, s.from+"."+r.key, text, s.Network, r.capability)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // assignNames gives every slot a unique interface name. The default is "net" plus the slot's index. A
@@ -131,7 +132,7 @@ func (p *planner) assignDevices() {
 		case !provided && !needsDevice(&s.Conf):
 			p.attachWithoutDevice(s)
 		case next[s.resource] == len(pool):
-			p.slotErrorf(s, "", "not enough devices of %s: the pod has %d for %d networks; request one per network in the pod's resources or claims",
+			p.ruleErrorf(rule.MissingDevice, s.from, "not enough devices of %s: the pod has %d for %d networks; request one per network in the pod's resources or claims",
 				cnierr.Quote(s.resource), len(pool), wanted[s.resource])
 		default:
 			s.DeviceID, s.ResourceName, s.allocated = pool[next[s.resource]], s.resource, true
@@ -161,7 +162,7 @@ func (p *planner) attachWithoutDevice(s *slot) {
 	case p.conf.Strict:
 		p.slotErrorf(s, "", text, s.Network, cnierr.Quote(s.resource))
 	default:
-		p.warn(s.from, text, s.Network, cnierr.Quote(s.resource))
+		p.ruleWarn(rule.UnprovidedResource, s.from, text, s.Network, cnierr.Quote(s.resource))
 	}
 }
 

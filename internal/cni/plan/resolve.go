@@ -13,6 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
 )
 
@@ -228,12 +229,7 @@ func (p *planner) nad(from string, at NADRef) *resolved {
 }
 
 func (p *planner) noNAD(from string, at NADRef) {
-	text := fmt.Sprintf("NetworkAttachmentDefinition %s does not exist", cnierr.Quote(at.Namespace+"/"+at.Name))
-	if strings.HasPrefix(from, "annotation ") {
-		p.errorf(from, "%s", text)
-	} else {
-		p.confErrorf(from, "%s", text)
-	}
+	p.ruleErrorf(rule.MissingNetwork, from, "NetworkAttachmentDefinition %s does not exist", cnierr.Quote(at.Namespace+"/"+at.Name))
 }
 
 func (p *planner) decodeNAD(r *resolved, nad NAD) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
 )
 
@@ -22,16 +23,16 @@ func (p *planner) checkTenant() {
 		}
 		rules := p.in.NADs[ref(s.request)].Rules
 		if err := rules.Admit(p.in.Pod.Namespace); err != nil {
-			p.errorf(s.from, "cannot use network %s: %w", s.Network, err)
+			p.ruleErrorf(rule.ForbiddenNetwork, s.from, "cannot use network %s: %w", s.Network, err)
 			continue
 		}
 		forbidden, _ := rules.Forbidden() // decodeNAD has reported an invalid list
 		for _, r := range restrictable(s.request, s.Default) {
 			switch {
 			case slices.Contains(forbidden, r.kind):
-				p.errorf(s.from+r.field, "network %s forbids %s in its annotation %s; remove the request", s.Network, r.kind, tenant.ForbiddenAnnotation)
+				p.ruleErrorf(rule.ForbiddenNetwork, s.from+r.field, "network %s forbids %s in its annotation %s; remove the request", s.Network, r.kind, tenant.ForbiddenAnnotation)
 			case slices.Contains(p.conf.ForbiddenRequests, r.kind):
-				p.errorf(s.from+r.field, "the cluster's setting forbiddenRequests forbids %s; remove the request", r.kind)
+				p.ruleErrorf(rule.ForbiddenNetwork, s.from+r.field, "the cluster's setting forbiddenRequests forbids %s; remove the request", r.kind)
 			}
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
 )
 
@@ -94,17 +95,22 @@ type NAD struct {
 	Config       string // spec.config, "" when absent
 	ResourceName string // the resourceName annotation
 	Rules        tenant.Rules
+	IgnoreRules  string // the annotation that suppresses lint rules
 }
 
 // NewNAD returns a NAD that exists.
 func NewNAD(config string, annotations map[string]string) NAD {
-	return NAD{Found: true, Config: config, ResourceName: annotations[ResourceNameAnnotation], Rules: tenant.RulesOf(annotations)}
+	return NAD{
+		Found: true, Config: config, ResourceName: annotations[ResourceNameAnnotation], Rules: tenant.RulesOf(annotations),
+		IgnoreRules: annotations[rule.IgnoreAnnotation],
+	}
 }
 
 // Annotations returns the annotations that NewNAD reads.
 func (n NAD) Annotations() map[string]string {
 	annotations := n.Rules.Annotations()
 	annotations[ResourceNameAnnotation] = n.ResourceName
+	annotations[rule.IgnoreAnnotation] = n.IgnoreRules
 	return annotations
 }
 

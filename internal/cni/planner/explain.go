@@ -9,10 +9,11 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
 )
 
 // Explain plans like Answer and records the decisions, even on error. in supplies Conf, Sandbox and
-// Pod; file reads host files. It emits no events.
+// Pod; file reads host files. It emits no events. The Output's warnings are the validator's.
 func Explain(ctx context.Context, in plan.Input, src Source, file func(plan.Need) plan.File) (plan.Output, error) {
 	in.Explain = true
 	in.NADs, in.Files = map[plan.NADRef]plan.NAD{}, maps.Clone(in.Files)
@@ -24,6 +25,7 @@ func Explain(ctx context.Context, in plan.Input, src Source, file func(plan.Need
 	for {
 		out, err := a.run(ctx)
 		if len(out.NeedFiles) == 0 {
+			out.Warnings = validate.Warnings(a.in, out.Warnings)
 			return out, err
 		}
 		for _, need := range out.NeedFiles {

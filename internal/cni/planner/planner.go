@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/validate"
 )
 
 // Source provides pods, NADs and devices. Its errors carry CNI codes; temporary failures and unknown
@@ -222,19 +223,25 @@ func (a *request) emitError(e *protocol.Error) {
 	r.Emit(a.ref(), Event{reason, Message(e)})
 }
 
-// emitWarnings reports the warnings about the pod as one event.
-func (a *request) emitWarnings(all []cnierr.Warning) {
+// emitWarnings reports the warnings about the pod and the networks that it requests as one event.
+func (a *request) emitWarnings(planned []cnierr.Warning) {
 	r, ok := a.src.(Reporter)
 	if !ok || a.in.Pod == nil {
 		return
 	}
-	var texts []string
-	for _, w := range all {
+	requested := map[string]bool{}
+	for _, r := range validate.Requests(a.in.Pod, a.in.Conf.MultusNamespace) {
+		requested[validate.NADObject(r.Network)] = true
+	}
+	var texts, networks []string // the pod's come first, because the message may be truncated
+	for _, w := range validate.Warnings(a.in, planned) {
 		if w.Object == a.ref().String() {
-			texts = append(texts, (&cnierr.Error{Field: w.Field, Text: w.Text}).Error())
+			texts = append(texts, (&cnierr.Error{Field: w.Field, Text: w.Text}).Error()+w.Rule.Suffix())
+		} else if requested[w.Object] {
+			networks = append(networks, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error()+w.Rule.Suffix())
 		}
 	}
-	if len(texts) > 0 {
+	if texts = append(texts, networks...); len(texts) > 0 {
 		r.Emit(a.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
 	}
 }

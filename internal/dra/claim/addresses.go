@@ -102,7 +102,7 @@ func (c *Claims) addressRequest(ctx context.Context, claimNamespace string, d re
 	}
 	request, err := ipamnet.Request(namespace+"/"+name, config, d.Config)
 	if err == nil && request.Sticky && d.Config.PodIfName == "" {
-		err = errors.New("the network sets ipam.sticky, which needs a fixed interface name in the pod; set podIfName")
+		err = ipamnet.ErrSticky
 	}
 	return request, err
 }

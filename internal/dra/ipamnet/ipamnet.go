@@ -19,6 +19,9 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
+// ErrSticky refuses a device without podIfName on a network with sticky addresses.
+var ErrSticky = errors.New("the network sets ipam.sticky, which needs a fixed interface name in the pod; set podIfName")
+
 // Isolation holds the CNI keys namespaceIsolation and globalNamespaces.
 type Isolation struct {
 	Enabled bool

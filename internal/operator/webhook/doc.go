@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package webhook is the validating admission webhook and its certificate rotation. It uses the same
-// validation code as the agent and weft lint.
+// Package webhook is the validating admission webhook and its certificate rotation. It runs the same
+// validators as the agent and weft lint, and returns their warnings as admission warnings.
 //
 // An object is rejected only for fields that changed, so an already invalid object can still be
 // relabeled and deleted. Validation has no side effects and reads no other objects: a pod may name a

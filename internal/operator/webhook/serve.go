@@ -26,15 +26,15 @@ func Server(host string, port int, pods bool, k *Rotator, m *metrics.Metrics, lo
 	s := ctrlwebhook.NewServer(ctrlwebhook.Options{Host: host, Port: port, TLSOpts: []func(*tls.Config){func(c *tls.Config) {
 		c.MinVersion, c.GetCertificate = tls.VersionTLS12, k.certificate
 	}}})
-	s.Register(Path, &ctrlwebhook.Admission{Handler: handler{pods, m, log}})
+	s.Register(Path, &ctrlwebhook.Admission{Handler: handler{Kinds{Pods: pods}, m, log}})
 	return s
 }
 
 // handler implements admission.Handler.
 type handler struct {
-	pods bool
-	m    *metrics.Metrics
-	log  *slog.Logger
+	kinds Kinds
+	m     *metrics.Metrics
+	log   *slog.Logger
 }
 
 // Limits on the size of a response.
@@ -47,7 +47,7 @@ const (
 // Handle answers one request.
 func (h handler) Handle(ctx context.Context, req admission.Request) admission.Response {
 	kind := req.Kind.Kind
-	v, err := Validate(&req.AdmissionRequest, h.pods)
+	v, err := Validate(&req.AdmissionRequest, h.kinds)
 	switch {
 	case err != nil:
 		h.m.Reviewed(kind, "failed")
@@ -57,12 +57,11 @@ func (h handler) Handle(ctx context.Context, req admission.Request) admission.Re
 		h.log.InfoContext(ctx, "rejected invalid object", "kind", kind, "namespace", req.Namespace, "name", req.Name, "dry_run", req.DryRun != nil && *req.DryRun, "faults", len(v.Errors))
 		r := admission.Denied(errtext.Truncate(strings.Join(v.Errors, "; "), maxAnswer, ""))
 		r.Result.Code, r.Result.Reason = http.StatusUnprocessableEntity, metav1.StatusReasonInvalid
+		r.Warnings = v.Warnings[:min(len(v.Warnings), maxWarnings)] // they may explain the errors
 		return r
 	}
 	h.m.Reviewed(kind, "allowed")
 	r := admission.Allowed("")
-	for _, w := range v.Warnings[:min(len(v.Warnings), maxWarnings)] {
-		r.Warnings = append(r.Warnings, errtext.Truncate(w, maxWarning, ""))
-	}
+	r.Warnings = v.Warnings[:min(len(v.Warnings), maxWarnings)]
 	return r
 }

@@ -5,8 +5,8 @@ package webhook
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -18,9 +18,10 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/cni/validate"
+	dravalidate "github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Verdict is the result of a validation.
@@ -29,15 +30,22 @@ type Verdict struct {
 	Warnings []string
 }
 
+// Kinds selects the optional kinds to validate.
+type Kinds struct {
+	Pods bool
+	// Claims is unset without the network driver, because Cilium's driver has the same name and other
+	// parameters.
+	Claims bool
+}
+
 // object holds the fields common to all validated kinds.
 type object struct {
 	Metadata metav1.ObjectMeta `json:"metadata"`
 	Spec     json.RawMessage   `json:"spec"`
 }
 
-// Validate validates the object in req. Pods are validated only if pods is set. An error means that
-// the request is malformed.
-func Validate(req *admissionv1.AdmissionRequest, pods bool) (Verdict, error) {
+// Validate validates the object in req. An error means that the request is malformed.
+func Validate(req *admissionv1.AdmissionRequest, kinds Kinds) (Verdict, error) {
 	if req.Operation != admissionv1.Create && req.Operation != admissionv1.Update || req.SubResource != "" {
 		return Verdict{}, nil
 	}
@@ -53,42 +61,40 @@ func Validate(req *admissionv1.AdmissionRequest, pods bool) (Verdict, error) {
 			return Verdict{}, nil // being deleted, or unchanged
 		}
 	}
-	switch req.Kind.Group + "/" + req.Kind.Kind {
-	case "k8s.cni.cncf.io/NetworkAttachmentDefinition":
-		return network(now, before)
-	case v2alpha1.Group + "/" + v2alpha1.NodeConfigKind:
-		var c v2alpha1.CiliumNetworkDriverNodeConfigSpec
-		return config(now, before, &c, func() error {
-			c.SetDefaults()
-			return c.ValidateFor(now.Metadata.Name)
-		})
-	case v2alpha1.Group + "/" + v2alpha1.ClusterConfigKind:
-		var c v2alpha1.CiliumNetworkDriverClusterConfigSpec
-		return config(now, before, &c, func() error {
-			c.SetDefaults()
-			return c.Validate()
-		})
-	case "/Pod":
-		if pods {
-			return pod(req, now, before)
-		}
+	namespace := cmp.Or(req.Namespace, metav1.NamespaceDefault)
+	var found []rule.Finding
+	switch group, kind := req.Kind.Group, req.Kind.Kind; {
+	case group == "k8s.cni.cncf.io" && kind == "NetworkAttachmentDefinition":
+		found = network(namespace, now, before)
+	case group == "" && kind == "Pod" && kinds.Pods:
+		found = pod(namespace, now, before)
+	case group == v2alpha1.Group && !same(now.Spec, before.Spec):
+		found = config(kind, now)
+	case group == "resource.k8s.io" && kinds.Claims && !same(now.Spec, before.Spec):
+		found = claim(kind, req.Namespace, now)
 	}
-	return Verdict{}, nil
+	return verdict(found, now.Metadata.Annotations[rule.IgnoreAnnotation]), nil
 }
 
-// config validates a network driver config if its spec changed.
-func config(now, before object, into any, validate func() error) (Verdict, error) {
-	if same(now.Spec, before.Spec) {
-		return Verdict{}, nil
+// verdict sorts findings by severity and drops those that the annotation ignore suppresses.
+func verdict(found []rule.Finding, ignore string) (v Verdict) {
+	for _, f := range found {
+		if f.Severity == rule.Fault {
+			v.Errors = append(v.Errors, message(f))
+		} else if !rule.Ignored(ignore, f.Rule) {
+			v.Warnings = append(v.Warnings, message(f))
+		}
 	}
-	if err := json.Unmarshal(now.Spec, into); err != nil {
-		return Verdict{Errors: []string{"spec: " + err.Error()}}, nil //nolint:nilerr // it is the verdict
+	return v
+}
+
+// message formats a finding as one printable line, because the API server drops any other warning.
+func message(f rule.Finding) string {
+	limit := maxAnswer
+	if f.Severity == rule.Warning {
+		limit = maxWarning
 	}
-	var v Verdict
-	for _, err := range split(validate()) {
-		v.Errors = append(v.Errors, err.Error())
-	}
-	return v, nil
+	return cnierr.Bound(strings.TrimPrefix(f.Field+": "+f.Text, ": "), limit-len(f.Rule.Suffix())) + f.Rule.Suffix()
 }
 
 // same compares two JSON values semantically.
@@ -100,86 +106,80 @@ func same(a, b json.RawMessage) bool {
 	return json.Unmarshal(a, &one) == nil && json.Unmarshal(b, &other) == nil && reflect.DeepEqual(one, other)
 }
 
-// split undoes errors.Join.
-func split(err error) []error {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // what errors.Join gives
-		return joined.Unwrap()
-	}
-	if err == nil {
-		return nil
-	}
-	return []error{err}
-}
+// anyName replaces the names of pods and NADs, which the API server validates and may not have
+// generated yet.
+const anyName = "any"
 
-// network validates a NAD if its config changed.
-func network(now, before object) (Verdict, error) {
-	var spec, old struct {
+// network validates a NAD. If its config is unchanged, only what the update introduces is reported.
+func network(namespace string, now, before object) []rule.Finding {
+	var spec, oldSpec struct {
 		Config string `json:"config"`
 	}
-	if len(now.Spec) > 0 {
-		if err := json.Unmarshal(now.Spec, &spec); err != nil {
-			return Verdict{Errors: []string{"spec: " + err.Error()}}, nil //nolint:nilerr // it is the verdict
-		}
+	if err := json.Unmarshal(now.Spec, &spec); err != nil && len(now.Spec) > 0 && !same(now.Spec, before.Spec) {
+		return []rule.Finding{rule.InvalidNetwork.At("", "spec", err.Error())}
 	}
-	if len(before.Spec) > 0 && json.Unmarshal(before.Spec, &old) == nil && old == spec {
-		return Verdict{}, nil
+	_ = json.Unmarshal(before.Spec, &oldSpec) // an unreadable config counts as empty
+	ref := plan.NADRef{Namespace: namespace, Name: anyName}
+	nad, old := plan.NewNAD(spec.Config, now.Metadata.Annotations), plan.NewNAD(oldSpec.Config, before.Metadata.Annotations)
+	if nad == old {
+		return nil
 	}
-	if strings.TrimSpace(spec.Config) == "" {
-		return Verdict{}, nil // the configuration is in a file on the node
+	found := validate.Network(ref, nad, validate.Node{})
+	if spec == oldSpec {
+		known := validate.Network(ref, old, validate.Node{})
+		found = slices.DeleteFunc(found, func(f rule.Finding) bool { return slices.Contains(known, f) })
 	}
-	_, err := netconf.ParseNetwork([]byte(spec.Config), "spec.config")
-	return verdict(err, nil, "spec.config "), nil
+	return found
 }
 
-// verdict formats errors and warnings, with prefix before each field.
-func verdict(err error, warnings []cnierr.Warning, prefix string) Verdict {
-	var v Verdict
-	for _, f := range cnierr.All(err) {
-		v.Errors = append(v.Errors, line(prefix+f.Field, f.Text))
-	}
-	if err != nil && len(v.Errors) == 0 {
-		v.Errors = []string{err.Error()}
-	}
-	for _, w := range warnings {
-		v.Warnings = append(v.Warnings, line(prefix+w.Field, w.Text))
-	}
-	return v
-}
-
-func line(field, text string) string { return strings.TrimSpace(field) + ": " + text }
-
-// conf is a placeholder that the planner requires. It never appears in a verdict.
-const conf = `{"cniVersion":"1.1.0","name":"weft","type":"weft-cni","delegates":[{"cniVersion":"1.1.0","name":"pods","type":"none"}]}`
-
-// pod validates the network annotations that changed.
-func pod(req *admissionv1.AdmissionRequest, now, before object) (Verdict, error) {
-	asked := map[string]string{}
-	for _, key := range []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation} {
-		value, ok := now.Metadata.Annotations[key]
-		if old, was := before.Metadata.Annotations[key]; ok && (!was || old != value) {
-			asked[key] = value
-		}
-	}
-	if len(asked) == 0 {
-		return Verdict{}, nil
-	}
-	var spec struct{ HostNetwork bool }
-	if json.Unmarshal(now.Spec, &spec) == nil && spec.HostNetwork {
-		return Verdict{Warnings: []string{"spec.hostNetwork: network annotations are ignored, because no CNI plugin runs for a hostNetwork pod"}}, nil
-	}
-	c, _, err := netconf.Parse([]byte(conf))
-	if err != nil {
-		return Verdict{}, errors.Join(errors.New("parse placeholder configuration"), err)
-	}
-	// Without NADs, the plan checks only the annotations.
-	_, err = plan.Make(plan.Input{
-		Conf: c, Sandbox: plan.Sandbox{ContainerID: "admission", IfName: "eth0"},
-		Pod: &plan.Pod{Namespace: req.Namespace, Name: "admission", Annotations: asked},
+// pod validates the annotations that changed.
+func pod(namespace string, now, before object) []rule.Finding {
+	changed := maps.Clone(now.Metadata.Annotations)
+	maps.DeleteFunc(changed, func(key, value string) bool {
+		old, ok := before.Metadata.Annotations[key]
+		return ok && old == value
 	})
-	v := verdict(err, nil, "")
-	for _, key := range slices.Sorted(maps.Keys(asked)) {
-		_, warnings, _ := selection.Parse(asked[key]) //nolint:errcheck // plan.Make reported the errors
-		v.Warnings = append(v.Warnings, verdict(nil, warnings, "annotation "+key).Warnings...)
+	var spec struct{ HostNetwork bool }
+	_ = json.Unmarshal(now.Spec, &spec) // the API server has validated it
+	return validate.Pod(&plan.Pod{Namespace: namespace, Name: anyName, Annotations: changed}, spec.HostNetwork)
+}
+
+// config validates a configuration of the network driver.
+func config(kind string, o object) []rule.Finding {
+	var err error
+	switch kind {
+	case v2alpha1.NodeConfigKind:
+		var spec v2alpha1.CiliumNetworkDriverNodeConfigSpec
+		if err = json.Unmarshal(o.Spec, &spec); err == nil {
+			return dravalidate.NodeConfig(o.Metadata.Name, &spec)
+		}
+	case v2alpha1.ClusterConfigKind:
+		var spec v2alpha1.CiliumNetworkDriverClusterConfigSpec
+		if err = json.Unmarshal(o.Spec, &spec); err == nil {
+			return dravalidate.ClusterConfig(o.Metadata.Name, &spec)
+		}
+	default:
+		return nil
 	}
-	return v, nil
+	return []rule.Finding{rule.InvalidDriverConfig.At("", "spec", err.Error())}
+}
+
+// claim validates the parameters that a claim, template or class has for the driver's default name.
+func claim(kind, namespace string, o object) []rule.Finding {
+	var spec struct {
+		Devices  dravalidate.Spec                   `json:"devices"`
+		Template struct{ Devices dravalidate.Spec } `json:"spec"`
+	}
+	c := dravalidate.Claim{Kind: kind, Namespace: namespace, Name: o.Metadata.Name}
+	_ = json.Unmarshal(o.Spec, &spec) // the API server has validated the types
+	switch kind {
+	case dravalidate.KindClaim:
+		c.Spec = spec.Devices
+	case dravalidate.KindTemplate:
+		c.Spec = spec.Template.Devices
+	case dravalidate.KindClass:
+		_ = json.Unmarshal(o.Spec, &c.Spec)
+	}
+	cluster := dravalidate.Cluster{Drivers: []string{v2alpha1.DefaultDriverName}}
+	return append(cluster.Check(&c), rule.CheckIgnore(c.Object(), o.Metadata.Annotations[rule.IgnoreAnnotation])...)
 }

@@ -59,7 +59,7 @@ func TestValidate(t *testing.T) {
 		{name: "a network that turns bad", kind: nad, now: badNAD, before: `{metadata: {name: a}, spec: {config: ''}}`, errs: []string{"spec.config plugins[0].type: "}},
 
 		{name: "a node's configuration", kind: node, now: `{metadata: {name: n1}, spec: {pools: [{name: a, filter: {}}]}}`},
-		{name: "all errors at once", kind: node, now: badNode, errs: []string{"spec.pools[0].name: Invalid value", "spec.pools[2].name: Duplicate value"}},
+		{name: "all errors at once", kind: node, now: badNode, errs: []string{"spec.pools[0].name: Invalid value", "spec.pools[2].name: Duplicate value"}, warnings: 3},
 		{name: "a bad one's labels", kind: node, now: strings.Replace(badNode, "name: n1", "name: n1, labels: {a: b}", 1), before: badNode},
 		{name: "count is not a number", kind: node, now: `{metadata: {name: n1}, spec: {deviceManagerConfigs: {dummy: {count: x}}}}`, errs: []string{"spec: "}},
 
@@ -88,7 +88,7 @@ func TestValidate(t *testing.T) {
 			if c.before != "" {
 				req.Operation = admissionv1.Update
 			}
-			v, err := webhook.Validate(req, true)
+			v, err := webhook.Validate(req, webhook.Kinds{Pods: true, Claims: true})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -110,7 +110,7 @@ func TestValidateSkips(t *testing.T) {
 		"a deletion":            {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Delete, OldObject: raw(t, badNode)},
 		"a status":              {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Update, SubResource: "status", Object: raw(t, badNode), OldObject: raw(t, badNode)},
 	} {
-		v, err := webhook.Validate(req, false)
+		v, err := webhook.Validate(req, webhook.Kinds{})
 		if diff := cmp.Diff(webhook.Verdict{}, v); err != nil || diff != "" {
 			t.Errorf("%s: %v %s", name, err, diff)
 		}
@@ -135,12 +135,12 @@ func TestValidateAnyInput(t *testing.T) {
 				Kind: metav1.GroupVersionKind{Group: group, Kind: kind}, Namespace: "default", Operation: admissionv1.Update,
 				Object: runtime.RawExtension{Raw: now}, OldObject: runtime.RawExtension{Raw: []byte(`{}`)},
 			}
-			v, err := webhook.Validate(req, true)
+			v, err := webhook.Validate(req, webhook.Kinds{Pods: true, Claims: true})
 			if err == nil && !json.Valid(now) {
 				t.Errorf("%s %q has the verdict %+v", kind, now, v)
 			}
 			req.OldObject.Raw = now
-			if v, err := webhook.Validate(req, true); err == nil && len(v.Errors) > 0 && json.Valid(now) {
+			if v, err := webhook.Validate(req, webhook.Kinds{Pods: true, Claims: true}); err == nil && len(v.Errors) > 0 && json.Valid(now) {
 				t.Errorf("%s %q, unchanged, has errors %q", kind, now, v.Errors)
 			}
 		}
@@ -164,7 +164,7 @@ func TestValidateHugeInvalidNAD(t *testing.T) {
 			}
 			var before, after goruntime.MemStats
 			goruntime.ReadMemStats(&before)
-			v, err := webhook.Validate(request, true)
+			v, err := webhook.Validate(request, webhook.Kinds{Pods: true, Claims: true})
 			goruntime.ReadMemStats(&after)
 			if err != nil {
 				t.Fatal(err)

@@ -87,15 +87,16 @@ metadata: {name: web}
 	}
 }
 
-// Reported lines count line feeds only, although YAML knows other line breaks.
-func TestLineBreaks(t *testing.T) {
+// Within a document, a lone CR, NEL, LS or PS also ends a line. A syntax error is never past the last
+// line feed.
+func TestLinesAreCountedAsYAMLDoes(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
-		{"\r\r0", "f.yaml:1"},
-		{"kind: Pod\rapiVersion: v1\nmetadata: 7\n", "f.yaml:2"},
+		{"\r\r0", "f.yaml:3"},
+		{"kind: Pod\rapiVersion: v1\nmetadata: 7\n", "f.yaml:3"},
 		{"# a\r\n# b\r\n0\r\n", "f.yaml:3"},
-		{"# a\u0085# b\u2028# c\u2029# d\n- 1\n", "f.yaml:2"},
+		{"# a\u0085# b\u2028# c\u2029# d\n- 1\n", "f.yaml:5"},
 		{"---\n{\u2028\u2028", "f.yaml:2"},
-		{"# a\n---\n# b\r# c\n0\n", "f.yaml:4"},
+		{"# a\n---\n# b\r# c\n0\n", "f.yaml:5"},
 	} {
 		var got []string
 		set := &manifests.Set{Inspect: func(p manifests.Problem) { got = append(got, p.Place.String()) }}

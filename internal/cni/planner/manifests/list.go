@@ -68,7 +68,7 @@ func (p *parser) yamlList(doc []byte) bool {
 				p.yieldFrom(doc, i, yield)
 				return
 			default:
-				p.syntaxError(err, yamlLines(item.text))
+				p.syntaxError(err, item.text)
 			}
 		}
 	})
@@ -80,7 +80,7 @@ func (p *parser) yamlList(doc []byte) bool {
 func (p *parser) yieldFrom(doc []byte, first int, yield func(*yaml.Node) bool) {
 	n, err := decodeYAML(doc)
 	if err != nil {
-		p.syntaxError(err, yamlLines(doc))
+		p.syntaxError(err, doc)
 	}
 	for i, item := range elements((&fieldReader{}).object(n, "")["items"]) {
 		if i >= first && (p.objects > maxObjects || !yield(item)) {

@@ -99,6 +99,8 @@ type Set struct {
 	NADs     []NAD
 	Warnings []cnierr.Warning
 
+	// Namespace is that of objects that name none. It defaults to "default".
+	Namespace string
 	// Inspect, if set, receives all problems instead of Warnings, and enables Marks.
 	Inspect func(Problem)
 	// Visit, if set, receives every well-formed object except lists.

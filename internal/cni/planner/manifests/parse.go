@@ -5,6 +5,7 @@ package manifests
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -86,7 +87,7 @@ func (p *parser) document(doc []byte) {
 	}
 	n, err := decodeYAML(doc)
 	if err != nil {
-		p.syntaxError(err, yamlLines(doc))
+		p.syntaxError(err, doc)
 		return
 	}
 	p.object(n, "", 0)
@@ -104,15 +105,12 @@ func decodeYAML(doc []byte) (*yaml.Node, error) {
 	case decoder.Decode(&next) == nil:
 		return nil, errors.New("a --- separator does not follow a line feed; convert the file's line endings to LF or CRLF")
 	}
-	if lines := yamlLines(doc); lines.other {
-		lines.renumber(&n)
-	}
 	return n.Content[0], nil
 }
 
 // syntaxError reports invalid YAML. The line is available only in the error text, where it is 1-based
 // for scanner errors and 0-based for "did not find" errors.
-func (p *parser) syntaxError(err error, lines lineMap) {
+func (p *parser) syntaxError(err error, doc []byte) {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	line := 1
 	if rest, ok := strings.CutPrefix(text, "line "); ok {
@@ -124,7 +122,8 @@ func (p *parser) syntaxError(err error, lines lineMap) {
 			}
 		}
 	}
-	p.warnAt(Place{File: p.file, Line: p.offset + lines.line(line)}, "", "document is not valid YAML and is skipped: %s", cnierr.Bound(text, 256))
+	line = min(max(line, 1), 1+bytes.Count(doc, []byte("\n"))) // the parser reports some errors past the end
+	p.warnAt(Place{File: p.file, Line: p.offset + line}, "", "document is not valid YAML and is skipped: %s", cnierr.Bound(text, 256))
 }
 
 // json reads a stream of JSON values, which is preceded by the given number of lines in the document.
@@ -287,9 +286,7 @@ func (p *parser) names(v *fieldReader, top map[string]*yaml.Node) (metadata, map
 		name:      v.text(meta, "metadata.", "name"),
 		uid:       v.text(meta, "metadata.", "uid"),
 	}
-	if m.namespace == "" {
-		m.namespace = "default"
-	}
+	m.namespace = cmp.Or(m.namespace, p.set.Namespace, "default")
 	if prefix := v.text(meta, "metadata.", "generateName"); m.name == "" && prefix != "" {
 		p.set.generated++
 		m.name = fmt.Sprintf("%s%05d", prefix, p.set.generated)

@@ -1,0 +1,78 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
+)
+
+// maxPerRule keeps a mistake in a pod template from filling the report.
+const maxPerRule = 10
+
+// lintObjects reports what weft lint would say about the cluster's networks, pods and claims.
+func (d *clusterDoctor) lintObjects(ctx context.Context, objects analyze.Objects) {
+	list := func(what string, resource rest.Resource) []rest.Object {
+		all, err := d.api.List(ctx, resource, "")
+		if err != nil && !cluster.NotServed(err) {
+			d.skip("the driver's parameters in %s: %v", what, err)
+		}
+		return all
+	}
+	const version = "resource.k8s.io/v1"
+	// Without a node configuration, parameters under the driver's name are not for Weft.
+	if objects.NodeConfigs = list("claims", rest.NodeConfigs()); len(objects.NodeConfigs) > 0 {
+		objects.Claims = list("ResourceClaims", rest.ResourceClaims())
+		objects.Templates = list("ResourceClaimTemplates", rest.NewResource("ResourceClaimTemplate", version, "resourceclaimtemplates"))
+		objects.Classes = list("DeviceClasses", rest.NewResource("DeviceClass", version, "deviceclasses"))
+	}
+	report := analyze.LintCluster(ctx, objects)
+	d.invalid = map[string]bool{}
+	count := map[rule.ID]int{}
+	for _, f := range slices.Concat(report.Faults, report.Warnings) {
+		result := ResultWarn
+		if f.Severity == rule.Fault {
+			result, d.invalid[f.Object] = ResultFault, true
+		}
+		if count[f.Rule]++; count[f.Rule] <= maxPerRule {
+			r, _ := rule.Lookup(f.Rule)
+			d.addAt(result, checkOf(f), f.Object, f.Field, f.Text+f.Rule.Suffix(), r.Remedy)
+			d.Checks[len(d.Checks)-1].Rule = f.Rule
+		}
+	}
+	for _, r := range rule.All() {
+		if more := count[r.ID] - maxPerRule; more > 0 {
+			d.add(ResultInfo, "lint", fmt.Sprintf("%d more findings of rule %s are not shown", more, r.ID), "to see all, pipe kubectl get -A -o yaml of these objects to weft lint -f -")
+		}
+	}
+	valid := len(objects.NADs)
+	for _, nad := range objects.NADs {
+		if d.invalid[validate.NADObject(plan.NADRef{Namespace: nad.Meta.Namespace, Name: nad.Meta.Name})] {
+			valid--
+		}
+	}
+	d.ok("networks", "valid NetworkAttachmentDefinitions: %d of %d", valid, len(objects.NADs))
+}
+
+// checkOf returns the name of the check under which a finding is listed.
+func checkOf(f analyze.Finding) string {
+	switch kind, _, _ := strings.Cut(f.Object, " "); {
+	case f.Rule == rule.InvalidIPAM:
+		return ipamCheck
+	case kind == "NetworkAttachmentDefinition":
+		return "networks"
+	case kind == "pod":
+		return "pods"
+	}
+	return "devices"
+}

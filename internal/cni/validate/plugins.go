@@ -1,0 +1,237 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package validate
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/rule"
+)
+
+// The checks in this file and in ipam.go read configuration that belongs to other projects' plugins.
+// They only warn, because the versions on a node may accept more.
+
+// Values of ipam.type.
+const (
+	hostLocal = "host-local"
+	static    = "static"
+)
+
+// These limits bound the memory that one NAD takes in the agent and the webhook.
+const (
+	// MaxChecked is the size of the largest spec.config whose plugin settings are checked.
+	MaxChecked  = 128 << 10
+	maxWarnings = 50
+)
+
+// Addressing describes how a NAD assigns addresses.
+type Addressing struct {
+	Object string
+	IPAM   string // the IPAM plugin's type
+	Pool   string // NADs with the same pool share their allocations
+	Link   string // the host interface and VLAN, or "" if unknown
+	Ranges []Range
+	// Static and MAC are the addresses that every pod gets.
+	Static  []netip.Addr
+	MAC     string
+	Routers []netip.Addr // gateways and next hops, for weft-ipam
+
+	needsIPs bool // a pod gets only the addresses that it requests
+}
+
+// Range is a run of addresses that an IPAM plugin allocates from.
+type Range struct {
+	Field string
+	ipam.Interval
+}
+
+func (a *Addressing) usable() ipam.Set {
+	intervals := make([]ipam.Interval, len(a.Ranges))
+	for i, r := range a.Ranges {
+		intervals[i] = r.Interval
+	}
+	return ipam.NewSet(intervals...)
+}
+
+// Addresses returns the addressing of a NAD, for comparisons between objects. read supplies IPAM
+// defaults.
+func Addresses(ref plan.NADRef, config string, read func(plan.Need) plan.File) Addressing {
+	c := checker{read: read}
+	c.network(ref, config)
+	return c.Addressing
+}
+
+// checkPlugins checks a NAD's plugin and IPAM settings.
+func checkPlugins(ref plan.NADRef, config string, read func(plan.Need) plan.File) (Addressing, []rule.Finding) {
+	if len(config) > MaxChecked {
+		config = ""
+	}
+	c := checker{read: read}
+	c.network(ref, config)
+	return c.Addressing, c.found
+}
+
+// checker checks the plugins of one NAD.
+type checker struct {
+	Addressing
+	read   func(plan.Need) plan.File
+	prefix string // field path of the current plugin
+	found  []rule.Finding
+
+	gateways []netip.Addr // those that routes without gw use
+}
+
+func (c *checker) warn(id rule.ID, field, format string, args ...any) {
+	if len(c.found) < maxWarnings {
+		c.found = append(c.found, id.At(c.Object, c.prefix+field, fmt.Sprintf(format, args...)))
+	}
+}
+
+func (c *checker) network(ref plan.NADRef, config string) {
+	c.Object, c.prefix = NADObject(ref), "spec.config "
+	network, err := netconf.ParseNetwork([]byte(config), "")
+	top, topErr := netconf.ParseObject([]byte(config))
+	if err != nil || topErr != nil {
+		return // the planner reports it
+	}
+	var keys struct {
+		Type               string
+		AllowPersistentIPs bool
+	}
+	_ = json.Unmarshal([]byte(config), &keys) // a wrong type counts as unset
+	isList := keys.Type == ""
+	if isList && has(top, "ipam") {
+		c.warn(rule.MisplacedKey, "ipam", "has no effect next to plugins; move it into the plugin that creates the interface")
+	}
+	if isList && slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return knownIPAM(p.IPAM) }) {
+		c.outsideIPAM(top)
+	}
+	if keys.AllowPersistentIPs && network.Name == "" && slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return p.IPAM == ipam.Type }) {
+		c.warn(rule.NonPersistentIPs, "name", "is missing, so KubeVirt's ipam-extensions creates IPAMClaims without spec.network, and VMs cannot start; set it")
+	}
+	for i, p := range network.Plugins {
+		if isList {
+			c.prefix = fmt.Sprintf("spec.config plugins[%d].", i)
+		}
+		c.plugin(p, cmp.Or(network.Name, ref.Name), keys.AllowPersistentIPs)
+	}
+}
+
+func knownIPAM(name string) bool {
+	return slices.Contains([]string{hostLocal, static, ipam.TypeWhereabouts, ipam.Type}, name)
+}
+
+// pluginConf holds the keys of common plugins that affect addresses.
+type pluginConf struct {
+	Master, Bridge, Mode, MAC   string
+	VLAN, VLANID                int
+	IsGateway, IsDefaultGateway bool
+	AllowPersistentIPs          bool
+	Args                        struct{ CNI json.RawMessage }
+}
+
+// plugin checks one plugin of the named network. persistent is the network's allowPersistentIPs.
+func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
+	c.keys(p)
+	var conf pluginConf
+	mistyped := wrongType(json.Unmarshal(p.Conf, &conf))
+	c.MAC = cmp.Or(conf.MAC, c.MAC)
+	if !knownIPAM(p.IPAM) {
+		return
+	}
+	if mistyped != nil && netconf.RunsIPAM(p.Type) {
+		c.warn(rule.QuestionableNetwork, lastKey(mistyped), wrongTypeText, mistyped.Value)
+	}
+	c.Addressing = Addressing{Object: c.Object, IPAM: p.IPAM, Pool: p.IPAM, MAC: c.MAC}
+	if link := cmp.Or(conf.Master, conf.Bridge); link != "" {
+		c.Link = fmt.Sprint(link, " ", cmp.Or(conf.VLAN, conf.VLANID))
+	}
+	if p.IPAM == hostLocal {
+		c.Pool += "/" + network
+	}
+	c.settings(p, conf)
+	// A bridge is often local to its node. With a VLAN tag it rarely is.
+	if p.IPAM == hostLocal && (slices.Contains([]string{"macvlan", "ipvlan", "vlan", "host-device", "sriov", "ib-sriov", "ipoib"}, p.Type) || conf.VLAN != 0) {
+		c.warn(rule.NodeLocalIPAM, "ipam.type", "host-local allocates separately on each node, so pods on different nodes of this %s network can get the same address; use weft-ipam unless the cluster has one node", p.Type)
+	}
+	if p.IPAM == ipam.Type && conf.AllowPersistentIPs && !persistent {
+		c.warn(rule.NonPersistentIPs, "allowPersistentIPs", "is not read here by KubeVirt's ipam-extensions, so VMs do not keep their addresses; move it next to plugins")
+	}
+}
+
+// keys finds misspelt and misplaced keys. Plugins ignore the case of keys.
+func (c *checker) keys(p netconf.Plugin) {
+	plugin, err := netconf.ParseObject(p.Conf)
+	if err != nil || !netconf.RunsIPAM(p.Type) && !knownIPAM(p.IPAM) {
+		return
+	}
+	if netconf.RunsIPAM(p.Type) {
+		c.spelling(plugin, "", "cniVersion name type ipam capabilities master mode mtu bridge vlan vlanId vlanQoS vlanTrunk isGateway isDefaultGateway ipMasq hairpinMode promiscMode device deviceID")
+		c.misplaced(plugin, rule.MisplacedKey, "subnet range ranges ipRanges gateway routes addresses network_name", "", "move it into ipam")
+	}
+	if p.IPAM != ipam.Type { // for which the planner refuses them
+		c.outsideIPAM(plugin)
+	}
+	raw, ok := plugin.Get("ipam")
+	if !ok || netconf.IsNull(raw) {
+		return
+	}
+	settings, err := netconf.ParseObject(raw)
+	if err != nil {
+		c.warn(rule.NoAddress, "ipam", "is %s, so no pod can get an address; write an object with a type", netconf.Kind(raw))
+		return
+	}
+	if p.IPAM == "" && len(settings.Keys()) > 0 {
+		c.warn(rule.NoAddress, "ipam", "has no type, so pods get no address; set ipam.type")
+	}
+	switch p.IPAM {
+	case hostLocal:
+		c.spelling(settings, "ipam.", "subnet ranges rangeStart rangeEnd gateway routes dataDir")
+		c.misplaced(settings, rule.MisplacedRangeLimit, "exclude", "ipam.", "host-local has only rangeStart and rangeEnd")
+	case ipam.TypeWhereabouts:
+		c.spelling(settings, "ipam.", "range ipRanges range_start range_end exclude gateway routes")
+	case static:
+		c.spelling(settings, "ipam.", "addresses routes")
+		c.misplaced(settings, rule.MisplacedKey, "address", "ipam.", "move it into an element of ipam.addresses")
+	}
+}
+
+// outsideIPAM finds range limits in an object that encloses ipam.
+func (c *checker) outsideIPAM(o *netconf.Object) {
+	c.misplaced(o, rule.MisplacedRangeLimit, "rangeStart rangeEnd range_start range_end exclude", "", "move it into ipam")
+}
+
+func (c *checker) misplaced(o *netconf.Object, id rule.ID, keys, prefix, remedy string) {
+	for key := range strings.FieldsSeq(keys) {
+		if has(o, key) {
+			c.warn(id, prefix+key, "has no effect here; %s", remedy)
+		}
+	}
+}
+
+func (c *checker) spelling(o *netconf.Object, prefix, known string) {
+	names := strings.Fields(known)
+	for _, key := range o.Keys() {
+		if slices.Contains(names, key) {
+			continue
+		}
+		if want := Closest(key, names...); want != "" && !strings.EqualFold(want, key) {
+			c.warn(rule.UnknownKey, prefix+cnierr.Bound(key, 64), "has no effect; did you mean %s?", want)
+		}
+	}
+}
+
+func has(o *netconf.Object, key string) bool {
+	_, ok := o.Get(key)
+	return ok
+}

@@ -1,0 +1,205 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package rule
+
+// The IDs of the rules in All.
+const (
+	InvalidManifest        ID = "invalid-manifest"
+	InvalidCNIConfig       ID = "invalid-cni-config"
+	InvalidNetwork         ID = "invalid-network"
+	InvalidIPAM            ID = "invalid-ipam"
+	InvalidAnnotation      ID = "invalid-annotation"
+	MissingNetwork         ID = "missing-network"
+	ForbiddenNetwork       ID = "forbidden-network"
+	MissingDevice          ID = "missing-device"
+	MissingPlugin          ID = "missing-plugin"
+	InvalidDriverConfig    ID = "invalid-driver-config"
+	InvalidClaimParameters ID = "invalid-claim-parameters"
+
+	UncheckedInput             ID = "unchecked-input"
+	DuplicateObject            ID = "duplicate-object"
+	UnknownKey                 ID = "unknown-key"
+	MisplacedKey               ID = "misplaced-key"
+	UnusableIgnore             ID = "unusable-ignore"
+	QuestionableCNIConfig      ID = "questionable-cni-config"
+	QuestionableNetwork        ID = "questionable-network"
+	QuestionableIPAM           ID = "questionable-ipam"
+	QuestionableAnnotation     ID = "questionable-annotation"
+	MisplacedRangeLimit        ID = "misplaced-range-limit"
+	NoAddress                  ID = "no-address"
+	NodeLocalIPAM              ID = "node-local-ipam"
+	DefaultRouteWithoutGateway ID = "default-route-without-gateway"
+	OverlappingRanges          ID = "overlapping-ranges"
+	SharedAddressSpace         ID = "shared-address-space"
+	UnreservedAddress          ID = "unreserved-address"
+	NonPersistentIPs           ID = "non-persistent-ips"
+	HostNetwork                ID = "host-network"
+	UndeclaredCapability       ID = "undeclared-capability"
+	UnprovidedResource         ID = "unprovided-resource"
+	AddressOutsideRange        ID = "address-outside-range"
+	DuplicateAddress           ID = "duplicate-address"
+	FixedAddressReplicas       ID = "fixed-address-replicas"
+	FixedAddressRollout        ID = "fixed-address-rollout"
+	MissingIPAMPlugin          ID = "missing-ipam-plugin"
+	DuplicatePodIfName         ID = "duplicate-pod-ifname"
+	EmptyDevicePool            ID = "empty-device-pool"
+)
+
+// All returns every rule, faults first. The page reference/lint-rules.md is generated from it.
+func All() []Rule { //nolint:funlen // a table
+	return []Rule{
+		{
+			InvalidManifest, Fault, "A document is not valid YAML or JSON, or the API server would reject its `kind`, `apiVersion` or name.",
+			"correct the document",
+		},
+		{
+			InvalidCNIConfig, Fault, "The CNI configuration of Weft or Multus is invalid.",
+			"correct the key that the message names",
+		},
+		{
+			InvalidNetwork, Fault, "A NAD, or a network's configuration file, is invalid.",
+			"correct the network; weft lint -f FILE shows the line",
+		},
+		{
+			InvalidIPAM, Fault, "The `ipam` object is invalid, such as a `weft-ipam` range that cannot be parsed or has no usable address.",
+			"correct ipam in spec.config; weft lint -f FILE shows the line",
+		},
+		{
+			InvalidAnnotation, Fault, "A pod's network annotation is malformed or cannot be satisfied. With `strict`, this includes what otherwise gets a warning from the planner.",
+			"correct the annotation in the pod's template",
+		},
+		{
+			MissingNetwork, Fault, "A pod or configuration names a NAD that does not exist, or is not in lint's input.",
+			"create the network, or correct its name or namespace",
+		},
+		{
+			ForbiddenNetwork, Fault, "A pod or claim may not use the network in the way that it asks.",
+			"use a network in the same namespace, or ask the network's owner to allow it",
+		},
+		{
+			MissingDevice, Fault, "A pod has fewer devices than its networks need.",
+			"request one device per network in the pod's resources or claims",
+		},
+		{
+			MissingPlugin, Fault, "A plugin's binary is not on the node. Only `explain` checks this.",
+			"install the plugin, or correct its type",
+		},
+		{
+			InvalidDriverConfig, Fault, "A node or cluster configuration of the network driver is invalid.",
+			"correct the field that the message names",
+		},
+		{
+			InvalidClaimParameters, Fault, "The driver's parameters in a claim, claim template or DeviceClass are invalid, alone or once merged.",
+			"correct the parameters, and recreate the claim or template",
+		},
+		{
+			UncheckedInput, Warning, "A file is not a manifest, a `kind` seems misspelt, or a claim names a NAD that is not in the input.",
+			"correct the input, or add what is missing",
+		},
+		{
+			DuplicateObject, Warning, "The input defines a pod or NAD twice.",
+			"remove or rename one definition",
+		},
+		{
+			UnknownKey, Warning, "A field, annotation or plugin key is unknown or seems misspelt, and has no effect.",
+			"correct or remove the key",
+		},
+		{
+			MisplacedKey, Warning, "An annotation or plugin key is in a place where nothing reads it.",
+			"move the key to where the message says",
+		},
+		{
+			UnusableIgnore, Warning, "The annotation that suppresses rules names a fault or an unknown rule.",
+			"list only IDs of warnings",
+		},
+		{
+			QuestionableCNIConfig, Warning, "The CNI configuration of Weft or Multus is incomplete or has a key that is ignored, or a file in `confDir` is skipped.",
+			"correct the key or file that the message names",
+		},
+		{
+			QuestionableNetwork, Warning, "Part of a network's configuration is ignored, or has the wrong type for its plugin.",
+			"correct the key that the message names",
+		},
+		{
+			QuestionableIPAM, Warning, "`weft-ipam` ignores part of the `ipam` object, or host-local, whereabouts or static will probably reject it.",
+			"correct the key that the message names",
+		},
+		{
+			QuestionableAnnotation, Warning, "Part of a pod's network annotation is ignored, or is in a form that the specification forbids.",
+			"correct the annotation in the pod's template",
+		},
+		{
+			MisplacedRangeLimit, Warning, "`exclude`, or a range's first or last address, is where the IPAM plugin does not read it. Pods get addresses outside the limit.",
+			"move the limit next to the range that it limits",
+		},
+		{
+			NoAddress, Warning, "A network has IPAM settings, but can give the pod no address.",
+			"set ipam.type and a range or address, or request ips in the pod's annotation",
+		},
+		{
+			NodeLocalIPAM, Warning, "host-local allocates per node, on a network that usually spans nodes.",
+			"unless the cluster has one node, move the pods to a network that uses weft-ipam",
+		},
+		{
+			DefaultRouteWithoutGateway, Warning, "`ipam.routes` has a default route, but no gateway of its IP family.",
+			"set the route's gw, or remove the route",
+		},
+		{
+			OverlappingRanges, Warning, "Two networks on one host interface allocate the same addresses independently.",
+			"use disjoint ranges",
+		},
+		{
+			SharedAddressSpace, Warning, "`weft-ipam` networks on different interfaces or VLANs overlap in one address space, so they draw on one pool.",
+			"give each separate network its own network_name before pods use it",
+		},
+		{
+			UnreservedAddress, Warning, "A `weft-ipam` range includes the gateway or a static address of another network on the same interface.",
+			"add the address to exclude",
+		},
+		{
+			NonPersistentIPs, Warning, "`allowPersistentIPs` is set in a way that KubeVirt's ipam-extensions cannot use.",
+			"set name and allowPersistentIPs at the top of spec.config",
+		},
+		{
+			HostNetwork, Warning, "A `hostNetwork` pod requests networks, but no CNI plugin runs for it.",
+			"remove hostNetwork or the annotation",
+		},
+		{
+			UndeclaredCapability, Warning, "A pod requests something for which no plugin of the network declares the capability.",
+			"add the capability to the plugin that implements it",
+		},
+		{
+			UnprovidedResource, Warning, "A network has a `resourceName` from which the pod gets no device.",
+			"correct resourceName, or request the resource in the pod",
+		},
+		{
+			AddressOutsideRange, Warning, "A pod requests an address that its network does not allocate.",
+			"request an address in the network's range",
+		},
+		{
+			DuplicateAddress, Warning, "Two pods have the same fixed IP or MAC address on one network.",
+			"give each pod its own address",
+		},
+		{
+			FixedAddressReplicas, Warning, "A workload with several pods has a fixed IP or MAC address.",
+			"run one replica, or allocate addresses dynamically",
+		},
+		{
+			FixedAddressRollout, Warning, "A Deployment with a fixed IP or MAC address starts its new pod while the old one runs. For an address in a `weft-ipam` range, the rollout stalls; otherwise both pods have the address.",
+			"set spec.strategy.type to Recreate, or maxSurge to 0",
+		},
+		{
+			MissingIPAMPlugin, Warning, "An IPAM plugin's binary is not on the node, but the main plugin may implement it. Only `explain` checks this.",
+			"install the plugin, or correct ipam.type",
+		},
+		{
+			DuplicatePodIfName, Warning, "One `podIfName` applies to several devices of a pod, so its claims cannot be prepared.",
+			"give each device its own request and podIfName, or remove podIfName",
+		},
+		{
+			EmptyDevicePool, Warning, "A pool of the network driver has no filter, or names an unknown device manager.",
+			"correct the pool's filter",
+		},
+	}
+}
