@@ -179,7 +179,7 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 		return err
 	}
 	if len(u.Result.Addresses) != len(r.Ranges) {
-		return fmt.Errorf("%w: network %s has %d ranges and %d addresses", ErrInvalid, r.Network, len(r.Ranges), len(u.Result.Addresses))
+		return fmt.Errorf("%w: cannot verify the leases of network %s: the record has %d ranges but %d addresses, and needs one address per range", ErrInvalid, r.Network, len(r.Ranges), len(u.Result.Addresses))
 	}
 	journal, err := a.journal()
 	if err != nil {
