@@ -19,6 +19,7 @@ import (
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -53,15 +54,11 @@ func NewAPI(client *rest.Client) *API {
 // Connect returns a Store for a client-go configuration. It ignores the configuration's rate limit,
 // which would only delay pods. Nothing is sent yet.
 func Connect(conn *clientrest.Config) (*API, error) {
-	server, _, err := clientrest.DefaultServerUrlFor(conn)
+	api, err := client.New(conn)
 	if err != nil {
-		return nil, fmt.Errorf("create the AddressLease client: %w", err)
+		return nil, err
 	}
-	transport, err := clientrest.TransportFor(conn)
-	if err != nil {
-		return nil, fmt.Errorf("create the AddressLease client: %w", err)
-	}
-	return NewAPI(rest.NewInteractive(server, transport)), nil
+	return NewAPI(api.JSON()), nil
 }
 
 // Client returns the underlying client.

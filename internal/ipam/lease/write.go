@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"slices"
 	"time"
@@ -23,20 +22,10 @@ const (
 	maxRounds = 8
 )
 
-// transient reports whether repeating a failed write may help. Such a write may have been applied.
-func transient(err error) bool {
-	code := rest.Code(err)
-	if code == 0 {
-		return err != nil && !outdated(err)
-	}
-	return code >= http.StatusInternalServerError ||
-		slices.Contains([]int{http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusTooManyRequests}, code)
-}
-
 // retry repeats a write until it is answered, and reports whether any attempt was not.
 func (a *Allocator) retry(ctx context.Context, write func() error) (unanswered bool, err error) {
 	for attempt := range writeAttempts {
-		if err = write(); !transient(err) {
+		if err = write(); outdated(err) || rest.Classify(err) != rest.Temporary {
 			return attempt > 0, err
 		}
 		pause := wake.Backoff{Min: 50 * time.Millisecond, Max: time.Second}.Delay(attempt)

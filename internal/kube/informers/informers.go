@@ -146,12 +146,15 @@ func (c *Cluster) NADs() []*NAD { return c.nads.All() }
 func (c *Cluster) NotifyPods(f func(Ref)) { c.onPod = append(c.onPod, f) }
 
 func (c *Cluster) podChanged(_ types.NamespacedName, old, now *Pod) {
+	// Most updates touch no cached field.
+	if old != nil && now != nil && reflect.DeepEqual(old.unversioned(), now.unversioned()) {
+		return
+	}
 	for _, notify := range c.onPod {
 		if old != nil && (now == nil || old.UID != now.UID) {
 			notify(old.Ref())
 		}
-		// Most updates touch no cached field.
-		if now != nil && (old == nil || !reflect.DeepEqual(old.unversioned(), now.unversioned())) {
+		if now != nil {
 			notify(now.Ref())
 		}
 	}

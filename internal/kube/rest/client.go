@@ -57,11 +57,6 @@ func NewWithTransport(server *url.URL, transport http.RoundTripper) *Client {
 	return c
 }
 
-// NewInteractive is NewWithTransport.
-func NewInteractive(server *url.URL, transport http.RoundTripper) *Client {
-	return NewWithTransport(server, transport)
-}
-
 // WithoutRetries returns a client that sends each request once, for callers that schedule their own
 // retries.
 func (c *Client) WithoutRetries() *Client {

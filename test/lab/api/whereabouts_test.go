@@ -94,7 +94,7 @@ func (r *takeoverRig) client(writes int) *rest.Client {
 	if err := errors.Join(errTransport, errURL); err != nil {
 		r.t.Fatal(err)
 	}
-	return rest.NewInteractive(server, &interrupter{next: transport, writes: writes})
+	return rest.NewWithTransport(server, &interrupter{next: transport, writes: writes})
 }
 
 type takeoverCommand func(context.Context, *rest.Client, ipammigrate.Options) error
