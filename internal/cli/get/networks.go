@@ -75,7 +75,7 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 		list.Networks = append(list.Networks, n)
 	}
 	if empty {
-		list.Unseen = append(list.Unseen, "the configurations of networks without spec.config: they are files on each node")
+		list.Unseen = append(list.Unseen, "types of networks without spec.config, because each node reads their configuration from a local file")
 	}
 	return list, nil
 }
