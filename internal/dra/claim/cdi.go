@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -52,7 +53,7 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 		if i := slices.IndexFunc(l.body.Devices, func(d record.Device) bool { return d.Request == r.Request && d.Name == r.Device }); i >= 0 {
 			d := l.body.Devices[i]
 			row, _ := c.row(claim.UID, d)
-			out.Metadata = metadata(row, l.prepared[i])
+			out.Metadata = c.metadata(row, l.prepared[i])
 			required = required || vfioParameter(d.Config) != ""
 			if edits := (cdi.ContainerEdits{Env: env[i], DeviceNodes: c.deviceNodes(row)}); len(edits.Env)+len(edits.DeviceNodes) > 0 {
 				name := cdiName(row)
@@ -81,6 +82,15 @@ func (c *Claims) kubeletDevices(claim *resourceapi.ResourceClaim, driver string,
 func (c *Claims) environment(claim *resourceapi.ResourceClaim, body record.Claim) [][]string {
 	claimName := cmp.Or(claim.Annotations[resourceapi.PodResourceClaimAnnotation], claim.Name)
 	env, addresses := make([][]string, len(body.Devices)), map[string][]string{}
+	// The scheduler's claim for extended resources serves all containers, with requests named
+	// container-N-request-M. Each container must see only its own devices.
+	key := func(i int, name string) string {
+		if _, extended := claim.Annotations[resourceapi.ExtendedResourceClaimAnnotation]; extended {
+			container, _, _ := strings.Cut(body.Devices[i].Request, "-request-")
+			return container + " " + name
+		}
+		return name
+	}
 	for i, d := range body.Devices {
 		row, ok := c.row(claim.UID, d)
 		if !ok {
@@ -90,13 +100,13 @@ func (c *Claims) environment(claim *resourceapi.ResourceClaim, body record.Claim
 			request, _, _ := strings.Cut(d.Request, "/")
 			env[i] = []string{envName(body.Driver, d.Pool), envName(claimName, request)}
 			for _, name := range env[i] {
-				addresses[name] = append(addresses[name], *addr)
+				addresses[key(i, name)] = append(addresses[key(i, name)], *addr)
 			}
 		}
 	}
-	for _, names := range env {
-		for i, name := range names {
-			names[i] += "=" + strings.Join(addresses[name], ",")
+	for i, names := range env {
+		for j, name := range names {
+			names[j] += "=" + strings.Join(addresses[key(i, name)], ",")
 		}
 	}
 	return env
@@ -123,12 +133,17 @@ func (c *Claims) deviceNodes(row device.Allocation) (nodes []*cdi.DeviceNode) {
 
 // metadata is the content of a device's DRA metadata file, where KubeVirt reads pciBusID. It omits
 // leased addresses, because the file is not rewritten for the next pod of a shared claim.
-func metadata(row device.Allocation, prepared record.Prepared) *kubeletplugin.DeviceMetadata {
+func (c *Claims) metadata(row device.Allocation, prepared record.Prepared) *kubeletplugin.DeviceMetadata {
 	if row.PreparedDevice == nil {
 		return nil
 	}
 	out := &kubeletplugin.DeviceMetadata{Attributes: map[string]resourceapi.DeviceAttribute{}, NetworkData: networkData(row.Config, prepared, nil)}
-	for name, value := range row.PreparedDevice.Attributes() {
+	all := device.Attributes{"pool": {StringValue: &row.Pool}, "deviceManager": {StringValue: new(string(row.Manager))}}
+	if found, ok := c.cfg.Store.Device(row.DeviceName); ok { // a recorded VF lacks its topology
+		maps.Copy(all, found.Attributes())
+	}
+	maps.Copy(all, row.PreparedDevice.Attributes())
+	for name, value := range all {
 		out.Attributes[string(name)] = value
 	}
 	return out

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 
 	"golang.org/x/sys/unix"
 	resourceapi "k8s.io/api/resource/v1"
@@ -190,23 +191,43 @@ func begin(rec *journal.Record, body record.Claim, boot string) error {
 	return nil
 }
 
-// setUp leases addresses, sets up the devices in order and marks the record done.
+// setUp leases addresses, sets up the devices and marks the record done. Devices that change their
+// driver run concurrently, because that takes seconds for each.
 func (c *Claims) setUp(ctx context.Context, rec *journal.Record, p claimPlan) error {
 	if err := c.leaseAddresses(ctx, rec, &p.body); err != nil {
 		return err
 	}
+	var writing sync.Mutex
+	write := func(phase journal.Phase) error {
+		writing.Lock()
+		defer writing.Unlock()
+		return record.AppendOnce(rec, phase)
+	}
+	var binds sync.WaitGroup
+	errs := make([]error, len(p.devices))
 	for i, d := range p.body.Devices {
-		var result []byte
-		err := record.AppendOnce(rec, journal.Phase{Phase: journal.Attempting, Item: i})
-		if err == nil {
-			result, err = c.configure(ctx, d, p.devices[i])
+		step := func() {
+			var result []byte
+			err := write(journal.Phase{Phase: journal.Attempting, Item: i})
+			if err == nil {
+				result, err = c.configure(ctx, d, p.devices[i])
+			}
+			if err == nil {
+				err = write(journal.Phase{Phase: journal.Done, Item: i, Result: result})
+			}
+			if err != nil {
+				errs[i] = &Error{Claim: nameOf(p.body), Request: d.Request, Device: d.Name, Reason: "setup failed", Err: err}
+			}
 		}
-		if err == nil {
-			err = record.AppendOnce(rec, journal.Phase{Phase: journal.Done, Item: i, Result: result})
+		if d.Config.Driver != "" {
+			binds.Go(step)
+		} else if step(); errs[i] != nil {
+			break
 		}
-		if err != nil {
-			return &Error{Claim: nameOf(p.body), Request: d.Request, Device: d.Name, Reason: "setup failed", Err: err}
-		}
+	}
+	binds.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return err
 	}
 	if err := rec.Append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall}); err != nil {
 		return fmt.Errorf("record that claim %s is prepared: %w", nameOf(p.body), err)

@@ -94,7 +94,7 @@ func TestPrepareAsSpecified(t *testing.T) {
 	}
 	want := []kubeletplugin.Device{{Requests: []string{"net0"}, PoolName: "n1/sriov-pool", DeviceName: vfName(0)}}
 	want[0].Metadata = &kubeletplugin.DeviceMetadata{
-		Attributes:  map[string]resourceapi.DeviceAttribute{},
+		Attributes:  map[string]resourceapi.DeviceAttribute{"pool": {StringValue: new("sriov-pool")}, "deviceManager": {StringValue: new("sr-iov")}},
 		NetworkData: &resourceapi.NetworkDeviceData{InterfaceName: "sriov0", HardwareAddress: mac(0).String()},
 	}
 	if diff := cmp.Diff(want, result.Devices); diff != "" {

@@ -85,7 +85,7 @@ func TestRDMADeviceAppearsAfterSetup(t *testing.T) {
 	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
 	must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
-	expectText(t, string(spec), "/dev/infiniband/uverbs1")
+	expectText(t, string(spec), "/dev/infiniband/uverbs0") // renumbered by the move
 	onHost, _ := w.machine.RDMA(vf0)
 	expect(t, "RDMA device on the host", "", onHost.Name)
 }

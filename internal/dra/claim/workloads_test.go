@@ -111,7 +111,7 @@ func expectText(t *testing.T, got any, want string) {
 func (w *testNode) killAt(t *testing.T, n int, f func()) (killed bool) {
 	t.Helper()
 	failAll := func(err error) {
-		for _, method := range []string{"Move", "SetUp", "Rename", "Restore", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA"} {
+		for _, method := range []string{"Move", "SetUp", "Rename", "Restore", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA", "SetTuning"} {
 			w.machine.Fail(method, err)
 		}
 	}
@@ -166,6 +166,7 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 						must(t, call())
 						if i == 1 {
 							expectText(t, w.machine.Snapshot()[c.object], c.want)
+							w.misuseLink(t, ns)
 						}
 					}
 					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
@@ -291,8 +292,9 @@ func TestRDMA(t *testing.T) {
 		dev, _ := w.rows.Device(deviceName(0))
 		expect(t, "attribute", new(true), dev.Attributes()["rdma"].BoolValue)
 		c, _ := w.given(t)
-		_, nodes := w.edits(t, c) // a repeated Prepare, while the pod has the device
-		expect(t, "nodes", []string{"/dev/infiniband/uverbs1", "/dev/infiniband/rdma_cm"}, nodes)
+		_, nodes := w.edits(t, c)                                                                              // a repeated Prepare, while the pod has the device
+		verbs := map[bool]string{false: "/dev/infiniband/uverbs1", true: "/dev/infiniband/uverbs0"}[exclusive] // a move renumbers it
+		expect(t, "nodes", []string{verbs, "/dev/infiniband/rdma_cm"}, nodes)
 		expectText(t, w.machine.Snapshot()["link /run/netns/s1 sriov0"], "up=true")
 		onHost, _ := w.machine.RDMA(vf0)
 		expect(t, "moved into the pod", exclusive, onHost.Name == "")

@@ -202,6 +202,11 @@ func (h *Handover) configure(ns kernel.Namespace, link kernel.Link, row device.A
 		if err := h.cfg.Kernel.MoveRDMA(rdma.Name, host(), ns); err != nil {
 			return err
 		}
+		if h.claims != nil { // the move renumbers the device's nodes
+			if err := h.claims.RefreshCDI([]device.Allocation{row}); err != nil {
+				return err
+			}
+		}
 	}
 	if settings, ok := device.LinkConfig(row.Config); ok || len(row.Addrs) > 0 {
 		// The claim's own routes come last, so that they replace the network's.

@@ -6,6 +6,7 @@ package hostnic
 import (
 	"fmt"
 	"hash/crc32"
+	"path"
 	"strings"
 
 	"k8s.io/dynamic-resource-allocation/deviceattribute"
@@ -18,12 +19,24 @@ import (
 // Device is a host interface. The exported field names are the stored JSON keys.
 type Device struct {
 	IfName string
-	Parent string // its identity; see kernel.Link
+	Parent string // see kernel.Link
+	// PermMAC identifies the NIC. It is empty if it cannot, and Parent then does.
+	PermMAC string `json:",omitempty"`
 	// The remaining fields are empty unless the interface sits directly on a PCI function.
 	Addr     kernel.PCIAddr
 	Driver   string
 	Vendor   string
 	DeviceID string
+	device.Topology
+}
+
+// is reports whether a link belongs to the NIC. Linux numbers virtio devices in the order in which it
+// finds them, so after a hot-plug or reboot another NIC can have the same Parent.
+func (d Device) is(link kernel.Link) bool {
+	if d.PermMAC == "" {
+		return link.Parent == d.Parent
+	}
+	return link.PermMAC.String() == d.PermMAC && path.Dir(link.Parent) == path.Dir(d.Parent) // on Azure, a VF on another bus shares it
 }
 
 // Name is nic-<interface>. A name that had to be changed into a DNS label gets a checksum to stay unique.
@@ -51,6 +64,7 @@ func (d Device) Attributes() device.Attributes {
 	}
 	if a, err := deviceattribute.GetPCIBusIDAttribute(string(d.Addr)); err == nil {
 		all[a.Name], all[device.AttributeDeviceID] = a.Value, a.Value
+		d.AddTo(all)
 	}
 	return all
 }

@@ -5,8 +5,8 @@
 // additional NICs of a cloud VM.
 //
 // An interface must be down to be advertised or prepared. Addresses and upper links do not
-// reveal every use: unnumbered routing, raw sockets and macvlans in other namespaces need
-// none. A link is identified by its parent device, which a pod cannot change.
+// reveal every use: unnumbered routing and raw sockets need none. A link is identified by its
+// permanent MAC address or its parent device, which a pod cannot change.
 package hostnic
 
 import (
@@ -28,6 +28,9 @@ import (
 // Kernel is the subset of kernel.Machine that the manager uses.
 type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
+	HostLinks() ([]kernel.Link, error)
+	device.RDMAReader
+	device.Tuner
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
 	Unplugged(parent string) bool
 	Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error)
@@ -70,7 +73,7 @@ func (m *Manager) scan(spec v2alpha1.HostNICConfig) rescan.Result {
 	if !spec.Enabled {
 		return result
 	}
-	links, err := m.conf.Kernel.Links(kernel.Namespace{})
+	links, err := m.conf.Kernel.HostLinks()
 	if err != nil {
 		result.Problems[""] = err
 		return result
@@ -112,12 +115,24 @@ func (m *Manager) usable(name string, links []kernel.Link) (d Device, link kerne
 	case link.Up:
 		err = fmt.Errorf("%s is up, so the host may be using it; if it is not, run: ip link set %[1]s down", name)
 	}
-	return Device{IfName: name, Parent: link.Parent, Addr: f.Addr, Driver: f.Driver, Vendor: f.Vendor, DeviceID: f.Device}, link, err
+	return newDevice(link, f, links), link, err
+}
+
+// newDevice describes one of the host's links. f is zero unless it is a PCI function's.
+func newDevice(link kernel.Link, f kernel.Function, links []kernel.Link) Device {
+	d := Device{IfName: link.Name, Parent: link.Parent, PermMAC: link.PermMAC.String(), Topology: device.Topology{NUMANode: -1}}
+	if f.Addr != "" {
+		d.Addr, d.Driver, d.Vendor, d.DeviceID, d.Topology = f.Addr, f.Driver, f.Vendor, f.Device, device.TopologyOf(f)
+	}
+	if device.OverwritesPermMAC(f.Driver) || slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Index != link.Index && d.is(l) }) {
+		d.PermMAC = ""
+	}
+	return d
 }
 
 // RestoreDevice implements device.Manager.
 func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
-	var d Device
+	d := Device{Topology: device.Topology{NUMANode: -1}}
 	if err := json.Unmarshal(data, &d); err != nil {
 		return nil, fmt.Errorf("read host interface: %w", err)
 	}
@@ -127,64 +142,103 @@ func (m *Manager) RestoreDevice(data json.RawMessage) (device.Device, error) {
 	return d, nil
 }
 
+// saved is a NIC's state before a claim.
+type saved struct {
+	kernel.LinkState
+
+	RDMA   kernel.RDMADevice `json:"rdma,omitzero"`
+	Tuning *device.Tuning    `json:"tuning,omitempty"`
+}
+
+// decode returns only the name if the saved state is unreadable.
+func decode(dev device.Device, data device.Saved) (d Device, s saved) {
+	if d, _ = dev.(Device); json.Unmarshal(data, &s) != nil {
+		s = saved{LinkState: kernel.LinkState{Name: d.IfName}}
+	}
+	return d, s
+}
+
 // Inspect checks again that the interface is unused, and saves its state.
 func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (device.Saved, error) {
-	links, err := m.conf.Kernel.Links(kernel.Namespace{})
+	links, err := m.conf.Kernel.HostLinks()
 	if err != nil {
 		return nil, err
 	}
 	d, _ := dev.(Device)
-	_, link, err := m.usable(d.IfName, links)
+	now, link, err := m.usable(d.IfName, links)
 	if err = cmp.Or(err, device.CheckMTU(link, config)); err != nil {
 		return nil, err
 	}
-	if link.Parent != d.Parent {
-		return nil, fmt.Errorf("%s is now device %s instead of %s; recreate the pod", d.IfName, link.Parent, d.Parent)
+	if !d.is(link) {
+		return nil, fmt.Errorf("%s is now NIC %s instead of %s; recreate the pod", d.IfName, cmp.Or(now.PermMAC, now.Parent), cmp.Or(d.PermMAC, d.Parent))
 	}
-	return json.Marshal(kernel.StateOf(link))
+	s := saved{LinkState: kernel.StateOf(link)}
+	if s.Tuning, err = device.SaveTuning(m.conf.Kernel, link); err == nil && now.RDMA {
+		s.RDMA, err = m.conf.Kernel.RDMA(now.Addr)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(s)
 }
 
-// Setup changes nothing: all settings are applied inside the pod.
+// Setup changes nothing, because all settings are applied inside the pod. It returns the NIC with its
+// current parent device and PCI address, which a reboot can change.
 func (m *Manager) Setup(_ context.Context, dev device.Device, _ v2alpha1.DeviceConfig, _ device.Saved) (device.Device, error) {
-	return dev, nil
+	d, _ := dev.(Device)
+	links, err := m.conf.Kernel.Links(kernel.Namespace{})
+	if now, link, _ := m.usable(d.IfName, links); now.Parent != "" && d.is(link) { //nolint:errcheck // Inspect has checked it
+		return now, nil
+	}
+	return dev, err
 }
 
 // Free waits for the link to be on the host and restores it.
-func (m *Manager) Free(ctx context.Context, dev device.Device, _ v2alpha1.DeviceConfig, saved device.Saved) error {
+func (m *Manager) Free(ctx context.Context, dev device.Device, _ v2alpha1.DeviceConfig, data device.Saved) error {
 	defer m.Rescan()
-	d, _ := dev.(Device)
-	if m.conf.Kernel.Unplugged(d.Parent) {
-		return nil
-	}
-	link, err := device.AwaitLink(ctx, time.Second, func() (kernel.Link, error) { return m.Link(kernel.Namespace{}, dev, saved) })
-	if err != nil {
+	d, s := decode(dev, data)
+	link, err := device.AwaitLink(ctx, time.Second, func() (kernel.Link, error) { return m.Link(kernel.Namespace{}, dev, data) })
+	switch {
+	case s.Tuning.Outdated(), errors.Is(err, kernel.ErrNoLink) && m.unplugged(d):
+		return nil // nothing of the pod is left
+	case err != nil:
 		return fmt.Errorf("%s is not in the host's network namespace; stop any process that holds the pod's namespace: %w", d.IfName, err)
-	}
-	if device.UsedOnHost(link) != "" {
+	case device.UsedOnHost(link) != "":
 		return nil // the host has started using it; restoring would disconnect it
 	}
-	return device.Restore(m.conf.Kernel, link, m.HostState(dev, saved), m.conf.Log)
+	return errors.Join(device.Restore(m.conf.Kernel, link, s.LinkState, m.conf.Log), s.Tuning.Restore(m.conf.Kernel, link))
 }
 
-// Link finds the interface by its parent device.
+// unplugged reports whether a NIC's parent device is gone, or is now another NIC's.
+func (m *Manager) unplugged(d Device) bool {
+	links, _ := m.conf.Kernel.Links(kernel.Namespace{}) //nolint:errcheck // without links, Free fails and is repeated
+	return m.conf.Kernel.Unplugged(d.Parent) || slices.ContainsFunc(links, func(l kernel.Link) bool { return l.Parent == d.Parent && !d.is(l) })
+}
+
+// Link finds the interface by its identity.
 func (m *Manager) Link(ns kernel.Namespace, dev device.Device, _ device.Saved) (kernel.Link, error) {
 	links, err := m.conf.Kernel.Links(ns)
 	d, ok := dev.(Device)
 	for _, link := range links {
-		if ok && link.Parent == d.Parent {
+		if ok && d.is(link) {
 			return link, nil
 		}
 	}
 	return kernel.Link{}, fmt.Errorf("find the link of %s: %w", dev.Name(), cmp.Or(err, kernel.ErrNoLink))
 }
 
-// HostState returns the state that Inspect saved, or only the name if that is unreadable.
-func (m *Manager) HostState(dev device.Device, saved device.Saved) (state kernel.LinkState) {
-	if json.Unmarshal(saved, &state) != nil {
-		d, _ := dev.(Device)
-		return kernel.LinkState{Name: d.IfName}
+// HostState returns the state that Inspect saved.
+func (m *Manager) HostState(dev device.Device, data device.Saved) kernel.LinkState {
+	_, s := decode(dev, data)
+	return s.LinkState
+}
+
+// RDMA implements device.RDMAManager.
+func (m *Manager) RDMA(dev device.Device, data device.Saved) kernel.RDMADevice {
+	if d, s := decode(dev, data); d.Addr != "" {
+		return device.CurrentRDMA(m.conf.Kernel, d.Addr, s.RDMA)
 	}
-	return state
+	return kernel.RDMADevice{}
 }
 
 // Nodes returns nil.

@@ -33,19 +33,21 @@ type Device struct {
 
 	// The remaining fields are not stored.
 	pf          kernel.PCIAddr
-	pcieRoot    string
-	numaNode    int // -1 if unknown
+	topology    device.Topology
 	iommuGroup  string
-	rdma        bool
 	unavailable string
+	origin      origin // zero unless a claim has changed the driver
 }
+
+// origin is what pool filters saw of a VF before a claim bound it to another driver.
+type origin struct{ driver, ifName string }
 
 // fromFunction builds a Device. pf may be the zero value.
 func fromFunction(vf, pf kernel.Function) Device {
 	return Device{
 		Addr: vf.Addr, Driver: vf.Driver, Vendor: vf.Vendor, DeviceID: vf.Device,
 		PFName: first(pf.Netdevs), VFID: vf.VFID, KernelIfaceName: first(vf.Netdevs),
-		pf: vf.PF, pcieRoot: vf.PCIeRoot, numaNode: vf.NUMANode, iommuGroup: vf.IOMMUGroup, rdma: vf.RDMA != "",
+		pf: vf.PF, topology: device.TopologyOf(vf), iommuGroup: vf.IOMMUGroup,
 	}
 }
 
@@ -82,24 +84,21 @@ func (d Device) Attributes() device.Attributes {
 	if a, err := deviceattribute.GetPCIBusIDAttribute(string(d.Addr)); err == nil {
 		all[a.Name] = a.Value
 	}
-	if d.rdma {
-		all["rdma"] = resourceapi.DeviceAttribute{BoolValue: new(true)}
+	all["vfID"] = resourceapi.DeviceAttribute{IntValue: new(int64(d.VFID))}
+	if d.pf != "" {
+		text("pfPciAddress", string(d.pf))
 	}
-	if d.pcieRoot != "" {
-		text(deviceattribute.StandardDeviceAttributePCIeRoot, d.pcieRoot)
-	}
-	if d.numaNode >= 0 {
-		all[deviceattribute.StandardDeviceAttributeNUMANode] = resourceapi.DeviceAttribute{
-			IntValue: new(int64(d.numaNode)),
-		}
-	}
+	d.topology.AddTo(all)
 	return all
 }
 
-// Matches ignores ParentIfNames.
+// Matches ignores ParentIfNames, and the changes that a claim has made.
 func (d Device) Matches(filter *v2alpha1.DeviceFilter) bool {
 	if filter == nil {
 		return false
+	}
+	if d.origin != (origin{}) {
+		d.Driver, d.KernelIfaceName = d.origin.driver, d.origin.ifName
 	}
 	return device.Passes(filter.IfNames, d.KernelIfaceName) &&
 		device.Passes(filter.PFNames, d.PFName) &&
@@ -159,7 +158,7 @@ func isVFIO(driver string) bool {
 // restore decodes a device leniently, because the address alone is enough to release a VF. The address
 // is validated because it becomes part of sysfs paths.
 func restore(data json.RawMessage) (Device, error) {
-	d := Device{numaNode: -1}
+	d := Device{topology: device.Topology{NUMANode: -1}}
 	var mismatch *json.UnmarshalTypeError
 	if err := json.Unmarshal(data, &d); err != nil && !errors.As(err, &mismatch) {
 		return Device{}, fmt.Errorf("read VF: %w", err)

@@ -19,7 +19,7 @@ import (
 func vf2() Device {
 	return Device{
 		Addr: "0000:03:00.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0",
-		VFID: 0, KernelIfaceName: "ens1f0v0", pf: "0000:03:00.0", pcieRoot: "pci0000:00", numaNode: 1,
+		VFID: 0, KernelIfaceName: "ens1f0v0", pf: "0000:03:00.0", topology: device.Topology{PCIeRoot: "pci0000:00", NUMANode: 1},
 	}
 }
 
@@ -35,8 +35,9 @@ func TestAttributes(t *testing.T) {
 	want := attributes(map[string]string{
 		"driver": "mlx5_core", "vendor": "0x15b3", "deviceID": "0x101e", "pfName": "ens1f0", "kernelIfName": "ens1f0v0",
 		"resource.kubernetes.io/pciBusID": "0000:03:00.2", "resource.kubernetes.io/pcieRoot": "pci0000:00",
-		"k8s.cni.cncf.io/deviceID": "0000:03:00.2",
+		"k8s.cni.cncf.io/deviceID": "0000:03:00.2", "pfPciAddress": "0000:03:00.0",
 	})
+	want["vfID"] = resourceapi.DeviceAttribute{IntValue: new(int64(0))}
 	want["resource.kubernetes.io/numaNode"] = resourceapi.DeviceAttribute{IntValue: new(int64(1))}
 	if diff := cmp.Diff(want, vf2().Attributes()); diff != "" {
 		t.Error(diff)
@@ -47,11 +48,12 @@ func TestAttributes(t *testing.T) {
 }
 
 func TestAttributesThatTheAPIRefuses(t *testing.T) {
-	d := Device{Addr: "10000:03:00.2", Driver: strings.Repeat("x", 65), PFName: "en\xff", numaNode: -1}
+	d := Device{Addr: "10000:03:00.2", Driver: strings.Repeat("x", 65), PFName: "en\xff", topology: device.Topology{NUMANode: -1}}
 	// Empty strings are published. A wide PCI domain and an unknown NUMA node are omitted.
 	want := attributes(map[string]string{
 		"vendor": "", "deviceID": "", "kernelIfName": "", "k8s.cni.cncf.io/deviceID": "10000:03:00.2",
 	})
+	want["vfID"] = resourceapi.DeviceAttribute{IntValue: new(int64(0))}
 	if diff := cmp.Diff(want, d.Attributes()); diff != "" {
 		t.Error(diff)
 	}
@@ -111,7 +113,7 @@ func TestMatches(t *testing.T) {
 func TestMerge(t *testing.T) {
 	inPod := vf2()
 	inPod.KernelIfaceName, inPod.PFName = "", ""
-	if diff := cmp.Diff(device.Device(vf2()), inPod.Merge(vf2()), cmp.AllowUnexported(Device{})); diff != "" {
+	if diff := cmp.Diff(device.Device(vf2()), inPod.Merge(vf2()), cmp.AllowUnexported(Device{}, origin{})); diff != "" {
 		t.Error(diff)
 	}
 	rebound := inPod
@@ -164,7 +166,7 @@ func TestJSON(t *testing.T) {
 func TestRestoreDevice(t *testing.T) {
 	full := Device{
 		Addr: "0000:03:00.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0", VFID: 1,
-		KernelIfaceName: "v", numaNode: -1,
+		KernelIfaceName: "v", topology: device.Topology{NUMANode: -1},
 	}
 	tests := []struct {
 		name string
@@ -181,9 +183,9 @@ func TestRestoreDevice(t *testing.T) {
 			text: `{"addr":"0000:03:00.2","driver":"mlx5_core","vendor":"0x15b3","deviceid":"0x101e","pfname":"ens1f0","vfid":1,"kernelifacename":"v","new":[]}`,
 		},
 		{name: "address only", text: `{"Addr":"0000:03:00.A"}`, says: `"0000:03:00.A"`},
-		{name: "upper case address", text: `{"Addr":"0000:3B:00.2"}`, want: Device{Addr: "0000:3b:00.2", numaNode: -1}},
-		{name: "another type", text: `{"VFID":"1","Addr":"0000:03:00.2"}`, want: Device{Addr: "0000:03:00.2", numaNode: -1}},
-		{name: "wide domain", text: `{"Addr":"10000:03:00.2"}`, want: Device{Addr: "10000:03:00.2", numaNode: -1}},
+		{name: "upper case address", text: `{"Addr":"0000:3B:00.2"}`, want: Device{Addr: "0000:3b:00.2", topology: device.Topology{NUMANode: -1}}},
+		{name: "another type", text: `{"VFID":"1","Addr":"0000:03:00.2"}`, want: Device{Addr: "0000:03:00.2", topology: device.Topology{NUMANode: -1}}},
+		{name: "wide domain", text: `{"Addr":"10000:03:00.2"}`, want: Device{Addr: "10000:03:00.2", topology: device.Topology{NUMANode: -1}}},
 		{name: "a path", text: `{"Addr":"../../../etc"}`, says: "not a PCI address"},
 		{name: "nothing", text: `null`, says: "not a PCI address"},
 		{name: "no object", text: `7`, says: "not a PCI address"},
@@ -203,7 +205,7 @@ func TestRestoreDevice(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(device.Device(test.want), got, cmp.AllowUnexported(Device{})); diff != "" {
+			if diff := cmp.Diff(device.Device(test.want), got, cmp.AllowUnexported(Device{}, origin{})); diff != "" {
 				t.Error(diff)
 			}
 		})

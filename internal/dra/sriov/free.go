@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"time"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -59,7 +58,7 @@ func (m *Manager) restore(ctx context.Context, f kernel.Function, d Device, s sa
 		return fmt.Errorf("the link of VF %s is not in the host's network namespace; "+
 			"stop any process that holds the pod's namespace, or rebind the VF's driver: %w", d.Addr, err)
 	}
-	return errors.Join(m.restorePF(ctx, f, s, config, userSpace), m.restoreLink(s, d.KernelIfaceName, f.Driver, link))
+	return errors.Join(m.restorePF(ctx, f, s, config, userSpace), m.restoreLink(s, d.KernelIfaceName, f.Driver, link), s.Tuning.Restore(m.conf.Kernel, link))
 }
 
 // restorePF writes only differences, because a PF that rejected the claim's settings would
@@ -96,7 +95,7 @@ func (m *Manager) restoreLink(s saved, name, driver string, link kernel.Link) er
 		want.MAC = link.MAC
 	}
 	want.Flags = cmp.Or(want.Flags, &kernel.LinkFlags{})
-	if link.Name == want.Name && link.MTU == want.MTU && bytes.Equal(link.MAC, want.MAC) && link.Flags == *want.Flags {
+	if link.Name == want.Name && link.MTU == want.MTU && bytes.Equal(link.MAC, want.MAC) && link.Flags == *want.Flags && link.XDP == want.XDP {
 		return nil
 	}
 	if err := device.Restore(m.conf.Kernel, link, want, m.conf.Log); err != nil {
@@ -105,8 +104,7 @@ func (m *Manager) restoreLink(s saved, name, driver string, link kernel.Link) er
 	return nil
 }
 
-// lostOwnMAC reports whether the permanent address cannot replace one that a pod may have set. At a
-// reset, Intel's VF drivers can make the current address the permanent one.
+// lostOwnMAC reports whether the permanent address cannot replace one that a pod may have set.
 func lostOwnMAC(driver string, link kernel.Link) bool {
-	return len(link.PermMAC) == 0 || bytes.Equal(link.PermMAC, link.MAC) && slices.Contains([]string{"igbvf", "ixgbevf", "iavf"}, driver)
+	return len(link.PermMAC) == 0 || bytes.Equal(link.PermMAC, link.MAC) && device.OverwritesPermMAC(driver)
 }

@@ -4,10 +4,13 @@
 package sriov
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,11 +31,12 @@ type Kernel interface {
 	VF(pf kernel.PCIAddr, vf int) (kernel.VF, error)
 	VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error)
 	SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error
-	Links(ns kernel.Namespace) ([]kernel.Link, error)
+	HostLinks() ([]kernel.Link, error)
 	MACWasSet(name string) bool
 	CheckVFIO(f kernel.Function) error
 	Rebind(addr kernel.PCIAddr, driver string) error
-	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
+	device.RDMAReader
+	device.Tuner
 	Watch(ctx context.Context, changed func()) error
 }
 
@@ -70,6 +74,7 @@ type Manager struct {
 	mu       sync.Mutex
 	resizing map[kernel.PCIAddr]bool      // PFs whose VF count is changing
 	reserved map[kernel.PCIAddr]time.Time // time of each VF's last Inspect
+	origins  map[kernel.PCIAddr]origin    // VFs that a claim binds to another driver, until Free
 }
 
 var (
@@ -90,7 +95,7 @@ func New(conf Config) *Manager {
 		conf: conf, Loop: rescan.New(conf.Spec, rescan.Config{
 			Watch: conf.Kernel.Watch, Report: conf.Report, Interval: conf.Interval, Log: conf.Log, LogKey: "pf",
 		}),
-		resizing: map[kernel.PCIAddr]bool{}, reserved: map[kernel.PCIAddr]time.Time{},
+		resizing: map[kernel.PCIAddr]bool{}, reserved: map[kernel.PCIAddr]time.Time{}, origins: map[kernel.PCIAddr]origin{},
 	}
 }
 
@@ -137,12 +142,7 @@ func (m *Manager) RDMA(dev device.Device, saved device.Saved) kernel.RDMADevice 
 	if err != nil || s.Link == nil || isVFIO(d.Driver) {
 		return kernel.RDMADevice{}
 	}
-	// The device appears later than a new VF's link, and a reset can renumber it. In exclusive mode
-	// it is invisible while in a pod.
-	if now, err := m.conf.Kernel.RDMA(d.Addr); err == nil && now.Name != "" {
-		return now
-	}
-	return s.RDMA
+	return device.CurrentRDMA(m.conf.Kernel, d.Addr, s.RDMA)
 }
 
 // Nodes returns the device nodes of a VF bound to vfio-pci.
@@ -162,6 +162,32 @@ func (m *Manager) Nodes(dev device.Device) []string {
 		return nil
 	}
 	return []string{"/dev/vfio/vfio", "/dev/vfio/" + group}
+}
+
+// hostLink is LinkOf for the host, with the upper links of pods.
+func (m *Manager) hostLink(addr kernel.PCIAddr) (kernel.Link, error) {
+	links, err := m.conf.Kernel.HostLinks()
+	if i := slices.IndexFunc(links, func(l kernel.Link) bool { return l.PCI == addr }); i >= 0 {
+		return links[i], err
+	}
+	return kernel.Link{}, cmp.Or(err, kernel.ErrNoLink)
+}
+
+// keepOrigin makes scans match a VF as it was before its claim. Otherwise a pool that selects vfio-pci
+// would offer it before its allocation row exists, and from Free until the next scan.
+func (m *Manager) keepOrigin(addr kernel.PCIAddr, config v2alpha1.DeviceConfig, s saved) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, kept := m.origins[addr]; !kept && config.Driver != "" && s.Link != nil {
+		m.origins[addr] = origin{driver: s.Driver, ifName: s.Link.Name}
+		m.Rescan()
+	}
+}
+
+func (m *Manager) copyOrigins(into map[kernel.PCIAddr]origin) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.Copy(into, m.origins)
 }
 
 func asVF(dev device.Device) (Device, error) {

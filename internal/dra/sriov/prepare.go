@@ -32,6 +32,7 @@ type saved struct {
 	Link   *kernel.LinkState `json:"link,omitempty"`   // nil with vfio
 	Driver string            `json:"driver,omitempty"` // Setup or a privileged pod may replace it
 	RDMA   kernel.RDMADevice `json:"rdma,omitzero"`
+	Tuning *device.Tuning    `json:"tuning,omitempty"`
 }
 
 func decode(dev device.Device, data device.Saved) (d Device, s saved, err error) {
@@ -71,7 +72,7 @@ func (m *Manager) Inspect(dev device.Device, config v2alpha1.DeviceConfig) (devi
 
 func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (saved, error) {
 	s := saved{PF: f.PF, Driver: f.Driver}
-	link, err := m.conf.Kernel.LinkOf(kernel.Namespace{}, f.Addr)
+	link, err := m.hostLink(f.Addr)
 	if err != nil && !errors.Is(err, kernel.ErrNoLink) {
 		return s, fmt.Errorf("find the link of VF %s: %w", f.Addr, err)
 	}
@@ -86,6 +87,9 @@ func (m *Manager) inspect(f kernel.Function, config v2alpha1.DeviceConfig) (save
 		return s, nil
 	}
 	s.Link = new(kernel.StateOf(link))
+	if s.Tuning, err = device.SaveTuning(m.conf.Kernel, link); err != nil {
+		return s, err
+	}
 	if config.Driver != "" {
 		if err := m.conf.Kernel.CheckVFIO(f); err != nil {
 			return s, fmt.Errorf("driver %s: %w", config.Driver, err)
@@ -145,6 +149,7 @@ func (m *Manager) Setup(ctx context.Context, dev device.Device, config v2alpha1.
 	if err != nil {
 		return nil, err
 	}
+	m.keepOrigin(f.Addr, config, s)
 	if f, err = m.apply(ctx, f, config); err != nil {
 		return nil, err
 	}
@@ -185,10 +190,11 @@ func (m *Manager) Repair(ctx context.Context, rows []device.Allocation) error {
 		if len(settings) == 0 && row.Config.Driver == "" {
 			continue
 		}
-		d, err := asVF(row.PreparedDevice)
+		d, s, err := decode(row.PreparedDevice, row.Saved)
 		if err != nil {
 			return err
 		}
+		m.keepOrigin(d.Addr, row.Config, s)
 		f, err := m.function(d.Addr)
 		if err != nil {
 			return err
@@ -238,6 +244,7 @@ func (m *Manager) unreserve(addr kernel.PCIAddr) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.reserved, addr)
+	delete(m.origins, addr)
 }
 
 // beginResize blocks Inspect for a PF's VFs. It fails if one is reserved.

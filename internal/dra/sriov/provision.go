@@ -194,7 +194,7 @@ func (m *Manager) inUse(vf kernel.Function) string {
 	case isVFIO(vf.Driver):
 		return "it is bound to " + vf.Driver
 	}
-	link, err := m.conf.Kernel.LinkOf(kernel.Namespace{}, vf.Addr)
+	link, err := m.hostLink(vf.Addr)
 	if errors.Is(err, kernel.ErrNoLink) {
 		return "its link is not in the host's network namespace"
 	}

@@ -251,7 +251,10 @@ func (n *node) Restore(_ kernel.Namespace, index int, want kernel.LinkState) (ke
 	return kernel.Link{}, kernel.ErrNoLink
 }
 
-func (n *node) Links(kernel.Namespace) ([]kernel.Link, error) {
+func (n *node) Tuning(kernel.Namespace, int) (kernel.Tuning, error)  { return kernel.Tuning{}, nil }
+func (n *node) SetTuning(kernel.Namespace, int, kernel.Tuning) error { return nil }
+
+func (n *node) HostLinks() ([]kernel.Link, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Collect(maps.Values(n.links)), nil

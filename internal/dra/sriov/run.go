@@ -63,8 +63,12 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 		return rescan.Result{}
 	}
 	now := time.Now()
+	origins := map[kernel.PCIAddr]origin{}
+	r.copyOrigins(origins) // before and after, because a claim can start or end during the scan
 	functions, err := r.conf.Kernel.Functions()
+	r.copyOrigins(origins)
 	inv := newInventory(functions)
+	inv.origins = origins
 	r.conf.Observe(inv.count, time.Since(now))
 	problems := map[string]error{}
 	if err != nil {
@@ -74,7 +78,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 			return rescan.Result{Devices: r.devices, Problems: problems}
 		}
 	}
-	if links, err := r.conf.Kernel.Links(kernel.Namespace{}); err != nil {
+	if links, err := r.conf.Kernel.HostLinks(); err != nil {
 		problems[""] = errors.Join(problems[""], err)
 	} else {
 		inv.links = make(map[kernel.PCIAddr]kernel.Link, len(links))

@@ -21,6 +21,7 @@ type inventory struct {
 	vfs       map[kernel.PCIAddr][]kernel.Function // the Ethernet VFs of each PF
 	count     int                                  // total number of Ethernet VFs
 	links     map[kernel.PCIAddr]kernel.Link       // on the host; nil if unknown
+	origins   map[kernel.PCIAddr]origin
 }
 
 func newInventory(functions []kernel.Function) inventory {
@@ -55,6 +56,7 @@ func (inv inventory) devices(held map[kernel.PCIAddr]bool) []device.Device {
 		for _, vf := range vfs {
 			if !held[vf.Addr] {
 				d := fromFunction(vf, inv.functions[pf])
+				d.origin = inv.origins[vf.Addr]
 				if inv.links != nil {
 					if err := checkUsable(vf, inv.links[vf.Addr]); err != nil {
 						d.unavailable = err.Error()

@@ -78,7 +78,7 @@ func TestScan(t *testing.T) {
 	}
 	want := Device{
 		Addr: "0000:01:01.2", Driver: "mlx5_core", Vendor: "0x15b3", DeviceID: "0x101e", PFName: "ens1f0", VFID: 2,
-		KernelIfaceName: "ens1f0v2", pf: "0000:01:00.0", pcieRoot: "pci0000:01", numaNode: 1,
+		KernelIfaceName: "ens1f0v2", pf: "0000:01:00.0", topology: device.Topology{PCIeRoot: "pci0000:01", NUMANode: 1},
 	}
 	if devices[66] != want {
 		t.Errorf("%+v, want %+v", devices[66], want)

@@ -69,5 +69,8 @@ func (m *Manager) rebind(ctx context.Context, addr kernel.PCIAddr, driver string
 		case <-ctx.Done():
 		}
 	}
+	if isVFIO(driver) {
+		return kernel.Function{}, fmt.Errorf("timed out binding VF %s to %s; its network driver is slow to release it, see the kernel log", addr, driver)
+	}
 	return kernel.Function{}, fmt.Errorf("timed out binding VF %s to %s; stop any process that has its /dev/vfio node open", addr, driver)
 }

@@ -75,6 +75,10 @@ func (n *Netns) configureLink(l netlink.Link, c LinkConfig) error {
 			return fmt.Errorf("set mtu %d (check the limits of the NIC and its PF): %w", c.MTU, err)
 		}
 	}
+	if slices.ContainsFunc(c.Addrs, func(p netip.Prefix) bool { return p.Addr().Is6() }) {
+		// New links may have IPv6 off. If this fails and matters, adding the address says so.
+		_ = n.do(func() error { return Sysctl{IPv6, "disable_ipv6", "0"}.write(l.Attrs().Name) })
+	}
 	for _, s := range c.Sysctls {
 		if err := n.do(func() error { return s.write(l.Attrs().Name) }); err != nil {
 			return fmt.Errorf("set %s sysctl %s=%s: %w", s.Family, s.Name, s.Value, err)

@@ -5,6 +5,7 @@ package kernel_test
 
 import (
 	"encoding/binary"
+	"maps"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -79,6 +80,18 @@ func TestConfigureNamesDisabledIPv6(t *testing.T) {
 	}
 }
 
+func TestConfigureEnablesIPv6ForAnAddress(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	link, err := m.Link(ns, "net1")
+	must(t, err)
+	must(t, m.Configure(ns, link.Index, kernel.LinkConfig{Sysctls: []kernel.Sysctl{{Family: kernel.IPv6, Name: "disable_ipv6", Value: "1"}}}))
+	must(t, m.Configure(ns, link.Index, kernel.LinkConfig{Addrs: []netip.Prefix{netip.MustParsePrefix("2001:db8::10/64")}}))
+	if got := ip(t, n, "address show net1"); !strings.Contains(got, "2001:db8::10/64") {
+		t.Errorf("want 2001:db8::10/64 in:\n%s", got)
+	}
+}
+
 func TestRestoreFlags(t *testing.T) {
 	n, m := pod(t), tree(t, nil)
 	ns := kernel.Namespace{Path: n.Path()}
@@ -98,6 +111,11 @@ func TestRDMANodes(t *testing.T) {
 		files[root+"0000:03:00.2/"+name+"/x"] = ""
 	}
 	files["class/misc/rdma_cm/dev"] = ""
+	inPod := maps.Clone(files)
+	delete(inPod, root+"0000:03:00.2/infiniband/mlx5_2/x")
+	if got, err := tree(t, inPod).RDMA("0000:03:00.2"); err != nil || got.Name != "" || len(got.Nodes) != 3 {
+		t.Errorf("got %+v, %v; want three nodes of a device that is in a pod", got, err)
+	}
 	m := tree(t, files)
 	for addr, want := range map[kernel.PCIAddr]kernel.RDMADevice{
 		"0000:03:00.2": {Name: "mlx5_2", Nodes: []string{"/dev/infiniband/uverbs2", "/dev/infiniband/umad2", "/dev/infiniband/rdma_cm"}},

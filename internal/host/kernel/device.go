@@ -51,6 +51,7 @@ type LinkState struct {
 	MTU      int              `json:"mtu,omitempty"`
 	Up       bool             `json:"up,omitempty"`
 	Flags    *LinkFlags       `json:"flags,omitempty"` // nil leaves them unchanged
+	XDP      uint32           `json:"xdp,omitempty"`   // a program with another ID is detached
 }
 
 // LinkFlags are the flags that a link keeps when it changes namespace.
@@ -123,7 +124,7 @@ func (c VFChange) Apply(vf VF) VF {
 
 // StateOf captures a link's state for Restore.
 func StateOf(l Link) LinkState {
-	return LinkState{Name: l.Name, AltNames: l.AltNames, MAC: l.MAC, MTU: l.MTU, Up: l.Up, Flags: &l.Flags}
+	return LinkState{Name: l.Name, AltNames: l.AltNames, MAC: l.MAC, MTU: l.MTU, Up: l.Up, Flags: &l.Flags, XDP: l.XDP}
 }
 
 // Validate rejects out-of-range values.

@@ -69,3 +69,6 @@ func (m *Machine) VFAnswers(pf PCIAddr) (inLookup, size int, err error) {
 	})
 	return inLookup, size, err
 }
+
+// Within runs f inside a namespace.
+func Within(n *Netns, f func() error) error { return n.do(f) }

@@ -4,7 +4,9 @@
 package kernel
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -28,6 +30,7 @@ type Link struct {
 	Flags    LinkFlags
 	PermMAC  net.HardwareAddr // the hardware's own address, if it has one; igbvf overwrites it with one in use
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
+	XDP      uint32           // ID of the attached program; 0 for none, and all bits set for several
 
 	// Only Links and Machine.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
@@ -90,6 +93,9 @@ func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
 		Running: attrs.RawFlags&(unix.IFF_UP|unix.IFF_LOWER_UP) == unix.IFF_UP|unix.IFF_LOWER_UP,
 	}
 	link.PermMAC, link.Flags = attrs.PermHWAddr, decodeFlags(attrs.RawFlags)
+	if xdp := attrs.Xdp; xdp != nil && xdp.Attached {
+		link.XDP = cmp.Or(xdp.ProgId, math.MaxUint32)
+	}
 	if link.PCI != "" {
 		link.Parent = "pci/" + string(link.PCI)
 	} else if attrs.ParentDevBus != "" {

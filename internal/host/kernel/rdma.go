@@ -18,14 +18,12 @@ type RDMADevice struct {
 	Nodes []string `json:"nodes,omitempty"` // paths below /dev/infiniband
 }
 
-// RDMA returns a function's RDMA device, if it is visible in the host namespace.
+// RDMA returns a function's RDMA device. While that is in another namespace, only its nodes are visible.
 func (m *Machine) RDMA(addr PCIAddr) (dev RDMADevice, err error) {
 	err = m.withFunction(addr, func(r *reader) error {
-		if dev.Name = cmp.Or(r.entries("infiniband")...); dev.Name == "" {
-			return errors.Join(r.errs...)
-		}
+		dev.Name = cmp.Or(r.entries("infiniband")...)
 		names := append(r.entries("infiniband_verbs"), r.entries("infiniband_mad")...)
-		if _, err := m.sysfs.Lstat("class/misc/rdma_cm"); err == nil {
+		if _, err := m.sysfs.Lstat("class/misc/rdma_cm"); err == nil && (dev.Name != "" || len(names) > 0) {
 			names = append(names, "rdma_cm")
 		}
 		for _, name := range names {

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 
@@ -109,7 +110,8 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 	if err != nil {
 		return err
 	}
-	errs := []error{n.dropAddrs(l), n.dropAltNames(l, want.AltNames), wrap("set flags", n.setFlags(l, want.Flags))}
+	// XDP goes first, because a program can limit the MTU.
+	errs := []error{n.detachXDP(got, want.XDP), n.dropAddrs(l), n.dropAltNames(l, want.AltNames), wrap("set flags", n.setFlags(l, want.Flags))}
 	name := want.Name != "" && want.Name != got.Name
 	mac := want.MAC != nil && want.MAC.String() != got.MAC.String()
 	if (name || mac) && got.Up { // some drivers, and Linux before 6.2, need the link down
@@ -139,6 +141,20 @@ func (n *Netns) restore(l netlink.Link, want LinkState) error {
 		errs = append(errs, n.setUp(l, want.Up))
 	}
 	return errors.Join(errs...)
+}
+
+// detachXDP detaches a link's program, unless it is the one to keep.
+func (n *Netns) detachXDP(l Link, keep uint32) error {
+	if l.XDP == 0 || l.XDP == keep {
+		return nil
+	}
+	var errs []error
+	for _, mode := range []uint32{unix.XDP_FLAGS_SKB_MODE, unix.XDP_FLAGS_DRV_MODE, unix.XDP_FLAGS_HW_MODE} {
+		noProgram := nl.NewRtAttr(unix.IFLA_XDP_FD, nl.Uint32Attr(math.MaxUint32)) // -1
+		errs = append(errs, n.setAttribute(l.Index, unix.IFLA_XDP|unix.NLA_F_NESTED,
+			slices.Concat(noProgram.Serialize(), nl.NewRtAttr(unix.IFLA_XDP_FLAGS, nl.Uint32Attr(mode)).Serialize())))
+	}
+	return wrap(fmt.Sprintf("detach XDP program %d, which a pinned BPF link may hold", l.XDP), errors.Join(errs...))
 }
 
 // setMAC sets the address of a link that is down. An igb PF rejects even the address that it

@@ -62,7 +62,7 @@ func (m *Machine) call(method string, args ...string) error {
 	m.counts[method]++
 	var step func(string)
 	switch method {
-	case "SetNumVFs", "Move", "SetUp", "Rename", "Restore", "AddDummy", "Remove", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA":
+	case "SetNumVFs", "Move", "SetUp", "Rename", "Restore", "AddDummy", "Remove", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA", "SetTuning":
 		step = m.step
 		m.calls = append(m.calls, strings.Join(append([]string{method}, args...), " "))
 	}

@@ -250,6 +250,9 @@ func (m *Machine) Restore(ns kernel.Namespace, index int, want kernel.LinkState)
 		if want.MAC != nil && want.MAC.String() != l.MAC.String() {
 			errs = append(errs, m.setMAC(l, want))
 		}
+		if l.XDP != want.XDP {
+			l.XDP = 0
+		}
 		if want.Flags != nil {
 			l.Flags = *want.Flags
 		}

@@ -44,6 +44,7 @@ type function struct {
 
 	switchdev bool
 	rdmaIn    string // path of the namespace that its RDMA device was moved to
+	uverbs    *int   // number of its node after a move
 
 	vf       kernel.VF        // settings on the PF; the MAC is the last one set by either side
 	adminMAC net.HardwareAddr // administrative MAC, set through the PF
@@ -58,6 +59,9 @@ type namespace struct {
 
 type link struct {
 	kernel.Link
+
+	tuning   kernel.Tuning
+	podUpper string // see AddPodUpper
 }
 
 // hostID is the inode of a real kernel's initial namespace.
@@ -205,8 +209,8 @@ func (m *Machine) Snapshot() map[string]string {
 		all["namespace "+path] = "live"
 		for _, l := range ns.links {
 			slices.Sort(l.AltNames)
-			all["link "+path+" "+l.Name] = fmt.Sprintf("alt=%s mac=%s mtu=%d up=%t pci=%q addrs=%v flags=%v",
-				strings.Join(l.AltNames, ","), l.MAC, l.MTU, l.Up, l.PCI, l.Addrs, l.Flags)
+			all["link "+path+" "+l.Name] = fmt.Sprintf("alt=%s mac=%s mtu=%d up=%t pci=%q addrs=%v flags=%v xdp=%d tuning=%v",
+				strings.Join(l.AltNames, ","), l.MAC, l.MTU, l.Up, l.PCI, l.Addrs, l.Flags, l.XDP, l.tuning)
 		}
 	}
 	return all

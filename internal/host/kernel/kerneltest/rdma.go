@@ -21,11 +21,31 @@ func (m *Machine) rdmaNamespace(f *function) *namespace {
 
 // RDMA fakes the kernel.Machine method. Use ChangeFunction to give a function an RDMA device.
 func (m *Machine) RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error) {
-	f, err := m.Function(addr)
-	if f.RDMA == "" {
+	visible, err := m.Function(addr)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f := m.functions[addr]
+	if err != nil || f == nil || f.RDMA == "" {
 		return kernel.RDMADevice{}, err
 	}
-	return kernel.RDMADevice{Name: f.RDMA, Nodes: []string{fmt.Sprint("/dev/infiniband/uverbs", f.VFID+1), "/dev/infiniband/rdma_cm"}}, nil
+	return kernel.RDMADevice{Name: visible.RDMA, Nodes: []string{fmt.Sprint("/dev/infiniband/uverbs", f.node()), "/dev/infiniband/rdma_cm"}}, nil
+}
+
+func (f *function) node() int { return *cmp.Or(f.uverbs, new(f.VFID+1)) }
+
+// renumber gives a moved RDMA device the lowest free node, as Linux does.
+func (m *Machine) renumber(moved *function) {
+	taken := map[int]bool{}
+	for _, f := range m.functions {
+		if f != moved && f.RDMA != "" {
+			taken[f.node()] = true
+		}
+	}
+	n := 0
+	for taken[n] {
+		n++
+	}
+	moved.uverbs = &n
 }
 
 // MoveRDMA fakes the kernel.Machine method.
@@ -42,6 +62,7 @@ func (m *Machine) MoveRDMA(name string, from, to kernel.Namespace) error {
 			return nil
 		case in == from.Path:
 			f.rdmaIn = to.Path
+			m.renumber(f)
 			return nil
 		}
 	}

@@ -1,0 +1,62 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package device
+
+import (
+	"slices"
+
+	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/dynamic-resource-allocation/deviceattribute"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// Topology is where a PCI function sits in its node.
+type Topology struct {
+	PCIeRoot string `json:",omitempty"`
+	NUMANode int    // -1 if unknown
+	RDMA     bool   `json:",omitempty"`
+}
+
+// TopologyOf returns a function's topology.
+func TopologyOf(f kernel.Function) Topology {
+	return Topology{PCIeRoot: f.PCIeRoot, NUMANode: f.NUMANode, RDMA: f.RDMA != ""}
+}
+
+// AddTo adds the attributes that are known.
+func (t Topology) AddTo(all Attributes) {
+	if t.RDMA {
+		all["rdma"] = resourceapi.DeviceAttribute{BoolValue: new(true)}
+	}
+	if t.PCIeRoot != "" && len(t.PCIeRoot) <= resourceapi.DeviceAttributeMaxValueLength {
+		all[deviceattribute.StandardDeviceAttributePCIeRoot] = resourceapi.DeviceAttribute{StringValue: &t.PCIeRoot}
+	}
+	if t.NUMANode >= 0 {
+		all[deviceattribute.StandardDeviceAttributeNUMANode] = resourceapi.DeviceAttribute{IntValue: new(int64(t.NUMANode))}
+	}
+}
+
+// RDMAReader is implemented by *kernel.Machine.
+type RDMAReader interface {
+	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
+}
+
+// CurrentRDMA updates the RDMA device that Inspect saved. The device appears later than a new link, and
+// a reset or a move renumbers its nodes. In exclusive mode its name is invisible while it is in a pod.
+func CurrentRDMA(k RDMAReader, addr kernel.PCIAddr, saved kernel.RDMADevice) kernel.RDMADevice {
+	now, err := k.RDMA(addr)
+	switch {
+	case err == nil && now.Name != "":
+		return now
+	case err == nil && len(now.Nodes) > 0:
+		saved.Nodes = now.Nodes
+	}
+	return saved
+}
+
+// OverwritesPermMAC reports whether a driver can make a link's current address its permanent one, as
+// Intel's VF drivers do at a reset.
+func OverwritesPermMAC(driver string) bool {
+	return slices.Contains([]string{"igbvf", "ixgbevf", "iavf"}, driver)
+}

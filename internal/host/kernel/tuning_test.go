@@ -1,0 +1,125 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kernel_test
+
+import (
+	"errors"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"unsafe"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+func TestSetTuningUndoesAPodsChanges(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	link, err := m.Link(ns, "net1")
+	must(t, err)
+	saved, err := m.Tuning(ns, link.Index)
+	must(t, err)
+	before := ip(t, n, "-d link show net1")
+	ip(t, n, "link set net1 txqueuelen 7 alias mine group 9 gso_max_size 4000 gso_max_segs 3 broadcast 02:00:00:00:00:09")
+	features := slices.Clone(saved.Ethtool[unix.ETHTOOL_GFEATURES])
+	clear(features[8:12]) // turns the offloads off
+	must(t, m.SetTuning(ns, link.Index, kernel.Tuning{Ethtool: map[uint32][]byte{unix.ETHTOOL_GFEATURES: features}}))
+	if tuned, err := m.Tuning(ns, link.Index); err != nil || cmp.Equal(tuned.Ethtool, saved.Ethtool) {
+		t.Fatalf("got %v, %v; want changed features", tuned.Ethtool, err)
+	}
+	must(t, m.SetTuning(ns, link.Index, saved))
+	after, err := m.Tuning(ns, link.Index)
+	must(t, err)
+	if diff := cmp.Diff(before, ip(t, n, "-d link show net1")) + cmp.Diff(saved, after); diff != "" {
+		t.Errorf("link (-want +got):\n%s", diff)
+	}
+}
+
+// dropProgram loads an XDP program that drops every frame.
+func dropProgram(t *testing.T) int {
+	t.Helper()
+	const xdpDrop = 1
+	code, license := []uint64{xdpDrop<<32 | 0xb7, 0x95}, []byte("GPL\x00") // r0 = XDP_DROP; exit
+	attr := struct {
+		kind, count   uint32
+		code, license unsafe.Pointer
+	}{unix.BPF_PROG_TYPE_XDP, uint32(len(code)), unsafe.Pointer(&code[0]), unsafe.Pointer(&license[0])}
+	fd, _, errno := unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_LOAD, uintptr(unsafe.Pointer(&attr)), unsafe.Sizeof(attr))
+	runtime.KeepAlive(attr)
+	if errors.Is(errno, unix.EPERM) && os.Getenv("WEFT_CI") == "" {
+		t.Skip("loading an XDP program needs root")
+	}
+	if errno != 0 {
+		t.Fatalf("load an XDP program: %v", errno)
+	}
+	t.Cleanup(func() { unix.Close(int(fd)) })
+	return int(fd)
+}
+
+func TestRestoreDetachesOnlyANewXDPProgram(t *testing.T) {
+	for name, mode := range map[string]int{"generic": unix.XDP_FLAGS_SKB_MODE, "native": unix.XDP_FLAGS_DRV_MODE} {
+		t.Run(name, func(t *testing.T) {
+			n, m, program := pod(t), tree(t, nil), dropProgram(t)
+			ns := kernel.Namespace{Path: n.Path()}
+			without, err := m.Link(ns, "net1")
+			must(t, err)
+			must(t, kernel.Within(n, func() error {
+				return netlink.LinkSetXdpFdWithFlags(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: without.Index}}, program, mode)
+			}))
+			with, err := m.Link(ns, "net1")
+			must(t, err)
+			for _, state := range []kernel.Link{with, without} {
+				_, err = m.Restore(ns, state.Index, kernel.StateOf(state))
+				must(t, err)
+				if got, want := ip(t, n, "link show net1"), state.XDP != 0; strings.Contains(got, "xdp") != want || with.XDP == 0 {
+					t.Errorf("want program=%t, got %s", want, got)
+				}
+			}
+		})
+	}
+}
+
+func TestHostLinksShowTheMacvlansOfPods(t *testing.T) {
+	m, p := tree(t, nil), kerneltest.Netns(t)
+	own, err := kernel.OpenNetns("/proc/thread-self/ns/net")
+	must(t, err)
+	defer own.Close()
+	must(t, own.AddVeth("to-pod", p, "eth0"))
+	defer own.RemoveLink("to-pod")
+	must(t, own.AddBridge("master0"))
+	defer own.RemoveLink("master0")
+	master, err := netlink.LinkByName("master0")
+	must(t, err)
+	target, err := os.Open(p.Path())
+	must(t, err)
+	defer target.Close()
+	uppers := func() map[string][]string {
+		links, err := m.HostLinks()
+		must(t, err)
+		all := map[string][]string{}
+		for _, l := range links {
+			if len(l.Uppers) > 0 {
+				all[l.Name] = l.Uppers
+			}
+		}
+		return all
+	}
+	must(t, netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "net1", ParentIndex: master.Attrs().Index, Namespace: netlink.NsFd(target.Fd())}}))
+	for range 2 { // the second call also searches the host, which then has an ID
+		if diff := cmp.Diff(map[string][]string{"master0": {"macvlan net1 of a pod"}}, uppers()); diff != "" {
+			t.Errorf("upper links (-want +got):\n%s", diff)
+		}
+	}
+	must(t, p.RemoveLink("net1"))
+	if got := uppers(); len(got) > 0 {
+		t.Errorf("got upper links %v after the macvlan was removed, want none", got)
+	}
+}
