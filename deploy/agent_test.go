@@ -105,8 +105,9 @@ func TestDirectories(t *testing.T) {
 		t.Errorf("mounts of install (-want +got):\n%s", d)
 	}
 	for name, host := range hosts {
-		if host.Type == nil {
-			t.Errorf("volume %s has no hostPath type", name)
+		// On Talos, the kubelet cannot see the plugin directory, so a type check fails.
+		if wantType := host.Path != c.CNI.BinDir; (host.Type != nil) != wantType {
+			t.Errorf("volume %s has hostPath type %v; want one: %t", name, host.Type, wantType)
 		}
 	}
 }

@@ -132,9 +132,9 @@ spec:
           configMap: {name: weft-agent}
         - name: cni-conf
           hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}
-        # Must exist. If it does not, the runtime uses another directory and would not find weft-cni.
+        # No type: the kubelet checks that in its own file system, which on Talos lacks this directory.
         - name: cni-bin
-          hostPath: {path: /opt/cni/bin, type: Directory}
+          hostPath: {path: /opt/cni/bin}
         - name: state
           hostPath: {path: /var/lib/weft, type: DirectoryOrCreate}
         - name: sockets

@@ -118,7 +118,7 @@ func TestDriverDirectories(t *testing.T) {
 		if v.HostPath != nil {
 			hosts[v.Name] = v.HostPath.Path
 		}
-		if v.HostPath != nil && v.HostPath.Type == nil {
+		if v.HostPath != nil && v.HostPath.Type == nil && v.Name != "cni-bin" {
 			t.Errorf("volume %s has no type", v.Name)
 		}
 	}
