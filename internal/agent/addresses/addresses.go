@@ -71,7 +71,7 @@ func New(o Options, log *slog.Logger) (*Manager, error) {
 	}
 	m := &Manager{
 		order: ipam.Order(o.Config.IPAM.Order), cluster: o.Cluster,
-		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID()},
+		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID(), SocketDir: o.Config.SocketDir},
 	}
 	m.Allocator = lease.New(lease.Config{
 		Store: store, Node: o.Config.NodeName, Journal: m.records.Journal, Check: m.check, InUse: m.inUse, Running: m.running, Log: log,

@@ -8,6 +8,7 @@
 package leases
 
 import (
+	"cmp"
 	"net/netip"
 	"path/filepath"
 	"strings"
@@ -33,7 +34,11 @@ func RecordName(key journal.Key) string {
 type Records struct {
 	StateDir string
 	Boot     string // the current boot ID
+	// SocketDir is where to look for journal.SharedBootID, which overrides Boot.
+	SocketDir string
 }
+
+func (r Records) boot() string { return cmp.Or(journal.SharedBootID(r.SocketDir), r.Boot) }
 
 func (r Records) dir() string { return filepath.Join(r.StateDir, statedir.Attachments) }
 
@@ -54,7 +59,7 @@ func (r Records) Check(h lease.Holder, addr netip.Addr) (ipam.TokenState, error)
 	if err := key.Validate(); err != nil {
 		return ipam.TokenLive, err
 	}
-	return record.ReadToken(store, key, r.Boot, h.Token, addr)
+	return record.ReadToken(store, key, r.boot(), h.Token, addr)
 }
 
 // checkSandbox treats a holder without a token as live while a record names its container or its pod.
@@ -69,7 +74,7 @@ func (r Records) checkSandbox(store *journal.Store, h lease.Holder) (ipam.TokenS
 			continue
 		}
 		switch s := r.read(store, key); {
-		case s != nil && s.EarlierBoot(r.Boot):
+		case s != nil && s.EarlierBoot(r.boot()):
 		case named, s != nil && s.Body.Plan.PodUID == h.Pod.UID:
 			return ipam.TokenLive, nil
 		}
@@ -83,7 +88,7 @@ func (r Records) read(store *journal.Store, key journal.Key) *record.Sandbox {
 	if err != nil {
 		return nil
 	}
-	s, _ := record.Decode(st, r.Boot)
+	s, _ := record.Decode(st, r.boot())
 	return s
 }
 
@@ -106,10 +111,10 @@ func (r Records) InUse() ([]lease.Use, error) {
 			Record: RecordName(key), Container: s.Body.Sandbox.ContainerID,
 			Pod: lease.Reference{Namespace: p.PodNamespace, Name: p.PodName, UID: p.PodUID},
 		}
-		for _, a := range s.Leased(r.Boot) {
+		for _, a := range s.Leased(r.boot()) {
 			all = append(all, lease.Use{Owner: owner, Request: *a.IPAM, Result: *a.Leased})
 		}
-		for _, u := range s.Unleased(r.Boot) {
+		for _, u := range s.Unleased(r.boot()) {
 			all = append(all, lease.Use{
 				Owner: owner, Unleased: true, Result: ipam.Result{Addresses: []ipam.Address{{Address: u.Address}}},
 				Request: ipam.Request{Network: u.Network, Interface: u.IfName, Ranges: []ipam.Range{ipam.OutsideRange(u.Address)}, Tokens: []string{u.Token}},

@@ -59,7 +59,7 @@ func TestCheck(t *testing.T) {
 		"imported, other pod":       {lease.Holder{Pod: lease.Reference{UID: "u2"}}, absent, absent, false},
 	} {
 		for boot, want := range map[string]ipam.TokenState{r.Boot: c.now, "next": c.rebooted} {
-			got, err := Records{r.StateDir, boot}.Check(c.holder, netip.MustParseAddr("10.0.0.1"))
+			got, err := Records{StateDir: r.StateDir, Boot: boot}.Check(c.holder, netip.MustParseAddr("10.0.0.1"))
 			if got != want || (err != nil) != c.fails {
 				t.Errorf("%s in boot %q: got %v, %v; want %v", name, boot, got, err, want)
 			}
