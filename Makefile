@@ -115,7 +115,7 @@ lint: export GOFLAGS := -trimpath -buildvcs=false
 lint: $(LINTER) ## run the linters and vet, and check that generated files are current
 	$(RUN) ./build/generate -check
 	$(LINTER) run ./...
-	for module in $(LAB) test/install test/runtimes/*/; do \
+	for module in $(LAB) test/install test/runtimes/gocni test/runtimes/ocicni; do \
 		(cd $$module && $(CURDIR)/$(LINTER) run ./...) || exit; \
 	done
 	@# A full analysis would cover a second version of Kubernetes. make test-kubevirt checks the types.
@@ -173,6 +173,9 @@ e2e-full: images ## run all scenarios, including the slow ones
 	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^TestIPAM$$' ./e2e/...
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^Test(OperatorFlips|WhereaboutsComparison)$$' ./api/...
+	@# The test has no network, so download Istio's modules first.
+	$(GO) -C test/runtimes/istio list $(MODE) -deps . >/dev/null
+	$(TEST) $(E2E) -tags istio -run '^TestIstio$$' ./internal/agent
 
 CYCLES ?= 20000
 SEED   ?= 1
