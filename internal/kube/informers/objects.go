@@ -14,6 +14,7 @@ import (
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/weftnet/weft/internal/kube/watch"
+	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
 )
 
@@ -51,7 +52,7 @@ type NAD struct {
 	ResourceVersion      string
 	Config               string            // spec.config, "" when absent
 	Broken               string            // why spec.config is unreadable, or ""
-	Annotations          map[string]string // only resourceName and the tenant rules
+	Annotations          map[string]string // only those that plan.NewNAD reads
 	Deleting             bool
 	// Large is the size in bytes of Config and Annotations if they exceed the cache limits. The cached
 	// NAD then omits Config and oversized Annotations; use LiveNAD to read them.
@@ -83,13 +84,14 @@ func (n *NAD) size() int {
 
 const resourceName = "k8s.v1.cni.cncf.io/resourceName"
 
-// KeptAnnotations returns the pod annotations that are cached: network requests, network-status and
-// the markers of a mirror pod.
+// KeptAnnotations returns the pod annotations that are cached: network requests, network-status,
+// suppressed lint rules and the markers of a mirror pod.
 func KeptAnnotations() []string {
 	return []string{
 		"k8s.v1.cni.cncf.io/networks",
 		"v1.multus-cni.io/default-network",
 		"k8s.v1.cni.cncf.io/network-status",
+		rule.IgnoreAnnotation,
 		"kubernetes.io/config.source",
 		"kubernetes.io/config.hash",
 	}
@@ -153,7 +155,7 @@ func trimNAD(n *nadObject) *NAD {
 	row := &NAD{
 		Namespace: unique.Make(n.Namespace).Value(), Name: n.Name, UID: string(n.UID), ResourceVersion: n.ResourceVersion,
 		Config: n.Spec.Config.text, Broken: n.Spec.Config.broken, Deleting: n.DeletionTimestamp != nil,
-		Annotations: pick(n.Annotations, resourceName, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation),
+		Annotations: pick(n.Annotations, resourceName, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation, rule.IgnoreAnnotation),
 	}
 	if size := row.size(); size > MaxKept {
 		row.Large = size
