@@ -186,7 +186,7 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, k, webhook.Server(host, n, w.Pods, k, o.metrics, log))
+		parts = append(parts, k, webhook.Server(host, n, webhook.Kinds{Pods: w.Pods, Claims: o.cfg.NetworkDriver}, k, o.metrics, log))
 		o.ready = append(o.ready, k.SyncError)
 	}
 	return parts, nil

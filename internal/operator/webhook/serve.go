@@ -22,11 +22,11 @@ import (
 const Path = "/validate"
 
 // Server returns the webhook server, which runs on every replica.
-func Server(host string, port int, pods bool, k *Rotator, m *metrics.Metrics, log *slog.Logger) ctrlwebhook.Server {
+func Server(host string, port int, kinds Kinds, k *Rotator, m *metrics.Metrics, log *slog.Logger) ctrlwebhook.Server {
 	s := ctrlwebhook.NewServer(ctrlwebhook.Options{Host: host, Port: port, TLSOpts: []func(*tls.Config){func(c *tls.Config) {
 		c.MinVersion, c.GetCertificate = tls.VersionTLS12, k.certificate
 	}}})
-	s.Register(Path, &ctrlwebhook.Admission{Handler: handler{Kinds{Pods: pods}, m, log}})
+	s.Register(Path, &ctrlwebhook.Admission{Handler: handler{kinds, m, log}})
 	return s
 }
 

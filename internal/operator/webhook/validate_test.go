@@ -9,6 +9,7 @@ import (
 	goruntime "runtime"
 	"strings"
 	"testing"
+	"unicode"
 
 	"github.com/google/go-cmp/cmp"
 	admissionv1 "k8s.io/api/admission/v1"
@@ -37,10 +38,13 @@ const (
 	node    = "cilium.io/CiliumNetworkDriverNodeConfig"
 	cluster = "cilium.io/CiliumNetworkDriverClusterConfig"
 	pods    = "/Pod"
+	claims  = "resource.k8s.io/ResourceClaim"
 
-	badNAD  = `{metadata: {name: a}, spec: {config: '{"cniVersion": "1.0.0", "plugins": [{"mtu": 1}]}'}}`
-	badNode = `{metadata: {name: n1}, spec: {pools: [{name: Bad_Name}, {name: a}, {name: a}]}}`
-	badPod  = `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c/d'}}}`
+	badNAD   = `{metadata: {name: a}, spec: {config: '{"cniVersion": "1.0.0", "plugins": [{"mtu": 1}]}'}}`
+	badNode  = `{metadata: {name: n1}, spec: {pools: [{name: Bad_Name}, {name: a}, {name: a}]}}`
+	badEntry = `{config: [{opaque: {driver: networkdriver.cilium.io, parameters: {vlan: 5000}}}]}`
+	badClaim = `{metadata: {name: c}, spec: {devices: ` + badEntry + `}}`
+	badPod   = `{metadata: {name: p, annotations: {k8s.v1.cni.cncf.io/networks: 'a, b/c/d'}}}`
 )
 
 func TestValidate(t *testing.T) {
@@ -57,6 +61,19 @@ func TestValidate(t *testing.T) {
 		{name: "a bad network's labels", kind: nad, now: strings.Replace(badNAD, "name: a", "name: a, labels: {a: b}", 1), before: badNAD},
 		{name: "a bad network that goes", kind: nad, now: strings.Replace(badNAD, "name: a", "name: a, deletionTimestamp: '2026-01-02T03:04:05Z'", 1), before: `{metadata: {name: a}}`},
 		{name: "a network that turns bad", kind: nad, now: badNAD, before: `{metadata: {name: a}, spec: {config: ''}}`, errs: []string{"spec.config plugins[0].type: "}},
+
+		{
+			name: "a bad network gets a bad annotation", kind: nad, now: strings.Replace(badNAD, "name: a", "name: a, annotations: {weftnet.github.io/forbidden-requests: x}", 1), before: badNAD,
+			errs: []string{"annotation weftnet.github.io/forbidden-requests: "},
+		},
+		{name: "a bad network gets a good annotation", kind: nad, now: strings.Replace(badNAD, "name: a", "name: a, annotations: {k8s.v1.cni.cncf.io/resourceName: a/b}", 1), before: badNAD},
+		{name: "a bad network changes and stays bad", kind: nad, now: strings.Replace(badNAD, `"mtu": 1`, `"mtu": 2`, 1), before: badNAD, errs: []string{"spec.config plugins[0].type: "}},
+		{name: "a range in a flat file", kind: nad, now: `{metadata: {name: a}, spec: {config: '{"type": "macvlan", "ipam": {"type": "weft-ipam", "configuration_path": "/x"}}'}}`},
+
+		{name: "a claim", kind: claims, now: badClaim, errs: []string{"spec.devices.config[0].opaque.parameters.vlan: "}},
+		{name: "a template", kind: claims + "Template", now: `{spec: {spec: {devices: ` + badEntry + `}}}`, errs: []string{"spec.spec.devices.config[0].opaque.parameters.vlan: "}},
+		{name: "a class", kind: "resource.k8s.io/DeviceClass", now: `{spec: ` + badEntry + `}`, errs: []string{"spec.config[0].opaque.parameters.vlan: "}},
+		{name: "another driver's claim", kind: claims, now: strings.Replace(badClaim, "networkdriver.cilium.io", "gpu.example.com", 1)},
 
 		{name: "a node's configuration", kind: node, now: `{metadata: {name: n1}, spec: {pools: [{name: a, filter: {}}]}}`},
 		{name: "all errors at once", kind: node, now: badNode, errs: []string{"spec.pools[0].name: Invalid value", "spec.pools[2].name: Duplicate value"}, warnings: 3},
@@ -106,9 +123,10 @@ func TestValidate(t *testing.T) {
 // TestValidateSkips covers disabled kinds, subresources and other operations.
 func TestValidateSkips(t *testing.T) {
 	for name, req := range map[string]*admissionv1.AdmissionRequest{
-		"pods without the flag": {Kind: metav1.GroupVersionKind{Kind: "Pod"}, Operation: admissionv1.Create, Object: raw(t, badPod)},
-		"a deletion":            {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Delete, OldObject: raw(t, badNode)},
-		"a status":              {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Update, SubResource: "status", Object: raw(t, badNode), OldObject: raw(t, badNode)},
+		"pods without the flag":     {Kind: metav1.GroupVersionKind{Kind: "Pod"}, Operation: admissionv1.Create, Object: raw(t, badPod)},
+		"claims without the driver": {Kind: metav1.GroupVersionKind{Group: "resource.k8s.io", Kind: "ResourceClaim"}, Operation: admissionv1.Create, Object: raw(t, badClaim)},
+		"a deletion":                {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Delete, OldObject: raw(t, badNode)},
+		"a status":                  {Kind: metav1.GroupVersionKind{Group: "cilium.io", Kind: "CiliumNetworkDriverNodeConfig"}, Operation: admissionv1.Update, SubResource: "status", Object: raw(t, badNode), OldObject: raw(t, badNode)},
 	} {
 		v, err := webhook.Validate(req, webhook.Kinds{})
 		if diff := cmp.Diff(webhook.Verdict{}, v); err != nil || diff != "" {
@@ -121,14 +139,14 @@ func TestValidateSkips(t *testing.T) {
 // passes. The parsers are fuzzed in their own packages, because instrumenting this one takes minutes.
 func TestValidateAnyInput(t *testing.T) {
 	seeds := [][]byte{nil, []byte("null"), []byte("[]"), []byte(`{"spec":7}`), []byte("\xff\xfe"), []byte(`{"metadata":{"name":"a"},"spec":{"spec":null}}`)}
-	for _, text := range []string{badNAD, badNode, badPod} {
+	for _, text := range []string{badNAD, badNode, badPod, badClaim} {
 		whole, err := yaml.YAMLToJSON([]byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
 		seeds = append(seeds, whole, whole[:len(whole)/2], bytes.ReplaceAll(whole, []byte(`"`), nil))
 	}
-	for _, of := range []string{nad, node, cluster, pods} {
+	for _, of := range []string{nad, node, cluster, pods, claims} {
 		group, kind, _ := strings.Cut(of, "/")
 		for _, now := range seeds {
 			req := &admissionv1.AdmissionRequest{
@@ -144,6 +162,21 @@ func TestValidateAnyInput(t *testing.T) {
 				t.Errorf("%s %q, unchanged, has errors %q", kind, now, v.Errors)
 			}
 		}
+	}
+}
+
+// The API server drops a warning with control characters, and may truncate a long one.
+func TestWarningIsOneShortLineThatEndsWithItsRule(t *testing.T) {
+	config := `{"type":"macvlan","ipam":{"type":"static","addresses":[{"address":"` + strings.Repeat(`\u001b`, 300) + `"}]}}`
+	v, err := webhook.Validate(&admissionv1.AdmissionRequest{
+		Operation: admissionv1.Create, Kind: metav1.GroupVersionKind{Group: "k8s.cni.cncf.io", Kind: "NetworkAttachmentDefinition"},
+		Object: raw(t, `{spec: {config: '`+config+`'}}`),
+	}, webhook.Kinds{})
+	if err != nil || len(v.Warnings) != 1 {
+		t.Fatalf("got %+v and %v, want one warning", v, err)
+	}
+	if w := v.Warnings[0]; len(w) > 256 || strings.ContainsFunc(w, unicode.IsControl) || !strings.HasSuffix(w, "… [questionable-ipam]") {
+		t.Errorf("got %q, want at most 256 printable bytes that end with the rule", w)
 	}
 }
 
