@@ -122,7 +122,7 @@ func TestChartAgentConfig(t *testing.T) {
 		"nodeName", "kubeconfig", // provided by the pod
 		"stateDir", "socketDir", "networkDriver.nriSocket", "networkDriver.cdiDir", "vmi.podCacheDir", "vmi.procDir", // fixed mounts
 		"cni.confDir", "cni.binDir", "cni.kubeletDir", "networkDriver.kubeletDir", "networkDriver.sysfs", // directories
-		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir",
+		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir", "cni.startupTaint",
 		"ipam.enabled", "ipam.order", "ipam.takeOverWhereabouts",
 	}
 	page := string(read(t, chart+"/README.md"))

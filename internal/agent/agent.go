@@ -30,6 +30,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner/server"
 	"github.com/weftnet/weft/internal/health"
 	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/taint"
 	"github.com/weftnet/weft/internal/logs"
 )
 
@@ -55,6 +56,7 @@ type Agent struct {
 	driver     *netdriver.Driver  // nil if the network driver is disabled
 	addresses  *addresses.Manager // nil if IPAM is disabled
 	machines   component          // nil if VMI reporting is disabled
+	taint      *taint.Remover     // nil without cni.startupTaint
 	recent     *recent.Recent
 
 	takeoverErr error // why a whereabouts takeover could not be ended at startup
@@ -173,6 +175,10 @@ const (
 func (a *Agent) connect() {
 	a.observer.Timings(a.observeTiming)
 	a.publisher.Notify(a.conflistChanged)
+	if key := a.cfg.CNI.StartupTaint; key != "" {
+		a.taint = taint.NewRemover(a.cluster.API(), a.cfg.NodeName, key, a.attachesPods, a.log.With("part", "taint"))
+		a.publisher.Notify(a.taint.Wake)
+	}
 	a.cluster.NotifyPods(func(r informers.Ref) {
 		a.reconciler.Pod(planner.PodRef(r))
 		a.applier.Wake()
@@ -219,6 +225,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		g.goFront(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
 		g.goFront(a.planner)
 		g.goFront(a.publisher)
+	}
+	if a.taint != nil {
+		g.goFront(task{"startup taint", a.taint.Run})
 	}
 	err := g.wait(func(reason string) {
 		a.ready.Stop(reason)

@@ -25,7 +25,7 @@ func TestEveryDocumentedKey(t *testing.T) {
 	cni, networks := r.config["cni"].(map[string]any), t.TempDir()
 	maps.Copy(cni, map[string]any{
 		"enabled": true, "confName": "00-weft.conflist", "primaryConf": r.confDir() + "/10-primary.conflist", "statusTimeout": "30s",
-		"devicePluginDir": r.dir, "networkConfDir": networks, "hotPlug": false, "orphanCleanup": false, "criSocket": "",
+		"devicePluginDir": r.dir, "networkConfDir": networks, "hotPlug": false, "orphanCleanup": false, "criSocket": "", "startupTaint": "example.com/starting",
 		"defaultNetworks": []string{"neta"}, "multusNamespace": "default", "systemNamespaces": []string{"infra"},
 		"namespaceIsolation": true, "globalNamespaces": "a,b", "readinessindicatorfile": r.dir + "/agent.yaml",
 		"retryDeleteOnError": true, "auxiliaryCNIChainName": "vendor", "timeout": "80s", "delegateLimit": 8, "strict": true,

@@ -72,6 +72,12 @@ func (a *Agent) gatePublishing(ctx context.Context) error {
 	}
 }
 
+// attachesPods reports whether the runtime calls Weft for new pods and the agent can answer.
+func (a *Agent) attachesPods() bool {
+	st := a.publisher.Status()
+	return st.Published && st.Err == nil && a.ready.Reached(readiness.ConfPublished)
+}
+
 // conflistChanged copies the publisher's status to the readiness conditions.
 func (a *Agent) conflistChanged() {
 	st := a.publisher.Status()

@@ -36,6 +36,7 @@ func TestSameObjects(t *testing.T) {
 		"published machines":  {set{"vmi.mode": "publish"}, []string{"", vmi, publish}},
 		"VM reports":          {set{"vmi.mode": "report"}, []string{"", vmi, "component:vmi/report"}},
 		"upkeep":              {set{"upkeep.enabled": true}, []string{"", upkeep}},
+		"startup taint":       {set{"startupTaint.enabled": true}, []string{"", "component:startup-taint"}},
 		"hot-plug only":       {set{"upkeep.hotPlug": true}, []string{"", upkeep}},
 		"orphan cleanup only": {set{"upkeep.orphanCleanup": true}, []string{"", upkeep}},
 		"removal": {
@@ -67,8 +68,11 @@ func TestSameObjects(t *testing.T) {
 			if strings.HasPrefix(data["agent.yaml"].(string), plain) {
 				data["agent.yaml"] = plain
 			}
-			if takeSettings(t, got)["WEFT_IPAM"] != takeSettings(t, want)["WEFT_IPAM"] {
-				t.Error("WEFT_IPAM differs")
+			gotEnv, wantEnv := takeSettings(t, got), takeSettings(t, want)
+			for _, name := range []string{"WEFT_IPAM", "WEFT_STARTUP_TAINT"} {
+				if gotEnv[name] != wantEnv[name] {
+					t.Errorf("%s is %v, want %v", name, gotEnv[name], wantEnv[name])
+				}
 			}
 			if crd := got[leaseCRDKey]; crd != nil {
 				delete(at(t, crd, "metadata", "annotations").(object), keepAnnotation)
@@ -278,6 +282,21 @@ func TestAgentConfig(t *testing.T) {
 	}
 }
 
+// The agent, its tolerations and the admission policy all use the configured key.
+func TestStartupTaintKey(t *testing.T) {
+	const key = "example.com/starting"
+	all := rendered(t, defaultCluster, set{"startupTaint.enabled": true, "startupTaint.key": key, "agent.tolerations": []any{}})
+	if d := gocmp.Diff([]any{object{"key": key, "operator": "Exists"}}, at(t, all[agentKey], "spec", "template", "spec", "tolerations")); d != "" {
+		t.Errorf("tolerations (-want +got):\n%s", d)
+	}
+	if got := takeSettings(t, all)["WEFT_STARTUP_TAINT"]; got != key {
+		t.Errorf("WEFT_STARTUP_TAINT is %v, want %s", got, key)
+	}
+	if got := at(t, all["ValidatingAdmissionPolicy <nil>/weft-startup-taint"], "spec", "variables", "key", "expression"); got != "'"+key+"'" {
+		t.Errorf("the policy's key is %v, want '%s'", got, key)
+	}
+}
+
 // In another namespace no object refers to kube-system, not even in a CEL expression.
 func TestOtherNamespace(t *testing.T) {
 	all := rendered(t, cluster{"networks", "v1.34.0"}, set{"networkDriver.enabled": true, "vmi.mode": "publish"})
@@ -308,6 +327,7 @@ func TestRefused(t *testing.T) {
 		{defaultCluster, set{"networkdriver.enabled": true}, "networkdriver"},
 		{defaultCluster, set{"networkDriver.enable": true}, "enable"},
 		{defaultCluster, set{"networkDriver.enabled": "yes"}, "networkDriver"},
+		{defaultCluster, set{"startupTaint.key": "example.com/starting:NoSchedule"}, "key"},
 		{defaultCluster, set{"vmi.mode": "on"}, "mode"},
 		{defaultCluster, set{"agent.config.nodeName": "a"}, "nodeName"},
 		{defaultCluster, set{"agent.config.cni.binDir": "/a"}, "binDir"},
@@ -362,7 +382,7 @@ func TestPlatforms(t *testing.T) {
 func TestNewerValuesMayBeAbsent(t *testing.T) {
 	absent := set{"operator.enabled": true}
 	want := rendered(t, defaultCluster, absent)
-	for name := range strings.FieldsSeq(`platform referencePlugins uninstall upkeep.hotPlug upkeep.orphanCleanup
+	for name := range strings.FieldsSeq(`platform referencePlugins uninstall startupTaint upkeep.hotPlug upkeep.orphanCleanup
 		agent.resources agent.updateStrategy agent.appArmorProfile agent.affinity agent.podLabels
 		operator.resources operator.affinity operator.podLabels monitoring.podMonitor`) {
 		absent[name] = nil

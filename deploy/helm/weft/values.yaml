@@ -61,6 +61,12 @@ upkeep:
   # Cleans up attachments that never received a CNI DEL. auto follows upkeep.enabled.
   orphanCleanup: auto
 
+# Lets each agent remove this taint from its node once Weft is active there. Nodes that register with it
+# start no pod without its networks; see docs/guides/new-nodes.md.
+startupTaint:
+  enabled: false
+  key: startup-taint.cluster-autoscaler.kubernetes.io/weft
+
 # Host directories. An empty value means the platform's directory.
 directories:
   cniConf: ""
@@ -72,7 +78,7 @@ directories:
   # With containerd's netns_mounts_under_state_dir, set /run/containerd/io.containerd.grpc.v1.cri/netns.
   netns: ""
 
-# Restricts the agent's writes to pods and leases to its own node. Requires Kubernetes 1.32.
+# Restricts the agent's writes to pods, nodes and leases to its own node. Requires Kubernetes 1.32.
 admissionPolicy:
   enabled: true
 

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
+
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
@@ -93,6 +95,19 @@ func checkConfName(c *Config) error {
 func checkStatusTimeout(c *Config) error {
 	if d := c.CNI.StatusTimeout; d < 0 || d > maxStatusTimeout {
 		return fmt.Errorf("%s is not between 0s and %s", d, maxStatusTimeout)
+	}
+	return nil
+}
+
+func checkStartupTaint(c *Config) error {
+	switch key := c.CNI.StartupTaint; {
+	case key == "":
+	case len(content.IsLabelKey(key)) > 0:
+		return fmt.Errorf("%s is not a taint key such as example.com/starting; omit the value and the effect", cnierr.Quote(key))
+	case strings.HasPrefix(key, "node.kubernetes.io/"):
+		return fmt.Errorf("%s is managed by Kubernetes; use a key of your own", cnierr.Quote(key))
+	case !c.CNI.Enabled:
+		return errors.New("needs cni.enabled")
 	}
 	return nil
 }

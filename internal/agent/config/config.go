@@ -52,6 +52,7 @@ type CNI struct {
 	CRISocket       string
 	HotPlug         bool
 	OrphanCleanup   bool
+	StartupTaint    string // key of the node taint to remove; empty for none
 	NetworkConfDir  string // Multus' confDir; empty for weft-cni's default
 	DevicePluginDir string // empty for device-plugins in KubeletDir
 	// Conf holds the keys that are copied into the published conflist.

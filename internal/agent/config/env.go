@@ -11,6 +11,7 @@ func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
 	variables := map[string]string{
 		"cni.hotPlug":         "WEFT_HOT_PLUG",
 		"cni.orphanCleanup":   "WEFT_ORPHAN_CLEANUP",
+		"cni.startupTaint":    "WEFT_STARTUP_TAINT",
 		"cni.devicePluginDir": "WEFT_DEVICE_PLUGIN_DIR",
 
 		"ipam.enabled":             "WEFT_IPAM",

@@ -42,6 +42,7 @@ data:
     #  networkConfDir: ""
     #  hotPlug: true
     #  orphanCleanup: true
+    #  startupTaint: ""
 
     # The component deploy/network-driver enables the driver and grants its privileges.
     #networkDriver:

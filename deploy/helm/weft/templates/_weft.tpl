@@ -49,6 +49,11 @@ It cannot be in crds/, which "helm upgrade" ignores. (list $ "ipam/crd-ipamclaim
 {{- if kindIs "bool" $value | ternary $value $upkeep.enabled -}}true{{- end -}}
 {{- end -}}
 
+{{/* The key of the startup taint, or "" if the feature is off. */}}
+{{- define "weft.startupTaint" -}}
+{{- if (.Values.startupTaint).enabled -}}{{ .Values.startupTaint.key | default "startup-taint.cluster-autoscaler.kubernetes.io/weft" }}{{- end -}}
+{{- end -}}
+
 {{/* The agent's metricsAddress, or "" for the default. */}}
 {{- define "weft.metricsAddress" -}}
 {{- $address := .Values.agent.config.metricsAddress | default "" -}}
@@ -172,6 +177,9 @@ rejects them in agent.yaml, which it reads if its image is pinned or it restarts
 - {name: WEFT_HOT_PLUG, value: "{{ include "weft.upkeep" (list . "hotPlug") | default "false" }}"}
 - {name: WEFT_ORPHAN_CLEANUP, value: "{{ include "weft.upkeep" (list . "orphanCleanup") | default "false" }}"}
 - {name: WEFT_DEVICE_PLUGIN_DIR, value: /var/lib/kubelet/device-plugins}
+{{- with include "weft.startupTaint" . }}
+- {name: WEFT_STARTUP_TAINT, value: {{ quote . }}}
+{{- end }}
 {{- with and (.Values.ipam).enabled (.Values.ipam).order }}
 - {name: WEFT_IPAM_ORDER, value: {{ . }}}
 {{- end }}

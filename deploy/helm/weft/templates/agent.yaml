@@ -9,6 +9,14 @@
 ---
 {{ include "weft.file" (list . "policy.yaml") }}
 {{- end }}
+{{- with include "weft.startupTaint" . }}
+---
+{{ include "weft.file" (list $ "startup-taint/rbac.yaml") }}
+{{- if $.Values.admissionPolicy.enabled }}
+---
+{{ include "weft.file" (list $ "startup-taint/policy.yaml") | replace "startup-taint.cluster-autoscaler.kubernetes.io/weft" . }}
+{{- end }}
+{{- end }}
 {{- if .Values.networkDriver.enabled }}
 ---
 {{ include "weft.file" (list . "network-driver/rbac.yaml") | replace "[networkdriver.cilium.io]" (printf "[%s]" .Values.networkDriver.driverName) }}
@@ -109,6 +117,10 @@
   {{- end }}
   {{- $_ := set $pod "priorityClassName" .priorityClassName }}
   {{- $_ := set $pod "tolerations" .tolerations }}
+  {{- $taint := include "weft.startupTaint" $ }}
+  {{- if and $taint (not (has (dict "operator" "Exists") (.tolerations | default list))) }}
+    {{- $_ := set $pod "tolerations" (append (.tolerations | default list) (dict "key" $taint "operator" "Exists")) }}
+  {{- end }}
   {{- range $k, $v := .podAnnotations }}{{- $_ := set $template.metadata.annotations $k $v }}{{- end }}
 {{- end }}
 {{- $_ := set $template.metadata.annotations "checksum/config" (sha256sum $config) }}
