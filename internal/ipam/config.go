@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // Values of ipam.type.
@@ -68,12 +70,10 @@ func (p *Problem) Error() string { return strings.TrimPrefix(p.Field+": "+p.Text
 // Problems returns the problems in an error of this package.
 func Problems(err error) []Problem {
 	var all []Problem
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, inner := range joined.Unwrap() {
-			all = append(all, Problems(inner)...)
+	for _, one := range errtext.Unjoin(err) {
+		if p, ok := errors.AsType[*Problem](one); ok {
+			all = append(all, *p)
 		}
-	} else if p, ok := errors.AsType[*Problem](err); ok {
-		all = append(all, *p)
 	}
 	return all
 }

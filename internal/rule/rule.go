@@ -10,6 +10,8 @@ package rule
 import (
 	"slices"
 	"strings"
+
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // ID identifies a rule.
@@ -96,7 +98,7 @@ func CheckIgnore(object, annotation string) []Finding {
 			text = "is a fault and cannot be suppressed"
 		}
 		const maxShown = 64
-		name = strings.ToValidUTF8(name[:min(len(name), maxShown)], "")
+		name = errtext.Truncate(name, maxShown, "")
 		return []Finding{UnusableIgnore.At(object, "annotation "+IgnoreAnnotation, `"`+name+`" `+text)}
 	}
 	return nil

@@ -65,10 +65,7 @@ type Manager struct {
 
 // New subscribes to the cluster and the records, which must not be running yet.
 func New(o Options, log *slog.Logger) (*Manager, error) {
-	store, err := lease.Connect(o.Cluster.Conn())
-	if err != nil {
-		return nil, err
-	}
+	store := lease.NewAPI(o.Cluster.API().JSON())
 	m := &Manager{
 		order: ipam.Order(o.Config.IPAM.Order), cluster: o.Cluster,
 		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID(), SocketDir: o.Config.SocketDir},
@@ -78,9 +75,7 @@ func New(o Options, log *slog.Logger) (*Manager, error) {
 		Conflict: func(u lease.Use, err error) { m.warn(u.Pod, ReasonConflict, err) },
 	})
 	if o.Config.IPAM.TakeOverWhereabouts {
-		if m.gate, err = takeover.NewGate(o.Cluster.Conn(), m.markFile(), log); err != nil {
-			return nil, err
-		}
+		m.gate = takeover.NewGate(store.Client(), m.markFile(), log)
 		m.gate.OnOpen = m.Reconnected // lists the imported leases
 	}
 	m.metrics = o.Metrics.IPAM(m.Stats)

@@ -9,20 +9,17 @@ package takeover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net/http"
 	"os"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/client-go/rest"
+
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 const (
@@ -31,8 +28,8 @@ const (
 	// PhaseAnnotation holds a Phase on that binding.
 	PhaseAnnotation = "weftnet.github.io/takeover"
 
-	bindingPath = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/" + Policy
-	crdPath     = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/ippools.whereabouts.cni.cncf.io"
+	// crdName is one of whereabouts' CRDs.
+	crdName = "ippools.whereabouts.cni.cncf.io"
 
 	// A stale answer only fails an ADD, because admission policies keep the allocators apart.
 	maxAge       = 2 * time.Second
@@ -55,7 +52,7 @@ type Gate struct {
 	// OnOpen is called when the gate opens, and must not block. Set it before the first use.
 	OnOpen func()
 
-	api      *rest.RESTClient
+	api      *rest.Client
 	markFile string
 	log      *slog.Logger
 
@@ -66,16 +63,8 @@ type Gate struct {
 
 // NewGate returns a gate that keeps markFile in existence while it is open. The file lets weft-cni
 // skip whereabouts on DEL without asking the agent.
-func NewGate(cfg *rest.Config, markFile string, log *slog.Logger) (*Gate, error) {
-	scheme := runtime.NewScheme()
-	metav1.AddToGroupVersion(scheme, metav1.Unversioned)
-	cfg = rest.CopyConfig(cfg)
-	cfg.ContentConfig = rest.ContentConfig{NegotiatedSerializer: serializer.NewCodecFactory(scheme).WithoutConversion()}
-	api, err := rest.UnversionedRESTClientFor(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("create the client for the whereabouts takeover: %w", err)
-	}
-	return &Gate{OnOpen: func() {}, api: api, markFile: markFile, log: log, lock: make(chan struct{}, 1)}, nil
+func NewGate(api *rest.Client, markFile string, log *slog.Logger) *Gate {
+	return &Gate{OnOpen: func() {}, api: api.WithoutRetries(), markFile: markFile, log: log, lock: make(chan struct{}, 1)}
 }
 
 // Run keeps the mark file current on a node where no pod starts. It returns when ctx ends.
@@ -119,24 +108,19 @@ func (g *Gate) Open(ctx context.Context) (bool, error) {
 }
 
 func (g *Gate) readMark(ctx context.Context) (bool, error) {
-	binding, err := g.get(ctx, bindingPath)
-	if !apierrors.IsNotFound(err) {
-		return Phase(binding.Annotations[PhaseAnnotation]) == Imported, err
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	var binding rest.Object
+	bindings := rest.NewResource("ValidatingAdmissionPolicyBinding", "admissionregistration.k8s.io/v1", "validatingadmissionpolicybindings")
+	err := g.api.Do(ctx, rest.Request{Method: http.MethodGet, Resource: bindings, Name: Policy}, &binding)
+	if rest.Code(err) != http.StatusNotFound {
+		return Phase(binding.Meta.Annotations[PhaseAnnotation]) == Imported, err
 	}
-	if _, err := g.get(ctx, crdPath); !apierrors.IsNotFound(err) {
+	err = g.api.Do(ctx, rest.Request{Method: http.MethodGet, Resource: rest.Definitions(), Name: crdName}, nil)
+	if rest.Code(err) != http.StatusNotFound {
 		return false, err
 	}
 	return true, nil
-}
-
-func (g *Gate) get(ctx context.Context, path string) (object metav1.PartialObjectMetadata, err error) {
-	result := g.api.Get().AbsPath(path).Timeout(readTimeout).Do(ctx)
-	body, err := result.Raw()
-	if err != nil {
-		return object, result.Error() // includes the server's message
-	}
-	err = json.Unmarshal(body, &object)
-	return object, err
 }
 
 func (g *Gate) syncFile(open bool) error {

@@ -8,13 +8,14 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"k8s.io/client-go/rest"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // answers is a transport with a status code for each of the gate's two objects.
@@ -28,7 +29,7 @@ func (a *answers) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.Header().Set("Content-Type", "application/json")
 	// Clusters store this name, the annotation and its values, so they must never change.
 	const stored = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings/weft-stop-whereabouts"
-	w.WriteHeader(map[string]int{stored: a.binding, crdPath: a.crd}[r.URL.Path])
+	w.WriteHeader(map[string]int{stored: a.binding, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/" + crdName: a.crd}[r.URL.Path])
 	fmt.Fprintf(w, `{"metadata":{"annotations":{"weftnet.github.io/takeover":%q}}}`, a.phase)
 	return w.Result(), nil
 }
@@ -37,10 +38,7 @@ func TestGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var server answers
 		file := filepath.Join(t.TempDir(), "mark")
-		gate, err := NewGate(&rest.Config{Host: "http://127.0.0.1", Transport: &server}, file, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
+		gate := NewGate(rest.NewWithTransport(&url.URL{Scheme: "http", Host: "127.0.0.1"}, &server), file, slog.New(slog.DiscardHandler))
 		opened := 0
 		gate.OnOpen = func() { opened++ }
 		for _, step := range []struct {

@@ -135,10 +135,7 @@ func takeoverNAD(name, config string) string {
 
 func (r *takeoverRig) gateOpen() bool {
 	r.t.Helper()
-	gate, err := takeover.NewGate(r.cp.Config(), filepath.Join(r.t.TempDir(), "mark"), slog.New(slog.DiscardHandler))
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	gate := takeover.NewGate(r.api, filepath.Join(r.t.TempDir(), "mark"), slog.New(slog.DiscardHandler))
 	open, err := gate.Open(r.t.Context())
 	if err != nil {
 		r.t.Fatal(err)
