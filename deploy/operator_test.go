@@ -209,8 +209,8 @@ func checkWebhook(t *testing.T, w admissionv1.ValidatingWebhook, p operatorParts
 
 func TestOperatorWebhooks(t *testing.T) {
 	p := loadOperator(t)
-	if len(p.webhooks.Webhooks) != 2 {
-		t.Errorf("%d webhooks", len(p.webhooks.Webhooks))
+	if len(p.webhooks.Webhooks) != 3 {
+		t.Errorf("%d webhooks, want 3", len(p.webhooks.Webhooks))
 	}
 	for _, w := range p.webhooks.Webhooks {
 		checkWebhook(t, w, p)

@@ -188,6 +188,44 @@ func TestOperatorWebhook(t *testing.T) {
 	}
 }
 
+// kubectl shows the validator's faults and warnings, also for claims.
+func TestWebhookVerdictsReachKubectl(t *testing.T) {
+	r := newWebhookRig(t)
+	const (
+		nad   = `{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: a}, spec: {config: '{"type":"macvlan","ipam":{%s}}'}}`
+		entry = `config: [{opaque: {driver: networkdriver.cilium.io, parameters: {%s}}}]`
+		two   = `{devices: {requests: [{name: a, exactly: {deviceClassName: vf, count: 2}}], ` + entry + `}}`
+		head  = `{apiVersion: resource.k8s.io/v1, metadata: {name: a}, kind: `
+	)
+	kubectl := func(object string, args ...string) error {
+		_, err := lab.Cluster(t).Kubectl(t.Context(), "---\n"+object, append(args, "--namespace="+r.namespace, "--warnings-as-errors")...)
+		return err
+	}
+	if err := kubectl(fmt.Sprintf(head+"ResourceClaimTemplate, spec: {spec: "+two+"}}", "vlan: 5000"), "create", "--filename=-"); err != nil {
+		t.Fatal(err)
+	}
+	r.operate("operator-1", "--webhook-address=:9443", "--enable-network-driver")
+	inTime(t, "a bad network is refused", r.refuses)
+	if err := kubectl("", "label", "resourceclaimtemplate/a", "a=b"); err != nil {
+		t.Errorf("label a stored invalid template: %v", err)
+	}
+	for _, c := range []struct{ object, keys, want string }{
+		{nad, `"type":"weft-ipam","range":"10.0.0.0/24"`, ""},
+		{nad, `"type":"weft-ipam","range":"10.0.0.0/33"`, "[invalid-ipam]"},
+		{nad, `"type":"host-local","subnet":"10.0.0.0/24"`, "Warning: spec.config ipam.type: host-local allocates separately"},
+		{head + "ResourceClaim, spec: " + two + "}", "vlan: 5", ""},
+		{head + "ResourceClaim, spec: " + two + "}", "vlan: 5000", "[invalid-claim-parameters]"},
+		{head + "ResourceClaim, spec: " + two + "}", "podIfName: vf0", "Warning: spec.devices.requests[0]: "},
+		{strings.Replace(head, "name: a", "name: b", 1) + "ResourceClaimTemplate, spec: {spec: " + two + "}}", "vlan: 5000", "[invalid-claim-parameters]"},
+		{head + "DeviceClass, spec: {" + entry + "}}", "vlan: 5000", "[invalid-claim-parameters]"},
+	} {
+		object := fmt.Sprintf(c.object, c.keys)
+		if err := kubectl(object, "create", "--filename=-", "--dry-run=server"); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", object, err, c.want)
+		}
+	}
+}
+
 // TestOperatorCertificate checks that rotation never admits an invalid object, and that the webhook
 // fails open while the certificate is expired.
 func TestOperatorCertificate(t *testing.T) {
