@@ -116,8 +116,9 @@ func macvlanConfig(name string, i int) string {
 
 func (c *cluster) addNetwork(ctx context.Context, name, config string) error {
 	c.networks[name] = config
+	// Without the annotation, each pod would get a warning event about host-local on macvlan.
 	body := fmt.Appendf(nil, `{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition",`+
-		`"metadata":{"name":%q},"spec":{"config":%q}}`, name, config)
+		`"metadata":{"name":%q,"annotations":{"weftnet.github.io/ignore-rules":"node-local-ipam"}},"spec":{"config":%q}}`, name, config)
 	return c.client.RESTClient().Post().AbsPath(nadPath).SetHeader("Content-Type", runtime.ContentTypeJSON).Body(body).Do(ctx).Error()
 }
 
