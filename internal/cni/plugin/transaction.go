@@ -240,7 +240,12 @@ func (t *transaction) undoAll(ctx context.Context, s *record.Sandbox) error {
 // undoEach runs DEL for every attachment that may exist, in reverse order, even if some fail or hang.
 // Journal errors are only logged, so that a full disk cannot prevent pod deletion.
 func (t *transaction) undoEach(ctx context.Context, s *record.Sandbox) error {
-	t.tryAppend(record.UndoPhase(t.isDelete))
+	phase := record.UndoPhase(t.isDelete)
+	if !t.isDelete && s.Deletes > 0 && recordedNetns(s) == "" {
+		// The agent need not wait for a failing plugin, or each retry of a pod would keep more addresses.
+		phase = record.NetnsGonePhase()
+	}
+	t.tryAppend(phase)
 	var types []string
 	if t.isDelete { // rollback and background cleanup stay sequential
 		types = t.conf.ConcurrentPlugins

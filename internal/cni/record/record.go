@@ -118,6 +118,8 @@ type Sandbox struct {
 	// Cleanups counts the cleanup attempts of any kind. FirstCleanup is the time of the first.
 	Cleanups     int
 	FirstCleanup time.Time
+	// NetnsGone means that the runtime has removed the network namespace, and with it every address.
+	NetnsGone bool
 }
 
 // Decode interprets a record, which must have an intent. boot is the current boot ID.
@@ -177,6 +179,7 @@ func (s *Sandbox) apply(p journal.Phase) {
 		if string(p.Result) == deleting {
 			s.Deletes++
 		}
+		s.NetnsGone = s.NetnsGone || string(p.Result) == netnsGone
 	case p.Item < 0 || p.Item >= len(s.Attachments):
 	default:
 		s.Attachments[p.Item].apply(p)
@@ -225,6 +228,13 @@ func UndoPhase(isDelete bool) journal.Phase {
 		p.Result = json.RawMessage(deleting)
 	}
 	return p
+}
+
+const netnsGone = `{"netns":"gone"}`
+
+// NetnsGonePhase replaces UndoPhase in a cleanup that finds the sandbox's namespace removed.
+func NetnsGonePhase() journal.Phase {
+	return journal.Phase{Phase: journal.Undoing, Item: journal.WholeCall, Result: json.RawMessage(netnsGone)}
 }
 
 // RejectedPhase returns the phase that records a plugin's refusal to ADD attachment item. It repeats
