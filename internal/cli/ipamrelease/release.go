@@ -2,6 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package ipamrelease releases the addresses of a node that an administrator declares dead.
+//
+// It does what the operator does for a dead node, without waiting for the Node to be tainted or for its
+// pods to be deleted. The administrator's confirmation is the only proof that the machine is off.
 package ipamrelease
 
 import (
@@ -10,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cli/output"
@@ -33,6 +37,9 @@ func Run(ctx context.Context, store lease.Store, o Options) error {
 	if err != nil {
 		return err
 	}
+	leases = slices.DeleteFunc(leases, func(l *lease.Lease) bool { // the list is by label
+		return !slices.ContainsFunc(l.Spec.Holders, func(h lease.Holder) bool { return h.Node == o.Node })
+	})
 	if len(leases) == 0 {
 		fmt.Fprintf(o.Out, "Node %s holds no addresses.\n", o.Node)
 		return nil
