@@ -93,12 +93,12 @@ func (cp *ControlPlane) LoadWeft(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	archive := cp.workspace.path("images", "weft.tar")
+	archive := cp.workspace.path("images", weftImage)
 	if err := cp.builder.WeftImage(ctx, archive, programs); err != nil {
 		return err
 	}
 	for _, n := range cp.Nodes() {
-		if err := n.ImportImage(ctx, nodeImages+"/weft.tar"); err != nil {
+		if err := n.ImportImage(ctx, nodeImages+"/"+weftImage); err != nil {
 			return err
 		}
 	}

@@ -19,8 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/test/lab/box"
 	"github.com/weftnet/weft/test/lab/vm"
@@ -29,6 +28,9 @@ import (
 // machine is the state of a node that runs as a VM (see package vm). Its SR-IOV NIC is connected to
 // the same bridge as the data link of the other nodes.
 type machine struct {
+	memory    int               // in MiB
+	modules   []string          // kernel modules besides machineModules
+	files     map[string]string // further files, by path in the VM
 	disk      string
 	execCount int // number of commands run, used to name their output files
 }
@@ -42,6 +44,15 @@ const share = "/share"
 // StartMachine adds a VM node and waits until it is Ready, which takes about a minute. Its NIC, PF,
 // supports seven VFs and starts with none. Containers run under containerd's AppArmor profile.
 func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, error) {
+	n, err := cp.launchMachine(ctx, name, &machine{memory: 2048})
+	if err != nil {
+		return nil, err
+	}
+	return n, n.runSteps(ctx, n.startKubelet, n.Ready)
+}
+
+// launchMachine boots a VM node and starts containerd, but not the kubelet.
+func (cp *ControlPlane) launchMachine(ctx context.Context, name string, m *machine, taints ...corev1.Taint) (*Node, error) {
 	if !cp.options.Controllers || os.Geteuid() != 0 {
 		return nil, errors.New("start VM node: must run as root, with Options.Controllers")
 	}
@@ -49,7 +60,7 @@ func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, e
 	if err != nil {
 		return nil, err
 	}
-	n, err := cp.newNode(name, &machine{})
+	n, err := cp.newNode(name, m, taints...)
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +73,6 @@ func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, e
 		func(ctx context.Context) error { return n.makeDisk(ctx, programs) },
 		n.boot,
 		n.launchRuntime,
-		n.startKubelet,
-		n.Ready,
 	); err != nil {
 		return nil, err
 	}
@@ -85,19 +94,6 @@ func (n *Node) Reboot(ctx context.Context) error {
 	return n.runSteps(ctx, n.boot,
 		func(context.Context) error { return n.Start(Containerd) }, n.RuntimeReady,
 		func(context.Context) error { return n.Start(Kubelet) }, n.Ready)
-}
-
-// Remove powers off a VM node and deletes its Node object.
-func (n *Node) Remove(ctx context.Context) error {
-	client, err := kubernetes.NewForConfig(n.cp.Config())
-	if err != nil {
-		return err
-	}
-	n.cp.mu.Lock()
-	n.cp.nodes = slices.DeleteFunc(n.cp.nodes, func(other *Node) bool { return other == n })
-	n.cp.mu.Unlock()
-	return errors.Join(n.close(), client.CoreV1().Nodes().Delete(ctx, n.Name, metav1.DeleteOptions{}),
-		ip(ctx, n.cp.box, "link delete "+n.tap(managementLink), "link delete "+n.tap(dataLink)))
 }
 
 // tap returns the name of the tap device behind one of the VM's links. It uses the node number because
@@ -276,6 +272,7 @@ func (n *Node) machineFiles(ctx context.Context, p programs) (map[string]string,
 	maps.Copy(files, appArmor)
 	maps.Copy(files, libraries)
 	maps.Copy(files, tool)
+	maps.Copy(files, n.machine.files)
 	return files, nil
 }
 
@@ -321,7 +318,8 @@ func (n *Node) boot(ctx context.Context) error {
 		return err
 	}
 	args, err := n.vmStore().Served(ctx, vm.Options{
-		Modules: machineModules(), Memory: 2048, IOMMU: true, Share: n.cp.workspace.dir, Disk: n.machine.disk,
+		Modules: append(machineModules(), n.machine.modules...), Memory: n.machine.memory,
+		IOMMU: true, Share: n.cp.workspace.dir, Disk: n.machine.disk,
 		Socket: socket, Taps: []string{n.tap(dataLink)}, Link: n.tap(managementLink),
 	}, dir)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -60,12 +61,14 @@ type Node struct {
 	number    int
 	cgroup    string
 	box       *box.Box
+	taints    []corev1.Taint
 	machine   *machine // nil unless the node is a VM
 	processes map[string]box.Process
 }
 
-// StartNode adds a node named n1, n2 and so on, and waits until it is Ready.
-func (cp *ControlPlane) StartNode(ctx context.Context) (*Node, error) {
+// StartNode adds a node named n1, n2 and so on, and waits until it is Ready. Its kubelet registers it
+// with the given taints.
+func (cp *ControlPlane) StartNode(ctx context.Context, taints ...corev1.Taint) (*Node, error) {
 	if !cp.options.Controllers {
 		return nil, errors.New("start node: the control plane needs Options.Controllers")
 	}
@@ -76,7 +79,7 @@ func (cp *ControlPlane) StartNode(ctx context.Context) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n, err := cp.newNode("", nil)
+	n, err := cp.newNode("", nil, taints...)
 	if err != nil {
 		return nil, err
 	}
@@ -121,14 +124,14 @@ func (cp *ControlPlane) nodePrograms(ctx context.Context) (programs, error) {
 
 // newNode registers a node without starting it, so that Stop cleans up after a failed start. An empty
 // name selects the next default name.
-func (cp *ControlPlane) newNode(name string, m *machine) (*Node, error) {
+func (cp *ControlPlane) newNode(name string, m *machine, taints ...corev1.Taint) (*Node, error) {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()
 	cp.started++
 	number := cp.started
 	n := &Node{
 		Name: cmp.Or(name, fmt.Sprintf("n%d", number)), Address: fmt.Sprintf("172.31.255.%d", 10+number),
-		Subnet: fmt.Sprintf("10.244.%d.0/24", number), cp: cp, number: number, machine: m,
+		Subnet: fmt.Sprintf("10.244.%d.0/24", number), cp: cp, number: number, machine: m, taints: taints,
 		processes: map[string]box.Process{},
 	}
 	n.Logs = cp.workspace.log(n.Name)
@@ -245,6 +248,11 @@ func (n *Node) startRuntime(ctx context.Context) error {
 	if err := n.launchRuntime(ctx); err != nil {
 		return err
 	}
+	if _, err := os.Stat(n.cp.workspace.path("images", weftImage)); err == nil { // the node joins after LoadWeft
+		if err := n.ImportImage(ctx, path.Join(nodeImages, weftImage)); err != nil {
+			return err
+		}
+	}
 	return n.ImportImage(ctx, path.Join(nodeImages, baseImages))
 }
 
@@ -339,6 +347,24 @@ func (n *Node) StartCommand(cmd *exec.Cmd) error { return n.box.StartInside(cmd)
 // PID returns the host PID of the node's init process.
 func (n *Node) PID() int { return n.box.PID() }
 
+// Remove kills a node and deletes its Node object and its pods.
+func (n *Node) Remove(ctx context.Context) error {
+	client, err := kubernetes.NewForConfig(n.cp.Config())
+	if err != nil {
+		return err
+	}
+	n.cp.mu.Lock()
+	n.cp.nodes = slices.DeleteFunc(n.cp.nodes, func(other *Node) bool { return other == n })
+	n.cp.mu.Unlock()
+	errs := []error{n.close(), client.CoreV1().Nodes().Delete(ctx, n.Name, metav1.DeleteOptions{})}
+	if n.machine != nil { // a veth disappears with the node's namespace
+		errs = append(errs, ip(ctx, n.cp.box, "link delete "+n.tap(managementLink), "link delete "+n.tap(dataLink)))
+	}
+	// The pod garbage collector would take a minute.
+	_, err = n.cp.Kubectl(ctx, "", "delete", "pods", "--all-namespaces", "--force", "--field-selector=spec.nodeName="+n.Name)
+	return errors.Join(append(errs, err)...)
+}
+
 // close kills the node.
 func (n *Node) close() error {
 	var errs []error
@@ -381,7 +407,11 @@ func (n *Node) run(ctx context.Context, args ...string) error {
 	return err
 }
 
-const baseImages = "base.tar"
+// Image archives in the directory that the nodes share.
+const (
+	baseImages = "base.tar"
+	weftImage  = "weft.tar"
+)
 
 // images returns the directory of image archives shared with the nodes, creating the base archive on
 // first use.

@@ -98,8 +98,8 @@ func (n *Node) kubeletConfig() ([]byte, error) {
 		"cgroupDriver":             "cgroupfs", "cgroupRoot": "/" + n.cgroup, "failCgroupV1": false,
 		"enforceNodeAllocatable": []string{}, "evictionHard": object{}, "failSwapOn": false,
 		"localStorageCapacityIsolation": false, "imageGCHighThresholdPercent": 100,
-		"resolvConf": "", "clusterDNS": []string{"10.96.0.10"}, "clusterDomain": "cluster.local",
-		"staticPodPath": "/etc/kubernetes/manifests", "maxPods": 400,
+		"resolvConf": "", "clusterDNS": []string{ClusterDNS}, "clusterDomain": "cluster.local",
+		"staticPodPath": "/etc/kubernetes/manifests", "maxPods": 400, "registerWithTaints": n.taints,
 		"nodeStatusUpdateFrequency": "5s", "syncFrequency": "5s",
 	})
 }

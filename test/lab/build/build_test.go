@@ -39,6 +39,7 @@ require k8s.io/kubernetes v1.34.2
 require go.etcd.io/etcd/server/v3 v3.6.4
 replace k8s.io/api => k8s.io/api v0.34.2
 replace k8s.io/kubelet => k8s.io/kubelet v0.34.2
+tool k8s.io/kubernetes/cmd/kube-proxy
 `
 	if diff := cmp.Diff(want, moduleText(upstream, "v1.34.2")); diff != "" {
 		t.Errorf("module (-want +got):\n%s", diff)

@@ -23,6 +23,18 @@ const program = "kube"
 // empty for the version in kube/go.mod. It also returns the version that the API server will report,
 // such as "v1.37.2".
 func (b Builder) Kubernetes(ctx context.Context, version string) (Set, string, error) {
+	return b.kubeSet(ctx, program, ".", version)
+}
+
+// KubeProxy builds kube-proxy, which is a separate binary because few scenarios need it. version is as
+// for Kubernetes.
+func (b Builder) KubeProxy(ctx context.Context, version string) (Set, error) {
+	set, _, err := b.kubeSet(ctx, "kube-proxy", "tool", version)
+	return set, err
+}
+
+// kubeSet builds a target of the Kubernetes module, and returns the full version.
+func (b Builder) kubeSet(ctx context.Context, name, target, version string) (Set, string, error) {
 	own := filepath.Join(b.Root, "test/lab/kube")
 	mod, err := os.ReadFile(filepath.Join(own, "go.mod"))
 	if err != nil {
@@ -33,7 +45,7 @@ func (b Builder) Kubernetes(ctx context.Context, version string) (Set, string, e
 		return Set{}, "", fmt.Errorf("%s/go.mod does not require k8s.io/kubernetes", own)
 	}
 	if version == "" || "v"+strings.TrimPrefix(version, "v") == pinned {
-		set, err := b.set(ctx, kubeRecipe(program, own, pinned))
+		set, err := b.set(ctx, kubeRecipe(name, own, target, pinned))
 		return set, pinned, err
 	}
 	full, err := b.newestPatch(ctx, own, strings.TrimPrefix(version, "v"))
@@ -44,18 +56,18 @@ func (b Builder) Kubernetes(ctx context.Context, version string) (Set, string, e
 	if err != nil {
 		return Set{}, "", fmt.Errorf("make a module for Kubernetes %s: %w", full, err)
 	}
-	set, err := b.set(ctx, kubeRecipe(program+"-"+full, module, full))
+	set, err := b.set(ctx, kubeRecipe(name+"-"+full, module, target, full))
 	return set, full, err
 }
 
 // kubeRecipe stamps the version as a release build does; otherwise the server reports v0.0.0.
-func kubeRecipe(name, module, version string) recipe {
+func kubeRecipe(name, module, target, version string) recipe {
 	const stamp = " -X k8s.io/component-base/version."
 	part := strings.Split(strings.TrimPrefix(version, "v"), ".")
 	return recipe{name: name, module: module, jobs: []job{{
 		flags: []string{"-ldflags=-s -w" + stamp + "gitVersion=" + version +
 			stamp + "gitMajor=" + part[0] + stamp + "gitMinor=" + part[1]},
-		targets: []string{"."},
+		targets: []string{target},
 	}}}
 }
 
@@ -113,7 +125,8 @@ func (b Builder) moduleFor(ctx context.Context, own, version string) (string, er
 		return "", err
 	}
 	if old, err := os.ReadFile(filepath.Join(dir, "main.go")); err == nil && string(old) == string(source) {
-		if _, err := os.Stat(filepath.Join(dir, "go.sum")); err == nil {
+		mod, _ := os.ReadFile(filepath.Join(dir, "go.mod"))
+		if _, err := os.Stat(filepath.Join(dir, "go.sum")); err == nil && strings.Contains(string(mod), proxyTool) {
 			return dir, nil
 		}
 	}
@@ -144,6 +157,9 @@ func (b Builder) moduleFor(ctx context.Context, own, version string) (string, er
 	return dir, err
 }
 
+// proxyTool is the line of go.mod that makes kube-proxy buildable.
+const proxyTool = "tool k8s.io/kubernetes/cmd/kube-proxy\n"
+
 // moduleText derives our go.mod from the upstream one. Upstream requires its staging modules at
 // v0.0.0, so each needs a replace directive to its published v0.x.y version.
 func moduleText(upstream, version string) string {
@@ -166,5 +182,5 @@ func moduleText(upstream, version string) string {
 	for _, m := range names {
 		fmt.Fprintf(&b, "replace %s => %s %s\n", m, m, staging)
 	}
-	return b.String()
+	return b.String() + proxyTool
 }
