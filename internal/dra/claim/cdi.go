@@ -16,7 +16,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/renameio/v2"
 	resourceapi "k8s.io/api/resource/v1"
@@ -27,14 +26,11 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
-	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
 	cdiKind    = v2alpha1.DefaultDriverName + "/net"
 	cdiVersion = "0.5.0" // the oldest that allows a device name to start with a digit
-
-	refreshPause = 5 * time.Second // batches inventory changes
 )
 
 // kubeletDevices builds the response to Prepare and writes the claim's CDI spec. The runtime
@@ -176,25 +172,6 @@ func (c *Claims) RefreshCDI(rows []device.Allocation) error {
 		}
 	}
 	return nil
-}
-
-// watchDeviceNodes refreshes the claims that have device nodes after each inventory change. Without
-// NRI, nothing calls the agent before a container restarts.
-func (c *Claims) watchDeviceNodes(ctx context.Context) {
-	for {
-		changed := c.cfg.Store.Changed()
-		for _, row := range c.cfg.Store.Allocations() {
-			if len(c.deviceNodes(row)) > 0 {
-				c.local.add("refresh "+string(row.ClaimUID), 0, func(ctx context.Context) error { return c.refresh(ctx, row.ClaimUID) })
-			}
-		}
-		wake.Pause(ctx, refreshPause)
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // refresh binds a prepared claim's recreated VFs again and updates its CDI spec.

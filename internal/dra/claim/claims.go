@@ -72,10 +72,13 @@ type events interface {
 	Event(about corev1.ObjectReference, typ, reason, message string)
 }
 
-type returner interface {
+// sandboxes is implemented by *handover.Handover.
+type sandboxes interface {
 	// Return moves a claim's links to the host namespace. If Ready already rejects the claim, no link
 	// enters the pod afterwards.
 	Return(ctx context.Context, claimUID, podUID string) error
+	// Verify gives running pods their missing links again. The result is nil if it could check none.
+	Verify(ctx context.Context) (map[device.Key]device.Presence, error)
 }
 
 // pools is implemented by *driver.Driver.
@@ -101,7 +104,7 @@ type Config struct {
 	Store    store
 	API      api
 	Events   events
-	Handover returner
+	Handover sandboxes
 	IPAM     IPAM
 	// CDIDir is the runtime's directory for CDI specs. It must exist to be used.
 	CDIDir string
@@ -120,6 +123,7 @@ type Claims struct {
 	reservations *reservations
 	local        *retryQueue // work that must proceed during an API server outage
 	remote       *retryQueue // work that needs the API server
+	health       health
 
 	mu      sync.Mutex
 	synced  map[string]bool         // drivers whose claims have been synced or queued
@@ -140,6 +144,7 @@ func New(cfg Config) (*Claims, error) {
 	}
 	c := &Claims{
 		cfg: cfg, records: records, local: newRetryQueue(), remote: newRetryQueue(), synced: map[string]bool{}, orphans: map[types.UID]time.Time{},
+		health: health{next: make(chan struct{})},
 	}
 	records.Salvaging(c.salvage)
 	c.reservations = newReservations(c.podName)
@@ -157,12 +162,12 @@ func (c *Claims) podName(kind device.ManagerType, dev device.Device, config v2al
 
 func (c *Claims) String() string { return "claims" }
 
-// Run retries failed releases, setups and status writes, and keeps CDI specs current, until ctx is done.
+// Run retries failed releases, setups and status writes, and watches prepared devices, until ctx is done.
 func (c *Claims) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	all.Go(func() { c.local.run(ctx) })
 	all.Go(func() { c.remote.run(ctx) })
-	all.Go(func() { c.watchDeviceNodes(ctx) })
+	all.Go(func() { c.watchDevices(ctx) })
 	all.Wait()
 	return nil
 }

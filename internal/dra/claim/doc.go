@@ -38,6 +38,11 @@
 //
 // A shared claim is prepared for one pod at a time; see [Claims.PassOn].
 //
+// # Health
+//
+// Run checks the prepared devices, has package handover return recreated links to their pods, and
+// reports faults in the claim's Ready condition, in events and to the kubelet. Health is never stored.
+//
 // # Recovery
 //
 // Recover reads the records and repeats the setup of those from an earlier boot. It then adopts claims

@@ -105,7 +105,7 @@ func (w *testNode) start(t *testing.T) {
 		w.cfg.IPAM = w.ipam()
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	claims := w.Claims
+	claims, h := w.Claims, w.handover
 	var running sync.WaitGroup
 	for kind, m := range managers {
 		report := w.rows.OnDevices(kind)
@@ -118,7 +118,7 @@ func (w *testNode) start(t *testing.T) {
 	t.Cleanup(func() {
 		stop()
 		running.Wait()
-		_ = w.handover.Close()
+		_ = h.Close()
 		_ = claims.Close()
 	})
 	if err := w.Recover(ctx); err != nil {
@@ -129,11 +129,6 @@ func (w *testNode) start(t *testing.T) {
 	}
 	<-w.rows.Initialized()
 	w.plugin = w.Plugin(driver)
-}
-
-// Pool gives only sriov-pool the administrator's permissions.
-func (w *testNode) Pool(name string) v2alpha1.DevicePool {
-	return v2alpha1.DevicePool{AllowVFIO: name == "sriov-pool", AllowTrust: name == "sriov-pool"}
 }
 
 // vfClaim is basicClaim for the fake kernel's first VF.

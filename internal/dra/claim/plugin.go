@@ -57,12 +57,17 @@ func (p *Plugin) PrepareResourceClaims(
 func (c *Claims) reportFailure(claim *resourceapi.ResourceClaim, err error) {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	c.cfg.Log.Warn("cannot prepare claim", "claim", name.String(), "claim_uid", claim.UID, "error", err)
-	c.event(name, claim.UID, corev1.EventTypeWarning, "PrepareFailed", err.Error())
+	c.eventWithPods(claim, corev1.EventTypeWarning, "PrepareFailed", err.Error())
+}
+
+// eventWithPods emits an event on a claim and on its pods.
+func (c *Claims) eventWithPods(claim *resourceapi.ResourceClaim, typ, reason, message string) {
+	c.event(types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}, claim.UID, typ, reason, message)
 	for _, pod := range claim.Status.ReservedFor {
 		if pod.APIGroup == "" && pod.Resource == "pods" {
 			c.cfg.Events.Event(corev1.ObjectReference{
 				APIVersion: "v1", Kind: "Pod", Namespace: claim.Namespace, Name: pod.Name, UID: pod.UID,
-			}, corev1.EventTypeWarning, "PrepareFailed", err.Error())
+			}, typ, reason, message)
 		}
 	}
 }
@@ -99,9 +104,4 @@ func (p *Plugin) HandleError(ctx context.Context, err error, msg string) {
 		return
 	}
 	p.claims.cfg.Log.ErrorContext(ctx, "kubelet plugin operation failed", "about", msg, "error", err)
-}
-
-// WatchHealthStatus is not supported.
-func (p *Plugin) WatchHealthStatus(context.Context, chan<- kubeletplugin.DeviceHealthReport) error {
-	return kubeletplugin.ErrHealthNotSupported
 }

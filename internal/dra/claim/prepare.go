@@ -276,7 +276,8 @@ func (c *Claims) putRows(l claimState) {
 			DeviceName: d.Name, Manager: device.ManagerType(d.Manager), PreparedDevice: dev, Pool: d.Pool,
 			PodUID: podOf(l.body), ClaimUID: types.UID(l.body.UID), Config: d.Config, ShareID: d.ShareID,
 			Claim: nameOf(l.body), Driver: l.body.Driver, Saved: d.Saved, Unrestored: l.overdue(),
-			Addrs: d.Addressing.Addrs, Routes: d.Addressing.Routes,
+			Addrs: d.Addressing.Addrs, Routes: d.Addressing.Routes, Slice: d.Slice,
+			Probe: d.Lease != nil && d.Lease.Result != nil && d.Lease.Result.Probe,
 		})
 	}
 	c.reservations.release(types.UID(l.body.UID))

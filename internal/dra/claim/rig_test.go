@@ -179,7 +179,11 @@ func (h *hardware) HostState(dev device.Device, _ device.Saved) kernel.LinkState
 
 func (h *hardware) Nodes(device.Device) []string { return nil }
 
-// Return implements returner.
+func (h *hardware) Verify(context.Context) (map[device.Key]device.Presence, error) {
+	return map[device.Key]device.Presence{}, nil
+}
+
+// Return implements sandboxes.
 func (h *hardware) Return(_ context.Context, claimUID, _ string) error {
 	if err := h.call("return", claimUID); err != nil {
 		return err

@@ -38,8 +38,9 @@ var errEmpty = errors.New("is missing or empty")
 
 // The Ready condition of a status entry.
 const (
-	conditionReady = "Ready"
-	messageReady   = "Device is ready"
+	conditionReady  = "Ready"
+	messageReady    = "Device is ready"
+	reasonUnhealthy = "DeviceUnhealthy"
 )
 
 // maxData is the API server's size limit for the data field.

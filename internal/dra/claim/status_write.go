@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
@@ -64,6 +65,10 @@ func (c *Claims) putEntries(ctx context.Context, claim *resourceapi.ResourceClai
 		if err != nil {
 			errs = append(errs, err)
 			continue
+		}
+		if fault := c.health.fault(claim.UID, device.Key{Pool: d.Pool, Name: d.Name, ShareID: d.ShareID}); fault != "" {
+			ready := &e.Conditions[0]
+			ready.Status, ready.Reason, ready.Message = metav1.ConditionFalse, reasonUnhealthy, fault
 		}
 		entries = append(entries, e)
 	}

@@ -45,6 +45,11 @@ func equippedMachine(t *testing.T) *kerneltest.Machine {
 	return m
 }
 
+// Pool gives only sriov-pool the administrator's permissions.
+func (w *testNode) Pool(name string) v2alpha1.DevicePool {
+	return v2alpha1.DevicePool{AllowVFIO: name == "sriov-pool", AllowTrust: name == "sriov-pool"}
+}
+
 // claim allocates a device to pod p1.
 func (w *testNode) claim(name, parameters string) *resourceapi.ResourceClaim {
 	c := newClaim("c1", "p1", map[string]string{"net0": parameters}, 0)

@@ -120,6 +120,18 @@ func Repair(ctx context.Context, managers map[ManagerType]Manager, rows []Alloca
 	return errors.Join(errs...)
 }
 
+// Monitor is a Manager whose prepared devices can stop carrying traffic.
+type Monitor interface {
+	// Health returns why a prepared device cannot carry traffic, or nil. It changes nothing.
+	Health(row Allocation) error
+}
+
+// Presence is the result of looking for a device's link in its running pod.
+type Presence struct {
+	Returned bool  // it had left the pod, and was moved in again
+	Err      error // why it is missing
+}
+
 // Rereader is a Manager whose Setup and Free change devices faster than discovery publishes them.
 type Rereader interface {
 	// Reread returns a device's current snapshot, or dev if that cannot be read.
@@ -163,10 +175,12 @@ type Allocation struct {
 	// The remaining fields are omitted from the table dump.
 	Claim  types.NamespacedName `json:"-"`
 	Driver string               `json:"-"` // DRA driver name at the time of Prepare
+	Slice  string               `json:"-"` // the pool's name in the claim's allocation
 	Saved  Saved                `json:"-"`
 	// Addrs and Routes come from Config.IPAMNetwork.
 	Addrs  []netip.Prefix       `json:"-"`
 	Routes []kernel.StaticRoute `json:"-"`
+	Probe  bool                 `json:"-"` // ask the segment whether another host has Addrs
 	// Unrestored means that the claim has ended but the device could not be restored.
 	Unrestored bool `json:"-"`
 }

@@ -5,7 +5,7 @@
 //
 // It owns <stateDir>/handovers, with one record per sandbox. Both CNI ADD and the NRI hooks call
 // Attach; later calls find the work done. Detach, Return and the periodic sweep all return links,
-// because any of their triggers can be missed.
+// because any of their triggers can be missed. Verify moves a recreated link back into its running pod.
 //
 // Attach moves all of a pod's links or none. Links are found by identity in the recorded namespace
 // (path and inode) or on the host, so a late call for one sandbox cannot affect another. A link that

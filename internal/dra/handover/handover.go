@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net/netip"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -31,6 +33,8 @@ type Kernel interface {
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
 	NamespaceID(path string) (uint64, error)
 	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
+	Announce(ns kernel.Namespace, name string) error
+	Probe(ctx context.Context, ns kernel.Namespace, name string, addrs []netip.Addr) ([]kernel.Conflict, error)
 	MoveRDMA(name string, from, to kernel.Namespace) error
 }
 
@@ -65,6 +69,10 @@ type Handover struct {
 	claims  claims // optional
 	records *journal.Store
 	pods    keyedMutex // serializes operations per pod
+
+	announcing sync.WaitGroup
+	open       context.Context // ends with Close
+	stop       context.CancelFunc
 }
 
 // Sandbox identifies a pod sandbox.
@@ -111,14 +119,20 @@ func New(cfg Config) (*Handover, error) {
 		return nil, fmt.Errorf("open hand-over records: %w", err)
 	}
 	records.Salvaging(salvage)
-	return &Handover{cfg: cfg, records: records}, nil
+	h := &Handover{cfg: cfg, records: records}
+	h.open, h.stop = context.WithCancel(context.Background())
+	return h, nil
 }
 
 // Connect adds the claims, which themselves depend on the Handover. Call it before any other method.
 func (h *Handover) Connect(c claims) { h.claims = c }
 
-// Close closes the journal.
-func (h *Handover) Close() error { return h.records.Close() }
+// Close ends pending announcements and closes the journal.
+func (h *Handover) Close() error {
+	h.stop()
+	h.announcing.Wait()
+	return h.records.Close()
+}
 
 func (h *Handover) String() string { return "hand-over of devices" }
 
@@ -253,7 +267,7 @@ func (h *Handover) moveLinks(ctx context.Context, rec *journal.Record, s Sandbox
 	if _, err := h.undo(ctx, rec, nil); err != nil {
 		return nil, fmt.Errorf("undo an earlier hand-over to sandbox %s: %w", s.ID, err)
 	}
-	rows, there, err := h.split(ns, rows)
+	rows, there, err := h.split(ctx, ns, rows)
 	if err != nil {
 		return nil, err
 	}
@@ -340,14 +354,14 @@ func attachedLink(row device.Allocation, link kernel.Link) AttachedLink {
 
 // split configures and omits links that are already in the sandbox. A CNI plugin moved those for a NAD that
 // uses the claim, and will move them back.
-func (h *Handover) split(ns kernel.Namespace, rows []device.Allocation) (left []device.Allocation, there []AttachedLink, _ error) {
+func (h *Handover) split(ctx context.Context, ns kernel.Namespace, rows []device.Allocation) (left []device.Allocation, there []AttachedLink, _ error) {
 	for _, row := range rows {
 		link, err := h.cfg.Managers[row.Manager].Link(ns, row.PreparedDevice, row.Saved)
 		if err != nil {
 			left = append(left, row)
 			continue
 		}
-		if err := h.configure(ns, link, row); err != nil {
+		if err := h.configure(ctx, ns, link, row); err != nil {
 			return nil, nil, fmt.Errorf("device %s of pool %s: %w", row.DeviceName, row.Pool, err)
 		}
 		there = append(there, attachedLink(row, link))

@@ -174,19 +174,21 @@ func (h *Handover) move(ctx context.Context, rec *journal.Record, body record.Ha
 		return kernel.Link{}, context.Cause(ctx)
 	}
 	l := body.Links[i]
-	if err := rec.Append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
-		return kernel.Link{}, err
+	if !attempting(rec.State(), i) { // or endless retries would grow the record
+		if err := rec.Append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
+			return kernel.Link{}, err
+		}
 	}
 	link, err := h.cfg.Kernel.Move(host(), l.Index, body.Namespace, l.PodName)
 	if err != nil {
 		return link, err
 	}
-	return link, h.finishMove(rec, body.Namespace, i, link, row)
+	return link, h.finishMove(ctx, rec, body.Namespace, i, link, row)
 }
 
 // finishMove configures a link that has just entered the sandbox and brings it up.
-func (h *Handover) finishMove(rec *journal.Record, ns kernel.Namespace, i int, link kernel.Link, row device.Allocation) error {
-	if err := h.configure(ns, link, row); err != nil {
+func (h *Handover) finishMove(ctx context.Context, rec *journal.Record, ns kernel.Namespace, i int, link kernel.Link, row device.Allocation) error {
+	if err := h.configure(ctx, ns, link, row); err != nil {
 		return err
 	}
 	if err := h.cfg.Kernel.SetUp(ns, link.Index, true); err != nil {
@@ -197,7 +199,7 @@ func (h *Handover) finishMove(rec *journal.Record, ns kernel.Namespace, i int, l
 
 // configure gives a link in the sandbox its RDMA device and the claim's settings. The kernel
 // discards addresses, routes and sysctls when the link leaves, so they need no undo.
-func (h *Handover) configure(ns kernel.Namespace, link kernel.Link, row device.Allocation) error {
+func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kernel.Link, row device.Allocation) error {
 	if rdma := device.RDMAOf(h.cfg.Managers[row.Manager], row.PreparedDevice, row.Saved); rdma.Name != "" {
 		if err := h.cfg.Kernel.MoveRDMA(rdma.Name, host(), ns); err != nil {
 			return err
@@ -208,10 +210,18 @@ func (h *Handover) configure(ns kernel.Namespace, link kernel.Link, row device.A
 			}
 		}
 	}
-	if settings, ok := device.LinkConfig(row.Config); ok || len(row.Addrs) > 0 {
-		// The claim's own routes come last, so that they replace the network's.
-		settings.Addrs, settings.Routes = slices.Concat(settings.Addrs, row.Addrs), slices.Concat(row.Routes, settings.Routes)
-		return h.cfg.Kernel.Configure(ns, link.Index, settings)
+	settings, ok := device.LinkConfig(row.Config)
+	if !ok && len(row.Addrs) == 0 {
+		return nil
 	}
-	return nil
+	if err := h.probe(ctx, ns, link, row); err != nil {
+		return err
+	}
+	// The claim's own routes come last, so that they replace the network's.
+	settings.Addrs, settings.Routes = slices.Concat(settings.Addrs, row.Addrs), slices.Concat(row.Routes, settings.Routes)
+	err := h.cfg.Kernel.Configure(ns, link.Index, settings)
+	if err == nil && len(settings.Addrs) > 0 {
+		h.announce(ns, link.Name)
+	}
+	return err
 }

@@ -91,6 +91,7 @@ type real struct {
 	store   *state.Store
 	h       *handover.Handover
 	rows    []device.Allocation
+	peers   *kernel.Netns // has the other ends, peer1 and so on
 }
 
 func newReal(t testing.TB, count int) *real {
@@ -118,7 +119,7 @@ func newReal(t testing.TB, count int) *real {
 		return onHost.AddVeth(name, peers, fmt.Sprint("peer", made))
 	}}
 	log := slog.New(slog.DiscardHandler)
-	r := &real{machine: machine}
+	r := &real{machine: machine, peers: peers}
 	r.store, err = state.New(log, device.Dummy)
 	check(t, err)
 	for i := range count {

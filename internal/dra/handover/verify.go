@@ -8,12 +8,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // finishedIn returns the record's body if it describes a completed hand-over to ns that is
@@ -29,26 +31,13 @@ func finishedIn(s journal.State, ns kernel.Namespace) *record.Handover {
 	return body
 }
 
-// verify returns the links of a pod that may be running. Links in the sandbox are left as
-// they are. One that is back on the host, as after a VF reset, is moved in again.
+// verify returns the links of a pod that may be running.
 func (h *Handover) verify(ctx context.Context, rec *journal.Record, body record.Handover, rows []device.Allocation) (given []AttachedLink, _ error) {
-	last := map[int]journal.Op{}
-	for _, p := range rec.State().Phases {
-		last[p.Item] = p.Phase
-	}
 	var errs []error
 	for _, row := range rows {
-		link, err := h.cfg.Managers[row.Manager].Link(body.Namespace, row.PreparedDevice, row.Saved)
-		i := slices.IndexFunc(body.Links, func(l record.Link) bool { return l.Device == row.DeviceName && l.ShareID == row.ShareID })
-		switch {
-		case i < 0: // moved by a CNI plugin
-		case errors.Is(err, kernel.ErrNoLink):
-			link, err = h.moveAgain(ctx, rec, body, i, row)
-		case err == nil && last[i] == journal.Attempting: // moveAgain was interrupted
-			err = h.finishMove(rec, body.Namespace, i, link, row)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%w: device %s of pool %s is no longer in sandbox %s: %w", ErrLinkLeft, row.DeviceName, row.Pool, body.SandboxID, err))
+		link, presence := h.ensurePresent(ctx, rec, body, row)
+		if presence.Err != nil {
+			errs = append(errs, fmt.Errorf("%w: device %s of pool %s is no longer in sandbox %s: %w", ErrLinkLeft, row.DeviceName, row.Pool, body.SandboxID, presence.Err))
 			continue
 		}
 		given = append(given, attachedLink(row, link))
@@ -56,16 +45,82 @@ func (h *Handover) verify(ctx context.Context, rec *journal.Record, body record.
 	return given, errors.Join(errs...)
 }
 
-func (h *Handover) moveAgain(ctx context.Context, rec *journal.Record, body record.Handover, i int, row device.Allocation) (kernel.Link, error) {
-	link, err := h.cfg.Managers[row.Manager].Link(host(), row.PreparedDevice, row.Saved)
-	if err = cmp.Or(err, checkUnused(row.Manager, link)); err != nil {
-		return link, err
+// Verify looks for the links of all running pods, and moves in those that are back on the host. It
+// omits pods without a finished hand-over, and fails until claim recovery has finished.
+func (h *Handover) Verify(ctx context.Context) (map[device.Key]device.Presence, error) {
+	if h.cfg.Known != nil && !wake.Closed(h.cfg.Known) {
+		return nil, errors.New("prepared claims are still being recovered")
 	}
-	if err := h.repair(ctx, []device.Allocation{row}); err != nil {
-		return link, err
+	all := map[device.Key]device.Presence{}
+	return all, h.each(func(key journal.Key, s journal.State, body record.Handover) error {
+		if !h.running(s, body) {
+			return nil
+		}
+		unlock, err := h.pods.lock(ctx, body.PodUID)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		rows, notReady := h.recheckRows(body.PodUID, links)
+		rec, _, err := h.openRecord(ctx, func() (*journal.Record, error) { return h.records.TryAcquire(key) })
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if current := finishedIn(rec.State(), body.Namespace); notReady == nil && current != nil && h.running(rec.State(), *current) {
+			for _, row := range rows {
+				_, all[row.Key()] = h.ensurePresent(ctx, rec, *current, row)
+			}
+		}
+		return rec.Close()
+	})
+}
+
+// running reports whether a hand-over has finished and its sandbox has not begun to stop.
+func (h *Handover) running(s journal.State, body record.Handover) bool {
+	_, finished := outstanding(s, &body)
+	stopping := slices.ContainsFunc(s.Phases, func(p journal.Phase) bool { return p.Phase == journal.Undoing || p.Phase == journal.Undone })
+	return finished && !stopping && h.namespaceExists(body.Namespace)
+}
+
+// ensurePresent leaves a link in the sandbox as it is. One that is back on the host, as after a VF
+// reset, is moved in again.
+func (h *Handover) ensurePresent(ctx context.Context, rec *journal.Record, body record.Handover, row device.Allocation) (kernel.Link, device.Presence) {
+	m := h.cfg.Managers[row.Manager]
+	link, err := m.Link(body.Namespace, row.PreparedDevice, row.Saved)
+	i := slices.IndexFunc(body.Links, func(l record.Link) bool { return l.Device == row.DeviceName && l.ShareID == row.ShareID })
+	switch {
+	case i < 0 && err != nil:
+		return link, device.Presence{Err: fmt.Errorf("a network's CNI plugin had moved it in, so Weft cannot do that again; recreate the pod: %w", err)}
+	case i >= 0 && err == nil && attempting(rec.State(), i): // an earlier return was interrupted
+		err = h.finishMove(ctx, rec, body.Namespace, i, link, row)
+		return link, device.Presence{Returned: err == nil, Err: err}
+	case !errors.Is(err, kernel.ErrNoLink):
+		return link, device.Presence{Err: err}
 	}
-	body.Links[i].Index = link.Index
-	return h.move(ctx, rec, body, i, row)
+	link, err = m.Link(host(), row.PreparedDevice, row.Saved)
+	if err = cmp.Or(err, checkUnused(row.Manager, link)); err == nil {
+		err = h.repair(ctx, []device.Allocation{row})
+	}
+	if err == nil { // a new VF can have another MAC than the one in the claim's status
+		err = device.Restore(h.cfg.Kernel, link, body.Links[i].Home, h.cfg.Log)
+	}
+	if err == nil {
+		body.Links[i].Index = link.Index
+		link, err = h.move(ctx, rec, body, i, row)
+	}
+	return link, device.Presence{Returned: err == nil, Err: err}
+}
+
+// attempting reports whether a link's last move has not finished.
+func attempting(s journal.State, i int) bool {
+	for _, p := range slices.Backward(s.Phases) {
+		if p.Item == i {
+			return p.Phase == journal.Attempting
+		}
+	}
+	return false
 }
 
 func (h *Handover) repair(ctx context.Context, rows []device.Allocation) error {

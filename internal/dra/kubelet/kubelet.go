@@ -199,7 +199,6 @@ func (r *Registration) start(serving context.Context, statuses chan<- *registera
 		kubeletplugin.PluginDataDirectoryPath(r.pluginDir()),
 		// The default lock could queue a call behind a slow one, past the kubelet's timeout.
 		kubeletplugin.Serialize(false),
-		kubeletplugin.HealthService(false),
 		kubeletplugin.CDIDirectory(r.cfg.CDIDir),
 		// Consumers such as KubeVirt read the first version they know.
 		kubeletplugin.EnableDeviceMetadata(cdiErr == nil, []schema.GroupVersion{v1beta1.SchemeGroupVersion, v1alpha1.SchemeGroupVersion}),

@@ -71,7 +71,7 @@ func (n *node) addPF(addr kernel.PCIAddr, name string, total int) {
 		Addr: addr, Class: 0x020000, Vendor: "0x15b3", Device: "0x101d", Driver: "mlx5_core", VFID: -1, TotalVFs: total,
 		NUMANode: -1, PCIeRoot: "pci0000:00", Netdevs: []string{name},
 	}
-	n.links[addr] = kernel.Link{Name: name, Index: len(n.links) + 2, PCI: addr, Up: true, Kind: "device", MTU: 1500}
+	n.links[addr] = kernel.Link{Name: name, Index: len(n.links) + 2, PCI: addr, Up: true, Running: true, Kind: "device", MTU: 1500}
 }
 
 // vfAddr is the address of a PF's VF: 0000:03:00.2 is the first of 0000:03:00.0.

@@ -83,7 +83,9 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 	} else {
 		inv.links = make(map[kernel.PCIAddr]kernel.Link, len(links))
 		for _, link := range links {
-			inv.links[link.PCI] = link
+			if _, seen := inv.links[link.PCI]; !seen || link.Name == first(inv.functions[link.PCI].Netdevs) { // the uplink, not a representor
+				inv.links[link.PCI] = link
+			}
 		}
 	}
 	r.provision(spec, inv, now, problems)

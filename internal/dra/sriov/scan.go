@@ -58,7 +58,8 @@ func (inv inventory) devices(held map[kernel.PCIAddr]bool) []device.Device {
 				d := fromFunction(vf, inv.functions[pf])
 				d.origin = inv.origins[vf.Addr]
 				if inv.links != nil {
-					if err := checkUsable(vf, inv.links[vf.Addr]); err != nil {
+					// The PF comes first, so that its state changes the inventory even while the VF is in a pod.
+					if err := cmp.Or(checkPF(inv.links[pf]), checkUsable(vf, inv.links[vf.Addr])); err != nil {
 						d.unavailable = err.Error()
 					}
 				}

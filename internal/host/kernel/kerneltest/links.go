@@ -76,7 +76,7 @@ func clone(l *link) kernel.Link {
 	c := l.Link
 	c.AltNames, c.MAC, c.Addrs = slices.Clone(c.AltNames), slices.Clone(c.MAC), slices.Clone(c.Addrs)
 	c.Uppers = slices.Clone(c.Uppers)
-	c.Running = c.Up
+	c.Running = c.Up && !l.noCarrier
 	return c
 }
 

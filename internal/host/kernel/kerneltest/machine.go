@@ -60,8 +60,9 @@ type namespace struct {
 type link struct {
 	kernel.Link
 
-	tuning   kernel.Tuning
-	podUpper string // see AddPodUpper
+	noCarrier bool
+	tuning    kernel.Tuning
+	podUpper  string // see AddPodUpper
 }
 
 // hostID is the inode of a real kernel's initial namespace.

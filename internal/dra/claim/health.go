@@ -1,0 +1,174 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/dynamic-resource-allocation/kubeletplugin"
+
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	checkPause    = 2 * time.Second   // batches inventory changes
+	checkInterval = 20 * time.Second  // for changes inside pods, which the inventory does not show
+	healthTimeout = 3 * checkInterval // then the kubelet shows a device's health as unknown
+)
+
+// health holds the result of the last check of the prepared devices.
+type health struct {
+	mu      sync.Mutex
+	devices map[device.Key]deviceHealth // replaced, never modified
+	next    chan struct{}               // closed by the next check
+}
+
+type deviceHealth struct {
+	row   device.Allocation
+	fault string // why it cannot carry traffic
+}
+
+func (h *health) load() (map[device.Key]deviceHealth, <-chan struct{}) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.devices, h.next
+}
+
+func (h *health) store(devices map[device.Key]deviceHealth) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	close(h.next)
+	h.devices, h.next = devices, make(chan struct{})
+}
+
+// fault returns why a claim's device could not carry traffic at the last check, or "".
+func (h *health) fault(claim types.UID, key device.Key) string {
+	if devices, _ := h.load(); devices[key].row.ClaimUID == claim {
+		return devices[key].fault
+	}
+	return ""
+}
+
+// watchDevices checks the prepared devices after each inventory change, and periodically. Nothing else
+// calls the agent when a device fails under a running pod.
+func (c *Claims) watchDevices(ctx context.Context) {
+	for {
+		changed := c.cfg.Store.Changed()
+		for _, row := range c.cfg.Store.Allocations() {
+			if len(c.deviceNodes(row)) > 0 {
+				c.local.add("refresh "+string(row.ClaimUID), 0, func(ctx context.Context) error { return c.refresh(ctx, row.ClaimUID) })
+			}
+		}
+		err := c.checkDevices(ctx)
+		if !wake.Pause(ctx, checkPause) {
+			return
+		}
+		if err != nil {
+			c.cfg.Log.DebugContext(ctx, "cannot check the prepared devices; retrying", "error", err)
+			continue
+		}
+		wake.AwaitClosed(ctx, changed, checkInterval-checkPause)
+	}
+}
+
+// checkDevices gives running pods their recreated links, and reports each change of a device's health.
+func (c *Claims) checkDevices(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	links, err := c.cfg.Handover.Verify(ctx)
+	if links == nil {
+		return err
+	}
+	now := map[device.Key]deviceHealth{}
+	var changes []deviceHealth
+	for _, row := range c.cfg.Store.Allocations() {
+		if c.reservations.notReadyError(row.ClaimUID) != nil {
+			continue
+		}
+		state := deviceHealth{row: row, fault: c.faultOf(row, links[row.Key()])}
+		if now[row.Key()] = state; state.fault != c.health.fault(row.ClaimUID, row.Key()) || links[row.Key()].Returned {
+			changes = append(changes, state)
+		}
+	}
+	c.health.store(now)
+	for _, state := range changes {
+		c.reportHealth(ctx, state)
+	}
+	if err != nil {
+		c.cfg.Log.WarnContext(ctx, "cannot check the links of some pods", "error", err)
+	}
+	return nil
+}
+
+func (c *Claims) faultOf(row device.Allocation, link device.Presence) string {
+	_, unread := row.PreparedDevice.(unknownDevice)
+	if m, ok := c.cfg.Managers[row.Manager].(device.Monitor); ok && !unread {
+		if err := m.Health(row); err != nil {
+			return err.Error()
+		}
+	}
+	if link.Err != nil {
+		return "its interface is missing from the pod: " + truncate(link.Err).Error()
+	}
+	return ""
+}
+
+// reportHealth updates a claim's status, and emits an event on the claim and its pods.
+func (c *Claims) reportHealth(ctx context.Context, state deviceHealth) {
+	row := state.row
+	typ, reason, message := corev1.EventTypeNormal, "DeviceRecovered", "works again"
+	if state.fault != "" {
+		typ, reason, message = corev1.EventTypeWarning, "DeviceUnhealthy", "cannot carry traffic: "+state.fault
+	}
+	message = fmt.Sprintf("Device %s of claim %s %s", row.DeviceName, row.Claim, message)
+	c.cfg.Log.InfoContext(ctx, "the health of a prepared device changed", "claim", row.Claim.String(), "device", row.DeviceName, "reason", reason, "error", state.fault)
+	c.writeLater(row.Claim, row.ClaimUID, 0)
+	c.remote.add("health "+row.DeviceName+row.ShareID, 0, func(ctx context.Context) error {
+		claim, err := c.cfg.API.Claim(ctx, row.Claim) // for the names of its pods
+		if err == nil && claim.UID == row.ClaimUID {
+			c.eventWithPods(claim, typ, reason, message)
+		}
+		if apierrors.IsNotFound(err) {
+			return nil
+		}
+		return err
+	})
+}
+
+// WatchHealthStatus sends the health of the driver's prepared devices after each check. The kubelet
+// copies it to the status of the containers that list their claims.
+func (p *Plugin) WatchHealthStatus(ctx context.Context, reports chan<- kubeletplugin.DeviceHealthReport) error {
+	for {
+		devices, next := p.claims.health.load()
+		var report kubeletplugin.DeviceHealthReport
+		for _, d := range devices {
+			status := kubeletplugin.HealthStatusHealthy
+			if d.fault != "" {
+				status = kubeletplugin.HealthStatusUnhealthy
+			}
+			if d.row.Driver == p.driver {
+				report.Devices = append(report.Devices, kubeletplugin.DeviceHealth{
+					PoolName: d.row.Slice, DeviceName: d.row.DeviceName, Health: status, Message: d.fault, HealthCheckTimeout: healthTimeout,
+				})
+			}
+		}
+		select {
+		case reports <- report:
+		case <-ctx.Done():
+			return nil
+		}
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}

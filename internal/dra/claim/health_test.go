@@ -1,0 +1,193 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package claim
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/dynamic-resource-allocation/kubeletplugin"
+
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// watchedPod is a pod with a VF, on a node whose agent runs its background work.
+type watchedPod struct {
+	*testNode
+	t       *testing.T
+	claimed *resourceapi.ResourceClaim
+	ns      kernel.Namespace
+
+	mu      sync.Mutex
+	kubelet []kubeletplugin.DeviceHealth // the last report
+}
+
+func newWatchedPod(t *testing.T, parameters string) *watchedPod {
+	t.Helper()
+	w := newTestNode(t, equippedMachine(t))
+	p := &watchedPod{testNode: w, t: t, claimed: w.claim(deviceName(0), parameters), ns: w.machine.AddNamespace("/run/netns/s1")}
+	w.mustPrepare(t, p.claimed)
+	must(t, w.attach(t, p.ns))
+	reports := make(chan kubeletplugin.DeviceHealthReport)
+	go w.Run(t.Context()) //nolint:errcheck // always nil
+	go func() {
+		defer close(reports)
+		must(t, w.plugin.WatchHealthStatus(t.Context(), reports))
+	}()
+	go func() {
+		for report := range reports {
+			p.mu.Lock()
+			p.kubelet = report.Devices
+			p.mu.Unlock()
+		}
+	}()
+	p.expectHealth("")
+	return p
+}
+
+// expectHealth checks the condition, the kubelet's view and the pod's event, well before the periodic check.
+func (p *watchedPod) expectHealth(fault string) {
+	p.t.Helper()
+	wait(2 * checkPause)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ready := p.api.devices(p.claimed)[0].Conditions[0]
+	if len(p.kubelet) != 1 || p.kubelet[0].PoolName != "n1/sriov-pool" || p.kubelet[0].DeviceName != deviceName(0) {
+		p.t.Fatalf("the kubelet got %+v, want the claim's device", p.kubelet)
+	}
+	got := fmt.Sprint(ready.Status, " ", p.kubelet[0].Health)
+	if fault == "" {
+		expect(p.t, "condition and health", "True Healthy", got)
+		return
+	}
+	expect(p.t, "condition and health", "False Unhealthy", got)
+	expectText(p.t, ready.Message, fault)
+	expectText(p.t, p.kubelet[0].Message, fault)
+	expectText(p.t, p.api.texts(), "Pod p1: DeviceUnhealthy: Device "+deviceName(0)+" of claim default/c1 cannot carry traffic: "+ready.Message)
+}
+
+const addressed = `{"podIfName":"net1","vlan":5,"trust":"on","mtu":1400,"ipv4Addr":"192.0.2.10/24"}`
+
+func TestRecreatedVFReturnsToItsRunningPod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWatchedPod(t, addressed)
+		before := p.machine.Snapshot()
+		must(t, p.machine.SetNumVFs(pf, 0))
+		p.expectHealth("VF 0000:03:10.0 no longer exists")
+		must(t, p.machine.SetNumVFs(pf, vfs))
+		p.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
+		p.machine.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MAC = net.HardwareAddr{2, 9, 9, 9, 9, 9} })
+		p.expectHealth("")
+		expect(t, "node", before, p.machine.Snapshot())
+		expectText(t, p.api.texts(), "Pod p1: DeviceRecovered")
+		wait(time.Minute)
+		expect(t, "announcements of the two hand-overs", 6, p.machine.Count("Announce"))
+	})
+}
+
+func TestDriverReloadBetweenTwoChecksIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWatchedPod(t, addressed)
+		before := p.machine.Snapshot()
+		must(t, p.machine.Unbind(vf0))
+		must(t, p.machine.Bind(vf0, "igbvf"))
+		p.expectHealth("")
+		expect(t, "node", before, p.machine.Snapshot())
+		expectText(t, p.api.texts(), "Pod p1: DeviceRecovered")
+	})
+}
+
+func TestPFThatIsDownIsReportedAndItsVFsAreWithheld(t *testing.T) {
+	for name, parameters := range map[string]string{"link": addressed, "VFIO": vfioParameters} {
+		bubble(t, name, func(t *testing.T) {
+			t.Helper()
+			p := newWatchedPod(t, parameters)
+			p.machine.SetCarrier("ens1f0", false)
+			p.expectHealth("PF ens1f0 has no carrier")
+			p.machine.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.Up = false })
+			p.expectHealth("PF ens1f0 is down")
+			expect(t, "withheld VFs", vfs-1, strings.Count(p.withheld(t), "PF ens1f0 is down"))
+			p.machine.SetCarrier("ens1f0", true)
+			p.machine.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.Up = true })
+			p.expectHealth("")
+			expect(t, "problems", "[]", p.withheld(t))
+		})
+	}
+}
+
+func TestLinkThatCannotReturnIsReportedOnceAndRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWatchedPod(t, addressed)
+		p.machine.Fail("Move", syscall.EIO)
+		must(t, p.machine.Unbind(vf0))
+		must(t, p.machine.Bind(vf0, "igbvf"))
+		p.expectHealth("its interface is missing from the pod")
+		recordAndEvents := func() string {
+			data, err := os.ReadFile(p.dir + "/handovers/s1.jsonl")
+			must(t, err)
+			return string(data) + p.api.texts()
+		}
+		before := recordAndEvents()
+		wait(10 * time.Minute)
+		expect(t, "record and events", before, recordAndEvents())
+		p.machine.Fail("Move", nil)
+		wait(checkInterval)
+		p.expectHealth("")
+	})
+}
+
+func TestStoppingSandboxDoesNotGetItsLinkBack(t *testing.T) {
+	w := newTestNode(t, newMachine(t))
+	c, ns := w.claimVFs(2, `{}`), w.machine.AddNamespace("/run/netns/s1")
+	w.mustPrepare(t, c)
+	must(t, w.attach(t, ns))
+	w.machine.Fail("Move ens1f0v0", syscall.EIO)
+	expectText(t, w.handover.Detach(t.Context(), "s1"), "input/output error")
+	before := w.machine.Snapshot()
+	must(t, w.checkDevices(t.Context()))
+	expect(t, "node", before, w.machine.Snapshot())
+}
+
+func TestKillAtEveryStepOfAVFsReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for n, killed := 0, true; killed; n++ {
+			w := newTestNode(t, newMachine(t))
+			ns := w.machine.AddNamespace("/run/netns/s1")
+			idle, c := w.machine.Snapshot(), w.claim(deviceName(0), addressed)
+			w.mustPrepare(t, c)
+			must(t, w.attach(t, ns))
+			running := w.machine.Snapshot()
+			must(t, w.machine.SetNumVFs(pf, 0))
+			must(t, w.machine.SetNumVFs(pf, vfs))
+			killed = w.killAt(t, n, func() { _ = w.checkDevices(t.Context()) })
+			must(t, w.checkDevices(t.Context()))
+			expect(t, fmt.Sprint("node after a kill at step ", n), running, w.machine.Snapshot())
+			must(t, w.unprepare(t, c))
+			expect(t, "released node", idle, w.machine.Snapshot())
+		}
+	})
+}
+
+func TestAnnouncementSurvivesAKillBeforeCarrier(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestNode(t, newMachine(t))
+		w.machine.Fail("Announce", kernel.ErrNotForwarding)
+		w.mustPrepare(t, w.claim(deviceName(0), addressed))
+		must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
+		must(t, w.handover.Close())
+		w.machine.Fail("Announce", nil)
+		before := w.machine.Count("Announce")
+		w.start(t)
+		synctest.Wait()
+		expect(t, "announcements after the restart", 1, w.machine.Count("Announce")-before)
+	})
+}

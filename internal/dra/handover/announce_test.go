@@ -1,0 +1,63 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package handover_test
+
+import (
+	"fmt"
+	"net/netip"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+// onPeer runs ip(8) in the namespace of the links' other ends.
+func (r *real) onPeer(t *testing.T, commands ...string) string {
+	t.Helper()
+	cmd := exec.Command("nsenter", "--net="+r.peers.Path(), "ip", "-batch", "-")
+	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("ip %q: %v: %s", commands, err, out)
+	}
+	return string(out)
+}
+
+// The link gets carrier only after the hand-over, as a NIC's does. A bridge keeps the neighbour's cache meanwhile.
+func TestReusedAddressesAreAnnouncedOnceTheLinkHasCarrier(t *testing.T) {
+	r := newReal(t, 1)
+	row := r.rows[0]
+	row.Config.IPv4Addr, row.Addrs = "192.0.2.10/24", []netip.Prefix{netip.MustParsePrefix("2001:db8::10/64")}
+	r.store.Put(row)
+	r.onPeer(t, "link add lan type bridge", "link add keep type veth peer keep2", "link set keep master lan up", "link set keep2 up",
+		"link set lan address 02:00:00:00:00:02 up", "link set peer1 master lan", "address add 192.0.2.1/24 dev lan", "address add 2001:db8::1/64 dev lan nodad",
+		"neighbour add 192.0.2.10 dev lan nud stale lladdr 02:00:00:00:00:99", "neighbour add 2001:db8::10 dev lan nud stale lladdr 02:00:00:00:00:99")
+	given, err := r.h.Attach(t.Context(), sandboxAt("s1", kerneltest.RemovableNetns(t)))
+	check(t, err)
+	r.onPeer(t, "link set peer1 up")
+	eventually.NoError(t, "the neighbour to learn the new MAC", func() error {
+		if got := r.onPeer(t, "neighbour show 192.0.2.10", "neighbour show 2001:db8::10"); strings.Count(got, given[0].MAC) != 2 {
+			return fmt.Errorf("want %s twice in:\n%s", given[0].MAC, got)
+		}
+		return nil
+	})
+}
+
+func TestProbeRefusesAnotherHostsAddress(t *testing.T) {
+	r := newReal(t, 1)
+	r.onPeer(t, "link set peer1 address 02:00:00:00:00:02 up", "address add 192.0.2.1/24 dev peer1")
+	path := kerneltest.RemovableNetns(t)
+	for _, c := range []struct{ address, want string }{
+		{"192.0.2.1/24", "address 192.0.2.1 is in use by the host with MAC 02:00:00:00:00:02"}, {"192.0.2.2/24", "<nil>"},
+	} {
+		row := r.rows[0]
+		row.Probe, row.Addrs = true, []netip.Prefix{netip.MustParsePrefix(c.address)}
+		r.store.Put(row)
+		if _, err := r.h.Attach(t.Context(), sandboxAt("s1", path)); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: got %v, want %q", c.address, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,52 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sriov
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+var _ device.Monitor = (*Manager)(nil)
+
+// Health implements device.Monitor.
+func (m *Manager) Health(row device.Allocation) error {
+	d, err := asVF(row.PreparedDevice)
+	if err != nil {
+		return err
+	}
+	f, err := m.function(d.Addr)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("VF %s no longer exists; check its PF's driver and VF count", d.Addr)
+	case err != nil:
+		return err
+	case f.Driver == "":
+		return fmt.Errorf("VF %s has no driver; bind it to %s", d.Addr, d.Driver)
+	}
+	pf, err := m.conf.Kernel.Function(f.PF)
+	if err != nil || len(pf.Netdevs) == 0 {
+		return err
+	}
+	link, err := m.conf.Kernel.Link(kernel.Namespace{}, pf.Netdevs[0])
+	if err != nil || link.Up && row.Config.LinkState == "enable" { // its VFs still reach each other
+		return nil //nolint:nilerr // the PF was just renamed
+	}
+	return checkPF(link)
+}
+
+// checkPF fails if a PF's VFs cannot reach the network. link is zero if the host cannot see the PF's.
+func checkPF(link kernel.Link) error {
+	switch {
+	case link.Name == "" || link.Running:
+		return nil
+	case !link.Up:
+		return fmt.Errorf("PF %s is down; run: ip link set %[1]s up", link.Name)
+	}
+	return fmt.Errorf("PF %s has no carrier; check its cable and switch port", link.Name)
+}
