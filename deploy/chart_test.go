@@ -123,7 +123,7 @@ func TestChartAgentConfig(t *testing.T) {
 		"stateDir", "socketDir", "networkDriver.nriSocket", "networkDriver.cdiDir", "vmi.podCacheDir", "vmi.procDir", // fixed mounts
 		"cni.confDir", "cni.binDir", "cni.kubeletDir", "networkDriver.kubeletDir", "networkDriver.sysfs", // directories
 		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir", "cni.startupTaint",
-		"ipam.enabled", "ipam.order", "ipam.takeOverWhereabouts",
+		"ipam.enabled", "ipam.order", "ipam.probe", "ipam.takeOverWhereabouts",
 	}
 	page := string(read(t, chart+"/README.md"))
 	for _, name := range own {

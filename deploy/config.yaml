@@ -55,6 +55,7 @@ data:
     #ipam:
     #  enabled: false
     #  order: random
+    #  probe: false
     #  takeOverWhereabouts: false
     # Requires the component deploy/vmi; see docs/guides/kubevirt.md.
     #vmi:

@@ -4,7 +4,6 @@
 package ipam
 
 import (
-	"net"
 	"net/netip"
 	"strings"
 )
@@ -24,6 +23,9 @@ func (c Conflict) Error() string { return "address " + c.Address.String() + used
 // delegates reliably pass on from their IPAM plugin.
 func FindConflict(message string, addr netip.Addr) (Conflict, bool) {
 	_, rest, _ := strings.Cut(message, Conflict{Address: addr}.Error())
-	mac, err := net.ParseMAC(rest[:min(len(rest), len("00:00:00:00:00:00"))])
-	return Conflict{addr, mac.String()}, err == nil
+	const length = len("00:00:00:00:00:00")
+	if len(rest) < length || strings.Trim(rest[:length], "0123456789abcdef:") != "" {
+		return Conflict{}, false
+	}
+	return Conflict{addr, rest[:length]}, true
 }

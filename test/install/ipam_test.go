@@ -17,8 +17,8 @@ const (
 )
 
 func TestIPAMValues(t *testing.T) {
-	all := rendered(t, defaultCluster, set{"ipam.enabled": true, "ipam.order": "lowest", "ipam.takeOverWhereabouts": true})
-	if s := takeSettings(t, all); s["WEFT_IPAM"] != "true" || s["WEFT_IPAM_ORDER"] != "lowest" || s["WEFT_IPAM_TAKE_OVER_WHEREABOUTS"] != "true" {
+	all := rendered(t, defaultCluster, set{"ipam.enabled": true, "ipam.order": "lowest", "ipam.probe": true, "ipam.takeOverWhereabouts": true})
+	if s := takeSettings(t, all); s["WEFT_IPAM"] != "true" || s["WEFT_IPAM_ORDER"] != "lowest" || s["WEFT_IPAM_PROBE"] != "true" || s["WEFT_IPAM_TAKE_OVER_WHEREABOUTS"] != "true" {
 		t.Errorf("settings: %v", s)
 	}
 	if config := agentConfig(t, all); config["ipam"] != nil {

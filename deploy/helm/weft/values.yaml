@@ -36,6 +36,8 @@ ipam:
   enabled: false
   # For weft-ipam networks that set no order: random or lowest.
   order: random
+  # For networks that do not set probe: ask the segment whether another host uses an address.
+  probe: false
   # Also serves ipam.type whereabouts, after "weft ipam import".
   takeOverWhereabouts: false
   # Installs the IPAMClaim CRD unless it exists. "helm template" cannot check that; set this to false.

@@ -4,7 +4,7 @@
 // Package addresses gives the agent one address allocator for CNI attachments and DRA claims.
 //
 // It tells the allocator which subsystem's records to read for a lease, and adds what both share: the
-// default order, the whereabouts takeover, events and metrics.
+// defaults of order and probe, the whereabouts takeover, events and metrics.
 package addresses
 
 import (
@@ -57,6 +57,7 @@ type Options struct {
 type Manager struct {
 	*lease.Allocator
 	order   ipam.Order
+	probe   bool
 	records leases.Records
 	cluster *informers.Cluster
 	gate    *takeover.Gate // nil without ipam.takeOverWhereabouts
@@ -67,7 +68,7 @@ type Manager struct {
 func New(o Options, log *slog.Logger) (*Manager, error) {
 	store := lease.NewAPI(o.Cluster.API().JSON())
 	m := &Manager{
-		order: ipam.Order(o.Config.IPAM.Order), cluster: o.Cluster,
+		order: ipam.Order(o.Config.IPAM.Order), probe: o.Config.IPAM.Probe, cluster: o.Cluster,
 		records: leases.Records{StateDir: o.Config.StateDir, Boot: journal.BootID(), SocketDir: o.Config.SocketDir},
 	}
 	m.Allocator = lease.New(lease.Config{
@@ -163,6 +164,9 @@ func (m *Manager) Allocate(ctx context.Context, owner lease.Owner, requests []ip
 	results, err = m.Allocator.Allocate(ctx, owner, requests)
 	if errors.Is(err, lease.ErrFull) {
 		m.warn(owner.Pod, ReasonFull, err)
+	}
+	for i := range results {
+		results[i].Probe = *cmp.Or(requests[i].Probe, &m.probe)
 	}
 	return results, err
 }

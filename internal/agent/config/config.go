@@ -73,6 +73,7 @@ type IPAM struct {
 	Enabled             bool
 	Order               string // random or lowest
 	TakeOverWhereabouts bool
+	Probe               bool
 }
 
 // VMI configures interface reporting for KubeVirt VMIs.

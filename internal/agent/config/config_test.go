@@ -298,10 +298,10 @@ func TestEnvironment(t *testing.T) {
 }
 
 func TestIPAM(t *testing.T) {
-	env := map[string]string{"WEFT_IPAM": "true", "WEFT_IPAM_ORDER": "lowest", "WEFT_IPAM_TAKE_OVER_WHEREABOUTS": "true"}
+	env := map[string]string{"WEFT_IPAM": "true", "WEFT_IPAM_ORDER": "lowest", "WEFT_IPAM_PROBE": "true", "WEFT_IPAM_TAKE_OVER_WHEREABOUTS": "true"}
 	o := node("n1")
 	o.Getenv = func(name string) string { return env[name] }
-	if got, err := Parse("a.yaml", nil, o); err != nil || got.IPAM != (IPAM{true, "lowest", true}) {
+	if got, err := Parse("a.yaml", nil, o); err != nil || got.IPAM != (IPAM{true, "lowest", true, true}) {
 		t.Errorf("got %+v, %v", got.IPAM, err)
 	}
 	for text, want := range map[string]string{

@@ -16,6 +16,7 @@ func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
 
 		"ipam.enabled":             "WEFT_IPAM",
 		"ipam.order":               "WEFT_IPAM_ORDER",
+		"ipam.probe":               "WEFT_IPAM_PROBE",
 		"ipam.takeOverWhereabouts": "WEFT_IPAM_TAKE_OVER_WHEREABOUTS",
 	}
 	for _, f := range fields() {

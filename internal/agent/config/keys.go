@@ -107,6 +107,7 @@ func ipamFields() []field {
 	return []field{
 		{Key{"ipam.enabled", "false", "lease addresses for networks with ipam.type weft-ipam. `WEFT_IPAM` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.Enabled }), nil},
 		{Key{"ipam.order", "random", "which free address is picked if a weft-ipam network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, text(order), oneOf(order, "random", "lowest")},
+		{Key{"ipam.probe", "false", "ask the segment whether another host uses an address, if its network does not set probe. `WEFT_IPAM_PROBE` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.Probe }), nil},
 		{Key{"ipam.takeOverWhereabouts", "false", "also serve networks with ipam.type whereabouts, once `weft ipam import` has finished. `WEFT_IPAM_TAKE_OVER_WHEREABOUTS` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.TakeOverWhereabouts }), checkTakeOver},
 	}
 }

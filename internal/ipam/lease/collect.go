@@ -74,6 +74,9 @@ func (c *Collector) suspects(ctx context.Context, leases []*Lease, cached Cluste
 }
 
 func (c *Collector) collect(ctx context.Context, l *Lease, cached Cluster, suspects map[string]bool) error {
+	if foreign(l, c.sched.now()) {
+		return nil
+	}
 	var alive []Holder
 	for _, h := range l.Spec.Holders {
 		if suspects[h.Node] {

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -44,6 +46,40 @@ func (p *prober) decline(mac string, edit ...func(*ipam.Request)) (netip.Addr, e
 	}
 	addr := got[0].Addresses[0].Address.Addr()
 	return addr, a.Decline(p.t.Context(), &r, []ipam.Conflict{{Address: addr, MAC: mac}})
+}
+
+func (p *prober) sweep() []*Lease {
+	p.t.Helper()
+	all, _ := p.store.List(p.t.Context(), "")
+	c := &Collector{store: p.store, sched: goroutines{}, reclaimed: func(*Lease, Cause) {}}
+	if err := c.Sweep(p.t.Context(), all, p.store); err != nil {
+		p.t.Fatal(err)
+	}
+	all, _ = p.store.List(p.t.Context(), "")
+	return all
+}
+
+func TestForeignLeaseExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &prober{t: t, store: NewMemory(), subnet: "10.0.0.0/24"}
+		for _, want := range []string{"10.0.0.1", "10.0.0.2"} {
+			if addr, err := p.decline("02:00:00:00:00:01"); addr.String() != want || err != nil {
+				t.Fatalf("got %s, %v; want %s", addr, err, want)
+			}
+		}
+		<-time.After(foreignTime - time.Second)
+		kept := p.sweep()
+		if len(kept) != 2 || len(kept[0].Spec.Holders) > 0 {
+			t.Fatalf("got %+v, want two leases without holders", kept)
+		}
+		if why, _ := Reason(t.Context(), p.store, kept[0]); !strings.Contains(why, "02:00:00:00:00:01") {
+			t.Errorf("got the reason %q, want the MAC", why)
+		}
+		<-time.After(time.Second)
+		if left := p.sweep(); len(left) > 0 {
+			t.Errorf("%d leases outlived their expiry", len(left))
+		}
+	})
 }
 
 func TestForeignLeasesAreBounded(t *testing.T) {

@@ -8,11 +8,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // Reason explains why a lease is still held and what releases it. It returns "" if all holders are
 // running pods. It needs only the API server.
 func Reason(ctx context.Context, c Cluster, l *Lease) (string, error) {
+	if foreign(l, time.Now()) {
+		return foreignReason(l), nil
+	}
 	if len(l.Spec.Holders) == 0 {
 		switch ok, err := claimed(ctx, c, l); {
 		case err != nil:

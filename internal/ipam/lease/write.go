@@ -139,6 +139,8 @@ func inUse(s *slot, l *Lease, holders []Holder) error {
 		user = describe("pod", holders[0].Pod) + " on node " + holders[0].Node
 	} else if l.Spec.Claim != nil {
 		user = describe(claimKind, *l.Spec.Claim)
+	} else if mac := l.Annotations[foreignMAC]; mac != "" {
+		user = "the host with MAC " + mac
 	}
 	return fmt.Errorf(`%w: %s is leased to %s (AddressLease %s); "weft get addresses -A" shows why`, ErrInUse, l.Spec.Address, user, l.Name)
 }

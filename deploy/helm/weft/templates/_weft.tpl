@@ -183,6 +183,9 @@ rejects them in agent.yaml, which it reads if its image is pinned or it restarts
 {{- with and (.Values.ipam).enabled (.Values.ipam).order }}
 - {name: WEFT_IPAM_ORDER, value: {{ . }}}
 {{- end }}
+{{- if and (.Values.ipam).enabled (.Values.ipam).probe }}
+- {name: WEFT_IPAM_PROBE, value: "true"}
+{{- end }}
 {{- if (.Values.ipam).takeOverWhereabouts }}
 - {name: WEFT_IPAM_TAKE_OVER_WHEREABOUTS, value: "true"}
 {{- end }}
