@@ -74,24 +74,10 @@ func overlaps(spans []span) (pairs [][2]span) {
 			pairs = append(pairs, [2]span{*a, *b})
 		}
 	}
-	// Of the spans so far, best ends last, and second ends last among those of other classes.
-	var best, second *span
+	var earlier reach
 	for i := range spans {
-		s := &spans[i]
-		if best != nil && best.class == s.class {
-			pair(second, s)
-		} else {
-			pair(best, s)
-		}
-		switch {
-		case best == nil || best.Last.Less(s.Last):
-			if best != nil && best.class != s.class {
-				second = best
-			}
-			best = s
-		case best.class != s.class && (second == nil || second.Last.Less(s.Last)):
-			second = s
-		}
+		pair(earlier.without(spans[i].class), &spans[i])
+		earlier.add(&spans[i])
 	}
 	var next *span // the first later span of another class
 	for i := len(spans) - 2; i >= 0; i-- {
@@ -101,6 +87,29 @@ func overlaps(spans []span) (pairs [][2]span) {
 		pair(&spans[i], next)
 	}
 	return pairs
+}
+
+// reach tracks which of some spans end last.
+type reach struct {
+	best   *span
+	second *span // the best of the other classes
+}
+
+// without returns the span that ends last among those of other classes, or nil.
+func (r *reach) without(class string) *span {
+	if r.best != nil && r.best.class == class {
+		return r.second
+	}
+	return r.best
+}
+
+func (r *reach) add(s *span) {
+	switch {
+	case r.best == nil || r.best.Last.Less(s.Last):
+		r.best, r.second = s, r.without(s.class)
+	case r.best.class != s.class && (r.second == nil || r.second.Last.Less(s.Last)):
+		r.second = s
+	}
 }
 
 // checkUnreserved warns about each network that can allocate an address that another one uses without

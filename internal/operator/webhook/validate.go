@@ -61,19 +61,24 @@ func Validate(req *admissionv1.AdmissionRequest, kinds Kinds) (Verdict, error) {
 			return Verdict{}, nil // being deleted, or unchanged
 		}
 	}
+	return verdict(kinds.check(req, now, before), now.Metadata.Annotations[rule.IgnoreAnnotation]), nil
+}
+
+// check runs the validator for the request's kind.
+func (k Kinds) check(req *admissionv1.AdmissionRequest, now, before object) []rule.Finding {
 	namespace := cmp.Or(req.Namespace, metav1.NamespaceDefault)
-	var found []rule.Finding
 	switch group, kind := req.Kind.Group, req.Kind.Kind; {
 	case group == "k8s.cni.cncf.io" && kind == "NetworkAttachmentDefinition":
-		found = network(namespace, now, before)
-	case group == "" && kind == "Pod" && kinds.Pods:
-		found = pod(namespace, now, before)
-	case group == v2alpha1.Group && !same(now.Spec, before.Spec):
-		found = config(kind, now)
-	case group == "resource.k8s.io" && kinds.Claims && !same(now.Spec, before.Spec):
-		found = claim(kind, req.Namespace, now)
+		return network(namespace, now, before)
+	case group == "" && kind == "Pod" && k.Pods:
+		return pod(namespace, now, before)
+	case same(now.Spec, before.Spec):
+	case group == v2alpha1.Group:
+		return config(kind, now)
+	case group == "resource.k8s.io" && k.Claims:
+		return claim(kind, req.Namespace, now)
 	}
-	return verdict(found, now.Metadata.Annotations[rule.IgnoreAnnotation]), nil
+	return nil
 }
 
 // verdict sorts findings by severity and drops those that the annotation ignore suppresses.
