@@ -34,6 +34,10 @@ rules:
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [get, list, watch]
+  # Keeps Services on the primary network.
+  - apiGroups: [networking.k8s.io]
+    resources: [servicecidrs]
+    verbs: [list, watch]
   # Looks up a starting pod's DRA devices.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]

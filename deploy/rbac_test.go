@@ -43,7 +43,7 @@ func granted(t *testing.T) map[string][]string {
 func TestNoEscalation(t *testing.T) {
 	verbs := []string{"get", "list", "watch", "create", "patch"}
 	writable := map[string][]string{"/pods/status": {"patch"}, "/events": {"create"}}
-	resources := []string{"/pods", "/pods/status", "/events", "k8s.cni.cncf.io/network-attachment-definitions", "resource.k8s.io/resourceclaims", "resource.k8s.io/resourceslices"}
+	resources := []string{"/pods", "/pods/status", "/events", "k8s.cni.cncf.io/network-attachment-definitions", "resource.k8s.io/resourceclaims", "resource.k8s.io/resourceslices", "networking.k8s.io/servicecidrs"}
 	for name, got := range granted(t) {
 		if !slices.Contains(resources, name) {
 			t.Errorf("the role names %s: secrets, tokens, nodes and all that is not listed here stay closed", name)
@@ -161,6 +161,7 @@ func parsePermissions(sentence string) map[string][]string {
 	verbs := []string{"get", "list", "watch", "create", "update", "patch", "delete"}
 	groups := map[string]string{
 		"network-attachment-definitions": "k8s.cni.cncf.io",
+		"servicecidrs":                   "networking.k8s.io",
 		"resourceclaims":                 "resource.k8s.io", "resourceslices": "resource.k8s.io",
 	}
 	all := map[string][]string{}

@@ -222,6 +222,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if a.cfg.CNI.OrphanCleanup || a.cfg.CNI.HotPlug {
 			g.goFront(task{"orphans", a.applier.RunCleanup})
 		}
+		g.goBack(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
 		g.goFront(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
 		g.goFront(a.planner)
 		g.goFront(a.publisher)

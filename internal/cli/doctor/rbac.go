@@ -22,6 +22,7 @@ func agentPermissions() []rest.Access {
 	add("", "pods", "status", "patch")
 	add("", "events", "", "create")
 	add("k8s.cni.cncf.io", "network-attachment-definitions", "", "get", "list", "watch")
+	add("networking.k8s.io", "servicecidrs", "", "list", "watch")
 	add("resource.k8s.io", "resourceclaims", "", "get")
 	add("resource.k8s.io", "resourceslices", "", "list")
 	return all

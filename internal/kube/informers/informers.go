@@ -1,11 +1,11 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package informers caches the node's pods and all NetworkAttachmentDefinitions (NADs) for the agent.
-// It also provides uncached reads and the annotation patch.
+// Package informers caches the node's pods, all NetworkAttachmentDefinitions (NADs) and the ServiceCIDRs
+// for the agent. It also provides uncached reads and the annotation patch.
 //
 // RBAC: get, list and watch on pods and on network-attachment-definitions, patch on pods/status,
-// create on events, get on resourceclaims and list on resourceslices.
+// create on events, list and watch on servicecidrs, get on resourceclaims and list on resourceslices.
 //
 // Cached objects are immutable and trimmed to the fields in use. NADs beyond MaxKept or MaxAllKept
 // keep only their size and a summary. Besides the watch, the response to a request updates the cache
@@ -17,11 +17,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"reflect"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 	clientrest "k8s.io/client-go/rest"
@@ -48,12 +50,13 @@ func (r Ref) String() string { return "pod " + r.Namespace + "/" + r.Name }
 // Cluster is an agent's view of the cluster. It is safe for concurrent use. The caches are empty until
 // Run is called.
 type Cluster struct {
-	log    *slog.Logger
-	api    *client.Client
-	pods   *watch.Cache[*corev1.Pod, Pod]
-	nads   *watch.Cache[*nadObject, NAD]
-	events *events.Recorder
-	synced chan struct{}
+	log      *slog.Logger
+	api      *client.Client
+	pods     *watch.Cache[*corev1.Pod, Pod]
+	nads     *watch.Cache[*nadObject, NAD]
+	services *watch.Cache[*networkingv1.ServiceCIDR, []netip.Prefix]
+	events   *events.Recorder
+	synced   chan struct{}
 
 	onPod       []func(Ref)
 	onNAD       []func(namespace, name string, nad *NAD)
@@ -82,6 +85,7 @@ func New(cfg Config, log *slog.Logger) (*Cluster, error) {
 	nads := trimmer{cfg.Outline}.config()
 	nads.Changed = c.nadChanged
 	c.nads = watch.New(c.api, nads, log)
+	c.services = watch.New(c.api, serviceCIDRConfig(), log)
 	c.events = events.NewRecorder(cfg.NodeName, func(ctx context.Context, e *corev1.Event) error { return events.Create(ctx, c.api.JSON(), e) }, log)
 	return c, nil
 }
@@ -116,7 +120,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return nil
 }
 
-// Synced is closed once both caches hold a full list. They stay usable during an API outage;
+// Synced is closed once the pod and NAD caches hold a full list. They stay usable during an API outage;
 // LastContact shows their age.
 func (c *Cluster) Synced() <-chan struct{} { return c.synced }
 
