@@ -35,11 +35,20 @@ func (a *Agent) statusOptions(log *slog.Logger) podstatus.Options {
 	o := podstatus.Options{
 		StatusTimeout: a.cfg.CNI.StatusTimeout,
 		Checkpoint:    podstatus.FileCheckpoint(a.cfg.SocketDir, a.cfg.StateDir, log, a.observer.Synced(), a.cluster.Synced()),
+		Claims:        a,
 	}
 	if raw, ok := a.cfg.CNI.Conf["deviceInfoDir"]; ok {
 		_ = json.Unmarshal(raw, &o.DeviceInfoDir) // validated by package config
 	}
 	return o
+}
+
+// DeviceInfo implements podstatus.Claims.
+func (a *Agent) DeviceInfo(podUID, deviceID string) (json.RawMessage, error) {
+	if a.driver == nil {
+		return nil, nil
+	}
+	return a.driver.DeviceInfo(podUID, deviceID)
 }
 
 func (a *Agent) conflistOptions() conflist.Options {

@@ -263,3 +263,17 @@ func (d *Driver) PodDevices(podUID string) (byResource map[string][]string, name
 	}
 	return byResource, name
 }
+
+// DeviceInfo returns the NPWG device-info of a PCI device that is prepared for a pod, or nil. KubeVirt
+// finds a VF's address only there.
+func (d *Driver) DeviceInfo(podUID, deviceID string) (json.RawMessage, error) {
+	if d.recoveryPending() {
+		return nil, errNotRecovered // or a restart would remove it from network-status for a while
+	}
+	for _, row := range d.store.OfPod(types.UID(podUID)) {
+		if id := row.PreparedDevice.Attributes()[devices.DeviceIDAttribute].StringValue; id != nil && *id == deviceID {
+			return fmt.Appendf(nil, `{"type":"pci","version":"1.1.0","pci":{"pci-address":%q}}`, deviceID), nil
+		}
+	}
+	return nil, nil
+}

@@ -22,6 +22,7 @@ package podstatus
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -101,6 +102,13 @@ type Options struct {
 	// see it at the same path as the host.
 	DeviceInfoDir string
 	Checkpoint    *Checkpoint // optional
+	Claims        Claims      // optional
+}
+
+// Claims describes the devices of the agent's own DRA driver, for which no device plugin writes a file.
+type Claims interface {
+	// DeviceInfo returns nil for a device that is not prepared for the pod.
+	DeviceInfo(podUID, deviceID string) (json.RawMessage, error)
 }
 
 // Reconciler maintains network-status.
@@ -337,6 +345,9 @@ func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report
 			continue
 		}
 		info, err := devices.ReadInfo(conf, a.Attachment)
+		if err == nil && info == nil && a.ResourceName != "" && r.opts.Claims != nil {
+			info, err = r.opts.Claims.DeviceInfo(s.PodUID, a.DeviceID)
+		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 		}
