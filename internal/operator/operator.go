@@ -30,6 +30,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/health"
+	kuberest "github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/addresses"
 	"github.com/weftnet/weft/internal/operator/controller"
 	"github.com/weftnet/weft/internal/operator/endpoints"
@@ -154,6 +155,7 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 		parts = append(parts, c)
 		o.ready = append(o.ready, c.SyncError)
 	}
+	var ipamAPI *kuberest.Client
 	if o.cfg.IPAM {
 		c, err := addresses.New(addresses.Config{
 			Conn: o.conn, Elected: m.Elected(), Interval: o.cfg.PollInterval, NodeGrace: o.cfg.DeletedNodeDelay,
@@ -162,7 +164,7 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, c)
+		parts, ipamAPI = append(parts, c), c.API()
 		o.ready = append(o.ready, c.SyncError)
 	}
 	if o.cfg.Services {
@@ -186,7 +188,7 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, k, webhook.Server(host, n, webhook.Kinds{Pods: w.Pods, Claims: o.cfg.NetworkDriver}, k, o.metrics, log))
+		parts = append(parts, k, webhook.Server(host, n, webhook.Kinds{Pods: w.Pods, Claims: o.cfg.NetworkDriver}, ipamAPI, k, o.metrics, log))
 		o.ready = append(o.ready, k.SyncError)
 	}
 	return parts, nil

@@ -33,6 +33,7 @@ const (
 	OverlappingRanges          ID = "overlapping-ranges"
 	SharedAddressSpace         ID = "shared-address-space"
 	UnreservedAddress          ID = "unreserved-address"
+	UnsafeIPAMEdit             ID = "unsafe-ipam-edit"
 	NonPersistentIPs           ID = "non-persistent-ips"
 	HostNetwork                ID = "host-network"
 	UndeclaredCapability       ID = "undeclared-capability"
@@ -156,6 +157,10 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			UnreservedAddress, Warning, "A `weft-ipam` range includes the gateway or a static address of another network on the same interface.",
 			"add the address to exclude",
+		},
+		{
+			UnsafeIPAMEdit, Warning, "An edit of `ipam.type`, or a new gateway or static address, can duplicate the address of a running pod. Only the webhook checks this, with `ipam.enabled`.",
+			"restart the pods that the warning names",
 		},
 		{
 			NonPersistentIPs, Warning, "`allowPersistentIPs` is set in a way that KubeVirt's ipam-extensions cannot use.",

@@ -129,6 +129,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"empty-device-pool": {fmt.Sprintf(nodeConfig, "pools: [{name: a}]")},
 
 		"missing-plugin": nil, "missing-ipam-plugin": nil, // see TestExplainMissingIPAM
+		"unsafe-ipam-edit": nil, // see the webhook's TestUnsafeEditNamesRunningPods
 	}
 	if len(tests) > len(rule.All()) {
 		t.Errorf("the table has %d rules, want at least %d; a rule must never be removed", len(rule.All()), len(tests))

@@ -89,6 +89,9 @@ func trim(object any) (any, error) {
 	return object, nil
 }
 
+// API returns the controller's client, whose account may list pods.
+func (c *Controller) API() *rest.Client { return c.store.Client() }
+
 // NeedLeaderElection returns false, because standbys watch the cluster too.
 func (c *Controller) NeedLeaderElection() bool { return false }
 

@@ -15,24 +15,27 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/weftnet/weft/internal/errtext"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/metrics"
 )
 
 // Path is the webhook's URL path.
 const Path = "/validate"
 
-// Server returns the webhook server, which runs on every replica.
-func Server(host string, port int, kinds Kinds, k *Rotator, m *metrics.Metrics, log *slog.Logger) ctrlwebhook.Server {
+// Server returns the webhook server, which runs on every replica. With api, it also names the pods
+// whose addresses an edit of a NAD puts at risk.
+func Server(host string, port int, kinds Kinds, api *rest.Client, k *Rotator, m *metrics.Metrics, log *slog.Logger) ctrlwebhook.Server {
 	s := ctrlwebhook.NewServer(ctrlwebhook.Options{Host: host, Port: port, TLSOpts: []func(*tls.Config){func(c *tls.Config) {
 		c.MinVersion, c.GetCertificate = tls.VersionTLS12, k.certificate
 	}}})
-	s.Register(Path, &ctrlwebhook.Admission{Handler: handler{kinds, m, log}})
+	s.Register(Path, &ctrlwebhook.Admission{Handler: handler{kinds, api, m, log}})
 	return s
 }
 
 // handler implements admission.Handler.
 type handler struct {
 	kinds Kinds
+	api   *rest.Client // nil without IPAM
 	m     *metrics.Metrics
 	log   *slog.Logger
 }
@@ -61,6 +64,9 @@ func (h handler) Handle(ctx context.Context, req admission.Request) admission.Re
 		return r
 	}
 	h.m.Reviewed(kind, "allowed")
+	if h.api != nil {
+		v.Warnings = append(editWarnings(ctx, h.api, &req.AdmissionRequest), v.Warnings...)
+	}
 	r := admission.Allowed("")
 	r.Warnings = v.Warnings[:min(len(v.Warnings), maxWarnings)]
 	return r
