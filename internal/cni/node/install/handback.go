@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/node/conflist"
@@ -30,6 +31,7 @@ func (u *uninstall) withdrawConfs() error {
 	if err := u.hideConfs(); err != nil {
 		return err
 	}
+	plugins := own.Appended()
 	// The copies come last, because their installers would copy Weft's file again.
 	for path, copied := range u.copies() {
 		if own.Primary == nil {
@@ -38,9 +40,11 @@ func (u *uninstall) withdrawConfs() error {
 		if err := rewrite(path, path, own.AppendTo(copied.AppendTo(own.Primary))); err != nil {
 			return errors.Join(fmt.Errorf("remove weft-cni from %s: %w", path, err), u.restoreConfs())
 		}
-		u.logf("replaced weft-cni with the primary network in %s, which keeps running %s", path, strings.Join(copied.Appended(), ", "))
+		u.logf("replaced weft-cni with the primary network in %s", path)
+		plugins = append(plugins, copied.Appended()...)
 	}
-	for _, kind := range own.Appended() {
+	slices.Sort(plugins)
+	for _, kind := range slices.Compact(plugins) {
 		u.logf("restart the pod that installs %s on this node, because it may wait for %s to return", kind, u.ConfName)
 	}
 	return nil

@@ -98,8 +98,10 @@ func TestRemovalKeepsAppendedPlugins(t *testing.T) {
 				h.appendPlugin(conflist.AliasFile, "stale")
 				remove(h)
 				h.wantChains(c.want...)
-				if !strings.Contains(h.out.String(), "restart the pod that installs istio-cni") {
-					t.Errorf("the log does not say to restart the installer:\n%s", &h.out)
+				for _, kind := range strings.Fields(c.want[0])[2:] {
+					if !strings.Contains(h.out.String(), "restart the pod that installs "+kind) {
+						t.Errorf("the log does not say to restart the installer of %s:\n%s", kind, &h.out)
+					}
 				}
 			})
 		}
