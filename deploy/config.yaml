@@ -35,6 +35,7 @@ data:
     #  confName: 00-weft.conflist
     #  primaryConf: ""
     #  binDir: /opt/cni/bin
+    #  checkPlugins: true
     #  statusTimeout: 10s
     #  kubeletDir: /var/lib/kubelet
     #  criSocket: ""

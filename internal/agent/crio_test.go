@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"
@@ -28,6 +29,7 @@ func newCRIORig(t *testing.T, binary string) *crioRig {
 	r := &crioRig{rig: newRig(t), binary: binary}
 	r.netns = kerneltest.RemovableNetns(t)
 	r.installPlugin()
+	r.set("checkPlugins", true)
 	for _, name := range []string{"ptp", "host-local"} {
 		if err := os.Symlink(filepath.Join(binaries.Plugins(t), name), filepath.Join(r.binDir(), name)); err != nil {
 			t.Fatal(err)
@@ -221,4 +223,23 @@ func (r *crioRig) singleDel() {
 	}
 	r.wantLinks()
 	r.wantClean()
+}
+
+// CRI-O skips a file whose plugin is missing, so the node works without Weft.
+func TestLeftoverFileIsNotPublished(t *testing.T) {
+	r := newRig(t)
+	r.installPlugin()
+	delete(r.config["cni"].(map[string]any), "checkPlugins")
+	r.write(filepath.Join(r.confDir(), "05-cilium.conflist"), `{"cniVersion":"0.3.1","name":"cilium","plugins":[{"type":"cilium-cni"}]}`)
+	r.start()
+	r.await("the agent names the plugin", func() bool {
+		_, text := r.get("/readyz")
+		return strings.Contains(text, "plugin cilium-cni of "+r.confDir()+"/05-cilium.conflist is missing")
+	})
+	if text := r.read(r.published()) + r.read(filepath.Join(r.confDir(), conflist.AliasFile)); text != "" {
+		t.Errorf("published %s, want nothing", text)
+	}
+	r.stop()
+	r.set("checkPlugins", false)
+	r.startReady()
 }

@@ -83,6 +83,7 @@ func newRig(t *testing.T) *rig {
 		"cni": map[string]any{
 			"confDir": r.confDir(), "binDir": binaries.Delegate(t, "pa", "pb", "pc"), "kubeletDir": filepath.Join(dir, "kubelet"),
 			"cniDir": filepath.Join(dir, "multus"), "deviceInfoDir": filepath.Join(dir, "devinfo"),
+			"checkPlugins": false, // most tests run weft-cni from the build directory
 		},
 	}
 	r.server.Apply(r.nad("neta", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0")))

@@ -47,6 +47,7 @@ type CNI struct {
 	ConfName        string // file name of the published conflist
 	PrimaryConf     string // empty to detect it
 	BinDir          string
+	CheckPlugins    bool
 	StatusTimeout   time.Duration
 	KubeletDir      string
 	CRISocket       string
@@ -109,7 +110,7 @@ func Defaults() Config {
 		Log: Log{Level: slog.LevelInfo, Format: "json"},
 		CNI: CNI{
 			Enabled: true, ConfDir: "/etc/cni/net.d", ConfName: "00-weft.conflist", BinDir: "/opt/cni/bin",
-			HotPlug: true, OrphanCleanup: true,
+			CheckPlugins: true, HotPlug: true, OrphanCleanup: true,
 			StatusTimeout: 10 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", CDIDir: "/var/run/cdi", Sysfs: "/sys"},

@@ -87,6 +87,7 @@ cni:
   confName: 01-w.conflist
   primaryConf: /c/10-p.conflist
   binDir: /b
+  checkPlugins: false
   statusTimeout: 500ms
   kubeletDir: /k
   devicePluginDir: /dp

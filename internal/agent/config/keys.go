@@ -77,6 +77,7 @@ func cniFields() []field {
 		{Key{"cni.confName", "00-weft.conflist", "file name of the published configuration; it must sort first in cni.confDir"}, text(func(c *Config) *string { return &c.CNI.ConfName }), checkConfName},
 		{Key{"cni.primaryConf", "(found by content)", "path of the primary network's CNI configuration"}, text(primary), absolute(primary, true)},
 		{Key{"cni.binDir", "/opt/cni/bin", "directory of the CNI plugins on the host"}, text(binDir), absolute(binDir, false)},
+		{Key{"cni.checkPlugins", "true", "stay unready, and do not publish for the first time, until cni.binDir has weft-cni and the primary network's plugins. Set it to false if the runtime has several plugin directories"}, flag(func(c *Config) *bool { return &c.CNI.CheckPlugins }), nil},
 		{Key{"cni.statusTimeout", "10s", "how long an ADD waits for network-status to be written, at most 30s. A pod with secondary networks waits at least 10s, then fails and is retried. Other pods wait at most 2s and then start"}, setDuration(func(c *Config) *time.Duration { return &c.CNI.StatusTimeout }), checkStatusTimeout},
 		{Key{"cni.kubeletDir", "/var/lib/kubelet", "kubelet root directory, for the pod-resources socket"}, text(kubelet), absolute(kubelet, false)},
 		{Key{"cni.devicePluginDir", "(device-plugins in cni.kubeletDir)", "directory with the kubelet's device checkpoint. It stays at /var/lib/kubelet/device-plugins when the kubelet has another root, as on k0s. `WEFT_DEVICE_PLUGIN_DIR` overrides it"}, text(devicePlugins), absolute(devicePlugins, true)},
