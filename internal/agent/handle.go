@@ -29,6 +29,7 @@ func (a *Agent) handle(ctx context.Context, req protocol.Request) protocol.Respo
 		func(ctx context.Context, r protocol.ReportRequest, _ planner.Open) protocol.Response {
 			return a.reconciler.Report(ctx, r)
 		})
+	a.addServiceRanges(ctx, res.Plan)
 	var code uint
 	if res.Error != nil {
 		code = res.Error.Code

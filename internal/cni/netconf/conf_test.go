@@ -7,12 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -31,7 +33,7 @@ func TestDefaults(t *testing.T) {
 		GlobalNamespaces: []string{"default"}, SystemNamespaces: []string{"kube-system"}, MultusNamespace: "kube-system",
 		Log:         netconf.Log{Level: "panic", ToStderr: true, MaxAge: 5, MaxSize: 100, MaxBackups: 5, Compress: true},
 		AgentSocket: "/run/weft/agent.sock", StateDir: "/var/lib/weft", Timeout: 90 * time.Second,
-		KubeletDir: "/var/lib/kubelet", DeviceInfoDir: "/var/run/k8s.cni.cncf.io/devinfo",
+		KubeletDir: "/var/lib/kubelet", DeviceInfoDir: "/var/run/k8s.cni.cncf.io/devinfo", KeepPrimaryRoutes: true,
 		Raw: []byte(text),
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -72,7 +74,7 @@ const everyKey = `{"cniVersion":"1.1.0","cniVersions":["1.0.0","1.1.0"],"name":"
 	"namespaceIsolation":true,"globalNamespaces":"x, y,","systemNamespaces":[],"multusNamespace":"mns","readinessindicatorfile":"/r",
 	"retryDeleteOnError":true,"auxiliaryCNIChainName":"aux","logFile":"/l","logLevel":"DEBUG","logToStderr":false,
 	"logOptions":{"maxAge":1,"maxSize":2,"maxBackups":3,"compress":false},"agentSocket":"/a","manifests":"/m","stateDir":"/s",
-	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"strict":true,"forbiddenRequests":["mac"],"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
+	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"keepPrimaryRoutes":false,"clusterRoutes":["10.244.0.0/16"],"strict":true,"forbiddenRequests":["mac"],"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
 
 func TestEveryKey(t *testing.T) {
 	got, warnings, err := netconf.Parse([]byte(everyKey))
@@ -88,11 +90,12 @@ func TestEveryKey(t *testing.T) {
 		Log:           netconf.Log{File: "/l", Level: "debug", MaxAge: 1, MaxSize: 2, MaxBackups: 3},
 		AgentSocket:   "/a", AgentSocketSet: true, Manifests: "/m", StateDir: "/s", Timeout: 90*time.Second + 500*time.Millisecond,
 		DelegateLimit: 3, ConcurrentPlugins: []string{"macvlan"}, Strict: true, ForbiddenRequests: []tenant.Request{tenant.MAC}, KubeletDir: "/kl", KubeletDirSet: true, DevicePluginDir: "/dp", DeviceInfoDir: "/di", PrimaryConf: "/p",
+		ClusterRoutes:    []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")},
 		PrevResult:       json.RawMessage(`{"cniVersion":"1.1.0"}`),
 		ValidAttachments: []netconf.ValidAttachment{{ContainerID: "c", IfName: "eth0"}},
 		Raw:              []byte(everyKey),
 	}
-	if diff := cmp.Diff(want, got); diff != "" {
+	if diff := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Prefix{})); diff != "" {
 		t.Errorf("configuration (-want +got):\n%s", diff)
 	}
 	if len(warnings) != 1 || warnings[0].Field != "delegates" || warnings[0].Object != "configuration m" {

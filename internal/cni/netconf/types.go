@@ -5,6 +5,7 @@ package netconf
 
 import (
 	"encoding/json"
+	"net/netip"
 	"time"
 
 	"github.com/weftnet/weft/internal/tenant"
@@ -50,6 +51,8 @@ type Conf struct {
 	PrimaryConf       string
 
 	ConcurrentPlugins []string
+	KeepPrimaryRoutes bool
+	ClusterRoutes     []netip.Prefix
 
 	PrevResult       json.RawMessage   // CHECK, DEL
 	ValidAttachments []ValidAttachment // GC: cni.dev/valid-attachments

@@ -122,7 +122,7 @@ func (p *planner) missing() bool {
 const maxWarnings = 64
 
 func (p *planner) plan() *Plan {
-	plan := &Plan{Warnings: p.warnings}
+	plan := &Plan{Warnings: p.warnings, KeepPrimary: p.keepPrimary()}
 	for _, s := range p.slots {
 		s.Quiet = p.in.Pod != nil && p.in.Pod.MigrationTarget
 		plan.Attachments = append(plan.Attachments, s.Attachment)

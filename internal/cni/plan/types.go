@@ -156,6 +156,7 @@ type Plan struct {
 	PodUID       string           `json:"podUID,omitempty"`
 	Attachments  []Attachment     `json:"attachments"`
 	Warnings     []cnierr.Warning `json:"warnings,omitempty"`
+	KeepPrimary  *KeepPrimary     `json:"keepPrimary,omitempty"`
 }
 
 // ConfBytes returns the total size of the configurations, as counted for MaxConfs.

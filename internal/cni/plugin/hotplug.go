@@ -65,7 +65,7 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 	if s, err = h.beginPlug(rec, s, d); err != nil {
 		return apply.Response{}, err
 	}
-	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, s: s, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
+	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, s: s, keep: p.KeepPrimary, answer: apply.Response{Outcome: apply.Done, Changed: d.Changed}}
 	c.detach(ctx, d)
 	c.attach(ctx, d)
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
@@ -126,6 +126,7 @@ func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Dif
 type change struct {
 	*transaction
 	s      *record.Sandbox
+	keep   *plan.KeepPrimary
 	answer apply.Response
 }
 
@@ -206,10 +207,46 @@ func (c *change) undo(ctx context.Context, left, i int) error {
 			return err
 		}
 	}
-	return c.undoBatch(ctx, left, []int{i}, c.s)
+	if err := c.undoBatch(ctx, left, []int{i}, c.s); err != nil {
+		return err
+	}
+	if err := c.reviewPrimary(); err != nil {
+		c.log.warn(err.Error()) // rules that are no longer needed do no harm
+	}
+	return nil
 }
 
-// attachOne runs ADD for attachment i and sets its default routes.
+// reviewPrimary removes the protection that only a detached network needed.
+func (c *change) reviewPrimary() error {
+	guard, err := c.guardPrimary(c.keep)
+	if err != nil {
+		return err
+	}
+	defer guard.close()
+	present, err := c.present()
+	if err != nil {
+		return err
+	}
+	return guard.protect(present)
+}
+
+// present returns the results of the complete attachments.
+func (c *change) present() (all []result, err error) {
+	for i := range c.s.Attachments {
+		a := &c.s.Attachments[i]
+		if !a.Present(true) {
+			continue
+		}
+		r, err := results.Parse(a.Result, a.Conf.CNIVersion)
+		if err != nil {
+			return nil, resultError(&a.Attachment, err)
+		}
+		all = append(all, result{i, &a.Attachment, r})
+	}
+	return all, nil
+}
+
+// attachOne runs ADD for attachment i and sets its routes.
 func (c *change) attachOne(ctx context.Context, i int) error {
 	a := &c.s.Attachments[i]
 	if err := c.append(journal.Phase{Phase: journal.Attempting, Item: i}); err != nil {
@@ -221,35 +258,36 @@ func (c *change) attachOne(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
+	guard, err := c.guardPrimary(c.keep)
+	if err != nil {
+		return err
+	}
+	defer guard.close()
 	r, err := c.runAdd(ctx, i, a.Attachment, leased[i])
 	if err != nil {
 		return err
 	}
 	c.announce(&a.Attachment, r)
-	if len(a.Gateways) == 0 {
-		return c.updateResult(i, r)
+	others, err := c.present()
+	if err != nil {
+		return err
 	}
-	if a.Result, err = r.Bytes(); err != nil {
-		return resultError(&a.Attachment, err)
-	}
-	return c.reroute(i, r)
+	return c.reroute(guard, append([]result{{i, &a.Attachment, r}}, others...))
 }
 
-// reroute sets the default routes of attachment i and records the updated results. Only then is the
-// attachment complete. After an earlier crash it is undone and the routes are restored.
-func (c *change) reroute(i int, own *results.Result) error {
+// reroute sets the routes for the first of the attachments and records the updated results. Only then is
+// that attachment complete. After an earlier crash it is undone and the routes are restored.
+func (c *change) reroute(guard *primaryGuard, present []result) (err error) {
+	i, own := present[0].item, present[0].r
 	a := &c.s.Attachments[i]
-	present := []result{{i, &a.Attachment, own}}
-	for j := range c.s.Attachments {
-		b := &c.s.Attachments[j]
-		if j == i || !b.Present(true) {
-			continue
+	if len(a.Gateways) == 0 {
+		if err := guard.protect(present); err != nil {
+			return err
 		}
-		r, err := results.Parse(b.Result, b.Conf.CNIVersion)
-		if err != nil {
-			return resultError(&b.Attachment, err)
-		}
-		present = append(present, result{j, &b.Attachment, r})
+		return c.updateResult(i, own)
+	}
+	if a.Result, err = own.Bytes(); err != nil {
+		return resultError(&a.Attachment, err)
 	}
 	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
 	if err != nil {
@@ -257,6 +295,9 @@ func (c *change) reroute(i int, own *results.Result) error {
 	}
 	defer ns.Close()
 	if a.Displaced, err = c.setDefaults(ns, i, &a.Attachment, a.Result, present); err != nil {
+		return err
+	}
+	if err := guard.protect(present); err != nil {
 		return err
 	}
 	// Apply only this attachment's gateways, and record its result last.

@@ -38,27 +38,15 @@ type transaction struct {
 	killed func()
 }
 
-// attachAll leases addresses, runs ADD for every attachment, sets default routes, hands over devices,
-// reports the status and announces the addresses. It returns the result for the runtime.
+// attachAll leases addresses, adds the interfaces, reports the status and announces the addresses. It
+// returns the result for the runtime.
 func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, error) {
 	leased, err := t.allocate(ctx, p, 0, len(p.Attachments))
 	if err != nil {
 		return nil, err
 	}
-	added := make([]*results.Result, len(p.Attachments))
-	for _, batch := range batches(p.Attachments, t.conf.ConcurrentPlugins) {
-		errs := t.runBatch(ctx, batch, func(i int) (err error) {
-			added[i], err = t.addAttachment(ctx, i, p.Attachments[i], leased[i])
-			return err
-		})
-		if err := cmp.Or(errs...); err != nil {
-			return nil, err
-		}
-	}
-	if err := t.routes(p, added); err != nil {
-		return nil, err
-	}
-	if err := t.handOver(ctx, p); err != nil {
+	added, err := t.addInterfaces(ctx, p, leased)
+	if err != nil {
 		return nil, err
 	}
 	// report also validates the device-info files, so it runs even without a planner.
@@ -72,6 +60,33 @@ func (t *transaction) attachAll(ctx context.Context, p *plan.Plan) ([]byte, erro
 		return nil, err
 	}
 	return t.encode(&p.Attachments[0], added[0])
+}
+
+// addInterfaces runs ADD for every attachment, hands over devices and sets the routes.
+func (t *transaction) addInterfaces(ctx context.Context, p *plan.Plan, leased map[int]*ipam.Result) ([]*results.Result, error) {
+	added, present := make([]*results.Result, len(p.Attachments)), make([]result, len(p.Attachments))
+	var guard *primaryGuard
+	defer func() { guard.close() }()
+	for n, batch := range batches(p.Attachments, t.conf.ConcurrentPlugins) {
+		err := cmp.Or(t.runBatch(ctx, batch, func(i int) (err error) {
+			added[i], err = t.addAttachment(ctx, i, p.Attachments[i], leased[i])
+			present[i] = result{i, &p.Attachments[i], added[i]}
+			return err
+		})...)
+		if err == nil && n == 0 { // the primary network, alone
+			guard, err = t.guardPrimary(p.KeepPrimary)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := t.routes(p, added, present); err != nil {
+		return nil, err
+	}
+	if err := t.handOver(ctx, p); err != nil {
+		return nil, err
+	}
+	return added, guard.protect(present)
 }
 
 // addAttachment runs ADD for attachment i and records the outcome.
@@ -177,7 +192,7 @@ func (t *transaction) call(i int, a plan.Attachment, prev []byte) delegate.Call 
 }
 
 // routes sets and verifies the requested default routes and records the updated results.
-func (t *transaction) routes(p *plan.Plan, added []*results.Result) error {
+func (t *transaction) routes(p *plan.Plan, added []*results.Result, present []result) error {
 	asked := false
 	for _, a := range p.Attachments {
 		asked = asked || len(a.Gateways) > 0
@@ -190,10 +205,6 @@ func (t *transaction) routes(p *plan.Plan, added []*results.Result) error {
 		return &cnierr.Error{Code: cnierr.Routes, Object: "namespace " + t.req.sandbox.Netns, Text: err.Error(), Err: err}
 	}
 	defer ns.Close()
-	present := make([]result, 0, len(added))
-	for i, r := range added {
-		present = append(present, result{i, &p.Attachments[i], r})
-	}
 	for i := range p.Attachments {
 		if a := &p.Attachments[i]; len(a.Gateways) > 0 {
 			if _, err := t.setDefaults(ns, i, a, nil, present); err != nil {

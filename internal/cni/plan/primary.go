@@ -1,0 +1,24 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plan
+
+import "net/netip"
+
+// KeepPrimary tells weft-cni to keep the primary network working if another network takes over its
+// routes. Only weft-cni can tell whether one does, because plugins choose their routes as they run.
+type KeepPrimary struct {
+	// Ranges must stay on the primary network. The agent adds the Service ranges to clusterRoutes.
+	Ranges []netip.Prefix `json:"ranges,omitempty"`
+	// Claimed lists the interfaces of the pod's DRA devices, which count as secondary networks.
+	Claimed []string `json:"claimed,omitempty"`
+}
+
+// keepPrimary returns nil if the pod replaces its primary network or has no other. A pod whose last
+// secondary network is being detached still has one.
+func (p *planner) keepPrimary() *KeepPrimary {
+	if !p.conf.KeepPrimaryRoutes || p.def != nil || len(p.slots) < 2 && len(p.in.Attached) < 2 && len(p.in.Reserved) == 0 {
+		return nil
+	}
+	return &KeepPrimary{Ranges: p.conf.ClusterRoutes, Claimed: p.in.Reserved}
+}

@@ -1,0 +1,353 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/cni/planner/plannertest"
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+// trafficFixture is a dual-stack node between two other namespaces. cluster holds another node's pod and
+// a Service. router is on the node's LAN, and leads to an outside address but not to the cluster.
+type trafficFixture struct {
+	*realFixture
+	agent           *plannertest.Agent
+	cluster, router *kernel.Netns
+}
+
+// dualStack is an IPv4 and an IPv6 address.
+type dualStack [2]string
+
+func podAddrs() dualStack     { return dualStack{"10.1.0.2", "fd01::2"} }
+func nodeAddrs() dualStack    { return dualStack{"192.0.2.10", "2001:db8::10"} }
+func peerAddrs() dualStack    { return dualStack{"10.1.7.7", "fd01:0:0:7::7"} }
+func serviceAddrs() dualStack { return dualStack{"10.96.0.10", "fd96::10"} }
+func outsideAddrs() dualStack { return dualStack{"203.0.113.1", "2001:db8:ff::1"} }
+
+func newTraffic(t *testing.T, primary string) *trafficFixture {
+	t.Helper()
+	r := &trafficFixture{realFixture: newReal(t), cluster: kerneltest.Netns(t), router: kerneltest.Netns(t)}
+	for _, ns := range []*kernel.Netns{r.host, r.ns, r.cluster, r.router} {
+		r.sh(ns, "echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link set lo up")
+	}
+	t.Cleanup(func() { r.sh(r.host, "echo 1 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link del lan0; ip link del pods0") })
+	r.sh(r.ns, "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+	r.sh(r.host, `ip link add lan0 up type veth peer name lan netns `+r.router.Path()+`
+		ip link add pods0 up type veth peer name pods netns `+r.cluster.Path()+`
+		ip addr add 192.0.2.10/24 dev lan0; ip addr add 2001:db8::10/64 dev lan0
+		ip addr add 169.254.7.1/24 dev pods0; ip addr add fe80::1/64 dev pods0
+		for to in 10.1.7.7 10.96.0.10; do ip route add $to via 169.254.7.2; done
+		for to in fd01:0:0:7::7 fd96::10; do ip route add $to via fe80::2 dev pods0; done`)
+	r.sh(r.cluster, `ip link set pods up
+		for a in 169.254.7.2/24 fe80::2/64 10.1.7.7 fd01:0:0:7::7 10.96.0.10 fd96::10; do ip addr add $a dev pods; done
+		ip route add default via 169.254.7.1; ip route add default via fe80::1 dev pods`)
+	r.sh(r.router, `ip link set lan up
+		for a in 192.0.2.1/24 2001:db8::1/64 198.51.100.1/24 2001:db8:1::1/64 203.0.113.1 2001:db8:ff::1 10.5.5.5 fd05::5 10.96.5.5 fd96::5:5; do ip addr add $a dev lan; done`)
+	for _, ns := range []*kernel.Netns{r.ns, r.cluster, r.router} {
+		r.echo(ns)
+	}
+	if primary == "ptp" {
+		r.conf["delegates"] = []any{map[string]any{"cniVersion": "1.0.0", "name": "defnet", "type": "ptp", "ipam": r.hostLocal("10.1.0.0/24", "fd01::/64")}}
+	}
+	socket := filepath.Join(r.dir, "agent.sock")
+	r.agent = plannertest.Listen(t, socket)
+	r.conf["agentSocket"], r.conf["clusterRoutes"] = socket, []string{"10.96.0.0/12", "fd96::/108"}
+	delete(r.conf, "manifests")
+	r.macvlan("nodelan", "192.0.2.50/24", "2001:db8::50/64")
+	for name, routes := range map[string][]string{
+		"other": nil, "narrow": {"203.0.113.0/24", "2001:db8:ff::/64"}, "wide": {"10.0.0.0/8", "fd00::/8"},
+		"second": {"0.0.0.0/0", "::/0"}, "halves": {"0.0.0.0/1", "128.0.0.0/1", "::/1", "8000::/1"},
+		"inside": {"10.0.0.0/8", "fd00::/8", "10.96.5.0/24", "fd96::5:0/112"},
+	} {
+		r.macvlan(name, "198.51.100.50/24", "2001:db8:1::50/64", routes...)
+	}
+	t.Cleanup(func() { r.sh(r.ns, "ip link del eth0") }) // at once, so that the next test can reuse its address
+	return r
+}
+
+// macvlan defines a network on the LAN, with routes through the router.
+func (r *trafficFixture) macvlan(name, v4, v6 string, destinations ...string) {
+	routes := []string{}
+	for _, dst := range destinations {
+		gw := "198.51.100.1"
+		if strings.Contains(dst, ":") {
+			gw = "2001:db8:1::1"
+		}
+		routes = append(routes, fmt.Sprintf(`{"dst":%q,"gw":%q}`, dst, gw))
+	}
+	r.agent.Network(name, fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"macvlan","master":"lan0",
+		"ipam":{"type":"static","addresses":[{"address":%q},{"address":%q}],"routes":[%s]}}`, name, v4, v6, strings.Join(routes, ",")))
+}
+
+// in calls f in a namespace.
+func (r *trafficFixture) in(ns *kernel.Netns, f func()) {
+	r.t.Helper()
+	if ns != r.host {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		own, ownErr := os.Open("/proc/thread-self/ns/net")
+		target, err := os.Open(ns.Path())
+		if err != nil || ownErr != nil {
+			r.t.Fatal(err, ownErr)
+		}
+		enter := func(f *os.File) {
+			defer f.Close()
+			if err := unix.Setns(int(f.Fd()), unix.CLONE_NEWNET); err != nil {
+				r.t.Fatal(err)
+			}
+		}
+		enter(target)
+		defer enter(own)
+	}
+	f()
+}
+
+func (r *trafficFixture) sh(ns *kernel.Netns, script string) string {
+	r.t.Helper()
+	var out []byte
+	var err error
+	r.in(ns, func() { out, err = exec.Command("sh", "-ec", script).CombinedOutput() })
+	if err != nil {
+		r.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+// echo serves port 7 on all addresses of a namespace.
+func (r *trafficFixture) echo(ns *kernel.Netns) {
+	r.t.Helper()
+	for _, network := range []string{"tcp4", "tcp6"} {
+		var l net.Listener
+		var err error
+		r.in(ns, func() { l, err = net.Listen(network, ":7") })
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		r.t.Cleanup(func() { _ = l.Close() })
+		go func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				go func() {
+					defer conn.Close()
+					_, _ = io.Copy(conn, conn)
+				}()
+			}
+		}()
+	}
+}
+
+// flow is a TCP connection to port 7. The kernel chooses an empty source.
+type flow struct {
+	name         string
+	from         *kernel.Netns
+	source, dest string
+}
+
+func flows(name string, from *kernel.Netns, source, dest dualStack) []flow {
+	return []flow{{name + " over IPv4", from, source[0], dest[0]}, {name + " over IPv6", from, source[1], dest[1]}}
+}
+
+func (r *trafficFixture) primaryFlows() []flow {
+	return slices.Concat(flows("a probe", r.host, nodeAddrs(), podAddrs()), flows("another pod", r.cluster, peerAddrs(), podAddrs()),
+		flows("a Service", r.ns, dualStack{}, serviceAddrs()))
+}
+
+func (r *trafficFixture) dial(f flow) (conn net.Conn, err error) {
+	d := net.Dialer{Timeout: 300 * time.Millisecond, LocalAddr: &net.TCPAddr{IP: net.ParseIP(f.source)}}
+	r.in(f.from, func() { conn, err = d.DialContext(r.t.Context(), "tcp", net.JoinHostPort(f.dest, "7")) })
+	return conn, err
+}
+
+// connect opens the flows until the test ends.
+func (r *trafficFixture) connect(all []flow) (conns []net.Conn) {
+	r.t.Helper()
+	for _, f := range all {
+		eventually.NoError(r.t, f.name, func() error {
+			conn, err := r.dial(f)
+			if err == nil {
+				conns = append(conns, conn)
+				r.t.Cleanup(func() { _ = conn.Close() })
+			}
+			return err
+		})
+	}
+	return conns
+}
+
+func (r *trafficFixture) wantAlive(conns []net.Conn) {
+	r.t.Helper()
+	for _, conn := range conns {
+		_ = conn.SetDeadline(time.Now().Add(eventually.Timeout))
+		_, _ = conn.Write([]byte{1})
+		if _, err := conn.Read([]byte{0}); err != nil {
+			r.t.Fatalf("want an echo on the open connection: %v\n%s", err, r.routing())
+		}
+	}
+}
+
+// routing returns the pod's rules and routes, without the local table and its random addresses.
+func (r *trafficFixture) routing() string {
+	return r.sh(r.ns, `for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
+}
+
+const asksDefault = `[{"name":"other","default-route":["198.51.100.1","2001:db8:1::1"]}]`
+
+// capture is a request that takes traffic from the primary network.
+type capture struct {
+	asked   string
+	reaches dualStack // through the secondary network
+	breaks  string    // a flow that fails without keepPrimaryRoutes
+}
+
+func captures() map[string]capture {
+	return map[string]capture{
+		"default-route":                   {asksDefault, outsideAddrs(), "a Service"},
+		"the node's subnet":               {"nodelan", dualStack{"192.0.2.1", "2001:db8::1"}, "a probe"},
+		"a wide route":                    {"wide", dualStack{"10.5.5.5", "fd05::5"}, "another pod"},
+		"a route inside the Service CIDR": {"inside", dualStack{"10.96.5.5", "fd96::5:5"}, "a Service"},
+		"two half default routes":         {"halves", outsideAddrs(), "a probe"},
+		"a second default route":          {"second", dualStack{"198.51.100.1", "2001:db8:1::1"}, ""}, // IPv6 balances between the two
+	}
+}
+
+func TestPrimaryNetworkSurvivesSecondaryRoutes(t *testing.T) {
+	for name, tt := range captures() {
+		t.Run(name, func(t *testing.T) {
+			r := newTraffic(t, "ptp")
+			r.agent.Ask(tt.asked)
+			r.ok("ADD")
+			r.connect(r.primaryFlows())
+			r.connect(flows("the secondary network", r.ns, dualStack{}, tt.reaches))
+		})
+	}
+}
+
+func TestOpenConnectionsSurviveHotPlug(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.ok("ADD")
+	open, plain := r.connect(r.primaryFlows()), r.routing()
+	for name, tt := range captures() {
+		t.Log(name)
+		r.hotPlug(r.agent, tt.asked, 0)
+		r.wantAlive(open)
+		r.connect(r.primaryFlows())
+		r.connect(flows("the secondary network", r.ns, dualStack{}, tt.reaches))
+		r.hotPlug(r.agent, "", 0)
+		r.wantAlive(open)
+		if diff := cmp.Diff(plain, r.routing()); diff != "" {
+			t.Fatalf("routing after detaching (-want +got):\n%s", diff)
+		}
+	}
+}
+
+// The main table no longer has the primary default route when the other network comes and goes.
+func TestHotPlugKeepsAnotherNetworksProtection(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.agent.Ask(asksDefault)
+	r.ok("ADD")
+	open, before := r.connect(r.primaryFlows()), r.routing()
+	for _, asked := range []string{strings.Replace(asksDefault, "}]", `},{"name":"nodelan"}]`, 1), asksDefault} {
+		r.hotPlug(r.agent, asked, 0)
+		r.wantAlive(open)
+		r.connect(r.primaryFlows())
+	}
+	if diff := cmp.Diff(before, r.routing()); diff != "" {
+		t.Errorf("routing (-want +got):\n%s", diff)
+	}
+	r.hotPlug(r.agent, "nodelan", 0)
+	r.wantAlive(open)
+	if got := r.routing(); strings.Contains(got, "10.96.0.0/12") || strings.Contains(got, "fd96::/108") {
+		t.Errorf("want no Service route without default-route:\n%s", got)
+	}
+}
+
+// This also shows that the other tests' networks really capture traffic.
+func TestKeepPrimaryRoutesCanBeTurnedOff(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.conf["keepPrimaryRoutes"] = false
+	r.ok("ADD")
+	r.connect(r.primaryFlows())
+	for name, tt := range captures() {
+		r.hotPlug(r.agent, tt.asked, 0)
+		for _, f := range r.primaryFlows() {
+			if !strings.HasPrefix(f.name, tt.breaks+" over") {
+				continue
+			}
+			if conn, err := r.dial(f); err == nil {
+				t.Errorf("%s: %s works, want it to fail", name, f.name)
+				_ = conn.Close()
+			}
+		}
+	}
+}
+
+func TestHarmlessNetworksGetNoRules(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	gateway := r.bridge("gateway", "br2", "10.2.0.0/24", "fd02::/64") // the node has an address in it
+	delete(gateway["ipam"].(map[string]any), "routes")
+	r.agent.Network("gateway", r.json(gateway))
+	r.agent.Network("backup", `{"cniVersion":"1.1.0","name":"backup","type":"macvlan","master":"lan0",
+		"ipam":{"type":"static","addresses":[{"address":"198.51.100.51/24"}],"routes":[{"dst":"0.0.0.0/0","gw":"198.51.100.1","priority":100}]}}`)
+	r.agent.Network("bare", `{"cniVersion":"1.0.0","name":"bare","type":"macvlan","master":"lan0"}`)
+	r.agent.Ask("narrow,gateway,backup,bare")
+	r.ok("ADD")
+	// Routes that the pod sets up itself, as a VPN does, are its own business.
+	r.sh(r.ns, "ip link add vpn up type veth peer name vpn-peer; ip link set vpn-peer up; ip route add 0.0.0.0/1 dev vpn")
+	r.hotPlug(r.agent, "narrow,gateway,backup", 0)
+	if got := r.routing(); strings.Contains(got, "9479") {
+		t.Errorf("want no rule or route of Weft:\n%s", got)
+	}
+}
+
+func TestProtectionCoversOnlyTheCapturedFamily(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.agent.Ask(`[{"name":"other","default-route":["198.51.100.1"]}]`)
+	r.ok("ADD")
+	const want = `32765:	from 10.1.0.2 lookup 9479
+default via 10.1.0.1 dev eth0 table 9479
+10.1.0.0/24 dev eth0 table 9479 proto kernel scope link src 10.1.0.2
+10.96.0.0/12 via 10.1.0.1 dev eth0 proto static metric 9479
+`
+	got := r.sh(r.ns, `for v in -4 -6; do ip $v rule; ip $v route show table all; done | grep 9479 | sed 's/ linkdown//; s/ *$//'`)
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("rules and routes (-want +got):\n%s", diff)
+	}
+}
+
+// sbr moves a network's routes to a table of its own, so they capture nothing.
+func TestProtectionCoexistsWithSourceBasedRouting(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.agent.Network("sbr", `{"cniVersion":"1.0.0","name":"sbr","plugins":[{"type":"macvlan","master":"lan0",
+		"ipam":{"type":"static","addresses":[{"address":"192.0.2.50/24","gateway":"192.0.2.1"}]}},{"type":"sbr"}]}`)
+	r.agent.Ask(asksDefault)
+	r.ok("ADD")
+	for _, asked := range []string{strings.Replace(asksDefault, "}]", `},{"name":"sbr"}]`, 1), "sbr"} {
+		r.hotPlug(r.agent, asked, 0)
+		r.connect(append(r.primaryFlows(), flow{"sbr", r.ns, "192.0.2.50", "203.0.113.1"}))
+	}
+}
+
+func TestInvalidClusterRoutesAreRefused(t *testing.T) {
+	r := newFixture(t)
+	for entry, want := range map[string]string{"10.244.0.0/33": "is not a CIDR", "fe80::1%eth0": "is not a CIDR", "::/0": "is the default route"} {
+		r.conf["clusterRoutes"] = []string{"169.254.20.10", entry}
+		r.fails(7, fmt.Sprintf("clusterRoutes: [1] %q %s", entry, want), "ADD")
+	}
+}

@@ -1,0 +1,279 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package kernel
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// These numbers identify Protect's routes and rules in running pods, so they must never change.
+const (
+	// replyTable is far from the tables of sbr and vrf, which count up from 100 and 1.
+	replyTable = 9479
+	// replyPriority is the last one before the main table, so the rules of other programs come first.
+	replyPriority = 32765
+	// clusterMetric lets a route to the same destination that is added later take precedence.
+	clusterMetric = 9479
+)
+
+// ErrNoRules means that the kernel was built without policy routing.
+var ErrNoRules = errors.New("the kernel does not support policy routing")
+
+// Primary is a snapshot of a pod's primary interface and its routes, taken before secondary networks
+// change them.
+type Primary struct {
+	ns     *Netns
+	addrs  []netip.Addr
+	routes routeList
+}
+
+// Protection describes what Protect defends, and against which links.
+type Protection struct {
+	Secondary []string       // link names; routes through other links belong to the pod
+	Node      []netip.Addr   // sources of probes
+	Cluster   []netip.Prefix // destinations that must stay on the primary network
+}
+
+// Primary reads the routes through ifName, including those that only an earlier Protect still holds.
+func (n *Netns) Primary(ifName string) (*Primary, error) {
+	p := &Primary{ns: n}
+	link, err := n.link(ifName)
+	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
+		return p, nil
+	} else if err != nil {
+		return nil, err
+	}
+	addrs, err := dump(func() ([]netlink.Addr, error) { return n.handle.AddrList(link, unix.AF_UNSPEC) })
+	if err != nil {
+		return nil, fmt.Errorf("list addresses of %s: %w", n.path, err)
+	}
+	for _, a := range addrs {
+		if addr, _ := netip.AddrFromSlice(a.IP); addr.IsGlobalUnicast() {
+			p.addrs = append(p.addrs, addr.Unmap())
+		}
+	}
+	main, own, err := n.routeLists()
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range slices.Concat(main, own) {
+		r, ok := onlyVia(r, link.Attrs().Index)
+		if ok && !r.isCluster() && !slices.ContainsFunc(p.routes, func(x tableRoute) bool { return x.dst == r.dst }) {
+			p.routes = append(p.routes, r)
+		}
+	}
+	// The kernel accepts a gateway only after the route that reaches it.
+	slices.SortStableFunc(p.routes, func(a, b tableRoute) int { return cmp.Compare(len(a.Gw)+len(a.MultiPath), len(b.Gw)+len(b.MultiPath)) })
+	return p, nil
+}
+
+// Protect keeps the primary network working in each IP family in which a secondary link has taken over
+// a route to the node, the pod's own address or a cluster range:
+//
+//   - Packets from a primary address use a table with a copy of the primary routes.
+//   - Each cluster range that a wider secondary route covers gets a route through the primary network.
+//
+// It removes whatever an earlier call added that is no longer needed. With ErrNoRules, only the second
+// part was done.
+func (p *Primary) Protect(want Protection) error {
+	main, own, err := p.ns.routeLists()
+	if err != nil {
+		return err
+	}
+	links, err := dump(p.ns.handle.LinkList)
+	if err != nil {
+		return fmt.Errorf("list links of %s: %w", p.ns.path, err)
+	}
+	t := takeover{primary: p.routes, main: main}
+	for _, l := range links {
+		if slices.Contains(want.Secondary, l.Attrs().Name) {
+			t.secondary = append(t.secondary, l.Attrs().Index)
+		}
+	}
+	watched := slices.Clone(want.Cluster)
+	for _, addr := range slices.Concat(want.Node, p.addrs) {
+		watched = append(watched, netip.PrefixFrom(addr, addr.BitLen()))
+	}
+	var routes routeList
+	var noRules error
+	for _, family := range []Family{IPv4, IPv6} {
+		addrs := slices.DeleteFunc(slices.Clone(p.addrs), func(a netip.Addr) bool { return FamilyOf(a) != family })
+		needed := len(addrs) > 0 && t.touches(family, watched)
+		if needed {
+			routes = append(routes, t.clusterRoutes(family, want.Cluster)...)
+		} else if !slices.ContainsFunc(own, func(r tableRoute) bool { return r.family() == family }) {
+			continue
+		}
+		// Rules come first: a kernel without them would put the table's routes into the main table.
+		switch err := p.ns.setReplyRules(addrs, needed); {
+		case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EAFNOSUPPORT):
+			noRules = ErrNoRules
+		case err != nil:
+			return err
+		case needed:
+			routes = append(routes, t.replyRoutes(family)...)
+		}
+	}
+	return cmp.Or(p.ns.replaceRoutes(own, routes), noRules)
+}
+
+// takeover compares the main table with the primary network's routes.
+type takeover struct {
+	primary, main routeList
+	secondary     []int // link indexes
+}
+
+// takes reports whether the primary network has a route for all of dst, but a secondary link's wins.
+func (t *takeover) takes(dst netip.Prefix) bool {
+	winner := t.main.lookUp(dst)
+	return winner != nil && t.primary.lookUp(dst) != nil && slices.ContainsFunc(t.secondary, func(link int) bool {
+		_, ok := onlyVia(*winner, link)
+		return ok
+	})
+}
+
+// touches reports whether a secondary link takes any part of the watched ranges.
+func (t *takeover) touches(family Family, watched []netip.Prefix) bool {
+	return slices.ContainsFunc(t.main, func(r tableRoute) bool {
+		return r.family() == family && slices.ContainsFunc(watched, r.dst.Overlaps) && t.takes(r.dst)
+	})
+}
+
+func (t *takeover) replyRoutes(family Family) (routes routeList) {
+	for _, r := range t.primary {
+		if r.family() == family {
+			r.Table = replyTable
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+// clusterRoutes skips a range that a secondary network routes by exactly that prefix.
+func (t *takeover) clusterRoutes(family Family, ranges []netip.Prefix) (routes routeList) {
+	for _, dst := range ranges {
+		if FamilyOf(dst.Addr()) == family && t.takes(dst) && t.main.lookUp(dst).dst != dst {
+			r := *t.primary.lookUp(dst)
+			r.dst, r.Dst = dst, prefixNet(dst)
+			r.Table, r.Priority, r.Protocol = unix.RT_TABLE_MAIN, clusterMetric, unix.RTPROT_STATIC
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+// setReplyRules adds or removes the rule of each address.
+func (n *Netns) setReplyRules(addrs []netip.Addr, present bool) error {
+	change, unchanged := n.handle.RuleDel, unix.ENOENT
+	if present {
+		change, unchanged = n.handle.RuleAdd, unix.EEXIST
+	}
+	for _, addr := range addrs {
+		rule := netlink.NewRule()
+		rule.Src, rule.Table, rule.Priority = prefixNet(netip.PrefixFrom(addr, addr.BitLen())), replyTable, replyPriority
+		if err := change(rule); err != nil && !errors.Is(err, unchanged) {
+			return fmt.Errorf("change the rule \"from %s lookup %d\": %w", addr, replyTable, err)
+		}
+	}
+	return nil
+}
+
+// replaceRoutes adds the wanted routes, and then deletes the other old ones.
+func (n *Netns) replaceRoutes(old, want routeList) error {
+	for _, r := range want {
+		if err := n.handle.RouteReplace(&r.Route); err != nil {
+			return fmt.Errorf("add a route to %s to table %d: %w", r.dst, r.Table, err)
+		}
+	}
+	for _, r := range old {
+		if slices.ContainsFunc(want, func(w tableRoute) bool { return w.dst == r.dst && w.Table == r.Table && w.Priority == r.Priority }) {
+			continue
+		}
+		key := &netlink.Route{Dst: prefixNet(r.dst), Table: r.Table, Priority: r.Priority, Scope: r.Scope}
+		// ESRCH means that it is already gone.
+		if err := n.handle.RouteDel(key); err != nil && !errors.Is(err, unix.ESRCH) {
+			return fmt.Errorf("delete the route to %s from table %d: %w", r.dst, r.Table, err)
+		}
+	}
+	return nil
+}
+
+// tableRoute is a route with its parsed destination.
+type tableRoute struct {
+	netlink.Route
+	dst netip.Prefix
+}
+
+func (r *tableRoute) family() Family { return FamilyOf(r.dst.Addr()) }
+
+func (r *tableRoute) isCluster() bool {
+	return r.Table == unix.RT_TABLE_MAIN && r.Priority == clusterMetric && r.Protocol == unix.RTPROT_STATIC
+}
+
+// onlyVia returns r without its hops through other links and without state flags, which the kernel
+// rejects in a request. It reports whether a hop is left.
+func onlyVia(r tableRoute, link int) (tableRoute, bool) {
+	var hops []*netlink.NexthopInfo
+	for _, h := range r.MultiPath {
+		if hop := *h; hop.LinkIndex == link {
+			hop.Flags &= unix.RTNH_F_ONLINK
+			hops = append(hops, &hop)
+		}
+	}
+	r.MultiPath, r.Flags = hops, r.Flags&unix.RTNH_F_ONLINK
+	return r, r.Type == unix.RTN_UNICAST && (r.LinkIndex == link || len(hops) > 0)
+}
+
+// routeList holds routes in the kernel's order, in which the preferred one of a destination is first.
+type routeList []tableRoute
+
+// lookUp returns the preferred route among those that cover all of dst, or nil.
+func (l routeList) lookUp(dst netip.Prefix) (best *tableRoute) {
+	for i := range l {
+		r := &l[i]
+		if r.dst.Bits() <= dst.Bits() && r.dst.Contains(dst.Addr()) && (best == nil || r.dst.Bits() > best.dst.Bits()) {
+			best = r
+		}
+	}
+	return best
+}
+
+// routeLists returns the routes that Protect added, and the rest of the main table.
+func (n *Netns) routeLists() (main, own routeList, err error) {
+	all, err := dump(func() ([]netlink.Route, error) {
+		return n.handle.RouteListFiltered(unix.AF_UNSPEC, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("list routes of %s: %w", n.path, err)
+	}
+	for _, k := range all {
+		if k.Family != unix.AF_INET && k.Family != unix.AF_INET6 || k.Tos != 0 {
+			continue
+		}
+		addr, _ := netip.AddrFromSlice(k.Dst.IP)
+		if k.Family == unix.AF_INET {
+			addr = addr.Unmap()
+		}
+		ones, _ := k.Dst.Mask.Size()
+		switch r := (tableRoute{k, netip.PrefixFrom(addr, ones)}); {
+		case r.Table == replyTable || r.isCluster():
+			own = append(own, r)
+		case r.Table == unix.RT_TABLE_MAIN:
+			main = append(main, r)
+		}
+	}
+	return main, own, nil
+}
+
+func prefixNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}
