@@ -190,6 +190,9 @@ func (s *store[O, T]) Replace(list []any, _ string) error {
 	old := s.entries
 	s.entries, s.size = maps.Clone(entries), size // entries is read below without the lock
 	s.mu.Unlock()
+	if s.cfg.Listed != nil {
+		s.cfg.Listed()
+	}
 	for name, e := range old {
 		if _, kept := entries[name]; !kept {
 			s.cfg.Changed(name, e.row, nil)
@@ -197,9 +200,6 @@ func (s *store[O, T]) Replace(list []any, _ string) error {
 	}
 	for name, e := range entries {
 		s.cfg.Changed(name, old[name].row, e.row)
-	}
-	if s.cfg.Listed != nil {
-		s.cfg.Listed()
 	}
 	if !wake.Closed(s.synced) {
 		close(s.synced)

@@ -65,7 +65,7 @@ type Config[O Object, T any] struct {
 	// Changed is called for each added, updated or deleted object, and for all objects of each full list.
 	// Either row may be nil.
 	Changed func(name types.NamespacedName, old, now *T)
-	// Listed is called after each full list.
+	// Listed is called after each full list is stored, before Changed.
 	Listed func()
 	// Recovered is called when the watch works again after an error.
 	Recovered func()
