@@ -115,9 +115,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 		collect(a.addIPAM(part("ipam")))
 	}
 	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices, IPAM: a.view.IPAM})
-	if machines, err := newMachines(a, part("vmi")); err != nil {
-		collect(err)
-	} else if machines != nil {
+	if machines := newMachines(a, part("vmi")); machines != nil {
 		a.machines = machines
 		a.view.VMIs = func() (int, int) { differing, _, watched := machines.Counts(); return differing, watched }
 	}

@@ -17,9 +17,9 @@ import (
 )
 
 // newMachines returns the VMI reporter, or nil if vmi.mode is disabled.
-func newMachines(a *Agent, log *slog.Logger) (*report.Reporter, error) {
+func newMachines(a *Agent, log *slog.Logger) *report.Reporter {
 	if a.cfg.VMI.Mode == config.VMIDisabled {
-		return nil, nil
+		return nil
 	}
 	var counters *metrics.VMIs
 	r := report.New(report.Config{
@@ -34,7 +34,7 @@ func newMachines(a *Agent, log *slog.Logger) (*report.Reporter, error) {
 	counters = a.metrics.VMIs(r.Counts)
 	a.debug.ServeVMIs(r)
 	a.cluster.NotifyPods(func(ref informers.Ref) { r.PodChanged(ref.UID) })
-	return r, nil
+	return r
 }
 
 func launcherPod(cluster *informers.Cluster, uid string) (report.Pod, bool) {

@@ -26,7 +26,6 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
-	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/events"
@@ -92,12 +91,6 @@ func New(cfg Config, log *slog.Logger) (*Cluster, error) {
 
 // API returns the agent's connection, for further requests and watches.
 func (c *Cluster) API() *client.Client { return c.api }
-
-// Conn returns the configuration of API.
-func (c *Cluster) Conn() *clientrest.Config {
-	conn, _ := c.api.Connection()
-	return conn
-}
 
 // Run watches the cluster and sends events until ctx ends. Call it once.
 func (c *Cluster) Run(ctx context.Context) error {
