@@ -61,7 +61,7 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get]
+    verbs: [get, list]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [ipamclaims]
     verbs: [get, list, update]
