@@ -36,6 +36,7 @@ const (
 	UnsafeIPAMEdit             ID = "unsafe-ipam-edit"
 	NonPersistentIPs           ID = "non-persistent-ips"
 	HostNetwork                ID = "host-network"
+	CapturedClusterTraffic     ID = "captured-cluster-traffic"
 	UndeclaredCapability       ID = "undeclared-capability"
 	UnprovidedResource         ID = "unprovided-resource"
 	AddressOutsideRange        ID = "address-outside-range"
@@ -169,6 +170,10 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			HostNetwork, Warning, "A `hostNetwork` pod requests networks, but no CNI plugin runs for it.",
 			"remove hostNetwork or the annotation",
+		},
+		{
+			CapturedClusterTraffic, Warning, "A pod's `default-route` also takes traffic that is meant for the cluster. Only `lint` and `doctor` check this.",
+			"list the pod CIDR and any node-local DNS address in the Helm value agent.config.cni.clusterRoutes",
 		},
 		{
 			UndeclaredCapability, Warning, "A pod requests something for which no plugin of the network declares the capability.",

@@ -58,6 +58,7 @@ func (w *World) Lint(ctx context.Context, ignore ...rule.ID) *Report {
 		} else {
 			out, _, err := w.run(ctx, pod)
 			add(validate.Findings(out.Warnings, err))
+			add(w.checkDefaultRoute(out.Plan))
 		}
 	}
 	found = w.unsuppressed(append(found, w.compare()...))

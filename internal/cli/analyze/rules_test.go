@@ -5,6 +5,8 @@ package analyze_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -103,16 +105,17 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 			macvlan("lan", "weft-ipam", subnet+route), macvlan("lan", "whereabouts", subnet+route),
 			macvlan("lan", "static", `,"addresses":[{"address":"fd00::2/64","gateway":"fd00::1"}]`+route),
 		},
-		"overlapping-ranges":     {lan + macvlan("old", "whereabouts", subnet)},
-		"shared-address-space":   {lan + edit(macvlan("far", "weft-ipam", subnet), "eth1", "eth2")},
-		"unreserved-address":     {macvlan("routed", "weft-ipam", subnet+`,"routes":[{"dst":"10.9.0.0/16","gw":"10.0.0.1"}]`) + lan},
-		"non-persistent-ips":     {edit(lan, `"master"`, `"allowPersistentIPs":true,"master"`)},
-		"host-network":           {edit(pod, "kind:", "spec: {hostNetwork: true}, kind:")},
-		"undeclared-capability":  {lan + podDoc("p", `,"bandwidth":{}`)},
-		"unprovided-resource":    {annotate(lan, "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
-		"address-outside-range":  {lan + podDoc("p", `,"ips":["10.9.0.5/24"]`)},
-		"duplicate-address":      {lan + podDoc("p", ip) + podDoc("q", ip)},
-		"fixed-address-replicas": {lan + deploymentDoc("replicas: 2,", ip), lan + edit(deploymentDoc("replicas: 2,", ip), "name: d", "name: d, uid: u")},
+		"overlapping-ranges":       {lan + macvlan("old", "whereabouts", subnet)},
+		"shared-address-space":     {lan + edit(macvlan("far", "weft-ipam", subnet), "eth1", "eth2")},
+		"unreserved-address":       {macvlan("routed", "weft-ipam", subnet+`,"routes":[{"dst":"10.9.0.0/16","gw":"10.0.0.1"}]`) + lan},
+		"non-persistent-ips":       {edit(lan, `"master"`, `"allowPersistentIPs":true,"master"`)},
+		"host-network":             {edit(pod, "kind:", "spec: {hostNetwork: true}, kind:")},
+		"captured-cluster-traffic": {lan + podDoc("p", `,"default-route":["10.0.0.1"]`)},
+		"undeclared-capability":    {lan + podDoc("p", `,"bandwidth":{}`)},
+		"unprovided-resource":      {annotate(lan, "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
+		"address-outside-range":    {lan + podDoc("p", `,"ips":["10.9.0.5/24"]`)},
+		"duplicate-address":        {lan + podDoc("p", ip) + podDoc("q", ip)},
+		"fixed-address-replicas":   {lan + deploymentDoc("replicas: 2,", ip), lan + edit(deploymentDoc("replicas: 2,", ip), "name: d", "name: d, uid: u")},
 		"fixed-address-rollout": {
 			lan + deploymentDoc("", ip), lan + deploymentDoc("replicas: 1, strategy: {rollingUpdate: {maxSurge: 1%}},", mac),
 			lan + podDoc("p", ip) + edit(deploymentDoc("", ip), "name: d", "name: d, uid: u"),
@@ -209,5 +212,26 @@ func TestExplainShowsLintsComparisons(t *testing.T) {
 	}
 	if got := e.Pods[0].Warnings; len(got) != 2 || got[0].Rule != rule.FixedAddressRollout || got[1].Rule != rule.OverlappingRanges {
 		t.Errorf("got %+v, want the pod's rollout and its network's overlap", got)
+	}
+}
+
+func TestDefaultRouteWarningFollowsTheConfiguration(t *testing.T) {
+	manifests := macvlan("lan", "weft-ipam", `,"range":"10.0.0.0/24"`) + podDoc("p", `,"default-route":["10.0.0.1"]`)
+	for keys, want := range map[string]string{
+		`"keepPrimaryRoutes":true`:                                    "unless clusterRoutes lists",
+		`"clusterRoutes":["10.244.0.0/16"]`:                           "",
+		`"clusterRoutes":["10.244.0.0/16"],"keepPrimaryRoutes":false`: "because keepPrimaryRoutes is false",
+	} {
+		conf := filepath.Join(t.TempDir(), "weft.conf")
+		if err := os.WriteFile(conf, []byte(`{"cniVersion":"1.0.0","name":"w","type":"weft-cni","manifests":"/m","delegates":[{"name":"a","type":"ptp"}],`+keys+`}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		w, err := analyze.Load(t.Context(), input.Options{Paths: []string{"-"}, Stdin: strings.NewReader(manifests)}, conf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := w.Lint(t.Context()).Warnings; len(got) != min(len(want), 1) || want != "" && !strings.Contains(got[0].Text, want) {
+			t.Errorf("%s: got %+v, want %q", keys, got, want)
+		}
 	}
 }

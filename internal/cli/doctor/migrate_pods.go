@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // runtimeCache is libcni's result cache, used by containerd and CRI-O.
@@ -205,7 +206,10 @@ func (m *migration) lint(report *analyze.Report, nads, pods int) {
 		m.addAt(ResultFault, check, f.Object, f.Field, f.Text, remedy)
 	}
 	for _, f := range report.Warnings {
-		if strings.HasPrefix(f.Object, "pod ") || strings.HasPrefix(f.Object, "Network") {
+		if f.Rule == rule.CapturedClusterTraffic {
+			m.addAt(ResultWarn, "default-route", f.Object, f.Field, "Multus can leave the old default route in place, but Weft replaces it once the pod is recreated: "+f.Text,
+				"list the pod CIDR and any node-local DNS address in the Helm value agent.config.cni.clusterRoutes; without the agent, add the Service range too")
+		} else if strings.HasPrefix(f.Object, "pod ") || strings.HasPrefix(f.Object, "Network") {
 			m.info("lint", "%s: %s", cmp.Or(strings.TrimSpace(f.Object+" "+f.Field), "lint"), f.Text)
 		}
 	}

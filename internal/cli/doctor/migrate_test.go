@@ -327,6 +327,8 @@ func TestMigrateClusterObjects(t *testing.T) {
 	if good.selected != "spec.nodeName=n1" {
 		t.Errorf("pods were selected by %q", good.selected)
 	}
+	good.pods = []string{pod("a", `[{"name":"neta","default-route":["10.0.0.1"]}]`, "Running")}
+	expect(t, run(good), "warn default-route: but Weft replaces it")
 	bad := &fakeCluster{
 		nads: []string{nad("neta", `{"type":"a/b"}`), nad("netd", `{"cniVersion":"1.0.0","type":"vlan","ipam":{"type":"dhcp"}}`)},
 		pods: []string{pod("a", `[{"name":"netd","interface":"eth0"}]`, "Running")},
