@@ -114,7 +114,7 @@ func parse(t *testing.T, path string, mode parser.Mode) *ast.File {
 // core lists the pure packages.
 var core = []string{
 	"internal/cni/cnierr", "internal/cni/netconf", "internal/cni/selection",
-	"internal/cni/plan", "internal/cni/netstatus", "internal/cni/results",
+	"internal/cni/hostlink", "internal/cni/plan", "internal/cni/netstatus", "internal/cni/results",
 	"internal/cni/validate", "internal/dra/pool", "internal/ipam", "internal/rule", "internal/errtext", "internal/tenant",
 }
 

@@ -103,6 +103,16 @@ shared/backbone 10.62.0.3 > 10.62.0.2
 			"blue/intruder":  "pod blue/intruder: annotation k8s.v1.cni.cncf.io/networks[1]: " + isolated,
 			"blue/back-door": "pod blue/back-door: annotation v1.multus-cni.io/default-network[0]: " + isolated,
 		}},
+		{name: "host-link", want: `
+default/left net1 default/data 10.91.0.1/24
+default/left net2 default/storage 10.92.0.100/24
+default/right net1 default/data 10.91.0.2/24
+default/right net2 default/storage 10.92.0.101/24
+default/data 10.91.0.1 > 10.91.0.2
+default/data 10.91.0.2 > 10.91.0.1
+default/storage 10.92.0.100 > 10.92.0.101
+default/storage 10.92.0.101 > 10.92.0.100
+`},
 		{name: "conf-dir", want: `
 default/left net1 default/rack 10.71.0.2/24
 default/right net1 default/rack 10.71.0.3/24

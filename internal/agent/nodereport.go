@@ -29,6 +29,7 @@ func (a *Agent) nodeReport() nodereport.Report {
 	}
 	if a.cfg.CNI.Enabled {
 		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
+		r.HostLinks = a.hostLinks()
 	}
 	if state.Counts.Quarantined > 0 {
 		r.Warnings = append(r.Warnings, "corrupt attachment records were quarantined")

@@ -178,6 +178,11 @@ func (i *inside) prepare() error {
 		return err
 	}
 	i.host = h
+	for _, nad := range set.NADs {
+		if err := h.provideLink(nad.NAD); err != nil {
+			errs = append(errs, err)
+		}
+	}
 	for _, err := range errs {
 		i.addError(err)
 	}

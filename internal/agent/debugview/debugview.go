@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/cni/hostlink/local"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
@@ -247,6 +248,9 @@ func (v *View) Explain(ctx context.Context, namespace, name string) (plan.Output
 	cluster, deviceOrigins := "", []plan.Decision(nil)
 	src := v.explainSource(func(d plan.Decision) { deviceOrigins = append(deviceOrigins, d) })
 	out, err := planner.Explain(ctx, in, src, func(need plan.Need) plan.File {
+		if need == plan.NeedLinks {
+			return local.File()
+		}
 		f := hostfiles.Read(conf, need, cluster)
 		if cluster == "" {
 			cluster = f.Path

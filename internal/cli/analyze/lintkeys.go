@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
@@ -38,7 +39,7 @@ func checkKeys(o manifests.Object) []Finding {
 		known: []string{plan.NetworksAnnotation, plan.DefaultNetworkAnnotation, plan.StatusAnnotation, "k8s.v1.cni.cncf.io/networks-status"},
 	}
 	if o.Kind == nadKind {
-		c.name, c.known = validate.NADObject(o.Ref), []string{plan.ResourceNameAnnotation, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation}
+		c.name, c.known = validate.NADObject(o.Ref), []string{plan.ResourceNameAnnotation, "k8s.v1.cni.cncf.io/nodeSelector", hostlink.Annotation, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation}
 		c.nadFields(o.Node, "", "apiVersion", "kind", "metadata", "spec", "status")
 		c.nadFields(child(o.Node, "spec"), "spec.", "config")
 	}

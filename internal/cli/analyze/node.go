@@ -13,6 +13,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
@@ -89,6 +90,9 @@ func (n *node) read(need plan.Need) plan.File {
 		f = n.inConfDir(&conf, need, name)
 	case "path":
 		f = n.atPath(&conf, need)
+	case "links":
+		n.note("which link the annotation %s selects on the node; weft doctor --cluster shows it", hostlink.Annotation)
+		return validate.Placeholder(need)
 	case ipam.Type:
 		if f = n.w.flatFile(name); f.Path == validate.PlaceholderPath {
 			n.note("the IPAM defaults in %s: assumed to be empty", name)

@@ -64,7 +64,7 @@ func Pod(ctx context.Context, api cluster.Finder, object rest.Object) (*Diagnosi
 	case pod.Spec.NodeName == "":
 		d.State = "is not scheduled"
 		if c := cluster.PodCondition(&pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
-			d.Failure = &Failure{Cause: NotScheduled, Message: c.Message, Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free"}
+			d.Failure = notScheduled(&pod, c.Message)
 		}
 	case !hasSandbox(&pod):
 		d.State = waiting

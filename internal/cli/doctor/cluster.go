@@ -56,6 +56,7 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 		d.lintObjects(ctx, analyze.Objects{NADs: d.nads, Pods: pods})
 	}
 	d.checkPlugins()
+	d.checkHostLinks()
 	d.checkIPAM(ctx)
 	d.checkAddresses(ctx)
 	return d.Report, nil

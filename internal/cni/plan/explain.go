@@ -27,6 +27,7 @@ const (
 	SubjectConfiguration Subject = "configuration" // the source of the configuration
 	SubjectName          Subject = "name"          // of the configuration
 	SubjectVersion       Subject = "cniVersion"    // of the configuration
+	SubjectHostLink      Subject = "host-link"
 	SubjectInterface     Subject = "interface"
 	SubjectDefaultRoute  Subject = "default-route"
 	SubjectDevice        Subject = "device"

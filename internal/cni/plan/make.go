@@ -24,9 +24,9 @@ func Make(in Input) (Output, error) {
 		p.object = "pod " + in.Pod.Namespace + "/" + in.Pod.Name
 	}
 	stages := [][]func(){
-		{p.checkSandbox, p.readAnnotations},                                          // needs no lookups
-		{p.resolve, p.matchAttached, p.checkTenant, p.assignNames, p.assignGateways}, // may request NADs, files and devices
-		{p.assignDevices, p.requestAddresses, p.checkSize, p.setArguments},           // needs all of them
+		{p.checkSandbox, p.readAnnotations}, // needs no lookups
+		{p.resolve, p.matchAttached, p.checkTenant, p.chooseLinks, p.assignNames, p.assignGateways}, // may request NADs, files and devices
+		{p.assignDevices, p.requestAddresses, p.checkSize, p.setArguments},                          // needs all of them
 	}
 	for i, stage := range stages {
 		for _, step := range stage {
@@ -76,6 +76,7 @@ type slot struct {
 	Attachment
 	from       string             // the field that requests it, such as "annotation …/networks[2]"
 	request    *selection.Element // nil if Weft's configuration requests it
+	nad        NADRef             // zero if the network is not a NAD
 	ok         bool               // the network was resolved
 	resource   string             // the NAD's resourceName, if any
 	allocated  bool               // DeviceID was allocated from resource

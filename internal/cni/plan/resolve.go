@@ -129,7 +129,7 @@ func (p *planner) add(from string, r *resolved, e *selection.Element) {
 	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per slot
 	p.slots = append(p.slots, slot{
 		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.slots) == 0},
-		from:       from, request: e, ok: r.ok, resource: r.resource, addressing: r.addressing,
+		from:       from, request: e, nad: r.nad, ok: r.ok, resource: r.resource, addressing: r.addressing,
 	})
 	p.explainNetwork(&p.slots[len(p.slots)-1], r)
 }

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/ipam"
@@ -95,6 +96,7 @@ type NAD struct {
 	Config       string // spec.config, "" when absent
 	ResourceName string // the resourceName annotation
 	Rules        tenant.Rules
+	HostLink     string // the annotation that chooses master or bridge per node
 	IgnoreRules  string // the annotation that suppresses lint rules
 }
 
@@ -102,7 +104,7 @@ type NAD struct {
 func NewNAD(config string, annotations map[string]string) NAD {
 	return NAD{
 		Found: true, Config: config, ResourceName: annotations[ResourceNameAnnotation], Rules: tenant.RulesOf(annotations),
-		IgnoreRules: annotations[rule.IgnoreAnnotation],
+		HostLink: annotations[hostlink.Annotation], IgnoreRules: annotations[rule.IgnoreAnnotation],
 	}
 }
 
@@ -110,6 +112,7 @@ func NewNAD(config string, annotations map[string]string) NAD {
 func (n NAD) Annotations() map[string]string {
 	annotations := n.Rules.Annotations()
 	annotations[ResourceNameAnnotation] = n.ResourceName
+	annotations[hostlink.Annotation] = n.HostLink
 	annotations[rule.IgnoreAnnotation] = n.IgnoreRules
 	return annotations
 }

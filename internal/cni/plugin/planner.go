@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/cni/hostlink/local"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
@@ -180,6 +181,9 @@ func (h *handler) annotations() map[string]string {
 func (h *handler) files() func(plan.Need) plan.File {
 	var cluster string
 	return func(need plan.Need) plan.File {
+		if need == plan.NeedLinks {
+			return local.File()
+		}
 		f := hostfiles.Read(h.conf, need, cluster)
 		h.log.warnings(f.Warnings)
 		if f.Found && h.conf.ClusterNetwork != "" && strings.HasSuffix(string(need), "/"+strings.TrimPrefix(h.conf.ClusterNetwork, "/")) {

@@ -122,7 +122,7 @@ const (
 func Placeholder(need plan.Need) plan.File {
 	f := plan.File{Need: need, Found: true, Path: PlaceholderPath}
 	kind, name, _ := strings.Cut(string(need), "/")
-	if kind == ipam.Type {
+	if kind == ipam.Type || need == plan.NeedLinks {
 		return f
 	}
 	if kind != "confDir" {

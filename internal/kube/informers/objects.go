@@ -82,7 +82,10 @@ func (n *NAD) size() int {
 	return size
 }
 
-const resourceName = "k8s.v1.cni.cncf.io/resourceName"
+const (
+	resourceName = "k8s.v1.cni.cncf.io/resourceName"
+	hostLink     = "weftnet.github.io/host-link"
+)
 
 // KeptAnnotations returns the pod annotations that are cached: network requests, network-status,
 // suppressed lint rules and the markers of a mirror pod.
@@ -155,7 +158,7 @@ func trimNAD(n *nadObject) *NAD {
 	row := &NAD{
 		Namespace: unique.Make(n.Namespace).Value(), Name: n.Name, UID: string(n.UID), ResourceVersion: n.ResourceVersion,
 		Config: n.Spec.Config.text, Broken: n.Spec.Config.broken, Deleting: n.DeletionTimestamp != nil,
-		Annotations: pick(n.Annotations, resourceName, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation, rule.IgnoreAnnotation),
+		Annotations: pick(n.Annotations, resourceName, hostLink, tenant.NamespacesAnnotation, tenant.ForbiddenAnnotation, rule.IgnoreAnnotation),
 	}
 	if size := row.size(); size > MaxKept {
 		row.Large = size
@@ -181,7 +184,7 @@ func (t trimmer) shrink(row *NAD) *NAD {
 		return row
 	}
 	small := *row
-	small.Large, small.Config, small.Annotations = row.size(), "", pick(row.Annotations, resourceName)
+	small.Large, small.Config, small.Annotations = row.size(), "", pick(row.Annotations, resourceName, hostLink)
 	if small.size() > maxResource {
 		small.Annotations = nil
 	}

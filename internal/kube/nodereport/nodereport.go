@@ -43,6 +43,9 @@ type Report struct {
 	// IPAM lists the values of ipam.type that the agent serves, and IPAMOrder is its ipam.order.
 	IPAM      []string `json:"ipam,omitempty"`
 	IPAMOrder string   `json:"ipamOrder,omitempty"`
+	// HostLinks has the link that each NAD's host-link annotation selects on the node, by namespace/name.
+	// It is nil if that is unknown, and omits NADs without a match.
+	HostLinks map[string]string `json:"hostLinks,omitzero"`
 }
 
 // Parse returns the report in a pod's annotations, or nil if there is no valid one.

@@ -1,0 +1,115 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hostlink chooses a network's link among those of a node, as the NAD's annotation describes.
+//
+// It does no I/O. Package local lists the links.
+package hostlink
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+)
+
+// Annotation of a NAD: a comma-separated list of link names, patterns and subnets.
+const Annotation = "weftnet.github.io/host-link"
+
+// LabelPrefix starts the keys of the node labels that Label returns.
+const LabelPrefix = "host-link.weftnet.github.io/"
+
+// Label returns the key of the label that marks the nodes on which a NAD's link exists.
+func Label(namespace, name string) string {
+	const maxName = 63
+	key := namespace + "." + name
+	if len(key) > maxName {
+		sum := fnv.New64a()
+		sum.Write([]byte(key))
+		key = fmt.Sprintf("%.46s-%016x", key, sum.Sum64())
+	}
+	return LabelPrefix + key
+}
+
+// Link is a link of a node. Its JSON is part of the planner protocol.
+type Link struct {
+	Name     string         `json:"name"`
+	AltNames []string       `json:"altNames,omitempty"`
+	Addrs    []netip.Prefix `json:"addrs,omitempty"`
+}
+
+// Alternative is one entry of the annotation.
+type Alternative struct {
+	Text   string
+	Subnet netip.Prefix // invalid for a name or pattern
+}
+
+// Choice lists alternatives in the order in which they are tried.
+type Choice []Alternative
+
+// Parse reads the annotation.
+func Parse(annotation string) (choice Choice, err error) {
+	for text := range strings.SplitSeq(annotation, ",") {
+		a := Alternative{Text: strings.TrimSpace(text)}
+		if a.Text == "" {
+			continue
+		}
+		if strings.ContainsAny(a.Text, "/:") { // no link name has these
+			a.Subnet, err = netip.ParsePrefix(a.Text)
+		} else if _, err = path.Match(a.Text, ""); strings.ContainsAny(a.Text, " \t\n") {
+			err = path.ErrBadPattern
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%.64q is not a link name, a pattern such as enp*s0f1 or a subnet such as 192.0.2.0/24; separate them with commas", a.Text)
+		}
+		choice = append(choice, a)
+	}
+	if len(choice) == 0 {
+		return nil, errors.New("is empty; list link names, patterns or subnets, or remove it")
+	}
+	return choice, nil
+}
+
+func (a Alternative) matches(l Link) bool {
+	if a.Subnet.IsValid() {
+		return slices.ContainsFunc(l.Addrs, func(p netip.Prefix) bool { return a.Subnet.Contains(p.Addr()) })
+	}
+	return slices.ContainsFunc(append([]string{l.Name}, l.AltNames...), func(name string) bool {
+		ok, _ := path.Match(a.Text, name) // Parse has checked the pattern
+		return ok
+	})
+}
+
+// Resolve returns the name of the link that the first matching alternative matches. If that alternative
+// matches several, it fails, because a later one could silently select another network.
+func (c Choice) Resolve(links []Link) (string, error) {
+	for _, a := range c {
+		switch found := slices.DeleteFunc(slices.Clone(links), func(l Link) bool { return !a.matches(l) }); len(found) {
+		case 0:
+		case 1:
+			return found[0].Name, nil
+		default:
+			return "", fmt.Errorf("%.64q matches several links of the node: %s; put a more specific entry before it", a.Text, describe(found))
+		}
+	}
+	return "", fmt.Errorf("matches no link of the node, which has %s; add one of them to the annotation, or run the pod on another node", describe(links))
+}
+
+// describe lists the first links with an address of each.
+func describe(links []Link) string {
+	const most = 12
+	var names []string
+	for _, l := range links[:min(len(links), most)] {
+		if len(l.Addrs) > 0 {
+			l.Name += " (" + l.Addrs[0].String() + ")"
+		}
+		names = append(names, l.Name)
+	}
+	if len(links) > most {
+		names = append(names, fmt.Sprint("and ", len(links)-most, " more"))
+	}
+	return strings.Join(names, ", ")
+}

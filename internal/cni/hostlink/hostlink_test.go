@@ -1,0 +1,61 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package hostlink_test
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/weftnet/weft/internal/cni/hostlink"
+)
+
+func TestFirstMatchingAlternativeChoosesOneLink(t *testing.T) {
+	links := []hostlink.Link{
+		{Name: "eno1", Addrs: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/8")}},
+		{Name: "ens1f0", AltNames: []string{"enp3s0f0", "data"}},
+		{Name: "ens1f1", AltNames: []string{"enp3s0f1"}, Addrs: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/24"), netip.MustParsePrefix("fd00::7/64")}},
+	}
+	for annotation, want := range map[string]string{
+		"ens1f0":             "ens1f0",
+		"data":               "ens1f0",
+		"eth1, enp*s0f1,":    "ens1f1",
+		"e*f0":               "ens1f0", // by two of its names
+		"192.0.2.1/24, eno1": "ens1f1",
+		"fd00::/32":          "ens1f1",
+		"ens1f[01], eno1":    `"ens1f[01]" matches several links of the node: ens1f0, ens1f1 (192.0.2.7/24)`,
+		"eth1, 10.1.0.0/16":  "matches no link of the node, which has eno1 (10.0.0.5/8), ens1f0, ens1f1 (192.0.2.7/24)",
+		"eth0 eth1":          "separate them with commas",
+		"eth[":               "is not a link name",
+		"10.0.0.0/33":        "is not a link name",
+		" , ":                "is empty",
+	} {
+		choice, err := hostlink.Parse(annotation)
+		got := ""
+		if err == nil {
+			got, err = choice.Resolve(links)
+		}
+		if got != want && (err == nil || !strings.Contains(want, " ") || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: got %q, %v, want %q", annotation, got, err, want)
+		}
+	}
+}
+
+// Pods and autoscaler templates store the labels, so they must not change.
+func TestLabelsAreValidAndStable(t *testing.T) {
+	if got, want := hostlink.Label("default", "data"), "host-link.weftnet.github.io/default.data"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	seen := map[string]bool{}
+	for i := range 3 {
+		label := hostlink.Label("default", fmt.Sprint(strings.Repeat("n", 250), i))
+		if problems := validation.IsQualifiedName(label); len(problems) > 0 || seen[label] {
+			t.Errorf("%s: %v, want a valid label of its own", label, problems)
+		}
+		seen[label] = true
+	}
+}

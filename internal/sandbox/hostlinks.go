@@ -1,0 +1,54 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/hostlink/local"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/plan"
+)
+
+// provideLink creates a link that fits the first entry of a NAD's host-link annotation, unless the host
+// has a match. ADD reports an invalid NAD.
+func (h *host) provideLink(nad plan.NAD) error {
+	choice, invalid := hostlink.Parse(nad.HostLink)
+	if invalid != nil {
+		return nil //nolint:nilerr // see above
+	}
+	links, err := local.Links()
+	if _, missing := choice.Resolve(links); missing == nil || err != nil {
+		return err
+	}
+	first := choice[0]
+	name := regexp.MustCompile(`[*?]|\[(.)[^]]*]`).ReplaceAllStringFunc(first.Text, func(wildcard string) string {
+		if len(wildcard) > 1 {
+			return wildcard[1:2]
+		}
+		return "0"
+	})
+	if first.Subnet.IsValid() {
+		name = fmt.Sprint("lan", len(links))
+	}
+	network, _ := netconf.ParseNetwork([]byte(nad.Config), "")
+	if slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return plan.LinkKey(p) == "bridge" }) {
+		err = errors.Join(h.netns.AddBridge(name), h.netns.SetUp(name, true))
+	} else {
+		err = h.addLink(name)
+	}
+	if err != nil {
+		return err
+	}
+	h.links = append(h.links, name)
+	if !first.Subnet.IsValid() {
+		return nil
+	}
+	return h.netns.AddAddr(name, netip.PrefixFrom(first.Subnet.Masked().Addr().Next(), first.Subnet.Bits()))
+}
