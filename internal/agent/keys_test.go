@@ -20,7 +20,7 @@ func TestEveryDocumentedKey(t *testing.T) {
 	r.config["pprof"] = true
 	r.config["log"] = map[string]any{"level": "debug", "format": "json"}
 	r.config["networkDriver"] = map[string]any{"enabled": true, "kubeletDir": r.dir, "nriSocket": r.dir + "/nri.sock", "sysfs": r.dir, "cdiDir": r.dir + "/cdi"}
-	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "takeOverWhereabouts": true}
+	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "probe": true, "takeOverWhereabouts": true}
 	r.config["vmi"] = map[string]any{"mode": "observe", "policy": "pod-authoritative", "podCacheDir": r.dir, "procDir": r.dir, "pollInterval": "1m"}
 	cni, networks := r.config["cni"].(map[string]any), t.TempDir()
 	maps.Copy(cni, map[string]any{
@@ -29,8 +29,9 @@ func TestEveryDocumentedKey(t *testing.T) {
 		"defaultNetworks": []string{"neta"}, "multusNamespace": "default", "systemNamespaces": []string{"infra"},
 		"namespaceIsolation": true, "globalNamespaces": "a,b", "readinessindicatorfile": r.dir + "/agent.yaml",
 		"retryDeleteOnError": true, "auxiliaryCNIChainName": "vendor", "timeout": "80s", "delegateLimit": 8, "strict": true,
-		"concurrentPlugins": []string{"pb"},
-		"logFile":           r.dir + "/cni.log", "logLevel": "debug", "logToStderr": false, "logOptions": map[string]any{"maxAge": 1},
+		"concurrentPlugins": []string{"pb"}, "forbiddenRequests": []string{"mac"},
+		"keepPrimaryRoutes": false, "clusterRoutes": []string{"10.96.0.0/12"},
+		"logFile": r.dir + "/cni.log", "logLevel": "debug", "logToStderr": false, "logOptions": map[string]any{"maxAge": 1},
 	})
 	for _, k := range config.Keys() {
 		section, name := r.config, k.Name

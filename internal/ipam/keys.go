@@ -16,6 +16,7 @@ type keys struct {
 	rangeKeys
 	Type        string            `json:"type,omitempty"`
 	IPRanges    []json.RawMessage `json:"ipRanges,omitempty"`
+	Gateway     string            `json:"gateway,omitempty"`
 	RangeSets   []json.RawMessage `json:"ranges,omitempty"`
 	Addresses   []staticKeys      `json:"addresses,omitempty"`
 	Routes      []json.RawMessage `json:"routes,omitempty"`
@@ -34,7 +35,6 @@ type rangeKeys struct {
 	Start   string   `json:"range_start,omitempty"`
 	End     string   `json:"range_end,omitempty"`
 	Exclude []string `json:"exclude,omitempty"`
-	Gateway string   `json:"gateway,omitempty"`
 
 	// host-local's names
 	Subnet     string `json:"subnet,omitempty"`

@@ -43,7 +43,8 @@ func only(a netip.Addr) Interval { return Interval{a, a} }
 // element is an object that describes a range: ipam itself, or one in ipRanges or ranges.
 type element struct {
 	rangeKeys
-	Part Part // the zero value after an error
+	Gateway string `json:"gateway"` // empty for ipam itself, whose gateway is shared
+	Part    Part   `json:"-"`       // the zero value after an error
 
 	at string // the prefix of its fields
 }
@@ -114,7 +115,7 @@ func (p *parser) nestedSets(k *keys) (sets [][]*element) {
 func (p *parser) appendElement(set []*element, at string, raw json.RawMessage) []*element {
 	e := &element{at: at + "."}
 	p.checkKeys(at, raw, rangeNames, hostLocalNames+" gateway")
-	if problem := decode(at, raw, &e.rangeKeys); problem != nil {
+	if problem := decode(at, raw, e); problem != nil {
 		p.errorf(problem.Field, "%s", problem.Text)
 		return set
 	}
@@ -131,7 +132,7 @@ func (p *parser) appendElement(set []*element, at string, raw json.RawMessage) [
 func (p *parser) gatewayOf(e *element, isTop bool, top netip.Addr) netip.Addr {
 	subnet := e.Part.Subnet
 	switch {
-	case !isTop && e.Gateway != "":
+	case e.Gateway != "":
 		own := p.gateway(e.at+"gateway", e.Gateway)
 		if own.IsValid() && own.BitLen() != subnet.Addr().BitLen() {
 			p.errorf(e.at+"gateway", "%s is not in the IP family of %s", own, subnet)
