@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -86,7 +87,12 @@ func weftLeaks() ([]string, error) {
 		return nil, err
 	}
 	left = append(left, prefixed("network namespace ", files)...)
+	// "weft-cni announce" takes a moment to notice that its link is gone.
 	processes, err := ownProcesses()
+	for end := time.Now().Add(time.Second); len(processes) > 0 && time.Now().Before(end); {
+		<-time.After(20 * time.Millisecond)
+		processes, err = ownProcesses()
+	}
 	return append(left, prefixed("process ", processes)...), err
 }
 

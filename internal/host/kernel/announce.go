@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
+	"path"
 	"slices"
 	"syscall"
 	"time"
@@ -29,9 +31,12 @@ const MaxForwardDelay = time.Minute
 const forwardingPoll = 50 * time.Millisecond
 
 // Announce updates the neighbours' caches for a link's addresses, by gratuitous ARP and unsolicited
-// neighbour advertisements. It does not wait: it sends nothing and returns ErrNotForwarding if that
-// would be too early. A link that is missing, down or without ARP has nothing to announce.
-func (n *Netns) Announce(name string) error {
+// neighbour advertisements. It does not wait, and returns ErrNotForwarding if it is too early for some
+// of them. A link that is missing, down or without ARP has nothing to announce.
+func (n *Netns) Announce(name string) error { return n.announce(name, map[netip.Addr]bool{}) }
+
+// announce skips the addresses in done, and adds those that it announces.
+func (n *Netns) announce(name string, done map[netip.Addr]bool) error {
 	l, err := n.ethernetLink(name)
 	if l == nil || l.Attrs().Flags&net.FlagUp == 0 {
 		return err
@@ -40,36 +45,57 @@ func (n *Netns) Announce(name string) error {
 	if err != nil {
 		return fmt.Errorf("list addresses of %s: %w", name, err)
 	}
-	addrs = slices.DeleteFunc(addrs, func(a netlink.Addr) bool { // the kernel derived these from the MAC
-		return a.Flags&unix.IFA_F_PERMANENT == 0 || a.Flags&unix.IFA_F_DADFAILED != 0 || a.IP.To4() == nil && a.IP.IsLinkLocalUnicast()
-	})
-	if len(addrs) == 0 {
-		return nil
-	}
-	if !forwards(l) || slices.ContainsFunc(addrs, func(a netlink.Addr) bool { return a.Flags&unix.IFA_F_TENTATIVE != 0 }) {
+	if addrs = slices.DeleteFunc(addrs, needsNoAnnouncement); len(addrs) > 0 && !forwards(l) {
 		return ErrNotForwarding
 	}
 	var errs []error
 	for i, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP)
 		switch ip = ip.Unmap(); {
-		case ip.Is6():
-			err = n.advertise(l.Attrs(), ip)
-		case a.Peer == nil && !slices.ContainsFunc(addrs[:i], func(o netlink.Addr) bool { return o.Contains(a.IP) }):
-			err = n.resolveOwn(l.Attrs(), ip)
-		default:
-			err = n.sendGratuitousARP(l.Attrs(), ip)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("announce %s on %s: %w", ip, name, err))
+		case done[ip]:
+		case a.Flags&unix.IFA_F_TENTATIVE == 0:
+			done[ip] = true
+			shadowed := a.Peer != nil || slices.ContainsFunc(addrs[:i], func(o netlink.Addr) bool { return o.Contains(a.IP) })
+			if err := n.announceAddr(l.Attrs(), ip, shadowed); err != nil {
+				errs = append(errs, fmt.Errorf("announce %s on %s: %w", ip, name, err))
+			}
+		case !n.notifiesAfterDAD(name):
+			errs = append(errs, ErrNotForwarding)
 		}
 	}
 	return errors.Join(errs...)
 }
 
+// announceAddr announces one address. shadowed is set if the kernel would ask for it from another one.
+func (n *Netns) announceAddr(l *netlink.LinkAttrs, addr netip.Addr, shadowed bool) error {
+	switch {
+	case addr.Is6():
+		return n.advertise(l, addr)
+	case shadowed:
+		return n.sendGratuitousARP(l, addr)
+	}
+	return n.resolveOwn(l, addr)
+}
+
+// notifiesAfterDAD reports whether the kernel announces a link's tentative addresses once they are valid.
+func (n *Netns) notifiesAfterDAD(name string) (on bool) {
+	_ = n.do(func() error { // an unreadable setting counts as off
+		value, err := os.ReadFile(path.Join(Sysctl{Family: IPv6}.dir(name), "ndisc_notify"))
+		on = string(value) == "1\n"
+		return err
+	})
+	return on
+}
+
+// needsNoAnnouncement reports whether the kernel derived an address from the MAC, or found it in use.
+func needsNoAnnouncement(a netlink.Addr) bool {
+	return a.Flags&unix.IFA_F_PERMANENT == 0 || a.Flags&unix.IFA_F_DADFAILED != 0 || a.IP.To4() == nil && a.IP.IsLinkLocalUnicast()
+}
+
 // AnnounceWhenForwarding is like Announce, but waits until ctx ends for the link to forward.
 func (n *Netns) AnnounceWhenForwarding(ctx context.Context, name string) error {
-	return whenForwarding(ctx, func() error { return n.Announce(name) })
+	done := map[netip.Addr]bool{}
+	return whenForwarding(ctx, func() error { return n.announce(name, done) })
 }
 
 func whenForwarding(ctx context.Context, try func() error) error {

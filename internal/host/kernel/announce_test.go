@@ -134,6 +134,33 @@ func TestAnnounceWaitsUntilLinkForwards(t *testing.T) {
 	}
 }
 
+func TestTentativeAddressIsAnnouncedOnceValid(t *testing.T) {
+	for notify, want := range map[string]error{"0": kernel.ErrNotForwarding, "1": nil} {
+		t.Run("ndisc_notify="+notify, func(t *testing.T) {
+			s := newSegment(t)
+			set := exec.Command("nsenter", "--net="+s.pod.Path(), "sh", "-c", "echo "+notify+" > /proc/sys/net/ipv6/conf/net1/ndisc_notify")
+			if out, err := set.CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			s.ip(s.pod, "link set net1 up")
+			s.reuse("10.0.0.7/24")
+			s.announce() // the link now forwards
+			s.reuse("10.1.0.7/24")
+			s.ip(s.other, "neighbour replace fd00::7 dev net1 nud stale lladdr "+oldMAC)
+			s.ip(s.pod, "address add fd00::7/64 dev net1")
+			err := s.pod.Announce("net1")
+			if !errors.Is(err, want) && strings.Contains(s.ip(s.pod, "address show to fd00::7"), "tentative") {
+				t.Fatalf("got %v, want %v", err, want)
+			}
+			eventually.True(t, "the IPv4 addresses not to wait", func() bool { return s.cached(podMAC) >= 2 })
+			if err != nil {
+				s.announce()
+			}
+			eventually.True(t, "the IPv6 address to follow", func() bool { return s.cached(podMAC) == 3 })
+		})
+	}
+}
+
 func TestNothingToAnnounceIsNoError(t *testing.T) {
 	s := newSegment(t)
 	s.reuse("10.0.0.7/24")
@@ -179,4 +206,20 @@ func TestProbeWithoutCarrierIsAnError(t *testing.T) {
 	if found, err := s.probe("10.0.0.1"); len(found) > 0 || !errors.Is(err, kernel.ErrNotForwarding) {
 		t.Errorf("got %v, %v; want ErrNotForwarding", found, err)
 	}
+}
+
+// ipvlan delivers ARP replies by their target address, which a probe leaves empty.
+func TestIPVLANAnnouncesAndProbesForIPv6(t *testing.T) {
+	s := newSegment(t)
+	if ok, err := s.pod.CanMake("ipvlan"); !ok || err != nil {
+		t.Skipf("this kernel makes no ipvlan links: %v", err)
+	}
+	s.ip(s.pod, "link set net1 name master0 up", "link add net1 link master0 type ipvlan mode l2")
+	if found, err := s.probe("fd00::1"); len(found) != 1 || err != nil {
+		t.Errorf("got %v, %v; want a conflict", found, err)
+	}
+	s.ip(s.pod, "link set net1 up")
+	s.reuse("10.0.0.7/24", "fd00::7/64")
+	s.announce()
+	eventually.True(t, "both addresses to have the new MAC", func() bool { return s.cached(podMAC) == 2 })
 }

@@ -22,6 +22,7 @@ func TestIPAM(t *testing.T) {
 	r.sticky(peer)
 	r.hotPlug(peer)
 	r.fullPool()
+	r.probe()
 	r.deleteDuringOutage()
 	r.command("kubectl delete ipamclaim db-0.net1")
 	r.command("kubectl scale deployment/web statefulset/db --replicas=0")
@@ -103,6 +104,27 @@ func (r *ipamRig) fullPool() {
 	r.wantIPs(r.running("second"), only)
 	r.remove("second")
 	r.step("a pod waits for a full pool")
+}
+
+// probe lets a pod with static addresses stand for a host that Weft does not know.
+func (r *ipamRig) probe() {
+	const macvlan = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","ipam":`
+	taken := []string{"192.168.71.1", "fd00:71::1"}
+	// With an IPv6 gateway, the plugin waits until the address is valid.
+	r.nad("fixed", macvlan+`{"type":"static","addresses":[{"address":"192.168.71.1/24"},{"address":"fd00:71::1/64","gateway":"fd00:71::ffff"}]}}`)
+	r.nad("probed", macvlan+`{"type":"weft-ipam","probe":true,"order":"lowest","ipRanges":[{"range":"192.168.71.0/24"},{"range":"fd00:71::/64"}]}}`)
+	r.create("server", "fixed", r.on(0))
+	r.running("server")
+	r.create("client", "probed", r.on(1))
+	r.step("%s", r.event("client", "192.168.71.1 is already used by the host with MAC", "the next attempt gets another address").Message)
+	client := r.running("client")
+	r.wantIPs(client, []string{"192.168.71.2", "fd00:71::2"})
+	r.ping(client, taken)
+	has(r.t, r.command("weft get addresses -A"), "answered a probe")
+	r.remove("client")
+	r.remove("server")
+	r.kubectl("delete", "addressleases", "--selector=holder.weftnet.github.io/foreign_host")
+	r.step("the kubelet's retry avoids another host's addresses")
 }
 
 // deleteDuringOutage lets a pod finish, which makes the kubelet run DEL without the API server.
