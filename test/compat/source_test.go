@@ -22,6 +22,7 @@ import (
 // annotation and label keys, field managers, environment variables and CNI error codes.
 func sourceSurface(t *testing.T) (items []string) {
 	t.Helper()
+	structs := jsonTypes{keys: map[string][]string{}, embeds: map[string][]string{}}
 	for _, root := range []string{"api", "vmistatus", "internal", "cmd"} {
 		must(t, filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 			dir := filepath.Dir(path)
@@ -33,7 +34,7 @@ func sourceSurface(t *testing.T) (items []string) {
 			if err != nil {
 				return err
 			}
-			items = slices.Concat(items, logKeys(file), jsonKeys(dir, file),
+			items = slices.Concat(items, logKeys(file),
 				matches("key ", `"((?:[a-z0-9.]+\.(?:cncf|cilium)|weftnet\.github|v1\.multus-cni)\.io/[a-z][\w-]+)"`, text),
 				matches("key weftnet.github.io/", `\bGroup \+ "/([\w-]+)"`, text),
 				matches("field-manager ", `Manager += "(weft[a-z-]*)"`, text),
@@ -42,6 +43,7 @@ func sourceSurface(t *testing.T) (items []string) {
 				matches("metric ", `"(weft_[a-z0-9_]+)"`, text),
 				matches("route ", `"((?:GET|POST) /[^"]*)"`, text),
 				matches("reason ", `(?i:reason|event|warn)[^"\n]*(?:"Warning", )?"([A-Z][a-z]+[A-Za-z]*)"`, text))
+			structs.add(dir, file)
 			ast.FileExports(file)
 			if root == "api" || root == "vmistatus" {
 				for _, item := range exported(file) {
@@ -50,6 +52,11 @@ func sourceSurface(t *testing.T) (items []string) {
 			}
 			return nil
 		}))
+	}
+	for name, own := range structs.keys {
+		if len(own) > 0 {
+			items = append(items, "struct "+name+" "+strings.Join(structs.all(name), " "))
+		}
 	}
 	return slices.DeleteFunc(items, func(item string) bool { return item == "reason Warning" }) // an event type
 }
@@ -74,25 +81,37 @@ func logKeys(file *ast.File) (items []string) {
 	return items
 }
 
-// jsonKeys returns one item for each package-level type with JSON tags. The keys of anonymous structs
-// count for the type that contains them.
-func jsonKeys(dir string, file *ast.File) (items []string) {
+// jsonTypes holds the JSON keys of package-level types, and the types of their own package that they
+// embed. The keys of anonymous structs count for the type that contains them.
+type jsonTypes struct{ keys, embeds map[string][]string }
+
+func (j jsonTypes) add(dir string, file *ast.File) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		if spec, ok := n.(*ast.TypeSpec); ok {
-			var keys []string
+			name := dir + "." + spec.Name.Name
 			for n := range ast.Preorder(spec) {
-				if field, ok := n.(*ast.Field); ok && jsonKey(field) != "" && jsonKey(field) != "-" {
-					keys = append(keys, jsonKey(field))
+				field, ok := n.(*ast.Field)
+				switch {
+				case !ok || jsonKey(field) == "-":
+				case jsonKey(field) != "":
+					j.keys[name] = append(j.keys[name], jsonKey(field))
+				case field.Names == nil:
+					j.embeds[name] = append(j.embeds[name], dir+"."+types.ExprString(field.Type))
 				}
-			}
-			if len(keys) > 0 {
-				items = append(items, "struct "+dir+"."+spec.Name.Name+" "+strings.Join(keys, " "))
 			}
 		}
 		_, isFunc := n.(*ast.FuncDecl)
 		return !isFunc
 	})
-	return items
+}
+
+// all returns the keys of a type and of those that it embeds directly.
+func (j jsonTypes) all(name string) []string {
+	keys := j.keys[name]
+	for _, inner := range j.embeds[name] {
+		keys = slices.Concat(keys, j.keys[inner])
+	}
+	return keys
 }
 
 func jsonKey(field *ast.Field) string {
