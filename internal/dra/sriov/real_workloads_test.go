@@ -4,7 +4,6 @@
 package sriov
 
 import (
-	"encoding/binary"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -53,7 +51,6 @@ func TestRealWorkloads(t *testing.T) {
 	t.Run("MTU", r.mtu)
 	t.Run("adopted MAC", r.adoptedMAC)
 	t.Run("settings", r.settings)
-	t.Run("tuning", r.tuning)
 	t.Run("VFIO", r.vfio)
 	t.Run("soft-RoCE", r.softRoCE)
 }
@@ -114,29 +111,6 @@ func (r realVF) settings(t *testing.T) {
 		if diff := cmp.Diff(before, read()); diff != "" {
 			t.Errorf("VF after %s (-want +got):\n%s", setting.Name, diff)
 		}
-	}
-}
-
-// Free restores the ring sizes and the queue length.
-func (r realVF) tuning(t *testing.T) {
-	read := func() kernel.Tuning {
-		tuning, err := r.machine.Tuning(kernel.Namespace{}, r.link(t).Index)
-		noError(t, err)
-		return tuning
-	}
-	before, tuned := read(), read()
-	saved, err := r.Inspect(r.dev, v2alpha1.DeviceConfig{})
-	noError(t, err)
-	const rxPending = 16 // offset in struct ethtool_ringparam, after the command
-	binary.NativeEndian.PutUint32(tuned.Ethtool[unix.ETHTOOL_GRINGPARAM][rxPending:], 512)
-	binary.NativeEndian.PutUint32(tuned.Attributes[unix.IFLA_TXQLEN], 7)
-	noError(t, r.machine.SetTuning(kernel.Namespace{}, r.link(t).Index, tuned))
-	if diff := cmp.Diff(tuned, read()); diff != "" || cmp.Equal(before.Ethtool, tuned.Ethtool) {
-		t.Fatalf("want changed ring sizes (-want +got):\n%s", diff)
-	}
-	r.free(t, v2alpha1.DeviceConfig{}, saved)
-	if diff := cmp.Diff(before, read()); diff != "" {
-		t.Errorf("tuning (-want +got):\n%s", diff)
 	}
 }
 

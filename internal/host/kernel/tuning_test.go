@@ -4,6 +4,7 @@
 package kernel_test
 
 import (
+	"encoding/binary"
 	"errors"
 	"os"
 	"runtime"
@@ -40,6 +41,26 @@ func TestSetTuningUndoesAPodsChanges(t *testing.T) {
 	must(t, err)
 	if diff := cmp.Diff(before, ip(t, n, "-d link show net1")) + cmp.Diff(saved, after); diff != "" {
 		t.Errorf("link (-want +got):\n%s", diff)
+	}
+}
+
+func TestSetTuningRestoresChannels(t *testing.T) {
+	n, m := pod(t), tree(t, nil)
+	ns := kernel.Namespace{Path: n.Path()}
+	ip(t, n, "link add queues numrxqueues 4 numtxqueues 4 type veth peer other numrxqueues 4 numtxqueues 4")
+	link, err := m.Link(ns, "queues")
+	must(t, err)
+	saved, err := m.Tuning(ns, link.Index)
+	must(t, err)
+	const rxCount = 16 // offset in struct ethtool_channels, after the command
+	for _, count := range []uint32{2, 4} {
+		binary.NativeEndian.PutUint32(saved.Ethtool[unix.ETHTOOL_GCHANNELS][rxCount:], count)
+		must(t, m.SetTuning(ns, link.Index, saved))
+		got, err := m.Tuning(ns, link.Index)
+		must(t, err)
+		if diff := cmp.Diff(saved, got); diff != "" {
+			t.Errorf("tuning with %d channels (-want +got):\n%s", count, diff)
+		}
 	}
 }
 
