@@ -147,7 +147,7 @@ func TestDriverDirectories(t *testing.T) {
 	}
 }
 
-// The component adds two capabilities, the flag and more memory.
+// The component adds three capabilities, the flag and more memory.
 func TestDriverPrivileges(t *testing.T) {
 	c := driverPatch(t).Spec.Template.Spec.Containers[0]
 	before := container(t, load(t).agents[0], "agent")
@@ -159,7 +159,7 @@ func TestDriverPrivileges(t *testing.T) {
 	if d := cmp.Diff(unconfined, c.SecurityContext); d != "" {
 		t.Errorf("security context (-want +got):\n%s", d)
 	}
-	want := []string{"NET_ADMIN", "SYS_ADMIN"}
+	want := []string{"NET_ADMIN", "NET_RAW", "SYS_ADMIN"}
 	if d := cmp.Diff(want, addedCapabilities(t, "network-driver/kustomization.yaml")); d != "" {
 		t.Errorf("capabilities (-want +got):\n%s", d)
 	}

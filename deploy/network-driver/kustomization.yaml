@@ -16,11 +16,12 @@ resources:
   - rbac.yaml
 patches:
   - path: daemonset.yaml
-  # NET_ADMIN creates, moves and renames links. SYS_ADMIN enters pods' network namespaces. A JSON patch
-  # keeps the capabilities that other components add.
+  # NET_ADMIN creates, moves and renames links. NET_RAW announces and probes addresses. SYS_ADMIN enters
+  # pods' network namespaces. A JSON patch keeps the capabilities that other components add.
   - target: {kind: DaemonSet, name: weft-agent}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: NET_ADMIN}
+      - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: NET_RAW}
       - {op: add, path: /spec/template/spec/containers/0/securityContext/capabilities/add/-, value: SYS_ADMIN}
   # Keeps the larger memory limit of ../upkeep if that component was applied first.
   - target: {kind: DaemonSet, name: weft-agent, labelSelector: weft-upkeep=true}

@@ -57,7 +57,7 @@
 {{- $container := index $pod.containers 0 }}
 {{- if .Values.networkDriver.enabled }}
   {{- $capabilities := $container.securityContext.capabilities }}
-  {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "SYS_ADMIN")) }}
+  {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_ADMIN" "NET_RAW" "SYS_ADMIN")) }}
   {{- with .Values.directories.netns }}
     {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "runtime-netns" "hostPath" (dict "path" . "type" "DirectoryOrCreate"))) }}
     {{- $mount := dict "name" "runtime-netns" "mountPath" . "readOnly" true "mountPropagation" "HostToContainer" }}
