@@ -55,11 +55,6 @@ spec:
         variables.shared || oldObject.spec.holders.exists(h, h.node == variables.node)
       message: weft-agent may join another node's lease only if it has an IPAMClaim or is shared
       reason: Forbidden
-    - expression: >-
-        request.operation != 'UPDATE' || size(variables.othersBefore) == 0 || variables.shared ||
-        !('weftnet.github.io/shared' in object.metadata.?labels.orValue({}))
-      message: weft-agent may not mark another node's lease as shared
-      reason: Forbidden
     # An owner would let the garbage collector delete the lease, and a finalizer would block its release.
     - expression: >-
         object == null || (oldObject == null ?
