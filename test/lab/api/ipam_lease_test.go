@@ -43,6 +43,18 @@ func TestIPAMStores(t *testing.T) {
 		first.Spec.Network = "changed"
 		second, err := store.Update(ctx, first)
 		r.must(err)
+		for _, space := range []string{"", "a,b=c"} {
+			_, err = store.Create(ctx, lease.Object(space, "changed", addr))
+			r.must(err)
+		}
+		for query, want := range map[[2]string][]string{
+			{"changed", ""}: {"Any space/", "a,b=c"}, {"changed", "a,b=c"}: {"", "Any space/"}, {"other", ""}: nil,
+		} {
+			got, err := store.Spaces(ctx, query[0], query[1])
+			if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+				t.Errorf("spaces of network %q besides %q: %q, %v; want %q", query[0], query[1], got, err, want)
+			}
+		}
 		refused(first, lease.ErrConflict)
 		other := second.DeepCopy()
 		other.UID = "other"

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
@@ -115,7 +116,9 @@ func TestLeasePolicy(t *testing.T) {
 	r := newPolicyRig(t)
 	t.Run("create", r.creates)
 	t.Run("update and delete", r.changes)
+	t.Run("shared leases", r.sharedLeases)
 	t.Run("claim status", r.claimStatus)
+	t.Run("claim owner", r.claimOwner)
 }
 
 func (r *policyRig) creates(t *testing.T) {
@@ -132,6 +135,7 @@ func (r *policyRig) creates(t *testing.T) {
 func (r *policyRig) changes(t *testing.T) {
 	const a, b, holders = policyNodeA, policyNodeB, "only the holders of its own node"
 	unlabel := func(key string) func(*lease.Lease) { return func(l *lease.Lease) { delete(l.Labels, key) } }
+	markShared := func(l *lease.Lease) { l.Labels[v1alpha1.SharedLabel] = "" }
 	owners := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: "gone", UID: "gone"}}
 	for name, c := range map[string]struct {
 		writer  *lease.API
@@ -148,6 +152,7 @@ func (r *policyRig) changes(t *testing.T) {
 		"A joins an idle claim":     {r.a, nil, true, heldByNodes(a), ""},
 		"A joins B's claim":         {r.a, []string{b}, true, heldByNodes(b, a), ""},
 		"A joins without a claim":   {r.a, []string{b}, false, heldByNodes(b, a), "only if it has an IPAMClaim"},
+		"A shares B's lease":        {r.a, []string{b}, false, markShared, "only if it has an IPAMClaim or is shared"},
 		"A leaves":                  {r.a, []string{a, b}, true, heldByNodes(b), ""},
 		"B leaves":                  {r.b, []string{a, b}, true, heldByNodes(a), ""},
 		"A leaves last":             {r.a, []string{a}, true, heldByNodes(), ""},
@@ -178,6 +183,53 @@ func (r *policyRig) changes(t *testing.T) {
 		if err := deniedWith(err, c.denial); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func (r *policyRig) sharedLeases(t *testing.T) {
+	for name, share := range map[string]func(*lease.Lease){
+		"labelled": func(l *lease.Lease) { l.Labels[v1alpha1.SharedLabel] = "" },
+		"imported": func(l *lease.Lease) { l.Spec.Holders[0].Token = "" },
+	} {
+		l := r.object(policyNodeB)
+		share(l)
+		l, err := r.admin.Create(t.Context(), l)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Spec.Holders = append(l.Spec.Holders, r.object(policyNodeA).Spec.Holders...)
+		l.Labels[v1alpha1.SharedLabel] = ""
+		if _, err := r.a.Update(t.Context(), l); err != nil {
+			t.Errorf("A joins a lease that is %s: %v", name, err)
+		}
+	}
+}
+
+func (r *policyRig) claimOwner(t *testing.T) {
+	meta := metav1.ObjectMeta{Namespace: lab.Namespace(t), Name: "db-0.net1"}
+	c, err := r.a.CreateClaim(t.Context(), lease.Claim{ObjectMeta: meta, Spec: lease.ClaimSpec{Network: "data", Interface: "net1"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	owner := func(kind, name string) metav1.OwnerReference {
+		return metav1.OwnerReference{APIVersion: "example.com/v1", Kind: kind, Name: name, UID: types.UID(name)}
+	}
+	moved := c.OwnedBy(owner("StatefulSet", "db"))
+	moved.Spec.Network = "other"
+	const denial = "may only give an IPAMClaim without an owner"
+	for _, changed := range []lease.Claim{c.OwnedBy(owner("StatefulSet", "web")), c.OwnedBy(owner("Pod", "db")), moved} {
+		_, err := r.a.SetClaimOwner(t.Context(), changed)
+		if err := deniedWith(err, denial); err != nil {
+			t.Errorf("%v, %v: %v", changed.OwnerReferences, changed.Spec, err)
+		}
+	}
+	if c, err = r.a.SetClaimOwner(t.Context(), c.OwnedBy(owner("StatefulSet", "db"))); err != nil {
+		t.Fatal(err)
+	}
+	c.OwnerReferences[0].UID = "other"
+	_, err = r.a.SetClaimOwner(t.Context(), c)
+	if err := deniedWith(err, denial); err != nil {
+		t.Errorf("replacing the owner: %v", err)
 	}
 }
 

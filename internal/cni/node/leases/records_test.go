@@ -31,7 +31,9 @@ func newRecords(t *testing.T) Records {
 		t.Fatal(err)
 	}
 	defer rec.Close()
-	body, err := json.Marshal(record.Body{Plan: plan.Plan{PodUID: "u1", Attachments: []plan.Attachment{{IPAM: &ipam.Request{Tokens: []string{"t1"}}}}}})
+	body, err := json.Marshal(record.Body{Plan: plan.Plan{PodUID: "u1", Attachments: []plan.Attachment{{IPAM: &ipam.Request{
+		Tokens: []string{"t1"}, Static: []ipam.Address{{Address: netip.MustParsePrefix("10.9.0.5/16")}},
+	}}}}})
 	err = errors.Join(err, rec.Begin(journal.Intent{Version: record.Version, Boot: r.Boot, Body: body}),
 		os.WriteFile(store.Path("bad-eth0"), []byte("garbage\ngarbage\n"), 0o600))
 	if err != nil {
@@ -63,6 +65,21 @@ func TestCheck(t *testing.T) {
 			if got != want || (err != nil) != c.fails {
 				t.Errorf("%s in boot %q: got %v, %v; want %v", name, boot, got, err, want)
 			}
+		}
+	}
+}
+
+// Earlier releases recorded an address that a pod requested outside the ranges as a static one.
+func TestStaticAddressGetsTokenFromItsRecord(t *testing.T) {
+	r := newRecords(t)
+	uses, err := r.InUse()
+	if err != nil || len(uses) != 1 || !uses[0].Unleased || uses[0].Result.Addresses[0].Address.String() != "10.9.0.5/16" {
+		t.Fatalf("got %+v, %v; want 10.9.0.5/16 without a lease", uses, err)
+	}
+	holder, addr := lease.Holder{Record: uses[0].Record, Token: uses[0].Request.Tokens[0]}, uses[0].Result.Addresses[0].Address.Addr()
+	for boot, want := range map[string]ipam.TokenState{r.Boot: ipam.TokenLive, "next": ipam.TokenAbsent} {
+		if got, err := (Records{StateDir: r.StateDir, Boot: boot}).Check(holder, addr); got != want || err != nil {
+			t.Errorf("in boot %q: got %v, %v; want %v", boot, got, err, want)
 		}
 	}
 }
