@@ -14,6 +14,7 @@ const (
 	ForbiddenNetwork       ID = "forbidden-network"
 	MissingDevice          ID = "missing-device"
 	MissingPlugin          ID = "missing-plugin"
+	InvalidService         ID = "invalid-service"
 	InvalidDriverConfig    ID = "invalid-driver-config"
 	InvalidClaimParameters ID = "invalid-claim-parameters"
 
@@ -72,7 +73,7 @@ func All() []Rule { //nolint:funlen // a table
 			"correct the annotation in the pod's template",
 		},
 		{
-			MissingNetwork, Fault, "A pod or configuration names a NAD that does not exist, or is not in lint's input.",
+			MissingNetwork, Fault, "A pod, Service or configuration names a NAD that does not exist, or is not in lint's input.",
 			"create the network, or correct its name or namespace",
 		},
 		{
@@ -86,6 +87,10 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			MissingPlugin, Fault, "A plugin's binary is not on the node. Only `explain` checks this.",
 			"install the plugin, or correct its type",
+		},
+		{
+			InvalidService, Fault, "A Service on a secondary network lacks an annotation, has an invalid one, or has `spec.selector`.",
+			"correct the field that the message names",
 		},
 		{
 			InvalidDriverConfig, Fault, "A node or cluster configuration of the network driver is invalid.",

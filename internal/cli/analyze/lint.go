@@ -71,7 +71,7 @@ func (w *World) compare() []Finding {
 	for _, f := range w.checkAddresses(cluster) {
 		found = append(found, w.locate(f))
 	}
-	return found
+	return append(found, w.checkServices()...)
 }
 
 // unsuppressed drops the findings that their object's annotation suppresses.

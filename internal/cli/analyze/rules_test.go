@@ -66,13 +66,18 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 	}
 	lan, pod := macvlan("lan", "weft-ipam", subnet), podDoc("p", "")
 	class := "---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: vf}, spec: {selectors: [{cel: {expression: 'device.driver == \"networkdriver.cilium.io\"'}}]}}\n"
+	service := "---\n{apiVersion: v1, kind: Service, metadata: {name: s, annotations: {k8s.v1.cni.cncf.io/service-network: lan, weftnet.github.io/selector: app=db}}}\n"
 	tests := map[rule.ID][]string{
+		"invalid-service": {
+			lan + edit(service, "app=db", "'app: db'"), lan + edit(service, "app=db", "''"), lan + edit(service, "network: lan", "network: a/b/c"),
+			lan + edit(service, "service-network", "x"), lan + edit(service, "}}}", "}}, spec: {selector: {app: db}}}"),
+		},
 		"invalid-manifest":      {"---\n{apiVersion: v1, kind: Pod}\n", edit(lan, "lan", "Lan"), lan + podDoc("P", "")},
 		"invalid-cni-config":    {fmt.Sprintf(conf, `"confDir":"x"`)},
-		"invalid-network":       {nadDoc("lan", `"plugins":[]`)},
+		"invalid-network":       {nadDoc("lan", `"plugins":[]`), annotate(lan, "weftnet.github.io/host-link: 10.0.0.0/33"), annotate(nadDoc("lan", `"type":"ptp"`), "weftnet.github.io/host-link: eth1")},
 		"invalid-ipam":          {edit(lan, "/24", "/33"), macvlan("lan", "weft-ipam", subnet+`,"exclude":["10.0.0.0/24"]`)},
 		"invalid-annotation":    {lan + podDoc("p", `,"mac":"x"`)},
-		"missing-network":       {pod},
+		"missing-network":       {pod, service},
 		"forbidden-network":     {annotate(lan, "weftnet.github.io/forbidden-requests: ips") + podDoc("p", ip), annotate(lan, "weftnet.github.io/allowed-namespaces: x") + templateDoc(one, "", "ipamNetwork: lan")},
 		"missing-device":        {annotate(nadDoc("lan", `"type":"sriov"`), "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
 		"invalid-driver-config": {fmt.Sprintf(nodeConfig, "driverName: _")},
@@ -153,6 +158,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		}
 	}
 	for _, valid := range []string{
+		lan + service, annotate(lan, "weftnet.github.io/host-link: 'ens1, enp*, 10.0.0.0/24'") + pod,
 		lan + deploymentDoc("strategy: {type: Recreate},", ip+mac),
 		lan + deploymentDoc("strategy: {rollingUpdate: {maxSurge: 0}},", ip),
 		lan + deploymentDoc("strategy: {rollingUpdate: {maxSurge: 0%}},", ip),

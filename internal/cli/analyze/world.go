@@ -37,6 +37,7 @@ type World struct {
 
 	lineStarts    map[string][]int // byte offset of each line, by file; filled on demand
 	driverObjects []driverObject
+	services      []*networkService
 	skipped       map[string]int // see Report.Skipped
 
 	conf   *netconf.Conf // the first valid entry of own, or placeholderConf
@@ -152,7 +153,9 @@ func (w *World) add(f input.File) {
 // visit receives every Kubernetes object of the manifests.
 func (w *World) visit(o manifests.Object) {
 	var object string
-	switch {
+	switch service := newNetworkService(o, w.Set.Namespace); {
+	case service != nil:
+		object, w.services = service.object(), append(w.services, service)
 	case o.Kind == nadKind:
 		object = validate.NADObject(o.Ref)
 		w.found = append(w.found, checkKeys(o)...)
