@@ -23,6 +23,7 @@ data:
     # The probes in daemonset.yaml use this port. Set ":9479" to allow scraping from outside the node.
     #metricsAddress: 127.0.0.1:9479
     #pprof: false
+    #podNetworkInfo: false
     #log:
     #  level: info
     #  format: json

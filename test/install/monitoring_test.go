@@ -235,3 +235,11 @@ func TestPodMonitorReachesAgentAndOperator(t *testing.T) {
 		t.Errorf("metricsAddress is %v, want :9479", got)
 	}
 }
+
+func TestPodMonitorKeepsTheLabelsOfPodNetworkInfo(t *testing.T) {
+	all := rendered(t, defaultCluster, set{"monitoring.podMonitor.enabled": true, "agent.config.podNetworkInfo": true})
+	endpoint := at(t, all["PodMonitor kube-system/weft"], "spec", "podMetricsEndpoints").([]any)[0].(object)
+	if endpoint["honorLabels"] != true || agentConfig(t, all)["podNetworkInfo"] != true {
+		t.Errorf("endpoint %v and agent.yaml %v, want honorLabels and podNetworkInfo", endpoint, agentConfig(t, all))
+	}
+}

@@ -22,6 +22,7 @@ type Config struct {
 	SocketDir      string
 	MetricsAddress string // empty disables metrics and health endpoints
 	PProf          bool
+	PodNetworkInfo bool
 	Log            Log
 	CNI            CNI
 	NetworkDriver  NetworkDriver

@@ -59,6 +59,7 @@ func nodeFields() []field {
 		{Key{"socketDir", "/run/weft", "directory of agent.sock and debug.sock"}, text(sockets), checkSocketDir},
 		{Key{"metricsAddress", "127.0.0.1:9479", "listen address for /metrics, /healthz and /readyz; \"\" disables them"}, text(func(c *Config) *string { return &c.MetricsAddress }), checkMetricsAddress},
 		{Key{"pprof", "false", "also serve /debug/pprof on metricsAddress"}, flag(func(c *Config) *bool { return &c.PProf }), nil},
+		{Key{"podNetworkInfo", "false", "export the metric pod_network_name_info, which names pods and their networks"}, flag(func(c *Config) *bool { return &c.PodNetworkInfo }), nil},
 		{Key{"log.level", "info", "debug, info, warn or error"}, setLevel(level), nil},
 		{Key{"log.format", "json", "json or text"}, text(format), oneOf(format, "json", "text")},
 	}

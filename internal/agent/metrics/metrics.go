@@ -79,6 +79,9 @@ func newIn(registry *prometheus.Registry, version string, src Sources) *Metrics 
 	info.Set(1)
 	registry.MustRegister(m.durations, m.failures, m.attaches, m.slotWait, m.requests, m.planning, m.devices, info, newReader(src),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	if src.Pods != nil {
+		registry.MustRegister(newPodNetworks(src.Pods))
+	}
 	return m
 }
 

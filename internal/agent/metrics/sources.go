@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weftnet/weft/internal/kube/informers"
 )
 
 // Sources are callbacks for values that other components keep. They must be safe for concurrent use. A
@@ -35,6 +37,8 @@ type Sources struct {
 	Published func() bool
 	Restored  func() uint64
 	Ready     func() bool
+	// Pods lists the node's pods, for pod_network_name_info.
+	Pods func() []*informers.Pod
 }
 
 // reader is a collector that reads Sources on each scrape.

@@ -40,6 +40,10 @@ spec:
       app.kubernetes.io/name: weft
   podMetricsEndpoints:
     - port: metrics
+      {{- if .Values.agent.config.podNetworkInfo }}
+      # Otherwise the agent's own namespace and pod would replace those of pod_network_name_info.
+      honorLabels: true
+      {{- end }}
       relabelings:
         # The alerts and the dashboard show an agent's "instance" as its node.
         - sourceLabels: [__meta_kubernetes_pod_container_name, __meta_kubernetes_pod_node_name]
