@@ -25,6 +25,8 @@ network-status annotation and publishes the node's CNI configuration.
   weft-agent withdraw [flags]        remove the conflist, then release the networks of pods as they
                                      are deleted; /readyz succeeds when no pod needs Weft
   weft-agent self-test               check the network-status of the "helm test" pod
+  weft-agent dhcp-daemon             run the daemon of the dhcp plugin next to weft-agent, and
+                                     resume the leases of running pods
 
 Examples:
   weft-agent --config /etc/weft/agent.yaml
@@ -65,7 +67,7 @@ type options struct {
 
 func parse(args []string) (options, error) {
 	o := options{command: "run"}
-	commands := []string{"run", "check-config", "install", "uninstall", "withdraw", "self-test"}
+	commands := []string{"run", "check-config", "install", "uninstall", "withdraw", "self-test", "dhcp-daemon"}
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		if args[0] == "help" {
 			return o, errHelp

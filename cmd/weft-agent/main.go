@@ -72,6 +72,8 @@ func (h host) run(ctx context.Context, args []string) int {
 		err = h.withdraw(ctx, cfg, o)
 	case "self-test":
 		err = h.selfTest(ctx)
+	case "dhcp-daemon":
+		err = h.runDHCP(ctx, cfg)
 	default:
 		log := logs.New(h.stderr, cfg.Log.Level, cfg.Log.Format)
 		klog.SetSlogLogger(log.With("part", "client-go"))

@@ -35,7 +35,7 @@ func TestRun(t *testing.T) {
 		"help command":    {[]string{"help"}, named, 0, usage, ""},
 		"help of one":     {[]string{"install", "-h"}, named, 0, usage, ""},
 		"version":         {[]string{"--version"}, named, 0, "…weft-agent ", ""},
-		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; valid commands: run, check-config, install, uninstall, withdraw, self-test\nSee weft-agent --help.\n"},
+		"unknown command": {[]string{"frob"}, named, 2, "", "weft-agent: unknown command \"frob\"; valid commands: run, check-config, install, uninstall, withdraw, self-test, dhcp-daemon\nSee weft-agent --help.\n"},
 		"unknown flag":    {[]string{"--frob"}, named, 2, "", "weft-agent: flag provided but not defined: -frob\nSee weft-agent --help.\n"},
 		"an argument":     {[]string{"run", "x"}, named, 2, "", "weft-agent: unexpected argument \"x\"\nSee weft-agent --help.\n"},
 		"another's flag":  {[]string{"install", "--force"}, named, 2, "", "weft-agent: flag --force belongs to weft-agent uninstall\nSee weft-agent --help.\n"},

@@ -20,6 +20,10 @@ referencePlugins:
   names: [bandwidth, bridge, dhcp, dummy, firewall, host-device, host-local, ipvlan, loopback, macvlan,
     portmap, ptp, sbr, static, tap, tuning, vlan, vrf]
 
+# Runs the daemon that networks with ipam.type dhcp need; see docs/guides/dhcp.md.
+dhcpDaemon:
+  enabled: false
+
 # The first step of removal: withdraws Weft's conflist and releases the addresses of pods as they are
 # deleted. See "Remove" in docs/install.md.
 uninstall:

@@ -234,7 +234,7 @@ func (m *migration) checkDHCP(needed bool) {
 		return
 	}
 	if _, err := os.Lstat(m.root.path(socket)); err != nil {
-		m.addAt(ResultWarn, "dhcp", "file "+socket, "", "does not exist, but some networks use dhcp IPAM", "run the dhcp plugin's daemon on the node; it may have been part of the Multus installation")
+		m.addAt(ResultWarn, "dhcp", "file "+socket, "", "does not exist, but some networks use dhcp IPAM", "set the Helm value dhcpDaemon.enabled, or run the dhcp plugin's daemon yourself; it may have been part of the Multus installation")
 		return
 	}
 	m.ok("dhcp", "%s exists", socket)
