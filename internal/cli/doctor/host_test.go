@@ -23,8 +23,8 @@ func TestPermissionsMatchManifests(t *testing.T) {
 	var want []string
 	for d := yaml.NewDecoder(bytes.NewReader(b)); ; {
 		var role struct {
-			Kind  string
-			Rules []struct {
+			Metadata struct{ Name string }
+			Rules    []struct {
 				Groups    []string `yaml:"apiGroups"`
 				Resources []string
 				Verbs     []string
@@ -32,6 +32,9 @@ func TestPermissionsMatchManifests(t *testing.T) {
 		}
 		if d.Decode(&role) != nil {
 			break
+		}
+		if role.Metadata.Name != "weft-agent" {
+			continue
 		}
 		for _, rule := range role.Rules {
 			for _, resource := range rule.Resources {

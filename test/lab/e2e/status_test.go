@@ -14,12 +14,24 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
+
+	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
 // network-status matches the kernel. ADD costs one status write, one event per interface and no
 // reads. DEL makes no API request at all.
 func TestStatus(t *testing.T) {
 	r := newRig(t)
+	r.wait("the report of a ready agent, which is also a patch of pods/status", func() error {
+		agent, err := r.agentPod()
+		if err != nil {
+			return err
+		}
+		if report := nodereport.Parse(agent.Annotations); report == nil || len(report.Problems) > 0 || report.HostLinks == nil {
+			return fmt.Errorf("got %+v", report)
+		}
+		return nil
+	})
 	r.nad("bridge", bridgeConfig)
 	r.nad("data", dataConfig)
 	r.create("first", "bridge, data")
