@@ -32,6 +32,8 @@ Flags:
   --deleted-node-delay TIME
                            how long a Node must be deleted before its addresses are reclaimed (10m)
   --enable-services        write the EndpointSlices of Services on secondary networks
+  --enable-placement       label nodes with their host links, and add affinity, node selectors and
+                           device requests to new pods; needs --webhook
   --kubeconfig FILE        use this kubeconfig instead of the pod's service account
   --namespace NAME         namespace of the Lease and of the webhook's Secret and Service
                            (POD_NAMESPACE, else kube-system)
@@ -78,6 +80,7 @@ func flagsOf(o *options) *flag.FlagSet {
 	flags.SetOutput(io.Discard)
 	flags.Usage = func() {}
 	flags.BoolVar(&c.IPAM, "enable-ipam", false, "")
+	flags.BoolVar(&c.Placement, "enable-placement", false, "")
 	flags.BoolVar(&c.Services, "enable-services", false, "")
 	for _, name := range []string{"enable-network-driver", "enable-cilium-network-driver"} {
 		flags.BoolVar(&c.NetworkDriver, name, false, "")

@@ -22,6 +22,7 @@ type Config struct {
 	Namespace      string // of the lease, and of the webhook's Secret and Service
 	NetworkDriver  bool
 	Services       bool
+	Placement      bool // needs Webhook
 	IPAM           bool
 	MetricsAddress string // serves metrics and health; "" disables them
 	PProf          bool
@@ -82,6 +83,9 @@ func (c Config) validate() error {
 		}
 	} else if c.Webhook.Pods {
 		invalid("webhook-pods", "needs --webhook")
+	}
+	if c.Placement && !c.Webhook.Enabled {
+		invalid("enable-placement", "needs --webhook")
 	}
 	for _, field := range []string{"namespace", "webhook-service", "webhook-secret", "webhook-configuration"} {
 		if name, ok := names[field]; ok && len(validation.IsDNS1123Subdomain(name)) > 0 {

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package operator wires up weft-operator: leader election, the config controller, address
-// reclamation, Service endpoints, the admission webhook and the metrics server.
+// reclamation, Service endpoints, pod placement, the admission webhook and the metrics server.
 //
 // A disabled component is not started and needs no RBAC permissions. The process exits when it loses
 // the lease. On shutdown it releases the lease after its last request.
@@ -27,6 +27,7 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
+	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/health"
@@ -35,6 +36,7 @@ import (
 	"github.com/weftnet/weft/internal/operator/controller"
 	"github.com/weftnet/weft/internal/operator/endpoints"
 	"github.com/weftnet/weft/internal/operator/metrics"
+	"github.com/weftnet/weft/internal/operator/placement"
 	"github.com/weftnet/weft/internal/operator/webhook"
 )
 
@@ -175,23 +177,40 @@ func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
 		parts = append(parts, c)
 		o.ready = append(o.ready, c.SyncError)
 	}
-	if w := o.cfg.Webhook; w.Enabled {
-		host, n, err := port(w.Address)
-		if err != nil {
-			return nil, err
-		}
-		log := o.log.With("part", "webhook")
-		k, err := webhook.NewRotator(webhook.RotatorConfig{
-			Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Service: w.Service, Secret: w.Secret,
-			Configuration: w.Configuration, Lifetime: w.CertificateLifetime, Metrics: o.metrics, Log: log,
-		})
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, k, webhook.Server(host, n, webhook.Kinds{Pods: w.Pods, Claims: o.cfg.NetworkDriver}, ipamAPI, k, o.metrics, log))
-		o.ready = append(o.ready, k.SyncError)
+	if !o.cfg.Webhook.Enabled {
+		return parts, nil
 	}
-	return parts, nil
+	webhooks, err := o.webhooks(m, ipamAPI)
+	return append(parts, webhooks...), err
+}
+
+// webhooks returns the components that serve admission requests. ipamAPI is nil without IPAM.
+func (o *Operator) webhooks(m manager.Manager, ipamAPI *kuberest.Client) ([]manager.Runnable, error) {
+	w := o.cfg.Webhook
+	host, n, err := port(w.Address)
+	if err != nil {
+		return nil, err
+	}
+	log := o.log.With("part", "webhook")
+	k, err := webhook.NewRotator(webhook.RotatorConfig{
+		Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Service: w.Service, Secret: w.Secret,
+		Configuration: w.Configuration, Mutating: o.cfg.Placement, Lifetime: w.CertificateLifetime, Metrics: o.metrics, Log: log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	server := webhook.Server(host, n, webhook.Kinds{Pods: w.Pods, Claims: o.cfg.NetworkDriver}, ipamAPI, k, o.metrics, log)
+	o.ready = append(o.ready, k.SyncError)
+	if !o.cfg.Placement {
+		return []manager.Runnable{k, server}, nil
+	}
+	c, err := placement.New(placement.Config{Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Log: o.log.With("part", "placement")})
+	if err != nil {
+		return nil, err
+	}
+	server.Register(placement.Path, &admission.Webhook{Handler: c})
+	o.ready = append(o.ready, c.SyncError)
+	return []manager.Runnable{k, server, c}, nil
 }
 
 // shutdownTimeout is the grace period for running work.

@@ -43,9 +43,9 @@ func TestSameObjects(t *testing.T) {
 			set{"uninstall.enabled": true, "networkDriver.enabled": true, "agent.updateStrategy.type": "OnDelete"},
 			[]string{"", "operator", driver, upkeep, "component:withdraw"},
 		},
-		"Services": {
-			set{"services.enabled": true, "networkDriver.enabled": true},
-			[]string{"", "operator", "component:services", driver},
+		"Services and placement": {
+			set{"services.enabled": true, "placement.enabled": true, "networkDriver.enabled": true},
+			[]string{"", "operator", "component:services", "component:placement", driver},
 		},
 		"IPAM": {
 			set{"ipam.enabled": true, "ipam.installClaimCRD": false, "networkDriver.enabled": true, "operator.webhook.pods": true},

@@ -54,6 +54,11 @@ ipam:
 services:
   enabled: false
 
+# Schedules pods only on nodes that have their networks, with a mutating webhook; see
+# docs/guides/services.md.
+placement:
+  enabled: false
+
 # KubeVirt support: disabled, report (one VMINetworkReport per VM), observe (metrics only) or
 # publish (writes the VMI's status, which an unmodified KubeVirt reverts).
 vmi:
@@ -115,8 +120,8 @@ agent:
     port: 443
 
 operator:
-  # auto follows networkDriver.enabled, ipam.enabled and services.enabled. Without these, the
-  # operator runs only the webhook.
+  # auto follows networkDriver.enabled, ipam.enabled, services.enabled and placement.enabled. Without
+  # these, the operator runs only the webhook.
   enabled: auto
   replicas: 2
   # Memory limit in MiB.

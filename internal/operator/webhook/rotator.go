@@ -30,6 +30,7 @@ type RotatorConfig struct {
 	// Elected is closed when this process becomes the leader.
 	Elected                                   <-chan struct{}
 	Namespace, Service, Secret, Configuration string // names
+	Mutating                                  bool   // a MutatingWebhookConfiguration of the same name exists
 	Lifetime                                  time.Duration
 	Metrics                                   *metrics.Metrics
 	Log                                       *slog.Logger
@@ -50,6 +51,7 @@ func NewRotator(cfg RotatorConfig) (*Rotator, error) {
 	mapper := meta.NewDefaultRESTMapper(nil)
 	mapper.Add(corev1.SchemeGroupVersion.WithKind("Secret"), meta.RESTScopeNamespace)
 	mapper.Add(admissionv1.SchemeGroupVersion.WithKind("ValidatingWebhookConfiguration"), meta.RESTScopeRoot)
+	mapper.Add(admissionv1.SchemeGroupVersion.WithKind("MutatingWebhookConfiguration"), meta.RESTScopeRoot)
 	for _, add := range []func(*runtime.Scheme) error{corev1.AddToScheme, admissionv1.AddToScheme} {
 		if err := add(scheme); err != nil {
 			return nil, fmt.Errorf("create API client: %w", err)
@@ -199,22 +201,41 @@ func (k *Rotator) renew(ctx context.Context, secret *corev1.Secret, good bool) e
 	return k.publishCA(ctx, all)
 }
 
-// publishCA sets the caBundle of every webhook in the configuration.
+// publishCA sets the caBundle of every webhook in the configurations.
 func (k *Rotator) publishCA(ctx context.Context, roots []byte) error {
-	c := &admissionv1.ValidatingWebhookConfiguration{}
-	if err := k.client.Get(ctx, client.ObjectKey{Name: k.cfg.Configuration}, c); err != nil {
-		return fmt.Errorf("read ValidatingWebhookConfiguration: %w", err)
+	configurations := []client.Object{&admissionv1.ValidatingWebhookConfiguration{}}
+	if k.cfg.Mutating {
+		configurations = append(configurations, &admissionv1.MutatingWebhookConfiguration{})
 	}
-	stale := false
-	for i := range c.Webhooks {
-		stale = stale || !bytes.Equal(c.Webhooks[i].ClientConfig.CABundle, roots)
-		c.Webhooks[i].ClientConfig.CABundle = roots
-	}
-	if !stale {
-		return nil
-	}
-	if err := k.client.Update(ctx, c); err != nil {
-		return fmt.Errorf("write ValidatingWebhookConfiguration: %w", err)
+	for _, c := range configurations {
+		if err := k.client.Get(ctx, client.ObjectKey{Name: k.cfg.Configuration}, c); err != nil {
+			return fmt.Errorf("read webhook configuration: %w", err)
+		}
+		stale := false
+		for _, hook := range clientConfigs(c) {
+			stale = stale || !bytes.Equal(hook.CABundle, roots)
+			hook.CABundle = roots
+		}
+		if !stale {
+			continue
+		}
+		if err := k.client.Update(ctx, c); err != nil {
+			return fmt.Errorf("write webhook configuration: %w", err)
+		}
 	}
 	return nil
+}
+
+func clientConfigs(configuration client.Object) (all []*admissionv1.WebhookClientConfig) {
+	switch c := configuration.(type) {
+	case *admissionv1.ValidatingWebhookConfiguration:
+		for i := range c.Webhooks {
+			all = append(all, &c.Webhooks[i].ClientConfig)
+		}
+	case *admissionv1.MutatingWebhookConfiguration:
+		for i := range c.Webhooks {
+			all = append(all, &c.Webhooks[i].ClientConfig)
+		}
+	}
+	return all
 }

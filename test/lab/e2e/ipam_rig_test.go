@@ -57,7 +57,12 @@ func newIPAMRig(t *testing.T) *ipamRig {
 // command's output.
 func (r *ipamRig) follow(heading string) map[string]string {
 	r.t.Helper()
-	page, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs/guides/ipam.md"))
+	return r.followIn("ipam.md", heading)
+}
+
+func (r *ipamRig) followIn(guide, heading string) map[string]string {
+	r.t.Helper()
+	page, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs/guides", guide))
 	if err != nil {
 		r.t.Fatal(err)
 	}

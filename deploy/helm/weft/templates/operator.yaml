@@ -1,5 +1,16 @@
 {{- if include "weft.operator" . -}}
 {{ include "weft.file" (list . "operator/rbac.yaml") }}
+{{- if (.Values.placement).enabled }}
+{{- if not .Values.operator.webhook.enabled }}{{ fail "placement.enabled needs operator.webhook.enabled" }}{{ end }}
+---
+{{ include "weft.file" (list . "placement/rbac.yaml") }}
+---
+{{ include "weft.file" (list . "placement/webhook.yaml") }}
+{{- if .Values.admissionPolicy.enabled }}
+---
+{{ include "weft.file" (list . "placement/policy.yaml") }}
+{{- end }}
+{{- end }}
 {{- if (.Values.services).enabled }}
 ---
 {{ include "weft.file" (list . "services/rbac.yaml") }}
@@ -25,8 +36,10 @@
         {{- $_ := set $container "command" (append $container.command (print "--deleted-node-delay=" $delay)) }}
       {{- end }}
     {{- end }}
-    {{- if ($.Values.services).enabled }}
-      {{- $_ := set $container "command" (concat (list (first $container.command) "--enable-services") (rest $container.command)) }}
+    {{- range $feature := list "services" "placement" }}
+      {{- if (index $.Values $feature).enabled }}
+        {{- $_ := set $container "command" (concat (list (first $container.command) (print "--enable-" $feature)) (rest $container.command)) }}
+      {{- end }}
     {{- end }}
     {{- with $.Values.operator }}
       {{- if not .webhook.enabled }}

@@ -1,0 +1,33 @@
+# Copyright The Weft Authors.
+# SPDX-License-Identifier: Apache-2.0
+
+# While the operator is unavailable, pods are admitted unchanged. The operator sets caBundle.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: weft-operator
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/component: operator
+webhooks:
+  - name: placement.weft-operator.svc
+    admissionReviewVersions: [v1]
+    failurePolicy: Ignore
+    # A later webhook may add networks.
+    reinvocationPolicy: IfNeeded
+    sideEffects: None
+    timeoutSeconds: 3
+    clientConfig:
+      service: {name: weft-operator, namespace: kube-system, path: /place, port: 443}
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE]
+        scope: Namespaced
+    matchConditions:
+      - name: asks-for-networks
+        expression: >-
+          has(object.metadata.annotations) &&
+          ('k8s.v1.cni.cncf.io/networks' in object.metadata.annotations ||
+          'v1.multus-cni.io/default-network' in object.metadata.annotations)

@@ -1,0 +1,131 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/plan"
+)
+
+// nodeSelectorAnnotation of a NAD holds one node label, as KEY=VALUE or KEY.
+const nodeSelectorAnnotation = "k8s.v1.cni.cncf.io/nodeSelector"
+
+// place adds to pod what the annotations of its NADs ask for; nads has one entry per request. It keeps
+// what is already set, so a second call changes nothing.
+func place(pod *corev1.Pod, nads []metav1.ObjectMeta) (warnings []string) {
+	devices := map[corev1.ResourceName]int64{}
+	for _, nad := range nads {
+		ignore := func(annotation, why string) {
+			warnings = append(warnings, fmt.Sprintf("NetworkAttachmentDefinition %s/%s: annotation %s: is ignored, because %s", nad.Namespace, nad.Name, annotation, why))
+		}
+		// The kubelet would reject a pod that names its node, and a controller would recreate it at once.
+		if nad.Annotations[hostlink.Annotation] != "" && pod.Spec.NodeName == "" {
+			requireLabel(pod, hostlink.Label(nad.Namespace, nad.Name))
+		}
+		if selector, ok := nad.Annotations[nodeSelectorAnnotation]; ok {
+			if why := selectNodes(pod, selector); why != "" {
+				ignore(nodeSelectorAnnotation, why)
+			}
+		}
+		switch name := strings.TrimSpace(nad.Annotations[plan.ResourceNameAnnotation]); {
+		case name == "", len(pod.Spec.ResourceClaims) > 0: // a claim may provide the device, and then no node has the resource
+		case !strings.Contains(name, "/") || len(validation.IsQualifiedName(name)) > 0:
+			ignore(plan.ResourceNameAnnotation, "it is not a resource name such as example.com/vf")
+		default:
+			devices[corev1.ResourceName(name)]++
+		}
+	}
+	if len(devices) > 0 && len(pod.Spec.Containers) > 0 {
+		requestDevices(pod, devices)
+		mountNetworkInfo(pod)
+	}
+	return warnings
+}
+
+// requireLabel adds the label to every required term, because terms are alternatives.
+func requireLabel(pod *corev1.Pod, key string) {
+	if pod.Spec.Affinity == nil {
+		pod.Spec.Affinity = &corev1.Affinity{}
+	}
+	if pod.Spec.Affinity.NodeAffinity == nil {
+		pod.Spec.Affinity.NodeAffinity = &corev1.NodeAffinity{}
+	}
+	exists := corev1.NodeSelectorRequirement{Key: key, Operator: corev1.NodeSelectorOpExists}
+	required := &pod.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution
+	if *required == nil {
+		*required = &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{exists}}}}
+	}
+	for i := range (*required).NodeSelectorTerms {
+		term := &(*required).NodeSelectorTerms[i]
+		empty := len(term.MatchExpressions)+len(term.MatchFields) == 0 // matches no node, and must not start to
+		if !empty && !slices.ContainsFunc(term.MatchExpressions, func(r corev1.NodeSelectorRequirement) bool { return r.Key == key }) {
+			term.MatchExpressions = append(term.MatchExpressions, exists)
+		}
+	}
+}
+
+// selectNodes adds a label to the pod's nodeSelector, or returns why not.
+func selectNodes(pod *corev1.Pod, selector string) (why string) {
+	key, value, _ := strings.Cut(selector, "=")
+	key, value = strings.TrimSpace(key), strings.TrimSpace(value)
+	if len(validation.IsQualifiedName(key))+len(validation.IsValidLabelValue(value)) > 0 {
+		return "it is not one label such as zone=a"
+	}
+	if own, ok := pod.Spec.NodeSelector[key]; ok && own != value {
+		return fmt.Sprintf("the pod selects %s=%s", key, own)
+	}
+	if pod.Spec.NodeSelector == nil {
+		pod.Spec.NodeSelector = map[string]string{}
+	}
+	pod.Spec.NodeSelector[key] = value
+	return ""
+}
+
+// requestDevices gives the first container each resource that no container requests.
+func requestDevices(pod *corev1.Pod, devices map[corev1.ResourceName]int64) {
+	first := &pod.Spec.Containers[0].Resources
+	for name, count := range devices {
+		if slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool {
+			_, limited := c.Resources.Limits[name]
+			_, requested := c.Resources.Requests[name]
+			return limited || requested
+		}) {
+			continue
+		}
+		for _, list := range []*corev1.ResourceList{&first.Limits, &first.Requests} {
+			if *list == nil {
+				*list = corev1.ResourceList{}
+			}
+			(*list)[name] = *resource.NewQuantity(count, resource.DecimalSI)
+		}
+	}
+}
+
+// mountNetworkInfo puts the pod's annotations where DPDK applications look for network-status.
+func mountNetworkInfo(pod *corev1.Pod) {
+	const name, path = "podnetinfo", "/etc/podnetinfo"
+	if slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == name }) {
+		return
+	}
+	files := &corev1.DownwardAPIVolumeSource{}
+	for _, field := range []string{"labels", "annotations"} {
+		files.Items = append(files.Items, corev1.DownwardAPIVolumeFile{Path: field, FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata." + field}})
+	}
+	pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{DownwardAPI: files}})
+	for i := range pod.Spec.Containers {
+		mounts := &pod.Spec.Containers[i].VolumeMounts
+		if !slices.ContainsFunc(*mounts, func(m corev1.VolumeMount) bool { return strings.TrimSuffix(m.MountPath, "/") == path }) {
+			*mounts = append(*mounts, corev1.VolumeMount{Name: name, MountPath: path, ReadOnly: true})
+		}
+	}
+}

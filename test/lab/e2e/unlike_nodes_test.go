@@ -1,0 +1,128 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/test/lab"
+)
+
+// This follows docs/guides/services.md on two nodes whose data links have different names.
+func TestUnlikeNodes(t *testing.T) {
+	r := newIPAMRig(t)
+	nodes := r.cp.Nodes()
+	r.withServices()
+	r.renameLink(nodes[0], "data", "ens1f0")
+	r.renameLink(nodes[1], "data", "enp3s0f1")
+	// The API server reaches the webhook through the kube-proxy of the operator's node.
+	r.helm("upgrade", "--reuse-values", "--set=operator.enabled=true,operator.webhook.enabled=true", `--set=operator.nodeSelector.kubernetes\.io/hostname=`+nodes[0].Name)
+	webhook, err := r.cp.Kubectl(t.Context(), "", "get", "service/weft-operator", "--namespace="+agentNamespace, "--output=jsonpath={.spec.clusterIP}")
+	if err == nil {
+		err = r.cp.Script(t.Context(), fmt.Sprintf("ip route replace %s via %s", webhook, nodes[0].Address))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.followIn("services.md", "Example")
+	label := "host-link.weftnet.github.io/" + r.ns + ".data"
+	r.labelled(label, nodes[0].Name+" "+nodes[1].Name)
+
+	r.step("a pod finds db-0 by name, also after it has moved")
+	r.create("client", "data")
+	client, first := r.running("client"), r.running("db-0")
+	reaches := func(db *corev1.Pod) {
+		t.Helper()
+		address := r.ips(db)[0]
+		r.wait("db-0.db to resolve to "+address, func() error {
+			out, err := r.cp.Kubectl(t.Context(), "", "--namespace="+r.ns, "exec", client.Name, "--", "wget", "-T5", "-O-", "http://db-0.db/")
+			if err == nil && strings.TrimSpace(out) != "db-0" {
+				err = fmt.Errorf("got %q, want db-0", out)
+			}
+			if neighbours := r.inNetwork(client, "ip", "neigh", "show", "dev", "net1"); err == nil && !strings.Contains(neighbours, address+" lladdr") {
+				err = fmt.Errorf("net1 has the neighbours %q, want %s", neighbours, address)
+			}
+			return err
+		})
+	}
+	reaches(first)
+	r.kubectl("cordon", first.Spec.NodeName)
+	r.kubectl("delete", "pod/db-0")
+	r.kubectl("rollout", "status", "statefulset/db", "--timeout="+r.timeout.String())
+	moved := r.running("db-0")
+	r.kubectl("uncordon", first.Spec.NodeName)
+	if moved.Spec.NodeName == first.Spec.NodeName {
+		t.Fatalf("db-0 is still on %s", first.Spec.NodeName)
+	}
+	reaches(moved)
+	r.weftPrints("enp3s0f1 on "+nodes[1].Name, "doctor", "--cluster")
+
+	r.step("no pod is placed on a node without the link")
+	r.renameLink(nodes[1], "enp3s0f1", "other")
+	r.labelled(label, nodes[0].Name)
+	unbound := func(p *corev1.Pod) { p.Spec.NodeName = "" }
+	for i := range 4 {
+		name := fmt.Sprint("free-", i)
+		r.create(name, "data", unbound)
+		if got := r.running(name).Spec.NodeName; got != nodes[0].Name {
+			t.Errorf("pod %s runs on %s, want %s", name, got, nodes[0].Name)
+		}
+	}
+	r.create("pending", "data", unbound, func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{corev1.LabelHostname: nodes[1].Name} })
+	r.weftPrints(label, "explain", "pod", r.ns+"/pending")
+	r.weftPrints("matches no link, or several, on "+nodes[1].Name, "doctor", "--cluster")
+	r.create("bound", "data", r.on(1))
+	r.event("bound", "matches no link of the node", "other")
+	if _, err := r.cp.Kubectl(t.Context(), "", "label", "node", nodes[0].Name, "a=b", "--as=system:serviceaccount:"+agentNamespace+":weft-operator"); !strings.Contains(fmt.Sprint(err), "only the host-link labels") {
+		t.Errorf("the operator sets another label: got %v, want a refusal", err)
+	}
+
+	r.step("both pods start once the link exists")
+	r.renameLink(nodes[1], "other", "ens1f0")
+	r.ping(client, r.ips(r.running("pending")))
+	r.ping(client, r.ips(r.running("bound")))
+	r.kubectl("delete", "statefulset/db")
+	r.kubectl("delete", "pods", "--all")
+	r.deleteNAD("data")
+	r.labelled(label, "")
+}
+
+// renameLink renames a link of a node until the test ends.
+func (r *rig) renameLink(node *lab.Node, from, to string) {
+	r.t.Helper()
+	rename := func(from, to string) {
+		if _, err := node.Exec(r.ctx(), "sh", "-ec", "ip link set "+from+" down; ip link set "+from+" name "+to+" up"); err != nil {
+			r.t.Error(err)
+		}
+	}
+	rename(from, to)
+	r.t.Cleanup(func() { rename(to, from) })
+}
+
+// labelled waits until exactly the nodes in want, which are separated by spaces, have a label.
+func (r *rig) labelled(label, want string) {
+	r.t.Helper()
+	r.wait("the label "+label, func() error {
+		if got := r.kubectl("get", "nodes", "--selector="+label, "--output=jsonpath={.items[*].metadata.name}"); got != want {
+			return fmt.Errorf("is on %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func (r *ipamRig) weftPrints(want string, args ...string) {
+	r.t.Helper()
+	r.wait("weft "+strings.Join(args, " "), func() error {
+		out, _ := exec.CommandContext(r.t.Context(), r.cli, append(args, "--kubeconfig", r.cp.Kubeconfig)...).CombinedOutput() // a finding makes it fail
+		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
+			return fmt.Errorf("got %s, want %q", out, want)
+		}
+		return nil
+	})
+}
