@@ -191,6 +191,13 @@ func TestNodeFiles(t *testing.T) {
 			edit:  func(h *host) { h.remove("etc/cni/net.d/00-weft.conflist") },
 			wants: []string{"fault conf order: Weft's configuration is missing: the runtime uses 10-pods.conflist (bridge, portmap)"},
 		},
+		"only the alias is Weft's": {
+			edit: func(h *host) {
+				h.remove("etc/cni/net.d/00-weft.conflist")
+				h.write("etc/cni/net.d/zz-weft.conflist", ownConf)
+			},
+			wants: []string{"fault conf order: Weft's configuration is missing"},
+		},
 		"no configuration": {
 			edit:  func(h *host) { h.remove("etc/cni") },
 			wants: []string{"fault conf order: /etc/cni/net.d has no CNI configuration"},
