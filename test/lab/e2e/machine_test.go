@@ -272,6 +272,7 @@ func TestMachine(t *testing.T) {
 
 	r.part("walk-through", func() { r.walkThrough(pod) })
 	r.part("packets", r.packets)
+	r.part("driver reload", r.driverReload)
 	lab.Apply(t, withDummies(config))
 	r.offers(2, append(slices.Clone(devices), "dummy0", "dummy1", "dummy2")...)
 	r.part("agent killed before the claim status is written", r.killedBeforeStatus)
@@ -453,7 +454,8 @@ func (r *machineRig) networkOfClaim() {
 	}
 	r.wait("network-status of drawn", func() error {
 		all := r.status(r.get("drawn"))
-		if len(all) != 2 || all[1].Interface != "drawn0" || all[1].Name != r.ns+"/card" {
+		if len(all) != 2 || all[1].Interface != "drawn0" || all[1].Name != r.ns+"/card" ||
+			!strings.Contains(r.get("drawn").Annotations["k8s.v1.cni.cncf.io/network-status"], "pci-address") {
 			return fmt.Errorf("got %+v", all)
 		}
 		return nil
