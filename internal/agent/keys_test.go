@@ -17,7 +17,7 @@ import (
 // The agent becomes ready with every documented key set, and the CNI keys take effect.
 func TestEveryDocumentedKey(t *testing.T) {
 	r := newRig(t)
-	r.config["pprof"] = true
+	r.config["pprof"], r.config["podNetworkInfo"] = true, true
 	r.config["log"] = map[string]any{"level": "debug", "format": "json"}
 	r.config["networkDriver"] = map[string]any{"enabled": true, "kubeletDir": r.dir, "nriSocket": r.dir + "/nri.sock", "sysfs": r.dir, "cdiDir": r.dir + "/cdi"}
 	r.config["ipam"] = map[string]any{"enabled": true, "order": "lowest", "probe": true, "takeOverWhereabouts": true}

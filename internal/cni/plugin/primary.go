@@ -33,9 +33,8 @@ func (h *handler) guardPrimary(keep *plan.KeepPrimary) (*primaryGuard, error) {
 	}
 	ns, err := kernel.OpenNetns(h.req.sandbox.Netns)
 	if err != nil {
-		// A plugin that needs the namespace reports this.
 		h.log.debug("keepPrimaryRoutes: " + err.Error())
-		return nil, nil
+		return nil, nil //nolint:nilerr // a plugin that needs the namespace reports it
 	}
 	primary, err := ns.Primary(h.req.sandbox.IfName)
 	if err != nil {

@@ -48,7 +48,9 @@ func newTraffic(t *testing.T, primary string) *trafficFixture {
 	for _, ns := range []*kernel.Netns{r.host, r.ns, r.cluster, r.router} {
 		r.sh(ns, "echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link set lo up")
 	}
-	t.Cleanup(func() { r.sh(r.host, "echo 1 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link del lan0; ip link del pods0") })
+	t.Cleanup(func() {
+		r.sh(r.host, "echo 1 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link del lan0; ip link del pods0")
+	})
 	r.sh(r.ns, "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
 	r.sh(r.host, `ip link add lan0 up type veth peer name lan netns `+r.router.Path()+`
 		ip link add pods0 up type veth peer name pods netns `+r.cluster.Path()+`
