@@ -40,7 +40,8 @@ func newSegment(t *testing.T) *segmentFixture {
 	if err := s.host.AddVeth("otherport", s.other, "eth0"); err != nil {
 		t.Fatal(err)
 	}
-	s.ip(s.host, "link add lan up type bridge", "link set otherport master lan up")
+	// Without a MAC of its own, a bridge takes that of a new port and forgets its neighbours.
+	s.ip(s.host, "link add lan address 02:00:00:00:00:aa up type bridge", "link set otherport master lan up")
 	s.ip(s.other, "link set eth0 address "+otherMAC+" up", "address add 10.2.0.1/24 dev eth0", "address add fd02::1/64 dev eth0 nodad")
 	eventually.True(t, "the other host's link to forward", func() bool { return s.other.Announce("eth0") == nil })
 	return s
