@@ -77,6 +77,7 @@ func New(cfg Config) (*Controller, error) {
 	mapper := meta.NewDefaultRESTMapper(nil)
 	mapper.Add(corev1.SchemeGroupVersion.WithKind("Node"), meta.RESTScopeRoot)
 	mapper.Add(corev1.SchemeGroupVersion.WithKind("Pod"), meta.RESTScopeNamespace)
+	mapper.Add(corev1.SchemeGroupVersion.WithKind("PodList"), meta.RESTScopeNamespace) // a cache of one namespace looks it up
 	nads := nadKind().GroupVersion().WithResource("network-attachment-definitions")
 	mapper.AddSpecific(nadKind(), nads, nads, meta.RESTScopeNamespace)
 	objects, err := cache.New(cfg.Conn, cache.Options{
