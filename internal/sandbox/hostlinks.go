@@ -14,7 +14,18 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostlink/local"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner/manifests"
 )
+
+// provideLinks returns an error for each link that cannot be created.
+func (h *host) provideLinks(nads []manifests.NAD) (errs []error) {
+	for _, nad := range nads {
+		if err := h.provideLink(nad.NAD); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errs
+}
 
 // provideLink creates a link that fits the first entry of a NAD's host-link annotation, unless the host
 // has a match. ADD reports an invalid NAD.

@@ -178,12 +178,7 @@ func (i *inside) prepare() error {
 		return err
 	}
 	i.host = h
-	for _, nad := range set.NADs {
-		if err := h.provideLink(nad.NAD); err != nil {
-			errs = append(errs, err)
-		}
-	}
-	for _, err := range errs {
+	for _, err := range append(errs, h.provideLinks(set.NADs)...) {
 		i.addError(err)
 	}
 	i.progress("simulated host with links %s", strings.Join(i.hostNeeds.masters, ", "))

@@ -41,7 +41,7 @@ func TestUnlikeNodes(t *testing.T) {
 		t.Helper()
 		address := r.ips(db)[0]
 		r.wait("db-0.db to resolve to "+address, func() error {
-			out, err := r.cp.Kubectl(t.Context(), "", "--namespace="+r.ns, "exec", client.Name, "--", "wget", "-T5", "-O-", "http://db-0.db/")
+			out, err := r.cp.Kubectl(t.Context(), "", "--namespace="+r.ns, "exec", client.Name, "--", "timeout", "10", "wget", "-q", "-O-", "http://db-0.db/")
 			if err == nil && strings.TrimSpace(out) != "db-0" {
 				err = fmt.Errorf("got %q, want db-0", out)
 			}
