@@ -42,9 +42,10 @@ func agentAlerts() map[string]alertCase {
 	const built, plans = `weft_build_info{job="weft",instance="n1"} `, `weft_planner_requests_total{verb="plan",code=`
 	return map[string]alertCase{
 		"WeftAgentDown": {9, []scenario{
-			{agentUp + "0x9"},                 // never started
-			{agentUp + "1 0 0 0 1 0 0 0 1 0"}, // a crash loop
-			{`up{job="weft",instance="n1"} 1 1 0x9`, built + "1 1 stale"}, // no pod label
+			// Never started, in a crash loop, and dead without a pod label.
+			{agentUp + "0x9"},
+			{agentUp + "1 0 0 0 1 0 0 0 1 0"},
+			{`up{job="weft",instance="n1"} 1 1 0x9`, built + "1 1 stale"},
 		}, []scenario{
 			{agentUp + "1 1 0 0 1x9"}, // a restart
 			{agentUp + "1 0 stale"},   // the node was removed
