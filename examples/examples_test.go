@@ -353,11 +353,11 @@ func TestChainInside(t *testing.T) {
 		}
 	})
 	r := run(t, 0, "-f", "chain", "--keep", "--state-dir", state)
-	if r.Holder == nil {
+	if r.Keeper == nil {
 		t.Fatal("--keep returned no holder process")
 	}
 	for _, pod := range r.Pods {
-		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", r.Holder.Enter(pod.Netns))
+		cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", r.Keeper.Enter(pod.Netns))
 		cmd.Stdin = strings.NewReader("cat /proc/sys/net/ipv4/conf/net1/arp_notify; ls /sys/class/net")
 		out, err := cmd.CombinedOutput()
 		// sysfs shows the host's links. The bandwidth plugin creates one bwp* link, for the pod that

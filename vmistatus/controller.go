@@ -147,83 +147,83 @@ type podMatcher struct {
 	ordinal     bool          // some element has an ordinal name, such as net1
 }
 
-func (c *podMatcher) split() {
-	c.primary = LookupDefault(c.vmi.Spec.Networks)
-	for i := range c.vmi.Spec.Networks {
-		if n := &c.vmi.Spec.Networks[i]; n.Multus != nil && !n.Multus.Default {
-			c.secondaries = append(c.secondaries, n)
+func (m *podMatcher) split() {
+	m.primary = LookupDefault(m.vmi.Spec.Networks)
+	for i := range m.vmi.Spec.Networks {
+		if n := &m.vmi.Spec.Networks[i]; n.Multus != nil && !n.Multus.Default {
+			m.secondaries = append(m.secondaries, n)
 		}
 	}
-	c.found = make([]*PodNetwork, len(c.secondaries))
-	c.taken = make([]bool, len(c.listed))
+	m.found = make([]*PodNetwork, len(m.secondaries))
+	m.taken = make([]bool, len(m.listed))
 }
 
 // resolve matches each secondary network in four passes: by hashed name, by ordinal name with the same
 // or no NAD, by NAD alone, and, unless the pod uses hashed names, by ordinal name alone.
-func (c *podMatcher) resolve() {
-	for i := range c.listed {
-		c.ordinal = c.ordinal || isOrdinal(c.listed[i].Interface)
+func (m *podMatcher) resolve() {
+	for i := range m.listed {
+		m.ordinal = m.ordinal || isOrdinal(m.listed[i].Interface)
 	}
-	c.find(func(i int, p *PodNetwork) bool { return p.Interface == HashedName(c.secondaries[i].Name) })
-	c.hashed = slices.ContainsFunc(c.found, func(p *PodNetwork) bool { return p != nil })
-	c.find(func(i int, p *PodNetwork) bool {
-		return p.Interface == ordinalName(i) && (p.Name == "" || p.Name == c.nadName(i))
+	m.find(func(i int, p *PodNetwork) bool { return p.Interface == HashedName(m.secondaries[i].Name) })
+	m.hashed = slices.ContainsFunc(m.found, func(p *PodNetwork) bool { return p != nil })
+	m.find(func(i int, p *PodNetwork) bool {
+		return p.Interface == ordinalName(i) && (p.Name == "" || p.Name == m.nadName(i))
 	})
-	c.find(func(i int, p *PodNetwork) bool { return p.Name == c.nadName(i) && !isHashed(p.Interface) })
-	if !c.hashed {
-		c.find(func(i int, p *PodNetwork) bool { return p.Interface == ordinalName(i) })
+	m.find(func(i int, p *PodNetwork) bool { return p.Name == m.nadName(i) && !isHashed(p.Interface) })
+	if !m.hashed {
+		m.find(func(i int, p *PodNetwork) bool { return p.Interface == ordinalName(i) })
 	}
 }
 
 // find assigns each unmatched secondary the first free element that own accepts.
-func (c *podMatcher) find(own func(int, *PodNetwork) bool) {
-	for i := range c.secondaries {
-		for j := range c.listed {
-			p := &c.listed[j]
-			if c.found[i] == nil && !c.taken[j] && !p.Default && own(i, p) {
-				c.found[i], c.taken[j] = p, true
+func (m *podMatcher) find(own func(int, *PodNetwork) bool) {
+	for i := range m.secondaries {
+		for j := range m.listed {
+			p := &m.listed[j]
+			if m.found[i] == nil && !m.taken[j] && !p.Default && own(i, p) {
+				m.found[i], m.taken[j] = p, true
 			}
 		}
 	}
 }
 
 // nadName returns the namespace/name of a secondary's NetworkAttachmentDefinition.
-func (c *podMatcher) nadName(i int) string {
-	name := c.secondaries[i].Multus.NetworkName
+func (m *podMatcher) nadName(i int) string {
+	name := m.secondaries[i].Multus.NetworkName
 	if strings.Contains(name, "/") {
 		return name
 	}
-	return c.vmi.Namespace + "/" + name
+	return m.vmi.Namespace + "/" + name
 }
 
 // interfaces lists the primary network, the secondaries, the claim networks, then entries that are not
 // in the spec. Without a primary network it keeps the first entry that Merge chose, or the two would
 // keep undoing each other.
-func (c *podMatcher) interfaces() []Interface {
+func (m *podMatcher) interfaces() []Interface {
 	var out []Interface
-	if c.primary != nil {
-		e, _ := c.previous(c.primary.Name)
-		e.Name, e.PodInterfaceName = c.primary.Name, c.primaryName(e.PodInterfaceName)
+	if m.primary != nil {
+		e, _ := m.previous(m.primary.Name)
+		e.Name, e.PodInterfaceName = m.primary.Name, m.primaryName(e.PodInterfaceName)
 		out = append(out, e)
 	}
-	for i := range c.secondaries {
-		if e, ok := c.secondary(i); ok {
+	for i := range m.secondaries {
+		if e, ok := m.secondary(i); ok {
 			out = append(out, e)
 		}
 	}
-	for i := range c.vmi.Spec.Networks {
-		n := &c.vmi.Spec.Networks[i]
-		if e, had := c.previous(n.Name); had && n != c.primary && (n.Multus == nil || n.Multus.Default) {
+	for i := range m.vmi.Spec.Networks {
+		n := &m.vmi.Spec.Networks[i]
+		if e, had := m.previous(n.Name); had && n != m.primary && (n.Multus == nil || n.Multus.Default) {
 			out = append(out, e)
 		}
 	}
-	for i := range c.vmi.Status.Interfaces {
-		e := &c.vmi.Status.Interfaces[i]
-		if !slices.ContainsFunc(c.vmi.Spec.Networks, func(n v1.Network) bool { return n.Name == e.Name }) {
+	for i := range m.vmi.Status.Interfaces {
+		e := &m.vmi.Status.Interfaces[i]
+		if !slices.ContainsFunc(m.vmi.Spec.Networks, func(n v1.Network) bool { return n.Name == e.Name }) {
 			out = append(out, cloned(e))
 		}
 	}
-	if before := c.vmi.Status.Interfaces; c.primary == nil && len(before) > 0 && before[0].Name != "" {
+	if before := m.vmi.Status.Interfaces; m.primary == nil && len(before) > 0 && before[0].Name != "" {
 		if i := slices.IndexFunc(out, func(e Interface) bool { return e.Name == before[0].Name }); i > 0 {
 			first := out[i]
 			copy(out[1:], out[:i])
@@ -234,42 +234,42 @@ func (c *podMatcher) interfaces() []Interface {
 }
 
 // secondary returns the entry of secondary i, or false if it has never been attached.
-func (c *podMatcher) secondary(i int) (Interface, bool) {
-	e, had := c.previous(c.secondaries[i].Name)
-	e.Name = c.secondaries[i].Name
-	found := c.found[i]
+func (m *podMatcher) secondary(i int) (Interface, bool) {
+	e, had := m.previous(m.secondaries[i].Name)
+	e.Name = m.secondaries[i].Name
+	found := m.found[i]
 	switch {
-	case c.broken:
+	case m.broken:
 		return e, had
 	case found != nil:
 		e.InfoSource = AddInfoSource(e.InfoSource, SourceMultusStatus)
 		e.PodInterfaceName = found.Interface
-		if found.MAC != "" && c.lacksMAC(&e) {
+		if found.MAC != "" && m.lacksMAC(&e) {
 			e.MAC = clip(found.MAC)
 		}
 	default:
 		e.InfoSource = RemoveInfoSource(e.InfoSource, SourceMultusStatus)
 	}
 	if e.PodInterfaceName == "" {
-		e.PodInterfaceName = c.schemeName(i)
+		e.PodInterfaceName = m.schemeName(i)
 	}
 	return e, had || found != nil
 }
 
 // lacksMAC reports whether e is an SR-IOV device with no MAC in the spec, so that only network-status
 // knows it. Merge keeps that MAC while the domain has the device.
-func (c *podMatcher) lacksMAC(e *Interface) bool {
+func (m *podMatcher) lacksMAC(e *Interface) bool {
 	return ContainsInfoSource(e.InfoSource, SourceDomain) &&
-		slices.ContainsFunc(c.vmi.Spec.Domain.Devices.Interfaces, func(s v1.Interface) bool {
+		slices.ContainsFunc(m.vmi.Spec.Domain.Devices.Interfaces, func(s v1.Interface) bool {
 			return s.Name == e.Name && s.SRIOV != nil && s.MacAddress == ""
 		})
 }
 
 // previous returns a copy of the network's current status entry.
-func (c *podMatcher) previous(name string) (Interface, bool) {
+func (m *podMatcher) previous(name string) (Interface, bool) {
 	var best *Interface
-	for i := range c.vmi.Status.Interfaces {
-		e := &c.vmi.Status.Interfaces[i]
+	for i := range m.vmi.Status.Interfaces {
+		e := &m.vmi.Status.Interfaces[i]
 		if e.Name == name && (best == nil || compareInterfaces(*e, *best) < 0) {
 			best = e
 		}
@@ -288,24 +288,24 @@ func cloned(e *Interface) Interface {
 
 // primaryName returns the primary network's link name. Without a valid annotation it keeps the
 // previous name.
-func (c *podMatcher) primaryName(before string) string {
-	for i := range c.listed {
-		if p := &c.listed[i]; p.Default && p.Interface != "" {
+func (m *podMatcher) primaryName(before string) string {
+	for i := range m.listed {
+		if p := &m.listed[i]; p.Default && p.Interface != "" {
 			return p.Interface
 		}
 	}
-	if before != "" && !c.known {
+	if before != "" && !m.known {
 		return before
 	}
 	return defaultPodInterface
 }
 
 // schemeName returns the link name of secondary i under the pod's naming scheme.
-func (c *podMatcher) schemeName(i int) string {
-	if c.ordinal && !c.hashed {
+func (m *podMatcher) schemeName(i int) string {
+	if m.ordinal && !m.hashed {
 		return ordinalName(i)
 	}
-	return HashedName(c.secondaries[i].Name)
+	return HashedName(m.secondaries[i].Name)
 }
 
 func ordinalName(i int) string { return "net" + strconv.Itoa(i+1) }

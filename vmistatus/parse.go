@@ -189,8 +189,8 @@ type guestJSON struct {
 type guestIPs []string
 
 // UnmarshalJSON decodes at most maxGuestIPs addresses.
-func (l *guestIPs) UnmarshalJSON(text []byte) error {
-	*l = nil
+func (i *guestIPs) UnmarshalJSON(text []byte) error {
+	*i = nil
 	return eachJSON(text, func(dec *json.Decoder) error {
 		var a struct {
 			IP string `json:"ip-address"`
@@ -198,7 +198,7 @@ func (l *guestIPs) UnmarshalJSON(text []byte) error {
 		if err := dec.Decode(&a); err != nil {
 			return err
 		}
-		if *l = append(*l, a.IP); len(*l) == maxGuestIPs {
+		if *i = append(*i, a.IP); len(*i) == maxGuestIPs {
 			return errStop
 		}
 		return nil

@@ -246,19 +246,19 @@ func parseSysctls(raw []byte) (*Sysctls, error) {
 }
 
 // Items returns the routes. The receiver may be nil.
-func (in *Routes) Items() []Route {
-	if in == nil {
+func (r *Routes) Items() []Route {
+	if r == nil {
 		return nil
 	}
-	return *in
+	return *r
 }
 
 // Items returns the sysctls. The receiver may be nil.
-func (in *Sysctls) Items() map[string]string {
-	if in == nil {
+func (s *Sysctls) Items() map[string]string {
+	if s == nil {
 		return nil
 	}
-	return *in
+	return *s
 }
 
 // LinkParameter returns the key of a parameter that is set and needs a network interface, or "".

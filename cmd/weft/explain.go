@@ -143,7 +143,7 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 		return write(cmd.OutOrStdout(), o.output, e, table, e.Faulty())
 	}
 	if o.conf == "" {
-		done, err := o.instead(cmd, func(agent *debug.Client) error {
+		done, err := o.queryLocalAgent(cmd, func(agent *debug.Client) error {
 			return show(diagnose.FromAgent(ctx, agent, namespace, name, o.binDir))
 		})
 		if done {

@@ -154,7 +154,7 @@ func (o *getOptions) list(cmd *cobra.Command, r resource, names []string) error 
 	}
 	l := &listing{cmd: cmd, resource: r, printer: printer, request: get.Request{Namespace: o.namespace, Names: names, Labels: o.labels, Fields: o.fields}}
 	if r.agent != nil && !o.watch && o.labels+o.fields == "" {
-		if done, err := o.instead(cmd, func(agent *debug.Client) error { return l.print(r.agent(ctx, agent, l.request)) }); done {
+		if done, err := o.queryLocalAgent(cmd, func(agent *debug.Client) error { return l.print(r.agent(ctx, agent, l.request)) }); done {
 			return err
 		}
 	} else if o.socket != "" {

@@ -132,11 +132,11 @@ type view struct {
 
 // machines holds VMs and their bundles, keyed by namespace/name.
 type machines struct {
-	All     []snapshot.Machine
+	All     []snapshot.VM
 	Bundles map[string]json.RawMessage
 }
 
-func (m machines) VMIs() []snapshot.Machine { return m.All }
+func (m machines) VMIs() []snapshot.VM { return m.All }
 func (m machines) Record(_ context.Context, namespace, name string) (json.RawMessage, error) {
 	if b, ok := m.Bundles[namespace+"/"+name]; ok {
 		return b, nil

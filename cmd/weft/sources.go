@@ -85,9 +85,9 @@ func (s *sources) agent() *debug.Client {
 	return debug.NewClient(defaultSocket)
 }
 
-// instead queries the local agent unless a flag selects a cluster. If done is false,
+// queryLocalAgent queries the local agent unless a flag selects a cluster. If done is false,
 // the caller must query the API server. There is no such fallback with --socket.
-func (s *sources) instead(cmd *cobra.Command, query func(*debug.Client) error) (done bool, err error) {
+func (s *sources) queryLocalAgent(cmd *cobra.Command, query func(*debug.Client) error) (done bool, err error) {
 	if s.config().Explicit() {
 		if s.socket != "" {
 			return true, cli.Usagef("--socket cannot be combined with --kubeconfig, --context or other cluster flags")

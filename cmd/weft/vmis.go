@@ -79,7 +79,7 @@ func (s *sources) findVMI(cmd *cobra.Command, namespace, name string) (*get.VMIL
 	}
 	defer cancel()
 	var list *get.VMIList
-	done, err := s.instead(cmd, func(agent *debug.Client) (err error) {
+	done, err := s.queryLocalAgent(cmd, func(agent *debug.Client) (err error) {
 		list, err = get.AgentVMIs(ctx, agent, namespace, name)
 		return err
 	})

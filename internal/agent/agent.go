@@ -55,7 +55,7 @@ type Agent struct {
 	view       *debugview.View
 	driver     *netdriver.Driver  // nil if the network driver is disabled
 	addresses  *addresses.Manager // nil if IPAM is disabled
-	machines   component          // nil if VMI reporting is disabled
+	vmReporter component          // nil if VMI reporting is disabled
 	taint      *taint.Remover     // nil without cni.startupTaint
 	recent     *recent.Recent
 
@@ -115,8 +115,8 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 		collect(a.addIPAM(part("ipam")))
 	}
 	a.source = cached.New(a.cluster, cached.Options{Kubelet: a.kubeletDevices, Own: a.claimedDevices, IPAM: a.view.IPAM})
-	if machines := newMachines(a, part("vmi")); machines != nil {
-		a.machines = machines
+	if machines := newVMReporter(a, part("vmi")); machines != nil {
+		a.vmReporter = machines
 		a.view.VMIs = func() (int, int) { differing, _, watched := machines.Counts(); return differing, watched }
 	}
 	a.connect()
@@ -148,9 +148,9 @@ func (a *Agent) addIPAM(log *slog.Logger) (err error) {
 	return nil
 }
 
-// OnMachine makes the network driver use k instead of the real kernel, so that a test can run the
+// UseKernel makes the network driver use k instead of the real kernel, so that a test can run the
 // agents of several nodes in one process. Call it before Run.
-func (a *Agent) OnMachine(k netdriver.Kernel) {
+func (a *Agent) UseKernel(k netdriver.Kernel) {
 	if a.driver != nil {
 		a.driver.UseKernel(k)
 	}
@@ -196,37 +196,37 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	g := newGroup(ctx, a.log)
 	if a.health != nil {
-		g.goBack(a.health)
+		g.startBackend(a.health)
 	}
-	g.goBack(task{"informers", a.cluster.Run})
-	g.goBack(task{"record observer", a.observer.Run})
-	g.goBack(task{"status reconciler", a.reconciler.Run})
-	g.goBack(task{"readiness", a.trackStartup})
-	g.goBack(task{"publishing gate", a.gatePublishing})
-	g.goBack(task{a.debug.String(), a.serveDebug})
+	g.startBackend(task{"informers", a.cluster.Run})
+	g.startBackend(task{"record observer", a.observer.Run})
+	g.startBackend(task{"status reconciler", a.reconciler.Run})
+	g.startBackend(task{"readiness", a.trackStartup})
+	g.startBackend(task{"publishing gate", a.gatePublishing})
+	g.startBackend(task{a.debug.String(), a.serveDebug})
 	if a.cfg.PodName != "" {
-		g.goBack(task{"node report", a.publishNodeReport})
+		g.startBackend(task{"node report", a.publishNodeReport})
 	}
 	if a.driver != nil {
-		g.goBack(a.driver)
+		g.startBackend(a.driver)
 	}
 	if a.addresses != nil {
-		g.goBack(task{"ipam", a.addresses.Run})
+		g.startBackend(task{"ipam", a.addresses.Run})
 	}
-	if a.machines != nil {
-		g.goBack(a.machines)
+	if a.vmReporter != nil {
+		g.startBackend(a.vmReporter)
 	}
 	if a.cfg.CNI.Enabled {
 		if a.cfg.CNI.OrphanCleanup || a.cfg.CNI.HotPlug {
-			g.goFront(task{"orphans", a.applier.RunCleanup})
+			g.startFrontend(task{"orphans", a.applier.RunCleanup})
 		}
-		g.goBack(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
-		g.goFront(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
-		g.goFront(a.planner)
-		g.goFront(a.publisher)
+		g.startBackend(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
+		g.startFrontend(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
+		g.startFrontend(a.planner)
+		g.startFrontend(a.publisher)
 	}
 	if a.taint != nil {
-		g.goFront(task{"startup taint", a.taint.Run})
+		g.startFrontend(task{"startup taint", a.taint.Run})
 	}
 	err := g.wait(func(reason string) {
 		a.ready.Stop(reason)

@@ -188,7 +188,7 @@ func (r *rig) checkDebugSocket() []string {
 		t.Fatalf("%v, pods %+v", err, pods)
 	}
 	waits, web := pods.Pods[0], pods.Pods[1]
-	if waits.Name != "waits" || len(waits.Sandboxes) != 0 || web.Name != "web" || len(web.Sandboxes) != 1 || !web.Known || web.NetworkStatus.State != "written" {
+	if waits.Name != "waits" || len(waits.Sandboxes) != 0 || web.Name != "web" || len(web.Sandboxes) != 1 || !web.Cached || web.NetworkStatus.State != "written" {
 		t.Errorf("pods %+v", pods.Pods)
 	}
 	a := web.Sandboxes[0].Attachments[1]

@@ -28,7 +28,7 @@ import (
 )
 
 // inMemory adds Close to the fake kernel.
-type inMemory struct{ *kerneltest.Machine }
+type inMemory struct{ *kerneltest.Host }
 
 func (inMemory) Close() error { return nil }
 
@@ -79,7 +79,7 @@ func TestClaim(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir, kubelet, server := t.TempDir(), kubelettest.Start(t), kubetest.New(t)
-	host := kerneltest.NewMachine()
+	host := kerneltest.NewHost()
 	host.AddPF(pf, "ens1f0", 4)
 	host.AddNamespace(podNetns)
 	host.AddNamespace(podNetns + "2")
@@ -109,7 +109,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[1]s/nri.sock, cdi
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.OnMachine(inMemory{host})
+	a.UseKernel(inMemory{host})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- a.Run(ctx) }()
@@ -146,7 +146,7 @@ func prepareClaim(t *testing.T, kubelet *kubelettest.Kubelet) {
 }
 
 // handOver moves the device into the first pod and checks that the second is refused.
-func handOver(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetest.Server) {
+func handOver(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest.Server) {
 	t.Helper()
 	<-a.cluster.Synced()
 	src, err := a.plannerSource(t.Context(), protocol.Request{Verb: protocol.VerbPlan})
@@ -189,7 +189,7 @@ func handOver(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubet
 
 // passOn deletes the first pod. The kubelet does not unprepare a claim that another pod waits for, so
 // the agent has to transfer the device.
-func passOn(t *testing.T, a *Agent, machine *kerneltest.Machine, server *kubetest.Server) {
+func passOn(t *testing.T, a *Agent, machine *kerneltest.Host, server *kubetest.Server) {
 	t.Helper()
 	src, err := a.plannerSource(t.Context(), protocol.Request{Verb: protocol.VerbPlan})
 	if err != nil {

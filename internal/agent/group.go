@@ -52,8 +52,8 @@ func newGroup(ctx context.Context, log *slog.Logger) *group {
 	return g
 }
 
-func (g *group) goFront(c component) { g.front.Go(func() { g.run(g.frontCtx, c) }) }
-func (g *group) goBack(c component)  { g.back.Go(func() { g.run(g.backCtx, c) }) }
+func (g *group) startFrontend(c component) { g.front.Go(func() { g.run(g.frontCtx, c) }) }
+func (g *group) startBackend(c component)  { g.back.Go(func() { g.run(g.backCtx, c) }) }
 
 func (g *group) run(ctx context.Context, c component) {
 	err := c.Run(ctx)

@@ -39,8 +39,8 @@ func TestFrontEndsFirst(t *testing.T) {
 		o := newOrder()
 		ctx, cancel := context.WithCancel(t.Context())
 		g := newGroup(ctx, slog.New(slog.DiscardHandler))
-		g.goBack(o.component("back"))
-		g.goFront(o.component("front"))
+		g.startBackend(o.component("back"))
+		g.startFrontend(o.component("front"))
 		cancel()
 		err := g.wait(func(reason string) { o.ended <- "(" + reason + ")" })
 		if got := o.String(); err != nil || got != "front (shutdown requested) back" && got != "(shutdown requested) front back" {
@@ -64,11 +64,11 @@ func TestOneFailureEndsAll(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			o := newOrder()
 			g := newGroup(t.Context(), slog.New(slog.DiscardHandler))
-			g.goBack(o.component("back"))
-			g.goFront(o.component("front"))
-			start := g.goFront
+			g.startBackend(o.component("back"))
+			g.startFrontend(o.component("front"))
+			start := g.startFrontend
 			if c.back {
-				start = g.goBack
+				start = g.startBackend
 			}
 			start(task{"bad", c.run})
 			var reason string

@@ -16,8 +16,8 @@ import (
 	"github.com/weftnet/weft/vmistatus/podcache"
 )
 
-// newMachines returns the VMI reporter, or nil if vmi.mode is disabled.
-func newMachines(a *Agent, log *slog.Logger) *report.Reporter {
+// newVMReporter returns the VMI reporter, or nil if vmi.mode is disabled.
+func newVMReporter(a *Agent, log *slog.Logger) *report.Reporter {
 	if a.cfg.VMI.Mode == config.VMIDisabled {
 		return nil
 	}

@@ -24,20 +24,20 @@ func Span(p netip.Prefix) Interval {
 }
 
 // Contains reports whether a is in the interval.
-func (v Interval) Contains(a netip.Addr) bool { return !a.Less(v.First) && !v.Last.Less(a) }
+func (i Interval) Contains(a netip.Addr) bool { return !a.Less(i.First) && !i.Last.Less(a) }
 
 // String returns "first-last", or the only address.
-func (v Interval) String() string {
-	if v.First == v.Last {
-		return v.First.String()
+func (i Interval) String() string {
+	if i.First == i.Last {
+		return i.First.String()
 	}
-	return v.First.String() + "-" + v.Last.String()
+	return i.First.String() + "-" + i.Last.String()
 }
 
 // lastIndex returns Last minus First, but at most math.MaxUint64.
-func (v Interval) lastIndex() uint64 {
-	firstHigh, firstLow := halves(v.First)
-	lastHigh, lastLow := halves(v.Last)
+func (i Interval) lastIndex() uint64 {
+	firstHigh, firstLow := halves(i.First)
+	lastHigh, lastLow := halves(i.Last)
 	low, borrow := bits.Sub64(lastLow, firstLow, 0)
 	if lastHigh-firstHigh != borrow {
 		return math.MaxUint64

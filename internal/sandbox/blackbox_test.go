@@ -516,13 +516,13 @@ func checkKeep(t *testing.T, user bool, state string) {
 	if code != 0 || !strings.Contains(stdout, "weft sandbox down --state-dir "+state) {
 		t.Fatalf("exit code %d, stdout %s", code, stdout)
 	}
-	var holder sandbox.Holder
+	var keeper sandbox.Keeper
 	data, err := os.ReadFile(filepath.Join(state, "holder.json"))
 	must(t, err)
-	must(t, json.Unmarshal(data, &holder))
-	all := append(descendants(holder.PID), holder.PID)
-	t.Cleanup(func() { _ = syscall.Kill(holder.PID, syscall.SIGKILL) })
-	if gone([]int{holder.PID})() {
+	must(t, json.Unmarshal(data, &keeper))
+	all := append(descendants(keeper.PID), keeper.PID)
+	t.Cleanup(func() { _ = syscall.Kill(keeper.PID, syscall.SIGKILL) })
+	if gone([]int{keeper.PID})() {
 		t.Fatal("the holder is not running")
 	}
 	checkEnter(t, user, stdout)
@@ -564,7 +564,7 @@ func checkEnter(t *testing.T, user bool, stdout string) {
 	t.Errorf("no way to enter in %s", stdout)
 }
 
-// A process that reuses the holder's PID is not signalled.
+// A process that reuses the keeper's PID is not signalled.
 func TestDownEndsOnlyItsOwn(t *testing.T) {
 	other := exec.Command("sleep", "600")
 	must(t, other.Start())

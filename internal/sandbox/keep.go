@@ -22,8 +22,8 @@ import (
 	"github.com/weftnet/weft/internal/host/proc"
 )
 
-// Holder is the process that keeps a sandbox.
-type Holder struct {
+// Keeper is the process that keeps a sandbox.
+type Keeper struct {
 	PID   int    `json:"pid"`
 	Start uint64 `json:"start"` // start time in clock ticks, which detects PID reuse
 	User  bool   `json:"user"`  // has its own user namespace
@@ -31,31 +31,31 @@ type Holder struct {
 	down string // the command that stops it
 }
 
-// newHolder identifies a running process.
-func newHolder(pid int, user bool) (*Holder, error) {
+// newKeeper identifies a running process.
+func newKeeper(pid int, user bool) (*Keeper, error) {
 	stat, err := proc.ReadStat(pid)
 	if err != nil {
 		return nil, fmt.Errorf("read process: %w", err)
 	}
-	return &Holder{PID: pid, Start: stat.Start, User: user}, nil
+	return &Keeper{PID: pid, Start: stat.Start, User: user}, nil
 }
 
-func (h *Holder) process() journal.Process { return journal.Process{PID: h.PID, Start: h.Start} }
+func (k *Keeper) process() journal.Process { return journal.Process{PID: k.PID, Start: k.Start} }
 
 // Enter returns a command that opens a shell in the network namespace at path.
-func (h *Holder) Enter(path string) string {
+func (k *Keeper) Enter(path string) string {
 	user := ""
-	if h.User {
+	if k.User {
 		user = " -U --preserve-credentials"
 	}
-	return fmt.Sprintf("nsenter -t %d%s -m -p -n nsenter --net=%s sh", h.PID, user, path)
+	return fmt.Sprintf("nsenter -t %d%s -m -p -n nsenter --net=%s sh", k.PID, user, path)
 }
 
 // keepDir is the directory that records one kept sandbox.
 type keepDir struct {
 	dir  string
 	lock *os.File
-	log  *os.File // the holder's stderr and final report
+	log  *os.File // the keeper's stderr and final report
 }
 
 const (
@@ -80,7 +80,7 @@ func openKeepDir(dir string) (*keepDir, error) {
 	if p.lock, err = lock(dir); err != nil {
 		return nil, err
 	}
-	if h, err := loadHolder(dir); err == nil && journal.Alive(h.process()) {
+	if h, err := loadKeeper(dir); err == nil && journal.Alive(h.process()) {
 		return nil, errors.Join(fmt.Errorf("%w (process %d); delete it first with: %s", ErrKept, h.PID, downCommand(given)), p.lock.Close())
 	}
 	p.log, err = os.OpenFile(filepath.Join(dir, logFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -124,20 +124,20 @@ func shellWord(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-func (p *keepDir) close() {
-	p.log.Close()
-	p.lock.Close()
+func (d *keepDir) close() {
+	d.log.Close()
+	d.lock.Close()
 }
 
-func (p *keepDir) saveHolder(h *Holder) error {
+func (d *keepDir) saveKeeper(h *Keeper) error {
 	data, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(p.dir, holderFile), append(data, '\n'), 0o600)
+	return os.WriteFile(filepath.Join(d.dir, holderFile), append(data, '\n'), 0o600)
 }
 
-func loadHolder(dir string) (*Holder, error) {
+func loadKeeper(dir string) (*Keeper, error) {
 	data, err := os.ReadFile(filepath.Join(dir, holderFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotKept
@@ -145,7 +145,7 @@ func loadHolder(dir string) (*Holder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read kept sandbox: %w", err)
 	}
-	h := &Holder{}
+	h := &Keeper{}
 	if err := json.Unmarshal(data, h); err != nil {
 		return nil, fmt.Errorf("read kept sandbox: %w", err)
 	}
@@ -182,7 +182,7 @@ func Down(ctx context.Context, dir string) (*Report, error) {
 		return nil, err
 	}
 	defer alone.Close()
-	h, err := loadHolder(dir)
+	h, err := loadKeeper(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -200,28 +200,28 @@ func Down(ctx context.Context, dir string) (*Report, error) {
 	return report, err
 }
 
-// end stops the holder and waits for it. It returns false if the holder had already exited. A pidfd
+// end stops the keeper and waits for it. It returns false if the keeper had already exited. A pidfd
 // ensures that a reused PID is never signalled.
-func (h *Holder) end(ctx context.Context) (bool, error) {
-	fd, err := unix.PidfdOpen(h.PID, 0)
+func (k *Keeper) end(ctx context.Context) (bool, error) {
+	fd, err := unix.PidfdOpen(k.PID, 0)
 	if errors.Is(err, unix.ESRCH) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("open process %d: %w", h.PID, err)
+		return false, fmt.Errorf("open process %d: %w", k.PID, err)
 	}
 	defer unix.Close(fd)
-	if !journal.Alive(h.process()) {
+	if !journal.Alive(k.process()) {
 		return false, nil
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGTERM, nil, 0); err != nil {
-		return false, fmt.Errorf("end process %d: %w", h.PID, err)
+		return false, fmt.Errorf("end process %d: %w", k.PID, err)
 	}
 	if ok, err := waitEnd(ctx, fd, stopTime); ok || err != nil {
 		return ok, err
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil {
-		return false, fmt.Errorf("kill process %d: %w", h.PID, err)
+		return false, fmt.Errorf("kill process %d: %w", k.PID, err)
 	}
 	return waitEnd(ctx, fd, stopTime)
 }
@@ -240,7 +240,7 @@ func waitEnd(ctx context.Context, fd int, limit time.Duration) (bool, error) {
 	return false, ctx.Err()
 }
 
-// lastReport reads the teardown report from the holder's log.
+// lastReport reads the teardown report from the keeper's log.
 func lastReport(file string) (*Report, error) {
 	f, err := os.Open(file)
 	if err != nil {

@@ -185,9 +185,9 @@ func (c *child) await(ctx context.Context, opts Options, keepDir *keepDir) (*Rep
 
 // detach records the child and leaves it running.
 func (c *child) detach(r *Report, stateDir string, keepDir *keepDir) error {
-	holder, err := newHolder(c.cmd.Process.Pid, c.user)
+	keeper, err := newKeeper(c.cmd.Process.Pid, c.user)
 	if err == nil {
-		err = keepDir.saveHolder(holder)
+		err = keepDir.saveKeeper(keeper)
 	}
 	if err == nil {
 		_, err = c.control.WriteString("k\n")
@@ -195,8 +195,8 @@ func (c *child) detach(r *Report, stateDir string, keepDir *keepDir) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("keep sandbox: %w", err), c.kill())
 	}
-	holder.down = downCommand(stateDir)
-	r.Holder = holder
+	keeper.down = downCommand(stateDir)
+	r.Keeper = keeper
 	return c.cmd.Process.Release()
 }
 

@@ -101,9 +101,9 @@ func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
 }
 
 // allKinds returns the required link types, sorted.
-func (w hostNeeds) allKinds() []string {
+func (n hostNeeds) allKinds() []string {
 	all := map[string]bool{}
-	for _, kinds := range w.kinds {
+	for _, kinds := range n.kinds {
 		for _, k := range kinds {
 			all[k] = true
 		}
@@ -112,10 +112,10 @@ func (w hostNeeds) allKinds() []string {
 }
 
 // lacking describes which of the networks need a missing link type, or returns "".
-func (w hostNeeds) lacking(networks []string, missing []string) string {
+func (n hostNeeds) lacking(networks []string, missing []string) string {
 	var all []string
 	for _, network := range networks {
-		for _, kind := range w.kinds[network] {
+		for _, kind := range n.kinds[network] {
 			text := fmt.Sprintf("network %s needs link type %s, which this kernel does not support", network, kind)
 			if slices.Contains(missing, kind) && !slices.Contains(all, text) {
 				all = append(all, text)

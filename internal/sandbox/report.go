@@ -27,8 +27,8 @@ type Report struct {
 	TakenDown bool `json:"takenDown"`
 	// Left lists the resources that leaked.
 	Left []string `json:"left"`
-	// Holder is the process that keeps the pods, with --keep.
-	Holder *Holder `json:"holder,omitempty"`
+	// Keeper is the process that keeps the pods, with --keep.
+	Keeper *Keeper `json:"holder,omitempty"`
 }
 
 func newReport() *Report {
@@ -156,7 +156,7 @@ func (r *Report) writeLines(b *strings.Builder) {
 			fmt.Fprintf(b, "\npod %s FAILED: %s\n", p.id(), p.Error)
 		}
 	}
-	if r.Holder != nil {
+	if r.Keeper != nil {
 		r.writeFaults(b)
 		b.WriteString("\n" + r.Kept())
 		return
@@ -167,17 +167,17 @@ func (r *Report) writeLines(b *strings.Builder) {
 
 // Kept returns instructions for entering and stopping a kept sandbox, or "" if it was not kept.
 func (r *Report) Kept() string {
-	if r.Holder == nil {
+	if r.Keeper == nil {
 		return ""
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "Kept running by process %d. Enter a pod with:\n", r.Holder.PID)
+	fmt.Fprintf(&b, "Kept running by process %d. Enter a pod with:\n", r.Keeper.PID)
 	for _, p := range r.Pods {
 		if len(p.Interfaces) > 0 {
-			fmt.Fprintf(&b, "  %s    # %s\n", r.Holder.Enter(p.Netns), p.id())
+			fmt.Fprintf(&b, "  %s    # %s\n", r.Keeper.Enter(p.Netns), p.id())
 		}
 	}
-	fmt.Fprintf(&b, "Take it down with:\n  %s\n", r.Holder.down)
+	fmt.Fprintf(&b, "Take it down with:\n  %s\n", r.Keeper.down)
 	return output.Printable(b.String())
 }
 

@@ -311,7 +311,7 @@ func TestKept(t *testing.T) {
 	if got := r.Kept(); got != "" {
 		t.Errorf("nothing is kept: %q", got)
 	}
-	r.Holder = &Holder{PID: 7, down: "weft sandbox down"}
+	r.Keeper = &Keeper{PID: 7, down: "weft sandbox down"}
 	want := "Kept running by process 7. Enter a pod with:\n  nsenter -t 7 -m -p -n nsenter --net=/run/netns/a sh    # default/a\nTake it down with:\n  weft sandbox down\n"
 	if got := r.Kept(); got != want {
 		t.Errorf("got %q\nwant %q", got, want)

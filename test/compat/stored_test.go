@@ -26,7 +26,7 @@ const samples = "testdata/626a118/"
 func TestStoredDataOpensWhole(t *testing.T) {
 	for name, into := range map[string]any{
 		"attachments/cid1-eth0.jsonl": &cnirecord.Body{},
-		"devices/uid-c1.jsonl":         &drarecord.Claim{},
+		"devices/uid-c1.jsonl":        &drarecord.Claim{},
 		"ipamclaim.json":              &lease.Claim{},
 		"vminetworkreport.json":       &v1alpha1.VMINetworkReport{},
 		"probe-targets.json":          &[]probe.Target{},

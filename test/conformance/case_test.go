@@ -74,56 +74,56 @@ func refused(words ...string) step {
 	return step{verb: "ADD", code: 7, words: words, calls: []string{}}
 }
 
-func (k testCase) title() string { return strings.TrimSpace(k.number + " " + k.variant) }
+func (c testCase) title() string { return strings.TrimSpace(c.number + " " + c.variant) }
 
 // prepare builds the case's Rig.
-func (k testCase) prepare(t *testing.T, mode Mode) *Rig {
+func (c testCase) prepare(t *testing.T, mode Mode) *Rig {
 	t.Helper()
 	r := New(t, mode)
-	if k.routes {
+	if c.routes {
 		r.Netns = podNamespace(t)
 	}
-	if k.conf != "" {
-		r.Set("{" + k.conf + "}")
+	if c.conf != "" {
+		r.Set("{" + c.conf + "}")
 	}
-	for name, config := range k.nads {
+	for name, config := range c.nads {
 		var notes map[string]string
-		if resource, ok := k.resources[name]; ok {
+		if resource, ok := c.resources[name]; ok {
 			notes = map[string]string{ResourceAnnotation: resource}
 		}
 		r.NAD(name, config, notes)
 	}
-	for path, text := range k.files {
+	for path, text := range c.files {
 		r.Write(path, r.Expand(text))
 	}
-	if r.API != nil && k.objects != "" {
-		r.API.Apply(k.objects)
+	if r.API != nil && c.objects != "" {
+		r.API.Apply(c.objects)
 	}
-	if k.noPod {
+	if c.noPod {
 		return r
 	}
 	more := map[string]any{}
-	if k.pod != "" {
-		if err := json.Unmarshal([]byte(k.pod), &more); err != nil {
+	if c.pod != "" {
+		if err := json.Unmarshal([]byte(c.pod), &more); err != nil {
 			t.Fatal(err)
 		}
 	}
-	notes := maps.Clone(k.notes)
+	notes := maps.Clone(c.notes)
 	if notes == nil {
 		notes = map[string]string{}
 	}
-	if k.networks != nil {
-		notes[NetworksAnnotation] = *k.networks
+	if c.networks != nil {
+		notes[NetworksAnnotation] = *c.networks
 	}
-	if k.def != nil {
-		notes[DefaultAnnotation] = *k.def
+	if c.def != nil {
+		notes[DefaultAnnotation] = *c.def
 	}
-	r.Pod(k.podNamespace(), k.podName(), "uid-1", notes, more)
+	r.Pod(c.podNamespace(), c.podName(), "uid-1", notes, more)
 	return r
 }
 
-func (k testCase) podNamespace() string { return or(k.namespace, "default") }
-func (k testCase) podName() string      { return or(k.name, "pod-a") }
+func (c testCase) podNamespace() string { return or(c.namespace, "default") }
+func (c testCase) podName() string      { return or(c.name, "pod-a") }
 
 func or(a, b string) string {
 	if a != "" {
@@ -133,10 +133,10 @@ func or(a, b string) string {
 }
 
 // run returns the outcomes of the steps. It repeats the case if an event was lost (see AwaitEvent).
-func (k testCase) run(t *testing.T, mode Mode) []string {
+func (c testCase) run(t *testing.T, mode Mode) []string {
 	t.Helper()
 	for range 5 {
-		if outcomes := k.try(t, mode); outcomes != nil {
+		if outcomes := c.try(t, mode); outcomes != nil {
 			return outcomes
 		}
 	}
@@ -145,31 +145,31 @@ func (k testCase) run(t *testing.T, mode Mode) []string {
 }
 
 // try returns nil if an expected event did not arrive.
-func (k testCase) try(t *testing.T, mode Mode) []string {
+func (c testCase) try(t *testing.T, mode Mode) []string {
 	t.Helper()
-	r := k.prepare(t, mode)
+	r := c.prepare(t, mode)
 	var outcomes []string
-	for _, s := range k.steps {
+	for _, s := range c.steps {
 		if s.act != nil {
 			s.act(r)
 		}
-		env := append([]string{"CNI_ARGS=" + Args(k.podNamespace(), k.podName(), "uid-1")}, s.env...)
+		env := append([]string{"CNI_ARGS=" + Args(c.podNamespace(), c.podName(), "uid-1")}, s.env...)
 		o := r.Call(s.verb, env...)
 		if s.event != "" && r.API != nil && o.Error.Code == s.code && !r.AwaitEvent(&o) {
 			return nil
 		}
-		s.check(t, r, k, o)
-		outcomes = append(outcomes, s.describe(t, r, k, o))
+		s.check(t, r, c, o)
+		outcomes = append(outcomes, s.describe(t, r, c, o))
 	}
-	k.undo(t, r)
+	c.undo(t, r)
 	return outcomes
 }
 
 // undo ends every case with a DEL, which must clean up everything without API requests.
-func (k testCase) undo(t *testing.T, r *Rig) {
+func (c testCase) undo(t *testing.T, r *Rig) {
 	t.Helper()
 	held := len(r.Left())
-	o := r.Call("DEL", "CNI_ARGS="+Args(k.podNamespace(), k.podName(), "uid-1"))
+	o := r.Call("DEL", "CNI_ARGS="+Args(c.podNamespace(), c.podName(), "uid-1"))
 	if o.Status != 0 {
 		t.Errorf("DEL at the end: %s", o.Stdout)
 	}
@@ -268,8 +268,8 @@ func (s step) checkAPI(t *testing.T, r *Rig, k testCase, o Outcome) {
 }
 
 // networkStatus returns the annotation as compact JSON.
-func (k testCase) networkStatus(r *Rig) string {
-	return compact(r.Plain(r.API.Annotation(k.podNamespace(), k.podName(), StatusAnnotation)))
+func (c testCase) networkStatus(r *Rig) string {
+	return compact(r.Plain(r.API.Annotation(c.podNamespace(), c.podName(), StatusAnnotation)))
 }
 
 // given returns a delegate's input. In "pb ADD net1 key", key is a configuration key, CNI_ARGS or

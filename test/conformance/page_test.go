@@ -80,11 +80,11 @@ func render(rows []row) string {
 }
 
 // compared returns the Multus column. Not every API failure was checked with Multus.
-func (k testCase) compared() string {
-	if k.number == "API" {
-		return or(k.multus, "–")
+func (c testCase) compared() string {
+	if c.number == "API" {
+		return or(c.multus, "–")
 	}
-	return or(k.multus, "the same")
+	return or(c.multus, "the same")
 }
 
 // cell escapes text for a Markdown table.
@@ -93,7 +93,7 @@ func cell(text string) string {
 }
 
 // input lists the case's overrides.
-func (k testCase) input() []string {
+func (c testCase) input() []string {
 	var all []string
 	line := func(what, text string) {
 		if text == "" {
@@ -102,50 +102,50 @@ func (k testCase) input() []string {
 		}
 		all = append(all, what+" `"+text+"`")
 	}
-	if k.conf != "" {
-		line("configuration", "{"+k.conf+"}")
+	if c.conf != "" {
+		line("configuration", "{"+c.conf+"}")
 	}
-	for _, name := range slices.Sorted(maps.Keys(k.nads)) {
+	for _, name := range slices.Sorted(maps.Keys(c.nads)) {
 		what := "NAD " + name
-		if resource, ok := k.resources[name]; ok {
+		if resource, ok := c.resources[name]; ok {
 			what += ", resourceName " + resource
 		}
-		line(what+", spec.config", k.nads[name])
+		line(what+", spec.config", c.nads[name])
 	}
-	for _, path := range slices.Sorted(maps.Keys(k.files)) {
-		line("file $DIR/"+path, k.files[path])
+	for _, path := range slices.Sorted(maps.Keys(c.files)) {
+		line("file $DIR/"+path, c.files[path])
 	}
-	if k.objects != "" {
-		line("objects", oneLine(k.objects))
+	if c.objects != "" {
+		line("objects", oneLine(c.objects))
 	}
 	switch {
-	case k.noPod:
+	case c.noPod:
 		all = append(all, "no pod")
-	case k.name != "" || k.namespace != "":
-		line("pod", k.podNamespace()+"/"+k.podName())
+	case c.name != "" || c.namespace != "":
+		line("pod", c.podNamespace()+"/"+c.podName())
 	}
-	if k.networks != nil {
-		line("networks", *k.networks)
+	if c.networks != nil {
+		line("networks", *c.networks)
 	}
-	if k.def != nil {
-		line("default-network", *k.def)
+	if c.def != nil {
+		line("default-network", *c.def)
 	}
-	for _, name := range slices.Sorted(maps.Keys(k.notes)) {
-		line("annotation "+name, k.notes[name])
+	for _, name := range slices.Sorted(maps.Keys(c.notes)) {
+		line("annotation "+name, c.notes[name])
 	}
-	if k.pod != "" {
-		line("pod has", k.pod)
+	if c.pod != "" {
+		line("pod has", c.pod)
 	}
-	if k.routes {
+	if c.routes {
 		all = append(all, "eth0 has 10.1.0.2/24 and fd01::2/64 and both default routes, net1 has 10.2.0.2/24 and fd02::2/64")
 	}
-	return append(all, k.calls()...)
+	return append(all, c.calls()...)
 }
 
 // calls describes the steps, unless the case is a single plain ADD.
-func (k testCase) calls() []string {
+func (c testCase) calls() []string {
 	var all []string
-	for i, s := range k.steps {
+	for i, s := range c.steps {
 		text := s.verb
 		if s.do != "" {
 			text = s.do + ", then " + text
@@ -153,7 +153,7 @@ func (k testCase) calls() []string {
 		for _, e := range s.env {
 			text += " with `" + e + "`"
 		}
-		if len(k.steps) > 1 {
+		if len(c.steps) > 1 {
 			text = fmt.Sprintf("%d. %s", i+1, text)
 		}
 		if text != "ADD" {

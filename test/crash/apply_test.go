@@ -63,25 +63,25 @@ func plugged(before, after string, extra map[string]map[string]any) func(t *test
 }
 
 // startAgent replaces the fixture's manifests with an agent.
-func (s *fixture) startAgent(t *testing.T, before, after string) {
+func (fi *fixture) startAgent(t *testing.T, before, after string) {
 	t.Helper()
-	socket := s.at("agent.sock")
-	s.plug = &plug{agent: plannertest.Listen(t, socket), before: before, after: after}
-	s.plug.ask(before)
-	s.conf["agentSocket"] = socket
-	delete(s.conf, "manifests")
-	s.announce(t)
+	socket := fi.at("agent.sock")
+	fi.plug = &plug{agent: plannertest.Listen(t, socket), before: before, after: after}
+	fi.plug.ask(before)
+	fi.conf["agentSocket"] = socket
+	delete(fi.conf, "manifests")
+	fi.announce(t)
 }
 
 // announce passes the fixture's networks to the agent.
-func (s *fixture) announce(t *testing.T) {
+func (fi *fixture) announce(t *testing.T) {
 	t.Helper()
 	for i, name := range []string{"neta", "netb"} {
-		b, err := json.Marshal(s.confs[i+1])
+		b, err := json.Marshal(fi.confs[i+1])
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.plug.agent.Network(name, string(b))
+		fi.plug.agent.Network(name, string(b))
 	}
 }
 
@@ -98,11 +98,11 @@ func (p *plug) holds() []string {
 }
 
 // applyRequest builds the input of "weft-cni apply".
-func (s *fixture) applyRequest(t *testing.T, verb string) apply.Request {
+func (fi *fixture) applyRequest(t *testing.T, verb string) apply.Request {
 	t.Helper()
 	const key = container + "-eth0"
-	if s.plug.begun.IsZero() {
-		store, err := journal.Open(s.at("state/attachments"), record.Kind)
+	if fi.plug.begun.IsZero() {
+		store, err := journal.Open(fi.at("state/attachments"), record.Kind)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,14 +111,14 @@ func (s *fixture) applyRequest(t *testing.T, verb string) apply.Request {
 		if err != nil || len(st.Intents) == 0 {
 			t.Fatalf("the record before an order: %v %+v", err, st)
 		}
-		s.plug.begun = st.Intents[0].Time
+		fi.plug.begun = st.Intents[0].Time
 	}
-	conf, err := json.Marshal(s.conf)
+	conf, err := json.Marshal(fi.conf)
 	if err != nil {
 		t.Fatal(err)
 	}
 	task := map[string]apply.Task{applied: apply.Plug, undone: apply.Undo}[verb]
-	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: s.plug.begun}
+	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: fi.plug.begun}
 }
 
 // checkAnswer checks that an uninterrupted apply finished with only the expected failures.
@@ -144,31 +144,31 @@ func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
 }
 
 // applyWhenIdle retries an apply request while the record is busy, as the agent does.
-func (s *fixture) applyWhenIdle(t *testing.T, verb string) answer {
+func (fi *fixture) applyWhenIdle(t *testing.T, verb string) answer {
 	t.Helper()
 	var a answer
 	eventually.True(t, "the record to be unlocked", func() bool {
-		a = s.call(t, verb, plain)
+		a = fi.call(t, verb, plain)
 		return !strings.Contains(a.stdout, `"`+string(apply.Busy)+`"`)
 	})
-	s.plug.checkAnswer(t, s, a)
+	fi.plug.checkAnswer(t, fi, a)
 	return a
 }
 
 // untouched checks that the networks the pod keeps saw exactly one ADD and no DEL.
-func (s *fixture) untouched(t *testing.T) {
+func (fi *fixture) untouched(t *testing.T) {
 	t.Helper()
-	if s.plug.real {
+	if fi.plug.real {
 		return
 	}
 	kept := []string{"eth0"}
-	for element := range strings.SplitSeq(s.plug.before, ",") {
-		if _, ifName, ok := strings.Cut(element, "@"); ok && slices.Contains(strings.Split(s.plug.after, ","), element) {
+	for element := range strings.SplitSeq(fi.plug.before, ",") {
+		if _, ifName, ok := strings.Cut(element, "@"); ok && slices.Contains(strings.Split(fi.plug.after, ","), element) {
 			kept = append(kept, ifName)
 		}
 	}
 	calls := map[string][]string{}
-	for _, e := range s.events(t) {
+	for _, e := range fi.events(t) {
 		if slices.Contains(kept, e.IfName) && !e.End && e.Command != "CHECK" {
 			calls[e.IfName] = append(calls[e.IfName], e.Command)
 		}

@@ -188,45 +188,45 @@ func runScenarios(t *testing.T, tl tools, all []scenario, least int64) {
 }
 
 // run tests the kill points. shift makes scenarios that kill the same command take different ones.
-func (w scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) {
+func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) {
 	t.Helper()
-	s := w.prepare(t, tl)
+	s := sc.prepare(t, tl)
 	// Wait longer here: mistaking a slow machine for a hang would lose kill points.
-	whole := s.kill(t, w.kill, ptrace.Command{Stall: 10 * w.stall})
-	if w.stall == 0 && s.plug != nil {
+	whole := s.kill(t, sc.kill, ptrace.Command{Stall: 10 * sc.stall})
+	if sc.stall == 0 && s.plug != nil {
 		s.plug.checkAnswer(t, s, whole) // confirm that the scenario does what its name says
 	}
 	calls := whole.Calls
 	s.complete(t, "DEL") // also kills a sleeping delegate
-	first, step := 1, w.every
-	if w.from != nil {
-		first = w.from(calls)
+	first, step := 1, sc.every
+	if sc.from != nil {
+		first = sc.from(calls)
 	}
 	if len(calls) < 10 {
-		t.Fatalf("a whole %s makes only %d calls: %v", w.kill, len(calls), calls)
+		t.Fatalf("a whole %s makes only %d calls: %v", sc.kill, len(calls), calls)
 	}
 	last := len(calls)
-	if w.stall > 0 {
+	if sc.stall > 0 {
 		last++ // never reached, so the kill happens during the hang
 	}
 	points := (last-first)/step + 1
-	if w.stall > 0 {
+	if sc.stall > 0 {
 		shift = points - 1 // include the last point, when the delegate is running
 	}
 	for i := shift % min(stride(), points); i < points; i += stride() {
 		n := first + i*step
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			t.Parallel()
-			w.point(t, tl, n, i%freshEvery == 0, killed)
+			sc.point(t, tl, n, i%freshEvery == 0, killed)
 		})
 	}
 }
 
 // prepare creates a fixture and runs the steps in before.
-func (w scenario) prepare(t *testing.T, tl tools) *fixture {
+func (sc scenario) prepare(t *testing.T, tl tools) *fixture {
 	t.Helper()
-	s := w.setup(t, tl)
-	for _, step := range w.before {
+	s := sc.setup(t, tl)
+	for _, step := range sc.before {
 		switch step {
 		case newNetns:
 			s.write(t, "other", "")
@@ -252,10 +252,10 @@ func (w scenario) prepare(t *testing.T, tl tools) *fixture {
 }
 
 // point kills the command at system call n and verifies the cleanup.
-func (w scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.Int64) {
+func (sc scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomic.Int64) {
 	t.Helper()
-	s := w.prepare(t, tl)
-	a := s.kill(t, w.kill, ptrace.Command{KillAt: n, Stall: w.stall})
+	s := sc.prepare(t, tl)
+	a := s.kill(t, sc.kill, ptrace.Command{KillAt: n, Stall: sc.stall})
 	// This run may have made fewer calls and exited normally.
 	if a.Status.Signaled() {
 		killed.Add(1)
@@ -267,19 +267,19 @@ func (w scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomi
 			if a.Killed {
 				at = a.Calls[len(a.Calls)-1].String()
 			}
-			t.Logf("killed %s at call %d: %s\nrecord then:\n%sdelegates: %+v\n%s", w.kill, n, at, record, s.events(t), a)
+			t.Logf("killed %s at call %d: %s\nrecord then:\n%sdelegates: %+v\n%s", sc.kill, n, at, record, s.events(t), a)
 		}
 	}()
 	s.leasesHeld(t)
-	if w.kill == applied {
+	if sc.kill == applied {
 		s.untouched(t)
 	}
-	for _, verb := range w.after {
+	for _, verb := range sc.after {
 		if verb == revertAnnotation {
 			s.plug.ask(s.plug.before)
 			continue
 		}
-		if (verb == "ADD" || verb == applied) && w.stall > 0 {
+		if (verb == "ADD" || verb == applied) && sc.stall > 0 {
 			s.delegates(t, nil)
 		}
 		s.complete(t, verb)
@@ -293,7 +293,7 @@ func (w scenario) point(t *testing.T, tl tools, n int, fresh bool, killed *atomi
 	if !fresh || s.plug != nil {
 		return
 	}
-	if w.stall > 0 {
+	if sc.stall > 0 {
 		s.delegates(t, nil)
 	}
 	s.complete(t, "ADD")

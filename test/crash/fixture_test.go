@@ -80,33 +80,33 @@ func newFixture(t *testing.T, tl tools) *fixture {
 }
 
 // at is a path in the fixture's directory.
-func (s *fixture) at(path string) string { return filepath.Join(s.dir, path) }
+func (fi *fixture) at(path string) string { return filepath.Join(fi.dir, path) }
 
-func (s *fixture) write(t *testing.T, path string, v any) {
+func (fi *fixture) write(t *testing.T, path string, v any) {
 	t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(s.at(path), b, 0o600); err != nil {
+	if err := os.WriteFile(fi.at(path), b, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // networks writes the default network and the two NADs. They need a name and a version.
-func (s *fixture) networks(t *testing.T, def, neta, netb map[string]any) {
+func (fi *fixture) networks(t *testing.T, def, neta, netb map[string]any) {
 	t.Helper()
-	s.conf["delegates"] = []any{def}
-	s.confs = []map[string]any{def, neta, netb}
-	if s.plug != nil {
-		s.announce(t)
+	fi.conf["delegates"] = []any{def}
+	fi.confs = []map[string]any{def, neta, netb}
+	if fi.plug != nil {
+		fi.announce(t)
 	}
 	for name, config := range map[string]map[string]any{"neta": neta, "netb": netb} {
 		b, err := json.Marshal(config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.write(t, "manifests/"+name+".json", map[string]any{
+		fi.write(t, "manifests/"+name+".json", map[string]any{
 			"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
 			"metadata": map[string]any{"namespace": "default", "name": name},
 			"spec":     map[string]any{"config": string(b)},
@@ -126,9 +126,9 @@ func (a answer) String() string {
 }
 
 // kill runs weft-cni under the tracer, until it is killed or has ended.
-func (s *fixture) kill(t *testing.T, verb string, when ptrace.Command) answer {
+func (fi *fixture) kill(t *testing.T, verb string, when ptrace.Command) answer {
 	t.Helper()
-	return s.call(t, verb, func(ctx context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
+	return fi.call(t, verb, func(ctx context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
 		when.Path, when.Args, when.Dir, when.Env = c.Path, c.Args, c.Dir, c.Env
 		when.Files = []*os.File{c.Stdin.(*os.File), c.Stdout.(*os.File), c.Stderr.(*os.File)}
 		return ptrace.Run(ctx, when)
@@ -148,33 +148,33 @@ func plain(_ context.Context, c *exec.Cmd) (ptrace.Outcome, error) {
 }
 
 // call runs weft-cni for the sandbox. GC gets no valid attachments.
-func (s *fixture) call(t *testing.T, verb string, run func(context.Context, *exec.Cmd) (ptrace.Outcome, error)) answer {
+func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *exec.Cmd) (ptrace.Outcome, error)) answer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), callLimit)
 	defer cancel()
-	c := exec.CommandContext(ctx, s.weft)
-	c.Dir = s.dir
-	c.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + s.path}
+	c := exec.CommandContext(ctx, fi.weft)
+	c.Dir = fi.dir
+	c.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + fi.path}
 	switch verb {
 	case applied, undone:
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
-		s.write(t, "stdin", s.applyRequest(t, verb))
+		fi.write(t, "stdin", fi.applyRequest(t, verb))
 	case "GC":
-		if s.removeNetns != nil {
-			s.removeNetns()
+		if fi.removeNetns != nil {
+			fi.removeNetns()
 		}
-		conf := maps.Clone(s.conf)
+		conf := maps.Clone(fi.conf)
 		conf["cni.dev/valid-attachments"] = []any{}
-		s.write(t, "stdin", conf)
+		fi.write(t, "stdin", conf)
 	default:
-		c.Env = append(c.Env, "CNI_CONTAINERID="+container, "CNI_IFNAME=eth0", "CNI_NETNS="+s.netns,
+		c.Env = append(c.Env, "CNI_CONTAINERID="+container, "CNI_IFNAME=eth0", "CNI_NETNS="+fi.netns,
 			"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_UID=uid-1")
-		conf := maps.Clone(s.conf)
+		conf := maps.Clone(fi.conf)
 		conf["strict"] = verb == "CHECK" // or CHECK would ignore secondary networks
-		s.write(t, "stdin", conf)
+		fi.write(t, "stdin", conf)
 	}
 	open := func(name string, flags int) *os.File {
-		f, err := os.OpenFile(s.at(name), flags, 0o600)
+		f, err := os.OpenFile(fi.at(name), flags, 0o600)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -188,7 +188,7 @@ func (s *fixture) call(t *testing.T, verb string, run func(context.Context, *exe
 	defer stderr.Close()
 	c.Stdin, c.Stdout, c.Stderr = stdin, stdout, stderr
 	out, err := run(ctx, c)
-	a := answer{Outcome: out, verb: verb, stdout: s.read(t, "stdout"), stderr: s.read(t, "stderr")}
+	a := answer{Outcome: out, verb: verb, stdout: fi.read(t, "stdout"), stderr: fi.read(t, "stderr")}
 	if err != nil {
 		t.Fatalf("%v\n%s", err, a)
 	}
@@ -198,28 +198,28 @@ func (s *fixture) call(t *testing.T, verb string, run func(context.Context, *exe
 const container = "crashed"
 
 // complete runs a call without killing it and checks the result.
-func (s *fixture) complete(t *testing.T, verb string) answer {
+func (fi *fixture) complete(t *testing.T, verb string) answer {
 	t.Helper()
 	if verb == applied || verb == undone {
-		return s.applyWhenIdle(t, verb)
+		return fi.applyWhenIdle(t, verb)
 	}
-	a := s.call(t, verb, plain)
+	a := fi.call(t, verb, plain)
 	want := 0
-	if verb == "ADD" && s.failing {
+	if verb == "ADD" && fi.failing {
 		want = 1
 	}
 	if !a.Status.Exited() || a.Status.ExitStatus() != want {
 		t.Fatalf("want exit status %d of %s", want, a)
 	}
-	if verb == "ADD" && !s.failing {
-		s.present(t, s)
+	if verb == "ADD" && !fi.failing {
+		fi.present(t, fi)
 	}
 	return a
 }
 
-func (s *fixture) read(t *testing.T, path string) string {
+func (fi *fixture) read(t *testing.T, path string) string {
 	t.Helper()
-	b, err := os.ReadFile(s.at(path))
+	b, err := os.ReadFile(fi.at(path))
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
@@ -227,9 +227,9 @@ func (s *fixture) read(t *testing.T, path string) string {
 }
 
 // record returns the record's text for failure messages.
-func (s *fixture) record(t *testing.T) string {
+func (fi *fixture) record(t *testing.T) string {
 	t.Helper()
-	return s.read(t, "state/attachments/"+container+"-eth0.jsonl")
+	return fi.read(t, "state/attachments/"+container+"-eth0.jsonl")
 }
 
 // recording returns a fixture with recording delegates; extra keys go to their plugins' confs.
@@ -260,23 +260,23 @@ func recording(t *testing.T, tl tools, extra map[string]map[string]any) *fixture
 }
 
 // delegates (re)writes the confs of the recording delegates.
-func (s *fixture) delegates(t *testing.T, extra map[string]map[string]any) {
+func (fi *fixture) delegates(t *testing.T, extra map[string]map[string]any) {
 	t.Helper()
 	conf := func(kind, name string) map[string]any {
 		m := map[string]any{
 			"cniVersion": "1.1.0", "name": name, "type": kind,
-			"log": s.at("calls.jsonl"), "hold": s.at("hold"),
+			"log": fi.at("calls.jsonl"), "hold": fi.at("hold"),
 		}
 		maps.Copy(m, extra[kind])
 		return m
 	}
-	s.networks(t, conf("pa", "defnet"), conf("pb", "neta"), conf("pc", "netb"))
+	fi.networks(t, conf("pa", "defnet"), conf("pb", "neta"), conf("pc", "netb"))
 }
 
 // byMultus creates the cache file and hold files that an ADD by Multus would leave.
-func (s *fixture) byMultus(t *testing.T) {
+func (fi *fixture) byMultus(t *testing.T) {
 	t.Helper()
-	if err := os.Mkdir(s.at("multus"), 0o700); err != nil {
+	if err := os.Mkdir(fi.at("multus"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	type element struct {
@@ -285,14 +285,14 @@ func (s *fixture) byMultus(t *testing.T) {
 	}
 	var all []element
 	for i, n := range []struct{ kind, ifName, name string }{{"pa", "eth0", "defnet"}, {"pb", "net1", "default/neta"}, {"pc", "net2", "default/netb"}} {
-		conf, err := json.Marshal(s.confs[i])
+		conf, err := json.Marshal(fi.confs[i])
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, element{n.name, conf})
-		s.write(t, "hold/"+container+"-"+n.ifName+"-"+n.kind, nil)
+		fi.write(t, "hold/"+container+"-"+n.ifName+"-"+n.kind, nil)
 	}
-	s.write(t, "multus/"+container, all)
+	fi.write(t, "multus/"+container, all)
 }
 
 // event is one line of the delegates' log.
@@ -302,10 +302,10 @@ type event struct {
 	End                   bool
 }
 
-func (s *fixture) events(t *testing.T) []event {
+func (fi *fixture) events(t *testing.T) []event {
 	t.Helper()
 	var out []event
-	for line := range bytes.Lines([]byte(s.read(t, "calls.jsonl"))) {
+	for line := range bytes.Lines([]byte(fi.read(t, "calls.jsonl"))) {
 		var e event
 		if err := json.Unmarshal(line, &e); err != nil {
 			t.Fatalf("delegates' log, line %q: %v", line, err)
@@ -316,11 +316,11 @@ func (s *fixture) events(t *testing.T) []event {
 }
 
 // undone checks that each delegate's last ADD was followed by a completed DEL.
-func (s *fixture) undone(t *testing.T) {
+func (fi *fixture) undone(t *testing.T) {
 	t.Helper()
 	type key struct{ kind, ifName string }
 	open := map[key]bool{}
-	for _, e := range s.events(t) {
+	for _, e := range fi.events(t) {
 		k := key{e.Type, e.IfName}
 		switch {
 		case e.Command == "ADD" && !e.End:

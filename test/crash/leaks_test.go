@@ -19,23 +19,23 @@ import (
 )
 
 // nothingLeft checks that no trace of the sandbox remains.
-func (s *fixture) nothingLeft(t *testing.T) {
+func (fi *fixture) nothingLeft(t *testing.T) {
 	t.Helper()
-	s.clean(t, s)
+	fi.clean(t, fi)
 	for _, dir := range []string{"attachments", "sweep", "quarantine"} {
-		if left := files(t, s.at("state/"+dir)); len(left) > 0 {
+		if left := files(t, fi.at("state/"+dir)); len(left) > 0 {
 			t.Errorf("left in %s: %v", dir, left)
 		}
 	}
-	s.noLease(t)
-	s.noTemporaryFile(t)
-	s.noProcess(t)
-	s.noLock(t)
+	fi.noLease(t)
+	fi.noTemporaryFile(t)
+	fi.noProcess(t)
+	fi.noLock(t)
 }
 
-func (s *fixture) noTemporaryFile(t *testing.T) {
+func (fi *fixture) noTemporaryFile(t *testing.T) {
 	t.Helper()
-	err := filepath.WalkDir(s.at("state"), func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir(fi.at("state"), func(path string, _ fs.DirEntry, err error) error {
 		if err == nil && strings.Contains(filepath.Base(path), "tmp") {
 			t.Errorf("left: %s", path)
 		}
@@ -47,9 +47,9 @@ func (s *fixture) noTemporaryFile(t *testing.T) {
 }
 
 // noLock checks that no file in the state directory is locked.
-func (s *fixture) noLock(t *testing.T) {
+func (fi *fixture) noLock(t *testing.T) {
 	t.Helper()
-	err := filepath.WalkDir(s.at("state"), func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(fi.at("state"), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
@@ -71,11 +71,11 @@ func (s *fixture) noLock(t *testing.T) {
 
 // noProcess checks that delegates and their children are gone as soon as DEL or GC returns. An
 // orphaned planner is given time to exit on EOF.
-func (s *fixture) noProcess(t *testing.T) {
+func (fi *fixture) noProcess(t *testing.T) {
 	t.Helper()
 	var left []string
 	eventually.True(t, "the planner to exit", func() bool {
-		left = s.processes(t)
+		left = fi.processes(t)
 		return len(left) == 0 || slices.ContainsFunc(left, func(p string) bool { return !strings.Contains(p, "weft-planner") })
 	})
 	for _, p := range left {
@@ -84,7 +84,7 @@ func (s *fixture) noProcess(t *testing.T) {
 }
 
 // processes lists the processes whose working directory is the fixture's.
-func (s *fixture) processes(t *testing.T) []string {
+func (fi *fixture) processes(t *testing.T) []string {
 	t.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *fixture) processes(t *testing.T) []string {
 	var out []string
 	for _, p := range all {
 		cwd, err := os.Readlink(p + "/cwd")
-		if err != nil || cwd != s.dir {
+		if err != nil || cwd != fi.dir {
 			continue // gone, a zombie, or unrelated
 		}
 		exe, _ := os.Readlink(p + "/exe")

@@ -16,39 +16,39 @@ import (
 )
 
 // useLeases switches the secondary networks of a fixture with an agent to weft-ipam.
-func (s *fixture) useLeases(t *testing.T, attached func() []string) {
+func (fi *fixture) useLeases(t *testing.T, attached func() []string) {
 	t.Helper()
-	s.attached = attached
-	s.conf["binDir"] = s.plug.agent.EnableIPAM(t, s.at("state"), s.weft)
-	for i, conf := range s.confs[1:] {
+	fi.attached = attached
+	fi.conf["binDir"] = fi.plug.agent.EnableIPAM(t, fi.at("state"), fi.weft)
+	for i, conf := range fi.confs[1:] {
 		conf["ipam"] = map[string]any{"type": "weft-ipam", "range": fmt.Sprintf("10.%d.0.0/24", 78+i)}
 	}
-	s.announce(t)
+	fi.announce(t)
 }
 
 // leasesHeld lets the agent release what it can, and checks that each interface still has one lease.
-func (s *fixture) leasesHeld(t *testing.T) {
+func (fi *fixture) leasesHeld(t *testing.T) {
 	t.Helper()
-	if s.attached == nil {
+	if fi.attached == nil {
 		return
 	}
-	leased := s.plug.agent.Leased(t)
+	leased := fi.plug.agent.Leased(t)
 	if len(slices.Compact(slices.Clone(leased))) < len(leased) {
 		t.Errorf("an interface has two leases: %v", leased)
 	}
-	for _, ifName := range s.attached() {
+	for _, ifName := range fi.attached() {
 		if !slices.Contains(leased, ifName) {
 			t.Errorf("interface %s exists, but only %v have leases", ifName, leased)
 		}
 	}
 }
 
-func (s *fixture) noLease(t *testing.T) {
+func (fi *fixture) noLease(t *testing.T) {
 	t.Helper()
-	if s.attached == nil {
+	if fi.attached == nil {
 		return
 	}
-	if left := s.plug.agent.Leased(t); len(left) > 0 {
+	if left := fi.plug.agent.Leased(t); len(left) > 0 {
 		t.Errorf("left: leases of %v", left)
 	}
 }

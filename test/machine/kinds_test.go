@@ -69,7 +69,7 @@ func TestKinds(t *testing.T) {
 	c := openNICs(t, 0)
 	for _, k := range kinds() {
 		t.Run(k.name, func(t *testing.T) {
-			c := &nics{Machine: c.Machine, t: t, pfs: c.pfs}
+			c := &nics{Host: c.Host, t: t, pfs: c.pfs}
 			n := newNode(t, t.TempDir())
 			before := c.snapshot()
 			pods := []pod{n.pod("a", "here"), n.pod("b", "there")}

@@ -26,7 +26,7 @@ var host kernel.Namespace //nolint:gochecknoglobals // names the zero value
 
 // nics represents the VM's two NICs, which are connected to each other.
 type nics struct {
-	*kernel.Machine
+	*kernel.Host
 	t   *testing.T
 	pfs []kernel.PCIAddr
 }
@@ -38,7 +38,7 @@ func openNICs(t *testing.T, vfs int) *nics {
 	m, err := kernel.Open("/sys")
 	must(t, err)
 	t.Cleanup(func() { must(t, m.Close()) })
-	c := &nics{Machine: m, t: t}
+	c := &nics{Host: m, t: t}
 	all, err := m.Functions()
 	must(t, err)
 	for _, f := range all {
@@ -68,26 +68,26 @@ func openNICs(t *testing.T, vfs int) *nics {
 }
 
 // link waits until a PCI function has a link in the host namespace.
-func (c *nics) link(addr kernel.PCIAddr) (l kernel.Link) {
-	c.t.Helper()
-	waitFor(c.t, "the link of "+string(addr), func() bool {
+func (n *nics) link(addr kernel.PCIAddr) (l kernel.Link) {
+	n.t.Helper()
+	waitFor(n.t, "the link of "+string(addr), func() bool {
 		var err error
-		l, err = c.LinkOf(host, addr)
+		l, err = n.LinkOf(host, addr)
 		return err == nil
 	})
 	return l
 }
 
-func (c *nics) pf(i int) string { return c.link(c.pfs[i]).Name }
+func (n *nics) pf(i int) string { return n.link(n.pfs[i]).Name }
 
 // vfs returns the first NIC's VFs, ordered by index.
-func (c *nics) vfs() []kernel.PCIAddr {
-	c.t.Helper()
-	all, err := c.Functions()
-	must(c.t, err)
+func (n *nics) vfs() []kernel.PCIAddr {
+	n.t.Helper()
+	all, err := n.Functions()
+	must(n.t, err)
 	found := map[int]kernel.PCIAddr{}
 	for _, f := range all {
-		if f.PF == c.pfs[0] {
+		if f.PF == n.pfs[0] {
 			found[f.VFID] = f.Addr
 		}
 	}
@@ -99,10 +99,10 @@ func (c *nics) vfs() []kernel.PCIAddr {
 }
 
 // snapshot describes the host's links by name.
-func (c *nics) snapshot() map[string]string {
-	c.t.Helper()
-	links, err := c.Links(host)
-	must(c.t, err)
+func (n *nics) snapshot() map[string]string {
+	n.t.Helper()
+	links, err := n.Links(host)
+	must(n.t, err)
 	all := map[string]string{}
 	for _, l := range links {
 		all[l.Name] = fmt.Sprintf("%s %s %s alt=%v mtu=%d", l.Kind, l.PCI, l.MAC, l.AltNames, l.MTU)
@@ -111,12 +111,12 @@ func (c *nics) snapshot() map[string]string {
 }
 
 // unchanged compares the host's links with an earlier snapshot.
-func (c *nics) unchanged(before map[string]string) {
-	c.t.Helper()
+func (n *nics) unchanged(before map[string]string) {
+	n.t.Helper()
 	// Devices return to the host namespace asynchronously.
-	waitFor(c.t, "all links to return to the host", func() bool { return len(c.snapshot()) >= len(before) })
-	if diff := cmp.Diff(before, c.snapshot()); diff != "" {
-		c.t.Errorf("the host's links (-before +after):\n%s", diff)
+	waitFor(n.t, "all links to return to the host", func() bool { return len(n.snapshot()) >= len(before) })
+	if diff := cmp.Diff(before, n.snapshot()); diff != "" {
+		n.t.Errorf("the host's links (-before +after):\n%s", diff)
 	}
 }
 

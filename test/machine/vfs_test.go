@@ -41,7 +41,7 @@ func TestVirtualFunctions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := &nics{Machine: c.Machine, t: t, pfs: c.pfs}
+			c := &nics{Host: c.Host, t: t, pfs: c.pfs}
 			n := newNode(t, t.TempDir())
 			before, vfs := c.snapshot(), c.vfs()
 			var pods []pod

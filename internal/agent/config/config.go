@@ -142,9 +142,9 @@ type Error struct {
 	Text  string
 }
 
-func (f *Error) Error() string {
+func (e *Error) Error() string {
 	parts := make([]string, 0, 3)
-	for _, s := range []string{f.Place, f.Key, f.Text} {
+	for _, s := range []string{e.Place, e.Key, e.Text} {
 		if s != "" {
 			parts = append(parts, s)
 		}

@@ -102,7 +102,7 @@ func start(t *testing.T, s *Server) func() {
 
 func TestAnswers(t *testing.T) {
 	web := Pod{
-		Namespace: "default", Name: "web", UID: "u1", Known: true,
+		Namespace: "default", Name: "web", UID: "u1", Cached: true,
 		Sandboxes: []Sandbox{{ContainerID: "c1", Interface: "eth0", Created: now, Finished: true, Attachments: []Attachment{
 			{Network: "default/neta", Interface: "net1", MAC: "02:00:00:00:00:01", Addresses: []string{"10.0.0.2/24"}, Plugins: []string{"macvlan"}, Phase: PhaseDone, Since: now},
 			{Network: "default/netb", Interface: "net2", Phase: PhasePlanned},

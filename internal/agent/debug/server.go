@@ -53,7 +53,7 @@ type Server struct {
 	flush         func(context.Context)
 
 	driver   DriverView // nil if the network driver is disabled
-	machines VMIView    // nil if VMI reporting is disabled
+	vms      VMIView    // nil if VMI reporting is disabled
 	activity TopView    // optional
 }
 

@@ -113,7 +113,7 @@ type DeviceCount struct {
 
 // VMCount counts the node's VMIs.
 type VMCount struct {
-	Known int `json:"known"`
+	Total int `json:"known"`
 	// Differing counts those whose status differs from the computed one.
 	Differing int `json:"differing"`
 }

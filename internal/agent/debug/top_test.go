@@ -13,7 +13,7 @@ import (
 // fixedTop is a TopView with a fixed result.
 type fixedTop Top
 
-func (h fixedTop) Top() Top { return Top(h) }
+func (f fixedTop) Top() Top { return Top(f) }
 
 func TestTop(t *testing.T) {
 	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) {

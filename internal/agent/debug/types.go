@@ -154,8 +154,8 @@ type Pod struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	UID       string `json:"uid"`
-	// Known is false if the pod exists only in a record.
-	Known bool `json:"known"`
+	// Cached is false if the pod exists only in a record.
+	Cached bool `json:"known"`
 	// Sandboxes are the pod's records, the newest last.
 	Sandboxes     []Sandbox     `json:"sandboxes"`
 	NetworkStatus NetworkStatus `json:"networkStatus"`

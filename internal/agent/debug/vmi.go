@@ -15,7 +15,7 @@ import (
 // VMIView gives the debug server access to the node's VMIs. It must be safe for concurrent use.
 type VMIView interface {
 	// VMIs lists the node's VMIs, sorted by namespace and name.
-	VMIs() []snapshot.Machine
+	VMIs() []snapshot.VM
 	// Record reads a VMI's sources again and returns a replay bundle as JSON. It fails if the VMI is
 	// not on this node.
 	Record(ctx context.Context, namespace, name string) (json.RawMessage, error)
@@ -24,8 +24,8 @@ type VMIView interface {
 // VMIsAnswer is the response of /v1/vmis. LeftOut counts the VMIs omitted by the size limit.
 type VMIsAnswer struct {
 	Head
-	VMIs    []snapshot.Machine `json:"vmis"`
-	LeftOut int                `json:"leftOut"`
+	VMIs    []snapshot.VM `json:"vmis"`
+	LeftOut int           `json:"leftOut"`
 }
 
 // RecordAnswer is the response of /v1/vmis/record.
@@ -35,19 +35,19 @@ type RecordAnswer struct {
 }
 
 // ServeVMIs enables the VMI routes. Call it before Run.
-func (s *Server) ServeVMIs(v VMIView) { s.machines = v }
+func (s *Server) ServeVMIs(v VMIView) { s.vms = v }
 
 const vmisOff = "vmi.mode is disabled on this agent; set it to report or observe"
 
 func (s *Server) vmis(w http.ResponseWriter, r *http.Request) {
-	if s.machines == nil {
+	if s.vms == nil {
 		s.refuse(w, http.StatusNotFound, vmisOff)
 		return
 	}
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
-	a := VMIsAnswer{Head: s.head(s.view.Node().Name), VMIs: []snapshot.Machine{}}
+	a := VMIsAnswer{Head: s.head(s.view.Node().Name), VMIs: []snapshot.VM{}}
 	budget := s.limit - margin
-	for _, m := range s.machines.VMIs() {
+	for _, m := range s.vms.VMIs() {
 		if namespace != "" && m.Namespace != namespace || name != "" && m.Name != name {
 			continue
 		}
@@ -61,13 +61,13 @@ func (s *Server) vmis(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) record(w http.ResponseWriter, r *http.Request) {
-	if s.machines == nil {
+	if s.vms == nil {
 		s.refuse(w, http.StatusNotFound, vmisOff)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), explainTimeout)
 	defer cancel()
-	bundle, err := s.machines.Record(ctx, r.FormValue("namespace"), r.FormValue("name"))
+	bundle, err := s.vms.Record(ctx, r.FormValue("namespace"), r.FormValue("name"))
 	if err != nil {
 		s.refuse(w, http.StatusNotFound, err.Error())
 		return

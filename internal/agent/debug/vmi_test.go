@@ -15,13 +15,13 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// machines is a fixed VMIView.
-type machines []snapshot.Machine
+// vmList is a fixed VMIView.
+type vmList []snapshot.VM
 
-func (m machines) VMIs() []snapshot.Machine { return m }
+func (l vmList) VMIs() []snapshot.VM { return l }
 
-func (m machines) Record(_ context.Context, namespace, name string) (json.RawMessage, error) {
-	for _, one := range m {
+func (l vmList) Record(_ context.Context, namespace, name string) (json.RawMessage, error) {
+	for _, one := range l {
 		if one.Namespace == namespace && one.Name == name {
 			return json.RawMessage(`{"vmi":{"metadata":{"name":"` + name + `"}}}`), nil
 		}
@@ -29,8 +29,8 @@ func (m machines) Record(_ context.Context, namespace, name string) (json.RawMes
 	return nil, errors.New("it is not on this node")
 }
 
-func aMachine(namespace, name string) snapshot.Machine {
-	return snapshot.Machine{
+func aVM(namespace, name string) snapshot.VM {
+	return snapshot.VM{
 		Namespace: namespace, Name: name, State: "running", Agent: "connected", Read: now,
 		Interfaces: []snapshot.Interface{{
 			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}},
@@ -43,18 +43,18 @@ func aMachine(namespace, name string) snapshot.Machine {
 
 // The client receives the filtered VMIs and the unmodified bundle.
 func TestVMIs(t *testing.T) {
-	all := machines{aMachine("default", "web"), aMachine("default", "db"), aMachine("other", "web")}
+	all := vmList{aVM("default", "web"), aVM("default", "db"), aVM("other", "web")}
 	client, _, _ := serve(t, &view{node: Node{Name: "n1"}}, func(s *Server) { s.ServeVMIs(all) })
 	head := Head{Version: 1, Node: "n1", Now: now}
 	for _, c := range []struct {
 		namespace, name string
-		want            []snapshot.Machine
+		want            []snapshot.VM
 	}{
 		{"", "", all},
 		{"default", "", all[:2]},
-		{"", "web", []snapshot.Machine{all[0], all[2]}},
+		{"", "web", []snapshot.VM{all[0], all[2]}},
 		{"other", "web", all[2:]},
-		{"other", "db", []snapshot.Machine{}},
+		{"other", "db", []snapshot.VM{}},
 	} {
 		got, err := client.VMIs(t.Context(), c.namespace, c.name)
 		check(t, fmt.Sprintf("machines %q of namespace %q", c.name, c.namespace), got, err, &VMIsAnswer{Head: head, VMIs: c.want})
@@ -80,9 +80,9 @@ func TestVMIsOff(t *testing.T) {
 
 // VMIs beyond the response size limit are counted.
 func TestManyVMIs(t *testing.T) {
-	var all machines
+	var all vmList
 	for i := range 50 {
-		all = append(all, aMachine("default", fmt.Sprint("vm", i)))
+		all = append(all, aVM("default", fmt.Sprint("vm", i)))
 	}
 	client, _, _ := serve(t, &view{}, func(s *Server) {
 		s.ServeVMIs(all)

@@ -113,7 +113,7 @@ func (v *View) Pods() []debug.Pod {
 		}
 		d := byUID[uid]
 		if d == nil {
-			d = &debug.Pod{Namespace: namespace, Name: name, UID: uid, Known: p != nil, NetworkStatus: debug.NetworkStatus{State: debug.StatusNone}}
+			d = &debug.Pod{Namespace: namespace, Name: name, UID: uid, Cached: p != nil, NetworkStatus: debug.NetworkStatus{State: debug.StatusNone}}
 			byUID[uid] = d
 			all = append(all, d)
 		}

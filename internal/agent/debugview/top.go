@@ -43,7 +43,7 @@ func (v *View) Top() debug.Top {
 	}
 	if v.VMIs != nil {
 		differ, known := v.VMIs()
-		t.VMs = &debug.VMCount{Known: known, Differing: differ}
+		t.VMs = &debug.VMCount{Total: known, Differing: differ}
 	}
 	return t
 }

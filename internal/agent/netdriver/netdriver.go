@@ -206,7 +206,7 @@ func (d *Driver) build() (r *components, err error) {
 	})
 	kinds := d.buildManagers(r)
 	r.handover, err = handover.New(handover.Config{
-		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Known: d.recovered,
+		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Recovered: d.recovered,
 		Observe: func(operation string, _ int, took time.Duration, err error) { d.observeCall(operation, took, err) }, Log: d.log,
 	})
 	if err != nil {
@@ -231,8 +231,8 @@ func (d *Driver) build() (r *components, err error) {
 	}
 	r.driver.Connect(kinds, r.claims, r.follower)
 	r.nri = nri.New(nri.Config{
-		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Handover: guardedHandover{r.handover, d}, Known: d.recovered,
-		Without: d.onMissingDevice, Connected: d.onNRIConnection, Log: d.log,
+		Socket: d.cfg.NetworkDriver.NRISocket, Name: v2alpha1.DefaultDriverName, Handover: guardedHandover{r.handover, d}, Recovered: d.recovered,
+		OnMissingDevice: d.onMissingDevice, Connected: d.onNRIConnection, Log: d.log,
 	})
 	return r, nil
 }

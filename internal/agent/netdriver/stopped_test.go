@@ -24,7 +24,7 @@ import (
 // A completed pod has passed its shared claim on, and the runtime still lists its sandbox. Without
 // ErrSandboxGone the NRI plugin would report it as WithoutDevice.
 func TestStoppedSandboxOfSharedClaim(t *testing.T) {
-	log, server, host := slog.New(slog.DiscardHandler), kubetest.New(t), kerneltest.NewMachine()
+	log, server, host := slog.New(slog.DiscardHandler), kubetest.New(t), kerneltest.NewHost()
 	server.Apply(`
 kind: Pod
 metadata: {name: first, uid: u1}

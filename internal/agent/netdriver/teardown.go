@@ -54,17 +54,17 @@ func newTeardown(records attachments) *teardown {
 }
 
 // enqueue copies the pod's sandbox IDs at once, because a record may be gone before run sees it.
-func (e *teardown) enqueue(podUID string) {
-	all := e.records.ByPod(podUID)
-	e.mu.Lock()
-	if e.changed[podUID] == nil {
-		e.changed[podUID] = map[journal.Key]string{}
+func (t *teardown) enqueue(podUID string) {
+	all := t.records.ByPod(podUID)
+	t.mu.Lock()
+	if t.changed[podUID] == nil {
+		t.changed[podUID] = map[journal.Key]string{}
 	}
 	for _, s := range all {
-		e.changed[podUID][s.Key] = s.Body.Sandbox.ContainerID
+		t.changed[podUID][s.Key] = s.Body.Sandbox.ContainerID
 	}
-	e.mu.Unlock()
-	e.wake.Raise()
+	t.mu.Unlock()
+	t.wake.Raise()
 }
 
 // The timeout and retry interval for returning one sandbox's devices.
@@ -73,28 +73,28 @@ const (
 	detachPause   = 5 * time.Second
 )
 
-func (e *teardown) run(ctx context.Context, h detacher, log *slog.Logger) {
+func (t *teardown) run(ctx context.Context, h detacher, log *slog.Logger) {
 	var again <-chan time.Time
 	failed := map[string]bool{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.wake:
+		case <-t.wake:
 		case <-again:
 		}
-		e.mu.Lock()
-		pods := e.changed
-		e.changed = map[string]map[journal.Key]string{}
-		e.mu.Unlock()
+		t.mu.Lock()
+		pods := t.changed
+		t.changed = map[string]map[journal.Key]string{}
+		t.mu.Unlock()
 		for uid, sandboxes := range pods {
-			e.track(uid, sandboxes)
+			t.track(uid, sandboxes)
 			failed[uid] = true
 		}
 		pending := slices.Sorted(maps.Keys(failed))
 		failed, again = map[string]bool{}, nil
 		for _, uid := range pending {
-			if err := e.reconcile(ctx, uid, h); err != nil && ctx.Err() == nil {
+			if err := t.reconcile(ctx, uid, h); err != nil && ctx.Err() == nil {
 				log.Warn("cannot return devices of a deleted sandbox to the host; retrying", "pod_uid", uid, "error", err, "next", detachPause)
 				failed[uid], again = true, time.After(detachPause)
 			}
@@ -103,11 +103,11 @@ func (e *teardown) run(ctx context.Context, h detacher, log *slog.Logger) {
 }
 
 // track adds sandboxes to seen.
-func (e *teardown) track(podUID string, sandboxes map[journal.Key]string) {
-	seen := e.seen[podUID]
+func (t *teardown) track(podUID string, sandboxes map[journal.Key]string) {
+	seen := t.seen[podUID]
 	if seen == nil {
 		seen = map[journal.Key]*trackedSandbox{}
-		e.seen[podUID] = seen
+		t.seen[podUID] = seen
 	}
 	for key, id := range sandboxes {
 		if seen[key] == nil {
@@ -117,10 +117,10 @@ func (e *teardown) track(podUID string, sandboxes map[journal.Key]string) {
 }
 
 // reconcile detaches the pod's tracked sandboxes whose records are being deleted or are gone.
-func (e *teardown) reconcile(ctx context.Context, podUID string, h detacher) (first error) {
-	seen := e.seen[podUID]
+func (t *teardown) reconcile(ctx context.Context, podUID string, h detacher) (first error) {
+	seen := t.seen[podUID]
 	present := map[journal.Key]bool{}
-	for _, s := range e.records.ByPod(podUID) {
+	for _, s := range t.records.ByPod(podUID) {
 		end := seen[s.Key]
 		if end == nil {
 			continue // queued for the next pass
@@ -129,33 +129,33 @@ func (e *teardown) reconcile(ctx context.Context, podUID string, h detacher) (fi
 			end.detached = false
 			continue
 		}
-		first = cmp.Or(first, e.detach(ctx, s.Key, end, h))
+		first = cmp.Or(first, t.detach(ctx, s.Key, end, h))
 	}
 	for key, end := range seen {
 		if present[key] {
 			continue
 		}
-		if err := e.detach(ctx, key, end, h); err != nil {
+		if err := t.detach(ctx, key, end, h); err != nil {
 			first = cmp.Or(first, err)
 			continue
 		}
 		delete(seen, key)
 	}
 	if len(seen) == 0 {
-		delete(e.seen, podUID)
+		delete(t.seen, podUID)
 	}
 	return first
 }
 
 // detach returns a sandbox's devices to the host, unless its ADD has been repeated in the meantime.
-func (e *teardown) detach(ctx context.Context, key journal.Key, end *trackedSandbox, h detacher) error {
+func (t *teardown) detach(ctx context.Context, key journal.Key, end *trackedSandbox, h detacher) error {
 	if end.detached {
 		return nil
 	}
 	within, cancel := context.WithTimeout(ctx, detachTimeout)
 	defer cancel()
 	err := h.DetachIf(within, end.id, func() bool {
-		s, err := e.records.Refresh(within, key)
+		s, err := t.records.Refresh(within, key)
 		return err == nil && (s == nil || s.Undoing)
 	})
 	end.detached = err == nil

@@ -69,19 +69,19 @@ func New(now func() time.Time, names ...string) *Tracker {
 }
 
 // add appends a condition and returns its index.
-func (m *Tracker) add(name string) int {
-	m.all = append(m.all, Condition{Name: name, Why: notYet, Since: m.now()})
-	return len(m.all) - 1
+func (t *Tracker) add(name string) int {
+	t.all = append(t.all, Condition{Name: name, Why: notYet, Since: t.now()})
+	return len(t.all) - 1
 }
 
 // Set updates a condition. An unknown name is appended.
-func (m *Tracker) Set(name string, ok bool, why string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	i := m.index(name)
+func (t *Tracker) Set(name string, ok bool, why string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i := t.index(name)
 	known := i >= 0
 	if !known {
-		i = m.add(name)
+		i = t.add(name)
 	}
 	switch {
 	case ok:
@@ -89,35 +89,35 @@ func (m *Tracker) Set(name string, ok bool, why string) {
 	case why == "":
 		why = "pending"
 	}
-	c := &m.all[i]
+	c := &t.all[i]
 	if known && c.OK == ok && c.Why == why {
 		return
 	}
 	if c.OK != ok {
-		c.OK, c.Since = ok, m.now()
+		c.OK, c.Since = ok, t.now()
 	}
 	c.Why = why
-	m.notify()
+	t.notify()
 }
 
 // Stop makes the agent permanently not ready. The first reason is kept.
-func (m *Tracker) Stop(why string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.stopped == "" {
-		m.stopped = "stopping: " + why
-		m.notify()
+func (t *Tracker) Stop(why string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stopped == "" {
+		t.stopped = "stopping: " + why
+		t.notify()
 	}
 }
 
 // Ready reports whether all conditions hold, with one reason for each that does not.
-func (m *Tracker) Ready() (ready bool, reasons []string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.stopped != "" {
-		reasons = append(reasons, m.stopped)
+func (t *Tracker) Ready() (ready bool, reasons []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stopped != "" {
+		reasons = append(reasons, t.stopped)
 	}
-	for _, c := range m.all {
+	for _, c := range t.all {
 		if !c.OK {
 			reasons = append(reasons, c.Name+": "+c.Why)
 		}
@@ -126,36 +126,36 @@ func (m *Tracker) Ready() (ready bool, reasons []string) {
 }
 
 // Reached reports whether all conditions before name hold and Stop has not been called.
-func (m *Tracker) Reached(name string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	i := m.index(name)
-	if m.stopped != "" || i < 0 {
+func (t *Tracker) Reached(name string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i := t.index(name)
+	if t.stopped != "" || i < 0 {
 		return false
 	}
-	return !slices.ContainsFunc(m.all[:i], func(c Condition) bool { return !c.OK })
+	return !slices.ContainsFunc(t.all[:i], func(c Condition) bool { return !c.OK })
 }
 
 // Conditions returns a copy of the conditions, in order.
-func (m *Tracker) Conditions() []Condition {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Clone(m.all)
+func (t *Tracker) Conditions() []Condition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.all)
 }
 
 // Changed returns a channel that the next change closes. Call it before reading the state, so that no
 // change is missed.
-func (m *Tracker) Changed() <-chan struct{} {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.changed
+func (t *Tracker) Changed() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.changed
 }
 
-func (m *Tracker) index(name string) int {
-	return slices.IndexFunc(m.all, func(c Condition) bool { return c.Name == name })
+func (t *Tracker) index(name string) int {
+	return slices.IndexFunc(t.all, func(c Condition) bool { return c.Name == name })
 }
 
-func (m *Tracker) notify() {
-	close(m.changed)
-	m.changed = make(chan struct{})
+func (t *Tracker) notify() {
+	close(t.changed)
+	t.changed = make(chan struct{})
 }

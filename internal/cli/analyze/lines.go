@@ -144,52 +144,52 @@ type scalarScanner struct {
 }
 
 // begin skips the anchor, the tag and the opening quote or block header.
-func (w *scalarScanner) begin() {
+func (s *scalarScanner) begin() {
 	properties := regexp.MustCompile(`^(?:[&!]\S*\s+)*`)
-	w.skip(len(properties.Find(w.src[w.at:])))
-	if w.at >= len(w.src) {
+	s.skip(len(properties.Find(s.src[s.at:])))
+	if s.at >= len(s.src) {
 		return
 	}
-	switch w.src[w.at] {
+	switch s.src[s.at] {
 	case '|', '>':
-		if end := bytes.IndexByte(w.src[w.at:], '\n'); end >= 0 {
-			w.skip(end + 1)
+		if end := bytes.IndexByte(s.src[s.at:], '\n'); end >= 0 {
+			s.skip(end + 1)
 		}
 	case '"', '\'':
-		w.quote = w.src[w.at]
-		w.at++
+		s.quote = s.src[s.at]
+		s.at++
 	}
 }
 
-func (w *scalarScanner) skip(n int) {
-	w.line += bytes.Count(w.src[w.at:w.at+n], []byte("\n"))
-	w.at += n
+func (s *scalarScanner) skip(n int) {
+	s.line += bytes.Count(s.src[s.at:s.at+n], []byte("\n"))
+	s.at += n
 }
 
 // take advances past the value's next byte, c, ignoring white space.
-func (w *scalarScanner) take(c byte) bool {
+func (s *scalarScanner) take(c byte) bool {
 	if space(c) {
 		return true
 	}
-	for w.at < len(w.src) && (space(w.src[w.at]) || w.blankEscape()) {
-		w.skip(1)
+	for s.at < len(s.src) && (space(s.src[s.at]) || s.blankEscape()) {
+		s.skip(1)
 	}
-	if w.quote != 0 && w.at+1 < len(w.src) && (w.quote == '"' && w.src[w.at] == '\\' || w.quote == '\'' && w.src[w.at] == '\'') {
-		w.at++
+	if s.quote != 0 && s.at+1 < len(s.src) && (s.quote == '"' && s.src[s.at] == '\\' || s.quote == '\'' && s.src[s.at] == '\'') {
+		s.at++
 	}
-	if w.at >= len(w.src) || w.src[w.at] != c {
+	if s.at >= len(s.src) || s.src[s.at] != c {
 		return false
 	}
-	w.at++
+	s.at++
 	return true
 }
 
 // blankEscape skips the backslash of an escaped space or line break.
-func (w *scalarScanner) blankEscape() bool {
-	if w.quote != '"' || w.at+1 >= len(w.src) || w.src[w.at] != '\\' || strings.IndexByte("ntr \n", w.src[w.at+1]) < 0 {
+func (s *scalarScanner) blankEscape() bool {
+	if s.quote != '"' || s.at+1 >= len(s.src) || s.src[s.at] != '\\' || strings.IndexByte("ntr \n", s.src[s.at+1]) < 0 {
 		return false
 	}
-	w.at++
+	s.at++
 	return true
 }
 

@@ -105,13 +105,13 @@ func (n *node) read(need plan.Need) plan.File {
 		}
 		return hostfiles.Read(&conf, need, n.file)
 	}
-	if f.Found && f.Path != validate.PlaceholderPath {
-		if _, given := n.w.subjects["file "+f.Path]; !given {
-			n.w.subjects["file "+f.Path] = subject{file: f.Path, text: string(f.Data)}
-		}
+	if !f.Found || f.Path == validate.PlaceholderPath {
+		return f
 	}
-	cluster := n.w.conf.ClusterNetwork
-	if f.Found && f.Path != validate.PlaceholderPath && (name == cluster || strings.HasPrefix(cluster, "/") && string(need) == "path/"+cluster) {
+	if _, given := n.w.subjects["file "+f.Path]; !given {
+		n.w.subjects["file "+f.Path] = subject{file: f.Path, text: string(f.Data)}
+	}
+	if cluster := n.w.conf.ClusterNetwork; name == cluster || strings.HasPrefix(cluster, "/") && string(need) == "path/"+cluster {
 		n.file = f.Path
 	}
 	return f

@@ -103,8 +103,8 @@ func getCRD(ctx context.Context, api fieldLister, name string) (*crd, error) {
 }
 
 // supports reports whether the CRD serves Weft's API version and stores its conditions.
-func (d *crd) supports() (served, conditions bool) {
-	for _, v := range d.Spec.Versions {
+func (c *crd) supports() (served, conditions bool) {
+	for _, v := range c.Spec.Versions {
 		if v.Name == v2alpha1.Version && v.Served {
 			status := len(v.Subresources.Status) > 0 && !bytes.Equal(v.Subresources.Status, []byte("null"))
 			return true, status && v.Schema.OpenAPIV3Schema.has("status", "conditions")

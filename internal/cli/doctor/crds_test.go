@@ -23,12 +23,12 @@ type crdServer struct {
 	denied error
 }
 
-func (d *crdServer) Select(_ context.Context, res rest.Resource, _, selector string) ([]rest.Object, error) {
-	if d.denied != nil || res.Kind != "CustomResourceDefinition" {
-		return nil, d.denied
+func (s *crdServer) Select(_ context.Context, res rest.Resource, _, selector string) ([]rest.Object, error) {
+	if s.denied != nil || res.Kind != "CustomResourceDefinition" {
+		return nil, s.denied
 	}
 	var found []rest.Object
-	for _, text := range d.all {
+	for _, text := range s.all {
 		raw, err := yaml.YAMLToJSON([]byte(text))
 		if err != nil {
 			return nil, err

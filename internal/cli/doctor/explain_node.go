@@ -49,7 +49,7 @@ func ExplainNode(ctx context.Context, name string, agent *debug.NodeAnswer, api 
 }
 
 // nodeObject checks the node's conditions.
-func (c *Report) nodeObject(ctx context.Context, name string, api fieldLister) {
+func (r *Report) nodeObject(ctx context.Context, name string, api fieldLister) {
 	var node corev1.Node
 	objects, err := api.Select(ctx, rest.Nodes(), "", "metadata.name="+name)
 	if len(objects) > 0 {
@@ -57,23 +57,23 @@ func (c *Report) nodeObject(ctx context.Context, name string, api fieldLister) {
 	}
 	switch problem := cluster.NodeProblem(&node); {
 	case err != nil:
-		c.skip("the node: %v", err)
+		r.skip("the node: %v", err)
 	case node.Name != name:
-		c.add(ResultFault, "node", "the API server has no node "+name, "list the nodes with weft get nodes")
+		r.add(ResultFault, "node", "the API server has no node "+name, "list the nodes with weft get nodes")
 	case problem != "":
-		c.add(ResultFault, "node", problem, "check the kubelet and the primary CNI plugin: kubectl describe node "+name)
+		r.add(ResultFault, "node", problem, "check the kubelet and the primary CNI plugin: kubectl describe node "+name)
 	case len(node.Status.Conditions) == 0:
-		c.add(ResultWarn, "node", "the kubelet has not reported a status yet", "")
+		r.add(ResultWarn, "node", "the kubelet has not reported a status yet", "")
 	default:
-		c.ok("node", "is ready")
+		r.ok("node", "is ready")
 	}
 }
 
 // nodePods checks the node's agent pod and the network status of its other pods.
-func (c *Report) nodePods(ctx context.Context, name string, api fieldLister) {
+func (r *Report) nodePods(ctx context.Context, name string, api fieldLister) {
 	objects, err := api.Select(ctx, rest.Pods(), "", "spec.nodeName="+name)
 	if err != nil {
-		c.skip("the node's pods: %v", err)
+		r.skip("the node's pods: %v", err)
 		return
 	}
 	var agent *cluster.Agent
@@ -92,21 +92,21 @@ func (c *Report) nodePods(ctx context.Context, name string, api fieldLister) {
 		requesting++
 		if p := get.ParsePod(o); !p.Complete {
 			full := p.Namespace + "/" + p.Name
-			c.add(ResultWarn, "pods", full+": "+p.Problem, "weft explain pod "+full)
+			r.add(ResultWarn, "pods", full+": "+p.Problem, "weft explain pod "+full)
 		}
 	}
-	c.agentPod(agent)
-	c.info("pods", "%d of %s request secondary networks", requesting, output.Count(len(objects), "pod"))
+	r.agentPod(agent)
+	r.info("pods", "%d of %s request secondary networks", requesting, output.Count(len(objects), "pod"))
 }
 
-func (c *Report) agentPod(agent *cluster.Agent) {
+func (r *Report) agentPod(agent *cluster.Agent) {
 	if problem, remedy := agent.Problem(); problem != "" {
-		c.add(ResultFault, "agent pod", problem, remedy)
+		r.add(ResultFault, "agent pod", problem, remedy)
 		return
 	}
 	restarts := 0
 	for _, s := range agent.Status.ContainerStatuses {
 		restarts += int(s.RestartCount)
 	}
-	c.ok("agent pod", "%s/%s is ready, with %s", agent.Namespace, agent.Name, output.Count(restarts, "restart"))
+	r.ok("agent pod", "%s/%s is ready, with %s", agent.Namespace, agent.Name, output.Count(restarts, "restart"))
 }

@@ -57,12 +57,12 @@ func (d *clusterDoctor) checkIPAMEnabled(networks []string) {
 	}
 }
 
-func (c *Report) ipamDisabled(nodes string, n need) {
+func (r *Report) ipamDisabled(nodes string, n need) {
 	result := ResultWarn
 	if n.fault {
 		result = ResultFault
 	}
-	c.add(result, ipamCheck, "weft-ipam is disabled on "+nodes+"; needed by "+output.Some(n.by), get.EnableIPAM)
+	r.add(result, ipamCheck, "weft-ipam is disabled on "+nodes+"; needed by "+output.Some(n.by), get.EnableIPAM)
 }
 
 func (d *clusterDoctor) checkPool(p get.Pool) {

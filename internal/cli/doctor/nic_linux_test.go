@@ -22,7 +22,7 @@ import (
 
 // fakeNIC overrides the devlink switch mode.
 type fakeNIC struct {
-	*kerneltest.Machine
+	*kerneltest.Host
 	mode string
 	err  error
 }
@@ -32,7 +32,7 @@ func (c fakeNIC) SwitchMode(kernel.PCIAddr) (string, error) { return c.mode, c.e
 func newFakeNIC(t *testing.T) fakeNIC {
 	t.Helper()
 	const pf = kernel.PCIAddr("0000:03:00.0")
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	m.AddPF(pf, "ens1f0", 8)
 	if err := m.SetNumVFs(pf, 2); err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func newFakeNIC(t *testing.T) fakeNIC {
 	if err := m.SetVF(pf, 1, kernel.VFChange{VLAN: new(7), QoS: new(3)}); err != nil {
 		t.Fatal(err)
 	}
-	return fakeNIC{Machine: m, err: fs.ErrNotExist}
+	return fakeNIC{Host: m, err: fs.ErrNotExist}
 }
 
 func TestDescribeNIC(t *testing.T) {

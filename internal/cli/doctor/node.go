@@ -140,24 +140,24 @@ func (d *doctor) checkAgent(err error) {
 const staleCache = 10 * time.Minute
 
 // agentState checks the state that an agent reports.
-func (c *Report) agentState(a *debug.NodeAnswer) {
+func (r *Report) agentState(a *debug.NodeAnswer) {
 	n := &a.State
 	if n.Ready {
-		c.ok("agent", "%s is ready, uptime %s", cmp.Or(n.Versions.Agent, "the agent"), output.Age(a.Now, n.Started))
+		r.ok("agent", "%s is ready, uptime %s", cmp.Or(n.Versions.Agent, "the agent"), output.Age(a.Now, n.Started))
 	} else {
-		c.add(ResultFault, "agent", "is not ready: "+strings.Join(notReady(n.Conditions), "; "), "read the agent's log; pods with secondary networks wait until it is ready")
+		r.add(ResultFault, "agent", "is not ready: "+strings.Join(notReady(n.Conditions), "; "), "read the agent's log; pods with secondary networks wait until it is ready")
 	}
 	switch {
 	case n.Conf.Fault != "":
-		c.add(ResultFault, "agent conf", n.Conf.Path+": "+n.Conf.Fault, "fix the cause; the agent retries automatically")
+		r.add(ResultFault, "agent conf", n.Conf.Path+": "+n.Conf.Fault, "fix the cause; the agent retries automatically")
 	case !n.Conf.Published:
-		c.add(ResultWarn, "agent conf", n.Conf.Path+" is not published", "run weft get node to see what the agent is waiting for")
+		r.add(ResultWarn, "agent conf", n.Conf.Path+" is not published", "run weft get node to see what the agent is waiting for")
 	}
 	if n.Cache.Synced && !n.Cache.LastContact.IsZero() && a.Now.Sub(n.Cache.LastContact) > staleCache {
-		c.add(ResultWarn, "agent cache", "the last contact with the API server was "+output.Age(a.Now, n.Cache.LastContact)+" ago", "check the node's connection to the API server; the agent is using cached objects")
+		r.add(ResultWarn, "agent cache", "the last contact with the API server was "+output.Age(a.Now, n.Cache.LastContact)+" ago", "check the node's connection to the API server; the agent is using cached objects")
 	}
 	if n.Counts.PendingStatus > 0 {
-		c.add(ResultWarn, "agent status", output.Count(n.Counts.PendingStatus, "network-status update")+" pending", "if this persists, weft get pods shows the error")
+		r.add(ResultWarn, "agent status", output.Count(n.Counts.PendingStatus, "network-status update")+" pending", "if this persists, weft get pods shows the error")
 	}
 }
 

@@ -477,15 +477,15 @@ type accessServer struct {
 	err    error
 }
 
-func (r *accessServer) List(context.Context, rest.Resource, string) ([]rest.Object, error) {
+func (s *accessServer) List(context.Context, rest.Resource, string) ([]rest.Object, error) {
 	var o rest.Object
 	err := json.Unmarshal([]byte(`{"metadata":{"namespace":"a","name":"n"},"spec":{"config":"{\"type\":\"vlan\",\"ipam\":{\"type\":\"static\"}}"}}`), &o)
 	return []rest.Object{o}, err
 }
 
-func (r *accessServer) Allowed(_ context.Context, a rest.Access, user string, _ ...string) (bool, error) {
-	r.users = append(r.users, user)
-	return !r.denied[a.String()], r.err
+func (s *accessServer) Allowed(_ context.Context, a rest.Access, user string, _ ...string) (bool, error) {
+	s.users = append(s.users, user)
+	return !s.denied[a.String()], s.err
 }
 
 func TestPermissions(t *testing.T) {

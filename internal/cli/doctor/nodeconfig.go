@@ -18,7 +18,7 @@ import (
 
 // nodeConfig applies the operator's rules to show which cluster configuration the node gets and which
 // ones conflict. It adds nothing if the network driver is not configured.
-func (c *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
+func (r *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 	configs, err := api.Select(ctx, rest.ClusterConfigs(), "", "")
 	if cluster.NotServed(err) {
 		return
@@ -31,7 +31,7 @@ func (c *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 		own, err = api.Select(ctx, rest.NodeConfigs(), "", "")
 	}
 	if err != nil {
-		c.skip("the network driver's configurations: %v", err)
+		r.skip("the network driver's configurations: %v", err)
 		return
 	}
 	table := assign.New()
@@ -41,7 +41,7 @@ func (c *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 	for _, o := range configs {
 		var config v2alpha1.CiliumNetworkDriverClusterConfig
 		if err := json.Unmarshal(o.Raw, &config); err != nil {
-			c.skip("%s %s: %v", v2alpha1.ClusterConfigKind, o.Meta.Name, err)
+			r.skip("%s %s: %v", v2alpha1.ClusterConfigKind, o.Meta.Name, err)
 			continue
 		}
 		table.SetConfig(assign.Config{
@@ -57,7 +57,7 @@ func (c *Report) nodeConfig(ctx context.Context, name string, api fieldLister) {
 		}
 	}
 	if len(configs) > 0 || exists {
-		c.decision(table, table.Node(name), exists, owner)
+		r.decision(table, table.Node(name), exists, owner)
 	}
 }
 
@@ -74,36 +74,36 @@ func driverNodes(ctx context.Context, api fieldLister) ([]rest.Object, error) {
 }
 
 // decision reports each cluster configuration that selects the node, then the node's own.
-func (c *Report) decision(table *assign.Table, d assign.Decision, exists bool, owner string) {
+func (r *Report) decision(table *assign.Table, d assign.Decision, exists bool, owner string) {
 	const what, own = "cluster configuration", "node configuration"
 	for _, v := range d.Selecting {
 		s, _ := table.Config(v.Config)
 		switch {
 		case v.State == assign.Conflicting:
-			c.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message, "change its nodeSelector, or delete one of the two cluster configurations")
+			r.add(ResultWarn, what, v.Config+" selects the node and is in conflict: "+s.Message, "change its nodeSelector, or delete one of the two cluster configurations")
 		case v.Err != nil:
-			c.add(ResultFault, what, v.Config+" selects the node and is invalid: "+v.Err.Error(), "fix it; until then the node keeps its current configuration")
+			r.add(ResultFault, what, v.Config+" selects the node and is invalid: "+v.Err.Error(), "fix it; until then the node keeps its current configuration")
 		case v.Config == d.Config:
-			c.ok(what, "%s applies to the node: it has the highest priority of %s selecting it", v.Config, output.Count(len(d.Selecting), "configuration"))
+			r.ok(what, "%s applies to the node: it has the highest priority of %s selecting it", v.Config, output.Count(len(d.Selecting), "configuration"))
 		}
 	}
 	if len(d.Selecting) == 0 {
-		c.info(what, "none selects the node")
+		r.info(what, "none selects the node")
 	}
 	switch {
 	case d.State == assign.Frozen && exists:
-		c.info(own, "stays unchanged until %s is fixed or another cluster configuration selects the node", owner)
+		r.info(own, "stays unchanged until %s is fixed or another cluster configuration selects the node", owner)
 	case d.State == assign.Governed && owner != d.Config:
-		c.add(ResultWarn, own, "has not yet been updated from "+d.Config, "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
+		r.add(ResultWarn, own, "has not yet been updated from "+d.Config, "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
 	case d.State == assign.Governed:
-		c.ok(own, "was generated from %s", owner)
+		r.ok(own, "was generated from %s", owner)
 	case owner != "":
-		c.add(ResultWarn, own, "was generated from "+owner+", which no longer applies to the node", "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
+		r.add(ResultWarn, own, "was generated from "+owner+", which no longer applies to the node", "check that weft-operator is running: kubectl -n kube-system logs -l app.kubernetes.io/component=operator --tail=-1")
 	case exists:
-		c.ok(own, "was created manually; the operator leaves it unchanged")
+		r.ok(own, "was created manually; the operator leaves it unchanged")
 	case slices.ContainsFunc(d.Selecting, func(v assign.Verdict) bool { return v.State == assign.Conflicting }):
-		c.info(own, "does not exist, because the matching cluster configurations conflict")
+		r.info(own, "does not exist, because the matching cluster configurations conflict")
 	default:
-		c.info(own, "does not exist")
+		r.info(own, "does not exist")
 	}
 }

@@ -140,11 +140,11 @@ func (d *clusterDoctor) checkOtherSoftware(ctx context.Context) {
 }
 
 // checkHotPlugController warns if set is Multus' dynamic networks controller, and reports whether it is.
-func (c *Report) checkHotPlugController(set rest.Object) bool {
+func (r *Report) checkHotPlugController(set rest.Object) bool {
 	if !strings.Contains(set.Meta.Name, "dynamic-networks-controller") {
 		return false
 	}
-	c.addAt(ResultWarn, "hot-plug", "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name, "", "needs the Multus daemon and does not work with Weft",
+	r.addAt(ResultWarn, "hot-plug", "DaemonSet "+set.Meta.Namespace+"/"+set.Meta.Name, "", "needs the Multus daemon and does not work with Weft",
 		"remove it together with Multus, and enable Weft's hot-plug with the Helm value upkeep.hotPlug=true")
 	return true
 }

@@ -44,59 +44,59 @@ type Report struct {
 func newReport() *Report { return &Report{Checks: []Check{}, Unseen: []string{}} }
 
 // Faulty reports whether any check failed.
-func (c *Report) Faulty() bool {
-	return slices.ContainsFunc(c.Checks, func(c Check) bool { return c.Result == ResultFault })
+func (r *Report) Faulty() bool {
+	return slices.ContainsFunc(r.Checks, func(c Check) bool { return c.Result == ResultFault })
 }
 
 // Summary counts the checks by result.
-func (c *Report) Summary() string {
+func (r *Report) Summary() string {
 	n := map[string]int{}
-	for _, check := range c.Checks {
+	for _, check := range r.Checks {
 		n[check.Result]++
 	}
 	return fmt.Sprintf("%s, %s, %d ok, %d informational", output.Count(n[ResultFault], "fault"), output.Count(n[ResultWarn], "warning"), n[ResultOK], n[ResultInfo])
 }
 
 // WriteTable prints each check, followed by its remedy.
-func (c *Report) WriteTable(w io.Writer) error {
+func (r *Report) WriteTable(w io.Writer) error {
 	p := output.Page{W: w}
-	rows := make([][]string, len(c.Checks))
-	for i, check := range c.Checks {
+	rows := make([][]string, len(r.Checks))
+	for i, check := range r.Checks {
 		rows[i] = []string{check.Result, check.Check, check.Text}
 	}
 	for i, line := range output.Align(rows) {
 		p.Line("%s", line)
-		if remedy := c.Checks[i].Remedy; remedy != "" {
+		if remedy := r.Checks[i].Remedy; remedy != "" {
 			p.Line("       fix: %s", remedy)
 		}
 	}
-	if len(c.Unseen) > 0 {
+	if len(r.Unseen) > 0 {
 		p.Line("Not checked:")
 	}
-	for _, text := range c.Unseen {
+	for _, text := range r.Unseen {
 		p.Line("  %s", text)
 	}
 	return p.Err
 }
 
-func (c *Report) add(result, check, text, remedy string) {
-	c.Checks = append(c.Checks, Check{Check: check, Result: result, Text: output.OneLine(text), Remedy: remedy})
+func (r *Report) add(result, check, text, remedy string) {
+	r.Checks = append(r.Checks, Check{Check: check, Result: result, Text: output.OneLine(text), Remedy: remedy})
 }
 
-func (c *Report) ok(check, format string, args ...any) {
-	c.add(ResultOK, check, fmt.Sprintf(format, args...), "")
+func (r *Report) ok(check, format string, args ...any) {
+	r.add(ResultOK, check, fmt.Sprintf(format, args...), "")
 }
 
-func (c *Report) info(check, format string, args ...any) {
-	c.add(ResultInfo, check, fmt.Sprintf(format, args...), "")
+func (r *Report) info(check, format string, args ...any) {
+	r.add(ResultInfo, check, fmt.Sprintf(format, args...), "")
 }
 
-func (c *Report) skip(format string, args ...any) {
-	c.Unseen = append(c.Unseen, fmt.Sprintf(format, args...))
+func (r *Report) skip(format string, args ...any) {
+	r.Unseen = append(r.Unseen, fmt.Sprintf(format, args...))
 }
 
 // addAt is like add, for a finding about one object or field.
-func (c *Report) addAt(result, check, object, field, text, remedy string) {
+func (r *Report) addAt(result, check, object, field, text, remedy string) {
 	message := (&cnierr.Error{Object: object, Field: field, Text: text}).Error()
-	c.Checks = append(c.Checks, Check{Check: check, Result: result, Object: object, Field: field, Text: output.OneLine(message), Remedy: remedy})
+	r.Checks = append(r.Checks, Check{Check: check, Result: result, Object: object, Field: field, Text: output.OneLine(message), Remedy: remedy})
 }

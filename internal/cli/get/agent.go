@@ -116,16 +116,16 @@ func (s *NodeState) WriteTable(w io.Writer) error {
 }
 
 // WriteTable prints one row per attachment.
-func (l *NodePods) WriteTable(w io.Writer) error {
+func (p *NodePods) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAMESPACE", "NAME", "INTERFACE", "NETWORK", "MAC", "ADDRESSES", "PHASE", "SINCE", "STATUS", "PROBLEM"}}
-	for i := range l.Pods {
-		pod := &l.Pods[i]
+	for i := range p.Pods {
+		pod := &p.Pods[i]
 		status := cmp.Or(string(pod.NetworkStatus.State), "-")
 		if len(pod.Sandboxes) == 0 {
 			rows = append(rows, []string{pod.Namespace, pod.Name, "-", "-", "-", "-", "-", "-", status, podProblem(pod, nil, "no sandbox")})
 		}
 		for j := range pod.Sandboxes {
-			for _, cells := range AttachmentRows(l.Now, pod, &pod.Sandboxes[j]) {
+			for _, cells := range AttachmentRows(p.Now, pod, &pod.Sandboxes[j]) {
 				rows = append(rows, slices.Concat([]string{pod.Namespace, pod.Name}, cells[:6], []string{status}, cells[6:]))
 			}
 		}
@@ -163,15 +163,15 @@ func podProblem(pod *debug.Pod, s *debug.Sandbox, fault string) string {
 		add(s.Dead, "the sandbox no longer exists")
 		add(s.Deletes > 0, "DEL was attempted "+output.Count(s.Deletes, "time"))
 	}
-	add(!pod.Known, "the API server has no such pod")
+	add(!pod.Cached, "the API server has no such pod")
 	add(pod.NetworkStatus.Fault != "", "status: "+pod.NetworkStatus.Fault)
 	return output.OneLine(strings.Join(all, "; "))
 }
 
 // WriteTable prints the networks.
-func (l *NodeNetworks) WriteTable(w io.Writer) error {
+func (nn *NodeNetworks) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAMESPACE", "NAME", "TYPES", "RESOURCE", "PODS", "PROBLEM"}}
-	for _, n := range l.Networks {
+	for _, n := range nn.Networks {
 		problem := n.Problem
 		if n.Gone {
 			problem = strings.TrimSuffix("the API server has no such network; "+problem, "; ")

@@ -20,7 +20,7 @@ import (
 func TestCellsHoldOneLine(t *testing.T) {
 	const bad = "first\nsecond\tthird\x1b[31m"
 	for _, table := range []interface{ WriteTable(io.Writer) error }{
-		&NodePods{PodsAnswer: debug.PodsAnswer{Pods: []debug.Pod{{Name: "p", Known: true, Sandboxes: []debug.Sandbox{{Attachments: []debug.Attachment{{Fault: bad}}}}}}}},
+		&NodePods{PodsAnswer: debug.PodsAnswer{Pods: []debug.Pod{{Name: "p", Cached: true, Sandboxes: []debug.Sandbox{{Attachments: []debug.Attachment{{Fault: bad}}}}}}}},
 		&NodeNetworks{NetworksAnswer: debug.NetworksAnswer{Networks: []debug.Network{{Name: "n", Problem: bad}}}},
 		&NodeState{debug.NodeAnswer{State: debug.Node{Conditions: []debug.Condition{{Name: "c", Why: bad}}}}},
 	} {

@@ -55,9 +55,9 @@ func AgentClaims(ctx context.Context, a *debug.Client, r Request) (output.Result
 }
 
 // WriteTable prints one row per allocation or free device.
-func (l *NodeDevices) WriteTable(w io.Writer) error {
+func (n *NodeDevices) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAME", "MANAGER", "PRESENT", "POOL", "CLAIM", "POD"}}
-	for _, d := range l.Devices {
+	for _, d := range n.Devices {
 		if len(d.Uses) == 0 {
 			rows = append(rows, []string{d.Name, d.Manager, output.YesNo(d.Present), "-", "-", "-"})
 		}
@@ -79,9 +79,9 @@ func podOf(namespace, name, uid string) string {
 }
 
 // WriteTable prints one row per device.
-func (l *NodeClaims) WriteTable(w io.Writer) error {
+func (n *NodeClaims) WriteTable(w io.Writer) error {
 	rows := [][]string{{"NAMESPACE", "NAME", "POD", "POOL", "DEVICE", "INTERFACE", "VLAN", "PROBLEM"}}
-	for _, c := range l.Claims {
+	for _, c := range n.Claims {
 		for _, d := range c.Devices {
 			vlan := "-"
 			if d.VLAN != 0 {

@@ -30,7 +30,7 @@ import (
 
 // VMIList is the output of get vmis.
 type VMIList struct {
-	VMIs []snapshot.Machine `json:"vmis"`
+	VMIs []snapshot.VM `json:"vmis"`
 	// Now is the reference time for ages.
 	Now    time.Time `json:"now"`
 	Unseen []string  `json:"unseen"`
@@ -60,7 +60,7 @@ func (r Request) VMIResult(l *VMIList, err error) (output.Result, error) {
 	if err != nil {
 		return output.Result{}, err
 	}
-	names := Keep(r, &l.VMIs, func(m snapshot.Machine) string { return m.Name })
+	names := Keep(r, &l.VMIs, func(m snapshot.VM) string { return m.Name })
 	return output.Result{Value: l, Table: l.Table(false), Wide: l.Table(true), Names: names, Notes: l.Unseen}, nil
 }
 
@@ -72,7 +72,7 @@ func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, er
 		return nil, err
 	}
 	reports, reportErr := listReports(ctx, api, namespace)
-	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{}}
+	list := &VMIList{VMIs: []snapshot.VM{}, Now: time.Now(), Unseen: []string{}}
 	unreported := 0
 	for _, o := range objects {
 		if name != "" && o.Meta.Name != name {
@@ -105,9 +105,9 @@ func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, er
 }
 
 // listReports returns the reports by the UID of their VMI.
-func listReports(ctx context.Context, api lister, namespace string) (map[string]*snapshot.Machine, error) {
+func listReports(ctx context.Context, api lister, namespace string) (map[string]*snapshot.VM, error) {
 	objects, err := api.List(ctx, rest.VMIReports(), namespace)
-	reports := map[string]*snapshot.Machine{}
+	reports := map[string]*snapshot.VM{}
 	for _, o := range objects {
 		var report v1alpha1.VMINetworkReport
 		if decodeErr := json.Unmarshal(o.Raw, &report); decodeErr != nil {
@@ -121,10 +121,10 @@ func listReports(ctx context.Context, api lister, namespace string) (map[string]
 }
 
 // fromStatus describes a VMI from its own status. It also returns the interfaces in the spec.
-func fromStatus(o rest.Object) (snapshot.Machine, []v1.Interface) {
+func fromStatus(o rest.Object) (snapshot.VM, []v1.Interface) {
 	var vmi v1.VirtualMachineInstance
 	err := json.Unmarshal(o.Raw, &vmi)
-	id := snapshot.Machine{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Node: vmi.Labels[v1.NodeNameLabel]}
+	id := snapshot.VM{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Node: vmi.Labels[v1.NodeNameLabel]}
 	m, entries := snapshot.Compute(id, vmistatus.Input{Previous: vmi.Status.Interfaces}, source.Snapshot{})
 	if err != nil {
 		m.Fault = fmt.Sprintf("decode the VMI: %v", err)
@@ -163,7 +163,7 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	list := &VMIList{VMIs: []snapshot.Machine{}, Now: time.Now(), Unseen: []string{}}
+	list := &VMIList{VMIs: []snapshot.VM{}, Now: time.Now(), Unseen: []string{}}
 	for _, d := range domains {
 		var s source.Snapshot
 		err := l.do(ctx, func(ctx context.Context, c *source.Conn) (err error) {
@@ -174,7 +174,7 @@ func LibvirtVMIs(ctx context.Context, dial func(context.Context) (net.Conn, erro
 			return nil, err
 		}
 		s.Err = err
-		m, _ := snapshot.Compute(snapshot.Machine{Name: d.Name, UID: fmt.Sprintf("%x-%x-%x-%x-%x", d.UUID[:4], d.UUID[4:6], d.UUID[6:8], d.UUID[8:10], d.UUID[10:])},
+		m, _ := snapshot.Compute(snapshot.VM{Name: d.Name, UID: fmt.Sprintf("%x-%x-%x-%x-%x", d.UUID[:4], d.UUID[4:6], d.UUID[6:8], d.UUID[8:10], d.UUID[10:])},
 			vmistatus.Input{}, s)
 		list.VMIs = append(list.VMIs, m)
 	}
@@ -242,7 +242,7 @@ func (l *VMIList) Table(wide bool) func(io.Writer) error {
 	}
 }
 
-func (l *VMIList) rows(m *snapshot.Machine, wide bool) [][]string {
+func (l *VMIList) rows(m *snapshot.VM, wide bool) [][]string {
 	begin := []string{cmp.Or(m.Namespace, "-"), m.Name, m.State, m.Agent}
 	all := make([][]string, 0, max(1, len(m.Interfaces)))
 	for i := range m.Interfaces {
@@ -268,7 +268,7 @@ func (l *VMIList) rows(m *snapshot.Machine, wide bool) [][]string {
 	return all
 }
 
-func writeVMIProblems(p *output.Page, m *snapshot.Machine) {
+func writeVMIProblems(p *output.Page, m *snapshot.VM) {
 	name := strings.TrimPrefix(m.Namespace+"/"+m.Name, "/")
 	if m.Fault != "" {
 		p.Line("%s: unreadable: %s", name, output.OneLine(m.Fault))
@@ -283,8 +283,8 @@ func writeVMIProblems(p *output.Page, m *snapshot.Machine) {
 
 // VMIExplanation is the output of explain vmi.
 type VMIExplanation struct {
-	VMI snapshot.Machine `json:"vmi"`
-	Now time.Time        `json:"now"`
+	VMI snapshot.VM `json:"vmi"`
+	Now time.Time   `json:"now"`
 	// OK is false if the VM has a problem that needs attention.
 	OK     bool     `json:"ok"`
 	Unseen []string `json:"unseen"`

@@ -25,15 +25,15 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-type oneMachine struct{ m snapshot.Machine }
+type oneVM struct{ m snapshot.VM }
 
-func (o oneMachine) VMIs(context.Context, string, string) (*debug.VMIsAnswer, error) {
-	return &debug.VMIsAnswer{VMIs: []snapshot.Machine{o.m}, LeftOut: 2}, nil
+func (o oneVM) VMIs(context.Context, string, string) (*debug.VMIsAnswer, error) {
+	return &debug.VMIsAnswer{VMIs: []snapshot.VM{o.m}, LeftOut: 2}, nil
 }
 
 // Problems appear in the wide table and in explain, and make the VM not OK.
 func TestVMIRemarks(t *testing.T) {
-	m := snapshot.Machine{
+	m := snapshot.VM{
 		Namespace: "ns", Name: "web", State: "running", Agent: "silent",
 		Interfaces: []snapshot.Interface{{
 			Interface: vmistatus.Interface{Name: "default", IP: "10.0.0.5", IPs: []string{"10.0.0.5"}, InterfaceName: "eth0"},
@@ -41,7 +41,7 @@ func TestVMIRemarks(t *testing.T) {
 		}},
 		Differs: []string{"default: the status lacks it"},
 	}
-	list, err := AgentVMIs(t.Context(), oneMachine{m}, "ns", "web")
+	list, err := AgentVMIs(t.Context(), oneVM{m}, "ns", "web")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestVMIRemarks(t *testing.T) {
 // tableOf adapts a print function for table.
 type tableOf func(io.Writer) error
 
-func (f tableOf) WriteTable(w io.Writer) error { return f(w) }
+func (o tableOf) WriteTable(w io.Writer) error { return o(w) }
 
 // Without reports the list shows each VMI's status, or why it cannot be decoded.
 func TestVMIsOfServer(t *testing.T) {

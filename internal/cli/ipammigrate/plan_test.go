@@ -32,8 +32,8 @@ func (o object) with(from, to string) object {
 
 type objects []object
 
-func (all objects) Find(_ context.Context, q rest.Query) (found []rest.Object, _ error) {
-	for _, o := range all {
+func (ob objects) Find(_ context.Context, q rest.Query) (found []rest.Object, _ error) {
+	for _, o := range ob {
 		if o.resource.Kind == q.Resource.Kind {
 			found = append(found, rest.Object{Raw: json.RawMessage(o.text)})
 		}
@@ -41,9 +41,9 @@ func (all objects) Find(_ context.Context, q rest.Query) (found []rest.Object, _
 	return found, nil
 }
 
-func (all objects) snapshot(t *testing.T, flatFile []byte) *snapshot {
+func (ob objects) snapshot(t *testing.T, flatFile []byte) *snapshot {
 	t.Helper()
-	s, err := readSnapshot(t.Context(), all, flatFile)
+	s, err := readSnapshot(t.Context(), ob, flatFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,9 +59,9 @@ type subnet struct {
 	network, cniName string
 }
 
-func (n subnet) has(a address) bool { return n.config.Space == a.space && n.Subnet.Contains(a.ip) }
+func (s subnet) has(a address) bool { return s.config.Space == a.space && s.Subnet.Contains(a.ip) }
 
-func (n subnet) sliced() bool { return n.config.NodeSliceSize != "" }
+func (s subnet) sliced() bool { return s.config.NodeSliceSize != "" }
 
 type nad struct {
 	metav1.ObjectMeta `json:"metadata"`

@@ -190,7 +190,7 @@ func (f Frame) summary() []styledLine {
 		lines = append(lines, styledLine{"devices      " + devicesText(t.Devices), plain})
 	}
 	if t.VMs != nil {
-		lines = append(lines, styledLine{fmt.Sprintf("VMs          %d, %d with an out-of-date status", t.VMs.Known, t.VMs.Differing), plain})
+		lines = append(lines, styledLine{fmt.Sprintf("VMs          %d, %d with an out-of-date status", t.VMs.Total, t.VMs.Differing), plain})
 	}
 	return lines
 }

@@ -52,7 +52,7 @@ func busyNode() *State {
 			CleanupRetries: []debug.CleanupRetry{{Record: "c2-eth0", Pod: "web/gone", Tries: 5, Next: at.Add(90 * time.Second), Why: "failed: macvlan: device is busy"}},
 			Driver:         true,
 			Devices:        []debug.DeviceCount{{Manager: "dummy", State: "free", Count: 2}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}},
-			VMs:            &debug.VMCount{Known: 3, Differing: 1},
+			VMs:            &debug.VMCount{Total: 3, Differing: 1},
 			Faults: []debug.LastFault{
 				{At: ago(2 * time.Second), First: ago(time.Minute), Count: 3, Part: "plan", Pod: "web/front-2", Text: "network web/missing: there is no such network"},
 				{At: ago(time.Minute), First: ago(time.Minute), Count: 1, Part: "upkeep", Text: "orphan is not undone, looked at again: failed"},

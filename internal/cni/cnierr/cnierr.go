@@ -79,9 +79,9 @@ func New(code Code, object, field, format string, args ...any) *Error {
 }
 
 // Error returns "object: field: text" as one printable line of at most MaxText bytes.
-func (f *Error) Error() string {
+func (e *Error) Error() string {
 	parts := make([]string, 0, 3)
-	for _, s := range []string{f.Object, f.Field, f.Text} {
+	for _, s := range []string{e.Object, e.Field, e.Text} {
 		if s != "" {
 			parts = append(parts, s)
 		}
@@ -90,7 +90,7 @@ func (f *Error) Error() string {
 }
 
 // Unwrap returns the cause.
-func (f *Error) Unwrap() error { return f.Err }
+func (e *Error) Unwrap() error { return e.Err }
 
 // Quote is strconv.Quote with s truncated to 64 runes.
 func Quote(s string) string {

@@ -87,11 +87,11 @@ func ReadCheckpoint(dir string) (*Allocations, error) {
 	return held, nil
 }
 
-func (h *Allocations) readError(err error) error {
-	return cnierr.New(cnierr.TryLater, h.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
+func (a *Allocations) readError(err error) error {
+	return cnierr.New(cnierr.TryLater, a.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
 }
 
-func (h *Allocations) parse(b []byte) error {
+func (a *Allocations) parse(b []byte) error {
 	var c struct {
 		Data *struct {
 			PodDeviceEntries  []checkpointEntry
@@ -105,29 +105,29 @@ func (h *Allocations) parse(b []byte) error {
 		return errors.New("not a device manager checkpoint: it has no Data field")
 	}
 	delete(c.Data.RegisteredDevices, "")
-	h.entries, h.registered = c.Data.PodDeviceEntries, slices.Collect(maps.Keys(c.Data.RegisteredDevices))
+	a.entries, a.registered = c.Data.PodDeviceEntries, slices.Collect(maps.Keys(c.Data.RegisteredDevices))
 	return nil
 }
 
 // Of returns the pod's device IDs by resource name. Every registered resource has a key, so that
 // planning can distinguish a device shortage from a resource that has no devices at all.
-func (h *Allocations) Of(podUID string) (map[string][]string, error) {
+func (a *Allocations) Of(podUID string) (map[string][]string, error) {
 	found := map[string][]string{}
-	if h == nil || podUID == "" {
+	if a == nil || podUID == "" {
 		return found, nil
 	}
-	for _, resource := range h.registered {
+	for _, resource := range a.registered {
 		found[resource] = nil
 	}
-	for i, e := range h.entries {
+	for i, e := range a.entries {
 		if e.PodUID != podUID {
 			continue
 		}
 		if err := e.DeviceIDs.err; err != nil {
-			return nil, h.readError(fmt.Errorf("Data.PodDeviceEntries[%d].DeviceIDs: %w", i, err))
+			return nil, a.readError(fmt.Errorf("Data.PodDeviceEntries[%d].DeviceIDs: %w", i, err))
 		}
 		if e.ResourceName == "" {
-			return nil, h.readError(fmt.Errorf("Data.PodDeviceEntries[%d].ResourceName is empty", i))
+			return nil, a.readError(fmt.Errorf("Data.PodDeviceEntries[%d].ResourceName is empty", i))
 		}
 		found[e.ResourceName] = append(found[e.ResourceName], e.DeviceIDs.all...)
 	}
@@ -136,12 +136,12 @@ func (h *Allocations) Of(podUID string) (map[string][]string, error) {
 
 // HeldByOther reports whether the device is allocated to another pod and not to podUID. Corrupt
 // entries are ignored.
-func (h *Allocations) HeldByOther(podUID, resource, id string) bool {
+func (a *Allocations) HeldByOther(podUID, resource, id string) bool {
 	another := false
-	if h == nil {
+	if a == nil {
 		return false
 	}
-	for _, e := range h.entries {
+	for _, e := range a.entries {
 		if e.ResourceName != resource || !slices.Contains(e.DeviceIDs.all, id) {
 			continue
 		}

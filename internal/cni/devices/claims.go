@@ -285,8 +285,8 @@ func newest(published []Slice) pools {
 }
 
 // network returns the resourceName and deviceID attributes of a device, or "" if unset.
-func (all pools) network(r Result) (resource, id string, err error) {
-	p := all[poolKey{r.Driver, r.Pool}]
+func (po pools) network(r Result) (resource, id string, err error) {
+	p := po[poolKey{r.Driver, r.Pool}]
 	if p == nil {
 		return "", "", nil
 	}

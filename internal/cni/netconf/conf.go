@@ -80,7 +80,7 @@ func (r *reader) known(o *Object, table []field) []json.RawMessage {
 	for i, f := range table {
 		names[i] = f.Name
 	}
-	return Known(o, names, func(key, text string) { r.warn(key, "%s", text) })
+	return KnownValues(o, names, func(key, text string) { r.warn(key, "%s", text) })
 }
 
 func (r *reader) delegates(raw json.RawMessage) {

@@ -235,9 +235,9 @@ func utf16Escape(raw []byte) (unit rune, ok bool) {
 	return rune(n), err == nil
 }
 
-// Known returns the value of each of names in o, or nil if it is absent or null. Like Multus, it
+// KnownValues returns the value of each of names in o, or nil if it is absent or null. Like Multus, it
 // ignores letter case and uses the last duplicate. It warns about both, and about unknown keys.
-func Known(o *Object, names []string, warn func(key, text string)) []json.RawMessage {
+func KnownValues(o *Object, names []string, warn func(key, text string)) []json.RawMessage {
 	values := make([]json.RawMessage, len(names))
 	for _, m := range o.members {
 		at := slices.Index(names, m.name)

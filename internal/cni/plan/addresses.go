@@ -115,17 +115,17 @@ func (p *planner) flatFile(a *addressing, plugin netconf.Plugin) (data []byte, o
 	return file.Data, ok
 }
 
-// requestAddresses gives every slot with addressing its request.
+// requestAddresses gives every draft with addressing its request.
 func (p *planner) requestAddresses() {
-	var routers []ipam.Router // of all slots: no interface may have the address of the pod's gateway
-	for i := range p.slots {
-		for _, gateway := range p.slots[i].Gateways {
+	var routers []ipam.Router // of all drafts: no interface may have the address of the pod's gateway
+	for i := range p.drafts {
+		for _, gateway := range p.drafts[i].Gateways {
 			routers = append(routers, ipam.Router{Field: "the pod's default-route", Addr: gateway})
 		}
 	}
 	size := 0
-	for i := range p.slots {
-		s := &p.slots[i]
+	for i := range p.drafts {
+		s := &p.drafts[i]
 		if s.addressing == nil {
 			continue
 		}
@@ -135,7 +135,7 @@ func (p *planner) requestAddresses() {
 		}
 		request, err := s.addressing.conf.Request(ips, p.argList("GATEWAY"), routers...)
 		if err != nil {
-			p.slotErrorf(s, field, "network %s: %w", s.Network, err)
+			p.draftErrorf(s, field, "network %s: %w", s.Network, err)
 			continue
 		}
 		request.Network, request.CNIName, request.Interface, request.Claim = s.Network, s.Conf.Name, s.IfName, p.claim(i)
@@ -153,11 +153,11 @@ func (p *planner) argList(name string) []string {
 	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
 }
 
-// claim returns the IPAMClaim of slot i, or "". The network must allow claims, because they keep
+// claim returns the IPAMClaim of draft i, or "". The network must allow claims, because they keep
 // addresses after the pod is gone.
 func (p *planner) claim(i int) string {
 	const key = ".ipam-claim-reference"
-	s := &p.slots[i]
+	s := &p.drafts[i]
 	if s.request == nil || s.request.IPAMClaimReference == "" {
 		return ""
 	}
@@ -166,17 +166,17 @@ func (p *planner) claim(i int) string {
 	if !allowsClaims([]byte(nad.Config)) && !allowsClaims(s.Conf.Plugins[s.addressing.plugin].Conf) {
 		const text = "has no effect, because network %s does not set allowPersistentIPs"
 		if p.conf.Strict {
-			p.slotErrorf(s, key, text, s.Network)
+			p.draftErrorf(s, key, text, s.Network)
 		} else {
 			p.warn(s.from+key, text, s.Network)
 		}
 		return ""
 	}
 	if err := selection.ObjectName(name); err != nil {
-		p.slotErrorf(s, key, "%s %w", cnierr.Quote(name), err)
+		p.draftErrorf(s, key, "%s %w", cnierr.Quote(name), err)
 	}
-	if j := slices.IndexFunc(p.slots[:i], func(o slot) bool { return o.IPAM != nil && o.IPAM.Claim == name }); j >= 0 {
-		p.slotErrorf(s, key, "IPAMClaim %s is already used by %s; give each interface its own", cnierr.Quote(name), p.slots[j].from)
+	if j := slices.IndexFunc(p.drafts[:i], func(o draft) bool { return o.IPAM != nil && o.IPAM.Claim == name }); j >= 0 {
+		p.draftErrorf(s, key, "IPAMClaim %s is already used by %s; give each interface its own", cnierr.Quote(name), p.drafts[j].from)
 	}
 	return name
 }
@@ -188,7 +188,7 @@ func allowsClaims(conf []byte) bool {
 
 // clearIPAM reduces the plugin's ipam object to its type; weft-cni adds the addresses. A weft-cni
 // that does not know Attachment.IPAM then fails instead of running whereabouts beside Weft.
-func (p *planner) clearIPAM(s *slot) {
+func (p *planner) clearIPAM(s *draft) {
 	plugin := &s.Conf.Plugins[s.IPAMPlugin]
 	conf, err := netconf.ParseObject(plugin.Conf)
 	if err != nil {
@@ -204,7 +204,7 @@ func (p *planner) clearIPAM(s *slot) {
 	plugin.Conf, plugin.IPAM = conf.Bytes(), ipam.Type
 }
 
-func (p *planner) explainAddresses(s *slot) {
+func (p *planner) explainAddresses(s *draft) {
 	if !p.in.Explain {
 		return
 	}

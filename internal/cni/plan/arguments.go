@@ -20,15 +20,15 @@ const (
 	capDeviceInfo = "CNIDeviceInfoFile"
 )
 
-// setArguments computes each slot's CNI_ARGS, capability arguments and configuration edits.
+// setArguments computes each draft's CNI_ARGS, capability arguments and configuration edits.
 func (p *planner) setArguments() {
 	p.podArgs = p.commonArgs()
 	common := p.argString(nil, nil)
 	if len(common) > maxArgs {
 		p.envErrorf("CNI_ARGS", "is %d bytes long, but an environment variable can hold at most %d", len(common), maxArgs)
 	}
-	for i := range p.slots {
-		s := &p.slots[i]
+	for i := range p.drafts {
+		s := &p.drafts[i]
 		if !s.ok {
 			continue
 		}
@@ -40,7 +40,7 @@ func (p *planner) setArguments() {
 				if len(e.IPs) == 0 {
 					key = ".mac"
 				}
-				p.slotErrorf(s, key, "makes CNI_ARGS %d bytes long, but an environment variable can hold at most %d", len(s.Args), maxArgs)
+				p.draftErrorf(s, key, "makes CNI_ARGS %d bytes long, but an environment variable can hold at most %d", len(s.Args), maxArgs)
 			}
 			p.explainArgs(s)
 		}
@@ -55,9 +55,9 @@ func (p *planner) setArguments() {
 // longer value the plugin could not be started, even for DEL.
 const maxArgs = 128<<10 - len("CNI_ARGS=") - 1
 
-// runtimeConfig collects the arguments for the capabilities that the slot's plugins declare. The
+// runtimeConfig collects the arguments for the capabilities that the draft's plugins declare. The
 // runtime's arguments go to the primary network only.
-func (p *planner) runtimeConfig(s *slot) {
+func (p *planner) runtimeConfig(s *draft) {
 	p.explainKubelet(s)
 	if s.Default {
 		for name, value := range p.conf.RuntimeConfig {
@@ -88,11 +88,11 @@ func (p *planner) runtimeConfig(s *slot) {
 	}
 }
 
-func (s *slot) configure(capability string, value json.RawMessage) {
-	if s.RuntimeConfig == nil {
-		s.RuntimeConfig = map[string]json.RawMessage{}
+func (d *draft) configure(capability string, value json.RawMessage) {
+	if d.RuntimeConfig == nil {
+		d.RuntimeConfig = map[string]json.RawMessage{}
 	}
-	s.RuntimeConfig[capability] = value
+	d.RuntimeConfig[capability] = value
 }
 
 // request is an annotation field that maps to a capability.
@@ -116,7 +116,7 @@ func requests(e *selection.Element) []request {
 
 // undeclared handles a request whose capability no plugin declares. The NPWG specification makes this
 // an error but Multus does not, so it fails only under strict.
-func (p *planner) undeclared(s *slot, r request) {
+func (p *planner) undeclared(s *draft, r request) {
 	if r.capability == capDeviceID && s.allocated {
 		return // edit writes the allocated device into every plugin's configuration
 	}
@@ -130,7 +130,7 @@ func (p *planner) undeclared(s *slot, r request) {
 	p.explainUndeclared(s, r)
 	const text = "no plugin of %s declares the capability %s, so the request may be ignored; add it to the plugin's \"capabilities\""
 	if p.conf.Strict {
-		p.slotErrorf(s, "."+r.key, text, s.Network, r.capability)
+		p.draftErrorf(s, "."+r.key, text, s.Network, r.capability)
 	} else {
 		p.ruleWarn(rule.UndeclaredCapability, s.from+"."+r.key, text, s.Network, r.capability)
 	}
@@ -139,18 +139,18 @@ func (p *planner) undeclared(s *slot, r request) {
 // maxFileName is NAME_MAX.
 const maxFileName = 255
 
-// deviceInfoPath returns the slot's device-info file. Slots without a device get one too, because some
+// deviceInfoPath returns the draft's device-info file. Slots without a device get one too, because some
 // plugins create a device themselves.
-func (p *planner) deviceInfoPath(s *slot) string {
+func (p *planner) deviceInfoPath(s *draft) string {
 	file := strings.ReplaceAll(s.Network, "/", "-") + "-" + p.in.Sandbox.ContainerID + "_" + s.IfName
 	if len(file) > maxFileName {
-		p.slotErrorf(s, "", "the device-info file name would be %d bytes long, at most %d are allowed; use a shorter network name", len(file), maxFileName)
+		p.draftErrorf(s, "", "the device-info file name would be %d bytes long, at most %d are allowed; use a shorter network name", len(file), maxFileName)
 	}
 	return strings.TrimSuffix(p.conf.DeviceInfoDir, "/") + "/cni/" + file
 }
 
 // edit writes the allocated device and the cni-args into every plugin's configuration.
-func (p *planner) edit(s *slot) {
+func (p *planner) edit(s *draft) {
 	for i := range s.Conf.Plugins {
 		plugin := &s.Conf.Plugins[i]
 		conf, err := netconf.ParseObject(plugin.Conf)
@@ -164,7 +164,7 @@ func (p *planner) edit(s *slot) {
 		}
 		if s.request != nil && s.request.CNIArgs != nil {
 			if err := mergeCNIArgs(conf, s.request.CNIArgs); err != nil {
-				p.slotErrorf(s, ".cni-args", "cannot be merged into plugin %s of %s: %w", plugin.Type, s.Network, err)
+				p.draftErrorf(s, ".cni-args", "cannot be merged into plugin %s of %s: %w", plugin.Type, s.Network, err)
 			}
 		}
 		plugin.Conf = conf.Bytes()

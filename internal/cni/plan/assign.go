@@ -13,24 +13,24 @@ import (
 	"github.com/weftnet/weft/internal/rule"
 )
 
-// assignNames gives every slot a unique interface name. The default is "net" plus the slot's index. A
+// assignNames gives every draft a unique interface name. The default is "net" plus the draft's index. A
 // conflict is an error: picking another name would make it depend on the other networks.
 func (p *planner) assignNames() {
-	taken := make(map[string]string, 1+len(p.in.Reserved)+len(p.slots))
+	taken := make(map[string]string, 1+len(p.in.Reserved)+len(p.drafts))
 	taken["lo"] = "the loopback interface"
 	for _, name := range p.in.Reserved {
 		taken[name] = "a device from one of the pod's resource claims"
 	}
 	p.reserveUnmatched(taken)
-	take := func(s *slot, how string) {
+	take := func(s *draft, how string) {
 		if other, clash := taken[s.IfName]; clash {
-			p.slotErrorf(s, "", "interface name %s%s is already used by %s", cnierr.Quote(s.IfName), how, other)
+			p.draftErrorf(s, "", "interface name %s%s is already used by %s", cnierr.Quote(s.IfName), how, other)
 			return
 		}
 		taken[s.IfName] = s.from
 	}
-	for i := range p.slots { // explicit names first, so that conflicts are reported on automatic ones
-		switch s := &p.slots[i]; {
+	for i := range p.drafts { // explicit names first, so that conflicts are reported on automatic ones
+		switch s := &p.drafts[i]; {
 		case i == 0:
 			s.IfName = p.in.Sandbox.IfName
 			p.explainName(s, "the default network always uses the runtime's CNI_IFNAME")
@@ -45,8 +45,8 @@ func (p *planner) assignNames() {
 			take(s, "")
 		}
 	}
-	for i := range p.slots {
-		if s := &p.slots[i]; s.IfName == "" {
+	for i := range p.drafts {
+		if s := &p.drafts[i]; s.IfName == "" {
 			s.IfName = automatic(i, taken, len(p.in.Attached) > 0)
 			p.explainName(s, "automatic: net plus the network's position")
 			take(s, " (automatic, from its position)")
@@ -54,18 +54,18 @@ func (p *planner) assignNames() {
 	}
 }
 
-// assignGateways allows one gateway per IP family. Under strict, only one slot may set default-route.
+// assignGateways allows one gateway per IP family. Under strict, only one draft may set default-route.
 func (p *planner) assignGateways() {
 	var family [2]string // the field that set the IPv4 and the IPv6 gateway
 	first := ""
-	for i := range p.slots {
-		s := &p.slots[i]
+	for i := range p.drafts {
+		s := &p.drafts[i]
 		if s.request == nil || s.request.DefaultRoute == nil {
 			continue
 		}
 		const key = ".default-route"
 		if p.conf.Strict && first != "" {
-			p.slotErrorf(s, key, "is also set in %s; strict allows it on one network only", first)
+			p.draftErrorf(s, key, "is also set in %s; strict allows it on one network only", first)
 			continue
 		}
 		first = s.from
@@ -76,7 +76,7 @@ func (p *planner) assignGateways() {
 			}
 			here := fmt.Sprintf("%s[%d]", key, j)
 			if family[v] != "" {
-				p.slotErrorf(s, here, "a pod can have only one %s gateway, and %s already sets it", name, family[v])
+				p.draftErrorf(s, here, "a pod can have only one %s gateway, and %s already sets it", name, family[v])
 				continue
 			}
 			family[v] = s.from + here
@@ -86,18 +86,18 @@ func (p *planner) assignGateways() {
 	}
 }
 
-// pools returns, by resource, the pod's unattached devices and the number of slots that need one.
+// pools returns, by resource, the pod's unattached devices and the number of drafts that need one.
 func (p *planner) pools() (pools map[string][]string, wanted map[string]int) {
 	pools, wanted = map[string][]string{}, map[string]int{}
 	held := map[string]bool{}
-	for i := range p.slots {
-		if a := p.slots[i].attached; a != nil && a.DeviceID != "" {
+	for i := range p.drafts {
+		if a := p.drafts[i].attached; a != nil && a.DeviceID != "" {
 			held[a.DeviceID] = true
 		}
 	}
-	for i := range p.slots {
-		name := p.slots[i].resource
-		if p.slots[i].attached != nil || name == "" {
+	for i := range p.drafts {
+		name := p.drafts[i].resource
+		if p.drafts[i].attached != nil || name == "" {
 			continue
 		}
 		if wanted[name]++; wanted[name] == 1 {
@@ -108,13 +108,13 @@ func (p *planner) pools() (pools map[string][]string, wanted map[string]int) {
 	return pools, wanted
 }
 
-// assignDevices hands out the pod's devices in slot order, each at most once.
+// assignDevices hands out the pod's devices in draft order, each at most once.
 func (p *planner) assignDevices() {
 	pools, wanted := p.pools()
-	given := make(map[string]string, len(p.slots))
+	given := make(map[string]string, len(p.drafts))
 	next := map[string]int{}
-	for i := range p.slots {
-		s := &p.slots[i]
+	for i := range p.drafts {
+		s := &p.drafts[i]
 		asked := ""
 		if s.request != nil {
 			asked = s.request.DeviceID
@@ -127,7 +127,7 @@ func (p *planner) assignDevices() {
 			s.DeviceID = asked
 			p.explainRequestedDevice(s)
 		case !provided && asked != "": // otherwise the pod could take any of the host's devices
-			p.slotErrorf(s, ".deviceID", "is not allowed, because network %s takes its devices from %s and the pod has none; request one in the pod's resources or claims",
+			p.draftErrorf(s, ".deviceID", "is not allowed, because network %s takes its devices from %s and the pod has none; request one in the pod's resources or claims",
 				s.Network, cnierr.Quote(s.resource))
 		case !provided && !needsDevice(&s.Conf):
 			p.attachWithoutDevice(s)
@@ -146,7 +146,7 @@ func (p *planner) assignDevices() {
 			continue
 		}
 		if other, twice := given[s.DeviceID]; twice {
-			p.slotErrorf(s, "", "device %s is already used by %s", cnierr.Quote(s.DeviceID), other)
+			p.draftErrorf(s, "", "device %s is already used by %s", cnierr.Quote(s.DeviceID), other)
 		}
 		given[s.DeviceID] = s.from
 	}
@@ -154,13 +154,13 @@ func (p *planner) assignDevices() {
 
 // attachWithoutDevice handles a resourceName that no device plugin or claim provides. Multus
 // attaches such networks, and some projects rely on that to control scheduling.
-func (p *planner) attachWithoutDevice(s *slot) {
+func (p *planner) attachWithoutDevice(s *draft) {
 	p.explainNoDevice(s)
 	const text = "network %s gets no device, because no device plugin or claim provides its resourceName %s; check that name if it needs a device"
 	switch {
 	case IsMarkerResource(s.resource):
 	case p.conf.Strict:
-		p.slotErrorf(s, "", text, s.Network, cnierr.Quote(s.resource))
+		p.draftErrorf(s, "", text, s.Network, cnierr.Quote(s.resource))
 	default:
 		p.ruleWarn(rule.UnprovidedResource, s.from, text, s.Network, cnierr.Quote(s.resource))
 	}
@@ -169,8 +169,8 @@ func (p *planner) attachWithoutDevice(s *slot) {
 // checkSize enforces MaxConfs.
 func (p *planner) checkSize() {
 	size := 0
-	for i := range p.slots {
-		size += confBytes(&p.slots[i].Attachment)
+	for i := range p.drafts {
+		size += confBytes(&p.drafts[i].Attachment)
 	}
 	if size > MaxConfs {
 		p.errs = append(p.errs, TooLarge(p.in, size))

@@ -49,7 +49,7 @@ type Decision struct {
 	Object, Field string
 }
 
-// decision is a Decision keyed by slot.from, because its slot may not exist yet.
+// decision is a Decision keyed by draft.from, because its draft may not exist yet.
 type decision struct {
 	from string
 	Decision
@@ -61,9 +61,9 @@ func (p *planner) decide(from string, d Decision) {
 
 // sorted returns the decisions grouped by attachment, the pod's own first.
 func (p *planner) sorted() []Decision {
-	index := make(map[string]int, len(p.slots))
-	for i := range p.slots {
-		index[p.slots[i].from] = i
+	index := make(map[string]int, len(p.drafts))
+	for i := range p.drafts {
+		index[p.drafts[i].from] = i
 	}
 	all := make([]Decision, len(p.decisions))
 	for i, d := range p.decisions {
@@ -79,7 +79,7 @@ func (p *planner) sorted() []Decision {
 }
 
 // requester returns the object that requests s.
-func (p *planner) requester(s *slot) string {
+func (p *planner) requester(s *draft) string {
 	if s.request == nil {
 		return p.confObject()
 	}
@@ -127,7 +127,7 @@ func (p *planner) explainSystemNamespace() {
 }
 
 // explainNetwork records why s exists and where its configuration came from.
-func (p *planner) explainNetwork(s *slot, r *resolved) {
+func (p *planner) explainNetwork(s *draft, r *resolved) {
 	if !p.in.Explain {
 		return
 	}
@@ -187,7 +187,7 @@ func (p *planner) explainConf(r *resolved, name, object, prefix string) {
 	r.why = append(r.why, decision{Decision: d})
 }
 
-func (p *planner) explainName(s *slot, reason string) {
+func (p *planner) explainName(s *draft, reason string) {
 	if !p.in.Explain {
 		return
 	}
@@ -201,7 +201,7 @@ func (p *planner) explainName(s *slot, reason string) {
 	p.decide(s.from, d)
 }
 
-func (p *planner) explainGateway(s *slot, field string, gateway netip.Addr, family string) {
+func (p *planner) explainGateway(s *draft, field string, gateway netip.Addr, family string) {
 	if !p.in.Explain {
 		return
 	}
@@ -211,7 +211,7 @@ func (p *planner) explainGateway(s *slot, field string, gateway netip.Addr, fami
 	})
 }
 
-func (p *planner) explainRequestedDevice(s *slot) {
+func (p *planner) explainRequestedDevice(s *draft) {
 	if !p.in.Explain || s.DeviceID == "" {
 		return
 	}
@@ -221,7 +221,7 @@ func (p *planner) explainRequestedDevice(s *slot) {
 	})
 }
 
-func (p *planner) explainNoDevice(s *slot) {
+func (p *planner) explainNoDevice(s *draft) {
 	if !p.in.Explain {
 		return
 	}
@@ -231,7 +231,7 @@ func (p *planner) explainNoDevice(s *slot) {
 	})
 }
 
-func (p *planner) explainAllocatedDevice(s *slot, n, of int) {
+func (p *planner) explainAllocatedDevice(s *draft, n, of int) {
 	if !p.in.Explain {
 		return
 	}
@@ -242,7 +242,7 @@ func (p *planner) explainAllocatedDevice(s *slot, n, of int) {
 }
 
 // explainKubelet records where the runtime's capability arguments go.
-func (p *planner) explainKubelet(s *slot) {
+func (p *planner) explainKubelet(s *draft) {
 	if !p.in.Explain {
 		return
 	}
@@ -263,7 +263,7 @@ func (p *planner) explainKubelet(s *slot) {
 }
 
 // declaring lists the plugins that declare the capability.
-func declaring(s *slot, capability string) string {
+func declaring(s *draft, capability string) string {
 	var all []string
 	for i, plugin := range s.Conf.Plugins {
 		if plugin.Capabilities[capability] {
@@ -273,7 +273,7 @@ func declaring(s *slot, capability string) string {
 	return strings.Join(all, ", ")
 }
 
-func (p *planner) explainRequest(s *slot, r request, receiver string) {
+func (p *planner) explainRequest(s *draft, r request, receiver string) {
 	if !p.in.Explain {
 		return
 	}
@@ -283,7 +283,7 @@ func (p *planner) explainRequest(s *slot, r request, receiver string) {
 	})
 }
 
-func (p *planner) explainUndeclared(s *slot, r request) {
+func (p *planner) explainUndeclared(s *draft, r request) {
 	if !p.in.Explain {
 		return
 	}
@@ -293,7 +293,7 @@ func (p *planner) explainUndeclared(s *slot, r request) {
 	})
 }
 
-func (p *planner) explainArgs(s *slot) {
+func (p *planner) explainArgs(s *draft) {
 	if !p.in.Explain {
 		return
 	}
@@ -311,7 +311,7 @@ func (p *planner) explainArgs(s *slot) {
 	}
 }
 
-func (p *planner) explainDeviceInfo(s *slot) {
+func (p *planner) explainDeviceInfo(s *draft) {
 	if !p.in.Explain {
 		return
 	}
@@ -322,7 +322,7 @@ func (p *planner) explainDeviceInfo(s *slot) {
 }
 
 // explainEdit records the keys that edit sets.
-func (p *planner) explainEdit(s *slot) {
+func (p *planner) explainEdit(s *draft) {
 	if !p.in.Explain {
 		return
 	}

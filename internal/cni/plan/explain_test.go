@@ -15,14 +15,14 @@ import (
 )
 
 // explain calls Make with Explain set and all inputs supplied.
-func (w *fixture) explain(t *testing.T, refs ...plan.NADRef) (plan.Output, error) {
+func (f *fixture) explain(t *testing.T, refs ...plan.NADRef) (plan.Output, error) {
 	t.Helper()
-	in := w.input(t)
+	in := f.input(t)
 	in.Explain = true
-	in.Devices = w.devices
-	in.Files = w.files
+	in.Devices = f.devices
+	in.Files = f.files
 	for _, at := range refs {
-		in.NADs[at] = w.lookUp(at)
+		in.NADs[at] = f.lookUp(at)
 	}
 	return plan.Make(in)
 }

@@ -42,9 +42,9 @@ type fixture struct {
 
 const delegatesPA = `"delegates":[{"cniVersion":"1.0.0","name":"defnet","type":"pa"}]`
 
-func (w *fixture) input(t testing.TB) plan.Input {
+func (f *fixture) input(t testing.TB) plan.Input {
 	t.Helper()
-	members := w.conf
+	members := f.conf
 	if members == "" {
 		members = delegatesPA
 	}
@@ -54,52 +54,52 @@ func (w *fixture) input(t testing.TB) plan.Input {
 	}
 	in := plan.Input{
 		Conf:     conf,
-		Sandbox:  plan.Sandbox{ContainerID: "cid1", IfName: "eth0", Netns: "/proc/1/ns/net", Args: w.args},
+		Sandbox:  plan.Sandbox{ContainerID: "cid1", IfName: "eth0", Netns: "/proc/1/ns/net", Args: f.args},
 		NADs:     map[plan.NADRef]plan.NAD{},
 		Files:    map[plan.Need]plan.File{},
-		Reserved: w.reserved,
-		IPAM:     w.ipam,
+		Reserved: f.reserved,
+		IPAM:     f.ipam,
 	}
-	if w.args == "" {
+	if f.args == "" {
 		in.Sandbox.Args = "IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_INFRA_CONTAINER_ID=cid1;K8S_POD_UID=uid-1"
 	}
-	if w.noPod {
+	if f.noPod {
 		return in
 	}
 	in.Pod = &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{}}
-	if w.ns != "" {
-		in.Pod.Namespace = w.ns
+	if f.ns != "" {
+		in.Pod.Namespace = f.ns
 	}
-	if w.uid != "" {
-		in.Pod.UID = w.uid
+	if f.uid != "" {
+		in.Pod.UID = f.uid
 	}
-	maps.Copy(in.Pod.Annotations, w.notes)
-	if w.networks != "" {
-		in.Pod.Annotations[plan.NetworksAnnotation] = w.networks
+	maps.Copy(in.Pod.Annotations, f.notes)
+	if f.networks != "" {
+		in.Pod.Annotations[plan.NetworksAnnotation] = f.networks
 	}
-	if w.def != "" {
-		in.Pod.Annotations[plan.DefaultNetworkAnnotation] = w.def
+	if f.def != "" {
+		in.Pod.Annotations[plan.DefaultNetworkAnnotation] = f.def
 	}
 	return in
 }
 
-func (w *fixture) lookUp(at plan.NADRef) plan.NAD {
+func (f *fixture) lookUp(at plan.NADRef) plan.NAD {
 	key := at.Namespace + "/" + at.Name
-	config, ok := w.nads[key]
+	config, ok := f.nads[key]
 	if !ok {
 		config, ok = map[string]string{
 			"default/neta": `{"cniVersion":"1.0.0","type":"pb"}`,
 			"other/netb":   `{"cniVersion":"1.0.0","type":"pc"}`,
 		}[key]
 	}
-	return plan.NAD{Found: ok, Config: config, ResourceName: w.resources[key], Rules: tenant.RulesOf(w.rules)}
+	return plan.NAD{Found: ok, Config: config, ResourceName: f.resources[key], Rules: tenant.RulesOf(f.rules)}
 }
 
 // make supplies the inputs that Make requests until it returns a plan or an error.
-func (w *fixture) make(t testing.TB) (*plan.Plan, error) {
+func (f *fixture) make(t testing.TB) (*plan.Plan, error) {
 	t.Helper()
-	in := w.input(t)
-	for w.rounds = 1; w.rounds <= 5; w.rounds++ {
+	in := f.input(t)
+	for f.rounds = 1; f.rounds <= 5; f.rounds++ {
 		out, err := plan.Make(in)
 		if err != nil && out.Plan != nil {
 			t.Error("an error and a plan at once")
@@ -127,13 +127,13 @@ func (w *fixture) make(t testing.TB) (*plan.Plan, error) {
 			if _, asked := in.NADs[at]; asked {
 				t.Fatalf("NAD %v is asked for again", at)
 			}
-			in.NADs[at] = w.lookUp(at)
+			in.NADs[at] = f.lookUp(at)
 		}
 		for _, need := range out.NeedFiles {
 			if _, asked := in.Files[need]; asked {
 				t.Fatalf("file %s is asked for again", need)
 			}
-			file := w.files[need]
+			file := f.files[need]
 			file.Need = need
 			in.Files[need] = file
 		}
@@ -142,7 +142,7 @@ func (w *fixture) make(t testing.TB) (*plan.Plan, error) {
 				t.Fatal("devices are asked for again")
 			}
 			in.Devices = map[string][]string{}
-			maps.Copy(in.Devices, w.devices)
+			maps.Copy(in.Devices, f.devices)
 		}
 	}
 	t.Fatal("Make keeps requesting inputs")

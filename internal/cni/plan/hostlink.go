@@ -5,6 +5,7 @@ package plan
 
 import (
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 
@@ -17,56 +18,57 @@ import (
 // Data means that the node is unknown, as in lint.
 const NeedLinks Need = "links/"
 
+const hostLinkField = "annotation " + hostlink.Annotation
+
 // chooseLinks writes the link that a NAD's host-link annotation selects into its configuration. The
 // record thus keeps the name for DEL.
 func (p *planner) chooseLinks() {
-	for i := range p.slots {
-		s := &p.slots[i]
-		annotation := p.in.NADs[s.nad].HostLink
-		if annotation == "" || !s.ok || s.attached != nil || s.Default && len(p.in.Attached) > 0 {
-			continue
-		}
-		object, field := "NetworkAttachmentDefinition "+s.Network, "annotation "+hostlink.Annotation
-		fail := func(code cnierr.Code, format string, args ...any) {
-			p.errs = append(p.errs, cnierr.New(code, object, field, format, args...))
-		}
-		choice, err := hostlink.Parse(annotation)
-		if err != nil {
-			fail(cnierr.Config, "%w", err)
-			continue
-		}
-		at := slices.IndexFunc(s.Conf.Plugins, func(plugin netconf.Plugin) bool { return LinkKey(plugin) != "" })
-		file, known := p.file(NeedLinks)
-		var links []hostlink.Link
-		switch {
-		case !known, file.Found && file.Data == nil && (at >= 0 || p.in.NADs[s.nad].Config == ""):
-			continue
-		case at < 0:
-			fail(cnierr.Config, "no plugin of the network takes a master or a bridge; remove the annotation")
-			continue
-		case !file.Found || json.Unmarshal(file.Data, &links) != nil:
-			fail(cnierr.TryLater, "cannot list the node's links%s", likelyCause(file))
-			continue
-		}
-		name, err := choice.Resolve(links)
-		if err != nil {
-			fail(cnierr.Config, "%w", err)
-			continue
-		}
-		plugin := &s.Conf.Plugins[at]
-		key := LinkKey(*plugin)
-		conf, _ := netconf.ParseObject(plugin.Conf) // LinkKey has parsed it
-		for _, spelling := range conf.Keys() {
-			if spelling != key && strings.EqualFold(spelling, key) { // plugins ignore case
-				conf.Delete(spelling)
+	for i := range p.drafts {
+		if d := &p.drafts[i]; p.in.NADs[d.nad].HostLink != "" && d.ok && !p.exists(d) {
+			if code, err := p.chooseLink(d, p.in.NADs[d.nad]); err != nil {
+				p.errs = append(p.errs, cnierr.New(code, "NetworkAttachmentDefinition "+d.Network, hostLinkField, "%w", err))
 			}
 		}
-		conf.Set(key, netconf.String(name))
-		plugin.Conf = conf.Bytes()
-		if p.in.Explain {
-			p.decide(s.from, Decision{Subject: SubjectHostLink, Value: name, Object: object, Field: field, Reason: "the matching link replaces " + key})
+	}
+}
+
+func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
+	choice, err := hostlink.Parse(nad.HostLink)
+	if err != nil {
+		return cnierr.Config, err
+	}
+	at := slices.IndexFunc(d.Conf.Plugins, func(plugin netconf.Plugin) bool { return LinkKey(plugin) != "" })
+	file, supplied := p.file(NeedLinks)
+	var links []hostlink.Link
+	switch {
+	case !supplied, file.Found && file.Data == nil && (at >= 0 || nad.Config == ""): // an unknown node's files are unknown too
+		return 0, nil
+	case at < 0:
+		return cnierr.Config, errors.New("no plugin of the network takes a master or a bridge; remove the annotation")
+	case json.Unmarshal(file.Data, &links) != nil:
+		return cnierr.TryLater, errors.New("cannot list the node's links" + likelyCause(file))
+	}
+	name, err := choice.Resolve(links)
+	if err != nil {
+		return cnierr.Config, err
+	}
+	plugin := &d.Conf.Plugins[at]
+	key := LinkKey(*plugin)
+	conf, _ := netconf.ParseObject(plugin.Conf) // LinkKey has parsed it
+	for _, spelling := range conf.Keys() {
+		if spelling != key && strings.EqualFold(spelling, key) { // plugins ignore case
+			conf.Delete(spelling)
 		}
 	}
+	conf.Set(key, netconf.String(name))
+	plugin.Conf = conf.Bytes()
+	if p.in.Explain {
+		p.decide(d.from, Decision{
+			Subject: SubjectHostLink, Value: name, Object: "NetworkAttachmentDefinition " + d.Network, Field: hostLinkField,
+			Reason: "the matching link replaces " + key,
+		})
+	}
+	return 0, nil
 }
 
 // LinkKey returns the key in which a plugin takes a link of the host: master, bridge or "".

@@ -63,7 +63,7 @@ type planner struct {
 	def       *selection.Element   // from the default-network annotation
 	requested []selection.Element  // from the networks annotation
 	nads      map[NADRef]*resolved // cache, so that each NAD is decoded once
-	slots     []slot
+	drafts    []draft
 	out       Output
 	warnings  []cnierr.Warning
 	errs      []error
@@ -71,8 +71,8 @@ type planner struct {
 	decisions []decision // with Explain
 }
 
-// slot is an attachment being planned.
-type slot struct {
+// draft is an attachment being planned.
+type draft struct {
 	Attachment
 	from       string             // the field that requests it, such as "annotation …/networks[2]"
 	request    *selection.Element // nil if Weft's configuration requests it
@@ -102,8 +102,8 @@ func (p *planner) confErrorf(field, format string, args ...any) {
 
 func (p *planner) confObject() string { return strings.TrimSpace("configuration " + p.conf.Name) }
 
-// slotErrorf records an error against the pod or configuration that requests s.
-func (p *planner) slotErrorf(s *slot, field, format string, args ...any) {
+// draftErrorf records an error against the pod or configuration that requests s.
+func (p *planner) draftErrorf(s *draft, field, format string, args ...any) {
 	if s.request == nil {
 		p.confErrorf(s.from+field, format, args...)
 	} else {
@@ -124,7 +124,7 @@ const maxWarnings = 64
 
 func (p *planner) plan() *Plan {
 	plan := &Plan{Warnings: p.warnings, KeepPrimary: p.keepPrimary()}
-	for _, s := range p.slots {
+	for _, s := range p.drafts {
 		s.Quiet = p.in.Pod != nil && p.in.Pod.MigrationTarget
 		plan.Attachments = append(plan.Attachments, s.Attachment)
 	}

@@ -9,10 +9,10 @@ type identity struct {
 	selected       bool
 }
 
-// matchAttached pairs slots with the running pod's attachments. It uses the names in the annotation,
+// matchAttached pairs drafts with the running pod's attachments. It uses the names in the annotation,
 // because the NADs may not have been read yet.
 func (p *planner) matchAttached() {
-	if len(p.in.Attached) == 0 || len(p.slots) == 0 {
+	if len(p.in.Attached) == 0 || len(p.drafts) == 0 {
 		return
 	}
 	have := map[identity][]*Attached{}
@@ -21,8 +21,8 @@ func (p *planner) matchAttached() {
 		id := identity{a.Network, a.Asked, a.Selected}
 		have[id] = append(have[id], a)
 	}
-	for i := range p.slots[1:] {
-		s := &p.slots[1+i]
+	for i := range p.drafts[1:] {
+		s := &p.drafts[1+i]
 		id := identity{s.Network, s.Asked, s.Selected}
 		if s.Selected {
 			id.network = s.request.Namespace + "/" + s.request.Name
@@ -33,12 +33,17 @@ func (p *planner) matchAttached() {
 	}
 }
 
+// exists reports whether the running pod already has the attachment.
+func (p *planner) exists(d *draft) bool {
+	return d.attached != nil || d.Default && len(p.in.Attached) > 0
+}
+
 // reserveUnmatched reserves the interface names of attachments that came from Weft's configuration and
-// have no slot. Hot-plug does not detach those.
+// have no draft. Hot-plug does not detach those.
 func (p *planner) reserveUnmatched(taken map[string]string) {
 	matched := map[*Attached]bool{}
-	for i := range p.slots {
-		matched[p.slots[i].attached] = true
+	for i := range p.drafts {
+		matched[p.drafts[i].attached] = true
 	}
 	for i := range p.in.Attached {
 		if a := &p.in.Attached[i]; i > 0 && !a.Selected && !matched[a] {

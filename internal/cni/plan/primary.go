@@ -17,7 +17,7 @@ type KeepPrimary struct {
 // keepPrimary returns nil if the pod replaces its primary network or has no other. A pod whose last
 // secondary network is being detached still has one.
 func (p *planner) keepPrimary() *KeepPrimary {
-	if !p.conf.KeepPrimaryRoutes || p.def != nil || len(p.slots) < 2 && len(p.in.Attached) < 2 && len(p.in.Reserved) == 0 {
+	if !p.conf.KeepPrimaryRoutes || p.def != nil || len(p.drafts) < 2 && len(p.in.Attached) < 2 && len(p.in.Reserved) == 0 {
 		return nil
 	}
 	return &KeepPrimary{Ranges: p.conf.ClusterRoutes, Claimed: p.in.Reserved}

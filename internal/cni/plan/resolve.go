@@ -34,7 +34,7 @@ type resolved struct {
 	addressing *addressing
 }
 
-// resolve creates the slots in attachment order: the primary network, the configuration's other
+// resolve creates the drafts in attachment order: the primary network, the configuration's other
 // networks, the pod's networks, the auxiliary chain. It requests all missing inputs at once.
 func (p *planner) resolve() {
 	var cluster *resolved
@@ -47,15 +47,15 @@ func (p *planner) resolve() {
 		e := &p.requested[i]
 		from := elementField(NetworksAnnotation, e.Index)
 		p.add(from, p.element(from, e), e)
-		s := &p.slots[len(p.slots)-1]
+		s := &p.drafts[len(p.drafts)-1]
 		s.Selected, s.Asked = true, e.Interface
 	}
 	p.resolveAuxiliary(cluster)
-	if more := len(p.slots) - 1; more > MaxNetworks {
+	if more := len(p.drafts) - 1; more > MaxNetworks {
 		p.errorf("", "has %d secondary networks, at most %d are allowed", more, MaxNetworks)
 	}
 	if p.in.Devices == nil && p.in.Pod != nil {
-		p.out.NeedDevices = slices.ContainsFunc(p.slots, func(s slot) bool { return s.resource != "" })
+		p.out.NeedDevices = slices.ContainsFunc(p.drafts, func(s draft) bool { return s.resource != "" })
 	}
 }
 
@@ -120,18 +120,18 @@ func (p *planner) resolveAuxiliary(cluster *resolved) {
 	}
 	r := &resolved{network: netconf.Network{Name: name, CNIVersion: version, Plugins: plugins}, label: name, ok: true}
 	p.add(field, r, nil)
-	p.slots[len(p.slots)-1].Auxiliary = true
+	p.drafts[len(p.drafts)-1].Auxiliary = true
 }
 
-// add appends a slot. Unresolved networks get one too, so that automatic names keep their numbers.
+// add appends a draft. Unresolved networks get one too, so that automatic names keep their numbers.
 func (p *planner) add(from string, r *resolved, e *selection.Element) {
 	conf := r.network
-	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per slot
-	p.slots = append(p.slots, slot{
-		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.slots) == 0},
+	conf.Plugins = slices.Clone(conf.Plugins) // edit changes them per draft
+	p.drafts = append(p.drafts, draft{
+		Attachment: Attachment{Network: r.label, Conf: conf, Default: len(p.drafts) == 0},
 		from:       from, request: e, nad: r.nad, ok: r.ok, resource: r.resource, addressing: r.addressing,
 	})
-	p.explainNetwork(&p.slots[len(p.slots)-1], r)
+	p.explainNetwork(&p.drafts[len(p.drafts)-1], r)
 }
 
 // element resolves an annotation element.

@@ -16,9 +16,9 @@ import (
 // checkTenant applies the administrator's rules to the networks that the pod requests. A running pod
 // keeps what it has, so that a new rule does not block its other hot-plug changes.
 func (p *planner) checkTenant() {
-	for i := range p.slots {
-		s := &p.slots[i]
-		if s.request == nil || !s.ok || s.attached != nil || s.Default && len(p.in.Attached) > 0 {
+	for i := range p.drafts {
+		s := &p.drafts[i]
+		if s.request == nil || !s.ok || p.exists(s) {
 			continue
 		}
 		rules := p.in.NADs[ref(s.request)].Rules

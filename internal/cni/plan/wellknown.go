@@ -33,7 +33,7 @@ func needsDevice(n *netconf.Network) bool {
 // appliedWithoutCapability returns a plugin of s that is known to apply a mac or ips request
 // although it does not declare the capability, or "". OVN-Kubernetes reads the request from the
 // pod; the others read it from CNI_ARGS. The list only suppresses a warning.
-func appliedWithoutCapability(s *slot, capability string) string {
+func appliedWithoutCapability(s *draft, capability string) string {
 	readsMAC := []string{"bridge", "cnv-bridge", "macvlan", "macvtap", "ovs", "sriov", "tap", "tuning", "cnv-tuning"}
 	readsIP := []string{"static", "whereabouts"}
 	if len(s.request.IPs) == 1 {

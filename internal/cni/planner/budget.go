@@ -27,66 +27,66 @@ type Budget interface {
 const smallPlan = 16 << 10
 
 // reserveFor reserves budget for NADs before they are fetched, as far as their size is known.
-func (a *request) reserveFor(ctx context.Context, refs []plan.NADRef) error {
-	s, ok := a.src.(Budget)
+func (re *request) reserveFor(ctx context.Context, refs []plan.NADRef) error {
+	s, ok := re.src.(Budget)
 	if !ok {
 		return nil
 	}
-	size := a.bytes
+	size := re.bytes
 	for _, ref := range refs {
 		size += s.Size(ref)
 	}
-	return a.reserve(ctx, size)
+	return re.reserve(ctx, size)
 }
 
 // reserve rejects a size above plan.MaxConfs and otherwise waits for budget. The plan's final size is
 // not known yet, so it takes the maximum: requests that grew their share in steps could deadlock.
-func (a *request) reserve(ctx context.Context, size int) error {
+func (re *request) reserve(ctx context.Context, size int) error {
 	if size > plan.MaxConfs {
-		return plan.TooLarge(a.in, size)
+		return plan.TooLarge(re.in, size)
 	}
-	if a.held > 0 || size <= smallPlan {
+	if re.held > 0 || size <= smallPlan {
 		return nil
 	}
-	return a.hold(ctx, plan.MaxConfs)
+	return re.hold(ctx, plan.MaxConfs)
 }
 
 // resize adjusts the reservation to the finished plan. It is held until the response is written.
-func (a *request) resize(ctx context.Context, p *plan.Plan) error {
-	size := min(max(p.ConfBytes(), a.bytes), plan.MaxConfs)
-	switch s, _ := a.src.(Budget); {
-	case a.held > 0:
-		s.Free(a.held - size)
-		a.held = size
+func (re *request) resize(ctx context.Context, p *plan.Plan) error {
+	size := min(max(p.ConfBytes(), re.bytes), plan.MaxConfs)
+	switch s, _ := re.src.(Budget); {
+	case re.held > 0:
+		s.Free(re.held - size)
+		re.held = size
 	case size > smallPlan:
-		return a.hold(ctx, size)
+		return re.hold(ctx, size)
 	}
 	return nil
 }
 
-func (a *request) hold(ctx context.Context, size int) error {
-	s, ok := a.src.(Budget)
+func (re *request) hold(ctx context.Context, size int) error {
+	s, ok := re.src.(Budget)
 	if !ok {
 		return nil
 	}
 	if err := s.Hold(ctx, size); err != nil {
 		object := "planner"
-		if a.in.Pod != nil {
-			object = a.ref().String()
+		if re.in.Pod != nil {
+			object = re.ref().String()
 		}
 		return &cnierr.Error{
 			Code: cnierr.TryLater, Object: object,
 			Text: "timed out waiting for memory: the agent is busy with other pods' large network configurations; the kubelet will retry", Err: err,
 		}
 	}
-	a.held = size
+	re.held = size
 	return nil
 }
 
 // free releases the reservation.
-func (a *request) free() {
-	if s, ok := a.src.(Budget); ok && a.held > 0 {
-		s.Free(a.held)
+func (re *request) free() {
+	if s, ok := re.src.(Budget); ok && re.held > 0 {
+		s.Free(re.held)
 	}
-	a.held = 0
+	re.held = 0
 }

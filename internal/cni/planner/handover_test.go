@@ -23,19 +23,19 @@ type mover struct {
 	asked *[]protocol.HandoverRequest
 }
 
-func (h mover) Prepared(podUID string) ([]string, error) {
-	if podUID == "u1" && h.names == nil {
-		return nil, h.err
+func (m mover) Prepared(podUID string) ([]string, error) {
+	if podUID == "u1" && m.names == nil {
+		return nil, m.err
 	}
-	return h.names[podUID], nil
+	return m.names[podUID], nil
 }
 
-func (h mover) Handover(_ context.Context, req protocol.HandoverRequest) error {
-	*h.asked = append(*h.asked, req)
-	return h.err
+func (m mover) Handover(_ context.Context, req protocol.HandoverRequest) error {
+	*m.asked = append(*m.asked, req)
+	return m.err
 }
 
-func (h mover) open(*netconf.Conf) (Source, error) { return h, nil }
+func (m mover) open(*netconf.Conf) (Source, error) { return m, nil }
 
 // Claimed devices reserve their interface names, and only pods that have some request a handover.
 func TestAnswerReserves(t *testing.T) {

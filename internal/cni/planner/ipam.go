@@ -34,21 +34,21 @@ type Allocator interface {
 }
 
 // makePlan is plan.Make in the Source's IPAM mode.
-func (a *request) makePlan(ctx context.Context) (plan.Output, error) {
-	if s, ok := a.src.(IPAMSource); ok && a.in.IPAM == plan.IPAMNoAgent {
-		a.in.IPAM = s.IPAM()
+func (re *request) makePlan(ctx context.Context) (plan.Output, error) {
+	if s, ok := re.src.(IPAMSource); ok && re.in.IPAM == plan.IPAMNoAgent {
+		re.in.IPAM = s.IPAM()
 	}
-	out, err := plan.Make(a.in)
-	gate, ok := a.src.(TakeoverGate)
-	if !ok || a.in.IPAM != plan.IPAMEnabled || a.in.Pod == nil || out.Plan == nil || !slices.ContainsFunc(out.Plan.Attachments, usesWhereabouts) {
+	out, err := plan.Make(re.in)
+	gate, ok := re.src.(TakeoverGate)
+	if !ok || re.in.IPAM != plan.IPAMEnabled || re.in.Pod == nil || out.Plan == nil || !slices.ContainsFunc(out.Plan.Attachments, usesWhereabouts) {
 		return out, err
 	}
 	switch open, gateErr := gate.TakenOver(ctx); {
 	case gateErr != nil:
-		return plan.Output{}, cnierr.New(cnierr.TryLater, a.ref().String(), "", "%w", gateErr)
+		return plan.Output{}, cnierr.New(cnierr.TryLater, re.ref().String(), "", "%w", gateErr)
 	case open:
-		a.in.IPAM = plan.IPAMTakeOver
-		return plan.Make(a.in)
+		re.in.IPAM = plan.IPAMTakeOver
+		return plan.Make(re.in)
 	}
 	return out, err
 }

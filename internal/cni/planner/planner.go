@@ -94,20 +94,20 @@ type request struct {
 }
 
 // plan returns the plan, or the files needed to make it.
-func (a *request) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
+func (re *request) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 	var err error
-	if a.in.Pod, err = a.pod(ctx); err != nil {
+	if re.in.Pod, err = re.pod(ctx); err != nil {
 		return nil, nil, err
 	}
-	if h, ok := a.src.(DeviceMover); ok && a.in.Pod != nil {
-		if a.in.Reserved, err = h.Prepared(a.in.Pod.UID); err != nil {
+	if h, ok := re.src.(DeviceMover); ok && re.in.Pod != nil {
+		if re.in.Reserved, err = h.Prepared(re.in.Pod.UID); err != nil {
 			return nil, nil, &cnierr.Error{
-				Code: cnierr.TryLater, Object: "pod " + a.in.Pod.Namespace + "/" + a.in.Pod.Name,
+				Code: cnierr.TryLater, Object: "pod " + re.in.Pod.Namespace + "/" + re.in.Pod.Name,
 				Text: "cannot list the claimed devices: " + err.Error(), Err: err,
 			}
 		}
 	}
-	out, err := a.run(ctx)
+	out, err := re.run(ctx)
 	if len(out.NeedFiles) > 0 {
 		return nil, out.NeedFiles, nil // any error recurs in the next round
 	}
@@ -115,12 +115,12 @@ func (a *request) plan(ctx context.Context) (*plan.Plan, []plan.Need, error) {
 }
 
 // run calls plan.Make until it needs nothing more from the Source.
-func (a *request) run(ctx context.Context) (plan.Output, error) {
+func (re *request) run(ctx context.Context) (plan.Output, error) {
 	for {
-		out, err := a.makePlan(ctx)
+		out, err := re.makePlan(ctx)
 		switch {
 		case len(out.NeedNADs) > 0 || out.NeedDevices:
-			if missed := a.resolve(ctx, out); missed != nil {
+			if missed := re.resolve(ctx, out); missed != nil {
 				return plan.Output{}, combine(err, missed)
 			}
 		case len(out.NeedFiles) > 0 || err != nil || out.Plan != nil:
@@ -145,8 +145,8 @@ func combine(seen, missed error) error {
 }
 
 // pod returns the sandbox's pod, or nil outside Kubernetes.
-func (a *request) pod(ctx context.Context) (*plan.Pod, error) {
-	args := a.in.Sandbox.ArgPairs()
+func (re *request) pod(ctx context.Context) (*plan.Pod, error) {
+	args := re.in.Sandbox.ArgPairs()
 	namespace, name := args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"]
 	switch {
 	case namespace == "" && name == "":
@@ -156,16 +156,16 @@ func (a *request) pod(ctx context.Context) (*plan.Pod, error) {
 	case name == "":
 		return nil, cnierr.New(cnierr.Environment, "CNI_ARGS", "K8S_POD_NAME", "is missing, but K8S_POD_NAMESPACE is set")
 	}
-	r, refreshes := a.src.(Refresher)
+	r, refreshes := re.src.(Refresher)
 	pod, err := (*plan.Pod)(nil), error(nil)
-	if refreshes && a.live {
+	if refreshes && re.live {
 		pod, err = r.Refresh(ctx, namespace, name)
-	} else if pod, err = a.src.Pod(ctx, namespace, name); refreshes && err == nil && !pod.Is(args["K8S_POD_UID"]) {
+	} else if pod, err = re.src.Pod(ctx, namespace, name); refreshes && err == nil && !pod.Is(args["K8S_POD_UID"]) {
 		// The pod was recreated under the same name, and the cache may be stale.
 		pod, err = r.Refresh(ctx, namespace, name)
 	}
 	if err != nil {
-		a.missing = true
+		re.missing = true
 		return nil, err
 	}
 	if pod.UID == "" { // manifests have no UID
@@ -175,87 +175,87 @@ func (a *request) pod(ctx context.Context) (*plan.Pod, error) {
 }
 
 // resolve fetches the NADs and devices that out requests.
-func (a *request) resolve(ctx context.Context, out plan.Output) error {
-	if err := a.reserveFor(ctx, out.NeedNADs); err != nil {
+func (re *request) resolve(ctx context.Context, out plan.Output) error {
+	if err := re.reserveFor(ctx, out.NeedNADs); err != nil {
 		return err
 	}
 	for _, ref := range out.NeedNADs {
-		if _, have := a.in.NADs[ref]; have {
+		if _, have := re.in.NADs[ref]; have {
 			return cnierr.New(cnierr.Internal, "plan", "", "requested NetworkAttachmentDefinition %s/%s twice", ref.Namespace, ref.Name)
 		}
-		nad, err := a.src.NAD(ctx, ref)
+		nad, err := re.src.NAD(ctx, ref)
 		if err != nil {
 			return err
 		}
-		a.in.NADs[ref] = nad
-		a.bytes += len(nad.Config)
-		if err := a.reserve(ctx, a.bytes); err != nil {
+		re.in.NADs[ref] = nad
+		re.bytes += len(nad.Config)
+		if err := re.reserve(ctx, re.bytes); err != nil {
 			return err
 		}
-		a.noNAD = a.noNAD || !nad.Found
-		a.missing = a.missing || a.noNAD
+		re.noNAD = re.noNAD || !nad.Found
+		re.missing = re.missing || re.noNAD
 	}
 	if !out.NeedDevices {
 		return nil
 	}
-	if a.in.Devices != nil {
+	if re.in.Devices != nil {
 		return cnierr.New(cnierr.Internal, "plan", "", "requested the pod's devices twice")
 	}
-	devices, err := a.src.Devices(ctx, a.in.Pod)
+	devices, err := re.src.Devices(ctx, re.in.Pod)
 	if err != nil {
 		return err
 	}
-	a.in.Devices = devices
+	re.in.Devices = devices
 	return nil
 }
 
 // emitError reports a planning failure as an event. It skips code 11, which may concern another pod of
 // the same name or an unreachable API server.
-func (a *request) emitError(e *protocol.Error) {
-	r, ok := a.src.(Reporter)
-	if !ok || a.in.Pod == nil || e.Code == uint(cnierr.TryLater) {
+func (re *request) emitError(e *protocol.Error) {
+	r, ok := re.src.(Reporter)
+	if !ok || re.in.Pod == nil || e.Code == uint(cnierr.TryLater) {
 		return
 	}
 	reason := ReasonInvalid
-	if a.noNAD {
+	if re.noNAD {
 		reason = ReasonNoNetwork
 	}
-	r.Emit(a.ref(), Event{reason, Message(e)})
+	r.Emit(re.ref(), Event{reason, Message(e)})
 }
 
 // emitWarnings reports the warnings about the pod and the networks that it requests as one event.
-func (a *request) emitWarnings(planned []cnierr.Warning) {
-	r, ok := a.src.(Reporter)
-	if !ok || a.in.Pod == nil {
+func (re *request) emitWarnings(planned []cnierr.Warning) {
+	r, ok := re.src.(Reporter)
+	if !ok || re.in.Pod == nil {
 		return
 	}
 	requested := map[string]bool{}
-	for _, r := range validate.Requests(a.in.Pod, a.in.Conf.MultusNamespace) {
+	for _, r := range validate.Requests(re.in.Pod, re.in.Conf.MultusNamespace) {
 		requested[validate.NADObject(r.Network)] = true
 	}
 	var texts, networks []string // the pod's come first, because the message may be truncated
-	for _, w := range validate.Warnings(a.in, planned) {
-		if w.Object == a.ref().String() {
+	for _, w := range validate.Warnings(re.in, planned) {
+		if w.Object == re.ref().String() {
 			texts = append(texts, (&cnierr.Error{Field: w.Field, Text: w.Text}).Error()+w.Rule.Suffix())
 		} else if requested[w.Object] {
 			networks = append(networks, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error()+w.Rule.Suffix())
 		}
 	}
 	if texts = append(texts, networks...); len(texts) > 0 {
-		r.Emit(a.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
+		r.Emit(re.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
 	}
 }
 
-func (a *request) ref() PodRef { return PodRef{a.in.Pod.Namespace, a.in.Pod.Name, a.in.Pod.UID} }
+func (re *request) ref() PodRef { return PodRef{re.in.Pod.Namespace, re.in.Pod.Name, re.in.Pod.UID} }
 
 // hints returns the source's warnings if an object is missing: it may be in a manifest that was
 // skipped.
-func (a *request) hints() []string {
-	if !a.missing {
+func (re *request) hints() []string {
+	if !re.missing {
 		return nil
 	}
 	var hints []string
-	for _, w := range a.src.Warnings() {
+	for _, w := range re.src.Warnings() {
 		hints = append(hints, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error())
 	}
 	return hints

@@ -16,33 +16,33 @@ import (
 )
 
 // failedCleanups adds n cleanup attempts of the given age to the record.
-func (r *fixture) failedCleanups(n int, age time.Duration) {
-	r.t.Helper()
-	store, err := journal.Open(filepath.Dir(r.record()), record.Kind)
+func (f *fixture) failedCleanups(n int, age time.Duration) {
+	f.t.Helper()
+	store, err := journal.Open(filepath.Dir(f.record()), record.Kind)
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	defer store.Close()
-	rec, err := store.Acquire(r.t.Context(), "cid1-eth0")
+	rec, err := store.Acquire(f.t.Context(), "cid1-eth0")
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	defer rec.Close()
 	phase := record.UndoPhase(false)
 	phase.Time = time.Now().Add(-age)
 	for range n {
 		if err := rec.Append(phase); err != nil {
-			r.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 	}
 }
 
-func (r *fixture) wantAbandoned(want bool, words string) {
-	r.t.Helper()
-	_, err := os.Stat(r.record())
-	log, _ := os.ReadFile(filepath.Join(r.state, "abandoned.log"))
+func (f *fixture) wantAbandoned(want bool, words string) {
+	f.t.Helper()
+	_, err := os.Stat(f.record())
+	log, _ := os.ReadFile(filepath.Join(f.state, "abandoned.log"))
 	if os.IsNotExist(err) != want || strings.Contains(string(log), words) != want {
-		r.t.Errorf("want abandoned = %t with %q; stat record: %v; log: %s", want, words, err, log)
+		f.t.Errorf("want abandoned = %t with %q; stat record: %v; log: %s", want, words, err, log)
 	}
 }
 

@@ -17,39 +17,39 @@ import (
 
 // startWithoutWeft attaches the fixture's sandbox through libcni, as a runtime does, and returns the
 // path of the cached result.
-func (r *fixture) startWithoutWeft() string {
-	r.t.Helper()
-	r.ok("DEL")
-	list, err := libcni.ConfListFromBytes([]byte(r.json(map[string]any{
-		"cniVersion": "1.0.0", "name": "early", "plugins": []any{r.delegate("pa", "result", result("1.0.0", "10.1.0.5/24"))},
+func (f *fixture) startWithoutWeft() string {
+	f.t.Helper()
+	f.ok("DEL")
+	list, err := libcni.ConfListFromBytes([]byte(f.json(map[string]any{
+		"cniVersion": "1.0.0", "name": "early", "plugins": []any{f.delegate("pa", "result", result("1.0.0", "10.1.0.5/24"))},
 	})))
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	_, err = libcni.NewCNIConfigWithCacheDir(filepath.SplitList(r.path), r.dir, nil).AddNetworkList(r.t.Context(), list, &libcni.RuntimeConf{
-		ContainerID: "cid1", IfName: "eth0", NetNS: r.netns,
+	_, err = libcni.NewCNIConfigWithCacheDir(filepath.SplitList(f.path), f.dir, nil).AddNetworkList(f.t.Context(), list, &libcni.RuntimeConf{
+		ContainerID: "cid1", IfName: "eth0", NetNS: f.netns,
 		Args: [][2]string{{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", "pod-a"}, {"K8S_POD_UID", "uid-1"}},
 	})
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	r.calls()
-	r.conf["binDir"] = filepath.SplitList(r.path)[1] // apply has no CNI_PATH
-	return filepath.Join(r.results(), "early-cid1-eth0")
+	f.calls()
+	f.conf["binDir"] = filepath.SplitList(f.path)[1] // apply has no CNI_PATH
+	return filepath.Join(f.results(), "early-cid1-eth0")
 }
 
-func (r *fixture) adoptCommand() *exec.Cmd {
-	return r.applyCommandFor(apply.Request{Version: apply.Version, Task: apply.Adopt, Conf: []byte(r.json(r.conf)), PodUID: "uid-1", ResultsDir: r.results()})
+func (f *fixture) adoptCommand() *exec.Cmd {
+	return f.applyCommandFor(apply.Request{Version: apply.Version, Task: apply.Adopt, Conf: []byte(f.json(f.conf)), PodUID: "uid-1", ResultsDir: f.results()})
 }
 
 // edit replaces text in a file.
-func (r *fixture) edit(path, old, now string) {
-	r.t.Helper()
+func (f *fixture) edit(path, old, now string) {
+	f.t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil || !strings.Contains(string(b), old) {
-		r.t.Fatalf("want %q in %s: %v\n%s", old, path, err, b)
+		f.t.Fatalf("want %q in %s: %v\n%s", old, path, err, b)
 	}
-	r.write(path, strings.ReplaceAll(string(b), old, now))
+	f.write(path, strings.ReplaceAll(string(b), old, now))
 }
 
 func TestAdoptedPodGetsItsNetworksAndLeavesNothing(t *testing.T) {

@@ -25,33 +25,33 @@ import (
 
 // startIPAM replaces the manifests with an agent that leases addresses. The ranges of its networks neta
 // and netb have one address each. extra holds further keys for neta.
-func (r *fixture) startIPAM(asked string, extra ...any) *plannertest.Agent {
-	r.t.Helper()
-	socket := filepath.Join(r.dir, "agent.sock")
-	a := plannertest.Listen(r.t, socket)
-	delete(r.conf, "manifests")
-	r.conf["agentSocket"], r.conf["binDir"] = socket, a.EnableIPAM(r.t, r.state, r.bin)
+func (f *fixture) startIPAM(asked string, extra ...any) *plannertest.Agent {
+	f.t.Helper()
+	socket := filepath.Join(f.dir, "agent.sock")
+	a := plannertest.Listen(f.t, socket)
+	delete(f.conf, "manifests")
+	f.conf["agentSocket"], f.conf["binDir"] = socket, a.EnableIPAM(f.t, f.state, f.bin)
 	only := func(addr string) []any {
 		return []any{"cniVersion", "1.1.0", "ipam", map[string]any{"type": "weft-ipam", "range": addr + "-" + addr + "/24"}}
 	}
-	a.Network("neta", r.json(r.delegate("pb", append(only("10.2.0.7"), extra...)...)))
-	a.Network("netb", r.json(r.delegate("pc", only("10.3.0.7")...)))
+	a.Network("neta", f.json(f.delegate("pb", append(only("10.2.0.7"), extra...)...)))
+	a.Network("netb", f.json(f.delegate("pc", only("10.3.0.7")...)))
 	a.Ask(asked)
 	return a
 }
 
-func (r *fixture) wantLeased(a *plannertest.Agent, want ...string) {
-	r.t.Helper()
-	if got := a.Leased(r.t); !slices.Equal(got, want) {
-		r.t.Errorf("interfaces %v have leases, want %v", got, want)
+func (f *fixture) wantLeased(a *plannertest.Agent, want ...string) {
+	f.t.Helper()
+	if got := a.Leased(f.t); !slices.Equal(got, want) {
+		f.t.Errorf("interfaces %v have leases, want %v", got, want)
 	}
 }
 
-func (r *fixture) decoded() *record.Sandbox {
-	r.t.Helper()
-	s, err := record.Decode(r.journaled(), journal.BootID())
+func (f *fixture) decoded() *record.Sandbox {
+	f.t.Helper()
+	s, err := record.Decode(f.journaled(), journal.BootID())
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return s
 }

@@ -187,7 +187,7 @@ func removeCachedResult(dir string, s *record.Sandbox) error {
 
 // preempts reports whether this call may kill the lock holder p. DEL has priority over "weft-cni
 // apply", whose partial work is recorded and can be undone.
-func (h *handler) preempts(p journal.Holder) bool {
+func (h *handler) preempts(p journal.LockOwner) bool {
 	if h.req.command != "DEL" {
 		return false
 	}

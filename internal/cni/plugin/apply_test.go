@@ -22,53 +22,53 @@ import (
 )
 
 // begun returns the time of the record's intent.
-func (r *fixture) begun() time.Time {
-	r.t.Helper()
-	return r.journaled().Intents[0].Time
+func (f *fixture) begun() time.Time {
+	f.t.Helper()
+	return f.journaled().Intents[0].Time
 }
 
 // journaled reads the record.
-func (r *fixture) journaled() journal.State {
-	r.t.Helper()
-	store, err := journal.Open(filepath.Join(r.state, "attachments"), record.Kind)
+func (f *fixture) journaled() journal.State {
+	f.t.Helper()
+	store, err := journal.Open(filepath.Join(f.state, "attachments"), record.Kind)
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	defer store.Close()
 	st, err := store.Read("cid1-eth0")
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return st
 }
 
-func (r *fixture) results() string { return filepath.Join(r.dir, "results") }
+func (f *fixture) results() string { return filepath.Join(f.dir, "results") }
 
 // applyCommand prepares "weft-cni apply" for the record.
-func (r *fixture) applyCommand(task apply.Task) *exec.Cmd {
-	r.t.Helper()
-	return r.applyCommandFor(apply.Request{
-		Version: apply.Version, Task: task, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun(), ResultsDir: r.results(),
+func (f *fixture) applyCommand(task apply.Task) *exec.Cmd {
+	f.t.Helper()
+	return f.applyCommandFor(apply.Request{
+		Version: apply.Version, Task: task, Conf: []byte(f.json(f.conf)), Key: "cid1-eth0", Begun: f.begun(), ResultsDir: f.results(),
 	})
 }
 
-func (r *fixture) applyCommandFor(o apply.Request) *exec.Cmd {
-	cmd := exec.CommandContext(r.t.Context(), r.bin, "apply")
+func (f *fixture) applyCommandFor(o apply.Request) *exec.Cmd {
+	cmd := exec.CommandContext(f.t.Context(), f.bin, "apply")
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
-	cmd.Stdin = strings.NewReader(r.json(o))
+	cmd.Stdin = strings.NewReader(f.json(o))
 	return cmd
 }
 
 // wantOutcome runs an apply command and checks its outcome.
-func (r *fixture) wantOutcome(cmd *exec.Cmd, want apply.Outcome) apply.Response {
-	r.t.Helper()
-	a := r.finish(cmd)
+func (f *fixture) wantOutcome(cmd *exec.Cmd, want apply.Outcome) apply.Response {
+	f.t.Helper()
+	a := f.finish(cmd)
 	var answer apply.Response
 	if err := json.Unmarshal([]byte(a.stdout), &answer); a.status != 0 || err != nil {
-		r.t.Fatalf("apply: exit %d: %v\n%s\n%s", a.status, err, a.stdout, a.stderr)
+		f.t.Fatalf("apply: exit %d: %v\n%s\n%s", a.status, err, a.stdout, a.stderr)
 	}
 	if answer.Outcome != want {
-		r.t.Fatalf("apply returned %q (%s), want %q", answer.Outcome, answer.Reason, want)
+		f.t.Fatalf("apply returned %q (%s), want %q", answer.Outcome, answer.Reason, want)
 	}
 	return answer
 }

@@ -21,19 +21,19 @@ import (
 )
 
 // concurrently requests two networks whose delegates pb and pc may overlap, with these extra keys.
-func (r *fixture) concurrently(pb, pc []any) {
-	r.conf["concurrentPlugins"] = []string{"pa", "pb", "pc"}
-	r.nad("default", "neta", r.delegate("pb", append(pb, "cniVersion", "1.0.0", "result", result("1.0.0", "10.2.0.2/24"))...))
-	r.nad("default", "netb", r.delegate("pc", append(pc, "cniVersion", "1.0.0", "result", result("1.0.0", "10.3.0.2/24"))...))
-	r.pod(networks, "neta,netb")
+func (f *fixture) concurrently(pb, pc []any) {
+	f.conf["concurrentPlugins"] = []string{"pa", "pb", "pc"}
+	f.nad("default", "neta", f.delegate("pb", append(pb, "cniVersion", "1.0.0", "result", result("1.0.0", "10.2.0.2/24"))...))
+	f.nad("default", "netb", f.delegate("pc", append(pc, "cniVersion", "1.0.0", "result", result("1.0.0", "10.3.0.2/24"))...))
+	f.pod(networks, "neta,netb")
 }
 
 // runBlocked starts a call, unblocks its delegates once ready is true, and returns its outcome. It runs
 // in this process, so that the race detector sees it.
-func (r *fixture) runBlocked(verb, what string, ready func() bool) answer {
-	r.t.Helper()
-	r.block(verb)
-	cmd, env := r.command(verb), map[string]string{}
+func (f *fixture) runBlocked(verb, what string, ready func() bool) answer {
+	f.t.Helper()
+	f.block(verb)
+	cmd, env := f.command(verb), map[string]string{}
 	for _, pair := range cmd.Env {
 		name, value, _ := strings.Cut(pair, "=")
 		env[name] = value
@@ -43,15 +43,15 @@ func (r *fixture) runBlocked(verb, what string, ready func() bool) answer {
 	go func() {
 		status <- plugin.Main(plugin.Process{Getenv: func(name string) string { return env[name] }, Stdin: cmd.Stdin, Stdout: &stdout, Stderr: io.Discard})
 	}()
-	eventually.True(r.t, what, ready)
-	r.unblock()
+	eventually.True(f.t, what, ready)
+	f.unblock()
 	return answer{status: <-status, stdout: stdout.String()}
 }
 
 // recorded returns a condition that holds once the record contains text.
-func (r *fixture) recorded(text string) func() bool {
+func (f *fixture) recorded(text string) func() bool {
 	return func() bool {
-		b, _ := os.ReadFile(r.record())
+		b, _ := os.ReadFile(f.record())
 		return bytes.Contains(b, []byte(text))
 	}
 }
@@ -115,18 +115,18 @@ exec cat /dev/zero`)
 }
 
 // script installs a shell script as a plugin that runs in the fixture's directory.
-func (r *fixture) script(name, text string) {
-	r.t.Helper()
-	path := filepath.Join(r.conf["binDir"].(string), name)
-	r.write(path, fmt.Sprintf("#!/bin/sh\nexport PATH=%q\ncd %q\ncat >/dev/null\n%s\n", os.Getenv("PATH"), r.dir, text))
+func (f *fixture) script(name, text string) {
+	f.t.Helper()
+	path := filepath.Join(f.conf["binDir"].(string), name)
+	f.write(path, fmt.Sprintf("#!/bin/sh\nexport PATH=%q\ncd %q\ncat >/dev/null\n%s\n", os.Getenv("PATH"), f.dir, text))
 	if err := os.Chmod(path, 0o755); err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
 // pids returns the process IDs that scripts wrote to the file "pids".
-func (r *fixture) pids() (all []int) {
-	b, _ := os.ReadFile(filepath.Join(r.dir, "pids"))
+func (f *fixture) pids() (all []int) {
+	b, _ := os.ReadFile(filepath.Join(f.dir, "pids"))
 	for word := range strings.FieldsSeq(string(b)) {
 		if pid, err := strconv.Atoi(word); err == nil {
 			all = append(all, pid)

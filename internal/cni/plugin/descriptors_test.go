@@ -17,28 +17,28 @@ const minDescriptors, maxDescriptors = 3, 28
 
 // limited runs a call with a limit of n descriptors. It must print a result or a CNI error other than
 // 100.
-func (r *fixture) limited(n int, verb string, env ...string) (succeeded bool) {
-	r.t.Helper()
-	cmd := r.command(verb, env...)
-	cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", fmt.Sprintf("ulimit -n %d; exec %q", n, r.bin)}
-	a := r.finish(cmd)
+func (f *fixture) limited(n int, verb string, env ...string) (succeeded bool) {
+	f.t.Helper()
+	cmd := f.command(verb, env...)
+	cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", fmt.Sprintf("ulimit -n %d; exec %q", n, f.bin)}
+	a := f.finish(cmd)
 	var e cniError
 	if len(a.stdout) > 0 || a.status != 0 {
 		if err := json.Unmarshal([]byte(a.stdout), &e); err != nil {
-			r.t.Errorf("%s with %d descriptors: exit %d, %v\n%s%s", verb, n, a.status, err, a.stdout, a.stderr)
+			f.t.Errorf("%s with %d descriptors: exit %d, %v\n%s%s", verb, n, a.status, err, a.stdout, a.stderr)
 		}
 	}
 	if e.Code == 100 || (a.status == 0) != (e.Code == 0) {
-		r.t.Errorf("%s with %d descriptors: exit %d, %s%s", verb, n, a.status, a.stdout, a.stderr)
+		f.t.Errorf("%s with %d descriptors: exit %d, %s%s", verb, n, a.status, a.stdout, a.stderr)
 	}
 	return a.status == 0
 }
 
 // wantUndone is like wantClean, but allows sweep markers, which later calls remove.
-func (r *fixture) wantUndone() {
-	r.t.Helper()
-	if left := append(r.files(r.hold), r.files(filepath.Dir(r.record()))...); len(left) > 0 {
-		r.t.Errorf("left %v", left)
+func (f *fixture) wantUndone() {
+	f.t.Helper()
+	if left := append(f.files(f.hold), f.files(filepath.Dir(f.record()))...); len(left) > 0 {
+		f.t.Errorf("left %v", left)
 	}
 }
 

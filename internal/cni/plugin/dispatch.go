@@ -212,7 +212,7 @@ type versionedError struct {
 	conf []byte
 }
 
-func (a *versionedError) Unwrap() error { return a.error }
+func (e *versionedError) Unwrap() error { return e.error }
 
 // versionOf returns the CNI version for an error: the requested one if valid, else the newest.
 func versionOf(err error) string {

@@ -80,32 +80,32 @@ func newFixture(t *testing.T) *fixture {
 }
 
 // delegate returns a recording delegate's configuration, with extra key-value pairs.
-func (r *fixture) delegate(kind string, pairs ...any) map[string]any {
-	out := map[string]any{"type": kind, "log": r.log, "hold": r.hold}
+func (f *fixture) delegate(kind string, pairs ...any) map[string]any {
+	out := map[string]any{"type": kind, "log": f.log, "hold": f.hold}
 	for i := 0; i < len(pairs); i += 2 {
 		out[pairs[i].(string)] = pairs[i+1]
 	}
 	return out
 }
 
-func (r *fixture) write(path, text string) {
-	r.t.Helper()
+func (f *fixture) write(path, text string) {
+	f.t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
 // nad writes a NAD manifest; config is any JSON value, or a string that is taken as it is.
-func (r *fixture) nad(ns, name string, config any) {
-	r.t.Helper()
+func (f *fixture) nad(ns, name string, config any) {
+	f.t.Helper()
 	text, ok := config.(string)
 	if !ok {
-		text = r.json(config)
+		text = f.json(config)
 	}
-	r.write(filepath.Join(r.manifests, "nad-"+ns+"-"+name+".json"), r.json(map[string]any{
+	f.write(filepath.Join(f.manifests, "nad-"+ns+"-"+name+".json"), f.json(map[string]any{
 		"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
 		"metadata": map[string]any{"namespace": ns, "name": name},
 		"spec":     map[string]any{"config": text},
@@ -113,13 +113,13 @@ func (r *fixture) nad(ns, name string, config any) {
 }
 
 // pod writes the manifest of pod default/pod-a; annotations are key, value pairs.
-func (r *fixture) pod(annotations ...string) {
-	r.t.Helper()
+func (f *fixture) pod(annotations ...string) {
+	f.t.Helper()
 	m := map[string]string{}
 	for i := 0; i < len(annotations); i += 2 {
 		m[annotations[i]] = annotations[i+1]
 	}
-	r.write(filepath.Join(r.manifests, "pod.json"), r.json(map[string]any{
+	f.write(filepath.Join(f.manifests, "pod.json"), f.json(map[string]any{
 		"apiVersion": "v1", "kind": "Pod",
 		"metadata": map[string]any{"namespace": "default", "name": "pod-a", "uid": "uid-1", "annotations": m},
 	}))
@@ -127,68 +127,68 @@ func (r *fixture) pod(annotations ...string) {
 
 const networks = "k8s.v1.cni.cncf.io/networks"
 
-func (r *fixture) json(v any) string {
-	r.t.Helper()
+func (f *fixture) json(v any) string {
+	f.t.Helper()
 	b, err := json.Marshal(v)
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return string(b)
 }
 
 // command prepares a call; env entries override the fixture's, "NAME=" clears one.
-func (r *fixture) command(verb string, env ...string) *exec.Cmd {
-	r.t.Helper()
-	cmd := exec.CommandContext(r.t.Context(), r.bin)
+func (f *fixture) command(verb string, env ...string) *exec.Cmd {
+	f.t.Helper()
+	cmd := exec.CommandContext(f.t.Context(), f.bin)
 	cmd.Env = append([]string{
-		"CNI_COMMAND=" + verb, "CNI_CONTAINERID=cid1", "CNI_IFNAME=eth0", "CNI_NETNS=" + r.netns,
-		"CNI_PATH=" + r.path,
+		"CNI_COMMAND=" + verb, "CNI_CONTAINERID=cid1", "CNI_IFNAME=eth0", "CNI_NETNS=" + f.netns,
+		"CNI_PATH=" + f.path,
 		"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=pod-a;K8S_POD_INFRA_CONTAINER_ID=cid1;K8S_POD_UID=uid-1",
 	}, env...)
-	conf := maps.Clone(r.conf)
+	conf := maps.Clone(f.conf)
 	if _, set := conf["strict"]; !set && verb == "CHECK" {
 		conf["strict"] = true // tests use CHECK to verify secondary networks
 	}
-	cmd.Stdin = strings.NewReader(r.json(conf))
+	cmd.Stdin = strings.NewReader(f.json(conf))
 	return cmd
 }
 
-func (r *fixture) run(verb string, env ...string) answer {
-	r.t.Helper()
-	return r.finish(r.command(verb, env...))
+func (f *fixture) run(verb string, env ...string) answer {
+	f.t.Helper()
+	return f.finish(f.command(verb, env...))
 }
 
-func (r *fixture) finish(cmd *exec.Cmd) answer {
-	r.t.Helper()
+func (f *fixture) finish(cmd *exec.Cmd) answer {
+	f.t.Helper()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
 	if _, ok := errors.AsType[*exec.ExitError](err); err != nil && !ok {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return answer{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
 // ok runs a call that must succeed and returns its stdout.
-func (r *fixture) ok(verb string, env ...string) string {
-	r.t.Helper()
-	a := r.run(verb, env...)
+func (f *fixture) ok(verb string, env ...string) string {
+	f.t.Helper()
+	a := f.run(verb, env...)
 	if a.status != 0 {
-		r.t.Fatalf("%s: exit %d\n%s\n%s", verb, a.status, a.stdout, a.stderr)
+		f.t.Fatalf("%s: exit %d\n%s\n%s", verb, a.status, a.stdout, a.stderr)
 	}
 	return a.stdout
 }
 
 // fails runs a call and checks the code and text of its CNI error.
-func (r *fixture) fails(code int, words, verb string, env ...string) cniError {
-	r.t.Helper()
-	a := r.run(verb, env...)
+func (f *fixture) fails(code int, words, verb string, env ...string) cniError {
+	f.t.Helper()
+	a := f.run(verb, env...)
 	var e cniError
 	if err := json.Unmarshal([]byte(a.stdout), &e); a.status != 1 || err != nil {
-		r.t.Fatalf("%s: exit %d, no CNI error: %v\n%s\n%s", verb, a.status, err, a.stdout, a.stderr)
+		f.t.Fatalf("%s: exit %d, no CNI error: %v\n%s\n%s", verb, a.status, err, a.stdout, a.stderr)
 	}
 	if e.Code != code || !strings.Contains(e.Msg+" "+e.Details, words) {
-		r.t.Fatalf("%s returned %d %q (%q), want code %d with %q", verb, e.Code, e.Msg, e.Details, code, words)
+		f.t.Fatalf("%s returned %d %q (%q), want code %d with %q", verb, e.Code, e.Msg, e.Details, code, words)
 	}
 	return e
 }
@@ -208,11 +208,11 @@ type event struct {
 	End         bool
 }
 
-func (r *fixture) events() []event {
-	r.t.Helper()
-	b, err := os.ReadFile(r.log)
+func (f *fixture) events() []event {
+	f.t.Helper()
+	b, err := os.ReadFile(f.log)
 	if err != nil && !os.IsNotExist(err) {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	var out []event
 	for line := range strings.Lines(string(b)) {
@@ -221,42 +221,42 @@ func (r *fixture) events() []event {
 		}
 		var e event
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
-			r.t.Fatalf("log line %q: %v", line, err)
+			f.t.Fatalf("log line %q: %v", line, err)
 		}
 		out = append(out, e)
 	}
-	return out[min(r.seen, len(out)):]
+	return out[min(f.seen, len(out)):]
 }
 
 // started returns the unconsumed delegate calls in start order.
-func (r *fixture) started() []event {
-	return slices.DeleteFunc(r.events(), func(e event) bool { return e.End })
+func (f *fixture) started() []event {
+	return slices.DeleteFunc(f.events(), func(e event) bool { return e.End })
 }
 
 // calls consumes the delegate calls and formats them as "pa ADD eth0".
-func (r *fixture) calls() []string {
-	r.t.Helper()
+func (f *fixture) calls() []string {
+	f.t.Helper()
 	out := []string{}
-	for _, e := range r.started() {
+	for _, e := range f.started() {
 		out = append(out, e.Type+" "+e.Command+" "+e.IfName)
 	}
-	r.seen += len(r.events())
+	f.seen += len(f.events())
 	return out
 }
 
-func (r *fixture) wantCalls(want ...string) {
-	r.t.Helper()
-	if got := r.calls(); !slices.Equal(got, want) {
-		r.t.Errorf("delegates were called\n  %s\nwant\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
+func (f *fixture) wantCalls(want ...string) {
+	f.t.Helper()
+	if got := f.calls(); !slices.Equal(got, want) {
+		f.t.Errorf("delegates were called\n  %s\nwant\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
 	}
 }
 
 // files lists a directory, which may be missing.
-func (r *fixture) files(dir string) []string {
-	r.t.Helper()
+func (f *fixture) files(dir string) []string {
+	f.t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil && !os.IsNotExist(err) {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	out := []string{}
 	for _, e := range entries {
@@ -265,30 +265,30 @@ func (r *fixture) files(dir string) []string {
 	return out
 }
 
-func (r *fixture) record() string { return filepath.Join(r.state, "attachments", "cid1-eth0.jsonl") }
+func (f *fixture) record() string { return filepath.Join(f.state, "attachments", "cid1-eth0.jsonl") }
 
 // wantClean checks that no attachment, record or sweep marker remains.
-func (r *fixture) wantClean() {
-	r.t.Helper()
-	for _, dir := range []string{r.hold, filepath.Join(r.state, "attachments"), filepath.Join(r.state, "sweep")} {
-		if left := r.files(dir); len(left) > 0 {
-			r.t.Errorf("left in %s: %v", filepath.Base(dir), left)
+func (f *fixture) wantClean() {
+	f.t.Helper()
+	for _, dir := range []string{f.hold, filepath.Join(f.state, "attachments"), filepath.Join(f.state, "sweep")} {
+		if left := f.files(dir); len(left) > 0 {
+			f.t.Errorf("left in %s: %v", filepath.Base(dir), left)
 		}
 	}
 }
 
-func (r *fixture) blocker() string { return filepath.Join(r.dir, "blocked") }
+func (f *fixture) blocker() string { return filepath.Join(f.dir, "blocked") }
 
 // block returns a value for a delegate's "block" key that makes command wait for unblock.
-func (r *fixture) block(command string) map[string]any {
-	r.write(r.blocker(), "")
-	return map[string]any{command: r.blocker()}
+func (f *fixture) block(command string) map[string]any {
+	f.write(f.blocker(), "")
+	return map[string]any{command: f.blocker()}
 }
 
-func (r *fixture) unblock() {
-	r.t.Helper()
-	if err := os.Remove(r.blocker()); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) unblock() {
+	f.t.Helper()
+	if err := os.Remove(f.blocker()); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
@@ -307,10 +307,10 @@ func alive(pid int) bool {
 }
 
 // warns runs a call that must succeed and log words.
-func (r *fixture) warns(words, verb string, env ...string) {
-	r.t.Helper()
-	if a := r.run(verb, env...); a.status != 0 || !strings.Contains(a.stderr, words) {
-		r.t.Fatalf("%s: exit %d, want 0 and a warning with %q\n%s\n%s", verb, a.status, words, a.stdout, a.stderr)
+func (f *fixture) warns(words, verb string, env ...string) {
+	f.t.Helper()
+	if a := f.run(verb, env...); a.status != 0 || !strings.Contains(a.stderr, words) {
+		f.t.Fatalf("%s: exit %d, want 0 and a warning with %q\n%s\n%s", verb, a.status, words, a.stdout, a.stderr)
 	}
 }
 

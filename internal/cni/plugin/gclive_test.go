@@ -32,23 +32,23 @@ func newRunning(t *testing.T) *fixture {
 }
 
 // wantHarmlessGC runs GC and checks that no delegate is told to release anything of cid1.
-func (r *fixture) wantHarmlessGC(list any) {
-	r.t.Helper()
-	r.calls()
-	r.conf["cni.dev/valid-attachments"] = list
-	r.ok("GC")
-	for _, e := range r.started() {
-		if e.Command != "GC" || !slices.Contains(valid(r.t, e.Stdin), "cid1/eth0") {
-			r.t.Errorf("%s got %s with %s; want only GC with cid1/eth0 as valid", e.Type, e.Command, e.Stdin)
+func (f *fixture) wantHarmlessGC(list any) {
+	f.t.Helper()
+	f.calls()
+	f.conf["cni.dev/valid-attachments"] = list
+	f.ok("GC")
+	for _, e := range f.started() {
+		if e.Command != "GC" || !slices.Contains(valid(f.t, e.Stdin), "cid1/eth0") {
+			f.t.Errorf("%s got %s with %s; want only GC with cid1/eth0 as valid", e.Type, e.Command, e.Stdin)
 		}
 	}
-	r.calls()
+	f.calls()
 }
 
-func (r *fixture) removeNetns() {
-	r.t.Helper()
-	if err := kernel.RemoveNetns(r.netns); err != nil {
-		r.t.Fatal(err)
+func (f *fixture) removeNetns() {
+	f.t.Helper()
+	if err := kernel.RemoveNetns(f.netns); err != nil {
+		f.t.Fatal(err)
 	}
 }
 

@@ -180,7 +180,7 @@ func (h *handler) lock(ctx context.Context, key journal.Key,
 		// Inspect the holders and retry once even after the deadline. On a loaded node a single probe
 		// can use up all the time.
 		late = ctx.Err() != nil
-		if err := h.killStaleHolders(ctx, key); err != nil {
+		if err := h.killStaleLockOwners(ctx, key); err != nil {
 			return nil, false, err
 		}
 	}
@@ -211,9 +211,9 @@ func stateError(key journal.Key, err error) error {
 	return &cnierr.Error{Code: cnierr.State, Object: "record " + string(key), Text: err.Error(), Err: err}
 }
 
-// killStaleHolders kills the holders of a record's lock, unless one is a weft-cni that this call must
+// killStaleLockOwners kills the holders of a record's lock, unless one is a weft-cni that this call must
 // wait for.
-func (h *handler) killStaleHolders(ctx context.Context, key journal.Key) error {
+func (h *handler) killStaleLockOwners(ctx context.Context, key journal.Key) error {
 	file, st, err := h.store.Peek(key)
 	if file == nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -222,11 +222,11 @@ func (h *handler) killStaleHolders(ctx context.Context, key journal.Key) error {
 		return stateError(key, err)
 	}
 	defer file.Close()
-	holders, err := journal.Holders(file)
+	holders, err := journal.LockOwners(file)
 	if err != nil {
 		return stateError(key, err)
 	}
-	if len(holders) == 0 || slices.ContainsFunc(holders, func(p journal.Holder) bool { return !p.Inherited && !h.preempts(p) }) {
+	if len(holders) == 0 || slices.ContainsFunc(holders, func(p journal.LockOwner) bool { return !p.Inherited && !h.preempts(p) }) {
 		return nil
 	}
 	h.log.warn(fmt.Sprintf("sandbox %s: killing %d process(es) of an interrupted CNI call, hot-plug or orphan cleanup", key, len(holders)))

@@ -86,7 +86,7 @@ func newTraffic(t *testing.T, primary string) *trafficFixture {
 }
 
 // macvlan defines a network on the LAN, with routes through the router.
-func (r *trafficFixture) macvlan(name, v4, v6 string, destinations ...string) {
+func (tf *trafficFixture) macvlan(name, v4, v6 string, destinations ...string) {
 	routes := []string{}
 	for _, dst := range destinations {
 		gw := "198.51.100.1"
@@ -95,25 +95,25 @@ func (r *trafficFixture) macvlan(name, v4, v6 string, destinations ...string) {
 		}
 		routes = append(routes, fmt.Sprintf(`{"dst":%q,"gw":%q}`, dst, gw))
 	}
-	r.agent.Network(name, fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"macvlan","master":"lan0",
+	tf.agent.Network(name, fmt.Sprintf(`{"cniVersion":"1.0.0","name":%q,"type":"macvlan","master":"lan0",
 		"ipam":{"type":"static","addresses":[{"address":%q},{"address":%q}],"routes":[%s]}}`, name, v4, v6, strings.Join(routes, ",")))
 }
 
 // in calls f in a namespace.
-func (r *trafficFixture) in(ns *kernel.Netns, f func()) {
-	r.t.Helper()
-	if ns != r.host {
+func (tf *trafficFixture) in(ns *kernel.Netns, f func()) {
+	tf.t.Helper()
+	if ns != tf.host {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		own, ownErr := os.Open("/proc/thread-self/ns/net")
 		target, err := os.Open(ns.Path())
 		if err != nil || ownErr != nil {
-			r.t.Fatal(err, ownErr)
+			tf.t.Fatal(err, ownErr)
 		}
 		enter := func(f *os.File) {
 			defer f.Close()
 			if err := unix.Setns(int(f.Fd()), unix.CLONE_NEWNET); err != nil {
-				r.t.Fatal(err)
+				tf.t.Fatal(err)
 			}
 		}
 		enter(target)
@@ -122,28 +122,28 @@ func (r *trafficFixture) in(ns *kernel.Netns, f func()) {
 	f()
 }
 
-func (r *trafficFixture) sh(ns *kernel.Netns, script string) string {
-	r.t.Helper()
+func (tf *trafficFixture) sh(ns *kernel.Netns, script string) string {
+	tf.t.Helper()
 	var out []byte
 	var err error
-	r.in(ns, func() { out, err = exec.Command("sh", "-ec", script).CombinedOutput() })
+	tf.in(ns, func() { out, err = exec.Command("sh", "-ec", script).CombinedOutput() })
 	if err != nil {
-		r.t.Fatalf("%s: %v\n%s", script, err, out)
+		tf.t.Fatalf("%s: %v\n%s", script, err, out)
 	}
 	return string(out)
 }
 
 // echo serves port 7 on all addresses of a namespace.
-func (r *trafficFixture) echo(ns *kernel.Netns) {
-	r.t.Helper()
+func (tf *trafficFixture) echo(ns *kernel.Netns) {
+	tf.t.Helper()
 	for _, network := range []string{"tcp4", "tcp6"} {
 		var l net.Listener
 		var err error
-		r.in(ns, func() { l, err = net.Listen(network, ":7") })
+		tf.in(ns, func() { l, err = net.Listen(network, ":7") })
 		if err != nil {
-			r.t.Fatal(err)
+			tf.t.Fatal(err)
 		}
-		r.t.Cleanup(func() { _ = l.Close() })
+		tf.t.Cleanup(func() { _ = l.Close() })
 		go func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 				go func() {
@@ -166,26 +166,26 @@ func flows(name string, from *kernel.Netns, source, dest dualStack) []flow {
 	return []flow{{name + " over IPv4", from, source[0], dest[0]}, {name + " over IPv6", from, source[1], dest[1]}}
 }
 
-func (r *trafficFixture) primaryFlows() []flow {
-	return slices.Concat(flows("a probe", r.host, nodeAddrs(), podAddrs()), flows("another pod", r.cluster, peerAddrs(), podAddrs()),
-		flows("a Service", r.ns, dualStack{}, serviceAddrs()))
+func (tf *trafficFixture) primaryFlows() []flow {
+	return slices.Concat(flows("a probe", tf.host, nodeAddrs(), podAddrs()), flows("another pod", tf.cluster, peerAddrs(), podAddrs()),
+		flows("a Service", tf.ns, dualStack{}, serviceAddrs()))
 }
 
-func (r *trafficFixture) dial(f flow) (conn net.Conn, err error) {
+func (tf *trafficFixture) dial(f flow) (conn net.Conn, err error) {
 	d := net.Dialer{Timeout: 300 * time.Millisecond, LocalAddr: &net.TCPAddr{IP: net.ParseIP(f.source)}}
-	r.in(f.from, func() { conn, err = d.DialContext(r.t.Context(), "tcp", net.JoinHostPort(f.dest, "7")) })
+	tf.in(f.from, func() { conn, err = d.DialContext(tf.t.Context(), "tcp", net.JoinHostPort(f.dest, "7")) })
 	return conn, err
 }
 
 // connect opens the flows until the test ends.
-func (r *trafficFixture) connect(all []flow) (conns []net.Conn) {
-	r.t.Helper()
+func (tf *trafficFixture) connect(all []flow) (conns []net.Conn) {
+	tf.t.Helper()
 	for _, f := range all {
-		eventually.NoError(r.t, f.name, func() error {
-			conn, err := r.dial(f)
+		eventually.NoError(tf.t, f.name, func() error {
+			conn, err := tf.dial(f)
 			if err == nil {
 				conns = append(conns, conn)
-				r.t.Cleanup(func() { _ = conn.Close() })
+				tf.t.Cleanup(func() { _ = conn.Close() })
 			}
 			return err
 		})
@@ -193,20 +193,20 @@ func (r *trafficFixture) connect(all []flow) (conns []net.Conn) {
 	return conns
 }
 
-func (r *trafficFixture) wantAlive(conns []net.Conn) {
-	r.t.Helper()
+func (tf *trafficFixture) wantAlive(conns []net.Conn) {
+	tf.t.Helper()
 	for _, conn := range conns {
 		_ = conn.SetDeadline(time.Now().Add(eventually.Timeout))
 		_, _ = conn.Write([]byte{1})
 		if _, err := conn.Read([]byte{0}); err != nil {
-			r.t.Fatalf("want an echo on the open connection: %v\n%s", err, r.routing())
+			tf.t.Fatalf("want an echo on the open connection: %v\n%s", err, tf.routing())
 		}
 	}
 }
 
 // routing returns the pod's rules and routes, without the local table and its random addresses.
-func (r *trafficFixture) routing() string {
-	return r.sh(r.ns, `for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
+func (tf *trafficFixture) routing() string {
+	return tf.sh(tf.ns, `for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
 }
 
 const asksDefault = `[{"name":"other","default-route":["198.51.100.1","2001:db8:1::1"]}]`

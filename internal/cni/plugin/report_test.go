@@ -14,18 +14,18 @@ import (
 
 // serveReports runs an agent that replies to reports with the given responses, repeating the last.
 // For a nil response it disconnects.
-func (r *fixture) serveReports(responses []*protocol.Response) {
-	socket := filepath.Join(r.dir, "agent.sock")
-	l := listenAt(r.t, socket)
-	r.t.Cleanup(func() { l.Close() })
-	delete(r.conf, "manifests")
-	r.conf["agentSocket"] = socket
+func (f *fixture) serveReports(responses []*protocol.Response) {
+	socket := filepath.Join(f.dir, "agent.sock")
+	l := listenAt(f.t, socket)
+	f.t.Cleanup(func() { l.Close() })
+	delete(f.conf, "manifests")
+	f.conf["agentSocket"] = socket
 	open := func(*netconf.Conf) (planner.Source, error) { return unclaimed{}, nil }
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			_ = protocol.Serve(conn, conn, func(req protocol.Request) protocol.Response {
 				if req.Verb == protocol.VerbPlan {
-					res := planner.Handle(r.t.Context(), req, open, nil)
+					res := planner.Handle(f.t.Context(), req, open, nil)
 					res.Report = true
 					return res
 				}

@@ -161,11 +161,11 @@ func TestPlugOfAnOlderRecord(t *testing.T) {
 }
 
 // keepLines filters the record's lines.
-func (r *fixture) keepLines(keep func(string) bool) {
-	r.t.Helper()
-	b, err := os.ReadFile(r.record())
+func (f *fixture) keepLines(keep func(string) bool) {
+	f.t.Helper()
+	b, err := os.ReadFile(f.record())
 	if err != nil {
-		r.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	var kept bytes.Buffer
 	for line := range strings.Lines(string(b)) {
@@ -173,8 +173,8 @@ func (r *fixture) keepLines(keep func(string) bool) {
 			kept.WriteString(line)
 		}
 	}
-	if err := os.WriteFile(r.record(), kept.Bytes(), 0o600); err != nil {
-		r.t.Fatal(err)
+	if err := os.WriteFile(f.record(), kept.Bytes(), 0o600); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
@@ -207,10 +207,10 @@ func TestPlugWithRoutesIsKilled(t *testing.T) {
 
 // truncateAfter truncates the record the given number of lines after the first one containing text. It
 // reports whether anything was removed.
-func (r *fixture) truncateAfter(text string, lines int) (lost bool) {
-	r.t.Helper()
+func (f *fixture) truncateAfter(text string, lines int) (lost bool) {
+	f.t.Helper()
 	behind := -1
-	r.keepLines(func(line string) bool {
+	f.keepLines(func(line string) bool {
 		if behind >= 0 || strings.Contains(line, text) {
 			behind++
 		}
@@ -218,7 +218,7 @@ func (r *fixture) truncateAfter(text string, lines int) (lost bool) {
 		return !lost
 	})
 	if behind < 0 {
-		r.t.Fatalf("no line of the record has %s", text)
+		f.t.Fatalf("no line of the record has %s", text)
 	}
 	return lost
 }

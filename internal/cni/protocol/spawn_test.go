@@ -175,9 +175,9 @@ type notifyingBuffer struct {
 	then func()
 }
 
-func (s *notifyingBuffer) Write(b []byte) (int, error) {
-	defer s.then()
-	return s.Buffer.Write(b)
+func (n *notifyingBuffer) Write(b []byte) (int, error) {
+	defer n.then()
+	return n.Buffer.Write(b)
 }
 
 // Neither a planner nor its children outlive Spawn's context.

@@ -32,8 +32,8 @@ func Versions() []string {
 	return netconf.Versions()
 }
 
-// Known reports whether a version is one of Versions; "" counts as Oldest.
-func Known(version string) bool {
+// IsSupported reports whether a version is one of Versions; "" counts as Oldest.
+func IsSupported(version string) bool {
 	return version == "" || slices.Contains(Versions(), version)
 }
 
@@ -120,7 +120,7 @@ func versionOf(o *netconf.Object, confVersion string) (string, error) {
 		}
 		o.Set("cniVersion", netconf.String(version))
 	}
-	if !Known(version) {
+	if !IsSupported(version) {
 		return "", fmt.Errorf("result cniVersion %s is not one of %v", cnierr.Quote(version), Versions())
 	}
 	return version, nil
@@ -198,7 +198,7 @@ func (r *Result) Encode(version string) ([]byte, error) {
 	if version == r.Version && r.raw != nil {
 		return r.raw, nil
 	}
-	if !Known(version) {
+	if !IsSupported(version) {
 		return nil, fmt.Errorf("encode result: cniVersion %s is not one of %v", cnierr.Quote(version), Versions())
 	}
 	var out types.Result = &types020.Result{CNIVersion: version, DNS: r.Current.DNS}

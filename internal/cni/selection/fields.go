@@ -66,7 +66,7 @@ func (p *parser) object(o *netconf.Object) {
 
 // known returns the values of names and warns about other keys.
 func (p *parser) known(o *netconf.Object, field string, names []string) []json.RawMessage {
-	return netconf.Known(o, names, func(key, text string) { p.warn(field+"."+key, "%s", text) })
+	return netconf.KnownValues(o, names, func(key, text string) { p.warn(field+"."+key, "%s", text) })
 }
 
 // splitName splits a name of the form "namespace/name".

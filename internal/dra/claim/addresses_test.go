@@ -74,7 +74,7 @@ func (s *hookedStore) Get(ctx context.Context, name string) (*lease.Lease, error
 
 func newLeaseNode(t *testing.T) *leaseNode {
 	t.Helper()
-	w := &leaseNode{testNode: &testNode{rig: &rig{dir: stateDir(t), boot: journal.BootID(), api: newCluster()}, machine: newMachine(t)}}
+	w := &leaseNode{testNode: &testNode{rig: &rig{dir: stateDir(t), boot: journal.BootID(), api: newCluster()}, kernel: newHost(t)}}
 	w.store = &hookedStore{Memory: lease.NewMemory(), api: w.api, step: func() {}}
 	w.ipam = func() IPAM {
 		dir := w.dir
@@ -101,10 +101,10 @@ func newLeaseNode(t *testing.T) *leaseNode {
 }
 
 // leases lets the allocator reconcile, and returns the node's leases as "address pod".
-func (w *leaseNode) leases(t *testing.T) (all []string) {
+func (n *leaseNode) leases(t *testing.T) (all []string) {
 	t.Helper()
-	must(t, w.allocator.Resync(t.Context()))
-	list, err := w.store.List(t.Context(), node)
+	must(t, n.allocator.Resync(t.Context()))
+	list, err := n.store.List(t.Context(), node)
 	must(t, err)
 	for _, l := range list {
 		all = append(all, l.Spec.Address+" "+l.Spec.Holders[0].Pod.Name)
@@ -114,29 +114,29 @@ func (w *leaseNode) leases(t *testing.T) (all []string) {
 }
 
 // expectAddress starts a sandbox and checks that its link has exactly the pod's one leased address.
-func (w *leaseNode) expectAddress(t *testing.T, pod, sandbox string) string {
+func (n *leaseNode) expectAddress(t *testing.T, pod, sandbox string) string {
 	t.Helper()
-	ns := w.machine.AddNamespace("/run/netns/" + sandbox)
-	_, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-" + pod, ID: sandbox, Namespace: ns.Path})
+	ns := n.kernel.AddNamespace("/run/netns/" + sandbox)
+	_, err := n.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-" + pod, ID: sandbox, Namespace: ns.Path})
 	must(t, err)
-	link, err := w.machine.Link(ns, "net1")
+	link, err := n.kernel.Link(ns, "net1")
 	if err != nil || len(link.Addrs) != 1 {
 		t.Fatalf("the link has addresses %v: %v", link.Addrs, err)
 	}
 	addr := link.Addrs[0].Addr().String()
-	expect(t, "leases", []string{addr + " " + pod}, w.leases(t))
+	expect(t, "leases", []string{addr + " " + pod}, n.leases(t))
 	return addr
 }
 
 // reassign deletes an address's lease, and gives it to the holders if there are any.
-func (w *leaseNode) reassign(t *testing.T, address string, holders ...lease.Holder) {
+func (n *leaseNode) reassign(t *testing.T, address string, holders ...lease.Holder) {
 	t.Helper()
 	l := lease.Object("", "default/two", netip.MustParseAddr(address), holders...)
-	if old, err := w.store.Get(t.Context(), l.Name); err == nil {
-		must(t, w.store.Delete(t.Context(), old))
+	if old, err := n.store.Get(t.Context(), l.Name); err == nil {
+		must(t, n.store.Delete(t.Context(), old))
 	}
 	if len(holders) > 0 {
-		_, err := w.store.Create(t.Context(), l)
+		_, err := n.store.Create(t.Context(), l)
 		must(t, err)
 	}
 }
@@ -150,9 +150,9 @@ func TestLeasedAddresses(t *testing.T) {
 	w.reassign(t, "192.0.2.2") // the allocator recreates it from InUse
 	w.start(t)
 	w.mustPrepare(t, c)
-	must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
+	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
 	want := []string{"10.9.0.1/24", "192.0.2.2/24", "2001:db8::1/64"}
-	expectText(t, w.machine.Snapshot()["link /run/netns/s1 net1"], fmt.Sprint("addrs=", want))
+	expectText(t, w.kernel.Snapshot()["link /run/netns/s1 net1"], fmt.Sprint("addrs=", want))
 	expect(t, "networkData.ips", want, w.api.devices(c)[0].NetworkData.IPs)
 	routes, _ := json.Marshal(w.rows.OfClaim(c.UID)[0].Routes)
 	expect(t, "routes", `[{"dst":"10.1.0.0/16","gw":"192.0.2.1","priority":7},{"dst":"10.2.0.0/16","gw":"192.0.2.254"},{"dst":"fd00::/64"}]`, string(routes))
@@ -165,7 +165,7 @@ func TestUnusableNetworkChangesNothing(t *testing.T) {
 	w := newLeaseNode(t)
 	w.reassign(t, "192.0.2.10", otherNode)
 	w.reassign(t, "192.0.2.11", otherNode)
-	before := w.machine.Snapshot()
+	before := w.kernel.Snapshot()
 	for network, want := range map[string]string{
 		`"private/two"`:            `ipamNetwork "private/two": namespaceIsolation forbids`,
 		`"global/reserved"`:        `allowed-namespaces does not list namespace "default"`,
@@ -178,7 +178,7 @@ func TestUnusableNetworkChangesNothing(t *testing.T) {
 	} {
 		c := w.claim(deviceName(0), `{"vlan":5,"ipamNetwork":`+network+`}`)
 		expectText(t, w.prepare(t, c)[c.UID].Err, want)
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 		expect(t, "leases", nil, w.leases(t))
 		w.expectClean(t)
 	}
@@ -200,7 +200,7 @@ func TestKillWhileLeasing(t *testing.T) {
 				case "reboot":
 					call()
 					w.reassign(t, "192.0.2.10", otherNode)
-					w.machine, w.boot = newMachine(t), "boot-2"
+					w.kernel, w.boot = newHost(t), "boot-2"
 					w.start(t)
 				case "transfer":
 					call()
@@ -245,7 +245,7 @@ func TestKillWithLeaseAtEveryKernelStep(t *testing.T) {
 	for stage := range 3 {
 		for n, killed := 0, true; killed; n++ {
 			w := newLeaseNode(t)
-			c, ns := w.claim(deviceName(0), leasedParameters), w.machine.AddNamespace("/run/netns/s0")
+			c, ns := w.claim(deviceName(0), leasedParameters), w.kernel.AddNamespace("/run/netns/s0")
 			for i, call := range []func() error{
 				func() error { return w.prepare(t, c)[c.UID].Err },
 				func() error { return w.attach(t, ns) },
@@ -277,10 +277,10 @@ func TestLeaseIsVerifiedAfterReboot(t *testing.T) {
 			case "reassigned":
 				w.reassign(t, "192.0.2.10", otherNode)
 			}
-			w.machine, w.boot = newMachine(t), "boot-2"
+			w.kernel, w.boot = newHost(t), "boot-2"
 			w.api.set(func() { w.api.err = errors.New("outage") })
 			w.start(t)
-			ns := w.machine.AddNamespace("/run/netns/s1")
+			ns := w.kernel.AddNamespace("/run/netns/s1")
 			expectText(t, w.attach(t, ns), "have not been verified")
 			go w.Run(t.Context()) //nolint:errcheck // always nil
 			wait(time.Minute)
@@ -297,14 +297,14 @@ func TestLeaseIsVerifiedAfterReboot(t *testing.T) {
 func TestWithheldDeviceKeepsItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLeaseNode(t)
-		c, held := w.claim(deviceName(0), leasedParameters), w.machine.AddNamespace("/run/netns/held")
+		c, held := w.claim(deviceName(0), leasedParameters), w.kernel.AddNamespace("/run/netns/held")
 		w.mustPrepare(t, c)
 		w.moveVF(t, host(), held)
 		expectText(t, w.unprepare(t, c), "stop any process")
 		wait(releaseGrace)
 		must(t, w.unprepare(t, c))
 		expect(t, "leases", []string{"192.0.2.10 p1"}, w.leases(t))
-		w.machine.DestroyNamespace(held.Path)
+		w.kernel.DestroyNamespace(held.Path)
 		must(t, w.releaseAgain(t.Context(), c.UID))
 		expect(t, "leases", nil, w.leases(t))
 	})

@@ -84,7 +84,7 @@ func (c *Claims) syncClaims(ctx context.Context, driver string) error {
 // adopt creates a record for a claim that only its status shows as prepared.
 func (c *Claims) adopt(ctx context.Context, claim *resourceapi.ResourceClaim, driver string, pods map[types.UID]*corev1.Pod) error {
 	results := driverResults(claim, driver)
-	pod, err := holder(claim, pods)
+	pod, err := owningPod(claim, pods)
 	if len(results) == 0 || err == nil && pods[pod] == nil {
 		return nil //nolint:nilerr // another driver or node
 	}
@@ -381,8 +381,8 @@ func (c *Claims) pendingOrphans() error {
 	return fmt.Errorf("%d prepared claims may belong to deleted pods and have not been released yet", len(c.orphans))
 }
 
-// holder returns the consumer that has an adopted claim's devices: a running pod, if there is one.
-func holder(claim *resourceapi.ResourceClaim, pods map[types.UID]*corev1.Pod) (types.UID, error) {
+// owningPod returns the consumer that has an adopted claim's devices: a running pod, if there is one.
+func owningPod(claim *resourceapi.ResourceClaim, pods map[types.UID]*corev1.Pod) (types.UID, error) {
 	for _, r := range claim.Status.ReservedFor {
 		if pod := pods[r.UID]; pod != nil && pod.Status.Phase == corev1.PodRunning {
 			return r.UID, nil

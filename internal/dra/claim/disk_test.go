@@ -68,12 +68,12 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 	}
 	for name, stopReported := range map[string]bool{"sandbox stop reported": true, "not reported": false} {
 		t.Run(name, func(t *testing.T) {
-			w := newTestNode(t, newMachine(t))
-			before := w.machine.Snapshot()
+			w := newTestNode(t, newHost(t))
+			before := w.kernel.Snapshot()
 			c := twoVFs("c1", "p1")
 			w.api.add(c)
 			w.mustPrepare(t, c)
-			w.machine.AddNamespace("/run/netns/s1")
+			w.kernel.AddNamespace("/run/netns/s1")
 			if given, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: "/run/netns/s1"}); err != nil || len(given) != 2 {
 				t.Fatal(given, err)
 			}
@@ -87,8 +87,8 @@ func TestUnprepareOnAFullDisk(t *testing.T) {
 				t.Error(err)
 			}
 			done()
-			w.machine.DestroyNamespace("/run/netns/s1")
-			if d := cmp.Diff(before, w.machine.Snapshot()); d != "" {
+			w.kernel.DestroyNamespace("/run/netns/s1")
+			if d := cmp.Diff(before, w.kernel.Snapshot()); d != "" {
 				t.Errorf("the host (-before +after):\n%s", d)
 			}
 			if keys, err := w.records.Keys(); err != nil || len(keys) > 0 || len(w.rows.Allocations()) > 0 {
@@ -103,12 +103,12 @@ func TestHalfFreedOnAFullDisk(t *testing.T) {
 	if !unlogged(t) {
 		return
 	}
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	c, next := twoVFs("c1", "p1"), twoVFs("c2", "p2")
 	next.Status.Allocation.Devices.Results = next.Status.Allocation.Devices.Results[1:]
 	w.api.add(c, next)
 	w.mustPrepare(t, c)
-	w.machine.Fail("SetVF 0", errors.New("injected fault")) // the second one that is freed
+	w.kernel.Fail("SetVF 0", errors.New("injected fault")) // the second one that is freed
 	done := fullDisk(t)
 	err := w.unprepare(t, c)
 	done()
@@ -118,7 +118,7 @@ func TestHalfFreedOnAFullDisk(t *testing.T) {
 	if _, busy := errors.AsType[*BusyError](w.prepare(t, next)[next.UID].Err); !busy {
 		t.Error("another claim got a device that will be freed again")
 	}
-	w.machine.Fail("SetVF 0", nil)
+	w.kernel.Fail("SetVF 0", nil)
 	if err := w.unprepare(t, c); err != nil {
 		t.Fatal(err)
 	}

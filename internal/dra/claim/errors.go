@@ -22,45 +22,45 @@ type Error struct {
 	Err     error // optional cause
 }
 
-func (f *Error) Error() string {
+func (e *Error) Error() string {
 	var b strings.Builder
-	b.WriteString("claim " + f.Claim.String())
-	if f.Request != "" {
-		b.WriteString(": request " + f.Request)
+	b.WriteString("claim " + e.Claim.String())
+	if e.Request != "" {
+		b.WriteString(": request " + e.Request)
 	}
-	if f.Device != "" {
-		b.WriteString(": device " + f.Device)
+	if e.Device != "" {
+		b.WriteString(": device " + e.Device)
 	}
-	if f.Field != "" {
-		b.WriteString(": " + f.Field)
-		if f.Value != "" {
-			b.WriteString(" " + strconv.Quote(f.Value))
+	if e.Field != "" {
+		b.WriteString(": " + e.Field)
+		if e.Value != "" {
+			b.WriteString(" " + strconv.Quote(e.Value))
 		}
 	}
-	if f.Reason != "" {
-		b.WriteString(": " + f.Reason)
+	if e.Reason != "" {
+		b.WriteString(": " + e.Reason)
 	}
-	if f.Err != nil {
-		b.WriteString(": " + f.Err.Error())
+	if e.Err != nil {
+		b.WriteString(": " + e.Err.Error())
 	}
 	return b.String()
 }
 
 // Unwrap returns the cause.
-func (f *Error) Unwrap() error { return f.Err }
+func (e *Error) Unwrap() error { return e.Err }
 
 // BusyError means that a device is still prepared for another claim. The kubelet retries.
 type BusyError struct {
-	Claim     types.NamespacedName
-	Request   string
-	Device    string
-	Holder    types.NamespacedName
-	HolderUID types.UID
+	Claim    types.NamespacedName
+	Request  string
+	Device   string
+	Owner    types.NamespacedName
+	OwnerUID types.UID
 }
 
 func (e *BusyError) Error() string {
 	return fmt.Sprintf("claim %s: request %s: device %s is still prepared for claim %s (UID %s); waiting for that claim to be unprepared",
-		e.Claim, e.Request, e.Device, e.Holder, e.HolderUID)
+		e.Claim, e.Request, e.Device, e.Owner, e.OwnerUID)
 }
 
 // maxErrorLen limits error text in logs, events and kubelet responses.

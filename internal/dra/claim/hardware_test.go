@@ -26,50 +26,50 @@ import (
 )
 
 // misuseLink leaves an XDP program and tuning on the pod's net1, if it has one.
-func (w *testNode) misuseLink(t *testing.T, ns kernel.Namespace) {
+func (tn *testNode) misuseLink(t *testing.T, ns kernel.Namespace) {
 	t.Helper()
-	if link, err := w.machine.Link(ns, "net1"); err == nil {
-		w.machine.ChangeLink(ns, "net1", func(l *kernel.Link) { l.XDP = 42 })
-		must(t, w.machine.SetTuning(ns, link.Index, kernel.Tuning{Attributes: map[uint16][]byte{13: {7}}}))
+	if link, err := tn.kernel.Link(ns, "net1"); err == nil {
+		tn.kernel.ChangeLink(ns, "net1", func(l *kernel.Link) { l.XDP = 42 })
+		must(t, tn.kernel.SetTuning(ns, link.Index, kernel.Tuning{Attributes: map[uint16][]byte{13: {7}}}))
 	}
 }
 
-func (w *testNode) cdiSpec(t *testing.T, c *resourceapi.ResourceClaim) (spec cdi.Spec) {
+func (tn *testNode) cdiSpec(t *testing.T, c *resourceapi.ResourceClaim) (spec cdi.Spec) {
 	t.Helper()
-	data, err := os.ReadFile(w.cdiPath(c.UID))
+	data, err := os.ReadFile(tn.cdiPath(c.UID))
 	must(t, err)
 	must(t, json.Unmarshal(data, &spec))
 	return spec
 }
 
 // claimVFs allocates the first VFs to pod p1, each with the same parameters.
-func (w *testNode) claimVFs(count int, parameters string) *resourceapi.ResourceClaim {
+func (tn *testNode) claimVFs(count int, parameters string) *resourceapi.ResourceClaim {
 	c := newClaim("c1", "p1", nil, make([]int, count)...)
 	addConfig(c, fromClaim, driver, parameters)
 	for i := range count {
 		c.Status.Allocation.Devices.Results[i].Device = deviceName(i)
 	}
-	w.api.add(c)
+	tn.api.add(c)
 	return c
 }
 
 func TestNothingPassesToTheNextPodWithoutAHandOverRecord(t *testing.T) {
 	for _, name := range []string{deviceName(0), "nic-eth1"} {
-		w := newTestNode(t, equippedMachine(t))
-		before, c, ns := w.machine.Snapshot(), w.claim(name, `{"podIfName":"net1"}`), w.machine.AddNamespace("/run/netns/s1")
+		w := newTestNode(t, equippedHost(t))
+		before, c, ns := w.kernel.Snapshot(), w.claim(name, `{"podIfName":"net1"}`), w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, c)
 		must(t, w.attach(t, ns))
 		w.misuseLink(t, ns)
 		must(t, os.Remove(w.dir+"/handovers/s1.jsonl"))
-		w.machine.DestroyNamespace(ns.Path)
+		w.kernel.DestroyNamespace(ns.Path)
 		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 	}
 }
 
-// virtioMachine has the NICs eth1 and eth2 on the given virtio devices.
-func virtioMachine(first, second int) *kerneltest.Machine {
-	m := kerneltest.NewMachine()
+// virtioHost has the NICs eth1 and eth2 on the given virtio devices.
+func virtioHost(first, second int) *kerneltest.Host {
+	m := kerneltest.NewHost()
 	for i, n := range []int{first, second} {
 		m.AddLink(host(), kernel.Link{Name: fmt.Sprint("eth", i+1), Kind: "device", Parent: fmt.Sprint("virtio/virtio", n), MAC: mac(i + 1), PermMAC: mac(i + 1)})
 	}
@@ -77,40 +77,40 @@ func virtioMachine(first, second int) *kerneltest.Machine {
 }
 
 func TestRenumberedNICIsFoundByItsPermanentMAC(t *testing.T) {
-	w := newTestNode(t, virtioMachine(1, 2))
+	w := newTestNode(t, virtioHost(1, 2))
 	c := w.claim("nic-eth1", `{"podIfName":"net1"}`)
 	w.mustPrepare(t, c)
-	must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
-	w.machine, w.boot = virtioMachine(2, 1), "boot-2"
-	before := w.machine.Snapshot()
+	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
+	w.kernel, w.boot = virtioHost(2, 1), "boot-2"
+	before := w.kernel.Snapshot()
 	w.start(t)
-	expect(t, "host after recovery", before, w.machine.Snapshot())
-	ns := w.machine.AddNamespace("/run/netns/s1")
+	expect(t, "host after recovery", before, w.kernel.Snapshot())
+	ns := w.kernel.AddNamespace("/run/netns/s1")
 	must(t, w.attach(t, ns))
-	expectText(t, w.machine.Snapshot()["link /run/netns/s1 net1"], "mac="+mac(1).String())
+	expectText(t, w.kernel.Snapshot()["link /run/netns/s1 net1"], "mac="+mac(1).String())
 	must(t, w.unprepare(t, c))
-	w.machine.DestroyNamespace(ns.Path)
-	expect(t, "host", before, w.machine.Snapshot())
+	w.kernel.DestroyNamespace(ns.Path)
+	expect(t, "host", before, w.kernel.Snapshot())
 }
 
 func TestNICThatReplacedAClaimedOneIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, virtioMachine(1, 2))
+		w := newTestNode(t, virtioHost(1, 2))
 		c := w.claim("nic-eth1", "")
 		w.mustPrepare(t, c)
 		other := net.HardwareAddr{2, 9, 9, 9, 9, 9}
-		w.machine.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MAC, l.PermMAC = other, other })
-		ns := w.machine.AddNamespace("/run/netns/s1")
-		before := w.machine.Snapshot()
+		w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MAC, l.PermMAC = other, other })
+		ns := w.kernel.AddNamespace("/run/netns/s1")
+		before := w.kernel.Snapshot()
 		expectText(t, w.attach(t, ns), "no such link")
 		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 	})
 }
 
 // The claim's status outlives a state directory that the reboot has emptied.
 func TestStateOfAnEarlierBootIsNotRestored(t *testing.T) {
-	w := newTestNode(t, virtioMachine(1, 2))
+	w := newTestNode(t, virtioHost(1, 2))
 	c := w.claim("nic-eth1", "")
 	w.mustPrepare(t, c)
 	w.api.set(func() {
@@ -119,19 +119,19 @@ func TestStateOfAnEarlierBootIsNotRestored(t *testing.T) {
 			data.Raw = []byte(strings.Replace(string(data.Raw), journal.BootID(), "earlier", 1))
 		}
 	})
-	w.machine, w.dir = virtioMachine(1, 2), t.TempDir()
-	w.machine.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MTU = 9000 })
-	before := w.machine.Snapshot()
+	w.kernel, w.dir = virtioHost(1, 2), t.TempDir()
+	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.MTU = 9000 })
+	before := w.kernel.Snapshot()
 	w.start(t)
 	must(t, w.unprepare(t, c))
-	expect(t, "host", before, w.machine.Snapshot())
+	expect(t, "host", before, w.kernel.Snapshot())
 }
 
 func TestMasterOfAPodsMacvlanIsInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, equippedMachine(t))
+		w := newTestNode(t, equippedHost(t))
 		for _, lower := range []string{"ens1f0v0", "eth1"} {
-			w.machine.AddPodUpper(lower, "macvlan net1 of a pod")
+			w.kernel.AddPodUpper(lower, "macvlan net1 of a pod")
 		}
 		for _, name := range []string{deviceName(0), "nic-eth1"} { // before the next scan
 			c := w.claim(name, "")
@@ -147,7 +147,7 @@ func TestMasterOfAPodsMacvlanIsInUse(t *testing.T) {
 
 func TestWholePCINICHasTopologyAndRDMA(t *testing.T) {
 	const addr = "0000:81:00.0"
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	m.AddPF(addr, "eth1", 0)
 	m.ChangeFunction(addr, func(f *kernel.Function) { f.PCIeRoot, f.NUMANode, f.RDMA = "pci0000:80", 1, "mlx5_0" })
 	m.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up = false })
@@ -169,7 +169,7 @@ func TestWholePCINICHasTopologyAndRDMA(t *testing.T) {
 }
 
 func TestVFMetadataHasItsTopologyAndPF(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	c := w.claim(deviceName(2), "")
 	attributes := w.prepare(t, c)[c.UID].Devices[0].Metadata.Attributes
 	expect(t, "pcieRoot", new("pci0000:00"), attributes["resource.kubernetes.io/pcieRoot"].StringValue)
@@ -179,9 +179,9 @@ func TestVFMetadataHasItsTopologyAndPF(t *testing.T) {
 
 func TestCDISpecFollowsAnRDMAMove(t *testing.T) {
 	for n, killed := 0, true; killed; n++ {
-		w := newTestNode(t, equippedMachine(t))
-		w.machine.ExclusiveRDMA()
-		c, ns := w.claim(deviceName(0), ""), w.machine.AddNamespace("/run/netns/s1")
+		w := newTestNode(t, equippedHost(t))
+		w.kernel.ExclusiveRDMA()
+		c, ns := w.claim(deviceName(0), ""), w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, c)
 		if killed = w.killAt(t, n, func() { _ = w.attach(t, ns) }); killed {
 			must(t, w.attach(t, ns))
@@ -190,9 +190,9 @@ func TestCDISpecFollowsAnRDMAMove(t *testing.T) {
 	}
 }
 
-func iommuMachine(t *testing.T, count int) *kerneltest.Machine {
+func iommuHost(t *testing.T, count int) *kerneltest.Host {
 	t.Helper()
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	m.AddPF(pf, "ens1f0", count)
 	m.ChangeFunction(pf, func(f *kernel.Function) { f.IOMMUGroup = "1" })
 	must(t, m.SetNumVFs(pf, count))
@@ -203,7 +203,7 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		bubble(t, fmt.Sprint("restart=", restart), func(t *testing.T) {
 			t.Helper()
-			w := newTestNode(t, iommuMachine(t, 2))
+			w := newTestNode(t, iommuHost(t, 2))
 			inVFIOPool := func(when string) {
 				var devices []device.Device
 				for _, row := range w.rows.Devices() {
@@ -215,7 +215,7 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 				}).Pools["vfio"]))
 			}
 			c, bound := w.claimVFs(2, `{"driver":"vfio-pci"}`), make(chan struct{})
-			w.machine.Block("Bind "+string(kerneltest.VFAddr(pf, 1)), bound)
+			w.kernel.Block("Bind "+string(kerneltest.VFAddr(pf, 1)), bound)
 			go func() {
 				wait(time.Second)
 				inVFIOPool("during Prepare")
@@ -228,7 +228,7 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 			wait(time.Second)
 			must(t, w.unprepare(t, c))
 			inVFIOPool("after Unprepare")
-			must(t, w.machine.Rebind(vf0, "vfio-pci"))
+			must(t, w.kernel.Rebind(vf0, "vfio-pci"))
 			wait(time.Second)
 			if dev, _ := w.rows.Device(deviceName(0)); !dev.Matches(&v2alpha1.DeviceFilter{Drivers: []string{"vfio-pci"}}) {
 				t.Error("want a VF that the administrator has bound to match vfio-pci")
@@ -239,44 +239,44 @@ func TestReboundVFNeverChangesItsPool(t *testing.T) {
 
 func TestSlowBindsRunConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, iommuMachine(t, 8))
-		before, c := w.machine.Snapshot(), w.claimVFs(8, `{"driver":"vfio-pci"}`)
-		w.machine.OnStep(func(method string) {
+		w := newTestNode(t, iommuHost(t, 8))
+		before, c := w.kernel.Snapshot(), w.claimVFs(8, `{"driver":"vfio-pci"}`)
+		w.kernel.OnStep(func(method string) {
 			if method == "Unbind" {
 				wait(2 * time.Second)
 			}
 		})
 		w.mustPrepare(t, c)
 		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 	})
 }
 
 func TestKillDuringConcurrentBindsIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, iommuMachine(t, 3))
-		before, c, stuck, dir := w.machine.Snapshot(), w.claimVFs(3, `{"driver":"vfio-pci","vlan":5}`), make(chan struct{}), t.TempDir()
-		w.machine.Block("Bind "+string(vf0), stuck)
+		w := newTestNode(t, iommuHost(t, 3))
+		before, c, stuck, dir := w.kernel.Snapshot(), w.claimVFs(3, `{"driver":"vfio-pci","vlan":5}`), make(chan struct{}), t.TempDir()
+		w.kernel.Block("Bind "+string(vf0), stuck)
 		go func() { // the other two are bound, and the agent changes nothing more
 			wait(time.Second)
 			must(t, os.CopyFS(dir, os.DirFS(w.dir)))
 			for _, method := range []string{"Unbind", "Bind", "SetVF"} {
-				w.machine.Fail(method, os.ErrClosed)
+				w.kernel.Fail(method, os.ErrClosed)
 			}
 			close(stuck)
 		}()
 		expectText(t, w.prepare(t, c)[c.UID].Err, "setup failed")
 		for _, method := range []string{"Unbind", "Bind", "SetVF"} {
-			w.machine.Fail(method, nil)
+			w.kernel.Fail(method, nil)
 		}
 		w.dir = dir
 		w.start(t)
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 	})
 }
 
 func TestContainersWithExtendedResourcesSeeOnlyTheirOwnVFs(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	c := w.claimVFs(3, `{}`)
 	c.Annotations = map[string]string{resourceapi.ExtendedResourceClaimAnnotation: "true"}
 	for i, request := range []string{"container-0-request-0", "container-0-request-1", "container-1-request-0"} {

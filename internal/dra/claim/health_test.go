@@ -33,8 +33,8 @@ type watchedPod struct {
 
 func newWatchedPod(t *testing.T, parameters string) *watchedPod {
 	t.Helper()
-	w := newTestNode(t, equippedMachine(t))
-	p := &watchedPod{testNode: w, t: t, claimed: w.claim(deviceName(0), parameters), ns: w.machine.AddNamespace("/run/netns/s1")}
+	w := newTestNode(t, equippedHost(t))
+	p := &watchedPod{testNode: w, t: t, claimed: w.claim(deviceName(0), parameters), ns: w.kernel.AddNamespace("/run/netns/s1")}
 	w.mustPrepare(t, p.claimed)
 	must(t, w.attach(t, p.ns))
 	reports := make(chan kubeletplugin.DeviceHealthReport)
@@ -80,28 +80,28 @@ const addressed = `{"podIfName":"net1","vlan":5,"trust":"on","mtu":1400,"ipv4Add
 func TestRecreatedVFReturnsToItsRunningPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWatchedPod(t, addressed)
-		before := p.machine.Snapshot()
-		must(t, p.machine.SetNumVFs(pf, 0))
+		before := p.kernel.Snapshot()
+		must(t, p.kernel.SetNumVFs(pf, 0))
 		p.expectHealth("VF 0000:03:10.0 no longer exists")
-		must(t, p.machine.SetNumVFs(pf, vfs))
-		p.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
-		p.machine.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MAC = net.HardwareAddr{2, 9, 9, 9, 9, 9} })
+		must(t, p.kernel.SetNumVFs(pf, vfs))
+		p.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
+		p.kernel.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.MAC = net.HardwareAddr{2, 9, 9, 9, 9, 9} })
 		p.expectHealth("")
-		expect(t, "node", before, p.machine.Snapshot())
+		expect(t, "node", before, p.kernel.Snapshot())
 		expectText(t, p.api.texts(), "Pod p1: DeviceRecovered")
 		wait(time.Minute)
-		expect(t, "announcements of the two hand-overs", 6, p.machine.Count("Announce"))
+		expect(t, "announcements of the two hand-overs", 6, p.kernel.Count("Announce"))
 	})
 }
 
 func TestDriverReloadBetweenTwoChecksIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWatchedPod(t, addressed)
-		before := p.machine.Snapshot()
-		must(t, p.machine.Unbind(vf0))
-		must(t, p.machine.Bind(vf0, "igbvf"))
+		before := p.kernel.Snapshot()
+		must(t, p.kernel.Unbind(vf0))
+		must(t, p.kernel.Bind(vf0, "igbvf"))
 		p.expectHealth("")
-		expect(t, "node", before, p.machine.Snapshot())
+		expect(t, "node", before, p.kernel.Snapshot())
 		expectText(t, p.api.texts(), "Pod p1: DeviceRecovered")
 	})
 }
@@ -111,13 +111,13 @@ func TestPFThatIsDownIsReportedAndItsVFsAreWithheld(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
 			p := newWatchedPod(t, parameters)
-			p.machine.SetCarrier("ens1f0", false)
+			p.kernel.SetCarrier("ens1f0", false)
 			p.expectHealth("PF ens1f0 has no carrier")
-			p.machine.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.Up = false })
+			p.kernel.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.Up = false })
 			p.expectHealth("PF ens1f0 is down")
 			expect(t, "withheld VFs", vfs-1, strings.Count(p.withheld(t), "PF ens1f0 is down"))
-			p.machine.SetCarrier("ens1f0", true)
-			p.machine.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.Up = true })
+			p.kernel.SetCarrier("ens1f0", true)
+			p.kernel.ChangeLink(host(), "ens1f0", func(l *kernel.Link) { l.Up = true })
 			p.expectHealth("")
 			expect(t, "problems", "[]", p.withheld(t))
 		})
@@ -127,9 +127,9 @@ func TestPFThatIsDownIsReportedAndItsVFsAreWithheld(t *testing.T) {
 func TestLinkThatCannotReturnIsReportedOnceAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newWatchedPod(t, addressed)
-		p.machine.Fail("Move", syscall.EIO)
-		must(t, p.machine.Unbind(vf0))
-		must(t, p.machine.Bind(vf0, "igbvf"))
+		p.kernel.Fail("Move", syscall.EIO)
+		must(t, p.kernel.Unbind(vf0))
+		must(t, p.kernel.Bind(vf0, "igbvf"))
 		p.expectHealth("its interface is missing from the pod")
 		recordAndEvents := func() string {
 			data, err := os.ReadFile(p.dir + "/handovers/s1.jsonl")
@@ -139,55 +139,55 @@ func TestLinkThatCannotReturnIsReportedOnceAndRetried(t *testing.T) {
 		before := recordAndEvents()
 		wait(10 * time.Minute)
 		expect(t, "record and events", before, recordAndEvents())
-		p.machine.Fail("Move", nil)
+		p.kernel.Fail("Move", nil)
 		wait(checkInterval)
 		p.expectHealth("")
 	})
 }
 
 func TestStoppingSandboxDoesNotGetItsLinkBack(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
-	c, ns := w.claimVFs(2, `{}`), w.machine.AddNamespace("/run/netns/s1")
+	w := newTestNode(t, newHost(t))
+	c, ns := w.claimVFs(2, `{}`), w.kernel.AddNamespace("/run/netns/s1")
 	w.mustPrepare(t, c)
 	must(t, w.attach(t, ns))
-	w.machine.Fail("Move ens1f0v0", syscall.EIO)
+	w.kernel.Fail("Move ens1f0v0", syscall.EIO)
 	expectText(t, w.handover.Detach(t.Context(), "s1"), "input/output error")
-	before := w.machine.Snapshot()
+	before := w.kernel.Snapshot()
 	must(t, w.checkDevices(t.Context()))
-	expect(t, "node", before, w.machine.Snapshot())
+	expect(t, "node", before, w.kernel.Snapshot())
 }
 
 func TestKillAtEveryStepOfAVFsReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for n, killed := 0, true; killed; n++ {
-			w := newTestNode(t, newMachine(t))
-			ns := w.machine.AddNamespace("/run/netns/s1")
-			idle, c := w.machine.Snapshot(), w.claim(deviceName(0), addressed)
+			w := newTestNode(t, newHost(t))
+			ns := w.kernel.AddNamespace("/run/netns/s1")
+			idle, c := w.kernel.Snapshot(), w.claim(deviceName(0), addressed)
 			w.mustPrepare(t, c)
 			must(t, w.attach(t, ns))
-			running := w.machine.Snapshot()
-			must(t, w.machine.SetNumVFs(pf, 0))
-			must(t, w.machine.SetNumVFs(pf, vfs))
+			running := w.kernel.Snapshot()
+			must(t, w.kernel.SetNumVFs(pf, 0))
+			must(t, w.kernel.SetNumVFs(pf, vfs))
 			killed = w.killAt(t, n, func() { _ = w.checkDevices(t.Context()) })
 			must(t, w.checkDevices(t.Context()))
-			expect(t, fmt.Sprint("node after a kill at step ", n), running, w.machine.Snapshot())
+			expect(t, fmt.Sprint("node after a kill at step ", n), running, w.kernel.Snapshot())
 			must(t, w.unprepare(t, c))
-			expect(t, "released node", idle, w.machine.Snapshot())
+			expect(t, "released node", idle, w.kernel.Snapshot())
 		}
 	})
 }
 
 func TestAnnouncementSurvivesAKillBeforeCarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newMachine(t))
-		w.machine.Fail("Announce", kernel.ErrNotForwarding)
+		w := newTestNode(t, newHost(t))
+		w.kernel.Fail("Announce", kernel.ErrNotForwarding)
 		w.mustPrepare(t, w.claim(deviceName(0), addressed))
-		must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
+		must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
 		must(t, w.handover.Close())
-		w.machine.Fail("Announce", nil)
-		before := w.machine.Count("Announce")
+		w.kernel.Fail("Announce", nil)
+		before := w.kernel.Count("Announce")
 		w.start(t)
 		synctest.Wait()
-		expect(t, "announcements after the restart", 1, w.machine.Count("Announce")-before)
+		expect(t, "announcements after the restart", 1, w.kernel.Count("Announce")-before)
 	})
 }

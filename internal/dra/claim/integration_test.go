@@ -38,7 +38,7 @@ func (noRecords) SetCreated(kernel.PCIAddr, int) error { return nil }
 // testNode runs the real managers and hand-over on a fake kernel.
 type testNode struct {
 	*rig
-	machine  *kerneltest.Machine
+	kernel   *kerneltest.Host
 	handover *handover.Handover
 	ipam     func() IPAM // optional; called at each start
 	freeing  func()      // optional; called before a VF is freed
@@ -57,9 +57,9 @@ func (m hookedManager) Free(ctx context.Context, dev device.Device, config v2alp
 	return m.Manager.Free(ctx, dev, config, saved)
 }
 
-func newMachine(t *testing.T) *kerneltest.Machine {
+func newHost(t *testing.T) *kerneltest.Host {
 	t.Helper()
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	m.AddPF(pf, "ens1f0", 8)
 	if err := m.SetNumVFs(pf, vfs); err != nil {
 		t.Fatal(err)
@@ -67,48 +67,48 @@ func newMachine(t *testing.T) *kerneltest.Machine {
 	return m
 }
 
-func newTestNode(t *testing.T, m *kerneltest.Machine) *testNode {
+func newTestNode(t *testing.T, m *kerneltest.Host) *testNode {
 	t.Helper()
-	w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, machine: m}
+	w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, kernel: m}
 	w.start(t)
 	return w
 }
 
-func (w *testNode) start(t *testing.T) {
+func (tn *testNode) start(t *testing.T) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	nics := hostnic.New(hostnic.Config{Kernel: w.machine, Log: log, Prepared: func(string) bool { return false }})
+	nics := hostnic.New(hostnic.Config{Kernel: tn.kernel, Log: log, Prepared: func(string) bool { return false }})
 	nics.Configure(v2alpha1.HostNICConfig{Enabled: true, IfNames: []string{"eth1"}})
 	managers := map[device.ManagerType]device.Manager{
 		device.HostNIC: nics,
-		device.SRIOV:   hookedManager{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: w.machine, Provisioned: noRecords{}, Log: log}), w},
-		device.Dummy:   dummy.New(dummy.Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: w.machine, Log: log}),
+		device.SRIOV:   hookedManager{sriov.New(sriov.Config{Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: tn.kernel, Provisioned: noRecords{}, Log: log}), tn},
+		device.Dummy:   dummy.New(dummy.Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: tn.kernel, Log: log}),
 	}
 	var err error
-	if w.rows, err = state.New(log, device.SRIOV, device.Dummy, device.HostNIC); err != nil {
+	if tn.rows, err = state.New(log, device.SRIOV, device.Dummy, device.HostNIC); err != nil {
 		t.Fatal(err)
 	}
-	if w.handover, err = handover.New(handover.Config{
-		StateDir: w.dir, Managers: managers, Store: w.rows, Kernel: w.machine, Log: log,
+	if tn.handover, err = handover.New(handover.Config{
+		StateDir: tn.dir, Managers: managers, Store: tn.rows, Kernel: tn.kernel, Log: log,
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if w.Claims, err = New(Config{
-		Node: node, Driver: driver, StateDir: w.dir, Boot: w.boot, Managers: managers,
-		Store: w.rows, API: w.api, Events: w.api, Handover: w.handover, Log: log,
-		CDIDir: w.dir, CheckSysctl: w.machine.CheckSysctl, Pools: w,
+	if tn.Claims, err = New(Config{
+		Node: node, Driver: driver, StateDir: tn.dir, Boot: tn.boot, Managers: managers,
+		Store: tn.rows, API: tn.api, Events: tn.api, Handover: tn.handover, Log: log,
+		CDIDir: tn.dir, CheckSysctl: tn.kernel.CheckSysctl, Pools: tn,
 	}); err != nil {
 		t.Fatal(err)
 	}
-	w.handover.Connect(w.Claims)
-	if w.ipam != nil {
-		w.cfg.IPAM = w.ipam()
+	tn.handover.Connect(tn.Claims)
+	if tn.ipam != nil {
+		tn.cfg.IPAM = tn.ipam()
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	claims, h := w.Claims, w.handover
+	claims, h := tn.Claims, tn.handover
 	var running sync.WaitGroup
 	for kind, m := range managers {
-		report := w.rows.OnDevices(kind)
+		report := tn.rows.OnDevices(kind)
 		running.Go(func() {
 			if err := m.Run(ctx, report); err != nil {
 				t.Error(err)
@@ -121,14 +121,14 @@ func (w *testNode) start(t *testing.T) {
 		_ = h.Close()
 		_ = claims.Close()
 	})
-	if err := w.Recover(ctx); err != nil {
+	if err := tn.Recover(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.handover.Recover(ctx); err != nil {
+	if err := tn.handover.Recover(ctx); err != nil {
 		t.Fatal(err)
 	}
-	<-w.rows.Initialized()
-	w.plugin = w.Plugin(driver)
+	<-tn.rows.Initialized()
+	tn.plugin = tn.Plugin(driver)
 }
 
 // vfClaim is basicClaim for the fake kernel's first VF.
@@ -146,20 +146,20 @@ func dummyClaim(name, pod string, i string) *resourceapi.ResourceClaim {
 
 // The sandbox ends without a Detach.
 func TestClaimLifecycle(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	vlan, qos := 77, 3
-	if err := w.machine.SetVF(pf, 0, kernel.VFChange{VLAN: &vlan, QoS: &qos}); err != nil {
+	if err := w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: &vlan, QoS: &qos}); err != nil {
 		t.Fatal(err)
 	}
-	before := w.machine.Snapshot()
+	before := w.kernel.Snapshot()
 	claim := vfClaim()
 	link := dummyClaim("c2", "p1", "1")
 	w.api.add(claim, link)
 	w.mustPrepare(t, claim, link)
-	if got, err := w.machine.VF(pf, 0); err != nil || got.VLAN != 1001 {
+	if got, err := w.kernel.VF(pf, 0); err != nil || got.VLAN != 1001 {
 		t.Fatalf("%+v, %v", got, err)
 	}
-	if _, err := w.machine.Link(kernel.Namespace{}, "dummy1"); err != nil {
+	if _, err := w.kernel.Link(kernel.Namespace{}, "dummy1"); err != nil {
 		t.Fatal(err)
 	}
 	for c, name := range map[*resourceapi.ResourceClaim]string{claim: "sriov0", link: "dummy1"} {
@@ -168,13 +168,13 @@ func TestClaimLifecycle(t *testing.T) {
 			t.Errorf("status of %s: %+v", c.Name, d)
 		}
 	}
-	calls := len(w.machine.Calls())
+	calls := len(w.kernel.Calls())
 	w.mustPrepare(t, claim, link)
-	if more := w.machine.Calls()[calls:]; len(more) > 0 || w.api.writes != 2 {
+	if more := w.kernel.Calls()[calls:]; len(more) > 0 || w.api.writes != 2 {
 		t.Errorf("repeating the call did %v and %d writes", more, w.api.writes)
 	}
 
-	ns := w.machine.AddNamespace("/run/netns/s1")
+	ns := w.kernel.AddNamespace("/run/netns/s1")
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
 		t.Fatal(err)
 	}
@@ -182,30 +182,30 @@ func TestClaimLifecycle(t *testing.T) {
 	if w.api.writes != 2 {
 		t.Errorf("%d writes", w.api.writes)
 	}
-	w.machine.DestroyNamespace("/run/netns/s1")
+	w.kernel.DestroyNamespace("/run/netns/s1")
 	for _, c := range []*resourceapi.ResourceClaim{claim, link} {
 		if err := w.unprepare(t, c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if diff := cmp.Diff(before, w.machine.Snapshot()); diff != "" {
+	if diff := cmp.Diff(before, w.kernel.Snapshot()); diff != "" {
 		t.Errorf("the host changed: %s", diff)
 	}
 	w.expectClean(t)
 }
 
-func (w *testNode) expectClean(t *testing.T) {
+func (tn *testNode) expectClean(t *testing.T) {
 	t.Helper()
-	if rows := w.rows.Allocations(); len(rows) > 0 {
+	if rows := tn.rows.Allocations(); len(rows) > 0 {
 		t.Errorf("rows are left: %v", rows)
 	}
-	if keys, err := w.records.Keys(); err != nil || len(keys) > 0 {
+	if keys, err := tn.records.Keys(); err != nil || len(keys) > 0 {
 		t.Errorf("records are left: %v, %v", keys, err)
 	}
 }
 
 func TestForeignLinkOfADummysName(t *testing.T) {
-	m := newMachine(t)
+	m := newHost(t)
 	m.AddLink(kernel.Namespace{}, kernel.Link{Name: "dummy1", Kind: "bridge"})
 	w := newTestNode(t, m)
 	before := m.Snapshot()
@@ -224,25 +224,25 @@ func TestForeignLinkOfADummysName(t *testing.T) {
 }
 
 func TestUnprepareWithoutPF(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	claim := vfClaim()
 	w.api.add(claim)
-	before := w.machine.Snapshot()
+	before := w.kernel.Snapshot()
 	w.mustPrepare(t, claim)
-	w.machine.Fail("SetVF", syscall.ENODEV)
+	w.kernel.Fail("SetVF", syscall.ENODEV)
 	if err := w.unprepare(t, claim); err == nil {
 		t.Fatal("no error")
 	}
 	if len(w.rows.OfClaim(claim.UID)) != 1 {
 		t.Fatal("no row")
 	}
-	w.machine.Fail("SetVF", nil)
-	w.machine.RenamePF(pf, "ens1f0np0")
+	w.kernel.Fail("SetVF", nil)
+	w.kernel.RenamePF(pf, "ens1f0np0")
 	if err := w.unprepare(t, claim); err != nil {
 		t.Fatal(err)
 	}
-	w.machine.RenamePF(pf, "ens1f0")
-	if diff := cmp.Diff(before, w.machine.Snapshot()); diff != "" {
+	w.kernel.RenamePF(pf, "ens1f0")
+	if diff := cmp.Diff(before, w.kernel.Snapshot()); diff != "" {
 		t.Error(diff)
 	}
 	w.expectClean(t)
@@ -250,20 +250,20 @@ func TestUnprepareWithoutPF(t *testing.T) {
 
 // A reboot loses VLANs and dummy links, and the kubelet may not call Prepare again.
 func TestRebootOfTheWholeNode(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	claim, link := vfClaim(), dummyClaim("c2", "p1", "1")
 	w.api.add(claim, link)
 	w.mustPrepare(t, claim, link)
-	w.machine, w.boot = newMachine(t), "boot-2"
-	before := w.machine.Snapshot()
+	w.kernel, w.boot = newHost(t), "boot-2"
+	before := w.kernel.Snapshot()
 	w.start(t)
-	if got, err := w.machine.VF(pf, 0); err != nil || got.VLAN != 1001 {
+	if got, err := w.kernel.VF(pf, 0); err != nil || got.VLAN != 1001 {
 		t.Errorf("%+v, %v", got, err)
 	}
-	if _, err := w.machine.Link(kernel.Namespace{}, "dummy1"); err != nil {
+	if _, err := w.kernel.Link(kernel.Namespace{}, "dummy1"); err != nil {
 		t.Error(err)
 	}
-	ns := w.machine.AddNamespace("/run/netns/s2")
+	ns := w.kernel.AddNamespace("/run/netns/s2")
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s2", Namespace: ns.Path}); err != nil {
 		t.Fatal(err)
 	}
@@ -272,8 +272,8 @@ func TestRebootOfTheWholeNode(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.machine.DestroyNamespace("/run/netns/s2")
-	if diff := cmp.Diff(before, w.machine.Snapshot()); diff != "" {
+	w.kernel.DestroyNamespace("/run/netns/s2")
+	if diff := cmp.Diff(before, w.kernel.Snapshot()); diff != "" {
 		t.Error(diff)
 	}
 	w.expectClean(t)
@@ -287,27 +287,27 @@ func TestVLANLostWithVFs(t *testing.T) {
 		"prepare again": func(t *testing.T, w *testNode, c *resourceapi.ResourceClaim) { t.Helper(); w.mustPrepare(t, c) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTestNode(t, newMachine(t))
+			w := newTestNode(t, newHost(t))
 			claim := vfClaim()
 			w.api.add(claim)
 			w.mustPrepare(t, claim)
 			for _, n := range []int{0, vfs} {
-				if err := w.machine.SetNumVFs(pf, n); err != nil {
+				if err := w.kernel.SetNumVFs(pf, n); err != nil {
 					t.Fatal(err)
 				}
 			}
 			then(t, w, claim)
-			if vf, err := w.machine.VF(pf, 0); err != nil || (vf.VLAN == 1001) != (name != "at once") {
+			if vf, err := w.kernel.VF(pf, 0); err != nil || (vf.VLAN == 1001) != (name != "at once") {
 				t.Errorf("before the hand-over: %+v, %v", vf, err)
 			}
-			ns := w.machine.AddNamespace("/run/netns/s1")
+			ns := w.kernel.AddNamespace("/run/netns/s1")
 			if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
 				t.Fatal(err)
 			}
-			if vf, err := w.machine.VF(pf, 0); err != nil || vf.VLAN != 1001 {
+			if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 				t.Errorf("in the pod: %+v, %v", vf, err)
 			}
-			if n := w.machine.Count("SetVF"); n != 2 {
+			if n := w.kernel.Count("SetVF"); n != 2 {
 				t.Errorf("%d writes", n)
 			}
 		})
@@ -316,27 +316,27 @@ func TestVLANLostWithVFs(t *testing.T) {
 
 // A VF whose VLAN cannot be reapplied is not handed over.
 func TestVLANLostForGood(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	claim := vfClaim()
 	w.api.add(claim)
 	w.mustPrepare(t, claim)
-	if err := w.machine.SetVF(pf, 0, kernel.VFChange{VLAN: new(0)}); err != nil {
+	if err := w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(0)}); err != nil {
 		t.Fatal(err)
 	}
-	w.machine.Fail("SetVF", syscall.EOPNOTSUPP)
-	ns := w.machine.AddNamespace("/run/netns/s1")
+	w.kernel.Fail("SetVF", syscall.EOPNOTSUPP)
+	ns := w.kernel.AddNamespace("/run/netns/s1")
 	s := handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}
 	if given, err := w.handover.Attach(t.Context(), s); err == nil {
 		t.Errorf("given %+v", given)
 	}
-	if _, err := w.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
+	if _, err := w.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
 		t.Error(err)
 	}
 }
 
 // A VFIO device's VLAN is reapplied before a container starts, but not during Unprepare.
 func TestVLANLostWithVFIO(t *testing.T) {
-	m := newMachine(t)
+	m := newHost(t)
 	addr := kerneltest.VFAddr(pf, 0)
 	m.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = "7" })
 	if err := errors.Join(m.Unbind(addr), m.Bind(addr, "vfio-pci")); err != nil {
@@ -383,13 +383,13 @@ func TestVLANLostWithVFIO(t *testing.T) {
 }
 
 // given prepares a claim and attaches its VF to sandbox s1.
-func (w *testNode) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns kernel.Namespace) {
+func (tn *testNode) given(t *testing.T) (claim *resourceapi.ResourceClaim, ns kernel.Namespace) {
 	t.Helper()
 	claim = vfClaim()
-	w.api.add(claim)
-	w.mustPrepare(t, claim)
-	ns = w.machine.AddNamespace("/run/netns/s1")
-	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
+	tn.api.add(claim)
+	tn.mustPrepare(t, claim)
+	ns = tn.kernel.AddNamespace("/run/netns/s1")
+	if _, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path}); err != nil {
 		t.Fatal(err)
 	}
 	return claim, ns
@@ -405,7 +405,7 @@ func TestFreeWithFixedMAC(t *testing.T) {
 
 func freeWithFixedMAC(t *testing.T, vfDriver string, enforced bool) {
 	t.Helper()
-	m := newMachine(t)
+	m := newHost(t)
 	m.ChangeFunction(vf0, func(f *kernel.Function) { f.Driver = vfDriver })
 	before, err := m.LinkOf(kernel.Namespace{}, vf0)
 	if err != nil {
@@ -417,22 +417,22 @@ func freeWithFixedMAC(t *testing.T, vfDriver string, enforced bool) {
 	if enforced {
 		want = fixed
 	}
-	if err := w.machine.SetVF(pf, 0, kernel.VFChange{MAC: fixed}); err != nil {
+	if err := w.kernel.SetVF(pf, 0, kernel.VFChange{MAC: fixed}); err != nil {
 		t.Fatal(err)
 	}
-	link, err := w.machine.LinkOf(ns, kerneltest.VFAddr(pf, 0))
+	link, err := w.kernel.LinkOf(ns, kerneltest.VFAddr(pf, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, up := range []bool{false, true} { // it takes effect
-		if err := w.machine.SetUp(ns, link.Index, up); err != nil {
+		if err := w.kernel.SetUp(ns, link.Index, up); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := w.unprepare(t, claim); err != nil {
 		t.Fatal(err)
 	}
-	link, err = w.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0))
+	link, err = w.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0))
 	if err != nil || link.Name != "ens1f0v0" || link.MAC.String() != want.String() {
 		t.Errorf("host link is %+v, %v; want MAC %s", link, err, want)
 	}
@@ -443,18 +443,18 @@ func freeWithFixedMAC(t *testing.T, vfDriver string, enforced bool) {
 func TestFreeOfReboundVF(t *testing.T) {
 	for _, driver := range []string{"vfio-pci", "mlx5_vfio_pci", "uio_pci_generic", "igb_uio", "pci-stub"} {
 		t.Run(driver, func(t *testing.T) {
-			w := newTestNode(t, newMachine(t))
+			w := newTestNode(t, newHost(t))
 			claim, ns := w.given(t)
 			addr := kerneltest.VFAddr(pf, 0)
-			if err := w.machine.Unbind(addr); err != nil {
+			if err := w.kernel.Unbind(addr); err != nil {
 				t.Fatal(err)
 			}
-			w.machine.ChangeFunction(addr, func(f *kernel.Function) { f.Driver, f.IOMMUGroup = driver, "7" })
-			w.machine.DestroyNamespace(ns.Path)
+			w.kernel.ChangeFunction(addr, func(f *kernel.Function) { f.Driver, f.IOMMUGroup = driver, "7" })
+			w.kernel.DestroyNamespace(ns.Path)
 			if err := w.unprepare(t, claim); err != nil {
 				t.Fatal(err)
 			}
-			expectText(t, w.machine.Snapshot()["function "+string(addr)], "igbvf")
+			expectText(t, w.kernel.Snapshot()["function "+string(addr)], "igbvf")
 			w.expectClean(t)
 		})
 	}
@@ -468,7 +468,7 @@ func TestAlternativeNamesOfAPod(t *testing.T) {
 		"original, now taken on the host": {[]string{"uplink"}, []string{"uplink"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := newMachine(t)
+			m := newHost(t)
 			m.ChangeLink(kernel.Namespace{}, "ens1f0v0", func(l *kernel.Link) { l.AltNames = c.before })
 			w := newTestNode(t, m)
 			claim, ns := w.given(t)
@@ -494,8 +494,8 @@ func TestAlternativeNamesOfAPod(t *testing.T) {
 // During or after a failed Unprepare, rows exist but Attach must fail, or the link would be in a pod
 // with no record of it. A new Prepare allows it again.
 func TestHandOverWhileFreed(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
-	before := w.machine.Snapshot()
+	w := newTestNode(t, newHost(t))
+	before := w.kernel.Snapshot()
 	claim, ns := w.given(t)
 	pod := string(claim.Status.ReservedFor[0].UID)
 	attach := func(id string) error {
@@ -507,17 +507,17 @@ func TestHandOverWhileFreed(t *testing.T) {
 		if err := attach("s1"); !errors.Is(err, device.ErrFreed) || !strings.Contains(err.Error(), "claim default/c1 is being unprepared") {
 			t.Errorf("%s: %v", when, err)
 		}
-		if _, err := w.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
+		if _, err := w.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
 			t.Errorf("%s: the VF is not on the host: %v", when, err)
 		}
 	}
 	w.freeing = func() { refused("while it is freed") }
-	w.machine.Fail("SetVF", syscall.ENODEV)
+	w.kernel.Fail("SetVF", syscall.ENODEV)
 	if err := w.unprepare(t, claim); err == nil {
 		t.Fatal("Unprepare succeeded despite the fault")
 	}
 	refused("when it could not be freed")
-	w.machine.Fail("SetVF", nil)
+	w.kernel.Fail("SetVF", nil)
 	w.freeing = func() { refused("while it is freed for the next call") }
 	w.mustPrepare(t, claim)
 	if err := attach("s1"); err != nil {
@@ -531,15 +531,15 @@ func TestHandOverWhileFreed(t *testing.T) {
 	if err := attach("s1"); err != nil {
 		t.Errorf("a pod without a claim: %v", err)
 	}
-	w.machine.DestroyNamespace(ns.Path)
-	if d := cmp.Diff(before, w.machine.Snapshot()); d != "" {
+	w.kernel.DestroyNamespace(ns.Path)
+	if d := cmp.Diff(before, w.kernel.Snapshot()); d != "" {
 		t.Errorf("the host (-before +after):\n%s", d)
 	}
 }
 
 // A VFIO device is rejected while another pod has any VF of its IOMMU group.
 func TestVFsOfOneIOMMUGroup(t *testing.T) {
-	m := newMachine(t)
+	m := newHost(t)
 	for i, group := range []string{"7", "7", "8", "7"} {
 		addr := kerneltest.VFAddr(pf, i)
 		m.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = group })
@@ -584,7 +584,7 @@ func TestVFsOfOneIOMMUGroup(t *testing.T) {
 
 // A VF named eth0 on the host needs a podIfName, or every sandbox would fail.
 func TestVFNamedEth0(t *testing.T) {
-	m := newMachine(t)
+	m := newHost(t)
 	m.ChangeLink(kernel.Namespace{}, "ens1f0v0", func(l *kernel.Link) { l.Name = "eth0" })
 	w := newTestNode(t, m)
 	named, c := vfClaim(), newClaim("c2", "p2", nil, 0)

@@ -43,14 +43,14 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 	} {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
-			w := newTestNode(t, newMachine(t))
-			before := w.machine.Snapshot()
+			w := newTestNode(t, newHost(t))
+			before := w.kernel.Snapshot()
 			claim, ns := w.given(t)
 			lose(t, w, filepath.Join(w.dir, "handovers", "s1.jsonl"))
 			if err := w.unprepare(t, claim); err == nil {
 				t.Error("Unprepare succeeded while the link is in the pod")
 			}
-			if vf, err := w.machine.VF(pf, 0); err != nil || vf.VLAN != 1001 {
+			if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 				t.Errorf("the pod's VF is in VLAN %d, %v", vf.VLAN, err)
 			}
 			if rows := w.rows.OfClaim(claim.UID); len(rows) != 1 {
@@ -61,20 +61,20 @@ func TestUnprepareWithLinkInPod(t *testing.T) {
 			go func() {
 				defer close(ended)
 				<-time.After(50 * time.Millisecond)
-				w.machine.DestroyNamespace(ns.Path)
+				w.kernel.DestroyNamespace(ns.Path)
 			}()
 			if err := w.unprepare(t, claim); err != nil {
 				t.Error(err)
 			}
 			<-ended
-			if link, err := w.machine.LinkOf(host(), kerneltest.VFAddr(pf, 0)); err != nil || link.Name != "ens1f0v0" {
+			if link, err := w.kernel.LinkOf(host(), kerneltest.VFAddr(pf, 0)); err != nil || link.Name != "ens1f0v0" {
 				t.Errorf("host link is %s, %v", link.Name, err)
 			}
 			w.expectClean(t)
 			if err := os.Remove(filepath.Join(w.dir, "handovers", "s1.jsonl")); err != nil && !os.IsNotExist(err) {
 				t.Error(err)
 			}
-			if d := cmp.Diff(before, w.machine.Snapshot()); d != "" {
+			if d := cmp.Diff(before, w.kernel.Snapshot()); d != "" {
 				t.Errorf("the host (-before +after):\n%s", d)
 			}
 		})

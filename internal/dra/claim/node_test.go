@@ -28,10 +28,10 @@ const nodePF kernel.PCIAddr = "0000:03:00.0"
 
 // modelNode wires claims, hand-over and the SR-IOV manager to a fake kernel for the property test.
 type modelNode struct {
-	t       *testing.T
-	dir     string
-	machine *kerneltest.Machine
-	api     *cluster
+	t      *testing.T
+	dir    string
+	kernel *kerneltest.Host
+	api    *cluster
 
 	claims   *Claims
 	handover *handover.Handover
@@ -48,15 +48,15 @@ type modelNode struct {
 func newModelNode(t *testing.T) *modelNode {
 	t.Helper()
 	n := &modelNode{
-		t: t, dir: stateDir(t), machine: kerneltest.NewMachine(), api: newCluster(),
+		t: t, dir: stateDir(t), kernel: kerneltest.NewHost(), api: newCluster(),
 		prepared: map[types.UID]bool{}, sandboxes: map[int]string{}, attached: map[int]bool{},
 	}
-	n.machine.AddPF(nodePF, "ens1f0", vfs)
-	if err := n.machine.SetNumVFs(nodePF, vfs); err != nil {
+	n.kernel.AddPF(nodePF, "ens1f0", vfs)
+	if err := n.kernel.SetNumVFs(nodePF, vfs); err != nil {
 		t.Fatal(err)
 	}
 	for i := range vfs { // preexisting VLANs
-		if err := n.machine.SetVF(nodePF, i, kernel.VFChange{VLAN: new(100 * (i + 1))}); err != nil {
+		if err := n.kernel.SetVF(nodePF, i, kernel.VFChange{VLAN: new(100 * (i + 1))}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,9 +89,9 @@ func (n *modelNode) start() {
 	if n.rows, err = state.New(log, device.SRIOV); err != nil {
 		n.t.Fatal(err)
 	}
-	n.managers = map[device.ManagerType]device.Manager{device.SRIOV: sriov.New(sriov.Config{Kernel: n.machine, Log: log})}
+	n.managers = map[device.ManagerType]device.Manager{device.SRIOV: sriov.New(sriov.Config{Kernel: n.kernel, Log: log})}
 	n.handover, err = handover.New(handover.Config{
-		StateDir: n.dir, Managers: n.managers, Store: n.rows, Kernel: n.machine, Log: log,
+		StateDir: n.dir, Managers: n.managers, Store: n.rows, Kernel: n.kernel, Log: log,
 	})
 	if err != nil {
 		n.t.Fatal(err)
@@ -123,7 +123,7 @@ func (n *modelNode) stop() {
 // scan publishes the current inventory.
 func (n *modelNode) scan() {
 	var found []device.Device
-	functions, err := n.machine.Functions()
+	functions, err := n.kernel.Functions()
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func (n *modelNode) run(i int) {
 	}
 	n.made++
 	n.sandboxes[i] = fmt.Sprint("s", n.made)
-	n.machine.AddNamespace("/run/netns/" + n.sandboxes[i])
+	n.kernel.AddNamespace("/run/netns/" + n.sandboxes[i])
 	n.attach(i)
 }
 
@@ -198,7 +198,7 @@ func (n *modelNode) end(rt *rapid.T, i int) {
 	if notified == "before" {
 		_ = n.handover.Detach(n.t.Context(), id) // later steps must recover from a failure
 	}
-	n.machine.DestroyNamespace("/run/netns/" + id)
+	n.kernel.DestroyNamespace("/run/netns/" + id)
 	delete(n.sandboxes, i)
 	n.attached[i] = false
 	if notified == "after" {
@@ -224,7 +224,7 @@ func (n *modelNode) check(rt *rapid.T) {
 				rt.Fatalf("claim %s is prepared, and its device %s is %q's", c.Name, r.Device, holders[r.Device])
 			}
 			vf := slices.IndexFunc([]int{0, 1, 2, 3}, func(id int) bool { return deviceName(id) == r.Device })
-			got, err := n.machine.VF(nodePF, vf)
+			got, err := n.kernel.VF(nodePF, vf)
 			if errors.Is(err, kernel.ErrNoLink) { // the injected fault hit this read
 				continue
 			}
@@ -235,7 +235,7 @@ func (n *modelNode) check(rt *rapid.T) {
 				continue
 			}
 			ns := kernel.Namespace{Path: "/run/netns/" + n.sandboxes[i]}
-			link, err := n.machine.Link(ns, fmt.Sprint("net", j))
+			link, err := n.kernel.Link(ns, fmt.Sprint("net", j))
 			if err != nil || link.PCI != kerneltest.VFAddr(nodePF, vf) || !link.Up {
 				rt.Fatalf("pod p%d has its devices, and net%d is %+v, %v", i, j, link, err)
 			}
@@ -250,12 +250,12 @@ func (n *modelNode) dies(rt *rapid.T, i int) {
 		calls = append(calls, fmt.Sprintf("Move ens1f0v%d", id))
 	}
 	for _, call := range calls {
-		n.machine.Fail(call, errors.New(injected))
+		n.kernel.Fail(call, errors.New(injected))
 	}
 	n.attach(i)
 	n.stop()
 	for _, call := range calls {
-		n.machine.Fail(call, nil)
+		n.kernel.Fail(call, nil)
 	}
 	n.start()
 }
@@ -276,8 +276,8 @@ func (n *modelNode) share(i int) {
 // stranger checks that the second consumer of a claim gets no device.
 func (n *modelNode) stranger(rt *rapid.T) {
 	const path = "/run/netns/stranger"
-	n.machine.AddNamespace(path)
-	defer n.machine.DestroyNamespace(path)
+	n.kernel.AddNamespace(path)
+	defer n.kernel.DestroyNamespace(path)
 	given, err := n.handover.Attach(n.t.Context(), handover.Sandbox{PodUID: "uid-stranger", ID: "stranger", Namespace: path})
 	if err != nil || len(given) > 0 {
 		rt.Fatalf("the second pod of a claim is given %v, %v", given, err)
@@ -291,7 +291,7 @@ func TestRandomNodeOperations(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := newModelNode(t)
 		defer func() { n.stop() }()
-		before := n.machine.Snapshot()
+		before := n.kernel.Snapshot()
 		pod := rapid.IntRange(0, 2)
 		rt.Repeat(map[string]func(*rapid.T){
 			"prepare":   func(rt *rapid.T) { n.prepare(pod.Draw(rt, "pod")) },
@@ -306,15 +306,15 @@ func TestRandomNodeOperations(t *testing.T) {
 			},
 			"fault": func(rt *rapid.T) {
 				call := rapid.SampledFrom([]string{"Move", "SetVF", "Restore", "Rename", "SetUp", "Links"}).Draw(rt, "call")
-				n.machine.Fail(call, errors.New(injected), rapid.IntRange(1, 3).Draw(rt, "times"))
+				n.kernel.Fail(call, errors.New(injected), rapid.IntRange(1, 3).Draw(rt, "times"))
 			},
 			"renamed": func(rt *rapid.T) {
-				n.machine.RenamePF(nodePF, rapid.SampledFrom([]string{"ens1f0", "enp3s0"}).Draw(rt, "name"))
+				n.kernel.RenamePF(nodePF, rapid.SampledFrom([]string{"ens1f0", "enp3s0"}).Draw(rt, "name"))
 			},
 			"flap": func(rt *rapid.T) { // the PF has no link for a while
 				gone, times := fmt.Errorf("%s: %w", injected, kernel.ErrNoLink), rapid.IntRange(1, 4).Draw(rt, "times")
-				n.machine.Fail("VF", gone, times)
-				n.machine.Fail("SetVF", gone, times)
+				n.kernel.Fail("VF", gone, times)
+				n.kernel.Fail("SetVF", gone, times)
 			},
 			"dies":     func(rt *rapid.T) { n.dies(rt, pod.Draw(rt, "pod")) },
 			"share":    func(rt *rapid.T) { n.share(pod.Draw(rt, "pod")) },
@@ -323,9 +323,9 @@ func TestRandomNodeOperations(t *testing.T) {
 			"":         n.check,
 		})
 		n.clearFaults()
-		n.machine.RenamePF(nodePF, "ens1f0")
+		n.kernel.RenamePF(nodePF, "ens1f0")
 		for i, id := range n.sandboxes {
-			n.machine.DestroyNamespace("/run/netns/" + id)
+			n.kernel.DestroyNamespace("/run/netns/" + id)
 			delete(n.sandboxes, i)
 		}
 		for i := range n.all {
@@ -333,7 +333,7 @@ func TestRandomNodeOperations(t *testing.T) {
 				rt.Fatal(err)
 			}
 		}
-		if diff := cmp.Diff(before, n.machine.Snapshot()); diff != "" {
+		if diff := cmp.Diff(before, n.kernel.Snapshot()); diff != "" {
 			rt.Fatalf("the host (-before +after):\n%s", diff)
 		}
 		if rows := n.rows.Allocations(); len(rows) > 0 {
@@ -345,6 +345,6 @@ func TestRandomNodeOperations(t *testing.T) {
 // clearFaults removes the remaining injected faults.
 func (n *modelNode) clearFaults() {
 	for _, call := range []string{"Move", "VF", "SetVF", "Restore", "Rename", "SetUp", "Links"} {
-		n.machine.Fail(call, nil)
+		n.kernel.Fail(call, nil)
 	}
 }

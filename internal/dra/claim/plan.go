@@ -246,7 +246,7 @@ func checkConflict(mine deviceUse, request string, uses []deviceUse) error {
 			continue
 		}
 		if u.device == mine.device && (u.share == "" || mine.share == "" || u.share == mine.share) {
-			return &BusyError{Claim: mine.claim, Request: request, Device: mine.device, Holder: u.claim, HolderUID: u.uid}
+			return &BusyError{Claim: mine.claim, Request: request, Device: mine.device, Owner: u.claim, OwnerUID: u.uid}
 		}
 		if u.pod == mine.pod && mine.ifName != "" && u.ifName == mine.ifName {
 			return nameConflict(mine, request, u)

@@ -174,7 +174,7 @@ func TestPlanBusy(t *testing.T) {
 	holder := deviceUse{claim: types.NamespacedName{Namespace: "other", Name: "c0"}, uid: "uid-c0", pod: "uid-p0", device: vfName(0)}
 	_, err := planOf(basicClaim(), viewOf(holder))
 	busy, ok := errors.AsType[*BusyError](err)
-	if !ok || busy.Holder.String() != "other/c0" || busy.Device != vfName(0) {
+	if !ok || busy.Owner.String() != "other/c0" || busy.Device != vfName(0) {
 		t.Errorf("got %v", err)
 	}
 	holder.uid = "uid-c1" // the claim itself

@@ -31,7 +31,7 @@ func (c *Claims) prepare(ctx context.Context, claim *resourceapi.ResourceClaim, 
 		return nil, err
 	}
 	l, err := c.reconcile(ctx, claim, driver)
-	if busy, ok := errors.AsType[*BusyError](err); ok && c.awaitRelease(ctx, busy.HolderUID) {
+	if busy, ok := errors.AsType[*BusyError](err); ok && c.awaitRelease(ctx, busy.OwnerUID) {
 		l, err = c.reconcile(ctx, claim, driver)
 	}
 	if err != nil {

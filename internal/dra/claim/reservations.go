@@ -41,26 +41,26 @@ func newReservations(name podNameFunc) *reservations {
 }
 
 // plan validates a claim and reserves its devices atomically.
-func (b *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows func() []device.Allocation) (claimPlan, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *reservations) plan(claim *resourceapi.ResourceClaim, v planInput, rows func() []device.Allocation) (claimPlan, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	pod, _ := consumer(claim) //nolint:errcheck // plan reports it
 	for _, a := range rows() {
 		u := deviceUse{
 			claim: a.Claim, uid: a.ClaimUID, pod: a.PodUID, device: a.DeviceName, share: a.ShareID, explicit: a.Config.PodIfName != "",
 		}
 		if a.PodUID == pod { // names can only collide within one pod
-			u.ifName = b.name(a.Manager, a.PreparedDevice, a.Config, a.Saved)
+			u.ifName = r.name(a.Manager, a.PreparedDevice, a.Config, a.Saved)
 		}
 		v.uses = append(v.uses, u)
 	}
-	v.name = b.name
-	for _, uses := range b.byClaim {
+	v.name = r.name
+	for _, uses := range r.byClaim {
 		v.uses = append(v.uses, uses...)
 	}
 	p, err := plan(claim, v)
 	if err == nil && len(p.body.Devices) > 0 {
-		b.byClaim[claim.UID] = p.uses
+		r.byClaim[claim.UID] = p.uses
 	}
 	return p, err
 }
@@ -87,33 +87,33 @@ func podOf(c record.Claim) types.UID {
 }
 
 // hold reserves the devices in an existing record.
-func (b *reservations) hold(c record.Claim) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.byClaim[types.UID(c.UID)] = uses(c)
+func (r *reservations) hold(c record.Claim) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.byClaim[types.UID(c.UID)] = uses(c)
 }
 
 // release drops a reservation once the claim has rows or holds no devices.
-func (b *reservations) release(uid types.UID) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.byClaim, uid)
-	delete(b.unread, uid)
+func (r *reservations) release(uid types.UID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.byClaim, uid)
+	delete(r.unread, uid)
 }
 
 // setUnread blocks the pod until release is called for the claim.
-func (b *reservations) setUnread(uid, pod types.UID, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.unread[uid] = unreadRecord{pod: pod, err: err}
+func (r *reservations) setUnread(uid, pod types.UID, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unread[uid] = unreadRecord{pod: pod, err: err}
 }
 
 // unreadOf returns the errors of a pod's unreadable records.
-func (b *reservations) unreadOf(pod types.UID) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *reservations) unreadOf(pod types.UID) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var errs []error
-	for _, u := range b.unread {
+	for _, u := range r.unread {
 		if u.pod == pod {
 			errs = append(errs, u.err)
 		}
@@ -122,11 +122,11 @@ func (b *reservations) unreadOf(pod types.UID) error {
 }
 
 // held maps every allocated or reserved device to its claim, except those of one claim.
-func (b *reservations) held(except types.UID, rows []device.Allocation) map[deviceUse]journal.Key {
+func (r *reservations) held(except types.UID, rows []device.Allocation) map[deviceUse]journal.Key {
 	all := map[deviceUse]journal.Key{}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for uid, uses := range b.byClaim {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for uid, uses := range r.byClaim {
 		for _, u := range uses {
 			if uid != except {
 				all[deviceUse{device: u.device, share: u.share}] = journal.Key(uid)
@@ -142,18 +142,18 @@ func (b *reservations) held(except types.UID, rows []device.Allocation) map[devi
 }
 
 // setNotReady stores why a claim is not ready. A nil error clears it.
-func (b *reservations) setNotReady(uid types.UID, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *reservations) setNotReady(uid types.UID, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if err == nil {
-		delete(b.notReady, uid)
+		delete(r.notReady, uid)
 	} else {
-		b.notReady[uid] = err
+		r.notReady[uid] = err
 	}
 }
 
-func (b *reservations) notReadyError(uid types.UID) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.notReady[uid]
+func (r *reservations) notReadyError(uid types.UID) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.notReady[uid]
 }

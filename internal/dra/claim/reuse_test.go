@@ -20,17 +20,17 @@ import (
 // Linux omits a resetting VF from its PF's list, so reading and writing it both fail as if it did not exist.
 func TestResettingVFIsMissingFromItsPF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newMachine(t))
-		before, c := w.machine.Snapshot(), w.claim(deviceName(0), `{"vlan":5}`)
+		w := newTestNode(t, newHost(t))
+		before, c := w.kernel.Snapshot(), w.claim(deviceName(0), `{"vlan":5}`)
 		reset := func() {
-			w.machine.Fail("VF", fs.ErrNotExist, 3)
-			w.machine.Fail("SetVF", fs.ErrNotExist, 3)
+			w.kernel.Fail("VF", fs.ErrNotExist, 3)
+			w.kernel.Fail("SetVF", fs.ErrNotExist, 3)
 		}
 		reset()
 		w.mustPrepare(t, c)
 		reset()
 		must(t, w.unprepare(t, c))
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 	})
 }
 
@@ -39,7 +39,7 @@ func TestLinkClaimFollowsVFIOClaim(t *testing.T) {
 	for name, overlap := range map[string]bool{"after Unprepare": false, "during Unprepare": true} {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
-			w := newTestNode(t, equippedMachine(t))
+			w := newTestNode(t, equippedHost(t))
 			first := w.claim(deviceName(0), vfioParameters)
 			w.mustPrepare(t, first)
 			wait(time.Second) // for discovery
@@ -56,7 +56,7 @@ func TestLinkClaimFollowsVFIOClaim(t *testing.T) {
 			must(t, <-done)
 			must(t, err)
 
-			w.machine, w.boot = equippedMachine(t), "boot-2"
+			w.kernel, w.boot = equippedHost(t), "boot-2"
 			w.start(t)
 			must(t, w.Ready("uid-p1")) // the record must not expect vfio-pci
 		})
@@ -65,28 +65,28 @@ func TestLinkClaimFollowsVFIOClaim(t *testing.T) {
 
 // A pod that had a link does not silently get VFIO device nodes instead.
 func TestVFBoundToVFIOAfterReboot(t *testing.T) {
-	w := newTestNode(t, equippedMachine(t))
+	w := newTestNode(t, equippedHost(t))
 	c := w.claim(deviceName(0), `{"vlan":5}`)
 	w.mustPrepare(t, c)
-	w.machine, w.boot = equippedMachine(t), "boot-2"
-	must(t, w.machine.Rebind(vf0, "vfio-pci"))
+	w.kernel, w.boot = equippedHost(t), "boot-2"
+	must(t, w.kernel.Rebind(vf0, "vfio-pci"))
 	w.start(t)
 	expectText(t, w.Ready("uid-p1"), "no longer bound to igbvf")
-	must(t, w.machine.Rebind(vf0, "igbvf"))
+	must(t, w.kernel.Rebind(vf0, "igbvf"))
 	w.mustPrepare(t, c)
 }
 
 // A new VF gets its link before its RDMA device, and the setup after a reboot can run in between.
 func TestRDMADeviceAppearsAfterSetup(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
-	w.machine.ExclusiveRDMA()
+	w := newTestNode(t, newHost(t))
+	w.kernel.ExclusiveRDMA()
 	c := w.claim(deviceName(0), "")
 	w.mustPrepare(t, c)
-	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
-	must(t, w.attach(t, w.machine.AddNamespace("/run/netns/s1")))
+	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.RDMA = "mlx5_1" })
+	must(t, w.attach(t, w.kernel.AddNamespace("/run/netns/s1")))
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/infiniband/uverbs0") // renumbered by the move
-	onHost, _ := w.machine.RDMA(vf0)
+	onHost, _ := w.kernel.RDMA(vf0)
 	expect(t, "RDMA device on the host", "", onHost.Name)
 }
 
@@ -98,26 +98,26 @@ func TestKillWhileSettingUpAgain(t *testing.T) {
 			bubble(t, kind+" "+cause, func(t *testing.T) {
 				t.Helper()
 				for n, killed := 0, true; killed; n++ {
-					w := newTestNode(t, equippedMachine(t))
-					before, c := w.machine.Snapshot(), w.claim(deviceName(0), parameters)
+					w := newTestNode(t, equippedHost(t))
+					before, c := w.kernel.Snapshot(), w.claim(deviceName(0), parameters)
 					w.mustPrepare(t, c)
-					prepared := w.machine.Snapshot()
+					prepared := w.kernel.Snapshot()
 					if cause == "reboot" {
-						w.machine, w.boot = equippedMachine(t), "boot-2"
+						w.kernel, w.boot = equippedHost(t), "boot-2"
 						killed = w.killAt(t, n, func() { w.start(t) })
 					} else {
-						ns := w.machine.AddNamespace("/run/netns/s1")
+						ns := w.kernel.AddNamespace("/run/netns/s1")
 						must(t, w.attach(t, ns))
 						killed = w.killAt(t, n, func() { _ = w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2") })
 						must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
 						expect(t, "devices of the next pod", 1, len(w.rows.OfPod("uid-p2")))
-						w.machine.DestroyNamespace(ns.Path)
+						w.kernel.DestroyNamespace(ns.Path)
 					}
 					for _, object := range []string{"function " + string(vf0), "vf " + string(vf0)} {
-						expect(t, fmt.Sprint(object, " after a kill at step ", n), prepared[object], w.machine.Snapshot()[object])
+						expect(t, fmt.Sprint(object, " after a kill at step ", n), prepared[object], w.kernel.Snapshot()[object])
 					}
 					must(t, w.unprepare(t, c))
-					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
+					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.kernel.Snapshot())
 					w.expectClean(t)
 				}
 			})
@@ -135,21 +135,21 @@ func TestKillWhileRestoringFromStatus(t *testing.T) {
 		bubble(t, name, func(t *testing.T) {
 			t.Helper()
 			for n, killed := 0, true; killed; n++ {
-				w := newTestNode(t, equippedMachine(t))
-				before, claim := w.machine.Snapshot(), w.claim(c.device, c.parameters)
+				w := newTestNode(t, equippedHost(t))
+				before, claim := w.kernel.Snapshot(), w.claim(c.device, c.parameters)
 				w.mustPrepare(t, claim)
-				ns := w.machine.AddNamespace("/run/netns/s1")
+				ns := w.kernel.AddNamespace("/run/netns/s1")
 				must(t, w.attach(t, ns))
 				if c.parameters == linkParameters {
-					w.machine.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags.Promisc = true })
+					w.kernel.ChangeLink(ns, "net1", func(l *kernel.Link) { l.Flags.Promisc = true })
 				}
-				w.machine.DestroyNamespace(ns.Path)
+				w.kernel.DestroyNamespace(ns.Path)
 				w.api.end(claim)
 				w.dir = t.TempDir()
 				w.start(t)
 				killed = w.killAt(t, n, func() { _ = w.unprepare(t, claim) })
 				must(t, w.unprepare(t, claim))
-				expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
+				expect(t, fmt.Sprint("host after a kill at step ", n), before, w.kernel.Snapshot())
 				w.expectClean(t)
 			}
 		})
@@ -158,7 +158,7 @@ func TestKillWhileRestoringFromStatus(t *testing.T) {
 
 // A pod with several VFs can tell which request each belongs to.
 func TestEnvironmentOfSeveralVFs(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	c := newClaim("web-data-x7k2p", "p1", nil, 0, 1, 2)
 	c.Annotations = map[string]string{resourceapi.PodResourceClaimAnnotation: "data"}
 	for i, request := range []string{"up-link/fast", "up-link/fast", "down"} {

@@ -217,10 +217,10 @@ func newCluster() *cluster {
 	return &cluster{claims: map[types.NamespacedName]*resourceapi.ResourceClaim{}, pods: map[types.UID]*corev1.Pod{}, step: func(string) {}}
 }
 
-func (a *cluster) wait(ctx context.Context) error {
-	a.mu.Lock()
-	hang, latency, err := a.hang, a.latency, a.err
-	a.mu.Unlock()
+func (cl *cluster) wait(ctx context.Context) error {
+	cl.mu.Lock()
+	hang, latency, err := cl.hang, cl.latency, cl.err
+	cl.mu.Unlock()
 	if hang {
 		<-ctx.Done()
 		return ctx.Err()
@@ -239,97 +239,97 @@ func notFound(name string) error {
 	return apierrors.NewNotFound(schema.GroupResource{Group: "resource.k8s.io", Resource: "resourceclaims"}, name)
 }
 
-func (a *cluster) Claim(ctx context.Context, name types.NamespacedName) (*resourceapi.ResourceClaim, error) {
-	if err := a.wait(ctx); err != nil {
+func (cl *cluster) Claim(ctx context.Context, name types.NamespacedName) (*resourceapi.ResourceClaim, error) {
+	if err := cl.wait(ctx); err != nil {
 		return nil, err
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.reads++
-	if c := a.claims[name]; c != nil {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.reads++
+	if c := cl.claims[name]; c != nil {
 		return c.DeepCopy(), nil
 	}
 	return nil, notFound(name.Name)
 }
 
-func (a *cluster) WriteStatus(ctx context.Context, claim *resourceapi.ResourceClaim, change func(*resourceapi.ResourceClaim) bool) error {
-	a.step("before status")
-	if err := a.wait(ctx); err != nil {
+func (cl *cluster) WriteStatus(ctx context.Context, claim *resourceapi.ResourceClaim, change func(*resourceapi.ResourceClaim) bool) error {
+	cl.step("before status")
+	if err := cl.wait(ctx); err != nil {
 		return err
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	c := a.claims[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}]
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	c := cl.claims[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}]
 	if c == nil {
 		return notFound(claim.Name)
 	}
 	if change(c) {
-		a.writes++
+		cl.writes++
 	}
-	a.step("after status")
+	cl.step("after status")
 	return nil
 }
 
-func (a *cluster) OfNode(ctx context.Context) (claims []*resourceapi.ResourceClaim, pods map[types.UID]*corev1.Pod, err error) {
-	if err := a.wait(ctx); err != nil {
+func (cl *cluster) OfNode(ctx context.Context) (claims []*resourceapi.ResourceClaim, pods map[types.UID]*corev1.Pod, err error) {
+	if err := cl.wait(ctx); err != nil {
 		return nil, nil, err
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
 	pods = map[types.UID]*corev1.Pod{}
-	for uid, pod := range a.pods {
+	for uid, pod := range cl.pods {
 		pods[uid] = pod.DeepCopy()
 	}
-	for _, c := range a.claims {
+	for _, c := range cl.claims {
 		claims = append(claims, c.DeepCopy())
-		a.reads++
+		cl.reads++
 	}
 	return claims, pods, nil
 }
 
-func (a *cluster) Event(about corev1.ObjectReference, _, reason, message string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.events = append(a.events, about.Kind+" "+about.Name+": "+reason+": "+message)
+func (cl *cluster) Event(about corev1.ObjectReference, _, reason, message string) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.events = append(cl.events, about.Kind+" "+about.Name+": "+reason+": "+message)
 }
 
-func (a *cluster) texts() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return strings.Join(a.events, "\n")
+func (cl *cluster) texts() string {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return strings.Join(cl.events, "\n")
 }
 
-func (a *cluster) set(f func()) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (cl *cluster) set(f func()) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
 	f()
 }
 
 // add stores claims and creates their pods on the node.
-func (a *cluster) add(claims ...*resourceapi.ResourceClaim) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (cl *cluster) add(claims ...*resourceapi.ResourceClaim) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
 	for _, c := range claims {
-		a.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}] = c.DeepCopy()
+		cl.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}] = c.DeepCopy()
 		for _, r := range c.Status.ReservedFor {
-			a.pods[r.UID] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: r.Name, UID: r.UID}}
+			cl.pods[r.UID] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: r.Name, UID: r.UID}}
 		}
 	}
 }
 
-func (a *cluster) remove(c *resourceapi.ResourceClaim) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.claims, types.NamespacedName{Namespace: c.Namespace, Name: c.Name})
+func (cl *cluster) remove(c *resourceapi.ResourceClaim) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	delete(cl.claims, types.NamespacedName{Namespace: c.Namespace, Name: c.Name})
 	for _, r := range c.Status.ReservedFor {
-		delete(a.pods, r.UID)
+		delete(cl.pods, r.UID)
 	}
 }
 
-func (a *cluster) devices(c *resourceapi.ResourceClaim) []resourceapi.AllocatedDeviceStatus {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}].DeepCopy().Status.Devices
+func (cl *cluster) devices(c *resourceapi.ResourceClaim) []resourceapi.AllocatedDeviceStatus {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.claims[types.NamespacedName{Namespace: c.Namespace, Name: c.Name}].DeepCopy().Status.Devices
 }
 
 // rig is an agent with fake hardware. start restarts it.
@@ -422,11 +422,11 @@ func basicClaim() *resourceapi.ResourceClaim {
 func rawExtension(text string) *runtime.RawExtension { return &runtime.RawExtension{Raw: []byte(text)} }
 
 // end marks the claim's pod as terminating.
-func (a *cluster) end(c *resourceapi.ResourceClaim) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (cl *cluster) end(c *resourceapi.ResourceClaim) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
 	for _, r := range c.Status.ReservedFor {
-		a.pods[r.UID].DeletionTimestamp = new(metav1.Now())
+		cl.pods[r.UID].DeletionTimestamp = new(metav1.Now())
 	}
 }
 

@@ -28,12 +28,12 @@ func must(t *testing.T, err error) {
 func TestReleaseFromVersion1(t *testing.T) {
 	for source, want := range map[string]kernel.VF{"records": {VLAN: 77, QoS: 3}, "status": {}} {
 		t.Run(source, func(t *testing.T) {
-			m := newMachine(t)
+			m := newHost(t)
 			must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: &want.VLAN, QoS: &want.QoS}))
 			before := m.Snapshot()
 			must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001), QoS: new(0)}))
 			m.ChangeLink(host(), "ens1f0v0", func(l *kernel.Link) { l.Name = "sriov0" })
-			w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, machine: m}
+			w := &testNode{rig: &rig{dir: t.TempDir(), boot: "boot-1", api: newCluster()}, kernel: m}
 			vf, link := vfClaim(), dummyClaim("c2", "p1", "1")
 			if source == "records" {
 				must(t, os.CopyFS(w.dir, os.DirFS("testdata/state/v1")))

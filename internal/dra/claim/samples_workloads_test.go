@@ -18,7 +18,7 @@ func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 		"vfio-pci": {deviceName(0), vfioParameters},
 	} {
 		t.Run(sample, func(t *testing.T) {
-			m := equippedMachine(t)
+			m := equippedHost(t)
 			m.ChangeLink(host(), "eth1", func(l *kernel.Link) {
 				l.Flags = kernel.LinkFlags{Promisc: true, AllMulti: true, NoARP: true, NoMulticast: true}
 			})

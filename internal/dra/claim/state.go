@@ -34,16 +34,16 @@ type claimState struct {
 }
 
 // device returns the JSON of a device, as prepared if its Setup has finished.
-func (l *claimState) device(i int) json.RawMessage {
-	if p, ok := l.prepared[i]; ok {
+func (s *claimState) device(i int) json.RawMessage {
+	if p, ok := s.prepared[i]; ok {
 		return p.Dev
 	}
-	return l.body.Devices[i].Dev
+	return s.body.Devices[i].Dev
 }
 
 // overdue reports whether the release has been failing for releaseGrace.
-func (l *claimState) overdue() bool {
-	return !l.releaseStart.IsZero() && time.Since(l.releaseStart) >= releaseGrace
+func (s *claimState) overdue() bool {
+	return !s.releaseStart.IsZero() && time.Since(s.releaseStart) >= releaseGrace
 }
 
 // decodeState replays a record. After a reboot no device counts as touched, because Setup changes only
@@ -69,30 +69,30 @@ func decodeState(s journal.State, boot string) (claimState, error) {
 	return l, nil
 }
 
-func (l *claimState) add(p journal.Phase) error {
-	if p.Item < journal.WholeCall || p.Item >= len(l.body.Devices) {
+func (s *claimState) add(p journal.Phase) error {
+	if p.Item < journal.WholeCall || p.Item >= len(s.body.Devices) {
 		return fmt.Errorf("device index %d is out of range", p.Item)
 	}
 	switch p.Phase {
 	case journal.Attempting, journal.Started:
-		l.touched[p.Item] = true
+		s.touched[p.Item] = true
 	case journal.Done:
 		if p.Item == journal.WholeCall {
-			l.phase = ready
+			s.phase = ready
 			return nil
 		}
 		var prepared record.Prepared
 		if err := json.Unmarshal(p.Result, &prepared); err != nil {
 			return fmt.Errorf("device %d: %w", p.Item, err)
 		}
-		l.touched[p.Item], l.prepared[p.Item] = true, prepared
+		s.touched[p.Item], s.prepared[p.Item] = true, prepared
 	case journal.Undoing:
-		l.releaseStart = cmp.Or(l.releaseStart, p.Time)
-		l.phase = releasing
+		s.releaseStart = cmp.Or(s.releaseStart, p.Time)
+		s.phase = releasing
 	case journal.Displacing: // used only in CNI records
 	case journal.Undone:
-		l.phase = releasing
-		delete(l.touched, p.Item)
+		s.phase = releasing
+		delete(s.touched, p.Item)
 	}
 	return nil
 }

@@ -19,17 +19,17 @@ import (
 
 func TestUnusableVFsAreWithheld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newMachine(t))
+		w := newTestNode(t, newHost(t))
 		w.given(t)
 		wait(time.Second)
 		expect(t, "problems with a VF in its pod", "[]", w.withheld(t))
-		w.machine.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "br0" })
-		must(t, w.machine.Unbind(kerneltest.VFAddr(pf, 2)))
+		w.kernel.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "br0" })
+		must(t, w.kernel.Unbind(kerneltest.VFAddr(pf, 2)))
 		wait(time.Second)
 		expectText(t, w.withheld(t), "is a port of br0")
 		expectText(t, w.withheld(t), "has no driver")
-		w.machine.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "" })
-		must(t, w.machine.Bind(kerneltest.VFAddr(pf, 2), "igbvf"))
+		w.kernel.ChangeLink(host(), "ens1f0v1", func(l *kernel.Link) { l.Master = "" })
+		must(t, w.kernel.Bind(kerneltest.VFAddr(pf, 2), "igbvf"))
 		wait(time.Second)
 		expect(t, "problems", "[]", w.withheld(t))
 	})
@@ -38,12 +38,12 @@ func TestUnusableVFsAreWithheld(t *testing.T) {
 func TestUnprepareEndsInBoundedTime(t *testing.T) {
 	for _, parameters := range []string{linkParameters, vfioParameters} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newTestNode(t, equippedMachine(t))
-			before, c := w.machine.Snapshot(), w.claim(deviceName(0), parameters)
+			w := newTestNode(t, equippedHost(t))
+			before, c := w.kernel.Snapshot(), w.claim(deviceName(0), parameters)
 			w.mustPrepare(t, c)
-			held, closed := w.machine.AddNamespace("/run/netns/held"), make(chan struct{})
+			held, closed := w.kernel.AddNamespace("/run/netns/held"), make(chan struct{})
 			if parameters == vfioParameters {
-				w.machine.Block("Unbind", closed) // a process has the device open
+				w.kernel.Block("Unbind", closed) // a process has the device open
 			} else {
 				w.moveVF(t, host(), held)
 			}
@@ -57,12 +57,12 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 				expectText(t, w.withheld(t), "could not be restored")
 			}
 			close(closed)
-			w.machine.DestroyNamespace(held.Path)
+			w.kernel.DestroyNamespace(held.Path)
 			w.api.remove(c)
 			go w.Run(t.Context()) //nolint:errcheck // always nil
 			wait(lastPause)
 			expect(t, "problems", "[]", w.withheld(t))
-			expect(t, "host", before, w.machine.Snapshot())
+			expect(t, "host", before, w.kernel.Snapshot())
 			w.expectClean(t)
 		})
 	}
@@ -71,20 +71,20 @@ func TestUnprepareEndsInBoundedTime(t *testing.T) {
 // A VF that was recreated under a running pod returns to it, also if the agent dies meanwhile.
 func TestRecreatedVFReturnsToPod(t *testing.T) {
 	for n, killed := 0, true; killed; n++ {
-		w := newTestNode(t, newMachine(t))
-		ns := w.machine.AddNamespace("/run/netns/s1")
+		w := newTestNode(t, newHost(t))
+		ns := w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, w.claim(deviceName(0), linkParameters))
 		must(t, w.attach(t, ns))
-		running := w.machine.Snapshot()
-		must(t, errors.Join(w.machine.SetNumVFs(pf, 0), w.machine.SetNumVFs(pf, vfs)))
+		running := w.kernel.Snapshot()
+		must(t, errors.Join(w.kernel.SetNumVFs(pf, 0), w.kernel.SetNumVFs(pf, vfs)))
 		killed = w.killAt(t, n, func() { _ = w.attach(t, ns) })
 		must(t, w.attach(t, ns))
-		expect(t, fmt.Sprint("after a kill at step ", n), running, w.machine.Snapshot())
+		expect(t, fmt.Sprint("after a kill at step ", n), running, w.kernel.Snapshot())
 	}
 }
 
 func TestFirstPodOfSharedClaimRuns(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	c := w.claim(deviceName(0), "")
 	for _, step := range []struct {
 		pods []string
@@ -98,8 +98,8 @@ func TestFirstPodOfSharedClaimRuns(t *testing.T) {
 
 func TestPrepareWaitsForResetAndRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newMachine(t))
-		w.machine.Fail("SetVF", syscall.EAGAIN, 3)
+		w := newTestNode(t, newHost(t))
+		w.kernel.Fail("SetVF", syscall.EAGAIN, 3)
 		first, _ := w.given(t)
 		next := vfClaim()
 		next.Name, next.UID = "c2", "uid-c2"
@@ -114,8 +114,8 @@ func TestPrepareWaitsForResetAndRelease(t *testing.T) {
 }
 
 func TestVLANInSwitchdevMode(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
-	w.machine.Switchdev(pf)
+	w := newTestNode(t, newHost(t))
+	w.kernel.Switchdev(pf)
 	c := w.claim(deviceName(0), `{"vlan":5}`)
 	expectText(t, w.prepare(t, c)[c.UID].Err, "put the PF in legacy mode")
 	w.expectClean(t)
@@ -124,9 +124,9 @@ func TestVLANInSwitchdevMode(t *testing.T) {
 func TestNothingPassesToTheNextPod(t *testing.T) {
 	for _, source := range []string{"journal", "status", "Cilium's status"} {
 		t.Run(source, func(t *testing.T) {
-			m := equippedMachine(t)
+			m := equippedHost(t)
 			if source == "Cilium's status" { // which does not save the previous VLAN
-				m = newMachine(t)
+				m = newHost(t)
 			}
 			w, before := newTestNode(t, m), m.Snapshot()
 			c, ns := w.given(t)
@@ -153,15 +153,15 @@ func TestNothingPassesToTheNextPod(t *testing.T) {
 // Neither a pod nor an Unprepare leads to this claim, and its status disappears.
 func TestAbandonedClaimIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, newMachine(t))
-		before := w.machine.Snapshot()
-		must(t, w.machine.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
+		w := newTestNode(t, newHost(t))
+		before := w.kernel.Snapshot()
+		must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{VLAN: new(1001)}))
 		w.AdoptAbandoned(preparedByCilium("c1", "p1", `{"Manager":"sr-iov","Dev":{"Addr":"0000:03:10.0","KernelIfaceName":"ens1f0v0"},"Config":{"vlan":1001}}`, 0), driver)
 		go w.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Second)
 		expect(t, "reserved devices", 1, len(w.rows.Allocations()))
 		wait(2 * orphanGrace)
-		expect(t, "host", before, w.machine.Snapshot())
+		expect(t, "host", before, w.kernel.Snapshot())
 		w.expectClean(t)
 	})
 }

@@ -20,25 +20,25 @@ func nameOfClaim(c *resourceapi.ResourceClaim) types.NamespacedName {
 }
 
 // share reserves a claim for the pods.
-func (a *cluster) share(c *resourceapi.ResourceClaim, pods ...string) {
-	a.set(func() {
-		status := &a.claims[nameOfClaim(c)].Status
+func (cl *cluster) share(c *resourceapi.ResourceClaim, pods ...string) {
+	cl.set(func() {
+		status := &cl.claims[nameOfClaim(c)].Status
 		status.ReservedFor = nil
 		for _, pod := range pods {
 			status.ReservedFor = append(status.ReservedFor, resourceapi.ResourceClaimConsumerReference{Resource: "pods", Name: pod, UID: types.UID("uid-" + pod)})
-			a.pods[types.UID("uid-"+pod)] = &corev1.Pod{}
+			cl.pods[types.UID("uid-"+pod)] = &corev1.Pod{}
 		}
 	})
 }
 
 // A shared claim moves to the next pod with its settings, and the transfer survives a restart.
 func TestPassOn(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
+	w := newTestNode(t, newHost(t))
 	c := vfClaim()
 	w.api.add(c)
 	w.mustPrepare(t, c)
 	first := c.Status.ReservedFor[0].UID
-	w.machine.AddNamespace("/run/netns/s1")
+	w.kernel.AddNamespace("/run/netns/s1")
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: string(first), ID: "s1", Namespace: "/run/netns/s1"}); err != nil {
 		t.Fatal(err)
 	}
@@ -61,20 +61,20 @@ func TestPassOn(t *testing.T) {
 	if rows := w.rows.OfPod("uid-p2"); len(rows) != 1 || len(w.rows.Allocations()) != 1 {
 		t.Fatalf("rows: %v", w.rows.Allocations())
 	}
-	w.machine.AddNamespace("/run/netns/s2")
+	w.kernel.AddNamespace("/run/netns/s2")
 	if _, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p2", ID: "s2", Namespace: "/run/netns/s2"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.machine.Link(kernel.Namespace{Path: "/run/netns/s2"}, "sriov0"); err != nil {
+	if _, err := w.kernel.Link(kernel.Namespace{Path: "/run/netns/s2"}, "sriov0"); err != nil {
 		t.Error(err)
 	}
-	if vf, err := w.machine.VF(pf, 0); err != nil || vf.VLAN != 1001 {
+	if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 1001 {
 		t.Errorf("%+v, %v", vf, err)
 	}
 	if err := w.unprepare(t, c); err != nil {
 		t.Fatal(err)
 	}
-	if vf, err := w.machine.VF(pf, 0); err != nil || vf.VLAN != 0 {
+	if vf, err := w.kernel.VF(pf, 0); err != nil || vf.VLAN != 0 {
 		t.Errorf("freed: %+v, %v", vf, err)
 	}
 }

@@ -34,10 +34,10 @@ const (
 	vfioParameters = `{"driver":"vfio-pci","vhostNet":true,"vlan":5,"mac":"02:00:00:00:00:07"}`
 )
 
-// equippedMachine gives the first VF an IOMMU group, an RDMA device and an 802.1ad VLAN, and has a spare NIC.
-func equippedMachine(t *testing.T) *kerneltest.Machine {
+// equippedHost gives the first VF an IOMMU group, an RDMA device and an 802.1ad VLAN, and has a spare NIC.
+func equippedHost(t *testing.T) *kerneltest.Host {
 	t.Helper()
-	m := newMachine(t)
+	m := newHost(t)
 	m.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.RDMA = "7", "mlx5_1" })
 	must(t, m.SetVF(pf, 0, kernel.VFChange{VLAN: new(77), QinQ: true}))
 	m.AddLink(host(), kernel.Link{Name: "eth1", Kind: "device", Parent: "virtio/virtio1", MAC: mac(1), MinMTU: 128, MaxMTU: 1500})
@@ -46,33 +46,33 @@ func equippedMachine(t *testing.T) *kerneltest.Machine {
 }
 
 // Pool gives only sriov-pool the administrator's permissions.
-func (w *testNode) Pool(name string) v2alpha1.DevicePool {
+func (tn *testNode) Pool(name string) v2alpha1.DevicePool {
 	return v2alpha1.DevicePool{AllowVFIO: name == "sriov-pool", AllowTrust: name == "sriov-pool"}
 }
 
 // claim allocates a device to pod p1.
-func (w *testNode) claim(name, parameters string) *resourceapi.ResourceClaim {
+func (tn *testNode) claim(name, parameters string) *resourceapi.ResourceClaim {
 	c := newClaim("c1", "p1", map[string]string{"net0": parameters}, 0)
 	c.Status.Allocation.Devices.Results[0].Device = name
-	w.api.add(c)
+	tn.api.add(c)
 	return c
 }
 
-func (w *testNode) attach(t *testing.T, ns kernel.Namespace) error {
+func (tn *testNode) attach(t *testing.T, ns kernel.Namespace) error {
 	t.Helper()
-	_, err := w.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path})
+	_, err := tn.handover.Attach(t.Context(), handover.Sandbox{PodUID: "uid-p1", ID: "s1", Namespace: ns.Path})
 	return err
 }
 
 // withheld returns the publisher's problems for a pool of all devices.
-func (w *testNode) withheld(t *testing.T) string {
+func (tn *testNode) withheld(t *testing.T) string {
 	t.Helper()
 	var devices []device.Device
-	for _, row := range w.rows.Devices() {
+	for _, row := range tn.rows.Devices() {
 		devices = append(devices, row.Dev)
 	}
 	pools := []v2alpha1.DevicePool{{Name: "sriov-pool", Filter: &v2alpha1.DeviceFilter{}}}
-	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, w.rows.Allocations())
+	built, problems := publish.Build(publish.Config{Driver: driver, Node: node, Pools: pools}, devices, tn.rows.Allocations())
 	if n := len(built.Pools["n1/sriov-pool"].Slices[0].Devices); n != len(devices)-len(problems) {
 		t.Errorf("published %d of %d devices with problems %v", n, len(devices), problems)
 	}
@@ -80,11 +80,11 @@ func (w *testNode) withheld(t *testing.T) string {
 }
 
 // edits prepares a claim and resolves its first device's CDI ID.
-func (w *testNode) edits(t *testing.T, c *resourceapi.ResourceClaim) (env, nodes []string) {
+func (tn *testNode) edits(t *testing.T, c *resourceapi.ResourceClaim) (env, nodes []string) {
 	t.Helper()
-	result := w.prepare(t, c)[c.UID]
+	result := tn.prepare(t, c)[c.UID]
 	must(t, result.Err)
-	data, err := os.ReadFile(w.cdiPath(c.UID))
+	data, err := os.ReadFile(tn.cdiPath(c.UID))
 	must(t, err)
 	var spec cdi.Spec
 	must(t, json.Unmarshal(data, &spec))
@@ -113,31 +113,31 @@ func expectText(t *testing.T, got any, want string) {
 
 // killAt runs f as if the agent died before its nth kernel change: later changes fail, and the
 // next agent starts from the journal as it was at that moment. It reports whether f got that far.
-func (w *testNode) killAt(t *testing.T, n int, f func()) (killed bool) {
+func (tn *testNode) killAt(t *testing.T, n int, f func()) (killed bool) {
 	t.Helper()
 	failAll := func(err error) {
 		for _, method := range []string{"Move", "SetUp", "Rename", "Restore", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA", "SetTuning"} {
-			w.machine.Fail(method, err)
+			tn.kernel.Fail(method, err)
 		}
 	}
 	dir := t.TempDir()
-	w.machine.OnStep(func(method string) {
+	tn.kernel.OnStep(func(method string) {
 		if method == "AddDummy" || method == "Remove" { // discovery's probe
 			return
 		}
 		if n--; n == -1 {
-			if err := os.CopyFS(dir, os.DirFS(w.dir)); err != nil {
+			if err := os.CopyFS(dir, os.DirFS(tn.dir)); err != nil {
 				t.Error(err)
 			}
 			failAll(errors.New("killed"))
 		}
 	})
 	f()
-	w.machine.OnStep(nil)
+	tn.kernel.OnStep(nil)
 	if n < 0 {
 		failAll(nil)
-		w.dir = dir
-		w.start(t)
+		tn.dir = dir
+		tn.start(t)
 	}
 	return n < 0
 }
@@ -155,10 +155,10 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 			bubble(t, fmt.Sprint(name, " ", []string{"prepare", "attach", "unprepare"}[stage]), func(t *testing.T) {
 				t.Helper()
 				for n, killed := 0, true; killed; n++ {
-					w := newTestNode(t, equippedMachine(t))
-					w.machine.ExclusiveRDMA()
-					ns := w.machine.AddNamespace("/run/netns/s1")
-					before, claim := w.machine.Snapshot(), w.claim(c.device, c.parameters)
+					w := newTestNode(t, equippedHost(t))
+					w.kernel.ExclusiveRDMA()
+					ns := w.kernel.AddNamespace("/run/netns/s1")
+					before, claim := w.kernel.Snapshot(), w.claim(c.device, c.parameters)
 					for i, call := range []func() error{
 						func() error { return w.prepare(t, claim)[claim.UID].Err },
 						func() error { return w.attach(t, ns) },
@@ -170,12 +170,12 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 						}
 						must(t, call())
 						if i == 1 {
-							expectText(t, w.machine.Snapshot()[c.object], c.want)
+							expectText(t, w.kernel.Snapshot()[c.object], c.want)
 							w.misuseLink(t, ns)
 						}
 					}
-					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.machine.Snapshot())
-					rdma, _ := w.machine.RDMA(vf0)
+					expect(t, fmt.Sprint("host after a kill at step ", n), before, w.kernel.Snapshot())
+					rdma, _ := w.kernel.RDMA(vf0)
 					expect(t, "RDMA device on the host", "mlx5_1", rdma.Name)
 					w.expectClean(t)
 				}
@@ -186,29 +186,29 @@ func TestKillAtEveryKernelStep(t *testing.T) {
 
 func TestAddresses(t *testing.T) {
 	for _, byCNI := range []bool{false, true} {
-		w := newTestNode(t, newMachine(t))
-		c, ns := w.claim(deviceName(0), linkParameters), w.machine.AddNamespace("/run/netns/s1")
+		w := newTestNode(t, newHost(t))
+		c, ns := w.claim(deviceName(0), linkParameters), w.kernel.AddNamespace("/run/netns/s1")
 		w.mustPrepare(t, c)
 		if byCNI {
 			w.moveVF(t, host(), ns)
 		}
 		must(t, w.attach(t, ns))
-		expectText(t, w.machine.Snapshot()["link /run/netns/s1 net1"], "addrs=[192.0.2.10/24 2001:db8::10/64]")
+		expectText(t, w.kernel.Snapshot()["link /run/netns/s1 net1"], "addrs=[192.0.2.10/24 2001:db8::10/64]")
 		expect(t, "networkData", &resourceapi.NetworkDeviceData{
 			InterfaceName: "net1", HardwareAddress: "02:00:00:00:00:07", IPs: []string{"192.0.2.10/24", "2001:db8::10/64"},
 		}, w.api.devices(c)[0].NetworkData)
-		w.moveVF(t, ns, w.machine.AddNamespace("/run/netns/inner"))
+		w.moveVF(t, ns, w.kernel.AddNamespace("/run/netns/inner"))
 		if err := w.attach(t, ns); !errors.Is(err, handover.ErrLinkLeft) {
 			t.Errorf("after the pod moved its link: %v", err)
 		}
 	}
 }
 
-func (w *testNode) moveVF(t *testing.T, from, to kernel.Namespace) {
+func (tn *testNode) moveVF(t *testing.T, from, to kernel.Namespace) {
 	t.Helper()
-	link, err := w.machine.LinkOf(from, vf0)
+	link, err := tn.kernel.LinkOf(from, vf0)
 	must(t, err)
-	_, err = w.machine.Move(from, link.Index, to, "net1")
+	_, err = tn.kernel.Move(from, link.Index, to, "net1")
 	must(t, err)
 }
 
@@ -227,44 +227,44 @@ func TestRejectedBeforeAnyChange(t *testing.T) {
 		"mtu 127: eth1 supports only 128 to 1500":     {"nic-eth1", "sriov-pool", `{}`, `{"mtu":127}`},
 		"interfaceSysctlIPv4: typo is not":            {deviceName(0), "sriov-pool", `{"vlan":5}`, `{"interfaceSysctlIPv4":{"typo":"1"}}`},
 	} {
-		w := newTestNode(t, equippedMachine(t))
-		w.machine.Fail("CheckSysctl typo", fs.ErrNotExist)
-		claim, calls := w.claim(c.device, c.parameters), w.machine.Calls()
+		w := newTestNode(t, equippedHost(t))
+		w.kernel.Fail("CheckSysctl typo", fs.ErrNotExist)
+		claim, calls := w.claim(c.device, c.parameters), w.kernel.Calls()
 		claim.Status.Allocation.Devices.Results[0].Pool = "n1/" + c.pool
 		addConfig(claim, fromClass, driver, c.class)
 		w.api.add(claim)
 		expectText(t, w.prepare(t, claim)[claim.UID].Err, want)
-		expect(t, "kernel calls", calls, w.machine.Calls())
+		expect(t, "kernel calls", calls, w.kernel.Calls())
 		w.expectClean(t)
 	}
 }
 
 func TestSafeValuesNeedNoPermission(t *testing.T) {
-	w := newTestNode(t, newMachine(t))
-	must(t, w.machine.SetVF(pf, 0, kernel.VFChange{Trust: new(true), Spoof: new(false)}))
+	w := newTestNode(t, newHost(t))
+	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{Trust: new(true), Spoof: new(false)}))
 	claim := w.claim(deviceName(0), `{"trust":"off","spoofchk":"on"}`)
 	claim.Status.Allocation.Devices.Results[0].Pool = "n1/other"
 	w.api.add(claim)
 	w.mustPrepare(t, claim)
-	expectText(t, w.machine.Snapshot()["vf "+string(vf0)], "trust=false spoof=true")
+	expectText(t, w.kernel.Snapshot()["vf "+string(vf0)], "trust=false spoof=true")
 }
 
 func TestVFIOClaim(t *testing.T) {
-	w := newTestNode(t, equippedMachine(t))
+	w := newTestNode(t, equippedHost(t))
 	c := w.claim(deviceName(0), vfioParameters)
 	env, nodes := w.edits(t, c)
 	expect(t, "environment", []string{"PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL=0000:03:10.0", "PCIDEVICE_C1_NET0=0000:03:10.0"}, env)
 	expect(t, "nodes", []string{"/dev/vfio/vfio", "/dev/vfio/7", "/dev/vhost-net", "/dev/net/tun"}, nodes)
 
-	w.machine, w.boot = equippedMachine(t), "boot-2"
-	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.NoIOMMU = "0", true })
-	before := w.machine.Snapshot()
+	w.kernel, w.boot = equippedHost(t), "boot-2"
+	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup, f.NoIOMMU = "0", true })
+	before := w.kernel.Snapshot()
 	w.start(t)
-	expectText(t, w.machine.Snapshot()["function "+string(vf0)], "vfio-pci")
+	expectText(t, w.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
 	_, nodes = w.edits(t, c)
 	expect(t, "group after the reboot", "/dev/vfio/noiommu-0", nodes[1])
 	must(t, w.unprepare(t, c))
-	expect(t, "host", before, w.machine.Snapshot())
+	expect(t, "host", before, w.kernel.Snapshot())
 	if _, err := os.Stat(w.cdiPath(c.UID)); err == nil {
 		t.Error("the CDI spec was not removed")
 	}
@@ -273,26 +273,26 @@ func TestVFIOClaim(t *testing.T) {
 // For a VF that the administrator bound, a reboot blocks the pod until it is bound again,
 // and the MAC that the application left on the PF is reset.
 func TestPreboundVFIO(t *testing.T) {
-	m := equippedMachine(t)
+	m := equippedHost(t)
 	must(t, m.Rebind(vf0, "vfio-pci"))
 	w, before := newTestNode(t, m), m.Snapshot()
 	c := w.claim(deviceName(0), "")
 	w.mustPrepare(t, c)
-	w.machine, w.boot = equippedMachine(t), "boot-2"
+	w.kernel, w.boot = equippedHost(t), "boot-2"
 	w.start(t)
 	expectText(t, w.Ready("uid-p1"), "no longer bound to vfio-pci")
-	must(t, w.machine.Rebind(vf0, "vfio-pci"))
+	must(t, w.kernel.Rebind(vf0, "vfio-pci"))
 	w.mustPrepare(t, c)
-	must(t, w.machine.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
+	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
 	must(t, w.unprepare(t, c))
-	expect(t, "host", before, w.machine.Snapshot())
+	expect(t, "host", before, w.kernel.Snapshot())
 }
 
 func TestRDMA(t *testing.T) {
 	for _, exclusive := range []bool{false, true} {
-		w := newTestNode(t, equippedMachine(t))
+		w := newTestNode(t, equippedHost(t))
 		if exclusive {
-			w.machine.ExclusiveRDMA()
+			w.kernel.ExclusiveRDMA()
 		}
 		dev, _ := w.rows.Device(deviceName(0))
 		expect(t, "attribute", new(true), dev.Attributes()["rdma"].BoolValue)
@@ -300,17 +300,17 @@ func TestRDMA(t *testing.T) {
 		_, nodes := w.edits(t, c)                                                                              // a repeated Prepare, while the pod has the device
 		verbs := map[bool]string{false: "/dev/infiniband/uverbs1", true: "/dev/infiniband/uverbs0"}[exclusive] // a move renumbers it
 		expect(t, "nodes", []string{verbs, "/dev/infiniband/rdma_cm"}, nodes)
-		expectText(t, w.machine.Snapshot()["link /run/netns/s1 sriov0"], "up=true")
-		onHost, _ := w.machine.RDMA(vf0)
+		expectText(t, w.kernel.Snapshot()["link /run/netns/s1 sriov0"], "up=true")
+		onHost, _ := w.kernel.RDMA(vf0)
 		expect(t, "moved into the pod", exclusive, onHost.Name == "")
 	}
 }
 
 func TestCDISpecFollowsRenumbering(t *testing.T) {
-	w := newTestNode(t, equippedMachine(t))
+	w := newTestNode(t, equippedHost(t))
 	c := w.claim(deviceName(0), `{"driver":"vfio-pci"}`)
 	w.mustPrepare(t, c)
-	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
 	_, err := w.handover.Nodes(t.Context(), "uid-p1")
 	must(t, err)
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
@@ -319,48 +319,48 @@ func TestCDISpecFollowsRenumbering(t *testing.T) {
 
 func TestCDISpecFollowsRecreatedVFWithoutHandOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestNode(t, equippedMachine(t))
+		w := newTestNode(t, equippedHost(t))
 		c := w.claim(deviceName(0), vfioParameters)
 		w.mustPrepare(t, c)
 		go w.Run(t.Context()) //nolint:errcheck // always nil
 		wait(time.Minute)
-		must(t, errors.Join(w.machine.SetNumVFs(pf, 0), w.machine.SetNumVFs(pf, vfs)))
-		w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+		must(t, errors.Join(w.kernel.SetNumVFs(pf, 0), w.kernel.SetNumVFs(pf, vfs)))
+		w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
 		wait(time.Minute)
 		spec, _ := os.ReadFile(w.cdiPath(c.UID))
 		expectText(t, string(spec), "/dev/vfio/8")
-		expectText(t, w.machine.Snapshot()["function "+string(vf0)], "vfio-pci")
+		expectText(t, w.kernel.Snapshot()["function "+string(vf0)], "vfio-pci")
 	})
 }
 
 func TestPassOnResetsTheDevice(t *testing.T) {
-	w := newTestNode(t, equippedMachine(t))
+	w := newTestNode(t, equippedHost(t))
 	c := w.claim(deviceName(0), `{"driver":"vfio-pci","vlan":5}`)
 	w.mustPrepare(t, c)
-	prepared := w.machine.Snapshot()
-	must(t, w.machine.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
-	w.machine.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
+	prepared := w.kernel.Snapshot()
+	must(t, w.kernel.SetVF(pf, 0, kernel.VFChange{MAC: mac(9)}))
+	w.kernel.ChangeFunction(vf0, func(f *kernel.Function) { f.IOMMUGroup = "8" })
 	must(t, w.passOn(t.Context(), c.UID, "uid-p1", "uid-p2"))
-	expect(t, "host", prepared, w.machine.Snapshot())
+	expect(t, "host", prepared, w.kernel.Snapshot())
 	spec, _ := os.ReadFile(w.cdiPath(c.UID))
 	expectText(t, string(spec), "/dev/vfio/8")
 }
 
 func TestNICTakenBackByTheHost(t *testing.T) {
-	w := newTestNode(t, equippedMachine(t))
-	c, ns := w.claim("nic-eth1", ""), w.machine.AddNamespace("/run/netns/s1")
+	w := newTestNode(t, equippedHost(t))
+	c, ns := w.claim("nic-eth1", ""), w.kernel.AddNamespace("/run/netns/s1")
 	w.mustPrepare(t, c)
 	must(t, w.attach(t, ns))
-	link, err := w.machine.Link(ns, "eth1")
+	link, err := w.kernel.Link(ns, "eth1")
 	must(t, err)
-	_, err = w.machine.Move(ns, link.Index, host(), "eth1")
+	_, err = w.kernel.Move(ns, link.Index, host(), "eth1")
 	must(t, err)
-	w.machine.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up, l.Master = true, "br0" })
-	inUse := w.machine.Snapshot()
+	w.kernel.ChangeLink(host(), "eth1", func(l *kernel.Link) { l.Up, l.Master = true, "br0" })
+	inUse := w.kernel.Snapshot()
 	for range 2 { // in the running sandbox, then as a new hand-over
 		expectText(t, w.attach(t, ns), "the host is using the NIC")
 		must(t, w.handover.Detach(t.Context(), "s1"))
 	}
 	must(t, w.unprepare(t, c))
-	expect(t, "host", inUse, w.machine.Snapshot())
+	expect(t, "host", inUse, w.kernel.Snapshot())
 }

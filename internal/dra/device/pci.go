@@ -37,7 +37,7 @@ func (t Topology) AddTo(all Attributes) {
 	}
 }
 
-// RDMAReader is implemented by *kernel.Machine.
+// RDMAReader is implemented by *kernel.Host.
 type RDMAReader interface {
 	RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error)
 }

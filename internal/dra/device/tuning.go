@@ -8,7 +8,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Tuner is implemented by *kernel.Machine.
+// Tuner is implemented by *kernel.Host.
 type Tuner interface {
 	Tuning(ns kernel.Namespace, index int) (kernel.Tuning, error)
 	SetTuning(ns kernel.Namespace, index int, want kernel.Tuning) error

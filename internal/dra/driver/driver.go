@@ -30,14 +30,14 @@ type Kind struct {
 	Configure func(v2alpha1.DeviceManagerConfigs)
 }
 
-// Still rechecks the claims that Elsewhere found, and returns the devices they still hold.
-type Still = func(context.Context) (map[string]string, error)
+// Recheck rechecks the claims that ForeignAllocations found, and returns the devices they still hold.
+type Recheck = func(context.Context) (map[string]string, error)
 
 // allocations is implemented by *claims.Client.
 type allocations interface {
-	// Elsewhere returns the node's devices that are allocated under a previous driver's pools; see
+	// ForeignAllocations returns the node's devices that are allocated under a previous driver's pools; see
 	// publish.Config. It runs once per registration, and still is polled while any remain.
-	Elsewhere(ctx context.Context, driver string) (devices map[string]string, still Still, err error)
+	ForeignAllocations(ctx context.Context, driver string) (devices map[string]string, still Recheck, err error)
 }
 
 // agent is implemented by *netdriver.Driver.

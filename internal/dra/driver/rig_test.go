@@ -166,7 +166,7 @@ func (r *rig) Recover(context.Context) error {
 	return r.recover
 }
 
-func (r *rig) Elsewhere(context.Context, string) (map[string]string, driver.Still, error) {
+func (r *rig) ForeignAllocations(context.Context, string) (map[string]string, driver.Recheck, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return map[string]string{"dummy1": "old"}, r.still, r.elsewhere

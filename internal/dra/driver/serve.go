@@ -63,7 +63,7 @@ func (s *session) offer(node string, pools []v2alpha1.DevicePool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.known || len(pools) == 0 {
-		s.publisher.Set(publish.Config{Driver: s.id.driver, Node: node, Pools: pools, Elsewhere: s.elsewhere})
+		s.publisher.Set(publish.Config{Driver: s.id.driver, Node: node, Pools: pools, ForeignAllocations: s.elsewhere})
 	}
 }
 
@@ -113,11 +113,11 @@ func (d *Driver) await(ctx context.Context, needed map[string]bool) {
 type sessions map[string]*session
 
 // end stops the chosen sessions and returns their names.
-func (all sessions) end(chosen func(driver string) bool) (ended []string) {
-	for name, s := range all {
+func (se sessions) end(chosen func(driver string) bool) (ended []string) {
+	for name, s := range se {
 		if chosen(name) {
 			s.end()
-			delete(all, name)
+			delete(se, name)
 			ended = append(ended, name)
 		}
 	}
@@ -241,9 +241,9 @@ func (d *Driver) start(ctx context.Context, id identity) *session {
 // claims are gone.
 func (d *Driver) watchForeignAllocations(ctx context.Context, s *session, log *slog.Logger) {
 	var elsewhere map[string]string
-	var still Still
+	var still Recheck
 	ok := retry(ctx, func() (err error) {
-		elsewhere, still, err = d.cfg.Allocations.Elsewhere(ctx, s.id.driver)
+		elsewhere, still, err = d.cfg.Allocations.ForeignAllocations(ctx, s.id.driver)
 		return err
 	}, func(err error, pause time.Duration) {
 		log.Warn("cannot list existing allocations, so no devices are published; retrying", "error", err, "next", pause)

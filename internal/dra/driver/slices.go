@@ -55,15 +55,15 @@ func newDesiredSlices(plugin kubeletplugin.DRAPlugin) *desiredSlices {
 }
 
 // HandleError remembers the helper's last error and forwards it.
-func (a *desiredSlices) HandleError(ctx context.Context, err error, msg string) {
-	a.mu.Lock()
-	a.lastErr = fmt.Errorf("%s: %w", msg, err)
-	a.mu.Unlock()
-	a.failed.Raise()
-	a.DRAPlugin.HandleError(ctx, err, msg)
+func (d *desiredSlices) HandleError(ctx context.Context, err error, msg string) {
+	d.mu.Lock()
+	d.lastErr = fmt.Errorf("%s: %w", msg, err)
+	d.mu.Unlock()
+	d.failed.Raise()
+	d.DRAPlugin.HandleError(ctx, err, msg)
 }
 
-func (a *desiredSlices) set(resources resourceslice.DriverResources) {
+func (d *desiredSlices) set(resources resourceslice.DriverResources) {
 	devices := map[string]bool{}
 	for pool, p := range resources.Pools {
 		for _, s := range p.Slices {
@@ -72,35 +72,35 @@ func (a *desiredSlices) set(resources resourceslice.DriverResources) {
 			}
 		}
 	}
-	a.mu.Lock()
-	a.devices = devices
-	a.mu.Unlock()
-	a.changed.Raise()
+	d.mu.Lock()
+	d.devices = devices
+	d.mu.Unlock()
+	d.changed.Raise()
 }
 
 // missing returns an error unless the slices contain exactly the desired devices.
-func (a *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	left, more := maps.Clone(a.devices), 0
+func (d *desiredSlices) missing(has []resourceapi.ResourceSlice) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	left, more := maps.Clone(d.devices), 0
 	for _, s := range has {
 		for _, dev := range s.Spec.Devices {
 			key := s.Spec.Pool.Name + "/" + dev.Name
-			if !a.devices[key] {
+			if !d.devices[key] {
 				more++
 			}
 			delete(left, key)
 		}
 	}
-	if a.devices == nil || len(left) == 0 && more == 0 {
-		a.lastErr = nil
+	if d.devices == nil || len(left) == 0 && more == 0 {
+		d.lastErr = nil
 		return nil
 	}
 	err := fmt.Errorf("the API server still lists %d removed devices of this node", more)
 	if len(left) > 0 {
-		err = fmt.Errorf("the API server is missing %d of %d devices, including %s", len(left), len(a.devices), slices.Min(slices.Collect(maps.Keys(left))))
+		err = fmt.Errorf("the API server is missing %d of %d devices, including %s", len(left), len(d.devices), slices.Min(slices.Collect(maps.Keys(left))))
 	}
-	return errors.Join(err, a.lastErr)
+	return errors.Join(err, d.lastErr)
 }
 
 // Delay before the first check of a publication, and the longest delay between checks.

@@ -81,15 +81,15 @@ func conditions(v statusInput) []metav1.Condition {
 }
 
 // list returns the current problems in a stable order.
-func (v statusInput) list() (all []string) {
-	for _, subject := range slices.Sorted(maps.Keys(v.problems)) {
-		text := v.problems[subject].Error()
+func (i statusInput) list() (all []string) {
+	for _, subject := range slices.Sorted(maps.Keys(i.problems)) {
+		text := i.problems[subject].Error()
 		if subject != "" {
 			text = subject + ": " + text
 		}
 		all = append(all, text)
 	}
-	for _, p := range v.offered {
+	for _, p := range i.offered {
 		if p.Kind.NeedsAction() {
 			all = append(all, p.String())
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Kernel is the subset of kernel.Machine that the manager uses.
+// Kernel is the subset of kernel.Host that the manager uses.
 type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	AddDummy(ns kernel.Namespace, name string) (kernel.Link, error)

@@ -64,7 +64,7 @@ func (r *real) hangPrepares(t testing.TB) {
 	log := slog.New(slog.DiscardHandler)
 	api := dead{taken: make(chan struct{}, prepares)}
 	dummies := dummy.New(dummy.Config{
-		Spec: v2alpha1.DummyConfig{Enabled: true, Count: prepares}, Kernel: kerneltest.NewMachine(), Log: log,
+		Spec: v2alpha1.DummyConfig{Enabled: true, Count: prepares}, Kernel: kerneltest.NewHost(), Log: log,
 	})
 	claims, err := claim.New(claim.Config{
 		Node: "n1", Driver: driver, StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{device.Dummy: dummies},
@@ -193,7 +193,7 @@ type bare struct {
 func newBare(b *testing.B, r *real) *bare {
 	b.Helper()
 	path := kerneltest.Netns(b).Path()
-	id, err := r.machine.NamespaceID(path)
+	id, err := r.kernel.NamespaceID(path)
 	check(b, err)
 	m := &bare{
 		r: r, ns: kernel.Namespace{Path: path, ID: id}, fd: open(b, path), here: handleIn(b, own), there: handleIn(b, path),
@@ -203,40 +203,40 @@ func newBare(b *testing.B, r *real) *bare {
 	return m
 }
 
-func (m *bare) find(b *testing.B) {
+func (ba *bare) find(b *testing.B) {
 	b.Helper()
-	for i := range m.links {
+	for i := range ba.links {
 		var err error
-		m.links[i], err = m.here.LinkByName(fmt.Sprintf("wire%03d", i))
+		ba.links[i], err = ba.here.LinkByName(fmt.Sprintf("wire%03d", i))
 		check(b, err)
 	}
 }
 
 // move times the moves and then restores the host.
-func (m *bare) move(b *testing.B) time.Duration {
+func (ba *bare) move(b *testing.B) time.Duration {
 	b.Helper()
 	began := time.Now()
-	defer m.back(b)
-	for i, l := range m.links {
-		check(b, m.here.LinkSetDown(l))
-		check(b, m.here.LinkSetNsFd(l, m.fd))
-		moved, err := m.there.LinkByName(l.Attrs().Name)
+	defer ba.back(b)
+	for i, l := range ba.links {
+		check(b, ba.here.LinkSetDown(l))
+		check(b, ba.here.LinkSetNsFd(l, ba.fd))
+		moved, err := ba.there.LinkByName(l.Attrs().Name)
 		check(b, err)
-		check(b, m.there.LinkSetName(moved, fmt.Sprint("net", i)))
-		check(b, m.there.LinkSetUp(moved))
+		check(b, ba.there.LinkSetName(moved, fmt.Sprint("net", i)))
+		check(b, ba.there.LinkSetUp(moved))
 	}
 	return time.Since(began)
 }
 
-func (m *bare) back(b *testing.B) {
+func (ba *bare) back(b *testing.B) {
 	b.Helper()
-	for i, l := range m.links {
-		moved, err := m.r.machine.Link(m.ns, fmt.Sprint("net", i))
+	for i, l := range ba.links {
+		moved, err := ba.r.kernel.Link(ba.ns, fmt.Sprint("net", i))
 		check(b, err)
-		_, err = m.r.machine.Move(m.ns, moved.Index, kernel.Namespace{}, l.Attrs().Name)
+		_, err = ba.r.kernel.Move(ba.ns, moved.Index, kernel.Namespace{}, l.Attrs().Name)
 		check(b, err)
 	}
-	m.find(b)
+	ba.find(b)
 }
 
 func open(b *testing.B, path string) int {

@@ -44,13 +44,13 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 		"return": func(r *rig, _ handover.Sandbox) error { return r.h.Return(r.t.Context(), "c1", "p1") },
 		"attach elsewhere": func(r *rig, s handover.Sandbox) error {
 			s.ID = "s2"
-			s.Namespace = r.machine.AddNamespace("/run/netns/s2").Path
+			s.Namespace = r.kernel.AddNamespace("/run/netns/s2").Path
 			_, err := r.h.Attach(r.t.Context(), s)
 			return err
 		},
 		"gone": func(r *rig, s handover.Sandbox) error {
-			if _, err := r.machine.NamespaceID(s.Namespace); err == nil {
-				r.machine.DestroyNamespace(s.Namespace)
+			if _, err := r.kernel.NamespaceID(s.Namespace); err == nil {
+				r.kernel.DestroyNamespace(s.Namespace)
 			}
 			return r.h.Recover(r.t.Context())
 		},
@@ -67,7 +67,7 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 			must(t, err)
 			must(t, os.WriteFile(path, []byte(strings.Replace(string(text), `"attempting"`, `"attempted!"`, 1)), 0o600))
 			for _, method := range []string{"Move", "Restore"} {
-				r.machine.Fail(method, errors.New("injected fault"))
+				r.kernel.Fail(method, errors.New("injected fault"))
 			}
 			for range 2 {
 				r.open()
@@ -82,7 +82,7 @@ func TestBrokenRecordIsTriedAgain(t *testing.T) {
 				t.Errorf("quarantine contains %q", kept)
 			}
 			for _, method := range []string{"Move", "Restore"} {
-				r.machine.Fail(method, nil)
+				r.kernel.Fail(method, nil)
 			}
 			r.open()
 			must(t, r.h.Detach(t.Context(), "s1"))
@@ -110,9 +110,9 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 				_, err := r.h.Attach(t.Context(), s)
 				must(t, err)
 				if !whole {
-					link, err := r.machine.LinkOf(ns, kerneltest.VFAddr(pf, 1))
+					link, err := r.kernel.LinkOf(ns, kerneltest.VFAddr(pf, 1))
 					must(t, err)
-					_, err = r.machine.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v1")
+					_, err = r.kernel.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v1")
 					must(t, err)
 				}
 				path := filepath.Join(r.dir, "handovers", "s1.jsonl")
@@ -122,7 +122,7 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 				r.open()
 				must(t, r.h.Recover(t.Context()))
 				if whole {
-					r.machine.Fail("Move", errors.New("it is touched"))
+					r.kernel.Fail("Move", errors.New("it is touched"))
 				}
 				for range 2 {
 					s.Yields = true
@@ -132,7 +132,7 @@ func TestBrokenRecordOfARunningSandbox(t *testing.T) {
 						t.Errorf("given are %v", given)
 					}
 				}
-				r.machine.Fail("Move", nil)
+				r.kernel.Fail("Move", nil)
 				r.is("interfaces", r.names(ns), []string{"sriov0", "sriov1"})
 				must(t, r.h.Return(t.Context(), "c1", "p1"))
 				r.unchanged()

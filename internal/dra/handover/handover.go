@@ -24,7 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
-// Kernel is the subset of kernel.Machine that the package uses.
+// Kernel is the subset of kernel.Host that the package uses.
 type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error)
@@ -55,9 +55,9 @@ type Config struct {
 	Managers map[device.ManagerType]device.Manager
 	Store    store
 	Kernel   Kernel
-	// Known, if set, is closed when claim recovery has finished. Until then, pods with a claim record
+	// Recovered, if set, is closed when claim recovery has finished. Until then, pods with a claim record
 	// are rejected.
-	Known <-chan struct{}
+	Recovered <-chan struct{}
 	// Observe, if set, is called after each "attach", "detach" and "return".
 	Observe func(operation string, links int, took time.Duration, err error)
 	Log     *slog.Logger
@@ -180,11 +180,11 @@ func (h *Handover) Nodes(ctx context.Context, podUID string) (paths []string, er
 
 // checkRecovered fails if recovery is still running and a claim record may belong to the pod.
 func (h *Handover) checkRecovered(podUID string) error {
-	if h.cfg.Known == nil {
+	if h.cfg.Recovered == nil {
 		return nil
 	}
 	select {
-	case <-h.cfg.Known:
+	case <-h.cfg.Recovered:
 		return nil
 	default:
 	}

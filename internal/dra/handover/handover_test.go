@@ -34,7 +34,7 @@ const pf kernel.PCIAddr = "0000:03:00.0"
 // rig is a fake node with four VFs and dummy links.
 type rig struct {
 	t        *testing.T
-	machine  *kerneltest.Machine
+	kernel   *kerneltest.Host
 	ready    readyFunc // optional; see with
 	store    *state.Store
 	managers map[device.ManagerType]device.Manager
@@ -45,15 +45,15 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	r := &rig{t: t, machine: kerneltest.NewMachine(), dir: t.TempDir()}
-	r.machine.AddPF(pf, "ens1f0", 8)
-	if err := r.machine.SetNumVFs(pf, 4); err != nil {
+	r := &rig{t: t, kernel: kerneltest.NewHost(), dir: t.TempDir()}
+	r.kernel.AddPF(pf, "ens1f0", 8)
+	if err := r.kernel.SetNumVFs(pf, 4); err != nil {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.DiscardHandler)
 	r.managers = map[device.ManagerType]device.Manager{
-		device.SRIOV: sriov.New(sriov.Config{Kernel: r.machine, Log: log}),
-		device.Dummy: dummy.New(dummy.Config{Kernel: r.machine, Log: log}),
+		device.SRIOV: sriov.New(sriov.Config{Kernel: r.kernel, Log: log}),
+		device.Dummy: dummy.New(dummy.Config{Kernel: r.kernel, Log: log}),
 	}
 	var err error
 	if r.store, err = state.New(log, device.SRIOV, device.Dummy); err != nil {
@@ -67,7 +67,7 @@ func newRig(t *testing.T) *rig {
 func (r *rig) open() {
 	r.t.Helper()
 	h, err := handover.New(handover.Config{
-		StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.machine, Log: slog.New(slog.DiscardHandler),
+		StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.kernel, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -80,7 +80,7 @@ func (r *rig) open() {
 func (r *rig) vf(id int, claim, pod, podIfName string) {
 	r.t.Helper()
 	addr := kerneltest.VFAddr(pf, id)
-	link, err := r.machine.LinkOf(kernel.Namespace{}, addr)
+	link, err := r.kernel.LinkOf(kernel.Namespace{}, addr)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -114,27 +114,27 @@ func (r *rig) prepare(kind device.ManagerType, text, claim, pod string, config v
 }
 
 // remember takes the snapshot for unchanged.
-func (r *rig) remember() { r.before = r.machine.Snapshot() }
+func (r *rig) remember() { r.before = r.kernel.Snapshot() }
 
 // unchanged compares the machine with the snapshot, ignoring namespaces.
 func (r *rig) unchanged() {
 	r.t.Helper()
 	host := cmpopts.IgnoreMapEntries(func(k, _ string) bool { return strings.Contains(k, "/run/netns/") || strings.HasPrefix(k, "namespace") })
-	if diff := cmp.Diff(r.before, r.machine.Snapshot(), host); diff != "" {
+	if diff := cmp.Diff(r.before, r.kernel.Snapshot(), host); diff != "" {
 		r.t.Errorf("the machine changed (-before +now):\n%s", diff)
 	}
 }
 
 func (r *rig) sandbox(id string) (handover.Sandbox, kernel.Namespace) {
 	r.t.Helper()
-	ns := r.machine.AddNamespace("/run/netns/" + id)
+	ns := r.kernel.AddNamespace("/run/netns/" + id)
 	return handover.Sandbox{PodUID: "p1", ID: id, Namespace: ns.Path}, ns
 }
 
 // names lists the interfaces that are up, except lo.
 func (r *rig) names(ns kernel.Namespace) (all []string) {
 	r.t.Helper()
-	links, err := r.machine.Links(ns)
+	links, err := r.kernel.Links(ns)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -189,11 +189,11 @@ func TestAttachDetach(t *testing.T) {
 	if len(given) != 2 || given[0].IfName != "sriov0" && given[1].IfName != "sriov0" || given[0].PCI == "" {
 		t.Errorf("given are %v", given)
 	}
-	moves := r.machine.Count("Move")
+	moves := r.kernel.Count("Move")
 	again, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	if diff := cmp.Diff(given, again); diff != "" || r.machine.Count("Move") != moves {
-		t.Errorf("a repeated Attach moved %d links and gave (-first +again):\n%s", r.machine.Count("Move")-moves, diff)
+	if diff := cmp.Diff(given, again); diff != "" || r.kernel.Count("Move") != moves {
+		t.Errorf("a repeated Attach moved %d links and gave (-first +again):\n%s", r.kernel.Count("Move")-moves, diff)
 	}
 	for range 2 {
 		must(t, r.h.Detach(t.Context(), "s1"))
@@ -221,10 +221,10 @@ func TestRefused(t *testing.T) {
 		want string
 	}{
 		{"a link has the name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
-			r.machine.AddLink(ns, kernel.Link{Name: "sriov0"})
+			r.kernel.AddLink(ns, kernel.Link{Name: "sriov0"})
 		}, `podIfName "sriov0" is taken by an existing interface in the pod`},
 		{"taken as an alternative name", func(r *rig, _ *handover.Sandbox, ns kernel.Namespace) {
-			r.machine.AddLink(ns, kernel.Link{Name: "eth0", AltNames: []string{"sriov0"}})
+			r.kernel.AddLink(ns, kernel.Link{Name: "eth0", AltNames: []string{"sriov0"}})
 		}, `podIfName "sriov0" is taken by an alternative name of interface eth0`},
 		{"taken by another network", func(_ *rig, s *handover.Sandbox, _ kernel.Namespace) {
 			s.Reserved = []string{"net1", "sriov0"}
@@ -247,7 +247,7 @@ func TestRefused(t *testing.T) {
 				t.Fatalf("error is %v, not %q", err, c.want)
 			}
 			r.unchanged()
-			if r.machine.Count("Move") != 0 {
+			if r.kernel.Count("Move") != 0 {
 				t.Error("something moved")
 			}
 		})
@@ -267,7 +267,7 @@ func TestUndone(t *testing.T) {
 			r.remember()
 			s, _ := r.sandbox("s1")
 			broken := errors.New("broken")
-			fail := &failing{Machine: r.machine, method: c.method, left: c.n, err: broken}
+			fail := &failing{Host: r.kernel, method: c.method, left: c.n, err: broken}
 			h, err := handover.New(handover.Config{StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: fail, Log: slog.New(slog.DiscardHandler)})
 			must(t, err)
 			defer h.Close()
@@ -284,7 +284,7 @@ func TestUndone(t *testing.T) {
 
 // failing fails one call of a method.
 type failing struct {
-	*kerneltest.Machine
+	*kerneltest.Host
 	method string
 	left   int
 	err    error
@@ -304,14 +304,14 @@ func (f *failing) Move(from kernel.Namespace, index int, to kernel.Namespace, na
 	if err := f.fails("Move"); err != nil {
 		return kernel.Link{}, err
 	}
-	return f.Machine.Move(from, index, to, name)
+	return f.Host.Move(from, index, to, name)
 }
 
 func (f *failing) SetUp(ns kernel.Namespace, index int, up bool) error {
 	if err := f.fails("SetUp"); err != nil {
 		return err
 	}
-	return f.Machine.SetUp(ns, index, up)
+	return f.Host.SetUp(ns, index, up)
 }
 
 // A VF that the kernel returned from a destroyed namespace is restored, whatever its name.
@@ -324,11 +324,11 @@ func TestNamespaceGone(t *testing.T) {
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
 	r.is("interfaces", r.names(ns), []string{"sriov0", "ens1f0", "d0"})
-	r.machine.DestroyNamespace(ns.Path)
+	r.kernel.DestroyNamespace(ns.Path)
 	r.open() // also after a restart
 	must(t, r.h.Detach(t.Context(), "s1"))
 	for i, name := range []string{"ens1f0v0", "ens1f0v1"} {
-		link, err := r.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, i))
+		link, err := r.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, i))
 		if err != nil || link.Name != name || link.Up {
 			t.Errorf("VF %d is %+v, %v", i, link, err)
 		}
@@ -399,7 +399,7 @@ func TestReturnMeetsAttach(t *testing.T) {
 						return now
 					}
 					if when == "before its record" {
-						cfg.Kernel = looking{r.machine, free}
+						cfg.Kernel = looking{r.kernel, free}
 					}
 				})
 				_, err := r.h.Attach(t.Context(), s)
@@ -415,13 +415,13 @@ func TestReturnMeetsAttach(t *testing.T) {
 
 // looking calls a hook on each Links call.
 type looking struct {
-	*kerneltest.Machine
+	*kerneltest.Host
 	looked func()
 }
 
 func (l looking) Links(ns kernel.Namespace) ([]kernel.Link, error) {
 	l.looked()
-	return l.Machine.Links(ns)
+	return l.Host.Links(ns)
 }
 
 // A link that cannot be returned does not block the others and is retried.
@@ -434,7 +434,7 @@ func TestFirstErrorStopsNothing(t *testing.T) {
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
 	broken := errors.New("broken")
-	fail := &failing{Machine: r.machine, method: "Move", left: 1, err: broken}
+	fail := &failing{Host: r.kernel, method: "Move", left: 1, err: broken}
 	h, err := handover.New(handover.Config{StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: fail, Log: slog.New(slog.DiscardHandler)})
 	must(t, err)
 	defer h.Close()
@@ -455,7 +455,7 @@ func TestDeviceGone(t *testing.T) {
 	s, _ := r.sandbox("s1")
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	must(t, r.machine.SetNumVFs(pf, 0))
+	must(t, r.kernel.SetNumVFs(pf, 0))
 	must(t, r.h.Detach(t.Context(), "s1"))
 	r.is("records", r.records(), nil)
 }
@@ -467,9 +467,9 @@ func TestHostNameTaken(t *testing.T) {
 	s, _ := r.sandbox("s1")
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	r.machine.AddLink(kernel.Namespace{}, kernel.Link{Name: "ens1f0v0"})
+	r.kernel.AddLink(kernel.Namespace{}, kernel.Link{Name: "ens1f0v0"})
 	must(t, r.h.Detach(t.Context(), "s1"))
-	if _, err := r.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
+	if _, err := r.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 0)); err != nil {
 		t.Error(err)
 	}
 	r.is("records", r.records(), nil)
@@ -497,15 +497,15 @@ func TestCrash(t *testing.T) {
 			// Assume that the step announced by the last line was carried out.
 			must(t, os.WriteFile(path, []byte(strings.Join(lines[:cut], "")), 0o600))
 			if cut < 4 { // the second link was not attempted
-				link, err := r.machine.Link(ns, "sriov1")
+				link, err := r.kernel.Link(ns, "sriov1")
 				must(t, err)
-				_, err = r.machine.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v1")
+				_, err = r.kernel.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v1")
 				must(t, err)
 			}
 			if cut < 2 {
-				link, err := r.machine.Link(ns, "sriov0")
+				link, err := r.kernel.Link(ns, "sriov0")
 				must(t, err)
-				_, err = r.machine.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v0")
+				_, err = r.kernel.Move(ns, link.Index, kernel.Namespace{}, "ens1f0v0")
 				must(t, err)
 			}
 			r.open()
@@ -533,7 +533,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 	s, _ := r.sandbox("s1")
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	r.machine.Fail("Move", errors.New("injected fault"))
+	r.kernel.Fail("Move", errors.New("injected fault"))
 	var sizes []int64
 	for range 5 {
 		if r.h.Detach(t.Context(), "s1") == nil {
@@ -546,7 +546,7 @@ func TestRecordDoesNotGrow(t *testing.T) {
 	if sizes[0] != sizes[4] {
 		t.Errorf("sizes are %d", sizes)
 	}
-	r.machine.Fail("Move", nil)
+	r.kernel.Fail("Move", nil)
 	must(t, r.h.Detach(t.Context(), "s1"))
 	r.unchanged()
 }

@@ -36,8 +36,8 @@ const own = "/proc/thread-self/ns/net"
 type wires struct {
 	device.Manager // unused methods
 
-	machine *kernel.Machine
-	make    func(name string) error
+	kernel *kernel.Host
+	make   func(name string) error
 }
 
 func (w *wires) Type() device.ManagerType { return "wire" }
@@ -65,16 +65,16 @@ func (w *wires) Setup(_ context.Context, d device.Device, _ v2alpha1.DeviceConfi
 	if err := w.make(want.Name); err != nil {
 		return d, err
 	}
-	link, err := w.machine.Link(kernel.Namespace{}, want.Name)
+	link, err := w.kernel.Link(kernel.Namespace{}, want.Name)
 	if err != nil {
 		return d, err
 	}
-	_, err = w.machine.Restore(kernel.Namespace{}, link.Index, want)
+	_, err = w.kernel.Restore(kernel.Namespace{}, link.Index, want)
 	return d, err
 }
 
 func (w *wires) Link(ns kernel.Namespace, d device.Device, _ device.Saved) (kernel.Link, error) {
-	links, err := w.machine.Links(ns)
+	links, err := w.kernel.Links(ns)
 	if err != nil {
 		return kernel.Link{}, err
 	}
@@ -87,11 +87,11 @@ func (w *wires) Link(ns kernel.Namespace, d device.Device, _ device.Saved) (kern
 
 // real is a node on the real kernel, where pod p1 has the veths net0, net1 and so on.
 type real struct {
-	machine *kernel.Machine
-	store   *state.Store
-	h       *handover.Handover
-	rows    []device.Allocation
-	peers   *kernel.Netns // has the other ends, peer1 and so on
+	kernel *kernel.Host
+	store  *state.Store
+	h      *handover.Handover
+	rows   []device.Allocation
+	peers  *kernel.Netns // has the other ends, peer1 and so on
 }
 
 func newReal(t testing.TB, count int) *real {
@@ -105,7 +105,7 @@ func newReal(t testing.TB, count int) *real {
 	t.Cleanup(func() { check(t, onHost.Close()) })
 	peers := kerneltest.Netns(t)
 	made := 0
-	w := &wires{machine: machine, make: func(name string) error {
+	w := &wires{kernel: machine, make: func(name string) error {
 		made++
 		t.Cleanup(func() {
 			link, err := machine.Link(kernel.Namespace{}, name)
@@ -119,7 +119,7 @@ func newReal(t testing.TB, count int) *real {
 		return onHost.AddVeth(name, peers, fmt.Sprint("peer", made))
 	}}
 	log := slog.New(slog.DiscardHandler)
-	r := &real{machine: machine, peers: peers}
+	r := &real{kernel: machine, peers: peers}
 	r.store, err = state.New(log, device.Dummy)
 	check(t, err)
 	for i := range count {
@@ -157,11 +157,11 @@ func (r *real) links(t testing.TB, path string) map[string]kernel.LinkState {
 	t.Helper()
 	ns := kernel.Namespace{}
 	if path != "" {
-		id, err := r.machine.NamespaceID(path)
+		id, err := r.kernel.NamespaceID(path)
 		check(t, err)
 		ns = kernel.Namespace{Path: path, ID: id}
 	}
-	links, err := r.machine.Links(ns)
+	links, err := r.kernel.Links(ns)
 	check(t, err)
 	all := map[string]kernel.LinkState{}
 	for _, l := range links {
@@ -190,12 +190,12 @@ func TestRealLinks(t *testing.T) {
 	}
 	_, err = r.h.Attach(t.Context(), sandboxAt("s1", path))
 	check(t, err)
-	id, err := r.machine.NamespaceID(path)
+	id, err := r.kernel.NamespaceID(path)
 	check(t, err)
 	ns := kernel.Namespace{Path: path, ID: id}
-	link, err := r.machine.Link(ns, "net1")
+	link, err := r.kernel.Link(ns, "net1")
 	check(t, err)
-	_, err = r.machine.Restore(ns, link.Index, kernel.LinkState{Name: "mine", MAC: link.MAC, MTU: 1300, AltNames: []string{"alias"}, Up: true})
+	_, err = r.kernel.Restore(ns, link.Index, kernel.LinkState{Name: "mine", MAC: link.MAC, MTU: 1300, AltNames: []string{"alias"}, Up: true})
 	check(t, err)
 	check(t, r.h.Detach(t.Context(), "s1"))
 	if diff := cmp.Diff(before, r.links(t, ""), cmpopts.EquateEmpty()); diff != "" {

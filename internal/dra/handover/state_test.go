@@ -31,7 +31,7 @@ import (
 // with restarts the hand-over with a modified configuration.
 func (r *rig) with(edit func(*handover.Config)) {
 	r.t.Helper()
-	cfg := handover.Config{StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.machine, Log: slog.New(slog.DiscardHandler)}
+	cfg := handover.Config{StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.kernel, Log: slog.New(slog.DiscardHandler)}
 	edit(&cfg)
 	h, err := handover.New(cfg)
 	must(r.t, err)
@@ -87,7 +87,7 @@ func TestDuringRecovery(t *testing.T) {
 			}
 			c.write(dir)
 			known := make(chan struct{})
-			r.with(func(cfg *handover.Config) { cfg.Known = known })
+			r.with(func(cfg *handover.Config) { cfg.Recovered = known })
 			s, ns := r.sandbox("s1")
 			if c.refused {
 				want := "has not recovered claim c1 yet"
@@ -150,9 +150,9 @@ func TestNotReady(t *testing.T) {
 func (r *rig) nodes(id int, claim, pod string) {
 	r.t.Helper()
 	addr := kerneltest.VFAddr(pf, id)
-	must(r.t, r.machine.Unbind(addr))
-	r.machine.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = "7" })
-	must(r.t, r.machine.Bind(addr, "vfio-pci"))
+	must(r.t, r.kernel.Unbind(addr))
+	r.kernel.ChangeFunction(addr, func(f *kernel.Function) { f.IOMMUGroup = "7" })
+	must(r.t, r.kernel.Bind(addr, "vfio-pci"))
 	text := fmt.Sprintf(`{"Addr":%q,"Driver":"vfio-pci","Vendor":"0x8086","DeviceID":"0x10ca","PFName":"ens1f0","VFID":%d}`, addr, id)
 	r.prepare(device.SRIOV, text, claim, pod, v2alpha1.DeviceConfig{})
 }
@@ -166,7 +166,7 @@ func TestNodes(t *testing.T) {
 	must(t, err)
 	names, err := r.h.Prepared("p1")
 	must(t, err)
-	if len(given) > 0 || len(names) > 0 || r.machine.Count("Move") > 0 {
+	if len(given) > 0 || len(names) > 0 || r.kernel.Count("Move") > 0 {
 		t.Errorf("given are %v, names %v", given, names)
 	}
 	paths, err := r.h.Nodes(t.Context(), "p1")
@@ -190,7 +190,7 @@ func TestYields(t *testing.T) {
 		t.Fatalf("error is %v", err)
 	}
 	r.is("interfaces of A", r.names(nsA), []string{"sriov0"})
-	r.machine.DestroyNamespace(nsA.Path)
+	r.kernel.DestroyNamespace(nsA.Path)
 	_, err = r.h.Attach(t.Context(), b)
 	must(t, err)
 	r.is("interfaces of B", r.names(nsB), []string{"sriov0"})
@@ -206,25 +206,25 @@ func TestRunningSandboxIsLeftAlone(t *testing.T) {
 	s, ns := r.sandbox("s1")
 	_, err := r.h.Attach(t.Context(), s)
 	must(t, err)
-	link, err := r.machine.Link(ns, "sriov0")
+	link, err := r.kernel.Link(ns, "sriov0")
 	must(t, err)
-	must(t, r.machine.Rename(ns, link.Index, "mine0"))
-	gone, err := r.machine.Link(ns, "sriov1")
+	must(t, r.kernel.Rename(ns, link.Index, "mine0"))
+	gone, err := r.kernel.Link(ns, "sriov1")
 	must(t, err)
-	_, err = r.machine.Move(ns, gone.Index, r.machine.AddNamespace("/run/netns/inner"), "taken0")
+	_, err = r.kernel.Move(ns, gone.Index, r.kernel.AddNamespace("/run/netns/inner"), "taken0")
 	must(t, err)
-	moves := r.machine.Count("Move")
+	moves := r.kernel.Count("Move")
 	_, err = r.h.Attach(t.Context(), s)
 	if !errors.Is(err, handover.ErrLinkLeft) || !strings.Contains(err.Error(), "0000-03-10-2 of pool pool is no longer in sandbox s1") || strings.Contains(err.Error(), "0000-03-10-0") {
 		t.Errorf("error is %v", err)
 	}
-	if got := r.machine.Count("Move"); got != moves {
+	if got := r.kernel.Count("Move"); got != moves {
 		t.Errorf("%d moves", got-moves)
 	}
-	r.machine.DestroyNamespace("/run/netns/inner")
+	r.kernel.DestroyNamespace("/run/netns/inner")
 	must(t, r.h.Detach(t.Context(), "s1"))
 	for i, name := range []string{"ens1f0v0", "ens1f0v1"} {
-		if link, err := r.machine.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, i)); err != nil || link.Name != name {
+		if link, err := r.kernel.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, i)); err != nil || link.Name != name {
 			t.Errorf("VF %d is %+v, %v", i, link, err)
 		}
 	}
@@ -245,13 +245,13 @@ func TestDetachIf(t *testing.T) {
 
 // slow cancels the context while the last link is brought up.
 type slow struct {
-	*kerneltest.Machine
+	*kerneltest.Host
 	end func()
 }
 
 func (s slow) SetUp(ns kernel.Namespace, index int, up bool) error {
 	s.end()
-	return s.Machine.SetUp(ns, index, up)
+	return s.Host.SetUp(ns, index, up)
 }
 
 // Cancellation during the last link still rolls back.
@@ -261,7 +261,7 @@ func TestGivenUp(t *testing.T) {
 	r.remember()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	r.with(func(cfg *handover.Config) { cfg.Kernel = slow{r.machine, cancel} })
+	r.with(func(cfg *handover.Config) { cfg.Kernel = slow{r.kernel, cancel} })
 	s, _ := r.sandbox("s1")
 	if _, err := r.h.Attach(ctx, s); !errors.Is(err, context.Canceled) {
 		t.Errorf("error is %v", err)
@@ -287,7 +287,7 @@ func TestPodWithoutDevice(t *testing.T) {
 	known := make(chan struct{})
 	close(known)
 	r.with(func(cfg *handover.Config) {
-		cfg.Known, cfg.Store = known, rows
+		cfg.Recovered, cfg.Store = known, rows
 		r.ready = func(types.UID) error { ready++; return unready }
 		cfg.Observe = func(string, int, time.Duration, error) { t.Error("the call was counted as a hand-over") }
 	})
@@ -299,7 +299,7 @@ func TestPodWithoutDevice(t *testing.T) {
 	}
 	count := func() (n int) {
 		for _, method := range []string{"Links", "LinkOf", "Link", "LinkByIndex", "NamespaceID", "Function", "Move"} {
-			n += r.machine.Count(method)
+			n += r.kernel.Count(method)
 		}
 		return n
 	}
@@ -333,7 +333,7 @@ func TestUnseenNamespace(t *testing.T) {
 		s, ns := r.sandbox("s1")
 		_, err := r.h.Attach(t.Context(), s)
 		must(t, err)
-		r.machine.Fail("NamespaceID", syscall.EMFILE)
+		r.kernel.Fail("NamespaceID", syscall.EMFILE)
 		must(t, r.h.Recover(t.Context()))
 		go r.h.Run(t.Context()) //nolint:errcheck // it gives none
 		<-time.After(time.Hour)
@@ -390,7 +390,7 @@ func TestStoppedSandbox(t *testing.T) {
 	r := newRig(t)
 	r.vf(0, "c1", "p1", "sriov0")
 	s, ns := r.sandbox("s1")
-	r.machine.DestroyNamespace(ns.Path)
+	r.kernel.DestroyNamespace(ns.Path)
 	if _, err := r.h.Attach(t.Context(), s); !errors.Is(err, handover.ErrSandboxGone) {
 		t.Errorf("got %v", err)
 	}

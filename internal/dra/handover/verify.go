@@ -48,7 +48,7 @@ func (h *Handover) verify(ctx context.Context, rec *journal.Record, body record.
 // Verify looks for the links of all running pods, and moves in those that are back on the host. It
 // omits pods without a finished hand-over, and fails until claim recovery has finished.
 func (h *Handover) Verify(ctx context.Context) (map[device.Key]device.Presence, error) {
-	if h.cfg.Known != nil && !wake.Closed(h.cfg.Known) {
+	if h.cfg.Recovered != nil && !wake.Closed(h.cfg.Recovered) {
 		return nil, errors.New("prepared claims are still being recovered")
 	}
 	all := map[device.Key]device.Presence{}

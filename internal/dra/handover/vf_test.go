@@ -23,7 +23,7 @@ import (
 )
 
 // vfs makes VFs of a PF, and waits for their links.
-func vfs(t *testing.T, machine *kernel.Machine, count int) (pf kernel.Function, all []kernel.PCIAddr) {
+func vfs(t *testing.T, machine *kernel.Host, count int) (pf kernel.Function, all []kernel.PCIAddr) {
 	t.Helper()
 	functions, err := machine.Functions()
 	check(t, err)
@@ -97,14 +97,14 @@ func newVFs(t *testing.T) (r *real, pf kernel.Function, addrs []kernel.PCIAddr) 
 	})
 	check(t, err)
 	t.Cleanup(func() { check(t, h.Close()) })
-	return &real{machine: machine, store: store, h: h}, pf, addrs
+	return &real{kernel: machine, store: store, h: h}, pf, addrs
 }
 
 // homes returns the state of the VFs' host links.
 func (r *real) homes(t *testing.T, addrs []kernel.PCIAddr) (all []kernel.LinkState) {
 	t.Helper()
 	for _, addr := range addrs {
-		link, err := r.machine.LinkOf(kernel.Namespace{}, addr)
+		link, err := r.kernel.LinkOf(kernel.Namespace{}, addr)
 		check(t, err)
 		all = append(all, kernel.StateOf(link))
 	}
@@ -160,12 +160,12 @@ func TestVFsDestroyed(t *testing.T) {
 	path := kerneltest.RemovableNetns(t)
 	_, err := r.h.Attach(t.Context(), sandboxAt("s1", path))
 	check(t, err)
-	check(t, r.machine.SetNumVFs(pf.Addr, 0))
+	check(t, r.kernel.SetNumVFs(pf.Addr, 0))
 	if there := r.links(t, path); len(there) > 0 {
 		t.Errorf("the pod has %+v", there)
 	}
 	check(t, r.h.Detach(t.Context(), "s1"))
-	if _, err := r.machine.LinkOf(kernel.Namespace{}, addrs[0]); !errors.Is(err, kernel.ErrNoLink) {
+	if _, err := r.kernel.LinkOf(kernel.Namespace{}, addrs[0]); !errors.Is(err, kernel.ErrNoLink) {
 		t.Errorf("error is %v", err)
 	}
 }
@@ -177,7 +177,7 @@ func (r *real) destroyNetns(t *testing.T, path string, addrs []kernel.PCIAddr) {
 	check(t, kernel.RemoveNetns(path))
 	for _, addr := range addrs {
 		eventually.NoError(t, "VF "+string(addr)+" on the host", func() error {
-			_, err := r.machine.LinkOf(kernel.Namespace{}, addr)
+			_, err := r.kernel.LinkOf(kernel.Namespace{}, addr)
 			return err
 		})
 	}

@@ -30,7 +30,7 @@ func TestUnusableInterfaces(t *testing.T) {
 		"is a VF":           func(l *kernel.Link) { l.PCI = kerneltest.VFAddr(pf, 0) },
 		"has no interface":  func(l *kernel.Link) { l.Name = "other" },
 	} {
-		k := kerneltest.NewMachine()
+		k := kerneltest.NewHost()
 		k.AddPF(pf, "eth0", 1)
 		if err := k.SetNumVFs(pf, 1); err != nil {
 			t.Fatal(err)
@@ -54,7 +54,7 @@ func TestUnusableInterfaces(t *testing.T) {
 }
 
 func TestFreeUnplugged(t *testing.T) {
-	m := New(Config{Kernel: kerneltest.NewMachine()})
+	m := New(Config{Kernel: kerneltest.NewHost()})
 	if err := m.Free(t.Context(), Device{IfName: "eth1", Parent: "virtio/virtio1"}, v2alpha1.DeviceConfig{}, nil); err != nil {
 		t.Error(err)
 	}

@@ -25,7 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Kernel is the subset of kernel.Machine that the manager uses.
+// Kernel is the subset of kernel.Host that the manager uses.
 type Kernel interface {
 	Links(ns kernel.Namespace) ([]kernel.Link, error)
 	HostLinks() ([]kernel.Link, error)

@@ -30,9 +30,9 @@ type Config struct {
 	Driver string
 	Node   string
 	Pools  []v2alpha1.DevicePool
-	// Elsewhere maps devices that a previous driver allocated to that driver's pool name. They are
+	// ForeignAllocations maps devices that a previous driver allocated to that driver's pool name. They are
 	// withheld because the scheduler would consider them free.
-	Elsewhere map[string]string
+	ForeignAllocations map[string]string
 }
 
 // Kind classifies a Problem.
@@ -40,15 +40,15 @@ type Kind int
 
 // Kinds of problems.
 const (
-	DriverInvalid    Kind = iota + 1 // invalid driver or node name
-	PoolInvalid                      // invalid pool name
-	DeviceInvalid                    // the API server would reject the device
-	AttributeLeftOut                 // a pool attribute is too long
-	Conflict                         // a device matches several pools
-	Ambiguous                        // a device's allocations contradict each other
-	PoolGone                         // a prepared device's pool was removed
-	Elsewhere                        // a device is allocated under another driver or pool name
-	Unavailable                      // Prepare would reject the device
+	DriverInvalid      Kind = iota + 1 // invalid driver or node name
+	PoolInvalid                        // invalid pool name
+	DeviceInvalid                      // the API server would reject the device
+	AttributeLeftOut                   // a pool attribute is too long
+	Conflict                           // a device matches several pools
+	Ambiguous                          // a device's allocations contradict each other
+	PoolGone                           // a prepared device's pool was removed
+	ForeignAllocations                 // a device is allocated under another driver or pool name
+	Unavailable                        // Prepare would reject the device
 )
 
 func (k Kind) String() string {
@@ -67,7 +67,7 @@ func (k Kind) String() string {
 		return "ambiguous"
 	case PoolGone:
 		return "pool_gone"
-	case Elsewhere:
+	case ForeignAllocations:
 		return "elsewhere"
 	case Unavailable:
 		return "unavailable"
@@ -76,7 +76,7 @@ func (k Kind) String() string {
 }
 
 // NeedsAction reports whether an administrator must act. Other problems resolve themselves.
-func (k Kind) NeedsAction() bool { return k != PoolGone && k != Elsewhere }
+func (k Kind) NeedsAction() bool { return k != PoolGone && k != ForeignAllocations }
 
 // Problem describes a device or pool that is not published as configured.
 type Problem struct {
@@ -150,7 +150,7 @@ func (p *poolBuilder) devices(assigned []device.Device) []resourceapi.Device {
 	for _, d := range assigned {
 		name := d.Name()
 		if how, held := p.held[name]; held {
-			p.problem(Elsewhere, name, "already allocated "+how)
+			p.problem(ForeignAllocations, name, "already allocated "+how)
 			continue
 		}
 		if why := p.unusable[name]; why != "" {
@@ -194,8 +194,8 @@ func unavailable(devices []device.Device, allocations []device.Allocation) map[s
 // heldElsewhere returns devices allocated under another pool or driver name, which the scheduler would
 // consider free.
 func heldElsewhere(c Config, allocations []device.Allocation) map[string]string {
-	held := make(map[string]string, len(c.Elsewhere))
-	for name, pool := range c.Elsewhere {
+	held := make(map[string]string, len(c.ForeignAllocations))
+	for name, pool := range c.ForeignAllocations {
 		held[name] = fmt.Sprintf("under pool %q", pool)
 	}
 	for _, a := range allocations {

@@ -162,7 +162,7 @@ func TestBuild(t *testing.T) {
 		},
 		{
 			name:        "already allocated under another pool, prepared or not",
-			config:      Config{Pools: everything("a"), Elsewhere: map[string]string{"dummy0": "sriov-pool", "dummy1": "sriov-pool", "other": "x"}},
+			config:      Config{Pools: everything("a"), ForeignAllocations: map[string]string{"dummy0": "sriov-pool", "dummy1": "sriov-pool", "other": "x"}},
 			devices:     dummies(3),
 			allocations: []device.Allocation{{DeviceName: "dummy1", Manager: device.Dummy, Pool: "a"}},
 			want:        map[string][]int{"n1/a": {1}},

@@ -217,7 +217,7 @@ func TestAnyDevices(t *testing.T) {
 			if p.Kind == DriverInvalid {
 				return
 			}
-			if p.Kind == PoolInvalid || p.Kind == DeviceInvalid || p.Kind == Elsewhere {
+			if p.Kind == PoolInvalid || p.Kind == DeviceInvalid || p.Kind == ForeignAllocations {
 				reported[subject{p.Pool, p.Device}] = true
 			}
 		}

@@ -29,7 +29,7 @@ const (
 
 // Config configures a Loop.
 type Config struct {
-	Watch func(ctx context.Context, changed func()) error // kernel.Machine.Watch
+	Watch func(ctx context.Context, changed func()) error // kernel.Host.Watch
 	// Report, if set, receives each new problem, and nil when it is resolved. It must not block.
 	Report   func(subject string, err error)
 	Interval time.Duration // between periodic scans; default: 30 s

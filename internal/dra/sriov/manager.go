@@ -20,7 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Kernel is the subset of kernel.Machine that the manager uses.
+// Kernel is the subset of kernel.Host that the manager uses.
 type Kernel interface {
 	Functions() ([]kernel.Function, error)
 	Function(addr kernel.PCIAddr) (kernel.Function, error)

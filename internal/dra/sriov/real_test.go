@@ -22,7 +22,7 @@ import (
 const patience = 2 * time.Minute
 
 // realPF returns the VM's kernel and a PF that is up and has no VFs.
-func realPF(t *testing.T) (*kernel.Machine, kernel.Function) {
+func realPF(t *testing.T) (*kernel.Host, kernel.Function) {
 	t.Helper()
 	if os.Getenv("WEFT_VM") != "1" {
 		t.Skip("needs a kernel with SR-IOV virtual functions: make vm-test runs it in one")
@@ -114,7 +114,7 @@ func TestRealVFs(t *testing.T) {
 	}
 }
 
-func realClaim(t *testing.T, machine *kernel.Machine, m *Manager, dev Device) {
+func realClaim(t *testing.T, machine *kernel.Host, m *Manager, dev Device) {
 	t.Helper()
 	vlan, qos := 77, 3
 	if err := machine.SetVF(dev.pf, dev.VFID, kernel.VFChange{VLAN: &vlan, QoS: &qos}); err != nil {

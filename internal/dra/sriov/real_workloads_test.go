@@ -26,8 +26,8 @@ import (
 // realVF is a manager and one VF of the lab VM.
 type realVF struct {
 	*Manager
-	machine *kernel.Machine
-	dev     Device
+	kernel *kernel.Host
+	dev    Device
 }
 
 func noError(t *testing.T, err error) {
@@ -45,7 +45,7 @@ func TestRealWorkloads(t *testing.T) {
 	noError(t, err)
 	r := realVF{
 		Manager: New(Config{Kernel: machine, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}),
-		machine: machine, dev: fromFunction(newInventory(functions).vfs[pf.Addr][0], pf),
+		kernel:  machine, dev: fromFunction(newInventory(functions).vfs[pf.Addr][0], pf),
 	}
 	r.dev.KernelIfaceName = r.link(t).Name
 	t.Run("MTU", r.mtu)
@@ -75,24 +75,24 @@ func (r realVF) mtu(t *testing.T) {
 	link := r.link(t)
 	for mtu, valid := range map[int]bool{link.MaxMTU: true, link.MaxMTU + 1: false} {
 		_, inspected := r.Inspect(r.dev, v2alpha1.DeviceConfig{MTU: int32(mtu)})
-		_, set := r.machine.Restore(kernel.Namespace{}, link.Index, kernel.LinkState{MTU: mtu})
+		_, set := r.kernel.Restore(kernel.Namespace{}, link.Index, kernel.LinkState{MTU: mtu})
 		if (inspected == nil) != valid || (set == nil) != valid {
 			t.Errorf("MTU %d: Inspect: %v; kernel: %v", mtu, inspected, set)
 		}
 	}
-	_, err := r.machine.Restore(kernel.Namespace{}, link.Index, kernel.StateOf(link))
+	_, err := r.kernel.Restore(kernel.Namespace{}, link.Index, kernel.StateOf(link))
 	noError(t, err)
 }
 
 // igb applies or rejects each setting, and the VF is restored in both cases.
 func (r realVF) settings(t *testing.T) {
 	read := func() kernel.VF {
-		vf, err := r.machine.VF(r.dev.pf, r.dev.VFID)
+		vf, err := r.kernel.VF(r.dev.pf, r.dev.VFID)
 		noError(t, err)
 		return vf
 	}
 	eventually.True(t, "the PF has carrier, without which igb rejects a rate", func() bool {
-		pf, err := r.machine.LinkOf(kernel.Namespace{}, r.dev.pf)
+		pf, err := r.kernel.LinkOf(kernel.Namespace{}, r.dev.pf)
 		return err == nil && pf.Running
 	})
 	for config, supported := range map[v2alpha1.DeviceConfig]bool{
@@ -122,8 +122,8 @@ func (r realVF) adoptedMAC(t *testing.T) {
 		t.Errorf("the untouched MAC %s became %s", before.MAC, got)
 	}
 	pods := net.HardwareAddr{2, 9, 9, 9, 9, 9}
-	noError(t, r.machine.Configure(kernel.Namespace{}, before.Index, kernel.LinkConfig{MAC: pods}))
-	noError(t, r.machine.SetUp(kernel.Namespace{}, before.Index, false))
+	noError(t, r.kernel.Configure(kernel.Namespace{}, before.Index, kernel.LinkConfig{MAC: pods}))
+	noError(t, r.kernel.SetUp(kernel.Namespace{}, before.Index, false))
 	if got := r.link(t).PermMAC; !cmp.Equal(got, pods) {
 		t.Fatalf("igbvf kept the permanent MAC %s", got)
 	}
@@ -142,7 +142,7 @@ func (r realVF) vfio(t *testing.T) {
 	expectRestored := func() {
 		t.Helper()
 		r.free(t, config, saved)
-		vf, err := r.machine.VF(r.dev.pf, 0)
+		vf, err := r.kernel.VF(r.dev.pf, 0)
 		if diff := cmp.Diff(before, kernel.StateOf(r.link(t))); diff != "" || err != nil || vf.VLAN != 0 {
 			t.Errorf("VLAN %d, error %v, link (-want +got):\n%s", vf.VLAN, err, diff)
 		}
@@ -158,7 +158,7 @@ func (r realVF) vfio(t *testing.T) {
 		return err
 	})
 	expectNodes(t, r.Nodes(bound), "/dev/vfio/vfio /dev/vfio/")
-	noError(t, errors.Join(r.machine.SetNumVFs(r.dev.pf, 0), r.machine.SetNumVFs(r.dev.pf, 1)))
+	noError(t, errors.Join(r.kernel.SetNumVFs(r.dev.pf, 0), r.kernel.SetNumVFs(r.dev.pf, 1)))
 	eventually.NoError(t, "Repair", func() error {
 		return r.Repair(t.Context(), []device.Allocation{{PreparedDevice: bound, Config: config}})
 	})
@@ -192,12 +192,12 @@ func (r realVF) softRoCE(t *testing.T) {
 		host, pod := kernel.Namespace{}, kernel.Namespace{Path: filepath.Join(t.TempDir(), "netns")}
 		n, err := kernel.CreateNetns(pod.Path)
 		noError(t, err)
-		if err := r.machine.MoveRDMA("rxe0", host, pod); !errors.Is(err, step.want) {
+		if err := r.kernel.MoveRDMA("rxe0", host, pod); !errors.Is(err, step.want) {
 			t.Errorf("%s mode: got %v, want %v", step.mode, err, step.want)
 		}
-		if err := r.machine.MoveRDMA("missing0", host, pod); !errors.Is(err, fs.ErrNotExist) {
+		if err := r.kernel.MoveRDMA("missing0", host, pod); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s mode: missing device: %v", step.mode, err)
 		}
-		noError(t, errors.Join(r.machine.MoveRDMA("rxe0", pod, host), n.Close(), kernel.RemoveNetns(pod.Path)))
+		noError(t, errors.Join(r.kernel.MoveRDMA("rxe0", pod, host), n.Close(), kernel.RemoveNetns(pod.Path)))
 	}
 }

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // node is a minimal fake of PCI functions and links, with delays and fault injection.
 type node struct {
-	Kernel // VFIO and RDMA are tested on kerneltest.Machine, in package claim
+	Kernel // VFIO and RDMA are tested on kerneltest.Host, in package claim
 
 	mu        sync.Mutex
 	functions map[kernel.PCIAddr]kernel.Function

@@ -56,7 +56,7 @@ func sysfs(t testing.TB, pfs int) string {
 	return root
 }
 
-func scanned(t testing.TB, machine *kernel.Machine) []device.Device {
+func scanned(t testing.TB, machine *kernel.Host) []device.Device {
 	t.Helper()
 	functions, err := machine.Functions()
 	if err != nil {

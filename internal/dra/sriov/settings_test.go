@@ -41,14 +41,14 @@ func TestEveryParameterIsClassified(t *testing.T) {
 }
 
 func TestEverySettingIsAppliedRepairedAndRestored(t *testing.T) {
-	r, config := newMachineRig(t), everySetting()
+	r, config := newHostRig(t), everySetting()
 	id := r.dev.(Device).VFID
 	read := func() kernel.VF {
-		vf, err := r.machine.VF(pf0, id)
+		vf, err := r.kernel.VF(pf0, id)
 		noError(t, err)
 		return vf
 	}
-	noError(t, r.machine.SetVF(pf0, id, kernel.VFChange{VLAN: new(77), QoS: new(3), MaxTxRate: new(5)}))
+	noError(t, r.kernel.SetVF(pf0, id, kernel.VFChange{VLAN: new(77), QoS: new(3), MaxTxRate: new(5)}))
 	before := read()
 	saved, err := r.Inspect(r.dev, config)
 	noError(t, err)
@@ -59,7 +59,7 @@ func TestEverySettingIsAppliedRepairedAndRestored(t *testing.T) {
 		if s.Equal(before, s.Write) || !s.Equal(prepared, s.Write) {
 			t.Errorf("want %s to be set only after Setup; the VF was %+v and is %+v", s.Name, before, prepared)
 		}
-		noError(t, r.machine.SetVF(pf0, id, s.Read(before)))
+		noError(t, r.kernel.SetVF(pf0, id, s.Read(before)))
 		noError(t, r.Repair(t.Context(), []device.Allocation{{PreparedDevice: dev, Config: config, Saved: saved}}))
 		if diff := cmp.Diff(prepared, read()); diff != "" {
 			t.Errorf("VF after it lost %s and was repaired (-want +got):\n%s", s.Name, diff)
@@ -73,31 +73,31 @@ func TestEverySettingIsAppliedRepairedAndRestored(t *testing.T) {
 
 // Once trust is off, the PF would refuse to let the link take the administrator's MAC back.
 func TestMACOfATrustedVFIsRestored(t *testing.T) {
-	r, config := newMachineRig(t), v2alpha1.DeviceConfig{Trust: v2alpha1.On}
-	before := r.machine.Snapshot()
+	r, config := newHostRig(t), v2alpha1.DeviceConfig{Trust: v2alpha1.On}
+	before := r.kernel.Snapshot()
 	saved, err := r.Inspect(r.dev, config)
 	noError(t, err)
 	_, err = r.Setup(t.Context(), r.dev, config, saved)
 	noError(t, err)
-	noError(t, r.machine.SetVF(pf0, r.dev.(Device).VFID, kernel.VFChange{MAC: net.HardwareAddr{2, 9, 9, 9, 9, 9}}))
+	noError(t, r.kernel.SetVF(pf0, r.dev.(Device).VFID, kernel.VFChange{MAC: net.HardwareAddr{2, 9, 9, 9, 9, 9}}))
 	noError(t, r.Free(t.Context(), r.dev, config, saved))
-	if diff := cmp.Diff(before, r.machine.Snapshot()); diff != "" {
+	if diff := cmp.Diff(before, r.kernel.Snapshot()); diff != "" {
 		t.Errorf("host (-want +got):\n%s", diff)
 	}
 }
 
 // noTrust is a PF whose driver does not report trust.
-type noTrust struct{ *kerneltest.Machine }
+type noTrust struct{ *kerneltest.Host }
 
-func (m noTrust) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {
-	vf, err := m.Machine.VF(pf, id)
+func (n noTrust) VF(pf kernel.PCIAddr, id int) (kernel.VF, error) {
+	vf, err := n.Host.VF(pf, id)
 	vf.Trust = nil
 	return vf, err
 }
 
 func TestUnreportedSettingIsRefused(t *testing.T) {
-	r := newMachineRig(t)
-	r.conf.Kernel = noTrust{r.machine}
+	r := newHostRig(t)
+	r.conf.Kernel = noTrust{r.kernel}
 	_, err := r.Inspect(r.dev, v2alpha1.DeviceConfig{Trust: v2alpha1.On})
 	if want := "trust on: the driver of PF 0000:03:00.0 does not report"; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %q", err, want)
@@ -105,14 +105,14 @@ func TestUnreportedSettingIsRefused(t *testing.T) {
 }
 
 func TestSavedConnectX3VLANIsRestoredAsNone(t *testing.T) {
-	r, config := newMachineRig(t), v2alpha1.DeviceConfig{VLAN: 5}
+	r, config := newHostRig(t), v2alpha1.DeviceConfig{VLAN: 5}
 	saved, err := r.Inspect(r.dev, config)
 	noError(t, err)
 	saved = bytes.Replace(saved, []byte(`"vlan":0`), []byte(`"vlan":4095`), 1)
 	_, err = r.Setup(t.Context(), r.dev, config, saved)
 	noError(t, err)
 	noError(t, r.Free(t.Context(), r.dev, config, saved))
-	if vf, err := r.machine.VF(pf0, r.dev.(Device).VFID); err != nil || vf.VLAN != 0 {
+	if vf, err := r.kernel.VF(pf0, r.dev.(Device).VFID); err != nil || vf.VLAN != 0 {
 		t.Errorf("got VLAN %d, %v; want 0", vf.VLAN, err)
 	}
 }

@@ -28,16 +28,16 @@ func Alive(p Process) bool {
 	return err == nil && s.Start == p.Start && s.Alive
 }
 
-// Holder is a process with a descriptor that carries a lock.
-type Holder struct {
+// LockOwner is a process with a descriptor that carries a lock.
+type LockOwner struct {
 	Process
 	// Inherited is true for a delegate or its child. Weft's own descriptors are close-on-exec.
 	Inherited bool
 }
 
-// Holders returns the processes that hold the flock on lock's file, excluding waiters. It scans /proc,
+// LockOwners returns the processes that hold the flock on lock's file, excluding waiters. It scans /proc,
 // so use it only for a stuck lock. Seeing other users' processes needs privileges.
-func Holders(lock *os.File) ([]Holder, error) {
+func LockOwners(lock *os.File) ([]LockOwner, error) {
 	want, err := lock.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("find holders: %w", err)
@@ -48,14 +48,14 @@ func Holders(lock *os.File) ([]Holder, error) {
 	}
 	// A descriptor from Begin was opened under the temporary name.
 	name := strings.TrimSuffix(filepath.Base(lock.Name()), ".tmp")
-	var out []Holder
+	var out []LockOwner
 	for _, pid := range pids {
 		holds, inherited := holds("/proc/"+strconv.Itoa(pid), name, want)
 		if !holds {
 			continue
 		}
 		if s, err := proc.ReadStat(pid); err == nil {
-			out = append(out, Holder{Process: Process{PID: pid, Start: s.Start}, Inherited: inherited})
+			out = append(out, LockOwner{Process: Process{PID: pid, Start: s.Start}, Inherited: inherited})
 		}
 	}
 	return out, nil

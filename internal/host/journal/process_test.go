@@ -139,14 +139,14 @@ func TestHolderIsKilled(t *testing.T) {
 	must(t, err)
 	defer syscall.Kill(-child, syscall.SIGKILL) //nolint:errcheck // gone when the test succeeds
 
-	wantHolders := func(want ...Holder) {
+	wantHolders := func(want ...LockOwner) {
 		t.Helper()
 		f, st, err := s.Peek("k")
 		must(t, err)
 		defer f.Close() //nolint:errcheck // opened for reading
-		got, err := Holders(f)
+		got, err := LockOwners(f)
 		must(t, err)
-		byPID := cmpopts.SortSlices(func(a, b Holder) bool { return a.PID < b.PID })
+		byPID := cmpopts.SortSlices(func(a, b LockOwner) bool { return a.PID < b.PID })
 		if diff := cmp.Diff(want, got, byPID, cmpopts.IgnoreFields(Process{}, "Start")); diff != "" {
 			t.Error(diff)
 		}
@@ -154,17 +154,17 @@ func TestHolderIsKilled(t *testing.T) {
 		if !ok || p.Group != child || !Alive(Process{PID: p.Group, Start: p.Start}) {
 			t.Errorf("last started: %+v, %t", p, ok)
 		}
-		if owner := st.Intents[0].Owner; Alive(owner) != slices.ContainsFunc(want, func(h Holder) bool { return h.PID == owner.PID }) {
+		if owner := st.Intents[0].Owner; Alive(owner) != slices.ContainsFunc(want, func(h LockOwner) bool { return h.PID == owner.PID }) {
 			t.Errorf("owner %+v is alive: %t", owner, Alive(owner))
 		}
 	}
-	wantHolders(Holder{Process: Process{PID: cmd.Process.Pid}}, Holder{Process: Process{PID: child}, Inherited: true})
+	wantHolders(LockOwner{Process: Process{PID: cmd.Process.Pid}}, LockOwner{Process: Process{PID: child}, Inherited: true})
 	kill(t, cmd)
 	// The delegate still holds the lock.
 	if _, err := s.TryAcquire("k"); !errors.Is(err, ErrBusy) {
 		t.Errorf("got %v", err)
 	}
-	wantHolders(Holder{Process: Process{PID: child}, Inherited: true})
+	wantHolders(LockOwner{Process: Process{PID: child}, Inherited: true})
 
 	must(t, syscall.Kill(-child, syscall.SIGKILL))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -175,13 +175,13 @@ func TestHolderIsKilled(t *testing.T) {
 		t.Errorf("record is %+v", st)
 	}
 	// Holders finds this process through a separately opened file.
-	got, err := Holders(r.LockFile())
+	got, err := LockOwners(r.LockFile())
 	must(t, err)
-	if diff := cmp.Diff([]Holder{{Process: Self()}}, got); diff != "" {
+	if diff := cmp.Diff([]LockOwner{{Process: Self()}}, got); diff != "" {
 		t.Error(diff)
 	}
 	must(t, r.Begin(testIntent("k")))
-	if got, err = Holders(r.LockFile()); err != nil || len(got) != 1 || got[0].Process != Self() {
+	if got, err = LockOwners(r.LockFile()); err != nil || len(got) != 1 || got[0].Process != Self() {
 		t.Errorf("after Begin: %+v, %v", got, err)
 	}
 	must(t, r.Close())

@@ -35,21 +35,21 @@ type Sweep struct{ stateDir string }
 // OpenSweep does not touch the disk.
 func OpenSweep(stateDir string) *Sweep { return &Sweep{stateDir: stateDir} }
 
-func (w *Sweep) path(key Key) string { return filepath.Join(w.stateDir, statedir.Sweep, string(key)) }
+func (sw *Sweep) path(key Key) string { return filepath.Join(sw.stateDir, statedir.Sweep, string(key)) }
 
 // Mark makes a key due now. An already marked key keeps its backoff.
-func (w *Sweep) Mark(key Key) error {
+func (sw *Sweep) Mark(key Key) error {
 	if err := key.Validate(); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(w.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := os.OpenFile(sw.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
 		var dir *os.File
-		if dir, err = PrivateDir(filepath.Dir(w.path(key))); err != nil {
+		if dir, err = PrivateDir(filepath.Dir(sw.path(key))); err != nil {
 			return fmt.Errorf("mark %s: %w", key, err)
 		}
 		_ = dir.Close()
-		f, err = os.OpenFile(w.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err = os.OpenFile(sw.path(key), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) {
 		return nil
@@ -65,8 +65,8 @@ func (w *Sweep) Mark(key Key) error {
 
 // Due returns up to limit due keys, oldest first. Call Retry before working on one, so that neither a
 // concurrent process nor a crash repeats it immediately.
-func (w *Sweep) Due(now time.Time, limit int) []Key {
-	entries, err := os.ReadDir(filepath.Join(w.stateDir, statedir.Sweep))
+func (sw *Sweep) Due(now time.Time, limit int) []Key {
+	entries, err := os.ReadDir(filepath.Join(sw.stateDir, statedir.Sweep))
 	if err != nil || len(entries) == 0 {
 		return nil
 	}
@@ -94,22 +94,22 @@ func (w *Sweep) Due(now time.Time, limit int) []Key {
 }
 
 // Done removes a mark, if it exists.
-func (w *Sweep) Done(key Key) error {
+func (sw *Sweep) Done(key Key) error {
 	if err := key.Validate(); err != nil {
 		return err
 	}
-	if err := os.Remove(w.path(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(sw.path(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clear mark %s: %w", key, err)
 	}
 	return nil
 }
 
 // Retry doubles a marked key's backoff.
-func (w *Sweep) Retry(key Key) error {
+func (sw *Sweep) Retry(key Key) error {
 	if err := key.Validate(); err != nil {
 		return err
 	}
-	info, err := os.Lstat(w.path(key))
+	info, err := os.Lstat(sw.path(key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (w *Sweep) Retry(key Key) error {
 	}
 	backoff := wake.Backoff{Min: minBackoff, Max: maxBackoff, Last: info.ModTime().Sub(accessTime(info))}
 	now := time.Now()
-	if err := os.Chtimes(w.path(key), now, now.Add(backoff.Next())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Chtimes(sw.path(key), now, now.Add(backoff.Next())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("postpone %s: %w", key, err)
 	}
 	return nil
@@ -126,8 +126,8 @@ func (w *Sweep) Retry(key Key) error {
 
 // NoteBoot marks unreadable records and those from earlier boots, and prunes the quarantine. It skips
 // records of a newer version. It runs once per boot, tracked in <stateDir>/boot.
-func (w *Sweep) NoteBoot(s *Store, boot string) error {
-	path := filepath.Join(w.stateDir, "boot")
+func (sw *Sweep) NoteBoot(s *Store, boot string) error {
+	path := filepath.Join(sw.stateDir, "boot")
 	if readBoot(path) == boot+"\n" {
 		return nil
 	}
@@ -143,14 +143,14 @@ func (w *Sweep) NoteBoot(s *Store, boot string) error {
 		case err == nil && st.Empty:
 			errs = append(errs, s.dropPlaceholder(key))
 		case err != nil || len(st.Intents) == 0 || st.Intents[0].Boot != boot:
-			errs = append(errs, w.Mark(key))
+			errs = append(errs, sw.Mark(key))
 		}
 	}
 	errs = append(errs, s.PruneQuarantine(time.Now()))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("check for records from an earlier boot: %w", err)
 	}
-	return w.writeBoot(path, boot)
+	return sw.writeBoot(path, boot)
 }
 
 // dropPlaceholder removes an unlocked placeholder left by a killed process.
@@ -179,7 +179,7 @@ func readBoot(path string) string {
 
 // writeBoot writes in place, because nothing would clean up a temporary file. A partial write only
 // repeats NoteBoot, and concurrent writers write the same bytes.
-func (w *Sweep) writeBoot(path, boot string) error {
+func (sw *Sweep) writeBoot(path, boot string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

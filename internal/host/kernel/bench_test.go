@@ -23,13 +23,13 @@ import (
 
 // fakeBench runs rules on the fake kernel.
 type fakeBench struct {
-	*kerneltest.Machine
+	*kerneltest.Host
 	spaces int
 }
 
 func newFake(t *testing.T, r rule) bench {
 	t.Helper()
-	b := &fakeBench{Machine: kerneltest.NewMachine()}
+	b := &fakeBench{Host: kerneltest.NewHost()}
 	for i := range 2 {
 		b.AddPF(b.pf(i), fmt.Sprintf("ens%df0", i), 7)
 		b.ChangeFunction(b.pf(i), func(f *kernel.Function) { f.IOMMUGroup = fmt.Sprint(i + 1) })
@@ -86,7 +86,7 @@ func (b *fakeBench) unbind(t *testing.T, addr kernel.PCIAddr) {
 
 func (b *fakeBench) late(t *testing.T, pf kernel.PCIAddr, n int) func() {
 	t.Helper()
-	b.Late(pf)
+	b.DelayLinks(pf)
 	must(t, b.SetNumVFs(pf, n))
 	return func() {
 		for i := range n {
@@ -99,14 +99,14 @@ func (*fakeBench) settle(*testing.T) {}
 
 // realBench runs rules on the running kernel, with virtual links or the lab VM's VFs.
 type realBench struct {
-	*kernel.Machine
+	*kernel.Host
 	pfs  []kernel.PCIAddr
 	made []string // links that subject made
 }
 
 const sysfs = "/sys"
 
-func openMachine(t *testing.T) *kernel.Machine {
+func openHost(t *testing.T) *kernel.Host {
 	t.Helper()
 	kerneltest.Need(t)
 	m, err := kernel.Open(sysfs)
@@ -117,13 +117,13 @@ func openMachine(t *testing.T) *kernel.Machine {
 
 func newKernel(t *testing.T, _ rule) bench {
 	t.Helper()
-	return &realBench{Machine: openMachine(t)}
+	return &realBench{Host: openHost(t)}
 }
 
 // newVFs sets the VF counts that a rule needs.
 func newVFs(t *testing.T, r rule) bench {
 	t.Helper()
-	b := &realBench{Machine: openMachine(t)}
+	b := &realBench{Host: openHost(t)}
 	all, err := b.Functions()
 	must(t, err)
 	for _, f := range all {

@@ -44,7 +44,7 @@ type StaticRoute struct {
 }
 
 // Configure applies settings to a link and brings it up. It is idempotent.
-func (m *Machine) Configure(ns Namespace, index int, c LinkConfig) error {
+func (h *Host) Configure(ns Namespace, index int, c LinkConfig) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error {
 		if err := n.configureLink(l, c); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (r StaticRoute) through(index int, subnets []netip.Prefix) *netlink.Route {
 }
 
 // CheckSysctl returns an error unless the kernel has the per-interface sysctl and it is writable.
-func (m *Machine) CheckSysctl(s Sysctl) error {
+func (h *Host) CheckSysctl(s Sysctl) error {
 	return unix.Access(path.Join(s.dir("lo"), s.Name), unix.W_OK)
 }
 

@@ -14,7 +14,7 @@ import (
 
 // SwitchMode returns a PF's eswitch mode, "legacy" or "switchdev". It returns fs.ErrNotExist if the
 // driver or kernel does not report one.
-func (m *Machine) SwitchMode(pf PCIAddr) (string, error) {
+func (h *Host) SwitchMode(pf PCIAddr) (string, error) {
 	if _, err := ParsePCIAddr(string(pf)); err != nil {
 		return "", err
 	}

@@ -40,7 +40,7 @@ var (
 )
 
 // SysfsOf opens a sysfs that a test made.
-func SysfsOf(dir string) (*Machine, error) {
+func SysfsOf(dir string) (*Host, error) {
 	m, err := Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", fs.ErrInvalid, err)
@@ -61,8 +61,8 @@ func SocketIn(ns Namespace, open func() (int, error)) (fd int, err error) {
 
 // VFAnswers returns the number of VFs in the answer that finds a PF's link, and the size of the
 // answer that lists their settings.
-func (m *Machine) VFAnswers(pf PCIAddr) (inLookup, size int, err error) {
-	err = m.uplink(pf, func(n *Netns, l netlink.Link) error {
+func (h *Host) VFAnswers(pf PCIAddr) (inLookup, size int, err error) {
+	err = h.uplink(pf, func(n *Netns, l netlink.Link) error {
 		answers, err := n.requestVFs(l)
 		inLookup, size = len(l.Attrs().Vfs), len(slices.Concat(answers...))
 		return err

@@ -32,11 +32,11 @@ type Link struct {
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 	XDP      uint32           // ID of the attached program; 0 for none, and all bits set for several
 
-	// Only Links and Machine.LinkOf fill in these fields.
+	// Only Links and Host.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
 
-	// MinMTU and MaxMTU are the driver's limits, or 0. Only Machine.Links and Machine.LinkOf fill them in.
+	// MinMTU and MaxMTU are the driver's limits, or 0. Only Host.Links and Host.LinkOf fill them in.
 	MinMTU, MaxMTU int
 }
 

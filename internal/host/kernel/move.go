@@ -19,7 +19,7 @@ import (
 //
 // One netlink message moves and renames, so the old name cannot conflict. The kernel may check the new
 // name only after moving, so Move checks first and moves the link back if it loses a race.
-func (m *Machine) Move(from Namespace, index int, to Namespace, name string) (Link, error) {
+func (h *Host) Move(from Namespace, index int, to Namespace, name string) (Link, error) {
 	var moved Link
 	err := inside(from, func(source *Netns) error {
 		return inside(to, func(target *Netns) (err error) {

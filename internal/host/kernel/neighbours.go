@@ -9,12 +9,12 @@ import (
 )
 
 // Announce is Netns.Announce in a namespace that is open only during the call.
-func (m *Machine) Announce(ns Namespace, name string) error {
+func (h *Host) Announce(ns Namespace, name string) error {
 	return inside(ns, func(n *Netns) error { return n.Announce(name) })
 }
 
 // Probe is Netns.Probe in a namespace that is open only during the call.
-func (m *Machine) Probe(ctx context.Context, ns Namespace, name string, addrs []netip.Addr) (found []Conflict, err error) {
+func (h *Host) Probe(ctx context.Context, ns Namespace, name string, addrs []netip.Addr) (found []Conflict, err error) {
 	err = inside(ns, func(n *Netns) error {
 		found, err = n.Probe(ctx, name, addrs)
 		return err

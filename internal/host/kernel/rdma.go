@@ -19,11 +19,11 @@ type RDMADevice struct {
 }
 
 // RDMA returns a function's RDMA device. While that is in another namespace, only its nodes are visible.
-func (m *Machine) RDMA(addr PCIAddr) (dev RDMADevice, err error) {
-	err = m.withFunction(addr, func(r *reader) error {
+func (h *Host) RDMA(addr PCIAddr) (dev RDMADevice, err error) {
+	err = h.withFunction(addr, func(r *reader) error {
 		dev.Name = cmp.Or(r.entries("infiniband")...)
 		names := append(r.entries("infiniband_verbs"), r.entries("infiniband_mad")...)
-		if _, err := m.sysfs.Lstat("class/misc/rdma_cm"); err == nil && (dev.Name != "" || len(names) > 0) {
+		if _, err := h.sysfs.Lstat("class/misc/rdma_cm"); err == nil && (dev.Name != "" || len(names) > 0) {
 			names = append(names, "rdma_cm")
 		}
 		for _, name := range names {
@@ -38,7 +38,7 @@ func (m *Machine) RDMA(addr PCIAddr) (dev RDMADevice, err error) {
 
 // MoveRDMA moves an RDMA device unless the target already sees it, as every namespace does
 // in shared mode. It returns fs.ErrNotExist if a namespace or the device is missing.
-func (m *Machine) MoveRDMA(name string, from, to Namespace) error {
+func (h *Host) MoveRDMA(name string, from, to Namespace) error {
 	return wrap("move RDMA device "+name, inside(to, func(target *Netns) error {
 		if err := target.withRDMA(name, func(*netlink.RdmaLink) error { return nil }); !errors.Is(err, fs.ErrNotExist) {
 			return err

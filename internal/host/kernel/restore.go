@@ -28,7 +28,7 @@ func change(ns Namespace, index int, f func(*Netns, netlink.Link) error) error {
 }
 
 // SetUp brings a link up, or takes it down.
-func (m *Machine) SetUp(ns Namespace, index int, up bool) error {
+func (h *Host) SetUp(ns Namespace, index int, up bool) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error { return n.setUp(l, up) })
 }
 
@@ -44,7 +44,7 @@ func (n *Netns) setUp(l netlink.Link, up bool) error {
 }
 
 // Rename renames a link, or returns a *ClashError if the name is taken.
-func (m *Machine) Rename(ns Namespace, index int, name string) error {
+func (h *Host) Rename(ns Namespace, index int, name string) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error {
 		err := n.rename(l, name)
 		if errors.Is(err, unix.EBUSY) { // Linux before 6.2 cannot rename a link that is up
@@ -81,7 +81,7 @@ func (n *Netns) taken(name string) error {
 // Restore applies want to a link and removes its IP addresses. An empty name, MAC or MTU is left
 // unchanged. Every step is attempted and the errors are joined. If a name is taken, the link keeps its
 // current one and the error includes a *ClashError.
-func (m *Machine) Restore(ns Namespace, index int, want LinkState) (Link, error) {
+func (h *Host) Restore(ns Namespace, index int, want LinkState) (Link, error) {
 	var restored Link
 	err := inside(ns, func(n *Netns) error {
 		l, err := n.handle.LinkByIndex(index)
@@ -224,7 +224,7 @@ func verifyState(got Link, want LinkState) error {
 }
 
 // AddDummy creates a dummy link, which is down. It returns fs.ErrExist if the name is taken.
-func (m *Machine) AddDummy(ns Namespace, name string) (Link, error) {
+func (h *Host) AddDummy(ns Namespace, name string) (Link, error) {
 	var added Link
 	err := inside(ns, func(n *Netns) error {
 		err := n.handle.LinkAdd(&netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Name: name}})
@@ -242,7 +242,7 @@ func (m *Machine) AddDummy(ns Namespace, name string) (Link, error) {
 }
 
 // Remove deletes a link. The kernel refuses that for a physical one (EOPNOTSUPP).
-func (m *Machine) Remove(ns Namespace, index int) error {
+func (h *Host) Remove(ns Namespace, index int) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error {
 		if err := n.handle.LinkDel(l); err != nil {
 			return fmt.Errorf("remove link %s: %w", l.Attrs().Name, noLink(err))

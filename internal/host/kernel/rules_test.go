@@ -51,8 +51,8 @@ const (
 	vfs           // needs the lab VM's VFs
 )
 
-// machine is the interface shared by kernel.Machine and its fake.
-type machine interface {
+// hostKernel is the interface shared by kernel.Host and its fake.
+type hostKernel interface {
 	Functions() ([]kernel.Function, error)
 	Function(addr kernel.PCIAddr) (kernel.Function, error)
 	SetNumVFs(pf kernel.PCIAddr, n int) error
@@ -74,13 +74,13 @@ type machine interface {
 }
 
 var (
-	_ machine = (*kernel.Machine)(nil)
-	_ machine = (*kerneltest.Machine)(nil)
+	_ hostKernel = (*kernel.Host)(nil)
+	_ hostKernel = (*kerneltest.Host)(nil)
 )
 
 // bench is a machine plus ways to change it externally.
 type bench interface {
-	machine
+	hostKernel
 	// subject returns the host link under test, which is down.
 	subject(t *testing.T) kernel.Link
 	// other creates an unrelated link. Index 0 picks any.

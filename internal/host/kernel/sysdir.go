@@ -20,8 +20,8 @@ type sysDir struct {
 }
 
 // openDir opens a directory, following symlinks only within sysfs.
-func (m *Machine) openDir(name string) (*sysDir, error) {
-	file, err := m.sysfs.Open(name)
+func (h *Host) openDir(name string) (*sysDir, error) {
+	file, err := h.sysfs.Open(name)
 	if err != nil {
 		return nil, err
 	}

@@ -26,8 +26,8 @@ const networkClass = 0x02
 
 // Functions lists PCI network functions by address. The list is usable even with an error, which names
 // the functions that could not be read completely.
-func (m *Machine) Functions() ([]Function, error) {
-	names, err := m.list(devices)
+func (h *Host) Functions() ([]Function, error) {
+	names, err := h.list(devices)
 	if err != nil {
 		return nil, fmt.Errorf("list PCI functions: %w", err)
 	}
@@ -36,11 +36,11 @@ func (m *Machine) Functions() ([]Function, error) {
 	readers := min(most, runtime.GOMAXPROCS(0), max(1, len(names)))
 	found := make([]Function, len(names))
 	errs := make([]error, len(names))
-	numbers := &vfNumbers{m: m, of: map[PCIAddr]vfList{}}
+	numbers := &vfNumbers{m: h, of: map[PCIAddr]vfList{}}
 	var wait sync.WaitGroup
 	for part := range readers {
 		wait.Go(func() {
-			open := opener{m: m}
+			open := opener{m: h}
 			defer open.close()
 			for i := part * len(names) / readers; i < (part+1)*len(names)/readers; i++ {
 				addr, err := ParsePCIAddr(names[i])
@@ -65,13 +65,13 @@ func (m *Machine) Functions() ([]Function, error) {
 }
 
 // Function reads one PCI function, or returns fs.ErrNotExist.
-func (m *Machine) Function(addr PCIAddr) (Function, error) {
+func (h *Host) Function(addr PCIAddr) (Function, error) {
 	if _, err := ParsePCIAddr(string(addr)); err != nil {
 		return Function{}, err
 	}
-	open := opener{m: m}
+	open := opener{m: h}
 	defer open.close()
-	return open.function(addr, m.vfs)
+	return open.function(addr, h.vfs)
 }
 
 // vfList maps a PF's VF addresses to their numbers.
@@ -79,7 +79,7 @@ type vfList map[PCIAddr]int
 
 // vfNumbers reads each PF's list once.
 type vfNumbers struct {
-	m  *Machine
+	m  *Host
 	mu sync.Mutex // held while reading, so that other readers wait for the result
 	of map[PCIAddr]vfList
 }
@@ -156,7 +156,7 @@ func (o *opener) function(addr PCIAddr, vfs func(pf PCIAddr) (vfList, error)) (F
 // opener opens function directories. It caches bus/pci/devices and the last parent directory, which a
 // PF shares with its VFs.
 type opener struct {
-	m      *Machine
+	m      *Host
 	links  *sysDir
 	in     string
 	parent *sysDir
@@ -293,8 +293,8 @@ func parseNumber(s string) (int64, error) {
 }
 
 // vfs finds the numbers of a PF's VFs.
-func (m *Machine) vfs(pf PCIAddr) (vfList, error) {
-	dir, err := m.openDir(path.Join(devices, string(pf)))
+func (h *Host) vfs(pf PCIAddr) (vfList, error) {
+	dir, err := h.openDir(path.Join(devices, string(pf)))
 	if err != nil {
 		return nil, err
 	}
@@ -362,8 +362,8 @@ func rank(port string) int {
 	return 1
 }
 
-func (m *Machine) list(dir string) ([]string, error) {
-	open, err := m.openDir(dir)
+func (h *Host) list(dir string) ([]string, error) {
+	open, err := h.openDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -374,8 +374,8 @@ func (m *Machine) list(dir string) ([]string, error) {
 }
 
 // withFunction opens a function's directory for the duration of f.
-func (m *Machine) withFunction(addr PCIAddr, f func(r *reader) error) error {
-	open := opener{m: m}
+func (h *Host) withFunction(addr PCIAddr, f func(r *reader) error) error {
+	open := opener{m: h}
 	defer open.close()
 	dir, _, err := open.open(addr)
 	if err != nil {
@@ -386,8 +386,8 @@ func (m *Machine) withFunction(addr PCIAddr, f func(r *reader) error) error {
 }
 
 // netdevs lists the names of a function's links, the uplink first.
-func (m *Machine) netdevs(addr PCIAddr) (names []string, err error) {
-	err = m.withFunction(addr, func(r *reader) error {
+func (h *Host) netdevs(addr PCIAddr) (names []string, err error) {
+	err = h.withFunction(addr, func(r *reader) error {
 		names = r.netdevs()
 		return errors.Join(r.errs...)
 	})
@@ -396,15 +396,15 @@ func (m *Machine) netdevs(addr PCIAddr) (names []string, err error) {
 
 // SetNumVFs sets a PF's VF count. It returns fs.ErrNotExist if the function is not a bound PF, ERANGE
 // above the maximum, and EBUSY when changing between two non-zero counts.
-func (m *Machine) SetNumVFs(pf PCIAddr, n int) error {
+func (h *Host) SetNumVFs(pf PCIAddr, n int) error {
 	if _, err := ParsePCIAddr(string(pf)); err != nil {
 		return err
 	}
-	err := writeAttr(m.sysfs, path.Join(devices, string(pf), "sriov_numvfs"), strconv.Itoa(n))
+	err := writeAttr(h.sysfs, path.Join(devices, string(pf), "sriov_numvfs"), strconv.Itoa(n))
 	if err != nil {
 		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
 	}
-	err = m.withFunction(pf, func(r *reader) error {
+	err = h.withFunction(pf, func(r *reader) error {
 		got, err := r.parsed("sriov_numvfs", 0)
 		if err == nil && int(got) != n {
 			err = fmt.Errorf("sriov_numvfs is %d after the write", got)
@@ -442,8 +442,8 @@ func (r *reader) entries(name string) []string {
 }
 
 // Unplugged reports whether the device named by a Link.Parent is known to be gone.
-func (m *Machine) Unplugged(parent string) bool {
+func (h *Host) Unplugged(parent string) bool {
 	bus, name, _ := strings.Cut(parent, "/")
-	_, err := m.sysfs.Lstat(path.Join("bus", bus, "devices", name))
+	_, err := h.sysfs.Lstat(path.Join("bus", bus, "devices", name))
 	return errors.Is(err, fs.ErrNotExist)
 }

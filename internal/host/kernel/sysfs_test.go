@@ -18,7 +18,7 @@ import (
 )
 
 // tree builds a sysfs from file contents and "-> target" symlinks.
-func tree(t *testing.T, files map[string]string) *kernel.Machine {
+func tree(t *testing.T, files map[string]string) *kernel.Host {
 	t.Helper()
 	dir := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(dir, "bus/pci/devices"), 0o755))

@@ -53,7 +53,7 @@ func ethtoolSettings() []ethtoolSetting {
 }
 
 // Tuning reads a link's tuning. It omits the ethtool settings that the driver does not report.
-func (m *Machine) Tuning(ns Namespace, index int) (t Tuning, err error) {
+func (h *Host) Tuning(ns Namespace, index int) (t Tuning, err error) {
 	err = change(ns, index, func(n *Netns, l netlink.Link) error {
 		t, err = n.tuning(l)
 		return err
@@ -95,7 +95,7 @@ func (n *Netns) tuning(l netlink.Link) (Tuning, error) {
 }
 
 // SetTuning writes the settings that differ. Every one is attempted and the errors are joined.
-func (m *Machine) SetTuning(ns Namespace, index int, want Tuning) error {
+func (h *Host) SetTuning(ns Namespace, index int, want Tuning) error {
 	return change(ns, index, func(n *Netns, l netlink.Link) error {
 		got, err := n.tuning(l)
 		if err != nil {

@@ -15,8 +15,8 @@ import (
 
 // HostLinks is Links for the host, with Uppers that include the macvlans and similar links of pods. It
 // searches the namespaces for which the host has an ID, as it has for each with a veth to the host.
-func (m *Machine) HostLinks() ([]Link, error) {
-	all, err := m.Links(Namespace{})
+func (h *Host) HostLinks() ([]Link, error) {
+	all, err := h.Links(Namespace{})
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,9 @@ import (
 
 // VF reads a VF's settings from its PF. It returns ErrNoLink if the PF has no link on the host, and
 // fs.ErrNotExist if the PF or VF does not exist.
-func (m *Machine) VF(pf PCIAddr, vf int) (VF, error) {
+func (h *Host) VF(pf PCIAddr, vf int) (VF, error) {
 	var state VF
-	err := m.uplink(pf, func(n *Netns, l netlink.Link) (err error) {
+	err := h.uplink(pf, func(n *Netns, l netlink.Link) (err error) {
 		state, err = n.vf(l, vf)
 		return err
 	})
@@ -32,9 +32,9 @@ func (m *Machine) VF(pf PCIAddr, vf int) (VF, error) {
 }
 
 // VFs reads the settings of all of a PF's VFs in one request, keyed by VF number.
-func (m *Machine) VFs(pf PCIAddr) (map[int]VF, error) {
+func (h *Host) VFs(pf PCIAddr) (map[int]VF, error) {
 	all := map[int]VF{}
-	err := m.uplink(pf, func(n *Netns, l netlink.Link) error {
+	err := h.uplink(pf, func(n *Netns, l netlink.Link) error {
 		vfs, err := n.vfs(l)
 		for _, vf := range vfs {
 			all[vf.ID] = vf
@@ -50,10 +50,10 @@ func (m *Machine) VFs(pf PCIAddr) (map[int]VF, error) {
 // SetVF changes a VF's settings on its PF and reads them back. Only differences are written, except
 // for the MAC: the PF does not reveal whether its value is administrative or chosen by the VF. A new
 // MAC takes effect when the VF next comes up.
-func (m *Machine) SetVF(pf PCIAddr, vf int, change VFChange) error {
+func (h *Host) SetVF(pf PCIAddr, vf int, change VFChange) error {
 	err := change.Validate()
 	if err == nil {
-		err = m.uplink(pf, func(n *Netns, l netlink.Link) error { return n.setVF(l, vf, change) })
+		err = h.uplink(pf, func(n *Netns, l netlink.Link) error { return n.setVF(l, vf, change) })
 	}
 	if err != nil {
 		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)
@@ -65,13 +65,13 @@ func (m *Machine) SetVF(pf PCIAddr, vf int, change VFChange) error {
 const renames = 3
 
 // uplink calls f with the PF's link, found by PCI address.
-func (m *Machine) uplink(pf PCIAddr, f func(*Netns, netlink.Link) error) error {
-	if err := m.withFunction(pf, func(r *reader) error { _, err := r.class(); return err }); err != nil {
+func (h *Host) uplink(pf PCIAddr, f func(*Netns, netlink.Link) error) error {
+	if err := h.withFunction(pf, func(r *reader) error { _, err := r.class(); return err }); err != nil {
 		return err
 	}
 	return inside(Namespace{}, func(n *Netns) error {
 		for range renames {
-			names, err := m.netdevs(pf)
+			names, err := h.netdevs(pf)
 			if err != nil {
 				return err
 			}

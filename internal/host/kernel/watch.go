@@ -16,7 +16,7 @@ import (
 // Watch calls changed once after subscribing, then on every link or address change, network or PCI uevent,
 // and lost message. changed should only trigger a rescan. Watch returns nil when ctx is done, or an
 // error if a socket fails.
-func (m *Machine) Watch(ctx context.Context, changed func()) error {
+func (h *Host) Watch(ctx context.Context, changed func()) error {
 	links, err := subscribe(unix.NETLINK_ROUTE, unix.RTMGRP_LINK|unix.RTMGRP_IPV4_IFADDR|unix.RTMGRP_IPV6_IFADDR)
 	if err != nil {
 		return fmt.Errorf("watch links: %w", err)

@@ -73,21 +73,21 @@ func newPool(dir string, limit int) *Pool {
 
 // Take waits for a slot, or returns ErrBusy when ctx ends. The slot is freed by Release, or when the
 // caller and all processes that inherited the file have exited.
-func (l *Pool) Take(ctx context.Context, urgent bool) (*os.File, error) {
+func (p *Pool) Take(ctx context.Context, urgent bool) (*os.File, error) {
 	gate, reserved := "gate", 0
 	if urgent {
-		gate, reserved = "gate-urgent", l.kept
+		gate, reserved = "gate-urgent", p.kept
 	}
-	at, err := l.lockGate(ctx, gate)
+	at, err := p.lockGate(ctx, gate)
 	if err != nil {
 		return nil, err
 	}
 	defer at.Close()
 	for pause := slotPause; ; pause = min(pause+slotPause, slotPauseMax) {
-		if f, err := l.tryAny(0, reserved); err != nil || f != nil {
+		if f, err := p.tryAny(0, reserved); err != nil || f != nil {
 			return f, err
 		}
-		if f, err := l.tryAny(l.kept, l.limit-l.kept); err != nil || f != nil {
+		if f, err := p.tryAny(p.kept, p.limit-p.kept); err != nil || f != nil {
 			return f, err
 		}
 		if !wake.Pause(ctx, pause) {
@@ -98,10 +98,10 @@ func (l *Pool) Take(ctx context.Context, urgent bool) (*os.File, error) {
 
 // tryAny locks one of count slots, beginning with first, or returns nil. It starts at a random one,
 // so that a call need not try every slot that is in use.
-func (l *Pool) tryAny(first, count int) (*os.File, error) {
+func (p *Pool) tryAny(first, count int) (*os.File, error) {
 	offset := rand.IntN(defaultLimit)
 	for i := range count {
-		if f, err := l.tryLock(strconv.Itoa(first + (offset+i)%count)); err != nil || f != nil {
+		if f, err := p.tryLock(strconv.Itoa(first + (offset+i)%count)); err != nil || f != nil {
 			return f, err
 		}
 	}
@@ -116,12 +116,12 @@ func Release(slot *os.File) {
 }
 
 // lockGate waits for this call's turn to poll for a slot.
-func (l *Pool) lockGate(ctx context.Context, gate string) (*os.File, error) {
-	f, err := l.tryLock(gate)
+func (p *Pool) lockGate(ctx context.Context, gate string) (*os.File, error) {
+	f, err := p.tryLock(gate)
 	if err != nil || f != nil {
 		return f, err
 	}
-	if f, err = l.open(gate); err != nil {
+	if f, err = p.open(gate); err != nil {
 		return nil, err
 	}
 	// A blocking flock cannot be cancelled, so it runs in a goroutine.
@@ -142,8 +142,8 @@ func (l *Pool) lockGate(ctx context.Context, gate string) (*os.File, error) {
 }
 
 // tryLock locks a file in the pool. It returns nil if the file is already locked.
-func (l *Pool) tryLock(name string) (*os.File, error) {
-	f, err := l.open(name)
+func (p *Pool) tryLock(name string) (*os.File, error) {
+	f, err := p.open(name)
 	if err != nil {
 		return nil, err
 	}
@@ -157,8 +157,8 @@ func (l *Pool) tryLock(name string) (*os.File, error) {
 	}
 }
 
-func (l *Pool) open(name string) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(l.dir, name), os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+func (p *Pool) open(name string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(p.dir, name), os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("take slot: %w", err)
 	}

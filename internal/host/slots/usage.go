@@ -64,8 +64,8 @@ func ReadUsage(stateDir string, limit int) (Usage, error) {
 }
 
 // taken reports whether a file is locked.
-func (l *Pool) taken(name string) (bool, error) {
-	f, err := os.OpenFile(filepath.Join(l.dir, name), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+func (p *Pool) taken(name string) (bool, error) {
+	f, err := os.OpenFile(filepath.Join(p.dir, name), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false, err
 	}
@@ -78,8 +78,8 @@ func (l *Pool) taken(name string) (bool, error) {
 }
 
 // waiters counts the calls blocked on a file's lock.
-func (l *Pool) waiters(name string) (n int) {
-	info, err := os.Stat(filepath.Join(l.dir, name))
+func (p *Pool) waiters(name string) (n int) {
+	info, err := os.Stat(filepath.Join(p.dir, name))
 	if err != nil {
 		return 0
 	}

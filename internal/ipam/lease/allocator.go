@@ -168,24 +168,24 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 		return nil, fmt.Errorf("find the IPAMClaims of the sticky networks: %w", err)
 	}
 	defer a.recheck(owner.Record) // DEL may have run in the meantime
-	slots := make([][]*slot, len(requests))
+	assignments := make([][]*assignment, len(requests))
 	err = cmp.Or(a.sched.each(len(requests), func(i int) error {
 		r := &requests[i]
-		slots[i] = a.slots(journal, owner, r)
-		if err := a.fill(ctx, r, claims[i], slots[i]); err != nil {
+		assignments[i] = a.assignments(journal, owner, r)
+		if err := a.fill(ctx, r, claims[i], assignments[i]); err != nil {
 			return fmt.Errorf("lease an address for %s on network %s: %w", r.Interface, r.Network, err)
 		}
 		return nil
 	})...)
 	if err = cmp.Or(err, a.checkEdits(requests, edited)); err != nil {
-		a.rollBack(ctx, slices.Concat(slots...))
+		a.rollBack(ctx, slices.Concat(assignments...))
 		return nil, err
 	}
 	results := make([]ipam.Result, len(requests))
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := range requests {
-		for _, s := range slots[i] {
+		for _, s := range assignments[i] {
 			results[i].Addresses = append(results[i].Addresses, s.from.Address(s.hold.addr))
 			a.stats.Allocated++
 		}
@@ -250,8 +250,8 @@ func (a *Allocator) recorded(journal string, owner Owner, requests []ipam.Reques
 	return nil
 }
 
-// slot is the allocation of one address.
-type slot struct {
+// assignment is the allocation of one address.
+type assignment struct {
 	request *ipam.Request
 	from    ipam.Range
 	holder  Holder
@@ -261,12 +261,12 @@ type slot struct {
 	running, unleased bool
 }
 
-func (a *Allocator) slots(journal string, owner Owner, r *ipam.Request) []*slot {
-	slots := make([]*slot, len(r.Ranges))
+func (a *Allocator) assignments(journal string, owner Owner, r *ipam.Request) []*assignment {
+	assignments := make([]*assignment, len(r.Ranges))
 	for i, from := range r.Ranges {
-		slots[i] = &slot{request: r, from: from, holder: a.holder(journal, owner, r, i)}
+		assignments[i] = &assignment{request: r, from: from, holder: a.holder(journal, owner, r, i)}
 	}
-	return slots
+	return assignments
 }
 
 func (a *Allocator) holder(journal string, owner Owner, r *ipam.Request, token int) Holder {
@@ -276,12 +276,12 @@ func (a *Allocator) holder(journal string, owner Owner, r *ipam.Request, token i
 	}
 }
 
-func (s *slot) prefix() netip.Prefix { return s.from.Address(s.hold.addr).Address }
+func (a *assignment) prefix() netip.Prefix { return a.from.Address(a.hold.addr).Address }
 
 // fill leases the addresses of one interface. claim is its sticky claim, if any.
-func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, slots []*slot) error {
+func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, assignments []*assignment) error {
 	// A claim does not keep an address outside the ranges: the pod's request does.
-	kept := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return s.from.Outside })
+	kept := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.from.Outside })
 	if r.Claim != "" && len(kept) > 0 {
 		c, err := a.referencedClaim(ctx, kept[0].holder.Pod.Namespace, r.Claim)
 		if err != nil {
@@ -294,12 +294,12 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, slo
 			return err
 		}
 	}
-	left := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return s.hold != nil })
+	left := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.hold != nil })
 	return cmp.Or(a.sched.each(len(left), func(i int) error { return a.leaseNew(ctx, left[i]) })...)
 }
 
-// leaseNew leases the slot's requested address, the one imported for its interface, or a free one.
-func (a *Allocator) leaseNew(ctx context.Context, s *slot) error {
+// leaseNew leases the assignment's requested address, the one imported for its interface, or a free one.
+func (a *Allocator) leaseNew(ctx context.Context, s *assignment) error {
 	addr := s.from.Requested
 	if !addr.IsValid() {
 		if imported := a.imported(s); imported.IsValid() {
@@ -320,8 +320,8 @@ func (a *Allocator) leaseNew(ctx context.Context, s *slot) error {
 	return a.join(ctx, s, addr)
 }
 
-// imported returns an address in the slot's range that was imported for its interface, if any.
-func (a *Allocator) imported(s *slot) netip.Addr {
+// imported returns an address in the assignment's range that was imported for its interface, if any.
+func (a *Allocator) imported(s *assignment) netip.Addr {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, h := range a.held {
@@ -334,12 +334,12 @@ func (a *Allocator) imported(s *slot) netip.Addr {
 
 // replaces reports whether h was imported for the same interface of the same pod. That interface is
 // gone, because the kubelet stops a pod's sandbox before it starts the next.
-func (s *slot) replaces(h Holder) bool {
-	return h.Token == "" && h.Pod.UID != "" && h.Pod == s.holder.Pod && h.Interface == s.holder.Interface
+func (a *assignment) replaces(h Holder) bool {
+	return h.Token == "" && h.Pod.UID != "" && h.Pod == a.holder.Pod && h.Interface == a.holder.Interface
 }
 
-// yields reports whether h is a holder of this node that does not keep the slot from having addr.
-func (a *Allocator) yields(h Holder, s *slot, addr netip.Addr) bool {
+// yields reports whether h is a holder of this node that does not keep the assignment from having addr.
+func (a *Allocator) yields(h Holder, s *assignment, addr netip.Addr) bool {
 	if h.Node != a.cfg.Node {
 		return false
 	}
@@ -351,10 +351,10 @@ func (a *Allocator) yields(h Holder, s *slot, addr netip.Addr) bool {
 }
 
 // rollBack releases addresses that no caller has seen.
-func (a *Allocator) rollBack(ctx context.Context, slots []*slot) {
-	a.sched.each(len(slots), func(i int) error {
-		if h := slots[i].hold; h != nil {
-			slots[i].hold = nil
+func (a *Allocator) rollBack(ctx context.Context, assignments []*assignment) {
+	a.sched.each(len(assignments), func(i int) error {
+		if h := assignments[i].hold; h != nil {
+			assignments[i].hold = nil
 			return a.drop(ctx, h) // on failure, Run releases it once the record has the outcome
 		}
 		return nil

@@ -46,47 +46,47 @@ func newScene(t *testing.T) scene {
 
 func (s *sandbox) finished() bool { return s.err != nil || s.results != nil }
 
-func (w scene) wait(s *sandbox) *sandbox {
+func (sc scene) wait(s *sandbox) *sandbox {
 	for !s.finished() {
-		w.run(time.Millisecond)
+		sc.run(time.Millisecond)
 	}
 	return s
 }
 
-func (w scene) add(n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
-	w.t.Helper()
-	return w.addWants(nil, n, pod, requests...)
+func (sc scene) add(n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
+	sc.t.Helper()
+	return sc.addWants(nil, n, pod, requests...)
 }
 
-func (w scene) addWants(want error, n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
-	w.t.Helper()
-	s := w.wait(w.startAdd(n, pod, requests...))
+func (sc scene) addWants(want error, n *simNode, pod Reference, requests ...ipam.Request) *sandbox {
+	sc.t.Helper()
+	s := sc.wait(sc.startAdd(n, pod, requests...))
 	if !errors.Is(s.err, want) {
-		w.t.Fatalf("ADD of %s: %v, want %v", pod, s.err, want)
+		sc.t.Fatalf("ADD of %s: %v, want %v", pod, s.err, want)
 	}
 	return s
 }
 
-func (w scene) leasesAfter(d time.Duration, want int) {
-	w.t.Helper()
-	if w.run(d); len(w.mem.leases) != want {
-		w.t.Fatalf("%d leases after %s, want %d", len(w.mem.leases), d, want)
+func (sc scene) leasesAfter(d time.Duration, want int) {
+	sc.t.Helper()
+	if sc.run(d); len(sc.mem.leases) != want {
+		sc.t.Fatalf("%d leases after %s, want %d", len(sc.mem.leases), d, want)
 	}
 }
 
 // sent checks the number of requests since its last call.
-func (w scene) sent(what string, least, most int) {
-	w.t.Helper()
-	w.t.Logf("%s: %d requests", what, w.requests)
-	if w.requests < least || w.requests > most {
-		w.t.Errorf("%s: want %d to %d", what, least, most)
+func (sc scene) sent(what string, least, most int) {
+	sc.t.Helper()
+	sc.t.Logf("%s: %d requests", what, sc.requests)
+	if sc.requests < least || sc.requests > most {
+		sc.t.Errorf("%s: want %d to %d", what, least, most)
 	}
-	w.requests = 0
+	sc.requests = 0
 }
 
 // inject makes the next n requests of a kind fail.
-func (w scene) inject(verb string, f fault, n int) {
-	w.script = func(v string) fault {
+func (sc scene) inject(verb string, f fault, n int) {
+	sc.script = func(v string) fault {
 		if v != verb || n == 0 {
 			return noFault
 		}
@@ -96,9 +96,9 @@ func (w scene) inject(verb string, f fault, n int) {
 }
 
 // occupy leases the n lowest addresses to a node outside the world.
-func (w scene) occupy(r ipam.Request, n uint64) {
+func (sc scene) occupy(r ipam.Request, n uint64) {
 	for i := range n {
-		w.mem.put(Object("", "", ipam.Set(r.Ranges[0].Usable).At(i), Holder{Node: "other"}), true)
+		sc.mem.put(Object("", "", ipam.Set(r.Ranges[0].Usable).At(i), Holder{Node: "other"}), true)
 	}
 }
 

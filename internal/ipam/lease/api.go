@@ -62,12 +62,12 @@ func Connect(conn *clientrest.Config) (*API, error) {
 }
 
 // Client returns the underlying client.
-func (s *API) Client() *rest.Client { return s.client }
+func (a *API) Client() *rest.Client { return a.client }
 
-func (s *API) do(ctx context.Context, r rest.Request, out any) error {
+func (a *API) do(ctx context.Context, r rest.Request, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return translate(r, s.client.Do(ctx, r, out))
+	return translate(r, a.client.Do(ctx, r, out))
 }
 
 // translate maps a response to the errors of a Store.
@@ -91,9 +91,9 @@ func translate(r rest.Request, err error) error {
 	return fmt.Errorf("%s %s: %w", e.Verb, e.Object, err)
 }
 
-func (s *API) exchange(ctx context.Context, method, name string, body any) (*Lease, error) {
+func (a *API) exchange(ctx context.Context, method, name string, body any) (*Lease, error) {
 	var l Lease
-	if err := s.do(ctx, rest.Request{Method: method, Resource: Resource(), Name: name, Body: body}, &l); err != nil {
+	if err := a.do(ctx, rest.Request{Method: method, Resource: Resource(), Name: name, Body: body}, &l); err != nil {
 		return nil, err
 	}
 	if l.Name != name || l.UID == "" {
@@ -104,33 +104,33 @@ func (s *API) exchange(ctx context.Context, method, name string, body any) (*Lea
 }
 
 // Create implements Store.
-func (s *API) Create(ctx context.Context, l *Lease) (*Lease, error) {
-	return s.exchange(ctx, http.MethodPost, l.Name, l)
+func (a *API) Create(ctx context.Context, l *Lease) (*Lease, error) {
+	return a.exchange(ctx, http.MethodPost, l.Name, l)
 }
 
 // Get implements Store.
-func (s *API) Get(ctx context.Context, name string) (*Lease, error) {
-	return s.exchange(ctx, http.MethodGet, name, nil)
+func (a *API) Get(ctx context.Context, name string) (*Lease, error) {
+	return a.exchange(ctx, http.MethodGet, name, nil)
 }
 
 // Update implements Store. The server treats the body's UID and resource version as preconditions.
-func (s *API) Update(ctx context.Context, l *Lease) (*Lease, error) {
+func (a *API) Update(ctx context.Context, l *Lease) (*Lease, error) {
 	body := *l
 	body.APIVersion, body.Kind = v1alpha1.GroupVersion().String(), v1alpha1.LeaseKind // informers clear them
-	return s.exchange(ctx, http.MethodPut, l.Name, &body)
+	return a.exchange(ctx, http.MethodPut, l.Name, &body)
 }
 
 // Delete implements Store.
-func (s *API) Delete(ctx context.Context, l *Lease) error {
+func (a *API) Delete(ctx context.Context, l *Lease) error {
 	options := metav1.DeleteOptions{
 		TypeMeta:      metav1.TypeMeta{APIVersion: "v1", Kind: "DeleteOptions"},
 		Preconditions: &metav1.Preconditions{UID: &l.UID, ResourceVersion: &l.ResourceVersion},
 	}
-	return s.do(ctx, rest.Request{Method: http.MethodDelete, Resource: Resource(), Name: l.Name, Body: options}, nil)
+	return a.do(ctx, rest.Request{Method: http.MethodDelete, Resource: Resource(), Name: l.Name, Body: options}, nil)
 }
 
 // List implements Store.
-func (s *API) List(ctx context.Context, node string) ([]*Lease, error) {
+func (a *API) List(ctx context.Context, node string) ([]*Lease, error) {
 	q := rest.Query{Resource: Resource()}
 	if node != "" {
 		q.Labels = NodeLabel(node)
@@ -138,7 +138,7 @@ func (s *API) List(ctx context.Context, node string) ([]*Lease, error) {
 		ctx, cancel = context.WithTimeout(ctx, 3*requestTimeout)
 		defer cancel()
 	}
-	objects, err := s.client.Find(ctx, q)
+	objects, err := a.client.Find(ctx, q)
 	if err != nil {
 		return nil, translate(rest.Request{Resource: q.Resource}, err)
 	}
@@ -153,12 +153,12 @@ func (s *API) List(ctx context.Context, node string) ([]*Lease, error) {
 }
 
 // Block implements Store with one request.
-func (s *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
+func (a *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
 	var list struct {
 		Items []struct{ Metadata struct{ Name string } }
 	}
 	query := url.Values{"labelSelector": {v1alpha1.BlockLabel + "=" + blockName(space, addr)}}
-	if err := s.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query, MetadataOnly: true}, &list); err != nil {
+	if err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query, MetadataOnly: true}, &list); err != nil {
 		return nil, err
 	}
 	addrs := make([]netip.Addr, len(list.Items))
@@ -169,7 +169,7 @@ func (s *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip
 }
 
 // Spaces implements Store with one request per space, each for a single lease.
-func (s *API) Spaces(ctx context.Context, network, current string) ([]string, error) {
+func (a *API) Spaces(ctx context.Context, network, current string) ([]string, error) {
 	for spaces := []string{current}; ; {
 		selector := fields.OneTermEqualSelector("spec.network", network)
 		for _, space := range spaces {
@@ -180,9 +180,9 @@ func (s *API) Spaces(ctx context.Context, network, current string) ([]string, er
 			Items []*Lease
 		}
 		query := url.Values{"fieldSelector": {selector.String()}, "limit": {"1"}}
-		err := s.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query}, &list)
+		err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query}, &list)
 		if rest.Code(err) == http.StatusBadRequest { // the CRD or the server is too old for these selectors
-			list.Items, err = s.List(ctx, "")
+			list.Items, err = a.List(ctx, "")
 		} else if err == nil && !strings.HasSuffix(list.Kind, "List") {
 			err = fmt.Errorf("list addressleases: %w", rest.ErrGarbage)
 		}
@@ -194,10 +194,10 @@ func (s *API) Spaces(ctx context.Context, network, current string) ([]string, er
 }
 
 // Claims implements Store.
-func (s *API) Claims(ctx context.Context, namespace string) ([]Claim, error) {
+func (a *API) Claims(ctx context.Context, namespace string) ([]Claim, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
-	objects, err := s.client.List(ctx, ClaimResource(), namespace)
+	objects, err := a.client.List(ctx, ClaimResource(), namespace)
 	if err != nil {
 		return nil, translate(rest.Request{Resource: ClaimResource()}, err)
 	}
@@ -212,21 +212,21 @@ func (s *API) Claims(ctx context.Context, namespace string) ([]Claim, error) {
 }
 
 // CreateClaim implements Store.
-func (s *API) CreateClaim(ctx context.Context, c Claim) (Claim, error) {
+func (a *API) CreateClaim(ctx context.Context, c Claim) (Claim, error) {
 	c.APIVersion, c.Kind = claimVersion, claimKind
 	var created Claim
-	err := s.do(ctx, rest.Request{Method: http.MethodPost, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &created)
+	err := a.do(ctx, rest.Request{Method: http.MethodPost, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &created)
 	return created, err
 }
 
 // UpdateClaim implements Store.
-func (s *API) UpdateClaim(ctx context.Context, c Claim) error {
-	return s.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Subresource: "status", Body: c}, nil)
+func (a *API) UpdateClaim(ctx context.Context, c Claim) error {
+	return a.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Subresource: "status", Body: c}, nil)
 }
 
 // SetClaimOwner implements Store.
-func (s *API) SetClaimOwner(ctx context.Context, c Claim) (Claim, error) {
+func (a *API) SetClaimOwner(ctx context.Context, c Claim) (Claim, error) {
 	var stored Claim
-	err := s.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &stored)
+	err := a.do(ctx, rest.Request{Method: http.MethodPut, Resource: ClaimResource(), Namespace: c.Namespace, Name: c.Name, Body: c}, &stored)
 	return stored, err
 }

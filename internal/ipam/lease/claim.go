@@ -23,17 +23,17 @@ func (a *Allocator) referencedClaim(ctx context.Context, namespace, name string)
 
 // fillFromClaim joins the claim's addresses, and adds one for each range that has none. The status is
 // written last and conditionally, so of two concurrent pods the loser takes the winner's addresses.
-func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, slots []*slot) error {
+func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment) error {
 	for round := 1; ; round++ {
-		listed, err := match(c, slots)
+		listed, err := match(c, assignments)
 		if err != nil {
 			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
 		}
-		err = cmp.Or(a.sched.each(len(slots), func(i int) error { return a.leaseFor(ctx, c.reference(), slots[i], listed[i]) })...)
+		err = cmp.Or(a.sched.each(len(assignments), func(i int) error { return a.leaseFor(ctx, c.reference(), assignments[i], listed[i]) })...)
 		if err != nil || !slices.Contains(listed, netip.Addr{}) {
 			return err
 		}
-		for i, s := range slots {
+		for i, s := range assignments {
 			if !listed[i].IsValid() {
 				c.Status.IPs = append(c.Status.IPs, s.prefix().String())
 			}
@@ -48,8 +48,8 @@ func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, slots []*slot) e
 	}
 }
 
-// leaseFor fills a slot with the address that the claim lists, or with a new one if listed is invalid.
-func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *slot, listed netip.Addr) error {
+// leaseFor fills an assignment with the address that the claim lists, or with a new one if listed is invalid.
+func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *assignment, listed netip.Addr) error {
 	if s.hold != nil { // from an earlier round
 		if s.claim.UID != claim.UID {
 			return fmt.Errorf("%w %s: it was replaced during the allocation", ErrClaim, claim)
@@ -68,19 +68,19 @@ func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *slot, lis
 	return a.leaseNew(ctx, s)
 }
 
-// match returns the claim's address for each slot, or the zero Addr if it has none.
-func match(c Claim, slots []*slot) ([]netip.Addr, error) {
-	switch r := slots[0].request; c.Spec.Network {
+// match returns the claim's address for each assignment, or the zero Addr if it has none.
+func match(c Claim, assignments []*assignment) ([]netip.Addr, error) {
+	switch r := assignments[0].request; c.Spec.Network {
 	case r.CNIName:
 	case "": // KubeVirt's ipam-extensions does not default to the NAD's name
 		return nil, fmt.Errorf(`spec.network is empty; set "name": %q in spec.config of network %s, and the same value in the claim`, r.CNIName, r.Network)
 	default:
 		return nil, fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, r.CNIName)
 	}
-	left, listed := c.addresses(), make([]netip.Addr, len(slots))
+	left, listed := c.addresses(), make([]netip.Addr, len(assignments))
 	// The second pass keeps an address that has since been excluded.
-	for _, fits := range []func(*slot, netip.Addr) bool{(*slot).allows, (*slot).inSubnet} {
-		for i, s := range slots {
+	for _, fits := range []func(*assignment, netip.Addr) bool{(*assignment).allows, (*assignment).inSubnet} {
+		for i, s := range assignments {
 			j := slices.IndexFunc(left, func(addr netip.Addr) bool { return fits(s, addr) })
 			if j >= 0 && !listed[i].IsValid() {
 				listed[i] = left[j]
@@ -88,7 +88,7 @@ func match(c Claim, slots []*slot) ([]netip.Addr, error) {
 			}
 		}
 	}
-	for i, s := range slots {
+	for i, s := range assignments {
 		switch want := s.from.Requested; {
 		case !listed[i].IsValid() && len(left) > 0:
 			return nil, fmt.Errorf("status.ips %q has no address in range %s; delete the claim to get a new address", c.Status.IPs, s.from.Subnet)
@@ -99,9 +99,9 @@ func match(c Claim, slots []*slot) ([]netip.Addr, error) {
 	return listed, nil
 }
 
-func (s *slot) inSubnet(addr netip.Addr) bool { return s.from.InSubnet(addr) }
+func (a *assignment) inSubnet(addr netip.Addr) bool { return a.from.InSubnet(addr) }
 
-// allows reports whether the slot could get addr as a new address.
-func (s *slot) allows(addr netip.Addr) bool {
-	return addr.IsValid() && (addr == s.from.Requested || s.from.Contains(addr))
+// allows reports whether the assignment could get addr as a new address.
+func (a *assignment) allows(addr netip.Addr) bool {
+	return addr.IsValid() && (addr == a.from.Requested || a.from.Contains(addr))
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
-func (w scene) same(first, second *sandbox) *sandbox {
-	w.t.Helper()
+func (sc scene) same(first, second *sandbox) *sandbox {
+	sc.t.Helper()
 	if len(first.addrs) == 0 || !slices.Equal(first.addrs, second.addrs) {
-		w.t.Fatalf("addresses %v and %v (errors %v, %v), want the same", first.addrs, second.addrs, first.err, second.err)
+		sc.t.Fatalf("addresses %v and %v (errors %v, %v), want the same", first.addrs, second.addrs, first.err, second.err)
 	}
 	return second
 }

@@ -76,9 +76,9 @@ func (read reader) Claim(ctx context.Context, namespace, name string) (Claim, er
 	return c, err
 }
 
-func (s *API) get(ctx context.Context, res rest.Resource, namespace, name string, out any) error {
+func (a *API) get(ctx context.Context, res rest.Resource, namespace, name string, out any) error {
 	var o rest.Object
-	if err := s.do(ctx, rest.Request{Method: http.MethodGet, Resource: res, Namespace: namespace, Name: name}, &o); err != nil {
+	if err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: res, Namespace: namespace, Name: name}, &o); err != nil {
 		return err
 	}
 	if o.Meta.Name != name || o.Meta.UID == "" {

@@ -182,9 +182,9 @@ func (a *Allocator) otherSpaces(ctx context.Context, r *ipam.Request) ([]string,
 	}
 }
 
-// checkOtherSpaces returns ErrInUse if the slot's network leased addr to someone else under an earlier
+// checkOtherSpaces returns ErrInUse if the assignment's network leased addr to someone else under an earlier
 // network_name. That protects the pods of a node whose agent has not seen the edit.
-func (a *Allocator) checkOtherSpaces(ctx context.Context, s *slot, addr netip.Addr) error {
+func (a *Allocator) checkOtherSpaces(ctx context.Context, s *assignment, addr netip.Addr) error {
 	spaces, err := a.otherSpaces(ctx, s.request)
 	if err != nil {
 		return err

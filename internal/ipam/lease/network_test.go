@@ -12,13 +12,13 @@ import (
 )
 
 // settle waits until every agent has seen an edit and gives out addresses again.
-func (w scene) settle() { w.run(watchLag + editDelay) }
+func (sc scene) settle() { sc.run(watchLag + editDelay) }
 
-func (w scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sandbox {
-	w.t.Helper()
-	s := w.add(n, pod, r)
+func (sc scene) gets(want string, n *simNode, pod Reference, r ipam.Request) *sandbox {
+	sc.t.Helper()
+	s := sc.add(n, pod, r)
 	if s.addrs[0].String() != want {
-		w.t.Fatalf("pod %s has %s, want %s", pod, s.addrs, want)
+		sc.t.Fatalf("pod %s has %s, want %s", pod, s.addrs, want)
 	}
 	return s
 }

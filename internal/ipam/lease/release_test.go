@@ -12,11 +12,11 @@ import (
 )
 
 // reason checks that the explanation of onlyAddr's lease contains want, or is empty for "".
-func (w scene) reason(want string) {
-	w.t.Helper()
-	got, err := Reason(w.t.Context(), w, w.lease(onlyAddr))
+func (sc scene) reason(want string) {
+	sc.t.Helper()
+	got, err := Reason(sc.t.Context(), sc, sc.lease(onlyAddr))
 	if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
-		w.t.Errorf("reason %q, %v; want %q", got, err, want)
+		sc.t.Errorf("reason %q, %v; want %q", got, err, want)
 	}
 }
 

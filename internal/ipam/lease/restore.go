@@ -90,7 +90,7 @@ type user struct {
 
 // checkOwn returns an error if an interface of this node has addr: ErrExists if the address has its
 // lease, and otherwise ErrInUse. Other leases may be missing too, so the node then lists them.
-func (a *Allocator) checkOwn(ctx context.Context, s *slot, addr netip.Addr) error {
+func (a *Allocator) checkOwn(ctx context.Context, s *assignment, addr netip.Addr) error {
 	name := Name(s.request.Space, addr)
 	var holders []Holder
 	for _, h := range a.holds(func(h *hold) bool { return h.name == name }) {
@@ -190,9 +190,9 @@ func (a *Allocator) verify(ctx context.Context, u Use, running bool) error {
 		return err
 	}
 	defer a.recheck(u.Record)
-	slots := a.slots(journal, u.Owner, r)
-	return errors.Join(a.sched.each(len(slots), func(i int) error {
-		s, addr := slots[i], u.Result.Addresses[i].Address.Addr()
+	assignments := a.assignments(journal, u.Owner, r)
+	return errors.Join(a.sched.each(len(assignments), func(i int) error {
+		s, addr := assignments[i], u.Result.Addresses[i].Address.Addr()
 		s.from.Requested, s.running, s.unleased = addr, running, u.Unleased
 		if slices.Contains(claim.addresses(), addr) && !s.from.Outside {
 			s.claim = claim.reference()

@@ -107,7 +107,7 @@ func (a *Allocator) endList(err error) {
 		return
 	}
 	backoff := wake.Backoff{Min: time.Second, Max: maxListBackoff, Last: a.listBackoff}
-	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status == nil && !e.Late {
+	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status == nil && !e.TimedOut {
 		backoff.Max = 2 * releaseRetry // an unreachable server gets no load from retries
 	}
 	a.listBackoff = backoff.Next()

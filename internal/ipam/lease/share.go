@@ -10,8 +10,8 @@ import (
 	"github.com/weftnet/weft/api/v1alpha1"
 )
 
-// admit returns the holders that stay if the slot joins l. It returns ErrInUse if the slot may not.
-func (a *Allocator) admit(ctx context.Context, s *slot, l *Lease) ([]Holder, error) {
+// admit returns the holders that stay if the assignment joins l. It returns ErrInUse if the assignment may not.
+func (a *Allocator) admit(ctx context.Context, s *assignment, l *Lease) ([]Holder, error) {
 	if !sameClaim(l.Spec.Claim, s.claim) {
 		return nil, inUse(s, l, l.Spec.Holders)
 	}
@@ -50,8 +50,8 @@ func shared(l *Lease) bool {
 	return labelled || !slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Token != "" })
 }
 
-// migrating reports whether the slot's pod and the other holders are different pods of one VMI.
-func (a *Allocator) migrating(ctx context.Context, s *slot, others []Holder) (bool, error) {
+// migrating reports whether the assignment's pod and the other holders are different pods of one VMI.
+func (a *Allocator) migrating(ctx context.Context, s *assignment, others []Holder) (bool, error) {
 	if slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
 		return false, nil
 	}
@@ -62,9 +62,9 @@ func (a *Allocator) migrating(ctx context.Context, s *slot, others []Holder) (bo
 	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Controller.UID == own.Controller.UID })
 }
 
-// sameWorkload reports whether the slot's pod is another holder, or belongs to the workload of one. A
+// sameWorkload reports whether the assignment's pod is another holder, or belongs to the workload of one. A
 // rolling update starts the new pod before it stops the old one.
-func (a *Allocator) sameWorkload(ctx context.Context, s *slot, others []Holder) (bool, error) {
+func (a *Allocator) sameWorkload(ctx context.Context, s *assignment, others []Holder) (bool, error) {
 	if slices.ContainsFunc(others, func(h Holder) bool { return h.Pod == s.holder.Pod }) {
 		return true, nil
 	}
@@ -75,9 +75,9 @@ func (a *Allocator) sameWorkload(ctx context.Context, s *slot, others []Holder) 
 	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Workload == own.Workload })
 }
 
-// anyPod reports whether a holder's pod is in the slot's namespace and matches. One is enough, because
+// anyPod reports whether a holder's pod is in the assignment's namespace and matches. One is enough, because
 // the holders passed the same check with each other, and some of their pods may already be deleted.
-func (a *Allocator) anyPod(ctx context.Context, s *slot, holders []Holder, matches func(Pod) bool) (bool, error) {
+func (a *Allocator) anyPod(ctx context.Context, s *assignment, holders []Holder, matches func(Pod) bool) (bool, error) {
 	for _, h := range holders {
 		if h.Pod.Namespace != s.holder.Pod.Namespace {
 			continue

@@ -43,8 +43,8 @@ func (a *Allocator) jitter(limit time.Duration) time.Duration {
 	return time.Duration(a.sched.random(uint64(limit)))
 }
 
-// put writes a lease that has the slot's holder, and fills the slot if the write was applied.
-func (a *Allocator) put(ctx context.Context, s *slot, l *Lease, write func(context.Context, *Lease) (*Lease, error)) error {
+// put writes a lease that has the assignment's holder, and fills the assignment if the write was applied.
+func (a *Allocator) put(ctx context.Context, s *assignment, l *Lease, write func(context.Context, *Lease) (*Lease, error)) error {
 	if !s.running {
 		if err := a.checkOtherSpaces(ctx, s, addressOf(l.Name)); err != nil {
 			return err
@@ -73,8 +73,8 @@ func (a *Allocator) put(ctx context.Context, s *slot, l *Lease, write func(conte
 	return err
 }
 
-// adopt fills the slot if l has its token.
-func (a *Allocator) adopt(s *slot, l *Lease) bool {
+// adopt fills the assignment if l has its token.
+func (a *Allocator) adopt(s *assignment, l *Lease) bool {
 	for _, h := range l.Spec.Holders {
 		if h.Node == s.holder.Node && h.Token == s.holder.Token {
 			s.hold = a.remember(l, h)
@@ -86,7 +86,7 @@ func (a *Allocator) adopt(s *slot, l *Lease) bool {
 
 // create leases a free address. It returns ErrExists if the address has a lease, and ErrInUse if it is
 // taken without one in this space.
-func (a *Allocator) create(ctx context.Context, s *slot, addr netip.Addr) error {
+func (a *Allocator) create(ctx context.Context, s *assignment, addr netip.Addr) error {
 	if !s.running {
 		if err := a.checkOwn(ctx, s, addr); err != nil {
 			return err
@@ -97,8 +97,8 @@ func (a *Allocator) create(ctx context.Context, s *slot, addr netip.Addr) error 
 	return a.put(ctx, s, l, a.cfg.Store.Create)
 }
 
-// join makes the slot a holder of a given address, whose lease may exist.
-func (a *Allocator) join(ctx context.Context, s *slot, addr netip.Addr) (err error) {
+// join makes the assignment a holder of a given address, whose lease may exist.
+func (a *Allocator) join(ctx context.Context, s *assignment, addr netip.Addr) (err error) {
 	for range maxRounds {
 		if err = a.tryJoin(ctx, s, addr); !outdated(err) {
 			break
@@ -107,7 +107,7 @@ func (a *Allocator) join(ctx context.Context, s *slot, addr netip.Addr) (err err
 	return err
 }
 
-func (a *Allocator) tryJoin(ctx context.Context, s *slot, addr netip.Addr) error {
+func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr) error {
 	l, err := a.cfg.Store.Get(ctx, Name(s.request.Space, addr))
 	switch {
 	case errors.Is(err, ErrMissing) && s.claim != nil && !s.allows(addr):
@@ -127,7 +127,7 @@ func (a *Allocator) tryJoin(ctx context.Context, s *slot, addr netip.Addr) error
 
 // inUse names the user of a lease. The message goes to a pod's events, so it names no object in another
 // namespace.
-func inUse(s *slot, l *Lease, holders []Holder) error {
+func inUse(s *assignment, l *Lease, holders []Holder) error {
 	describe := func(kind string, ref Reference) string {
 		if ref.Namespace != s.holder.Pod.Namespace {
 			return "another namespace's " + kind

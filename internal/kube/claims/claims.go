@@ -35,7 +35,7 @@ const requestTimeout = 5 * time.Second
 
 // Client accesses the ResourceClaims of one node.
 type Client struct {
-	// FoundElsewhere, if set, receives each claim that Elsewhere finds. It must not block.
+	// FoundElsewhere, if set, receives each claim that ForeignAllocations finds. It must not block.
 	FoundElsewhere func(claim *resourceapi.ResourceClaim, driver string)
 
 	api  kubernetes.Interface
@@ -172,10 +172,10 @@ func (c *Client) read(ctx context.Context, names map[types.NamespacedName]bool) 
 	return claims, errors.Join(errs...)
 }
 
-// Elsewhere finds devices of this node that are allocated from a pool without the node's name as
+// ForeignAllocations finds devices of this node that are allocated from a pool without the node's name as
 // prefix, as Cilium's driver names them. It lists all claims and returns a map from device to pool.
 // The function still repeats the check for only the claims that matched.
-func (c *Client) Elsewhere(ctx context.Context, driver string) (
+func (c *Client) ForeignAllocations(ctx context.Context, driver string) (
 	found map[string]string, still func(context.Context) (map[string]string, error), err error,
 ) {
 	found = map[string]string{}

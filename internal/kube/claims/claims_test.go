@@ -223,7 +223,7 @@ status:
     devices: {results: [{request: r, driver: %s, pool: %s, device: %s%s}]}
 `, i, c.node, c.driver, c.pool, c.device, c.more))
 	}
-	got, still, err := claims.New(clientset(t, server), "n1").Elsewhere(t.Context(), "d")
+	got, still, err := claims.New(clientset(t, server), "n1").ForeignAllocations(t.Context(), "d")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +250,7 @@ func TestOthersClaimsAreNotKept(t *testing.T) {
 	api := claims.New(clientset(t, server), "n1")
 	ask := func() any {
 		t.Helper()
-		found, still, err := api.Elsewhere(t.Context(), "d")
+		found, still, err := api.ForeignAllocations(t.Context(), "d")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -131,7 +131,7 @@ func Classify(err error) rest.Class {
 }
 
 func convert(err error) *rest.Error {
-	e := &rest.Error{Err: err, Late: errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)}
+	e := &rest.Error{Err: err, TimedOut: errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)}
 	if inner, ok := errors.AsType[*url.Error](err); ok {
 		e.Err = inner.Err // the wrapper only repeats the URL
 	}

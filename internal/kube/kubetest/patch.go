@@ -13,8 +13,8 @@ import (
 
 var errTest = errors.New("test failed")
 
-// op is an operation of a JSON patch.
-type op struct {
+// patchOp is an operation of a JSON patch.
+type patchOp struct {
 	Op    string           `json:"op"`
 	Path  string           `json:"path"`
 	Value *json.RawMessage `json:"value"`
@@ -23,7 +23,7 @@ type op struct {
 // patch applies a JSON patch (test, add, replace and remove on object members) to o. As in the API
 // server, a missing parent is an error and a test for null passes on an absent member.
 func patch(o map[string]any, body []byte) error {
-	var ops []op
+	var ops []patchOp
 	if err := json.Unmarshal(body, &ops); err != nil {
 		return fmt.Errorf("decode patch: %w", err)
 	}
@@ -35,7 +35,7 @@ func patch(o map[string]any, body []byte) error {
 	return nil
 }
 
-func (p op) apply(o map[string]any) error {
+func (p patchOp) apply(o map[string]any) error {
 	names := strings.Split(p.Path, "/")
 	if len(names) < 2 || names[0] != "" {
 		return errors.New("path does not point to a member")

@@ -34,8 +34,8 @@ func open(t *testing.T, s *Server, path string) *stream {
 	return &stream{t, res.Body, json.NewDecoder(res.Body)}
 }
 
-func (w *stream) next() string {
-	w.t.Helper()
+func (s *stream) next() string {
+	s.t.Helper()
 	var e struct {
 		Type   string
 		Object struct {
@@ -46,7 +46,7 @@ func (w *stream) next() string {
 			}
 		}
 	}
-	if err := w.dec.Decode(&e); err != nil {
+	if err := s.dec.Decode(&e); err != nil {
 		return err.Error()
 	}
 	switch {
@@ -58,14 +58,14 @@ func (w *stream) next() string {
 	return e.Type + " " + e.Object.Metadata.Name
 }
 
-func (w *stream) want(events ...string) {
-	w.t.Helper()
+func (s *stream) want(events ...string) {
+	s.t.Helper()
 	var got []string
 	for range events {
-		got = append(got, w.next())
+		got = append(got, s.next())
 	}
 	if d := cmp.Diff(events, got); d != "" {
-		w.t.Error(d)
+		s.t.Error(d)
 	}
 }
 

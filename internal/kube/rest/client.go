@@ -98,7 +98,7 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 			if last == nil {
 				last = err
 			}
-			last.Late = true
+			last.TimedOut = true
 			return last
 		}
 		last = err
@@ -110,7 +110,7 @@ func (c *Client) do(ctx context.Context, r call, out any) error {
 			pause = max(pause, err.Status.RetryAfter)
 		}
 		if d, ok := ctx.Deadline(); ok && time.Until(d) < pause {
-			err.Late = true // no time for a retry, so return the real error
+			err.TimedOut = true // no time for a retry, so return the real error
 			return err
 		}
 		wake.Pause(ctx, pause)

@@ -34,9 +34,9 @@ type Error struct {
 	Server string // scheme and host
 	// Status is the server's error response, if any.
 	Status *Status
-	// Late means that the context ended. Err and Status describe the last attempt.
-	Late bool
-	Err  error
+	// TimedOut means that the context ended. Err and Status describe the last attempt.
+	TimedOut bool
+	Err      error
 
 	fixedCredentials bool // a 401 will not go away
 }
@@ -60,11 +60,11 @@ func (s *Status) String() string {
 func (e *Error) Error() string {
 	text := fmt.Sprintf("%s %s at %s: ", e.Verb, e.Object, e.Server)
 	switch {
-	case e.Late && e.Status != nil:
+	case e.TimedOut && e.Status != nil:
 		text += "timed out; last response: " + e.Status.String()
-	case e.Late && e.Err != nil && !errors.Is(e.Err, context.DeadlineExceeded) && !errors.Is(e.Err, context.Canceled):
+	case e.TimedOut && e.Err != nil && !errors.Is(e.Err, context.DeadlineExceeded) && !errors.Is(e.Err, context.Canceled):
 		text += fmt.Sprintf("timed out: %v", e.Err)
-	case e.Late:
+	case e.TimedOut:
 		text += "timed out"
 	case e.Status != nil:
 		text += "server returned " + e.Status.String()

@@ -34,28 +34,28 @@ type nodeIndex struct {
 	free  []int
 }
 
-func (p *nodeIndex) add(n *node) {
-	if last := len(p.free) - 1; last >= 0 {
-		n.index, p.free = p.free[last], p.free[:last]
-		p.nodes[n.index] = n
+func (ni *nodeIndex) add(n *node) {
+	if last := len(ni.free) - 1; last >= 0 {
+		n.index, ni.free = ni.free[last], ni.free[:last]
+		ni.nodes[n.index] = n
 		return
 	}
-	n.index = len(p.nodes)
-	p.nodes = append(p.nodes, n)
+	n.index = len(ni.nodes)
+	ni.nodes = append(ni.nodes, n)
 }
 
 // remove frees the index of a node that is in no set.
-func (p *nodeIndex) remove(n *node) {
-	p.nodes[n.index] = nil
-	p.free = append(p.free, n.index)
+func (ni *nodeIndex) remove(n *node) {
+	ni.nodes[n.index] = nil
+	ni.free = append(ni.free, n.index)
 }
 
 // of iterates over s. The caller may remove the current node from s.
-func (p *nodeIndex) of(s set) iter.Seq[*node] {
+func (ni *nodeIndex) of(s set) iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		for i, w := range s {
 			for ; w != 0; w &= w - 1 {
-				if !yield(p.nodes[i*word+bits.TrailingZeros64(w)]) {
+				if !yield(ni.nodes[i*word+bits.TrailingZeros64(w)]) {
 					return
 				}
 			}

@@ -61,47 +61,47 @@ func (c *Controller) lead(ctx context.Context, l *store, kind nodeKind) error {
 }
 
 // next processes one key. It returns false after shutdown.
-func (w *leader) next(ctx context.Context) bool {
-	k, over := w.queue.Get()
+func (l *leader) next(ctx context.Context) bool {
+	k, over := l.queue.Get()
 	if over {
 		return false
 	}
-	defer w.queue.Done(k)
+	defer l.queue.Done(k)
 	if ctx.Err() != nil {
 		return true // leave queued keys to the next leader
 	}
 	var err error
 	if k.config {
-		err = w.config(ctx, k.name)
+		err = l.config(ctx, k.name)
 	} else {
-		err = w.node(ctx, k.name)
+		err = l.node(ctx, k.name)
 	}
-	w.cfg.Metrics.Reconciled(k.kind(), w.took(k), err)
+	l.cfg.Metrics.Reconciled(k.kind(), l.took(k), err)
 	if err == nil {
-		w.queue.Forget(k)
+		l.queue.Forget(k)
 		return true
 	}
 	if ctx.Err() == nil {
-		w.failed(ctx, k, err)
-		w.queue.AddRateLimited(k)
+		l.failed(ctx, k, err)
+		l.queue.AddRateLimited(k)
 	}
 	return true
 }
 
 // failed logs an error, and warns if it persists.
-func (w *leader) failed(ctx context.Context, k key, err error) {
-	log := w.cfg.Log.With("kind", k.kind(), "name", k.name, "error", err)
+func (l *leader) failed(ctx context.Context, k key, err error) {
+	log := l.cfg.Log.With("kind", k.kind(), "name", k.name, "error", err)
 	if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 		log.DebugContext(ctx, "write conflict; retrying")
 		return
 	}
-	if w.queue.NumRequeues(k) != warnAfter {
+	if l.queue.NumRequeues(k) != warnAfter {
 		log.InfoContext(ctx, "reconcile failed; retrying")
 		return
 	}
 	log.WarnContext(ctx, "reconcile keeps failing; retrying")
-	if _, governor, _ := w.store.node(k.name); !k.config && governor != nil {
-		w.event(governor, corev1.EventTypeWarning, "NodeConfigFailed", "Write", "node "+k.name+": "+err.Error())
+	if _, governor, _ := l.store.node(k.name); !k.config && governor != nil {
+		l.event(governor, corev1.EventTypeWarning, "NodeConfigFailed", "Write", "node "+k.name+": "+err.Error())
 	}
 }
 

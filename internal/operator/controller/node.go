@@ -24,25 +24,25 @@ import (
 )
 
 // node reconciles one node config.
-func (w *leader) node(ctx context.Context, name string) error {
-	decision, governor, existing := w.store.node(name)
+func (l *leader) node(ctx context.Context, name string) error {
+	decision, governor, existing := l.store.node(name)
 	var spec *v2alpha1.CiliumNetworkDriverNodeConfigSpec
 	if governor != nil {
 		spec = governor.Spec.Spec
 	}
 	step, err := ownership.Plan(decision, spec, existing)
 	if err != nil { // a retry cannot help
-		w.cfg.Log.WarnContext(ctx, "cannot restore the original CiliumNetworkDriverNodeConfig; leaving it unchanged", "node", name, "error", err)
-		w.event(existing, corev1.EventTypeWarning, "AdoptedSpecInvalid", "Restore", err.Error())
+		l.cfg.Log.WarnContext(ctx, "cannot restore the original CiliumNetworkDriverNodeConfig; leaving it unchanged", "node", name, "error", err)
+		l.event(existing, corev1.EventTypeWarning, "AdoptedSpecInvalid", "Restore", err.Error())
 		return nil
 	}
 	if step.Do == ownership.Delete || step.Do == ownership.Restore {
-		wait, err := w.wait(ctx, decision)
+		wait, err := l.wait(ctx, decision)
 		if err != nil {
 			return err
 		}
 		if wait > 0 {
-			w.queue.AddAfter(key{name: name}, wait)
+			l.queue.AddAfter(key{name: name}, wait)
 			return nil
 		}
 	}
@@ -50,17 +50,17 @@ func (w *leader) node(ctx context.Context, name string) error {
 	case ownership.Nothing:
 		return nil
 	case ownership.Apply:
-		err = w.apply(ctx, step, existing)
+		err = l.apply(ctx, step, existing)
 	case ownership.Restore:
-		err = w.restore(ctx, step.Want, existing)
+		err = l.restore(ctx, step.Want, existing)
 	case ownership.Delete:
 		at := client.Preconditions{UID: &existing.UID, ResourceVersion: &existing.ResourceVersion}
-		err = w.wrote("delete", client.IgnoreNotFound(w.client.Delete(ctx, existing.DeepCopy(), at)))
+		err = l.wrote("delete", client.IgnoreNotFound(l.client.Delete(ctx, existing.DeepCopy(), at)))
 	}
 	if err != nil {
 		return fmt.Errorf("%s of node %s: %w", v2alpha1.NodeConfigKind, name, err)
 	}
-	w.cfg.Log.InfoContext(ctx, "reconciled node config", "node", name, "did", step.Do.String(), "why", step.Why)
+	l.cfg.Log.InfoContext(ctx, "reconciled node config", "node", name, "did", step.Do.String(), "why", step.Why)
 	return nil
 }
 
@@ -71,17 +71,17 @@ const stableChecks = 3
 // wait returns how long to delay releasing the config of a missing CiliumNode. All CiliumNodes vanish
 // when their CRD is removed, and they appear one by one during an install. A node that still has a
 // core Node must keep its config through both.
-func (w *leader) wait(ctx context.Context, d assign.Decision) (time.Duration, error) {
-	if w.kind != ciliumNode || d.Exists {
+func (l *leader) wait(ctx context.Context, d assign.Decision) (time.Duration, error) {
+	if l.kind != ciliumNode || d.Exists {
 		return 0, nil
 	}
-	left := stableChecks*w.cfg.PollInterval - w.stableFor()
+	left := stableChecks*l.cfg.PollInterval - l.stableFor()
 	if left <= 0 {
 		return 0, nil
 	}
 	nodes := &metav1.PartialObjectMetadataList{}
 	nodes.SetGroupVersionKind(coreNode.gvk())
-	if err := w.client.List(ctx, nodes, client.MatchingFields{"metadata.name": d.Node}, client.Limit(1)); err != nil {
+	if err := l.client.List(ctx, nodes, client.MatchingFields{"metadata.name": d.Node}, client.Limit(1)); err != nil {
 		return 0, fmt.Errorf("get node %s: %w", d.Node, err)
 	}
 	if len(nodes.Items) == 0 {
@@ -91,22 +91,22 @@ func (w *leader) wait(ctx context.Context, d assign.Decision) (time.Duration, er
 }
 
 // wrote counts a write request.
-func (w *leader) wrote(verb string, err error) error {
-	w.cfg.Metrics.Wrote(verb, err)
+func (l *leader) wrote(verb string, err error) error {
+	l.cfg.Metrics.Wrote(verb, err)
 	return err
 }
 
 // apply creates or updates a node config and preserves other writers' metadata.
-func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeConfig) error {
+func (l *leader) apply(ctx context.Context, step ownership.Step, existing *nodeConfig) error {
 	want := step.Want
 	if existing == nil {
 		// Create rather than apply, so that a config a user just created is not overwritten.
-		return w.wrote("create", w.client.Create(ctx, want.DeepCopy(), client.FieldOwner(ownership.Manager)))
+		return l.wrote("create", l.client.Create(ctx, want.DeepCopy(), client.FieldOwner(ownership.Manager)))
 	}
 	at := want.DeepCopy()
 	at.UID, at.ResourceVersion = existing.UID, existing.ResourceVersion
 	if step.Adopts {
-		stored, err := w.stored(ctx, existing)
+		stored, err := l.stored(ctx, existing)
 		if err != nil {
 			return err
 		}
@@ -122,12 +122,12 @@ func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeC
 	}
 	got := rawConfig()
 	got.SetName(want.Name)
-	err = w.wrote("apply", w.client.Patch(ctx, got, client.RawPatch(types.ApplyPatchType, body), client.FieldOwner(ownership.Manager), client.ForceOwnership))
+	err = l.wrote("apply", l.client.Patch(ctx, got, client.RawPatch(types.ApplyPatchType, body), client.FieldOwner(ownership.Manager), client.ForceOwnership))
 	if err == nil {
-		err = w.clear(ctx, got, &want.Spec)
+		err = l.clear(ctx, got, &want.Spec)
 	}
 	if err == nil && step.Adopts {
-		w.event(existing, corev1.EventTypeNormal, "Adopted", "Adopt",
+		l.event(existing, corev1.EventTypeNormal, "Adopted", "Adopt",
 			want.Annotations[ownership.Cluster]+" now applies to this node; the original spec is saved in the annotation "+ownership.Adopted)
 	}
 	return err
@@ -135,7 +135,7 @@ func (w *leader) apply(ctx context.Context, step ownership.Step, existing *nodeC
 
 // clear removes values that other field managers set in known spec fields, which an apply leaves in
 // place. Fields from newer API versions are kept.
-func (w *leader) clear(ctx context.Context, got *unstructured.Unstructured, want *v2alpha1.CiliumNetworkDriverNodeConfigSpec) error {
+func (l *leader) clear(ctx context.Context, got *unstructured.Unstructured, want *v2alpha1.CiliumNetworkDriverNodeConfigSpec) error {
 	is, err := ownership.Typed(specOf(got))
 	if err != nil || ownership.Same(is, want) {
 		return err
@@ -147,7 +147,7 @@ func (w *leader) clear(ctx context.Context, got *unstructured.Unstructured, want
 	if got.Object["spec"], err = ownership.Overlay(specOf(got), raw); err != nil {
 		return err
 	}
-	return w.wrote("update", w.client.Update(ctx, got, client.FieldOwner(ownership.Manager)))
+	return l.wrote("update", l.client.Update(ctx, got, client.FieldOwner(ownership.Manager)))
 }
 
 func rawConfig() *unstructured.Unstructured {
@@ -163,10 +163,10 @@ func specOf(o *unstructured.Unstructured) ownership.Spec {
 
 // stored reads a node config including unknown fields. It returns a conflict if the object changed
 // since it was cached.
-func (w *leader) stored(ctx context.Context, existing *nodeConfig) (*unstructured.Unstructured, error) {
+func (l *leader) stored(ctx context.Context, existing *nodeConfig) (*unstructured.Unstructured, error) {
 	list := &unstructured.UnstructuredList{}
 	list.SetGroupVersionKind(v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind + "List"))
-	if err := w.client.List(ctx, list, client.MatchingFields{"metadata.name": existing.Name}, client.Limit(1)); err != nil {
+	if err := l.client.List(ctx, list, client.MatchingFields{"metadata.name": existing.Name}, client.Limit(1)); err != nil {
 		return nil, fmt.Errorf("read current version: %w", err)
 	}
 	for i := range list.Items {
@@ -179,8 +179,8 @@ func (w *leader) stored(ctx context.Context, existing *nodeConfig) (*unstructure
 }
 
 // restore puts back the adopted spec and removes the operator's label and annotations.
-func (w *leader) restore(ctx context.Context, want, existing *nodeConfig) error {
-	back, err := w.stored(ctx, existing)
+func (l *leader) restore(ctx context.Context, want, existing *nodeConfig) error {
+	back, err := l.stored(ctx, existing)
 	if err != nil {
 		return err
 	}
@@ -193,12 +193,12 @@ func (w *leader) restore(ctx context.Context, want, existing *nodeConfig) error 
 	}
 	back.SetLabels(want.Labels)
 	back.SetAnnotations(want.Annotations)
-	err = w.wrote("update", w.client.Update(ctx, back, client.FieldOwner(ownership.Manager)))
+	err = l.wrote("update", l.client.Update(ctx, back, client.FieldOwner(ownership.Manager)))
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil // the watch will report the deletion
 	case err == nil:
-		w.event(existing, corev1.EventTypeNormal, "Restored", "Restore", "no cluster configuration applies to this node; restored its original spec")
+		l.event(existing, corev1.EventTypeNormal, "Restored", "Restore", "no cluster configuration applies to this node; restored its original spec")
 	}
 	return err
 }

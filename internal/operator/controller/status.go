@@ -29,8 +29,8 @@ const (
 )
 
 // config updates a cluster config's status if it changed.
-func (w *leader) config(ctx context.Context, name string) error {
-	summary, config := w.store.config(name)
+func (l *leader) config(ctx context.Context, name string) error {
+	summary, config := l.store.config(name)
 	if config == nil {
 		return nil
 	}
@@ -40,11 +40,11 @@ func (w *leader) config(ctx context.Context, name string) error {
 	}
 	updated := config.DeepCopy()
 	updated.Status = want
-	err := client.IgnoreNotFound(w.wrote("status", w.client.Status().Update(ctx, updated, client.FieldOwner(ownership.Manager))))
+	err := client.IgnoreNotFound(l.wrote("status", l.client.Status().Update(ctx, updated, client.FieldOwner(ownership.Manager))))
 	if err != nil {
 		return fmt.Errorf("status of %s %s: %w", v2alpha1.ClusterConfigKind, name, err)
 	}
-	w.emitEvents(config, want)
+	l.emitEvents(config, want)
 	return nil
 }
 
@@ -74,7 +74,7 @@ func statusOf(s assign.Summary, c *clusterConfig) v2alpha1.CiliumNetworkDriverCl
 }
 
 // emitEvents emits events for changed conditions.
-func (w *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDriverClusterConfigStatus) {
+func (l *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDriverClusterConfigStatus) {
 	is := func(in []metav1.Condition, typ string, status metav1.ConditionStatus) *metav1.Condition {
 		if c := meta.FindStatusCondition(in, typ); c != nil && c.Status == status {
 			return c
@@ -84,15 +84,15 @@ func (w *leader) emitEvents(before *clusterConfig, now v2alpha1.CiliumNetworkDri
 	old, conflict := is(before.Status.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue), is(now.Conditions, v2alpha1.ConditionConflicting, metav1.ConditionTrue)
 	switch {
 	case conflict != nil && old == nil: // only once: the node list in the message changes often
-		w.event(before, corev1.EventTypeWarning, "Conflicting", "Assign", conflict.Message)
+		l.event(before, corev1.EventTypeWarning, "Conflicting", "Assign", conflict.Message)
 	case conflict == nil && old != nil:
-		w.event(before, corev1.EventTypeNormal, "Resolved", "Assign", "no other configuration applies to the nodes that this one selects")
+		l.event(before, corev1.EventTypeNormal, "Resolved", "Assign", "no other configuration applies to the nodes that this one selects")
 	}
 	was, wrong := is(before.Status.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse), is(now.Conditions, v2alpha1.ConditionAccepted, metav1.ConditionFalse)
 	switch {
 	case wrong != nil && (was == nil || was.Message != wrong.Message):
-		w.event(before, corev1.EventTypeWarning, "Invalid", "Validate", wrong.Message)
+		l.event(before, corev1.EventTypeWarning, "Invalid", "Validate", wrong.Message)
 	case wrong == nil && was != nil:
-		w.event(before, corev1.EventTypeNormal, "Accepted", "Validate", "the configuration is valid")
+		l.event(before, corev1.EventTypeNormal, "Accepted", "Validate", "the configuration is valid")
 	}
 }

@@ -63,96 +63,96 @@ func newStore(log *slog.Logger) *store {
 }
 
 // begin queues everything and enables queueing of later changes.
-func (l *store) begin(q queue) {
-	l.mu.Lock()
-	l.table.Changed()
-	l.queue = q
-	l.mu.Unlock()
-	l.all()
+func (st *store) begin(q queue) {
+	st.mu.Lock()
+	st.table.Changed()
+	st.queue = q
+	st.mu.Unlock()
+	st.all()
 }
 
 // all queues everything.
-func (l *store) all() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for name := range l.labels {
-		l.add(key{name: name})
+func (st *store) all() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for name := range st.labels {
+		st.add(key{name: name})
 	}
-	for name := range l.have {
-		l.add(key{name: name})
+	for name := range st.have {
+		st.add(key{name: name})
 	}
-	for name := range l.configs {
-		l.add(key{config: true, name: name})
+	for name := range st.configs {
+		st.add(key{config: true, name: name})
 	}
 }
 
 // statusDelay batches many node changes into one status write.
 const statusDelay = 250 * time.Millisecond
 
-func (l *store) add(k key) {
-	if _, waits := l.since[k]; !waits {
-		l.since[k] = time.Now()
+func (st *store) add(k key) {
+	if _, waits := st.since[k]; !waits {
+		st.since[k] = time.Now()
 	}
 	if k.config {
-		l.queue.AddAfter(k, statusDelay)
+		st.queue.AddAfter(k, statusDelay)
 	} else {
-		l.queue.Add(k)
+		st.queue.Add(k)
 	}
 }
 
 // changed queues the keys that the table marked.
-func (l *store) changed() {
-	if l.queue == nil {
+func (st *store) changed() {
+	if st.queue == nil {
 		return // begin will queue everything
 	}
-	nodes, configs := l.table.Changed()
+	nodes, configs := st.table.Changed()
 	for _, name := range nodes {
-		l.add(key{name: name})
+		st.add(key{name: name})
 	}
 	for _, name := range configs {
-		l.add(key{config: true, name: name})
+		st.add(key{config: true, name: name})
 	}
 }
 
 // took returns and resets the time since k was queued.
-func (l *store) took(k key) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	at, ok := l.since[k]
+func (st *store) took(k key) time.Duration {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	at, ok := st.since[k]
 	if !ok {
 		return 0
 	}
-	delete(l.since, k)
+	delete(st.since, k)
 	return time.Since(at)
 }
 
 // node returns a node's decision, its cluster config and its current node config.
-func (l *store) node(name string) (assign.Decision, *clusterConfig, *nodeConfig) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	d := l.table.Node(name)
-	return d, l.configs[d.Config], l.have[name]
+func (st *store) node(name string) (assign.Decision, *clusterConfig, *nodeConfig) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	d := st.table.Node(name)
+	return d, st.configs[d.Config], st.have[name]
 }
 
 // config returns a cluster config, or nil, with its summary.
-func (l *store) config(name string) (assign.Summary, *clusterConfig) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s, _ := l.table.Config(name)
-	return s, l.configs[name]
+func (st *store) config(name string) (assign.Summary, *clusterConfig) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	s, _ := st.table.Config(name)
+	return s, st.configs[name]
 }
 
 // Summaries returns the summaries of all cluster configs and the queue length.
-func (l *store) Summaries() (all []assign.Summary, pending int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for name := range l.configs {
-		if s, ok := l.table.Config(name); ok {
+func (st *store) Summaries() (all []assign.Summary, pending int) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for name := range st.configs {
+		if s, ok := st.table.Config(name); ok {
 			all = append(all, s)
 		}
 	}
-	if l.queue != nil {
-		pending = l.queue.Len()
+	if st.queue != nil {
+		pending = st.queue.Len()
 	}
 	return all, pending
 }
@@ -184,56 +184,56 @@ func handler[T client.Object](l *store, set func(T), remove func(name string)) t
 	}
 }
 
-func (l *store) nodes() toolscache.ResourceEventHandler {
-	return handler(l, func(o *metav1.PartialObjectMetadata) {
-		old, ok := l.labels[o.Name]
+func (st *store) nodes() toolscache.ResourceEventHandler {
+	return handler(st, func(o *metav1.PartialObjectMetadata) {
+		old, ok := st.labels[o.Name]
 		switch {
 		case !ok:
-			l.moved = time.Now()
+			st.moved = time.Now()
 		case maps.Equal(old, o.Labels):
 			return // a heartbeat
 		}
-		l.labels[o.Name] = o.Labels
-		l.table.SetNode(o.Name, o.Labels)
+		st.labels[o.Name] = o.Labels
+		st.table.SetNode(o.Name, o.Labels)
 	}, func(name string) {
-		l.moved = time.Now()
-		delete(l.labels, name)
-		l.table.DeleteNode(name)
+		st.moved = time.Now()
+		delete(st.labels, name)
+		st.table.DeleteNode(name)
 	})
 }
 
 // stableFor returns the time since a node was last added or deleted.
-func (l *store) stableFor() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Since(l.moved)
+func (st *store) stableFor() time.Duration {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return time.Since(st.moved)
 }
 
-func (l *store) nodeConfigs() toolscache.ResourceEventHandler {
-	return handler(l, func(o *nodeConfig) {
-		l.have[o.Name] = o
-		l.table.SetOwner(o.Name, ownership.Owner(o))
+func (st *store) nodeConfigs() toolscache.ResourceEventHandler {
+	return handler(st, func(o *nodeConfig) {
+		st.have[o.Name] = o
+		st.table.SetOwner(o.Name, ownership.Owner(o))
 	}, func(name string) {
-		delete(l.have, name)
-		l.table.SetOwner(name, "")
+		delete(st.have, name)
+		st.table.SetOwner(name, "")
 	})
 }
 
-func (l *store) clusterConfigs() toolscache.ResourceEventHandler {
-	return handler(l, func(o *clusterConfig) {
-		old := l.configs[o.Name]
-		l.configs[o.Name] = o
+func (st *store) clusterConfigs() toolscache.ResourceEventHandler {
+	return handler(st, func(o *clusterConfig) {
+		old := st.configs[o.Name]
+		st.configs[o.Name] = o
 		if old != nil && old.UID == o.UID && old.Generation == o.Generation {
-			if l.queue != nil {
-				l.add(key{config: true, name: o.Name}) // only the status changed
+			if st.queue != nil {
+				st.add(key{config: true, name: o.Name}) // only the status changed
 			}
 			return
 		}
-		l.table.SetConfig(assign.Config{
+		st.table.SetConfig(assign.Config{
 			Name: o.Name, Created: o.CreationTimestamp.Time, Selector: o.Spec.NodeSelector, Invalid: o.Spec.Validate(),
 		})
 	}, func(name string) {
-		delete(l.configs, name)
-		l.table.DeleteConfig(name)
+		delete(st.configs, name)
+		st.table.DeleteConfig(name)
 	})
 }

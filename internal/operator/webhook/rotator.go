@@ -69,19 +69,19 @@ func NewRotator(cfg RotatorConfig) (*Rotator, error) {
 }
 
 // NeedLeaderElection returns false, because every replica needs the certificate.
-func (k *Rotator) NeedLeaderElection() bool { return false }
+func (r *Rotator) NeedLeaderElection() bool { return false }
 
 // SyncError returns an error until a valid certificate is loaded.
-func (k *Rotator) SyncError() error {
-	if p := k.pair.Load(); p == nil || !p.valid(time.Now()) {
+func (r *Rotator) SyncError() error {
+	if p := r.pair.Load(); p == nil || !p.valid(time.Now()) {
 		return fmt.Errorf("admission webhook: %w", errNoCertificate)
 	}
 	return nil
 }
 
 // certificate implements tls.Config.GetCertificate.
-func (k *Rotator) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	p := k.pair.Load()
+func (r *Rotator) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	p := r.pair.Load()
 	if p == nil {
 		return nil, errNoCertificate
 	}
@@ -89,12 +89,12 @@ func (k *Rotator) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 }
 
 // Start polls the Secret until ctx ends.
-func (k *Rotator) Start(ctx context.Context) error {
+func (r *Rotator) Start(ctx context.Context) error {
 	for {
-		if err := k.reconcile(ctx); err != nil && ctx.Err() == nil {
-			k.cfg.Log.WarnContext(ctx, "cannot load or renew the webhook certificate; retrying", "error", err)
+		if err := r.reconcile(ctx); err != nil && ctx.Err() == nil {
+			r.cfg.Log.WarnContext(ctx, "cannot load or renew the webhook certificate; retrying", "error", err)
 		}
-		if !k.wait(ctx, k.leads()) {
+		if !r.wait(ctx, r.leads()) {
 			return nil
 		}
 	}
@@ -104,14 +104,14 @@ func (k *Rotator) Start(ctx context.Context) error {
 const unreadyInterval = 5 * time.Second
 
 // wait sleeps for one interval or until this replica is elected. It returns false if ctx ends.
-func (k *Rotator) wait(ctx context.Context, leads bool) bool {
-	every := k.every
-	if k.SyncError() != nil {
+func (r *Rotator) wait(ctx context.Context, leads bool) bool {
+	every := r.every
+	if r.SyncError() != nil {
 		every = min(every, unreadyInterval)
 	}
 	t := time.NewTimer(every)
 	defer t.Stop()
-	elected := k.cfg.Elected
+	elected := r.cfg.Elected
 	if leads {
 		elected = nil
 	}
@@ -124,9 +124,9 @@ func (k *Rotator) wait(ctx context.Context, leads bool) bool {
 	return true
 }
 
-func (k *Rotator) leads() bool {
+func (r *Rotator) leads() bool {
 	select {
-	case <-k.cfg.Elected:
+	case <-r.cfg.Elected:
 		return true
 	default:
 		return false
@@ -134,81 +134,81 @@ func (k *Rotator) leads() bool {
 }
 
 // reconcile loads the Secret. The leader also renews it and updates the CA bundle.
-func (k *Rotator) reconcile(ctx context.Context) error {
+func (r *Rotator) reconcile(ctx context.Context) error {
 	secret := &corev1.Secret{}
-	err := k.client.Get(ctx, client.ObjectKey{Namespace: k.cfg.Namespace, Name: k.cfg.Secret}, secret)
+	err := r.client.Get(ctx, client.ObjectKey{Namespace: r.cfg.Namespace, Name: r.cfg.Secret}, secret)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read Secret: %w", err)
 	}
 	now := time.Now()
-	current, parseErr := readPair(secret.Data[corev1.TLSCertKey], secret.Data[corev1.TLSPrivateKeyKey], k.names)
+	current, parseErr := readPair(secret.Data[corev1.TLSCertKey], secret.Data[corev1.TLSPrivateKeyKey], r.names)
 	if parseErr == nil && current.valid(now) {
-		k.use(current)
+		r.use(current)
 	}
 	switch {
-	case !k.leads():
+	case !r.leads():
 		return nil
-	case parseErr != nil || current.due(now, k.cfg.Lifetime):
-		return k.renew(ctx, secret, parseErr == nil && current.valid(now))
+	case parseErr != nil || current.due(now, r.cfg.Lifetime):
+		return r.renew(ctx, secret, parseErr == nil && current.valid(now))
 	}
-	return k.publishCA(ctx, bundle(now, secret.Data[corev1.ServiceAccountRootCAKey], current.cert))
+	return r.publishCA(ctx, bundle(now, secret.Data[corev1.ServiceAccountRootCAKey], current.cert))
 }
 
 // use serves a pair from now on.
-func (k *Rotator) use(p *pair) {
-	if old := k.pair.Load(); old == nil || !bytes.Equal(old.cert, p.cert) {
-		k.cfg.Log.Info("loaded webhook certificate", "until", p.tls.Leaf.NotAfter)
+func (r *Rotator) use(p *pair) {
+	if old := r.pair.Load(); old == nil || !bytes.Equal(old.cert, p.cert) {
+		r.cfg.Log.Info("loaded webhook certificate", "until", p.tls.Leaf.NotAfter)
 	}
-	k.pair.Store(p)
-	k.cfg.Metrics.SetCertificateExpiry(p.tls.Leaf.NotAfter)
+	r.pair.Store(p)
+	r.cfg.Metrics.SetCertificateExpiry(p.tls.Leaf.NotAfter)
 }
 
 // renew issues a new certificate. If the old one is still valid, it publishes the new CA first and
 // gives the API server one interval to load it.
-func (k *Rotator) renew(ctx context.Context, secret *corev1.Secret, good bool) error {
+func (r *Rotator) renew(ctx context.Context, secret *corev1.Secret, good bool) error {
 	now := time.Now()
-	p, err := newPair(now, k.cfg.Lifetime, k.names)
+	p, err := newPair(now, r.cfg.Lifetime, r.names)
 	if err != nil {
 		return err
 	}
 	all := bundle(now, bytes.Join([][]byte{secret.Data[corev1.TLSCertKey], secret.Data[corev1.ServiceAccountRootCAKey]}, nil), p.cert)
 	if good {
-		if err := k.publishCA(ctx, all); err != nil {
+		if err := r.publishCA(ctx, all); err != nil {
 			return err
 		}
-		if !k.wait(ctx, true) {
+		if !r.wait(ctx, true) {
 			return nil
 		}
 	}
-	secret.Namespace, secret.Name = k.cfg.Namespace, k.cfg.Secret
+	secret.Namespace, secret.Name = r.cfg.Namespace, r.cfg.Secret
 	if secret.Type == "" {
 		secret.Type = corev1.SecretTypeTLS
 	}
 	secret.Data = map[string][]byte{corev1.TLSCertKey: p.cert, corev1.TLSPrivateKeyKey: p.key, corev1.ServiceAccountRootCAKey: all}
 	if secret.UID == "" {
 		secret.ObjectMeta = metav1.ObjectMeta{
-			Namespace: k.cfg.Namespace, Name: k.cfg.Secret,
+			Namespace: r.cfg.Namespace, Name: r.cfg.Secret,
 			Labels: map[string]string{"app.kubernetes.io/name": "weft", "app.kubernetes.io/component": "operator"},
 		}
-		err = k.client.Create(ctx, secret)
+		err = r.client.Create(ctx, secret)
 	} else {
-		err = k.client.Update(ctx, secret) // conditional on the resourceVersion
+		err = r.client.Update(ctx, secret) // conditional on the resourceVersion
 	}
 	if err != nil {
 		return fmt.Errorf("write Secret: %w", err)
 	}
-	k.use(p)
-	return k.publishCA(ctx, all)
+	r.use(p)
+	return r.publishCA(ctx, all)
 }
 
 // publishCA sets the caBundle of every webhook in the configurations.
-func (k *Rotator) publishCA(ctx context.Context, roots []byte) error {
+func (r *Rotator) publishCA(ctx context.Context, roots []byte) error {
 	configurations := []client.Object{&admissionv1.ValidatingWebhookConfiguration{}}
-	if k.cfg.Mutating {
+	if r.cfg.Mutating {
 		configurations = append(configurations, &admissionv1.MutatingWebhookConfiguration{})
 	}
 	for _, c := range configurations {
-		if err := k.client.Get(ctx, client.ObjectKey{Name: k.cfg.Configuration}, c); err != nil {
+		if err := r.client.Get(ctx, client.ObjectKey{Name: r.cfg.Configuration}, c); err != nil {
 			return fmt.Errorf("read webhook configuration: %w", err)
 		}
 		stale := false
@@ -219,7 +219,7 @@ func (k *Rotator) publishCA(ctx context.Context, roots []byte) error {
 		if !stale {
 			continue
 		}
-		if err := k.client.Update(ctx, c); err != nil {
+		if err := r.client.Update(ctx, c); err != nil {
 			return fmt.Errorf("write webhook configuration: %w", err)
 		}
 	}

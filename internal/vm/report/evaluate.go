@@ -20,7 +20,7 @@ import (
 
 // evaluation is the merged state of one VM.
 type evaluation struct {
-	snapshot.Machine
+	snapshot.VM
 	source     source.Snapshot
 	interfaces []vmistatus.Interface
 	conflicts  []string // current ones; Machine.Differs has them once they last
@@ -30,12 +30,12 @@ type evaluation struct {
 func (r *Reporter) evaluate(vmi *v1.VirtualMachineInstance, pod Pod, w *trackedVM) evaluation {
 	r.mu.Lock()
 	v := evaluation{source: asMigrating(vmi, w.snapshot)}
-	id := snapshot.Machine{Namespace: vmi.Namespace, Name: vmi.Name, UID: string(vmi.UID), Node: r.cfg.Node, Pod: pod.Name, Written: w.writes.at}
+	id := snapshot.VM{Namespace: vmi.Namespace, Name: vmi.Name, UID: string(vmi.UID), Node: r.cfg.Node, Pod: pod.Name, Written: w.writes.at}
 	lasting := w.problems.lasting(reasonDiffers)
 	r.mu.Unlock()
 
 	in := r.input(vmi, pod)
-	v.Machine, v.interfaces = snapshot.Compute(id, in, v.source)
+	v.VM, v.interfaces = snapshot.Compute(id, in, v.source)
 	if v.source.Domain == nil && v.source.Err == nil {
 		v.Fault = "waiting for the first reply from libvirt"
 	}

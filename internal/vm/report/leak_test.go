@@ -62,13 +62,13 @@ func openResources(t *testing.T) resources {
 }
 
 // leaked names the kinds of resource held now but not in h.
-func (h resources) leaked(t *testing.T, w weak.Pointer[trackedVM]) (all []string) {
+func (r resources) leaked(t *testing.T, w weak.Pointer[trackedVM]) (all []string) {
 	t.Helper()
 	now := openResources(t)
-	if slices.ContainsFunc(now.files, func(f string) bool { return !slices.Contains(h.files, f) }) {
+	if slices.ContainsFunc(now.files, func(f string) bool { return !slices.Contains(r.files, f) }) {
 		all = append(all, "descriptor")
 	}
-	if now.goroutines > h.goroutines {
+	if now.goroutines > r.goroutines {
 		all = append(all, "goroutine")
 	}
 	runtime.GC()

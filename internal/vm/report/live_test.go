@@ -152,11 +152,11 @@ func newRig(tb testing.TB, n int) *rig {
 }
 
 // applyVMI creates or replaces VMI i with the given binding and status.interfaces, which may be empty.
-func (g *rig) applyVMI(i int, binding, interfaces string) {
+func (ri *rig) applyVMI(i int, binding, interfaces string) {
 	if interfaces != "" {
 		interfaces = ", interfaces: " + interfaces
 	}
-	g.api.Apply(fmt.Sprintf(`
+	ri.api.Apply(fmt.Sprintf(`
 apiVersion: kubevirt.io/v1
 kind: VirtualMachineInstance
 metadata: {namespace: ns, name: %[1]s, uid: uid-%[1]s, labels: {kubevirt.io/nodeName: here}}
@@ -168,28 +168,28 @@ status: {phase: Running, activePods: {%[1]s: here}%[3]s}
 }
 
 // start runs a reporter until stop is called.
-func (g *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
+func (ri *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Reporter, stop func()) {
 	tb.Helper()
-	api, err := client.New(&rest.Config{Host: g.api.URL()})
+	api, err := client.New(&rest.Config{Host: ri.api.URL()})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	r = New(Config{
 		Node: "here", API: api, Mode: mode, Cache: podcache.New(tb.TempDir()),
 		Pods: func(uid string) (Pod, bool) {
-			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !g.noPods.Load()
+			return Pod{Namespace: "ns", Name: "virt-launcher-" + uid, UID: uid}, !ri.noPods.Load()
 		},
 		Times:   source.Times{Limit: 5 * time.Minute, Agent: 5 * time.Minute}, // never time out under CPU load
-		Log:     slog.New(slog.NewTextHandler(&g.log, nil)),
+		Log:     slog.New(slog.NewTextHandler(&ri.log, nil)),
 		Written: func(error) {},
 		Event: func(about corev1.ObjectReference, _, reason, message string) {
-			fmt.Fprintln(&g.events, about.UID, reason, message)
+			fmt.Fprintln(&ri.events, about.UID, reason, message)
 		},
 	})
 	r.dial = func(pod string) func(context.Context) (net.Conn, error) {
 		return func(ctx context.Context) (net.Conn, error) {
 			var d net.Dialer
-			return d.DialContext(ctx, "unix", filepath.Join(g.dir, pod))
+			return d.DialContext(ctx, "unix", filepath.Join(ri.dir, pod))
 		}
 	}
 	for _, change := range changes {
@@ -208,7 +208,7 @@ func (g *rig) start(tb testing.TB, mode Mode, changes ...func(*Reporter)) (r *Re
 }
 
 // readSince waits until every guest agent has replied after at and the queue is empty.
-func (g *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
+func (ri *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 	tb.Helper()
 	eventually.True(tb, "every guest agent to reply", func() bool {
 		r.mu.Lock()
@@ -219,15 +219,15 @@ func (g *rig) readSince(tb testing.TB, r *Reporter, at time.Time) {
 				n++
 			}
 		}
-		return n == g.n && r.queue.Len() == 0
+		return n == ri.n && r.queue.Len() == 0
 	})
 }
 
 // settled waits until every VMI's status, or its report, has the guest's address.
-func (g *rig) settled(tb testing.TB, r *Reporter) {
+func (ri *rig) settled(tb testing.TB, r *Reporter) {
 	tb.Helper()
 	eventually.True(tb, "every address to be written", func() bool {
-		for i := range g.n {
+		for i := range ri.n {
 			if r.cfg.Mode == Report {
 				if cachedReport(r, i).Status.Addresses != "default=10.0.0.5" {
 					return false
@@ -237,11 +237,11 @@ func (g *rig) settled(tb testing.TB, r *Reporter) {
 			}
 		}
 		differ, _, all := r.Counts()
-		return differ == 0 && all == g.n
+		return differ == 0 && all == ri.n
 	})
 }
 
-func (g *rig) pokeAll(r *Reporter) {
+func (ri *rig) pokeAll(r *Reporter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, w := range r.vms {
@@ -260,8 +260,8 @@ func heap() int64 {
 	return int64(s.HeapAlloc + s.StackInuse)
 }
 
-func (g *rig) writes() int {
-	return g.api.Count("patch", "") + g.api.Count("create", "") + g.api.Count("update", "") + g.api.Count("delete", "")
+func (ri *rig) writes() int {
+	return ri.api.Count("patch", "") + ri.api.Count("create", "") + ri.api.Count("update", "") + ri.api.Count("delete", "")
 }
 
 // Neither polling nor an agent restart causes a write. BenchmarkSteady500 checks a full node.

@@ -98,7 +98,7 @@ func desiredReport(vmi *v1.VirtualMachineInstance, v *evaluation, old *v1alpha1.
 	if metav1.IsControlledBy(old, vmi) {
 		conditions = report.Status.Conditions
 	}
-	m := v.Machine
+	m := v.VM
 	if meta.IsStatusConditionFalse(conditions, v1alpha1.ConditionStatusAgrees) {
 		m.Differs = v.conflicts // they were already lasting before a restart or migration
 	}
@@ -122,7 +122,7 @@ func readableCondition(vmi *v1.VirtualMachineInstance, v *evaluation) metav1.Con
 	return c
 }
 
-func agreesCondition(m *snapshot.Machine) metav1.Condition {
+func agreesCondition(m *snapshot.VM) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionStatusAgrees, Status: metav1.ConditionTrue, Reason: "NoLastingDifference"}
 	switch {
 	case m.Fault != "":

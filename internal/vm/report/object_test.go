@@ -58,13 +58,13 @@ func waitCondition(t *testing.T, r *Reporter, typ string, status metav1.Conditio
 	})
 }
 
-func (g *rig) vmiJSON() string {
-	text, _ := json.Marshal(g.api.Object(resource, "ns", "vm0"))
+func (ri *rig) vmiJSON() string {
+	text, _ := json.Marshal(ri.api.Object(resource, "ns", "vm0"))
 	return string(text)
 }
 
 // edit replaces text in the first VMI.
-func (g *rig) edit(from, to string) { g.api.Apply(strings.ReplaceAll(g.vmiJSON(), from, to)) }
+func (ri *rig) edit(from, to string) { ri.api.Apply(strings.ReplaceAll(ri.vmiJSON(), from, to)) }
 
 func TestReportConditions(t *testing.T) {
 	g := newRig(t, 1)

@@ -265,11 +265,11 @@ func uris() []string { return []string{"qemu:///session", "qemu:///system"} }
 func domainOf(vmi *v1.VirtualMachineInstance) string { return vmi.Namespace + "_" + vmi.Name }
 
 // VMIs lists the node's VMIs, sorted by namespace and name.
-func (r *Reporter) VMIs() []snapshot.Machine {
+func (r *Reporter) VMIs() []snapshot.VM {
 	r.mu.Lock()
 	vms := maps.Clone(r.vms)
 	r.mu.Unlock()
-	var all []snapshot.Machine
+	var all []snapshot.VM
 	for _, key := range slices.Sorted(maps.Keys(vms)) {
 		vmi := r.get(key)
 		if vmi == nil {
@@ -278,7 +278,7 @@ func (r *Reporter) VMIs() []snapshot.Machine {
 		pod, _ := r.launcher(vmi)
 		v := r.evaluate(vmi, pod, vms[key])
 		v.Notes = snapshot.Differences(vmi.Status.Interfaces, v.interfaces)
-		all = append(all, v.Machine)
+		all = append(all, v.VM)
 	}
 	return all
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // ReportStatus converts m to the status of a VMINetworkReport, without conditions.
-func (m *Machine) ReportStatus() v1alpha1.ReportStatus {
+func (m *VM) ReportStatus() v1alpha1.ReportStatus {
 	value := func(v vmistatus.Value) v1alpha1.Value { return v1alpha1.Value(v) }
 	s := v1alpha1.ReportStatus{
 		Node: m.Node, Pod: m.Pod, State: m.State, GuestAgent: m.Agent, Addresses: m.addressSummary(), Differences: m.Differs,
@@ -66,7 +66,7 @@ func shrink(s *v1alpha1.ReportStatus) {
 	}
 }
 
-func (m *Machine) addressSummary() string {
+func (m *VM) addressSummary() string {
 	var parts []string
 	for _, i := range m.Interfaces {
 		if i.Name != "" && i.IP != "" {
@@ -80,10 +80,10 @@ func (m *Machine) addressSummary() string {
 }
 
 // FromReport converts a report back. Reports have no read times, which would need constant writes.
-func FromReport(r *v1alpha1.VMINetworkReport) *Machine {
+func FromReport(r *v1alpha1.VMINetworkReport) *VM {
 	s := &r.Status
 	value := func(v v1alpha1.Value) vmistatus.Value { return vmistatus.Value(v) }
-	m := &Machine{
+	m := &VM{
 		Namespace: r.Namespace, Name: r.Name, Node: s.Node, Pod: s.Pod, State: s.State, Agent: s.GuestAgent, Differs: list(s.Differences),
 		Warnings: convert(s.Warnings, func(w v1alpha1.Warning) vmistatus.Warning {
 			return vmistatus.Warning{Code: vmistatus.Code(w.Code), Interface: w.Interface, Text: w.Text}

@@ -1,10 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package snapshot merges a VM's sources into a Machine, the view that the agent, its debug socket and
+// Package snapshot merges a VM's sources into a VM, the view that the agent, its debug socket and
 // the CLI share, and compares it with the VMI's status.
 //
-// The package does no I/O. Machine's JSON is a stable format: fields are only added, and lists are
+// The package does no I/O. VM's JSON is a stable format: fields are only added, and lists are
 // never null.
 package snapshot
 
@@ -17,8 +17,8 @@ import (
 	"github.com/weftnet/weft/vmistatus"
 )
 
-// Machine is one virtual machine.
-type Machine struct {
+// VM is one virtual machine.
+type VM struct {
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
 	UID       string `json:"uid,omitempty"`
@@ -57,7 +57,7 @@ type Interface struct {
 
 // Compute merges in with the domain in s. It returns id with the result filled in, and the plain
 // status entries.
-func Compute(id Machine, in vmistatus.Input, s source.Snapshot) (Machine, []vmistatus.Interface) {
+func Compute(id VM, in vmistatus.Input, s source.Snapshot) (VM, []vmistatus.Interface) {
 	in.Domain, in.Explain = s.Domain, true
 	result := vmistatus.Merge(in)
 	m := id
@@ -100,13 +100,13 @@ func agent(s source.Snapshot) string {
 }
 
 // Entries returns the interfaces without their explanations.
-func (m *Machine) Entries() []vmistatus.Interface {
+func (m *VM) Entries() []vmistatus.Interface {
 	return convert(m.Interfaces, func(i Interface) vmistatus.Interface { return i.Interface })
 }
 
 // Problems returns the warnings that need attention. Exceeding the guest-only limit does not,
 // because any guest that runs containers does.
-func (m *Machine) Problems() []vmistatus.Warning {
+func (m *VM) Problems() []vmistatus.Warning {
 	return slices.DeleteFunc(slices.Clone(m.Warnings), func(w vmistatus.Warning) bool { return w.Code == vmistatus.GuestOnlyLimit })
 }
 

@@ -45,7 +45,7 @@ func TestConflicts(t *testing.T) {
 }
 
 // large returns a VM whose NICs each have more addresses than the limit.
-func large(nics int) Machine {
+func large(nics int) VM {
 	var in vmistatus.Input
 	d := &vmistatus.Domain{}
 	for i := range nics {
@@ -57,7 +57,7 @@ func large(nics int) Machine {
 		in.Interfaces = append(in.Interfaces, v1.Interface{Name: name})
 		d.Interfaces, d.Guest = append(d.Interfaces, vmistatus.NIC{Name: name, MAC: mac, Queues: 2, LinkState: "up"}), append(d.Guest, g)
 	}
-	m, _ := Compute(Machine{Node: "n1", Pod: "launcher"}, in, source.Snapshot{Domain: d})
+	m, _ := Compute(VM{Node: "n1", Pod: "launcher"}, in, source.Snapshot{Domain: d})
 	return m
 }
 

@@ -49,7 +49,7 @@ const (
 )
 
 // memory adds Close to the fake kernel.
-type memory struct{ *kerneltest.Machine }
+type memory struct{ *kerneltest.Host }
 
 func (memory) Close() error { return nil }
 
@@ -58,7 +58,7 @@ type draNode struct {
 	t       *testing.T
 	name    string
 	kube    kubernetes.Interface // admin client
-	host    *kerneltest.Machine
+	host    *kerneltest.Host
 	kubelet *kubelettest.Kubelet
 	dir     string
 	token   string
@@ -113,7 +113,7 @@ func startNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 // newNode creates a node whose PF ens1f0 supports eight VFs.
 func newNode(t *testing.T, kube kubernetes.Interface, name string) *draNode {
 	t.Helper()
-	n := &draNode{t: t, name: name, kube: kube, host: kerneltest.NewMachine(), kubelet: kubelettest.Start(t), dir: t.TempDir()}
+	n := &draNode{t: t, name: name, kube: kube, host: kerneltest.NewHost(), kubelet: kubelettest.Start(t), dir: t.TempDir()}
 	n.host.AddPF("0000:03:00.0", "ens1f0", 8)
 	n.host.ChangeFunction("0000:03:00.0", func(f *kernel.Function) { f.Vendor, f.Device, f.Driver = "0x15b3", "0x101d", "mlx5_core" })
 	n.join()
@@ -221,7 +221,7 @@ networkDriver: {enabled: true, kubeletDir: %[3]s, nriSocket: %[3]s/nri.sock, cdi
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	a.OnMachine(memory{n.host})
+	a.UseKernel(memory{n.host})
 	ctx, cancel := context.WithCancel(context.Background()) //nolint:usetesting // the agent must stop before its dependencies
 	ended := make(chan error, 1)
 	go func() { ended <- a.Run(ctx) }()

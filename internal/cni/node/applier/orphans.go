@@ -39,7 +39,7 @@ type orphanDetector struct{ since map[recordID]time.Time }
 
 // candidates returns the records from previous boots, and those whose pod has been missing or has had
 // a newer sandbox in every pass for orphanGrace. An inconclusive pass restarts that period.
-func (j *orphanDetector) candidates(now time.Time, all []observation) []observation {
+func (d *orphanDetector) candidates(now time.Time, all []observation) []observation {
 	since := make(map[recordID]time.Time, len(all))
 	latest := latestOf(all)
 	var candidates []observation
@@ -53,7 +53,7 @@ func (j *orphanDetector) candidates(now time.Time, all []observation) []observat
 			continue
 		}
 		me := recordID{s.Key, s.Begun}
-		first, seen := j.since[me]
+		first, seen := d.since[me]
 		if !seen || now.Before(first) {
 			first = now
 		}
@@ -62,7 +62,7 @@ func (j *orphanDetector) candidates(now time.Time, all []observation) []observat
 			candidates = append(candidates, s)
 		}
 	}
-	j.since = since
+	d.since = since
 	return candidates
 }
 

@@ -43,57 +43,57 @@ func newDirWatcher(log *slog.Logger) *dirWatcher {
 }
 
 // relay forwards events until the watcher is closed.
-func (e *dirWatcher) relay() {
-	defer close(e.done)
+func (w *dirWatcher) relay() {
+	defer close(w.done)
 	for {
 		select {
-		case _, ok := <-e.watcher.Events:
+		case _, ok := <-w.watcher.Events:
 			if !ok {
 				return
 			}
-		case _, ok := <-e.watcher.Errors: // an overflow also needs a rescan
+		case _, ok := <-w.watcher.Errors: // an overflow also needs a rescan
 			if !ok {
 				return
 			}
 		}
-		e.changed.Raise()
+		w.changed.Raise()
 	}
 }
 
 // watch adds watches for new or replaced directories and skips missing ones.
-func (e *dirWatcher) watch(dirs ...string) {
-	if e.watcher == nil {
+func (w *dirWatcher) watch(dirs ...string) {
+	if w.watcher == nil {
 		return
 	}
 	// fsnotify drops a removed or renamed directory, and its successor may reuse the inode number.
-	live := e.watcher.WatchList()
+	live := w.watcher.WatchList()
 	for _, dir := range dirs {
 		info, err := os.Stat(dir)
 		if err != nil {
-			delete(e.watched, dir)
+			delete(w.watched, dir)
 			continue
 		}
-		if before := e.watched[dir]; before != nil && os.SameFile(before, info) && slices.Contains(live, dir) {
+		if before := w.watched[dir]; before != nil && os.SameFile(before, info) && slices.Contains(live, dir) {
 			continue
 		}
-		_ = e.watcher.Remove(dir) // the watch on the old directory, if any
-		if err := e.watcher.Add(dir); err != nil {
-			e.log.Warn("cannot watch a CNI configuration directory with inotify; polling instead, which delays repairs (check fs.inotify.max_user_watches)", "directory", dir, "error", err)
+		_ = w.watcher.Remove(dir) // the watch on the old directory, if any
+		if err := w.watcher.Add(dir); err != nil {
+			w.log.Warn("cannot watch a CNI configuration directory with inotify; polling instead, which delays repairs (check fs.inotify.max_user_watches)", "directory", dir, "error", err)
 			continue
 		}
-		e.watched[dir] = info
+		w.watched[dir] = info
 	}
 }
 
 // debounce waits for d and discards the events that arrive in the meantime.
-func (e *dirWatcher) debounce(ctx context.Context, d time.Duration) {
+func (w *dirWatcher) debounce(ctx context.Context, d time.Duration) {
 	wake.Pause(ctx, d)
-	e.changed.Clear()
+	w.changed.Clear()
 }
 
-func (e *dirWatcher) close() {
-	if e.watcher != nil {
-		_ = e.watcher.Close()
+func (w *dirWatcher) close() {
+	if w.watcher != nil {
+		_ = w.watcher.Close()
 	}
-	<-e.done
+	<-w.done
 }

@@ -157,7 +157,7 @@ printf %s "$conf" | `+h.Source+` >/dev/null 2>&1
 // onLine is a writer that passes each write to a function.
 type onLine func(string)
 
-func (f onLine) Write(b []byte) (int, error) {
-	f(string(b))
+func (l onLine) Write(b []byte) (int, error) {
+	l(string(b))
 	return len(b), nil
 }

@@ -28,15 +28,15 @@ type Attached struct {
 }
 
 // String returns the pod's name, if known, and the record's key.
-func (l Attached) String() string {
-	args := l.Sandbox.ArgPairs()
+func (a Attached) String() string {
+	args := a.Sandbox.ArgPairs()
 	switch {
-	case l.Err != nil:
-		return fmt.Sprintf("%s (%v)", l.Key, l.Err)
+	case a.Err != nil:
+		return fmt.Sprintf("%s (%v)", a.Key, a.Err)
 	case args["K8S_POD_NAME"] == "":
-		return string(l.Key)
+		return string(a.Key)
 	}
-	return fmt.Sprintf("%s/%s (%s)", args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], l.Key)
+	return fmt.Sprintf("%s/%s (%s)", args["K8S_POD_NAMESPACE"], args["K8S_POD_NAME"], a.Key)
 }
 
 // InUseError reports the pods and claims that prevent Weft's removal.

@@ -507,8 +507,8 @@ func TestUninstallKilledAnywhere(t *testing.T) {
 // onWrite is a writer that calls a function on each write.
 type onWrite func()
 
-func (f onWrite) Write(b []byte) (int, error) {
-	f()
+func (w onWrite) Write(b []byte) (int, error) {
+	w()
 	return len(b), nil
 }
 

@@ -62,23 +62,23 @@ func FileCheckpoint(socketDir, stateDir string, log *slog.Logger, after ...<-cha
 }
 
 // load reads the checkpoint of the previous agent in this boot.
-func (m *checkpointFile) load() []PodEntries {
-	if _, err := atomicfile.Leftovers(m.path()); err != nil {
-		m.log.Warn("cannot remove temporary network-status checkpoint files", "error", err)
+func (f *checkpointFile) load() []PodEntries {
+	if _, err := atomicfile.Leftovers(f.path()); err != nil {
+		f.log.Warn("cannot remove temporary network-status checkpoint files", "error", err)
 	}
-	b, err := m.read()
+	b, err := f.read()
 	var file checkpointJSON
 	if err == nil {
 		err = json.Unmarshal(b, &file)
 	}
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			m.log.Warn("cannot read the network-status checkpoint; pods whose sandbox was deleted while the agent was down may keep stale entries", "error", err)
+			f.log.Warn("cannot read the network-status checkpoint; pods whose sandbox was deleted while the agent was down may keep stale entries", "error", err)
 		}
 		return nil
 	}
 	// If the records directory is missing, as with a wrong mount, every sandbox would look deleted.
-	if _, err := os.Stat(filepath.Join(m.stateDir, statedir.Attachments)); err != nil || file.StateDir != m.stateDir {
+	if _, err := os.Stat(filepath.Join(f.stateDir, statedir.Attachments)); err != nil || file.StateDir != f.stateDir {
 		return nil
 	}
 	var all []PodEntries
@@ -94,10 +94,10 @@ func (m *checkpointFile) load() []PodEntries {
 	return all
 }
 
-func (m *checkpointFile) path() string { return filepath.Join(m.socketDir, checkpointName) }
+func (f *checkpointFile) path() string { return filepath.Join(f.socketDir, checkpointName) }
 
-func (m *checkpointFile) read() ([]byte, error) {
-	root, err := os.OpenRoot(m.socketDir)
+func (f *checkpointFile) read() ([]byte, error) {
+	root, err := os.OpenRoot(f.socketDir)
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +106,8 @@ func (m *checkpointFile) read() ([]byte, error) {
 }
 
 // save writes the checkpoint if it changed or its file was removed.
-func (m *checkpointFile) save(all []PodEntries) {
-	file := checkpointJSON{StateDir: m.stateDir, Pods: make([]checkpointPod, 0, len(all))}
+func (f *checkpointFile) save(all []PodEntries) {
+	file := checkpointJSON{StateDir: f.stateDir, Pods: make([]checkpointPod, 0, len(all))}
 	for _, one := range all {
 		p := checkpointPod{Namespace: one.Pod.Namespace, Name: one.Pod.Name, UID: one.Pod.UID}
 		for _, h := range one.Entries {
@@ -116,17 +116,17 @@ func (m *checkpointFile) save(all []PodEntries) {
 		file.Pods = append(file.Pods, p)
 	}
 	b, err := json.Marshal(file)
-	if _, gone := os.Lstat(m.path()); err == nil && gone == nil && bytes.Equal(b, m.last) {
+	if _, gone := os.Lstat(f.path()); err == nil && gone == nil && bytes.Equal(b, f.last) {
 		return
 	}
 	if err == nil {
-		err = atomicfile.File(m.path(), 0o600, bytes.NewReader(b))
+		err = atomicfile.File(f.path(), 0o600, bytes.NewReader(b))
 	}
 	switch {
 	case err == nil:
-		m.last = b
-	case !m.failed: // log only the first of consecutive failures
-		m.log.Warn("cannot write the network-status checkpoint to socketDir; retrying", "error", err)
+		f.last = b
+	case !f.failed: // log only the first of consecutive failures
+		f.log.Warn("cannot write the network-status checkpoint to socketDir; retrying", "error", err)
 	}
-	m.failed = err != nil
+	f.failed = err != nil
 }

@@ -360,5 +360,5 @@ func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report
 	if err != nil {
 		return nil, nil, err
 	}
-	return status.Without(gone), attached, nil
+	return status.RemovingEntries(gone), attached, nil
 }

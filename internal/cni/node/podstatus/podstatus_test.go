@@ -330,8 +330,8 @@ func TestAnnotateFails(t *testing.T) {
 // tooMany is an HTTP 429 error with Retry-After.
 type tooMany struct{ after time.Duration }
 
-func (e tooMany) Error() string             { return "too many requests" }
-func (e tooMany) RetryAfter() time.Duration { return e.after }
+func (m tooMany) Error() string             { return "too many requests" }
+func (m tooMany) RetryAfter() time.Duration { return m.after }
 
 func TestRetryAfterForbiddenAndGone(t *testing.T) {
 	bubble(t, func(r *rig) {

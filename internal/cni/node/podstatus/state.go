@@ -63,19 +63,19 @@ type rewrites struct {
 
 // delay returns how long to wait before writing desired. A new status and the first few restores do
 // not wait. The backoff resets once the status has survived twice maxBackoff.
-func (p rewrites) delay(desired string, now time.Time) time.Duration {
-	if p.desired != desired || p.times <= immediateRestores || now.Sub(p.at) > 2*maxBackoff {
+func (r rewrites) delay(desired string, now time.Time) time.Duration {
+	if r.desired != desired || r.times <= immediateRestores || now.Sub(r.at) > 2*maxBackoff {
 		return 0
 	}
-	return wake.Backoff{Min: minBackoff, Max: maxBackoff}.Delay(p.times-immediateRestores) - now.Sub(p.at)
+	return wake.Backoff{Min: minBackoff, Max: maxBackoff}.Delay(r.times-immediateRestores) - now.Sub(r.at)
 }
 
 // add counts a write.
-func (p rewrites) add(desired string, now time.Time) rewrites {
-	if p.desired != desired || now.Sub(p.at) > 2*maxBackoff {
+func (r rewrites) add(desired string, now time.Time) rewrites {
+	if r.desired != desired || now.Sub(r.at) > 2*maxBackoff {
 		return rewrites{desired, 1, now}
 	}
-	return rewrites{desired, p.times + 1, now}
+	return rewrites{desired, r.times + 1, now}
 }
 
 // restoreDelay returns the pod's backoff against another writer.

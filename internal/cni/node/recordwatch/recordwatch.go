@@ -63,12 +63,12 @@ type fileView struct {
 	empty      bool
 }
 
-func (s fileView) podUID() string {
+func (v fileView) podUID() string {
 	switch {
-	case s.sandbox != nil:
-		return s.sandbox.PodUID
-	case s.unreadable != nil:
-		return s.unreadable.PodUID
+	case v.sandbox != nil:
+		return v.sandbox.PodUID
+	case v.unreadable != nil:
+		return v.unreadable.PodUID
 	}
 	return ""
 }

@@ -61,72 +61,72 @@ func newStopwatch(begun time.Time) *stopwatch {
 }
 
 // lap consumes a phase and returns the Timings that it completes.
-func (w *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
-	defer func() { w.last = p.Time }()
+func (st *stopwatch) lap(s *Sandbox, p journal.Phase) []Timing {
+	defer func() { st.last = p.Time }()
 	if p.Item == journal.WholeCall {
-		return w.lapCall(s, p)
+		return st.lapCall(s, p)
 	}
-	w.waited += waited(p)
+	st.waited += waited(p)
 	var out []Timing
 	switch p.Phase {
 	case journal.Attempting:
-		w.running[p.Item] = &pluginRun{verb: VerbAdd, since: p.Time}
+		st.running[p.Item] = &pluginRun{verb: VerbAdd, since: p.Time}
 	case journal.Undoing:
-		out = w.failRunning(s, p.Time) // earlier attachments that never reached Undone
-		w.running[p.Item] = &pluginRun{verb: VerbDel, plugin: s.lastPlugin(p.Item), since: p.Time}
+		out = st.failRunning(s, p.Time) // earlier attachments that never reached Undone
+		st.running[p.Item] = &pluginRun{verb: VerbDel, plugin: s.lastPlugin(p.Item), since: p.Time}
 	case journal.Started:
-		run := w.running[p.Item]
+		run := st.running[p.Item]
 		if run == nil {
 			return nil
 		}
 		if run.started && p.Plugin != run.plugin {
-			out = w.stop(s, p.Item, p.Time, false)
-			w.running[p.Item], run.since = run, p.Time
+			out = st.stop(s, p.Item, p.Time, false)
+			st.running[p.Item], run.since = run, p.Time
 		}
 		run.plugin, run.started = p.Plugin, true
 	case journal.Done, journal.Undone:
-		out = w.stop(s, p.Item, p.Time, false)
+		out = st.stop(s, p.Item, p.Time, false)
 	case journal.Displacing: // route changes count toward the attachment
 	}
 	return out
 }
 
 // lapCall consumes a phase of the whole call.
-func (w *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
+func (st *stopwatch) lapCall(s *Sandbox, p journal.Phase) []Timing {
 	switch {
-	case p.Phase == journal.Done && w.adding:
-		w.adding = false
-		clear(w.running)
-		return []Timing{w.call(VerbAdd, p.Time, false)}
+	case p.Phase == journal.Done && st.adding:
+		st.adding = false
+		clear(st.running)
+		return []Timing{st.call(VerbAdd, p.Time, false)}
 	case p.Phase != journal.Undoing:
 		return nil
 	}
 	var out []Timing
 	switch {
-	case w.adding:
-		out = append(w.failRunning(s, p.Time), w.call(VerbAdd, p.Time, true))
-	case w.deleted:
+	case st.adding:
+		out = append(st.failRunning(s, p.Time), st.call(VerbAdd, p.Time, true))
+	case st.deleted:
 		// The previous DEL failed without a final line, so use its last timestamp.
-		out = []Timing{w.call(VerbDel, w.last, true)}
+		out = []Timing{st.call(VerbDel, st.last, true)}
 	}
-	clear(w.running)
-	w.adding, w.waited = false, waited(p)
-	w.deleted, w.begun = bytes.Equal(p.Result, record.UndoPhase(true).Result), p.Time
+	clear(st.running)
+	st.adding, st.waited = false, waited(p)
+	st.deleted, st.begun = bytes.Equal(p.Result, record.UndoPhase(true).Result), p.Time
 	return out
 }
 
 // gone handles the removal of the record, which completes a DEL.
-func (w *stopwatch) gone() []Timing {
-	if !w.deleted || len(w.running) > 0 {
+func (st *stopwatch) gone() []Timing {
+	if !st.deleted || len(st.running) > 0 {
 		return nil
 	}
-	w.deleted = false
-	return []Timing{w.call(VerbDel, w.last, false)}
+	st.deleted = false
+	return []Timing{st.call(VerbDel, st.last, false)}
 }
 
 // call returns the Timing of a whole call.
-func (w *stopwatch) call(verb string, at time.Time, failed bool) Timing {
-	return Timing{Verb: verb, Duration: between(w.begun, at), Failed: failed, Waited: w.waited}
+func (st *stopwatch) call(verb string, at time.Time, failed bool) Timing {
+	return Timing{Verb: verb, Duration: between(st.begun, at), Failed: failed, Waited: st.waited}
 }
 
 // between is never negative, even if the clock was set back.
@@ -136,10 +136,10 @@ func waited(p journal.Phase) time.Duration { return max(time.Duration(p.Waited)*
 
 // failRunning stops the running plugins as failed. It keeps DELs that have not started, because
 // weft-cni announces all concurrent ones before it starts the first.
-func (w *stopwatch) failRunning(s *Sandbox, at time.Time) (out []Timing) {
-	for _, item := range slices.Sorted(maps.Keys(w.running)) {
-		if run := w.running[item]; run.started || run.verb == VerbAdd {
-			out = append(out, w.stop(s, item, at, true)...)
+func (st *stopwatch) failRunning(s *Sandbox, at time.Time) (out []Timing) {
+	for _, item := range slices.Sorted(maps.Keys(st.running)) {
+		if run := st.running[item]; run.started || run.verb == VerbAdd {
+			out = append(out, st.stop(s, item, at, true)...)
 		}
 	}
 	return out
@@ -147,9 +147,9 @@ func (w *stopwatch) failRunning(s *Sandbox, at time.Time) (out []Timing) {
 
 // stop finishes timing an attachment's plugin. A DEL that never started, because the binary is missing,
 // yields nothing.
-func (w *stopwatch) stop(s *Sandbox, item int, at time.Time, failed bool) []Timing {
-	run := w.running[item]
-	delete(w.running, item)
+func (st *stopwatch) stop(s *Sandbox, item int, at time.Time, failed bool) []Timing {
+	run := st.running[item]
+	delete(st.running, item)
 	if run == nil || run.verb == VerbDel && !run.started {
 		return nil
 	}

@@ -65,9 +65,9 @@ type Options struct {
 	Own func(podUID string) (drawn map[string][]string, driver string)
 	// IPAM is nil unless ipam.enabled is set.
 	IPAM IPAM
-	// Late is how long to wait for a pod to appear in the cache; the default is 200 ms. On a busy node
+	// PodWait is how long to wait for a pod to appear in the cache; the default is 200 ms. On a busy node
 	// the agent's watch can lag behind the kubelet's, and waiting avoids one request per pod.
-	Late time.Duration
+	PodWait time.Duration
 }
 
 // Source implements planner.Source, planner.Budget, planner.Refresher and planner.Reporter.
@@ -102,16 +102,16 @@ func (s *Source) Size(ref plan.NADRef) int {
 }
 
 const (
-	defaultLate = 200 * time.Millisecond
-	latePoll    = 5 * time.Millisecond
+	defaultPodWait = 200 * time.Millisecond
+	latePoll       = 5 * time.Millisecond
 )
 
-// Pod returns a cached pod. After a miss it waits for Options.Late and then asks the API server.
+// Pod returns a cached pod. After a miss it waits for Options.PodWait and then asks the API server.
 func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, error) {
 	if err := s.ready("pod " + namespace + "/" + name); err != nil {
 		return nil, err
 	}
-	for end := time.Now().Add(cmp.Or(s.opts.Late, defaultLate)); ; {
+	for end := time.Now().Add(cmp.Or(s.opts.PodWait, defaultPodWait)); ; {
 		if p, ok := s.cluster.Pod(namespace, name); ok {
 			return planPod(p), nil
 		}

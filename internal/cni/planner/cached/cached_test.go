@@ -235,7 +235,7 @@ func TestLate(t *testing.T) {
 	s.Apply(nad("neta"))
 	r := start(t, s).ready()
 	m := &misses{Cluster: r.cluster, missed: make(chan struct{})}
-	r.Source = cached.New(m, cached.Options{KubeletDir: t.TempDir(), Late: long})
+	r.Source = cached.New(m, cached.Options{KubeletDir: t.TempDir(), PodWait: long})
 	applied := make(chan struct{})
 	go func() {
 		defer close(applied)

@@ -25,47 +25,47 @@ type fieldReader struct {
 }
 
 // place returns the error's position if marks are enabled, and otherwise the object's.
-func (v *fieldReader) place(object Place) Place {
-	if v.marks != nil && v.at > 0 {
-		object.Line = v.offset + v.at
+func (r *fieldReader) place(object Place) Place {
+	if r.marks != nil && r.at > 0 {
+		object.Line = r.offset + r.at
 	}
 	return object
 }
 
 // failAt records an error at node n.
-func (v *fieldReader) failAt(n *yaml.Node, field, format string, args ...any) {
-	if v.err == nil {
-		v.at = n.Line
+func (r *fieldReader) failAt(n *yaml.Node, field, format string, args ...any) {
+	if r.err == nil {
+		r.at = n.Line
 	}
-	v.fail(field, format, args...)
+	r.fail(field, format, args...)
 }
 
-func (v *fieldReader) fail(field, format string, args ...any) {
-	if v.err == nil {
-		v.field, v.err = field, fmt.Errorf(format, args...)
+func (r *fieldReader) fail(field, format string, args ...any) {
+	if r.err == nil {
+		r.field, r.err = field, fmt.Errorf(format, args...)
 	}
 }
 
 // object returns the fields of a mapping. An absent or null node has none.
-func (v *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
+func (r *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
 	out := map[string]*yaml.Node{}
-	v.fields(out, n, field, 0)
+	r.fields(out, n, field, 0)
 	return out
 }
 
 // fields adds the fields of n to out, resolving merge keys (<<).
-func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
+func (r *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
 	n = target(n)
 	if isNull(n) {
 		return
 	}
-	v.seen += 1 + len(n.Content)/2
+	r.seen += 1 + len(n.Content)/2
 	switch {
 	case n.Kind != yaml.MappingNode:
-		v.failAt(n, field, "must be an object")
+		r.failAt(n, field, "must be an object")
 		return
-	case depth > maxListDepth || v.seen > maxFields:
-		v.fail(field, "has too many YAML merge keys (<<)")
+	case depth > maxListDepth || r.seen > maxFields:
+		r.fail(field, "has too many YAML merge keys (<<)")
 		return
 	}
 	own := make(map[string]bool, len(n.Content)/2)
@@ -74,11 +74,11 @@ func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field stri
 		key, value := target(n.Content[i]), n.Content[i+1]
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			v.fail(field, "has a key that is not a string")
+			r.fail(field, "has a key that is not a string")
 		case key.Tag == "!!merge":
 			merged = append(merged, value)
 		case own[key.Value]:
-			v.failAt(key, field, "has the key %s twice", cnierr.Quote(key.Value))
+			r.failAt(key, field, "has the key %s twice", cnierr.Quote(key.Value))
 		default:
 			own[key.Value] = true
 			if _, ok := out[key.Value]; !ok {
@@ -88,33 +88,33 @@ func (v *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field stri
 	}
 	for _, m := range merged {
 		if m = target(m); m.Kind != yaml.SequenceNode {
-			v.fields(out, m, field, depth+1)
+			r.fields(out, m, field, depth+1)
 			continue
 		}
 		for _, one := range m.Content {
-			v.fields(out, one, field, depth+1)
+			r.fields(out, one, field, depth+1)
 		}
 	}
 }
 
 // text returns a string field, or "" if it is absent or null.
-func (v *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) string {
+func (r *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) string {
 	n := target(fields[key])
 	if isNull(n) {
 		return ""
 	}
 	if n.Kind != yaml.ScalarNode {
-		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string; quote the JSON or write it as a block scalar (|)")
+		r.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string; quote the JSON or write it as a block scalar (|)")
 		return ""
 	}
-	if v.marks != nil {
-		v.marks[prefix+key] = Mark{Line: v.offset + n.Line, Column: n.Column}
+	if r.marks != nil {
+		r.marks[prefix+key] = Mark{Line: r.offset + n.Line, Column: n.Column}
 	}
 	switch tag := n.ShortTag(); tag {
 	case "!!str", "!!timestamp": // an unquoted date is a string to Kubernetes
 		return n.Value
 	default:
-		v.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string, not %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
+		r.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string, not %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
 		return ""
 	}
 }

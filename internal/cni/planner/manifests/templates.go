@@ -70,14 +70,14 @@ func ownedByWorkload(meta map[string]*yaml.Node) bool {
 	})
 }
 
-func (v *fieldReader) annotations(meta map[string]*yaml.Node) map[string]string {
-	fields := v.object(meta["annotations"], "metadata.annotations")
+func (r *fieldReader) annotations(meta map[string]*yaml.Node) map[string]string {
+	fields := r.object(meta["annotations"], "metadata.annotations")
 	if len(fields) == 0 {
 		return nil
 	}
 	all := make(map[string]string, len(fields))
 	for key := range fields {
-		all[key] = v.text(fields, "metadata.annotations.", key)
+		all[key] = r.text(fields, "metadata.annotations.", key)
 	}
 	return all
 }

@@ -60,14 +60,14 @@ func StatusOf(made []protocol.ReportAttachment, former ...protocol.ReportAttachm
 
 // Withdrawn returns the status of a pod without a sandbox. It only removes the entries in gone.
 func Withdrawn(gone []Name) *Status {
-	s := statusOf(nil, nil).Without(gone)
+	s := statusOf(nil, nil).RemovingEntries(gone)
 	s.silent = true
 	return s
 }
 
-// Without returns a copy that also removes the entries of earlier sandboxes. These must match by both
+// RemovingEntries returns a copy that also removes the entries of earlier sandboxes. These must match by both
 // network and interface, because another writer may have reused either name.
-func (s *Status) Without(gone []Name) *Status {
+func (s *Status) RemovingEntries(gone []Name) *Status {
 	next := *s
 	next.gone = make(map[Name]bool, len(gone))
 	for _, name := range gone {

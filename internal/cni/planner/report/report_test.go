@@ -227,7 +227,7 @@ func TestStatusOfEarlierSandboxes(t *testing.T) {
 		status    *Status
 		old, want string
 	}{
-		"a later sandbox":          {own.Without(gone), "[" + old + "," + others + "]", "[" + neta + "," + others + "]"},
+		"a later sandbox":          {own.RemovingEntries(gone), "[" + old + "," + others + "]", "[" + neta + "," + others + "]"},
 		"none":                     {Withdrawn(gone), "[" + old + "," + others + "]", "[" + others + "]"},
 		"none, and none but those": {Withdrawn(gone), "[" + old + "]", "[]"},
 		"none, nothing to do":      {Withdrawn(gone), "[" + others + ",7]", "[" + others + ",7]"},

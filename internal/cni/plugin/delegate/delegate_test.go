@@ -67,17 +67,17 @@ func newFixture(t *testing.T, version string, confs ...string) *fixture {
 }
 
 // records returns the log's start lines, or its end lines if ends is set.
-func (b *fixture) records(ends bool) []record {
-	b.t.Helper()
-	data, err := os.ReadFile(b.log)
+func (f *fixture) records(ends bool) []record {
+	f.t.Helper()
+	data, err := os.ReadFile(f.log)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		b.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	var all []record
 	for line := range strings.Lines(string(data)) {
 		var r record
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
-			b.t.Fatalf("log line %q: %v", line, err)
+			f.t.Fatalf("log line %q: %v", line, err)
 		}
 		if r.End == ends {
 			all = append(all, r)
@@ -86,18 +86,18 @@ func (b *fixture) records(ends bool) []record {
 	return all
 }
 
-func (b *fixture) order() []string {
+func (f *fixture) order() []string {
 	var order []string
-	for _, r := range b.records(false) {
+	for _, r := range f.records(false) {
 		order = append(order, r.Type+" "+r.Command)
 	}
 	return order
 }
 
-func (b *fixture) wantOrder(want ...string) {
-	b.t.Helper()
-	if got := b.order(); !slices.Equal(got, want) {
-		b.t.Errorf("calls %q, want %q", got, want)
+func (f *fixture) wantOrder(want ...string) {
+	f.t.Helper()
+	if got := f.order(); !slices.Equal(got, want) {
+		f.t.Errorf("calls %q, want %q", got, want)
 	}
 }
 
@@ -115,8 +115,8 @@ func chainError(t *testing.T, err error) *delegate.Error {
 }
 
 // stdin returns a recorded configuration without its "log" key.
-func (b *fixture) stdin(r record) string {
-	return strings.Replace(r.Stdin, fmt.Sprintf(`,"log":%q`, b.log), "", 1)
+func (f *fixture) stdin(r record) string {
+	return strings.Replace(r.Stdin, fmt.Sprintf(`,"log":%q`, f.log), "", 1)
 }
 
 const full = `{"cniVersion":"1.0.0","interfaces":[{"name":"net1","mac":"02:00:00:00:00:01","sandbox":"/run/netns/x"}],` +

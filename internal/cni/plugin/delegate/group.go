@@ -29,10 +29,10 @@ func groupOf(pid int) Group {
 	return Group{ID: pid, Start: s.Start}
 }
 
-// holders maps the PIDs of the other processes that hold the flock on lock's file to their start
+// lockOwners maps the PIDs of the other processes that hold the flock on lock's file to their start
 // times. Processes that are only waiting for it are not included.
-func holders(lock *os.File) (map[int]uint64, error) {
-	all, err := journal.Holders(lock)
+func lockOwners(lock *os.File) (map[int]uint64, error) {
+	all, err := journal.LockOwners(lock)
 	found := map[int]uint64{}
 	for _, p := range all {
 		if p.PID != os.Getpid() {
@@ -85,15 +85,15 @@ type groupKiller struct {
 }
 
 // pass kills the remaining processes and returns their number.
-func (e *groupKiller) pass() (int, error) {
+func (k *groupKiller) pass() (int, error) {
 	victims := map[int]uint64{}
-	if e.lock != nil {
+	if k.lock != nil {
 		var err error
-		if victims, err = holders(e.lock); err != nil {
-			return 0, fmt.Errorf("find holders of %s: %w", e.lock.Name(), err)
+		if victims, err = lockOwners(k.lock); err != nil {
+			return 0, fmt.Errorf("find holders of %s: %w", k.lock.Name(), err)
 		}
 	}
-	members, err := e.members(victims)
+	members, err := k.members(victims)
 	if err != nil {
 		return 0, err
 	}
@@ -107,8 +107,8 @@ func (e *groupKiller) pass() (int, error) {
 }
 
 // members returns the groups' running processes. It omits a group whose ID may have been reused.
-func (e *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
-	if len(e.groups) == 0 {
+func (k *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
+	if len(k.groups) == 0 {
 		return nil, nil
 	}
 	pids, err := proc.PIDs()
@@ -118,13 +118,13 @@ func (e *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 	found, confirmed := map[int]proc.Stat{}, map[int]bool{}
 	for _, pid := range pids {
 		s, err := proc.ReadStat(pid)
-		leaderStart, wanted := e.groups[s.Group]
+		leaderStart, wanted := k.groups[s.Group]
 		if err != nil || !wanted {
 			continue
 		}
 		found[pid] = s
 		// A member seen in an earlier pass also proves that this is the same group.
-		if _, holder := holders[pid]; holder || e.known[pid] == s.Start || pid == s.Group && s.Start == leaderStart {
+		if _, holder := holders[pid]; holder || k.known[pid] == s.Start || pid == s.Group && s.Start == leaderStart {
 			confirmed[s.Group] = true
 		}
 	}
@@ -134,7 +134,7 @@ func (e *groupKiller) members(holders map[int]uint64) (map[int]uint64, error) {
 			members[pid] = s.Start
 		}
 	}
-	maps.Copy(e.known, members)
+	maps.Copy(k.known, members)
 	return members, nil
 }
 

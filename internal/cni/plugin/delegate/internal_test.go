@@ -14,9 +14,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 )
 
-// Holders returns the sorted PIDs from holders, for the external tests.
-func Holders(lock *os.File) ([]int, error) {
-	found, err := holders(lock)
+// LockOwners returns the sorted PIDs from holders, for the external tests.
+func LockOwners(lock *os.File) ([]int, error) {
+	found, err := lockOwners(lock)
 	return slices.Sorted(maps.Keys(found)), err
 }
 

@@ -258,7 +258,7 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 	if !slices.Equal(call.FDs, []int{3}) {
 		t.Errorf("delegate inherited descriptors %v, want the lock as 3", call.FDs)
 	}
-	if held, err := delegate.Holders(lock); err != nil || !slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
+	if held, err := delegate.LockOwners(lock); err != nil || !slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
 		t.Errorf("holders %v, %v; want the caller %d and the delegate %d", held, err, cmd.Process.Pid, call.PID)
 	}
 	if err := cmd.Process.Kill(); err != nil {
@@ -268,7 +268,7 @@ func TestLockOutlivesTheCaller(t *testing.T) {
 	if free(t, lock) {
 		t.Error("the lock is free with the delegate still running")
 	}
-	if held, err := delegate.Holders(lock); err != nil || slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
+	if held, err := delegate.LockOwners(lock); err != nil || slices.Contains(held, cmd.Process.Pid) || !slices.Contains(held, call.PID) {
 		t.Errorf("holders %v, %v; want the delegate %d, not the caller", held, err, call.PID)
 	}
 	if err := delegate.KillGroups(t.Context(), lock, g); err != nil {
@@ -344,7 +344,7 @@ func TestKillGroupSparesOthers(t *testing.T) {
 		}
 		defer syscall.Flock(int(lock.Fd()), syscall.LOCK_UN)
 		waiter, holder := sleeper(opened), sleeper(lock)
-		if held, err := delegate.Holders(lock); err != nil || !slices.Equal(held, []int{holder.Process.Pid}) {
+		if held, err := delegate.LockOwners(lock); err != nil || !slices.Equal(held, []int{holder.Process.Pid}) {
 			t.Errorf("holders %v, %v; want %d alone", held, err, holder.Process.Pid)
 		}
 		if err := delegate.KillGroups(t.Context(), opened, delegate.Group{}); err != nil {

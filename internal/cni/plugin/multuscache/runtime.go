@@ -46,19 +46,19 @@ func RuntimeAdds(dir, podUID string) ([]RuntimeAdd, error) {
 	return adds, nil
 }
 
-func (c *resultFile) runtimeAdd(object string) RuntimeAdd {
+func (f *resultFile) runtimeAdd(object string) RuntimeAdd {
 	var add RuntimeAdd
-	add.apply(c)
-	add.Sandbox = plan.Sandbox{ContainerID: c.ContainerID, IfName: c.IfName, Netns: c.Netns, Args: add.Args}
-	add.Conf, add.Err = netconf.ParseFile(c.Config, nil, object)
-	add.Network, add.IfName, add.Default = add.Conf.Name, c.IfName, true
+	add.apply(f)
+	add.Sandbox = plan.Sandbox{ContainerID: f.ContainerID, IfName: f.IfName, Netns: f.Netns, Args: add.Args}
+	add.Conf, add.Err = netconf.ParseFile(f.Config, nil, object)
+	add.Network, add.IfName, add.Default = add.Conf.Name, f.IfName, true
 	r, err := results.Parse(add.Result, add.Conf.CNIVersion)
 	if err != nil {
 		add.Err = cmp.Or(add.Err, fmt.Errorf("%s: %w", object, err))
 		return add
 	}
 	for _, link := range r.Current.Interfaces {
-		if link.Name == c.IfName {
+		if link.Name == f.IfName {
 			add.Sandbox.Netns = cmp.Or(add.Sandbox.Netns, link.Sandbox)
 		}
 	}

@@ -38,11 +38,11 @@ type Config struct {
 	Socket   string // usually /var/run/nri/nri.sock
 	Name     string // plugin name
 	Handover attacher
-	// Known, if set, is closed when claim recovery has finished. Running sandboxes are reconciled
+	// Recovered, if set, is closed when claim recovery has finished. Running sandboxes are reconciled
 	// after that.
-	Known <-chan struct{}
-	// Without, if set, is called for a pod that runs without a claimed device.
-	Without func(podNamespace, podName, podUID string, err error)
+	Recovered <-chan struct{}
+	// OnMissingDevice, if set, is called for a pod that runs without a claimed device.
+	OnMissingDevice func(podNamespace, podName, podUID string, err error)
 	// Connected, if set, is called on connect and disconnect.
 	Connected func(bool)
 	// Limit is the time limit of a hook. The default is three quarters of the runtime's timeout.
@@ -89,8 +89,8 @@ func New(cfg Config) *Plugin {
 	if cfg.Backoff == 0 {
 		cfg.Backoff = firstBackoff
 	}
-	if cfg.Without == nil {
-		cfg.Without = func(string, string, string, error) {}
+	if cfg.OnMissingDevice == nil {
+		cfg.OnMissingDevice = func(string, string, string, error) {}
 	}
 	if cfg.Connected == nil {
 		cfg.Connected = func(bool) {}
@@ -246,7 +246,7 @@ func (h hooks) attach(ctx context.Context, pod *api.PodSandbox, rest func(contex
 		if _, err := h.p.cfg.Handover.Attach(ctx, sandbox(pod)); errors.Is(err, handover.ErrLinkLeft) {
 			// The pod may have moved or rebound the link on purpose. Failing would block its
 			// containers forever, because the kubelet keeps the sandbox.
-			h.p.cfg.Without(pod.GetNamespace(), pod.GetName(), pod.GetUid(), err)
+			h.p.cfg.OnMissingDevice(pod.GetNamespace(), pod.GetName(), pod.GetUid(), err)
 		} else if err != nil {
 			return err
 		}
@@ -346,9 +346,9 @@ func (h hooks) Synchronize(_ context.Context, pods []*api.PodSandbox, _ []*api.C
 	generation := h.p.beginSync(pods)
 	h.p.workers.Go(func() {
 		defer h.p.endSync()
-		if h.p.cfg.Known != nil {
+		if h.p.cfg.Recovered != nil {
 			select {
-			case <-h.p.cfg.Known:
+			case <-h.p.cfg.Recovered:
 			case <-h.p.stopping:
 				return
 			}
@@ -450,7 +450,7 @@ func (h hooks) reconcile(generation int, pod *api.PodSandbox, reported bool) (do
 		return false
 	default:
 		p.cfg.Log.Error("pod is running without a claimed device", "pod_namespace", pod.GetNamespace(), "pod", pod.GetName(), "pod_uid", s.PodUID, "error", err)
-		p.cfg.Without(pod.GetNamespace(), pod.GetName(), s.PodUID, err)
+		p.cfg.OnMissingDevice(pod.GetNamespace(), pod.GetName(), s.PodUID, err)
 		return false
 	}
 	return true
@@ -469,25 +469,25 @@ type debugLogger struct{ log *slog.Logger }
 var _ nrilog.Logger = debugLogger{}
 
 // Debugf implements nrilog.Logger.
-func (q debugLogger) Debugf(ctx context.Context, format string, args ...any) {
-	q.logf(ctx, format, args)
+func (l debugLogger) Debugf(ctx context.Context, format string, args ...any) {
+	l.logf(ctx, format, args)
 }
 
 // Infof implements nrilog.Logger.
-func (q debugLogger) Infof(ctx context.Context, format string, args ...any) {
-	q.logf(ctx, format, args)
+func (l debugLogger) Infof(ctx context.Context, format string, args ...any) {
+	l.logf(ctx, format, args)
 }
 
 // Warnf implements nrilog.Logger.
-func (q debugLogger) Warnf(ctx context.Context, format string, args ...any) {
-	q.logf(ctx, format, args)
+func (l debugLogger) Warnf(ctx context.Context, format string, args ...any) {
+	l.logf(ctx, format, args)
 }
 
 // Errorf implements nrilog.Logger.
-func (q debugLogger) Errorf(ctx context.Context, format string, args ...any) {
-	q.logf(ctx, format, args)
+func (l debugLogger) Errorf(ctx context.Context, format string, args ...any) {
+	l.logf(ctx, format, args)
 }
 
-func (q debugLogger) logf(ctx context.Context, format string, args []any) {
-	q.log.DebugContext(ctx, "nri", "text", fmt.Sprintf(format, args...))
+func (l debugLogger) logf(ctx context.Context, format string, args []any) {
+	l.log.DebugContext(ctx, "nri", "text", fmt.Sprintf(format, args...))
 }

@@ -131,8 +131,8 @@ func newRig(t *testing.T, edit ...func(*nri.Config)) *rig {
 		handover: &fakeHandover{errs: map[string]error{}, blocks: map[string]chan struct{}{}},
 	}
 	cfg := nri.Config{
-		Socket: r.socket, Name: "networkdriver.cilium.io", Handover: r.handover, Known: r.known,
-		Without: func(ns, name, _ string, err error) {
+		Socket: r.socket, Name: "networkdriver.cilium.io", Handover: r.handover, Recovered: r.known,
+		OnMissingDevice: func(ns, name, _ string, err error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.without = append(r.without, ns+"/"+name+": "+err.Error())
@@ -502,8 +502,8 @@ type exitingRuntime struct {
 	registered chan struct{}
 }
 
-func (b exitingRuntime) RegisterPlugin(context.Context, *api.RegisterPluginRequest) (*api.Empty, error) {
-	close(b.registered)
+func (r exitingRuntime) RegisterPlugin(context.Context, *api.RegisterPluginRequest) (*api.Empty, error) {
+	close(r.registered)
 	return &api.Empty{}, nil
 }
 

@@ -23,8 +23,8 @@ func (f *function) macError() error {
 }
 
 // Switchdev puts a PF in switchdev mode.
-func (m *Machine) Switchdev(pf kernel.PCIAddr) {
-	m.change(func() { m.mustFunction(pf).switchdev = true })
+func (h *Host) Switchdev(pf kernel.PCIAddr) {
+	h.change(func() { h.mustFunction(pf).switchdev = true })
 }
 
 // vlanError follows mlx5_eswitch_set_vport_vlan, which accepts only VLAN 0 in switchdev mode.
@@ -35,37 +35,37 @@ func (f *function) vlanError(change kernel.VFChange) error {
 	return nil
 }
 
-// CheckVFIO fakes the kernel.Machine method.
-func (m *Machine) CheckVFIO(f kernel.Function) error {
+// CheckVFIO fakes the kernel.Host method.
+func (h *Host) CheckVFIO(f kernel.Function) error {
 	if f.IOMMUGroup == "" {
 		return fmt.Errorf("%s has no IOMMU group", f.Addr)
 	}
-	return m.call("CheckVFIO")
+	return h.call("CheckVFIO")
 }
 
-// Rebind fakes the kernel.Machine method. Fail and Block see its two steps, "Unbind" and "Bind".
-func (m *Machine) Rebind(addr kernel.PCIAddr, driver string) error {
-	f, err := m.Function(addr)
+// Rebind fakes the kernel.Host method. Fail and Block see its two steps, "Unbind" and "Bind".
+func (h *Host) Rebind(addr kernel.PCIAddr, driver string) error {
+	f, err := h.Function(addr)
 	if err != nil || f.Driver == driver {
 		return err
 	}
-	if err = m.call("Unbind", string(addr)); err == nil && f.Driver != "" {
-		err = m.Unbind(addr)
+	if err = h.call("Unbind", string(addr)); err == nil && f.Driver != "" {
+		err = h.Unbind(addr)
 	}
 	if err == nil {
-		err = m.call("Bind", string(addr), driver)
+		err = h.call("Bind", string(addr), driver)
 	}
 	if err != nil {
 		return err
 	}
-	return m.Bind(addr, driver)
+	return h.Bind(addr, driver)
 }
 
-// Unplugged fakes the kernel.Machine method.
-func (m *Machine) Unplugged(parent string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, n := range m.namespaces {
+// Unplugged fakes the kernel.Host method.
+func (h *Host) Unplugged(parent string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range h.namespaces {
 		for _, l := range n.links {
 			if l.Parent == parent {
 				return false
@@ -75,8 +75,8 @@ func (m *Machine) Unplugged(parent string) bool {
 	return true
 }
 
-// MACWasSet fakes the kernel.Machine method. It does not model drivers that overwrite PermMAC.
-func (m *Machine) MACWasSet(name string) bool {
-	l, err := m.Link(kernel.Namespace{}, name)
+// MACWasSet fakes the kernel.Host method. It does not model drivers that overwrite PermMAC.
+func (h *Host) MACWasSet(name string) bool {
+	l, err := h.Link(kernel.Namespace{}, name)
 	return err == nil && l.MAC.String() != l.PermMAC.String()
 }

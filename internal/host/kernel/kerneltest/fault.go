@@ -21,68 +21,68 @@ func (f *fault) matches(method string, args []string) bool {
 // Fail makes the next n calls of a method, or all calls, fail without effect. "Move" matches every
 // Move; "Move net1" matches those with that argument (a name, namespace path, PCI address or index). A
 // nil error removes the rule.
-func (m *Machine) Fail(method string, err error, n ...int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (h *Host) Fail(method string, err error, n ...int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	f := &fault{err: err, left: -1}
 	f.method, f.arg, _ = strings.Cut(method, " ")
 	if len(n) != 0 {
 		f.left = n[0]
 	}
-	m.faults = slices.DeleteFunc(m.faults, func(o *fault) bool { return o.method == f.method && o.arg == f.arg })
+	h.faults = slices.DeleteFunc(h.faults, func(o *fault) bool { return o.method == f.method && o.arg == f.arg })
 	if err != nil {
-		m.faults = append(m.faults, f)
+		h.faults = append(h.faults, f)
 	}
 }
 
 // Block makes matching calls wait until the channel is closed. See Fail for the syntax.
-func (m *Machine) Block(method string, until <-chan struct{}) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.blocks[method] = until
+func (h *Host) Block(method string, until <-chan struct{}) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.blocks[method] = until
 }
 
 // Count returns the number of calls of a method.
-func (m *Machine) Count(method string) int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.counts[method]
+func (h *Host) Count(method string) int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.counts[method]
 }
 
 // Calls returns the mutating calls so far, such as "Move /run/netns/a net1". The host's path is empty.
-func (m *Machine) Calls() []string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Clone(m.calls)
+func (h *Host) Calls() []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.calls)
 }
 
 // call records a call and applies Block and Fail rules.
-func (m *Machine) call(method string, args ...string) error {
-	m.mu.Lock()
-	m.counts[method]++
+func (h *Host) call(method string, args ...string) error {
+	h.mu.Lock()
+	h.counts[method]++
 	var step func(string)
 	switch method {
 	case "SetNumVFs", "Move", "SetUp", "Rename", "Restore", "AddDummy", "Remove", "SetVF", "Configure", "Unbind", "Bind", "MoveRDMA", "SetTuning":
-		step = m.step
-		m.calls = append(m.calls, strings.Join(append([]string{method}, args...), " "))
+		step = h.step
+		h.calls = append(h.calls, strings.Join(append([]string{method}, args...), " "))
 	}
 	var waits []<-chan struct{}
-	for name, until := range m.blocks {
+	for name, until := range h.blocks {
 		what, arg, _ := strings.Cut(name, " ")
 		if what == method && (arg == "" || slices.Contains(args, arg)) {
 			waits = append(waits, until)
 		}
 	}
-	m.mu.Unlock()
+	h.mu.Unlock()
 	if step != nil {
 		step(method)
 	}
 	for _, until := range waits {
 		<-until
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, f := range m.faults {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, f := range h.faults {
 		if f.matches(method, args) {
 			f.left = max(f.left-1, -1)
 			return f.err
@@ -92,8 +92,8 @@ func (m *Machine) call(method string, args ...string) error {
 }
 
 // OnStep calls f before each mutating call, for example to simulate a crash. Nil removes it.
-func (m *Machine) OnStep(f func(method string)) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.step = f
+func (h *Host) OnStep(f func(method string)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.step = f
 }

@@ -22,34 +22,34 @@ func (f *function) newLink(name string) *link {
 }
 
 // probe creates a function's link on the host, if its driver has one.
-func (m *Machine) probe(f *function) {
-	if f.Driver == "" || strings.HasPrefix(f.Driver, "vfio") || m.linkOf(f.Addr) != nil {
+func (h *Host) probe(f *function) {
+	if f.Driver == "" || strings.HasPrefix(f.Driver, "vfio") || h.linkOf(f.Addr) != nil {
 		return
 	}
-	if pf := m.functions[f.PF]; pf != nil && pf.late && !f.awake {
+	if pf := h.functions[f.PF]; pf != nil && pf.late && !f.awake {
 		return
 	}
 	name := f.name
-	if m.host().named(name) != nil {
-		name = m.host().free("eth", 0)
+	if h.host().named(name) != nil {
+		name = h.host().free("eth", 0)
 	}
-	m.host().add(f.newLink(name))
+	h.host().add(f.newLink(name))
 	if f.PF != "" && len(f.adminMAC) == 0 {
 		f.vf.MAC = slices.Clone(f.mac)
 	}
 }
 
 // unlink deletes a function's link from any namespace.
-func (m *Machine) unlink(addr kernel.PCIAddr) {
-	for _, n := range m.namespaces {
+func (h *Host) unlink(addr kernel.PCIAddr) {
+	for _, n := range h.namespaces {
 		if l := n.of(addr); l != nil {
 			delete(n.links, l.Index)
 		}
 	}
 }
 
-func (m *Machine) linkOf(addr kernel.PCIAddr) *link {
-	for _, n := range m.namespaces {
+func (h *Host) linkOf(addr kernel.PCIAddr) *link {
+	for _, n := range h.namespaces {
 		if l := n.of(addr); l != nil {
 			return l
 		}
@@ -58,10 +58,10 @@ func (m *Machine) linkOf(addr kernel.PCIAddr) *link {
 }
 
 // Bind binds an unbound function. vfio-pci requires an IOMMU group.
-func (m *Machine) Bind(addr kernel.PCIAddr, driver string) error {
+func (h *Host) Bind(addr kernel.PCIAddr, driver string) error {
 	var err error
-	m.change(func() {
-		f := m.mustFunction(addr)
+	h.change(func() {
+		f := h.mustFunction(addr)
 		switch {
 		case f.Driver != "":
 			err = syscall.EBUSY
@@ -69,7 +69,7 @@ func (m *Machine) Bind(addr kernel.PCIAddr, driver string) error {
 			err = syscall.EINVAL
 		default:
 			f.Driver = driver
-			m.probe(f)
+			h.probe(f)
 		}
 	})
 	if err != nil {
@@ -79,33 +79,33 @@ func (m *Machine) Bind(addr kernel.PCIAddr, driver string) error {
 }
 
 // Unbind removes a function's driver and link, and a PF's VFs.
-func (m *Machine) Unbind(addr kernel.PCIAddr) error {
+func (h *Host) Unbind(addr kernel.PCIAddr) error {
 	var err error
-	m.change(func() {
-		f := m.mustFunction(addr)
+	h.change(func() {
+		f := h.mustFunction(addr)
 		if f.Driver == "" {
 			err = fmt.Errorf("unbind %s: %w", addr, syscall.ENODEV)
 			return
 		}
 		f.Driver = ""
-		m.unlink(addr)
-		m.removeVFs(addr)
+		h.unlink(addr)
+		h.removeVFs(addr)
 	})
 	return err
 }
 
-func (m *Machine) removeVFs(pf kernel.PCIAddr) {
-	for addr, f := range m.functions {
+func (h *Host) removeVFs(pf kernel.PCIAddr) {
+	for addr, f := range h.functions {
 		if f.PF == pf {
-			m.unlink(addr)
-			delete(m.functions, addr)
+			h.unlink(addr)
+			delete(h.functions, addr)
 		}
 	}
 }
 
-func (m *Machine) numVFs(pf *function) int {
+func (h *Host) numVFs(pf *function) int {
 	n := 0
-	for _, f := range m.functions {
+	for _, f := range h.functions {
 		if f.PF == pf.Addr {
 			n++
 		}
@@ -114,60 +114,60 @@ func (m *Machine) numVFs(pf *function) int {
 }
 
 // sysfsView returns a function as sysfs would show it.
-func (m *Machine) sysfsView(f *function) kernel.Function {
+func (h *Host) sysfsView(f *function) kernel.Function {
 	s := f.Function
-	s.NumVFs, s.Netdevs = m.numVFs(f), nil
-	if m.rdmaNamespace(f) != m.host() {
+	s.NumVFs, s.Netdevs = h.numVFs(f), nil
+	if h.rdmaNamespace(f) != h.host() {
 		s.RDMA = ""
 	}
-	if l := m.host().of(f.Addr); l != nil {
+	if l := h.host().of(f.Addr); l != nil {
 		s.Netdevs = []string{l.Name}
 	}
 	return s
 }
 
-// Functions fakes the kernel.Machine method.
-func (m *Machine) Functions() ([]kernel.Function, error) {
-	m.mu.Lock()
+// Functions fakes the kernel.Host method.
+func (h *Host) Functions() ([]kernel.Function, error) {
+	h.mu.Lock()
 	var all []kernel.Function
-	for _, f := range m.functions {
-		all = append(all, m.sysfsView(f))
+	for _, f := range h.functions {
+		all = append(all, h.sysfsView(f))
 	}
-	m.mu.Unlock()
+	h.mu.Unlock()
 	slices.SortFunc(all, byAddr)
-	return all, m.call("Functions") // like the real scan, return the list even with an error
+	return all, h.call("Functions") // like the real scan, return the list even with an error
 }
 
-// Function fakes the kernel.Machine method.
-func (m *Machine) Function(addr kernel.PCIAddr) (kernel.Function, error) {
-	if err := m.call("Function", string(addr)); err != nil {
+// Function fakes the kernel.Host method.
+func (h *Host) Function(addr kernel.PCIAddr) (kernel.Function, error) {
+	if err := h.call("Function", string(addr)); err != nil {
 		return kernel.Function{}, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	f, ok := m.functions[addr]
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f, ok := h.functions[addr]
 	if !ok {
 		return kernel.Function{}, fmt.Errorf("read PCI function %s: %w", addr, fs.ErrNotExist)
 	}
-	return m.sysfsView(f), nil
+	return h.sysfsView(f), nil
 }
 
-// SetNumVFs fakes the kernel.Machine method.
-func (m *Machine) SetNumVFs(pf kernel.PCIAddr, n int) error {
-	if err := m.call("SetNumVFs", string(pf), fmt.Sprint(n)); err != nil {
+// SetNumVFs fakes the kernel.Host method.
+func (h *Host) SetNumVFs(pf kernel.PCIAddr, n int) error {
+	if err := h.call("SetNumVFs", string(pf), fmt.Sprint(n)); err != nil {
 		return err
 	}
-	defer m.notify()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if err := m.setNumVFs(pf, n); err != nil {
+	defer h.notify()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := h.setNumVFs(pf, n); err != nil {
 		return fmt.Errorf("set number of VFs of %s to %d: %w", pf, n, err)
 	}
 	return nil
 }
 
-func (m *Machine) setNumVFs(addr kernel.PCIAddr, n int) error {
-	pf, ok := m.functions[addr]
+func (h *Host) setNumVFs(addr kernel.PCIAddr, n int) error {
+	pf, ok := h.functions[addr]
 	switch {
 	case !ok || pf.TotalVFs == 0:
 		return fs.ErrNotExist
@@ -175,14 +175,14 @@ func (m *Machine) setNumVFs(addr kernel.PCIAddr, n int) error {
 		return syscall.EINVAL
 	case n > pf.TotalVFs:
 		return syscall.ERANGE
-	case n == m.numVFs(pf):
+	case n == h.numVFs(pf):
 		return nil
 	case pf.Driver == "":
 		return fs.ErrNotExist
 	case n == 0:
-		m.removeVFs(addr)
+		h.removeVFs(addr)
 		return nil
-	case m.numVFs(pf) != 0:
+	case h.numVFs(pf) != 0:
 		return syscall.EBUSY
 	}
 	for id := range n {
@@ -195,21 +195,21 @@ func (m *Machine) setNumVFs(addr kernel.PCIAddr, n int) error {
 			f.IOMMUGroup = fmt.Sprintf("%s%d", pf.IOMMUGroup, id)
 		}
 		f.vf = kernel.VF{ID: id, Trust: new(false), Spoof: new(true)}
-		m.functions[vf] = f
-		m.probe(f)
+		h.functions[vf] = f
+		h.probe(f)
 	}
 	return nil
 }
 
 // vf finds a VF. Its PF's link must be in the host namespace.
-func (m *Machine) vf(pf kernel.PCIAddr, id int) (*function, error) {
-	if _, ok := m.functions[pf]; !ok {
+func (h *Host) vf(pf kernel.PCIAddr, id int) (*function, error) {
+	if _, ok := h.functions[pf]; !ok {
 		return nil, fs.ErrNotExist
 	}
-	if m.host().of(pf) == nil {
+	if h.host().of(pf) == nil {
 		return nil, kernel.ErrNoLink
 	}
-	for _, f := range m.functions {
+	for _, f := range h.functions {
 		if f.PF == pf && f.VFID == id {
 			return f, nil
 		}
@@ -217,14 +217,14 @@ func (m *Machine) vf(pf kernel.PCIAddr, id int) (*function, error) {
 	return nil, fs.ErrNotExist
 }
 
-// VF fakes the kernel.Machine method.
-func (m *Machine) VF(pf kernel.PCIAddr, vf int) (kernel.VF, error) {
-	if err := m.call("VF", string(pf), fmt.Sprint(vf)); err != nil {
+// VF fakes the kernel.Host method.
+func (h *Host) VF(pf kernel.PCIAddr, vf int) (kernel.VF, error) {
+	if err := h.call("VF", string(pf), fmt.Sprint(vf)); err != nil {
 		return kernel.VF{}, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	f, err := m.vf(pf, vf)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f, err := h.vf(pf, vf)
 	if err != nil {
 		return kernel.VF{}, fmt.Errorf("read VF %d of %s: %w", vf, pf, err)
 	}
@@ -238,18 +238,18 @@ func (f *function) settings() kernel.VF {
 	return s
 }
 
-// VFs fakes the kernel.Machine method.
-func (m *Machine) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
-	if err := m.call("VFs", string(pf)); err != nil {
+// VFs fakes the kernel.Host method.
+func (h *Host) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
+	if err := h.call("VFs", string(pf)); err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, err := m.vf(pf, 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if _, err := h.vf(pf, 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the VFs of %s: %w", pf, err)
 	}
 	all := map[int]kernel.VF{}
-	for _, f := range m.functions {
+	for _, f := range h.functions {
 		if f.PF == pf {
 			all[f.VFID] = f.settings()
 		}
@@ -257,17 +257,17 @@ func (m *Machine) VFs(pf kernel.PCIAddr) (map[int]kernel.VF, error) {
 	return all, nil
 }
 
-// SetVF fakes the kernel.Machine method.
-func (m *Machine) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error {
-	if err := m.call("SetVF", string(pf), fmt.Sprint(vf)); err != nil {
+// SetVF fakes the kernel.Host method.
+func (h *Host) SetVF(pf kernel.PCIAddr, vf int, change kernel.VFChange) error {
+	if err := h.call("SetVF", string(pf), fmt.Sprint(vf)); err != nil {
 		return err
 	}
-	defer m.notify()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	f, err := m.vf(pf, vf)
+	defer h.notify()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f, err := h.vf(pf, vf)
 	if err == nil {
-		err = cmp.Or(change.Validate(), m.functions[pf].vlanError(change))
+		err = cmp.Or(change.Validate(), h.functions[pf].vlanError(change))
 	}
 	if err != nil {
 		return fmt.Errorf("set VF %d of %s: %w", vf, pf, err)

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kerneltest provides private network namespaces for tests, and an in-memory kernel.Machine.
+// Package kerneltest provides private network namespaces for tests, and an in-memory kernel.Host.
 //
 // Main re-executes the test binary in new namespaces, including a user namespace when not root, so
 // tests never touch the developer's network. The rule tests in package kernel check the fake against

@@ -64,8 +64,8 @@ func (n *namespace) clash(name string, l *link) error {
 	return &kernel.ClashError{Name: name, AltName: other.Name != name}
 }
 
-func (m *Machine) namespace(ns kernel.Namespace) (*namespace, error) {
-	n, ok := m.namespaces[ns.Path]
+func (h *Host) namespace(ns kernel.Namespace) (*namespace, error) {
+	n, ok := h.namespaces[ns.Path]
 	if !ok || ns.ID != 0 && ns.ID != n.id {
 		return nil, fmt.Errorf("open network namespace %s: %w", ns.Path, fs.ErrNotExist)
 	}
@@ -80,14 +80,14 @@ func clone(l *link) kernel.Link {
 	return c
 }
 
-// Links fakes the kernel.Machine method.
-func (m *Machine) Links(ns kernel.Namespace) ([]kernel.Link, error) {
-	if err := m.call("Links", ns.Path); err != nil {
+// Links fakes the kernel.Host method.
+func (h *Host) Links(ns kernel.Namespace) ([]kernel.Link, error) {
+	if err := h.call("Links", ns.Path); err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n, err := m.namespace(ns)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n, err := h.namespace(ns)
 	if err != nil {
 		return nil, err
 	}
@@ -98,34 +98,34 @@ func (m *Machine) Links(ns kernel.Namespace) ([]kernel.Link, error) {
 	return all, nil
 }
 
-// Link fakes the kernel.Machine method.
-func (m *Machine) Link(ns kernel.Namespace, name string) (kernel.Link, error) {
-	if err := m.call("Link", ns.Path, name); err != nil {
+// Link fakes the kernel.Host method.
+func (h *Host) Link(ns kernel.Namespace, name string) (kernel.Link, error) {
+	if err := h.call("Link", ns.Path, name); err != nil {
 		return kernel.Link{}, err
 	}
-	return m.find(ns, "link "+name, func(n *namespace) *link { return n.named(name) })
+	return h.find(ns, "link "+name, func(n *namespace) *link { return n.named(name) })
 }
 
-// LinkByIndex fakes the kernel.Machine method.
-func (m *Machine) LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error) {
-	if err := m.call("LinkByIndex", ns.Path, strconv.Itoa(index)); err != nil {
+// LinkByIndex fakes the kernel.Host method.
+func (h *Host) LinkByIndex(ns kernel.Namespace, index int) (kernel.Link, error) {
+	if err := h.call("LinkByIndex", ns.Path, strconv.Itoa(index)); err != nil {
 		return kernel.Link{}, err
 	}
-	return m.find(ns, fmt.Sprintf("link %d", index), func(n *namespace) *link { return n.links[index] })
+	return h.find(ns, fmt.Sprintf("link %d", index), func(n *namespace) *link { return n.links[index] })
 }
 
-// LinkOf fakes the kernel.Machine method.
-func (m *Machine) LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error) {
-	if err := m.call("LinkOf", ns.Path, string(addr)); err != nil {
+// LinkOf fakes the kernel.Host method.
+func (h *Host) LinkOf(ns kernel.Namespace, addr kernel.PCIAddr) (kernel.Link, error) {
+	if err := h.call("LinkOf", ns.Path, string(addr)); err != nil {
 		return kernel.Link{}, err
 	}
-	return m.find(ns, "link of "+string(addr), func(n *namespace) *link { return n.of(addr) })
+	return h.find(ns, "link of "+string(addr), func(n *namespace) *link { return n.of(addr) })
 }
 
-func (m *Machine) find(ns kernel.Namespace, what string, f func(*namespace) *link) (kernel.Link, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n, err := m.namespace(ns)
+func (h *Host) find(ns kernel.Namespace, what string, f func(*namespace) *link) (kernel.Link, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n, err := h.namespace(ns)
 	if err != nil {
 		return kernel.Link{}, err
 	}
@@ -136,11 +136,11 @@ func (m *Machine) find(ns kernel.Namespace, what string, f func(*namespace) *lin
 }
 
 // with changes one link and notifies watchers.
-func (m *Machine) with(ns kernel.Namespace, index int, f func(*namespace, *link) error) error {
-	defer m.notify()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n, err := m.namespace(ns)
+func (h *Host) with(ns kernel.Namespace, index int, f func(*namespace, *link) error) error {
+	defer h.notify()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n, err := h.namespace(ns)
 	if err != nil {
 		return err
 	}
@@ -151,14 +151,14 @@ func (m *Machine) with(ns kernel.Namespace, index int, f func(*namespace, *link)
 	return f(n, l)
 }
 
-// Move fakes the kernel.Machine method.
-func (m *Machine) Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error) {
-	if err := m.call("Move", from.Path, to.Path, name); err != nil {
+// Move fakes the kernel.Host method.
+func (h *Host) Move(from kernel.Namespace, index int, to kernel.Namespace, name string) (kernel.Link, error) {
+	if err := h.call("Move", from.Path, to.Path, name); err != nil {
 		return kernel.Link{}, err
 	}
 	var moved kernel.Link
-	err := m.with(from, index, func(source *namespace, l *link) error {
-		target, err := m.namespace(to)
+	err := h.with(from, index, func(source *namespace, l *link) error {
+		target, err := h.namespace(to)
 		if err != nil {
 			return err
 		}
@@ -182,20 +182,20 @@ func (m *Machine) Move(from kernel.Namespace, index int, to kernel.Namespace, na
 	return moved, err
 }
 
-// SetUp fakes the kernel.Machine method.
-func (m *Machine) SetUp(ns kernel.Namespace, index int, up bool) error {
-	if err := m.call("SetUp", ns.Path, strconv.Itoa(index), strconv.FormatBool(up)); err != nil {
+// SetUp fakes the kernel.Host method.
+func (h *Host) SetUp(ns kernel.Namespace, index int, up bool) error {
+	if err := h.call("SetUp", ns.Path, strconv.Itoa(index), strconv.FormatBool(up)); err != nil {
 		return err
 	}
-	return m.with(ns, index, func(_ *namespace, l *link) error {
-		m.setUp(l, up)
+	return h.with(ns, index, func(_ *namespace, l *link) error {
+		h.setUp(l, up)
 		return nil
 	})
 }
 
 // setUp brings a link up or down. A VF learns the address that its PF set when it comes up.
-func (m *Machine) setUp(l *link, up bool) {
-	if f := m.functions[l.PCI]; f != nil && up && !l.Up && len(f.adminMAC) != 0 && !*f.vf.Trust {
+func (h *Host) setUp(l *link, up bool) {
+	if f := h.functions[l.PCI]; f != nil && up && !l.Up && len(f.adminMAC) != 0 && !*f.vf.Trust {
 		l.MAC = slices.Clone(f.adminMAC)
 	}
 	if !up {
@@ -204,12 +204,12 @@ func (m *Machine) setUp(l *link, up bool) {
 	l.Up = up
 }
 
-// Rename fakes the kernel.Machine method.
-func (m *Machine) Rename(ns kernel.Namespace, index int, name string) error {
-	if err := m.call("Rename", ns.Path, strconv.Itoa(index), name); err != nil {
+// Rename fakes the kernel.Host method.
+func (h *Host) Rename(ns kernel.Namespace, index int, name string) error {
+	if err := h.call("Rename", ns.Path, strconv.Itoa(index), name); err != nil {
 		return err
 	}
-	return m.with(ns, index, func(n *namespace, l *link) error { return n.rename(l, name) })
+	return h.with(ns, index, func(n *namespace, l *link) error { return n.rename(l, name) })
 }
 
 func (n *namespace) rename(l *link, name string) error {
@@ -238,17 +238,17 @@ func validName(name string) error {
 	return nil
 }
 
-// Restore fakes the kernel.Machine method.
-func (m *Machine) Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error) {
-	if err := m.call("Restore", ns.Path, want.Name); err != nil {
+// Restore fakes the kernel.Host method.
+func (h *Host) Restore(ns kernel.Namespace, index int, want kernel.LinkState) (kernel.Link, error) {
+	if err := h.call("Restore", ns.Path, want.Name); err != nil {
 		return kernel.Link{}, err
 	}
 	var restored kernel.Link
-	err := m.with(ns, index, func(n *namespace, l *link) error {
+	err := h.with(ns, index, func(n *namespace, l *link) error {
 		l.Addrs = slices.DeleteFunc(l.Addrs, func(p netip.Prefix) bool { return !kernelAssigned(p) })
 		errs := []error{n.restoreNames(l, want)}
 		if want.MAC != nil && want.MAC.String() != l.MAC.String() {
-			errs = append(errs, m.setMAC(l, want))
+			errs = append(errs, h.setMAC(l, want))
 		}
 		if l.XDP != want.XDP {
 			l.XDP = 0
@@ -259,7 +259,7 @@ func (m *Machine) Restore(ns kernel.Namespace, index int, want kernel.LinkState)
 		if want.MTU != 0 {
 			l.MTU = want.MTU
 		}
-		m.setUp(l, want.Up)
+		h.setUp(l, want.Up)
 		restored = clone(l)
 		return errors.Join(errs...)
 	})
@@ -290,8 +290,8 @@ func (n *namespace) restoreNames(l *link, want kernel.LinkState) error {
 }
 
 // setMAC fails for an untrusted VF that has a different administrative MAC.
-func (m *Machine) setMAC(l *link, want kernel.LinkState) error {
-	f := m.functions[l.PCI]
+func (h *Host) setMAC(l *link, want kernel.LinkState) error {
+	f := h.functions[l.PCI]
 	if f != nil && f.PF != "" && f.Driver != "mlx5_core" { // mlx5 does not ask its PF
 		if len(f.adminMAC) != 0 && !*f.vf.Trust && f.adminMAC.String() != want.MAC.String() {
 			return fmt.Errorf("set address %s of %s: %w", want.MAC, l.Name, f.macError())
@@ -302,15 +302,15 @@ func (m *Machine) setMAC(l *link, want kernel.LinkState) error {
 	return nil
 }
 
-// AddDummy fakes the kernel.Machine method.
-func (m *Machine) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error) {
-	if err := m.call("AddDummy", ns.Path, name); err != nil {
+// AddDummy fakes the kernel.Host method.
+func (h *Host) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error) {
+	if err := h.call("AddDummy", ns.Path, name); err != nil {
 		return kernel.Link{}, err
 	}
-	defer m.notify()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n, err := m.namespace(ns)
+	defer h.notify()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n, err := h.namespace(ns)
 	if err != nil {
 		return kernel.Link{}, err
 	}
@@ -326,12 +326,12 @@ func (m *Machine) AddDummy(ns kernel.Namespace, name string) (kernel.Link, error
 	return clone(l), nil
 }
 
-// Remove fakes the kernel.Machine method.
-func (m *Machine) Remove(ns kernel.Namespace, index int) error {
-	if err := m.call("Remove", ns.Path, strconv.Itoa(index)); err != nil {
+// Remove fakes the kernel.Host method.
+func (h *Host) Remove(ns kernel.Namespace, index int) error {
+	if err := h.call("Remove", ns.Path, strconv.Itoa(index)); err != nil {
 		return err
 	}
-	return m.with(ns, index, func(n *namespace, l *link) error {
+	return h.with(ns, index, func(n *namespace, l *link) error {
 		if l.Kind == "device" {
 			return fmt.Errorf("remove link %s: %w", l.Name, syscall.EOPNOTSUPP)
 		}
@@ -340,14 +340,14 @@ func (m *Machine) Remove(ns kernel.Namespace, index int) error {
 	})
 }
 
-// NamespaceID fakes the kernel.Machine method.
-func (m *Machine) NamespaceID(path string) (uint64, error) {
-	if err := m.call("NamespaceID", path); err != nil {
+// NamespaceID fakes the kernel.Host method.
+func (h *Host) NamespaceID(path string) (uint64, error) {
+	if err := h.call("NamespaceID", path); err != nil {
 		return 0, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n, err := m.namespace(kernel.Namespace{Path: path})
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n, err := h.namespace(kernel.Namespace{Path: path})
 	if err != nil {
 		return 0, err
 	}
@@ -356,19 +356,19 @@ func (m *Machine) NamespaceID(path string) (uint64, error) {
 
 func byAddr(a, b kernel.Function) int { return cmp.Compare(a.Addr, b.Addr) }
 
-// Configure fakes the kernel.Machine method. It does not model routes and sysctls.
-func (m *Machine) Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error {
-	if err := m.call("Configure", ns.Path); err != nil {
+// Configure fakes the kernel.Host method. It does not model routes and sysctls.
+func (h *Host) Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error {
+	if err := h.call("Configure", ns.Path); err != nil {
 		return err
 	}
-	return m.with(ns, index, func(_ *namespace, l *link) error {
+	return h.with(ns, index, func(_ *namespace, l *link) error {
 		if c.MAC != nil {
-			if err := m.setMAC(l, kernel.LinkState{MAC: c.MAC}); err != nil {
+			if err := h.setMAC(l, kernel.LinkState{MAC: c.MAC}); err != nil {
 				return err
 			}
 		}
 		l.MTU = cmp.Or(c.MTU, l.MTU)
-		m.setUp(l, true)
+		h.setUp(l, true)
 		for _, addr := range c.Addrs {
 			if !slices.Contains(l.Addrs, addr) {
 				l.Addrs = append(l.Addrs, addr)
@@ -379,4 +379,4 @@ func (m *Machine) Configure(ns kernel.Namespace, index int, c kernel.LinkConfig)
 }
 
 // CheckSysctl accepts every name that Fail does not reject.
-func (m *Machine) CheckSysctl(s kernel.Sysctl) error { return m.call("CheckSysctl", s.Name) }
+func (h *Host) CheckSysctl(s kernel.Sysctl) error { return h.call("CheckSysctl", s.Name) }

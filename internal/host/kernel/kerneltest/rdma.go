@@ -12,19 +12,19 @@ import (
 )
 
 // ExclusiveRDMA makes each RDMA device belong to one namespace.
-func (m *Machine) ExclusiveRDMA() { m.change(func() { m.exclusiveRDMA = true }) }
+func (h *Host) ExclusiveRDMA() { h.change(func() { h.exclusiveRDMA = true }) }
 
 // rdmaNamespace falls back to the host, where a destroyed namespace's devices go.
-func (m *Machine) rdmaNamespace(f *function) *namespace {
-	return cmp.Or(m.namespaces[f.rdmaIn], m.host())
+func (h *Host) rdmaNamespace(f *function) *namespace {
+	return cmp.Or(h.namespaces[f.rdmaIn], h.host())
 }
 
-// RDMA fakes the kernel.Machine method. Use ChangeFunction to give a function an RDMA device.
-func (m *Machine) RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error) {
-	visible, err := m.Function(addr)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	f := m.functions[addr]
+// RDMA fakes the kernel.Host method. Use ChangeFunction to give a function an RDMA device.
+func (h *Host) RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error) {
+	visible, err := h.Function(addr)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f := h.functions[addr]
 	if err != nil || f == nil || f.RDMA == "" {
 		return kernel.RDMADevice{}, err
 	}
@@ -34,9 +34,9 @@ func (m *Machine) RDMA(addr kernel.PCIAddr) (kernel.RDMADevice, error) {
 func (f *function) node() int { return *cmp.Or(f.uverbs, new(f.VFID+1)) }
 
 // renumber gives a moved RDMA device the lowest free node, as Linux does.
-func (m *Machine) renumber(moved *function) {
+func (h *Host) renumber(moved *function) {
 	taken := map[int]bool{}
-	for _, f := range m.functions {
+	for _, f := range h.functions {
 		if f != moved && f.RDMA != "" {
 			taken[f.node()] = true
 		}
@@ -48,21 +48,21 @@ func (m *Machine) renumber(moved *function) {
 	moved.uverbs = &n
 }
 
-// MoveRDMA fakes the kernel.Machine method.
-func (m *Machine) MoveRDMA(name string, from, to kernel.Namespace) error {
-	if err := m.call("MoveRDMA", name, to.Path); err != nil {
+// MoveRDMA fakes the kernel.Host method.
+func (h *Host) MoveRDMA(name string, from, to kernel.Namespace) error {
+	if err := h.call("MoveRDMA", name, to.Path); err != nil {
 		return err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, f := range m.functions {
-		switch in := m.rdmaNamespace(f).path; {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, f := range h.functions {
+		switch in := h.rdmaNamespace(f).path; {
 		case f.RDMA != name:
-		case !m.exclusiveRDMA || in == to.Path:
+		case !h.exclusiveRDMA || in == to.Path:
 			return nil
 		case in == from.Path:
 			f.rdmaIn = to.Path
-			m.renumber(f)
+			h.renumber(f)
 			return nil
 		}
 	}

@@ -9,39 +9,39 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Tuning fakes the kernel.Machine method.
-func (m *Machine) Tuning(ns kernel.Namespace, index int) (kernel.Tuning, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if n, err := m.namespace(ns); err == nil && n.links[index] != nil {
+// Tuning fakes the kernel.Host method.
+func (h *Host) Tuning(ns kernel.Namespace, index int) (kernel.Tuning, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if n, err := h.namespace(ns); err == nil && n.links[index] != nil {
 		return n.links[index].tuning, nil
 	}
 	return kernel.Tuning{}, kernel.ErrNoLink
 }
 
-// SetTuning fakes the kernel.Machine method.
-func (m *Machine) SetTuning(ns kernel.Namespace, index int, want kernel.Tuning) error {
-	if err := m.call("SetTuning", ns.Path, strconv.Itoa(index)); err != nil {
+// SetTuning fakes the kernel.Host method.
+func (h *Host) SetTuning(ns kernel.Namespace, index int, want kernel.Tuning) error {
+	if err := h.call("SetTuning", ns.Path, strconv.Itoa(index)); err != nil {
 		return err
 	}
-	return m.with(ns, index, func(_ *namespace, l *link) error {
+	return h.with(ns, index, func(_ *namespace, l *link) error {
 		l.tuning = want
 		return nil
 	})
 }
 
 // AddPodUpper puts a link in another namespace on top of a host link.
-func (m *Machine) AddPodUpper(lower, description string) {
-	m.change(func() { m.host().named(lower).podUpper = description })
+func (h *Host) AddPodUpper(lower, description string) {
+	h.change(func() { h.host().named(lower).podUpper = description })
 }
 
-// HostLinks fakes the kernel.Machine method.
-func (m *Machine) HostLinks() ([]kernel.Link, error) {
-	all, err := m.Links(kernel.Namespace{})
-	m.mu.Lock()
-	defer m.mu.Unlock()
+// HostLinks fakes the kernel.Host method.
+func (h *Host) HostLinks() ([]kernel.Link, error) {
+	all, err := h.Links(kernel.Namespace{})
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	for i, l := range all {
-		if now := m.host().links[l.Index]; now != nil && now.podUpper != "" {
+		if now := h.host().links[l.Index]; now != nil && now.podUpper != "" {
 			all[i].Uppers = append(l.Uppers, now.podUpper)
 		}
 	}

@@ -16,23 +16,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Machine accesses the host's PCI network functions, links and namespaces. It caches nothing and is
+// Host accesses the host's PCI network functions, links and namespaces. It caches nothing and is
 // safe for concurrent use.
-type Machine struct {
+type Host struct {
 	sysfs *os.Root
 }
 
-// Open returns a Machine that uses the sysfs mounted at sysfsRoot.
-func Open(sysfsRoot string) (*Machine, error) {
+// Open returns a Host that uses the sysfs mounted at sysfsRoot.
+func Open(sysfsRoot string) (*Host, error) {
 	root, err := os.OpenRoot(sysfsRoot)
 	if err != nil {
 		return nil, fmt.Errorf("open sysfs: %w", err)
 	}
-	return &Machine{sysfs: root}, nil
+	return &Host{sysfs: root}, nil
 }
 
 // Close closes sysfs.
-func (m *Machine) Close() error { return m.sysfs.Close() }
+func (h *Host) Close() error { return h.sysfs.Close() }
 
 // selfNetns avoids /proc/self, which is the main thread's view. Go parks that thread in a foreign
 // namespace if it cannot switch back.
@@ -70,7 +70,7 @@ func namespaceID(fd int) (uint64, error) {
 }
 
 // NamespaceID returns the inode of the network namespace at path, or fs.ErrNotExist if there is none.
-func (m *Machine) NamespaceID(path string) (uint64, error) {
+func (h *Host) NamespaceID(path string) (uint64, error) {
 	n, err := open(Namespace{Path: path})
 	if err != nil {
 		return 0, err
@@ -89,7 +89,7 @@ func inside(ns Namespace, f func(*Netns) error) error {
 }
 
 // Links lists a namespace's links by index.
-func (m *Machine) Links(ns Namespace) ([]Link, error) {
+func (h *Host) Links(ns Namespace) ([]Link, error) {
 	var all []Link
 	err := inside(ns, func(n *Netns) (err error) {
 		limits := map[int]mtuRange{}
@@ -103,12 +103,12 @@ func (m *Machine) Links(ns Namespace) ([]Link, error) {
 }
 
 // Link finds a link by name or alternative name, or returns ErrNoLink.
-func (m *Machine) Link(ns Namespace, name string) (Link, error) {
+func (h *Host) Link(ns Namespace, name string) (Link, error) {
 	return find(ns, "link "+name, func(n *Netns) (netlink.Link, error) { return n.linkWithoutVFs(name) })
 }
 
 // LinkByIndex finds a link by index, or returns ErrNoLink.
-func (m *Machine) LinkByIndex(ns Namespace, index int) (Link, error) {
+func (h *Host) LinkByIndex(ns Namespace, index int) (Link, error) {
 	return find(ns, fmt.Sprintf("link %d", index), func(n *Netns) (netlink.Link, error) { return n.handle.LinkByIndex(index) })
 }
 
@@ -155,9 +155,9 @@ func parseMTURange(attrs []byte) (r mtuRange, err error) {
 }
 
 // MACWasSet reports whether a program has set the MAC address of a host link since it was created.
-func (m *Machine) MACWasSet(name string) bool {
+func (h *Host) MACWasSet(name string) bool {
 	const netAddrSet = "3\n"
-	kind, err := m.sysfs.ReadFile("class/net/" + name + "/addr_assign_type")
+	kind, err := h.sysfs.ReadFile("class/net/" + name + "/addr_assign_type")
 	return err == nil && string(kind) == netAddrSet
 }
 
@@ -193,8 +193,8 @@ func (n *Netns) describe(l netlink.Link) (Link, error) {
 
 // LinkOf finds a PCI function's link, or returns ErrNoLink. A PF with representors has several: LinkOf
 // prefers the uplink on the host and the lowest index elsewhere.
-func (m *Machine) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
-	all, err := m.Links(ns)
+func (h *Host) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
+	all, err := h.Links(ns)
 	if err != nil {
 		return Link{}, err
 	}
@@ -205,7 +205,7 @@ func (m *Machine) LinkOf(ns Namespace, addr PCIAddr) (Link, error) {
 		}
 	}
 	if len(found) > 1 && ns.Path == "" {
-		names, err := m.netdevs(addr)
+		names, err := h.netdevs(addr)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return Link{}, err
 		}

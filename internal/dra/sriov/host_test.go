@@ -22,21 +22,21 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
 
-// machineRig runs a manager on the fake kernel.
-type machineRig struct {
+// hostRig runs a manager on the fake kernel.
+type hostRig struct {
 	*Manager
-	machine *kerneltest.Machine
-	dev     device.Device
+	kernel *kerneltest.Host
+	dev    device.Device
 }
 
-func newMachineRig(t *testing.T) *machineRig {
+func newHostRig(t *testing.T) *hostRig {
 	t.Helper()
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	m.AddPF(pf0, "ens1f0", 8)
 	if err := m.SetNumVFs(pf0, 4); err != nil {
 		t.Fatal(err)
 	}
-	r := &machineRig{machine: m, Manager: New(Config{
+	r := &hostRig{kernel: m, Manager: New(Config{
 		Spec: v2alpha1.SRIOVConfig{Enabled: true}, Kernel: m, Provisioned: &made{n: map[kernel.PCIAddr]int{}},
 		Log: slog.New(slog.DiscardHandler),
 	})}
@@ -56,62 +56,62 @@ func newMachineRig(t *testing.T) *machineRig {
 func TestFakeKernelLifecycle(t *testing.T) {
 	config := v2alpha1.DeviceConfig{VLAN: 1001, PodIfName: "net1"}
 	host := kernel.Namespace{}
-	returns := map[string]func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved){
-		"never left": func(*testing.T, *machineRig, kernel.Namespace, device.Saved) {},
-		"given back": func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved) {
+	returns := map[string]func(t *testing.T, r *hostRig, pod kernel.Namespace, saved device.Saved){
+		"never left": func(*testing.T, *hostRig, kernel.Namespace, device.Saved) {},
+		"given back": func(t *testing.T, r *hostRig, pod kernel.Namespace, saved device.Saved) {
 			t.Helper()
 			link := r.moved(t, pod, saved)
-			if _, err := r.machine.Move(pod, link.Index, host, r.HostState(r.dev, saved).Name); err != nil {
+			if _, err := r.kernel.Move(pod, link.Index, host, r.HostState(r.dev, saved).Name); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"namespace died": func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved) {
+		"namespace died": func(t *testing.T, r *hostRig, pod kernel.Namespace, saved device.Saved) {
 			t.Helper()
 			r.moved(t, pod, saved)
-			r.machine.DestroyNamespace(pod.Path)
+			r.kernel.DestroyNamespace(pod.Path)
 		},
-		"PF renamed": func(t *testing.T, r *machineRig, pod kernel.Namespace, saved device.Saved) {
+		"PF renamed": func(t *testing.T, r *hostRig, pod kernel.Namespace, saved device.Saved) {
 			t.Helper()
 			r.moved(t, pod, saved)
-			r.machine.RenamePF(pf0, "other")
-			r.machine.DestroyNamespace(pod.Path)
-			r.machine.RenamePF(pf0, "ens1f0")
+			r.kernel.RenamePF(pf0, "other")
+			r.kernel.DestroyNamespace(pod.Path)
+			r.kernel.RenamePF(pf0, "ens1f0")
 		},
 	}
 	for name, returnToHost := range returns {
 		t.Run(name, func(t *testing.T) {
-			r := newMachineRig(t)
+			r := newHostRig(t)
 			vf := r.dev.(Device).VFID
 			vlan, qos := 77, 3
-			if err := r.machine.SetVF(pf0, vf, kernel.VFChange{VLAN: &vlan, QoS: &qos}); err != nil {
+			if err := r.kernel.SetVF(pf0, vf, kernel.VFChange{VLAN: &vlan, QoS: &qos}); err != nil {
 				t.Fatal(err)
 			}
-			pod := r.machine.AddNamespace("/run/netns/a")
-			before := r.machine.Snapshot()
+			pod := r.kernel.AddNamespace("/run/netns/a")
+			before := r.kernel.Snapshot()
 			saved, err := r.Inspect(r.dev, config)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(before, r.machine.Snapshot()); diff != "" {
+			if diff := cmp.Diff(before, r.kernel.Snapshot()); diff != "" {
 				t.Errorf("inspect changed something: %s", diff)
 			}
 			dev, err := r.Setup(t.Context(), r.dev, config, saved)
 			if err != nil || dev.(Device).KernelIfaceName != r.dev.(Device).KernelIfaceName {
 				t.Fatalf("%v, %v", dev, err)
 			}
-			if got, err := r.machine.VF(pf0, vf); err != nil || got.VLAN != 1001 || got.QoS != 0 {
+			if got, err := r.kernel.VF(pf0, vf); err != nil || got.VLAN != 1001 || got.QoS != 0 {
 				t.Errorf("%+v, %v", got, err)
 			}
 			returnToHost(t, r, pod, saved)
 			if name != "never left" && name != "given back" {
-				r.machine.AddNamespace(pod.Path) // as it was before, for the comparison
+				r.kernel.AddNamespace(pod.Path) // as it was before, for the comparison
 			}
 			for range 2 {
 				if err := r.Free(t.Context(), r.dev, config, saved); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if diff := cmp.Diff(before, r.machine.Snapshot()); diff != "" {
+			if diff := cmp.Diff(before, r.kernel.Snapshot()); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -119,16 +119,16 @@ func TestFakeKernelLifecycle(t *testing.T) {
 }
 
 // moved moves the link into a pod and modifies it.
-func (r *machineRig) moved(t *testing.T, pod kernel.Namespace, saved device.Saved) kernel.Link {
+func (r *hostRig) moved(t *testing.T, pod kernel.Namespace, saved device.Saved) kernel.Link {
 	t.Helper()
 	link, err := r.Link(kernel.Namespace{}, r.dev, saved)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.machine.Move(kernel.Namespace{}, link.Index, pod, "net1"); err != nil {
+	if _, err := r.kernel.Move(kernel.Namespace{}, link.Index, pod, "net1"); err != nil {
 		t.Fatal(err)
 	}
-	r.machine.ChangeLink(pod, "net1", func(l *kernel.Link) { l.MTU, l.MAC = 9000, net.HardwareAddr{2, 9, 9, 9, 9, 9} })
+	r.kernel.ChangeLink(pod, "net1", func(l *kernel.Link) { l.MTU, l.MAC = 9000, net.HardwareAddr{2, 9, 9, 9, 9, 9} })
 	if link, err = r.Link(pod, r.dev, saved); err != nil || link.Name != "net1" {
 		t.Fatalf("%v, %v", link, err)
 	}
@@ -136,10 +136,10 @@ func (r *machineRig) moved(t *testing.T, pod kernel.Namespace, saved device.Save
 }
 
 // Rolling back a rejected VLAN makes no further write.
-func TestMachineVLANUnsupported(t *testing.T) {
-	r := newMachineRig(t)
+func TestHostVLANUnsupported(t *testing.T) {
+	r := newHostRig(t)
 	config := v2alpha1.DeviceConfig{VLAN: 5}
-	r.machine.Fail("SetVF", syscall.EOPNOTSUPP)
+	r.kernel.Fail("SetVF", syscall.EOPNOTSUPP)
 	saved, err := r.Inspect(r.dev, config)
 	if err != nil {
 		t.Fatal(err)
@@ -153,11 +153,11 @@ func TestMachineVLANUnsupported(t *testing.T) {
 }
 
 // The inventory follows VFs that appear late, enter a pod and are removed.
-func TestMachineRun(t *testing.T) {
+func TestHostRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := kerneltest.NewMachine()
+		m := kerneltest.NewHost()
 		m.AddPF(pf0, "ens1f0", 8)
-		m.Late(pf0)
+		m.DelayLinks(pf0)
 		manager := New(Config{
 			Spec:   v2alpha1.SRIOVConfig{Enabled: true, Ifaces: []v2alpha1.SRIOVInterface{iface("ens1f0", 2)}},
 			Kernel: m, Provisioned: &made{n: map[kernel.PCIAddr]int{}}, Log: slog.New(slog.DiscardHandler),

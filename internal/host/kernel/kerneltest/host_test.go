@@ -15,9 +15,9 @@ import (
 
 const pf = kernel.PCIAddr("0000:03:00.0")
 
-func machine(t *testing.T) *kerneltest.Machine {
+func hostWithPF(t *testing.T) *kerneltest.Host {
 	t.Helper()
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	m.AddPF(pf, "ens1f0", 7)
 	if err := m.SetNumVFs(pf, 4); err != nil {
 		t.Fatal(err)
@@ -27,7 +27,7 @@ func machine(t *testing.T) *kerneltest.Machine {
 
 // A round trip through a pod leaves the machine unchanged.
 func TestThereAndBack(t *testing.T) {
-	m := machine(t)
+	m := hostWithPF(t)
 	before := m.Snapshot()
 	pod := m.AddNamespace("/run/netns/a")
 	l, err := m.LinkOf(kernel.Namespace{}, kerneltest.VFAddr(pf, 1))
@@ -55,7 +55,7 @@ func TestThereAndBack(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	m := machine(t)
+	m := hostWithPF(t)
 	wrong := errors.New("wrong")
 	_, free := m.Link(kernel.Namespace{}, "ens1f0")
 	m.Fail("Link ens1f0", wrong, 1)

@@ -15,11 +15,11 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Machine is an in-memory kernel.Machine. It needs no privileges, is safe for concurrent use and works
+// Host is an in-memory kernel.Host. It needs no privileges, is safe for concurrent use and works
 // in a synctest bubble.
 //
 // Unlike a real kernel, it probes drivers and cleans up namespaces synchronously.
-type Machine struct {
+type Host struct {
 	mu         sync.Mutex
 	functions  map[kernel.PCIAddr]*function
 	namespaces map[string]*namespace // by path; the host's is ""
@@ -39,7 +39,7 @@ type function struct {
 	kernel.Function
 	name  string // link name to use when probing
 	mac   net.HardwareAddr
-	late  bool // see Late
+	late  bool // see DelayLinks
 	awake bool // see Appear
 
 	switchdev bool
@@ -68,9 +68,9 @@ type link struct {
 // hostID is the inode of a real kernel's initial namespace.
 const hostID = 4026531840
 
-// NewMachine returns a machine with only the host namespace and lo.
-func NewMachine() *Machine {
-	m := &Machine{
+// NewHost returns a machine with only the host namespace and lo.
+func NewHost() *Host {
+	m := &Host{
 		functions: map[kernel.PCIAddr]*function{}, namespaces: map[string]*namespace{}, lastID: hostID - 1,
 		watchers: map[*func()]bool{}, blocks: map[string]<-chan struct{}{}, counts: map[string]int{},
 	}
@@ -79,14 +79,14 @@ func NewMachine() *Machine {
 }
 
 // AddPF adds an igb function whose link is up. With totalVFs 0 it has no SR-IOV.
-func (m *Machine) AddPF(addr kernel.PCIAddr, name string, totalVFs int) {
-	m.change(func() {
+func (h *Host) AddPF(addr kernel.PCIAddr, name string, totalVFs int) {
+	h.change(func() {
 		f := &function{Function: kernel.Function{
 			Addr: addr, Class: 0x020000, Vendor: "0x8086", Device: "0x10c9", Driver: "igb", VFID: -1,
 			TotalVFs: totalVFs, NUMANode: -1, PCIeRoot: "pci" + string(addr[:5]) + "00",
 		}, name: name, mac: macOf(addr)}
-		m.functions[addr] = f
-		m.host().add(f.newLink(name)).Up = true
+		h.functions[addr] = f
+		h.host().add(f.newLink(name)).Up = true
 	})
 }
 
@@ -111,58 +111,58 @@ func macOf(addr kernel.PCIAddr) net.HardwareAddr {
 }
 
 // ChangeFunction edits a function's properties.
-func (m *Machine) ChangeFunction(addr kernel.PCIAddr, f func(*kernel.Function)) {
-	m.change(func() { f(&m.mustFunction(addr).Function) })
+func (h *Host) ChangeFunction(addr kernel.PCIAddr, f func(*kernel.Function)) {
+	h.change(func() { f(&h.mustFunction(addr).Function) })
 }
 
 // ChangeLink edits a link without validation. It panics if the link does not exist.
-func (m *Machine) ChangeLink(ns kernel.Namespace, name string, f func(*kernel.Link)) {
-	m.change(func() { f(&m.mustNamespace(ns).named(name).Link) })
+func (h *Host) ChangeLink(ns kernel.Namespace, name string, f func(*kernel.Link)) {
+	h.change(func() { f(&h.mustNamespace(ns).named(name).Link) })
 }
 
 // AddLink adds a link, a veth by default, and assigns its index.
-func (m *Machine) AddLink(ns kernel.Namespace, l kernel.Link) kernel.Link {
+func (h *Host) AddLink(ns kernel.Namespace, l kernel.Link) kernel.Link {
 	var added kernel.Link
-	m.change(func() {
+	h.change(func() {
 		if l.Kind == "" {
 			l.Kind = "veth"
 		}
 		if l.MTU == 0 {
 			l.MTU = 1500
 		}
-		added = clone(m.mustNamespace(ns).add(&link{Link: l}))
+		added = clone(h.mustNamespace(ns).add(&link{Link: l}))
 	})
 	return added
 }
 
 // RenamePF renames a function's link on the host.
-func (m *Machine) RenamePF(addr kernel.PCIAddr, name string) {
-	m.change(func() {
-		f := m.mustFunction(addr)
+func (h *Host) RenamePF(addr kernel.PCIAddr, name string) {
+	h.change(func() {
+		f := h.mustFunction(addr)
 		f.name = name
-		m.host().of(addr).Name = name
+		h.host().of(addr).Name = name
 	})
 }
 
 // AddNamespace creates a network namespace that contains lo.
-func (m *Machine) AddNamespace(path string) kernel.Namespace {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.lastID++
-	ns := &namespace{path: path, id: m.lastID, links: map[int]*link{}}
+func (h *Host) AddNamespace(path string) kernel.Namespace {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lastID++
+	ns := &namespace{path: path, id: h.lastID, links: map[int]*link{}}
 	ns.add(&link{Link: kernel.Link{Name: "lo", MTU: 65536, Kind: "device"}})
-	m.namespaces[path] = ns
+	h.namespaces[path] = ns
 	return kernel.Namespace{Path: path, ID: ns.id}
 }
 
 // DestroyNamespace deletes a namespace and its virtual links. PCI links return to the host, down and
 // without addresses. They keep their name or, on a conflict, become dev<index>, and lose conflicting
 // alternative names.
-func (m *Machine) DestroyNamespace(path string) {
-	m.change(func() {
-		ns := m.mustNamespace(kernel.Namespace{Path: path})
-		delete(m.namespaces, path)
-		host := m.host()
+func (h *Host) DestroyNamespace(path string) {
+	h.change(func() {
+		ns := h.mustNamespace(kernel.Namespace{Path: path})
+		delete(h.namespaces, path)
+		host := h.host()
 		for _, index := range slices.Sorted(maps.Keys(ns.links)) {
 			l := ns.links[index]
 			if l.PCI == "" && l.Parent == "" {
@@ -178,32 +178,32 @@ func (m *Machine) DestroyNamespace(path string) {
 	})
 }
 
-// Late delays the links of a PF's future VFs until Appear.
-func (m *Machine) Late(pf kernel.PCIAddr) { m.change(func() { m.mustFunction(pf).late = true }) }
+// DelayLinks delays the links of a PF's future VFs until Appear.
+func (h *Host) DelayLinks(pf kernel.PCIAddr) { h.change(func() { h.mustFunction(pf).late = true }) }
 
-// Appear creates the link of a VF delayed by Late.
-func (m *Machine) Appear(vf kernel.PCIAddr) {
-	m.change(func() {
-		f := m.mustFunction(vf)
+// Appear creates the link of a VF delayed by DelayLinks.
+func (h *Host) Appear(vf kernel.PCIAddr) {
+	h.change(func() {
+		f := h.mustFunction(vf)
 		f.awake = true
-		m.probe(f)
+		h.probe(f)
 	})
 }
 
 // Snapshot describes the machine for comparison with go-cmp. It omits link indexes, which a move can
 // change.
-func (m *Machine) Snapshot() map[string]string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (h *Host) Snapshot() map[string]string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	all := map[string]string{}
-	for addr, f := range m.functions {
-		all["function "+string(addr)] = fmt.Sprintf("driver=%q numvfs=%d", f.Driver, m.numVFs(f))
+	for addr, f := range h.functions {
+		all["function "+string(addr)] = fmt.Sprintf("driver=%q numvfs=%d", f.Driver, h.numVFs(f))
 		if f.PF != "" {
 			all["vf "+string(addr)] = fmt.Sprintf("mac=%s vlan=%d qos=%d trust=%t spoof=%t qinq=%t link=%d rate=%d-%d",
 				f.vf.MAC, f.vf.VLAN, f.vf.QoS, *f.vf.Trust, *f.vf.Spoof, f.vf.QinQ, f.vf.LinkState, f.vf.MinTxRate, f.vf.MaxTxRate)
 		}
 	}
-	for path, ns := range m.namespaces {
+	for path, ns := range h.namespaces {
 		if path == "" {
 			path = "host"
 		}
@@ -218,52 +218,52 @@ func (m *Machine) Snapshot() map[string]string {
 }
 
 // change runs f under the lock and notifies watchers.
-func (m *Machine) change(f func()) {
-	m.mu.Lock()
+func (h *Host) change(f func()) {
+	h.mu.Lock()
 	func() {
-		defer m.mu.Unlock() // f panics on a missing object
+		defer h.mu.Unlock() // f panics on a missing object
 		f()
 	}()
-	m.notify()
+	h.notify()
 }
 
-func (m *Machine) notify() {
-	m.mu.Lock()
-	watchers := slices.Collect(maps.Keys(m.watchers))
-	m.mu.Unlock()
+func (h *Host) notify() {
+	h.mu.Lock()
+	watchers := slices.Collect(maps.Keys(h.watchers))
+	h.mu.Unlock()
 	for _, w := range watchers {
 		(*w)()
 	}
 }
 
 // Watch calls changed once, and after every change, until ctx ends.
-func (m *Machine) Watch(ctx context.Context, changed func()) error {
-	if err := m.call("Watch"); err != nil {
+func (h *Host) Watch(ctx context.Context, changed func()) error {
+	if err := h.call("Watch"); err != nil {
 		return err
 	}
-	m.mu.Lock()
-	m.watchers[&changed] = true
-	m.mu.Unlock()
+	h.mu.Lock()
+	h.watchers[&changed] = true
+	h.mu.Unlock()
 	changed()
 	<-ctx.Done()
-	m.mu.Lock()
-	delete(m.watchers, &changed)
-	m.mu.Unlock()
+	h.mu.Lock()
+	delete(h.watchers, &changed)
+	h.mu.Unlock()
 	return nil
 }
 
-func (m *Machine) host() *namespace { return m.namespaces[""] }
+func (h *Host) host() *namespace { return h.namespaces[""] }
 
-func (m *Machine) mustFunction(addr kernel.PCIAddr) *function {
-	f, ok := m.functions[addr]
+func (h *Host) mustFunction(addr kernel.PCIAddr) *function {
+	f, ok := h.functions[addr]
 	if !ok {
 		panic(fmt.Sprintf("no PCI function %s", addr))
 	}
 	return f
 }
 
-func (m *Machine) mustNamespace(ns kernel.Namespace) *namespace {
-	n, err := m.namespace(ns)
+func (h *Host) mustNamespace(ns kernel.Namespace) *namespace {
+	n, err := h.namespace(ns)
 	if err != nil {
 		panic(err)
 	}

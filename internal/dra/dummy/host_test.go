@@ -17,7 +17,7 @@ import (
 
 // A link is created, moved, destroyed with its namespace, recreated and freed on the fake kernel.
 func TestFakeKernelLifecycle(t *testing.T) {
-	m := kerneltest.NewMachine()
+	m := kerneltest.NewHost()
 	host, pod := kernel.Namespace{}, m.AddNamespace("/run/netns/a")
 	m.AddLink(host, kernel.Link{Name: "br0", Kind: "bridge"})
 	before := m.Snapshot()
@@ -74,9 +74,9 @@ func TestFakeKernelLifecycle(t *testing.T) {
 	}
 }
 
-func TestMachineForeignLink(t *testing.T) {
+func TestHostForeignLink(t *testing.T) {
 	for _, kind := range []string{"bridge", "dummy"} {
-		m := kerneltest.NewMachine()
+		m := kerneltest.NewHost()
 		r := New(Config{Spec: v2alpha1.DummyConfig{Enabled: true, Count: 3}, Kernel: m, Log: slog.New(slog.DiscardHandler)})
 		d := Device{IfName: "dummy1"}
 		saved, err := r.Inspect(d, v2alpha1.DeviceConfig{})
