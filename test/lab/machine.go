@@ -26,6 +26,9 @@ import (
 // machine is the state of a node that runs as a VM (see package vm). Its SR-IOV NIC is connected to
 // the same bridge as the data link of the other nodes.
 type machine struct {
+	memory    int               // in MiB
+	modules   []string          // kernel modules besides machineModules
+	files     map[string]string // further files, by path in the VM
 	disk      string
 	execCount int // number of commands run, used to name their output files
 }
@@ -39,6 +42,15 @@ const share = "/share"
 // StartMachine adds a VM node and waits until it is Ready, which takes about a minute. Its NIC, PF,
 // supports seven VFs and starts with none. Containers run under containerd's AppArmor profile.
 func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, error) {
+	n, err := cp.launchMachine(ctx, name, &machine{memory: 2048})
+	if err != nil {
+		return nil, err
+	}
+	return n, n.runSteps(ctx, n.startKubelet, n.Ready)
+}
+
+// launchMachine boots a VM node and starts containerd, but not the kubelet.
+func (cp *ControlPlane) launchMachine(ctx context.Context, name string, m *machine) (*Node, error) {
 	if !cp.options.Controllers || os.Geteuid() != 0 {
 		return nil, errors.New("start VM node: must run as root, with Options.Controllers")
 	}
@@ -46,7 +58,7 @@ func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, e
 	if err != nil {
 		return nil, err
 	}
-	n, err := cp.newNode(name, &machine{})
+	n, err := cp.newNode(name, m)
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +71,6 @@ func (cp *ControlPlane) StartMachine(ctx context.Context, name string) (*Node, e
 		func(ctx context.Context) error { return n.makeDisk(ctx, programs) },
 		n.boot,
 		n.launchRuntime,
-		n.startKubelet,
-		n.Ready,
 	); err != nil {
 		return nil, err
 	}
@@ -260,6 +270,7 @@ func (n *Node) machineFiles(ctx context.Context, p programs) (map[string]string,
 	maps.Copy(files, appArmor)
 	maps.Copy(files, libraries)
 	maps.Copy(files, tool)
+	maps.Copy(files, n.machine.files)
 	return files, nil
 }
 
@@ -305,7 +316,8 @@ func (n *Node) boot(ctx context.Context) error {
 		return err
 	}
 	args, err := n.vmStore().Served(ctx, vm.Options{
-		Modules: machineModules(), Memory: 2048, IOMMU: true, Share: n.cp.workspace.dir, Disk: n.machine.disk,
+		Modules: append(machineModules(), n.machine.modules...), Memory: n.machine.memory,
+		IOMMU: true, Share: n.cp.workspace.dir, Disk: n.machine.disk,
 		Socket: socket, Taps: []string{n.tap(dataLink)}, Link: n.tap(managementLink),
 	}, dir)
 	if err != nil {

@@ -127,12 +127,7 @@ func (b Builder) Multus(ctx context.Context) (Set, error) {
 
 // MultusSource returns the directory of a module that the Multus set is built from.
 func (b Builder) MultusSource(ctx context.Context, module string) (string, error) {
-	dir := filepath.Join(b.Root, "test/lab/multus")
-	if _, err := b.goCommand(ctx, dir, nil, "mod", "download", module); err != nil {
-		return "", err
-	}
-	out, err := b.goCommand(ctx, dir, nil, "list", "-m", "-f={{.Dir}}", module)
-	return strings.TrimSpace(out), err
+	return b.source(ctx, filepath.Join(b.Root, "test/lab/multus"), module)
 }
 
 // CoreDNS builds the cluster's DNS server.
@@ -141,6 +136,26 @@ func (b Builder) CoreDNS(ctx context.Context) (Set, error) {
 		name: "coredns", module: filepath.Join(b.Root, "test/lab/coredns"),
 		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"."}}},
 	})
+}
+
+// Cilium builds daemon (Cilium's agent), responder and cilium-cni. It also returns the directory of their
+// module, which holds the BPF sources and the CRDs.
+func (b Builder) Cilium(ctx context.Context) (_ Set, source string, err error) {
+	dir := filepath.Join(b.Root, "test/lab/cilium")
+	if source, err = b.source(ctx, dir, "github.com/cilium/cilium"); err != nil {
+		return Set{}, "", err
+	}
+	set, err := b.set(ctx, recipe{name: "cilium", module: dir, jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{"tool"}}}})
+	return set, source, err
+}
+
+// source returns the directory of a module that the module in dir requires.
+func (b Builder) source(ctx context.Context, dir, module string) (string, error) {
+	if _, err := b.goCommand(ctx, dir, nil, "mod", "download", module); err != nil {
+		return "", err
+	}
+	out, err := b.goCommand(ctx, dir, nil, "list", "-m", "-f={{.Dir}}", module)
+	return strings.TrimSpace(out), err
 }
 
 // set builds a recipe unless it is already cached.

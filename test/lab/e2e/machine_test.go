@@ -44,15 +44,22 @@ func newMachineRig(t *testing.T, components ...string) *machineRig {
 // startMachine adds a VM node until the test ends.
 func (r *rig) startMachine(name string) *machineRig {
 	r.t.Helper()
-	node, err := r.cp.StartMachine(r.t.Context(), name)
+	return r.withMachine(r.cp.StartMachine(r.t.Context(), name))
+}
+
+// withMachine takes the results of starting a VM node, and removes the node when the test ends.
+func (r *rig) withMachine(node *lab.Node, err error) *machineRig {
+	r.t.Helper()
+	if node != nil {
+		r.t.Cleanup(func() {
+			if err := node.Remove(r.ctx()); err != nil {
+				r.t.Error(err)
+			}
+		})
+	}
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.t.Cleanup(func() {
-		if err := node.Remove(r.ctx()); err != nil {
-			r.t.Error(err)
-		}
-	})
 	r.step("VM %s is ready", node.Name)
 	r.timeout = 3 * limit // emulation is about ten times slower
 	m := &machineRig{rig: r, machine: node}

@@ -1,0 +1,111 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/weftnet/weft/test/lab/vm"
+)
+
+// Cilium is the name of the process of Cilium's agent, and of its log file.
+const Cilium = "cilium-agent"
+
+// clang compiles Cilium's BPF programs in the VM. It is also the name of the Debian package.
+const clang = "clang-19"
+
+// ciliumTimeout allows for compiling and verifying BPF programs on an emulated CPU.
+const ciliumTimeout = 20 * time.Minute
+
+// StartCiliumMachine adds a VM node whose primary network is Cilium, with native routing and without
+// iptables or Envoy. The node starts with the given taints. Cilium's agent runs only in
+// a VM, because it changes kernel-wide settings.
+func (cp *ControlPlane) StartCiliumMachine(ctx context.Context, name string, taints ...corev1.Taint) (*Node, error) {
+	files, err := vm.Program(ctx, clang)
+	if err != nil {
+		return nil, fmt.Errorf("%w; install the Debian package %s", err, clang)
+	}
+	set, source, err := cp.builder.Cilium(ctx)
+	if err != nil {
+		return nil, err
+	}
+	files["/usr/bin/clang"] = files["/usr/bin/"+clang]
+	files[path.Join(nodeBin, Cilium)] = set.Path("daemon")
+	files["/opt/cni/bin/cilium-cni"] = set.Path("cilium-cni")
+	// Starting the health endpoint compiles the BPF program of all pods, which could outlast a CNI ADD.
+	files["/usr/bin/cilium-health-responder"] = set.Path("responder")
+	err = filepath.WalkDir(filepath.Join(source, "bpf"), func(file string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() {
+			files["/var/lib/cilium"+strings.TrimPrefix(file, source)] = file
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Cilium's operator would create these. The agent needs it for nothing else here.
+	crds := filepath.Join(source, "pkg/k8s/apis/cilium.io/client/crds")
+	if _, err := cp.Kubectl(ctx, "", "apply", "--server-side", "--recursive", "--filename="+crds); err != nil {
+		return nil, err
+	}
+	n, err := cp.launchMachine(ctx, name, &machine{
+		memory: 4096, files: files,
+		modules: []string{"xfrm_user", "nfnetlink", "sch_ingress", "cls_bpf", "tcp_diag", "udp_diag"},
+	})
+	if err != nil {
+		return nil, err
+	}
+	// The kubelet comes last. On a busy host it would take the time that Cilium allows its compiler.
+	return n, n.runSteps(ctx,
+		func(ctx context.Context) error { return n.run(ctx, "rm", PrimaryConf) },
+		func(ctx context.Context) error { return n.register(ctx, taints) },
+		n.startCilium, n.startKubelet, n.Ready)
+}
+
+// register creates the Node object, from which Cilium reads the node's address and pod CIDR.
+func (n *Node) register(ctx context.Context, taints []corev1.Taint) error {
+	client, err := kubernetes.NewForConfig(n.cp.Config())
+	if err != nil {
+		return err
+	}
+	_, err = client.CoreV1().Nodes().Create(ctx, &corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: n.Name},
+		Spec:       corev1.NodeSpec{PodCIDR: n.Subnet, Taints: taints},
+		Status:     corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: n.Address}}},
+	}, metav1.CreateOptions{})
+	return err
+}
+
+// startCilium starts the agent and waits until it has compiled the programs of the host and the pods.
+func (n *Node) startCilium(ctx context.Context) error {
+	err := n.start(Cilium, path.Join(nodeBin, Cilium),
+		"--k8s-kubeconfig-path="+path.Join(share, "pki", "inside.kubeconfig"), "--identity-allocation-mode=crd",
+		"--ipam=kubernetes", "--enable-ipv6=false", "--routing-mode=native", "--devices="+managementLink,
+		"--enable-ipv4-masquerade=false", "--install-iptables-rules=false", "--enable-l7-proxy=false",
+		"--enable-gops=false",
+		"--write-cni-conf-when-ready=/etc/cni/net.d/05-cilium.conflist", "--cni-exclusive=false", "--hive-start-timeout="+ciliumTimeout.String())
+	if err != nil {
+		return err
+	}
+	const script = `for object in bpf_host.o bpf_lxc.o; do
+		until find /run/cilium -name $object -size +0 | grep -q .; do pidof ` + Cilium + ` > /dev/null || exit; sleep 10; done
+	done`
+	ctx, cancel := context.WithTimeoutCause(ctx, ciliumTimeout, errors.New("timed out"))
+	defer cancel()
+	if err := n.run(ctx, "sh", "-c", script); err != nil {
+		return fmt.Errorf("wait for Cilium: %w\n%s", err, tail(filepath.Join(n.Logs, Cilium+".log")))
+	}
+	return nil
+}
