@@ -229,7 +229,14 @@ func checkEvents(t *testing.T, server *kubetest.Server, found []analyze.Finding)
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { _ = caches.Run(ctx) })
-	eventually.True(t, "the caches to fill", func() bool { return caches.SyncError() == nil })
+	eventually.True(t, "the caches to fill", func() bool {
+		select {
+		case <-caches.Synced():
+			return true
+		default:
+			return false
+		}
+	})
 
 	a := &agent{Source: cached.New(caches, cached.Options{KubeletDir: t.TempDir()})}
 	response := planner.Answer(ctx, protocol.PlanRequest{
