@@ -104,6 +104,13 @@ func scenarios() []scenario {
 			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"DEL": "1s"}}})
 		},
 		from: lastClone, stall: stall,
+	}, scenario{
+		name: "GC while pb sleeps then DEL", kill: "GC", before: []string{"ADD"}, after: []string{"DEL"}, every: 4,
+		setup: func(t *testing.T, tl tools) *fixture {
+			t.Helper()
+			return recording(t, tl, map[string]map[string]any{"pb": {"sleep": map[string]any{"GC": "1m"}}})
+		},
+		from: lastClone, stall: stall,
 	})
 	for _, kind := range []string{"pa", "pb", "pc"} {
 		asleep := func(t *testing.T, tl tools) *fixture {

@@ -4,6 +4,7 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os/exec"
@@ -29,7 +30,8 @@ type Child struct {
 // Start starts cmd in a new process group, which is killed when ctx ends. The caller must call Wait.
 func Start(ctx context.Context, cmd *exec.Cmd) (*Child, error) {
 	closeInheritedOnExec()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{})
+	cmd.SysProcAttr.Setpgid = true
 	cmd.WaitDelay = waitDelay
 	if err := cmd.Start(); err != nil {
 		return nil, err

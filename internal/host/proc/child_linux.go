@@ -6,6 +6,7 @@ package proc
 import (
 	"math"
 	"os"
+	"os/exec"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,3 +36,7 @@ func waitNoReap(pid int) error {
 	pollExit(pid)
 	return unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 }
+
+// DieWithParent makes the kernel kill cmd when the thread that starts it ends. While cmd runs, the caller
+// must not enter namespaces, which discards threads.
+func DieWithParent(cmd *exec.Cmd) { cmd.SysProcAttr = &unix.SysProcAttr{Pdeathsig: unix.SIGKILL} }

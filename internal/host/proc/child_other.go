@@ -5,10 +5,16 @@
 
 package proc
 
-import "errors"
+import (
+	"errors"
+	"os/exec"
+)
 
 // The CLI links this package on other systems, but starts no children with it.
 
 func closeInheritedOnExec() {}
 
 func waitNoReap(int) error { return errors.ErrUnsupported }
+
+// DieWithParent does nothing.
+func DieWithParent(*exec.Cmd) {}

@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 
@@ -105,6 +106,11 @@ func (p *process) start(ctx context.Context, stdout io.Writer) (*proc.Child, io.
 	backoff := wake.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for try := 0; ctx.Err() == nil; try++ {
 		cmd := &exec.Cmd{Path: p.path, Env: p.env, Stdout: stdout, Stderr: p.stderr, ExtraFiles: p.inherit}
+		if slices.Contains(p.env, "CNI_COMMAND=GC") {
+			// ADDs resume when weft-cni dies. A plugin that went on with the old list of valid attachments
+			// would free their addresses, and no record names it for a later call to stop.
+			proc.DieWithParent(cmd)
+		}
 		stdin, err := cmd.StdinPipe()
 		if err != nil {
 			return nil, nil, err
