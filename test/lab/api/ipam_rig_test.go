@@ -43,7 +43,11 @@ func newIPAMRig(t *testing.T) *ipamRig {
 	var err error
 	r.admin, err = lease.Connect(lab.Cluster(t).Config())
 	r.must(err)
-	t.Cleanup(func() { r.kubectl("delete", "--raw=/apis/weftnet.github.io/v1alpha1/addressleases") })
+	t.Cleanup(func() {
+		// A later test's operator would restore the leases of these claims.
+		r.kubectl("delete", "--raw=/apis/k8s.cni.cncf.io/v1alpha1/namespaces/"+r.namespace+"/ipamclaims")
+		r.kubectl("delete", "--raw=/apis/weftnet.github.io/v1alpha1/addressleases")
+	})
 	inTime(t, "the agent's permissions", func() error { return r.allocator("a").Resync(t.Context()) })
 	return r
 }
