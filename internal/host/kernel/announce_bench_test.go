@@ -28,6 +28,7 @@ func BenchmarkAnnounce(b *testing.B) {
 		}
 	}
 	var adding, announcing time.Duration
+	late := 0
 	for b.Loop() {
 		start := time.Now()
 		bridge("ADD")
@@ -36,11 +37,14 @@ func BenchmarkAnnounce(b *testing.B) {
 		if err == nil {
 			err = errors.Join(ns.Announce("net2"), ns.Close())
 		}
-		if err != nil {
+		if errors.Is(err, kernel.ErrNotForwarding) { // weft-cni then leaves the rest to another process
+			late++
+		} else if err != nil {
 			b.Fatal(err)
 		}
 		adding, announcing = adding+added.Sub(start), announcing+time.Since(added)
 		bridge("DEL")
 	}
+	b.ReportMetric(100*float64(late)/float64(b.N), "%late")
 	b.ReportMetric(100*announcing.Seconds()/adding.Seconds(), "%ADD")
 }

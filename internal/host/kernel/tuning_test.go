@@ -17,6 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
@@ -28,6 +29,7 @@ func TestSetTuningUndoesAPodsChanges(t *testing.T) {
 	must(t, err)
 	saved, err := m.Tuning(ns, link.Index)
 	must(t, err)
+	eventually.True(t, "the link's state to follow its carrier", func() bool { return !strings.Contains(ip(t, n, "link show net1"), "state UNKNOWN") })
 	before := ip(t, n, "-d link show net1")
 	ip(t, n, "link set net1 txqueuelen 7 alias mine group 9 gso_max_size 4000 gso_max_segs 3 broadcast 02:00:00:00:00:09")
 	features := slices.Clone(saved.Ethtool[unix.ETHTOOL_GFEATURES])
@@ -133,13 +135,14 @@ func TestHostLinksShowTheMacvlansOfPods(t *testing.T) {
 		}
 		return all
 	}
-	must(t, netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "net1", ParentIndex: master.Attrs().Index, Namespace: netlink.NsFd(target.Fd())}}))
+	// Older kernels require the name to be free in the caller's namespace too.
+	must(t, netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "upper0", ParentIndex: master.Attrs().Index, Namespace: netlink.NsFd(target.Fd())}}))
 	for range 2 { // the second call also searches the host, which then has an ID
-		if diff := cmp.Diff(map[string][]string{"master0": {"macvlan net1 of a pod"}}, uppers()); diff != "" {
+		if diff := cmp.Diff(map[string][]string{"master0": {"macvlan upper0 of a pod"}}, uppers()); diff != "" {
 			t.Errorf("upper links (-want +got):\n%s", diff)
 		}
 	}
-	must(t, p.RemoveLink("net1"))
+	must(t, p.RemoveLink("upper0"))
 	if got := uppers(); len(got) > 0 {
 		t.Errorf("got upper links %v after the macvlan was removed, want none", got)
 	}
