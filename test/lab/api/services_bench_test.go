@@ -30,6 +30,11 @@ func BenchmarkServices(b *testing.B) {
 	twin.Annotations, twin.Spec.Selector = nil, map[string]string{"app": "app-0"}
 	r.create(twin)
 	subject := r.pod("app-0", "subject", "10.1.255.1", "True")
+	b.Cleanup(func() { // one request for all pods would time out
+		everyNode(10000, func(i int) {
+			r.kube.CoreV1().Pods(r.ns).Delete(context0(), fmt.Sprint("pod-", i), metav1.DeleteOptions{})
+		})
+	})
 	for b.Loop() {
 		have := 0
 		for _, pods := range []int{1000, 10000} {
