@@ -15,7 +15,7 @@ import (
 
 // workload holds what planning does not read of a pod or workload.
 type workload struct {
-	replicas int  // only none, one and several are told apart
+	replicas int  // distinguishes only none, one and several
 	surges   bool // an update runs the old and the new pod at once
 	stored   bool // a workload from a cluster, whose own pods may be in the input too
 	claims   []claimRef

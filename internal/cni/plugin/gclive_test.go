@@ -31,7 +31,7 @@ func newRunning(t *testing.T) *fixture {
 	return r
 }
 
-// wantHarmlessGC runs GC and checks that no delegate is told to release anything of cid1.
+// wantHarmlessGC runs GC and checks that no call to a delegate releases anything of cid1.
 func (f *fixture) wantHarmlessGC(list any) {
 	f.t.Helper()
 	f.calls()

@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/logs/logstest"
 )
 
-// dnsmasq serves DHCP on the node's data link until the test ends, and returns its log. Clients are told
+// dnsmasq serves DHCP on the node's data link until the test ends, and returns its log. It instructs clients
 // to renew every 5 seconds.
 func (r *rig) dnsmasq() *logstest.Buffer {
 	r.t.Helper()
