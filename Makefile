@@ -114,12 +114,22 @@ fuzz: ## fuzz every target for FUZZTIME, e.g. make fuzz FUZZTIME=10m
 lint: export GOFLAGS := -trimpath -buildvcs=false
 lint: $(LINTER) ## run the linters and vet, and check that generated files are current
 	$(RUN) ./build/generate -check
+	cd build/actionlint && $(RUN) github.com/rhysd/actionlint/cmd/actionlint ../../.github/workflows/*.yml
 	$(LINTER) run ./...
 	for module in $(LAB) test/install test/runtimes/gocni test/runtimes/ocicni; do \
 		(cd $$module && $(CURDIR)/$(LINTER) run ./...) || exit; \
 	done
 	@# A full analysis would cover a second version of Kubernetes. make test-kubevirt checks the types.
 	cd test/kubevirt && $(CURDIR)/$(LINTER) run --fast-only ./...
+
+# The reference CNI plugins are in the image, so they are checked too.
+VULNCHECK = $(GO) run -trimpath golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(VULNFLAGS)
+
+.PHONY: vulncheck
+vulncheck: export GOFLAGS := -trimpath -buildvcs=false
+vulncheck: ## report known vulnerabilities in code that the binaries call (reads Go's online database)
+	$(VULNCHECK) ./cmd/...
+	$(VULNCHECK) -C build/plugins $(ALL_PLUGINS)
 
 .PHONY: format
 format: $(LINTER) ## format the sources

@@ -103,7 +103,7 @@ func (r *crioRig) deletePod() {
 	r.wantClean()
 }
 
-// publishAsWeft writes the conflist as versions up to 626a118 do.
+// publishAsWeft writes the conflist as versions up to 0.2.0 do.
 func (r *crioRig) publishAsWeft() {
 	primary := filepath.Join(r.confDir(), "10-primary.conflist")
 	r.write(r.published(), `{"cniVersion":"1.0.0","cniVersions":["1.0.0","1.1.0"],"name":"weft","plugins":[{"type":"weft-cni",

@@ -19,7 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/ipam/lease"
 )
 
-// samples holds data that release 626a118 stored. Never regenerate it.
+// samples holds data that release 0.2.0 stored. Never regenerate it.
 const samples = "testdata/626a118/"
 
 // Every value of a sample must survive being decoded into today's type and encoded again.

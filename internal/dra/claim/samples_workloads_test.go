@@ -10,7 +10,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-// Release 626a118 wrote testdata/workloads/v1 for a whole NIC with every link flag changed, and for a
+// Release 0.2.0 wrote testdata/workloads/v1 for a whole NIC with every link flag changed, and for a
 // VF with an 802.1ad VLAN that it bound to vfio-pci. Never regenerate it.
 func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 	for sample, c := range map[string]struct{ device, parameters string }{
