@@ -17,8 +17,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"sigs.k8s.io/yaml"
-
-	"github.com/weftnet/weft/internal/agent/config"
 )
 
 const chart = "helm/weft"
@@ -55,6 +53,7 @@ func TestChartCopies(t *testing.T) {
 // schema is a subset of JSON Schema.
 type schema struct {
 	Type                 any
+	Enum                 []any
 	Properties           map[string]schema
 	AdditionalProperties any
 }
@@ -116,34 +115,16 @@ func TestChartValues(t *testing.T) {
 	}
 }
 
-// Every agent key is either accepted in agent.config or set by the chart.
+// agent.config accepts exactly the keys for which the reference names a value below it.
 func TestChartAgentConfig(t *testing.T) {
-	own := []string{
-		"nodeName", "kubeconfig", // provided by the pod
-		"stateDir", "socketDir", "networkDriver.nriSocket", "networkDriver.cdiDir", "vmi.podCacheDir", "vmi.procDir", // fixed mounts
-		"cni.confDir", "cni.binDir", "cni.kubeletDir", "networkDriver.kubeletDir", "networkDriver.sysfs", // directories
-		"networkDriver.enabled", "vmi.mode", "cni.hotPlug", "cni.orphanCleanup", "cni.devicePluginDir", "cni.startupTaint",
-		"ipam.enabled", "ipam.order", "ipam.probe", "ipam.takeOverWhereabouts",
-	}
-	page := string(read(t, chart+"/README.md"))
-	for _, name := range own {
-		if !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("the chart's README does not say why agent.config refuses %s", name)
-		}
-	}
 	var want []string
-	for _, k := range config.Keys() {
-		if !slices.Contains(own, k.Name) {
-			want = append(want, k.Name)
-		}
-	}
-	for _, k := range config.ConfKeys() {
-		want = append(want, "cni."+k)
+	for _, m := range regexp.MustCompile("\\| `agent\\.config\\.([A-Za-z.]+)` \\|").FindAllSubmatch(read(t, "../docs/reference/configuration.md"), -1) {
+		want = append(want, string(m[1]))
 	}
 	slices.Sort(want)
 	got := leaves(t, "", valuesSchema(t).Properties["agent"].Properties["config"])
-	if d := cmp.Diff(slices.Compact(want), got); d != "" {
-		t.Errorf("agent.config (-agent's keys +schema's):\n%s", d)
+	if d := cmp.Diff(want, got); d != "" {
+		t.Errorf("agent.config (-reference +schema): run make generate\n%s", d)
 	}
 }
 

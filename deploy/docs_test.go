@@ -13,13 +13,19 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
-// pages are the lines of all pages of docs/.
+// pages are the lines of all pages of the manual.
 func pages(t *testing.T) map[string][]string {
 	t.Helper()
-	names, err := filepath.Glob("../docs/*/*.md")
-	names = append(names, "../docs/install.md")
-	if err != nil || len(names) < 10 {
-		t.Fatalf("pages %q: %v", names, err)
+	var names []string
+	for _, pattern := range []string{"../docs/*.md", "../docs/*/*.md", "../README.md", "../examples/*.md", chart + "/README.md"} {
+		found, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		names = append(names, found...)
+	}
+	if len(names) < 10 {
+		t.Fatalf("found the pages %q, want at least 10", names)
 	}
 	all := map[string][]string{}
 	for _, name := range names {

@@ -5,6 +5,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/config"
@@ -17,8 +18,8 @@ const configurationIntro = `# Configuration
 
 ## CNI configuration
 
-The agent writes this configuration for you. Write it yourself only on nodes without an agent. Multus keys keep their
-meaning, and the binary also works under the names ` + "`multus` and `multus-shim`" + `. A value of the wrong type fails the ADD with [CNI error 7](errors.md).
+The agent writes this configuration for you, and copies the keys that have a Helm value from the ` + "`cni`" + ` section of [its own](#the-agent).
+Write it yourself only on nodes without an agent. Multus keys keep their meaning, and the binary also works under the names ` + "`multus` and `multus-shim`" + `. A value of the wrong type fails the ADD with [CNI error 7](errors.md).
 An unknown key is a warning.
 
     {
@@ -30,8 +31,8 @@ An unknown key is a warning.
       "manifests": "/etc/weft/manifests"
     }
 
-| Key | Default | Meaning |
-|---|---|---|
+| Key | Helm value | Default | Meaning |
+|---|---|---|---|
 `
 
 const agentIntro = `
@@ -47,7 +48,8 @@ The first matching rule decides who plans an ADD:
 	"6. Otherwise only the configuration's own networks are attached.\n" + `
 ## The agent
 
-Set these keys in the chart's ` + "`agent.config`, or in the file given to `weft-agent --config`" + `. An unknown key or invalid
+With the chart, set the Helm value. A key without one is fixed, because it must agree with the pod's mounts and privileges.
+Otherwise set the key in [the ConfigMap](../../deploy/config.yaml) or in the file given to ` + "`weft-agent --config`" + `. An unknown key or invalid
 value makes the agent exit with code 2. ` + "`weft-agent check-config`" + ` validates a file. Dots separate nested keys:
 
     log:
@@ -55,12 +57,8 @@ value makes the agent exit with code 2. ` + "`weft-agent check-config`" + ` vali
 
 The flags ` + "`--node-name`, `--kubeconfig` and `--enable-network-driver`" + ` override the file.
 
-| Key | Default | Meaning |
-|---|---|---|
-`
-
-const agentConf = `
-The ` + "`cni`" + ` section also accepts these CNI keys, which the agent copies into its conflist: %s.
+| Key | Helm value | Default | Meaning |
+|---|---|---|---|
 `
 
 // configuration is docs/reference/configuration.md.
@@ -68,19 +66,22 @@ func configuration() []byte {
 	var b strings.Builder
 	b.WriteString(configurationIntro)
 	for _, k := range netconf.Keys() {
-		row(&b, k.Name, k.Default, k.Meaning)
+		helm := "–"
+		if slices.Contains(config.ConfKeys(), k.Name) {
+			helm = helmValue("cni." + k.Name)
+		}
+		row(&b, k.Name, helm, k.Default, k.Meaning)
 	}
 	b.WriteString(agentIntro)
 	for _, k := range config.Keys() {
-		row(&b, k.Name, k.Default, k.Meaning)
+		row(&b, k.Name, helmValue(k.Name), k.Default, k.Meaning)
 	}
-	fmt.Fprintf(&b, agentConf, "`"+strings.Join(config.ConfKeys(), "`, `")+"`")
 	return []byte(b.String())
 }
 
 // row writes one key. A default in parentheses is written in words, every other one is a
 // value.
-func row(b *strings.Builder, name, value, meaning string) {
+func row(b *strings.Builder, name, helm, value, meaning string) {
 	switch {
 	case strings.HasPrefix(value, "("):
 		value = cell(strings.Trim(value, "()"))
@@ -89,7 +90,7 @@ func row(b *strings.Builder, name, value, meaning string) {
 	default:
 		value = "–"
 	}
-	fmt.Fprintf(b, "| `%s` | %s | %s |\n", cell(name), value, cell(meaning))
+	fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", cell(name), helm, value, cell(meaning))
 }
 
 // cell escapes what would end a table's cell.

@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command generate updates the generated files: cmd/*/deps.txt, CRDs and deep-copy code, the
-// chart's copies of deploy/, the reference tables in docs, and the README's figures.
+// chart's copies of deploy/ and its schema for agent.config, the reference tables in docs, and the
+// README's figures.
 //
 // With -check it writes nothing and fails if a file is stale. The output does not depend on the
 // host, the Go patch release or the time.
@@ -73,6 +74,9 @@ func generated(ctx context.Context) (map[string][]byte, error) {
 	files["docs/reference/configuration.md"] = configuration()
 	files["docs/reference/lint-rules.md"] = rules()
 	if files[vmStatusFile], err = vmStatus(); err != nil {
+		return nil, err
+	}
+	if files[schemaFile], err = valuesSchema(); err != nil {
 		return nil, err
 	}
 	if files[readmeFile], err = readme(); err != nil {

@@ -23,12 +23,19 @@ type Key struct {
 	Meaning string
 }
 
+// TypedKey is a key with the values that it takes.
+type TypedKey struct {
+	Key
+	Type   string   // as JSON Schema names it
+	Values []string // empty unless only these are valid
+}
+
 // Keys returns the agent's own keys in documentation order. See also ConfKeys.
-func Keys() []Key {
+func Keys() []TypedKey {
 	fields := fields()
-	keys := make([]Key, len(fields))
+	keys := make([]TypedKey, len(fields))
 	for i, f := range fields {
-		keys[i] = f.Key
+		keys[i] = TypedKey{f.Key, f.jsonType, f.values}
 	}
 	return keys
 }
@@ -36,8 +43,15 @@ func Keys() []Key {
 // field is a key with its decoder and validator.
 type field struct {
 	Key
-	set   func(*Config, *yaml.Node) error
+	setter
 	check func(*Config) error // optional
+}
+
+// setter decodes values of one type.
+type setter struct {
+	jsonType string
+	values   []string
+	set      func(*Config, *yaml.Node) error
 }
 
 // fields returns the table of all keys.
@@ -61,7 +75,7 @@ func nodeFields() []field {
 		{Key{"pprof", "false", "also serve /debug/pprof on metricsAddress"}, flag(func(c *Config) *bool { return &c.PProf }), nil},
 		{Key{"podNetworkInfo", "false", "export the metric pod_network_name_info, which names pods and their networks"}, flag(func(c *Config) *bool { return &c.PodNetworkInfo }), nil},
 		{Key{"log.level", "info", "debug, info, warn or error"}, setLevel(level), nil},
-		{Key{"log.format", "json", "json or text"}, text(format), oneOf(format, "json", "text")},
+		choice(Key{"log.format", "json", "json or text"}, format, "json", "text"),
 	}
 }
 
@@ -108,7 +122,7 @@ func ipamFields() []field {
 	order := func(c *Config) *string { return &c.IPAM.Order }
 	return []field{
 		{Key{"ipam.enabled", "false", "lease addresses for networks with ipam.type weft-ipam. `WEFT_IPAM` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.Enabled }), nil},
-		{Key{"ipam.order", "random", "which free address is picked if a weft-ipam network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, text(order), oneOf(order, "random", "lowest")},
+		choice(Key{"ipam.order", "random", "which free address is picked if a weft-ipam network sets no order: random or lowest. `WEFT_IPAM_ORDER` overrides it"}, order, "random", "lowest"),
 		{Key{"ipam.probe", "false", "ask the segment whether another host uses an address, if its network does not set probe. `WEFT_IPAM_PROBE` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.Probe }), nil},
 		{Key{"ipam.takeOverWhereabouts", "false", "also serve networks with ipam.type whereabouts, once `weft ipam import` has finished. `WEFT_IPAM_TAKE_OVER_WHEREABOUTS` overrides it"}, flag(func(c *Config) *bool { return &c.IPAM.TakeOverWhereabouts }), checkTakeOver},
 	}
@@ -120,8 +134,8 @@ func vmiFields() []field {
 	cache := func(c *Config) *string { return &c.VMI.PodCacheDir }
 	proc := func(c *Config) *string { return &c.VMI.ProcDir }
 	return []field{
-		{Key{"vmi.mode", "disabled", "KubeVirt support: report writes a VMINetworkReport per VM, observe only exports metrics, publish writes the VMI's status (an unmodified KubeVirt reverts that)"}, text(mode), oneOf(mode, VMIDisabled, VMIObserve, VMIPublish, VMIReport)},
-		{Key{"vmi.policy", "family-merge", "how pod and guest addresses are merged: family-merge or pod-authoritative"}, text(policy), oneOf(policy, "family-merge", "pod-authoritative")},
+		choice(Key{"vmi.mode", "disabled", "KubeVirt support: report writes a VMINetworkReport per VM, observe only exports metrics, publish writes the VMI's status (an unmodified KubeVirt reverts that)"}, mode, VMIDisabled, VMIObserve, VMIPublish, VMIReport),
+		choice(Key{"vmi.policy", "family-merge", "how pod and guest addresses are merged: family-merge or pod-authoritative"}, policy, "family-merge", "pod-authoritative"),
 		{Key{"vmi.podCacheDir", "/var/run/kubevirt-private/network-info-cache", "KubeVirt's pod interface cache"}, text(cache), absolute(cache, false)},
 		{Key{"vmi.procDir", "/proc", "the host's /proc, used to find libvirt in launcher pods"}, text(proc), absolute(proc, false)},
 		{Key{"vmi.pollInterval", "2m", "how often each guest is polled, from 1s to 1h; libvirt events also trigger a poll"}, setDuration(func(c *Config) *time.Duration { return &c.VMI.PollInterval }), checkPollInterval},
@@ -129,14 +143,14 @@ func vmiFields() []field {
 }
 
 // text decodes a string.
-func text(at func(*Config) *string) func(*Config, *yaml.Node) error {
-	return func(c *Config, n *yaml.Node) error {
+func text(at func(*Config) *string) setter {
+	return setter{jsonType: "string", set: func(c *Config, n *yaml.Node) error {
 		s, err := scalar(n)
 		if err == nil {
 			*at(c) = s
 		}
 		return err
-	}
+	}}
 }
 
 func scalar(n *yaml.Node) (string, error) {
@@ -146,20 +160,20 @@ func scalar(n *yaml.Node) (string, error) {
 	return n.Value, nil
 }
 
-func flag(at func(*Config) *bool) func(*Config, *yaml.Node) error {
-	return func(c *Config, n *yaml.Node) error {
+func flag(at func(*Config) *bool) setter {
+	return setter{jsonType: "boolean", set: func(c *Config, n *yaml.Node) error {
 		var b bool
 		if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!bool" || n.Decode(&b) != nil {
 			return fmt.Errorf("is %s; expected true or false", kind(n))
 		}
 		*at(c) = b
 		return nil
-	}
+	}}
 }
 
-func setLevel(at func(*Config) *slog.Level) func(*Config, *yaml.Node) error {
+func setLevel(at func(*Config) *slog.Level) setter {
 	levels := map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
-	return func(c *Config, n *yaml.Node) error {
+	return setter{jsonType: "string", values: []string{"debug", "info", "warn", "error"}, set: func(c *Config, n *yaml.Node) error {
 		s, err := scalar(n)
 		if err != nil {
 			return err
@@ -170,11 +184,11 @@ func setLevel(at func(*Config) *slog.Level) func(*Config, *yaml.Node) error {
 		}
 		*at(c) = level
 		return nil
-	}
+	}}
 }
 
-func setDuration(at func(*Config) *time.Duration) func(*Config, *yaml.Node) error {
-	return func(c *Config, n *yaml.Node) error {
+func setDuration(at func(*Config) *time.Duration) setter {
+	return setter{jsonType: "string", set: func(c *Config, n *yaml.Node) error {
 		s, err := scalar(n)
 		if err != nil {
 			return fmt.Errorf("is %s; expected a duration such as \"2s\"", kind(n))
@@ -185,16 +199,17 @@ func setDuration(at func(*Config) *time.Duration) func(*Config, *yaml.Node) erro
 		}
 		*at(c) = d
 		return nil
-	}
+	}}
 }
 
-func oneOf(at func(*Config) *string, values ...string) func(*Config) error {
-	return func(c *Config) error {
+// choice is a key that takes one of a few strings.
+func choice(key Key, at func(*Config) *string, values ...string) field {
+	return field{key, setter{"string", values, text(at).set}, func(c *Config) error {
 		if s := *at(c); !slices.Contains(values, s) {
 			return fmt.Errorf("%s must be one of %s", cnierr.Quote(s), strings.Join(values, ", "))
 		}
 		return nil
-	}
+	}}
 }
 
 // absolute requires an absolute path, since the agent's working directory is arbitrary.

@@ -1,0 +1,112 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/agent/config"
+)
+
+const schemaFile = chartDir + "/values.schema.json"
+
+// chartKeys returns the agent keys that agent.config rejects, each with the Helm value that sets it.
+// They must agree with the pod's mounts and privileges.
+func chartKeys() map[string]string {
+	keys := map[string]string{
+		"cni.confDir":              "`directories.cniConf`",
+		"cni.binDir":               "`directories.cniBin`",
+		"cni.kubeletDir":           "`directories.kubelet`",
+		"networkDriver.kubeletDir": "`directories.kubelet`",
+		"networkDriver.sysfs":      "`directories.sysfs`",
+		"cni.hotPlug":              "`upkeep.hotPlug`, off by default",
+		"cni.orphanCleanup":        "`upkeep.orphanCleanup`, off by default",
+		"cni.startupTaint":         "`startupTaint.key`, with `startupTaint.enabled`",
+	}
+	for _, same := range []string{"networkDriver.enabled", "vmi.mode", "ipam.enabled", "ipam.order", "ipam.probe", "ipam.takeOverWhereabouts"} {
+		keys[same] = "`" + same + "`"
+	}
+	for _, fixed := range []string{
+		"nodeName", "kubeconfig", "stateDir", "socketDir", "cni.devicePluginDir",
+		"networkDriver.nriSocket", "networkDriver.cdiDir", "vmi.podCacheDir", "vmi.procDir",
+	} {
+		keys[fixed] = "–"
+	}
+	return keys
+}
+
+// helmValue returns the reference's "Helm value" cell for an agent key.
+func helmValue(key string) string {
+	if value, ok := chartKeys()[key]; ok {
+		return value
+	}
+	return "`agent.config." + key + "`"
+}
+
+// schema is the part of JSON Schema that agent.config needs.
+type schema struct {
+	Type                 string             `json:"type,omitempty"`
+	Enum                 []string           `json:"enum,omitempty"`
+	Pattern              string             `json:"pattern,omitempty"`
+	Items                *schema            `json:"items,omitempty"`
+	AdditionalProperties *bool              `json:"additionalProperties,omitempty"`
+	Properties           map[string]*schema `json:"properties,omitempty"`
+}
+
+func newSection() *schema {
+	return &schema{Type: "object", AdditionalProperties: new(false), Properties: map[string]*schema{}}
+}
+
+// add adds a property by its dotted path.
+func (s *schema) add(path string, property *schema) {
+	section, rest, nested := strings.Cut(path, ".")
+	if !nested {
+		s.Properties[path] = property
+		return
+	}
+	if s.Properties[section] == nil {
+		s.Properties[section] = newSection()
+	}
+	s.Properties[section].add(rest, property)
+}
+
+// agentConfigSchema returns the schema of agent.config. Most CNI keys have no type, because released
+// charts accept any value for them. The agent checks them at startup.
+func agentConfigSchema() *schema {
+	root := newSection()
+	for _, k := range config.Keys() {
+		if _, set := chartKeys()[k.Name]; !set {
+			root.add(k.Name, &schema{Type: k.Type, Enum: k.Values})
+		}
+	}
+	root.Properties["metricsAddress"].Pattern = `^\S*:[0-9]+$` // the probes need a port
+	list := schema{Type: "array", Items: &schema{Type: "string"}}
+	typed := map[string]schema{"keepPrimaryRoutes": {Type: "boolean"}, "clusterRoutes": list, "concurrentPlugins": list}
+	for _, name := range config.ConfKeys() {
+		root.add("cni."+name, new(typed[name]))
+	}
+	return root
+}
+
+// valuesSchema returns the chart's schema with a current agent.config. The rest of it is written by hand.
+func valuesSchema() ([]byte, error) {
+	text, err := os.ReadFile(schemaFile)
+	if err != nil {
+		return nil, err
+	}
+	const indent = "        "
+	const begin = "\n" + indent + `"config": `
+	before, rest, found := bytes.Cut(text, []byte(begin))
+	_, after, ends := bytes.Cut(rest, []byte("\n"+indent+"}"))
+	if !found || !ends {
+		return nil, errors.New(schemaFile + ": cannot find agent.config; indent the file by two spaces")
+	}
+	generated, err := json.MarshalIndent(agentConfigSchema(), indent, "  ")
+	return slices.Concat(before, []byte(begin), generated, after), err
+}
