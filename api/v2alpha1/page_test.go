@@ -14,13 +14,17 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 )
 
-// The guide documents every field and its example is valid.
-func TestPage(t *testing.T) {
-	b, err := os.ReadFile("../../docs/guides/dra.md")
+func readPage(t *testing.T, name string) string {
+	t.Helper()
+	b, err := os.ReadFile("../../docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := string(b)
+	return string(b)
+}
+
+func TestReferenceDocumentsEveryField(t *testing.T) {
+	page := readPage(t, "reference/dra.md")
 	for _, v := range []any{
 		v2alpha1.CiliumNetworkDriverNodeConfigSpec{},
 		v2alpha1.SRIOVConfig{},
@@ -40,11 +44,14 @@ func TestPage(t *testing.T) {
 			}
 			if !strings.Contains(page, "`"+name+"`") && !strings.Contains(page, "."+name+"`") && !strings.Contains(page, "`"+strings.TrimSuffix(name, ".")) &&
 				!strings.Contains(page, "."+strings.TrimSuffix(name, ".")+"[]") {
-				t.Errorf("the guide does not document %s of %T", name, v)
+				t.Errorf("the reference does not document %s of %T", name, v)
 			}
 		}
 	}
-	_, rest, ok := strings.Cut(page, "    apiVersion: cilium.io/v2alpha1\n")
+}
+
+func TestGuideExampleIsValid(t *testing.T) {
+	_, rest, ok := strings.Cut(readPage(t, "guides/dra.md"), "    apiVersion: cilium.io/v2alpha1\n")
 	example, _, ok2 := strings.Cut(rest, "\n\n###")
 	if !ok || !ok2 {
 		t.Fatal("the page has no example")

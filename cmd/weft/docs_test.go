@@ -7,16 +7,18 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
 // Every weft command in a code block of the manual must exist and accept its flags.
 func TestDocumentedCommandsParse(t *testing.T) {
-	pages, _ := filepath.Glob("../../docs/*/*.md") // the pattern is valid
+	pages, _ := filepath.Glob("../../docs/*/*.md") // the patterns are valid
+	top, _ := filepath.Glob("../../docs/*.md")
 	command := regexp.MustCompile(`(?m)^ *(?:\$ )?(?:bin/|kubectl )?weft ([^#|>\n]+)`)
 	seen := 0
-	for _, page := range append(pages, "../../README.md", "../../docs/install.md") {
+	for _, page := range slices.Concat(pages, top, []string{"../../README.md"}) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
