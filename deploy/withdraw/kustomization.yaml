@@ -1,7 +1,7 @@
 # Copyright The Weft Authors.
 # SPDX-License-Identifier: Apache-2.0
 
-# Turns the agent into the removal command; see "Remove" in docs/install.md. It needs ../upkeep and must
+# Turns the agent into the removal command; see docs/operations/remove.md. It needs ../upkeep and must
 # be the last component:
 #
 #     resources: [./deploy]

@@ -24,8 +24,8 @@ referencePlugins:
 dhcpDaemon:
   enabled: false
 
-# The first step of removal: withdraws Weft's conflist and releases the addresses of pods as they are
-# deleted. See "Remove" in docs/install.md.
+# The first step of removal: withdraws Weft's conflist and cleans up after pods as they are
+# deleted. See docs/operations/remove.md.
 uninstall:
   enabled: false
 

@@ -11,13 +11,14 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// TestHelmRemoval runs the Helm commands of docs/install.md, from installation to removal.
+// TestHelmRemoval runs the Helm commands of docs/install.md and docs/operations/remove.md.
 func TestHelmRemoval(t *testing.T) {
 	r := newRig(t)
 	r.bridgeNAD("bridge", "helm1", "10.92.0.0/24")
+	page := "install.md"
 	documented := func(prefix string) []string {
 		const chart = "deploy/helm/weft"
-		return lab.Documented(t, "install.md", prefix, "dist/weft-0.1.0.tgz", chart, "dist/weft-VERSION.tgz", chart)
+		return lab.Documented(t, page, prefix, "dist/weft-0.3.0.tgz", chart, "dist/weft-VERSION.tgz", chart)
 	}
 	helm := func(prefix string, more ...string) {
 		t.Helper()
@@ -38,7 +39,8 @@ func TestHelmRemoval(t *testing.T) {
 	r.create("attached", "bridge")
 	attached := r.running("plain", "attached")
 	links := r.links(attached)
-	helm("helm upgrade weft dist/weft-0.1.0") // withdraws Weft
+	page = "operations/remove.md"
+	helm("helm upgrade") // withdraws Weft
 	r.wait("the log to name the attached pod", func() error {
 		out, err := r.cp.Kubectl(t.Context(), "", documented("kubectl -n kube-system logs")...)
 		if err == nil && !strings.Contains(out, "waiting for pod "+r.ns+"/attached") {

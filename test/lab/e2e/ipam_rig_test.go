@@ -68,7 +68,7 @@ func (r *ipamRig) followIn(guide, heading string) map[string]string {
 	}
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	section = strings.NewReplacer("eth1", "data", "busybox", image.BusyboxName, "dist/weft-0.1.0.tgz", "deploy/helm/weft",
+	section = strings.NewReplacer("eth1", "data", "busybox", image.BusyboxName,
 		"      containers:", "      terminationGracePeriodSeconds: 1\n      containers:").Replace(section)
 	blocks := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```|^    ([^\n]+)").FindAllStringSubmatch(section, -1)
 	if len(blocks) == 0 {
