@@ -88,10 +88,13 @@ func (h *handler) planPlug(ctx context.Context, s *record.Sandbox) (*plan.Plan, 
 func (h *handler) beginPlug(rec *journal.Record, s *record.Sandbox, d *apply.Diff) (*record.Sandbox, error) {
 	body := s.Body
 	body.Plugged, body.Taken, body.Displaced, body.Half, body.Plan.Attachments, body.Plan.Warnings = true, nil, nil, nil, nil, nil
-	body.Leased = map[int]*ipam.Result{}
+	body.Leased, body.Links = map[int]*ipam.Result{}, map[int]*record.Link{}
 	for i, a := range d.All {
 		if a.Leased != nil {
 			body.Leased[i] = a.Leased
+		}
+		if a.Link != nil {
+			body.Links[i] = a.Link
 		}
 		if a.Pending() && !a.Done {
 			body.Half = append(body.Half, i)
@@ -201,11 +204,14 @@ func (c *change) checkNameFree(ifName string) error {
 // always has one. After a failure, the next request continues.
 func (c *change) undo(ctx context.Context, left, i int) error {
 	a := &c.s.Attachments[i]
+	c.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
 	if a.Done = false; len(a.Gateways) > 0 || a.Displaced != nil {
-		c.tryAppend(journal.Phase{Phase: journal.Undoing, Item: i})
 		if err := c.restoreRoutes(i); err != nil {
 			return err
 		}
+	}
+	if err := c.restoreName(i); err != nil {
+		return err
 	}
 	if err := c.undoBatch(ctx, left, []int{i}, c.s); err != nil {
 		return err

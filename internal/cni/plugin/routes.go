@@ -297,7 +297,11 @@ func (c *change) updateResult(j int, r *results.Result) error {
 	if b.Done && bytes.Equal(raw, b.Result) {
 		return nil
 	}
-	if err := c.recordResult(j, b.Attachment, r); err != nil {
+	var link json.RawMessage
+	if !b.Done {
+		link = c.identify(b.IfName)
+	}
+	if err := c.recordResult(j, b.Attachment, r, link); err != nil {
 		return err
 	}
 	b.Result, b.Done = raw, true

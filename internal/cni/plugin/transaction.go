@@ -6,6 +6,7 @@ package plugin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -101,7 +102,7 @@ func (t *transaction) addAttachment(ctx context.Context, i int, a plan.Attachmen
 		}
 		return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 	}
-	return r, t.recordResult(i, a, r)
+	return r, t.recordResult(i, a, r, t.identify(a.IfName))
 }
 
 // runAdd runs the plugins of attachment i, which must be recorded as attempted.
@@ -133,13 +134,13 @@ func (t *transaction) syncIntent() error {
 	return stateError(t.rec.Key(), err)
 }
 
-// recordResult marks an attachment as done.
-func (t *transaction) recordResult(i int, a plan.Attachment, r *results.Result) error {
+// recordResult marks an attachment as done. link identifies its link, and is nil in a later update.
+func (t *transaction) recordResult(i int, a plan.Attachment, r *results.Result, link json.RawMessage) error {
 	raw, err := r.Bytes()
 	if err != nil {
 		return resultError(&a, err)
 	}
-	return t.append(journal.Phase{Phase: journal.Done, Item: i, Result: raw})
+	return t.append(journal.Phase{Phase: journal.Done, Item: i, Result: raw, Link: link})
 }
 
 func resultError(a *plan.Attachment, err error) error {
@@ -214,7 +215,7 @@ func (t *transaction) routes(p *plan.Plan, added []*results.Result, present []re
 	}
 	results.EditDefaultRoutes(added, *p)
 	for i, r := range added {
-		if err := t.recordResult(i, p.Attachments[i], r); err != nil {
+		if err := t.recordResult(i, p.Attachments[i], r, nil); err != nil {
 			return err
 		}
 	}

@@ -50,6 +50,8 @@ type Body struct {
 	Displaced []*Displaced `json:"displaced,omitempty"`
 	// Leased holds the addresses that attachments leased before a hot-plug, by index.
 	Leased map[int]*ipam.Result `json:"leased,omitempty"`
+	// Links holds the links that attachments created before a hot-plug, by index.
+	Links map[int]*Link `json:"links,omitempty"`
 	// Plugged marks a record written by hot-plug. Attachments with a result in Taken already existed.
 	// The ADD stays finished whether or not the others succeed.
 	Plugged bool `json:"plugged,omitempty"`
@@ -82,6 +84,15 @@ type Displaced struct {
 	Defaults json.RawMessage `json:"defaults,omitempty"`
 }
 
+// Link identifies the link that an attachment created, whatever its name is now. It converts to
+// kernel.LinkID.
+type Link struct {
+	Index  int    `json:"index"`
+	Kind   string `json:"kind"`
+	Lower  int    `json:"lower,omitempty"`
+	Device string `json:"device,omitempty"`
+}
+
 // Attachment is a planned attachment and its state.
 type Attachment struct {
 	plan.Attachment
@@ -93,6 +104,8 @@ type Attachment struct {
 	Displaced *Displaced
 	// Leased answers the tokens in IPAM. It is nil until the answer is recorded.
 	Leased *ipam.Result
+	// Link is nil if the plugins created no link named IfName, or if Multus or Weft 0.2.0 or older ran them.
+	Link *Link
 	// Rejected is set if the plugin at index RejectedBy refused the ADD. Later plugins never ran.
 	Rejected   bool
 	RejectedBy int
@@ -134,7 +147,7 @@ func Decode(st journal.State, boot string) (*Sandbox, error) {
 	}
 	s.Attachments = make([]Attachment, len(s.Body.Plan.Attachments))
 	for i, a := range s.Body.Plan.Attachments {
-		s.Attachments[i] = Attachment{Attachment: a, Attempted: in.Boot != boot || s.Body.Scratch != "", Leased: s.Body.Leased[i]}
+		s.Attachments[i] = Attachment{Attachment: a, Attempted: in.Boot != boot || s.Body.Scratch != "", Leased: s.Body.Leased[i], Link: s.Body.Links[i]}
 		if i < len(s.Body.Taken) && len(s.Body.Taken[i]) > 0 && string(s.Body.Taken[i]) != "null" {
 			a := &s.Attachments[i]
 			a.Attempted, a.Done, a.Result = true, true, s.Body.Taken[i]
@@ -192,6 +205,9 @@ func (a *Attachment) apply(p journal.Phase) {
 		a.Attempted = true
 	case journal.Done:
 		a.Attempted, a.Done, a.Result = true, true, p.Result
+		if l := new(Link); json.Unmarshal(p.Link, l) == nil {
+			a.Link = l
+		}
 	case journal.Undoing:
 		a.Done = false
 	case journal.Undone:

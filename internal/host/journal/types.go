@@ -117,6 +117,7 @@ type Phase struct {
 	Start  uint64          `json:"start,omitempty"`  // start time of its leader, as in Process
 	Waited int64           `json:"waited,omitempty"` // milliseconds spent waiting for a concurrency slot
 	Result json.RawMessage `json:"result,omitempty"`
+	Link   json.RawMessage `json:"link,omitempty"` // identity of the link that a done item created
 	Error  string          `json:"error,omitempty"`
 	Time   time.Time       `json:"time"`
 }

@@ -1,0 +1,69 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// identify returns the record.Link of the pod's link with this name, or nil. Some runtimes have no
+// namespace, and some plugins create no link.
+func (t *transaction) identify(ifName string) json.RawMessage {
+	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
+	if err != nil {
+		return nil
+	}
+	defer ns.Close()
+	id, err := ns.Identify(ifName)
+	if err != nil {
+		return nil
+	}
+	raw, _ := json.Marshal(record.Link(id)) // cannot fail
+	return raw
+}
+
+// restoreName gives the link of attachment i its original name. Plugins find a link by that name, so
+// their DEL would otherwise leave it in use, and its address would be released.
+func (c *change) restoreName(i int) error {
+	a := &c.s.Attachments[i]
+	ns, err := kernel.OpenNetns(c.req.sandbox.Netns)
+	if err != nil {
+		return nil //nolint:nilerr // without a namespace there is no link
+	}
+	defer ns.Close()
+	current, err := currentName(ns, a)
+	if errors.Is(err, kernel.ErrNoLink) || current == a.IfName {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	err = ns.Reclaim(current, a.IfName)
+	if _, clash := errors.AsType[*kernel.ClashError](err); clash {
+		return fmt.Errorf("the pod renamed the interface to %s, and %w; rename or delete that link in the pod", current, err)
+	}
+	return err
+}
+
+// currentName returns the name of an attachment's link. If the link was not recorded, only KubeVirt's
+// renaming is recognized.
+func currentName(ns *kernel.Netns, a *record.Attachment) (string, error) {
+	if a.Link != nil {
+		return ns.NameOf(kernel.LinkID(*a.Link))
+	}
+	bridged := strings.TrimPrefix(a.IfName, "pod") + "-nic"
+	if len(bridged) > unix.IFNAMSIZ-1 {
+		return "", kernel.ErrNoLink
+	}
+	_, err := ns.Identify(bridged)
+	return bridged, err
+}
