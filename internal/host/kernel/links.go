@@ -32,7 +32,7 @@ type Link struct {
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 	XDP      uint32           // ID of the attached program; 0 for none, and all bits set for several
 
-	// Only Links and Host.LinkOf fill in these fields.
+	// Only Links, HostLinks and Host.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
 
@@ -85,14 +85,18 @@ func fillStacking(all []Link, links []netlink.Link) {
 	}
 }
 
-func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
+func basicLink(l netlink.Link) Link {
 	attrs := l.Attrs()
-	link := Link{
+	return Link{
 		Name: attrs.Name, AltNames: attrs.AltNames, Index: attrs.Index, MAC: attrs.HardwareAddr, MTU: attrs.MTU,
-		Up: attrs.Flags&net.FlagUp != 0, Kind: l.Type(), PCI: n.pciOf(l),
+		Up: attrs.Flags&net.FlagUp != 0, Kind: l.Type(),
 		Running: attrs.RawFlags&(unix.IFF_UP|unix.IFF_LOWER_UP) == unix.IFF_UP|unix.IFF_LOWER_UP,
 	}
-	link.PermMAC, link.Flags = attrs.PermHWAddr, decodeFlags(attrs.RawFlags)
+}
+
+func (n *Netns) toLink(l netlink.Link, addrs []netlink.Addr) Link {
+	attrs, link := l.Attrs(), basicLink(l)
+	link.PCI, link.PermMAC, link.Flags = n.pciOf(l), attrs.PermHWAddr, decodeFlags(attrs.RawFlags)
 	if xdp := attrs.Xdp; xdp != nil && xdp.Attached {
 		link.XDP = cmp.Or(xdp.ProgId, math.MaxUint32)
 	}

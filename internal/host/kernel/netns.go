@@ -38,10 +38,15 @@ func OpenNetns(path string) (*Netns, error) {
 		return nil, fmt.Errorf("open network namespace: %w", err)
 	}
 	n := &Netns{path: path, file: file}
-	err = n.do(func() error {
+	openHandle := func() error {
 		n.handle, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
-	})
+	}
+	if path == selfNetns { // entering even the current namespace needs SYS_ADMIN
+		err = openHandle()
+	} else {
+		err = n.do(openHandle)
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open netlink in %s: %w", path, err), file.Close())
 	}

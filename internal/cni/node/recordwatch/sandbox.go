@@ -31,6 +31,8 @@ type Sandbox struct {
 	Torn bool
 	// Steps holds the latest step of each attachment.
 	Steps []Step
+	// Bases holds the host link of each attachment, once the ADD has finished.
+	Bases []Base
 }
 
 // Step is the latest journal phase of an attachment.
@@ -84,6 +86,9 @@ func newSandbox(st journal.State, boot string) (*Sandbox, error) {
 	}
 	if len(st.Phases) > 0 {
 		s.Changed = st.Phases[len(st.Phases)-1].Time
+	}
+	for i := 0; s.Finished && i < len(s.Attachments); i++ {
+		s.Bases = append(s.Bases, baseOf(&s.Attachments[i]))
 	}
 	s.trim()
 	for _, phase := range st.Phases {
