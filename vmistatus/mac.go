@@ -34,8 +34,22 @@ func isSeparator(s string, i, digits int) bool {
 	return false
 }
 
-// SameMAC reports whether a and b are the same MAC, ignoring case and separators. An empty or all-zero
-// MAC matches nothing.
+// padOctets restores the leading zeros that macOS omits, as in 52:54:0:fa:9c:3b.
+func padOctets(s string) string {
+	if strings.Count(s, ":") != 5 {
+		return s
+	}
+	octets := strings.Split(s, ":")
+	for i, o := range octets {
+		if len(o) == 1 {
+			octets[i] = "0" + o
+		}
+	}
+	return strings.Join(octets, ":")
+}
+
+// SameMAC reports whether a and b are the same MAC, ignoring case, separators and the leading
+// zeros of colon-separated octets. An empty or all-zero MAC matches nothing.
 func SameMAC(a, b string) bool {
 	mac := parseMAC(a)
 	return mac != "" && mac == parseMAC(b)
@@ -44,6 +58,7 @@ func SameMAC(a, b string) bool {
 // MACDigits returns the lower-case hex digits of a MAC of six or eight octets, or false if s is
 // malformed.
 func MACDigits(s string) (string, bool) {
+	s = padOctets(s)
 	var digits []byte
 	for i := range len(s) {
 		if strings.IndexByte("0123456789abcdefABCDEF", s[i]) >= 0 {

@@ -11,7 +11,7 @@ import (
 
 func TestSameMAC(t *testing.T) {
 	const mac = "52:54:00:ab:cd:ef"
-	for _, s := range []string{mac, "52:54:00:AB:cD:EF", "52-54-00-ab-cd-ef", "5254.00ab.cdef", "525400abcdef", "52:54-00:ab-cd:ef"} {
+	for _, s := range []string{mac, "52:54:00:AB:cD:EF", "52-54-00-ab-cd-ef", "5254.00ab.cdef", "525400abcdef", "52:54-00:ab-cd:ef", "52:54:0:ab:cd:ef"} {
 		if !vmistatus.SameMAC(s, mac) || !vmistatus.SameMAC(mac, s) {
 			t.Errorf("%s is not %s", s, mac)
 		}
@@ -29,7 +29,7 @@ func TestSameMAC(t *testing.T) {
 			}
 		}
 	}
-	for _, s := range []string{"", "00:00:00:00:00:00", "00:00:00:00:00:00:00:00", "000000000000"} {
+	for _, s := range []string{"", "00:00:00:00:00:00", "00:00:00:00:00:00:00:00", "000000000000", "0:0:0:0:0:0"} {
 		if vmistatus.SameMAC(s, s) {
 			t.Errorf("%q names an interface", s)
 		}
