@@ -50,14 +50,16 @@ func (m *merger) chooseAddresses(e *entry, first bool, out *Interface, why *Expl
 		out.IP, why.Fields[Addresses] = out.IPs[0], why.Addresses[0]
 	case !c.pod.empty():
 		why.Fields[Addresses] = Origin{FromAgent, GuestClears}
-	case !c.guest.empty():
+	case !c.guest.empty() && m.Policy == PodAuthoritative:
 		why.Fields[Addresses] = Origin{FromPod, GuestNotAsked}
+	case !c.guest.empty():
+		why.Fields[Addresses] = Origin{FromPod, BehindMasquerade}
 	}
 	why.Rejected = c.rejected
 }
 
-// readPod sets c.pod. It returns false if the cache is unreadable and there are no previous
-// addresses to fall back on.
+// readPod sets c.pod. It returns false if the cache is unreadable and there are no addresses to fall
+// back on.
 func (c *addressChoice) readPod() bool {
 	if c.e.spec < 0 {
 		return true
@@ -65,13 +67,22 @@ func (c *addressChoice) readPod() bool {
 	read := c.PodCache[c.e.name]
 	if read.Err == nil {
 		c.setPod(FromPod, read.PodIP, read.PodIPs)
+	}
+	if c.pod.empty() {
+		c.setPod(FromMultus, "", c.NetworkStatus[c.e.name])
+	}
+	if read.Err == nil {
 		return true
 	}
-	if i := c.e.before; i >= 0 {
+	if i := c.e.before; i >= 0 && c.pod.empty() {
 		c.setPod(FromBefore, c.Previous[i].IP, c.Previous[i].IPs)
 	}
 	suffix := ""
-	if !c.pod.empty() {
+	switch {
+	case c.pod.empty():
+	case c.pod.source == FromMultus:
+		suffix = "; using network-status"
+	default:
 		suffix = "; keeping the previous addresses"
 	}
 	c.warn(SourceUnreadable, c.e.name, "cannot read KubeVirt's pod interface cache for network %s: %v%s", c.e.name, read.Err, suffix)
@@ -81,10 +92,14 @@ func (c *addressChoice) readPod() bool {
 func (c *addressChoice) setPod(source Source, preferred string, all []string) {
 	var ips []netip.Addr
 	for _, s := range slices.Compact(append([]string{preferred}, all...)) {
-		if ip, ok := parseIP(s); ok {
-			ips = append(ips, ip)
-		} else if s != "" {
+		switch ip, ok := parseIP(s); {
+		case s == "":
+		case !ok:
 			c.reject(s, Origin{source, NotAnAddress})
+		case source == FromBefore && c.e.masquerade && c.inMasqueradeSubnet(ip):
+			c.reject(s, Origin{source, BehindMasquerade})
+		default:
+			ips = append(ips, ip)
 		}
 	}
 	c.pod = newAddresses(source, ips)
@@ -100,6 +115,8 @@ func (c *addressChoice) readGuest() {
 				c.reject(s, Origin{FromAgent, NotAnAddress})
 			case c.e.masquerade && ip.IsLinkLocalUnicast():
 				c.reject(s, Origin{FromAgent, LinkLocalDropped})
+			case c.e.kind == GuestEntry && c.inMasqueradeSubnet(ip): // on a bridge with its own MAC, for example
+				c.reject(s, Origin{FromAgent, BehindMasquerade})
 			default:
 				ips = append(ips, ip)
 			}
@@ -137,6 +154,8 @@ func (c *addressChoice) takeGuest(rule Rule) {
 // mergeFamily implements FamilyMerge.
 func (c *addressChoice) mergeFamily(f family) {
 	switch pod, guest := c.pod.only(f), c.guest.only(f); {
+	case pod.empty() && c.e.masquerade:
+		c.rejectAll(guest, BehindMasquerade)
 	case pod.empty():
 		c.take(guest, GuestFills)
 	case guest.empty():

@@ -114,6 +114,26 @@ func ReportOf(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) *MultusReport {
 	return r
 }
 
+// AddressesOf returns the addresses in the launcher pod's network-status that virt-handler would store
+// in the pod interface cache, by network name. It omits those that KubeVirt does not pass to the guest:
+// all on SR-IOV, and IPv6 with bridge binding. A malformed annotation has none.
+func AddressesOf(vmi *v1.VirtualMachineInstance, pod *corev1.Pod) map[string][]string {
+	listed, _ := ParseNetworkStatus(pod.Annotations[NetworkStatusAnnotation]) // ReportOf has the error
+	networks := ResolvePodNetworks(vmi, listed)
+	found := map[string][]string{}
+	for _, i := range vmi.Spec.Domain.Devices.Interfaces {
+		if networks[i.Name] == nil || i.SRIOV != nil {
+			continue
+		}
+		for _, s := range networks[i.Name].IPs {
+			if ip, ok := parseIP(s); ok && (i.Bridge == nil || ip.Is4()) {
+				found[i.Name] = append(found[i.Name], s)
+			}
+		}
+	}
+	return found
+}
+
 // ResolvePodNetworks maps the VMI's network names to their network-status elements. The primary
 // network maps to the default element.
 func ResolvePodNetworks(vmi *v1.VirtualMachineInstance, listed []PodNetwork) map[string]*PodNetwork {

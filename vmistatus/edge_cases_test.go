@@ -82,12 +82,10 @@ func TestEdgeCases(t *testing.T) {
 			want: []entry{nic("prim", upper, dga, "eth0", g4)},
 		}},
 		{
-			row:    row{id: "masquerade, pod unknown", spec: masq, domain: nics(d("prim", lower)), guest: []guest{g("eth0", lower, g4)}, want: []entry{nic("prim", lower, dga, "eth0")}},
-			family: []entry{nic("prim", lower, dga, "eth0", g4)},
+			row: row{id: "masquerade, pod unknown", spec: masq, domain: nics(d("prim", lower)), guest: []guest{g("eth0", lower, g4)}, want: []entry{nic("prim", lower, dga, "eth0")}},
 		},
 		{
-			row:    row{id: "masquerade, v4 only", spec: masq, domain: nics(d("prim", lower)), pods: pods{"prim": read(p4)}, guest: []guest{g("eth0", lower, g4, g6)}, want: []entry{nic("prim", lower, dga, "eth0", p4)}},
-			family: []entry{nic("prim", lower, dga, "eth0", p4, g6)},
+			row: row{id: "masquerade, v4 only", spec: masq, domain: nics(d("prim", lower)), pods: pods{"prim": read(p4)}, guest: []guest{g("eth0", lower, g4, g6)}, want: []entry{nic("prim", lower, dga, "eth0", p4)}},
 		},
 		{
 			row:    row{id: "only an attacker's v6", spec: prim, domain: nics(d("prim", lower)), pods: pods{"prim": read(p4)}, guest: []guest{g("eth0", lower, "2001:db8::66")}, want: []entry{nic("prim", lower, dga, "eth0", p4)}},

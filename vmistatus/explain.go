@@ -106,7 +106,7 @@ func (s sources) words() []string {
 // Rules returns every rule that can choose or reject a value.
 func Rules() []Rule {
 	var all []Rule
-	for r := FirstSource; r <= NoDomain; r++ {
+	for r := FirstSource; r <= BehindMasquerade; r++ {
 		all = append(all, r)
 	}
 	return all

@@ -6,6 +6,7 @@ package vmistatus
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 )
 
@@ -19,6 +20,7 @@ func Merge(in Input) Result {
 		defaultTable: precedence(in.Policy, false), masqueradeTable: precedence(in.Policy, true),
 	}
 	m.index()
+	m.subnets = m.masqueradeSubnets()
 	entries := m.restorePrimary(m.domainEntries())
 	m.matchGuest(entries)
 	entries = m.addMultus(entries)
@@ -36,8 +38,9 @@ type merger struct {
 
 	primary           int // spec index of the primary interface, or -1
 	names             nameIndex
-	records           []record // guest records, sorted by compareRecords
-	guestFromPrevious bool     // records were rebuilt from the previous status
+	subnets           []netip.Prefix // behind masquerade
+	records           []record       // guest records, sorted by compareRecords
+	guestFromPrevious bool           // records were rebuilt from the previous status
 	result            Result
 }
 

@@ -48,8 +48,9 @@ func (r Rule) words() [2]string {
 		{"over-limit", "omitted because of a size limit"},
 		{"made-of-sources", "lists the sources that contributed to the entry"},
 		{"no-domain", "there is no libvirt domain, so the status is unchanged"},
+		{"behind-masquerade", "the address exists only behind the launcher pod's NAT: it is the guest's on a masquerade interface, or in the masquerade subnet"},
 		{"unknown", ""},
-	}[min(r, NoDomain+1)]
+	}[min(r, BehindMasquerade+1)]
 }
 
 // Codes returns every warning code.

@@ -239,7 +239,8 @@ func TestNetStatTable(t *testing.T) {
 			id: "N18", spec: mixed, domain: nics(d("prim", m1), d("sec", m2)), pods: cached, guest: twoMACs,
 			want: []entry{
 				nic("prim", m1, dom, "", p4, p6), nic("sec", m2, dom, "", s4, s6),
-				guestOnly("eth7", twoMACs[0].MAC, g4, g6), guestOnly("eth8", twoMACs[1].MAC, "10.9.9.9", "fd99::9"),
+				guestOnly("eth7", twoMACs[0].MAC), // its addresses are in the masquerade subnets
+				guestOnly("eth8", twoMACs[1].MAC, "10.9.9.9", "fd99::9"),
 			},
 		},
 		{

@@ -70,6 +70,7 @@ const (
 	OverLimit
 	MadeOfSources
 	NoDomain
+	BehindMasquerade
 )
 
 // sources lists sources in order of precedence.
@@ -84,9 +85,9 @@ type table [NumKinds][NumFields]sources
 func precedence(policy Policy, masquerade bool) table {
 	made := sources{FromSources}
 	before := sources{FromBefore}
-	addresses := sources{FromPod, FromAgent}
+	addresses := sources{FromPod, FromMultus, FromAgent}
 	if policy == PodAuthoritative && masquerade {
-		addresses = sources{FromPod} // guest addresses behind NAT are unreachable
+		addresses = sources{FromPod, FromMultus} // guest addresses behind NAT are unreachable
 	}
 	return table{
 		NICEntry: {

@@ -20,7 +20,7 @@ const (
 	// FamilyMerge, the default, treats IPv4 and IPv6 separately. The pod's addresses win if both sides
 	// have some, the guest's are used if the pod has none, and the family is cleared if the guest has
 	// none. A guest can therefore choose addresses in its own status and redirect clients that dial
-	// them (CVE-2026-13318).
+	// them (CVE-2026-13318). Guest addresses are never used for a masquerade interface.
 	FamilyMerge Policy = "family-merge"
 	// PodAuthoritative uses the pod's addresses, in the pod's order, whenever the pod has any. Guest
 	// addresses are never used for a masquerade interface.
@@ -44,6 +44,9 @@ type Input struct {
 	Policy Policy
 	// Explain also records rejected values. The origins of used values are always recorded.
 	Explain bool
+	// NetworkStatus holds pod addresses by network name, from [AddressesOf]. They are used where
+	// PodCache has none.
+	NetworkStatus map[string][]string
 }
 
 // PodRead is the result of reading one network's file in the pod interface cache.

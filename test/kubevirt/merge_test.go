@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -82,6 +83,13 @@ func (v *vm) nic(name, mac string) *api.Interface {
 	list := &v.domain.Spec.Devices.Interfaces
 	*list = append(*list, api.Interface{Alias: api.NewUserDefinedAlias(name), MAC: &api.MAC{MAC: mac}})
 	return &(*list)[len(*list)-1]
+}
+
+// masquerade adds the pod network with masquerade binding, and its NIC.
+func (v *vm) masquerade(mac string) {
+	spec := v.network("default")
+	spec.Bridge, spec.Masquerade = nil, &v1.InterfaceMasquerade{}
+	v.nic("default", mac)
 }
 
 func (v *vm) sriov(spec *v1.Interface, mac string) {
@@ -173,9 +181,14 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 				nic.LinkState = &api.LinkState{State: "down"}
 			}
 		}
-		v.podIPs(name, some(i, "fd10:%d::4", "10.%d.0.5", "fd10:%d::5")...)
+		pod := some(i, "fd10:%d::4", "10.%d.0.5", "fd10:%d::5")
+		v.podIPs(name, pod...)
 		if !oneIn(4) {
-			v.guest(fmt.Sprint("eth", i), mac(i), some(i, "fd20:%d::7", "10.%d.0.5", "192.168.%d.7", "fd10:%d::5", "169.254.0.%d", "fe80::%d")...)
+			guest := some(i, "fd20:%d::7", "10.%d.0.5", "192.168.%d.7", "fd10:%d::5", "169.254.0.%d", "fe80::%d")
+			if spec.Masquerade != nil {
+				guest = slices.DeleteFunc(guest, func(ip string) bool { return fillsFamily(ip, pod) })
+			}
+			v.guest(fmt.Sprint("eth", i), mac(i), guest...)
 		}
 	}
 	for i := range r.IntN(vmistatus.MaxGuestOnly + 1) {
@@ -184,6 +197,12 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 	g := v.domain.Status.Interfaces
 	r.Shuffle(len(g), func(i, j int) { g[i], g[j] = g[j], g[i] })
 	return v
+}
+
+// fillsFamily reports whether ip is a usable address of a family in which the pod has none.
+func fillsFamily(ip string, pod []string) bool {
+	sameFamily := func(other string) bool { return strings.Contains(other, ":") == strings.Contains(ip, ":") }
+	return vmistatus.IsUsable(ip) && !slices.ContainsFunc(pod, sameFamily)
 }
 
 func TestMergeMatchesKubeVirt(t *testing.T) {
@@ -296,6 +315,22 @@ func TestIntendedDifferences(t *testing.T) {
 			v.sriov(v.network("vf"), "02-00-00-00-AB-02")
 			v.guest("eth1", mac(2), "10.0.1.5")
 		}, "lan/[] vf/[] /eth1[10.0.1.5]", "lan/[] vf/eth1[10.0.1.5]", true},
+		"MACs match without leading zeros": {func(v *vm) {
+			v.guest("en1", "2:0:0:0:ab:1", "10.0.0.5")
+		}, "lan/[] /en1[10.0.0.5]", "lan/en1[10.0.0.5]", true},
+		"masquerade without a pod address": {func(v *vm) {
+			v.masquerade(mac(2))
+			v.guest("eth1", mac(2), "10.0.2.2")
+		}, "default/eth1[10.0.2.2] lan/[]", "default/eth1[] lan/[]", true},
+		"masquerade in a pod without IPv6": {func(v *vm) {
+			v.masquerade(mac(2))
+			v.podIPs("default", "10.244.0.9")
+			v.guest("eth1", mac(2), "10.0.2.2", "fd10:0:2::2")
+		}, "default/eth1[10.244.0.9 fd10:0:2::2] lan/[]", "default/eth1[10.244.0.9] lan/[]", true},
+		"the masquerade subnet on a guest-only interface": {func(v *vm) {
+			v.masquerade(mac(2))
+			v.guest("br0", mac(9), "10.0.2.2")
+		}, "default/[] lan/[] /br0[10.0.2.2]", "default/[] lan/[] /br0[]", false},
 		"empty MACs match nothing": {func(v *vm) {
 			v.sriov(v.network("vf"), "")
 			v.guest("wg0", "", "10.9.0.1")

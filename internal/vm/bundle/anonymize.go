@@ -33,6 +33,7 @@ func Anonymize(b *Bundle) (*Bundle, error) {
 		return nil, fmt.Errorf("anonymize bundle: %w", err)
 	}
 	p := newPseudonyms()
+	p.keepBehindMasquerade(b)
 	p.value(fields) // first pass: collect all addresses, so that the second recognizes them in names
 	if text, err = json.Marshal(p.value(fields)); err != nil {
 		return nil, fmt.Errorf("anonymize bundle: %w", err)
@@ -52,7 +53,12 @@ func (b *Bundle) stripped() *Bundle {
 	}
 	n := *b
 	n.VMI = &v1.VirtualMachineInstance{TypeMeta: b.VMI.TypeMeta, ObjectMeta: which(&b.VMI.ObjectMeta)}
-	n.VMI.Spec.Networks = b.VMI.Spec.Networks
+	n.VMI.Spec.Networks = slices.Clone(b.VMI.Spec.Networks)
+	for i := range n.VMI.Spec.Networks {
+		if network := &n.VMI.Spec.Networks[i]; network.Pod != nil {
+			network.Pod = &v1.PodNetwork{} // see keepBehindMasquerade
+		}
+	}
 	n.VMI.Spec.Domain.Devices.Interfaces = b.VMI.Spec.Domain.Devices.Interfaces
 	n.VMI.Status.Interfaces = b.VMI.Status.Interfaces
 	if b.Pod != nil {
@@ -72,6 +78,24 @@ type pseudonyms struct {
 
 func newPseudonyms() *pseudonyms {
 	return &pseudonyms{macs: map[string]int{}, ips: map[netip.Addr]netip.Addr{}}
+}
+
+// keepBehindMasquerade gives the addresses that are behind masquerade pseudonyms in KubeVirt's default
+// masquerade subnets, because other pseudonyms do not preserve subnets.
+func (p *pseudonyms) keepBehindMasquerade(b *Bundle) {
+	for _, e := range vmistatus.Merge(b.Input()).Explain {
+		for _, r := range e.Rejected {
+			ip, err := netip.ParseAddr(r.Value)
+			if err != nil || r.Rule != vmistatus.BehindMasquerade || p.ips[ip].IsValid() {
+				continue
+			}
+			if n := byte(len(p.ips) + 1); ip.Is4() {
+				p.ips[ip] = netip.AddrFrom4([4]byte{10, 0, 2, n})
+			} else {
+				p.ips[ip] = netip.AddrFrom16([16]byte{0: 0xfd, 1: 0x10, 5: 2, 15: n})
+			}
+		}
+	}
 }
 
 // value anonymizes every string and key of a decoded JSON value, and returns a copy.
@@ -176,7 +200,7 @@ func macLength(s string, other bool) int {
 	if !other || len(whole) < len(s) && isLetter(s[len(whole)]) {
 		return 0
 	}
-	if _, ok := vmistatus.MACDigits(whole); ok || isShort(whole) {
+	if _, ok := vmistatus.MACDigits(whole); ok {
 		return len(whole)
 	}
 	return 0
@@ -200,12 +224,6 @@ func octetsLength(s string, sep byte) int {
 		return few*octet - 1
 	}
 	return 0
-}
-
-// isShort reports whether s is a MAC whose octets may lack leading zeros.
-func isShort(s string) bool {
-	parts := strings.Split(s, ":")
-	return len(parts) == 6 && !slices.ContainsFunc(parts, func(p string) bool { return p == "" || len(p) > 2 })
 }
 
 // ipv6Length is the length of the longest IPv6 address that s begins with.
@@ -252,14 +270,10 @@ func ipv4Length(s string, sep byte) (int, netip.Addr) {
 
 // hardware returns the pseudonym of a MAC, in the same notation.
 func (p *pseudonyms) hardware(s string) string {
-	if isShort(s) {
-		parts := strings.Split(s, ":")
-		for i := range parts {
-			parts[i] = strings.Repeat("0", 2-len(parts[i])) + parts[i]
-		}
-		s = strings.Join(parts, ":")
-	}
 	digits, _ := vmistatus.MACDigits(s)
+	if strings.Count(s, ":") == 5 && len(s) < len("00:00:00:00:00:00") { // without leading zeros
+		s = strings.Join([]string{digits[:2], digits[2:4], digits[4:6], digits[6:8], digits[8:10], digits[10:]}, ":")
+	}
 	if strings.Trim(digits, "0") == "" || strings.Trim(digits, "f") == "" {
 		return s
 	}

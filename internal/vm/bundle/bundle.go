@@ -263,7 +263,7 @@ func (b *Bundle) Input() vmistatus.Input {
 		in.PodCache[name] = r
 	}
 	if b.Pod != nil {
-		in.Multus = vmistatus.ReportOf(b.VMI, b.Pod)
+		in.Multus, in.NetworkStatus = vmistatus.ReportOf(b.VMI, b.Pod), vmistatus.AddressesOf(b.VMI, b.Pod)
 	}
 	if !b.HasDomain() {
 		return in

@@ -101,6 +101,29 @@ func TestAnonymize(t *testing.T) {
 	}
 }
 
+func TestAnonymizeKeepsAddressesBehindMasquerade(t *testing.T) {
+	text := strings.Replace(some, "pod: {}", `pod: {vmNetworkCIDR: 172.30.7.0/24, vmIPv6NetworkCIDR: "fd77::/120"}`, 1)
+	b := parse(t, strings.Replace(text, "guestAgent: [", `guestAgent: [{name: br0, ip-addresses: [{ip-address: 172.30.7.2}, {ip-address: "fd77::2"}, {ip-address: 172.17.0.1}]}, `, 1))
+	anonymous, err := bundle.Anonymize(b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err := anonymous.Marshal(); err != nil || bytes.Contains(out, []byte("172.")) || bytes.Contains(out, []byte("fd77")) {
+		t.Errorf("want no original address or subnet (%v):\n%s", err, out)
+	}
+	if diff := cmp.Diff(decisions(b.Replay(true)), decisions(anonymous.Replay(true))); diff != "" {
+		t.Errorf("decisions (-original +anonymized):\n%s", diff)
+	}
+}
+
+func TestReplayUsesNetworkStatus(t *testing.T) {
+	text := strings.Replace(some, `podIP: 10.244.1.5, podIPs: [10.244.1.5, "fd10::5"]`, "", 1)
+	text = strings.Replace(text, `'[{`, `'[{"default":true,"ips":["10.244.1.120"]},{`, 1)
+	if got := parse(t, text).Replay(false).Interfaces[0].IP; got != "10.244.1.120" {
+		t.Errorf("got %q, want 10.244.1.120", got)
+	}
+}
+
 // Fields that a replay does not use are removed.
 func TestAnonymizeSecrets(t *testing.T) {
 	whole := strings.Replace(some, "vmi:\n", `vmi:

@@ -62,7 +62,7 @@ func (r *Reporter) input(vmi *v1.VirtualMachineInstance, pod Pod) vmistatus.Inpu
 		Policy: r.cfg.Policy, PodCache: map[string]vmistatus.PodRead{},
 	}
 	if p := pod.object(); p != nil {
-		in.Multus = vmistatus.ReportOf(vmi, p)
+		in.Multus, in.NetworkStatus = vmistatus.ReportOf(vmi, p), vmistatus.AddressesOf(vmi, p)
 	}
 	for _, i := range vmi.Spec.Domain.Devices.Interfaces {
 		read, err := r.cfg.Cache.Read(vmi.UID, i.Name)
@@ -72,9 +72,6 @@ func (r *Reporter) input(vmi *v1.VirtualMachineInstance, pod Pod) vmistatus.Inpu
 		case !errors.Is(err, fs.ErrNotExist):
 			in.PodCache[i.Name] = vmistatus.PodRead{Err: err}
 		}
-	}
-	if r.cfg.Mode == Publish {
-		addFromPod(in, vmi, pod.NetworkStatus)
 	}
 	return in
 }
@@ -110,18 +107,4 @@ func asMigrating(vmi *v1.VirtualMachineInstance, s source.Snapshot) source.Snaps
 // resolution of one second.
 func askedSince(m *v1.VirtualMachineInstanceMigrationState, s source.Snapshot) bool {
 	return (m.Completed || m.Failed) && (m.EndTimestamp == nil || s.Asked.Truncate(time.Second).After(m.EndTimestamp.Time))
-}
-
-// addFromPod fills gaps in the pod interface cache from network-status, because only virt-handler
-// writes that cache. It ignores a malformed annotation, which Merge already warns about.
-func addFromPod(in vmistatus.Input, vmi *v1.VirtualMachineInstance, status string) {
-	listed, err := vmistatus.ParseNetworkStatus(status)
-	if err != nil {
-		return
-	}
-	for name, p := range vmistatus.ResolvePodNetworks(vmi, listed) {
-		if _, ok := in.PodCache[name]; !ok && len(p.IPs) > 0 {
-			in.PodCache[name] = vmistatus.PodRead{PodIP: p.IPs[0], PodIPs: p.IPs}
-		}
-	}
 }

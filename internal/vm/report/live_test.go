@@ -146,7 +146,7 @@ func newRig(tb testing.TB, n int) *rig {
 	}
 	r := &rig{api: kubetest.New(tb), dir: dir, n: n}
 	for i := range n {
-		r.applyVMI(i, "masquerade", "")
+		r.applyVMI(i, "bridge", "")
 	}
 	return r
 }
@@ -294,7 +294,7 @@ func TestIdleVMsCauseNoWrites(t *testing.T) {
 func TestStuckMachine(t *testing.T) {
 	g := newRig(t, 3)
 	var asked atomic.Int32
-	g.applyVMI(1, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
+	g.applyVMI(1, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
 	r, stop := g.start(t, Publish, func(r *Reporter) {
 		usual := r.dial
 		r.dial = func(pod string) func(context.Context) (net.Conn, error) {
@@ -424,7 +424,7 @@ func TestPatchOfAnyList(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newRig(t, 1)
-			g.applyVMI(0, "masquerade", c.before)
+			g.applyVMI(0, "bridge", c.before)
 			r, stop := g.start(t, Publish)
 			defer stop()
 			eventually.True(t, "the guest's address is written", func() bool {

@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/vmistatus"
+	"github.com/weftnet/weft/vmistatus/podcache"
 )
 
 const correctStatus = `[{name: default, ipAddress: 10.0.0.5, ipAddresses: [10.0.0.5]}]`
@@ -75,7 +76,7 @@ func TestReportConditions(t *testing.T) {
 	if owner := metav1.GetControllerOf(cachedReport(r, 0)); owner.UID != "uid-vm0" || owner.Kind != "VirtualMachineInstance" {
 		t.Errorf("owner %+v", owner)
 	}
-	g.applyVMI(0, "masquerade", correctStatus)
+	g.applyVMI(0, "bridge", correctStatus)
 	waitCondition(t, r, "StatusAgrees", "True", "NoLastingDifference")
 	g.edit("Running", "Succeeded")
 	waitCondition(t, r, "Readable", "False", "NotRunning")
@@ -186,14 +187,18 @@ func TestOnlyLastingDifferencesCount(t *testing.T) {
 // pod-authoritative hides an address that virt-handler lists, which is not an error in the status.
 func TestPolicyIsNoDifference(t *testing.T) {
 	g := newRig(t, 1)
-	g.applyVMI(0, "masquerade", correctStatus)
-	r, stop := g.start(t, Observe, func(r *Reporter) { r.cfg.Policy = vmistatus.PodAuthoritative })
+	g.applyVMI(0, "bridge", correctStatus)
+	cache := podcache.New(t.TempDir())
+	if err := cache.Write("uid-vm0", "default", vmistatus.PodRead{PodIP: "fd00::9"}); err != nil {
+		t.Fatal(err)
+	}
+	r, stop := g.start(t, Observe, func(r *Reporter) { r.cfg.Policy, r.cfg.Cache = vmistatus.PodAuthoritative, cache })
 	defer stop()
 	g.readSince(t, r, time.Time{})
 	r.mu.Lock()
 	w := r.vms["ns/vm0"]
 	r.mu.Unlock()
-	if v := r.evaluate(r.get("ns/vm0"), Pod{}, w); v.interfaces[0].IP != "" || len(v.conflicts) > 0 {
+	if v := r.evaluate(r.get("ns/vm0"), Pod{}, w); v.interfaces[0].IP != "fd00::9" || len(v.conflicts) > 0 {
 		t.Errorf("interfaces %+v, conflicts %q", v.interfaces, v.conflicts)
 	}
 }

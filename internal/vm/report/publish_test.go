@@ -42,7 +42,7 @@ func TestDelayedWrite(t *testing.T) {
 	w.writes.pace, w.writes.reserve = spent, spent
 	read := w.snapshot.At
 	r.mu.Unlock()
-	g.applyVMI(0, "masquerade", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
+	g.applyVMI(0, "bridge", `[{name: default, ipAddress: 10.7.7.7, ipAddresses: [10.7.7.7]}]`)
 	eventually.True(t, "the status is written again", func() bool {
 		vmi := r.get("ns/" + vmName(0))
 		r.mu.Lock()

@@ -33,7 +33,6 @@ func (r *Reporter) Record(ctx context.Context, namespace, name string) (json.Raw
 	whole.TypeMeta = metav1.TypeMeta{APIVersion: v1.GroupVersion.String(), Kind: "VirtualMachineInstance"}
 	b := bundle.Bundle{VMI: &whole, Policy: r.cfg.Policy, PodCache: map[string]bundle.PodFile{}}
 	pod, ok := r.launcher(vmi)
-	// Include addresses taken from network-status, so that the replay matches the agent's result.
 	for network, read := range r.input(vmi, pod).PodCache {
 		file := bundle.PodFile{PodIP: read.PodIP, PodIPs: read.PodIPs}
 		if read.Err != nil {

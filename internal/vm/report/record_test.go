@@ -23,7 +23,8 @@ import (
 // A replay matches the agent's result, including addresses taken from network-status.
 func TestRecordReplays(t *testing.T) {
 	g := newRig(t, 1)
-	for mode, want := range map[Mode]string{Observe: "10.0.0.5", Publish: "10.244.0.9"} {
+	const want = "10.244.0.9"
+	for _, mode := range []Mode{Observe, Report, Publish} {
 		t.Run(string(mode), func(t *testing.T) {
 			r, stop := g.start(t, mode, func(r *Reporter) {
 				pods := r.cfg.Pods

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weftnet/weft/internal/vm/source"
 	"github.com/weftnet/weft/vmistatus"
+	"github.com/weftnet/weft/vmistatus/podcache"
 )
 
 // Overwrites by another writer cause a growing backoff. A stale cache does not count as one.
@@ -266,35 +267,34 @@ func TestFromPod(t *testing.T) {
 	multus := func(name, nad string) v1.Network {
 		return v1.Network{Name: name, NetworkSource: v1.NetworkSource{Multus: &v1.MultusNetwork{NetworkName: nad}}}
 	}
-	one := func(ip string) vmistatus.PodRead { return vmistatus.PodRead{PodIP: ip, PodIPs: []string{ip}} }
+	one := func(ip string) []string { return []string{ip} }
 	const (
 		red, green, blue = `{"name":"ns/shared","interface":"podb1f51a511f1","ips":["192.0.2.1"]}`,
 			`{"name":"ns/shared","interface":"podba4788b226a","ips":["192.0.2.2"]}`, `{"name":"ns/shared","interface":"pod16477688c0e","ips":["192.0.2.3"]}`
 		net1, net2 = `{"name":"ns/shared","interface":"net1","ips":["192.0.2.1"]}`, `{"name":"ns/shared","interface":"net2","ips":["192.0.2.2"]}`
 	)
 	shared := []v1.Network{multus("red", "shared"), multus("green", "shared"), multus("blue", "ns/shared")}
-	cached := vmistatus.PodRead{PodIP: "198.51.100.1"}
 	for name, c := range map[string]struct {
 		networks []v1.Network
 		status   string
-		want     map[string]vmistatus.PodRead // without the cached network
+		want     map[string][]string
 	}{
 		"each of its own": {
-			[]v1.Network{multus("red", "shared"), multus("blue", "shared"), multus("green", "ns/one"), *v1.DefaultPodNetwork(), multus("cached", "one2")},
+			[]v1.Network{multus("red", "shared"), multus("blue", "shared"), multus("green", "ns/one"), *v1.DefaultPodNetwork()},
 			`[{"name":"kindnet","ips":["10.244.0.9","fd00::9"],"default":true},` + red + `,` + net2 +
 				`,{"name":"ns/one","interface":"net3","ips":["192.0.2.3"]},{"name":"ns/one2","ips":["192.0.2.4"]}]`,
-			map[string]vmistatus.PodRead{
-				"default": {PodIP: "10.244.0.9", PodIPs: []string{"10.244.0.9", "fd00::9"}},
+			map[string][]string{
+				"default": {"10.244.0.9", "fd00::9"},
 				"red":     one("192.0.2.1"), "blue": one("192.0.2.2"), "green": one("192.0.2.3"),
 			},
 		},
 		"three hashed ones of one NAD": {
 			shared, "[" + blue + "," + red + "," + green + "]",
-			map[string]vmistatus.PodRead{"red": one("192.0.2.1"), "green": one("192.0.2.2"), "blue": one("192.0.2.3")},
+			map[string][]string{"red": one("192.0.2.1"), "green": one("192.0.2.2"), "blue": one("192.0.2.3")},
 		},
-		"only one of them is attached": {shared, "[" + red + "]", map[string]vmistatus.PodRead{"red": one("192.0.2.1")}},
+		"only one of them is attached": {shared, "[" + red + "]", map[string][]string{"red": one("192.0.2.1")}},
 		"ordinal ones": {
-			shared, "[" + net2 + "," + net1 + "]", map[string]vmistatus.PodRead{"red": one("192.0.2.1"), "green": one("192.0.2.2")},
+			shared, "[" + net2 + "," + net1 + "]", map[string][]string{"red": one("192.0.2.1"), "green": one("192.0.2.2")},
 		},
 		"nothing":               {shared, "", nil},
 		"torn":                  {shared, "[{", nil},
@@ -304,11 +304,12 @@ func TestFromPod(t *testing.T) {
 		"without addresses":     {shared, `[{"name":"ns/shared","interface":"net1","ips":[]}]`, nil},
 		"nothing but addresses": {[]v1.Network{multus("red", "one")}, `[{"ips":["192.0.2.1"]}]`, nil},
 	} {
-		vmi.Spec.Networks = c.networks
-		in := vmistatus.Input{Networks: c.networks, PodCache: map[string]vmistatus.PodRead{"cached": cached}}
-		addFromPod(in, vmi, c.status)
-		delete(in.PodCache, "cached")
-		if d := cmp.Diff(c.want, in.PodCache, cmpopts.EquateEmpty()); d != "" {
+		vmi.Spec.Networks, vmi.Spec.Domain.Devices.Interfaces = c.networks, nil
+		for _, n := range c.networks {
+			vmi.Spec.Domain.Devices.Interfaces = append(vmi.Spec.Domain.Devices.Interfaces, v1.Interface{Name: n.Name})
+		}
+		r := Reporter{cfg: Config{Cache: podcache.New(t.TempDir())}}
+		if d := cmp.Diff(c.want, r.input(vmi, Pod{NetworkStatus: c.status}).NetworkStatus, cmpopts.EquateEmpty()); d != "" {
 			t.Errorf("%s: addresses (-want +got):\n%s", name, d)
 		}
 	}

@@ -65,12 +65,13 @@ func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest
 		documented := func(prefix string) []string {
 			return append(lab.Documented(t, "guides/kubevirt.md", prefix, "default/web", namespace+"/"+name), ns)
 		}
-		waitKubectl(t, `web +10.0.15.15 +default=10.0.15.15,red=10.0.16.15 +connected +True +True`, "", documented("kubectl get vminr")...)
+		waitKubectl(t, `web +10.244.0.9 +default=10.244.0.9,red=192.0.2.7 +connected +True +True`, "", documented("kubectl get vminr")...)
 		t.Log("\n" + kubectl(t, "", "get", "vminr", ns))
 		written := kubectl(t, "", "get", "vminr", name, ns, "-o=jsonpath={.metadata.resourceVersion}")
 		for _, args := range [][]string{documented("weft get vmis"), documented("weft explain vmi")} {
 			out, err := weft(t, append(args, "--kubeconfig="+lab.Cluster(t).Kubeconfig)...)
-			if err != nil || !strings.Contains(out, "10.0.16.15") {
+			// explain exits with 1, because the guest does not use the pod's address on red.
+			if conflict := args[0] == "explain"; (err != nil) != conflict || !strings.Contains(out, "the guest uses 10.0.16.15 on red, but the pod was assigned 192.0.2.7") {
 				t.Errorf("weft %s: %v\n%s", args, err, out)
 			}
 		}

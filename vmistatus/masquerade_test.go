@@ -1,0 +1,82 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package vmistatus_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/vmistatus"
+)
+
+func TestAddressesBehindMasqueradeAreNotListed(t *testing.T) {
+	const custom4, custom6 = "192.168.77.2", "fd77::2"
+	for name, c := range map[string]struct {
+		custom         bool
+		cache          vmistatus.PodRead
+		before         ips
+		nic, bridge    ips // the guest's; the bridge has its own MAC
+		want, onBridge ips
+	}{
+		"no pod address":                 {nic: ips{g4, g6}},
+		"custom subnets":                 {custom: true, nic: ips{custom4, custom6}},
+		"outside the subnet":             {nic: ips{"198.51.100.7"}},
+		"a pod without IPv6":             {cache: read(p4), nic: ips{g4, g6}, want: ips{p4}},
+		"a pod network that overlaps":    {cache: read("10.0.2.77"), nic: ips{g4}, want: ips{"10.0.2.77"}},
+		"in the previous status":         {cache: vmistatus.PodRead{Err: errors.New("torn")}, before: ips{p4, g6}, nic: ips{g4, g6}, want: ips{p4}},
+		"on a bridge":                    {bridge: ips{g4, g6, custom4}, onBridge: ips{custom4}},
+		"on a bridge, in custom subnets": {custom: true, bridge: ips{g4, custom4, custom6}, onBridge: ips{g4}},
+	} {
+		for _, policy := range []vmistatus.Policy{vmistatus.FamilyMerge, vmistatus.PodAuthoritative} {
+			in := vmistatus.Input{Domain: nics(d("prim", m1)), PodCache: pods{"prim": c.cache}, Policy: policy}
+			in.Interfaces, in.Networks = specs([]spec{{"prim", "M", "pod", "", ""}})
+			if c.custom {
+				in.Networks[0].Pod.VMNetworkCIDR, in.Networks[0].Pod.VMIPv6NetworkCIDR = "192.168.77.0/24", "fd77::/120"
+			}
+			in.Previous = []entry{nic("prim", m1, dom, "", c.before...)}
+			in.Domain.Guest, in.Domain.Agent = []guest{g("eth0", m1, c.nic...), g("br0", m2, c.bridge...)}, vmistatus.AgentConnected
+			r := vmistatus.Merge(in)
+			if got := r.Interfaces; !slices.Equal(got[0].IPs, c.want) || !slices.Equal(got[1].IPs, c.onBridge) {
+				t.Errorf("%s, %s: got %v and %v on the bridge, want %v and %v", name, policy, got[0].IPs, got[1].IPs, c.want, c.onBridge)
+			}
+			if c.want == nil && len(r.Warnings) == 0 {
+				t.Errorf("%s, %s: no address and no warning, want a warning", name, policy)
+			}
+		}
+	}
+}
+
+func TestNetworkStatusFillsGapsInPodCache(t *testing.T) {
+	const listed4, listed6 = "10.244.0.9", "fd00::9"
+	listed := []string{listed4 + " network-status", listed6 + " network-status"}
+	for name, c := range map[string]struct {
+		binding string
+		cache   pods
+		want    []string
+	}{
+		"no file":                     {"M", nil, listed},
+		"a file without addresses":    {"M", pods{"prim": {}}, listed},
+		"an unreadable file":          {"M", pods{"prim": {Err: errors.New("torn")}}, listed},
+		"the cache has precedence":    {"M", pods{"prim": read(p4)}, []string{p4 + " pod-cache"}},
+		"bridge binding has no IPv6":  {"B", nil, listed[:1]},
+		"SR-IOV passes no address on": {"S", nil, nil},
+	} {
+		vmi := vmiOf([]spec{{"prim", c.binding, "default", "", ""}}, nil)
+		pod := podWith(`[{"name":"pods","interface":"eth0","default":true,"ips":["` + listed4 + `","` + listed6 + `"]}]`)
+		r := vmistatus.Merge(vmistatus.Input{
+			Interfaces: vmi.Spec.Domain.Devices.Interfaces, Networks: vmi.Spec.Networks, Domain: nics(d("prim", m1)),
+			PodCache: c.cache, NetworkStatus: vmistatus.AddressesOf(vmi, pod),
+		})
+		var got []string
+		for i, ip := range r.Interfaces[0].IPs {
+			got = append(got, ip+" "+r.Explain[0].Addresses[i].Source.String())
+		}
+		if diff := cmp.Diff(c.want, got); diff != "" {
+			t.Errorf("%s: addresses (-want +got):\n%s", name, diff)
+		}
+	}
+}
