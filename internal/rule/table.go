@@ -38,6 +38,11 @@ const (
 	NonPersistentIPs           ID = "non-persistent-ips"
 	HostNetwork                ID = "host-network"
 	CapturedClusterTraffic     ID = "captured-cluster-traffic"
+	SecondDefaultRoute         ID = "second-default-route"
+	ConflictingRoutes          ID = "conflicting-routes"
+	PrimarySubnetOverlap       ID = "primary-subnet-overlap"
+	DisabledIPv6               ID = "disabled-ipv6"
+	BridgeWithoutUplink        ID = "bridge-without-uplink"
 	UndeclaredCapability       ID = "undeclared-capability"
 	UnprovidedResource         ID = "unprovided-resource"
 	AddressOutsideRange        ID = "address-outside-range"
@@ -179,6 +184,26 @@ func All() []Rule { //nolint:funlen // a table
 		{
 			CapturedClusterTraffic, Warning, "A pod's `default-route` also takes traffic that is meant for the cluster. Only `lint` and `doctor` check this.",
 			"list the pod CIDR and any node-local DNS address in the Helm value agent.config.cni.clusterRoutes",
+		},
+		{
+			SecondDefaultRoute, Warning, "A secondary network adds a default route beside the primary network's, and the pod does not choose one. For IPv6, only a running pod is checked.",
+			"remove the route from the network, or request default-route in the pod's annotation",
+		},
+		{
+			ConflictingRoutes, Warning, "Two networks of a pod have a route to the same destination, with the same priority.",
+			"remove the route from one of the networks",
+		},
+		{
+			PrimarySubnetOverlap, Warning, "A secondary network's subnet contains the pod's primary address, so it overlaps the pod CIDR. Only a running pod is checked.",
+			"give the network a subnet outside the pod CIDR",
+		},
+		{
+			DisabledIPv6, Warning, "The `tuning` plugin disables IPv6 on an interface that has an IPv6 address.",
+			"remove the sysctl disable_ipv6, or the IPv6 addresses",
+		},
+		{
+			BridgeWithoutUplink, Warning, "A bridge network spans nodes, but on one of them the bridge has no port other than the pods'. Only the agent and `doctor` check this.",
+			"add the node's link on that network to the bridge, as in: ip link set LINK master BRIDGE",
 		},
 		{
 			UndeclaredCapability, Warning, "A pod requests something for which no plugin of the network declares the capability.",

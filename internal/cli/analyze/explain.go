@@ -156,6 +156,7 @@ func (w *World) run(ctx context.Context, pod *manifests.Pod) (plan.Output, []str
 	if pod != nil {
 		n.pod = *pod
 		n.pod.Annotations = maps.Clone(pod.Annotations)
+		n.pod.IPs = w.workloads[validate.PodObject(pod.Namespace, pod.Name)].ips
 		in.Pod = &n.pod.Pod
 	}
 	out, err := planner.Explain(ctx, in, n, n.read)

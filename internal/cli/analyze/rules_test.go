@@ -65,6 +65,13 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		return nadDoc("lan", `"type":"bridge","ipam":{"type":"host-local",`+ipam+`}`)
 	}
 	lan, pod := macvlan("lan", "weft-ipam", subnet), podDoc("p", "")
+	gateway, wide := subnet+`,"gateway":"10.0.0.1"`, `,"routes":[{"dst":"172.16.0.0/12"}]`
+	running := func(pod, ip string) string { return edit(pod, "kind:", "status: {podIPs: [{ip: '"+ip+"'}]}, kind:") }
+	chain := func(ipam, next string) string {
+		return nadDoc("lan", `"plugins":[{"type":"macvlan","ipam":{"type":"weft-ipam"`+ipam+`}},{"type":`+next+`}]`)
+	}
+	noIPv6 := func(link string) string { return `"tuning","sysctl":{"net.ipv6.conf.` + link + `.disable_ipv6":"1"}` }
+	far, both := macvlan("far", "weft-ipam", `,"range":"10.1.0.0/24"`+wide), podDoc("p", `},{"name":"far"`)
 	class := "---\n{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: vf}, spec: {selectors: [{cel: {expression: 'device.driver == \"networkdriver.cilium.io\"'}}]}}\n"
 	service := "---\n{apiVersion: v1, kind: Service, metadata: {name: s, annotations: {k8s.v1.cni.cncf.io/service-network: lan, weftnet.github.io/selector: app=db}}}\n"
 	tests := map[rule.ID][]string{
@@ -92,7 +99,11 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"unusable-ignore":         {annotate(lan, rule.IgnoreAnnotation+": nonsense"), lan + edit(deploymentDoc("", ""), "{name: d}", "{name: d, annotations: {"+rule.IgnoreAnnotation+": invalid-ipam}}")},
 		"questionable-cni-config": {fmt.Sprintf(conf, `"colour":1`)},
 		"questionable-network":    {edit(lan, `"master"`, `"plugins":[],"master"`), edit(lan, `"eth1"`, "1")},
-		"questionable-ipam":       {macvlan("lan", "weft-ipam", subnet+`,"colour":1`), macvlan("lan", "whereabouts", subnet+`,"exclude":["10.0.0.0/24"]`)},
+		"questionable-ipam": {
+			macvlan("lan", "weft-ipam", subnet+`,"colour":1`), macvlan("lan", "whereabouts", subnet+`,"exclude":["10.0.0.0/24"]`),
+			macvlan("lan", "static", `,"addresses":[{"address":"10.0.0.2/24","gateway":"10.9.0.1"}]`),
+			macvlan("lan", "weft-ipam", subnet+`,"routes":[{"dst":"172.16.0.0/12","gw":"10.9.0.1"}]`),
+		},
 		"questionable-annotation": {lan + podDoc("p", `,"colour":1`)},
 		"misplaced-range-limit": {
 			edit(macvlan("lan", "whereabouts", subnet), `"master"`, `"exclude":[],"master"`),
@@ -116,11 +127,20 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"non-persistent-ips":       {edit(lan, `"master"`, `"allowPersistentIPs":true,"master"`)},
 		"host-network":             {edit(pod, "kind:", "spec: {hostNetwork: true}, kind:")},
 		"captured-cluster-traffic": {lan + podDoc("p", `,"default-route":["10.0.0.1"]`)},
-		"undeclared-capability":    {lan + podDoc("p", `,"bandwidth":{}`)},
-		"unprovided-resource":      {annotate(lan, "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
-		"address-outside-range":    {lan + podDoc("p", `,"ips":["10.9.0.5/24"]`)},
-		"duplicate-address":        {lan + podDoc("p", ip) + podDoc("q", ip)},
-		"fixed-address-replicas":   {lan + deploymentDoc("replicas: 2,", ip), lan + edit(deploymentDoc("replicas: 2,", ip), "name: d", "name: d, uid: u")},
+		"second-default-route": {
+			macvlan("lan", "weft-ipam", gateway+route) + pod, edit(bridge(`"subnet":"10.0.0.0/24"`), `"ipam"`, `"isDefaultGateway":true,"ipam"`) + pod,
+			bridge(`"subnet":"fd00::/64","routes":[{"dst":"::/0"}]`) + running(pod, "fd01::2"),
+		},
+		"conflicting-routes":     {macvlan("lan", "weft-ipam", subnet+wide) + far + both},
+		"primary-subnet-overlap": {running(pod, "10.0.0.9") + lan, macvlan("lan", "static", "") + running(podDoc("p", ip), "10.0.0.9")},
+		"disabled-ipv6": {
+			chain(`,"range":"fd00::/64"`, noIPv6("IFNAME")), running(pod, "fd01::2") + chain(subnet, noIPv6("all")),
+		},
+		"undeclared-capability":  {lan + podDoc("p", `,"bandwidth":{}`)},
+		"unprovided-resource":    {annotate(lan, "k8s.v1.cni.cncf.io/resourceName: a/b") + pod},
+		"address-outside-range":  {lan + podDoc("p", `,"ips":["10.9.0.5/24"]`)},
+		"duplicate-address":      {lan + podDoc("p", ip) + podDoc("q", ip)},
+		"fixed-address-replicas": {lan + deploymentDoc("replicas: 2,", ip), lan + edit(deploymentDoc("replicas: 2,", ip), "name: d", "name: d, uid: u")},
 		"fixed-address-rollout": {
 			lan + deploymentDoc("", ip), lan + deploymentDoc("replicas: 1, strategy: {rollingUpdate: {maxSurge: 1%}},", mac),
 			lan + podDoc("p", ip) + edit(deploymentDoc("", ip), "name: d", "name: d, uid: u"),
@@ -137,7 +157,8 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"empty-device-pool": {fmt.Sprintf(nodeConfig, "pools: [{name: a}]")},
 
 		"missing-plugin": nil, "missing-ipam-plugin": nil, // see TestExplainMissingIPAM
-		"unsafe-ipam-edit": nil, // see the webhook's TestUnsafeEditNamesRunningPods
+		"bridge-without-uplink": nil, // see package linkhealth and doctor's scripts
+		"unsafe-ipam-edit":      nil, // see the webhook's TestUnsafeEditNamesRunningPods
 	}
 	if len(tests) > len(rule.All()) {
 		t.Errorf("the table has %d rules, want at least %d; a rule must never be removed", len(rule.All()), len(tests))
@@ -158,6 +179,11 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		}
 	}
 	for _, valid := range []string{
+		chain(gateway+route, `"sbr"`) + pod, macvlan("lan", "weft-ipam", gateway+edit(route, "}", `,"priority":100}`)) + pod,
+		bridge(`"subnet":"fd00::/64","routes":[{"dst":"::/0"}]`) + running(pod, "10.244.0.2"),
+		annotate(macvlan("lan", "weft-ipam", gateway+route), rule.IgnoreAnnotation+": second-default-route") + pod,
+		macvlan("lan", "weft-ipam", subnet+edit(wide, "}", `,"table":7}`)) + far + both, far + edit(both, "lan", "far"),
+		chain(subnet, noIPv6("all")) + pod, chain(subnet, noIPv6("IFNAME")) + running(pod, "fd01::2"), chain(`,"range":"fd00::/64"`, noIPv6("default")),
 		lan + service, annotate(lan, "weftnet.github.io/host-link: 'ens1, enp*, 10.0.0.0/24'") + pod,
 		lan + deploymentDoc("strategy: {type: Recreate},", ip+mac),
 		lan + deploymentDoc("strategy: {rollingUpdate: {maxSurge: 0}},", ip),

@@ -5,6 +5,7 @@ package analyze
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,7 @@ type workload struct {
 	surges   bool // an update runs the old and the new pod at once
 	stored   bool // a workload from a cluster, whose own pods may be in the input too
 	claims   []claimRef
+	ips      []netip.Addr // of a running pod
 }
 
 // claimRef names a ResourceClaim or ResourceClaimTemplate.
@@ -42,6 +44,12 @@ func newWorkload(o manifests.Object) workload {
 	// Kubernetes rounds a percentage up, and its default is 25%.
 	surge := strings.TrimSuffix(scalar(child(spec, "strategy", "rollingUpdate", "maxSurge")), "%")
 	w.surges = o.Kind == "Deployment" && scalar(child(spec, "strategy", "type")) != "Recreate" && surge != "0"
+
+	for _, ip := range elements(child(o.Node, "status", "podIPs")) {
+		if addr, err := netip.ParseAddr(scalar(child(ip, "ip"))); err == nil {
+			w.ips = append(w.ips, addr)
+		}
+	}
 
 	generated := map[string]string{} // the claims made from templates
 	for _, s := range elements(child(o.Node, "status", "resourceClaimStatuses")) {

@@ -82,6 +82,8 @@ type Pod struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 	// MigrationTarget is set if the pod has MigrationLabel.
 	MigrationTarget bool `json:"migrationTarget,omitempty"`
+	// IPs are the primary addresses of a running pod, if they are known. Only warnings depend on them.
+	IPs []netip.Addr `json:"-"`
 }
 
 // NADRef names a NetworkAttachmentDefinition.

@@ -26,8 +26,13 @@ type ipamConf struct {
 	Ranges    [][]hostLocalRange
 	IPRanges  []whereaboutsRange
 	Addresses []struct{ Address, Gateway string }
-	Routes    []struct{ Dst, GW string }
+	Routes    []ipamRoute
 	Path      string `json:"configuration_path"`
+}
+
+type ipamRoute struct {
+	Dst, GW         string
+	Priority, Table int
 }
 
 type hostLocalRange struct{ Subnet, RangeStart, RangeEnd, Gateway string }
@@ -95,12 +100,19 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 			c.Ranges = append(c.Ranges, Range{field, v})
 		}
 		c.gateways = append(c.gateways, r.Gateway)
+		for _, part := range r.Parts {
+			c.addSubnet(conf.Fields[i], part.Subnet)
+		}
+		if len(r.Parts) == 0 {
+			c.addSubnet(conf.Fields[i], r.Subnet)
+		}
 	}
 	for _, r := range conf.Routers {
 		c.Routers = append(c.Routers, r.Addr)
 	}
 	for _, a := range conf.Static {
 		c.Static, c.gateways = append(c.Static, a.Address.Addr()), append(c.gateways, a.Gateway)
+		c.addSubnet("ipam.addresses", a.Address)
 	}
 	return nil
 }
@@ -108,10 +120,15 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 func (c *checker) routes(p netconf.Plugin, plugin pluginConf, conf ipamConf) {
 	// Here a gateway comes from elsewhere, or the link has no next hop.
 	exempt := p.IPAM == hostLocal || conf.Path != "" || plugin.IsGateway || plugin.IsDefaultGateway || strings.HasPrefix(plugin.Mode, "l3")
+	onLink := plugin.Mode == "l3" || plugin.Mode == "l3s" // or an earlier route may lead to a next hop
 	for i, r := range conf.Routes {
 		at := fmt.Sprintf("ipam.routes[%d]", i)
 		dst := c.cidr(at+".dst", r.Dst)
-		c.addr(at+".gw", r.GW, netip.Prefix{})
+		gw := c.addr(at+".gw", r.GW, netip.Prefix{})
+		if onLink = onLink || !gw.IsValid() || gw.IsUnspecified(); !onLink {
+			c.nextHop(at+".gw", gw)
+		}
+		c.addRoute(at, route{dst.Masked(), r.Priority, r.Table})
 		sameFamily := func(gateway netip.Addr) bool { return gateway.BitLen() == dst.Addr().BitLen() }
 		if dst.Bits() == 0 && r.GW == "" && !exempt && !slices.ContainsFunc(c.gateways, sameFamily) {
 			c.warn(rule.DefaultRouteWithoutGateway, at, "gives the pod a default route without a gateway, which can take traffic from the primary network; set gw, or remove the route")
@@ -121,10 +138,16 @@ func (c *checker) routes(p netconf.Plugin, plugin pluginConf, conf ipamConf) {
 
 func (c *checker) static(conf ipamConf) {
 	for i, a := range conf.Addresses {
-		if prefix := c.cidr(fmt.Sprintf("ipam.addresses[%d].address", i), a.Address); prefix.IsValid() {
+		at := fmt.Sprintf("ipam.addresses[%d].", i)
+		prefix := c.cidr(at+"address", a.Address)
+		if prefix.IsValid() {
 			c.Static = append(c.Static, prefix.Addr())
+			c.addSubnet(at+"address", prefix)
 		}
-		c.gateways = append(c.gateways, c.addr(fmt.Sprintf("ipam.addresses[%d].gateway", i), a.Gateway, netip.Prefix{}))
+		if prefix.IsSingleIP() { // every gateway is outside
+			prefix = netip.Prefix{}
+		}
+		c.gateways = append(c.gateways, c.gateway(at+"gateway", a.Gateway, prefix))
 	}
 }
 
@@ -196,6 +219,7 @@ func (c *checker) whereabouts(conf ipamConf) {
 
 // addRange records a range. An unset first or last address defaults to that of the subnet.
 func (c *checker) addRange(field string, subnet netip.Prefix, first, last netip.Addr) {
+	c.addSubnet(field, subnet)
 	all := ipam.Span(subnet)
 	r := Range{c.prefix + field, ipam.Interval{First: cmp.Or(first, all.First), Last: cmp.Or(last, all.Last)}}
 	if r.Last.Less(r.First) {

@@ -47,6 +47,7 @@ type Addressing struct {
 	Routers []netip.Addr // gateways and next hops, for weft-ipam
 
 	needsIPs bool // a pod gets only the addresses that it requests
+	routing
 }
 
 // Range is a run of addresses that an IPAM plugin allocates from.
@@ -138,6 +139,7 @@ type pluginConf struct {
 	IsGateway, IsDefaultGateway bool
 	AllowPersistentIPs          bool
 	Args                        struct{ CNI json.RawMessage }
+	Sysctl                      map[string]string
 }
 
 // plugin checks one plugin of the named network. persistent is the network's allowPersistentIPs.
@@ -147,6 +149,7 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 	mistyped := wrongType(json.Unmarshal(p.Conf, &conf))
 	c.MAC = cmp.Or(conf.MAC, c.MAC)
 	if !knownIPAM(p.IPAM) {
+		c.chained(p.Type, conf)
 		return
 	}
 	if mistyped != nil && netconf.RunsIPAM(p.Type) {
@@ -160,6 +163,9 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 		c.Pool += "/" + network
 	}
 	c.settings(p, conf)
+	if conf.IsDefaultGateway {
+		c.addDefaultRoutes()
+	}
 	// A bridge is often local to its node. With a VLAN tag it rarely is.
 	if p.IPAM == hostLocal && (slices.Contains([]string{"macvlan", "ipvlan", "vlan", "host-device", "sriov", "ib-sriov", "ipoib"}, p.Type) || conf.VLAN != 0) {
 		c.warn(rule.NodeLocalIPAM, "ipam.type", "host-local allocates separately on each node, so pods on different nodes of this %s network can get the same address; use weft-ipam unless the cluster has one node", p.Type)

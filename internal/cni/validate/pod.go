@@ -23,6 +23,7 @@ type Request struct {
 	selection.Element
 	Network plan.NADRef
 	Field   string // such as "annotation k8s.v1.cni.cncf.io/networks[0]"
+	Primary bool   // it replaces the default network
 }
 
 // Requests returns the elements of a pod's valid annotations. multusNamespace is the namespace of an
@@ -35,7 +36,10 @@ func Requests(pod *plan.Pod, multusNamespace string) (all []Request) {
 		}
 		elements, _, _ := selection.Parse(pod.Annotations[key]) // the planner reports errors
 		for _, e := range elements {
-			all = append(all, Request{e, plan.NADRef{Namespace: cmp.Or(e.Namespace, namespace), Name: e.Name}, fmt.Sprintf("annotation %s[%d]", key, e.Index)})
+			all = append(all, Request{
+				Element: e, Network: plan.NADRef{Namespace: cmp.Or(e.Namespace, namespace), Name: e.Name},
+				Field: fmt.Sprintf("annotation %s[%d]", key, e.Index), Primary: key == plan.DefaultNetworkAnnotation,
+			})
 		}
 	}
 	return all
@@ -59,7 +63,8 @@ func Warnings(in plan.Input, planned []cnierr.Warning) []cnierr.Warning {
 		ignores[pod] = in.Pod.Annotations[rule.IgnoreAnnotation]
 		add(rule.CheckIgnore(pod, ignores[pod]))
 		networks := map[plan.NADRef]*Addressing{}
-		for _, r := range Requests(in.Pod, in.Conf.MultusNamespace) {
+		requests := Requests(in.Pod, in.Conf.MultusNamespace)
+		for _, r := range requests {
 			if nad := in.NADs[r.Network]; networks[r.Network] == nil {
 				a, found := checkPlugins(r.Network, nad.Config, func(need plan.Need) plan.File { return in.Files[need] })
 				networks[r.Network] = &a
@@ -67,6 +72,7 @@ func Warnings(in plan.Input, planned []cnierr.Warning) []cnierr.Warning {
 			}
 			add(checkRequest(pod, r, networks[r.Network]))
 		}
+		add(checkTogether(in, requests, networks))
 	}
 	for i, w := range all {
 		all[i].Rule = ruleOf(w)
