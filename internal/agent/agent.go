@@ -23,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/node/kubepods"
+	"github.com/weftnet/weft/internal/cni/node/linkhealth"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -47,6 +48,7 @@ type Agent struct {
 	source     *cached.Source
 	reconciler *podstatus.Reconciler
 	applier    *applier.Applier
+	linkHealth *linkhealth.Monitor
 	planner    *server.Server
 	publisher  *conflist.Publisher
 	metrics    *metrics.Metrics
@@ -93,6 +95,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	pods := kubepods.Pods{Cluster: a.cluster}
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
+	a.linkHealth = &linkhealth.Monitor{Sandboxes: a.observer.Sandboxes, Spans: a.bridgeSpans, Emit: pods.Emit, Log: part("link-health")}
 	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
 	collect(err)
 	a.metrics = metrics.New(version, a.metricSources())
@@ -104,6 +107,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.view = &debugview.View{
 		Config: cfg, Version: version, Ready: a.ready, Cluster: a.cluster, Records: a.observer, Status: a.reconciler,
 		Applier: a.applier, Publisher: a.publisher, Recent: activity, Kubelet: a.kubelet, Claimed: a.claimedDevices,
+		LinkFault: a.linkHealth.Fault,
 	}
 	a.debug = debug.New(cfg.DebugSocket(), a.view, part("debug"))
 	a.debug.ServeTop(a.view)
@@ -220,6 +224,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if a.cfg.CNI.OrphanCleanup || a.cfg.CNI.HotPlug {
 			g.startFrontend(task{"orphans", a.applier.RunCleanup})
 		}
+		g.startBackend(task{"link health", a.linkHealth.Run})
 		g.startBackend(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
 		g.startFrontend(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
 		g.startFrontend(a.planner)

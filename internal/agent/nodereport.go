@@ -30,6 +30,8 @@ func (a *Agent) nodeReport() nodereport.Report {
 	if a.cfg.CNI.Enabled {
 		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
 		r.HostLinks = a.hostLinks()
+		links := a.linkHealth.State()
+		r.Bridges, r.DownLinks = links.Bridges, links.Down
 	}
 	if state.Counts.Quarantined > 0 {
 		r.Warnings = append(r.Warnings, "corrupt attachment records were quarantined")

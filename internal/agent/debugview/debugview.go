@@ -11,6 +11,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -51,6 +52,7 @@ type View struct {
 	Publisher *conflist.Publisher
 	Recent    *recent.Recent
 	Kubelet   *podresources.Source
+	LinkFault func(podUID, ifName string) string
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
@@ -124,7 +126,13 @@ func (v *View) Pods() []debug.Pod {
 		if len(d.Sandboxes) == 0 {
 			d.NetworkStatus = v.status(s)
 		}
-		d.Sandboxes = append(d.Sandboxes, sandbox(s))
+		shown := sandbox(s)
+		for i, a := range shown.Attachments {
+			if a.Phase == debug.PhaseDone {
+				shown.Attachments[i].Fault = v.LinkFault(s.PodUID, a.Interface)
+			}
+		}
+		d.Sandboxes = append(d.Sandboxes, shown)
 	}
 	for _, u := range v.Records.Unreadable() {
 		d := pod(u.PodUID, "", "")
@@ -244,6 +252,9 @@ func (v *View) Explain(ctx context.Context, namespace, name string) (plan.Output
 		// Placeholders for the values that the runtime chooses.
 		Sandbox: plan.Sandbox{ContainerID: "CONTAINERID", IfName: "eth0", Netns: "/run/netns/NETNS"},
 		Pod:     kubepods.ForPlan(p),
+	}
+	if ip, err := netip.ParseAddr(p.IP); err == nil {
+		in.Pod.IPs = []netip.Addr{ip}
 	}
 	cluster, deviceOrigins := "", []plan.Decision(nil)
 	src := v.explainSource(func(d plan.Decision) { deviceOrigins = append(deviceOrigins, d) })

@@ -24,7 +24,7 @@ type Event struct {
 
 // Type returns the Kubernetes event type.
 func (e Event) Type() string {
-	if e.Reason == ReasonAdded {
+	if e.Reason == ReasonAdded || e.Reason == ReasonLinkUp {
 		return "Normal"
 	}
 	return "Warning"
@@ -37,6 +37,9 @@ const (
 	ReasonInvalid    = "InvalidNetworks"    // planning failed for another reason
 	ReasonFailed     = "FailedAddInterface" // attaching failed and was rolled back
 	ReasonQuestioned = "QuestionableNetworks"
+	ReasonLinkDown   = "HostLinkDown"        // an interface's master, bridge or uplink is down
+	ReasonNoUplink   = "BridgeWithoutUplink" // an interface's bridge reaches no other node
+	ReasonLinkUp     = "HostLinkUp"          // the end of either
 )
 
 // MaxMessage is the API server's limit for an event message, in bytes.

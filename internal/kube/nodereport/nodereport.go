@@ -46,6 +46,11 @@ type Report struct {
 	// HostLinks has the link that each NAD's host-link annotation selects on the node, by namespace/name.
 	// It is nil if that is unknown, and omits NADs without a match.
 	HostLinks map[string]string `json:"hostLinks,omitzero"`
+	// Bridges says for each bridge of the node whether it has an uplink. It is nil if the agent does not
+	// check links.
+	Bridges map[string]bool `json:"bridges,omitzero"`
+	// DownLinks describes the host link that is down, and the remedy, for each network with pods on it.
+	DownLinks map[string]string `json:"downLinks,omitempty"`
 }
 
 // Parse returns the report in a pod's annotations, or nil if there is no valid one.
