@@ -24,6 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/node/kubepods"
 	"github.com/weftnet/weft/internal/cni/node/linkhealth"
+	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -33,6 +34,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/taint"
 	"github.com/weftnet/weft/internal/logs"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // Agent is the node agent. Create it with New and start it with Run.
@@ -46,6 +48,7 @@ type Agent struct {
 	observer   *recordwatch.Observer
 	kubelet    *podresources.Source
 	source     *cached.Source
+	links      *linkwatch.Watcher
 	reconciler *podstatus.Reconciler
 	applier    *applier.Applier
 	linkHealth *linkhealth.Monitor
@@ -93,6 +96,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 		KubeletDir: cfg.CNI.KubeletDir, DevicePluginDir: cfg.CNI.DevicePluginDir, Observe: a.observeKubelet, Log: part("devices"),
 	})
 	pods := kubepods.Pods{Cluster: a.cluster}
+	a.links = linkwatch.New(a.linkOptions(pods), part("links"))
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
 	a.linkHealth = &linkhealth.Monitor{Sandboxes: a.observer.Sandboxes, Spans: a.bridgeSpans, Emit: pods.Emit, Log: part("link-health")}
@@ -107,7 +111,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.view = &debugview.View{
 		Config: cfg, Version: version, Ready: a.ready, Cluster: a.cluster, Records: a.observer, Status: a.reconciler,
 		Applier: a.applier, Publisher: a.publisher, Recent: activity, Kubelet: a.kubelet, Claimed: a.claimedDevices,
-		LinkFault: a.linkHealth.Fault,
+		LinkFault: a.linkHealth.Fault, Lost: a.links.Cause,
 	}
 	a.debug = debug.New(cfg.DebugSocket(), a.view, part("debug"))
 	a.debug.ServeTop(a.view)
@@ -184,8 +188,14 @@ func (a *Agent) connect() {
 	a.cluster.NotifyPods(func(r informers.Ref) {
 		a.reconciler.Pod(planner.PodRef(r))
 		a.applier.Wake()
+		if len(a.links.Losses()) > 0 { // a loss is reported once its pod is known
+			a.links.Wake()
+		}
 	})
-	a.observer.Notify(func(string) { a.applier.Wake() })
+	a.observer.Notify(func(string) {
+		a.applier.Wake()
+		a.links.Wake()
+	})
 }
 
 // Run runs the agent until ctx is canceled or a component fails.
@@ -204,7 +214,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	g.startBackend(task{"informers", a.cluster.Run})
 	g.startBackend(task{"record observer", a.observer.Run})
-	g.startBackend(task{"status reconciler", a.reconciler.Run})
+	g.startBackend(task{"lost interfaces", a.links.Run})
+	g.startBackend(task{"status reconciler", a.reconcileStatus})
 	g.startBackend(task{"readiness", a.trackStartup})
 	g.startBackend(task{"publishing gate", a.gatePublishing})
 	g.startBackend(task{a.debug.String(), a.serveDebug})
@@ -224,6 +235,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		if a.cfg.CNI.OrphanCleanup || a.cfg.CNI.HotPlug {
 			g.startFrontend(task{"orphans", a.applier.RunCleanup})
 		}
+		if a.cfg.CNI.HotPlug {
+			g.startFrontend(task{"repair", a.applier.RunRepair})
+		}
 		g.startBackend(task{"link health", a.linkHealth.Run})
 		g.startBackend(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
 		g.startFrontend(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
@@ -242,6 +256,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.log.Info("agent stopped")
 	return nil
+}
+
+// reconcileStatus waits for the first check of the links, so that a restart does not put lost interfaces
+// back into network-status.
+func (a *Agent) reconcileStatus(ctx context.Context) error {
+	wake.AwaitClosed(ctx, a.links.Synced(), syncWait)
+	return a.reconciler.Run(ctx)
 }
 
 // serveDebug serves the debug socket once this agent owns the planner socket, so that a second agent

@@ -26,6 +26,7 @@ func (a *Agent) metricSources() metrics.Sources {
 		Orphans:      a.applier.CleanupCounts,
 		Plugs:        a.applier.HotPlugCounts,
 		Unattached:   a.applier.UnattachedPods,
+		Lost:         a.links.Counts,
 		APIRequests:  a.cluster.Requests,
 		Published:    func() bool { return a.publisher.Status().Published },
 		Restored:     func() uint64 { return a.publisher.Status().Restored },

@@ -13,6 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/node/kubepods"
+	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 )
 
@@ -23,6 +24,7 @@ func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {
 		PodState:       pods.State,
 		Requested:      pods.Requested,
 		Unreported:     pods.Unreported,
+		Losses:         a.links.Losses,
 		Emit:           pods.Emit,
 		ResultsDir:     applier.DefaultResultsDir,
 		DisableHotPlug: !a.cfg.CNI.HotPlug,
@@ -31,11 +33,22 @@ func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {
 	}
 }
 
+func (a *Agent) linkOptions(pods kubepods.Pods) linkwatch.Options {
+	return linkwatch.Options{
+		Records: a.observer, Running: pods.Running, Emit: pods.Emit, Repairs: a.cfg.CNI.Enabled && a.cfg.CNI.HotPlug,
+		Changed: func(podUID string) {
+			a.reconciler.Changed(podUID)
+			a.applier.WakeRepair()
+		},
+	}
+}
+
 func (a *Agent) statusOptions(log *slog.Logger) podstatus.Options {
 	o := podstatus.Options{
 		StatusTimeout: a.cfg.CNI.StatusTimeout,
 		Checkpoint:    podstatus.FileCheckpoint(a.cfg.SocketDir, a.cfg.StateDir, log, a.observer.Synced(), a.cluster.Synced()),
 		Claims:        a,
+		Lost:          a.links.Cause,
 	}
 	if raw, ok := a.cfg.CNI.Conf["deviceInfoDir"]; ok {
 		_ = json.Unmarshal(raw, &o.DeviceInfoDir) // validated by package config

@@ -196,7 +196,7 @@ type Attachment struct {
 	Phase     Phase    `json:"phase"`
 	// Since is when the phase began, if known.
 	Since time.Time `json:"since,omitzero"`
-	// Fault is the last plugin error, if any.
+	// Fault is the last plugin error, or the reason why the interface is lost.
 	Fault string `json:"fault,omitempty"`
 }
 

@@ -53,6 +53,7 @@ type View struct {
 	Recent    *recent.Recent
 	Kubelet   *podresources.Source
 	LinkFault func(podUID, ifName string) string
+	Lost      func(s *recordwatch.Sandbox, ifName string) (cause string)
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
@@ -128,7 +129,9 @@ func (v *View) Pods() []debug.Pod {
 		}
 		shown := sandbox(s)
 		for i, a := range shown.Attachments {
-			if a.Phase == debug.PhaseDone {
+			if cause := v.Lost(s, a.Interface); cause != "" {
+				shown.Attachments[i].Fault = "the interface is lost, because " + cause
+			} else if a.Phase == debug.PhaseDone {
 				shown.Attachments[i].Fault = v.LinkFault(s.PodUID, a.Interface)
 			}
 		}

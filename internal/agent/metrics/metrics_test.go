@@ -30,6 +30,7 @@ func sources() Sources {
 		Orphans:      func() map[string]uint64 { return map[string]uint64{"done": 2} },
 		Plugs:        func() map[string]uint64 { return map[string]uint64{"failed": 3} },
 		Unattached:   func() int { return 6 },
+		Lost:         func() (int, uint64) { return 2, 9 },
 		StatusWrites: func() map[string]uint64 { return map[string]uint64{"written": 5, "failed": 1} },
 		APIRequests:  func() map[string]uint64 { return map[string]uint64{"patch pods/status": 6, "watch pods": 1} },
 		Published:    func() bool { return true },
@@ -81,8 +82,10 @@ weft_conf_restored_total 4
 weft_device_lookup_duration_seconds_sum{method="get",outcome="exhausted"} 0.001
 weft_device_lookup_duration_seconds_count{method="get",outcome="exhausted"} 1
 weft_hotplug_total{outcome="failed"} 3
+weft_interface_losses_total 9
 weft_lane_wait_seconds_sum 1
 weft_lane_wait_seconds_count 1
+weft_lost_interfaces 2
 weft_orphans_total{outcome="done"} 2
 weft_planner_duration_seconds_sum{verb="plan"} 0.002
 weft_planner_duration_seconds_count{verb="plan"} 2

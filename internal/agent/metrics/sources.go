@@ -31,6 +31,8 @@ type Sources struct {
 	Plugs func() map[string]uint64
 	// Unattached counts the pods that run without the networks they request.
 	Unattached func() int
+	// Lost counts the interfaces that running pods lack now, and those they have ever lost.
+	Lost func() (now int, total uint64)
 	// APIRequests counts API requests by "verb resource".
 	APIRequests func() map[string]uint64
 	// Published reports whether the conflist is in place, and Restored how often it was restored.
@@ -61,6 +63,8 @@ func newReader(src Sources) *reader {
 		{"weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", []string{"outcome"}},
 		{"weft_hotplug_total", "Number of attempts to apply a changed networks annotation to a running pod.", []string{"outcome"}},
 		{"weft_unattached_pods", "Running pods that request networks and that neither Weft nor Multus attached.", nil},
+		{"weft_lost_interfaces", "Secondary interfaces that running pods have lost and not got back.", nil},
+		{"weft_interface_losses_total", "Times a running pod lost a secondary interface.", nil},
 		{"weft_apiserver_requests_total", "Requests to the API server.", []string{"verb", "resource"}},
 		{"weft_conf_published", "1 when the node's CNI configuration is published.", nil},
 		{"weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.", nil},
@@ -110,6 +114,11 @@ func (r *reader) Collect(ch chan<- prometheus.Metric) {
 	}
 	if r.src.Unattached != nil {
 		gauge("weft_unattached_pods", float64(r.src.Unattached()))
+	}
+	if r.src.Lost != nil {
+		now, total := r.src.Lost()
+		gauge("weft_lost_interfaces", float64(now))
+		counter("weft_interface_losses_total", total)
 	}
 	if r.src.APIRequests != nil {
 		each(r.src.APIRequests(), func(request string, n uint64) {

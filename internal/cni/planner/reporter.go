@@ -24,7 +24,7 @@ type Event struct {
 
 // Type returns the Kubernetes event type.
 func (e Event) Type() string {
-	if e.Reason == ReasonAdded || e.Reason == ReasonLinkUp {
+	if e.Reason == ReasonAdded || e.Reason == ReasonLinkUp || e.Reason == ReasonRestored {
 		return "Normal"
 	}
 	return "Warning"
@@ -40,6 +40,8 @@ const (
 	ReasonLinkDown   = "HostLinkDown"        // an interface's master, bridge or uplink is down
 	ReasonNoUplink   = "BridgeWithoutUplink" // an interface's bridge reaches no other node
 	ReasonLinkUp     = "HostLinkUp"          // the end of either
+	ReasonLost       = "InterfaceLost"       // the host deleted the link of a running pod
+	ReasonRestored   = "InterfaceRestored"
 )
 
 // MaxMessage is the API server's limit for an event message, in bytes.

@@ -21,6 +21,16 @@ import (
 	"github.com/weftnet/weft/internal/ipam"
 )
 
+// ownType is this binary's plugin type. A repair names it as the IPAM plugin, because weft-ipam is
+// installed only with IPAM.
+const ownType = "weft-cni"
+
+// calledAsIPAM reports whether stdin is the configuration of a delegate that a repair runs.
+func calledAsIPAM(stdin []byte) bool {
+	var conf struct{ IPAM struct{ Type string } }
+	return json.Unmarshal(stdin, &conf) == nil && conf.IPAM.Type == ownType
+}
+
 // aliasConf is the ipam section through which a delegate passes a finished result to weft-ipam.
 type aliasConf struct {
 	Type   string       `json:"type"`
@@ -82,7 +92,7 @@ func withAddresses(a plan.Attachment, leased *ipam.Result) (netconf.Network, err
 	return withAlias(a.Conf, a.IPAMPlugin, aliasConf{Type: ipam.Type, Result: r, Probe: wantsProbe(&a, leased)})
 }
 
-// withAlias returns a copy of n in which plugin i calls weft-ipam.
+// withAlias returns a copy of n in which plugin i has conf as its ipam section.
 func withAlias(n netconf.Network, i int, conf aliasConf) (netconf.Network, error) {
 	section, err := json.Marshal(conf)
 	if err != nil {
@@ -99,7 +109,7 @@ func withAlias(n netconf.Network, i int, conf aliasConf) (netconf.Network, error
 	}
 	o.Set("ipam", section)
 	n.Plugins = slices.Clone(n.Plugins)
-	n.Plugins[i].IPAM, n.Plugins[i].Conf = ipam.Type, o.Bytes()
+	n.Plugins[i].IPAM, n.Plugins[i].Conf = conf.Type, o.Bytes()
 	return n, nil
 }
 

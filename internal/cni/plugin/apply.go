@@ -25,8 +25,8 @@ import (
 // applyCommand is the argument with which the agent runs weft-cni.
 const applyCommand = "apply"
 
-// cmdApply handles a hot-plug or orphan cleanup request from the agent. It uses the same locks, slots
-// and records as the runtime's calls.
+// cmdApply handles a hot-plug, repair or orphan cleanup request from the agent. It uses the same locks,
+// slots and records as the runtime's calls.
 func cmdApply(ctx context.Context, p Process) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(p.Stdin, apply.MaxOrder+1))
 	if err != nil {
@@ -58,7 +58,7 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 		return h.adopt(ctx, o)
 	}
 	timeout := delTimeout
-	if o.Task == apply.Plug {
+	if o.Task != apply.Undo {
 		timeout = h.conf.Timeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -88,10 +88,14 @@ func (h *handler) applyRequest(ctx context.Context, o apply.Request) (apply.Resp
 		return apply.Response{}, err
 	}
 	h.req.sandbox = s.Body.Sandbox
-	if o.Task == apply.Plug {
+	switch o.Task {
+	case apply.Plug:
 		return h.hotPlug(ctx, rec, s, o.KeepPCI)
+	case apply.Repair:
+		return h.repair(ctx, rec, s, o.Lost)
+	default:
+		return h.undoOrphan(ctx, rec, s, o)
 	}
-	return h.undoOrphan(ctx, rec, s, o)
 }
 
 // undoOrphan undoes a record whose sandbox is gone without a DEL.

@@ -167,7 +167,7 @@ func dispatch(ctx context.Context, p Process, command string, isApply bool) (out
 	if err != nil {
 		return nil, err
 	}
-	if p.Name == ipam.Type {
+	if p.Name == ipam.Type || calledAsIPAM(req.stdin) {
 		if out, err = runAlias(ctx, req, p.Stderr); err != nil {
 			return nil, &versionedError{err, req.stdin}
 		}

@@ -27,14 +27,8 @@ import (
 // hotPlug attaches and detaches networks so that a running pod matches its annotation. Unchanged
 // attachments are not touched, and nothing changes if planning fails.
 func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sandbox, keepPCI bool) (apply.Response, error) {
-	sb := s.Body.Sandbox
-	switch here := hostID(); {
-	case here == "" || s.Body.Host != here || s.Boot != h.boot || s.Body.NetnsID == "":
-		return apply.Response{Outcome: apply.Unsure, Reason: notOnHost}, nil
-	case !s.Finished:
-		return apply.Response{Outcome: apply.Kept, Reason: "the sandbox is still being set up or is being deleted"}, nil
-	case !netnsAt(sb.Netns).matches(&s.Body):
-		return apply.Response{Outcome: apply.Kept, Reason: "the pod's network namespace no longer exists"}, nil
+	if outcome, reason := h.changeable(s); outcome != apply.Done {
+		return apply.Response{Outcome: outcome, Reason: reason}, nil
 	}
 	p, err := h.planPlug(ctx, s)
 	if err == nil && keepPCI {
@@ -69,6 +63,19 @@ func (h *handler) hotPlug(ctx context.Context, rec *journal.Record, s *record.Sa
 	c.detach(ctx, d)
 	c.attach(ctx, d)
 	return c.answer, c.append(journal.Phase{Phase: journal.Done, Item: journal.WholeCall})
+}
+
+// changeable returns Done if the sandbox is running and this call is in the runtime's namespaces.
+func (h *handler) changeable(s *record.Sandbox) (apply.Outcome, string) {
+	switch here := hostID(); {
+	case here == "" || s.Body.Host != here || s.Boot != h.boot || s.Body.NetnsID == "":
+		return apply.Unsure, notOnHost
+	case !s.Finished:
+		return apply.Kept, "the sandbox is still being set up or is being deleted"
+	case !netnsAt(s.Body.Sandbox.Netns).matches(&s.Body):
+		return apply.Kept, "the pod's network namespace no longer exists"
+	}
+	return apply.Done, ""
 }
 
 // planPlug asks the agent for the pod's desired attachments.

@@ -61,6 +61,9 @@ type Body struct {
 	// Half holds the indices of attachments that an earlier hot-plug left incomplete. They must be
 	// undone.
 	Half []int `json:"half,omitempty"`
+	// Repairing names the lost interfaces whose repair has begun and not ended. A link with such a name
+	// is Weft's, although Links does not identify it.
+	Repairing []string `json:"repairing,omitempty"`
 	// Former lists detached attachments, so the agent can remove them from network-status.
 	Former []Former  `json:"former,omitempty"`
 	Plan   plan.Plan `json:"plan"`

@@ -82,8 +82,8 @@ func (n *Netns) Primary(ifName string) (*Primary, error) {
 //   - Packets from a primary address use a table with a copy of the primary routes.
 //   - Each cluster range that a wider secondary route covers gets a route through the primary network.
 //
-// It removes whatever an earlier call added that is no longer needed. With ErrNoRules, only the second
-// part was done.
+// It removes whatever an earlier call added that is no longer needed, unless a secondary link is missing
+// and may return with its routes. With ErrNoRules, only the second part was done.
 func (p *Primary) Protect(want Protection) error {
 	main, own, err := p.ns.routeLists()
 	if err != nil {
@@ -94,9 +94,11 @@ func (p *Primary) Protect(want Protection) error {
 		return fmt.Errorf("list links of %s: %w", p.ns.path, err)
 	}
 	t := takeover{primary: p.routes, main: main}
-	for _, l := range links {
-		if slices.Contains(want.Secondary, l.Attrs().Name) {
-			t.secondary = append(t.secondary, l.Attrs().Index)
+	for _, name := range want.Secondary {
+		if i := slices.IndexFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == name }); i >= 0 {
+			t.secondary = append(t.secondary, links[i].Attrs().Index)
+		} else {
+			own = nil
 		}
 	}
 	watched := slices.Clone(want.Cluster)

@@ -2,14 +2,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package applier changes attachments between the runtime's CNI calls: it hot-plugs networks when a
-// pod's annotation changes or the pod started before Weft, and cleans up orphans, which are sandboxes
-// that never received a DEL.
+// pod's annotation changes or the pod started before Weft, repairs lost interfaces, and cleans up
+// orphans, which are sandboxes that never received a DEL.
 //
 // Invariants:
 //   - It only decides when to run "weft-cni apply". The plugin checks the record and the sandbox
 //     again, under the record's lock and in the host's mount namespace.
-//   - At most one hot-plug and one cleanup run at a time, so background work cannot crowd out new
-//     pods.
+//   - At most one hot-plug, one cleanup and maxRepairs repairs run at a time, so background work cannot
+//     crowd out new pods.
 //   - A failing record backs off and delays the others by at most one request.
 //   - All state can be rebuilt from the records and the API.
 package applier
@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -62,6 +63,8 @@ type Options struct {
 	Requested func(planner.PodRef) (req Request, ok bool)
 	// Unreported lists the pods that may have started without Weft.
 	Unreported func() []UnreportedPod
+	// Losses lists the interfaces that pods have lost.
+	Losses func() []linkwatch.Loss
 	// Emit records an event on a pod.
 	Emit       func(planner.PodRef, planner.Event)
 	ResultsDir string // libcni's result cache, as a host path
@@ -71,13 +74,15 @@ type Options struct {
 	CleanOnlyAdopted bool
 }
 
-// Applier runs hot-plug and orphan cleanup.
+// Applier runs hot-plug, repair and orphan cleanup.
 type Applier struct {
 	opts    Options
 	log     *slog.Logger
 	orphans orphanDetector
 	pods    map[recordID]*plugState
 	wake    wake.Signal
+
+	lossChanged wake.Signal
 
 	unattached      map[UnreportedPod]*unattachedPod
 	unattachedCount atomic.Int64
@@ -110,11 +115,11 @@ func (b *backoff) fail(outcome, reason string) (isNew bool) {
 	return b.reason != previous
 }
 
-// New returns an Applier. It does nothing before RunCleanup or RunHotPlug.
+// New returns an Applier. It does nothing before RunCleanup, RunHotPlug or RunRepair.
 func New(opts Options, log *slog.Logger) *Applier {
 	return &Applier{
 		opts: opts, log: log, backoffs: map[recordID]*backoff{}, pods: map[recordID]*plugState{}, wake: wake.New(),
-		counts: map[string]uint64{}, plugs: map[string]uint64{},
+		counts: map[string]uint64{}, plugs: map[string]uint64{}, lossChanged: wake.New(),
 	}
 }
 

@@ -25,7 +25,7 @@ const ReasonHotPlugDisabled = "HotPlugDisabled"
 // Request is what a running pod asks for.
 type Request struct {
 	Networks string // the networks annotation
-	KeepPCI  bool   // never detach an attachment that has a PCI device
+	Launcher bool   // the pod runs a VM, so an attachment that has a PCI device is never detached
 }
 
 // plugState is the hot-plug state of one sandbox.
@@ -138,7 +138,7 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 		case a.Selected && a.Done && !a.Undone:
 			if j := slices.Index(want, a.Network+"@"+a.Asked); j >= 0 {
 				want = slices.Delete(want, j, j+1)
-			} else if !req.KeepPCI || !apply.HasPCIDevice(&a.Attachment) {
+			} else if !req.Launcher || !apply.HasPCIDevice(&a.Attachment) {
 				return false
 			}
 		}
@@ -148,7 +148,7 @@ func matches(s *recordwatch.Sandbox, req Request) bool {
 
 // plug applies one pod's annotation and emits events for changes that could not be made.
 func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState, req Request) {
-	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, KeepPCI: req.KeepPCI})
+	answer, err := a.opts.Runner.Do(ctx, s.Body.Host, apply.Request{Task: apply.Plug, Key: s.Key, Begun: s.Begun, KeepPCI: req.Launcher})
 	if ctx.Err() != nil {
 		return // the next agent retries
 	}

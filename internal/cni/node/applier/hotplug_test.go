@@ -106,7 +106,7 @@ func (r *runner) follow(t *testing.T, d time.Duration, steps ...func(*applier.Ap
 		Requested: func(ref planner.PodRef) (applier.Request, bool) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			return applier.Request{Networks: r.annotation, KeepPCI: r.launcher}, !r.ends && ref == planner.PodRef{Namespace: "ns", Name: "p", UID: "u"}
+			return applier.Request{Networks: r.annotation, Launcher: r.launcher}, !r.ends && ref == planner.PodRef{Namespace: "ns", Name: "p", UID: "u"}
 		},
 		Emit: func(_ planner.PodRef, e planner.Event) {
 			r.mu.Lock()

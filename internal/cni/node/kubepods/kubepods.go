@@ -52,7 +52,13 @@ func (p Pods) Requested(pod planner.PodRef) (applier.Request, bool) {
 		return applier.Request{}, false
 	}
 	// virt-controller can drop SR-IOV networks from a launcher's annotation while the VM uses them.
-	return applier.Request{Networks: row.Annotations[plan.NetworksAnnotation], KeepPCI: row.Launcher}, true
+	return applier.Request{Networks: row.Annotations[plan.NetworksAnnotation], Launcher: row.Launcher}, true
+}
+
+// Running implements linkwatch.Options.Running.
+func (p Pods) Running(pod planner.PodRef) (running, vm bool) {
+	req, ok := p.Requested(pod)
+	return ok, req.Launcher
 }
 
 // Unreported implements applier.Options.Unreported. A network-status without the pod's address remains

@@ -103,6 +103,8 @@ type Options struct {
 	DeviceInfoDir string
 	Checkpoint    *Checkpoint // optional
 	Claims        Claims      // optional
+	// Lost, if set, returns why a sandbox has lost an interface, or "". A lost interface has no entry.
+	Lost func(s *recordwatch.Sandbox, ifName string) string
 }
 
 // Claims describes the devices of the agent's own DRA driver, for which no device plugin writes a file.
@@ -340,7 +342,7 @@ func (r *Reconciler) status(s *recordwatch.Sandbox, gone []report.Name) (*report
 	}
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
-		if !a.Present(s.Body.Plugged) {
+		if !a.Present(s.Body.Plugged) || r.opts.Lost != nil && r.opts.Lost(s, a.IfName) != "" {
 			former = append(former, protocol.ReportAttachment{Network: a.Network, IfName: a.IfName})
 			continue
 		}

@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package apply defines the JSON messages for hot-plug and orphan cleanup. The agent writes an Order
-// to the stdin of "weft-cni apply" and reads an Answer from its stdout.
+// Package apply defines the JSON messages for hot-plug, repair and orphan cleanup. The agent writes an
+// Order to the stdin of "weft-cni apply" and reads an Answer from its stdout.
 //
 // The agent's view may be stale, so weft-cni checks the record and the sandbox again under the
 // record's lock. The package does no I/O.
@@ -36,6 +36,8 @@ const (
 	// Adopt writes a record for a pod that the runtime attached directly to the primary network, so
 	// that Plug can add the other networks. It returns Kept if Multus attached the pod.
 	Adopt Task = "adopt"
+	// Repair creates an interface again that a running pod has lost.
+	Repair Task = "repair"
 )
 
 // Request is an apply request.
@@ -53,6 +55,17 @@ type Request struct {
 	ResultsDir string `json:"resultsDir,omitempty"`
 	// KeepPCI makes Plug keep attachments that have a PCI device, even if the annotation omits them.
 	KeepPCI bool `json:"keepPCI,omitempty"`
+	// Lost is the subject of Repair.
+	Lost Lost `json:"lost,omitzero"`
+}
+
+// Lost is an interface whose host link is gone.
+type Lost struct {
+	IfName string `json:"ifName"`
+	// Index is the recorded index of the pod's link, or 0. A repair changes it, so a request works once.
+	Index int `json:"index,omitempty"`
+	// Unbridged means that the host link, a veth, still exists but has left its bridge.
+	Unbridged bool `json:"unbridged,omitempty"`
 }
 
 // Outcome is the result of a request. The zero value is invalid.
@@ -73,8 +86,8 @@ type Response struct {
 	Version int     `json:"version"`
 	Outcome Outcome `json:"outcome"`
 	Reason  string  `json:"reason,omitempty"`
-	// Plug returns one message for each affected attachment. Changed lists requested changes that
-	// cannot be applied to an existing attachment.
+	// Plug and Repair return one message for each affected attachment. Changed lists requested changes
+	// that cannot be applied to an existing attachment.
 	Attached []string `json:"attached,omitempty"`
 	Detached []string `json:"detached,omitempty"`
 	Failed   []string `json:"failed,omitempty"`
@@ -94,7 +107,7 @@ func Parse(b []byte) (Request, error) {
 		return o, errors.New(`the agent's request lacks the field "podUID" or "resultsDir"; this is a bug in Weft, please report it`)
 	case o.Task == Adopt:
 		return o, nil
-	case o.Task != Undo && o.Task != Plug:
+	case o.Task != Undo && o.Task != Plug && o.Task != Repair:
 		return o, fmt.Errorf("the agent's request has the unknown task %.40q; restart the agent pod to reinstall the plugin", o.Task)
 	case o.Begun.IsZero():
 		return o, errors.New(`the agent's request lacks the field "begun"; this is a bug in Weft, please report it`)

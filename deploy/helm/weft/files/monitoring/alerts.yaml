@@ -57,6 +57,14 @@ groups:
           summary: '{{ $value }} pods on {{ $labels.instance }} run without their networks.'
           description: They started before Weft and have a NetworksNotAttached event. Recreate them.
           runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#pods-get-only-the-primary-network
+      - alert: WeftInterfacesLost
+        expr: weft_lost_interfaces > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Pods on {{ $labels.instance }} have lost {{ $value }} interfaces.
+          description: A master, bridge or veth was deleted on the node. The pods' InterfaceLost events name the link and the remedy.
+          runbook_url: https://github.com/weftnet/weft/blob/main/docs/operations/troubleshooting.md#a-pod-has-lost-an-interface
       - alert: WeftStatusLate
         expr: weft_reconcile_lag_seconds > 60
         for: 5m

@@ -1,0 +1,217 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/containernetworking/cni/pkg/types"
+
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/slots"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+// repair creates a lost interface again from the record alone, so edits to its NAD do not matter. The
+// attachment counts as present throughout: it keeps its addresses, and a DEL after a crash undoes it.
+func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.Sandbox, lost apply.Lost) (apply.Response, error) {
+	if outcome, reason := h.changeable(s); outcome != apply.Done {
+		return apply.Response{Outcome: outcome, Reason: reason}, nil
+	}
+	isLost := func(a record.Attachment) bool {
+		return a.IfName == lost.IfName && a.Done && !a.Undone && !a.Default && !a.Auxiliary && (a.Link == nil || a.Link.Index == lost.Index)
+	}
+	i := slices.IndexFunc(s.Attachments, isLost)
+	if i < 0 {
+		return apply.Response{Outcome: apply.Kept, Reason: "the interface was detached or has been restored"}, nil
+	}
+	ns, err := kernel.OpenNetns(s.Body.Sandbox.Netns)
+	if err != nil {
+		return apply.Response{}, err
+	}
+	defer ns.Close()
+	if !slices.Contains(s.Body.Repairing, lost.IfName) {
+		if err := checkReplaceable(ns, &s.Attachments[i], lost.Unbridged); err != nil {
+			return apply.Response{Outcome: apply.Done, Failed: []string{err.Error()}}, nil //nolint:nilerr // the request itself worked
+		}
+	}
+	slot, err := h.acquireSlot(ctx, false)
+	if err != nil {
+		return apply.Response{}, err
+	}
+	defer slots.Release(slot)
+	c := change{transaction: &transaction{handler: h, rec: rec, slot: slot, synced: true}, answer: apply.Response{Outcome: apply.Done}}
+	if c.s, err = h.markRepair(rec, lost.IfName, true); err != nil {
+		return apply.Response{}, err
+	}
+	if i = slices.IndexFunc(c.s.Attachments, isLost); c.recreate(ctx, ns, i) {
+		_, err = h.markRepair(rec, lost.IfName, false)
+	}
+	return c.answer, err
+}
+
+// checkReplaceable returns an error if the plugins' DEL and ADD would destroy or duplicate something
+// that the pod has arranged.
+func checkReplaceable(ns *kernel.Netns, a *record.Attachment, unbridged bool) error {
+	links, err := ns.Links()
+	if err != nil {
+		return err
+	}
+	named := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == a.IfName || slices.Contains(l.AltNames, a.IfName) })
+	current, err := currentName(ns, a)
+	if a.Link == nil && err != nil && unbridged && named >= 0 {
+		current, err = a.IfName, nil
+	}
+	switch {
+	case err != nil && !errors.Is(err, kernel.ErrNoLink):
+		return err
+	case unbridged && (err != nil || current != a.IfName || named < 0 || links[named].Master != "" || len(links[named].Uppers) > 0):
+		return errors.New("the pod has renamed, moved or built on it; recreate the pod")
+	case unbridged:
+		return nil
+	case err == nil:
+		return errors.New("it still exists, but its host link has moved to another network namespace; move that link back, or recreate the pod")
+	case named >= 0:
+		return fmt.Errorf("the pod has its own interface with this name (kind %s); recreate the pod", links[named].Kind)
+	}
+	return nil
+}
+
+// markRepair rewrites the record with or without ifName in Body.Repairing. That also drops the phases of
+// earlier attempts.
+func (h *handler) markRepair(rec *journal.Record, ifName string, running bool) (*record.Sandbox, error) {
+	s, err := decode(rec, h.boot)
+	if err != nil {
+		return nil, err
+	}
+	s.Body.Repairing = slices.DeleteFunc(s.Body.Repairing, func(name string) bool { return name == ifName })
+	if running {
+		s.Body.Repairing = append(s.Body.Repairing, ifName)
+	}
+	pending := slices.DeleteFunc(slices.Clone(s.Attachments), func(a record.Attachment) bool { return !a.Pending() })
+	return h.beginPlug(rec, s, &apply.Diff{All: pending})
+}
+
+// recreate runs DEL and ADD for attachment i, and undoes a failed ADD. It returns false if a partly
+// configured link may be left.
+func (c *change) recreate(ctx context.Context, ns *kernel.Netns, i int) (clean bool) {
+	a, err := pinned(c.s.Attachments[i])
+	if err != nil {
+		c.answer.Failed = append(c.answer.Failed, err.Error())
+		return true
+	}
+	if err := c.runDel(ctx, 2, c.undoCall(i, c.s, &a)); err != nil {
+		c.log.warn(c.describe(i) + ": " + err.Error()) // some plugins fail without their link
+	}
+	if err = c.addAgain(ctx, ns, i, &a); err == nil {
+		c.answer.Attached = append(c.answer.Attached, c.describe(i))
+		return true
+	}
+	c.answer.Failed = append(c.answer.Failed, err.Error())
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+	defer cancel()
+	return c.runDel(ctx, 1, c.undoCall(i, c.s, &a)) == nil
+}
+
+// addAgain runs ADD for a, the pinned form of attachment i, and records the new link. The routes that
+// protect the primary network do not use that link, so they are still in place.
+func (c *change) addAgain(ctx context.Context, ns *kernel.Netns, i int, a *record.Attachment) error {
+	owners := c.defaultOwners(ns)
+	r, err := c.runAdd(ctx, i, a.Attachment, nil)
+	if err != nil {
+		return err
+	}
+	for v4, owner := range owners {
+		var want []*types.Route
+		if owner.ifName == a.IfName {
+			want = append(want, results.DefaultVia(owner.gateway))
+		} else if len(r.Defaults(v4)) == 0 {
+			continue
+		}
+		r.SetDefaults(v4, want)
+		// Another owner may be lost too. Its own repair then sets the route.
+		if err := ns.SetDefaultRoute(owner.ifName, owner.gateway); err != nil && want != nil {
+			return routeError(&a.Attachment, "default-route "+owner.gateway.String(), err)
+		}
+	}
+	c.announce(&a.Attachment, r)
+	return c.recordResult(i, a.Attachment, r, c.identify(a.IfName))
+}
+
+// defaultOwner is an attachment's default-route request.
+type defaultOwner struct {
+	ifName  string
+	gateway netip.Addr
+}
+
+// defaultOwners returns the request that holds for IPv4 (true) and IPv6: the one whose route is in place,
+// or else one that no other has replaced.
+func (c *change) defaultOwners(ns *kernel.Netns) map[bool]defaultOwner {
+	owners := map[bool]defaultOwner{}
+	for j := range c.s.Attachments {
+		b := &c.s.Attachments[j]
+		for _, gw := range b.Gateways {
+			if family := kernel.FamilyOf(gw); b.Present(true) && !superseded(c.s, j, family) && !c.otherHasDefault(ns, j, family) {
+				owners[family == kernel.IPv4] = defaultOwner{b.IfName, gw.Unmap()}
+			}
+		}
+	}
+	return owners
+}
+
+// pinned returns a copy of a whose plugins use the recorded MAC, addresses and routes. weft-cni takes
+// the place of the IPAM plugin, which so neither releases nor allocates anything.
+func pinned(a record.Attachment) (record.Attachment, error) {
+	r, err := results.Parse(a.Result, a.Conf.CNIVersion)
+	if err != nil {
+		return a, resultError(&a.Attachment, err)
+	}
+	for _, link := range r.Current.Interfaces {
+		// An ipvlan link has its master's MAC, and a chained tuning plugin would fail to change it.
+		if link.Sandbox != "" && link.Name == a.IfName && link.Mac != "" && a.Conf.Plugins[0].Type != "ipvlan" {
+			a.Args += ";MAC=" + link.Mac
+		}
+	}
+	for _, gw := range a.Gateways {
+		r.SetDefaults(gw.Unmap().Is4(), nil) // addAgain sets these
+	}
+	result := &aliasResult{CNIVersion: "1.1.0"}
+	for _, ip := range r.Current.IPs {
+		address, _ := netip.ParsePrefix(ip.Address.String()) // Parse has validated it
+		gateway, _ := netip.AddrFromSlice(ip.Gateway)
+		result.IPs = append(result.IPs, ipam.Address{Address: address, Gateway: gateway.Unmap()})
+	}
+	result.Routes, _ = json.Marshal(r.Current.Routes) // cannot fail: they were decoded from JSON
+	result.DNS, _ = json.Marshal(r.Current.DNS)
+	a.IPAM = nil
+	for n, p := range a.Conf.Plugins {
+		if keepsAddresses(p) {
+			if a.Conf, err = withAlias(a.Conf, n, aliasConf{Type: ownType, Result: result}); err != nil {
+				return a, err
+			}
+		}
+	}
+	return a, nil
+}
+
+// keepsAddresses reports whether a plugin runs an IPAM plugin whose allocation outlives the link. The
+// dhcp daemon renews a lease through the link, so it must learn of the new one.
+func keepsAddresses(p netconf.Plugin) bool {
+	return needsNoLink(p.IPAM) || netconf.RunsIPAM(p.Type) && p.IPAM != "" && p.IPAM != "dhcp"
+}
+
+// needsNoLink reports whether an IPAM plugin is known to keep its state apart from the pod's link.
+func needsNoLink(ipamType string) bool {
+	return slices.Contains([]string{"host-local", "static", ipam.Type, ipam.TypeWhereabouts}, ipamType)
+}

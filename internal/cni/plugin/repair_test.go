@@ -1,0 +1,167 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
+)
+
+// lost describes an interface as the agent would.
+func (r *realFixture) lost(ifName string) apply.Lost {
+	r.t.Helper()
+	s, err := record.Decode(r.journaled(), journal.BootID())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	i := slices.IndexFunc(s.Attachments, func(a record.Attachment) bool { return a.IfName == ifName })
+	return apply.Lost{IfName: ifName, Index: s.Attachments[i].Link.Index}
+}
+
+// repair checks that a repair fails with this text, or succeeds if it is empty.
+func (r *realFixture) repair(lost apply.Lost, want apply.Outcome, failure string) {
+	r.t.Helper()
+	answer := r.wantOutcome(r.applyCommandFor(apply.Request{
+		Version: apply.Version, Task: apply.Repair, Conf: []byte(r.json(r.conf)), Key: "cid1-eth0", Begun: r.begun(), Lost: lost,
+	}), want)
+	if got := strings.Join(answer.Failed, "; "); (got == "") != (failure == "") || !strings.Contains(got, failure) {
+		r.t.Fatalf("the repair of %s failed with %q, want %q", lost.IfName, got, failure)
+	}
+}
+
+// interfaces lists the pod's links with their MACs and addresses.
+func (tf *trafficFixture) interfaces() string {
+	return tf.sh(tf.ns, `{ ip -br link; ip -br address show scope global; } | sed -E 's/@[^ ]*//; s/ +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +/ /; s/ *<.*//; s/ +/ /g' | sort`)
+}
+
+func (tf *trafficFixture) createLAN() {
+	tf.sh(tf.host, `ip link add lan0 up type veth peer name lan netns `+tf.router.Path()+`
+		ip addr add 192.0.2.10/24 dev lan0; ip addr add 2001:db8::10/64 dev lan0`)
+	tf.sh(tf.router, `ip link set lan up
+		for a in 192.0.2.1/24 2001:db8::1/64 198.51.100.1/24 2001:db8:1::1/64 203.0.113.1 2001:db8:ff::1 10.5.5.5 fd05::5 10.96.5.5 fd96::5:5; do ip addr add $a dev lan; done`)
+}
+
+func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T) {
+	for name, tt := range captures() {
+		t.Run(name, func(t *testing.T) {
+			r := newTraffic(t, "bridge")
+			r.agent.Ask(tt.asked)
+			r.ok("ADD")
+			r.connect(r.primaryFlows())
+			// A probe's source address is on the link that is recreated.
+			open, before := r.connect(r.primaryFlows()[2:]), r.interfaces()+r.routing()
+			r.sh(r.host, "ip link del lan0")
+			r.wantAlive(open)
+			r.createLAN()
+			r.repair(r.lost("net1"), apply.Done, "")
+			r.wantAlive(open)
+			r.connect(r.primaryFlows())
+			r.connect(flows("the secondary network", r.ns, dualStack{}, tt.reaches))
+			if diff := cmp.Diff(before, r.interfaces()+r.routing()); diff != "" {
+				t.Errorf("links and routes after the repair (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+// The pod has no default route while its owner is lost, so only Weft's table still holds the primary one.
+func TestHotPlugDuringALossKeepsThePrimaryNetwork(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.agent.Network("extra", `{"cniVersion":"1.0.0","name":"extra","type":"macvlan","master":"pods0"}`)
+	r.ok("ADD")
+	plain := r.routing()
+	r.hotPlug(r.agent, asksDefault, 0)
+	open := r.connect(r.primaryFlows()[2:])
+	r.sh(r.host, "ip link del lan0")
+	r.hotPlug(r.agent, strings.Replace(asksDefault, "}]", `},{"name":"extra"}]`, 1), 0)
+	r.wantAlive(open)
+	r.createLAN()
+	r.repair(r.lost("net1"), apply.Done, "")
+	r.connect(r.primaryFlows())
+	r.wantDefaults("198.51.100.1 net1", "2001:db8:1::1 net1")
+
+	r.sh(r.host, "ip link del lan0")
+	r.hotPlug(r.agent, "", 0)
+	r.createLAN()
+	if diff := cmp.Diff(plain, r.routing()); diff != "" {
+		t.Errorf("routing after detaching the lost network (-want +got):\n%s", diff)
+	}
+}
+
+func TestRepairLeavesTheDefaultRouteToItsOwner(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	gateway := r.bridge("gateway", "br2", "10.2.0.0/24", "fd02::/64")
+	gateway["isDefaultGateway"] = true // the plugin adds default routes at every ADD
+	delete(gateway["ipam"].(map[string]any), "routes")
+	r.agent.Network("gateway", r.json(gateway))
+	r.agent.Ask(strings.Replace(asksDefault, "[", `[{"name":"gateway"},`, 1))
+	r.ok("ADD")
+	r.sh(r.ns, "ip link del net1")
+	r.repair(r.lost("net1"), apply.Done, "")
+	r.wantDefaults("198.51.100.1 net2", "2001:db8:1::1 net2")
+}
+
+func TestFailedRepairKeepsTheAddressAndCanBeRepeated(t *testing.T) {
+	r := newTraffic(t, "bridge")
+	r.agent.Network("chain", fmt.Sprintf(`{"cniVersion":"1.0.0","name":"chain","plugins":[{"type":"macvlan","master":"lan0",
+		"ipam":{"type":"host-local","subnet":"198.51.100.0/24","dataDir":%q}},{"type":"tuning","mtu":1400,"dataDir":%q}]}`, r.leases(), t.TempDir()))
+	r.agent.Ask("chain")
+	r.ok("ADD")
+	before, lost := r.interfaces(), r.lost("net1")
+	r.sh(r.host, "ip link del lan0")
+	r.repair(lost, apply.Done, "Link not found")
+	r.createLAN()
+	r.sh(r.host, "ip link set lan0 mtu 1300")
+	r.repair(lost, apply.Done, "tuning")
+	if _, left := r.link("net1"); left || !slices.Contains(r.files(r.leases()+"/chain"), "198.51.100.2") {
+		t.Fatalf("want no net1 and a reserved address, got the reservations %q and:\n%s", r.files(r.leases()+"/chain"), r.interfaces())
+	}
+	r.sh(r.host, "ip link set lan0 mtu 1500")
+	r.repair(lost, apply.Done, "")
+	r.repair(lost, apply.Kept, "") // the agent's view may lag
+	if link, _ := r.link("net1"); link.MTU != 1400 || r.interfaces() != before {
+		t.Errorf("net1 has MTU %d, want 1400; links:\n%swant:\n%s", link.MTU, r.interfaces(), before)
+	}
+	r.ok("DEL")
+	r.wantGone()
+	r.sh(r.ns, "ip link add eth0 type bridge") // for the fixture's cleanup
+}
+
+func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
+	const arranged = "renamed, moved or built on it"
+	for name, tt := range map[string]struct {
+		script, want string
+		unbridged    bool
+	}{
+		"renamed":              {"ip link set net1 down; ip link set net1 name data", arranged, true},
+		"enslaved":             {"ip link add own type bridge; ip link set net1 master own", arranged, true},
+		"under a macvlan":      {"ip link add own link net1 type macvlan", arranged, true},
+		"moved":                {"ip link set net1 netns OTHER", arranged, true},
+		"replaced by its own":  {"ip link del net1; ip link add net1 type bridge", "its own interface with this name (kind bridge)", false},
+		"not lost but renamed": {"ip link set net1 down; ip link set net1 name data", "it still exists", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newTraffic(t, "bridge")
+			r.agent.Network("neta", r.json(r.bridge("neta", "br2", "10.2.0.0/24")))
+			r.agent.Ask("neta")
+			r.ok("ADD")
+			r.sh(r.ns, strings.Replace(tt.script, "OTHER", kerneltest.Netns(t).Path(), 1))
+			before, lost := r.interfaces(), r.lost("net1")
+			lost.Unbridged = tt.unbridged
+			r.repair(lost, apply.Done, tt.want)
+			if diff := cmp.Diff(before, r.interfaces()); diff != "" {
+				t.Errorf("links (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
