@@ -169,14 +169,16 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	}
 	defer a.recheck(owner.Record) // DEL may have run in the meantime
 	assignments := make([][]*assignment, len(requests))
-	err = cmp.Or(a.sched.each(len(requests), func(i int) error {
+	for i := range requests {
+		assignments[i] = a.assignments(journal, owner, &requests[i])
+	}
+	err = a.fullFirst(len(requests), func(i int) bool { return a.picker.wasFull(assignments[i]...) }, func(i int) error {
 		r := &requests[i]
-		assignments[i] = a.assignments(journal, owner, r)
 		if err := a.fill(ctx, r, claims[i], assignments[i]); err != nil {
 			return fmt.Errorf("lease an address for %s on network %s: %w", r.Interface, r.Network, err)
 		}
 		return nil
-	})...)
+	})
 	if err = cmp.Or(err, a.checkEdits(requests, edited)); err != nil {
 		a.rollBack(ctx, slices.Concat(assignments...))
 		return nil, err
@@ -295,7 +297,7 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 		}
 	}
 	left := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.hold != nil })
-	return cmp.Or(a.sched.each(len(left), func(i int) error { return a.leaseNew(ctx, left[i]) })...)
+	return a.fullFirst(len(left), func(i int) bool { return a.picker.wasFull(left[i]) }, func(i int) error { return a.leaseNew(ctx, left[i]) })
 }
 
 // leaseNew leases the assignment's requested address, the one imported for its interface, or a free one.

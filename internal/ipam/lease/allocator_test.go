@@ -215,6 +215,7 @@ func TestFailedListKeepsBackoffOfFullRange(t *testing.T) {
 	w.run(minFullTime + time.Second)
 	w.inject("list block", loseRequest, 1)
 	w.addWants(errNoAnswer, w.a, w.barePod(), r)
+	w.run(minListPause)
 	w.addWants(ErrFull, w.a, w.barePod(), r)
 	w.run(minFullTime + time.Second)
 	w.requests = 0

@@ -4,21 +4,26 @@
 package lease
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/watch"
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -153,19 +158,61 @@ func (a *API) List(ctx context.Context, node string) ([]*Lease, error) {
 }
 
 // Block implements Store with one request.
-func (a *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
+func (a *API) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, string, error) {
 	var list struct {
-		Items []struct{ Metadata struct{ Name string } }
+		Metadata struct{ ResourceVersion string }
+		Items    []struct{ Metadata struct{ Name string } }
 	}
 	query := url.Values{"labelSelector": {v1alpha1.BlockLabel + "=" + blockName(space, addr)}}
 	if err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query, MetadataOnly: true}, &list); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	addrs := make([]netip.Addr, len(list.Items))
 	for i, item := range list.Items {
 		addrs[i] = addressOf(item.Metadata.Name)
 	}
-	return addrs, nil
+	return addrs, list.Metadata.ResourceVersion, nil
+}
+
+// Freed implements Store with a watch of 3 seconds. If anything has changed, the server sends a bookmark
+// 2 seconds before the timeout. Only that advances the version, so a later call sees what this one missed.
+func (a *API) Freed(ctx context.Context, space string, addrs ipam.Set, since string) ([]netip.Addr, string, error) {
+	var blocks []string
+	for left := addrs; len(left) > 0; left = left.Subtract(ipam.Set{ipam.Span(blockOf(left[0].First))}) {
+		blocks = append(blocks, blockName(space, left[0].First))
+	}
+	query := url.Values{
+		"watch": {"true"}, "allowWatchBookmarks": {"true"}, "resourceVersion": {since}, "timeoutSeconds": {"3"},
+		"labelSelector": {v1alpha1.BlockLabel + " in (" + strings.Join(blocks, ",") + ")"},
+	}
+	var stream []byte
+	if err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query, MetadataOnly: true}, &stream); err != nil {
+		return nil, "", err
+	}
+	version, deleted := since, map[netip.Addr]bool{}
+	for events := json.NewDecoder(bytes.NewReader(stream)); events.More(); {
+		var event struct {
+			Type   watch.EventType
+			Object struct {
+				Metadata struct{ Name, ResourceVersion string }
+				Message  string
+			}
+		}
+		if err := events.Decode(&event); err != nil {
+			return nil, "", fmt.Errorf("watch addressleases: %w: %w", rest.ErrGarbage, err)
+		}
+		switch addr := addressOf(event.Object.Metadata.Name); {
+		case event.Type == watch.Error:
+			return nil, "", fmt.Errorf("watch addressleases: %s", event.Object.Message)
+		case event.Type == watch.Bookmark && len(deleted) == 0:
+			version = event.Object.Metadata.ResourceVersion
+		case event.Type == watch.Deleted && addrs.Contains(addr):
+			deleted[addr] = true
+		default:
+			delete(deleted, addr)
+		}
+	}
+	return slices.SortedFunc(maps.Keys(deleted), netip.Addr.Compare), version, nil
 }
 
 // Spaces implements Store with one request per space, each for a single lease.

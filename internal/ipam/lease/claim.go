@@ -4,7 +4,6 @@
 package lease
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +28,8 @@ func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*a
 		if err != nil {
 			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
 		}
-		err = cmp.Or(a.sched.each(len(assignments), func(i int) error { return a.leaseFor(ctx, c.reference(), assignments[i], listed[i]) })...)
+		err = a.fullFirst(len(assignments), func(i int) bool { return a.picker.wasFull(assignments[i]) },
+			func(i int) error { return a.leaseFor(ctx, c.reference(), assignments[i], listed[i]) })
 		if err != nil || !slices.Contains(listed, netip.Addr{}) {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Memory is a Store without a cluster, so it has no pods or nodes.
@@ -114,7 +115,7 @@ func (m *Memory) List(_ context.Context, node string) ([]*Lease, error) {
 }
 
 // Block implements Store.
-func (m *Memory) Block(_ context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
+func (m *Memory) Block(_ context.Context, space string, addr netip.Addr) ([]netip.Addr, string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var addrs []netip.Addr
@@ -124,7 +125,20 @@ func (m *Memory) Block(_ context.Context, space string, addr netip.Addr) ([]neti
 			addrs = append(addrs, addressOf(name))
 		}
 	}
-	return addrs, nil
+	return addrs, strconv.FormatUint(m.revision, 10), nil
+}
+
+// Freed implements Store.
+func (m *Memory) Freed(_ context.Context, space string, addrs ipam.Set, _ string) ([]netip.Addr, string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var freed []netip.Addr
+	for i := range addrs.Size() {
+		if addr := addrs.At(i); m.leases[Name(space, addr)] == nil {
+			freed = append(freed, addr)
+		}
+	}
+	return freed, strconv.FormatUint(m.revision, 10), nil
 }
 
 // Spaces implements Store.

@@ -6,24 +6,19 @@ package lease
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/weftnet/weft/internal/ipam"
-	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
 	tries       = 3       // creates before each list
 	randomLimit = 1 << 32 // random picks are among this many of the lowest addresses
-	blockTTL    = 5 * time.Second
-	// A full range is not searched again for a time that doubles between these limits.
-	minFullTime = 5 * time.Second
-	maxFullTime = time.Minute
+	// exactLowest is the number of addresses among which order lowest always finds the lowest free one.
+	exactLowest = 4 << blockBits
 )
 
 // picker chooses addresses to try. Its state only saves requests: the create decides.
@@ -37,34 +32,7 @@ type picker struct {
 	full    []*fullRange
 	lists   uint64 // started so far
 	frees   uint64
-}
-
-// place is an address in a space.
-type place struct {
-	space string
-	addr  netip.Addr
-}
-
-func (p place) block() place { return place{p.space, blockOf(p.addr).Addr()} }
-
-// block is the result of one list, updated with this node's later writes.
-type block struct {
-	serial  uint64
-	loaded  chan struct{}
-	expires time.Time // zero while loading, and after a failure
-	taken   [1 << blockBits]bool
-}
-
-func offset(addr netip.Addr) int {
-	b := addr.As16()
-	return (int(b[14])<<8 | int(b[15])) % (1 << blockBits)
-}
-
-type fullRange struct {
-	space  string
-	usable ipam.Set
-	until  time.Time
-	period wake.Backoff
+	failure listFailure
 }
 
 func newPicker(store Store, sched scheduler) *picker {
@@ -86,22 +54,22 @@ type search struct {
 func (p *picker) pick(ctx context.Context, r *ipam.Request, from ipam.Range, create func(netip.Addr) error) error {
 	s := &search{p, r.Space, from.Usable, r.Order == ipam.OrderLowest, create, map[netip.Addr]bool{}}
 	errFull := &FullError{Network: r.Network, Space: r.Space, Subnet: from.Subnet}
-	p.mu.Lock()
-	p.expire()
-	i := slices.IndexFunc(p.full, s.sameRange)
-	known := i >= 0 && p.sched.now().Before(p.full[i].until)
-	lists, frees := p.lists, p.frees
-	p.mu.Unlock()
-	if known || len(s.usable) == 0 {
+	if freed, full := s.stillFull(ctx); full || len(s.usable) == 0 {
+		if err := s.tryEach(freed); !errors.Is(err, ErrExists) {
+			return err
+		}
 		return errFull
 	}
+	p.mu.Lock()
+	lists, frees := p.lists, p.frees
+	p.mu.Unlock()
 
 	err := s.guess()
 	if errors.Is(err, ErrExists) {
 		err = s.scan(ctx, 0)
 	}
 	if errors.Is(err, ErrExists) {
-		err = s.scan(ctx, lists) // a list from before this call does not show that the range is full
+		err = s.scanAll(ctx, lists, s.usable) // a list from before this call does not show that the range is full
 	}
 
 	p.mu.Lock()
@@ -125,21 +93,6 @@ func (p *picker) expire() {
 	p.full = slices.DeleteFunc(p.full, func(f *fullRange) bool { return now.Sub(f.until) > maxFullTime })
 }
 
-func (s *search) sameRange(f *fullRange) bool {
-	return f.space == s.space && slices.Equal(f.usable, s.usable)
-}
-
-// rememberFull starts the range's next period without searches. The caller holds mu.
-func (s *search) rememberFull() {
-	now := s.sched.now()
-	i := slices.IndexFunc(s.full, s.sameRange)
-	if i < 0 {
-		s.full = append(s.full, &fullRange{s.space, s.usable, now.Add(minFullTime), wake.Backoff{Max: maxFullTime, Last: minFullTime}})
-	} else if f := s.full[i]; !now.Before(f.until) { // concurrent searches count once
-		f.until = now.Add(f.period.Next())
-	}
-}
-
 // freed makes an address that this node released available at once.
 func (p *picker) freed(space string, addr netip.Addr) {
 	p.mu.Lock()
@@ -157,8 +110,15 @@ func (s *search) randomAddress() netip.Addr {
 
 // guess tries random addresses without a list.
 func (s *search) guess() error {
-	for i := 0; i < tries && !s.lowest; i++ {
-		addr := s.randomAddress()
+	var addrs []netip.Addr
+	for len(addrs) < tries && !s.lowest {
+		addrs = append(addrs, s.randomAddress())
+	}
+	return s.tryEach(addrs)
+}
+
+func (s *search) tryEach(addrs []netip.Addr) error {
+	for _, addr := range addrs {
 		if _, ok := s.reserve(ipam.Set{{First: addr, Last: addr}}, nil); !ok {
 			continue
 		}
@@ -169,21 +129,67 @@ func (s *search) guess() error {
 	return ErrExists
 }
 
-// scan visits each block once. It reuses lists whose serial is above after.
+// scan visits the blocks in the search's order. It reuses lists whose serial is above after.
 func (s *search) scan(ctx context.Context, after uint64) error {
-	parts := []ipam.Set{s.usable}
 	if !s.lowest {
-		upper := ipam.Set{{First: blockOf(s.randomAddress()).Addr(), Last: s.usable[len(s.usable)-1].Last}}
-		parts = []ipam.Set{s.usable.Intersect(upper), s.usable.Subtract(upper)}
+		return s.scanAll(ctx, after, s.from(s.randomAddress()), s.usable)
 	}
-	for _, left := range parts {
-		for len(left) > 0 {
-			span := ipam.Set{ipam.Span(blockOf(left[0].First))}
-			if err := s.scanBlock(ctx, left.Intersect(span), after); !errors.Is(err, ErrExists) {
+	if err := s.scanAll(ctx, after, s.near(s.usable[0].First)); !errors.Is(err, ErrExists) {
+		return err
+	}
+	top, err := s.top(ctx)
+	if err != nil {
+		return err
+	}
+	if top == 0 {
+		return s.scanAll(ctx, after, s.usable)
+	}
+	// Listing every block below the top would cost too much. Trying a random one keeps the used part dense.
+	gaps := s.usable.At(s.sched.random(top))
+	return s.scanAll(ctx, after, s.near(gaps), s.from(s.usable.At(top)), s.from(gaps), s.usable)
+}
+
+// near returns the usable addresses in the block of addr.
+func (s *search) near(addr netip.Addr) ipam.Set {
+	return s.usable.Intersect(ipam.Set{ipam.Span(blockOf(addr))})
+}
+
+// from returns the usable addresses in the block of addr and all higher ones.
+func (s *search) from(addr netip.Addr) ipam.Set {
+	return s.usable.Intersect(ipam.Set{{First: blockOf(addr).Addr(), Last: s.usable[len(s.usable)-1].Last}})
+}
+
+// top bisects the range with single reads. It returns the index of a leased address that is less than a
+// block below a free one or the end, or 0 if the address at exactLowest is free.
+func (s *search) top(ctx context.Context) (uint64, error) {
+	leased, free := uint64(0), s.usable.Size()
+	for i := uint64(exactLowest); i < free && free-leased > 1<<blockBits; i = leased + min(leased, (free-leased)/2) {
+		switch _, err := s.store.Get(ctx, Name(s.space, s.usable.At(i))); {
+		case err == nil:
+			leased = i
+		case !errors.Is(err, ErrMissing):
+			return 0, err
+		case leased == 0:
+			return 0, nil
+		default:
+			free = i
+		}
+	}
+	return leased, nil
+}
+
+// scanAll visits each block of the parts once, in order.
+func (s *search) scanAll(ctx context.Context, after uint64, parts ...ipam.Set) error {
+	var visited ipam.Set
+	for _, part := range parts {
+		for left := part.Subtract(visited); len(left) > 0; {
+			candidates := s.near(left[0].First)
+			if err := s.scanBlock(ctx, candidates, after); !errors.Is(err, ErrExists) {
 				return err
 			}
-			left = left.Subtract(span)
+			left = left.Subtract(candidates)
 		}
+		visited = ipam.NewSet(slices.Concat(visited, part)...)
 	}
 	return ErrExists
 }
@@ -236,8 +242,6 @@ func (s *search) reserve(candidates ipam.Set, b *block) (netip.Addr, bool) {
 	return addr, true
 }
 
-func (b *block) has(offset int) bool { return b != nil && b.taken[offset] }
-
 // try creates the lease of a reserved address.
 func (s *search) try(addr netip.Addr) error {
 	err := s.create(addr)
@@ -250,44 +254,4 @@ func (s *search) try(addr netip.Addr) error {
 		b.taken[offset(addr)] = true
 	}
 	return err
-}
-
-// load returns a list of a block whose serial is above after. Concurrent searches share one request.
-func (p *picker) load(ctx context.Context, at place, after uint64) (*block, error) {
-	for {
-		p.mu.Lock()
-		b := p.blocks[at]
-		if b == nil || b.serial <= after && !b.expires.IsZero() {
-			p.lists++
-			b = &block{serial: p.lists, loaded: make(chan struct{})}
-			p.blocks[at] = b
-			p.mu.Unlock()
-			return b, p.list(ctx, at, b)
-		}
-		p.mu.Unlock()
-		if !p.sched.await(ctx, b.loaded) {
-			return nil, fmt.Errorf("list addressleases: %w", ctx.Err())
-		}
-		if b.serial > after && !b.expires.IsZero() {
-			return b, nil
-		}
-	}
-}
-
-func (p *picker) list(ctx context.Context, at place, b *block) error {
-	addrs, err := p.store.Block(ctx, at.space, at.addr)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	defer close(b.loaded)
-	if err != nil {
-		delete(p.blocks, at)
-		return err
-	}
-	for _, addr := range addrs {
-		if blockOf(at.addr).Contains(addr) {
-			b.taken[offset(addr)] = true
-		}
-	}
-	b.expires = p.sched.now().Add(blockTTL)
-	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 var errNoAnswer = errors.New("no answer")
@@ -139,8 +141,20 @@ func (s simStore) List(ctx context.Context, node string) ([]*Lease, error) {
 	return send(ctx, s, "list", func() ([]*Lease, error) { return s.w.mem.List(ctx, node) })
 }
 
-func (s simStore) Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error) {
-	return send(ctx, s, "list block", func() ([]netip.Addr, error) { return s.w.mem.Block(ctx, space, addr) })
+func (s simStore) Block(ctx context.Context, space string, addr netip.Addr) (addrs []netip.Addr, version string, err error) {
+	addrs, err = send(ctx, s, "list block", func() (addrs []netip.Addr, err error) {
+		addrs, version, err = s.w.mem.Block(ctx, space, addr)
+		return addrs, err
+	})
+	return addrs, version, err
+}
+
+func (s simStore) Freed(ctx context.Context, space string, addrs ipam.Set, since string) (freed []netip.Addr, version string, err error) {
+	freed, err = send(ctx, s, "watch", func() (freed []netip.Addr, err error) {
+		freed, version, err = s.w.mem.Freed(ctx, space, addrs, since)
+		return freed, err
+	})
+	return freed, version, err
 }
 
 func (s simStore) Spaces(ctx context.Context, network, current string) ([]string, error) {

@@ -290,6 +290,11 @@ func TestEveryStep(t *testing.T) {
 				defer w.run(time.Second)
 				return w.startAdd(n, pod, r)
 			}
+			large := lowest(request("10.9.0.1-10.9.1.9/16"))
+			scene{world: w}.occupy(large, smallRange+9)
+			add(a, w.barePod(), large)
+			clear(w.mem.leases)
+			add(a, w.barePod(), large)
 			w.startOperator()
 			w.newClaim("vm")
 			w.del(add(a, w.barePod(), lowest(dual)))

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // Errors of a Store. After most other errors, a write may have been applied or may still be.
@@ -32,8 +34,11 @@ type Store interface {
 	Delete(ctx context.Context, l *Lease) error
 	// List returns the leases that a node holds, or all leases for "".
 	List(ctx context.Context, node string) ([]*Lease, error)
-	// Block returns the leased addresses in the block that contains addr.
-	Block(ctx context.Context, space string, addr netip.Addr) ([]netip.Addr, error)
+	// Block returns the leased addresses in the block that contains addr, and the store's version.
+	Block(ctx context.Context, space string, addr netip.Addr) (leased []netip.Addr, version string, err error)
+	// Freed takes addresses that all had a lease at version since, and returns those that have none, in
+	// ascending order. If there are none, they all had a lease at the returned version too.
+	Freed(ctx context.Context, space string, addrs ipam.Set, since string) (freed []netip.Addr, version string, err error)
 	// Spaces returns the spaces, other than current, in which a network has leases.
 	Spaces(ctx context.Context, network, current string) ([]string, error)
 

@@ -169,7 +169,9 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 	case out == nil:
 		return nil
 	}
-	if err := json.Unmarshal(body, out); err != nil {
+	if raw, ok := out.(*[]byte); ok {
+		*raw = body
+	} else if err := json.Unmarshal(body, out); err != nil {
 		return c.failed(r, nil, fmt.Errorf("%w: %w", ErrGarbage, err))
 	}
 	return nil

@@ -31,11 +31,12 @@ type Request struct {
 	Subresource string
 	Query       url.Values
 	Body        any // encoded as JSON
-	// MetadataOnly asks for a list of the objects' metadata.
+	// MetadataOnly asks a list or watch for the objects' metadata.
 	MetadataOnly bool
 }
 
-// Do sends r and decodes the response into out, unless out is nil. Only a GET is retried.
+// Do sends r and decodes the response into out, unless out is nil. A *[]byte gets the whole body.
+// Only a GET is retried.
 func (c *Client) Do(ctx context.Context, r Request, out any) error {
 	verbs := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodPut: "update", http.MethodDelete: "delete"}
 	req := call{
@@ -51,7 +52,11 @@ func (c *Client) Do(ctx context.Context, r Request, out any) error {
 		req.path = append(req.path, r.Subresource)
 	}
 	if r.MetadataOnly {
-		req.accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
+		kind := "PartialObjectMetadataList"
+		if r.Query.Has("watch") {
+			kind = "PartialObjectMetadata"
+		}
+		req.accept = "application/json;as=" + kind + ";g=meta.k8s.io;v=v1,application/json"
 	}
 	if r.Body != nil {
 		body, err := json.Marshal(r.Body)

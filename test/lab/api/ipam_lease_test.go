@@ -4,6 +4,7 @@
 package api_test
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/test/lab"
 )
@@ -36,7 +38,7 @@ func TestIPAMStores(t *testing.T) {
 		_, err = store.Create(ctx, object)
 		r.fails(err, lease.ErrExists)
 		for near, want := range map[string][]netip.Addr{"fd00::3ff": nil, "fd00::7ff": {addr}, "fd00::800": nil} {
-			if got, err := store.Block(ctx, "Any space/", netip.MustParseAddr(near)); err != nil || !slices.Equal(got, want) {
+			if got, _, err := store.Block(ctx, "Any space/", netip.MustParseAddr(near)); err != nil || !slices.Equal(got, want) {
 				t.Errorf("block of %s: %v, %v; want %v", near, got, err, want)
 			}
 		}
@@ -68,6 +70,39 @@ func TestIPAMStores(t *testing.T) {
 		r.fails(err, lease.ErrMissing)
 	}
 	r.kubectl("create", "--validate=strict", "--filename=../../../internal/ipam/lease/testdata/v1/lease.json")
+}
+
+// The agent's role can ask which addresses of a full range were freed.
+func TestIPAMFreedAddresses(t *testing.T) {
+	r, ctx := newIPAMRig(t), t.Context()
+	addrs := []netip.Addr{netip.MustParseAddr("10.0.3.255"), netip.MustParseAddr("10.0.4.0"), netip.MustParseAddr("10.0.4.1")}
+	full := ipam.Set{{First: addrs[0], Last: addrs[1]}} // in two blocks, and without the third address
+	for _, store := range []lease.Store{r.store("a"), lease.NewMemory()} {
+		leases := make([]*lease.Lease, len(addrs))
+		create := func(i int) (err error) {
+			leases[i], err = store.Create(ctx, lease.Object("", "", addrs[i], lease.Holder{Node: "a"}))
+			return err
+		}
+		r.must(errors.Join(create(0), create(1), create(2)))
+		_, since, err := store.Block(ctx, "", addrs[0])
+		r.must(err)
+		freed := func(after string, want ...netip.Addr) {
+			t.Helper()
+			got, version, err := store.Freed(ctx, "", full, since)
+			if err != nil || !slices.Equal(got, want) || version == "" {
+				t.Fatalf("%T after %s: freed %v at version %q, %v; want %v", store, after, got, version, err, want)
+			}
+			since = version
+		}
+		freed("no change")
+		r.must(errors.Join(store.Delete(ctx, leases[0]), create(0), store.Delete(ctx, leases[2])))
+		freed("a replacement, and a release outside the range")
+		r.must(errors.Join(store.Delete(ctx, leases[1]), store.Delete(ctx, leases[0])))
+		freed("two releases", addrs[0], addrs[1])
+	}
+	if _, _, err := r.store("a").Freed(ctx, "", full, "1"); err == nil {
+		t.Error("a version that the server no longer has gave no error")
+	}
 }
 
 func TestIPAMFillsPoolExactly(t *testing.T) {

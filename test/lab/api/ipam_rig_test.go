@@ -80,7 +80,8 @@ func (c leaseRequestCounter) RoundTrip(req *http.Request) (*http.Response, error
 	return c.next.RoundTrip(req)
 }
 
-func (r *ipamRig) allocator(node string) *lease.Allocator {
+// store connects as a node's agent.
+func (r *ipamRig) store(node string) *lease.API {
 	r.t.Helper()
 	conn := lab.Cluster(r.t).Config()
 	conn.QPS, conn.Burst = 0.01, 1 // must have no effect
@@ -91,8 +92,13 @@ func (r *ipamRig) allocator(node string) *lease.Allocator {
 	conn.Wrap(func(next http.RoundTripper) http.RoundTripper { return leaseRequestCounter{next, &r.requests} })
 	store, err := lease.Connect(conn)
 	r.must(err)
+	return store
+}
+
+func (r *ipamRig) allocator(node string) *lease.Allocator {
+	r.t.Helper()
 	return lease.New(lease.Config{
-		Store: store, Node: node, Journal: func() (string, error) { return "journal", nil },
+		Store: r.store(node), Node: node, Journal: func() (string, error) { return "journal", nil },
 		Check: func(h lease.Holder, _ netip.Addr) (ipam.TokenState, error) {
 			if _, ok := r.undone.Load(h.Record); ok {
 				return ipam.TokenAbsent, nil

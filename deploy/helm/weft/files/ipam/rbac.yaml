@@ -12,7 +12,7 @@ metadata:
 rules:
   - apiGroups: [weftnet.github.io]
     resources: [addressleases]
-    verbs: [get, list, create, update, delete]
+    verbs: [get, list, watch, create, update, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [ipamclaims]
     verbs: [get, list, create, update]

@@ -1,0 +1,103 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	blockTTL = 5 * time.Second
+	// After a list failed, no other starts for a time that doubles between these limits.
+	minListPause = time.Second
+	maxListPause = 30 * time.Second
+)
+
+// place is an address in a space.
+type place struct {
+	space string
+	addr  netip.Addr
+}
+
+func (p place) block() place { return place{p.space, blockOf(p.addr).Addr()} }
+
+// block is the result of one list, updated with this node's later writes.
+type block struct {
+	serial  uint64
+	loaded  chan struct{}
+	expires time.Time // zero while loading, and after a failure
+	version string
+	listed  [1 << blockBits]bool // what the list showed
+	taken   [1 << blockBits]bool
+}
+
+func offset(addr netip.Addr) int {
+	b := addr.As16()
+	return (int(b[14])<<8 | int(b[15])) % (1 << blockBits)
+}
+
+func (b *block) has(offset int) bool { return b != nil && b.taken[offset] }
+
+// listFailure is the result of the last list, if that failed.
+type listFailure struct {
+	err   error
+	until time.Time
+	pause wake.Backoff
+}
+
+// load returns a list of a block whose serial is above after. Concurrent searches share one request.
+func (p *picker) load(ctx context.Context, at place, after uint64) (*block, error) {
+	for {
+		p.mu.Lock()
+		b := p.blocks[at]
+		if b == nil || b.serial <= after && !b.expires.IsZero() {
+			if failure := p.failure; p.sched.now().Before(failure.until) {
+				p.mu.Unlock()
+				return nil, fmt.Errorf("waiting after a failed list: %w", failure.err)
+			}
+			p.lists++
+			b = &block{serial: p.lists, loaded: make(chan struct{})}
+			p.blocks[at] = b
+			p.mu.Unlock()
+			return b, p.list(ctx, at, b)
+		}
+		p.mu.Unlock()
+		if !p.sched.await(ctx, b.loaded) {
+			return nil, fmt.Errorf("list addressleases: %w", ctx.Err())
+		}
+		if b.serial > after && !b.expires.IsZero() {
+			return b, nil
+		}
+	}
+}
+
+func (p *picker) list(ctx context.Context, at place, b *block) error {
+	addrs, version, err := p.store.Block(ctx, at.space, at.addr)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	defer close(b.loaded)
+	now := p.sched.now()
+	if err != nil {
+		delete(p.blocks, at)
+		// A caller that gave up says nothing about the server, and concurrent failures count once.
+		if f := &p.failure; !errors.Is(ctx.Err(), context.Canceled) && !now.Before(f.until) {
+			f.pause.Min, f.pause.Max = minListPause, maxListPause
+			f.err, f.until = err, now.Add(f.pause.Next())
+		}
+		return err
+	}
+	for _, addr := range addrs {
+		if blockOf(at.addr).Contains(addr) {
+			b.listed[offset(addr)], b.taken[offset(addr)] = true, true
+		}
+	}
+	b.version, b.expires, p.failure = version, now.Add(blockTTL), listFailure{}
+	return nil
+}

@@ -1,0 +1,132 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	// A full range is not checked again for a time that doubles between these limits.
+	minFullTime = 5 * time.Second
+	maxFullTime = time.Minute
+	// smallRange is the size up to which a list is cheap enough for that check.
+	smallRange = 256
+)
+
+// fullRange is a range in which a search found no address.
+type fullRange struct {
+	space  string
+	usable ipam.Set
+	until  time.Time
+	period wake.Backoff
+	// version is a version of the store at which every address had a lease, or "".
+	version string
+}
+
+func (f *fullRange) is(space string, usable ipam.Set) bool {
+	return f.space == space && slices.Equal(f.usable, usable)
+}
+
+func (s *search) sameRange(f *fullRange) bool { return f.is(s.space, s.usable) }
+
+// stillFull reports whether the range was full and at most a few addresses have been freed since, which
+// it returns. When the period of a large range is over, it asks the store for only those.
+func (s *search) stillFull(ctx context.Context) (freed []netip.Addr, full bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expire()
+	i := slices.IndexFunc(s.full, s.sameRange)
+	if i < 0 {
+		return nil, false
+	}
+	f, now := s.full[i], s.sched.now()
+	if waiting := now.Before(f.until); waiting || f.version == "" {
+		return nil, waiting
+	}
+	since, period := f.version, f.period
+	f.until = now.Add(f.period.Next()) // concurrent searches do not ask too
+	s.mu.Unlock()
+	freed, version, err := s.store.Freed(ctx, s.space, s.usable, since)
+	s.mu.Lock()
+	if err == nil && len(freed) == 0 {
+		f.version = version
+		return nil, slices.Contains(s.full, f) // unless this node has released an address meanwhile
+	}
+	f.until, f.period = now, period
+	if err != nil || len(freed) > tries {
+		f.version = ""
+		return nil, false
+	}
+	return freed, true
+}
+
+// rememberFull starts the range's next period without searches. The caller holds mu.
+func (s *search) rememberFull() {
+	i := slices.IndexFunc(s.full, s.sameRange)
+	if i < 0 {
+		i = len(s.full)
+		s.full = append(s.full, &fullRange{space: s.space, usable: s.usable, period: wake.Backoff{Min: minFullTime, Max: maxFullTime}})
+	}
+	if f, now := s.full[i], s.sched.now(); !now.Before(f.until) { // concurrent searches count once
+		f.until, f.version = now.Add(f.period.Next()), s.listedVersion()
+	}
+}
+
+// listedVersion returns the version of the oldest list of a large range. It returns "" unless the lists
+// show every address, because one that is taken in another way becomes free without a deletion. The
+// caller holds mu.
+func (s *search) listedVersion() string {
+	if s.usable.Size() <= smallRange {
+		return ""
+	}
+	var oldest *block
+	for _, in := range s.usable {
+		for addr := in.First; in.Contains(addr); addr = addr.Next() {
+			b := s.blocks[place{s.space, addr}.block()]
+			if b == nil || !b.listed[offset(addr)] {
+				return ""
+			}
+			if oldest == nil || b.serial < oldest.serial {
+				oldest = b
+			}
+		}
+	}
+	return oldest.version
+}
+
+// wasFull reports whether the last search of any assignment's range found no address.
+func (p *picker) wasFull(assignments ...*assignment) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(assignments, func(s *assignment) bool {
+		return slices.ContainsFunc(p.full, func(f *fullRange) bool { return f.is(s.request.Space, s.from.Usable) })
+	})
+}
+
+// fullFirst calls f for 0 to n-1 concurrently and returns the first error. The calls that need a range that
+// was full come first, so that a pod that retries does not create and delete its other leases each time.
+func (a *Allocator) fullFirst(n int, wasFull func(i int) bool, f func(i int) error) error {
+	var first, others []int
+	for i := range n {
+		if wasFull(i) {
+			first = append(first, i)
+		} else {
+			others = append(others, i)
+		}
+	}
+	for _, group := range [][]int{first, others} {
+		if err := cmp.Or(a.sched.each(len(group), func(i int) error { return f(group[i]) })...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
