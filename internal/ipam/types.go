@@ -61,8 +61,10 @@ type Request struct {
 	Order  Order   `json:"order,omitempty"`
 	// Claim names an IPAMClaim in the pod's namespace that keeps the addresses.
 	Claim string `json:"claim,omitempty"`
-	// Sticky keeps the addresses of a StatefulSet's pod for its successors.
+	// Sticky keeps the addresses of a StatefulSet's pod or of a VM for later pods.
 	Sticky bool `json:"sticky,omitempty"`
+	// VM is set if a KubeVirt guest may use the addresses. All pods of its VMI then share them.
+	VM bool `json:"vm,omitempty"`
 	// Whereabouts is set if the NAD has ipam.type whereabouts.
 	Whereabouts bool `json:"whereabouts,omitempty"`
 	// Probe says whether to ask the segment for other users of the addresses. nil leaves it to the agent.

@@ -125,6 +125,11 @@ func (d *Driver) UseKernel(k Kernel) {
 	d.open = func(string) (Kernel, error) { return k, nil }
 }
 
+func (d *Driver) migrating(podUID string) (migrating, known bool) {
+	p, known := d.cluster.PodByUID(podUID)
+	return known && p.MigrationTarget, known
+}
+
 // restartDelay is the pause after a failure, such as a missing state directory or sysfs mount.
 const restartDelay = 30 * time.Second
 
@@ -206,7 +211,7 @@ func (d *Driver) build() (r *components, err error) {
 	})
 	kinds := d.buildManagers(r)
 	r.handover, err = handover.New(handover.Config{
-		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Recovered: d.recovered,
+		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Recovered: d.recovered, Migrating: d.migrating,
 		Observe: func(operation string, _ int, took time.Duration, err error) { d.observeCall(operation, took, err) }, Log: d.log,
 	})
 	if err != nil {

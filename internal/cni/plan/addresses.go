@@ -139,6 +139,9 @@ func (p *planner) requestAddresses() {
 			continue
 		}
 		request.Network, request.CNIName, request.Interface, request.Claim = s.Network, s.Conf.Name, s.IfName, p.claim(i)
+		if request.VM = p.forVM(s); request.VM && p.repeatsClaim(request.Claim) {
+			request.Claim, request.Sticky = "", true
+		}
 		s.IPAM, s.IPAMPlugin = &request, s.addressing.plugin
 		p.clearIPAM(s)
 		p.explainAddresses(s)
@@ -214,6 +217,8 @@ func (p *planner) explainAddresses(s *draft) {
 	}
 	if s.IPAM.Claim != "" {
 		lease += " and kept by IPAMClaim " + s.IPAM.Claim
+	} else if s.IPAM.Sticky && s.IPAM.VM {
+		lease += " and kept for the VirtualMachine"
 	} else if s.IPAM.Sticky {
 		lease += " and kept for a StatefulSet's next pod"
 	}

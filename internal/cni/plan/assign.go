@@ -132,8 +132,8 @@ func (p *planner) assignDevices() {
 		case !provided && !needsDevice(&s.Conf):
 			p.attachWithoutDevice(s)
 		case next[s.resource] == len(pool):
-			p.ruleErrorf(rule.MissingDevice, s.from, "not enough devices of %s: the pod has %d for %d networks; request one per network in the pod's resources or claims",
-				cnierr.Quote(s.resource), len(pool), wanted[s.resource])
+			p.ruleErrorf(rule.MissingDevice, s.from, "not enough devices of %s: the pod has %d for %d networks; %s",
+				cnierr.Quote(s.resource), len(pool), wanted[s.resource], p.deviceRemedy())
 		default:
 			s.DeviceID, s.ResourceName, s.allocated = pool[next[s.resource]], s.resource, true
 			next[s.resource]++

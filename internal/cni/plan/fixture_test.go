@@ -34,6 +34,7 @@ type fixture struct {
 	files     map[plan.Need]plan.File
 	devices   map[string][]string
 	reserved  []string
+	labels    map[string]string
 	noPod     bool
 	ipam      plan.IPAMMode
 
@@ -67,6 +68,7 @@ func (f *fixture) input(t testing.TB) plan.Input {
 		return in
 	}
 	in.Pod = &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{}}
+	in.Pod.SetLabels(f.labels)
 	if f.ns != "" {
 		in.Pod.Namespace = f.ns
 	}

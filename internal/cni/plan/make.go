@@ -125,7 +125,7 @@ const maxWarnings = 64
 func (p *planner) plan() *Plan {
 	plan := &Plan{Warnings: p.warnings, KeepPrimary: p.keepPrimary()}
 	for _, s := range p.drafts {
-		s.Quiet = p.in.Pod != nil && p.in.Pod.MigrationTarget
+		s.Quiet = p.quiet()
 		plan.Attachments = append(plan.Attachments, s.Attachment)
 	}
 	if pod := p.in.Pod; pod != nil {

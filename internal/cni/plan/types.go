@@ -24,9 +24,6 @@ const (
 	StatusAnnotation         = "k8s.v1.cni.cncf.io/network-status"
 )
 
-// MigrationLabel marks a pod that KubeVirt created as the target of a live migration.
-const MigrationLabel = "kubevirt.io/migrationJobUID"
-
 // Limits. A plan that exceeds one fails with code 7.
 const (
 	MaxNetworks  = selection.MaxElements
@@ -80,7 +77,9 @@ type Pod struct {
 	Name        string            `json:"name"`
 	UID         string            `json:"uid,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
-	// MigrationTarget is set if the pod has MigrationLabel.
+	// Launcher is set for KubeVirt's virt-launcher pods.
+	Launcher bool `json:"launcher,omitempty"`
+	// MigrationTarget is set while the pod waits for a VM that still runs in another pod.
 	MigrationTarget bool `json:"migrationTarget,omitempty"`
 	// IPs are the primary addresses of a running pod, if they are known. Only warnings depend on them.
 	IPs []netip.Addr `json:"-"`
@@ -207,7 +206,7 @@ type Attachment struct {
 	ResourceName string `json:"resourceName,omitempty"`
 	// Auxiliary marks the auxiliary chain, whose first plugin receives an empty prevResult.
 	Auxiliary bool `json:"auxiliary,omitempty"`
-	// Quiet forbids announcing and probing, because a migrating VM still uses the addresses elsewhere.
+	// Quiet keeps the interface silent, because a migrating VM still uses its addresses elsewhere.
 	Quiet bool `json:"quiet,omitempty"`
 	// IPAM is set if Weft allocates the addresses of Conf.Plugins[IPAMPlugin]. That plugin's ipam
 	// object then holds only the type weft-ipam.

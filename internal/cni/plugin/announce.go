@@ -21,6 +21,9 @@ const announceCommand = "announce"
 // announce tells the neighbours about a secondary interface's addresses, which may have belonged to
 // another MAC. Many plugins announce no IPv6 address, or announce before the link forwards.
 func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
+	if a.Silent() {
+		t.unsilenceLater(a)
+	}
 	if a.Default || a.Auxiliary || a.Quiet || len(r.Current.IPs) == 0 {
 		return
 	}
@@ -30,27 +33,34 @@ func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
 	}
 	defer ns.Close()
 	if err = ns.Announce(a.IfName); errors.Is(err, kernel.ErrNotForwarding) {
-		err = announceLater(ns.Path(), a.IfName)
+		err = detach(nil, announceCommand, ns.Path(), a.IfName)
 	}
 	if err != nil {
 		t.log.warn(fmt.Sprintf("network %s, interface %s: neighbours may use an old MAC until their caches expire: %v", a.Network, a.IfName, err))
 	}
 }
 
-// announceLater leaves the wait to a detached process, so that it does not delay the pod. That process
-// holds no lock or stream of this one, and ends when the link is removed.
-func announceLater(netns, ifName string) error {
+// detach leaves a wait to another process, so that it does not delay the pod. That process holds no
+// lock or stream of this one, and ends when the link is removed.
+func detach(input []byte, command, netns, ifName string) error {
 	cmd := &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{"weft-cni", announceCommand, netns, ifName}, Env: []string{},
+		Path: "/proc/self/exe", Args: []string{"weft-cni", command, netns, ifName}, Env: []string{},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+	}
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		return err
 	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	return cmd.Process.Release()
+	if len(input) > 0 {
+		_, err = stdin.Write(input)
+	}
+	return errors.Join(err, stdin.Close(), cmd.Process.Release())
 }
 
-// cmdAnnounce runs in the process that announceLater starts.
+// cmdAnnounce runs in the process that announce starts.
 func cmdAnnounce(netns, ifName string) error {
 	ns, err := kernel.OpenNetns(netns)
 	if err != nil {

@@ -81,11 +81,11 @@ func (s *segmentFixture) wantAnnounced() {
 	eventually.True(s.t, "the other host to learn the new MAC for both addresses", func() bool { return s.announced() == 2 })
 }
 
-// waiting reports whether a detached process waits to announce the pod's addresses.
+// waiting reports whether a detached process waits to announce the addresses of net1.
 func (s *segmentFixture) waiting() bool {
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range all {
-		if b, _ := os.ReadFile(path); strings.Contains(string(b), "announce\x00"+s.netns+"\x00") {
+		if b, _ := os.ReadFile(path); strings.Contains(string(b), "\x00"+s.netns+"\x00net1\x00") {
 			return true
 		}
 	}
@@ -157,22 +157,4 @@ func TestDelEndsWaitingAnnouncement(t *testing.T) {
 	s.ok("DEL")
 	s.wantGone()
 	eventually.True(t, "the waiting process to end", func() bool { return !s.waiting() })
-}
-
-func TestMigrationTargetDoesNotAnnounce(t *testing.T) {
-	s := newSegment(t)
-	s.reusedNetwork()
-	s.agent.Migrate()
-	s.agent.Ask("neta")
-	s.ok("ADD")
-	// A later packet on the same path shows that no announcement is still on its way.
-	s.ip(s.ns, "address flush dev net1", "address add 10.2.0.8/24 dev net1")
-	s.ip(s.other, "neighbour replace 10.2.0.8 dev eth0 nud stale lladdr "+oldMAC)
-	eventually.True(t, "the later packet", func() bool {
-		return s.ns.Announce("net1") == nil && strings.Contains(s.ip(s.other, "neighbour show 10.2.0.8"), podMAC)
-	})
-	if got := s.announced(); got != 0 {
-		t.Errorf("%d of the VM's addresses were diverted to the target pod", got)
-	}
-	s.ok("DEL")
 }

@@ -18,17 +18,21 @@ import (
 // identify returns the record.Link of the pod's link with this name, or nil. Some runtimes have no
 // namespace, and some plugins create no link.
 func (t *transaction) identify(ifName string) json.RawMessage {
-	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)
-	if err != nil {
-		return nil
-	}
-	defer ns.Close()
-	id, err := ns.Identify(ifName)
+	id, err := linkAt(t.req.sandbox.Netns, ifName)
 	if err != nil {
 		return nil
 	}
 	raw, _ := json.Marshal(record.Link(id)) // cannot fail
 	return raw
+}
+
+func linkAt(netns, ifName string) (kernel.LinkID, error) {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return kernel.LinkID{}, err
+	}
+	defer ns.Close()
+	return ns.Identify(ifName)
 }
 
 // restoreName gives the link of attachment i its original name. Plugins find a link by that name, so

@@ -89,7 +89,7 @@ func TestProbeIsOptInAndSkipsMigrationTarget(t *testing.T) {
 			s := newSegment(t)
 			s.probing(bridgeOnLAN, keys)
 			if keys != "" {
-				s.agent.Migrate()
+				s.agent.Migrate(true)
 			}
 			s.agent.Ask("neta")
 			s.ok("ADD")

@@ -114,6 +114,7 @@ func (t *transaction) runAdd(ctx context.Context, i int, a plan.Attachment, leas
 	if err != nil {
 		return nil, err
 	}
+	t.silence(ctx, &a)
 	call := t.call(i, a, t.initialResult(a))
 	call.Network, call.Admit = conf, func(int) error { return t.syncIntent() }
 	r, err := t.runner.Add(ctx, call)
@@ -293,6 +294,9 @@ func (t *transaction) undoAttachment(ctx context.Context, left, i int, s *record
 			return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
 		}
 		t.reportAbandoned(s, a, err)
+	}
+	if netns := recordedNetns(s); a.Silent() && netns != "" {
+		_ = setSilent(netns, a.IfName, false) // for the next link with this name; if nftables fails, there is no silence
 	}
 	// A leftover file is harmless, and the next ADD replaces it.
 	if err := devices.RemoveInfo(t.conf, a.Attachment); err != nil {

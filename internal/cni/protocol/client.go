@@ -129,6 +129,17 @@ func (c *Client) Decline(ctx context.Context, req DeclineRequest) error {
 	return err
 }
 
+// Migrating reports whether the pod still waits for a VM that runs in another pod.
+func (c *Client) Migrating(ctx context.Context, req MigrationRequest) (bool, error) {
+	stop, err := c.watchContext(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer stop()
+	res, err := c.exchange(ctx, Request{RequestID: requestID(req.Sandbox, VerbMigration), Verb: VerbMigration, Migration: &req})
+	return err == nil && res.Migrating, err
+}
+
 // WantsReport reports whether the last plan response asked for a call to Report.
 func (c *Client) WantsReport() bool { return c.wantsReport }
 

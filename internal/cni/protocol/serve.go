@@ -53,12 +53,13 @@ func Serve(r io.Reader, w io.Writer, answer func(Request) Response) error {
 // respond builds the response to req, or to the error from reading it.
 func respond(req Request, readErr error, answer func(Request) Response) Response {
 	hasBody, known := map[string]bool{
-		VerbPlan:     req.Plan != nil,
-		VerbApply:    req.Apply != nil,
-		VerbAllocate: req.Allocate != nil,
-		VerbDecline:  req.Decline != nil,
-		VerbHandover: req.Handover != nil,
-		VerbReport:   req.Report != nil,
+		VerbPlan:      req.Plan != nil,
+		VerbApply:     req.Apply != nil,
+		VerbAllocate:  req.Allocate != nil,
+		VerbDecline:   req.Decline != nil,
+		VerbHandover:  req.Handover != nil,
+		VerbReport:    req.Report != nil,
+		VerbMigration: req.Migration != nil,
 	}[req.Verb]
 	var res Response
 	switch {
@@ -72,8 +73,8 @@ func respond(req Request, readErr error, answer func(Request) Response) Response
 			"planner request has protocol version %d, but this planner supports %s", req.Version, KnownVersions())}
 	case !known:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf(
-			"planner request has verb %s, but this planner supports %q, %q, %q, %q, %q and %q (protocol %s)",
-			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbAllocate, VerbDecline, VerbHandover, VerbReport, KnownVersions())}
+			"planner request has verb %s, but this planner supports %q, %q, %q, %q, %q, %q and %q (protocol %s)",
+			cnierr.Quote(req.Verb), VerbPlan, VerbApply, VerbAllocate, VerbDecline, VerbHandover, VerbReport, VerbMigration, KnownVersions())}
 	case !hasBody:
 		res.Error = &Error{Code: uint(cnierr.Internal), Msg: fmt.Sprintf("planner request has verb %q and no body %q", req.Verb, req.Verb)}
 	default:

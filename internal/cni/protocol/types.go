@@ -25,6 +25,8 @@ const (
 	VerbDecline  = "decline"  // says that other hosts use allocated addresses
 	VerbHandover = "handover" // asks for the pod's claimed devices, after the delegates
 	VerbReport   = "report"   // says how the ADD went
+	// VerbMigration asks whether a pod still waits for a migrating VM.
+	VerbMigration = "migration"
 )
 
 // Request is a message from weft-cni to a planner.
@@ -40,6 +42,16 @@ type Request struct {
 	Decline   *DeclineRequest  `json:"decline,omitempty"`  // the body of VerbDecline
 	Handover  *HandoverRequest `json:"handover,omitempty"` // the body of VerbHandover
 	Report    *ReportRequest   `json:"report,omitempty"`   // the body of VerbReport
+
+	Migration *MigrationRequest `json:"migration,omitempty"` // the body of VerbMigration
+}
+
+// MigrationRequest is about a pod with a silent interface. It can come after the ADD has ended.
+type MigrationRequest struct {
+	Conf    []byte       `json:"conf"` // Weft's conf, byte for byte
+	Sandbox plan.Sandbox `json:"sandbox"`
+	// Warning, if set, becomes an event on the pod.
+	Warning string `json:"warning,omitempty"`
 }
 
 // AllocateRequest asks the agent to lease the addresses of a pod's interfaces, all or none. There is
@@ -133,6 +145,8 @@ type Response struct {
 	Error    *Error      `json:"error,omitempty"`
 	// Allocated accompanies Done for VerbAllocate, in the order of the requests.
 	Allocated []ipam.Result `json:"allocated,omitempty"`
+	// Migrating accompanies Done for VerbMigration while the VM runs in another pod.
+	Migrating bool `json:"migrating,omitempty"`
 	// Written is called after the attempt to send the response, even if it failed.
 	Written func() `json:"-"`
 }

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	carrierPoll = 100 * time.Millisecond
+	carrierPoll   = 100 * time.Millisecond
+	migrationPoll = 250 * time.Millisecond
 	// A switch port can start forwarding a moment after the link gets carrier.
 	announcements, announcePause = 3, time.Second
 )
@@ -40,6 +41,29 @@ func (h *Handover) announce(ns kernel.Namespace, name string) {
 				return
 			}
 			if !wake.Pause(h.open, pause) {
+				return
+			}
+		}
+	})
+}
+
+// silence keeps a migration's target pod from answering for the VM until the VM has arrived.
+func (h *Handover) silence(ctx context.Context, ns kernel.Namespace, name string, row device.Allocation) {
+	if err := h.cfg.Kernel.SetSilent(ns, name, true); err != nil {
+		h.cfg.Log.WarnContext(ctx, "cannot silence a claimed interface of a migration's target pod; it may interrupt the VM's connections", "claim", row.Claim.String(), "error", err)
+	}
+	h.unsilence(ns, name, string(row.PodUID), time.Now())
+}
+
+// unsilence waits in the background for a VM to arrive in its pod. It then ends a silence that began
+// at since, and announces the addresses.
+func (h *Handover) unsilence(ns kernel.Namespace, name, podUID string, since time.Time) {
+	h.announcing.Go(func() {
+		for time.Since(since) < kernel.MaxSilence && wake.Pause(h.open, migrationPoll) {
+			if migrating, known := h.cfg.Migrating(podUID); known && !migrating {
+				if h.cfg.Kernel.SetSilent(ns, name, false) == nil { // otherwise the sandbox has stopped, or was never silent
+					h.announce(ns, name)
+				}
 				return
 			}
 		}

@@ -61,3 +61,22 @@ func TestProbeRefusesAnotherHostsAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestMigrationTargetIsSilentUntilTheVMArrives(t *testing.T) {
+	r := newReal(t, 1)
+	r.migrating.Store(true)
+	row := r.rows[0]
+	row.Probe, row.Addrs = true, []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24")}
+	r.store.Put(row)
+	r.onPeer(t, "link set peer1 up", "address add 192.0.2.1/24 dev peer1", "address add 192.0.2.10/32 dev peer1") // the VM would answer a probe
+	given, err := r.h.Attach(t.Context(), sandboxAt("s1", kerneltest.RemovableNetns(t)))
+	check(t, err)
+	r.onPeer(t, "address delete 192.0.2.10/32 dev peer1")
+	out, _ := exec.Command("nsenter", "--net="+r.peers.Path(), "timeout", "1", "bash", "-c", "exec 3<>/dev/tcp/192.0.2.10/9").CombinedOutput()
+	if got := r.onPeer(t, "neighbour show 192.0.2.10"); got == "" || strings.Contains(got, given[0].MAC) {
+		t.Errorf("got %q and %q, want an unanswered ARP request", got, out)
+	}
+	r.onPeer(t, "neighbour replace 192.0.2.10 dev peer1 nud stale lladdr 02:00:00:00:00:99")
+	r.migrating.Store(false)
+	eventually.True(t, "the neighbour to learn the new MAC", func() bool { return strings.Contains(r.onPeer(t, "neighbour show 192.0.2.10"), given[0].MAC) })
+}

@@ -238,7 +238,9 @@ func (h *Handover) Recover(ctx context.Context) error {
 		// A corrupt record has no phases. Leave its sandbox alone if it still exists.
 		if (finished || s.Phases == nil) && h.namespaceExists(body.Namespace) {
 			for _, l := range body.Links { // the previous agent may have been waiting for carrier
-				if slices.ContainsFunc(s.Phases, func(p journal.Phase) bool { return time.Since(p.Time) < kernel.MaxForwardDelay }) {
+				if body.Silent {
+					h.unsilence(body.Namespace, l.PodName, body.PodUID, s.Intents[0].Time)
+				} else if slices.ContainsFunc(s.Phases, func(p journal.Phase) bool { return time.Since(p.Time) < kernel.MaxForwardDelay }) {
 					h.announce(body.Namespace, l.PodName)
 				}
 			}

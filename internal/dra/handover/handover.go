@@ -35,6 +35,7 @@ type Kernel interface {
 	Configure(ns kernel.Namespace, index int, c kernel.LinkConfig) error
 	Announce(ns kernel.Namespace, name string) error
 	Probe(ctx context.Context, ns kernel.Namespace, name string, addrs []netip.Addr) ([]kernel.Conflict, error)
+	SetSilent(ns kernel.Namespace, name string, silent bool) error
 	MoveRDMA(name string, from, to kernel.Namespace) error
 }
 
@@ -58,6 +59,9 @@ type Config struct {
 	// Recovered, if set, is closed when claim recovery has finished. Until then, pods with a claim record
 	// are rejected.
 	Recovered <-chan struct{}
+	// Migrating, if set, reports whether a pod waits for a VM that runs in another pod. known is false if
+	// the pod is not cached.
+	Migrating func(podUID string) (migrating, known bool)
 	// Observe, if set, is called after each "attach", "detach" and "return".
 	Observe func(operation string, links int, took time.Duration, err error)
 	Log     *slog.Logger
@@ -113,6 +117,9 @@ type AttachedLink struct {
 func New(cfg Config) (*Handover, error) {
 	if cfg.Observe == nil {
 		cfg.Observe = func(string, int, time.Duration, error) {}
+	}
+	if cfg.Migrating == nil {
+		cfg.Migrating = func(string) (bool, bool) { return false, true }
 	}
 	records, err := journal.Open(filepath.Join(cfg.StateDir, statedir.Handovers), statedir.Handovers)
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 // plan finds the links and checks their names before anything moves.
 func (h *Handover) plan(ctx context.Context, s Sandbox, ns kernel.Namespace, rows []device.Allocation) (record.Handover, error) {
 	body := record.Handover{PodUID: s.PodUID, SandboxID: s.ID, Namespace: ns}
+	body.Silent, _ = h.cfg.Migrating(s.PodUID)
 	taken := map[string]string{}
 	for _, name := range s.Reserved {
 		taken[name] = "another network of the pod"
@@ -210,6 +211,11 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 			}
 		}
 	}
+	migrating, _ := h.cfg.Migrating(string(row.PodUID))
+	if migrating {
+		h.silence(ctx, ns, link.Name, row)
+		row.Probe = false
+	}
 	settings, ok := device.LinkConfig(row.Config)
 	if !ok && len(row.Addrs) == 0 {
 		return nil
@@ -220,7 +226,7 @@ func (h *Handover) configure(ctx context.Context, ns kernel.Namespace, link kern
 	// The claim's own routes come last, so that they replace the network's.
 	settings.Addrs, settings.Routes = slices.Concat(settings.Addrs, row.Addrs), slices.Concat(row.Routes, settings.Routes)
 	err := h.cfg.Kernel.Configure(ns, link.Index, settings)
-	if err == nil && len(settings.Addrs) > 0 {
+	if err == nil && len(settings.Addrs) > 0 && !migrating {
 		h.announce(ns, link.Name)
 	}
 	return err

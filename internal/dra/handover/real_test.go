@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -92,6 +93,8 @@ type real struct {
 	h      *handover.Handover
 	rows   []device.Allocation
 	peers  *kernel.Netns // has the other ends, peer1 and so on
+
+	migrating atomic.Bool // the pod waits for a VM
 }
 
 func newReal(t testing.TB, count int) *real {
@@ -135,6 +138,7 @@ func newReal(t testing.TB, count int) *real {
 	}
 	r.h, err = handover.New(handover.Config{
 		StateDir: t.TempDir(), Managers: map[device.ManagerType]device.Manager{"wire": w}, Store: r.store, Kernel: machine, Log: log,
+		Migrating: func(string) (bool, bool) { return r.migrating.Load(), true },
 	})
 	check(t, err)
 	t.Cleanup(func() { check(t, r.h.Close()) })

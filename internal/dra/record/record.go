@@ -70,6 +70,8 @@ type Handover struct {
 	// Salvaged marks a record rebuilt from a corrupt one. Every link counts as attempted, even without
 	// a phase.
 	Salvaged bool `json:"salvaged,omitempty"`
+	// Silent is set if the pod was the target of a VM's migration.
+	Silent bool `json:"silent,omitempty"`
 }
 
 // Link is one link of a hand-over.

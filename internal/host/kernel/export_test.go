@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 )
@@ -14,6 +15,11 @@ import (
 // With gives tests raw access to a namespace.
 func With(ns Namespace, f func(*Netns, *netlink.Handle) error) error {
 	return inside(ns, func(n *Netns) error { return f(n, n.handle) })
+}
+
+// SilenceFor starts a silence with another timeout.
+func SilenceFor(n *Netns, name string, timeout time.Duration) error {
+	return n.setSilent(name, true, timeout)
 }
 
 // MoveUnchecked skips Move's name check, to simulate losing the race.

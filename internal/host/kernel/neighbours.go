@@ -21,3 +21,8 @@ func (h *Host) Probe(ctx context.Context, ns Namespace, name string, addrs []net
 	})
 	return found, err
 }
+
+// SetSilent is Netns.SetSilent in a namespace that is open only during the call.
+func (h *Host) SetSilent(ns Namespace, name string, silent bool) error {
+	return inside(ns, func(n *Netns) error { return n.SetSilent(name, silent) })
+}

@@ -29,7 +29,7 @@ type Pod struct {
 	Terminal    bool // Succeeded or Failed
 	Deleting    bool
 	Launcher    bool // a KubeVirt virt-launcher pod
-	// MigrationTarget is set if KubeVirt created the pod for a live migration.
+	// MigrationTarget is set while the pod waits for a VM that still runs in another pod.
 	MigrationTarget bool
 	// Claims is the pod as JSON, reduced to its name, node, resource claims and their statuses. It is
 	// nil for a pod without claims.
@@ -125,7 +125,8 @@ func trimPod(p *corev1.Pod) *Pod {
 		Launcher:    p.Labels["kubevirt.io"] == "virt-launcher",
 		Claims:      claims(p),
 
-		MigrationTarget: metav1.HasLabel(p.ObjectMeta, "kubevirt.io/migrationJobUID"),
+		MigrationTarget: metav1.HasLabel(p.ObjectMeta, "kubevirt.io/migrationJobUID") &&
+			p.Annotations["kubevirt.io/migration-target-ready-timestamp"] == "",
 	}
 }
 

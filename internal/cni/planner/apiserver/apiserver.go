@@ -98,8 +98,9 @@ func planPod(o *rest.Object) *plan.Pod {
 		Metadata struct{ Labels map[string]string }
 	}
 	_ = json.Unmarshal(o.Raw, &pod) // the API server has validated the labels
-	_, target := pod.Metadata.Labels[plan.MigrationLabel]
-	return &plan.Pod{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Annotations: o.Meta.Annotations, MigrationTarget: target}
+	p := &plan.Pod{Namespace: o.Meta.Namespace, Name: o.Meta.Name, UID: o.Meta.UID, Annotations: o.Meta.Annotations}
+	p.SetLabels(pod.Metadata.Labels)
+	return p
 }
 
 // NAD implements planner.Source.

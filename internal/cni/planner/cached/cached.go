@@ -132,7 +132,7 @@ func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod
 
 func planPod(p *informers.Pod) *plan.Pod {
 	// The annotations can be shared because the planner does not modify them.
-	return &plan.Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Annotations: p.Annotations, MigrationTarget: p.MigrationTarget}
+	return &plan.Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Annotations: p.Annotations, Launcher: p.Launcher, MigrationTarget: p.MigrationTarget}
 }
 
 // ready fails with code 11 until the caches have synced.

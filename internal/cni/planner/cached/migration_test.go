@@ -16,8 +16,9 @@ func TestOnlyMigrationTargetIsQuiet(t *testing.T) {
 	s.Apply(nad("lan"))
 	s.Apply(pod("source", "u", "lan"))
 	s.Apply(strings.Replace(pod("target", "u2", "lan"), "annotations:", "labels: {"+plan.MigrationLabel+": job}, annotations:", 1))
+	s.Apply(strings.Replace(pod("arrived", "u3", "lan"), "annotations: {", "labels: {"+plan.MigrationLabel+": job}, annotations: {"+plan.MigratedAnnotation+": now, ", 1))
 	r := start(t, s).ready()
-	for name, uid := range map[string]string{"source": "u", "target": "u2"} {
+	for name, uid := range map[string]string{"source": "u", "target": "u2", "arrived": "u3"} {
 		if res, want := r.plan(name, uid), name == "target"; res.Plan == nil || res.Plan.Attachments[1].Quiet != want {
 			t.Errorf("%s: got %+v, %+v; want Quiet to be %t", name, res.Plan, res.Error, want)
 		}

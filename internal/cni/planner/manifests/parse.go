@@ -251,7 +251,13 @@ func (p *parser) pod(v *fieldReader, top map[string]*yaml.Node, place Place) {
 	}
 	pod := Pod{Place: place, Pod: plan.Pod{Namespace: m.namespace, Name: m.name, UID: m.uid, Annotations: m.annotations}}
 	pod.HostNetwork = hostNetwork(top["spec"])
-	pod.MigrationTarget = new(fieldReader).object(meta["labels"], "")[plan.MigrationLabel] != nil
+	labels := map[string]string{}
+	for key, value := range new(fieldReader).object(meta["labels"], "") {
+		if value != nil {
+			labels[key] = value.Value
+		}
+	}
+	pod.SetLabels(labels)
 	if v.marks != nil {
 		pod.Marks = v.marks
 		pod.Limits, pod.Claims = limits(top["spec"])

@@ -70,11 +70,11 @@ func (a *Agent) Ask(annotation string) {
 	a.asked = annotation
 }
 
-// Migrate makes the pod the target of a live migration.
-func (a *Agent) Migrate() {
+// Migrate starts or ends a live migration that has the pod as its target.
+func (a *Agent) Migrate(migrating bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.migrating = true
+	a.migrating = migrating
 }
 
 // Network creates or updates a NAD.

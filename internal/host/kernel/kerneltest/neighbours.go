@@ -24,3 +24,8 @@ func (h *Host) Announce(ns kernel.Namespace, name string) error {
 func (h *Host) Probe(_ context.Context, ns kernel.Namespace, name string, _ []netip.Addr) ([]kernel.Conflict, error) {
 	return nil, h.call("Probe", ns.Path, name)
 }
+
+// SetSilent fakes the kernel.Host method. It only counts the call.
+func (h *Host) SetSilent(ns kernel.Namespace, name string, _ bool) error {
+	return h.call("SetSilent", ns.Path, name)
+}

@@ -1,0 +1,56 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plan
+
+// MigrationLabel marks a pod that KubeVirt created as the target of a live migration. The pod keeps it,
+// and gets MigratedAnnotation once the VM runs there.
+const (
+	MigrationLabel     = "kubevirt.io/migrationJobUID"
+	MigratedAnnotation = "kubevirt.io/migration-target-ready-timestamp"
+)
+
+// SetLabels sets the fields that depend on the pod's labels. It also reads Annotations.
+func (p *Pod) SetLabels(labels map[string]string) {
+	_, target := labels[MigrationLabel]
+	p.Launcher, p.MigrationTarget = labels["kubevirt.io"] == "virt-launcher", target && p.Annotations[MigratedAnnotation] == ""
+}
+
+// Silent reports whether the pod's kernel must not send through the interface. The primary network
+// stays usable unless the VM's address is on it.
+func (a *Attachment) Silent() bool {
+	return a.Quiet && !a.Auxiliary && (!a.Default || a.IPAM != nil && a.IPAM.VM)
+}
+
+// quiet reports whether the attachments are those of a migration's target. KubeVirt hot-plugs only
+// into the pod that runs the VM.
+func (p *planner) quiet() bool {
+	return p.in.Pod != nil && p.in.Pod.MigrationTarget && len(p.in.Attached) == 0
+}
+
+// forVM reports whether a VM may use the addresses of s. On the cluster's own network, each launcher
+// pod has its own.
+func (p *planner) forVM(s *draft) bool {
+	return p.in.Pod != nil && p.in.Pod.Launcher && (!s.Default || s.request != nil)
+}
+
+// repeatsClaim reports whether several interfaces name the IPAMClaim. KubeVirt's ipam-extensions does that
+// to all interfaces on one network, so the agent has to find each one's claim.
+func (p *planner) repeatsClaim(name string) bool {
+	count := 0
+	for _, e := range p.requested {
+		if name != "" && e.IPAMClaimReference == name {
+			count++
+		}
+	}
+	return count > 1
+}
+
+// deviceRemedy says how the pod can get a device for each of its networks.
+func (p *planner) deviceRemedy() string {
+	if p.in.Pod.Launcher {
+		return "KubeVirt requests none while its feature gate ExternalNetResourceInjection is on, the default since 1.9; " +
+			"set the Helm value placement.enabled or install network-resources-injector, and restart the VM"
+	}
+	return "request one per network in the pod's resources or claims"
+}
