@@ -164,7 +164,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestCilium|TestUnlikeNodes|TestServices|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover
+LONG := TestChaos|TestCilium|TestUnlikeNodes|TestServices|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -193,6 +193,14 @@ SEED   ?= 1
 .PHONY: soak
 soak: ## look for leaks in ADD/DEL cycles with kills and API outages (CYCLES=20000, SEED=1)
 	cd $(LAB) && $(TEST) $(E2E) -timeout 6h ./soak -cycles $(CYCLES) -seed $(SEED)
+
+OPERATIONS ?= 500
+UPGRADE    ?= true
+
+.PHONY: e2e-chaos
+e2e-chaos: ## audit traffic and addresses through random changes (OPERATIONS=500, SEED=1, UPGRADE=true)
+	cd $(LAB) && $(TEST) -count=1 ./audit
+	cd $(LAB) && NODES=1 $(TEST) $(E2E) -timeout 6h -run '^TestChaos$$' ./e2e -seed $(SEED) -operations $(OPERATIONS) -upgrade=$(UPGRADE)
 
 .PHONY: e2e-vmi
 e2e-vmi: ## test VM status against real libvirt and a guest

@@ -14,14 +14,15 @@ import (
 // Release is an earlier version of Weft.
 type Release struct {
 	Set
-	Chart string // directory of its Helm chart
-	Image string // archive of the image localhost/weft/weft, tagged with the commit
+	Commit string
+	Chart  string // directory of its Helm chart
+	Image  string // archive of the image localhost/weft/weft, tagged with the commit
 }
 
 // Release builds a commit from the repository's history unless it is already cached.
 func (b Builder) Release(ctx context.Context, commit string) (Release, error) {
 	dir := filepath.Join(b.Cache(), "release-"+commit)
-	r := Release{Set: Set{Dir: filepath.Join(dir, "bin")}, Chart: filepath.Join(dir, "chart"), Image: filepath.Join(dir, "release.tar")}
+	r := Release{Set: Set{Dir: filepath.Join(dir, "bin")}, Commit: commit, Chart: filepath.Join(dir, "chart"), Image: filepath.Join(dir, "release.tar")}
 	unlock, err := b.lock(ctx, "release")
 	if err != nil {
 		return Release{}, err

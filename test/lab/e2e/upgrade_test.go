@@ -125,10 +125,12 @@ func (r *rig) installRelease(old build.Release, values ...string) {
 		r.reinstall()
 	})
 	r.withoutManifests()
-	r.shell("rm -rf " + publishedConf + " " + aliasConf + " /opt/cni/bin/weft-* /var/lib/weft/*")
+	for _, n := range r.cp.Nodes() {
+		r.at(n).shell("rm -rf " + publishedConf + " " + aliasConf + " /opt/cni/bin/weft-* /var/lib/weft/*")
+	}
 	r.applyChartCRDs(old.Chart)
 	args := []string{
-		"install", "weft", old.Chart, "--set=image.tag=" + previousRelease,
+		"install", "weft", old.Chart, "--set=image.tag=" + old.Commit,
 		"--set=operator.replicas=1", `--set=operator.nodeSelector.kubernetes\.io/hostname=` + r.node.Name,
 	}
 	if err := r.helmAndWait(append(args, values...)...); err != nil {
@@ -136,7 +138,14 @@ func (r *rig) installRelease(old build.Release, values ...string) {
 	}
 	r.wait("the agent", r.rolledOut)
 	r.bridgeNAD("bridge", "upgrade0", "10.93.0.0/24")
-	r.step("installed %.7s", previousRelease)
+	r.step("installed %.7s", old.Commit)
+}
+
+// at returns a copy of the rig that acts on another node.
+func (r *rig) at(n *lab.Node) *rig {
+	other := *r
+	other.node = n
+	return &other
 }
 
 func (r *rig) currentChart() string { return filepath.Join(r.cp.Root(), "deploy/helm/weft") }

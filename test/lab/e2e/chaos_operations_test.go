@@ -1,0 +1,379 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"reflect"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/audit"
+)
+
+// chaosOperation is a kind of operation.
+type chaosOperation struct {
+	weight int
+	apply  func(*chaos)
+	old    bool // version 0.2.0 can handle it
+}
+
+// changes each start or stop a pod or change its interfaces. They do not wait.
+func changes() []chaosOperation {
+	return []chaosOperation{
+		{3, (*chaos).scale, true},
+		{2, (*chaos).rollOut, true},
+		{2, (*chaos).deletePod, true},
+		{3, (*chaos).hotPlug, true},
+		{1, (*chaos).runJob, true},
+		{1, (*chaos).editTemplate, false},
+	}
+}
+
+// disruptions mostly apply a change too, and happen while it is in progress.
+func disruptions() []chaosOperation {
+	return []chaosOperation{
+		{3, (*chaos).restartAgent, true},
+		{2, (*chaos).restartOperator, true},
+		{2, func(c *chaos) { c.restartOnNode(lab.Kubelet) }, true},
+		{2, func(c *chaos) { c.restartOnNode(lab.Containerd) }, true},
+		{1, (*chaos).restartAPIServer, true},
+		{2, (*chaos).moveRange, true},
+		{2, (*chaos).changeSpace, false},
+		{1, (*chaos).recreateNAD, true},
+		{2, (*chaos).addOrDeleteNode, false},
+		{3, (*chaos).recreateHostLink, false},
+		{1, (*chaos).removeMaster, false},
+	}
+}
+
+// draw takes the next operation from a shuffled deck, so that even a short run has many kinds.
+func (c *chaos) draw(name string, all []chaosOperation) chaosOperation {
+	for {
+		deck := c.decks[name]
+		if len(deck) == 0 {
+			for _, o := range all {
+				deck = append(deck, slices.Repeat([]chaosOperation{o}, o.weight)...)
+			}
+			c.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+		}
+		c.decks[name] = deck[1:]
+		if deck[0].old || !c.old {
+			return deck[0]
+		}
+	}
+}
+
+func pick[T any](c *chaos, from ...T) T { return from[c.random.IntN(len(from))] }
+
+// pickOther picks any value but the current one.
+func pickOther[T comparable](c *chaos, current T, from ...T) T {
+	return pick(c, slices.DeleteFunc(from, func(v T) bool { return v == current })...)
+}
+
+func (c *chaos) change() { c.draw("changes", changes()).apply(c) }
+
+// beginChange applies a change, and returns when the kernel shows its first effect.
+func (c *chaos) beginChange() {
+	before, jobs := c.sandboxes(), c.jobs
+	c.change()
+	c.await("the change to begin", func(now []audit.Sandbox) error {
+		// A Job's pods may come and go between two readings.
+		if reflect.DeepEqual(before, now) && (jobs == c.jobs || c.settled() != nil) {
+			return errors.New("no sandbox has changed")
+		}
+		return nil
+	})
+}
+
+func (c *chaos) scale() {
+	w := pick(c, c.workloads...)
+	w.replicas = pickOther(c, w.replicas, 1, 2, 3, 4)
+	c.note("scale %s to %d", w.name, w.replicas)
+	c.applyWorkload(w)
+}
+
+func (c *chaos) rollOut() { c.restart(pick(c, c.workloads...)) }
+
+func (c *chaos) restart(w *workload) {
+	if c.network("legacy").Leased {
+		w.node = ""
+	}
+	w.revision++
+	c.note("roll out %s with the networks %s", w.name, w.networks)
+	c.applyWorkload(w)
+}
+
+func (c *chaos) editTemplate() {
+	w := pick(c, c.workloads[:2]...)
+	w.networks = pickOther(c, w.networks, "storage", "backend", "storage,backend", "backend,storage", "extra,storage,backend")
+	c.restart(w)
+}
+
+func (c *chaos) deletePod() {
+	pod, grace := c.anyPod(pick(c, c.workloads...)), pick[int64](c, 0, 30)
+	c.note("delete %s on %s with a grace period of %d s", pod.Name, pod.Spec.NodeName, grace)
+	c.must(c.kube.CoreV1().Pods(c.ns).Delete(c.t.Context(), pod.Name, metav1.DeleteOptions{GracePeriodSeconds: &grace}))
+}
+
+func (c *chaos) hotPlug() {
+	network := pick(c, "extra", "storage", "backend")
+	if c.old {
+		network = "extra" // a sticky network could return under another name
+	}
+	c.toggle(c.anyPod(pick(c, c.workloads...)), network)
+}
+
+// toggle adds a network to a running pod, or removes it if the pod has it.
+func (c *chaos) toggle(pod *corev1.Pod, network string) {
+	before := audit.Requested(pod)
+	after := slices.DeleteFunc(slices.Clone(before), func(n string) bool { return n == network })
+	if len(after) == len(before) {
+		after = append(after, network)
+	}
+	c.note("change the networks of %s on %s from %s to %s", pod.Name, pod.Spec.NodeName, before, after)
+	c.setNetworks(pod.Name, strings.Join(after, ","))
+}
+
+// restartAgent replaces an agent's pod, sometimes after SIGKILL. Waiting for the kubelet to restart the
+// container instead would take ever longer.
+func (c *chaos) restartAgent() {
+	r, kill := c.at(pick(c, c.cp.Nodes()...)), pick(c, false, true)
+	c.beginChange()
+	c.note("restart the agent on %s (SIGKILL: %t)", r.node.Name, kill)
+	if kill {
+		r.signalAgent(syscall.SIGKILL)
+	}
+	r.replaceAgent()
+}
+
+func (c *chaos) restartOperator() {
+	c.note("restart the operator")
+	operator := metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=operator"}
+	c.must(c.kube.CoreV1().Pods(agentNamespace).DeleteCollection(c.t.Context(), metav1.DeleteOptions{}, operator))
+	c.change()
+}
+
+func (c *chaos) restartOnNode(process string) {
+	n, signal := pick(c, c.cp.Nodes()...), pick(c, syscall.SIGTERM, syscall.SIGKILL)
+	c.beginChange()
+	c.note("restart %s on %s (%s)", process, n.Name, signal)
+	c.must(n.End(c.t.Context(), process, signal))
+	c.must(n.Start(process))
+	c.must(n.RuntimeReady(c.t.Context()))
+}
+
+// restartAPIServer causes an outage. A long one lasts until the operator has lost its lease and exited.
+func (c *chaos) restartAPIServer() {
+	long := pick(c, false, true)
+	var operator string
+	if long {
+		operator = c.operatorProcess()
+	}
+	c.beginChange()
+	c.note("kill and restart the API server (long outage: %t)", long)
+	c.must(c.cp.End(c.t.Context(), lab.APIServer, syscall.SIGKILL))
+	c.await("the operator to exit", func([]audit.Sandbox) error {
+		if long && exists(operator) {
+			return errors.New(operator + " exists")
+		}
+		return nil
+	})
+	c.must(c.cp.Start(lab.APIServer))
+	c.meanwhile("the API server", func() error { return c.cp.Ready(c.t.Context()) })
+}
+
+// operatorProcess waits until the only operator is the leader, and returns its directory in /proc.
+func (c *chaos) operatorProcess() (dir string) {
+	start := time.Now()
+	c.wait("the operator to lead", func() error {
+		lease, err := c.kube.CoordinationV1().Leases(agentNamespace).Get(c.t.Context(), "weft-operator", metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		pids, err := c.node.Exec(c.t.Context(), "busybox", "pidof", "weft-operator")
+		dir = fmt.Sprintf("/proc/%d/root/proc/%s", c.node.PID(), strings.TrimSpace(pids))
+		if err == nil && (!exists(dir) || !lease.Spec.RenewTime.After(start)) {
+			err = errors.New("it has not renewed its lease")
+		}
+		return err
+	})
+	return dir
+}
+
+// meanwhile looks for duplicates while f runs.
+func (c *chaos) meanwhile(what string, f func() error) {
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	c.await(what, func([]audit.Sandbox) error {
+		if len(done) == 0 {
+			return errors.New("not done")
+		}
+		return nil
+	})
+	c.must(<-done)
+}
+
+func (c *chaos) upgrade() {
+	c.applyChartCRDs(c.currentChart())
+	c.change()
+	c.note("upgrade from %.7s", chaosRelease)
+	args := []string{"upgrade", "weft", c.currentChart(), "--reset-then-reuse-values", "--set=image.tag=dev"}
+	c.meanwhile("the upgrade", func() error { return c.helmAndWait(append(args, chaosNewValues...)...) })
+	c.wait("the agents", c.rolledOut)
+	c.audit()
+	c.old = false
+	c.publish()
+}
+
+func (c *chaos) moveRange() {
+	n := pick(c, c.networks[:3]...)
+	n.first = pickOther(c, n.first, 2, 5, 9, 20)
+	c.beginChange()
+	c.note("start the ranges of %s at host %d", n.Name, n.first)
+	c.nad(n.Name, n.config())
+}
+
+// changeSpace first switches the host-local network to weft-ipam, and later changes a network_name. New
+// pods follow, which get the running pods' addresses unless those are leased in the new space.
+func (c *chaos) changeSpace() {
+	n, w := c.network("legacy"), c.workloads[2]
+	if n.Leased {
+		n, w = pick(c, c.networks[:2]...), c.workloads[0]
+		n.Space = pickOther(c, n.Space, "", "vlan10", "vlan20")
+		c.note("set the network_name of %s to %q", n.Name, n.Space)
+	} else {
+		for _, node := range c.cp.Nodes() { // as the guide requires
+			c.at(node).agentReady()
+		}
+		n.Leased = true
+		c.note("switch %s from host-local to weft-ipam", n.Name)
+	}
+	c.nad(n.Name, n.config())
+	c.restart(w)
+}
+
+// recreateNAD deletes a NAD under running pods, and hot-plugs it before it returns.
+func (c *chaos) recreateNAD() {
+	n, pod := c.network("extra"), c.anyPod(pick(c, c.workloads...))
+	c.note("delete the NAD %s", n.Name)
+	c.deleteNAD(n.Name)
+	c.toggle(pod, n.Name)
+	if !slices.Contains(audit.Requested(pod), n.Name) {
+		n.BrokenOn = []string{pod.Spec.NodeName}
+	}
+	c.audit()
+	c.note("create the NAD %s", n.Name)
+	n.BrokenOn = nil
+	c.nad(n.Name, n.config())
+}
+
+func (c *chaos) addOrDeleteNode() {
+	if nodes := c.cp.Nodes(); len(nodes) > 2 {
+		c.deleteNode(pick(c, nodes[1:]...))
+	} else {
+		c.addNode()
+	}
+}
+
+// addNode adds a node while pods are pending, as an autoscaler does. Without the startup taint, they
+// start before the agent and must be attached afterwards.
+func (c *chaos) addNode() {
+	var taints []corev1.Taint
+	if pick(c, false, true) {
+		taints = append(taints, corev1.Taint{Key: startupTaint, Effect: corev1.TaintEffectNoSchedule})
+	}
+	full := c.cp.Nodes()
+	c.cordon(full, true)
+	c.restart(c.workloads[0])
+	c.note("add a node (startup taint: %t)", len(taints) > 0)
+	n := c.startNode(taints...)
+	c.await("a pod on "+n.Name, func(all []audit.Sandbox) error {
+		if !slices.ContainsFunc(all, func(s audit.Sandbox) bool { return s.Node == n.Name }) {
+			return errors.New("it has no sandbox")
+		}
+		return nil
+	})
+	c.cordon(full, false)
+	c.at(n).agentReady()
+}
+
+func (c *chaos) cordon(nodes []*lab.Node, on bool) {
+	for _, n := range nodes {
+		_, err := c.kube.CoreV1().Nodes().Patch(c.t.Context(), n.Name, types.MergePatchType,
+			fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, on), metav1.PatchOptions{})
+		c.must(err)
+	}
+}
+
+// deleteNode powers a node off. Either the administrator or the operator releases its addresses.
+func (c *chaos) deleteNode(n *lab.Node) {
+	release := pick(c, false, true)
+	c.note("power off and delete %s (release-node: %t)", n.Name, release)
+	c.must(n.Remove(c.t.Context()))
+	if !release {
+		return
+	}
+	cmd := exec.CommandContext(c.t.Context(), lab.Program(c.t, "weft"), "ipam", "release-node", n.Name, "--yes", "--kubeconfig", c.cp.Kubeconfig)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		c.t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// recreateHostLink replaces a link under running pods, as a network manager does.
+func (c *chaos) recreateHostLink() {
+	type link struct {
+		name, script string
+		bridge       bool
+	}
+	n, l := pick(c, c.cp.Nodes()...), pick(c,
+		link{"recreate the macvlan master", "ip link delete chaos1 && " + createMaster, false},
+		link{"recreate the bridge", "ip link delete chaos0; " + createBridge + " && ip link set chaos2 master chaos0", true},
+		link{"delete the bridge's veths", "for l in $(ls /sys/class/net/chaos0/brif | grep ^veth); do ip link delete $l || true; done", true},
+	)
+	c.beginChange()
+	c.note("%s on %s", l.name, n.Name)
+	c.disturbedJob = c.jobName()
+	c.at(n).shell(l.script)
+	for _, network := range c.networks {
+		if network.bridge == l.bridge {
+			c.traffic.Forget(n.Name, network.Name)
+		}
+	}
+	// A pod's namespace does not show that its veth has left the bridge.
+	c.await("all veths to be on a bridge", func([]audit.Sandbox) error {
+		if loose := c.at(n).shell("ip -oneline link show nomaster | grep ' veth' || true"); loose != "" {
+			return errors.New(loose)
+		}
+		return nil
+	})
+}
+
+// removeMaster leaves a node without its macvlan master for one audit.
+func (c *chaos) removeMaster() {
+	n := pick(c, c.cp.Nodes()...)
+	setBroken := func(nodes ...string) {
+		for _, network := range c.networks {
+			if !network.bridge {
+				network.BrokenOn = nodes
+			}
+		}
+	}
+	c.note("delete the macvlan master on %s", n.Name)
+	c.at(n).shell("ip link delete chaos1")
+	setBroken(n.Name)
+	c.audit()
+	c.note("create the macvlan master on %s", n.Name)
+	c.at(n).shell(createMaster)
+	setBroken()
+}

@@ -1,0 +1,231 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/audit"
+	"github.com/weftnet/weft/test/lab/build"
+)
+
+var (
+	chaosSeed       = flag.Uint64("seed", 1, "TestChaos: selects the operations")
+	chaosOperations = flag.Int("operations", 40, "TestChaos: the number of operations")
+	chaosUpgrade    = flag.Bool("upgrade", true, "TestChaos: start with version 0.2.0 and upgrade it")
+)
+
+// chaosRelease is the commit of version 0.2.0.
+const chaosRelease = "626a118733b3a949fb2dfbb28e078129e5ada0f1"
+
+// slowStep is how often a long wait logs its reason.
+const slowStep = 20 * time.Second
+
+// Helm values that both versions know, and those that only the current one does.
+var (
+	chaosValues = []string{
+		"--set=ipam.enabled=true,upkeep.enabled=true,operator.replicas=1,agent.updateStrategy.rollingUpdate.maxUnavailable=3",
+	}
+	chaosNewValues = []string{"--set=services.enabled=true,startupTaint.enabled=true,ipam.deletedNodeDelay=1s"}
+)
+
+// chaos is a rig that changes its cluster at random and audits it. Its choices depend only on the seed
+// and on earlier choices, never on the cluster's state.
+type chaos struct {
+	*rig
+	random       *rand.Rand
+	old          bool // version 0.2.0 is installed
+	networks     []*chaosNetwork
+	workloads    []*workload
+	jobs         int    // created so far
+	disturbedJob string // its pods may have lost a link
+	decks        map[string][]chaosOperation
+	steps        []string
+	applied      int // operations
+	traffic      audit.Traffic
+	history      audit.History
+}
+
+// TestChaos applies random operations of an administrator, and audits the kernel after each step.
+func TestChaos(t *testing.T) {
+	c := &chaos{
+		rig: newRig(t), random: rand.New(rand.NewPCG(*chaosSeed, 0)), old: *chaosUpgrade,
+		decks: map[string][]chaosOperation{}, history: audit.History{},
+	}
+	c.timeout = 2 * limit // after an outage, Kubernetes' own backoffs add up
+	c.install()
+	t.Cleanup(c.report)
+	t.Cleanup(c.traffic.Close)
+	c.createWorkloads()
+	c.audit()
+	upgradeAt := 1 + c.random.IntN(min(*chaosOperations/4+1, 12))
+	for c.applied < *chaosOperations {
+		c.steps = append(c.steps, "")
+		switch {
+		case c.old && c.applied >= upgradeAt:
+			c.upgrade()
+		case c.random.IntN(2) == 0:
+			c.change()
+		default:
+			c.draw("disruptions", disruptions()).apply(c)
+		}
+		c.audit()
+	}
+	c.step("%d connections are open", c.traffic.Len())
+	c.deleteWorkloads()
+	c.audit()
+	for _, n := range c.cp.Nodes() {
+		c.at(n).shell(removeHostLinks)
+	}
+	c.cleanExceptOperator()
+	for _, n := range c.cp.Nodes()[1:] {
+		c.at(n).clean()
+	}
+	c.step("seed %d: %d operations in %d steps passed", *chaosSeed, c.applied, len(c.steps))
+}
+
+// install prepares two nodes and installs the chart. The first node runs the operator and stays.
+func (c *chaos) install() {
+	if len(c.cp.Nodes()) > 1 {
+		c.t.Skip("needs NODES=1, because it adds and deletes the other nodes")
+	}
+	c.t.Cleanup(func() {
+		c.node.Exec(c.ctx(), "sh", "-c", removeHostLinks)
+		for _, n := range c.cp.Nodes()[1:] {
+			if err := n.Remove(c.ctx()); err != nil {
+				c.t.Error(err)
+			}
+		}
+	})
+	c.shell(createHostLinks)
+	c.startNode()
+	if c.old {
+		old, err := build.Builder{Root: c.cp.Root(), Progress: c.t.Output()}.Release(c.t.Context(), chaosRelease)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		c.installRelease(old, chaosValues...)
+		return
+	}
+	c.withoutManifests()
+	c.t.Cleanup(func() {
+		if _, err := c.cp.Helm(c.ctx(), "uninstall", "weft", "--namespace="+agentNamespace, "--wait"); err != nil {
+			c.t.Error(err)
+		}
+		c.reinstall()
+	})
+	c.helm("install", slices.Concat(chaosValues, chaosNewValues, []string{`--set=operator.nodeSelector.kubernetes\.io/hostname=` + c.node.Name})...)
+}
+
+func (c *chaos) startNode(taints ...corev1.Taint) *lab.Node {
+	n, err := c.cp.StartNode(c.t.Context(), taints...)
+	c.must(err)
+	c.at(n).shell(createHostLinks)
+	return n
+}
+
+func (c *chaos) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// note records an operation of the current step.
+func (c *chaos) note(format string, args ...any) {
+	c.t.Helper()
+	c.applied++
+	text := fmt.Sprintf(format, args...)
+	step := &c.steps[len(c.steps)-1]
+	*step = strings.TrimPrefix(*step+"; "+text, "; ")
+	c.step("step %d, operation %d: %s", len(c.steps), c.applied, text)
+}
+
+// report prints how to repeat a failed run, and saves the state of Weft before it is uninstalled.
+func (c *chaos) report() {
+	if !c.t.Failed() {
+		return
+	}
+	var b strings.Builder
+	for i, step := range c.steps {
+		fmt.Fprintf(&b, "%4d  %s\n", i+1, step)
+	}
+	c.t.Logf("seed %d failed after these steps:\n%sRepeat them with: make e2e-chaos SEED=%[1]d OPERATIONS=%[3]d UPGRADE=%t",
+		*chaosSeed, &b, *chaosOperations, *chaosUpgrade)
+	objects, _ := c.cp.Kubectl(c.ctx(), "", "get", "addressleases,ipamclaims,endpointslices,pods,events", "--all-namespaces", "--output=yaml")
+	c.must(os.WriteFile(filepath.Join(c.node.Logs, "objects.yaml"), []byte(objects), 0o644))
+	for _, n := range c.cp.Nodes() {
+		out, _ := n.Exec(c.ctx(), "sh", "-c", "tail -n +1 /var/log/pods/kube-system_weft*/*/*.log /var/lib/weft/attachments/*; ip -all netns exec ip address; ip link")
+		c.must(os.WriteFile(filepath.Join(n.Logs, "weft.txt"), []byte(out), 0o644))
+	}
+}
+
+func (c *chaos) sandboxes() (all []audit.Sandbox) {
+	c.t.Helper()
+	for _, n := range c.cp.Nodes() {
+		found, err := audit.ReadSandboxes(n.Name, fmt.Sprintf("/proc/%d/root/run/netns", n.PID()))
+		c.must(err)
+		all = append(all, found...)
+	}
+	return all
+}
+
+// await is wait for a condition that may depend on the sandboxes. A duplicate address fails the test at
+// once, however briefly it exists.
+func (c *chaos) await(what string, f func([]audit.Sandbox) error) {
+	c.t.Helper()
+	report := time.Now().Add(slowStep)
+	c.wait(what, func() error {
+		sandboxes := c.sandboxes()
+		for _, duplicate := range audit.Duplicates(sandboxes) {
+			if slices.Contains(audit.Duplicates(c.sandboxes()), duplicate) {
+				c.t.Fatal(duplicate)
+			}
+		}
+		err := f(sandboxes)
+		if err != nil && time.Now().After(report) {
+			report = time.Now().Add(slowStep)
+			c.step("still waiting for %s: %v", what, err)
+		}
+		return err
+	})
+}
+
+// audit waits until the workloads run and the API agrees with the kernel. Traffic must then flow without
+// a second attempt.
+func (c *chaos) audit() {
+	c.t.Helper()
+	var s audit.Snapshot
+	for _, n := range c.networks {
+		s.Networks = append(s.Networks, n.Network)
+	}
+	c.await("the cluster to pass the audit", func(sandboxes []audit.Sandbox) (err error) {
+		if err := c.settled(); err != nil {
+			return err
+		}
+		s.Sandboxes = sandboxes
+		if s.Objects, err = audit.ReadObjects(c.t.Context(), c.kube, c.ns); err != nil {
+			return err
+		}
+		return s.Check()
+	})
+	// A stale neighbour entry lasts at least 15 seconds. Version 0.2.0 does not announce addresses.
+	timeout := 10 * time.Second
+	if c.old {
+		timeout = c.timeout
+	}
+	c.must(errors.Join(c.history.Check(s), c.traffic.Check(s, timeout)))
+}
