@@ -38,6 +38,8 @@ type NIC struct {
 	Queues int32
 	// LinkState is "up" or "down".
 	LinkState string
+	// Target is the name of the link that QEMU uses, usually a tap. Merge ignores it.
+	Target string
 }
 
 // HostDevice is the <hostdev> element of an SR-IOV interface.

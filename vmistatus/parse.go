@@ -43,6 +43,9 @@ type interfaceXML struct {
 	Alias  *libvirtxml.DomainAlias         `xml:"alias"`
 	MAC    *libvirtxml.DomainInterfaceMAC  `xml:"mac"`
 	Link   *libvirtxml.DomainInterfaceLink `xml:"link"`
+	Target *struct {
+		Dev string `xml:"dev,attr"`
+	} `xml:"target"`
 	Driver *struct {
 		Queues string `xml:"queues,attr"`
 	} `xml:"driver"`
@@ -165,6 +168,9 @@ func (r *domainReader) addNIC(x *interfaceXML) {
 	if len(r.into.Interfaces) == maxDevices {
 		r.skip("skipped interface %s: the limit is %d", clip(n.Name), maxDevices)
 		return
+	}
+	if x.Target != nil {
+		n.Target = x.Target.Dev
 	}
 	if x.Link != nil && x.Link.State == "down" {
 		n.LinkState = "down"

@@ -75,6 +75,11 @@ type Interface struct {
 	// IPs lists the addresses, without prefix lengths.
 	// +kubebuilder:validation:MaxItems=32
 	IPs []string `json:"ipAddresses,omitempty"`
+	// ObservedAddresses lists the addresses seen in the guest's ARP and neighbour discovery packets, if
+	// vmi.observedAddresses is on and no other source has one. The guest chooses them, and they may be
+	// out of date.
+	// +kubebuilder:validation:MaxItems=8
+	ObservedAddresses []string `json:"observedAddresses,omitempty"`
 	// PodInterfaceName is the link's name in the launcher pod.
 	PodInterfaceName string `json:"podInterfaceName,omitempty"`
 	// InterfaceName is the link's name in the guest.

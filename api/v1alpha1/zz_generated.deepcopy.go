@@ -91,6 +91,11 @@ func (in *Interface) DeepCopyInto(out *Interface) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.ObservedAddresses != nil {
+		in, out := &in.ObservedAddresses, &out.ObservedAddresses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Values != nil {
 		in, out := &in.Values, &out.Values
 		*out = make([]Value, len(*in))

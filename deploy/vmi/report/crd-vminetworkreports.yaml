@@ -181,6 +181,15 @@ spec:
                       description: Name is the interface's name in the spec. It is
                         empty if only the guest has the interface.
                       type: string
+                    observedAddresses:
+                      description: |-
+                        ObservedAddresses lists the addresses seen in the guest's ARP and neighbour discovery packets, if
+                        vmi.observedAddresses is on and no other source has one. The guest chooses them, and they may be
+                        out of date.
+                      items:
+                        type: string
+                      maxItems: 8
+                      type: array
                     podInterfaceName:
                       description: PodInterfaceName is the link's name in the launcher
                         pod.

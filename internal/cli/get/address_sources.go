@@ -19,6 +19,8 @@ import (
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/vm/snapshot"
+	"github.com/weftnet/weft/vmistatus"
 )
 
 const claimKind = "resourceclaim"
@@ -150,7 +152,8 @@ type addressedVMI struct {
 	}
 }
 
-func (l *AddressList) addVMI(v *addressedVMI) {
+// addVMI adds the addresses in the VMI's status, and those in its report that were only observed.
+func (l *AddressList) addVMI(v *addressedVMI, report *snapshot.VM) {
 	if v.Status.Phase == "Succeeded" || v.Status.Phase == "Failed" {
 		return
 	}
@@ -162,11 +165,22 @@ func (l *AddressList) addVMI(v *addressedVMI) {
 		}
 		networks[n.Name] = nad
 	}
+	observed := slices.DeleteFunc(report.Interfaces, func(o snapshot.Interface) bool { return len(o.Observed) == 0 })
 	for _, i := range v.Status.Interfaces {
 		if len(i.IPAddresses) == 0 {
 			i.IPAddresses = []string{i.IPAddress}
 		}
+		same := func(o snapshot.Interface) bool { return o.Name == i.Name }
+		if slices.ContainsFunc(i.IPAddresses, vmistatus.IsUsable) {
+			observed = slices.DeleteFunc(observed, same)
+		} else if slices.ContainsFunc(observed, same) {
+			continue
+		}
 		a := Address{Kind: "vmi", Network: networks[i.Name], Interface: cmp.Or(i.InterfaceName, i.Name), Node: v.Status.NodeName}
 		l.add(a, &v.Metadata, i.MAC, i.IPAddresses)
+	}
+	for _, o := range observed {
+		a := Address{Kind: "vmi", Network: networks[o.Name], Interface: o.Name, Node: v.Status.NodeName, Observed: true}
+		l.add(a, &v.Metadata, o.MAC, o.Observed)
 	}
 }

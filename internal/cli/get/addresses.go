@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/vm/snapshot"
 )
 
 // AddressList is the output of get addresses.
@@ -49,6 +50,8 @@ type Address struct {
 	// Lease names the AddressLease. Held says why it exists if the holder does not report the address.
 	Lease string `json:"lease,omitempty"`
 	Held  string `json:"held,omitempty"`
+	// Observed is true if the IP is known only from a guest's packets.
+	Observed bool `json:"observed,omitempty"`
 
 	// workload is the same for objects that legitimately report the same address:
 	// a VMI and its launcher pods, or a pod and its claims.
@@ -146,8 +149,13 @@ func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*Addr
 	}
 	vmis, err := cluster.List[addressedVMI](ctx, api, rest.Query{Resource: rest.VMIs(), Namespace: namespace})
 	optional("addresses of VMs", err)
+	reports := map[string]*snapshot.VM{}
+	if len(vmis) > 0 {
+		reports, err = listReports(ctx, cluster.Selection{API: api}, namespace)
+		optional("observed addresses of VMs", err)
+	}
 	for i := range vmis {
-		l.addVMI(&vmis[i])
+		l.addVMI(&vmis[i], cmp.Or(reports[string(vmis[i].Metadata.UID)], &snapshot.VM{}))
 	}
 	nads, err := api.Find(ctx, rest.Query{Resource: rest.NADs(), Namespace: namespace})
 	optional("duplicate addresses across NADs with identical configurations", err)
@@ -205,6 +213,9 @@ func (l *AddressList) result() output.Result {
 	rows := [][]string{{"IP", "MAC", "NETWORK", "NAMESPACE", "HOLDER", "INTERFACE", "NODE", "DUPLICATE"}}
 	for _, a := range l.Addresses {
 		r.Names, r.Failed = append(r.Names, cmp.Or(a.IP, a.MAC)), r.Failed || a.Duplicate != ""
+		if a.Observed {
+			a.IP = snapshot.MarkObserved(a.IP)
+		}
 		rows = append(rows, []string{
 			output.Dash(a.IP), output.Dash(a.MAC), output.Dash(a.Network), output.Dash(a.Namespace), a.Kind + "/" + a.Name,
 			output.Dash(a.Interface), output.Dash(a.Node), a.Duplicate,

@@ -248,7 +248,7 @@ func (l *VMIList) rows(m *snapshot.VM, wide bool) [][]string {
 	for i := range m.Interfaces {
 		e := &m.Interfaces[i]
 		row := append(slices.Clip(begin),
-			output.Dash(output.OneLine(e.Name)), output.Dash(output.OneLine(e.MAC)), output.Dash(strings.Join(e.IPs, ",")), output.Dash(output.OneLine(e.InterfaceName)), output.Dash(strings.ReplaceAll(e.InfoSource, ", ", ",")))
+			output.Dash(output.OneLine(e.Name)), output.Dash(output.OneLine(e.MAC)), output.Dash(strings.Join(e.Shown(), ",")), output.Dash(output.OneLine(e.InterfaceName)), output.Dash(strings.ReplaceAll(e.InfoSource, ", ", ",")))
 		if wide {
 			queues := "-"
 			if e.QueueCount != 0 {

@@ -38,6 +38,8 @@ type Config struct {
 	API    *client.Client
 	Mode   Mode
 	Policy vmistatus.Policy
+	// ObservedAddresses turns on listening to the taps of NICs that have no other source of addresses.
+	ObservedAddresses bool
 	// Cache is KubeVirt's pod interface cache.
 	Cache vmistatus.PodCache
 	// Proc is the path of the host's /proc.

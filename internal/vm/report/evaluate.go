@@ -36,6 +36,7 @@ func (r *Reporter) evaluate(vmi *v1.VirtualMachineInstance, pod Pod, w *trackedV
 
 	in := r.input(vmi, pod)
 	v.VM, v.interfaces = snapshot.Compute(id, in, v.source)
+	r.addObserved(w, &v.VM)
 	if v.source.Domain == nil && v.source.Err == nil {
 		v.Fault = "waiting for the first reply from libvirt"
 	}

@@ -29,6 +29,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/vm/libvirttest"
@@ -49,8 +50,13 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(inNamespaces{m})
 }
+
+// inNamespaces lets tests create network namespaces.
+type inNamespaces struct{ *testing.M }
+
+func (m inNamespaces) Run() int { return kerneltest.MountMain(m.M) }
 
 func vmName(i int) string { return fmt.Sprint("vm", i) }
 

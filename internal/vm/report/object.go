@@ -64,6 +64,10 @@ func (r *Reporter) syncReport(ctx context.Context, key string, vmi *v1.VirtualMa
 // dueChange returns the change to write now. If a change must wait, it requeues the VMI and
 // returns unchanged.
 func (r *Reporter) dueChange(key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation, old *v1alpha1.VMINetworkReport) change {
+	if r.inheritObserved(vmi, w, old) {
+		r.queue.Add(key) // v lacks the addresses
+		return unchanged
+	}
 	if equality.Semantic.DeepEqual(withoutCounters(old), withoutCounters(desiredReport(vmi, v, old))) {
 		return unchanged
 	}
@@ -101,6 +105,9 @@ func desiredReport(vmi *v1.VirtualMachineInstance, v *evaluation, old *v1alpha1.
 	m := v.VM
 	if meta.IsStatusConditionFalse(conditions, v1alpha1.ConditionStatusAgrees) {
 		m.Differs = v.conflicts // they were already lasting before a restart or migration
+	}
+	if m.Fault != "" {
+		keepObserved(vmi, &m, old)
 	}
 	report.Status = m.ReportStatus()
 	meta.SetStatusCondition(&conditions, readableCondition(vmi, v))

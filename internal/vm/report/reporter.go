@@ -32,6 +32,7 @@ type Reporter struct {
 	dial    func(pod string) func(context.Context) (net.Conn, error) // returns a libvirt dialer for a pod UID
 	queue   workqueue.TypedRateLimitingInterface[string]
 
+	processes    *source.Processes
 	lastingAfter time.Duration // how long a difference or warning must last to be reported
 	warnReverted sync.Once
 
@@ -43,14 +44,15 @@ type Reporter struct {
 
 // trackedVM is the state of one VMI in one launcher pod. Reporter.mu guards its fields.
 type trackedVM struct {
-	uid, pod string // UIDs
-	stop     context.CancelFunc
-	watcher  *source.Watcher // nil if the VMI has no running pod on this node
-	started  time.Time
-	snapshot source.Snapshot
-	problems problems
-	reverted bool // publishing has no effect on this VMI
-	writes   writeLimiter
+	uid, pod  string // UIDs
+	stop      context.CancelFunc
+	watcher   *source.Watcher // nil if the VMI has no running pod on this node
+	listeners map[tappedNIC]listener
+	started   time.Time
+	snapshot  source.Snapshot
+	problems  problems
+	reverted  bool // publishing has no effect on this VMI
+	writes    writeLimiter
 }
 
 // New returns a Reporter. It makes no requests until Run is called.
@@ -58,7 +60,7 @@ func New(cfg Config) *Reporter {
 	cfg.Times = cfg.Times.WithDefaults()
 	processes := source.NewProcesses(cfg.Proc)
 	r := &Reporter{
-		cfg: cfg,
+		cfg: cfg, processes: processes,
 		// Either side may simply not have polled the guest yet.
 		lastingAfter: max(kubeVirtPollInterval, cfg.Times.Slow) + time.Minute,
 		dial: func(pod string) func(context.Context) (net.Conn, error) {
@@ -156,6 +158,7 @@ func (r *Reporter) reconcile(ctx context.Context, key string, watchers *sync.Wai
 		return nil
 	}
 	v := r.evaluate(vmi, pod, w)
+	r.trackTaps(ctx, key, vmi, w, &v, watchers)
 	r.trackProblems(ctx, key, vmi, w, &v)
 	switch {
 	case r.cfg.Mode == Publish && v.source.Domain != nil:
@@ -223,6 +226,9 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 	}
 	if w != nil {
 		w.stop()
+		for _, l := range w.listeners {
+			l.stop()
+		}
 		delete(r.vms, key)
 		delete(r.byPod, w.pod)
 	}
@@ -230,7 +236,7 @@ func (r *Reporter) track(ctx context.Context, key string, vmi *v1.VirtualMachine
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	n := &trackedVM{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWriteLimiter(), started: time.Now()}
+	n := &trackedVM{uid: string(vmi.UID), pod: pod.UID, stop: cancel, writes: newWriteLimiter(), started: time.Now(), listeners: map[tappedNIC]listener{}}
 	r.vms[key] = n
 	if !run {
 		n.snapshot.Err = errNoLauncher

@@ -31,7 +31,7 @@ func (m *VM) ReportStatus() v1alpha1.ReportStatus {
 		}),
 		Interfaces: convert(m.Interfaces, func(i Interface) v1alpha1.Interface {
 			return v1alpha1.Interface{
-				Name: i.Name, MAC: i.MAC, IP: i.IP, IPs: i.IPs[:min(len(i.IPs), vmistatus.MaxAddresses)],
+				Name: i.Name, MAC: i.MAC, IP: i.IP, IPs: i.IPs[:min(len(i.IPs), vmistatus.MaxAddresses)], ObservedAddresses: i.Observed,
 				PodInterfaceName: i.PodInterfaceName, InterfaceName: i.InterfaceName, InfoSource: i.InfoSource,
 				QueueCount: i.QueueCount, LinkState: i.LinkState, Values: convert(i.Values, value), Rejected: convert(i.Rejected, value),
 			}
@@ -69,6 +69,9 @@ func shrink(s *v1alpha1.ReportStatus) {
 func (m *VM) addressSummary() string {
 	var parts []string
 	for _, i := range m.Interfaces {
+		if len(i.Observed) > 0 {
+			i.IP = MarkObserved(i.Observed[0])
+		}
 		if i.Name != "" && i.IP != "" {
 			parts = append(parts, i.Name+"="+i.IP)
 		}
@@ -92,7 +95,7 @@ func FromReport(r *v1alpha1.VMINetworkReport) *VM {
 			return Interface{vmistatus.Interface{
 				Name: i.Name, MAC: i.MAC, IP: i.IP, IPs: i.IPs, PodInterfaceName: i.PodInterfaceName,
 				InterfaceName: i.InterfaceName, InfoSource: i.InfoSource, QueueCount: i.QueueCount, LinkState: i.LinkState,
-			}, convert(i.Values, value), convert(i.Rejected, value)}
+			}, convert(i.Values, value), convert(i.Rejected, value), i.ObservedAddresses}
 		}),
 	}
 	if owner := metav1.GetControllerOf(r); owner != nil {

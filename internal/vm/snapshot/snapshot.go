@@ -53,6 +53,8 @@ type Interface struct {
 	vmistatus.Interface
 	Values   []vmistatus.Value `json:"values"`
 	Rejected []vmistatus.Value `json:"rejected"`
+	// Observed is not part of the entry, so it is never published or compared with the VMI's status.
+	Observed []string `json:"observedAddresses,omitempty"`
 }
 
 // Compute merges in with the domain in s. It returns id with the result filled in, and the plain

@@ -128,6 +128,33 @@ func (l Launcher) Dial(ctx context.Context) (net.Conn, error) {
 	return nil, err
 }
 
+// OpenNetns opens the pod's network namespace. It skips processes in the caller's own, because CRI-O
+// can run conmon in the pod's cgroup.
+func (l Launcher) OpenNetns() (*os.File, error) {
+	pids, err := l.Processes.inPod(l.Pod)
+	if err != nil {
+		return nil, err
+	}
+	own, err := os.Stat("/proc/thread-self/ns/net")
+	if err != nil {
+		return nil, err
+	}
+	for _, pid := range pids {
+		file, err := os.Open(filepath.Join(l.Processes.proc, strconv.Itoa(pid), "ns/net"))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		// The PID may have been reused since the scan.
+		if info, err := file.Stat(); err == nil && !os.SameFile(info, own) && l.Processes.podOf(pid) == l.Pod {
+			return file, nil
+		}
+		_ = file.Close() // read-only
+	}
+	return nil, errors.New("no process found in the launcher pod's network namespace")
+}
+
 // podCgroup matches a pod's cgroup directory under the cgroupfs and systemd drivers. With
 // --cgroup-root, as in kind, systemd names have an extra prefix.
 var podCgroup = regexp.MustCompile(`^(?:(?:.+-)?kubepods(?:-[a-z]+)?-)?pod([0-9a-f]{8}[-_][0-9a-f_-]+?)(?:\.slice)?$`) //nolint:gochecknoglobals // a constant

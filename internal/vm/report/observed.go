@@ -1,0 +1,136 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package report
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	v1 "kubevirt.io/api/core/v1"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/vm/snapshot"
+	"github.com/weftnet/weft/internal/vm/source"
+	"github.com/weftnet/weft/internal/vm/tap"
+	"github.com/weftnet/weft/vmistatus"
+)
+
+const (
+	// observedDelay limits how often a guest's packets can cause a reconcile.
+	observedDelay = time.Second
+	// expiryPoll is how often observed addresses are checked for expiry.
+	expiryPoll = time.Minute
+)
+
+// tappedNIC identifies a listener. A NIC that is plugged again with another MAC gets a new one.
+type tappedNIC struct {
+	name, tap string
+	mac       [6]byte
+}
+
+type listener struct {
+	*tap.Listener
+	stop context.CancelFunc
+}
+
+// tappedNICs lists the NICs whose address only their packets can reveal. No other NIC pays for a packet
+// socket.
+func tappedNICs(vmi *v1.VirtualMachineInstance, v *evaluation) []tappedNIC {
+	var all []tappedNIC
+	for _, spec := range vmi.Spec.Domain.Devices.Interfaces {
+		nics := v.source.Domain.Interfaces
+		n := slices.IndexFunc(nics, func(n vmistatus.NIC) bool { return n.Name == spec.Name && n.Target != "" && n.LinkState == "up" })
+		unknown := slices.ContainsFunc(v.Interfaces, func(i snapshot.Interface) bool { return i.Name == spec.Name && i.LacksSource() })
+		if n < 0 || !unknown || spec.Masquerade != nil {
+			continue
+		}
+		if mac, _ := net.ParseMAC(nics[n].MAC); len(mac) == 6 {
+			all = append(all, tappedNIC{spec.Name, nics[n].Target, [6]byte(mac)})
+		}
+	}
+	return all
+}
+
+// trackTaps starts and stops the VM's listeners. They do not need libvirt, so they continue while it
+// cannot be read.
+func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMachineInstance, w *trackedVM, v *evaluation, running *sync.WaitGroup) {
+	if !r.cfg.ObservedAddresses || v.Fault != "" || v.source.Initial() {
+		return
+	}
+	wanted := tappedNICs(vmi, v)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for nic, l := range w.listeners {
+		if !slices.Contains(wanted, nic) {
+			l.stop()
+			delete(w.listeners, nic)
+			r.queue.Add(key) // v has its addresses
+		}
+	}
+	for _, nic := range wanted {
+		if _, ok := w.listeners[nic]; ok {
+			continue
+		}
+		ctx, stop := context.WithCancel(ctx)
+		l := &tap.Listener{
+			Launcher: source.Launcher{Processes: r.processes, Pod: w.pod}, Tap: nic.tap, MAC: nic.mac,
+			Changed: func() { r.queue.AddAfter(key, observedDelay) },
+		}
+		w.listeners[nic] = listener{l, stop}
+		running.Go(func() { l.Run(ctx) })
+	}
+	if slices.ContainsFunc(v.Interfaces, func(i snapshot.Interface) bool { return len(i.Observed) > 1 }) {
+		r.queue.AddAfter(key, expiryPoll)
+	}
+}
+
+// addObserved adds what the VM's listeners know to m.
+func (r *Reporter) addObserved(w *trackedVM, m *snapshot.VM) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range m.Interfaces { // not in the map's order, which would reorder the warnings
+		for nic, l := range w.listeners {
+			if nic.name == m.Interfaces[i].Name {
+				addresses, err := l.Addresses()
+				m.Observe(nic.name, addresses, err)
+			}
+		}
+	}
+}
+
+// inheritObserved gives new listeners the addresses in the VMI's report, because an idle guest may send
+// nothing for a long time after an agent restart or a migration. It reports whether that added any.
+func (r *Reporter) inheritObserved(vmi *v1.VirtualMachineInstance, w *trackedVM, old *v1alpha1.VMINetworkReport) (added bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for nic, l := range w.listeners {
+		added = l.Inherit(observedIn(old, vmi, nic.name, net.HardwareAddr(nic.mac[:]).String())) || added
+	}
+	return added
+}
+
+// keepObserved copies the report's observed addresses to a VM that is unreadable, and so may not have
+// its listeners yet.
+func keepObserved(vmi *v1.VirtualMachineInstance, m *snapshot.VM, old *v1alpha1.VMINetworkReport) {
+	m.Interfaces, m.Warnings = slices.Clone(m.Interfaces), slices.Clone(m.Warnings)
+	for _, i := range m.Interfaces {
+		if len(i.Observed) == 0 {
+			m.Observe(i.Name, observedIn(old, vmi, i.Name, i.MAC), nil)
+		}
+	}
+}
+
+// observedIn returns the observed addresses of a NIC, if the report is about this VMI.
+func observedIn(report *v1alpha1.VMINetworkReport, vmi *v1.VirtualMachineInstance, name, mac string) []string {
+	for _, i := range report.Status.Interfaces {
+		if i.Name == name && vmistatus.SameMAC(i.MAC, mac) && metav1.IsControlledBy(report, vmi) {
+			return i.ObservedAddresses
+		}
+	}
+	return nil
+}
