@@ -145,7 +145,7 @@ func addedCapabilities(t *testing.T, name string) []string {
 func TestInstallPrivileges(t *testing.T) {
 	page := string(read(t, "../docs/operations/security.md"))
 	given := map[string]bool{}
-	for _, name := range []string{"network-driver/kustomization.yaml", "vmi/kustomization.yaml", "upkeep/kustomization.yaml"} {
+	for _, name := range []string{"network-driver/kustomization.yaml", "vmi/kustomization.yaml", "vmi/observed-addresses/kustomization.yaml", "upkeep/kustomization.yaml"} {
 		for _, c := range addedCapabilities(t, name) {
 			given[c] = true
 		}

@@ -23,7 +23,7 @@ func newVMReporter(a *Agent, log *slog.Logger) *report.Reporter {
 	}
 	var counters *metrics.VMIs
 	r := report.New(report.Config{
-		Node: a.cfg.NodeName, API: a.cluster.API(), Mode: report.Mode(a.cfg.VMI.Mode),
+		Node: a.cfg.NodeName, API: a.cluster.API(), Mode: report.Mode(a.cfg.VMI.Mode), ObservedAddresses: a.cfg.VMI.ObservedAddresses,
 		Policy: vmistatus.Policy(a.cfg.VMI.Policy), Cache: podcache.New(a.cfg.VMI.PodCacheDir), Proc: a.cfg.VMI.ProcDir,
 		Pods:    func(uid string) (report.Pod, bool) { return launcherPod(a.cluster, uid) },
 		Times:   vmsource.Times{Slow: a.cfg.VMI.PollInterval},

@@ -39,6 +39,11 @@ func TestSameObjects(t *testing.T) {
 		"startup taint":       {set{"startupTaint.enabled": true}, []string{"", "component:startup-taint"}},
 		"hot-plug only":       {set{"upkeep.hotPlug": true}, []string{"", upkeep}},
 		"orphan cleanup only": {set{"upkeep.orphanCleanup": true}, []string{"", upkeep}},
+		"observed addresses": {
+			set{"vmi.mode": "observe", "vmi.observedAddresses": true},
+			[]string{"", vmi, "component:vmi/observed-addresses"},
+		},
+		"observed addresses without vmi.mode": {set{"vmi.observedAddresses": true}, []string{""}},
 		"removal": {
 			set{"uninstall.enabled": true, "networkDriver.enabled": true, "agent.updateStrategy.type": "OnDelete"},
 			[]string{"", "operator", driver, upkeep, "component:withdraw"},
@@ -69,7 +74,7 @@ func TestSameObjects(t *testing.T) {
 				data["agent.yaml"] = plain
 			}
 			gotEnv, wantEnv := takeSettings(t, got), takeSettings(t, want)
-			for _, name := range []string{"WEFT_IPAM", "WEFT_STARTUP_TAINT"} {
+			for _, name := range []string{"WEFT_IPAM", "WEFT_STARTUP_TAINT", "WEFT_VMI_OBSERVED_ADDRESSES"} {
 				if gotEnv[name] != wantEnv[name] {
 					t.Errorf("%s is %v, want %v", name, gotEnv[name], wantEnv[name])
 				}

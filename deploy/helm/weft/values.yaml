@@ -63,6 +63,9 @@ placement:
 # publish (writes the VMI's status, which an unmodified KubeVirt reverts).
 vmi:
   mode: disabled
+  # Learns the addresses of a VM without guest agent or IPAM from its ARP and neighbour discovery
+  # packets. Adds NET_RAW and SYS_ADMIN, unless mode is disabled.
+  observedAddresses: false
 
 # Both features run CNI plugins in the host's namespaces, which needs hostPID and SYS_ADMIN.
 upkeep:

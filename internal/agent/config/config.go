@@ -85,6 +85,8 @@ type VMI struct {
 	PodCacheDir  string
 	ProcDir      string
 	PollInterval time.Duration
+
+	ObservedAddresses bool
 }
 
 // Modes of VMI.

@@ -100,7 +100,7 @@ cni:
   systemNamespaces: [kube-system, x]
   logOptions: {maxAge: 1}
 networkDriver: {enabled: false, kubeletDir: /k2, nriSocket: /n, cdiDir: /cdi, sysfs: /y}
-vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, pollInterval: 3s}
+vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, pollInterval: 3s, observedAddresses: true}
 `
 	want := Config{
 		NodeName: "node-7.example", Kubeconfig: "/etc/k", StateDir: "/s", SocketDir: "/r", MetricsAddress: "[::1]:1", PProf: true,
@@ -115,7 +115,7 @@ vmi: {mode: publish, policy: pod-authoritative, podCacheDir: /p, procDir: /q, po
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/k2", NRISocket: "/n", CDIDir: "/cdi", Sysfs: "/y"},
 		IPAM:          IPAM{Order: "random"},
-		VMI:           VMI{"publish", "pod-authoritative", "/p", "/q", 3 * time.Second},
+		VMI:           VMI{"publish", "pod-authoritative", "/p", "/q", 3 * time.Second, true},
 	}
 	got, err := Parse("agent.yaml", []byte(text), node("other"))
 	if d := cmp.Diff(want, got, ignoreOrigins); err != nil || d != "" {

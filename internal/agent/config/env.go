@@ -18,6 +18,8 @@ func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
 		"ipam.order":               "WEFT_IPAM_ORDER",
 		"ipam.probe":               "WEFT_IPAM_PROBE",
 		"ipam.takeOverWhereabouts": "WEFT_IPAM_TAKE_OVER_WHEREABOUTS",
+
+		"vmi.observedAddresses": "WEFT_VMI_OBSERVED_ADDRESSES",
 	}
 	for _, f := range fields() {
 		name, ok := variables[f.Name]

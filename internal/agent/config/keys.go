@@ -139,6 +139,7 @@ func vmiFields() []field {
 		{Key{"vmi.podCacheDir", "/var/run/kubevirt-private/network-info-cache", "KubeVirt's pod interface cache"}, text(cache), absolute(cache, false)},
 		{Key{"vmi.procDir", "/proc", "the host's /proc, used to find libvirt in launcher pods"}, text(proc), absolute(proc, false)},
 		{Key{"vmi.pollInterval", "2m", "how often each guest is polled, from 1s to 1h; libvirt events also trigger a poll"}, setDuration(func(c *Config) *time.Duration { return &c.VMI.PollInterval }), checkPollInterval},
+		{Key{"vmi.observedAddresses", "false", "learn the addresses of a VM without guest agent or IPAM from its ARP and neighbour discovery packets. Needs NET_RAW and SYS_ADMIN. `WEFT_VMI_OBSERVED_ADDRESSES` overrides it"}, flag(func(c *Config) *bool { return &c.VMI.ObservedAddresses }), nil},
 	}
 }
 

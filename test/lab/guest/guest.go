@@ -54,11 +54,18 @@ func Boot(ctx context.Context, store vm.Store, root, dir string) error {
 }
 
 // NIC is a network interface of a guest.
-type NIC struct{ Name, MAC string }
+type NIC struct {
+	Name, MAC string
+	Tap       string // an existing tap; without one, the NIC has QEMU user networking
+}
 
-// XML returns the NIC's libvirt definition, with KubeVirt's alias and QEMU user networking.
+// XML returns the NIC's libvirt definition, with KubeVirt's alias.
 func (n NIC) XML() string {
-	return fmt.Sprintf("<interface type='user'><mac address='%s'/><model type='virtio'/><alias name='ua-%s'/></interface>", n.MAC, n.Name)
+	kind, target := "user", ""
+	if n.Tap != "" {
+		kind, target = "ethernet", fmt.Sprintf("<target dev='%s' managed='no'/><driver name='qemu'/>", n.Tap)
+	}
+	return fmt.Sprintf("<interface type='%s'><mac address='%s'/>%s<model type='virtio'/><alias name='ua-%s'/></interface>", kind, n.MAC, target, n.Name)
 }
 
 // Guest is a running virtual machine.

@@ -113,6 +113,24 @@ func (p *Pod) StartLibvirt(ctx context.Context) error {
 	})
 }
 
+// AddTap creates a tap for the qemu user on a bridge of its own, as virt-handler does. The bridge gets
+// the addresses, and plays the guest's neighbour.
+func (p *Pod) AddTap(ctx context.Context, name string, addresses ...string) error {
+	// The pod gets its own node of the tun device, because the host's may be for root only.
+	const script = `set -e
+mount -t tmpfs tmpfs /mnt/root/dev/net
+mknod -m 666 /mnt/root/dev/net/tun c 10 200
+ip() { /usr/sbin/chroot /mnt/root /bin/ip "$@"; }
+tap=$1; shift
+ip link add "k6t-$tap" up type bridge
+ip tuntap add "$tap" mode tap user 107
+ip link set "$tap" master "k6t-$tap" up
+for address; do ip address add "$address" dev "k6t-$tap"; done`
+	return p.box.Run(ctx, box.Process{
+		Name: name, Args: append([]string{"/bin/sh", "-c", script, "tap", name}, addresses...), Env: os.Environ(), Log: p.log.Name(),
+	})
+}
+
 // KillLibvirt kills libvirtd. Its VMs keep running.
 func (p *Pod) KillLibvirt(ctx context.Context) error {
 	return p.box.End(ctx, fmt.Sprint("libvirtd", p.n), syscall.SIGKILL)

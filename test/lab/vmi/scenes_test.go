@@ -35,6 +35,7 @@ func TestMachine(t *testing.T) {
 	t.Run("observe", func(t *testing.T) { observe(t, namespace) })
 	t.Run("beside KubeVirt", func(t *testing.T) { besideKubeVirt(t, namespace, p, g) })
 	t.Run("publish", func(t *testing.T) { publish(t, namespace, p, g, second) })
+	t.Run("observed addresses", func(t *testing.T) { observedAddresses(t, namespace, p, g) })
 }
 
 // atOnce batches ip commands, so that the agent rarely sees and writes an intermediate state.

@@ -66,3 +66,4 @@ data:
     #  podCacheDir: /var/run/kubevirt-private/network-info-cache
     #  procDir: /proc
     #  pollInterval: 2m
+    #  observedAddresses: false

@@ -71,6 +71,10 @@
   {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "vmi/daemonset.yaml") | fromYaml)) }}
   {{- $capabilities := $container.securityContext.capabilities }}
   {{- $_ := set $capabilities "add" (append $capabilities.add "SYS_PTRACE") }}
+  {{- if .Values.vmi.observedAddresses }}
+    {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "vmi/observed-addresses/daemonset.yaml") | fromYaml)) }}
+    {{- $_ := set $capabilities "add" (concat $capabilities.add (list "NET_RAW" "SYS_ADMIN")) }}
+  {{- end }}
 {{- end }}
 {{- if or (include "weft.upkeep" (list . "hotPlug")) (include "weft.upkeep" (list . "orphanCleanup")) (.Values.uninstall).enabled }}
   {{- include "weft.patch" (dict "onto" $agent "patch" (include "weft.file" (list . "upkeep/daemonset.yaml") | fromYaml)) }}
