@@ -49,6 +49,12 @@ func (a *Agent) Ready() bool {
 	return a != nil && a.DeletionTimestamp == nil && PodCondition(&a.Pod, corev1.PodReady).Status == corev1.ConditionTrue
 }
 
+// Removing reports whether the pod withdraws Weft from its node instead of running the agent. It is then
+// ready once no pod needs Weft. a may be nil.
+func (a *Agent) Removing() bool {
+	return a != nil && slices.ContainsFunc(a.Spec.Containers, func(c corev1.Container) bool { return slices.Contains(c.Command, "withdraw") })
+}
+
 // Allocates reports whether the agent is known to allocate addresses for an ipam.type.
 func (a *Agent) Allocates(ipamType string) bool {
 	return a.Report != nil && slices.Contains(a.Report.IPAM, ipamType)
@@ -63,6 +69,8 @@ func (a *Agent) Problem() (problem, remedy string) {
 	switch waiting := Waiting(&a.Pod); {
 	case waiting != nil:
 		return strings.TrimSuffix("weft-agent is not running: "+waiting.Reason+": "+waiting.Message, ": "), remedy
+	case a.Removing():
+		return "Weft is being removed from the node and attaches no networks there", "to cancel the removal, set the Helm value uninstall.enabled=false"
 	case a.Report != nil && len(a.Report.Problems) > 0:
 		return strings.Join(a.Report.Problems, "; "), remedy
 	case !a.Ready():

@@ -9,6 +9,25 @@ import (
 	"github.com/weftnet/weft/internal/ipam/lease"
 )
 
+// The texts are those of the reference plugins. The lab's TestDiagnosis provokes them and tries the remedies.
+func TestPluginErrorsAreNamed(t *testing.T) {
+	for text, want := range map[string]Cause{
+		`"macvlan" (plugins[0]): invalid MTU 9000, must be [0, master MTU(1500)]`:                                                                                 MTUTooLarge,
+		`"macvlan" (plugins[0]): Link not found`:                                                                                                                  MasterMissing,
+		`"macvlan" (plugins[0]): failed to create macvlan: device or resource busy`:                                                                               MasterBusy,
+		`"macvlan" (plugins[0]): failed to set "net1" UP: address already in use`:                                                                                 MACInUse,
+		`"macvlan" (plugins[0]): the 'ip' field is expected to be in CIDR notation, got: '10.70.2.9'`:                                                             InvalidNetworks,
+		`"macvlan" (plugins[0]): error dialing DHCP daemon: dial unix /run/cni/dhcp.sock: connect: no such file or directory`:                                     DHCPFailed,
+		`"ipvlan" (plugins[0]): failed to create ipvlan: operation not supported`:                                                                                 KernelUnsupported,
+		`"host-device" (plugins[0]): failed to find host device: Link not found`:                                                                                  DeviceMissing,
+		`"macvlan" (plugins[0]): failed to add route '{172.20.0.0 ffff0000} via 192.0.2.1 dev net1 metric 0 (Scope: universe, Table: 0)': network is unreachable`: GatewayUnreachable,
+	} {
+		if got := Classify("FailedAddInterface", "network ns/lan, interface net1: ADD by plugin "+text).Cause; got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
 func TestAddressCauses(t *testing.T) {
 	for message, want := range map[string]Cause{
 		"ipam.type: weft-ipam is disabled on this node":             IPAMDisabled,

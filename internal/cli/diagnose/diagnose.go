@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package diagnose finds out why a pod does not have its networks.
+// Package diagnose finds out why a pod does not have its networks, or why they do not work.
 //
 // It works from what happened: the pod's events and conditions, and the state of
 // the node and its agent. Package analyze predicts failures from manifests instead.
@@ -14,23 +14,27 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
 )
 
-// A Failure is the most recent reason for a pod to be stuck.
+// A Failure is the most recent reason for a pod to be stuck, or a reason why its networks do not work.
 type Failure struct {
 	Cause   Cause     `json:"cause"`
+	Rule    rule.ID   `json:"rule,omitempty"` // for Misconfigured
 	Message string    `json:"message"`
 	Remedy  string    `json:"remedy"`
 	Time    time.Time `json:"time,omitzero"` // of the event, if there is one
@@ -42,53 +46,109 @@ type Diagnosis struct {
 	Node    string   `json:"node,omitempty"`
 	State   string   `json:"state"` // for people; the wording may change
 	Failure *Failure `json:"failure,omitempty"`
-	Unseen  []string `json:"unseen,omitempty"`
+	// Others are the failures that will remain when Failure is fixed.
+	Others   []*Failure `json:"others,omitempty"`
+	Warnings []string   `json:"warnings,omitempty"`
+	// Leases says why the addresses that the pod waits for are held.
+	Leases []string `json:"leases,omitempty"`
+	Unseen []string `json:"unseen,omitempty"`
 }
 
-const waiting = "is waiting for its networks"
+// The states that checks depend on.
+const (
+	waiting  = "is waiting for its networks"
+	complete = "has all the networks it requests"
+	broken   = "is running, but its networks do not work as configured"
+)
 
-// Pod diagnoses a pod that was read from the API server.
-func Pod(ctx context.Context, api cluster.Finder, object rest.Object) (*Diagnosis, error) {
-	var pod corev1.Pod
-	if err := json.Unmarshal(object.Raw, &pod); err != nil {
+// fail adds a failure of a running pod.
+func (d *Diagnosis) fail(f *Failure) {
+	if d.Failure != nil {
+		d.Others = append(d.Others, f)
+		return
+	}
+	if d.Failure = f; d.State == complete {
+		d.State = broken
+	}
+}
+
+// skip records what a failed request has kept from being checked.
+func (d *Diagnosis) skip(what string, err error) {
+	why := output.FirstError(err)
+	if rest.Code(err) == http.StatusForbidden {
+		why = "you lack the permission (403)"
+	}
+	d.Unseen = append(d.Unseen, what+": "+why)
+}
+
+// examination holds what has been read about a pod.
+type examination struct {
+	*Diagnosis
+	api      cluster.Finder
+	pod      *corev1.Pod
+	networks get.Pod
+	events   []corev1.Event // oldest first
+	running  bool           // the pod has its own sandbox, and has not ended
+	agent    *cluster.Agent // nil if unknown
+	nads     map[string]nad // the readable NADs of attached networks, by namespace/name
+}
+
+// examine finds out whether a pod that was read from the API server has its networks.
+func examine(ctx context.Context, api cluster.Finder, object rest.Object) (*examination, error) {
+	pod := &corev1.Pod{}
+	if err := json.Unmarshal(object.Raw, pod); err != nil {
 		return nil, fmt.Errorf("decode pod %s: %w", object.Meta.Name, err)
 	}
-	d := &Diagnosis{Pod: pod.Namespace + "/" + pod.Name, Node: pod.Spec.NodeName}
-	networks := get.ParsePod(object)
+	x := &examination{Diagnosis: &Diagnosis{Pod: pod.Namespace + "/" + pod.Name, Node: pod.Spec.NodeName}, api: api, pod: pod, networks: get.ParsePod(object)}
+	x.readEvents(ctx)
 	switch {
 	case pod.DeletionTimestamp != nil:
-		d.State = "is being deleted"
-		d.Failure = d.lastFailure(ctx, api, &pod, "FailedKillPod")
-	case cluster.Finished(&pod):
-		d.State = "has finished"
+		x.State = "is being deleted"
+		x.Failure = x.lastFailure("FailedKillPod")
+	case cluster.Finished(pod):
+		x.State = "has finished"
 	case pod.Spec.NodeName == "":
-		d.State = "is not scheduled"
-		if c := cluster.PodCondition(&pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
-			d.Failure = notScheduled(&pod, c.Message)
+		x.State = "is not scheduled"
+		if c := cluster.PodCondition(pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
+			x.Failure = notScheduled(pod, c.Message)
 		}
-	case !hasSandbox(&pod):
-		d.State = waiting
-		d.Failure = d.lastFailure(ctx, api, &pod, sandboxReasons()...)
-		d.checkNode(ctx, api, len(networks.Networks)+len(pod.Spec.ResourceClaims) > 0)
-	case pod.Spec.HostNetwork || networks.Complete || strings.TrimSpace(pod.Annotations[plan.NetworksAnnotation]) == "":
-		d.State = "has all the networks it requests"
+	case !hasSandbox(pod):
+		x.State = waiting
+		x.Failure = x.lastFailure(sandboxReasons()...)
+		x.checkNode(ctx, len(x.networks.Networks)+len(pod.Spec.ResourceClaims) > 0)
+	case pod.Spec.HostNetwork:
+		x.State = complete
 	default:
-		d.State = "has started without some of its networks"
-		d.Failure = cmp.Or(d.lastFailure(ctx, api, &pod, "HotPlugDisabled", "NetworksNotAttached", "NoNetworkFound", "InvalidNetworks", "FailedAddInterface", "AddressPoolFull"), &Failure{
-			Cause: NotAttached, Message: networks.Problem,
-			Remedy: "recreate the pod; it may have started before Weft was active on the node, or its annotation was changed later",
-		})
-		d.checkNode(ctx, api, true)
+		x.running = true
+		x.checkStatus(ctx)
 	}
-	return d, nil
+	return x, nil
 }
 
-// sandboxReasons are the reasons of the kubelet's and Weft's events for a pod that cannot start.
-func sandboxReasons() []string {
-	return []string{
-		"FailedCreatePodSandBox", "FailedPrepareDynamicResources", "NetworkNotReady",
-		"PrepareFailed", "NoNetworkFound", "InvalidNetworks", "FailedAddInterface", "AddressPoolFull",
+// checkStatus compares the requests of a running pod with its network-status.
+func (x *examination) checkStatus(ctx context.Context) {
+	problem := x.networks.Problem
+	if ip := x.pod.Status.PodIP; problem == "" && ip != "" && !slices.ContainsFunc(x.networks.Status, func(e netstatus.Entry) bool { return slices.Contains(e.IPs, ip) }) {
+		problem = "network-status lacks the pod's address " + ip + ", so it remains from an earlier start or from another pod"
 	}
+	if problem == "" || strings.TrimSpace(x.pod.Annotations[plan.NetworksAnnotation]) == "" {
+		x.State = complete
+		if len(x.attached())+len(x.pod.Spec.ResourceClaims) > 0 {
+			x.checkRunningNode(ctx)
+		}
+		return
+	}
+	x.State = "is running without some of its networks"
+	x.Failure = cmp.Or(x.lastFailure(planner.ReasonLost, "HotPlugDisabled", "NetworksNotAttached", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull"), &Failure{
+		Cause: NotAttached, Message: problem,
+		Remedy: "recreate the pod; it may have started before Weft was active on the node, or its annotation was changed later",
+	})
+	x.checkNode(ctx, true)
+}
+
+// attached returns the pod's secondary interfaces.
+func (x *examination) attached() []netstatus.Entry {
+	return slices.DeleteFunc(slices.Clone(x.networks.Status), func(e netstatus.Entry) bool { return e.Default })
 }
 
 // SandboxFailure returns the last failure in the events of a pod that has no sandbox, or nil.
@@ -96,7 +156,9 @@ func SandboxFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod) *F
 	if hasSandbox(pod) {
 		return nil
 	}
-	return (&Diagnosis{State: waiting}).lastFailure(ctx, api, pod, sandboxReasons()...)
+	x := &examination{Diagnosis: &Diagnosis{State: waiting}, api: api, pod: pod}
+	x.readEvents(ctx)
+	return x.lastFailure(sandboxReasons()...)
 }
 
 func hasSandbox(pod *corev1.Pod) bool {
@@ -106,68 +168,63 @@ func hasSandbox(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodRunning || pod.Status.PodIP != ""
 }
 
-// lastFailure classifies the pod's newest event with one of the given reasons.
-func (d *Diagnosis) lastFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod, reasons ...string) *Failure {
-	// The UID excludes the events of an earlier pod with the same name. The kubelet
-	// reports on a static pod under the UID in the mirror annotation.
-	uid := cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
-	events, err := cluster.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
-	if err != nil {
-		d.Unseen = append(d.Unseen, "the pod's events: "+err.Error())
-	}
-	slices.SortStableFunc(events, func(a, b corev1.Event) int { return eventTime(&a).Compare(eventTime(&b)) })
-	var last *Failure
-	for _, e := range events {
-		switch {
-		case d.State == waiting && (e.Reason == "Pulling" || e.Reason == "Pulled"):
-			last = nil // the sandbox was created; the pod's status lags during an image pull
-		case slices.Contains(reasons, e.Reason):
-			f := Classify(e.Reason, e.Message)
-			// The kubelet repeats Weft's error under a less specific reason.
-			if last == nil || !strings.Contains(f.Message, last.Message) {
-				last = f
-			}
-			last.Time = eventTime(&e)
-		}
-	}
-	return last
-}
-
-func eventTime(e *corev1.Event) time.Time {
-	if e.Series != nil {
-		return e.Series.LastObservedTime.Time
-	}
-	return cmp.Or(e.LastTimestamp.Time, e.EventTime.Time, e.CreationTimestamp.Time)
-}
-
 // checkNode attributes the failure to the node or its agent, unless an event gave a specific cause.
-func (d *Diagnosis) checkNode(ctx context.Context, api cluster.Finder, needsAgent bool) {
-	if f := d.Failure; f != nil && !slices.Contains([]Cause{Other, ClaimNotPrepared, NotAttached}, f.Cause) {
+func (x *examination) checkNode(ctx context.Context, needsAgent bool) {
+	if f := x.Failure; f != nil && !slices.Contains([]Cause{Other, ClaimNotPrepared, NotAttached}, f.Cause) {
 		return
 	}
-	nodes, err := cluster.List[corev1.Node](ctx, api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + d.Node})
+	if x.nodeFailed(ctx) || !needsAgent {
+		return
+	}
+	agents, err := cluster.Agents(ctx, x.api)
 	if err != nil {
-		d.Unseen = append(d.Unseen, "the node: "+err.Error())
-	}
-	if len(nodes) == 1 && cluster.NodeProblem(&nodes[0]) != "" {
-		d.attribute(NodeNotReady, "the node "+cluster.NodeProblem(&nodes[0]), "weft explain node "+d.Node)
-		return
-	}
-	if !needsAgent {
-		return
-	}
-	agents, err := cluster.Agents(ctx, api)
-	if err != nil {
-		d.Unseen = append(d.Unseen, "the node's agent: "+err.Error())
+		x.skip("the node's agent", err)
+		if x.Failure != nil && strings.Contains(x.Failure.Message, "requires weft-agent") {
+			x.Failure.Cause, x.Failure.Remedy = AgentDown, "ask a cluster administrator to run weft explain node "+x.Node
+		}
 		return
 	}
 	// Weft can run without agents, so having none at all is a cause only if the error says so.
-	if len(agents) == 0 && (d.Failure == nil || !strings.Contains(d.Failure.Message, "agent")) {
+	if len(agents) == 0 && (x.Failure == nil || !strings.Contains(x.Failure.Message, "agent")) {
 		return
 	}
-	if problem, remedy := agents[d.Node].Problem(); problem != "" {
-		d.attribute(AgentDown, problem, remedy)
+	if problem, remedy := agents[x.Node].Problem(); problem != "" {
+		x.attribute(AgentDown, problem, remedy)
 	}
+}
+
+// checkRunningNode checks the node of a pod that has its networks. They outlast the agent, but then
+// nothing reports their faults.
+func (x *examination) checkRunningNode(ctx context.Context) {
+	if x.nodeFailed(ctx) {
+		x.State = broken
+		return
+	}
+	const what = "lost interfaces and links that are down"
+	agents, err := cluster.Agents(ctx, x.api)
+	if err != nil {
+		x.skip("whether the node's agent runs, which reports "+what, err)
+		return
+	}
+	x.agent = agents[x.Node]
+	if problem, _ := x.agent.Problem(); problem != "" {
+		x.Unseen = append(x.Unseen, what+": "+problem)
+	} else if x.agent.Report == nil || x.agent.Report.Bridges == nil {
+		x.Unseen = append(x.Unseen, what+": the node's agent does not report them")
+	}
+}
+
+// nodeFailed attributes the failure to the node if that is not ready.
+func (x *examination) nodeFailed(ctx context.Context) bool {
+	nodes, err := cluster.List[corev1.Node](ctx, x.api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + x.Node})
+	if err != nil {
+		x.skip("the node", err)
+	}
+	if len(nodes) != 1 || cluster.NodeProblem(&nodes[0]) == "" {
+		return false
+	}
+	x.attribute(NodeNotReady, "the node "+cluster.NodeProblem(&nodes[0]), "weft explain node "+x.Node)
+	return true
 }
 
 func (d *Diagnosis) attribute(cause Cause, message, remedy string) {
@@ -178,34 +235,28 @@ func (d *Diagnosis) attribute(cause Cause, message, remedy string) {
 	d.Failure = f
 }
 
-// onNode diagnoses a pod from the recent errors that its node's agent remembers.
-// It returns nil if the pod has a working sandbox or no error is known.
-func onNode(top *debug.TopAnswer, pod string, sandboxes []debug.Sandbox) *Diagnosis {
-	if slices.ContainsFunc(sandboxes, func(s debug.Sandbox) bool { return s.Finished && !s.Dead }) {
-		return nil
-	}
-	for _, fault := range top.Top.Faults { // newest first
-		if fault.Pod == pod {
-			f := Classify("", fault.Text)
-			f.Time = fault.At
-			return &Diagnosis{Pod: pod, Node: top.Node, State: waiting, Failure: f}
-		}
-	}
-	return nil
-}
-
 // WriteTable prints the diagnosis.
 func (d *Diagnosis) WriteTable(w io.Writer) error {
 	p := output.Page{W: w}
 	p.Line("Pod %s %s.", d.Pod, d.State)
-	if f := d.Failure; f != nil {
-		rows := [][]string{{"  Node:", output.Dash(d.Node)}, {"  Cause:", string(f.Cause)}, {"  Error:", f.Message}}
-		if !f.Time.IsZero() {
-			rows = append(rows, []string{"  Last seen:", output.Ago(time.Now(), f.Time)})
+	if d.Failure != nil {
+		rows := [][]string{{"  Node:", output.Dash(d.Node)}}
+		for _, f := range d.failures() {
+			rows = append(rows, []string{"  Cause:", string(f.Cause)}, []string{"  Error:", f.Message})
+			if !f.Time.IsZero() {
+				rows = append(rows, []string{"  Last seen:", output.Ago(time.Now(), f.Time)})
+			}
+			rows = append(rows, []string{"  Remedy:", f.Remedy})
 		}
-		p.Table(append(rows, []string{"  Remedy:", f.Remedy}))
+		for _, text := range d.Leases {
+			rows = append(rows, []string{"  Lease:", text})
+		}
+		p.Table(rows)
 	} else if d.State == waiting {
 		p.Line("  No network failure is known. kubectl describe pod shows other causes, such as volumes and images.")
+	}
+	for _, text := range d.Warnings {
+		p.Line("  warning: %s", text)
 	}
 	for _, text := range d.Unseen {
 		p.Line("  Not checked: %s", text)

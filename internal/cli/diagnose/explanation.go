@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
@@ -37,7 +39,7 @@ func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, b
 	if err != nil {
 		return nil, err
 	}
-	d, err := Pod(ctx, api, *pod)
+	x, err := examine(ctx, api, *pod)
 	if err != nil {
 		return nil, err
 	}
@@ -45,15 +47,43 @@ func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, b
 		return nil, err
 	}
 	planned, err := inputs.Explain(ctx, namespace+"/"+name, binDir)
-	if err == nil {
-		return combine(planned, d), nil
+	if err != nil {
+		// A namespace's users cannot read the NADs of other namespaces.
+		if x.Failure == nil && rest.Code(err) != http.StatusForbidden {
+			return nil, err
+		}
+		x.skip("the pod's plan", err)
+		planned = &analyze.Explanation{Pods: []analyze.PodPlan{}, Problems: []analyze.Finding{}, Unseen: []string{}}
 	}
-	if d.Failure == nil {
-		return nil, err
+	if x.Failure != nil {
+		x.explainLeases(ctx)
 	}
-	// The built-in view and edit roles cannot read NADs, but the failure is already known.
-	d.Unseen = append(d.Unseen, "the pod's plan: "+output.FirstError(err))
-	return combine(&analyze.Explanation{Pods: []analyze.PodPlan{}, Problems: []analyze.Finding{}, Unseen: []string{}}, d), nil
+	if x.running {
+		x.checkRunning(ctx, api, planned)
+	} else if len(planned.Pods) == 0 {
+		x.recallWarnings()
+	}
+	return combine(planned, x.Diagnosis), nil
+}
+
+// checkRunning looks for reasons why the interfaces of a running pod do not work.
+func (x *examination) checkRunning(ctx context.Context, api *rest.Client, planned *analyze.Explanation) {
+	x.checkUnrequested()
+	x.checkDevices(ctx, api)
+	x.readNADs(ctx, api)
+	if len(planned.Pods) > 0 {
+		x.checkWarnings(planned.Pods[0].Warnings, x.addressless())
+	}
+	if x.checkEdits() || len(planned.Pods) == 0 {
+		x.recallWarnings()
+	}
+	if len(x.attached()) == 0 {
+		return
+	}
+	x.checkLinks(x.checkAddresses(ctx))
+	if x.Failure == nil {
+		x.Unseen = append(x.Unseen, "what the pod changed itself, and whether packets reach other hosts; weft check network tests that between nodes")
+	}
 }
 
 // FromAgent explains a pod using the agent on its node.
@@ -62,13 +92,49 @@ func FromAgent(ctx context.Context, agent *debug.Client, namespace, name, binDir
 	if err != nil {
 		return nil, err
 	}
-	var d *Diagnosis
-	if top, err := agent.Top(ctx); err == nil {
-		d = onNode(top, namespace+"/"+name, planned.Pods[0].Sandboxes)
-	} else {
-		planned.Unseen = append(planned.Unseen, "the pod's recent errors, which the agent did not provide")
+	pod := &planned.Pods[0]
+	for _, s := range slices.Backward(pod.Sandboxes) {
+		if s.Finished && !s.Dead {
+			planned.Unseen = append(planned.Unseen, "the pod's events, duplicate addresses and uplinks, which --kubeconfig adds")
+			return combine(planned, onNode(planned, s)), nil
+		}
 	}
-	return combine(planned, d), nil
+	top, err := agent.Top(ctx)
+	if err != nil {
+		planned.Unseen = append(planned.Unseen, "the pod's recent errors, which the agent did not provide")
+		return combine(planned, nil), nil //nolint:nilerr // the plan is still useful
+	}
+	for _, fault := range top.Top.Faults { // newest first
+		if fault.Pod == namespace+"/"+name {
+			f := Classify("", fault.Text)
+			f.Time = fault.At
+			return combine(planned, &Diagnosis{Pod: fault.Pod, Node: top.Node, State: waiting, Failure: f}), nil
+		}
+	}
+	if len(pod.Attachments) > 1 {
+		planned.Unseen = append(planned.Unseen, "why the pod has no networks from Weft, which --kubeconfig shows")
+	}
+	return combine(planned, nil), nil
+}
+
+// onNode diagnoses a running pod from its sandbox. It returns nil if no failure is known.
+func onNode(planned *analyze.Explanation, s debug.Sandbox) *Diagnosis {
+	pod := &planned.Pods[0]
+	d := &Diagnosis{Pod: pod.Namespace + "/" + pod.Name, Node: planned.Node, State: broken}
+	addressless := false
+	for _, a := range s.Attachments {
+		addressless = addressless || a.Phase == debug.PhaseDone && len(a.Addresses) == 0
+		text := "network " + a.Network + ", interface " + a.Interface + ": " + a.Fault
+		if strings.Contains(a.Fault, "; ") { // only a link's fault has a remedy
+			d.fail(linkFailure(HostLinkDown, text))
+		} else if a.Fault != "" {
+			d.fail(&Failure{Cause: InterfaceLost, Message: text, Remedy: restoreInterface})
+		}
+	}
+	if d.checkWarnings(pod.Warnings, addressless); d.Failure == nil {
+		return nil
+	}
+	return d
 }
 
 // Faulty reports whether the pod has failed or its plan would fail.
@@ -88,6 +154,13 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 		f := pod.Faults[0]
 		d.Failure = Classify("InvalidNetworks", (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}
+	switch warnings := len(pod.Warnings) + len(d.Warnings); {
+	case warnings == 0:
+	case d.State == complete:
+		d.State += ", with " + output.Count(warnings, "warning")
+	case d.Failure != nil && d.Failure.Cause == Other:
+		d.Failure.Remedy = "check the warnings, which may name the cause; otherwise " + d.Failure.Remedy
+	}
 	pod.OK = pod.OK && d.Failure == nil
 	return e
 }
@@ -96,7 +169,13 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 // warnings, which may name the cause.
 func (e *Explanation) WriteTable(w io.Writer) error {
 	if e.Faulty() && !e.plan.Faulty() {
-		return errors.Join(e.Diagnosis.WriteTable(w), e.plan.WriteWarnings(w))
+		others := analyze.Explanation{Pods: slices.Clone(e.plan.Pods)}
+		for i, pod := range others.Pods {
+			others.Pods[i].Warnings = slices.DeleteFunc(slices.Clone(pod.Warnings), func(f analyze.Finding) bool {
+				return slices.ContainsFunc(e.Diagnosis.failures(), func(shown *Failure) bool { return shown.Message == describe(f) })
+			})
+		}
+		return errors.Join(e.Diagnosis.WriteTable(w), others.WriteWarnings(w))
 	}
 	return e.WriteWide(w)
 }

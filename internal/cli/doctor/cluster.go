@@ -55,9 +55,12 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	if pods := d.checkPods(ctx); listed {
 		d.lintObjects(ctx, analyze.Objects{NADs: d.nads, Pods: pods})
 	}
-	d.checkPlugins()
-	d.checkHostLinks()
-	d.checkIPAM(ctx)
+	if !d.checkRemoval() { // the agents then report nothing
+		d.checkPlugins()
+		d.checkHostLinks()
+		d.checkUplinks()
+		d.checkIPAM(ctx)
+	}
 	d.checkAddresses(ctx)
 	return d.Report, nil
 }
@@ -66,7 +69,12 @@ func (d *clusterDoctor) checkAgents() {
 	healthy := 0
 	versions := map[string]bool{}
 	for _, node := range d.nodes {
-		n := get.NodeHealth(&node, d.agents[node.Name], nil)
+		agent := d.agents[node.Name]
+		if withdrawing(agent) {
+			continue // see checkRemoval
+		}
+		d.checkDownLinks(node.Name, agent)
+		n := get.NodeHealth(&node, agent, nil)
 		if n.Healthy {
 			healthy++
 		} else {
@@ -183,23 +191,26 @@ func (d *clusterDoctor) checkAddresses(ctx context.Context) {
 		return
 	}
 	d.Unseen = append(d.Unseen, list.Unseen...)
-	nodeLocal := map[string]bool{}
+	networks := map[string]get.Network{}
 	for _, nad := range d.nads {
 		n := get.ParseNetwork(nad)
-		nodeLocal[n.Namespace+"/"+n.Name] = slices.Contains(n.Types, "bridge") || slices.Contains(n.Types, "ptp")
+		networks[n.Namespace+"/"+n.Name] = n
 	}
 	reported := map[string]bool{}
 	for _, a := range list.Addresses {
-		if a.Duplicate == "" || reported[a.Network] {
+		if a.Duplicate == "" {
 			continue
 		}
-		reported[a.Network] = true
+		remedy := diagnose.DuplicateRemedy(&a, networks[a.Network])
+		if reported[a.Network+remedy] {
+			continue
+		}
+		reported[a.Network+remedy] = true
 		result, text := ResultFault, a.Holder()+": "+a.Duplicate
-		if nodeLocal[a.Network] {
+		if networks[a.Network].MayBeLocal() {
 			result, text = ResultWarn, text+" (harmless between nodes that this network does not connect)"
 		}
-		d.addAt(result, "addresses", "network "+a.Network, "", text,
-			"list all duplicates with weft get addresses -A; host-local allocates per node, so use weft-ipam across nodes")
+		d.addAt(result, "addresses", "network "+a.Network, "", text, remedy+"; weft get addresses -A lists all duplicates")
 	}
 	if len(reported) == 0 {
 		d.ok("addresses", "no duplicates among %s", output.Count(len(list.Addresses), "address"))

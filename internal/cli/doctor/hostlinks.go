@@ -4,13 +4,63 @@
 package doctor
 
 import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/rule"
 )
+
+const linksCheck = "host links"
+
+// checkDownLinks reports the links of a node that are down while pods use them. agent may be nil.
+func (d *clusterDoctor) checkDownLinks(node string, agent *cluster.Agent) {
+	if agent == nil || agent.Report == nil {
+		return
+	}
+	for _, network := range slices.Sorted(maps.Keys(agent.Report.DownLinks)) {
+		text, remedy, _ := strings.Cut(agent.Report.DownLinks[network], "; ")
+		d.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+text, remedy)
+	}
+}
+
+// checkUplinks warns about the nodes that a bridge network does not reach, if it has an uplink elsewhere
+// or its NAD shows that it should span nodes.
+func (d *clusterDoctor) checkUplinks() {
+	for _, nad := range d.nads {
+		network, planned := nad.Meta.Namespace+"/"+nad.Meta.Name, plan.NewNAD(get.ParseNetwork(nad).Config, nad.Meta.Annotations)
+		bridge := validate.BridgeOf(planned)
+		spans := bridge.Spans && len(d.nodes) > 1
+		var isolated []string
+		for _, node := range d.nodes {
+			agent := d.agents[node.Name]
+			if agent == nil {
+				continue
+			}
+			switch uplink, known := agent.Report.Uplink(network, bridge.Name); {
+			case uplink:
+				spans = true
+			case known && (planned.HostLink == "" || agent.Report.HostLinks[network] != ""): // otherwise no pod starts there
+				isolated = append(isolated, node.Name)
+			}
+		}
+		if spans && len(isolated) > 0 {
+			r, _ := rule.Lookup(rule.BridgeWithoutUplink)
+			d.addAt(ResultWarn, linksCheck, "NetworkAttachmentDefinition "+network, "",
+				"its bridge is missing or has no uplink on "+output.Some(isolated)+", so pods there reach no other node"+r.ID.Suffix(), r.Remedy)
+			d.Checks[len(d.Checks)-1].Rule = r.ID
+		}
+	}
+}
 
 // checkHostLinks compares the NADs that choose their link per node with the agents' reports.
 func (d *clusterDoctor) checkHostLinks() {
-	const check = "host links"
 	for _, nad := range d.nads {
 		if nad.Meta.Annotations[hostlink.Annotation] == "" {
 			continue
@@ -31,14 +81,14 @@ func (d *clusterDoctor) checkHostLinks() {
 			d.skip("the host link of network %s on %s, because no agent reports it", network, output.Some(unknown))
 		}
 		if len(found) > 0 {
-			d.ok(check, "network %s uses %s", network, output.Some(found))
+			d.ok(linksCheck, "network %s uses %s", network, output.Some(found))
 		}
 		if len(lacking) > 0 {
 			result := ResultWarn // the network may be meant for other nodes
 			if len(found)+len(unknown) == 0 || d.podWaits(lacking, []string{network}) {
 				result = ResultFault
 			}
-			d.addAt(result, check, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation, "matches no link, or several, on "+output.Some(lacking),
+			d.addAt(result, linksCheck, "NetworkAttachmentDefinition "+network, "annotation "+hostlink.Annotation, "matches no link, or several, on "+output.Some(lacking),
 				"add the link's name to the annotation; the Helm value placement.enabled=true keeps pods off nodes without the link")
 		}
 	}

@@ -50,6 +50,9 @@ func Node(ctx context.Context, o Options) *Report {
 	d := &doctor{Options: o, Report: newReport(), root: hostRoot(o.Root)}
 	agentErr := d.queryAgent(ctx)
 	d.readConfs()
+	if d.checkWithdrawn() {
+		return d.Report
+	}
 	d.choosePaths()
 	d.findAliases()
 	d.checkAgent(agentErr)
@@ -66,6 +69,7 @@ func Node(ctx context.Context, o Options) *Report {
 	d.checkSocket()
 	d.checkState()
 	d.checkRecords()
+	d.checkInterfaces(ctx)
 	d.checkOptionalSockets()
 	d.checkMounts()
 	d.checkNetnsDir()

@@ -5,18 +5,21 @@ package doctor
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
@@ -139,6 +142,29 @@ func (d *doctor) checkRecords() {
 		d.add(ResultWarn, check, fmt.Sprintf("%s in %s", output.Count(quarantined, "record"), filepath.Join(d.StateDir, statedir.Quarantine)), "read the .reason file next to each record; quarantined records are removed after 7 days")
 	}
 	d.ok(check, "%s, %d fully attached", output.Count(t.all, "record"), t.fine)
+}
+
+// checkInterfaces reports what the records cannot show: interfaces that are lost, or whose link is down.
+func (d *doctor) checkInterfaces(ctx context.Context) {
+	if d.state == nil {
+		return // checkAgent has said why
+	}
+	answer, err := d.Agent.Pods(ctx, "", "")
+	if err != nil {
+		d.skip("the pods' interfaces: %v", err)
+		return
+	}
+	var pods []string
+	for _, pod := range answer.Pods {
+		if slices.ContainsFunc(pod.Sandboxes, func(s debug.Sandbox) bool {
+			return s.Finished && !s.Dead && slices.ContainsFunc(s.Attachments, func(a debug.Attachment) bool { return a.Fault != "" })
+		}) {
+			pods = append(pods, pod.Namespace+"/"+pod.Name)
+		}
+	}
+	if len(pods) > 0 {
+		d.add(ResultFault, "interfaces", "an interface is lost, or its host link is down, in "+output.Some(pods), "weft explain pod "+pods[0])
+	}
 }
 
 func (d *doctor) count(t *tally, store *journal.Store, key journal.Key) {

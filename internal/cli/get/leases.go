@@ -20,6 +20,38 @@ func listLeases(ctx context.Context, api cluster.Finder) ([]lease.Lease, error) 
 // podAddress is an IP address of the pod "pod NAMESPACE/NAME".
 type podAddress struct{ pod, ip string }
 
+// AddressesAround lists the addresses of all namespaces or, if that is forbidden, of one.
+func AddressesAround(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
+	return visibleAddresses(ctx, api, namespace)
+}
+
+// AddLeases adds the leases of a network that is known to use them.
+func (l *AddressList) AddLeases(ctx context.Context, api cluster.Finder) {
+	l.expectLeases = true
+	l.addLeases(ctx, api)
+}
+
+// explainRemoval corrects why the addresses of a node without an agent are held. No agent will release them.
+func (l *AddressList) explainRemoval(ctx context.Context, api cluster.Finder, ended []int) {
+	if len(ended) == 0 {
+		return
+	}
+	agents, err := cluster.Agents(ctx, api)
+	if err != nil {
+		return // the reasons then assume that Weft is installed
+	}
+	for _, i := range ended {
+		a := &l.Addresses[i]
+		state := "is being removed from node " + a.Node
+		if len(agents) == 0 {
+			state = "is not installed"
+		} else if !agents[a.Node].Removing() {
+			continue
+		}
+		a.Held = "the pod has ended, but Weft " + state + " and releases no leases; once no pod uses Weft's addresses, run kubectl delete addressleases --all"
+	}
+}
+
 // addLeases marks the leased addresses and adds those that no object reports.
 func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
 	leases, err := listLeases(ctx, api)
@@ -36,6 +68,7 @@ func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
 	}
 	objects := lease.Snapshot(cluster.Selection{API: api}.List)
 	var unexplained error
+	var ended []int // the addresses whose only holder has ended
 	for i := range leases {
 		reason, err := lease.Reason(ctx, objects, &leases[i])
 		if err != nil {
@@ -51,6 +84,9 @@ func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
 			}
 			if !found {
 				a.Held = cmp.Or(reason, "the pod exists but does not report this address; it may be starting")
+				if reason != "" && err == nil && len(leases[i].Spec.Holders) == 1 {
+					ended = append(ended, len(l.Addresses))
+				}
 				l.Addresses = append(l.Addresses, a)
 			}
 		}
@@ -58,6 +94,7 @@ func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
 	if unexplained != nil {
 		l.Unseen = append(l.Unseen, "why leases are held: "+unexplained.Error())
 	}
+	l.explainRemoval(ctx, api, ended)
 	l.sort()
 }
 

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,6 +38,11 @@ type Network struct {
 
 	Config string   `json:"-"` // spec.config
 	IPAM   []string `json:"-"` // types of its IPAM plugins
+}
+
+// MayBeLocal reports whether the network is of a type that need not connect nodes.
+func (n Network) MayBeLocal() bool {
+	return slices.Contains(n.Types, "bridge") || slices.Contains(n.Types, "ptp")
 }
 
 // Networks lists the NADs in namespace, or in all namespaces if it is empty.

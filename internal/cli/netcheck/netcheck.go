@@ -55,6 +55,7 @@ type check struct {
 	id       string
 	pools    *get.PoolList
 	resource string // the NAD's resourceName
+	bridge   string // if the network needs one with an uplink
 	members  []*member
 }
 
@@ -64,6 +65,7 @@ type member struct {
 	pod, image, requestedIP string
 	created                 bool // the pod may exist
 	paths                   []Path
+	seen                    *corev1.Pod // the last state that was read
 }
 
 // Run checks the network. It deletes its pods before returning, even if ctx is
@@ -94,6 +96,7 @@ func Run(ctx context.Context, api *rest.Client, o Options) (report *Report, err 
 	if err := c.await(ctx, "report its results", measured); err != nil {
 		return nil, err
 	}
+	c.blame(ctx)
 	return c.report(), nil
 }
 
@@ -144,7 +147,7 @@ func (c *check) await(ctx context.Context, what string, done condition) error {
 				m.Problem = "the probe pod was deleted during the check"
 				return true
 			}
-			m.Problem = podFailure(&pod)
+			m.seen, m.Problem = &pod, podFailure(&pod)
 			return m.Problem != "" || done(phase, m, &pod)
 		})
 		return len(pending) == 0, nil

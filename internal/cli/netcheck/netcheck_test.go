@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -49,13 +51,14 @@ func TestReport(t *testing.T) {
 	}
 	const a, b = "192.0.2.1", "192.0.2.2"
 	for want, statuses := range map[string][2]string{
-		"works between these 2 nodes":    {status(a, 1500, "1500"), status(b, 1500, "1500")},
-		"n2 cannot reach n1 (192.0.2.1)": {status(a, 1500, "1500"), status(b, 1500, "0")},
-		"can send only 1400 bytes to n2": {status(a, 1500, "1400"), status(b, 1500, "1500")},
-		"1500 on n1 but 1400 on n2":      {status(a, 1500, "1500"), status(b, 1400, "1400")},
-		"both got 192.0.2.1":             {status(a, 1500, ""), status(a, 1500, "")},
-		"n2: the probe returned":         {status(a, 1500, "1500"), status(b, 1500, "1,2")},
-		"n2: cannot pull":                {status(a, 1500, ""), `{"containerStatuses":[{"state":{"waiting":{"reason":"ErrImagePull"}}}]}`},
+		"works between these 2 nodes":                           {status(a, 1500, "1500"), status(b, 1500, "1500")},
+		"n2 cannot reach n1 (192.0.2.1)":                        {status(a, 1500, "1500"), status(b, 1500, "0")},
+		"Problem: n2 is at fault: its interface has no carrier": {status(a, 1500, "0"), strings.Replace(status(b, 1500, "0"), `\"mtu`, `\"noCarrier\":true,\"mtu`, 1)},
+		"can send only 1400 bytes to n2":                        {status(a, 1500, "1400"), status(b, 1500, "1500")},
+		"1500 on n1 but 1400 on n2":                             {status(a, 1500, "1500"), status(b, 1400, "1400")},
+		"both got 192.0.2.1":                                    {status(a, 1500, ""), status(a, 1500, "")},
+		"n2: the probe returned":                                {status(a, 1500, "1500"), status(b, 1500, "1,2")},
+		"n2: cannot pull":                                       {status(a, 1500, ""), `{"containerStatuses":[{"state":{"waiting":{"reason":"ErrImagePull"}}}]}`},
 	} {
 		t.Run(want, func(t *testing.T) {
 			server, api, o := newCluster(t, `{"type":"weft-ipam","range":"192.0.2.0/30"}`)
@@ -76,6 +79,28 @@ func TestReport(t *testing.T) {
 				t.Errorf("report (%v):\n%s", err, &out)
 			}
 		})
+	}
+}
+
+func TestANodeThatAloneReachesNobodyIsAtFault(t *testing.T) {
+	for cut, want := range map[string]string{
+		"n1-n2 n1-n3": "n1 is at fault", "n1-n3 n2-n3": "n3 is at fault", "n1-n2": "n1 cannot reach n2", "n1-n2 n1-n3 n2-n3": "n1 cannot reach n2",
+	} {
+		_, api, o := newCluster(t, "{}")
+		c, names := &check{Options: o, api: api}, []string{"n1", "n2", "n3"}
+		for _, from := range names {
+			m := &member{Node: Node{Name: from}, seen: &corev1.Pod{}}
+			for _, to := range names {
+				if to != from {
+					m.paths = append(m.paths, Path{From: from, To: to, Reachable: !strings.Contains(cut, min(from, to)+"-"+max(from, to))})
+				}
+			}
+			c.members = append(c.members, m)
+		}
+		c.blame(t.Context())
+		if got := c.report().Problems; len(got) == 0 || !strings.HasPrefix(got[0], want) || strings.Contains(want, "fault") && len(got) > 1 {
+			t.Errorf("without the paths %s: got %q, want %q", cut, got, want)
+		}
 	}
 }
 

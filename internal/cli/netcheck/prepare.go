@@ -17,6 +17,8 @@ import (
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -29,6 +31,7 @@ func (c *check) readNetwork(ctx context.Context) error {
 	}
 	n := get.ParseNetwork(*nad)
 	c.resource, c.pools = n.Resource, get.Pools([]rest.Object{*nad}, nil)
+	c.bridge = validate.BridgeOf(plan.NewNAD(n.Config, nad.Meta.Annotations)).Name
 	switch {
 	case n.Problem != "":
 		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,6 +28,7 @@ type Node struct {
 	Name string `json:"name"`
 	probe.Link
 	Problem string `json:"problem,omitempty"` // why the node has no measurements
+	Fault   string `json:"fault,omitempty"`   // why the node is the cause of unreachable paths, and the remedy
 }
 
 // A Path is the measurement from one node to one address on another.
@@ -53,26 +55,36 @@ func (c *check) report() *Report {
 			}
 			holders[ip] = m.Name
 		}
-		if first := c.working()[0]; first.MTU != m.MTU {
+		if first := c.typical(); first.MTU != m.MTU {
 			r.problem(`the interface MTU is %d on %s but %d on %s; give the nodes' interfaces the same MTU, or set "mtu" in the network`, first.MTU, first.Name, m.MTU, m.Name)
 		}
-		r.addPaths(m)
+		if m.Fault != "" {
+			r.problem("%s is at fault: %s", m.Name, m.Fault)
+		}
+		r.addPaths(m, c.atFault)
 	}
 	return r
 }
 
-func (r *Report) addPaths(m *member) {
+// addPaths adds a member's paths, and the problems that no node's Fault explains.
+func (r *Report) addPaths(m *member, atFault func(Path) bool) {
 	r.Paths = append(r.Paths, m.paths...)
 	var unreachable, limited []string
 	for _, p := range m.paths {
-		if !p.Reachable {
+		switch {
+		case !p.Reachable && atFault(p):
+		case !p.Reachable:
 			unreachable = append(unreachable, fmt.Sprintf("%s (%s)", p.To, p.IP))
-		} else if p.MTU < m.MTU {
+		case p.MTU < m.MTU:
 			limited = append(limited, fmt.Sprintf("%d bytes to %s", p.MTU, p.To))
 		}
 	}
 	if len(unreachable) > 0 {
-		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d", m.Name, output.Some(unreachable), probe.Port)
+		hint := ""
+		if !slices.ContainsFunc(m.paths, func(p Path) bool { return p.To != m.paths[0].To }) {
+			hint = "; a third node would show which one is at fault"
+		}
+		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d%s", m.Name, output.Some(unreachable), probe.Port, hint)
 	}
 	if len(limited) > 0 {
 		r.problem(`%s has MTU %d but can send only %s; raise the MTU along the path, or lower "mtu" in the network`, m.Name, m.MTU, output.Some(limited))

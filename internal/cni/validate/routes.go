@@ -60,10 +60,15 @@ func (c *checker) addDefaultRoutes() {
 	}
 }
 
+// OnLink reports whether a pod's main routing table sends an address directly to the network.
+func (a *Addressing) OnLink(addr netip.Addr) bool {
+	return slices.ContainsFunc(a.subnets, func(s subnet) bool { return s.Contains(addr) })
+}
+
 // nextHop warns about a next hop that the kernel rejects, because the interface is not on its subnet.
 func (c *checker) nextHop(field string, gw netip.Addr) {
 	i := slices.IndexFunc(c.subnets, func(s subnet) bool { return s.Addr().Is4() == gw.Is4() })
-	if i >= 0 && gw.IsGlobalUnicast() && !slices.ContainsFunc(c.subnets, func(s subnet) bool { return s.Contains(gw) }) {
+	if i >= 0 && gw.IsGlobalUnicast() && !c.OnLink(gw) {
 		c.warn(rule.QuestionableIPAM, field, "%s is outside the subnet %s", gw, c.subnets[i].Prefix)
 	}
 }

@@ -10,6 +10,7 @@
 package nodereport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -65,6 +66,15 @@ func Parse(annotations map[string]string) *Report {
 // Lacks reports whether the node is known not to have a plugin. r may be nil.
 func (r *Report) Lacks(plugin string) bool {
 	return r != nil && len(r.Plugins) > 0 && !slices.Contains(r.Plugins, plugin)
+}
+
+// Uplink reports whether a network's bridge exists on the node and has an uplink, if that is known.
+// bridge is the name in the NAD. r may be nil.
+func (r *Report) Uplink(network, bridge string) (uplink, known bool) {
+	if r == nil || r.Bridges == nil || bridge == "" {
+		return false, false
+	}
+	return r.Bridges[cmp.Or(r.HostLinks[network], bridge)], true
 }
 
 // InspectCNI adds the plugins in binDir, and a problem if the container runtime

@@ -104,7 +104,7 @@ func (l *laptop) checkNetworks() {
 	l.onNode(1, "ip link set data mtu 1400")
 	l.expect(1, `can send only 140[04] bytes to n2.*MTU is 1500 on n1 but 1400 on n2`, check) // a veth allows 4 bytes for a VLAN tag
 	l.onNode(1, "ip link set data mtu 1500 down")
-	l.expect(1, `n1 cannot reach n2.*n2 cannot reach n1`, check)
+	l.expect(1, `Problem: n2 is at fault`, check)
 
 	cmd := l.command(check)
 	if err := cmd.Start(); err != nil {
@@ -181,6 +181,7 @@ func (l *laptop) remove() {
 		}
 		return nil
 	})
+	l.await(1, `warn +removal +Weft is being removed.*pods still need it on n1, n2`, "doctor --cluster") // a and b have one address
 	l.kubectl("", "delete", "pods", "a", "b")
 	l.kubectl("", "-n", agentNamespace, "rollout", "status", "ds/"+agentName, "--timeout=3m")
 	l.helm("uninstall", "weft", "--wait")

@@ -40,6 +40,8 @@ type Link struct {
 	// IPs holds one address per family. On a network without IPAM it holds the IPv6
 	// link-local address.
 	IPs []netip.Addr `json:"ips"`
+	// NoCarrier is set if the interface, or the node's link below it, is down.
+	NoCarrier bool `json:"noCarrier,omitempty"`
 }
 
 // A Target is one address of another probe pod.
@@ -58,7 +60,7 @@ func Describe(device string) (Link, error) {
 	if err != nil {
 		return Link{}, fmt.Errorf("list addresses of %s: %w", device, err)
 	}
-	link := Link{MTU: iface.MTU}
+	link := Link{MTU: iface.MTU, NoCarrier: iface.Flags&net.FlagRunning == 0}
 	var linkLocal []netip.Addr
 	for _, addr := range addrs {
 		prefix, err := netip.ParsePrefix(addr.String())
@@ -73,8 +75,11 @@ func Describe(device string) (Link, error) {
 	if len(link.IPs) == 0 {
 		link.IPs = linkLocal
 	}
+	if len(link.IPs) == 0 && link.NoCarrier {
+		return link, fmt.Errorf("interface %s has no carrier; check the node's link on this network", device)
+	}
 	if len(link.IPs) == 0 {
-		return link, fmt.Errorf("interface %s has no IP address; check its carrier, or add IPAM to the network", device)
+		return link, fmt.Errorf("interface %s has no IP address; add IPAM to the network", device)
 	}
 	return link, nil
 }

@@ -1,0 +1,65 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/ipam"
+)
+
+const removalCheck = "removal"
+
+// withdrawing reports whether an agent's pod is removing Weft from its node, and does not fail to start.
+func withdrawing(agent *cluster.Agent) bool {
+	return agent.Removing() && cluster.Waiting(&agent.Pod) == nil
+}
+
+// checkWithdrawn reports whether Weft's removal has hidden this node's conflist. The other checks would
+// then find only what it removed.
+func (d *doctor) checkWithdrawn() bool {
+	entries, _ := os.ReadDir(d.root.path(d.ConfDir)) // readConfs has reported any error
+	if d.state != nil || d.own != nil || !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".conflist.uninstall") }) {
+		return false
+	}
+	d.add(ResultWarn, removalCheck, "Weft is being removed from this node, so new pods get only the primary network",
+		"weft doctor --cluster shows the progress; to cancel, set the Helm value uninstall.enabled=false")
+	return true
+}
+
+// checkRemoval describes the progress of Weft's removal, and reports whether it has reached every agent.
+func (d *clusterDoctor) checkRemoval() (everywhere bool) {
+	var done, waiting []string
+	var example *cluster.Agent
+	everywhere = len(d.agents) > 0
+	for _, node := range d.nodes {
+		switch agent := d.agents[node.Name]; {
+		case !withdrawing(agent):
+			everywhere = everywhere && (agent == nil || agent.Removing())
+		case agent.Ready():
+			done = append(done, node.Name)
+		default:
+			waiting, example = append(waiting, node.Name), agent
+		}
+	}
+	switch {
+	case len(waiting) > 0:
+		d.add(ResultWarn, removalCheck, "Weft is being removed, so new pods get only the primary network; pods still need it on "+output.Some(waiting),
+			fmt.Sprintf("delete or restart the pods that kubectl logs -n %s %s names; to cancel, set the Helm value uninstall.enabled=false", example.Namespace, example.Name))
+	case len(done) > 0:
+		d.add(ResultInfo, removalCheck, "Weft is being removed, and no pod needs it on "+output.Some(done), "when that holds for every node, run helm uninstall")
+	default:
+		return everywhere
+	}
+	if len(get.NeededPlugins(d.nads)[ipam.Type]) > 0 {
+		d.add(ResultInfo, removalCheck, "AddressLeases are not released during the removal", "once no pod uses Weft's addresses, run kubectl delete addressleases --all")
+	}
+	return everywhere
+}
