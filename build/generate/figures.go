@@ -20,15 +20,15 @@ const (
 )
 
 // headlines returns patterns for the names of the performance page's rows that the README shows.
+// None is from a single run.
 func headlines() []string {
 	return []string{
 		`1 pod, 1 network: ADD`,
 		`\d+ pods at once, 2 networks: ADD`,
 		`\d+ pods at once, 2 networks: DEL`,
-		`\d+ pods, 2 networks: time until all are Running`,
 		`Small cluster: daemon's peak RSS`,
 		`[\d,]+ NADs: daemon's peak RSS`,
-		`\d+ ADDs at once: addresses per second`,
+		`1 address: ADD`,
 	}
 }
 

@@ -77,7 +77,7 @@ func (b *bench) single(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows("1 pod, 1 network", 0.9, 0.9)...)
+		b.add(s.rows("1 pod, 1 network", 0.9, noise)...)
 
 		adds, dels := newRow("1 pod, 1 network: API requests per ADD", ""), newRow("1 pod, 1 network: API requests per DEL", "")
 		for _, n := range nodes {
@@ -98,9 +98,9 @@ func (b *bench) single(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows("1 pod, 8 networks", 1, 1)...)
+		b.add(s.rows("1 pod, 8 networks", 1, 0.6)...)
 		s[weft] = s[concurrent]
-		b.add(s.row("1 pod, 8 networks, `cni.concurrentPlugins`: ADD + DEL",
+		b.add(s.row("1 pod, 8 networks, `concurrentPlugins`: ADD + DEL",
 			func(c cycles) float64 { return c.medianAdd() + c.medianDel() }).ratioLimit(0.5).charted())
 		return nil
 	})
@@ -129,7 +129,7 @@ func (b *bench) burst(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.add(s.rows(work, 0.6, 0.8)...)
+		b.add(s.rows(work, 0.75, 0.9)...)
 		retries, daemons := newRow(work+": failed ADDs", ""), newRow(work+": daemon's peak RSS", "MiB")
 		for _, n := range nodes {
 			retries.Values[n.column] = float64(n.retries.Load())

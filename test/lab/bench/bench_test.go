@@ -35,7 +35,8 @@ func TestTableShowsLossesAndMissedTargets(t *testing.T) {
 	for want, r := range map[string]row{
 		"| 8 | 10 |  |  | 1 | 0.80 | ratio ≤ 0.8 | met |":           row{Values: values{weft: 8, thick: 10, alone: 1}}.ratioLimit(0.8),
 		"| 0.90 | ratio ≤ 0.8 | **missed**, **Thin Multus wins** |": row{Values: values{weft: 9, thick: 10, thin: 8}}.ratioLimit(0.8),
-		"| 1.20 |  | **Thick Multus wins** |":                       {Values: values{weft: 12, thick: 10}},
+		"| 1.20 |  | **missed**, **Thick Multus wins** |":           {Values: values{weft: 12, thick: 10}},
+		"| 1.04 |  | **Thick Multus wins** |":                       {Values: values{weft: 104, thick: 100}},
 		"| 9.00 | ratio ≥ 10 | **missed** |":                        row{Values: values{weft: 9, whereabouts: 1}}.higherIsBetter().ratioLimit(10),
 		"|  | ratio ≥ 10 | **missed** |":                            weftRow("", "", 99).higherIsBetter().ratioLimit(10),
 		"| ≤ 1,024 MiB | **missed** |":                              newRow("", "MiB").limit(1024),
@@ -69,7 +70,7 @@ func TestFailedPartKeepsOtherResults(t *testing.T) {
 		if err := errors.Join(errFlags, err); err != nil {
 			t.Fatal(err)
 		}
-		if err := (&bench{options: o}).measure(t.Context(), r, all); (err != nil) != c.fails {
+		if err := (&bench{options: o, busy: using(0)}).measure(t.Context(), r, all); (err != nil) != c.fails {
 			t.Errorf("%+v: error %v", c, err)
 		}
 		page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
@@ -85,6 +86,46 @@ func TestFailedPartKeepsOtherResults(t *testing.T) {
 		if err := xml.Unmarshal(content, &svg); err != nil || len(svg.Rects) != 1+len(strings.Fields(c.rows)) {
 			t.Errorf("%+v: wrong chart (error %v):\n%s", c, err, content)
 		}
+	}
+}
+
+// using returns each number of busy cores in turn, and then repeats the last.
+func using(cores ...float64) func(context.Context) (float64, error) {
+	return func(context.Context) (float64, error) {
+		if len(cores) > 1 {
+			defer func() { cores = cores[1:] }()
+		}
+		return cores[0], nil
+	}
+}
+
+func TestOnlyAnIdleHostIsPublished(t *testing.T) {
+	for name, c := range map[string]struct {
+		flags               []string
+		cores               []float64
+		measured, published bool
+	}{
+		"becomes idle": {nil, []float64{2, 0.5, 0.05}, true, true},
+		"stays busy":   {[]string{"-idle=1ns"}, []float64{0.5}, false, false},
+		"only prints":  {[]string{"-docs="}, []float64{2}, true, false},
+	} {
+		dir, measured := t.TempDir(), false
+		o, err := parseFlags(append([]string{"-docs", dir, "-parts=single"}, c.flags...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = (&bench{options: o, busy: using(c.cores...)}).measure(t.Context(), &report{Parts: map[string]results{}},
+			[]part{{"single", func(*bench, context.Context) error { measured = true; return nil }}})
+		page, _ := os.ReadFile(filepath.Join(dir, "performance.md"))
+		if published := strings.Contains(string(page), "0.05 cores"); measured != c.measured || (err == nil) != c.measured || published != c.published || !published && page != nil {
+			t.Errorf("%s: measured %t, error %v, page %.200q; want %+v", name, measured, err, page, c)
+		}
+	}
+}
+
+func TestBusyTicks(t *testing.T) {
+	if got := busyTicks([]byte("cpu  1 2 4 1000 2000 8 16 32 64 0\ncpu0 1 2 4\n")); got != 63 {
+		t.Errorf("got %d, want 63: all but idle, iowait and guest time, which user time includes", got)
 	}
 }
 

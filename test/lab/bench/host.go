@@ -5,6 +5,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"time"
 )
 
 // describeHost names the hardware and software. It rejects an in-memory file system for dir, where
@@ -32,11 +34,38 @@ func describeHost(dir string) (string, error) {
 		regexp.MustCompile(`^[0-9.]+`).Find(release), kind, strings.TrimPrefix(runtime.Version(), "go")), nil
 }
 
-// loadAverage returns the one-minute load average.
-func loadAverage() (load float64) {
-	content, _ := os.ReadFile("/proc/loadavg")
-	fmt.Sscan(string(content), &load)
-	return load
+// maxBusy is the number of cores that other processes may use on an idle host.
+const maxBusy = 0.1
+
+// awaitIdle waits until the host is idle, if the results are to be published. It returns the cores in use.
+func (b *bench) awaitIdle(ctx context.Context) (float64, error) {
+	for start := time.Now(); ; {
+		busy, err := b.busy(ctx)
+		if err != nil || busy <= maxBusy || b.docs == "" {
+			return busy, err
+		}
+		if time.Since(start) >= b.idle {
+			return busy, fmt.Errorf("other processes still use %.2f cores after %v; stop them, or only print the results with -docs=", busy, b.idle)
+		}
+		fmt.Printf("bench: waiting for an idle host; %.2f cores are in use\n", busy)
+	}
+}
+
+// busyCores measures the host's use of CPU time for 5 seconds. The load average would still show the
+// previous part.
+func busyCores(ctx context.Context) (float64, error) {
+	before, errBefore := os.ReadFile("/proc/stat")
+	errPause := pause(ctx, 5*time.Second)
+	after, errAfter := os.ReadFile("/proc/stat")
+	const ticks = 5 * 100 // per core in that time
+	return float64(busyTicks(after)-busyTicks(before)) / ticks, errors.Join(errBefore, errPause, errAfter)
+}
+
+// busyTicks sums the times in /proc/stat during which a core ran something, here or in another VM.
+func busyTicks(stat []byte) int64 {
+	var user, nice, system, idle, iowait, irq, softirq, steal int64
+	fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal)
+	return user + nice + system + irq + softirq + steal
 }
 
 // cpuModel is the first processor's name in /proc/cpuinfo, "" where it has none.

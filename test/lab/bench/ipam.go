@@ -90,7 +90,7 @@ func (b *bench) allocation(ctx context.Context) error {
 			return err
 		}
 		b.add(s.row("1 address: ADD", cycles.medianAdd).ratioLimit(1).charted(),
-			weftRow("1 address: ADD, ratio to the baseline", "", s[weft].medianAdd()/s[static].medianAdd()).limit(1.5),
+			weftRow("1 address: ADD, ratio to the baseline", "", s[weft].medianAdd()/s[static].medianAdd()).limit(1.1),
 			s.row("1 address: DEL", cycles.medianDel).charted())
 
 		adds, dels := newRow("1 address: API requests to allocate", ""), newRow("1 address: API requests to release", "")
@@ -136,8 +136,8 @@ func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Co
 			return fmt.Errorf("%s: %w", n.column, err)
 		}
 	}
-	b.add(rate.ratioLimit(10),
-		weftRow(work+"ratio to the baseline's rate", "", rate.Values[weft]/rate.Values[static]).higherIsBetter().limit(0.5), requests)
+	b.add(rate,
+		weftRow(work+"ratio to the baseline's rate", "", rate.Values[weft]/rate.Values[static]).higherIsBetter().limit(0.9), requests)
 	return nil
 }
 

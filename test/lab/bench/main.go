@@ -29,7 +29,8 @@ type options struct {
 	parts                         []string
 	runs, warmup, bursts, width   int
 	pods, nads, addresses, leases int
-	window, timeout               time.Duration
+	allocators                    int
+	window, timeout, idle         time.Duration
 	state, docs                   string
 	check                         bool
 }
@@ -48,6 +49,7 @@ func parts() []part {
 		{"nads", (*bench).manyNADs},
 		{"ipam", (*bench).allocation},
 		{"leases", (*bench).manyLeases},
+		{"allocators", (*bench).manyAllocators},
 		{"micro", (*bench).packages},
 	}
 }
@@ -82,9 +84,11 @@ func parseFlags(args []string) (o options, err error) {
 	f.IntVar(&o.addresses, "addresses", 300, "maximum `number` of ADDs for an allocation rate")
 	f.DurationVar(&o.window, "window", 15*time.Second, "maximum `time` for an allocation rate")
 	f.IntVar(&o.leases, "leases", 50000, "`number` of other nodes' address leases")
-	f.DurationVar(&o.timeout, "timeout", 8*time.Minute, "`time` after which a part fails")
+	f.IntVar(&o.allocators, "allocators", 1000, "`number` of nodes that wait for a full range")
+	f.DurationVar(&o.timeout, "timeout", 15*time.Minute, "`time` after which a part fails")
+	f.DurationVar(&o.idle, "idle", 10*time.Minute, "maximum `time` to wait for an idle host before each part")
 	f.StringVar(&o.state, "state", ".cache", "`directory` for state, on a real disk")
-	f.StringVar(&o.docs, "docs", "docs/development", "`directory` for performance.md; empty only prints the results")
+	f.StringVar(&o.docs, "docs", "docs/development", "`directory` for performance.md; empty only prints the results, even on a busy host")
 	micro := f.Bool("micro", true, "run the packages' benchmarks as well")
 	f.BoolVar(&o.check, "check", true, "exit 1 when a target is missed")
 	if err := f.Parse(args); err != nil {
@@ -98,7 +102,7 @@ func parseFlags(args []string) (o options, err error) {
 			o.parts = append(o.parts, name)
 		}
 	}
-	if min(o.runs, o.bursts, o.width, o.pods, o.nads, o.addresses, o.leases) < 1 || min(o.window, o.timeout) <= 0 || o.warmup < 0 {
+	if min(o.runs, o.bursts, o.width, o.pods, o.nads, o.addresses, o.leases, o.allocators) < 1 || min(o.window, o.timeout, o.idle) <= 0 || o.warmup < 0 {
 		return o, errors.New("sizes and times must be positive, and -warmup must not be negative")
 	}
 	return o, nil
@@ -111,6 +115,8 @@ type bench struct {
 	weft, multus build.Set
 	dir          string // on a real disk
 	rows         []row  // of the current part
+	// busy measures how many cores are in use.
+	busy func(context.Context) (float64, error)
 }
 
 // newBench changes to the repository's root, creates the state directory and builds the binaries.
@@ -123,7 +129,7 @@ func newBench(ctx context.Context, o options) (*bench, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bench{options: o, builder: build.Builder{Root: root, Progress: os.Stderr}}
+	b := &bench{options: o, busy: busyCores, builder: build.Builder{Root: root, Progress: os.Stderr}}
 	if err := errors.Join(os.Chdir(root), os.MkdirAll(o.state, 0o755), b.build(ctx)); err != nil {
 		return nil, err
 	}
@@ -176,16 +182,19 @@ func run(ctx context.Context, o options) error {
 // measure runs the selected parts and saves the report after each.
 func (b *bench) measure(ctx context.Context, r *report, all []part) error {
 	var errs []error
-	load := loadAverage()
 	for _, p := range all {
 		if !slices.Contains(b.parts, p.name) {
 			continue
+		}
+		load, err := b.awaitIdle(ctx)
+		if err != nil {
+			return errors.Join(append(errs, err)...)
 		}
 		fmt.Println("bench: measuring", p.name)
 		start := time.Now()
 		b.rows = nil
 		limited, cancel := context.WithTimeout(ctx, b.timeout)
-		err := p.measure(b, limited)
+		err = p.measure(b, limited)
 		if err != nil && limited.Err() != nil {
 			err = fmt.Errorf("exceeded -timeout %v: %w", b.timeout, err)
 		}

@@ -26,7 +26,7 @@ type report struct {
 }
 
 type results struct {
-	Load   float64 `json:"load"` // load average before the invocation's first part
+	Load   float64 `json:"load"` // cores in use before the part
 	Failed bool    `json:"failed,omitempty"`
 	Rows   []row   `json:"rows"`
 }

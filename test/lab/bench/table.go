@@ -56,9 +56,15 @@ func (r row) ratio() (float64, bool) {
 
 func (r row) worse(a, b float64) bool { return a != b && (a < b) == r.Higher }
 
-// missed reports whether the row has a target that was not met or not measured.
+// noise is the largest ratio to thick Multus that does not count as a loss. It applies to every row.
+const noise = 1.05
+
+// missed reports whether the row loses to thick Multus, or has a target that was not met or not measured.
 func (r row) missed() bool {
 	value, measured := r.Values[weft]
+	if other, ok := r.Values[thick]; ok && value > other*noise {
+		return true
+	}
 	if measured && r.OfRatio {
 		value, measured = r.ratio()
 	}
