@@ -98,6 +98,15 @@ func (m *Manager) Run(ctx context.Context) error {
 	if m.gate != nil {
 		wg.Go(func() { m.gate.Run(ctx) })
 	}
+	wg.Go(func() {
+		select {
+		case <-ctx.Done():
+		case <-m.cluster.Synced():
+			if slices.ContainsFunc(m.cluster.Pods(), func(p *informers.Pod) bool { return p.Launcher }) {
+				m.Reconnected() // the first list may not have known which pods are launchers
+			}
+		}
+	})
 	return m.Allocator.Run(ctx)
 }
 
@@ -151,6 +160,9 @@ func (m *Manager) Allocate(ctx context.Context, owner lease.Owner, requests []ip
 	requests = slices.Clone(requests)
 	for i, r := range requests {
 		requests[i].Order = cmp.Or(r.Order, m.order)
+		if strings.HasPrefix(owner.Record, claim.RecordPrefix) { // otherwise the plan has decided
+			requests[i].VM = m.launcher(owner.Pod)
+		}
 		if !r.Whereabouts {
 			continue
 		}
@@ -215,10 +227,18 @@ func (m *Manager) inUse() ([]lease.Use, error) {
 	attached, errAttached := m.records.InUse()
 	claimed, errClaimed := claim.InUse(m.records.StateDir)
 	all := slices.Concat(attached, claimed)
+	for i, u := range all { // the records of claims and of older versions do not say so
+		all[i].Request.VM = u.Request.VM || m.launcher(u.Pod)
+	}
 	if !m.marked() { // "weft ipam export" has returned these addresses to whereabouts
 		all = slices.DeleteFunc(all, func(u lease.Use) bool { return u.Request.Whereabouts })
 	}
 	return all, errors.Join(errAttached, errClaimed)
+}
+
+func (m *Manager) launcher(pod lease.Reference) bool {
+	p, ok := m.cluster.PodByUID(pod.UID)
+	return ok && p.Launcher
 }
 
 func (m *Manager) running(pod lease.Reference) bool {

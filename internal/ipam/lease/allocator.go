@@ -172,6 +172,9 @@ func (a *Allocator) Allocate(ctx context.Context, owner Owner, requests []ipam.R
 	for i := range requests {
 		assignments[i] = a.assignments(journal, owner, &requests[i])
 	}
+	if err := a.findGuestAddresses(ctx, owner.Pod, slices.Concat(assignments...)); err != nil {
+		return nil, err
+	}
 	err = a.fullFirst(len(requests), func(i int) bool { return a.picker.wasFull(assignments[i]...) }, func(i int) error {
 		r := &requests[i]
 		if err := a.fill(ctx, r, claims[i], assignments[i]); err != nil {
@@ -258,7 +261,8 @@ type assignment struct {
 	from    ipam.Range
 	holder  Holder
 	claim   *Reference
-	hold    *hold // nil until an address is leased
+	guest   *Lease // of the address that a migrating VM has in another pod
+	hold    *hold  // nil until an address is leased
 	// running means that the interface has the address already, and unleased is Use.Unleased.
 	running, unleased bool
 }
@@ -282,8 +286,12 @@ func (a *assignment) prefix() netip.Prefix { return a.from.Address(a.hold.addr).
 
 // fill leases the addresses of one interface. claim is its sticky claim, if any.
 func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, assignments []*assignment) error {
+	joined, err := a.joinGuest(ctx, assignments)
+	if err != nil {
+		return err
+	}
 	// A claim does not keep an address outside the ranges: the pod's request does.
-	kept := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.from.Outside })
+	kept := slices.DeleteFunc(slices.Clone(assignments), func(s *assignment) bool { return s.from.Outside || s.hold != nil })
 	if r.Claim != "" && len(kept) > 0 {
 		c, err := a.referencedClaim(ctx, kept[0].holder.Pod.Namespace, r.Claim)
 		if err != nil {
@@ -291,8 +299,8 @@ func (a *Allocator) fill(ctx context.Context, r *ipam.Request, claim *Claim, ass
 		}
 		claim = &c
 	}
-	if claim != nil {
-		if err := a.fillFromClaim(ctx, *claim, kept); err != nil {
+	if claim != nil && len(kept) > 0 {
+		if err := a.fillFromClaim(ctx, *claim, kept, joined); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // referencedClaim returns the IPAMClaim that a pod names in ipam-claim-reference.
@@ -22,11 +24,16 @@ func (a *Allocator) referencedClaim(ctx context.Context, namespace, name string)
 
 // fillFromClaim joins the claim's addresses, and adds one for each range that has none. The status is
 // written last and conditionally, so of two concurrent pods the loser takes the winner's addresses.
-func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment) error {
+// joined are the addresses that the interface has for its other ranges.
+func (a *Allocator) fillFromClaim(ctx context.Context, c Claim, assignments []*assignment, joined []netip.Addr) error {
+	taken, err := a.leasedToOthers(ctx, c, assignments[0].request)
+	if err != nil {
+		return err
+	}
 	for round := 1; ; round++ {
-		listed, err := match(c, assignments)
+		listed, err := match(c, assignments, slices.Concat(joined, taken))
 		if err != nil {
-			return fmt.Errorf("%w %s: %w", ErrClaim, c.reference(), err)
+			return fmt.Errorf("%w %s: %w%s", ErrClaim, c.reference(), err, c.finalizerHint())
 		}
 		err = a.fullFirst(len(assignments), func(i int) bool { return a.picker.wasFull(assignments[i]) },
 			func(i int) error { return a.leaseFor(ctx, c.reference(), assignments[i], listed[i]) })
@@ -68,16 +75,34 @@ func (a *Allocator) leaseFor(ctx context.Context, claim *Reference, s *assignmen
 	return a.leaseNew(ctx, s)
 }
 
-// match returns the claim's address for each assignment, or the zero Addr if it has none.
-func match(c Claim, assignments []*assignment) ([]netip.Addr, error) {
-	switch r := assignments[0].request; c.Spec.Network {
-	case r.CNIName:
-	case "": // KubeVirt's ipam-extensions does not default to the NAD's name
-		return nil, fmt.Errorf(`spec.network is empty; set "name": %q in spec.config of network %s, and the same value in the claim`, r.CNIName, r.Network)
-	default:
-		return nil, fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, r.CNIName)
+// finalizerHint completes the advice to delete the claim.
+func (c Claim) finalizerHint() string {
+	if len(c.Finalizers) == 0 {
+		return ""
 	}
-	left, listed := c.addresses(), make([]netip.Addr, len(assignments))
+	return fmt.Sprintf(" (deleting it also needs the finalizer %s removed)", c.Finalizers[0])
+}
+
+// checkNetwork returns an error if the claim is for another network.
+func (c Claim) checkNetwork(r *ipam.Request) error {
+	switch {
+	case c.Spec.Network == r.CNIName:
+	case c.Spec.Network == "": // KubeVirt's ipam-extensions does not default to the NAD's name
+		return fmt.Errorf(`spec.network is empty; set "name": %q in spec.config of network %s, and the same value in the claim`, r.CNIName, r.Network)
+	case !c.follows(r):
+		return fmt.Errorf("spec.network is %q, but the CNI configuration is named %q; correct or delete the claim", c.Spec.Network, r.CNIName)
+	}
+	return nil
+}
+
+// match returns the claim's address for each assignment, or the zero Addr if it has none. It ignores the
+// addresses in skip.
+func match(c Claim, assignments []*assignment, skip []netip.Addr) ([]netip.Addr, error) {
+	if err := c.checkNetwork(assignments[0].request); err != nil {
+		return nil, err
+	}
+	left := slices.DeleteFunc(c.addresses(), func(addr netip.Addr) bool { return slices.Contains(skip, addr) })
+	listed := make([]netip.Addr, len(assignments))
 	// The second pass keeps an address that has since been excluded.
 	for _, fits := range []func(*assignment, netip.Addr) bool{(*assignment).allows, (*assignment).inSubnet} {
 		for i, s := range assignments {
@@ -90,7 +115,7 @@ func match(c Claim, assignments []*assignment) ([]netip.Addr, error) {
 	}
 	for i, s := range assignments {
 		switch want := s.from.Requested; {
-		case !listed[i].IsValid() && len(left) > 0:
+		case !listed[i].IsValid() && len(left) > 0 && !c.follows(s.request):
 			return nil, fmt.Errorf("status.ips %q has no address in range %s; delete the claim to get a new address", c.Status.IPs, s.from.Subnet)
 		case listed[i].IsValid() && want.IsValid() && want != listed[i]:
 			return nil, fmt.Errorf("it has address %s, but the pod requests %s; remove the request or delete the claim", listed[i], want)

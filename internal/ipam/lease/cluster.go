@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -26,15 +27,22 @@ type reader func(ctx context.Context, res rest.Resource, namespace, name string,
 
 // Pod implements Cluster.
 func (read reader) Pod(ctx context.Context, namespace, name string) (Pod, error) {
-	var o struct {
-		Metadata metav1.ObjectMeta
-		Status   struct{ Phase string }
-	}
+	var o podObject
 	if err := read(ctx, rest.Pods(), namespace, name, &o); err != nil {
 		return Pod{}, err
 	}
+	return o.pod(), nil
+}
+
+type podObject struct {
+	Metadata metav1.ObjectMeta
+	Spec     struct{ NodeName string }
+	Status   struct{ Phase string }
+}
+
+func (o *podObject) pod() Pod {
 	p := Pod{
-		UID: string(o.Metadata.UID), StaticUID: o.Metadata.Annotations[mirrorAnnotation],
+		UID: string(o.Metadata.UID), StaticUID: o.Metadata.Annotations[mirrorAnnotation], Node: o.Spec.NodeName,
 		Finished: o.Status.Phase == "Succeeded" || o.Status.Phase == "Failed",
 	}
 	if owner := metav1.GetControllerOf(&o.Metadata); owner != nil {
@@ -45,7 +53,36 @@ func (read reader) Pod(ctx context.Context, namespace, name string) (Pod, error)
 			}
 		}
 	}
-	return p, nil
+	return p
+}
+
+// Launchers implements Store.
+func (a *API) Launchers(ctx context.Context, namespace string, vmi types.UID) (pods []Pod, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	objects, err := a.client.Find(ctx, rest.Query{Resource: rest.Pods(), Fields: "metadata.namespace=" + namespace, Labels: "kubevirt.io/created-by=" + string(vmi)})
+	for _, raw := range objects {
+		var o podObject
+		if err := json.Unmarshal(raw.Raw, &o); err != nil {
+			return nil, fmt.Errorf("decode pod %s/%s: %w", namespace, raw.Meta.Name, err)
+		}
+		if p := o.pod(); p.Controller.UID == vmi {
+			pods = append(pods, p)
+		}
+	}
+	return pods, err
+}
+
+// VM implements Store.
+func (a *API) VM(ctx context.Context, namespace string, vmi metav1.OwnerReference) (metav1.OwnerReference, error) {
+	var o struct{ Metadata metav1.ObjectMeta }
+	if err := a.get(ctx, rest.NewResource(vmiKind, "kubevirt.io/v1", "virtualmachineinstances"), namespace, vmi.Name, &o); err != nil {
+		return metav1.OwnerReference{}, err
+	}
+	if vm := metav1.GetControllerOf(&o.Metadata); vm != nil && vm.Kind == vmKind && o.Metadata.UID == vmi.UID {
+		return *vm, nil
+	}
+	return metav1.OwnerReference{}, ErrMissing
 }
 
 // Node implements Cluster.

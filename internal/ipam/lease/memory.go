@@ -150,6 +150,14 @@ func (m *Memory) Spaces(ctx context.Context, network, current string) ([]string,
 // Pod implements Cluster.
 func (*Memory) Pod(context.Context, string, string) (Pod, error) { return Pod{}, ErrMissing }
 
+// Launchers implements Store.
+func (*Memory) Launchers(context.Context, string, types.UID) ([]Pod, error) { return nil, nil }
+
+// VM implements Store.
+func (*Memory) VM(context.Context, string, metav1.OwnerReference) (metav1.OwnerReference, error) {
+	return metav1.OwnerReference{}, ErrMissing
+}
+
 // Node implements Cluster.
 func (*Memory) Node(context.Context, string) (Node, error) { return Node{}, ErrMissing }
 

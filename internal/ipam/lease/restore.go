@@ -35,7 +35,7 @@ func (a *Allocator) list(ctx context.Context) error {
 	a.listed = true
 	a.forgetNetworks()
 	a.mu.Unlock()
-	return a.restoreMissing(ctx, uses, listed)
+	return errors.Join(a.upgradeVMs(ctx, uses), a.restoreMissing(ctx, uses, listed))
 }
 
 // protect leases the addresses that an edit of their network has left without a lease. It needs no list.
@@ -220,8 +220,16 @@ func (a *Allocator) claimOf(ctx context.Context, u Use) (Claim, error) {
 	case r.Claim != "" || c.Spec.Network == r.CNIName && keeps(c):
 		return c, nil
 	}
+	m := claimMatcher{pod: u.Pod}
+	if r.VM {
+		p, err := findPod(ctx, a.cfg.Store, u.Pod)
+		if err != nil {
+			return Claim{}, err
+		}
+		m.pod.Name = p.Controller.Name
+	}
 	all, err := a.cfg.Store.Claims(ctx, u.Pod.Namespace)
-	if i := slices.IndexFunc(all, func(c Claim) bool { return c.Sticky(u.Pod.Name) && c.Spec.Network == r.CNIName && keeps(c) }); i >= 0 {
+	if i := slices.IndexFunc(all, func(c Claim) bool { return m.belongs(c, r, false) && keeps(c) }); i >= 0 {
 		return all[i], nil
 	}
 	return Claim{}, err

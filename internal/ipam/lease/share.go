@@ -28,6 +28,8 @@ func (a *Allocator) admit(ctx context.Context, s *assignment, l *Lease) ([]Holde
 		ok = true // the duplicate exists already; the address must stay leased until its last user is gone
 	case s.from.Outside && shared(l):
 		ok, err = a.sameWorkload(ctx, s, others)
+	case s.request.VM && shared(l):
+		ok, err = a.migrating(ctx, s, others)
 	}
 	if err == nil && !ok {
 		err = inUse(s, l, others)
@@ -43,8 +45,8 @@ func sameClaim(x, y *Reference) bool {
 	return x.Namespace == y.Namespace && x.Name == y.Name
 }
 
-// shared reports whether Weft did not choose the address, so that a lease without a claim can have
-// several holders. The admission policy makes the same test.
+// shared reports whether the address is a VM's or Weft did not choose it, so that a lease without a claim
+// can have several holders. The admission policy makes the same test.
 func shared(l *Lease) bool {
 	_, labelled := l.Labels[v1alpha1.SharedLabel]
 	return labelled || !slices.ContainsFunc(l.Spec.Holders, func(h Holder) bool { return h.Token != "" })
@@ -56,7 +58,7 @@ func (a *Allocator) migrating(ctx context.Context, s *assignment, others []Holde
 		return false, nil
 	}
 	own, err := findPod(ctx, a.cfg.Store, s.holder.Pod)
-	if err != nil || own.Controller.Kind != "VirtualMachineInstance" {
+	if err != nil || own.Controller.Kind != vmiKind {
 		return false, err
 	}
 	return a.anyPod(ctx, s, others, func(p Pod) bool { return p.Controller.UID == own.Controller.UID })

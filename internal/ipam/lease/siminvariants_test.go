@@ -101,6 +101,9 @@ func permitted(node string, before, after *Lease) bool {
 	if after == nil {
 		return before.Spec.Claim == nil && len(others) == 0
 	}
+	if !sameClaim(before.Spec.Claim, after.Spec.Claim) && (before.Spec.Claim != nil || len(others) > 0 || len(before.Spec.Holders) == 0) {
+		return false
+	}
 	joins := len(others) > 0 && len(others) == len(before.Spec.Holders)
 	return !slices.ContainsFunc(others, func(h Holder) bool { return !slices.Contains(after.Spec.Holders, h) }) &&
 		(!joins || before.Spec.Claim != nil || shared(before))

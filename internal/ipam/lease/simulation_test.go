@@ -140,7 +140,11 @@ func (w *world) operate() {
 func (w *world) startPod(n *simNode) {
 	which, addr := strconv.Itoa(w.rng.IntN(2)), ipam.Set(single.Ranges[0].Usable).At(w.random(4))
 	var s *sandbox
-	switch i := w.rng.IntN(24); {
+	switch i := w.rng.IntN(26); {
+	case i == 25:
+		s = w.startAdd(n, w.vmPod("plain"+which), guest(w.ranges, lan))
+	case i == 24:
+		s = w.startAdd(n, w.vmPod("vm/"+w.elapsed.Truncate(3*time.Minute).String()), guest(sticky(w.ranges), lan))
 	case i < 6: // a migration, or a restart: the VMI changes every 3 minutes
 		s = w.startAdd(n, w.launcher(which+w.elapsed.Truncate(3*time.Minute).String()), withClaim(dual, "vm"+which))
 	case i < 9:
@@ -301,6 +305,9 @@ func TestEveryStep(t *testing.T) {
 			add(b, w.barePod(), lowest(single))
 			source := add(a, w.launcher("vmi"), withClaim(single, "vm"))
 			add(b, w.launcher("vmi"), withClaim(single, "vm"))
+			w.del(source)
+			source = add(a, w.vmPod("vm/1"), guest(sticky(single), lan))
+			add(b, w.vmPod("vm/1"), guest(sticky(single), lan))
 			w.del(source)
 			w.del(add(a, w.replica("web-0"), sticky(single)))
 			w.restoreClaims(true)

@@ -34,10 +34,10 @@ func (c Claim) Sticky(pod string) bool {
 	return ok && (suffix == "" || suffix[0] == '.' && len(suffix) == 1+len(digest("")))
 }
 
-// OwnedBy returns the claim with a StatefulSet as its only owner. It does not set blockOwnerDeletion,
-// which would need a permission on the StatefulSet.
-func (c Claim) OwnedBy(set metav1.OwnerReference) Claim {
-	c.OwnerReferences = []metav1.OwnerReference{{APIVersion: set.APIVersion, Kind: set.Kind, Name: set.Name, UID: set.UID}}
+// OwnedBy returns the claim with a StatefulSet or a VM as its only owner. It does not set blockOwnerDeletion,
+// which would need a permission on the owner.
+func (c Claim) OwnedBy(owner metav1.OwnerReference) Claim {
+	c.OwnerReferences = []metav1.OwnerReference{{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: owner.UID}}
 	return c
 }
 
@@ -51,6 +51,9 @@ func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []
 	m := &claimMatcher{pod: pod, requests: requests, claims: make([]*Claim, len(requests))}
 	if m.complete() {
 		return m.claims, nil
+	}
+	if slices.ContainsFunc(requests, func(r ipam.Request) bool { return r.VM && r.Sticky }) {
+		return a.vmClaims(ctx, pod, requests)
 	}
 	var err error
 	if m.found, err = a.namedClaims(ctx, pod, requests); err != nil {
@@ -71,10 +74,7 @@ func (a *Allocator) stickyClaims(ctx context.Context, pod Reference, requests []
 			return nil, err
 		}
 	}
-	m.assign(false, fitsRange)
-	m.assign(true, ipam.Range.InSubnet)
-	m.assign(false, ipam.Range.InSubnet)
-	m.assign(true, nil)
+	m.assignRest()
 	if p.Controller.Kind != statefulSet {
 		return m.claims, nil
 	}
@@ -109,10 +109,10 @@ func (a *Allocator) claimsInUse(pod Reference) map[string]string {
 
 // ensureClaim creates the claim of request i, or gives it an owner if it has lost its own to a restore
 // or to --cascade=orphan.
-func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, set metav1.OwnerReference) error {
+func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, owner metav1.OwnerReference) error {
 	r := &m.requests[i]
 	if c := m.claims[i]; c != nil && len(c.OwnerReferences) == 0 {
-		if owned, err := a.cfg.Store.SetClaimOwner(ctx, c.OwnedBy(set)); err == nil { // otherwise the operator does it
+		if owned, err := a.cfg.Store.SetClaimOwner(ctx, c.OwnedBy(owner)); err == nil { // otherwise the operator or the next pod does it
 			m.claims[i] = &owned
 		}
 	}
@@ -126,7 +126,7 @@ func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, set
 	want := Claim{ObjectMeta: metav1.ObjectMeta{Namespace: m.pod.Namespace, Name: name}, Spec: ClaimSpec{Network: r.CNIName, Interface: r.Interface}}
 	var c Claim
 	_, err := a.retry(ctx, func() (err error) {
-		c, err = a.cfg.Store.CreateClaim(ctx, want.OwnedBy(set))
+		c, err = a.cfg.Store.CreateClaim(ctx, want.OwnedBy(owner))
 		return err
 	})
 	if errors.Is(err, ErrExists) {
@@ -139,7 +139,7 @@ func (a *Allocator) ensureClaim(ctx context.Context, m *claimMatcher, i int, set
 // claimMatcher gives each of a pod's claims to at most one request. Several NADs can have one CNI name,
 // and a pod can attach one NAD twice, so it also compares addresses and interfaces.
 type claimMatcher struct {
-	pod      Reference
+	pod      Reference // or the VM that the claims are named after
 	requests []ipam.Request
 	found    []Claim
 	busy     map[string]string
@@ -173,8 +173,16 @@ func (m *claimMatcher) assign(sameInterface bool, fits func(ipam.Range, netip.Ad
 	}
 }
 
+// assignRest serves the requests that have no claim of their own interface and range, best match first.
+func (m *claimMatcher) assignRest() {
+	m.assign(false, fitsRange)
+	m.assign(true, ipam.Range.InSubnet)
+	m.assign(false, ipam.Range.InSubnet)
+	m.assign(true, nil)
+}
+
 func (m *claimMatcher) belongs(c Claim, r *ipam.Request, sameInterface bool) bool {
-	return c.Spec.Network == r.CNIName &&
+	return r.VM && c.fromExtensions(m.pod.Name, r.Interface) || c.Spec.Network == r.CNIName &&
 		(c.Name == stickyName(m.pod.Name, r.Interface) || c.Sticky(m.pod.Name) && (!sameInterface || c.Spec.Interface == r.Interface))
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -42,6 +43,11 @@ type Store interface {
 	// Spaces returns the spaces, other than current, in which a network has leases.
 	Spaces(ctx context.Context, network, current string) ([]string, error)
 
+	// Launchers returns the pods of a VMI.
+	Launchers(ctx context.Context, namespace string, vmi types.UID) ([]Pod, error)
+	// VM returns the VirtualMachine that controls a VMI, or ErrMissing.
+	VM(ctx context.Context, namespace string, vmi metav1.OwnerReference) (metav1.OwnerReference, error)
+
 	// Claims returns the claims in a namespace, or all claims for "".
 	Claims(ctx context.Context, namespace string) ([]Claim, error)
 	CreateClaim(ctx context.Context, c Claim) (Claim, error)
@@ -62,6 +68,7 @@ type Cluster interface {
 type Pod struct {
 	UID        string
 	StaticUID  string // of a mirror pod: the UID that the kubelet gives to the runtime
+	Node       string
 	Finished   bool
 	Controller metav1.OwnerReference
 	// Workload is the controller's kind and name. All ReplicaSets of a Deployment give the same value.

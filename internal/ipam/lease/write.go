@@ -50,7 +50,7 @@ func (a *Allocator) put(ctx context.Context, s *assignment, l *Lease, write func
 			return err
 		}
 	}
-	if s.from.Outside {
+	if s.from.Outside || s.request.VM && s.claim == nil {
 		l.Labels[v1alpha1.SharedLabel] = ""
 	}
 	var stored *Lease

@@ -14,7 +14,7 @@ import (
 )
 
 // maintainClaims repairs what a restore from backup or an orphaning delete takes from IPAMClaims: the
-// leases of their addresses, and their owners.
+// leases of their addresses, and their owners. It also removes the addresses that a VM has left behind.
 func (c *Controller) maintainClaims(ctx context.Context, collector *lease.Collector, leases []*lease.Lease, nads []rest.Object) error {
 	claims, err := c.store.Claims(ctx, "")
 	if rest.Code(err) == http.StatusNotFound { // the CRD is optional
@@ -31,6 +31,7 @@ func (c *Controller) maintainClaims(ctx context.Context, collector *lease.Collec
 	for _, l := range created {
 		c.cfg.Log.InfoContext(ctx, "created the missing lease of an IPAMClaim's address", "address", l.Spec.Address, "network", l.Spec.Network, "claim", l.Spec.Claim.String())
 	}
+	err = cmp.Or(err, collector.Prune(ctx, leases, claims, networks))
 	pods := map[string]lease.Reference{} // by claim
 	for _, l := range leases {
 		if l.Spec.Claim != nil && len(l.Spec.Holders) > 0 {

@@ -136,6 +136,7 @@ func (r *policyRig) changes(t *testing.T) {
 	const a, b, holders = policyNodeA, policyNodeB, "only the holders of its own node"
 	unlabel := func(key string) func(*lease.Lease) { return func(l *lease.Lease) { delete(l.Labels, key) } }
 	markShared := func(l *lease.Lease) { l.Labels[v1alpha1.SharedLabel] = "" }
+	giveClaim := func(l *lease.Lease) { l.Spec.Claim = &lease.Reference{Namespace: "default", Name: "vm", UID: "1"} }
 	owners := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: "gone", UID: "gone"}}
 	for name, c := range map[string]struct {
 		writer  *lease.API
@@ -159,6 +160,9 @@ func (r *policyRig) changes(t *testing.T) {
 		"A drops B's holder":        {r.a, []string{a, b}, true, heldByNodes(a), holders},
 		"A changes B's token":       {r.a, []string{b}, true, func(l *lease.Lease) { l.Spec.Holders[0].Token = "x" }, holders},
 		"A removes the claim":       {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Claim = nil }, "may not change"},
+		"A claims its lease":        {r.a, []string{a}, false, giveClaim, ""},
+		"A claims B's lease":        {r.a, []string{a, b}, false, giveClaim, "may not change"},
+		"A claims an idle lease":    {r.a, nil, false, giveClaim, "may not change"},
 		"A replaces the claim":      {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Claim.UID = "x" }, "may not change"},
 		"A changes the address":     {r.a, []string{a}, true, func(l *lease.Lease) { l.Spec.Address = "10.0.0.1" }, "may not change"},
 		"A adds an owner":           {r.a, []string{b}, true, func(l *lease.Lease) { l.OwnerReferences = owners }, "owners"},
@@ -217,7 +221,7 @@ func (r *policyRig) claimOwner(t *testing.T) {
 	moved := c.OwnedBy(owner("StatefulSet", "db"))
 	moved.Spec.Network = "other"
 	const denial = "may only give an IPAMClaim without an owner"
-	for _, changed := range []lease.Claim{c.OwnedBy(owner("StatefulSet", "web")), c.OwnedBy(owner("Pod", "db")), moved} {
+	for _, changed := range []lease.Claim{c.OwnedBy(owner("StatefulSet", "web")), c.OwnedBy(owner("Pod", "db")), c.OwnedBy(owner("VirtualMachine", "db")), moved} {
 		_, err := r.a.SetClaimOwner(t.Context(), changed)
 		if err := deniedWith(err, denial); err != nil {
 			t.Errorf("%v, %v: %v", changed.OwnerReferences, changed.Spec, err)

@@ -47,8 +47,9 @@ spec:
     - expression: >-
         request.operation != 'UPDATE' ||
         object.spec.address == oldObject.spec.address && object.spec.?space == oldObject.spec.?space &&
-        object.spec.?network == oldObject.spec.?network && object.spec.?claim == oldObject.spec.?claim
-      message: weft-agent may not change the address, space, network or claim of a lease
+        object.spec.?network == oldObject.spec.?network && (object.spec.?claim == oldObject.spec.?claim ||
+          !has(oldObject.spec.claim) && size(oldObject.spec.?holders.orValue([])) > 0 && size(variables.othersBefore) == 0)
+      message: weft-agent may not change the address, space, network or claim of a lease, except to give its own lease a claim
       reason: Forbidden
     - expression: >-
         request.operation != 'UPDATE' || has(oldObject.spec.claim) || size(variables.othersBefore) == 0 ||
@@ -112,8 +113,10 @@ spec:
         object.spec == oldObject.spec && object.metadata.?labels == oldObject.metadata.?labels &&
         object.metadata.?annotations == oldObject.metadata.?annotations &&
         object.metadata.?finalizers == oldObject.metadata.?finalizers && !has(oldObject.metadata.ownerReferences) &&
-        object.metadata.?ownerReferences.orValue([]).all(o, o.kind == 'StatefulSet' && object.metadata.name.startsWith(o.name + '-'))
-      message: weft-agent may only give an IPAMClaim without an owner to the StatefulSet that it is named after
+        object.metadata.?ownerReferences.orValue([]).all(o,
+          o.kind == 'StatefulSet' && object.metadata.name.startsWith(o.name + '-') ||
+          o.kind == 'VirtualMachine' && object.metadata.name.startsWith(o.name + '.'))
+      message: weft-agent may only give an IPAMClaim without an owner to the StatefulSet or VM that it is named after
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
