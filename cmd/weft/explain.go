@@ -30,9 +30,10 @@ func newExplain(getenv func(string) string) *cobra.Command {
 	o := &explainOptions{sources: sources{getenv: getenv}}
 	cmd := &cobra.Command{
 		Use:   "explain [-f FILE...] [pod|node|vmi NAME]",
-		Short: "Show why a pod is stuck and how its networks are chosen",
-		Long: `Explain pod shows a stuck pod's last failure and a remedy. For other pods, and with -o wide, it
-shows the plan: each interface, with the reason for its network, name, configuration, device and routes.
+		Short: "Show why a pod is stuck or broken, and how its networks are chosen",
+		Long: `Explain pod shows why a pod does not start or its networks do not work, a remedy, and what could not
+be checked. For other pods, and with -o wide, it shows the plan: each interface, with the reason for its
+network, name, configuration, device and routes.
 On the pod's node it queries the agent; elsewhere, or with --kubeconfig or --conf, the API server.
 
 With -f it plans the pods in manifests, without a cluster. A Deployment's pod is named deployment.NAME,

@@ -63,6 +63,7 @@ type Agent struct {
 	vmReporter component          // nil if VMI reporting is disabled
 	taint      *taint.Remover     // nil without cni.startupTaint
 	recent     *recent.Recent
+	reportNow  wake.Signal // wakes the node report
 
 	takeoverErr error // why a whereabouts takeover could not be ended at startup
 }
@@ -71,7 +72,7 @@ type Agent struct {
 func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	activity := recent.New(time.Now)
 	log = slog.New(activity.Handler(log.Handler(), logs.Redact())) // weft top shows logged warnings
-	a := &Agent{cfg: cfg, version: version, log: log, recent: activity, ready: readiness.New(time.Now, conditions(cfg)...)}
+	a := &Agent{cfg: cfg, version: version, log: log, recent: activity, reportNow: wake.New(), ready: readiness.New(time.Now, conditions(cfg)...)}
 	var errs []error
 	collect := func(err error) {
 		if err != nil {

@@ -60,6 +60,7 @@ func (a *Agent) gatePublishing(ctx context.Context) error {
 		switch {
 		case ready && !was:
 			a.log.Info("agent is ready")
+			a.reportNow.Raise() // or doctor would show the startup's problems for a ready pod
 		case !ready && (was || !logged):
 			a.log.Info("agent is not ready", "reasons", reasons)
 		}

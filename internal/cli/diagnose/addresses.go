@@ -35,14 +35,14 @@ func DuplicateRemedy(a *get.Address, network get.Network) string {
 }
 
 // readAddresses returns the addresses that the user can see, or nil.
-func (x *examination) readAddresses(ctx context.Context, what string, leases bool) *get.AddressList {
-	list, err := get.AddressesAround(ctx, x.api, x.pod.Namespace)
+func (ex *examination) readAddresses(ctx context.Context, what string, leases bool) *get.AddressList {
+	list, err := get.VisibleAddresses(ctx, ex.api, ex.pod.Namespace)
 	if err != nil {
-		x.skip(what, err)
+		ex.skip(what, err)
 		return nil
 	}
 	if leases {
-		list.AddLeases(ctx, x.api)
+		list.AddLeases(ctx, ex.api)
 	}
 	if len(list.Unseen) > 0 {
 		var parts []string
@@ -50,63 +50,63 @@ func (x *examination) readAddresses(ctx context.Context, what string, leases boo
 			part, _, _ := strings.Cut(text, ": ") // the rest is a request's error
 			parts = append(parts, part)
 		}
-		x.Unseen = append(x.Unseen, strings.Join(parts, ", ")+"; a cluster administrator sees them with weft get addresses -A")
+		ex.Unseen = append(ex.Unseen, strings.Join(parts, ", ")+"; a cluster administrator sees them with weft get addresses -A")
 	}
 	return list
 }
 
 // checkAddresses compares a running pod's addresses with those of other pods. It returns them, or nil.
-func (x *examination) checkAddresses(ctx context.Context) *get.AddressList {
-	conflict := x.lastEvent("", "AddressConflict")
-	list := x.readAddresses(ctx, "duplicate addresses", conflict.Reason != "")
+func (ex *examination) checkAddresses(ctx context.Context) *get.AddressList {
+	conflict := ex.lastEvent("", "AddressConflict")
+	list := ex.readAddresses(ctx, "duplicate addresses", conflict.Reason != "")
 	var own []get.Address
 	if list != nil {
-		own = slices.DeleteFunc(slices.Clone(list.Addresses), func(a get.Address) bool { return a.Holder() != "pod "+x.Pod })
+		own = slices.DeleteFunc(slices.Clone(list.Addresses), func(a get.Address) bool { return a.Holder() != "pod "+ex.Pod })
 	}
 	// The conflict has ended if the pod holds the lease again.
 	if ip := leasedAddress(conflict.Message); conflict.Reason != "" && !slices.ContainsFunc(own, func(a get.Address) bool { return a.IP == ip && a.Lease != "" }) {
-		x.fail(&Failure{
+		ex.fail(&Failure{
 			Cause: DuplicateAddress, Message: output.OneLine(conflict.Message), Time: eventTime(conflict),
 			Remedy: "recreate this pod, whose address is now leased to another one",
 		})
 		own = slices.DeleteFunc(own, func(a get.Address) bool { return a.IP == ip })
 	}
-	for _, e := range x.attached() {
+	for _, e := range ex.attached() {
 		if i := slices.IndexFunc(own, func(a get.Address) bool { return a.Interface == e.Interface && a.Duplicate != "" }); i >= 0 {
-			x.duplicate(&own[i], list)
+			ex.duplicate(&own[i], list)
 		}
 		if list != nil {
-			x.checkPodCIDR(e, list)
+			ex.checkPodCIDR(e, list)
 		}
 	}
 	return list
 }
 
 // duplicate reports a duplicate address. Between nodes, it is harmless on a network that is local to each.
-func (x *examination) duplicate(a *get.Address, list *get.AddressList) {
-	network := x.nads[a.Network].Network
+func (ex *examination) duplicate(a *get.Address, list *get.AddressList) {
+	network := ex.nads[a.Network].Network
 	f := &Failure{Cause: DuplicateAddress, Message: fmt.Sprintf("network %s, interface %s: %s", a.Network, a.Interface, a.Duplicate), Remedy: DuplicateRemedy(a, network)}
-	local := slices.ContainsFunc(list.Addresses, func(b get.Address) bool { return b.Node == x.Node && strings.HasSuffix(a.Duplicate, " "+b.Holder()) })
-	bridge, uplink, _ := x.bridge(a.Network)
+	local := slices.ContainsFunc(list.Addresses, func(b get.Address) bool { return b.Node == ex.Node && strings.HasSuffix(a.Duplicate, " "+b.Holder()) })
+	bridge, uplink, _ := ex.bridge(a.Network)
 	if local || uplink || bridge.Spans || len(network.Types) > 0 && !network.MayBeLocal() {
-		x.fail(f)
+		ex.fail(f)
 	} else {
-		x.Warnings = append(x.Warnings, f.Message+", which is harmless only if the network does not connect their nodes; "+f.Remedy)
+		ex.Warnings = append(ex.Warnings, f.Message+", which is harmless only if the network does not connect their nodes; "+f.Remedy)
 	}
 }
 
 // checkPodCIDR finds another pod's primary address in the subnet of a secondary interface. The validator
 // knows only the pod's own.
-func (x *examination) checkPodCIDR(e netstatus.Entry, list *get.AddressList) {
-	n, ok := x.nads[e.Name]
-	i := slices.IndexFunc(x.networks.Status, func(e netstatus.Entry) bool { return e.Default })
-	if !ok || i < 0 || x.networks.Status[i].Name == e.Name || x.ignores(rule.PrimarySubnetOverlap) || x.failedBy(rule.PrimarySubnetOverlap) {
+func (ex *examination) checkPodCIDR(e netstatus.Entry, list *get.AddressList) {
+	n, ok := ex.nads[e.Name]
+	i := slices.IndexFunc(ex.networks.Status, func(e netstatus.Entry) bool { return e.Default })
+	if !ok || i < 0 || ex.networks.Status[i].Name == e.Name || ex.ignores(rule.PrimarySubnetOverlap) || ex.failedBy(rule.PrimarySubnetOverlap) {
 		return
 	}
 	network := validate.Addresses(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, n.Config, validate.Placeholder)
 	for _, a := range list.Addresses {
-		if ip, _ := netip.ParseAddr(a.IP); a.Network == x.networks.Status[i].Name && network.OnLink(ip) {
-			x.fail(misconfigured(rule.PrimarySubnetOverlap, fmt.Sprintf("%s: its subnet contains %s, the primary address of %s, so the pod cannot connect to it%s",
+		if ip, _ := netip.ParseAddr(a.IP); a.Network == ex.networks.Status[i].Name && network.OnLink(ip) {
+			ex.fail(misconfigured(rule.PrimarySubnetOverlap, fmt.Sprintf("%s: its subnet contains %s, the primary address of %s, so the pod cannot connect to it%s",
 				network.Object, ip, a.Holder(), rule.PrimarySubnetOverlap.Suffix())))
 			return
 		}
@@ -122,26 +122,26 @@ func leasedAddress(message string) string {
 }
 
 // explainLeases says why the addresses that a pod cannot get are held.
-func (x *examination) explainLeases(ctx context.Context) {
+func (ex *examination) explainLeases(ctx context.Context) {
 	const most = 5
-	ip := leasedAddress(x.Failure.Message)
-	if ip == "" && !strings.Contains(x.Failure.Message, "no free address in range") {
+	ip := leasedAddress(ex.Failure.Message)
+	if ip == "" && !strings.Contains(ex.Failure.Message, "no free address in range") {
 		return
 	}
-	list := x.readAddresses(ctx, "why addresses are held", true)
+	list := ex.readAddresses(ctx, "why addresses are held", true)
 	if list == nil {
 		return
 	}
 	for _, a := range list.Addresses {
-		requested := slices.ContainsFunc(x.networks.Networks, func(r get.NetworkRequest) bool { return r.Network == a.Network })
+		requested := slices.ContainsFunc(ex.networks.Networks, func(r get.NetworkRequest) bool { return r.Network == a.Network })
 		if a.Lease != "" && (a.IP == ip || ip == "" && requested && a.Held != "") {
-			x.Leases = append(x.Leases, a.IP+": "+cmp.Or(a.Held, "in use by "+a.Holder()))
+			ex.Leases = append(ex.Leases, a.IP+": "+cmp.Or(a.Held, "in use by "+a.Holder()))
 			if ip != "" && a.Held != "" {
-				x.Failure.Remedy = "the pod starts when the lease below is released"
+				ex.Failure.Remedy = "the pod starts when the lease below is released"
 			}
 		}
 	}
-	if more := len(x.Leases) - most; more > 0 {
-		x.Leases = append(x.Leases[:most], fmt.Sprintf("%d more; weft get addresses -A lists them", more))
+	if more := len(ex.Leases) - most; more > 0 {
+		ex.Leases = append(ex.Leases[:most], fmt.Sprintf("%d more; weft get addresses -A lists them", more))
 	}
 }

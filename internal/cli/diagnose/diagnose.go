@@ -99,56 +99,56 @@ func examine(ctx context.Context, api cluster.Finder, object rest.Object) (*exam
 	if err := json.Unmarshal(object.Raw, pod); err != nil {
 		return nil, fmt.Errorf("decode pod %s: %w", object.Meta.Name, err)
 	}
-	x := &examination{Diagnosis: &Diagnosis{Pod: pod.Namespace + "/" + pod.Name, Node: pod.Spec.NodeName}, api: api, pod: pod, networks: get.ParsePod(object)}
-	x.readEvents(ctx)
+	ex := &examination{Diagnosis: &Diagnosis{Pod: pod.Namespace + "/" + pod.Name, Node: pod.Spec.NodeName}, api: api, pod: pod, networks: get.ParsePod(object)}
+	ex.readEvents(ctx)
 	switch {
 	case pod.DeletionTimestamp != nil:
-		x.State = "is being deleted"
-		x.Failure = x.lastFailure("FailedKillPod")
+		ex.State = "is being deleted"
+		ex.Failure = ex.lastFailure("FailedKillPod")
 	case cluster.Finished(pod):
-		x.State = "has finished"
+		ex.State = "has finished"
 	case pod.Spec.NodeName == "":
-		x.State = "is not scheduled"
+		ex.State = "is not scheduled"
 		if c := cluster.PodCondition(pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
-			x.Failure = notScheduled(pod, c.Message)
+			ex.Failure = notScheduled(pod, c.Message)
 		}
 	case !hasSandbox(pod):
-		x.State = waiting
-		x.Failure = x.lastFailure(sandboxReasons()...)
-		x.checkNode(ctx, len(x.networks.Networks)+len(pod.Spec.ResourceClaims) > 0)
+		ex.State = waiting
+		ex.Failure = ex.lastFailure(sandboxReasons()...)
+		ex.checkNode(ctx, len(ex.networks.Networks)+len(pod.Spec.ResourceClaims) > 0)
 	case pod.Spec.HostNetwork:
-		x.State = complete
+		ex.State = complete
 	default:
-		x.running = true
-		x.checkStatus(ctx)
+		ex.running = true
+		ex.checkStatus(ctx)
 	}
-	return x, nil
+	return ex, nil
 }
 
 // checkStatus compares the requests of a running pod with its network-status.
-func (x *examination) checkStatus(ctx context.Context) {
-	problem := x.networks.Problem
-	if ip := x.pod.Status.PodIP; problem == "" && ip != "" && !slices.ContainsFunc(x.networks.Status, func(e netstatus.Entry) bool { return slices.Contains(e.IPs, ip) }) {
+func (ex *examination) checkStatus(ctx context.Context) {
+	problem := ex.networks.Problem
+	if ip := ex.pod.Status.PodIP; problem == "" && ip != "" && !slices.ContainsFunc(ex.networks.Status, func(e netstatus.Entry) bool { return slices.Contains(e.IPs, ip) }) {
 		problem = "network-status lacks the pod's address " + ip + ", so it remains from an earlier start or from another pod"
 	}
-	if problem == "" || strings.TrimSpace(x.pod.Annotations[plan.NetworksAnnotation]) == "" {
-		x.State = complete
-		if len(x.attached())+len(x.pod.Spec.ResourceClaims) > 0 {
-			x.checkRunningNode(ctx)
+	if problem == "" || strings.TrimSpace(ex.pod.Annotations[plan.NetworksAnnotation]) == "" {
+		ex.State = complete
+		if len(ex.attached())+len(ex.pod.Spec.ResourceClaims) > 0 {
+			ex.checkRunningNode(ctx)
 		}
 		return
 	}
-	x.State = "is running without some of its networks"
-	x.Failure = cmp.Or(x.lastFailure(planner.ReasonLost, "HotPlugDisabled", "NetworksNotAttached", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull"), &Failure{
+	ex.State = "is running without some of its networks"
+	ex.Failure = cmp.Or(ex.lastFailure(planner.ReasonLost, "HotPlugDisabled", "NetworksNotAttached", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull"), &Failure{
 		Cause: NotAttached, Message: problem,
 		Remedy: "recreate the pod; it may have started before Weft was active on the node, or its annotation was changed later",
 	})
-	x.checkNode(ctx, true)
+	ex.checkNode(ctx, true)
 }
 
 // attached returns the pod's secondary interfaces.
-func (x *examination) attached() []netstatus.Entry {
-	return slices.DeleteFunc(slices.Clone(x.networks.Status), func(e netstatus.Entry) bool { return e.Default })
+func (ex *examination) attached() []netstatus.Entry {
+	return slices.DeleteFunc(slices.Clone(ex.networks.Status), func(e netstatus.Entry) bool { return e.Default })
 }
 
 // SandboxFailure returns the last failure in the events of a pod that has no sandbox, or nil.
@@ -156,9 +156,9 @@ func SandboxFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod) *F
 	if hasSandbox(pod) {
 		return nil
 	}
-	x := &examination{Diagnosis: &Diagnosis{State: waiting}, api: api, pod: pod}
-	x.readEvents(ctx)
-	return x.lastFailure(sandboxReasons()...)
+	ex := &examination{Diagnosis: &Diagnosis{State: waiting}, api: api, pod: pod}
+	ex.readEvents(ctx)
+	return ex.lastFailure(sandboxReasons()...)
 }
 
 func hasSandbox(pod *corev1.Pod) bool {
@@ -169,61 +169,61 @@ func hasSandbox(pod *corev1.Pod) bool {
 }
 
 // checkNode attributes the failure to the node or its agent, unless an event gave a specific cause.
-func (x *examination) checkNode(ctx context.Context, needsAgent bool) {
-	if f := x.Failure; f != nil && !slices.Contains([]Cause{Other, ClaimNotPrepared, NotAttached}, f.Cause) {
+func (ex *examination) checkNode(ctx context.Context, needsAgent bool) {
+	if f := ex.Failure; f != nil && !slices.Contains([]Cause{Other, ClaimNotPrepared, NotAttached}, f.Cause) {
 		return
 	}
-	if x.nodeFailed(ctx) || !needsAgent {
+	if ex.nodeFailed(ctx) || !needsAgent {
 		return
 	}
-	agents, err := cluster.Agents(ctx, x.api)
+	agents, err := cluster.Agents(ctx, ex.api)
 	if err != nil {
-		x.skip("the node's agent", err)
-		if x.Failure != nil && strings.Contains(x.Failure.Message, "requires weft-agent") {
-			x.Failure.Cause, x.Failure.Remedy = AgentDown, "ask a cluster administrator to run weft explain node "+x.Node
+		ex.skip("the node's agent", err)
+		if ex.Failure != nil && strings.Contains(ex.Failure.Message, "requires weft-agent") {
+			ex.Failure.Cause, ex.Failure.Remedy = AgentDown, "ask a cluster administrator to run weft explain node "+ex.Node
 		}
 		return
 	}
 	// Weft can run without agents, so having none at all is a cause only if the error says so.
-	if len(agents) == 0 && (x.Failure == nil || !strings.Contains(x.Failure.Message, "agent")) {
+	if len(agents) == 0 && (ex.Failure == nil || !strings.Contains(ex.Failure.Message, "agent")) {
 		return
 	}
-	if problem, remedy := agents[x.Node].Problem(); problem != "" {
-		x.attribute(AgentDown, problem, remedy)
+	if problem, remedy := agents[ex.Node].Problem(); problem != "" {
+		ex.attribute(AgentDown, problem, remedy)
 	}
 }
 
 // checkRunningNode checks the node of a pod that has its networks. They outlast the agent, but then
 // nothing reports their faults.
-func (x *examination) checkRunningNode(ctx context.Context) {
-	if x.nodeFailed(ctx) {
-		x.State = broken
+func (ex *examination) checkRunningNode(ctx context.Context) {
+	if ex.nodeFailed(ctx) {
+		ex.State = broken
 		return
 	}
 	const what = "lost interfaces and links that are down"
-	agents, err := cluster.Agents(ctx, x.api)
+	agents, err := cluster.Agents(ctx, ex.api)
 	if err != nil {
-		x.skip("whether the node's agent runs, which reports "+what, err)
+		ex.skip("whether the node's agent runs, which reports "+what, err)
 		return
 	}
-	x.agent = agents[x.Node]
-	if problem, _ := x.agent.Problem(); problem != "" {
-		x.Unseen = append(x.Unseen, what+": "+problem)
-	} else if x.agent.Report == nil || x.agent.Report.Bridges == nil {
-		x.Unseen = append(x.Unseen, what+": the node's agent does not report them")
+	ex.agent = agents[ex.Node]
+	if problem, _ := ex.agent.Problem(); problem != "" {
+		ex.Unseen = append(ex.Unseen, what+": "+problem)
+	} else if ex.agent.Report == nil || ex.agent.Report.Bridges == nil {
+		ex.Unseen = append(ex.Unseen, what+": the node's agent does not report them")
 	}
 }
 
 // nodeFailed attributes the failure to the node if that is not ready.
-func (x *examination) nodeFailed(ctx context.Context) bool {
-	nodes, err := cluster.List[corev1.Node](ctx, x.api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + x.Node})
+func (ex *examination) nodeFailed(ctx context.Context) bool {
+	nodes, err := cluster.List[corev1.Node](ctx, ex.api, rest.Query{Resource: rest.Nodes(), Fields: "metadata.name=" + ex.Node})
 	if err != nil {
-		x.skip("the node", err)
+		ex.skip("the node", err)
 	}
 	if len(nodes) != 1 || cluster.NodeProblem(&nodes[0]) == "" {
 		return false
 	}
-	x.attribute(NodeNotReady, "the node "+cluster.NodeProblem(&nodes[0]), "weft explain node "+x.Node)
+	ex.attribute(NodeNotReady, "the node "+cluster.NodeProblem(&nodes[0]), "weft explain node "+ex.Node)
 	return true
 }
 

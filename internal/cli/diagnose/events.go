@@ -25,24 +25,24 @@ func sandboxReasons() []string {
 	}
 }
 
-func (x *examination) readEvents(ctx context.Context) {
+func (ex *examination) readEvents(ctx context.Context) {
 	// The UID excludes the events of an earlier pod with the same name. The kubelet
 	// reports on a static pod under the UID in the mirror annotation.
-	uid := cmp.Or(x.pod.Annotations[corev1.MirrorPodAnnotationKey], string(x.pod.UID))
+	uid := cmp.Or(ex.pod.Annotations[corev1.MirrorPodAnnotationKey], string(ex.pod.UID))
 	var err error
-	x.events, err = cluster.List[corev1.Event](ctx, x.api, rest.Query{Resource: rest.Events(), Namespace: x.pod.Namespace, Fields: "involvedObject.uid=" + uid})
+	ex.events, err = cluster.List[corev1.Event](ctx, ex.api, rest.Query{Resource: rest.Events(), Namespace: ex.pod.Namespace, Fields: "involvedObject.uid=" + uid})
 	if err != nil {
-		x.skip("the pod's events", err)
+		ex.skip("the pod's events", err)
 	}
-	slices.SortStableFunc(x.events, func(a, b corev1.Event) int { return eventTime(&a).Compare(eventTime(&b)) })
+	slices.SortStableFunc(ex.events, func(a, b corev1.Event) int { return eventTime(&a).Compare(eventTime(&b)) })
 }
 
 // lastFailure classifies the pod's newest event with one of the given reasons.
-func (x *examination) lastFailure(reasons ...string) *Failure {
+func (ex *examination) lastFailure(reasons ...string) *Failure {
 	var last *Failure
-	for _, e := range x.events {
+	for _, e := range ex.events {
 		switch {
-		case x.State == waiting && (e.Reason == "Pulling" || e.Reason == "Pulled"):
+		case ex.State == waiting && (e.Reason == "Pulling" || e.Reason == "Pulled"):
 			last = nil // the sandbox was created; the pod's status lags during an image pull
 		case slices.Contains(reasons, e.Reason):
 			f := Classify(e.Reason, e.Message)
@@ -57,10 +57,10 @@ func (x *examination) lastFailure(reasons ...string) *Failure {
 }
 
 // lastEvent returns the newest event that has one of the reasons and contains text, or the zero value.
-func (x *examination) lastEvent(text string, reasons ...string) *corev1.Event {
-	for i, e := range slices.Backward(x.events) {
+func (ex *examination) lastEvent(text string, reasons ...string) *corev1.Event {
+	for i, e := range slices.Backward(ex.events) {
 		if slices.Contains(reasons, e.Reason) && strings.Contains(e.Message, text) {
-			return &x.events[i]
+			return &ex.events[i]
 		}
 	}
 	return &corev1.Event{}
@@ -75,9 +75,9 @@ func eventTime(e *corev1.Event) time.Time {
 
 // linkFailure returns the current fault of an interface's master or bridge, or nil. The agent repeats
 // the event once per window, so an older one has ended while the agent was not running.
-func (x *examination) linkFailure(network, ifName string) *Failure {
+func (ex *examination) linkFailure(network, ifName string) *Failure {
 	const slack = 2 * time.Minute // for delays and clocks that differ
-	e := x.lastEvent("network "+network+", interface "+ifName+": ", planner.ReasonLinkDown, planner.ReasonNoUplink, planner.ReasonLinkUp)
+	e := ex.lastEvent("network "+network+", interface "+ifName+": ", planner.ReasonLinkDown, planner.ReasonNoUplink, planner.ReasonLinkUp)
 	if e.Reason == planner.ReasonLinkUp || time.Since(eventTime(e)) > rest.EventWindow+slack {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (x *examination) linkFailure(network, ifName string) *Failure {
 
 // LinkFailure returns the fault that a pod's events report for the host link of one interface, or nil.
 func LinkFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod, network, ifName string) *Failure {
-	x := &examination{Diagnosis: &Diagnosis{}, api: api, pod: pod}
-	x.readEvents(ctx)
-	return x.linkFailure(network, ifName)
+	ex := &examination{Diagnosis: &Diagnosis{}, api: api, pod: pod}
+	ex.readEvents(ctx)
+	return ex.linkFailure(network, ifName)
 }

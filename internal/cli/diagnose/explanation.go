@@ -5,18 +5,23 @@ package diagnose
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -39,7 +44,7 @@ func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, b
 	if err != nil {
 		return nil, err
 	}
-	x, err := examine(ctx, api, *pod)
+	ex, err := examine(ctx, api, *pod)
 	if err != nil {
 		return nil, err
 	}
@@ -49,40 +54,58 @@ func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, b
 	planned, err := inputs.Explain(ctx, namespace+"/"+name, binDir)
 	if err != nil {
 		// A namespace's users cannot read the NADs of other namespaces.
-		if x.Failure == nil && rest.Code(err) != http.StatusForbidden {
+		if ex.Failure == nil && rest.Code(err) != http.StatusForbidden {
 			return nil, err
 		}
-		x.skip("the pod's plan", err)
+		ex.skip("the pod's plan", err)
 		planned = &analyze.Explanation{Pods: []analyze.PodPlan{}, Problems: []analyze.Finding{}, Unseen: []string{}}
 	}
-	if x.Failure != nil {
-		x.explainLeases(ctx)
+	if ex.Failure != nil {
+		ex.explainLeases(ctx)
+		ex.nameMaster(ctx, api)
 	}
-	if x.running {
-		x.checkRunning(ctx, api, planned)
+	if ex.running {
+		ex.checkRunning(ctx, api, planned)
 	} else if len(planned.Pods) == 0 {
-		x.recallWarnings()
+		ex.recallWarnings()
 	}
-	return combine(planned, x.Diagnosis), nil
+	return combine(planned, ex.Diagnosis), nil
+}
+
+// nameMaster adds the master's name to a failure, because the plugins' errors omit it.
+func (ex *examination) nameMaster(ctx context.Context, api *rest.Client) {
+	network := regexp.MustCompile(`^network (\S+)/(\S+), interface `).FindStringSubmatch(ex.Failure.Message)
+	if network == nil || ex.Failure.Cause != MasterMissing && ex.Failure.Cause != MasterBusy {
+		return
+	}
+	o, err := api.NAD(ctx, network[1], network[2])
+	if err != nil || o.Meta.Annotations[hostlink.Annotation] != "" { // the annotation replaces the master
+		return
+	}
+	parsed, _ := netconf.ParseNetwork([]byte(get.ParseNetwork(*o).Config), "") // planning reports errors
+	var conf struct{ Master string }
+	if len(parsed.Plugins) > 0 && json.Unmarshal(parsed.Plugins[0].Conf, &conf) == nil && conf.Master != "" {
+		ex.Failure.Message += "; the network's master is " + cnierr.Quote(conf.Master)
+	}
 }
 
 // checkRunning looks for reasons why the interfaces of a running pod do not work.
-func (x *examination) checkRunning(ctx context.Context, api *rest.Client, planned *analyze.Explanation) {
-	x.checkUnrequested()
-	x.checkDevices(ctx, api)
-	x.readNADs(ctx, api)
+func (ex *examination) checkRunning(ctx context.Context, api *rest.Client, planned *analyze.Explanation) {
+	ex.checkUnrequested()
+	ex.checkDevices(ctx, api)
+	ex.readNADs(ctx, api)
 	if len(planned.Pods) > 0 {
-		x.checkWarnings(planned.Pods[0].Warnings, x.addressless())
+		ex.checkWarnings(planned.Pods[0].Warnings, ex.addressless())
 	}
-	if x.checkEdits() || len(planned.Pods) == 0 {
-		x.recallWarnings()
+	if ex.checkEdits() || len(planned.Pods) == 0 {
+		ex.recallWarnings()
 	}
-	if len(x.attached()) == 0 {
+	if len(ex.attached()) == 0 {
 		return
 	}
-	x.checkLinks(x.checkAddresses(ctx))
-	if x.Failure == nil {
-		x.Unseen = append(x.Unseen, "what the pod changed itself, and whether packets reach other hosts; weft check network tests that between nodes")
+	ex.checkLinks(ex.checkAddresses(ctx))
+	if ex.Failure == nil {
+		ex.Unseen = append(ex.Unseen, "what the pod changed itself, and whether packets reach other hosts; weft check network tests that between nodes")
 	}
 }
 

@@ -55,31 +55,31 @@ func (d *Diagnosis) failedBy(id rule.ID) bool {
 	return slices.ContainsFunc(d.failures(), func(f *Failure) bool { return f.Rule == id })
 }
 
-func (x *examination) addressless() bool {
-	return slices.ContainsFunc(x.attached(), func(e netstatus.Entry) bool { return len(e.IPs) == 0 })
+func (ex *examination) addressless() bool {
+	return slices.ContainsFunc(ex.attached(), func(e netstatus.Entry) bool { return len(e.IPs) == 0 })
 }
 
 // ignores reports whether the pod or one of its NADs suppresses a rule.
-func (x *examination) ignores(id rule.ID) bool {
-	return rule.Ignored(x.pod.Annotations[rule.IgnoreAnnotation], id) ||
-		slices.ContainsFunc(x.attached(), func(e netstatus.Entry) bool { return rule.Ignored(x.nads[e.Name].planned.IgnoreRules, id) })
+func (ex *examination) ignores(id rule.ID) bool {
+	return rule.Ignored(ex.pod.Annotations[rule.IgnoreAnnotation], id) ||
+		slices.ContainsFunc(ex.attached(), func(e netstatus.Entry) bool { return rule.Ignored(ex.nads[e.Name].planned.IgnoreRules, id) })
 }
 
 // recallWarnings adds the warnings of the pod's start, for NADs that cannot be read or have changed since.
-func (x *examination) recallWarnings() {
-	e := x.lastEvent("", planner.ReasonQuestioned)
-	if attached := x.attached(); x.running && len(attached) > 0 && x.attachedAt(attached[0]).Sub(eventTime(e)) > time.Minute {
+func (ex *examination) recallWarnings() {
+	e := ex.lastEvent("", planner.ReasonQuestioned)
+	if attached := ex.attached(); ex.running && len(attached) > 0 && ex.attachedAt(attached[0]).Sub(eventTime(e)) > time.Minute {
 		return // it is about an attempt that failed
 	}
 	for _, m := range regexp.MustCompile(`(?:; )?(.+? \[([a-z][a-z0-9-]+)\])`).FindAllStringSubmatch(e.Message, -1) {
 		switch id := rule.ID(m[2]); {
-		case x.ignores(id) || x.failedBy(id):
-		case x.running && breaks(id, x.addressless()):
+		case ex.ignores(id) || ex.failedBy(id):
+		case ex.running && breaks(id, ex.addressless()):
 			f := misconfigured(id, m[1])
 			f.Time = eventTime(e)
-			x.fail(f)
+			ex.fail(f)
 		default:
-			x.Warnings = append(x.Warnings, "at the pod's start: "+m[1])
+			ex.Warnings = append(ex.Warnings, "at the pod's start: "+m[1])
 		}
 	}
 }

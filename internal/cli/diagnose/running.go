@@ -48,88 +48,88 @@ func newNAD(o rest.Object) nad {
 }
 
 // readNADs reads the NADs of the attached networks. Planning has reported those that cannot be read.
-func (x *examination) readNADs(ctx context.Context, api *rest.Client) {
-	x.nads = map[string]nad{}
-	for _, e := range x.attached() {
-		if namespace, name, ok := strings.Cut(e.Name, "/"); ok && x.nads[e.Name].Name == "" {
+func (ex *examination) readNADs(ctx context.Context, api *rest.Client) {
+	ex.nads = map[string]nad{}
+	for _, e := range ex.attached() {
+		if namespace, name, ok := strings.Cut(e.Name, "/"); ok && ex.nads[e.Name].Name == "" {
 			if o, err := api.NAD(ctx, namespace, name); err == nil {
-				x.nads[e.Name] = newNAD(*o)
+				ex.nads[e.Name] = newNAD(*o)
 			}
 		}
 	}
 }
 
 // attachedAt returns when a network was last attached, or the zero time.
-func (x *examination) attachedAt(e netstatus.Entry) time.Time {
-	started := cluster.PodCondition(x.pod, corev1.PodReadyToStartContainers).LastTransitionTime.Time
-	if plugged := eventTime(x.lastEvent("Add "+e.Interface+" ", planner.ReasonAdded)); plugged.After(started) {
+func (ex *examination) attachedAt(e netstatus.Entry) time.Time {
+	started := cluster.PodCondition(ex.pod, corev1.PodReadyToStartContainers).LastTransitionTime.Time
+	if plugged := eventTime(ex.lastEvent("Add "+e.Interface+" ", planner.ReasonAdded)); plugged.After(started) {
 		return plugged
 	}
 	return started
 }
 
 // checkEdits reports whether the pod may have an earlier version of one of its NADs.
-func (x *examination) checkEdits() (outdated bool) {
-	for _, e := range x.attached() {
-		if at := x.attachedAt(e); !at.IsZero() && x.nads[e.Name].edited.After(at) {
+func (ex *examination) checkEdits() (outdated bool) {
+	for _, e := range ex.attached() {
+		if at := ex.attachedAt(e); !at.IsZero() && ex.nads[e.Name].edited.After(at) {
 			outdated = true
-			x.Unseen = append(x.Unseen, fmt.Sprintf("the configuration of %s: network %s was edited after it was attached; recreate the pod to apply the edit", e.Interface, e.Name))
+			ex.Unseen = append(ex.Unseen, fmt.Sprintf("the configuration of %s: network %s was edited after it was attached; recreate the pod to apply the edit", e.Interface, e.Name))
 		}
 	}
 	return outdated
 }
 
 // checkLinks reports the masters and bridges that carry no traffic. addresses may be nil.
-func (x *examination) checkLinks(addresses *get.AddressList) {
-	for _, e := range x.attached() {
-		f := x.linkFailure(e.Name, e.Interface)
+func (ex *examination) checkLinks(addresses *get.AddressList) {
+	for _, e := range ex.attached() {
+		f := ex.linkFailure(e.Name, e.Interface)
 		if f != nil && f.Cause == HostLinkDown {
-			x.fail(f)
+			ex.fail(f)
 			continue
 		}
-		remote := addresses != nil && slices.ContainsFunc(addresses.Addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != x.Node })
-		bridge, uplink, known := x.bridge(e.Name)
+		remote := addresses != nil && slices.ContainsFunc(addresses.Addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != ex.Node })
+		bridge, uplink, known := ex.bridge(e.Name)
 		switch {
 		case f != nil && remote:
-			x.fail(f)
+			ex.fail(f)
 		case f != nil:
-			x.Warnings = append(x.Warnings, f.Message+"; "+f.Remedy+rule.BridgeWithoutUplink.Suffix())
+			ex.Warnings = append(ex.Warnings, f.Message+"; "+f.Remedy+rule.BridgeWithoutUplink.Suffix())
 		case !remote || bridge.Name == "" || bridge.Spans || uplink:
 		case known:
-			x.Warnings = append(x.Warnings, fmt.Sprintf("network %s has pods on other nodes, but this node's bridge %s has no uplink; unless the network is local to each node, run there: ip link set LINK master %[2]s%s",
+			ex.Warnings = append(ex.Warnings, fmt.Sprintf("network %s has pods on other nodes, but this node's bridge %s has no uplink; unless the network is local to each node, run there: ip link set LINK master %[2]s%s",
 				e.Name, bridge.Name, rule.BridgeWithoutUplink.Suffix()))
 		default:
-			x.Unseen = append(x.Unseen, "whether the node's bridge "+bridge.Name+" has an uplink; weft doctor --cluster shows it")
+			ex.Unseen = append(ex.Unseen, "whether the node's bridge "+bridge.Name+" has an uplink; weft doctor --cluster shows it")
 		}
 	}
 }
 
 // bridge returns a network's bridge, and whether it has an uplink on the pod's node if that is known.
-func (x *examination) bridge(network string) (bridge validate.Bridge, uplink, known bool) {
-	bridge = validate.BridgeOf(x.nads[network].planned)
-	if x.agent != nil {
-		uplink, known = x.agent.Report.Uplink(network, bridge.Name)
+func (ex *examination) bridge(network string) (bridge validate.Bridge, uplink, known bool) {
+	bridge = validate.BridgeOf(ex.nads[network].planned)
+	if ex.agent != nil {
+		uplink, known = ex.agent.Report.Uplink(network, bridge.Name)
 	}
 	return bridge, uplink, known
 }
 
 // checkUnrequested warns about a lost interface that network-status need not list, such as one from
 // cni.defaultNetworks.
-func (x *examination) checkUnrequested() {
-	e := x.lastEvent("", planner.ReasonLost)
-	if x.State == complete && e.Reason != "" && !slices.ContainsFunc(x.attached(), func(entry netstatus.Entry) bool {
+func (ex *examination) checkUnrequested() {
+	e := ex.lastEvent("", planner.ReasonLost)
+	if ex.State == complete && e.Reason != "" && !slices.ContainsFunc(ex.attached(), func(entry netstatus.Entry) bool {
 		return strings.HasPrefix(e.Message, "network "+entry.Name+", ")
 	}) {
-		x.Warnings = append(x.Warnings, "unless the network was removed from the pod since: "+output.OneLine(e.Message))
+		ex.Warnings = append(ex.Warnings, "unless the network was removed from the pod since: "+output.OneLine(e.Message))
 	}
 }
 
 // checkDevices reports the claimed devices that the network driver found missing or unhealthy.
-func (x *examination) checkDevices(ctx context.Context, api *rest.Client) {
-	if e := x.lastEvent("", "WithoutDevice"); e.Reason != "" {
-		x.fail(&Failure{Cause: DeviceFailed, Message: output.OneLine(e.Message), Remedy: "recreate the pod", Time: eventTime(e)})
+func (ex *examination) checkDevices(ctx context.Context, api *rest.Client) {
+	if e := ex.lastEvent("", "WithoutDevice"); e.Reason != "" {
+		ex.fail(&Failure{Cause: DeviceFailed, Message: output.OneLine(e.Message), Remedy: "recreate the pod", Time: eventTime(e)})
 	}
-	for _, name := range claimNames(x.pod) {
+	for _, name := range claimNames(ex.pod) {
 		var claim struct {
 			Status struct {
 				Devices []struct {
@@ -138,16 +138,16 @@ func (x *examination) checkDevices(ctx context.Context, api *rest.Client) {
 				}
 			}
 		}
-		o, err := api.ResourceClaim(ctx, x.pod.Namespace, name)
+		o, err := api.ResourceClaim(ctx, ex.pod.Namespace, name)
 		if err == nil {
 			err = json.Unmarshal(o.Raw, &claim)
 		}
 		if err != nil {
-			x.skip("the devices of ResourceClaim "+name, err)
+			ex.skip("the devices of ResourceClaim "+name, err)
 		}
 		for _, d := range claim.Status.Devices {
 			if i := slices.IndexFunc(d.Conditions, func(c metav1.Condition) bool { return c.Reason == "DeviceUnhealthy" }); i >= 0 {
-				x.fail(&Failure{
+				ex.fail(&Failure{
 					Cause: DeviceFailed, Message: output.OneLine(fmt.Sprintf("ResourceClaim %s, device %s: %s", name, d.Device, d.Conditions[i].Message)),
 					Remedy: "repair the device on the node, or recreate the pod and its claim to get another one", Time: d.Conditions[i].LastTransitionTime.Time,
 				})

@@ -80,7 +80,7 @@ func ListAddresses(ctx context.Context, api cluster.Finder, r Request) (output.R
 		}
 		matchers = append(matchers, match)
 	}
-	l, err := visibleAddresses(ctx, api, r.Namespace)
+	l, err := VisibleAddresses(ctx, api, r.Namespace)
 	if err != nil {
 		return output.Result{}, err
 	}
@@ -111,8 +111,8 @@ func addressMatcher(query string) (func(Address) bool, error) {
 	return nil, cli.Usagef("%q is not an IP address, CIDR or MAC address", query)
 }
 
-// visibleAddresses falls back to one namespace if listing all is forbidden.
-func visibleAddresses(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
+// VisibleAddresses is Addresses for all namespaces. It falls back to one namespace if listing all is forbidden.
+func VisibleAddresses(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
 	l, err := Addresses(ctx, api, "")
 	if rest.Code(err) != http.StatusForbidden {
 		return l, err

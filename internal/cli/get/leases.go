@@ -20,11 +20,6 @@ func listLeases(ctx context.Context, api cluster.Finder) ([]lease.Lease, error) 
 // podAddress is an IP address of the pod "pod NAMESPACE/NAME".
 type podAddress struct{ pod, ip string }
 
-// AddressesAround lists the addresses of all namespaces or, if that is forbidden, of one.
-func AddressesAround(ctx context.Context, api cluster.Finder, namespace string) (*AddressList, error) {
-	return visibleAddresses(ctx, api, namespace)
-}
-
 // AddLeases adds the leases of a network that is known to use them.
 func (l *AddressList) AddLeases(ctx context.Context, api cluster.Finder) {
 	l.expectLeases = true

@@ -109,9 +109,9 @@ func listPlugins(binDir string) []string {
 	return names
 }
 
-// Publish collects a report every few seconds and writes it when it has changed,
-// until ctx ends. Failed writes are logged and retried with backoff.
-func Publish(ctx context.Context, log *slog.Logger, collect func() Report, write func(ctx context.Context, value string) error) error {
+// Publish collects a report every few seconds, and when now is raised, and writes it when it
+// has changed, until ctx ends. Failed writes are logged and retried with backoff.
+func Publish(ctx context.Context, log *slog.Logger, now wake.Signal, collect func() Report, write func(ctx context.Context, value string) error) error {
 	written := ""
 	backoff := wake.Backoff{Min: 2 * interval, Max: maxBackoff}
 	for {
@@ -127,7 +127,7 @@ func Publish(ctx context.Context, log *slog.Logger, collect func() Report, write
 			written, wait = "", backoff.Next() // the write may or may not have been applied
 			log.WarnContext(ctx, "cannot publish the node report for weft get nodes; retrying", "error", err)
 		}
-		if !wake.Pause(ctx, wait) {
+		if !now.Await(ctx, wait, 0) {
 			return nil
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weftnet/weft/internal/wake"
 )
 
 func TestPublishWritesOnlyChanges(t *testing.T) {
@@ -22,7 +24,7 @@ func TestPublishWritesOnlyChanges(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		var writes []string
-		err := Publish(ctx, slog.New(slog.DiscardHandler), func() Report {
+		err := Publish(ctx, slog.New(slog.DiscardHandler), wake.New(), func() Report {
 			if time.Since(start) > time.Minute {
 				return Report{Version: "b"}
 			}
@@ -35,6 +37,22 @@ func TestPublishWritesOnlyChanges(t *testing.T) {
 		})
 		if want := []string{"a", "a", "b"}; err != nil || !slices.Equal(writes, want) {
 			t.Errorf("writes = %q, %v; want %q", writes, err, want)
+		}
+	})
+}
+
+func TestPublishWritesAtOnceWhenWoken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), interval/2)
+		defer cancel()
+		now, writes := wake.New(), 0
+		now.Raise()
+		err := Publish(ctx, slog.New(slog.DiscardHandler), now, func() Report { return Report{Version: strings.Repeat("v", writes)} }, func(context.Context, string) error {
+			writes++
+			return nil
+		})
+		if err != nil || writes != 2 {
+			t.Errorf("got %d writes (%v) within the first interval, want 2", writes, err)
 		}
 	})
 }
