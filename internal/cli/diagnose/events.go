@@ -46,8 +46,8 @@ func (ex *examination) lastFailure(reasons ...string) *Failure {
 			last = nil // the sandbox was created; the pod's status lags during an image pull
 		case slices.Contains(reasons, e.Reason):
 			f := Classify(e.Reason, e.Message)
-			// The kubelet repeats Weft's error under a less specific reason.
-			if last == nil || !strings.Contains(f.Message, last.Message) {
+			// The kubelet repeats Weft's error under a less specific reason, which may sort first.
+			if last == nil || last.Cause == Other || !strings.Contains(f.Message, last.Message) {
 				last = f
 			}
 			last.Time = eventTime(&e)
