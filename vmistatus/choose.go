@@ -45,17 +45,25 @@ func (m *merger) chooseAddresses(e *entry, first bool, out *Interface, why *Expl
 	for _, a := range c.limit() {
 		out.IPs, why.Addresses = append(out.IPs, a.ip.String()), append(why.Addresses, a.origin)
 	}
-	switch {
-	case len(out.IPs) > 0:
+	if len(out.IPs) > 0 {
 		out.IP, why.Fields[Addresses] = out.IPs[0], why.Addresses[0]
-	case !c.pod.empty():
-		why.Fields[Addresses] = Origin{FromAgent, GuestClears}
-	case !c.guest.empty() && m.Policy == PodAuthoritative:
-		why.Fields[Addresses] = Origin{FromPod, GuestNotAsked}
-	case !c.guest.empty():
-		why.Fields[Addresses] = Origin{FromPod, BehindMasquerade}
+	} else {
+		why.Fields[Addresses] = c.whyNone()
 	}
 	why.Rejected = c.rejected
+}
+
+// whyNone returns the rule that left the entry without addresses, if a source had any.
+func (c *addressChoice) whyNone() Origin {
+	switch {
+	case !c.pod.empty():
+		return Origin{FromAgent, GuestClears}
+	case c.guest.empty():
+		return Origin{}
+	case c.Policy == PodAuthoritative:
+		return Origin{FromPod, GuestNotAsked}
+	}
+	return Origin{FromPod, BehindMasquerade}
 }
 
 // readPod sets c.pod. It returns false if the cache is unreadable and there are no addresses to fall
