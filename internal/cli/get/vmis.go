@@ -68,7 +68,9 @@ func (r Request) VMIResult(l *VMIList, err error) (output.Result, error) {
 // empty namespace or name matches all.
 func VMIs(ctx context.Context, api lister, namespace, name string) (*VMIList, error) {
 	objects, err := api.List(ctx, rest.VMIs(), namespace)
-	if err != nil {
+	if cluster.NotServed(err) {
+		return nil, errors.New("list VMIs: KubeVirt is not installed in this cluster")
+	} else if err != nil {
 		return nil, err
 	}
 	reports, reportErr := listReports(ctx, api, namespace)
