@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 
 # Patch for ../daemonset.yaml. hostPID lets the agent run CNI plugins in the namespaces of the host's
-# PID 1. They run one at a time and count towards the agent's memory limit.
+# PID 1. A few run at a time, and they count towards the agent's memory limit.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
