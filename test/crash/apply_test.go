@@ -23,8 +23,9 @@ import (
 
 // Steps that run "weft-cni apply".
 const (
-	applied = "apply" // hot-plug
-	undone  = "undo"  // orphan cleanup
+	applied  = "apply" // hot-plug
+	undone   = "undo"  // orphan cleanup
+	repaired = "repair"
 )
 
 // plug holds a fixture's agent and pod annotations.
@@ -37,6 +38,7 @@ type plug struct {
 	real  bool
 	begun time.Time // time of the record's intent
 	asked string
+	lost  apply.Lost // the subject of a repair
 }
 
 func (p *plug) ask(annotation string) {
@@ -117,14 +119,14 @@ func (fi *fixture) applyRequest(t *testing.T, verb string) apply.Request {
 	if err != nil {
 		t.Fatal(err)
 	}
-	task := map[string]apply.Task{applied: apply.Plug, undone: apply.Undo}[verb]
-	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: fi.plug.begun}
+	task := map[string]apply.Task{applied: apply.Plug, undone: apply.Undo, repaired: apply.Repair}[verb]
+	return apply.Request{Version: apply.Version, Task: task, Conf: conf, Key: key, Begun: fi.plug.begun, Lost: fi.plug.lost}
 }
 
 // checkAnswer checks that an uninterrupted apply finished with only the expected failures.
 func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
 	t.Helper()
-	if a.verb != applied && a.verb != undone {
+	if a.verb != applied && a.verb != undone && a.verb != repaired {
 		return
 	}
 	var got apply.Response
@@ -132,13 +134,13 @@ func (p *plug) checkAnswer(t *testing.T, s *fixture, a answer) {
 		t.Fatalf("%v: %s", err, a)
 	}
 	outcomes := []apply.Outcome{apply.Done}
-	if a.verb == undone {
-		outcomes = append(outcomes, apply.Gone) // the killed call had already finished
+	if finished, ok := map[string]apply.Outcome{undone: apply.Gone, repaired: apply.Kept}[a.verb]; ok {
+		outcomes = append(outcomes, finished) // the killed call had already finished
 	}
 	if !slices.Contains(outcomes, got.Outcome) || (len(got.Failed) > 0) != (p.fails != "") {
 		t.Fatalf("unexpected outcome or failures: %s", a)
 	}
-	if a.verb == applied {
+	if a.verb != undone {
 		s.present(t, s)
 	}
 }

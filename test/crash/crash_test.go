@@ -48,6 +48,7 @@ type scenario struct {
 	after  []string                      // steps that must clean up everything
 	every  int                           // distance between kill points
 	from   func(calls []ptrace.Call) int // the first call, nil = 1
+	to     func(calls []ptrace.Call) int // the last call, nil = all
 	// stall is set for a command that hangs. It is killed after this long without a system call.
 	stall time.Duration
 }
@@ -66,6 +67,8 @@ const (
 	revertAnnotation = "the pod asks for what it had"
 	// gone: the sandbox disappears without a DEL.
 	gone = "the sandbox is gone"
+	// loseLink: the kernel deletes one of the pod's links.
+	loseLink = "a link is lost"
 )
 
 const stall = 300 * time.Millisecond
@@ -213,6 +216,9 @@ func (sc scenario) run(t *testing.T, tl tools, shift int, killed *atomic.Int64) 
 		t.Fatalf("a whole %s makes only %d calls: %v", sc.kill, len(calls), calls)
 	}
 	last := len(calls)
+	if sc.to != nil {
+		last = sc.to(calls)
+	}
 	if sc.stall > 0 {
 		last++ // never reached, so the kill happens during the hang
 	}
@@ -247,6 +253,10 @@ func (sc scenario) prepare(t *testing.T, tl tools) *fixture {
 			s.byMultus(t)
 		case editAnnotation:
 			s.plug.asks()
+		case loseLink:
+			if err := s.pod(t).RemoveLink(s.plug.lost.IfName); err != nil {
+				t.Fatal(err)
+			}
 		case gone:
 			if err := os.Remove(s.netns); err != nil {
 				t.Fatal(err)

@@ -156,7 +156,7 @@ func (fi *fixture) call(t *testing.T, verb string, run func(context.Context, *ex
 	c.Dir = fi.dir
 	c.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + verb, "CNI_PATH=" + fi.path}
 	switch verb {
-	case applied, undone:
+	case applied, undone, repaired:
 		c.Args, c.Env = append(c.Args, "apply"), c.Env[:1]
 		fi.write(t, "stdin", fi.applyRequest(t, verb))
 	case "GC":
@@ -200,7 +200,7 @@ const container = "crashed"
 // complete runs a call without killing it and checks the result.
 func (fi *fixture) complete(t *testing.T, verb string) answer {
 	t.Helper()
-	if verb == applied || verb == undone {
+	if verb == applied || verb == undone || verb == repaired {
 		return fi.applyWhenIdle(t, verb)
 	}
 	a := fi.call(t, verb, plain)

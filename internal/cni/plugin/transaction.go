@@ -262,6 +262,7 @@ func (t *transaction) undoEach(ctx context.Context, s *record.Sandbox) error {
 	var types []string
 	if t.isDelete { // rollback and background cleanup stay sequential
 		types = t.conf.ConcurrentPlugins
+		t.removeLinks(s)
 	}
 	var pending [][]int
 	for _, batch := range batches(s.Body.Plan.Attachments, types) {

@@ -1,0 +1,47 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package plugin
+
+import (
+	"slices"
+
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// removeLinks deletes the links that no plugin's DEL needs, all at once. Each plugin would otherwise wait
+// for the kernel in turn. It records nothing, because the plugins still run and remove whatever is left.
+func (t *transaction) removeLinks(s *record.Sandbox) {
+	var ids []kernel.LinkID
+	for i := range s.Attachments {
+		switch a := &s.Attachments[i]; {
+		case !a.Pending():
+		case a.Auxiliary || slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool { return orderKeysOf(p).LinkInContainer }):
+			return // these plugins may use another network's link
+		case removableEarly(a):
+			ids = append(ids, kernel.LinkID(*a.Link))
+		}
+	}
+	if len(ids) < 2 || s.Boot != t.boot {
+		return
+	}
+	ns, err := kernel.OpenNetns(recordedNetns(s))
+	if err != nil {
+		return // the links went with the namespace
+	}
+	defer ns.Close()
+	if err := ns.RemoveTogether(ids); err != nil {
+		t.log.warn("deleting the links one by one: " + err.Error())
+	}
+}
+
+// removableEarly reports whether an attachment's DEL would only release addresses and delete its link.
+func removableEarly(a *record.Attachment) bool {
+	if a.Default || a.Link == nil || len(a.Conf.Plugins) != 1 {
+		return false
+	}
+	p := a.Conf.Plugins[0]
+	return (p.Type == "macvlan" || p.Type == "ipvlan") && a.Link.Kind == p.Type && (p.IPAM == "" || needsNoLink(p.IPAM))
+}
