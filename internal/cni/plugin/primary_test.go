@@ -52,17 +52,14 @@ func newTraffic(t *testing.T, primary string) *trafficFixture {
 		r.sh(r.host, "echo 1 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link del lan0; ip link del pods0")
 	})
 	r.sh(r.ns, "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
-	r.sh(r.host, `ip link add lan0 up type veth peer name lan netns `+r.router.Path()+`
-		ip link add pods0 up type veth peer name pods netns `+r.cluster.Path()+`
-		ip addr add 192.0.2.10/24 dev lan0; ip addr add 2001:db8::10/64 dev lan0
+	r.createLAN()
+	r.sh(r.host, `ip link add pods0 up type veth peer name pods netns `+r.cluster.Path()+`
 		ip addr add 169.254.7.1/24 dev pods0; ip addr add fe80::1/64 dev pods0
 		for to in 10.1.7.7 10.96.0.10; do ip route add $to via 169.254.7.2; done
 		for to in fd01:0:0:7::7 fd96::10; do ip route add $to via fe80::2 dev pods0; done`)
 	r.sh(r.cluster, `ip link set pods up
 		for a in 169.254.7.2/24 fe80::2/64 10.1.7.7 fd01:0:0:7::7 10.96.0.10 fd96::10; do ip addr add $a dev pods; done
 		ip route add default via 169.254.7.1; ip route add default via fe80::1 dev pods`)
-	r.sh(r.router, `ip link set lan up
-		for a in 192.0.2.1/24 2001:db8::1/64 198.51.100.1/24 2001:db8:1::1/64 203.0.113.1 2001:db8:ff::1 10.5.5.5 fd05::5 10.96.5.5 fd96::5:5; do ip addr add $a dev lan; done`)
 	for _, ns := range []*kernel.Netns{r.ns, r.cluster, r.router} {
 		r.echo(ns)
 	}
@@ -83,6 +80,14 @@ func newTraffic(t *testing.T, primary string) *trafficFixture {
 	}
 	t.Cleanup(func() { r.sh(r.ns, "ip link del eth0") }) // at once, so that the next test can reuse its address
 	return r
+}
+
+// createLAN connects the node to the router.
+func (tf *trafficFixture) createLAN() {
+	tf.sh(tf.host, `ip link add lan0 up type veth peer name lan netns `+tf.router.Path()+`
+		ip addr add 192.0.2.10/24 dev lan0; ip addr add 2001:db8::10/64 dev lan0`)
+	tf.sh(tf.router, `ip link set lan up
+		for a in 192.0.2.1/24 2001:db8::1/64 198.51.100.1/24 2001:db8:1::1/64 203.0.113.1 2001:db8:ff::1 10.5.5.5 fd05::5 10.96.5.5 fd96::5:5; do ip addr add $a dev lan; done`)
 }
 
 // macvlan defines a network on the LAN, with routes through the router.

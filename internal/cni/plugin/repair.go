@@ -69,19 +69,17 @@ func checkReplaceable(ns *kernel.Netns, a *record.Attachment, unbridged bool) er
 		return err
 	}
 	named := slices.IndexFunc(links, func(l kernel.Link) bool { return l.Name == a.IfName || slices.Contains(l.AltNames, a.IfName) })
-	current, err := currentName(ns, a)
-	if a.Link == nil && err != nil && unbridged && named >= 0 {
-		current, err = a.IfName, nil
-	}
-	switch {
-	case err != nil && !errors.Is(err, kernel.ErrNoLink):
-		return err
-	case unbridged && (err != nil || current != a.IfName || named < 0 || links[named].Master != "" || len(links[named].Uppers) > 0):
-		return errors.New("the pod has renamed, moved or built on it; recreate the pod")
-	case unbridged:
+	if unbridged {
+		if named < 0 || links[named].Master != "" || len(links[named].Uppers) > 0 || a.Link != nil && a.Link.Index != links[named].Index {
+			return errors.New("the pod has renamed, moved or built on it; recreate the pod")
+		}
 		return nil
+	}
+	switch _, err := currentName(ns, a); {
 	case err == nil:
 		return errors.New("it still exists, but its host link has moved to another network namespace; move that link back, or recreate the pod")
+	case !errors.Is(err, kernel.ErrNoLink):
+		return err
 	case named >= 0:
 		return fmt.Errorf("the pod has its own interface with this name (kind %s); recreate the pod", links[named].Kind)
 	}

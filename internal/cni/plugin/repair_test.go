@@ -44,13 +44,6 @@ func (tf *trafficFixture) interfaces() string {
 	return tf.sh(tf.ns, `{ ip -br link; ip -br address show scope global; } | sed -E 's/@[^ ]*//; s/ +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +/ /; s/ *<.*//; s/ +/ /g' | sort`)
 }
 
-func (tf *trafficFixture) createLAN() {
-	tf.sh(tf.host, `ip link add lan0 up type veth peer name lan netns `+tf.router.Path()+`
-		ip addr add 192.0.2.10/24 dev lan0; ip addr add 2001:db8::10/64 dev lan0`)
-	tf.sh(tf.router, `ip link set lan up
-		for a in 192.0.2.1/24 2001:db8::1/64 198.51.100.1/24 2001:db8:1::1/64 203.0.113.1 2001:db8:ff::1 10.5.5.5 fd05::5 10.96.5.5 fd96::5:5; do ip addr add $a dev lan; done`)
-}
-
 func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T) {
 	for name, tt := range captures() {
 		t.Run(name, func(t *testing.T) {

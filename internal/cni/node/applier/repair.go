@@ -21,7 +21,7 @@ import (
 const (
 	// maxRepairs is how many pods are repaired at once. Most of an IPv6 repair is a wait for duplicate
 	// address detection.
-	maxRepairs = 4
+	maxRepairs = 8
 	// minRepairBackoff is short, because the host's network manager may still be configuring the link.
 	minRepairBackoff = time.Second
 	// repairMemory is how long a backoff outlasts its loss. It slows down a conflict with a program that
