@@ -34,8 +34,8 @@ func DuplicateRemedy(a *get.Address, network get.Network) string {
 	return `give each pod its own address in "ips", its claim or the network's ipam, and recreate one of them`
 }
 
-// readAddresses returns the addresses that the user can see, or nil.
-func (ex *examination) readAddresses(ctx context.Context, what string, leases bool) *get.AddressList {
+// readAddresses returns the addresses that the user can see.
+func (ex *examination) readAddresses(ctx context.Context, what string, leases bool) []get.Address {
 	list, err := get.VisibleAddresses(ctx, ex.api, ex.pod.Namespace)
 	if err != nil {
 		ex.skip(what, err)
@@ -52,17 +52,14 @@ func (ex *examination) readAddresses(ctx context.Context, what string, leases bo
 		}
 		ex.Unseen = append(ex.Unseen, strings.Join(parts, ", ")+"; a cluster administrator sees them with weft get addresses -A")
 	}
-	return list
+	return list.Addresses
 }
 
-// checkAddresses compares a running pod's addresses with those of other pods. It returns them, or nil.
-func (ex *examination) checkAddresses(ctx context.Context) *get.AddressList {
+// checkAddresses compares a running pod's addresses with those of other pods. It returns them all.
+func (ex *examination) checkAddresses(ctx context.Context) []get.Address {
 	conflict := ex.lastEvent("", "AddressConflict")
 	list := ex.readAddresses(ctx, "duplicate addresses", conflict.Reason != "")
-	var own []get.Address
-	if list != nil {
-		own = slices.DeleteFunc(slices.Clone(list.Addresses), func(a get.Address) bool { return a.Holder() != "pod "+ex.Pod })
-	}
+	own := slices.DeleteFunc(slices.Clone(list), func(a get.Address) bool { return a.Holder() != "pod "+ex.Pod })
 	// The conflict has ended if the pod holds the lease again.
 	if ip := leasedAddress(conflict.Message); conflict.Reason != "" && !slices.ContainsFunc(own, func(a get.Address) bool { return a.IP == ip && a.Lease != "" }) {
 		ex.fail(&Failure{
@@ -75,18 +72,16 @@ func (ex *examination) checkAddresses(ctx context.Context) *get.AddressList {
 		if i := slices.IndexFunc(own, func(a get.Address) bool { return a.Interface == e.Interface && a.Duplicate != "" }); i >= 0 {
 			ex.duplicate(&own[i], list)
 		}
-		if list != nil {
-			ex.checkPodCIDR(e, list)
-		}
+		ex.checkPodCIDR(e, list)
 	}
 	return list
 }
 
 // duplicate reports a duplicate address. Between nodes, it is harmless on a network that is local to each.
-func (ex *examination) duplicate(a *get.Address, list *get.AddressList) {
+func (ex *examination) duplicate(a *get.Address, list []get.Address) {
 	network := ex.nads[a.Network].Network
 	f := &Failure{Cause: DuplicateAddress, Message: fmt.Sprintf("network %s, interface %s: %s", a.Network, a.Interface, a.Duplicate), Remedy: DuplicateRemedy(a, network)}
-	local := slices.ContainsFunc(list.Addresses, func(b get.Address) bool { return b.Node == ex.Node && strings.HasSuffix(a.Duplicate, " "+b.Holder()) })
+	local := slices.ContainsFunc(list, func(b get.Address) bool { return b.Node == ex.Node && strings.HasSuffix(a.Duplicate, " "+b.Holder()) })
 	bridge, uplink, _ := ex.bridge(a.Network)
 	if local || uplink || bridge.Spans || len(network.Types) > 0 && !network.MayBeLocal() {
 		ex.fail(f)
@@ -97,14 +92,14 @@ func (ex *examination) duplicate(a *get.Address, list *get.AddressList) {
 
 // checkPodCIDR finds another pod's primary address in the subnet of a secondary interface. The validator
 // knows only the pod's own.
-func (ex *examination) checkPodCIDR(e netstatus.Entry, list *get.AddressList) {
+func (ex *examination) checkPodCIDR(e netstatus.Entry, list []get.Address) {
 	n, ok := ex.nads[e.Name]
 	i := slices.IndexFunc(ex.networks.Status, func(e netstatus.Entry) bool { return e.Default })
 	if !ok || i < 0 || ex.networks.Status[i].Name == e.Name || ex.ignores(rule.PrimarySubnetOverlap) || ex.failedBy(rule.PrimarySubnetOverlap) {
 		return
 	}
 	network := validate.Addresses(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, n.Config, validate.Placeholder)
-	for _, a := range list.Addresses {
+	for _, a := range list {
 		if ip, _ := netip.ParseAddr(a.IP); a.Network == ex.networks.Status[i].Name && network.OnLink(ip) {
 			ex.fail(misconfigured(rule.PrimarySubnetOverlap, fmt.Sprintf("%s: its subnet contains %s, the primary address of %s, so the pod cannot connect to it%s",
 				network.Object, ip, a.Holder(), rule.PrimarySubnetOverlap.Suffix())))
@@ -128,11 +123,7 @@ func (ex *examination) explainLeases(ctx context.Context) {
 	if ip == "" && !strings.Contains(ex.Failure.Message, "no free address in range") {
 		return
 	}
-	list := ex.readAddresses(ctx, "why addresses are held", true)
-	if list == nil {
-		return
-	}
-	for _, a := range list.Addresses {
+	for _, a := range ex.readAddresses(ctx, "why addresses are held", true) {
 		requested := slices.ContainsFunc(ex.networks.Networks, func(r get.NetworkRequest) bool { return r.Network == a.Network })
 		if a.Lease != "" && (a.IP == ip || ip == "" && requested && a.Held != "") {
 			ex.Leases = append(ex.Leases, a.IP+": "+cmp.Or(a.Held, "in use by "+a.Holder()))

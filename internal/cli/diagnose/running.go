@@ -79,18 +79,14 @@ func (ex *examination) checkEdits() (outdated bool) {
 	return outdated
 }
 
-// checkLinks reports the masters and bridges that carry no traffic. addresses may be nil.
-func (ex *examination) checkLinks(addresses *get.AddressList) {
+// checkLinks reports the masters and bridges that carry no traffic. addresses are those of all visible pods.
+func (ex *examination) checkLinks(addresses []get.Address) {
 	for _, e := range ex.attached() {
 		f := ex.linkFailure(e.Name, e.Interface)
-		if f != nil && f.Cause == HostLinkDown {
-			ex.fail(f)
-			continue
-		}
-		remote := addresses != nil && slices.ContainsFunc(addresses.Addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != ex.Node })
+		remote := slices.ContainsFunc(addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != ex.Node })
 		bridge, uplink, known := ex.bridge(e.Name)
 		switch {
-		case f != nil && remote:
+		case f != nil && (remote || f.Cause == HostLinkDown):
 			ex.fail(f)
 		case f != nil:
 			ex.Warnings = append(ex.Warnings, f.Message+"; "+f.Remedy+rule.BridgeWithoutUplink.Suffix())

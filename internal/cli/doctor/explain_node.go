@@ -96,6 +96,7 @@ func (r *Report) nodePods(ctx context.Context, name string, api fieldLister) {
 		}
 	}
 	r.agentPod(agent)
+	r.checkDownLinks(name, agent)
 	r.info("pods", "%d of %s request secondary networks", requesting, output.Count(len(objects), "pod"))
 }
 

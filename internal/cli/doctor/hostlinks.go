@@ -20,13 +20,13 @@ import (
 const linksCheck = "host links"
 
 // checkDownLinks reports the links of a node that are down while pods use them. agent may be nil.
-func (d *clusterDoctor) checkDownLinks(node string, agent *cluster.Agent) {
+func (r *Report) checkDownLinks(node string, agent *cluster.Agent) {
 	if agent == nil || agent.Report == nil {
 		return
 	}
 	for _, network := range slices.Sorted(maps.Keys(agent.Report.DownLinks)) {
 		text, remedy, _ := strings.Cut(agent.Report.DownLinks[network], "; ")
-		d.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+text, remedy)
+		r.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+text, remedy)
 	}
 }
 

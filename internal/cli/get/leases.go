@@ -47,25 +47,32 @@ func (l *AddressList) explainRemoval(ctx context.Context, api cluster.Finder, en
 	}
 }
 
+// byPod returns the indices of the addresses.
+func (l *AddressList) byPod() map[podAddress][]int {
+	all := map[podAddress][]int{}
+	for i, a := range l.Addresses {
+		key := podAddress{a.Holder(), a.IP}
+		if a.Kind == claimKind {
+			key.pod = a.workload
+		}
+		all[key] = append(all[key], i)
+	}
+	return all
+}
+
 // addLeases marks the leased addresses and adds those that no object reports.
 func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
 	leases, err := listLeases(ctx, api)
 	if err != nil && l.expectLeases && !cluster.NotServed(err) {
 		l.Unseen = append(l.Unseen, "address leases: "+err.Error())
 	}
-	reported := map[podAddress][]int{}
-	for i, a := range l.Addresses {
-		key := podAddress{a.Holder(), a.IP}
-		if a.Kind == claimKind {
-			key.pod = a.workload
-		}
-		reported[key] = append(reported[key], i)
-	}
+	reported := l.byPod()
 	objects := lease.Snapshot(cluster.Selection{API: api}.List)
 	var unexplained error
 	var ended []int // the addresses whose only holder has ended
 	for i := range leases {
 		reason, err := lease.Reason(ctx, objects, &leases[i])
+		hasEnded := reason != "" && len(leases[i].Spec.Holders) == 1
 		if err != nil {
 			reason, unexplained = "unknown", err
 		}
@@ -79,7 +86,7 @@ func (l *AddressList) addLeases(ctx context.Context, api cluster.Finder) {
 			}
 			if !found {
 				a.Held = cmp.Or(reason, "the pod exists but does not report this address; it may be starting")
-				if reason != "" && err == nil && len(leases[i].Spec.Holders) == 1 {
+				if hasEnded {
 					ended = append(ended, len(l.Addresses))
 				}
 				l.Addresses = append(l.Addresses, a)
