@@ -124,8 +124,7 @@ func (s *Server) handle(req Request, r *http.Request) (int, any) {
 	case req.Verb == "get":
 		return http.StatusOK, o
 	case req.Verb == "delete":
-		s.drop(k)
-		return http.StatusOK, o
+		return s.deleteUnchanged(req, k, o)
 	case req.Verb == "update":
 		return s.update(req, o)
 	case req.Verb == "patch" && r.Header.Get("Content-Type") == "application/json-patch+json":
@@ -213,6 +212,19 @@ func (s *Server) update(req Request, o map[string]any) (int, any) {
 		return statusObject(http.StatusBadRequest, err.Error())
 	}
 	return s.replace(req, o, changed)
+}
+
+// deleteUnchanged deletes o unless the request's precondition names another resource version.
+func (s *Server) deleteUnchanged(req Request, k key, o map[string]any) (int, any) {
+	var options struct {
+		Preconditions struct{ ResourceVersion string }
+	}
+	_ = json.Unmarshal([]byte(req.Body), &options) // the body is optional
+	if meta, _ := o["metadata"].(map[string]any); options.Preconditions.ResourceVersion != "" && options.Preconditions.ResourceVersion != meta["resourceVersion"] {
+		return statusObject(http.StatusConflict, "the object has been modified")
+	}
+	s.drop(k)
+	return http.StatusOK, o
 }
 
 // replace stores the parts of changed that the request may modify.
