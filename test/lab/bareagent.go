@@ -15,7 +15,7 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd/api"
 )
 
@@ -30,8 +30,8 @@ const (
 	agentKubeconfig = nodeEtc + "/agent.kubeconfig"
 )
 
-// InstallAgent builds the agent and the plugin and installs them with the given agent.yaml. It applies
-// the NAD CRD, the agent's RBAC rules and any further manifests, given by their paths in deploy/.
+// InstallAgent builds the agent and the plugin and installs them with the given agent.yaml. It calls
+// ApplyAgentManifests.
 func (n *BareNode) InstallAgent(ctx context.Context, config string, manifests ...string) error {
 	for _, name := range []string{Agent, "weft-cni"} {
 		built, err := n.cp.builder.WeftProgram(ctx, name)
@@ -46,41 +46,49 @@ func (n *BareNode) InstallAgent(ctx context.Context, config string, manifests ..
 			return err
 		}
 	}
-	apply := []string{"apply", "--server-side", "--validate=false"}
-	for _, file := range append([]string{"crd-network-attachment-definitions.yaml", "rbac.yaml"}, manifests...) {
-		apply = append(apply, "--filename="+filepath.Join(n.cp.Root(), "deploy", file))
-	}
-	if err := n.cp.DefaultRoles(ctx); err != nil {
+	if err := n.cp.ApplyAgentManifests(ctx, manifests...); err != nil {
 		return err
 	}
-	for _, args := range [][]string{apply, {"wait", "--for=condition=Established", "--timeout=2m", "crd", "--all"}} {
-		if _, err := n.cp.Kubectl(ctx, "", args...); err != nil {
-			return err
-		}
+	credentials, err := n.cp.agentKubeconfig(ctx, n.Client, n.Name, "https://"+proxyAddress)
+	if err != nil {
+		return err
 	}
-	if err := errors.Join(n.writeAgentKubeconfig(ctx), writeFile(n.Path(agentConfig), []byte(config))); err != nil {
+	if err := errors.Join(writeFile(n.Path(agentKubeconfig), credentials), writeFile(n.Path(agentConfig), []byte(config))); err != nil {
 		return err
 	}
 	return n.run(ctx, agentBinary, "install", "--config="+agentConfig)
 }
 
-// writeAgentKubeconfig gives the agent a token that names its node, as a pod's token does.
-func (n *BareNode) writeAgentKubeconfig(ctx context.Context) error {
+// ApplyAgentManifests applies the NAD CRD, the agent's RBAC rules and any further manifests, given by
+// their paths in deploy/.
+func (cp *ControlPlane) ApplyAgentManifests(ctx context.Context, manifests ...string) error {
+	apply := []string{"apply", "--server-side", "--validate=false"}
+	for _, file := range append([]string{"crd-network-attachment-definitions.yaml", "rbac.yaml"}, manifests...) {
+		apply = append(apply, "--filename="+filepath.Join(cp.Root(), "deploy", file))
+	}
+	if err := cp.DefaultRoles(ctx); err != nil {
+		return err
+	}
+	for _, args := range [][]string{apply, {"wait", "--for=condition=Established", "--timeout=2m", "crd", "--all"}} {
+		if _, err := cp.Kubectl(ctx, "", args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// agentKubeconfig gives the agent a token that names its node, as a pod's token does.
+func (cp *ControlPlane) agentKubeconfig(ctx context.Context, client kubernetes.Interface, node, server string) ([]byte, error) {
 	const week = 7 * 24 * 60 * 60
 	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{
 		ExpirationSeconds: new(int64(week)),
-		BoundObjectRef:    &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: n.Name},
+		BoundObjectRef:    &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: node},
 	}}
-	token, err := n.Client.CoreV1().ServiceAccounts(metav1.NamespaceSystem).CreateToken(ctx, Agent, request, metav1.CreateOptions{})
+	token, err := client.CoreV1().ServiceAccounts(metav1.NamespaceSystem).CreateToken(ctx, Agent, request, metav1.CreateOptions{})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	config, err := clientcmd.LoadFromFile(n.Path(BareKubeconfig))
-	if err != nil {
-		return err
-	}
-	config.AuthInfos["lab"] = &api.AuthInfo{Token: token.Status.Token}
-	return clientcmd.WriteToFile(*config, n.Path(agentKubeconfig))
+	return kubeconfigOf(server, cp.authority.pem, &api.AuthInfo{Token: token.Status.Token})
 }
 
 // StartAgent starts the installed agent and waits until it is ready. End stops it.

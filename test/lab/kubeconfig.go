@@ -19,9 +19,13 @@ func writeKubeconfig(path, server string, tls rest.TLSClientConfig) error {
 }
 
 func kubeconfig(server string, tls rest.TLSClientConfig) ([]byte, error) {
+	return kubeconfigOf(server, tls.CAData, &api.AuthInfo{ClientCertificateData: tls.CertData, ClientKeyData: tls.KeyData})
+}
+
+func kubeconfigOf(server string, ca []byte, user *api.AuthInfo) ([]byte, error) {
 	c := api.NewConfig()
-	c.Clusters["lab"] = &api.Cluster{Server: server, CertificateAuthorityData: tls.CAData}
-	c.AuthInfos["lab"] = &api.AuthInfo{ClientCertificateData: tls.CertData, ClientKeyData: tls.KeyData}
+	c.Clusters["lab"] = &api.Cluster{Server: server, CertificateAuthorityData: ca}
+	c.AuthInfos["lab"] = user
 	c.Contexts["lab"] = &api.Context{Cluster: "lab", AuthInfo: "lab"}
 	c.CurrentContext = "lab"
 	return clientcmd.Write(*c)

@@ -125,6 +125,17 @@ func (n *Node) makeDisk(ctx context.Context, p programs) error {
 	if err != nil {
 		return err
 	}
+	if err := n.fillRoot(ctx, dir, files, write); err != nil {
+		return err
+	}
+	if err := n.preloadImages(ctx, p, filepath.Join(dir, "var/lib/containerd")); err != nil {
+		return fmt.Errorf("preload images for %s: %w", n.Name, err)
+	}
+	return vm.MakeRoot(ctx, n.machine.disk, dir, size)
+}
+
+// fillRoot puts host files, new files and the standard tree into dir, the VM's root.
+func (n *Node) fillRoot(ctx context.Context, dir string, files map[string]string, write map[string][]byte) error {
 	for to, from := range files {
 		if err := linkOrCopy(from, filepath.Join(dir, to)); err != nil {
 			return err
@@ -136,13 +147,7 @@ func (n *Node) makeDisk(ctx context.Context, p programs) error {
 			return err
 		}
 	}
-	if err := n.makeTree(ctx, dir); err != nil {
-		return err
-	}
-	if err := n.preloadImages(ctx, p, filepath.Join(dir, "var/lib/containerd")); err != nil {
-		return fmt.Errorf("preload images for %s: %w", n.Name, err)
-	}
-	return vm.MakeRoot(ctx, n.machine.disk, dir, size)
+	return n.makeTree(ctx, dir)
 }
 
 // addEtcFiles adds a minimal /etc to files.

@@ -229,25 +229,16 @@ func (b Builder) goCommand(ctx context.Context, module string, env []string, arg
 func (r recipe) hash() (string, error) {
 	h := sha256.New()
 	fmt.Fprintf(h, "%s %s %s %+v\n", runtime.Version(), runtime.GOOS, runtime.GOARCH, r.jobs)
-	entries, err := os.ReadDir(r.module)
-	if err != nil {
-		return "", err
-	}
-	for _, e := range entries {
-		name := e.Name()
-		if strings.HasSuffix(name, "_test.go") {
-			continue
+	sources := os.DirFS(r.module)
+	err := fs.WalkDir(sources, ".", func(name string, _ fs.DirEntry, err error) error {
+		if ext := filepath.Ext(name); err != nil || strings.HasSuffix(name, "_test.go") || ext != ".go" && ext != ".mod" && ext != ".sum" {
+			return err
 		}
-		if ext := filepath.Ext(name); ext != ".go" && ext != ".mod" && ext != ".sum" {
-			continue
-		}
-		content, err := os.ReadFile(filepath.Join(r.module, name))
-		if err != nil {
-			return "", err
-		}
+		content, err := fs.ReadFile(sources, name)
 		fmt.Fprintf(h, "%s %d\n%s\n", name, len(content), content)
-	}
-	return hex.EncodeToString(h.Sum(nil))[:16], nil
+		return err
+	})
+	return hex.EncodeToString(h.Sum(nil))[:16], err
 }
 
 // lock serializes builds of the named set across processes.

@@ -22,6 +22,12 @@ for dev in /sys/class/net/eth*; do
 	n=$((n + 1))
 done
 agent_start
+if grep -q weft.masquerade /proc/cmdline; then # under KubeVirt, which has no such port
+	ip addr flush dev eth0
+	ip addr add 10.0.2.2/24 dev eth0
+	ip route add default via 10.0.2.1
+	exec nc -ll -p 7 -e cat
+fi
 exec 3<>"$(port weft.orders)"
 while :; do
 	read -r line <&3 || { sleep 0.2; continue; }
