@@ -164,7 +164,7 @@ e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
 
 # Scenarios that only e2e-full runs.
-LONG := TestChaos|TestDiagnosis|TestCilium|TestUnlikeNodes|TestServices|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
+LONG := TestChaos|TestDiagnosis|TestCilium|TestKubeVirt|TestUnlikeNodes|TestServices|TestPrimaryNetwork|TestClaimAddresses|TestIPAM|TestIPAMEdits|TestLostLeasedInterface|TestLaptop|TestUpgrade|TestOrphan|TestTwoMachines|TestWorkloadClaims|TestMigrationThinMultus|TestMigrationThickMultus|TestAppArmor|TestHelmRemoval|TestWhereaboutsTakeover|TestObservedAddresses
 
 .PHONY: e2e
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
@@ -183,6 +183,7 @@ e2e-full: images ## run all scenarios, including the slow ones
 	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(Diagnosis|IPAM|IPAMEdits|UnlikeNodes)$$' ./e2e/...
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^Test(OperatorFlips|WhereaboutsComparison)$$' ./api/...
+	cd $(LAB) && $(TEST) $(E2E) -run '^TestKubeVirt$$' ./vmi/...
 	@# The test has no network, so download Istio's modules first.
 	$(GO) -C test/runtimes/istio list $(MODE) -deps . >/dev/null
 	$(TEST) $(E2E) -tags istio -run '^TestIstio$$' ./internal/agent
@@ -204,7 +205,7 @@ e2e-chaos: ## audit traffic and addresses through random changes (OPERATIONS=500
 
 .PHONY: e2e-vmi
 e2e-vmi: ## test VM status against real libvirt and a guest
-	cd $(LAB) && $(TEST) $(E2E) ./vmi/...
+	cd $(LAB) && $(TEST) $(E2E) -skip '^TestKubeVirt$$' ./vmi/...
 
 VM := cd $(LAB) && $(RUN) ./cmd/vm
 

@@ -41,10 +41,14 @@ func kubectl(t *testing.T, input string, args ...string) string {
 	return strings.TrimSpace(out)
 }
 
+// launcherStatus returns the launcher's network-status annotation.
+func launcherStatus(namespace string) string {
+	return `[{"name":"kindnet","interface":"eth0","ips":["10.244.0.9"],"default":true},{"name":"` + namespace + `/red","interface":"podb1f51a511f1","ips":["192.0.2.7"]}]`
+}
+
 // launcherPod creates the launcher's Pod object on a node with no kubelet, and returns its UID.
 func launcherPod(t *testing.T, namespace string) string {
 	t.Helper()
-	const status = `[{"name":"kindnet","interface":"eth0","ips":["10.244.0.9"],"default":true},{"name":"NS/red","interface":"podb1f51a511f1","ips":["192.0.2.7"]}]`
 	lab.Apply(t, fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
@@ -59,7 +63,7 @@ spec:
   nodeName: %[3]s
   automountServiceAccountToken: false
   containers: [{name: compute, image: none}]
-`, namespace, name, node, strings.ReplaceAll(status, "NS", namespace)))
+`, namespace, name, node, launcherStatus(namespace)))
 	return kubectl(t, "", "get", "pod", "-n", namespace, "virt-launcher-"+name, "-o", "jsonpath={.metadata.uid}")
 }
 

@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package vmi tests VM reporting against a real libvirt, guest and API server.
+// Package vmi tests VM reporting against a real libvirt, guest and API server, and VM networking against
+// KubeVirt's control plane and network setup.
 //
-// KubeVirt itself does not run. The package provides its annotation generator and a webhook with its
-// update rules.
+// The package itself provides KubeVirt's annotation generator, for tests that run no virt-controller.
 package vmi

@@ -14,7 +14,6 @@ import (
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/guest"
-	"github.com/weftnet/weft/test/lab/vmi"
 )
 
 const (
@@ -35,31 +34,15 @@ func waitKubectl(t *testing.T, pattern, input string, args ...string) {
 	})
 }
 
-// besideKubeVirt runs with KubeVirt's update rules in force.
+// besideKubeVirt checks the mode report, which leaves the VMI to KubeVirt.
 func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest) {
 	t.Helper()
 	if info, err := os.Stat(p.Path("run/libvirt/libvirt-sock")); err != nil || info.Sys().(*syscall.Stat_t).Uid != 107 {
 		t.Fatalf("libvirt's socket does not belong to uid 107: %+v, %v", info, err)
 	}
-	vmi.InstallWebhook(t)
 	ns, before := "--namespace="+namespace, version(t, namespace)
 	kubectl(t, "", "apply", "--kustomize=../../../deploy/vmi/report")
 
-	t.Run("publish is reverted", func(t *testing.T) {
-		// These rejections also show that the webhook is active.
-		kubectl(t, "", "create", "role", "tenant", ns, "--verb=get,patch", "--resource=virtualmachineinstances.kubevirt.io")
-		kubectl(t, "", "create", "rolebinding", "tenant", ns, "--role=tenant", "--user=tenant")
-		patch := []string{"patch", "vmi", name, ns, "--as=tenant", "--dry-run=server", "--type=merge", "--patch"}
-		waitKubectl(t, "may change the spec", "", append(patch, `{"spec":{"hostname":"x"}}`)...)
-		waitKubectl(t, "may change its labels", "", append(patch, `{"metadata":{"labels":{"kubevirt.io/nodeName":"x"}}}`)...)
-		a := startAgent(t, "publish")
-		waitKubectl(t, "StatusWriteReverted.*set vmi.mode to report", "", "get", "events", ns)
-		do(t, g, "sleep 6") // several polls, and longer than the first retry delay
-		if n := a.metric(t, `weft_vmi_status_writes_total{outcome="failed"}`); n != "1" {
-			t.Errorf("%s failed writes, want 1", n)
-		}
-		before = version(t, namespace) // a reverted write can still change managedFields
-	})
 	t.Run("report", func(t *testing.T) {
 		startAgent(t, "report")
 		documented := func(prefix string) []string {
@@ -89,7 +72,8 @@ func besideKubeVirt(t *testing.T, namespace string, p *guest.Pod, g *guest.Guest
 			waitKubectl(t, want, report, "replace", "--filename=-", "--dry-run=server", "--validate=false", asAgent, "--as-user-extra="+nodeClaim+"="+from)
 		}
 		moveTo := func(node string) {
-			kubectl(t, "", "label", "--overwrite", "vmi", name, ns, "kubevirt.io/nodeName="+node)
+			kubectl(t, "", "label", "--overwrite", "vmi", name, ns, "kubevirt.io/nodeName="+node,
+				"--as="+lab.KubeVirtAccount+"handler", "--as-group=system:masters")
 		}
 		write("other", `{"status":{"node":"other"}}`, denied)
 		write(node, `{"metadata":{"ownerReferences":null}}`, "must be owned")

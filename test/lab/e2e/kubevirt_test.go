@@ -1,0 +1,142 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"fmt"
+	"regexp"
+	"testing"
+
+	"github.com/weftnet/weft/test/lab"
+)
+
+const vmAddress = "192.0.2.10"
+
+// emulatedVM takes a namespace. The range has one address. The host's kernel may lack the dummy links that
+// the bridge binding needs, so the network replaces the pod network, and masquerade connects the guest.
+const emulatedVM = `
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: lan}
+spec:
+  config: '{"cniVersion":"1.0.0","type":"macvlan","master":"data",
+    "ipam":{"type":"weft-ipam","range":"` + vmAddress + `-` + vmAddress + `/24"}}'
+---
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: ` + vmName + `}
+spec:
+  runStrategy: Always
+  template:
+    metadata:
+      annotations: {v1.multus-cni.io/default-network: %s/lan}
+    spec:
+      terminationGracePeriodSeconds: 0
+      domain:
+        cpu: {model: ` + lab.CPUModel + `}
+        machine: {type: ` + lab.MachineType + `}
+        memory: {guest: 384Mi}
+        devices: {autoattachGraphicsDevice: false, interfaces: [{name: default, masquerade: {}}]}
+      networks: [{name: default, pod: {}}]
+`
+
+const reportsVMs = `patches:
+  - target: {kind: ConfigMap, name: weft-agent}
+    patch: |
+      - {op: replace, path: /data/agent.yaml, value: "vmi: {mode: report}"}
+`
+
+// KubeVirt live-migrates a VM between two nodes. The VM keeps its address and a TCP connection, and its
+// report follows it and agrees with virt-handler.
+//
+// Real: virt-api, virt-controller, virt-handler, virt-launcher, libvirt, QEMU, the guest and its agent.
+// KubeVirt's daemons run outside pods and without virt-operator, and libvirtd stands in for virtqemud.
+func TestKubeVirt(t *testing.T) {
+	r := newRig(t)
+	r.withKubeVirt()
+	lab.Apply(t, fmt.Sprintf(emulatedVM, r.ns), "--namespace="+r.ns)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "get", "vmi,vmim,vminr,events", "--output=yaml"))
+			t.Log(r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "logs", "--selector=kubevirt.io=virt-launcher", "--tail=40"))
+		}
+		if _, err := r.cp.Kubectl(r.ctx(), "", "--namespace="+r.ns, "delete", "vm,vmim", "--all", "--timeout="+limit.String()); err != nil {
+			t.Error(err)
+		}
+	})
+	r.kubectl("wait", "vm/"+vmName, "--for=condition=Ready", "--timeout="+limit.String())
+	source := r.reportFollowsVM()
+	stream, err := r.cp.OpenStream(t.Context(), vmAddress+":7")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.Flows(); err != nil {
+		t.Fatal("before the migration: ", err)
+	}
+	r.step("the VM runs on %s", source)
+
+	lab.Apply(t, "apiVersion: kubevirt.io/v1\nkind: VirtualMachineInstanceMigration\nmetadata: {name: drain}\nspec: {vmiName: "+vmName+"}", "--namespace="+r.ns)
+	r.kubectl("wait", "vmim/drain", "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
+	r.step("the VM has migrated")
+	if err := stream.Flows(); err != nil {
+		t.Fatal("after the migration: ", err)
+	}
+	r.step("data flows")
+	r.kubectl("wait", "pod", "--field-selector=spec.nodeName="+source, "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
+	if err := stream.Flows(); err != nil {
+		t.Fatal("after the source pod has ended: ", err)
+	}
+	if target := r.reportFollowsVM(); target == source {
+		t.Errorf("the VM is still on %s", source)
+	}
+	r.create("other", "lan")
+	r.event("other", "no free address")
+}
+
+// withKubeVirt installs KubeVirt on two further nodes, and enables IPAM and reports.
+func (r *rig) withKubeVirt() {
+	r.t.Helper()
+	must := func(err error) {
+		if r.t.Helper(); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	kubeVirt, err := r.cp.StartKubeVirt(r.t.Context())
+	if kubeVirt != nil {
+		r.t.Cleanup(func() { must(kubeVirt.Stop(r.ctx())) })
+	}
+	must(err)
+	r.t.Cleanup(func() {
+		_, err := r.cp.Kubectl(r.ctx(), "", "delete", "--ignore-not-found",
+			"--filename=../../../deploy/vmi/report/policy.yaml", "--filename=../../../deploy/vmi/report/crd-vminetworkreports.yaml")
+		must(err)
+	})
+	r.overlaid(reportsVMs, "ipam", "vmi", "vmi/report")
+	for range 2 {
+		node, err := r.cp.StartNode(r.t.Context())
+		must(err)
+		r.t.Cleanup(func() { must(node.Remove(r.ctx())) })
+		must(kubeVirt.AddHandler(r.t.Context(), node))
+	}
+	r.kubectl("rollout", "status", "daemonset/"+agentName, "--namespace="+agentNamespace, "--timeout="+limit.String())
+	must(r.cp.Script(r.t.Context(), "ip address add "+lab.DataAddress+"/24 dev data0"))
+	r.t.Cleanup(func() { must(r.cp.Script(r.ctx(), "ip address flush dev data0")) })
+	r.step("KubeVirt is ready")
+}
+
+// reportFollowsVM waits until the agent on the VM's node reports what virt-handler does, and returns the
+// node.
+func (r *rig) reportFollowsVM() (node string) {
+	r.t.Helper()
+	node = r.kubectl("get", "vmi", vmName, "--output=jsonpath={.status.nodeName}")
+	want := regexp.MustCompile(vmAddress + " +connected +True +True +" + node + " ")
+	r.wait("the report from "+node, func() error {
+		row, err := r.cp.Kubectl(r.t.Context(), "", "--namespace="+r.ns, "get", "vminr", vmName, "--output=wide", "--no-headers")
+		if err == nil && !want.MatchString(row) {
+			err = fmt.Errorf("got %s", row)
+		}
+		return err
+	})
+	return node
+}

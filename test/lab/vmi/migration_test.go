@@ -1,0 +1,256 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package vmi_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/test/lab"
+)
+
+// migrating is a VM on two networks of one segment, each with a single address per family. red has a
+// sticky address and a fixed MAC, which a migration's target shares. blue has neither.
+const migrating = `
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: red}
+spec:
+  config: |
+    {"cniVersion": "1.0.0", "type": "bridge", "bridge": "br1", "ipam": {"type": "weft-ipam", "probe": true, "sticky": true,
+      "ipRanges": [{"range": "192.0.2.10-192.0.2.10/24"}, {"range": "2001:db8::10-2001:db8::10/64"}]}}
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: blue}
+spec:
+  config: |
+    {"cniVersion": "1.0.0", "type": "bridge", "bridge": "br1", "ipam": {"type": "weft-ipam", "probe": true,
+      "ipRanges": [{"range": "192.0.2.11-192.0.2.11/24"}, {"range": "2001:db8::11-2001:db8::11/64"}]}}
+---
+apiVersion: kubevirt.io/v1
+kind: VirtualMachine
+metadata: {name: ` + name + `}
+spec:
+  runStrategy: Always
+  template:
+    spec:
+      domain:
+        memory: {guest: 128Mi}
+        devices:
+          interfaces: [{name: red, bridge: {}, macAddress: "02:00:00:00:60:01"}, {name: blue, bridge: {}}]
+      networks: [{name: red, multus: {networkName: red}}, {name: blue, multus: {networkName: blue}}]
+`
+
+// migrationRig is a running VM and two nodes.
+type migrationRig struct {
+	*cluster
+	machine   *lab.BareMachine
+	nodes     []*lab.NestedNode
+	launcher  *sandbox
+	red, blue *nic
+}
+
+// keepsConnections holds TCP connections to a VM with the bridge binding open while the VM changes.
+//
+// Real: the API server, virt-api, virt-controller, two Weft agents, the bridge plugin, Linux, and
+// KubeVirt's code that rearranges the launcher's links and answers DHCP.
+//
+// Imitated: the nodes are namespaces in one lab VM, because the binding needs dummy links. The test acts
+// as scheduler and container runtime, and writes virt-handler's part of the VMI's status. Each guest
+// interface is a network namespace, which migrates by being connected to the target's tap.
+func keepsConnections(t *testing.T, kubeVirt *lab.KubeVirt) {
+	t.Helper()
+	r := newMigrationRig(t, kubeVirt)
+	r.startVM(r.nodes[0])
+	r.flows("after the start", r.red, r.blue)
+	r.failMigration()
+	r.migrate()
+	r.unplug()
+	r.plugAgain()
+	r.restart()
+}
+
+func newMigrationRig(t *testing.T, kubeVirt *lab.KubeVirt) *migrationRig {
+	t.Helper()
+	r := &migrationRig{cluster: newCluster(t)}
+	var err error
+	r.machine, err = lab.Cluster(t).StartBareMachine(t.Context(), []string{"nf_tables"}, kubeVirt.Programs.Path("binding"), kubeVirt.Programs.Path("virt-chroot"))
+	check(t, err)
+	_, err = r.machine.Script(t.Context(), "echo qemu:x:107:107::/:/bin/false >>/etc/passwd")
+	check(t, err)
+	for range 2 {
+		n, err := r.machine.StartNode(t.Context(), "ipam: {enabled: true}")
+		check(t, err)
+		r.script(n.Namespaces, "ip link add br1 up type bridge; ip link set data master br1")
+		r.nodes = append(r.nodes, n)
+	}
+	lab.Apply(t, migrating, "--namespace="+r.ns)
+	r.step("the nodes are ready")
+	return r
+}
+
+func (r *migrationRig) startVM(node *lab.NestedNode) {
+	r.t.Helper()
+	r.launcher = r.launch(node)
+	r.setPhase(r.launcher.Pod, corev1.PodRunning)
+	r.runVMI()
+	r.script(node.Namespaces, r.binding("start", r.launcher.PID))
+	r.red, r.blue = r.plug(r.launcher, "red"), r.plug(r.launcher, "blue")
+	r.setSources(0, "domain, multus-status")
+	r.setSources(1, "domain, multus-status")
+}
+
+// setSources writes the infoSource of an interface, from which KubeVirt learns whether the guest has it.
+func (r *migrationRig) setSources(index int, sources string) {
+	r.t.Helper()
+	r.patch(r.handler, vmis, fmt.Sprintf(`[{"op":"add","path":"/status/interfaces/%d/infoSource","value":%q}]`, index, sources))
+}
+
+// startTarget starts a migration, and checks that its target has the VM's addresses but is silent.
+func (r *migrationRig) startTarget(migration string) *sandbox {
+	r.t.Helper()
+	lab.Apply(r.t, "apiVersion: kubevirt.io/v1\nkind: VirtualMachineInstanceMigration\nmetadata: {name: "+migration+"}\nspec: {vmiName: "+name+"}", "--namespace="+r.ns)
+	target := r.launch(r.nodes[1])
+	check(r.t, r.machine.ForgetNeighbours(r.t.Context()))
+	r.flows("beside the target pod", r.red, r.blue)
+	r.script(target.node.Namespaces, fmt.Sprintf("ip address replace 2001:db8::1/64 dev br1 nodad; ping -c1 -W2 %s & ping -c1 -W2 %s & wait", r.red.ips[1], r.blue.ips[1]))
+	links := r.links(target)
+	for _, n := range []*nic{r.red, r.blue} {
+		l := links[podLink(n.network)]
+		if !slices.Equal(l.global(), n.ips) {
+			r.t.Errorf("the target has %s on %s, want %s", l.global(), n.network, n.ips)
+		}
+		if l.Stats.TX.Packets > 0 || l.Stats.RX.Packets == 0 {
+			r.t.Errorf("the target sent %d and received %d packets on %s, want it to only receive", l.Stats.TX.Packets, l.Stats.RX.Packets, n.network)
+		}
+	}
+	return target
+}
+
+func (r *migrationRig) failMigration() {
+	r.t.Helper()
+	r.end(r.startTarget("failing"), corev1.PodFailed)
+	r.await(migrations, "failing", "status.phase", "Failed")
+	r.flows("after a failed migration", r.red, r.blue)
+	r.wantTaken("red", "blue")
+}
+
+func (r *migrationRig) migrate() {
+	r.t.Helper()
+	source, target := r.launcher, r.startTarget("drain")
+	r.setPhase(target.Pod, corev1.PodRunning)
+	r.await(vmis, name, "status.migrationState.targetPod", target.Pod.Name)
+	r.script(target.node.Namespaces, r.binding("target", target.PID))
+	check(r.t, r.machine.ForgetNeighbours(r.t.Context()))
+	r.flows("after KubeVirt has taken over the target's links", r.red, r.blue)
+
+	for _, n := range []*nic{r.red, r.blue} {
+		r.disconnect(n)
+		r.connect(n, target)
+		r.script(n.guest, "arping -q -U -c 3 -I eth0 "+n.ips[0]) // QEMU announces the guest too
+	}
+	r.patch(r.handler, vmis, fmt.Sprintf(`{"metadata":{"labels":{"kubevirt.io/nodeName":%[1]q}},"status":{"nodeName":%[1]q,
+		"migrationState":{"targetNodeAddress":%[1]q,"startTimestamp":%[2]q,"targetNodeDomainReadyTimestamp":%[2]q,"endTimestamp":%[2]q,"completed":true}}}`,
+		target.node.Name, time.Now().Format(time.RFC3339)))
+	r.await(migrations, "drain", "status.phase", "Succeeded")
+	r.end(source, corev1.PodSucceeded)
+	r.launcher = target
+	r.flows("after the migration", r.red, r.blue)
+	r.wantLease(r.red) // KubeVirt's server answers only the MAC in the spec or of the target's link
+	r.wantTaken("red", "blue")
+}
+
+// addOther attaches a plain pod to a network, ends the pod, and returns the error of its ADD.
+func (r *migrationRig) addOther(network string) error {
+	r.t.Helper()
+	pod, err := r.pods.Create(r.t.Context(), &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{GenerateName: "other-", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": network}},
+		Spec:       corev1.PodSpec{NodeName: r.nodes[0].Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+	}, metav1.CreateOptions{})
+	check(r.t, err)
+	other := r.newSandbox(r.nodes[0], pod)
+	defer r.end(other, corev1.PodSucceeded)
+	return other.node.Add(r.t.Context(), other.Sandbox)
+}
+
+// wantTaken checks that no other pod gets the VM's address on the networks.
+func (r *migrationRig) wantTaken(networks ...string) {
+	r.t.Helper()
+	for _, network := range networks {
+		if err := r.addOther(network); err == nil || !strings.Contains(err.Error(), lease.ErrFull.Error()) {
+			r.t.Fatalf("the ADD of another pod on %s returned %v, want a full range", network, err)
+		}
+	}
+}
+
+// unplug removes blue. virt-controller tells Weft at once, while the guest still has the interface.
+func (r *migrationRig) unplug() {
+	r.t.Helper()
+	hash := linkHash("blue")
+	r.patch(r.admin, vms, `[{"op":"add","path":"/spec/template/spec/domain/devices/interfaces/1/state","value":"absent"}]`)
+	r.wait("blue to leave network-status", func() error {
+		if status := r.networkStatus(r.launcher); strings.Contains(status, hash) {
+			return errors.New(status)
+		}
+		return nil
+	})
+	if _, ok := r.links(r.launcher)[hash+"-nic"]; ok {
+		r.t.Fatalf("the pod still has the link %s-nic, want it removed", hash)
+	}
+	r.disconnect(r.blue)
+	r.blue.stream.Close()
+	r.setSources(1, "")
+	r.script(r.launcher.node.Namespaces, r.binding("update", r.launcher.PID))
+	if left := strings.Join(slices.Collect(maps.Keys(r.links(r.launcher))), " "); strings.Contains(left, hash) {
+		r.t.Errorf("the pod has the links %s, want none with %s", left, hash)
+	}
+	r.patch(r.handler, vmis, `[{"op":"remove","path":"/status/interfaces/1"}]`)
+	r.wait("blue's address to be free", func() error { return r.addOther("blue") })
+	r.flows("after the other interface was unplugged", r.red)
+}
+
+func (r *migrationRig) plugAgain() {
+	r.t.Helper()
+	// The first operation succeeds once virt-controller has removed the old blue.
+	r.patch(r.admin, vms, `[{"op":"test","path":"/spec/template/spec/networks","value":[{"name":"red","multus":{"networkName":"red"}}]},
+		{"op":"add","path":"/spec/template/spec/networks/-","value":{"name":"blue","multus":{"networkName":"blue"}}},
+		{"op":"add","path":"/spec/template/spec/domain/devices/interfaces/-","value":{"name":"blue","bridge":{}}}]`)
+	r.patch(r.handler, vmis, `[{"op":"test","path":"/status/interfaces/1/infoSource","value":"multus-status"}]`)
+	r.script(r.launcher.node.Namespaces, r.binding("update", r.launcher.PID))
+	r.blue = r.plug(r.launcher, "blue")
+	r.setSources(1, "domain, multus-status")
+	r.flows("after the interface was plugged again", r.red, r.blue)
+}
+
+// restart stops the VM and starts it on the other node. Only the sticky address stays leased meanwhile.
+func (r *migrationRig) restart() {
+	r.t.Helper()
+	r.patch(r.admin, vms, `{"spec":{"runStrategy":"Halted"}}`)
+	for _, n := range []*nic{r.red, r.blue} {
+		n.stream.Close()
+		r.disconnect(n)
+	}
+	r.end(r.launcher, corev1.PodSucceeded)
+	check(r.t, r.pods.DeleteCollection(r.t.Context(), *metav1.NewDeleteOptions(0), metav1.ListOptions{}))
+	r.await(vms, name, "status.printableStatus", "Stopped")
+	r.wantTaken("red")
+	owner := kubectl(r.t, "", "get", "ipamclaims", "--namespace="+r.ns, "--output=jsonpath={.items[*].metadata.ownerReferences[*].uid}")
+	if want := string(r.get(vms, name).GetUID()); owner != want {
+		r.t.Errorf("the IPAMClaims have the owners %q, want one claim of the VirtualMachine %s", owner, want)
+	}
+	r.wait("blue's address to be free", func() error { return r.addOther("blue") })
+	r.patch(r.admin, vms, `{"spec":{"runStrategy":"Always"}}`)
+	r.startVM(r.nodes[0])
+	r.flows("after a restart", r.red, r.blue)
+}
