@@ -20,6 +20,9 @@ import (
 // closing it removes the tap.
 func Tap(t testing.TB, n *kernel.Netns, name string) *os.File {
 	t.Helper()
+	if err := unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK); err != nil {
+		t.Skipf("cannot use /dev/net/tun: %v", err)
+	}
 	fd, opened := -1, make(chan error)
 	go func() {
 		runtime.LockOSThread()
