@@ -4,9 +4,11 @@
 package deploy
 
 import (
+	"cmp"
 	"io/fs"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -101,5 +103,24 @@ func TestKustomizationsNameTheImage(t *testing.T) {
 	}
 	if seen == 0 {
 		t.Errorf("%d kustomizations", seen)
+	}
+}
+
+// The removal page's kubectl delete covers every kind in deploy/, except for the CRDs.
+func TestRemovalDeletesEveryKind(t *testing.T) {
+	list := regexp.MustCompile(`delete -l app.kubernetes.io/name=weft \\\n +(\S+)`).FindSubmatch(read(t, "../docs/operations/remove.md"))
+	files, err := filepath.Glob(chart + "/files/*/*.yaml")
+	top, _ := filepath.Glob(chart + "/files/*.yaml")
+	if list == nil || err != nil || len(files) == 0 {
+		t.Fatalf("want the command and manifests, got %q and %q: %v", list, files, err)
+	}
+	deleted := append(strings.Split(string(list[1]), ","), "customresourcedefinition")
+	short := map[string]string{"daemonset": "ds", "deployment": "deploy", "service": "svc", "poddisruptionbudget": "pdb", "configmap": "cm", "serviceaccount": "sa"}
+	for _, file := range append(files, top...) {
+		for _, m := range regexp.MustCompile(`(?m)^kind: (\w+)`).FindAllSubmatch(read(t, file), -1) {
+			if kind := strings.ToLower(string(m[1])); !slices.Contains(deleted, cmp.Or(short[kind], kind)) {
+				t.Errorf("docs/operations/remove.md does not delete the %s of %s", m[1], file)
+			}
+		}
 	}
 }
