@@ -381,10 +381,10 @@ func TestOnlyTheTypeChanges(t *testing.T) {
 	}
 }
 
-// Every example has a test, an introductory comment and a link in the guide. The guide's excerpts
+// Every example has a test, an introductory comment and a link in the index. The guide's excerpts
 // match the files.
 func TestExamplesAreShown(t *testing.T) {
-	tested := []string{"demo"} // internal/sandbox tests it
+	tested := []string{"cluster", "demo"} // test/lab and internal/sandbox run these
 	for _, e := range examples() {
 		tested = append(tested, e.name)
 	}
@@ -412,9 +412,10 @@ func TestExamplesAreShown(t *testing.T) {
 			t.Errorf("docs/guides/pod-networks.md quotes text that is not in examples/%s:\n%s", m[1], strings.Join(piece, "\n"))
 		}
 	}
-	for _, dir := range dirs {
-		if !strings.Contains(doc, "(../../examples/"+dir+")") {
-			t.Errorf("docs/guides/pod-networks.md does not show examples/%s", dir)
+	index := read(t, "README.md")
+	for _, file := range glob(t, "*/*.yaml") {
+		if !strings.Contains(index, "]("+file+")") && !strings.Contains(index, "]("+filepath.Dir(file)+")") {
+			t.Errorf("examples/README.md links to neither %s nor its directory", file)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestDocumentedCommandsParse(t *testing.T) {
 	top, _ := filepath.Glob("../../docs/*.md")
 	command := regexp.MustCompile(`(?m)^ *(?:\$ )?(?:bin/|kubectl )?weft ([^#|>\n]+)`)
 	seen := 0
-	for _, page := range slices.Concat(pages, top, []string{"../../README.md"}) {
+	for _, page := range slices.Concat(pages, top, []string{"../../README.md", "../../examples/README.md"}) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -40,6 +40,6 @@ func (b Builder) WeftImage(ctx context.Context, archive string, weft Set) error 
 	}
 	_, err = b.goCommand(ctx, b.Root, []string{"CGO_ENABLED=0"}, "run", "-mod=readonly", "-buildvcs=false", "-trimpath",
 		"./build/image", "-o", archive, weft.Path("weft-agent"), weft.Path("weft-cni"), weft.Path("weft"), weft.Path("weft-operator"), "cilium-dbg=weft",
-		plugins.Path("dhcp"), plugins.Path("vrf")) // for the dhcp daemon, and to test the installation of plugins
+		plugins.Path("dhcp"), plugins.Path("macvlan"), plugins.Path("vrf")) // for the dhcp daemon, and to test the installation of plugins
 	return err
 }

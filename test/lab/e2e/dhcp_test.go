@@ -14,11 +14,13 @@ import (
 	"github.com/weftnet/weft/internal/logs/logstest"
 )
 
-// dnsmasq serves DHCP on the node's data link until the test ends, and returns its log. It instructs clients
+func (r *rig) dnsmasq() *logstest.Buffer { r.t.Helper(); return r.dnsmasqOn("data") }
+
+// dnsmasqOn serves DHCP on a link of the node until the test ends, and returns its log. It instructs clients
 // to renew every 5 seconds.
-func (r *rig) dnsmasq() *logstest.Buffer {
+func (r *rig) dnsmasqOn(link string) *logstest.Buffer {
 	r.t.Helper()
-	if _, err := r.node.Exec(r.t.Context(), "sh", "-ec", "ip link add dhcp0 up link data type macvlan mode bridge; ip address add 10.57.0.1/24 dev dhcp0"); err != nil {
+	if _, err := r.node.Exec(r.t.Context(), "sh", "-ec", "ip link add dhcp0 up link "+link+" type macvlan mode bridge; ip address add 10.57.0.1/24 dev dhcp0"); err != nil {
 		r.t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(r.ctx())

@@ -98,8 +98,7 @@ func (r *machineRig) dpdk() {
 	r.running("peer", "dpdk")
 	r.podPrints("dpdk", `ls /dev/vfio/vfio /dev/vhost-net /dev/net/tun && grep -B1 "${PCIDEVICE_CLAIM0_NET:?}" `+
 		"/var/run/kubernetes.io/dra-device-attributes/resourceclaimtemplates/claim0/net/*-metadata.json", "resource.kubernetes.io/pciBusID")
-	r.exec("dpdk", "sh", "-c", "/dpdk/ld-linux-x86-64.so.2 --library-path /dpdk /dpdk/dpdk-testpmd --no-huge -m 128 --no-shconf --no-telemetry "+
-		"-d /dpdk/librte_mempool_ring.so -d /dpdk/librte_net_e1000.so -a $PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL "+
+	r.exec("dpdk", "sh", "-c", testpmd+" --no-huge -m 128 --no-shconf --no-telemetry -a $PCIDEVICE_NETWORKDRIVER_CILIUM_IO_SRIOV_POOL "+
 		"-- --forward-mode=icmpecho --total-num-mbufs=4096 --no-mlockall --stats-period=5 </dev/null >/dev/shm/log 2>&1 &")
 	func() {
 		defer func() { r.t.Log(r.exec("dpdk", "sh", "-c", "head -n 40 /dev/shm/log; tail -n 14 /dev/shm/log")) }()
@@ -108,8 +107,11 @@ func (r *machineRig) dpdk() {
 	r.remove("dpdk", "peer")
 }
 
-// installTestpmd copies the host's dpdk-testpmd, two drivers and their libraries to /opt/dpdk in the VM.
-func (r *machineRig) installTestpmd() {
+// testpmd runs dpdk-testpmd from a directory /dpdk that has testpmdFiles.
+const testpmd = "/dpdk/ld-linux-x86-64.so.2 --library-path /dpdk /dpdk/dpdk-testpmd -d /dpdk/librte_mempool_ring.so -d /dpdk/librte_net_e1000.so"
+
+// testpmdFiles returns the host's dpdk-testpmd, two drivers and their libraries, as vm.Program does.
+func (r *rig) testpmdFiles() map[string]string {
 	files, err := vm.Program(r.ctx(), "dpdk-testpmd")
 	if err != nil {
 		r.t.Skipf("needs the Debian package dpdk-dev: %v", err)
@@ -121,9 +123,14 @@ func (r *machineRig) installTestpmd() {
 			}
 		}
 	}
+	return files
+}
+
+// installTestpmd copies testpmdFiles to /opt/dpdk in the VM.
+func (r *machineRig) installTestpmd() {
 	dir := filepath.Join(r.machine.Logs, "dpdk") // the VM can read its log directory
 	defer os.RemoveAll(dir)
-	for to, from := range files {
+	for to, from := range r.testpmdFiles() {
 		data, err := os.ReadFile(from)
 		if err := errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, filepath.Base(to)), data, 0o755)); err != nil {
 			r.t.Fatal(err)

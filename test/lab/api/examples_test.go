@@ -1,0 +1,38 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/test/lab"
+)
+
+// The API server accepts every manifest in examples/. test/kubevirt checks the VirtualMachine.
+func TestExamplesAreAccepted(t *testing.T) {
+	lab.InstallCRDs(t)
+	files, err := filepath.Glob("../../../examples/*/*.yaml")
+	if err != nil || len(files) < 20 {
+		t.Fatalf("found the examples %q, want at least 20: %v", files, err)
+	}
+	namespace := lab.Namespace(t)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		objects := slices.DeleteFunc(strings.Split(string(text), "\n---\n"), func(object string) bool {
+			return strings.HasPrefix(object, "apiVersion: kubevirt.io/")
+		})
+		manifest := regexp.MustCompile(`(?m)^  namespace: .*`).ReplaceAllString(strings.Join(objects, "\n---\n"), "")
+		if _, err := lab.Cluster(t).Kubectl(t.Context(), manifest, "apply", "--dry-run=server", "--namespace="+namespace, "--filename=-"); err != nil {
+			t.Errorf("%s: %v", file, err)
+		}
+	}
+}

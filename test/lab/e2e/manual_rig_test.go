@@ -1,0 +1,142 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weftnet/weft/test/lab"
+	"github.com/weftnet/weft/test/lab/image"
+)
+
+// manualRig is the cluster of a reader of the manual: two nodes with Services and DNS, the busybox
+// image and no Weft.
+type manualRig struct {
+	*rig
+	sh lab.Shell
+}
+
+// newManualRig gives the nodes' data links the name that the page uses.
+func newManualRig(t *testing.T, link string) *manualRig {
+	t.Helper()
+	if len(lab.Cluster(t).Nodes()) < 2 {
+		t.Skip("needs NODES=2")
+	}
+	r := &manualRig{rig: newRig(t)}
+	r.sh = lab.NewShell(t, r.ns)
+	r.withoutManifests()
+	r.withServices()
+	r.routeServices()
+	r.pullBusybox()
+	for _, node := range r.cp.Nodes() {
+		r.renameLink(node, "data", link)
+	}
+	t.Cleanup(func() {
+		if t.Failed() { // before the pods are replaced
+			t.Log(r.sh.Run(r.ctx(), "kubectl get pods -A; kubectl get events; kubectl logs -n kube-system -l app.kubernetes.io/name=weft --all-containers --tail=30"))
+		}
+		const script = `kubectl delete statefulsets,deployments,services,pods --all --cascade=foreground
+			helm uninstall weft -n kube-system --ignore-not-found --wait
+			kubectl delete crd addressleases.weftnet.github.io --ignore-not-found`
+		if _, err := r.sh.Run(r.ctx(), script); err != nil {
+			t.Error(err)
+		}
+		r.reinstall()
+	})
+	return r
+}
+
+// routeServices lets the API server reach webhooks through the first node's kube-proxy. The masquerade
+// brings the replies of other nodes' pods back through it.
+func (r *manualRig) routeServices() {
+	r.t.Helper()
+	const masquerade = "table ip lab { chain post { type nat hook postrouting priority 100; ip saddr 172.31.255.1 ct status dnat masquerade; }; }"
+	apply := func(route, nft string) {
+		_, err := r.node.Exec(r.ctx(), "nft", nft)
+		if err == nil {
+			err = r.cp.Script(r.ctx(), fmt.Sprintf("ip route %s 10.96.0.0/16 via %s", route, r.node.Address))
+		}
+		if err != nil {
+			r.t.Error(err)
+		}
+	}
+	apply("add", masquerade)
+	r.t.Cleanup(func() { apply("delete", "delete table ip lab") })
+}
+
+// pullBusybox gives the nodes the lab's busybox under the name that the manual uses.
+func (r *rig) pullBusybox() {
+	r.t.Helper()
+	busybox, err := image.Busybox()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	busybox.Name = "docker.io/library/busybox:1.37"
+	r.load(busybox)
+}
+
+func (r *rig) load(i image.Image) {
+	r.t.Helper()
+	archive := filepath.Join(r.t.TempDir(), path.Base(i.Name)+".tar")
+	if err := image.Write(archive, i); err != nil {
+		r.t.Fatal(err)
+	}
+	if err := r.cp.LoadImage(r.t.Context(), archive); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// between returns the part of a page in docs/ from one heading up to another, or to the end.
+func (r *manualRig) between(page, from, to string) string {
+	r.t.Helper()
+	text, err := os.ReadFile(filepath.Join(r.cp.Root(), "docs", page))
+	_, rest, begins := strings.Cut(string(text), "# "+from+"\n")
+	part, _, ends := strings.Cut(rest, "# "+to+"\n")
+	if !begins || !ends && to != "" {
+		r.t.Fatalf("docs/%s lacks the heading %q or %q: %v", page, from, to, err)
+	}
+	return part
+}
+
+func (r *manualRig) attempt(script string) (string, error) {
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*r.timeout)
+	defer cancel()
+	return r.sh.Run(ctx, script)
+}
+
+// run runs a script once. It must succeed.
+func (r *manualRig) run(script string) string {
+	r.t.Helper()
+	out, err := r.attempt(script)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.step("%s\n%s", script, out)
+	return out
+}
+
+// prints repeats a script until its output has the lines of want, in which "…" is any text. Spacing and
+// the exit code do not matter.
+func (r *manualRig) prints(script, want string) {
+	r.t.Helper()
+	r.wait(script, func() error {
+		out, _ := r.attempt(script)
+		got := regexp.MustCompile(` +`).ReplaceAllString(out, " ")
+		for line := range strings.Lines(want) {
+			pattern := regexp.MustCompile(` ?… ?`).ReplaceAllString(regexp.QuoteMeta(strings.Join(strings.Fields(line), " ")), ".*")
+			if !regexp.MustCompile(`(?m)^ ?` + pattern + ` ?$`).MatchString(got) {
+				return fmt.Errorf("want the line %q in:\n%s", line, out)
+			}
+		}
+		r.step("%s\n%s", script, out)
+		return nil
+	})
+}
