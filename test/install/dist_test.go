@@ -72,19 +72,19 @@ func TestDist(t *testing.T) {
 	}
 }
 
-// The README's "go install" steps work on a clone of the last commit.
+// The sandbox guide's "go install" steps work on a clone of the last commit.
 func TestGoInstall(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	match := regexp.MustCompile(`git clone \S+(.*\n *go install(?s:.*?)weft sandbox run .*)`).FindStringSubmatch(text(t, root+"/README.md"))
+	match := regexp.MustCompile(`(\n *go install(?s:.*?)weft sandbox run .*)`).FindStringSubmatch(text(t, root+"/docs/guides/sandbox.md"))
 	if match == nil {
-		t.Fatal("README.md has no block with git clone, go install and weft sandbox run")
+		t.Fatal("docs/guides/sandbox.md has no block with go install and weft sandbox run")
 	}
 	steps := match[1]
 	gopath := t.TempDir()
-	out := shell(t, t.TempDir(), `git clone "file://$ROOT" weft`+steps+"\nweft --version\nls $GOPATH/bin/cni/macvlan",
+	out := shell(t, t.TempDir(), `git clone "file://$ROOT" weft && cd weft`+steps+"\nweft --version\nls $GOPATH/bin/cni/macvlan",
 		"ROOT="+root, "GOPATH="+gopath, "GOBIN=", "GOMODCACHE="+shell(t, ".", "go env GOMODCACHE"),
 		"GOFLAGS=-trimpath", // shares the Makefile's build cache
 		"PATH="+gopath+"/bin:"+os.Getenv("PATH"))
