@@ -14,7 +14,7 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// The API server accepts every manifest in examples/. test/kubevirt checks the VirtualMachine.
+// The API server accepts every manifest in examples/. TestKubeVirt in e2e applies the VirtualMachine.
 func TestExamplesAreAccepted(t *testing.T) {
 	lab.InstallCRDs(t)
 	files, err := filepath.Glob("../../../examples/*/*.yaml")

@@ -55,6 +55,7 @@ const reportsVMs = `patches:
 func TestKubeVirt(t *testing.T) {
 	r := newRig(t)
 	r.withKubeVirt()
+	r.kubectl("apply", "--dry-run=server", "--filename=../../../examples/cluster/vm.yaml")
 	lab.Apply(t, fmt.Sprintf(emulatedVM, r.ns), "--namespace="+r.ns)
 	t.Cleanup(func() {
 		if t.Failed() {
