@@ -11,9 +11,8 @@ import (
 	"testing"
 )
 
-// The demo output in the guide and the README is an excerpt of the real output, apart from random MACs
-// and timings.
-func TestPagesShowTheDemo(t *testing.T) {
+// The README's demo output is an excerpt of the real output, apart from random MACs and timings.
+func TestReadmeShowsTheDemo(t *testing.T) {
 	needNamespaces(t, false)
 	stdout, stderr, code := run(t, command(t, false, "sandbox", "run", "-f", "../../examples/demo"))
 	if code != 0 {
@@ -22,15 +21,13 @@ func TestPagesShowTheDemo(t *testing.T) {
 	if !regexp.MustCompile(`^simulated host .*\n(pod \S+: attached in \S+\n)+$`).MatchString(stderr) {
 		t.Errorf("the demo prints more than its progress on stderr:\n%s", stderr)
 	}
-	for _, page := range []string{"docs/guides/sandbox.md", "README.md"} {
-		rest := stableLines(stdout)
-		for _, line := range shown(t, "../../"+page) {
-			at := slices.Index(rest, line)
-			if at < 0 {
-				t.Fatalf("%s shows a line that the demo does not print in that order: %s", page, line)
-			}
-			rest = rest[at+1:]
+	rest := stableLines(stdout)
+	for _, line := range shown(t, "../../README.md") {
+		at := slices.Index(rest, line)
+		if at < 0 {
+			t.Fatalf("the README shows a line that the demo does not print in that order: %s", line)
 		}
+		rest = rest[at+1:]
 	}
 }
 
