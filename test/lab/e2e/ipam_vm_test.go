@@ -97,7 +97,10 @@ func (r *ipamRig) connectTCP(from, to *corev1.Pod, address string) (send func(li
 		r.t.Fatal(err)
 	}
 	r.wait("the listener", func() error {
-		return r.inPod(ctx, to, "sh", "-c", "netstat -ltn | grep -q :7778").Run()
+		if sockets := r.inNetwork(to, "ss", "-ltn"); !strings.Contains(sockets, ":7778") {
+			return fmt.Errorf("sockets: %s", sockets)
+		}
+		return nil
 	})
 	if err := client.Start(); err != nil {
 		r.t.Fatal(err)
