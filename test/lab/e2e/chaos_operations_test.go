@@ -44,10 +44,11 @@ func changes() []chaosOperation {
 func disruptions() []chaosOperation {
 	return []chaosOperation{
 		{3, (*chaos).restartAgent, true},
+		{2, (*chaos).agentOutage, false},
 		{2, (*chaos).restartOperator, true},
 		{2, func(c *chaos) { c.restartOnNode(lab.Kubelet) }, true},
 		{2, func(c *chaos) { c.restartOnNode(lab.Containerd) }, true},
-		{1, (*chaos).restartAPIServer, true},
+		{2, (*chaos).restartAPIServer, true},
 		{2, (*chaos).moveRange, true},
 		{2, (*chaos).changeSpace, false},
 		{1, (*chaos).recreateNAD, true},
@@ -110,6 +111,7 @@ func (c *chaos) restart(w *workload) {
 		w.node = ""
 	}
 	w.revision++
+	w.oldPods = false
 	c.note("roll out %s with the networks %s", w.name, w.networks)
 	c.applyWorkload(w)
 }
@@ -157,6 +159,20 @@ func (c *chaos) restartAgent() {
 	r.replaceAgent()
 }
 
+// agentOutage changes a workload and a host link while an agent hangs, and then replaces the agent.
+func (c *chaos) agentOutage() {
+	r := c.at(pick(c, c.cp.Nodes()...))
+	// The master of a pod from version 0.2.0 is watched only while the agent runs.
+	masterToo := !slices.ContainsFunc(c.workloads, func(w *workload) bool { return w.oldPods })
+	c.note("freeze the agent on %s until the end of the step", r.node.Name)
+	r.signalAgent(syscall.SIGSTOP)
+	c.change()
+	c.replaceLink(r.node, masterToo)
+	r.signalAgent(syscall.SIGKILL)
+	r.replaceAgent()
+	c.awaitPorts(r.node)
+}
+
 func (c *chaos) restartOperator() {
 	c.note("restart the operator")
 	operator := metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=operator"}
@@ -183,6 +199,10 @@ func (c *chaos) restartAPIServer() {
 	c.beginChange()
 	c.note("kill and restart the API server (long outage: %t)", long)
 	c.must(c.cp.End(c.t.Context(), lab.APIServer, syscall.SIGKILL))
+	n := pick(c, c.cp.Nodes()...)
+	if pick(c, false, true) && !c.old {
+		c.replaceLink(n, true)
+	}
 	c.await("the operator to exit", func([]audit.Sandbox) error {
 		if long && exists(operator) {
 			return errors.New(operator + " exists")
@@ -191,6 +211,7 @@ func (c *chaos) restartAPIServer() {
 	})
 	c.must(c.cp.Start(lab.APIServer))
 	c.meanwhile("the API server", func() error { return c.cp.Ready(c.t.Context()) })
+	c.awaitPorts(n)
 }
 
 // operatorProcess waits until the only operator is the leader, and returns its directory in /proc.
@@ -233,6 +254,9 @@ func (c *chaos) upgrade() {
 	c.wait("the agents", c.rolledOut)
 	c.audit()
 	c.old = false
+	for _, w := range c.workloads {
+		w.oldPods = true
+	}
 	c.publish()
 }
 
@@ -330,19 +354,28 @@ func (c *chaos) deleteNode(n *lab.Node) {
 	}
 }
 
-// recreateHostLink replaces a link under running pods, as a network manager does.
 func (c *chaos) recreateHostLink() {
-	type link struct {
-		name, script string
-		bridge       bool
-	}
-	n, l := pick(c, c.cp.Nodes()...), pick(c,
-		link{"recreate the macvlan master", "ip link delete chaos1 && " + createMaster, false},
-		link{"recreate the bridge", "ip link delete chaos0; " + createBridge + " && ip link set chaos2 master chaos0", true},
-		link{"delete the bridge's veths", "for l in $(ls /sys/class/net/chaos0/brif | grep ^veth); do ip link delete $l || true; done", true},
-	)
+	n := pick(c, c.cp.Nodes()...)
 	c.beginChange()
-	c.note("%s on %s", l.name, n.Name)
+	c.replaceLink(n, true)
+	c.awaitPorts(n)
+}
+
+// replaceLink replaces a host link under running pods, as a network manager does.
+func (c *chaos) replaceLink(n *lab.Node, masterToo bool) {
+	links := []struct {
+		what, script string
+		bridge       bool
+	}{
+		{"recreate the bridge", "ip link delete chaos0; " + createBridge + " && ip link set chaos2 master chaos0", true},
+		{"delete the bridge's veths", "for l in $(ls /sys/class/net/chaos0/brif | grep ^veth); do ip link delete $l || true; done", true},
+		{"recreate the macvlan master", "ip link delete chaos1 && " + createMaster, false},
+	}
+	if !masterToo {
+		links = links[:2]
+	}
+	l := pick(c, links...)
+	c.note("%s on %s", l.what, n.Name)
 	c.disturbedJob = c.jobName()
 	c.at(n).shell(l.script)
 	for _, network := range c.networks {
@@ -350,7 +383,10 @@ func (c *chaos) recreateHostLink() {
 			c.traffic.Forget(n.Name, network.Name)
 		}
 	}
-	// A pod's namespace does not show that its veth has left the bridge.
+}
+
+// awaitPorts waits until all veths are on a bridge, which a pod's namespace does not show.
+func (c *chaos) awaitPorts(n *lab.Node) {
 	c.await("all veths to be on a bridge", func([]audit.Sandbox) error {
 		if loose := c.at(n).shell("ip -oneline link show nomaster | grep ' veth' || true"); loose != "" {
 			return errors.New(loose)

@@ -74,6 +74,7 @@ type workload struct {
 	replicas   int
 	revision   int
 	node       string // for all its pods, or empty
+	oldPods    bool   // version 0.2.0 may have attached some
 }
 
 func (c *chaos) createWorkloads() {
@@ -182,7 +183,7 @@ func (c *chaos) deleteWorkloads() {
 	c.await("all leases and claims to be deleted", func([]audit.Sandbox) error {
 		o, err := audit.ReadObjects(c.t.Context(), c.kube, c.ns)
 		if err == nil && len(o.Pods)+len(o.Leases)+len(o.Claims) > 0 {
-			err = fmt.Errorf("%d pods are left, the leases %v and the claims %v", len(o.Pods), o.Leases, o.Claims)
+			err = fmt.Errorf("%d pods, %d leases and %d claims are left", len(o.Pods), len(o.Leases), len(o.Claims))
 		}
 		return err
 	})
