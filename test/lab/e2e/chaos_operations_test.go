@@ -367,9 +367,9 @@ func (c *chaos) replaceLink(n *lab.Node, masterToo bool) {
 		what, script string
 		bridge       bool
 	}{
-		{"recreate the bridge", "ip link delete chaos0; " + createBridge + " && ip link set chaos2 master chaos0", true},
+		{"recreate the bridge", "ip link delete chaos0; " + createBridge, true},
 		{"delete the bridge's veths", "for l in $(ls /sys/class/net/chaos0/brif | grep ^veth); do ip link delete $l || true; done", true},
-		{"recreate the macvlan master", "ip link delete chaos1 && " + createMaster, false},
+		{"recreate the macvlan master", "ip link delete chaos1", false},
 	}
 	if !masterToo {
 		links = links[:2]
@@ -378,6 +378,9 @@ func (c *chaos) replaceLink(n *lab.Node, masterToo bool) {
 	c.note("%s on %s", l.what, n.Name)
 	c.disturbedJob = c.jobName()
 	c.at(n).shell(l.script)
+	if !l.bridge {
+		c.createMaster(n)
+	}
 	for _, network := range c.networks {
 		if network.bridge == l.bridge {
 			c.traffic.Forget(n.Name, network.Name)
@@ -410,6 +413,6 @@ func (c *chaos) removeMaster() {
 	setBroken(n.Name)
 	c.audit()
 	c.note("create the macvlan master on %s", n.Name)
-	c.at(n).shell(createMaster)
+	c.createMaster(n)
 	setBroken()
 }

@@ -103,14 +103,15 @@ func (c *chaos) install() {
 		c.t.Skip("needs NODES=1, because it adds and deletes the other nodes")
 	}
 	c.t.Cleanup(func() {
-		c.node.Exec(c.ctx(), "sh", "-c", removeHostLinks)
+		c.node.Exec(c.ctx(), "sh", "-c", removeHostLinks+"; ip link delete chaos2")
 		for _, n := range c.cp.Nodes()[1:] {
 			if err := n.Remove(c.ctx()); err != nil {
 				c.t.Error(err)
 			}
 		}
 	})
-	c.shell(createHostLinks)
+	c.shell(createBridge + " && ip link add chaos2 up type bridge")
+	c.createMaster(c.node)
 	c.startNode()
 	if c.old {
 		old, err := build.Builder{Root: c.cp.Root(), Progress: c.t.Output()}.Release(c.t.Context(), chaosRelease)
@@ -133,7 +134,8 @@ func (c *chaos) install() {
 func (c *chaos) startNode(taints ...corev1.Taint) *lab.Node {
 	n, err := c.cp.StartNode(c.t.Context(), taints...)
 	c.must(err)
-	c.at(n).shell(createHostLinks)
+	c.at(n).shell(createBridge)
+	c.createMaster(n)
 	return n
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,18 +16,28 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/test/lab"
 	"github.com/weftnet/weft/test/lab/audit"
 	"github.com/weftnet/weft/test/lab/image"
 )
 
-// Each node has the bridge chaos0 on the data segment, and the macvlan master chaos1. The master is a
-// veth, because the host's kernel may lack VLANs.
+// The bridge network uses chaos0, which is on the data segment. The macvlan networks use chaos1, a veth
+// to the bridge chaos2 on the first node, because the host's kernel may lack VLANs. On one segment, a pod
+// could answer on one network for a broken other one.
 const (
 	createBridge    = "ip link add chaos0 type bridge; ip link set chaos0 up && ip link set data master chaos0"
-	createMaster    = "ip link add chaos1 type veth peer name chaos2 && ip link set chaos2 master chaos0 up && ip link set chaos1 up"
-	createHostLinks = createBridge + " && " + createMaster
-	removeHostLinks = "ip link delete chaos1; ip link delete chaos0"
+	removeHostLinks = "ip link delete chaos0; ip link delete chaos1"
 )
+
+func (c *chaos) createMaster(n *lab.Node) {
+	c.t.Helper()
+	script := fmt.Sprintf("ip link add to-%[1]s type veth peer name chaos1 netns %[2]d && ip link set to-%[1]s master chaos2 up", n.Name, n.PID())
+	// Only the host's PID namespace has both nodes.
+	if out, err := exec.CommandContext(c.t.Context(), "nsenter", "--target", strconv.Itoa(c.node.PID()), "--net", "sh", "-c", script).CombinedOutput(); err != nil {
+		c.t.Fatalf("%s: %v: %s", script, err, out)
+	}
+	c.at(n).shell("ip link set chaos1 up")
+}
 
 // chaosNetwork is a NAD. Its ranges are small and most use order lowest, so that addresses are reused.
 type chaosNetwork struct {
