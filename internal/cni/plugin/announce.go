@@ -40,6 +40,20 @@ func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
 	}
 }
 
+// announceRemaining announces the pod's interfaces again after one was removed. Linux answers ARP on any
+// interface, so neighbours on a shared segment may know their addresses under the removed one's MAC.
+func (c *change) announceRemaining() {
+	present, err := c.present()
+	if err != nil {
+		c.log.warn(err.Error())
+	}
+	for _, p := range present {
+		if a := &c.s.Attachments[p.item].Attachment; !a.Quiet {
+			c.announce(a, p.r)
+		}
+	}
+}
+
 // detach leaves a wait to another process, so that it does not delay the pod. That process holds no
 // lock or stream of this one, and ends when the link is removed.
 func detach(input []byte, command, netns, ifName string) error {

@@ -114,6 +114,29 @@ func TestPlugAnnouncesReusedAddresses(t *testing.T) {
 	s.ok("DEL")
 }
 
+// Linux answers ARP on any interface, so the other host may know neta's address under netb's MAC.
+func TestUnplugAnnouncesRemainingAddresses(t *testing.T) {
+	s := newSegment(t)
+	s.reusedNetwork()
+	s.agent.Network("netb", `{"cniVersion":"1.0.0","name":"netb","type":"bridge","bridge":"lan","ipam":{"type":"static","addresses":[{"address":"10.3.0.7/24"}]}}`)
+	s.agent.Ask("neta,netb")
+	s.ok("ADD")
+	s.wantAnnounced()
+	pod, err := kernel.OpenNetns(s.netns)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pod.Close()
+	s.ip(pod, "neighbour flush dev net1 nud all") // ends the repeats of ADD's announcement
+	s.ip(s.other, "neighbour replace 10.2.0.7 dev eth0 nud stale lladdr "+oldMAC)
+	s.agent.Ask("neta")
+	if got := s.wantOutcome(s.applyCommand(apply.Plug), apply.Done); len(got.Detached) != 1 {
+		t.Fatalf("got %+v, want one detached network", got)
+	}
+	s.wantAnnounced()
+	s.ok("DEL")
+}
+
 // blockedPort runs an ADD that leaves the pod's bridge port as spanning tree does at first.
 func blockedPort(t *testing.T) (s *segmentFixture, port string) {
 	t.Helper()

@@ -159,6 +159,9 @@ func (c *change) detach(ctx context.Context, d *apply.Diff) {
 		}
 		c.answer.Detached = append(c.answer.Detached, c.describe(i))
 	}
+	if len(c.answer.Detached) > 0 {
+		c.announceRemaining()
+	}
 }
 
 // attach creates the new attachments. One that fails is rolled back, and the others continue.
