@@ -200,3 +200,22 @@ func (a *Allocator) checkOtherSpaces(ctx context.Context, s *assignment, addr ne
 	}
 	return nil
 }
+
+// checkKept returns ErrClaim unless the assignment's claim leased addr under an earlier network_name. Only
+// a lease lets a claim keep an address that has left the range.
+func (a *Allocator) checkKept(ctx context.Context, s *assignment, addr netip.Addr) error {
+	spaces, err := a.otherSpaces(ctx, s.request)
+	if err != nil {
+		return err
+	}
+	for _, space := range spaces {
+		switch l, err := a.cfg.Store.Get(ctx, Name(space, addr)); {
+		case err == nil && l.Spec.Network == s.request.Network && sameClaim(l.Spec.Claim, s.claim):
+			return nil
+		case err != nil && !errors.Is(err, ErrMissing):
+			return err
+		}
+	}
+	return fmt.Errorf("%w %s: its address %s has no lease and is excluded from range %s; delete the claim to get a new address",
+		ErrClaim, s.claim, addr, s.from.Subnet)
+}

@@ -53,6 +53,19 @@ func TestNetworkNameChangesWhileAgentsAreDown(t *testing.T) {
 	w.gets("10.1.0.1", w.b, w.barePod(), separate)
 }
 
+func TestIdleClaimKeepsItsAddressThroughNewNameAndRange(t *testing.T) {
+	w := newScene(t)
+	w.del(w.gets("10.1.0.1", w.a, w.replica("web-0"), sticky(lowest(request("10.1.0.1-10.1.0.9/24")))))
+	w.run(time.Second)
+	w.rename("red")
+	w.settle()
+	moved := request("10.1.0.20-10.1.0.29/24")
+	w.gets("10.1.0.1", w.b, w.replica("web-0"), sticky(moved))
+
+	w.newClaim("vm", "10.1.0.2/24") // never leased
+	w.addWants(ErrClaim, w.b, w.launcher("vmi"), withClaim(moved, "vm"))
+}
+
 func TestEditDuringAllocationFailsIt(t *testing.T) {
 	w := newScene(t)
 	s := w.startAdd(w.a, w.barePod(), one)

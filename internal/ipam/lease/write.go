@@ -111,8 +111,10 @@ func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr)
 	l, err := a.cfg.Store.Get(ctx, Name(s.request.Space, addr))
 	switch {
 	case errors.Is(err, ErrMissing) && s.claim != nil && !s.allows(addr):
-		return fmt.Errorf("%w %s: its address %s has no lease and is excluded from range %s; delete the claim to get a new address",
-			ErrClaim, s.claim, addr, s.from.Subnet)
+		if err := a.checkKept(ctx, s, addr); err != nil {
+			return err
+		}
+		return a.create(ctx, s, addr)
 	case errors.Is(err, ErrMissing):
 		return a.create(ctx, s, addr)
 	case err != nil || a.adopt(s, l):
