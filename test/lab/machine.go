@@ -305,7 +305,7 @@ func (n *Node) emulator() string { return "machine-" + n.Name }
 func machineModules() []string {
 	return []string{
 		"virtio_pci", "virtio_net", "virtio_blk", "virtio_console", "crc32c_generic", "ext4", "9pnet_virtio", "9p", "overlay",
-		"bridge", "veth", "igb", "igbvf", "dummy", "8021q", "macvlan", "vfio_pci", "vfio_iommu_type1", "vhost_net", "tun",
+		"bridge", "veth", "igb", "igbvf", "dummy", "8021q", "macvlan", "ipvlan", "bonding", "vfio_pci", "vfio_iommu_type1", "vhost_net", "tun",
 	}
 }
 

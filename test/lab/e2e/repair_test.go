@@ -4,6 +4,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,4 +115,58 @@ func TestLostLeasedInterface(t *testing.T) {
 	r.restoreMaster(addresses[0], before)
 	r.remove("web")
 	r.awaitHolders(addresses, noLease)
+}
+
+// The host's kernel may lack bonds, VLANs and ipvlan, so this runs on a VM node.
+func TestLostBondAndVLAN(t *testing.T) {
+	base := newRig(t)
+	base.with("upkeep")
+	r := base.startMachine("bonded")
+	own := r.node
+	defer func() { r.node = own }()
+	r.node = r.machine
+	r.wait("the VM's agent", r.rolledOut)
+
+	// The bond's only port leads to the peers 10.60.N.254, which stand for hosts in VLAN N.
+	const (
+		ip    = `set -e; ip() { /usr/bin/ip "$@"; }; ` // not busybox
+		peers = `ip link add port type veth peer name far; ip link set far up
+			for n in 1 2 3; do ip link add far.$n link far up type vlan id $n; ip address add 10.60.$n.254/24 dev far.$n; done`
+		bond  = "ip link add lan type bond mode active-backup; ip link set port down; ip link set port master lan; ip link set lan up; "
+		vlans = "for n in 1 2; do ip link add lan.$n link lan up type vlan id $n; done"
+	)
+	r.on(ip + peers + "; " + bond + vlans)
+	for n, keys := range []string{`"type":"macvlan","master":"lan.1"`, `"type":"ipvlan","master":"lan.2"`, `"type":"vlan","master":"lan","vlanId":3`} {
+		r.nad(fmt.Sprint("vlan", n+1), fmt.Sprintf(`{"cniVersion":"1.0.0",%s,"ipam":{"type":"host-local","subnet":"10.60.%d.0/24"}}`, keys, n+1))
+	}
+	r.create("web", "vlan1,vlan2,vlan3", defaultCapabilities)
+	r.running("web")
+	const state = `cat /proc/1/stat | cut -d' ' -f22; cat /sys/class/net/net1/address; ip -o -4 address | awk '{print $2, $4}' | sort`
+	reachesPeers := func() {
+		t.Helper()
+		r.podPrints("web", "for n in 1 2 3; do ping -c1 -W2 -I net$n 10.60.$n.254 || exit; done; echo reached", "reached")
+	}
+	reachesPeers()
+	before := r.exec("web", "sh", "-c", state)
+
+	for _, c := range []struct{ what, remove, restore, event string }{
+		{"VLANs", "ip link delete lan.1; ip link delete lan.2", vlans, "net2: the interface is lost"},
+		{"bond", "ip link delete lan", bond + vlans, "net3: the interface is lost"},
+	} {
+		r.on(ip + c.remove)
+		r.event("web", c.event)
+		r.on(ip + c.restore)
+		reachesPeers()
+		r.step("the pod reaches its peers after the %s came back", c.what)
+		if after := r.exec("web", "sh", "-c", state); after != before {
+			t.Errorf("after recreating the %s:\n%s\nwant:\n%s", c.what, after, before)
+		}
+	}
+	r.remove("web")
+	r.wait("the pod's state to be removed", func() error {
+		if left := r.on(listPodState); left != "" {
+			return errors.New(left)
+		}
+		return nil
+	})
 }
