@@ -37,6 +37,7 @@ spec:
         cpu: {model: ` + lab.CPUModel + `}
         machine: {type: ` + lab.MachineType + `}
         memory: {guest: 384Mi}
+        resources: {limits: {cpu: "1"}} # turns off parallel migration, whose connections QEMU 7.2 can confuse
         devices: {autoattachGraphicsDevice: false, interfaces: [{name: default, masquerade: {}}]}
       networks: [{name: default, pod: {}}]
 `
@@ -76,6 +77,10 @@ func TestKubeVirt(t *testing.T) {
 		t.Fatal("before the migration: ", err)
 	}
 	r.step("the VM runs on %s", source)
+	// Weft does not silence the source pod. An ARP request from it just after the migration would draw the
+	// connection back to it; see docs/guides/kubevirt.md.
+	launcher := r.get(r.kubectl("get", "pods", "--selector=kubevirt.io=virt-launcher", "--output=jsonpath={.items[0].metadata.name}"))
+	r.inNetwork(launcher, "ip", "neighbour", "change", lab.DataAddress, "dev", "eth0", "nud", "permanent")
 
 	lab.Apply(t, "apiVersion: kubevirt.io/v1\nkind: VirtualMachineInstanceMigration\nmetadata: {name: drain}\nspec: {vmiName: "+vmName+"}", "--namespace="+r.ns)
 	r.kubectl("wait", "vmim/drain", "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+limit.String())
