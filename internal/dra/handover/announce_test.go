@@ -5,6 +5,7 @@ package handover_test
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"os/exec"
 	"strings"
@@ -72,9 +73,13 @@ func TestMigrationTargetIsSilentUntilTheVMArrives(t *testing.T) {
 	given, err := r.h.Attach(t.Context(), sandboxAt("s1", kerneltest.RemovableNetns(t)))
 	check(t, err)
 	r.onPeer(t, "address delete 192.0.2.10/32 dev peer1")
-	out, _ := exec.Command("nsenter", "--net="+r.peers.Path(), "timeout", "1", "bash", "-c", "exec 3<>/dev/tcp/192.0.2.10/9").CombinedOutput()
+	conn, err := r.peers.ListenUDP(t.Context(), "peer1", netip.MustParseAddrPort("192.0.2.1:9"))
+	check(t, err)
+	defer conn.Close()
+	_, err = conn.WriteTo([]byte{0}, net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.0.2.10:9"))) // a veth answers ARP during the call
+	check(t, err)
 	if got := r.onPeer(t, "neighbour show 192.0.2.10"); got == "" || strings.Contains(got, given[0].MAC) {
-		t.Errorf("got %q and %q, want an unanswered ARP request", got, out)
+		t.Errorf("got %q, want an unanswered ARP request", got)
 	}
 	r.onPeer(t, "neighbour replace 192.0.2.10 dev peer1 nud stale lladdr 02:00:00:00:00:99")
 	r.migrating.Store(false)

@@ -49,13 +49,13 @@ type Options struct {
 	Stdout  io.Writer     // console and command output
 }
 
-// DefaultModules returns the modules for common link types, Options.Disk and Options.Share. ext4 has
+// DefaultModules returns the modules for common link types, nftables, Options.Disk and Options.Share. ext4 has
 // an undeclared dependency on crc32c_generic, and soft-RoCE (rdma_rxe) on crc32_generic.
 func DefaultModules() []string {
 	return []string{
 		"igb", "igbvf", "dummy", "8021q", "macvlan", "ipvlan", "bridge", "veth", "vrf", "bonding", "tun",
 		"vfio_pci", "virtio_pci", "virtio_net", "virtio_blk", "crc32c_generic", "ext4", "9pnet_virtio", "9p",
-		"crc32_generic", "rdma_rxe",
+		"crc32_generic", "rdma_rxe", "nf_tables",
 	}
 }
 
