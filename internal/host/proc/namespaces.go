@@ -6,6 +6,7 @@ package proc
 import (
 	"fmt"
 	"os"
+	"strings"
 )
 
 // Namespaces identifies the network and mount namespaces of /proc/<process>. Within one boot,
@@ -20,4 +21,12 @@ func Namespaces(process string) (string, error) {
 		return "", fmt.Errorf("namespaces of process %s: %w", process, err)
 	}
 	return net + " " + mnt, nil
+}
+
+// OwnNetworkPrefix returns how a result of Namespaces starts for a process in the caller's network
+// namespace. If that namespace is unknown, no result starts this way.
+func OwnNetworkPrefix() string {
+	own, _ := Namespaces("thread-self")
+	network, _, _ := strings.Cut(own, " ")
+	return network + " "
 }

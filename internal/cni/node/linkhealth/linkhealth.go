@@ -74,9 +74,7 @@ func (m *Monitor) Fault(podUID, ifName string) string {
 
 // Run checks the links until ctx ends.
 func (m *Monitor) Run(ctx context.Context) error {
-	own, _ := proc.Namespaces("thread-self") // "" matches no record
-	netns, _, _ := strings.Cut(own, " ")
-	m.netns = netns + " "
+	m.netns = proc.OwnNetworkPrefix()
 	for {
 		if links, err := kernel.HostLinks(); err != nil {
 			m.Log.WarnContext(ctx, "cannot check whether the host's links are up; retrying", "error", err)

@@ -172,14 +172,13 @@ func (w *Watcher) check(ctx context.Context) {
 // sandboxes returns each pod's newest sandbox, if it has a Base. Those that the runtime created in
 // another network namespace than the agent's have their host links there.
 func (w *Watcher) sandboxes() []*recordwatch.Sandbox {
-	own, _ := proc.Namespaces("thread-self") // "" matches no record
-	network, _, _ := strings.Cut(own, " ")
+	network := proc.OwnNetworkPrefix()
 	return slices.DeleteFunc(w.opts.Records.Sandboxes(), func(s *recordwatch.Sandbox) bool {
 		newer := slices.ContainsFunc(w.opts.Records.ByPod(s.PodUID), func(x *recordwatch.Sandbox) bool {
 			return !x.Dead && recordwatch.Older(s, x) < 0
 		})
 		hasBase := slices.ContainsFunc(s.Bases, func(b recordwatch.Base) bool { return b != recordwatch.Base{} })
-		return newer || !hasBase || s.Dead || s.PodName == "" || !strings.HasPrefix(s.Body.Host, network+" ")
+		return newer || !hasBase || s.Dead || s.PodName == "" || !strings.HasPrefix(s.Body.Host, network)
 	})
 }
 
@@ -238,7 +237,7 @@ func (w *Watcher) publish(links map[LinkID]*watchedLink) {
 		}
 	}
 	for id, was := range w.links {
-		if links[id] == nil && was.loss != nil { // the network was detached, or attached anew
+		if links[id] == nil && was.loss != nil { // the network was detached, or attached again
 			changed = append(changed, was.loss.Sandbox.PodUID)
 		}
 	}
