@@ -80,6 +80,5 @@ require (
 
 replace (
 	github.com/go-logr/logr => github.com/go-logr/logr v1.4.3
-	golang.org/x/net => golang.org/x/net v0.59.0
 	golang.org/x/time => golang.org/x/time v0.15.0
 )
