@@ -177,14 +177,38 @@ e2e-node: ## run the scenarios on a node made of namespaces
 e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestMachine$$' ./e2e/...
 
-.PHONY: e2e-full
-e2e-full: images ## run all scenarios, including the slow ones
-	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -timeout 120m ./e2e/...
-	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(Diagnosis|IPAM|IPAMEdits|UnlikeNodes|Tutorial|Examples|DeviceExamples)$$' ./e2e/...
+# Scenarios that emulate a VM.
+EMULATED := TestMachine|TestTwoMachines|TestWorkloadClaims|TestAppArmor|TestCilium|TestLostBondAndVLAN|TestKubeVirt
+
+# The parts are independent, so each runs alone and make -k continues after a failure.
+FULL := $(addprefix e2e-full-,nodes machines two-nodes containerd api kubevirt istio)
+
+.PHONY: e2e-full $(FULL)
+e2e-full: $(FULL) ## run all scenarios, including the slow ones
+
+# The time includes compiling what a scenario needs.
+$(FULL): E2E += -timeout 4h
+
+e2e-full-nodes: images
+	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -skip '^($(EMULATED))$$' ./e2e/...
+
+e2e-full-machines:
+	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^($(EMULATED))$$' ./e2e/...
+
+e2e-full-two-nodes:
+	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|LostLeasedInterface|UnlikeNodes|Tutorial|Examples|DeviceExamples)$$' ./e2e/...
+
+e2e-full-containerd:
 	cd $(LAB) && CONTAINERD_VERSION=1.7 $(TEST) $(E2E) -run '^Test(ContainerdVersion|Connectivity|Status|Addresses|HotPlug|NetworkDriver)$$' ./e2e/...
+
+e2e-full-api:
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^Test(OperatorFlips|WhereaboutsComparison)$$' ./api/...
+
+e2e-full-kubevirt:
 	cd $(LAB) && $(TEST) $(E2E) -run '^TestKubeVirt$$' ./vmi/...
-	@# The test has no network, so download Istio's modules first.
+
+# The test has no network, so Istio's modules are downloaded first.
+e2e-full-istio:
 	$(GO) -C test/runtimes/istio list $(MODE) -deps . >/dev/null
 	$(TEST) $(E2E) -tags istio -run '^TestIstio$$' ./internal/agent
 
