@@ -245,8 +245,11 @@ func (r *rig) mountImage() string {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() {
-		if _, err := r.node.Exec(r.ctx(), "ctr", "--namespace=k8s.io", "images", "unmount", "--rm", where); err != nil {
-			r.t.Error(err)
+		// With unmount --rm, the name would stay in use until containerd's next garbage collection.
+		for _, command := range []string{"images unmount", "leases delete --sync"} {
+			if _, err := r.node.Exec(r.ctx(), strings.Fields("ctr --namespace=k8s.io "+command+" "+where)...); err != nil {
+				r.t.Error(err)
+			}
 		}
 	})
 	return where
