@@ -126,15 +126,19 @@ func (n *node) leaseCreator(ctx context.Context) (func(context.Context) error, e
 func (b *bench) rates(ctx context.Context, nodes []*node, create func(context.Context) error) error {
 	work := fmt.Sprintf("%d ADDs at once: ", b.width)
 	rate, requests := newRow(work+"addresses per second", "").higherIsBetter(), newRow(work+"API requests per address", "")
-	for _, n := range nodes {
+	all := map[column][]float64{}
+	// Only the baseline and Weft are close enough to need several runs.
+	for _, n := range append(slices.Repeat(nodes[:2], repeats), nodes[2]) {
 		attach := n.attach
 		if n.column == static {
 			attach = func(ctx context.Context, p pod) error { return errors.Join(n.attach(ctx, p), create(ctx)) }
 		}
-		var err error
-		if rate.Values[n.column], requests.Values[n.column], err = b.rate(ctx, n, attach); err != nil {
+		perSecond, perAddress, err := b.rate(ctx, n, attach)
+		if err != nil {
 			return fmt.Errorf("%s: %w", n.column, err)
 		}
+		all[n.column] = append(all[n.column], perSecond)
+		rate.Values[n.column], requests.Values[n.column] = median(all[n.column]), max(requests.Values[n.column], perAddress)
 	}
 	b.add(rate,
 		weftRow(work+"ratio to the baseline's rate", "", rate.Values[weft]/rate.Values[static]).higherIsBetter().limit(0.9), requests)
@@ -163,6 +167,7 @@ func (b *bench) rate(ctx context.Context, n *node, attach func(context.Context, 
 		return 0, 0, err
 	}
 	count, err := countRequests(log[n.audited:], n.Name)
+	n.attached += len(t.calls)
 	done := float64(len(t.calls))
-	return done / min(t.batches[0], b.window).Seconds(), float64(count.ipam) / done, errors.Join(err, n.verify(ctx, len(t.calls), 1))
+	return done / min(t.batches[0], b.window).Seconds(), float64(count.ipam) / done, errors.Join(err, n.verify(ctx, n.attached, 1))
 }

@@ -37,6 +37,7 @@ type node struct {
 
 	namespaces []string // reused by successive pods
 	serial     int      // number of pods created
+	attached   int      // number of pods that runs for a rate have left attached
 	audited    int      // offset in the audit log
 	retries    atomic.Int64
 }

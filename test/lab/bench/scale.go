@@ -20,8 +20,8 @@ import (
 
 const leasePath = "/apis/" + v1alpha1.Group + "/v1alpha1/addressleases"
 
-// repeats is the number of runs behind a start-up time, a peak RSS or a list's duration.
-const repeats = 3
+// repeats is the number of runs behind a start-up time, a peak RSS, a list's duration or a rate.
+const repeats = 5
 
 // load stores count objects under an etcd prefix and waits until the API server's cache has the last
 // one. They get the managed fields of an object that the server wrote, so their size is realistic.
