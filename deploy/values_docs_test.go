@@ -57,7 +57,6 @@ func checkValue(s schema, setting string) error {
 
 func TestChartAcceptsDocumentedValues(t *testing.T) {
 	root, all, seen := valuesSchema(t), pages(t), 0
-	delete(all, "../docs/development/performance.md") // the benchmark names the keys of its own agent.yaml
 	for name, page := range all {
 		for i, line := range page {
 			if filepath.Base(name) == "configuration.md" { // only the second column has Helm values
