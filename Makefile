@@ -189,7 +189,7 @@ e2e-full: $(FULL) ## run all scenarios, including the slow ones
 # The time includes compiling what a scenario needs.
 $(FULL): E2E += -timeout 4h
 
-e2e-full-nodes: images
+e2e-full-nodes: images ## run one part of e2e-full (also -machines, -two-nodes, -containerd, -api, -kubevirt, -istio)
 	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -skip '^($(EMULATED))$$' ./e2e/...
 
 e2e-full-machines:
