@@ -5,9 +5,12 @@ package claim
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/host/statedir"
 )
 
 // Release 0.2.0 wrote testdata/workloads/v1 for a whole NIC with every link flag changed, and for a
@@ -32,9 +35,34 @@ func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 			}
 			w.dir = t.TempDir()
 			must(t, os.CopyFS(w.dir, os.DirFS("testdata/workloads/v1/"+sample)))
+			recordInThisBoot(t, filepath.Join(w.dir, statedir.Handovers))
 			w.start(t)
 			must(t, w.unprepare(t, claim))
 			expect(t, "host", before, m.Snapshot())
 		})
 	}
+}
+
+// recordInThisBoot replaces the boot ID of the hand-over records in dir with the current one. A
+// record from another boot has no links to return.
+func recordInThisBoot(t *testing.T, dir string) {
+	t.Helper()
+	records, err := journal.Open(dir, statedir.Handovers)
+	must(t, err)
+	keys, err := records.Keys()
+	must(t, err)
+	for _, key := range keys {
+		state, err := records.Read(key)
+		must(t, err)
+		must(t, os.Remove(records.Path(key)))
+		rec, err := records.Acquire(t.Context(), key)
+		must(t, err)
+		state.Intents[0].Boot = journal.BootID()
+		must(t, rec.Begin(state.Intents[0]))
+		for _, phase := range state.Phases {
+			must(t, rec.Append(phase))
+		}
+		must(t, rec.Close())
+	}
+	must(t, records.Close())
 }
