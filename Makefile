@@ -14,7 +14,7 @@ LAB       := test/lab
 # The version that binaries report: make images VERSION=v1.2.3.
 VERSION   ?=
 
-# The lab's Kubernetes version: K8S_VERSION=1.34 (newest patch) or 1.34.2.
+# The lab's Kubernetes version: K8S_VERSION=1.34 (newest patch), 1.34.2 or a directory of binaries.
 export K8S_VERSION CONTAINERD_VERSION NODES
 
 # A go.work file above the checkout must not change what is built.

@@ -96,7 +96,11 @@ func (cp *ControlPlane) shareProxy(ctx context.Context) error {
 	if _, err := os.Stat(binary); err == nil {
 		return nil
 	}
-	set, err := cp.builder.KubeProxy(ctx, cp.Version)
+	version := cp.Version
+	if _, err := os.Stat(cp.kube.Path(KubeProxy)); err == nil { // prebuilt
+		version = cp.kube.Dir
+	}
+	set, err := cp.builder.KubeProxy(ctx, version)
 	if err != nil {
 		return err
 	}

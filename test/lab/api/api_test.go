@@ -7,6 +7,7 @@ package api_test
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -34,10 +35,13 @@ func TestVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "v" + strings.TrimPrefix(os.Getenv("K8S_VERSION"), "v")
-	if want == "v" {
-		want = "v1.37.2"
+	selected := os.Getenv("K8S_VERSION")
+	if selected == "" {
+		selected = "1.37.2"
+	} else if filepath.IsAbs(selected) { // prebuilt binaries
+		selected = lab.Cluster(t).Version
 	}
+	want := "v" + strings.TrimPrefix(selected, "v")
 	if info.GitVersion != want && !strings.HasPrefix(info.GitVersion, want+".") {
 		t.Errorf("the API server is %s, want %s", info.GitVersion, want)
 	}

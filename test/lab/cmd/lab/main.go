@@ -31,7 +31,7 @@ const usage = `Usage: lab COMMAND
   kubectl ARGUMENTS…    run kubectl
   down                  stop and delete the cluster
 
-Set K8S_VERSION (for example 1.34) or CONTAINERD_VERSION (1.7 or 2) to use other versions.
+Set K8S_VERSION (1.34, or a directory of binaries) or CONTAINERD_VERSION (1.7 or 2) to use other versions.
 `
 
 func main() {
