@@ -22,7 +22,6 @@ linters:
     - exhaustive
     - forbidigo
     - funlen
-    - gochecknoglobals
     - gochecknoinits
     - godoclint
     - govet
@@ -158,7 +157,7 @@ linters:
         text: "Close` is not checked"
       # Table tests are long by nature.
       - path: _test\.go$
-        linters: [funlen, cyclop, gochecknoglobals, godoclint, contextcheck]
+        linters: [funlen, cyclop, godoclint, contextcheck]
       # Tests need not check their cleanup.
       - path: (_test\.go$|^test/)
         linters: [errcheck]

@@ -212,7 +212,7 @@ func (i *guestIPs) UnmarshalJSON(text []byte) error {
 }
 
 // errStop ends eachJSON early without an error.
-var errStop = errors.New("stop reading") //nolint:gochecknoglobals // a sentinel
+var errStop = errors.New("stop reading")
 
 // plainJSON removes Go type names from a JSON type error.
 func plainJSON(err error) error {

@@ -13,7 +13,7 @@ import (
 )
 
 // The Makefile sets these with -ldflags=-X.
-var release, commit string //nolint:gochecknoglobals // the linker can set only globals
+var release, commit string
 
 // String returns the version as one word, such as v1.2.3+0123456789ab. Without values from
 // the Makefile it uses those that the go command recorded.

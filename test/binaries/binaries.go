@@ -51,7 +51,7 @@ func Delegate(tb testing.TB, names ...string) string {
 }
 
 // done maps each directory that this process has built to its build error.
-var done sync.Map //nolint:gochecknoglobals // one build per test process is the point
+var done sync.Map
 
 // givenEnv names a directory of directories of binaries that were built for this run.
 const givenEnv = "WEFT_TEST_BINARIES"

@@ -24,7 +24,7 @@ import (
 // TestMain runs the suite in private namespaces.
 func TestMain(m *testing.M) { os.Exit(kerneltest.Main(m)) }
 
-var update = flag.Bool("update", false, "write docs/development/conformance.md") //nolint:gochecknoglobals // a flag
+var update = flag.Bool("update", false, "write docs/development/conformance.md")
 
 const page = "../../docs/development/conformance.md"
 

@@ -123,7 +123,7 @@ func (r *Rig) Write(path, text string) {
 }
 
 // recorder matches the type of a recording delegate.
-var recorder = regexp.MustCompile(`"type":"(pa|pb|pc|pd|pk|netf)"`) //nolint:gochecknoglobals // a constant
+var recorder = regexp.MustCompile(`"type":"(pa|pb|pc|pd|pk|netf)"`)
 
 // Expand replaces $DIR and adds the "log" and "hold" keys to every recording delegate.
 func (r *Rig) Expand(text string) string {

@@ -83,7 +83,7 @@ func (s set) values() object {
 // cluster is the target namespace and Kubernetes version.
 type cluster struct{ namespace, version string }
 
-var defaultCluster = cluster{"kube-system", "v1.34.0"} //nolint:gochecknoglobals // a constant that is a struct
+var defaultCluster = cluster{"kube-system", "v1.34.0"}
 
 // render returns the objects that "helm template --include-crds" would print.
 func render(t *testing.T, at cluster, s set) (objects, error) {

@@ -36,7 +36,7 @@ func OptionsFromEnv() Options {
 }
 
 // shared is the test binary's cluster.
-var shared atomic.Pointer[ControlPlane] //nolint:gochecknoglobals // one per test process is the point
+var shared atomic.Pointer[ControlPlane]
 
 // Main implements TestMain for tests that share a cluster with the given number of nodes. With zero
 // nodes it starts only etcd and the API server. It keeps the logs of a failed run, prints their

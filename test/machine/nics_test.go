@@ -22,7 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
-var host kernel.Namespace //nolint:gochecknoglobals // names the zero value
+var host kernel.Namespace
 
 // nics represents the VM's two NICs, which are connected to each other.
 type nics struct {

@@ -66,7 +66,7 @@ func TestVirtualFunctions(t *testing.T) {
 	}
 }
 
-var podNames = []string{"a", "b"} //nolint:gochecknoglobals // a table
+var podNames = []string{"a", "b"}
 
 // allocate records in the kubelet checkpoint that pod i owns vf, keeping the entries of earlier pods.
 func (n *node) allocate(i int, resource string, vf kernel.PCIAddr) {

@@ -19,7 +19,7 @@ import (
 )
 
 // ErrReplaced means that the pod was deleted and recreated under the same name.
-var ErrReplaced = errors.New("the pod was replaced by another with the same name") //nolint:gochecknoglobals // a sentinel
+var ErrReplaced = errors.New("the pod was replaced by another with the same name")
 
 // Annotate sets one of KeptAnnotations to value(old), where old is "" if it is absent. After a
 // conflict it calls value again, until ctx ends. The caller retries other errors.

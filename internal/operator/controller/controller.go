@@ -103,7 +103,7 @@ func (c *Controller) restarting(ctx context.Context, why error) {
 	}
 }
 
-var errKindChanged = errors.New("the cluster switched between Node and CiliumNode objects") //nolint:gochecknoglobals // a sentinel
+var errKindChanged = errors.New("the cluster switched between Node and CiliumNode objects")
 
 // runForKind runs until the node kind changes or an error occurs.
 func (c *Controller) runForKind(ctx context.Context, kind nodeKind) error {

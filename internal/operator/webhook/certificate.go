@@ -114,4 +114,4 @@ func contains(all [][]byte, one []byte) bool {
 	return false
 }
 
-var errNoCertificate = errors.New("there is no certificate yet") //nolint:gochecknoglobals // a sentinel
+var errNoCertificate = errors.New("there is no certificate yet")

@@ -157,7 +157,7 @@ func (l Launcher) OpenNetns() (*os.File, error) {
 
 // podCgroup matches a pod's cgroup directory under the cgroupfs and systemd drivers. With
 // --cgroup-root, as in kind, systemd names have an extra prefix.
-var podCgroup = regexp.MustCompile(`^(?:(?:.+-)?kubepods(?:-[a-z]+)?-)?pod([0-9a-f]{8}[-_][0-9a-f_-]+?)(?:\.slice)?$`) //nolint:gochecknoglobals // a constant
+var podCgroup = regexp.MustCompile(`^(?:(?:.+-)?kubepods(?:-[a-z]+)?-)?pod([0-9a-f]{8}[-_][0-9a-f_-]+?)(?:\.slice)?$`)
 
 // podOf returns the pod UID in a cgroup file, or "". It uses the outermost match, because a pod can
 // name the cgroups below its own.

@@ -23,7 +23,7 @@ type call struct {
 // A kill at any other call is equivalent to a kill at the next counted one. That covers queries (stat,
 // readlink), process-local changes (pipe, dup, mmap, new threads) and the Go runtime's waiting (futex,
 // epoll). Reads of /proc are skipped too, as their number depends on the host.
-var counted = all() //nolint:gochecknoglobals // a table; nothing writes to it
+var counted = all()
 
 func all() map[uint64]call {
 	m := map[uint64]call{

@@ -69,7 +69,7 @@ type draNode struct {
 }
 
 // draReady is set once draCluster has installed everything.
-var draReady sync.Once //nolint:gochecknoglobals // as the cluster itself
+var draReady sync.Once
 
 // draCluster returns the cluster with the shipped CRDs, RBAC and policies, and a scheduler.
 func draCluster(t *testing.T) kubernetes.Interface {

@@ -33,7 +33,7 @@ const (
 )
 
 // errFlood is the reason for killing a plugin that prints too much.
-var errFlood = errors.New("output exceeds 32 MiB") //nolint:gochecknoglobals // a sentinel
+var errFlood = errors.New("output exceeds 32 MiB")
 
 // process is one run of one plugin.
 type process struct {

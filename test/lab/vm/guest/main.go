@@ -39,7 +39,7 @@ func main() {
 	powerOff(status)
 }
 
-var mounts = []struct{ kind, at, data string }{ //nolint:gochecknoglobals // a table
+var mounts = []struct{ kind, at, data string }{
 	{"proc", "/proc", ""},
 	{"sysfs", "/sys", ""},
 	{"devtmpfs", "/dev", ""},
