@@ -17,7 +17,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/version"
 	fakediscovery "k8s.io/client-go/discovery/fake"
-	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 
 	"github.com/weftnet/weft/api/v2alpha1"
@@ -84,7 +83,7 @@ func (plugin) HandleError(context.Context, error, string) {}
 type rig struct {
 	t       *testing.T
 	kubelet *kubelettest.Kubelet
-	client  *fake.Clientset
+	client  *kubelettest.Clientset
 	dir     string
 	driver  *driver.Driver
 	store   *state.Store

@@ -15,11 +15,11 @@ import (
 
 	resourceapi "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 
 	"github.com/weftnet/weft/internal/dra/kubelet"
+	"github.com/weftnet/weft/internal/dra/kubelet/kubelettest"
 )
 
 type deaf struct{ kubeletplugin.DRAPlugin }
@@ -38,7 +38,7 @@ func TestDeletedSlicesShow(t *testing.T) {
 				Devices: []resourceapi.Device{{Name: "dummy0"}},
 			},
 		}
-		client := fake.NewClientset(slice)
+		client := kubelettest.API("n1", slice)
 		all := client.ResourceV1().ResourceSlices()
 		d := New(Config{Node: "n1", Client: client, Log: slog.New(slog.DiscardHandler)})
 		d.registered(name, kubelet.Status{Registered: true})

@@ -23,7 +23,6 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
@@ -66,7 +65,7 @@ const driver, node = "test.example.com", "n1"
 type rig struct {
 	t        *testing.T
 	dir      string
-	client   *fake.Clientset
+	client   *kubelettest.Clientset
 	plugin   plugin
 	statuses chan kubelet.Status
 	r        *kubelet.Registration
@@ -171,7 +170,7 @@ func registered(s kubelet.Status) bool { return s.Registered }
 // deletionsLag delays slice deletion events.
 func (r *rig) deletionsLag(lag time.Duration) {
 	r.client.PrependWatchReactor("resourceslices", func(a clienttesting.Action) (bool, watch.Interface, error) {
-		source, err := r.client.Tracker().Watch(a.GetResource(), "")
+		source, err := r.client.Tracker.Watch(a.GetResource(), "")
 		if err != nil {
 			return true, nil, err
 		}
@@ -355,7 +354,7 @@ func TestNoRegistry(t *testing.T) {
 func TestEndWithoutServer(t *testing.T) {
 	t.Parallel()
 	r := start(t, func(c *kubelet.Config) {
-		c.Client.(*fake.Clientset).PrependReactor("list", "resourceslices", func(clienttesting.Action) (bool, runtime.Object, error) {
+		c.Client.(*kubelettest.Clientset).PrependReactor("list", "resourceslices", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return true, nil, errors.New("nobody answers")
 		})
 	})

@@ -15,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	resourceapi "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 
 	"github.com/weftnet/weft/internal/dra/device"
@@ -24,7 +23,7 @@ import (
 )
 
 // written returns the device counts of each pool's slices, and describes any inconsistency.
-func written(t *testing.T, client *fake.Clientset) (sizes map[string][]int, bad string) {
+func written(t *testing.T, client *kubelettest.Clientset) (sizes map[string][]int, bad string) {
 	t.Helper()
 	list, err := client.ResourceV1().ResourceSlices().List(t.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -50,7 +49,7 @@ func written(t *testing.T, client *fake.Clientset) (sizes map[string][]int, bad 
 }
 
 // writes counts the requests that change something.
-func writes(client *fake.Clientset) int {
+func writes(client *kubelettest.Clientset) int {
 	n := 0
 	for _, a := range client.Actions() {
 		if !slices.Contains([]string{"get", "list", "watch"}, a.GetVerb()) {

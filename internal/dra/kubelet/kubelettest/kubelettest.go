@@ -8,27 +8,18 @@
 package kubelettest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	corev1 "k8s.io/api/core/v1"
-	resourceapi "k8s.io/api/resource/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/kubernetes/fake"
-	clienttesting "k8s.io/client-go/testing"
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
@@ -104,26 +95,6 @@ func (k *Kubelet) Drivers() (names []string) {
 	}
 	slices.Sort(names)
 	return names
-}
-
-// API returns a fake clientset with one node. Like an API server, it gives ResourceSlices a generated
-// name and increasing resource versions. Without those versions, the slice controller mistakes a
-// stale cache entry for its own latest write, and recreates slices.
-func API(node string) *fake.Clientset {
-	client := fake.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, UID: "node-uid"}})
-	var writes atomic.Int64
-	client.PrependReactor("*", "resourceslices", func(a clienttesting.Action) (bool, runtime.Object, error) {
-		write, ok := a.(clienttesting.CreateAction) // also matches updates
-		if !ok {
-			return false, nil, nil
-		}
-		if slice, ok := write.GetObject().(*resourceapi.ResourceSlice); ok {
-			slice.ResourceVersion = strconv.FormatInt(writes.Add(1), 10)
-			slice.Name = cmp.Or(slice.Name, slice.GenerateName+slice.ResourceVersion)
-		}
-		return false, nil, nil
-	})
-	return client
 }
 
 func (k *Kubelet) watch(ctx context.Context) {
