@@ -96,13 +96,12 @@ func (cp *ControlPlane) shareProxy(ctx context.Context) error {
 	if _, err := os.Stat(binary); err == nil {
 		return nil
 	}
-	version := cp.Version
-	if _, err := os.Stat(cp.kube.Path(KubeProxy)); err == nil { // prebuilt
-		version = cp.kube.Dir
-	}
-	set, err := cp.builder.KubeProxy(ctx, version)
-	if err != nil {
-		return err
+	set := cp.kube
+	if !set.Has(KubeProxy) {
+		var err error
+		if set, err = cp.builder.KubeProxy(ctx, cp.Version); err != nil {
+			return err
+		}
 	}
 	pair, err := cp.authority.issue(subject{name: "system:kube-proxy"})
 	if err != nil {

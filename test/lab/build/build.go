@@ -32,6 +32,12 @@ type Set struct{ Dir string }
 // Path returns the path of the named binary.
 func (s Set) Path(name string) string { return filepath.Join(s.Dir, name) }
 
+// Has reports whether the set includes the named binary.
+func (s Set) Has(name string) bool {
+	_, err := os.Stat(s.Path(name))
+	return err == nil
+}
+
 // Builder builds the sets of one checkout.
 type Builder struct {
 	Root     string    // the repository

@@ -130,3 +130,19 @@ func TestReleaseWithoutHistory(t *testing.T) {
 		}
 	}
 }
+
+func TestPrebuiltKubernetes(t *testing.T) {
+	b, dir := Builder{Root: t.TempDir()}, t.TempDir()
+	for _, name := range []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kubectl"} {
+		if _, _, err := b.Kubernetes(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "needs "+name+":") {
+			t.Errorf("got %v, want an error that names %s", err, name)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\necho Kubernetes v1.34.3\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	set, version, err := b.Kubernetes(t.Context(), dir)
+	if got := strings.Join(set.Command("etcd"), " "); err != nil || version != "v1.34.3" || got != dir+"/etcd" {
+		t.Errorf("got version %q, command %q and error %v; want v1.34.3 and the directory's etcd", version, got, err)
+	}
+}
