@@ -33,15 +33,22 @@ type pkg struct {
 // relPath is the package's path below the module: "internal/cni/plan".
 func (p pkg) relPath() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
+// listed keeps the result of packages, which takes a second.
+var listed []pkg
+
 // packages lists the module's own packages.
 func packages(t *testing.T) []pkg {
 	t.Helper()
+	if listed != nil {
+		return listed
+	}
 	out := goCommand(t, "list", "-json=Dir,ImportPath,Name,Doc,Imports,GoFiles,TestGoFiles,XTestGoFiles", "./...")
 	var all []pkg
 	for d := json.NewDecoder(bytes.NewReader(out)); ; {
 		var p pkg
 		err := d.Decode(&p)
 		if errors.Is(err, io.EOF) {
+			listed = all
 			return all
 		}
 		if err != nil {

@@ -57,10 +57,11 @@ func TestSkipWithoutKernelReason(t *testing.T) {
 	}
 }
 
-// TestRun runs the real go command on a package that has no tests and on one that does not exist.
+// TestRun runs the real go command on this package and on one that does not exist. It passes the
+// Makefile's flags, so that it finds the standard library in the build cache.
 func TestRun(t *testing.T) {
 	var out strings.Builder
-	if err := run(t.Context(), []string{"-run", "^TestReport$", "."}, &out, true); err != nil {
+	if err := run(t.Context(), []string{"-trimpath", "-vet=off", "-run", "^TestReport$", "."}, &out, true); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	if !strings.HasSuffix(out.String(), "1 tests passed, 0 skipped\n") {
