@@ -5,10 +5,8 @@
 GO        ?= go
 BIN       := bin
 CACHE     := .cache
-LINTER    := $(CACHE)/bin/golangci-lint
 FUZZTIME  ?= 2s
 DEMO      ?= examples/demo
-PKGS      ?= ./...
 NODES     ?= 1
 LAB       := test/lab
 # The version that binaries report: make images VERSION=v1.2.3.
@@ -20,12 +18,15 @@ export K8S_VERSION CONTAINERD_VERSION NODES
 # A go.work file above the checkout must not change what is built.
 export GOWORK := off
 
+# Fewer garbage collections save about a sixth of the compiler's and linker's CPU time.
+COMPILE := GOGC=400 $(GO)
+
 # These flags override a user's GOFLAGS. The commit is stamped here and not by -buildvcs, which
 # fails in a tree without usable git data.
 MODE   := -mod=readonly -buildvcs=false
 COMMIT := $(shell git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null)
 STAMP  := -X github.com/weftnet/weft/internal/version
-BUILD  := $(GO) build $(MODE) -trimpath -ldflags='-s -w' \
+BUILD  := $(COMPILE) build $(MODE) -trimpath -ldflags='-s -w' \
 	-ldflags='github.com/weftnet/weft/...=-s -w $(STAMP).release=$(VERSION) $(STAMP).commit=$(COMMIT)'
 
 # make test RACE=1 enables the race detector, which needs a C compiler.
@@ -36,7 +37,8 @@ export CGO_ENABLED := 0
 RUN   := $(GO) run $(MODE) -trimpath
 
 # make lint runs vet, so go test need not repeat it.
-TEST  := $(GO) test $(MODE) -trimpath -vet=off
+TESTFLAGS := $(MODE) -trimpath -vet=off -exec 'env -u GOGC'
+TEST      := $(COMPILE) test $(TESTFLAGS)
 
 .DEFAULT_GOAL := help
 
@@ -101,26 +103,51 @@ dist: ## write archives, image, chart, install.yaml and checksums to dist (VERSI
 	done
 	$(RUN) ./build/dist -o $(DIST) -bin $(BIN) -image $(IMAGE_NAME) -version $(or $(VERSION),0.0.0-g$(COMMIT)) $(PLATFORMS)
 
-# Building first downloads the modules that tests later need in namespaces without a network.
+# Packages whose tests start many processes, and are too slow for make test.
+SYSTEM := ./examples ./internal/agent ./internal/cni/plugin ./internal/sandbox ./test/conformance ./test/crash
+QUICK   = $(filter-out $(SYSTEM),$(patsubst github.com/weftnet/weft%,.%,$(shell $(GO) list $(MODE) -e ./...)))
+
+# test/binaries takes its programs from this directory, and so links nothing again.
+TEST_BIN := $(abspath $(CACHE))/test/given
+GOTEST    = WEFT_TEST_BINARIES='$(TEST_BIN)' $(if $(WITH_RACE),CGO_ENABLED=1) GOGC=400 \
+	$(RUN) ./build/gotest $(TESTFLAGS) $(if $(WITH_RACE),-race) -timeout 20m
+
+# Building first also downloads the modules that tests later need in namespaces without a network.
+.PHONY: test-binaries
+test-binaries: build
+	@mkdir -p '$(TEST_BIN)/weft' '$(TEST_BIN)/plugins'
+	@cp -f $(patsubst cmd/%,$(BIN)/%,$(wildcard cmd/*)) '$(TEST_BIN)/weft'
+	@cp -f $(addprefix $(BIN)/cni/,$(notdir $(ALL_PLUGINS))) '$(TEST_BIN)/plugins'
+	$(BUILD) -o '$(TEST_BIN)/delegate/' ./test/delegate
+
 .PHONY: test
-test: build ## run the tests (RACE=1: with the race detector; PKGS=./internal/...: some packages)
-	$(if $(WITH_RACE),CGO_ENABLED=1) $(RUN) ./build/gotest $(MODE) -trimpath -vet=off $(if $(WITH_RACE),-race) -timeout 20m $(PKGS)
+test: test-binaries ## run the tests (RACE=1: with the race detector; PKGS=./internal/...: some packages)
+	@$(GOTEST) $(or $(PKGS),$(QUICK))
+
+.PHONY: test-system
+test-system: test-binaries ## run the slow tests of whole programs, which make test leaves out (RACE=1)
+	@$(GOTEST) $(SYSTEM)
 
 .PHONY: fuzz
 fuzz: ## fuzz every target for FUZZTIME, e.g. make fuzz FUZZTIME=10m
 	$(RUN) ./build/fuzz -time $(FUZZTIME)
 
+# The linters are built from source, unless these variables name installed ones.
+OWN_LINTER := $(CACHE)/bin/golangci-lint
+LINTER     ?= $(OWN_LINTER)
+ACTIONLINT ?= $(RUN) github.com/rhysd/actionlint/cmd/actionlint
+LINT       := GOGC=200 $(abspath $(LINTER)) run
+
 .PHONY: lint
 lint: export GOFLAGS := -trimpath -buildvcs=false
 lint: $(LINTER) ## run the linters and vet, and check that generated files are current
 	$(RUN) ./build/generate -check
-	cd build/actionlint && $(RUN) github.com/rhysd/actionlint/cmd/actionlint ../../.github/workflows/*.yml
-	$(LINTER) run ./...
-	for module in $(LAB) test/install test/runtimes/gocni test/runtimes/ocicni; do \
-		(cd $$module && $(CURDIR)/$(LINTER) run ./...) || exit; \
+	cd build/actionlint && $(ACTIONLINT) ../../.github/workflows/*.yml
+	for module in . $(LAB) test/install test/runtimes/gocni test/runtimes/ocicni; do \
+		(cd $$module && $(LINT) ./...) || exit; \
 	done
 	@# A full analysis would cover a second version of Kubernetes. make test-kubevirt checks the types.
-	cd test/kubevirt && $(CURDIR)/$(LINTER) run --fast-only ./...
+	cd test/kubevirt && $(LINT) --fast-only ./...
 
 # The reference CNI plugins are in the image, so they are checked too.
 VULNCHECK = $(GO) run -trimpath golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(VULNFLAGS)
@@ -135,7 +162,7 @@ vulncheck: ## report known vulnerabilities in code that the binaries call (reads
 format: $(LINTER) ## format the sources
 	$(LINTER) fmt ./...
 
-$(LINTER): build/lint/go.mod build/lint/go.sum
+$(OWN_LINTER): build/lint/go.mod build/lint/go.sum
 	@mkdir -p $(@D)
 	cd build/lint && $(BUILD) -o ../../$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	@touch $@
@@ -146,7 +173,7 @@ bench: ## run the benchmarks and update the performance page
 
 .PHONY: lab
 lab: ## build the lab's Kubernetes, containerd, runc and CNI plugins
-	cd $(LAB) && $(RUN) ./cmd/lab build
+	cd $(LAB) && GOGC=400 $(RUN) ./cmd/lab build
 
 .PHONY: lab-up
 lab-up: ## start a cluster on this machine (NODES=1); prints KUBECONFIG=…
@@ -159,6 +186,18 @@ lab-down: ## stop and remove that cluster
 # -count=1 disables the test cache, which cannot see the cluster.
 E2E := -count=1 -v -timeout 60m
 
+# $(call select,RUN,SKIP) selects top-level tests. TESTS='Status|HotPlug' replaces RUN with these
+# scenarios, and EXCEPT adds some to SKIP.
+select = -run '^($(if $(TESTS),Test($(TESTS)),$1))$$' -skip '^($2$(if $(EXCEPT),|Test($(EXCEPT))))$$'
+
+.PHONY: test-lab
+test-lab: ## test the lab's own code, except its VM
+	cd $(LAB) && $(TEST) . ./bench/... ./box/... ./build/... ./held/... ./image/... ./cmd/...
+
+.PHONY: e2e-multus
+e2e-multus: ## compare ordinary workloads under Weft and under Multus
+	cd $(LAB) && $(TEST) $(E2E) ./parity/...
+
 .PHONY: e2e-api
 e2e-api: ## run the tests that need a real API server
 	cd $(LAB) && $(TEST) $(E2E) ./api/...
@@ -170,8 +209,8 @@ LONG := TestTutorial|TestExamples|TestDeviceExamples|TestChaos|TestDiagnosis|Tes
 e2e: e2e-node e2e-machine ## run the scenarios with real pods on real nodes (NODES=1)
 
 .PHONY: e2e-node
-e2e-node: ## run the scenarios on a node made of namespaces
-	cd $(LAB) && $(TEST) $(E2E) -skip '^(TestMachine|$(LONG))$$' ./e2e/...
+e2e-node: ## run the scenarios on a node made of namespaces (TESTS='Status|HotPlug': some of them)
+	cd $(LAB) && $(TEST) $(E2E) $(call select,.*,TestMachine|$(LONG)) ./e2e/...
 
 .PHONY: e2e-machine
 e2e-machine: ## run the scenarios on a VM node with an emulated SR-IOV NIC
@@ -190,10 +229,10 @@ e2e-full: $(FULL) ## run all scenarios, including the slow ones
 $(FULL): E2E += -timeout 4h
 
 e2e-full-nodes: images ## run one part of e2e-full (also -machines, -two-nodes, -containerd, -api, -kubevirt, -istio)
-	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -skip '^($(EMULATED))$$' ./e2e/...
+	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) $(call select,.*,$(EMULATED)) ./e2e/...
 
 e2e-full-machines:
-	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) -run '^($(EMULATED))$$' ./e2e/...
+	cd $(LAB) && WEFT_E2E_FULL=1 $(TEST) $(E2E) $(call select,$(EMULATED),) ./e2e/...
 
 e2e-full-two-nodes:
 	cd $(LAB) && NODES=2 $(TEST) $(E2E) -run '^Test(PodsOfAllNodes|Diagnosis|IPAM|IPAMEdits|LostLeasedInterface|UnlikeNodes|Tutorial|Examples|DeviceExamples)$$' ./e2e/...
@@ -239,6 +278,7 @@ vm-install: ## install QEMU for the lab VM (as root on Debian 12)
 
 .PHONY: vm-test
 vm-test: ## run the kernel and SR-IOV tests in the lab VM
+	cd $(LAB) && $(TEST) ./vm/...
 	$(VM) test $(VMFLAGS)
 
 .PHONY: vm-shell

@@ -1,0 +1,58 @@
+# shellcheck shell=bash
+# Copyright The Weft Authors.
+# SPDX-License-Identifier: Apache-2.0
+#
+# What .ci/run and .ci/full share.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+# A skipped test fails unless a kernel feature is missing.
+export WEFT_CI=1
+
+# Go's default, which a setting in this machine's Go environment must not hide.
+export GOFLAGS=-buildvcs=auto
+
+work=$(mktemp -d)
+finish() {
+	local group
+	for group in $(jobs -p); do kill -- "-$group" 2>/dev/null || :; done
+	[[ ! -f $work/times ]] || { printf '\n  Wall     CPU\n' && cat "$work/times"; }
+	chmod -R u+w "$work"
+	rm -rf "$work"
+}
+trap finish EXIT
+
+# step NAME COMMAND… runs a command and records its time. It ends the script if the command fails.
+step() {
+	local name=$1 TIMEFORMAT='%0R %0U %0S' status wall user system
+	shift
+	printf '\n==> %s\n' "$name"
+	set +e # A test of the status with || would make a function ignore its own failures.
+	{ time (set -e; "$@" 2>&1); } 2>"$work/time-$BASHPID"
+	status=$?
+	set -e
+	read -r wall user system < <(tail -n 1 "$work/time-$BASHPID")
+	((status == 0)) || name+=': FAILED'
+	printf '%5ds  %5ds  %s\n' "$wall" $((user + system)) "$name" | tee -a "$work/times"
+	((status == 0)) || exit 1
+}
+
+# need PACKAGE… installs the Debian packages that are missing.
+need() {
+	dpkg -s "$@" >/dev/null 2>&1 && return
+	apt-get -q update
+	DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends --no-upgrade "$@"
+}
+
+# packages installs the tools that docs/development/testing.md lists for tests without a VM.
+packages() {
+	need strace nftables jq containernetworking-plugins dnsmasq-base iproute2 util-linux \
+		gcc libc6-dev libseccomp-dev pkg-config busybox-static
+	command -v kubectl >/dev/null || need kubernetes-client
+	# Installing the package would start a Prometheus server.
+	if ! command -v promtool >/dev/null; then
+		apt-get -q update
+		(cd "$work" && apt-get -q download prometheus && dpkg -x prometheus_*.deb prometheus)
+		install "$work/prometheus/usr/bin/promtool" /usr/local/bin/
+	fi
+}
