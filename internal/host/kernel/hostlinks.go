@@ -6,6 +6,7 @@ package kernel
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -29,6 +30,9 @@ func HostLinks() ([]Link, error) {
 			return nil, fmt.Errorf("list the host's links: %w", err)
 		}
 		all[i] = basicLink(links[i])
+		if attrs := links[i].Attrs(); attrs.NetNsID >= 0 && slices.Contains([]string{"macvlan", "macvtap", "ipvlan", "ipvtap"}, all[i].Kind) {
+			all[i].OuterLower = attrs.ParentIndex
+		}
 	}
 	fillStacking(all, links)
 	return all, nil

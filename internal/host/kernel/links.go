@@ -36,6 +36,11 @@ type Link struct {
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
 
+	// OuterLower is the index of the lower link of a macvlan or ipvlan, if that is in another namespace.
+	// The kernel puts a link that is created on top of this one directly on that lower link. Only
+	// HostLinks fills it in.
+	OuterLower int
+
 	// MinMTU and MaxMTU are the driver's limits, or 0. Only Host.Links and Host.LinkOf fill them in.
 	MinMTU, MaxMTU int
 }
