@@ -87,7 +87,7 @@ func agentConfigSchema() *schema {
 	}
 	root.Properties["metricsAddress"].Pattern = `^\S*:[0-9]+$` // the probes need a port
 	list := schema{Type: "array", Items: &schema{Type: "string"}}
-	typed := map[string]schema{"keepPrimaryRoutes": {Type: "boolean"}, "clusterRoutes": list, "concurrentPlugins": list}
+	typed := map[string]schema{"announceAddresses": {Type: "boolean"}, "keepPrimaryRoutes": {Type: "boolean"}, "clusterRoutes": list, "concurrentPlugins": list}
 	for _, name := range config.ConfKeys() {
 		root.add("cni."+name, new(typed[name]))
 	}

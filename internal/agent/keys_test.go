@@ -29,7 +29,7 @@ func TestEveryDocumentedKey(t *testing.T) {
 		"defaultNetworks": []string{"neta"}, "multusNamespace": "default", "systemNamespaces": []string{"infra"},
 		"namespaceIsolation": true, "globalNamespaces": "a,b", "readinessindicatorfile": r.dir + "/agent.yaml",
 		"retryDeleteOnError": true, "auxiliaryCNIChainName": "vendor", "timeout": "80s", "delegateLimit": 8, "strict": true,
-		"concurrentPlugins": []string{"pb"}, "forbiddenRequests": []string{"mac"},
+		"concurrentPlugins": []string{"pb"}, "forbiddenRequests": []string{"mac"}, "announceAddresses": false, "detectLostInterfaces": false,
 		"keepPrimaryRoutes": false, "clusterRoutes": []string{"10.96.0.0/12"},
 		"logFile": r.dir + "/cni.log", "logLevel": "debug", "logToStderr": false, "logOptions": map[string]any{"maxAge": 1},
 	})

@@ -36,6 +36,7 @@ func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {
 func (a *Agent) linkOptions(pods kubepods.Pods) linkwatch.Options {
 	return linkwatch.Options{
 		Records: a.observer, Running: pods.Running, Emit: pods.Emit, Repairs: a.cfg.CNI.Enabled && a.cfg.CNI.HotPlug,
+		IgnoreLosses: !a.cfg.CNI.DetectLosses,
 		Changed: func(podUID string) {
 			a.reconciler.Changed(podUID)
 			a.applier.WakeRepair()

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -170,15 +171,18 @@ func TestLostVethAndBridgeAreRepaired(t *testing.T) {
 	r.awaitRepair(2)
 }
 
-func TestLossIsOnlyReportedWithoutHotPlugAndForVMs(t *testing.T) {
-	for _, remedy := range []string{"Recreate the pod, or enable cni.hotPlug", "Restart or migrate the VM."} {
+func TestLossIsOnlyReportedIfWeftCannotRepairIt(t *testing.T) {
+	editPod := func(old, edited string) func(*lossRig) {
+		return func(r *lossRig) { r.server.Apply(strings.Replace(r.pod("p", "lan"), old, edited+","+old, 1)) }
+	}
+	for remedy, prepare := range map[string]func(*lossRig){
+		"Recreate the pod, or enable cni.hotPlug": func(r *lossRig) { r.set("hotPlug", false) },
+		"Restart or migrate the VM.":              editPod(`"uid":`, `"labels":{"kubevirt.io":"virt-launcher"}`),
+		"is privileged or has NET_ADMIN":          editPod(`"nodeName":`, `"initContainers":[{"name":"c","securityContext":{"capabilities":{"add":["NET_ADMIN"]}}}]`),
+	} {
 		t.Run(remedy, func(t *testing.T) {
 			r := newLossRig(t, "macvlan", "host-local")
-			if strings.Contains(remedy, "VM") {
-				r.server.Apply(strings.Replace(r.pod("p", "lan"), `"uid":`, `"labels":{"kubevirt.io":"virt-launcher"},"uid":`, 1))
-			} else {
-				r.set("hotPlug", false)
-			}
+			prepare(r)
 			r.attach()
 			r.onHost(delLAN + "; " + addMaster)
 			r.awaitLoss(remedy)
@@ -195,6 +199,54 @@ func TestLossIsOnlyReportedWithoutHotPlugAndForVMs(t *testing.T) {
 				t.Errorf("net1 has %q and the events are %+v; want it to stay lost and out of network-status", r.net1(), r.server.Events("default"))
 			}
 		})
+	}
+}
+
+func TestStackedNetworksAreLostTogether(t *testing.T) {
+	r := newLossRig(t, "macvlan", "host-local")
+	r.server.Apply(r.nad("upper", map[string]any{"cniVersion": "1.0.0", "type": "macvlan", "master": "net1", "linkInContainer": true}))
+	r.server.Apply(r.pod("p", "lan,upper"))
+	r.startReady()
+	r.add("p", "lan,upper")
+	r.onHost(delLAN + "; " + addMaster)
+	r.awaitEvent("InterfaceLost network default/upper, interface net2")
+	r.awaitEvent("built on each other")
+	r.await("network-status to list only eth0", func() bool { return len(r.status("p")) == 1 })
+	if r.stop(); r.net1() != "" {
+		t.Errorf("net1 has %q, want it to stay lost", r.net1())
+	}
+}
+
+// wantNoLoss restarts the agent, which checks the links before it writes network-status.
+func (r *lossRig) wantNoLoss() {
+	r.t.Helper()
+	r.stop()
+	r.server.Annotate("default", "p", statusKey, "")
+	r.startReady()
+	r.await("network-status to list net1", func() bool { return len(r.status("p")) == 2 })
+	if r.stop(); r.count("InterfaceLost") > 0 {
+		r.t.Errorf("the events are %+v, want no loss", r.server.Events("default"))
+	}
+}
+
+// The record has the index of the outer machine's NIC, as those of version 0.3.0 do.
+func TestMasterThatIsAMacvlanOfAnotherMachineIsNoLoss(t *testing.T) {
+	r := newLossRig(t, "macvlan", "host-local")
+	r.onHost(delLAN)
+	r.run("nsenter", "--net="+kerneltest.Netns(t).Path(), "sh", "-ec",
+		"ip link add nic index 7777 up type veth peer name wire; ip link set wire up; ip link add lan0 link nic netns "+strconv.Itoa(os.Getpid())+" type macvlan")
+	r.onHost("ip link set lan0 up")
+	r.attach()
+	r.wantNoLoss()
+}
+
+func TestLossDetectionCanBeTurnedOff(t *testing.T) {
+	r := newLossRig(t, "macvlan", "host-local")
+	r.set("detectLostInterfaces", false)
+	r.attach()
+	r.onHost(delLAN + "; " + addMaster)
+	if r.wantNoLoss(); r.net1() != "" {
+		t.Errorf("net1 has %q, want no repair", r.net1())
 	}
 }
 

@@ -33,6 +33,9 @@ func ConfKeys() []string {
 	return all
 }
 
+// AnnouncesAddresses returns the weft-cni key announceAddresses, which the network driver also follows.
+func (c *CNI) AnnouncesAddresses() bool { return string(c.Conf["announceAddresses"]) != "false" }
+
 // isConfKey reports whether name is a key of the weft-cni configuration.
 func isConfKey(name string) bool {
 	return slices.ContainsFunc(netconf.Keys(), func(k netconf.Key) bool { return k.Name == name })

@@ -54,6 +54,7 @@ type CNI struct {
 	CRISocket       string
 	HotPlug         bool
 	OrphanCleanup   bool
+	DetectLosses    bool
 	StartupTaint    string // key of the node taint to remove; empty for none
 	NetworkConfDir  string // Multus' confDir; empty for weft-cni's default
 	DevicePluginDir string // empty for device-plugins in KubeletDir
@@ -113,7 +114,7 @@ func Defaults() Config {
 		Log: Log{Level: slog.LevelInfo, Format: "json"},
 		CNI: CNI{
 			Enabled: true, ConfDir: "/etc/cni/net.d", ConfName: "00-weft.conflist", BinDir: "/opt/cni/bin",
-			CheckPlugins: true, HotPlug: true, OrphanCleanup: true,
+			CheckPlugins: true, HotPlug: true, OrphanCleanup: true, DetectLosses: true,
 			StatusTimeout: 10 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
 		},
 		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", CDIDir: "/var/run/cdi", Sysfs: "/sys"},

@@ -94,6 +94,7 @@ cni:
   networkConfDir: /nets
   hotPlug: false
   orphanCleanup: false
+  detectLostInterfaces: false
   namespaceIsolation: true
   globalNamespaces: a,b
   delegateLimit: 8
@@ -311,6 +312,15 @@ func TestIPAM(t *testing.T) {
 	} {
 		if _, err := Parse("a.yaml", []byte(text), node("n1")); err == nil || err.Error() != want {
 			t.Errorf("error = %v, want %s", err, want)
+		}
+	}
+}
+
+func TestAnnounceAddressesReachesTheNetworkDriver(t *testing.T) {
+	for text, want := range map[string]bool{"": true, "cni: {announceAddresses: true}": true, "cni: {announceAddresses: False}": false} {
+		c, err := Parse("agent.yaml", []byte(text), Overrides{FallbackNodeName: "n1"})
+		if got := c.CNI.AnnouncesAddresses(); err != nil || got != want {
+			t.Errorf("%q: got %t, %v; want %t", text, got, err, want)
 		}
 	}
 }

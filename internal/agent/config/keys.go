@@ -99,6 +99,7 @@ func cniFields() []field {
 		{Key{"cni.networkConfDir", "(the default of weft-cni's confDir)", "host directory with configuration files for NADs without spec.config. Multus calls it confDir"}, text(networks), absolute(networks, true)},
 		{Key{"cni.hotPlug", "true", "apply changes of the networks annotation to running pods. Needs access to the host's namespaces. If false, a change causes a HotPlugDisabled event. `WEFT_HOT_PLUG` overrides it"}, flag(func(c *Config) *bool { return &c.CNI.HotPlug }), nil},
 		{Key{"cni.orphanCleanup", "true", "delete the attachments of sandboxes that never received a CNI DEL. Needs access to the host's namespaces. `WEFT_ORPHAN_CLEANUP` overrides it"}, flag(func(c *Config) *bool { return &c.CNI.OrphanCleanup }), nil},
+		{Key{"cni.detectLostInterfaces", "true", "notice interfaces that the kernel deleted with their host link. If false, they cause no event, stay in network-status and are not repaired"}, flag(func(c *Config) *bool { return &c.CNI.DetectLosses }), nil},
 		{Key{"cni.startupTaint", "(none)", "key of a taint to remove from the node once the CNI configuration is published. Needs permission to watch and patch nodes. `WEFT_STARTUP_TAINT` overrides it"}, text(func(c *Config) *string { return &c.CNI.StartupTaint }), checkStartupTaint},
 		{Key{"cni.criSocket", "(none)", "must be empty: Weft never queries the container runtime"}, text(func(c *Config) *string { return &c.CNI.CRISocket }), checkCRISocket},
 	}

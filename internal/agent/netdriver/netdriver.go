@@ -213,6 +213,7 @@ func (d *Driver) build() (r *components, err error) {
 	r.handover, err = handover.New(handover.Config{
 		StateDir: d.cfg.StateDir, Managers: r.managers, Store: d.store, Kernel: r.host, Recovered: d.recovered, Migrating: d.migrating,
 		Observe: func(operation string, _ int, took time.Duration, err error) { d.observeCall(operation, took, err) }, Log: d.log,
+		NoAnnouncements: !d.cfg.CNI.AnnouncesAddresses(),
 	})
 	if err != nil {
 		return nil, err

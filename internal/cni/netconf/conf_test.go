@@ -33,7 +33,7 @@ func TestDefaults(t *testing.T) {
 		GlobalNamespaces: []string{"default"}, SystemNamespaces: []string{"kube-system"}, MultusNamespace: "kube-system",
 		Log:         netconf.Log{Level: "panic", ToStderr: true, MaxAge: 5, MaxSize: 100, MaxBackups: 5, Compress: true},
 		AgentSocket: "/run/weft/agent.sock", StateDir: "/var/lib/weft", Timeout: 90 * time.Second,
-		KubeletDir: "/var/lib/kubelet", DeviceInfoDir: "/var/run/k8s.cni.cncf.io/devinfo", KeepPrimaryRoutes: true,
+		KubeletDir: "/var/lib/kubelet", DeviceInfoDir: "/var/run/k8s.cni.cncf.io/devinfo", KeepPrimaryRoutes: true, AnnounceAddresses: true,
 		Raw: []byte(text),
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -74,7 +74,7 @@ const everyKey = `{"cniVersion":"1.1.0","cniVersions":["1.0.0","1.1.0"],"name":"
 	"namespaceIsolation":true,"globalNamespaces":"x, y,","systemNamespaces":[],"multusNamespace":"mns","readinessindicatorfile":"/r",
 	"retryDeleteOnError":true,"auxiliaryCNIChainName":"aux","logFile":"/l","logLevel":"DEBUG","logToStderr":false,
 	"logOptions":{"maxAge":1,"maxSize":2,"maxBackups":3,"compress":false},"agentSocket":"/a","manifests":"/m","stateDir":"/s",
-	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"keepPrimaryRoutes":false,"clusterRoutes":["10.244.0.0/16"],"strict":true,"forbiddenRequests":["mac"],"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
+	"timeout":"1m30.5s","delegateLimit":3,"concurrentPlugins":["macvlan"],"announceAddresses":false,"keepPrimaryRoutes":false,"clusterRoutes":["10.244.0.0/16"],"strict":true,"forbiddenRequests":["mac"],"kubeletDir":"/kl","devicePluginDir":"/dp","deviceInfoDir":"/di","primaryConf":"/p"}`
 
 func TestEveryKey(t *testing.T) {
 	got, warnings, err := netconf.Parse([]byte(everyKey))

@@ -125,6 +125,7 @@ func weftFields() []field {
 		{Key{"timeout", "90s", "ADD timeout, as a Go duration"}, setTimeout},
 		{Key{"delegateLimit", "(soft limit: 64, or 2 × CPUs if more)", "CNI calls that may run plugins at once on the node. By default a call proceeds anyway after waiting 1 s; an explicit value is a hard limit. A quarter of the slots, at least one, is reserved for DEL"}, setDelegateLimit},
 		{Key{"concurrentPlugins", "", "plugin types that may run at the same time for one pod's secondary networks, which the CNI specification does not allow"}, setConcurrentPlugins},
+		{Key{"announceAddresses", "true", "send gratuitous ARP and IPv6 neighbour advertisements for the addresses of secondary interfaces. In the agent's configuration, it also applies to claimed devices"}, flag(func(c *Conf) *bool { return &c.AnnounceAddresses })},
 		{Key{"keepPrimaryRoutes", "true", "add routes and rules to a pod whose secondary networks would take over the traffic of probes, Services or other pods"}, flag(func(c *Conf) *bool { return &c.KeepPrimaryRoutes })},
 		{Key{"clusterRoutes", "", "CIDRs and addresses that keepPrimaryRoutes keeps on the primary network, such as the pod CIDR and a node-local DNS address. The agent adds the cluster's ServiceCIDRs"}, setClusterRoutes},
 		{Key{"strict", "false", "fail instead of warning: requests that violate the NPWG specification, a resourceName without devices, and CHECK of a secondary network or an unknown sandbox"}, flag(func(c *Conf) *bool { return &c.Strict })},
@@ -148,7 +149,7 @@ func Defaults() *Conf {
 		SystemNamespaces: []string{"kube-system"},
 		MultusNamespace:  defaultMultusNamespace,
 		Log:              Log{Level: defaultLogLevel, ToStderr: true, MaxAge: 5, MaxSize: 100, MaxBackups: 5, Compress: true},
-		AgentSocket:      DefaultAgentSocket, StateDir: DefaultStateDir, Timeout: DefaultTimeout,
+		AgentSocket:      DefaultAgentSocket, StateDir: DefaultStateDir, Timeout: DefaultTimeout, AnnounceAddresses: true,
 		KubeletDir: defaultKubeletDir, DeviceInfoDir: defaultDeviceInfoDir, KeepPrimaryRoutes: true,
 	}
 }

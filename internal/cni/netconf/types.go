@@ -51,6 +51,7 @@ type Conf struct {
 	PrimaryConf       string
 
 	ConcurrentPlugins []string
+	AnnounceAddresses bool
 	KeepPrimaryRoutes bool
 	ClusterRoutes     []netip.Prefix
 

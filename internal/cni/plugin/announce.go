@@ -24,7 +24,7 @@ func (t *transaction) announce(a *plan.Attachment, r *results.Result) {
 	if a.Silent() {
 		t.unsilenceLater(a)
 	}
-	if a.Default || a.Auxiliary || a.Quiet || len(r.Current.IPs) == 0 {
+	if !t.conf.AnnounceAddresses || a.Default || a.Auxiliary || a.Quiet || len(r.Current.IPs) == 0 {
 		return
 	}
 	ns, err := kernel.OpenNetns(t.req.sandbox.Netns)

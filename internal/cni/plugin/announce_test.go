@@ -102,6 +102,18 @@ func TestAddAnnouncesReusedAddresses(t *testing.T) {
 	s.wantGone()
 }
 
+func TestAnnouncementsCanBeTurnedOff(t *testing.T) {
+	s := newSegment(t)
+	s.conf["announceAddresses"] = false
+	s.reusedNetwork()
+	s.agent.Ask("neta")
+	s.ok("ADD")
+	if n := s.announced(); n > 0 || s.waiting() {
+		t.Errorf("%d addresses were announced, and a process waits to announce: %t; want neither", n, s.waiting())
+	}
+	s.ok("DEL")
+}
+
 func TestPlugAnnouncesReusedAddresses(t *testing.T) {
 	s := newSegment(t)
 	s.reusedNetwork()

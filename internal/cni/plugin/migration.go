@@ -88,7 +88,7 @@ func cmdUnsilence(stdin io.Reader, netns, ifName string) error {
 			return err
 		}
 		if arrived(ctx, conf.AgentSocket, req) {
-			if err := setSilent(netns, ifName, false); err != nil {
+			if err := setSilent(netns, ifName, false); err != nil || !conf.AnnounceAddresses {
 				return err
 			}
 			return cmdAnnounce(netns, ifName)

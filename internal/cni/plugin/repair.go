@@ -42,7 +42,7 @@ func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.San
 	}
 	defer ns.Close()
 	if !slices.Contains(s.Body.Repairing, lost.IfName) {
-		if err := checkReplaceable(ns, &s.Attachments[i], lost.Unbridged); err != nil {
+		if err := checkReplaceable(ns, s, &s.Attachments[i], lost.Unbridged); err != nil {
 			return apply.Response{Outcome: apply.Done, Failed: []string{err.Error()}}, nil //nolint:nilerr // the request itself worked
 		}
 	}
@@ -63,7 +63,7 @@ func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.San
 
 // checkReplaceable returns an error if the plugins' DEL and ADD would destroy or duplicate something
 // that the pod has arranged.
-func checkReplaceable(ns *kernel.Netns, a *record.Attachment, unbridged bool) error {
+func checkReplaceable(ns *kernel.Netns, s *record.Sandbox, a *record.Attachment, unbridged bool) error {
 	links, err := ns.Links()
 	if err != nil {
 		return err
@@ -82,6 +82,18 @@ func checkReplaceable(ns *kernel.Netns, a *record.Attachment, unbridged bool) er
 		return err
 	case named >= 0:
 		return fmt.Errorf("the pod has its own interface with this name (kind %s); recreate the pod", links[named].Kind)
+	}
+	return checkNoOwnMaster(links, s)
+}
+
+// checkNoOwnMaster returns an error if the pod has created a bridge or bond, on which a deleted port
+// leaves no trace. The agent knows the ports of a bond that a network created.
+func checkNoOwnMaster(links []kernel.Link, s *record.Sandbox) error {
+	for _, l := range links {
+		attached := slices.ContainsFunc(s.Attachments, func(b record.Attachment) bool { return b.Link != nil && b.Link.Index == l.Index })
+		if !attached && slices.Contains([]string{"bridge", "bond", "team", "openvswitch"}, l.Kind) {
+			return fmt.Errorf("it may have been a port of the pod's own %s %s; recreate the pod", l.Kind, l.Name)
+		}
 	}
 	return nil
 }

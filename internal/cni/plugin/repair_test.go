@@ -141,6 +141,7 @@ func TestRepairChangesNothingThatThePodArranged(t *testing.T) {
 		"under a macvlan":      {"ip link add own link net1 type macvlan", arranged, true},
 		"moved":                {"ip link set net1 netns OTHER", arranged, true},
 		"replaced by its own":  {"ip link del net1; ip link add net1 type bridge", "its own interface with this name (kind bridge)", false},
+		"a port of its bridge": {"ip link add own type bridge; ip link set net1 master own; ip link del net1", "a port of the pod's own bridge own", false},
 		"not lost but renamed": {"ip link set net1 down; ip link set net1 name data", "it still exists", false},
 	} {
 		t.Run(name, func(t *testing.T) {

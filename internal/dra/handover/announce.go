@@ -27,6 +27,9 @@ const (
 // announce updates the neighbours' caches for a link's addresses. It runs in the background, because a
 // NIC takes seconds to get carrier.
 func (h *Handover) announce(ns kernel.Namespace, name string) {
+	if h.cfg.NoAnnouncements {
+		return
+	}
 	deadline := time.Now().Add(kernel.MaxForwardDelay)
 	h.announcing.Go(func() {
 		for sent := 0; sent < announcements; {

@@ -4,13 +4,18 @@
 package handover_test
 
 import (
+	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/dra/device"
+	"github.com/weftnet/weft/internal/dra/handover"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 )
@@ -45,6 +50,21 @@ func TestReusedAddressesAreAnnouncedOnceTheLinkHasCarrier(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestAnnouncementsCanBeTurnedOff(t *testing.T) {
+	for _, off := range []bool{false, true} {
+		r := newRig(t)
+		r.prepare(device.Dummy, `{"Name":"dummy0"}`, "c1", "p1", v2alpha1.DeviceConfig{IPv4Addr: "192.0.2.10/24"})
+		h, err := handover.New(handover.Config{StateDir: r.dir, Managers: r.managers, Store: r.store, Kernel: r.kernel, NoAnnouncements: off, Log: slog.New(slog.DiscardHandler)})
+		must(t, err)
+		s, _ := r.sandbox("s1")
+		_, err = h.Attach(t.Context(), s)
+		must(t, errors.Join(err, h.Close())) // Close waits for the first announcement
+		if announced := r.kernel.Count("Announce") > 0; announced == off {
+			t.Errorf("with NoAnnouncements %t, announced is %t", off, announced)
+		}
+	}
 }
 
 func TestProbeRefusesAnotherHostsAddress(t *testing.T) {

@@ -62,6 +62,8 @@ type Config struct {
 	// Migrating, if set, reports whether a pod waits for a VM that runs in another pod. known is false if
 	// the pod is not cached.
 	Migrating func(podUID string) (migrating, known bool)
+	// NoAnnouncements leaves the neighbours' caches to expire.
+	NoAnnouncements bool
 	// Observe, if set, is called after each "attach", "detach" and "return".
 	Observe func(operation string, links int, took time.Duration, err error)
 	Log     *slog.Logger

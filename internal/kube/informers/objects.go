@@ -5,6 +5,8 @@ package informers
 
 import (
 	"encoding/json"
+	"slices"
+	"strings"
 	"unique"
 
 	corev1 "k8s.io/api/core/v1"
@@ -29,6 +31,7 @@ type Pod struct {
 	Terminal    bool // Succeeded or Failed
 	Deleting    bool
 	Launcher    bool // a KubeVirt virt-launcher pod
+	NetAdmin    bool // a container can change the pod's links
 	// MigrationTarget is set while the pod waits for a VM that still runs in another pod.
 	MigrationTarget bool
 	// Claims is the pod as JSON, reduced to its name, node, resource claims and their statuses. It is
@@ -123,11 +126,26 @@ func trimPod(p *corev1.Pod) *Pod {
 		Terminal:    p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed,
 		Deleting:    p.DeletionTimestamp != nil,
 		Launcher:    p.Labels["kubevirt.io"] == "virt-launcher",
+		NetAdmin:    netAdmin(&p.Spec),
 		Claims:      claims(p),
 
 		MigrationTarget: metav1.HasLabel(p.ObjectMeta, "kubevirt.io/migrationJobUID") &&
 			p.Annotations["kubevirt.io/migration-target-ready-timestamp"] == "",
 	}
+}
+
+// netAdmin reports whether any container is privileged or has NET_ADMIN. Runtimes accept a capability's
+// name in either case.
+func netAdmin(spec *corev1.PodSpec) bool {
+	grants := func(c corev1.Capability) bool {
+		name := strings.TrimPrefix(strings.ToUpper(string(c)), "CAP_")
+		return name == "NET_ADMIN" || name == "ALL"
+	}
+	can := func(c *corev1.SecurityContext) bool {
+		return c != nil && (c.Privileged != nil && *c.Privileged || c.Capabilities != nil && slices.ContainsFunc(c.Capabilities.Add, grants))
+	}
+	return slices.ContainsFunc(slices.Concat(spec.InitContainers, spec.Containers), func(c corev1.Container) bool { return can(c.SecurityContext) }) ||
+		slices.ContainsFunc(spec.EphemeralContainers, func(c corev1.EphemeralContainer) bool { return can(c.SecurityContext) })
 }
 
 // sandboxIP ignores an address that remains from an earlier sandbox.

@@ -6,10 +6,10 @@ package applier
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -19,9 +19,12 @@ import (
 )
 
 const (
-	// maxRepairs is how many pods are repaired at once. Most of an IPv6 repair is a wait for duplicate
-	// address detection.
-	maxRepairs = 8
+	// sharedRepairs is how many repairs any networks can run at once. Most of an IPv6 repair is a wait for
+	// duplicate address detection.
+	sharedRepairs = 8
+	// maxRepairs adds room for one repair each of networks that have none running, so that a network
+	// whose plugin hangs does not delay them.
+	maxRepairs = 2 * sharedRepairs
 	// minRepairBackoff is short, because the host's network manager may still be configuring the link.
 	minRepairBackoff = time.Second
 	// repairMemory is how long a backoff outlasts its loss. It slows down a conflict with a program that
@@ -42,37 +45,49 @@ func (a *Applier) WakeRepair() { a.lossChanged.Raise() }
 
 // RunRepair attaches lost interfaces again until ctx is canceled.
 func (a *Applier) RunRepair(ctx context.Context) error {
+	var group sync.WaitGroup
+	defer group.Wait()
 	states := map[linkwatch.LinkID]*repairState{}
+	// running holds the network that is being repaired in each sandbox. That repair owns the sandbox's
+	// states until it sends the key to ended.
+	running, ended := map[journal.Key]string{}, make(chan journal.Key, maxRepairs)
+	busy := func(key journal.Key) bool { _, ok := running[key]; return ok }
 	for interval := time.Duration(0); a.lossChanged.Await(ctx, interval, 0); {
+		for len(ended) > 0 {
+			delete(running, <-ended)
+		}
 		interval = repairMemory
-		lost, due := map[linkwatch.LinkID]bool{}, map[journal.Key][]linkwatch.Loss{}
+		lost := map[linkwatch.LinkID]bool{}
 		for _, l := range a.opts.Losses() {
 			lost[l.ID()] = true
-			// A new link would not be connected to a VM, and would answer for its address.
-			if req, ok := a.opts.Requested(refOf(l.Sandbox)); !ok || req.Launcher || l.Waiting {
+			if !l.Repairable || busy(l.Sandbox.Key) {
 				continue
 			}
-			if state := states[l.ID()]; state == nil || state.needed != l.Needed {
-				states[l.ID()] = &repairState{needed: l.Needed}
+			state := states[l.ID()]
+			if state == nil || state.needed != l.Needed {
+				state = &repairState{needed: l.Needed}
+				states[l.ID()] = state
 			}
-			if interval = minRepairBackoff; !time.Now().Before(states[l.ID()].until) {
-				due[l.Sandbox.Key] = append(due[l.Sandbox.Key], l)
+			if interval = minRepairBackoff; time.Now().Before(state.until) || !hasRoom(running, l.Attachment.Network) {
+				continue
 			}
-		}
-		maps.DeleteFunc(states, func(id linkwatch.LinkID, s *repairState) bool { return !lost[id] && time.Since(s.until) > repairMemory })
-		var group errgroup.Group
-		group.SetLimit(maxRepairs)
-		for _, losses := range due {
-			group.Go(func() error {
-				for _, l := range losses {
-					a.repair(ctx, l, states[l.ID()])
-				}
-				return nil
+			running[l.Sandbox.Key] = l.Attachment.Network
+			group.Go(func() {
+				a.repair(ctx, l, state)
+				ended <- l.Sandbox.Key
+				a.WakeRepair()
 			})
 		}
-		_ = group.Wait() // no repair returns an error
+		maps.DeleteFunc(states, func(id linkwatch.LinkID, s *repairState) bool {
+			return !lost[id] && !busy(id.Key) && time.Since(s.until) > repairMemory
+		})
 	}
 	return nil
+}
+
+// hasRoom reports whether another repair of a network may start.
+func hasRoom(running map[journal.Key]string, network string) bool {
+	return len(running) < sharedRepairs || len(running) < maxRepairs && !slices.Contains(slices.Collect(maps.Values(running)), network)
 }
 
 // repair asks weft-cni to create one interface again, and emits an event for each new failure.

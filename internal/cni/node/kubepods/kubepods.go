@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/node/applier"
+	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -56,9 +57,12 @@ func (p Pods) Requested(pod planner.PodRef) (applier.Request, bool) {
 }
 
 // Running implements linkwatch.Options.Running.
-func (p Pods) Running(pod planner.PodRef) (running, vm bool) {
-	req, ok := p.Requested(pod)
-	return ok, req.Launcher
+func (p Pods) Running(pod planner.PodRef) (linkwatch.Pod, bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal || row.Deleting {
+		return linkwatch.Pod{}, false
+	}
+	return linkwatch.Pod{VM: row.Launcher, NetAdmin: row.NetAdmin}, true
 }
 
 // Unreported implements applier.Options.Unreported. A network-status without the pod's address remains

@@ -46,15 +46,23 @@ type Records interface {
 	Refresh(ctx context.Context, key journal.Key) (*recordwatch.Sandbox, error)
 }
 
+// Pod says whether a pod may have changed its links.
+type Pod struct {
+	VM       bool
+	NetAdmin bool // a container is privileged or has NET_ADMIN
+}
+
 // Options are the dependencies of a Watcher.
 type Options struct {
 	Records Records
-	// Running reports whether a pod is known and not ending, and whether it runs a VM.
-	Running func(planner.PodRef) (running, vm bool)
+	// Running returns a pod, unless it is unknown or ending.
+	Running func(planner.PodRef) (Pod, bool)
 	Emit    func(planner.PodRef, planner.Event)
 	// Changed is called with a pod's UID when its losses have changed. It must not block.
 	Changed func(podUID string)
 	Repairs bool // hot-plug is enabled
+	// IgnoreLosses turns off the detection of lost interfaces, and with it their repair.
+	IgnoreLosses bool
 }
 
 // Watcher follows the host links of the pods' interfaces.
@@ -190,7 +198,7 @@ func (w *Watcher) checkLink(ctx context.Context, s *recordwatch.Sandbox, i int, 
 		l = *was
 	}
 	loss := lossOf(l.base, host)
-	if loss == nil || l.loss == nil && !w.confirm(ctx, s, i) {
+	if loss == nil || w.opts.IgnoreLosses || l.loss == nil && !w.confirm(ctx, s, i) {
 		l.loss, l.announced = nil, time.Time{}
 		return &l
 	}
@@ -224,16 +232,18 @@ func (w *Watcher) publish(links map[LinkID]*watchedLink) {
 			continue
 		}
 		changed = append(changed, l.loss.Sandbox.PodUID)
-		running, vm := w.opts.Running(refOf(l.loss.Sandbox))
+		pod, running := w.opts.Running(refOf(l.loss.Sandbox))
 		if !running {
 			continue
 		}
+		remedy := w.manualRemedy(l.base, pod)
+		l.loss.Repairable = remedy == "" && !l.loss.waiting
 		if lost++; l.announced.IsZero() {
 			fresh++
 		}
 		if time.Since(l.announced) >= repeatInterval {
 			l.announced = time.Now()
-			w.emit(l.loss, planner.ReasonLost, w.message(l, vm))
+			w.emit(l.loss, planner.ReasonLost, l.message(remedy))
 		}
 	}
 	for id, was := range w.links {

@@ -20,10 +20,12 @@ type Loss struct {
 	Attachment *record.Attachment
 	Cause      string
 	Unbridged  bool // the veth still exists
-	// Waiting is set while the master or bridge that a repair needs is missing, or the master is down.
-	Waiting bool
+	// Repairable is set if Weft may attach the network again, and the host link for that is ready.
+	Repairable bool
 	// Needed changes whenever a failed repair may have become possible.
 	Needed HostLink
+
+	waiting bool // the master or bridge is missing, or the master is down
 }
 
 // HostLink is the part of a host link's state on which a plugin's success depends.
@@ -65,6 +67,9 @@ type watchedLink struct {
 
 func newWatchedLink(recorded recordwatch.Base, host hostLinks) watchedLink {
 	base := recorded
+	if host.isOuter(base) {
+		return watchedLink{recorded: recorded}
+	}
 	if l := host.byName(base.Name); l != nil && base.Index == 0 {
 		base.Index = l.Index
 	}
@@ -74,8 +79,23 @@ func newWatchedLink(recorded recordwatch.Base, host hostLinks) watchedLink {
 	return watchedLink{recorded: recorded, base: base}
 }
 
+// isOuter reports whether a recorded index is that of a link outside the node, because the master is
+// itself a macvlan or ipvlan of that link. The pod's link then does not depend on the master.
+func (h hostLinks) isOuter(base recordwatch.Base) bool {
+	if base.Veth || base.Index == 0 {
+		return false
+	}
+	if master := h.byName(base.Name); master != nil {
+		return master.OuterLower == base.Index
+	}
+	return h.find(func(l *kernel.Link) bool { return l.OuterLower == base.Index }) != nil
+}
+
 // lossOf returns nil if base is intact. It leaves Sandbox and Attachment unset.
 func lossOf(base recordwatch.Base, host hostLinks) *Loss {
+	if base.Index == 0 && base.Name == "" {
+		return nil
+	}
 	name := cmp.Or(base.Name, "with index "+strconv.Itoa(base.Index))
 	loss := &Loss{Cause: "its host link " + name + " was deleted"}
 	if l := host.byIndex(base.Index); l != nil {
@@ -87,11 +107,11 @@ func lossOf(base recordwatch.Base, host hostLinks) *Loss {
 	switch needed := host.byName(neededName(base)); {
 	case needed == nil:
 		// The bridge plugin would create the bridge itself, without an uplink.
-		loss.Waiting = neededName(base) != ""
+		loss.waiting = neededName(base) != ""
 	case base.Veth: // a bridge's MTU and carrier follow its ports
 		loss.Needed.Index = needed.Index
 	default:
-		loss.Waiting, loss.Needed = !needed.Up, HostLink{needed.Index, needed.MTU, needed.Running}
+		loss.waiting, loss.Needed = !needed.Up, HostLink{needed.Index, needed.MTU, needed.Running}
 	}
 	return loss
 }
@@ -104,16 +124,30 @@ func neededName(base recordwatch.Base) string {
 	return base.Name
 }
 
-// message describes a loss and what happens next.
-func (w *Watcher) message(l *watchedLink, vm bool) string {
-	remedy := "Weft attaches the network again."
-	switch needed := neededName(l.base); {
-	case vm:
-		remedy = "Restart or migrate the VM."
+// manualRemedy returns what the user must do about a loss, or "" if Weft repairs it. The kernel deletes
+// what a pod has built on a link together with that link, so a repair cannot tell whether it is complete.
+func (w *Watcher) manualRemedy(base recordwatch.Base, pod Pod) string {
+	switch {
+	case pod.VM: // a new link would not be connected to the VM, and would answer for its address
+		return "Restart or migrate the VM."
+	case base.Stacked:
+		return "Recreate the pod. Weft does not restore networks that are built on each other."
+	case pod.NetAdmin:
+		return "Recreate the pod. Weft does not restore the interfaces of a pod that is privileged or has NET_ADMIN, because it may have built on them."
 	case !w.opts.Repairs:
-		remedy = "Recreate the pod, or enable cni.hotPlug (Helm: upkeep.hotPlug)."
-	case l.loss.Waiting:
-		remedy = "Weft attaches the network again when " + needed + " is back on the node. To use another link, edit the network and recreate the pod."
+		return "Recreate the pod, or enable cni.hotPlug (Helm: upkeep.hotPlug)."
+	}
+	return ""
+}
+
+// message describes a loss and what happens next.
+func (l *watchedLink) message(remedy string) string {
+	switch {
+	case remedy != "":
+	case l.loss.waiting:
+		remedy = "Weft attaches the network again when " + neededName(l.base) + " is back on the node. To use another link, edit the network and recreate the pod."
+	default:
+		remedy = "Weft attaches the network again."
 	}
 	return describe(l.loss.Attachment) + ": the interface is lost, because " + l.loss.Cause + noticed(l.since) + ". " + remedy
 }

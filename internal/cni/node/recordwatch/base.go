@@ -18,19 +18,50 @@ type Base struct {
 	Name   string // empty if the plugin chose the master
 	Veth   bool
 	Bridge string // the bridge that the veth must be a port of, if any
+	// Stacked marks an interface that is built on another one of the pod, or that another is built on.
+	Stacked bool
 }
 
-// baseOf needs the attachment's configuration, which trim drops.
-func baseOf(a *record.Attachment) Base {
-	if a.Default || a.Auxiliary || !a.Done || len(a.Conf.Plugins) == 0 {
-		return Base{}
+// baseConf is the part of a network's first plugin that names other links.
+type baseConf struct {
+	Master, Bridge  string
+	LinkInContainer bool
+	// The bond plugin has these two.
+	Links            []struct{ Name string }
+	LinksInContainer bool
+}
+
+// basesOf needs the attachments' configurations, which trim drops.
+func basesOf(s *record.Sandbox) []Base {
+	bases := make([]Base, len(s.Attachments))
+	earlier := map[string]*Base{} // by interface
+	for i := range s.Attachments {
+		a := &s.Attachments[i]
+		if a.Default || a.Auxiliary || !a.Done || len(a.Conf.Plugins) == 0 {
+			continue
+		}
+		var conf baseConf
+		_ = json.Unmarshal(a.Conf.Plugins[0].Conf, &conf) // other plugins may give these keys other types
+		bases[i] = baseOf(a, conf)
+		if !a.Present(s.Body.Plugged) {
+			continue
+		}
+		if lower := earlier[conf.Master]; lower != nil && conf.LinkInContainer {
+			lower.Stacked = true
+			bases[i] = *lower // the kernel deletes both together
+		}
+		for _, port := range conf.Links {
+			if lower := earlier[port.Name]; lower != nil && conf.LinksInContainer {
+				lower.Stacked = true
+			}
+		}
+		earlier[a.IfName] = &bases[i]
 	}
-	var conf struct {
-		Master, Bridge  string
-		LinkInContainer bool
-	}
+	return bases
+}
+
+func baseOf(a *record.Attachment, conf baseConf) Base {
 	first := a.Conf.Plugins[0]
-	_ = json.Unmarshal(first.Conf, &conf) // other plugins may give these keys other types
 	var link record.Link
 	if a.Link != nil {
 		link = *a.Link

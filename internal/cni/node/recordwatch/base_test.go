@@ -4,6 +4,7 @@
 package recordwatch
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -29,13 +30,35 @@ func TestBaseIsTheHostLinkThatAnInterfaceDependsOn(t *testing.T) {
 		{"other", `{}`, `{"interfaces":[{"name":"net1","sandbox":"/ns"}]}`, veth, Base{}}, // the peer may be anywhere
 		{"sriov", `{"master":1}`, pair, &record.Link{Kind: "device"}, Base{}},
 	} {
-		a := record.Attachment{Done: true, Result: []byte(c.result), Link: c.link}
-		a.Conf = netconf.Network{CNIVersion: "1.0.0", Plugins: []netconf.Plugin{{Type: c.plugin, Conf: []byte(c.conf)}}}
-		if got := baseOf(&a); got != c.want {
+		s := &record.Sandbox{Attachments: []record.Attachment{attached("net1", c.plugin, c.conf, c.result, c.link)}}
+		if got := basesOf(s)[0]; got != c.want {
 			t.Errorf("%s %s with link %+v: base %+v, want %+v", c.plugin, c.conf, c.link, got, c.want)
 		}
-		if a.Default = true; baseOf(&a) != (Base{}) {
-			t.Errorf("%s %s as the primary network: base %+v, want none", c.plugin, c.conf, baseOf(&a))
+		if s.Attachments[0].Default = true; basesOf(s)[0] != (Base{}) {
+			t.Errorf("%s %s as the primary network: base %+v, want none", c.plugin, c.conf, basesOf(s)[0])
 		}
+	}
+}
+
+func attached(ifName, plugin, conf, result string, link *record.Link) record.Attachment {
+	a := record.Attachment{Done: true, Result: []byte(result), Link: link}
+	a.IfName, a.Conf = ifName, netconf.Network{CNIVersion: "1.0.0", Plugins: []netconf.Plugin{{Type: plugin, Conf: []byte(conf)}}}
+	return a
+}
+
+func TestNetworksThatAreBuiltOnEachOtherAreStacked(t *testing.T) {
+	onHost := func(ifName string, lower int) record.Attachment {
+		return attached(ifName, "macvlan", `{}`, `{}`, &record.Link{Lower: lower})
+	}
+	s := &record.Sandbox{Attachments: []record.Attachment{
+		onHost("net1", 11), onHost("net2", 12), onHost("net3", 13),
+		attached("net4", "vlan", `{"master":"net1","linkInContainer":true}`, `{}`, &record.Link{Lower: 2}),
+		attached("net5", "bond", `{"links":[{"name":"net2"}],"linksInContainer":true}`, `{}`, nil),
+		attached("net6", "vlan", `{"master":"net3","linkInContainer":true}`, `{}`, nil),
+	}}
+	s.Attachments[5].Undone = true
+	want := []Base{{Index: 11, Stacked: true}, {Index: 12, Stacked: true}, {Index: 13}, {Index: 11, Stacked: true}, {}, {}}
+	if got := basesOf(s); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

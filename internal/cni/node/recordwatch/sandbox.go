@@ -87,8 +87,8 @@ func newSandbox(st journal.State, boot string) (*Sandbox, error) {
 	if len(st.Phases) > 0 {
 		s.Changed = st.Phases[len(st.Phases)-1].Time
 	}
-	for i := 0; s.Finished && i < len(s.Attachments); i++ {
-		s.Bases = append(s.Bases, baseOf(&s.Attachments[i]))
+	if s.Finished {
+		s.Bases = basesOf(decoded)
 	}
 	s.trim()
 	for _, phase := range st.Phases {
