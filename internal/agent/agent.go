@@ -100,7 +100,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.links = linkwatch.New(a.linkOptions(pods), part("links"))
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
-	a.linkHealth = &linkhealth.Monitor{Sandboxes: a.observer.Sandboxes, Spans: a.bridgeSpans, Emit: pods.Emit, Log: part("link-health")}
+	a.linkHealth = &linkhealth.Monitor{Sandboxes: a.observer.Sandboxes, Emit: pods.Emit, Log: part("link-health")}
 	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
 	collect(err)
 	a.metrics = metrics.New(version, a.metricSources())

@@ -4,12 +4,8 @@
 package agent
 
 import (
-	"strings"
-
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/hostlink/local"
-	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/cni/validate"
 )
 
 // hostLinks returns nodereport.Report.HostLinks. It lists the links only if a NAD has the annotation.
@@ -38,11 +34,4 @@ func (a *Agent) hostLinks() map[string]string {
 		}
 	}
 	return chosen
-}
-
-// bridgeSpans implements linkhealth.Monitor.Spans.
-func (a *Agent) bridgeSpans(network string) bool {
-	namespace, name, _ := strings.Cut(network, "/")
-	nad, ok := a.cluster.NAD(namespace, name)
-	return ok && validate.BridgeOf(plan.NewNAD(nad.Config, nad.Annotations)).Spans
 }

@@ -171,6 +171,28 @@ func TestLostVethAndBridgeAreRepaired(t *testing.T) {
 	r.awaitRepair(2)
 }
 
+// The bridge has no uplink, which is not a fault of its pods.
+func TestFaultsOfTheHostsVethAreReportedUntilTheRemedyIsApplied(t *testing.T) {
+	r := newLossRig(t, "bridge", "weft-ipam")
+	r.attach()
+	t.Cleanup(func() { r.onHost("ip link del other0") })
+	veth := strings.TrimSpace(r.run("sh", "-ec", "ip link add other0 up type bridge; ip -o link show master lan0 | grep -oE 'veth[0-9a-f]+'"))
+	for i, c := range []struct{ breaks, text, remedy string }{
+		{"down", "is down", "up"},
+		{"master other0", "is a port of other0 instead of bridge lan0", "master lan0"},
+	} {
+		r.onHost("ip link set " + veth + " " + c.breaks)
+		r.awaitEvent("Warning HostLinkDown network default/lan, interface net1: the node's link " + veth + " " + c.text)
+		r.awaitEvent("run: ip link set " + veth + " " + c.remedy)
+		r.onHost("ip link set " + veth + " " + c.remedy)
+		r.await("HostLinkUp", func() bool { return r.count("HostLinkUp") == i+1 })
+		r.awaitRepair(0)
+	}
+	if n := r.count("BridgeWithoutUplink") + r.count("InterfaceLost"); n > 0 {
+		t.Errorf("the events are %+v, want no other warning", r.server.Events("default"))
+	}
+}
+
 func TestLossIsOnlyReportedIfWeftCannotRepairIt(t *testing.T) {
 	editPod := func(old, edited string) func(*lossRig) {
 		return func(r *lossRig) { r.server.Apply(strings.Replace(r.pod("p", "lan"), old, edited+","+old, 1)) }

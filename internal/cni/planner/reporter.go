@@ -37,8 +37,8 @@ const (
 	ReasonInvalid    = "InvalidNetworks"    // planning failed for another reason
 	ReasonFailed     = "FailedAddInterface" // attaching failed and was rolled back
 	ReasonQuestioned = "QuestionableNetworks"
-	ReasonLinkDown   = "HostLinkDown"        // an interface's master, bridge or uplink is down
-	ReasonNoUplink   = "BridgeWithoutUplink" // an interface's bridge reaches no other node
+	ReasonLinkDown   = "HostLinkDown"        // an interface's master, veth, bridge or uplink carries no traffic
+	ReasonNoUplink   = "BridgeWithoutUplink" // only agents of version 0.3.0 emit it
 	ReasonLinkUp     = "HostLinkUp"          // the end of either
 	ReasonLost       = "InterfaceLost"       // the host deleted the link of a running pod
 	ReasonRestored   = "InterfaceRestored"

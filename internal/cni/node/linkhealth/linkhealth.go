@@ -30,10 +30,8 @@ const interval = 5 * time.Second
 // Monitor checks the host links of attached networks. Set its exported fields before Run.
 type Monitor struct {
 	Sandboxes func() []*recordwatch.Sandbox
-	// Spans reports whether the bridge of a network (namespace/name) needs an uplink.
-	Spans func(network string) bool
-	Emit  func(planner.PodRef, planner.Event)
-	Log   *slog.Logger
+	Emit      func(planner.PodRef, planner.Event)
+	Log       *slog.Logger
 
 	netns string // the start of record.Body.Host for the sandboxes whose links the agent can see
 	state atomic.Pointer[State]
@@ -117,9 +115,12 @@ func (m *Monitor) checkInterface(h host, s *recordwatch.Sandbox, i int, next *St
 	if !ok || !a.Present(s.Body.Plugged) {
 		return
 	}
-	f := h.inspect(link, s.Bases[i].Bridge != "")
-	if f.reason == planner.ReasonNoUplink && !m.Spans(a.Network) {
-		f = fault{}
+	var f fault
+	if base := s.Bases[i]; !base.Veth || base.Bridge != "" {
+		f = h.inspect(link, base.Bridge != "")
+	}
+	if base := s.Bases[i]; f.reason == "" && base.Veth {
+		f = h.inspectVeth(base)
 	}
 	key := podInterface{s.PodUID, a.IfName}
 	was := next.faults[key]
@@ -173,7 +174,6 @@ func (h host) find(b recordwatch.Base) (link kernel.Link, ok bool) {
 	switch {
 	case b.Bridge != "":
 		link, ok = h.byName[b.Bridge]
-	case b.Veth:
 	case b.Index != 0:
 		link, ok = h.byIndex[b.Index]
 	default:
@@ -182,17 +182,29 @@ func (h host) find(b recordwatch.Base) (link kernel.Link, ok bool) {
 	return link, ok
 }
 
+// inspectVeth returns the fault of the host's end of a veth. It has no carrier if the pod has set its
+// own end down, which is not a fault.
+func (h host) inspectVeth(b recordwatch.Base) fault {
+	veth, ok := h.byName[b.Name]
+	name, bridge := "the node's link "+veth.Name, h.byName[b.Bridge].Name
+	switch {
+	case !ok:
+	case bridge != "" && veth.Master != "" && veth.Master != bridge:
+		return fault{
+			reason: planner.ReasonLinkDown, text: name + " is a port of " + veth.Master + " instead of bridge " + bridge,
+			remedy: "on the node, run: ip link set " + veth.Name + " master " + bridge,
+		}
+	case !veth.Up:
+		return fault{reason: planner.ReasonLinkDown, text: name + " is down", remedy: "on the node, run: ip link set " + veth.Name + " up"}
+	}
+	return fault{}
+}
+
 // inspect returns the fault of a master or bridge, or the zero value.
 func (h host) inspect(link kernel.Link, bridged bool) fault {
 	name, uplinks := "the node's link "+link.Name, h.uplinks[link.Name]
 	if bridged && link.Up {
-		if len(uplinks) == 0 {
-			return fault{
-				reason: planner.ReasonNoUplink, text: "the node's bridge " + link.Name + " has no uplink, so it reaches no other node",
-				remedy: "on the node, run: ip link set LINK master " + link.Name,
-			}
-		}
-		if slices.ContainsFunc(uplinks, func(l kernel.Link) bool { return l.Running }) {
+		if len(uplinks) == 0 || slices.ContainsFunc(uplinks, func(l kernel.Link) bool { return l.Running }) {
 			return fault{}
 		}
 		name, link = "the uplink "+uplinks[0].Name+" of the node's bridge "+link.Name, uplinks[0]

@@ -16,7 +16,7 @@ import (
 )
 
 // newMonitor returns a function that checks one pod at successive times and returns its events.
-func newMonitor(base recordwatch.Base, spans bool) func(...kernel.Link) string {
+func newMonitor(base recordwatch.Base) func(...kernel.Link) string {
 	pod := &recordwatch.Sandbox{
 		Sandbox: &record.Sandbox{Attachments: []record.Attachment{{Attachment: plan.Attachment{Network: "ns/lan", IfName: "net1"}}}},
 		PodName: "web", PodUID: "u", Bases: []recordwatch.Base{base},
@@ -24,7 +24,6 @@ func newMonitor(base recordwatch.Base, spans bool) func(...kernel.Link) string {
 	var events []string
 	m := &Monitor{
 		Sandboxes: func() []*recordwatch.Sandbox { return []*recordwatch.Sandbox{pod} },
-		Spans:     func(string) bool { return spans },
 		Emit:      func(_ planner.PodRef, e planner.Event) { events = append(events, e.Reason+" "+e.Message) },
 	}
 	var now time.Time
@@ -42,30 +41,28 @@ func TestFaultsOfMastersAndBridges(t *testing.T) {
 	podPort := kernel.Link{Name: "veth0a1b2c3d", Kind: "veth", Master: "br0", Up: true, Running: true}
 	for name, c := range map[string]struct {
 		base  recordwatch.Base
-		local bool
 		links []kernel.Link
 		want  string
 	}{
-		"working master":    {base: master, links: []kernel.Link{{Name: "eth1", Up: true, Running: true}}},
-		"missing master":    {base: master},
-		"master down":       {base: master, links: []kernel.Link{{Name: "eno1", AltNames: []string{"eth1"}}}, want: "ip link set eno1 up"},
-		"renamed master":    {base: recordwatch.Base{Name: "eth1", Index: 3}, links: []kernel.Link{{Name: "x", Index: 3, Up: true}}, want: "x has no carrier"},
-		"bridge down":       {base: bridged, links: []kernel.Link{{Name: "br0", Kind: "bridge"}}, want: "br0 is down"},
-		"no uplink":         {base: bridged, links: []kernel.Link{bridge, podPort}, want: "BridgeWithoutUplink network ns/lan, interface net1:"},
-		"node-local bridge": {base: bridged, local: true, links: []kernel.Link{bridge, podPort}},
-		"uplink down":       {base: bridged, local: true, links: []kernel.Link{bridge, podPort, {Name: "eth1", Master: "br0"}}, want: "ip link set eth1 up"},
+		"working master": {base: master, links: []kernel.Link{{Name: "eth1", Up: true, Running: true}}},
+		"missing master": {base: master},
+		"master down":    {base: master, links: []kernel.Link{{Name: "eno1", AltNames: []string{"eth1"}}}, want: "ip link set eno1 up"},
+		"renamed master": {base: recordwatch.Base{Name: "eth1", Index: 3}, links: []kernel.Link{{Name: "x", Index: 3, Up: true}}, want: "x has no carrier"},
+		"bridge down":    {base: bridged, links: []kernel.Link{{Name: "br0", Kind: "bridge"}}, want: "br0 is down"},
+		"no uplink":      {base: bridged, links: []kernel.Link{bridge, podPort}},
+		"uplink down":    {base: bridged, links: []kernel.Link{bridge, podPort, {Name: "eth1", Master: "br0"}}, want: "ip link set eth1 up"},
 		"one of two uplinks": {
 			base: bridged, links: []kernel.Link{bridge, {Name: "eth1", Master: "br0"}, {Name: "veth-up", Kind: "veth", Master: "br0", Up: true, Running: true}},
 		},
 	} {
-		if got := newMonitor(c.base, !c.local)(c.links...); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := newMonitor(c.base)(c.links...); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: got the events %q, want %q", name, got, c.want)
 		}
 	}
 }
 
 func TestAFaultRepeatsUntilItsEndIsReported(t *testing.T) {
-	check := newMonitor(recordwatch.Base{Name: "eth1"}, false)
+	check := newMonitor(recordwatch.Base{Name: "eth1"})
 	down, up := kernel.Link{Name: "eth1"}, kernel.Link{Name: "eth1", Up: true, Running: true}
 	first := check(down)
 	if got := check(down); got != first {
