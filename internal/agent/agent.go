@@ -23,7 +23,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/applier"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/node/kubepods"
-	"github.com/weftnet/weft/internal/cni/node/linkhealth"
 	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
@@ -51,7 +50,6 @@ type Agent struct {
 	links      *linkwatch.Watcher
 	reconciler *podstatus.Reconciler
 	applier    *applier.Applier
-	linkHealth *linkhealth.Monitor
 	planner    *server.Server
 	publisher  *conflist.Publisher
 	metrics    *metrics.Metrics
@@ -100,7 +98,6 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.links = linkwatch.New(a.linkOptions(pods), part("links"))
 	a.reconciler = podstatus.New(a.statusOptions(part("reconcile")), a.observer, pods, part("reconcile"))
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
-	a.linkHealth = &linkhealth.Monitor{Sandboxes: a.observer.Sandboxes, Emit: pods.Emit, Log: part("link-health")}
 	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
 	collect(err)
 	a.metrics = metrics.New(version, a.metricSources())
@@ -112,7 +109,7 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.view = &debugview.View{
 		Config: cfg, Version: version, Ready: a.ready, Cluster: a.cluster, Records: a.observer, Status: a.reconciler,
 		Applier: a.applier, Publisher: a.publisher, Recent: activity, Kubelet: a.kubelet, Claimed: a.claimedDevices,
-		LinkFault: a.linkHealth.Fault, Lost: a.links.Cause,
+		LinkFault: a.links.Fault,
 	}
 	a.debug = debug.New(cfg.DebugSocket(), a.view, part("debug"))
 	a.debug.ServeTop(a.view)
@@ -215,7 +212,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	g.startBackend(task{"informers", a.cluster.Run})
 	g.startBackend(task{"record observer", a.observer.Run})
-	g.startBackend(task{"lost interfaces", a.links.Run})
+	g.startBackend(task{"host links", a.links.Run})
 	g.startBackend(task{"status reconciler", a.reconcileStatus})
 	g.startBackend(task{"readiness", a.trackStartup})
 	g.startBackend(task{"publishing gate", a.gatePublishing})
@@ -239,7 +236,6 @@ func (a *Agent) Run(ctx context.Context) error {
 		if a.cfg.CNI.HotPlug {
 			g.startFrontend(task{"repair", a.applier.RunRepair})
 		}
-		g.startBackend(task{"link health", a.linkHealth.Run})
 		g.startBackend(task{"ServiceCIDRs", a.cluster.WatchServiceRanges})
 		g.startFrontend(task{"hot-plug", a.applier.RunHotPlug}) // weft-cni apply calls the planner, so both stop together
 		g.startFrontend(a.planner)

@@ -30,7 +30,7 @@ func (a *Agent) nodeReport() nodereport.Report {
 	if a.cfg.CNI.Enabled {
 		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
 		r.HostLinks = a.hostLinks()
-		links := a.linkHealth.State()
+		links := a.links.State()
 		r.Bridges, r.DownLinks = links.Bridges, links.Down
 	}
 	if state.Counts.Quarantined > 0 {

@@ -52,8 +52,7 @@ type View struct {
 	Publisher *conflist.Publisher
 	Recent    *recent.Recent
 	Kubelet   *podresources.Source
-	LinkFault func(podUID, ifName string) string
-	Lost      func(s *recordwatch.Sandbox, ifName string) (cause string)
+	LinkFault func(s *recordwatch.Sandbox, ifName string) string
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
@@ -129,11 +128,7 @@ func (v *View) Pods() []debug.Pod {
 		}
 		shown := sandbox(s)
 		for i, a := range shown.Attachments {
-			if cause := v.Lost(s, a.Interface); cause != "" {
-				shown.Attachments[i].Fault = "the interface is lost, because " + cause
-			} else if a.Phase == debug.PhaseDone {
-				shown.Attachments[i].Fault = v.LinkFault(s.PodUID, a.Interface)
-			}
+			shown.Attachments[i].Fault = v.LinkFault(s, a.Interface)
 		}
 		d.Sandboxes = append(d.Sandboxes, shown)
 	}
@@ -171,7 +166,7 @@ func (v *View) status(s *recordwatch.Sandbox) debug.NetworkStatus {
 	}
 	n := debug.NetworkStatus{State: debug.StatusPending, Fault: st.Error}
 	_ = json.Unmarshal([]byte(st.Desired), &n.Desired) // entries of other writers may be malformed
-	if _, written, ok := (kubepods.Pods{Cluster: v.Cluster}).Status(planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}); ok {
+	if _, written, ok := (kubepods.Pods{Cluster: v.Cluster}).Status(s.Pod()); ok {
 		n.Written = written
 	} else {
 		n.State = debug.StatusNone

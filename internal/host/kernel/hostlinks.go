@@ -5,38 +5,110 @@ package kernel
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"maps"
+	"os"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
-// HostLinks lists the links of the caller's namespace, and needs no capability. It omits addresses and
-// hardware details, so that it is cheap enough to call after every change.
-func HostLinks() ([]Link, error) {
+// relistInterval covers for the few changes that the kernel does not notify, such as a new alternative
+// name of a link that is down.
+const relistInterval = time.Minute
+
+// HostLink is a Link without addresses, hardware details, Master and Uppers.
+type HostLink struct {
+	Link
+	MasterIndex int
+	// OuterLower is the index of the lower link of a macvlan or ipvlan, if that is in another namespace.
+	// The kernel puts a link that is created on top of this one directly on that lower link.
+	OuterLower int
+}
+
+// LinkTable caches the links of the caller's namespace, and needs no capability. The zero value is ready
+// for use by one goroutine.
+type LinkTable struct {
+	changes *os.File // notifications that Update has not read yet
+	links   map[int]*HostLink
+	listed  time.Time // zero if links may be incomplete
+}
+
+// Update reads the links that have changed, and returns all by index. The result includes every change
+// that was notified before the call, and is valid until the next call.
+func (t *LinkTable) Update() (_ map[int]*HostLink, err error) {
+	if t.changes == nil {
+		if t.changes, err = subscribe(unix.NETLINK_ROUTE, unix.RTMGRP_LINK); err != nil {
+			return nil, fmt.Errorf("watch the host's links: %w", err)
+		}
+	}
+	changed := t.changed()
+	if time.Since(t.listed) >= relistInterval {
+		changed, t.links, t.listed = []int{0}, map[int]*HostLink{}, time.Now()
+	}
+	for _, index := range changed {
+		delete(t.links, index)
+		if err := t.read(index); err != nil && !errors.Is(err, unix.ENODEV) {
+			t.listed = time.Time{}
+			return nil, fmt.Errorf("read the host's links: %w", err)
+		}
+	}
+	return t.links, nil
+}
+
+// changed returns the indices in the queued notifications. Their content is not used, because those of
+// bridge ports and wireless links are partial.
+func (t *LinkTable) changed() []int {
+	indices := map[int]bool{}
+	var header [unix.SizeofNlMsghdr + unix.SizeofIfInfomsg]byte
+	for {
+		switch _, _, err := unix.Recvfrom(int(t.changes.Fd()), header[:], unix.MSG_DONTWAIT); {
+		case err == nil:
+			const indexOffset = unix.SizeofNlMsghdr + 4
+			indices[int(binary.NativeEndian.Uint32(header[indexOffset:]))] = true
+		case errors.Is(err, unix.EAGAIN):
+			return slices.Collect(maps.Keys(indices))
+		case errors.Is(err, unix.ENOBUFS): // notifications were dropped; the others are still queued
+			t.listed = time.Time{}
+		default:
+			t.listed = time.Time{}
+			return nil
+		}
+	}
+}
+
+// read adds one link to the table, or all for index 0.
+func (t *LinkTable) read(index int) error {
 	answers, err := dump(func() ([][]byte, error) {
-		request := nl.NewNetlinkRequest(unix.RTM_GETLINK, unix.NLM_F_DUMP)
-		request.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
+		request, header := nl.NewNetlinkRequest(unix.RTM_GETLINK, 0), nl.NewIfInfomsg(unix.AF_UNSPEC)
+		if header.Index = int32(index); index == 0 {
+			request.Flags |= unix.NLM_F_DUMP
+		}
+		request.AddData(header)
 		return request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWLINK)
 	})
-	if err != nil {
-		return nil, fmt.Errorf("list the host's links: %w", err)
-	}
-	links, all := make([]netlink.Link, len(answers)), make([]Link, len(answers))
-	for i, a := range answers {
-		if links[i], err = netlink.LinkDeserialize(nil, a); err != nil {
-			return nil, fmt.Errorf("list the host's links: %w", err)
+	for _, a := range answers {
+		l, err := netlink.LinkDeserialize(nil, a)
+		if err != nil {
+			return err
 		}
-		all[i] = basicLink(links[i])
-		if attrs := links[i].Attrs(); attrs.NetNsID >= 0 && slices.Contains([]string{"macvlan", "macvtap", "ipvlan", "ipvtap"}, all[i].Kind) {
-			all[i].OuterLower = attrs.ParentIndex
+		attrs := l.Attrs()
+		link := &HostLink{Link: basicLink(l), MasterIndex: attrs.MasterIndex}
+		if attrs.NetNsID >= 0 && slices.Contains([]string{"macvlan", "macvtap", "ipvlan", "ipvtap"}, link.Kind) {
+			link.OuterLower = attrs.ParentIndex
 		}
+		t.links[link.Index] = link
 	}
-	fillStacking(all, links)
-	return all, nil
+	return err
 }
+
+// Close ends the subscription.
+func (t *LinkTable) Close() { _ = t.changes.Close() } // only read from; may be nil
 
 // WatchLinks is Host.Watch for only the links of the caller's namespace. It needs no capability.
 func WatchLinks(ctx context.Context, changed func()) error {

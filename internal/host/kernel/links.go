@@ -32,14 +32,9 @@ type Link struct {
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 	XDP      uint32           // ID of the attached program; 0 for none, and all bits set for several
 
-	// Only Links, HostLinks and Host.LinkOf fill in these fields.
+	// Only Links, Host.HostLinks and Host.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
-
-	// OuterLower is the index of the lower link of a macvlan or ipvlan, if that is in another namespace.
-	// The kernel puts a link that is created on top of this one directly on that lower link. Only
-	// HostLinks fills it in.
-	OuterLower int
 
 	// MinMTU and MaxMTU are the driver's limits, or 0. Only Host.Links and Host.LinkOf fill them in.
 	MinMTU, MaxMTU int

@@ -197,7 +197,7 @@ func (a *Applier) cleanUpOrphans(ctx context.Context) {
 		}
 		o := observation{Key: s.Key, Begun: s.Begun, PodUID: s.PodUID, Dead: s.Dead, Finished: s.Finished, Adopted: s.Body.Adopted}
 		if s.PodName != "" {
-			o.Pod = a.opts.PodState(planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID})
+			o.Pod = a.opts.PodState(s.Pod())
 		}
 		seen = append(seen, o)
 		present[recordID{o.Key, o.Begun}] = true

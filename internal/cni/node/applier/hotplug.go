@@ -57,13 +57,13 @@ func (a *Applier) RunHotPlug(ctx context.Context) error {
 // reconcilePods hot-plugs each pod whose newest sandbox does not match its annotation.
 func (a *Applier) reconcilePods(ctx context.Context) {
 	present := map[recordID]bool{}
-	for _, s := range newest(a.opts.Records.Sandboxes()) {
+	for _, s := range recordwatch.NewestByPod(a.opts.Records.Sandboxes()) {
 		n := recordID{s.Key, s.Begun}
 		present[n] = true
 		if ctx.Err() != nil || !s.Finished || s.Undoing || s.Body.Host == "" {
 			continue
 		}
-		if req, ok := a.opts.Requested(refOf(s)); ok {
+		if req, ok := a.opts.Requested(s.Pod()); ok {
 			a.reconcilePod(ctx, n, s, req)
 		}
 	}
@@ -92,31 +92,9 @@ func (a *Applier) warnDisabled(s *recordwatch.Sandbox, p *plugState, req Request
 		return
 	}
 	p.warned = true
-	a.opts.Emit(refOf(s), planner.Event{
+	a.opts.Emit(s.Pod(), planner.Event{
 		Reason: ReasonHotPlugDisabled, Message: "The change to annotation " + plan.NetworksAnnotation + " was not applied because " + why,
 	})
-}
-
-// newest returns each pod's newest sandbox from this boot.
-func newest(all []*recordwatch.Sandbox) []*recordwatch.Sandbox {
-	by := map[string]*recordwatch.Sandbox{}
-	for _, s := range all {
-		if s.Dead || s.PodUID == "" || s.PodName == "" {
-			continue
-		}
-		if was := by[s.PodUID]; was == nil || recordwatch.Older(was, s) < 0 {
-			by[s.PodUID] = s
-		}
-	}
-	var out []*recordwatch.Sandbox
-	for _, uid := range slices.Sorted(maps.Keys(by)) {
-		out = append(out, by[uid])
-	}
-	return out
-}
-
-func refOf(s *recordwatch.Sandbox) planner.PodRef {
-	return planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
 }
 
 // matches reports whether a sandbox has exactly the requested networks and no unfinished attachment.
@@ -170,14 +148,14 @@ func (a *Applier) plug(ctx context.Context, s *recordwatch.Sandbox, p *plugState
 		a.log.Info("updated the networks of a running pod", "pod", pod, "attached", answer.Attached, "detached", answer.Detached)
 	}
 	if len(answer.Changed) > 0 {
-		a.opts.Emit(refOf(s), planner.Event{Reason: planner.ReasonQuestioned, Message: bounded(strings.Join(answer.Changed, "; "))})
+		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonQuestioned, Message: bounded(strings.Join(answer.Changed, "; "))})
 	}
 	if outcome == string(apply.Done) || outcome == string(apply.Gone) {
 		p.backoff = backoff{}
 		return
 	}
 	if len(answer.Failed) > 0 || err != nil {
-		a.opts.Emit(refOf(s), planner.Event{Reason: planner.ReasonFailed, Message: bounded(reason)})
+		a.opts.Emit(s.Pod(), planner.Event{Reason: planner.ReasonFailed, Message: bounded(reason)})
 	}
 	if p.fail(outcome, reason) {
 		a.log.Warn("cannot apply the networks annotation to a running pod; retrying", "pod", pod, "outcome", outcome, "reason", reason)

@@ -112,10 +112,7 @@ func (a *Applier) repair(ctx context.Context, l linkwatch.Loss, state *repairSta
 	}
 	if reason != "" && reason != state.reason {
 		a.log.Warn("cannot restore a lost interface; retrying", "pod", s.PodNamespace+"/"+s.PodName, "reason", reason)
-		a.opts.Emit(refOf(s), planner.Event{
-			Reason:  planner.ReasonFailed,
-			Message: bounded("network " + l.Attachment.Network + ", interface " + lost.IfName + ": cannot restore the lost interface: " + reason),
-		})
+		a.opts.Emit(s.Pod(), l.Event(planner.ReasonFailed, "cannot restore the lost interface: "+reason))
 	}
 	state.reason = reason
 }

@@ -33,10 +33,10 @@ func (n *lossyNode) lose(network string, pods int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for i := range pods {
-		n.losses = append(n.losses, linkwatch.Loss{
+		n.losses = append(n.losses, linkwatch.Loss{Repairable: true, Interface: linkwatch.Interface{
 			Sandbox:    &recordwatch.Sandbox{Sandbox: &record.Sandbox{Key: journal.Key(fmt.Sprint(network, "-", i))}},
-			Attachment: &record.Attachment{Attachment: plan.Attachment{Network: network, IfName: "net1"}}, Repairable: true,
-		})
+			Attachment: &record.Attachment{Attachment: plan.Attachment{Network: network, IfName: "net1"}},
+		}})
 	}
 }
 

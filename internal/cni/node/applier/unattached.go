@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 )
@@ -43,7 +44,7 @@ func (a *Applier) reconcileUnattached(ctx context.Context) {
 		return
 	}
 	recorded, host := map[string]bool{}, ""
-	for _, s := range newest(a.opts.Records.Sandboxes()) {
+	for _, s := range recordwatch.NewestByPod(a.opts.Records.Sandboxes()) {
 		recorded[s.PodUID] = true
 		if s.Body.Host != "" {
 			host = s.Body.Host

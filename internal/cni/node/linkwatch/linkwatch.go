@@ -1,28 +1,31 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package linkwatch notices secondary interfaces that running pods have lost. The kernel deletes a pod's
-// link together with its master or with the host's end of its veth, so it is enough to follow the host's
-// links, which needs no capability.
+// Package linkwatch reports the secondary interfaces that running pods have lost, and those whose host
+// link carries no traffic. The kernel deletes a pod's link together with its master or with the host's end
+// of its veth, so it is enough to follow the host's links, which needs no capability.
 //
 // Invariants:
 //   - It never enters a pod, so a link that a pod renames, enslaves or moves is not a loss.
-//   - Losses are computed from the records and the kernel, so one during an agent outage is found too.
+//   - Its state is computed from the records and the kernel, so a loss during an agent outage is found too.
 //   - A new loss is confirmed by reading the record again, because DEL and hot-unplug also delete links.
+//   - Events are all that a namespace's users can see of a node, so they are repeated while a problem
+//     lasts, and its end has an event too.
 package linkwatch
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
-	"slices"
+	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/proc"
@@ -30,19 +33,16 @@ import (
 )
 
 const (
-	// quiet batches the events of one change.
+	// quiet batches the notifications of one change.
 	quiet = 250 * time.Millisecond
-	// resyncInterval covers for a failed listing or netlink socket.
+	// resyncInterval renews events, and covers for a failed read or netlink socket.
 	resyncInterval = time.Minute
-	// repeatInterval renews an event before the API server drops it, by default after an hour.
-	repeatInterval = 30 * time.Minute
 )
 
 // Records is implemented by *recordwatch.Observer.
 type Records interface {
 	Synced() <-chan struct{}
 	Sandboxes() []*recordwatch.Sandbox
-	ByPod(uid string) []*recordwatch.Sandbox
 	Refresh(ctx context.Context, key journal.Key) (*recordwatch.Sandbox, error)
 }
 
@@ -58,7 +58,7 @@ type Options struct {
 	// Running returns a pod, unless it is unknown or ending.
 	Running func(planner.PodRef) (Pod, bool)
 	Emit    func(planner.PodRef, planner.Event)
-	// Changed is called with a pod's UID when its losses have changed. It must not block.
+	// Changed is called with a pod's UID when its losses may have changed. It must not block.
 	Changed func(podUID string)
 	Repairs bool // hot-plug is enabled
 	// IgnoreLosses turns off the detection of lost interfaces, and with it their repair.
@@ -71,11 +71,20 @@ type Watcher struct {
 	log    *slog.Logger
 	wake   wake.Signal
 	synced chan struct{}
+	state  atomic.Pointer[State]
+}
 
-	mu    sync.Mutex // guards the fields below
-	links map[LinkID]*watchedLink
-	lost  int
-	total uint64
+// State is the result of one check. Callers must not modify it.
+type State struct {
+	Bridges map[string]bool   // whether each bridge of the node has an uplink; nil before the first check
+	Down    map[string]string // the fault and remedy of each network whose host link is down
+	Losses  []Loss
+
+	links    map[LinkID]watchedLink
+	health   map[podInterface]health
+	settling bool   // a change of health awaits settleTime
+	lost     int    // the Losses of running pods
+	total    uint64 // such losses since the start
 }
 
 // LinkID identifies an interface of one sandbox.
@@ -85,12 +94,31 @@ type LinkID struct {
 	IfName string
 }
 
-// ID identifies the lost interface.
-func (l *Loss) ID() LinkID { return LinkID{l.Sandbox.Key, l.Sandbox.Begun, l.Attachment.IfName} }
+// Interface is an attachment of a sandbox.
+type Interface struct {
+	Sandbox    *recordwatch.Sandbox
+	Attachment *record.Attachment
+}
+
+// ID identifies the interface.
+func (i Interface) ID() LinkID { return LinkID{i.Sandbox.Key, i.Sandbox.Begun, i.Attachment.IfName} }
+
+// Event returns an event about the interface.
+func (i Interface) Event(reason, text string) planner.Event {
+	message := "network " + i.Attachment.Network + ", interface " + i.Attachment.IfName + ": " + text
+	return planner.Event{Reason: reason, Message: cnierr.Bound(message, planner.MaxMessage)}
+}
+
+// noticed makes a problem that recurs a new event, because the recorder drops a repeated message.
+func noticed(at time.Time) string {
+	return " (noticed at " + at.UTC().Format("2006-01-02T15:04:05.000Z") + ")"
+}
 
 // New returns a Watcher. It does nothing before Run.
 func New(opts Options, log *slog.Logger) *Watcher {
-	return &Watcher{opts: opts, log: log, wake: wake.New(), synced: make(chan struct{})}
+	w := &Watcher{opts: opts, log: log, wake: wake.New(), synced: make(chan struct{})}
+	w.state.Store(&State{})
+	return w
 }
 
 // Wake signals that records or pods have changed. It does not block.
@@ -99,37 +127,33 @@ func (w *Watcher) Wake() { w.wake.Raise() }
 // Synced is closed after the first check.
 func (w *Watcher) Synced() <-chan struct{} { return w.synced }
 
-// Cause returns why an interface of a sandbox is lost, or "" if it is not.
-func (w *Watcher) Cause(s *recordwatch.Sandbox, ifName string) string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if l := w.links[LinkID{s.Key, s.Begun, ifName}]; l != nil && l.loss != nil {
-		return l.loss.Cause
-	}
-	return ""
-}
+// State returns the result of the last check.
+func (w *Watcher) State() *State { return w.state.Load() }
 
-// Losses returns the lost interfaces, ordered by sandbox and name.
-func (w *Watcher) Losses() []Loss {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var all []Loss
-	for _, l := range w.links {
-		if l.loss != nil {
-			all = append(all, *l.loss)
-		}
-	}
-	slices.SortFunc(all, func(a, b Loss) int {
-		return cmp.Or(cmp.Compare(a.Sandbox.Key, b.Sandbox.Key), cmp.Compare(a.Attachment.IfName, b.Attachment.IfName))
-	})
-	return all
-}
+// Losses returns the lost interfaces.
+func (w *Watcher) Losses() []Loss { return w.State().Losses }
 
 // Counts returns how many interfaces running pods lack now, and how many they have lost since the start.
 func (w *Watcher) Counts() (lost int, total uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.lost, w.total
+	s := w.State()
+	return s.lost, s.total
+}
+
+// Cause returns why an interface of a sandbox is lost, or "" if it is not.
+func (w *Watcher) Cause(s *recordwatch.Sandbox, ifName string) string {
+	return w.State().links[LinkID{s.Key, s.Begun, ifName}].loss.Cause
+}
+
+// Fault says why an interface of a sandbox is lost or its host link is down, or returns "".
+func (w *Watcher) Fault(s *recordwatch.Sandbox, ifName string) string {
+	state := w.State()
+	switch l, watched := state.links[LinkID{s.Key, s.Begun, ifName}]; {
+	case !watched:
+		return ""
+	case l.isLost():
+		return l.loss.String()
+	}
+	return state.health[podInterface{s.PodUID, ifName}].reported.String()
 }
 
 // Run follows the host's links until ctx is canceled.
@@ -138,7 +162,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	defer group.Wait()
 	group.Go(func() {
 		if err := kernel.WatchLinks(ctx, w.Wake); err != nil {
-			w.log.Warn("cannot follow the host's links; checking for lost interfaces once a minute", "error", err)
+			w.log.Warn("cannot follow the host's links; checking them once a minute", "error", err)
 		}
 	})
 	select {
@@ -146,124 +170,55 @@ func (w *Watcher) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	}
-	w.check(ctx)
-	close(w.synced)
-	for w.wake.Await(ctx, resyncInterval, quiet) {
-		w.check(ctx)
-	}
-	return nil
-}
-
-// check compares the records with the host's links. The records are read first, so that the listing
-// has the host link of every interface that still exists.
-func (w *Watcher) check(ctx context.Context) {
-	sandboxes := w.sandboxes()
-	var host hostLinks
-	if len(sandboxes) > 0 {
-		var err error
-		if host, err = kernel.HostLinks(); err != nil {
-			w.log.Warn("cannot check for lost interfaces", "error", err)
-			return
+	var table kernel.LinkTable
+	defer table.Close()
+	synced := sync.OnceFunc(func() { close(w.synced) })
+	for {
+		// The records are read first, so that the table has the host link of every interface that still exists.
+		sandboxes := recordwatch.NewestByPod(w.opts.Records.Sandboxes())
+		if links, err := table.Update(); err != nil {
+			w.log.Warn("cannot check the host's links; retrying", "error", err)
+		} else {
+			w.check(ctx, sandboxes, newHost(links))
+		}
+		synced()
+		interval := resyncInterval
+		if w.State().settling {
+			interval = settleTime
+		}
+		if !w.wake.Await(ctx, interval, quiet) {
+			return nil
 		}
 	}
-	links := map[LinkID]*watchedLink{}
+}
+
+// check compares the sandboxes with the host's links, emits the events and then publishes the new State.
+func (w *Watcher) check(ctx context.Context, sandboxes []*recordwatch.Sandbox, h host) {
+	was := w.State()
+	next := &State{Bridges: h.bridges(), Down: map[string]string{}, links: map[LinkID]watchedLink{}, health: map[podInterface]health{}, total: was.total}
+	maps.Copy(next.health, was.health) // a fault stays while its link or interface is missing, so that its end is reported
+	netns, pods := proc.OwnNetworkPrefix(), map[string]bool{}
 	for _, s := range sandboxes {
-		for i, base := range s.Bases {
-			if a := &s.Attachments[i]; (base.Index != 0 || base.Name != "") && a.Present(s.Body.Plugged) {
-				links[LinkID{s.Key, s.Begun, a.IfName}] = w.checkLink(ctx, s, i, host)
+		if !strings.HasPrefix(s.Body.Host, netns) {
+			continue // the runtime created it in another namespace, where its host links are
+		}
+		pods[s.PodUID] = true
+		for n, recorded := range s.Bases {
+			i := Interface{s, &s.Attachments[n]}
+			if recorded.Index == 0 && recorded.Name == "" || !i.Attachment.Present(s.Body.Plugged) {
+				continue
+			}
+			l := w.checkLoss(ctx, i, recorded, h, next)
+			if link := h.byIndex[l.base.Index]; link != nil && !l.isLost() {
+				w.checkHealth(i, h.inspect(link, l.base), link.Name, next)
 			}
 		}
 	}
-	w.publish(links)
-}
-
-// sandboxes returns each pod's newest sandbox, if it has a Base. Those that the runtime created in
-// another network namespace than the agent's have their host links there.
-func (w *Watcher) sandboxes() []*recordwatch.Sandbox {
-	network := proc.OwnNetworkPrefix()
-	return slices.DeleteFunc(w.opts.Records.Sandboxes(), func(s *recordwatch.Sandbox) bool {
-		newer := slices.ContainsFunc(w.opts.Records.ByPod(s.PodUID), func(x *recordwatch.Sandbox) bool {
-			return !x.Dead && recordwatch.Older(s, x) < 0
-		})
-		hasBase := slices.ContainsFunc(s.Bases, func(b recordwatch.Base) bool { return b != recordwatch.Base{} })
-		return newer || !hasBase || s.Dead || s.PodName == "" || !strings.HasPrefix(s.Body.Host, network)
-	})
-}
-
-// checkLink returns the new state of attachment i.
-func (w *Watcher) checkLink(ctx context.Context, s *recordwatch.Sandbox, i int, host hostLinks) *watchedLink {
-	l := newWatchedLink(s.Bases[i], host)
-	was := w.links[LinkID{s.Key, s.Begun, s.Attachments[i].IfName}] // only this goroutine writes w.links
-	if was != nil && was.recorded == l.recorded {
-		l = *was
-	}
-	loss := lossOf(l.base, host)
-	if loss == nil || w.opts.IgnoreLosses || l.loss == nil && !w.confirm(ctx, s, i) {
-		l.loss, l.announced = nil, time.Time{}
-		return &l
-	}
-	if l.loss == nil {
-		l.since = time.Now()
-	}
-	loss.Sandbox, loss.Attachment = s, &s.Attachments[i]
-	l.loss = loss
-	return &l
-}
-
-// confirm reports whether the record still has the attachment. weft-cni records that it is undoing one
-// before it deletes the link.
-func (w *Watcher) confirm(ctx context.Context, s *recordwatch.Sandbox, i int) bool {
-	now, err := w.opts.Records.Refresh(ctx, s.Key)
-	return err == nil && now != nil && i < len(now.Bases) && now.Bases[i] == s.Bases[i] &&
-		now.Attachments[i].IfName == s.Attachments[i].IfName && now.Attachments[i].Present(now.Body.Plugged)
-}
-
-// publish emits the events for a new state and then makes it visible.
-func (w *Watcher) publish(links map[LinkID]*watchedLink) {
-	var changed []string
-	lost, fresh := 0, uint64(0)
-	for id, l := range links {
-		was := cmp.Or(w.links[id], &watchedLink{})
-		if was.loss != nil && l.loss == nil {
-			changed = append(changed, was.loss.Sandbox.PodUID)
-			w.emit(was.loss, planner.ReasonRestored, describe(was.loss.Attachment)+": the interface is back"+noticed(time.Now()))
-		}
-		if l.loss == nil {
-			continue
-		}
-		changed = append(changed, l.loss.Sandbox.PodUID)
-		pod, running := w.opts.Running(refOf(l.loss.Sandbox))
-		if !running {
-			continue
-		}
-		remedy := w.manualRemedy(l.base, pod)
-		l.loss.Repairable = remedy == "" && !l.loss.waiting
-		if lost++; l.announced.IsZero() {
-			fresh++
-		}
-		if time.Since(l.announced) >= repeatInterval {
-			l.announced = time.Now()
-			w.emit(l.loss, planner.ReasonLost, l.message(remedy))
+	maps.DeleteFunc(next.health, func(key podInterface, _ health) bool { return !pods[key.podUID] })
+	w.state.Store(next)
+	for _, losses := range [][]Loss{was.Losses, next.Losses} {
+		for _, l := range losses {
+			w.opts.Changed(l.Sandbox.PodUID)
 		}
 	}
-	for id, was := range w.links {
-		if links[id] == nil && was.loss != nil { // the network was detached, or attached again
-			changed = append(changed, was.loss.Sandbox.PodUID)
-		}
-	}
-	w.mu.Lock()
-	w.links, w.lost, w.total = links, lost, w.total+fresh
-	w.mu.Unlock()
-	for _, uid := range changed {
-		w.opts.Changed(uid)
-	}
-}
-
-func (w *Watcher) emit(l *Loss, reason, message string) {
-	w.log.Info("the state of a pod's interface changed", "pod", l.Sandbox.PodNamespace+"/"+l.Sandbox.PodName, "reason", message)
-	w.opts.Emit(refOf(l.Sandbox), planner.Event{Reason: reason, Message: cnierr.Bound(message, planner.MaxMessage)})
-}
-
-func refOf(s *recordwatch.Sandbox) planner.PodRef {
-	return planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
 }

@@ -26,7 +26,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -208,7 +207,7 @@ func (r *Reconciler) resync() {
 // reconcile updates one pod's annotation.
 func (r *Reconciler) reconcile(ctx context.Context, uid string) requeue {
 	all := r.records.ByPod(uid)
-	s := newest(all)
+	s := recordwatch.Newest(all)
 	ref, gone := r.trackEntries(uid, s, all)
 	if s != nil && !r.complete(s) {
 		return requeue{} // the next record change queues the pod again
@@ -304,20 +303,6 @@ func (r *Reconciler) failed(pod planner.PodRef, s *recordwatch.Sandbox, err erro
 		asked = after.RetryAfter()
 	}
 	return requeue{failed: true, after: asked}
-}
-
-// newest returns the newest sandbox from this boot, or nil.
-func newest(all []*recordwatch.Sandbox) *recordwatch.Sandbox {
-	for _, s := range slices.Backward(all) {
-		if !s.Dead {
-			return s
-		}
-	}
-	return nil
-}
-
-func refOf(s *recordwatch.Sandbox) planner.PodRef {
-	return planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
 }
 
 // containerOf returns the container ID of s, which may be nil.

@@ -157,7 +157,7 @@ func (r *Reconciler) trackEntries(uid string, newest *recordwatch.Sandbox, all [
 		st.noSandboxSince = time.Time{}
 	}
 	for i, s := range all {
-		st.pod = refOf(s)
+		st.pod = s.Pod()
 		for _, name := range names[i] {
 			if container := containerOf(s); st.entries[name] != container {
 				st.entries[name] = container
@@ -247,7 +247,7 @@ func (r *Reconciler) untilWithdrawal(uid string) time.Duration {
 func (r *Reconciler) release(uid string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if st := r.state[uid]; st != nil && newest(r.records.ByPod(uid)) == nil {
+	if st := r.state[uid]; st != nil && recordwatch.Newest(r.records.ByPod(uid)) == nil {
 		st.failWaiters(errSandboxDeleted)
 	}
 }
@@ -346,7 +346,7 @@ type State struct {
 // State returns the State of the pod that has this UID in the records.
 func (r *Reconciler) State(uid string) State {
 	all := r.records.ByPod(uid)
-	s := newest(all)
+	s := recordwatch.Newest(all)
 	if s == nil || !r.complete(s) {
 		return State{}
 	}
@@ -355,7 +355,7 @@ func (r *Reconciler) State(uid string) State {
 	if err != nil {
 		return State{Error: err.Error()}
 	}
-	_, cached, ok := r.pods.Status(refOf(s))
+	_, cached, ok := r.pods.Status(s.Pod())
 	if !ok {
 		return State{Desired: status.Merge(""), Error: "the pod has terminated or is not in the agent's cache"}
 	}

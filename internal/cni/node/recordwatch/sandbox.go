@@ -7,11 +7,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
 )
@@ -40,6 +42,32 @@ type Step struct {
 	Op     journal.Op // empty before the first phase
 	Since  time.Time
 	Plugin string // type of the running plugin
+}
+
+// Pod identifies the sandbox's pod.
+func (s *Sandbox) Pod() planner.PodRef {
+	return planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
+}
+
+// Newest returns the newest of one pod's sandboxes from this boot, or nil.
+func Newest(all []*Sandbox) (newest *Sandbox) {
+	for _, s := range all {
+		if !s.Dead && (newest == nil || Older(newest, s) < 0) {
+			newest = s
+		}
+	}
+	return newest
+}
+
+// NewestByPod returns the Newest sandbox of each Kubernetes pod, in the order of all.
+func NewestByPod(all []*Sandbox) []*Sandbox {
+	newest := map[string]*Sandbox{}
+	for _, s := range all {
+		if was := newest[s.PodUID]; s.PodUID != "" && s.PodName != "" && !s.Dead && (was == nil || Older(was, s) < 0) {
+			newest[s.PodUID] = s
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *Sandbox) bool { return newest[s.PodUID] != s })
 }
 
 // AllAttached reports whether every attachment has its result. That happens before the ADD finishes.
