@@ -26,7 +26,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
-	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/planner/server"
 	"github.com/weftnet/weft/internal/health"
@@ -184,7 +183,7 @@ func (a *Agent) connect() {
 		a.publisher.Notify(a.taint.Wake)
 	}
 	a.cluster.NotifyPods(func(r informers.Ref) {
-		a.reconciler.Pod(planner.PodRef(r))
+		a.reconciler.Pod(r)
 		a.applier.Wake()
 		if len(a.links.Losses()) > 0 { // a loss is reported once its pod is known
 			a.links.Wake()

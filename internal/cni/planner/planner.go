@@ -246,7 +246,9 @@ func (re *request) emitWarnings(planned []cnierr.Warning) {
 	}
 }
 
-func (re *request) ref() PodRef { return PodRef{re.in.Pod.Namespace, re.in.Pod.Name, re.in.Pod.UID} }
+func (re *request) ref() PodRef {
+	return PodRef{Namespace: re.in.Pod.Namespace, Name: re.in.Pod.Name, UID: re.in.Pod.UID}
+}
 
 // hints returns the source's warnings if an object is missing: it may be in a manifest that was
 // skipped.

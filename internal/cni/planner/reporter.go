@@ -9,12 +9,11 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/kube/podref"
 )
 
-// PodRef identifies a pod. The UID distinguishes pods with the same name.
-type PodRef struct{ Namespace, Name, UID string }
-
-func (p PodRef) String() string { return "pod " + p.Namespace + "/" + p.Name }
+// PodRef identifies a pod.
+type PodRef = podref.Ref
 
 // Event is a Kubernetes event on a pod.
 type Event struct {

@@ -29,6 +29,7 @@ import (
 
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/events"
+	"github.com/weftnet/weft/internal/kube/podref"
 	"github.com/weftnet/weft/internal/kube/watch"
 )
 
@@ -41,10 +42,8 @@ type Config struct {
 	Outline func(config string) string
 }
 
-// Ref identifies one pod. The UID distinguishes it from a later pod with the same name.
-type Ref struct{ Namespace, Name, UID string }
-
-func (r Ref) String() string { return "pod " + r.Namespace + "/" + r.Name }
+// Ref identifies a pod.
+type Ref = podref.Ref
 
 // Cluster is an agent's view of the cluster. It is safe for concurrent use. The caches are empty until
 // Run is called.

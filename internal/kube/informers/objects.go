@@ -42,7 +42,7 @@ type Pod struct {
 }
 
 // Ref identifies the pod.
-func (p *Pod) Ref() Ref { return Ref{p.Namespace, p.Name, p.UID} }
+func (p *Pod) Ref() Ref { return Ref{Namespace: p.Namespace, Name: p.Name, UID: p.UID} }
 
 func (p Pod) unversioned() Pod {
 	p.ResourceVersion = ""

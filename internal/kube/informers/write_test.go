@@ -21,7 +21,7 @@ import (
 func set(value string) func(string) string { return func(string) string { return value } }
 
 func TestAnnotate(t *testing.T) {
-	web := Ref{"default", "web", "u-web"}
+	web := Ref{Namespace: "default", Name: "web", UID: "u-web"}
 	for name, c := range map[string]struct {
 		annotations string
 		fault       kubetest.Fault // of the patch
@@ -106,7 +106,7 @@ func TestAnnotateAgain(t *testing.T) {
 	eventually.True(r.t, "no watch", func() bool { return s.Watches("pods") == 0 })
 	for i := range 3 {
 		want := fmt.Sprint(i)
-		if err := r.Annotate(t.Context(), Ref{"default", "web", "u-web"}, statusKey, set(want)); err != nil || s.Annotation("default", "web", statusKey) != want {
+		if err := r.Annotate(t.Context(), Ref{Namespace: "default", Name: "web", UID: "u-web"}, statusKey, set(want)); err != nil || s.Annotation("default", "web", statusKey) != want {
 			t.Fatalf("%v, has %q", err, s.Annotation("default", "web", statusKey))
 		}
 	}
@@ -120,16 +120,16 @@ func TestAnnotateUncached(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(strings.Replace(pod("far", ""), "n1", "n2", 1))
 	r := start(t, s, nil).ready()
-	if err := r.Annotate(t.Context(), Ref{"default", "far", "u-far"}, statusKey, set("x")); err != nil || s.Count("get", "pods") != 1 {
+	if err := r.Annotate(t.Context(), Ref{Namespace: "default", Name: "far", UID: "u-far"}, statusKey, set("x")); err != nil || s.Count("get", "pods") != 1 {
 		t.Errorf("%v, %d reads", err, s.Count("get", "pods"))
 	}
 	if len(r.Pods()) != 0 {
 		t.Errorf("the cache has %q", r.names())
 	}
-	if err := r.Annotate(t.Context(), Ref{"default", "far", "u-0"}, statusKey, set("y")); !errors.Is(err, ErrReplaced) {
+	if err := r.Annotate(t.Context(), Ref{Namespace: "default", Name: "far", UID: "u-0"}, statusKey, set("y")); !errors.Is(err, ErrReplaced) {
 		t.Errorf("error %v", err)
 	}
-	if err := r.Annotate(t.Context(), Ref{"default", "far", "u-far"}, "else", set("y")); err == nil || s.Count("patch", "") != 1 {
+	if err := r.Annotate(t.Context(), Ref{Namespace: "default", Name: "far", UID: "u-far"}, "else", set("y")); err == nil || s.Count("patch", "") != 1 {
 		t.Errorf("an annotation that is not kept: %v", err)
 	}
 }
@@ -137,7 +137,7 @@ func TestAnnotateUncached(t *testing.T) {
 func TestEvents(t *testing.T) {
 	s := kubetest.New(t)
 	r := start(t, s, nil).ready()
-	web, db := Ref{"default", "web", "u-web"}, Ref{"default", "db", "u-db"}
+	web, db := Ref{Namespace: "default", Name: "web", UID: "u-web"}, Ref{Namespace: "default", Name: "db", UID: "u-db"}
 	for range 20 { // the kubelet retries
 		r.Event(web, "Warning", "NoNetworkFound", "m")
 	}

@@ -29,6 +29,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
+	"github.com/weftnet/weft/internal/kube/podref"
 )
 
 // Method is a way to query a pod's devices.
@@ -83,9 +84,6 @@ func Socket(kubeletDir string) string {
 	return filepath.Join(kubeletDir, "pod-resources", "kubelet.sock")
 }
 
-// Pod identifies a pod. UID is the kubelet's, as in K8S_POD_UID.
-type Pod struct{ Namespace, Name, UID string }
-
 // Answer lists a pod's devices.
 type Answer struct {
 	Devices map[string][]string // resource to IDs, sorted; never nil
@@ -109,7 +107,8 @@ func (a Answer) Origin() string {
 
 // Devices returns the devices allocated to a pod. It fails with code 11 if at least one source exists
 // and none can be read.
-func (s *Source) Devices(ctx context.Context, pod Pod) (Answer, error) {
+// The pod's UID is the kubelet's, as in K8S_POD_UID.
+func (s *Source) Devices(ctx context.Context, pod podref.Ref) (Answer, error) {
 	held, own, heldErr := s.checkpoint(pod.UID)
 	found, method, err := s.client.pod(ctx, pod, func(old map[string][]string) bool { return heldErr == nil && covers(own, old) })
 	switch {
@@ -153,12 +152,12 @@ func checkpointed(held *devices.Allocations) []Method {
 }
 
 // unavailableError reports that neither source could be read.
-func (s *Source) unavailableError(pod Pod, err, heldErr error) error {
+func (s *Source) unavailableError(pod podref.Ref, err, heldErr error) error {
 	other := "there is no checkpoint in " + s.cfg.DevicePluginDir
 	if heldErr != nil {
 		other = heldErr.Error()
 	}
-	return cnierr.New(cnierr.TryLater, "pod "+pod.Namespace+"/"+pod.Name, "",
+	return cnierr.New(cnierr.TryLater, pod.String(), "",
 		"cannot get the pod's devices from the kubelet (socket %s: %w; %s); check the kubelet's status and logs", s.client.socket, err, other)
 }
 

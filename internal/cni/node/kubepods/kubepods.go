@@ -75,7 +75,7 @@ func (p Pods) Unreported() []applier.UnreportedPod {
 		}
 		ownPrimary := row.Annotations[plan.DefaultNetworkAnnotation] != ""
 		if elements, _, err := selection.Lenient(row.Annotations[plan.NetworksAnnotation]); ownPrimary || err != nil || len(elements) > 0 {
-			all = append(all, applier.UnreportedPod{PodRef: planner.PodRef(row.Ref()), RuntimeUID: ForPlan(row).RuntimeUID(), OwnPrimary: ownPrimary})
+			all = append(all, applier.UnreportedPod{PodRef: row.Ref(), RuntimeUID: ForPlan(row).RuntimeUID(), OwnPrimary: ownPrimary})
 		}
 	}
 	return all
@@ -87,8 +87,7 @@ func (p Pods) Status(pod planner.PodRef) (known planner.PodRef, annotation strin
 	if !ok || row.Terminal {
 		return planner.PodRef{}, "", false
 	}
-	known = planner.PodRef{Namespace: row.Namespace, Name: row.Name, UID: row.UID}
-	return known, row.Annotations[plan.StatusAnnotation], true
+	return row.Ref(), row.Annotations[plan.StatusAnnotation], true
 }
 
 // Deleting implements podstatus.Pods.
@@ -99,7 +98,7 @@ func (p Pods) Deleting(pod planner.PodRef) bool {
 
 // Annotate implements podstatus.Pods.
 func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
-	err := p.Cluster.Annotate(ctx, informers.Ref(pod), annotation, value)
+	err := p.Cluster.Annotate(ctx, pod, annotation, value)
 	switch {
 	case err == nil:
 		return nil
@@ -116,7 +115,7 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 
 // Emit implements podstatus.Pods.
 func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
-	p.Cluster.Event(informers.Ref(pod), e.Type(), e.Reason, e.Message)
+	p.Cluster.Event(pod, e.Type(), e.Reason, e.Message)
 }
 
 // ForPlan converts a cached pod to the planner's type.

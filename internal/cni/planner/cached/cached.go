@@ -197,7 +197,7 @@ func (s *Source) Warnings() []cnierr.Warning { return nil }
 
 // Annotate implements planner.Reporter.
 func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
-	err := s.cluster.Annotate(ctx, informers.Ref(pod), annotation, value)
+	err := s.cluster.Annotate(ctx, pod, annotation, value)
 	switch {
 	case err == nil:
 		return nil
@@ -209,7 +209,7 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 
 // Emit implements planner.Reporter.
 func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
-	s.cluster.Event(informers.Ref(pod), e.Type(), e.Reason, e.Message)
+	s.cluster.Event(pod, e.Type(), e.Reason, e.Message)
 }
 
 // maxText limits the quoted error text, in bytes.
