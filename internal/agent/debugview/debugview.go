@@ -36,6 +36,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/podref"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -52,8 +53,7 @@ type View struct {
 	Publisher *conflist.Publisher
 	Recent    *recent.Recent
 	Kubelet   *podresources.Source
-	LinkFault func(podUID, ifName string) string
-	Lost      func(s *recordwatch.Sandbox, ifName string) (cause string)
+	LinkFault func(s *recordwatch.Sandbox, ifName string) string
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
@@ -129,11 +129,7 @@ func (v *View) Pods() []debug.Pod {
 		}
 		shown := sandbox(s)
 		for i, a := range shown.Attachments {
-			if cause := v.Lost(s, a.Interface); cause != "" {
-				shown.Attachments[i].Fault = "the interface is lost, because " + cause
-			} else if a.Phase == debug.PhaseDone {
-				shown.Attachments[i].Fault = v.LinkFault(s.PodUID, a.Interface)
-			}
+			shown.Attachments[i].Fault = v.LinkFault(s, a.Interface)
 		}
 		d.Sandboxes = append(d.Sandboxes, shown)
 	}
@@ -171,7 +167,7 @@ func (v *View) status(s *recordwatch.Sandbox) debug.NetworkStatus {
 	}
 	n := debug.NetworkStatus{State: debug.StatusPending, Fault: st.Error}
 	_ = json.Unmarshal([]byte(st.Desired), &n.Desired) // entries of other writers may be malformed
-	if _, written, ok := (kubepods.Pods{Cluster: v.Cluster}).Status(planner.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}); ok {
+	if _, written, ok := (kubepods.Pods{Cluster: v.Cluster}).Status(s.Pod()); ok {
 		n.Written = written
 	} else {
 		n.State = debug.StatusNone
@@ -278,7 +274,7 @@ func (v *View) Explain(ctx context.Context, namespace, name string) (plan.Output
 // explainSource returns a planner source that also records where a pod's devices were looked up.
 func (v *View) explainSource(record func(plan.Decision)) *cached.Source {
 	return cached.New(v.Cluster, cached.Options{Own: v.Claimed, IPAM: v.IPAM, Kubelet: func(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
-		answer, err := v.Kubelet.Devices(ctx, podresources.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
+		answer, err := v.Kubelet.Devices(ctx, podref.Ref{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
 		if err != nil {
 			return nil, err
 		}

@@ -9,12 +9,11 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/kube/podref"
 )
 
-// PodRef identifies a pod. The UID distinguishes pods with the same name.
-type PodRef struct{ Namespace, Name, UID string }
-
-func (p PodRef) String() string { return "pod " + p.Namespace + "/" + p.Name }
+// PodRef identifies a pod.
+type PodRef = podref.Ref
 
 // Event is a Kubernetes event on a pod.
 type Event struct {
@@ -37,8 +36,8 @@ const (
 	ReasonInvalid    = "InvalidNetworks"    // planning failed for another reason
 	ReasonFailed     = "FailedAddInterface" // attaching failed and was rolled back
 	ReasonQuestioned = "QuestionableNetworks"
-	ReasonLinkDown   = "HostLinkDown"        // an interface's master, bridge or uplink is down
-	ReasonNoUplink   = "BridgeWithoutUplink" // an interface's bridge reaches no other node
+	ReasonLinkDown   = "HostLinkDown"        // an interface's master, veth, bridge or uplink carries no traffic
+	ReasonNoUplink   = "BridgeWithoutUplink" // only agents of version 0.3.0 emit it
 	ReasonLinkUp     = "HostLinkUp"          // the end of either
 	ReasonLost       = "InterfaceLost"       // the host deleted the link of a running pod
 	ReasonRestored   = "InterfaceRestored"

@@ -32,7 +32,7 @@ type Link struct {
 	Parent   string           // hardware device as bus/name, such as virtio/virtio1; empty for virtual links
 	XDP      uint32           // ID of the attached program; 0 for none, and all bits set for several
 
-	// Only Links, HostLinks and Host.LinkOf fill in these fields.
+	// Only Links, Host.HostLinks and Host.LinkOf fill in these fields.
 	Master string   // the bridge, bond or VRF that it is a port of
 	Uppers []string // links on top of it: VLANs, macvlans
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/cni/node/applier"
+	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -56,9 +57,12 @@ func (p Pods) Requested(pod planner.PodRef) (applier.Request, bool) {
 }
 
 // Running implements linkwatch.Options.Running.
-func (p Pods) Running(pod planner.PodRef) (running, vm bool) {
-	req, ok := p.Requested(pod)
-	return ok, req.Launcher
+func (p Pods) Running(pod planner.PodRef) (linkwatch.Pod, bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal || row.Deleting {
+		return linkwatch.Pod{}, false
+	}
+	return linkwatch.Pod{VM: row.Launcher, NetAdmin: row.NetAdmin}, true
 }
 
 // Unreported implements applier.Options.Unreported. A network-status without the pod's address remains
@@ -71,7 +75,7 @@ func (p Pods) Unreported() []applier.UnreportedPod {
 		}
 		ownPrimary := row.Annotations[plan.DefaultNetworkAnnotation] != ""
 		if elements, _, err := selection.Lenient(row.Annotations[plan.NetworksAnnotation]); ownPrimary || err != nil || len(elements) > 0 {
-			all = append(all, applier.UnreportedPod{PodRef: planner.PodRef(row.Ref()), RuntimeUID: ForPlan(row).RuntimeUID(), OwnPrimary: ownPrimary})
+			all = append(all, applier.UnreportedPod{PodRef: row.Ref(), RuntimeUID: ForPlan(row).RuntimeUID(), OwnPrimary: ownPrimary})
 		}
 	}
 	return all
@@ -83,8 +87,7 @@ func (p Pods) Status(pod planner.PodRef) (known planner.PodRef, annotation strin
 	if !ok || row.Terminal {
 		return planner.PodRef{}, "", false
 	}
-	known = planner.PodRef{Namespace: row.Namespace, Name: row.Name, UID: row.UID}
-	return known, row.Annotations[plan.StatusAnnotation], true
+	return row.Ref(), row.Annotations[plan.StatusAnnotation], true
 }
 
 // Deleting implements podstatus.Pods.
@@ -95,7 +98,7 @@ func (p Pods) Deleting(pod planner.PodRef) bool {
 
 // Annotate implements podstatus.Pods.
 func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
-	err := p.Cluster.Annotate(ctx, informers.Ref(pod), annotation, value)
+	err := p.Cluster.Annotate(ctx, pod, annotation, value)
 	switch {
 	case err == nil:
 		return nil
@@ -112,7 +115,7 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 
 // Emit implements podstatus.Pods.
 func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
-	p.Cluster.Event(informers.Ref(pod), e.Type(), e.Reason, e.Message)
+	p.Cluster.Event(pod, e.Type(), e.Reason, e.Message)
 }
 
 // ForPlan converts a cached pod to the planner's type.

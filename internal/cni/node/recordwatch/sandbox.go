@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/kube/podref"
 )
 
 // Sandbox is a record without the large fields that only deletion needs: the attachments and warnings
@@ -40,6 +42,32 @@ type Step struct {
 	Op     journal.Op // empty before the first phase
 	Since  time.Time
 	Plugin string // type of the running plugin
+}
+
+// Pod identifies the sandbox's pod.
+func (s *Sandbox) Pod() podref.Ref {
+	return podref.Ref{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
+}
+
+// Newest returns the newest of one pod's sandboxes from this boot, or nil.
+func Newest(all []*Sandbox) (newest *Sandbox) {
+	for _, s := range all {
+		if !s.Dead && (newest == nil || Older(newest, s) < 0) {
+			newest = s
+		}
+	}
+	return newest
+}
+
+// NewestByPod returns the Newest sandbox of each Kubernetes pod, in the order of all.
+func NewestByPod(all []*Sandbox) []*Sandbox {
+	newest := map[string]*Sandbox{}
+	for _, s := range all {
+		if was := newest[s.PodUID]; s.PodUID != "" && s.PodName != "" && !s.Dead && (was == nil || Older(was, s) < 0) {
+			newest[s.PodUID] = s
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *Sandbox) bool { return newest[s.PodUID] != s })
 }
 
 // AllAttached reports whether every attachment has its result. That happens before the ADD finishes.
@@ -87,8 +115,8 @@ func newSandbox(st journal.State, boot string) (*Sandbox, error) {
 	if len(st.Phases) > 0 {
 		s.Changed = st.Phases[len(st.Phases)-1].Time
 	}
-	for i := 0; s.Finished && i < len(s.Attachments); i++ {
-		s.Bases = append(s.Bases, baseOf(&s.Attachments[i]))
+	if s.Finished {
+		s.Bases = basesOf(decoded)
 	}
 	s.trim()
 	for _, phase := range st.Phases {
