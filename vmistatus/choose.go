@@ -162,15 +162,24 @@ func (c *addressChoice) takeGuest(rule Rule) {
 // mergeFamily implements FamilyMerge.
 func (c *addressChoice) mergeFamily(f family) {
 	switch pod, guest := c.pod.only(f), c.guest.only(f); {
-	case pod.empty() && c.e.masquerade:
-		c.rejectAll(guest, BehindMasquerade)
 	case pod.empty():
-		c.take(guest, GuestFills)
+		c.fill(guest)
 	case guest.empty():
 		c.rejectAll(pod, GuestClears)
 	default:
 		c.take(pod, PodWins)
 		c.rejectAll(guest, PodWins)
+	}
+}
+
+// fill takes the guest's addresses in a family where the pod has none.
+func (c *addressChoice) fill(guest addresses) {
+	for _, ip := range guest.list {
+		if c.e.masquerade && c.inMasqueradeSubnet(ip) {
+			c.reject(ip.String(), Origin{guest.source, BehindMasquerade})
+		} else {
+			c.chosen = append(c.chosen, chosenAddress{ip, Origin{guest.source, GuestFills}})
+		}
 	}
 }
 

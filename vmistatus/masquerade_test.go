@@ -24,7 +24,6 @@ func TestAddressesBehindMasqueradeAreNotListed(t *testing.T) {
 	}{
 		"no pod address":                 {nic: ips{g4, g6}},
 		"custom subnets":                 {custom: true, nic: ips{custom4, custom6}},
-		"outside the subnet":             {nic: ips{"198.51.100.7"}},
 		"a pod without IPv6":             {cache: read(p4), nic: ips{g4, g6}, want: ips{p4}},
 		"a pod network that overlaps":    {cache: read("10.0.2.77"), nic: ips{g4}, want: ips{"10.0.2.77"}},
 		"in the previous status":         {cache: vmistatus.PodRead{Err: errors.New("torn")}, before: ips{p4, g6}, nic: ips{g4, g6}, want: ips{p4}},
@@ -46,6 +45,25 @@ func TestAddressesBehindMasqueradeAreNotListed(t *testing.T) {
 			if c.want == nil && len(r.Warnings) == 0 {
 				t.Errorf("%s, %s: no address and no warning, want a warning", name, policy)
 			}
+		}
+	}
+}
+
+func TestGuestFillsFamilyOutsideMasqueradeSubnets(t *testing.T) {
+	const other4, other6 = "198.51.100.7", "2001:db8::7"
+	for name, c := range map[string]struct {
+		policy    vmistatus.Policy
+		pod, want ips
+	}{
+		"no pod address":     {vmistatus.FamilyMerge, nil, ips{other4, other6}},
+		"a pod without IPv6": {vmistatus.FamilyMerge, ips{p4}, ips{p4, other6}},
+		"pod-authoritative":  {vmistatus.PodAuthoritative, nil, nil},
+	} {
+		in := vmistatus.Input{Domain: nics(d("prim", m1)), PodCache: pods{"prim": {PodIPs: c.pod}}, Policy: c.policy}
+		in.Interfaces, in.Networks = specs([]spec{{"prim", "M", "pod", "", ""}})
+		in.Domain.Guest, in.Domain.Agent = []guest{g("eth0", m1, g4, other4, "fe80::1", g6, other6)}, vmistatus.AgentConnected
+		if got := vmistatus.Merge(in).Interfaces[0].IPs; !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (r Rule) words() [2]string {
 		{"over-limit", "omitted because of a size limit"},
 		{"made-of-sources", "lists the sources that contributed to the entry"},
 		{"no-domain", "there is no libvirt domain, so the status is unchanged"},
-		{"behind-masquerade", "the address exists only behind the launcher pod's NAT: it is the guest's on a masquerade interface, or in the masquerade subnet"},
+		{"behind-masquerade", "the address is in a masquerade subnet, which exists only behind the launcher pod's NAT"},
 		{"unknown", ""},
 	}[min(r, BehindMasquerade+1)]
 }

@@ -20,7 +20,8 @@ const (
 	// FamilyMerge, the default, treats IPv4 and IPv6 separately. The pod's addresses win if both sides
 	// have some, the guest's are used if the pod has none, and the family is cleared if the guest has
 	// none. A guest can therefore choose addresses in its own status and redirect clients that dial
-	// them (CVE-2026-13318). Guest addresses are never used for a masquerade interface.
+	// them (CVE-2026-13318). Guest addresses in the masquerade subnets are never used for a masquerade
+	// interface.
 	FamilyMerge Policy = "family-merge"
 	// PodAuthoritative uses the pod's addresses, in the pod's order, whenever the pod has any. Guest
 	// addresses are never used for a masquerade interface.

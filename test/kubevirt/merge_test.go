@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -181,14 +180,9 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 				nic.LinkState = &api.LinkState{State: "down"}
 			}
 		}
-		pod := some(i, "fd10:%d::4", "10.%d.0.5", "fd10:%d::5")
-		v.podIPs(name, pod...)
+		v.podIPs(name, some(i, "fd10:%d::4", "10.%d.0.5", "fd10:%d::5")...)
 		if !oneIn(4) {
-			guest := some(i, "fd20:%d::7", "10.%d.0.5", "192.168.%d.7", "fd10:%d::5", "169.254.0.%d", "fe80::%d")
-			if spec.Masquerade != nil {
-				guest = slices.DeleteFunc(guest, func(ip string) bool { return fillsFamily(ip, pod) })
-			}
-			v.guest(fmt.Sprint("eth", i), mac(i), guest...)
+			v.guest(fmt.Sprint("eth", i), mac(i), some(i, "fd20:%d::7", "10.%d.0.5", "192.168.%d.7", "fd10:%d::5", "169.254.0.%d", "fe80::%d")...)
 		}
 	}
 	for i := range r.IntN(vmistatus.MaxGuestOnly + 1) {
@@ -197,12 +191,6 @@ func generate(t *testing.T, r *rand.Rand) *vm {
 	g := v.domain.Status.Interfaces
 	r.Shuffle(len(g), func(i, j int) { g[i], g[j] = g[j], g[i] })
 	return v
-}
-
-// fillsFamily reports whether ip is a usable address of a family in which the pod has none.
-func fillsFamily(ip string, pod []string) bool {
-	sameFamily := func(other string) bool { return strings.Contains(other, ":") == strings.Contains(ip, ":") }
-	return vmistatus.IsUsable(ip) && !slices.ContainsFunc(pod, sameFamily)
 }
 
 func TestMergeMatchesKubeVirt(t *testing.T) {
