@@ -36,7 +36,7 @@ type Config struct {
 	Ranges []Range
 	Fields []string
 	Static []Address
-	// Routers holds the gateways and next hops. No pod gets one of them.
+	// Routers holds the gateways and next hops. They are never picked.
 	Routers []Router
 	Routes  json.RawMessage
 	DNS     json.RawMessage
@@ -50,12 +50,27 @@ type Config struct {
 	Overlapping   bool
 	Path          string // configuration_path
 	Warnings      []Problem
+
+	// nextHops holds, for each of Ranges, the addresses that would be usable if no route named them.
+	nextHops []Set
+	// onHost holds the gateways that the plugin assigns to the host.
+	onHost []Router
 }
 
 // Router is an address that a key names as a gateway or next hop.
 type Router struct {
 	Field string
 	Addr  netip.Addr
+
+	nextHop bool // of a route
+}
+
+func addressesOf(routers []Router) Set {
+	var all []Interval
+	for _, r := range routers {
+		all = append(all, only(r.Addr.Unmap()))
+	}
+	return NewSet(all...)
 }
 
 // Problem is an error or a warning about one key.
@@ -181,10 +196,10 @@ func (p *parser) pluginKeys(plugin []byte) {
 	p.reserve("gateway", parseAddr(conf.Gateway))
 }
 
-// reserve records a gateway or next hop, if it is valid, and returns it.
+// reserve records a gateway, if it is valid, and returns it.
 func (p *parser) reserve(field string, a netip.Addr) netip.Addr {
 	if a.IsValid() {
-		p.Routers = append(p.Routers, Router{field, a})
+		p.Routers = append(p.Routers, Router{Field: field, Addr: a})
 	}
 	return a
 }
@@ -268,7 +283,9 @@ func (p *parser) routes(all []json.RawMessage) {
 		if gw, err := netip.ParseAddr(route.GW); route.GW != "" && (err != nil || gw.Zone() != "") {
 			p.errorf(at+".gw", notAddr, quote(route.GW))
 		}
-		p.reserve(at+".gw", parseAddr(route.GW))
+		if gw := parseAddr(route.GW); gw.IsValid() {
+			p.Routers = append(p.Routers, Router{Field: at + ".gw", Addr: gw, nextHop: true})
+		}
 	}
 	if len(all) > 0 {
 		p.Routes, _ = json.Marshal(all) // cannot fail for decoded JSON

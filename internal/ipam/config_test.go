@@ -5,6 +5,7 @@ package ipam
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -193,6 +194,34 @@ func TestRequestedAddresses(t *testing.T) {
 		r, err := c.Request(strings.Fields(test.ips), strings.Fields(test.gateways))
 		if got := showRanges(r.Ranges, r.Static); got != test.want || (err != nil) != (test.want == "") {
 			t.Errorf("%+v: got %s, %v", test, got, err)
+		}
+	}
+}
+
+func TestRequestedRouterAddresses(t *testing.T) {
+	const route = `,"routes":[{"dst":"10.9.0.0/16","gw":"10.0.0.1"}]`
+	const others = "10.0.0.2-10.0.0.254/24"
+	for _, test := range []struct{ plugin, members, ips, want string }{
+		{"", route, "10.0.0.1", "10.0.0.1/24"},
+		{"", route, "10.0.0.1/24", "10.0.0.1/24"},
+		{"", route, "10.0.0.9 10.0.0.1", "10.0.0.9/24; 10.0.0.1/24"},
+		{"", route + `,"exclude":["10.0.0.1"]`, "10.0.0.1/24", others + "; 10.0.0.1/24"},
+		{"", route + `,"exclude":["10.0.0.1"]`, "10.0.0.1", ""},
+		{"", route + `,"range_start":"10.0.0.2"`, "10.0.0.1", ""},
+		{"", route + `,"gateway":"10.0.0.1"`, "10.0.0.1/24", others + " via 10.0.0.1; 10.0.0.1/24"},
+		{`"type":"bridge","isGateway":true,`, route, "10.0.0.1/24", ""},
+		{`"type":"ptp",`, "", "10.0.0.1/24", ""},
+	} {
+		all, err := ParseNetwork([]byte(`{`+test.plugin+`"ipam":{"type":"weft-ipam",`+lan+test.members+`}}`), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := all[0].Request(strings.Fields(test.ips), nil)
+		if got := showRanges(r.Ranges, r.Static); got != test.want || (err != nil) != (test.want == "") {
+			t.Errorf("%+v: got %s, %v", test, got, err)
+		}
+		if next, _ := all[0].Request(nil, nil); next.Ranges[0].Contains(netip.MustParseAddr("10.0.0.1")) {
+			t.Errorf("%+v: the next pod may be given the router's address", test)
 		}
 	}
 }

@@ -83,6 +83,9 @@ func (p *parser) ranges(k *keys) {
 		if e.Part = p.bounds(e, shared); e.Part.Subnet.IsValid() {
 			e.Part.Gateway = p.gatewayOf(e, e == top, gateway)
 		}
+		if p.needsGateway {
+			p.onHost = append(p.onHost, Router{Field: "the gateway, which the plugin assigns to the node", Addr: e.Part.Gateway})
+		}
 	}
 	p.checkShared(shared, gateway, all)
 	unusable := p.unusable(top, all)
@@ -167,11 +170,13 @@ func (p *parser) checkShared(shared limits, gateway netip.Addr, all []*element) 
 	}
 }
 
-// unusable returns the addresses that no range may use. Every exclude applies to all ranges.
+// unusable returns the addresses that no range may use, not even on request. Every exclude applies to all ranges.
 func (p *parser) unusable(top *element, all []*element) Set {
 	var out []Interval
 	for _, r := range p.Routers {
-		out = append(out, only(r.Addr))
+		if !r.nextHop {
+			out = append(out, only(r.Addr))
+		}
 	}
 	for _, a := range p.Static {
 		out = append(out, only(a.Address.Addr()))
@@ -233,11 +238,13 @@ func (p *parser) addRange(set []*element, unusable Set) {
 	} else {
 		r.Parts = nil
 	}
-	if r.Usable = bounds.Subtract(unusable); len(r.Usable) == 0 {
+	available, routers := bounds.Subtract(unusable), addressesOf(p.Routers)
+	if r.Usable = available.Subtract(routers); len(r.Usable) == 0 {
 		p.errorf(field, "has no usable address: exclude, addresses, gateways and next hops cover all of %s", bounds)
 	}
 	if i := slices.IndexFunc(p.Ranges, func(o Range) bool { return len(Set(o.Usable).Intersect(r.Usable)) > 0 }); i >= 0 {
 		p.warnf(field, "overlaps %s; an interface gets one address from each range", p.Fields[i])
 	}
 	p.Ranges, p.Fields = append(p.Ranges, r), append(p.Fields, field)
+	p.nextHops = append(p.nextHops, available.Intersect(routers))
 }

@@ -12,10 +12,10 @@ import (
 
 // Request returns the request for one interface, without names, claim and tokens.
 //
-// ips are the addresses that the pod asks for. One that is usable in a range is leased instead of a
-// picked address; any other is leased in addition. Each of gateways applies to the requested and
-// static addresses in its subnet. routers are further next hops of the pod. Like the gateways, they are
-// never picked and cannot be requested.
+// ips are the addresses that the pod asks for. One that is usable in a range, or would be if no route
+// named it, is leased instead of a picked address; any other is leased in addition. Each of gateways
+// applies to the requested and static addresses in its subnet. routers are further next hops of the pod.
+// Like the gateways, they are never picked and cannot be requested, because a pod is not its own router.
 func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, error) {
 	r := Request{
 		Space: c.Space, Ranges: slices.Clone(c.Ranges), Order: c.Order, Sticky: c.Sticky, Whereabouts: c.Type == TypeWhereabouts,
@@ -30,12 +30,14 @@ func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, er
 		if !gateway.IsValid() {
 			return Request{}, fmt.Errorf("gateway "+notAddr, quote(text))
 		}
-		named = append(named, Router{"GATEWAY in CNI_ARGS", gateway})
+		named = append(named, Router{Field: "GATEWAY in CNI_ARGS", Addr: gateway})
 	}
 	routers = slices.Concat(named, routers)
-	r.avoid(routers)
+	for i, v := range r.Ranges {
+		r.Ranges[i].Usable = Set(v.Usable).Subtract(addressesOf(routers))
+	}
 	for _, text := range ips {
-		if err := r.addRequested(strings.TrimSpace(text), slices.Concat(c.Routers, routers)); err != nil {
+		if err := r.addRequested(strings.TrimSpace(text), slices.Concat(c.onHost, routers), c.nextHops); err != nil {
 			return Request{}, err
 		}
 	}
@@ -44,17 +46,6 @@ func (c *Config) Request(ips, gateways []string, routers ...Router) (Request, er
 	}
 	r.reserveRequested()
 	return r, nil
-}
-
-// avoid removes the routers from the ranges.
-func (r *Request) avoid(routers []Router) {
-	var all []Interval
-	for _, router := range routers {
-		all = append(all, only(router.Addr.Unmap()))
-	}
-	for i, v := range r.Ranges {
-		r.Ranges[i].Usable = Set(v.Usable).Subtract(NewSet(all...))
-	}
 }
 
 func (r *Request) setGateway(gateway netip.Addr) {
@@ -70,7 +61,7 @@ func (r *Request) setGateway(gateway netip.Addr) {
 	}
 }
 
-func (r *Request) addRequested(text string, routers []Router) error {
+func (r *Request) addRequested(text string, routers []Router, nextHops []Set) error {
 	a, prefix := parseAddr(text), parsePrefix(text)
 	if prefix.IsValid() {
 		a = prefix.Addr()
@@ -79,7 +70,10 @@ func (r *Request) addRequested(text string, routers []Router) error {
 		return fmt.Errorf(notAddr, quote(text))
 	}
 	if i := slices.IndexFunc(routers, func(o Router) bool { return o.Addr.Unmap() == a }); i >= 0 {
-		return fmt.Errorf("%s belongs to a router (%s); request another address, or, if this pod is that router, attach it to a copy of the network that does not name the address", a, routers[i].Field)
+		return fmt.Errorf("%s belongs to a router (%s); request another address", a, routers[i].Field)
+	}
+	if i := slices.IndexFunc(nextHops, func(s Set) bool { return s.Contains(a) }); i >= 0 {
+		r.Ranges[i].Usable = NewSet(append([]Interval{only(a)}, r.Ranges[i].Usable...)...)
 	}
 	free := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) && !v.Requested.IsValid() })
 	taken := slices.IndexFunc(r.Ranges, func(v Range) bool { return v.Contains(a) })

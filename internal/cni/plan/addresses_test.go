@@ -9,6 +9,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/tenant"
 )
 
 const (
@@ -49,18 +50,30 @@ func TestAddressRequest(t *testing.T) {
 	wantWarning(t, p, "does not set allowPersistentIPs")
 }
 
-func TestPodGetsNoRouterAddress(t *testing.T) {
+func TestPodGetsNoAddressOfItsOwnRouter(t *testing.T) {
 	p := mustPlan(t, onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan"},{"name":"lan","default-route":["10.0.0.1"]}]`))
 	for _, a := range p.Attachments[1:] {
 		if got := a.IPAM.Ranges[0].Usable[0].First.String(); got != "10.0.0.2" {
 			t.Errorf("the range of %s starts at %s, want 10.0.0.2", a.IfName, got)
 		}
 	}
+	w := onLAN(plan.IPAMEnabled, leasedPlugin, `[{"name":"lan","default-route":["10.0.0.1"],"ips":["10.0.0.1"]}]`)
+	_, err := w.make(t)
+	wantError(t, err, cnierr.Config, "belongs to a router (the pod's default-route)")
+}
+
+func TestRouterPodObeysTenantRules(t *testing.T) {
 	routed := strings.Replace(leasedPlugin, `"order"`, `"gateway":"10.0.0.2","routes":[{"dst":"10.9.0.0/16","gw":"10.0.0.3"}],"order"`, 1)
-	for ip, want := range map[string]string{"10.0.0.1": "the pod's default-route", "10.0.0.2/24": "ipam.gateway", "10.0.0.3/24": "ipam.routes[0].gw"} {
-		w := onLAN(plan.IPAMEnabled, routed, `[{"name":"lan","default-route":["10.0.0.1"],"ips":["`+ip+`"]}]`)
-		_, err := w.make(t)
-		wantError(t, err, cnierr.Config, "belongs to a router ("+want+")")
+	for _, ip := range []string{"10.0.0.2/24", "10.0.0.3/24"} {
+		w := onLAN(plan.IPAMEnabled, routed, `[{"name":"lan","ips":["`+ip+`"]}]`)
+		mustPlan(t, w)
+		for want, rules := range map[string]map[string]string{
+			"forbids ips": {tenant.ForbiddenAnnotation: "ips"}, "does not list namespace": {tenant.NamespacesAnnotation: "vpn"},
+		} {
+			w.rules = rules
+			_, err := w.make(t)
+			wantError(t, err, cnierr.Config, want)
+		}
 	}
 }
 

@@ -101,7 +101,7 @@ func checkRequest(pod string, r Request, network *Addressing) (found []rule.Find
 		switch {
 		case network.IPAM == static && !hasLength:
 			warn(rule.QuestionableAnnotation, field, "the static IPAM plugin needs a prefix length; write %s/LENGTH", ip)
-		case len(usable) == 0 || usable.Contains(addr):
+		case len(usable) == 0 || usable.Contains(addr) || slices.Contains(network.Routers, addr):
 		case network.IPAM == hostLocal:
 			warn(rule.AddressOutsideRange, field, "%s is outside the ranges %s of %s, so host-local will reject it", addr, cnierr.Bound(usable.String(), 256), network.Object)
 		case network.IPAM == ipam.Type && hasLength:
