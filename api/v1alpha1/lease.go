@@ -3,7 +3,11 @@
 
 package v1alpha1
 
-import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+import (
+	"cmp"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 // Labels of an AddressLease.
 const (
@@ -40,6 +44,9 @@ type AddressLease struct {
 	Spec LeaseSpec `json:"spec"`
 }
 
+// NetworkOf returns the NetworkAttachmentDefinition on which a holder has the address.
+func (l *AddressLease) NetworkOf(h Holder) string { return cmp.Or(h.Network, l.Spec.Network) }
+
 // LeaseSpec names an address and its users.
 type LeaseSpec struct {
 	// Space is the network_name of the IPAM configuration. An address is unique within its space.
@@ -74,6 +81,8 @@ type Holder struct {
 	Pod Reference `json:"pod"`
 	// Interface is the name of the interface in the pod.
 	Interface string `json:"interface,omitempty"`
+	// Network is set if the interface has a requested address on another network than the lease's.
+	Network string `json:"network,omitempty"`
 }
 
 // Reference identifies a namespaced object.

@@ -28,6 +28,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/node/leases"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/dra/claim"
@@ -189,7 +190,11 @@ func (m *Manager) setNAD(namespace, name string, nad *informers.NAD) {
 		m.DeleteNetwork(namespace + "/" + name)
 		return
 	}
-	m.SetNetwork(lease.ParseNetwork(namespace+"/"+name, nad.Config))
+	n := lease.ParseNetwork(namespace+"/"+name, nad.Config)
+	if n.Type != "" {
+		n.Segment = segment(plan.NewNAD(nad.Config, nad.Annotations))
+	}
+	m.SetNetwork(n)
 }
 
 // refreshNADs reads the requests' NADs while a watch is failing, because the node may have missed an edit.

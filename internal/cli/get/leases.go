@@ -110,6 +110,7 @@ func leaseUsers(l *lease.Lease) []Address {
 	for i, h := range l.Spec.Holders {
 		a := &all[i]
 		a.Kind, a.Namespace, a.Name, a.Interface, a.Node = "pod", h.Pod.Namespace, h.Pod.Name, h.Interface, h.Node
+		a.Network = l.NetworkOf(h)
 	}
 	return all
 }

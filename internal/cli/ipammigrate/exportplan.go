@@ -92,7 +92,7 @@ func (p *exportPlan) readLeases() []use {
 			if migrates && strings.HasPrefix(h.Record, "devices/") {
 				p.problemf("%s belongs to a ResourceClaim of pod %s, which whereabouts does not support; delete the pod", a, h.Pod)
 			}
-			all = append(all, use{address: a, holder: h, network: l.Spec.Network})
+			all = append(all, use{address: a, holder: h, network: l.NetworkOf(h)})
 		}
 	}
 	return all

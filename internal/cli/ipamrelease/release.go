@@ -82,7 +82,7 @@ func table(leases []*lease.Lease, node string) [][]string {
 		}
 		for _, h := range l.Spec.Holders {
 			if h.Node == node {
-				rows = append(rows, []string{l.Spec.Address, output.Dash(l.Spec.Network), h.Pod.String(), claim})
+				rows = append(rows, []string{l.Spec.Address, output.Dash(l.NetworkOf(h)), h.Pod.String(), claim})
 			}
 		}
 	}

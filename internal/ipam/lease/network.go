@@ -36,6 +36,8 @@ type Network struct {
 	Space  string
 	Ranges []ipam.Range
 	Static []ipam.Address
+	// Segment is equal for networks that are known to be on one layer 2 segment.
+	Segment string
 }
 
 // ParseNetwork reads the spec.config of the NAD namespace/name.
@@ -65,7 +67,6 @@ type watchedNetwork struct {
 // SetNetwork reports the current version of a NAD. From then on, all leases of the network are created
 // in its space, including those of running pods that got their addresses in another way.
 func (a *Allocator) SetNetwork(n Network) {
-	n.Ranges = nil // saves memory
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.sched.now()

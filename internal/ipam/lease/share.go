@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/ipam"
 )
 
 // admit returns the holders that stay if the assignment joins l. It returns ErrInUse if the assignment may not.
@@ -27,7 +28,7 @@ func (a *Allocator) admit(ctx context.Context, s *assignment, l *Lease) ([]Holde
 	case s.from.Outside && shared(l) && s.unleased:
 		ok = true // the duplicate exists already; the address must stay leased until its last user is gone
 	case s.from.Outside && shared(l):
-		ok, err = a.sameWorkload(ctx, s, others)
+		return others, a.admitOutside(ctx, s, l, others)
 	case s.request.VM && shared(l):
 		ok, err = a.migrating(ctx, s, others)
 	}
@@ -35,6 +36,28 @@ func (a *Allocator) admit(ctx context.Context, s *assignment, l *Lease) ([]Holde
 		err = inUse(s, l, others)
 	}
 	return others, err
+}
+
+// admitOutside returns ErrInUse if another workload has the address on the assignment's segment.
+func (a *Allocator) admitOutside(ctx context.Context, s *assignment, l *Lease, others []Holder) error {
+	rivals := slices.DeleteFunc(slices.Clone(others), func(h Holder) bool { return a.separate(s, l, h) })
+	if len(rivals) == 0 {
+		return nil
+	}
+	if ok, err := a.sameWorkload(ctx, s, rivals); ok || err != nil {
+		return err
+	}
+	return inUse(s, l, rivals)
+}
+
+// separate reports whether a holder has the address on another segment than the assignment, and outside
+// the ranges of its own network too. An unknown network may be anywhere.
+func (a *Allocator) separate(s *assignment, l *Lease, h Holder) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	ours, theirs := a.networks[s.request.Network], a.networks[l.NetworkOf(h)]
+	return ours.Segment != "" && theirs.Segment != "" && ours.Segment != theirs.Segment &&
+		!slices.ContainsFunc(theirs.Ranges, func(r ipam.Range) bool { return r.Contains(addressOf(l.Name)) })
 }
 
 // sameClaim ignores the UID, which a restore from backup changes.

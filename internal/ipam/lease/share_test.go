@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -28,6 +29,51 @@ func TestAddressOutsideRangesBelongsToOneWorkload(t *testing.T) {
 	w.leasesAfter(time.Second, 2)
 	w.del(next)
 	w.leasesAfter(time.Second, 0)
+}
+
+// on returns a request for onlyAddr, outside the ranges of a network that all agents know.
+func (w scene) on(n Network) ipam.Request {
+	if w.segments == nil {
+		w.segments = map[string]string{}
+	}
+	n.Type, w.segments[n.Name] = ipam.Type, n.Segment
+	for _, node := range w.nodes {
+		node.agent.SetNetwork(n)
+	}
+	r := outside(request(), onlyAddr)
+	r.Network = n.Name
+	return r
+}
+
+func TestAddressOutsideRangesIsUniquePerSegment(t *testing.T) {
+	w := newScene(t)
+	red, blue := w.on(Network{Name: "ns/red", Segment: "br1"}), w.on(Network{Name: "ns/blue", Segment: "br2"})
+	copyOfRed, unknown := w.on(Network{Name: "other/red", Segment: "br1"}), outside(request(), onlyAddr)
+	first := w.add(w.a, w.deployed("web"), red)
+	w.addWants(ErrInUse, w.b, w.barePod(), copyOfRed)
+	w.addWants(ErrInUse, w.b, w.barePod(), unknown)
+	second := w.add(w.b, w.deployed("shop"), blue)
+	w.addWants(ErrInUse, w.a, w.barePod(), blue)
+	w.addWants(ErrInUse, w.a, w.deployed("web"), blue) // its place on red gives it none on blue
+	next := w.add(w.a, w.deployed("shop"), blue)
+
+	w.del(first)
+	w.leasesAfter(time.Second, 1)
+	w.addWants(ErrInUse, w.a, w.barePod(), blue)
+	w.addWants(ErrFull, w.a, w.barePod(), one)
+	third := w.add(w.a, w.barePod(), copyOfRed)
+	for _, s := range []*sandbox{second, next, third} {
+		w.del(s)
+	}
+	w.leasesAfter(time.Second, 0)
+}
+
+// The lease of a VM or an import is shared, although its address comes from a range.
+func TestAddressInRangeIsNotSharedWithOtherSegment(t *testing.T) {
+	w := newScene(t)
+	w.on(Network{Name: one.Network, Segment: "br1", Ranges: one.Ranges})
+	w.importPod(w.a, onlyAddr)
+	w.addWants(ErrInUse, w.b, w.barePod(), w.on(Network{Name: "ns/blue", Segment: "br2"}))
 }
 
 func TestPickedAddressIsNotSharedWithinWorkload(t *testing.T) {

@@ -28,7 +28,8 @@ func (w *world) configure(s *sandbox, addr netip.Addr) {
 	for _, o := range w.sandboxes {
 		migration := s.vmi != "" && s.vmi == o.vmi && s.Pod != o.Pod
 		rollout := s.outside() && (s.Pod == o.Pod || s.workload != "" && s.workload == o.workload)
-		if !migration && !rollout && slices.Contains(o.addrs, addr) {
+		separate := s.outside() && o.outside() && w.segments[s.requests[0].Network] != w.segments[o.requests[0].Network]
+		if !migration && !rollout && !separate && slices.Contains(o.addrs, addr) {
 			w.violate(errUnsafe, "pods %s and %s have %s", s.Pod, o.Pod, addr)
 		}
 	}

@@ -52,6 +52,8 @@ type world struct {
 	requests, succeeded int
 	injected            map[injection]int
 	conflicts           []error
+
+	segments map[string]string // by network
 }
 
 type simNode struct {

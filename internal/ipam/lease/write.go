@@ -124,6 +124,9 @@ func (a *Allocator) tryJoin(ctx context.Context, s *assignment, addr netip.Addr)
 	if err != nil {
 		return err
 	}
+	if s.from.Outside && s.request.Network != l.Spec.Network {
+		s.holder.Network = s.request.Network
+	}
 	return a.put(ctx, s, withHolders(l, append(others, s.holder)), a.cfg.Store.Update)
 }
 

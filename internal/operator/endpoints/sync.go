@@ -192,7 +192,8 @@ func reported(pod *corev1.Pod, network string) (all []netip.Addr) {
 func (c *Controller) leased(pod *corev1.Pod, network string) (all, claimed []netip.Addr) {
 	for _, l := range indexed[v1alpha1.AddressLease](c.leases, byPodUID, string(pod.UID)) {
 		addr, err := netip.ParseAddr(l.Spec.Address)
-		if err != nil || l.Spec.Network != network {
+		holds := func(h v1alpha1.Holder) bool { return h.Pod.UID == string(pod.UID) && l.NetworkOf(h) == network }
+		if err != nil || !slices.ContainsFunc(l.Spec.Holders, holds) {
 			continue
 		}
 		all = append(all, addr)

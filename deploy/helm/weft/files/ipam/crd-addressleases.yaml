@@ -103,6 +103,10 @@ spec:
                       description: Journal identifies the node's state directory.
                         It is empty for an imported address.
                       type: string
+                    network:
+                      description: Network is set if the interface has a requested
+                        address on another network than the lease's.
+                      type: string
                     node:
                       description: Node is the node of the interface.
                       maxLength: 253
