@@ -29,6 +29,7 @@ func (a *Agent) nodeReport() nodereport.Report {
 	}
 	if a.cfg.CNI.Enabled {
 		r.InspectCNI(state.Paths.BinDir, state.Conf.Path)
+		r.OtherPlugins = otherPlugins(&r, a.observer.Sandboxes())
 		r.HostLinks = a.hostLinks()
 		links := a.linkHealth.State()
 		r.Bridges, r.DownLinks = links.Bridges, links.Down

@@ -74,5 +74,6 @@ func (a *Agent) conflistOptions() conflist.Options {
 	return conflist.Options{
 		ConfDir: c.ConfDir, ConfName: c.ConfName, PrimaryConf: c.PrimaryConf, Extra: extra,
 		AgentSocket: a.cfg.AgentSocket(), StateDir: a.cfg.StateDir, BinDir: c.BinDir, CheckPlugins: c.CheckPlugins,
+		Elsewhere: (&peerPlugins{agent: a}).elsewhere,
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // AgentSelector matches the agent's pods.
-const AgentSelector = "app.kubernetes.io/name=weft,app.kubernetes.io/component=agent"
+const AgentSelector = nodereport.AgentSelector
 
 // An Agent is the weft-agent pod of a node.
 type Agent struct {

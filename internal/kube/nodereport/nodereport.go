@@ -26,6 +26,9 @@ import (
 // Annotation is the key under which the JSON form of a Report is stored.
 const Annotation = "weftnet.github.io/node-report"
 
+// AgentSelector selects the pods that have the annotation.
+const AgentSelector = "app.kubernetes.io/name=weft,app.kubernetes.io/component=agent"
+
 const (
 	interval   = 5 * time.Second
 	maxBackoff = 5 * time.Minute
@@ -41,6 +44,9 @@ type Report struct {
 	// Plugins lists the binaries in BinDir. It is empty if they are unknown.
 	Plugins []string `json:"plugins,omitempty"`
 	BinDir  string   `json:"binDir,omitempty"`
+	// OtherPlugins lists the plugins that have run from another of the runtime's directories. The runtime
+	// also searches BinDir then.
+	OtherPlugins []string `json:"otherPlugins,omitempty"`
 	// IPAM lists the values of ipam.type that the agent serves, and IPAMOrder is its ipam.order.
 	IPAM      []string `json:"ipam,omitempty"`
 	IPAMOrder string   `json:"ipamOrder,omitempty"`
@@ -65,7 +71,7 @@ func Parse(annotations map[string]string) *Report {
 
 // Lacks reports whether the node is known not to have a plugin. r may be nil.
 func (r *Report) Lacks(plugin string) bool {
-	return r != nil && len(r.Plugins) > 0 && !slices.Contains(r.Plugins, plugin)
+	return r != nil && len(r.Plugins) > 0 && !slices.Contains(r.Plugins, plugin) && !slices.Contains(r.OtherPlugins, plugin)
 }
 
 // Uplink reports whether a network's bridge exists on the node and has an uplink, if that is known.

@@ -269,7 +269,7 @@ func (p *Publisher) desired(ctx context.Context, s snapshot) ([]byte, error) {
 	// While another file is first, CRI-O's GC would delete every pod that it cached under this name.
 	o.disableGC = s.earlier != ""
 	if o.CheckPlugins && p.last == nil && s.own == nil {
-		if err := o.checkPlugins(p.current, p.primary); err != nil {
+		if err := o.checkPlugins(ctx, p.current, p.primary); err != nil {
 			return nil, err
 		}
 	}

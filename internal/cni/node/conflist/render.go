@@ -6,6 +6,7 @@ package conflist
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,6 +41,9 @@ type Options struct {
 	BinDir      string // optional
 	// CheckPlugins delays the first publication until BinDir has weft-cni and the primary's plugins.
 	CheckPlugins bool
+	// Elsewhere, if set, reports whether the runtime is known to search BinDir and to find a plugin in
+	// another directory. That plugin need not be in BinDir.
+	Elsewhere func(ctx context.Context, plugin string) bool
 
 	disableGC bool
 }

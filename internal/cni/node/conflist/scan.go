@@ -4,6 +4,7 @@
 package conflist
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -90,16 +91,16 @@ func (o Options) scan() snapshot {
 	return s
 }
 
-// checkPlugins returns an error unless BinDir has the plugins that the runtime runs without and with
-// Weft. A symbolic link counts, because its target may not be mounted here.
-func (o Options) checkPlugins(primaryConf string, primary []byte) error {
+// checkPlugins returns an error unless the runtime will find the plugins that it runs without and with
+// Weft. A symbolic link in BinDir counts, because its target may not be mounted here.
+func (o Options) checkPlugins(ctx context.Context, primaryConf string, primary []byte) error {
 	if _, err := os.Lstat(filepath.Join(o.binDir(), Type)); err != nil {
 		return fmt.Errorf("not publishing %s: %w; run weft-agent install, or restart the agent's pod", o.ConfName, err)
 	}
 	_, plugins := outline(primary)
 	for _, plugin := range plugins {
 		kind := stringField(plugin, "type")
-		if _, err := os.Lstat(filepath.Join(o.binDir(), kind)); err != nil {
+		if _, err := os.Lstat(filepath.Join(o.binDir(), kind)); err != nil && (o.Elsewhere == nil || !o.Elsewhere(ctx, kind)) {
 			return fmt.Errorf("not publishing %s: plugin %s of %s is missing from %s; "+
 				"if that file is a leftover, remove it or set cni.primaryConf; "+
 				"if the runtime uses another plugin directory, set cni.binDir (in the chart, directories.cniBin); "+

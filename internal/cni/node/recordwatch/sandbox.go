@@ -115,7 +115,7 @@ func (s *Sandbox) follow(p journal.Phase) {
 func (s *Sandbox) trim() {
 	b := &s.Body
 	b.Plan = plan.Plan{PodNamespace: b.Plan.PodNamespace, PodName: b.Plan.PodName, PodUID: b.Plan.PodUID}
-	b.Sandbox.Args, b.Sandbox.Path, b.Taken = "", "", nil
+	b.Sandbox.Args, b.Taken = "", nil
 	for i := range s.Attachments {
 		a := &s.Attachments[i]
 		a.Args, a.IPAM = "", nil
