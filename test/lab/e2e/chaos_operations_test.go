@@ -25,54 +25,49 @@ import (
 type chaosOperation struct {
 	weight int
 	apply  func(*chaos)
-	old    bool // version 0.2.0 can handle it
 }
 
 // changes each start or stop a pod or change its interfaces. They do not wait.
 func changes() []chaosOperation {
 	return []chaosOperation{
-		{3, (*chaos).scale, true},
-		{2, (*chaos).rollOut, true},
-		{2, (*chaos).deletePod, true},
-		{3, (*chaos).hotPlug, true},
-		{1, (*chaos).runJob, true},
-		{1, (*chaos).editTemplate, false},
+		{3, (*chaos).scale},
+		{2, (*chaos).rollOut},
+		{2, (*chaos).deletePod},
+		{3, (*chaos).hotPlug},
+		{1, (*chaos).runJob},
+		{1, (*chaos).editTemplate},
 	}
 }
 
 // disruptions mostly apply a change too, and happen while it is in progress.
 func disruptions() []chaosOperation {
 	return []chaosOperation{
-		{3, (*chaos).restartAgent, true},
-		{2, (*chaos).agentOutage, false},
-		{2, (*chaos).restartOperator, true},
-		{2, func(c *chaos) { c.restartOnNode(lab.Kubelet) }, true},
-		{2, func(c *chaos) { c.restartOnNode(lab.Containerd) }, true},
-		{2, (*chaos).restartAPIServer, true},
-		{2, (*chaos).moveRange, true},
-		{2, (*chaos).changeSpace, false},
-		{1, (*chaos).recreateNAD, true},
-		{2, (*chaos).addOrDeleteNode, false},
-		{3, (*chaos).recreateHostLink, false},
-		{1, (*chaos).removeMaster, false},
+		{3, (*chaos).restartAgent},
+		{2, (*chaos).agentOutage},
+		{2, (*chaos).restartOperator},
+		{2, func(c *chaos) { c.restartOnNode(lab.Kubelet) }},
+		{2, func(c *chaos) { c.restartOnNode(lab.Containerd) }},
+		{2, (*chaos).restartAPIServer},
+		{2, (*chaos).moveRange},
+		{2, (*chaos).changeSpace},
+		{1, (*chaos).recreateNAD},
+		{2, (*chaos).addOrDeleteNode},
+		{3, (*chaos).recreateHostLink},
+		{1, (*chaos).removeMaster},
 	}
 }
 
 // draw takes the next operation from a shuffled deck, so that even a short run has many kinds.
 func (c *chaos) draw(name string, all []chaosOperation) chaosOperation {
-	for {
-		deck := c.decks[name]
-		if len(deck) == 0 {
-			for _, o := range all {
-				deck = append(deck, slices.Repeat([]chaosOperation{o}, o.weight)...)
-			}
-			c.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+	deck := c.decks[name]
+	if len(deck) == 0 {
+		for _, o := range all {
+			deck = append(deck, slices.Repeat([]chaosOperation{o}, o.weight)...)
 		}
-		c.decks[name] = deck[1:]
-		if deck[0].old || !c.old {
-			return deck[0]
-		}
+		c.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 	}
+	c.decks[name] = deck[1:]
+	return deck[0]
 }
 
 func pick[T any](c *chaos, from ...T) T { return from[c.random.IntN(len(from))] }
@@ -111,7 +106,6 @@ func (c *chaos) restart(w *workload) {
 		w.node = ""
 	}
 	w.revision++
-	w.oldPods = false
 	c.note("roll out %s with the networks %s", w.name, w.networks)
 	c.applyWorkload(w)
 }
@@ -130,9 +124,6 @@ func (c *chaos) deletePod() {
 
 func (c *chaos) hotPlug() {
 	network := pick(c, "extra", "storage", "backend")
-	if c.old {
-		network = "extra" // a sticky network could return under another name
-	}
 	c.toggle(c.anyPod(pick(c, c.workloads...)), network)
 }
 
@@ -162,12 +153,10 @@ func (c *chaos) restartAgent() {
 // agentOutage changes a workload and a host link while an agent hangs, and then replaces the agent.
 func (c *chaos) agentOutage() {
 	r := c.at(pick(c, c.cp.Nodes()...))
-	// The master of a pod from version 0.2.0 is watched only while the agent runs.
-	masterToo := !slices.ContainsFunc(c.workloads, func(w *workload) bool { return w.oldPods })
 	c.note("freeze the agent on %s until the end of the step", r.node.Name)
 	r.signalAgent(syscall.SIGSTOP)
 	c.change()
-	c.replaceLink(r.node, masterToo)
+	c.replaceLink(r.node)
 	r.signalAgent(syscall.SIGKILL)
 	r.replaceAgent()
 	c.awaitPorts(r.node)
@@ -200,8 +189,8 @@ func (c *chaos) restartAPIServer() {
 	c.note("kill and restart the API server (long outage: %t)", long)
 	c.must(c.cp.End(c.t.Context(), lab.APIServer, syscall.SIGKILL))
 	n := pick(c, c.cp.Nodes()...)
-	if pick(c, false, true) && !c.old {
-		c.replaceLink(n, true)
+	if pick(c, false, true) {
+		c.replaceLink(n)
 	}
 	c.await("the operator to exit", func([]audit.Sandbox) error {
 		if long && exists(operator) {
@@ -248,16 +237,11 @@ func (c *chaos) meanwhile(what string, f func() error) {
 func (c *chaos) upgrade() {
 	c.applyChartCRDs(c.currentChart())
 	c.change()
-	c.note("upgrade from %.7s", chaosRelease)
+	c.note("upgrade from %.7s", previousRelease)
 	args := []string{"upgrade", "weft", c.currentChart(), "--reset-then-reuse-values", "--set=image.tag=dev"}
-	c.meanwhile("the upgrade", func() error { return c.helmAndWait(append(args, chaosNewValues...)...) })
+	c.meanwhile("the upgrade", func() error { return c.helmAndWait(args...) })
 	c.wait("the agents", c.rolledOut)
-	c.audit()
 	c.old = false
-	for _, w := range c.workloads {
-		w.oldPods = true
-	}
-	c.publish()
 }
 
 func (c *chaos) moveRange() {
@@ -357,12 +341,12 @@ func (c *chaos) deleteNode(n *lab.Node) {
 func (c *chaos) recreateHostLink() {
 	n := pick(c, c.cp.Nodes()...)
 	c.beginChange()
-	c.replaceLink(n, true)
+	c.replaceLink(n)
 	c.awaitPorts(n)
 }
 
 // replaceLink replaces a host link under running pods, as a network manager does.
-func (c *chaos) replaceLink(n *lab.Node, masterToo bool) {
+func (c *chaos) replaceLink(n *lab.Node) {
 	links := []struct {
 		what, script string
 		bridge       bool
@@ -370,9 +354,6 @@ func (c *chaos) replaceLink(n *lab.Node, masterToo bool) {
 		{"recreate the bridge", "ip link delete chaos0; " + createBridge, true},
 		{"delete the bridge's veths", "for l in $(ls /sys/class/net/chaos0/brif | grep ^veth); do ip link delete $l || true; done", true},
 		{"recreate the macvlan master", "ip link delete chaos1", false},
-	}
-	if !masterToo {
-		links = links[:2]
 	}
 	l := pick(c, links...)
 	c.note("%s on %s", l.what, n.Name)

@@ -25,29 +25,21 @@ import (
 var (
 	chaosSeed       = flag.Uint64("seed", 1, "TestChaos: selects the operations")
 	chaosOperations = flag.Int("operations", 40, "TestChaos: the number of operations")
-	chaosUpgrade    = flag.Bool("upgrade", true, "TestChaos: start with version 0.2.0 and upgrade it")
+	chaosUpgrade    = flag.Bool("upgrade", true, "TestChaos: start with the previous release and upgrade it")
 )
-
-// chaosRelease is the commit of version 0.2.0.
-const chaosRelease = "626a118733b3a949fb2dfbb28e078129e5ada0f1"
 
 // slowStep is how often a long wait logs its reason.
 const slowStep = 20 * time.Second
 
-// Helm values that both versions know, and those that only the current one does.
-var (
-	chaosValues = []string{
-		"--set=ipam.enabled=true,upkeep.enabled=true,operator.replicas=1,agent.updateStrategy.rollingUpdate.maxUnavailable=3",
-	}
-	chaosNewValues = []string{"--set=services.enabled=true,startupTaint.enabled=true,ipam.deletedNodeDelay=1s"}
-)
+const chaosValues = "--set=ipam.enabled=true,upkeep.enabled=true,operator.replicas=1,agent.updateStrategy.rollingUpdate.maxUnavailable=3," +
+	"services.enabled=true,startupTaint.enabled=true,ipam.deletedNodeDelay=1s"
 
 // chaos is a rig that changes its cluster at random and audits it. Its choices depend only on the seed
 // and on earlier choices, never on the cluster's state.
 type chaos struct {
 	*rig
 	random       *rand.Rand
-	old          bool // version 0.2.0 is installed
+	old          bool // the previous release is installed
 	networks     []*chaosNetwork
 	workloads    []*workload
 	jobs         int    // created so far
@@ -114,11 +106,11 @@ func (c *chaos) install() {
 	c.createMaster(c.node)
 	c.startNode()
 	if c.old {
-		old, err := build.Builder{Root: c.cp.Root(), Progress: c.t.Output()}.Release(c.t.Context(), chaosRelease)
+		old, err := build.Builder{Root: c.cp.Root(), Progress: c.t.Output()}.Release(c.t.Context(), previousRelease)
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		c.installRelease(old, chaosValues...)
+		c.installRelease(old, chaosValues)
 		return
 	}
 	c.withoutManifests()
@@ -128,7 +120,7 @@ func (c *chaos) install() {
 		}
 		c.reinstall()
 	})
-	c.helm("install", slices.Concat(chaosValues, chaosNewValues, []string{`--set=operator.nodeSelector.kubernetes\.io/hostname=` + c.node.Name})...)
+	c.helm("install", chaosValues, `--set=operator.nodeSelector.kubernetes\.io/hostname=`+c.node.Name)
 }
 
 func (c *chaos) startNode(taints ...corev1.Taint) *lab.Node {
@@ -224,10 +216,6 @@ func (c *chaos) audit() {
 		}
 		return s.Check()
 	})
-	// A stale neighbour entry lasts at least 15 seconds. Version 0.2.0 does not announce addresses.
-	timeout := 10 * time.Second
-	if c.old {
-		timeout = c.timeout
-	}
-	c.must(errors.Join(c.history.Check(s), c.traffic.Check(s, timeout)))
+	// A stale neighbour entry lasts at least 15 seconds.
+	c.must(errors.Join(c.history.Check(s), c.traffic.Check(s, 10*time.Second)))
 }

@@ -85,7 +85,6 @@ type workload struct {
 	replicas   int
 	revision   int
 	node       string // for all its pods, or empty
-	oldPods    bool   // version 0.2.0 may have attached some
 }
 
 func (c *chaos) createWorkloads() {
@@ -108,9 +107,7 @@ func (c *chaos) createWorkloads() {
 	for _, w := range c.workloads {
 		c.applyWorkload(w)
 	}
-	if !c.old {
-		c.publish()
-	}
+	c.publish()
 }
 
 // publish creates a Service for each network.

@@ -18,7 +18,7 @@ func TestHelmRemoval(t *testing.T) {
 	page := "install.md"
 	documented := func(prefix string) []string {
 		const chart = "deploy/helm/weft"
-		return lab.Documented(t, page, prefix, "dist/weft-0.3.0.tgz", chart, "dist/weft-VERSION.tgz", chart)
+		return lab.Documented(t, page, prefix, "dist/weft-0.4.0.tgz", chart, "dist/weft-VERSION.tgz", chart)
 	}
 	helm := func(prefix string, more ...string) {
 		t.Helper()

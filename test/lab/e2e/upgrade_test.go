@@ -21,8 +21,8 @@ import (
 	"github.com/weftnet/weft/test/lab/build"
 )
 
-// previousRelease is the commit that TestUpgrade starts from.
-const previousRelease = "9ffd4d5963001be7880ba80b54dbbb0a52f931d3"
+// previousRelease is the commit of the newest release. TestUpgrade and TestChaos start from it.
+const previousRelease = "d12437372ca35ee73da8b68546e28c14489771b3"
 
 const upgradePools = `
 apiVersion: cilium.io/v2alpha1
@@ -57,7 +57,7 @@ func TestUpgrade(t *testing.T) {
 	t.Run("claims", func(t *testing.T) { upgradeWithClaims(newRig(t), old) })
 }
 
-// upgradeWithNetworks also turns on features that the previous release lacks.
+// upgradeWithNetworks also turns on features during the upgrade.
 func upgradeWithNetworks(base *rig, old build.Release) {
 	base.installRelease(old)
 	r := upgradeRig{
