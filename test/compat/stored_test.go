@@ -10,56 +10,98 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/cli/netcheck/probe"
+	"github.com/weftnet/weft/internal/cni/hostlink"
 	cnirecord "github.com/weftnet/weft/internal/cni/record"
 	drarecord "github.com/weftnet/weft/internal/dra/record"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/nodereport"
 )
 
-// samples holds data that release 0.2.0 stored. Never regenerate it.
-const samples = "testdata/626a118/"
+// These directories hold data that releases stored. Never regenerate it.
+const v020, v030 = "testdata/626a118/", "testdata/d1243737/"
 
 // Every value of a sample must survive being decoded into today's type and encoded again.
 func TestStoredDataOpensWhole(t *testing.T) {
-	for name, into := range map[string]any{
-		"attachments/cid1-eth0.jsonl": &cnirecord.Body{},
-		"devices/uid-c1.jsonl":        &drarecord.Claim{},
-		"ipamclaim.json":              &lease.Claim{},
-		"vminetworkreport.json":       &v1alpha1.VMINetworkReport{},
-		"probe-targets.json":          &[]probe.Target{},
+	for name, check := range map[string]func(*testing.T, []byte){
+		v020 + "attachments/cid1-eth0.jsonl":        recordOpens[cnirecord.Body],
+		v020 + "devices/uid-c1.jsonl":               recordOpens[drarecord.Claim],
+		v020 + "ipamclaim.json":                     opens[lease.Claim],
+		v020 + "vminetworkreport.json":              opens[v1alpha1.VMINetworkReport],
+		v020 + "probe-targets.json":                 opens[[]probe.Target],
+		v030 + "attachments/adopted.jsonl":          recordOpens[cnirecord.Body],
+		v030 + "attachments/attached.jsonl":         recordOpens[cnirecord.Body],
+		v030 + "attachments/migration-target.jsonl": recordOpens[cnirecord.Body],
+		v030 + "attachments/repairing.jsonl":        recordOpens[cnirecord.Body],
+		v030 + "lease-foreign.json":                 opens[lease.Lease],
+		v030 + "lease-outside.json":                 opens[lease.Lease],
+		v030 + "lease-vm.json":                      opens[lease.Lease],
+		v030 + "node-report.json":                   opens[nodereport.Report],
+		v030 + "vminetworkreport.json":              opens[v1alpha1.VMINetworkReport],
 	} {
-		t.Run(name, func(t *testing.T) {
-			stored := []byte(read(t, samples+name))
-			if strings.HasSuffix(name, ".jsonl") {
-				stored = intentBody(t, stored)
-			}
-			must(t, json.Unmarshal(stored, into))
-			again, err := json.Marshal(into)
-			must(t, err)
-			kept := values(t, again)
-			for _, value := range values(t, stored) {
-				if !slices.Contains(kept, value) {
-					t.Errorf("%T loses %s", into, value)
-				}
-			}
-		})
+		t.Run(name, func(t *testing.T) { check(t, []byte(read(t, name))) })
 	}
 }
 
-// intentBody returns the body of a record's last intent.
-func intentBody(t *testing.T, record []byte) (body []byte) {
+func opens[T any](t *testing.T, stored []byte) {
 	t.Helper()
-	for line := range bytes.Lines(record) {
-		var entry struct{ Body journal.Intent }
-		must(t, json.Unmarshal(line, &entry))
-		if entry.Body.Body != nil {
-			body = entry.Body.Body
+	var into T
+	must(t, json.Unmarshal(stored, &into))
+	again, err := json.Marshal(&into)
+	must(t, err)
+	kept := values(t, again)
+	for _, value := range values(t, stored) {
+		if !slices.Contains(kept, value) {
+			t.Errorf("%T loses %s", into, value)
 		}
 	}
-	return body
+}
+
+// recordOpens checks every line of a record whose intents have the body T.
+func recordOpens[T any](t *testing.T, stored []byte) {
+	t.Helper()
+	for line := range bytes.Lines(stored) {
+		var entry struct{ Body json.RawMessage }
+		must(t, json.Unmarshal(line, &entry))
+		var parts struct{ Body, Link json.RawMessage }
+		must(t, json.Unmarshal(entry.Body, &parts))
+		if parts.Body != nil {
+			opens[journal.Intent](t, entry.Body)
+			opens[T](t, parts.Body)
+			continue
+		}
+		opens[journal.Phase](t, entry.Body)
+		if parts.Link != nil {
+			opens[cnirecord.Link](t, parts.Link)
+		}
+	}
+}
+
+// Pods keep the node affinity that they were admitted with, so a NAD's label must stay the same.
+func TestHostLinkKeepsItsLabel(t *testing.T) {
+	var labels map[string]string
+	must(t, json.Unmarshal([]byte(read(t, v030+"host-link-labels.json")), &labels))
+	for network, want := range labels {
+		namespace, name, _ := strings.Cut(network, "/")
+		if got := hostlink.Label(namespace, name); got != want {
+			t.Errorf("the label of %s is %s, want %s", network, got, want)
+		}
+	}
+}
+
+func TestForeignLeaseStaysReserved(t *testing.T) {
+	var l lease.Lease
+	must(t, json.Unmarshal([]byte(read(t, v030+"lease-foreign.json")), &l))
+	synctest.Test(t, func(t *testing.T) { // its clock is before the lease's expiry
+		const want = "the host with MAC 02:00:00:00:00:02 answered a probe"
+		if got, err := lease.Reason(t.Context(), nil, &l); !strings.Contains(got, want) || err != nil {
+			t.Errorf("got %q, %v, want %q", got, err, want)
+		}
+	})
 }
 
 func values(t *testing.T, text []byte) []string {
@@ -71,7 +113,7 @@ func values(t *testing.T, text []byte) []string {
 
 // With a new ID, the node would no longer release the leases of its earlier pods.
 func TestJournalKeepsItsID(t *testing.T) {
-	dir, stored := t.TempDir()+"/state", read(t, samples+"journal-id")
+	dir, stored := t.TempDir()+"/state", read(t, v020+"journal-id")
 	must(t, os.Mkdir(dir, 0o700))
 	must(t, os.WriteFile(dir+"/journal-id", []byte(stored), 0o600))
 	if id, err := journal.ID(dir); id+"\n" != stored || err != nil {

@@ -14,17 +14,22 @@ import (
 )
 
 // Release 0.2.0 wrote testdata/workloads/v1 for a whole NIC with every link flag changed, and for a
-// VF with an 802.1ad VLAN that it bound to vfio-pci. Never regenerate it.
+// VF with an 802.1ad VLAN that it bound to vfio-pci. Release 0.3.0 added host-nic-tuning and
+// vf-settings. Never regenerate them.
 func TestReleaseWorkloadsFromVersion1(t *testing.T) {
 	for sample, c := range map[string]struct{ device, parameters string }{
-		"host-nic": {"nic-eth1", linkParameters},
-		"vfio-pci": {deviceName(0), vfioParameters},
+		"host-nic":        {"nic-eth1", linkParameters},
+		"vfio-pci":        {deviceName(0), vfioParameters},
+		"host-nic-tuning": {"nic-eth1", linkParameters},
+		"vf-settings":     {deviceName(0), vfSettings},
 	} {
 		t.Run(sample, func(t *testing.T) {
 			m := equippedHost(t)
-			m.ChangeLink(host(), "eth1", func(l *kernel.Link) {
-				l.Flags = kernel.LinkFlags{Promisc: true, AllMulti: true, NoARP: true, NoMulticast: true}
-			})
+			if sample == "host-nic" {
+				m.ChangeLink(host(), "eth1", func(l *kernel.Link) {
+					l.Flags = kernel.LinkFlags{Promisc: true, AllMulti: true, NoARP: true, NoMulticast: true}
+				})
+			}
 			w, ns := newTestNode(t, m), m.AddNamespace("/run/netns/s1")
 			before, claim := m.Snapshot(), w.claim(c.device, c.parameters)
 			// This brings the host into the recorded state. Only the sample then says how to restore it.
