@@ -40,7 +40,7 @@ All of these run the same validator, on the objects that they can see.
 | [´weft doctor --cluster´](cli.md#doctor) | The cluster's NADs, pods, claims and node configurations, with default CNI settings | A fault exits with 1; up to 10 findings per rule are shown |
 | [´weft explain pod´](cli.md#explain) | One pod with its NADs and, unless the agent answers, its claims | A fault exits with 1 |
 | [Admission webhook](../operations/running.md#operator-and-admission-webhook) | One object | A fault is rejected; a warning is shown by kubectl |
-| [Pod events](../guides/pod-networks.md) | One pod with its NADs, on its node | A fault is ´InvalidNetworks´ or ´NoNetworkFound´, and for a claim ´PrepareFailed´; warnings about the pod and its NADs are ´QuestionableNetworks´ |
+| [Pod events](../guides/pod-networks.md) | One pod with its NADs, on its node | A fault is ´InvalidNetworks´ or ´NoNetworkFound´, and for a claim ´PrepareFailed´; warnings about the pod's annotations are ´QuestionableNetworks´; those about NADs and their routes cause no event |
 
 The webhook, events and the agent's answer to ´explain´ do not compare networks or pods with each other, and do not look for misspelt or misplaced annotations. Warnings about other plugins' keys are not given for a ´spec.config´ over %d KiB.
 `

@@ -501,7 +501,7 @@ func further() []testCase {
 		{variant: "NAD missing", networks: new("gone"), steps: []step{{verb: "ADD", code: 7, words: []string{networks + "[0]", `"default/gone"`, "does not exist"}, calls: []string{}, event: "NoNetworkFound"}}},
 		{
 			variant: "type and plugins", networks: new("neta"), nads: map[string]string{"default/neta": `{"cniVersion":"1.0.0","type":"pb","plugins":[{"type":"pc"}]}`},
-			steps: []step{{verb: "ADD", calls: []string{ok1, "pb ADD net1"}, warn: "plugins: is ignored", event: "QuestionableNetworks"}}, multus: "the same, without a warning",
+			steps: []step{{verb: "ADD", calls: []string{ok1, "pb ADD net1"}, warn: "plugins: is ignored"}}, multus: "the same, without a warning",
 		},
 		cached("[]"), cached("null"),
 	}

@@ -120,7 +120,10 @@ func TestEveryCheckerGivesTheSameVerdict(t *testing.T) {
 				t.Errorf("the webhook says %q, want %q for a mistake in one object", got, want)
 			}
 			// A claim's event comes from Prepare, which package claim compares with the validator.
-			checkEvents(t, server, slices.DeleteFunc(found, func(f analyze.Finding) bool { return strings.HasPrefix(f.Object, "ResourceClaim") }))
+			// A warning about a NAD causes no event.
+			checkEvents(t, server, slices.DeleteFunc(found, func(f analyze.Finding) bool {
+				return strings.HasPrefix(f.Object, "ResourceClaim") || f.Severity == rule.Warning && !strings.HasPrefix(f.Object, "pod ")
+			}))
 		})
 	}
 }

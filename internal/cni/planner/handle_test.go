@@ -55,11 +55,16 @@ func TestHandleReports(t *testing.T) {
 // Only errors and warnings about the pod become events.
 func TestAnswerEvents(t *testing.T) {
 	neta := map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "neta"}: {Found: true, Config: `{"cniVersion":"1.0.0","type":"pb"}`}}
+	// Lint warns about host-local, the misspelt key and both routes.
+	const advised = `{"cniVersion":"1.0.0","type":"macvlan","mastre":"eth1","ipam":{"type":"host-local","subnet":"192.0.2.0/24",
+		"gateway":"192.0.2.1","routes":[{"dst":"0.0.0.0/0"},{"dst":"198.51.100.0/24"}]}}`
+	lans := map[plan.NADRef]plan.NAD{{Namespace: "default", Name: "a"}: {Found: true, Config: advised}, {Namespace: "default", Name: "b"}: {Found: true, Config: advised}}
 	for name, c := range map[string]struct {
 		src    source
 		reason string // empty if no event is expected
 	}{
 		"all is well":    {source{pods: networks("u1", "neta"), nads: neta}, ""},
+		"advice on NADs": {source{pods: networks("u1", "a,b"), nads: lans}, ""},
 		"no NAD":         {source{pods: networks("u1", "netz")}, "NoNetworkFound"},
 		"no annotation":  {source{pods: networks("u1", "{}")}, "InvalidNetworks"},
 		"odd":            {source{pods: networks("u1", `[{"name":"neta","x":1}]`), nads: neta}, "QuestionableNetworks"},

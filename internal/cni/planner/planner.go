@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // Source provides pods, NADs and devices. Its errors carry CNI codes; temporary failures and unknown
@@ -223,25 +224,21 @@ func (re *request) emitError(e *protocol.Error) {
 	r.Emit(re.ref(), Event{reason, Message(e)})
 }
 
-// emitWarnings reports the warnings about the pod and the networks that it requests as one event.
+// emitWarnings reports the warnings about the pod's own requests as one event. Advice about a NAD is
+// left to lint, the webhook and doctor, because it would be repeated on every pod of the network.
 func (re *request) emitWarnings(planned []cnierr.Warning) {
 	r, ok := re.src.(Reporter)
 	if !ok || re.in.Pod == nil {
 		return
 	}
-	requested := map[string]bool{}
-	for _, r := range validate.Requests(re.in.Pod, re.in.Conf.MultusNamespace) {
-		requested[validate.NADObject(r.Network)] = true
-	}
-	var texts, networks []string // the pod's come first, because the message may be truncated
+	var texts []string
 	for _, w := range validate.Warnings(re.in, planned) {
-		if w.Object == re.ref().String() {
+		aboutRoutes := w.Rule == rule.SecondDefaultRoute || w.Rule == rule.ConflictingRoutes // they name the pod, but its NADs have the routes
+		if w.Object == re.ref().String() && !aboutRoutes {
 			texts = append(texts, (&cnierr.Error{Field: w.Field, Text: w.Text}).Error()+w.Rule.Suffix())
-		} else if requested[w.Object] {
-			networks = append(networks, (&cnierr.Error{Object: w.Object, Field: w.Field, Text: w.Text}).Error()+w.Rule.Suffix())
 		}
 	}
-	if texts = append(texts, networks...); len(texts) > 0 {
+	if len(texts) > 0 {
 		r.Emit(re.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
 	}
 }
