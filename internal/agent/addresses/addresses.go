@@ -25,6 +25,7 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/metrics"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/node/leases"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
@@ -217,7 +218,7 @@ func (m *Manager) refreshNADs(ctx context.Context, requests []ipam.Request) erro
 }
 
 func (m *Manager) warn(pod lease.Reference, reason string, err error) {
-	m.cluster.Event(informers.Ref(pod), corev1.EventTypeWarning, reason, cnierr.Bound(err.Error(), planner.MaxMessage))
+	m.cluster.Event(informers.Ref(pod), corev1.EventTypeWarning, reason, cnierr.Bound(err.Error(), planner.MaxMessage), cause.Of(err))
 }
 
 // check reads claim records even if the network driver is off, because their pods may still run.

@@ -221,7 +221,7 @@ func (re *request) emitError(e *protocol.Error) {
 	if re.noNAD {
 		reason = ReasonNoNetwork
 	}
-	r.Emit(re.ref(), Event{reason, Message(e)})
+	r.Emit(re.ref(), Event{Reason: reason, Message: Message(e)})
 }
 
 // emitWarnings reports the warnings about the pod's own requests as one event. Advice about a NAD is
@@ -239,7 +239,7 @@ func (re *request) emitWarnings(planned []cnierr.Warning) {
 		}
 	}
 	if len(texts) > 0 {
-		r.Emit(re.ref(), Event{ReasonQuestioned, cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
+		r.Emit(re.ref(), Event{Reason: ReasonQuestioned, Message: cnierr.Bound(strings.Join(texts, "; "), MaxMessage)})
 	}
 }
 

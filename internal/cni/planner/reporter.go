@@ -7,6 +7,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/kube/podref"
@@ -18,7 +19,10 @@ type PodRef = podref.Ref
 // Event is a Kubernetes event on a pod.
 type Event struct {
 	Reason  string // one of the Reason constants
-	Message string // one line, bounded
+	Message string // for people; one line, bounded
+	// Detail is what weft explain reads. An event about one interface, including the end of a fault, sets
+	// Network and Interface. A fault also sets Cause, and Remedy if Message ends with one.
+	Detail cause.Detail
 }
 
 // Type returns the Kubernetes event type.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +24,7 @@ var claim = corev1.ObjectReference{Kind: "ResourceClaim", Namespace: "team", Nam
 func recorder(t *testing.T, result func(context.Context) error) (*Recorder, func() []string) {
 	t.Helper()
 	var sent []string
-	r := NewRecorder("n1", func(ctx context.Context, e *corev1.Event) error {
+	r := NewRecorder("n1", func(ctx context.Context, e *rest.Event) error {
 		sent = append(sent, e.Message)
 		return result(ctx)
 	}, slog.New(slog.DiscardHandler))
@@ -35,17 +34,6 @@ func recorder(t *testing.T, result func(context.Context) error) (*Recorder, func
 		sent = nil
 		r.Run(ctx)
 		return sent
-	}
-}
-
-func TestNew(t *testing.T) {
-	e := New("n1", claim, "Warning", "PrepareFailed", strings.Repeat("x", 2000))
-	if e.Namespace != "team" || e.InvolvedObject != claim || e.Reason != "PrepareFailed" || len(e.Message) != 1024 {
-		t.Errorf("event for a claim: %+v", e)
-	}
-	e = New("n1", corev1.ObjectReference{Name: strings.Repeat("n", 253)}, "Normal", "R", "m")
-	if e.Namespace != "default" || len(e.Name) > 253 {
-		t.Errorf("event for a cluster-scoped object: %+v", e)
 	}
 }
 

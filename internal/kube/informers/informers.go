@@ -30,6 +30,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/events"
 	"github.com/weftnet/weft/internal/kube/podref"
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/kube/watch"
 )
 
@@ -84,7 +85,7 @@ func New(cfg Config, log *slog.Logger) (*Cluster, error) {
 	nads.Changed = c.nadChanged
 	c.nads = watch.New(c.api, nads, log)
 	c.services = watch.New(c.api, serviceCIDRConfig(), log)
-	c.events = events.NewRecorder(cfg.NodeName, func(ctx context.Context, e *corev1.Event) error { return events.Create(ctx, c.api.JSON(), e) }, log)
+	c.events = events.NewRecorder(cfg.NodeName, func(ctx context.Context, e *rest.Event) error { return c.api.JSON().CreateEvent(ctx, e) }, log)
 	return c, nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -139,11 +140,11 @@ func TestEvents(t *testing.T) {
 	r := start(t, s, nil).ready()
 	web, db := Ref{Namespace: "default", Name: "web", UID: "u-web"}, Ref{Namespace: "default", Name: "db", UID: "u-db"}
 	for range 20 { // the kubelet retries
-		r.Event(web, "Warning", "NoNetworkFound", "m")
+		r.Event(web, "Warning", "NoNetworkFound", "m", cause.Detail{})
 	}
-	r.Event(web, "Warning", "NoNetworkFound", "another")
-	r.Event(db, "Normal", "NoNetworkFound", "m")
-	r.Event(db, "Warning", "Long", strings.Repeat("é", 1000))
+	r.Event(web, "Warning", "NoNetworkFound", "another", cause.Detail{})
+	r.Event(db, "Normal", "NoNetworkFound", "m", cause.Detail{})
+	r.Event(db, "Warning", "Long", strings.Repeat("é", 1000), cause.Detail{})
 	event := func(typ, reason, message, pod string) kubetest.Event {
 		return kubetest.Event{Type: typ, Reason: reason, Message: message, Pod: pod, UID: "u-" + pod, Component: "weft"}
 	}
@@ -158,7 +159,7 @@ func TestEvents(t *testing.T) {
 	}
 	// A restarted agent does not repeat an event.
 	again := start(t, s, nil).ready()
-	again.Event(web, "Warning", "NoNetworkFound", "m")
+	again.Event(web, "Warning", "NoNetworkFound", "m", cause.Detail{})
 	again.stop()
 	if n, m := s.Count("create", "events"), len(s.Events("default")); n != 5 || m != 4 {
 		t.Errorf("%d tries, %d events", n, m)

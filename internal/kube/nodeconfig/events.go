@@ -5,13 +5,14 @@ package nodeconfig
 
 import (
 	"context"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/weftnet/weft/api/v2alpha1"
-	"github.com/weftnet/weft/internal/kube/events"
+	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // emitEvents emits an event for each condition that changed.
@@ -35,10 +36,11 @@ func (f *Follower) event(ctx context.Context, of *v2alpha1.CiliumNetworkDriverNo
 		f.cfg.Log.DebugContext(ctx, "dropped event: rate limit exceeded", "reason", c.Reason)
 		return
 	}
-	about := corev1.ObjectReference{
-		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Name: of.Name, UID: of.UID, ResourceVersion: of.ResourceVersion,
+	about := rest.Reference{
+		APIVersion: v2alpha1.GroupVersion().String(), Kind: v2alpha1.NodeConfigKind, Name: of.Name, UID: string(of.UID), ResourceVersion: of.ResourceVersion,
 	}
-	if err := events.Create(ctx, f.cfg.API.JSON(), events.New(f.cfg.Node, about, typ, c.Reason, c.Message)); err != nil {
+	e := &rest.Event{About: about, Type: typ, Reason: c.Reason, Message: c.Message, Host: f.cfg.Node, Time: time.Now()}
+	if err := f.cfg.API.JSON().CreateEvent(ctx, e); err != nil {
 		f.cfg.Log.DebugContext(ctx, "cannot create event", "reason", c.Reason, "error", err)
 	}
 }

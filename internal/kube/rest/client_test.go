@@ -6,13 +6,13 @@ package rest_test
 import (
 	"context"
 	"errors"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -91,7 +91,7 @@ func TestObjects(t *testing.T) {
 	}
 }
 
-func TestPatchAndEvent(t *testing.T) {
+func TestPatchPod(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply(objects)
 	c := client(t, s, nil)
@@ -107,19 +107,28 @@ func TestPatchAndEvent(t *testing.T) {
 	if _, err := c.PatchPod(t.Context(), "default", "web", "status", patch); rest.Code(err) != 422 {
 		t.Errorf("error %v", err)
 	}
-	e := rest.Event{
-		Namespace: "default", Name: "web.1", PodName: "web", PodUID: "u1", Type: "Warning",
-		Reason: "R", Message: "m", Component: "weft", Time: time.Now(),
+}
+
+func TestCreateEvent(t *testing.T) {
+	s := kubetest.New(t)
+	c := client(t, s, nil)
+	e := &rest.Event{
+		About: rest.PodReference("default", "web", "u1"), Type: "Warning", Reason: "R", Message: strings.Repeat("x", 2000), Time: time.Now(),
+		Detail: cause.Detail{Cause: cause.HostLinkDown, Network: "default/lan"},
 	}
-	if err := c.CreateEvent(t.Context(), e); err != nil {
-		t.Error(err)
+	clusterScoped := &rest.Event{About: rest.Reference{Name: strings.Repeat("n", 253)}, Time: time.Now()}
+	for _, e := range []*rest.Event{e, e, clusterScoped} {
+		if err := c.CreateEvent(t.Context(), e); err != nil || len(e.Name()) > 253 {
+			t.Errorf("event %s: %v", e.Name(), err)
+		}
 	}
-	if err := c.CreateEvent(t.Context(), e); rest.Code(err) != http.StatusConflict {
-		t.Errorf("error %v", err)
+	want := kubetest.Event{Type: "Warning", Reason: "R", Message: e.Message[:1024], Pod: "web", UID: "u1", Component: "weft"}
+	if got := s.Events("default"); len(got) != 2 || got[0] != want {
+		t.Errorf("got the events %+v, want %+v once, and one about the cluster-scoped object", got, want)
 	}
-	want := kubetest.Event{Type: "Warning", Reason: "R", Message: "m", Pod: "web", UID: "u1", Component: "weft"}
-	if got := s.Events("default"); len(got) != 1 || got[0] != want {
-		t.Errorf("events %+v", got)
+	stored, err := c.Find(t.Context(), rest.Query{Resource: rest.Events(), Namespace: "default", Fields: "involvedObject.uid=u1"})
+	if err != nil || len(stored) != 1 || cause.FromAnnotations(stored[0].Meta.Annotations) != e.Detail {
+		t.Errorf("got the events %+v (%v), want the annotations of %+v", stored, err, e.Detail)
 	}
 }
 

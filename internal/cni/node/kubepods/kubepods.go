@@ -115,7 +115,7 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 
 // Emit implements podstatus.Pods.
 func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
-	p.Cluster.Event(pod, e.Type(), e.Reason, e.Message)
+	p.Cluster.Event(pod, e.Type(), e.Reason, e.Message, e.Detail)
 }
 
 // ForPlan converts a cached pod to the planner's type.

@@ -20,11 +20,9 @@ func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
 	s.events.Go(func() {
 		ctx, cancel := context.WithTimeout(s.eventCtx, eventTimeout)
 		defer cancel()
-		// Events are best effort; the runtime receives any error directly. A 409 means that the event
-		// already exists.
-		_ = s.client.CreateEvent(ctx, rest.Event{
-			Namespace: pod.Namespace, Name: rest.EventName(pod.Name, pod.UID, e.Reason, e.Message, now), PodName: pod.Name, PodUID: pod.UID,
-			Type: e.Type(), Reason: e.Reason, Message: e.Message, Component: "weft", Time: now,
+		// Events are best effort; the runtime receives any error directly.
+		_ = s.client.CreateEvent(ctx, &rest.Event{
+			About: rest.PodReference(pod.Namespace, pod.Name, pod.UID), Type: e.Type(), Reason: e.Reason, Message: e.Message, Detail: e.Detail, Time: now,
 		})
 	})
 }

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -52,7 +53,7 @@ type live interface {
 
 type writer interface {
 	Annotate(ctx context.Context, pod informers.Ref, annotation string, value func(old string) string) error
-	Event(pod informers.Ref, typ, reason, message string)
+	Event(pod informers.Ref, typ, reason, message string, detail cause.Detail)
 }
 
 // Options configures a Source.
@@ -209,7 +210,7 @@ func (s *Source) Annotate(ctx context.Context, pod planner.PodRef, annotation st
 
 // Emit implements planner.Reporter.
 func (s *Source) Emit(pod planner.PodRef, e planner.Event) {
-	s.cluster.Event(pod, e.Type(), e.Reason, e.Message)
+	s.cluster.Event(pod, e.Type(), e.Reason, e.Message, e.Detail)
 }
 
 // maxText limits the quoted error text, in bytes.
