@@ -202,7 +202,7 @@ func All() []Rule { //nolint:funlen // a table
 			"remove the sysctl disable_ipv6, or the IPv6 addresses",
 		},
 		{
-			BridgeWithoutUplink, Warning, "A bridge network spans nodes, but on one of them the bridge has no port other than the pods'. Only the agent and `doctor` check this.",
+			BridgeWithoutUplink, Warning, "A bridge network spans nodes, but on one of them the bridge has no port other than the pods'. Only `doctor` and `explain` check this.",
 			"add the node's link on that network to the bridge, as in: ip link set LINK master BRIDGE",
 		},
 		{

@@ -129,7 +129,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		"captured-cluster-traffic": {lan + podDoc("p", `,"default-route":["10.0.0.1"]`)},
 		"second-default-route": {
 			macvlan("lan", "weft-ipam", gateway+route) + pod, edit(bridge(`"subnet":"10.0.0.0/24"`), `"ipam"`, `"isDefaultGateway":true,"ipam"`) + pod,
-			bridge(`"subnet":"fd00::/64","routes":[{"dst":"::/0"}]`) + running(pod, "fd01::2"),
+			bridge(`"subnet":"fd00::/64","routes":[{"dst":"::/0"}]`) + running(pod, "fd01::2"), chain(gateway+route, `"portmap"`) + pod,
 		},
 		"conflicting-routes":     {macvlan("lan", "weft-ipam", subnet+wide) + far + both},
 		"primary-subnet-overlap": {running(pod, "10.0.0.9") + lan, macvlan("lan", "static", "") + running(podDoc("p", ip), "10.0.0.9")},
@@ -179,6 +179,7 @@ func TestEveryRuleIsReportedUnderItsID(t *testing.T) {
 		}
 	}
 	for _, valid := range []string{
+		chain(gateway+route, `"route-override"`) + pod,
 		chain(gateway+route, `"sbr"`) + pod, macvlan("lan", "weft-ipam", gateway+edit(route, "}", `,"priority":100}`)) + pod,
 		bridge(`"subnet":"fd00::/64","routes":[{"dst":"::/0"}]`) + running(pod, "10.244.0.2"),
 		annotate(macvlan("lan", "weft-ipam", gateway+route), rule.IgnoreAnnotation+": second-default-route") + pod,

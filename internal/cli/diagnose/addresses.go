@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netstatus"
@@ -56,7 +57,7 @@ func (ex *examination) readAddresses(ctx context.Context, what string, leases bo
 }
 
 // checkAddresses compares a running pod's addresses with those of other pods. It returns them all.
-func (ex *examination) checkAddresses(ctx context.Context) []get.Address {
+func (ex *examination) checkAddresses(ctx context.Context, planned *analyze.Explanation) []get.Address {
 	conflict := ex.lastEvent("", "AddressConflict")
 	list := ex.readAddresses(ctx, "duplicate addresses", conflict.Reason != "")
 	own := slices.DeleteFunc(slices.Clone(list), func(a get.Address) bool { return a.Holder() != "pod "+ex.Pod })
@@ -68,11 +69,14 @@ func (ex *examination) checkAddresses(ctx context.Context) []get.Address {
 		})
 		own = slices.DeleteFunc(own, func(a get.Address) bool { return a.IP == ip })
 	}
+	warned := len(planned.Pods) > 0 && slices.ContainsFunc(planned.Pods[0].Warnings, func(f analyze.Finding) bool { return f.Rule == rule.PrimarySubnetOverlap })
 	for _, e := range ex.attached() {
 		if i := slices.IndexFunc(own, func(a get.Address) bool { return a.Interface == e.Interface && a.Duplicate != "" }); i >= 0 {
 			ex.duplicate(&own[i], list)
 		}
-		ex.checkPodCIDR(e, list)
+		if !warned {
+			ex.checkPodCIDR(e, list)
+		}
 	}
 	return list
 }
@@ -90,19 +94,20 @@ func (ex *examination) duplicate(a *get.Address, list []get.Address) {
 	}
 }
 
-// checkPodCIDR finds another pod's primary address in the subnet of a secondary interface. The validator
+// checkPodCIDR warns about another pod's primary address in the subnet of a secondary interface. The validator
 // knows only the pod's own.
 func (ex *examination) checkPodCIDR(e netstatus.Entry, list []get.Address) {
 	n, ok := ex.nads[e.Name]
 	i := slices.IndexFunc(ex.networks.Status, func(e netstatus.Entry) bool { return e.Default })
-	if !ok || i < 0 || ex.networks.Status[i].Name == e.Name || ex.ignores(rule.PrimarySubnetOverlap) || ex.failedBy(rule.PrimarySubnetOverlap) {
+	if !ok || i < 0 || ex.networks.Status[i].Name == e.Name || ex.ignores(rule.PrimarySubnetOverlap) {
 		return
 	}
 	network := validate.Addresses(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, n.Config, validate.Placeholder)
 	for _, a := range list {
 		if ip, _ := netip.ParseAddr(a.IP); a.Network == ex.networks.Status[i].Name && network.OnLink(ip) {
-			ex.fail(misconfigured(rule.PrimarySubnetOverlap, fmt.Sprintf("%s: its subnet contains %s, the primary address of %s, so the pod cannot connect to it%s",
-				network.Object, ip, a.Holder(), rule.PrimarySubnetOverlap.Suffix())))
+			r, _ := rule.Lookup(rule.PrimarySubnetOverlap)
+			ex.Warnings = append(ex.Warnings, fmt.Sprintf("%s: its subnet contains %s, the primary address of %s, so connections to it use this network; %s%s",
+				network.Object, ip, a.Holder(), r.Remedy, r.ID.Suffix()))
 			return
 		}
 	}

@@ -57,7 +57,7 @@ type Diagnosis struct {
 // The states that checks depend on.
 const (
 	waiting  = "is waiting for its networks"
-	complete = "has all the networks it requests"
+	complete = "was attached to its networks; no fault is known"
 	broken   = "is running, but its networks do not work as configured"
 )
 
@@ -117,7 +117,7 @@ func examine(ctx context.Context, api cluster.Finder, object rest.Object) (*exam
 		ex.Failure = ex.lastFailure(sandboxReasons()...)
 		ex.checkNode(ctx, len(ex.networks.Networks)+len(pod.Spec.ResourceClaims) > 0)
 	case pod.Spec.HostNetwork:
-		ex.State = complete
+		ex.State = "uses the node's network (spec.hostNetwork), so no network is attached to it"
 	default:
 		ex.running = true
 		ex.checkStatus(ctx)

@@ -74,18 +74,15 @@ func eventTime(e *corev1.Event) time.Time {
 }
 
 // linkFailure returns the current fault of an interface's master or bridge, or nil. The agent repeats
-// the event once per window, so an older one has ended while the agent was not running.
+// the event once per window, so an older one has ended while the agent was not running. Earlier agents
+// end the fault of a bridge without an uplink with ReasonNoUplink.
 func (ex *examination) linkFailure(network, ifName string) *Failure {
 	const slack = 2 * time.Minute // for delays and clocks that differ
 	e := ex.lastEvent("network "+network+", interface "+ifName+": ", planner.ReasonLinkDown, planner.ReasonNoUplink, planner.ReasonLinkUp)
-	if e.Reason == planner.ReasonLinkUp || time.Since(eventTime(e)) > rest.EventWindow+slack {
+	if e.Reason != planner.ReasonLinkDown || time.Since(eventTime(e)) > rest.EventWindow+slack {
 		return nil
 	}
-	cause := HostLinkDown
-	if e.Reason == planner.ReasonNoUplink {
-		cause = BridgeWithoutUplink
-	}
-	f := linkFailure(cause, e.Message)
+	f := linkFailure(HostLinkDown, e.Message)
 	f.Time = eventTime(e)
 	return f
 }

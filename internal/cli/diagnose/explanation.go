@@ -94,8 +94,8 @@ func (ex *examination) checkRunning(ctx context.Context, api *rest.Client, plann
 	ex.checkUnrequested()
 	ex.checkDevices(ctx, api)
 	ex.readNADs(ctx, api)
-	if len(planned.Pods) > 0 {
-		ex.checkWarnings(planned.Pods[0].Warnings, ex.addressless())
+	if len(planned.Pods) > 0 && ex.addressless() {
+		ex.checkAddressless(planned.Pods[0].Warnings)
 	}
 	if ex.checkEdits() || len(planned.Pods) == 0 {
 		ex.recallWarnings()
@@ -103,9 +103,9 @@ func (ex *examination) checkRunning(ctx context.Context, api *rest.Client, plann
 	if len(ex.attached()) == 0 {
 		return
 	}
-	ex.checkLinks(ex.checkAddresses(ctx))
+	ex.checkLinks(ex.checkAddresses(ctx, planned))
 	if ex.Failure == nil {
-		ex.Unseen = append(ex.Unseen, "what the pod changed itself, and whether packets reach other hosts; weft check network tests that between nodes")
+		ex.Unseen = append(ex.Unseen, "what the pod changed itself, and whether packets reach other hosts; weft check network tests other nodes and the gateway")
 	}
 }
 
@@ -154,7 +154,10 @@ func onNode(planned *analyze.Explanation, s debug.Sandbox) *Diagnosis {
 			d.fail(&Failure{Cause: InterfaceLost, Message: text, Remedy: restoreInterface})
 		}
 	}
-	if d.checkWarnings(pod.Warnings, addressless); d.Failure == nil {
+	if addressless {
+		d.checkAddressless(pod.Warnings)
+	}
+	if d.Failure == nil {
 		return nil
 	}
 	return d
@@ -178,9 +181,11 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 		d.Failure = Classify("InvalidNetworks", (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}
 	switch warnings := len(pod.Warnings) + len(d.Warnings); {
+	case d.State == complete && len(pod.Faults) > 0:
+		d.State = "was attached to its networks, but the faults above would keep it from starting again"
 	case warnings == 0:
 	case d.State == complete:
-		d.State += ", with " + output.Count(warnings, "warning")
+		d.State += " (" + output.Count(warnings, "warning") + ")"
 	case d.Failure != nil && d.Failure.Cause == Other:
 		d.Failure.Remedy = "check the warnings, which may name the cause; otherwise " + d.Failure.Remedy
 	}

@@ -4,42 +4,31 @@
 package diagnose
 
 import (
-	"regexp"
 	"slices"
 	"time"
 
 	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/rule"
 )
 
-// breaks reports whether a lint warning means that a running pod loses traffic. addressless says whether
-// one of its interfaces has no address.
-func breaks(id rule.ID, addressless bool) bool {
-	return slices.Contains([]rule.ID{rule.SecondDefaultRoute, rule.ConflictingRoutes, rule.PrimarySubnetOverlap, rule.DisabledIPv6}, id) ||
-		id == rule.NoAddress && addressless
-}
-
-func misconfigured(id rule.ID, message string) *Failure {
-	r, _ := rule.Lookup(id)
-	return &Failure{
-		Cause: Misconfigured, Rule: id, Message: message,
-		Remedy: r.Remedy + "; then recreate the pod. If it is intended, add " + string(id) + " to the annotation " +
-			rule.IgnoreAnnotation + " of the pod, or of the NetworkAttachmentDefinition that the error starts with",
-	}
-}
-
 func describe(f analyze.Finding) string {
 	return (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error() + f.Rule.Suffix()
 }
 
-// checkWarnings turns the warnings that break a running pod into failures.
-func (d *Diagnosis) checkWarnings(warnings []analyze.Finding, addressless bool) {
+// checkAddressless fails a pod that has an interface without an address, if lint found why. Every other
+// warning predicts a fault without showing one, so it stays a warning.
+func (d *Diagnosis) checkAddressless(warnings []analyze.Finding) {
+	r, _ := rule.Lookup(rule.NoAddress)
 	for _, f := range warnings {
-		if breaks(f.Rule, addressless) {
-			d.fail(misconfigured(f.Rule, describe(f)))
+		if f.Rule == r.ID {
+			d.fail(&Failure{
+				Cause: Misconfigured, Rule: r.ID, Message: describe(f),
+				Remedy: r.Remedy + "; then recreate the pod. If it is intended, add " + string(r.ID) + " to the annotation " + rule.IgnoreAnnotation + " of " + f.Object,
+			})
 		}
 	}
 }
@@ -49,10 +38,6 @@ func (d *Diagnosis) failures() []*Failure {
 		return nil
 	}
 	return append([]*Failure{d.Failure}, d.Others...)
-}
-
-func (d *Diagnosis) failedBy(id rule.ID) bool {
-	return slices.ContainsFunc(d.failures(), func(f *Failure) bool { return f.Rule == id })
 }
 
 func (ex *examination) addressless() bool {
@@ -71,15 +56,7 @@ func (ex *examination) recallWarnings() {
 	if attached := ex.attached(); ex.running && len(attached) > 0 && ex.attachedAt(attached[0]).Sub(eventTime(e)) > time.Minute {
 		return // it is about an attempt that failed
 	}
-	for _, m := range regexp.MustCompile(`(?:; )?(.+? \[([a-z][a-z0-9-]+)\])`).FindAllStringSubmatch(e.Message, -1) {
-		switch id := rule.ID(m[2]); {
-		case ex.ignores(id) || ex.failedBy(id):
-		case ex.running && breaks(id, ex.addressless()):
-			f := misconfigured(id, m[1])
-			f.Time = eventTime(e)
-			ex.fail(f)
-		default:
-			ex.Warnings = append(ex.Warnings, "at the pod's start: "+m[1])
-		}
+	if e.Message != "" {
+		ex.Warnings = append(ex.Warnings, "at the pod's start: "+output.OneLine(e.Message))
 	}
 }

@@ -79,21 +79,20 @@ func (ex *examination) checkEdits() (outdated bool) {
 	return outdated
 }
 
-// checkLinks reports the masters and bridges that carry no traffic. addresses are those of all visible pods.
+// checkLinks reports the host links that are down, and warns about a bridge that may need an uplink.
+// addresses are those of all visible pods.
 func (ex *examination) checkLinks(addresses []get.Address) {
 	for _, e := range ex.attached() {
-		f := ex.linkFailure(e.Name, e.Interface)
-		remote := slices.ContainsFunc(addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != ex.Node })
-		bridge, uplink, known := ex.bridge(e.Name)
-		switch {
-		case f != nil && (remote || f.Cause == HostLinkDown):
+		if f := ex.linkFailure(e.Name, e.Interface); f != nil {
 			ex.fail(f)
-		case f != nil:
-			ex.Warnings = append(ex.Warnings, f.Message+"; "+f.Remedy+rule.BridgeWithoutUplink.Suffix())
-		case !remote || bridge.Name == "" || bridge.Spans || uplink:
+		}
+		remote := slices.ContainsFunc(addresses, func(a get.Address) bool { return a.Network == e.Name && a.Node != "" && a.Node != ex.Node })
+		switch bridge, uplink, known := ex.bridge(e.Name); {
+		case bridge.Name == "" || uplink || !remote && !bridge.Spans:
 		case known:
-			ex.Warnings = append(ex.Warnings, fmt.Sprintf("network %s has pods on other nodes, but this node's bridge %s has no uplink; unless the network is local to each node, run there: ip link set LINK master %[2]s%s",
-				e.Name, bridge.Name, rule.BridgeWithoutUplink.Suffix()))
+			ex.Warnings = append(ex.Warnings, fmt.Sprintf("network %s: the node's bridge %s has no uplink, so it reaches no other node; "+
+				"unless the network is local to each node, run there: ip link set LINK master %[2]s%s",
+				e.Name, cmp.Or(ex.agent.Report.HostLinks[e.Name], bridge.Name), rule.BridgeWithoutUplink.Suffix()))
 		default:
 			ex.Unseen = append(ex.Unseen, "whether the node's bridge "+bridge.Name+" has an uplink; weft doctor --cluster shows it")
 		}

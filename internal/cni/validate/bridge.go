@@ -14,6 +14,9 @@ import (
 	"github.com/weftnet/weft/internal/rule"
 )
 
+// maxLinkName is the length of the longest name that Linux gives a new link.
+const maxLinkName = 15
+
 // Bridge is the Linux bridge of a network that may need an uplink.
 type Bridge struct {
 	Name string // unless the NAD's host-link annotation replaces it
@@ -23,7 +26,7 @@ type Bridge struct {
 }
 
 // BridgeOf returns a NAD's bridge. It returns the zero value for other networks, for a bridge that the
-// node routes, and for a NAD that suppresses rule.BridgeWithoutUplink.
+// node routes or cannot create, and for a NAD that suppresses rule.BridgeWithoutUplink.
 func BridgeOf(nad plan.NAD) Bridge {
 	network, err := netconf.ParseNetwork([]byte(nad.Config), "")
 	if err != nil || len(network.Plugins) == 0 || rule.Ignored(nad.IgnoreRules, rule.BridgeWithoutUplink) {
@@ -32,7 +35,7 @@ func BridgeOf(nad plan.NAD) Bridge {
 	p := network.Plugins[0]
 	var conf pluginConf
 	_ = json.Unmarshal(p.Conf, &conf) // a wrong type counts as unset
-	if p.Type != "bridge" && p.Type != "cnv-bridge" || conf.IsGateway || conf.IsDefaultGateway {
+	if p.Type != "bridge" && p.Type != "cnv-bridge" || conf.IsGateway || conf.IsDefaultGateway || len(conf.Bridge) > maxLinkName {
 		return Bridge{}
 	}
 	return Bridge{

@@ -148,6 +148,9 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 	var conf pluginConf
 	mistyped := wrongType(json.Unmarshal(p.Conf, &conf))
 	c.MAC = cmp.Or(conf.MAC, c.MAC)
+	if p.Type == "bridge" && len(conf.Bridge) > maxLinkName {
+		c.warn(rule.QuestionableNetwork, "bridge", "is longer than %d characters, so the plugin cannot create the bridge; shorten it", maxLinkName)
+	}
 	if !knownIPAM(p.IPAM) {
 		c.chained(p.Type, conf)
 		return

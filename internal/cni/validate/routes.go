@@ -76,8 +76,7 @@ func (c *checker) nextHop(field string, gw netip.Addr) {
 // chained records how a plugin changes the work of the plugins before it.
 func (c *checker) chained(kind string, conf pluginConf) {
 	switch kind {
-	case "sbr", "vrf": // they move the interface's routes to another table
-		c.subnets, c.added = nil, nil
+	case "portmap", "bandwidth", "firewall":
 	case "tuning":
 		for _, key := range slices.Sorted(maps.Keys(conf.Sysctl)) {
 			link, inConf := strings.CutPrefix(strings.ReplaceAll(key, "/", "."), "net.ipv6.conf.")
@@ -86,6 +85,8 @@ func (c *checker) chained(kind string, conf pluginConf) {
 				c.noIPv6, c.noIPv6InPod = c.prefix+"sysctl", c.noIPv6InPod || link == "all"
 			}
 		}
+	default: // it may change or delete the interface's routes, as sbr, vrf and route-override do
+		c.subnets, c.added = nil, nil
 	}
 }
 

@@ -16,7 +16,8 @@ type injection struct {
 	after   string // a script for the node once the pod runs
 	twin    int    // the node, counted from 1, of a pod with the same request that starts first
 
-	cause string
+	cause string   // empty if explain pod only warns
+	admin bool     // only an administrator sees the warning
 	says  []string // parts of the output, including what the fix below follows
 
 	// The remedy. Pairs of old and new text change the strings above, and the pod is then recreated.
@@ -98,7 +99,7 @@ func trafficFailures() []injection {
 		{name: "no-carrier", config: plain, before: "ip link set $P down", cause: "HostLinkDown", says: []string{"$M has no carrier", "cable"}, fix: "ip link set $P up"},
 		{name: "master-recreated", config: plain, after: "ip link delete $M", cause: "InterfaceLost", says: []string{"when $M is back"}, fix: addMaster},
 		{
-			name: "no-ipv6", cause: "Misconfigured", says: []string{"[disabled-ipv6]", "remove the sysctl"},
+			name: "no-ipv6", says: []string{"[disabled-ipv6]"},
 			config: `"plugins":[{` + onMaster + `,"ipam":{"type":"weft-ipam","ipRanges":[{"range":"$N.100-$N.199/24"},{"range":"fd00:70::/64"}]}},` +
 				`{"type":"tuning","sysctl":{"net.ipv6.conf.all.disable_ipv6":"1"}}]`,
 			edit: []string{`"net.ipv6.conf.all.disable_ipv6":"1"`, ""}, works: "ip address show net1 | grep fd00:70:",
@@ -106,32 +107,32 @@ func trafficFailures() []injection {
 		{
 			name: "one-route", config: withGateway + wideRoute + `}`,
 			second: onMaster + `,"ipam":{"type":"weft-ipam","range":"10.71.0.0/24","gateway":"10.71.0.1"` + wideRoute + `}`,
-			cause:  "Misconfigured", says: []string{"[conflicting-routes]", "remove the route"}, edit: []string{`71.0.1"` + wideRoute, `71.0.1"`},
+			says:   []string{"[conflicting-routes]"}, edit: []string{`71.0.1"` + wideRoute, `71.0.1"`},
 			works: "ip route get 172.20.0.1 | grep net1",
 		},
 		{
 			name: "stolen-default", config: withGateway + defaultRoute + `}`,
-			cause: "Misconfigured", says: []string{"[second-default-route]", "remove the route"}, edit: []string{defaultRoute, ""},
+			says: []string{"[second-default-route]"}, edit: []string{defaultRoute, ""},
 			works: "ip route get 192.0.2.1 | grep eth0",
 		},
 		{
 			name: "two-defaults", config: withGateway + defaultRoute + `}`, request: `,"interface":"net1"`,
-			cause: "Misconfigured", says: []string{"[second-default-route]", "request default-route"}, edit: []string{`,"interface"`, `,"default-route":["$N.1"],"interface"`},
+			says: []string{"[second-default-route]"}, edit: []string{`,"interface"`, `,"default-route":["$N.1"],"interface"`},
 			works: "! ip route show | grep 'default.*eth0'",
 		},
 		{
 			name: "pod-cidr", config: onMaster + `,"ipam":{"type":"weft-ipam","range":"10.244.200.0-10.244.200.9/16"}`,
-			cause: "Misconfigured", says: []string{"[primary-subnet-overlap]", "outside the pod CIDR"}, edit: []string{"10.244.200.0-10.244.200.9/16", "$N.100-$N.199/24"},
+			says: []string{"[primary-subnet-overlap]"}, edit: []string{"10.244.200.0-10.244.200.9/16", "$N.100-$N.199/24"},
 			works: "ip route get 10.244.2.2 | grep eth0",
 		},
 		{
 			name: "far-pod-cidr", config: onMaster + `,"ipam":{"type":"weft-ipam","range":"10.244.2.200-10.244.2.209/24"}`,
-			cause: "Misconfigured", says: []string{"the primary address of pod", "outside the pod CIDR"}, edit: []string{"10.244.2.200-10.244.2.209", "$N.100-$N.199"},
+			says: []string{"the primary address of pod", "outside the pod CIDR"}, edit: []string{"10.244.2.200-10.244.2.209", "$N.100-$N.199"},
 			works: "ip route get 10.244.2.2 | grep eth0",
 		},
 		{
 			name: "no-uplink", config: onBridge, twin: 2,
-			cause: "BridgeWithoutUplink", says: []string{"ip link set LINK master b$M"}, fix: "ip link set $M master b$M",
+			admin: true, says: []string{"ip link set LINK master b$M"}, fix: "ip link set $M master b$M",
 		},
 		{
 			name: "uplink-down", config: onBridge, before: withUplink, after: "ip link set $M down",

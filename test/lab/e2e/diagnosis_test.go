@@ -76,7 +76,7 @@ func (r *diagnosisRig) fails(pod, cause string, parts ...string) {
 func (r *diagnosisRig) healthy(pod string) {
 	r.t.Helper()
 	for _, user := range []string{"tenant", ""} {
-		r.says(user, 0, "explain pod "+r.ns+"/"+pod, "has all the networks it requests.")
+		r.says(user, 0, "explain pod "+r.ns+"/"+pod, "no fault is known.")
 	}
 }
 
@@ -147,7 +147,15 @@ func (r *diagnosisRig) injectAndFix(stuck, running []injection) {
 	}
 	for _, c := range all {
 		r.run("explain "+c.name, func(r *diagnosisRig) {
-			r.fails(c.name, c.cause, strings.Split(c.expand(strings.Join(c.says, "\n")), "\n")...)
+			parts := strings.Split(c.expand(strings.Join(c.says, "\n")), "\n")
+			if c.cause != "" {
+				r.fails(c.name, c.cause, parts...)
+				return
+			}
+			r.says("", 0, "explain pod "+r.ns+"/"+c.name, parts...)
+			if !c.admin {
+				r.step("%s", r.says("tenant", 0, "explain pod "+r.ns+"/"+c.name, parts...))
+			}
 		})
 	}
 	r.run("administrator", func(r *diagnosisRig) {

@@ -123,7 +123,7 @@ func (l *laptop) findAddresses() {
 	l.network("default", "lan", `"type":"macvlan","master":"data","ipam":{"type":"host-local","subnet":"198.51.100.0/30"}`) // one address
 	l.pod("a", "lan", "nodeName: n1")
 	l.await(0, `default/lan +default +pod/a +net1 +n1`, "get addresses 198.51.100.2")
-	l.await(0, "has all the networks", "explain pod a")
+	l.await(0, "no fault is known", "explain pod a")
 	l.pod("b", "lan", "nodeName: n2")
 	l.await(1, `also used by pod default/b.*also used by pod default/a`, "get addresses 198.51.100.2")
 	l.await(1, "Cause: +DuplicateAddress.*host-local allocates per node", "explain pod a")

@@ -215,8 +215,7 @@ func (r *rig) nadIn(namespace, name, config string) {
 	nads := r.nads.Namespace(namespace)
 	object := &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
-		// The scenarios use host-local on macvlan knowingly, and check that healthy pods get no warning.
-		"metadata": map[string]any{"name": name, "annotations": map[string]any{"weftnet.github.io/ignore-rules": "node-local-ipam"}},
+		"metadata": map[string]any{"name": name},
 		"spec":     map[string]any{"config": config},
 	}}
 	_, err := nads.Create(r.t.Context(), object, metav1.CreateOptions{})
