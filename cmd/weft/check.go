@@ -5,6 +5,7 @@ package main
 
 import (
 	"cmp"
+	"os"
 	"os/signal"
 	"slices"
 	"syscall"
@@ -40,8 +41,9 @@ func newCheck() *cobra.Command {
 		Aliases: slices.DeleteFunc(networkNames(), func(name string) bool { return name == "network" }),
 		Short:   "Measure reachability and MTU between nodes on a network",
 		Long: `This command starts one unprivileged probe pod per node, attached to a NetworkAttachmentDefinition,
-and measures the largest UDP packet that gets from each pod to each other pod. The pods run in the
-network's namespace and are deleted afterwards, also on Ctrl-C.
+and measures the largest UDP packet that gets from each pod to each other pod. It also tests the
+gateway, and whether another host uses a pod's address. The pods run in the network's namespace and
+are deleted afterwards, also on Ctrl-C.
 
 Exit codes: 0 the network works, 1 a problem was found or the check failed, 2 invalid usage.`,
 		Example: "  weft check network lan -n shop\n  weft check network lan --node worker-1,worker-2 -o json",
@@ -53,7 +55,7 @@ Exit codes: 0 the network works, 1 a problem was found or the check failed, 2 in
 	}, &cobra.Command{
 		Use: "probe STEP TOKEN", Short: "Run inside a probe pod", Hidden: true, Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return netcheck.RunStep(cmd.Context(), args[0], args[1])
+			return netcheck.RunStep(cmd.Context(), args[0], args[1], os.Getenv)
 		},
 	})
 	return cmd

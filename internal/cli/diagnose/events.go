@@ -6,13 +6,16 @@ package diagnose
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -26,15 +29,32 @@ func sandboxReasons() []string {
 }
 
 func (ex *examination) readEvents(ctx context.Context) {
-	// The UID excludes the events of an earlier pod with the same name. The kubelet
-	// reports on a static pod under the UID in the mirror annotation.
-	uid := cmp.Or(ex.pod.Annotations[corev1.MirrorPodAnnotationKey], string(ex.pod.UID))
 	var err error
-	ex.events, err = cluster.List[corev1.Event](ctx, ex.api, rest.Query{Resource: rest.Events(), Namespace: ex.pod.Namespace, Fields: "involvedObject.uid=" + uid})
-	if err != nil {
+	if ex.events, err = podEvents(ctx, ex.api, ex.pod); err != nil {
 		ex.skip("the pod's events", err)
 	}
-	slices.SortStableFunc(ex.events, func(a, b corev1.Event) int { return eventTime(&a).Compare(eventTime(&b)) })
+}
+
+// podEvents returns a pod's events, oldest first.
+func podEvents(ctx context.Context, api cluster.Finder, pod *corev1.Pod) ([]corev1.Event, error) {
+	// The UID excludes the events of an earlier pod with the same name. The kubelet
+	// reports on a static pod under the UID in the mirror annotation.
+	uid := cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
+	events, err := cluster.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
+	slices.SortStableFunc(events, func(a, b corev1.Event) int { return eventTime(&a).Compare(eventTime(&b)) })
+	return events, err
+}
+
+// Conflicts describes each address for which another host answered when a pod with plan.ProbeAnnotation started.
+func Conflicts(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (map[netip.Addr]string, error) {
+	events, err := podEvents(ctx, api, pod)
+	conflicts := map[netip.Addr]string{}
+	for _, e := range events {
+		if d := cause.FromAnnotations(e.Annotations); e.Reason == planner.ReasonQuestioned && d.Cause == cause.AddressInUse {
+			conflicts[d.Address] = output.OneLine(e.Message)
+		}
+	}
+	return conflicts, err
 }
 
 // lastFailure classifies the pod's newest event with one of the given reasons.

@@ -54,8 +54,9 @@ type check struct {
 	api      *rest.Client
 	id       string
 	pools    *get.PoolList
-	resource string // the NAD's resourceName
-	bridge   string // if the network needs one with an uplink
+	resource string   // the NAD's resourceName
+	bridge   string   // if the network needs one with an uplink
+	gateways []string // those that the NAD names
 	members  []*member
 }
 
@@ -96,6 +97,7 @@ func Run(ctx context.Context, api *rest.Client, o Options) (report *Report, err 
 	if err := c.await(ctx, "report its results", measured); err != nil {
 		return nil, err
 	}
+	c.findConflicts(ctx)
 	c.blame(ctx)
 	return c.report(), nil
 }

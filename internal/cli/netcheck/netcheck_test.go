@@ -9,12 +9,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/kube/kubetest"
@@ -50,21 +52,36 @@ func TestReport(t *testing.T) {
 			"containerStatuses":[{"name":"reply","state":{"running":{}}},{"name":"measure","state":{"terminated":{"message":"[%s]"}}}]}`, mtu, ip, sizes)
 	}
 	const a, b = "192.0.2.1", "192.0.2.2"
+	gateway := func(ip string, routed, answers bool) string {
+		return strings.Replace(status(ip, 1500, "1500"), `\"mtu`, fmt.Sprintf(`\"gateways\":[{\"ip\":\"192.0.2.254\",\"routed\":%t,\"answers\":%t}],\"mtu`, routed, answers), 1)
+	}
 	for want, statuses := range map[string][2]string{
-		"works between these 2 nodes":                           {status(a, 1500, "1500"), status(b, 1500, "1500")},
-		"n2 cannot reach n1 (192.0.2.1)":                        {status(a, 1500, "1500"), status(b, 1500, "0")},
-		"Problem: n2 is at fault: its interface has no carrier": {status(a, 1500, "0"), strings.Replace(status(b, 1500, "0"), `\"mtu`, `\"noCarrier\":true,\"mtu`, 1)},
-		"can send only 1400 bytes to n2":                        {status(a, 1500, "1400"), status(b, 1500, "1500")},
-		"1500 on n1 but 1400 on n2":                             {status(a, 1500, "1500"), status(b, 1400, "1400")},
-		"both got 192.0.2.1":                                    {status(a, 1500, ""), status(a, 1500, "")},
-		"n2: the probe returned":                                {status(a, 1500, "1500"), status(b, 1500, "1,2")},
-		"n2: cannot pull":                                       {status(a, 1500, ""), `{"containerStatuses":[{"state":{"waiting":{"reason":"ErrImagePull"}}}]}`},
+		"2 nodes, and its gateway 192.0.2.254 answers":                                         {gateway(a, true, true), gateway(b, true, true)},
+		"Problem: the gateway 192.0.2.254 does not answer ARP or neighbour discovery from n2;": {gateway(a, true, true), gateway(b, true, false)},
+		"no route of the network uses it\nNetwork default/lan works":                           {gateway(a, false, false), gateway(b, false, false)},
+		"Problem: n2: taken by a printer":                                                      {status(a, 1500, "1500"), status("192.0.2.3", 1500, "1500")},
+		"works between these 2 nodes. No gateway":                                              {status(a, 1500, "1500"), status(b, 1500, "1500")},
+		"n2 cannot reach n1 (192.0.2.1)":                                                       {status(a, 1500, "1500"), status(b, 1500, "0")},
+		"Problem: n2 is at fault: its interface has no carrier":                                {status(a, 1500, "0"), strings.Replace(status(b, 1500, "0"), `\"mtu`, `\"noCarrier\":true,\"mtu`, 1)},
+		"can send only 1400 bytes to n2":                                                       {status(a, 1500, "1400"), status(b, 1500, "1500")},
+		"1500 on n1 but 1400 on n2":                                                            {status(a, 1500, "1500"), status(b, 1400, "1400")},
+		"both got 192.0.2.1":                                                                   {status(a, 1500, ""), status(a, 1500, "")},
+		"n2: the probe returned":                                                               {status(a, 1500, "1500"), status(b, 1500, "1,2")},
+		"n2: cannot pull":                                                                      {status(a, 1500, ""), `{"containerStatuses":[{"state":{"waiting":{"reason":"ErrImagePull"}}}]}`},
 	} {
 		t.Run(want, func(t *testing.T) {
 			server, api, o := newCluster(t, `{"type":"weft-ipam","range":"192.0.2.0/30"}`)
 			server.Inject(kubetest.Fault{Verb: "list", Resource: "pods", Times: 1, Before: func() {
 				pods, _ := api.List(t.Context(), rest.Pods(), "")
 				for i, pod := range pods {
+					for _, ip := range []string{"192.0.2.3", a} { // only two probe pods make a conflict for a
+						if i == 1 && strings.Contains(statuses[i], ip) {
+							_ = api.CreateEvent(t.Context(), &rest.Event{
+								About: rest.PodReference("default", pod.Meta.Name, pod.Meta.UID), Reason: "QuestionableNetworks", Message: "taken by a printer",
+								Detail: cause.Detail{Cause: cause.AddressInUse, Address: netip.MustParseAddr(ip)},
+							})
+						}
+					}
 					if _, err := api.PatchPod(t.Context(), "default", pod.Meta.Name, "status", []rest.Op{{Op: "add", Path: "/status", Value: json.RawMessage(statuses[i])}}); err != nil {
 						t.Error(err)
 					}
@@ -170,6 +187,25 @@ func TestHostDeviceNeedsNodes(t *testing.T) {
 		o.Nodes = []string{"n1", "n2"}
 		if _, err := Run(t.Context(), api, o); err != nil || server.Count("create", "") != 2 {
 			t.Errorf("%s with --node: error = %v, want two pods", plugin, err)
+		}
+	}
+}
+
+func TestProbePodsGetTheNADsGateways(t *testing.T) {
+	for ipam, want := range map[string]string{
+		`{"type":"host-local","subnet":"192.0.2.0/24"}`:                       "", // host-local invents one, which need not exist
+		`{"type":"host-local","subnet":"192.0.2.0/24","gateway":"192.0.2.9"}`: "192.0.2.9",
+		`{"type":"whereabouts","range":"192.0.2.0/24","gateway":"192.0.2.9"}`: "192.0.2.9",
+		`{"type":"weft-ipam","range":"192.0.2.0/24","gateway":"192.0.2.9"}`:   "192.0.2.9",
+		`{"type":"weft-ipam","range":"192.0.2.0/24"}`:                         "",
+	} {
+		_, api, o := newCluster(t, ipam)
+		c := &check{Options: o, api: api}
+		if err := c.prepare(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.podSpec(c.members[0]).Spec.InitContainers[0].Env[0].Value; got != want {
+			t.Errorf("%s: got the gateways %q, want %q", ipam, got, want)
 		}
 	}
 }

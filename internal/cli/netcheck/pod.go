@@ -8,10 +8,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -38,6 +40,10 @@ const (
 	targetsDir        = "/probe"
 	targetsFile       = "targets"
 	nobody            = 65534
+
+	gatewaysVariable = "WEFT_PROBE_GATEWAYS" // those that the NAD names, separated by spaces
+	gatewayTimeout   = 10 * time.Second      // allows for a link that is slow to come up
+	maxGateways      = 16                    // keeps the result within a termination message
 )
 
 // podSpec returns a probe pod that satisfies the restricted Pod Security Standard.
@@ -58,7 +64,8 @@ func (c *check) podSpec(m *member) *corev1.Pod {
 			},
 		}
 	}
-	reply, measure := container(replyStep), container(measureStep)
+	describe, reply, measure := container(describeStep), container(replyStep), container(measureStep)
+	describe.Env = []corev1.EnvVar{{Name: gatewaysVariable, Value: strings.Join(c.gateways, " ")}}
 	measure.VolumeMounts = []corev1.VolumeMount{{Name: targetsFile, MountPath: targetsDir}}
 	if c.resource != "" {
 		reply.Resources.Limits[corev1.ResourceName(c.resource)] = resource.MustParse("1")
@@ -72,7 +79,7 @@ func (c *check) podSpec(m *member) *corev1.Pod {
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.Namespace, Name: m.pod,
 			Labels:      map[string]string{runLabel: c.id, "sidecar.istio.io/inject": "false"},
-			Annotations: map[string]string{plan.NetworksAnnotation: networks, "linkerd.io/inject": "disabled"},
+			Annotations: map[string]string{plan.NetworksAnnotation: networks, plan.ProbeAnnotation: "true", "linkerd.io/inject": "disabled"},
 		},
 		Spec: corev1.PodSpec{
 			NodeName: m.Name, RestartPolicy: corev1.RestartPolicyNever,
@@ -81,7 +88,7 @@ func (c *check) podSpec(m *member) *corev1.Pod {
 			TerminationGracePeriodSeconds: new(int64(1)),
 			// Releases the pod's address even if weft is killed.
 			ActiveDeadlineSeconds: new(int64((2*c.Timeout + cleanupTimeout).Seconds())),
-			InitContainers:        []corev1.Container{container(describeStep)},
+			InitContainers:        []corev1.Container{describe},
 			Containers:            []corev1.Container{reply, measure},
 			Volumes: []corev1.Volume{{Name: targetsFile, VolumeSource: corev1.VolumeSource{DownwardAPI: &corev1.DownwardAPIVolumeSource{
 				Items: []corev1.DownwardAPIVolumeFile{{
@@ -93,10 +100,10 @@ func (c *check) podSpec(m *member) *corev1.Pod {
 }
 
 // RunStep is the main function of a probe pod's containers.
-func RunStep(ctx context.Context, step, token string) error {
+func RunStep(ctx context.Context, step, token string, getenv func(string) string) error {
 	switch step {
 	case describeStep:
-		return terminateWith(probe.Describe(device))
+		return terminateWith(describe(ctx, getenv(gatewaysVariable)))
 	case replyStep:
 		conn, err := probe.Listen(ctx, device, probe.Port)
 		if err != nil {
@@ -118,6 +125,25 @@ func RunStep(ctx context.Context, step, token string) error {
 		return terminateWith(probe.Measure(ctx, device, targets))
 	}
 	return cli.Usagef("unknown probe step %q; use the weft release that matches the image", step)
+}
+
+// describe returns the pod's interface, with the state of its gateways. named is the value of gatewaysVariable.
+func describe(ctx context.Context, named string) (probe.Link, error) {
+	link, err := probe.Describe(device)
+	if err != nil {
+		return link, err
+	}
+	var declared []netip.Addr
+	for text := range strings.FieldsSeq(named) {
+		if ip, err := netip.ParseAddr(text); err == nil {
+			declared = append(declared, ip)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
+	defer cancel()
+	gateways, err := probe.Gateways(ctx, device, declared)
+	link.Gateways = gateways[:min(len(gateways), maxGateways)]
+	return link, err
 }
 
 // terminateWith makes result the container's termination message.

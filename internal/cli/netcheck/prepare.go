@@ -32,6 +32,11 @@ func (c *check) readNetwork(ctx context.Context) error {
 	n := get.ParseNetwork(*nad)
 	c.resource, c.pools = n.Resource, get.Pools([]rest.Object{*nad}, nil)
 	c.bridge = validate.BridgeOf(plan.NewNAD(n.Config, nad.Meta.Annotations)).Name
+	for _, ip := range validate.Addresses(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, n.Config, validate.Placeholder).Gateways {
+		if ip.IsValid() {
+			c.gateways = append(c.gateways, ip.String())
+		}
+	}
 	switch {
 	case n.Problem != "":
 		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)

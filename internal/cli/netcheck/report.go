@@ -21,6 +21,7 @@ type Report struct {
 	Nodes    []Node   `json:"nodes"`
 	Paths    []Path   `json:"paths"`
 	Problems []string `json:"problems"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Node describes the probe pod on one node.
@@ -29,6 +30,8 @@ type Node struct {
 	probe.Link
 	Problem string `json:"problem,omitempty"` // why the node has no measurements
 	Fault   string `json:"fault,omitempty"`   // why the node is the cause of unreachable paths, and the remedy
+	// Conflicts describes the pod's addresses for which another host answered.
+	Conflicts []string `json:"conflicts,omitempty"`
 }
 
 // A Path is the measurement from one node to one address on another.
@@ -45,6 +48,9 @@ func (c *check) report() *Report {
 	holders := map[netip.Addr]string{}
 	for _, m := range c.members {
 		r.Nodes = append(r.Nodes, m.Node)
+		for _, text := range m.Conflicts {
+			r.problem("%s: %s", m.Name, text)
+		}
 		if m.Problem != "" {
 			r.problem("%s: %s", m.Name, m.Problem)
 			continue
@@ -61,13 +67,15 @@ func (c *check) report() *Report {
 		if m.Fault != "" {
 			r.problem("%s is at fault: %s", m.Name, m.Fault)
 		}
-		r.addPaths(m, c.atFault)
+		r.addPaths(m, c.atFault, c.bridge)
 	}
+	r.addGateways(c.working())
 	return r
 }
 
-// addPaths adds a member's paths, and the problems that no node's Fault explains.
-func (r *Report) addPaths(m *member, atFault func(Path) bool) {
+// addPaths adds a member's paths, and the problems that no node's Fault explains. bridge is empty
+// unless the network needs one with an uplink.
+func (r *Report) addPaths(m *member, atFault func(Path) bool, bridge string) {
 	r.Paths = append(r.Paths, m.paths...)
 	var unreachable, limited []string
 	for _, p := range m.paths {
@@ -83,6 +91,9 @@ func (r *Report) addPaths(m *member, atFault func(Path) bool) {
 		hint := ""
 		if !slices.ContainsFunc(m.paths, func(p Path) bool { return p.To != m.paths[0].To }) {
 			hint = "; a third node would show which one is at fault"
+		}
+		if bridge != "" {
+			hint = "; the bridge " + bridge + " needs an uplink on each node" + hint
 		}
 		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d%s", m.Name, output.Some(unreachable), probe.Port, hint)
 	}
@@ -127,8 +138,15 @@ func (r *Report) WriteTable(w io.Writer) error {
 	for _, problem := range r.Problems {
 		p.Line("Problem: %s", problem)
 	}
-	if len(r.Problems) == 0 {
-		p.Line("Network %s works between these %d nodes.", r.Network, len(r.Nodes))
+	for _, text := range r.Warnings {
+		p.Line("Warning: %s", text)
+	}
+	switch gateways := r.answering(); {
+	case len(r.Problems) > 0:
+	case len(gateways) == 0:
+		p.Line("Network %s works between these %d nodes. No gateway was reached, so the path to other hosts is untested.", r.Network, len(r.Nodes))
+	default:
+		p.Line("Network %s works between these %d nodes, and its gateway %s answers.", r.Network, len(r.Nodes), output.Some(gateways))
 	}
 	return p.Err
 }

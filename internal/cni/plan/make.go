@@ -130,6 +130,7 @@ func (p *planner) plan() *Plan {
 	}
 	if pod := p.in.Pod; pod != nil {
 		plan.PodNamespace, plan.PodName, plan.PodUID = pod.Namespace, pod.Name, pod.UID
+		plan.Probe = pod.Annotations[ProbeAnnotation] == "true"
 		if plan.PodUID == "" {
 			plan.PodUID, _ = p.arg(argUID)
 		}

@@ -22,6 +22,9 @@ const (
 	DefaultNetworkAnnotation = "v1.multus-cni.io/default-network"
 	ResourceNameAnnotation   = "k8s.v1.cni.cncf.io/resourceName"
 	StatusAnnotation         = "k8s.v1.cni.cncf.io/network-status"
+	// ProbeAnnotation, if "true", requests an event for each of a pod's secondary addresses that another
+	// host answers for. weft check network sets it.
+	ProbeAnnotation = "weftnet.github.io/probe-addresses"
 )
 
 // Limits. A plan that exceeds one fails with code 7.
@@ -161,6 +164,7 @@ type Plan struct {
 	Attachments  []Attachment     `json:"attachments"`
 	Warnings     []cnierr.Warning `json:"warnings,omitempty"`
 	KeepPrimary  *KeepPrimary     `json:"keepPrimary,omitempty"`
+	Probe        bool             `json:"probe,omitempty"` // see ProbeAnnotation
 }
 
 // ConfBytes returns the total size of the configurations, as counted for MaxConfs.

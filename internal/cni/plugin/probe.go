@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/cni/results"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/ipam"
 )
@@ -32,20 +33,43 @@ func probe(ctx context.Context, sb plan.Sandbox, ips []ipam.Address, stderr io.W
 	for _, ip := range ips {
 		addrs = append(addrs, ip.Address.Addr())
 	}
-	var found []kernel.Conflict
-	ns, err := kernel.OpenNetns(sb.Netns)
-	if err == nil {
-		defer ns.Close()
-		found, err = ns.Probe(ctx, sb.IfName, addrs)
-	}
+	found, err := findConflicts(ctx, sb.Netns, sb.IfName, addrs)
 	if err != nil {
 		_, _ = fmt.Fprintf(stderr, "%s: warning: the addresses of %s were not checked for conflicts: %v\n", ipam.Type, sb.IfName, err)
 	}
 	var errs []error
 	for _, c := range found {
-		errs = append(errs, cnierr.New(cnierr.TryLater, "", "", "%w", ipam.Conflict{Address: c.Addr, MAC: c.MAC.String()}))
+		errs = append(errs, cnierr.New(cnierr.TryLater, "", "", "%w", c))
 	}
 	return errors.Join(errs...)
+}
+
+// conflicts probes for the addresses of an attached interface, whichever IPAM plugin gave them.
+func (t *transaction) conflicts(ctx context.Context, ifName string, r *results.Result) []ipam.Conflict {
+	var addrs []netip.Addr
+	for _, ip := range r.Current.IPs {
+		if addr, ok := netip.AddrFromSlice(ip.Address.IP); ok {
+			addrs = append(addrs, addr.Unmap())
+		}
+	}
+	found, err := findConflicts(ctx, t.req.sandbox.Netns, ifName, addrs)
+	if err != nil {
+		t.log.warn(err.Error())
+	}
+	return found
+}
+
+func findConflicts(ctx context.Context, netns, ifName string, addrs []netip.Addr) (conflicts []ipam.Conflict, _ error) {
+	ns, err := kernel.OpenNetns(netns)
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	found, err := ns.Probe(ctx, ifName, addrs)
+	for _, c := range found {
+		conflicts = append(conflicts, ipam.Conflict{Address: c.Addr, MAC: c.MAC.String()})
+	}
+	return conflicts, err
 }
 
 // decline handles a failed attachment that probed. If the cause is a conflict, it asks the agent to keep

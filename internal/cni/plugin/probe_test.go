@@ -5,9 +5,13 @@ package plugin_test
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/eventually"
 )
@@ -96,6 +100,30 @@ func TestProbeIsOptInAndSkipsMigrationTarget(t *testing.T) {
 			s.wantAddresses("10.2.0.1/24", "fd02::1/64")
 			s.ok("DEL")
 		})
+	}
+}
+
+// weft check network asks for this probe. The pod starts regardless, and its own interface is no conflict.
+func TestRequestedProbeReportsAnotherHost(t *testing.T) {
+	s := newSegment(t)
+	s.agent.Network("neta", `{"cniVersion":"1.0.0","name":"neta","hairpinMode":true,`+bridgeOnLAN+`,"ipam":{"type":"static",
+		"addresses":[{"address":"10.2.0.1/24"},{"address":"10.2.0.2/24"},{"address":"fd02::2/64"}]}}`)
+	s.agent.Ask("neta")
+	conflict := cause.Detail{Cause: cause.AddressInUse, Network: "default/neta", Interface: "net1", Address: netip.MustParseAddr("10.2.0.1")}
+	for value, want := range map[string][]cause.Detail{"": nil, "true": {conflict}} {
+		s.agent.Report(map[string]string{plan.ProbeAnnotation: value})
+		s.ok("ADD")
+		var got []cause.Detail
+		for _, e := range s.agent.Warned() {
+			e.Detail.Remedy = ""
+			if got = append(got, e.Detail); !strings.Contains(e.Message, otherMAC) {
+				t.Errorf("the event %q lacks the other host's MAC", e.Message)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with the annotation %q: got events with %+v, want %+v", value, got, want)
+		}
+		s.ok("DEL")
 	}
 }
 

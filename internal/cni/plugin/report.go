@@ -33,6 +33,9 @@ func (t *transaction) report(ctx context.Context, p *plan.Plan, added []*results
 			return resultError(&a, err)
 		}
 		req.Attachments[i].Result, req.Attachments[i].DeviceInfo = raw, info
+		if p.Probe && !a.Default && !a.Auxiliary && !a.Quiet {
+			req.Attachments[i].Conflicts = t.conflicts(ctx, a.IfName, added[i])
+		}
 	}
 	if !t.wantsReport() {
 		return nil

@@ -121,6 +121,7 @@ type ReportAttachment struct {
 	Result     []byte          `json:"result,omitempty"`     // the CNI result, with the routes as they are now
 	DeviceInfo json.RawMessage `json:"deviceInfo,omitempty"` // content of the device-info file
 	Auxiliary  bool            `json:"auxiliary,omitempty"`  // an auxiliary chain, which adds no network
+	Conflicts  []ipam.Conflict `json:"conflicts,omitempty"`  // if the plan asks for a probe
 }
 
 // HasSecondary reports whether the pod has a secondary network. Such a pod must not start before

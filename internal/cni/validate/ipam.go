@@ -99,7 +99,7 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 		for _, v := range r.Usable {
 			c.Ranges = append(c.Ranges, Range{field, v})
 		}
-		c.gateways = append(c.gateways, r.Gateway)
+		c.Gateways = append(c.Gateways, r.Gateway)
 		for _, part := range r.Parts {
 			c.addSubnet(conf.Fields[i], part.Subnet)
 		}
@@ -111,7 +111,7 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 		c.Routers = append(c.Routers, r.Addr)
 	}
 	for _, a := range conf.Static {
-		c.Static, c.gateways = append(c.Static, a.Address.Addr()), append(c.gateways, a.Gateway)
+		c.Static, c.Gateways = append(c.Static, a.Address.Addr()), append(c.Gateways, a.Gateway)
 		c.addSubnet("ipam.addresses", a.Address)
 	}
 	return nil
@@ -130,7 +130,7 @@ func (c *checker) routes(p netconf.Plugin, plugin pluginConf, conf ipamConf) {
 		}
 		c.addRoute(at, route{dst.Masked(), r.Priority, r.Table})
 		sameFamily := func(gateway netip.Addr) bool { return gateway.BitLen() == dst.Addr().BitLen() }
-		if dst.Bits() == 0 && r.GW == "" && !exempt && !slices.ContainsFunc(c.gateways, sameFamily) {
+		if dst.Bits() == 0 && r.GW == "" && !exempt && !slices.ContainsFunc(c.Gateways, sameFamily) {
 			c.warn(rule.DefaultRouteWithoutGateway, at, "gives the pod a default route without a gateway, which can take traffic from the primary network; set gw, or remove the route")
 		}
 	}
@@ -147,7 +147,7 @@ func (c *checker) static(conf ipamConf) {
 		if prefix.IsSingleIP() { // every gateway is outside
 			prefix = netip.Prefix{}
 		}
-		c.gateways = append(c.gateways, c.gateway(at+"gateway", a.Gateway, prefix))
+		c.Gateways = append(c.Gateways, c.gateway(at+"gateway", a.Gateway, prefix))
 	}
 }
 
@@ -162,7 +162,9 @@ func (c *checker) hostLocal(conf ipamConf, runtimeRanges bool) {
 		case subnet.Bits() > subnet.Addr().BitLen()-2:
 			c.warn(rule.NoAddress, at+"subnet", "%s is too small for host-local; use a subnet of at least 4 addresses", subnet)
 		}
-		gateway := cmp.Or(c.gateway(at+"gateway", r.Gateway, subnet), subnet.Addr().Next())
+		named := c.gateway(at+"gateway", r.Gateway, subnet)
+		c.Gateways = append(c.Gateways, named)
+		gateway := cmp.Or(named, subnet.Addr().Next())
 		first, last := c.addr(at+"rangeStart", r.RangeStart, subnet), c.addr(at+"rangeEnd", r.RangeEnd, subnet)
 		if last == gateway && cmp.Or(first, subnet.Addr().Next()) == gateway {
 			c.warn(rule.NoAddress, at+"rangeEnd", "the range holds only the gateway %s, which host-local does not allocate", gateway)

@@ -42,9 +42,12 @@ type Addressing struct {
 	Link   string // the host interface and VLAN, or "" if unknown
 	Ranges []Range
 	// Static and MAC are the addresses that every pod gets.
-	Static  []netip.Addr
-	MAC     string
-	Routers []netip.Addr // gateways and next hops, for weft-ipam
+	Static []netip.Addr
+	MAC    string
+	// Gateways are those that the configuration names, which routes without gw use. A range without one
+	// adds the zero Addr.
+	Gateways []netip.Addr
+	Routers  []netip.Addr // gateways and next hops, for weft-ipam
 
 	needsIPs bool // a pod gets only the addresses that it requests
 	routing
@@ -88,8 +91,6 @@ type checker struct {
 	read   func(plan.Need) plan.File
 	prefix string // field path of the current plugin
 	found  []rule.Finding
-
-	gateways []netip.Addr // those that routes without gw use
 }
 
 func (c *checker) warn(id rule.ID, field, format string, args ...any) {

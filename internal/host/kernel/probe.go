@@ -38,7 +38,7 @@ type Conflict struct {
 }
 
 // Probe asks the segment whether other hosts use the addresses, as in RFC 5227 and RFC 4862, which
-// changes no neighbour's cache. The link must not have them yet. Without a conflict, it takes 300 ms.
+// changes no neighbour's cache. The link need not have them yet. Without a conflict, it takes 300 ms.
 // A link that is missing or without ARP has no conflicts.
 //
 // A link that was down is down again afterwards, because settings such as arp_notify act only when

@@ -91,13 +91,14 @@ const (
 )
 
 // KeptAnnotations returns the pod annotations that are cached: network requests, network-status,
-// suppressed lint rules and the markers of a mirror pod.
+// suppressed lint rules, the request for a probe and the markers of a mirror pod.
 func KeptAnnotations() []string {
 	return []string{
 		"k8s.v1.cni.cncf.io/networks",
 		"v1.multus-cni.io/default-network",
 		"k8s.v1.cni.cncf.io/network-status",
 		rule.IgnoreAnnotation,
+		"weftnet.github.io/probe-addresses",
 		"kubernetes.io/config.source",
 		"kubernetes.io/config.hash",
 	}

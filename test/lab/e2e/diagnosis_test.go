@@ -226,18 +226,28 @@ func (r *diagnosisRig) faultyNode() {
 	check := func(network string) string {
 		return fmt.Sprintf("check network %s/%s --node=%s,%s --image=%s", r.ns, network, n1, n2, agent.Spec.Containers[0].Image)
 	}
-	blames := func(network, why string) {
+	blames := func(user, network, why string) {
 		r.t.Helper()
-		out := r.says("tenant", 1, check(network), n2+" is at fault", why)
+		out := r.says(user, 1, check(network), n2+" is at fault", why)
 		if r.step("%s", out); strings.Count(out, "Problem:") != 1 {
 			r.t.Errorf("want only the problem of %s:\n%s", n2, out)
 		}
 	}
 	r.t.Cleanup(func() { r.script(1, "ip link set data up") })
 	r.script(1, "ip link set data down")
-	blames("lan", "data is down")
+	blames("tenant", "lan", "data is down")
 	r.script(1, "ip link set data up")
 	r.says("tenant", 0, check("lan"), "works between these 2 nodes")
+
+	// A host on the LAN has the range's first address and, later, that of the gateway.
+	r.script(1, "ip link add lanhost link data up type macvlan mode bridge; ip address add 10.74.0.100/24 dev lanhost")
+	r.t.Cleanup(func() { r.script(1, "ip link delete lanhost") })
+	const routed = `{"cniVersion":"1.0.0","type":"macvlan","master":"data","mode":"bridge","ipam":{"type":"weft-ipam","range":"10.74.0.100-10.74.0.101/24",` +
+		`"gateway":"10.74.0.1","routes":[{"dst":"172.20.0.0/16"}]}}`
+	r.nad("routed", routed)
+	r.step("%s", r.says("tenant", 1, check("routed"), "10.74.0.100 is already used by the host with MAC", "the gateway 10.74.0.1 does not answer"))
+	r.script(1, "ip address flush dev lanhost; ip address add 10.74.0.1/24 dev lanhost")
+	r.says("tenant", 0, check("routed"), "its gateway 10.74.0.1 answers")
 
 	// The bridges' uplink is a VXLAN tunnel, because a link with macvlan interfaces cannot join a bridge.
 	for node, peer := range []int{1, 0} {
@@ -246,7 +256,8 @@ func (r *diagnosisRig) faultyNode() {
 	}
 	r.script(0, "ip link set tunnel0 master wide0")
 	r.nad("wide", `{"cniVersion":"1.0.0","type":"bridge","bridge":"wide0","mtu":1400,"ipam":{"type":"weft-ipam","range":"10.73.0.0/24"}}`)
-	blames("wide", "has no uplink")
+	blames("", "wide", "has no uplink")
+	r.says("tenant", 1, check("wide"), "the bridge wide0 needs an uplink")
 	r.script(1, "ip link set tunnel0 master wide0")
 	r.says("tenant", 0, check("wide"), "works between these 2 nodes")
 }

@@ -42,6 +42,8 @@ type Link struct {
 	IPs []netip.Addr `json:"ips"`
 	// NoCarrier is set if the interface, or the node's link below it, is down.
 	NoCarrier bool `json:"noCarrier,omitempty"`
+	// Gateways is filled from the function of that name.
+	Gateways []Gateway `json:"gateways,omitempty"`
 }
 
 // A Target is one address of another probe pod.

@@ -5,8 +5,11 @@ package probe
 
 import (
 	"fmt"
+	"net/netip"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/kernel"
 )
 
 // configure binds the socket to device, so that packets cannot take the default
@@ -22,3 +25,7 @@ func configure(fd int, device string, ipv6 bool) error {
 	}
 	return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
 }
+
+func nextHops(index int) ([]netip.Addr, error) { return kernel.NextHops(index) }
+
+func neighbours(index int) (map[netip.Addr]bool, error) { return kernel.Resolved(index) }

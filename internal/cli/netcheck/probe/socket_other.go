@@ -7,6 +7,11 @@ package probe
 
 import (
 	"errors"
+	"net/netip"
 )
 
 func configure(int, string, bool) error { return errors.ErrUnsupported }
+
+func nextHops(int) ([]netip.Addr, error) { return nil, errors.ErrUnsupported }
+
+func neighbours(int) (map[netip.Addr]bool, error) { return nil, errors.ErrUnsupported }

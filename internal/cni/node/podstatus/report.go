@@ -41,6 +41,9 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 		r.pods.Emit(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
 		return protocol.Response{Done: true}
 	}
+	for _, e := range report.ConflictEvents(req.Attachments) {
+		r.pods.Emit(pod, e)
+	}
 	// Read the record now, because the watch may lag.
 	key := journal.Key(req.Sandbox.ContainerID + "-" + req.Sandbox.IfName)
 	s, err := r.refresh(ctx, key)

@@ -9,6 +9,7 @@ package plannertest
 
 import (
 	"context"
+	"maps"
 	"net"
 	"sync"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/cni/protocol"
 	"github.com/weftnet/weft/internal/ipam/lease"
 )
@@ -27,6 +29,10 @@ type Agent struct {
 	asked     string
 	nads      map[string]string
 	migrating bool
+
+	// Set by Report.
+	annotations map[string]string
+	events      []planner.Event
 
 	// Set by EnableIPAM.
 	allocator *lease.Allocator
@@ -55,7 +61,7 @@ func Listen(t testing.TB, socket string) *Agent {
 			wg.Go(func() {
 				defer conn.Close()
 				_ = protocol.Serve(conn, conn, func(req protocol.Request) protocol.Response {
-					return planner.Handle(context.WithoutCancel(t.Context()), req, func(*netconf.Conf) (planner.Source, error) { return a, nil }, nil)
+					return planner.Handle(context.WithoutCancel(t.Context()), req, a.open, report.Answer)
 				})
 			})
 		}
@@ -88,9 +94,9 @@ func (a *Agent) Network(name, config string) {
 func (a *Agent) Pod(context.Context, string, string) (*plan.Pod, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return &plan.Pod{
-		Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: map[string]string{plan.NetworksAnnotation: a.asked}, MigrationTarget: a.migrating,
-	}, nil
+	annotations := map[string]string{plan.NetworksAnnotation: a.asked}
+	maps.Copy(annotations, a.annotations)
+	return &plan.Pod{Namespace: "default", Name: "pod-a", UID: "uid-1", Annotations: annotations, MigrationTarget: a.migrating}, nil
 }
 
 // NAD implements planner.Source.
@@ -108,3 +114,46 @@ func (a *Agent) Devices(context.Context, *plan.Pod) (map[string][]string, error)
 
 // Warnings implements planner.Source.
 func (a *Agent) Warnings() []cnierr.Warning { return nil }
+
+// Report makes the Agent ask for the outcome of each ADD, and gives the pod more annotations.
+func (a *Agent) Report(annotations map[string]string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.annotations = map[string]string{}
+	maps.Copy(a.annotations, annotations)
+}
+
+// Warned returns the pod's Warning events since the last call. It needs Report.
+func (a *Agent) Warned() []planner.Event {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	events := a.events
+	a.events = nil
+	return events
+}
+
+func (a *Agent) open(*netconf.Conf) (planner.Source, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.annotations != nil {
+		return reporter{a}, nil
+	}
+	return a, nil
+}
+
+// reporter is an Agent that implements planner.Reporter.
+type reporter struct{ *Agent }
+
+// Annotate discards the annotation.
+func (reporter) Annotate(context.Context, planner.PodRef, string, func(string) string) error {
+	return nil
+}
+
+// Emit keeps warnings for Warned.
+func (r reporter) Emit(_ planner.PodRef, e planner.Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e.Type() == "Warning" {
+		r.events = append(r.events, e)
+	}
+}

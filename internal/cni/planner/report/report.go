@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -56,7 +57,7 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 		// Without an agent nothing would write the status later, so every pod fails.
 		return cnierr.New(cnierr.TryLater, "", "", "cannot write network-status: %w", err)
 	}
-	for _, e := range AddedEvents(req.Attachments) {
+	for _, e := range append(AddedEvents(req.Attachments), ConflictEvents(req.Attachments)...) {
 		r.Emit(pod, e)
 	}
 	return nil
@@ -77,6 +78,20 @@ func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
 		}
 		message := fmt.Sprintf("Add %s %v from %s", a.IfName, ips, a.Network)
 		events = append(events, planner.Event{Reason: planner.ReasonAdded, Message: cnierr.Bound(message, planner.MaxMessage)})
+	}
+	return events
+}
+
+// ConflictEvents returns an event for each address that another host answered for.
+func ConflictEvents(attachments []protocol.ReportAttachment) (events []planner.Event) {
+	const remedy = "exclude the address from the network's ipam, or take it from that host"
+	for _, a := range attachments {
+		for _, c := range a.Conflicts {
+			events = append(events, planner.Event{
+				Reason: planner.ReasonQuestioned, Message: fmt.Sprintf("network %s, interface %s: %v; %s", a.Network, a.IfName, c, remedy),
+				Detail: cause.Detail{Cause: cause.AddressInUse, Network: a.Network, Interface: a.IfName, Address: c.Address, Remedy: remedy},
+			})
+		}
 	}
 	return events
 }

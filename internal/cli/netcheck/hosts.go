@@ -1,0 +1,70 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netcheck
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/output"
+)
+
+// findConflicts reads which of the probe pods' addresses another host answered for when the pods started.
+// The nodes send those probes, because the pods lack the privileges.
+func (c *check) findConflicts(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	for _, m := range c.members {
+		if m.seen == nil {
+			continue
+		}
+		conflicts, err := diagnose.Conflicts(ctx, c.api, m.seen)
+		if err != nil {
+			c.progress("warning: cannot tell whether other hosts use the probe pods' addresses: %v", err)
+			return
+		}
+		for _, ip := range slices.SortedFunc(maps.Keys(conflicts), netip.Addr.Compare) {
+			// If two probe pods have the address, the report says that instead.
+			if !slices.ContainsFunc(c.members, func(other *member) bool { return other != m && slices.Contains(other.IPs, ip) }) {
+				m.Conflicts = append(m.Conflicts, conflicts[ip])
+			}
+		}
+	}
+}
+
+// addGateways reports the gateways that do not answer, except to nodes whose own fault is known.
+func (r *Report) addGateways(members []*member) {
+	silent, routed := map[netip.Addr][]string{}, map[netip.Addr]bool{}
+	for _, m := range members {
+		for _, g := range m.Gateways {
+			if !g.Answers && m.Fault == "" {
+				silent[g.IP], routed[g.IP] = append(silent[g.IP], m.Name), routed[g.IP] || g.Routed
+			}
+		}
+	}
+	for _, ip := range slices.SortedFunc(maps.Keys(silent), netip.Addr.Compare) {
+		text := fmt.Sprintf("the gateway %s does not answer ARP or neighbour discovery from %s; check the gateway, and the network's subnet, master and VLAN", ip, output.Some(silent[ip]))
+		if routed[ip] {
+			r.problem("%s", text)
+		} else {
+			r.Warnings = append(r.Warnings, text+"; no route of the network uses it")
+		}
+	}
+}
+
+// answering returns the gateways that answered on some node.
+func (r *Report) answering() (ips []string) {
+	for _, n := range r.Nodes {
+		for _, g := range n.Gateways {
+			if g.Answers && !slices.Contains(ips, g.IP.String()) {
+				ips = append(ips, g.IP.String())
+			}
+		}
+	}
+	return ips
+}
