@@ -66,7 +66,7 @@ func (a *Agent) observeRequest(req *protocol.Request, failed *protocol.Error, to
 		a.metrics.AttachFailed()
 	}
 	if failed != nil {
-		a.recent.Fail(part, podOf(req), failed.Msg)
+		a.recent.Fail(part, podOf(req), failed.Msg, failed.Detail)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"cmp"
 	"errors"
 	"maps"
-	"net/netip"
 )
 
 // An ID classifies a failure.
@@ -49,12 +48,15 @@ const (
 	Misconfigured       ID = "Misconfigured"
 )
 
+// Tag names the cause in an error's text. It is for an error that only the kubelet can report.
+func (id ID) Tag() string { return " [" + string(id) + "]" }
+
 // Detail holds what is known about a failure or an event. Every field is optional.
 type Detail struct {
-	Cause     ID         `json:"cause,omitempty"`
-	Network   string     `json:"network,omitempty"` // namespace/name
-	Interface string     `json:"interface,omitempty"`
-	Address   netip.Addr `json:"address,omitzero"`
+	Cause     ID     `json:"cause,omitempty"`
+	Network   string `json:"network,omitempty"` // namespace/name
+	Interface string `json:"interface,omitempty"`
+	Address   string `json:"address,omitempty"` // an IP address
 	// Remedy is text for people. If it is set, the event's message ends with it.
 	Remedy string `json:"remedy,omitempty"`
 }
@@ -70,16 +72,14 @@ const (
 
 // Annotations returns the fields that are set, as the annotations of an event.
 func (d Detail) Annotations() map[string]string {
-	address, _ := d.Address.MarshalText() // never fails; empty if unset
-	all := map[string]string{causeKey: string(d.Cause), networkKey: d.Network, interfaceKey: d.Interface, addressKey: string(address), remedyKey: d.Remedy}
+	all := map[string]string{causeKey: string(d.Cause), networkKey: d.Network, interfaceKey: d.Interface, addressKey: d.Address, remedyKey: d.Remedy}
 	maps.DeleteFunc(all, func(_, value string) bool { return value == "" })
 	return all
 }
 
 // FromAnnotations is the inverse of Detail.Annotations.
 func FromAnnotations(all map[string]string) Detail {
-	address, _ := netip.ParseAddr(all[addressKey]) // an invalid address counts as unset
-	return Detail{Cause: ID(all[causeKey]), Network: all[networkKey], Interface: all[interfaceKey], Address: address, Remedy: all[remedyKey]}
+	return Detail{Cause: ID(all[causeKey]), Network: all[networkKey], Interface: all[interfaceKey], Address: all[addressKey], Remedy: all[remedyKey]}
 }
 
 // Or fills the unset fields of d from other.

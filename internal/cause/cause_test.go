@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/netip"
 	"testing"
 )
 
 func TestMarksBecomeAnnotations(t *testing.T) {
-	inner := Detail{Cause: AddressInUse, Address: netip.MustParseAddr("192.0.2.1")}.Mark(fs.ErrExist)
+	inner := Detail{Cause: AddressInUse, Address: "192.0.2.1"}.Mark(fs.ErrExist)
 	err := errors.Join(errors.New("a"), Detail{Network: "ns/lan", Interface: "net1"}.Mark(fmt.Errorf("b: %w", inner)), RangeFull.Mark(errors.New("c")))
 	if err.Error() != "a\nb: file already exists\nc" || !errors.Is(err, fs.ErrExist) {
 		t.Errorf("marks changed the error to %q", err)

@@ -6,6 +6,8 @@ package ipam
 import (
 	"net/netip"
 	"strings"
+
+	"github.com/weftnet/weft/internal/cause"
 )
 
 // Conflict is an address for which another host answered a probe.
@@ -18,6 +20,11 @@ const usedBy = " is already used by the host with MAC "
 
 // Error names the address and its user.
 func (c Conflict) Error() string { return "address " + c.Address.String() + usedBy + c.MAC }
+
+// Mark marks an error that reports the conflict, and whose text ends with remedy.
+func (c Conflict) Mark(err error, remedy string) error {
+	return cause.Detail{Cause: cause.AddressInUse, Address: c.Address.String(), Remedy: remedy}.Mark(err)
+}
 
 // FindConflict returns the Conflict for addr that an error message quotes. The message is all that
 // delegates reliably pass on from their IPAM plugin.

@@ -7,6 +7,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/weftnet/weft/internal/cause"
 )
 
 // TopView provides recent activity. It must be safe for concurrent use.
@@ -124,9 +126,10 @@ type LastFault struct {
 	First time.Time `json:"first"`
 	Count int       `json:"count"`
 	// Part is the component that reported it.
-	Part string `json:"part,omitempty"`
-	Pod  string `json:"pod,omitempty"` // namespace/name
-	Text string `json:"text"`
+	Part   string       `json:"part,omitempty"`
+	Pod    string       `json:"pod,omitempty"` // namespace/name
+	Text   string       `json:"text"`
+	Detail cause.Detail `json:"detail,omitzero"`
 }
 
 // MaxProgress limits the length of Top.Progress.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
@@ -197,7 +198,8 @@ type Attachment struct {
 	// Since is when the phase began, if known.
 	Since time.Time `json:"since,omitzero"`
 	// Fault is the last plugin error, or the reason why the interface is lost.
-	Fault string `json:"fault,omitempty"`
+	Fault string   `json:"fault,omitempty"`
+	Cause cause.ID `json:"cause,omitempty"` // of Fault
 }
 
 // Phase is the life-cycle state of an attachment.

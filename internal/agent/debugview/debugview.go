@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/readiness"
 	"github.com/weftnet/weft/internal/agent/recent"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
@@ -53,7 +54,7 @@ type View struct {
 	Publisher *conflist.Publisher
 	Recent    *recent.Recent
 	Kubelet   *podresources.Source
-	LinkFault func(s *recordwatch.Sandbox, ifName string) string
+	LinkFault func(s *recordwatch.Sandbox, ifName string) (string, cause.ID)
 
 	IPAM    IPAM // nil if IPAM is disabled
 	Claimed func(podUID string) (devices map[string][]string, driver string)
@@ -129,7 +130,7 @@ func (v *View) Pods() []debug.Pod {
 		}
 		shown := sandbox(s)
 		for i, a := range shown.Attachments {
-			shown.Attachments[i].Fault = v.LinkFault(s, a.Interface)
+			shown.Attachments[i].Fault, shown.Attachments[i].Cause = v.LinkFault(s, a.Interface)
 		}
 		d.Sandboxes = append(d.Sandboxes, shown)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/readiness"
 	"github.com/weftnet/weft/internal/agent/recent"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -325,7 +326,7 @@ func (d *Driver) observeCall(call string, took time.Duration, err error) {
 	d.metrics.Call(call, took, err)
 	d.recent.Call("driver "+call, took, err != nil)
 	if err != nil {
-		d.recent.Fail("driver "+call, "", err.Error())
+		d.recent.Fail("driver "+call, "", err.Error(), cause.Of(err))
 	}
 }
 

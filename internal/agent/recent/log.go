@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+
+	"github.com/weftnet/weft/internal/cause"
 )
 
 // Handler wraps next so that warnings and errors are also recorded in r, using the "part" and "pod"
@@ -68,7 +70,7 @@ func (t tap) note(record slog.Record) {
 	if pod != "" && namespace != "" && !strings.Contains(pod, "/") {
 		pod = namespace + "/" + pod
 	}
-	t.to.Fail(part, pod, t.redact(strings.Join(text, ": ")))
+	t.to.Fail(part, pod, t.redact(strings.Join(text, ": ")), cause.Detail{})
 }
 
 // WithAttrs implements slog.Handler.

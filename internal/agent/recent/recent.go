@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
@@ -68,6 +69,7 @@ type Failure struct {
 	Count     int
 	// Part is the reporting component. Pod is namespace/name, or empty.
 	Part, Pod, Text string
+	Detail          cause.Detail
 }
 
 // New returns a Recent that uses the given clock.
@@ -137,12 +139,12 @@ func (c *calls) sum(name string, now time.Time) Calls {
 }
 
 // Fail records an error, shortened to one line.
-func (r *Recent) Fail(part, pod, text string) {
+func (r *Recent) Fail(part, pod, text string, detail cause.Detail) {
 	text = cnierr.Bound(strings.Join(strings.Fields(text), " "), maxText)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
-	f := Failure{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text}
+	f := Failure{At: now, First: now, Count: 1, Part: part, Pod: pod, Text: text, Detail: detail}
 	if i := slices.IndexFunc(r.failures, func(o Failure) bool { return o.Part == part && o.Pod == pod && o.Text == text }); i >= 0 {
 		f.First, f.Count = r.failures[i].First, r.failures[i].Count+1
 		r.failures = slices.Delete(r.failures, i, i+1)

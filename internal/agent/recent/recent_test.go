@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/weftnet/weft/internal/cause"
 )
 
 var start = time.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)
@@ -71,11 +73,11 @@ func TestCallsWithoutEnd(t *testing.T) {
 func TestFailures(t *testing.T) {
 	c := &clock{start}
 	r := New(c.now)
-	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J")
+	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J", cause.Detail{})
 	c.forward(time.Second)
-	r.Fail("upkeep", "", "other")
+	r.Fail("upkeep", "", "other", cause.Detail{})
 	c.forward(time.Second)
-	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J")
+	r.Fail("planner", "ns/web", "no such\nnetwork \x1b[2J", cause.Detail{})
 	want := []Failure{
 		{At: start.Add(2 * time.Second), First: start, Count: 2, Part: "planner", Pod: "ns/web", Text: "no such network \uFFFD[2J"},
 		{At: start.Add(time.Second), First: start.Add(time.Second), Count: 1, Part: "upkeep", Text: "other"},
@@ -84,7 +86,7 @@ func TestFailures(t *testing.T) {
 		t.Error(diff)
 	}
 	for i := range 2 * maxFailures {
-		r.Fail("p", "", fmt.Sprint(i)+strings.Repeat("x", 2*maxText))
+		r.Fail("p", "", fmt.Sprint(i)+strings.Repeat("x", 2*maxText), cause.Detail{})
 	}
 	all := r.Failures()
 	if len(all) != maxFailures || !strings.HasPrefix(all[0].Text, fmt.Sprint(2*maxFailures-1)) || len(all[0].Text) > maxText {

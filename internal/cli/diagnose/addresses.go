@@ -8,10 +8,10 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
@@ -25,7 +25,7 @@ import (
 // DuplicateRemedy says how to end a duplicate address on a network.
 func DuplicateRemedy(a *get.Address, network get.Network) string {
 	switch {
-	case a.MAC != "" && strings.HasPrefix(a.Duplicate, a.MAC):
+	case a.Shared.MAC:
 		return `give each pod its own "mac" in its annotation or claim, or remove "mac" there and from the network; then recreate the pods`
 	case slices.Contains(network.IPAM, "host-local"):
 		return "host-local allocates per node; move the pods to a new network that uses weft-ipam, with a range that no running pod uses"
@@ -59,12 +59,12 @@ func (ex *examination) readAddresses(ctx context.Context, what string, leases bo
 // checkAddresses compares a running pod's addresses with those of other pods. It returns them all.
 func (ex *examination) checkAddresses(ctx context.Context, planned *analyze.Explanation) []get.Address {
 	conflict := ex.lastEvent("", "AddressConflict")
-	list := ex.readAddresses(ctx, "duplicate addresses", conflict.Reason != "")
+	list := ex.readAddresses(ctx, "duplicate addresses", conflict.reason != "")
 	own := slices.DeleteFunc(slices.Clone(list), func(a get.Address) bool { return a.Holder() != "pod "+ex.Pod })
 	// The conflict has ended if the pod holds the lease again.
-	if ip := leasedAddress(conflict.Message); conflict.Reason != "" && !slices.ContainsFunc(own, func(a get.Address) bool { return a.IP == ip && a.Lease != "" }) {
+	if ip := conflict.Address; conflict.reason != "" && !slices.ContainsFunc(own, func(a get.Address) bool { return a.IP == ip && a.Lease != "" }) {
 		ex.fail(&Failure{
-			Cause: DuplicateAddress, Message: output.OneLine(conflict.Message), Time: eventTime(conflict),
+			Cause: cause.DuplicateAddress, Message: output.OneLine(conflict.message), Time: conflict.time,
 			Remedy: "recreate this pod, whose address is now leased to another one",
 		})
 		own = slices.DeleteFunc(own, func(a get.Address) bool { return a.IP == ip })
@@ -72,7 +72,7 @@ func (ex *examination) checkAddresses(ctx context.Context, planned *analyze.Expl
 	warned := len(planned.Pods) > 0 && slices.ContainsFunc(planned.Pods[0].Warnings, func(f analyze.Finding) bool { return f.Rule == rule.PrimarySubnetOverlap })
 	for _, e := range ex.attached() {
 		if i := slices.IndexFunc(own, func(a get.Address) bool { return a.Interface == e.Interface && a.Duplicate != "" }); i >= 0 {
-			ex.duplicate(&own[i], list)
+			ex.duplicate(&own[i])
 		}
 		if !warned {
 			ex.checkPodCIDR(e, list)
@@ -82,12 +82,11 @@ func (ex *examination) checkAddresses(ctx context.Context, planned *analyze.Expl
 }
 
 // duplicate reports a duplicate address. Between nodes, it is harmless on a network that is local to each.
-func (ex *examination) duplicate(a *get.Address, list []get.Address) {
+func (ex *examination) duplicate(a *get.Address) {
 	network := ex.nads[a.Network].Network
-	f := &Failure{Cause: DuplicateAddress, Message: fmt.Sprintf("network %s, interface %s: %s", a.Network, a.Interface, a.Duplicate), Remedy: DuplicateRemedy(a, network)}
-	local := slices.ContainsFunc(list, func(b get.Address) bool { return b.Node == ex.Node && strings.HasSuffix(a.Duplicate, " "+b.Holder()) })
+	f := &Failure{Cause: cause.DuplicateAddress, Message: fmt.Sprintf("network %s, interface %s: %s", a.Network, a.Interface, a.Duplicate), Remedy: DuplicateRemedy(a, network)}
 	bridge, uplink, _ := ex.bridge(a.Network)
-	if local || uplink || bridge.Spans || len(network.Types) > 0 && !network.MayBeLocal() {
+	if a.Shared.Node == ex.Node || uplink || bridge.Spans || len(network.Types) > 0 && !network.MayBeLocal() {
 		ex.fail(f)
 	} else {
 		ex.Warnings = append(ex.Warnings, f.Message+", which is harmless only if the network does not connect their nodes; "+f.Remedy)
@@ -113,19 +112,11 @@ func (ex *examination) checkPodCIDR(e netstatus.Entry, list []get.Address) {
 	}
 }
 
-// leasedAddress returns the address that an error of the allocator names, or "".
-func leasedAddress(message string) string {
-	if m := regexp.MustCompile(`(\S+) is leased to `).FindStringSubmatch(message); m != nil {
-		return m[1]
-	}
-	return ""
-}
-
 // explainLeases says why the addresses that a pod cannot get are held.
 func (ex *examination) explainLeases(ctx context.Context) {
 	const most = 5
-	ip := leasedAddress(ex.Failure.Message)
-	if ip == "" && !strings.Contains(ex.Failure.Message, "no free address in range") {
+	ip := ex.Failure.detail.Address
+	if ip == "" && ex.Failure.detail.Cause != cause.RangeFull { // other IPAM plugins have no leases
 		return
 	}
 	for _, a := range ex.readAddresses(ctx, "why addresses are held", true) {

@@ -21,6 +21,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
@@ -33,11 +34,13 @@ import (
 
 // A Failure is the most recent reason for a pod to be stuck, or a reason why its networks do not work.
 type Failure struct {
-	Cause   Cause     `json:"cause"`
+	Cause   cause.ID  `json:"cause"`
 	Rule    rule.ID   `json:"rule,omitempty"` // for Misconfigured
 	Message string    `json:"message"`
 	Remedy  string    `json:"remedy"`
 	Time    time.Time `json:"time,omitzero"` // of the event, if there is one
+
+	detail cause.Detail // of the event
 }
 
 // A Diagnosis is the network state of one pod.
@@ -87,7 +90,7 @@ type examination struct {
 	api      cluster.Finder
 	pod      *corev1.Pod
 	networks get.Pod
-	events   []corev1.Event // oldest first
+	events   []event        // oldest first
 	running  bool           // the pod has its own sandbox, and has not ended
 	agent    *cluster.Agent // nil if unknown
 	nads     map[string]nad // the readable NADs of attached networks, by namespace/name
@@ -140,7 +143,7 @@ func (ex *examination) checkStatus(ctx context.Context) {
 	}
 	ex.State = "is running without some of its networks"
 	ex.Failure = cmp.Or(ex.lastFailure(planner.ReasonLost, "HotPlugDisabled", "NetworksNotAttached", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull"), &Failure{
-		Cause: NotAttached, Message: problem,
+		Cause: cause.NotAttached, Message: problem,
 		Remedy: "recreate the pod; it may have started before Weft was active on the node, or its annotation was changed later",
 	})
 	ex.checkNode(ctx, true)
@@ -170,7 +173,7 @@ func hasSandbox(pod *corev1.Pod) bool {
 
 // checkNode attributes the failure to the node or its agent, unless an event gave a specific cause.
 func (ex *examination) checkNode(ctx context.Context, needsAgent bool) {
-	if f := ex.Failure; f != nil && !slices.Contains([]Cause{Other, ClaimNotPrepared, NotAttached}, f.Cause) {
+	if f := ex.Failure; f != nil && !slices.Contains([]cause.ID{cause.Other, cause.ClaimNotPrepared, cause.NotAttached, cause.AgentDown}, f.Cause) {
 		return
 	}
 	if ex.nodeFailed(ctx) || !needsAgent {
@@ -179,17 +182,14 @@ func (ex *examination) checkNode(ctx context.Context, needsAgent bool) {
 	agents, err := cluster.Agents(ctx, ex.api)
 	if err != nil {
 		ex.skip("the node's agent", err)
-		if ex.Failure != nil && strings.Contains(ex.Failure.Message, "requires weft-agent") {
-			ex.Failure.Cause, ex.Failure.Remedy = AgentDown, "ask a cluster administrator to run weft explain node "+ex.Node
-		}
 		return
 	}
 	// Weft can run without agents, so having none at all is a cause only if the error says so.
-	if len(agents) == 0 && (ex.Failure == nil || !strings.Contains(ex.Failure.Message, "agent")) {
+	if len(agents) == 0 && (ex.Failure == nil || ex.Failure.Cause != cause.AgentDown) {
 		return
 	}
 	if problem, remedy := agents[ex.Node].Problem(); problem != "" {
-		ex.attribute(AgentDown, problem, remedy)
+		ex.attribute(cause.AgentDown, problem, remedy)
 	}
 }
 
@@ -223,12 +223,12 @@ func (ex *examination) nodeFailed(ctx context.Context) bool {
 	if len(nodes) != 1 || cluster.NodeProblem(&nodes[0]) == "" {
 		return false
 	}
-	ex.attribute(NodeNotReady, "the node "+cluster.NodeProblem(&nodes[0]), "weft explain node "+ex.Node)
+	ex.attribute(cause.NodeNotReady, "the node "+cluster.NodeProblem(&nodes[0]), "weft explain node "+ex.Node)
 	return true
 }
 
-func (d *Diagnosis) attribute(cause Cause, message, remedy string) {
-	f := &Failure{Cause: cause, Message: message, Remedy: remedy}
+func (d *Diagnosis) attribute(id cause.ID, message, remedy string) {
+	f := &Failure{Cause: id, Message: message, Remedy: remedy}
 	if d.Failure != nil {
 		f.Message, f.Time = message+"; last error: "+d.Failure.Message, d.Failure.Time
 	}

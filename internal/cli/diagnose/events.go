@@ -6,7 +6,6 @@ package diagnose
 import (
 	"cmp"
 	"context"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -36,22 +35,25 @@ func (ex *examination) readEvents(ctx context.Context) {
 }
 
 // podEvents returns a pod's events, oldest first.
-func podEvents(ctx context.Context, api cluster.Finder, pod *corev1.Pod) ([]corev1.Event, error) {
+func podEvents(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (events []event, _ error) {
 	// The UID excludes the events of an earlier pod with the same name. The kubelet
 	// reports on a static pod under the UID in the mirror annotation.
 	uid := cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
-	events, err := cluster.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
-	slices.SortStableFunc(events, func(a, b corev1.Event) int { return eventTime(&a).Compare(eventTime(&b)) })
+	list, err := cluster.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
+	for _, e := range list {
+		events = append(events, newEvent(e.Reason, e.Message, cause.FromAnnotations(e.Annotations), eventTime(&e)))
+	}
+	slices.SortStableFunc(events, func(a, b event) int { return a.time.Compare(b.time) })
 	return events, err
 }
 
 // Conflicts describes each address for which another host answered when a pod with plan.ProbeAnnotation started.
-func Conflicts(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (map[netip.Addr]string, error) {
+func Conflicts(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (map[string]string, error) {
 	events, err := podEvents(ctx, api, pod)
-	conflicts := map[netip.Addr]string{}
+	conflicts := map[string]string{}
 	for _, e := range events {
-		if d := cause.FromAnnotations(e.Annotations); e.Reason == planner.ReasonQuestioned && d.Cause == cause.AddressInUse {
-			conflicts[d.Address] = output.OneLine(e.Message)
+		if e.reason == planner.ReasonQuestioned && e.Cause == cause.AddressInUse {
+			conflicts[e.Address] = output.OneLine(e.message)
 		}
 	}
 	return conflicts, err
@@ -62,28 +64,28 @@ func (ex *examination) lastFailure(reasons ...string) *Failure {
 	var last *Failure
 	for _, e := range ex.events {
 		switch {
-		case ex.State == waiting && (e.Reason == "Pulling" || e.Reason == "Pulled"):
+		case ex.State == waiting && (e.reason == "Pulling" || e.reason == "Pulled"):
 			last = nil // the sandbox was created; the pod's status lags during an image pull
-		case slices.Contains(reasons, e.Reason):
-			f := Classify(e.Reason, e.Message)
-			// The kubelet repeats Weft's error under a less specific reason, which may sort first.
-			if last == nil || last.Cause == Other || !strings.Contains(f.Message, last.Message) {
+		case slices.Contains(reasons, e.reason):
+			// The kubelet repeats Weft's error, in full and without annotations. Either event may sort first.
+			if f := e.failure(); last == nil || e.annotated || last.Cause == cause.Other || !strings.Contains(f.Message, strings.TrimSuffix(last.Message, "…")) {
 				last = f
 			}
-			last.Time = eventTime(&e)
+			last.Time = e.time
 		}
 	}
 	return last
 }
 
-// lastEvent returns the newest event that has one of the reasons and contains text, or the zero value.
-func (ex *examination) lastEvent(text string, reasons ...string) *corev1.Event {
-	for i, e := range slices.Backward(ex.events) {
-		if slices.Contains(reasons, e.Reason) && strings.Contains(e.Message, text) {
-			return &ex.events[i]
+// lastEvent returns the newest event that has one of the reasons, or the zero value. Unless ifName is
+// empty, the event must be about that interface.
+func (ex *examination) lastEvent(ifName string, reasons ...string) event {
+	for _, e := range slices.Backward(ex.events) {
+		if slices.Contains(reasons, e.reason) && (ifName == "" || e.Interface == ifName) {
+			return e
 		}
 	}
-	return &corev1.Event{}
+	return event{}
 }
 
 func eventTime(e *corev1.Event) time.Time {
@@ -98,13 +100,11 @@ func eventTime(e *corev1.Event) time.Time {
 // end the fault of a bridge without an uplink with ReasonNoUplink.
 func (ex *examination) linkFailure(network, ifName string) *Failure {
 	const slack = 2 * time.Minute // for delays and clocks that differ
-	e := ex.lastEvent("network "+network+", interface "+ifName+": ", planner.ReasonLinkDown, planner.ReasonNoUplink, planner.ReasonLinkUp)
-	if e.Reason != planner.ReasonLinkDown || time.Since(eventTime(e)) > rest.EventWindow+slack {
+	e := ex.lastEvent(ifName, planner.ReasonLinkDown, planner.ReasonNoUplink, planner.ReasonLinkUp)
+	if e.reason != planner.ReasonLinkDown || e.Network != network || time.Since(e.time) > rest.EventWindow+slack {
 		return nil
 	}
-	f := linkFailure(HostLinkDown, e.Message)
-	f.Time = eventTime(e)
-	return f
+	return e.failure()
 }
 
 // LinkFailure returns the fault that a pod's events report for the host link of one interface, or nil.

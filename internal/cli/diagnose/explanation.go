@@ -4,17 +4,18 @@
 package diagnose
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/get"
@@ -23,6 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
 )
 
 // An Explanation is the output of explain pod: the pod's plan and what happened to it.
@@ -74,11 +76,11 @@ func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, b
 
 // nameMaster adds the master's name to a failure, because the plugins' errors omit it.
 func (ex *examination) nameMaster(ctx context.Context, api *rest.Client) {
-	network := regexp.MustCompile(`^network (\S+)/(\S+), interface `).FindStringSubmatch(ex.Failure.Message)
-	if network == nil || ex.Failure.Cause != MasterMissing && ex.Failure.Cause != MasterBusy {
+	namespace, name, ok := strings.Cut(ex.Failure.detail.Network, "/")
+	if !ok || ex.Failure.Cause != cause.MasterMissing && ex.Failure.Cause != cause.MasterBusy {
 		return
 	}
-	o, err := api.NAD(ctx, network[1], network[2])
+	o, err := api.NAD(ctx, namespace, name)
 	if err != nil || o.Meta.Annotations[hostlink.Annotation] != "" { // the annotation replaces the master
 		return
 	}
@@ -129,8 +131,7 @@ func FromAgent(ctx context.Context, agent *debug.Client, namespace, name, binDir
 	}
 	for _, fault := range top.Top.Faults { // newest first
 		if fault.Pod == namespace+"/"+name {
-			f := Classify("", fault.Text)
-			f.Time = fault.At
+			f := newEvent("", fault.Text, fault.Detail, fault.At).failure()
 			return combine(planned, &Diagnosis{Pod: fault.Pod, Node: top.Node, State: waiting, Failure: f}), nil
 		}
 	}
@@ -147,11 +148,8 @@ func onNode(planned *analyze.Explanation, s debug.Sandbox) *Diagnosis {
 	addressless := false
 	for _, a := range s.Attachments {
 		addressless = addressless || a.Phase == debug.PhaseDone && len(a.Addresses) == 0
-		text := "network " + a.Network + ", interface " + a.Interface + ": " + a.Fault
-		if strings.Contains(a.Fault, "; ") { // only a link's fault has a remedy
-			d.fail(linkFailure(HostLinkDown, text))
-		} else if a.Fault != "" {
-			d.fail(&Failure{Cause: InterfaceLost, Message: text, Remedy: restoreInterface})
+		if a.Fault != "" {
+			d.fail(newFailure(cmp.Or(a.Cause, earlierFaultCause(a.Fault)), "network "+a.Network+", interface "+a.Interface+": "+a.Fault))
 		}
 	}
 	if addressless {
@@ -178,7 +176,8 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 	pod := &e.Pods[0]
 	if d.Failure == nil && d.State == waiting && len(pod.Faults) > 0 { // no event yet, or it has expired
 		f := pod.Faults[0]
-		d.Failure = Classify("InvalidNetworks", (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
+		id := map[rule.ID]cause.ID{rule.MissingNetwork: cause.NetworkMissing, rule.MissingPlugin: cause.PluginMissing}[f.Rule]
+		d.Failure = newFailure(cmp.Or(id, cause.InvalidNetworks), (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
 	}
 	switch warnings := len(pod.Warnings) + len(d.Warnings); {
 	case d.State == complete && len(pod.Faults) > 0:
@@ -186,7 +185,7 @@ func combine(planned *analyze.Explanation, d *Diagnosis) *Explanation {
 	case warnings == 0:
 	case d.State == complete:
 		d.State += " (" + output.Count(warnings, "warning") + ")"
-	case d.Failure != nil && d.Failure.Cause == Other:
+	case d.Failure != nil && d.Failure.Cause == cause.Other:
 		d.Failure.Remedy = "check the warnings, which may name the cause; otherwise " + d.Failure.Remedy
 	}
 	pod.OK = pod.OK && d.Failure == nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -26,7 +27,7 @@ func (d *Diagnosis) checkAddressless(warnings []analyze.Finding) {
 	for _, f := range warnings {
 		if f.Rule == r.ID {
 			d.fail(&Failure{
-				Cause: Misconfigured, Rule: r.ID, Message: describe(f),
+				Cause: cause.Misconfigured, Rule: r.ID, Message: describe(f),
 				Remedy: r.Remedy + "; then recreate the pod. If it is intended, add " + string(r.ID) + " to the annotation " + rule.IgnoreAnnotation + " of " + f.Object,
 			})
 		}
@@ -53,10 +54,10 @@ func (ex *examination) ignores(id rule.ID) bool {
 // recallWarnings adds the warnings of the pod's start, for NADs that cannot be read or have changed since.
 func (ex *examination) recallWarnings() {
 	e := ex.lastEvent("", planner.ReasonQuestioned)
-	if attached := ex.attached(); ex.running && len(attached) > 0 && ex.attachedAt(attached[0]).Sub(eventTime(e)) > time.Minute {
+	if attached := ex.attached(); ex.running && len(attached) > 0 && ex.attachedAt(attached[0]).Sub(e.time) > time.Minute {
 		return // it is about an attempt that failed
 	}
-	if e.Message != "" {
-		ex.Warnings = append(ex.Warnings, "at the pod's start: "+output.OneLine(e.Message))
+	if e.message != "" {
+		ex.Warnings = append(ex.Warnings, "at the pod's start: "+output.OneLine(e.message))
 	}
 }

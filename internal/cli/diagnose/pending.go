@@ -10,12 +10,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/hostlink"
 )
 
 // notScheduled explains the scheduler's message for a pod, and names the part that its networks added.
 func notScheduled(pod *corev1.Pod, message string) *Failure {
-	f := &Failure{Cause: NotScheduled, Message: message, Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free"}
+	f := &Failure{Cause: cause.NotScheduled, Message: message, Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free"}
 	affinity := pod.Spec.Affinity
 	if !strings.Contains(message, "affinity") || affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return f

@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
@@ -62,7 +63,7 @@ func (ex *examination) readNADs(ctx context.Context, api *rest.Client) {
 // attachedAt returns when a network was last attached, or the zero time.
 func (ex *examination) attachedAt(e netstatus.Entry) time.Time {
 	started := cluster.PodCondition(ex.pod, corev1.PodReadyToStartContainers).LastTransitionTime.Time
-	if plugged := eventTime(ex.lastEvent("Add "+e.Interface+" ", planner.ReasonAdded)); plugged.After(started) {
+	if plugged := ex.lastEvent(e.Interface, planner.ReasonAdded).time; plugged.After(started) {
 		return plugged
 	}
 	return started
@@ -112,17 +113,15 @@ func (ex *examination) bridge(network string) (bridge validate.Bridge, uplink, k
 // cni.defaultNetworks.
 func (ex *examination) checkUnrequested() {
 	e := ex.lastEvent("", planner.ReasonLost)
-	if ex.State == complete && e.Reason != "" && !slices.ContainsFunc(ex.attached(), func(entry netstatus.Entry) bool {
-		return strings.HasPrefix(e.Message, "network "+entry.Name+", ")
-	}) {
-		ex.Warnings = append(ex.Warnings, "unless the network was removed from the pod since: "+output.OneLine(e.Message))
+	if ex.State == complete && e.reason != "" && !slices.ContainsFunc(ex.attached(), func(entry netstatus.Entry) bool { return entry.Name == e.Network }) {
+		ex.Warnings = append(ex.Warnings, "unless the network was removed from the pod since: "+output.OneLine(e.message))
 	}
 }
 
 // checkDevices reports the claimed devices that the network driver found missing or unhealthy.
 func (ex *examination) checkDevices(ctx context.Context, api *rest.Client) {
-	if e := ex.lastEvent("", "WithoutDevice"); e.Reason != "" {
-		ex.fail(&Failure{Cause: DeviceFailed, Message: output.OneLine(e.Message), Remedy: "recreate the pod", Time: eventTime(e)})
+	if e := ex.lastEvent("", "WithoutDevice"); e.reason != "" {
+		ex.fail(&Failure{Cause: cause.DeviceFailed, Message: output.OneLine(e.message), Remedy: "recreate the pod", Time: e.time})
 	}
 	for _, name := range claimNames(ex.pod) {
 		var claim struct {
@@ -143,7 +142,7 @@ func (ex *examination) checkDevices(ctx context.Context, api *rest.Client) {
 		for _, d := range claim.Status.Devices {
 			if i := slices.IndexFunc(d.Conditions, func(c metav1.Condition) bool { return c.Reason == "DeviceUnhealthy" }); i >= 0 {
 				ex.fail(&Failure{
-					Cause: DeviceFailed, Message: output.OneLine(fmt.Sprintf("ResourceClaim %s, device %s: %s", name, d.Device, d.Conditions[i].Message)),
+					Cause: cause.DeviceFailed, Message: output.OneLine(fmt.Sprintf("ResourceClaim %s, device %s: %s", name, d.Device, d.Conditions[i].Message)),
 					Remedy: "repair the device on the node, or recreate the pod and its claim to get another one", Time: d.Conditions[i].LastTransitionTime.Time,
 				})
 			}

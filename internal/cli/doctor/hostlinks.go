@@ -6,9 +6,9 @@ package doctor
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/hostlink"
@@ -25,8 +25,7 @@ func (r *Report) checkDownLinks(node string, agent *cluster.Agent) {
 		return
 	}
 	for _, network := range slices.Sorted(maps.Keys(agent.Report.DownLinks)) {
-		text, remedy, _ := strings.Cut(agent.Report.DownLinks[network], "; ")
-		r.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+text, remedy)
+		r.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+agent.Report.DownLinks[network], diagnose.RepairLink)
 	}
 }
 

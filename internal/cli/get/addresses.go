@@ -47,6 +47,7 @@ type Address struct {
 	Node      string `json:"node,omitempty"`
 	// Duplicate names another holder of the IP or MAC on the same network.
 	Duplicate string `json:"duplicate,omitempty"`
+	Shared    Shared `json:"-"`
 	// Lease names the AddressLease. Held says why it exists if the holder does not report the address.
 	Lease string `json:"lease,omitempty"`
 	Held  string `json:"held,omitempty"`
@@ -165,6 +166,18 @@ func Addresses(ctx context.Context, api cluster.Finder, namespace string) (*Addr
 	return l, nil
 }
 
+// Shared is what Address.Duplicate says: whether the MAC or the IP is shared, and the other holder's node.
+type Shared struct {
+	MAC  bool
+	Node string
+}
+
+func (a *Address) share(address string, other *Address) {
+	if a.Duplicate == "" {
+		a.Duplicate, a.Shared = address+" is also used by "+other.Holder(), Shared{address != a.IP, other.Node}
+	}
+}
+
 func (l *AddressList) sort() {
 	slices.SortStableFunc(l.Addresses, func(a, b Address) int {
 		return cmp.Or(cmp.Compare(a.Network, b.Network), parseIP(a.IP).Compare(parseIP(b.IP)))
@@ -192,8 +205,8 @@ func (l *AddressList) markDuplicates(nads []rest.Object) {
 		if other := first[key]; other == nil {
 			first[key] = a
 		} else if other.workload != a.workload {
-			a.Duplicate = cmp.Or(a.Duplicate, address+" is also used by "+other.Holder())
-			other.Duplicate = cmp.Or(other.Duplicate, address+" is also used by "+a.Holder())
+			a.share(address, other)
+			other.share(address, a)
 		}
 	}
 	for i := range l.Addresses {

@@ -28,9 +28,10 @@ func (c *check) findConflicts(ctx context.Context) {
 			c.progress("warning: cannot tell whether other hosts use the probe pods' addresses: %v", err)
 			return
 		}
-		for _, ip := range slices.SortedFunc(maps.Keys(conflicts), netip.Addr.Compare) {
+		for _, ip := range slices.Sorted(maps.Keys(conflicts)) {
 			// If two probe pods have the address, the report says that instead.
-			if !slices.ContainsFunc(c.members, func(other *member) bool { return other != m && slices.Contains(other.IPs, ip) }) {
+			addr, _ := netip.ParseAddr(ip)
+			if !slices.ContainsFunc(c.members, func(other *member) bool { return other != m && slices.Contains(other.IPs, addr) }) {
 				m.Conflicts = append(m.Conflicts, conflicts[ip])
 			}
 		}

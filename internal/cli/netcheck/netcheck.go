@@ -23,6 +23,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/netcheck/probe"
@@ -175,7 +176,7 @@ func (c *check) started(ctx context.Context, m *member, pod *corev1.Pod) bool {
 		return false
 	}
 	m.Problem = "the probe pod cannot start: " + failure.Message
-	if failure.Cause == diagnose.Other {
+	if failure.Cause == cause.Other {
 		return false // may be transient
 	}
 	m.Problem += "; " + failure.Remedy

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -78,7 +77,7 @@ func TestReport(t *testing.T) {
 						if i == 1 && strings.Contains(statuses[i], ip) {
 							_ = api.CreateEvent(t.Context(), &rest.Event{
 								About: rest.PodReference("default", pod.Meta.Name, pod.Meta.UID), Reason: "QuestionableNetworks", Message: "taken by a printer",
-								Detail: cause.Detail{Cause: cause.AddressInUse, Address: netip.MustParseAddr(ip)},
+								Detail: cause.Detail{Cause: cause.AddressInUse, Address: ip},
 							})
 						}
 					}

@@ -14,6 +14,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/weftnet/weft/internal/cause"
 )
 
 // Annotation of a NAD: a comma-separated list of link names, patterns and subnets.
@@ -95,7 +97,7 @@ func (c Choice) Resolve(links []Link) (string, error) {
 			return "", fmt.Errorf("%.64q matches several links of the node: %s; put a more specific entry before it", a.Text, describe(found))
 		}
 	}
-	return "", fmt.Errorf("matches no link of the node, which has %s; add one of them to the annotation, or run the pod on another node", describe(links))
+	return "", cause.MasterMissing.Mark(fmt.Errorf("matches no link of the node, which has %s; add one of them to the annotation, or run the pod on another node", describe(links)))
 }
 
 // describe lists the first links with an address of each.

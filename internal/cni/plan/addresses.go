@@ -5,15 +5,22 @@ package plan
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/rule"
+)
+
+var (
+	errNoAgent      = cause.IPAMDisabled.Mark(errors.New("weft-ipam requires weft-agent, and this node is not using one; install the agent with ipam.enabled, or use another IPAM plugin"))
+	errIPAMDisabled = cause.IPAMDisabled.Mark(errors.New("weft-ipam is disabled on this node; set ipam.enabled in the Helm values or the agent's configuration"))
 )
 
 // IPAMMode says which values of ipam.type the planner's process allocates addresses for.
@@ -51,9 +58,9 @@ func (p *planner) resolveIPAM(r *resolved, object, prefix string) {
 		}
 		switch {
 		case p.in.IPAM == IPAMNoAgent:
-			p.ipamErrorf(a, "ipam.type", "weft-ipam requires weft-agent, and this node is not using one; install the agent with ipam.enabled, or use another IPAM plugin")
+			p.ipamErrorf(a, "ipam.type", "%w", errNoAgent)
 		case p.in.IPAM == IPAMDisabled:
-			p.ipamErrorf(a, "ipam.type", "weft-ipam is disabled on this node; set ipam.enabled in the Helm values or the agent's configuration")
+			p.ipamErrorf(a, "ipam.type", "%w", errIPAMDisabled)
 		case seen:
 			p.ipamErrorf(a, "ipam", "Weft allocates addresses for only one plugin of a network; use ipRanges for several addresses")
 		default:

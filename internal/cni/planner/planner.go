@@ -9,10 +9,12 @@
 package planner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
@@ -210,7 +212,8 @@ func (re *request) resolve(ctx context.Context, out plan.Output) error {
 	return nil
 }
 
-// emitError reports a planning failure as an event. It skips code 11, which may concern another pod of
+// emitError gives a planning failure its cause, and reports it as an event.
+// It skips code 11, which may concern another pod of
 // the same name or an unreachable API server.
 func (re *request) emitError(e *protocol.Error) {
 	r, ok := re.src.(Reporter)
@@ -218,10 +221,10 @@ func (re *request) emitError(e *protocol.Error) {
 		return
 	}
 	reason := ReasonInvalid
-	if re.noNAD {
-		reason = ReasonNoNetwork
+	if e.Detail.Cause = cmp.Or(e.Detail.Cause, cause.InvalidNetworks); re.noNAD {
+		reason, e.Detail = ReasonNoNetwork, cause.Detail{Cause: cause.NetworkMissing}
 	}
-	r.Emit(re.ref(), Event{Reason: reason, Message: Message(e)})
+	r.Emit(re.ref(), ErrorEvent(reason, e))
 }
 
 // emitWarnings reports the warnings about the pod's own requests as one event. Advice about a NAD is

@@ -60,11 +60,11 @@ type Reporter interface {
 	Emit(pod PodRef, e Event)
 }
 
-// Message formats a CNI error as an event message.
-func Message(e *protocol.Error) string {
+// ErrorEvent converts a CNI error to an event.
+func ErrorEvent(reason string, e *protocol.Error) Event {
 	text := e.Msg
 	if !strings.Contains(text, e.Details) { // a delegate's details are already in Msg
 		text += "; " + e.Details
 	}
-	return cnierr.Bound(text, MaxMessage)
+	return Event{Reason: reason, Message: cnierr.Bound(text, MaxMessage), Detail: e.Detail}
 }

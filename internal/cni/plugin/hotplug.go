@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -142,6 +143,9 @@ type change struct {
 
 func (c *change) failed(i int, what string, err error) {
 	a := &c.s.Attachments[i]
+	if len(c.answer.Failed) == 0 {
+		c.answer.Detail = cause.Of(interfaceError(&a.Attachment, err))
+	}
 	c.answer.Failed = append(c.answer.Failed, fmt.Sprintf("network %s, interface %s: %s: %v", a.Network, a.IfName, what, err))
 }
 

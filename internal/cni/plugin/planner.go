@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
@@ -124,7 +125,7 @@ func (h *handler) checkClaimed(p *plan.Plan) error {
 		return nil
 	}
 	return cnierr.New(cnierr.TryLater, "pod "+args["K8S_POD_NAMESPACE"]+"/"+args["K8S_POD_NAME"], "",
-		"the pod's DRA devices require weft-agent, which is not reachable at %s; check the agent on this node", h.conf.AgentSocket)
+		"the pod's DRA devices require weft-agent, which is not reachable at %s; check the agent on this node%s", h.conf.AgentSocket, cause.AgentDown.Tag())
 }
 
 // connect selects the planner: weft-planner if manifests is set, else the agent, else
@@ -140,7 +141,7 @@ func (h *handler) connect(ctx context.Context) (*protocol.Client, error) {
 	case h.conf.AgentSocketSet:
 		return nil, &cnierr.Error{
 			Code: cnierr.TryLater, Object: "agentSocket " + h.conf.AgentSocket,
-			Text: "this pod requires weft-agent, which is not reachable; check the agent on this node: " + err.Error(), Err: err,
+			Text: "this pod requires weft-agent, which is not reachable; check the agent on this node: " + err.Error() + cause.AgentDown.Tag(), Err: err,
 		}
 	case h.conf.Kubeconfig != "":
 		return h.spawn(ctx, kubePlannerBinary, "kubeconfig")
@@ -290,7 +291,7 @@ func (h *handler) checkHost(p *plan.Plan) error {
 	var errs []error
 	for _, a := range p.Attachments {
 		if err := devices.CheckInfo(h.conf, a); err != nil {
-			errs = append(errs, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
+			errs = append(errs, interfaceError(&a, err))
 		}
 	}
 	seen, seenOptional := map[string]bool{}, map[string]bool{}
@@ -320,5 +321,5 @@ func (h *handler) checkBinary(a plan.Attachment, i int, key, name string, seen m
 	if len(a.Conf.Plugins) > 1 {
 		key = fmt.Sprintf("plugins[%d].%s", i, key)
 	}
-	return &cnierr.Error{Code: cnierr.Config, Object: "network " + a.Network, Field: key, Text: err.Error(), Err: err}
+	return &cnierr.Error{Code: cnierr.Config, Object: "network " + a.Network, Field: key, Text: err.Error(), Err: cause.Detail{Cause: cause.PluginMissing, Network: a.Network}.Mark(err)}
 }

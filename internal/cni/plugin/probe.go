@@ -72,18 +72,18 @@ func findConflicts(ctx context.Context, netns, ifName string, addrs []netip.Addr
 	return conflicts, err
 }
 
-// decline handles a failed attachment that probed. If the cause is a conflict, it asks the agent to keep
+// decline handles a failed attachment that probed. If it failed on a conflict, it asks the agent to keep
 // the address from the next attempt, and returns code 11 whatever the delegate made of it.
-func (t *transaction) decline(ctx context.Context, a *plan.Attachment, leased *ipam.Result, cause error) error {
+func (t *transaction) decline(ctx context.Context, a *plan.Attachment, leased *ipam.Result, failure error) error {
 	var conflicts []ipam.Conflict
 	var texts []string
 	for _, ip := range addressesOf(a, leased) {
-		if c, ok := ipam.FindConflict(cause.Error(), ip.Address.Addr()); ok {
+		if c, ok := ipam.FindConflict(failure.Error(), ip.Address.Addr()); ok {
 			conflicts, texts = append(conflicts, c), append(texts, c.Error())
 		}
 	}
 	if len(conflicts) == 0 {
-		return cause
+		return failure
 	}
 	outcome := "add it to ipam.exclude; the next attempt gets another address"
 	if leased == nil {
@@ -95,7 +95,7 @@ func (t *transaction) decline(ctx context.Context, a *plan.Attachment, leased *i
 			outcome = err.Error()
 		}
 	}
-	return cnierr.New(cnierr.TryLater, "", "", "%s; %s", strings.Join(texts, ", "), outcome)
+	return conflicts[0].Mark(cnierr.New(cnierr.TryLater, "", "", "%s; %s", strings.Join(texts, ", "), outcome), outcome)
 }
 
 // addressesOf returns the leased and the static addresses of an attachment with IPAM.

@@ -5,7 +5,6 @@ package plugin_test
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -109,7 +108,7 @@ func TestRequestedProbeReportsAnotherHost(t *testing.T) {
 	s.agent.Network("neta", `{"cniVersion":"1.0.0","name":"neta","hairpinMode":true,`+bridgeOnLAN+`,"ipam":{"type":"static",
 		"addresses":[{"address":"10.2.0.1/24"},{"address":"10.2.0.2/24"},{"address":"fd02::2/64"}]}}`)
 	s.agent.Ask("neta")
-	conflict := cause.Detail{Cause: cause.AddressInUse, Network: "default/neta", Interface: "net1", Address: netip.MustParseAddr("10.2.0.1")}
+	conflict := cause.Detail{Cause: cause.AddressInUse, Network: "default/neta", Interface: "net1", Address: "10.2.0.1"}
 	for value, want := range map[string][]cause.Detail{"": nil, "true": {conflict}} {
 		s.agent.Report(map[string]string{plan.ProbeAnnotation: value})
 		s.ok("ADD")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/containernetworking/cni/pkg/types"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
@@ -43,7 +44,7 @@ func (h *handler) repair(ctx context.Context, rec *journal.Record, s *record.San
 	defer ns.Close()
 	if !slices.Contains(s.Body.Repairing, lost.IfName) {
 		if err := checkReplaceable(ns, s, &s.Attachments[i], lost.Unbridged); err != nil {
-			return apply.Response{Outcome: apply.Done, Failed: []string{err.Error()}}, nil //nolint:nilerr // the request itself worked
+			return apply.Response{Outcome: apply.Done, Failed: []string{err.Error()}, Detail: cause.Of(err)}, nil //nolint:nilerr // the request itself worked
 		}
 	}
 	slot, err := h.acquireSlot(ctx, false)
@@ -118,7 +119,7 @@ func (h *handler) markRepair(rec *journal.Record, ifName string, running bool) (
 func (c *change) recreate(ctx context.Context, ns *kernel.Netns, i int) (clean bool) {
 	a, err := pinned(c.s.Attachments[i])
 	if err != nil {
-		c.answer.Failed = append(c.answer.Failed, err.Error())
+		c.answer.Failed, c.answer.Detail = append(c.answer.Failed, err.Error()), cause.Of(err)
 		return true
 	}
 	if err := c.runDel(ctx, 2, c.undoCall(i, c.s, &a)); err != nil {
@@ -128,7 +129,7 @@ func (c *change) recreate(ctx context.Context, ns *kernel.Netns, i int) (clean b
 		c.answer.Attached = append(c.answer.Attached, c.describe(i))
 		return true
 	}
-	c.answer.Failed = append(c.answer.Failed, err.Error())
+	c.answer.Failed, c.answer.Detail = append(c.answer.Failed, err.Error()), cause.Of(err)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	return c.runDel(ctx, 1, c.undoCall(i, c.s, &a)) == nil

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -26,7 +27,7 @@ func (t *transaction) report(ctx context.Context, p *plan.Plan, added []*results
 	for i, a := range p.Attachments {
 		info, err := devices.ReadInfo(t.conf, a)
 		if err != nil {
-			return fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+			return interfaceError(&a, err)
 		}
 		raw, err := added[i].Bytes()
 		if err != nil {
@@ -86,17 +87,22 @@ func (t *transaction) handOver(ctx context.Context, p *plan.Plan) error {
 	return t.client.Handover(ctx, req)
 }
 
+// interfaceError attributes an error to an attachment.
+func interfaceError(a *plan.Attachment, err error) error {
+	return cause.Detail{Network: a.Network, Interface: a.IfName}.Mark(fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err))
+}
+
 // reportFailure asks the planner to emit a pod event for a plan that failed to execute. The planner
 // reports planning errors itself.
-func (h *handler) reportFailure(ctx context.Context, p *plan.Plan, cause error) {
+func (h *handler) reportFailure(ctx context.Context, p *plan.Plan, failure error) {
 	if !h.wantsReport() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), failureReportTimeout)
 	defer cancel()
 	req := h.newReport(p)
-	e := cniError("ADD", cause)
-	req.Error = &protocol.Error{Code: e.Code, Msg: e.Msg, Details: e.Details}
+	e := cniError("ADD", failure)
+	req.Error = &protocol.Error{Code: e.Code, Msg: e.Msg, Details: e.Details, Detail: cause.Of(failure)}
 	if err := h.client.Report(ctx, req); err != nil {
 		h.log.warn("cannot report the failed ADD as a pod event: " + err.Error())
 	}

@@ -6,11 +6,14 @@ package plugin
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/containernetworking/cni/pkg/types"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
@@ -102,6 +105,9 @@ func (t *transaction) recordDisplaced(i int, own []byte, all []displaced) (*reco
 }
 
 func routeError(a *plan.Attachment, field string, err error) error {
+	if errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTUNREACH) {
+		err = cause.Detail{Cause: cause.GatewayUnreachable, Network: a.Network, Interface: a.IfName}.Mark(err)
+	}
 	return &cnierr.Error{Code: cnierr.Routes, Object: "network " + a.Network, Field: field, Text: err.Error(), Err: err}
 }
 

@@ -100,7 +100,7 @@ func (t *transaction) addAttachment(ctx context.Context, i int, a plan.Attachmen
 		if e, ok := errors.AsType[*delegate.Error](err); ok && e.Rejected() {
 			t.tryAppend(record.RejectedPhase(t.state(), i, e.Index, e))
 		}
-		return nil, fmt.Errorf("network %s, interface %s: %w", a.Network, a.IfName, err)
+		return nil, interfaceError(&a, err)
 	}
 	return r, t.recordResult(i, a, r, t.identify(a.IfName))
 }

@@ -265,7 +265,7 @@ func (c *Client) remoteError(e *Error) error {
 	if code == 0 {
 		code = cnierr.Internal
 	}
-	return &cnierr.Error{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails)}
+	return &cnierr.Error{Code: code, Text: cnierr.Bound(text, maxMsg+maxDetails), Err: e.Detail.Mark(errors.New(e.Msg))}
 }
 
 // transportError explains why no response arrived.

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 )
 
@@ -130,7 +131,7 @@ func NewError(err error, hints ...string) *Error {
 	if len(errs) == 0 {
 		errs = []*cnierr.Error{{Code: cnierr.Internal, Text: err.Error()}}
 	}
-	e := &Error{Code: uint(errs[0].Code), Msg: cnierr.Bound(errs[0].Error(), maxMsg)}
+	e := &Error{Code: uint(errs[0].Code), Msg: cnierr.Bound(errs[0].Error(), maxMsg), Detail: cause.Of(err)}
 	var rest []string
 	for _, f := range errs {
 		if f.Code == cnierr.Config {

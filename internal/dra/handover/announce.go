@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -86,7 +87,8 @@ func (h *Handover) probe(ctx context.Context, ns kernel.Namespace, link kernel.L
 	}
 	found, err := h.cfg.Kernel.Probe(ctx, ns, link.Name, addrs)
 	if len(found) > 0 {
-		return fmt.Errorf("address %s is in use by the host with MAC %s; exclude it from network %s and recreate the pod", found[0].Addr, found[0].MAC, row.Config.IPAMNetwork)
+		conflict, remedy := ipam.Conflict{Address: found[0].Addr, MAC: found[0].MAC.String()}, "exclude it from network "+row.Config.IPAMNetwork+" and recreate the pod"
+		return conflict.Mark(fmt.Errorf("%w; %s", conflict, remedy), remedy)
 	}
 	if err != nil {
 		h.cfg.Log.WarnContext(ctx, "cannot probe for a claimed interface's addresses; using them", "claim", row.Claim.String(), "error", err)

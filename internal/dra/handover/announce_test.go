@@ -72,7 +72,7 @@ func TestProbeRefusesAnotherHostsAddress(t *testing.T) {
 	r.onPeer(t, "link set peer1 address 02:00:00:00:00:02 up", "address add 192.0.2.1/24 dev peer1")
 	path := kerneltest.RemovableNetns(t)
 	for _, c := range []struct{ address, want string }{
-		{"192.0.2.1/24", "address 192.0.2.1 is in use by the host with MAC 02:00:00:00:00:02"}, {"192.0.2.2/24", "<nil>"},
+		{"192.0.2.1/24", "address 192.0.2.1 is already used by the host with MAC 02:00:00:00:00:02"}, {"192.0.2.2/24", "<nil>"},
 	} {
 		row := r.rows[0]
 		row.Probe, row.Addrs = true, []netip.Prefix{netip.MustParsePrefix(c.address)}

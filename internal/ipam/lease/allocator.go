@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -21,9 +22,9 @@ import (
 // Errors of Allocate. Only ErrInvalid is permanent.
 var (
 	ErrInvalid = errors.New("invalid address request")
-	ErrFull    = errors.New("no free address")
-	ErrInUse   = errors.New("address is in use")
-	ErrClaim   = errors.New("cannot use IPAMClaim")
+	ErrFull    = cause.RangeFull.Mark(errors.New("no free address"))
+	ErrInUse   = cause.AddressInUse.Mark(errors.New("address is in use"))
+	ErrClaim   = cause.IPAMClaimUnusable.Mark(errors.New("cannot use IPAMClaim"))
 )
 
 // FullError names a range without a free address. It wraps ErrFull.

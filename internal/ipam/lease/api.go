@@ -23,6 +23,7 @@ import (
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -89,7 +90,11 @@ func translate(r rest.Request, err error) error {
 	case rest.NotFound(err) && r.Name != "" && r.Method != http.MethodPost:
 		err = ErrMissing
 	case code == http.StatusNotFound:
-		return fmt.Errorf("%w; check that the %s CRD is installed", err, r.Resource.Kind)
+		id := cause.IPAMDisabled
+		if r.Resource.Kind == claimKind {
+			id = cause.IPAMClaimUnusable
+		}
+		return id.Mark(fmt.Errorf("%w; check that the %s CRD is installed", err, r.Resource.Kind))
 	default:
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -147,7 +148,7 @@ func inUse(s *assignment, l *Lease, holders []Holder) error {
 	} else if mac := l.Annotations[foreignMAC]; mac != "" {
 		user = "the host with MAC " + mac
 	}
-	return fmt.Errorf(`%w: %s is leased to %s (AddressLease %s); "weft get addresses -A" shows why`, ErrInUse, l.Spec.Address, user, l.Name)
+	return cause.Detail{Address: l.Spec.Address}.Mark(fmt.Errorf(`%w: %s is leased to %s (AddressLease %s); "weft get addresses -A" shows why`, ErrInUse, l.Spec.Address, user, l.Name))
 }
 
 // drop removes a holder from its lease, and deletes the lease if nothing else keeps it.

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/node/linkwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
@@ -112,7 +113,7 @@ func (a *Applier) repair(ctx context.Context, l linkwatch.Loss, state *repairSta
 	}
 	if reason != "" && reason != state.reason {
 		a.log.Warn("cannot restore a lost interface; retrying", "pod", s.PodNamespace+"/"+s.PodName, "reason", reason)
-		a.opts.Emit(s.Pod(), l.Event(planner.ReasonFailed, "cannot restore the lost interface: "+reason))
+		a.opts.Emit(s.Pod(), l.Event(planner.ReasonFailed, "cannot restore the lost interface: "+reason, answer.Detail.Or(cause.Detail{Cause: cause.InterfaceLost})))
 	}
 	state.reason = reason
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/host/kernel"
@@ -51,13 +52,13 @@ func (w *Watcher) checkHealth(i Interface, f fault, link string, next *State) {
 		next.settling = true
 	case f == (fault{}):
 		if f != h.reported {
-			w.emit(i, i.Event(planner.ReasonLinkUp, "the node's link "+link+" works again"+noticed(h.since)))
+			w.emit(i, i.Event(planner.ReasonLinkUp, "the node's link "+link+" works again"+noticed(h.since), cause.Detail{}))
 		}
 		delete(next.health, key)
 		return
 	case time.Since(h.emitted) >= repeatFault:
 		h.reported, h.emitted = f, time.Now()
-		w.opts.Emit(i.Sandbox.Pod(), i.Event(planner.ReasonLinkDown, f.text+noticed(h.since)+"; "+f.remedy))
+		w.opts.Emit(i.Sandbox.Pod(), i.Event(planner.ReasonLinkDown, f.text+noticed(h.since)+"; "+f.remedy, cause.Detail{Cause: cause.HostLinkDown, Remedy: f.remedy}))
 	}
 	if next.health[key] = h; h.reported != (fault{}) {
 		next.Down[i.Attachment.Network] = h.reported.String()

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -103,10 +104,11 @@ type Interface struct {
 // ID identifies the interface.
 func (i Interface) ID() LinkID { return LinkID{i.Sandbox.Key, i.Sandbox.Begun, i.Attachment.IfName} }
 
-// Event returns an event about the interface.
-func (i Interface) Event(reason, text string) planner.Event {
+// Event returns an event about the interface. text ends with d.Remedy.
+func (i Interface) Event(reason, text string, d cause.Detail) planner.Event {
 	message := "network " + i.Attachment.Network + ", interface " + i.Attachment.IfName + ": " + text
-	return planner.Event{Reason: reason, Message: cnierr.Bound(message, planner.MaxMessage)}
+	d.Network, d.Interface = i.Attachment.Network, i.Attachment.IfName
+	return planner.Event{Reason: reason, Message: cnierr.Bound(message, planner.MaxMessage), Detail: d}
 }
 
 // noticed makes a problem that recurs a new event, because the recorder drops a repeated message.
@@ -144,16 +146,19 @@ func (w *Watcher) Cause(s *recordwatch.Sandbox, ifName string) string {
 	return w.State().links[LinkID{s.Key, s.Begun, ifName}].loss.Cause
 }
 
-// Fault says why an interface of a sandbox is lost or its host link is down, or returns "".
-func (w *Watcher) Fault(s *recordwatch.Sandbox, ifName string) string {
+// Fault says why an interface of a sandbox is lost or its host link is down, or returns zero values.
+func (w *Watcher) Fault(s *recordwatch.Sandbox, ifName string) (string, cause.ID) {
 	state := w.State()
 	switch l, watched := state.links[LinkID{s.Key, s.Begun, ifName}]; {
 	case !watched:
-		return ""
+		return "", ""
 	case l.isLost():
-		return l.loss.String()
+		return l.loss.String(), cause.InterfaceLost
 	}
-	return state.health[podInterface{s.PodUID, ifName}].reported.String()
+	if f := state.health[podInterface{s.PodUID, ifName}].reported; f != (fault{}) {
+		return f.String(), cause.HostLinkDown
+	}
+	return "", ""
 }
 
 // Run follows the host's links until ctx is canceled.

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -128,7 +129,8 @@ func TestAFaultRepeatsUntilItsEndIsReported(t *testing.T) {
 			t.Errorf("after a brief fault: got %q, want no event", got)
 		}
 		first := n.during(settleTime, broken)
-		if got := n.during(resyncInterval, broken); got != first || n.Fault(n.sandboxes[0], "net1") == "" || n.State().Down["ns/lan"] == "" {
+		got := n.during(resyncInterval, broken)
+		if text, id := n.Fault(n.sandboxes[0], "net1"); got != first || text == "" || id != cause.HostLinkDown || n.State().Down["ns/lan"] == "" {
 			t.Errorf("while the link is down: got %q and the state %+v, want %q again", got, n.State(), first)
 		}
 		if got := n.during(resyncInterval); got != "" {

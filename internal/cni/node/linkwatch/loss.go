@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/planner"
 )
@@ -62,7 +63,7 @@ func (w *Watcher) checkLoss(ctx context.Context, i Interface, recorded recordwat
 		next.Losses = append(next.Losses, l.loss)
 	case loss.Cause == "" && wasLost:
 		l = watchedLink{recorded: recorded, base: l.base}
-		w.emit(i, i.Event(planner.ReasonRestored, "the interface is back"+noticed(time.Now())))
+		w.emit(i, i.Event(planner.ReasonRestored, "the interface is back"+noticed(time.Now()), cause.Detail{}))
 	}
 	next.links[i.ID()] = l
 	return l
@@ -134,7 +135,7 @@ func (w *Watcher) reportLoss(l *watchedLink, next *State) {
 	}
 	if time.Since(l.emitted) >= repeatLoss {
 		l.emitted = time.Now()
-		w.emit(l.loss.Interface, l.loss.Event(planner.ReasonLost, l.loss.String()+noticed(l.since)+". "+remedy))
+		w.emit(l.loss.Interface, l.loss.Event(planner.ReasonLost, l.loss.String()+noticed(l.since)+". "+remedy, cause.Detail{Cause: cause.InterfaceLost, Remedy: remedy}))
 	}
 }
 

@@ -38,7 +38,7 @@ func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) pro
 	case pod.Name == "" || pod.Namespace == "":
 		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing"))}
 	case req.Error != nil:
-		r.pods.Emit(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
+		r.pods.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
 		return protocol.Response{Done: true}
 	}
 	for _, e := range report.ConflictEvents(req.Attachments) {

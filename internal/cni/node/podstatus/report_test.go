@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
@@ -68,9 +69,9 @@ func TestAddedInterfaceEvents(t *testing.T) {
 		r.advance(time.Hour)
 		r.stopAgent()
 		if d := cmp.Diff([]planner.Event{
-			{Reason: "AddedInterface", Message: "Add eth0 [10.0.0.2/24] from defnet"},
-			{Reason: "AddedInterface", Message: "Add eth1 [10.0.0.2/24] from default/neta"},
-			{Reason: "AddedInterface", Message: "Add eth2 [10.0.0.2/24] from default/netb"},
+			{Reason: "AddedInterface", Message: "Add eth0 [10.0.0.2/24] from defnet", Detail: cause.Detail{Network: "defnet", Interface: "eth0"}},
+			{Reason: "AddedInterface", Message: "Add eth1 [10.0.0.2/24] from default/neta", Detail: cause.Detail{Network: "default/neta", Interface: "eth1"}},
+			{Reason: "AddedInterface", Message: "Add eth2 [10.0.0.2/24] from default/netb", Detail: cause.Detail{Network: "default/netb", Interface: "eth2"}},
 		}, r.events); d != "" {
 			t.Error(d)
 		}

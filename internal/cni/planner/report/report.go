@@ -46,7 +46,7 @@ func report(ctx context.Context, req protocol.ReportRequest, open func(*netconf.
 	case pod.Name == "" || pod.Namespace == "":
 		return cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing")
 	case req.Error != nil:
-		r.Emit(pod, planner.Event{Reason: planner.ReasonFailed, Message: planner.Message(req.Error)})
+		r.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
 		return nil
 	}
 	status, err := StatusOf(req.Attachments)
@@ -77,7 +77,9 @@ func AddedEvents(attachments []protocol.ReportAttachment) []planner.Event {
 			ips = append(ips, ip.Address.String())
 		}
 		message := fmt.Sprintf("Add %s %v from %s", a.IfName, ips, a.Network)
-		events = append(events, planner.Event{Reason: planner.ReasonAdded, Message: cnierr.Bound(message, planner.MaxMessage)})
+		events = append(events, planner.Event{
+			Reason: planner.ReasonAdded, Message: cnierr.Bound(message, planner.MaxMessage), Detail: cause.Detail{Network: a.Network, Interface: a.IfName},
+		})
 	}
 	return events
 }
@@ -89,7 +91,7 @@ func ConflictEvents(attachments []protocol.ReportAttachment) (events []planner.E
 		for _, c := range a.Conflicts {
 			events = append(events, planner.Event{
 				Reason: planner.ReasonQuestioned, Message: fmt.Sprintf("network %s, interface %s: %v; %s", a.Network, a.IfName, c, remedy),
-				Detail: cause.Detail{Cause: cause.AddressInUse, Network: a.Network, Interface: a.IfName, Address: c.Address, Remedy: remedy},
+				Detail: cause.Detail{Cause: cause.AddressInUse, Network: a.Network, Interface: a.IfName, Address: c.Address.String(), Remedy: remedy},
 			})
 		}
 	}

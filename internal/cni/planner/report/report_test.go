@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/netstatus"
@@ -87,7 +88,7 @@ func TestReport(t *testing.T) {
 		if d := cmp.Diff(ownStatus, *r.annotation); d != "" {
 			t.Error(d)
 		}
-		added := planner.Event{Reason: "AddedInterface", Message: "Add eth0 [10.1.0.2/24] from defnet"}
+		added := planner.Event{Reason: "AddedInterface", Message: "Add eth0 [10.1.0.2/24] from defnet", Detail: cause.Detail{Network: "defnet", Interface: "eth0"}}
 		if *r.deadline < 5*time.Second || *r.deadline > 9500*time.Millisecond || !cmp.Equal(*r.events, []planner.Event{added}) {
 			t.Errorf("timeout %v, events %+v", *r.deadline, *r.events)
 		}

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
@@ -88,10 +89,11 @@ type Response struct {
 	Reason  string  `json:"reason,omitempty"`
 	// Plug and Repair return one message for each affected attachment. Changed lists requested changes
 	// that cannot be applied to an existing attachment.
-	Attached []string `json:"attached,omitempty"`
-	Detached []string `json:"detached,omitempty"`
-	Failed   []string `json:"failed,omitempty"`
-	Changed  []string `json:"changed,omitempty"`
+	Attached []string     `json:"attached,omitempty"`
+	Detached []string     `json:"detached,omitempty"`
+	Failed   []string     `json:"failed,omitempty"`
+	Changed  []string     `json:"changed,omitempty"`
+	Detail   cause.Detail `json:"detail,omitzero"` // of one entry of Failed
 }
 
 // Parse decodes and validates a Request.
