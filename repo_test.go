@@ -115,7 +115,7 @@ func parse(t *testing.T, path string, mode parser.Mode) *ast.File {
 var core = []string{
 	"internal/cni/cnierr", "internal/cni/netconf", "internal/cni/selection",
 	"internal/cni/hostlink", "internal/cni/plan", "internal/cni/netstatus", "internal/cni/results",
-	"internal/cni/validate", "internal/dra/pool", "internal/ipam", "internal/rule", "internal/errtext", "internal/tenant",
+	"internal/cni/validate", "internal/dra/pool", "internal/ipam", "internal/rule", "internal/errtext", "internal/tenant", "internal/facts",
 }
 
 // vocabulary lists packages whose types the pure packages may use.
@@ -171,7 +171,7 @@ func selects(f *ast.File, pkg, name string) bool {
 
 // layers lists the layers from the bottom. A package imports only its own layer and lower ones.
 var layers = [][]string{
-	{"api", "vmistatus", "internal/kube", "internal/host", "internal/ipam", "internal/errtext", "internal/eventually", "internal/health", "internal/logs", "internal/rule", "internal/tenant", "internal/version", "internal/wake", "internal/yamltext"},
+	{"api", "vmistatus", "internal/kube", "internal/host", "internal/ipam", "internal/errtext", "internal/eventually", "internal/facts", "internal/health", "internal/logs", "internal/rule", "internal/tenant", "internal/version", "internal/wake", "internal/yamltext"},
 	{"internal/cni", "internal/dra", "internal/vm"},
 	{"internal/agent", "internal/operator", "internal/cli", "internal/sandbox"},
 	{"cmd"},

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/errtext"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // Values of ipam.type.
@@ -177,7 +178,8 @@ func (p *parser) pluginKeys(plugin []byte) {
 		IsGateway, IsDefaultGateway bool
 	}
 	_ = json.Unmarshal(plugin, &conf) // other plugins may use the keys differently
-	p.needsGateway = conf.Type == "ptp" || conf.Type == "bridge" && (conf.IsGateway || conf.IsDefaultGateway)
+	name := facts.Plugin(conf.Type).Name
+	p.needsGateway = name == "ptp" || name == "bridge" && (conf.IsGateway || conf.IsDefaultGateway)
 	p.reserve("gateway", parseAddr(conf.Gateway))
 }
 

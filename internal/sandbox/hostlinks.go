@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // provideLinks returns an error for each link that cannot be created.
@@ -49,7 +50,7 @@ func (h *host) provideLink(nad plan.NAD) error {
 		name = fmt.Sprint("lan", len(links))
 	}
 	network, _ := netconf.ParseNetwork([]byte(nad.Config), "")
-	if slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return plan.LinkKey(p) == "bridge" }) {
+	if slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return p.LinkKey() == facts.BridgeKey }) {
 		err = errors.Join(h.netns.AddBridge(name), h.netns.SetUp(name, true))
 	} else {
 		err = h.addLink(name)

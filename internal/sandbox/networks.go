@@ -12,11 +12,12 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
 // clusterBridge is the bridge of the generated pod network.
-const clusterBridge = "cni0"
+const clusterBridge = facts.DefaultBridge
 
 // hostNeeds is what the networks require of the host.
 type hostNeeds struct {
@@ -29,26 +30,6 @@ type hostNeeds struct {
 	kinds map[string][]string
 }
 
-// pluginConf holds the plugin keys that refer to the host.
-type pluginConf struct {
-	Type   string `json:"type"`
-	Master string `json:"master"`
-	Device string `json:"device"`
-	Bridge string `json:"bridge"`
-	IPAM   struct {
-		Type    string `json:"type"`
-		DataDir string `json:"dataDir"`
-	} `json:"ipam"`
-}
-
-// linkKinds maps reference plugins to the link type they create.
-func linkKinds() map[string]string {
-	return map[string]string{
-		"bridge": "bridge", "ptp": "veth", "macvlan": "macvlan", "ipvlan": "ipvlan", "vlan": "vlan",
-		"dummy": "dummy", "vrf": "vrf", "bond": "bond", "bandwidth": "ifb",
-	}
-}
-
 // findHostNeeds inspects NADs and configuration files. It skips invalid ones, which ADD reports.
 func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
 	w := hostNeeds{kinds: map[string][]string{}}
@@ -57,24 +38,19 @@ func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
 	note := func(network netconf.Network) (kinds []string) {
 		for _, p := range network.Plugins {
 			w.leases = w.leases || p.IPAM == ipam.Type
-			var conf pluginConf
-			if json.Unmarshal(p.Conf, &conf) != nil {
-				continue
-			}
+			conf := p.Settings()
 			masters[conf.Master] = true
-			if p.Type == "host-device" {
+			if p.Traits().TakesDevice {
 				masters[conf.Device] = true
 			}
-			if p.Type == "bridge" {
-				if conf.Bridge == "" {
-					conf.Bridge = clusterBridge // the plugin's default, too
-				}
-				bridges[conf.Bridge] = true
+			if bridge := p.Bridge(); bridge != "" {
+				bridges[bridge] = true
 			}
-			if conf.IPAM.DataDir != "" {
-				dataDirs[conf.IPAM.DataDir] = true
+			var local struct{ IPAM struct{ DataDir string } }
+			if json.Unmarshal(p.Conf, &local) == nil && local.IPAM.DataDir != "" {
+				dataDirs[local.IPAM.DataDir] = true
 			}
-			if kind := linkKinds()[p.Type]; kind != "" {
+			if kind := p.Traits().Creates; kind != "" {
 				kinds = append(kinds, kind)
 			}
 		}

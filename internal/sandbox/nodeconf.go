@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // nodeFiles holds the CNI configurations found next to the manifests.
@@ -99,7 +100,7 @@ func isOwn(data []byte) bool {
 func isWeft(plugin *netconf.Object) bool {
 	raw, _ := plugin.Get("type")
 	var name string
-	return json.Unmarshal(raw, &name) == nil && slices.Contains([]string{"weft-cni", "multus", "multus-shim"}, name)
+	return json.Unmarshal(raw, &name) == nil && facts.IsMetaPlugin(name)
 }
 
 // asList parses a single configuration or a conflist as a list and its plugins.

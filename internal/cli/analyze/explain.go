@@ -14,12 +14,12 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -257,7 +257,7 @@ func (p *PodPlan) findPlugins(path string) {
 			_, err := delegate.Find(plugin, path)
 			switch {
 			case err == nil:
-			case j >= len(a.Plugins) && !slices.ContainsFunc(a.Plugins, netconf.RunsIPAM):
+			case j >= len(a.Plugins) && !slices.ContainsFunc(a.Plugins, func(t string) bool { return facts.Plugin(t).RunsIPAM }):
 				p.add(newFinding(rule.MissingIPAMPlugin.At("network "+a.Network, "ipam.type", err.Error()), nil))
 			default:
 				p.add(Finding{Severity: rule.Fault, Rule: rule.MissingPlugin, Object: "network " + a.Network, Text: err.Error(), Code: uint(cnierr.Config)})

@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -18,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -198,9 +198,7 @@ func (w *World) addConf(c confFile) {
 	w.networks = append(w.networks, c)
 }
 
-func isOwn(o *netconf.Object) bool {
-	return slices.Contains([]string{"weft-cni", "multus", "multus-shim"}, text(o, "type"))
-}
+func isOwn(o *netconf.Object) bool { return facts.IsMetaPlugin(text(o, "type")) }
 
 // ownInList extracts the Weft or Multus plugin from a conflist and, as a runtime does, adds the list's
 // name and version.

@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // nodeConf is a file in confDir.
@@ -33,9 +34,7 @@ type nodeConf struct {
 
 func (c nodeConf) weft() bool { return c.alias || slices.Contains(c.types, "weft-cni") }
 
-func (c nodeConf) multus() bool {
-	return slices.Contains(c.types, "multus") || slices.Contains(c.types, "multus-shim")
-}
+func (c nodeConf) multus() bool { return slices.ContainsFunc(c.types, facts.IsMultus) }
 
 // readConfs reads confDir as runtimes do: *.conf, *.conflist and *.json, sorted by name.
 func (d *doctor) readConfs() {

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -42,7 +43,7 @@ func (n needs) add(by string, inUse bool, types, ipam []string) {
 			n[t] = &need{}
 		}
 		n[t].by = append(n[t].by, by)
-		n[t].maybeBuiltIn = i >= len(types) && !slices.Contains([]string{"host-local", "static", "dhcp", "whereabouts", "calico-ipam", "weft-ipam"}, t)
+		n[t].maybeBuiltIn = i >= len(types) && !facts.IPAM(t).Binary
 		n[t].fault = n[t].fault || inUse && !n[t].maybeBuiltIn
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/vm/snapshot"
@@ -180,8 +181,9 @@ func (l *AddressList) markDuplicates(nads []rest.Object) {
 			continue
 		}
 		name := n.Namespace + "/" + n.Name
-		uniqueMACs[name] = n.Types[0] != "ipvlan"
-		if slices.Contains([]string{"macvlan", "ipvlan", "bridge", "vlan"}, n.Types[0]) {
+		first := facts.Plugin(n.Types[0])
+		uniqueMACs[name] = !first.SharesMAC
+		if first.LinkKey != "" {
 			segments[name] = strings.Join(strings.Fields(n.Config), "")
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -42,7 +43,7 @@ type Network struct {
 
 // MayBeLocal reports whether the network is of a type that need not connect nodes.
 func (n Network) MayBeLocal() bool {
-	return slices.Contains(n.Types, "bridge") || slices.Contains(n.Types, "ptp")
+	return slices.ContainsFunc(n.Types, func(t string) bool { return facts.Plugin(t).Reach == facts.MayBeLocal })
 }
 
 // Networks lists the NADs in namespace, or in all namespaces if it is empty.

@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -35,7 +36,7 @@ func (c *check) readNetwork(ctx context.Context) error {
 	switch {
 	case n.Problem != "":
 		return fmt.Errorf("network %s/%s is invalid: %s", n.Namespace, n.Name, n.Problem)
-	case n.Resource == "" && len(c.Nodes) == 0 && (slices.Contains(n.Types, "host-device") || slices.Contains(n.Types, "sriov")):
+	case n.Resource == "" && len(c.Nodes) == 0 && slices.ContainsFunc(n.Types, func(t string) bool { return facts.Plugin(t).TakesDevice }):
 		return cli.Usagef("network %s has no resourceName, so probe pods would take its host device from every node; use --node to name nodes where the device is unused", n.Name)
 	case hasFixedAddress(n):
 		return cli.Usagef("network %s has a fixed static address, so probe pods would conflict with the pod that uses it; check a copy without ipam instead", n.Name)

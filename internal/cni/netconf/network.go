@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // MaxBytes is the size limit for one configuration.
@@ -167,7 +168,7 @@ func (p *parser) plugin(o *Object, at string) Plugin {
 		p.errorf(join(at, "type"), "is %s, expected a string", Kind(raw))
 	} else if err := PluginType(name); err != nil {
 		p.errorf(join(at, "type"), "%s %w", cnierr.Quote(name), err)
-	} else if name == "weft-cni" || name == "multus" || name == "multus-shim" {
+	} else if facts.IsMetaPlugin(name) {
 		p.errorf(join(at, "type"), "%s would call Weft recursively", cnierr.Quote(name))
 	} else {
 		plugin.Type = name

@@ -103,13 +103,3 @@ type Plugin struct {
 	Capabilities map[string]bool `json:"capabilities,omitempty"`
 	Conf         []byte          `json:"conf"`
 }
-
-// RunsIPAM reports whether the plugin is known to execute the binary named by ipam.type. Other plugins
-// may interpret that key differently.
-func RunsIPAM(plugin string) bool {
-	switch plugin {
-	case "bridge", "macvlan", "ipvlan", "ptp", "vlan", "host-device", "dummy", "tap", "sriov":
-		return true
-	}
-	return false
-}

@@ -37,7 +37,7 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 	if err != nil {
 		return cnierr.Config, err
 	}
-	at := slices.IndexFunc(d.Conf.Plugins, func(plugin netconf.Plugin) bool { return LinkKey(plugin) != "" })
+	at := slices.IndexFunc(d.Conf.Plugins, func(plugin netconf.Plugin) bool { return plugin.LinkKey() != "" })
 	file, supplied := p.file(NeedLinks)
 	var links []hostlink.Link
 	switch {
@@ -53,7 +53,7 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 		return cnierr.Config, err
 	}
 	plugin := &d.Conf.Plugins[at]
-	key := LinkKey(*plugin)
+	key := plugin.LinkKey()
 	conf, _ := netconf.ParseObject(plugin.Conf) // LinkKey has parsed it
 	for _, spelling := range conf.Keys() {
 		if spelling != key && strings.EqualFold(spelling, key) { // plugins ignore case
@@ -69,21 +69,4 @@ func (p *planner) chooseLink(d *draft, nad NAD) (cnierr.Code, error) {
 		})
 	}
 	return 0, nil
-}
-
-// LinkKey returns the key in which a plugin takes a link of the host: master, bridge or "".
-func LinkKey(plugin netconf.Plugin) string {
-	var conf struct {
-		Master, Bridge  *string
-		LinkInContainer bool
-	}
-	switch err := json.Unmarshal(plugin.Conf, &conf); {
-	case err != nil, conf.LinkInContainer:
-		return ""
-	case plugin.Type == "macvlan", plugin.Type == "ipvlan", plugin.Type == "vlan", conf.Master != nil:
-		return "master"
-	case plugin.Type == "bridge", plugin.Type == "cnv-bridge", conf.Bridge != nil:
-		return "bridge"
-	}
-	return ""
 }

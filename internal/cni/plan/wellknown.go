@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // IsMarkerResource reports whether a resource is known to control scheduling only. KubeVirt's
@@ -21,7 +22,7 @@ func IsMarkerResource(name string) bool {
 // needsDevice reports whether the network is certain to fail unless a device is allocated for it.
 func needsDevice(n *netconf.Network) bool {
 	return slices.ContainsFunc(n.Plugins, func(p netconf.Plugin) bool {
-		if p.Type != "sriov" && p.Type != "host-device" {
+		if !p.Traits().TakesDevice {
 			return false
 		}
 		type selector struct{ DeviceID, Device, HWAddr, KernelPath, PCIBusID string }
@@ -32,19 +33,14 @@ func needsDevice(n *netconf.Network) bool {
 
 // appliedWithoutCapability returns a plugin of s that is known to apply a mac or ips request
 // although it does not declare the capability, or "". OVN-Kubernetes reads the request from the
-// pod; the others read it from CNI_ARGS. The list only suppresses a warning.
+// pod; the others read it from CNI_ARGS. The answer only suppresses a warning.
 func appliedWithoutCapability(s *draft, capability string) string {
-	readsMAC := []string{"bridge", "cnv-bridge", "macvlan", "macvtap", "ovs", "sriov", "tap", "tuning", "cnv-tuning"}
-	readsIP := []string{"static", "whereabouts"}
-	if len(s.request.IPs) == 1 {
-		readsIP = append(readsIP, "host-local")
-	}
 	mac, ips := capability == "mac", capability == "ips"
 	for _, p := range s.Conf.Plugins {
 		switch {
-		case (mac || ips) && p.Type == "ovn-k8s-cni-overlay", mac && slices.Contains(readsMAC, p.Type):
+		case mac && p.Traits().ReadsMAC, ips && p.Traits().ReadsIPs:
 			return p.Type
-		case ips && slices.Contains(readsIP, p.IPAM):
+		case ips && (facts.IPAM(p.IPAM).ReadsIPs || p.IPAM == "host-local" && len(s.request.IPs) == 1):
 			return p.IPAM
 		}
 	}

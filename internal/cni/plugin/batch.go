@@ -12,7 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // maxBatch bounds the processes and descriptors of one call.
@@ -44,25 +44,12 @@ func batches(all []plan.Attachment, types []string) [][]int {
 	return out
 }
 
-// orderKeys are the keys of the reference plugins that make the order of attachments matter.
-type orderKeys struct {
-	LinkInContainer  bool `json:"linkInContainer"`
-	IsDefaultGateway bool `json:"isDefaultGateway"`
-}
-
-func orderKeysOf(p netconf.Plugin) (k orderKeys) {
-	_ = json.Unmarshal(p.Conf, &k) // the plugin reports a value of the wrong type
-	return k
-}
-
 // independent reports whether all of an attachment's plugins are listed in types, leave the pod's other
 // interfaces alone, and take their routes from the configuration.
 func independent(a plan.Attachment, types []string) bool {
-	ordered := []string{"bond", "vrf", "sbr", "route-override"}
-	predictable := []string{"", "host-local", "static", ipam.Type, ipam.TypeWhereabouts}
 	return !a.Default && !a.Auxiliary && !slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool {
-		return !slices.Contains(types, p.Type) || slices.Contains(ordered, p.Type) || orderKeysOf(p).LinkInContainer ||
-			!slices.Contains(predictable, p.IPAM) && !slices.Contains(types, p.IPAM)
+		return !slices.Contains(types, p.Type) || p.Traits().Ordered || p.Settings().LinkInContainer ||
+			p.IPAM != "" && !facts.IPAM(p.IPAM).Configured && !slices.Contains(types, p.IPAM)
 	})
 }
 
@@ -76,7 +63,7 @@ func destinations(a plan.Attachment) []netip.Prefix {
 	}
 	for _, p := range a.Conf.Plugins {
 		all = append(all, prefixesInJSON(p.Conf)...)
-		if orderKeysOf(p).IsDefaultGateway {
+		if p.Settings().IsDefaultGateway {
 			all = append(all, prefixesInText("0.0.0.0/0,::/0")...)
 		}
 	}

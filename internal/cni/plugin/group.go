@@ -8,6 +8,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -43,5 +44,5 @@ func removableEarly(a *record.Attachment) bool {
 		return false
 	}
 	p := a.Conf.Plugins[0]
-	return (p.Type == "macvlan" || p.Type == "ipvlan") && a.Link.Kind == p.Type && (p.IPAM == "" || needsNoLink(p.IPAM))
+	return p.Traits().OnlyLink && a.Link.Kind == p.Traits().Creates && (p.IPAM == "" || facts.IPAM(p.IPAM).Configured)
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/hostlink/local"
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/plugin/delegate"
 	"github.com/weftnet/weft/internal/cni/protocol"
@@ -297,7 +296,7 @@ func (h *handler) checkHost(p *plan.Plan) error {
 	for _, a := range p.Attachments {
 		for i, plugin := range a.Conf.Plugins {
 			errs = append(errs, h.checkBinary(a, i, "type", plugin.Type, seen))
-			if netconf.RunsIPAM(plugin.Type) {
+			if plugin.Traits().RunsIPAM {
 				errs = append(errs, h.checkBinary(a, i, "ipam.type", plugin.IPAM, seen))
 			} else if err := h.checkBinary(a, i, "ipam.type", plugin.IPAM, seenOptional); err != nil {
 				h.log.warn(err.Error())

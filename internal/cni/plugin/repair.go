@@ -17,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/protocol/apply"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/slots"
@@ -177,7 +178,7 @@ func pinned(a record.Attachment) (record.Attachment, error) {
 	}
 	for _, link := range r.Current.Interfaces {
 		// An ipvlan link has its master's MAC, and a chained tuning plugin would fail to change it.
-		if link.Sandbox != "" && link.Name == a.IfName && link.Mac != "" && a.Conf.Plugins[0].Type != "ipvlan" {
+		if link.Sandbox != "" && link.Name == a.IfName && link.Mac != "" && !a.Conf.Plugins[0].Traits().SharesMAC {
 			a.Args += ";MAC=" + link.Mac
 		}
 	}
@@ -206,10 +207,5 @@ func pinned(a record.Attachment) (record.Attachment, error) {
 // keepsAddresses reports whether a plugin runs an IPAM plugin whose allocation outlives the link. The
 // dhcp daemon renews a lease through the link, so it must learn of the new one.
 func keepsAddresses(p netconf.Plugin) bool {
-	return needsNoLink(p.IPAM) || netconf.RunsIPAM(p.Type) && p.IPAM != "" && p.IPAM != "dhcp"
-}
-
-// needsNoLink reports whether an IPAM plugin is known to keep its state apart from the pod's link.
-func needsNoLink(ipamType string) bool {
-	return slices.Contains([]string{"host-local", "static", ipam.Type, ipam.TypeWhereabouts}, ipamType)
+	return facts.IPAM(p.IPAM).Configured || p.Traits().RunsIPAM && p.IPAM != "" && p.IPAM != "dhcp"
 }

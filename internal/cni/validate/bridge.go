@@ -4,13 +4,9 @@
 package validate
 
 import (
-	"cmp"
-	"encoding/json"
-	"slices"
-
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
-	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -30,13 +26,9 @@ func BridgeOf(nad plan.NAD) Bridge {
 		return Bridge{}
 	}
 	p := network.Plugins[0]
-	var conf pluginConf
-	_ = json.Unmarshal(p.Conf, &conf) // a wrong type counts as unset
-	if p.Type != "bridge" && p.Type != "cnv-bridge" || conf.IsGateway || conf.IsDefaultGateway {
+	conf := p.Settings()
+	if p.Bridge() == "" || conf.IsGateway || conf.IsDefaultGateway {
 		return Bridge{}
 	}
-	return Bridge{
-		Name:  cmp.Or(conf.Bridge, "cni0"),
-		Spans: conf.VLAN != 0 || nad.HostLink != "" || slices.Contains([]string{ipam.Type, ipam.TypeWhereabouts, "dhcp"}, p.IPAM),
-	}
+	return Bridge{Name: p.Bridge(), Spans: conf.VLAN != 0 || nad.HostLink != "" || facts.IPAM(p.IPAM).ClusterWide}
 }

@@ -56,7 +56,7 @@ func lastKey(e *json.UnmarshalTypeError) string {
 }
 
 // settings checks the ipam object of a plugin with a known IPAM type, and records its addresses.
-func (c *checker) settings(p netconf.Plugin, plugin pluginConf) {
+func (c *checker) settings(p netconf.Plugin, plugin netconf.Settings) {
 	var keys struct{ IPAM ipamConf }
 	if wrong := wrongType(json.Unmarshal(p.Conf, &keys)); wrong != nil && p.IPAM != ipam.Type { // the planner checks weft-ipam
 		c.warn(rule.QuestionableIPAM, "ipam."+lastKey(wrong), wrongTypeText, wrong.Value)
@@ -117,7 +117,7 @@ func (c *checker) parse(p netconf.Plugin) []ipam.Problem {
 	return nil
 }
 
-func (c *checker) routes(p netconf.Plugin, plugin pluginConf, conf ipamConf) {
+func (c *checker) routes(p netconf.Plugin, plugin netconf.Settings, conf ipamConf) {
 	// Here a gateway comes from elsewhere, or the link has no next hop.
 	exempt := p.IPAM == hostLocal || conf.Path != "" || plugin.IsGateway || plugin.IsDefaultGateway || strings.HasPrefix(plugin.Mode, "l3")
 	onLink := plugin.Mode == "l3" || plugin.Mode == "l3s" // or an earlier route may lead to a next hop

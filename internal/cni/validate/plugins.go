@@ -14,6 +14,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -114,7 +115,7 @@ func (c *checker) network(ref plan.NADRef, config string) {
 	if isList && has(top, "ipam") {
 		c.warn(rule.MisplacedKey, "ipam", "has no effect next to plugins; move it into the plugin that creates the interface")
 	}
-	if isList && slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return knownIPAM(p.IPAM) }) {
+	if isList && slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return facts.IPAM(p.IPAM).Configured }) {
 		c.outsideIPAM(top)
 	}
 	if keys.AllowPersistentIPs && network.Name == "" && slices.ContainsFunc(network.Plugins, func(p netconf.Plugin) bool { return p.IPAM == ipam.Type }) {
@@ -128,31 +129,17 @@ func (c *checker) network(ref plan.NADRef, config string) {
 	}
 }
 
-func knownIPAM(name string) bool {
-	return slices.Contains([]string{hostLocal, static, ipam.TypeWhereabouts, ipam.Type}, name)
-}
-
-// pluginConf holds the keys of common plugins that affect addresses.
-type pluginConf struct {
-	Master, Bridge, Mode, MAC   string
-	VLAN, VLANID                int
-	IsGateway, IsDefaultGateway bool
-	AllowPersistentIPs          bool
-	Args                        struct{ CNI json.RawMessage }
-	Sysctl                      map[string]string
-}
-
 // plugin checks one plugin of the named network. persistent is the network's allowPersistentIPs.
 func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 	c.keys(p)
-	var conf pluginConf
+	var conf netconf.Settings
 	mistyped := wrongType(json.Unmarshal(p.Conf, &conf))
 	c.MAC = cmp.Or(conf.MAC, c.MAC)
-	if !knownIPAM(p.IPAM) {
+	if !facts.IPAM(p.IPAM).Configured {
 		c.chained(p.Type, conf)
 		return
 	}
-	if mistyped != nil && netconf.RunsIPAM(p.Type) {
+	if mistyped != nil && p.Traits().RunsIPAM {
 		c.warn(rule.QuestionableNetwork, lastKey(mistyped), wrongTypeText, mistyped.Value)
 	}
 	c.Addressing = Addressing{Object: c.Object, IPAM: p.IPAM, Pool: p.IPAM, MAC: c.MAC}
@@ -167,7 +154,7 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 		c.addDefaultRoutes()
 	}
 	// A bridge is often local to its node. With a VLAN tag it rarely is.
-	if p.IPAM == hostLocal && (slices.Contains([]string{"macvlan", "ipvlan", "vlan", "host-device", "sriov", "ib-sriov", "ipoib"}, p.Type) || conf.VLAN != 0) {
+	if p.IPAM == hostLocal && (p.Traits().Reach == facts.AllNodes || conf.VLAN != 0) {
 		c.warn(rule.NodeLocalIPAM, "ipam.type", "host-local allocates separately on each node, so pods on different nodes of this %s network can get the same address; use weft-ipam unless the cluster has one node", p.Type)
 	}
 	if p.IPAM == ipam.Type && conf.AllowPersistentIPs && !persistent {
@@ -178,10 +165,10 @@ func (c *checker) plugin(p netconf.Plugin, network string, persistent bool) {
 // keys finds misspelt and misplaced keys. Plugins ignore the case of keys.
 func (c *checker) keys(p netconf.Plugin) {
 	plugin, err := netconf.ParseObject(p.Conf)
-	if err != nil || !netconf.RunsIPAM(p.Type) && !knownIPAM(p.IPAM) {
+	if err != nil || !p.Traits().RunsIPAM && !facts.IPAM(p.IPAM).Configured {
 		return
 	}
-	if netconf.RunsIPAM(p.Type) {
+	if p.Traits().RunsIPAM {
 		c.spelling(plugin, "", "cniVersion name type ipam capabilities master mode mtu bridge vlan vlanId vlanQoS vlanTrunk isGateway isDefaultGateway ipMasq hairpinMode promiscMode device deviceID")
 		c.misplaced(plugin, rule.MisplacedKey, "subnet range ranges ipRanges gateway routes addresses network_name", "", "move it into ipam")
 	}

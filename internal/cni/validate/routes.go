@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -74,7 +75,7 @@ func (c *checker) nextHop(field string, gw netip.Addr) {
 }
 
 // chained records how a plugin changes the work of the plugins before it.
-func (c *checker) chained(kind string, conf pluginConf) {
+func (c *checker) chained(kind string, conf netconf.Settings) {
 	switch kind {
 	case "sbr", "vrf": // they move the interface's routes to another table
 		c.subnets, c.added = nil, nil

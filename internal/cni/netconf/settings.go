@@ -1,0 +1,58 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package netconf
+
+import (
+	"cmp"
+	"encoding/json"
+
+	"github.com/weftnet/weft/internal/facts"
+)
+
+// Settings holds the keys of common plugins that Weft reads. Other plugins may give them other types.
+type Settings struct {
+	Master, Bridge, Device, Mode, MAC string
+	VLAN, VLANID                      int
+	LinkInContainer                   bool
+	IsGateway, IsDefaultGateway       bool
+	AllowPersistentIPs                bool
+	Args                              struct{ CNI json.RawMessage }
+	Sysctl                            map[string]string
+}
+
+// Traits returns what is known about the plugin's type.
+func (p Plugin) Traits() facts.PluginTraits { return facts.Plugin(p.Type) }
+
+// Settings decodes the plugin's configuration. A value of the wrong type counts as unset.
+func (p Plugin) Settings() (s Settings) {
+	_ = json.Unmarshal(p.Conf, &s) // the plugin reports it, if it reads the key
+	return s
+}
+
+// Bridge returns the Linux bridge to which the plugin connects the pod, or "" for other plugins.
+func (p Plugin) Bridge() string {
+	if p.Traits().LinkKey != facts.BridgeKey {
+		return ""
+	}
+	return cmp.Or(p.Settings().Bridge, facts.DefaultBridge)
+}
+
+// LinkKey returns the key in which the plugin takes a link of the host: master, bridge or "".
+func (p Plugin) LinkKey() string {
+	var conf struct {
+		Master, Bridge  *string // an unknown plugin shows by an empty value that it takes the key
+		LinkInContainer bool
+	}
+	switch err := json.Unmarshal(p.Conf, &conf); {
+	case err != nil, conf.LinkInContainer:
+		return ""
+	case p.Traits().LinkKey != "":
+		return p.Traits().LinkKey
+	case conf.Master != nil:
+		return facts.MasterKey
+	case conf.Bridge != nil:
+		return facts.BridgeKey
+	}
+	return ""
+}

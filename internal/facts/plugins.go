@@ -1,0 +1,107 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package facts
+
+// Keys in which a plugin names a link of the host.
+const (
+	MasterKey = "master"
+	BridgeKey = "bridge"
+)
+
+// DefaultBridge is the bridge that the bridge plugin uses if its configuration names none.
+const DefaultBridge = "cni0"
+
+// Reach says whether a plugin's network connects pods on different nodes.
+type Reach int
+
+// The zero Reach means that it is unknown.
+const (
+	MayBeLocal Reach = iota + 1 // only if the node has an uplink or routes for it
+	AllNodes                    // the pod's link is on a physical network
+)
+
+// PluginTraits describes a CNI plugin. An unknown plugin has only its Name.
+type PluginTraits struct {
+	Name    string // the usual name of the plugin, if a distribution installs it under another
+	LinkKey string // MasterKey or BridgeKey, if the plugin always uses a link of the host
+	Creates string // the kind of link that it needs from the kernel
+	Reach   Reach
+
+	Stacked     bool // the pod's link sits on a host link, and is deleted with it
+	SharesMAC   bool // the pod's link has the MAC address of that host link
+	OnlyLink    bool // DEL does nothing but delete the link and call IPAM
+	TakesDevice bool // it moves a device of the host into the pod
+	RunsIPAM    bool // it executes the binary that ipam.type names; others may read that key differently
+	ReadsMAC    bool // it applies a requested MAC address without declaring the capability
+	ReadsIPs    bool // likewise for requested IP addresses
+	Ordered     bool // it reads or changes the pod's other interfaces or routes
+	OwnTable    bool // it moves the interface's routes out of the main table
+}
+
+var plugins = map[string]PluginTraits{
+	"bridge":              {LinkKey: BridgeKey, Creates: "bridge", Reach: MayBeLocal, RunsIPAM: true, ReadsMAC: true},
+	"ptp":                 {Creates: "veth", Reach: MayBeLocal, RunsIPAM: true},
+	"macvlan":             {LinkKey: MasterKey, Creates: "macvlan", Reach: AllNodes, Stacked: true, OnlyLink: true, RunsIPAM: true, ReadsMAC: true},
+	"ipvlan":              {LinkKey: MasterKey, Creates: "ipvlan", Reach: AllNodes, Stacked: true, OnlyLink: true, RunsIPAM: true, SharesMAC: true},
+	"vlan":                {LinkKey: MasterKey, Creates: "vlan", Reach: AllNodes, Stacked: true, RunsIPAM: true},
+	"macvtap":             {Stacked: true, ReadsMAC: true},
+	"host-device":         {Reach: AllNodes, TakesDevice: true, RunsIPAM: true},
+	"sriov":               {Reach: AllNodes, TakesDevice: true, RunsIPAM: true, ReadsMAC: true},
+	"ib-sriov":            {Reach: AllNodes},
+	"ipoib":               {Reach: AllNodes},
+	"dummy":               {Creates: "dummy", RunsIPAM: true},
+	"tap":                 {RunsIPAM: true, ReadsMAC: true},
+	"ovs":                 {ReadsMAC: true},
+	"ovn-k8s-cni-overlay": {ReadsMAC: true, ReadsIPs: true},
+	"tuning":              {ReadsMAC: true},
+	"bandwidth":           {Creates: "ifb"},
+	"bond":                {Creates: "bond", Ordered: true},
+	"vrf":                 {Creates: "vrf", Ordered: true, OwnTable: true},
+	"sbr":                 {Ordered: true, OwnTable: true},
+	"route-override":      {Ordered: true},
+}
+
+// aliases are the names under which OpenShift installs plugins.
+var aliases = map[string]string{"cnv-bridge": "bridge", "cnv-tuning": "tuning"}
+
+// Plugin returns what is known about the plugin that a configuration's type names.
+func Plugin(pluginType string) PluginTraits {
+	if name, ok := aliases[pluginType]; ok {
+		pluginType = name
+	}
+	traits := plugins[pluginType]
+	traits.Name = pluginType
+	return traits
+}
+
+// IPAMTraits describes an IPAM plugin. All are false for an unknown one.
+type IPAMTraits struct {
+	Binary bool // it is a program; some plugins implement their ipam.type themselves
+	// Configured is set if addresses and routes come from the configuration, and the plugin keeps its
+	// state apart from the pod's link.
+	Configured  bool
+	ClusterWide bool // it gives different addresses to pods on different nodes
+	ReadsIPs    bool // it applies any number of requested addresses without the capability
+}
+
+var ipamPlugins = map[string]IPAMTraits{
+	"host-local":  {Binary: true, Configured: true},
+	"static":      {Binary: true, Configured: true, ReadsIPs: true},
+	"whereabouts": {Binary: true, Configured: true, ClusterWide: true, ReadsIPs: true},
+	"weft-ipam":   {Binary: true, Configured: true, ClusterWide: true},
+	"dhcp":        {Binary: true, ClusterWide: true},
+	"calico-ipam": {Binary: true},
+}
+
+// IPAM returns what is known about the plugin that ipam.type names.
+func IPAM(ipamType string) IPAMTraits { return ipamPlugins[ipamType] }
+
+// WeftPlugin is the name of Weft's own CNI plugin.
+const WeftPlugin = "weft-cni"
+
+// IsMultus reports whether a type names thin or thick Multus. weft-cni can be installed under these names.
+func IsMultus(pluginType string) bool { return pluginType == "multus" || pluginType == "multus-shim" }
+
+// IsMetaPlugin reports whether a type names Weft or Multus.
+func IsMetaPlugin(pluginType string) bool { return pluginType == WeftPlugin || IsMultus(pluginType) }
