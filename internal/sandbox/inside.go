@@ -187,6 +187,10 @@ func (i *inside) prepare() error {
 			i.progress("pod %s/%s: skipped, because hostNetwork pods do not use CNI", p.Namespace, p.Name)
 			continue
 		}
+		if p.VM {
+			i.progress("pod %s/%s: skipped, because the sandbox does not run VMs", p.Namespace, p.Name)
+			continue
+		}
 		i.pods = append(i.pods, newPodSandbox(p))
 	}
 	if len(set.Pods) == 0 {

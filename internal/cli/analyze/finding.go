@@ -60,6 +60,9 @@ func (f Finding) Write(w io.Writer) error {
 
 // locate adds the position to a finding about a pod, NAD or CNI configuration.
 func (w *World) locate(f rule.Finding) Finding {
+	if field, ok := w.subjects[f.Object].vmFields[f.Field+f.Element]; ok {
+		f.Field, f.Element = field, ""
+	}
 	return newFinding(f, w.source(f.Object, f.Field+f.Element, f.Offset-1))
 }
 

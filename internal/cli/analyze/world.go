@@ -66,6 +66,8 @@ type subject struct {
 	values map[string]string
 	text   string // CNI configurations only
 	prefix string
+
+	vmFields map[string]string // see manifests.Pod
 }
 
 // Load reads the inputs. conf optionally names the Weft or Multus configuration to plan with.
@@ -239,7 +241,7 @@ func text(o *netconf.Object, key string) string {
 func (w *World) index() {
 	for i := range w.Set.Pods {
 		p := &w.Set.Pods[i]
-		s := subject{file: p.Place.File, line: p.Place.Line, marks: p.Marks, values: map[string]string{}}
+		s := subject{file: p.Place.File, line: p.Place.Line, marks: p.Marks, values: map[string]string{}, vmFields: p.VMFields}
 		for key, value := range p.Annotations {
 			s.values["metadata.annotations."+key] = value
 		}

@@ -60,6 +60,10 @@ type Pod struct {
 	Marks  map[string]Mark
 	Limits map[string]int
 	Claims bool
+	// VM is set for the launcher of a KubeVirt VM. VMFields maps each element of the annotations that
+	// request its networks, as findings name it, to the field of the VM that it comes from.
+	VM       bool
+	VMFields map[string]string
 }
 
 // Problem describes a malformed or duplicate manifest.

@@ -31,12 +31,24 @@ func templateOf(kind string, o objectInfo) []string {
 		if o.group("v1") {
 			return []string{"spec", "template"}
 		}
+	case "VirtualMachine", "VirtualMachineInstanceReplicaSet":
+		if o.group(kubeVirtGroup) {
+			return []string{"spec", "template"}
+		}
+	case "VirtualMachineInstance":
+		if o.group(kubeVirtGroup) {
+			return []string{} // it is its own template
+		}
 	}
 	return nil
 }
 
 // template adds a workload's pod template as a pod named KIND.NAME.
 func (p *parser) template(v *fieldReader, top map[string]*yaml.Node, kind string, path []string, place Place) {
+	vm := strings.HasPrefix(kind, "VirtualMachine")
+	if vm && p.set.Inspect == nil {
+		return // no runtime asks for a pod of this name
+	}
 	m, own := p.names(v, top)
 	if ownedByWorkload(own) {
 		return
@@ -57,7 +69,12 @@ func (p *parser) template(v *fieldReader, top map[string]*yaml.Node, kind string
 	if v.marks != nil {
 		pod.Limits, pod.Claims = limits(fields["spec"])
 	}
-	v.added = p.set.addPod(pod)
+	if vm {
+		pod.addVMNetworks(v, v.object(fields["spec"], "spec"))
+	}
+	if v.err == nil {
+		v.added = p.set.addPod(pod)
+	}
 }
 
 // ownedByWorkload reports whether another workload owns the object. Such objects are skipped, because
