@@ -4,6 +4,7 @@
 package agent_test
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -166,6 +167,22 @@ func TestEndpoints(t *testing.T) {
 	for _, text := range seen {
 		if strings.Contains(text, token) || strings.Contains(text, "eyJ") {
 			t.Errorf("the token is in\n%s", text)
+		}
+	}
+}
+
+// The agent reports the same problems as "weft get networks" finds on the API server.
+func TestDebugSocketShowsUnusableNetwork(t *testing.T) {
+	r := newRig(t)
+	r.server.Apply(r.nad("bad", json.RawMessage(`{"cniVersion":"1.0.0","type":"pb","ipam":{"type":"weft-ipam","range":"10.3.0.0/33"}}`)))
+	r.startReady()
+	all, err := r.debug().Networks(t.Context(), "")
+	if err != nil || len(all.Networks) < 2 {
+		t.Fatalf("%v, networks %+v", err, all)
+	}
+	for _, n := range all.Networks {
+		if n.Name == "bad" && !strings.Contains(n.Problem, "ipam.range") || n.Name != "bad" && n.Problem != "" {
+			t.Errorf("%s has the problem %q, want one in the range of the network bad only", n.Name, n.Problem)
 		}
 	}
 }

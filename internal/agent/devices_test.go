@@ -89,6 +89,11 @@ func TestDevicesOfTheKubelet(t *testing.T) {
 	if err != nil || !strings.Contains(r.json(output), "pod-resources socket (Get)") {
 		t.Errorf("explain does not name the device source: %v %s", err, r.json(output))
 	}
+	r.server.Apply(strings.Replace(r.pod("vm", "vf,vf,vf"), `"metadata":{`, `"metadata":{"labels":{"kubevirt.io":"virt-launcher"},`, 1))
+	r.await("explain to give a VM's remedy for a missing device", func() bool {
+		output, err := r.debug().Explain(t.Context(), "default", "vm")
+		return err == nil && strings.Contains(r.json(output), "KubeVirt")
+	})
 	for _, pod := range []string{"web", "plain", "many"} {
 		r.del(pod)
 	}

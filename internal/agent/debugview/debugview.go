@@ -107,7 +107,7 @@ func (v *View) Pods() []debug.Pod {
 	known := map[string]*informers.Pod{}
 	for _, p := range v.Cluster.Pods() {
 		known[p.UID] = p
-		known[kubepods.ForPlan(p).RuntimeUID()] = p // a static pod's records do not carry the mirror pod's UID
+		known[cached.PlanPod(p).RuntimeUID()] = p // a static pod's records do not carry the mirror pod's UID
 	}
 	pod := func(uid, namespace, name string) *debug.Pod {
 		p := known[uid]
@@ -254,7 +254,7 @@ func (v *View) Explain(ctx context.Context, namespace, name string) (plan.Output
 		Conf: conf, LookUp: true,
 		// Placeholders for the values that the runtime chooses.
 		Sandbox: plan.Sandbox{ContainerID: "CONTAINERID", IfName: "eth0", Netns: "/run/netns/NETNS"},
-		Pod:     kubepods.ForPlan(p),
+		Pod:     cached.PlanPod(p),
 	}
 	if ip, err := netip.ParseAddr(p.IP); err == nil {
 		in.Pod.IPs = []netip.Addr{ip}

@@ -6,14 +6,13 @@ package debugview
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"slices"
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/informers"
 )
 
@@ -61,46 +60,25 @@ func network(n *informers.NAD) debug.Network {
 		Namespace: n.Namespace, Name: n.Name,
 		Resource: strings.TrimSpace(n.Annotations[plan.ResourceNameAnnotation]), Problem: n.Broken,
 	}
-	var o networkOutline
+	var s validate.Summary
 	switch {
 	case n.Broken != "":
 		return d
-	case n.Outline != "":
-		_ = json.Unmarshal([]byte(n.Outline), &o) // produced by Outline
-	case n.Config != "": // otherwise the config is in a file, or its outline was too large to cache
-		o = outlineOf(n.Config)
+	case n.Large > 0:
+		_ = json.Unmarshal([]byte(n.Outline), &s) // from Outline, or empty if that was too large to cache
+	default:
+		s = validate.Summarize(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, plan.NewNAD(n.Config, n.Annotations))
 	}
-	d.Types, d.IPAM, d.Problem = o.Types, o.IPAM, o.Problem
+	d.Types, d.IPAM, d.Problem = s.Types, s.IPAM, s.Problem
 	return d
-}
-
-// networkOutline summarizes a NAD config. The cache keeps it in place of a large config.
-type networkOutline struct {
-	Types   []string `json:"t,omitempty"`
-	IPAM    []string `json:"i,omitempty"`
-	Problem string   `json:"p,omitempty"`
-}
-
-func outlineOf(config string) (o networkOutline) {
-	conf, err := netconf.ParseNetwork([]byte(config), "")
-	if err != nil && !errors.Is(err, netconf.ErrNoPlugins) {
-		o.Problem = strings.ReplaceAll(err.Error(), "\n", "; ")
-	}
-	for _, p := range conf.Plugins {
-		o.Types = append(o.Types, p.Type)
-		if p.IPAM != "" {
-			o.IPAM = append(o.IPAM, p.IPAM)
-		}
-	}
-	return o
 }
 
 // maxProblem limits the error text in a cached outline, in bytes.
 const maxProblem = 512
 
-// Outline implements informers.Config.Outline.
+// Outline implements informers.Config.Outline. It runs in the watch of all NADs, so it does not plan.
 func Outline(config string) string {
-	o := outlineOf(config)
+	o := validate.Outline(config)
 	o.Problem = cnierr.Bound(o.Problem, maxProblem)
 	b, err := json.Marshal(o)
 	if err != nil {

@@ -230,15 +230,10 @@ func claimsOf(row *informers.Pod) ([]string, error) {
 		return nil, nil //nolint:nilerr // the cache encoded it from a valid pod
 	}
 	names, err := devices.Claims(&pod)
-	if err == nil {
-		return names, nil
+	if err != nil {
+		err = fmt.Errorf("%w: %w", errClaimNotCached, err)
 	}
-	for _, c := range pod.Spec.ResourceClaims { // claims named directly, not through a template
-		if c.ResourceClaimName != nil {
-			names = append(names, *c.ResourceClaimName)
-		}
-	}
-	return names, fmt.Errorf("%w: %w", errClaimNotCached, err)
+	return names, err
 }
 
 // PodDevices returns the IDs of a pod's prepared devices by NAD resource name, and the driver's name.

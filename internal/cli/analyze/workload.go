@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	dravalidate "github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // workload holds what planning does not read of a pod or workload.
@@ -34,7 +35,7 @@ func newWorkload(o manifests.Object) workload {
 	w := workload{replicas: 1, stored: o.Template != nil && child(o.Node, "metadata", "uid") != nil}
 	spec, phase := child(o.Node, "spec"), scalar(child(o.Node, "status", "phase"))
 	switch n, err := strconv.Atoi(scalar(cmp.Or(child(spec, "replicas"), child(spec, "parallelism")))); {
-	case phase == "Succeeded" || phase == "Failed":
+	case facts.Finished(phase):
 		w.replicas = 0
 	case o.Kind == "DaemonSet":
 		w.replicas = 2

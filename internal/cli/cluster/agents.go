@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -37,7 +38,7 @@ func Agents(ctx context.Context, api Finder) (map[string]*Agent, error) {
 	}
 	agents := map[string]*Agent{}
 	for _, pod := range pods {
-		if old := agents[pod.Spec.NodeName]; !Finished(&pod) && (old == nil || !old.Ready()) {
+		if old := agents[pod.Spec.NodeName]; !facts.Finished(pod.Status.Phase) && (old == nil || !old.Ready()) {
 			agents[pod.Spec.NodeName] = &Agent{Pod: pod, Report: nodereport.Parse(pod.Annotations)}
 		}
 	}
@@ -87,11 +88,6 @@ func Waiting(pod *corev1.Pod) *corev1.ContainerStateWaiting {
 		}
 	}
 	return nil
-}
-
-// Finished reports whether the pod has terminated and so holds no addresses.
-func Finished(pod *corev1.Pod) bool {
-	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
 // PodCondition returns the condition of the given type, or the zero value.

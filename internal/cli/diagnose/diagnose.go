@@ -27,6 +27,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -105,7 +106,7 @@ func examine(ctx context.Context, api cluster.Finder, object rest.Object) (*exam
 	case pod.DeletionTimestamp != nil:
 		ex.State = "is being deleted"
 		ex.Failure = ex.lastFailure("FailedKillPod")
-	case cluster.Finished(pod):
+	case facts.Finished(pod.Status.Phase):
 		ex.State = "has finished"
 	case pod.Spec.NodeName == "":
 		ex.State = "is not scheduled"

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -140,7 +141,7 @@ func (d *clusterDoctor) checkPods(ctx context.Context) []rest.Object {
 func needsNoNetworks(o rest.Object) bool {
 	var pod corev1.Pod
 	return o.Meta.Annotations[plan.NetworksAnnotation]+o.Meta.Annotations[plan.DefaultNetworkAnnotation] == "" ||
-		json.Unmarshal(o.Raw, &pod) != nil || cluster.Finished(&pod)
+		json.Unmarshal(o.Raw, &pod) != nil || facts.Finished(pod.Status.Phase)
 }
 
 // checkPlugins compares the plugins that NADs name with those that the agents report.

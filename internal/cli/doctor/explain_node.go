@@ -13,6 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/nodereport"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -80,7 +81,7 @@ func (r *Report) nodePods(ctx context.Context, name string, api fieldLister) {
 	requesting := 0
 	for _, o := range objects {
 		var pod corev1.Pod
-		if json.Unmarshal(o.Raw, &pod) != nil || cluster.Finished(&pod) {
+		if json.Unmarshal(o.Raw, &pod) != nil || facts.Finished(pod.Status.Phase) {
 			continue
 		}
 		if pod.Labels["app.kubernetes.io/name"] == "weft" && pod.Labels["app.kubernetes.io/component"] == "agent" && !agent.Ready() {

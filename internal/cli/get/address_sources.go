@@ -16,9 +16,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cni/netstatus"
-	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/vmistatus"
 )
@@ -51,7 +50,7 @@ func (l *AddressList) add(a Address, meta *metav1.ObjectMeta, mac string, ips []
 }
 
 func (l *AddressList) addPod(pod *corev1.Pod) {
-	if pod.Spec.HostNetwork || cluster.Finished(pod) {
+	if pod.Spec.HostNetwork || facts.Finished(pod.Status.Phase) {
 		return
 	}
 	a := Address{Kind: "pod", Node: pod.Spec.NodeName}
@@ -60,10 +59,9 @@ func (l *AddressList) addPod(pod *corev1.Pod) {
 			a.workload = "vmi " + pod.Namespace + "/" + owner.Name
 		}
 	}
-	var entries []netstatus.Entry
-	if status := pod.Annotations[plan.StatusAnnotation]; status != "" && json.Unmarshal([]byte(status), &entries) != nil {
+	entries, err := netstatus.Parse(pod.Annotations)
+	if err != nil {
 		l.Unseen = append(l.Unseen, fmt.Sprintf("secondary addresses of pod %s/%s: its network-status annotation is invalid", pod.Namespace, pod.Name))
-		entries = nil
 	}
 	if !slices.ContainsFunc(entries, func(e netstatus.Entry) bool { return e.Default }) { // started before Weft
 		for _, ip := range pod.Status.PodIPs {
@@ -154,7 +152,7 @@ type addressedVMI struct {
 
 // addVMI adds the addresses in the VMI's status, and those in its report that were only observed.
 func (l *AddressList) addVMI(v *addressedVMI, report *snapshot.VM) {
-	if v.Status.Phase == "Succeeded" || v.Status.Phase == "Failed" {
+	if facts.Finished(v.Status.Phase) {
 		return
 	}
 	networks := map[string]string{}

@@ -5,7 +5,6 @@ package get
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"slices"
 	"strconv"
@@ -13,12 +12,10 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/rule"
 )
 
 // NetworkList is the output of get networks.
@@ -75,7 +72,7 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 	for _, nad := range nads {
 		n := ParseNetwork(nad)
 		if n.Problem == "" {
-			n.Problem = firstFault(nad, n.Config)
+			n.Problem = validate.Summarize(plan.NADRef{Namespace: n.Namespace, Name: n.Name}, plan.NewNAD(n.Config, nad.Meta.Annotations)).Problem
 		}
 		n.Pods = used[n.Namespace+"/"+n.Name]
 		empty = empty || len(n.Types) == 0 && n.Problem == ""
@@ -87,47 +84,17 @@ func Networks(ctx context.Context, api lister, namespace string) (*NetworkList, 
 	return list, nil
 }
 
-// firstFault returns the first reason why pods cannot use a NAD, or "".
-func firstFault(nad rest.Object, config string) string {
-	found := validate.Network(plan.NADRef{Namespace: nad.Meta.Namespace, Name: nad.Meta.Name}, plan.NewNAD(config, nad.Meta.Annotations), validate.Node{})
-	if len(found) == 0 || found[0].Severity != rule.Fault {
-		return ""
-	}
-	return found[0].Field + ": " + found[0].Text
-}
-
-// ParseNetwork summarises a NAD. It leaves Pods at zero.
+// ParseNetwork outlines a NAD. It leaves Pods at zero.
 func ParseNetwork(nad rest.Object) Network {
-	n := Network{
-		Namespace: nad.Meta.Namespace, Name: nad.Meta.Name, Types: []string{},
-		Resource: strings.TrimSpace(nad.Meta.Annotations[plan.ResourceNameAnnotation]),
-	}
-	var body struct {
-		Spec struct {
-			Config string `json:"config"`
-		} `json:"spec"`
-	}
-	if err := json.Unmarshal(nad.Raw, &body); err != nil {
-		n.Problem = "spec.config is not a string"
-		return n
-	}
-	if strings.TrimSpace(body.Spec.Config) == "" {
-		return n
-	}
-	n.Config = body.Spec.Config
-	conf, err := netconf.ParseNetwork([]byte(body.Spec.Config), "")
+	config, err := facts.NADConfig(nad.Raw)
+	s := validate.Outline(config)
 	if err != nil {
-		n.Problem = "spec.config " + output.FirstError(err)
+		s.Problem = "spec.config " + err.Error()
 	}
-	for _, plugin := range conf.Plugins {
-		if plugin.Type != "" { // empty for an invalid entry
-			n.Types = append(n.Types, plugin.Type)
-		}
-		if plugin.IPAM != "" {
-			n.IPAM = append(n.IPAM, plugin.IPAM)
-		}
+	return Network{
+		Namespace: nad.Meta.Namespace, Name: nad.Meta.Name, Resource: strings.TrimSpace(nad.Meta.Annotations[plan.ResourceNameAnnotation]),
+		Config: config, Types: append([]string{}, s.Types...), IPAM: s.IPAM, Problem: s.Problem,
 	}
-	return n
 }
 
 // WriteTable prints one row per network.

@@ -97,12 +97,10 @@ func ParsePod(o rest.Object) Pod {
 	if p.Networks, err = requestedNetworks(meta); err != nil {
 		p.Problem = err.Error()
 	}
-	status := meta.Annotations[plan.StatusAnnotation]
-	if strings.TrimSpace(status) != "" {
-		if json.Unmarshal([]byte(status), &p.Status) != nil || p.Status == nil {
-			p.Status = []netstatus.Entry{}
-			p.Problem = cmp.Or(p.Problem, "annotation "+plan.StatusAnnotation+" is malformed, so the attached networks are unknown; expected a JSON list of status entries")
-		}
+	status, err := netstatus.Parse(meta.Annotations)
+	p.Status = append(p.Status, status...)
+	if err != nil {
+		p.Problem = cmp.Or(p.Problem, err.Error()+", so the attached networks are unknown; expected a JSON list of status entries")
 	}
 	var body struct {
 		Spec struct {

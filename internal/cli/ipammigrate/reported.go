@@ -5,7 +5,6 @@ package ipammigrate
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -62,8 +61,8 @@ func (s *snapshot) reported(stored []use) []use {
 }
 
 // status returns the pod's network-status, with the networks as namespace/name.
-func (p pod) status() (entries []netstatus.Entry) {
-	_ = json.Unmarshal([]byte(p.Metadata.Annotations[plan.StatusAnnotation]), &entries) // it only adds to the stored entries
+func (p pod) status() []netstatus.Entry {
+	entries, _ := netstatus.Parse(p.Metadata.Annotations) // it only adds to the stored entries
 	for i, e := range entries {
 		if !strings.Contains(e.Name, "/") {
 			entries[i].Name = p.Metadata.Namespace + "/" + e.Name

@@ -18,6 +18,7 @@ import (
 	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -135,7 +136,7 @@ func readPods(ctx context.Context, api cluster.Finder) (map[string]pod, error) {
 	all, err := cluster.List[pod](ctx, api, rest.Query{Resource: rest.Pods()})
 	live := map[string]pod{}
 	for _, p := range all {
-		if p.Spec.NodeName != "" && p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed {
+		if p.Spec.NodeName != "" && !facts.Finished(p.Status.Phase) {
 			live[p.Metadata.Namespace+"/"+p.Metadata.Name] = p
 		}
 	}

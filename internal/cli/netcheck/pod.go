@@ -22,6 +22,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // The containers of a probe pod. Each runs "weft check probe NAME TOKEN".
@@ -151,7 +152,7 @@ func podFailure(pod *corev1.Pod) string {
 	if w := cluster.Waiting(pod); w != nil && strings.Contains(w.Reason, "Image") {
 		return "cannot pull the probe image: " + cmp.Or(w.Message, w.Reason) + "; select another with --image"
 	}
-	if cluster.Finished(pod) {
+	if facts.Finished(pod.Status.Phase) {
 		return "the probe pod ended early: " + pod.Status.Message
 	}
 	return ""

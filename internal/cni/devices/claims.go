@@ -112,22 +112,21 @@ type Attribute struct {
 	String *string `json:"string"`
 }
 
-// Claims returns the sorted names of the pod's ResourceClaims. It fails with code 11 if one has not
-// been generated from its template yet.
-func Claims(pod *Pod) ([]string, error) {
+// Claims returns the sorted names of the pod's ResourceClaims. If one has not been generated from its
+// template yet, it returns the others and an error with code 11.
+func Claims(pod *Pod) (names []string, err error) {
 	made := map[string]*string{}
 	for _, s := range pod.Status.ResourceClaimStatuses {
 		made[s.Name] = s.ResourceClaimName
 	}
-	var names []string
 	for i, c := range pod.Spec.ResourceClaims {
 		if c.ResourceClaimName != nil {
 			names = append(names, *c.ResourceClaimName)
 			continue
 		}
 		switch name, known := made[c.Name]; {
-		case !known:
-			return nil, cnierr.New(cnierr.TryLater, podObject(pod), fmt.Sprintf("spec.resourceClaims[%d]", i),
+		case !known && err == nil:
+			err = cnierr.New(cnierr.TryLater, podObject(pod), fmt.Sprintf("spec.resourceClaims[%d]", i),
 				"claim %s has not been created from its template yet", cnierr.Quote(c.Name))
 		case name != nil:
 			names = append(names, *name)
@@ -137,7 +136,7 @@ func Claims(pod *Pod) ([]string, error) {
 		names = append(names, e.ResourceClaimName)
 	}
 	slices.Sort(names)
-	return slices.Compact(names), nil
+	return slices.Compact(names), err
 }
 
 // SliceNeed holds the spec.nodeName and spec.driver field selectors for listing ResourceSlices.

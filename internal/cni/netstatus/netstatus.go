@@ -12,7 +12,9 @@ package netstatus
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"slices"
+	"strings"
 
 	"github.com/containernetworking/cni/pkg/types"
 	types100 "github.com/containernetworking/cni/pkg/types/100"
@@ -36,6 +38,19 @@ type Entry struct {
 	DeviceInfo json.RawMessage `json:"device-info,omitempty"`
 	// Gateway lists the gateways of the attachment's default routes.
 	Gateway []string `json:"gateway,omitempty"`
+}
+
+// Parse returns the entries in a pod's annotations, or none and an error if they are malformed. The pod's
+// owner can write them.
+func Parse(annotations map[string]string) (entries []Entry, err error) {
+	text := annotations[plan.StatusAnnotation]
+	if strings.TrimSpace(text) == "" {
+		return nil, nil
+	}
+	if json.Unmarshal([]byte(text), &entries) != nil || entries == nil {
+		return nil, errors.New("annotation " + plan.StatusAnnotation + " is malformed")
+	}
+	return entries, nil
 }
 
 // Build returns a pod's entries. rs and infos are indexed like p.Attachments. A missing result yields

@@ -3,17 +3,11 @@
 
 package plan
 
-// MigrationLabel marks a pod that KubeVirt created as the target of a live migration. The pod keeps it,
-// and gets MigratedAnnotation once the VM runs there.
-const (
-	MigrationLabel     = "kubevirt.io/migrationJobUID"
-	MigratedAnnotation = "kubevirt.io/migration-target-ready-timestamp"
-)
+import "github.com/weftnet/weft/internal/facts"
 
 // SetLabels sets the fields that depend on the pod's labels. It also reads Annotations.
 func (p *Pod) SetLabels(labels map[string]string) {
-	_, target := labels[MigrationLabel]
-	p.Launcher, p.MigrationTarget = labels["kubevirt.io"] == "virt-launcher", target && p.Annotations[MigratedAnnotation] == ""
+	p.Launcher, p.MigrationTarget = facts.IsLauncher(labels), facts.IsMigrationTarget(labels, p.Annotations)
 }
 
 // Silent reports whether the pod's kernel must not send through the interface. The primary network

@@ -8,10 +8,11 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 func targetLauncher(w fixture) fixture {
-	w.labels = map[string]string{"kubevirt.io": "virt-launcher", plan.MigrationLabel: "job"}
+	w.labels = map[string]string{"kubevirt.io": "virt-launcher", facts.MigrationLabel: "job"}
 	return w
 }
 

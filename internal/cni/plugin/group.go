@@ -19,7 +19,7 @@ func (t *transaction) removeLinks(s *record.Sandbox) {
 	for i := range s.Attachments {
 		switch a := &s.Attachments[i]; {
 		case !a.Pending():
-		case a.Auxiliary || slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool { return orderKeysOf(p).LinkInContainer }):
+		case a.Auxiliary || slices.ContainsFunc(a.Conf.Plugins, func(p netconf.Plugin) bool { return p.Settings().LinkInContainer }):
 			return // these plugins may use another network's link
 		case removableEarly(a):
 			ids = append(ids, kernel.LinkID(*a.Link))

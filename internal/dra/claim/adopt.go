@@ -20,6 +20,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 )
 
@@ -156,11 +157,7 @@ func (c *Claims) AdoptAbandoned(claim *resourceapi.ResourceClaim, driver string)
 // Weft pool once had a record, and the kubelet only unprepares claims of pods that are ending.
 func alreadyUnprepared(pod *corev1.Pod, results []resourceapi.DeviceRequestAllocationResult, node string) bool {
 	_, named := device.UserPool(node, results[0].Pool)
-	return named && (pod.DeletionTimestamp != nil || ended(pod))
-}
-
-func ended(pod *corev1.Pod) bool {
-	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+	return named && (pod.DeletionTimestamp != nil || facts.Finished(pod.Status.Phase))
 }
 
 // readStatus builds a record body from a claim's status. Unreadable entries are skipped and returned
@@ -289,7 +286,7 @@ func (c *Claims) findOrphans(ctx context.Context, known map[types.UID]bool, pods
 // isOrphan reports whether the recorded pod has ended and the claim is deleted or no longer reserved
 // for a pod on this node.
 func (c *Claims) isOrphan(ctx context.Context, l claimState, pods map[types.UID]*corev1.Pod) (bool, error) {
-	if pod := pods[podOf(l.body)]; pod != nil && !ended(pod) {
+	if pod := pods[podOf(l.body)]; pod != nil && !facts.Finished(pod.Status.Phase) {
 		return false, nil
 	}
 	reserved, err := c.reservedFor(ctx, nameOf(l.body), types.UID(l.body.UID))
@@ -340,7 +337,7 @@ func (c *Claims) releaseOrphan(ctx context.Context, uid types.UID, pods map[type
 	if err != nil || l.phase == none {
 		return true, nil //nolint:nilerr // unreadable
 	}
-	if pod := pods[podOf(l.body)]; pod != nil && !ended(pod) && pod.DeletionTimestamp == nil {
+	if pod := pods[podOf(l.body)]; pod != nil && !facts.Finished(pod.Status.Phase) && pod.DeletionTimestamp == nil {
 		return true, nil
 	}
 	limited, cancel := context.WithTimeout(ctx, listTimeout)

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -43,7 +44,7 @@ type podObject struct {
 func (o *podObject) pod() Pod {
 	p := Pod{
 		UID: string(o.Metadata.UID), StaticUID: o.Metadata.Annotations[mirrorAnnotation], Node: o.Spec.NodeName,
-		Finished: o.Status.Phase == "Succeeded" || o.Status.Phase == "Failed",
+		Finished: facts.Finished(o.Status.Phase),
 	}
 	if owner := metav1.GetControllerOf(&o.Metadata); owner != nil {
 		p.Controller, p.Workload = *owner, owner.Kind+"/"+owner.Name

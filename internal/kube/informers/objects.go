@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/watch"
 	"github.com/weftnet/weft/internal/rule"
 	"github.com/weftnet/weft/internal/tenant"
@@ -120,13 +121,12 @@ func trimPod(p *corev1.Pod) *Pod {
 		Annotations: pick(p.Annotations, KeptAnnotations()...), annotated: len(p.Annotations) > 0,
 		IP:          sandboxIP(p),
 		HostNetwork: p.Spec.HostNetwork,
-		Terminal:    p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed,
+		Terminal:    facts.Finished(p.Status.Phase),
 		Deleting:    p.DeletionTimestamp != nil,
-		Launcher:    p.Labels["kubevirt.io"] == "virt-launcher",
+		Launcher:    facts.IsLauncher(p.Labels),
 		Claims:      claims(p),
 
-		MigrationTarget: metav1.HasLabel(p.ObjectMeta, "kubevirt.io/migrationJobUID") &&
-			p.Annotations["kubevirt.io/migration-target-ready-timestamp"] == "",
+		MigrationTarget: facts.IsMigrationTarget(p.Labels, p.Annotations),
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 const guestMAC = "02:00:00:00:60:01"
@@ -71,7 +71,7 @@ func (r *ipamRig) launch(name string, node int) {
 	r.create(name, `[{"name":"vms","mac":"`+guestMAC+`"}]`, r.on(node), func(p *corev1.Pod) {
 		p.Labels = map[string]string{"kubevirt.io": "virt-launcher", "kubevirt.io/created-by": "run-1"}
 		if name != "source" {
-			p.Labels[plan.MigrationLabel] = name
+			p.Labels[facts.MigrationLabel] = name
 		}
 		p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachineInstance", Name: "vm1", UID: "run-1", Controller: new(true)}}
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/node/podstatus"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/kube/informers"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -31,7 +32,7 @@ type Pods struct{ Cluster *informers.Cluster }
 // get returns the cached pod, unless the name now belongs to a pod with another UID.
 func (p Pods) get(ref planner.PodRef) (*informers.Pod, bool) {
 	pod, ok := p.Cluster.Pod(ref.Namespace, ref.Name)
-	return pod, ok && ForPlan(pod).Is(ref.UID)
+	return pod, ok && cached.PlanPod(pod).Is(ref.UID)
 }
 
 // State reports whether a pod exists. A cache that is not synced or has lost its watch cannot tell.
@@ -71,7 +72,7 @@ func (p Pods) Unreported() []applier.UnreportedPod {
 		}
 		ownPrimary := row.Annotations[plan.DefaultNetworkAnnotation] != ""
 		if elements, _, err := selection.Lenient(row.Annotations[plan.NetworksAnnotation]); ownPrimary || err != nil || len(elements) > 0 {
-			all = append(all, applier.UnreportedPod{PodRef: planner.PodRef(row.Ref()), RuntimeUID: ForPlan(row).RuntimeUID(), OwnPrimary: ownPrimary})
+			all = append(all, applier.UnreportedPod{PodRef: planner.PodRef(row.Ref()), RuntimeUID: cached.PlanPod(row).RuntimeUID(), OwnPrimary: ownPrimary})
 		}
 	}
 	return all
@@ -113,11 +114,6 @@ func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation strin
 // Emit implements podstatus.Pods.
 func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
 	p.Cluster.Event(informers.Ref(pod), e.Type(), e.Reason, e.Message)
-}
-
-// ForPlan converts a cached pod to the planner's type.
-func ForPlan(p *informers.Pod) *plan.Pod {
-	return &plan.Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Annotations: p.Annotations}
 }
 
 // throttledError is an API error that came with a Retry-After header.

@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -118,13 +119,11 @@ func (s *Source) NAD(ctx context.Context, ref plan.NADRef) (plan.NAD, error) {
 	case err != nil:
 		return plan.NAD{}, s.wrap(object, "", err)
 	default:
-		var spec struct {
-			Spec struct{ Config string }
+		config, err := facts.NADConfig(o.Raw)
+		if err != nil {
+			return plan.NAD{}, cnierr.New(cnierr.Config, object, "spec.config", "%w", err)
 		}
-		if err := json.Unmarshal(o.Raw, &spec); err != nil {
-			return plan.NAD{}, &cnierr.Error{Code: cnierr.Config, Object: object, Field: "spec.config", Text: oneLine(err), Err: err}
-		}
-		nad = plan.NewNAD(spec.Spec.Config, o.Meta.Annotations)
+		nad = plan.NewNAD(config, o.Meta.Annotations)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,15 +6,15 @@ package apiserver_test
 import (
 	"testing"
 
-	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner/apiserver"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 )
 
 func TestLabelMarksMigrationTarget(t *testing.T) {
 	s := kubetest.New(t)
 	s.Apply("kind: Pod\nmetadata: {name: source, labels: {kubevirt.io: virt-launcher}}\n")
-	s.Apply("kind: Pod\nmetadata: {name: target, labels: {" + plan.MigrationLabel + ": job}}\n")
+	s.Apply("kind: Pod\nmetadata: {name: target, labels: {" + facts.MigrationLabel + ": job}}\n")
 	src, err := apiserver.Open(t.Context(), s.Kubeconfig(nil), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

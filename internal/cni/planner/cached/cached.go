@@ -113,7 +113,7 @@ func (s *Source) Pod(ctx context.Context, namespace, name string) (*plan.Pod, er
 	}
 	for end := time.Now().Add(cmp.Or(s.opts.PodWait, defaultPodWait)); ; {
 		if p, ok := s.cluster.Pod(namespace, name); ok {
-			return planPod(p), nil
+			return PlanPod(p), nil
 		}
 		if time.Now().After(end) || !wake.Pause(ctx, latePoll) {
 			return s.Refresh(ctx, namespace, name) // also reports a cancelled ctx
@@ -127,10 +127,11 @@ func (s *Source) Refresh(ctx context.Context, namespace, name string) (*plan.Pod
 	if err != nil {
 		return nil, wrap("pod "+namespace+"/"+name, "", err)
 	}
-	return planPod(p), nil
+	return PlanPod(p), nil
 }
 
-func planPod(p *informers.Pod) *plan.Pod {
+// PlanPod converts a cached pod to the planner's type.
+func PlanPod(p *informers.Pod) *plan.Pod {
 	// The annotations can be shared because the planner does not modify them.
 	return &plan.Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Annotations: p.Annotations, Launcher: p.Launcher, MigrationTarget: p.MigrationTarget}
 }

@@ -1,0 +1,23 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package facts
+
+// MigrationLabel marks a pod that KubeVirt created as the target of a live migration. The pod keeps it,
+// and gets MigratedAnnotation once the VM runs there.
+const (
+	MigrationLabel     = "kubevirt.io/migrationJobUID"
+	MigratedAnnotation = "kubevirt.io/migration-target-ready-timestamp"
+)
+
+// IsLauncher reports whether a pod's labels are those of a pod that runs a KubeVirt VM.
+func IsLauncher(labels map[string]string) bool { return labels["kubevirt.io"] == "virt-launcher" }
+
+// IsMigrationTarget reports whether a pod waits for a VM that still runs in another pod.
+func IsMigrationTarget(labels, annotations map[string]string) bool {
+	_, target := labels[MigrationLabel]
+	return target && annotations[MigratedAnnotation] == ""
+}
+
+// Finished reports whether a pod in this phase has stopped for good, and so has no sandbox.
+func Finished[Phase ~string](phase Phase) bool { return phase == "Succeeded" || phase == "Failed" }
