@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/cnierr"
@@ -18,6 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -66,6 +66,8 @@ type subject struct {
 	values map[string]string
 	text   string // CNI configurations only
 	prefix string
+
+	vmFields map[string]string // see manifests.Pod
 }
 
 // Load reads the inputs. conf optionally names the Weft or Multus configuration to plan with.
@@ -198,9 +200,7 @@ func (w *World) addConf(c confFile) {
 	w.networks = append(w.networks, c)
 }
 
-func isOwn(o *netconf.Object) bool {
-	return slices.Contains([]string{"weft-cni", "multus", "multus-shim"}, text(o, "type"))
-}
+func isOwn(o *netconf.Object) bool { return facts.IsMetaPlugin(text(o, "type")) }
 
 // ownInList extracts the Weft or Multus plugin from a conflist and, as a runtime does, adds the list's
 // name and version.
@@ -241,7 +241,7 @@ func text(o *netconf.Object, key string) string {
 func (w *World) index() {
 	for i := range w.Set.Pods {
 		p := &w.Set.Pods[i]
-		s := subject{file: p.Place.File, line: p.Place.Line, marks: p.Marks, values: map[string]string{}}
+		s := subject{file: p.Place.File, line: p.Place.Line, marks: p.Marks, values: map[string]string{}, vmFields: p.VMFields}
 		for key, value := range p.Annotations {
 			s.values["metadata.annotations."+key] = value
 		}
