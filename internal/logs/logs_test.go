@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
@@ -57,13 +58,32 @@ func TestOthersStay(t *testing.T) {
 	}
 }
 
-type broken struct{}
+// flaky fails its first write.
+type flaky struct {
+	bytes.Buffer
 
-func (broken) Write([]byte) (int, error) { return 0, errors.New("gone") }
+	failed bool
+}
 
-// TestReaderGone checks that a write error reaches the handler and stops nothing.
+func (w *flaky) Write(p []byte) (int, error) {
+	if !w.failed {
+		w.failed = true
+		return 0, io.ErrClosedPipe
+	}
+	return w.Buffer.Write(p)
+}
+
+// TestReaderGone checks that a write error reaches the handler and does not affect the next record.
 func TestReaderGone(t *testing.T) {
-	New(broken{}, slog.LevelInfo, "json").Info("discarded")
+	var w flaky
+	log := New(&w, slog.LevelInfo, "json")
+	if err := log.Handler().Handle(t.Context(), slog.Record{Message: "lost"}); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("the handler returned %v, want %v", err, io.ErrClosedPipe)
+	}
+	log.Info("kept")
+	if got := w.String(); strings.Contains(got, "lost") || !strings.Contains(got, `"msg":"kept"`) {
+		t.Errorf("the log is %q, want only the second record", got)
+	}
 }
 
 func TestRedact(t *testing.T) {
