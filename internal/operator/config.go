@@ -6,15 +6,12 @@ package operator
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
 )
-
-type httpClient = http.Client
 
 // Config holds the operator's settings.
 type Config struct {

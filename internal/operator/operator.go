@@ -10,29 +10,29 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/go-logr/logr"
 	"golang.org/x/sync/errgroup"
 	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/runtime"
-	clientgo "k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	ctrl "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
-	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/health"
+	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/kube/client"
 	kuberest "github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/addresses"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/operator/controller"
 	"github.com/weftnet/weft/internal/operator/endpoints"
 	"github.com/weftnet/weft/internal/operator/metrics"
@@ -57,28 +57,13 @@ func New(cfg Config, version string, log *slog.Logger) (*Operator, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	conn, err := connect(cfg.Kubeconfig)
+	conn, err := client.Load(cfg.Kubeconfig)
 	if err != nil {
 		return nil, err
 	}
 	conn.QPS, conn.Burst = float32(cfg.APIRate), 2*cfg.APIRate
 	conn.UserAgent = "weft-operator/" + version
 	return &Operator{cfg: cfg, log: log, conn: conn, metrics: metrics.New(version)}, nil
-}
-
-func connect(kubeconfig string) (*rest.Config, error) {
-	if kubeconfig == "" {
-		conn, err := rest.InClusterConfig()
-		if err != nil {
-			return nil, fmt.Errorf("no kubeconfig set; load in-cluster configuration: %w", err)
-		}
-		return conn, nil
-	}
-	conn, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		return nil, fmt.Errorf("kubeconfig: %w", err)
-	}
-	return conn, nil
 }
 
 // Run runs the operator until ctx ends.
@@ -117,12 +102,15 @@ func (o *Operator) isReady() (bool, []string) {
 func (o *Operator) manager() (manager.Manager, error) {
 	log := logr.FromSlogHandler(o.log.With("part", "manager").Handler())
 	ctrl.SetLogger(log) //nolint:forbidigo // the library has one for all of a process
-	scheme := runtime.NewScheme()
-	if err := errors.Join(clientgo.AddToScheme(scheme), v2alpha1.AddToScheme(scheme)); err != nil {
-		return nil, fmt.Errorf("create scheme: %w", err)
+	objects, err := cache.New(o.conn, cache.Features{
+		NetworkDriver: o.cfg.NetworkDriver, IPAM: o.cfg.IPAM, Services: o.cfg.Services, Placement: o.cfg.Placement, Namespace: o.cfg.Namespace,
+	})
+	if err != nil {
+		return nil, err
 	}
 	options := manager.Options{
-		Scheme: scheme, Logger: log, MapperProvider: noMapper,
+		Scheme: objects.Live.Scheme(), Logger: log,
+		MapperProvider: func(*rest.Config, *http.Client) (meta.RESTMapper, error) { return objects.Live.RESTMapper(), nil },
 		Metrics:        metricsserver.Options{BindAddress: "0"}, // o.metrics is served instead
 		LeaderElection: o.cfg.LeaderElection, LeaderElectionID: leaseName, LeaderElectionNamespace: o.cfg.Namespace,
 		LeaderElectionReleaseOnCancel: true, GracefulShutdownTimeout: new(shutdownTimeout),
@@ -132,7 +120,7 @@ func (o *Operator) manager() (manager.Manager, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create manager: %w", err)
 	}
-	parts, err := o.parts(m)
+	parts, err := o.parts(m, objects)
 	if err != nil {
 		return nil, err
 	}
@@ -140,76 +128,67 @@ func (o *Operator) manager() (manager.Manager, error) {
 		if err := m.Add(p); err != nil {
 			return nil, fmt.Errorf("create manager: %w", err)
 		}
+		if p, ok := p.(interface{ SyncError() error }); ok {
+			o.ready = append(o.ready, p.SyncError)
+		}
 	}
 	return m, nil
 }
 
-// parts returns the enabled components.
-func (o *Operator) parts(m manager.Manager) ([]manager.Runnable, error) {
-	parts := []manager.Runnable{manager.RunnableFunc(o.leads)}
+// parts returns the enabled components. One with a SyncError method also decides readiness.
+//
+// The manager's own cache stays empty, because the manager would start no component until all of it had
+// synced.
+func (o *Operator) parts(m manager.Manager, objects *cache.Cache) ([]manager.Runnable, error) {
+	parts := []manager.Runnable{objects, manager.RunnableFunc(o.leads)}
 	if o.cfg.NetworkDriver {
-		c, err := controller.New(controller.Config{
-			Conn: o.conn, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), PollInterval: o.cfg.PollInterval,
-		})
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, c)
-		o.ready = append(o.ready, c.SyncError)
+		parts = append(parts, controller.New(controller.Config{
+			Cache: objects, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), PollInterval: o.cfg.PollInterval,
+		}))
 	}
-	var ipamAPI *kuberest.Client
+	var ipamAPI *kuberest.Client // nil without IPAM, whose role allows listing pods
 	if o.cfg.IPAM {
-		c, err := addresses.New(addresses.Config{
-			Conn: o.conn, Elected: m.Elected(), Interval: o.cfg.PollInterval, NodeGrace: o.cfg.DeletedNodeDelay,
-			Metrics: o.metrics, Log: o.log.With("part", "ipam"),
-		})
+		store, err := lease.Connect(o.conn)
 		if err != nil {
 			return nil, err
 		}
-		parts, ipamAPI = append(parts, c), c.API()
-		o.ready = append(o.ready, c.SyncError)
+		ipamAPI = store.Client()
+		parts = append(parts, addresses.New(addresses.Config{
+			Store: store, Cache: objects, Interval: o.cfg.PollInterval, NodeGrace: o.cfg.DeletedNodeDelay, Metrics: o.metrics, Log: o.log.With("part", "ipam"),
+		}))
 	}
 	if o.cfg.Services {
-		c, err := endpoints.New(endpoints.Config{Conn: o.conn, Elected: m.Elected(), Leases: o.cfg.IPAM, Log: o.log.With("part", "services")})
+		clientset, err := kubernetes.NewForConfig(o.conn)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("create API client: %w", err)
 		}
-		parts = append(parts, c)
-		o.ready = append(o.ready, c.SyncError)
+		parts = append(parts, endpoints.New(endpoints.Config{Client: clientset, Cache: objects, Leases: o.cfg.IPAM, Log: o.log.With("part", "services")}))
 	}
 	if !o.cfg.Webhook.Enabled {
 		return parts, nil
 	}
-	webhooks, err := o.webhooks(m, ipamAPI)
+	webhooks, err := o.webhooks(m, objects, ipamAPI)
 	return append(parts, webhooks...), err
 }
 
-// webhooks returns the components that serve admission requests. ipamAPI is nil without IPAM.
-func (o *Operator) webhooks(m manager.Manager, ipamAPI *kuberest.Client) ([]manager.Runnable, error) {
+// webhooks returns the components that serve admission requests.
+func (o *Operator) webhooks(m manager.Manager, objects *cache.Cache, ipamAPI *kuberest.Client) ([]manager.Runnable, error) {
 	w := o.cfg.Webhook
 	host, n, err := port(w.Address)
 	if err != nil {
 		return nil, err
 	}
 	log := o.log.With("part", "webhook")
-	k, err := webhook.NewRotator(webhook.RotatorConfig{
-		Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Service: w.Service, Secret: w.Secret,
+	k := webhook.NewRotator(webhook.RotatorConfig{
+		Client: objects.Live, Elected: m.Elected(), Namespace: o.cfg.Namespace, Service: w.Service, Secret: w.Secret,
 		Configuration: w.Configuration, Mutating: o.cfg.Placement, Lifetime: w.CertificateLifetime, Metrics: o.metrics, Log: log,
 	})
-	if err != nil {
-		return nil, err
-	}
 	server := webhook.Server(host, n, webhook.Kinds{Pods: w.Pods, Claims: o.cfg.NetworkDriver}, ipamAPI, k, o.metrics, log)
-	o.ready = append(o.ready, k.SyncError)
 	if !o.cfg.Placement {
 		return []manager.Runnable{k, server}, nil
 	}
-	c, err := placement.New(placement.Config{Conn: o.conn, Elected: m.Elected(), Namespace: o.cfg.Namespace, Log: o.log.With("part", "placement")})
-	if err != nil {
-		return nil, err
-	}
+	c := placement.New(placement.Config{Cache: objects, Namespace: o.cfg.Namespace, Log: o.log.With("part", "placement")})
 	server.Register(placement.Path, &admission.Webhook{Handler: c})
-	o.ready = append(o.ready, c.SyncError)
 	return []manager.Runnable{k, server, c}, nil
 }
 
@@ -221,11 +200,6 @@ func (o *Operator) leads(ctx context.Context) error {
 	o.metrics.SetLeader()
 	<-ctx.Done()
 	return nil
-}
-
-// noMapper disables discovery. The components have static mappers.
-func noMapper(*rest.Config, *httpClient) (meta.RESTMapper, error) {
-	return meta.NewDefaultRESTMapper(nil), nil
 }
 
 // port parses HOST:PORT.

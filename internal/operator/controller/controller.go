@@ -6,27 +6,21 @@ package controller
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/rest"
-	toolscache "k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/events"
-	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/operator/metrics"
-	"github.com/weftnet/weft/internal/wake"
 )
 
 // Config configures a Controller.
 type Config struct {
-	Conn *rest.Config
+	Cache *cache.Cache
 	// Elected is closed when this process becomes the leader. Losing the lease cancels Start's
 	// context.
 	Elected <-chan struct{}
@@ -42,13 +36,12 @@ type Config struct {
 // Controller is a manager.Runnable. It runs on every replica, so standbys have warm caches.
 type Controller struct {
 	cfg     Config
-	scheme  *runtime.Scheme
 	client  client.Client
 	syncErr atomic.Pointer[error]
 }
 
 // New returns a Controller without contacting the server.
-func New(cfg Config) (*Controller, error) {
+func New(cfg Config) *Controller {
 	if cfg.Workers == 0 {
 		cfg.Workers = 8
 	}
@@ -58,16 +51,9 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.PollInterval == 0 {
 		cfg.PollInterval = 30 * time.Second
 	}
-	c := &Controller{cfg: cfg, scheme: runtime.NewScheme()}
-	if err := v2alpha1.AddToScheme(c.scheme); err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
-	}
-	var err error
-	if c.client, err = client.New(cfg.Conn, client.Options{Scheme: c.scheme, Mapper: mapper()}); err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
-	}
+	c := &Controller{cfg: cfg, client: cfg.Cache.Live}
 	c.setSyncError(errors.New("waiting for the first response from the API server"))
-	return c, nil
+	return c
 }
 
 // NeedLeaderElection returns false, because standbys watch the cluster too.
@@ -86,67 +72,37 @@ func (c *Controller) Start(ctx context.Context) error {
 			break
 		}
 		c.cfg.Log.InfoContext(ctx, "watching nodes", "kind", kind.String())
-		c.restarting(ctx, c.runForKind(ctx, kind))
+		if err := c.runForKind(ctx, kind); ctx.Err() == nil {
+			c.setSyncError(err)
+			c.cfg.Log.WarnContext(ctx, "restarting watches", "reason", err)
+		}
 	}
 	return nil
 }
 
-// restarting logs the reason for a restart and backs off after an error.
-func (c *Controller) restarting(ctx context.Context, why error) {
-	if ctx.Err() != nil {
-		return
-	}
-	c.setSyncError(why)
-	c.cfg.Log.WarnContext(ctx, "restarting watches", "reason", why)
-	if !errors.Is(why, errKindChanged) {
-		wake.Pause(ctx, min(c.cfg.PollInterval, 5*time.Second))
-	}
-}
-
 var errKindChanged = errors.New("the cluster switched between Node and CiliumNode objects")
 
-// runForKind runs until the node kind changes or an error occurs.
+// runForKind runs until the node kind changes or ctx ends.
 func (c *Controller) runForKind(ctx context.Context, kind nodeKind) error {
 	g, ctx := errgroup.WithContext(ctx)
-	objects, err := cache.New(c.cfg.Conn, cache.Options{Scheme: c.scheme, Mapper: mapper(), DefaultTransform: trim})
-	if err != nil {
-		return fmt.Errorf("create cache: %w", err)
-	}
-	g.Go(func() error {
-		if err := objects.Start(ctx); err != nil {
-			return fmt.Errorf("start watches: %w", err)
-		}
-		return context.Cause(ctx)
-	})
 	g.Go(func() error { return c.watchKind(ctx, kind) })
-	g.Go(func() error { return c.work(ctx, objects, kind) })
+	g.Go(func() error { return c.work(ctx, kind) })
 	return g.Wait()
 }
 
 // work waits for the cache sync and the election, then reconciles.
-func (c *Controller) work(ctx context.Context, objects cache.Cache, kind nodeKind) error {
-	l := newStore(c.cfg.Log)
-	synced := []toolscache.InformerSynced{}
-	for _, f := range []struct {
-		what    client.Object
-		handler toolscache.ResourceEventHandler
-	}{
-		{kind.object(), l.nodes()},
-		{&v2alpha1.CiliumNetworkDriverNodeConfig{}, l.nodeConfigs()},
-		{&v2alpha1.CiliumNetworkDriverClusterConfig{}, l.clusterConfigs()},
-	} {
-		informer, err := objects.GetInformer(ctx, f.what, cache.BlockUntilSynced(false))
-		if err != nil {
-			return fmt.Errorf("start watches: %w", err)
-		}
-		registration, err := informer.AddEventHandler(f.handler)
-		if err != nil {
-			return fmt.Errorf("start watches: %w", err)
-		}
-		synced = append(synced, registration.HasSynced)
+func (c *Controller) work(ctx context.Context, kind nodeKind) error {
+	l, s := newStore(c.cfg.Log), c.cfg.Cache.Subscribe("nodes and configurations")
+	defer s.Close(ctx)
+	if kind == ciliumNode {
+		c.cfg.Cache.CiliumNodes.Watch(s, l.nodeChanged)
+	} else {
+		c.cfg.Cache.Nodes.Watch(s, l.nodeChanged)
 	}
-	c.setSyncError(errors.New("waiting for the initial list of nodes and configurations"))
-	if !toolscache.WaitForCacheSync(ctx.Done(), synced...) {
+	c.cfg.Cache.NodeConfigs.Watch(s, l.nodeConfigChanged)
+	c.cfg.Cache.ClusterConfigs.Watch(s, l.clusterConfigChanged)
+	c.setSyncError(s.SyncError())
+	if !s.Wait(ctx) {
 		return context.Cause(ctx)
 	}
 	c.setSyncError(nil)

@@ -16,11 +16,11 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/assign"
-	"github.com/weftnet/weft/internal/operator/ownership"
+	"github.com/weftnet/weft/internal/operator/cache"
 )
 
-func nodeObject(name string, labels map[string]string) *metav1.PartialObjectMetadata {
-	return &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
+func nodeObject(name string, labels map[string]string) *cache.Node {
+	return &cache.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
 }
 
 func cluster(name, role string, generation int64) *clusterConfig {
@@ -46,29 +46,31 @@ func drain(q queue) []string {
 // TestStore checks that a change queues only the affected keys, and a heartbeat none.
 func TestStore(t *testing.T) {
 	l := newStore(slog.New(slog.DiscardHandler))
-	nodes, clusters, configs := l.nodes(), l.clusterConfigs(), l.nodeConfigs()
-	nodes.OnAdd(nodeObject("n1", map[string]string{"role": "x"}), true)
-	nodes.OnAdd(nodeObject("n2", map[string]string{"role": "z"}), true)
-	clusters.OnAdd(cluster("c", "x", 1), true)
+	l.nodeChanged(nil, nodeObject("n1", map[string]string{"role": "x"}))
+	l.nodeChanged(nil, nodeObject("n2", map[string]string{"role": "z"}))
+	l.clusterConfigChanged(nil, cluster("c", "x", 1))
 	q := workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[key](time.Second, time.Second))
 	defer q.ShutDown()
 	l.begin(q)
 	if d := cmp.Diff(2, len(drain(q))); d != "" {
 		t.Errorf("to begin with, nodes (-want +got): %s", d)
 	}
+	relabel := func(name string, labels map[string]string) {
+		l.nodeChanged(nodeObject(name, l.labels[name]), nodeObject(name, labels))
+	}
 	for _, c := range []struct {
 		what string
 		do   func()
 		want []string
 	}{
-		{"a heartbeat", func() { nodes.OnUpdate(nil, nodeObject("n1", map[string]string{"role": "x"})) }, nil},
-		{"a label that no selector uses", func() { nodes.OnUpdate(nil, nodeObject("n2", map[string]string{"role": "z", "a": "b"})) }, []string{"node n2"}},
-		{"a label that counts", func() { nodes.OnUpdate(nil, nodeObject("n2", map[string]string{"role": "x"})) }, []string{"node n2"}},
-		{"a status", func() { clusters.OnUpdate(nil, cluster("c", "x", 1)) }, nil},
-		{"a spec", func() { clusters.OnUpdate(nil, cluster("c", "x", 2)) }, []string{"node n1", "node n2"}},
-		{"a node's configuration", func() { configs.OnAdd(&nodeConfig{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, false) }, []string{"node n1"}},
-		{"one that goes", func() { configs.OnDelete(&nodeConfig{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}) }, []string{"node n1"}},
-		{"a node that goes", func() { nodes.OnDelete(nodeObject("n1", nil)) }, []string{"node n1"}},
+		{"a heartbeat", func() { relabel("n1", map[string]string{"role": "x"}) }, nil},
+		{"a label that no selector uses", func() { relabel("n2", map[string]string{"role": "z", "a": "b"}) }, []string{"node n2"}},
+		{"a label that counts", func() { relabel("n2", map[string]string{"role": "x"}) }, []string{"node n2"}},
+		{"a status", func() { l.clusterConfigChanged(l.configs["c"], cluster("c", "x", 1)) }, nil},
+		{"a spec", func() { l.clusterConfigChanged(l.configs["c"], cluster("c", "x", 2)) }, []string{"node n1", "node n2"}},
+		{"a node's configuration", func() { l.nodeConfigChanged(nil, &nodeConfig{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}) }, []string{"node n1"}},
+		{"one that goes", func() { l.nodeConfigChanged(l.have["n1"], nil) }, []string{"node n1"}},
+		{"a node that goes", func() { l.nodeChanged(nodeObject("n1", nil), nil) }, []string{"node n1"}},
 	} {
 		c.do()
 		if d := cmp.Diff(c.want, drain(q)); d != "" {
@@ -113,23 +115,5 @@ func TestStatus(t *testing.T) {
 		if d := cmp.Diff(s, statusOf(tc.in, again)); d != "" {
 			t.Errorf("%s: status changed on recomputation (-before +now):\n%s", tc.name, d)
 		}
-	}
-}
-
-// TestTrim checks that a cached node keeps its name and labels.
-func TestTrim(t *testing.T) {
-	in := nodeObject("n1", map[string]string{"a": "b"})
-	in.UID, in.ResourceVersion, in.Annotations = "u", "7", map[string]string{"large": "one"}
-	in.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "kubelet"}}
-	got, err := trim(in)
-	want := nodeObject("n1", map[string]string{"a": "b"})
-	want.UID, want.ResourceVersion = "u", "7"
-	if d := cmp.Diff(any(want), got); err != nil || d != "" {
-		t.Errorf("%v (-want +got):\n%s", err, d)
-	}
-	config := &nodeConfig{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{ownership.Adopted: "{}"}, ManagedFields: in.ManagedFields}}
-	kept, err := trim(config)
-	if err != nil || kept.(*nodeConfig).ManagedFields != nil || kept.(*nodeConfig).Annotations[ownership.Adopted] != "{}" {
-		t.Errorf("%v, %v", kept, err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -30,28 +31,9 @@ func (k nodeKind) String() string { return k.gvk().GroupKind().String() }
 
 func (k nodeKind) gvk() schema.GroupVersionKind {
 	if k == ciliumNode {
-		return schema.GroupVersionKind{Group: v2alpha1.Group, Version: "v2", Kind: "CiliumNode"}
+		return cache.CiliumNodeKind
 	}
-	return schema.GroupVersionKind{Version: "v1", Kind: "Node"}
-}
-
-// object returns a metadata-only object of this kind.
-func (k nodeKind) object() client.Object {
-	o := &metav1.PartialObjectMetadata{}
-	o.SetGroupVersionKind(k.gvk())
-	return o
-}
-
-// mapper returns a static mapper for the cluster-scoped resources in use.
-func mapper() meta.RESTMapper {
-	m := meta.NewDefaultRESTMapper(nil)
-	for _, k := range []schema.GroupVersionKind{
-		coreNode.gvk(), ciliumNode.gvk(),
-		v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind), v2alpha1.GroupVersion().WithKind(v2alpha1.ClusterConfigKind),
-	} {
-		m.Add(k, meta.RESTScopeRoot)
-	}
-	return m
+	return cache.NodeKind
 }
 
 // waitForKind retries detectKind until it succeeds. It returns false if ctx ends.
@@ -106,19 +88,4 @@ func (c *Controller) watchKind(ctx context.Context, is nodeKind) error {
 			}
 		}
 	}
-}
-
-// trim drops unused fields before caching.
-func trim(in any) (any, error) {
-	o, ok := in.(client.Object)
-	if !ok {
-		return in, nil
-	}
-	o.SetManagedFields(nil)
-	if node, ok := in.(*metav1.PartialObjectMetadata); ok {
-		return &metav1.PartialObjectMetadata{TypeMeta: node.TypeMeta, ObjectMeta: metav1.ObjectMeta{
-			Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion, Labels: node.Labels,
-		}}, nil
-	}
-	return o, nil
 }

@@ -9,13 +9,11 @@ import (
 	"sync"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	toolscache "k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/util/workqueue"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/operator/assign"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/operator/ownership"
 )
 
@@ -40,7 +38,7 @@ func (k key) kind() string {
 type queue = workqueue.TypedRateLimitingInterface[key]
 
 // store keeps the assignment table and the objects it was computed from consistent under one lock. The
-// objects belong to the informers and must not be modified.
+// objects belong to the cache and must not be modified.
 type store struct {
 	log *slog.Logger
 
@@ -157,49 +155,21 @@ func (st *store) Summaries() (all []assign.Summary, pending int) {
 	return all, pending
 }
 
-// handler applies informer events under the store's lock.
-func handler[T client.Object](l *store, set func(T), remove func(name string)) toolscache.ResourceEventHandler {
-	upsert := func(in any) {
-		if o, ok := in.(T); ok {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			set(o)
-			l.changed()
-		}
-	}
-	return toolscache.ResourceEventHandlerFuncs{
-		AddFunc:    upsert,
-		UpdateFunc: func(_, in any) { upsert(in) },
-		DeleteFunc: func(in any) {
-			if last, ok := in.(toolscache.DeletedFinalStateUnknown); ok {
-				in = last.Obj
-			}
-			if o, ok := in.(T); ok {
-				l.mu.Lock()
-				defer l.mu.Unlock()
-				remove(o.GetName())
-				l.changed()
-			}
-		},
-	}
-}
-
-func (st *store) nodes() toolscache.ResourceEventHandler {
-	return handler(st, func(o *metav1.PartialObjectMetadata) {
-		old, ok := st.labels[o.Name]
-		switch {
-		case !ok:
-			st.moved = time.Now()
-		case maps.Equal(old, o.Labels):
-			return // a heartbeat
-		}
-		st.labels[o.Name] = o.Labels
-		st.table.SetNode(o.Name, o.Labels)
-	}, func(name string) {
+func (st *store) nodeChanged(old, now *cache.Node) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if old == nil || now == nil {
 		st.moved = time.Now()
-		delete(st.labels, name)
-		st.table.DeleteNode(name)
-	})
+	}
+	switch {
+	case now == nil:
+		delete(st.labels, old.Name)
+		st.table.DeleteNode(old.Name)
+	case old == nil || !maps.Equal(old.Labels, now.Labels): // not a heartbeat
+		st.labels[now.Name] = now.Labels
+		st.table.SetNode(now.Name, now.Labels)
+	}
+	st.changed()
 }
 
 // stableFor returns the time since a node was last added or deleted.
@@ -209,31 +179,34 @@ func (st *store) stableFor() time.Duration {
 	return time.Since(st.moved)
 }
 
-func (st *store) nodeConfigs() toolscache.ResourceEventHandler {
-	return handler(st, func(o *nodeConfig) {
-		st.have[o.Name] = o
-		st.table.SetOwner(o.Name, ownership.Owner(o))
-	}, func(name string) {
-		delete(st.have, name)
-		st.table.SetOwner(name, "")
-	})
+func (st *store) nodeConfigChanged(old, now *nodeConfig) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if now == nil {
+		delete(st.have, old.Name)
+		st.table.SetOwner(old.Name, "")
+	} else {
+		st.have[now.Name] = now
+		st.table.SetOwner(now.Name, ownership.Owner(now))
+	}
+	st.changed()
 }
 
-func (st *store) clusterConfigs() toolscache.ResourceEventHandler {
-	return handler(st, func(o *clusterConfig) {
-		old := st.configs[o.Name]
-		st.configs[o.Name] = o
-		if old != nil && old.UID == o.UID && old.Generation == o.Generation {
-			if st.queue != nil {
-				st.add(key{config: true, name: o.Name}) // only the status changed
-			}
-			return
-		}
+func (st *store) clusterConfigChanged(old, now *clusterConfig) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	defer st.changed()
+	if now == nil {
+		delete(st.configs, old.Name)
+		st.table.DeleteConfig(old.Name)
+		return
+	}
+	st.configs[now.Name] = now
+	if old == nil || old.UID != now.UID || old.Generation != now.Generation {
 		st.table.SetConfig(assign.Config{
-			Name: o.Name, Created: o.CreationTimestamp.Time, Selector: o.Spec.NodeSelector, Invalid: o.Spec.Validate(),
+			Name: now.Name, Created: now.CreationTimestamp.Time, Selector: now.Spec.NodeSelector, Invalid: now.Spec.Validate(),
 		})
-	}, func(name string) {
-		delete(st.configs, name)
-		st.table.DeleteConfig(name)
-	})
+	} else if st.queue != nil {
+		st.add(key{config: true, name: now.Name}) // only the status changed
+	}
 }

@@ -21,7 +21,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/cache"
+	toolscache "k8s.io/client-go/tools/cache"
 	sliceutil "k8s.io/endpointslice/util"
 
 	"github.com/weftnet/weft/api/v1alpha1"
@@ -29,6 +29,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/host/statedir"
 	"github.com/weftnet/weft/internal/kube/service"
+	"github.com/weftnet/weft/internal/operator/cache"
 )
 
 // Reasons of the Warning events on a Service.
@@ -66,9 +67,9 @@ func (c *Controller) work(ctx context.Context) {
 
 // sync brings the slices of one Service up to date. An invalid Service loses its slices, because their
 // addresses would pass to other pods unnoticed.
-func (c *Controller) sync(ctx context.Context, name cache.ObjectName) error {
-	s := cached[corev1.Service](c.services, name.String())
-	existing := indexed[discoveryv1.EndpointSlice](c.slices, byService, name.String())
+func (c *Controller) sync(ctx context.Context, name toolscache.ObjectName) error {
+	s := c.services.Get(name.String())
+	existing := c.slices.Find(byService, name.String())
 	if s == nil || !service.Annotated(s) {
 		c.warned.Delete(name)
 		return c.remove(ctx, name, existing)
@@ -87,12 +88,12 @@ func (c *Controller) sync(ctx context.Context, name cache.ObjectName) error {
 	return c.reconciler.Reconcile(logr.FromSlogHandler(c.cfg.Log.Handler()), s, pods, existing, time.Time{})
 }
 
-func (c *Controller) remove(ctx context.Context, name cache.ObjectName, existing []*discoveryv1.EndpointSlice) error {
+func (c *Controller) remove(ctx context.Context, name toolscache.ObjectName, existing []*discoveryv1.EndpointSlice) error {
 	// A slice that is not cached yet is then unknown to the tracker, and queues the Service when it arrives.
 	c.tracker.DeleteService(name.Namespace, name.Name)
 	c.reconciler.DeleteService(name.Namespace, name.Name)
 	for _, slice := range existing {
-		err := c.client.DiscoveryV1().EndpointSlices(slice.Namespace).Delete(ctx, slice.Name, metav1.DeleteOptions{})
+		err := c.cfg.Client.DiscoveryV1().EndpointSlices(slice.Namespace).Delete(ctx, slice.Name, metav1.DeleteOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete EndpointSlice %s: %w", slice.Name, err)
 		}
@@ -102,7 +103,7 @@ func (c *Controller) remove(ctx context.Context, name cache.ObjectName, existing
 
 // warn records problem as an event, unless it is nil or the same as the last one.
 func (c *Controller) warn(s *corev1.Service, reason string, problem error) {
-	name := cache.MetaObjectToName(s)
+	name := toolscache.MetaObjectToName(s)
 	if problem == nil {
 		c.warned.Delete(name)
 		return
@@ -119,12 +120,13 @@ func (c *Controller) warn(s *corev1.Service, reason string, problem error) {
 // Whoever can edit a pod can edit its network-status, so a new address must be leased to the pod or fit
 // the NAD. One that is already published stays, because editing a NAD does not change running pods.
 func (c *Controller) endpoints(s *corev1.Service, binding service.Binding, existing []*discoveryv1.EndpointSlice) (pods []*corev1.Pod, omitted error) {
-	nad, network := cached[network](c.nads, binding.Network.String()), binding.Network.String()
+	network := binding.Network.String()
+	nad := c.nads.Get(network)
 	if nad == nil {
 		omitted = fmt.Errorf("annotation %s: NetworkAttachmentDefinition %s does not exist; create it or correct the name", service.NetworkAnnotation, network)
 	}
 	published, taken := publishedAddresses(existing), map[netip.Addr]bool{}
-	selected := slices.DeleteFunc(indexed[corev1.Pod](c.pods, cache.NamespaceIndex, s.Namespace), func(pod *corev1.Pod) bool {
+	selected := slices.DeleteFunc(c.pods.In(s.Namespace), func(pod *corev1.Pod) bool {
 		return pod.Spec.NodeName == "" || !binding.Selector.Matches(labels.Set(pod.Labels))
 	})
 	slices.SortFunc(selected, preferred)
@@ -133,7 +135,7 @@ func (c *Controller) endpoints(s *corev1.Service, binding service.Binding, exist
 		leased, claimed := c.leased(pod, network)
 		for _, addr := range slices.Concat(reported(pod, network), claimed) {
 			if !slices.Contains(leased, addr) && !published[podAddress{pod.UID, addr}] {
-				if err := nad.admits(pod, addr); err != nil {
+				if err := admits(nad, pod, addr); err != nil {
 					omitted = cmp.Or(omitted, fmt.Errorf("address %s of pod %s on network %s is not published: %w", addr, pod.Name, network, err))
 					continue
 				}
@@ -148,15 +150,15 @@ func (c *Controller) endpoints(s *corev1.Service, binding service.Binding, exist
 	return pods, omitted
 }
 
-// admits returns why a pod cannot have got addr from the network, which may be nil.
-func (n *network) admits(pod *corev1.Pod, addr netip.Addr) error {
-	if n == nil {
+// admits returns why a pod cannot have got addr from nad, which is nil if it does not exist.
+func admits(nad *cache.NAD, pod *corev1.Pod, addr netip.Addr) error {
+	if nad == nil {
 		return errors.New("the network does not exist")
 	}
-	if n.subnets != nil && !slices.ContainsFunc(n.subnets, func(subnet netip.Prefix) bool { return subnet.Contains(addr) }) {
+	if nad.Subnets != nil && !slices.ContainsFunc(nad.Subnets, func(subnet netip.Prefix) bool { return subnet.Contains(addr) }) {
 		return errors.New("it is outside the network's subnets; recreate the pod")
 	}
-	return n.rules.Admit(pod.Namespace)
+	return nad.Rules.Admit(pod.Namespace)
 }
 
 // preferred orders the pods that share an address, as the launchers of a migrating VM do.
@@ -190,7 +192,10 @@ func reported(pod *corev1.Pod, network string) (all []netip.Addr) {
 // leased returns the pod's leased addresses on the network, and those among them that belong to claimed
 // devices, which network-status does not list.
 func (c *Controller) leased(pod *corev1.Pod, network string) (all, claimed []netip.Addr) {
-	for _, l := range indexed[v1alpha1.AddressLease](c.leases, byPodUID, string(pod.UID)) {
+	if !c.cfg.Leases {
+		return nil, nil
+	}
+	for _, l := range c.leases.Find(byPodUID, string(pod.UID)) {
 		addr, err := netip.ParseAddr(l.Spec.Address)
 		holds := func(h v1alpha1.Holder) bool { return h.Pod.UID == string(pod.UID) && l.NetworkOf(h) == network }
 		if err != nil || !slices.ContainsFunc(l.Spec.Holders, holds) {

@@ -11,25 +11,15 @@ package placement
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes/scheme"
-	"k8s.io/client-go/rest"
-	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
@@ -37,6 +27,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/nodereport"
+	"github.com/weftnet/weft/internal/operator/cache"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -48,117 +39,52 @@ const interval = 2 * time.Second
 
 // Config configures a Controller.
 type Config struct {
-	Conn      *rest.Config
-	Elected   <-chan struct{} // closed when this process becomes the leader
-	Namespace string          // of the agents
+	Cache     *cache.Cache
+	Namespace string // of the agents
 	Log       *slog.Logger
 }
 
-// Controller is a manager.Runnable and an admission.Handler.
+// Controller is a manager.Runnable for the leader, and an admission.Handler for every replica.
 type Controller struct {
+	*cache.Subscription
+
 	cfg    Config
 	client client.Client
-	cache  cache.Cache
-	synced atomic.Bool
+	pods   cache.Store[corev1.Pod]
+	nodes  cache.Store[cache.Node]
+	nads   cache.Store[cache.NAD]
 }
 
-func nadKind() schema.GroupVersionKind {
-	return schema.GroupVersionKind{Group: "k8s.cni.cncf.io", Version: "v1", Kind: "NetworkAttachmentDefinition"}
-}
-
-func metadataOf(kind schema.GroupVersionKind) *metav1.PartialObjectMetadata {
-	object := &metav1.PartialObjectMetadata{}
-	object.SetGroupVersionKind(kind)
-	return object
-}
-
-// New returns a Controller without contacting the server.
-func New(cfg Config) (*Controller, error) {
-	mapper := meta.NewDefaultRESTMapper(nil)
-	mapper.Add(corev1.SchemeGroupVersion.WithKind("Node"), meta.RESTScopeRoot)
-	mapper.Add(corev1.SchemeGroupVersion.WithKind("Pod"), meta.RESTScopeNamespace)
-	mapper.Add(corev1.SchemeGroupVersion.WithKind("PodList"), meta.RESTScopeNamespace) // a cache of one namespace looks it up
-	nads := nadKind().GroupVersion().WithResource("network-attachment-definitions")
-	mapper.AddSpecific(nadKind(), nads, nads, meta.RESTScopeNamespace)
-	objects, err := cache.New(cfg.Conn, cache.Options{
-		Scheme: scheme.Scheme, Mapper: mapper, DefaultTransform: trim, DefaultUnsafeDisableDeepCopy: new(true),
-		ByObject: map[client.Object]cache.ByObject{&corev1.Pod{}: {
-			Namespaces: map[string]cache.Config{cfg.Namespace: {}},
-			Label:      labels.SelectorFromSet(labels.Set{"app.kubernetes.io/name": "weft", "app.kubernetes.io/component": "agent"}),
-		}},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("create cache: %w", err)
+// New returns a Controller.
+func New(cfg Config) *Controller {
+	s := cfg.Cache.Subscribe("nodes, agents and networks; check the roles weft-operator-placement")
+	return &Controller{
+		Subscription: s, cfg: cfg, client: cfg.Cache.Live,
+		pods: cfg.Cache.Pods.Watch(s, nil), nodes: cfg.Cache.Nodes.Watch(s, nil), nads: cfg.Cache.NADs.Watch(s, nil),
 	}
-	live, err := client.New(cfg.Conn, client.Options{Mapper: mapper})
-	if err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
-	}
-	return &Controller{cfg: cfg, client: live, cache: objects}, nil
 }
 
-// trim drops the fields that are not needed.
-func trim(object any) (any, error) {
-	switch o := object.(type) {
-	case *corev1.Pod:
-		o.ManagedFields, o.Status = nil, corev1.PodStatus{}
-		o.Spec = corev1.PodSpec{NodeName: o.Spec.NodeName, ServiceAccountName: o.Spec.ServiceAccountName}
-	case *metav1.PartialObjectMetadata:
-		o.ManagedFields = nil
-		delete(o.Annotations, corev1.LastAppliedConfigAnnotation)
-	}
-	return object, nil
-}
-
-// NeedLeaderElection returns false, because every replica serves the webhook.
-func (c *Controller) NeedLeaderElection() bool { return false }
-
-// SyncError returns why the caches are not synced, or nil.
-func (c *Controller) SyncError() error {
-	if !c.synced.Load() {
-		return errors.New("waiting for the initial list of nodes, agents and networks; check the roles weft-operator-placement")
-	}
-	return nil
-}
-
-// Start runs the controller until ctx ends.
+// Start labels the nodes until ctx ends.
 func (c *Controller) Start(ctx context.Context) error {
-	for _, kind := range []client.Object{&corev1.Pod{}, metadataOf(corev1.SchemeGroupVersion.WithKind("Node")), metadataOf(nadKind())} {
-		if _, err := c.cache.GetInformer(ctx, kind, cache.BlockUntilSynced(false)); err != nil {
-			return fmt.Errorf("start watches: %w", err)
-		}
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return c.cache.Start(ctx) })
-	c.synced.Store(c.cache.WaitForCacheSync(ctx))
-	select {
-	case <-ctx.Done():
-	case <-c.cfg.Elected:
-	}
-	for ok := ctx.Err() == nil; ok; ok = wake.Pause(ctx, interval) {
+	for ok := c.Wait(ctx); ok; ok = wake.Pause(ctx, interval) {
 		if err := c.labelNodes(ctx); err != nil && ctx.Err() == nil {
 			c.cfg.Log.WarnContext(ctx, "cannot label all nodes with their host links; retrying", "error", err)
 		}
 	}
-	return g.Wait()
+	return nil
 }
 
 // labelNodes follows the report of each node's newest agent.
 func (c *Controller) labelNodes(ctx context.Context) (last error) {
-	var pods corev1.PodList
-	if err := c.cache.List(ctx, &pods); err != nil {
-		return err
-	}
 	agents := map[string]*corev1.Pod{}
-	for i := range pods.Items {
-		pod := &pods.Items[i]
+	for _, pod := range c.pods.In(c.cfg.Namespace) {
 		if other := agents[pod.Spec.NodeName]; pod.Spec.ServiceAccountName == "weft-agent" && (other == nil || other.CreationTimestamp.Before(&pod.CreationTimestamp)) {
 			agents[pod.Spec.NodeName] = pod
 		}
 	}
 	for name, pod := range agents {
-		node, report := metadataOf(corev1.SchemeGroupVersion.WithKind("Node")), nodereport.Parse(pod.Annotations)
-		if report == nil || report.HostLinks == nil || c.cache.Get(ctx, client.ObjectKey{Name: name}, node) != nil {
+		node, report := c.nodes.Get(name), nodereport.Parse(pod.Annotations)
+		if report == nil || report.HostLinks == nil || node == nil {
 			continue
 		}
 		if changes := labelChanges(node.Labels, report.HostLinks); len(changes) > 0 {
@@ -203,12 +129,13 @@ func (c *Controller) Handle(ctx context.Context, req admission.Request) admissio
 	var nads []metav1.ObjectMeta
 	var warnings []string
 	for _, r := range validate.Requests(&plan.Pod{Namespace: req.Namespace, Annotations: pod.Annotations}, metav1.NamespaceSystem) {
-		nad, key := metadataOf(nadKind()), client.ObjectKey(r.Network)
-		err := c.cache.Get(ctx, key, nad)
-		if apierrors.IsNotFound(err) { // it may have been created just before the pod
-			err = c.client.Get(ctx, key, nad)
+		key := client.ObjectKey(r.Network)
+		if cached := c.nads.Get(key.String()); cached != nil {
+			nads = append(nads, cached.ObjectMeta)
+			continue
 		}
-		if err != nil {
+		nad := cache.Metadata(cache.NADKind) // it may have been created just before the pod
+		if err := c.client.Get(ctx, key, nad); err != nil {
 			warnings = append(warnings, fmt.Sprintf("the pod may be scheduled on a node without network %s: %v", key, err))
 			continue
 		}

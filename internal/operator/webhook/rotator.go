@@ -15,10 +15,7 @@ import (
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/weftnet/weft/internal/operator/metrics"
@@ -26,7 +23,7 @@ import (
 
 // RotatorConfig configures a Rotator.
 type RotatorConfig struct {
-	Conn *rest.Config
+	Client client.Client
 	// Elected is closed when this process becomes the leader.
 	Elected                                   <-chan struct{}
 	Namespace, Service, Secret, Configuration string // names
@@ -38,34 +35,19 @@ type RotatorConfig struct {
 
 // Rotator loads the certificate from its Secret on every replica, and renews it on the leader.
 type Rotator struct {
-	cfg    RotatorConfig
-	client client.Client
-	every  time.Duration // polling interval
-	names  []string
-	pair   atomic.Pointer[pair]
+	cfg   RotatorConfig
+	every time.Duration // polling interval
+	names []string
+	pair  atomic.Pointer[pair]
 }
 
 // NewRotator returns a Rotator without contacting the server.
-func NewRotator(cfg RotatorConfig) (*Rotator, error) {
-	scheme := runtime.NewScheme()
-	mapper := meta.NewDefaultRESTMapper(nil)
-	mapper.Add(corev1.SchemeGroupVersion.WithKind("Secret"), meta.RESTScopeNamespace)
-	mapper.Add(admissionv1.SchemeGroupVersion.WithKind("ValidatingWebhookConfiguration"), meta.RESTScopeRoot)
-	mapper.Add(admissionv1.SchemeGroupVersion.WithKind("MutatingWebhookConfiguration"), meta.RESTScopeRoot)
-	for _, add := range []func(*runtime.Scheme) error{corev1.AddToScheme, admissionv1.AddToScheme} {
-		if err := add(scheme); err != nil {
-			return nil, fmt.Errorf("create API client: %w", err)
-		}
-	}
-	c, err := client.New(cfg.Conn, client.Options{Scheme: scheme, Mapper: mapper})
-	if err != nil {
-		return nil, fmt.Errorf("create API client: %w", err)
-	}
+func NewRotator(cfg RotatorConfig) *Rotator {
 	host := cfg.Service + "." + cfg.Namespace
 	return &Rotator{
-		cfg: cfg, client: c, names: []string{host + ".svc", host, host + ".svc.cluster.local"},
+		cfg: cfg, names: []string{host + ".svc", host, host + ".svc.cluster.local"},
 		every: min(max(cfg.Lifetime/30, 100*time.Millisecond), time.Minute),
-	}, nil
+	}
 }
 
 // NeedLeaderElection returns false, because every replica needs the certificate.
@@ -136,7 +118,7 @@ func (r *Rotator) leads() bool {
 // reconcile loads the Secret. The leader also renews it and updates the CA bundle.
 func (r *Rotator) reconcile(ctx context.Context) error {
 	secret := &corev1.Secret{}
-	err := r.client.Get(ctx, client.ObjectKey{Namespace: r.cfg.Namespace, Name: r.cfg.Secret}, secret)
+	err := r.cfg.Client.Get(ctx, client.ObjectKey{Namespace: r.cfg.Namespace, Name: r.cfg.Secret}, secret)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read Secret: %w", err)
 	}
@@ -190,9 +172,9 @@ func (r *Rotator) renew(ctx context.Context, secret *corev1.Secret, good bool) e
 			Namespace: r.cfg.Namespace, Name: r.cfg.Secret,
 			Labels: map[string]string{"app.kubernetes.io/name": "weft", "app.kubernetes.io/component": "operator"},
 		}
-		err = r.client.Create(ctx, secret)
+		err = r.cfg.Client.Create(ctx, secret)
 	} else {
-		err = r.client.Update(ctx, secret) // conditional on the resourceVersion
+		err = r.cfg.Client.Update(ctx, secret) // conditional on the resourceVersion
 	}
 	if err != nil {
 		return fmt.Errorf("write Secret: %w", err)
@@ -208,7 +190,7 @@ func (r *Rotator) publishCA(ctx context.Context, roots []byte) error {
 		configurations = append(configurations, &admissionv1.MutatingWebhookConfiguration{})
 	}
 	for _, c := range configurations {
-		if err := r.client.Get(ctx, client.ObjectKey{Name: r.cfg.Configuration}, c); err != nil {
+		if err := r.cfg.Client.Get(ctx, client.ObjectKey{Name: r.cfg.Configuration}, c); err != nil {
 			return fmt.Errorf("read webhook configuration: %w", err)
 		}
 		stale := false
@@ -219,7 +201,7 @@ func (r *Rotator) publishCA(ctx context.Context, roots []byte) error {
 		if !stale {
 			continue
 		}
-		if err := r.client.Update(ctx, c); err != nil {
+		if err := r.cfg.Client.Update(ctx, c); err != nil {
 			return fmt.Errorf("write webhook configuration: %w", err)
 		}
 	}

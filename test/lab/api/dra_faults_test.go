@@ -26,14 +26,14 @@ import (
 	"github.com/weftnet/weft/test/lab"
 )
 
-// between puts a proxy in front of the API server. It calls first for each request and drops the
+// startProxy puts a proxy in front of the API server. It calls first for each request and drops the
 // connection on false. conflicts counts 409 responses.
-func (n *draNode) between(first func(*http.Request) bool) (conflicts *atomic.Int32) {
-	n.t.Helper()
-	cluster := lab.Cluster(n.t).Config()
+func startProxy(t testing.TB, first func(*http.Request) bool) (address string, ca []byte, conflicts *atomic.Int32) {
+	t.Helper()
+	cluster := lab.Cluster(t).Config()
 	to, err := url.Parse(cluster.Host)
 	if err != nil {
-		n.t.Fatal(err)
+		t.Fatal(err)
 	}
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(cluster.CAData)
@@ -43,7 +43,7 @@ func (n *draNode) between(first func(*http.Request) bool) (conflicts *atomic.Int
 		Rewrite:       func(r *httputil.ProxyRequest) { r.SetURL(to) },
 		Transport:     transport,
 		FlushInterval: -1, // watches
-		ErrorLog:      log.New(n.t.Output(), "", 0),
+		ErrorLog:      log.New(t.Output(), "", 0),
 		ModifyResponse: func(r *http.Response) error {
 			if r.StatusCode == http.StatusConflict {
 				conflicts.Add(1)
@@ -57,12 +57,18 @@ func (n *draNode) between(first func(*http.Request) bool) (conflicts *atomic.Int
 		}
 		proxy.ServeHTTP(w, r)
 	}))
-	n.server, n.ca = server.URL, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	n.t.Cleanup(func() {
+	t.Cleanup(func() {
 		server.CloseClientConnections()
 		server.Close()
 		transport.CloseIdleConnections()
 	})
+	return server.URL, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), conflicts
+}
+
+// between makes the node reach the API server through startProxy.
+func (n *draNode) between(first func(*http.Request) bool) (conflicts *atomic.Int32) {
+	n.t.Helper()
+	n.server, n.ca, conflicts = startProxy(n.t, first)
 	return conflicts
 }
 

@@ -232,6 +232,11 @@ type operatorProcess struct {
 // operatorKubeconfig uses the operator's service account with the shipped RBAC rules.
 func operatorKubeconfig(t testing.TB, server string) string {
 	t.Helper()
+	return kubeconfigWithCA(t, server, lab.Cluster(t).Config().CAData)
+}
+
+func kubeconfigWithCA(t testing.TB, server string, ca []byte) string {
+	t.Helper()
 	cp := lab.Cluster(t)
 	rbac, err := os.ReadFile(filepath.Join(cp.Root(), "deploy", "operator", "rbac.yaml"))
 	if err != nil {
@@ -244,7 +249,7 @@ func operatorKubeconfig(t testing.TB, server string) string {
 	}
 	text := fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: u}}],
   clusters: [{name: c, cluster: {server: %q, certificate-authority-data: %s}}], users: [{name: u, user: {token: %s}}]}`,
-		server, base64.StdEncoding.EncodeToString(cp.Config().CAData), strings.TrimSpace(token))
+		server, base64.StdEncoding.EncodeToString(ca), strings.TrimSpace(token))
 	path := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

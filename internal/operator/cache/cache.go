@@ -1,0 +1,140 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package cache holds the objects that the operator's components read, with one watch per kind.
+//
+// A kind is watched only while a component subscribes to it, so a disabled component needs no
+// permission. Each component waits only for its own kinds, so a missing CRD stops no other. Every
+// replica runs the cache, which keeps standbys ready to lead.
+package cache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	admissionv1 "k8s.io/api/admissionregistration/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/fields"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	clientgo "k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/rest"
+	ctrlcache "sigs.k8s.io/controller-runtime/pkg/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/weftnet/weft/api/v1alpha1"
+	"github.com/weftnet/weft/api/v2alpha1"
+)
+
+// ManagedBy is the managed-by label of the operator's EndpointSlices. deploy/services/policy.yaml limits
+// the operator to it.
+const ManagedBy = "endpoints.weftnet.github.io"
+
+// Kinds of which the operator reads only the metadata, or for which it has no Go type.
+var (
+	NodeKind       = corev1.SchemeGroupVersion.WithKind("Node")
+	CiliumNodeKind = schema.GroupVersionKind{Group: v2alpha1.Group, Version: "v2", Kind: "CiliumNode"}
+	NADKind        = schema.GroupVersionKind{Group: "k8s.cni.cncf.io", Version: "v1", Kind: "NetworkAttachmentDefinition"}
+)
+
+// Features are the enabled components, which decide how much of each object is requested and kept.
+type Features struct {
+	NetworkDriver, IPAM, Services, Placement bool
+	Namespace                                string // of the agents
+}
+
+// Cache is a manager.Runnable.
+type Cache struct {
+	// Live sends every request to the API server. It knows all kinds that the operator uses.
+	Live client.Client
+
+	Nodes, CiliumNodes Kind[Node]
+	NADs               Kind[NAD]
+	Pods               Kind[corev1.Pod] // without Features.Services, only the agents
+	Services           Kind[corev1.Service]
+	Slices             Kind[discoveryv1.EndpointSlice] // only the operator's own
+	Leases             Kind[v1alpha1.AddressLease]
+	NodeConfigs        Kind[v2alpha1.CiliumNetworkDriverNodeConfig]
+	ClusterConfigs     Kind[v2alpha1.CiliumNetworkDriverClusterConfig]
+
+	informers ctrlcache.Informers
+	mu        sync.Mutex
+	users     map[client.Object]int // subscriptions, by Kind.object
+}
+
+// New returns a Cache without contacting the server.
+func New(conn *rest.Config, f Features) (*Cache, error) {
+	scheme, mapper := runtime.NewScheme(), newMapper()
+	if err := errors.Join(clientgo.AddToScheme(scheme), v1alpha1.AddToScheme(scheme), v2alpha1.AddToScheme(scheme)); err != nil {
+		return nil, fmt.Errorf("create scheme: %w", err)
+	}
+	c := &Cache{users: map[client.Object]int{}}
+	c.Nodes.object, c.CiliumNodes.object, c.NADs.object = Metadata(NodeKind), Metadata(CiliumNodeKind), Metadata(NADKind)
+	c.Pods.object, c.Services.object, c.Slices.object = &corev1.Pod{}, &corev1.Service{}, &discoveryv1.EndpointSlice{}
+	c.Leases.object = &v1alpha1.AddressLease{}
+	c.NodeConfigs.object, c.ClusterConfigs.object = &v2alpha1.CiliumNetworkDriverNodeConfig{}, &v2alpha1.CiliumNetworkDriverClusterConfig{}
+	selectors := map[client.Object]ctrlcache.ByObject{
+		c.Slices.object: {Label: labels.SelectorFromSet(labels.Set{discoveryv1.LabelManagedBy: ManagedBy})},
+	}
+	if f.IPAM {
+		c.Nodes.object = &corev1.Node{} // for the taints
+	}
+	if f.Services {
+		c.NADs.object = &unstructured.Unstructured{} // for spec.config
+		c.NADs.object.GetObjectKind().SetGroupVersionKind(NADKind)
+	} else {
+		// With this field selector the request goes to the namespace, for which a Role is enough.
+		selectors[c.Pods.object] = ctrlcache.ByObject{Field: fields.OneTermEqualSelector("metadata.namespace", f.Namespace), Label: agentSelector}
+	}
+	var err error
+	c.informers, err = ctrlcache.New(conn, ctrlcache.Options{
+		Scheme: scheme, Mapper: mapper, ByObject: selectors, DefaultTransform: f.trim, SyncPeriod: new(time.Duration(0)),
+	})
+	if err != nil {
+		return nil, fmt.Errorf("create cache: %w", err)
+	}
+	if c.Live, err = client.New(conn, client.Options{Scheme: scheme, Mapper: mapper}); err != nil {
+		return nil, fmt.Errorf("create API client: %w", err)
+	}
+	return c, nil
+}
+
+// newMapper returns a static mapper, so that the operator needs no discovery and starts without its CRDs.
+func newMapper() meta.RESTMapper {
+	m := meta.NewDefaultRESTMapper(nil)
+	for _, kind := range []schema.GroupVersionKind{
+		NodeKind, CiliumNodeKind, v1alpha1.GroupVersion().WithKind(v1alpha1.LeaseKind),
+		v2alpha1.GroupVersion().WithKind(v2alpha1.NodeConfigKind), v2alpha1.GroupVersion().WithKind(v2alpha1.ClusterConfigKind),
+		admissionv1.SchemeGroupVersion.WithKind("ValidatingWebhookConfiguration"), admissionv1.SchemeGroupVersion.WithKind("MutatingWebhookConfiguration"),
+	} {
+		m.Add(kind, meta.RESTScopeRoot)
+	}
+	for _, kind := range []string{"Pod", "Service", "Secret"} {
+		m.Add(corev1.SchemeGroupVersion.WithKind(kind), meta.RESTScopeNamespace)
+	}
+	m.Add(discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"), meta.RESTScopeNamespace)
+	nads := NADKind.GroupVersion().WithResource("network-attachment-definitions")
+	m.AddSpecific(NADKind, nads, nads, meta.RESTScopeNamespace)
+	return m
+}
+
+// Metadata returns an empty object with which a request reads only the metadata of a kind.
+func Metadata(kind schema.GroupVersionKind) *metav1.PartialObjectMetadata {
+	o := &metav1.PartialObjectMetadata{}
+	o.SetGroupVersionKind(kind)
+	return o
+}
+
+// NeedLeaderElection returns false, because standbys watch the cluster too.
+func (c *Cache) NeedLeaderElection() bool { return false }
+
+// Start runs the watches until ctx ends.
+func (c *Cache) Start(ctx context.Context) error { return c.informers.Start(ctx) }

@@ -1,0 +1,79 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/tenant"
+)
+
+// TestTrim checks that the cache keeps only what the enabled features read.
+func TestTrim(t *testing.T) {
+	type set = map[string]string
+	const link = hostlink.LabelPrefix + "a"
+	labels := set{corev1.LabelTopologyZone: "z", link: "true", "app.kubernetes.io/name": "weft", "app.kubernetes.io/component": "agent"}
+	notes, rules := set{tenant.NamespacesAnnotation: "a"}, tenant.Rules{Limited: true, Namespaces: "a"}
+	kept := func(labels, annotations set) metav1.ObjectMeta {
+		return metav1.ObjectMeta{Namespace: "ns", Name: "a", UID: "u", ResourceVersion: "7", Labels: labels, Annotations: annotations}
+	}
+	whole := kept(labels, notes)
+	whole.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "kubelet"}}
+	metadata := func(kind schema.GroupVersionKind) *metav1.PartialObjectMetadata {
+		o := Metadata(kind)
+		o.ObjectMeta = *whole.DeepCopy()
+		return o
+	}
+	applied := metadata(NADKind)
+	applied.Annotations[corev1.LastAppliedConfigAnnotation] = "large"
+	nad := &unstructured.Unstructured{Object: map[string]any{
+		"metadata": map[string]any{"namespace": "ns", "name": "a", "uid": "u", "resourceVersion": "7"},
+		"spec":     map[string]any{"config": `{"ipam": {"type": "weft-ipam", "range": "10.1.0.0/16"}}`},
+	}}
+	nad.SetAnnotations(notes)
+	node := &corev1.Node{ObjectMeta: whole, Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: corev1.TaintNodeOutOfService}}}}
+	pod := &corev1.Pod{ObjectMeta: whole, Spec: corev1.PodSpec{NodeName: "n1", ServiceAccountName: "weft-agent", Containers: []corev1.Container{{Image: "i"}}}}
+	for name, c := range map[string]struct {
+		features Features
+		in, want any
+	}{
+		"node for the driver": {Features{NetworkDriver: true}, metadata(CiliumNodeKind), &Node{ObjectMeta: kept(labels, nil)}},
+		"node for IPAM":       {Features{IPAM: true}, node, &Node{ObjectMeta: kept(nil, nil), OutOfService: true}},
+		"node for Services":   {Features{Services: true}, metadata(NodeKind), &Node{ObjectMeta: kept(set{corev1.LabelTopologyZone: "z", link: "true"}, nil)}},
+		"NAD for placement":   {Features{Placement: true}, applied, &NAD{ObjectMeta: kept(nil, notes), Rules: rules}},
+		"NAD for Services":    {Features{Services: true}, nad, &NAD{ObjectMeta: kept(nil, nil), Rules: rules, Subnets: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}},
+		"agent": {
+			Features{Placement: true, Namespace: "ns"}, pod,
+			&corev1.Pod{ObjectMeta: kept(labels, notes), Spec: corev1.PodSpec{NodeName: "n1", ServiceAccountName: "weft-agent"}},
+		},
+		"agent's labels in another namespace": {
+			Features{Placement: true, Services: true, Namespace: "kube-system"}, pod,
+			&corev1.Pod{ObjectMeta: kept(labels, nil), Spec: corev1.PodSpec{NodeName: "n1"}},
+		},
+		"ordinary Service": {Features{Services: true}, &corev1.Service{ObjectMeta: whole}, &corev1.Service{ObjectMeta: kept(nil, nil)}},
+		"node config": {
+			Features{NetworkDriver: true},
+			&v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: whole}, &v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: kept(labels, notes)},
+		},
+	} {
+		got := c.in
+		for _, pass := range []string{"first", "second"} {
+			var err error
+			got, err = c.features.trim(got)
+			if d := cmp.Diff(c.want, got, cmpopts.EquateComparable(netip.Prefix{})); err != nil || d != "" {
+				t.Errorf("%s, %s pass: %v (-want +got):\n%s", name, pass, err, d)
+			}
+		}
+	}
+}
