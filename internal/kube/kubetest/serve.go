@@ -187,6 +187,9 @@ func (s *Server) create(req Request) (int, any) {
 		return statusObject(http.StatusBadRequest, err.Error())
 	}
 	meta, _ := o["metadata"].(map[string]any)
+	if prefix, ok := meta["generateName"].(string); ok && meta["name"] == nil {
+		meta["name"] = prefix + strconv.Itoa(s.version)
+	}
 	name, _ := meta["name"].(string)
 	if namespace, _ := meta["namespace"].(string); name == "" || namespace != req.Namespace {
 		return statusObject(http.StatusUnprocessableEntity, "metadata.name and namespace are needed")
@@ -210,6 +213,10 @@ func (s *Server) update(req Request, o map[string]any) (int, any) {
 	changed, err := decode([]byte(req.Body))
 	if err != nil {
 		return statusObject(http.StatusBadRequest, err.Error())
+	}
+	if meta, _ := changed["metadata"].(map[string]any); req.Resource == "endpointslices" && meta != nil && meta["resourceVersion"] == nil {
+		old := o["metadata"].(map[string]any) // the API server allows an unconditional update of this kind
+		meta["uid"], meta["resourceVersion"] = old["uid"], old["resourceVersion"]
 	}
 	return s.replace(req, o, changed)
 }

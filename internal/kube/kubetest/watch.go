@@ -181,7 +181,7 @@ func (w *watcher) event(c change) (string, map[string]any) {
 }
 
 func kind(resource string) string {
-	for _, k := range []string{"NetworkAttachmentDefinition", "Pod", "Event", "ResourceClaim", "ResourceSlice", "Node", "ServiceCIDR", "CiliumNetworkDriverNodeConfig", "CiliumNetworkDriverClusterConfig", "VirtualMachineInstance", "VMINetworkReport"} {
+	for _, k := range []string{"NetworkAttachmentDefinition", "Pod", "Event", "ResourceClaim", "ResourceSlice", "Node", "ServiceCIDR", "EndpointSlice", "AddressLease", "CiliumNetworkDriverNodeConfig", "CiliumNetworkDriverClusterConfig", "VirtualMachineInstance", "VMINetworkReport"} {
 		if resource == plural(k) {
 			return k
 		}
@@ -201,7 +201,9 @@ func apiVersion(resource string) string {
 		return "kubevirt.io/v1"
 	case resource == "servicecidrs":
 		return "networking.k8s.io/v1"
-	case resource == "vminetworkreports":
+	case resource == "endpointslices":
+		return "discovery.k8s.io/v1"
+	case resource == "vminetworkreports", resource == "addressleases":
 		return "weftnet.github.io/v1alpha1"
 	}
 	return "v1"

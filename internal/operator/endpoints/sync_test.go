@@ -1,0 +1,213 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package endpoints
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+	toolscache "k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/tools/record"
+
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/operator/cache"
+)
+
+// The functions below return manifests. Their arguments called more add fields to the metadata.
+
+func serviceWith(annotations, spec string) string {
+	return `{kind: Service, metadata: {name: db, uid: db, annotations: {` + annotations + `}}, spec: {ports: [{port: 80, targetPort: 80}], ` + spec + `}}`
+}
+
+const bound = `k8s.v1.cni.cncf.io/service-network: data, weftnet.github.io/selector: app=db`
+
+func nad(ipam, more string) string {
+	return `{kind: NetworkAttachmentDefinition, metadata: {name: data, ` + more + `}, spec: {config: '{"type": "macvlan", "ipam": {` + ipam + `}}'}}`
+}
+
+const subnet = `"type": "host-local", "ranges": [[{"subnet": "10.1.0.0/16"}], [{"subnet": "fd00::/64"}]]`
+
+// pod returns a ready pod that the Service selects, with the space-separated ips on the network.
+func pod(name, ips, more string) string {
+	return fmt.Sprintf(`{kind: Pod, spec: {nodeName: n1}, status: {phase: Running, podIP: 10.244.0.9, conditions: [{type: Ready, status: "True"}]},
+  metadata: {name: %s, uid: %[1]s, labels: {app: db}, annotations: {k8s.v1.cni.cncf.io/network-status:
+    '[{"name": "primary", "ips": ["10.244.0.9"]}, {"name": "default/data", "ips": ["%s"]}]'}, %s}}`, name, strings.ReplaceAll(ips, " ", `", "`), more)
+}
+
+func addressLease(network, address, pod, record string) string {
+	return fmt.Sprintf(`{kind: AddressLease, metadata: {name: lease}, spec: {network: %s, address: %s,
+  holders: [{node: n1, record: %s, pod: {namespace: default, name: %s, uid: %[4]s}}]}}`, network, address, record, pod)
+}
+
+// slice returns a slice that an earlier operator wrote.
+func slice(pod, address string) string {
+	return fmt.Sprintf(`{kind: EndpointSlice, addressType: IPv4, ports: [{name: "", port: 80, protocol: ""}],
+  metadata: {name: db-old, ownerReferences: [{apiVersion: v1, kind: Service, name: db, uid: db, controller: true}],
+    labels: {kubernetes.io/service-name: db, endpointslice.kubernetes.io/managed-by: %s}},
+  endpoints: [{addresses: [%s], conditions: {ready: true}, targetRef: {kind: Pod, namespace: default, name: %s, uid: %[3]s}}]}`, cache.ManagedBy, address, pod)
+}
+
+func edit(manifest, old, now string) string { return strings.Replace(manifest, old, now, 1) }
+
+type rig struct {
+	*Controller
+
+	t        *testing.T
+	server   *kubetest.Server
+	warnings *record.FakeRecorder
+}
+
+// newRig returns a synced controller. The objects are added to, or replace, a node and the Service db.
+func newRig(t *testing.T, leases bool, objects ...string) *rig {
+	t.Helper()
+	r := &rig{t: t, server: kubetest.New(t), warnings: record.NewFakeRecorder(100)}
+	r.server.Apply(`{kind: Node, metadata: {name: n1, namespace: "", labels: {topology.kubernetes.io/zone: z1}}}`)
+	r.server.Apply(serviceWith(bound, "ipFamilies: [IPv4, IPv6]"))
+	r.server.Apply(strings.Join(objects, "\n---\n"))
+	conn := &rest.Config{Host: r.server.URL(), QPS: -1, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
+	watched, err := cache.New(conn, cache.Features{Services: true, IPAM: true}) // without IPAM it asks for metadata, which kubetest does not serve
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Controller = New(Config{Client: kubernetes.NewForConfigOrDie(conn), Cache: watched, Leases: leases, Log: slog.New(slog.DiscardHandler)})
+	r.recorder = r.warnings
+	t.Cleanup(r.queue.ShutDown)
+	t.Cleanup(r.events.Shutdown)
+	r.background(func() error { return watched.Start(t.Context()) })
+	eventually.NoError(t, "the cache syncs", r.SyncError)
+	return r
+}
+
+func (r *rig) background(run func() error) {
+	var running sync.WaitGroup
+	r.t.Cleanup(running.Wait)
+	running.Go(func() {
+		if err := run(); err != nil {
+			r.t.Error(err)
+		}
+	})
+}
+
+// published returns "POD=ADDRESS" for each endpoint, with a note if it is not ready or not in the node's zone.
+func (r *rig) published() string {
+	list, err := r.cfg.Client.DiscoveryV1().EndpointSlices("default").List(r.t.Context(), metav1.ListOptions{})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	var all []string
+	for _, s := range list.Items {
+		for _, e := range s.Endpoints {
+			text := e.TargetRef.Name + "=" + strings.Join(e.Addresses, ",")
+			if !*e.Conditions.Ready {
+				text += "(unready)"
+			}
+			if e.Zone == nil || *e.Zone != "z1" {
+				text += "(no zone)"
+			}
+			all = append(all, text)
+		}
+	}
+	slices.Sort(all)
+	return strings.Join(all, " ")
+}
+
+func TestSync(t *testing.T) {
+	data, a := nad(subnet, ""), pod("a", "10.1.0.1", "")
+	const older, newer = `creationTimestamp: "2026-01-01T00:00:00Z"`, `creationTimestamp: "2026-01-02T00:00:00Z"`
+	const outside, missing = "outside the network's subnets", "default/data does not exist"
+	unready := func(pod string) string { return edit(pod, `"True"`, `"False"`) }
+	for name, c := range map[string]struct {
+		objects  []string
+		noLeases bool
+		want     string
+		warning  string // part of the only event
+	}{
+		"both families":       {objects: []string{data, pod("a", "10.1.0.1 fd00::1", "")}, want: "a=10.1.0.1 a=fd00::1"},
+		"unready pod":         {objects: []string{data, unready(a)}, want: "a=10.1.0.1(unready)"},
+		"finished pod":        {objects: []string{data, edit(a, "Running", "Succeeded"), pod("b", "10.1.0.1", "")}, want: "b=10.1.0.1"},
+		"unscheduled pod":     {objects: []string{data, edit(a, "nodeName: n1", "")}},
+		"other labels":        {objects: []string{data, edit(a, "app: db", "app: web")}},
+		"other namespace":     {objects: []string{data, pod("a", "10.1.0.1", "namespace: other")}},
+		"other network":       {objects: []string{data, edit(a, "default/data", "other/data")}},
+		"invalid status":      {objects: []string{data, edit(a, "'[", "'")}},
+		"unusable addresses":  {objects: []string{nad(`"type": "dhcp"`, ""), pod("a", "127.0.0.1 224.0.0.1 fe80::1 fd00::1%net1 x", "")}},
+		"unknown subnets":     {objects: []string{nad(`"type": "dhcp"`, ""), pod("a", "192.0.2.1", "")}, want: "a=192.0.2.1"},
+		"outside the subnets": {objects: []string{data, a, pod("b", "10.2.0.1", "")}, want: "a=10.1.0.1", warning: outside},
+		"missing NAD":         {objects: []string{a}, warning: missing},
+		"forbidden namespace": {objects: []string{nad(subnet, "annotations: {weftnet.github.io/allowed-namespaces: other}"), a}, warning: "allowed-namespaces"},
+
+		"published before the NAD's edit":     {objects: []string{data, pod("a", "10.2.0.1", ""), slice("a", "10.2.0.1")}, want: "a=10.2.0.1"},
+		"published before the NAD's deletion": {objects: []string{a, slice("a", "10.1.0.1")}, want: "a=10.1.0.1", warning: missing},
+		"published for another pod":           {objects: []string{data, pod("a", "10.2.0.1", ""), slice("b", "10.2.0.1")}, warning: outside},
+
+		"leased":                    {objects: []string{data, pod("a", "10.2.0.1", ""), addressLease("default/data", "10.2.0.1", "a", "attachments/x")}, want: "a=10.2.0.1"},
+		"leased to another pod":     {objects: []string{data, pod("a", "10.2.0.1", ""), addressLease("default/data", "10.2.0.1", "b", "attachments/x")}, warning: outside},
+		"leased on another network": {objects: []string{data, pod("a", "10.2.0.1", ""), addressLease("other/data", "10.2.0.1", "a", "attachments/x")}, warning: outside},
+		"leased but not reported":   {objects: []string{data, pod("a", "", ""), addressLease("default/data", "10.1.0.1", "a", "attachments/x")}},
+		"claimed device":            {objects: []string{data, pod("a", "", ""), addressLease("default/data", "10.1.0.1", "a", "devices/x")}, want: "a=10.1.0.1"},
+		"without IPAM":              {objects: []string{data, a}, noLeases: true, want: "a=10.1.0.1"},
+
+		"shared address, older pod": {objects: []string{data, pod("a", "10.1.0.1", newer), pod("b", "10.1.0.1", older)}, want: "b=10.1.0.1"},
+		"shared address, ready pod": {objects: []string{data, unready(pod("a", "10.1.0.1", older)), pod("b", "10.1.0.1", newer)}, want: "b=10.1.0.1"},
+		"shared address, terminating pod": {
+			objects: []string{data, pod("a", "10.1.0.1", older+`, deletionTimestamp: "2026-01-03T00:00:00Z"`), pod("b", "10.1.0.1", newer)}, want: "b=10.1.0.1",
+		},
+
+		"annotations removed": {objects: []string{serviceWith("", ""), data, a, slice("a", "10.1.0.1")}},
+		"invalid Service":     {objects: []string{serviceWith(bound, "selector: {app: db}"), data, a, slice("a", "10.1.0.1")}, warning: reasonInvalid + " spec.selector"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t, !c.noLeases, c.objects...)
+			if err := r.sync(t.Context(), toolscache.NewObjectName("default", "db")); err != nil {
+				t.Fatal(err)
+			}
+			if d := cmp.Diff(c.want, r.published()); d != "" {
+				t.Errorf("endpoints (-want +got):\n%s", d)
+			}
+			var warning string
+			for len(r.warnings.Events) > 0 {
+				warning += <-r.warnings.Events
+			}
+			if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
+				t.Errorf("the event is %q, want %q", warning, c.warning)
+			}
+		})
+	}
+}
+
+// TestChangesReachSlices checks that a change of each watched kind queues the Service.
+func TestChangesReachSlices(t *testing.T) {
+	a := pod("a", "10.1.0.1", "")
+	apply := func(manifest string) func(*kubetest.Server) { return func(s *kubetest.Server) { s.Apply(manifest) } }
+	for name, c := range map[string]struct {
+		change func(*kubetest.Server)
+		want   string
+	}{
+		"pod relabelled":  {apply(edit(a, "app: db", "app: web")), ""},
+		"pod unready":     {apply(edit(a, `"True"`, `"False"`)), "a=10.1.0.1(unready)"},
+		"pod deleted":     {func(s *kubetest.Server) { s.Delete("pods", "default", "a") }, ""},
+		"NAD edited":      {apply(nad(`"type": "whereabouts", "range": "10.2.0.1-10.2.0.9/24"`, "")), "a=10.1.0.1 b=10.2.0.1"},
+		"lease created":   {apply(addressLease("default/data", "10.2.0.1", "b", "attachments/x")), "a=10.1.0.1 b=10.2.0.1"},
+		"Service deleted": {func(s *kubetest.Server) { s.Delete("services", "default", "db") }, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t, true, nad(subnet, ""), a, pod("b", "10.2.0.1", ""))
+			r.background(func() error { return r.Start(t.Context()) })
+			eventually.True(t, "the first endpoint", func() bool { return r.published() == "a=10.1.0.1" })
+			c.change(r.server)
+			eventually.True(t, "the endpoints ["+c.want+"]", func() bool { return r.published() == c.want })
+		})
+	}
+}
