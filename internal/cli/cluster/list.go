@@ -5,31 +5,17 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 // A Finder lists objects. *rest.Client and *Cache implement it.
-type Finder interface {
-	Find(ctx context.Context, q rest.Query) ([]rest.Object, error)
-}
+type Finder = rest.Finder
 
-// List decodes the objects that match q.
+// List is rest.List.
 func List[T any](ctx context.Context, api Finder, q rest.Query) ([]T, error) {
-	objects, err := api.Find(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	items := make([]T, len(objects))
-	for i, o := range objects {
-		if err := json.Unmarshal(o.Raw, &items[i]); err != nil {
-			return nil, fmt.Errorf("decode %s %s: %w", q.Resource.Kind, o.Meta.Name, err)
-		}
-	}
-	return items, nil
+	return rest.List[T](ctx, api, q)
 }
 
 // NotServed reports whether a list failed because the cluster lacks the resource type.

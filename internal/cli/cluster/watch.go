@@ -5,8 +5,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -66,13 +68,10 @@ func (c *Cache) Find(ctx context.Context, q rest.Query) ([]rest.Object, error) {
 	defer c.mu.Unlock()
 	list, ok := c.lists[fmt.Sprint(q)]
 	if !ok {
-		objects, version, err := c.client.Snapshot(ctx, q)
+		list = map[string]rest.Object{}
+		version, err := rest.Each(ctx, c.client, q, func(o rest.Object) { list[objectKey(o)] = o })
 		if err != nil {
 			return nil, err
-		}
-		list = map[string]rest.Object{}
-		for _, o := range objects {
-			list[objectKey(o)] = o
 		}
 		c.lists[fmt.Sprint(q)] = list
 		c.start(q, version)
@@ -88,15 +87,19 @@ func (c *Cache) Find(ctx context.Context, q rest.Query) ([]rest.Object, error) {
 func (c *Cache) watch(ctx context.Context, q rest.Query, version string) error {
 	key := fmt.Sprint(q)
 	defer c.update(func() { delete(c.lists, key) })
-	return c.client.Watch(ctx, q, version, func(o rest.Object, deleted bool) {
+	err := c.client.WithoutRetries().Watch(ctx, q, version, 0, func(change rest.Change, o rest.Object) {
 		c.update(func() {
-			if deleted {
+			if change == rest.Deleted {
 				delete(c.lists[key], objectKey(o))
 			} else {
 				c.lists[key][objectKey(o)] = o
 			}
 		})
 	})
+	if errors.Is(err, rest.ErrInterrupted) || rest.Code(err) == http.StatusGone {
+		return nil
+	}
+	return err
 }
 
 func (c *Cache) update(change func()) {

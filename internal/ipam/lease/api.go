@@ -4,9 +4,7 @@
 package lease
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,7 +17,6 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/watch"
 	clientrest "k8s.io/client-go/rest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
@@ -143,18 +140,11 @@ func (a *API) List(ctx context.Context, node string) ([]*Lease, error) {
 		ctx, cancel = context.WithTimeout(ctx, 3*requestTimeout)
 		defer cancel()
 	}
-	objects, err := a.client.Find(ctx, q)
-	if err != nil {
-		return nil, translate(rest.Request{Resource: q.Resource}, err)
+	leases, err := rest.List[*Lease](ctx, a.client, q)
+	for _, l := range leases {
+		l.ManagedFields = nil
 	}
-	leases := make([]*Lease, len(objects))
-	for i, o := range objects {
-		if err := json.Unmarshal(o.Raw, &leases[i]); err != nil {
-			return nil, fmt.Errorf("decode AddressLease %s: %w", o.Meta.Name, err)
-		}
-		leases[i].ManagedFields = nil
-	}
-	return leases, nil
+	return leases, translate(rest.Request{Resource: q.Resource}, err)
 }
 
 // Block implements Store with one request.
@@ -181,36 +171,22 @@ func (a *API) Freed(ctx context.Context, space string, addrs ipam.Set, since str
 	for left := addrs; len(left) > 0; left = left.Subtract(ipam.Set{ipam.Span(blockOf(left[0].First))}) {
 		blocks = append(blocks, blockName(space, left[0].First))
 	}
-	query := url.Values{
-		"watch": {"true"}, "allowWatchBookmarks": {"true"}, "resourceVersion": {since}, "timeoutSeconds": {"3"},
-		"labelSelector": {v1alpha1.BlockLabel + " in (" + strings.Join(blocks, ",") + ")"},
-	}
-	var stream []byte
-	if err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: Resource(), Query: query, MetadataOnly: true}, &stream); err != nil {
-		return nil, "", err
-	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	q := rest.Query{Resource: Resource(), Labels: v1alpha1.BlockLabel + " in (" + strings.Join(blocks, ",") + ")", MetadataOnly: true}
 	version, deleted := since, map[netip.Addr]bool{}
-	for events := json.NewDecoder(bytes.NewReader(stream)); events.More(); {
-		var event struct {
-			Type   watch.EventType
-			Object struct {
-				Metadata struct{ Name, ResourceVersion string }
-				Message  string
-			}
-		}
-		if err := events.Decode(&event); err != nil {
-			return nil, "", fmt.Errorf("watch addressleases: %w: %w", rest.ErrGarbage, err)
-		}
-		switch addr := addressOf(event.Object.Metadata.Name); {
-		case event.Type == watch.Error:
-			return nil, "", fmt.Errorf("watch addressleases: %s", event.Object.Message)
-		case event.Type == watch.Bookmark && len(deleted) == 0:
-			version = event.Object.Metadata.ResourceVersion
-		case event.Type == watch.Deleted && addrs.Contains(addr):
+	err := a.client.Watch(ctx, q, since, 3, func(change rest.Change, o rest.Object) {
+		switch addr := addressOf(o.Meta.Name); {
+		case change == rest.Bookmark && len(deleted) == 0:
+			version = o.Meta.ResourceVersion
+		case change == rest.Deleted && addrs.Contains(addr):
 			deleted[addr] = true
 		default:
 			delete(deleted, addr)
 		}
+	})
+	if err != nil {
+		return nil, "", translate(rest.Request{Resource: q.Resource}, err)
 	}
 	return slices.SortedFunc(maps.Keys(deleted), netip.Addr.Compare), version, nil
 }
@@ -244,18 +220,11 @@ func (a *API) Spaces(ctx context.Context, network, current string) ([]string, er
 func (a *API) Claims(ctx context.Context, namespace string) ([]Claim, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
-	objects, err := a.client.List(ctx, ClaimResource(), namespace)
-	if err != nil {
-		return nil, translate(rest.Request{Resource: ClaimResource()}, err)
-	}
-	claims := make([]Claim, len(objects))
-	for i, o := range objects {
-		if err := json.Unmarshal(o.Raw, &claims[i]); err != nil {
-			return nil, fmt.Errorf("decode IPAMClaim %s/%s: %w", o.Meta.Namespace, o.Meta.Name, err)
-		}
+	claims, err := rest.List[Claim](ctx, a.client, rest.Query{Resource: ClaimResource(), Namespace: namespace})
+	for i := range claims {
 		claims[i].ManagedFields = nil
 	}
-	return claims, nil
+	return claims, translate(rest.Request{Resource: ClaimResource()}, err)
 }
 
 // CreateClaim implements Store.

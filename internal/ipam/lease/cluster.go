@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"path"
 	"strings"
 
@@ -60,12 +59,8 @@ func (o *podObject) pod() Pod {
 func (a *API) Launchers(ctx context.Context, namespace string, vmi types.UID) (pods []Pod, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	objects, err := a.client.Find(ctx, rest.Query{Resource: rest.Pods(), Fields: "metadata.namespace=" + namespace, Labels: "kubevirt.io/created-by=" + string(vmi)})
-	for _, raw := range objects {
-		var o podObject
-		if err := json.Unmarshal(raw.Raw, &o); err != nil {
-			return nil, fmt.Errorf("decode pod %s/%s: %w", namespace, raw.Meta.Name, err)
-		}
+	objects, err := rest.List[podObject](ctx, a.client, rest.Query{Resource: rest.Pods(), Fields: "metadata.namespace=" + namespace, Labels: "kubevirt.io/created-by=" + string(vmi)})
+	for _, o := range objects {
 		if p := o.pod(); p.Controller.UID == vmi {
 			pods = append(pods, p)
 		}
@@ -76,7 +71,7 @@ func (a *API) Launchers(ctx context.Context, namespace string, vmi types.UID) (p
 // VM implements Store.
 func (a *API) VM(ctx context.Context, namespace string, vmi metav1.OwnerReference) (metav1.OwnerReference, error) {
 	var o struct{ Metadata metav1.ObjectMeta }
-	if err := a.get(ctx, rest.NewResource(vmiKind, "kubevirt.io/v1", "virtualmachineinstances"), namespace, vmi.Name, &o); err != nil {
+	if err := a.get(ctx, rest.VMIs(), namespace, vmi.Name, &o); err != nil {
 		return metav1.OwnerReference{}, err
 	}
 	if vm := metav1.GetControllerOf(&o.Metadata); vm != nil && vm.Kind == vmKind && o.Metadata.UID == vmi.UID {
@@ -114,11 +109,13 @@ func (read reader) Claim(ctx context.Context, namespace, name string) (Claim, er
 }
 
 func (a *API) get(ctx context.Context, res rest.Resource, namespace, name string, out any) error {
-	var o rest.Object
-	if err := a.do(ctx, rest.Request{Method: http.MethodGet, Resource: res, Namespace: namespace, Name: name}, &o); err != nil {
-		return err
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	o, err := a.client.Get(ctx, res, namespace, name)
+	if err != nil {
+		return translate(rest.Request{Resource: res, Name: name}, err)
 	}
-	if o.Meta.Name != name || o.Meta.UID == "" {
+	if o.Meta.UID == "" {
 		return fmt.Errorf("get %s %s: %w", res.Kind, path.Join(namespace, name), rest.ErrGarbage)
 	}
 	return json.Unmarshal(o.Raw, out)

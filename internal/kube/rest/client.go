@@ -77,7 +77,8 @@ type call struct {
 	contentType  string
 	accept       string // "" is JSON
 	body         []byte
-	once         bool // do not retry transient errors
+	once         bool                  // do not retry transient errors
+	stream       func(io.Reader) error // reads a successful response of any length, in place of decoding it
 }
 
 // do sends r with retries and decodes the response into out, unless out is nil.
@@ -124,7 +125,7 @@ func (c *Client) retries(r call, err *Error, renewed *bool) bool {
 		again := c.cfg.TokenFile != "" && !*renewed // the next try reads the file again
 		*renewed = true
 		return again
-	case r.once, c.once, c.shared && err.Status == nil, errors.Is(err, ErrGarbage), errors.Is(err, ErrCredentials):
+	case r.once, c.once, c.shared && err.Status == nil, errors.Is(err, ErrGarbage), errors.Is(err, ErrInterrupted), errors.Is(err, ErrCredentials):
 		return false
 	}
 	return Classify(err) == Temporary
@@ -156,6 +157,12 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 		return c.failed(r, nil, err)
 	}
 	defer res.Body.Close()
+	if r.stream != nil && res.StatusCode == http.StatusOK {
+		if err := r.stream(res.Body); err != nil {
+			return c.failed(r, nil, fmt.Errorf("%w: %w", ErrInterrupted, err))
+		}
+		return nil
+	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxBody+1))
 	switch {
 	case res.StatusCode >= 300 && res.StatusCode < 400:
@@ -169,9 +176,7 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 	case out == nil:
 		return nil
 	}
-	if raw, ok := out.(*[]byte); ok {
-		*raw = body
-	} else if err := json.Unmarshal(body, out); err != nil {
+	if err := json.Unmarshal(body, out); err != nil {
 		return c.failed(r, nil, fmt.Errorf("%w: %w", ErrGarbage, err))
 	}
 	return nil

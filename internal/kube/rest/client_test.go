@@ -6,7 +6,10 @@ package rest_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -271,5 +274,30 @@ func TestTLS(t *testing.T) {
 			t.Errorf("%s gives %v", name, err)
 		}
 		cancel()
+	}
+}
+
+// TestWatch checks the events and the result of each way in which a stream can end.
+func TestWatch(t *testing.T) {
+	const first = `{"type":"DELETED","object":{"metadata":{"name":"a"}}}`
+	for name, c := range map[string]struct {
+		tail string
+		want error
+	}{
+		"closed":      {"\n", nil},
+		"cut":         {`{"type":"ADD`, rest.ErrInterrupted},
+		"expired":     {`{"type":"ERROR","object":{"kind":"Status","metadata":{},"code":410}}`, rest.ErrInterrupted},
+		"no metadata": {`{"type":"ADDED","object":{}}`, rest.ErrInterrupted},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, first+c.tail) }))
+		t.Cleanup(server.Close)
+		api := rest.New(&rest.Config{Server: &url.URL{Scheme: "http", Host: server.Listener.Addr().String()}})
+		var got string
+		err := api.Watch(t.Context(), rest.Query{Resource: rest.Pods()}, "1", 0, func(change rest.Change, o rest.Object) {
+			got += string(change) + " " + o.Meta.Name
+		})
+		if !errors.Is(err, c.want) || got != "DELETED a" {
+			t.Errorf("%s: got %q and %v, want one deletion and %v", name, got, err, c.want)
+		}
 	}
 }

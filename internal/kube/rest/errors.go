@@ -21,6 +21,8 @@ var (
 	ErrGarbage = errors.New("unexpected response; check that the address is a Kubernetes API server")
 	// ErrTooLarge means that the response exceeds the size limit.
 	ErrTooLarge = errors.New("the API server's response exceeds Weft's limit of 32 MiB")
+	// ErrInterrupted means that a watch began, but then broke or reported an error.
+	ErrInterrupted = errors.New("the watch was interrupted")
 	// ErrName means that a name is not a valid path segment. No request was sent.
 	ErrName = errors.New("invalid object name")
 	// ErrCredentials means that the token file is unusable. No request was sent.
@@ -91,7 +93,7 @@ func NotFound(err error) bool {
 	return ok && e.Status != nil && e.Status.Code == http.StatusNotFound && e.Status.Reason == "NotFound"
 }
 
-// Class says what can make a failed request succeed.
+// Class tells the caller of a failed request whether to retry it, read the object again or give up.
 type Class int
 
 // The classes.

@@ -8,7 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
+	"path"
 	"strings"
 )
 
@@ -45,97 +45,31 @@ func (o *Object) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Resource identifies an API resource.
-type Resource struct {
-	Kind  string // for messages: "pod"
-	group []string
-	name  string
-}
-
-// Pods are the pods.
-func Pods() Resource {
-	return Resource{"pod", []string{"api", "v1"}, "pods"}
-}
-
-// Definitions are the CustomResourceDefinitions.
-func Definitions() Resource {
-	return Resource{"CustomResourceDefinition", []string{"apis", "apiextensions.k8s.io", "v1"}, "customresourcedefinitions"}
-}
-
-// NADs are NetworkAttachmentDefinitions.
-func NADs() Resource {
-	return Resource{"NetworkAttachmentDefinition", []string{"apis", "k8s.cni.cncf.io", "v1"}, "network-attachment-definitions"}
-}
-
-// Nodes are the nodes; they have no namespace.
-func Nodes() Resource {
-	return Resource{"node", []string{"api", "v1"}, "nodes"}
-}
-
-// ResourceClaims are the claims of dynamic resource allocation.
-func ResourceClaims() Resource {
-	return Resource{"ResourceClaim", []string{"apis", "resource.k8s.io", "v1"}, "resourceclaims"}
-}
-
-// ResourceSlices are the devices that drivers offer; they have no namespace.
-func ResourceSlices() Resource {
-	return Resource{"ResourceSlice", []string{"apis", "resource.k8s.io", "v1"}, "resourceslices"}
-}
-
-// NodeConfigs are the nodes' configurations of the network driver; they have no namespace.
-func NodeConfigs() Resource {
-	return Resource{"CiliumNetworkDriverNodeConfig", []string{"apis", "cilium.io", "v2alpha1"}, "ciliumnetworkdrivernodeconfigs"}
-}
-
-// ClusterConfigs are the network driver's cluster configurations; they have no namespace.
-func ClusterConfigs() Resource {
-	return Resource{"CiliumNetworkDriverClusterConfig", []string{"apis", "cilium.io", "v2alpha1"}, "ciliumnetworkdriverclusterconfigs"}
-}
-
-// CiliumNodes are Cilium's node objects; they have no namespace.
-func CiliumNodes() Resource {
-	return Resource{"CiliumNode", []string{"apis", "cilium.io", "v2"}, "ciliumnodes"}
-}
-
-// VMIs are KubeVirt's running virtual machines.
-func VMIs() Resource {
-	return Resource{"VirtualMachineInstance", []string{"apis", "kubevirt.io", "v1"}, "virtualmachineinstances"}
-}
-
-// VMIReports are Weft's reports on VMIs.
-func VMIReports() Resource {
-	return Resource{"VMINetworkReport", []string{"apis", "weftnet.github.io", "v1alpha1"}, "vminetworkreports"}
-}
-
-// path is the path of objects of namespace ns ("" = all, or none).
-func (r Resource) path(ns string, more ...string) []string {
-	path := append([]string{}, r.group...)
-	if ns != "" {
-		path = append(path, "namespaces", ns)
-	}
-	return append(append(path, r.name), more...)
-}
-
 // Pod reads a pod.
 func (c *Client) Pod(ctx context.Context, namespace, name string) (*Object, error) {
-	return c.get(ctx, Pods(), namespace, name)
+	return c.getNamespaced(ctx, Pods(), namespace, name)
 }
 
 // NAD reads a NetworkAttachmentDefinition.
 func (c *Client) NAD(ctx context.Context, namespace, name string) (*Object, error) {
-	return c.get(ctx, NADs(), namespace, name)
+	return c.getNamespaced(ctx, NADs(), namespace, name)
 }
 
 // ResourceClaim reads a claim.
 func (c *Client) ResourceClaim(ctx context.Context, namespace, name string) (*Object, error) {
-	return c.get(ctx, ResourceClaims(), namespace, name)
+	return c.getNamespaced(ctx, ResourceClaims(), namespace, name)
 }
 
-func (c *Client) get(ctx context.Context, res Resource, namespace, name string) (*Object, error) {
-	r := call{verb: "get", object: res.Kind + " " + namespace + "/" + name, method: http.MethodGet, path: res.path(namespace, name)}
+func (c *Client) getNamespaced(ctx context.Context, res Resource, namespace, name string) (*Object, error) {
 	if namespace == "" {
-		return nil, c.failed(r, nil, fmt.Errorf("%w: namespace is empty", ErrName))
+		return nil, c.failed(call{verb: "get", object: res.Kind + " " + name}, nil, fmt.Errorf("%w: namespace is empty", ErrName))
 	}
+	return c.Get(ctx, res, namespace, name)
+}
+
+// Get reads an object. namespace is "" for a resource without namespaces.
+func (c *Client) Get(ctx context.Context, res Resource, namespace, name string) (*Object, error) {
+	r := call{verb: "get", object: res.Kind + " " + path.Join(namespace, name), method: http.MethodGet, path: res.path(namespace, name)}
 	var o Object
 	if err := c.do(ctx, r, &o); err != nil {
 		return nil, err
@@ -147,69 +81,17 @@ func (c *Client) get(ctx context.Context, res Resource, namespace, name string) 
 	return &o, nil
 }
 
-// ResourceSlices lists the slices of a driver on a node. "" matches any driver or node.
-func (c *Client) ResourceSlices(ctx context.Context, driver, node string) ([]Object, error) {
-	var selectors []string
-	if driver != "" {
-		selectors = append(selectors, "spec.driver="+driver)
-	}
-	if node != "" {
-		selectors = append(selectors, "spec.nodeName="+node)
-	}
-	query := url.Values{}
-	if len(selectors) > 0 {
-		query.Set("fieldSelector", strings.Join(selectors, ","))
-	}
-	return c.list(ctx, ResourceSlices(), "", query)
+// CreatePod creates the pod encoded in body. It does not retry.
+func (c *Client) CreatePod(ctx context.Context, namespace string, body []byte) error {
+	return c.do(ctx, call{
+		verb: "create", object: "pod in namespace " + namespace, method: http.MethodPost,
+		path: Pods().path(namespace), contentType: "application/json", body: body, once: true,
+	}, nil)
 }
 
-// List lists the objects in a namespace, or in all namespaces for "".
-func (c *Client) List(ctx context.Context, res Resource, namespace string) ([]Object, error) {
-	return c.list(ctx, res, namespace, url.Values{})
-}
-
-// Select is List for the objects that a field selector ("spec.nodeName=a") matches.
-func (c *Client) Select(ctx context.Context, res Resource, namespace, selector string) ([]Object, error) {
-	return c.list(ctx, res, namespace, url.Values{"fieldSelector": {selector}})
-}
-
-// Limits for a paginated list.
-const (
-	pageSize = "500"
-	maxPages = 1000
-)
-
-func (c *Client) list(ctx context.Context, res Resource, namespace string, query url.Values) ([]Object, error) {
-	objects, _, err := c.listPages(ctx, res, namespace, query)
-	return objects, err
-}
-
-func (c *Client) listPages(ctx context.Context, res Resource, namespace string, query url.Values) (objects []Object, version string, err error) {
-	r := call{
-		verb: "list", object: strings.TrimSpace(res.name + " " + namespace), method: http.MethodGet,
-		path: res.path(namespace), query: query,
-	}
-	query.Set("limit", pageSize)
-	all := []Object{}
-	for range maxPages {
-		var page struct {
-			Kind     string
-			Metadata struct{ Continue, ResourceVersion string }
-			Items    []Object
-		}
-		if err := c.do(ctx, r, &page); err != nil {
-			return nil, "", err
-		}
-		if !strings.HasSuffix(page.Kind, "List") {
-			return nil, "", c.failed(r, nil, fmt.Errorf("%w: got %.64q", ErrGarbage, page.Kind))
-		}
-		all = append(all, page.Items...)
-		if page.Metadata.Continue == "" {
-			return all, page.Metadata.ResourceVersion, nil
-		}
-		query.Set("continue", page.Metadata.Continue)
-	}
-	return nil, "", c.failed(r, nil, ErrTooLarge)
+// DeletePod starts the graceful deletion of a pod.
+func (c *Client) DeletePod(ctx context.Context, namespace, name string) error {
+	return c.do(ctx, call{verb: "delete", object: "pod " + namespace + "/" + name, method: http.MethodDelete, path: Pods().path(namespace, name)}, nil)
 }
 
 // Op is one operation of a JSON patch (RFC 6902). A nil Value is null; a test for null

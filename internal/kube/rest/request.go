@@ -13,14 +13,6 @@ import (
 	"strings"
 )
 
-// NewResource describes a resource of the API group/version, or of the core API for "v1".
-func NewResource(kind, apiVersion, plural string) Resource {
-	if group, version, ok := strings.Cut(apiVersion, "/"); ok {
-		return Resource{kind, []string{"apis", group, version}, plural}
-	}
-	return Resource{kind, []string{"api", apiVersion}, plural}
-}
-
 // Request is a request for which Client has no method.
 type Request struct {
 	Method    string // GET, POST, PUT or DELETE
@@ -35,29 +27,34 @@ type Request struct {
 	MetadataOnly bool
 }
 
-// Do sends r and decodes the response into out, unless out is nil. A *[]byte gets the whole body.
-// Only a GET is retried.
-func (c *Client) Do(ctx context.Context, r Request, out any) error {
+// call describes r without its body.
+func (r Request) call() call {
 	verbs := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodPut: "update", http.MethodDelete: "delete"}
 	req := call{
 		verb: verbs[r.Method], object: strings.TrimSpace(r.Resource.Kind + " " + path.Join(r.Namespace, r.Name)),
 		method: r.Method, path: r.Resource.path(r.Namespace), query: r.Query, once: r.Method != http.MethodGet,
 	}
 	if r.Method == http.MethodGet && r.Name == "" {
-		req.verb, req.object = "list", r.Resource.name
+		req.verb, req.object = "list", strings.TrimSpace(r.Resource.name+" "+r.Namespace)
 	} else if r.Method != http.MethodPost {
 		req.path = append(req.path, r.Name) // an empty name is refused, so no collection is deleted
 	}
 	if r.Subresource != "" {
 		req.path = append(req.path, r.Subresource)
 	}
+	kind := "PartialObjectMetadataList"
+	if r.Query.Has("watch") {
+		req.verb, kind = "watch", "PartialObjectMetadata"
+	}
 	if r.MetadataOnly {
-		kind := "PartialObjectMetadataList"
-		if r.Query.Has("watch") {
-			kind = "PartialObjectMetadata"
-		}
 		req.accept = "application/json;as=" + kind + ";g=meta.k8s.io;v=v1,application/json"
 	}
+	return req
+}
+
+// Do sends r and decodes the response into out, unless out is nil. Only a GET is retried.
+func (c *Client) Do(ctx context.Context, r Request, out any) error {
+	req := r.call()
 	if r.Body != nil {
 		body, err := json.Marshal(r.Body)
 		if err != nil {

@@ -58,14 +58,11 @@ func (c *Controller) adopt(ctx context.Context, claim lease.Claim, pod lease.Ref
 	}
 	// An orphaning delete may have reached the claim and not yet the pod. The claim would then be
 	// deleted with its owner.
-	var set rest.Object
-	err = c.store.Client().Do(ctx, rest.Request{
-		Method: http.MethodGet, Resource: rest.NewResource(owner.Kind, owner.APIVersion, "statefulsets"), Namespace: pod.Namespace, Name: owner.Name,
-	}, &set)
+	set, err := c.store.Client().Get(ctx, rest.NewResource(owner.Kind, owner.APIVersion, "statefulsets"), pod.Namespace, owner.Name)
 	if err != nil && !rest.NotFound(err) {
 		return err
 	}
-	if set.Meta.UID != string(owner.UID) || set.Meta.DeletionTimestamp != "" {
+	if set == nil || set.Meta.UID != string(owner.UID) || set.Meta.DeletionTimestamp != "" {
 		return nil
 	}
 	_, err = c.store.SetClaimOwner(ctx, claim.OwnedBy(owner))

@@ -7,9 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -118,25 +116,13 @@ func editWarnings(ctx context.Context, api *rest.Client, req *admissionv1.Admiss
 func affectedPods(ctx context.Context, api *rest.Client, network string, affects func(netip.Addr) bool) (pods []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, podListTimeout)
 	defer cancel()
-	query := url.Values{"fieldSelector": {"status.phase!=Succeeded,status.phase!=Failed"}, "limit": {"1000"}}
-	for {
-		var page struct {
-			Metadata struct{ Continue string }
-			Items    []struct{ Metadata rest.Meta }
+	running := rest.Query{Resource: rest.Pods(), Fields: "status.phase!=Succeeded,status.phase!=Failed", MetadataOnly: true}
+	_, err := rest.Each(ctx, api, running, func(pod struct{ Metadata rest.Meta }) {
+		if m := pod.Metadata; slices.ContainsFunc(reportedAddresses(m.Annotations[plan.StatusAnnotation], network), affects) {
+			pods = append(pods, m.Namespace+"/"+m.Name)
 		}
-		if err := api.Do(ctx, rest.Request{Method: http.MethodGet, Resource: rest.Pods(), Query: query, MetadataOnly: true}, &page); err != nil {
-			return pods, err
-		}
-		for _, pod := range page.Items {
-			if m := pod.Metadata; slices.ContainsFunc(reportedAddresses(m.Annotations[plan.StatusAnnotation], network), affects) {
-				pods = append(pods, m.Namespace+"/"+m.Name)
-			}
-		}
-		if page.Metadata.Continue == "" {
-			return pods, nil
-		}
-		query.Set("continue", page.Metadata.Continue)
-	}
+	})
+	return pods, err
 }
 
 func reportedAddresses(status, network string) (all []netip.Addr) {

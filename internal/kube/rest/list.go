@@ -1,0 +1,161 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package rest
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"strconv"
+	"strings"
+)
+
+// Limits for a paginated list.
+const (
+	pageSize = "500"
+	maxPages = 1000
+)
+
+// A Query selects objects of one resource. Empty strings match everything.
+type Query struct {
+	Resource       Resource
+	Namespace      string
+	Labels, Fields string // label and field selectors
+	MetadataOnly   bool
+}
+
+// call returns a list or watch request with the selectors added to query.
+func (q Query) call(query url.Values) call {
+	for key, selector := range map[string]string{"labelSelector": q.Labels, "fieldSelector": q.Fields} {
+		if selector != "" {
+			query.Set(key, selector)
+		}
+	}
+	return Request{Method: http.MethodGet, Resource: q.Resource, Namespace: q.Namespace, Query: query, MetadataOnly: q.MetadataOnly}.call()
+}
+
+// Each decodes the objects that match q page by page, and calls visit for each. It returns the resource
+// version to pass to Watch.
+func Each[T any](ctx context.Context, c *Client, q Query, visit func(T)) (version string, err error) {
+	r := q.call(url.Values{"limit": {pageSize}})
+	for range maxPages {
+		var page struct {
+			Kind     string
+			Metadata struct{ Continue, ResourceVersion string }
+			Items    []T
+		}
+		if err := c.do(ctx, r, &page); err != nil {
+			return "", err
+		}
+		if !strings.HasSuffix(page.Kind, "List") {
+			return "", c.failed(r, nil, fmt.Errorf("%w: got %.64q", ErrGarbage, page.Kind))
+		}
+		for _, item := range page.Items {
+			visit(item)
+		}
+		if page.Metadata.Continue == "" {
+			return page.Metadata.ResourceVersion, nil
+		}
+		r.query.Set("continue", page.Metadata.Continue)
+	}
+	return "", c.failed(r, nil, ErrTooLarge)
+}
+
+// A Finder lists objects. A Client asks the API server; the CLI also has a cache.
+type Finder interface {
+	Find(ctx context.Context, q Query) ([]Object, error)
+}
+
+// List decodes the objects that match q. An error names the object that does not fit T.
+func List[T any](ctx context.Context, api Finder, q Query) ([]T, error) {
+	objects, err := api.Find(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	items := make([]T, len(objects))
+	for i, o := range objects {
+		if err := json.Unmarshal(o.Raw, &items[i]); err != nil {
+			return nil, fmt.Errorf("decode %s %s: %w", q.Resource.Kind, path.Join(o.Meta.Namespace, o.Meta.Name), err)
+		}
+	}
+	return items, nil
+}
+
+// Find lists the objects that match q.
+func (c *Client) Find(ctx context.Context, q Query) ([]Object, error) {
+	all := []Object{}
+	if _, err := Each(ctx, c, q, func(o Object) { all = append(all, o) }); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// List lists the objects in a namespace, or in all namespaces for "".
+func (c *Client) List(ctx context.Context, res Resource, namespace string) ([]Object, error) {
+	return c.Find(ctx, Query{Resource: res, Namespace: namespace})
+}
+
+// Select is List for the objects that a field selector ("spec.nodeName=a") matches.
+func (c *Client) Select(ctx context.Context, res Resource, namespace, selector string) ([]Object, error) {
+	return c.Find(ctx, Query{Resource: res, Namespace: namespace, Fields: selector})
+}
+
+// ResourceSlices lists the slices of a driver on a node. "" matches any driver or node.
+func (c *Client) ResourceSlices(ctx context.Context, driver, node string) ([]Object, error) {
+	var selectors []string
+	if driver != "" {
+		selectors = append(selectors, "spec.driver="+driver)
+	}
+	if node != "" {
+		selectors = append(selectors, "spec.nodeName="+node)
+	}
+	return c.Select(ctx, ResourceSlices(), "", strings.Join(selectors, ","))
+}
+
+// A Change is the type of a watch event.
+type Change string
+
+// The changes besides the addition or modification of an object.
+const (
+	Deleted  Change = "DELETED"
+	Bookmark Change = "BOOKMARK" // the object has only a resource version
+)
+
+// Watch calls changed for each change after version, and returns nil when the server ends the stream.
+// With seconds > 0, the server does so after that time, and also sends bookmarks. An expired version is
+// 410 Gone or ErrInterrupted.
+func (c *Client) Watch(ctx context.Context, q Query, version string, seconds int, changed func(Change, Object)) error {
+	r := q.call(url.Values{"watch": {"true"}, "resourceVersion": {version}})
+	if seconds > 0 {
+		r.query.Set("timeoutSeconds", strconv.Itoa(seconds))
+		r.query.Set("allowWatchBookmarks", "true")
+	}
+	r.stream = func(body io.Reader) error {
+		for events := json.NewDecoder(body); ; {
+			var event struct {
+				Type   Change
+				Object json.RawMessage
+			}
+			var o Object
+			switch err := events.Decode(&event); {
+			case errors.Is(err, io.EOF):
+				return nil
+			case err != nil:
+				return err
+			case event.Type == "ERROR":
+				return fmt.Errorf("server sent %.300s", event.Object)
+			}
+			if err := json.Unmarshal(event.Object, &o); err != nil {
+				return err
+			}
+			changed(event.Type, o)
+		}
+	}
+	return c.do(ctx, r, nil)
+}
