@@ -1,7 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package yamltext writes values as YAML with the keys and order of their JSON encoding.
+// Package yamltext walks parsed YAML, and writes values as YAML with the keys and order of their JSON
+// encoding.
 //
 // The output means the same to YAML 1.1 readers, which take an unquoted 52:54:00:12:34:56 for a number
 // and "on" for true.

@@ -5,6 +5,7 @@ package yamltext_test
 
 import (
 	"encoding/json"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -53,6 +54,21 @@ m: null
 `
 	if d := cmp.Diff(want, string(text)); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
+	}
+}
+
+// TestMerged checks the order of precedence, and that a repeated or cyclic merge is visited once.
+func TestMerged(t *testing.T) {
+	var doc yaml.Node
+	if err := yaml.Unmarshal([]byte(`[&a {a: 1}, &b {b: 1, <<: *a}, &c {c: 1, <<: [*b, *c, {d: 1}, *a, *b]}]`), &doc); err != nil {
+		t.Fatal(err)
+	}
+	var got string
+	for n, depth := range yamltext.Merged(yamltext.Elements(doc.Content[0])[2]) {
+		got += n.Content[0].Value + strconv.Itoa(depth)
+	}
+	if want := "c0b1a2d1"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -4,23 +4,16 @@
 package analyze
 
 import (
-	"iter"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
-// pairs yields the keys and values of a mapping, and nothing for other nodes.
-func pairs(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
-	return func(yield func(key, value *yaml.Node) bool) {
-		for i := 0; n != nil && n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-			if !yield(n.Content[i], n.Content[i+1]) {
-				return
-			}
-		}
-	}
-}
+// Short names for this package's many lookups.
+var pairs, elements = yamltext.Pairs, yamltext.Elements
 
 // child returns the node at a path of mapping keys, or nil.
 func child(n *yaml.Node, path ...string) *yaml.Node {
@@ -35,36 +28,25 @@ func child(n *yaml.Node, path ...string) *yaml.Node {
 	return nil
 }
 
-// resolved follows an alias and expands a merge key (<<) in place.
+// resolved follows an alias and expands merge keys (<<) in place. It keeps the mapping's own duplicate
+// keys, which lint reports.
 func resolved(n *yaml.Node) *yaml.Node {
-	if n != nil && n.Kind == yaml.AliasNode {
-		n = n.Alias
+	n = yamltext.Target(n)
+	merges := func(key *yaml.Node) bool { return key.Tag == yamltext.MergeTag }
+	if n == nil || n.Kind != yaml.MappingNode || !slices.ContainsFunc(n.Content, merges) {
+		return n
 	}
-	for key, value := range pairs(n) {
-		if key.Tag == "!!merge" {
-			// Remove the key first, so that a mapping that merges itself terminates.
-			i := slices.Index(n.Content, key)
-			n.Content = slices.Delete(n.Content, i, i+2)
-			merge(n, resolved(value))
-			break
-		}
-	}
-	return n
-}
-
-// merge copies the keys that dst lacks from src, a mapping or a list of mappings.
-func merge(dst, src *yaml.Node) {
-	sources := []*yaml.Node{src}
-	if src.Kind == yaml.SequenceNode {
-		sources = src.Content
-	}
-	for _, source := range sources {
-		for key, value := range pairs(resolved(source)) {
-			if key.Tag != "!!merge" && child(dst, key.Value) == nil {
-				dst.Content = append(dst.Content, key, value)
+	var content []*yaml.Node
+	have := map[string]bool{}
+	for m := range yamltext.Merged(n) {
+		for key, value := range pairs(m) {
+			if !merges(key) && (m == n || !have[key.Value]) {
+				have[key.Value], content = true, append(content, key, value)
 			}
 		}
 	}
+	n.Content = content
+	return n
 }
 
 func scalar(n *yaml.Node) string {
@@ -72,13 +54,6 @@ func scalar(n *yaml.Node) string {
 		return ""
 	}
 	return n.Value
-}
-
-func elements(n *yaml.Node) []*yaml.Node {
-	if n == nil || n.Kind != yaml.SequenceNode {
-		return nil
-	}
-	return n.Content
 }
 
 // fieldLine returns the line of a field such as "spec.config[0].opaque", or of its nearest existing

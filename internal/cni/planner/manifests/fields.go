@@ -11,6 +11,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // fieldReader reads an object's fields and keeps the first error.
@@ -46,37 +47,34 @@ func (r *fieldReader) fail(field, format string, args ...any) {
 	}
 }
 
-// object returns the fields of a mapping. An absent or null node has none.
+// object returns the fields of a mapping, including merged ones. An absent or null node has none.
 func (r *fieldReader) object(n *yaml.Node, field string) map[string]*yaml.Node {
 	out := map[string]*yaml.Node{}
-	r.fields(out, n, field, 0)
+	for m, depth := range yamltext.Merged(n) {
+		if isNull(m) {
+			continue
+		}
+		switch r.seen += 1 + len(m.Content)/2; {
+		case m.Kind != yaml.MappingNode:
+			r.failAt(m, field, "must be an object")
+		case depth > maxListDepth || r.seen > maxFields:
+			r.fail(field, "has too many YAML merge keys (<<)")
+			return out
+		default:
+			r.addFields(out, m, field)
+		}
+	}
 	return out
 }
 
-// fields adds the fields of n to out, resolving merge keys (<<).
-func (r *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field string, depth int) {
-	n = target(n)
-	if isNull(n) {
-		return
-	}
-	r.seen += 1 + len(n.Content)/2
-	switch {
-	case n.Kind != yaml.MappingNode:
-		r.failAt(n, field, "must be an object")
-		return
-	case depth > maxListDepth || r.seen > maxFields:
-		r.fail(field, "has too many YAML merge keys (<<)")
-		return
-	}
+// addFields adds the fields that the mapping n has itself and out lacks.
+func (r *fieldReader) addFields(out map[string]*yaml.Node, n *yaml.Node, field string) {
 	own := make(map[string]bool, len(n.Content)/2)
-	var merged []*yaml.Node
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		key, value := target(n.Content[i]), n.Content[i+1]
-		switch {
+	for key, value := range yamltext.Pairs(n) {
+		switch key = yamltext.Target(key); {
 		case key.Kind != yaml.ScalarNode:
 			r.fail(field, "has a key that is not a string")
-		case key.Tag == "!!merge":
-			merged = append(merged, value)
+		case key.Tag == yamltext.MergeTag:
 		case own[key.Value]:
 			r.failAt(key, field, "has the key %s twice", cnierr.Quote(key.Value))
 		default:
@@ -86,20 +84,11 @@ func (r *fieldReader) fields(out map[string]*yaml.Node, n *yaml.Node, field stri
 			}
 		}
 	}
-	for _, m := range merged {
-		if m = target(m); m.Kind != yaml.SequenceNode {
-			r.fields(out, m, field, depth+1)
-			continue
-		}
-		for _, one := range m.Content {
-			r.fields(out, one, field, depth+1)
-		}
-	}
 }
 
 // text returns a string field, or "" if it is absent or null.
 func (r *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) string {
-	n := target(fields[key])
+	n := yamltext.Target(fields[key])
 	if isNull(n) {
 		return ""
 	}
@@ -117,14 +106,6 @@ func (r *fieldReader) text(fields map[string]*yaml.Node, prefix, key string) str
 		r.failAt(n, prefix+cnierr.Bound(key, 64), "must be a string, not %s %s: quote it", strings.TrimPrefix(tag, "!!"), cnierr.Quote(n.Value))
 		return ""
 	}
-}
-
-// target resolves an alias.
-func target(n *yaml.Node) *yaml.Node {
-	if n != nil && n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
 }
 
 func isNull(n *yaml.Node) bool {

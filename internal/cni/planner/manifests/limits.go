@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // limits returns a pod's effective limits for extended resources and whether it has resource claims.
@@ -17,21 +19,21 @@ func limits(spec *yaml.Node) (sum map[string]int, claims bool) {
 	v := &fieldReader{}
 	fields := v.object(spec, "spec")
 	sum = map[string]int{}
-	for _, container := range elements(fields["containers"]) {
+	for _, container := range yamltext.Elements(fields["containers"]) {
 		for name, n := range containerLimits(v, container) {
 			sum[name] += n
 		}
 	}
-	for _, container := range elements(fields["initContainers"]) {
+	for _, container := range yamltext.Elements(fields["initContainers"]) {
 		for name, n := range containerLimits(v, container) {
 			sum[name] = max(sum[name], n)
 		}
 	}
-	return sum, len(elements(fields["resourceClaims"])) > 0
+	return sum, len(yamltext.Elements(fields["resourceClaims"])) > 0
 }
 
 func hostNetwork(spec *yaml.Node) bool {
-	n := target((&fieldReader{}).object(spec, "spec")["hostNetwork"])
+	n := yamltext.Target((&fieldReader{}).object(spec, "spec")["hostNetwork"])
 	return n != nil && n.Kind == yaml.ScalarNode && n.ShortTag() == "!!bool" && strings.EqualFold(n.Value, "true")
 }
 
@@ -39,18 +41,11 @@ func containerLimits(v *fieldReader, container *yaml.Node) map[string]int {
 	all := map[string]int{}
 	resources := v.object(v.object(container, "")["resources"], "")
 	for name, value := range v.object(resources["limits"], "") {
-		value = target(value)
+		value = yamltext.Target(value)
 		n, err := strconv.Atoi(value.Value)
 		if value.Kind == yaml.ScalarNode && err == nil && n > 0 && strings.Contains(name, "/") {
 			all[name] = n
 		}
 	}
 	return all
-}
-
-func elements(n *yaml.Node) []*yaml.Node {
-	if n = target(n); isNull(n) || n.Kind != yaml.SequenceNode {
-		return nil
-	}
-	return n.Content
 }

@@ -8,6 +8,8 @@ import (
 	"iter"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // A cluster dump is a single List, and its node tree would take many times the memory of its
@@ -82,7 +84,7 @@ func (p *parser) yieldFrom(doc []byte, first int, yield func(*yaml.Node) bool) {
 	if err != nil {
 		p.syntaxError(err, doc)
 	}
-	for i, item := range elements((&fieldReader{}).object(n, "")["items"]) {
+	for i, item := range yamltext.Elements((&fieldReader{}).object(n, "")["items"]) {
 		if i >= first && (p.objects > maxObjects || !yield(item)) {
 			return
 		}

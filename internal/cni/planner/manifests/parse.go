@@ -18,6 +18,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 const (
@@ -148,7 +149,7 @@ func (p *parser) json(text []byte, lines int) bool {
 
 // object adds one object. kind is the default for the items of a typed list such as PodList.
 func (p *parser) object(n *yaml.Node, kind string, depth int) {
-	n = target(n)
+	n = yamltext.Target(n)
 	if isNull(n) {
 		return // an empty document
 	}
@@ -218,7 +219,7 @@ func (p *parser) dispatch(v *fieldReader, top map[string]*yaml.Node, kind string
 }
 
 func (p *parser) list(v *fieldReader, items *yaml.Node, kind string, depth int) {
-	items = target(items)
+	items = yamltext.Target(items)
 	switch {
 	case isNull(items):
 		return

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 // templateOf returns the path of a workload's pod template, or nil for other kinds.
@@ -64,7 +65,7 @@ func (p *parser) template(v *fieldReader, top map[string]*yaml.Node, kind string
 // a Deployment keeps ReplicaSets with outdated templates.
 func ownedByWorkload(meta map[string]*yaml.Node) bool {
 	v := &fieldReader{}
-	return slices.ContainsFunc(elements(meta["ownerReferences"]), func(n *yaml.Node) bool {
+	return slices.ContainsFunc(yamltext.Elements(meta["ownerReferences"]), func(n *yaml.Node) bool {
 		owner := v.object(n, "")
 		return templateOf(v.text(owner, "", "kind"), objectInfo{apiVersion: v.text(owner, "", "apiVersion")}) != nil
 	})
