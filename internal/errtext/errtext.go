@@ -1,12 +1,26 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package errtext splits joined errors and truncates text for messages.
+// Package errtext splits joined errors, and truncates and sanitizes text for messages.
 //
-// It does not sanitize: cnierr.Bound also replaces unprintable characters.
+// Only Printable sanitizes; cnierr.Bound both sanitizes and truncates.
 package errtext
 
-import "strings"
+import (
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// Printable replaces terminal escapes and all other unprintable characters, except those in keep.
+func Printable(s string, replacement rune, keep ...rune) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) || slices.Contains(keep, r) {
+			return r
+		}
+		return replacement
+	}, s)
+}
 
 // Unjoin returns the errors that errors.Join combined in err, at any depth. It returns any other error
 // alone, and nothing for nil.

@@ -13,17 +13,11 @@ import (
 	"unicode"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // Printable replaces control characters other than newline with U+FFFD.
-func Printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if r == '\n' || unicode.IsPrint(r) {
-			return r
-		}
-		return unicode.ReplacementChar
-	}, text)
-}
+func Printable(text string) string { return errtext.Printable(text, unicode.ReplacementChar, '\n') }
 
 // Cell is like Printable, but also replaces newlines with spaces.
 func Cell(text string) string { return Printable(strings.ReplaceAll(text, "\n", " ")) }

@@ -13,9 +13,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -106,28 +106,15 @@ func Quote(s string) string {
 
 // Bound converts s to one line of printable UTF-8 of at most limit bytes, ending in "…" if truncated.
 func Bound(s string, limit int) string {
-	s = strings.Map(func(r rune) rune {
-		switch {
-		case r == '\n' || r == '\r' || r == '\t':
-			return ' '
-		case !unicode.IsPrint(r):
-			return '\uFFFD'
-		}
-		return r
-	}, s)
-	if len(s) <= limit {
-		return s
-	}
+	s = errtext.Printable(toSpaces.Replace(s), utf8.RuneError)
 	const more = "…"
-	if limit < len(more) {
+	if len(s) > limit && limit < len(more) {
 		return ""
 	}
-	cut := limit - len(more)
-	for cut > 0 && !utf8.RuneStart(s[cut]) {
-		cut--
-	}
-	return s[:cut] + more
+	return errtext.Truncate(s, limit, more)
 }
+
+var toSpaces = strings.NewReplacer("\n", " ", "\r", " ", "\t", " ")
 
 // Hyphenate replaces "not found", in any letter case, with "not-found", so that containerd does not
 // mistake a failed DEL for success.

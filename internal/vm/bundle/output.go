@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"unicode"
 
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -114,12 +114,4 @@ func (t *table) flush() {
 	}
 }
 
-// printable replaces terminal escapes, tabs and other unprintable characters.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
-			return '?'
-		}
-		return r
-	}, s)
-}
+func printable(s string) string { return errtext.Printable(s, '?') }
