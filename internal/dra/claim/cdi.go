@@ -4,6 +4,7 @@
 package claim
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -17,7 +18,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/renameio/v2"
 	resourceapi "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
@@ -26,6 +26,7 @@ import (
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/record"
+	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
 const (
@@ -207,7 +208,7 @@ func (c *Claims) writeCDISpec(uid types.UID, spec cdi.Spec) error {
 	if err != nil {
 		return err
 	}
-	return renameio.WriteFile(c.cdiPath(uid), data, 0o644, renameio.WithTempDir(c.cfg.CDIDir))
+	return atomicfile.File(c.cdiPath(uid), 0o644, bytes.NewReader(data))
 }
 
 // removeCDISpec only logs a failure, because nothing refers to a released claim's spec.

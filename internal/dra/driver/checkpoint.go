@@ -15,10 +15,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/google/renameio/v2"
 	"k8s.io/apimachinery/pkg/version"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
 func (d *Driver) checkpointPath() string { return filepath.Join(d.cfg.StateDir, "networkdriver.json") }
@@ -88,7 +88,7 @@ func (d *Driver) checkpoint() error {
 		return nil
 	}
 	const mode = 0o600
-	return renameio.WriteFile(d.checkpointPath(), data, mode, renameio.WithTempDir(d.cfg.StateDir))
+	return atomicfile.File(d.checkpointPath(), mode, bytes.NewReader(data))
 }
 
 // The first Kubernetes version that enables resource.k8s.io/v1 by default.
