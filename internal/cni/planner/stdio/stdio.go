@@ -13,9 +13,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"runtime/debug"
 
 	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/version"
 )
 
 // Program describes a planner binary.
@@ -30,7 +30,7 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 ) int {
 	flags := flag.NewFlagSet(p.Name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	version := flags.Bool("version", false, "")
+	showVersion := flags.Bool("version", false, "")
 	err := flags.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -42,8 +42,8 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 		}
 		fmt.Fprintf(stderr, "%s: %v; see %s --help\n", p.Name, err, p.Name)
 		return 2
-	case *version:
-		fmt.Fprintf(stdout, "%s %s, planner protocol %s\n", p.Name, buildVersion(), protocol.KnownVersions())
+	case *showVersion:
+		fmt.Fprintf(stdout, "%s %s, planner protocol %s\n", p.Name, version.String(), protocol.KnownVersions())
 		return 0
 	}
 	err = protocol.Serve(stdin, stdout, func(req protocol.Request) protocol.Response { return answer(ctx, req) })
@@ -52,11 +52,4 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 		return 1
 	}
 	return 0
-}
-
-func buildVersion() string {
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
-	}
-	return "unknown"
 }
