@@ -20,7 +20,8 @@ import (
 type Device struct {
 	IfName string
 	Parent string // see kernel.Link
-	// PermMAC identifies the NIC. It is empty if it cannot, and Parent then does.
+	// PermMAC is the permanent MAC address, which identifies the NIC. It is empty if the NIC has none, shares
+	// it with another or has a driver that overwrites it; Parent then identifies the NIC.
 	PermMAC string `json:",omitempty"`
 	// The remaining fields are empty unless the interface sits directly on a PCI function.
 	Addr     kernel.PCIAddr

@@ -40,7 +40,8 @@ func (m *Manager) Health(row device.Allocation) error {
 	return checkPF(link)
 }
 
-// checkPF fails if a PF's VFs cannot reach the network. link is zero if the host cannot see the PF's.
+// checkPF fails if a PF's link is down or has no carrier, which cuts its VFs off from the network. It
+// accepts the zero Link, which means that the PF has no link in the host's namespace.
 func checkPF(link kernel.Link) error {
 	switch {
 	case link.Name == "" || link.Running:
