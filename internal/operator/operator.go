@@ -71,7 +71,7 @@ func (o *Operator) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(context.Context) error { <-ctx.Done(); return nil }
 	if o.cfg.NetworkDriver || o.cfg.IPAM || o.cfg.Services || o.cfg.Webhook.Enabled {
-		m, err := o.manager()
+		m, err := o.manager() //nolint:contextcheck // subscribing sends no request
 		if err != nil {
 			return err
 		}

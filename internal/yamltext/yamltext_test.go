@@ -63,11 +63,11 @@ func TestMerged(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(`[&a {a: 1}, &b {b: 1, <<: *a}, &c {c: 1, <<: [*b, *c, {d: 1}, *a, *b]}]`), &doc); err != nil {
 		t.Fatal(err)
 	}
-	var got string
+	var got []string
 	for n, depth := range yamltext.Merged(yamltext.Elements(doc.Content[0])[2]) {
-		got += n.Content[0].Value + strconv.Itoa(depth)
+		got = append(got, n.Content[0].Value+strconv.Itoa(depth))
 	}
-	if want := "c0b1a2d1"; got != want {
+	if want := "c0 b1 a2 d1"; strings.Join(got, " ") != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -157,6 +157,11 @@ func (c *Client) try(ctx context.Context, u string, r call, out any) *Error {
 		return c.failed(r, nil, err)
 	}
 	defer res.Body.Close()
+	return c.read(res, r, out)
+}
+
+// read turns the response to r into an error, or decodes it into out.
+func (c *Client) read(res *http.Response, r call, out any) *Error {
 	if r.stream != nil && res.StatusCode == http.StatusOK {
 		if err := r.stream(res.Body); err != nil {
 			return c.failed(r, nil, fmt.Errorf("%w: %w", ErrInterrupted, err))

@@ -54,17 +54,20 @@ func TestTrim(t *testing.T) {
 		"NAD for placement":   {Features{Placement: true}, applied, &NAD{ObjectMeta: kept(nil, notes), Rules: rules}},
 		"NAD for Services":    {Features{Services: true}, nad, &NAD{ObjectMeta: kept(nil, nil), Rules: rules, Subnets: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}},
 		"agent": {
-			Features{Placement: true, Namespace: "ns"}, pod,
+			Features{Placement: true, Namespace: "ns"},
+			pod,
 			&corev1.Pod{ObjectMeta: kept(labels, notes), Spec: corev1.PodSpec{NodeName: "n1", ServiceAccountName: "weft-agent"}},
 		},
 		"agent's labels in another namespace": {
-			Features{Placement: true, Services: true, Namespace: "kube-system"}, pod,
+			Features{Placement: true, Services: true, Namespace: "kube-system"},
+			pod,
 			&corev1.Pod{ObjectMeta: kept(labels, nil), Spec: corev1.PodSpec{NodeName: "n1"}},
 		},
 		"ordinary Service": {Features{Services: true}, &corev1.Service{ObjectMeta: whole}, &corev1.Service{ObjectMeta: kept(nil, nil)}},
 		"node config": {
 			Features{NetworkDriver: true},
-			&v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: whole}, &v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: kept(labels, notes)},
+			&v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: whole},
+			&v2alpha1.CiliumNetworkDriverNodeConfig{ObjectMeta: kept(labels, notes)},
 		},
 	} {
 		got := c.in

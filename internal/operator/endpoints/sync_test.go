@@ -130,7 +130,7 @@ func TestSync(t *testing.T) {
 		objects  []string
 		noLeases bool
 		want     string
-		warning  string // part of the only event
+		warning  string // part of the event
 	}{
 		"both families":       {objects: []string{data, pod("a", "10.1.0.1 fd00::1", "")}, want: "a=10.1.0.1 a=fd00::1"},
 		"unready pod":         {objects: []string{data, unready(a)}, want: "a=10.1.0.1(unready)"},
@@ -176,8 +176,8 @@ func TestSync(t *testing.T) {
 				t.Errorf("endpoints (-want +got):\n%s", d)
 			}
 			var warning string
-			for len(r.warnings.Events) > 0 {
-				warning += <-r.warnings.Events
+			if len(r.warnings.Events) > 0 {
+				warning = <-r.warnings.Events
 			}
 			if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
 				t.Errorf("the event is %q, want %q", warning, c.warning)
