@@ -67,7 +67,7 @@ func (r *cacheRig) operate(missing, flags string) *operatorProcess {
 		defer r.mu.Unlock()
 		switch {
 		case resource == missing:
-			req.URL.Path = "/apis/missing.example.com/v1/" + resource
+			req.URL.Path = path.Join(req.URL.Path, "../../v0", resource) // RBAC ignores the version
 		case req.URL.Query().Has("watch"):
 			if strings.Contains(req.URL.Path, "/namespaces/kube-system/") {
 				resource += "(kube-system)"
@@ -151,7 +151,7 @@ func TestOperatorWatchesEachKindOnce(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newCacheRig(t)
-			r.operate("ciliumnodes", c.flags).ready()
+			r.operate("", c.flags).ready()
 			if strings.Contains(c.flags, "placement") {
 				r.wantLabel()
 				r.wantPlacement()
