@@ -12,7 +12,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/protocol"
-	"github.com/weftnet/weft/internal/kube/podref"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -58,7 +58,7 @@ func (a *Agent) plannerSource(ctx context.Context, req protocol.Request) (planne
 
 // kubeletDevices returns the devices that device plugins allocated to pod, by resource name.
 func (a *Agent) kubeletDevices(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
-	answer, err := a.kubelet.Devices(ctx, podref.Ref{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
+	answer, err := a.kubelet.Devices(ctx, facts.PodRef{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
 	return answer.Devices, err
 }
 

@@ -36,7 +36,7 @@ type PluginTraits struct {
 	ReadsMAC    bool // it applies a requested MAC address without declaring the capability
 	ReadsIPs    bool // likewise for requested IP addresses
 	Ordered     bool // it reads or changes the pod's other interfaces or routes
-	OwnTable    bool // it moves the interface's routes out of the main table
+	KeepsRoutes bool // in a chain, it leaves the interface's routes as they are
 }
 
 var plugins = map[string]PluginTraits{
@@ -54,11 +54,13 @@ var plugins = map[string]PluginTraits{
 	"tap":                 {RunsIPAM: true, ReadsMAC: true},
 	"ovs":                 {ReadsMAC: true},
 	"ovn-k8s-cni-overlay": {ReadsMAC: true, ReadsIPs: true},
-	"tuning":              {ReadsMAC: true},
-	"bandwidth":           {Creates: "ifb"},
+	"tuning":              {ReadsMAC: true, KeepsRoutes: true},
+	"bandwidth":           {Creates: "ifb", KeepsRoutes: true},
+	"portmap":             {KeepsRoutes: true},
+	"firewall":            {KeepsRoutes: true},
 	"bond":                {Creates: "bond", Ordered: true},
-	"vrf":                 {Creates: "vrf", Ordered: true, OwnTable: true},
-	"sbr":                 {Ordered: true, OwnTable: true},
+	"vrf":                 {Creates: "vrf", Ordered: true},
+	"sbr":                 {Ordered: true},
 	"route-override":      {Ordered: true},
 }
 

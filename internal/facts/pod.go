@@ -3,6 +3,11 @@
 
 package facts
 
+// PodRef identifies one pod. The UID distinguishes it from a later pod with the same name.
+type PodRef struct{ Namespace, Name, UID string }
+
+func (r PodRef) String() string { return "pod " + r.Namespace + "/" + r.Name }
+
 // MigrationLabel marks a pod that KubeVirt created as the target of a live migration. The pod keeps it,
 // and gets MigratedAnnotation once the VM runs there.
 const (

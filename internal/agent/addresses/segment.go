@@ -5,7 +5,6 @@ package addresses
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -15,12 +14,9 @@ import (
 // segment returns lease.Network.Segment: the host link or device pool, and the VLAN. If the NAD names
 // neither, only its exact copies are known to share its segment.
 func segment(nad plan.NAD) string {
-	var conf struct {
-		Master, Bridge string
-		VLAN, VLANID   int
-	}
+	var conf netconf.Settings
 	if n, err := netconf.ParseNetwork([]byte(nad.Config), "spec.config"); err == nil && len(n.Plugins) > 0 {
-		_ = json.Unmarshal(n.Plugins[0].Conf, &conf) // other plugins may use the keys differently
+		conf = n.Plugins[0].Settings()
 	}
 	return fmt.Sprint(cmp.Or(nad.HostLink, conf.Master, conf.Bridge, nad.ResourceName, nad.Config), " ", cmp.Or(conf.VLAN, conf.VLANID))
 }

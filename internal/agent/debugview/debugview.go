@@ -35,9 +35,9 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/informers"
-	"github.com/weftnet/weft/internal/kube/podref"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -275,7 +275,7 @@ func (v *View) Explain(ctx context.Context, namespace, name string) (plan.Output
 // explainSource returns a planner source that also records where a pod's devices were looked up.
 func (v *View) explainSource(record func(plan.Decision)) *cached.Source {
 	return cached.New(v.Cluster, cached.Options{Own: v.Claimed, IPAM: v.IPAM, Kubelet: func(ctx context.Context, pod *plan.Pod) (map[string][]string, error) {
-		answer, err := v.Kubelet.Devices(ctx, podref.Ref{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
+		answer, err := v.Kubelet.Devices(ctx, facts.PodRef{Namespace: pod.Namespace, Name: pod.Name, UID: pod.RuntimeUID()})
 		if err != nil {
 			return nil, err
 		}

@@ -6,7 +6,6 @@ package diagnose
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -85,9 +84,8 @@ func (ex *examination) nameMaster(ctx context.Context, api *rest.Client) {
 		return
 	}
 	parsed, _ := netconf.ParseNetwork([]byte(get.ParseNetwork(*o).Config), "") // planning reports errors
-	var conf struct{ Master string }
-	if len(parsed.Plugins) > 0 && json.Unmarshal(parsed.Plugins[0].Conf, &conf) == nil && conf.Master != "" {
-		ex.Failure.Message += "; the network's master is " + cnierr.Quote(conf.Master)
+	if len(parsed.Plugins) > 0 && parsed.Plugins[0].Settings().Master != "" {
+		ex.Failure.Message += "; the network's master is " + cnierr.Quote(parsed.Plugins[0].Settings().Master)
 	}
 }
 

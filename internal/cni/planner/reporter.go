@@ -10,11 +10,11 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/protocol"
-	"github.com/weftnet/weft/internal/kube/podref"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // PodRef identifies a pod.
-type PodRef = podref.Ref
+type PodRef = facts.PodRef
 
 // Event is a Kubernetes event on a pod.
 type Event struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -76,9 +77,8 @@ func (c *checker) nextHop(field string, gw netip.Addr) {
 
 // chained records how a plugin changes the work of the plugins before it.
 func (c *checker) chained(kind string, conf netconf.Settings) {
-	switch kind {
-	case "portmap", "bandwidth", "firewall":
-	case "tuning":
+	switch traits := facts.Plugin(kind); {
+	case traits.Name == "tuning":
 		for _, key := range slices.Sorted(maps.Keys(conf.Sysctl)) {
 			link, inConf := strings.CutPrefix(strings.ReplaceAll(key, "/", "."), "net.ipv6.conf.")
 			link, disables := strings.CutSuffix(link, ".disable_ipv6")
@@ -86,7 +86,7 @@ func (c *checker) chained(kind string, conf netconf.Settings) {
 				c.noIPv6, c.noIPv6InPod = c.prefix+"sysctl", c.noIPv6InPod || link == "all"
 			}
 		}
-	default: // it may change or delete the interface's routes, as sbr, vrf and route-override do
+	case !traits.KeepsRoutes: // it may change or delete the interface's routes, as sbr, vrf and route-override do
 		c.subnets, c.added = nil, nil
 	}
 }

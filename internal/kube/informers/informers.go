@@ -27,9 +27,9 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/client"
 	"github.com/weftnet/weft/internal/kube/events"
-	"github.com/weftnet/weft/internal/kube/podref"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/kube/watch"
 )
@@ -44,7 +44,7 @@ type Config struct {
 }
 
 // Ref identifies a pod.
-type Ref = podref.Ref
+type Ref = facts.PodRef
 
 // Cluster is an agent's view of the cluster. It is safe for concurrent use. The caches are empty until
 // Run is called.

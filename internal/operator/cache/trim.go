@@ -17,6 +17,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/service"
 	"github.com/weftnet/weft/internal/tenant"
 )
@@ -99,7 +100,7 @@ func (f Features) trimPod(p *corev1.Pod) *corev1.Pod {
 // never an endpoint, so it keeps only its identity.
 func endpointFields(p *corev1.Pod) *corev1.Pod {
 	small := &corev1.Pod{ObjectMeta: identity(p)}
-	if p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
+	if facts.Finished(p.Status.Phase) {
 		return small
 	}
 	small.Labels, small.CreationTimestamp, small.DeletionTimestamp = p.Labels, p.CreationTimestamp, p.DeletionTimestamp

@@ -21,7 +21,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/kube/podref"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -73,7 +73,7 @@ func newClient(socket string, observe func(Method, Outcome, time.Duration)) *cli
 
 // pod returns a pod's devices, or none if the kubelet does not know the pod. known confirms that a
 // response older than this request is about the same pod. A missing socket yields fs.ErrNotExist.
-func (c *client) pod(ctx context.Context, pod podref.Ref, known func(map[string][]string) bool) (map[string][]string, Method, error) {
+func (c *client) pod(ctx context.Context, pod facts.PodRef, known func(map[string][]string) bool) (map[string][]string, Method, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.lookupTimeout)
 	defer cancel()
 	begun := c.now()

@@ -29,7 +29,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
-	"github.com/weftnet/weft/internal/kube/podref"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // Method is a way to query a pod's devices.
@@ -108,7 +108,7 @@ func (a Answer) Origin() string {
 // Devices returns the devices allocated to a pod. It fails with code 11 if at least one source exists
 // and none can be read.
 // The pod's UID is the kubelet's, as in K8S_POD_UID.
-func (s *Source) Devices(ctx context.Context, pod podref.Ref) (Answer, error) {
+func (s *Source) Devices(ctx context.Context, pod facts.PodRef) (Answer, error) {
 	held, own, heldErr := s.checkpoint(pod.UID)
 	found, method, err := s.client.pod(ctx, pod, func(old map[string][]string) bool { return heldErr == nil && covers(own, old) })
 	switch {
@@ -152,7 +152,7 @@ func checkpointed(held *devices.Allocations) []Method {
 }
 
 // unavailableError reports that neither source could be read.
-func (s *Source) unavailableError(pod podref.Ref, err, heldErr error) error {
+func (s *Source) unavailableError(pod facts.PodRef, err, heldErr error) error {
 	other := "there is no checkpoint in " + s.cfg.DevicePluginDir
 	if heldErr != nil {
 		other = heldErr.Error()

@@ -27,7 +27,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/eventually"
-	"github.com/weftnet/weft/internal/kube/podref"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -206,7 +206,7 @@ func patient(s *Source) *Source {
 // devicesOf queries pod default/name.
 func devicesOf(ctx context.Context, t testing.TB, s *Source, name, uid string) Answer {
 	t.Helper()
-	got, err := s.Devices(ctx, podref.Ref{Namespace: "default", Name: name, UID: uid})
+	got, err := s.Devices(ctx, facts.PodRef{Namespace: "default", Name: name, UID: uid})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,7 +327,7 @@ func TestNoAnswer(t *testing.T) {
 			ask := func() (Answer, error) {
 				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 				defer cancel()
-				return s.Devices(ctx, podref.Ref{Namespace: "default", Name: "web", UID: "u1"})
+				return s.Devices(ctx, facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
 			}
 			_, err := ask()
 			wantError(t, err, "pod default/web", Socket(k.dir), "there is no checkpoint in "+k.dir)
@@ -366,7 +366,7 @@ func TestNoSocket(t *testing.T) {
 	k.checkpoint("u1 ex.com/vf a")
 	want(t, s, "web", "u1", deviceMap{"ex.com/vf": {"a"}}, Checkpoint)
 	k.write("{")
-	_, err := s.Devices(t.Context(), podref.Ref{Namespace: "default", Name: "web", UID: "u1"})
+	_, err := s.Devices(t.Context(), facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
 	wantError(t, err, "kubelet_internal_checkpoint")
 }
 
@@ -392,7 +392,7 @@ func TestOneList(t *testing.T) {
 	k.wait("a List", func() bool { return k.inside == 1 })
 	for range others {
 		all.Go(func() {
-			got, err := s.Devices(t.Context(), podref.Ref{Namespace: "default", Name: "late", UID: "u1"})
+			got, err := s.Devices(t.Context(), facts.PodRef{Namespace: "default", Name: "late", UID: "u1"})
 			if d := cmp.Diff(deviceMap{"ex.com/vf": {"late"}}, got.Devices); d != "" || err != nil {
 				t.Error(err, d)
 			}
@@ -529,7 +529,7 @@ func TestDevicePluginDir(t *testing.T) {
 	}
 	s := New(Config{KubeletDir: k.dir, DevicePluginDir: dir, Log: slog.New(slog.DiscardHandler)})
 	s.client.lookupTimeout, s.client.callTime = long, long
-	got, err := s.Devices(t.Context(), podref.Ref{Namespace: "default", Name: "web", UID: "u1"})
+	got, err := s.Devices(t.Context(), facts.PodRef{Namespace: "default", Name: "web", UID: "u1"})
 	if diff := cmp.Diff(map[string][]string{"ex.com/vf": {"a", "init"}, "ex.com/other": nil}, got.Devices); err != nil || diff != "" {
 		t.Error(err, diff)
 	}

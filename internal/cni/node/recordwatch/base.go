@@ -4,7 +4,6 @@
 package recordwatch
 
 import (
-	"cmp"
 	"encoding/json"
 
 	"github.com/weftnet/weft/internal/cni/record"
@@ -24,7 +23,7 @@ type Base struct {
 
 // baseConf is the part of a network's first plugin that names other links.
 type baseConf struct {
-	Master, Bridge  string
+	Master          string
 	LinkInContainer bool
 	// The bond plugin has these two.
 	Links            []struct{ Name string }
@@ -66,16 +65,15 @@ func baseOf(a *record.Attachment, conf baseConf) Base {
 	if a.Link != nil {
 		link = *a.Link
 	}
-	switch first.Type {
-	case "macvlan", "ipvlan", "vlan", "macvtap":
-		if conf.LinkInContainer {
-			return Base{}
-		}
+	switch {
+	case first.Traits().Stacked && conf.LinkInContainer:
+		return Base{}
+	case first.Traits().Stacked:
 		return Base{Index: link.Lower, Name: conf.Master}
-	case "bridge", "cnv-bridge":
-		return Base{Index: link.Lower, Name: hostEnd(a), Veth: true, Bridge: cmp.Or(conf.Bridge, "cni0")}
+	case first.Bridge() != "":
+		return Base{Index: link.Lower, Name: hostEnd(a), Veth: true, Bridge: first.Bridge()}
 	}
-	if name := hostEnd(a); name != "" && (link.Kind == "veth" || first.Type == "ptp") {
+	if name := hostEnd(a); name != "" && (link.Kind == "veth" || first.Traits().Creates == "veth") {
 		return Base{Index: link.Lower, Name: name, Veth: true}
 	}
 	return Base{}

@@ -14,8 +14,8 @@ import (
 	"github.com/weftnet/weft/internal/cni/devices"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
-	"github.com/weftnet/weft/internal/kube/podref"
 )
 
 // Sandbox is a record without the large fields that only deletion needs: the attachments and warnings
@@ -45,8 +45,8 @@ type Step struct {
 }
 
 // Pod identifies the sandbox's pod.
-func (s *Sandbox) Pod() podref.Ref {
-	return podref.Ref{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
+func (s *Sandbox) Pod() facts.PodRef {
+	return facts.PodRef{Namespace: s.PodNamespace, Name: s.PodName, UID: s.PodUID}
 }
 
 // Newest returns the newest of one pod's sandboxes from this boot, or nil.
