@@ -4,7 +4,6 @@
 package sandbox
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -46,9 +45,8 @@ func findHostNeeds(nads []manifests.NAD, files []netconf.Network) hostNeeds {
 			if bridge := p.Bridge(); bridge != "" {
 				bridges[bridge] = true
 			}
-			var local struct{ IPAM struct{ DataDir string } }
-			if json.Unmarshal(p.Conf, &local) == nil && local.IPAM.DataDir != "" {
-				dataDirs[local.IPAM.DataDir] = true
+			if dir, _ := netconf.Decode[string](conf.IPAM.DataDir, "a string"); dir != "" {
+				dataDirs[dir] = true
 			}
 			if kind := p.Traits().Creates; kind != "" {
 				kinds = append(kinds, kind)

@@ -12,13 +12,23 @@ import (
 
 // Settings holds the keys of common plugins that Weft reads. Other plugins may give them other types.
 type Settings struct {
-	Master, Bridge, Device, Mode, MAC string
-	VLAN, VLANID                      int
-	LinkInContainer                   bool
-	IsGateway, IsDefaultGateway       bool
-	AllowPersistentIPs                bool
-	Args                              struct{ CNI json.RawMessage }
-	Sysctl                            map[string]string
+	Type               string                        `json:"type"`
+	Master             string                        `json:"master"`
+	Bridge             string                        `json:"bridge"`
+	Device             string                        `json:"device"`
+	Mode               string                        `json:"mode"`
+	MAC                string                        `json:"mac"`
+	VLAN               int                           `json:"vlan"`
+	VLANID             int                           `json:"vlanId"`
+	LinkInContainer    bool                          `json:"linkInContainer"`
+	IsGateway          bool                          `json:"isGateway"`
+	IsDefaultGateway   bool                          `json:"isDefaultGateway"`
+	AllowPersistentIPs bool                          `json:"allowPersistentIPs"`
+	Sysctl             map[string]string             `json:"sysctl"`
+	Args               struct{ CNI json.RawMessage } `json:"args"`
+	IPAM               struct {
+		DataDir json.RawMessage `json:"dataDir"` // the IPAM plugin checks its type
+	} `json:"ipam"`
 }
 
 // Traits returns what is known about the plugin's type.

@@ -4,11 +4,11 @@
 package addresses
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
 
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -49,9 +49,8 @@ func pools(nads []rest.Object, leases []*lease.Lease) []metrics.Pool {
 }
 
 func specConfig(nad rest.Object) string {
-	var o struct{ Spec struct{ Config string } }
-	_ = json.Unmarshal(nad.Raw, &o) // a malformed NAD has no ranges
-	return o.Spec.Config
+	config, _ := facts.NADConfig(nad.Raw) // a malformed NAD has no ranges
+	return config
 }
 
 func configs(nad rest.Object) []*ipam.Config {
