@@ -228,10 +228,10 @@ func forbiddenImport(from, to string) bool {
 	}
 	switch {
 	case below(from, "internal/cni/plugin"):
-		return belowAny(to, "internal/cni/planner", "internal/cni/node")
+		return belowAny(to, "internal/cni/planner")
 	case below(from, "internal/cni/planner"):
-		return belowAny(to, "internal/cni/plugin", "internal/cni/node")
-	case below(from, "internal/cni/node"):
+		return belowAny(to, "internal/cni/plugin")
+	case below(from, "internal/agent/cni"):
 		return below(to, "internal/cni/plugin")
 	case below(from, "internal/operator"):
 		return below(to, "internal/agent")

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/agent/cni/install"
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/node/install"
 )
 
 const usage = `weft-agent runs on every node. It plans pod networks for weft-cni, writes the

@@ -9,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/weftnet/weft/internal/agent/cni/dhcp"
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/node/dhcp"
 	"github.com/weftnet/weft/internal/logs"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weftnet/weft/internal/agent/cni/applier"
+	"github.com/weftnet/weft/internal/agent/cni/install"
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/node/applier"
-	"github.com/weftnet/weft/internal/cni/node/install"
 	"github.com/weftnet/weft/internal/health"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/host/proc"

@@ -18,8 +18,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/weftnet/weft/internal/agent"
+	"github.com/weftnet/weft/internal/agent/cni/install"
 	"github.com/weftnet/weft/internal/agent/config"
-	"github.com/weftnet/weft/internal/cni/node/install"
 	"github.com/weftnet/weft/internal/logs"
 	"github.com/weftnet/weft/internal/version"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weftnet/weft/internal/cni/node/conflist"
+	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/test/binaries"

@@ -7,9 +7,9 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
-	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/cni/protocol"
 )
 

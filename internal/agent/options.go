@@ -9,12 +9,12 @@ import (
 	"maps"
 	"path/filepath"
 
+	"github.com/weftnet/weft/internal/agent/cni/applier"
+	"github.com/weftnet/weft/internal/agent/cni/conflist"
+	"github.com/weftnet/weft/internal/agent/cni/kubepods"
+	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
+	"github.com/weftnet/weft/internal/agent/cni/podstatus"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/node/applier"
-	"github.com/weftnet/weft/internal/cni/node/conflist"
-	"github.com/weftnet/weft/internal/cni/node/kubepods"
-	"github.com/weftnet/weft/internal/cni/node/linkwatch"
-	"github.com/weftnet/weft/internal/cni/node/podstatus"
 )
 
 func (a *Agent) applierOptions(pods kubepods.Pods) applier.Options {

@@ -14,9 +14,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weftnet/weft/internal/agent/cni/leases"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/node/leases"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"

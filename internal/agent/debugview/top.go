@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/agent/debug"
-	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/host/slots"
 )
 

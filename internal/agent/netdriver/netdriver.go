@@ -21,12 +21,12 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/readiness"
 	"github.com/weftnet/weft/internal/agent/recent"
 	"github.com/weftnet/weft/internal/cause"
-	"github.com/weftnet/weft/internal/cni/node/recordwatch"
 	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/driver"

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/wake"
 )

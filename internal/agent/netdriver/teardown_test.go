@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/node/recordwatch"
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"

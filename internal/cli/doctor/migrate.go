@@ -16,10 +16,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
-	"github.com/weftnet/weft/internal/cni/node/conflist"
 	"github.com/weftnet/weft/internal/cni/plan"
 )
 

@@ -1,0 +1,264 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package applier changes attachments between the runtime's CNI calls: it hot-plugs networks when a
+// pod's annotation changes or the pod started before Weft, repairs lost interfaces, and cleans up
+// orphans, which are sandboxes that never received a DEL.
+//
+// Invariants:
+//   - It only decides when to run "weft-cni apply". The plugin checks the record and the sandbox
+//     again, under the record's lock and in the host's mount namespace.
+//   - At most one hot-plug, one cleanup and maxRepairs repairs run at a time, so background work cannot
+//     crowd out new pods.
+//   - A failing record backs off and delays the others by at most one request.
+//   - All state can be rebuilt from the records and the API.
+package applier
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+const (
+	// resyncInterval is how often all records are checked.
+	resyncInterval = 10 * time.Second
+	// debounce is the quiet time after a change. It batches changes and lets a new pod's state settle.
+	debounce = 500 * time.Millisecond
+	// maxDebounce limits the delay on a busy node, where changes never stop.
+	maxDebounce = 2 * time.Second
+	// The retry delay doubles from minBackoff to maxBackoff.
+	minBackoff = 10 * time.Second
+	maxBackoff = 10 * time.Minute
+	// DefaultResultsDir is where libcni caches results.
+	DefaultResultsDir = "/var/lib/cni/results"
+)
+
+// Records is implemented by *recordwatch.Observer.
+type Records interface {
+	Synced() <-chan struct{}
+	Sandboxes() []*recordwatch.Sandbox
+}
+
+// Options are the dependencies of an Applier.
+type Options struct {
+	Runner  Runner
+	Records Records
+	// PodState reports whether a pod of this node exists in the API.
+	PodState func(planner.PodRef) PodState
+	// Requested returns what a pod asks for. ok is false if the pod is unknown, terminated or being
+	// deleted.
+	Requested func(planner.PodRef) (req Request, ok bool)
+	// Unreported lists the pods that may have started without Weft.
+	Unreported func() []UnreportedPod
+	// Losses lists the interfaces that pods have lost.
+	Losses func() []linkwatch.Loss
+	// Emit records an event on a pod.
+	Emit       func(planner.PodRef, planner.Event)
+	ResultsDir string // libcni's result cache, as a host path
+	// DisableHotPlug makes an annotation change cause only an event.
+	DisableHotPlug bool
+	// CleanOnlyAdopted limits orphan cleanup to the sandboxes that started without Weft.
+	CleanOnlyAdopted bool
+}
+
+// Applier runs hot-plug, repair and orphan cleanup.
+type Applier struct {
+	opts    Options
+	log     *slog.Logger
+	orphans orphanDetector
+	pods    map[recordID]*plugState
+	wake    wake.Signal
+
+	lossChanged wake.Signal
+
+	unattached      map[UnreportedPod]*unattachedPod
+	unattachedCount atomic.Int64
+
+	mu       sync.Mutex // guards the fields below
+	backoffs map[recordID]*backoff
+	counts   map[string]uint64
+	plugs    map[string]uint64
+}
+
+// recordID distinguishes a record from a later one with the same key.
+type recordID struct {
+	key   journal.Key
+	begun time.Time
+}
+
+// backoff is the retry state of one record.
+type backoff struct {
+	until  time.Time
+	tries  int
+	reason string
+}
+
+// fail schedules the next attempt and reports whether the failure differs from the previous one.
+func (b *backoff) fail(outcome, reason string) (isNew bool) {
+	b.until = time.Now().Add(wake.Backoff{Min: minBackoff, Max: maxBackoff}.Delay(b.tries))
+	b.tries++
+	previous := b.reason
+	b.reason = outcome + ": " + reason
+	return b.reason != previous
+}
+
+// New returns an Applier. It does nothing before RunCleanup, RunHotPlug or RunRepair.
+func New(opts Options, log *slog.Logger) *Applier {
+	return &Applier{
+		opts: opts, log: log, backoffs: map[recordID]*backoff{}, pods: map[recordID]*plugState{}, wake: wake.New(),
+		counts: map[string]uint64{}, plugs: map[string]uint64{}, lossChanged: wake.New(),
+	}
+}
+
+// CleanupCounts returns the number of cleanup attempts by outcome.
+func (a *Applier) CleanupCounts() map[string]uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.counts)
+}
+
+// Retry describes an orphan whose cleanup will be retried.
+type Retry struct {
+	Key    journal.Key
+	Begun  time.Time
+	Tries  int
+	Until  time.Time
+	Reason string // outcome and reason of the last attempt
+}
+
+// Retries returns the pending cleanup retries, earliest first.
+func (a *Applier) Retries() []Retry {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	all := make([]Retry, 0, len(a.backoffs))
+	for n, r := range a.backoffs {
+		all = append(all, Retry{Key: n.key, Begun: n.begun, Tries: r.tries, Until: r.until, Reason: r.reason})
+	}
+	slices.SortFunc(all, func(a, b Retry) int {
+		return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.Key, b.Key))
+	})
+	return all
+}
+
+// RunCleanup cleans up orphans until ctx is canceled.
+func (a *Applier) RunCleanup(ctx context.Context) error { return a.loop(ctx, nil, a.cleanUpOrphans) }
+
+// loop calls reconcile once the records are loaded, every resyncInterval, and after each debounced
+// burst of signals on wake, which may be nil.
+func (a *Applier) loop(ctx context.Context, wake <-chan struct{}, reconcile func(context.Context)) error {
+	select {
+	case <-a.opts.Records.Synced():
+	case <-ctx.Done():
+		return nil
+	}
+	ticker := time.NewTicker(resyncInterval)
+	defer ticker.Stop()
+	pause := time.NewTimer(0)
+	defer pause.Stop()
+	var first time.Time // first signal of the current burst
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-wake:
+			if first.IsZero() {
+				first = time.Now()
+			}
+			pause.Reset(min(debounce, maxDebounce-time.Since(first)))
+		case <-pause.C:
+			first = time.Time{}
+			reconcile(ctx)
+		case <-ticker.C:
+			reconcile(ctx)
+		}
+	}
+}
+
+// cleanUpOrphans tries each orphan candidate that is not backing off.
+func (a *Applier) cleanUpOrphans(ctx context.Context) {
+	var seen []observation
+	present, hosts, latest := map[recordID]bool{}, map[recordID]string{}, ""
+	for _, s := range a.opts.Records.Sandboxes() {
+		if !s.Dead && s.Body.Host != "" {
+			hosts[recordID{s.Key, s.Begun}], latest = s.Body.Host, s.Body.Host
+		}
+		o := observation{Key: s.Key, Begun: s.Begun, PodUID: s.PodUID, Dead: s.Dead, Finished: s.Finished, Adopted: s.Body.Adopted}
+		if s.PodName != "" {
+			o.Pod = a.opts.PodState(s.Pod())
+		}
+		seen = append(seen, o)
+		present[recordID{o.Key, o.Begun}] = true
+	}
+	a.mu.Lock()
+	maps.DeleteFunc(a.backoffs, func(n recordID, _ *backoff) bool { return !present[n] })
+	a.mu.Unlock()
+	for _, s := range a.orphans.candidates(time.Now(), seen) {
+		if ctx.Err() != nil {
+			return
+		}
+		if (s.Adopted || !a.opts.CleanOnlyAdopted) && a.cleanupDue(recordID{s.Key, s.Begun}) {
+			// A record from a previous boot uses the namespaces of any record from this boot.
+			a.cleanUp(ctx, cmp.Or(hosts[recordID{s.Key, s.Begun}], latest), s)
+		}
+	}
+}
+
+// cleanupDue reports whether a record's backoff has expired.
+func (a *Applier) cleanupDue(n recordID) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r := a.backoffs[n]
+	return r == nil || !time.Now().Before(r.until)
+}
+
+// cleanUp asks weft-cni to delete a record's attachments if its sandbox is gone.
+func (a *Applier) cleanUp(ctx context.Context, host string, s observation) {
+	answer, err := a.opts.Runner.Do(ctx, host, apply.Request{Task: apply.Undo, Key: s.Key, Begun: s.Begun, ResultsDir: a.opts.ResultsDir})
+	if ctx.Err() != nil {
+		return // the next agent retries
+	}
+	outcome, reason := string(answer.Outcome), answer.Reason
+	if err != nil {
+		outcome, reason = "failed", err.Error()
+	}
+	finished := err == nil && (answer.Outcome == apply.Done || answer.Outcome == apply.Gone)
+	isNew := a.recordCleanup(recordID{s.Key, s.Begun}, finished, outcome, reason)
+	switch {
+	case finished && answer.Outcome == apply.Done && reason != "":
+		a.log.Warn("gave up cleaning up an orphaned sandbox", "key", string(s.Key), "pod_uid", s.PodUID, "reason", reason)
+	case finished && answer.Outcome == apply.Done:
+		a.log.Info("cleaned up an orphaned sandbox", "key", string(s.Key), "pod_uid", s.PodUID, "other_boot", s.Dead)
+	case !finished && isNew:
+		a.log.Warn("cannot clean up an orphaned sandbox; retrying", "key", string(s.Key), "pod_uid", s.PodUID, "outcome", outcome, "reason", reason)
+	}
+}
+
+// recordCleanup counts an attempt and updates the backoff. isNew reports a changed failure.
+func (a *Applier) recordCleanup(n recordID, finished bool, outcome, reason string) (isNew bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.counts[outcome]++
+	if finished {
+		delete(a.backoffs, n)
+		return false
+	}
+	r := a.backoffs[n]
+	if r == nil {
+		r = &backoff{}
+		a.backoffs[n] = r
+	}
+	return r.fail(outcome, reason)
+}

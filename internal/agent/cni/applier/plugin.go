@@ -1,0 +1,86 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package applier
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/cni/conflist"
+	"github.com/weftnet/weft/internal/cni/protocol/apply"
+	"github.com/weftnet/weft/internal/host/nsexec"
+	"github.com/weftnet/weft/internal/host/proc"
+)
+
+// Runner executes an apply request in the namespaces that host identifies (record.Body.Host).
+type Runner interface {
+	Do(ctx context.Context, host string, o apply.Request) (apply.Response, error)
+}
+
+// Plugin is the Runner that executes "weft-cni apply".
+type Plugin struct {
+	Binary string // path on the host
+	Conf   string // path of the published conflist in the agent's mount namespace
+}
+
+// applyTimeout is longer than weft-cni's own deadlines.
+const applyTimeout = 150 * time.Second
+
+// searchPath lets plugins find host binaries such as iptables.
+const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+// Do implements Runner. It adds the published configuration to the request.
+func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Response, error) {
+	var answer apply.Response
+	if host == "" && o.Task == apply.Adopt { // a new node has no record that names the runtime's namespaces
+		var err error
+		if host, err = proc.Namespaces("1"); err != nil {
+			return answer, fmt.Errorf("%w: %w", nsexec.ErrNotFound, err)
+		}
+	}
+	place, err := nsexec.Find(host)
+	if errors.Is(err, nsexec.ErrNotFound) {
+		return apply.Response{Version: apply.Version, Outcome: apply.Unsure, Reason: err.Error()}, nil
+	}
+	if err != nil {
+		return answer, err
+	}
+	conf, err := conflist.PluginConf(p.Conf)
+	if err != nil {
+		return answer, fmt.Errorf("read the published configuration: %w", err)
+	}
+	o.Version, o.Conf = apply.Version, conf
+	order, err := json.Marshal(o)
+	if err != nil {
+		return answer, fmt.Errorf("encode apply request: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	stdout, stderr, err := place.Run(ctx, []string{p.Binary, "apply"}, []string{"PATH=" + searchPath}, order)
+	if err != nil {
+		return answer, pluginError(stdout, stderr, err)
+	}
+	if err := json.Unmarshal(stdout, &answer); err != nil {
+		return answer, fmt.Errorf("decode the response of %s: %w", p.Binary, err)
+	}
+	if answer.Version != apply.Version {
+		return answer, fmt.Errorf("%s uses protocol version %d but the agent uses %d; restart the agent pod to reinstall the plugin", p.Binary, answer.Version, apply.Version)
+	}
+	return answer, nil
+}
+
+// pluginError returns the CNI error that weft-cni printed, or else its stderr.
+func pluginError(stdout, stderr []byte, err error) error {
+	var cni struct {
+		Code uint   `json:"code"`
+		Msg  string `json:"msg"`
+	}
+	if json.Unmarshal(stdout, &cni) == nil && cni.Msg != "" {
+		return fmt.Errorf("%s (code %d)", cni.Msg, cni.Code)
+	}
+	return fmt.Errorf("%w: %.500s", err, stderr)
+}

@@ -1,0 +1,131 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package kubepods adapts the agent's pod cache to podstatus and applier, which do not depend on
+// the Kubernetes client.
+//
+// It also translates API errors into the errors that podstatus expects.
+package kubepods
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/cni/applier"
+	"github.com/weftnet/weft/internal/agent/cni/linkwatch"
+	"github.com/weftnet/weft/internal/agent/cni/podstatus"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/cached"
+	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
+)
+
+// Pods reads and annotates the pods of this node.
+type Pods struct{ Cluster *informers.Cluster }
+
+// get returns the cached pod, unless the name now belongs to a pod with another UID.
+func (p Pods) get(ref planner.PodRef) (*informers.Pod, bool) {
+	pod, ok := p.Cluster.Pod(ref.Namespace, ref.Name)
+	return pod, ok && cached.PlanPod(pod).Is(ref.UID)
+}
+
+// State reports whether a pod exists. A cache that is not synced or has lost its watch cannot tell.
+func (p Pods) State(pod planner.PodRef) applier.PodState {
+	if !wake.Closed(p.Cluster.Synced()) || p.Cluster.SyncError() != nil {
+		return applier.PodUnknown
+	}
+	if _, ok := p.get(pod); ok {
+		return applier.PodExists
+	}
+	return applier.PodMissing
+}
+
+// Requested implements applier.Options.Requested.
+func (p Pods) Requested(pod planner.PodRef) (applier.Request, bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal || row.Deleting {
+		return applier.Request{}, false
+	}
+	// virt-controller can drop SR-IOV networks from a launcher's annotation while the VM uses them.
+	return applier.Request{Networks: row.Annotations[plan.NetworksAnnotation], Launcher: row.Launcher}, true
+}
+
+// Running implements linkwatch.Options.Running.
+func (p Pods) Running(pod planner.PodRef) (linkwatch.Pod, bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal || row.Deleting {
+		return linkwatch.Pod{}, false
+	}
+	return linkwatch.Pod{VM: row.Launcher, NetAdmin: row.NetAdmin}, true
+}
+
+// Unreported implements applier.Options.Unreported. A network-status without the pod's address remains
+// from an earlier sandbox, or was copied from another pod.
+func (p Pods) Unreported() []applier.UnreportedPod {
+	var all []applier.UnreportedPod
+	for _, row := range p.Cluster.Pods() {
+		if row.IP == "" || row.HostNetwork || row.Terminal || row.Deleting || strings.Contains(row.Annotations[plan.StatusAnnotation], `"`+row.IP+`"`) {
+			continue
+		}
+		ownPrimary := row.Annotations[plan.DefaultNetworkAnnotation] != ""
+		if elements, _, err := selection.Lenient(row.Annotations[plan.NetworksAnnotation]); ownPrimary || err != nil || len(elements) > 0 {
+			all = append(all, applier.UnreportedPod{PodRef: row.Ref(), RuntimeUID: cached.PlanPod(row).RuntimeUID(), OwnPrimary: ownPrimary})
+		}
+	}
+	return all
+}
+
+// Status implements podstatus.Pods.
+func (p Pods) Status(pod planner.PodRef) (known planner.PodRef, annotation string, ok bool) {
+	row, ok := p.get(pod)
+	if !ok || row.Terminal {
+		return planner.PodRef{}, "", false
+	}
+	return row.Ref(), row.Annotations[plan.StatusAnnotation], true
+}
+
+// Deleting implements podstatus.Pods.
+func (p Pods) Deleting(pod planner.PodRef) bool {
+	row, ok := p.Cluster.Pod(pod.Namespace, pod.Name)
+	return ok && row.Deleting
+}
+
+// Annotate implements podstatus.Pods.
+func (p Pods) Annotate(ctx context.Context, pod planner.PodRef, annotation string, value func(old string) string) error {
+	err := p.Cluster.Annotate(ctx, pod, annotation, value)
+	switch {
+	case err == nil:
+		return nil
+	case rest.NotFound(err), errors.Is(err, informers.ErrReplaced):
+		return fmt.Errorf("%w: %w", podstatus.ErrGone, err)
+	case rest.Code(err) == http.StatusForbidden:
+		return fmt.Errorf("%w: %w", podstatus.ErrForbidden, err)
+	}
+	if e, ok := errors.AsType[*rest.Error](err); ok && e.Status != nil && e.Status.RetryAfter > 0 {
+		return &throttledError{err, e.Status.RetryAfter}
+	}
+	return err
+}
+
+// Emit implements podstatus.Pods.
+func (p Pods) Emit(pod planner.PodRef, e planner.Event) {
+	p.Cluster.Event(pod, e.Type(), e.Reason, e.Message, e.Detail)
+}
+
+// throttledError is an API error that came with a Retry-After header.
+type throttledError struct {
+	error
+	after time.Duration
+}
+
+func (e *throttledError) Unwrap() error { return e.error }
+
+// RetryAfter returns the delay that the API server asked for.
+func (e *throttledError) RetryAfter() time.Duration { return e.after }

@@ -1,0 +1,63 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package linkwatch
+
+import (
+	"strings"
+
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/host/kernel"
+)
+
+// host indexes the node's links.
+type host struct {
+	byIndex map[int]*kernel.HostLink
+	byName  map[string]*kernel.HostLink // also by alternative name
+	uplinks map[int][]*kernel.HostLink  // by the index of their bridge
+	outer   map[int]bool                // each link's OuterLower
+}
+
+func newHost(links map[int]*kernel.HostLink) host {
+	h := host{links, make(map[string]*kernel.HostLink, len(links)), map[int][]*kernel.HostLink{}, map[int]bool{}}
+	for _, l := range links {
+		h.byName[l.Name], h.outer[l.OuterLower] = l, true
+		for _, name := range l.AltNames {
+			h.byName[name] = l
+		}
+		// The bridge plugin names a pod's port vethXXXXXXXX. Another veth may lead to another bridge.
+		if isPod := l.Kind == "veth" && strings.HasPrefix(l.Name, "veth") && len(l.Name) == len("vethXXXXXXXX"); l.MasterIndex != 0 && !isPod {
+			h.uplinks[l.MasterIndex] = append(h.uplinks[l.MasterIndex], l)
+		}
+	}
+	return h
+}
+
+// bridges returns State.Bridges.
+func (h host) bridges() map[string]bool {
+	all := map[string]bool{}
+	for _, l := range h.byIndex {
+		if l.Kind == "bridge" {
+			all[l.Name] = len(h.uplinks[l.Index]) > 0
+		}
+	}
+	return all
+}
+
+// resolve fills in a missing index or name. It returns the zero value if the index is that of a link
+// outside the node, because the master is itself a macvlan or ipvlan of that link. The pod's link then
+// does not depend on the master.
+func (h host) resolve(base recordwatch.Base) recordwatch.Base {
+	named, indexed := h.byName[base.Name], h.byIndex[base.Index]
+	switch {
+	case base.Index == 0:
+		if named != nil {
+			base.Index = named.Index
+		}
+	case !base.Veth && (named == nil && h.outer[base.Index] || named != nil && named.OuterLower == base.Index):
+		return recordwatch.Base{}
+	case base.Name == "" && indexed != nil:
+		base.Name = indexed.Name
+	}
+	return base
+}

@@ -1,0 +1,118 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package podstatus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/cni/planner/report"
+	"github.com/weftnet/weft/internal/cni/protocol"
+	"github.com/weftnet/weft/internal/host/journal"
+)
+
+const (
+	// DefaultStatusTimeout is the default of Options.StatusTimeout.
+	DefaultStatusTimeout = 10 * time.Second
+	// optionalWait limits the wait of a pod that may start without network-status.
+	optionalWait = 2 * time.Second
+)
+
+var errSandboxDeleted = errors.New("the pod's sandbox was deleted")
+
+// Report handles the report that ends an ADD. A failed ADD becomes an event. For a successful one
+// Report waits until network-status is written. If that fails, a pod with secondary networks gets
+// error 11, which makes weft-cni roll back. Any other pod starts, and its write is retried.
+func (r *Reconciler) Report(ctx context.Context, req protocol.ReportRequest) protocol.Response {
+	pod := planner.PodRef{Namespace: req.PodNamespace, Name: req.PodName, UID: req.PodUID}
+	switch {
+	case pod.Name == "" || pod.Namespace == "":
+		return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.Internal, "report", "", "pod name or namespace is missing"))}
+	case req.Error != nil:
+		r.pods.Emit(pod, planner.ErrorEvent(planner.ReasonFailed, req.Error))
+		return protocol.Response{Done: true}
+	}
+	for _, e := range report.ConflictEvents(req.Attachments) {
+		r.pods.Emit(pod, e)
+	}
+	// Read the record now, because the watch may lag.
+	key := journal.Key(req.Sandbox.ContainerID + "-" + req.Sandbox.IfName)
+	s, err := r.refresh(ctx, key)
+	if err != nil || s == nil || s.PodUID != pod.UID || pod.UID == "" || !s.AllAttached() {
+		return r.writeOnce(ctx, pod, req, err)
+	}
+	if !req.HasSecondary() {
+		_ = r.awaitStatus(ctx, s, min(r.opts.StatusTimeout, optionalWait)) // reconcile logs errors
+	} else if err := r.awaitStatus(ctx, s, max(r.opts.StatusTimeout, DefaultStatusTimeout)); err != nil {
+		return notWritten(pod, err)
+	}
+	return protocol.Response{Done: true}
+}
+
+// awaitStatus puts the pod at the front of the queue and waits for the status of s.
+func (r *Reconciler) awaitStatus(ctx context.Context, s *recordwatch.Sandbox, timeout time.Duration) error {
+	w := r.addWaiter(s)
+	defer r.removeWaiter(s.PodUID, w)
+	r.queue.add(s.PodUID, true)
+	select {
+	case err := <-w.done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(timeout):
+		cause := cmp.Or(r.State(s.PodUID).Error, "no response from the API server")
+		return fmt.Errorf("timed out after %s (cni.statusTimeout): %s", timeout, cause)
+	}
+}
+
+func notWritten(pod planner.PodRef, err error) protocol.Response {
+	return protocol.Response{Error: protocol.NewError(cnierr.New(cnierr.TryLater, pod.String(), "", "cannot write network-status: %w", err))}
+}
+
+// announce emits AddedInterface for each attachment that the annotation before did not list.
+func (r *Reconciler) announce(pod planner.PodRef, attached []protocol.ReportAttachment, before string) {
+	for one := range slices.Chunk(attached, 1) {
+		if status, err := report.StatusOf(one); err != nil || status.In(before) {
+			continue
+		}
+		for _, e := range report.AddedEvents(one) {
+			r.pods.Emit(pod, e)
+		}
+	}
+}
+
+func (r *Reconciler) refresh(ctx context.Context, key journal.Key) (*recordwatch.Sandbox, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	return r.records.Refresh(ctx, key)
+}
+
+// writeOnce writes the status of an ADD whose record the agent cannot read, because of another
+// stateDir or a newer format. No retry is possible, so a failed write fails the ADD.
+func (r *Reconciler) writeOnce(ctx context.Context, pod planner.PodRef, req protocol.ReportRequest, why error) protocol.Response {
+	r.log.Warn("cannot read the pod's attachment record; network-status is written once and will not be repaired if it is changed",
+		"pod", pod.Namespace+"/"+pod.Name, "container_id", req.Sandbox.ContainerID, "error", why)
+	status, err := report.StatusOf(req.Attachments)
+	if err != nil {
+		return protocol.Response{Error: protocol.NewError(err)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	if known, _, ok := r.pods.Status(pod); ok {
+		pod = known
+	}
+	if err := r.pods.Annotate(ctx, pod, plan.StatusAnnotation, status.Merge); err != nil {
+		return notWritten(pod, err)
+	}
+	r.announce(pod, req.Attachments, "")
+	return protocol.Response{Done: true}
+}
