@@ -180,7 +180,7 @@ func selects(f *ast.File, pkg, name string) bool {
 var layers = [][]string{
 	{"api", "vmistatus", "internal/kube", "internal/host", "internal/ipam", "internal/cause", "internal/facts", "internal/errtext", "internal/eventually", "internal/health", "internal/logs", "internal/rule", "internal/tenant", "internal/version", "internal/wake", "internal/yamltext"},
 	{"internal/cni", "internal/dra", "internal/vm"},
-	{"internal/agent", "internal/operator", "internal/cli", "internal/sandbox"},
+	{"internal/agent", "internal/operator", "internal/cli"},
 	{"cmd"},
 }
 

@@ -18,9 +18,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weftnet/weft/internal/cli/sandbox"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
-	"github.com/weftnet/weft/internal/sandbox"
 	"github.com/weftnet/weft/test/binaries"
 )
 
@@ -384,7 +384,7 @@ func TestOnlyTheTypeChanges(t *testing.T) {
 // Every example has a test, an introductory comment and a link in the index. The guide's excerpts
 // match the files.
 func TestExamplesAreShown(t *testing.T) {
-	tested := []string{"cluster", "demo"} // test/lab and internal/sandbox run these
+	tested := []string{"cluster", "demo"} // test/lab and internal/cli/sandbox run these
 	for _, e := range examples() {
 		tested = append(tested, e.name)
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/doctor"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -133,7 +133,7 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 		return err
 	}
 	defer cancel()
-	show := func(e *diagnose.Explanation, err error) error {
+	show := func(e *explain.Explanation, err error) error {
 		if err != nil {
 			return err
 		}
@@ -145,7 +145,7 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 	}
 	if o.conf == "" {
 		done, err := o.queryLocalAgent(cmd, func(agent *debug.Client) error {
-			return show(diagnose.FromAgent(ctx, agent, namespace, name, o.binDir))
+			return show(explain.FromAgent(ctx, agent, namespace, name, o.binDir))
 		})
 		if done {
 			return err
@@ -158,7 +158,7 @@ func (o *explainOptions) pod(cmd *cobra.Command, namespace, name string) error {
 		return err
 	}
 	defer client.Close()
-	return show(diagnose.FromCluster(ctx, client, namespace, name, o.conf, o.binDir))
+	return show(explain.FromCluster(ctx, client, namespace, name, o.conf, o.binDir))
 }
 
 func (o *explainOptions) node(cmd *cobra.Command, name string) error {

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cni/selection"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -111,12 +111,12 @@ func inputOptions(cmd *cobra.Command, paths []string) (input.Options, error) {
 	return o, err
 }
 
-func load(cmd *cobra.Command, files []string, conf string) (*analyze.World, error) {
+func load(cmd *cobra.Command, files []string, conf string) (*lint.World, error) {
 	in, err := inputOptions(cmd, files)
 	if err != nil {
 		return nil, err
 	}
-	w, err := analyze.Load(cmd.Context(), in, conf)
+	w, err := lint.Load(cmd.Context(), in, conf)
 	if err != nil {
 		return nil, &cli.UsageError{Err: err}
 	}
@@ -124,7 +124,7 @@ func load(cmd *cobra.Command, files []string, conf string) (*analyze.World, erro
 }
 
 // unread gives unreadable files precedence over err, because the check was incomplete.
-func unread(w *analyze.World, err error) error {
+func unread(w *lint.World, err error) error {
 	if files := w.Unread(); files != nil {
 		return &cli.UsageError{Err: files}
 	}

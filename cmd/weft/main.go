@@ -4,7 +4,7 @@
 // Command weft inspects and tests secondary networks from a workstation or a node.
 //
 // This package parses flags and maps errors to exit codes: 0 for success, 1 for a problem or a failed
-// request, 2 for invalid usage. The commands are implemented in internal/cli and internal/sandbox.
+// request, 2 for invalid usage. The commands are implemented in internal/cli and internal/cli/sandbox.
 package main
 
 import (

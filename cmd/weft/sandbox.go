@@ -17,7 +17,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/sandbox"
+	"github.com/weftnet/weft/internal/cli/sandbox"
 )
 
 func newSandbox() *cobra.Command {

@@ -20,11 +20,11 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/diagnose"
 	"github.com/weftnet/weft/internal/cli/doctor"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/planner"
@@ -121,7 +121,7 @@ func TestEveryCheckerGivesTheSameVerdict(t *testing.T) {
 			}
 			// A claim's event comes from Prepare, which package claim compares with the validator.
 			// A warning about a NAD causes no event.
-			checkEvents(t, server, slices.DeleteFunc(found, func(f analyze.Finding) bool {
+			checkEvents(t, server, slices.DeleteFunc(found, func(f lint.Finding) bool {
 				return strings.HasPrefix(f.Object, "ResourceClaim") || f.Severity == rule.Warning && !strings.HasPrefix(f.Object, "pod ")
 			}))
 		})
@@ -130,7 +130,7 @@ func TestEveryCheckerGivesTheSameVerdict(t *testing.T) {
 
 func verdict(severity rule.Severity, id rule.ID) string { return fmt.Sprint(severity, " ", id) }
 
-func verdicts(findings []analyze.Finding) (all []string) {
+func verdicts(findings []lint.Finding) (all []string) {
 	for _, f := range findings {
 		all = append(all, verdict(f.Severity, f.Rule))
 	}
@@ -144,18 +144,18 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func load(t *testing.T, text string) *analyze.World {
+func load(t *testing.T, text string) *lint.World {
 	t.Helper()
-	return must(analyze.Load(t.Context(), input.Options{Paths: []string{"-"}, Stdin: strings.NewReader(text)}, ""))
+	return must(lint.Load(t.Context(), input.Options{Paths: []string{"-"}, Stdin: strings.NewReader(text)}, ""))
 }
 
-func lint(t *testing.T, text string) []analyze.Finding {
+func lint(t *testing.T, text string) []lint.Finding {
 	t.Helper()
 	report := load(t, text).Lint(t.Context())
 	return slices.Concat(report.Faults, report.Warnings)
 }
 
-func explained(e *analyze.Explanation) []string {
+func explained(e *lint.Explanation) []string {
 	return verdicts(slices.Concat(e.Problems, e.Pods[0].Faults, e.Pods[0].Warnings))
 }
 
@@ -168,7 +168,7 @@ func explainPod(t *testing.T, server *kubetest.Server) []string {
 	t.Helper()
 	api := must(cluster.Config{Path: server.Kubeconfig(nil)}.Client())
 	defer api.Close()
-	return explained(must(diagnose.FromCluster(t.Context(), api, "shop", "web", "", "")).Explanation)
+	return explained(must(explain.FromCluster(t.Context(), api, "shop", "web", "", "")).Explanation)
 }
 
 func runDoctor(t *testing.T, server *kubetest.Server) (all []string) {
@@ -224,7 +224,7 @@ func (a *agent) Emit(_ planner.PodRef, e planner.Event) { a.events = append(a.ev
 func (a *agent) IPAM() plan.IPAMMode { return plan.IPAMEnabled }
 
 // checkEvents starts the pod and checks that its events hold lint's findings.
-func checkEvents(t *testing.T, server *kubetest.Server, found []analyze.Finding) {
+func checkEvents(t *testing.T, server *kubetest.Server, found []lint.Finding) {
 	t.Helper()
 	caches := must(informers.New(informers.Config{NodeName: "n1", Kubeconfig: server.Kubeconfig(nil)}, slog.New(slog.DiscardHandler)))
 	ctx, stop := context.WithCancel(t.Context())

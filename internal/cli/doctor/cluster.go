@@ -12,10 +12,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/facts"
@@ -54,7 +54,7 @@ func Cluster(ctx context.Context, api *rest.Client) (*Report, error) {
 	}
 	listed := d.listNetworks(ctx)
 	if pods := d.checkPods(ctx); listed {
-		d.lintObjects(ctx, analyze.Objects{NADs: d.nads, Pods: pods})
+		d.lintObjects(ctx, lint.Objects{NADs: d.nads, Pods: pods})
 	}
 	if !d.checkRemoval() { // the agents then report nothing
 		d.checkPlugins()
@@ -168,7 +168,7 @@ func (d *clusterDoctor) checkPlugins() {
 		if d.podWaits(lacking[plugin], needed[plugin]) {
 			result = ResultFault
 		}
-		d.addAt(result, "plugins", "plugin "+plugin, "", "is missing on "+output.Some(lacking[plugin])+"; needed by "+output.Some(needed[plugin]), diagnose.InstallPlugins)
+		d.addAt(result, "plugins", "plugin "+plugin, "", "is missing on "+output.Some(lacking[plugin])+"; needed by "+output.Some(needed[plugin]), explain.InstallPlugins)
 	}
 	if len(unknown) > 0 {
 		d.skip("plugins on %s, because no agent reports them; the networks need %s", output.Some(unknown), strings.Join(plugins, ", "))
@@ -202,7 +202,7 @@ func (d *clusterDoctor) checkAddresses(ctx context.Context) {
 		if a.Duplicate == "" {
 			continue
 		}
-		remedy := diagnose.DuplicateRemedy(&a, networks[a.Network])
+		remedy := explain.DuplicateRemedy(&a, networks[a.Network])
 		if reported[a.Network+remedy] {
 			continue
 		}

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
-	"github.com/weftnet/weft/internal/cli/analyze"
+	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
@@ -92,7 +92,7 @@ func (d *doctor) readNodeConf(path string) nodeConf {
 		return c
 	}
 	c.types = typesOf(o)
-	if c.own, c.err = analyze.MetaPlugin(o); c.own != nil || c.err != nil {
+	if c.own, c.err = lint.MetaPlugin(o); c.own != nil || c.err != nil {
 		return c
 	}
 	if _, err := netconf.ParseNetwork(b, ""); !errors.Is(err, netconf.ErrNoPlugins) {

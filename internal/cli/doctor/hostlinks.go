@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/hostlink"
@@ -25,7 +25,7 @@ func (r *Report) checkDownLinks(node string, agent *cluster.Agent) {
 		return
 	}
 	for _, network := range slices.Sorted(maps.Keys(agent.Report.DownLinks)) {
-		r.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+agent.Report.DownLinks[network], diagnose.RepairLink)
+		r.addAt(ResultFault, linksCheck, "node "+node, "", "network "+network+": "+agent.Report.DownLinks[network], explain.RepairLink)
 	}
 }
 

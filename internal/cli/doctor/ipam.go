@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/ipam"
@@ -72,7 +72,7 @@ func (d *clusterDoctor) checkPool(p get.Pool) {
 	case p.Problem != "":
 		d.addAt(ResultFault, ipamCheck, object, "", p.Problem, "correct spec.config; weft lint -f FILE shows the line")
 	case float64(p.Used) >= 0.9*float64(p.Usable.Size()):
-		d.addAt(ResultWarn, ipamCheck, object, "", fmt.Sprintf("range %s has %s of %s addresses free", p.Range, p.Free, p.Size), diagnose.FreeAddresses)
+		d.addAt(ResultWarn, ipamCheck, object, "", fmt.Sprintf("range %s has %s of %s addresses free", p.Range, p.Free, p.Size), explain.FreeAddresses)
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
@@ -170,7 +170,7 @@ func (m *migration) checkObjects(ctx context.Context) {
 	m.checkDHCP(dhcp)
 	pods := m.pods(ctx)
 	dir := m.root.path(cmp.Or(stringField(m.keys, "confDir"), netconf.Defaults().ConfDir))
-	m.lint(analyze.LintOnNode(ctx, m.keys, dir, analyze.Objects{NADs: nads, Pods: pods}), len(nads), len(pods))
+	m.lint(lint.LintOnNode(ctx, m.keys, dir, lint.Objects{NADs: nads, Pods: pods}), len(nads), len(pods))
 }
 
 // pods returns the pods that request networks on this node, or on all nodes if its name is unknown.
@@ -192,7 +192,7 @@ func (m *migration) pods(ctx context.Context) []rest.Object {
 }
 
 // lint converts lint findings to checks.
-func (m *migration) lint(report *analyze.Report, nads, pods int) {
+func (m *migration) lint(report *lint.Report, nads, pods int) {
 	refused := map[string]bool{}
 	for _, f := range report.Faults {
 		check, remedy := "networks", "fix the network, or new pods that use it will not start; weft lint -f FILE shows the line"

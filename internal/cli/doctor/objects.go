@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cli/analyze"
 	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/kube/rest"
@@ -21,7 +21,7 @@ import (
 const maxPerRule = 10
 
 // lintObjects reports what weft lint would say about the cluster's networks, pods and claims.
-func (d *clusterDoctor) lintObjects(ctx context.Context, objects analyze.Objects) {
+func (d *clusterDoctor) lintObjects(ctx context.Context, objects lint.Objects) {
 	list := func(what string, resource rest.Resource) []rest.Object {
 		all, err := d.api.List(ctx, resource, "")
 		if err != nil && !cluster.NotServed(err) {
@@ -36,7 +36,7 @@ func (d *clusterDoctor) lintObjects(ctx context.Context, objects analyze.Objects
 		objects.Templates = list("ResourceClaimTemplates", rest.NewResource("ResourceClaimTemplate", version, "resourceclaimtemplates"))
 		objects.Classes = list("DeviceClasses", rest.NewResource("DeviceClass", version, "deviceclasses"))
 	}
-	report := analyze.LintCluster(ctx, objects)
+	report := lint.LintCluster(ctx, objects)
 	d.invalid = map[string]bool{}
 	count := map[rule.ID]int{}
 	for _, f := range slices.Concat(report.Faults, report.Warnings) {
@@ -65,7 +65,7 @@ func (d *clusterDoctor) lintObjects(ctx context.Context, objects analyze.Objects
 }
 
 // checkOf returns the name of the check under which a finding is listed.
-func checkOf(f analyze.Finding) string {
+func checkOf(f lint.Finding) string {
 	switch kind, _, _ := strings.Cut(f.Object, " "); {
 	case f.Rule == rule.InvalidIPAM:
 		return ipamCheck

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/facts"
@@ -73,7 +73,7 @@ func (d *doctor) findPlugins(needs needs) {
 			found++
 			continue
 		}
-		result, remedy := ResultWarn, diagnose.InstallPlugins
+		result, remedy := ResultWarn, explain.InstallPlugins
 		if n.maybeBuiltIn {
 			remedy = "install the IPAM plugin, unless the network's main plugin implements this IPAM type itself"
 		}

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 )
 
@@ -31,7 +31,7 @@ func (c *check) blame(ctx context.Context) {
 		if agent := agents[m.Name]; agent != nil {
 			uplink, known = agent.Report.Uplink(network, c.bridge)
 		}
-		switch f := diagnose.LinkFailure(ctx, c.api, m.seen, network, device); {
+		switch f := explain.LinkFailure(ctx, c.api, m.seen, network, device); {
 		case f != nil:
 			m.Fault = f.Message + "; " + f.Remedy
 		case m.NoCarrier:

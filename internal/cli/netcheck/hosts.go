@@ -10,7 +10,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
@@ -23,7 +23,7 @@ func (c *check) findConflicts(ctx context.Context) {
 		if m.seen == nil {
 			continue
 		}
-		conflicts, err := diagnose.Conflicts(ctx, c.api, m.seen)
+		conflicts, err := explain.Conflicts(ctx, c.api, m.seen)
 		if err != nil {
 			c.progress("warning: cannot tell whether other hosts use the probe pods' addresses: %v", err)
 			return

@@ -24,7 +24,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/weftnet/weft/internal/cause"
-	"github.com/weftnet/weft/internal/cli/diagnose"
+	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 	"github.com/weftnet/weft/internal/cli/output"
@@ -171,7 +171,7 @@ func (c *check) started(ctx context.Context, m *member, pod *corev1.Pod) bool {
 		}
 		return m.Problem != "" || stepState(pod, replyStep).Running != nil
 	}
-	failure := diagnose.SandboxFailure(ctx, c.api, pod)
+	failure := explain.SandboxFailure(ctx, c.api, pod)
 	if failure == nil {
 		return false
 	}

@@ -1,0 +1,98 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/planner"
+)
+
+// InstallPlugins is the remedy for a missing CNI plugin.
+const InstallPlugins = "correct the type in the NetworkAttachmentDefinition, or install the plugin on the node; " +
+	"the Helm value referencePlugins.enabled=true installs macvlan, bridge and the other reference plugins"
+
+// RepairLink is the remedy for a host link that is down. The agent's text says how.
+const RepairLink = "repair the node's link as the message says"
+
+// FreeAddresses is the remedy for a full weft-ipam range.
+const FreeAddresses = "enlarge the range or delete pods that use it; weft get pools -A shows its usage, " +
+	"and weft get addresses -A why each address is held"
+
+// remedies has the usual remedy of each cause that Weft names itself.
+var remedies = map[cause.ID]string{
+	cause.ClaimNotPrepared: "check the claim's parameters with kubectl describe resourceclaim, and the node's network driver with weft get configs",
+	cause.NetworkMissing: "correct the name in the pod's annotation, as NAMESPACE/NAME for a network in another namespace, or create the NetworkAttachmentDefinition; " +
+		"weft get networks lists the existing ones",
+	cause.InvalidNetworks:    "correct the annotation or NetworkAttachmentDefinition that the error names; weft lint -f FILE shows the line",
+	cause.IPAMDisabled:       get.EnableIPAM,
+	cause.IPAMClaimUnusable:  "follow the advice in the error; kubectl get ipamclaims -o yaml shows each claim's network and addresses",
+	cause.RangeFull:          FreeAddresses,
+	cause.PluginMissing:      InstallPlugins,
+	cause.MasterMissing:      "add the name of the node's link to the annotation " + hostlink.Annotation + " of the NetworkAttachmentDefinition, or run the pod on another node",
+	cause.GatewayUnreachable: "use a gateway inside the network's subnet: correct gateway or the route's gw in the NetworkAttachmentDefinition, or default-route in the pod's annotation",
+	cause.AddressInUse: "delete the pod that has the address, or request another one; if that pod is gone, its node has not released the address yet, " +
+		"and weft get addresses ADDRESS tells a cluster administrator why",
+	cause.HostLinkDown:  RepairLink,
+	cause.InterfaceLost: "restore the node's link if it is missing; then recreate the pod, unless hot-plug (Helm value upkeep.hotPlug=true) attaches the network again",
+	cause.NotAttached:   "recreate the pod; the Helm value upkeep.hotPlug=true attaches networks to running pods, and startupTaint.enabled=true keeps pods off new nodes until Weft runs",
+	cause.AgentDown:     "ask a cluster administrator to run weft explain node for the pod's node",
+	cause.Other:         "fix the error above; kubectl describe pod shows earlier errors",
+}
+
+// causeOfReason has the event reasons that name a cause by themselves.
+var causeOfReason = map[string]cause.ID{
+	"FailedPrepareDynamicResources": cause.ClaimNotPrepared, "PrepareFailed": cause.ClaimNotPrepared,
+	"NetworksNotAttached": cause.NotAttached, "HotPlugDisabled": cause.NotAttached,
+	planner.ReasonNoNetwork: cause.NetworkMissing, planner.ReasonLost: cause.InterfaceLost, planner.ReasonLinkDown: cause.HostLinkDown,
+}
+
+// An event is a pod's event, or an error that its agent remembers.
+type event struct {
+	reason, message string
+	time            time.Time
+	cause.Detail
+	annotated bool // Detail came with the event
+}
+
+func newEvent(reason, message string, d cause.Detail, at time.Time) event {
+	// Drop the prefixes that the kubelet and the runtime put before the plugin's error.
+	if _, inner, ok := strings.Cut(message, " failed (add): "); ok {
+		message = inner
+	}
+	e := event{reason: reason, message: message, time: at, Detail: d, annotated: d != cause.Detail{}}
+	switch {
+	case e.annotated:
+	case strings.Contains(message, cause.AgentDown.Tag()):
+		e.Cause = cause.AgentDown
+	default:
+		e.Detail = earlierDetail(reason, message)
+	}
+	return e
+}
+
+// failure returns the failure that an event reports.
+func (e event) failure() *Failure {
+	f := &Failure{Cause: cmp.Or(e.Cause, causeOfReason[e.reason]), Message: e.message, Remedy: output.OneLine(e.Remedy), Time: e.time, detail: e.Detail}
+	if what, ok := strings.CutSuffix(e.message, e.Remedy); ok && e.Remedy != "" {
+		f.Message = strings.TrimRight(what, ";. ")
+	}
+	if f.Cause == "" || f.Cause == cause.InterfaceLost && e.reason == planner.ReasonFailed { // a plugin may have failed a repair
+		p := match(pluginErrors, e.message)
+		f.Cause, f.Remedy = cmp.Or(p.cause, f.Cause, cause.Other), cmp.Or(p.remedy, f.Remedy)
+	}
+	f.Message, f.Remedy = output.OneLine(f.Message), cmp.Or(f.Remedy, remedies[f.Cause], remedies[cause.Other])
+	return f
+}
+
+// newFailure returns a failure with its cause's usual remedy.
+func newFailure(id cause.ID, message string) *Failure {
+	return event{message: message, Detail: cause.Detail{Cause: id}}.failure()
+}

@@ -1,0 +1,48 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/cause"
+)
+
+// The texts are those of the reference plugins. The lab's TestDiagnosis provokes them and tries the remedies.
+func TestPluginErrorsAreNamed(t *testing.T) {
+	for text, want := range map[string]cause.ID{
+		`"macvlan" (plugins[0]): invalid MTU 9000, must be [0, master MTU(1500)]`:                                                                                 cause.MTUTooLarge,
+		`"macvlan" (plugins[0]): Link not found`:                                                                                                                  cause.MasterMissing,
+		`"macvlan" (plugins[0]): failed to create macvlan: device or resource busy`:                                                                               cause.MasterBusy,
+		`"macvlan" (plugins[0]): failed to set "net1" UP: address already in use`:                                                                                 cause.MACInUse,
+		`"macvlan" (plugins[0]): the 'ip' field is expected to be in CIDR notation, got: '10.70.2.9'`:                                                             cause.InvalidNetworks,
+		`"macvlan" (plugins[0]): error dialing DHCP daemon: dial unix /run/cni/dhcp.sock: connect: no such file or directory`:                                     cause.DHCPFailed,
+		`"ipvlan" (plugins[0]): failed to create ipvlan: operation not supported`:                                                                                 cause.KernelUnsupported,
+		`"host-device" (plugins[0]): failed to find host device: Link not found`:                                                                                  cause.DeviceMissing,
+		`"macvlan" (plugins[0]): failed to add route '{172.20.0.0 ffff0000} via 192.0.2.1 dev net1 metric 0 (Scope: universe, Table: 0)': network is unreachable`: cause.GatewayUnreachable,
+	} {
+		if got := newEvent("FailedAddInterface", "ADD by plugin "+text, cause.Detail{Network: "ns/lan"}, time.Time{}).failure().Cause; got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
+// The texts are those of release 0.3.0.
+func TestEarlierAgentsErrorsAreNamed(t *testing.T) {
+	for message, want := range map[string]cause.ID{
+		"ipam.type: weft-ipam is disabled on this node":                     cause.IPAMDisabled,
+		"cannot use IPAMClaim ns/vm: it does not exist":                     cause.IPAMClaimUnusable,
+		"address is in use: 10.0.0.1 is leased to pod ns/p":                 cause.AddressInUse,
+		"address 10.0.0.1 is in use by the host with MAC 02:00:00:00:00:02": cause.AddressInUse,
+		"no free address in range 10.0.0.0/30":                              cause.RangeFull,
+		"this pod requires weft-agent, which is not reachable":              cause.AgentDown,
+		"cannot restore the lost interface: timed out":                      cause.InterfaceLost,
+		"cannot restore the lost interface: invalid MTU 9000":               cause.MTUTooLarge,
+	} {
+		if got := newEvent("FailedAddInterface", message, cause.Detail{}, time.Time{}).failure().Cause; got != want {
+			t.Errorf("%q: got %s, want %s", message, got, want)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// sandboxReasons are the reasons of the kubelet's and Weft's events for a pod that cannot start.
+func sandboxReasons() []string {
+	return []string{
+		"FailedCreatePodSandBox", "FailedPrepareDynamicResources", "NetworkNotReady",
+		"PrepareFailed", planner.ReasonNoNetwork, planner.ReasonInvalid, planner.ReasonFailed, "AddressPoolFull",
+	}
+}
+
+func (ex *examination) readEvents(ctx context.Context) {
+	var err error
+	if ex.events, err = podEvents(ctx, ex.api, ex.pod); err != nil {
+		ex.skip("the pod's events", err)
+	}
+}
+
+// podEvents returns a pod's events, oldest first.
+func podEvents(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (events []event, _ error) {
+	// The UID excludes the events of an earlier pod with the same name. The kubelet
+	// reports on a static pod under the UID in the mirror annotation.
+	uid := cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
+	list, err := cluster.List[corev1.Event](ctx, api, rest.Query{Resource: rest.Events(), Namespace: pod.Namespace, Fields: "involvedObject.uid=" + uid})
+	for _, e := range list {
+		events = append(events, newEvent(e.Reason, e.Message, cause.FromAnnotations(e.Annotations), eventTime(&e)))
+	}
+	slices.SortStableFunc(events, func(a, b event) int { return a.time.Compare(b.time) })
+	return events, err
+}
+
+// Conflicts describes each address for which another host answered when a pod with plan.ProbeAnnotation started.
+func Conflicts(ctx context.Context, api cluster.Finder, pod *corev1.Pod) (map[string]string, error) {
+	events, err := podEvents(ctx, api, pod)
+	conflicts := map[string]string{}
+	for _, e := range events {
+		if e.reason == planner.ReasonQuestioned && e.Cause == cause.AddressInUse {
+			conflicts[e.Address] = output.OneLine(e.message)
+		}
+	}
+	return conflicts, err
+}
+
+// lastFailure classifies the pod's newest event with one of the given reasons.
+func (ex *examination) lastFailure(reasons ...string) *Failure {
+	var last *Failure
+	for _, e := range ex.events {
+		switch {
+		case ex.State == waiting && (e.reason == "Pulling" || e.reason == "Pulled"):
+			last = nil // the sandbox was created; the pod's status lags during an image pull
+		case slices.Contains(reasons, e.reason):
+			// The kubelet repeats Weft's error, in full and without annotations. Either event may sort first.
+			if f := e.failure(); last == nil || e.annotated || last.Cause == cause.Other || !strings.Contains(f.Message, strings.TrimSuffix(last.Message, "…")) {
+				last = f
+			}
+			last.Time = e.time
+		}
+	}
+	return last
+}
+
+// lastEvent returns the newest event that has one of the reasons, or the zero value. Unless ifName is
+// empty, the event must be about that interface.
+func (ex *examination) lastEvent(ifName string, reasons ...string) event {
+	for _, e := range slices.Backward(ex.events) {
+		if slices.Contains(reasons, e.reason) && (ifName == "" || e.Interface == ifName) {
+			return e
+		}
+	}
+	return event{}
+}
+
+func eventTime(e *corev1.Event) time.Time {
+	if e.Series != nil {
+		return e.Series.LastObservedTime.Time
+	}
+	return cmp.Or(e.LastTimestamp.Time, e.EventTime.Time, e.CreationTimestamp.Time)
+}
+
+// linkFailure returns the current fault of an interface's master or bridge, or nil. The agent repeats
+// the event once per window, so an older one has ended while the agent was not running. Earlier agents
+// end the fault of a bridge without an uplink with ReasonNoUplink.
+func (ex *examination) linkFailure(network, ifName string) *Failure {
+	const slack = 2 * time.Minute // for delays and clocks that differ
+	e := ex.lastEvent(ifName, planner.ReasonLinkDown, planner.ReasonNoUplink, planner.ReasonLinkUp)
+	if e.reason != planner.ReasonLinkDown || e.Network != network || time.Since(e.time) > rest.EventWindow+slack {
+		return nil
+	}
+	return e.failure()
+}
+
+// LinkFailure returns the fault that a pod's events report for the host link of one interface, or nil.
+func LinkFailure(ctx context.Context, api cluster.Finder, pod *corev1.Pod, network, ifName string) *Failure {
+	ex := &examination{Diagnosis: &Diagnosis{}, api: api, pod: pod}
+	ex.readEvents(ctx)
+	return ex.linkFailure(network, ifName)
+}

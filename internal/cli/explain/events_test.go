@@ -1,0 +1,78 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cli/cluster"
+	"github.com/weftnet/weft/internal/cni/planner"
+	"github.com/weftnet/weft/internal/kube/kubetest"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+const rewordingObjects = `{kind: NetworkAttachmentDefinition, metadata: {name: lan}, spec: {config: '{"type":"macvlan","ipam":{"type":"weft-ipam","range":"192.0.2.0/24"}}'}}
+---
+{kind: AddressLease, metadata: {name: s.192.0.2.7}, spec: {address: 192.0.2.7, network: default/lan,
+  holders: [{node: gone, token: t, interface: net1, pod: {namespace: default, name: old, uid: old}}]}}
+---
+{kind: Pod, spec: {nodeName: n1}, metadata: {name: stuck, uid: stuck, annotations: {k8s.v1.cni.cncf.io/networks: lan}}}
+---
+{kind: Pod, spec: {nodeName: n1}, status: {phase: Running}, metadata: {name: running, uid: running, annotations: {k8s.v1.cni.cncf.io/networks: lan,
+  k8s.v1.cni.cncf.io/network-status: '[{"name":"pods","default":true},{"name":"default/lan","interface":"net1","ips":["192.0.2.9"]}]'}}}
+---
+{kind: Pod, spec: {nodeName: n1}, status: {phase: Running}, metadata: {name: lost, uid: lost, annotations: {k8s.v1.cni.cncf.io/networks: lan,
+  k8s.v1.cni.cncf.io/network-status: '[{"name":"pods","default":true}]'}}}`
+
+// Each event is sent once with a text that says nothing, and once with one that suggests other causes.
+func TestRewordingDoesNotChangeTheDiagnosis(t *testing.T) {
+	net1, held := cause.Detail{Network: "default/lan", Interface: "net1"}, "192.0.2.7"
+	for name, c := range map[string]struct {
+		pod, reason string
+		detail      cause.Detail
+		want        cause.ID
+		remedy      string
+		leases      int
+	}{
+		"held":     {"stuck", planner.ReasonFailed, cause.Detail{Cause: cause.AddressInUse, Address: held}, cause.AddressInUse, "the pod starts when the lease below is released", 1},
+		"full":     {"stuck", "AddressPoolFull", cause.Detail{Cause: cause.RangeFull}, cause.RangeFull, FreeAddresses, 1},
+		"plugin":   {"stuck", planner.ReasonFailed, cause.Detail{Cause: cause.PluginMissing}, cause.PluginMissing, InstallPlugins, 0},
+		"invalid":  {"stuck", planner.ReasonInvalid, cause.Detail{Cause: cause.IPAMDisabled}, cause.IPAMDisabled, remedies[cause.IPAMDisabled], 0},
+		"newer":    {"stuck", planner.ReasonFailed, cause.Detail{Cause: "Future"}, "Future", remedies[cause.Other], 0},
+		"link":     {"running", planner.ReasonLinkDown, net1.Or(cause.Detail{Remedy: "plug it in"}), cause.HostLinkDown, "plug it in", 0},
+		"lost":     {"lost", planner.ReasonLost, net1.Or(cause.Detail{Remedy: "Wait."}), cause.InterfaceLost, "Wait.", 0},
+		"conflict": {"running", "AddressConflict", cause.Detail{Address: held}, cause.DuplicateAddress, "recreate this pod, whose address is now leased to another one", 0},
+		"agent":    {"stuck", "FailedCreatePodSandBox", cause.Detail{}, cause.AgentDown, "", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, text := range []string{"reworded", "network a/b, interface c: 10.0.0.1 is leased to d; link not found. no free address in range"} {
+				server := kubetest.New(t)
+				server.Apply(rewordingObjects)
+				api, err := cluster.Config{Path: server.Kubeconfig(nil)}.Client()
+				if err != nil {
+					t.Fatal(err)
+				}
+				if c.want == cause.AgentDown {
+					text += cause.AgentDown.Tag()
+				}
+				e := rest.Event{About: rest.PodReference("default", c.pod, c.pod), Reason: c.reason, Message: text + "; " + c.detail.Remedy, Detail: c.detail, Time: time.Now()}
+				kubelets := rest.Event{About: e.About, Reason: "FailedCreatePodSandBox", Message: "weft-cni failed (add): " + e.Message, Time: e.Time.Add(time.Second)}
+				if err := errors.Join(api.CreateEvent(t.Context(), &e), api.CreateEvent(t.Context(), &kubelets)); err != nil {
+					t.Fatal(err)
+				}
+				got, err := FromCluster(t.Context(), api, "default", c.pod, "", "")
+				if err != nil || got.Diagnosis.Failure == nil {
+					t.Fatalf("%q: got %+v (%v), want a failure", text, got, err)
+				}
+				if f := got.Diagnosis.Failure; f.Cause != c.want || c.remedy != "" && f.Remedy != c.remedy || len(got.Diagnosis.Leases) != c.leases {
+					t.Errorf("%q: got %+v and the leases %q, want %s, %q and %d leases", text, f, got.Diagnosis.Leases, c.want, c.remedy, c.leases)
+				}
+				api.Close()
+			}
+		})
+	}
+}

@@ -1,0 +1,215 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/agent/debug"
+	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cli"
+	"github.com/weftnet/weft/internal/cli/get"
+	"github.com/weftnet/weft/internal/cli/lint"
+	"github.com/weftnet/weft/internal/cli/output"
+	"github.com/weftnet/weft/internal/cni/cnierr"
+	"github.com/weftnet/weft/internal/cni/hostlink"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/rule"
+)
+
+// An Explanation is the output of explain pod: the pod's plan and what happened to it.
+type Explanation struct {
+	*lint.Explanation
+	Diagnosis *Diagnosis `json:"diagnosis,omitempty"`
+
+	plan *lint.Explanation // unchanged; in the embedded copy a failed pod is not OK
+}
+
+// FromCluster explains a pod using the API server. conf and binDir are the values of
+// --conf and --bin-dir.
+func FromCluster(ctx context.Context, api *rest.Client, namespace, name, conf, binDir string) (*Explanation, error) {
+	inputs, err := lint.Live(api, conf)
+	if err != nil {
+		return nil, &cli.UsageError{Err: err}
+	}
+	pod, err := api.Pod(ctx, namespace, name)
+	if err != nil {
+		return nil, err
+	}
+	ex, err := examine(ctx, api, *pod)
+	if err != nil {
+		return nil, err
+	}
+	if err := inputs.Fetch(ctx, namespace, name); err != nil {
+		return nil, err
+	}
+	planned, err := inputs.Explain(ctx, namespace+"/"+name, binDir)
+	if err != nil {
+		// A namespace's users cannot read the NADs of other namespaces.
+		if ex.Failure == nil && rest.Code(err) != http.StatusForbidden {
+			return nil, err
+		}
+		ex.skip("the pod's plan", err)
+		planned = &lint.Explanation{Pods: []lint.PodPlan{}, Problems: []lint.Finding{}, Unseen: []string{}}
+	}
+	if ex.Failure != nil {
+		ex.explainLeases(ctx)
+		ex.nameMaster(ctx, api)
+	}
+	if ex.running {
+		ex.checkRunning(ctx, api, planned)
+	} else if len(planned.Pods) == 0 {
+		ex.recallWarnings()
+	}
+	return combine(planned, ex.Diagnosis), nil
+}
+
+// nameMaster adds the master's name to a failure, because the plugins' errors omit it.
+func (ex *examination) nameMaster(ctx context.Context, api *rest.Client) {
+	namespace, name, ok := strings.Cut(ex.Failure.detail.Network, "/")
+	if !ok || ex.Failure.Cause != cause.MasterMissing && ex.Failure.Cause != cause.MasterBusy {
+		return
+	}
+	o, err := api.NAD(ctx, namespace, name)
+	if err != nil || o.Meta.Annotations[hostlink.Annotation] != "" { // the annotation replaces the master
+		return
+	}
+	parsed, _ := netconf.ParseNetwork([]byte(get.ParseNetwork(*o).Config), "") // planning reports errors
+	if len(parsed.Plugins) > 0 && parsed.Plugins[0].Settings().Master != "" {
+		ex.Failure.Message += "; the network's master is " + cnierr.Quote(parsed.Plugins[0].Settings().Master)
+	}
+}
+
+// checkRunning looks for reasons why the interfaces of a running pod do not work.
+func (ex *examination) checkRunning(ctx context.Context, api *rest.Client, planned *lint.Explanation) {
+	ex.checkUnrequested()
+	ex.checkDevices(ctx, api)
+	ex.readNADs(ctx, api)
+	if len(planned.Pods) > 0 && ex.addressless() {
+		ex.checkAddressless(planned.Pods[0].Warnings)
+	}
+	if ex.checkEdits() || len(planned.Pods) == 0 {
+		ex.recallWarnings()
+	}
+	if len(ex.attached()) == 0 {
+		return
+	}
+	ex.checkLinks(ex.checkAddresses(ctx, planned))
+	if ex.Failure == nil {
+		ex.Unseen = append(ex.Unseen, "what the pod changed itself, and whether packets reach other hosts; weft check network tests other nodes and the gateway")
+	}
+}
+
+// FromAgent explains a pod using the agent on its node.
+func FromAgent(ctx context.Context, agent *debug.Client, namespace, name, binDir string) (*Explanation, error) {
+	planned, err := lint.ExplainByAgent(ctx, agent, namespace, name, binDir)
+	if err != nil {
+		return nil, err
+	}
+	pod := &planned.Pods[0]
+	for _, s := range slices.Backward(pod.Sandboxes) {
+		if s.Finished && !s.Dead {
+			planned.Unseen = append(planned.Unseen, "the pod's events, duplicate addresses and uplinks, which --kubeconfig adds")
+			return combine(planned, onNode(planned, s)), nil
+		}
+	}
+	top, err := agent.Top(ctx)
+	if err != nil {
+		planned.Unseen = append(planned.Unseen, "the pod's recent errors, which the agent did not provide")
+		return combine(planned, nil), nil //nolint:nilerr // the plan is still useful
+	}
+	for _, fault := range top.Top.Faults { // newest first
+		if fault.Pod == namespace+"/"+name {
+			f := newEvent("", fault.Text, fault.Detail, fault.At).failure()
+			return combine(planned, &Diagnosis{Pod: fault.Pod, Node: top.Node, State: waiting, Failure: f}), nil
+		}
+	}
+	if len(pod.Attachments) > 1 {
+		planned.Unseen = append(planned.Unseen, "why the pod has no networks from Weft, which --kubeconfig shows")
+	}
+	return combine(planned, nil), nil
+}
+
+// onNode diagnoses a running pod from its sandbox. It returns nil if no failure is known.
+func onNode(planned *lint.Explanation, s debug.Sandbox) *Diagnosis {
+	pod := &planned.Pods[0]
+	d := &Diagnosis{Pod: pod.Namespace + "/" + pod.Name, Node: planned.Node, State: broken}
+	addressless := false
+	for _, a := range s.Attachments {
+		addressless = addressless || a.Phase == debug.PhaseDone && len(a.Addresses) == 0
+		if a.Fault != "" {
+			d.fail(newFailure(cmp.Or(a.Cause, earlierFaultCause(a.Fault)), "network "+a.Network+", interface "+a.Interface+": "+a.Fault))
+		}
+	}
+	if addressless {
+		d.checkAddressless(pod.Warnings)
+	}
+	if d.Failure == nil {
+		return nil
+	}
+	return d
+}
+
+// Faulty reports whether the pod has failed or its plan would fail.
+func (e *Explanation) Faulty() bool {
+	return e.plan.Faulty() || e.Diagnosis != nil && e.Diagnosis.Failure != nil
+}
+
+// combine joins the plan of one pod with its diagnosis, which may be nil.
+func combine(planned *lint.Explanation, d *Diagnosis) *Explanation {
+	e := &Explanation{Explanation: new(*planned), Diagnosis: d, plan: planned}
+	if d == nil || len(planned.Pods) == 0 {
+		return e
+	}
+	e.Pods = slices.Clone(planned.Pods)
+	pod := &e.Pods[0]
+	if d.Failure == nil && d.State == waiting && len(pod.Faults) > 0 { // no event yet, or it has expired
+		f := pod.Faults[0]
+		id := map[rule.ID]cause.ID{rule.MissingNetwork: cause.NetworkMissing, rule.MissingPlugin: cause.PluginMissing}[f.Rule]
+		d.Failure = newFailure(cmp.Or(id, cause.InvalidNetworks), (&cnierr.Error{Object: f.Object, Field: f.Field, Text: f.Text}).Error())
+	}
+	switch warnings := len(pod.Warnings) + len(d.Warnings); {
+	case d.State == complete && len(pod.Faults) > 0:
+		d.State = "was attached to its networks, but the faults above would keep it from starting again"
+	case warnings == 0:
+	case d.State == complete:
+		d.State += " (" + output.Count(warnings, "warning") + ")"
+	case d.Failure != nil && d.Failure.Cause == cause.Other:
+		d.Failure.Remedy = "check the warnings, which may name the cause; otherwise " + d.Failure.Remedy
+	}
+	pod.OK = pod.OK && d.Failure == nil
+	return e
+}
+
+// WriteTable is like WriteWide, but when the pod failed despite a valid plan it prints only the plan's
+// warnings, which may name the cause.
+func (e *Explanation) WriteTable(w io.Writer) error {
+	if e.Faulty() && !e.plan.Faulty() {
+		others := lint.Explanation{Pods: slices.Clone(e.plan.Pods)}
+		for i, pod := range others.Pods {
+			others.Pods[i].Warnings = slices.DeleteFunc(slices.Clone(pod.Warnings), func(f lint.Finding) bool {
+				return slices.ContainsFunc(e.Diagnosis.failures(), func(shown *Failure) bool { return shown.Message == describe(f) })
+			})
+		}
+		return errors.Join(e.Diagnosis.WriteTable(w), others.WriteWarnings(w))
+	}
+	return e.WriteWide(w)
+}
+
+// WriteWide prints the plan, then the diagnosis.
+func (e *Explanation) WriteWide(w io.Writer) error {
+	if err := e.plan.WriteTable(w); err != nil || e.Diagnosis == nil {
+		return err
+	}
+	fmt.Fprintln(w)
+	return e.Diagnosis.WriteTable(w)
+}

@@ -1,0 +1,41 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weftnet/weft/internal/cause"
+	"github.com/weftnet/weft/internal/cni/hostlink"
+)
+
+// notScheduled explains the scheduler's message for a pod, and names the part that its networks added.
+func notScheduled(pod *corev1.Pod, message string) *Failure {
+	f := &Failure{Cause: cause.NotScheduled, Message: message, Remedy: "fix the cause that the scheduler reports; for claims, weft get devices shows which devices are free"}
+	affinity := pod.Spec.Affinity
+	if !strings.Contains(message, "affinity") || affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
+		return f
+	}
+	var labels []string
+	for _, term := range affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
+		for _, r := range term.MatchExpressions {
+			if strings.HasPrefix(r.Key, hostlink.LabelPrefix) && !slices.Contains(labels, r.Key) {
+				labels = append(labels, r.Key)
+			}
+		}
+	}
+	if len(labels) == 0 {
+		return f
+	}
+	f.Message += " The pod runs only on a node that has the host links of its networks, as the labels " + strings.Join(labels, ", ") + " show."
+	f.Remedy = "weft doctor --cluster lists the nodes without the link; create it there, or add its name to the NAD's annotation " + hostlink.Annotation
+	if slices.ContainsFunc(pod.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "DaemonSet" }) {
+		f.Remedy += "; a DaemonSet creates a pod for every node, so otherwise give it a nodeSelector with those labels and the value \"true\""
+	}
+	return f
+}

@@ -1,0 +1,72 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"regexp"
+
+	"github.com/weftnet/weft/internal/cause"
+)
+
+// A pattern recognises a cause in an error's text. remedy is empty if the cause's usual one applies.
+type pattern struct {
+	cause  cause.ID
+	text   *regexp.Regexp
+	remedy string
+}
+
+func anyCase(expr string) *regexp.Regexp { return regexp.MustCompile("(?i)" + expr) }
+
+// match returns the first pattern that matches, or the zero value.
+func match(patterns []pattern, message string) pattern {
+	for _, p := range patterns {
+		if p.text.MatchString(message) {
+			return p
+		}
+	}
+	return pattern{}
+}
+
+// pluginErrors are the errors of other projects' plugins, from specific to general. They use one error
+// code for nearly everything, so only the text shows the cause. Mark Weft's own errors with package cause.
+var pluginErrors = []pattern{
+	{cause.NetworkMissing, anyCase(`NetworkAttachmentDefinition \S+ not found`), ""},
+	{cause.PluginMissing, anyCase(`failed to find plugin`), ""},
+	{
+		cause.DeviceMissing, anyCase(`failed to find host device|error with host device`),
+		"name a device that the node has in the NetworkAttachmentDefinition, or use a nodeSelector for the nodes that have it; " +
+			"a device that another pod uses is not on the node until that pod is deleted",
+	},
+	{
+		cause.MasterMissing, anyCase(`link not found|failed to lookup master|no default route interface`),
+		`set "master" in the NetworkAttachmentDefinition to an interface that exists on the node, or use a nodeSelector for the nodes that have it`,
+	},
+	{
+		cause.MasterBusy, anyCase(`failed to create (macvlan|ipvlan|macvtap): device or resource busy`),
+		`the master is a port of a bridge or bond, or has both macvlan and ipvlan networks; ` +
+			`set "master" to that bridge or bond, which ip link show MASTER names on the node, or use one of the two types`,
+	},
+	{
+		cause.KernelUnsupported, anyCase(`(failed to create \S+|could not add \S+): operation not supported`),
+		"the node's kernel lacks this type of link; load its module on the node with modprobe, or use another type, such as macvlan instead of ipvlan",
+	},
+	{cause.HostLinkDown, anyCase(`failed to set \S+ UP: network is down`), "on the node, run: ip link set MASTER up"},
+	{cause.GatewayUnreachable, anyCase(`failed to add route .*(network is unreachable|no route to host)`), ""},
+	{
+		cause.RangeFull, anyCase(`no IP addresses available|could not allocate IP in range`),
+		"enlarge the network's IPAM range or delete pods that use it; weft get addresses shows who has the addresses",
+	},
+	{
+		cause.MACInUse, anyCase(`(failed to create mac\S+|failed to set \S+ UP|tuning.*): address already in use`),
+		`another interface on the node has the MAC address; give each pod its own "mac" in its annotation, or remove "mac" from the annotation or the network`,
+	},
+	{cause.AddressInUse, anyCase(`requested IP address .* is not available|address already in use`), ""},
+	{cause.DHCPFailed, anyCase(`DHCP daemon`), "run the dhcp plugin's daemon on the node, with the Helm value dhcpDaemon.enabled=true"},
+	{cause.DHCPFailed, anyCase(`DHCP\.Allocate`), "check that a DHCP server with free addresses serves the network, and that the node's link reaches it"},
+	{cause.MTUTooLarge, anyCase(`invalid MTU`), `lower "mtu" in the NetworkAttachmentDefinition, or raise the MTU of the node's interface`},
+	{
+		cause.InvalidNetworks, anyCase(`'ips?' field is (NOT|expected to be) in CIDR notation`),
+		`add the prefix length to "ips" in the pod's annotation, as in 192.0.2.10/24`,
+	},
+}

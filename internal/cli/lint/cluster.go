@@ -1,0 +1,102 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/weftnet/weft/api/v2alpha1"
+	"github.com/weftnet/weft/internal/cli/input"
+	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/kube/rest"
+)
+
+// Objects holds the lists that were read from an API server.
+type Objects struct {
+	NADs, Pods                              []rest.Object
+	Claims, Templates, Classes, NodeConfigs []rest.Object
+}
+
+// LintCluster lints objects with default settings. It reads no local files.
+func LintCluster(ctx context.Context, objects Objects) *Report {
+	w := newWorld()
+	w.offNode = true
+	return w.lintStored(ctx, objects)
+}
+
+// LintOnNode is like LintCluster, but takes the namespace rules from settings, a Multus or Weft
+// configuration, and looks in confDir for the configuration of NADs that have no spec.config.
+func LintOnNode(ctx context.Context, settings *netconf.Object, confDir string, objects Objects) *Report {
+	return clusterWorld(ctx, settings, confDir).lintStored(ctx, objects)
+}
+
+func (w *World) lintStored(ctx context.Context, objects Objects) *Report {
+	w.configure()
+	w.found, w.stored = nil, true // the caller checks the configuration
+	add := func(version, kind string, all []rest.Object) {
+		for _, o := range all {
+			w.Set.Add(kind+".json", withKind(o.Raw, version, kind))
+		}
+	}
+	const resource = "resource.k8s.io/v1"
+	add("k8s.cni.cncf.io/v1", nadKind, objects.NADs)
+	add("v1", "Pod", objects.Pods)
+	add(resource, validate.KindClaim, objects.Claims)
+	add(resource, validate.KindTemplate, objects.Templates)
+	add(resource, validate.KindClass, objects.Classes)
+	add(v2alpha1.GroupVersion().String(), v2alpha1.NodeConfigKind, objects.NodeConfigs)
+	return w.Lint(ctx)
+}
+
+// MetaPlugin returns the Weft or Multus entry of a CNI configuration as the
+// runtime would pass it to the plugin, or nil if there is none.
+func MetaPlugin(o *netconf.Object) (*netconf.Object, error) {
+	if isOwn(o) {
+		return o, nil
+	}
+	if own, ok := ownInList(confFile{}, o); ok {
+		return netconf.ParseObject(own.data)
+	}
+	return nil, nil
+}
+
+// clusterWorld returns a World with the namespace rules of settings, a placeholder default network and
+// the CNI configurations in dir.
+func clusterWorld(ctx context.Context, settings *netconf.Object, dir string) *World {
+	w := newWorld()
+	conf, err := netconf.ParseObject([]byte(placeholderConf))
+	if err != nil { // cannot happen for a constant
+		return w
+	}
+	for _, key := range []string{"namespaceIsolation", "globalNamespaces", "systemNamespaces", "multusNamespace", "forbiddenRequests"} {
+		if raw, ok := settings.Get(key); ok {
+			conf.Set(key, raw)
+		}
+	}
+	conf.Set("confDir", netconf.String(dir))
+	conf.Set("agentSocket", netconf.String(netconf.DefaultAgentSocket))
+	w.add(input.NewFile("multus.conf", conf.Bytes(), true))
+	// Read errors are reported later, for each NAD that needs a file.
+	if read, err := input.Read(ctx, input.Options{Paths: []string{dir}}); err == nil {
+		for _, f := range read.Files {
+			if f.Format == input.CNIConfig {
+				w.add(f)
+			}
+		}
+	}
+	return w
+}
+
+// withKind adds apiVersion and kind, which the API server omits from list items.
+func withKind(raw json.RawMessage, version, kind string) []byte {
+	o, err := netconf.ParseObject(raw)
+	if err != nil {
+		return raw
+	}
+	o.Set("apiVersion", netconf.String(version))
+	o.Set("kind", netconf.String(kind))
+	return o.Bytes()
+}

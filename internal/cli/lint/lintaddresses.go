@@ -1,0 +1,122 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
+	dravalidate "github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/ipam"
+	"github.com/weftnet/weft/internal/rule"
+)
+
+// podChecker finds fixed addresses and names that more than one pod or device would get.
+type podChecker struct {
+	*World
+	networks map[plan.NADRef]*validate.Addressing
+	devices  map[string][]dravalidate.Device // by claim
+	owners   map[networkAddress]string       // the first pod that uses each fixed address
+	warnings []rule.Finding
+}
+
+// networkAddress is an IP or MAC address on one network. The network of a claimed device is unknown.
+type networkAddress struct {
+	network plan.NADRef
+	address string
+}
+
+// checkAddresses finds conflicts between networks and between pods.
+func (w *World) checkAddresses(devices map[string][]dravalidate.Device) []rule.Finding {
+	c := podChecker{World: w, networks: map[plan.NADRef]*validate.Addressing{}, devices: devices, owners: map[networkAddress]string{}}
+	var networks []*validate.Addressing
+	for _, nad := range w.Set.NADs {
+		a := validate.Addresses(nad.Ref, nad.Config, (&node{w: w}).read)
+		c.networks[nad.Ref], networks = &a, append(networks, &a)
+	}
+	c.warnings = checkOverlaps(networks)
+	for i := range w.Set.Pods {
+		if pod := &w.Set.Pods[i]; !pod.HostNetwork {
+			object := validate.PodObject(pod.Namespace, pod.Name)
+			for _, r := range validate.Requests(&pod.Pod, w.conf.MultusNamespace) {
+				c.request(object, r)
+			}
+			c.claims(object)
+		}
+	}
+	return c.warnings
+}
+
+func (c *podChecker) warn(id rule.ID, pod, field, format string, args ...any) {
+	c.warnings = append(c.warnings, id.At(pod, field, fmt.Sprintf(format, args...)))
+}
+
+// request checks the fixed addresses that one element of a pod's annotation leads to.
+func (c *podChecker) request(pod string, r validate.Request) {
+	network := cmp.Or(c.networks[r.Network], &validate.Addressing{})
+	for i, ip := range r.IPs {
+		host, _, _ := strings.Cut(ip, "/")
+		addr, _ := netip.ParseAddr(host) // selection has validated it
+		c.use(pod, fmt.Sprintf("%s.ips[%d]", r.Field, i), networkAddress{r.Network, addr.String()})
+	}
+	if len(r.IPs) == 0 || network.IPAM == ipam.Type {
+		for _, addr := range network.Static {
+			c.use(pod, r.Field, networkAddress{r.Network, addr.String()})
+		}
+	}
+	if mac, err := net.ParseMAC(r.MAC); err == nil {
+		c.use(pod, r.Field+".mac", networkAddress{r.Network, mac.String()})
+	} else if mac, err := net.ParseMAC(network.MAC); err == nil {
+		c.use(pod, r.Field, networkAddress{r.Network, mac.String()})
+	}
+}
+
+// claims checks the names and fixed addresses that a pod's claims give its devices.
+func (c *podChecker) claims(pod string) {
+	const field = "spec.resourceClaims"
+	claims := c.workloads[pod].claims
+	named := map[string]int{} // index in claims by podIfName
+	for i, claim := range claims {
+		for _, d := range c.devices[claim.object()] {
+			if !d.Certain {
+				continue
+			}
+			if j, taken := named[d.Config.PodIfName]; taken && j != i && (claim.kind == dravalidate.KindTemplate || claims[j] != claim) {
+				c.warn(rule.DuplicatePodIfName, pod, field, "podIfName %q applies to devices of both %s and %s; give each device its own", d.Config.PodIfName, claims[j].object(), claim.object())
+			} else if d.Config.PodIfName != "" {
+				named[d.Config.PodIfName] = i
+			}
+			// Pods that name one ResourceClaim share a device, which they get in turn.
+			if address := cmp.Or(d.Config.IPv4Addr, d.Config.IPv6Addr, d.Config.MAC); address != "" && claim.kind == dravalidate.KindTemplate {
+				c.use(pod, field, networkAddress{address: address})
+			}
+		}
+	}
+}
+
+// use records that pod has a fixed address, and warns if it is not the only user.
+func (c *podChecker) use(pod, field string, a networkAddress) {
+	workload := c.workloads[pod]
+	if workload.replicas > 1 {
+		c.warn(rule.FixedAddressReplicas, pod, field, "every replica gets the address %s; run one replica or allocate addresses dynamically", a.address)
+	}
+	if workload.replicas != 1 {
+		return
+	}
+	if workload.surges {
+		c.warn(rule.FixedAddressRollout, pod, field, "a rolling update starts the new pod while the old one still has the address %s; set spec.strategy.type to Recreate", a.address)
+	}
+	switch {
+	case workload.stored || a.network.Name == "":
+	case c.owners[a] != "":
+		c.warn(rule.DuplicateAddress, pod, field, "%s also uses %s on network %s/%s; give each pod its own address", c.owners[a], a.address, a.network.Namespace, a.network.Name)
+	default:
+		c.owners[a] = pod
+	}
+}

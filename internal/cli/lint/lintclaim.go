@@ -1,0 +1,79 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/dra/validate"
+)
+
+// claim converts a ResourceClaim, ResourceClaimTemplate or DeviceClass. It ignores fields of the wrong
+// type, which are the API server's to reject.
+func (o driverObject) claim() *validate.Claim {
+	c := &validate.Claim{Kind: o.kind, Namespace: o.namespace, Name: o.name}
+	spec := child(o.node, c.Path()...)
+	for _, n := range elements(child(spec, "requests")) {
+		r := request(n)
+		if exactly := child(n, "exactly"); exactly != nil {
+			r.Exactly = new(request(exactly))
+		}
+		for _, sub := range elements(child(n, "firstAvailable")) {
+			r.FirstAvailable = append(r.FirstAvailable, request(sub))
+		}
+		c.Requests = append(c.Requests, r)
+	}
+	for _, n := range elements(child(spec, "config")) {
+		var e validate.Entry
+		for _, name := range elements(child(n, "requests")) {
+			e.Requests = append(e.Requests, scalar(resolved(name)))
+		}
+		e.Opaque.Driver, e.Opaque.Parameters = scalar(child(n, "opaque", "driver")), parameters(child(n, "opaque", "parameters"))
+		c.Config = append(c.Config, e)
+	}
+	for _, n := range elements(child(spec, "selectors")) {
+		var s validate.Selector
+		s.CEL.Expression = scalar(child(n, "cel", "expression"))
+		c.Selectors = append(c.Selectors, s)
+	}
+	return c
+}
+
+func request(n *yaml.Node) validate.Request {
+	count, _ := strconv.ParseInt(scalar(child(n, "count")), 10, 64)
+	return validate.Request{
+		Name: scalar(child(n, "name")), DeviceClassName: scalar(child(n, "deviceClassName")),
+		AllocationMode: scalar(child(n, "allocationMode")), Count: count, AdminAccess: scalar(child(n, "adminAccess")) == "true",
+	}
+}
+
+// parameters converts an entry's parameters to JSON. It converts each member separately, so that
+// duplicate keys remain. A value that JSON cannot express becomes null, which no parameter accepts.
+func parameters(n *yaml.Node) json.RawMessage {
+	if n == nil {
+		return nil
+	}
+	if n.Kind != yaml.MappingNode {
+		return []byte("null")
+	}
+	var members []string
+	for key, node := range pairs(n) {
+		var value any
+		if err := node.Decode(&value); err != nil {
+			value = nil
+		}
+		text, err := json.Marshal(value)
+		if err != nil {
+			text = []byte("null")
+		}
+		name, _ := json.Marshal(key.Value) // cannot fail for a string
+		members = append(members, fmt.Sprintf("%s:%s", name, text))
+	}
+	return []byte("{" + strings.Join(members, ",") + "}")
+}

@@ -1,0 +1,98 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weftnet/weft/internal/cli/output"
+)
+
+func writeFindings(p *output.Page, indent string, findings []Finding) {
+	for _, f := range findings {
+		if p.Err == nil {
+			_, p.Err = io.WriteString(p.W, indent)
+		}
+		if p.Err == nil {
+			p.Err = f.Write(p.W)
+		}
+	}
+}
+
+// WriteTable prints one line per finding.
+func (r *Report) WriteTable(w io.Writer) error {
+	p := output.Page{W: w}
+	writeFindings(&p, "", r.Faults)
+	writeFindings(&p, "", r.Warnings)
+	return p.Err
+}
+
+// Summary returns the report's counts as one line.
+func (r *Report) Summary() string {
+	var skipped []string
+	for _, kind := range slices.Sorted(maps.Keys(r.Skipped)) {
+		skipped = append(skipped, fmt.Sprint(r.Skipped[kind], " ", kind))
+	}
+	return fmt.Sprintf("%s, %s in %s: checked %s, %s, %s, %s; skipped %s",
+		output.Count(len(r.Faults), "fault"), output.Count(len(r.Warnings), "warning"), output.Count(r.Checked.Files, "file"),
+		output.Count(r.Checked.Pods, "pod"), output.Count(r.Checked.Networks, "network"), output.Count(r.Checked.Configurations, "configuration"),
+		output.Count(r.Checked.DRAObjects, "DRA object"), output.Printable(cmp.Or(strings.Join(skipped, ", "), "nothing")))
+}
+
+// WriteTable prints each pod's attachments and the decisions behind them.
+func (e *Explanation) WriteTable(w io.Writer) error {
+	p := output.Page{W: w}
+	writeFindings(&p, "", e.Problems)
+	for _, pod := range e.Pods {
+		p.Line("%s", strings.TrimRight(fmt.Sprintf("pod %s/%s  %s", pod.Namespace, pod.Name, pod.Source), " "))
+		p.Table(pod.rows)
+		writeDecisions(&p, "  ", pod.Decisions)
+		for i, a := range pod.Attachments {
+			plugins := "none"
+			if len(a.Plugins) > 0 {
+				plugins = strings.Join(a.Plugins, ", ")
+			}
+			p.Line("  %d  %s  %s  (%s)", i, a.Interface, a.Network, plugins)
+			writeDecisions(&p, "     ", a.Decisions)
+		}
+		writeFindings(&p, "  ", pod.Warnings)
+		writeFindings(&p, "  ", pod.Faults)
+		if pod.OK {
+			p.Line("  plan: valid")
+		} else {
+			first := pod.Faults[0]
+			p.Line("  plan: invalid (CNI error %d); first error in %s", first.Code, strings.TrimSpace(first.Object+" "+first.Field))
+		}
+		p.Line("")
+	}
+	if len(e.Unseen) > 0 {
+		p.Line("Not checked:")
+	}
+	for _, text := range e.Unseen {
+		p.Line("  %s", text)
+	}
+	return p.Err
+}
+
+// WriteWarnings prints only the pods' warnings.
+func (e *Explanation) WriteWarnings(w io.Writer) error {
+	p := output.Page{W: w}
+	for _, pod := range e.Pods {
+		writeFindings(&p, "  ", pod.Warnings)
+	}
+	return p.Err
+}
+
+func writeDecisions(p *output.Page, indent string, all []Decision) {
+	rows := make([][]string, len(all))
+	for i, d := range all {
+		rows[i] = []string{indent + d.Subject, d.Value, d.Reason, d.Source.String()}
+	}
+	p.Table(rows)
+}

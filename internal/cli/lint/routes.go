@@ -1,0 +1,31 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint
+
+import (
+	"slices"
+
+	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/cni/validate"
+	"github.com/weftnet/weft/internal/rule"
+)
+
+// checkDefaultRoute warns about the cluster traffic that follows a pod's default-route. The planner does
+// not, because a pod that needs no such traffic would get the event at every start.
+func (w *World) checkDefaultRoute(p *plan.Plan) []rule.Finding {
+	if p == nil || !slices.ContainsFunc(p.Attachments, func(a plan.Attachment) bool { return !a.Default && len(a.Gateways) > 0 }) {
+		return nil
+	}
+	var text string
+	switch {
+	case !w.conf.KeepPrimaryRoutes:
+		text = "default-route also takes the traffic to Services, cluster DNS and other pods, and the replies to probes, because keepPrimaryRoutes is false"
+	case p.KeepPrimary != nil && len(p.KeepPrimary.Ranges) == 0:
+		text = "default-route also takes connections to other nodes' pods and to a node-local DNS cache, and with Cilium's socket load balancer " +
+			"or without the agent those to Services and cluster DNS, unless clusterRoutes lists their ranges"
+	default:
+		return nil
+	}
+	return []rule.Finding{rule.CapturedClusterTraffic.At(validate.PodObject(p.PodNamespace, p.PodName), "annotation "+plan.NetworksAnnotation, text)}
+}

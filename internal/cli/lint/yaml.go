@@ -1,0 +1,77 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package lint
+
+import (
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/yamltext"
+)
+
+// Short names for this package's many lookups.
+var pairs, elements = yamltext.Pairs, yamltext.Elements
+
+// child returns the node at a path of mapping keys, or nil.
+func child(n *yaml.Node, path ...string) *yaml.Node {
+	if n = resolved(n); len(path) == 0 {
+		return n
+	}
+	for key, value := range pairs(n) {
+		if key.Value == path[0] {
+			return child(value, path[1:]...)
+		}
+	}
+	return nil
+}
+
+// resolved follows an alias and expands merge keys (<<) in place. It keeps the mapping's own duplicate
+// keys, which lint reports.
+func resolved(n *yaml.Node) *yaml.Node {
+	n = yamltext.Target(n)
+	merges := func(key *yaml.Node) bool { return key.Tag == yamltext.MergeTag }
+	if n == nil || n.Kind != yaml.MappingNode || !slices.ContainsFunc(n.Content, merges) {
+		return n
+	}
+	var content []*yaml.Node
+	have := map[string]bool{}
+	for m := range yamltext.Merged(n) {
+		for key, value := range pairs(m) {
+			if !merges(key) && (m == n || !have[key.Value]) {
+				have[key.Value], content = true, append(content, key, value)
+			}
+		}
+	}
+	n.Content = content
+	return n
+}
+
+func scalar(n *yaml.Node) string {
+	if n == nil || n.Kind != yaml.ScalarNode {
+		return ""
+	}
+	return n.Value
+}
+
+// fieldLine returns the line of a field such as "spec.config[0].opaque", or of its nearest existing
+// parent. The longest key wins, because keys may contain dots, and among duplicates the last.
+func fieldLine(n *yaml.Node, field string) int {
+	line := n.Line
+	for n != nil && field != "" {
+		parent, path := resolved(n), strings.TrimPrefix(field, ".")
+		n = nil
+		if i, rest, ok := index(path); ok && i >= 0 && i < len(elements(parent)) {
+			n, field, line = parent.Content[i], rest, parent.Content[i].Line
+		}
+		for key, value := range pairs(parent) {
+			rest, ok := strings.CutPrefix(path, key.Value)
+			if ok && key.Value != "" && (n == nil || len(rest) <= len(field)) && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+				n, field, line = value, rest, key.Line
+			}
+		}
+	}
+	return line
+}

@@ -1,0 +1,78 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package sandbox_test
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The README's demo output is an excerpt of the real output, apart from random MACs and timings.
+func TestReadmeShowsTheDemo(t *testing.T) {
+	needNamespaces(t, false)
+	stdout, stderr, code := run(t, command(t, false, "sandbox", "run", "-f", "../../../examples/demo"))
+	if code != 0 {
+		t.Fatalf("exit code %d: %s", code, stdout)
+	}
+	if !regexp.MustCompile(`^simulated host .*\n(pod \S+: attached in \S+\n)+$`).MatchString(stderr) {
+		t.Errorf("the demo prints more than its progress on stderr:\n%s", stderr)
+	}
+	rest := stableLines(stdout)
+	for _, line := range shown(t, "../../../README.md") {
+		at := slices.Index(rest, line)
+		if at < 0 {
+			t.Fatalf("the README shows a line that the demo does not print in that order: %s", line)
+		}
+		rest = rest[at+1:]
+	}
+}
+
+// shown returns the lines between a page's demo markers.
+func shown(t *testing.T, page string) []string {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	must(t, err)
+	_, rest, begins := strings.Cut(string(text), "<!-- demo -->\n")
+	block, _, ends := strings.Cut(rest, "<!-- /demo -->\n")
+	if !begins || !ends || strings.Count(block, "\n") < 5 {
+		t.Fatalf("%s does not show the demo", page)
+	}
+	var all []string
+	for line := range strings.Lines(block) {
+		all = append(all, strings.TrimPrefix(line, "    "))
+	}
+	return stableLines(strings.Join(all, ""))
+}
+
+// stableLines masks the values that change between runs and drops empty lines.
+func stableLines(text string) (all []string) {
+	changing := regexp.MustCompile(`([0-9a-f]{2}:){5}[0-9a-f]{2}|[0-9.]+ms`)
+	for line := range strings.Lines(text) {
+		line = changing.ReplaceAllStringFunc(strings.TrimSpace(line), func(found string) string {
+			if found == "c2:b0:57:49:47:f1" { // asked for by the pod
+				return found
+			}
+			return "…"
+		})
+		if line != "" {
+			all = append(all, line)
+		}
+	}
+	return all
+}
+
+func TestReadmeExample(t *testing.T) {
+	needNamespaces(t, false)
+	text, err := os.ReadFile("../../../README.md")
+	must(t, err)
+	_, example, _ := strings.Cut(string(text), "```yaml\n")
+	example, _, _ = strings.Cut(example, "```")
+	got := rows(report(t, false, 0, "-f", manifestDir(t, map[string]string{"example.yaml": example})))
+	if !slices.Contains(got, "default/web net1 default/storage [10.11.0.2/24]") {
+		t.Errorf("got interfaces %q", got)
+	}
+}
