@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/sriov"
+	"github.com/weftnet/weft/internal/dra/provider/sriov"
 	"github.com/weftnet/weft/internal/dra/state"
 )
 

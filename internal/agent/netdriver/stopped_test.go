@@ -14,7 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/dra/device"
 	"github.com/weftnet/weft/internal/dra/handover"
-	"github.com/weftnet/weft/internal/dra/sriov"
+	"github.com/weftnet/weft/internal/dra/provider/sriov"
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/informers"

@@ -18,10 +18,10 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/dummy"
 	"github.com/weftnet/weft/internal/dra/handover"
-	"github.com/weftnet/weft/internal/dra/hostnic"
-	"github.com/weftnet/weft/internal/dra/sriov"
+	"github.com/weftnet/weft/internal/dra/provider/dummy"
+	"github.com/weftnet/weft/internal/dra/provider/hostnic"
+	"github.com/weftnet/weft/internal/dra/provider/sriov"
 	"github.com/weftnet/weft/internal/dra/state"
 	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"

@@ -27,8 +27,8 @@ type suite struct {
 func suites() []suite {
 	return []suite{
 		{pkg: "internal/host/kernel", old: true},
-		{pkg: "internal/dra/sriov"},
-		{pkg: "internal/dra/dummy"},
+		{pkg: "internal/dra/provider/sriov"},
+		{pkg: "internal/dra/provider/dummy"},
 		{pkg: "internal/dra/handover"},
 		{pkg: "test/machine", old: true, binaries: true, reboot: "TestReboot"},
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/rescan"
+	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -55,7 +55,7 @@ type Config struct {
 	Provisioned Provisioned
 	// InUse optionally reports whether a claim or CNI attachment holds a VF, and which.
 	InUse func(addr kernel.PCIAddr) (bool, string)
-	// Report optionally receives problems by PF name; see rescan.Config.
+	// Report optionally receives problems by PF name; see provider.Config.
 	Report func(pf string, err error)
 	// Observe optionally receives the VF count and duration of each scan.
 	Observe func(devices int, took time.Duration)
@@ -66,7 +66,7 @@ type Config struct {
 
 // Manager is the device.Manager of virtual functions.
 type Manager struct {
-	*rescan.Loop[v2alpha1.SRIOVConfig]
+	*provider.Loop[v2alpha1.SRIOVConfig]
 
 	conf    Config
 	binding sync.Map // PCI addresses with a Rebind in progress
@@ -92,7 +92,7 @@ func New(conf Config) *Manager {
 		conf.Observe = func(int, time.Duration) {}
 	}
 	return &Manager{
-		conf: conf, Loop: rescan.New(conf.Spec, rescan.Config{
+		conf: conf, Loop: provider.New(conf.Spec, provider.Config{
 			Watch: conf.Kernel.Watch, Report: conf.Report, Interval: conf.Interval, Log: conf.Log, LogKey: "pf",
 		}),
 		resizing: map[kernel.PCIAddr]bool{}, reserved: map[kernel.PCIAddr]time.Time{}, origins: map[kernel.PCIAddr]origin{},

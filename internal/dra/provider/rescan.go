@@ -1,10 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rescan is the discovery loop that the device managers share. It scans after
+// Package provider is the discovery loop that the device managers share. It scans after
 // kernel notifications, after configuration changes and periodically, and passes on only
 // the inventories and problems that changed.
-package rescan
+package provider
 
 import (
 	"cmp"

@@ -21,7 +21,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/rescan"
+	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -41,20 +41,20 @@ type Kernel interface {
 type Config struct {
 	Kernel   Kernel
 	Prepared func(name string) bool         // whether a claim holds the device
-	Report   func(ifName string, err error) // see rescan.Config
+	Report   func(ifName string, err error) // see provider.Config
 	Log      *slog.Logger
 }
 
 // Manager is the device.Manager of host interfaces.
 type Manager struct {
-	*rescan.Loop[v2alpha1.HostNICConfig]
+	*provider.Loop[v2alpha1.HostNICConfig]
 
 	conf Config
 }
 
 // New returns a Manager that is disabled until Configure.
 func New(conf Config) *Manager {
-	return &Manager{conf: conf, Loop: rescan.New(v2alpha1.HostNICConfig{}, rescan.Config{
+	return &Manager{conf: conf, Loop: provider.New(v2alpha1.HostNICConfig{}, provider.Config{
 		Watch: conf.Kernel.Watch, Report: conf.Report, Log: conf.Log, LogKey: "device",
 	})}
 }
@@ -68,8 +68,8 @@ func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error 
 	return nil
 }
 
-func (m *Manager) scan(spec v2alpha1.HostNICConfig) rescan.Result {
-	result := rescan.Result{Problems: map[string]error{}}
+func (m *Manager) scan(spec v2alpha1.HostNICConfig) provider.Result {
+	result := provider.Result{Problems: map[string]error{}}
 	if !spec.Enabled {
 		return result
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/rescan"
+	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -33,7 +33,7 @@ type Config struct {
 	// Prepared optionally returns the claimed devices, which stay in the inventory when the count is
 	// lowered.
 	Prepared func() []string
-	// Report optionally receives problems by device name; see rescan.Config.
+	// Report optionally receives problems by device name; see provider.Config.
 	Report func(name string, err error)
 	// Interval is the time between periodic scans. The default is 30 s.
 	Interval time.Duration
@@ -42,7 +42,7 @@ type Config struct {
 
 // Manager is the device.Manager of dummy links.
 type Manager struct {
-	*rescan.Loop[v2alpha1.DummyConfig]
+	*provider.Loop[v2alpha1.DummyConfig]
 
 	conf Config
 }
@@ -54,7 +54,7 @@ func New(conf Config) *Manager {
 	if conf.Prepared == nil {
 		conf.Prepared = func() []string { return nil }
 	}
-	return &Manager{conf: conf, Loop: rescan.New(conf.Spec, rescan.Config{
+	return &Manager{conf: conf, Loop: provider.New(conf.Spec, provider.Config{
 		Watch: conf.Kernel.Watch, Report: conf.Report, Interval: conf.Interval, Log: conf.Log, LogKey: "device",
 	})}
 }

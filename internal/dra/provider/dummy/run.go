@@ -13,7 +13,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/rescan"
+	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -35,8 +35,8 @@ func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error 
 	return nil
 }
 
-func (r *runner) scan(spec v2alpha1.DummyConfig) rescan.Result {
-	result := rescan.Result{Problems: map[string]error{}}
+func (r *runner) scan(spec v2alpha1.DummyConfig) provider.Result {
+	result := provider.Result{Problems: map[string]error{}}
 	r.published = r.offered(spec, r.conf.Prepared(), result.Problems)
 	for _, name := range r.published {
 		result.Devices = append(result.Devices, Device{IfName: name})

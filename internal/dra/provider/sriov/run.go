@@ -12,7 +12,7 @@ import (
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/dra/device"
-	"github.com/weftnet/weft/internal/dra/rescan"
+	"github.com/weftnet/weft/internal/dra/provider"
 	"github.com/weftnet/weft/internal/host/kernel"
 )
 
@@ -57,10 +57,10 @@ func (m *Manager) Run(ctx context.Context, publish func([]device.Device)) error 
 	return nil
 }
 
-func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
+func (r *runner) scan(spec v2alpha1.SRIOVConfig) provider.Result {
 	if !spec.Enabled {
 		r.devices = nil
-		return rescan.Result{}
+		return provider.Result{}
 	}
 	now := time.Now()
 	origins := map[kernel.PCIAddr]origin{}
@@ -75,7 +75,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 		problems[""] = fmt.Errorf("scan PCI devices: %w", err)
 		if len(functions) == 0 && r.devices != nil {
 			// An unreadable sysfs is no reason to withdraw all devices.
-			return rescan.Result{Devices: r.devices, Problems: problems}
+			return provider.Result{Devices: r.devices, Problems: problems}
 		}
 	}
 	if links, err := r.conf.Kernel.HostLinks(); err != nil {
@@ -91,7 +91,7 @@ func (r *runner) scan(spec v2alpha1.SRIOVConfig) rescan.Result {
 	r.provision(spec, inv, now, problems)
 	held := r.settle(spec, inv, now, problems)
 	r.devices = inv.devices(held)
-	return rescan.Result{Devices: r.devices, Problems: problems, Next: r.due(now)}
+	return provider.Result{Devices: r.devices, Problems: problems, Next: r.due(now)}
 }
 
 // due returns the next retry or settle deadline, or the zero time.
