@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/yamltext"
 )
 
 const kubeVirtGroup = "kubevirt.io"
@@ -20,7 +21,7 @@ func (pod *Pod) addVMNetworks(v *fieldReader, spec map[string]*yaml.Node) {
 	pod.VM, pod.Launcher = true, true
 	pod.Claims = true // the VM's spec does not show the devices that KubeVirt or a webhook will request
 	names := map[string][]string{}
-	for i, n := range elements(spec["networks"]) {
+	for i, n := range yamltext.Elements(spec["networks"]) {
 		field := fmt.Sprintf("spec.networks[%d].multus", i)
 		multus := v.object(v.object(n, "spec.networks")["multus"], field)
 		if len(multus) == 0 {
@@ -31,7 +32,7 @@ func (pod *Pod) addVMNetworks(v *fieldReader, spec map[string]*yaml.Node) {
 			v.fail(field+".networkName", "is missing")
 		}
 		key := plan.NetworksAnnotation
-		if isDefault := target(multus["default"]); isDefault != nil && isDefault.Value == "true" {
+		if isDefault := yamltext.Target(multus["default"]); isDefault != nil && isDefault.Value == "true" {
 			key = plan.DefaultNetworkAnnotation
 		}
 		if pod.VMFields == nil {
