@@ -14,8 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cli/ipammigrate"
-	"github.com/weftnet/weft/internal/cli/ipamrelease"
+	"github.com/weftnet/weft/internal/cli/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
@@ -23,7 +22,7 @@ import (
 // ipamFlags holds the flags of weft ipam.
 type ipamFlags struct {
 	sources
-	options  ipammigrate.Options
+	options  ipam.Options
 	flatFile string
 }
 
@@ -51,7 +50,7 @@ Exit codes: 0 done, 1 a problem was found or a request failed, 2 invalid usage.`
 		Long: `Import stops whereabouts with an admission policy and creates an AddressLease for each address in
 use. Agents with ipam.takeOverWhereabouts then serve its networks; roll that setting out first.` + common,
 		Example: "  weft ipam import --dry-run\n  weft ipam import --drop-orphans",
-		Args:    noArgs(""), RunE: f.run(ipammigrate.Import),
+		Args:    noArgs(""), RunE: f.run(ipam.Import),
 	}
 	importCmd.Flags().BoolVar(&f.options.DropOrphans, "drop-orphans", false, "free the addresses of pods that are gone or finished")
 	importCmd.Flags().BoolVar(&f.options.IgnoreNodeSlices, "ignore-node-slices", false, "accept that every node allocates from the whole range, despite node_slice_size")
@@ -61,7 +60,7 @@ use. Agents with ipam.takeOverWhereabouts then serve its networks; roll that set
 		Long: `Export forbids new leases in whereabouts' ranges, rebuilds its pools and reservations, and lets it
 allocate again. It also cancels an incomplete import.` + common,
 		Example: "  weft ipam export --dry-run\n  weft ipam export --whereabouts-namespace kube-system",
-		Args:    noArgs(""), RunE: f.run(ipammigrate.Export),
+		Args:    noArgs(""), RunE: f.run(ipam.Export),
 	}
 	exportCmd.Flags().StringVar(&f.options.Namespace, "whereabouts-namespace", "", "namespace in whereabouts' kubeconfig (default: that of the existing IPPools)")
 	cmd.AddCommand(importCmd, exportCmd, f.newReleaseNode())
@@ -93,7 +92,7 @@ Exit codes: 0 done, 1 the node is ready, the release was not confirmed or a requ
 				return err
 			}
 			defer client.Close()
-			return ipamrelease.Run(ctx, lease.NewAPI(client), ipamrelease.Options{
+			return ipam.ReleaseNode(ctx, lease.NewAPI(client), ipam.ReleaseOptions{
 				Node: args[0], DryRun: f.options.DryRun, Yes: yes, In: cmd.InOrStdin(), Out: cmd.OutOrStdout(), Prompt: cmd.ErrOrStderr(),
 			})
 		},
@@ -102,7 +101,7 @@ Exit codes: 0 done, 1 the node is ready, the release was not confirmed or a requ
 	return cmd
 }
 
-func (f *ipamFlags) run(migrate func(context.Context, *rest.Client, ipammigrate.Options) error) func(*cobra.Command, []string) error {
+func (f *ipamFlags) run(migrate func(context.Context, *rest.Client, ipam.Options) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) (err error) {
 		o := f.options
 		o.Out, o.Progress = cmd.OutOrStdout(), cmd.ErrOrStderr()

@@ -18,7 +18,6 @@ import (
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/top"
-	"github.com/weftnet/weft/internal/cli/top/screen"
 )
 
 // topOptions are the flags of top.
@@ -89,8 +88,8 @@ func (o *topOptions) run(cmd *cobra.Command, _ []string) error {
 	if !ok {
 		return cli.Usagef("top needs a terminal: use --once")
 	}
-	err := screen.Run(cmd.Context(), os.Stdin, out, o.interval, top.Renderer(client, topTimeout, o.getenv("NO_COLOR") == ""))
-	if errors.Is(err, screen.ErrNoTerminal) {
+	err := top.Run(cmd.Context(), os.Stdin, out, o.interval, top.Renderer(client, topTimeout, o.getenv("NO_COLOR") == ""))
+	if errors.Is(err, top.ErrNoTerminal) {
 		return cli.Usagef("%w: use --once", err)
 	}
 	return err

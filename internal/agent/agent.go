@@ -23,8 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/debugview"
 	"github.com/weftnet/weft/internal/agent/metrics"
 	"github.com/weftnet/weft/internal/agent/netdriver"
-	"github.com/weftnet/weft/internal/agent/readiness"
-	"github.com/weftnet/weft/internal/agent/recent"
+	"github.com/weftnet/weft/internal/agent/status"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/planner/server"
@@ -41,7 +40,7 @@ type Agent struct {
 	version string
 	log     *slog.Logger
 
-	ready      *readiness.Tracker
+	ready      *status.Tracker
 	cluster    *informers.Cluster
 	observer   *recordwatch.Observer
 	kubelet    *podresources.Source
@@ -59,7 +58,7 @@ type Agent struct {
 	addresses  *addresses.Manager // nil if IPAM is disabled
 	vmReporter component          // nil if VMI reporting is disabled
 	taint      *taint.Remover     // nil without cni.startupTaint
-	recent     *recent.Recent
+	recent     *status.Recent
 	reportNow  wake.Signal // wakes the node report
 
 	takeoverErr error // why a whereabouts takeover could not be ended at startup
@@ -67,9 +66,9 @@ type Agent struct {
 
 // New builds an agent without touching the node. It returns all configuration errors, joined.
 func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
-	activity := recent.New(time.Now)
+	activity := status.NewRecent(time.Now)
 	log = slog.New(activity.Handler(log.Handler(), logs.Redact())) // weft top shows logged warnings
-	a := &Agent{cfg: cfg, version: version, log: log, recent: activity, reportNow: wake.New(), ready: readiness.New(time.Now, conditions(cfg)...)}
+	a := &Agent{cfg: cfg, version: version, log: log, recent: activity, reportNow: wake.New(), ready: status.NewTracker(time.Now, conditions(cfg)...)}
 	var errs []error
 	collect := func(err error) {
 		if err != nil {
@@ -164,9 +163,9 @@ func (a *Agent) UseKernel(k netdriver.Kernel) {
 // conditions lists the readiness conditions that apply to cfg.
 func conditions(cfg config.Config) []string {
 	if cfg.CNI.Enabled {
-		return readiness.Order()
+		return status.Order()
 	}
-	return []string{readiness.RecordsLoaded}
+	return []string{status.RecordsLoaded}
 }
 
 const (

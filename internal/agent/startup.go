@@ -7,7 +7,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weftnet/weft/internal/agent/readiness"
+	"github.com/weftnet/weft/internal/agent/status"
 )
 
 // startupPoll is how often the reasons for an unfinished start are refreshed.
@@ -27,19 +27,19 @@ func (a *Agent) trackStartup(ctx context.Context) error {
 			return nil
 		case <-records:
 			records = nil
-			a.ready.Set(readiness.RecordsLoaded, true, "")
+			a.ready.Set(status.RecordsLoaded, true, "")
 		case <-listening:
 			listening = nil
-			a.ready.Set(readiness.PlannerListening, true, "")
+			a.ready.Set(status.PlannerListening, true, "")
 		case <-caches:
 			caches = nil
-			a.ready.Set(readiness.CachesSynced, true, "")
+			a.ready.Set(status.CachesSynced, true, "")
 		case <-ticker.C:
 			if err := a.observer.Err(); records != nil && err != nil {
-				a.ready.Set(readiness.RecordsLoaded, false, err.Error())
+				a.ready.Set(status.RecordsLoaded, false, err.Error())
 			}
 			if err := a.cluster.SyncError(); caches != nil && err != nil {
-				a.ready.Set(readiness.CachesSynced, false, err.Error())
+				a.ready.Set(status.CachesSynced, false, err.Error())
 			}
 		}
 		if records == nil && caches == nil {
@@ -53,7 +53,7 @@ func (a *Agent) gatePublishing(ctx context.Context) error {
 	var was, logged bool
 	for {
 		changed := a.ready.Changed()
-		if a.ready.Reached(readiness.ConfPublished) {
+		if a.ready.Reached(status.ConfPublished) {
 			a.publisher.Allow()
 		}
 		ready, reasons := a.ready.Ready()
@@ -76,7 +76,7 @@ func (a *Agent) gatePublishing(ctx context.Context) error {
 // attachesPods reports whether the runtime calls Weft for new pods and the agent can answer.
 func (a *Agent) attachesPods() bool {
 	st := a.publisher.Status()
-	return st.Published && st.Err == nil && a.ready.Reached(readiness.ConfPublished)
+	return st.Published && st.Err == nil && a.ready.Reached(status.ConfPublished)
 }
 
 // conflistChanged copies the publisher's status to the readiness conditions.
@@ -88,6 +88,6 @@ func (a *Agent) conflistChanged() {
 		}
 		return err.Error()
 	}
-	a.ready.Set(readiness.PrimaryConf, st.Primary != "" && st.PrimaryErr == nil, why(st.PrimaryErr))
-	a.ready.Set(readiness.ConfPublished, st.Published && st.Err == nil, why(st.Err))
+	a.ready.Set(status.PrimaryConf, st.Primary != "" && st.PrimaryErr == nil, why(st.PrimaryErr))
+	a.ready.Set(status.ConfPublished, st.Published && st.Err == nil, why(st.Err))
 }

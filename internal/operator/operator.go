@@ -33,9 +33,9 @@ import (
 	kuberest "github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/operator/addresses"
 	"github.com/weftnet/weft/internal/operator/cache"
-	"github.com/weftnet/weft/internal/operator/controller"
 	"github.com/weftnet/weft/internal/operator/endpoints"
 	"github.com/weftnet/weft/internal/operator/metrics"
+	"github.com/weftnet/weft/internal/operator/nodeconfig"
 	"github.com/weftnet/weft/internal/operator/placement"
 	"github.com/weftnet/weft/internal/operator/webhook"
 )
@@ -142,7 +142,7 @@ func (o *Operator) manager() (manager.Manager, error) {
 func (o *Operator) parts(m manager.Manager, objects *cache.Cache) ([]manager.Runnable, error) {
 	parts := []manager.Runnable{objects, manager.RunnableFunc(o.leads)}
 	if o.cfg.NetworkDriver {
-		parts = append(parts, controller.New(controller.Config{
+		parts = append(parts, nodeconfig.New(nodeconfig.Config{
 			Cache: objects, Elected: m.Elected(), Events: m.GetEventRecorder(leaseName), Metrics: o.metrics, Log: o.log.With("part", "controller"), PollInterval: o.cfg.PollInterval,
 		}))
 	}

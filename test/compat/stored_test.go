@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weftnet/weft/api/v1alpha1"
-	"github.com/weftnet/weft/internal/cli/netcheck/probe"
+	"github.com/weftnet/weft/internal/cli/netcheck"
 	"github.com/weftnet/weft/internal/cni/hostlink"
 	cnirecord "github.com/weftnet/weft/internal/cni/record"
 	drarecord "github.com/weftnet/weft/internal/dra/record"
@@ -32,7 +32,7 @@ func TestStoredDataOpensWhole(t *testing.T) {
 		v020 + "devices/uid-c1.jsonl":               recordOpens[drarecord.Claim],
 		v020 + "ipamclaim.json":                     opens[lease.Claim],
 		v020 + "vminetworkreport.json":              opens[v1alpha1.VMINetworkReport],
-		v020 + "probe-targets.json":                 opens[[]probe.Target],
+		v020 + "probe-targets.json":                 opens[[]netcheck.Target],
 		v030 + "attachments/adopted.jsonl":          recordOpens[cnirecord.Body],
 		v030 + "attachments/attached.jsonl":         recordOpens[cnirecord.Body],
 		v030 + "attachments/migration-target.jsonl": recordOpens[cnirecord.Body],

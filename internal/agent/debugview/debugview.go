@@ -23,8 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/agent/metrics"
-	"github.com/weftnet/weft/internal/agent/readiness"
-	"github.com/weftnet/weft/internal/agent/recent"
+	"github.com/weftnet/weft/internal/agent/status"
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/devices/podresources"
@@ -46,13 +45,13 @@ type View struct {
 	Config    config.Config
 	Version   string
 	Started   time.Time
-	Ready     *readiness.Tracker
+	Ready     *status.Tracker
 	Cluster   *informers.Cluster
 	Records   *recordwatch.Observer
 	Status    *podstatus.Reconciler
 	Applier   *applier.Applier
 	Publisher *conflist.Publisher
-	Recent    *recent.Recent
+	Recent    *status.Recent
 	Kubelet   *podresources.Source
 	LinkFault func(s *recordwatch.Sandbox, ifName string) (string, cause.ID)
 

@@ -24,8 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/cni/recordwatch"
 	"github.com/weftnet/weft/internal/agent/config"
 	"github.com/weftnet/weft/internal/agent/metrics"
-	"github.com/weftnet/weft/internal/agent/readiness"
-	"github.com/weftnet/weft/internal/agent/recent"
+	"github.com/weftnet/weft/internal/agent/status"
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/dra/claim"
 	"github.com/weftnet/weft/internal/dra/device"
@@ -61,9 +60,9 @@ type Driver struct {
 	cfg      config.Config
 	cluster  *informers.Cluster
 	records  *recordwatch.Observer
-	ready    *readiness.Tracker
+	ready    *status.Tracker
 	metrics  *metrics.Driver
-	recent   *recent.Recent
+	recent   *status.Recent
 	log      *slog.Logger
 	store    *state.Store
 	teardown *teardown
@@ -95,9 +94,9 @@ type Options struct {
 	Config  config.Config
 	Cluster *informers.Cluster
 	Records *recordwatch.Observer
-	Ready   *readiness.Tracker
+	Ready   *status.Tracker
 	Metrics *metrics.Metrics
-	Recent  *recent.Recent
+	Recent  *status.Recent
 }
 
 // New returns a Driver. It does not touch the node before Run.
@@ -143,7 +142,7 @@ func (d *Driver) Run(ctx context.Context) error {
 			return nil
 		}
 		d.log.Error("cannot start the network driver; retrying", "error", err, "next", restartDelay)
-		d.ready.Set(readiness.NetworkDriver, false, err.Error())
+		d.ready.Set(status.NetworkDriver, false, err.Error())
 		wake.Pause(ctx, restartDelay)
 	}
 	return nil
@@ -294,14 +293,14 @@ func (d *Driver) buildManagers(r *components) []driver.Kind {
 func (d *Driver) Recover(ctx context.Context) error {
 	r := d.running()
 	if err := r.claims.Recover(ctx); err != nil {
-		d.ready.Set(readiness.NetworkDriver, false, err.Error())
+		d.ready.Set(status.NetworkDriver, false, err.Error())
 		return err
 	}
 	if err := r.handover.Recover(ctx); err != nil {
 		d.log.Warn("cannot return devices of deleted sandboxes to the host yet", "error", err)
 	}
 	d.once.Do(func() { close(d.recovered) })
-	d.ready.Set(readiness.NetworkDriver, true, "")
+	d.ready.Set(status.NetworkDriver, true, "")
 	return nil
 }
 
@@ -315,9 +314,9 @@ func (d *Driver) Registered(s kubelet.Status) {
 	d.metrics.Registered(s.Registered)
 	switch {
 	case s.Registered:
-		d.ready.Set(readiness.NetworkDriver, true, "")
+		d.ready.Set(status.NetworkDriver, true, "")
 	case s.Degraded:
-		d.ready.Set(readiness.NetworkDriver, false, fmt.Sprintf("cannot register the driver with the kubelet after %d attempts; check networkDriver.kubeletDir: %v", s.Attempts, s.Err))
+		d.ready.Set(status.NetworkDriver, false, fmt.Sprintf("cannot register the driver with the kubelet after %d attempts; check networkDriver.kubeletDir: %v", s.Attempts, s.Err))
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/operator/assign"
+	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
 )
 
 // nodeConfig applies the operator's rules to show which cluster configuration the node gets and which

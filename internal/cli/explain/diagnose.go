@@ -4,7 +4,7 @@
 // Package explain finds out why a pod does not have its networks, or why they do not work.
 //
 // It works from what happened: the pod's events and conditions, and the state of
-// the node and its agent. Package analyze predicts failures from manifests instead.
+// the node and its agent. Package lint predicts failures from manifests instead.
 // Sources that the user may not read are skipped and listed in the result.
 package explain
 

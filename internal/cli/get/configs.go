@@ -17,7 +17,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
-	"github.com/weftnet/weft/internal/operator/ownership"
+	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
 )
 
 // ConfigList is the output of get configs.
@@ -126,7 +126,7 @@ func Labels(o rest.Object) map[string]string {
 
 // ConfigOwner returns the cluster configuration that owns a node configuration, or "".
 func ConfigOwner(o rest.Object) string {
-	return ownership.Owner(&metav1.ObjectMeta{Labels: Labels(o), Annotations: o.Meta.Annotations})
+	return assign.Owner(&metav1.ObjectMeta{Labels: Labels(o), Annotations: o.Meta.Annotations})
 }
 
 // ListConfigs lists the network driver's node configurations.

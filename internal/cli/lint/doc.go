@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lint lints manifests and explains attachment plans.
+// Package lint checks manifests and explains attachment plans.
 //
 // It runs the planner and the validators, adds the checks that compare objects or need their YAML, and
 // gives each finding its file position.

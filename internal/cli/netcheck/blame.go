@@ -10,7 +10,6 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/cli/explain"
-	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 )
 
 // blame sets the Fault of each node that reaches no other, if there is evidence against it.
@@ -39,7 +38,7 @@ func (c *check) blame(ctx context.Context) {
 		case known && !uplink:
 			m.Fault = "its bridge has no uplink; on the node, run: ip link set LINK master BRIDGE"
 		case len(working)-len(isolated) >= 2:
-			m.Fault = fmt.Sprintf("it reaches no other node, while others reach each other; check its link, VLAN and switch port, and filters on MAC addresses or UDP port %d", probe.Port)
+			m.Fault = fmt.Sprintf("it reaches no other node, while others reach each other; check its link, VLAN and switch port, and filters on MAC addresses or UDP port %d", Port)
 		}
 	}
 }

@@ -26,7 +26,6 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/explain"
 	"github.com/weftnet/weft/internal/cli/get"
-	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/wake"
@@ -185,11 +184,11 @@ func (c *check) started(ctx context.Context, m *member, pod *corev1.Pod) bool {
 
 // sendTargets gives m the addresses of the other pods.
 func (c *check) sendTargets(ctx context.Context, m *member) error {
-	targets := []probe.Target{}
+	targets := []Target{}
 	for _, peer := range c.working() {
 		for _, ip := range peer.IPs {
 			if !slices.Contains(m.IPs, ip) { // its own address, or a duplicate
-				targets = append(targets, probe.Target{Address: netip.AddrPortFrom(ip, probe.Port), Token: peer.pod})
+				targets = append(targets, Target{Address: netip.AddrPortFrom(ip, Port), Token: peer.pod})
 				m.paths = append(m.paths, Path{From: m.Name, To: peer.Name, IP: ip})
 			}
 		}

@@ -21,7 +21,6 @@ import (
 
 	"github.com/weftnet/weft/internal/cli"
 	"github.com/weftnet/weft/internal/cli/cluster"
-	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/facts"
@@ -29,7 +28,7 @@ import (
 
 // The containers of a probe pod. Each runs "weft check probe NAME TOKEN".
 const (
-	describeStep = "describe" // init container; reports a probe.Link
+	describeStep = "describe" // init container; reports a Link
 	replyStep    = "reply"    // answers the other pods until the pod is deleted
 	measureStep  = "measure"  // waits for the targets and reports one size for each
 )
@@ -106,13 +105,13 @@ func RunStep(ctx context.Context, step, token string, getenv func(string) string
 	case describeStep:
 		return terminateWith(describe(ctx, getenv(gatewaysVariable)))
 	case replyStep:
-		conn, err := probe.Listen(ctx, device, probe.Port)
+		conn, err := Listen(ctx, device, Port)
 		if err != nil {
 			return err
 		}
-		return probe.Reply(ctx, conn, token)
+		return Reply(ctx, conn, token)
 	case measureStep:
-		var targets []probe.Target
+		var targets []Target
 		err := poll(ctx, func() (bool, error) {
 			b, err := os.ReadFile(filepath.Join(targetsDir, targetsFile))
 			if len(b) == 0 {
@@ -123,14 +122,14 @@ func RunStep(ctx context.Context, step, token string, getenv func(string) string
 		if err != nil {
 			return fmt.Errorf("read probe targets: %w", err)
 		}
-		return terminateWith(probe.Measure(ctx, device, targets))
+		return terminateWith(Measure(ctx, device, targets))
 	}
 	return cli.Usagef("unknown probe step %q; use the weft release that matches the image", step)
 }
 
 // describe returns the pod's interface, with the state of its gateways. named is the value of gatewaysVariable.
-func describe(ctx context.Context, named string) (probe.Link, error) {
-	link, err := probe.Describe(device)
+func describe(ctx context.Context, named string) (Link, error) {
+	link, err := Describe(device)
 	if err != nil {
 		return link, err
 	}
@@ -142,13 +141,13 @@ func describe(ctx context.Context, named string) (probe.Link, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
 	defer cancel()
-	gateways, err := probe.Gateways(ctx, device, declared)
+	gateways, err := Gateways(ctx, device, declared)
 	link.Gateways = gateways[:min(len(gateways), maxGateways)]
 	return link, err
 }
 
 // terminateWith makes result the container's termination message.
-func terminateWith[T probe.Link | []int](result T, err error) error {
+func terminateWith[T Link | []int](result T, err error) error {
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cli/netcheck/probe"
 	"github.com/weftnet/weft/internal/cli/output"
 )
 
@@ -27,7 +26,7 @@ type Report struct {
 // Node describes the probe pod on one node.
 type Node struct {
 	Name string `json:"name"`
-	probe.Link
+	Link
 	Problem string `json:"problem,omitempty"` // why the node has no measurements
 	Fault   string `json:"fault,omitempty"`   // why the node is the cause of unreachable paths, and the remedy
 	// Conflicts describes the pod's addresses for which another host answered.
@@ -95,7 +94,7 @@ func (r *Report) addPaths(m *member, atFault func(Path) bool, bridge string) {
 		if bridge != "" {
 			hint = "; the bridge " + bridge + " needs an uplink on each node" + hint
 		}
-		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d%s", m.Name, output.Some(unreachable), probe.Port, hint)
+		r.problem("%s cannot reach %s; check the nodes' links and VLANs, and filters on MAC addresses or UDP port %d%s", m.Name, output.Some(unreachable), Port, hint)
 	}
 	if len(limited) > 0 {
 		r.problem(`%s has MTU %d but can send only %s; raise the MTU along the path, or lower "mtu" in the network`, m.Name, m.MTU, output.Some(limited))

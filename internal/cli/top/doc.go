@@ -3,5 +3,5 @@
 
 // Package top renders a live view of the agent on one node.
 //
-// The data comes from the agent's debug socket, and package screen handles the terminal.
+// The data comes from the agent's debug socket.
 package top

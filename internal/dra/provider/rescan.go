@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package provider is the discovery loop that the device managers share. It scans after
-// kernel notifications, after configuration changes and periodically, and passes on only
+// Package provider is the discovery loop that the device managers below it share. It scans
+// after kernel notifications, after configuration changes and periodically, and passes on only
 // the inventories and problems that changed.
 package provider
 

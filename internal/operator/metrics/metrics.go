@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/weftnet/weft/internal/operator/assign"
+	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
 )
 
 // Summarizer provides the state of all cluster configs and the queue length.

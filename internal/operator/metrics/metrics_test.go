@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weftnet/weft/internal/operator/assign"
+	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
 	"github.com/weftnet/weft/test/metricsdoc"
 )
 

@@ -16,7 +16,6 @@ import (
 	"github.com/weftnet/weft/api/v1alpha1"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
-	"github.com/weftnet/weft/internal/vm/tap"
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -34,7 +33,7 @@ type tappedNIC struct {
 }
 
 type listener struct {
-	*tap.Listener
+	*Listener
 	stop context.CancelFunc
 }
 
@@ -77,7 +76,7 @@ func (r *Reporter) trackTaps(ctx context.Context, key string, vmi *v1.VirtualMac
 			continue
 		}
 		ctx, stop := context.WithCancel(ctx)
-		l := &tap.Listener{
+		l := &Listener{
 			Launcher: source.Launcher{Processes: r.processes, Pod: w.pod}, Tap: nic.tap, MAC: nic.mac,
 			Changed: func() { r.queue.AddAfter(key, observedDelay) },
 		}

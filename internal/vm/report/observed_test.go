@@ -26,7 +26,6 @@ import (
 	"github.com/weftnet/weft/internal/vm/libvirttest"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
-	"github.com/weftnet/weft/internal/vm/tap"
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -276,7 +275,7 @@ func TestFloodingGuestCausesBoundedWork(t *testing.T) {
 	g := newTapRig(t)
 	wire := kerneltest.Tap(t, g.netns, "tap0")
 	var reads atomic.Int64
-	l := &tap.Listener{
+	l := &Listener{
 		Launcher: source.Launcher{Processes: source.NewProcesses(g.proc), Pod: tappedPod}, Tap: "tap0", MAC: [6]byte{2, 0, 0, 0, 0, 1},
 		Changed: func() { reads.Add(1) },
 	}
@@ -293,7 +292,7 @@ func TestFloodingGuestCausesBoundedWork(t *testing.T) {
 	if got, most := reads.Load(), 51+int64(10*time.Since(start).Seconds()); got > most {
 		t.Errorf("%d packets were read, want at most %d", got, most)
 	}
-	if got, _ := l.Addresses(); len(got) != tap.MaxAddresses/2 {
-		t.Errorf("got %v, want %d addresses", got, tap.MaxAddresses/2)
+	if got, _ := l.Addresses(); len(got) != MaxAddresses/2 {
+		t.Errorf("got %v, want %d addresses", got, MaxAddresses/2)
 	}
 }

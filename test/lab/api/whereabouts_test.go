@@ -22,7 +22,7 @@ import (
 
 	clientrest "k8s.io/client-go/rest"
 
-	"github.com/weftnet/weft/internal/cli/ipammigrate"
+	"github.com/weftnet/weft/internal/cli/ipam"
 	"github.com/weftnet/weft/internal/eventually"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/internal/ipam/takeover"
@@ -97,16 +97,16 @@ func (r *takeoverRig) client(writes int) *rest.Client {
 	return rest.NewWithTransport(server, &interrupter{next: transport, writes: writes})
 }
 
-type takeoverCommand func(context.Context, *rest.Client, ipammigrate.Options) error
+type takeoverCommand func(context.Context, *rest.Client, ipam.Options) error
 
-func (r *takeoverRig) try(command takeoverCommand, writes int, o ipammigrate.Options) error {
+func (r *takeoverRig) try(command takeoverCommand, writes int, o ipam.Options) error {
 	o.Settle, o.Namespace, o.Out, o.Progress = time.Millisecond, r.ns, io.Discard, io.Discard
 	return command(r.t.Context(), r.client(writes), o)
 }
 
 func (r *takeoverRig) run(command takeoverCommand) {
 	r.t.Helper()
-	if err := r.try(command, -1, ipammigrate.Options{}); err != nil {
+	if err := r.try(command, -1, ipam.Options{}); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -115,7 +115,7 @@ func (r *takeoverRig) run(command takeoverCommand) {
 func (r *takeoverRig) runInterrupted(command takeoverCommand, check func()) {
 	r.t.Helper()
 	for writes := 1; ; writes++ {
-		err := r.try(command, writes, ipammigrate.Options{})
+		err := r.try(command, writes, ipam.Options{})
 		if err != nil && !errors.Is(err, errInterrupted) {
 			r.t.Fatal(err)
 		}
@@ -206,11 +206,11 @@ metadata: {name: 10.71.0.0-24}
 spec: {range: 10.71.0.0/24, allocations: {"1": {id: a, podref: %s/a}, "2": {id: b, podref: %[1]s/b}}}`, r.ns), "create", "-f", "-")
 
 	// With a limit of one write, any write is an error.
-	err := r.try(ipammigrate.Import, 1, ipammigrate.Options{})
-	if problems, _ := errors.AsType[ipammigrate.Problems](err); len(problems) != 1 {
+	err := r.try(ipam.Import, 1, ipam.Options{})
+	if problems, _ := errors.AsType[ipam.Problems](err); len(problems) != 1 {
 		t.Fatalf("import with an orphan: %v", err)
 	}
-	if err := r.try(ipammigrate.Import, 1, ipammigrate.Options{DryRun: true, DropOrphans: true}); err != nil {
+	if err := r.try(ipam.Import, 1, ipam.Options{DryRun: true, DropOrphans: true}); err != nil {
 		t.Fatal(err)
 	}
 	r.kubectl(r.pod("b"), "create", "-f", "-")
@@ -230,15 +230,15 @@ spec: {range: 10.71.0.0/24, allocations: {"1": {id: a, podref: %s/a}, "2": {id: 
 		}
 	}
 	const firstLease, leasesStopped = 5, 3 // counted in writes
-	if err := r.try(ipammigrate.Import, firstLease, ipammigrate.Options{}); !errors.Is(err, errInterrupted) {
+	if err := r.try(ipam.Import, firstLease, ipam.Options{}); !errors.Is(err, errInterrupted) {
 		t.Fatal(err)
 	}
-	r.run(ipammigrate.Export)
+	r.run(ipam.Export)
 	check()
 	r.wantLeases()
 
-	r.runInterrupted(ipammigrate.Import, check)
-	if err := r.try(ipammigrate.Export, 1, ipammigrate.Options{DryRun: true}); err != nil || !r.gateOpen() {
+	r.runInterrupted(ipam.Import, check)
+	if err := r.try(ipam.Export, 1, ipam.Options{DryRun: true}); err != nil || !r.gateOpen() {
 		t.Fatalf("after the import and a dry run: gate open %t, error %v", r.gateOpen(), err)
 	}
 	holder := lease.Holder{Node: "takeover", Token: "t", Pod: lease.Reference{Namespace: r.ns, Name: "c"}}
@@ -246,15 +246,15 @@ spec: {range: 10.71.0.0/24, allocations: {"1": {id: a, podref: %s/a}, "2": {id: 
 		t.Fatal(err)
 	}
 	pods = append(pods, "c")
-	if err := r.try(ipammigrate.Export, leasesStopped+1, ipammigrate.Options{}); !errors.Is(err, errInterrupted) {
+	if err := r.try(ipam.Export, leasesStopped+1, ipam.Options{}); !errors.Is(err, errInterrupted) {
 		t.Fatal(err)
 	}
-	r.run(ipammigrate.Import)
+	r.run(ipam.Import)
 	if !r.gateOpen() || !r.admitsLease("", "lan", "10.71.0.9") {
 		t.Fatal("the import did not cancel the export")
 	}
 
-	r.runInterrupted(ipammigrate.Export, check)
+	r.runInterrupted(ipam.Export, check)
 	r.wantLeases("c")
 	if _, writable := r.pool(); !writable || r.admitsLease("", "lan", "10.71.0.9") {
 		t.Error("whereabouts is not the only allocator after the export")
@@ -272,7 +272,7 @@ func TestWhereaboutsInstalledLater(t *testing.T) {
 	if !r.gateOpen() {
 		t.Error("the gate is closed without whereabouts' CRDs")
 	}
-	r.run(ipammigrate.Import)
+	r.run(ipam.Import)
 	r.kubectl(crd, "create", "-f", "-")
 	if !r.gateOpen() {
 		t.Error("installing whereabouts closed the gate")
