@@ -1,8 +1,8 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-// Package weft holds the tests for the whole repository: import rules, linked dependencies, generated
+// Package repo holds the tests for the whole repository: import rules, linked dependencies, generated
 // files and documentation.
 //
 // It has no code to import.
-package weft
+package repo

@@ -1,7 +1,7 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package weft
+package repo
 
 import (
 	"bytes"
@@ -22,6 +22,14 @@ import (
 )
 
 const module = "github.com/weftnet/weft"
+
+// TestMain runs the tests in the repository's root.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // pkg is the part of "go list -json" that these tests need.
 type pkg struct {
@@ -198,7 +206,7 @@ func TestLayers(t *testing.T) {
 			if strings.HasPrefix(p.relPath(), "internal/") {
 				t.Errorf("%s belongs to no layer", p.relPath())
 			}
-			continue // the root, build, test: they may import anything
+			continue // build and test may import anything
 		}
 		for _, imp := range p.Imports {
 			relPath, ours := strings.CutPrefix(imp, module+"/")
