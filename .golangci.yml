@@ -97,41 +97,6 @@ linters:
           msg: log through the *slog.Logger that you were given
     depguard:
       rules:
-        # Pure packages. repo_test.go checks the layers and what each binary may link.
-        core:
-          list-mode: lax
-          files:
-            - "**/internal/cni/cnierr/*.go"
-            - "**/internal/cni/netconf/*.go"
-            - "**/internal/cni/selection/*.go"
-            - "**/internal/cni/plan/*.go"
-            - "**/internal/cni/netstatus/*.go"
-            - "**/internal/cni/results/*.go"
-            - "**/internal/dra/pool/*.go"
-            - "!$test"
-          allow:
-            - net/netip
-          deny:
-            - pkg: os
-              desc: the core touches no operating system; take a value instead
-            - pkg: net
-              desc: the core opens no connection; net/netip has the address types
-            - pkg: syscall
-              desc: the core touches no operating system
-            - pkg: golang.org/x/sys
-              desc: the core touches no operating system
-            - pkg: log
-              desc: the core returns warnings, it does not log
-            - pkg: math/rand
-              desc: a plan of the same input is the same plan
-            - pkg: github.com/vishvananda
-              desc: netlink belongs to internal/host/kernel
-            - pkg: k8s.io
-              desc: the core knows no cluster
-            - pkg: github.com/weftnet/weft/internal/host
-              desc: the core does no I/O
-            - pkg: github.com/weftnet/weft/internal/kube
-              desc: the core knows no cluster
         statedb:
           list-mode: lax
           files:
