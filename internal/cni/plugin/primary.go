@@ -66,8 +66,8 @@ func (g *primaryGuard) protect(present []result) error {
 			want.Node = slices.DeleteFunc(want.Node, func(addr netip.Addr) bool { return hasGateway(x.r, addr) })
 		}
 	}
-	if err = g.primary.Protect(want); errors.Is(err, kernel.ErrNoRules) {
-		g.log.warn("keepPrimaryRoutes: probes and connections from other pods may fail: " + err.Error())
+	if err = g.primary.Protect(want); errors.Is(err, kernel.ErrNoRules) || errors.Is(err, kernel.ErrNoMarks) {
+		g.log.warn("keepPrimaryRoutes: connections to the pod's primary address may fail: " + err.Error())
 		return nil
 	}
 	return primaryError(err)

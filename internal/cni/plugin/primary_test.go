@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -26,11 +27,12 @@ import (
 )
 
 // trafficFixture is a dual-stack node between two other namespaces. cluster holds another node's pod and
-// a Service. router is on the node's LAN, and leads to an outside address but not to the cluster.
+// a Service. router is on the node's LAN, and does not lead to the cluster. Both have the outside address.
 type trafficFixture struct {
 	*realFixture
 	agent           *plannertest.Agent
 	cluster, router *kernel.Netns
+	acceptedIn      sync.Map // the namespace that last accepted a connection from an address and port
 }
 
 // dualStack is an IPv4 and an IPv6 address.
@@ -44,6 +46,9 @@ func outsideAddrs() dualStack { return dualStack{"203.0.113.1", "2001:db8:ff::1"
 
 func newTraffic(t *testing.T, primary string) *trafficFixture {
 	t.Helper()
+	if _, err := exec.LookPath("nft"); err != nil {
+		skip(t, "%v", err)
+	}
 	r := &trafficFixture{realFixture: newReal(t), cluster: kerneltest.Netns(t), router: kerneltest.Netns(t)}
 	for _, ns := range []*kernel.Netns{r.host, r.ns, r.cluster, r.router} {
 		r.sh(ns, "echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad; ip link set lo up")
@@ -55,10 +60,10 @@ func newTraffic(t *testing.T, primary string) *trafficFixture {
 	r.createLAN()
 	r.sh(r.host, `ip link add pods0 up type veth peer name pods netns `+r.cluster.Path()+`
 		ip addr add 169.254.7.1/24 dev pods0; ip addr add fe80::1/64 dev pods0
-		for to in 10.1.7.7 10.96.0.10; do ip route add $to via 169.254.7.2; done
-		for to in fd01:0:0:7::7 fd96::10; do ip route add $to via fe80::2 dev pods0; done`)
+		for to in 10.1.7.7 10.96.0.10 203.0.113.1; do ip route add $to via 169.254.7.2; done
+		for to in fd01:0:0:7::7 fd96::10 2001:db8:ff::1; do ip route add $to via fe80::2 dev pods0; done`)
 	r.sh(r.cluster, `ip link set pods up
-		for a in 169.254.7.2/24 fe80::2/64 10.1.7.7 fd01:0:0:7::7 10.96.0.10 fd96::10; do ip addr add $a dev pods; done
+		for a in 169.254.7.2/24 fe80::2/64 10.1.7.7 fd01:0:0:7::7 10.96.0.10 fd96::10 203.0.113.1 2001:db8:ff::1; do ip addr add $a dev pods; done
 		ip route add default via 169.254.7.1; ip route add default via fe80::1 dev pods`)
 	for _, ns := range []*kernel.Netns{r.ns, r.cluster, r.router} {
 		r.echo(ns)
@@ -151,6 +156,7 @@ func (tf *trafficFixture) echo(ns *kernel.Netns) {
 		tf.t.Cleanup(func() { _ = l.Close() })
 		go func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				tf.acceptedIn.Store(conn.RemoteAddr().String(), ns)
 				go func() {
 					defer conn.Close()
 					_, _ = io.Copy(conn, conn)
@@ -173,7 +179,7 @@ func flows(name string, from *kernel.Netns, source, dest dualStack) []flow {
 
 func (tf *trafficFixture) primaryFlows() []flow {
 	return slices.Concat(flows("a probe", tf.host, nodeAddrs(), podAddrs()), flows("another pod", tf.cluster, peerAddrs(), podAddrs()),
-		flows("a Service", tf.ns, dualStack{}, serviceAddrs()))
+		flows("an outside client", tf.cluster, outsideAddrs(), podAddrs()), flows("a Service", tf.ns, dualStack{}, serviceAddrs()))
 }
 
 func (tf *trafficFixture) dial(f flow) (conn net.Conn, err error) {
@@ -209,9 +215,9 @@ func (tf *trafficFixture) wantAlive(conns []net.Conn) {
 	}
 }
 
-// routing returns the pod's rules and routes, without the local table and its random addresses.
+// routing returns the pod's nftables, rules and routes, without the local table and its random addresses.
 func (tf *trafficFixture) routing() string {
-	return tf.sh(tf.ns, `for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
+	return tf.sh(tf.ns, `nft list ruleset; for v in -4 -6; do ip $v rule; ip $v route show table all | grep -v 'table local' | sed 's/ linkdown//' | sort; done`)
 }
 
 const asksDefault = `[{"name":"other","default-route":["198.51.100.1","2001:db8:1::1"]}]`
@@ -318,7 +324,7 @@ func TestHarmlessNetworksGetNoRules(t *testing.T) {
 	// Routes that the pod sets up itself, as a VPN does, are its own business.
 	r.sh(r.ns, "ip link add vpn up type veth peer name vpn-peer; ip link set vpn-peer up; ip route add 0.0.0.0/1 dev vpn")
 	r.hotPlug(r.agent, "narrow,gateway,backup", 0)
-	if got := r.routing(); strings.Contains(got, "9479") {
+	if got := r.routing(); strings.Contains(got, "9479") || strings.Contains(got, "weft") {
 		t.Errorf("want no rule or route of Weft:\n%s", got)
 	}
 }
@@ -327,7 +333,8 @@ func TestProtectionCoversOnlyTheCapturedFamily(t *testing.T) {
 	r := newTraffic(t, "bridge")
 	r.agent.Ask(`[{"name":"other","default-route":["198.51.100.1"]}]`)
 	r.ok("ADD")
-	const want = `32765:	from 10.1.0.2 lookup 9479
+	const want = `32765:	from 10.1.0.2 fwmark 0x10000000 lookup 9479
+32765:	from 10.1.0.2 to 10.1.0.1 lookup 9479
 default via 10.1.0.1 dev eth0 table 9479
 10.1.0.0/24 dev eth0 table 9479 proto kernel scope link src 10.1.0.2
 10.96.0.0/12 via 10.1.0.1 dev eth0 proto static metric 9479

@@ -32,6 +32,7 @@ var ErrNoRules = errors.New("the kernel does not support policy routing")
 // change them.
 type Primary struct {
 	ns     *Netns
+	link   *netlink.LinkAttrs
 	addrs  []netip.Addr
 	routes routeList
 }
@@ -52,6 +53,7 @@ func (n *Netns) Primary(ifName string) (*Primary, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	p.link = link.Attrs()
 	addrs, err := dump(func() ([]netlink.Addr, error) { return n.handle.AddrList(link, unix.AF_UNSPEC) })
 	if err != nil {
 		return nil, fmt.Errorf("list addresses of %s: %w", n.path, err)
@@ -77,13 +79,15 @@ func (n *Netns) Primary(ifName string) (*Primary, error) {
 }
 
 // Protect keeps the primary network working in each IP family in which a secondary link has taken over
-// a route to the node, the pod's own address or a cluster range:
+// a route to the node, the pod's own address or a cluster range. Call it in the node's namespace.
 //
-//   - Packets from a primary address use a table with a copy of the primary routes.
+//   - Replies on connections that arrived on the primary link use a table with a copy of the primary
+//     routes. So do packets from a primary address to the node, which therefore need neither nftables nor
+//     a route in the main table. Everything else follows the main table.
 //   - Each cluster range that a wider secondary route covers gets a route through the primary network.
 //
 // It removes whatever an earlier call added that is no longer needed, unless a secondary link is missing
-// and may return with its routes. With ErrNoRules, only the second part was done.
+// and may return with its routes. With ErrNoRules or ErrNoMarks, it did what the kernel supports.
 func (p *Primary) Protect(want Protection) error {
 	main, own, err := p.ns.routeLists()
 	if err != nil {
@@ -106,26 +110,47 @@ func (p *Primary) Protect(want Protection) error {
 		watched = append(watched, netip.PrefixFrom(addr, addr.BitLen()))
 	}
 	var routes routeList
-	var noRules error
+	var unsupported error
 	for _, family := range []Family{IPv4, IPv6} {
 		addrs := slices.DeleteFunc(slices.Clone(p.addrs), func(a netip.Addr) bool { return FamilyOf(a) != family })
 		needed := len(addrs) > 0 && t.touches(family, watched)
+		var rules []netlink.Rule
 		if needed {
-			routes = append(routes, t.clusterRoutes(family, want.Cluster)...)
+			routes, rules = append(routes, t.clusterRoutes(family, want.Cluster)...), replyRules(addrs)
 		} else if !slices.ContainsFunc(own, func(r tableRoute) bool { return r.family() == family }) {
 			continue
 		}
 		// Rules come first: a kernel without them would put the table's routes into the main table.
-		switch err := p.ns.setReplyRules(addrs, needed); {
+		switch err := p.ns.replaceRules(family, rules); {
 		case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EAFNOSUPPORT):
-			noRules = ErrNoRules
+			unsupported = ErrNoRules
 		case err != nil:
 			return err
 		case needed:
 			routes = append(routes, t.replyRoutes(family)...)
 		}
 	}
-	return cmp.Or(p.ns.replaceRoutes(own, routes), noRules)
+	if err := p.ns.replaceRoutes(own, routes); err != nil {
+		return err
+	}
+	return cmp.Or(p.steerReplies(own, routes), unsupported)
+}
+
+// steerReplies makes replies use the reply table if it is among the new routes, and undoes that if it was
+// only among the old ones.
+func (p *Primary) steerReplies(old, routes routeList) error {
+	if slices.ContainsFunc(routes, func(r tableRoute) bool { return r.isReply() && r.family() == IPv4 }) {
+		if err := p.ns.loosenReversePath(p.link.Name); err != nil {
+			return err
+		}
+	}
+	switch {
+	case slices.ContainsFunc(routes, tableRoute.isReply):
+		return p.ns.markReplies(p.link)
+	case slices.ContainsFunc(old, tableRoute.isReply):
+		return p.ns.unmarkReplies()
+	}
+	return nil
 }
 
 // takeover compares the main table with the primary network's routes.
@@ -173,17 +198,54 @@ func (t *takeover) clusterRoutes(family Family, ranges []netip.Prefix) (routes r
 	return routes
 }
 
-// setReplyRules adds or removes the rule of each address.
-func (n *Netns) setReplyRules(addrs []netip.Addr, present bool) error {
-	change, unchanged := n.handle.RuleDel, unix.ENOENT
-	if present {
-		change, unchanged = n.handle.RuleAdd, unix.EEXIST
-	}
+// replyRules returns the rules that select the reply table for the primary addresses.
+func replyRules(addrs []netip.Addr) (rules []netlink.Rule) {
 	for _, addr := range addrs {
-		rule := netlink.NewRule()
-		rule.Src, rule.Table, rule.Priority = prefixNet(netip.PrefixFrom(addr, addr.BitLen())), replyTable, replyPriority
-		if err := change(rule); err != nil && !errors.Is(err, unchanged) {
-			return fmt.Errorf("change the rule \"from %s lookup %d\": %w", addr, replyTable, err)
+		rule := *netlink.NewRule()
+		rule.Src, rule.Table, rule.Priority = netlink.NewIPNet(addr.AsSlice()), replyTable, replyPriority
+		marked, toNode := rule, rule
+		marked.Mark = replyMark
+		rules = append(rules, marked)
+		if source := sourceFor(addr); source != nil {
+			toNode.Dst = netlink.NewIPNet(source)
+			rules = append(rules, toNode)
+		}
+	}
+	return rules
+}
+
+// sourceFor returns the address from which the caller's namespace reaches dst, or nil if it has no route.
+func sourceFor(dst netip.Addr) net.IP {
+	routes, err := netlink.RouteGet(dst.AsSlice())
+	if err != nil || len(routes) == 0 {
+		return nil
+	}
+	return routes[0].Src
+}
+
+// replaceRules adds the wanted rules, and then deletes the others for the reply table. Among those is the
+// rule of version 0.3.0, which selected every packet from a primary address.
+func (n *Netns) replaceRules(family Family, want []netlink.Rule) error {
+	old, err := dump(func() ([]netlink.Rule, error) {
+		filter := &netlink.Rule{Table: replyTable, Priority: replyPriority}
+		return n.handle.RuleListFiltered(int(family), filter, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PRIORITY)
+	})
+	if err != nil {
+		return fmt.Errorf("list %s rules of %s: %w", family, n.path, err)
+	}
+	for _, r := range want {
+		if err := n.handle.RuleAdd(&r); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("add a rule from %s for table %d: %w", r.Src, replyTable, err)
+		}
+	}
+	for _, r := range old {
+		if slices.ContainsFunc(want, func(w netlink.Rule) bool {
+			return w.Src.String() == r.Src.String() && w.Dst.String() == r.Dst.String() && w.Mark == r.Mark
+		}) {
+			continue
+		}
+		if err := n.handle.RuleDel(&r); err != nil && !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("delete a rule from %s for table %d: %w", r.Src, replyTable, err)
 		}
 	}
 	return nil
@@ -215,9 +277,11 @@ type tableRoute struct {
 	dst netip.Prefix
 }
 
-func (r *tableRoute) family() Family { return FamilyOf(r.dst.Addr()) }
+func (r tableRoute) isReply() bool { return r.Table == replyTable }
 
-func (r *tableRoute) isCluster() bool {
+func (r tableRoute) family() Family { return FamilyOf(r.dst.Addr()) }
+
+func (r tableRoute) isCluster() bool {
 	return r.Table == unix.RT_TABLE_MAIN && r.Priority == clusterMetric && r.Protocol == unix.RTPROT_STATIC
 }
 
@@ -267,7 +331,7 @@ func (n *Netns) routeLists() (main, own routeList, err error) {
 		}
 		ones, _ := k.Dst.Mask.Size()
 		switch r := (tableRoute{k, netip.PrefixFrom(addr, ones)}); {
-		case r.Table == replyTable || r.isCluster():
+		case r.isReply() || r.isCluster():
 			own = append(own, r)
 		case r.Table == unix.RT_TABLE_MAIN:
 			main = append(main, r)

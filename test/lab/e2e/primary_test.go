@@ -33,7 +33,7 @@ func TestPrimaryNetwork(t *testing.T) {
 		r.hasLinks("plugged", "net1")
 		for _, pod := range []string{name, "plugged"} {
 			address := r.running(pod).Status.PodIP
-			if rules := r.inNetwork(r.get(pod), "ip", "rule"); !strings.Contains(rules, "from "+address+" lookup") {
+			if rules := r.inNetwork(r.get(pod), "ip", "rule"); !strings.Contains(rules, "from "+address+" fwmark") {
 				t.Errorf("%s: pod %s has no rule for %s:\n%s", name, pod, address, rules)
 			}
 			r.fetches(pod, "web", "web")
