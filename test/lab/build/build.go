@@ -131,6 +131,15 @@ func (b Builder) Multus(ctx context.Context) (Set, error) {
 	})
 }
 
+// ThickMultus builds only multus-daemon and multus-shim.
+func (b Builder) ThickMultus(ctx context.Context) (Set, error) {
+	const cmd = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4/cmd/"
+	return b.set(ctx, recipe{
+		name: "thick-multus", module: filepath.Join(b.Root, "test/lab/multus"),
+		jobs: []job{{flags: []string{"-ldflags=-s -w"}, targets: []string{cmd + "multus-daemon", cmd + "multus-shim"}}},
+	})
+}
+
 // MultusSource returns the directory of a module that the Multus set is built from.
 func (b Builder) MultusSource(ctx context.Context, module string) (string, error) {
 	return b.source(ctx, filepath.Join(b.Root, "test/lab/multus"), module)

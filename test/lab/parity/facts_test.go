@@ -1,0 +1,160 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package parity_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// kernelState prints one fact per line, under headings that start with "=". A path shows the effect of all
+// rules and of the order of routes, and a bound path is that of a socket bound to an address of eth0.
+const kernelState = `
+	state() {
+		echo = $1link; ip -o -d link
+		echo = $1address; ip -o address
+		echo = $1qdisc; tc qdisc
+		echo = $1nftables; nft list ruleset
+		echo = $1sysctl; grep -rs . /proc/sys/net || true
+		for v in 4 6; do
+			echo = $1route; ip -o -$v route show table all
+			echo = $1rule; ip -$v rule | sed "s/^/IPv$v /"
+		done
+	}
+	path() { ip -o route get "$@" 2>&1 | sed -E 's/ from [^ ]+//; s/ (src|uid|metric|proto) .*//'; }
+	if [ "$nested" ]; then state inner-; exit; fi
+	state
+	for to in 203.0.113.1 2001:db8:ff::1; do
+		free=$(path $to); echo = path; echo "$to: $free"
+		case $to in *:*) v=6;; *) v=4;; esac
+		for from in $(ip -br -$v address show dev eth0 scope global | grep -o '[0-9a-f.:]*/' | tr -d /); do
+			echo = bound-path; [ "$(path $to from $from)" = "$free" ] && echo "$from: the same" || echo "$from: another"
+		done
+	done`
+
+// facts returns what a pod has, as lines of the form "aspect: text".
+func (n *node) facts(ctx context.Context, w workload) ([]string, error) {
+	state, errState := n.inPod(ctx, w, kernelState)
+	if strings.Contains(w.script, "$inner") && n.exists("/run/netns/"+w.name) {
+		inner, err := n.Exec(ctx, "nested=1", "nsenter", "--net=/run/netns/"+w.name, "sh", "-ec", kernelState)
+		state, errState = state+inner, errors.Join(errState, err)
+	}
+	if w.neighbour != "" {
+		cached, err := n.Exec(ctx, "sh", "-ec", "ip neighbour show "+w.neighbour+" | grep -o 'lladdr [^ ]*'")
+		state, errState = state+"= neighbour\n"+cached, errors.Join(errState, err)
+	}
+	status, errStatus := n.networkStatus(ctx, w)
+	warnings, errWarnings := n.warnings(ctx, w)
+	if err := errors.Join(errState, errStatus, errWarnings); err != nil {
+		return nil, err
+	}
+	var facts []string
+	var aspect, table string
+	for line := range strings.Lines(normalize(state + status)) {
+		line = strings.Join(strings.Fields(line), " ")
+		if heading, ok := strings.CutPrefix(line, "= "); ok {
+			aspect, table = heading, ""
+		} else if strings.HasSuffix(aspect, "nftables") && strings.HasPrefix(line, "table ") {
+			table = line + " "
+			facts = append(facts, aspect+": "+table)
+		} else if line != "" {
+			facts = append(facts, aspect+": "+table+line)
+		}
+	}
+	for _, e := range warnings {
+		facts = append(facts, "event: "+e.Reason+": "+e.Message)
+	}
+	return facts, nil
+}
+
+func (n *node) exists(file string) bool {
+	_, err := os.Stat(n.Path(file))
+	return err == nil
+}
+
+var (
+	linkMAC = regexp.MustCompile(`(?m)^\d+: ([^:@]+).* link/ether (\S+)`)
+	// random matches what differs between any two pods: indexes and identifiers outside the pod, addresses that
+	// are derived from a random MAC, counters and keys.
+	random = regexp.MustCompile(`@if\d+|cni-[0-9a-f]+|fe80::[0-9a-f:]*:[0-9a-f]{1,4}\b|(bridge_id|designated_\w+|root_id|\w+_timer) +\S+|` +
+		`(conntrack_count|_key|_secret):.*`)
+)
+
+// normalize replaces each MAC that no workload chose with the name of the first link that has it.
+func normalize(text string) string {
+	for _, m := range linkMAC.FindAllStringSubmatch(text, -1) {
+		if !strings.HasPrefix(m[2], chosenMACs) {
+			text = strings.ReplaceAll(text, m[2], "MAC("+m[1]+")")
+		}
+	}
+	return random.ReplaceAllString(text, "*")
+}
+
+// networkStatus returns one line for each key of each entry of the annotation.
+func (n *node) networkStatus(ctx context.Context, w workload) (string, error) {
+	pod, err := n.Client.CoreV1().Pods(metav1.NamespaceDefault).Get(ctx, n.sandboxes[w.name].Pod.Name, metav1.GetOptions{})
+	if err != nil {
+		return "", err
+	}
+	var entries []map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(pod.Annotations["k8s.v1.cni.cncf.io/network-status"]), &entries); err != nil {
+		return "", fmt.Errorf("network-status of %s: %w", pod.Name, err)
+	}
+	var text strings.Builder
+	text.WriteString("= network-status\n")
+	for i, entry := range entries {
+		for key, value := range entry {
+			line, err := json.Marshal(value) // without white space
+			if err != nil {
+				return "", err
+			}
+			fmt.Fprintf(&text, "%d %s %s\n", i, key, line)
+		}
+	}
+	return text.String(), nil
+}
+
+func (n *node) warnings(ctx context.Context, w workload) ([]corev1.Event, error) {
+	list, err := n.Client.CoreV1().Events(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{
+		FieldSelector: "type=Warning,involvedObject.name=" + n.sandboxes[w.name].Pod.Name,
+	})
+	return list.Items, err
+}
+
+func (n *node) hasWarning(ctx context.Context, w workload, reason string) error {
+	all, err := n.warnings(ctx, w)
+	if err == nil && !slices.ContainsFunc(all, func(e corev1.Event) bool { return e.Reason == reason }) {
+		return fmt.Errorf("the pod has %d other warnings", len(all))
+	}
+	return err
+}
+
+// differences returns the facts that only Multus' pod has, each after "-", and those of only Weft's after "+".
+func differences(multus, weft []string) (all []string) {
+	surplus := map[string]int{}
+	for _, fact := range multus {
+		surplus[fact]--
+	}
+	for _, fact := range weft {
+		surplus[fact]++
+	}
+	for _, fact := range slices.Sorted(maps.Keys(surplus)) {
+		if surplus[fact] < 0 {
+			all = append(all, "-"+fact)
+		} else if surplus[fact] > 0 {
+			all = append(all, "+"+fact)
+		}
+	}
+	return all
+}

@@ -1,0 +1,122 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+// Package parity_test runs the same workloads through thick Multus and through Weft, and compares what the
+// pods get. The migration guide lists the differences that it accepts.
+package parity_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/test/lab"
+)
+
+func TestMain(m *testing.M) { lab.Main(m, 0) }
+
+// comparison has three nodes with the same links and addresses.
+type comparison struct {
+	multus, weft *node
+	switchedOff  *node // Weft with every off switch of the table
+	table        []row
+	shown        map[string]bool // the titles of the rows that explained a difference
+	passed       int             // comparisons
+}
+
+func TestOnlyDocumentedDifferences(t *testing.T) {
+	c := &comparison{table: readTable(t), shown: map[string]bool{}}
+	c.weft, c.switchedOff, c.multus = startWeft(t, "weft", nil), startWeft(t, "off", c.table), startMultus(t)
+	createNetworks(t)
+	all := workloads()
+	for i := range all {
+		all[i].unsupported = c.multus.probe(t.Context(), all[i].needs)
+	}
+	supported := slices.DeleteFunc(slices.Clone(all), func(w workload) bool { return w.unsupported != nil })
+
+	c.onNodes(t, supported, func(n *node, w workload) error { return n.attach(t.Context(), w) })
+	t.Run("attached", func(t *testing.T) { c.compare(t, all) })
+
+	c.onNodes(t, supported, func(n *node, w workload) error { return n.work(t.Context(), w) })
+	// The agent reports these last, so it has by then also seen what the other workloads did.
+	for _, w := range supported {
+		if w.awaits != "" {
+			eventually.NoError(t, w.name+": the event "+w.awaits, func() error { return c.weft.hasWarning(t.Context(), w, w.awaits) })
+		}
+	}
+	t.Run("running", func(t *testing.T) { c.compare(t, all) })
+
+	for _, r := range c.table {
+		if !c.shown[r.title] && c.passed == 2*len(supported) { // otherwise -run or a failure hides some
+			t.Errorf("no workload shows the row %q of %s", r.title, guide)
+		}
+	}
+	c.onNodes(t, supported, func(n *node, w workload) error { return n.detach(t.Context(), w) })
+}
+
+// onNodes calls f for one workload after the other, so that each gets the same addresses on all nodes.
+func (c *comparison) onNodes(t *testing.T, all []workload, f func(*node, workload) error) {
+	t.Helper()
+	var nodes errgroup.Group
+	for _, n := range []*node{c.multus, c.weft, c.switchedOff} {
+		nodes.Go(func() (failed error) {
+			for _, w := range all {
+				if err := f(n, w); err != nil {
+					failed = errors.Join(failed, fmt.Errorf("%s on %s: %w", w.name, n.role, err))
+				}
+			}
+			return failed
+		})
+	}
+	if err := nodes.Wait(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (c *comparison) compare(t *testing.T, all []workload) {
+	t.Helper()
+	// Duplicate address detection and status writes finish in the background. The workloads share the wait.
+	deadline := time.Now().Add(eventually.Timeout)
+	for _, w := range all {
+		t.Run(w.name, func(t *testing.T) {
+			if w.unsupported != nil {
+				t.Skipf("the kernel has no %s links: %v", w.needs, w.unsupported)
+			}
+			var shown []row
+			eventually.Within(t, max(0, time.Until(deadline)), "only the differences of "+guide, func() (err error) {
+				shown, err = c.rowsShown(t.Context(), w)
+				return err
+			})
+			c.passed++
+			for _, r := range shown {
+				c.shown[r.title] = true
+			}
+		})
+	}
+}
+
+// rowsShown returns the rows that explain how Weft's pod differs, and checks their off switches.
+func (c *comparison) rowsShown(ctx context.Context, w workload) ([]row, error) {
+	want, errMultus := c.multus.facts(ctx, w)
+	got, errWeft := c.weft.facts(ctx, w)
+	if err := errors.Join(errMultus, errWeft); err != nil {
+		return nil, err
+	}
+	shown, err := explain(c.table, w, differences(want, got))
+	if err != nil || !slices.ContainsFunc(shown, row.hasSwitch) {
+		return shown, err
+	}
+	if got, err = c.switchedOff.facts(ctx, w); err != nil {
+		return nil, err
+	}
+	if _, err := explain(slices.DeleteFunc(slices.Clone(c.table), row.hasSwitch), w, differences(want, got)); err != nil {
+		return nil, fmt.Errorf("with every off switch: %w", err)
+	}
+	return shown, nil
+}

@@ -1,0 +1,134 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package parity_test
+
+// workload is a pod and what it does once it runs.
+type workload struct {
+	name     string
+	networks string // the annotation
+	script   string // runs in the pod
+	onNode   string // runs on the node afterwards
+	awaits   string // the event by which Weft reports what onNode did
+	captures bool   // a secondary network takes a route to the node or the cluster
+	needs    string // a kind of link that not every kernel has
+
+	// neighbour is the pod's address and the node's link on which that address is cached with previousMAC.
+	neighbour string
+
+	unsupported error
+}
+
+// Parts of scripts. A tun link without a program stands in for a VPN's link.
+const (
+	tunnel   = "ip tuntap add tun0 mode tun; ip link set tun0 up; "
+	forward  = "echo 1 >/proc/sys/net/ipv4/ip_forward; "
+	halves   = "for to in 0.0.0.0/1 128.0.0.0/1 ::/1 8000::/1; do ip route add $to dev tun0; done; "
+	noRoutes = "ip -4 route flush exact default; ip -6 route flush exact default; "
+	nested   = `ip netns add $inner; ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0
+		ip link add veth0 up master docker0 type veth peer name eth0 netns $inner
+		ip -n $inner address add 172.17.0.2/16 dev eth0; ip -n $inner link set eth0 up; ip -n $inner route add default via 172.17.0.1; `
+)
+
+func masquerade(link string) string {
+	return forward + "nft 'table ip nat { chain out { type nat hook postrouting priority srcnat; oifname " + link + " masquerade; }; }'; "
+}
+
+// bridge sets a MAC, because a bridge would take whichever of its ports' random ones is lowest.
+func bridge(ports string) string {
+	return "ip link add br0 up address " + chosenMACs + "02:01 type bridge; for port in " + ports + "; do ip link set $port up master br0; done"
+}
+
+func workloads() []workload {
+	const (
+		viaVPN     = `[{"name":"vpn","default-route":["198.51.100.1"]}]`
+		viaVPNDual = `[{"name":"vpn","default-route":["198.51.100.1","2001:db8:1::1"]}]`
+	)
+	return []workload{
+		{name: "web-server"},
+
+		// VPN clients and servers
+		{name: "torrent-behind-vpn-router", networks: viaVPN, captures: true},
+		{name: "dual-stack-behind-vpn-router", networks: viaVPNDual, captures: true},
+		{name: "openvpn-client", networks: "lan-dual", captures: true, script: tunnel + "ip address add 10.8.0.2/24 dev tun0; " + halves},
+		{name: "tunnel-without-address", networks: "lan", captures: true, script: tunnel + halves},
+		{name: "wireguard-client", networks: "lan-dual", captures: true, script: tunnel + `ip address add 10.66.0.2/32 dev tun0
+			for v in -4 -6; do
+				ip $v route add default dev tun0 table 51820
+				ip $v rule add pref 32764 not fwmark 51820 table 51820; ip $v rule add pref 32763 table main suppress_prefixlength 0
+			done
+			echo 1 >/proc/sys/net/ipv4/conf/all/src_valid_mark`},
+		{name: "tailscale-subnet-router", networks: "lan", captures: true, script: tunnel + masquerade("net1") + `ip address add 100.64.0.5/32 dev tun0
+			ip route add 100.64.0.0/10 dev tun0 table 52; ip rule add pref 5210 fwmark 0x80000/0xff0000 table main; ip rule add pref 5270 table 52`},
+		{name: "kill-switch-by-route", networks: "lan-dual", captures: true, script: noRoutes},
+		{name: "kill-switch-by-firewall", networks: viaVPN, captures: true, script: tunnel + halves + `nft flush ruleset
+			nft 'table inet vpn { chain out { type filter hook output priority 0; policy drop; oifname { lo, tun0 } accept; udp dport 1194 accept; }; }'`},
+		{name: "client-of-gateway-pod", networks: "lan", captures: true, script: "ip route replace default via 10.244.1.250"},
+		{name: "vxlan-to-gateway-pod", networks: "iot", script: `ip link add vxlan0 up type vxlan id 42 dev eth0 remote 10.244.1.250 dstport 4789
+			ip address add 172.16.0.20/24 dev vxlan0; ip route replace default via 172.16.0.1`},
+		{name: "vpn-server", networks: "lan", captures: true, script: tunnel + masquerade("net1") + "ip address add 10.9.0.1/24 dev tun0"},
+
+		// Routers and proxies
+		{
+			name: "router-with-gateway-address", networks: `[{"name":"fixed","ips":["172.18.0.1/24"],"interface":"inside"},{"name":"vpn","interface":"outside"}]`,
+			script: masquerade("outside") + "ip route replace default via 198.51.100.1",
+		},
+		{name: "bgp-speaker", networks: "n4,n6", script: forward + `ip address add 203.0.113.53/32 dev lo
+			ip route add 198.18.0.0/15 proto bgp nexthop via 172.25.4.1 nexthop via 172.25.6.1; ip route add blackhole 198.19.0.0/16`},
+		{name: "vrrp-standby", networks: "n4", script: "ip address flush dev net1; ip link set net1 down"},
+		{name: "vrrp-master", networks: "n4", script: `ip link add vrrp1 link net1 up address ` + chosenMACs + `01:01 type macvlan mode private
+			ip address add 172.25.4.254/24 dev vrrp1`},
+		{name: "transparent-firewall", networks: "l2,raw", script: bridge("net1 net2")},
+		{name: "mesh-sidecar", networks: "lan", captures: true, script: `ip rule add pref 32764 fwmark 1337 table 133; ip route add local default dev lo table 133
+			nft 'table ip mesh { chain in { type filter hook prerouting priority mangle; tcp dport 8080 tproxy to :15006 meta mark set 1337; }; }'`},
+		{name: "corporate-proxy", networks: "corporate", captures: true},
+		{name: "small-path-mtu", networks: "lan", captures: true, script: "ip route replace default via 10.244.1.1 mtu 1300"},
+
+		// Nested networks and VMs
+		{name: "docker-in-docker", networks: "lan", captures: true, script: nested + masquerade("eth0")},
+		{name: "link-in-inner-namespace", networks: "private", script: "ip netns add $inner; ip link set net1 netns $inner"},
+		{
+			name: "vm-on-bridge", networks: `[{"name":"wired","interface":"pod16477688c0e","mac":"` + chosenMACs + `00:01"}]`,
+			script: "ip address flush dev pod16477688c0e; ip tuntap add tap0 mode tap; " + bridge("tap0 pod16477688c0e"),
+		},
+		{name: "renamed-link", networks: "gateway", script: "ip link set net1 down; ip link set net1 name wan0 up"},
+		{name: "macvlan-on-own-nic", networks: "nic0,stacked"},
+		{name: "userspace-switch", networks: "tap,l2"},
+
+		// 5G functions
+		{name: "amf", networks: `[{"name":"n2","interface":"n2"}]`},
+		{name: "gnodeb", networks: "n2@n2,n3@n3"},
+		{
+			name: "upf", networks: `[{"name":"n3","interface":"n3"},{"name":"n4","interface":"n4"},{"name":"n6","interface":"n6"}]`,
+			script: tunnel + masquerade("n6") + `ip address add 10.45.0.1/16 dev tun0
+			ip rule add pref 100 from 10.45.0.0/16 table 6; ip route add default via 172.25.6.1 table 6`,
+		},
+		{name: "upf-with-default-route", networks: `[{"name":"n3"},{"name":"n6","default-route":["172.25.6.1"]}]`, captures: true, script: forward},
+		{name: "signalling-in-vrf", networks: "vrf", needs: "vrf"},
+		{name: "anycast-on-dummy", networks: "n4", needs: "dummy", script: "ip link add service up type dummy; ip address add 203.0.113.54/32 dev service"},
+		{name: "bonded-nics", networks: "nic1,nic2", needs: "bond", script: `ip link add bond0 up type bond mode active-backup
+			for link in net1 net2; do ip link set $link down; ip link set $link master bond0; done; ip address add 172.19.9.2/24 dev bond0`},
+		{name: "tagged-network", networks: "vlan", needs: "vlan"},
+
+		// Storage
+		{name: "ceph-osd", networks: "storage,replication"},
+		{name: "iscsi-multipath", networks: "storage,storage"},
+		{name: "backup-with-rate-limit", networks: "shaped"},
+		{name: "nfs-over-ipvlan", networks: "ipvlan", needs: "ipvlan"},
+		{name: "ipv6-only-storage", networks: "default/v6"},
+
+		// Home LAN
+		{name: "multus-quick-start", networks: "lan-default", captures: true},
+		{name: "home-automation", networks: "lan-dual,iot", captures: true},
+		{name: "dns-filter", networks: `[{"name":"lan-fixed","ips":["192.0.2.53/24","2001:db8::53/64"],"mac":"` + chosenMACs + `00:53"}]`, captures: true},
+		{name: "media-server-with-sbr", networks: "lan-sbr"},
+		{name: "strict-reverse-path", networks: "lan-strict", captures: true},
+		{name: "own-dhcp-client", networks: "raw", script: "ip address add 172.18.1.7/24 dev net1; ip route add default via 172.18.1.1 metric 200"},
+		{name: "successor-of-a-pod", networks: "wired6", neighbour: "2001:db8:7::2 dev br-wired"},
+		{name: "network-with-dns", networks: "dns"},
+
+		// Faults of the node come last.
+		{name: "master-deleted", networks: "doomed", onNode: "ip link delete doomed", awaits: "InterfaceLost"},
+		{name: "cable-pulled", networks: "flaky", onNode: "ip link set flaky-switch down", awaits: "HostLinkDown"},
+	}
+}
