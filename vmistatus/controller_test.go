@@ -4,6 +4,7 @@
 package vmistatus_test
 
 import (
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -23,14 +24,7 @@ const (
 )
 
 func list(elements ...string) string {
-	text := "["
-	for i, e := range elements {
-		if i > 0 {
-			text += ","
-		}
-		text += e
-	}
-	return text + "]"
+	return "[" + strings.Join(elements, ",") + "]"
 }
 
 func podWith(annotation string) *corev1.Pod {

@@ -19,7 +19,6 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/debug"
 	"github.com/weftnet/weft/internal/eventually"
-	"github.com/weftnet/weft/internal/host/kernel"
 	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/logs/logstest"
@@ -63,7 +62,7 @@ func newRig(t *testing.T) *rig {
 	t.Helper()
 	dir := t.TempDir()
 	netns := kerneltest.Netns(t).Path()
-	loopback(t)
+	kerneltest.LoopbackUp(t)
 	r := &rig{
 		t: t, dir: dir, netns: netns, weft: binaries.Weft(t), log: filepath.Join(dir, "calls.jsonl"), hold: filepath.Join(dir, "hold"),
 		server: kubetest.New(t, kubetest.WithTLS(), kubetest.WithToken(token)),
@@ -88,20 +87,6 @@ func newRig(t *testing.T) *rig {
 	}
 	r.server.Apply(r.nad("neta", r.delegate("pb", "10.2.0.7/24", "cniVersion", "1.0.0")))
 	return r
-}
-
-// loopback brings up lo in the test's namespace, for the API server.
-func loopback(t *testing.T) {
-	t.Helper()
-	// /proc/self is the main thread, which may have entered another namespace.
-	n, err := kernel.OpenNetns("/proc/thread-self/ns/net")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.Close()
-	if err := n.SetUp("lo", true); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (r *rig) binDir() string    { return r.config["cni"].(map[string]any)["binDir"].(string) }

@@ -104,7 +104,7 @@ func TestEveryCheckerGivesTheSameVerdict(t *testing.T) {
 			text := "---\n" + strings.Join(documents, "\n---\n")
 			server := kubetest.New(t)
 			server.Apply(text)
-			found := lint(t, text)
+			found := runLint(t, text)
 			var want []string
 			if r, ok := rule.Lookup(test.want); ok {
 				want = []string{verdict(r.Severity, r.ID)}
@@ -149,7 +149,7 @@ func load(t *testing.T, text string) *lint.World {
 	return must(lint.Load(t.Context(), input.Options{Paths: []string{"-"}, Stdin: strings.NewReader(text)}, ""))
 }
 
-func lint(t *testing.T, text string) []lint.Finding {
+func runLint(t *testing.T, text string) []lint.Finding {
 	t.Helper()
 	report := load(t, text).Lint(t.Context())
 	return slices.Concat(report.Faults, report.Warnings)

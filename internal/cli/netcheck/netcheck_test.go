@@ -18,12 +18,14 @@ import (
 	"github.com/weftnet/weft/internal/cause"
 	"github.com/weftnet/weft/internal/cli/cluster"
 	"github.com/weftnet/weft/internal/eventually"
+	"github.com/weftnet/weft/internal/host/kernel/kerneltest"
 	"github.com/weftnet/weft/internal/kube/kubetest"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
 func newCluster(t *testing.T, ipam string) (*kubetest.Server, *rest.Client, Options) {
 	t.Helper()
+	kerneltest.LoopbackUp(t)
 	server := kubetest.New(t)
 	server.Apply(`{kind: NetworkAttachmentDefinition, metadata: {name: lan}, spec: {config: '{"type":"macvlan","ipam":` + ipam + `}'}}
 ---

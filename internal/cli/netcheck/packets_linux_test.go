@@ -32,6 +32,7 @@ func run(t *testing.T, command string, lines ...string) {
 
 // The router drops every IPv4 packet that it would send, including ICMP, and still answers ARP.
 func TestGateways(t *testing.T) {
+	kerneltest.NeedIP(t)
 	router := kerneltest.Netns(t)
 	run(t, "ip -batch -", "link set lo up", "link add probe0 up type veth peer eth0 netns "+router.Path(),
 		"address add 192.0.2.10/24 dev probe0", "address add 2001:db8::10/64 dev probe0 nodad")
@@ -68,7 +69,7 @@ func TestGateways(t *testing.T) {
 
 func TestLoopback(t *testing.T) {
 	kerneltest.Need(t)
-	run(t, "ip link set lo up")
+	kerneltest.LoopbackUp(t)
 	link, err := Describe("lo")
 	if err != nil {
 		t.Fatal(err)

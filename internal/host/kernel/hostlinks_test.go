@@ -15,7 +15,7 @@ import (
 )
 
 func TestLinkTableEqualsAFreshListingAfterEachChange(t *testing.T) {
-	kerneltest.Need(t)
+	kerneltest.NeedIP(t)
 	var table kernel.LinkTable
 	defer table.Close()
 	for _, script := range []string{

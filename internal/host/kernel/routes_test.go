@@ -6,7 +6,6 @@ package kernel_test
 import (
 	"errors"
 	"net/netip"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -49,12 +48,7 @@ func must(t *testing.T, err error) {
 // ip runs ip(8) in the namespace.
 func ip(t *testing.T, n *kernel.Netns, args string) string {
 	t.Helper()
-	if _, err := exec.LookPath("ip"); err != nil {
-		if os.Getenv("WEFT_CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("iproute2 is not installed")
-	}
+	kerneltest.NeedIP(t)
 	cmd := exec.Command("nsenter", append([]string{"--net=" + n.Path(), "ip"}, strings.Fields(args)...)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

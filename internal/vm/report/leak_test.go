@@ -54,7 +54,8 @@ func openResources(t *testing.T) resources {
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
 	for stack := range bytes.SplitSeq(stacks, []byte("\n\n")) {
-		if bytes.Contains(stack, []byte("/internal/vm/")) {
+		// The goroutines of Run last as long as the reporter, and some may not have started yet.
+		if bytes.Contains(stack, []byte("/internal/vm/")) && !bytes.Contains(stack, []byte("(*Reporter).Run")) {
 			h.goroutines++
 		}
 	}

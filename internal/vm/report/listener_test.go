@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The tests of package report run listeners on real taps.
+// observed_test.go runs listeners on real taps.
 
 func (l *Listener) sees(addresses ...string) {
 	for _, text := range addresses {

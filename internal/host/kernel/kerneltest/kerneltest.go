@@ -116,6 +116,32 @@ func Need(t testing.TB) {
 	}
 }
 
+// NeedIP is Need for a test that also runs ip(8).
+func NeedIP(t testing.TB) {
+	t.Helper()
+	Need(t)
+	if _, err := exec.LookPath("ip"); err != nil {
+		t.Skip("iproute2 is not installed")
+	}
+}
+
+// LoopbackUp makes loopback usable in the namespace that Main created, if it could create one.
+func LoopbackUp(t testing.TB) {
+	t.Helper()
+	if os.Getenv(inside) != "1" {
+		return
+	}
+	// /proc/self is the main thread, which may have entered another namespace.
+	n, err := kernel.OpenNetns("/proc/thread-self/ns/net")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	if err := n.SetUp("lo", true); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // RemovableNetns creates a namespace without keeping it open, so that kernel.RemoveNetns destroys it.
 // Otherwise it is removed when the test ends.
 func RemovableNetns(t testing.TB) (path string) {
