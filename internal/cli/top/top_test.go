@@ -89,10 +89,7 @@ func TestGoldenFrames(t *testing.T) {
 		"nobody":    {Err: unreachable, Width: 80, Height: 24},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := ""
-			for _, line := range f.Lines() { // make escape codes visible
-				got += strings.ReplaceAll(line, "\x1b", "^[") + "\n"
-			}
+			got := strings.ReplaceAll(strings.Join(f.Lines(), "\n")+"\n", "\x1b", "^[") // make escape codes visible
 			path := filepath.Join("testdata", "top", name+".txt")
 			if *updateTop {
 				if err := os.WriteFile(path, []byte(got), 0o644); err != nil {

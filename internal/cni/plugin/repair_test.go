@@ -5,6 +5,7 @@ package plugin_test
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -44,17 +45,38 @@ func (tf *trafficFixture) interfaces() string {
 	return tf.sh(tf.ns, `{ ip -br link; ip -br address show scope global; } | sed -E 's/@[^ ]*//; s/ +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +/ /; s/ *<.*//; s/ +/ /g' | sort`)
 }
 
+// listPodCIDR adds the pod CIDR to clusterRoutes. A pod that has lost its default route can answer other
+// nodes' pods only then, because the kernel needs a route before nftables can recognize a reply.
+func (tf *trafficFixture) listPodCIDR() {
+	tf.conf["clusterRoutes"] = []string{"10.96.0.0/12", "fd96::/108", "10.1.0.0/16", "fd01::/48"}
+}
+
+// withinCluster omits the connections of outside clients, which pause while the pod has no default route.
+func withinCluster(open []net.Conn) []net.Conn {
+	return slices.DeleteFunc(slices.Clone(open), func(c net.Conn) bool {
+		host, _, _ := net.SplitHostPort(c.LocalAddr().String())
+		return host == outsideAddrs()[0] || host == outsideAddrs()[1]
+	})
+}
+
 func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T) {
 	for name, tt := range captures() {
 		t.Run(name, func(t *testing.T) {
 			r := newTraffic(t, "bridge")
+			if tt.asked == asksDefault {
+				r.listPodCIDR()
+			}
 			r.agent.Ask(tt.asked)
 			r.ok("ADD")
 			r.connect(r.primaryFlows())
 			// A probe's source address is on the link that is recreated.
 			open, before := r.connect(r.primaryFlows()[2:]), r.interfaces()+r.routing()
 			r.sh(r.host, "ip link del lan0")
-			r.wantAlive(open)
+			if tt.asked == asksDefault {
+				r.wantAlive(withinCluster(open))
+			} else {
+				r.wantAlive(open)
+			}
 			r.createLAN()
 			r.repair(r.lost("net1"), apply.Done, "")
 			r.wantAlive(open)
@@ -70,6 +92,7 @@ func TestRepairRestoresAddressesAndRoutesAndKeepsThePrimaryNetwork(t *testing.T)
 // The pod has no default route while its owner is lost, so only Weft's table still holds the primary one.
 func TestHotPlugDuringALossKeepsThePrimaryNetwork(t *testing.T) {
 	r := newTraffic(t, "bridge")
+	r.listPodCIDR()
 	r.agent.Network("extra", `{"cniVersion":"1.0.0","name":"extra","type":"macvlan","master":"pods0"}`)
 	r.ok("ADD")
 	plain := r.routing()
@@ -77,9 +100,10 @@ func TestHotPlugDuringALossKeepsThePrimaryNetwork(t *testing.T) {
 	open := r.connect(r.primaryFlows()[2:])
 	r.sh(r.host, "ip link del lan0")
 	r.hotPlug(r.agent, strings.Replace(asksDefault, "}]", `},{"name":"extra"}]`, 1), 0)
-	r.wantAlive(open)
+	r.wantAlive(withinCluster(open))
 	r.createLAN()
 	r.repair(r.lost("net1"), apply.Done, "")
+	r.wantAlive(open)
 	r.connect(r.primaryFlows())
 	r.wantDefaults("198.51.100.1 net1", "2001:db8:1::1 net1")
 

@@ -79,8 +79,8 @@ func newVFs(t *testing.T) (r *real, pf kernel.Function, addrs []kernel.PCIAddr) 
 		check(t, err)
 		f, err := machine.Function(addr)
 		check(t, err)
-		dev, err := manager.RestoreDevice([]byte(fmt.Sprintf(
-			`{"Addr":%q,"Driver":%q,"PFName":%q,"VFID":%d,"KernelIfaceName":%q}`, addr, f.Driver, pf.Netdevs[0], f.VFID, link.Name)))
+		dev, err := manager.RestoreDevice(fmt.Appendf(nil,
+			`{"Addr":%q,"Driver":%q,"PFName":%q,"VFID":%d,"KernelIfaceName":%q}`, addr, f.Driver, pf.Netdevs[0], f.VFID, link.Name))
 		check(t, err)
 		config := v2alpha1.DeviceConfig{PodIfName: fmt.Sprint("net", i), VLAN: 100}
 		saved, err := manager.Inspect(dev, config)

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -278,13 +279,13 @@ func talk(t *testing.T, a, b *port) {
 // arp returns a namespace's neighbour table.
 func arp(t *testing.T, p *port) string {
 	t.Helper()
-	var text string
+	var text strings.Builder
 	must(t, kernel.With(p.ns, func(n *kernel.Netns, h *netlink.Handle) error {
 		all, err := h.NeighList(p.link.Index, unix.AF_INET)
 		for _, n := range all {
-			text += fmt.Sprintf("%s is at %s (state %#x) ", n.IP, n.HardwareAddr, n.State)
+			fmt.Fprintf(&text, "%s is at %s (state %#x) ", n.IP, n.HardwareAddr, n.State)
 		}
 		return err
 	}))
-	return text
+	return text.String()
 }

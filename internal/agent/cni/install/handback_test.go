@@ -41,11 +41,11 @@ func (h *host) wantChains(want ...string) {
 	for _, path := range paths {
 		list, err := libcni.ConfListFromFile(path)
 		must(h.T, err)
-		text := filepath.Base(path) + ":"
+		words := []string{filepath.Base(path) + ":"}
 		for _, p := range list.Plugins {
-			text += " " + p.Network.Type
+			words = append(words, p.Network.Type)
 		}
-		got = append(got, text)
+		got = append(got, strings.Join(words, " "))
 	}
 	if !slices.Equal(got, want) {
 		h.Errorf("the node has %q, want %q\n%s", got, want, &h.out)

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
+	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/host/atomicfile"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
