@@ -24,14 +24,14 @@ trap finish EXIT
 
 # step NAME COMMAND… runs a command and records its time. It ends the script if the command fails.
 step() {
-	local name=$1 TIMEFORMAT='%0R %0U %0S' status wall user system
+	local name=$1 timing=$work/time-$BASHPID TIMEFORMAT='%0R %0U %0S' status wall user system
 	shift
 	printf '\n==> %s\n' "$name"
 	set +e # A test of the status with || would make a function ignore its own failures.
-	{ time (set -e; "$@" 2>&1); } 2>"$work/time-$BASHPID"
+	{ time (set -e; "$@" 2>&1); } 2>"$timing"
 	status=$?
 	set -e
-	read -r wall user system < <(tail -n 1 "$work/time-$BASHPID")
+	read -r wall user system < <(tail -n 1 "$timing")
 	((status == 0)) || name+=': FAILED'
 	printf '%5ds  %5ds  %s\n' "$wall" $((user + system)) "$name" | tee -a "$work/times"
 	((status == 0)) || exit 1

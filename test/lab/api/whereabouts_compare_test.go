@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/weftnet/weft/internal/cli/ipam"
+	ipamcmd "github.com/weftnet/weft/internal/cli/ipam"
 	"github.com/weftnet/weft/internal/ipam"
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/test/lab"
@@ -250,13 +250,13 @@ func TestWhereaboutsComparison(t *testing.T) {
 		pod, _, _ = strings.Cut(pod, `"`)
 		return !strings.Contains(manifest.String(), r.pod(pod))
 	})
-	if err := r.try(ipam.Import, -1, ipam.Options{DropOrphans: true}); err != nil {
+	if err := r.try(ipamcmd.Import, -1, ipamcmd.Options{DropOrphans: true}); err != nil {
 		t.Fatal(err)
 	}
 	for _, kind := range kinds {
 		r.kubectl("", "delete", "--raw=/apis/whereabouts.cni.cncf.io/v1alpha1/namespaces/"+r.ns+"/"+kind)
 	}
-	r.run(ipam.Export)
+	r.run(ipamcmd.Export)
 	if diff := cmp.Diff(before, r.stored()); diff != "" || len(before) < 100 {
 		t.Errorf("%d objects (-whereabouts +exported):\n%s", len(before), diff)
 	}
