@@ -198,14 +198,14 @@ func (w *operatorWorld) status(name string) string {
 	if err := json.Unmarshal(b, &s); err != nil {
 		return err.Error()
 	}
-	text := fmt.Sprintf("%d %v", s.NodeCount, s.Nodes)
+	parts := []string{fmt.Sprintf("%d %v", s.NodeCount, s.Nodes)}
 	for _, c := range s.Conditions {
-		text += strings.TrimSpace(fmt.Sprintf("; %s %s %s %s", c.Type, c.Status, c.Reason, c.Message))
+		parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s %s", c.Type, c.Status, c.Reason, c.Message)))
 	}
 	if s.ObservedGeneration != o.GetGeneration() {
-		text += "; observed an older one"
+		parts = append(parts, "observed an older one")
 	}
-	return strings.Join(strings.Fields(text), " ")
+	return strings.Join(strings.Fields(strings.Join(parts, "; ")), " ")
 }
 
 func (w *operatorWorld) wantStatus(pairs ...string) {

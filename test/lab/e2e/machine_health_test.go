@@ -55,13 +55,13 @@ func (r *machineRig) health(pod, want string) {
 	r.t.Helper()
 	r.wait("the device of "+pod+" to be "+want, func() error {
 		status := r.get(pod).Status
-		got := r.kubectl("get", "resourceclaim", *status.ResourceClaimStatuses[0].ResourceClaimName, "--output=jsonpath={.status.devices[0].conditions[0].status}")
+		states := []string{r.kubectl("get", "resourceclaim", *status.ResourceClaimStatuses[0].ResourceClaimName, "--output=jsonpath={.status.devices[0].conditions[0].status}")}
 		for _, claim := range status.ContainerStatuses[0].AllocatedResourcesStatus {
 			for _, d := range claim.Resources {
-				got += " " + string(d.Health)
+				states = append(states, string(d.Health))
 			}
 		}
-		if got != want {
+		if got := strings.Join(states, " "); got != want {
 			return fmt.Errorf("it is %q", got)
 		}
 		return nil

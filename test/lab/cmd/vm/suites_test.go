@@ -4,6 +4,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -27,14 +28,14 @@ func TestRounds(t *testing.T) {
 	} {
 		var got []string
 		for _, r := range rounds(c.chosen, c.kernel, c.pattern) {
-			line := r.name + ":"
+			line := []string{r.name + ":"}
 			for _, s := range r.suites {
-				line += " " + s.pkg
+				line = append(line, s.pkg)
 			}
 			if r.pattern != c.pattern {
-				line += " " + r.pattern
+				line = append(line, r.pattern)
 			}
-			got = append(got, line)
+			got = append(got, strings.Join(line, " "))
 		}
 		if diff := cmp.Diff(c.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
