@@ -43,6 +43,7 @@ data:
     #  devicePluginDir: ""
     #  networkConfDir: ""
     #  hotPlug: true
+    #  detectLostInterfaces: true
     #  orphanCleanup: true
     #  startupTaint: ""
 
