@@ -7,16 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weftnet/weft/internal/cli"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/vm/bundle"
 )
 
@@ -117,44 +114,26 @@ func writeBundle(w io.Writer, b *bundle.Bundle, anonymize bool) error {
 	return nil
 }
 
-// openRegular rejects FIFOs and devices, because reading them could block indefinitely.
-func openRegular(name string) (*os.File, error) {
-	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	info, err := f.Stat()
-	if err == nil && !info.Mode().IsRegular() {
-		err = &fs.PathError{Op: "open", Path: name, Err: hostfiles.ErrNotRegular}
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
 // readBundle parses a file, or standard input for "-".
 func readBundle(cmd *cobra.Command, file string) (*bundle.Bundle, error) {
-	in := cmd.InOrStdin()
+	var text []byte
+	var err error
 	switch file {
 	case "":
 		return nil, cli.Usagef("no bundle given; pass one with -f")
 	case "-":
 		file = "standard input"
+		text, err = io.ReadAll(io.LimitReader(cmd.InOrStdin(), bundle.MaxSize+1))
 	default:
-		f, err := openRegular(file)
-		if errors.Is(err, hostfiles.ErrNotRegular) {
-			return nil, cli.Usagef("read bundle: %w; use -f - to read from a pipe", err)
-		}
-		if err != nil {
-			return nil, cli.Usagef("read bundle: %w", err)
-		}
-		defer f.Close()
-		in = f
+		text, err = regular.Read(file, bundle.MaxSize)
 	}
-	text, err := io.ReadAll(io.LimitReader(in, bundle.MaxSize+1))
-	if err != nil {
-		return nil, cli.Usagef("read bundle %s: %w", file, err)
+	switch {
+	case errors.Is(err, regular.ErrTooLarge): // an invalid bundle, not invalid usage
+		return nil, err
+	case errors.Is(err, regular.ErrNotRegular):
+		return nil, cli.Usagef("read bundle: %w; use -f - to read from a pipe", err)
+	case err != nil:
+		return nil, cli.Usagef("read bundle: %w", err)
 	}
 	b, err := bundle.Parse(text)
 	if err != nil {

@@ -6,12 +6,12 @@ package config
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // Config is the agent's configuration. Load and Parse fill in the defaults.
@@ -163,8 +163,8 @@ func Load(path string, o Overrides) (Config, error) {
 	var data []byte
 	if path != "" {
 		var err error
-		if data, err = read(path); err != nil {
-			return Defaults(), err
+		if data, err = regular.Read(path, maxBytes); err != nil {
+			return Defaults(), &Error{Place: path, Text: "cannot be read: " + regular.Cause(err).Error()}
 		}
 	}
 	return Parse(path, data, o)
@@ -178,31 +178,6 @@ func Parse(name string, data []byte, o Overrides) (Config, error) {
 		errs = append(errs, c.applyEnv(o.Getenv)...)
 	}
 	return c, errors.Join(append(errs, c.validate()...)...)
-}
-
-func read(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil, &Error{Place: path, Text: "cannot be read: " + cause(err)}
-	case !info.Mode().IsRegular():
-		return nil, &Error{Place: path, Text: "is not a regular file"}
-	case info.Size() > maxBytes:
-		return nil, &Error{Place: path, Text: fmt.Sprintf("has %d bytes; the limit is %d", info.Size(), maxBytes)}
-	}
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, &Error{Place: path, Text: "cannot be read: " + cause(err)}
-	}
-	return data, nil
-}
-
-// cause strips the path from err, since Error.Place has it.
-func cause(err error) string {
-	if e, ok := errors.AsType[*os.PathError](err); ok {
-		return e.Err.Error()
-	}
-	return err.Error()
 }
 
 func (c *Config) override(o Overrides) {

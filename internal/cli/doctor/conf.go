@@ -17,10 +17,10 @@ import (
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
 	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // nodeConf is a file in confDir.
@@ -46,7 +46,7 @@ func (d *doctor) readConfs() {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			d.skip("%s: %v", d.ConfDir, cause(err))
+			d.skip("%s: %v", d.ConfDir, regular.Cause(err))
 		}
 		return
 	}
@@ -122,17 +122,8 @@ func typesOf(o *netconf.Object) []string {
 
 // readFile reads a host file, refusing special and oversized files.
 func (d *doctor) readFile(path string) ([]byte, error) {
-	at := d.root.path(path)
-	root, err := os.OpenRoot(filepath.Dir(at))
-	if err != nil {
-		return nil, cause(err)
-	}
-	defer root.Close()
-	b, err := hostfiles.ReadRegular(root, filepath.Base(at), netconf.MaxBytes)
-	if err != nil {
-		return nil, hostfiles.Cause(err)
-	}
-	return b, nil
+	b, err := regular.Read(d.root.path(path), netconf.MaxBytes)
+	return b, regular.Cause(err)
 }
 
 // checkOrder checks that Weft's file sorts first, because runtimes use only the first.
@@ -228,7 +219,7 @@ func (d *doctor) checkMultus() {
 	left, err := multuscache.List(d.root.path(own.CNIDir))
 	switch {
 	case err != nil:
-		d.skip("Multus' cache in %s: %v", own.CNIDir, cause(err))
+		d.skip("Multus' cache in %s: %v", own.CNIDir, regular.Cause(err))
 	case len(left) > 0:
 		d.info(check, "%s in %s: Weft uses and removes each when its pod is deleted", output.Count(len(left), "Multus cache file"), own.CNIDir)
 	}

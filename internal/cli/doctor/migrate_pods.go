@@ -18,9 +18,9 @@ import (
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/lint"
 	"github.com/weftnet/weft/internal/cli/output"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plugin/multuscache"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -38,7 +38,7 @@ func (m *migration) checkMultusCache() {
 	dir := m.root.path(m.cniDir)
 	ids, err := multuscache.List(dir)
 	if err != nil {
-		m.skip("Multus' cache in %s: %v", m.cniDir, cause(err))
+		m.skip("Multus' cache in %s: %v", m.cniDir, regular.Cause(err))
 		return
 	}
 	bad := 0
@@ -86,7 +86,7 @@ func (m *migration) checkSandboxes() {
 	all, err := readCache(m.root.path(runtimeCache))
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			m.skip("the runtime's CNI cache (%s): %v", runtimeCache, cause(err))
+			m.skip("the runtime's CNI cache (%s): %v", runtimeCache, regular.Cause(err))
 		}
 		return
 	}
@@ -135,7 +135,7 @@ func readCache(dir string) ([]cachedSandbox, error) {
 	var all []cachedSandbox
 	for _, name := range names {
 		var s cachedSandbox
-		b, err := hostfiles.ReadRegular(root, name, maxCached)
+		b, err := regular.ReadIn(root, name, maxCached)
 		if err == nil && json.Unmarshal(b, &s) == nil && s.Kind == "cniCacheV1" {
 			all = append(all, s)
 		}

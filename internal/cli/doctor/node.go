@@ -19,6 +19,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/get"
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -218,16 +219,9 @@ func (d *doctor) checkOptionalSockets() {
 		{"nri", nriSocket, "the optional DRA network driver"},
 	} {
 		if _, err := os.Stat(d.root.path(n.path)); err != nil {
-			d.info(n.check, "%s is not accessible (used for: %s): %v", n.path, n.what, cause(err))
+			d.info(n.check, "%s is not accessible (used for: %s): %v", n.path, n.what, regular.Cause(err))
 			continue
 		}
 		d.info(n.check, "%s exists (used for: %s)", n.path, n.what)
 	}
-}
-
-func cause(err error) error {
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e.Err
-	}
-	return err
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/weftnet/weft/internal/cli/output"
 	"github.com/weftnet/weft/internal/cni/record"
 	"github.com/weftnet/weft/internal/host/journal"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -80,7 +81,7 @@ func permissionProblem(path string, forbidden fs.FileMode) string {
 	case errors.Is(err, fs.ErrNotExist):
 		return ""
 	case err != nil:
-		return "is not accessible: " + cause(err).Error()
+		return "is not accessible: " + regular.Cause(err).Error()
 	case !info.IsDir():
 		return "is not a directory"
 	case info.Mode().Perm()&forbidden != 0:
@@ -242,12 +243,12 @@ func (d *doctor) checkMounts() {
 	}
 	const check, dir = "mounts", "/run/netns"
 	if _, err := os.Stat(dir); err != nil {
-		d.info(check, "%s is not accessible: %v", dir, cause(err))
+		d.info(check, "%s is not accessible: %v", dir, regular.Cause(err))
 		return
 	}
 	b, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
-		d.skip("mounts: %v", cause(err))
+		d.skip("mounts: %v", regular.Cause(err))
 		return
 	}
 	point, shared := propagation(string(b), dir)

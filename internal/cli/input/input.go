@@ -20,7 +20,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // MaxBytes limits the size of one file or stream, which is held in memory.
@@ -135,7 +135,7 @@ func (r *Result) addFile(path string, inDir bool) error {
 		case info.Mode().IsRegular():
 			return os.ReadFile(path)
 		case inDir || info.Mode()&fs.ModeNamedPipe == 0:
-			return nil, hostfiles.ErrNotRegular
+			return nil, regular.ErrNotRegular
 		}
 		f, err := os.Open(path)
 		if err != nil {
@@ -154,7 +154,7 @@ func (r *Result) add(name string, inDir bool, read func() ([]byte, error)) error
 	r.seen[name] = true
 	data, err := read()
 	if err != nil {
-		return &fs.PathError{Op: "read", Path: name, Err: hostfiles.Cause(err)}
+		return &fs.PathError{Op: "read", Path: name, Err: regular.Cause(err)}
 	}
 	r.Files = append(r.Files, NewFile(name, data, inDir))
 	return nil

@@ -13,11 +13,11 @@ import (
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
 	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/rule"
 )
 
@@ -100,7 +100,7 @@ func (w *World) readConf(conf string) error {
 	}
 	data, err := os.ReadFile(conf)
 	if err != nil {
-		return &fs.PathError{Op: "read", Path: conf, Err: hostfiles.Cause(err)}
+		return &fs.PathError{Op: "read", Path: conf, Err: regular.Cause(err)}
 	}
 	conf = filepath.Clean(conf)
 	w.add(input.File{Name: conf, Data: data, Format: input.CNIConfig})

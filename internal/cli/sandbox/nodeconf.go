@@ -12,9 +12,9 @@ import (
 
 	"github.com/containernetworking/cni/libcni"
 
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/facts"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // nodeFiles holds the CNI configurations found next to the manifests.
@@ -81,9 +81,9 @@ func (f *nodeFiles) read(dir string) ([]confFile, error) {
 			continue
 		}
 		path := filepath.Join(dir, e.Name())
-		data, err := hostfiles.ReadRegular(root, e.Name(), netconf.MaxBytes)
+		data, err := regular.ReadIn(root, e.Name(), netconf.MaxBytes)
 		if err != nil {
-			f.errs = append(f.errs, fmt.Errorf("file %s: %w", path, hostfiles.Cause(err)))
+			f.errs = append(f.errs, fmt.Errorf("file %s: %w", path, regular.Cause(err)))
 			continue
 		}
 		files = append(files, confFile{path, data})

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 const macvlanConf = `{"cniVersion":"1.0.0","name":"mv","type":"macvlan","master":"eth7"}`
@@ -106,7 +106,7 @@ func TestFindFilesErrors(t *testing.T) {
 	if f.pods != filepath.Join(dir, "20-pods.conf") || f.confDir != dir || len(f.errs) != 3 {
 		t.Fatalf("got %+v", f)
 	}
-	for at, want := range []error{hostfiles.ErrNotRegular, hostfiles.ErrTooLarge, nil} {
+	for at, want := range []error{regular.ErrNotRegular, regular.ErrTooLarge, nil} {
 		name := []string{"10-fifo.conf", "big.conf", "out.conf"}[at]
 		if err := f.errs[at]; want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)

@@ -14,7 +14,7 @@ import (
 	"slices"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // MaxCheckpoint is the size limit for the checkpoint file. A node has a few hundred containers with a
@@ -88,7 +88,7 @@ func ReadCheckpoint(dir string) (*Allocations, error) {
 }
 
 func (a *Allocations) readError(err error) error {
-	return cnierr.New(cnierr.TryLater, a.object, "", "read the pod's devices: %w", hostfiles.Cause(err))
+	return cnierr.New(cnierr.TryLater, a.object, "", "read the pod's devices: %w", regular.Cause(err))
 }
 
 func (a *Allocations) parse(b []byte) error {

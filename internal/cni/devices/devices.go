@@ -19,7 +19,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/weftnet/weft/internal/cni/hostfiles"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // Merge returns the union of device maps as a new, non-nil map.
@@ -58,5 +58,5 @@ func readRegular(root *os.Root, name string, limit int64) ([]byte, error) {
 	if info.Mode()&fs.ModeSymlink != 0 {
 		return nil, errLink
 	}
-	return hostfiles.ReadRegular(root, name, limit)
+	return regular.ReadIn(root, name, limit)
 }

@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // InfoCapability is the capability that passes the device-info file's path to a plugin.
@@ -113,7 +113,7 @@ func readInfo(conf *netconf.Conf, sub, name string, invalid cnierr.Code) (json.R
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
-	case errors.Is(err, errLink), errors.Is(err, hostfiles.ErrNotRegular), errors.Is(err, hostfiles.ErrTooLarge):
+	case errors.Is(err, errLink), errors.Is(err, regular.ErrNotRegular), errors.Is(err, regular.ErrTooLarge):
 		return nil, cnierr.New(invalid, infoObject(conf, sub, name), "", "%w", err)
 	case err != nil:
 		return nil, infoError(conf, sub, name, err)
@@ -232,5 +232,5 @@ func infoError(conf *netconf.Conf, sub, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return cnierr.New(cnierr.State, infoObject(conf, sub, name), "", "%w", hostfiles.Cause(err))
+	return cnierr.New(cnierr.State, infoObject(conf, sub, name), "", "%w", regular.Cause(err))
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -23,7 +24,7 @@ func (r *reader) flatFile(paths ...string) {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err != nil:
-			r.warn("file "+path, "", "%v", Cause(err))
+			r.warn("file "+path, "", "%v", regular.Cause(err))
 		default:
 			r.file.Found, r.file.Path, r.file.Data = true, path, data
 		}
@@ -41,7 +42,7 @@ func readFlatFile(path string) ([]byte, error) {
 	case info.Size() == 0: // also the files in /proc, where a read can block
 		return nil, errors.New("is empty")
 	}
-	data, err := readRegular(os.Stat, os.OpenFile, path, maxFlatFile)
+	data, err := regular.Read(path, maxFlatFile)
 	if err != nil {
 		return nil, err
 	}

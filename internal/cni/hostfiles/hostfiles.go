@@ -24,6 +24,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/ipam"
 )
 
@@ -68,15 +69,15 @@ func (r *reader) warn(object, field, format string, args ...any) {
 func (r *reader) inDir(dir, name string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		r.warn("directory "+dir, "", "%v", Cause(err))
+		r.warn("directory "+dir, "", "%v", regular.Cause(err))
 		return
 	}
 	defer root.Close()
 	for _, base := range r.list(root, ".", ".conf", ".conflist", ".json") {
 		path := filepath.Join(dir, base)
-		data, err := ReadRegular(root, base, plan.MaxConfBytes)
+		data, err := regular.ReadIn(root, base, plan.MaxConfBytes)
 		if err != nil {
-			r.warn("file "+path, "", "%v; it is skipped", Cause(err))
+			r.warn("file "+path, "", "%v; it is skipped", regular.Cause(err))
 			continue
 		}
 		network, err := netconf.ParseFile(data, nil, "file "+path)
@@ -110,7 +111,7 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 	path = filepath.Clean(path)
 	info, err := os.Stat(path)
 	if err != nil {
-		r.warn("file "+path, "", "%v", Cause(err))
+		r.warn("file "+path, "", "%v", regular.Cause(err))
 		return
 	}
 	if info.IsDir() {
@@ -118,15 +119,15 @@ func (r *reader) path(conf *netconf.Conf, path string) {
 		return
 	}
 	// The administrator chose this path, so follow symbolic links anywhere.
-	data, err := readRegular(os.Stat, os.OpenFile, path, plan.MaxConfBytes)
+	data, err := regular.Read(path, plan.MaxConfBytes)
 	if err != nil {
-		r.warn("file "+path, "", "%v", Cause(err))
+		r.warn("file "+path, "", "%v", regular.Cause(err))
 		return
 	}
 	network, broken := netconf.ParseFile(data, nil, "file "+path)
 	root, err := os.OpenRoot(filepath.Dir(path))
 	if err != nil {
-		r.warn("directory "+filepath.Dir(path), "", "%v", Cause(err))
+		r.warn("directory "+filepath.Dir(path), "", "%v", regular.Cause(err))
 		return
 	}
 	defer root.Close()
@@ -147,7 +148,7 @@ func (r *reader) chain(clusterFile, name string) {
 	dir := filepath.Dir(clusterFile)
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		r.warn("directory "+dir, "", "%v", Cause(err))
+		r.warn("directory "+dir, "", "%v", regular.Cause(err))
 		return
 	}
 	defer root.Close()
@@ -219,7 +220,7 @@ func (r *reader) chained(root *os.Root, dir string) []chainedFile {
 	case os.IsNotExist(err):
 		return nil
 	case err != nil:
-		return []chainedFile{{err: fmt.Errorf("chained plugins in %s: %w", filepath.Join(root.Name(), dir), Cause(err))}}
+		return []chainedFile{{err: fmt.Errorf("chained plugins in %s: %w", filepath.Join(root.Name(), dir), regular.Cause(err))}}
 	case !info.IsDir():
 		return nil // a file that happens to have the network's name
 	}
@@ -227,15 +228,15 @@ func (r *reader) chained(root *os.Root, dir string) []chainedFile {
 	size := 0
 	for _, base := range r.list(root, dir, ".conf") {
 		path := filepath.Join(root.Name(), dir, base)
-		data, err := ReadRegular(root, filepath.Join(dir, base), plan.MaxConfBytes)
+		data, err := regular.ReadIn(root, filepath.Join(dir, base), plan.MaxConfBytes)
 		if size += len(data); err == nil && size > plan.MaxConfBytes {
-			data, err = nil, fmt.Errorf("%w: the .conf files in its directory may have %d bytes in total", ErrTooLarge, plan.MaxConfBytes)
+			data, err = nil, fmt.Errorf("%w: the .conf files in its directory may have %d bytes in total", regular.ErrTooLarge, plan.MaxConfBytes)
 		}
 		if err == nil {
 			_, err = netconf.ParseChained([][]byte{data}, "")
 		}
 		if err != nil {
-			err = fmt.Errorf("chained plugin %s: %w", path, Cause(err))
+			err = fmt.Errorf("chained plugin %s: %w", path, regular.Cause(err))
 		}
 		all = append(all, chainedFile{data: data, err: err})
 	}
@@ -247,13 +248,13 @@ func (r *reader) list(root *os.Root, dir string, exts ...string) []string {
 	object := "directory " + filepath.Join(root.Name(), dir)
 	d, err := root.Open(dir)
 	if err != nil {
-		r.warn(object, "", "%v", Cause(err))
+		r.warn(object, "", "%v", regular.Cause(err))
 		return nil
 	}
 	defer d.Close()
 	all, err := d.Readdirnames(-1)
 	if err != nil {
-		r.warn(object, "", "%v", Cause(err))
+		r.warn(object, "", "%v", regular.Cause(err))
 	}
 	names := slices.DeleteFunc(all, func(n string) bool { return !slices.Contains(exts, filepath.Ext(n)) })
 	slices.Sort(names)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // tree writes files below a new directory. A value "-> x" makes a symbolic link,
@@ -311,21 +312,21 @@ func TestReadRegularErrors(t *testing.T) {
 	}
 	defer root.Close()
 	for name, want := range map[string]string{"a": "12345", "in": "in", "again": "in"} {
-		if b, err := ReadRegular(root, name, 5); err != nil || string(b) != want {
+		if b, err := regular.ReadIn(root, name, 5); err != nil || string(b) != want {
 			t.Errorf("%s: %q, %v", name, b, err)
 		}
 	}
 	for name, want := range map[string]error{
-		"a": ErrTooLarge, "f": ErrNotRegular, "fifo": ErrNotRegular, "none": fs.ErrNotExist, "sub": ErrNotRegular, "loop": syscall.ELOOP, ".": ErrNotRegular,
+		"a": regular.ErrTooLarge, "f": regular.ErrNotRegular, "fifo": regular.ErrNotRegular, "none": fs.ErrNotExist, "sub": regular.ErrNotRegular, "loop": syscall.ELOOP, ".": regular.ErrNotRegular,
 	} {
-		if _, err := ReadRegular(root, name, 4); !errors.Is(err, want) {
+		if _, err := regular.ReadIn(root, name, 4); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
-	if b, err := ReadRegular(root, "out", 5); err == nil {
+	if b, err := regular.ReadIn(root, "out", 5); err == nil {
 		t.Errorf("a link leads out of the directory: %q", b)
 	}
-	if b, err := ReadRegular(root, "../"+filepath.Base(dir)+"/a", 5); err == nil {
+	if b, err := regular.ReadIn(root, "../"+filepath.Base(dir)+"/a", 5); err == nil {
 		t.Errorf("a name leads out of the directory: %q", b)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/errtext"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/wake"
 )
 
@@ -199,7 +200,7 @@ func (c *Client) token() (string, error) {
 	if c.cfg.TokenFile == "" {
 		return string(c.cfg.Token), nil
 	}
-	b, err := readFile(c.cfg.TokenFile)
+	b, err := regular.Read(c.cfg.TokenFile, maxKubeconfig)
 	token := strings.TrimSpace(string(b))
 	switch {
 	case err == nil && token != "":

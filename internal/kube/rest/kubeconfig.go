@@ -9,16 +9,15 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // maxKubeconfig bounds a kubeconfig and each file that it names, in bytes.
@@ -45,7 +44,7 @@ func (s Secret) GoString() string { return s.String() }
 // or client certificate. Other keys that affect the connection or identity are errors. Paths are
 // relative to the file. The error joins all problems.
 func Load(path string) (*Config, error) {
-	data, err := readFile(path)
+	data, err := regular.Read(path, maxKubeconfig)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +168,7 @@ func (s section) bytes(key string) []byte {
 		}
 		return b
 	case path != "":
-		b, err := readFile(s.path(path))
+		b, err := regular.Read(s.path(path), maxKubeconfig)
 		if err != nil {
 			s.errorf("%s: %s: %w", s.name, key, err)
 			return nil
@@ -250,26 +249,4 @@ func (l *loader) user(cfg *Config, s section) {
 		cfg.TLS.Certificates = []tls.Certificate{pair}
 	}
 	s.rejectRemaining("extensions")
-}
-
-// readFile reads a regular file up to the size limit. It does not block on a FIFO.
-func readFile(path string) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err // names operation and path
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err != nil {
-		return nil, err
-	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("read %s: not a regular file", path)
-	}
-	b, err := io.ReadAll(io.LimitReader(f, maxKubeconfig+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(b) > maxKubeconfig {
-		return nil, fmt.Errorf("read %s: larger than %d bytes", path, maxKubeconfig)
-	}
-	return b, nil
 }

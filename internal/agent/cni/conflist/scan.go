@@ -15,6 +15,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // confMode is restrictive because the primary configuration may contain secrets.
@@ -67,9 +68,9 @@ func (o Options) scan() snapshot {
 	if info, err := root.Lstat(o.ConfName); err == nil {
 		s.mode = info.Mode()
 		// An unreadable file is useless to the runtime and gets replaced.
-		s.own, _ = hostfiles.ReadRegular(root, o.ConfName, 2*netconf.MaxBytes)
+		s.own, _ = regular.ReadIn(root, o.ConfName, 2*netconf.MaxBytes)
 	}
-	s.alias, _ = hostfiles.ReadRegular(root, AliasFile, 2*netconf.MaxBytes)
+	s.alias, _ = regular.ReadIn(root, AliasFile, 2*netconf.MaxBytes)
 	_, err = root.Lstat(o.ConfName + ".cilium_bak")
 	s.ciliumBackup = err == nil
 	names, err := confNames(root)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // withdrawConfs hides the conflists and keeps the plugins that others appended in effect. Those of
@@ -21,7 +22,7 @@ import (
 // that, so it gets them instead, and the primary network in place of weft-cni.
 func (u *uninstall) withdrawConfs() error {
 	// An earlier run has dealt with a hidden file, whose plugins may have been uninstalled since.
-	data, _ := readRegular(u.confPath(u.ConfName))
+	data, _ := regular.Read(u.confPath(u.ConfName), maxFile)
 	own, _ := conflist.Read(data)
 	if len(own.Appended()) > 0 && len(u.copies()) == 0 {
 		if err := u.handBack(own); err != nil {
@@ -58,7 +59,7 @@ func (u *uninstall) copies() map[string]conflist.Published {
 		if e.Name() == u.ConfName || filepath.Ext(e.Name()) != ".conflist" {
 			continue
 		}
-		data, _ := readRegular(u.confPath(e.Name()))
+		data, _ := regular.Read(u.confPath(e.Name()), maxFile)
 		if p, _ := conflist.Read(data); p.IsCopy(e.Name()) {
 			all[u.confPath(e.Name())] = p
 		}
@@ -69,7 +70,7 @@ func (u *uninstall) copies() map[string]conflist.Published {
 // handBack appends own's appended plugins to the primary network's file.
 func (u *uninstall) handBack(own conflist.Published) error {
 	from, plugins := own.PrimaryConf, strings.Join(own.Appended(), ", ")
-	data, err := readRegular(from)
+	data, err := regular.Read(from, maxFile)
 	primary := conflist.Find([]conflist.File{{Path: from, Data: data, Err: err}}, "").Primary
 	if primary == nil || filepath.Dir(from) != filepath.Clean(u.ConfDir) {
 		u.logf("new pods start without %s: the primary network's file %q is missing, invalid or outside %s", plugins, from, u.ConfDir)

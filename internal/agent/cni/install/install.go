@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // Plugin is the file name of Weft's CNI plugin.
@@ -94,7 +94,7 @@ func Install(ctx context.Context, o Options) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	content, err := readRegular(source)
+	content, err := regular.Read(source, maxFile)
 	if err != nil {
 		return false, fmt.Errorf("cannot read weft-cni to install it on the node: %w", err)
 	}
@@ -124,7 +124,7 @@ func replace(ctx context.Context, target string, content []byte) (changed bool, 
 		return false, err
 	}
 	if info, err := os.Lstat(target); err == nil && info.Mode() == pluginMode {
-		if current, err := readRegular(target); err == nil && bytes.Equal(current, content) {
+		if current, err := regular.Read(target, maxFile); err == nil && bytes.Equal(current, content) {
 			return false, nil
 		}
 	}
@@ -133,20 +133,8 @@ func replace(ctx context.Context, target string, content []byte) (changed bool, 
 
 const pluginMode fs.FileMode = 0o755
 
-// readRegular reads a regular file. It does not block on a FIFO.
-func readRegular(path string) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err != nil {
-		return nil, err
-	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file", path)
-	}
-	return io.ReadAll(f)
-}
+// maxFile limits the plugins and configurations that are read.
+const maxFile = 1 << 30
 
 // binDirError adds a remedy to common errors from writing to BinDir.
 func binDirError(err error) error {

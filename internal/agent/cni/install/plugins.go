@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // AddPlugins copies the named CNI plugins from the directory of Source into BinDir and
@@ -44,7 +45,7 @@ func copyNew(from, to string) error {
 	if _, err := os.Lstat(to); err == nil {
 		return fs.ErrExist
 	}
-	content, err := readRegular(from)
+	content, err := regular.Read(from, maxFile)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weftnet/weft/internal/agent/cni/conflist"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -101,7 +102,7 @@ const hiddenSuffix = ".uninstall"
 // readConfs loads u.confs.
 func (u *uninstall) readConfs() error {
 	for _, path := range []string{u.confPath(u.ConfName), u.hiddenPath(u.ConfName)} {
-		b, err := readRegular(path)
+		b, err := regular.Read(path, maxFile)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -137,7 +138,7 @@ func (u *uninstall) readFormer() error {
 		if !ok || known[name] || filepath.Ext(name) != ".conflist" || !e.Type().IsRegular() {
 			continue
 		}
-		b, err := readRegular(u.confPath(e.Name()))
+		b, err := regular.Read(u.confPath(e.Name()), maxFile)
 		if err != nil {
 			return fmt.Errorf("confDir: %w", err)
 		}

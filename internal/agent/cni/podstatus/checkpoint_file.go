@@ -12,10 +12,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/report"
 	"github.com/weftnet/weft/internal/host/atomicfile"
+	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -66,7 +66,7 @@ func (f *checkpointFile) load() []PodEntries {
 	if _, err := atomicfile.Leftovers(f.path()); err != nil {
 		f.log.Warn("cannot remove temporary network-status checkpoint files", "error", err)
 	}
-	b, err := f.read()
+	b, err := regular.Read(f.path(), maxCheckpoint)
 	var file checkpointJSON
 	if err == nil {
 		err = json.Unmarshal(b, &file)
@@ -95,15 +95,6 @@ func (f *checkpointFile) load() []PodEntries {
 }
 
 func (f *checkpointFile) path() string { return filepath.Join(f.socketDir, checkpointName) }
-
-func (f *checkpointFile) read() ([]byte, error) {
-	root, err := os.OpenRoot(f.socketDir)
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
-	return hostfiles.ReadRegular(root, checkpointName, maxCheckpoint)
-}
 
 // save writes the checkpoint if it changed or its file was removed.
 func (f *checkpointFile) save(all []PodEntries) {

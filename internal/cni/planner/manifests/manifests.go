@@ -24,8 +24,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/plan"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 // Limits of Read, which runs during a CNI ADD.
@@ -123,12 +123,12 @@ func Read(dir string) (*Set, error) {
 	object := "manifests directory " + dir
 	d, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, &cnierr.Error{Code: cnierr.Config, Object: object, Text: "cannot be opened: " + hostfiles.Cause(err).Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.Config, Object: object, Text: "cannot be opened: " + regular.Cause(err).Error(), Err: err}
 	}
 	defer d.Close() //nolint:errcheck // nothing was written
 	names, err := list(d)
 	if err != nil {
-		return nil, &cnierr.Error{Code: cnierr.Config, Object: object, Text: "cannot be read: " + hostfiles.Cause(err).Error(), Err: err}
+		return nil, &cnierr.Error{Code: cnierr.Config, Object: object, Text: "cannot be read: " + regular.Cause(err).Error(), Err: err}
 	}
 	s := &Set{}
 	if len(names) > maxFiles {
@@ -137,9 +137,9 @@ func Read(dir string) (*Set, error) {
 	}
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		data, err := hostfiles.ReadRegular(d, name, maxFileBytes)
+		data, err := regular.ReadIn(d, name, maxFileBytes)
 		if err != nil {
-			s.warn("file "+path, "", "%v; it is skipped", hostfiles.Cause(err))
+			s.warn("file "+path, "", "%v; it is skipped", regular.Cause(err))
 			continue
 		}
 		s.Add(path, data)

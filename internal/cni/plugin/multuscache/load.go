@@ -14,10 +14,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weftnet/weft/internal/cni/hostfiles"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/plan"
 	"github.com/weftnet/weft/internal/cni/selection"
+	"github.com/weftnet/weft/internal/host/regular"
 )
 
 const (
@@ -173,7 +173,7 @@ func open(cniDir, containerID string) (*os.Root, error) {
 func checkID(id string) error { return netconf.NetworkName(id) }
 
 func read(root *os.Root, name string) ([]byte, error) {
-	return hostfiles.ReadRegular(root, name, maxBytes)
+	return regular.ReadIn(root, name, maxBytes)
 }
 
 func resultName(a *Attachment, containerID string) string {

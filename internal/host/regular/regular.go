@@ -1,7 +1,10 @@
 // Copyright The Weft Authors.
 // SPDX-License-Identifier: Apache-2.0
 
-package hostfiles
+// Package regular reads files that others can replace.
+//
+// It never blocks on a FIFO or device, and limits the size of what it reads.
+package regular
 
 import (
 	"errors"
@@ -12,19 +15,27 @@ import (
 	"syscall"
 )
 
-// Errors that ReadRegular returns in addition to file system errors.
+// Errors besides those of the file system.
 var (
 	ErrNotRegular = errors.New("is not a regular file")
 	ErrTooLarge   = errors.New("is too large")
 )
 
-// ReadRegular reads a regular file of at most limit bytes. It never blocks on a FIFO or device, and
-// rejects symbolic links that leave root.
-func ReadRegular(root *os.Root, name string, limit int64) ([]byte, error) {
-	return readRegular(root.Stat, root.OpenFile, name, limit)
+// Read reads a regular file of at most limit bytes. Its errors name the file.
+func Read(path string, limit int64) ([]byte, error) {
+	data, err := read(os.Stat, os.OpenFile, path, limit)
+	if errors.Is(err, ErrNotRegular) || errors.Is(err, ErrTooLarge) {
+		err = &fs.PathError{Op: "read", Path: path, Err: err}
+	}
+	return data, err
 }
 
-func readRegular(stat func(string) (fs.FileInfo, error), open func(string, int, fs.FileMode) (*os.File, error),
+// ReadIn is like Read, but rejects symbolic links that leave root.
+func ReadIn(root *os.Root, name string, limit int64) ([]byte, error) {
+	return read(root.Stat, root.OpenFile, name, limit)
+}
+
+func read(stat func(string) (fs.FileInfo, error), open func(string, int, fs.FileMode) (*os.File, error),
 	name string, limit int64,
 ) ([]byte, error) {
 	// Check before opening, because opening a device can have side effects, and again afterwards, in
