@@ -9,7 +9,6 @@ package health
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -17,6 +16,8 @@ import (
 	"net/http/pprof"
 	"strings"
 	"time"
+
+	"github.com/weftnet/weft/internal/host/socket"
 )
 
 // Options configure a Server.
@@ -62,30 +63,15 @@ func (s *Server) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen for metrics and health: %w", err)
 	}
-	server := &http.Server{
+	s.addr = listener.Addr()
+	s.log.Info("serving metrics and health", "address", s.addr.String())
+	close(s.ready)
+	return socket.ServeHTTP(ctx, listener, stopTime, &http.Server{
 		Handler:           s.handler(),
 		ReadHeaderTimeout: clientTime, WriteTimeout: answerTime, IdleTimeout: idleTime,
 		MaxHeaderBytes: 16 << 10,
 		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
-	}
-	s.addr = listener.Addr()
-	s.log.Info("serving metrics and health", "address", s.addr.String())
-	close(s.ready)
-	stopped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(stopped)
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTime)
-		defer cancel()
-		if server.Shutdown(end) != nil {
-			_ = server.Close()
-		}
 	})
-	err = server.Serve(listener)
-	if stop() || !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve metrics and health: %w", err)
-	}
-	<-stopped
-	return nil
 }
 
 func (s *Server) handler() http.Handler {

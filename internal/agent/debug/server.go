@@ -14,7 +14,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"sync"
 	"time"
 
 	"github.com/weftnet/weft/internal/host/socket"
@@ -35,8 +34,6 @@ const (
 	flushTimeout = time.Second
 	idleTimeout  = time.Minute
 	drainTimeout = 2 * time.Second
-	// checkEvery is how often the server checks that its socket file still exists.
-	checkEvery = 5 * time.Second
 )
 
 // Server serves the debug socket.
@@ -48,7 +45,7 @@ type Server struct {
 	limit         int // MaxAnswer, less in tests
 	uid           uint32
 	now           func() time.Time
-	checkInterval time.Duration
+	checkInterval time.Duration         // see socket.Config
 	dump          func(io.Writer) error // nil if the network driver is disabled
 	flush         func(context.Context)
 
@@ -61,7 +58,7 @@ type Server struct {
 func New(path string, view View, log *slog.Logger) *Server {
 	return &Server{
 		path: path, view: view, log: log, ready: make(chan struct{}), limit: MaxAnswer,
-		uid: uint32(os.Geteuid()), now: time.Now, checkInterval: checkEvery, flush: func(context.Context) {},
+		uid: uint32(os.Geteuid()), now: time.Now, flush: func(context.Context) {},
 	}
 }
 
@@ -73,78 +70,35 @@ func (s *Server) String() string { return "debug socket " + s.path }
 // Ready is closed once clients can connect.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Run serves until ctx is canceled and then drains requests in flight. It replaces a stale socket and
-// recreates a deleted one. On return it removes the file, unless another server has replaced it. Call
-// Run only once.
+// Run serves until ctx is canceled and then drains requests in flight. Call it only once.
 func (s *Server) Run(ctx context.Context) error {
-	server := &http.Server{
+	l, err := socket.Listen(socket.Config{Path: s.path, Mode: 0o600, MaxConns: maxConns, Check: s.checkInterval, Log: s.log})
+	if err != nil {
+		return err
+	}
+	close(s.ready)
+	return socket.ServeHTTP(ctx, l, drainTimeout, &http.Server{
 		Handler:           s.handler(),
 		ReadHeaderTimeout: headTimeout, ReadTimeout: headTimeout, WriteTimeout: answerTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: maxRequest,
 		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			uid, err := peer(c)
-			return context.WithValue(ctx, peerKey{}, peerID{uid: uid, err: err})
+			return context.WithValue(ctx, peerKey{}, s.authorize(c.(*socket.Conn)))
 		},
 		BaseContext: func(net.Listener) context.Context { return ctx },
-	}
-	slots := make(chan struct{}, maxConns)
-	announce := sync.OnceFunc(func() { close(s.ready) })
-	for {
-		l, err := socket.Listen(s.path, 0o600)
-		if err != nil {
-			server.Close() //nolint:errcheck // closes connections from the previous socket
-			return err
-		}
-		announce()
-		if lost, err := s.serve(ctx, server, l, slots); !lost {
-			return err
-		}
-		s.log.WarnContext(ctx, "debug socket was deleted; recreating it", "path", s.path)
-	}
+	})
 }
 
-// serve runs until ctx is canceled or the socket file is deleted.
-func (s *Server) serve(ctx context.Context, server *http.Server, l *socket.Socket, slots chan struct{}) (lost bool, err error) {
-	at := limited{Socket: l, slots: slots, closed: make(chan struct{})}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(at) }()
-	ticker := time.NewTicker(s.checkInterval)
-	defer ticker.Stop()
-	for !l.Gone() {
-		select {
-		case err := <-served:
-			l.Close() //nolint:errcheck // err is more useful
-			return false, fmt.Errorf("serve %s: %w", s, err)
-		case <-ctx.Done():
-			return false, s.shutdown(ctx, server, served)
-		case <-ticker.C:
-		}
-	}
-	at.Close() //nolint:errcheck // already unreachable
-	<-served   //nolint:errcheck // reports the closed listener
-	return true, nil
-}
+// peerKey is the context key of a connection's error from authorize.
+type peerKey struct{}
 
-func (s *Server) shutdown(ctx context.Context, server *http.Server, served <-chan error) error {
-	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
-	defer cancel()
-	if err := server.Shutdown(drain); err != nil {
-		server.Close() //nolint:errcheck // cuts off the remaining requests
+func (s *Server) authorize(c *socket.Conn) error {
+	peer, err := socket.Peer(c.UnixConn)
+	if err == nil && peer.Uid != 0 && peer.Uid != s.uid {
+		return fmt.Errorf("user %d is neither root nor the agent's user; run as root", peer.Uid)
 	}
-	if err := <-served; !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve %s: %w", s, err)
-	}
-	return nil
+	return err
 }
-
-type (
-	peerKey struct{}
-	peerID  struct {
-		uid uint32
-		err error
-	}
-)
 
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
@@ -165,11 +119,10 @@ func (s *Server) handler() http.Handler {
 		s.refuse(w, http.StatusNotFound, fmt.Sprintf("unknown route %s %.64q; this agent serves debug API version %d", r.Method, r.URL.Path, Version))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id, _ := r.Context().Value(peerKey{}).(peerID)
-		if id.err != nil || id.uid != 0 && id.uid != s.uid {
-			s.log.WarnContext(r.Context(), "denied access to the debug socket", "uid", id.uid, "err", id.err)
+		if err, denied := r.Context().Value(peerKey{}).(error); denied {
+			s.log.WarnContext(r.Context(), "denied access to the debug socket", "error", err)
 			w.Header().Set("Connection", "close")
-			s.refuse(w, http.StatusForbidden, fmt.Sprintf("user %d is neither root nor the agent's user; run as root", id.uid))
+			s.refuse(w, http.StatusForbidden, err.Error())
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), flushTimeout)

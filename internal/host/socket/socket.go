@@ -22,15 +22,15 @@ import (
 // Suffix is appended to the path during creation, so it counts toward the path length limit.
 const Suffix = ".new"
 
-// Socket is a listener at a path.
-type Socket struct {
+// socket is one socket file.
+type socket struct {
 	*net.UnixListener
 	path string
 	own  fs.FileInfo
 }
 
-// Listen creates the socket under a temporary name, sets its mode and renames it to path.
-func Listen(path string, mode fs.FileMode) (*Socket, error) {
+// create makes the socket under a temporary name, sets its mode and renames it to path.
+func create(path string, mode fs.FileMode) (*socket, error) {
 	if err := checkDir(filepath.Dir(path)); err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
@@ -53,7 +53,7 @@ func Listen(path string, mode fs.FileMode) (*Socket, error) {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
 	l.SetUnlinkOnClose(false) // by then it has another name
-	s := &Socket{UnixListener: l, path: path}
+	s := &socket{UnixListener: l, path: path}
 	err = os.Chmod(temp, mode)
 	if err == nil {
 		s.own, err = os.Lstat(temp)
@@ -83,22 +83,16 @@ func checkDir(path string) error {
 }
 
 // Close ends listening and removes the file, if it is still this socket's.
-func (s *Socket) Close() error {
-	if s.InPlace() {
+func (s *socket) Close() error {
+	if s.inPlace() {
 		_ = os.Remove(s.path) // a stale socket is harmless
 	}
 	return s.UnixListener.Close()
 }
 
-// InPlace reports whether the path still refers to this socket.
-func (s *Socket) InPlace() bool {
+// inPlace reports whether the path still refers to this socket.
+func (s *socket) inPlace() bool {
 	info, err := os.Lstat(s.path)
 	// Inode numbers can be reused, so compare the mtime too.
 	return err == nil && os.SameFile(info, s.own) && info.ModTime().Equal(s.own.ModTime())
-}
-
-// Gone reports whether the path no longer exists.
-func (s *Socket) Gone() bool {
-	_, err := os.Lstat(s.path)
-	return errors.Is(err, fs.ErrNotExist)
 }

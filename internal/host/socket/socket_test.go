@@ -38,7 +38,7 @@ func TestUnsafeDirectory(t *testing.T) {
 					t.Skip("changing a directory's owner needs root: ", err)
 				}
 			}
-			s, err := socket.Listen(filepath.Join(dir, "a.sock"), 0o600)
+			s, err := socket.Listen(socket.Config{Path: filepath.Join(dir, "a.sock"), Mode: 0o600})
 			if err == nil {
 				s.Close()
 			}

@@ -22,7 +22,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -47,8 +46,6 @@ const (
 	arriveTime = 30 * time.Second
 	// drainTime is the grace period for requests on shutdown.
 	drainTime = 5 * time.Second
-	// checkInterval is how often the server checks that its socket file still exists.
-	checkInterval = 5 * time.Second
 
 	maxPath = 107 // size of sun_path without the NUL
 	suffix  = socket.Suffix
@@ -67,7 +64,7 @@ type Server struct {
 	ready         chan struct{}
 	drain         time.Duration
 	idle          time.Duration
-	checkInterval time.Duration
+	checkInterval time.Duration // see socket.Config
 	arrive        time.Duration
 	budget        *semaphore.Weighted // bytes of requests
 
@@ -88,7 +85,7 @@ func New(path string, mode fs.FileMode, handle Handle, log *slog.Logger) (*Serve
 	}
 	return &Server{
 		path: path, mode: mode, handle: handle, log: log, uid: os.Geteuid(), ready: make(chan struct{}),
-		drain: drainTime, idle: idleTime, checkInterval: checkInterval,
+		drain: drainTime, idle: idleTime,
 		arrive: arriveTime, budget: semaphore.NewWeighted(maxHeld), sessions: map[*session]struct{}{},
 	}, nil
 }
@@ -101,113 +98,30 @@ func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // Run serves until ctx ends and then drains. Call it once. The socket's directory must exist.
 func (s *Server) Run(ctx context.Context) error {
+	l, err := socket.Listen(socket.Config{Path: s.path, Mode: s.mode, MaxConns: maxConnections, Exclusive: true, Check: s.checkInterval, Log: s.log})
+	if err != nil {
+		return err
+	}
+	close(s.ready)
+	defer context.AfterFunc(ctx, func() { l.Close() })()
 	handling, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	slots := make(chan struct{}, maxConnections)
-	announce := sync.OnceFunc(func() { close(s.ready) })
-	for {
-		lost, err := s.serve(ctx, handling, slots, announce)
-		if err != nil || !lost {
-			return errors.Join(err, s.shutdown(stop))
-		}
-		s.log.WarnContext(ctx, "planner socket was removed; recreating it", "path", s.path)
-	}
-}
-
-// serve listens until ctx ends or the socket file is lost.
-func (s *Server) serve(ctx, handling context.Context, slots chan struct{}, announce func()) (lost bool, err error) {
-	lock, err := s.lock() // the lock file may have been deleted too
-	if err != nil {
-		return false, err
-	}
-	defer lock.Close()
-	l, err := socket.Listen(s.path, s.mode)
-	if err != nil {
-		return false, err
-	}
-	defer l.Close()
-	announce()
-
-	innerCtx, cancel := context.WithCancel(ctx)
-	var watch sync.WaitGroup
-	defer watch.Wait()
-	defer cancel()
-	unhook := context.AfterFunc(innerCtx, func() { l.UnixListener.Close() })
-	defer unhook()
-	watch.Go(func() {
-		ticker := time.NewTicker(s.checkInterval)
-		defer ticker.Stop()
-		for l.InPlace() {
-			select {
-			case <-innerCtx.Done():
-				return
-			case <-ticker.C:
-			}
-		}
-		cancel()
-	})
-	err = s.accept(innerCtx, handling, l.UnixListener, slots)
-	return err == nil && ctx.Err() == nil, err
-}
-
-// lock takes the lock file. The kernel releases it if the process dies.
-func (s *Server) lock() (*os.File, error) {
-	f, err := os.OpenFile(s.path+".lock", os.O_RDWR|os.O_CREATE|syscall.O_CLOEXEC|syscall.O_NOFOLLOW, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("lock socket: %w", err)
-	}
-	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
-	case errors.Is(err, syscall.EWOULDBLOCK):
-		f.Close()
-		return nil, fmt.Errorf("listen on %s: another agent is already using this socket", s.path)
-	case err != nil:
-		f.Close()
-		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
-	}
-	return f, nil
-}
-
-// accept serves connections until the listener is closed because ctx has ended.
-func (s *Server) accept(ctx, handling context.Context, l *net.UnixListener, slots chan struct{}) error {
-	for {
-		select {
-		case slots <- struct{}{}:
-		case <-ctx.Done():
-			return nil
-		}
-		conn, err := l.AcceptUnix()
-		switch {
-		case ctx.Err() != nil:
-			if err == nil {
-				conn.Close()
-			}
-			<-slots
-			return nil
-		case err == nil:
-			s.startSession(handling, conn, func() { <-slots })
-			continue
-		case !isTemporary(err):
-			return fmt.Errorf("accept: %w", err)
-		}
-		s.log.WarnContext(ctx, "cannot accept a connection; retrying", "error", err)
-		wake.Pause(ctx, time.Second)
-		<-slots
-	}
-}
-
-// isTemporary reports whether accept may succeed later.
-func isTemporary(err error) bool {
-	for _, lack := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.ECONNABORTED, syscall.EINTR} {
-		if errors.Is(err, lack) {
-			return true
+	for err == nil {
+		var conn net.Conn
+		if conn, err = l.Accept(); err == nil {
+			s.startSession(handling, conn.(*socket.Conn))
 		}
 	}
-	return false
+	l.Close()
+	if ctx.Err() != nil {
+		err = nil
+	}
+	return errors.Join(err, s.shutdown(context.WithoutCancel(ctx), stop))
 }
 
 // shutdown closes idle connections and waits for the others. After the grace period it cancels their
 // handlers and waits again.
-func (s *Server) shutdown(stop func()) error {
+func (s *Server) shutdown(ctx context.Context, stop func()) error {
 	s.mu.Lock()
 	s.draining = true
 	for ses := range s.sessions {
@@ -219,7 +133,7 @@ func (s *Server) shutdown(stop func()) error {
 		defer close(done)
 		s.wg.Wait()
 	}()
-	if within(s.drain, done) {
+	if wake.AwaitClosed(ctx, done, s.drain) {
 		return nil
 	}
 	s.log.Warn("cancelling requests that did not finish before shutdown")
@@ -230,21 +144,10 @@ func (s *Server) shutdown(stop func()) error {
 		_ = ses.conn.SetWriteDeadline(past()) // unblocks writes to a stalled peer
 	}
 	s.mu.Unlock()
-	if !within(drainTime, done) {
+	if !wake.AwaitClosed(ctx, done, drainTime) {
 		return fmt.Errorf("stop %s: a request is still running after cancellation", s)
 	}
 	return nil
-}
-
-func within(d time.Duration, done <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-done:
-		return true
-	case <-timer.C:
-		return false
-	}
 }
 
 // past returns an expired deadline.

@@ -48,15 +48,14 @@ func (ses *session) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// startSession serves conn in a goroutine and calls gone afterwards.
-func (s *Server) startSession(ctx context.Context, conn *net.UnixConn, gone func()) {
+// startSession serves conn in a goroutine.
+func (s *Server) startSession(ctx context.Context, conn *socket.Conn) {
 	innerCtx, cancel := context.WithCancel(ctx)
-	ses := &session{s: s, conn: conn, cancel: cancel}
+	ses := &session{s: s, conn: conn.UnixConn, cancel: cancel}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sessions[ses] = struct{}{}
 	s.wg.Go(func() {
-		defer gone()
 		defer conn.Close()
 		defer cancel()
 		ses.serve(ctx, &reader{session: ses, ctx: innerCtx})

@@ -1,0 +1,29 @@
+// Copyright The Weft Authors.
+// SPDX-License-Identifier: Apache-2.0
+
+package socket
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+)
+
+// ServeHTTP runs server until ctx ends, and then gives the requests in flight time to finish.
+func ServeHTTP(ctx context.Context, l net.Listener, grace time.Duration, server *http.Server) error {
+	defer server.Close()
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(l) }()
+	select {
+	case err := <-served:
+		return fmt.Errorf("serve %s: %w", l.Addr(), err)
+	case <-ctx.Done():
+	}
+	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	_ = server.Shutdown(drain) // Close cuts off the remaining requests
+	<-served                   //nolint:errcheck // always http.ErrServerClosed
+	return nil
+}
