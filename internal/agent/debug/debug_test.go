@@ -442,11 +442,11 @@ func TestParseAnswer(t *testing.T) {
 		``:       "invalid JSON",
 	} {
 		var a PodsAnswer
-		if err := parseAnswer(http.StatusOK, []byte(body), &a, &a.Head); err == nil || !strings.Contains(err.Error(), want) {
+		if err := parseAnswer(http.StatusOK, []byte(body), &a); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", body, err, want)
 		}
 	}
-	if err := parseAnswer(http.StatusBadGateway, []byte("<html>"), nil, nil); err == nil || !strings.Contains(err.Error(), "502 Bad Gateway from a server") {
+	if err := parseAnswer(http.StatusBadGateway, []byte("<html>"), nil); err == nil || !strings.Contains(err.Error(), "502 Bad Gateway from a server") {
 		t.Errorf("502: %v", err)
 	}
 }
@@ -456,7 +456,7 @@ func FuzzParseAnswer(f *testing.F) {
 	f.Add(404, []byte(`{"version":1,"error":"x","noPod":true}`))
 	f.Fuzz(func(t *testing.T, code int, body []byte) {
 		var a PodsAnswer
-		if err := parseAnswer(code, body, &a, &a.Head); err == nil && (code != http.StatusOK || a.Version != Version || a.Now.IsZero()) {
+		if err := parseAnswer(code, body, &a); err == nil && (code != http.StatusOK || a.Version != Version || a.Now.IsZero()) {
 			t.Errorf("%d %q is taken for an answer", code, body)
 		}
 	})

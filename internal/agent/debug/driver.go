@@ -83,28 +83,26 @@ func (s *Server) ServeDriver(v DriverView) { s.driver = v }
 
 const driverOff = "the network driver is off on this agent; set networkDriver.enabled"
 
-func (s *Server) devices(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) devices(_ *http.Request, head Head) any {
 	if s.driver == nil {
-		s.refuse(w, http.StatusNotFound, driverOff)
-		return
+		return refusal(http.StatusNotFound, driverOff)
 	}
-	a := DevicesAnswer{Head: s.head(s.view.Node().Name), Devices: []Device{}}
+	a := DevicesAnswer{Head: head, Devices: []Device{}}
 	a.LeftOut = fill(s, &a.Devices, s.driver.Devices(), func(d *Device) bool {
 		d.Uses = list(d.Uses)
 		return true
 	})
-	s.answer(w, a)
+	return a
 }
 
-func (s *Server) claims(w http.ResponseWriter, r *http.Request) {
+func (s *Server) claims(r *http.Request, head Head) any {
 	if s.driver == nil {
-		s.refuse(w, http.StatusNotFound, driverOff)
-		return
+		return refusal(http.StatusNotFound, driverOff)
 	}
 	namespace := r.FormValue("namespace")
-	a := ClaimsAnswer{Head: s.head(s.view.Node().Name), Claims: []Claim{}}
+	a := ClaimsAnswer{Head: head, Claims: []Claim{}}
 	a.LeftOut = fill(s, &a.Claims, s.driver.Claims(), func(c *Claim) bool { return namespace == "" || c.Namespace == namespace })
-	s.answer(w, a)
+	return a
 }
 
 // fill appends the wanted items to list until the response is full, and returns how many it omitted.
@@ -126,12 +124,10 @@ func fill[T any](s *Server, list *[]T, all []T, wanted func(*T) bool) (leftOut i
 
 // Devices lists the node's network devices.
 func (c *Client) Devices(ctx context.Context) (*DevicesAnswer, error) {
-	var a DevicesAnswer
-	return &a, c.get(ctx, "/v1/devices", nil, &a, &a.Head)
+	return get[DevicesAnswer](ctx, c, "/v1/devices", nil)
 }
 
 // Claims lists the prepared claims in namespace, or in all namespaces if it is empty.
 func (c *Client) Claims(ctx context.Context, namespace string) (*ClaimsAnswer, error) {
-	var a ClaimsAnswer
-	return &a, c.get(ctx, "/v1/claims", url.Values{"namespace": {namespace}}, &a, &a.Head)
+	return get[ClaimsAnswer](ctx, c, "/v1/claims", url.Values{"namespace": {namespace}})
 }

@@ -100,29 +100,33 @@ func (s *Server) authorize(c *socket.Conn) error {
 	return err
 }
 
+// A route returns the answer to a request, or a failure.
+type route func(*http.Request, Head) any
+
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/node", func(w http.ResponseWriter, _ *http.Request) {
-		n := s.node()
-		s.answer(w, NodeAnswer{Head: s.head(n.Name), State: n})
-	})
-	mux.HandleFunc("GET /v1/top", s.top)
-	mux.HandleFunc("GET /v1/pods", s.pods)
-	mux.HandleFunc("GET /v1/networks", s.networks)
-	mux.HandleFunc("GET /v1/statedb", s.statedb)
-	mux.HandleFunc("GET /v1/devices", s.devices)
-	mux.HandleFunc("GET /v1/claims", s.claims)
-	mux.HandleFunc("GET /v1/vmis", s.vmis)
-	mux.HandleFunc("GET /v1/vmis/record", s.record)
-	mux.HandleFunc("POST /v1/explain", s.explain)
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		s.refuse(w, http.StatusNotFound, fmt.Sprintf("unknown route %s %.64q; this agent serves debug API version %d", r.Method, r.URL.Path, Version))
-	})
+	for pattern, route := range map[string]route{
+		"GET /v1/node":        s.nodeState,
+		"GET /v1/top":         s.top,
+		"GET /v1/pods":        s.pods,
+		"GET /v1/networks":    s.networks,
+		"GET /v1/statedb":     s.statedb,
+		"GET /v1/devices":     s.devices,
+		"GET /v1/claims":      s.claims,
+		"GET /v1/vmis":        s.vmis,
+		"GET /v1/vmis/record": s.record,
+		"POST /v1/explain":    s.explain,
+		"/":                   unknownRoute,
+	} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			s.send(w, route(r, Head{Version: Version, Node: s.view.Node().Name, Now: s.now()}))
+		})
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err, denied := r.Context().Value(peerKey{}).(error); denied {
 			s.log.WarnContext(r.Context(), "denied access to the debug socket", "error", err)
 			w.Header().Set("Connection", "close")
-			s.refuse(w, http.StatusForbidden, err.Error())
+			s.send(w, refusal(http.StatusForbidden, err.Error()))
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), flushTimeout)
@@ -139,16 +143,22 @@ func (s *Server) node() Node {
 	return n
 }
 
-func (s *Server) head(node string) Head { return Head{Version: Version, Node: node, Now: s.now()} }
+func unknownRoute(r *http.Request, _ Head) any {
+	return refusal(http.StatusNotFound, fmt.Sprintf("unknown route %s %.64q; this agent serves debug API version %d", r.Method, r.URL.Path, Version))
+}
 
-func (s *Server) pods(w http.ResponseWriter, r *http.Request) {
+func (s *Server) nodeState(_ *http.Request, head Head) any {
+	return NodeAnswer{Head: head, State: s.node()}
+}
+
+func (s *Server) pods(r *http.Request, head Head) any {
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
-	a := PodsAnswer{Head: s.head(s.view.Node().Name), Pods: []Pod{}}
+	a := PodsAnswer{Head: head, Pods: []Pod{}}
 	a.LeftOut = fill(s, &a.Pods, s.view.Pods(), func(p *Pod) bool {
 		*p = withoutNilLists(*p)
 		return (namespace == "" || p.Namespace == namespace) && (name == "" || p.Name == name)
 	})
-	s.answer(w, a)
+	return a
 }
 
 // margin is reserved for the fields around a list.
@@ -188,14 +198,14 @@ func list[T any](l []T) []T {
 	return l
 }
 
-func (s *Server) networks(w http.ResponseWriter, r *http.Request) {
+func (s *Server) networks(r *http.Request, head Head) any {
 	namespace := r.FormValue("namespace")
-	a := NetworksAnswer{Head: s.head(s.view.Node().Name), Networks: []Network{}}
+	a := NetworksAnswer{Head: head, Networks: []Network{}}
 	a.LeftOut = fill(s, &a.Networks, s.view.Networks(), func(n *Network) bool {
 		n.Types, n.IPAM = list(n.Types), list(n.IPAM)
 		return namespace == "" || n.Namespace == namespace
 	})
-	s.answer(w, a)
+	return a
 }
 
 // explainRequest is the body of /v1/explain.
@@ -219,20 +229,18 @@ func parseExplain(r io.Reader) (explainRequest, error) {
 	return req, nil
 }
 
-func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
+func (s *Server) explain(r *http.Request, head Head) any {
 	req, err := parseExplain(r.Body)
 	if err != nil {
-		s.refuse(w, http.StatusBadRequest, err.Error())
-		return
+		return refusal(http.StatusBadRequest, err.Error())
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), explainTimeout)
 	defer cancel()
 	out, err := s.view.Explain(ctx, req.Namespace, req.Name)
 	if errors.Is(err, ErrNoPod) {
-		s.fail(w, http.StatusNotFound, failure{Error: ErrNoPod.Error(), NoPod: true})
-		return
+		return failure{Version: Version, Error: ErrNoPod.Error(), NoPod: true, code: http.StatusNotFound}
 	}
-	s.answer(w, PlanAnswer{Head: s.head(s.view.Node().Name), Plan: newPlan(out, err)})
+	return PlanAnswer{Head: head, Plan: newPlan(out, err)}
 }
 
 // failure is the body of an error response. NoPod distinguishes ErrNoPod from an unknown route.
@@ -240,40 +248,30 @@ type failure struct {
 	Version int    `json:"version"`
 	Error   string `json:"error"`
 	NoPod   bool   `json:"noPod,omitempty"`
+	code    int    // HTTP
 }
 
-func (s *Server) refuse(w http.ResponseWriter, code int, text string) {
-	s.fail(w, code, failure{Error: text})
+func refusal(code int, text string) failure {
+	return failure{Version: Version, Error: text, code: code}
 }
 
-func (s *Server) fail(w http.ResponseWriter, code int, f failure) {
-	f.Version = Version
-	b, err := json.Marshal(f)
-	if err != nil { // unreachable
-		code, b = http.StatusInternalServerError, nil
-	}
-	s.send(w, code, b)
-}
-
-func (s *Server) answer(w http.ResponseWriter, v any) {
+func (s *Server) send(w http.ResponseWriter, answer any) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(v)
-	switch {
-	case err != nil:
-		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("encode response: %v", err))
-	case b.Len() > s.limit:
-		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("the response has %d bytes; the limit is %d", b.Len(), s.limit))
-	default:
-		s.send(w, http.StatusOK, b.Bytes())
-	}
-}
-
-func (s *Server) send(w http.ResponseWriter, code int, body []byte) {
+	err := encoder.Encode(answer)
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	if _, err := w.Write(body); err != nil {
+	switch f, failed := answer.(failure); {
+	case failed:
+		w.WriteHeader(f.code)
+	case err != nil:
+		s.send(w, refusal(http.StatusInternalServerError, fmt.Sprintf("encode response: %v", err)))
+		return
+	case b.Len() > s.limit:
+		s.send(w, refusal(http.StatusInternalServerError, fmt.Sprintf("the response has %d bytes; the limit is %d", b.Len(), s.limit)))
+		return
+	}
+	if _, err := b.WriteTo(w); err != nil {
 		s.log.Debug("debug client disconnected", "err", err)
 	}
 }

@@ -22,21 +22,18 @@ type StateDBAnswer struct {
 // ServeTables enables /v1/statedb. dump must write a JSON object. Call it before Run.
 func (s *Server) ServeTables(dump func(io.Writer) error) { s.dump = dump }
 
-func (s *Server) statedb(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) statedb(_ *http.Request, head Head) any {
 	if s.dump == nil {
-		s.refuse(w, http.StatusNotFound, driverOff)
-		return
+		return refusal(http.StatusNotFound, driverOff)
 	}
 	var tables bytes.Buffer
 	if err := s.dump(&tables); err != nil {
-		s.refuse(w, http.StatusInternalServerError, fmt.Sprintf("dump tables: %v", err))
-		return
+		return refusal(http.StatusInternalServerError, fmt.Sprintf("dump tables: %v", err))
 	}
-	s.answer(w, StateDBAnswer{Head: s.head(s.view.Node().Name), Tables: tables.Bytes()})
+	return StateDBAnswer{Head: head, Tables: tables.Bytes()}
 }
 
 // StateDB returns the network driver's tables.
 func (c *Client) StateDB(ctx context.Context) (*StateDBAnswer, error) {
-	var a StateDBAnswer
-	return &a, c.get(ctx, "/v1/statedb", nil, &a, &a.Head)
+	return get[StateDBAnswer](ctx, c, "/v1/statedb", nil)
 }

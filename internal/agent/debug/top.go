@@ -138,13 +138,12 @@ const MaxProgress = 100
 // ServeTop enables /v1/top. Call it before Run.
 func (s *Server) ServeTop(v TopView) { s.activity = v }
 
-func (s *Server) top(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) top(_ *http.Request, head Head) any {
 	if s.activity == nil {
-		s.refuse(w, http.StatusNotFound, "this agent does not record recent activity")
-		return
+		return refusal(http.StatusNotFound, "this agent does not record recent activity")
 	}
 	n := s.node()
-	a := TopAnswer{Head: s.head(n.Name), State: n, Top: s.activity.Top()}
+	a := TopAnswer{Head: head, State: n, Top: s.activity.Top()}
 	t := &a.Top
 	if len(t.Progress) > MaxProgress {
 		t.LeftOut += len(t.Progress) - MaxProgress
@@ -152,11 +151,10 @@ func (s *Server) top(w http.ResponseWriter, _ *http.Request) {
 	}
 	t.Records, t.Attachments, t.Orphans, t.Plugs = list(t.Records), list(t.Attachments), list(t.Orphans), list(t.Plugs)
 	t.Progress, t.Calls, t.CleanupRetries, t.Devices, t.Faults = list(t.Progress), list(t.Calls), list(t.CleanupRetries), list(t.Devices), list(t.Faults)
-	s.answer(w, a)
+	return a
 }
 
 // Top returns the node's recent activity.
 func (c *Client) Top(ctx context.Context) (*TopAnswer, error) {
-	var a TopAnswer
-	return &a, c.get(ctx, "/v1/top", nil, &a, &a.Head)
+	return get[TopAnswer](ctx, c, "/v1/top", nil)
 }

@@ -39,51 +39,38 @@ func (s *Server) ServeVMIs(v VMIView) { s.vms = v }
 
 const vmisOff = "vmi.mode is disabled on this agent; set it to report or observe"
 
-func (s *Server) vmis(w http.ResponseWriter, r *http.Request) {
+func (s *Server) vmis(r *http.Request, head Head) any {
 	if s.vms == nil {
-		s.refuse(w, http.StatusNotFound, vmisOff)
-		return
+		return refusal(http.StatusNotFound, vmisOff)
 	}
 	namespace, name := r.FormValue("namespace"), r.FormValue("name")
-	a := VMIsAnswer{Head: s.head(s.view.Node().Name), VMIs: []snapshot.VM{}}
-	budget := s.limit - margin
-	for _, m := range s.vms.VMIs() {
-		if namespace != "" && m.Namespace != namespace || name != "" && m.Name != name {
-			continue
-		}
-		if budget -= size(m); budget < 0 {
-			a.LeftOut++
-			continue
-		}
-		a.VMIs = append(a.VMIs, m)
-	}
-	s.answer(w, a)
+	a := VMIsAnswer{Head: head, VMIs: []snapshot.VM{}}
+	a.LeftOut = fill(s, &a.VMIs, s.vms.VMIs(), func(m *snapshot.VM) bool {
+		return (namespace == "" || m.Namespace == namespace) && (name == "" || m.Name == name)
+	})
+	return a
 }
 
-func (s *Server) record(w http.ResponseWriter, r *http.Request) {
+func (s *Server) record(r *http.Request, head Head) any {
 	if s.vms == nil {
-		s.refuse(w, http.StatusNotFound, vmisOff)
-		return
+		return refusal(http.StatusNotFound, vmisOff)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), explainTimeout)
 	defer cancel()
 	bundle, err := s.vms.Record(ctx, r.FormValue("namespace"), r.FormValue("name"))
 	if err != nil {
-		s.refuse(w, http.StatusNotFound, err.Error())
-		return
+		return refusal(http.StatusNotFound, err.Error())
 	}
-	s.answer(w, RecordAnswer{Head: s.head(s.view.Node().Name), Bundle: bundle})
+	return RecordAnswer{Head: head, Bundle: bundle}
 }
 
 // VMIs lists VMIs. An empty namespace or name matches all.
 func (c *Client) VMIs(ctx context.Context, namespace, name string) (*VMIsAnswer, error) {
-	var a VMIsAnswer
-	return &a, c.get(ctx, "/v1/vmis", url.Values{"namespace": {namespace}, "name": {name}}, &a, &a.Head)
+	return get[VMIsAnswer](ctx, c, "/v1/vmis", url.Values{"namespace": {namespace}, "name": {name}})
 }
 
 // RecordVMI fetches a replay bundle.
 func (c *Client) RecordVMI(ctx context.Context, namespace, name string) (json.RawMessage, error) {
-	var a RecordAnswer
-	err := c.get(ctx, "/v1/vmis/record", url.Values{"namespace": {namespace}, "name": {name}}, &a, &a.Head)
+	a, err := get[RecordAnswer](ctx, c, "/v1/vmis/record", url.Values{"namespace": {namespace}, "name": {name}})
 	return a.Bundle, err
 }
