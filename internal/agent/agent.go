@@ -98,7 +98,11 @@ func New(cfg config.Config, version string, log *slog.Logger) (*Agent, error) {
 	a.applier = applier.New(a.applierOptions(pods), part("upkeep"))
 	a.planner, err = server.New(cfg.AgentSocket(), socketMode, a.handle, part("planner"))
 	collect(err)
-	a.metrics = metrics.New(version, a.metricSources())
+	a.metrics = metrics.New(version)
+	a.metrics.Observe(a.metricSources())
+	if cfg.PodNetworkInfo {
+		a.metrics.PodNetworks(a.cluster.Pods)
+	}
 	if cfg.MetricsAddress != "" {
 		a.health = health.New(health.Options{
 			Address: cfg.MetricsAddress, Metrics: a.metrics.Handler(), Ready: a.ready.Ready, PProf: cfg.PProf,

@@ -15,7 +15,7 @@ import (
 
 // metricSources returns the callbacks that a scrape reads.
 func (a *Agent) metricSources() metrics.Sources {
-	src := metrics.Sources{
+	return metrics.Sources{
 		CacheAge: func() (time.Duration, bool) {
 			last := a.cluster.LastContact()
 			return time.Since(last), !last.IsZero()
@@ -35,10 +35,6 @@ func (a *Agent) metricSources() metrics.Sources {
 			return ready
 		},
 	}
-	if a.cfg.PodNetworkInfo {
-		src.Pods = a.cluster.Pods
-	}
-	return src
 }
 
 func (a *Agent) observeKubelet(method podresources.Method, outcome podresources.Outcome, took time.Duration) {

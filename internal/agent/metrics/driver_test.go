@@ -15,11 +15,11 @@ import (
 
 // The driver's metrics exist only if the driver is enabled.
 func TestDriverScrape(t *testing.T) {
-	m := pedantic(Sources{})
+	m := New("v0")
 	plain := own(t, m)
-	d := m.Driver(DriverSources{Devices: func() []Devices {
+	d := m.Driver(func() []Devices {
 		return []Devices{{Manager: "sr-iov", State: "free", Count: 3}, {Manager: "sr-iov", Pool: "fast", State: "prepared", Count: 1}}
-	}})
+	})
 	failure := errors.New("x")
 	d.Call("prepare", 20*time.Millisecond, nil)
 	d.Call("prepare", 10*time.Millisecond, failure)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
+	"github.com/weftnet/weft/internal/prom"
 )
 
 // IPAM holds the address metrics. It is safe for concurrent use.
@@ -17,28 +18,19 @@ type IPAM struct{ allocations *prometheus.HistogramVec }
 
 // IPAM registers the address metrics. stats is called on each scrape.
 func (m *Metrics) IPAM(stats func() lease.Stats) *IPAM {
-	i := &IPAM{prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "weft_ipam_allocation_duration_seconds", Help: "Time to lease all addresses of a pod or claim.",
-	}, []string{"outcome"})}
-	m.registry.MustRegister(i.allocations,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "weft_ipam_leases", Help: "Address leases that this node holds.",
-		}, func() float64 { return float64(stats().Held) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "weft_ipam_leases_waiting", Help: "Address leases that this node cannot yet release or match with a journal record.",
-		}, func() float64 { return float64(stats().Waiting) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "weft_ipam_released_total", Help: "Leases that this node has released.",
-		}, func() float64 { return float64(stats().Released) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "weft_ipam_conflicts_total", Help: "Times that an address in use on this node was found leased to another pod.",
-		}, func() float64 { return float64(stats().Conflicts) }))
-	return i
+	r := m.registry
+	r.Read("weft_ipam_leases", "Address leases that this node holds.", func(emit prom.Emit) { emit(float64(stats().Held)) })
+	r.Read("weft_ipam_leases_waiting", "Address leases that this node cannot yet release or match with a journal record.",
+		func(emit prom.Emit) { emit(float64(stats().Waiting)) })
+	r.Read("weft_ipam_released_total", "Leases that this node has released.", func(emit prom.Emit) { emit(float64(stats().Released)) })
+	r.Read("weft_ipam_conflicts_total", "Times that an address in use on this node was found leased to another pod.",
+		func(emit prom.Emit) { emit(float64(stats().Conflicts)) })
+	return &IPAM{r.Histogram("weft_ipam_allocation_duration_seconds", "Time to lease all addresses of a pod or claim.", prometheus.DefBuckets, "outcome")}
 }
 
 // Allocated records one allocation.
 func (i *IPAM) Allocated(d time.Duration, err error) {
-	label := outcome(err)
+	label := prom.Outcome(err)
 	if errors.Is(err, lease.ErrFull) {
 		label = "full"
 	}

@@ -14,18 +14,18 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/common/expfmt"
+
+	"github.com/weftnet/weft/internal/prom"
 )
 
 // Metrics holds one agent's metrics. It is safe for concurrent use.
 type Metrics struct {
-	registry *prometheus.Registry
+	registry prom.Registry
 
 	durations *prometheus.HistogramVec
 	failures  *prometheus.CounterVec
 	attaches  prometheus.Counter
-	slotWait  prometheus.Histogram
+	slotWait  prometheus.Observer
 	requests  *prometheus.CounterVec
 	planning  *prometheus.HistogramVec
 	devices   *prometheus.HistogramVec
@@ -38,51 +38,25 @@ type Metrics struct {
 // many.
 const maxPlugins = 64
 
-// New registers the metrics in a new registry. src is read on each scrape.
-func New(version string, src Sources) *Metrics {
-	return newIn(prometheus.NewRegistry(), version, src)
-}
+// quickBuckets are for work inside the agent, in seconds.
+var quickBuckets = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 
-func newIn(registry *prometheus.Registry, version string, src Sources) *Metrics {
+// New registers the metrics in a new registry.
+func New(version string) *Metrics {
 	// From a fast plugin call to the ADD timeout.
 	calls := []float64{.005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 90}
-	quick := []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
-	m := &Metrics{
-		registry: registry,
-		plugins:  map[string]bool{},
-		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weft_cni_duration_seconds", Buckets: calls,
-			Help: "Duration of delegate plugin calls, or of whole weft-cni calls if the plugin label is empty.",
-		}, []string{"verb", "plugin"}),
-		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_cni_failures_total", Help: "Failed delegate plugin calls, or failed weft-cni calls if the plugin label is empty.",
-		}, []string{"verb", "plugin"}),
-		attaches: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "weft_attach_failures_total", Help: "Planned ADDs that weft-cni reported to the agent as failed.",
-		}),
-		slotWait: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "weft_lane_wait_seconds", Buckets: calls, Help: "Time that a weft-cni call waited for concurrency slots (delegateLimit).",
-		}),
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_planner_requests_total", Help: "Requests from weft-cni to the agent, by CNI error code (0 is success).",
-		}, []string{"verb", "code"}),
-		planning: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weft_planner_duration_seconds", Buckets: quick, Help: "Time to answer a request from weft-cni.",
-		}, []string{"verb"}),
+	r := prom.New("weft_build_info", version)
+	return &Metrics{
+		registry:  r,
+		plugins:   map[string]bool{},
+		durations: r.Histogram("weft_cni_duration_seconds", "Duration of delegate plugin calls, or of whole weft-cni calls if the plugin label is empty.", calls, "verb", "plugin"),
+		failures:  r.Counter("weft_cni_failures_total", "Failed delegate plugin calls, or failed weft-cni calls if the plugin label is empty.", "verb", "plugin"),
+		attaches:  r.Counter("weft_attach_failures_total", "Planned ADDs that weft-cni reported to the agent as failed.").WithLabelValues(),
+		slotWait:  r.Histogram("weft_lane_wait_seconds", "Time that a weft-cni call waited for concurrency slots (delegateLimit).", calls).WithLabelValues(),
+		requests:  r.Counter("weft_planner_requests_total", "Requests from weft-cni to the agent, by CNI error code (0 is success).", "verb", "code"),
+		planning:  r.Histogram("weft_planner_duration_seconds", "Time to answer a request from weft-cni.", quickBuckets, "verb"),
+		devices:   r.Histogram("weft_device_lookup_duration_seconds", "Time to look up the devices that the kubelet allocated to a pod.", quickBuckets, "method", "outcome"),
 	}
-	m.devices = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "weft_device_lookup_duration_seconds", Buckets: quick, Help: "Time to look up the devices that the kubelet allocated to a pod.",
-	}, []string{"method", "outcome"})
-	info := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "weft_build_info", Help: "Always 1; the label holds the agent's version.", ConstLabels: prometheus.Labels{"version": version},
-	})
-	info.Set(1)
-	registry.MustRegister(m.durations, m.failures, m.attaches, m.slotWait, m.requests, m.planning, m.devices, info, newReader(src),
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	if src.Pods != nil {
-		registry.MustRegister(newPodNetworks(src.Pods))
-	}
-	return m
 }
 
 // Call records a delegate call, or a whole weft-cni call if plugin is empty.
@@ -128,21 +102,5 @@ func (m *Metrics) bounded(plugin string) string {
 	return plugin
 }
 
-// Handler serves scrapes. A failing collector does not suppress the others.
-func (m *Metrics) Handler() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		families, err := m.registry.Gather()
-		if err != nil && len(families) == 0 {
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
-		format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
-		w.Header().Set("Content-Type", string(format))
-		enc := expfmt.NewEncoder(w, format)
-		for _, f := range families {
-			if enc.Encode(f) != nil {
-				return // the client disconnected
-			}
-		}
-	})
-}
+// Handler serves scrapes.
+func (m *Metrics) Handler() http.Handler { return m.registry.Handler() }

@@ -13,14 +13,17 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/weftnet/weft/internal/ipam/lease"
 	"github.com/weftnet/weft/test/metricsdoc"
 )
 
-func pedantic(src Sources) *Metrics { return newIn(prometheus.NewPedanticRegistry(), "v0", src) }
+func observing(src Sources) *Metrics {
+	m := New("v0")
+	m.Observe(src)
+	return m
+}
 
 func sources() Sources {
 	return Sources{
@@ -58,7 +61,7 @@ func own(t *testing.T, m *Metrics) []string {
 }
 
 func TestScrape(t *testing.T) {
-	m := pedantic(sources())
+	m := observing(sources())
 	m.Call("ADD", "", 30*time.Millisecond, false)
 	m.Call("ADD", "bridge", 20*time.Millisecond, true)
 	m.AttachFailed()
@@ -112,11 +115,12 @@ weft_unattached_pods 6`), "\n")
 	}
 }
 
-// Metrics without a source or a value are omitted.
+// The cache has no age before the first response.
 func TestNothingKnownYet(t *testing.T) {
-	never := Sources{CacheAge: func() (time.Duration, bool) { return 0, false }}
-	for _, line := range append(own(t, pedantic(Sources{})), own(t, pedantic(never))...) {
-		if !strings.HasPrefix(line, "weft_lane_wait_seconds") && !strings.HasPrefix(line, "weft_build_info") && line != "weft_attach_failures_total 0" {
+	src := sources()
+	src.CacheAge = func() (time.Duration, bool) { return 0, false }
+	for _, line := range own(t, observing(src)) {
+		if strings.HasPrefix(line, "weft_cache_age_seconds") {
 			t.Error(line)
 		}
 	}
@@ -124,24 +128,24 @@ func TestNothingKnownYet(t *testing.T) {
 
 // TestLabelsAreBounded: a NAD can name any plugin.
 func TestLabelsAreBounded(t *testing.T) {
-	m := pedantic(Sources{})
+	m := New("v0")
 	var wait sync.WaitGroup
 	for i := range 4 * maxPlugins {
 		wait.Go(func() { m.Call("ADD", fmt.Sprint("p", i), time.Second, true) })
 	}
 	wait.Wait()
-	if n := len(own(t, m)); n != 3*(maxPlugins+1)+len(own(t, pedantic(Sources{}))) {
+	if n := len(own(t, m)); n != 3*(maxPlugins+1)+len(own(t, New("v0"))) {
 		t.Errorf("%d lines", n)
 	}
 }
 
 // docs/reference/metrics.md lists exactly the existing metrics.
 func TestDocumented(t *testing.T) {
-	m := pedantic(sources())
+	m := observing(sources())
 	m.Call("ADD", "bridge", time.Second, true)
 	m.Planned("plan", 0, time.Second)
 	m.DeviceLookup("get", "done", time.Second)
-	d := m.Driver(DriverSources{Devices: func() []Devices { return []Devices{{Manager: "dummy"}} }})
+	d := m.Driver(func() []Devices { return []Devices{{Manager: "dummy"}} })
 	d.Call("prepare", time.Second, nil)
 	d.Published(map[string]int{"fast": 1}, true, time.Second, nil)
 	d.Scanned("sr-iov", time.Second)
@@ -152,7 +156,7 @@ func TestDocumented(t *testing.T) {
 
 // A negative duration does not lower a sum.
 func TestClockSetBack(t *testing.T) {
-	m := pedantic(sources())
+	m := observing(sources())
 	m.Call("ADD", "", time.Second, false)
 	m.Call("ADD", "", -time.Hour, false)
 	m.SlotWait(-time.Hour)

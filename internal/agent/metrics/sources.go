@@ -4,18 +4,13 @@
 package metrics
 
 import (
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/weftnet/weft/internal/kube/informers"
+	"github.com/weftnet/weft/internal/prom"
 )
 
-// Sources are callbacks for values that other components keep. They must be safe for concurrent use. A
-// nil callback omits its metric.
+// Sources are callbacks for values that other components keep. They must be safe for concurrent use.
 type Sources struct {
 	// CacheAge returns the time since the last API server response, or false if there was none.
 	CacheAge func() (time.Duration, bool)
@@ -39,107 +34,48 @@ type Sources struct {
 	Published func() bool
 	Restored  func() uint64
 	Ready     func() bool
-	// Pods lists the node's pods, for pod_network_name_info.
-	Pods func() []*informers.Pod
 }
 
-// reader is a collector that reads Sources on each scrape.
-type reader struct {
-	src   Sources
-	descs map[string]*prometheus.Desc
-}
-
-func newReader(src Sources) *reader {
-	r := &reader{src: src, descs: map[string]*prometheus.Desc{}}
-	for _, d := range []struct {
-		name, help string
-		labels     []string
-	}{
-		{"weft_cache_age_seconds", "Time since the last response from the API server.", nil},
-		{"weft_records", "Attachment records on this node.", []string{"state"}},
-		{"weft_reconcile_pending", "Pods waiting for a network-status update.", nil},
-		{"weft_reconcile_lag_seconds", "Longest current wait for a network-status update.", nil},
-		{"weft_status_writes_total", "Writes of network-status.", []string{"outcome"}},
-		{"weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", []string{"outcome"}},
-		{"weft_hotplug_total", "Number of attempts to apply a changed networks annotation to a running pod.", []string{"outcome"}},
-		{"weft_unattached_pods", "Running pods that request networks and that neither Weft nor Multus attached.", nil},
-		{"weft_lost_interfaces", "Secondary interfaces that running pods have lost and not got back.", nil},
-		{"weft_interface_losses_total", "Times a running pod lost a secondary interface.", nil},
-		{"weft_apiserver_requests_total", "Requests to the API server.", []string{"verb", "resource"}},
-		{"weft_conf_published", "1 when the node's CNI configuration is published.", nil},
-		{"weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.", nil},
-		{"weft_ready", "1 when the agent is ready.", nil},
-	} {
-		r.descs[d.name] = prometheus.NewDesc(d.name, d.help, d.labels, nil)
-	}
-	return r
-}
-
-// Describe implements prometheus.Collector.
-func (r *reader) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range r.descs {
-		ch <- d
-	}
-}
-
-// Collect implements prometheus.Collector.
-func (r *reader) Collect(ch chan<- prometheus.Metric) {
-	gauge := func(name string, value float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(r.descs[name], prometheus.GaugeValue, value, labels...)
-	}
-	counter := func(name string, value uint64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(r.descs[name], prometheus.CounterValue, float64(value), labels...)
-	}
-	if r.src.CacheAge != nil {
-		if age, ok := r.src.CacheAge(); ok {
-			gauge("weft_cache_age_seconds", age.Seconds())
+// Observe registers the metrics that are read from src on each scrape.
+func (m *Metrics) Observe(src Sources) {
+	read := m.registry.Read
+	read("weft_cache_age_seconds", "Time since the last response from the API server.", func(emit prom.Emit) {
+		if age, ok := src.CacheAge(); ok {
+			emit(age.Seconds())
 		}
-	}
-	if r.src.Records != nil {
-		each(r.src.Records(), func(state string, n int) { gauge("weft_records", float64(n), state) })
-	}
-	if r.src.Reconcile != nil {
-		pending, oldest := r.src.Reconcile()
-		gauge("weft_reconcile_pending", float64(pending))
-		gauge("weft_reconcile_lag_seconds", oldest.Seconds())
-	}
-	if r.src.StatusWrites != nil {
-		each(r.src.StatusWrites(), func(outcome string, n uint64) { counter("weft_status_writes_total", n, outcome) })
-	}
-	if r.src.Orphans != nil {
-		each(r.src.Orphans(), func(outcome string, n uint64) { counter("weft_orphans_total", n, outcome) })
-	}
-	if r.src.Plugs != nil {
-		each(r.src.Plugs(), func(outcome string, n uint64) { counter("weft_hotplug_total", n, outcome) })
-	}
-	if r.src.Unattached != nil {
-		gauge("weft_unattached_pods", float64(r.src.Unattached()))
-	}
-	if r.src.Lost != nil {
-		now, total := r.src.Lost()
-		gauge("weft_lost_interfaces", float64(now))
-		counter("weft_interface_losses_total", total)
-	}
-	if r.src.APIRequests != nil {
-		each(r.src.APIRequests(), func(request string, n uint64) {
+	})
+	read("weft_records", "Attachment records on this node.", byLabel(src.Records), "state")
+	read("weft_reconcile_pending", "Pods waiting for a network-status update.",
+		func(emit prom.Emit) { n, _ := src.Reconcile(); emit(float64(n)) })
+	read("weft_reconcile_lag_seconds", "Longest current wait for a network-status update.",
+		func(emit prom.Emit) { _, oldest := src.Reconcile(); emit(oldest.Seconds()) })
+	read("weft_status_writes_total", "Writes of network-status.", byLabel(src.StatusWrites), "outcome")
+	read("weft_orphans_total", "Attempts to clean up sandboxes that never received a CNI DEL.", byLabel(src.Orphans), "outcome")
+	read("weft_hotplug_total", "Number of attempts to apply a changed networks annotation to a running pod.", byLabel(src.Plugs), "outcome")
+	read("weft_unattached_pods", "Running pods that request networks and that neither Weft nor Multus attached.",
+		func(emit prom.Emit) { emit(float64(src.Unattached())) })
+	read("weft_lost_interfaces", "Secondary interfaces that running pods have lost and not got back.",
+		func(emit prom.Emit) { n, _ := src.Lost(); emit(float64(n)) })
+	read("weft_interface_losses_total", "Times a running pod lost a secondary interface.",
+		func(emit prom.Emit) { _, n := src.Lost(); emit(float64(n)) })
+	read("weft_apiserver_requests_total", "Requests to the API server.", func(emit prom.Emit) {
+		for request, n := range src.APIRequests() {
 			verb, resource, _ := strings.Cut(request, " ")
-			counter("weft_apiserver_requests_total", n, verb, resource)
-		})
-	}
-	if r.src.Published != nil {
-		gauge("weft_conf_published", truth(r.src.Published()))
-	}
-	if r.src.Restored != nil {
-		counter("weft_conf_restored_total", r.src.Restored())
-	}
-	if r.src.Ready != nil {
-		gauge("weft_ready", truth(r.src.Ready()))
-	}
+			emit(float64(n), verb, resource)
+		}
+	}, "verb", "resource")
+	read("weft_conf_published", "1 when the node's CNI configuration is published.", func(emit prom.Emit) { emit(truth(src.Published())) })
+	read("weft_conf_restored_total", "Times the CNI configuration was restored after another program changed or removed it.",
+		func(emit prom.Emit) { emit(float64(src.Restored())) })
+	read("weft_ready", "1 when the agent is ready.", func(emit prom.Emit) { emit(truth(src.Ready())) })
 }
 
-func each[V any](values map[string]V, f func(string, V)) {
-	for _, k := range slices.Sorted(maps.Keys(values)) {
-		f(k, values[k])
+// byLabel emits one series for each key of counts.
+func byLabel[N int | uint64](counts func() map[string]N) func(prom.Emit) {
+	return func(emit prom.Emit) {
+		for label, n := range counts() {
+			emit(float64(n), label)
+		}
 	}
 }
 

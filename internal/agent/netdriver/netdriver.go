@@ -114,7 +114,7 @@ func New(o Options, log *slog.Logger) (*Driver, error) {
 	if d.ipam.Isolation, err = isolation(o.Config.CNI); err != nil {
 		return nil, err
 	}
-	d.metrics = o.Metrics.Driver(metrics.DriverSources{Devices: d.DeviceCounts})
+	d.metrics = o.Metrics.Driver(d.DeviceCounts)
 	return d, nil
 }
 

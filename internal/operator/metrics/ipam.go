@@ -3,11 +3,7 @@
 
 package metrics
 
-import (
-	"sync/atomic"
-
-	"github.com/prometheus/client_golang/prometheus"
-)
+import "github.com/weftnet/weft/internal/prom"
 
 // Pool is the usage of one range of a NAD.
 type Pool struct {
@@ -15,43 +11,22 @@ type Pool struct {
 	Size, Used            uint64
 }
 
-type ipamMetrics struct {
-	size, used *prometheus.Desc
-	reclaimed  *prometheus.CounterVec
-	pools      atomic.Pointer[[]Pool]
-}
-
-func newIPAMMetrics() *ipamMetrics {
-	labels := []string{"network", "space", "range"}
-	return &ipamMetrics{
-		size: prometheus.NewDesc("weft_operator_ipam_pool_size", "Usable addresses in a range.", labels, nil),
-		used: prometheus.NewDesc("weft_operator_ipam_pool_used", "Leased addresses in a range.", labels, nil),
-		reclaimed: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_operator_ipam_reclaimed_total", Help: "Address leases that the operator deleted, or from which it removed a dead node's holder.",
-		}, []string{"reason"}),
+func (m *Metrics) registerIPAM() {
+	m.SetPools(nil)
+	read := func(name, help string, value func(Pool) uint64) {
+		m.registry.Read(name, help, func(emit prom.Emit) {
+			for _, p := range *m.pools.Load() {
+				emit(float64(value(p)), p.Network, p.Space, p.Range)
+			}
+		}, "network", "space", "range")
 	}
-}
-
-// Describe implements prometheus.Collector.
-func (m *ipamMetrics) Describe(out chan<- *prometheus.Desc) {
-	out <- m.size
-	out <- m.used
-}
-
-// Collect implements prometheus.Collector.
-func (m *ipamMetrics) Collect(out chan<- prometheus.Metric) {
-	pools := m.pools.Load()
-	if pools == nil {
-		return
-	}
-	for _, p := range *pools {
-		out <- prometheus.MustNewConstMetric(m.size, prometheus.GaugeValue, float64(p.Size), p.Network, p.Space, p.Range)
-		out <- prometheus.MustNewConstMetric(m.used, prometheus.GaugeValue, float64(p.Used), p.Network, p.Space, p.Range)
-	}
+	read("weft_operator_ipam_pool_size", "Usable addresses in a range.", func(p Pool) uint64 { return p.Size })
+	read("weft_operator_ipam_pool_used", "Leased addresses in a range.", func(p Pool) uint64 { return p.Used })
+	m.reclaimed = m.registry.Counter("weft_operator_ipam_reclaimed_total", "Address leases that the operator deleted, or from which it removed a dead node's holder.", "reason")
 }
 
 // SetPools replaces the pool metrics.
-func (m *Metrics) SetPools(pools []Pool) { m.ipam.pools.Store(&pools) }
+func (m *Metrics) SetPools(pools []Pool) { m.pools.Store(&pools) }
 
 // Reclaimed counts a lease that the operator changed: dead_node or unclaimed.
-func (m *Metrics) Reclaimed(reason string) { m.ipam.reclaimed.WithLabelValues(reason).Inc() }
+func (m *Metrics) Reclaimed(reason string) { m.reclaimed.WithLabelValues(reason).Inc() }

@@ -9,14 +9,13 @@ package metrics
 
 import (
 	"net/http"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/weftnet/weft/internal/operator/nodeconfig/assign"
+	"github.com/weftnet/weft/internal/prom"
 )
 
 // Summarizer provides the state of all cluster configs and the queue length.
@@ -26,103 +25,74 @@ type Summarizer interface {
 
 // Metrics is safe for concurrent use.
 type Metrics struct {
-	registry   *prometheus.Registry
-	reconciles *prometheus.HistogramVec
-	writes     *prometheus.CounterVec
-	reviews    *prometheus.CounterVec
-	leader     prometheus.Gauge
-	expiry     prometheus.Gauge
-	ipam       *ipamMetrics
-
-	nodes, configs, pending *prometheus.Desc
-
-	mu   sync.Mutex
-	from Summarizer
+	registry                   prom.Registry
+	reconciles                 *prometheus.HistogramVec
+	writes, reviews, reclaimed *prometheus.CounterVec
+	leader, expiry             prometheus.Gauge
+	pools                      atomic.Pointer[[]Pool]
+	source                     atomic.Pointer[Summarizer]
 }
 
 // New registers the metrics.
 func New(version string) *Metrics {
+	r := prom.New("weft_operator_build_info", version)
 	m := &Metrics{
-		registry: prometheus.NewRegistry(),
-		ipam:     newIPAMMetrics(),
-		reconciles: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weft_operator_reconcile_duration_seconds", Help: "Time from observing a change to finishing its reconcile.",
-			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120},
-		}, []string{"kind", "outcome"}),
-		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_operator_writes_total", Help: "Requests that change configurations or their status.",
-		}, []string{"verb", "outcome"}),
-		reviews: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weft_operator_reviews_total", Help: "Admission requests handled by the webhook.",
-		}, []string{"kind", "outcome"}),
-		leader:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_leader", Help: "1 if this replica is the leader."}),
-		expiry:  prometheus.NewGauge(prometheus.GaugeOpts{Name: "weft_operator_certificate_expiry_seconds", Help: "Expiry time of the webhook certificate, in Unix seconds."}),
-		nodes:   prometheus.NewDesc("weft_operator_nodes", "Nodes that a cluster configuration applies to.", []string{"config"}, nil),
-		configs: prometheus.NewDesc("weft_operator_configs", "Cluster configurations by state.", []string{"state"}, nil),
-		pending: prometheus.NewDesc("weft_operator_pending", "Nodes and cluster configurations waiting to be reconciled.", nil, nil),
+		registry: r,
+		reconciles: r.Histogram("weft_operator_reconcile_duration_seconds", "Time from observing a change to finishing its reconcile.",
+			[]float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120}, "kind", "outcome"),
+		writes:  r.Counter("weft_operator_writes_total", "Requests that change configurations or their status.", "verb", "outcome"),
+		reviews: r.Counter("weft_operator_reviews_total", "Admission requests handled by the webhook.", "kind", "outcome"),
+		leader:  r.Gauge("weft_operator_leader", "1 if this replica is the leader.").WithLabelValues(),
+		expiry:  r.Gauge("weft_operator_certificate_expiry_seconds", "Expiry time of the webhook certificate, in Unix seconds.").WithLabelValues(),
 	}
-	info := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "weft_operator_build_info", Help: "Always 1.", ConstLabels: prometheus.Labels{"version": version},
-	})
-	info.Set(1)
-	m.registry.MustRegister(m.reconciles, m.writes, m.reviews, m.leader, m.expiry, m.ipam, m.ipam.reclaimed, info, m,
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registerConfigs()
+	m.registerIPAM()
 	return m
 }
 
-// Handler serves the metrics.
-func (m *Metrics) Handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+func (m *Metrics) registerConfigs() {
+	m.SetSource(nil)
+	read := func(name, help string, series func(emit prom.Emit, all []assign.Summary, pending int), labels ...string) {
+		m.registry.Read(name, help, func(emit prom.Emit) {
+			if source := *m.source.Load(); source != nil {
+				all, pending := source.Summaries()
+				series(emit, all, pending)
+			}
+		}, labels...)
+	}
+	read("weft_operator_nodes", "Nodes that a cluster configuration applies to.", func(emit prom.Emit, all []assign.Summary, _ int) {
+		for _, s := range all {
+			emit(float64(len(s.Nodes)), s.Config)
+		}
+	}, "config")
+	read("weft_operator_configs", "Cluster configurations by state.", func(emit prom.Emit, all []assign.Summary, _ int) {
+		states := map[assign.State]int{assign.Governed: 0, assign.Conflicting: 0, assign.Wrong: 0}
+		for _, s := range all {
+			states[s.State]++
+		}
+		for state, n := range states {
+			emit(float64(n), state.String())
+		}
+	}, "state")
+	read("weft_operator_pending", "Nodes and cluster configurations waiting to be reconciled.",
+		func(emit prom.Emit, _ []assign.Summary, pending int) { emit(float64(pending)) })
 }
+
+// Handler serves the metrics.
+func (m *Metrics) Handler() http.Handler { return m.registry.Handler() }
 
 // SetSource sets the source of the config metrics. nil omits them.
-func (m *Metrics) SetSource(s Summarizer) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.from = s
-}
-
-// Describe implements prometheus.Collector.
-func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
-	out <- m.nodes
-	out <- m.configs
-	out <- m.pending
-}
-
-// Collect implements prometheus.Collector.
-func (m *Metrics) Collect(out chan<- prometheus.Metric) {
-	m.mu.Lock()
-	from := m.from
-	m.mu.Unlock()
-	if from == nil {
-		return
-	}
-	all, pending := from.Summaries()
-	states := map[string]int{assign.Governed.String(): 0, assign.Conflicting.String(): 0, assign.Wrong.String(): 0}
-	for _, s := range all {
-		states[s.State.String()]++
-		out <- prometheus.MustNewConstMetric(m.nodes, prometheus.GaugeValue, float64(len(s.Nodes)), s.Config)
-	}
-	for state, n := range states {
-		out <- prometheus.MustNewConstMetric(m.configs, prometheus.GaugeValue, float64(n), state)
-	}
-	out <- prometheus.MustNewConstMetric(m.pending, prometheus.GaugeValue, float64(pending))
-}
-
-func outcome(err error) string {
-	if err != nil {
-		return "failed"
-	}
-	return "done"
-}
+func (m *Metrics) SetSource(s Summarizer) { m.source.Store(&s) }
 
 // Reconciled records one reconcile of a node or config.
 func (m *Metrics) Reconciled(kind string, took time.Duration, err error) {
-	m.reconciles.WithLabelValues(kind, outcome(err)).Observe(took.Seconds())
+	m.reconciles.WithLabelValues(kind, prom.Outcome(err)).Observe(took.Seconds())
 }
 
 // Wrote counts a request: create, apply, update, delete or status.
-func (m *Metrics) Wrote(verb string, err error) { m.writes.WithLabelValues(verb, outcome(err)).Inc() }
+func (m *Metrics) Wrote(verb string, err error) {
+	m.writes.WithLabelValues(verb, prom.Outcome(err)).Inc()
+}
 
 // Reviewed counts an admission result: allowed, denied or failed.
 func (m *Metrics) Reviewed(kind, result string) { m.reviews.WithLabelValues(kind, result).Inc() }
