@@ -24,28 +24,21 @@ const maxSocketPath = 103
 // maxStatusTimeout keeps cni.statusTimeout well below the runtimes' ADD timeout.
 const maxStatusTimeout = 30 * time.Second
 
-func checkNodeName(c *Config) error {
+func (c *Config) checkNodeName() error {
 	name := c.NodeName
 	switch {
 	case name == "":
 		return errors.New("is not set and the hostname is unavailable; set nodeName, --node-name or $NODE_NAME")
 	case len(name) > 253:
 		return fmt.Errorf("%s is longer than 253 characters", cnierr.Quote(name))
-	}
-	for label := range strings.SplitSeq(name, ".") {
-		ok := label != "" && label[0] != '-' && label[len(label)-1] != '-'
-		for _, r := range label {
-			ok = ok && (r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z')
-		}
-		if !ok {
-			return fmt.Errorf("%s is not a valid node name; use lowercase letters, digits, '-' and '.'", cnierr.Quote(name))
-		}
+	case len(content.IsDNS1123Subdomain(name)) > 0:
+		return fmt.Errorf("%s is not a valid node name; use lowercase letters, digits, '-' and '.'", cnierr.Quote(name))
 	}
 	return nil
 }
 
-func checkSocketDir(c *Config) error {
-	if err := absolute(func(c *Config) *string { return &c.SocketDir }, false)(c); err != nil {
+func (c *Config) checkSocketDir() error {
+	if err := checkAbsolute(c.SocketDir); err != nil {
 		return err
 	}
 	if path := c.DebugSocket(); len(path) > maxSocketPath {
@@ -54,7 +47,7 @@ func checkSocketDir(c *Config) error {
 	return nil
 }
 
-func checkMetricsAddress(c *Config) error {
+func (c *Config) checkMetricsAddress() error {
 	if c.MetricsAddress == "" {
 		return nil
 	}
@@ -74,14 +67,14 @@ func checkMetricsAddress(c *Config) error {
 	return fmt.Errorf("%s is not a listen address such as 127.0.0.1:9479: %s", cnierr.Quote(c.MetricsAddress), reason)
 }
 
-func checkEnabled(c *Config) error {
+func (c *Config) checkEnabled() error {
 	if !c.CNI.Enabled && !c.NetworkDriver.Enabled && c.VMI.Mode == VMIDisabled {
 		return errors.New("is false, and networkDriver and vmi are disabled too; enable at least one")
 	}
 	return nil
 }
 
-func checkConfName(c *Config) error {
+func (c *Config) checkConfName() error {
 	name := c.CNI.ConfName
 	switch {
 	case name != filepath.Base(name) || strings.HasPrefix(name, "."):
@@ -92,14 +85,14 @@ func checkConfName(c *Config) error {
 	return nil
 }
 
-func checkStatusTimeout(c *Config) error {
+func (c *Config) checkStatusTimeout() error {
 	if d := c.CNI.StatusTimeout; d < 0 || d > maxStatusTimeout {
 		return fmt.Errorf("%s is not between 0s and %s", d, maxStatusTimeout)
 	}
 	return nil
 }
 
-func checkStartupTaint(c *Config) error {
+func (c *Config) checkStartupTaint() error {
 	switch key := c.CNI.StartupTaint; {
 	case key == "":
 	case len(content.IsLabelKey(key)) > 0:
@@ -112,23 +105,35 @@ func checkStartupTaint(c *Config) error {
 	return nil
 }
 
-func checkCRISocket(c *Config) error {
+func (c *Config) checkCRISocket() error {
 	if c.CNI.CRISocket != "" {
 		return errors.New("is not supported because Weft never queries the container runtime; remove it")
 	}
 	return nil
 }
 
-func checkPollInterval(c *Config) error {
+func (c *Config) checkPollInterval() error {
 	if d := c.VMI.PollInterval; d < time.Second || d > time.Hour {
 		return fmt.Errorf("%s is not between 1s and 1h", d)
 	}
 	return nil
 }
 
-func checkTakeOver(c *Config) error {
+func (c *Config) checkTakeOver() error {
 	if c.IPAM.TakeOverWhereabouts && !c.IPAM.Enabled {
 		return errors.New("needs ipam.enabled")
+	}
+	return nil
+}
+
+func checkAbsolute(s string) error {
+	switch {
+	case s == "":
+		return errors.New("is empty; expected an absolute path")
+	case !strings.HasPrefix(s, "/"):
+		return fmt.Errorf("%s is not an absolute path", cnierr.Quote(s))
+	case strings.ContainsRune(s, 0):
+		return fmt.Errorf("%s contains a NUL byte", cnierr.Quote(s))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 // ConfKeys returns the weft-cni keys that the cni section passes through to the published conflist.
 func ConfKeys() []string {
 	agents := map[string]bool{}
-	for _, f := range cniFields() {
+	for _, f := range new(Config).cniFields() {
 		agents[strings.TrimPrefix(f.Name, "cni.")] = true
 	}
 	var all []string

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,22 +110,13 @@ func (c *Config) DebugSocket() string { return filepath.Join(c.SocketDir, "debug
 
 // Defaults returns the default configuration, which has no NodeName.
 func Defaults() Config {
-	return Config{
-		StateDir: "/var/lib/weft", SocketDir: "/run/weft", MetricsAddress: "127.0.0.1:9479",
-		Log: Log{Level: slog.LevelInfo, Format: "json"},
-		CNI: CNI{
-			Enabled: true, ConfDir: "/etc/cni/net.d", ConfName: "00-weft.conflist", BinDir: "/opt/cni/bin",
-			CheckPlugins: true, HotPlug: true, OrphanCleanup: true, DetectLosses: true,
-			StatusTimeout: 10 * time.Second, KubeletDir: "/var/lib/kubelet", Conf: map[string]json.RawMessage{},
-		},
-		NetworkDriver: NetworkDriver{KubeletDir: "/var/lib/kubelet", NRISocket: "/var/run/nri/nri.sock", CDIDir: "/var/run/cdi", Sysfs: "/sys"},
-		IPAM:          IPAM{Order: "random"},
-		VMI: VMI{
-			Mode: VMIDisabled, Policy: "family-merge",
-			PodCacheDir: "/var/run/kubevirt-private/network-info-cache", ProcDir: "/proc", PollInterval: 2 * time.Minute,
-		},
-		origins: map[string]string{},
+	c := Config{CNI: CNI{Conf: map[string]json.RawMessage{}}, origins: map[string]string{}}
+	for _, f := range c.fields() {
+		if f.hasLiteral() {
+			_ = f.setText(f.Default) // a test checks every default
+		}
 	}
+	return c
 }
 
 // Overrides holds the command-line flags. A nil field was not set.
@@ -146,13 +138,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	parts := make([]string, 0, 3)
-	for _, s := range []string{e.Place, e.Key, e.Text} {
-		if s != "" {
-			parts = append(parts, s)
-		}
-	}
-	return strings.Join(parts, ": ")
+	return strings.Join(slices.DeleteFunc([]string{e.Place, e.Key, e.Text}, func(s string) bool { return s == "" }), ": ")
 }
 
 // maxBytes limits the size of the file.
@@ -200,11 +186,11 @@ func (c *Config) Validate() error { return errors.Join(c.validate()...) }
 
 func (c *Config) validate() []error {
 	var errs []error
-	for _, f := range fields() {
+	for _, f := range c.fields() {
 		if f.check == nil {
 			continue
 		}
-		if err := f.check(c); err != nil {
+		if err := f.check(); err != nil {
 			errs = append(errs, &Error{c.origins[f.Name], f.Name, err.Error()})
 		}
 	}

@@ -28,7 +28,7 @@ type decoder struct {
 
 func decode(file string, data []byte) (Config, []error) {
 	d := &decoder{file: file, config: Defaults(), fields: map[string]field{}, sections: map[string]bool{}}
-	for _, f := range fields() {
+	for _, f := range d.config.fields() {
 		d.fields[f.Name] = f
 		if section, _, nested := strings.Cut(f.Name, "."); nested {
 			d.sections[section] = true
@@ -108,7 +108,7 @@ func (d *decoder) member(path string, key, value *yaml.Node) {
 		}
 	case known && null(value):
 	case known:
-		if err := f.set(&d.config, value); err != nil {
+		if err := f.set(value); err != nil {
 			d.fail(value.Line, path, "%v", err)
 			return
 		}

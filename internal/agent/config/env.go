@@ -3,8 +3,6 @@
 
 package config
 
-import "go.yaml.in/yaml/v3"
-
 // applyEnv overrides keys from the environment. The chart sets these keys this way because older
 // agents share its ConfigMap and reject keys they do not know.
 func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
@@ -21,15 +19,13 @@ func (c *Config) applyEnv(getenv func(string) string) (errs []error) {
 
 		"vmi.observedAddresses": "WEFT_VMI_OBSERVED_ADDRESSES",
 	}
-	for _, f := range fields() {
+	for _, f := range c.fields() {
 		name, ok := variables[f.Name]
 		if !ok || getenv(name) == "" {
 			continue
 		}
-		value := &yaml.Node{Kind: yaml.ScalarNode, Value: getenv(name)}
-		value.Tag = value.ShortTag()
 		c.origins[f.Name] = "$" + name
-		if err := f.set(c, value); err != nil {
+		if err := f.setText(getenv(name)); err != nil {
 			errs = append(errs, &Error{c.origins[f.Name], f.Name, err.Error()})
 		}
 	}
