@@ -21,7 +21,7 @@ type Registry struct{ *prometheus.Registry }
 
 // New returns a Registry with the metrics of Go and of the process, and the named one for the version.
 func New(buildInfo, version string) Registry {
-	r := Registry{prometheus.NewPedanticRegistry()}
+	r := Registry{prometheus.NewRegistry()}
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	r.Gauge(buildInfo, "Always 1; the label holds the version.", "version").WithLabelValues(version).Set(1)
 	return r

@@ -92,7 +92,7 @@ func (d *doctor) readNodeConf(path string) nodeConf {
 		return c
 	}
 	c.types = typesOf(o)
-	if c.own, c.err = lint.MetaPlugin(o); c.own != nil || c.err != nil {
+	if c.own, _ = lint.MetaPlugin(o); c.own != nil {
 		return c
 	}
 	if _, err := netconf.ParseNetwork(b, ""); !errors.Is(err, netconf.ErrNoPlugins) {
@@ -102,20 +102,9 @@ func (d *doctor) readNodeConf(path string) nodeConf {
 }
 
 // typesOf returns the plugin types of a conflist or a single-plugin configuration.
-func typesOf(o *netconf.Object) []string {
-	raw, ok := o.Get("plugins")
-	if !ok {
-		return []string{stringField(o, "type")}
-	}
-	plugins, err := netconf.Elements(raw)
-	if err != nil {
-		return nil
-	}
-	var types []string
-	for _, raw := range plugins {
-		if plugin, err := netconf.ParseObject(raw); err == nil {
-			types = append(types, stringField(plugin, "type"))
-		}
+func typesOf(o *netconf.Object) (types []string) {
+	for _, plugin := range o.Plugins() {
+		types = append(types, plugin.Text("type"))
 	}
 	return types
 }
@@ -234,13 +223,6 @@ func (d *doctor) isWeft(types []string) bool {
 		}
 	}
 	return false
-}
-
-// stringField returns the value of key, or "" if it is absent or not a string.
-func stringField(o *netconf.Object, key string) string {
-	raw, _ := o.Get(key)
-	s, _ := netconf.Decode[string](raw, "a string")
-	return s
 }
 
 // checkCilium looks for Weft or Multus configurations that Cilium has renamed.

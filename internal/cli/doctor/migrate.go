@@ -73,9 +73,7 @@ func (m *migration) readMultus() {
 			m.addAt(ResultWarn, check, "file "+path, "", "is a second Multus configuration, in addition to "+m.file, "delete both files when you remove Multus")
 		default:
 			m.file = path
-			if o, err := netconf.ParseObject(c.own.Bytes()); err == nil { // a copy, because readDaemon modifies it
-				m.keys = o
-			}
+			m.keys.Merge(c.own) // a copy, because readDaemon modifies it
 			for _, key := range c.own.Keys() {
 				m.from[key] = "file " + path
 			}
@@ -361,7 +359,7 @@ const (
 
 // compareDefault checks that Multus' default network is the one Weft would use.
 func (m *migration) compareDefault(check, path, name string) {
-	cluster, other, ok := stringField(m.keys, "clusterNetwork"), "", true
+	cluster, other, ok := m.keys.Text("clusterNetwork"), "", true
 	base := filepath.Base(cluster)
 	switch {
 	case m.file == "":
@@ -408,8 +406,8 @@ func (m *migration) compareDelegates(check, name string) (other string, ok bool)
 		m.addAt(ResultWarn, check, object, "delegates", fmt.Sprintf("has %d networks, but the agent uses only the primary network", len(delegates)),
 			"create NetworkAttachmentDefinitions for the other networks and list them in cni.defaultNetworks of the agent")
 	}
-	if err == nil && stringField(o, "name") != name {
-		return "its delegates[0], named " + cnierr.Quote(stringField(o, "name")), true
+	if err == nil && o.Text("name") != name {
+		return "its delegates[0], named " + cnierr.Quote(o.Text("name")), true
 	}
 	return "", true
 }

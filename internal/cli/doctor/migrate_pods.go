@@ -74,7 +74,7 @@ func (s *cachedSandbox) pod() string {
 func (m *migration) checkSandboxes() {
 	const check = "pods from before"
 	names := []string{"multus-cni-network"}
-	if name := stringField(m.keys, "name"); name != "" {
+	if name := m.keys.Text("name"); name != "" {
 		names = append(names, name)
 	}
 	dir := m.root.path(m.cniDir)
@@ -169,7 +169,7 @@ func (m *migration) checkObjects(ctx context.Context) {
 	}
 	m.checkDHCP(dhcp)
 	pods := m.pods(ctx)
-	dir := m.root.path(cmp.Or(stringField(m.keys, "confDir"), netconf.Defaults().ConfDir))
+	dir := m.root.path(cmp.Or(m.keys.Text("confDir"), netconf.Defaults().ConfDir))
 	m.lint(lint.LintOnNode(ctx, m.keys, dir, lint.Objects{NADs: nads, Pods: pods}), len(nads), len(pods))
 }
 

@@ -6,11 +6,13 @@ package lint
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 
 	"github.com/weftnet/weft/api/v2alpha1"
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/dra/validate"
+	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/kube/rest"
 )
 
@@ -51,16 +53,18 @@ func (w *World) lintStored(ctx context.Context, objects Objects) *Report {
 	return w.Lint(ctx)
 }
 
-// MetaPlugin returns the Weft or Multus entry of a CNI configuration as the
-// runtime would pass it to the plugin, or nil if there is none.
-func MetaPlugin(o *netconf.Object) (*netconf.Object, error) {
-	if isOwn(o) {
-		return o, nil
+// MetaPlugin returns the Weft or Multus entry of a CNI configuration as the runtime would pass it to
+// the plugin, or nil if there is none. path locates it in a conflist.
+func MetaPlugin(o *netconf.Object) (own *netconf.Object, path string) {
+	if facts.IsMetaPlugin(o.Text("type")) {
+		return o, ""
 	}
-	if own, ok := ownInList(confFile{}, o); ok {
-		return netconf.ParseObject(own.data)
+	for i, plugin := range o.Objects("plugins") {
+		if facts.IsMetaPlugin(plugin.Text("type")) {
+			return plugin.Inherit(o), fmt.Sprintf("plugins[%d]", i)
+		}
 	}
-	return nil, nil
+	return nil, ""
 }
 
 // clusterWorld returns a World with the namespace rules of settings, a placeholder default network and

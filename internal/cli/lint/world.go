@@ -10,13 +10,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/weftnet/weft/internal/cli/input"
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
 	"github.com/weftnet/weft/internal/cni/planner/manifests"
 	"github.com/weftnet/weft/internal/cni/validate"
-	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/regular"
 	"github.com/weftnet/weft/internal/rule"
 )
@@ -185,56 +185,17 @@ func (w *World) visit(o manifests.Object) {
 }
 
 func (w *World) addConf(c confFile) {
-	o, err := netconf.ParseObject(c.data)
-	if err == nil {
-		c.name = text(o, "name")
-		if isOwn(o) {
+	if o, err := netconf.ParseObject(c.data); err == nil {
+		c.name = o.Text("name")
+		if own, path := MetaPlugin(o); own != nil {
+			if path != "" {
+				c.data, c.prefix = own.Bytes(), path
+			}
 			w.own = append(w.own, c)
-			return
-		}
-		if own, ok := ownInList(c, o); ok {
-			w.own = append(w.own, own)
 			return
 		}
 	}
 	w.networks = append(w.networks, c)
-}
-
-func isOwn(o *netconf.Object) bool { return facts.IsMetaPlugin(text(o, "type")) }
-
-// ownInList extracts the Weft or Multus plugin from a conflist and, as a runtime does, adds the list's
-// name and version.
-func ownInList(c confFile, list *netconf.Object) (confFile, bool) {
-	raw, _ := list.Get("plugins")
-	plugins, err := netconf.Elements(raw)
-	if err != nil {
-		return c, false
-	}
-	for i, raw := range plugins {
-		o, err := netconf.ParseObject(raw)
-		if err != nil || !isOwn(o) {
-			continue
-		}
-		for _, key := range []string{"name", "cniVersion"} {
-			if v, ok := list.Get(key); ok {
-				o.Set(key, v)
-			}
-		}
-		c.data, c.prefix = o.Bytes(), fmt.Sprintf("plugins[%d]", i)
-		return c, true
-	}
-	return c, false
-}
-
-func has(o *netconf.Object, key string) bool {
-	_, ok := o.Get(key)
-	return ok
-}
-
-func text(o *netconf.Object, key string) string {
-	raw, _ := o.Get(key)
-	s, _ := netconf.Decode[string](raw, "a string")
-	return s
 }
 
 // index fills w.subjects, keyed by the object names that planner errors use.
@@ -322,7 +283,7 @@ func checkPodSource(c confFile, conf *netconf.Conf) []Finding {
 		return nil
 	}
 	o, err := netconf.ParseObject(c.data)
-	if c.inDir && (err != nil || text(o, "type") == "weft-cni") {
+	if c.inDir && (err != nil || o.Text("type") == "weft-cni") {
 		return nil
 	}
 	const text = "sets neither kubeconfig nor manifests, so pods get only the primary network on nodes without an agent"
@@ -333,7 +294,7 @@ func checkPodSource(c confFile, conf *netconf.Conf) []Finding {
 // was the only thing missing.
 func withDefault(data []byte) *netconf.Conf {
 	o, err := netconf.ParseObject(data)
-	if err != nil || has(o, "delegates") || text(o, "clusterNetwork") != "" {
+	if err != nil || slices.Contains(o.Keys(), "delegates") || o.Text("clusterNetwork") != "" {
 		return nil
 	}
 	o.Set("delegates", []byte(placeholderDelegates))

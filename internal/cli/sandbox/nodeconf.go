@@ -4,6 +4,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -97,11 +98,7 @@ func isOwn(data []byte) bool {
 	return err == nil && slices.ContainsFunc(plugins, isWeft)
 }
 
-func isWeft(plugin *netconf.Object) bool {
-	raw, _ := plugin.Get("type")
-	var name string
-	return json.Unmarshal(raw, &name) == nil && facts.IsMetaPlugin(name)
-}
+func isWeft(plugin *netconf.Object) bool { return facts.IsMetaPlugin(plugin.Text("type")) }
 
 // asList parses a single configuration or a conflist as a list and its plugins.
 func asList(data []byte) (list *netconf.Object, plugins []*netconf.Object, err error) {
@@ -111,11 +108,7 @@ func asList(data []byte) (list *netconf.Object, plugins []*netconf.Object, err e
 	}
 	raw, ok := o.Get("plugins")
 	if !ok {
-		list, err = netconf.ParseObject([]byte("{}"))
-		if err == nil {
-			inherit(list, o)
-		}
-		return list, []*netconf.Object{o}, err
+		return new(netconf.Object).Inherit(o), []*netconf.Object{o}, nil
 	}
 	elements, err := netconf.Elements(raw)
 	if err != nil {
@@ -126,19 +119,9 @@ func asList(data []byte) (list *netconf.Object, plugins []*netconf.Object, err e
 		if err != nil {
 			return nil, nil, fmt.Errorf("plugins[%d] %w", at, err)
 		}
-		inherit(plugin, o)
-		plugins = append(plugins, plugin)
+		plugins = append(plugins, plugin.Inherit(o))
 	}
 	return o, plugins, nil
-}
-
-// inherit copies the keys that a conflist shares with its plugins.
-func inherit(to, from *netconf.Object) {
-	for _, key := range []string{"cniVersion", "name"} {
-		if value, ok := from.Get(key); ok {
-			to.Set(key, value)
-		}
-	}
 }
 
 // runtimeConf returns the conflist for weft-cni: the user's, adapted to the sandbox, or a default.
@@ -182,9 +165,7 @@ func (f *nodeFiles) relocate(plugin *netconf.Object, binDir string) {
 	plugin.Delete("kubeconfig")
 	plugin.Delete("agentSocket")
 	for _, key := range []string{"clusterNetwork", "readinessindicatorfile"} {
-		raw, _ := plugin.Get(key)
-		var path string
-		if json.Unmarshal(raw, &path) == nil {
+		if path := plugin.Text(key); path != "" {
 			plugin.Set(key, netconf.String(f.localPath(path)))
 		}
 	}
@@ -193,13 +174,11 @@ func (f *nodeFiles) relocate(plugin *netconf.Object, binDir string) {
 		for i, name := range names {
 			names[i] = f.localPath(name)
 		}
-		if list, err := json.Marshal(names); err == nil {
-			plugin.Set("defaultNetworks", list)
-		}
+		plugin.Set("defaultNetworks", netconf.StringList(names))
 	}
 	_, cluster := plugin.Get("clusterNetwork")
 	if _, delegates := plugin.Get("delegates"); !cluster && !delegates {
-		plugin.Set("clusterNetwork", netconf.String(f.podFile()))
+		plugin.Set("clusterNetwork", netconf.String(cmp.Or(f.pods, clusterFile)))
 	}
 }
 
@@ -217,14 +196,6 @@ func (f *nodeFiles) localPath(path string) string {
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
-}
-
-// podFile returns the primary network's file.
-func (f *nodeFiles) podFile() string {
-	if f.pods != "" {
-		return f.pods
-	}
-	return clusterFile
 }
 
 // networks returns the networks in all files and Weft's inline delegates. It skips invalid ones, which

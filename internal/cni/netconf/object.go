@@ -96,6 +96,45 @@ func (o *Object) Get(key string) (json.RawMessage, bool) {
 	return nil, false
 }
 
+// Text returns the value of a key, or "" if it is absent or not a string.
+func (o *Object) Text(key string) string {
+	raw, _ := o.Get(key)
+	if s, err := Decode[string](raw, "a string"); err == nil {
+		return s
+	}
+	return ""
+}
+
+// Objects returns the objects in the array at key, and skips other elements.
+func (o *Object) Objects(key string) (all []*Object) {
+	raw, _ := o.Get(key)
+	elements, _ := Elements(raw)
+	for _, e := range elements {
+		if element, err := ParseObject(e); err == nil {
+			all = append(all, element)
+		}
+	}
+	return all
+}
+
+// Plugins returns the plugins of a conflist without validating them, or o itself if it is one plugin.
+func (o *Object) Plugins() []*Object {
+	if raw, ok := o.Get("plugins"); !ok || IsNull(raw) {
+		return []*Object{o}
+	}
+	return o.Objects("plugins")
+}
+
+// Inherit copies the keys that a runtime passes from a conflist to its plugins, and returns o.
+func (o *Object) Inherit(list *Object) *Object {
+	for _, key := range []string{"cniVersion", "name"} {
+		if value, ok := list.Get(key); ok && o != list {
+			o.Set(key, value)
+		}
+	}
+	return o
+}
+
 // getFold is like Get but ignores letter case, as encoding/json does for struct fields.
 func (o *Object) getFold(key string) (json.RawMessage, bool) {
 	for _, m := range slices.Backward(o.members) {

@@ -21,7 +21,7 @@ func (o Options) aliasPath() string { return filepath.Join(o.ConfDir, AliasFile)
 // aliasUpdate returns the content that AliasFile needs to match list, or nil if it needs no change.
 func (s snapshot) aliasUpdate(list []byte) []byte {
 	o, err := netconf.ParseObject(list)
-	if err != nil || stringField(o, "name") == aliasName {
+	if err != nil || o.Text("name") == aliasName {
 		return nil // an earlier version's conflist needs no alias
 	}
 	o.Set("name", netconf.String(aliasName))

@@ -44,10 +44,10 @@ func sameOwnPart(a, b []byte) bool {
 // Their two copies may differ; any other plugin is a duplicate only with identical settings.
 func withoutDuplicates(primary []byte, appended []*netconf.Object) []byte {
 	return withoutChained(primary, func(p *netconf.Object) bool {
-		kind := stringField(p, "type")
+		kind := p.Text("type")
 		mesh := kind == "istio-cni" || kind == "linkerd-cni"
 		return slices.ContainsFunc(appended, func(a *netconf.Object) bool {
-			return mesh && stringField(a, "type") == kind || sameJSON(a.Bytes(), p.Bytes())
+			return mesh && a.Text("type") == kind || sameJSON(a.Bytes(), p.Bytes())
 		})
 	})
 }
@@ -89,7 +89,7 @@ const oldestChaining = "0.3.1"
 func (p *Publisher) commonVersions(ctx context.Context, appended []*netconf.Object) []string {
 	common := append([]string{oldestChaining, "0.4.0"}, defaultVersions()...)
 	for _, plugin := range appended {
-		supported := p.supportedVersions(ctx, stringField(plugin, "type"))
+		supported := p.supportedVersions(ctx, plugin.Text("type"))
 		common = slices.DeleteFunc(common, func(v string) bool { return !slices.Contains(supported, v) })
 	}
 	if i := slices.Index(common, Version); i >= 0 {

@@ -27,7 +27,7 @@ func (p Published) IsCopy(path string) bool {
 func (p Published) Appended() []string {
 	var types []string
 	for _, plugin := range p.appended {
-		types = append(types, stringField(plugin, "type"))
+		types = append(types, plugin.Text("type"))
 	}
 	return types
 }
@@ -39,12 +39,11 @@ func (p Published) AppendTo(network []byte) []byte {
 	if err != nil || len(p.appended) == 0 {
 		return network
 	}
-	raw, _ := o.Get("plugins")
-	plugins := objects(raw)
-	if len(plugins) == 0 && stringField(o, "type") != "" {
+	plugins := o.Objects("plugins")
+	if len(plugins) == 0 && o.Text("type") != "" {
 		plugins = []*netconf.Object{o}
-		version := max(stringField(o, "cniVersion"), oldestChaining) // CNI versions sort as strings
-		o, _ = netconf.ParseObject(fmt.Appendf(nil, `{"cniVersion":%s,"name":%s}`, netconf.String(version), netconf.String(stringField(o, "name"))))
+		version := max(o.Text("cniVersion"), oldestChaining) // CNI versions sort as strings
+		o, _ = netconf.ParseObject(fmt.Appendf(nil, `{"cniVersion":%s,"name":%s}`, netconf.String(version), netconf.String(o.Text("name"))))
 	}
 	o.Set("plugins", array(append(plugins, p.appended...)))
 	return o.Bytes()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // File is a candidate for the primary configuration.
@@ -77,7 +78,7 @@ func parsePrimary(f File) ([]byte, error) {
 	}
 	name, plugins := outline(f.Data)
 	// Check this first, so that an invalid Weft file is still recognized.
-	if name == aliasName || len(plugins) > 0 && isMetaPlugin(stringField(plugins[0], "type")) {
+	if name == aliasName || len(plugins) > 0 && facts.IsMetaPlugin(plugins[0].Text("type")) {
 		return nil, fmt.Errorf("%s %w", object, errOwn)
 	}
 	for _, raw := range f.Chained {
@@ -107,52 +108,22 @@ func outline(data []byte) (name string, plugins []*netconf.Object) {
 	if err != nil {
 		return "", nil
 	}
-	raw, list := o.Get("plugins")
-	if !list || netconf.IsNull(raw) {
-		return stringField(o, "name"), []*netconf.Object{o}
-	}
-	return stringField(o, "name"), objects(raw)
+	return o.Text("name"), o.Plugins()
 }
-
-// objects returns the elements of a JSON array that are objects.
-func objects(raw json.RawMessage) []*netconf.Object {
-	elements, _ := netconf.Elements(raw)
-	var all []*netconf.Object
-	for _, e := range elements {
-		if o, err := netconf.ParseObject(e); err == nil {
-			all = append(all, o)
-		}
-	}
-	return all
-}
-
-// stringField returns the string at key, or "".
-func stringField(o *netconf.Object, key string) string {
-	raw, _ := o.Get(key)
-	s, err := netconf.Decode[string](raw, "a string")
-	if err != nil {
-		return ""
-	}
-	return s
-}
-
-// isMetaPlugin reports whether a plugin type is Weft or Multus.
-func isMetaPlugin(kind string) bool { return kind == Type || kind == "multus" || kind == "multus-shim" }
 
 // nested returns the Weft or Multus type in p, its "delegate" or its "delegates", or "".
 func nested(p *netconf.Object) string {
-	if kind := stringField(p, "type"); isMetaPlugin(kind) {
+	if kind := p.Text("type"); facts.IsMetaPlugin(kind) {
 		return kind
 	}
-	raw, _ := p.Get("delegates")
-	inner := objects(raw)
+	inner := p.Objects("delegates")
 	if raw, ok := p.Get("delegate"); ok {
 		if o, err := netconf.ParseObject(raw); err == nil {
 			inner = append(inner, o)
 		}
 	}
 	for _, o := range inner {
-		if kind := stringField(o, "type"); isMetaPlugin(kind) {
+		if kind := o.Text("type"); facts.IsMetaPlugin(kind) {
 			return kind
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/weftnet/weft/internal/cni/cnierr"
 	"github.com/weftnet/weft/internal/cni/netconf"
+	"github.com/weftnet/weft/internal/facts"
 )
 
 // The plugin type and default cniVersion of the published conflist.
@@ -232,24 +233,23 @@ func read(b []byte) (p Published, warnings []cnierr.Warning, err error) {
 	if err != nil {
 		return p, nil, cnierr.New(cnierr.Config, object, "", "%w", err)
 	}
-	raw, _ := outer.Get("plugins")
-	plugins := objects(raw)
-	if len(plugins) == 0 || stringField(plugins[0], "type") != Type {
+	plugins := outer.Objects("plugins")
+	if len(plugins) == 0 || plugins[0].Text("type") != Type {
 		return p, nil, cnierr.New(cnierr.Config, object, "", "was not published by Weft")
 	}
 	for i, plugin := range plugins[1:] {
-		if kind := stringField(plugin, "type"); kind != path.Base(kind) || isMetaPlugin(kind) {
+		if kind := plugin.Text("type"); kind != path.Base(kind) || facts.IsMetaPlugin(kind) {
 			return p, nil, cnierr.New(cnierr.Config, object, fmt.Sprintf("plugins[%d].type", i+1), "%s cannot run after weft-cni", cnierr.Quote(kind))
 		}
 	}
 	o := plugins[0]
-	raw, _ = o.Get("delegates")
+	raw, _ := o.Get("delegates")
 	primaries, err := netconf.Elements(raw)
 	if err != nil || len(primaries) != 1 {
 		return p, nil, cnierr.New(cnierr.Config, object, "plugins[0].delegates", "must contain exactly one network")
 	}
 	// Inject the keys that the runtime adds.
-	o.Set("name", netconf.String(stringField(outer, "name")))
+	o.Set("name", netconf.String(outer.Text("name")))
 	o.Set("cniVersion", netconf.String(Version))
 	conf, warnings, err := netconf.Parse(o.Bytes())
 	if err != nil {

@@ -100,7 +100,7 @@ func (o Options) checkPlugins(ctx context.Context, primaryConf string, primary [
 	}
 	_, plugins := outline(primary)
 	for _, plugin := range plugins {
-		kind := stringField(plugin, "type")
+		kind := plugin.Text("type")
 		if _, err := os.Lstat(filepath.Join(o.binDir(), kind)); err != nil && (o.Elsewhere == nil || !o.Elsewhere(ctx, kind)) {
 			return fmt.Errorf("not publishing %s: plugin %s of %s is missing from %s; "+
 				"if that file is a leftover, remove it or set cni.primaryConf; "+
@@ -163,13 +163,9 @@ func PluginConf(path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	raw, _ := list.Get("plugins")
-	plugins := objects(raw)
+	plugins := list.Objects("plugins")
 	if len(plugins) == 0 {
 		return nil, fmt.Errorf("%s has no plugins", path)
 	}
-	for _, key := range []string{"name", "cniVersion"} {
-		plugins[0].Set(key, netconf.String(stringField(list, key)))
-	}
-	return plugins[0].Bytes(), nil
+	return plugins[0].Inherit(list).Bytes(), nil
 }

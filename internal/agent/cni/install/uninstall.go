@@ -6,7 +6,6 @@ package install
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -162,15 +161,10 @@ func (u *uninstall) pluginConf() *netconf.Object {
 }
 
 func (p published) plugin() *netconf.Object {
-	var list struct{ Plugins []json.RawMessage }
-	if json.Unmarshal(p.data, &list) != nil || len(list.Plugins) == 0 {
-		return nil
+	if list, err := netconf.ParseObject(p.data); err == nil && len(list.Objects("plugins")) > 0 {
+		return list.Objects("plugins")[0]
 	}
-	o, err := netconf.ParseObject(list.Plugins[0])
-	if err != nil {
-		return nil
-	}
-	return o
+	return nil
 }
 
 // checkPaths fails if the options and the conflist disagree about a path. Removal would otherwise miss
@@ -217,10 +211,7 @@ func (u *uninstall) pathMismatches(name string, conf *netconf.Object) (errs []er
 func (u *uninstall) checkNoAgent(ctx context.Context) error {
 	socket := cmp.Or(u.AgentSocket, netconf.DefaultAgentSocket)
 	if o := u.pluginConf(); o != nil && u.AgentSocket == "" {
-		raw, _ := o.Get("agentSocket")
-		if s, err := netconf.Decode[string](raw, "a string"); err == nil && s != "" {
-			socket = s
-		}
+		socket = cmp.Or(o.Text("agentSocket"), socket)
 	}
 	dialer := net.Dialer{Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "unix", socket)
@@ -308,15 +299,15 @@ func (u *uninstall) remove(binaries ...string) error {
 			errs = append(errs, err)
 		}
 	}
-	for _, c := range u.confs {
-		_, err := atomicfile.Leftovers(u.confPath(c.name))
-		errs = append(errs, err)
-	}
-	if _, err := atomicfile.Leftovers(u.confPath(conflist.AliasFile)); err != nil {
-		errs = append(errs, err)
-	}
+	names := []string{conflist.AliasFile}
 	if !u.foreign {
-		_, err := atomicfile.Leftovers(u.confPath(u.ConfName))
+		names = append(names, u.ConfName)
+	}
+	for _, c := range u.confs {
+		names = append(names, c.name)
+	}
+	for _, name := range names {
+		_, err := atomicfile.Leftovers(u.confPath(name))
 		errs = append(errs, err)
 	}
 	errs = append(errs, u.removeState())

@@ -35,10 +35,10 @@ func pluginConf(n netconf.Network, i int, k injected) ([]byte, error) {
 		return nil, fmt.Errorf("configuration %w", err)
 	}
 	if n.Name != "" {
-		o.Set("name", quoted(n.Name))
+		o.Set("name", netconf.String(n.Name))
 	}
 	if n.CNIVersion != "" {
-		o.Set("cniVersion", quoted(n.CNIVersion))
+		o.Set("cniVersion", netconf.String(n.CNIVersion))
 	}
 	if k.prevResult != nil {
 		o.Set("prevResult", k.prevResult)
@@ -63,18 +63,13 @@ func capabilityArgs(p netconf.Plugin, args map[string]json.RawMessage) json.RawM
 			continue
 		}
 		b = append(b, ',')
-		b = append(append(append(b, quoted(name)...), ':'), args[name]...)
+		b = append(append(append(b, netconf.String(name)...), ':'), args[name]...)
 	}
 	if b == nil {
 		return nil
 	}
 	b[0] = '{'
 	return append(b, '}')
-}
-
-func quoted(s string) json.RawMessage {
-	b, _ := json.Marshal(s) // a string cannot fail
-	return b
 }
 
 // convert converts a result to a CNI version. Nil stays nil.
