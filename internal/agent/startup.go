@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/agent/status"
+	"github.com/weftnet/weft/internal/errtext"
 )
 
 // startupPoll is how often the reasons for an unfinished start are refreshed.
@@ -82,12 +83,6 @@ func (a *Agent) attachesPods() bool {
 // conflistChanged copies the publisher's status to the readiness conditions.
 func (a *Agent) conflistChanged() {
 	st := a.publisher.Status()
-	why := func(err error) string {
-		if err == nil {
-			return ""
-		}
-		return err.Error()
-	}
-	a.ready.Set(status.PrimaryConf, st.Primary != "" && st.PrimaryErr == nil, why(st.PrimaryErr))
-	a.ready.Set(status.ConfPublished, st.Published && st.Err == nil, why(st.Err))
+	a.ready.Set(status.PrimaryConf, st.Primary != "" && st.PrimaryErr == nil, errtext.Of(st.PrimaryErr))
+	a.ready.Set(status.ConfPublished, st.Published && st.Err == nil, errtext.Of(st.Err))
 }

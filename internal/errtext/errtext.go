@@ -45,3 +45,11 @@ func Truncate(s string, limit int, suffix string) string {
 	}
 	return strings.ToValidUTF8(s[:max(limit-len(suffix), 0)], "") + suffix
 }
+
+// Of returns the text of err, or "" for nil.
+func Of(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -34,6 +35,7 @@ import (
 	"github.com/weftnet/weft/internal/cni/planner"
 	"github.com/weftnet/weft/internal/cni/planner/cached"
 	"github.com/weftnet/weft/internal/cni/results"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/facts"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/kube/informers"
@@ -83,11 +85,8 @@ func (v *View) Node() debug.Node {
 	for _, c := range v.Ready.Conditions() {
 		n.Conditions = append(n.Conditions, debug.Condition{Name: c.Name, OK: c.OK, Why: c.Why, Since: c.Since})
 	}
-	published, primary, err := v.Publisher.State()
-	n.Conf = debug.Conf{Path: v.Config.ConfPath(), Published: published, Primary: primary}
-	if err != nil {
-		n.Conf.Fault = err.Error()
-	}
+	st := v.Publisher.Status()
+	n.Conf = debug.Conf{Path: v.Config.ConfPath(), Published: st.Published, Primary: st.Primary, Fault: errtext.Of(errors.Join(st.PrimaryErr, st.Err))}
 	if v.IPAM != nil {
 		n.IPAM = v.IPAM.Types()
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weftnet/weft/internal/kube/rest"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // redrawInterval limits how often Watch redraws a busy cluster.
@@ -26,7 +27,7 @@ func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) er
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	defer stop(nil)
-	c := &Cache{client: client, changed: make(chan struct{}, 1), lists: map[string]map[string]rest.Object{}}
+	c := &Cache{client: client, changed: wake.New(), lists: map[string]map[string]rest.Object{}}
 	c.start = func(q rest.Query, version string) {
 		watches.Go(func() {
 			if err := c.watch(watching, q, version); err != nil {
@@ -56,7 +57,7 @@ func Watch(ctx context.Context, client *rest.Client, draw func(*Cache) error) er
 type Cache struct {
 	client  *rest.Client
 	start   func(q rest.Query, version string)
-	changed chan struct{}
+	changed wake.Signal
 
 	mu    sync.Mutex
 	lists map[string]map[string]rest.Object // by query, then by namespace/name
@@ -106,10 +107,7 @@ func (c *Cache) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	c.changed.Raise()
 }
 
 func objectKey(o rest.Object) string { return o.Meta.Namespace + "/" + o.Meta.Name }

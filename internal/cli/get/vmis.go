@@ -25,6 +25,7 @@ import (
 	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/internal/vm/snapshot"
 	"github.com/weftnet/weft/internal/vm/source"
+	"github.com/weftnet/weft/internal/wake"
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -196,14 +197,7 @@ var errLibvirtTimeout = errors.New("timed out waiting for libvirt")
 func (l *libvirt) do(ctx context.Context, what func(context.Context, *source.Conn) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, l.limit, errLibvirtTimeout)
 	defer cancel()
-	if l.conn != nil {
-		select {
-		case <-l.conn.Done():
-			l.conn = nil
-		default:
-		}
-	}
-	if l.conn == nil {
+	if l.conn == nil || wake.Closed(l.conn.Done()) {
 		conn, err := l.dial(ctx)
 		if err != nil {
 			return fmt.Errorf("connect to libvirt: %w", err)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weftnet/weft/internal/host/kernel"
+	"github.com/weftnet/weft/internal/wake"
 )
 
 const (
@@ -151,10 +152,7 @@ func (p *Probe) exchange(ctx context.Context, paths map[string]string) (time.Dur
 // sendNonce sends a nonce until it arrives from the expected address, and returns the time since the
 // last send.
 func sendNonce(ctx context.Context, sender, receiver *net.UDPConn, to netip.AddrPort, from netip.Addr) (time.Duration, error) {
-	nonce := make([]byte, 32)
-	if _, err := rand.Read(nonce); err != nil {
-		return 0, fmt.Errorf("make nonce: %w", err)
-	}
+	nonce := []byte(rand.Text())
 	var last error
 	for ctx.Err() == nil {
 		begin := time.Now()
@@ -203,17 +201,10 @@ func listen(ctx context.Context, path string, end Endpoint, link string) (*net.U
 	}
 	defer n.Close()
 	addr := netip.AddrPortFrom(zoned(end.Address, end.index), 0)
-	tick := time.NewTicker(resendAfter)
-	defer tick.Stop()
 	for {
 		conn, err := n.ListenUDP(ctx, link, addr)
-		if !errors.Is(err, unix.EADDRNOTAVAIL) {
+		if !errors.Is(err, unix.EADDRNOTAVAIL) || !wake.Pause(ctx, resendAfter) {
 			return conn, err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil, err
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/weftnet/weft/internal/host/atomicfile"
 )
 
 // PrivateDir opens a subdirectory of the state directory, durably creating both with mode 0700 if
@@ -52,7 +54,7 @@ func makePrivate(dir string) error {
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return syncDir(filepath.Dir(dir))
+	return atomicfile.SyncDir(filepath.Dir(dir))
 }
 
 func checkOwner(info fs.FileInfo, err error) error {
@@ -69,12 +71,4 @@ func checkOwner(info fs.FileInfo, err error) error {
 		return fmt.Errorf("other users can write to it (mode %04o); run chmod go-w", info.Mode().Perm())
 	}
 	return nil
-}
-
-func syncDir(path string) error {
-	f, err := os.OpenFile(path, os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/weftnet/weft/internal/host/atomicfile"
 	"github.com/weftnet/weft/internal/host/statedir"
 )
 
@@ -57,7 +58,7 @@ func loadID(stateDir string) (string, error) {
 	}
 	id := NewToken()
 	_, err = f.WriteString(id + "\n")
-	return id, errors.Join(err, f.Sync(), syncDir(stateDir))
+	return id, errors.Join(err, f.Sync(), atomicfile.SyncDir(stateDir))
 }
 
 // resetID makes the next call of ID return a new one.
@@ -67,5 +68,5 @@ func (s *Store) resetID() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, syncDir(stateDir))
+	return errors.Join(err, atomicfile.SyncDir(stateDir))
 }

@@ -11,6 +11,7 @@ package nsexec
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -156,4 +157,23 @@ func (b *bounded) Write(p []byte) (int, error) {
 		b.b.Write(p[:min(len(p), room)])
 	}
 	return len(p), nil
+}
+
+// searchPath lets CNI plugins find host binaries such as iptables.
+const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+// RunPlugin is Run for a CNI plugin. It returns the plugin's output, or else its CNI error or stderr.
+func (p Place) RunPlugin(ctx context.Context, argv []string, stdin []byte, env ...string) ([]byte, error) {
+	stdout, stderr, err := p.Run(ctx, argv, append(env, "PATH="+searchPath), stdin)
+	if err == nil {
+		return stdout, nil
+	}
+	var cni struct {
+		Code uint
+		Msg  string
+	}
+	if json.Unmarshal(stdout, &cni) == nil && cni.Msg != "" {
+		return nil, fmt.Errorf("%s (code %d)", cni.Msg, cni.Code)
+	}
+	return nil, fmt.Errorf("%w: %.500s", err, stderr)
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	v1 "kubevirt.io/api/core/v1"
 
+	"github.com/weftnet/weft/internal/kube/rest"
 	"github.com/weftnet/weft/vmistatus"
 )
 
@@ -63,13 +64,6 @@ func (r *Reporter) publish(ctx context.Context, key string, vmi *v1.VirtualMachi
 	return nil
 }
 
-// op is an operation of a JSON patch.
-type op struct {
-	Op    string `json:"op"`
-	Path  string `json:"path"`
-	Value any    `json:"value"`
-}
-
 // patch replaces status.interfaces if the VMI's UID and list still match the cache. It returns the new
 // resourceVersion.
 func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, want []vmistatus.Interface) (string, error) {
@@ -84,7 +78,7 @@ func (r *Reporter) patch(ctx context.Context, vmi *v1.VirtualMachineInstance, wa
 	if err != nil {
 		return "", fmt.Errorf("status.interfaces: %w", err)
 	}
-	body, err := json.Marshal([]op{{"test", "/metadata/uid", vmi.UID}, {"test", path, old}, {"add", path, value}})
+	body, err := json.Marshal([]rest.Op{{Op: "test", Path: "/metadata/uid", Value: vmi.UID}, {Op: "test", Path: path, Value: old}, {Op: "add", Path: path, Value: value}})
 	if err != nil {
 		return "", err
 	}
@@ -123,13 +117,9 @@ func (r *Reporter) rawInterfaces(ctx context.Context, vmi *v1.VirtualMachineInst
 	}
 	var list struct {
 		Items []struct {
-			Metadata struct {
-				UID types.UID `json:"uid"`
-			} `json:"metadata"`
-			Status struct {
-				Interfaces json.RawMessage `json:"interfaces"`
-			} `json:"status"`
-		} `json:"items"`
+			Metadata struct{ UID types.UID }
+			Status   struct{ Interfaces json.RawMessage }
+		}
 	}
 	if err := json.Unmarshal(text, &list); err != nil {
 		return nil, err

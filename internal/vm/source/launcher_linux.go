@@ -13,6 +13,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weftnet/weft/internal/host/socket"
 )
 
 func (l Launcher) owns(pid int) bool { return l.Pod != "" && l.Processes.podOf(pid) == l.Pod }
@@ -68,19 +70,9 @@ func dialIn(ctx context.Context, root int, path string) (*net.UnixConn, error) {
 
 // verifyPeer checks that the listener belongs to the pod.
 func (l Launcher) verifyPeer(conn *net.UnixConn) error {
-	raw, err := conn.SyscallConn()
+	peer, err := socket.Peer(conn)
 	if err != nil {
 		return err
-	}
-	var peer *unix.Ucred
-	var asked error
-	if err := raw.Control(func(fd uintptr) {
-		peer, asked = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	}); err != nil {
-		return err
-	}
-	if asked != nil {
-		return asked
 	}
 	if peer.Pid == 0 {
 		return errors.New("the process that listens on the libvirt socket is not visible; run weft-agent with hostPID")

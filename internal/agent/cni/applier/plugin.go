@@ -30,9 +30,6 @@ type Plugin struct {
 // applyTimeout is longer than weft-cni's own deadlines.
 const applyTimeout = 150 * time.Second
 
-// searchPath lets plugins find host binaries such as iptables.
-const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-
 // Do implements Runner. It adds the published configuration to the request.
 func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Response, error) {
 	var answer apply.Response
@@ -60,9 +57,9 @@ func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Res
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	stdout, stderr, err := place.Run(ctx, []string{p.Binary, "apply"}, []string{"PATH=" + searchPath}, order)
+	stdout, err := place.RunPlugin(ctx, []string{p.Binary, "apply"}, order)
 	if err != nil {
-		return answer, pluginError(stdout, stderr, err)
+		return answer, err
 	}
 	if err := json.Unmarshal(stdout, &answer); err != nil {
 		return answer, fmt.Errorf("decode the response of %s: %w", p.Binary, err)
@@ -71,16 +68,4 @@ func (p Plugin) Do(ctx context.Context, host string, o apply.Request) (apply.Res
 		return answer, fmt.Errorf("%s uses protocol version %d but the agent uses %d; restart the agent pod to reinstall the plugin", p.Binary, answer.Version, apply.Version)
 	}
 	return answer, nil
-}
-
-// pluginError returns the CNI error that weft-cni printed, or else its stderr.
-func pluginError(stdout, stderr []byte, err error) error {
-	var cni struct {
-		Code uint   `json:"code"`
-		Msg  string `json:"msg"`
-	}
-	if json.Unmarshal(stdout, &cni) == nil && cni.Msg != "" {
-		return fmt.Errorf("%s (code %d)", cni.Msg, cni.Code)
-	}
-	return fmt.Errorf("%w: %.500s", err, stderr)
 }

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/host/atomicfile"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -115,12 +116,6 @@ func (p *Publisher) Status() Status {
 	return p.status
 }
 
-// State summarizes Status, joining its errors.
-func (p *Publisher) State() (published bool, primary string, fault error) {
-	s := p.Status()
-	return s.Published, s.Primary, errors.Join(s.PrimaryErr, s.Err)
-}
-
 // Notify registers f to be called when Status changes. f must not block. Call Notify before Run.
 func (p *Publisher) Notify(f func()) { p.notify = append(p.notify, f) }
 
@@ -136,17 +131,14 @@ func (p *Publisher) Run(ctx context.Context) error {
 	for {
 		events.watch(p.directories()...)
 		next := p.reconcile(ctx, time.Now())
-		timer := time.NewTimer(next)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
-		case <-timer.C:
+		case <-time.After(next):
 		case <-p.wake:
 		case <-events.changed:
 			events.debounce(ctx, p.times.quiet)
 		}
-		timer.Stop()
 	}
 }
 
@@ -378,10 +370,7 @@ func (p *Publisher) recordRestore(s snapshot, now time.Time, st *Status) {
 
 // logChange logs when the error of a kind changes or clears. A line logged recently is postponed.
 func (p *Publisher) logChange(now time.Time, kind, what string, err error) {
-	text := ""
-	if err != nil {
-		text = err.Error()
-	}
+	text := errtext.Of(err)
 	if p.logged[kind] == text {
 		return
 	}
@@ -404,18 +393,11 @@ func (p *Publisher) setStatus(st Status) {
 	p.status = st
 	p.mu.Unlock()
 	same := before.Published == st.Published && before.Primary == st.Primary && before.Restored == st.Restored &&
-		text(before.PrimaryErr) == text(st.PrimaryErr) && text(before.Err) == text(st.Err)
+		errtext.Of(before.PrimaryErr) == errtext.Of(st.PrimaryErr) && errtext.Of(before.Err) == errtext.Of(st.Err)
 	if same {
 		return
 	}
 	for _, f := range p.notify {
 		f()
 	}
-}
-
-func text(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
 }

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/weftnet/weft/internal/wake"
 )
 
 // SelfTest runs in the pod of "helm test". It waits until statusFile, a downward API file
@@ -29,9 +31,7 @@ func SelfTest(ctx context.Context, statusFile string) (string, error) {
 				return n.Name, nil
 			}
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !wake.Pause(ctx, time.Second) {
 			return "", fmt.Errorf("the pod started without its secondary network (network-status is %q), "+
 				"so the runtime does not use Weft's conflist; check the chart's platform value and run weft doctor --cluster", data)
 		}

@@ -27,8 +27,6 @@ const (
 	maxParallelDels = 4
 	// delTimeout exceeds weft-cni's own deadline for DEL.
 	delTimeout = 60 * time.Second
-	// searchPath lets plugins find host binaries such as iptables.
-	searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 )
 
 // lockState locks the state directory, if it exists. The DEL calls of undoAll inherit the lock: they
@@ -135,22 +133,11 @@ func (u *uninstall) undo(ctx context.Context, place nsexec.Place, binary string,
 	return err
 }
 
-// runPlugin runs weft-cni and returns its output, or the CNI error that it printed.
+// runPlugin runs weft-cni for at most delTimeout.
 func runPlugin(ctx context.Context, place nsexec.Place, argv []string, stdin []byte, env ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, delTimeout)
 	defer cancel()
-	stdout, stderr, err := place.Run(ctx, argv, append(env, "PATH="+searchPath), stdin)
-	if err == nil {
-		return stdout, nil
-	}
-	var answer struct {
-		Code uint   `json:"code"`
-		Msg  string `json:"msg"`
-	}
-	if json.Unmarshal(stdout, &answer) == nil && answer.Msg != "" {
-		return nil, fmt.Errorf("%s (code %d)", answer.Msg, answer.Code)
-	}
-	return nil, fmt.Errorf("%w: %.500s", err, stderr)
+	return place.RunPlugin(ctx, argv, stdin, env...)
 }
 
 // delConf returns the configuration for DEL: the published one, or a minimal one if that is

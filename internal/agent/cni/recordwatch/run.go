@@ -18,6 +18,7 @@ import (
 	"github.com/fsnotify/fsnotify"
 
 	"github.com/weftnet/weft/internal/cni/record"
+	"github.com/weftnet/weft/internal/errtext"
 	"github.com/weftnet/weft/internal/host/journal"
 	"github.com/weftnet/weft/internal/wake"
 )
@@ -238,10 +239,7 @@ func (l *loop) setErr(err error) {
 	l.mu.Lock()
 	l.err = err
 	l.mu.Unlock()
-	text := ""
-	if err != nil {
-		text = err.Error()
-	}
+	text := errtext.Of(err)
 	if text != l.lastLogged && err != nil {
 		l.log.Error("cannot watch the attachment records; retrying", "dir", l.dir, "error", err)
 	}

@@ -139,15 +139,10 @@ func PlanPod(p *informers.Pod) *plan.Pod {
 
 // ready fails with code 11 until the caches have synced.
 func (s *Source) ready(object string) error {
-	select {
-	case <-s.cluster.Synced():
+	if wake.Closed(s.cluster.Synced()) {
 		return nil
-	default:
 	}
-	err := s.cluster.SyncError()
-	if err == nil {
-		err = errors.New("the initial list is in progress")
-	}
+	err := cmp.Or(s.cluster.SyncError(), errors.New("the initial list is in progress"))
 	return cnierr.New(cnierr.TryLater, object, "", "the agent's pod and NetworkAttachmentDefinition caches have not synced yet: %w", err)
 }
 
